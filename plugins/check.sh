@@ -20,4 +20,6 @@ chmod +x "$tools/wasm-opt"
 PATH="$tools:$PATH" ./build.sh "$out" "$clang"
 (cd .. && ${GO:-go} run ./plugins/seal plugins "$out")
 diff -r "$out" wasm
+PATH="$tools:$PATH" js/host.sh "$out/host.wasm" "$clang"
+cmp "$out/host.wasm" js/host.wasm
 echo "plugins-check: the modules are those of their sources"

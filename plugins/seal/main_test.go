@@ -62,7 +62,7 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"wasm/x.wasm", "samples/x.txt", "src/y.c", "lib/y.h", "COMPILER", "build.sh"} {
+	for _, name := range []string{"wasm/x.wasm", "samples/x.txt", "src/y.c", "lib/y.h", "COMPILER", "build.sh", "js/engine.c", "js/prelude.js", "js/host.wasm"} {
 		write(name, "changed")
 		after, err := sums(dir)
 		if err != nil || string(after) == string(before) {
