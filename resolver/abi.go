@@ -12,6 +12,8 @@ import (
 type (
 	// Request is one merge: siblings in canonical order, the ancestor, if any, first.
 	Request = frame.Request
+	// UpdateRequest asks a module to apply one operation to a value.
+	UpdateRequest = frame.UpdateRequest
 	// Sibling is one of the concurrent versions of a key.
 	Sibling = frame.Sibling
 	// Response is a module's answer.

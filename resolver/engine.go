@@ -18,3 +18,13 @@ type Merger interface {
 	// Close frees it.
 	Close(ctx context.Context) error
 }
+
+// Updater is a Merger that also supports operations and features. If an Engine returns a Merger
+// that does not implement it, the module has no optional features.
+type Updater interface {
+	Merger
+	// Update implements Module.Update.
+	Update(ctx context.Context, req UpdateRequest, maxOutputBytes int) (Response, Outcome, error)
+	// Description implements Module.Description.
+	Description() Description
+}

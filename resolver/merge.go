@@ -23,34 +23,67 @@ import (
 //
 // The time limit starts when a turn is free; ctx counts from the beginning.
 func (m *Module) Merge(ctx context.Context, req Request, maxOutputBytes int) (Response, Outcome, error) {
-	r := m.runtime
-	if err := r.wait(ctx); err != nil {
+	if err := m.acquire(ctx); err != nil {
 		return Response{}, Outcome{}, err
 	}
-	defer func() { <-r.turns }()
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	if m.mu.closed {
-		return Response{}, Outcome{}, failf(CodeClosed, "the module is closed")
-	}
+	defer m.release()
 	if m.away != nil {
 		return m.away.Merge(ctx, req, maxOutputBytes)
 	}
-	size := frame.RequestSize(req)
-	if uint64(size) > r.limits.MemoryBytes {
-		return Response{}, Outcome{}, failf(CodeMemory, "request of %d bytes, memory of %d", size, r.limits.MemoryBytes)
+	c := call{keyspace: req.Keyspace, size: frame.RequestSize(req), wallMs: newestMs(req.Siblings), siblings: req.Siblings}
+	resp, outcome, err := m.invoke(ctx, c, maxOutputBytes, func(dst []byte) []byte {
+		if m.info.ABI == ABICommand {
+			return frame.AppendJSONRequest(dst, req)
+		}
+		return frame.AppendRequest(dst, req)
+	})
+	if err != nil {
+		return Response{}, outcome, err
+	}
+	resp, err = complete(resp, req)
+	return resp, outcome, err
+}
+
+// acquire waits for a turn and keeps the module open until release is called.
+func (m *Module) acquire(ctx context.Context) error {
+	if err := m.runtime.wait(ctx); err != nil {
+		return err
+	}
+	m.mu.RLock()
+	if m.mu.closed {
+		m.release()
+		return failf(CodeClosed, "the module is closed")
+	}
+	return nil
+}
+
+func (m *Module) release() {
+	m.mu.RUnlock()
+	<-m.runtime.turns
+}
+
+// call describes a merge or an update.
+type call struct {
+	keyspace string
+	siblings []Sibling // the values that the response may refer to
+	size     int       // of the request frame, in bytes
+	wallMs   uint64    // the module's wall clock
+	update   bool      // call dynamo_update_v1 instead of the merge function
+}
+
+// invoke runs a call under the runtime's limits. encode appends the request to a buffer.
+func (m *Module) invoke(ctx context.Context, c call, maxOutputBytes int, encode func([]byte) []byte) (Response, Outcome, error) {
+	r := m.runtime
+	if uint64(c.size) > r.limits.MemoryBytes {
+		return Response{}, Outcome{}, failf(CodeMemory, "request of %d bytes, memory of %d", c.size, r.limits.MemoryBytes)
 	}
 	limit := r.limits.OutputBytes
 	if maxOutputBytes > 0 {
 		limit = min(limit, maxOutputBytes)
 	}
 	start := r.now()
-	resp, outcome, err := m.run(ctx, req, r.limits.FuelOf(size), limit)
+	resp, outcome, err := m.run(ctx, c, limit, encode)
 	outcome.Duration = r.now().Sub(start)
-	if err != nil {
-		return Response{}, outcome, err
-	}
-	resp, err = complete(resp, req)
 	return resp, outcome, err
 }
 
@@ -70,7 +103,7 @@ func (r *Runtime) wait(ctx context.Context) error {
 }
 
 // run brings up an instance, calls it and puts it away again.
-func (m *Module) run(ctx context.Context, req Request, fuel uint64, limit int) (_ Response, cost Outcome, err error) {
+func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte) []byte) (_ Response, cost Outcome, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = failf(CodeInternal, "the engine panicked: %v", p)
@@ -82,17 +115,14 @@ func (m *Module) run(ctx context.Context, req Request, fuel uint64, limit int) (
 	}
 	sound := false
 	defer func() { m.reuse(ctx, in, sound) }()
-	o := wasi.Options{WallMs: newestMs(req.Siblings), MonotonicNs: monotonicNs}
+	in.frame = encode(in.frame[:0])
+	o := wasi.Options{WallMs: c.wallMs, MonotonicNs: monotonicNs, Seed: in.frame}
 	if m.info.ABI == ABICommand {
-		in.frame = frame.AppendJSONRequest(in.frame[:0], req)
 		o.Stdin, o.MaxStdout = in.frame, frame.JSONResponseBytes(limit)
 		o.Program = programName
-	} else {
-		in.frame = frame.AppendRequest(in.frame[:0], req)
 	}
-	o.Seed = in.frame
 	l := m.runtime.limits
-	l.Fuel = fuel
+	l.Fuel = l.FuelOf(c.size)
 	in.begin(ctx, l, o)
 	if in.turn.Err() != nil { // a short merge does not look
 		sound = true
@@ -103,17 +133,21 @@ func (m *Module) run(ctx context.Context, req Request, fuel uint64, limit int) (
 	if m.info.ABI == ABICommand {
 		if err = in.command(); err == nil {
 			out, _ := in.turn.world.Stdout()
-			resp, answer = frame.DecodeJSONAnswer(out, req.Siblings, limit)
+			resp, answer = frame.DecodeJSONAnswer(out, c.siblings, limit)
 		}
 	} else {
+		export := &in.main
+		if c.update {
+			export = &in.update
+		}
 		var out []byte
-		if out, err = in.function(in.frame, limit); err == nil {
-			resp, answer = frame.DecodeAnswer(out, req.Siblings, limit)
+		if out, err = in.function(export, in.frame, limit); err == nil {
+			resp, answer = frame.DecodeAnswer(out, c.siblings, limit)
 		}
 	}
 	sound = err == nil
 	cost = Outcome{Fuel: in.turn.meter.Used(int64(in.turn.fuel.Get())), MemoryBytes: uint64(in.pages.Size())}
-	m.say(req.Keyspace, &in.turn.world)
+	m.say(c.keyspace, &in.turn.world)
 	if err == nil && answer != nil {
 		err = outputError(answer)
 	}
@@ -135,14 +169,14 @@ func newestMs(siblings []Sibling) uint64 {
 
 // function hands the frame over and returns the response, which lies in the
 // instance's memory: copy it before the instance is used again.
-func (in *instance) function(request []byte, limit int) ([]byte, error) {
+func (in *instance) function(export *entry, request []byte, limit int) ([]byte, error) {
 	at, err := in.give(request)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := in.run(&in.main, at, uint64(len(request)))
+	answer, err := in.run(export, at, uint64(len(request)))
 	if err != nil {
-		return nil, failure(&in.turn, exportResolve, err)
+		return nil, failure(&in.turn, export.name, err)
 	}
 	from, n := uint32(answer>>32), uint32(answer)
 	// A message may be longer than a value: it is cut, not refused.

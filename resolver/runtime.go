@@ -12,8 +12,6 @@ import (
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
-
-	"dynamo/resolver/wasi"
 )
 
 // Options of a Runtime. The zero value of a field means its default.
@@ -158,11 +156,14 @@ func (r *Runtime) Load(ctx context.Context, module, config []byte) (*Module, err
 	return m, nil
 }
 
-// load checks and compiles, and starts what has a configuration.
+// load checks and compiles the module, and reads its description.
 func (m *Module) load(ctx context.Context, module []byte) (err error) {
 	r := m.runtime
 	if r.engine != nil {
 		m.away, m.info, err = r.engine.Load(ctx, r.limits, module, m.config)
+		if updater, ok := m.away.(Updater); ok && err == nil {
+			m.description = updater.Description()
+		}
 		return err
 	}
 	if m.prepared, err = inspect(module, r.limits); err != nil {
@@ -179,10 +180,10 @@ func (m *Module) load(ctx context.Context, module []byte) (err error) {
 	err = m.compileOnTrial(ctx, module)
 	<-r.compiling
 	m.code = nil
-	if err == nil && len(m.config) > 0 {
-		err = m.start(ctx)
+	if err != nil {
+		return err
 	}
-	return err
+	return m.describe(ctx, module)
 }
 
 // start brings up the first instance.
@@ -194,28 +195,10 @@ func (m *Module) start(ctx context.Context) (err error) {
 	}()
 	in, monotonicNs, err := m.fresh(ctx)
 	if err == nil {
-		err = m.takeSamples(ctx, in, monotonicNs)
+		err = m.query(ctx, in, monotonicNs)
 		m.reuse(ctx, in, err == nil)
 	}
 	return err
-}
-
-// takeSamples asks for samples, which depend on the configuration.
-func (m *Module) takeSamples(ctx context.Context, in *instance, monotonicNs uint64) error {
-	if _, ok := m.export(exportSamples); !ok {
-		return nil
-	}
-	in.begin(ctx, m.runtime.limits, wasi.Options{Seed: m.id[:], MonotonicNs: monotonicNs})
-	answer, err := in.run(&entry{name: exportSamples}, 0, 0)
-	if err != nil {
-		return failure(&in.turn, exportSamples, err)
-	}
-	b, ok := in.pages.Read(uint32(answer>>32), uint32(answer))
-	if !ok {
-		return failf(CodeInvalidOutput, "%s: samples outside of memory", exportSamples)
-	}
-	m.samples = bytes.Clone(b)
-	return nil
 }
 
 // Idle counts the instances that wait for merges, and their memory in bytes.

@@ -24,6 +24,9 @@ const (
 	flagAncestor = 1 << 1
 )
 
+// headerMinBytes is the size of a request header with empty keyspace and key.
+const headerMinBytes = 5 * 4
+
 // siblingMinBytes is the size of a sibling with empty content type and value.
 const siblingMinBytes = 4 + 8 + 4 + 4
 
@@ -102,11 +105,7 @@ func AppendRequest(dst []byte, r Request) []byte {
 	} else if r.New {
 		flags |= flagThreeWay
 	}
-	dst = binary.LittleEndian.AppendUint32(dst, requestMagic)
-	dst = binary.LittleEndian.AppendUint32(dst, flags)
-	dst = appendBytes(dst, r.Keyspace)
-	dst = appendBytes(dst, r.Key)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(r.Siblings)))
+	dst = appendHeader(dst, flags, r.Keyspace, r.Key, len(r.Siblings))
 	for _, s := range r.Siblings {
 		flags = 0
 		if s.Deleted {
@@ -115,17 +114,27 @@ func AppendRequest(dst []byte, r Request) []byte {
 		if s.Ancestor {
 			flags |= flagAncestor
 		}
-		dst = binary.LittleEndian.AppendUint32(dst, flags)
-		dst = binary.LittleEndian.AppendUint64(dst, s.TimeMs)
-		dst = appendBytes(dst, s.ContentType)
-		dst = appendBytes(dst, s.Value)
+		dst = appendRecord(dst, flags, s.TimeMs, s.ContentType, s.Value)
 	}
 	return dst
 }
 
+func appendHeader(dst []byte, flags uint32, keyspace string, key []byte, records int) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, requestMagic)
+	dst = binary.LittleEndian.AppendUint32(dst, flags)
+	dst = appendBytes(appendBytes(dst, keyspace), key)
+	return binary.LittleEndian.AppendUint32(dst, uint32(records))
+}
+
+func appendRecord[T string | []byte](dst []byte, flags uint32, timeMs uint64, contentType string, value T) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, flags)
+	dst = binary.LittleEndian.AppendUint64(dst, timeMs)
+	return appendBytes(appendBytes(dst, contentType), value)
+}
+
 // RequestSize is the length of r's frame in bytes.
 func RequestSize(r Request) int {
-	n := 5*4 + len(r.Keyspace) + len(r.Key)
+	n := headerMinBytes + len(r.Keyspace) + len(r.Key)
 	for _, s := range r.Siblings {
 		n += siblingMinBytes + len(s.ContentType) + len(s.Value)
 	}
@@ -169,6 +178,14 @@ func (f *fields) u64() uint64 {
 
 func (f *fields) bytes() []byte { return f.take(uint64(f.u32())) }
 
+// record returns a copy of the next record, and its flags.
+func (f *fields) record() (Sibling, uint32) {
+	flags := f.u32()
+	s := Sibling{Deleted: flags&flagDeleted != 0, Ancestor: flags&flagAncestor != 0, TimeMs: f.u64()}
+	s.ContentType, s.Value = string(f.bytes()), slices.Clone(f.bytes())
+	return s, flags
+}
+
 // DecodeRequest reads a request frame, for guests written in Go and for tests.
 // It accepts any bytes, uses memory in proportion to them, and copies out of b.
 func DecodeRequest(b []byte) (Request, error) {
@@ -183,9 +200,7 @@ func DecodeRequest(b []byte) (Request, error) {
 		return Request{}, fmt.Errorf("request: %w: %d siblings in %d bytes", ErrMalformed, count, len(f.rest))
 	}
 	for i := range count {
-		flag := f.u32()
-		s := Sibling{Deleted: flag&flagDeleted != 0, Ancestor: flag&flagAncestor != 0, TimeMs: f.u64()}
-		s.ContentType, s.Value = string(f.bytes()), slices.Clone(f.bytes())
+		s, _ := f.record()
 		if s.Ancestor != (i == 0 && flags&flagRequestAncestor != 0) {
 			return Request{}, fmt.Errorf("request: %w: ancestor flag of sibling %d", ErrMalformed, i)
 		}

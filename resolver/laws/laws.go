@@ -187,6 +187,11 @@ func (r Report) And(s Report) Report {
 	return r
 }
 
+// ThreeWay reports whether the laws for merges with an ancestor were tested and hold.
+func (r Report) ThreeWay() bool {
+	return r.Violation == nil && r.Outcome != Untested && r.Ancestors > 0 && r.Laws[OneSided] > 0
+}
+
 // CheckModule is Check of a compiled module, on behalf of a key of a keyspace whose values have at most
 // maxValueBytes. Without a key the module is told that it is "law-check".
 func CheckModule(ctx context.Context, m *resolver.Module, keyspace string, key []byte, maxValueBytes int, samples [][]byte, o Options) Report {

@@ -20,9 +20,10 @@ import (
 
 // The calls: what each begins with.
 const (
-	callCheck = 'c'
-	callLoad  = 'l'
-	callMerge = 'm'
+	callCheck  = 'c'
+	callLoad   = 'l'
+	callMerge  = 'm'
+	callUpdate = 'u'
 )
 
 // patience is the time limit of a merge, which fuel ends long before: nobody waits on the virtual clock.
@@ -39,21 +40,28 @@ type Engine struct {
 
 // Check implements resolver.Engine.
 func (e Engine) Check(l resolver.Limits, module []byte) (resolver.Info, error) {
-	_, info, err := e.ask(callCheck, l, module, nil)
-	return info, err
+	m, err := e.ask(callCheck, l, module, nil)
+	return m.Info, err
 }
 
 // Load implements resolver.Engine.
 func (e Engine) Load(_ context.Context, l resolver.Limits, module, config []byte) (resolver.Merger, resolver.Info, error) {
-	number, info, err := e.ask(callLoad, l, module, config)
+	m, err := e.ask(callLoad, l, module, config)
 	if err != nil {
-		return nil, info, err
+		return nil, m.Info, err
 	}
-	return away{e, number}, info, nil
+	return away{e, m}, m.Info, nil
+}
+
+// loaded is the server's response to a check or a load.
+type loaded struct {
+	Number      uint64
+	Info        resolver.Info
+	Description resolver.Description
 }
 
 // ask makes a call about a module.
-func (e Engine) ask(kind byte, l resolver.Limits, module, config []byte) (uint64, resolver.Info, error) {
+func (e Engine) ask(kind byte, l resolver.Limits, module, config []byte) (loaded, error) {
 	call := []byte{kind}
 	for _, n := range []uint64{l.MemoryBytes, uint64(l.ModuleBytes), uint64(l.OutputBytes), uint64(l.CallDepth), l.Fuel} {
 		call = binary.AppendUvarint(call, n)
@@ -61,28 +69,43 @@ func (e Engine) ask(kind byte, l resolver.Limits, module, config []byte) (uint64
 	call = appendBytes(appendBytes(call, module), config)
 	d := decoder{rest: e.Call(call)}
 	err := d.failure()
-	number, about := d.uint(), d.bytes()
-	var info resolver.Info
-	if !d.end() || json.Unmarshal(about, &info) != nil {
-		return 0, info, broken()
+	about := d.bytes()
+	var m loaded
+	if !d.end() || json.Unmarshal(about, &m) != nil {
+		return loaded{}, broken()
 	}
-	return number, info, err
+	return m, err
 }
 
 // away is one module, by its number on the other side.
 type away struct {
 	engine Engine
-	number uint64
+	module loaded
 }
+
+// Description implements resolver.Updater.
+func (m away) Description() resolver.Description { return m.module.Description }
 
 // Close implements resolver.Merger. The other side keeps modules until all simulations are over.
 func (away) Close(context.Context) error { return nil }
 
 // Merge implements resolver.Merger. Time does not pass meanwhile, so ctx cannot end.
 func (m away) Merge(_ context.Context, req resolver.Request, maxOutputBytes int) (resolver.Response, resolver.Outcome, error) {
-	call := binary.AppendUvarint([]byte{callMerge}, m.number)
-	call = binary.AppendUvarint(call, uint64(max(maxOutputBytes, 0)))
-	d := decoder{rest: m.engine.Call(frame.AppendRequest(call, req))}
+	return m.send(frame.AppendRequest(m.header(callMerge, maxOutputBytes), req))
+}
+
+// Update implements resolver.Updater.
+func (m away) Update(_ context.Context, req resolver.UpdateRequest, maxOutputBytes int) (resolver.Response, resolver.Outcome, error) {
+	return m.send(frame.AppendUpdate(m.header(callUpdate, maxOutputBytes), req))
+}
+
+func (m away) header(kind byte, maxOutputBytes int) []byte {
+	call := binary.AppendUvarint([]byte{kind}, m.module.Number)
+	return binary.AppendUvarint(call, uint64(max(maxOutputBytes, 0)))
+}
+
+func (m away) send(call []byte) (resolver.Response, resolver.Outcome, error) {
+	d := decoder{rest: m.engine.Call(call)}
 	err := d.failure()
 	r := resolver.Response{Status: resolver.Status(d.uint()), ContentType: string(d.bytes()), Payload: d.bytes(), Index: int(d.uint())}
 	o := resolver.Outcome{Fuel: d.uint(), MemoryBytes: d.uint()}
@@ -147,22 +170,27 @@ func (s *Server) Answer(ctx context.Context, call []byte) []byte {
 		if !d.end() {
 			return nil
 		}
-		number, info, err := s.load(ctx, l, module, config, call[0] == callCheck)
-		about, e := json.Marshal(info)
-		return appendBytes(binary.AppendUvarint(appendFailure(nil, errors.Join(err, e)), number), about)
+		m, err := s.load(ctx, l, module, config, call[0] == callCheck)
+		about, e := json.Marshal(m)
+		return appendBytes(appendFailure(nil, errors.Join(err, e)), about)
 	case callMerge:
-		number, limit := d.uint(), d.uint()
-		req, err := frame.DecodeRequest(d.rest)
-		m := s.at(number)
-		if d.bad || err != nil || m == nil {
-			return nil
+		m, limit := s.at(d.uint()), int(min(d.uint(), maxCallBytes))
+		if req, err := frame.DecodeRequest(d.rest); err == nil && m != nil {
+			return encodeResult(m.Merge(ctx, req, limit))
 		}
-		r, o, err := m.Merge(ctx, req, int(min(limit, maxCallBytes)))
-		out := binary.AppendUvarint(appendFailure(nil, err), uint64(r.Status))
-		out = binary.AppendUvarint(appendBytes(appendBytes(out, []byte(r.ContentType)), r.Payload), uint64(r.Index))
-		return binary.AppendUvarint(binary.AppendUvarint(out, o.Fuel), o.MemoryBytes)
+	case callUpdate:
+		m, limit := s.at(d.uint()), int(min(d.uint(), maxCallBytes))
+		if req, err := frame.DecodeUpdate(d.rest); err == nil && m != nil {
+			return encodeResult(m.Update(ctx, req, limit))
+		}
 	}
 	return nil
+}
+
+func encodeResult(r resolver.Response, o resolver.Outcome, err error) []byte {
+	out := binary.AppendUvarint(appendFailure(nil, err), uint64(r.Status))
+	out = binary.AppendUvarint(appendBytes(appendBytes(out, []byte(r.ContentType)), r.Payload), uint64(r.Index))
+	return binary.AppendUvarint(binary.AppendUvarint(out, o.Fuel), o.MemoryBytes)
 }
 
 func (s *Server) at(number uint64) *resolver.Module {
@@ -174,32 +202,32 @@ func (s *Server) at(number uint64) *resolver.Module {
 	return s.mu.modules[number]
 }
 
-func (s *Server) load(ctx context.Context, l resolver.Limits, module, config []byte, checkOnly bool) (uint64, resolver.Info, error) {
+func (s *Server) load(ctx context.Context, l resolver.Limits, module, config []byte, checkOnly bool) (loaded, error) {
 	if checkOnly {
 		info, err := resolver.Check(module, l)
-		return 0, info, err
+		return loaded{Info: info}, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k := key{l, resolver.Identity(module, config)}
 	if n, ok := s.mu.known[k]; ok {
-		return n, s.mu.modules[n].Info(), nil
+		return loaded{n, s.mu.modules[n].Info(), s.mu.modules[n].Description()}, nil
 	}
 	r := s.mu.runtimes[l]
 	if r == nil {
 		var err error
 		if r, err = resolver.New(resolver.Options{Limits: l, Logger: s.log}); err != nil {
-			return 0, resolver.Info{}, &resolver.Error{Code: resolver.CodeInternal, Err: err}
+			return loaded{}, &resolver.Error{Code: resolver.CodeInternal, Err: err}
 		}
 		s.mu.runtimes[l] = r
 	}
 	m, err := r.Load(ctx, module, config)
 	if err != nil {
-		return 0, resolver.Info{}, err
+		return loaded{}, err
 	}
 	n := uint64(len(s.mu.modules))
 	s.mu.modules, s.mu.known[k] = append(s.mu.modules, m), n
-	return n, m.Info(), nil
+	return loaded{n, m.Info(), m.Description()}, nil
 }
 
 // appendFailure appends an error: a code, empty if there is none, and a text.

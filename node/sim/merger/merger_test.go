@@ -89,12 +89,12 @@ func TestBrokenAnswers(t *testing.T) {
 		if _, _, err := e.Load(t.Context(), resolver.DefaultLimits(), nil, nil); resolver.CodeOf(err) != resolver.CodeInternal {
 			t.Errorf("load, answered %v: %v", answer, err)
 		}
-		if _, _, err := (away{e, 0}).Merge(t.Context(), resolver.Request{}, 1); resolver.CodeOf(err) != resolver.CodeInternal {
+		if _, _, err := (away{e, loaded{}}).Merge(t.Context(), resolver.Request{}, 1); resolver.CodeOf(err) != resolver.CodeInternal {
 			t.Errorf("merge, answered %v: %v", answer, err)
 		}
 	}
 	var failed *resolver.Error
-	e := Engine{Call: func([]byte) []byte { return append(appendFailure(nil, errors.New("x")), 0, 2, '{', '}') }}
+	e := Engine{Call: func([]byte) []byte { return append(appendFailure(nil, errors.New("x")), 2, '{', '}') }}
 	if _, _, err := e.Load(t.Context(), resolver.DefaultLimits(), nil, nil); !errors.As(err, &failed) || failed.Message != "x" {
 		t.Errorf("%v", err)
 	}
@@ -110,7 +110,7 @@ func FuzzAnswer(f *testing.F) {
 	if err == nil {
 		f.Fatalf("an empty module is loaded: %v", m)
 	}
-	_, _, err = (away{record, 0}).Merge(f.Context(), resolver.Request{Siblings: []resolver.Sibling{{Value: []byte("a")}}}, 1)
+	_, _, err = (away{record, loaded{}}).Merge(f.Context(), resolver.Request{Siblings: []resolver.Sibling{{Value: []byte("a")}}}, 1)
 	if err == nil {
 		f.Fatal("a merge with no module")
 	}

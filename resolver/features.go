@@ -1,0 +1,108 @@
+package resolver
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"dynamo/resolver/internal/section"
+	"dynamo/resolver/wasi"
+)
+
+// Features is a set of optional abilities of a module, as returned by dynamo_features_v1.
+type Features uint32
+
+// The features. Unknown bits are ignored.
+const (
+	// FeatureUpdate means that dynamo_update_v1 is usable.
+	FeatureUpdate Features = 1 << iota
+	// FeatureMergesDeletes means that a merge with an ancestor accepts a deleted sibling.
+	FeatureMergesDeletes
+	// FeatureIgnoresAncestor means that the module merges correctly without an ancestor.
+	FeatureIgnoresAncestor
+	// FeatureFieldByField means that values are JSON documents whose fields merge independently.
+	// The law check then compares the effect of concurrent operations for each field separately.
+	FeatureFieldByField
+)
+
+// Description is what a module declares about itself once it is configured.
+type Description struct {
+	Features Features
+	// Samples is the result of dynamo_samples_v1. Package laws decodes it.
+	Samples []byte
+	// Operations is the result of dynamo_operations_v1, or else the custom section
+	// dynamo.operations. Package laws decodes it.
+	Operations []byte
+}
+
+// Description returns what the module declared when it was loaded. Callers must not modify it.
+func (m *Module) Description() Description { return m.description }
+
+// HasUpdate reports whether the module has an update function.
+func (m *Module) HasUpdate() bool { return m.description.Features&FeatureUpdate != 0 }
+
+// IgnoresAncestor reports whether the module should always be called without an ancestor.
+func (m *Module) IgnoresAncestor() bool { return m.description.Features&FeatureIgnoresAncestor != 0 }
+
+// MergesDeletes reports whether a merge with an ancestor accepts a deleted sibling. WantsDeleted
+// implies it.
+func (m *Module) MergesDeletes() bool {
+	return m.info.WantsDeleted || m.description.Features&FeatureMergesDeletes != 0
+}
+
+// hasExport reports whether the module is in function form and has the named export.
+func (m *Module) hasExport(name string) bool {
+	return m.info.ABI == ABIFunction && slices.Contains(m.info.Exports, name)
+}
+
+// describe sets m.description. It starts the module only if it has a configuration to validate or
+// an export to call.
+func (m *Module) describe(ctx context.Context, module []byte) error {
+	operations, err := section.Get(module, section.Operations)
+	if err != nil {
+		return &Error{Code: CodeMalformed, Err: err}
+	}
+	// These are the defaults for a module without the corresponding exports.
+	m.description = Description{Features: FeatureUpdate, Operations: bytes.Clone(operations)}
+	d := &m.description
+	if len(m.config) > 0 || m.hasExport(exportFeatures) || m.hasExport(exportOperations) {
+		if err := m.start(ctx); err != nil {
+			return err
+		}
+	}
+	if !m.hasExport(exportUpdate) {
+		d.Features &^= FeatureUpdate
+	}
+	if m.hasExport(exportIgnoresAncestor) {
+		d.Features |= FeatureIgnoresAncestor
+	}
+	return nil
+}
+
+// query calls the exports through which a started module describes itself.
+func (m *Module) query(ctx context.Context, in *instance, monotonicNs uint64) error {
+	for _, name := range []string{exportFeatures, exportSamples, exportOperations} {
+		if !m.hasExport(name) || name == exportSamples && len(m.config) == 0 {
+			continue
+		}
+		in.begin(ctx, m.runtime.limits, wasi.Options{Seed: m.id[:], MonotonicNs: monotonicNs})
+		result, err := in.run(&entry{name: name}, 0, 0)
+		if err != nil {
+			return failure(&in.turn, name, err)
+		}
+		if name == exportFeatures {
+			m.description.Features = Features(result)
+			continue
+		}
+		b, ok := in.pages.Read(uint32(result>>32), uint32(result))
+		switch {
+		case !ok:
+			return failf(CodeInvalidOutput, "%s: samples outside of memory", name)
+		case name == exportSamples:
+			m.description.Samples = bytes.Clone(b)
+		case len(b) > 0:
+			m.description.Operations = bytes.Clone(b)
+		}
+	}
+	return nil
+}
