@@ -21,7 +21,7 @@ func newKeyspace() *cobra.Command {
 func newKeyspacePut(verb string) *cobra.Command {
 	var r remote
 	var n, rq, wq, maxBytes int
-	var conflict, durability string
+	var conflict, durability, staleWrites string
 	var ancestors bool
 	c := &cobra.Command{
 		Use:   verb + " KEYSPACE",
@@ -43,6 +43,9 @@ func newKeyspacePut(verb string) *cobra.Command {
 			}
 			if durability != "" {
 				change.Durability = &durability
+			}
+			if staleWrites != "" {
+				change.StaleWrites = &staleWrites
 			}
 			if c.Flags().Changed("ancestors") {
 				change.Ancestors = &ancestors
@@ -76,6 +79,7 @@ func newKeyspacePut(verb string) *cobra.Command {
 	f.StringVar(&conflict, "conflict", "", "siblings, lww or resolver")
 	f.StringVar(&durability, "durability", "", "sync or buffered")
 	f.BoolVar(&ancestors, "ancestors", false, "keep what siblings have in common, so that resolvers know what was removed")
+	f.StringVar(&staleWrites, "stale-writes", "", "refuse a write that cannot be merged exactly, or keep it as a sibling: refuse or keep")
 	return c
 }
 

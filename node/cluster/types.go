@@ -88,6 +88,8 @@ type Keyspace struct {
 	// Remembers follows Ancestors once every member can read objects that remember what they were made of. Releases that cannot
 	// do not know this field either.
 	Remembers bool `json:"remembers,omitempty"`
+	// KeepStaleWrites stores a write that cannot be merged exactly as a sibling instead of refusing it.
+	KeepStaleWrites bool `json:"keep_stale_writes,omitempty"`
 	// Dropped says that this generation and its data are gone.
 	Dropped bool `json:"dropped,omitempty"`
 	// Numbers are all N in force while N changes, each with its R and W; nil otherwise. The owners by the first one have all

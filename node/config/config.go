@@ -140,10 +140,18 @@ type Keyspace struct {
 	Durability Durability
 	// MaxValueBytes is the size of the largest value, at most HardMaxValueBytes.
 	MaxValueBytes int
-	// Ancestors asks for the version that all siblings descend from, where the store still has it, for three-way
-	// merges. Stores keep none so far, so it has no effect.
+	// Ancestors keeps the versions that siblings diverged from, for three-way merges.
 	Ancestors bool
+	// KeepStaleWrites is "stale_writes: keep": a write that can no longer be merged exactly is stored
+	// as a sibling instead of being refused.
+	KeepStaleWrites bool
 }
+
+// Values of the keyspace option stale_writes.
+const (
+	StaleWritesRefuse = "refuse"
+	StaleWritesKeep   = "keep"
+)
 
 // Builtin returns the cluster of `dynamo up` without a file: three nodes in three zones on loopback, with their data
 // under dataDir.

@@ -476,10 +476,11 @@ func drawCluster(t *rapid.T) *Cluster {
 		r := draw("keyspace")
 		k := Keyspace{
 			Name: name, N: r.N, R: r.R, W: r.W,
-			Conflict:      Policy(rapid.SampledFrom(policies()).Draw(t, "conflict")),
-			Durability:    Durability(rapid.SampledFrom(durabilities()).Draw(t, "durability")),
-			MaxValueBytes: rapid.IntRange(1, HardMaxValueBytes).Draw(t, "max value bytes"),
-			Ancestors:     rapid.Bool().Draw(t, "ancestors"),
+			Conflict:        Policy(rapid.SampledFrom(policies()).Draw(t, "conflict")),
+			Durability:      Durability(rapid.SampledFrom(durabilities()).Draw(t, "durability")),
+			MaxValueBytes:   rapid.IntRange(1, HardMaxValueBytes).Draw(t, "max value bytes"),
+			Ancestors:       rapid.Bool().Draw(t, "ancestors"),
+			KeepStaleWrites: rapid.Bool().Draw(t, "keep stale writes"),
 		}
 		if k.Conflict == PolicyResolver {
 			k.Resolver = rapid.OneOf(path, rapid.Just("builtin:or-set")).Draw(t, "resolver")
@@ -530,6 +531,9 @@ func render(c *Cluster) []byte {
 	for _, k := range c.Keyspaces {
 		p("  - name: %s\n    n: %d\n    r: %d\n    w: %d\n    conflict: %s\n    durability: %s\n    max_value_bytes: %d\n    ancestors: %t\n",
 			q(k.Name), k.N, k.R, k.W, k.Conflict, k.Durability, k.MaxValueBytes, k.Ancestors)
+		if k.KeepStaleWrites {
+			p("    stale_writes: keep\n")
+		}
 		if k.Resolver != "" {
 			p("    resolver: %s\n", q(k.Resolver))
 		}

@@ -94,6 +94,9 @@ type Limits struct {
 	// HintMaxAge is how long a node tries to deliver a hint before anti-entropy is left to repair its primary. Too
 	// small: nodes return from short absences with more to repair.
 	HintMaxAge time.Duration
+	// HistoryBytes is the disk space for superseded versions that exact merges need, in bytes; 0 means
+	// 10 % of the disk. Too small: writes with an old context get stale_context.
+	HistoryBytes int64
 }
 
 // DefaultLimits returns the limits of a cluster whose file has none.
@@ -185,6 +188,7 @@ func (l *Limits) table() []limit {
 		large("max_inflight_bytes", size, &l.MaxInflightBytes, 1, 1<<40),
 		large("hint_max_bytes", size, &l.HintMaxBytes, 1, 1<<50),
 		lasting("hint_max_age", &l.HintMaxAge, year),
+		large("history_bytes", size, &l.HistoryBytes, 0, 1<<50),
 	}
 }
 

@@ -60,6 +60,10 @@ func keyspaceInfo(v *cluster.View, ks cluster.Keyspace) schema.KeyspaceInfo {
 	info := schema.KeyspaceInfo{
 		Name: ks.Name, N: ks.N, R: ks.R, W: ks.W, Conflict: string(ks.Conflict), Durability: string(ks.Durability),
 		MaxValueBytes: ks.MaxValueBytes, Ancestors: ks.Ancestors, Generation: ks.Generation, Moving: ks.Resizing(),
+		StaleWrites: config.StaleWritesRefuse,
+	}
+	if ks.KeepStaleWrites {
+		info.StaleWrites = config.StaleWritesKeep
 	}
 	if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
 		info.Resolver = hex.EncodeToString(b.SHA256[:])
@@ -99,6 +103,12 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 			return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: "ancestors need all members: " + err.Error(), Retryable: true, Err: err}
 		}
 		ks.Remembers = err == nil // or as soon as all can: see Remember
+	}
+	if s := c.StaleWrites; s != nil {
+		if *s != config.StaleWritesRefuse && *s != config.StaleWritesKeep {
+			return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("stale_writes must be refuse or keep, not %.64q", *s)}
+		}
+		ks.KeepStaleWrites = *s == config.StaleWritesKeep
 	}
 	if c.Conflict != nil {
 		ks.Conflict = config.Policy(*c.Conflict)

@@ -10,6 +10,7 @@ type KeyspaceInfo struct {
 	Durability    string `json:"durability"`
 	MaxValueBytes int    `json:"max_value_bytes"`
 	Ancestors     bool   `json:"ancestors"`
+	StaleWrites   string `json:"stale_writes"`
 	Generation    uint64 `json:"generation"`
 	Resolver      string `json:"resolver_sha256,omitempty"`
 	// Moving says that N has changed, and that copies are on their way to their new owners.
@@ -25,6 +26,8 @@ type KeyspaceChange struct {
 	Durability    *string `json:"durability"`
 	MaxValueBytes *int    `json:"max_value_bytes"`
 	Ancestors     *bool   `json:"ancestors"`
+	// StaleWrites is "refuse" or "keep". It is omitted if nil, because older nodes reject the field.
+	StaleWrites *string `json:"stale_writes,omitempty"`
 }
 
 // KeyspaceCounts are those of a keyspace, or of a part of it.
