@@ -59,7 +59,7 @@ func TestCompletionOffers(t *testing.T) {
 // TestCompletionInShells lets every shell that is there complete a line with its script.
 func TestCompletionInShells(t *testing.T) {
 	n := newNode(t, clusterNames())
-	dir := filepath.Dir(binary(t))
+	dir := filepath.Dir(builder.Binary(t))
 	for shell, script := range map[string]string{
 		"bash": `source /usr/share/bash-completion/bash_completion && source <(dynamo completion bash)
 			compopt() { :; } # only readline may call it

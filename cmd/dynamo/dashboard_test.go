@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 var (
@@ -46,20 +46,20 @@ func TestDashboard(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := newProcesses(t, 4)
-	p.start(p.ids...)
-	p.ready(p.ids...)
-	until(t, time.Minute, "replicas are compared", func() error {
+	p.Start()
+	p.WaitReady()
+	testcluster.Eventually(t, "replicas are compared", func() error {
 		return checkQuery(target{Expr: "dynamo_exchange_clean_timestamp_seconds{}"}, p.exposed("n1"))
 	})
 	p.put("n1", "carts", "broken", "no cart", client.CallOptions{})
 	p.put("n2", "carts", "broken", "none either", client.CallOptions{})
 	p.get("n3", "carts", "broken", client.CallOptions{})
-	p.kill("n4")
+	p.Node("n4").Kill()
 	for i := range 20 {
 		p.put("n1", "notes", fmt.Sprint("hinted-", i), "v", client.CallOptions{})
 	}
 	queries := 0
-	until(t, time.Minute, "every query of the dashboard has its metrics", func() error {
+	testcluster.Eventually(t, "every query of the dashboard has its metrics", func() error {
 		exposed := p.exposed("n1", "n2", "n3")
 		var missing []error
 		queries = 0

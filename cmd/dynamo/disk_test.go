@@ -16,19 +16,20 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 // edit changes the cluster file before any node starts.
 func (p *processes) edit(from, to string) {
 	p.t.Helper()
-	b, err := os.ReadFile(p.file)
+	b, err := os.ReadFile(p.File)
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	if !bytes.Contains(b, []byte(from)) {
 		p.t.Fatalf("no %q in the cluster file", from)
 	}
-	if err := os.WriteFile(p.file, bytes.Replace(b, []byte(from), []byte(to), 1), 0o600); err != nil {
+	if err := os.WriteFile(p.File, bytes.Replace(b, []byte(from), []byte(to), 1), 0o600); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -36,7 +37,7 @@ func (p *processes) edit(from, to string) {
 // smallDisk mounts a small file system for a node's data. Where that is not allowed it says false.
 func (p *processes) smallDisk(id, size string) (dir string, ok bool) {
 	p.t.Helper()
-	dir = filepath.Join(filepath.Dir(p.file), "data", id)
+	dir = p.Node(id).DataDir
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		p.t.Fatal(err)
 	}
@@ -45,9 +46,7 @@ func (p *processes) smallDisk(id, size string) (dir string, ok bool) {
 		return dir, false
 	}
 	p.t.Cleanup(func() {
-		if p.running[id] != nil {
-			p.kill(id)
-		}
+		p.Node(id).Kill()
 		if err := syscall.Unmount(dir, 0); err != nil {
 			p.t.Error(err)
 		}
@@ -100,7 +99,7 @@ func filler(t *testing.T, dir string, leave int64) (remove func()) {
 
 func (p *processes) metric(id, name string) string {
 	p.t.Helper()
-	r, err := p.via(id).Do(p.t.Context(), client.Request{Method: http.MethodGet, Path: "/metrics"})
+	r, err := p.Client(id).Do(p.t.Context(), client.Request{Method: http.MethodGet, Path: "/metrics"})
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -121,7 +120,7 @@ func isDiskFull(err error) bool {
 func (p *processes) once(id, key string, o client.CallOptions) error {
 	ctx, cancel := context.WithTimeout(p.t.Context(), 3*time.Second)
 	defer cancel()
-	_, err := p.via(id).Put(ctx, "notes", key, []byte("v"), o)
+	_, err := p.Client(id).Put(ctx, "notes", key, []byte("v"), o)
 	return err
 }
 
@@ -131,22 +130,22 @@ func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
 	dir, small := p.smallDisk("n1", "256m") // two logs of 35 MiB each are preallocated
-	limits := "limits: {min_free_bytes: 16MiB, min_free_percent: 50}\n"
+	limits := map[string]string{"min_free_bytes": "16MiB", "min_free_percent": "50"}
 	leave := int64(12 << 20)
 	if !small {
 		// The disk that the test runs on is full for a node that is told to leave nearly all of it free.
 		mark := min(free(t, dir)-4<<30, total(t, dir)/100*50)
-		limits = fmt.Sprintf("limits: {min_free_bytes: %d, min_free_percent: 50}\n", mark)
+		limits["min_free_bytes"] = fmt.Sprint(mark)
 		leave = mark - 1<<30
 	}
-	p.edit("keyspaces:", limits+"keyspaces:")
-	p.start(p.ids...)
-	p.ready(p.ids...)
+	p.setLimits(limits)
+	p.Start()
+	p.WaitReady()
 	for i := range 30 {
-		p.put(p.ids[i%3], "notes", fmt.Sprint("before", i), "v", client.CallOptions{})
+		p.put(p.IDs()[i%3], "notes", fmt.Sprint("before", i), "v", client.CallOptions{})
 	}
 	remove := filler(t, dir, leave)
-	until(t, 5*time.Second, "n1 shows that its disk is full", func() error {
+	testcluster.Eventually(t, "n1 shows that its disk is full", func() error {
 		if v := p.metric("n1", "disk_full"); v != "1" {
 			return fmt.Errorf("disk_full is %q", v)
 		}
@@ -155,7 +154,7 @@ func TestFullDisk(t *testing.T) {
 	if small {
 		p.worksAround(t)
 	} else {
-		until(t, 5*time.Second, "507 with every disk full", func() error {
+		testcluster.Eventually(t, "507 with every disk full", func() error {
 			if err := p.once("n1", "all are full", client.CallOptions{}); !isDiskFull(err) {
 				return fmt.Errorf("answer: %v", err)
 			}
@@ -164,11 +163,10 @@ func TestFullDisk(t *testing.T) {
 	}
 	remove()
 	attempts := 0
-	took := until(t, 10*time.Second, "n1 takes writes", func() error {
+	testcluster.Eventually(t, "n1 takes writes", func() error {
 		attempts++ // another key each time: what W=all refuses may be on the others, as a sibling of the next
 		return p.once("n1", fmt.Sprint("after", attempts), client.CallOptions{W: "all"})
 	})
-	t.Logf("all replicas take writes %v after there was space", took)
 	if v := p.metric("n1", "disk_full"); v != "0" {
 		t.Errorf("n1 took a write with disk_full %q", v)
 	}
@@ -176,23 +174,21 @@ func TestFullDisk(t *testing.T) {
 		if !small {
 			break // nothing was written while all disks were full
 		}
-		until(t, 10*time.Second, "all replicas have what was written meanwhile", func() error {
-			v, err := p.via("n1").Get(t.Context(), "notes", fmt.Sprint("during", i), client.CallOptions{R: "all"})
+		testcluster.Eventually(t, "all replicas have what was written meanwhile", func() error {
+			v, err := p.Client("n1").Get(t.Context(), "notes", fmt.Sprint("during", i), client.CallOptions{R: "all"})
 			if err == nil && string(v.Bytes) != "v" {
 				err = fmt.Errorf("%+v", v)
 			}
 			return err
 		})
 	}
-	if err := p.stop("n1"); err != nil {
-		t.Errorf("n1 did not stop in good order: %v", err)
-	}
+	p.Stop("n1")
 }
 
 // worksAround is what a cluster does while the disk of n1 is full.
 func (p *processes) worksAround(t *testing.T) {
 	for i := range 30 {
-		p.put(p.ids[i%3], "notes", fmt.Sprint("during", i), "v", client.CallOptions{})
+		p.put(p.IDs()[i%3], "notes", fmt.Sprint("during", i), "v", client.CallOptions{})
 	}
 	for i := range 30 {
 		if v := p.get("n1", "notes", fmt.Sprint("before", i), client.CallOptions{R: "all"}); string(v.Bytes) != "v" {
@@ -205,7 +201,7 @@ func (p *processes) worksAround(t *testing.T) {
 	if p.metric("n1", "disk_full_refused_total") == "0" {
 		t.Error("n1 refused nothing")
 	}
-	r, err := http.Get(p.urls["n1"] + "/readyz")
+	r, err := http.Get(p.Node("n1").URL() + "/readyz")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,14 +211,14 @@ func (p *processes) worksAround(t *testing.T) {
 	// With nobody to turn to, the client hears the reason.
 	attempts := 0
 	p.cut("n1", "n2", "n3")
-	until(t, 10*time.Second, "507 from a full node that is alone", func() error {
+	testcluster.Eventually(t, "507 from a full node that is alone", func() error {
 		if err := p.once("n1", "alone", client.CallOptions{W: "1"}); !isDiskFull(err) {
 			return fmt.Errorf("answer: %v", err)
 		}
 		return nil
 	})
 	p.cut("n1")
-	until(t, 10*time.Second, "n1 finds the others again", func() error {
+	testcluster.Eventually(t, "n1 finds the others again", func() error {
 		attempts++
 		return p.once("n1", fmt.Sprint("again", attempts), client.CallOptions{})
 	})
@@ -232,86 +228,42 @@ func (p *processes) worksAround(t *testing.T) {
 // have acknowledged what is not there after the restart.
 func TestLogWithoutSpace(t *testing.T) {
 	t.Parallel()
-	p := newProcesses(t, 3)
+	p := newProcesses(t, 1)
 	dir, small := p.smallDisk("n1", "24m")
 	if !small {
-		t.Log("a limit on the size of files stands in for it: the log fails all the same")
+		// A file size limit of 8 MiB (16 MiB if the shell counts in KiB) also makes the log fail.
+		p.Node("n1").Command = afterShell("ulimit -f 16384 && trap '' XFSZ")
 	}
-	p.edit("keyspaces:", "limits: {min_free_bytes: 0}\nkeyspaces:")
-	p.edit("n: 3, r: 2, w: 2", "n: 1, r: 1, w: 1")
-	p.solo("n1")
-	if small {
-		p.start("n1")
-	} else {
-		p.startLimited("n1")
-	}
-	p.ready("n1")
+	p.setLimits(map[string]string{"min_free_bytes": "0"})
+	p.Start("n1")
+	p.WaitReady("n1")
 	if small {
 		filler(t, dir, 2<<20)
 	}
 	p.stopsLoudly(t)
 }
 
-// solo leaves only one node in the cluster file.
-func (p *processes) solo(id string) {
-	p.t.Helper()
-	b, err := os.ReadFile(p.file)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	var out []string
-	for line := range strings.SplitSeq(string(b), "\n") {
-		if !strings.HasPrefix(line, "  - {id:") || strings.Contains(line, "{id: "+id+",") {
-			out = append(out, line)
-		}
-	}
-	if err := os.WriteFile(p.file, []byte(strings.Join(out, "\n")), 0o600); err != nil {
-		p.t.Fatal(err)
-	}
-}
-
-// startLimited starts a node whose files may not grow beyond 8 MiB, or 16 where the shell counts in KiB.
-func (p *processes) startLimited(id string) {
-	p.t.Helper()
-	p.logs[id] = &lockedBuffer{}
-	c := exec.Command("sh", "-c", `ulimit -f 16384; trap '' XFSZ; exec "$0" serve -f "$1" --node "$2"`, p.binary, p.file, id)
-	c.Stderr = p.logs[id]
-	if err := c.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	p.running[id] = c
-}
-
 func (p *processes) stopsLoudly(t *testing.T) {
-	c := p.running["n1"]
-	ended := make(chan error, 1)
-	go func() { ended <- c.Wait() }()
+	n := p.Node("n1")
 	acked := map[string]bool{}
 	value := bytes.Repeat([]byte("x"), 32<<10)
-	limit := time.NewTimer(60 * time.Second)
-	defer limit.Stop()
-	var err error
-	for i, up := 0, true; up; i++ {
-		select {
-		case err = <-ended:
-			up = false
-		case <-limit.C:
-			t.Fatal("the node neither stops nor fails")
-		default:
-			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-			key := fmt.Sprint("k", i)
-			if _, err := p.via("n1").Put(ctx, "notes", key, value, client.CallOptions{}); err == nil {
-				acked[key] = true
-			}
-			cancel()
+	ctx, cancel := context.WithTimeout(t.Context(), testcluster.Timeout)
+	defer cancel()
+	for i := 0; n.Running(); i++ {
+		if ctx.Err() != nil {
+			t.Fatal("the node is still running")
+		}
+		key := fmt.Sprint("k", i)
+		if _, err := p.Client("n1").Put(ctx, "notes", key, value, client.CallOptions{}); err == nil {
+			acked[key] = true
 		}
 	}
-	delete(p.running, "n1")
+	err := n.Wait()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() == 0 {
 		t.Fatalf("the process ended with %v", err)
 	}
-	log := p.logs["n1"].String()
+	log := p.Node("n1").Output()
 	if !strings.Contains(log, "no space left on device") && !strings.Contains(log, "file too large") {
 		t.Errorf("nothing says why: %s", log)
 	}
@@ -319,9 +271,10 @@ func (p *processes) stopsLoudly(t *testing.T) {
 	if len(acked) == 0 {
 		t.Error("nothing was acknowledged: this test shows nothing")
 	}
-	_ = os.Remove(filepath.Join(filepath.Dir(p.file), "data", "n1", "filler")) // there is none without a small disk
-	p.start("n1")
-	p.ready("n1")
+	_ = os.Remove(filepath.Join(n.DataDir, "filler")) // there is none without a small disk
+	n.Command = exec.Command
+	p.Start("n1")
+	p.WaitReady("n1")
 	for key := range acked {
 		if v := p.get("n1", "notes", key, client.CallOptions{}); !bytes.Equal(v.Bytes, value) {
 			t.Errorf("%s was acknowledged, and is %d bytes after the restart", key, len(v.Bytes))
@@ -333,13 +286,11 @@ func (p *processes) stopsLoudly(t *testing.T) {
 func TestUnusableData(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
-	p.start(p.ids...)
-	p.ready(p.ids...)
+	p.Start()
+	p.WaitReady()
 	p.put("n1", "notes", "k", "v", client.CallOptions{W: "all"})
-	if err := p.stop("n1"); err != nil {
-		t.Fatal(err)
-	}
-	data := filepath.Join(filepath.Dir(p.file), "data", "n1")
+	p.Stop("n1")
+	data := p.Node("n1").DataDir
 	tables, err := filepath.Glob(filepath.Join(data, "db", "*.sst"))
 	if err != nil || len(tables) == 0 {
 		t.Fatal(tables, err)
@@ -347,7 +298,7 @@ func TestUnusableData(t *testing.T) {
 	if err := os.Truncate(tables[0], 10); err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.Command(p.binary, "serve", "-f", p.file, "--node", "n1", "--log-level", "error").CombinedOutput()
+	out, err := exec.Command(p.Binary, "serve", "-f", p.File, "--node", "n1", "--log-level", "error").CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 {
 		t.Errorf("the process ended with %v", err)
@@ -362,8 +313,10 @@ func TestUnusableData(t *testing.T) {
 	if said != 1 {
 		t.Errorf("the node said:\n%s", out)
 	}
-	p.startWith("n1", "--reset-unusable-data")
-	p.ready("n1")
+	if err := p.Node("n1").Start("--reset-unusable-data"); err != nil {
+		t.Fatal(err)
+	}
+	p.WaitReady("n1")
 	aside, err := filepath.Glob(filepath.Join(data, "db.unusable-*", filepath.Base(tables[0])))
 	if err != nil || len(aside) != 1 {
 		t.Errorf("kept %q, %v", aside, err)
@@ -378,18 +331,19 @@ func TestUnusableData(t *testing.T) {
 func TestRestoredSnapshot(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
-	p.start(p.ids...)
-	p.ready(p.ids...)
+	p.Start()
+	p.WaitReady()
 	p.put("n1", "default", "k", "old", client.CallOptions{})
-	data := filepath.Join(filepath.Dir(p.file), "data", "n3")
+	data := p.Node("n3").DataDir
 	snapshot := filepath.Join(t.TempDir(), "n3")
 	restart := func(change func() error) {
 		t.Helper()
-		if err := errors.Join(p.stop("n3"), change()); err != nil {
+		p.Stop("n3")
+		if err := change(); err != nil {
 			t.Fatal(err)
 		}
-		p.start("n3")
-		p.ready("n3")
+		p.Start("n3")
+		p.WaitReady("n3")
 	}
 	restart(func() error { return os.CopyFS(snapshot, os.DirFS(data)) })
 	p.put("n1", "default", "k", "new", client.CallOptions{})
@@ -397,7 +351,7 @@ func TestRestoredSnapshot(t *testing.T) {
 	if v := p.get("n3", "default", "k", client.CallOptions{}); string(v.Bytes) != "new" {
 		t.Errorf("n3 answers %q", v.Bytes)
 	}
-	if log := p.logs["n3"].String(); !strings.Contains(log, "new identity") {
+	if log := p.Node("n3").Output(); !strings.Contains(log, "new identity") {
 		t.Error("the restored disk goes on under its old identity")
 	}
 }
@@ -407,20 +361,20 @@ func TestRestoredSnapshot(t *testing.T) {
 func TestDeletesMakeRoom(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
-	for _, id := range p.ids {
+	for _, id := range p.IDs() {
 		if _, small := p.smallDisk(id, "448m"); !small {
 			t.Skip("SKIPPED: small disks need root")
 		}
 	}
-	p.edit("keyspaces:", "limits: {min_free_bytes: 48MiB, min_free_percent: 50}\nkeyspaces:")
-	p.start(p.ids...)
-	p.ready(p.ids...)
+	p.setLimits(map[string]string{"min_free_bytes": "48MiB", "min_free_percent": "50"})
+	p.Start()
+	p.WaitReady()
 	value, contexts := make([]byte, 1<<20), map[string]string{}
 	random := rand.NewChaCha8([32]byte{1}) // the database compresses what repeats
 	for i := 0; ; i++ {
 		_, _ = random.Read(value) // it never fails
 		key := fmt.Sprint("big", i)
-		token, err := p.via(p.ids[i%3]).Put(t.Context(), "default", key, value, client.CallOptions{W: "all", Timeout: 10 * time.Second})
+		token, err := p.Client(p.IDs()[i%3]).Put(t.Context(), "default", key, value, client.CallOptions{W: "all"})
 		if err != nil {
 			t.Logf("after %d MiB: %v", i, err)
 			break
@@ -430,15 +384,14 @@ func TestDeletesMakeRoom(t *testing.T) {
 		}
 	}
 	for key, token := range contexts {
-		if _, err := p.via("n1").Delete(t.Context(), "default", key, client.CallOptions{Context: token, Timeout: 10 * time.Second}); err != nil {
+		if _, err := p.Client("n1").Delete(t.Context(), "default", key, client.CallOptions{Context: token}); err != nil {
 			t.Fatalf("delete %s: %v", key, err)
 		}
 	}
 	attempts := 0
-	took := until(t, time.Minute, "all replicas take writes", func() error {
+	testcluster.Eventually(t, "all replicas take writes", func() error {
 		attempts++
-		_, err := p.via("n1").Put(t.Context(), "default", fmt.Sprint("after", attempts), value, client.CallOptions{W: "all"})
+		_, err := p.Client("n1").Put(t.Context(), "default", fmt.Sprint("after", attempts), value, client.CallOptions{W: "all"})
 		return err
 	})
-	t.Logf("all replicas take writes %v after the last delete", took)
 }

@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"dynamo/tests/testcluster"
 )
 
 // TestIdleConnectionsLeaveFilesToTheDisk: clients that only connect cannot take the files from the database, also where the limit that
@@ -18,18 +17,13 @@ func TestIdleConnectionsLeaveFilesToTheDisk(t *testing.T) {
 	t.Parallel()
 	const files, mib = 256, 80
 	p := newProcesses(t, 1)
-	p.edit("{n: 3, r: 2, w: 2}", "{n: 1, r: 1, w: 1}")
-	p.edit("nodes:", "limits: {max_connections: 5000}\nnodes:")
-	limited := filepath.Join(filepath.Dir(p.file), "limited")
-	if err := os.WriteFile(limited, fmt.Appendf(nil, "#!/bin/sh\nulimit -n %d && exec '%s' \"$@\"\n", files, p.binary), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	p.binary = limited
-	p.start("n1")
-	p.ready("n1")
-	c := &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{MaxConnsPerHost: 1}}
+	p.setLimits(map[string]string{"max_connections": "5000"})
+	p.Node("n1").Command = afterShell(fmt.Sprint("ulimit -n ", files))
+	p.Start("n1")
+	p.WaitReady("n1")
+	c := &http.Client{Timeout: testcluster.Timeout, Transport: &http.Transport{MaxConnsPerHost: 1}}
 	put := func(i int) error {
-		req, err := http.NewRequest(http.MethodPut, fmt.Sprintf("%s/v1/kv/notes/k%d?timeout=10s", p.urls["n1"], i), bytes.NewReader(make([]byte, 1<<20)))
+		req, err := http.NewRequest(http.MethodPut, fmt.Sprintf("%s/v1/kv/notes/k%d", p.Node("n1").URL(), i), bytes.NewReader(make([]byte, 1<<20)))
 		if err != nil {
 			return err
 		}
@@ -52,7 +46,7 @@ func TestIdleConnectionsLeaveFilesToTheDisk(t *testing.T) {
 		}
 	}()
 	for range files {
-		nc, err := net.DialTimeout("tcp", strings.TrimPrefix(p.urls["n1"], "http://"), time.Second)
+		nc, err := net.DialTimeout("tcp", p.Node("n1").HTTP, testcluster.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,10 +57,8 @@ func TestIdleConnectionsLeaveFilesToTheDisk(t *testing.T) {
 			t.Fatalf("value %d: %v", i, err)
 		}
 	}
-	if log := p.logs["n1"].String(); strings.Contains(log, "too many open files") || !strings.Contains(log, "max_connections") {
+	if log := p.Node("n1").Output(); strings.Contains(log, "too many open files") || !strings.Contains(log, "max_connections") {
 		t.Error("the log has no word on max_connections, or the node has run out of files")
 	}
-	if err := p.stop("n1"); err != nil {
-		t.Error(err)
-	}
+	p.Stop("n1")
 }

@@ -15,17 +15,19 @@ import (
 func TestStopOnFullDisk(t *testing.T) {
 	t.Parallel()
 	const values = 10
-	for name, limits := range map[string]string{"guarded": "min_free_bytes: 16MiB, min_free_percent: 50", "not guarded": "min_free_bytes: 0"} {
+	for name, limits := range map[string]map[string]string{
+		"guarded":     {"min_free_bytes": "16MiB", "min_free_percent": "50"},
+		"not guarded": {"min_free_bytes": "0"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			p := newProcesses(t, 1)
-			p.edit("{n: 3, r: 2, w: 2}", "{n: 1, r: 1, w: 1}")
-			p.edit("keyspaces:", "limits: {"+limits+"}\nkeyspaces:")
+			p.setLimits(limits)
 			dir, small := p.smallDisk("n1", "200m")
 			if !small {
 				t.Skip("this needs a disk that can be filled")
 			}
-			p.start("n1")
-			p.ready("n1")
+			p.Start("n1")
+			p.WaitReady("n1")
 			random := rand.NewChaCha8([32]byte{1})
 			value := make([]byte, 1<<20) // a table takes as much as the log
 			_, _ = random.Read(value)
@@ -34,21 +36,19 @@ func TestStopOnFullDisk(t *testing.T) {
 			}
 			remove := filler(t, dir, 0)
 			began := time.Now()
-			if err := p.stop("n1"); err != nil {
-				t.Errorf("the node did not stop gracefully: %v", err)
-			}
+			p.Stop("n1")
 			if took := time.Since(began); took > stopTimeout/2 {
 				t.Errorf("the node stopped after %v", took)
 			}
 			remove()
-			p.start("n1")
-			p.ready("n1")
+			p.Start("n1")
+			p.WaitReady("n1")
 			for i := range values {
 				if v := p.get("n1", "notes", fmt.Sprint("k", i), client.CallOptions{}); string(v.Bytes) != string(value) {
 					t.Errorf("k%d has %d bytes after the restart", i, len(v.Bytes))
 				}
 			}
-			if log := p.logs["n1"].String(); !strings.Contains(log, "clean=true") {
+			if log := p.Node("n1").Output(); !strings.Contains(log, "clean=true") {
 				t.Error("the stop does not count as a clean one")
 			}
 		})

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"dynamo/resolver/hostile"
-	"dynamo/tests/ports"
+	"dynamo/tests/testcluster"
 )
 
 // victim is a node, a process of its own, that all attacks are made upon.
@@ -37,21 +37,16 @@ const (
 func newVictim(t *testing.T) victim {
 	t.Helper()
 	p := newProcesses(t, 1)
-	addresses := ports.Free(t, 3)
-	p.urls["n1"] = "http://" + addresses[0]
-	var file strings.Builder
-	fmt.Fprintf(&file, "cluster: victim\npartitions: 16\nreplication: {n: 1, r: 1, w: 1}\nnodes:\n  - {id: n1, http: '%s', peer: '%s', gossip: '%s', data: data}\n", addresses[0], addresses[1], addresses[2])
-	file.WriteString("limits: {resolver_fuel: 10_000_000}\n") // a fifth, which most attacks use up; package resolver tests the default
-	file.WriteString("keyspaces:\n")
+	var keyspaces strings.Builder
 	for i := range attackers {
-		fmt.Fprintf(&file, "  - {name: %s, conflict: siblings}\n", keyspaceOf(i))
+		fmt.Fprintf(&keyspaces, "  - {name: %s, conflict: siblings}\n", keyspaceOf(i))
 	}
-	if err := os.WriteFile(p.file, []byte(file.String()), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	p.start("n1")
-	p.ready("n1")
-	return victim{p, p.urls["n1"]}
+	p.YAML = "keyspaces:\n" + keyspaces.String()
+	// Most attacks use all their fuel, so give them a fifth. Package resolver tests the default.
+	p.setLimits(map[string]string{"resolver_fuel": "10_000_000"})
+	p.Start("n1")
+	p.WaitReady("n1")
+	return victim{p, p.Node("n1").URL()}
 }
 
 func keyspaceOf(attacker int) string { return fmt.Sprint("ks", attacker) }
@@ -204,7 +199,7 @@ const mostGrowth = (256 + attackers*(64+48)) << 10
 // killed while hostile modules are active, and boots as soon as ever.
 func TestAttacks(t *testing.T) {
 	v := newVictim(t)
-	pid := v.p.running["n1"].Process.Pid
+	pid := v.p.Node("n1").Pid()
 	var before, after int
 	t.Run("all", func(t *testing.T) {
 		before = peakKB(t, pid)
@@ -228,7 +223,7 @@ func TestAttacks(t *testing.T) {
 	if grown := after - before; grown > mostGrowth {
 		t.Errorf("%d MB of memory more", grown>>10)
 	}
-	if log := v.p.logs["n1"].String(); strings.Contains(log, "panic") || strings.Contains(log, "fatal error") {
+	if log := v.p.Node("n1").Output(); strings.Contains(log, "panic") || strings.Contains(log, "fatal error") {
 		t.Errorf("the node panicked: %s", log)
 	}
 	t.Run("checked", v.checked)
@@ -275,10 +270,10 @@ func (v victim) restart(t *testing.T) {
 			}
 		}
 	}
-	v.p.kill("n1")
-	v.p.start("n1")
+	v.p.Node("n1").Kill()
+	v.p.Start("n1")
 	begin := time.Now()
-	v.p.ready("n1")
+	v.p.WaitReady("n1")
 	if took := time.Since(begin); took > 5*time.Second {
 		t.Errorf("ready after %v", took)
 	} else {
@@ -290,7 +285,7 @@ func (v victim) restart(t *testing.T) {
 		if i == 2 {
 			want = http.StatusOK
 		}
-		until(t, 10*time.Second, "the read after the restart", func() error {
+		testcluster.Eventually(t, "the read after the restart", func() error {
 			if status, _, b := v.do(t, http.MethodGet, path, nil, nil); status != want {
 				return fmt.Errorf("%d %.300s", status, b)
 			}

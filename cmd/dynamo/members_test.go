@@ -9,20 +9,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 // run runs a command of the real binary against one node.
 func (p *processes) run(via string, args ...string) string {
 	p.t.Helper()
 	began := time.Now()
-	out, err := exec.Command(p.binary, append(args, "--endpoint", p.urls[via])...).CombinedOutput()
+	out, err := exec.Command(p.Binary, append(args, "--endpoint", p.Node(via).URL())...).CombinedOutput()
 	if err != nil {
 		p.t.Fatalf("dynamo %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
@@ -32,7 +32,7 @@ func (p *processes) run(via string, args ...string) string {
 
 func (p *processes) page(id, path string) (status int, body string) {
 	p.t.Helper()
-	r, err := http.Get(p.urls[id] + path)
+	r, err := http.Get(p.Node(id).URL() + path)
 	if err != nil {
 		return 0, err.Error()
 	}
@@ -44,25 +44,6 @@ func (p *processes) page(id, path string) (status int, body string) {
 	return r.StatusCode, string(b)
 }
 
-// fileOf writes a file that names some of the nodes only.
-func (p *processes) fileOf(ids ...string) string {
-	p.t.Helper()
-	all, err := os.ReadFile(p.file)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	lines := slices.DeleteFunc(strings.SplitAfter(string(all), "\n"), func(line string) bool {
-		_, node, ok := strings.Cut(line, "- {id: ")
-		id, _, _ := strings.Cut(node, ",")
-		return ok && !slices.Contains(ids, id)
-	})
-	file := filepath.Join(filepath.Dir(p.file), "first.yaml")
-	if err := os.WriteFile(file, []byte(strings.Join(lines, "")), 0o600); err != nil {
-		p.t.Fatal(err)
-	}
-	return file
-}
-
 // reads fails unless a node shows these keys, each with itself as its value.
 func (p *processes) reads(id string, keys []string) {
 	p.t.Helper()
@@ -70,7 +51,7 @@ func (p *processes) reads(id string, keys []string) {
 	for _, key := range keys {
 		fmt.Fprintf(&b, "{\"op\":\"get\",\"key\":%q}\n", key)
 	}
-	resp, err := p.via(id).Do(p.t.Context(), client.Request{Method: http.MethodPost, Path: client.Path("kv", "notes"), Body: b.Bytes()})
+	resp, err := p.Client(id).Do(p.t.Context(), client.Request{Method: http.MethodPost, Path: client.Path("kv", "notes"), Body: b.Bytes()})
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -92,7 +73,7 @@ func (p *processes) writer(via, prefix string) (stop func() []string) {
 	var wg sync.WaitGroup
 	var keys []string
 	done := make(chan struct{})
-	c := p.via(via)
+	c := p.Client(via)
 	wg.Go(func() {
 		for i := 0; len(keys) < 450; i++ {
 			select {
@@ -120,15 +101,14 @@ func (p *processes) writer(via, prefix string) (stop func() []string) {
 func TestMembersChange(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 5)
-	all := p.file
-	p.file = p.fileOf("n1", "n2", "n3")
-	p.start("n1", "n2", "n3")
-	p.ready("n1", "n2", "n3")
+	p.WriteFile("n1", "n2", "n3")
+	p.Start("n1", "n2", "n3")
+	p.WaitReady("n1", "n2", "n3")
 	stop := p.writer("n2", "before-")
-	p.file = all
-	p.start("n4", "n5")
+	p.WriteFile()
+	p.Start("n4", "n5")
 	for _, id := range []string{"n4", "n5"} {
-		until(t, 10*time.Second, id+" says that it waits", func() error {
+		testcluster.Eventually(t, id+" says that it waits", func() error {
 			if status, body := p.page(id, "/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(body, "dynamo cluster join") {
 				return fmt.Errorf("%d %s", status, body)
 			}
@@ -138,10 +118,10 @@ func TestMembersChange(t *testing.T) {
 	keys := stop()
 
 	stop = p.writer("n2", "joining-")
-	if out := p.run("n3", "cluster", "join", "n4", "-f", all, "--yes", "--wait"); !strings.Contains(out, "join n4: ") || !strings.Contains(out, "n4 up") {
+	if out := p.run("n3", "cluster", "join", "n4", "-f", p.File, "--yes", "--wait"); !strings.Contains(out, "join n4: ") || !strings.Contains(out, "n4 up") {
 		t.Errorf("%s", out)
 	}
-	p.ready("n4")
+	p.WaitReady("n4")
 	p.reads("n4", keys)
 	p.run("n4", "cluster", "leave", "n1", "--yes", "--wait")
 	keys = append(keys, stop()...)
@@ -152,19 +132,17 @@ func TestMembersChange(t *testing.T) {
 	if _, metrics := p.page("n1", "/metrics"); !strings.Contains(metrics, "\ndynamo_store_keys 0\n") {
 		t.Error("the node that left keeps copies")
 	}
-	until(t, 10*time.Second, "the node that left says so", func() error {
+	testcluster.Eventually(t, "the node that left says so", func() error {
 		if status, body := p.page("n1", "/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(body, "removed") {
 			return fmt.Errorf("%d %s", status, body)
 		}
 		return nil
 	})
-	if err := p.stop("n1"); err != nil {
-		t.Error(err)
-	}
+	p.Stop("n1")
 
-	p.kill("n3")
-	p.run("n2", "cluster", "replace", "n3", "n5", "-f", all, "--yes", "--wait")
-	p.ready("n5")
+	p.Node("n3").Kill()
+	p.run("n2", "cluster", "replace", "n3", "n5", "-f", p.File, "--yes", "--wait")
+	p.WaitReady("n5")
 	for _, id := range []string{"n2", "n4", "n5"} {
 		p.reads(id, keys)
 	}
@@ -178,18 +156,18 @@ func TestMembersChange(t *testing.T) {
 func TestCopiesChange(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
-	p.start(p.ids...)
-	p.ready(p.ids...)
+	p.Start()
+	p.WaitReady()
 	stop := p.writer("n2", "k-")
 	p.run("n1", "keyspace", "update", "notes", "--n", "1")
 	if out := p.run("n3", "cluster", "status"); !strings.Contains(out, `"dynamo keyspace update notes --n 3"`) {
 		t.Errorf("%s", out)
 	}
-	file, err := os.ReadFile(p.file)
+	file, err := os.ReadFile(p.File)
 	if err != nil {
 		t.Fatal(err)
 	}
-	heavy := filepath.Join(filepath.Dir(p.file), "heavy.yaml")
+	heavy := filepath.Join(p.Dir, "heavy.yaml")
 	if err := os.WriteFile(heavy, bytes.Replace(file, []byte("{id: n2, "), []byte("{id: n2, weight: 2, "), 1), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -204,7 +182,7 @@ func TestCopiesChange(t *testing.T) {
 	}
 	keys := stop()
 	t.Logf("%d keys written", len(keys))
-	p.kill("n1")
+	p.Node("n1").Kill()
 	for _, id := range []string{"n2", "n3"} {
 		p.reads(id, keys)
 	}

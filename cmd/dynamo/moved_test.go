@@ -3,57 +3,40 @@ package main
 import (
 	"errors"
 	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"dynamo/client"
-	"dynamo/tests/ports"
+	"dynamo/tests/testcluster"
 )
 
 // move gives all nodes other addresses.
 func (p *processes) move() {
 	p.t.Helper()
-	b, err := os.ReadFile(p.file)
-	if err != nil {
-		p.t.Fatal(err)
+	for i, moved := range testcluster.Nodes(p.t, len(p.Nodes)) {
+		n := p.Nodes[i]
+		n.HTTP, n.Peer, n.Gossip = moved.HTTP, moved.Peer, moved.Gossip
 	}
-	addresses, n := ports.Free(p.t, 3*len(p.ids)), 0
-	b = regexp.MustCompile(`'[0-9.]+:[0-9]+'`).ReplaceAllFunc(b, func([]byte) []byte {
-		n++
-		return []byte("'" + addresses[n-1] + "'")
-	})
-	if err := os.WriteFile(p.file, b, 0o600); err != nil {
-		p.t.Fatal(err)
-	}
-	for i, id := range p.ids {
-		p.urls[id] = "http://" + addresses[3*i]
-	}
+	p.WriteFile()
 }
-
-func (p *processes) data(id string) string { return filepath.Join(filepath.Dir(p.file), "data", id) }
 
 // All machines got other addresses while they were off: the nodes find each other by the file.
 func TestAllAddressesChange(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
-	p.start(p.ids...)
-	p.ready(p.ids...)
+	p.Start()
+	p.WaitReady()
 	p.put("n1", "default", "k", "v", client.CallOptions{W: "all"})
 	for range 2 { // the second time the disks know of the first
-		for _, id := range p.ids {
-			if err := p.stop(id); err != nil {
-				t.Fatal(err)
-			}
+		for _, id := range p.IDs() {
+			p.Stop(id)
 		}
 		p.move()
-		p.start(p.ids...)
-		p.ready(p.ids...)
-		for _, id := range p.ids {
-			until(t, time.Minute, id+" reaches all", func() error {
-				_, err := p.via(id).Get(t.Context(), "default", "k", client.CallOptions{R: "all"})
+		p.Start()
+		p.WaitReady()
+		for _, id := range p.IDs() {
+			testcluster.Eventually(t, id+" reaches all", func() error {
+				_, err := p.Client(id).Get(t.Context(), "default", "k", client.CallOptions{R: "all"})
 				return err
 			})
 		}
@@ -65,23 +48,21 @@ func TestAllAddressesChange(t *testing.T) {
 func TestCopyOfACluster(t *testing.T) {
 	t.Parallel()
 	original, staging := newProcesses(t, 3), newProcesses(t, 3)
-	original.start(original.ids...)
-	original.ready(original.ids...)
+	original.Start()
+	original.WaitReady()
 	original.put("n1", "default", "price", "12", client.CallOptions{W: "all"})
-	for _, id := range original.ids {
-		if err := original.stop(id); err != nil {
+	for _, id := range original.IDs() {
+		original.Stop(id)
+		if err := os.CopyFS(staging.Node(id).DataDir, os.DirFS(original.Node(id).DataDir)); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.CopyFS(staging.data(id), os.DirFS(original.data(id))); err != nil {
-			t.Fatal(err)
-		}
-		original.start(id)
-		original.ready(id)
+		original.Start(id)
+		original.WaitReady(id)
 	}
-	staging.start(staging.ids...)
-	staging.ready(staging.ids...)
+	staging.Start()
+	staging.WaitReady()
 	staging.put("n2", "default", "price", "0", client.CallOptions{W: "all"})
-	for _, id := range original.ids {
+	for _, id := range original.IDs() {
 		if v := original.get(id, "default", "price", client.CallOptions{R: "all"}); string(v.Bytes) != "12" {
 			t.Errorf("%s of the original has %q", id, v.Bytes)
 		}
@@ -96,21 +77,18 @@ func TestCopyOfACluster(t *testing.T) {
 func TestNodesWithOtherDisks(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 5)
-	all := p.file
-	p.file = p.fileOf("n1", "n2", "n3")
-	p.start("n1", "n2", "n3")
-	p.ready("n1", "n2", "n3")
+	p.WriteFile("n1", "n2", "n3")
+	p.Start("n1", "n2", "n3")
+	p.WaitReady("n1", "n2", "n3")
 	keys := p.writer("n2", "k")()
-	p.file = all
-	if err := p.stop("n3"); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(p.data("n3"), p.data("n4")); err != nil {
+	p.WriteFile()
+	p.Stop("n3")
+	if err := os.Rename(p.Node("n3").DataDir, p.Node("n4").DataDir); err != nil {
 		t.Fatal(err)
 	}
 	waits := func(id string) {
-		p.start(id)
-		until(t, time.Minute, id+" says that it waits", func() error {
+		p.Start(id)
+		testcluster.Eventually(t, id+" says that it waits", func() error {
 			if _, body := p.page(id, "/readyz"); !strings.Contains(body, "dynamo cluster join") {
 				return errors.New(body)
 			}
@@ -118,21 +96,19 @@ func TestNodesWithOtherDisks(t *testing.T) {
 		})
 	}
 	waits("n4")
-	p.run("n1", "cluster", "replace", "n3", "n4", "-f", all, "--yes", "--wait")
-	p.ready("n4")
+	p.run("n1", "cluster", "replace", "n3", "n4", "-f", p.File, "--yes", "--wait")
+	p.WaitReady("n4")
 
-	if err := p.stop("n1"); err != nil {
+	p.Stop("n1")
+	if err := os.CopyFS(p.Node("n5").DataDir, os.DirFS(p.Node("n1").DataDir)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.CopyFS(p.data("n5"), os.DirFS(p.data("n1"))); err != nil {
-		t.Fatal(err)
-	}
-	p.start("n1")
-	p.ready("n1")
+	p.Start("n1")
+	p.WaitReady("n1")
 	waits("n5")
-	p.run("n1", "cluster", "join", "n5", "-f", all, "--yes", "--wait")
+	p.run("n1", "cluster", "join", "n5", "-f", p.File, "--yes", "--wait")
 	for _, id := range []string{"n1", "n2", "n4", "n5"} {
-		p.ready(id)
+		p.WaitReady(id)
 		p.reads(id, keys)
 	}
 	p.run("n1", "keyspace", "create", "single", "--n", "1")

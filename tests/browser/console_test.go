@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 // Test flags.
@@ -45,7 +46,7 @@ type suite struct {
 func TestConsole(t *testing.T) {
 	binary := binaryToTest(t)
 	s := &suite{browser: startBrowser(t, *chromiumFlag)}
-	s.cluster = startCluster(t, binary, newNodes(t, 3), "")
+	s.cluster = startCluster(t, binary, testcluster.Nodes(t, 3), "")
 	t.Run("Conflict", s.testConflict)
 	t.Run("Edit", s.testEdit)
 	t.Run("Tabs", s.testTabs)
@@ -64,7 +65,7 @@ func TestConsole(t *testing.T) {
 
 // page is the address of a page of the console on the first node.
 func (s *suite) page(path ...string) string {
-	return s.nodes[0].url() + "/#/" + strings.Join(path, "/")
+	return s.Nodes[0].URL() + "/#/" + strings.Join(path, "/")
 }
 
 // testConflict follows the tutorial from the first page to the merged cart.

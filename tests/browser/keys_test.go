@@ -142,7 +142,7 @@ func (s *suite) testStoredPage(t *testing.T) {
 <script>document.title = 'ran'; fetch('/v1/kv/default/written-by-script', {method: 'PUT', body: 'x'})</script>
 <img src="data:," onerror="document.title = 'ran'">`
 	s.put(t, "default", "page.html", page, client.CallOptions{ContentType: "text/html"})
-	p := open(t, s.browser, s.nodes[0].url()+"/v1/kv/default/page.html")
+	p := open(t, s.browser, s.Nodes[0].URL()+"/v1/kv/default/page.html")
 	p.shows("A stored page.")
 	title, err := run[string](p, `() => document.title`)
 	if err != nil || title != "stored" {

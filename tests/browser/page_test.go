@@ -15,6 +15,8 @@ import (
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"dynamo/tests/testcluster"
 )
 
 // tab is a browser tab with its own session storage.
@@ -62,7 +64,7 @@ func (p *tab) visit(url string) {
 
 func (p *tab) do(steps ...chromedp.Action[chromedp.Void]) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, testcluster.Timeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		p.t.Fatal(err)
@@ -86,7 +88,7 @@ func (p *tab) scheme(name string) {
 
 // run calls a JavaScript function with arguments and returns its result.
 func run[T any](p *tab, function string, args ...any) (T, error) {
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, testcluster.Timeout)
 	defer cancel()
 	list, err := json.Marshal(append([]any{}, args...))
 	if err != nil {
@@ -109,7 +111,7 @@ func (p *tab) text() string {
 func (p *tab) shows(texts ...string) {
 	p.t.Helper()
 	for _, text := range texts {
-		until(p.t, fmt.Sprintf("the text %q", text), func() error {
+		testcluster.Eventually(p.t, fmt.Sprintf("the text %q", text), func() error {
 			if now := p.text(); !strings.Contains(now, text) {
 				return errors.New("the page does not show it")
 			}
@@ -125,7 +127,7 @@ func (p *tab) refreshes(texts ...string) {
 	const returnEvery = 10 // looks at the page
 	left := 0
 	for _, text := range texts {
-		until(p.t, fmt.Sprintf("the text %q after a refresh", text), func() error {
+		testcluster.Eventually(p.t, fmt.Sprintf("the text %q after a refresh", text), func() error {
 			if strings.Contains(p.text(), text) {
 				return nil
 			}
@@ -144,7 +146,7 @@ func (p *tab) refreshes(texts ...string) {
 func (p *tab) hides(texts ...string) {
 	p.t.Helper()
 	for _, text := range texts {
-		until(p.t, fmt.Sprintf("%q to disappear", text), func() error {
+		testcluster.Eventually(p.t, fmt.Sprintf("%q to disappear", text), func() error {
 			if now := p.text(); strings.Contains(now, text) {
 				return errors.New("the page still shows it")
 			}
@@ -204,8 +206,8 @@ func (p *tab) query(ctx context.Context, e element) ([]runtime.RemoteObjectID, e
 // text. A text is the reason to try again.
 func (p *tab) apply(e element, function string, args ...any) {
 	p.t.Helper()
-	until(p.t, fmt.Sprintf("%s %q", e.role, e.name), func() error {
-		ctx, cancel := context.WithTimeout(p.ctx, patience)
+	testcluster.Eventually(p.t, fmt.Sprintf("%s %q", e.role, e.name), func() error {
+		ctx, cancel := context.WithTimeout(p.ctx, testcluster.Timeout)
 		defer cancel()
 		found, err := p.query(ctx, e)
 		if err != nil {
@@ -234,7 +236,7 @@ func (p *tab) click(e element) {
 		window.place = [x, y];
 		return '';
 	}`
-	until(p.t, fmt.Sprintf("a click on %s %q", e.role, e.name), func() error {
+	testcluster.Eventually(p.t, fmt.Sprintf("a click on %s %q", e.role, e.name), func() error {
 		p.apply(e, place)
 		at, err := run[[]float64](p, `() => window.place`)
 		if err != nil {
@@ -284,7 +286,7 @@ func (p *tab) press(key string) {
 // upload chooses a file of this machine in a file field.
 func (p *tab) upload(e element, path string) {
 	p.t.Helper()
-	until(p.t, fmt.Sprintf("%s %q", e.role, e.name), func() error {
+	testcluster.Eventually(p.t, fmt.Sprintf("%s %q", e.role, e.name), func() error {
 		found, err := p.query(p.ctx, e)
 		if err != nil {
 			return err

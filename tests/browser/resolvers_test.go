@@ -26,7 +26,7 @@ func (s *suite) testResolver(t *testing.T) {
 	for _, value := range []string{`{"items":{"tea":1,"mug":1}}`, `{"items":{"tea":2,"bread":1}}`} {
 		s.put(t, "baskets", "ann", value, typed)
 	}
-	for range s.nodes { // one of them is the node of the page
+	for range s.Nodes { // one of them is the node of the page
 		s.get(t, "baskets", "ann")
 	}
 	p.refreshes("Merges on this node 1")

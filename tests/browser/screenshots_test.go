@@ -9,15 +9,16 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 // TestScreenshots brings a cluster into the states that the docs show. With -screenshots, it writes their pictures.
 func TestScreenshots(t *testing.T) {
 	binary := binaryToTest(t)
 	s := &suite{browser: startBrowser(t, *chromiumFlag)}
-	nodes := newNodes(t, 5)
+	nodes := testcluster.Nodes(t, 5)
 	for i, zone := range []string{"a", "a", "b", "b", "c"} {
-		nodes[i].zone = zone
+		nodes[i].Zone = zone
 	}
 	s.cluster = startCluster(t, binary, nodes, "")
 	s.keyspace(t, "carts", `{"conflict":"siblings"}`)
@@ -36,7 +37,7 @@ func TestScreenshots(t *testing.T) {
 	}
 	overview.picture("overview", wholePage, 24)
 
-	s.kill(t, s.nodes[3])
+	s.Nodes[3].Kill()
 	overview.refreshes("n4 is unreachable", "Reads and writes continue", "hold")
 	if *screenshotsFlag != "" {
 		overview.hides("a few seconds", "under a second")
@@ -50,7 +51,7 @@ func TestScreenshots(t *testing.T) {
 // fullCharts waits until the charts of the overview have a value for each place.
 func (p *tab) fullCharts() {
 	p.t.Helper()
-	until(p.t, "full charts", func() error {
+	testcluster.Eventually(p.t, "full charts", func() error {
 		first, err := run[string](p, `() => document.querySelector('.line path').getAttribute('d').split(',')[0]`)
 		if err == nil && first != "M0.0" {
 			err = fmt.Errorf("the first line begins at %s", first)

@@ -119,7 +119,7 @@ func (u *user) call(k keyName, o history.Operation, f func(context.Context, *cli
 	s := u.run.c.servers[u.r.IntN(len(u.run.c.servers))]
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 	defer cancel()
-	o.Client, o.Node, o.At = u.id, s.id, u.run.since()
+	o.Client, o.Node, o.At = u.id, s.ID, u.run.since()
 	token, values, err := f(ctx, s.client)
 	o.Took = u.run.since() - o.At
 	if token != "" {

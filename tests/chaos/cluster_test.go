@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 // The keyspaces: sets are united by a resolver, plain shows siblings, in newest the last write wins.
@@ -27,151 +29,103 @@ const (
 	newest = "default"
 )
 
-const (
-	replication = 3
-	partitions  = 64
-	// readyWithin bounds the start of a node, whatever happens around it.
-	readyWithin = 30 * time.Second
-)
+const replication = 3
 
-// server is one node's process. Its fields are written by one goroutine at a time, that of the nemesis.
-type server struct {
-	id, http, peer, gossip string
-	client                 *client.Client
+// builder holds the binary that the tests of this package share.
+var builder testcluster.Builder
 
-	cmd    *exec.Cmd
-	paused bool
-	ended  chan struct{} // closed when the process is gone
-	// expected is closed before somebody ends the process.
-	expected chan struct{}
-}
-
-func (s *server) running() bool { return s.cmd != nil }
-
-// cluster is five real processes of the real binary.
-type cluster struct {
-	t           testing.TB
-	dir, binary string
-	servers     []*server
-	network     network
-	waiters     sync.WaitGroup
-
-	mu struct {
-		sync.Mutex
-		// deaths are nodes that ended by themselves.
-		deaths  []string
-		slowest time.Duration // of all starts until ready
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if *raceFlag {
+		builder.Flags = []string{"-race"}
 	}
+	defer builder.Remove()
+	m.Run()
 }
 
-// buildBinary compiles dynamo once for a test.
-func buildBinary(t testing.TB, dir string) string {
+// binaryToTest returns the binary named by -chaos.binary, or builds one.
+func binaryToTest(t testing.TB) string {
 	t.Helper()
 	if *binaryFlag != "" {
 		return *binaryFlag
 	}
-	binary := filepath.Join(dir, "dynamo")
-	args := []string{"build", "-ldflags=-s -w", "-o", binary}
-	if *raceFlag {
-		args = append(args, "-race")
+	return builder.Binary(t)
+}
+
+// server is a node and its client. Only the nemesis starts, stops and pauses it.
+type server struct {
+	*testcluster.Node
+	client *client.Client
+	paused bool
+}
+
+// cluster is a cluster of real processes on a network that can be partitioned.
+type cluster struct {
+	*testcluster.Cluster
+	servers []*server
+	network network
+
+	mu struct {
+		sync.Mutex
+		slowest time.Duration // of all starts until ready
 	}
-	if out, err := exec.Command("go", append(args, "dynamo/cmd/dynamo")...).CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
-	return binary
 }
 
 func newCluster(t testing.TB, binary, dir string, n int) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: dir, binary: binary}
+	c := &cluster{}
 	c.network = newNetwork(t, c, n)
-	c.populate(n)
+	c.populate(t, binary, dir)
 	return c
 }
 
-// populate puts a server at each address of the network, of which the first n are members.
-func (c *cluster) populate(n int) {
-	c.t.Helper()
+// populate creates a server for each address of the network and writes the cluster file.
+func (c *cluster) populate(t testing.TB, binary, dir string) {
+	t.Helper()
+	module := filepath.Join(dir, "union.wasm")
+	if err := os.WriteFile(module, unionModule(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const yaml = `insecure: true
+keyspaces:
+  - {name: %s, conflict: resolver, resolver: '%s'}
+  - {name: %s, conflict: siblings}
+`
+	c.Cluster = testcluster.New(t, testcluster.Config{
+		Binary:          binary,
+		Name:            fmt.Sprint("chaos-", os.Getpid()),
+		Dir:             dir,
+		DefaultTimeouts: true,
+		YAML:            fmt.Sprintf(yaml, sets, module, plain),
+	})
 	for i, a := range c.network.addresses() {
-		s := &server{id: fmt.Sprintf("n%d", i+1), http: a[0], peer: a[1], gossip: a[2]}
-		var err error
-		if s.client, err = client.New(client.Options{Endpoints: []string{"http://" + s.http}}); err != nil {
-			c.t.Fatal(err)
-		}
+		s := &server{Node: &testcluster.Node{ID: fmt.Sprint("n", i+1), Zone: c.network.zone(i), HTTP: a[0], Peer: a[1], Gossip: a[2]}}
+		s.Command = func(name string, args ...string) *exec.Cmd { return c.network.command(s, name, args...) }
+		c.Add(s.Node)
+		s.client = c.Client(s.ID)
 		c.servers = append(c.servers, s)
 	}
-	if err := os.WriteFile(c.module(), unionModule(), 0o600); err != nil {
-		c.t.Fatal(err)
-	}
-	c.describe(n)
 }
-
-// describe writes the cluster file with the first n nodes.
-func (c *cluster) describe(n int) {
-	c.t.Helper()
-	var b strings.Builder
-	fmt.Fprintf(&b, "cluster: chaos-%d\npartitions: %d\ninsecure: true\nreplication: {n: %d, r: 2, w: 2}\nnodes:\n", os.Getpid(), partitions, replication)
-	for i, s := range c.servers[:n] {
-		fmt.Fprintf(&b, "  - {id: %s, zone: %s, http: '%s', peer: '%s', gossip: '%s', data: %s}\n", s.id, c.network.zone(i), s.http, s.peer, s.gossip, c.data(s))
-	}
-	fmt.Fprintf(&b, "keyspaces:\n  - {name: %s, conflict: resolver, resolver: '%s'}\n  - {name: %s, conflict: siblings}\n", sets, c.module(), plain)
-	if err := os.WriteFile(c.file(), []byte(b.String()), 0o600); err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-func (c *cluster) module() string        { return filepath.Join(c.dir, "union.wasm") }
-func (c *cluster) file() string          { return filepath.Join(c.dir, "cluster.yaml") }
-func (c *cluster) data(s *server) string { return filepath.Join(c.dir, "data-"+s.id) }
-func (c *cluster) log(s *server) string  { return filepath.Join(c.dir, s.id+".log") }
 
 func (c *cluster) server(id string) *server {
-	return c.servers[slices.IndexFunc(c.servers, func(s *server) bool { return s.id == id })]
-}
-
-// launch starts a process and does not wait until it is ready.
-func (c *cluster) launch(s *server) error {
-	log, err := os.OpenFile(c.log(s), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close() //nolint:errcheck // the process has its own descriptor
-	cmd := c.network.command(s, c.binary, "serve", "-f", c.file(), "--node", s.id, "--fault-injection")
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	s.cmd, s.paused = cmd, false
-	s.ended, s.expected = make(chan struct{}), make(chan struct{})
-	ended, expected := s.ended, s.expected
-	c.waiters.Go(func() {
-		err := cmd.Wait()
-		select {
-		case <-expected:
-		default:
-			c.mu.Lock()
-			c.mu.deaths = append(c.mu.deaths, fmt.Sprintf("%s ended by itself: %v, see %s", s.id, err, c.log(s)))
-			c.mu.Unlock()
-		}
-		close(ended)
-	})
-	return nil
+	return c.servers[slices.IndexFunc(c.servers, func(s *server) bool { return s.ID == id })]
 }
 
 // start starts a process and waits until it is ready.
 func (c *cluster) start(ctx context.Context, s *server) error {
 	began := time.Now()
-	if err := c.launch(s); err != nil {
+	s.paused = false
+	if err := s.Start(); err != nil {
 		return err
 	}
-	if err := await(ctx, readyWithin, s.answers); err != nil {
-		return fmt.Errorf("%s does not answer: %w", s.id, err)
+	if err := s.WaitLive(ctx); err != nil {
+		return err
 	}
 	if err := c.network.restore(ctx, s); err != nil {
 		return err
 	}
-	if err := await(ctx, readyWithin, s.ready); err != nil {
-		return fmt.Errorf("%s is not ready: %w", s.id, err)
+	if err := s.WaitReady(ctx); err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,19 +133,9 @@ func (c *cluster) start(ctx context.Context, s *server) error {
 	return nil
 }
 
-func (s *server) answers(ctx context.Context) error {
-	_, err := s.plain(ctx, "/healthz")
-	return err
-}
-
-func (s *server) ready(ctx context.Context) error {
-	_, err := s.plain(ctx, "/readyz")
-	return err
-}
-
 // plain asks for a path outside the API proper.
 func (s *server) plain(ctx context.Context, path string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
 	defer cancel()
 	r, err := s.client.Do(ctx, client.Request{Method: http.MethodGet, Path: path})
 	if err != nil {
@@ -200,43 +144,14 @@ func (s *server) plain(ctx context.Context, path string) (string, error) {
 	return string(r.Body), nil
 }
 
-// end ends a process by a signal and waits for it.
-func (c *cluster) end(s *server, signal syscall.Signal, within time.Duration) error {
-	if s.cmd == nil {
-		return nil
-	}
-	cmd := s.cmd
-	s.cmd = nil
-	close(s.expected)
-	err := cmd.Process.Signal(signal)
-	if err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
-	}
-	timer := time.NewTimer(within)
-	defer timer.Stop()
-	select {
-	case <-s.ended:
-	case <-timer.C:
-		_ = cmd.Process.Kill()
-		<-s.ended
-		return fmt.Errorf("%s did not end within %v of %v", s.id, within, signal)
-	}
-	if code := cmd.ProcessState.ExitCode(); signal == syscall.SIGTERM && code != 0 {
-		return fmt.Errorf("%s ended with status %d after SIGTERM", s.id, code)
-	}
-	return nil
-}
-
-func (c *cluster) kill(s *server) error { return c.end(s, syscall.SIGKILL, 10*time.Second) }
-
 func (c *cluster) pause(s *server) error {
 	s.paused = true
-	return s.cmd.Process.Signal(syscall.SIGSTOP)
+	return s.Signal(syscall.SIGSTOP)
 }
 
 func (c *cluster) resume(s *server) error {
 	s.paused = false
-	return s.cmd.Process.Signal(syscall.SIGCONT)
+	return s.Signal(syscall.SIGCONT)
 }
 
 // startAll starts what is not running.
@@ -244,7 +159,7 @@ func (c *cluster) startAll(ctx context.Context) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(c.servers))
 	for i, s := range c.servers {
-		if !s.running() {
+		if !s.Running() {
 			wg.Go(func() { errs[i] = c.start(ctx, s) })
 		}
 	}
@@ -253,36 +168,8 @@ func (c *cluster) startAll(ctx context.Context) error {
 }
 
 func (c *cluster) close() {
-	for _, s := range c.servers {
-		if err := c.kill(s); err != nil {
-			c.t.Error(err)
-		}
-	}
-	c.waiters.Wait()
+	c.Close()
 	c.network.close()
-}
-
-// await polls until f succeeds.
-func await(ctx context.Context, limit time.Duration, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	var last error
-	for {
-		err := f(ctx)
-		if err == nil {
-			return nil
-		}
-		if last == nil || ctx.Err() == nil {
-			last = err // rather than that the context ended
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return fmt.Errorf("not within %v: %w", limit, last)
-		}
-	}
 }
 
 // metrics adds up the samples of a metric, by server. Labels are given as they are written, or none.
@@ -312,10 +199,10 @@ func (c *cluster) drained(ctx context.Context) error {
 	for _, s := range c.servers {
 		n, err := s.metrics(ctx, "dynamo_hints", "")
 		if err != nil {
-			return fmt.Errorf("%s: %w", s.id, err)
+			return fmt.Errorf("%s: %w", s.ID, err)
 		}
 		if n > 0 {
-			return fmt.Errorf("%s keeps %.0f hints", s.id, n)
+			return fmt.Errorf("%s keeps %.0f hints", s.ID, n)
 		}
 	}
 	return nil
@@ -340,7 +227,7 @@ type explanation struct {
 
 func (c *cluster) explain(ctx context.Context, keyspace, key string) (explanation, error) {
 	var e explanation
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
 	defer cancel()
 	r, err := c.servers[len(key)%len(c.servers)].client.Do(ctx, client.Request{Method: http.MethodGet, Path: client.Path("explain", keyspace, key)})
 	if err != nil {
@@ -431,18 +318,18 @@ func (c *cluster) sumsEqual(ctx context.Context) error {
 		var body struct {
 			Partitions []partitionSum
 		}
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
 		err := s.client.JSON(ctx, client.Request{Method: http.MethodGet, Path: client.Path("debug", "partitions")}, &body)
 		cancel()
 		if err != nil {
-			return fmt.Errorf("%s: %w", s.id, err)
+			return fmt.Errorf("%s: %w", s.ID, err)
 		}
 		for _, p := range body.Partitions {
 			k := id{p.Keyspace, p.Partition}
 			if held[k] == nil {
 				held[k] = map[string]partitionSum{}
 			}
-			held[k][s.id] = p
+			held[k][s.ID] = p
 		}
 	}
 	return compareSums(held)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 // distances are the round trips between three data centres, in ms: from the first to the second, and from either to the third.
@@ -53,7 +54,7 @@ func TestDistances(t *testing.T) {
 		all = []distances{{10, 20}}
 	}
 	all = append(all, satellite)
-	binary := buildBinary(t, t.TempDir())
+	binary := binaryToTest(t)
 	for _, d := range all {
 		t.Run(d.String(), func(t *testing.T) {
 			// Two nodes in each zone, and one more in the first that is no member yet.
@@ -61,23 +62,18 @@ func TestDistances(t *testing.T) {
 			if err != nil {
 				t.Skipf("SKIPPED: no network of data centres here: %v", err)
 			}
-			c := &cluster{t: t, dir: t.TempDir(), binary: binary, network: network}
-			defer c.close()
-			c.populate(6)
+			c := &cluster{network: network}
+			defer network.close()
+			c.populate(t, binary, t.TempDir())
+			defer c.Close()
 			spare := c.servers[6]
 			c.servers = c.servers[:6]
-			for _, s := range c.servers {
-				if err := c.launch(s); err != nil {
-					t.Fatal(err)
-				}
-			}
-			for _, s := range c.servers {
-				if err := await(t.Context(), readyWithin, s.ready); err != nil {
-					t.Fatalf("%s is not ready: %v", s.id, err)
-				}
-			}
+			members := c.IDs()[:6]
+			c.WriteFile(members...)
+			c.Start(members...)
+			c.WaitReady(members...)
 			m := &meter{scenario{t: t, c: c, keys: 50_000}, network, d, short}
-			m.must(await(t.Context(), readyWithin, m.sure))
+			m.must(testcluster.Poll(t.Context(), testcluster.Timeout, m.sure))
 			m.requests()
 			m.fresh("all healthy")
 			if d != satellite {
@@ -85,9 +81,6 @@ func TestDistances(t *testing.T) {
 			}
 			if d == all[0] {
 				m.transfers(spare)
-			}
-			if c.mu.deaths != nil {
-				t.Error(c.mu.deaths)
 			}
 		})
 	}
@@ -261,8 +254,8 @@ func (m *meter) transfers(spare *server) {
 		m.t.Logf("one connection between the first two zones carries %.1f MB a second", m.carries())
 	}
 	lost := m.c.servers[1]
-	m.must(m.c.kill(lost))
-	m.must(os.RemoveAll(m.c.data(lost)))
+	lost.Kill()
+	m.must(os.RemoveAll(lost.DataDir))
 	sent, began := m.network.sent.Load(), time.Now()
 	m.must(m.c.start(ctx, lost))
 	m.equal(ctx, began, filledWithin, "after the loss of a disk")
@@ -270,16 +263,16 @@ func (m *meter) transfers(spare *server) {
 	m.t.Logf("its %d keys came at %.0f a second, %.1f MB a second between the zones", m.keys/2, float64(m.keys)/2/took, float64(m.network.sent.Load()-sent)/took/1e6)
 
 	m.c.servers = append(m.c.servers, spare)
-	m.c.describe(len(m.c.servers))
+	m.c.WriteFile()
 	began = time.Now()
-	m.must(m.c.launch(spare))
-	m.must(await(ctx, readyWithin, spare.answers))
-	join := m.c.network.command(m.c.servers[0], m.c.binary, "cluster", "join", spare.id, "-f", m.c.file(), "--yes", "--wait", "--endpoint", "http://"+m.c.servers[0].http)
+	m.must(spare.Start())
+	m.must(spare.WaitLive(ctx))
+	join := m.c.network.command(m.c.servers[0], m.c.Binary, "cluster", "join", spare.ID, "-f", m.c.File, "--yes", "--wait", "--endpoint", m.c.servers[0].URL())
 	if out, err := join.CombinedOutput(); err != nil {
 		m.t.Fatalf("join: %v\n%s", err, out)
 	}
 	m.t.Logf("a node joined %d keys after %.1f s", m.keys, time.Since(began).Seconds())
-	m.must(await(ctx, readyWithin, spare.ready))
+	m.must(spare.WaitReady(ctx))
 }
 
 // pipe names, in the environment, the end of a connection that this test's binary plays on a host: the address to listen at or to
@@ -328,7 +321,7 @@ func TestPipe(t *testing.T) {
 		return
 	}
 	var c net.Conn
-	if err := await(t.Context(), readyWithin, func(ctx context.Context) (err error) {
+	if err := testcluster.Poll(t.Context(), testcluster.Timeout, func(ctx context.Context) (err error) {
 		c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)
 		return err
 	}); err != nil {

@@ -174,7 +174,7 @@ func (f *far) addresses() [][3]string {
 func (f *far) zone(i int) string { return f.zones[i] }
 
 func (f *far) index(s *server) int {
-	return slices.IndexFunc(f.addresses(), func(a [3]string) bool { return a[0] == s.http })
+	return slices.IndexFunc(f.addresses(), func(a [3]string) bool { return a[0] == s.HTTP })
 }
 
 func (f *far) command(s *server, name string, args ...string) *exec.Cmd {

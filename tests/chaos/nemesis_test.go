@@ -166,17 +166,16 @@ func (n *nemesis) begin(ctx context.Context, f fault) error {
 	s := n.c.server(f.nodes[0])
 	switch f.kind {
 	case faultKill:
-		return n.c.kill(s)
+		s.Kill()
+		return nil
 	case faultPause:
 		return n.c.pause(s)
 	case faultRestart:
-		return n.c.end(s, syscall.SIGTERM, 12*time.Second)
+		return s.Stop(syscall.SIGTERM)
 	case faultWipe:
 		n.wiped = true
-		if err := n.c.kill(s); err != nil {
-			return err
-		}
-		return os.RemoveAll(n.c.data(s))
+		s.Kill()
+		return os.RemoveAll(s.DataDir)
 	}
 	for _, a := range f.nodes {
 		for _, b := range f.others {

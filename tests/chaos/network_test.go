@@ -14,6 +14,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/tests/ports"
+	"dynamo/tests/testcluster"
 )
 
 // network is where the nodes live and how it breaks. It is used by one goroutine at a time.
@@ -69,15 +70,15 @@ func (l *loopback) command(_ *server, name string, args ...string) *exec.Cmd {
 }
 
 func (l *loopback) cut(ctx context.Context, from, to *server) error {
-	l.cuts[from.id] = append(l.cuts[from.id], to.id)
+	l.cuts[from.ID] = append(l.cuts[from.ID], to.ID)
 	return l.restore(ctx, from)
 }
 
 func (l *loopback) restore(ctx context.Context, s *server) error {
-	if !s.running() || s.paused {
+	if !s.Running() || s.paused {
 		return nil // it will be told when it is back
 	}
-	nodes := l.cuts[s.id]
+	nodes := l.cuts[s.ID]
 	if nodes == nil {
 		nodes = []string{}
 	}
@@ -87,10 +88,10 @@ func (l *loopback) restore(ctx context.Context, s *server) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	return await(ctx, 20*time.Second, func(ctx context.Context) error {
+	return testcluster.Poll(ctx, 20*time.Second, func(ctx context.Context) error {
 		_, err := s.client.Do(ctx, client.Request{Method: http.MethodPut, Path: client.Path("debug", "cut"), Body: body})
 		if err != nil {
-			return fmt.Errorf("cut %s off: %w", s.id, err)
+			return fmt.Errorf("cut %s off: %w", s.ID, err)
 		}
 		return nil
 	})
@@ -179,7 +180,7 @@ func (ns *namespaces) addresses() [][3]string {
 func (ns *namespaces) zone(i int) string { return fmt.Sprint("z", i) }
 
 func (ns *namespaces) index(s *server) int {
-	return slices.IndexFunc(ns.addresses(), func(a [3]string) bool { return a[0] == s.http })
+	return slices.IndexFunc(ns.addresses(), func(a [3]string) bool { return a[0] == s.HTTP })
 }
 
 func (ns *namespaces) command(s *server, name string, args ...string) *exec.Cmd {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 const (
@@ -30,7 +31,7 @@ func TestScenarios(t *testing.T) {
 	if *scenarioFlag {
 		keys = *keysFlag
 	}
-	binary := buildBinary(t, t.TempDir())
+	binary := binaryToTest(t)
 	t.Logf("%d keys", keys)
 	for name, play := range map[string]func(*scenario){
 		"two nodes are away while others write": (*scenario).twoAway,
@@ -59,9 +60,6 @@ func TestScenarios(t *testing.T) {
 				t.Fatal(err)
 			}
 			play(&scenario{t: t, c: c, keys: keys})
-			if c.mu.deaths != nil {
-				t.Error(c.mu.deaths)
-			}
 		})
 	}
 }
@@ -96,7 +94,7 @@ func (s *scenario) write(ctx context.Context) {
 	s.t.Helper()
 	var endpoints []string
 	for _, n := range s.c.servers {
-		endpoints = append(endpoints, "http://"+n.http)
+		endpoints = append(endpoints, n.URL())
 	}
 	began := time.Now()
 	var wg sync.WaitGroup
@@ -142,7 +140,7 @@ func (s *scenario) names() []keyName {
 func (s *scenario) equal(ctx context.Context, since time.Time, limit time.Duration, what string) {
 	s.t.Helper()
 	// A node that is behind is given time to say by how much.
-	err := await(ctx, 5*limit, func(ctx context.Context) error {
+	err := testcluster.Poll(ctx, 5*limit, func(ctx context.Context) error {
 		if err := s.c.replicasEqual(ctx, s.names()); err != nil {
 			return err
 		}
@@ -190,7 +188,7 @@ func (s *scenario) twoAway() {
 	ctx := s.t.Context()
 	away := []*server{s.c.servers[1], s.c.servers[3]}
 	for _, n := range away {
-		s.must(s.c.kill(n))
+		n.Kill()
 	}
 	s.write(ctx)
 	began := time.Now()
@@ -205,8 +203,8 @@ func (s *scenario) oneWiped() {
 	s.write(ctx)
 	s.equal(ctx, time.Now(), equalWithin, "after the load")
 	lost := s.c.servers[2]
-	s.must(s.c.kill(lost))
-	s.must(os.RemoveAll(s.c.data(lost)))
+	lost.Kill()
+	s.must(os.RemoveAll(lost.DataDir))
 	began := time.Now()
 	s.must(s.c.start(ctx, lost))
 	s.t.Logf("the node is ready after %.1f s", time.Since(began).Seconds())

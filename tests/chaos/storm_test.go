@@ -17,6 +17,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/node/sim/history"
+	"dynamo/tests/testcluster"
 )
 
 var (
@@ -57,7 +58,7 @@ func (r *run) since() time.Duration { return time.Since(r.began) }
 // TestStorm is the chaos test.
 func TestStorm(t *testing.T) {
 	t.Parallel()
-	binary := buildBinary(t, t.TempDir())
+	binary := binaryToTest(t)
 	for i := range *runsFlag {
 		seed := *seedFlag + uint64(i)
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { storm(t, binary, seed, time.Duration(*secondsFlag)*time.Second) })
@@ -98,7 +99,7 @@ func (r *run) violation(format string, args ...any) {
 func (r *run) weather(ctx context.Context, length time.Duration) {
 	var ids []string
 	for _, s := range r.c.servers {
-		ids = append(ids, s.id)
+		ids = append(ids, s.ID)
 	}
 	faults := plan(rand.New(rand.NewPCG(r.seed, 0)), length, ids, r.c.network.oneWay())
 	working, stop := context.WithCancel(ctx)
@@ -114,9 +115,9 @@ func (r *run) weather(ctx context.Context, length time.Duration) {
 		r.violation("heal: %v", err)
 	}
 	for _, s := range r.c.servers {
-		if s.running() && s.paused {
+		if s.Running() && s.paused {
 			if err := r.c.resume(s); err != nil {
-				r.violation("resume %s: %v", s.id, err)
+				r.violation("resume %s: %v", s.ID, err)
 			}
 		}
 	}
@@ -129,7 +130,7 @@ func (r *run) weather(ctx context.Context, length time.Duration) {
 // whole waits until all replicas are equal and no hint is left.
 func (r *run) whole(ctx context.Context) error {
 	keys := r.book.names()
-	return await(ctx, wholeWithin, func(ctx context.Context) error {
+	return testcluster.Poll(ctx, wholeWithin, func(ctx context.Context) error {
 		if err := r.c.drained(ctx); err != nil {
 			return err
 		}
@@ -194,34 +195,27 @@ func (r *run) check(ctx context.Context) {
 	if err != nil {
 		r.violation("%v", err)
 	}
-	r.c.mu.Lock()
-	defer r.c.mu.Unlock()
-	r.violated = append(r.violated, r.c.mu.deaths...)
 }
 
 func (r *run) checkServer(ctx context.Context, s *server) {
 	for name, label := range map[string]string{"dynamo_http_requests_total": `status="500"`, "dynamo_store_corrupt_total": ""} {
 		n, err := s.metrics(ctx, name, label)
 		if err != nil {
-			r.violation("%s: %v", s.id, err)
+			r.violation("%s: %v", s.ID, err)
 		}
 		if n > 0 {
-			r.violation("%s: %s %s is %.0f", s.id, name, label, n)
+			r.violation("%s: %s %s is %.0f", s.ID, name, label, n)
 		}
 	}
-	log, err := os.ReadFile(r.c.log(s))
-	if err != nil {
-		r.violation("%v", err)
-	}
-	for line := range strings.Lines(string(log)) {
+	for line := range strings.Lines(s.Output()) {
 		for _, bad := range []string{"panic:", "DATA RACE", "level=ERROR"} {
 			if strings.Contains(line, bad) {
-				r.violation("log of %s: %s", s.id, line)
+				r.violation("log of %s: %s", s.ID, line)
 			}
 		}
 		// A node that was stopped in a merge has used up its time, or the request's, when it goes on.
 		if strings.Contains(line, "resolver failed") && !strings.Contains(line, "code=timeout") && !strings.Contains(line, "code=canceled") {
-			r.violation("log of %s: %s", s.id, line)
+			r.violation("log of %s: %s", s.ID, line)
 		}
 	}
 }
@@ -253,7 +247,7 @@ func (r *run) checkKey(ctx context.Context, k keyName) finding {
 	}
 	operations := r.book.history(k)
 	type view struct{ node, quorum string }
-	views := []view{{r.c.servers[len(operations)%len(r.c.servers)].id, "2"}}
+	views := []view{{r.c.servers[len(operations)%len(r.c.servers)].ID, "2"}}
 	for _, id := range e.primaries() {
 		views = append(views, view{id, "1"})
 	}

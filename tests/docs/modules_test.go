@@ -1,7 +1,6 @@
 package docs
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,7 +9,7 @@ import (
 	"time"
 
 	"dynamo/plugins/js"
-	"dynamo/tests/ports"
+	"dynamo/tests/testcluster"
 )
 
 // TestOtherModules builds the Go programs of the documentation outside of this module, as their readers do, and runs them against a node.
@@ -19,26 +18,22 @@ func TestOtherModules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
-	node := &shell{t: t, ctx: t.Context(), page: "this test", dir: root, env: os.Environ()}
-	node.run(example{command: "go build -o '" + dir + "' ./cmd/dynamo"}, 10*time.Minute)
-	a := ports.Free(t, 3)
-	file := fmt.Sprintf("cluster: modules\npartitions: 16\nreplication: {n: 1, r: 1, w: 1}\nnodes:\n  - {id: n1, http: '%s', peer: '%s', gossip: '%s', data: data}\n", a[0], a[1], a[2])
-	if err := os.WriteFile(filepath.Join(dir, "cluster.yaml"), []byte(file), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	node.dir = dir
-	cluster := node.start(example{command: "./dynamo up -f cluster.yaml", output: []string{"Ctrl-C stops all nodes."}})
+	var builder testcluster.Builder
+	t.Cleanup(builder.Remove)
+	c := testcluster.New(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 1)})
+	dir, node := filepath.Dir(c.Binary), c.Nodes[0]
+	terminal := &shell{t: t, ctx: t.Context(), page: "this test", dir: dir, env: os.Environ()}
+	interrupt := terminal.start(example{command: "./dynamo up -f '" + c.File + "'", output: []string{"Ctrl-C stops all nodes."}})
 
 	for _, imported := range []string{"dynamo/client", "dynamo/resolver/guest"} {
 		t.Run(filepath.Base(imported), func(t *testing.T) {
 			page, program, examples := programOf(t, filepath.Join(root, "docs"), imported)
 			s := &shell{t: t, ctx: t.Context(), page: page, dir: t.TempDir()}
-			s.env = append(os.Environ(), "DYNAMO_ENDPOINT=http://"+a[0], "PATH="+dir+":"+os.Getenv("PATH"))
+			s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+node.URL(), "PATH="+dir+":"+os.Getenv("PATH"))
 			if err := os.WriteFile(filepath.Join(s.dir, "main.go"), []byte(program), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			here := strings.NewReplacer("/path/to/dynamo", "'"+root+"'", "127.0.0.1:7101", a[0])
+			here := strings.NewReplacer("/path/to/dynamo", "'"+root+"'", "127.0.0.1:7101", node.HTTP)
 			for _, e := range examples {
 				e.command = here.Replace(e.command)
 				s.run(e, 5*time.Minute)
@@ -47,7 +42,7 @@ func TestOtherModules(t *testing.T) {
 	}
 	t.Run("resolvers", func(t *testing.T) {
 		s := &shell{t: t, ctx: t.Context(), page: "docs/writing-resolvers.md", dir: t.TempDir()}
-		s.env = append(os.Environ(), "DYNAMO_ENDPOINT=http://"+a[0], "PATH="+dir+":"+os.Getenv("PATH"))
+		s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+node.URL(), "PATH="+dir+":"+os.Getenv("PATH"))
 		text, err := os.ReadFile(filepath.Join(root, s.page))
 		if err != nil {
 			t.Fatal(err)
@@ -68,10 +63,10 @@ func TestOtherModules(t *testing.T) {
 			t.Fatalf("%d files and %d commands", len(files), len(examples))
 		}
 		for _, e := range examples {
-			s.run(e, time.Minute)
+			s.run(e, 5*time.Minute)
 		}
 	})
-	cluster.interrupt(20 * time.Second)
+	interrupt()
 }
 
 // programOf finds the Go program that uses a package, and the commands in the next code block.

@@ -56,11 +56,11 @@ func TestReadme(t *testing.T) {
 
 	m.run(example{command: "make build"}, 30*time.Minute) // it downloads and compiles everything
 	m.enterNetwork()
-	cluster := m.start(up)
+	interrupt := m.start(up)
 	for _, e := range typed {
 		m.run(e, time.Minute)
 	}
-	cluster.interrupt(20 * time.Second)
+	interrupt()
 	m.run(example{command: "make demo"}, 10*time.Minute)
 	if *handOnFlag {
 		m.handOn()

@@ -2,7 +2,6 @@ package docs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -10,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"dynamo/tests/testcluster"
 )
 
 // shell runs the commands of a page as a terminal does.
@@ -62,36 +63,24 @@ func (s *shell) judge(e example, err error, output string) {
 	}
 }
 
-// start returns once the command has printed all that the page shows. It goes on until it is interrupted, or the test ends. It takes the place
-// of the shell, which would itself end by the interrupt.
-func (s *shell) start(e example) *foreground {
+// start runs a foreground command and waits until it has printed what the page shows. The returned
+// function presses Ctrl-C and requires a successful exit.
+func (s *shell) start(e example) (interrupt func()) {
 	s.t.Helper()
-	f := &foreground{shell: s, example: e, cmd: s.command(s.ctx, "exec "+e.command), screen: &screen{}, ended: make(chan struct{})}
-	f.cmd.Stdout, f.cmd.Stderr = f.screen, f.screen
-	if err := f.cmd.Start(); err != nil {
-		s.t.Fatalf("%s: %v", e.command, err)
-	}
-	go func() {
-		f.err = f.cmd.Wait()
-		close(f.ended)
-	}()
-	s.t.Cleanup(func() {
-		_ = syscall.Kill(-f.cmd.Process.Pid, syscall.SIGTERM) // it has ended, unless the test failed before
-		<-f.ended
-	})
-	look := time.NewTicker(50 * time.Millisecond)
-	defer look.Stop()
-	limit := time.After(time.Minute)
-	for {
-		select {
-		case <-f.ended:
-			s.judge(e, errors.Join(errors.New("it ended by itself"), f.err), f.screen.String())
-		case <-limit:
-			s.judge(e, errors.New("it has not printed all that it should after a minute"), f.screen.String())
-		case <-look.C:
-			if _, lacks := e.missing(f.screen.String()); !lacks {
-				return f
-			}
+	// Without exec, the shell itself would be terminated by the interrupt.
+	p := testcluster.StartProcess(s.t, s.command(s.ctx, "exec "+e.command))
+	err := p.Poll(s.ctx, func(context.Context) error {
+		if line, lacks := e.missing(p.Output()); lacks {
+			return fmt.Errorf("missing output: %s", line)
 		}
+		return nil
+	})
+	s.judge(e, err, p.Output())
+	return func() {
+		s.t.Helper()
+		if err := syscall.Kill(-p.Pid(), syscall.SIGINT); err != nil {
+			s.t.Fatalf("interrupt %s: %v", e.command, err)
+		}
+		s.judge(example{command: e.command + ", then Ctrl-C"}, p.Wait(), p.Output())
 	}
 }

@@ -4,6 +4,8 @@ package packages
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -11,19 +13,14 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"dynamo/client"
-	"dynamo/tests/ports"
+	"dynamo/tests/testcluster"
 )
 
 var enabled = flag.Bool("packages", false, "build the packages of this machine, and test them")
-
-// patience bounds the start and the stop of a cluster on a busy machine.
-const patience = time.Minute
 
 func TestPackages(t *testing.T) {
 	if !*enabled {
@@ -70,7 +67,7 @@ func testArchive(t *testing.T, archive string) {
 	}
 	c := newCluster(t, "data")
 	binary := filepath.Join(dir, "bin", "dynamo")
-	c.play(exec.Command(binary, "up", "-f", c.file), func(*os.Process) string { return binary })
+	c.play(exec.Command(binary, "up", "-f", c.File), func(int) string { return binary })
 }
 
 func testDebian(t *testing.T, deb, checkout string) {
@@ -83,9 +80,9 @@ func testDebian(t *testing.T, deb, checkout string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	life := exec.Command("unshare", "--mount", "sh", script, work, deb, checkout, c.file)
+	life := exec.Command("unshare", "--mount", "sh", script, work, deb, checkout, c.File)
 	life.Dir = "/"
-	c.play(life, func(p *os.Process) string { return fmt.Sprintf("/proc/%d/cwd%s/root/usr/bin/dynamo", p.Pid, work) })
+	c.play(life, func(pid int) string { return fmt.Sprintf("/proc/%d/cwd%s/root/usr/bin/dynamo", pid, work) })
 }
 
 // whyNoDebian says what this machine lacks to install the package in a root of its own.
@@ -107,128 +104,63 @@ func whyNoDebian(deb string) string {
 	return ""
 }
 
-// cluster is a cluster file for three nodes on free ports, and what its processes print.
+// cluster is a cluster file for three nodes, which the installed "dynamo up" runs.
 type cluster struct {
-	t    *testing.T
-	file string
-	urls []string
-	log  log
-}
-
-type log struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *log) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *log) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
+	*testcluster.Cluster
+	t *testing.T
 }
 
 func newCluster(t *testing.T, data string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, file: filepath.Join(t.TempDir(), "cluster.yaml")}
-	free := ports.Free(t, 9)
-	var text strings.Builder
-	text.WriteString("cluster: packages\npartitions: 64\nnodes:\n")
-	for i := range 3 {
-		fmt.Fprintf(&text, "  - {id: n%d, zone: z%d, http: '%s', peer: '%s', gossip: '%s', data: %s/n%d}\n", i+1, i, free[3*i], free[3*i+1], free[3*i+2], data, i+1)
-		c.urls = append(c.urls, "http://"+free[3*i])
+	const keyspaces = "keyspaces:\n  - {name: carts, conflict: resolver, resolver: 'builtin:cart'}\n"
+	nodes := testcluster.Nodes(t, 3)
+	for _, n := range nodes {
+		n.DataDir = filepath.Join(data, n.ID)
 	}
-	text.WriteString("keyspaces:\n  - {name: carts, conflict: resolver, resolver: 'builtin:cart'}\n")
-	if err := os.WriteFile(c.file, []byte(text.String()), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return c
+	return &cluster{testcluster.New(t, testcluster.Config{Nodes: nodes, YAML: keyspaces}), t}
 }
 
-// play starts a cluster, does the main job, and stops it. binary finds the installed program once the process runs.
-func (c *cluster) play(up *exec.Cmd, binary func(*os.Process) string) {
+// play starts the cluster with cmd, writes and reads values, and stops it. binary returns the path
+// of the installed program, given the process ID of cmd.
+func (c *cluster) play(cmd *exec.Cmd, binary func(pid int) string) {
 	t := c.t
-	up.Stdout, up.Stderr = &c.log, &c.log
-	up.WaitDelay = time.Second // a process that was left behind keeps them open
-	if err := up.Start(); err != nil {
+	up := testcluster.StartProcess(t, cmd)
+	err := up.Poll(t.Context(), func(context.Context) error {
+		if !strings.Contains(up.Output(), "is ready. Web console") {
+			return errors.New("the cluster is not ready")
+		}
+		return nil
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	var wg sync.WaitGroup
-	wg.Go(func() { ended <- up.Wait() })
-	defer func() {
-		_ = up.Process.Signal(syscall.SIGTERM) // it may have ended
-		wg.Wait()
-		if t.Failed() {
-			t.Logf("%s", &c.log)
-		}
-	}()
-	if !c.awaitReady(ended) {
-		return
+	health := exec.Command(binary(up.Pid()), "health")
+	for _, n := range c.Nodes {
+		health.Args = append(health.Args, "--endpoint", n.URL())
 	}
-	health := exec.Command(binary(up.Process), "health", "--endpoint", c.urls[0], "--endpoint", c.urls[1], "--endpoint", c.urls[2])
 	if out, err := health.CombinedOutput(); err != nil || strings.Count(string(out), "is ready") != 3 {
 		t.Errorf("dynamo health: %v\n%s", err, out)
 	}
-	c.put(0, "default", "hello", "world")
-	c.expect(2, "default", "hello", "world")
-	c.put(0, "carts", "alice", `{"items":{"apples":3}}`)
-	c.put(1, "carts", "alice", `{"items":{"bread":1}}`)
-	c.expect(2, "carts", "alice", `{"items":{"apples":3,"bread":1}}`)
-	if err := up.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Error(err)
-	}
-	select {
-	case err := <-ended:
-		if err != nil {
-			t.Errorf("stop: %v", err)
-		}
-	case <-time.After(patience):
-		t.Errorf("did not stop within %v", patience)
+	c.put("n1", "default", "hello", "world")
+	c.expect("n3", "default", "hello", "world")
+	c.put("n1", "carts", "alice", `{"items":{"apples":3}}`)
+	c.put("n2", "carts", "alice", `{"items":{"bread":1}}`)
+	c.expect("n3", "carts", "alice", `{"items":{"apples":3,"bread":1}}`)
+	if err := up.Stop(syscall.SIGTERM); err != nil {
+		t.Errorf("stop: %v", err)
 	}
 }
 
-func (c *cluster) awaitReady(ended <-chan error) bool {
-	limit := time.After(patience)
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !strings.Contains(c.log.String(), "is ready. Web console") {
-		select {
-		case err := <-ended:
-			c.t.Errorf("ended before it was ready: %v", err)
-			return false
-		case <-limit:
-			c.t.Errorf("not ready within %v", patience)
-			return false
-		case <-tick.C:
-		}
-	}
-	return true
-}
-
-func (c *cluster) via(node int) *client.Client {
+func (c *cluster) put(id, keyspace, key, value string) {
 	c.t.Helper()
-	cl, err := client.New(client.Options{Endpoints: []string{c.urls[node]}})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return cl
-}
-
-func (c *cluster) put(node int, keyspace, key, value string) {
-	c.t.Helper()
-	if _, err := c.via(node).Put(c.t.Context(), keyspace, key, []byte(value), client.CallOptions{ContentType: "application/json"}); err != nil {
+	if _, err := c.Client(id).Put(c.t.Context(), keyspace, key, []byte(value), client.CallOptions{ContentType: "application/json"}); err != nil {
 		c.t.Errorf("put %s/%s: %v", keyspace, key, err)
 	}
 }
 
-func (c *cluster) expect(node int, keyspace, key, want string) {
+func (c *cluster) expect(id, keyspace, key, want string) {
 	c.t.Helper()
-	v, err := c.via(node).Get(c.t.Context(), keyspace, key, client.CallOptions{})
+	v, err := c.Client(id).Get(c.t.Context(), keyspace, key, client.CallOptions{})
 	if err != nil || string(v.Bytes) != want {
 		c.t.Errorf("get %s/%s: %q, %v; want %s", keyspace, key, v.Bytes, err, want)
 	}
