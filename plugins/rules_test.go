@@ -42,8 +42,15 @@ func cachedRuntime(t testing.TB) *resolver.Runtime {
 	return r
 }
 
-// nothing stands for an ancestor of which it is known that there was none.
+// nothing stands for a missing value: a key that was never written, or a delete.
 const nothing = "nothing"
+
+func sibling(value string) resolver.Sibling {
+	if value == nothing {
+		return resolver.Sibling{Deleted: true}
+	}
+	return resolver.Sibling{Value: []byte(value), ContentType: "application/json"}
+}
 
 // mergeNew merges two first writes of a key.
 func mergeNew(m *resolver.Module, a, b string) (string, error) {
@@ -57,9 +64,12 @@ func mergeFrom(m *resolver.Module, o, a, b string) (string, error) {
 		return mergeNew(m, a, b)
 	}
 	req := resolver.Request{Keyspace: "ks", Siblings: []resolver.Sibling{
-		{Value: []byte(o), ContentType: "application/json", Ancestor: true}, {Value: []byte(a), ContentType: "application/json"}, {Value: []byte(b), ContentType: "application/json"},
+		{Value: []byte(o), ContentType: "application/json", Ancestor: true}, sibling(a), sibling(b),
 	}}
 	resp, _, err := m.Merge(context.Background(), req, 0)
+	if resp.Status == resolver.StatusDeleted {
+		return nothing, err
+	}
 	if err == nil && resp.Status == resolver.StatusSelect {
 		return string(req.Siblings[resp.Index].Value), nil
 	}
@@ -143,6 +153,7 @@ func TestRules(t *testing.T) {
 // FuzzRules: no rules and no values stop the module in its middle.
 func FuzzRules(f *testing.F) {
 	f.Add([]byte(`{"items.*":"sum","*":"set"}`), []byte(`{"items":{"a":1}}`), []byte(`{"items":{"a":2},"b":["x"]}`), []byte(`{"items":{}}`))
+	f.Add([]byte(`{"a":"sum"}`), []byte(`{"a":{"b":1}}`), []byte(nothing), []byte(`{"a":{"b":2}}`))
 	f.Add([]byte(`"max"`), []byte(`1`), []byte(`2`), []byte(`null`))
 	r := cachedRuntime(f)
 	f.Fuzz(func(t *testing.T, rules, o, a, b []byte) {
@@ -234,6 +245,12 @@ func TestRulesModel(t *testing.T) {
 			}
 			if compared++; err != nil {
 				refusals++
+			}
+			want, wantErr = rules.between(nil, docs[0], docs[1], absent{})
+			got, err = mergeFrom(m, texts[0], texts[1], nothing)
+			deleted := want == any(absent{})
+			if err != nil || wantErr != nil || deleted != (got == nothing) || !deleted && meaning(rt, got) != meaning(rt, marshal(rt, want)) {
+				rt.Fatalf("%v of %q and a delete: %s, %v, want %v, %v", rules, texts[:2], got, err, want, wantErr)
 			}
 		}
 	})
@@ -447,7 +464,15 @@ func (m ruleModel) between(place []string, o, a, b any) (any, error) {
 		if a == any(absent{}) {
 			a = b
 		}
-		return alone(a)
+		_, wasObject := o.(map[string]any)
+		if !wasObject || !isObject && !alsoObject {
+			return alone(a)
+		}
+		rest, err := m.between(place, o, a, map[string]any{})
+		if fields, _ := rest.(map[string]any); len(fields) == 0 {
+			return absent{}, err
+		}
+		return rest, nil
 	}
 	return m.merge(place, []any{a, b})
 }

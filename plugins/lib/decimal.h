@@ -7,6 +7,8 @@
 // MAX_SPAN bounds the places from the first digit of one number to the last one of another that is added to it.
 #define MAX_SPAN (4 * MAX_DIGITS)
 
+static const struct node zero = {.kind = NUMBER};
+
 // digit is that of 10^place.
 static u32 digit(const struct node *n, i32 place) {
   u32 i = (u32)(n->exp - 1 - place); // beyond both ends it is large
@@ -51,6 +53,7 @@ static struct node *add(const struct node *a, const struct node *b, i32 sign) {
   while (text < end && end[-1] == '0') end--;
   sum->text = text;
   sum->len = (u32)(end - text);
+  if (!sum->len) sum->exp = 0;
   sum->negative = (u8)(sum->len ? (swap ? negative : a->negative) : 0);
   return sum;
 }

@@ -18,6 +18,8 @@ enum rule {
   SET,      // lists as sets
 };
 
+static const char *const rule_names[] = {[CHANGED] = "changed", [MAX] = "max", [MIN] = "min", [SUM] = "sum", [SET] = "set"};
+
 // place is a field with a rule for itself or below.
 struct place {
   struct place *next, *below;
@@ -39,14 +41,20 @@ struct scope {
 // siblings have it.
 static int unites;
 
-static u8 lower(u8 c) { return c >= 'A' && c <= 'Z' ? c + 32 : c; }
+// path_name is the first name of a dotted path.
+struct path_name {
+  u32 len;
+  int is_wildcard;
+  u8 *rest; // the path after the dot, or NULL if this is the last name
+};
 
-// same_name compares names without regard to the case of ASCII letters.
-static int same_name(const u8 *a, u32 an, const u8 *b, u32 bn) {
-  if (an != bn) return 0;
-  for (u32 i = 0; i < an; i++)
-    if (lower(a[i]) != lower(b[i])) return 0;
-  return 1;
+// read_name decodes the first name of a path in place. A backslash escapes the next byte.
+static struct path_name read_name(u8 *path, const u8 *end) {
+  u8 *from = path, *to = path;
+  for (; from < end && *from != '.'; *to++ = *from++)
+    if (*from == '\\' && from + 1 < end) from++;
+  if (to == path) fail("a path has an empty name");
+  return (struct path_name){(u32)(to - path), from - path == 1 && *path == '*', from < end ? from + 1 : NULL};
 }
 
 // enter goes to a member of the object in whose scope it is called. A longer path beats a shorter one, and a name an asterisk.
@@ -110,8 +118,7 @@ static NOINLINE void refuse_kind(const struct scope *s) {
   else
     put_text(", and max and min are for numbers and texts");
   put_text(": choose another rule, such as changed");
-  put(0);
-  fail((const char *)text);
+  fail_with(text);
 }
 
 static int fits(enum rule rule, enum kind kind) {
@@ -215,7 +222,6 @@ static struct node *between_members(struct node *o, struct node *a, struct node 
 // between merges what two sides have made of o. It consumes both, and returns one of them, another member, or NULL if the place is
 // to be empty.
 static struct node *between(struct node *o, struct node *a, struct node *b, const struct scope *s) {
-  static struct node zero = {.kind = NUMBER};
   if (a && b && a->kind == OBJECT && b->kind == OBJECT) {
     a->child = between_members(o && o->kind == OBJECT ? o->child : NULL, a->child, b->child, s);
     return a;
@@ -223,11 +229,17 @@ static struct node *between(struct node *o, struct node *a, struct node *b, cons
   if (equal(a, o)) return b ? resolve(b, b->next, s) : NULL;
   if (equal(b, o)) return a ? resolve(a, a->next, s) : NULL;
   int removed = !a || !b;
+  struct node *rest = a ? a : b;
+  if (removed && rest->kind == OBJECT && o->kind == OBJECT) {
+    // Removing an object removes the fields that the writer saw in it, each by its own rule.
+    rest->child = between_members(o->child, rest->child, NULL, s);
+    return rest->child ? rest : NULL;
+  }
   if ((s->rule == SUM || s->rule == QUANTITY) && is_kind(a, NUMBER) && is_kind(b, NUMBER)) {
     struct node *sum = sum_changes(o && o->kind == NUMBER ? o : &zero, a && a->kind == NUMBER ? a : &zero, b && b->kind == NUMBER ? b : &zero);
     if (sum && s->rule == QUANTITY && sum->negative) *sum = (struct node){.kind = NUMBER};
-    // Of a number that one side has removed stays what the other one has added since.
-    const struct node *rest = a ? a : b;
+    // A removal subtracts the number that its writer saw, but does not change the sign of the
+    // other side: removing 5 leaves 2 of 7, and nothing of 3.
     return sum && removed && (!sum->len || !rest->len || sum->negative != rest->negative) ? NULL : sum;
   }
   if (is_set(s) && is_kind(a, ARRAY) && is_kind(b, ARRAY)) {
@@ -237,7 +249,7 @@ static struct node *between(struct node *o, struct node *a, struct node *b, cons
     set->child = between_members(united(o && o->kind == ARRAY ? o->child : NULL), united(a ? a->child : NULL), united(b ? b->child : NULL), &elements);
     return !set->child && removed ? NULL : set;
   }
-  if (removed) return resolve(a ? a : b, (a ? a : b)->next, s);
+  if (removed) return resolve(rest, rest->next, s);
   a->next = b;
   b->next = NULL;
   return resolve(a, NULL, s);

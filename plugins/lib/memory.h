@@ -119,4 +119,14 @@ static int equal_text(const u8 *a, u32 n, const char *text) {
   return i == n && !text[i];
 }
 
+static u8 lower(u8 c) { return c >= 'A' && c <= 'Z' ? c + 32 : c; }
+
+// same_name compares names without regard to the case of ASCII letters.
+static int same_name(const u8 *a, u32 an, const u8 *b, u32 bn) {
+  if (an != bn) return 0;
+  for (u32 i = 0; i < an; i++)
+    if (lower(a[i]) != lower(b[i])) return 0;
+  return 1;
+}
+
 #endif

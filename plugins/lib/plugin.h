@@ -12,9 +12,16 @@
 // --- The frames of the resolver ABI, version 1. ---
 
 #define MAGIC 0x314d5944u
-enum flag { DELETED = 1, ANCESTOR = 2 };
+enum flag { DELETED = 1, ANCESTOR = 2, OPERATION = 4, OPERATION_ID = 8 };
 enum { THREE_WAY = 2 }; // of the request: the ancestor may be used
-enum status { VALUE = 0, ERROR = 3, SELECT = 4 };
+enum status { VALUE = 0, DELETE = 1, UNCHANGED = 2, ERROR = 3, SELECT = 4 };
+enum feature { HAS_UPDATE = 1, MERGES_DELETES = 2, FIELDWISE = 8 };
+
+// The host only checks that this export exists.
+#define IGNORES_ANCESTOR EXPORT("dynamo_ignores_ancestor") void ignores_ancestor(void) {}
+
+// The records of an update get these indexes, so that error messages can name them.
+enum { VALUE_INDEX = 1 << 30, OPERATION_INDEX };
 
 struct sibling {
   u32 flags, index, type_len, len;
@@ -61,22 +68,40 @@ static NOINLINE u32 text_length(const char *text) {
   return n;
 }
 
-// begin writes the head of a response and returns where it starts; what is put until end() is the payload.
-static NOINLINE u8 *begin(enum status status, const char *type) {
-  u32 n = text_length(type);
+static void put_cstring(const char *text) { put_bytes((const u8 *)text, text_length(text)); }
+
+// fail_with fails with the text that was written from message up to the top of the heap.
+static void fail_with(const u8 *message) {
+  put(0);
+  fail((const char *)message);
+}
+
+// begin_typed writes a response header and returns its address. The payload follows, until end().
+static NOINLINE u8 *begin_typed(enum status status, const u8 *type, u32 type_len) {
   u8 *at = top;
   put_u32(status);
-  put_u32(n);
-  put_bytes((const u8 *)type, n);
+  put_u32(type_len);
+  put_bytes(type, type_len);
   put_u32(0);
   return at;
 }
 
-static NOINLINE u64 end(u8 *response, const char *type) {
-  u32 head = 12 + text_length(type), size = (u32)(top - response);
+static u8 *begin(enum status status, const char *type) { return begin_typed(status, (const u8 *)type, text_length(type)); }
+
+static NOINLINE u64 end(u8 *response) {
   if (wrong) return 0;
+  u32 type_len = (u32)load(response + 4), head = 12 + type_len, size = (u32)(top - response);
   set_u32(response + head - 4, size - head);
   return (u64)(u32)response << 32 | size;
+}
+
+// respond returns a response with a JSON value, or with the status "deleted" if value is NULL.
+static u64 respond(const struct node *value) {
+  if (wrong) return 0;
+  if (!value) return end(begin(DELETE, ""));
+  u8 *response = begin(VALUE, JSON);
+  put_value(value);
+  return end(response);
 }
 
 // failure is the answer when something is wrong. It always has room: it takes the place of the request.
@@ -86,14 +111,20 @@ static u64 failure(u8 *request) {
   top = request;
   u8 *at = begin(ERROR, "");
   if (wrong_sibling >= 0) {
-    put_text("sibling ");
-    put_decimal((u32)wrong_sibling);
+    if (wrong_sibling == VALUE_INDEX) {
+      put_text("stored value");
+    } else if (wrong_sibling == OPERATION_INDEX) {
+      put_text("operation");
+    } else {
+      put_text("sibling ");
+      put_decimal((u32)wrong_sibling);
+    }
     put_text(", byte ");
     put_decimal(wrong_byte);
     put_text(": ");
   }
-  put_bytes((const u8 *)why, text_length(why));
-  return end(at, "");
+  put_cstring(why);
+  return end(at);
 }
 
 // merge is the plugin's rule: it answers n siblings, n > 0, with begin(), puts and end(), or calls fail(). Deletes are among them
@@ -117,7 +148,8 @@ EXPORT("dynamo_alloc") u8 *dynamo_alloc(u32 size) {
   return at ? at : (u8 *)-1; // an address where the host cannot write
 }
 
-EXPORT("dynamo_resolve_v1") u64 dynamo_resolve_v1(u8 *request, u32 size) {
+// read_request sets ancestor and newborn, and returns the other records of a request.
+static struct sibling *read_request(u8 *request, u32 size, u32 *records) {
   struct frame f = {request, request + size};
   u32 unused, n = 0;
   if (take_u32(&f) != MAGIC) fail("malformed request frame");
@@ -143,6 +175,13 @@ EXPORT("dynamo_resolve_v1") u64 dynamo_resolve_v1(u8 *request, u32 size) {
   }
   newborn = flags & THREE_WAY && !ancestor;
   if (f.at != f.end || !n) fail("malformed request frame");
+  *records = n;
+  return siblings;
+}
+
+EXPORT("dynamo_resolve_v1") u64 dynamo_resolve_v1(u8 *request, u32 size) {
+  u32 n;
+  struct sibling *siblings = read_request(request, size, &n);
   u64 response = wrong ? 0 : merge(siblings, n);
   return wrong ? failure(request) : response;
 }
@@ -173,15 +212,18 @@ static NOINLINE struct node *refuse(struct sibling *s, const char *why) {
 
 // same_value says that a sibling is the ancestor, unchanged.
 static int same_value(const struct sibling *s) {
+  if (s->flags & DELETED) return 0;
   return compare(s->value, s->len, ancestor->value, ancestor->len) == 0 && compare(s->type, s->type_len, ancestor->type, ancestor->type_len) == 0;
 }
 
 // take_other answers with the one of two siblings that was changed, as it is, if the other one was not; else 0.
 static u64 take_other(struct sibling *s, u32 n) {
   if (!ancestor || n != 2 || (!same_value(&s[0]) && !same_value(&s[1]))) return 0;
+  const struct sibling *changed = &s[same_value(&s[0])];
+  if (changed->flags & DELETED) return respond(NULL);
   u8 *response = begin(SELECT, "");
-  put_u32(s[same_value(&s[0])].index);
-  return end(response, "");
+  put_u32(changed->index);
+  return end(response);
 }
 
 // parse_ancestor is parse of the ancestor. One that cannot be used is none: the siblings are merged without it.
@@ -191,6 +233,18 @@ static struct node *parse_ancestor(enum kind kind) {
   if (!n && wrong_sibling >= 0) wrong = NULL;
   return n;
 }
+
+// new_key returns a string that is its own sort key.
+static struct node *new_key(u8 *text, u32 len) {
+  struct node *n = new_node(STRING, 1);
+  if (!n) return NULL;
+  n->key = n->text = text;
+  n->key_len = n->len = len;
+  return n;
+}
+
+// KEY initializes the key of a member with a string literal.
+#define KEY(literal) .key = (u8 *)(literal), .key_len = sizeof(literal) - 1
 
 // append adds a list to the end of another, of which tail is the end, and returns the new end.
 static struct node **append(struct node **tail, struct node *list) {

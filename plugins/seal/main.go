@@ -59,7 +59,8 @@ func run(dir, modules string, write bool) error {
 	return os.WriteFile(filepath.Join(dir, sumsFile), b, 0o644)
 }
 
-// embed gives a module the samples of a file, one a line, in place of those that it has.
+// embed replaces a module's samples with those of a file. Each line is a value, or an operation
+// if it starts with POST or PATCH.
 func embed(module, samples string) error {
 	b, err := os.ReadFile(module)
 	if err != nil {
@@ -69,7 +70,22 @@ func embed(module, samples string) error {
 	if err != nil {
 		return err
 	}
-	if b, err = laws.WithSamples(b, bytes.Split(bytes.TrimSpace(text), []byte("\n"))); err != nil {
+	var values [][]byte
+	var operations []laws.Operation
+	for line := range bytes.SplitSeq(bytes.TrimSpace(text), []byte("\n")) {
+		switch method, body, _ := bytes.Cut(line, []byte(" ")); string(method) {
+		case "POST":
+			operations = append(operations, laws.Operation{Body: body})
+		case "PATCH":
+			operations = append(operations, laws.Operation{Body: body, ContentType: "application/merge-patch+json"})
+		default:
+			values = append(values, line)
+		}
+	}
+	if b, err = laws.WithSamples(b, values); err != nil {
+		return err
+	}
+	if b, err = laws.WithOperations(b, operations); err != nil {
 		return err
 	}
 	return os.WriteFile(module, b, 0o644)

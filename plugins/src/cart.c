@@ -2,6 +2,7 @@
 // README.md names the SKUs that the two spell differently. With the common ancestor, what both sides have changed of a
 // quantity is added up, and what one side has taken out stays out.
 #include "../lib/fields.h"
+#include "../lib/update.h"
 
 #define SHAPE "not a cart, {\"items\":{SKU:quantity}}"
 
@@ -15,24 +16,69 @@ static struct node *items(struct sibling *s, struct node *cart) {
   return m;
 }
 
+EXPORT("dynamo_features_v1") i32 dynamo_features_v1(void) { return HAS_UPDATE | MERGES_DELETES | FIELDWISE; }
+
+// cart_of returns the cart with a sorted list of quantities. It fails if one is too large.
+static struct node *cart_of(struct node *quantities) {
+  static struct node all = {.kind = OBJECT, KEY("items")}, cart = {.kind = OBJECT, .child = &all};
+  for (struct node *q = quantities; q; q = q->next)
+    if (!is_count(q)) fail("the sum of a quantity is more than 9007199254740991");
+  all.child = quantities;
+  return &cart;
+}
+
 static u64 merge(struct sibling *s, u32 n) {
   static const struct scope quantities = {.rule = QUANTITY};
   u64 response = take_other(s, n);
   if (response) return response;
-  struct node all = {.kind = OBJECT}, **tail = &all.child;
+  struct node *all = NULL, **tail = &all;
   struct node none = {.kind = OBJECT}, *o = newborn && n == 2 ? &none : NULL, *first = NULL, *last = NULL;
   if (ancestor && n == 2 && (o = parse_ancestor(OBJECT)) && !(o = items(ancestor, o))) wrong = NULL;
+  u32 deleted = 0;
   for (u32 i = 0; i < n; i++) {
-    if (!(last = items(&s[i], parse(&s[i], OBJECT, SHAPE)))) return 0;
+    deleted |= s[i].flags & DELETED;
+    last = s[i].flags & DELETED ? &none : items(&s[i], parse(&s[i], OBJECT, SHAPE));
+    if (!last) return 0;
     if (!first) first = last;
     if (!o) tail = append(tail, last->child);
   }
-  all.child = o ? between_members(o->child, first->child, last->child, &quantities) : largest_counts(all.child);
-  for (struct node *q = all.child; q; q = q->next)
-    if (!is_count(q)) fail("the sum of a quantity is more than 9007199254740991");
-  u8 *at = begin(VALUE, JSON);
-  put_text("{\"items\":");
-  put_value(&all);
-  put('}');
-  return end(at, JSON);
+  all = o ? between_members(o->child, first->child, last->child, &quantities) : largest_counts(all);
+  return respond(deleted && !all ? NULL : cart_of(all));
+}
+
+// adjust adds amounts to a sorted list of quantities, or subtracts them if sign is negative. An
+// item that reaches 0 stays in the cart, as it does when two concurrent takes are merged.
+static void adjust(struct node **link, const struct node *amounts, i32 sign) {
+  if (!amounts) return;
+  if (amounts->kind != OBJECT) {
+    fail("add and take need an object, {SKU:quantity}");
+    return;
+  }
+  for (const struct node *m = amounts->child; m && !wrong; m = m->next) {
+    if (!is_count(m)) {
+      u8 *message = top;
+      put_string(m->key, m->key_len);
+      put_text(": the quantity to add or take must be an integer from 0 to 9007199254740991");
+      fail_with(message);
+      return;
+    }
+    struct node *old = seek(&link, m);
+    if (!old && sign < 0) continue;
+    struct node *sum = add(old ? old : &zero, m, sign);
+    if (sum && sum->negative) *sum = zero;
+    set_member(link, m, old, sum);
+  }
+}
+
+static struct node *update(struct sibling *stored, const struct operation *op) {
+  static const char *const verbs[] = {"remove", "add", "take", NULL};
+  if (!check_verbs(op, verbs, "{\"add\":{SKU:n}}, {\"take\":{SKU:n}} or {\"remove\":[SKU]}")) return NULL;
+  struct node *old = stored ? items(stored, parse(stored, OBJECT, SHAPE)) : NULL;
+  struct node *all = old ? old->child : NULL, **link = &all;
+  struct node *remove = member(op->body, "remove");
+  for (struct node *sku = remove ? string_keys(remove, "remove needs an array of SKUs") : NULL; sku; sku = sku->next)
+    if (seek(&link, sku)) *link = (*link)->next;
+  adjust(&all, member(op->body, "add"), 1);
+  adjust(&all, member(op->body, "take"), -1);
+  return stored || all ? cart_of(all) : NULL;
 }

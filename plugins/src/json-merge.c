@@ -17,9 +17,8 @@ static struct place root;
 static struct place *places[] = {&root};
 
 static enum rule read_rule(const struct node *n) {
-  static const char *const names[] = {[CHANGED] = "changed", [MAX] = "max", [MIN] = "min", [SUM] = "sum", [SET] = "set"};
-  for (u32 i = 0; i < sizeof names / sizeof *names; i++)
-    if (n->kind == STRING && names[i] && equal_text(n->text, n->len, names[i])) {
+  for (u32 i = 0; i < sizeof rule_names / sizeof *rule_names; i++)
+    if (n->kind == STRING && rule_names[i] && equal_text(n->text, n->len, rule_names[i])) {
       unites |= i == SET;
       return (enum rule)i;
     }
@@ -40,20 +39,12 @@ static struct place *child(struct place *above, u8 *name, u32 len) {
 // plant gives a path its rule. It decodes the names in place.
 static void plant(const struct node *n) {
   struct place *at = &root;
-  for (u8 *from = n->key, *end = from + n->key_len; at;) {
-    u8 *name = from, *to = from;
-    int plain = 1;
-    for (; from < end && *from != '.'; *to++ = *from++)
-      if (*from == '\\' && from + 1 < end) from++, plain = 0;
-    u32 len = (u32)(to - name);
-    if (!len) {
-      fail("a path has an empty name");
-      return;
-    }
-    at = child(at, plain && len == 1 && *name == '*' ? NULL : name, len);
-    if (from++ == end) break;
+  for (u8 *path = n->key; path;) {
+    struct path_name name = read_name(path, n->key + n->key_len);
+    at = child(at, name.is_wildcard ? NULL : path, name.len);
+    if (wrong) return;
+    path = name.rest;
   }
-  if (!at) return;
   if (at->rule) fail("a path has two rules");
   at->rule = read_rule(n);
 }
@@ -128,5 +119,81 @@ EXPORT("dynamo_samples_v1") u64 dynamo_samples_v1(void) {
     put_sample(&root, all.rule, i);
     if (!wrong) set_u32(size, (u32)(top - size) - 4);
   }
+  return wrong ? 0 : (u64)(u32)from << 32 | (u32)(top - from);
+}
+
+// --- Sample operations for the law check: two for each field of the samples. ---
+
+enum { MAX_OPERATIONS = 32 };
+
+static const struct sample_operation {
+  const char *verb; // NULL for a merge patch
+  const char *argument;
+} sample_operations[][2] = {
+    [CHANGED] = {{NULL, "\"new\""}, {NULL, "null"}},
+    [MAX] = {{"see", "5"}, {"see", "12"}},
+    [MIN] = {{"see", "5"}, {"see", "-1"}},
+    [SUM] = {{"add", "1"}, {"add", "-2.5"}},
+    [SET] = {{"insert", "[\"b0\",\"c\"]"}, {"remove", "[\"b1\"]"}},
+};
+
+// put_path_name writes a field name as a JSON string, with the escapes that a path needs.
+static void put_path_name(const u8 *name, u32 len) {
+  u8 *escaped = top;
+  for (u32 i = 0; i < len; i++) {
+    if (name[i] == '.' || name[i] == '*' || name[i] == '\\') put('\\');
+    put(name[i]);
+  }
+  u8 *quoted = top;
+  put_string(escaped, (u32)(quoted - escaped));
+  __builtin_memmove(escaped, quoted, (u32)(top - quoted));
+  top -= quoted - escaped;
+}
+
+// open_objects writes {"name": for each name on the path to a field, and returns their number.
+static u32 open_objects(const struct scope *s, int is_patch) {
+  if (!s->member) return 0;
+  u32 n = open_objects(s->above, is_patch);
+  put('{');
+  if (is_patch)
+    put_string(s->member->key, s->member->key_len);
+  else
+    put_path_name(s->member->key, s->member->key_len);
+  put(':');
+  return n + 1;
+}
+
+static void put_operation(const struct sample_operation *op, const struct scope *s) {
+  const char *type = op->verb ? JSON : MERGE_PATCH;
+  put_u32(text_length(type));
+  put_cstring(type);
+  u8 *size = top;
+  put_u32(0);
+  if (op->verb) {
+    put_text("{\"");
+    put_cstring(op->verb);
+    put_text("\":");
+  }
+  u32 open = open_objects(s, !op->verb) + (op->verb != NULL);
+  put_cstring(op->argument);
+  while (open--) put('}');
+  if (!wrong) set_u32(size, (u32)(top - size) - 4);
+}
+
+static void put_operations(const struct place *p, const struct scope *s, u32 *count) {
+  for (u32 i = 0; !p->below && i < 2 && *count < MAX_OPERATIONS; i++, ++*count) put_operation(&sample_operations[s->rule][i], s);
+  for (const struct place *c = p->below; c; c = c->next) {
+    struct node name = {KEY("field 0")};
+    if (c->name) name.key = c->name, name.key_len = c->len;
+    put_operations(c, &(struct scope){.above = s, .member = &name, .rule = c->rule ? c->rule : s->rule}, count);
+  }
+}
+
+// Without rules the result is empty, and the host uses the section dynamo.operations.
+EXPORT("dynamo_operations_v1") u64 dynamo_operations_v1(void) {
+  start();
+  u8 *from = top;
+  u32 count = 0;
+  if (root.below || wanted == ANY) put_operations(&root, &all, &count);
   return wrong ? 0 : (u64)(u32)from << 32 | (u32)(top - from);
 }

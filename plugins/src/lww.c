@@ -5,6 +5,8 @@
 // Its presence asks the store for concurrent deletes; it is never called.
 EXPORT("dynamo_wants_deleted") void wants_deleted(void) {}
 
+IGNORES_ANCESTOR
+
 static int newer(struct sibling *a, struct sibling *b) {
   if (a->time_ms != b->time_ms) return a->time_ms > b->time_ms;
   if ((a->flags ^ b->flags) & DELETED) return b->flags & DELETED;
@@ -18,5 +20,5 @@ static u64 merge(struct sibling *s, u32 n) {
     if (newer(&s[i], last)) last = &s[i];
   u8 *response = begin(SELECT, "");
   put_u32(last->index);
-  return end(response, "");
+  return end(response);
 }

@@ -1,7 +1,13 @@
 // pn-counter: {"p":{actor:n},"n":{actor:n}}, a counter that goes both ways. Each actor counts its own increments in p
 // and decrements in n, which never shrink; the largest of each is kept. The counter reads sum(p) - sum(n). (Shapiro et
 // al., "A comprehensive study of Convergent and Commutative Replicated Data Types", 2011, specification 7.)
-#include "../lib/plugin.h"
+#include "../lib/decimal.h"
+#include "../lib/update.h"
+
+IGNORES_ANCESTOR
+
+static struct node plus = {.kind = OBJECT, KEY("p")}, minus = {.kind = OBJECT, KEY("n"), .next = &plus};
+static struct node result = {.kind = OBJECT, .child = &minus};
 
 // collect appends the counts of one side, which may be missing, and returns the new end, NULL if it fails.
 static struct node **collect(struct sibling *s, struct node *side, struct node **tail) {
@@ -18,8 +24,9 @@ static struct node **collect(struct sibling *s, struct node *side, struct node *
   return append(tail, side->child);
 }
 
-static u64 merge(struct sibling *s, u32 n) {
-  struct node plus = {.kind = OBJECT}, minus = {.kind = OBJECT};
+// read_counters merges n siblings into result, and reports whether all of them are valid.
+static int read_counters(struct sibling *s, u32 n) {
+  plus.child = minus.child = NULL;
   struct node **plus_tail = &plus.child, **minus_tail = &minus.child;
   for (u32 i = 0; i < n; i++) {
     struct node *counter = parse(&s[i], OBJECT, "not a counter, {\"p\":{actor:n},\"n\":{actor:n}}");
@@ -34,11 +41,30 @@ static u64 merge(struct sibling *s, u32 n) {
   }
   plus.child = largest_counts(plus.child);
   minus.child = largest_counts(minus.child);
-  u8 *response = begin(VALUE, JSON);
-  put_text("{\"n\":");
-  put_value(&minus);
-  put_text(",\"p\":");
-  put_value(&plus);
-  put('}');
-  return end(response, JSON);
+  return 1;
+}
+
+static u64 merge(struct sibling *s, u32 n) { return read_counters(s, n) ? respond(&result) : 0; }
+
+// name_length returns the length of an operation id without its /NUMBER.
+static u32 name_length(const u8 *id, u32 len) {
+  u32 n = len;
+  while (n && id[n - 1] >= '0' && id[n - 1] <= '9') n--;
+  return n > 1 && n < len && id[n - 1] == '/' ? n - 1 : len;
+}
+
+// The actor of an operation is the NAME in its id. A retry that runs on both sides of a network
+// partition raises the same count on both, so the merge counts it once.
+static struct node *update(struct sibling *stored, const struct operation *op) {
+  static const char *const verbs[] = {"add", NULL};
+  if (!check_verbs(op, verbs, "{\"add\":integer}") || !read_counters(stored, stored != NULL)) return NULL;
+  struct node *amount = member(op->body, "add"), **link = amount->negative ? &minus.child : &plus.child;
+  amount->negative = 0;
+  if (!is_count(amount)) return fail("add needs an integer from -9007199254740991 to 9007199254740991"), NULL;
+  if (!amount->len) return &result;
+  struct node actor = {.key = op->id, .key_len = name_length(op->id, op->id_len)};
+  struct node *old = seek(&link, &actor), *sum = add(old ? old : &zero, amount, 1);
+  if (sum && !is_count(sum)) fail("the count would be more than 9007199254740991");
+  set_member(link, &actor, old, sum);
+  return &result;
 }

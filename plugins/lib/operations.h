@@ -1,0 +1,204 @@
+// operations.h applies operations to documents that fields.h merges. An operation must fit the
+// rule of its field, or concurrent operations would merge incorrectly: two patches that set a sum
+// field to 5 would give 10, and two increments of a changed field would count once.
+//
+// The functions take the old value of a field and return the new one. NULL is a missing field.
+#ifndef OPERATIONS_H
+#define OPERATIONS_H
+
+#include "fields.h"
+#include "update.h"
+
+// The verbs of one operation run in this order.
+enum verb { REMOVE, INSERT, ADD, SEE, VERBS };
+static const char *const verbs[VERBS + 1] = {"remove", "insert", "add", "see"};
+
+#define PATCH_USAGE "PATCH with " MERGE_PATCH
+#define TOO_DEEP "the result would be nested more than 64 deep"
+
+// begin_message starts an error message with the path of a field.
+static u8 *begin_message(const struct scope *s) {
+  u8 *message = top;
+  if (s->member)
+    put_path(s);
+  else
+    put_text("the value");
+  return message;
+}
+
+static NOINLINE struct node *refuse_field(const struct scope *s, const char *reason) {
+  u8 *message = begin_message(s);
+  put_text(": ");
+  put_cstring(reason);
+  fail_with(message);
+  return NULL;
+}
+
+// refuse_rule reports that the attempted operation does not fit the rule of a field.
+static NOINLINE struct node *refuse_rule(const struct scope *s, enum rule rule, const char *attempted) {
+  u8 *message = begin_message(s);
+  put_text(" has the rule ");
+  put_cstring(rule_names[rule]);
+  put_text(": use ");
+  put_cstring(rule == CHANGED ? PATCH_USAGE : rule == SUM ? "add" : rule == SET ? "insert or remove" : "see");
+  put_text(", not ");
+  put_cstring(attempted);
+  fail_with(message);
+  return NULL;
+}
+
+// rule_for returns the rule that merges value. In json-union it depends on the value's kind.
+static enum rule rule_for(const struct scope *s, const struct node *value) {
+  if (s->rule != LISTS) return s->rule;
+  return value->kind == ARRAY ? SET : CHANGED;
+}
+
+static int is_missing(const struct node *n) { return !n || n->kind == NUL; }
+
+static struct node *clone(const struct node *value) {
+  struct node *n = new_node(NUL, 1);
+  if (n) become(n, value);
+  return n;
+}
+
+// nesting returns the number of levels of arrays and objects in a value.
+static u32 nesting(const struct node *n) {
+  if (n->kind != ARRAY && n->kind != OBJECT) return 0;
+  u32 max = 0;
+  for (const struct node *c = n->child; c; c = c->next) {
+    u32 depth = nesting(c);
+    if (depth > max) max = depth;
+  }
+  return max + 1;
+}
+
+// --- Verbs. ---
+
+static struct node *apply_add(struct node *old, const struct node *arg, const struct scope *s) {
+  if (arg->kind != NUMBER) return refuse_field(s, "add needs a number");
+  if (!is_kind(old, NUMBER)) return refuse_field(s, "the rule is sum, but the stored value is not a number");
+  return sum_changes(&zero, is_missing(old) ? &zero : old, arg);
+}
+
+static struct node *apply_see(struct node *old, const struct node *arg, const struct scope *s) {
+  if (arg->kind != NUMBER && arg->kind != STRING) return refuse_field(s, "see needs a number or a string");
+  if (!is_kind(old, arg->kind)) return refuse_field(s, "see needs a value of the same type as the stored one");
+  if (is_missing(old)) return clone(arg);
+  i32 order = compare_values(arg, old);
+  return (s->rule == MAX ? order > 0 : order < 0) ? clone(arg) : old;
+}
+
+static struct node *apply_set(enum verb verb, struct node *old, const struct node *arg, const struct scope *s) {
+  if (arg->kind != ARRAY) return refuse_field(s, "insert and remove need an array of elements");
+  if (!is_kind(old, ARRAY)) return refuse_field(s, "the rule is set, but the stored value is not an array");
+  if (is_missing(old) && (verb == REMOVE || !arg->child)) return old;
+  struct node *set = is_missing(old) ? new_node(ARRAY, 1) : old;
+  if (!set) return NULL;
+  set->child = united(set->child);
+  struct node **link = &set->child;
+  for (struct node *e = united(arg->child), *next; e; e = next) {
+    next = e->next;
+    struct node *found = seek(&link, e);
+    set_member(link, e, found, verb == INSERT ? e : NULL);
+  }
+  return set;
+}
+
+static struct node *apply_to_field(enum verb verb, struct node *old, const struct node *arg, const struct scope *s) {
+  enum rule rule = rule_for(s, is_missing(old) ? arg : old);
+  if (verb == ADD && rule == SUM) return apply_add(old, arg, s);
+  if (verb == SEE && (rule == MAX || rule == MIN)) return apply_see(old, arg, s);
+  if ((verb == INSERT || verb == REMOVE) && rule == SET) return apply_set(verb, old, arg, s);
+  return refuse_rule(s, rule, verbs[verb]);
+}
+
+// group_paths splits the first name off each key and groups the members by it, in sorted order:
+// {"a.x":1,"a.y.z":2} becomes {"a":{"x":1,"y.z":2}}.
+static struct node *group_paths(struct node *members) {
+  for (struct node *m = members; m; m = m->next) {
+    u8 *end = m->key + m->key_len;
+    struct path_name name = read_name(m->key, end);
+    if (name.is_wildcard) fail("the path of an operation cannot contain *: name one field");
+    if (wrong) return NULL;
+    m->key_len = name.len;
+    if (!name.rest) continue;
+    struct node *inner = clone(m);
+    if (!inner) return NULL;
+    inner->key = name.rest;
+    inner->key_len = (u32)(end - name.rest);
+    become(m, &(struct node){.kind = OBJECT, .child = inner});
+  }
+  members = sort(members);
+  for (struct node *m = members; m; m = m->next)
+    for (struct node **tail = &m->child; m->next && compare_keys(m, m->next) == 0; m->next = m->next->next) {
+      if (m->kind != OBJECT || m->next->kind != OBJECT) return fail("the operation names a field twice"), NULL;
+      tail = append(append(tail, *tail), m->next->child);
+    }
+  return members;
+}
+
+// apply runs a verb. arg is its argument for this field, or an object of paths below the field.
+// depth is the number of enclosing objects.
+static struct node *apply(enum verb verb, struct node *old, struct node *arg, const struct scope *s, u32 depth) {
+  if (depth + (arg->kind == OBJECT ? 1 : nesting(arg)) > MAX_DEPTH) return fail(TOO_DEEP), NULL;
+  if (arg->kind != OBJECT) return apply_to_field(verb, old, arg, s);
+  if (!is_kind(old, OBJECT)) return refuse_field(s, "the stored value is not an object");
+  struct node *object = is_missing(old) ? new_node(OBJECT, 1) : old;
+  if (!object) return NULL;
+  struct node **link = &object->child;
+  for (struct node *m = group_paths(arg->child); m && !wrong; m = m->next) {
+    struct scope in = enter(s, m);
+    struct node *found = seek(&link, m);
+    if (!wrong) set_member(link, m, found, apply(verb, found, m, &in, depth + 1));
+  }
+  return object->child ? object : old;
+}
+
+// --- Merge patches (RFC 7396). ---
+
+// check_patchable fails if value, or a field within it, has another rule than changed.
+static void check_patchable(const struct node *value, const struct scope *s) {
+  if (rule_for(s, value) != CHANGED) refuse_rule(s, rule_for(s, value), "a patch");
+  if (value->kind != OBJECT) return;
+  for (const struct node *m = value->child; m && !wrong; m = m->next) {
+    struct scope in = enter(s, m);
+    if (!wrong) check_patchable(m, &in);
+  }
+}
+
+static struct node *apply_patch(struct node *old, const struct node *patch, const struct scope *s) {
+  struct node *object = old;
+  if (!old || old->kind != OBJECT || patch->kind != OBJECT) {
+    // The field is replaced. The members of an object are checked as they are added.
+    if (!is_missing(old)) check_patchable(old, s);
+    if (patch->kind != OBJECT || !patch->child) check_patchable(patch, s);
+    if (patch->kind == NUL && s->member) return NULL;
+    if (patch->kind != OBJECT) return clone(patch);
+    if (!(object = new_node(OBJECT, 1))) return NULL;
+  }
+  struct node **link = &object->child;
+  for (const struct node *m = patch->child; m && !wrong; m = m->next) {
+    struct scope in = enter(s, m);
+    struct node *found = seek(&link, m);
+    if (!wrong) set_member(link, m, found, apply_patch(found, m, &in));
+  }
+  return object;
+}
+
+// apply_operation applies op to a whole document, which must remain of the given kind, or ANY.
+static struct node *apply_operation(struct node *value, enum kind kind, const struct operation *op, const struct scope *s) {
+  if (op->is_patch) {
+    if (kind == OBJECT && op->body->kind != OBJECT) return fail("the patch must be an object"), NULL;
+    return apply_patch(value, op->body, s);
+  }
+  if (!check_verbs(op, verbs, kind == ARRAY ? "insert or remove" : "add, insert, remove, see, or " PATCH_USAGE)) return NULL;
+  for (enum verb verb = 0; verb < VERBS && !wrong; verb++) {
+    struct node *arg = member(op->body, verbs[verb]);
+    if (!arg) continue;
+    if (kind == OBJECT && arg->kind != OBJECT) return fail("the operation must name its fields: {VERB:{PATH:argument}}"), NULL;
+    value = kind == ARRAY ? apply_to_field(verb, value, arg, s) : apply(verb, value, arg, s, 0);
+  }
+  return value;
+}
+
+#endif
