@@ -13,7 +13,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"dynamo/tests/memnet"
 )
 
 // serve answers every request with h and returns a client of it.
@@ -61,60 +64,58 @@ func breaking(t *testing.T) (endpoint string, taken *atomic.Int32) {
 	return s.URL, taken
 }
 
-// hanging takes requests and never answers; it counts them.
-func hanging(t *testing.T) (endpoint string, taken *atomic.Int32) {
+// newSilentClient returns a client whose first request goes to an endpoint that never responds,
+// and the request counts of that endpoint and of a healthy one. Call it on virtual time.
+func newSilentClient(t *testing.T) (c *Client, silent, healthy *atomic.Int32) {
 	t.Helper()
-	taken = new(atomic.Int32)
-	end := make(chan struct{})
-	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		taken.Add(1)
-		select {
-		case <-r.Context().Done():
-		case <-end:
-		}
-	}))
-	t.Cleanup(func() { close(end); s.Close() })
-	return s.URL, taken
+	silent, healthy = new(atomic.Int32), new(atomic.Int32)
+	var network memnet.Network
+	c, err := New(Options{HTTP: network.HTTPClient(), Endpoints: []string{
+		network.Serve(t, func(http.ResponseWriter, *http.Request) { healthy.Add(1) }),
+		network.Serve(t, func(http.ResponseWriter, *http.Request) {
+			silent.Add(1)
+			<-t.Context().Done()
+		}),
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c, silent, healthy
 }
 
 // A node that is paused keeps its connections open. Reads go to the next one, and later requests begin there.
 func TestSilentEndpointIsAvoided(t *testing.T) {
-	silent, taken := hanging(t)
-	good := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	t.Cleanup(good.Close)
-	c := newClient(t, good.URL, silent) // the second one has the first turn
-	c.endpoints.silent = 20 * time.Millisecond
-	for range 6 {
-		if _, err := c.Get(t.Context(), "ks", "k", CallOptions{}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c, taken, _ := newSilentClient(t)
+		for range 6 {
+			if _, err := c.Get(t.Context(), "ks", "k", CallOptions{}); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if n := taken.Load(); n != 1 {
-		t.Errorf("the silent endpoint was asked %d times", n)
-	}
+		if n := taken.Load(); n != 1 {
+			t.Errorf("the silent endpoint was asked %d times", n)
+		}
+	})
 }
 
 // A write that is kept waiting may have been carried out, so it is not sent again; the next one goes elsewhere.
 func TestSilentWriteIsSentOnce(t *testing.T) {
-	silent, taken := hanging(t)
-	var written atomic.Int32
-	good := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { written.Add(1) }))
-	t.Cleanup(good.Close)
-	c := newClient(t, good.URL, silent)
-	c.endpoints.silent = 20 * time.Millisecond
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	if _, err := c.Put(ctx, "ks", "k", nil, CallOptions{}); !errors.Is(err, context.DeadlineExceeded) || written.Load() != 0 {
-		t.Errorf("%v, and %d writes elsewhere", err, written.Load())
-	}
-	for range 3 {
-		if _, err := c.Put(t.Context(), "ks", "k", nil, CallOptions{}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c, taken, written := newSilentClient(t)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*silentAfter)
+		defer cancel()
+		if _, err := c.Put(ctx, "ks", "k", nil, CallOptions{}); !errors.Is(err, context.DeadlineExceeded) || written.Load() != 0 {
+			t.Errorf("%v, and %d writes elsewhere", err, written.Load())
 		}
-	}
-	if taken.Load() != 1 || written.Load() != 3 {
-		t.Errorf("%d requests to the silent endpoint, %d to the other", taken.Load(), written.Load())
-	}
+		for range 3 {
+			if _, err := c.Put(t.Context(), "ks", "k", nil, CallOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if taken.Load() != 1 || written.Load() != 3 {
+			t.Errorf("%d requests to the silent endpoint, %d to the other", taken.Load(), written.Load())
+		}
+	})
 }
 
 func refuse(w http.ResponseWriter, status int, e Error) {

@@ -40,6 +40,7 @@ func openListening(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error),
 			Name: "notes", N: 1, R: 1, W: 1, Conflict: config.PolicyLWW, Durability: config.DurabilitySync, MaxValueBytes: 1 << 20,
 		}},
 	}
+	cfg.Limits.RequestTimeout = cfg.Limits.MaxTimeout
 	n, err := node.Open(t.Context(), node.Options{
 		Cluster: cfg, ID: "n1", Logger: log, Fatal: fatal,
 		Seams: node.Seams{FS: fs, Listen: listen},
@@ -49,7 +50,7 @@ func openListening(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error),
 	}
 	select {
 	case <-n.Ready():
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("not ready")
 	}
 	return n
@@ -70,7 +71,7 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 	fatal := make(chan error, 9)
 	n := openAlone(t, fs, slog.New(slog.NewTextHandler(&log, nil)), func(err error) { fatal <- err })
 	put := func(key string) error {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := n.Requests().Write(ctx, coordinator.WriteRequest{
 			Keyspace: "notes", Key: []byte(key), Value: causal.Value{Bytes: []byte("v")},
@@ -95,7 +96,7 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 		if !errors.Is(err, syscall.EIO) {
 			t.Errorf("fatal: %v", err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("the node does not say that it must stop")
 	}
 	if !strings.Contains(log.String(), "the disk failed: the node must stop") {
@@ -105,7 +106,7 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 	go func() { closed <- n.Close(t.Context()) }()
 	select {
 	case <-closed:
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("the node does not end")
 	}
 	after := openAlone(t, mem.CrashClone(vfs.CrashCloneCfg{}), slog.New(slog.DiscardHandler), func(err error) { t.Error(err) })

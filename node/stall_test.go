@@ -42,13 +42,13 @@ func TestStalledDisk(t *testing.T) {
 		}
 	}()
 	put := func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := n.Requests().Write(ctx, coordinator.WriteRequest{Keyspace: "notes", Key: []byte("k"), Value: causal.Value{Bytes: make([]byte, 1<<20)}})
 		return err
 	}
 	get := func(path string) string {
-		client := http.Client{Timeout: 10 * time.Second}
+		client := http.Client{Timeout: time.Minute}
 		resp, err := client.Get("http://" + door.Addr().String() + path)
 		if err != nil {
 			t.Fatal(err)
@@ -74,7 +74,7 @@ func TestStalledDisk(t *testing.T) {
 		}
 	}
 	release()
-	for end := time.Now().Add(20 * time.Second); !strings.Contains(get("/metrics"), "dynamo_store_stalled 0"); {
+	for end := time.Now().Add(time.Minute); !strings.Contains(get("/metrics"), "dynamo_store_stalled 0"); {
 		if time.Now().After(end) {
 			t.Fatal("the stall does not end")
 		}

@@ -62,7 +62,7 @@ func hostile(size int) map[string]string {
 // of the code is reached; TestDefaultFuel tests that.
 func TestHostileValues(t *testing.T) {
 	limits := resolver.DefaultLimits()
-	limits.Timeout = 10 * time.Second // for busy machines; a tenth of a second to half a second is usual
+	limits.Timeout = time.Hour
 	limits.Fuel = 1 << 30
 	r, err := resolver.New(resolver.Options{Limits: limits})
 	if err != nil {
@@ -125,7 +125,7 @@ func TestDefaultFuel(t *testing.T) {
 // TestOutOfMemory: what does not fit is refused by the module, not trapped.
 func TestOutOfMemory(t *testing.T) {
 	limits := resolver.DefaultLimits()
-	limits.Fuel = 1 << 40
+	limits.Fuel, limits.Timeout = 1<<40, time.Hour
 	limits.MemoryBytes = 4 * mib
 	r, err := resolver.New(resolver.Options{Limits: limits})
 	if err != nil {

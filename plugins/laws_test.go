@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -140,7 +141,7 @@ func TestLiveSiblingsSpeakForThem(t *testing.T) {
 				resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: "ks", Key: []byte("k"), Siblings: in}, 1<<20)
 				return resp, err
 			}
-			if r := laws.Check(t.Context(), merge, values, laws.Options{Verbatim: true, Rounds: 4}); r.Violation != nil {
+			if r := laws.Check(t.Context(), merge, values, laws.Options{Budget: time.Hour, Verbatim: true, Rounds: 4}); r.Violation != nil {
 				t.Fatal(r.Violation)
 			}
 			if broken, err := laws.Agree(t.Context(), merge, siblings, m.WantsDeleted()); broken != nil || err != nil {

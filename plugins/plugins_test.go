@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dynamo/plugins"
 	"dynamo/resolver"
@@ -33,7 +34,9 @@ func load(t testing.TB, r *resolver.Runtime, name string) *resolver.Module {
 
 func newRuntime(t testing.TB) *resolver.Runtime {
 	t.Helper()
-	r, err := resolver.New(resolver.Options{CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	limits := resolver.DefaultLimits()
+	limits.Timeout = time.Hour // only fuel stops a merge
+	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +128,7 @@ func TestLawful(t *testing.T) {
 		report := laws.Check(t.Context(), func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 			resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: "ks", Key: []byte("k"), Siblings: in}, 1<<20)
 			return resp, err
-		}, samples, laws.Options{Rounds: 60})
+		}, samples, laws.Options{Budget: time.Hour, Rounds: 60})
 		if report.Outcome != laws.Lawful || report.Tested < 60 {
 			t.Errorf("%s: %+v", name, report)
 		}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -30,7 +31,9 @@ func withRules(t testing.TB, r *resolver.Runtime, rules string) (*resolver.Modul
 // cachedRuntime keeps machine code, as the same module is loaded again and again.
 func cachedRuntime(t testing.TB) *resolver.Runtime {
 	t.Helper()
-	r, err := resolver.New(resolver.Options{CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	limits := resolver.DefaultLimits()
+	limits.Timeout = time.Hour // only fuel stops a merge
+	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,13 +205,13 @@ func TestRulesAreLawful(t *testing.T) {
 		if err != nil || len(samples) < 5 {
 			rt.Fatal(samples, err)
 		}
-		if got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Rounds: 6, Verbatim: true}); got.Outcome != laws.Lawful {
+		if got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Budget: time.Hour, Rounds: 6, Verbatim: true}); got.Outcome != laws.Lawful {
 			rt.Fatalf("%s on %s: %s %s", rules, samples, got.Outcome, got.Summary())
 		}
 		for range 3 {
 			samples = append(samples, []byte(draw{rt}.state("json-merge")))
 		}
-		got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Rounds: 16, Seed: rapid.Uint64Min(1).Draw(rt, "seed")})
+		got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Budget: time.Hour, Rounds: 16, Seed: rapid.Uint64Min(1).Draw(rt, "seed")})
 		if got.Violation != nil || got.Question != nil {
 			rt.Fatalf("%s: %v %v", rules, got.Violation, got.Question)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -16,9 +17,11 @@ import (
 	"dynamo/resolver/wasi"
 )
 
+// testLimits returns the default limits with a timeout that no merge reaches, so that only fuel
+// stops a module, however slow the machine is.
 func testLimits() Limits {
 	l := DefaultLimits()
-	l.Timeout = 300 * time.Millisecond
+	l.Timeout = time.Hour
 	return l
 }
 
@@ -173,7 +176,7 @@ func TestNothingSurvivesAMerge(t *testing.T) {
 }
 
 func TestConcurrentMerges(t *testing.T) {
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	m := mustCompile(t, r, counter().build())
 	var wg sync.WaitGroup
 	for range 16 {
@@ -207,7 +210,7 @@ func TestFailuresLeaveNothing(t *testing.T) {
 	rounds(30)
 	memory, goroutines := heapBytes(), runtime.NumGoroutine()
 	rounds(300)
-	deadline := time.Now().Add(5 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for heapBytes() > memory+2<<20 || runtime.NumGoroutine() > goroutines {
 		if time.Now().After(deadline) {
 			t.Fatalf("heap %d -> %d bytes, goroutines %d -> %d", memory, heapBytes(), goroutines, runtime.NumGoroutine())
@@ -224,7 +227,9 @@ func heapBytes() uint64 {
 }
 
 func TestCallerGivesUp(t *testing.T) {
-	r := newRuntime(t, DefaultLimits())
+	l := testLimits()
+	l.Fuel = math.MaxInt64
+	r := newRuntime(t, l)
 	m := mustCompile(t, r, resolverModule(nil, slices.Concat(forever, i64(0))).build())
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()

@@ -31,7 +31,7 @@ func failing() []byte {
 // answerOf compiles the module in a runtime of its own and runs it.
 func answerOf(t *testing.T, dir string, module []byte) (string, error) {
 	t.Helper()
-	r := newCachedRuntime(t, DefaultLimits(), dir)
+	r := newCachedRuntime(t, testLimits(), dir)
 	m, err := r.Load(t.Context(), module, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func TestCachedCodeIsRun(t *testing.T) {
 	if got, err := answerOf(t, dir, saying("one")); CodeOf(err) != CodeTrap {
 		t.Errorf("got %q, %v", got, err)
 	}
-	l := DefaultLimits()
+	l := testLimits()
 	l.MemoryBytes /= 2
 	m := mustCompile(t, newCachedRuntime(t, l, dir), saying("one"))
 	if _, _, err := m.Merge(t.Context(), twoSiblings(), 100); err != nil {
@@ -170,7 +170,7 @@ func TestSharedCache(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			r, err := New(Options{CacheDir: dir})
+			r, err := New(Options{Limits: testLimits(), CacheDir: dir})
 			if err != nil {
 				t.Error(err)
 				return

@@ -36,7 +36,7 @@ func carts(values ...string) Request {
 // garbage collector, JSON and reflection.
 func TestToolchainGuest(t *testing.T) {
 	t.Parallel()
-	r := newCachedRuntime(t, DefaultLimits(), sharedCache())
+	r := newCachedRuntime(t, testLimits(), sharedCache())
 	m := mustCompile(t, r, cartModule(t))
 	if m.Info().ABI != ABIFunction || m.WantsDeleted() {
 		t.Errorf("info %+v", m.Info())

@@ -132,7 +132,7 @@ func TestLongCommand(t *testing.T) {
 		t.Skip("too slow with the race detector, and nothing in it runs concurrently")
 	}
 	t.Parallel()
-	r := newCachedRuntime(t, DefaultLimits(), sharedCache())
+	r := newCachedRuntime(t, testLimits(), sharedCache())
 	m := mustCompile(t, r, goCommand(t))
 	fresh := mustCompile(t, r, goCommand(t))
 	fresh.restorable = false

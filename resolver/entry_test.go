@@ -14,7 +14,7 @@ func TestStacks(t *testing.T) {
 	// One level of calls for each byte of the request.
 	deep := slices.Concat(ops(0x20, 1), call0(2), i64(16<<32|int64(len(deleted))))
 	down := slices.Concat(ops(0x20, 0, opIf, 0x40, 0x20, 0), i32(1), ops(0x6b), call0(2), ops(opEnd))
-	l := DefaultLimits()
+	l := testLimits()
 	l.CallDepth = maxCallDepth
 	m := mustCompile(t, newRuntime(t, l), resolverModule(deleted, deep, fn{params: "i", code: down}).build())
 	merge := func(bytes int) *instance {

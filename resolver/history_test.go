@@ -98,7 +98,7 @@ func mergeKey(m *Module, key byte) merged {
 // give, byte for byte.
 func TestHistoryIsForgotten(t *testing.T) {
 	for _, tables := range []bool{false, true} {
-		r := newRuntime(t, DefaultLimits())
+		r := newRuntime(t, testLimits())
 		again, fresh := mustCompile(t, r, hoarder(tables).build()), mustCompile(t, r, hoarder(tables).build())
 		if again.restorable == tables {
 			t.Fatalf("tables %v: restorable %v", tables, again.restorable)
@@ -144,7 +144,7 @@ func TestWhatCannotBeRestored(t *testing.T) {
 		"table.fill":  {slices.Concat(i32(0), null, i32(0), ops(0xfc, 17, 0)), false},
 		"data.drop":   {ops(0xfc, 9, 0), false},
 	} {
-		r := newRuntime(t, DefaultLimits())
+		r := newRuntime(t, testLimits())
 		a := resolverModule(frame.AppendResponse(nil, Response{}), slices.Concat(c.code, i64(16<<32|12)))
 		a.tables = [][]byte{{0x70, 0, 1}}
 		a.elements = vec(slices.Concat(ops(1, 0), vec(leb(0)))) // passive
@@ -165,14 +165,14 @@ func TestWhatCannotBeRestored(t *testing.T) {
 	} {
 		a := resolverModule(frame.AppendResponse(nil, Response{}), nil)
 		a.globals = vec(global)
-		if m := mustCompile(t, newRuntime(t, DefaultLimits()), a.build()); m.restorable || mergeKey(m, 0).code != "" {
+		if m := mustCompile(t, newRuntime(t, testLimits()), a.build()); m.restorable || mergeKey(m, 0).code != "" {
 			t.Errorf("a global %s is restorable", name)
 		}
 	}
 }
 
 func TestConcurrentHistories(t *testing.T) {
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	m := mustCompile(t, r, hoarder(false).build())
 	want := map[byte]merged{}
 	for key := range byte(64) {
@@ -195,7 +195,7 @@ func TestConcurrentHistories(t *testing.T) {
 // TestGivingUpSpoilsNothing lets callers go at any moment: the engine then closes the instance, and it must not be
 // one that another merge has taken over.
 func TestGivingUpSpoilsNothing(t *testing.T) {
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	m := mustCompile(t, r, hoarder(false).build())
 	want := mergeKey(m, hoardGlobal)
 	var wg sync.WaitGroup
@@ -223,7 +223,7 @@ func TestGrownMemoryIsGivenBack(t *testing.T) {
 		return resolverModule(frame.AppendResponse(nil, Response{Status: StatusDeleted}),
 			slices.Concat(i32(pages), ops(opMemoryGrow, 0, 0x1a), i64(16<<32|12)))
 	}
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	for _, c := range []struct {
 		name string
 		a    asm
@@ -253,14 +253,14 @@ func TestGrownMemoryIsGivenBack(t *testing.T) {
 }
 
 func TestIdleInstancesAreBounded(t *testing.T) {
-	one := newRuntime(t, DefaultLimits())
+	one := newRuntime(t, testLimits())
 	mergeKey(mustCompile(t, one, hoarder(false).build()), 0)
 	_, size := one.Idle()
 	if size < instanceBytes {
 		t.Fatalf("an instance counts %d bytes", size)
 	}
 	most := 3*size + size/2
-	r, err := New(Options{IdleBytes: most, IdleTime: time.Hour})
+	r, err := New(Options{Limits: testLimits(), IdleBytes: most, IdleTime: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -280,7 +280,7 @@ func TestIdleInstancesAreBounded(t *testing.T) {
 }
 
 func TestIdleInstancesGoInTime(t *testing.T) {
-	r, err := New(Options{IdleTime: 5 * time.Millisecond})
+	r, err := New(Options{Limits: testLimits(), IdleTime: 5 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -301,16 +301,16 @@ func TestIdleInstancesGoInTime(t *testing.T) {
 
 func waitFor(t *testing.T, what string, met func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(5 * time.Second); !met(); runtime.Gosched() {
+	for deadline := time.Now().Add(time.Minute); !met(); runtime.Gosched() {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within 5 s", what)
+			t.Fatalf("%s: not within a minute", what)
 		}
 	}
 }
 
 // TestSwapsLeakNothing loads, uses and closes many versions, as keyspaces do that change their resolver.
 func TestSwapsLeakNothing(t *testing.T) {
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	swap := func(n int) {
 		for i := range n {
 			a := hoarder(i%2 == 0)
@@ -334,7 +334,7 @@ func TestSwapsLeakNothing(t *testing.T) {
 }
 
 func TestClosedModuleOfARunningMerge(t *testing.T) {
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	var wg sync.WaitGroup
 	for range 10 {
 		m := mustCompile(t, r, hoarder(false).build())
@@ -372,7 +372,7 @@ func configurable() asm {
 }
 
 func TestConfiguration(t *testing.T) {
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	module := configurable().build()
 	for _, config := range []string{"abcd", "wxyz", ""} {
 		m, err := r.Load(t.Context(), module, []byte(config))

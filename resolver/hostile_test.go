@@ -15,10 +15,11 @@ import (
 
 	"dynamo/resolver/frame"
 	"dynamo/resolver/hostile"
+	"dynamo/tests/cputime"
 )
 
 const (
-	// pastLimit is how much longer than its time limit an attack may take, at best of some tries: the machine may be busy.
+	// pastLimit is the CPU time that an attack may use beyond its timeout, in the best of bestOf runs.
 	pastLimit = 5 * time.Millisecond
 	bestOf    = 20
 	// mostMemory is for a stack of up to 64 MiB and the half as large one that it is copied from, beside the memory of the module and what the
@@ -33,7 +34,14 @@ func goodModule(t *testing.T, r *Runtime) *Module {
 
 func stillMerges(t *testing.T, good *Module) {
 	t.Helper()
-	if got, _, err := good.Merge(t.Context(), twoSiblings(), 100); err != nil || string(got.Payload) != "ok" {
+	var got Response
+	var err error
+	// Under a timeout of milliseconds, any merge can time out if its thread is descheduled.
+	waitFor(t, "a merge within the timeout", func() bool {
+		got, _, err = good.Merge(t.Context(), twoSiblings(), 100)
+		return CodeOf(err) != CodeTimeout
+	})
+	if err != nil || string(got.Payload) != "ok" {
 		t.Errorf("afterwards a good module gives %+v, %v", got, err)
 	}
 }
@@ -41,8 +49,7 @@ func stillMerges(t *testing.T, good *Module) {
 // TestHostileModules: each is refused, or fails as it should, or has no effect; it takes its share of memory at most, and the
 // next merge is as good as ever. In the end nothing is left.
 func TestHostileModules(t *testing.T) {
-	l := DefaultLimits()
-	l.Timeout = 20 * time.Second // fuel ends them, however slow the machine
+	l := testLimits()
 	l.Fuel = 10_000_000
 	r, other := newRuntime(t, l), newRuntime(t, l)
 	good := goodModule(t, r)
@@ -53,14 +60,13 @@ func TestHostileModules(t *testing.T) {
 	mappings, goroutines, reserved := executableMappings(t), runtime.NumGoroutine(), reservedBytes(t)
 	for _, a := range hostile.Attacks() {
 		t.Run(a.Name, func(t *testing.T) {
-			begin, peak := time.Now(), watchMemory(t)
+			peak := watchMemory(t)
+			checkCPU := cputime.Limit(t, 5*time.Second)
 			m, err := r.Load(t.Context(), a.Module, a.Config)
 			if CodeOf(err) != Code(a.Refused) {
 				t.Fatalf("got %v, want %q", err, a.Refused)
 			}
-			if took := time.Since(begin); took > 5*time.Second {
-				t.Errorf("loaded, or not, for %v", took)
-			}
+			checkCPU("Load")
 			if m != nil {
 				peak = watchMemory(t) // nodes compile in a child: only the merges count
 				mergeAndCompare(t, m, other, a)
@@ -79,22 +85,18 @@ func TestHostileModules(t *testing.T) {
 	if n := reservedBytes(t); n > reserved+1<<30 { // each of a hundred had three memories of up to 64 MiB
 		t.Errorf("address space: %d MB, then %d", reserved>>20, n>>20)
 	}
-	if n := runtime.NumGoroutine(); n > goroutines {
-		t.Errorf("goroutines: %d, then %d", goroutines, n)
-	}
+	waitFor(t, "no leaked goroutines", func() bool { return runtime.NumGoroutine() <= goroutines })
 }
 
 // mergeAndCompare merges with a module twice, in two runtimes: all must answer the same.
 func mergeAndCompare(t *testing.T, m *Module, other *Runtime, a hostile.Attack) {
 	t.Helper()
-	begin := time.Now()
+	checkCPU := cputime.Limit(t, 5*time.Second)
 	first, outcome, err := m.Merge(t.Context(), twoSiblings(), 100)
 	if CodeOf(err) != Code(a.Fails) {
 		t.Errorf("got %v, want %q", err, a.Fails)
 	}
-	if took := time.Since(begin); took > 5*time.Second {
-		t.Errorf("took %v", took)
-	}
+	checkCPU("Merge")
 	again, cost, err := m.Merge(t.Context(), twoSiblings(), 100)
 	if CodeOf(err) != Code(a.Fails) || !reflect.DeepEqual(first, again) || cost.Fuel != outcome.Fuel {
 		t.Errorf("first %+v for %d units, then %+v, %v for %d", first, outcome.Fuel, again, err, cost.Fuel)
@@ -128,10 +130,11 @@ func mergeTwice(t *testing.T, r *Runtime, a hostile.Attack) (Response, uint64) {
 
 // TestHostileModulesMeetTheClock: with fuel without end, those which would go on meet the time limit.
 func TestHostileModulesMeetTheClock(t *testing.T) {
-	l := DefaultLimits()
+	l := testLimits()
 	l.Timeout, l.Fuel = 15*time.Millisecond, math.MaxInt64
 	r := newRuntime(t, l)
 	good := goodModule(t, r)
+	limit := l.Timeout + cputime.Scale(t, pastLimit)
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // what is measured is not the collector
 	for _, a := range hostile.Attacks() {
 		if !a.Clock {
@@ -150,17 +153,17 @@ func TestHostileModulesMeetTheClock(t *testing.T) {
 			}
 			best := time.Duration(math.MaxInt64)
 			for range bestOf {
-				begin := time.Now()
+				used := cputime.Start(t)
 				_, _, err := m.Merge(t.Context(), twoSiblings(), 100)
-				if best = min(best, time.Since(begin)); CodeOf(err) != CodeTimeout {
+				if best = min(best, used()); CodeOf(err) != CodeTimeout {
 					t.Fatalf("got %v", err)
 				}
-				if best <= l.Timeout+pastLimit {
+				if best <= limit {
 					break
 				}
 			}
-			if t.Logf("at best %v", best); best > l.Timeout+pastLimit {
-				t.Errorf("%v, limit %v", best, l.Timeout)
+			if t.Logf("at best %v", best); best > limit {
+				t.Errorf("%v, limit %v", best, limit)
 			}
 			if err := m.Close(t.Context()); err != nil {
 				t.Error(err)
@@ -172,8 +175,8 @@ func TestHostileModulesMeetTheClock(t *testing.T) {
 
 // TestHostileRecursion: at the deepest limit too, the stack is bounded.
 func TestHostileRecursion(t *testing.T) {
-	l := DefaultLimits()
-	l.Timeout, l.CallDepth = 20*time.Second, maxCallDepth
+	l := testLimits()
+	l.CallDepth = maxCallDepth
 	r := newRuntime(t, l)
 	for _, a := range hostile.Stacks() {
 		m := mustCompile(t, r, a.Module)

@@ -10,6 +10,7 @@ import (
 
 	"dynamo/resolver/frame"
 	"dynamo/resolver/hostile"
+	"dynamo/tests/cputime"
 )
 
 // localsBomb is the shortest module with 2^32 - 1 locals: 33 bytes that end the
@@ -88,13 +89,11 @@ func TestCheckRefuses(t *testing.T) {
 		{"section twice", append(good.build(), sec(1, vec())...), CodeMalformed},
 		{"long name", change(func(a *asm) { a.exports[0].name = strings.Repeat("m", 300) }), CodeTooComplex},
 	} {
-		begin := time.Now()
+		checkCPU := cputime.Limit(t, 2*time.Second)
 		if _, err := Check(c.module, DefaultLimits()); CodeOf(err) != c.want {
 			t.Errorf("%s: got %v, want %s", c.name, err, c.want)
 		}
-		if took := time.Since(begin); took > 2*time.Second {
-			t.Errorf("%s: took %v", c.name, took)
-		}
+		checkCPU(c.name)
 	}
 	if n := len(localsBomb()); n > 33 {
 		t.Errorf("the bomb has %d bytes", n)
@@ -142,14 +141,10 @@ func TestAcceptedCompilesSoon(t *testing.T) {
 			if name == "alive" {
 				a = withLocals(aliveLocals, code)
 			}
-			r := newRuntime(t, DefaultLimits())
-			begin := time.Now()
+			r := newRuntime(t, testLimits())
+			checkCPU := cputime.Limit(t, 8*time.Second)
 			mustCompile(t, r, a.build())
-			took := time.Since(begin)
-			t.Logf("compiled for %v", took)
-			if took > 8*time.Second { // 1.5 to 8 s on idle machines
-				t.Errorf("compiled for %v", took)
-			}
+			checkCPU("compilation")
 		})
 	}
 }
@@ -168,7 +163,7 @@ func alive(locals, loops int) []byte {
 }
 
 func TestIllTypedIsRefusedByTheCompiler(t *testing.T) {
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	if _, err := r.Load(t.Context(), withBody(ops(0x6a)).build(), nil); CodeOf(err) != CodeCompile {
 		t.Errorf("got %v", err)
 	}
@@ -177,7 +172,7 @@ func TestIllTypedIsRefusedByTheCompiler(t *testing.T) {
 // TestEveryOpcodeIsReadAsTheEngineReadsIt: an instruction whose end is seen
 // elsewhere would get code inserted into its middle.
 func TestEveryOpcodeIsReadAsTheEngineReadsIt(t *testing.T) {
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	for _, c := range [][]byte{
 		i64(-1 << 63), i32(-1 << 31), ops(opF32Const, 1, 2, 3, 4), ops(opF64Const, 1, 2, 3, 4, 5, 6, 7, 8),
 		ops(opRefNull, 0x6f), ops(opRefFunc, 0), ops(0x3f, 0), slices.Concat(i32(0), ops(0x28, 2, 0x80, 1)),
@@ -207,8 +202,7 @@ func TestEveryOpcodeIsReadAsTheEngineReadsIt(t *testing.T) {
 }
 
 func TestEndlessRecursionMeetsTheDepthLimit(t *testing.T) {
-	l := DefaultLimits()
-	l.Timeout = 20 * time.Second
+	l := testLimits()
 	r := newRuntime(t, l)
 	m := mustCompile(t, r, resolverModule(nil, slices.Concat(call0(2), i64(0)), fn{code: call0(2)}).build())
 	begin := time.Now()
@@ -226,7 +220,7 @@ func FuzzCheck(f *testing.F) {
 			f.Add(a.Module)
 		}
 	}
-	l := DefaultLimits()
+	l := testLimits()
 	l.Timeout = 5 * time.Millisecond
 	f.Fuzz(func(t *testing.T, module []byte) {
 		p, err := inspect(module, l)

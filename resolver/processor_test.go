@@ -73,7 +73,7 @@ func TestProcessorDigests(t *testing.T) {
 
 func processorDigests(t *testing.T) []string {
 	t.Helper()
-	r := newRuntime(t, DefaultLimits())
+	r := newRuntime(t, testLimits())
 	request := make([]byte, 200)
 	for i := range request {
 		request[i] = byte(i*37 + 11)

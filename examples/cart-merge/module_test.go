@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -47,8 +48,10 @@ func read(t *testing.T, name string) []byte {
 // now: the former must be what its source says. Their bytes are equal only for
 // equal versions of Go, so it is their behaviour that is compared.
 func TestModules(t *testing.T) {
+	limits := resolver.DefaultLimits()
+	limits.Timeout = time.Hour // only fuel stops a merge
 	r, err := resolver.New(resolver.Options{
-		Logger: slog.New(slog.DiscardHandler), CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules"),
+		Limits: limits, Logger: slog.New(slog.DiscardHandler), CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules"),
 	})
 	if err != nil {
 		t.Fatal(err)

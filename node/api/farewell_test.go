@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -45,7 +46,7 @@ func keeper(addr string, pause time.Duration, first func()) (answers int, err er
 
 // TestCloseTellsClients: a connection that is in use ends with an answer that says so, never with a request that nobody answers.
 func TestCloseTellsClients(t *testing.T) {
-	h := start(t, func(o *Options) { o.Farewell = 10 * time.Second })
+	h := start(t, func(o *Options) { o.Farewell = time.Hour })
 	var wg sync.WaitGroup
 	errs := make(chan error, 20)
 	var serving sync.WaitGroup
@@ -60,14 +61,13 @@ func TestCloseTellsClients(t *testing.T) {
 		})
 	}
 	serving.Wait()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	began := time.Now()
 	if err := h.Close(ctx); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("closed after %v, though all clients knew", took)
+	if ctx.Err() != nil {
+		t.Error("Close kept waiting after all clients had disconnected")
 	}
 	wg.Wait()
 	close(errs)
@@ -81,28 +81,26 @@ func TestCloseTellsClients(t *testing.T) {
 // TestCloseWaitsForNobodyIdle: a connection that nobody uses does not hold up the end, and one that is used hears of it.
 func TestCloseWaitsForNobodyIdle(t *testing.T) {
 	const farewell, ready = 300 * time.Millisecond, "GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n"
-	h := start(t, func(o *Options) { o.Farewell = farewell })
-	idle, used := dial(t, h.addr), dial(t, h.addr)
-	idle.send(ready).read("GET").want(t, 200)
-	used.send(ready).read("GET").want(t, 200)
-	began, closed := time.Now(), make(chan error, 1)
-	go func() { closed <- h.Close(t.Context()) }()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !h.door.IsLeft() {
-		<-tick.C
-	}
-	if a := used.send(ready).read("GET"); !a.Close {
-		t.Error("the last answer does not say that it is")
-	} else {
-		a.problem(t, 503, "not_ready")
-	}
-	if err := <-closed; err != nil {
-		t.Error(err)
-	}
-	if took := time.Since(began); took < farewell || took > farewell+3*time.Second {
-		t.Errorf("closed after %v", took)
-	}
-	idle.ended()
-	used.ended()
+	configure := func(o *Options) { o.Farewell = farewell }
+	onVirtualTime(t, configure, func(t *testing.T, h *house, connect func() *wire) {
+		idle, used := connect(), connect()
+		idle.send(ready).read("GET").want(t, 200)
+		used.send(ready).read("GET").want(t, 200)
+		began, closed := time.Now(), make(chan error, 1)
+		go func() { closed <- h.Close(t.Context()) }()
+		synctest.Wait()
+		if a := used.send(ready).read("GET"); !a.Close {
+			t.Error("the last answer does not say that it is")
+		} else {
+			a.problem(t, 503, "not_ready")
+		}
+		if err := <-closed; err != nil {
+			t.Error(err)
+		}
+		if took := time.Since(began); took < farewell || took > 2*farewell {
+			t.Errorf("closed after %v", took)
+		}
+		idle.ended()
+		used.ended()
+	})
 }

@@ -242,7 +242,7 @@ func TestHeaderLimit(t *testing.T) {
 }
 
 func TestSlowClients(t *testing.T) {
-	h := start(t, func(o *Options) { o.Limits.ClientTimeout = 100 * time.Millisecond })
+	configure := func(o *Options) { o.Limits.ClientTimeout = time.Second }
 	for name, raw := range map[string]string{
 		"nothing": "", "half a header": "GET /v1/kv/ks/k HT", "half a body": "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nabc",
 		"half a large body": "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 15000\r\n\r\n" + strings.Repeat("x", 10_000),
@@ -251,26 +251,32 @@ func TestSlowClients(t *testing.T) {
 		"no last chunk":     "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := dial(t, h.addr)
-			w.send("%s", raw)
-			w.read("PUT").problem(t, 408, "bad_request")
-			w.ended()
+			onVirtualTime(t, configure, func(t *testing.T, _ *house, connect func() *wire) {
+				w := connect()
+				w.send("%s", raw)
+				w.read("PUT").problem(t, 408, "bad_request")
+				w.ended()
+			})
 		})
 	}
-	w := dial(t, h.addr)
-	for range 2 { // a client that pauses between requests is not slow
-		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
-		w.read("GET").want(t, 200)
-		<-time.After(3 * h.o.Limits.ClientTimeout)
-	}
+	onVirtualTime(t, configure, func(t *testing.T, h *house, connect func() *wire) {
+		w := connect()
+		for range 2 { // a client that pauses between requests is not slow
+			w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
+			w.read("GET").want(t, 200)
+			<-time.After(3 * h.o.Limits.ClientTimeout)
+		}
+	})
 }
 
 func TestIdleConnections(t *testing.T) {
-	h := start(t, func(o *Options) { o.Limits.IdleTimeout = 100 * time.Millisecond })
-	w := dial(t, h.addr)
-	w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
-	w.read("GET").want(t, 200)
-	w.ended() // without a word
+	configure := func(o *Options) { o.Limits.IdleTimeout = time.Second }
+	onVirtualTime(t, configure, func(t *testing.T, _ *house, connect func() *wire) {
+		w := connect()
+		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
+		w.read("GET").want(t, 200)
+		w.ended() // without a word
+	})
 }
 
 func TestPipelining(t *testing.T) {
@@ -318,7 +324,7 @@ func TestTooManyConnections(t *testing.T) {
 	out.ended()
 	in[0].Close()
 	// Its place becomes free as soon as the server has noticed.
-	for deadline := time.Now().Add(5 * time.Second); ; {
+	for deadline := time.Now().Add(time.Minute); ; {
 		w := dial(t, h.addr)
 		if w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").read("GET").StatusCode == 200 {
 			break

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dynamo/tests/cputime"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the expected errors in testdata")
@@ -190,16 +192,14 @@ func TestHostileFiles(t *testing.T) {
 		"one scalar":   "cluster: " + strings.Repeat("x ", room/2),
 		"flow keys":    "limits: {" + strings.Repeat("a,", room/8) + "}",
 	} {
-		start := time.Now()
+		checkCPU := cputime.Limit(t, 30*time.Second)
 		if _, err := Parse([]byte(data), Options{}); err == nil {
 			t.Errorf("%s: accepted", name)
 		} else if len(err.Error()) > 20_000 {
 			t.Errorf("%s: a message of %d bytes", name, len(err.Error()))
 		}
 		// Far above what these take, and far below what anything quadratic does.
-		if took := time.Since(start); took > 30*time.Second {
-			t.Errorf("%s: took %v", name, took)
-		}
+		checkCPU(name)
 	}
 }
 

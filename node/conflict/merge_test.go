@@ -52,6 +52,9 @@ func newFixtureOf(t testing.TB, module []byte, limits resolver.Limits) *fixture 
 	f := &fixture{module: module, sha: sha256.Sum256(module), now: time.UnixMilli(1), more: map[[32]byte][]byte{}}
 	log := slog.New(slog.DiscardHandler)
 	now := func() time.Time { return f.now }
+	if limits.Timeout == resolver.DefaultLimits().Timeout {
+		limits.Timeout = time.Hour // tests of the timeout set their own
+	}
 	rt, err := resolver.New(resolver.Options{Limits: limits, Logger: log, Now: now, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ func report(t *testing.T, f *fixture, conflicts uint64) schema.ShadowReport {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for range 10_000 {
+	for range 60_000 {
 		r, ok := f.Shadow("carts")
 		if !ok {
 			t.Fatal("no shadow")

@@ -15,11 +15,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
+	"dynamo/tests/memnet"
 )
 
 // relay is a network path between two nodes that a test can freeze: bytes are taken and go nowhere.
@@ -30,12 +32,9 @@ type relay struct {
 	wg     sync.WaitGroup
 }
 
-func startRelay(t *testing.T, to string) *relay {
+func (f *tcpFabric) startRelay(t *testing.T, to string) *relay {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := f.newListener(t)
 	r := &relay{l: l}
 	var mu sync.Mutex
 	var open []net.Conn
@@ -61,7 +60,7 @@ func startRelay(t *testing.T, to string) *relay {
 			if err != nil {
 				return
 			}
-			b, err := net.Dial("tcp", to)
+			b, err := f.dial(to)
 			if err != nil {
 				a.Close()
 				continue
@@ -93,45 +92,47 @@ func (f *tcpFabric) route(node, addr string) {
 }
 
 func TestHalfOpenConnectionIsFound(t *testing.T) {
-	f := &tcpFabric{}
-	o := f.options(spec{id: "n1", handler: echo})
-	o.SilenceTimeout = 120 * time.Millisecond
-	n1 := f.listen(t, o)
-	slow := make(chan struct{})
-	n2 := f.listen(t, f.options(spec{id: "n2", handler: func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
-		if string(m.(*wire.Read).Key) == "slow" {
-			<-slow
+	synctest.Test(t, func(t *testing.T) {
+		f := &tcpFabric{pipes: new(memnet.Network)}
+		o := f.options(spec{id: "n1", handler: echo})
+		o.SilenceTimeout = 120 * time.Millisecond
+		n1 := f.listen(t, o)
+		slow := make(chan struct{})
+		n2 := f.listen(t, f.options(spec{id: "n2", handler: func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
+			if string(m.(*wire.Read).Key) == "slow" {
+				<-slow
+			}
+			return echo(ctx, from, m)
+		}}))
+		r := f.startRelay(t, n2.Addr().String())
+		f.route("n2", r.l.Addr().String())
+
+		// A slow handler is no silence: pings are answered meanwhile.
+		done := make(chan error, 1)
+		go func() {
+			_, err := n1.Call(t.Context(), "n2", read("slow"))
+			done <- err
+		}()
+		before := n1.Stats().BytesIn
+		eventually(t, "pings are answered", func() bool { return n1.Stats().BytesIn > before+3*(lengthBytes+replyHeadBytes) })
+		close(slow)
+		if err := <-done; err != nil {
+			t.Fatalf("a slow answer over a good connection: %v", err)
 		}
-		return echo(ctx, from, m)
-	}}))
-	r := startRelay(t, n2.Addr().String())
-	f.route("n2", r.l.Addr().String())
 
-	// A slow handler is no silence: pings are answered meanwhile.
-	done := make(chan error, 1)
-	go func() {
-		_, err := n1.Call(t.Context(), "n2", read("slow"))
-		done <- err
-	}()
-	before := n1.Stats().BytesIn
-	eventually(t, "pings are answered", func() bool { return n1.Stats().BytesIn > before+3*(lengthBytes+replyHeadBytes) })
-	close(slow)
-	if err := <-done; err != nil {
-		t.Fatalf("a slow answer over a good connection: %v", err)
-	}
-
-	r.frozen.Store(true)
-	if _, err := n1.Call(within(t, 20*time.Millisecond), "n2", read("k")); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a short deadline: %v", err)
-	}
-	_, err := n1.Call(t.Context(), "n2", read("k"))
-	if u, ok := errors.AsType[*UnreachableError](err); !ok || !u.MaybeSent || !errors.Is(err, errSilent) {
-		t.Errorf("over a half-open connection: %v", err)
-	}
-	r.frozen.Store(false)
-	eventually(t, "a new connection", func() bool {
+		r.frozen.Store(true)
+		if _, err := n1.Call(within(t, 20*time.Millisecond), "n2", read("k")); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a short deadline: %v", err)
+		}
 		_, err := n1.Call(t.Context(), "n2", read("k"))
-		return err == nil
+		if u, ok := errors.AsType[*UnreachableError](err); !ok || !u.MaybeSent || !errors.Is(err, errSilent) {
+			t.Errorf("over a half-open connection: %v", err)
+		}
+		r.frozen.Store(false)
+		eventually(t, "a new connection", func() bool {
+			_, err := n1.Call(t.Context(), "n2", read("k"))
+			return err == nil
+		})
 	})
 }
 
@@ -142,10 +143,7 @@ func TestStalledReaderIsCutOff(t *testing.T) {
 	n1 := f.listen(t, o)
 	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
 	// A far end that shakes hands and then reads nothing at all.
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := f.newListener(t)
 	defer l.Close()
 	accepted := make(chan net.Conn, 2)
 	go func() {
@@ -160,7 +158,7 @@ func TestStalledReaderIsCutOff(t *testing.T) {
 		accepted <- nc
 	}()
 	f.route("n2", l.Addr().String())
-	_, err = n1.Call(within(t, 20*time.Second), "n2", &wire.ModulePut{Module: make([]byte, 32<<20)})
+	_, err := n1.Call(within(t, time.Minute), "n2", &wire.ModulePut{Module: make([]byte, 32<<20)})
 	if !errors.Is(err, errStalled) {
 		t.Errorf("to a node that reads nothing: %v", err)
 	}
@@ -173,7 +171,7 @@ func TestCallersShareADialAndBackOff(t *testing.T) {
 	o.MinBackoff, o.MaxBackoff = time.Hour, time.Hour
 	n1 := f.listen(t, o)
 	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
-	r := startRelay(t, n2.Addr().String())
+	r := f.startRelay(t, n2.Addr().String())
 	f.route("n2", r.l.Addr().String())
 	var wg sync.WaitGroup
 	for range 64 {
@@ -212,13 +210,13 @@ func handshakeLogs(t *testing.T, f *tcpFabric, caller, called Options, to string
 	n1, n2 := f.listen(t, caller), f.listen(t, called)
 	f.route(to, n2.Addr().String())
 	for range 3 {
-		_, err = n1.Call(within(t, 10*time.Second), to, read("k"))
+		_, err = n1.Call(within(t, time.Minute), to, read("k"))
 		if !errors.Is(err, ErrUnreachable) {
 			t.Errorf("call: %v", err)
 		}
 		dials := n1.Stats().Dials
 		eventually(t, "the next dial", func() bool {
-			_, callErr := n1.Call(within(t, 10*time.Second), to, read("k"))
+			_, callErr := n1.Call(within(t, time.Minute), to, read("k"))
 			return callErr != nil && n1.Stats().Dials > dials
 		})
 	}
@@ -280,7 +278,7 @@ func TestAcceptorLearnsThatItIsStale(t *testing.T) {
 	o.OnRefused = func(r *Refused) { told <- r }
 	f.listen(t, o)
 	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo, admit: func(Hello) error { return staleError{} }}))
-	_, err := n1.Call(within(t, 10*time.Second), "n2", read("k"))
+	_, err := n1.Call(within(t, time.Minute), "n2", read("k"))
 	if r, ok := errors.AsType[*Refused](err); !ok || r.Stale || r.ByPeer {
 		t.Errorf("the dialler, who is not stale, gets %v", err)
 	}
@@ -318,12 +316,12 @@ func TestStaleNeedsTheSecret(t *testing.T) {
 	}()
 	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
 	f.route("n2", l.Addr().String())
-	_, err = n1.Call(within(t, 10*time.Second), "n2", read("k"))
+	_, err = n1.Call(within(t, time.Minute), "n2", read("k"))
 	if r, ok := errors.AsType[*Refused](err); !ok || r.Stale || !strings.Contains(r.Reason, "you are stale") {
 		t.Errorf("got %v", err)
 	}
 	// The other way: n1 must not run its handlers for the impostor.
-	if _, err := impostor.Call(within(t, 10*time.Second), "n1", read("k")); !errors.Is(err, ErrUnreachable) {
+	if _, err := impostor.Call(within(t, time.Minute), "n1", read("k")); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("the impostor got through: %v", err)
 	}
 }
@@ -371,39 +369,41 @@ func TestOtherProtocolVersionIsRefusedWithAReason(t *testing.T) {
 }
 
 func TestGarbageLeavesTheNodeHealthy(t *testing.T) {
-	f := &tcpFabric{}
-	log := &logLines{}
-	o := f.options(spec{id: "n1", handler: echo})
-	o.Logger, o.HandshakeTimeout = log.logger(), 100*time.Millisecond
-	n1 := f.listen(t, o)
-	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
-	for _, garbage := range [][]byte{
-		[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
-		bytes.Repeat([]byte{0xff}, 1<<20),
-		make([]byte, 1<<20),
-		{0, 0, 0, 2, protocolVersion, recordHello},
-		{0, 0, 1, 0, protocolVersion, recordHello, 1},
-		{0, 0, 0, 2, protocolVersion, recordProof},
-		{},
-	} {
-		nc := dialRaw(t, n1)
-		// The node may hang up while bytes are still under way.
-		_, _ = nc.Write(garbage)
-		if _, err := io.Copy(io.Discard, nc); err != nil && !errors.Is(err, net.ErrClosed) && !strings.Contains(err.Error(), "reset") {
-			t.Errorf("%.10q: %v", garbage, err)
+	synctest.Test(t, func(t *testing.T) {
+		f := &tcpFabric{pipes: new(memnet.Network)}
+		log := &logLines{}
+		o := f.options(spec{id: "n1", handler: echo})
+		o.Logger, o.HandshakeTimeout = log.logger(), 100*time.Millisecond
+		n1 := f.listen(t, o)
+		n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
+		for _, garbage := range [][]byte{
+			[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
+			bytes.Repeat([]byte{0xff}, 1<<20),
+			make([]byte, 1<<20),
+			{0, 0, 0, 2, protocolVersion, recordHello},
+			{0, 0, 1, 0, protocolVersion, recordHello, 1},
+			{0, 0, 0, 2, protocolVersion, recordProof},
+			{},
+		} {
+			nc := dialRaw(t, n1)
+			// The node may hang up while bytes are still under way.
+			_, _ = nc.Write(garbage)
+			if _, err := io.Copy(io.Discard, nc); err != nil {
+				t.Errorf("%.10q: %v", garbage, err)
+			}
+			nc.Close()
 		}
-		nc.Close()
-	}
-	if _, err := n2.Call(within(t, 10*time.Second), "n1", read("k")); err != nil {
-		t.Fatalf("after garbage: %v", err)
-	}
-	if log.count("handshake") != 1 {
-		t.Errorf("garbage is logged once a minute: %q", log.lines)
-	}
-	eventually(t, "no connection is left over", func() bool {
-		n1.mu.Lock()
-		defer n1.mu.Unlock()
-		return len(n1.mu.conns) == 1 && n1.shaking.Load() == 0
+		if _, err := n2.Call(within(t, time.Minute), "n1", read("k")); err != nil {
+			t.Fatalf("after garbage: %v", err)
+		}
+		if log.count("handshake") != 1 {
+			t.Errorf("garbage is logged once a minute: %q", log.lines)
+		}
+		eventually(t, "no connection is left over", func() bool {
+			n1.mu.Lock()
+			defer n1.mu.Unlock()
+			return len(n1.mu.conns) == 1 && n1.shaking.Load() == 0
+		})
 	})
 }
 
@@ -444,7 +444,7 @@ func TestLyingLengthAllocatesLittle(t *testing.T) {
 			t.Errorf("length %d: the connection lives on", length)
 		}
 	}
-	if _, err := n2.Call(within(t, 10*time.Second), "n1", read("k")); err != nil {
+	if _, err := n2.Call(within(t, time.Minute), "n1", read("k")); err != nil {
 		t.Error(err)
 	}
 }
@@ -484,12 +484,12 @@ func TestTooLargeMessages(t *testing.T) {
 	})
 	f.listen(t, large)
 	for what, m := range map[string]wire.Message{"request": &wire.Apply{Object: make([]byte, 65<<10)}, "reply": read("k")} {
-		_, err := n1.Call(within(t, 10*time.Second), "n2", m)
+		_, err := n1.Call(within(t, time.Minute), "n2", m)
 		if pe, ok := errors.AsType[*problem.Error](err); !ok || pe.Code != problem.TooLarge {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if _, err := n1.Call(within(t, 10*time.Second), "n2", &wire.Ping{}); err != nil {
+	if _, err := n1.Call(within(t, time.Minute), "n2", &wire.Ping{}); err != nil {
 		t.Error(err)
 	}
 }
@@ -511,7 +511,7 @@ func TestInflightBytesAreBounded(t *testing.T) {
 		done <- err
 	}()
 	await(t, entered, done)
-	_, err := n2.Call(within(t, 10*time.Second), "n1", &wire.Apply{Object: make([]byte, 10)})
+	_, err := n2.Call(within(t, time.Minute), "n1", &wire.Apply{Object: make([]byte, 10)})
 	if pe, ok := errors.AsType[*problem.Error](err); !ok || pe.Code != problem.Overloaded {
 		t.Errorf("beyond the bound: %v", err)
 	}
@@ -526,7 +526,7 @@ func TestBlockedNodeGetsNoAnswer(t *testing.T) {
 	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo, dialTimeout: 200 * time.Millisecond}))
 	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo, dialTimeout: 200 * time.Millisecond}))
 	eventually(t, "connected", func() bool {
-		_, err := n1.Call(within(t, 10*time.Second), "n2", read("k"))
+		_, err := n1.Call(within(t, time.Minute), "n2", read("k"))
 		return err == nil
 	})
 	// One side alone is enough.
@@ -536,14 +536,14 @@ func TestBlockedNodeGetsNoAnswer(t *testing.T) {
 		n  *TCP
 		to string
 	}{{n1, "n2"}, {n2, "n1"}} {
-		_, err := c.n.Call(within(t, 10*time.Second), c.to, read("k"))
+		_, err := c.n.Call(within(t, time.Minute), c.to, read("k"))
 		if _, refused := errors.AsType[*Refused](err); refused || !errors.Is(err, ErrUnreachable) {
 			t.Errorf("to %s: %v", c.to, err)
 		}
 	}
 	n2.Block(nil)
 	eventually(t, "healed", func() bool {
-		_, err := n1.Call(within(t, 10*time.Second), "n2", read("k"))
+		_, err := n1.Call(within(t, time.Minute), "n2", read("k"))
 		return err == nil
 	})
 }
@@ -558,7 +558,7 @@ func TestCloseLeavesNoGoroutine(t *testing.T) {
 	for _, to := range []string{"n1", "n2", "n3"} {
 		for _, n := range nodes {
 			// n3 does not exist.
-			if _, err := n.Call(within(t, 10*time.Second), to, read("k")); (err == nil) == (to == "n3") {
+			if _, err := n.Call(within(t, time.Minute), to, read("k")); (err == nil) == (to == "n3") {
 				t.Errorf("to %s: %v", to, err)
 			}
 		}

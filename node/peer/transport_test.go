@@ -12,11 +12,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
+	"dynamo/tests/memnet"
 )
 
 type handlerFunc func(ctx context.Context, from string, m wire.Message) (wire.Message, error)
@@ -110,9 +112,31 @@ func (f *memoryFabric) cut(a, b string) { f.n.Cut(a, b) }
 func (f *memoryFabric) heal()           { f.n.Heal() }
 
 type tcpFabric struct {
+	// pipes replaces sockets in tests on virtual time.
+	pipes *memnet.Network
+
 	mu    sync.Mutex
 	addrs map[string]string
 	nodes map[string]*TCP
+}
+
+func (f *tcpFabric) newListener(t *testing.T) net.Listener {
+	t.Helper()
+	if f.pipes != nil {
+		return f.pipes.Listen()
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+func (f *tcpFabric) dial(addr string) (net.Conn, error) {
+	if f.pipes != nil {
+		return f.pipes.DialContext(context.Background(), "tcp", addr)
+	}
+	return net.Dial("tcp", addr)
 }
 
 func (f *tcpFabric) address(node string) (string, bool) {
@@ -123,10 +147,11 @@ func (f *tcpFabric) address(node string) (string, bool) {
 }
 
 func (f *tcpFabric) options(s spec) Options {
-	orElse(&s.dialTimeout, 10*time.Second)
+	orElse(&s.dialTimeout, time.Minute)
 	return Options{
 		Addr: "127.0.0.1:0", Hello: s.hello, Secret: "open sesame", Address: f.address, Handler: s.handler, Admit: s.admit,
-		MaxInflight: s.maxInflight, DialTimeout: s.dialTimeout, HandshakeTimeout: 10 * time.Second, MinBackoff: 10 * time.Millisecond, MaxBackoff: 50 * time.Millisecond,
+		MaxInflight: s.maxInflight, DialTimeout: s.dialTimeout, HandshakeTimeout: time.Minute, MinBackoff: 10 * time.Millisecond, MaxBackoff: 50 * time.Millisecond,
+		SilenceTimeout: time.Minute, StallTimeout: time.Minute,
 	}
 }
 
@@ -134,6 +159,9 @@ func (f *tcpFabric) start(t *testing.T, s spec) testNode { return f.listen(t, f.
 
 func (f *tcpFabric) listen(t *testing.T, o Options) *TCP {
 	t.Helper()
+	if f.pipes != nil {
+		o.Listener, o.Dial = f.pipes.Listen(), f.pipes.DialContext
+	}
 	tr, err := Listen(o)
 	if err != nil {
 		t.Fatal(err)
@@ -186,7 +214,7 @@ func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
-	deadline := time.NewTimer(10 * time.Second)
+	deadline := time.NewTimer(time.Minute)
 	defer deadline.Stop()
 	for !cond() {
 		select {
@@ -221,24 +249,25 @@ func TestConformance(t *testing.T) {
 		"restart":      conformRestart,
 		"cut and heal": conformCut,
 	}
-	fabrics := map[string]func() fabric{
-		"tcp":    func() fabric { return &tcpFabric{} },
-		"memory": func() fabric { return &memoryFabric{} },
-	}
-	for name, newFabric := range fabrics {
-		for what, test := range cases {
-			t.Run(name+"/"+what, func(t *testing.T) {
-				t.Parallel()
-				test(t, newFabric())
-			})
-		}
+	for name, test := range cases {
+		t.Run("memory/"+name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { test(t, &memoryFabric{}) })
+		})
+		t.Run("tcp/"+name, func(t *testing.T) {
+			t.Parallel()
+			if name == "deadline" { // a request must arrive before its short deadline
+				synctest.Test(t, func(t *testing.T) { test(t, &tcpFabric{pipes: new(memnet.Network)}) })
+				return
+			}
+			test(t, &tcpFabric{})
+		})
 	}
 }
 
 func conformEcho(t *testing.T, f fabric) {
 	n1 := f.start(t, spec{id: "n1", handler: echo})
 	n2 := f.start(t, spec{id: "n2", handler: echo})
-	ctx := within(t, 10*time.Second)
+	ctx := within(t, time.Minute)
 	digest := [32]byte{5}
 	for _, c := range []struct{ request, want wire.Message }{
 		{&wire.Ping{}, &wire.Ack{}},
@@ -272,7 +301,7 @@ func conformEcho(t *testing.T, f fabric) {
 func conformConcurrency(t *testing.T, f fabric) {
 	n1 := f.start(t, spec{id: "n1", handler: echo})
 	f.start(t, spec{id: "n2", handler: echo})
-	ctx := within(t, 30*time.Second)
+	ctx := within(t, time.Minute)
 	var wg sync.WaitGroup
 	for caller := range 64 {
 		wg.Go(func() {
@@ -305,7 +334,7 @@ func conformDeadline(t *testing.T, f fabric) {
 	n1 := f.start(t, spec{id: "n1", handler: handler})
 	f.start(t, spec{id: "n2", handler: handler})
 	// The deadline is not for the connection to be made.
-	if _, err := n1.Call(within(t, 10*time.Second), "n2", &wire.Ping{}); err != nil {
+	if _, err := n1.Call(within(t, time.Minute), "n2", &wire.Ping{}); err != nil {
 		t.Fatal(err)
 	}
 	for _, to := range []string{"n1", "n2"} {
@@ -355,7 +384,7 @@ func conformCancellation(t *testing.T, f fabric) {
 		release <- struct{}{}
 		for i := range 20 {
 			key := fmt.Sprint("next", i)
-			reply, err := n1.Call(within(t, 10*time.Second), to, read(key))
+			reply, err := n1.Call(within(t, time.Minute), to, read(key))
 			if err != nil || string(reply.(*wire.ReadReply).Object) != "n1 "+key {
 				t.Fatalf("to %s: the call after a cancelled one: %+v, %v", to, reply, err)
 			}
@@ -384,7 +413,7 @@ func conformFailures(t *testing.T, f fabric) {
 		for key, code := range map[string]problem.Code{
 			"typed": "conflict", "plain": problem.Internal, "panic": problem.Internal, "nothing": problem.Internal, "other kind": problem.Internal,
 		} {
-			reply, err := n1.Call(within(t, 10*time.Second), to, read(key))
+			reply, err := n1.Call(within(t, time.Minute), to, read(key))
 			got, ok := errors.AsType[*problem.Error](err)
 			if !ok || got.Code != code || reply != nil {
 				t.Errorf("to %s, %s: %v, %v", to, key, reply, err)
@@ -402,7 +431,7 @@ func conformFailures(t *testing.T, f fabric) {
 		}
 	}
 	// A request that is no request is refused by the far side, not handled.
-	if _, err := n1.Call(within(t, 10*time.Second), "n2", &wire.Ack{}); err == nil || !strings.Contains(err.Error(), string(problem.BadRequest)) {
+	if _, err := n1.Call(within(t, time.Minute), "n2", &wire.Ack{}); err == nil || !strings.Contains(err.Error(), string(problem.BadRequest)) {
 		t.Errorf("an answer sent as a request: %v", err)
 	}
 }
@@ -428,7 +457,7 @@ func conformOverload(t *testing.T, f fabric) {
 			}()
 		}
 		eventually(t, "all are running", func() bool { return running.Load() == limit })
-		_, err := n1.Call(within(t, 10*time.Second), to, read("k"))
+		_, err := n1.Call(within(t, time.Minute), to, read("k"))
 		pe, ok := errors.AsType[*problem.Error](err)
 		if !ok || pe.Code != problem.Overloaded || !pe.Retryable || pe.MaybeStored {
 			t.Errorf("to %s beyond the bound: %v", to, err)
@@ -502,7 +531,7 @@ func conformUnreachable(t *testing.T, f fabric) {
 	f.stop(t, n2)
 	for _, to := range []string{"n2", "nobody"} {
 		for range 2 {
-			_, err := n1.Call(within(t, 10*time.Second), to, read("k"))
+			_, err := n1.Call(within(t, time.Minute), to, read("k"))
 			u, ok := errors.AsType[*UnreachableError](err)
 			if !ok || !errors.Is(err, ErrUnreachable) || u.MaybeSent || u.Node != to {
 				t.Errorf("%s: %v", to, err)
@@ -548,7 +577,7 @@ func conformRefusals(t *testing.T, f fabric) {
 		c.s.handler = handled
 		n := f.start(t, c.s)
 		for range 2 {
-			_, err := n.Call(within(t, 10*time.Second), "n1", read("k"))
+			_, err := n.Call(within(t, time.Minute), "n1", read("k"))
 			r, ok := errors.AsType[*Refused](err)
 			if !ok || !errors.Is(err, ErrUnreachable) || !strings.Contains(r.Reason, c.reason) || r.Stale != c.stale || r.Node != "n1" || r.ByPeer != (c.s.id != "n7") {
 				t.Errorf("%s: %v (%+v)", c.s.id, err, r)
@@ -563,7 +592,7 @@ func conformRefusals(t *testing.T, f fabric) {
 func conformRestart(t *testing.T, f fabric) {
 	n1 := f.start(t, spec{id: "n1", handler: echo})
 	n2 := f.start(t, spec{id: "n2", handler: echo})
-	ctx := within(t, 20*time.Second)
+	ctx := within(t, time.Minute)
 	for range 3 {
 		if _, err := n1.Call(ctx, "n2", read("k")); err != nil {
 			t.Fatal(err)
@@ -598,7 +627,7 @@ func conformCut(t *testing.T, f fabric) {
 	n3 := f.start(t, spec{id: "n3", handler: handler, dialTimeout: 200 * time.Millisecond})
 	for from, to := range map[testNode]string{n1: "n2", n2: "n1", n3: "n2"} {
 		eventually(t, "connected", func() bool {
-			_, err := from.Call(within(t, 10*time.Second), to, &wire.Ping{})
+			_, err := from.Call(within(t, time.Minute), to, &wire.Ping{})
 			return err == nil
 		})
 	}
@@ -614,10 +643,10 @@ func conformCut(t *testing.T, f fabric) {
 		t.Errorf("a call under way at the cut: %v", err)
 	}
 	for range 2 {
-		if _, err := n1.Call(within(t, 10*time.Second), "n2", read("k")); !errors.Is(err, ErrUnreachable) {
+		if _, err := n1.Call(within(t, time.Minute), "n2", read("k")); !errors.Is(err, ErrUnreachable) {
 			t.Errorf("across the cut: %v", err)
 		}
-		if _, err := n2.Call(within(t, 10*time.Second), "n1", read("k")); !errors.Is(err, ErrUnreachable) {
+		if _, err := n2.Call(within(t, time.Minute), "n1", read("k")); !errors.Is(err, ErrUnreachable) {
 			t.Errorf("back across the cut: %v", err)
 		}
 	}
@@ -625,16 +654,16 @@ func conformCut(t *testing.T, f fabric) {
 		t.Error("across the cut with a short deadline: no error")
 	}
 	eventually(t, "beside the cut", func() bool {
-		_, err := n1.Call(within(t, 10*time.Second), "n3", read("k"))
+		_, err := n1.Call(within(t, time.Minute), "n3", read("k"))
 		return err == nil
 	})
-	if _, err := n3.Call(within(t, 10*time.Second), "n2", read("k")); err != nil {
+	if _, err := n3.Call(within(t, time.Minute), "n2", read("k")); err != nil {
 		t.Errorf("beside the cut: %v", err)
 	}
 	f.heal()
 	eventually(t, "both ways work again", func() bool {
-		_, err1 := n1.Call(within(t, 10*time.Second), "n2", read("k"))
-		_, err2 := n2.Call(within(t, 10*time.Second), "n1", read("k"))
+		_, err1 := n1.Call(within(t, time.Minute), "n2", read("k"))
+		_, err2 := n2.Call(within(t, time.Minute), "n1", read("k"))
 		return err1 == nil && err2 == nil
 	})
 }
@@ -668,7 +697,7 @@ func (l *logLines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l
 
 func dialRaw(t *testing.T, tr *TCP) net.Conn {
 	t.Helper()
-	nc, err := net.Dial("tcp", tr.Addr().String())
+	nc, err := tr.o.Dial(t.Context(), "tcp", tr.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

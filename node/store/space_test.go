@@ -161,7 +161,7 @@ func TestCriticallyLowDiskOpensAndCloses(t *testing.T) {
 func TestBallastIsAllocated(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpen(t, Options{Dir: dir, Rand: seeded(1), Now: time.Now, CacheBytes: mib, Space: SpaceLimits{MinFreeBytes: 8 * mib, MinFreePercent: 50}})
-	limit := time.NewTimer(10 * time.Second)
+	limit := time.NewTimer(time.Minute)
 	defer limit.Stop()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()

@@ -37,26 +37,28 @@ func TestFetchPassesOverTheSilent(t *testing.T) {
 // All nodes of a new cluster start at one time, and one of them binds the resolver first. The others hear of that before they reach it;
 // they are not ready without the module, as their readers would see siblings.
 func TestBootAsksAgainForTheActiveModule(t *testing.T) {
-	f := newFixture(t)
-	module := selecting(0)
-	sha := sha256.Sum256(module)
-	if err := f.upload(t, module); err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(f.s.Merger.Forget(t.Context(), sha), f.blobs.DeleteModule(sha)); err != nil {
-		t.Fatal(err)
-	}
-	asked := 0
-	f.others.answers["n2"] = func(context.Context, wire.Message) (wire.Message, error) {
-		if asked++; asked == 1 {
-			return nil, &peer.UnreachableError{Node: "n2"}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		module := selecting(0)
+		sha := sha256.Sum256(module)
+		if err := f.upload(t, module); err != nil {
+			t.Fatal(err)
 		}
-		return &wire.ModuleReply{Found: true, Module: module}, nil
-	}
-	if f.LoadActive(t.Context(), false); f.s.Merger.Loaded(sha) {
-		t.Fatal("the module was had at once")
-	}
-	if f.LoadActive(t.Context(), true); !f.s.Merger.Loaded(sha) {
-		t.Errorf("the node boots without the module; n2 was asked %d times", asked)
-	}
+		if err := errors.Join(f.s.Merger.Forget(t.Context(), sha), f.blobs.DeleteModule(sha)); err != nil {
+			t.Fatal(err)
+		}
+		asked := 0
+		f.others.answers["n2"] = func(context.Context, wire.Message) (wire.Message, error) {
+			if asked++; asked == 1 {
+				return nil, &peer.UnreachableError{Node: "n2"}
+			}
+			return &wire.ModuleReply{Found: true, Module: module}, nil
+		}
+		if f.LoadActive(t.Context(), false); f.s.Merger.Loaded(sha) {
+			t.Fatal("the module was had at once")
+		}
+		if f.LoadActive(t.Context(), true); !f.s.Merger.Loaded(sha) {
+			t.Errorf("the node boots without the module; n2 was asked %d times", asked)
+		}
+	})
 }

@@ -147,7 +147,9 @@ func newFixture(t *testing.T) *fixture {
 		t.Fatal(err)
 	}
 	f := &fixture{others: &others{answers: map[string]func(context.Context, wire.Message) (wire.Message, error){}}, state: state, blobs: &blobs{byID: map[[32]byte][]byte{}, meta: map[string][]byte{}}}
-	rt, err := resolver.New(resolver.Options{Logger: log})
+	limits := resolver.DefaultLimits()
+	limits.Timeout = time.Hour // only fuel stops a merge
+	rt, err := resolver.New(resolver.Options{Limits: limits, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"dynamo/plugins/js"
 	"dynamo/resolver"
@@ -18,7 +19,9 @@ func newRuntime(t *testing.T) *resolver.Runtime {
 	if _, err := js.Engine(); errors.Is(err, js.ErrMissing) {
 		t.Skip("SKIPPED: ", err)
 	}
-	r, err := resolver.New(resolver.Options{CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	limits := resolver.DefaultLimits()
+	limits.Timeout = time.Hour // only fuel stops a merge
+	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +78,7 @@ func TestExamplesAreLawful(t *testing.T) {
 		if err != nil || len(samples) < 3 {
 			t.Fatal(file, samples, err)
 		}
-		if got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Rounds: 30}); got.Outcome != laws.Lawful {
+		if got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Budget: time.Hour, Rounds: 30}); got.Outcome != laws.Lawful {
 			t.Errorf("%s: %s %s", file, got.Outcome, got.Summary())
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/resolver/fuel"
+	"dynamo/tests/cputime"
 )
 
 // exponential is a chain of functions that each call the next one twice: 2^40
@@ -79,18 +80,14 @@ func TestAttacksRunOutOfFuel(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			res := mustRewrite(t, a.build(), fuel.Options{})
 			compiled := m.compile(res.Module)
-			start := time.Now()
+			checkCPU := cputime.Limit(t, units*45*time.Nanosecond)
 			r, err := m.instantiate(compiled, units, 0)
 			if err == nil {
 				_, err = r.call("f")
 			}
-			took := time.Since(start)
+			checkCPU("the attack")
 			if !errors.Is(err, fuel.ErrExhausted) {
 				t.Fatalf("got %v", err)
-			}
-			t.Logf("%v, %.2f ns each", took, float64(took.Nanoseconds())/units)
-			if limit := slow * 300 * time.Millisecond; took > limit {
-				t.Errorf("%d units took %v, more than %v", units, took, limit)
 			}
 		})
 	}

@@ -2,6 +2,4 @@
 
 package fuel_test
 
-const slow = 3 // other tests run at the same time
-
 const raced = false

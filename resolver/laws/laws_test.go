@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dynamo/resolver"
@@ -90,7 +91,7 @@ func TestVerbatim(t *testing.T) {
 	if strange > 0 {
 		t.Fatalf("%d items that nobody wrote", strange)
 	}
-	if Check(t.Context(), merge, samples, Options{}); strange == 0 {
+	if Check(t.Context(), merge, samples, Options{Budget: time.Minute}); strange == 0 {
 		t.Fatal("no mutations even when they are asked for")
 	}
 }
@@ -204,7 +205,7 @@ func TestCheck(t *testing.T) {
 		{"no samples", merger(union), nil, Untested, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := Check(t.Context(), c.merge, c.samples, Options{Budget: 5 * time.Second})
+			r := Check(t.Context(), c.merge, c.samples, Options{Budget: time.Minute})
 			if r.Outcome != c.outcome {
 				t.Fatalf("%s, %v, violation %v, question %v", r.Outcome, r.Laws, r.Violation, r.Question)
 			}
@@ -293,10 +294,10 @@ func work(t *testing.T, merge Merge, v *Violation, text string) (resolver.Siblin
 func TestNothingTestedIsUntested(t *testing.T) {
 	samples := lists("a,b", "b,c", "d")
 	refuses := merger(func([][]string) ([]string, error) { return nil, errors.New("no") })
-	if r := Check(t.Context(), refuses, samples, Options{}); r.Outcome != Untested || r.Tested != 0 || r.Failed == 0 || r.Samples != 3 {
+	if r := Check(t.Context(), refuses, samples, Options{Budget: time.Minute}); r.Outcome != Untested || r.Tested != 0 || r.Failed == 0 || r.Samples != 3 {
 		t.Errorf("%+v", r)
 	}
-	if r := Check(t.Context(), merger(union), samples[:1], Options{}); r.Outcome != Untested || r.Failed != 0 || r.Samples != 1 {
+	if r := Check(t.Context(), merger(union), samples[:1], Options{Budget: time.Minute}); r.Outcome != Untested || r.Failed != 0 || r.Samples != 1 {
 		t.Errorf("%+v", r)
 	}
 }
@@ -360,7 +361,7 @@ func TestDeletionsOnTheWay(t *testing.T) {
 		slices.Sort(out)
 		return resolver.Response{Payload: []byte(strings.Join(slices.Compact(out), ","))}, nil
 	}
-	if r := Check(t.Context(), intersection, samples, Options{}); r.Failed != 0 || r.Unasked == 0 || r.Outcome != Lawful {
+	if r := Check(t.Context(), intersection, samples, Options{Budget: time.Minute}); r.Failed != 0 || r.Unasked == 0 || r.Outcome != Lawful {
 		t.Errorf("%s, %d failed, %d unasked: %v", r.Outcome, r.Failed, r.Unasked, r.Violation)
 	}
 	if r := Check(t.Context(), intersection, samples, Options{Deletes: true}); r.Failed != 0 || r.Unasked != 0 || r.Outcome != Lawful || r.Deletes == 0 {
@@ -440,7 +441,7 @@ func TestRefusedInputsAreNoViolation(t *testing.T) {
 		}
 		return union(in)
 	})
-	r := Check(t.Context(), picky, lists("a,b", "b,c", "d"), Options{Budget: 5 * time.Second})
+	r := Check(t.Context(), picky, lists("a,b", "b,c", "d"), Options{Budget: time.Minute})
 	if r.Outcome != Lawful || r.Failed == 0 || refusals == 0 {
 		t.Fatalf("%+v\n%v", r, r.Question)
 	}
@@ -505,17 +506,19 @@ func TestCheckEndsWithItsContext(t *testing.T) {
 }
 
 func TestCheckEndsInTime(t *testing.T) {
-	start := time.Now()
-	slow := func(ctx context.Context, _ []resolver.Sibling) (resolver.Response, error) {
-		<-ctx.Done()
-		return resolver.Response{}, ctx.Err()
-	}
-	if r := Check(t.Context(), slow, lists("a", "b"), Options{Budget: 50 * time.Millisecond}); r.Outcome != Untested || r.Failed == 0 {
-		t.Fatalf("%+v\n%v", r, r.Question)
-	}
-	if d := time.Since(start); d > 5*time.Second {
-		t.Fatalf("took %v", d)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		slow := func(ctx context.Context, _ []resolver.Sibling) (resolver.Response, error) {
+			<-ctx.Done()
+			return resolver.Response{}, ctx.Err()
+		}
+		if r := Check(t.Context(), slow, lists("a", "b"), Options{Budget: 50 * time.Millisecond}); r.Outcome != Untested || r.Failed == 0 {
+			t.Fatalf("%+v\n%v", r, r.Question)
+		}
+		if d := time.Since(start); d > 50*time.Millisecond {
+			t.Fatalf("took %v", d)
+		}
+	})
 }
 
 func mustEmbed(t testing.TB, module []byte, samples ...[]byte) []byte {
@@ -609,7 +612,9 @@ func TestCartModule(t *testing.T) {
 	if err != nil || len(samples) < 2 {
 		t.Fatalf("%d samples, %v", len(samples), err)
 	}
-	rt, err := resolver.New(resolver.Options{Now: time.Now, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	limits := resolver.DefaultLimits()
+	limits.Timeout = time.Hour // only fuel stops a merge
+	rt, err := resolver.New(resolver.Options{Limits: limits, Now: time.Now, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
 	if err != nil {
 		t.Fatal(err)
 	}

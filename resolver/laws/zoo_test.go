@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dynamo/resolver"
+	"dynamo/tests/cputime"
 )
 
 // stock is a JSON object of quantities, as shops keep them.
@@ -362,7 +363,7 @@ func TestDeletesAndAncestorsAreTested(t *testing.T) {
 		}
 		return resolver.Response{Payload: bytes.Join([][]byte{in[1].Value, in[2].Value}, nil)}, nil
 	}
-	r := Check(t.Context(), counter, stocks(), Options{})
+	r := Check(t.Context(), counter, stocks(), Options{Budget: time.Minute})
 	if r.Outcome != Unlawful || r.Violation.Ancestor == nil || !strings.Contains(r.Violation.Explain(), "ancestor = ") {
 		t.Errorf("%s, %v", r.Outcome, r.Violation)
 	}
@@ -442,11 +443,12 @@ func TestHugeValuesAreShrunkInTime(t *testing.T) {
 		"bytes": {bytes.Repeat([]byte("xy"), maxSampleBytes/4), bytes.Repeat([]byte("z,"), maxSampleBytes/4)},
 		"json":  {fmt.Appendf(nil, "[%s1]", strings.Repeat("12,", 20000)), fmt.Appendf(nil, `{"a":[%s2]}`, strings.Repeat("[],", 20000))},
 	} {
-		start := time.Now()
-		r := Check(t.Context(), first, samples, Options{})
-		if r.Outcome != Unlawful || r.Violation.Law != Commutative || time.Since(start) > 10*time.Second {
-			t.Errorf("%s: %s in %v", name, r.Outcome, time.Since(start))
+		checkCPU := cputime.Limit(t, 10*time.Second)
+		r := Check(t.Context(), first, samples, Options{Budget: time.Minute})
+		if r.Outcome != Unlawful || r.Violation.Law != Commutative {
+			t.Fatalf("%s: %s", name, r.Outcome)
 		}
+		checkCPU(name)
 		if n := len(r.Violation.Inputs[0]) + len(r.Violation.Inputs[1]); n > 10 {
 			t.Errorf("%s: %d bytes", name, n)
 		}

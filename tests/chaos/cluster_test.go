@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -52,6 +53,13 @@ func binaryToTest(t testing.TB) string {
 	return builder.Binary(t)
 }
 
+// measuring reports whether a flag asked for a benchmark run, which needs an idle machine. Only
+// such a run checks how long repairs take.
+func measuring() bool { return *scenarioFlag || *distanceFlag }
+
+// checkTimeout is the request timeout of the reads that check a healed cluster.
+const checkTimeout = 30 * time.Second
+
 // server is a node and its client. Only the nemesis starts, stops and pauses it.
 type server struct {
 	*testcluster.Node
@@ -95,7 +103,7 @@ keyspaces:
 		Binary:          binary,
 		Name:            fmt.Sprint("chaos-", os.Getpid()),
 		Dir:             dir,
-		DefaultTimeouts: true,
+		DefaultTimeouts: measuring(),
 		YAML:            fmt.Sprintf(yaml, sets, module, plain),
 	})
 	for i, a := range c.network.addresses() {
@@ -229,7 +237,9 @@ func (c *cluster) explain(ctx context.Context, keyspace, key string) (explanatio
 	var e explanation
 	ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
 	defer cancel()
-	r, err := c.servers[len(key)%len(c.servers)].client.Do(ctx, client.Request{Method: http.MethodGet, Path: client.Path("explain", keyspace, key)})
+	r, err := c.servers[len(key)%len(c.servers)].client.Do(ctx, client.Request{
+		Method: http.MethodGet, Path: client.Path("explain", keyspace, key), Query: url.Values{"timeout": {checkTimeout.String()}},
+	})
 	if err != nil {
 		return e, err
 	}

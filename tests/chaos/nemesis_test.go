@@ -208,9 +208,6 @@ func (n *nemesis) end(ctx context.Context, f fault) error {
 	return n.c.start(ctx, s)
 }
 
-// wholeWithin bounds the time until all replicas are equal and no hint is left, once everything works.
-const wholeWithin = 60 * time.Second
-
 // becomeWhole holds the clients until every copy of everything is there again. Only then may another disk be
 // destroyed: a write at W=2 survives the loss of one.
 func (n *nemesis) becomeWhole(ctx context.Context) error {

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"dynamo/client"
 	"dynamo/tests/ports"
@@ -86,9 +85,7 @@ func (l *loopback) restore(ctx context.Context, s *server) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
-	return testcluster.Poll(ctx, 20*time.Second, func(ctx context.Context) error {
+	return testcluster.Poll(ctx, testcluster.Timeout, func(ctx context.Context) error {
 		_, err := s.client.Do(ctx, client.Request{Method: http.MethodPut, Path: client.Path("debug", "cut"), Body: body})
 		if err != nil {
 			return fmt.Errorf("cut %s off: %w", s.ID, err)

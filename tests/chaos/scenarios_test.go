@@ -106,7 +106,7 @@ func (s *scenario) write(ctx context.Context) {
 		wg.Go(func() {
 			c, err := client.New(client.Options{Endpoints: endpoints})
 			for i := w; i < s.keys && err == nil; i += scenarioClients {
-				ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+				ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
 				_, err := c.Put(ctx, plain, s.key(i), s.value(i), client.CallOptions{W: "2"})
 				cancel()
 				if err != nil {
@@ -151,7 +151,7 @@ func (s *scenario) equal(ctx context.Context, since time.Time, limit time.Durati
 		s.t.Fatalf("%s: the replicas do not become equal: %v", what, err)
 	}
 	s.t.Logf("%s: all replicas are equal after %.1f s", what, took.Seconds())
-	if took > limit {
+	if measuring() && took > limit {
 		s.t.Errorf("%s: all replicas are equal after %v only, more than %v", what, took, limit)
 	}
 }

@@ -46,6 +46,9 @@ type run struct {
 	// gate is held by clients during an operation, and by who wants them to pause.
 	gate sync.RWMutex
 
+	// equalDeadline bounds the wait for late hints while keys are checked.
+	equalDeadline time.Time
+
 	violated []string
 	// quiet is how long it took until everything was whole after the storm.
 	quiet               time.Duration
@@ -81,6 +84,8 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 	}()
 	c := newCluster(t, binary, dir, 5)
 	defer c.close()
+	c.DefaultTimeouts = true // requests that time out are part of the test
+	c.WriteFile()
 	r := &run{t: t, c: c, seed: seed, began: time.Now(), book: newBook()}
 	r.n = &nemesis{run: r, c: c, counts: map[string]int{}}
 	if err := c.startAll(t.Context()); err != nil {
@@ -130,7 +135,7 @@ func (r *run) weather(ctx context.Context, length time.Duration) {
 // whole waits until all replicas are equal and no hint is left.
 func (r *run) whole(ctx context.Context) error {
 	keys := r.book.names()
-	return testcluster.Poll(ctx, wholeWithin, func(ctx context.Context) error {
+	return testcluster.Poll(ctx, testcluster.Timeout, func(ctx context.Context) error {
 		if err := r.c.drained(ctx); err != nil {
 			return err
 		}
@@ -160,6 +165,7 @@ func (r *run) check(ctx context.Context) {
 		r.violation("the replicas do not become equal: %v", err)
 	}
 	r.quiet = time.Since(began)
+	r.equalDeadline = time.Now().Add(testcluster.Timeout)
 	for _, s := range r.c.servers {
 		r.checkServer(ctx, s)
 	}
@@ -234,7 +240,7 @@ func rules(keyspace string) history.Rule {
 func (r *run) checkKey(ctx context.Context, k keyName) finding {
 	e, err := r.c.explain(ctx, k.keyspace, k.key)
 	// A message that was on its way when the network came back may leave a hint behind for a moment.
-	for deadline := time.Now().Add(5 * time.Second); err == nil && e.equal() != nil && time.Now().Before(deadline); {
+	for err == nil && e.equal() != nil && time.Now().Before(r.equalDeadline) {
 		<-time.After(100 * time.Millisecond)
 		e, err = r.c.explain(ctx, k.keyspace, k.key)
 	}
@@ -252,8 +258,8 @@ func (r *run) checkKey(ctx context.Context, k keyName) finding {
 		views = append(views, view{id, "1"})
 	}
 	for _, v := range views {
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-		got, err := r.c.server(v.node).client.Get(ctx, k.keyspace, k.key, client.CallOptions{R: v.quorum})
+		ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
+		got, err := r.c.server(v.node).client.Get(ctx, k.keyspace, k.key, client.CallOptions{R: v.quorum, Timeout: checkTimeout})
 		cancel()
 		if err != nil {
 			f.violations = append(f.violations, fmt.Sprintf("read via %s at r=%s: %v", v.node, v.quorum, err))

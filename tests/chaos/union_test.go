@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"testing"
+	"time"
 
 	"dynamo/resolver"
 )
@@ -147,7 +148,9 @@ func section(id byte, content []byte) []byte {
 
 // TestUnionModule runs the module as a node does.
 func TestUnionModule(t *testing.T) {
-	r, err := resolver.New(resolver.Options{})
+	limits := resolver.DefaultLimits()
+	limits.Timeout = time.Hour // only fuel stops a merge
+	r, err := resolver.New(resolver.Options{Limits: limits})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"reflect"
 	"testing"
+	"time"
 
 	"dynamo/plugins"
 	"dynamo/resolver"
@@ -26,6 +27,8 @@ func TestMergesAreTheSame(t *testing.T) {
 	sum, _ := plugins.Module("pn-counter")
 	runtimes := map[string]*resolver.Runtime{}
 	for name, o := range map[string]resolver.Options{"here": {}, "elsewhere": {Engine: engine}} {
+		o.Limits = resolver.DefaultLimits()
+		o.Limits.Timeout = time.Hour // only fuel stops a merge
 		r, err := resolver.New(o)
 		if err != nil {
 			t.Fatal(err)

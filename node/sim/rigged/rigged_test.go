@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
+	"time"
 
 	"dynamo/plugins"
 	"dynamo/resolver"
@@ -12,7 +13,9 @@ import (
 
 // TestRigged: what is rigged fails for some requests as it should, and does what it did for the others.
 func TestRigged(t *testing.T) {
-	rt, err := resolver.New(resolver.Options{Logger: slog.New(slog.DiscardHandler)})
+	limits := resolver.DefaultLimits()
+	limits.Timeout = time.Hour // only fuel stops a merge
+	rt, err := resolver.New(resolver.Options{Limits: limits, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,29 @@
+package api
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/tests/memnet"
+)
+
+// onVirtualTime runs test against a server on virtual time. connect opens an in-memory connection.
+func onVirtualTime(t *testing.T, change func(*Options), test func(t *testing.T, h *house, connect func() *wire)) {
+	t.Helper()
+	// The first response of the process starts a permanent goroutine in fasthttp, which must not
+	// belong to the bubble.
+	start(t).do(t, "GET", "/healthz", "").want(t, 200)
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // fasthttp's worker pool exits after a sleep
+		var network memnet.Network
+		h := startOn(t, network.Listen(), change)
+		test(t, h, func() *wire {
+			c, err := network.DialContext(t.Context(), "tcp", h.addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return newWire(t, c)
+		})
+	})
+}
