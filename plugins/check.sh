@@ -8,7 +8,7 @@ cd "$(dirname "$0")"
 have=$(./build.sh --version "$clang" 2>/dev/null || true)
 want=$(cat COMPILER)
 if [ "$have" != "$want" ]; then
-	echo "plugins-check: not compared: this is ${have:-no clang}; the modules are of $want"
+	echo "SKIPPED: the committed modules are not compared: found ${have:-no clang}, but they were built with $want"
 	exit 0
 fi
 out=$(mktemp -d)

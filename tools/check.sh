@@ -1,6 +1,8 @@
 #!/bin/sh
-# Checks the change at hand, which is what the upstream branch does not have: format and lint, the tests of the packages that were changed,
-# and the quick checks of what they belong to. Packages that only use them are compiled. Usage: tools/check.sh [commit to compare with]
+# Usage: check.sh [COMMIT]
+#
+# Lints and tests the packages that differ from COMMIT (default: the upstream branch), compiles the
+# rest, and runs the quick checks of the changed areas. "make check" runs it.
 set -eu
 cd "$(dirname "$0")/.."
 GO=${GO:-go}
@@ -10,19 +12,13 @@ if [ -z "$changed" ]; then
 	echo "nothing has changed since $(git rev-parse --short "$base")"
 	exit 0
 fi
-files=$(echo "$changed" | grep '\.go$' | grep -vE '^(tests/browser|tools/(lint|package|peers))/' || true)
+files=$(echo "$changed" | grep '\.go$' | grep -vE '^(tests/browser|tools)/' || true)
 if [ -n "$files" ]; then
 	make --no-print-directory GO="$GO" linters
 	# shellcheck disable=SC2086 # names in this project have no spaces
-	bad=$(bin/linters/gofumpt -l $files)
-	if [ -n "$bad" ]; then
-		echo "gofumpt: $bad"
-		exit 1
-	fi
+	packages=$(dirname $files | sort -u | sed 's|^|./|')
 	# shellcheck disable=SC2086
-	packages=$($GO list $(dirname $files | sort -u | sed 's|^|./|'))
-	# shellcheck disable=SC2086
-	bin/linters/lint $packages
+	tools/lint.sh $packages
 	$GO build ./...
 	# shellcheck disable=SC2086
 	$GO test $packages

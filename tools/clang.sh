@@ -1,7 +1,9 @@
 #!/bin/sh
-# Prints a clang that builds WebAssembly, which the ready-made resolvers and the JavaScript engine need: CLANG if it is there, with its
-# linker. Otherwise, or with an empty name, the version in plugins/COMPILER, which INSTALL=yes gets from conda-forge for the user's cache:
-# clang.sh [CLANG].
+# Usage: clang.sh [CLANG]
+#
+# Prints the path of a clang that can build WebAssembly: CLANG if it exists and has wasm-ld, otherwise
+# the version in plugins/COMPILER. With INSTALL=yes, it installs that version from conda-forge into
+# the user's cache directory.
 set -eu
 clang=${1-clang}
 if [ -n "$clang" ] && linker=$("$clang" --print-prog-name=wasm-ld 2>/dev/null) && command -v "$linker" >/dev/null; then

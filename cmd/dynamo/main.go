@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Set by the build.
+// The Makefile reads the default version from here, and sets both variables through the linker.
 var (
-	version = "dev"
+	version = "0.3-dev"
 	commit  = ""
 )
 

@@ -6,12 +6,15 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"dynamo/node/sim/host"
+	"dynamo/plugins/js"
 )
 
 func newVersion() *cobra.Command {
 	var form output
 	c := &cobra.Command{
-		Use: "version", Short: "Show version, commit and Go version", Long: "  dynamo version", Args: usageArgs(cobra.NoArgs),
+		Use: "version", Short: "Show version, commit, Go version and optional parts", Long: "  dynamo version", Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			rev := commit
 			if info, ok := debug.ReadBuildInfo(); ok && rev == "" {
@@ -24,13 +27,28 @@ func newVersion() *cobra.Command {
 			if rev == "" {
 				rev = "unknown"
 			}
+			_, engineErr := js.Engine()
+			javascript, simulator := partStatus(engineErr == nil), partStatus(host.Embedded())
+			platform := runtime.GOOS + "/" + runtime.GOARCH
 			if form == outputJSON {
-				return printJSON(c, map[string]string{"version": version, "commit": rev, "go": runtime.Version(), "platform": runtime.GOOS + "/" + runtime.GOARCH})
+				return printJSON(c, map[string]string{
+					"version": version, "commit": rev, "go": runtime.Version(), "platform": platform,
+					"javascript": javascript, "simulator": simulator,
+				})
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "dynamo %s\ncommit %s\n%s %s/%s\n", version, rev, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+			_, err := fmt.Fprintf(c.OutOrStdout(), "dynamo %s\ncommit %s\n%s %s\njavascript %s\nsimulator %s\n",
+				version, rev, runtime.Version(), platform, javascript, simulator)
 			return err
 		},
 	}
 	form.register(c)
 	return c
+}
+
+// partStatus describes an optional part of the binary.
+func partStatus(included bool) string {
+	if included {
+		return "included"
+	}
+	return "missing"
 }

@@ -6,10 +6,16 @@
 set -eu
 out=$(cd "$1" && pwd)
 cd "$(dirname "$0")"
+# If this build fails, an outdated engine must not end up in the binary.
+rm -f "$out/engine.wasm.gz"
+if ! command -v node >/dev/null || ! command -v npm >/dev/null; then
+	echo "cannot build the JavaScript engine: Node.js or npm is not installed" >&2
+	exit 1
+fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cp package.json package-lock.json "$work"
-(cd "$work" && npm ci --loglevel=error --prefer-offline --no-fund --no-audit --ignore-scripts >/dev/null)
+(cd "$work" && npm ci --loglevel=error --prefer-offline --fetch-retries=1 --no-fund --no-audit --ignore-scripts >/dev/null)
 tool() {
 	name=$1
 	shift

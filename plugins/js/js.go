@@ -15,7 +15,7 @@ import (
 var built embed.FS
 
 // ErrMissing is what a binary says that was built without the engine.
-var ErrMissing = errors.New("this binary was built without the JavaScript engine: install clang, lld, Node.js and npm, then run make js build")
+var ErrMissing = errors.New("this binary was built without the JavaScript engine: install Node.js and npm, then run make build")
 
 // Engine returns a copy of the module.
 func Engine() ([]byte, error) {

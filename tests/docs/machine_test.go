@@ -21,15 +21,12 @@ import (
 type machine struct {
 	shell
 	home string
-	// source is the working tree that dir is a copy of, as it was at copied; whole says that nothing was left out.
-	source string
-	copied time.Time
-	whole  bool
 }
 
 // passedOn are the variables of the terminal, and of the way to the outside.
 var passedOn = []string{
 	"TERM", "LANG", "TMPDIR", "USER", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR",
+	"NODE_EXTRA_CA_CERTS",
 }
 
 // asked are settings of the Go command that say from where modules and toolchains come. They may stand in a file of the home directory.
@@ -61,7 +58,10 @@ func newMachine(t *testing.T) *machine {
 	for _, name := range asked {
 		m.env = append(m.env, name+"="+goEnv(t, name))
 	}
-	m.env = append(m.env, "HOME="+m.home, "PATH="+filepath.Join(m.dir, "bin")+":"+os.Getenv("PATH")) // as after make install
+	if registry, err := exec.Command("npm", "config", "get", "registry").Output(); err == nil {
+		m.env = append(m.env, "npm_config_registry="+strings.TrimSpace(string(registry)))
+	}
+	m.env = append(m.env, "HOME="+m.home, "PATH="+filepath.Join(m.dir, "bin")+":"+os.Getenv("PATH")) // as the README sets it
 	if err := os.Mkdir(m.home, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,6 @@ func (m *machine) copySource() {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	m.source, m.copied = here, time.Now()
 	git := func(args ...string) string {
 		m.t.Helper()
 		out, err := exec.CommandContext(m.ctx, "git", args...).CombinedOutput()
@@ -118,7 +117,6 @@ func (m *machine) copySource() {
 		git(index, "init", "--quiet")
 		git(index, "--work-tree="+here, "-C", here, "add", ".")
 		git(index, "--work-tree="+here, "-C", here, "checkout-index", "--all", "--prefix="+m.dir+"/")
-		m.whole = true
 		return
 	}
 	git("clone", "--quiet", "--depth", "1", "file://"+here, m.dir)
@@ -127,7 +125,6 @@ func (m *machine) copySource() {
 		m.t.Log("with the changes that are not committed yet")
 		git("-C", m.dir, "apply", patch)
 	}
-	m.whole = git("-C", here, "ls-files", "--others", "--exclude-standard") == ""
 }
 
 // enterNetwork gives the following commands a loopback of their own, since the README uses fixed ports. Where that is not allowed, the

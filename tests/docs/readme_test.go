@@ -11,10 +11,7 @@ import (
 	"time"
 )
 
-var (
-	freshFlag  = flag.Bool("fresh", false, "clone the repository and run the commands of the README there; takes minutes")
-	handOnFlag = flag.Bool("fresh.handon", false, "afterwards copy to this machine's Go caches, and to the working tree, what they lack")
-)
+var freshFlag = flag.Bool("fresh", false, "clone the repository and run the commands of the README there; takes minutes")
 
 // TestReadme runs the commands of README.md in their order, and compares what they print. It does so on a machine that has never seen the
 // project: a new clone, no modules, no build cache, an empty home directory. Nothing that another build left behind can help there.
@@ -27,22 +24,12 @@ func TestReadme(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, needed := range []string{"make build", "dynamo up", "make demo"} {
+	for _, needed := range []string{"make run", "make demo", "make test", "make build"} {
 		if !strings.Contains(string(readme), needed) {
 			t.Errorf("README.md does not name the command %q any more", needed)
 		}
 	}
-	// The cluster runs in one terminal, and the other commands are typed in a second one.
-	up := example{command: "bin/dynamo up", output: []string{"Ctrl-C stops all nodes."}}
-	var typed []example
-	for _, e := range examplesOf(string(readme)) {
-		switch {
-		case strings.HasSuffix(e.command, "dynamo up"):
-			up = e
-		case !strings.HasPrefix(e.command, "make "):
-			typed = append(typed, e)
-		}
-	}
+	typed := examplesOf(string(readme))
 	if len(typed) < 5 {
 		t.Fatalf("README.md has only %d examples that begin with $: %q", len(typed), typed)
 	}
@@ -54,15 +41,33 @@ func TestReadme(t *testing.T) {
 		}
 	}
 
-	m.run(example{command: "make build"}, 30*time.Minute) // it downloads and compiles everything
+	javascript := "javascript included"
+	if _, err := exec.LookPath("npm"); err != nil {
+		javascript = "javascript missing"
+	}
+	expectParts := func(simulator string) {
+		t.Helper()
+		m.run(example{command: "dynamo version", output: []string{javascript, simulator}}, time.Minute)
+	}
+
+	// The builds come first, because the network namespace has no route to the registries.
+	m.run(example{command: "make binary"}, 30*time.Minute) // the build step of "make run"
+	expectParts("simulator missing")
+	m.run(example{command: "make build"}, 30*time.Minute)
+	expectParts("simulator included")
+
+	// The cluster runs in one terminal, and the other commands are typed in a second one.
 	m.enterNetwork()
-	interrupt := m.start(up)
+	interrupt := m.start(example{command: "make run", output: []string{"Ctrl-C stops all nodes."}})
 	for _, e := range typed {
 		m.run(e, time.Minute)
 	}
 	interrupt()
 	m.run(example{command: "make demo"}, 10*time.Minute)
-	if *handOnFlag {
-		m.handOn()
-	}
+	expectParts("simulator included")
+
+	// A stale simulator is left out, and cleaning keeps the cluster's data.
+	m.run(example{command: "touch node/node.go && make binary"}, 10*time.Minute)
+	expectParts("simulator missing")
+	m.run(example{command: "make clean && test -d dynamo-data/n1 && test ! -e bin"}, time.Minute)
 }

@@ -2,6 +2,7 @@ package docs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -81,6 +82,13 @@ func (s *shell) start(e example) (interrupt func()) {
 		if err := syscall.Kill(-p.Pid(), syscall.SIGINT); err != nil {
 			s.t.Fatalf("interrupt %s: %v", e.command, err)
 		}
-		s.judge(example{command: e.command + ", then Ctrl-C"}, p.Wait(), p.Output())
+		err := p.Wait()
+		// make waits for its recipe, prints "***" if that failed, and then re-raises the signal.
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && strings.HasPrefix(e.command, "make ") {
+			if exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGINT && !strings.Contains(p.Output(), "***") {
+				err = nil
+			}
+		}
+		s.judge(example{command: e.command + ", then Ctrl-C"}, err, p.Output())
 	}
 }

@@ -17,6 +17,9 @@ var repeats = flag.Int("host.repeats", 6, "how often TestSameSeedSameRun makes t
 
 func machine(t *testing.T) *Machine {
 	t.Helper()
+	if !Embedded() {
+		t.Skip("needs the compiled simulator: run make exact")
+	}
 	cache := CacheDir()
 	module, err := Module(t.Context(), cache, os.Stderr)
 	if err != nil {

@@ -5,22 +5,19 @@ import (
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
-	"embed"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 )
 
-// built holds sim.wasm.gz, which `make build` puts there, and a README.
-//
-//go:embed module
-var built embed.FS
+// Embedded reports whether this binary contains the simulator.
+func Embedded() bool { return built != "" }
 
 // maxSimulatorBytes bounds what the embedded simulator unpacks to.
 const maxSimulatorBytes = 512 << 20
@@ -28,14 +25,10 @@ const maxSimulatorBytes = 512 << 20
 // Module returns the simulator: the one in this binary, or else, of a binary that plain `go build` made, one that is
 // built from the sources beside it and kept in cache, a directory; that takes a while, and log is told so.
 func Module(ctx context.Context, cache string, log io.Writer) ([]byte, error) {
-	packed, err := built.ReadFile("module/sim.wasm.gz")
-	if errors.Is(err, fs.ErrNotExist) {
+	if !Embedded() {
 		return buildSimulator(ctx, cache, log)
 	}
-	if err != nil {
-		return nil, err
-	}
-	z, err := gzip.NewReader(bytes.NewReader(packed))
+	z, err := gzip.NewReader(strings.NewReader(built))
 	if err != nil {
 		return nil, fmt.Errorf("the simulator in this binary: %w", err)
 	}
