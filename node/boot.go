@@ -59,6 +59,7 @@ func (n *Node) becomeReady() {
 		return
 	}
 	n.jobs.Start("clocks", func(*jobs.Job) { n.watchClocks() })
+	n.startFormat()
 	n.dropKeyspaces()
 	n.resolvers.BindFirst(n.ctx, n.o.Cluster.BirthKeyspaces())
 	n.resolvers.LoadActive(n.ctx, true)
@@ -191,12 +192,14 @@ func (n *Node) refusedAnywhere() bool {
 	return refused
 }
 
-// metadataChanged wakes followMetadata; it never blocks.
+// metadataChanged wakes followMetadata and the format gate; it never blocks.
 func (n *Node) metadataChanged() {
 	n.standing.Judge()
-	select {
-	case n.changed <- struct{}{}:
-	default:
+	for _, wake := range []chan struct{}{n.changed, n.formatChanged} {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
 	}
 }
 

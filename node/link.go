@@ -18,12 +18,15 @@ func (n *Node) hello() peer.Hello {
 	id := n.store.Identity()
 	return peer.Hello{
 		Cluster: n.o.Cluster.Name, Partitions: n.o.Cluster.Partitions, Node: n.o.ID,
-		Disk: id.Node, Incarnation: id.Incarnation, Boot: id.Boot, Nonce: n.nonce,
+		Disk: id.Node, Incarnation: id.Incarnation, Boot: id.Boot, Nonce: cluster.AnnounceFormat(n.nonce, n.o.MaxFormat),
 	}
 }
 
 // admit decides whether a node that proved the secret may speak as the member it says it is.
 func (n *Node) admit(h peer.Hello) error {
+	if err := n.format.AdmitHandshake(h.Node, cluster.AnnouncedFormat(h.Nonce)); err != nil {
+		return outsider{err}
+	}
 	err := n.state.Admit(cluster.Identity{
 		Node: h.Node, Disk: h.Disk, Incarnation: h.Incarnation, Boot: h.Boot, Nonce: h.Nonce,
 	})

@@ -15,6 +15,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
+	"dynamo/node/internal/format"
 	"dynamo/node/peer"
 	"dynamo/node/store"
 	"dynamo/resolver"
@@ -36,6 +37,9 @@ type Options struct {
 	// ResetUnusable moves a database that cannot be used aside, below the data directory, and starts with an
 	// empty one under a new identity. Without it Open fails.
 	ResetUnusable bool
+	// MaxFormat is the highest storage format that this node accepts, 2 or 3; 0 means the latest. With 2,
+	// the cluster cannot activate format 3, so a downgrade to release 0.2 stays possible.
+	MaxFormat int
 	// Fatal is told once of a failure after which the node must not go on (a disk that does not sync, an
 	// identity that another process uses). The caller closes the node and ends the process.
 	Fatal func(error)
@@ -93,6 +97,12 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if _, ok := o.Cluster.Node(o.ID); !ok {
 		return o, fmt.Errorf("node: the cluster file has no node %q", o.ID)
+	}
+	if o.MaxFormat == 0 {
+		o.MaxFormat = format.Latest
+	}
+	if o.MaxFormat < format.Previous || o.MaxFormat > format.Latest {
+		return o, fmt.Errorf("node: MaxFormat must be %d or %d, not %d", format.Previous, format.Latest, o.MaxFormat)
 	}
 	if o.Now == nil {
 		o.Now = time.Now

@@ -27,7 +27,7 @@ func newStatus() *cobra.Command {
 			var info schema.ClusterInfo
 			return r.call(c, client.Request{Method: http.MethodGet, Path: client.Path("cluster")}, &info, func() {
 				out := c.OutOrStdout()
-				fmt.Fprintf(out, "cluster %s, %d partitions, as seen by %s\n\n", info.Name, info.Partitions, info.Node)
+				fmt.Fprintf(out, "cluster %s, %d partitions, as seen by %s\n%s\n", info.Name, info.Partitions, info.Node, formatLine(info.Format))
 				w := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
 				fmt.Fprintln(w, "NODE\tZONE\tWEIGHT\tSTATUS\tREACHABLE\tPARTITIONS\tREPLICAS\tHINTS\tHINT BYTES\tOLDEST HINT\tHTTP")
 				for _, m := range info.Members {
@@ -47,6 +47,19 @@ func newStatus() *cobra.Command {
 	}
 	r.register(c)
 	return c
+}
+
+// formatLine describes the storage format. It is empty for a node that does not report one.
+func formatLine(f schema.FormatInfo) string {
+	switch {
+	case f.Active == 0:
+		return ""
+	case f.Reason != "":
+		return fmt.Sprintf("storage format %d (%s)\n", f.Active, f.Reason)
+	case f.Available > f.Active:
+		return fmt.Sprintf("storage format %d (format %d is available; its first use activates it)\n", f.Active, f.Available)
+	}
+	return fmt.Sprintf("storage format %d\n", f.Active)
 }
 
 func newRing() *cobra.Command {

@@ -21,6 +21,8 @@ import (
 //	candidates/<keyspace>/<node>                     resolvers that were uploaded through that node and not activated
 //	release/<keyspace>                               how often which binding was released from quarantine
 //	identity/<disk>                                  the last boot of a disk that anybody has seen; the version is the boot
+//	retired/<disk>                                   no body; the version is the boot after which its node took another disk
+//	format                                           no body; the version is the active storage format, see format.go
 //	ring/<number>-<writer>, floor                    who owns which partition, see placement.go
 const (
 	kindMember     = "member"
@@ -34,6 +36,8 @@ const (
 	kindIdentity   = "identity"
 	kindRing       = "ring"
 	kindFloor      = "floor"
+	kindRetired    = "retired"
+	kindFormat     = "format"
 )
 
 func memberKey(id string) string        { return kindMember + "/" + id }

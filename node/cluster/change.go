@@ -69,6 +69,17 @@ func (s *State) applyEverywhere(ctx context.Context, f func(c *change) error) (*
 	return v, nil
 }
 
+// applyIfNeeded is applyEverywhere for background work. It sends nothing and succeeds if f has
+// nothing to write. f is called up to twice.
+func (s *State) applyIfNeeded(ctx context.Context, f func(c *change) error) error {
+	trial := s.change()
+	if err := f(trial); err != nil || trial.next == nil {
+		return err
+	}
+	_, err := s.applyEverywhere(ctx, f)
+	return err
+}
+
 // PutKeyspace creates a keyspace or changes one; k is the full record, what is to stay included. A name that was dropped
 // is created again as its next generation. If k.Generation is not 0, that generation must be the one in being. The
 // change is durable on this node when PutKeyspace returns, and members that can be reached have normally heard of it; the

@@ -88,6 +88,8 @@ type Keyspace struct {
 	// Remembers follows Ancestors once every member can read objects that remember what they were made of. Releases that cannot
 	// do not know this field either.
 	Remembers bool `json:"remembers,omitempty"`
+	// AutoAncestors means that the option was never set, so the first resolver may switch it on.
+	AutoAncestors bool `json:"auto_ancestors,omitempty"`
 	// KeepStaleWrites stores a write that cannot be merged exactly as a sibling instead of refusing it.
 	KeepStaleWrites bool `json:"keep_stale_writes,omitempty"`
 	// Dropped says that this generation and its data are gone.
@@ -170,6 +172,6 @@ type Identity struct {
 	Incarnation uint32
 	// Boot grows at every boot of the disk.
 	Boot uint64
-	// Nonce is random for each process.
+	// Nonce is random for each process, apart from the part that [AnnounceFormat] sets.
 	Nonce [16]byte
 }

@@ -21,18 +21,28 @@ type Catalog interface {
 	// ResizeKeyspace is PutKeyspace for another N. It returns when the owners by the new N have all data, or when that takes long.
 	ResizeKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
 	DropKeyspace(ctx context.Context, name string) error
+	// StartAncestors puts ancestors into effect in all keyspaces that have the option.
+	StartAncestors(ctx context.Context) error
+}
+
+// Formats tells whether the members can store the data that a keyspace option needs.
+type Formats interface {
+	// CheckAncestors names a member that may be unable to read objects with ancestors.
+	CheckAncestors(ctx context.Context) error
+	// Activate activates storage format 3, or names the member that prevents it.
+	Activate(ctx context.Context) error
 }
 
 // Keyspaces administers keyspaces (GET, PUT, DELETE /v1/keyspaces).
 type Keyspaces struct {
 	catalog Catalog
 	file    *config.Cluster
-	able    func(ctx context.Context) error
+	formats Formats
 }
 
-// NewKeyspaces takes defaults and limits from the cluster file. able says why the members cannot keep ancestors, nil if all can.
-func NewKeyspaces(c Catalog, file *config.Cluster, able func(ctx context.Context) error) *Keyspaces {
-	return &Keyspaces{c, file, able}
+// NewKeyspaces takes defaults and limits from the cluster file.
+func NewKeyspaces(c Catalog, file *config.Cluster, formats Formats) *Keyspaces {
+	return &Keyspaces{catalog: c, file: file, formats: formats}
 }
 
 // Keyspaces lists all keyspaces by name.
@@ -98,7 +108,7 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	if !ks.Ancestors {
 		ks.Remembers = false
 	} else if !ks.Remembers {
-		err := k.able(ctx)
+		err := k.formats.CheckAncestors(ctx)
 		if err != nil && c.Ancestors != nil {
 			return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: "ancestors need all members: " + err.Error(), Retryable: true, Err: err}
 		}
@@ -118,6 +128,12 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	}
 	if err := k.check(v, ks); err != nil {
 		return schema.KeyspaceInfo{}, false, err
+	}
+	// Activation is permanent, so it comes after all checks.
+	if c.StaleWrites != nil && ks.KeepStaleWrites {
+		if err := k.formats.Activate(ctx); err != nil {
+			return schema.KeyspaceInfo{}, false, err
+		}
 	}
 	v, err = put(ctx, ks)
 	if err != nil {
@@ -151,22 +167,16 @@ func (k *Keyspaces) follow(ks *cluster.Keyspace, exists bool, c schema.KeyspaceC
 	return nil
 }
 
-// Remember has keyspaces keep ancestors that were to do so when not all members could yet, as those of the cluster file.
+// Remember puts ancestors into effect in keyspaces that got the option before it was known whether
+// all members support it, such as those of the cluster file.
 func (k *Keyspaces) Remember(ctx context.Context) error {
-	waiting := slices.DeleteFunc(slices.Clone(k.catalog.View().Keyspaces()), func(ks cluster.Keyspace) bool { return !ks.Ancestors || ks.Remembers })
-	if len(waiting) == 0 {
+	if !slices.ContainsFunc(k.catalog.View().Keyspaces(), func(ks cluster.Keyspace) bool { return ks.Ancestors && !ks.Remembers }) {
 		return nil
 	}
-	if err := k.able(ctx); err != nil {
+	if err := k.formats.CheckAncestors(ctx); err != nil {
 		return err
 	}
-	for _, ks := range waiting {
-		ks.Remembers = true
-		if _, err := k.catalog.PutKeyspace(ctx, ks); err != nil {
-			return err
-		}
-	}
-	return nil
+	return k.catalog.StartAncestors(ctx)
 }
 
 func setIf[T any](dst, src *T) {

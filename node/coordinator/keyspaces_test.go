@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -43,7 +42,7 @@ func TestQuorumsFollowN(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k := NewKeyspaces(s, file, func(context.Context) error { return nil })
+		k := NewKeyspaces(s, file, nil)
 		if _, created, err := k.PutKeyspace(t.Context(), "notes", c.first); err != nil || !created {
 			t.Fatal(err)
 		}

@@ -63,12 +63,15 @@ const SeqLease = 16384
 
 // identityFile is the content of the file "identity":
 //
-//	u8 version=1  16 bytes node  u32 incarnation  u64 boot  u8 stop  u64 seq  32 bytes fingerprint  u32 crc
+//	u8 version  16 bytes node  u32 incarnation  u64 boot  u8 stop  u64 seq  32 bytes fingerprint  u32 crc
 //
-// Integers are big-endian, crc is the CRC-32C of all before it.
+// Integers are big-endian, crc is the CRC-32C of all before it. Version 2 has the layout of version 1.
+// It keeps release 0.2 from opening a database whose records it would replace as corrupt.
 type identityFile struct {
 	Identity
-	stop Stop
+	// format3 selects version 2: the database may hold records of storage format 3.
+	format3 bool
+	stop    Stop
 	// seq is the highest sequence number that may have been handed out.
 	seq uint64
 	// state is the fingerprint of the database at the stop, unless that was Unclean.
@@ -77,12 +80,16 @@ type identityFile struct {
 
 const (
 	identityV1    = 1
+	identityV2    = 2
 	identityBytes = 1 + 16 + 4 + 8 + 1 + 8 + 32 + 4
 	IdentityName  = "identity"
 )
 
 func (f identityFile) encode() []byte {
 	b := append(make([]byte, 0, identityBytes), identityV1)
+	if f.format3 {
+		b[0] = identityV2
+	}
 	b = append(b, f.Node[:]...)
 	b = binary.BigEndian.AppendUint32(b, f.Incarnation)
 	b = binary.BigEndian.AppendUint64(b, f.Boot)
@@ -96,7 +103,7 @@ func (f identityFile) encode() []byte {
 func decodeIdentity(b []byte) (identityFile, error) {
 	var f identityFile
 	switch {
-	case len(b) > 0 && b[0] != identityV1:
+	case len(b) > 0 && b[0] != identityV1 && b[0] != identityV2:
 		return f, errIdentityVersion
 	case len(b) != identityBytes:
 		return f, fmt.Errorf("identity of %d bytes, not %d", len(b), identityBytes)
@@ -105,6 +112,7 @@ func decodeIdentity(b []byte) (identityFile, error) {
 	case b[29] > byte(Doubtful):
 		return f, errIdentityShape
 	}
+	f.format3 = b[0] == identityV2
 	f.Node = causal.NodeID(b[1:17])
 	f.Incarnation = binary.BigEndian.Uint32(b[17:])
 	f.Boot = binary.BigEndian.Uint64(b[21:])
@@ -172,6 +180,7 @@ func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *Keeper, 
 		log.Warn("unclean shutdown or changed database detected: incarnation increased",
 			"dir", dir, "disk", next.Node, "incarnation", next.Incarnation, "clean_mark", was.stop != Unclean)
 	}
+	next.format3 = was.format3 && exists
 	id.mu.next = next.seq + 1
 	next.seq += SeqLease
 	next.stop, next.state = Unclean, [32]byte{}
@@ -206,7 +215,7 @@ func readIdentity(fsys FS, dir string, log *slog.Logger) (f identityFile, found 
 	}
 	f, err = decodeIdentity(b)
 	if errors.Is(err, errIdentityVersion) && sealed(b) {
-		return f, false, &FormatError{Path: path, Found: int(b[0]), Known: identityV1}
+		return f, false, &FormatError{Path: path, Found: int(b[0]), Known: identityV2}
 	}
 	if err != nil {
 		log.Error("identity file is corrupt: this data directory gets a new identity", "path", path, "err", err, "bytes", fmt.Sprintf("%x", b))
@@ -267,12 +276,31 @@ func (id *Keeper) Renew() error {
 	if err != nil {
 		return err
 	}
-	f.seq = SeqLease
+	f.seq, f.format3 = SeqLease, id.mu.file.format3
 	if err := id.write(f); err != nil {
 		return err
 	}
 	id.mu.next = 1
 	return nil
+}
+
+// Format3 reports whether the directory is marked for storage format 3.
+func (id *Keeper) Format3() bool {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.mu.file.format3
+}
+
+// MarkFormat3 durably marks the directory for storage format 3.
+func (id *Keeper) MarkFormat3() error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	f := id.mu.file
+	if f.format3 {
+		return nil
+	}
+	f.format3 = true
+	return id.write(f)
 }
 
 // Mark leaves the proof of a stop in good order, and says whether it was Clean or Doubtful. The database is closed, its directory still locked.

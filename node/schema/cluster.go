@@ -103,8 +103,20 @@ type ClusterInfo struct {
 	Members    []MemberInfo `json:"members"`
 	// Moving says that partitions are on their way to new owners.
 	Moving bool `json:"moving"`
+	// Format is absent in the answers of releases before 0.3.
+	Format FormatInfo `json:"format,omitzero"`
 	// Warnings are what an administrator should change, for people.
 	Warnings []string `json:"warnings,omitempty"`
+}
+
+// FormatInfo describes the storage format of a cluster.
+type FormatInfo struct {
+	// Active is the format in use.
+	Active int `json:"active"`
+	// Available is the highest format that all members accept. Its first use activates it.
+	Available int `json:"available"`
+	// Reason names the member that keeps the latest format from being available.
+	Reason string `json:"reason,omitempty"`
 }
 
 // RingInfo lists the primaries of every partition for the greatest N of all keyspaces.

@@ -70,7 +70,7 @@ func TestNewerIdentity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newer := sealedAgain(append([]byte{2}, b[1:]...))
+	newer := sealedAgain(append([]byte{3}, b[1:]...))
 	if err := disk.ReplaceFile(o.FS, testDir, disk.IdentityName, newer); err != nil {
 		t.Fatal(err)
 	}

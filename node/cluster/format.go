@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"strings"
+)
+
+// A process announces the highest storage format that it accepts in its nonce:
+//
+//	nonce := 9 random bytes  "format"  u8 highest format
+//
+// Releases 0.1 and 0.2 reject a handshake with additional fields, but they copy the nonce into the
+// identity record of the boot. A boot and its format therefore reach every member together, through
+// nodes of any release, and a downgrade replaces the announcement with a nonce that is all random.
+const (
+	formatMarker       = "format"
+	formatMarkerOffset = 9
+)
+
+// AnnounceFormat returns a random nonce with the announcement of maxFormat in it.
+func AnnounceFormat(nonce [16]byte, maxFormat int) [16]byte {
+	copy(nonce[formatMarkerOffset:], formatMarker)
+	nonce[len(nonce)-1] = byte(maxFormat)
+	return nonce
+}
+
+// AnnouncedFormat returns the format that a nonce announces, or 0 for a release before 0.3.
+func AnnouncedFormat(nonce [16]byte) int {
+	if !strings.HasPrefix(string(nonce[formatMarkerOffset:]), formatMarker) {
+		return 0
+	}
+	return int(nonce[len(nonce)-1])
+}
+
+func retiredKey(disk [16]byte) string { return kindRetired + "/" + hex.EncodeToString(disk[:]) }
+
+// raise writes a record that consists of its version alone, unless it has reached that version.
+// All nodes write the same bytes, and a join keeps the maximum.
+func (c *change) raise(key string, version uint64) {
+	if c.old.doc.records[key].version < version {
+		c.write(key, record{version: version})
+	}
+}
+
+// ActiveFormat returns the storage format that the cluster has activated, or 0 if there is none.
+func (v *View) ActiveFormat() int { return int(v.doc.records[kindFormat].version) }
+
+// MaxFormat returns the format that a member announced at its latest known boot, or 0 if it ran a
+// release before 0.3. known is false if the member has never connected to another one.
+//
+// Boots of different disks cannot be ordered, so the lowest announcement counts until the member
+// has called [State.RetireDisks].
+func (v *View) MaxFormat(id string) (maxFormat int, known bool) {
+	life := v.members[id].Life
+	for _, i := range v.identities {
+		if i.Node != id || i.Life < life || v.doc.records[retiredKey(i.Disk)].version >= i.Boot {
+			continue
+		}
+		if f := AnnouncedFormat(i.Nonce); !known || f < maxFormat {
+			maxFormat, known = f, true
+		}
+	}
+	return maxFormat, known
+}
+
+// RecordFormat records that a storage format is active, and tells the reachable members.
+func (s *State) RecordFormat(ctx context.Context, active int) error {
+	if err := s.applyIfNeeded(ctx, func(c *change) error {
+		c.raise(kindFormat, uint64(active))
+		return nil
+	}); err != nil {
+		return fmt.Errorf("record storage format %d: %w", active, err)
+	}
+	return nil
+}
+
+// RetireDisks withdraws the announcements below maxFormat that this node made with disks other than
+// the current one. If such a disk boots again, its new announcement counts.
+func (s *State) RetireDisks(ctx context.Context, current [16]byte, maxFormat int) error {
+	if err := s.applyIfNeeded(ctx, func(c *change) error {
+		for _, i := range c.old.identities {
+			if i.Node == c.self && i.Disk != current && AnnouncedFormat(i.Nonce) < maxFormat {
+				c.raise(retiredKey(i.Disk), i.Boot)
+			}
+		}
+		return nil
+	}); err != nil {
+		return fmt.Errorf("retire former disks: %w", err)
+	}
+	return nil
+}
