@@ -653,8 +653,8 @@ func FuzzHandshake(f *testing.F) {
 }
 
 func FuzzReadFrame(f *testing.F) {
-	f.Add(appendFrame(nil, 1, time.Second, &wire.ModulePut{Module: []byte("x")}), true)
-	f.Add(appendFrame(nil, 1, -1, &wire.Ack{}), false)
+	f.Add(appendRequest(nil, 1, time.Second, &wire.ModulePut{Module: []byte("x")}), true)
+	f.Add(appendReply(nil, 1, &wire.Ack{}), false)
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}, true)
 	f.Fuzz(func(t *testing.T, in []byte, request bool) {
 		r := bufio.NewReader(bytes.NewReader(in))
@@ -676,11 +676,11 @@ func FuzzReadFrame(f *testing.F) {
 }
 
 func TestGoldenFrames(t *testing.T) {
-	request := hex.EncodeToString(appendFrame(nil, 7, 1500e6, &wire.ModulePut{Module: []byte("x")}))
+	request := hex.EncodeToString(appendRequest(nil, 7, 1500e6, &wire.ModulePut{Module: []byte("x")}))
 	if request != "00000011"+"01"+"11"+"0000000000000007"+"000005dc"+"017800" {
 		t.Errorf("request frame %s", request)
 	}
-	if reply := hex.EncodeToString(appendFrame(nil, 7, -1, &wire.Ack{})); reply != "0000000a"+"01"+"02"+"0000000000000007" {
+	if reply := hex.EncodeToString(appendReply(nil, 7, &wire.Ack{})); reply != "0000000a"+"01"+"02"+"0000000000000007" {
 		t.Errorf("reply frame %s", reply)
 	}
 	hello := hex.EncodeToString(appendHello(nil, Hello{
