@@ -146,7 +146,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		worse := r.regression(ctx, ks, id)
 		switch {
 		case worse == "":
-		case u.Check == schema.CheckStrict:
+		case u.Check == schema.CheckStrict || u.Check == schema.CheckSamples:
 			return schema.ResolverUpload{}, &problem.Error{Code: problem.ResolverInvalid, Detail: worse + "; nothing was activated (check=warn activates it all the same)"}
 		default:
 			up.Warnings = append(slices.Clone(up.Warnings), worse)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
@@ -310,5 +311,26 @@ func TestUnreadableModule(t *testing.T) {
 	}
 	if got, err := f.Fetch(t.Context(), sha); err != nil || string(got) != "a module" || f.blobs.byID[sha] == nil {
 		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func TestOnlyCheckWarnActivatesARegression(t *testing.T) {
+	for check, refused := range map[string]bool{schema.CheckStrict: true, schema.CheckSamples: true, schema.CheckWarn: false} {
+		f := newFixture(t)
+		f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, [][]byte) schema.ResolverCheck {
+			return schema.ResolverCheck{Outcome: schema.OutcomeLawful}
+		}
+		f.s.Conflicts = func(*cluster.View, cluster.Keyspace) []conflict.Conflicted {
+			return []conflict.Conflicted{{Key: []byte("k"), Versions: []causal.Version{
+				{Value: causal.Value{Bytes: []byte("a")}}, {Value: causal.Value{Bytes: []byte("b")}},
+			}}}
+		}
+		if err := f.upload(t, selecting(0)); err != nil {
+			t.Fatal(err)
+		}
+		up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selecting(9), Check: check})
+		if (err != nil) != refused || !strings.Contains(fmt.Sprint(err, up.Warnings), "fails on conflicts") {
+			t.Errorf("check=%s: error %v, warnings %q", check, err, up.Warnings)
+		}
 	}
 }
