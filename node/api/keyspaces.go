@@ -7,6 +7,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/config"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -34,6 +35,9 @@ func (s *Server) keyspaceRoutes() []resource {
 
 // listKeyspaces is GET /v1/keyspaces: those that the token may see.
 func (s *Server) listKeyspaces(c *call) error {
+	if done, err := c.checkExistence(true); done {
+		return err
+	}
 	all := slices.DeleteFunc(slices.Clone(s.o.Keyspaces.Keyspaces()), func(k schema.KeyspaceInfo) bool { return !c.grant.sees(k.Name) })
 	shown, err := c.counted(all)
 	if err != nil {
@@ -74,6 +78,9 @@ func (s *Server) showKeyspace(c *call) error {
 	if err != nil {
 		return err
 	}
+	if done, err := c.checkExistence(true); done {
+		return err
+	}
 	shown, err := c.counted([]schema.KeyspaceInfo{info})
 	if err != nil {
 		return err
@@ -83,6 +90,10 @@ func (s *Server) showKeyspace(c *call) error {
 
 // putKeyspace is PUT /v1/keyspaces/{keyspace}. No body means defaults, or no change.
 func (s *Server) putKeyspace(c *call) error {
+	_, unknown := s.o.Keyspaces.Keyspace(c.keyspace)
+	if done, err := c.checkExistence(unknown == nil); done {
+		return err
+	}
 	var change schema.KeyspaceChange
 	if len(c.body) > 0 {
 		if err := c.decode(&change); err != nil {
@@ -102,7 +113,33 @@ func (s *Server) putKeyspace(c *call) error {
 
 // dropKeyspace is DELETE /v1/keyspaces/{keyspace}.
 func (s *Server) dropKeyspace(c *call) error {
+	if _, err := s.o.Keyspaces.Keyspace(c.keyspace); err != nil {
+		return err
+	}
+	if done, err := c.checkExistence(true); done {
+		return err
+	}
 	return c.nothing(s.o.Keyspaces.DropKeyspace(c.context, c.keyspace))
+}
+
+// checkExistence evaluates If-Match and If-None-Match (RFC 9110, section 13.2.2). Keyspaces have no
+// ETag, so only "*" can match. If done is true, the request ends with err or with 304.
+func (c *call) checkExistence(exists bool) (done bool, err error) {
+	var detail string
+	switch ifMatch := len(c.header.PeekAll("If-Match")) > 0; {
+	case ifMatch && !exists:
+		detail = "If-Match: the keyspace does not exist"
+	case ifMatch && c.list("If-Match") != "*":
+		detail = "If-Match: keyspaces have no ETag, so only * matches"
+	case !exists || c.list("If-None-Match") != "*":
+		return false, nil
+	case c.header.IsGet() || c.header.IsHead():
+		c.ctx.Response.SetStatusCode(fasthttp.StatusNotModified)
+		return true, nil
+	default:
+		detail = "If-None-Match: the keyspace already exists"
+	}
+	return true, &problem.Error{Code: problem.PreconditionFailed, Detail: detail}
 }
 
 // nothing answers 204 unless there is an error.

@@ -37,6 +37,28 @@ func TestKeyspacesOverHTTP(t *testing.T) {
 	h.do(t, "PUT", "/v1/keyspaces/new", `{"n":`+strings.Repeat(" ", 64<<10)+`1}`).problem(t, 413, "too_large")
 }
 
+func TestKeyspacePreconditions(t *testing.T) {
+	h := start(t)
+	const path = "/v1/keyspaces/new"
+	h.do(t, "PUT", path, "", "If-Match: *").problem(t, 412, "precondition_failed")
+	h.do(t, "DELETE", path, "", "If-Match: *").problem(t, 404, "keyspace_unknown")
+	h.do(t, "PUT", path, `{"w":1}`, "If-None-Match: *").want(t, 201)
+	for _, header := range []string{"If-None-Match: *", `If-Match: "no"`, `if-match: "a", "b"`} {
+		h.do(t, "PUT", path, `{"w":3}`, header).problem(t, 412, "precondition_failed")
+		h.do(t, "DELETE", path, "", header).problem(t, 412, "precondition_failed")
+	}
+	for _, path := range []string{path, "/v1/keyspaces"} {
+		h.do(t, "GET", path, "", `If-Match: "no"`).problem(t, 412, "precondition_failed")
+		h.do(t, "GET", path, "", "If-None-Match: *").want(t, 304)
+	}
+	var info schema.KeyspaceInfo
+	if h.do(t, "GET", path, "", `If-None-Match: "no"`).want(t, 200).json(t, &info); info.W != 1 {
+		t.Errorf("a refused request changed w to %d", info.W)
+	}
+	h.do(t, "PUT", path, `{"w":2}`, "If-Match: *").want(t, 200)
+	h.do(t, "DELETE", path, "", "If-Match: *").want(t, 204)
+}
+
 func TestKeyspaceStats(t *testing.T) {
 	h := start(t)
 	const stats = `"stats":{"keys":3,"bytes":20,"conflicts":1}`
