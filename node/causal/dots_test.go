@@ -41,7 +41,7 @@ func TestDotsAgainstSets(t *testing.T) {
 		}{
 			"union":     {x.Union(y), func(d Dot) bool { return sx[d] || sy[d] }},
 			"intersect": {x.Intersect(y), func(d Dot) bool { return sx[d] && sy[d] }},
-			"minus":     {x.minus(y), func(d Dot) bool { return sx[d] && !sy[d] }},
+			"minus":     {x.Minus(y), func(d Dot) bool { return sx[d] && !sy[d] }},
 			"unseen":    {x.Unseen(c), func(d Dot) bool { return sx[d] && !c.Contains(d) }},
 		} {
 			if !op.got.valid() {

@@ -145,7 +145,7 @@ func winnerPerDot(local, other Object) Object {
 	out := Object{Context: local.Context.Join(other.Context)}
 	var taken Dots
 	for _, v := range all {
-		v.Live = v.Live.Intersect(live).minus(taken)
+		v.Live = v.Live.Intersect(live).Minus(taken)
 		if v.Label = v.Live; !v.Live.Empty() {
 			taken = taken.Union(v.Live)
 			out.Versions = append(out.Versions, v)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"slices"
 )
 
 // Value is what a client writes, or what a merge yields. It travels whole: from the API to the coordinator, to other nodes and to the
@@ -16,15 +17,31 @@ type Value struct {
 	TimeMs uint64
 	// Deleted marks a tombstone. Its Bytes are empty.
 	Deleted bool
+	// Expired marks the tombstone that replaces a value after its deadline.
+	Expired bool
+	// ExpiresMs is the deadline in milliseconds since 1970, or 0 for none.
+	ExpiresMs uint64
+	// Metadata is sorted by name, without duplicates.
+	Metadata []Field
 }
 
-// Compare orders values by bytes, then content type, time and tombstone. Of two versions of one label all nodes keep the same one by it.
+// Field is one item of a value's metadata.
+type Field struct{ Name, Value string }
+
+func compareFields(a, b Field) int {
+	return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Value, b.Value))
+}
+
+// Compare orders values by bytes, then their other fields. Of two versions of one label all nodes keep the same one by it.
 func (v Value) Compare(w Value) int {
 	return cmp.Or(
 		bytes.Compare(v.Bytes, w.Bytes),
 		cmp.Compare(v.ContentType, w.ContentType),
 		cmp.Compare(v.TimeMs, w.TimeMs),
 		compareBools(v.Deleted, w.Deleted),
+		compareBools(v.Expired, w.Expired),
+		cmp.Compare(v.ExpiresMs, w.ExpiresMs),
+		slices.CompareFunc(v.Metadata, w.Metadata, compareFields),
 	)
 }
 
@@ -38,20 +55,21 @@ func compareBools(a, b bool) int {
 	return -1
 }
 
-// Alike reports whether readers see no difference but the time.
+// Alike reports whether readers see no difference but the time and the deadline.
 func (v *Value) Alike(w *Value) bool {
-	return v.Deleted == w.Deleted && v.ContentType == w.ContentType && string(v.Bytes) == string(w.Bytes)
+	return v.Deleted == w.Deleted && v.ContentType == w.ContentType && string(v.Bytes) == string(w.Bytes) &&
+		slices.Equal(v.Metadata, w.Metadata)
 }
 
 // Merged is what a merge has made of siblings, of which v is the newest: the rest of it is v's. An empty type is v's, too.
 func (v Value) Merged(b []byte, contentType string) Value {
-	return Value{Bytes: b, ContentType: cmp.Or(contentType, v.ContentType), TimeMs: v.TimeMs}
+	return Value{Bytes: b, ContentType: cmp.Or(contentType, v.ContentType), TimeMs: v.TimeMs, Metadata: v.Metadata}
 }
 
 // Tombstone is a delete in the place of v.
 func (v Value) Tombstone() Value { return Value{TimeMs: v.TimeMs, Deleted: true} }
 
-// AppendValue appends all of a value but that it is deleted, which is a flag of what encloses it:
+// AppendValue appends the fields that all formats have. Deletion is a flag of the enclosing structure:
 //
 //	value := uvarint timeMs  bytes contentType  bytes value
 func AppendValue(dst []byte, v *Value) []byte {
@@ -82,11 +100,13 @@ func appendPastValue(dst []byte, v, above *Value) []byte {
 	return appendBytes(dst, v.Bytes[prefix:len(v.Bytes)-suffix])
 }
 
-func (d *decoder) pastValue(above *Value, sameType bool) Value {
+// pastHeader reads the time and content type that appendPastValue wrote.
+func (d *decoder) pastHeader(above *Value, sameType bool) Value {
 	v := Value{TimeMs: d.uvarint(), ContentType: above.ContentType}
 	if !sameType {
-		v.ContentType = string(d.take(d.uvarint()))
+		if v.ContentType = string(d.take(d.uvarint())); v.ContentType == above.ContentType {
+			d.fail("content type repeated")
+		}
 	}
-	v.Bytes = d.difference(above.Bytes)
 	return v
 }

@@ -98,10 +98,22 @@ type Result struct {
 	Merged string
 	// Lack says why a merge had to do without the ancestor of what it merged.
 	Lack causal.Lack
+	// Inexact is the reason why the merge is not exact, if there is one.
+	Inexact string
+	// Steps are the resolver calls of a merge with ancestors, in order. Only PathExplain records them.
+	Steps []Step
 	// Code and Detail say why siblings were not merged.
 	Code, Detail string
 	Fuel         uint64
 	Duration     time.Duration
+}
+
+// Step is one merge of two values. The labels of A and B name the versions that they were made of.
+type Step struct {
+	Base   causal.Ancestor
+	A, B   causal.Version
+	Result causal.Value
+	Failed bool
 }
 
 // Options configure a Merger.

@@ -1,0 +1,165 @@
+package causal
+
+import (
+	"crypto/sha256"
+	"slices"
+)
+
+// WriteID identifies a client's write. Versions with equal ids are copies of one write, made by
+// retries that reached different coordinators.
+type WriteID [16]byte
+
+// Kind describes how a version was made and where to find its base, the value that its client held
+// before the write. The numbers are stored.
+type Kind uint8
+
+// The kinds of versions.
+const (
+	// KindWrite is a write whose base is the value of its history, normally its parent version.
+	KindWrite Kind = iota
+	// KindCheckpoint is the merged value of its history. It is not a write and is never replayed.
+	KindCheckpoint
+	// KindNoContext is a write without a context. It is merged without an ancestor.
+	KindNoContext
+	// KindResolution is a write by a client that was shown siblings. It has no base.
+	KindResolution
+	// KindFromNothing is a write by a client that saw no value.
+	KindFromNothing
+	// KindFromBase is a write that stores its base.
+	KindFromBase
+	// KindDetached is a write with a [TokenDetached] context. It stores its base. Its value may lack
+	// changes that its history names, so it is always superseded in the update that stores it.
+	KindDetached
+	kindCount
+)
+
+// String returns the name that explain shows.
+func (k Kind) String() string {
+	switch k {
+	case KindCheckpoint:
+		return "checkpoint"
+	case KindNoContext:
+		return "no-context"
+	case KindResolution:
+		return "resolution"
+	}
+	return "write"
+}
+
+func (k Kind) storesBase() bool { return k == KindFromBase || k == KindDetached }
+
+// Change is the part of a version's history that exact merges need. It is zero for versions from
+// before format 3.
+type Change struct {
+	ID   WriteID
+	Kind Kind
+	// base is encoded as a difference from the version's value, and decoded on demand.
+	base []byte
+}
+
+// ChangeFrom describes a write that changed base to value. A deleted base means no value.
+func ChangeFrom(id WriteID, base, value Value) Change {
+	if base.Deleted {
+		return Change{ID: id, Kind: KindFromNothing}
+	}
+	return Change{ID: id, Kind: KindFromBase, base: appendBase(nil, &base, &value)}
+}
+
+// DetachedChange is ChangeFrom for a write with a detached context.
+func DetachedChange(id WriteID, base, value Value) Change {
+	return Change{ID: id, Kind: KindDetached, base: appendBase(nil, &base, &value)}
+}
+
+// Change returns the version's change, which is zero if it has no history.
+func (v *Version) Change() Change {
+	if v.History == nil {
+		return Change{}
+	}
+	return v.History.Change
+}
+
+// HasChange reports whether the version has a write id or is a checkpoint.
+func (v *Version) HasChange() bool {
+	return v.History != nil && (v.History.ID != WriteID{} || v.History.Kind != KindWrite)
+}
+
+// Base returns the version's base if the version itself records it.
+func (v *Version) Base() (Value, bool) {
+	c := v.Change()
+	if !c.Kind.storesBase() {
+		return Value{Deleted: true}, c.Kind == KindFromNothing
+	}
+	d := decoder{b: c.base}
+	return d.base(&v.Value), true
+}
+
+// Dot returns the last dot of the label, by which tokens and the version log name the version.
+func (v *Version) Dot() Dot {
+	r := v.Label[len(v.Label)-1]
+	return Dot{r.Actor, r.To}
+}
+
+// Heads returns the dots of the object's siblings.
+func (o Object) Heads() Dots {
+	dots := make([]Dot, len(o.Versions))
+	for i := range o.Versions {
+		dots[i] = o.Versions[i].Dot()
+	}
+	return DotsOf(dots...)
+}
+
+// HasCheckpoint reports whether a sibling or a past version is a checkpoint.
+func (o Object) HasCheckpoint() bool {
+	for v := range o.All() {
+		if v.History != nil && v.History.Kind == KindCheckpoint {
+			return true
+		}
+	}
+	return false
+}
+
+// Digest hashes the parts of a value that a client sends: bytes, content type and deletion.
+func (v *Value) Digest() Hash {
+	h := sha256.New()
+	h.Write(appendBytes([]byte{flag(v.Deleted, 1)}, v.ContentType))
+	h.Write(v.Bytes)
+	return Hash(h.Sum(nil))
+}
+
+// WriteID returns the id of a write with this context. Requests with the same context have the same
+// id if their idempotency keys are equal or, without a key, if their values are.
+func (t Token) WriteID(idempotencyKey string, v Value) WriteID {
+	context := t.Nonce[:]
+	if !t.Exact() {
+		context = appendLooseDots(nil, t.Seen.All())
+	}
+	if idempotencyKey != "" {
+		return hashID('k', context, []byte(idempotencyKey))
+	}
+	digest := v.Digest()
+	return hashID('v', context, digest[:])
+}
+
+func hashID(domain byte, a, b []byte) WriteID {
+	return WriteID(HashOf(slices.Concat(appendBytes([]byte{domain}, a), b)))
+}
+
+// Summary is the part of a version that the search for copies of a write needs.
+type Summary struct {
+	Dot     Dot
+	ID      WriteID
+	Kind    Kind
+	Deleted bool
+	// Derived reports that the version has no stored id, because it is from before format 3 or has
+	// been garbage collected. ID is then computed from its history and value.
+	Derived bool
+}
+
+// Summary returns the summary of a version that has a history.
+func (v *Version) Summary() Summary {
+	s := Summary{Dot: v.Dot(), ID: v.History.ID, Kind: v.History.Kind, Deleted: v.Deleted, Derived: !v.HasChange()}
+	if s.Derived {
+		s.ID = Token{Seen: v.History.Seen.before(v.Label)}.WriteID("", v.Value)
+	}
+	return s
+}

@@ -1,0 +1,72 @@
+package causal
+
+// logEntryV1 is the version byte of an entry of the version log. The summary comes first, so that
+// it can be read and sent without the value.
+//
+//	entry   := summary  object, with the version as its only sibling
+//	summary := u8 version=1  u8 kind  u8 flags (1 deleted, 2 derived)  16 bytes write id
+const logEntryV1 = 1
+
+// SummaryBytes is the length of the summary at the front of a log entry.
+const SummaryBytes = 3 + len(WriteID{})
+
+const summaryDerived = 1 << 1
+
+// AppendLogEntry appends a version, which must have a history, as the version log stores it.
+func AppendLogEntry(dst []byte, v Version) []byte {
+	s := v.Summary()
+	dst = append(dst, logEntryV1, byte(s.Kind), flag(s.Deleted, flagDeleted)|flag(s.Derived, summaryDerived))
+	dst = append(dst, s.ID[:]...)
+	context := v.History.Seen.Context
+	for _, r := range v.Label.Unseen(context) {
+		context = context.With(Dot{r.Actor, r.To})
+	}
+	v.Live, v.Operations = v.Label, nil
+	return AppendObject(dst, Object{Context: context, Versions: []Version{v}})
+}
+
+// DecodeSummary reads the summary at the front of the log entry of a dot.
+func DecodeSummary(dot Dot, entry []byte) (Summary, error) {
+	d := decoder{b: entry}
+	s := d.summary()
+	s.Dot = dot
+	return s, d.err
+}
+
+func (d *decoder) summary() (s Summary) {
+	if d.byte() != logEntryV1 {
+		d.fail("unknown version of log entry")
+	}
+	s.Kind = d.kind()
+	flags := d.flags(flagDeleted | summaryDerived)
+	s.Deleted, s.Derived = flags&flagDeleted != 0, flags&summaryDerived != 0
+	copy(s.ID[:], d.take(uint64(len(s.ID))))
+	return s
+}
+
+// DecodeLogEntry is the inverse of AppendLogEntry, for any bytes. The version aliases entry.
+func DecodeLogEntry(entry []byte) (Version, error) {
+	d := decoder{b: entry}
+	if d.summary(); d.err != nil {
+		return Version{}, d.err
+	}
+	o, err := DecodeObject(d.b)
+	if err != nil {
+		return Version{}, err
+	}
+	if len(o.Versions) != 1 || len(o.Past) > 0 || o.Versions[0].History == nil {
+		d.fail("log entry is not one version with a history")
+		return Version{}, d.err
+	}
+	return o.Versions[0], nil
+}
+
+// AppendDots appends the encoding of s.
+func AppendDots(dst []byte, s Dots) []byte { return appendLooseDots(dst, s) }
+
+// DecodeDots reads a set of dots from the front of b and returns the rest.
+func DecodeDots(b []byte) (Dots, []byte, error) {
+	d := decoder{b: b}
+	s := d.looseDots()
+	return s, d.b, d.err
+}

@@ -1,0 +1,259 @@
+package causal
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// objectV3 adds expiry, metadata, write ids and operations. An object uses the lowest format that
+// can express it, so the hashes of older objects do not change.
+//
+//	object     := as in format 2, with u8 version=3
+//	version    := as in format 2, then [operations, if flag bit 6]  [extension, if flag bit 7]
+//	operations := uvarint count  count * (u64 client  uvarint usedMs  uvarint floor  runs)
+//	runs       := uvarint count  count * (uvarint gap  uvarint to-from)
+//	extension  := u8 flags  [uvarint expiresMs]  [metadata]  [16 bytes write id]  [u8 kind  [base]]
+//	metadata   := uvarint count  count * (bytes name  bytes value), sorted by name
+//	base       := u8 flags (deleted, sameType), then a value as in a past version, compared with
+//	              the version's own value
+//
+// The flags of an extension are never zero. A gap counts from the lowest number at which the run
+// could start.
+const objectV3 = 3
+
+// Flags of a version in format 3.
+const (
+	flagOperations = 1 << 6
+	flagExtension  = 1 << 7
+	flagsV3        = flagsV2 | flagOperations | flagExtension
+)
+
+// Flags of an extension.
+const (
+	extDeadline = 1 << 0
+	extExpired  = 1 << 1
+	extMetadata = 1 << 2
+	extWriteID  = 1 << 3
+	extKind     = 1 << 6
+	extOfValue  = extDeadline | extExpired | extMetadata
+)
+
+// Format returns the version of the object's encoding: 1, 2 or 3.
+func (o Object) Format() int {
+	for v := range o.All() {
+		if v.extensionFlags() != 0 || len(v.Operations) > 0 {
+			return objectV3
+		}
+	}
+	if o.Remembers() {
+		return objectV2
+	}
+	return objectV1
+}
+
+func (v *Value) attributeFlags() byte {
+	return flag(v.ExpiresMs != 0, extDeadline) | flag(v.Expired, extExpired) | flag(len(v.Metadata) > 0, extMetadata)
+}
+
+func (v *Version) extensionFlags() byte {
+	flags := v.attributeFlags()
+	if h := v.History; h != nil {
+		flags |= flag(h.ID != WriteID{}, extWriteID) | flag(h.Kind != KindWrite, extKind)
+	}
+	return flags
+}
+
+// appendV3 appends the fields that format 3 adds to a version, and returns the flags for them.
+func appendV3(dst []byte, v *Version) ([]byte, byte) {
+	if len(v.Operations) > 0 {
+		dst = appendOperations(dst, v.Operations)
+	}
+	ext := v.extensionFlags()
+	if ext != 0 {
+		dst = appendAttributes(append(dst, ext), &v.Value)
+	}
+	if ext&extWriteID != 0 {
+		dst = append(dst, v.History.ID[:]...)
+	}
+	if ext&extKind != 0 {
+		dst = append(append(dst, byte(v.History.Kind)), v.History.base...)
+	}
+	return dst, flag(len(v.Operations) > 0, flagOperations) | flag(ext != 0, flagExtension)
+}
+
+// sizeV3 is an upper bound of the bytes that appendV3 appends.
+func (v *Version) sizeV3() (n int) {
+	if v.extensionFlags() != 0 {
+		n = 38 + len(v.Change().base)
+	}
+	for _, f := range v.Metadata {
+		n += 10 + len(f.Name) + len(f.Value)
+	}
+	for _, c := range v.Operations {
+		n += 40 + 18*len(c.runs)
+	}
+	return n
+}
+
+func (d *decoder) v3(flags byte, v *Version) {
+	if flags&flagOperations != 0 {
+		if v.Operations = d.operations(); v.History == nil {
+			d.fail("operations without a history")
+		}
+	}
+	if flags&flagExtension == 0 {
+		return
+	}
+	ext := d.byte()
+	d.attributes(ext, &v.Value)
+	if h := v.History; h != nil {
+		if ext&extWriteID != 0 {
+			copy(h.ID[:], d.take(uint64(len(h.ID))))
+		}
+		if ext&extKind != 0 {
+			h.Kind = d.kind()
+		}
+		if h.Kind.storesBase() {
+			h.base = d.encodedBase(&v.Value)
+		}
+	}
+	if ext == 0 || ext != v.extensionFlags() {
+		d.fail("extension flags do not match the fields")
+	}
+}
+
+func (d *decoder) kind() Kind {
+	k := Kind(d.byte())
+	if k >= kindCount {
+		d.fail("unknown kind of version")
+	}
+	return k
+}
+
+func appendAttributes(dst []byte, v *Value) []byte {
+	if v.ExpiresMs != 0 {
+		dst = binary.AppendUvarint(dst, v.ExpiresMs)
+	}
+	if len(v.Metadata) > 0 {
+		dst = binary.AppendUvarint(dst, uint64(len(v.Metadata)))
+		for _, f := range v.Metadata {
+			dst = appendBytes(appendBytes(dst, f.Name), f.Value)
+		}
+	}
+	return dst
+}
+
+func (d *decoder) attributes(ext byte, v *Value) {
+	if ext&extDeadline != 0 {
+		v.ExpiresMs = d.uvarint()
+	}
+	if ext&extMetadata != 0 {
+		for i := range d.count(2) {
+			f := Field{string(d.take(d.uvarint())), string(d.take(d.uvarint()))}
+			if i > 0 && v.Metadata[i-1].Name >= f.Name {
+				d.fail("metadata out of order")
+				return
+			}
+			v.Metadata = append(v.Metadata, f)
+		}
+	}
+	v.Expired = ext&extExpired != 0
+	if v.Expired && (!v.Deleted || v.ExpiresMs == 0) {
+		d.fail("expiry marker is not a tombstone with a deadline")
+	}
+	if ext&extOfValue != v.attributeFlags() {
+		d.fail("empty deadline or metadata")
+	}
+}
+
+// AppendFullValue appends a value with all its attributes:
+//
+//	fullValue := u8 flags (deleted)  value  extension, whose flags may be zero
+func AppendFullValue(dst []byte, v *Value) []byte {
+	dst = AppendValue(append(dst, flag(v.Deleted, flagDeleted)), v)
+	return appendAttributes(append(dst, v.attributeFlags()), v)
+}
+
+// DecodeFullValue reads a value that AppendFullValue wrote from the front of b, and returns the rest.
+func DecodeFullValue(b []byte) (Value, []byte, error) {
+	d := decoder{b: b}
+	deleted := d.flags(flagDeleted) != 0
+	v := d.value()
+	v.Deleted = deleted
+	d.attributes(d.flags(extOfValue), &v)
+	return v, d.b, d.err
+}
+
+func appendBase(dst []byte, base, value *Value) []byte {
+	dst = append(dst, flag(base.Deleted, flagDeleted)|flag(base.ContentType == value.ContentType, flagSameType))
+	return appendPastValue(dst, base, value)
+}
+
+// baseParts reads a base without copying the bytes that it shares with value.
+func (d *decoder) baseParts(value *Value) (base Value, parts [3][]byte) {
+	flags := d.flags(flagDeleted | flagSameType)
+	base = d.pastHeader(value, flags&flagSameType != 0)
+	base.Deleted = flags&flagDeleted != 0
+	return base, d.differenceParts(value.Bytes)
+}
+
+func (d *decoder) base(value *Value) Value {
+	base, parts := d.baseParts(value)
+	base.Bytes = slices.Concat(parts[:]...)
+	return base
+}
+
+// encodedBase validates a base and returns its encoding.
+func (d *decoder) encodedBase(value *Value) []byte {
+	start := d.b
+	d.baseParts(value)
+	return slices.Clip(start[:len(start)-len(d.b)])
+}
+
+func appendOperations(dst []byte, ops Operations) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(ops)))
+	for _, c := range ops {
+		dst = binary.BigEndian.AppendUint64(dst, c.client)
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, c.usedMs), c.floor)
+		dst = binary.AppendUvarint(dst, uint64(len(c.runs)))
+		next := uint64(0)
+		for _, r := range c.runs {
+			dst = binary.AppendUvarint(binary.AppendUvarint(dst, r.from-next), r.to-r.from)
+			next = r.to + 2
+		}
+	}
+	return dst
+}
+
+const minClientBytes = 8 + 3 + 2
+
+func (d *decoder) operations() Operations {
+	ops := make(Operations, d.count(minClientBytes))
+	if len(ops) == 0 {
+		d.fail("empty set of operations")
+	}
+	for i := range ops {
+		var client [8]byte
+		copy(client[:], d.take(8))
+		ops[i] = clientNumbers{binary.BigEndian.Uint64(client[:]), d.uvarint(), d.uvarint(), d.numberRuns()}
+		if len(ops[i].runs) == 0 || i > 0 && ops[i-1].client >= ops[i].client {
+			d.fail("operations not canonical")
+			return nil
+		}
+	}
+	return ops
+}
+
+func (d *decoder) numberRuns() []numberRun {
+	runs, next := make([]numberRun, d.count(2)), uint64(0)
+	for i := range runs {
+		gap, more := d.uvarint(), d.uvarint()
+		if gap > maxCounter || more > maxCounter || next+gap+more > maxCounter {
+			d.fail("operation number out of range")
+			return nil
+		}
+		runs[i] = numberRun{next + gap, next + gap + more}
+		next = runs[i].to + 2
+	}
+	return runs
+}

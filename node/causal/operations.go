@@ -1,0 +1,138 @@
+package causal
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A key remembers the operations of its MaxClients latest clients, and for each of them the highest
+// MaxNumberRuns runs of consecutive numbers.
+const (
+	MaxClients    = 256
+	MaxNumberRuns = 64
+)
+
+// OperationKey is a parsed idempotency key.
+type OperationKey struct {
+	// Client is a hash of the name.
+	Client uint64
+	Number uint64
+}
+
+// ParseOperationKey parses NAME/NUMBER. Any other text is a name that is used once.
+func ParseOperationKey(s string) OperationKey {
+	domain, name, number := byte('n'), s, uint64(0)
+	if i := strings.LastIndexByte(s, '/'); i >= 0 {
+		if n, err := strconv.ParseUint(s[i+1:], 10, 62); err == nil {
+			domain, name, number = 'c', s[:i], n
+		}
+	}
+	sum := hashID(domain, nil, []byte(name))
+	return OperationKey{binary.BigEndian.Uint64(sum[:]), number}
+}
+
+// WriteID returns the id of the version that the operation makes.
+func (k OperationKey) WriteID() WriteID {
+	return hashID('o', binary.BigEndian.AppendUint64(nil, k.Client), binary.BigEndian.AppendUint64(nil, k.Number))
+}
+
+// Operations records the keys of operations that have taken effect, sorted by client. A new version
+// takes them over from the siblings that it supersedes, so past versions have none.
+type Operations []clientNumbers
+
+type clientNumbers struct {
+	client uint64
+	// usedMs orders clients by their last operation.
+	usedMs uint64
+	// floor is the lowest number that has not been forgotten.
+	floor uint64
+	// runs are sorted, disjoint and not adjacent.
+	runs []numberRun
+}
+
+type numberRun struct{ from, to uint64 }
+
+// Operations returns the operations of all siblings.
+func (o Object) Operations() (all Operations) {
+	for i := range o.Versions {
+		all = all.union(o.Versions[i].Operations)
+	}
+	return all
+}
+
+func (ops Operations) find(client uint64) (int, bool) {
+	return slices.BinarySearchFunc(ops, client, func(c clientNumbers, client uint64) int { return cmp.Compare(c.client, client) })
+}
+
+// Lookup reports whether an operation has taken effect, or whether its number is too old to tell.
+func (ops Operations) Lookup(k OperationKey) (applied, forgotten bool) {
+	i, ok := ops.find(k.Client)
+	if !ok {
+		return false, false
+	}
+	applied = slices.ContainsFunc(ops[i].runs, func(r numberRun) bool { return r.from <= k.Number && k.Number <= r.to })
+	return applied, !applied && k.Number < ops[i].floor
+}
+
+// With returns ops with one more operation. Its client becomes the latest even if the clock is slow.
+func (ops Operations) With(k OperationKey, nowMs uint64) Operations {
+	for i := range ops {
+		nowMs = max(nowMs, ops[i].usedMs+1)
+	}
+	return ops.union(Operations{{client: k.Client, usedMs: nowMs, runs: []numberRun{{k.Number, k.Number}}}})
+}
+
+func (ops Operations) union(other Operations) Operations {
+	switch {
+	case len(ops) == 0:
+		return other
+	case len(other) == 0:
+		return ops
+	}
+	out := slices.Clone(ops)
+	for _, c := range other {
+		if i, ok := out.find(c.client); ok {
+			out[i] = clientNumbers{c.client, max(c.usedMs, out[i].usedMs), max(c.floor, out[i].floor), unionRuns(c.runs, out[i].runs)}
+		} else {
+			out = slices.Insert(out, i, c)
+		}
+	}
+	return out
+}
+
+func unionRuns(a, b []numberRun) []numberRun {
+	if slices.Equal(a, b) {
+		return a
+	}
+	all := slices.Concat(a, b)
+	slices.SortFunc(all, func(x, y numberRun) int { return cmp.Compare(x.from, y.from) })
+	out := all[:1]
+	for _, r := range all[1:] {
+		if last := &out[len(out)-1]; r.from <= last.to+1 {
+			last.to = max(last.to, r.to)
+		} else {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// trimmed applies MaxClients and MaxNumberRuns. Only new versions are trimmed: a join that trimmed
+// would not be associative.
+func (ops Operations) trimmed() Operations {
+	out := slices.Clone(ops)
+	if len(out) > MaxClients {
+		slices.SortStableFunc(out, func(a, b clientNumbers) int { return cmp.Compare(b.usedMs, a.usedMs) })
+		out = out[:MaxClients]
+		slices.SortFunc(out, func(a, b clientNumbers) int { return cmp.Compare(a.client, b.client) })
+	}
+	for i := range out {
+		if c, excess := &out[i], len(out[i].runs)-MaxNumberRuns; excess > 0 {
+			c.floor, c.runs = max(c.floor, c.runs[excess-1].to+1), c.runs[excess:]
+		}
+	}
+	return out
+}
