@@ -13,14 +13,21 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// newRuntime keeps the engine's machine code: to compile it takes half a second.
-func newRuntime(t *testing.T) *resolver.Runtime {
+// testLimits has no effective timeout, so that results do not depend on the machine's speed.
+func testLimits() resolver.Limits {
+	limits := resolver.DefaultLimits()
+	limits.Timeout = time.Hour
+	return limits
+}
+
+func newRuntime(t testing.TB) *resolver.Runtime { return runtimeWith(t, testLimits()) }
+
+// runtimeWith caches the engine's machine code, which takes half a second to compile.
+func runtimeWith(t testing.TB, limits resolver.Limits) *resolver.Runtime {
 	t.Helper()
 	if _, err := js.Engine(); errors.Is(err, js.ErrMissing) {
 		t.Skip("SKIPPED: ", err)
 	}
-	limits := resolver.DefaultLimits()
-	limits.Timeout = time.Hour // only fuel stops a merge
 	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
 	if err != nil {
 		t.Fatal(err)
@@ -33,7 +40,7 @@ func newRuntime(t *testing.T) *resolver.Runtime {
 	return r
 }
 
-func load(t *testing.T, r *resolver.Runtime, script string) (*resolver.Module, error) {
+func load(t testing.TB, r *resolver.Runtime, script string) (*resolver.Module, error) {
 	t.Helper()
 	engine, err := js.Engine()
 	if err != nil {
@@ -107,11 +114,16 @@ func TestMerges(t *testing.T) {
 		{script: "export default values => values[1]", in: []string{"1", "\ufeff2"}, want: "2"},
 		{script: all + "Object.assign({}, ...values)", in: []string{`{"__proto__":1}`, `{"a":2}`}, want: `{"__proto__":1,"a":2}`},
 		{script: all + "values", in: []string{"0.30000000000000004", "1000000000000000000000"}, want: "[0.30000000000000004,1e+21]"},
+		{script: all + "values", in: []string{"5e-324", "0e-400"}, want: "[5e-324,0]"},
+		{script: all + "values", in: []string{"1e-400", "1"}, refusal: "cannot hold the number 1e-400"},
+		{script: all + "1", in: []string{"1E400", "1"}, refusal: "cannot hold the number 1E400"},
+		{script: all + "values", in: []string{"0." + strings.Repeat("0", 400) + "1", "1"}, refusal: "cannot hold the number 0.000"},
+		{script: all + "values.join('+')", contentType: "Text/Plain", in: []string{"a", "b"}, want: "a+b"},
 		{script: recursive, in: []string{deep("1"), deep("2")}, want: deep("2")},
 		{script: all + "values[0]", in: []string{`{"id":9007199254740993}`, "1"}, refusal: "sibling 0: JavaScript cannot hold the number 9007199254740993 exactly"},
 		{script: all + "values[0]", in: []string{"1", "{"}, refusal: "sibling 1:1:"},
 		{script: all + "values[0]", in: []string{"1", "\"\xff\""}, refusal: "sibling 1 is not UTF-8"},
-		{script: all + "values[0] / 0", in: []string{"1", "2"}, refusal: "a number that is none"},
+		{script: all + "values[0] / 0", in: []string{"1", "2"}, refusal: "NaN or Infinity"},
 		{script: all + "{ throw new Error('not a cart') }", in: []string{"1", "2"}, refusal: "merge.js:1:53: not a cart"},
 		{script: all + "Math.random()", in: []string{"1", "2"}, refusal: "Math.random: a merge has to give the same on every node"},
 	} {
@@ -145,6 +157,11 @@ func TestSlips(t *testing.T) {
 		"export const merge = a =>\n  a[0].b.c\nexport const samples = [{a: 1}, {}]": "merge.js:2:3: TypeError",
 		"export const merge = a => { a[0] }\nexport const samples = [1, 2]":          "merge returned nothing",
 		"export const merge = async a => a[0]\nexport const samples = [1, 2]":        "merge is async",
+
+		mergeGreatest + "export const update = 1":                            "update must be a function",
+		mergeGreatest + "export const operations = {}":                       "operations must be an array",
+		mergeGreatest + "export const empty = () => 0":                       "empty must be a JSON value",
+		mergeGreatest + "export const update = () => crat, operations = [1]": "crat is not defined",
 	} {
 		if _, err := load(t, r, script); resolver.CodeOf(err) != resolver.CodeConfig || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s\ngives %v, want %s", script, err, want)
