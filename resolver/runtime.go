@@ -12,6 +12,7 @@ import (
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
+	"golang.org/x/sys/cpu"
 )
 
 // Options of a Runtime. The zero value of a field means its default.
@@ -243,6 +244,12 @@ func (m *Module) compileCached(ctx context.Context, code []byte, cache codeCache
 // engineConfig chooses the engine. All nodes of a cluster must have the same one: interpreter and machine code
 // may differ in the bits of a NaN. A whole cluster simulated in WebAssembly interprets everywhere.
 func engineConfig() (wazero.RuntimeConfig, error) {
+	// wazero skips this check when the compiler is chosen explicitly. Its machine code would end the
+	// process with SIGILL at the first merge that rounds a number.
+	if runtime.GOARCH == "amd64" && !cpu.X86.HasSSE41 {
+		return nil, errors.New("resolver: this processor lacks SSE4.1; in a virtual machine, " +
+			"change the CPU type from kvm64 or qemu64 to host or x86-64-v2")
+	}
 	switch runtime.GOARCH {
 	case "amd64", "arm64":
 		return wazero.NewRuntimeConfigCompiler(), nil
