@@ -9,8 +9,8 @@ import (
 
 // TestMain is also the child process of a trial.
 func TestMain(m *testing.M) {
-	if len(os.Args) == 2 && os.Args[1] == "trial" {
-		if err := TrialMain(context.Background(), os.Stdin, os.Stdout); err != nil {
+	if len(os.Args) >= 2 && os.Args[1] == "trial" {
+		if err := TrialMain(context.Background(), childInput(), os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}

@@ -27,11 +27,12 @@ type Trial struct {
 	// output. The child gets no environment but what the Go runtime needs.
 	Command []string
 	// MemoryBytes limits the child's data segment; default 1.5 GiB. A Go guest of 3 MB takes about a tenth.
-	// It holds on Linux and macOS.
+	// It applies on Linux only.
 	MemoryBytes uint64
-	// CPU limits the child's processor time, rounded up to seconds; default 30 s. It holds where MemoryBytes does.
+	// CPU limits the child's processor time, rounded up to seconds; default 30 s. It applies on Linux and macOS.
 	CPU time.Duration
-	// Wall limits the time from start to end; default 90 s.
+	// Wall limits the time from start to end; default 90 s. Exceeding it indicates a busy machine,
+	// so the error is CodeUnavailable and the module is tried again.
 	Wall time.Duration
 }
 
@@ -70,7 +71,8 @@ func (r *Runtime) Retry(sha [32]byte) error {
 
 // failedKey is where a failed trial is remembered. A module that is rewritten or compiled otherwise is tried again.
 func (r *Runtime) failedKey(sha [32]byte) [32]byte {
-	b := append([]byte("dynamo.trial.v1\x00"), cacheVersion, fuel.Version)
+	// Verdicts under v1 (releases 0.1 and 0.2) may stem from a child that was killed from outside.
+	b := append([]byte("dynamo.trial.v2\x00"), cacheVersion, fuel.Version)
 	b = append(append(b, engineVersion...), 0)
 	b = binary.BigEndian.AppendUint32(b, r.limits.pages())
 	b = binary.BigEndian.AppendUint32(b, uint32(r.limits.CallDepth))
@@ -116,7 +118,7 @@ func (m *Module) compileOnTrial(ctx context.Context, module []byte) error {
 		return err
 	}
 	if reason != "" {
-		return failf(CodeCompile, "it failed before and is not tried again: %s", reason)
+		return failf(CodeCompile, "it failed before and is not tried again until it is uploaded with --retry: %s", reason)
 	}
 	switch before, err := r.verdict(passed); {
 	case err != nil:
@@ -170,13 +172,15 @@ const (
 	maxTrialBytes = 64 << 10
 )
 
-// run compiles a module in a child. Errors are CodeCompile, if that cannot be done within the limits,
-// CodeCanceled, and CodeUnavailable if there is no child.
+// run compiles a module in a child. It returns CodeCompile only if the module is at fault, because
+// that verdict is stored. Failures that the machine or an operator may have caused are
+// CodeUnavailable.
 func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string) error {
 	t = t.withDefaults()
+	wantSeconds := uint64((t.CPU + time.Second - 1) / time.Second)
+	memoryBytes, cpuSeconds := allowedLimits(t.MemoryBytes, wantSeconds)
 	header, err := json.Marshal(trialRequest{
-		Version: trialVersion, MemoryBytes: t.MemoryBytes, CPUSeconds: uint64((t.CPU + time.Second - 1) / time.Second),
-		Limits: l, CacheDir: cacheDir,
+		Version: trialVersion, MemoryBytes: memoryBytes, CPUSeconds: cpuSeconds, Limits: l, CacheDir: cacheDir,
 	})
 	if err != nil {
 		return &Error{Code: CodeInternal, Message: "trial", Err: err}
@@ -187,7 +191,7 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 	out, complaints := &capped{left: maxTrialBytes}, &capped{left: maxTrialBytes}
 	cmd.Stdin = io.MultiReader(bytes.NewReader(binary.BigEndian.AppendUint32(nil, uint32(len(header)))), bytes.NewReader(header), bytes.NewReader(module))
 	cmd.Stdout, cmd.Stderr = out, complaints
-	cmd.Env = []string{"TMPDIR=" + os.TempDir(), "GOMAXPROCS=2", "GOTRACEBACK=none", "GOMEMLIMIT=" + strconv.FormatUint(t.MemoryBytes/4*3, 10)}
+	cmd.Env = []string{"TMPDIR=" + os.TempDir(), "GOMAXPROCS=2", "GOTRACEBACK=none", "GOMEMLIMIT=" + strconv.FormatUint(memoryBytes/4*3, 10)}
 	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil && ctx.Err() == nil {
 		return &Error{Code: CodeUnavailable, Message: "no child process to compile in", Err: err}
@@ -195,15 +199,20 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 	err = cmd.Wait() // fails if it did not start
 	reply, ready := bytes.CutPrefix(out.b, []byte(trialReady))
 	complaint, _, _ := strings.Cut(string(complaints.b), "\n")
+	complaint = guestText([]byte(complaint))
 	switch {
 	case ctx.Err() != nil:
 		return &Error{Code: CodeCanceled, Message: "compiling in a child process", Err: context.Cause(ctx)}
+	case err != nil && timed.Err() != nil:
+		return failf(CodeUnavailable, "not compiled within %v: the machine may be overloaded", t.Wall)
 	case !ready:
-		return &Error{Code: CodeUnavailable, Message: "the child process did not start: " + guestText([]byte(complaint)), Err: err}
-	case timed.Err() != nil:
-		return failf(CodeCompile, "not compiled within %v", t.Wall)
+		return &Error{Code: CodeUnavailable, Message: "the child process did not start: " + complaint, Err: err}
+	case err != nil && (memoryBytes < t.MemoryBytes || cpuSeconds < wantSeconds):
+		return failf(CodeUnavailable, "the compiler process died under the node's resource limits (ulimit -d, ulimit -t): %v %s", err, complaint)
+	case err != nil && !causedByModule(cmd.ProcessState.ExitCode(), complaint):
+		return failf(CodeUnavailable, "the compiler process was interrupted, possibly for lack of memory: %v %s", err, complaint)
 	case err != nil:
-		return failf(CodeCompile, "the process that compiled it died: %v %s", err, guestText([]byte(complaint)))
+		return failf(CodeCompile, "the process that compiled it died: %v %s", err, complaint)
 	}
 	var answer trialAnswer
 	if err := json.Unmarshal(reply, &answer); err != nil || answer.Version != trialVersion {
@@ -213,6 +222,18 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 		return failf(answer.Code, "%s", guestText([]byte(answer.Message)))
 	}
 	return nil
+}
+
+// causedByModule reports whether a child died of its own limits or of a crash in the compiler,
+// given the first line of its standard error. Exit code -1 means a signal, and 1 an I/O error.
+func causedByModule(exitCode int, stderr string) bool {
+	// The Go runtime exits with 2 when it runs out of memory, but also for these outside causes.
+	for _, prefix := range []string{"SIGQUIT", "SIGABRT", "runtime: failed to create new OS thread"} {
+		if strings.HasPrefix(stderr, prefix) {
+			return false
+		}
+	}
+	return exitCode > 1
 }
 
 // reasonOf is what err says after its code, which goes another way.
@@ -256,6 +277,8 @@ func TrialMain(ctx context.Context, in io.Reader, out io.Writer) error {
 	if req.Version != trialVersion {
 		return fmt.Errorf("trial: version %d, want %d", req.Version, trialVersion)
 	}
+	stop := exitOnCPULimit()
+	defer stop()
 	if err := limitProcess(req.MemoryBytes, req.CPUSeconds); err != nil {
 		return fmt.Errorf("trial: limits: %w", err)
 	}
@@ -269,7 +292,9 @@ func TrialMain(ctx context.Context, in io.Reader, out io.Writer) error {
 	answer := trialAnswer{Version: trialVersion}
 	if err := compileOnce(ctx, module, req); err != nil {
 		answer.Code, answer.Message = CodeOf(err), reasonOf(err)
-		if answer.Code == "" {
+		if ctx.Err() != nil {
+			answer.Code = CodeUnavailable // stopped by a signal
+		} else if answer.Code == "" {
 			answer.Code = CodeInternal
 		}
 	}

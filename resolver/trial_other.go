@@ -2,5 +2,10 @@
 
 package resolver
 
-// limitProcess leaves the process to the parent's clock.
+// On other systems only the parent's timeout limits the child.
+
+func allowedLimits(memoryBytes, cpuSeconds uint64) (uint64, uint64) { return memoryBytes, cpuSeconds }
+
 func limitProcess(_, _ uint64) error { return nil }
+
+func exitOnCPULimit() (stop func()) { return func() {} }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"runtime"
 	"strings"
@@ -62,6 +63,20 @@ func child(t *testing.T) []string {
 	return []string{exe, "trial"}
 }
 
+// childInput returns the input of the child. With the argument "spin", the child burns CPU time
+// after reading the module, so that it reaches its limit on a machine of any speed.
+func childInput() io.Reader {
+	if os.Args[len(os.Args)-1] == "spin" {
+		return io.MultiReader(os.Stdin, emptyReader{})
+	}
+	return os.Stdin
+}
+
+// emptyReader returns neither data nor an error, which keeps io.ReadAll in a busy loop.
+type emptyReader struct{}
+
+func (emptyReader) Read([]byte) (int, error) { return 0, nil }
+
 func trialRuntime(t *testing.T, trial Trial, failed Verdicts, dir string) *Runtime {
 	t.Helper()
 	r, err := New(Options{Limits: testLimits(), Trial: &trial, Verdicts: failed, CacheDir: dir})
@@ -106,8 +121,7 @@ func heavy() []byte {
 
 func TestTrialFails(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Log("memory and processor time are limited on Linux and macOS only; tested on Linux")
-		return
+		t.Skip("memory is limited on Linux only")
 	}
 	module := heavy()
 	for _, c := range []struct {
@@ -115,12 +129,10 @@ func TestTrialFails(t *testing.T) {
 		trial Trial
 		says  string
 	}{
-		{"time", Trial{Wall: 700 * time.Millisecond}, "not compiled within"},
-		{"memory", Trial{MemoryBytes: 80 << 20}, "died"},
-		{"processor time", Trial{CPU: time.Second}, "died"},
+		{"memory", Trial{Command: child(t), MemoryBytes: 80 << 20}, "died"},
+		{"processor time", Trial{Command: append(child(t), "spin"), CPU: time.Second}, "CPU time limit exceeded"},
 	} {
 		failed := &failures{}
-		c.trial.Command = child(t)
 		r := trialRuntime(t, c.trial, failed, "")
 		_, err := r.Load(t.Context(), module, nil)
 		if CodeOf(err) != CodeCompile || !strings.Contains(err.Error(), c.says) || failed.known() != 1 {
@@ -146,10 +158,17 @@ func TestTrialThatIsNotTheModulesFault(t *testing.T) {
 		"no program":      {"/nonexistent"},
 		"another program": {child(t)[0], "-test.run=^$"},
 		"one that dies":   {child(t)[0], "-test.nonsense"},
+		"killed":          {"sh", "-c", "echo ready; kill -KILL $$"},
+		"terminated":      {"sh", "-c", "echo ready; kill -TERM $$"},
+		"quit":            {"sh", "-c", "echo ready; echo SIGQUIT: quit >&2; exit 2"},
 	} {
 		if _, err := trialRuntime(t, Trial{Command: command}, failed, "").Load(t.Context(), module, nil); CodeOf(err) != CodeUnavailable {
 			t.Errorf("%s: got %v", name, err)
 		}
+	}
+	stalled := Trial{Command: []string{"sh", "-c", "echo ready; kill -STOP $$"}, Wall: 200 * time.Millisecond}
+	if _, err := trialRuntime(t, stalled, failed, "").Load(t.Context(), module, nil); CodeOf(err) != CodeUnavailable {
+		t.Errorf("stalled: got %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
