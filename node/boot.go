@@ -111,6 +111,9 @@ func (n *Node) readiness() error {
 		return errors.New("other machines cannot reach this node: " + n.shut)
 	}
 	if !n.isReady() {
+		if err := n.resolvers.BindError(); err != nil {
+			return fmt.Errorf("the node is starting: %v", err)
+		}
 		return errors.New("the node is starting")
 	}
 	return nil

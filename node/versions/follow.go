@@ -3,6 +3,7 @@ package versions
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"sync"
@@ -28,6 +29,7 @@ const (
 // BindFirst binds the resolvers that the cluster file names to keyspaces which never had one.
 // Every node does it and all come to the same binding.
 func (r *Resolvers) BindFirst(ctx context.Context, keyspaces []config.Keyspace) {
+	defer r.bindErr.Store(nil)
 	for _, ks := range keyspaces {
 		for ks.Conflict == config.PolicyResolver && ctx.Err() == nil {
 			err := r.bindFirst(ctx, ks)
@@ -38,9 +40,18 @@ func (r *Resolvers) BindFirst(ctx context.Context, keyspaces []config.Keyspace) 
 			if e, ok := errors.AsType[*problem.Error](err); !ok || !e.Retryable {
 				break
 			}
+			r.bindErr.Store(new(fmt.Errorf("failed to load the resolver of keyspace %s: %w", ks.Name, err)))
 			jobs.Pause(ctx, bindRetry)
 		}
 	}
+}
+
+// BindError returns the last error that made a running BindFirst retry, or nil.
+func (r *Resolvers) BindError() error {
+	if err := r.bindErr.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 func (r *Resolvers) bindFirst(ctx context.Context, ks config.Keyspace) error {

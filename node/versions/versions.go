@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"dynamo/node/causal"
@@ -73,6 +74,7 @@ type Resolvers struct {
 	s       Settings
 	shelf   shelf
 	retests retests
+	bindErr atomic.Pointer[error] // see BindError
 }
 
 // New returns the administration of resolvers.
