@@ -1,0 +1,15 @@
+package node
+
+import "dynamo/node/config"
+
+// minInflightBytes leaves room for the largest batch request.
+const minInflightBytes = 32 << 20
+
+// fitMemory lowers the default of max_inflight_bytes to a quarter of the node's memory, if that is
+// known. Any other configured value is kept.
+func fitMemory(l config.Limits, memoryBytes int64) config.Limits {
+	if memoryBytes > 0 && l.MaxInflightBytes == config.DefaultLimits().MaxInflightBytes {
+		l.MaxInflightBytes = min(l.MaxInflightBytes, max(memoryBytes/4, minInflightBytes, int64(l.MaxValueBytes)))
+	}
+	return l
+}
