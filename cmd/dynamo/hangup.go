@@ -41,6 +41,19 @@ func onReload(ctx context.Context, f func()) {
 	}
 }
 
+// queueReloads returns a channel of reload requests. It buffers one, so a SIGHUP during startup is
+// handled once the node runs.
+func queueReloads(ctx context.Context) <-chan struct{} {
+	requests := make(chan struct{}, 1)
+	onReload(ctx, func() {
+		select {
+		case requests <- struct{}{}:
+		default:
+		}
+	})
+	return requests
+}
+
 // reload reports whether a SIGHUP was a request to reload.
 func (h *hangup) reload() bool {
 	h.mu.Lock()

@@ -67,6 +67,16 @@ func newImage(runs []run, size int) (_ *image, err error) {
 	return i, nil
 }
 
+// CheckPageTracking returns an error if this process cannot ask the kernel which pages were written.
+// Restoring a snapshot then compares all pages, which is correct but slower.
+func CheckPageTracking() error {
+	i, err := newImage(nil, 2*os.Getpagesize())
+	if err != nil {
+		return err
+	}
+	return i.close()
+}
+
 // newFile returns a file in memory.
 func newFile() (int, error) {
 	name, err := syscall.BytePtrFromString("wasm")

@@ -9,6 +9,9 @@ func release([]byte) {}
 
 func discard([]byte) error { return errNoHome }
 
+// CheckPageTracking returns nil, because page tracking is not expected to work on this platform.
+func CheckPageTracking() error { return nil }
+
 // image is what there is on Linux only.
 type image struct{ bytes []byte }
 
