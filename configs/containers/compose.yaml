@@ -9,6 +9,7 @@ name: dynamo
 
 x-node: &node
   image: dynamo
+  pull_policy: never # the image is built locally, with n1
   restart: unless-stopped
   stop_grace_period: 20s # a node takes up to 10 s
   networks: [nodes]

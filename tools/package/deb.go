@@ -22,13 +22,23 @@ Priority: optional
 Architecture: %s
 Maintainer: dynamo maintainers <maintainers@dynamo.invalid>
 Installed-Size: %d
-Depends: adduser
+Depends: adduser, procps
 Recommends: bash-completion
 Description: always-writable key-value store that merges conflicts
  After Amazon's Dynamo: any node takes any request, and conflicts are merged
  on the server by WebAssembly modules.
  One service per node: systemctl enable --now dynamo@ID
 `
+
+// changelog is required by Debian policy. Its arguments are version, commit and date.
+const changelog = `dynamo (%s) unstable; urgency=medium
+
+  * Built from commit %s.
+
+ -- dynamo maintainers <maintainers@dynamo.invalid>  %s
+`
+
+const changelogPath = "share/doc/dynamo/changelog"
 
 // writeDeb writes the Debian package of an architecture and returns its name.
 func (r *release) writeDeb(arch string, installed []file) (string, error) {
@@ -48,7 +58,9 @@ func (r *release) writeDeb(arch string, installed []file) (string, error) {
 		}
 		contents = append(contents, file{f.to, f.mode, b})
 	}
-	for _, f := range installed {
+	version := debianVersion(r.version, r.commit, r.time)
+	changes := file{changelogPath, 0o644, fmt.Appendf(nil, changelog, version, r.commit, r.time.Format(time.RFC1123Z))}
+	for _, f := range append([]file{changes}, installed...) {
 		f, err := debianFile(f)
 		if err != nil {
 			return "", err
@@ -67,7 +79,6 @@ func (r *release) writeDeb(arch string, installed []file) (string, error) {
 		}
 		size += len(f.data)
 	}
-	version := debianVersion(r.version, r.commit, r.time)
 	about := []file{
 		{"control", 0o644, fmt.Appendf(nil, control, version, arch, (size+1023)/1024)},
 		{"conffiles", 0o644, []byte(settings.String())},
@@ -103,14 +114,14 @@ func (r *release) writeDeb(arch string, installed []file) (string, error) {
 	return name, os.WriteFile(filepath.Join(r.out, name), b, 0o644)
 }
 
-// debianFile puts a file where Debian wants it, and packs manual pages.
+// debianFile puts a file where Debian wants it, and compresses manual pages and the changelog.
 func debianFile(f file) (file, error) {
 	switch {
 	case f.path == "share/zsh/site-functions/_dynamo":
 		f.path = "share/zsh/vendor-completions/_dynamo"
 	case f.path == "share/doc/dynamo/LICENCES.txt":
 		f.path = "share/doc/dynamo/copyright"
-	case strings.HasPrefix(f.path, "share/man/"):
+	case strings.HasPrefix(f.path, "share/man/"), f.path == changelogPath:
 		var b bytes.Buffer
 		z, err := gzip.NewWriterLevel(&b, gzip.BestCompression)
 		if err != nil {
@@ -132,16 +143,21 @@ var (
 	notDebians = regexp.MustCompile(`[^A-Za-z0-9.+~]+`)
 )
 
-// debianVersion turns what "git describe" says into a version that dpkg orders as the commits are: v1.2.0-rc1 comes before v1.2.0, and
-// that before v1.2.0-5-gabcdef. Without a tag it is 0~ and the time of the commit, before every release.
+// debianVersion converts a version so that dpkg orders it correctly: 1.2.0-dev (by commit time),
+// v1.2.0-rc1, v1.2.0, v1.2.0-5-gabcdef. Anything else becomes 0~ and the commit time, which sorts
+// before every numbered version.
 func debianVersion(version, commit string, at time.Time) string {
+	snapshot := "~" + at.Format("20060102150405") + "." + notDebians.ReplaceAllString(commit, ".")
 	m := tagged.FindStringSubmatch(version)
 	if m == nil || !strings.Contains(m[1], ".") { // a hash may be all digits
 		suffix := ""
 		if strings.HasSuffix(version, "-dirty") {
 			suffix = ".dirty"
 		}
-		return "0~" + at.Format("20060102150405") + "." + notDebians.ReplaceAllString(commit, ".") + suffix
+		return "0" + snapshot + suffix
+	}
+	if m[2] == "" && m[3] == "-dev" {
+		return m[1] + snapshot
 	}
 	out := m[1]
 	if m[2] != "" {

@@ -15,13 +15,15 @@ func TestDebianVersionsAreInOrder(t *testing.T) {
 	ordered := []string{
 		debianVersion("3f0c1ab", "3f0c1ab", at),
 		debianVersion("1234567", "1234567", at.Add(time.Second)),
+		debianVersion("1.2.0-dev", "b", at),
+		debianVersion("1.2.0-dev", "a-dirty", at.Add(time.Second)),
 		debianVersion("v1.2.0-rc1", "x", at),
 		debianVersion("v1.2.0", "x", at),
 		debianVersion("v1.2.0-5-g3f0c1ab", "x", at),
 		debianVersion("v1.2.0-10-g3f0c1ab-dirty", "x", at),
 		debianVersion("1.2.1", "x", at),
 	}
-	if want := "0~20260131120000.3f0c1ab 0~20260131120001.1234567 1.2.0~rc1 1.2.0 1.2.0+5.g3f0c1ab 1.2.0+10.g3f0c1ab.dirty 1.2.1"; strings.Join(ordered, " ") != want {
+	if want := "0~20260131120000.3f0c1ab 0~20260131120001.1234567 1.2.0~20260131120000.b 1.2.0~20260131120001.a.dirty 1.2.0~rc1 1.2.0 1.2.0+5.g3f0c1ab 1.2.0+10.g3f0c1ab.dirty 1.2.1"; strings.Join(ordered, " ") != want {
 		t.Errorf("%v, want %s", ordered, want)
 	}
 	if _, err := exec.LookPath("dpkg"); err != nil {

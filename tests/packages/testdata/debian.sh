@@ -34,7 +34,17 @@ wait "$nodes" || wait "$nodes" # the first one ends with the signal
 trap - TERM
 
 [ -d "$work/root/var/lib/dynamo/n1" ]
-inside dpkg --no-triggers -i /var/cache/dynamo.deb # an upgrade
+
+# An upgrade restarts the nodes unless policy-rc.d forbids it. A fake systemctl records the calls.
+mkdir -p "$work/root/run/systemd/system"
+printf '#!/bin/sh\necho "$*" >>/systemctl.log\n' >"$work/root/usr/bin/systemctl"
+printf '#!/bin/sh\nexit 101\n' >"$work/root/usr/sbin/policy-rc.d"
+chmod +x "$work/root/usr/bin/systemctl" "$work/root/usr/sbin/policy-rc.d"
+inside dpkg --no-triggers -i /var/cache/dynamo.deb
+[ "$(grep -c restart "$work/root/systemctl.log")" = 0 ]
+rm "$work/root/usr/sbin/policy-rc.d"
+inside dpkg --no-triggers -i /var/cache/dynamo.deb
+grep -qF 'try-restart dynamo@*.service' "$work/root/systemctl.log"
 [ "$(cat "$work/root/etc/default/dynamo")" = '#DYNAMO_FLAGS=mine' ]
 inside dpkg --no-triggers -r dynamo
 [ ! -e "$work/root/usr/bin/dynamo" ]
