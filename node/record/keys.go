@@ -19,18 +19,21 @@ import (
 //	entry    := 'i'  u32 partition  u64 keyspace  u16 leaf  key
 //	branch   := 't'  u32 partition  u64 keyspace  u8 branch
 //	listed   := 'l'  u64 keyspace  u8 list  key
+//	version  := 'v'  u64 keyspace  'e'  16 bytes node  u32 incarnation  u64 sequence  u64 counter
+//	age      := 'v'  u64 keyspace  'a'  u64 offset
 //
 // Integers are big-endian, so a partition is one contiguous range, a keyspace one within it, and keys
 // are in byte order within that.
 const (
-	FamilyOwn    = 'o'
-	FamilyHint   = 'h'
-	FamilyQueue  = 'q'
-	FamilyMeta   = 'm'
-	FamilyModule = 'w'
-	FamilyIndex  = 'i'
-	FamilyTree   = 't'
-	FamilyList   = 'l'
+	FamilyOwn     = 'o'
+	FamilyHint    = 'h'
+	FamilyQueue   = 'q'
+	FamilyMeta    = 'm'
+	FamilyModule  = 'w'
+	FamilyIndex   = 'i'
+	FamilyTree    = 't'
+	FamilyList    = 'l'
+	FamilyHistory = 'v'
 )
 
 // MaxNodeBytes bounds the node id of a hint.

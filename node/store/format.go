@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
+	"dynamo/node/causal"
 	"dynamo/node/disk"
 )
 
@@ -36,5 +37,21 @@ func checkFormat(fsys FS, db string) error {
 	case format < pebble.FormatMinSupported:
 		return &disk.FormatError{Path: db, Found: int(n), Known: int(pebble.FormatMinSupported)}
 	}
+	return nil
+}
+
+// adoptFormat calls Options.AdoptFormat3 if r would be the first data of format 3 in the directory.
+func (s *Store) adoptFormat(r Record) error {
+	if s.adopted.Load() || max(r.Object.Format(), causal.Object{Versions: r.Evicted}.Format()) < 3 {
+		return nil
+	}
+	adopt := s.adopt
+	if adopt == nil {
+		adopt = s.id.MarkFormat3
+	}
+	if err := adopt(); err != nil {
+		return fmt.Errorf("store: activating storage format 3: %w", err)
+	}
+	s.adopted.Store(true)
 	return nil
 }

@@ -29,6 +29,9 @@ func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (b
 		return false, err
 	}
 	defer s.exit()
+	if err := s.adoptFormat(Record{Object: o}); err != nil {
+		return false, err
+	}
 	p, ok, err := s.replaceCorrupt(ref, key, stored{raw: record.Append(nil, key, Record{Object: o}), flags: record.FlagsOf(o), parts: partsOf(o)})
 	if err != nil || !ok {
 		return false, err

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -146,7 +147,7 @@ func (s *Store) DeleteHints(all []HintContent) (int, error) {
 	return n, errors.Join(errs...)
 }
 
-// deleteHint does not wait for the disk.
+// deleteHint removes a hint and moves its versions to the version log. It does not wait for a sync.
 func (s *Store) deleteHint(ref Ref, content causal.Hash) (bool, error) {
 	if ref.HintFor == "" {
 		return false, errNotHint
@@ -155,17 +156,18 @@ func (s *Store) deleteHint(ref Ref, content causal.Hash) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	_, ok, err := s.remove(ref, key, Buffered, func(raw []byte, unreadable error) (bool, error) {
-		if unreadable != nil {
-			return false, s.readError(ref, "", unreadable)
-		}
-		r, err := record.Decode(key, raw)
-		if err != nil {
-			return false, s.corrupt(ref, "", err)
-		}
-		return r.Object.Hash() == content, nil
-	})
-	return ok, err
+	st := s.stripe(key)
+	st.Lock()
+	defer st.Unlock()
+	r, raw, err := s.read(ref, key)
+	if raw == nil || err != nil {
+		return false, err
+	}
+	if r.Object.Hash() != content {
+		return false, nil
+	}
+	_, err = s.put(st, ref, key, raw, stored{evicted: slices.Concat(r.Object.Versions, r.Object.Past)}, Buffered)
+	return err == nil, err
 }
 
 // dropHints removes the hints of some keyspaces, readable or not. Only the last deletion is waited for: the

@@ -1,0 +1,76 @@
+package store
+
+import (
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/causal"
+	"dynamo/node/record"
+)
+
+// History calls fn for each of the dots that has an entry in the keyspace's version log, in dot
+// order, until fn returns false. The entry is valid only during the call. Damaged entries count as
+// missing.
+func (s *Store) History(keyspace uint64, dots causal.Dots, fn func(d causal.Dot, entry []byte) bool) error {
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.exit()
+	it, err := s.db.NewIter(nil)
+	if err != nil {
+		return fmt.Errorf("store: reading the version log: %w", err)
+	}
+	defer func() { _ = it.Close() }() // errors are checked after each range
+	lower, upper := make([]byte, 0, record.HistoryKeyBytes), make([]byte, 0, record.HistoryKeyBytes+1)
+	for _, r := range dots {
+		lower = record.AppendHistoryKey(lower[:0], keyspace, causal.Dot{Actor: r.Actor, Counter: r.From})
+		upper = append(record.AppendHistoryKey(upper[:0], keyspace, causal.Dot{Actor: r.Actor, Counter: r.To}), 0)
+		it.SetBounds(lower, upper)
+		for ok := it.First(); ok; ok = it.Next() {
+			value, err := it.ValueAndErr()
+			if err != nil {
+				break // reported by it.Error
+			}
+			counter, entry, err := record.DecodeHistoryEntry(it.Key(), value)
+			if err != nil {
+				s.counts.corrupt.Add(1)
+			} else if !fn(causal.Dot{Actor: r.Actor, Counter: counter}, entry) {
+				return nil
+			}
+		}
+		if err := it.Error(); err != nil && !pebble.IsCorruptionError(err) {
+			return fmt.Errorf("store: reading the version log: %w", err)
+		}
+	}
+	return nil
+}
+
+// batchHistory adds log entries to b for those of the versions that have a history.
+func batchHistory(b *pebble.Batch, keyspace uint64, versions []causal.Version) error {
+	var key, value []byte
+	for _, v := range versions {
+		if v.History == nil {
+			continue
+		}
+		key = record.AppendHistoryKey(key[:0], keyspace, v.Dot())
+		value = record.AppendHistoryEntry(value[:0], key, v)
+		if err := b.Set(key, value, nil); err != nil {
+			return fmt.Errorf("store: writing the version log: %w", err)
+		}
+	}
+	return nil
+}
+
+// putHistory logs versions for an update that leaves its record unchanged. The caller holds st.
+func (s *Store) putHistory(st *stripe, keyspace uint64, versions []causal.Version, d Durability) (*pending, error) {
+	b := s.db.NewBatch()
+	if err := batchHistory(b, keyspace, versions); err != nil {
+		return nil, err
+	}
+	if b.Empty() {
+		_ = b.Close() // only returns the batch to its pool
+		return s.unsynced(st, d)
+	}
+	return s.apply(b, d, st)
+}
