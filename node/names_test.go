@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dynamo/node/config"
@@ -28,27 +29,29 @@ func TestOwnNames(t *testing.T) {
 		"the other is away":   {own: "debian", other: "not.yet"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			at := func(id, host string) config.Node {
-				return config.Node{ID: id, HTTP: host + ":1", Peer: host + ":2", Gossip: host + ":3"}
-			}
-			self := at("n1", c.own)
-			self.Listen = c.listen
-			calls := 0
-			n := &Node{log: slog.New(slog.DiscardHandler), self: self, o: Options{ID: "n1", Cluster: &config.Cluster{Nodes: []config.Node{self, at("n2", c.other)}}}}
-			n.o.Now = time.Now
-			n.o.Lookup = func(_ context.Context, host string) ([]string, error) {
-				calls++
-				if ips := hosts[host]; ips != nil && calls > 1 { // the first time no name is there yet
-					return ips, nil
+			synctest.Test(t, func(t *testing.T) {
+				at := func(id, host string) config.Node {
+					return config.Node{ID: id, HTTP: host + ":1", Peer: host + ":2", Gossip: host + ":3"}
 				}
-				return nil, unknown
-			}
-			if err := n.awaitNames(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			if !strings.Contains(n.shut, c.want) || (n.shut == "") != (c.want == "") {
-				t.Errorf("%q, want %q", n.shut, c.want)
-			}
+				self := at("n1", c.own)
+				self.Listen = c.listen
+				calls := 0
+				n := &Node{log: slog.New(slog.DiscardHandler), self: self, o: Options{ID: "n1", Cluster: &config.Cluster{Nodes: []config.Node{self, at("n2", c.other)}}}}
+				n.o.Now = time.Now
+				n.o.Lookup = func(_ context.Context, host string) ([]string, error) {
+					calls++
+					if ips := hosts[host]; ips != nil && calls > 1 { // the first time no name is there yet
+						return ips, nil
+					}
+					return nil, unknown
+				}
+				if err := n.awaitNames(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				if !strings.Contains(n.shut, c.want) || (n.shut == "") != (c.want == "") {
+					t.Errorf("%q, want %q", n.shut, c.want)
+				}
+			})
 		})
 	}
 	ctx, cancel := context.WithCancel(t.Context())

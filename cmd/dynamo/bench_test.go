@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // The load does what its flags say, and every request is in the result.
@@ -35,9 +36,17 @@ func TestBench(t *testing.T) {
 	t.Cleanup(s.Close)
 	args := []string{
 		"bench", "--keyspace", "load", "--clients", "3", "--keys", "4", "--value-bytes", "7", "--w", "all",
-		"--duration", "200ms", "--endpoint", s.URL, "-o", "json",
+		"--endpoint", s.URL, "-o", "json",
 	}
-	code, out, errs := cli(t, args...)
+	var code int
+	var out, errs string
+	// A slow machine needs a longer run to send enough requests.
+	for d := 200 * time.Millisecond; code == 0 && puts.Load() < 20 && d < time.Minute; d *= 2 {
+		gets.Store(0)
+		puts.Store(0)
+		withContext.Store(0)
+		code, out, errs = cli(t, append(args, "--duration", d.String())...)
+	}
 	var r benchResult
 	if err := json.Unmarshal([]byte(out), &r); err != nil || code != 0 || len(r.Ops) != 3 {
 		t.Fatalf("exit %d, %v\n%s%s", code, err, out, errs)
@@ -55,7 +64,12 @@ func TestBench(t *testing.T) {
 
 func TestBenchCountsFailures(t *testing.T) {
 	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks": says(keyspaceJSON)})
-	code, out, errs := n.ask(t, "bench", "--keyspace", "ks", "--clients", "1", "--reads", "0", "--duration", "100ms")
+	var code int
+	var out, errs string
+	// On a slow machine, a short run can end before its first request.
+	for d := 100 * time.Millisecond; code == 0 && d < time.Minute; d *= 2 {
+		code, out, errs = n.ask(t, "bench", "--keyspace", "ks", "--clients", "1", "--reads", "0", "--duration", d.String())
+	}
 	if code != 1 || !strings.Contains(errs, "requests failed, the first: keyspace_unknown") || !strings.Contains(out, "1 clients") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}

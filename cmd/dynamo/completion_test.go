@@ -1,12 +1,16 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dynamo/tests/testcluster"
 )
 
 // clusterNames answers what completion asks for.
@@ -42,7 +46,16 @@ func TestCompletionOffers(t *testing.T) {
 	} {
 		t.Run(line, func(t *testing.T) {
 			t.Setenv("DYNAMO_ENDPOINT", n.url)
-			code, out, _ := cli(t, append([]string{"__complete"}, strings.Split(line, " ")...)...)
+			var code int
+			var out string
+			// Completion offers nothing if the node does not respond within a second.
+			testcluster.Eventually(t, "completion", func() error {
+				code, out, _ = cli(t, append([]string{"__complete"}, strings.Split(line, " ")...)...)
+				if want != names && strings.TrimSpace(out) == names {
+					return errors.New("no offers")
+				}
+				return nil
+			})
 			if code != 0 || strings.TrimSpace(out) != want {
 				t.Errorf("exit %d: %q, want %q", code, out, want)
 			}
@@ -76,11 +89,14 @@ func TestCompletionInShells(t *testing.T) {
 			if _, err := os.Stat("/usr/share/bash-completion/bash_completion"); shell == "bash" && err != nil {
 				t.Skip("SKIPPED: no bash-completion here")
 			}
-			c := exec.Command(shell, "-c", script)
-			c.Env = append(os.Environ(), "PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"), "DYNAMO_ENDPOINT="+n.url, "HOME="+t.TempDir())
-			if out, err := c.Output(); err != nil || strings.TrimSpace(string(out)) != "carts" {
-				t.Errorf("%v: %q", err, out)
-			}
+			testcluster.Eventually(t, "completion", func() error {
+				c := exec.Command(shell, "-c", script)
+				c.Env = append(os.Environ(), "PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"), "DYNAMO_ENDPOINT="+n.url, "HOME="+t.TempDir())
+				if out, err := c.Output(); err != nil || strings.TrimSpace(string(out)) != "carts" {
+					return fmt.Errorf("%v: %q", err, out)
+				}
+				return nil
+			})
 		})
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"dynamo/client"
 	"dynamo/tests/testcluster"
@@ -118,7 +117,7 @@ func isDiskFull(err error) bool {
 
 // once writes without the client's own retries.
 func (p *processes) once(id, key string, o client.CallOptions) error {
-	ctx, cancel := context.WithTimeout(p.t.Context(), 3*time.Second)
+	ctx, cancel := context.WithTimeout(p.t.Context(), testcluster.Timeout)
 	defer cancel()
 	_, err := p.Client(id).Put(ctx, "notes", key, []byte("v"), o)
 	return err

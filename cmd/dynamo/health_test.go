@@ -33,7 +33,7 @@ func TestHealth(t *testing.T) {
 		{[]string{"--timeout", "0s"}, 2, "", "not positive", 3},
 		{[]string{"extra"}, 2, "", "extra", 3},
 	} {
-		code, out, errs := cli(t, append([]string{"health"}, c.args...)...)
+		code, out, errs := cli(t, append([]string{"health", "--timeout", "1m"}, c.args...)...)
 		if code != c.code || out != c.out || !strings.Contains(errs, c.errs) || strings.Count(errs, "\n") != c.lines {
 			t.Errorf("dynamo health %s: exit %d\nstdout: %q\nstderr: %q", strings.Join(c.args, " "), code, out, errs)
 		}

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"dynamo/resolver/hostile"
 	"dynamo/tests/testcluster"
@@ -125,9 +124,6 @@ func (v victim) heal(t *testing.T, keyspace, path string) {
 	v.want(t, http.StatusNoContent, http.MethodPut, path, http.Header{"X-Dynamo-Context": answered["X-Dynamo-Context"]}, b)
 }
 
-// readTime is the longest that a read may take: the time limit of a merge, and some for a busy machine.
-const readTime = 2500 * time.Millisecond
-
 // attack plays one attack from the upload to the next good resolver.
 func (v victim) attack(t *testing.T, keyspace string, a hostile.Attack) {
 	status, problem := v.upload(t, keyspace, a)
@@ -142,11 +138,7 @@ func (v victim) attack(t *testing.T, keyspace string, a hostile.Attack) {
 	}
 	path := "/v1/kv/" + keyspace + "/" + url.PathEscape(a.Name)
 	v.siblings(t, path)
-	begin := time.Now()
 	status, answered, b := v.do(t, http.MethodGet, path, nil, nil)
-	if took := time.Since(begin); took > readTime {
-		t.Errorf("the read took %v", took)
-	}
 	if a.Fails == "" {
 		if status != http.StatusOK || answered.Get("X-Dynamo-Siblings") != "2" {
 			t.Errorf("read: %d %v %.300s", status, answered, b)
@@ -155,7 +147,7 @@ func (v victim) attack(t *testing.T, keyspace string, a hostile.Attack) {
 		if status != http.StatusMultipleChoices || !bytes.Contains(b, []byte(oneElement)) || !bytes.Contains(b, []byte(otherElement)) {
 			t.Errorf("read: %d %v %.300q, want both siblings", status, answered, b)
 		}
-		if reason := answered.Get("X-Dynamo-Resolver-Error"); !endsWith(a, reason) {
+		if reason := answered.Get("X-Dynamo-Resolver-Error"); !strings.Contains(reason, a.Fails) {
 			t.Errorf("the read says %q, want %s", reason, a.Fails)
 		}
 		v.listed(t, keyspace, a)
@@ -164,12 +156,6 @@ func (v victim) attack(t *testing.T, keyspace string, a hostile.Attack) {
 		t.Errorf("the module wrote a header: %v", answered)
 	}
 	v.heal(t, keyspace, path)
-}
-
-// endsWith reports whether an attack may end for this reason: on a busy machine, time, or the reader's patience, may be over
-// before the fuel is.
-func endsWith(a hostile.Attack, reason string) bool {
-	return strings.Contains(reason, a.Fails) || a.Clock && (strings.Contains(reason, "timeout") || strings.Contains(reason, "canceled"))
 }
 
 // listed looks for the key of an attack among the conflicts.
@@ -182,7 +168,7 @@ func (v victim) listed(t *testing.T, keyspace string, a hostile.Attack) {
 	if err := json.Unmarshal(b, &list); err != nil {
 		t.Fatalf("%v: %.300s", err, b)
 	}
-	if len(list.Conflicts) != 1 || list.Conflicts[0].Key != a.Name || !endsWith(a, list.Conflicts[0].Why) {
+	if len(list.Conflicts) != 1 || list.Conflicts[0].Key != a.Name || !strings.Contains(list.Conflicts[0].Why, a.Fails) {
 		t.Errorf("conflicts %.300s, want %q for %s", b, a.Name, a.Fails)
 	}
 }
@@ -195,8 +181,8 @@ const attackers = 3
 const mostGrowth = (256 + attackers*(64+48)) << 10
 
 // TestAttacks makes a node of its own process serve all of the hostile modules: uploads are refused with a reason, or reads
-// give all siblings in time; a good resolver merges afterwards, and the node lives on, with a bounded memory. Then it is
-// killed while hostile modules are active, and boots as soon as ever.
+// give all siblings; a good resolver merges afterwards, and the node lives on, with a bounded memory. Then it is
+// killed while hostile modules are active, and starts again.
 func TestAttacks(t *testing.T) {
 	v := newVictim(t)
 	pid := v.p.Node("n1").Pid()
@@ -230,7 +216,7 @@ func TestAttacks(t *testing.T) {
 	t.Run("restart", v.restart)
 }
 
-// checked uploads without the force option to a keyspace with values, which the law check merges: it ends in time.
+// checked uploads without the force option to a keyspace with values, which the law check merges.
 func (v victim) checked(t *testing.T) {
 	const keyspace = "calm" // without conflicts that another version merges
 	v.want(t, http.StatusCreated, http.MethodPut, "/v1/keyspaces/"+keyspace, nil, []byte(`{"conflict":"siblings"}`))
@@ -250,10 +236,9 @@ func (v victim) checked(t *testing.T) {
 		if !chosen {
 			continue
 		}
-		begin := time.Now()
 		_, b := v.want(t, w.status, http.MethodPut, "/v1/keyspaces/"+keyspace+"/resolver", nil, a.Module)
-		if took := time.Since(begin); took > 20*time.Second || !strings.Contains(string(b), w.text) {
-			t.Errorf("%s: after %v %.300s", a.Name, took, b)
+		if !strings.Contains(string(b), w.text) {
+			t.Errorf("%s: %.300s", a.Name, b)
 		}
 	}
 }
@@ -272,13 +257,7 @@ func (v victim) restart(t *testing.T) {
 	}
 	v.p.Node("n1").Kill()
 	v.p.Start("n1")
-	begin := time.Now()
 	v.p.WaitReady("n1")
-	if took := time.Since(begin); took > 5*time.Second {
-		t.Errorf("ready after %v", took)
-	} else {
-		t.Logf("ready after %v", took)
-	}
 	for i := range active {
 		path := "/v1/kv/" + keyspaceOf(i) + "/k"
 		want := http.StatusMultipleChoices

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"dynamo/plugins/js"
 	"dynamo/resolver"
@@ -69,10 +70,10 @@ func TestResolverRun(t *testing.T) {
 		{refused, 1, "", "dynamo: resolver: guest_error: no cart\n", "", ""},
 	} {
 		args := []string{"resolver", "run", c.module, "testdata/one", "testdata/two"}
-		if code, out, errs := cli(t, args...); code != c.code || out != c.out || !strings.Contains(errs, c.errs) {
+		if code, out, errs := offlineCLI(t, args...); code != c.code || out != c.out || !strings.Contains(errs, c.errs) {
 			t.Errorf("%s: exit %d, %q, %q", c.out, code, out, errs)
 		}
-		code, out, errs := cli(t, append(args, "-o", "json")...)
+		code, out, errs := offlineCLI(t, append(args, "-o", "json")...)
 		var got struct {
 			Status string `json:"status"`
 			Value  []byte `json:"value_base64"`
@@ -106,15 +107,15 @@ func TestOfflineConfigurationAndLimits(t *testing.T) {
 		{[]string{"-f", small}, 1, "oversize"},
 	} {
 		args := append([]string{"resolver", "run", module, "testdata/one", "testdata/two"}, c.flags...)
-		if code, _, errs := cli(t, args...); code != c.code || !strings.Contains(errs, c.errs) {
+		if code, _, errs := offlineCLI(t, args...); code != c.code || !strings.Contains(errs, c.errs) {
 			t.Errorf("run %q: exit %d, %s", c.flags, code, errs)
 		}
 	}
 	args := []string{"resolver", "check", module, "--samples", "testdata/samples", "--check=samples"}
-	if code, out, errs := cli(t, append(args, "--config", good)...); code != 0 {
+	if code, out, errs := offlineCLI(t, append(args, "--config", good)...); code != 0 {
 		t.Errorf("check: exit %d, %s%s", code, out, errs)
 	}
-	if code, _, errs := cli(t, append(args, "-f", small)...); code != 1 || !strings.Contains(errs, "oversize") {
+	if code, _, errs := offlineCLI(t, append(args, "-f", small)...); code != 1 || !strings.Contains(errs, "oversize") {
 		t.Errorf("check under limits: exit %d, %s", code, errs)
 	}
 }
@@ -141,14 +142,14 @@ func TestResolverCheck(t *testing.T) {
 		{deletes, samples, 1, "inconclusive", "never tested: associative, idempotent"},
 	} {
 		args := append([]string{"resolver", "check", c.module}, c.samples...)
-		code, out, errs := cli(t, args...)
+		code, out, errs := offlineCLI(t, args...)
 		if code != c.code || !strings.Contains(out, "module.wasm: ok\n") || !strings.Contains(out, "\nlaws     "+c.laws+": ") || !strings.Contains(errs, c.errs) {
 			t.Errorf("%s: exit %d\n%s%s", c.laws, code, out, errs)
 		}
 		if strings.Contains(out, "\nbroken law: commutative, f(") != (c.laws == "unlawful") {
 			t.Errorf("%s: %s", c.laws, out)
 		}
-		code, out, errs = cli(t, append(args, "-o", "json")...)
+		code, out, errs = offlineCLI(t, append(args, "-o", "json")...)
 		var r checkReport
 		if err := json.Unmarshal([]byte(out), &r); err != nil || code != c.code || string(r.Laws) != c.laws || (r.Broken != nil) != (c.laws == "unlawful") {
 			t.Errorf("%s: exit %d, %v\n%s%s", c.laws, code, err, out, errs)
@@ -174,9 +175,16 @@ func TestOfflineLanguages(t *testing.T) {
 		if _, err := js.Engine(); err != nil && c.name == "n.js" && c.text != " " {
 			c.out, c.errs = "", err.Error()
 		}
-		code, out, errs := cli(t, "resolver", "run", writeFile(t, c.name, c.text), a, b)
+		code, out, errs := offlineCLI(t, "resolver", "run", writeFile(t, c.name, c.text), a, b)
 		if (code == 0) != (c.out != "") || out != c.out || !strings.Contains(errs, c.errs) {
 			t.Errorf("%s: exit %d, %q, %s", c.name, code, out, errs)
 		}
 	}
+}
+
+// offlineCLI runs a command on virtual time, where no merge or law check can time out.
+func offlineCLI(t *testing.T, args ...string) (code int, out, errs string) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { code, out, errs = cli(t, args...) })
+	return code, out, errs
 }

@@ -33,11 +33,11 @@ func TestMain(m *testing.M) {
 // processes is a cluster of real processes, with request helpers that fail the test on errors.
 type processes struct {
 	*testcluster.Cluster
-	t *testing.T
+	t testing.TB
 }
 
 // newProcesses configures n nodes in up to three zones. It does not start them.
-func newProcesses(t *testing.T, n int) *processes {
+func newProcesses(t testing.TB, n int) *processes {
 	t.Helper()
 	const keyspaces = `keyspaces:
   - {name: carts, conflict: resolver, resolver: 'builtin:cart'}
@@ -127,7 +127,7 @@ func (p *processes) merges(t *testing.T) {
 	}
 	wg.Wait()
 	for _, id := range p.IDs() {
-		if v := p.get(id, "carts", "both", client.CallOptions{}); string(v.Bytes) != both || v.Count != 2 || v.Merged == "" {
+		if v := p.GetMerged(id, "carts", "both"); string(v.Bytes) != both || v.Count != 2 || v.Merged == "" {
 			t.Errorf("%s answers %+v", id, v)
 		}
 	}
@@ -137,7 +137,7 @@ func (p *processes) mergesBuiltin(t *testing.T) {
 	p.put("n1", "profiles", "ada", `{"name":"ada","at":{"home":1}}`, client.CallOptions{})
 	p.put("n2", "profiles", "ada", `{"name":"ada","at":{"work":2}}`, client.CallOptions{})
 	for _, id := range p.IDs() {
-		v := p.get(id, "profiles", "ada", client.CallOptions{})
+		v := p.GetMerged(id, "profiles", "ada")
 		if string(v.Bytes) != `{"at":{"home":1,"work":2},"name":"ada"}` || v.Count != 2 || v.ContentType != "application/json" {
 			t.Errorf("%s answers %+v", id, v)
 		}
@@ -310,62 +310,80 @@ func TestStrangersAreRefused(t *testing.T) {
 }
 
 // TestPausedNode stops one of five nodes behind its open sockets, as a debugger or a stuck machine does.
-// No request to the others fails, within a second all of them are fast again, and the node takes part
-// again after its return.
+// No request to the others fails, and the node takes part again after its return.
+// TestSilentNodeIsAvoided in node/sim checks the latency on virtual time.
 func TestPausedNode(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 5)
 	p.Start()
 	p.WaitReady()
 	paused := p.Node("n5")
-	clients := map[string]*client.Client{}
-	for _, id := range p.IDs() {
-		clients[id] = p.Client(id)
-	}
-	put := func(i int) time.Duration {
-		start := time.Now()
-		key := fmt.Sprint("paused-", i%100)
-		if _, err := clients[p.IDs()[i%4]].Put(t.Context(), "notes", key, []byte("v"), client.CallOptions{}); err != nil {
-			t.Errorf("put %s: %v", key, err)
-		}
-		if _, err := clients[p.IDs()[(i+1)%4]].Get(t.Context(), "notes", key, client.CallOptions{}); err != nil {
-			t.Errorf("get %s: %v", key, err)
-		}
-		return time.Since(start)
-	}
 	for i := range 100 {
-		put(i)
+		p.putAndGet(i)
 	}
 	if err := paused.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	stopped := time.Now()
-	var worst time.Duration
-	slow := 0
-	for i := 0; time.Since(stopped) < 3*time.Second && !t.Failed(); i++ {
-		late := time.Since(stopped) > 1500*time.Millisecond // a second, and some for a busy machine
-		took := put(i % 20)                                 // few keys: siblings are not the point
-		if took > 200*time.Millisecond && late {
-			slow++
-		}
-		worst = max(worst, took)
-		if took > 2*time.Second {
-			t.Errorf("a put and a get took %v", took)
-		}
-	}
-	if slow > 2 {
-		t.Errorf("%d requests still wait for the paused node", slow)
+	for i := range 300 {
+		p.putAndGet(i)
 	}
 	if err := paused.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	testcluster.Eventually(t, "n5 is back", func() error {
-		_, err := clients["n1"].Get(t.Context(), "notes", "paused-1", client.CallOptions{R: "all"})
+		_, err := p.Client("n1").Get(t.Context(), "default", "paused-1", client.CallOptions{R: "all"})
 		if err != nil {
 			return err
 		}
-		_, err = clients["n5"].Get(t.Context(), "notes", "paused-1", client.CallOptions{})
+		_, err = p.Client("n5").Get(t.Context(), "default", "paused-1", client.CallOptions{})
 		return err
 	})
-	t.Logf("worst put and get %v", worst)
+}
+
+// putAndGet writes a key through one of the first four nodes and reads it through another.
+func (p *processes) putAndGet(i int) {
+	p.t.Helper()
+	key := fmt.Sprint("paused-", i%100)
+	p.put(p.Nodes[i%4].ID, "default", key, "v", client.CallOptions{})
+	p.get(p.Nodes[(i+1)%4].ID, "default", key, client.CallOptions{})
+}
+
+// BenchmarkPausedNode measures a write and a read from the moment one of five nodes is paused.
+func BenchmarkPausedNode(b *testing.B) {
+	p := newProcesses(b, 5)
+	p.DefaultTimeouts = true
+	p.WriteFile()
+	p.Start()
+	p.WaitReady()
+	for i := range 100 {
+		p.putAndGet(i)
+	}
+	if err := p.Node("n5").Signal(syscall.SIGSTOP); err != nil {
+		b.Fatal(err)
+	}
+	var worst time.Duration
+	for i := 0; b.Loop(); i++ {
+		start := time.Now()
+		p.putAndGet(i)
+		worst = max(worst, time.Since(start))
+	}
+	b.ReportMetric(float64(worst.Milliseconds()), "worst-ms")
+}
+
+// BenchmarkRestart measures the time from killing all nodes to the first successful read.
+func BenchmarkRestart(b *testing.B) {
+	p := newProcesses(b, 3)
+	p.Start()
+	p.WaitReady()
+	p.put("n1", "notes", "k", "v", client.CallOptions{})
+	for b.Loop() {
+		for _, n := range p.Nodes {
+			n.Kill()
+		}
+		p.Start()
+		testcluster.Eventually(b, "first read", func() error {
+			_, err := p.Client("n2").Get(b.Context(), "notes", "k", client.CallOptions{})
+			return err
+		})
+	}
 }

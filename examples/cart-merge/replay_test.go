@@ -14,7 +14,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"dynamo/client"
+	"dynamo/tests/memnet"
 )
 
 // fake is a store of carts in memory, as wrong as a test wants it. A write whose context is not the latest is merged
@@ -192,26 +196,30 @@ func TestRetryDoesNotAddTwice(t *testing.T) {
 
 // TestUnknownIsNotAcknowledged: what was never acknowledged may be missing.
 func TestUnknownIsNotAcknowledged(t *testing.T) {
-	_, endpoints := newFake(t, func(put int) string {
+	f, _ := newFake(t, func(put int) string {
 		if put == 1 {
 			return ""
 		}
 		return map[bool]string{false: "vanish", true: "refuse"}[put%2 == 0]
 	})
-	nodes, err := connect(endpoints, endpoints, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := newReplayer(replayOptions{keyspace: "carts", clients: 1, patience: 200 * time.Millisecond}, nodes)
-	events := []event{{"ann", "apple", 1}, {"ann", "pear", 1}, {"bob", "plum", 1}}
-	r.work(t.Context(), deal(events, len(nodes), 1), io.Discard)
-	if r.mu.acknowledged != 1 || r.mu.unknown+r.mu.refused != 2 || r.mu.unknown == 0 || r.mu.failure == nil {
-		t.Errorf("acknowledged %d, unknown %d, refused %d, %v", r.mu.acknowledged, r.mu.unknown, r.mu.refused, r.mu.failure)
-	}
-	v := r.verify(t.Context())
-	if err := r.judge(len(events), v); err != nil || v.carts != 1 || v.skus != 1 {
-		t.Errorf("got %+v, %v", v, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var network memnet.Network
+		c, err := client.New(client.Options{Endpoints: []string{network.Serve(t, f.ServeHTTP)}, HTTP: network.HTTPClient()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		nodes := []node{{"n1", c}, {"n2", c}, {"n3", c}}
+		r := newReplayer(replayOptions{keyspace: "carts", clients: 1, patience: 200 * time.Millisecond}, nodes)
+		events := []event{{"ann", "apple", 1}, {"ann", "pear", 1}, {"bob", "plum", 1}}
+		r.work(t.Context(), deal(events, len(nodes), 1), io.Discard)
+		if r.mu.acknowledged != 1 || r.mu.unknown+r.mu.refused != 2 || r.mu.unknown == 0 || r.mu.failure == nil {
+			t.Errorf("acknowledged %d, unknown %d, refused %d, %v", r.mu.acknowledged, r.mu.unknown, r.mu.refused, r.mu.failure)
+		}
+		v := r.verify(t.Context())
+		if err := r.judge(len(events), v); err != nil || v.carts != 1 || v.skus != 1 {
+			t.Errorf("got %+v, %v", v, err)
+		}
+	})
 }
 
 // TestReplayFindsLosses: a store that acknowledges a write and forgets it is found out.

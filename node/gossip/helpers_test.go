@@ -44,17 +44,17 @@ func (l *logs) count(parts ...string) int {
 	return n
 }
 
-// within waits for a condition.
-func within(t *testing.T, d time.Duration, what string, ok func() bool) {
+// eventually waits for a condition.
+func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(d)
+	deadline := time.NewTimer(time.Minute)
 	defer deadline.Stop()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for !ok() {
 		select {
 		case <-deadline.C:
-			t.Fatalf("not within %v: %s", d, what)
+			t.Fatalf("not within a minute: %s", what)
 		case <-tick.C:
 		}
 	}

@@ -62,6 +62,8 @@ type Memberlist struct {
 	running   atomic.Bool
 	// heard counts the nodes that are alive, this one included.
 	heard atomic.Int64
+	// Tests change these before Start. A probeInterval of zero disables failure detection.
+	probeInterval, leaveTimeout time.Duration
 
 	// gate lets events through while the gossip is open; Close shuts it and so waits for those under way.
 	gate struct {
@@ -79,6 +81,7 @@ var _ cluster.Gossip = (*Memberlist)(nil)
 // NewMemberlist returns a Gossip that does nothing yet.
 func NewMemberlist(o cluster.GossipOptions) *Memberlist {
 	m := &Memberlist{o: o, log: o.Logger.With("part", "gossip"), rare: cluster.NewLimiter(o.Now, cluster.WarnEvery)}
+	m.probeInterval, m.leaveTimeout = probeEvery, leaveTimeout
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.transport = newGossipTransport(m.ctx, o.Self, o.Now, m.log, m.rare)
 	m.queue = memberlist.TransmitLimitedQueue{RetransmitMult: retransmitMult, NumNodes: func() int { return int(m.heard.Load()) }}
@@ -117,7 +120,7 @@ func (m *Memberlist) Start(e cluster.Events) error {
 	if m.o.Secret != "" {
 		c.SecretKey = gossipKey(m.o.Cluster, m.o.Secret)
 	}
-	c.ProbeInterval, c.ProbeTimeout = probeEvery, probeTimeout
+	c.ProbeInterval, c.ProbeTimeout = m.probeInterval, probeTimeout
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = suspicionMult, suspicionMaxMult
 	c.GossipInterval, c.GossipToTheDeadTime = gossipEvery, gossipToTheDead
 	c.PushPullInterval, c.TCPTimeout, c.DeadNodeReclaimTime = pushPullEvery, streamTimeout, reclaimAfter
@@ -143,7 +146,7 @@ func (m *Memberlist) Close() error {
 	if !m.running.CompareAndSwap(true, false) {
 		return nil
 	}
-	if err := m.list.Leave(leaveTimeout); err != nil {
+	if err := m.list.Leave(m.leaveTimeout); err != nil {
 		m.log.Debug("nobody was told that this node leaves", "err", err)
 	}
 	m.shut()

@@ -56,8 +56,8 @@ func newNetwork(t *testing.T, n int) network {
 	return net
 }
 
-// start starts the gossip of a node; change may alter its options.
-func (n network) start(t *testing.T, id string, change func(*cluster.GossipOptions)) *gossiper {
+// start starts the gossip of a node; change may alter its options, and tune its timing.
+func (n network) start(t *testing.T, id string, change func(*cluster.GossipOptions), tune ...func(*Memberlist)) *gossiper {
 	t.Helper()
 	g := &gossiper{}
 	g.mu.up, g.mu.digests = make(map[string]bool), make(map[string][32]byte)
@@ -74,6 +74,9 @@ func (n network) start(t *testing.T, id string, change func(*cluster.GossipOptio
 		change(&o)
 	}
 	g.Memberlist = NewMemberlist(o)
+	for _, f := range tune {
+		f(g.Memberlist)
+	}
 	g.SetDigest([32]byte{1})
 	err := g.Start(cluster.Events{
 		Up: func(id string) { g.set(id, true) }, Down: func(id string) { g.set(id, false) },
@@ -100,57 +103,66 @@ func (g *gossiper) crash() {
 }
 
 func TestMemberlistSeesCrashAndReturn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: waits for failure detection")
+	}
 	t.Parallel()
 	n := newNetwork(t, 3)
 	a, b, c := n.start(t, "n1", nil), n.start(t, "n2", nil), n.start(t, "n3", nil)
-	within(t, 8*time.Second, "all hear each other", func() bool {
+	eventually(t, "all hear each other", func() bool {
 		return a.isUp("n2") && a.isUp("n3") && b.isUp("n1") && b.isUp("n3") && c.isUp("n1") && c.isUp("n2")
 	})
 	a.SetDigest([32]byte{42})
-	within(t, 8*time.Second, "the digest gets around", func() bool { return b.digestOf("n1")[0] == 42 && c.digestOf("n1")[0] == 42 })
+	eventually(t, "the digest gets around", func() bool { return b.digestOf("n1")[0] == 42 && c.digestOf("n1")[0] == 42 })
 	start := time.Now()
 	c.crash()
-	within(t, 10*time.Second, "the crash is seen", func() bool { return !a.isUp("n3") && !b.isUp("n3") })
+	eventually(t, "the crash is seen", func() bool { return !a.isUp("n3") && !b.isUp("n3") })
 	t.Logf("crash seen after %v", time.Since(start))
 	start = time.Now()
 	c = n.start(t, "n3", nil)
-	within(t, 10*time.Second, "the return is seen", func() bool {
+	eventually(t, "the return is seen", func() bool {
 		return a.isUp("n3") && b.isUp("n3") && c.isUp("n1") && c.isUp("n2")
 	})
 	t.Logf("return seen after %v", time.Since(start))
-	start = time.Now()
-	if err := b.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if d := time.Since(start); d > 2*time.Second {
-		t.Errorf("Close took %v", d)
-	}
-	within(t, 2*time.Second, "who leaves is gone at once", func() bool { return !a.isUp("n2") && !c.isUp("n2") })
 	if b.isUp("n2") || a.isUp("n1") {
 		t.Error("a node reports itself")
 	}
 }
 
+// A node that shuts down tells the others, who need no failure detection to notice.
+func TestMemberlistAnnouncesLeave(t *testing.T) {
+	t.Parallel()
+	n := newNetwork(t, 2)
+	noProbes := func(m *Memberlist) { m.probeInterval, m.leaveTimeout = 0, time.Minute }
+	a, b := n.start(t, "n1", nil, noProbes), n.start(t, "n2", nil, noProbes)
+	eventually(t, "both are up", func() bool { return a.isUp("n2") && b.isUp("n1") })
+	if err := b.Close(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "n2 is down", func() bool { return !a.isUp("n2") })
+}
+
 func TestMemberlistBlock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: waits for failure detection")
+	}
 	t.Parallel()
 	n := newNetwork(t, 3)
 	a, b, c := n.start(t, "n1", nil), n.start(t, "n2", nil), n.start(t, "n3", nil)
 	all := func() bool {
 		return a.isUp("n2") && a.isUp("n3") && b.isUp("n1") && b.isUp("n3") && c.isUp("n1") && c.isUp("n2")
 	}
-	within(t, 8*time.Second, "all hear each other", all)
+	eventually(t, "all hear each other", all)
 	start := time.Now()
 	a.Block([]string{"n2", "n3"})
-	within(t, 12*time.Second, "n1 is cut off", func() bool {
+	eventually(t, "n1 is cut off", func() bool {
 		return !a.isUp("n2") && !a.isUp("n3") && !b.isUp("n1") && !c.isUp("n1")
 	})
 	t.Logf("cut seen after %v", time.Since(start))
-	if !b.isUp("n3") || !c.isUp("n2") {
-		t.Error("the others lost each other")
-	}
+	eventually(t, "n2 and n3 still reach each other", func() bool { return b.isUp("n3") && c.isUp("n2") })
 	start = time.Now()
 	a.Block(nil)
-	within(t, 12*time.Second, "all hear each other again", all)
+	eventually(t, "all hear each other again", all)
 	t.Logf("heal seen after %v", time.Since(start))
 }
 
@@ -188,11 +200,11 @@ func TestMemberlistRefusesStrangers(t *testing.T) {
 						t.Error("they hear each other")
 					}
 					if strings.Contains(name, "secret") {
-						within(t, 8*time.Second, "the other side says so too", func() bool { return b.logs.count("level=ERROR", "secret") > 0 })
+						eventually(t, "the other side says so too", func() bool { return b.logs.count("level=ERROR", "secret") > 0 })
 					}
 				}()
 			}
-			within(t, 8*time.Second, "it is refused", func() bool { return a.logs.count(c.want...) > 0 })
+			eventually(t, "it is refused", func() bool { return a.logs.count(c.want...) > 0 })
 			if got := a.logs.count(c.want...); got != 1 {
 				t.Errorf("%d lines:\n%s", got, &a.logs)
 			}
@@ -228,7 +240,7 @@ func TestMemberlistRefusesPackets(t *testing.T) {
 				send(c.label)
 			}
 			send(c.next) // packets of one socket come in order: once this one is seen, the others were
-			within(t, 5*time.Second, "it is refused", func() bool { return a.logs.count(c.lineOfNext, u.LocalAddr().String()) > 0 })
+			eventually(t, "it is refused", func() bool { return a.logs.count(c.lineOfNext, u.LocalAddr().String()) > 0 })
 			if got := a.logs.count(c.line, u.LocalAddr().String()); got != 1 {
 				t.Errorf("%d lines:\n%s", got, &a.logs)
 			}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"dynamo/client"
 )
@@ -18,8 +17,6 @@ const (
 	manyKeys  = 100_000
 	batchKeys = 1_000
 	loaders   = 4
-	// quick bounds the time in which a page of keys appears, whatever their number.
-	quick = 2 * time.Second
 )
 
 // load writes the keys k000000 to k099999 in batches.
@@ -91,22 +88,16 @@ func (s *suite) testMany(t *testing.T) {
 	p.click(nextPage())
 	p.shows("k099950", "k099999", "last page")
 
-	// Other work on the machine can delay one page, but not all of them.
-	var times []time.Duration
-	for range 5 {
-		for _, place := range []string{"keys/many", "keys/many?after=k050000"} {
-			p.visit(s.page("keyspaces"))
-			p.shows("New keyspace")
-			start := time.Now()
-			p.visit(s.page(place))
-			p.shows("more on the next page")
-			times = append(times, time.Since(start))
-		}
-		if min(times[len(times)-2], times[len(times)-1]) < quick {
-			return
-		}
+	// The console fetched only the pages that it showed. Refreshes repeat a URL and count once.
+	const fetched = `() => {
+		const lists = performance.getEntriesByType('resource').filter(e => e.name.includes('/v1/kv/many'));
+		return [...new Map(lists.map(e => [e.name, e.decodedBodySize])).values()].reduce((a, b) => a + b, 0);
+	}`
+	if size, err := run[int](p, fetched); err != nil || size == 0 || size > manyKeys {
+		t.Errorf("fetched %d bytes for four pages, want less than one byte per stored key: %v", size, err)
 	}
-	t.Errorf("pages of keys took %v, want less than %v", times, quick)
+	p.visit(s.page("keys/many?after=k050000"))
+	p.shows("k050001", "more on the next page")
 }
 
 // testMarkup stores keys and values that a careless page would run, or could not show.

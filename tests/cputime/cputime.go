@@ -35,6 +35,7 @@ func Limit(t testing.TB, limit time.Duration) (check func(operation string)) {
 	return func(operation string) {
 		t.Helper()
 		got := used()
+		t.Logf("%s used %v of CPU time", operation, got)
 		if got <= limit {
 			return
 		}

@@ -134,7 +134,7 @@ func (c *cluster) play(cmd *exec.Cmd, binary func(pid int) string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	health := exec.Command(binary(up.Pid()), "health")
+	health := exec.Command(binary(up.Pid()), "health", "--timeout", "1m")
 	for _, n := range c.Nodes {
 		health.Args = append(health.Args, "--endpoint", n.URL())
 	}
@@ -160,8 +160,7 @@ func (c *cluster) put(id, keyspace, key, value string) {
 
 func (c *cluster) expect(id, keyspace, key, want string) {
 	c.t.Helper()
-	v, err := c.Client(id).Get(c.t.Context(), keyspace, key, client.CallOptions{})
-	if err != nil || string(v.Bytes) != want {
-		c.t.Errorf("get %s/%s: %q, %v; want %s", keyspace, key, v.Bytes, err, want)
+	if v := c.GetMerged(id, keyspace, key); string(v.Bytes) != want {
+		c.t.Errorf("get %s/%s: %q, want %s", keyspace, key, v.Bytes, want)
 	}
 }

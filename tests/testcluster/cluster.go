@@ -204,6 +204,22 @@ func (c *Cluster) client(endpoints ...string) (_ *client.Client, err error) {
 	return c.mu.clients[key], err
 }
 
+// GetMerged reads a key through a node, and retries while the response has siblings. A slow node
+// reports ready before it has compiled its resolvers, and returns siblings until then.
+func (c *Cluster) GetMerged(id, keyspace, key string) (v client.Value) {
+	c.t.Helper()
+	Eventually(c.t, fmt.Sprintf("merge %s/%s via %s", keyspace, key, id), func() (err error) {
+		if v, err = c.Client(id).Get(c.t.Context(), keyspace, key, client.CallOptions{}); err != nil {
+			c.t.Fatalf("get %s/%s via %s: %v", keyspace, key, id, err)
+		}
+		if len(v.Siblings) > 0 {
+			return fmt.Errorf("%d siblings: %s %s", len(v.Siblings), v.ResolverError, v.ResolverMessage)
+		}
+		return nil
+	})
+	return v
+}
+
 // Close kills all nodes and reports unexpected exits. It runs when the test ends, and may be
 // called earlier.
 func (c *Cluster) Close() {

@@ -24,12 +24,10 @@ func TestStopEndsWhatAStoreHasStarted(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.stop()
-	time.Sleep(50 * time.Millisecond) // a killed process ends soon, not at once
-	if err := os.Remove(written); err != nil {
-		t.Fatal(err)
-	}
-	time.Sleep(200 * time.Millisecond)
-	if _, err := os.Stat(written); err == nil {
-		t.Error("what the process had started still writes")
+	// A killed process does not exit at once. Wait until the file stops reappearing.
+	for deadline := time.Now().Add(time.Minute); os.Remove(written) == nil; time.Sleep(200 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the store's child process is still writing")
+		}
 	}
 }
