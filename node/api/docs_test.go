@@ -15,7 +15,7 @@ func TestRoutesInDocs(t *testing.T) {
 	}
 	text := strings.NewReplacer("{ks}", "{keyspace}", "…/resolver", "/v1/keyspaces/{keyspace}/resolver").Replace(string(page))
 	documented := make(map[string]bool)
-	for _, m := range regexp.MustCompile("(?m)(?:`|^### )(GET|PUT|POST|DELETE) (/[^`?\\s]*)((?:`, `[a-z]+`)*)").FindAllStringSubmatch(text, -1) {
+	for _, m := range regexp.MustCompile("(?m)(?:`|^### )(GET|PUT|POST|PATCH|DELETE) (/[^`?\\s]*)((?:`, `[a-z]+`)*)").FindAllStringSubmatch(text, -1) {
 		documented[m[1]+" "+m[2]] = true
 		for _, last := range regexp.MustCompile("[a-z]+").FindAllString(m[3], -1) { // `POST /v1/cluster/join`, `leave`
 			documented[m[1]+" "+m[2][:strings.LastIndex(m[2], "/")+1]+last] = true

@@ -52,9 +52,9 @@ func TestRoutes(t *testing.T) {
 	h.do(t, "POST", "/v1/cluster/join/n4", "{}").problem(t, 404, "not_found")
 	h.do(t, "PUT", "/v1/debug/cut", "{}").problem(t, 404, "not_found")
 	for target, allow := range map[string]string{
-		"/v1/kv/ks/k": "GET, HEAD, PUT, DELETE", "/v1/kv/ks": "GET, HEAD, POST", "/healthz": "GET, HEAD", "/v1/keyspaces/ks/resolver/try": "POST",
+		"/v1/kv/ks/k": "GET, HEAD, PUT, DELETE, POST, PATCH", "/v1/kv/ks": "GET, HEAD, POST", "/healthz": "GET, HEAD", "/v1/keyspaces/ks/resolver/try": "POST",
 	} {
-		for _, method := range []string{"PATCH", "TRACE", "BREW"} {
+		for _, method := range []string{"LOCK", "TRACE", "BREW"} {
 			a := h.do(t, method, target, "")
 			a.problem(t, 405, "method_not_allowed")
 			if a.Header.Get("Allow") != allow {

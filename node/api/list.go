@@ -29,7 +29,7 @@ func describeKey(e coordinator.ListEntry) schema.ListedMeta {
 	v := e.Answer.Newest()
 	return schema.ListedMeta{
 		ListedKey: listed(e.Key), Size: e.Size, ContentType: shownType(v.ContentType), Time: timeOf(v.TimeMs),
-		Count: count(*e.Answer), Merged: e.Answer.Merged,
+		Count: count(*e.Answer), Merged: e.Answer.Merged, Inexact: e.Answer.Inexact,
 	}
 }
 
@@ -54,6 +54,7 @@ func (s *Server) listKeys(c *call) error {
 		if e.Answer != nil {
 			v := show(*e.Answer)
 			k.Answer = &v
+			c.private = c.private || e.Answer.Private
 			size += sizeOf(v)
 		}
 		out.Keys = append(out.Keys, k)

@@ -14,7 +14,7 @@ import (
 	"dynamo/node/schema"
 )
 
-// retryAfterSeconds is what clients are told to wait when the node is overloaded or not ready.
+// retryAfterSeconds is the Retry-After header of temporary refusals.
 const retryAfterSeconds = "1"
 
 // statusError is a failure whose status is not that of its code.
@@ -42,7 +42,7 @@ func statusOf(c problem.Code) int {
 		return fasthttp.StatusNotFound
 	case problem.MethodNotAllowed:
 		return fasthttp.StatusMethodNotAllowed
-	case problem.Conflict, problem.TooManySiblings:
+	case problem.Conflict, problem.TooManySiblings, problem.StaleContext:
 		return fasthttp.StatusConflict
 	case problem.PreconditionFailed:
 		return fasthttp.StatusPreconditionFailed
@@ -50,9 +50,9 @@ func statusOf(c problem.Code) int {
 		return fasthttp.StatusRequestEntityTooLarge
 	case problem.UnsupportedMedia:
 		return fasthttp.StatusUnsupportedMediaType
-	case problem.ResolverInvalid, problem.ResolverUnlawful:
+	case problem.ResolverInvalid, problem.ResolverUnlawful, problem.OperationRefused:
 		return fasthttp.StatusUnprocessableEntity
-	case problem.Overloaded, problem.QuorumUnmet, problem.NotReady:
+	case problem.Overloaded, problem.QuorumUnmet, problem.NotReady, problem.HistoryUnreachable:
 		return fasthttp.StatusServiceUnavailable
 	case problem.DiskFull:
 		return fasthttp.StatusInsufficientStorage
@@ -110,7 +110,8 @@ func failure(err error, isWrite bool) problem.Error {
 func answerProblem(r *fasthttp.Response, p schema.Problem) {
 	r.SetStatusCode(p.Status)
 	r.Header.SetContentType("application/problem+json")
-	if p.Code == string(problem.Overloaded) || p.Code == string(problem.NotReady) {
+	switch problem.Code(p.Code) {
+	case problem.Overloaded, problem.NotReady, problem.HistoryUnreachable:
 		r.Header.Set("Retry-After", retryAfterSeconds)
 	}
 	r.SetBodyRaw(problemBytes(p))

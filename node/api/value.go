@@ -4,8 +4,6 @@ import (
 	"net/textproto"
 	"time"
 
-	"github.com/valyala/fasthttp"
-
 	"dynamo/node/api/httptext"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
@@ -54,7 +52,7 @@ const maxTimeMs = 253402300799999
 func timeOf(ms uint64) time.Time { return time.UnixMilli(int64(min(ms, maxTimeMs))).UTC() }
 
 func show(a coordinator.Answer) schema.Answer {
-	s := schema.Answer{Context: a.Token}
+	s := schema.Answer{Context: a.Token, Inexact: a.Inexact}
 	if !a.Found() {
 		return s
 	}
@@ -81,25 +79,20 @@ func sizeOf(s schema.Answer) int {
 	return n
 }
 
-// httpDate is the time of a write as a header has it: not after the response, whatever the clock of the node was that took the write.
-func (c *call) httpDate(ms uint64) string {
-	t := timeOf(ms)
-	if now := c.s.o.Now(); t.After(now) {
-		t = now
-	}
-	return string(fasthttp.AppendHTTPDate(nil, t.UTC()))
-}
-
-// value is that of a PUT: the body, and what the headers say of it.
+// value returns the body of a write with its content type.
 func (c *call) value() (causal.Value, error) {
 	v := causal.Value{Bytes: c.body, ContentType: string(c.header.ContentType())}
 	if v.ContentType == "" {
 		v.ContentType = defaultContentType
 	}
-	if !httptext.IsContentType(v.ContentType) {
-		return v, badRequest("Content-Type is longer than %d bytes or not printable ASCII", httptext.MaxContentTypeBytes)
+	return v, checkContentType("Content-Type", v.ContentType)
+}
+
+func checkContentType(field, contentType string) error {
+	if !httptext.IsContentType(contentType) {
+		return badRequest("%s is longer than %d bytes or not printable ASCII", field, httptext.MaxContentTypeBytes)
 	}
-	return v, nil
+	return nil
 }
 
 // answerValue shows a lone value.

@@ -11,9 +11,6 @@ import (
 // onVirtualTime runs test against a server on virtual time. connect opens an in-memory connection.
 func onVirtualTime(t *testing.T, change func(*Options), test func(t *testing.T, h *house, connect func() *wire)) {
 	t.Helper()
-	// The first response of the process starts a permanent goroutine in fasthttp, which must not
-	// belong to the bubble.
-	start(t).do(t, "GET", "/healthz", "").want(t, 200)
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // fasthttp's worker pool exits after a sleep
 		var network memnet.Network

@@ -33,6 +33,8 @@ type Answer struct {
 	Siblings        []Sibling `json:"siblings,omitempty"`
 	ResolverError   string    `json:"resolver_error,omitempty"`
 	ResolverMessage string    `json:"resolver_message,omitempty"`
+	// Inexact is the reason for a merge without an ancestor: no-context, concurrent-delete or legacy.
+	Inexact string `json:"inexact,omitempty"`
 }
 
 // ListedKey is one key of a listing; exactly one of Key and KeyBase64 is set.
@@ -50,6 +52,7 @@ type ListedMeta struct {
 	Time        time.Time `json:"time"`
 	Count       int       `json:"sibling_count"`
 	Merged      string    `json:"merged,omitempty"`
+	Inexact     string    `json:"inexact,omitempty"`
 }
 
 // KeyList is one page of a listing: of ListedKey, or of ListedMeta with meta=true.
@@ -85,6 +88,17 @@ type BatchLine struct {
 	Value       *[]byte `json:"value_base64"`
 	ContentType string  `json:"content_type"`
 	Context     string  `json:"context"`
+	// IdempotencyKey is omitted if empty, because nodes before 0.3 reject unknown fields.
+	IdempotencyKey string `json:"idempotency_key,omitempty"`
+}
+
+// Change is an operation of type application/vnd.dynamo.change+json. It merges the change from
+// Base to Value into the key's current value.
+type Change struct {
+	// Base is nil if the client started without a value.
+	Base        *[]byte `json:"base_base64,omitempty"`
+	Value       *[]byte `json:"value_base64"`
+	ContentType string  `json:"content_type,omitempty"`
 }
 
 // BatchResult is what one operation of a batch came to.

@@ -30,3 +30,24 @@ func HeaderText(s string, most int) string {
 	}
 	return b.String()
 }
+
+// Unquote decodes a structured field string (RFC 9651, section 3.3.3). Text that does not start
+// with a quote is returned unchanged.
+func Unquote(s string) (text string, ok bool) {
+	if !strings.HasPrefix(s, `"`) {
+		return s, true
+	}
+	var b strings.Builder
+	for i := 1; i < len(s); i++ {
+		switch s[i] {
+		case '"':
+			return b.String(), i == len(s)-1
+		case '\\':
+			if i++; i == len(s) || (s[i] != '"' && s[i] != '\\') {
+				return "", false
+			}
+		}
+		b.WriteByte(s[i])
+	}
+	return "", false
+}

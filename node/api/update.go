@@ -1,0 +1,126 @@
+package api
+
+import (
+	"strings"
+
+	"dynamo/node/api/httptext"
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+)
+
+// Media types of operations.
+const (
+	mediaMergePatch = "application/merge-patch+json"
+	mediaJSONPatch  = "application/json-patch+json"
+	mediaChange     = "application/vnd.dynamo.change+json"
+)
+
+// maxClientNameBytes limits NAME in an operation's idempotency key of the form NAME/NUMBER.
+const maxClientNameBytes = 64
+
+// checkOperationType rejects unsupported patch formats. The resolver interprets all other types.
+func checkOperationType(method, media string) error {
+	switch {
+	case media == mediaJSONPatch:
+		return unsupported("JSON Patch is not supported, because array positions lose their meaning in a merge; use %s", mediaMergePatch)
+	case method == patch && media != mediaMergePatch:
+		return unsupported("PATCH requires Content-Type: %s, not %q; send other operations with POST", mediaMergePatch, media)
+	}
+	return nil
+}
+
+// operationLimit returns the maximum size of an operation's body.
+func operationLimit(media string, maxValueBytes int) int {
+	if media == mediaChange {
+		// Two values take 8/3 of their size in base64. The rest is room for JSON escapes.
+		return 3*maxValueBytes + coordinator.MaxOperationBytes
+	}
+	return coordinator.MaxOperationBytes
+}
+
+// makeOperation turns r, whose Value is the body of a request or batch line, into an operation.
+func (c *call) makeOperation(r *coordinator.WriteRequest) error {
+	ks, err := c.s.o.Keyspaces.Keyspace(r.Keyspace)
+	if err != nil {
+		return err
+	}
+	media := httptext.MediaType(r.Value.ContentType)
+	if err := checkOperationType(c.endpoint.method, media); err != nil {
+		return err
+	}
+	if limit := operationLimit(media, ks.MaxValueBytes); len(r.Value.Bytes) > limit {
+		return tooLarge(limit)
+	}
+	if err := checkClientName(r.IdempotencyKey); err != nil {
+		return err
+	}
+	r.Operation = true
+	switch media {
+	case mediaMergePatch:
+		r.Value.ContentType = media // lets modules compare it byte by byte
+	case mediaChange:
+		r.Base, r.Value, err = decodeChange(r.Value.Bytes, ks.MaxValueBytes)
+	}
+	return err
+}
+
+// decodeChange parses a change document.
+func decodeChange(body []byte, maxValueBytes int) (base *causal.Value, value causal.Value, err error) {
+	var doc schema.Change
+	if err := decodeJSON(body, &doc); err != nil {
+		return nil, value, err
+	}
+	if doc.Value == nil {
+		return nil, value, badRequest("a change document requires value_base64")
+	}
+	if err := checkContentType("content_type", doc.ContentType); err != nil {
+		return nil, value, err
+	}
+	value = causal.Value{Bytes: *doc.Value, ContentType: shownType(doc.ContentType)}
+	base = &causal.Value{Deleted: true}
+	if doc.Base != nil {
+		base = &causal.Value{Bytes: *doc.Base, ContentType: value.ContentType}
+	}
+	if max(len(base.Bytes), len(value.Bytes)) > maxValueBytes {
+		detail := "the base or the value exceeds " + itoa(maxValueBytes) + " bytes (max_value_bytes)"
+		return nil, value, &problem.Error{Code: problem.TooLarge, Detail: detail}
+	}
+	return base, value, nil
+}
+
+// idempotencyKey returns the Idempotency-Key header without quotes, or "" if there is none.
+func (c *call) idempotencyKey() (string, error) {
+	lines := c.header.PeekAll(headerIdempotencyKey)
+	if len(lines) == 0 {
+		return "", nil
+	}
+	if len(lines) > 1 {
+		return "", badRequest("%s is given more than once", headerIdempotencyKey)
+	}
+	key, ok := httptext.Unquote(strings.Trim(string(lines[0]), " \t"))
+	if !ok {
+		return "", badRequest("%s starts with a quote, but is not one quoted string", headerIdempotencyKey)
+	}
+	return key, checkIdempotencyKey(headerIdempotencyKey, key)
+}
+
+func checkIdempotencyKey(field, key string) error {
+	if key == "" || len(key) > coordinator.MaxIdempotencyKeyBytes || !httptext.IsPrintable(key) {
+		return badRequest("%s must be 1 to %d printable ASCII characters", field, coordinator.MaxIdempotencyKeyBytes)
+	}
+	return nil
+}
+
+// checkClientName checks the length of NAME if key has the form NAME/NUMBER.
+func checkClientName(key string) error {
+	slash := strings.LastIndexByte(key, '/')
+	if number := key[slash+1:]; slash < 0 || number == "" || strings.Trim(number, "0123456789") != "" {
+		return nil
+	}
+	if slash == 0 || slash > maxClientNameBytes {
+		return badRequest("NAME in an idempotency key NAME/NUMBER must be 1 to %d characters", maxClientNameBytes)
+	}
+	return nil
+}
