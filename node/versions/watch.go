@@ -83,7 +83,7 @@ func (l *Laws) watchLaw(ctx context.Context, v *cluster.View, ks cluster.Keyspac
 func (l *Laws) checkConflicts(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, conflicts []conflicted) laws.Report {
 	out := laws.Report{Outcome: laws.Untested}
 	for _, c := range conflicts {
-		o := laws.Options{Budget: watchBudget / watchKeys, Rounds: watchRounds, Seed: l.s.Draw(1 << 63), Verbatim: true, ContentTypes: c.types}
+		o := laws.Options{Budget: watchBudget / watchKeys, Rounds: watchRounds, Seed: l.s.Draw(1 << 63), Verbatim: true, Quick: true, ContentTypes: c.types}
 		if l.s.Rounds > 0 {
 			o.Rounds = l.s.Rounds
 		}

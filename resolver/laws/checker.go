@@ -54,6 +54,12 @@ type checker struct {
 // same, and take as long.
 func (c *checker) hopeless(n int) bool { return n >= c.plain && c.merges > 0 && c.spent == c.merges }
 
+// timedOut reports whether the search budget is used up, and if so marks the report incomplete.
+func (c *checker) timedOut() bool {
+	c.report.cutShort = c.searching.Err() != nil
+	return c.report.cutShort
+}
+
 type merged struct {
 	value value
 	err   error
@@ -98,14 +104,14 @@ var errUnasked = errors.New("laws: a delete, which the module is never shown")
 
 // asked are the values that the store would show the module: of several deletes the newest. A module that is
 // never shown deletes cannot be asked about one at all.
-func (c *checker) asked(values []value) ([]value, error) {
+func (c *checker) asked(values []value, threeWay bool) ([]value, error) {
 	var out []value
 	at := -1
 	for _, v := range values {
 		switch {
 		case !v.deleted:
 			out = append(out, v)
-		case !c.o.Deletes:
+		case !c.o.Deletes && (!threeWay || !c.o.mergesDeletes()):
 			return nil, errUnasked
 		case at < 0:
 			at = len(out)
@@ -118,9 +124,9 @@ func (c *checker) asked(values []value) ([]value, error) {
 }
 
 // run merges values in the order given. As in the store, the result is as new as the newest of them, or as
-// the one that was selected.
+// the one that was selected. A deleted ancestor means that the key had no value.
 func (c *checker) run(ancestor *value, values []value) (value, error) {
-	values, err := c.asked(values)
+	values, err := c.asked(values, ancestor != nil)
 	if err != nil {
 		return value{}, err
 	}
@@ -128,7 +134,10 @@ func (c *checker) run(ancestor *value, values []value) (value, error) {
 		return values[0], nil // deletes alone are a delete, without a call
 	}
 	var in []resolver.Sibling
-	if ancestor != nil {
+	merge := c.merge
+	if ancestor != nil && ancestor.deleted {
+		merge = c.o.MergeNew
+	} else if ancestor != nil {
 		in = append(in, resolver.Sibling{Value: bytes.Clone(ancestor.bytes), ContentType: ancestor.ctype, TimeMs: ancestor.timeMs, Ancestor: true})
 	}
 	first := len(in)
@@ -136,7 +145,7 @@ func (c *checker) run(ancestor *value, values []value) (value, error) {
 	for _, v := range values {
 		in = append(in, resolver.Sibling{Value: bytes.Clone(v.bytes), ContentType: v.ctype, TimeMs: v.timeMs, Deleted: v.deleted})
 	}
-	resp, err := c.merge(c.ctx, in)
+	resp, err := merge(c.ctx, in)
 	c.merges++
 	if code := resolver.CodeOf(err); code == resolver.CodeFuel || code == resolver.CodeTimeout {
 		c.spent++
@@ -145,13 +154,24 @@ func (c *checker) run(ancestor *value, values []value) (value, error) {
 	case err != nil:
 		return value{}, fmt.Errorf("merge: %w", err)
 	case resp.Status == resolver.StatusValue:
-		return value{bytes: append([]byte{}, resp.Payload...), ctype: cmp.Or(resp.ContentType, newest.ctype), timeMs: newest.timeMs}, nil
+		return value{bytes: append([]byte{}, resp.Payload...), ctype: cmp.Or(resp.ContentType, newestContentType(values)), timeMs: newest.timeMs}, nil
 	case resp.Status == resolver.StatusDeleted:
 		return value{deleted: true, timeMs: newest.timeMs}, nil
 	case resp.Status == resolver.StatusSelect && resp.Index >= first && resp.Index < len(in):
 		return values[resp.Index-first], nil
 	}
 	return value{}, fmt.Errorf("merge: answered with status %d", resp.Status)
+}
+
+// newestContentType returns the content type of the newest value. Deletes do not count.
+func newestContentType(values []value) string {
+	newest := value{deleted: true}
+	for _, v := range values {
+		if !v.deleted && (newest.deleted || v.timeMs > newest.timeMs) {
+			newest = v
+		}
+	}
+	return newest.ctype
 }
 
 // once is run, once for equal values in a round.
@@ -246,6 +266,13 @@ func (c *checker) judgeOneSided(inputs []value, ancestor *value) *finding {
 		}
 		c.count(t)
 		if again := t; !t.l.equal(t.r) && c.unequal(&again) {
+			// A nondeterministic merge fails this test too. Report the actual cause.
+			c.done = nil
+			ab := f(leaf(0), leaf(1))
+			random := finding{equation: equation{ab, ab}, inputs: []value{v, *ancestor}, ancestor: ancestor, unrepeated: true}
+			if c.unsteady(&random, repeats) {
+				return &random
+			}
 			return &again
 		}
 	}
@@ -274,7 +301,7 @@ func (c *checker) round(n int) *finding {
 		return nil
 	}
 	switch {
-	case n%4 == 1:
+	case n%4 == 1 && !c.o.ignoresAncestor():
 		t.ancestor = new(c.pool[c.rng.IntN(len(c.pool))])
 		t.inputs = t.inputs[:2]
 	case n%4 == 2 && c.o.Deletes:
@@ -301,6 +328,9 @@ func (c *checker) round(n int) *finding {
 	if t.ancestor != nil {
 		if broken := c.judgeOneSided(t.inputs, t.ancestor); broken != nil {
 			return broken
+		}
+		if n < c.real && c.report.Laws[OneSided] > 0 {
+			c.probeThreeWay(t.inputs[0], t.inputs[1])
 		}
 	}
 	whole := equations(len(t.inputs))[0].right

@@ -28,6 +28,11 @@ type Equation struct {
 	// outputs, empty if they do.
 	InputTypes  []string `json:"input_types,omitempty"`
 	OutputTypes []string `json:"output_types,omitempty"`
+	// Operations are named p and q. For the law InTurn, Inputs are their results on Ancestor, which
+	// is nil if the key had no value, and Outputs are the merge and the result of p followed by q.
+	Operations [][]byte `json:"operations_base64,omitempty"`
+	// OtherOrder is the result of q followed by p; nil is a deletion.
+	OtherOrder []byte `json:"other_order_base64,omitzero"`
 }
 
 // Violation is a law that does not hold, with a counterexample that was seen twice. If it is that of
@@ -123,15 +128,22 @@ func (e Equation) tied() bool {
 
 // collect keeps an equation as evidence while there is room, a share for every law.
 func (c *checker) collect(law string, t finding) {
-	if c.report.Laws[law] > max(1, c.o.Evidence/4) || len(c.report.Evidence) >= c.o.Evidence {
-		return
+	limit := c.o.Evidence
+	if len(c.o.Operations) > 0 {
+		limit -= min(raceEvidence, limit/4) // operations are tested last
 	}
-	e := t.equationOf(law)
-	size := len(e.Ancestor) + len(e.Outputs[0]) + len(e.Outputs[1])
-	for _, in := range e.Inputs {
+	if c.report.Laws[law] <= max(1, c.o.Evidence/4) {
+		c.addEvidence(t.equationOf(law), limit)
+	}
+}
+
+// addEvidence adds e to the report unless that would exceed limit equations or maxEvidenceBytes.
+func (c *checker) addEvidence(e Equation, limit int) {
+	size := len(e.Ancestor) + len(e.Outputs[0]) + len(e.Outputs[1]) + len(e.OtherOrder)
+	for _, in := range slices.Concat(e.Inputs, e.Operations) {
 		size += len(in)
 	}
-	if c.evidenceBytes+size <= maxEvidenceBytes {
+	if len(c.report.Evidence) < limit && c.evidenceBytes+size <= maxEvidenceBytes {
 		c.evidenceBytes += size
 		c.report.Evidence = append(c.report.Evidence, e)
 	}
@@ -155,10 +167,16 @@ func loss(law string) string {
 
 // String tells a person in a line what is wrong.
 func (v Violation) String() string {
+	if v.isRace() {
+		return InTurn + ": starting from " + v.raceSummary()
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s does not hold: ", v.Law, v.Text)
 	for i := range v.Inputs {
 		fmt.Fprintf(&b, "%c = %s, ", 'a'+i, v.input(i))
+	}
+	for i, op := range v.Operations {
+		fmt.Fprintf(&b, "%c = %s, ", 'p'+i, excerpt(op, `""`))
 	}
 	if v.Ancestor != nil {
 		fmt.Fprintf(&b, "ancestor = %s, ", excerpt(v.Ancestor, ""))
@@ -176,6 +194,9 @@ func (v Violation) String() string {
 
 // Explain tells a person the same in several lines, and how data would be lost.
 func (v Violation) Explain() string {
+	if v.isRace() {
+		return v.explainRace()
+	}
 	var b strings.Builder
 	if v.Invented {
 		b.WriteString("on invented siblings, ")

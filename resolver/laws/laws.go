@@ -1,6 +1,6 @@
 // Package laws tests whether a resolver is fit to merge siblings: deterministic, commutative,
-// associative, idempotent and canonical, in bytes. It is a test on samples and mutations of them, not a
-// proof.
+// associative, idempotent and canonical, in bytes. It also tests that an update function agrees with
+// the merge. It is a test on samples and mutations of them, not a proof.
 //
 // It has three outcomes and leans towards saying nothing: what a module refuses, or fails on, is
 // inconclusive and never a violation; a violation is reproduced before it is reported; and a check that
@@ -50,13 +50,24 @@ const (
 	// OneSided is broken by a merge with an ancestor that undoes what one side alone has changed. A module that makes
 	// the same without the ancestor keeps it: the store calls it for siblings that both have changed.
 	OneSided = "one-sided"
+	// InTurn requires that merging the results of two concurrent operations gives the same value
+	// as running one after the other, in either order.
+	InTurn = "in turn"
 )
+
+// missedOperations is the entry in Report.Missed for an update function without sample operations.
+const missedOperations = InTurn + " (the module has an update function but no sample operations)"
+
+const jsonType = "application/json"
 
 // CanOccur is the question to the author of a module that breaks a law on invented siblings alone.
 const CanOccur = "Can siblings like these occur? If so, mend the module; if not, repeat with check=samples"
 
 // Merge runs the module on siblings, from its initial state. The ancestor, if any, comes first.
 type Merge func(ctx context.Context, siblings []resolver.Sibling) (resolver.Response, error)
+
+// Update runs the module's update function. The check leaves the keyspace and key of req empty.
+type Update func(ctx context.Context, req resolver.UpdateRequest) (resolver.Response, error)
 
 // Defaults of the options.
 const (
@@ -81,6 +92,16 @@ type Options struct {
 	ContentTypes []string
 	// Deletes says that the module wants to see concurrent deletes, so they are among the inputs.
 	Deletes bool
+	// Features are those of the module. CheckModule sets them, as well as Update and MergeNew.
+	Features resolver.Features
+	// Update is the module's update function, or nil if it has none.
+	Update Update
+	// MergeNew merges two first values of a key (resolver.Request.New) [the merge function].
+	MergeNew Merge
+	// Operations are the samples for Update. CheckModule adds those of the module.
+	Operations []Operation
+	// Quick skips the tests of operations and of deletes in three-way merges.
+	Quick bool
 	// Evidence bounds the equations that the report lists [32]; the values in them have 64 KiB at the most.
 	Evidence int
 	// Progress, if not nil, is called after each round, by the goroutine of the check.
@@ -124,6 +145,12 @@ type Report struct {
 	rounds, done int
 	// wantsDeletes says that merges with a delete had to be tested, too.
 	wantsDeletes bool
+	// hasUpdate is set if the law InTurn applies, hasOperations if there were samples for it.
+	hasUpdate, hasOperations bool
+	// cutShort is set if the budget ran out in the tests that follow the rounds.
+	cutShort bool
+	// changesKept and changesUndone count the results of probeThreeWay.
+	changesKept, changesUndone int
 }
 
 // Check tests the laws on samples, of which the first 256 different ones count. It returns early only
@@ -131,9 +158,8 @@ type Report struct {
 // Equal arguments test equal merges, as far as the time allows. Samples and reports are not copied.
 func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report {
 	o = o.withDefaults()
-	pool := distinct(samples, o.ContentTypes)
-	if len(pool) < 2 {
-		return Report{Outcome: Untested, Samples: len(pool)}
+	if o.MergeNew == nil {
+		o.MergeNew = merge
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Budget)
 	defer cancel()
@@ -141,7 +167,19 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	defer enough()
 	c := &checker{
 		ctx: ctx, searching: searching, merge: merge, o: o, rng: rand.New(rand.NewPCG(max(o.Seed, 1), 0)),
-		pool: pool, samples: len(pool), plain: min(2*len(pool), (o.Rounds+1)/2), real: (o.Rounds + 1) / 2, report: Report{Laws: make(map[string]int), Samples: len(pool), wantsDeletes: o.Deletes},
+		pool: distinct(samples, o.ContentTypes), real: (o.Rounds + 1) / 2,
+	}
+	if len(c.pool) < 2 {
+		c.pool = c.withCreatedValues(c.pool)
+	}
+	if c.samples = len(c.pool); c.samples < 2 {
+		return Report{Outcome: Untested, Samples: c.samples}
+	}
+	c.plain = min(2*c.samples, c.real)
+	threeWayDeletes := o.mergesDeletes() && !o.ignoresAncestor() && !o.Quick
+	c.report = Report{
+		Laws: make(map[string]int), Samples: c.samples, wantsDeletes: o.Deletes || threeWayDeletes,
+		hasUpdate: o.Update != nil, hasOperations: len(o.Operations) > 0,
 	}
 	if o.Verbatim {
 		c.real = o.Rounds
@@ -163,6 +201,16 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	if !o.Verbatim && broken == nil {
 		c.report.rounds = o.Rounds
 	}
+	c.done = nil
+	if c.report.Violation == nil && c.report.Tested > 0 && threeWayDeletes {
+		c.report.Violation = c.checkThreeWayDeletes()
+	}
+	if c.report.Violation == nil && c.report.Tested > 0 {
+		c.report.Violation = c.checkOperations()
+	}
+	if c.report.Violation != nil {
+		c.report.Question = nil
+	}
 	c.report.judge()
 	return c.report
 }
@@ -173,6 +221,9 @@ func (r Report) And(s Report) Report {
 	r.Samples, r.Deletes, r.Ancestors = r.Samples+s.Samples, r.Deletes+s.Deletes, r.Ancestors+s.Ancestors
 	r.Refusal = cmp.Or(r.Refusal, s.Refusal)
 	r.wantsDeletes = r.wantsDeletes || s.wantsDeletes
+	r.hasUpdate, r.hasOperations = r.hasUpdate || s.hasUpdate, r.hasOperations || s.hasOperations
+	r.cutShort = r.cutShort || s.cutShort
+	r.changesKept, r.changesUndone = r.changesKept+s.changesKept, r.changesUndone+s.changesUndone
 	r.rounds, r.done = r.rounds+s.rounds, r.done+s.done
 	r.Violation, r.Question = cmp.Or(r.Violation, s.Violation), cmp.Or(r.Question, s.Question)
 	r.Evidence = append(slices.Clone(r.Evidence), s.Evidence...)
@@ -187,26 +238,53 @@ func (r Report) And(s Report) Report {
 	return r
 }
 
-// ThreeWay reports whether the laws for merges with an ancestor were tested and hold.
-func (r Report) ThreeWay() bool {
-	return r.Violation == nil && r.Outcome != Untested && r.Ancestors > 0 && r.Laws[OneSided] > 0
+// OnlyOperationsUntested reports whether InTurn is the only law that could not be tested.
+func (r Report) OnlyOperationsUntested() bool {
+	return len(r.Missed) == 1 && (r.Missed[0] == InTurn || r.Missed[0] == missedOperations)
 }
 
 // CheckModule is Check of a compiled module, on behalf of a key of a keyspace whose values have at most
 // maxValueBytes. Without a key the module is told that it is "law-check".
 func CheckModule(ctx context.Context, m *resolver.Module, keyspace string, key []byte, maxValueBytes int, samples [][]byte, o Options) Report {
-	o.Deletes = m.WantsDeleted()
+	o.Deletes, o.Features = m.WantsDeleted(), m.Description().Features
 	if len(key) == 0 {
 		key = []byte("law-check")
 	}
-	merge := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
-		resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: keyspace, Key: key, Siblings: in}, maxValueBytes)
+	merge := func(isNew bool) Merge {
+		return func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
+			resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: keyspace, Key: key, Siblings: in, New: isNew}, maxValueBytes)
+			return resp, err
+		}
+	}
+	o.MergeNew, o.Update = merge(true), nil
+	if !m.HasUpdate() {
+		return Check(ctx, merge(false), samples, o)
+	}
+	o.Update = func(ctx context.Context, req resolver.UpdateRequest) (resolver.Response, error) {
+		req.Keyspace, req.Key = keyspace, key
+		resp, _, err := m.Update(ctx, req, maxValueBytes)
 		return resp, err
 	}
-	return Check(ctx, merge, samples, o)
+	own, err := OperationsOf(m)
+	o.Operations = slices.Concat(o.Operations, own)
+	r := Check(ctx, merge(false), samples, o)
+	if err != nil {
+		r.Refusal = err.Error()
+	}
+	return r
+}
+
+func (o Options) ignoresAncestor() bool { return o.Features&resolver.FeatureIgnoresAncestor != 0 }
+
+func (o Options) mergesDeletes() bool {
+	return o.Deletes || o.Features&resolver.FeatureMergesDeletes != 0
 }
 
 func (o Options) withDefaults() Options {
+	if o.Quick || o.Update == nil {
+		o.Update, o.Operations = nil, nil
+	}
+	o.Operations = o.Operations[:min(len(o.Operations), maxSamples)]
 	if o.Budget == 0 {
 		o.Budget = DefaultBudget
 	}
@@ -241,8 +319,15 @@ func (r *Report) judge() {
 		r.Missed = append(r.Missed, "merges with a delete")
 	}
 	r.Missed = append(r.Missed, missed...)
+	if r.hasUpdate && !r.hasOperations {
+		r.Missed = append(r.Missed, missedOperations)
+	} else if r.hasUpdate && r.Laws[InTurn] == 0 {
+		r.Missed = append(r.Missed, InTurn)
+	}
 	if r.done < r.rounds {
 		r.Missed = append(r.Missed, fmt.Sprintf("%d of %d rounds, as the time was over", r.rounds-r.done, r.rounds))
+	} else if r.cutShort {
+		r.Missed = append(r.Missed, "some deletes or operations, because the check timed out")
 	}
 	if r.Outcome = Lawful; len(r.Missed) > 0 || r.Question != nil {
 		r.Outcome = Inconclusive
@@ -307,7 +392,7 @@ func written(b []byte) value {
 	_, _ = h.Write(b) // never fails
 	ctype := "application/octet-stream"
 	if json.Valid(b) {
-		ctype = "application/json"
+		ctype = jsonType
 	}
 	return value{bytes: append([]byte{}, b...), ctype: ctype, timeMs: 1 + uint64(h.Sum32())}
 }

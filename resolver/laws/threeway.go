@@ -1,0 +1,73 @@
+package laws
+
+// ThreeWay reports whether the laws for merges with an ancestor were tested and hold. It is false
+// for a module that disregards the ancestor, whether it declares so or not: such a module may be
+// lawful, but it undoes changes that only one side made.
+func (r Report) ThreeWay() bool {
+	return r.Violation == nil && r.Outcome != Untested && r.changesKept > 0 && r.changesUndone == 0
+}
+
+// probeThreeWay records whether a one-sided change from x to y survives a merge, and one from y to
+// x. A module that disregards the ancestor has the same result for both, so it fails one of them.
+func (c *checker) probeThreeWay(x, y value) {
+	for _, change := range [][2]value{{x, y}, {y, x}} {
+		from, to := change[0], change[1]
+		got, err := c.run(&from, []value{to, from})
+		if err != nil {
+			return
+		}
+		if got.sameBytes(to) || sameJSON(got.bytes, to.bytes) {
+			continue
+		}
+		normalized, err := c.run(nil, []value{to, to})
+		if err != nil {
+			return
+		}
+		if !got.sameBytes(normalized) {
+			c.report.changesUndone++
+			return
+		}
+	}
+	c.report.changesKept++
+}
+
+// checkThreeWayDeletes tests merges of a value and a delete with an ancestor.
+func (c *checker) checkThreeWayDeletes() *Violation {
+	ab, ba := f(leaf(0), leaf(1)), f(leaf(1), leaf(0))
+	for n := range min(c.samples*(c.samples-1), (c.o.Rounds+3)/4) {
+		if c.timedOut() {
+			return nil
+		}
+		ancestor, v := c.pool[n%c.samples], c.pool[(n+1+n/c.samples)%c.samples]
+		// The delete is older than the value, as old, and newer, in rotation.
+		deleted := value{deleted: true, timeMs: v.timeMs - 1 + uint64(n%3)}
+		for _, q := range []equation{{ba, ab}, {ab, ab}} {
+			t := finding{equation: q, inputs: []value{v, deleted}, ancestor: &ancestor}
+			if broken := c.judge(t, c.test); broken != nil {
+				return c.shrunk(*broken).violation()
+			}
+		}
+	}
+	if c.o.Deletes || !c.report.ThreeWay() {
+		return nil // a module with dynamo_wants_deleted may let values win over deletes
+	}
+	return c.checkOneSidedDelete()
+}
+
+// checkOneSidedDelete tests that a delete has an effect if the other side changed nothing. The
+// result may be an emptied value, and a sample may be empty already, so the law is broken only if
+// every sample survives.
+func (c *checker) checkOneSidedDelete() *Violation {
+	var longest finding
+	for _, v := range c.pool[:c.samples] {
+		deleted := value{deleted: true, timeMs: v.timeMs + 1}
+		got, err := c.run(&v, []value{deleted, v})
+		if err != nil || !got.sameBytes(v) && !sameJSON(got.bytes, v.bytes) {
+			return nil
+		}
+		if len(got.bytes) >= len(longest.l.bytes) {
+			longest = finding{oneSided: true, inputs: []value{deleted}, ancestor: &v, l: got, r: deleted}
+		}
+	}
+	return longest.violation()
+}

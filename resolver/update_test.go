@@ -1,0 +1,97 @@
+package resolver
+
+import (
+	"testing"
+
+	"dynamo/resolver/frame"
+)
+
+// withExport adds an exported function to a module without imports.
+func (a asm) withExport(name string, f fn) asm {
+	a.exports = append(a.exports, exp{name, 0, len(a.f)})
+	a.f = append(a.f, f)
+	return a
+}
+
+// updateModule returns a module whose merge traps and whose update runs code, then returns resp.
+func updateModule(resp Response, code ...byte) asm {
+	b := frame.AppendResponse(nil, resp)
+	code = append(code, i64(16<<32|int64(len(b)))...)
+	return resolverModule(b, trapOp).withExport(exportUpdate, fn{params: "ii", results: "I", code: code})
+}
+
+func TestUpdate(t *testing.T) {
+	limits := DefaultLimits()
+	limits.Fuel = 100_000
+	r := newCachedRuntime(t, limits, "")
+	text, none := Sibling{Value: []byte("x"), ContentType: "text/csv"}, Sibling{Deleted: true}
+	// trapIfDirty traps if the byte at address 0 is set, and then sets it.
+	trapIfDirty := ops(opI32Const, 0, 0x2d, 0, 0, opIf, 0x40, opUnreachable, opEnd, opI32Const, 0, opI32Const, 1, 0x3a, 0, 0)
+	for name, c := range map[string]struct {
+		module      asm
+		value       Sibling
+		status      Status
+		contentType string
+		code        Code
+	}{
+		"existing value": {module: updateModule(Response{Payload: []byte("{}")}), value: text, contentType: "text/csv"},
+		"new JSON value": {module: updateModule(Response{Payload: []byte("{}")}), value: none, contentType: "application/json"},
+		"new text value": {module: updateModule(Response{Payload: []byte("x")}), value: none, contentType: "text/plain"},
+		"unchanged":      {module: updateModule(Response{Status: StatusKeep}), status: StatusKeep},
+		"deleted":        {module: updateModule(Response{Status: StatusDeleted}), status: StatusDeleted},
+		"initial state":  {module: updateModule(Response{Status: StatusKeep}, trapIfDirty...), status: StatusKeep},
+		"refused":        {module: updateModule(Response{Status: StatusError}), status: StatusError, code: CodeGuestError},
+		"select":         {module: updateModule(Response{Status: StatusSelect}), code: CodeInvalidOutput},
+		"too large":      {module: updateModule(Response{Payload: make([]byte, 11)}), code: CodeOversize},
+		"trap":           {module: updateModule(Response{}, trapOp...), code: CodeTrap},
+		"endless":        {module: updateModule(Response{}, forever...), code: CodeFuel},
+		"no export":      {module: resolverModule(nil, trapOp), code: CodeMissingExport},
+	} {
+		m := mustCompile(t, r, c.module.build())
+		var fuel [2]uint64
+		for i := range fuel {
+			got, outcome, err := m.Update(t.Context(), UpdateRequest{Value: c.value, ContentType: "text/plain"}, 10)
+			if CodeOf(err) != c.code || got.Status != c.status || got.ContentType != c.contentType {
+				t.Errorf("%s: got %+v, %v", name, got, err)
+			}
+			fuel[i] = outcome.Fuel
+		}
+		if fuel[0] != fuel[1] {
+			t.Errorf("%s: equal calls used different fuel: %d", name, fuel)
+		}
+	}
+}
+
+func TestFeatures(t *testing.T) {
+	r := newCachedRuntime(t, DefaultLimits(), "")
+	plain := func() asm { return resolverModule(nil, trapOp) }
+	declare := func(a asm, bits int64) asm { return a.withExport(exportFeatures, fn{results: "i", code: i32(bits)}) }
+	for name, c := range map[string]struct {
+		module                   asm
+		update, deletes, ignores bool
+	}{
+		"none":                      {module: plain()},
+		"update export":             {module: updateModule(Response{}), update: true},
+		"update disabled":           {module: declare(updateModule(Response{}), 0)},
+		"update bit without export": {module: declare(plain(), 1)},
+		"deletes bit":               {module: declare(plain(), 2), deletes: true},
+		"deletes export":            {module: plain().withExport(exportWantsDeleted, fn{}), deletes: true},
+		"ancestor bit":              {module: declare(plain(), 4), ignores: true},
+		"ancestor export":           {module: plain().withExport(exportIgnoresAncestor, fn{}), ignores: true},
+		"unknown bits":              {module: declare(updateModule(Response{}), -1), update: true, deletes: true, ignores: true},
+	} {
+		m := mustCompile(t, r, c.module.build())
+		if m.HasUpdate() != c.update || m.MergesDeletes() != c.deletes || m.IgnoresAncestor() != c.ignores {
+			t.Errorf("%s: features %b", name, m.Description().Features)
+		}
+	}
+	for code, a := range map[Code]asm{
+		CodeTrap:          plain().withExport(exportFeatures, fn{results: "i", code: trapOp}),
+		CodeInvalidOutput: plain().withExport(exportOperations, fn{results: "I", code: i64(-1)}),
+		CodeMissingExport: plain().withExport(exportUpdate, fn{}),
+	} {
+		if _, err := r.Load(t.Context(), a.build(), nil); CodeOf(err) != code {
+			t.Errorf("got %v, want %s", err, code)
+		}
+	}
+}
