@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -32,6 +31,9 @@ nothing ("untested": no two samples, or the module refused them all), and for an
 one: the module refused or failed on too much, or breaks a law on invented values alone. If such
 values cannot occur, repeat with --check=samples. It is a test, not a proof.
 
+An update function is tested on the module's sample operations and on the files in the subdirectory
+"operations" of --samples. Without any, the check is inconclusive.
+
   dynamo resolver check rules.yaml
   dynamo resolver check merge.js
   dynamo resolver check cart.wasm --samples carts/
@@ -51,43 +53,25 @@ values cannot occur, repeat with --check=samples. It is a test, not a proof.
 				if err != nil {
 					return err
 				}
+				operations, err := readOperations(dir)
+				if err != nil {
+					return err
+				}
 				sum := m.SHA256()
 				samples = append(samples, more...)
 				report := checkReport{
 					File: args[0], SHA256: hex.EncodeToString(sum[:]), ABI: m.Info().ABI, Size: len(m.code), Samples: len(samples),
 					Warnings: m.Info().Warnings,
 				}
-				return report.run(c, form, m, samples, laws.Options{Verbatim: check == schema.CheckSamples, Budget: time.Minute})
+				return report.run(c, form, m, samples, laws.Options{Operations: operations, Verbatim: check == schema.CheckSamples, Budget: time.Minute})
 			})
 		},
 	}
 	form.register(c)
 	o.register(c)
-	c.Flags().StringVar(&dir, "samples", "", "directory of sample values, one a file")
+	c.Flags().StringVar(&dir, "samples", "", samplesUsage)
 	c.Flags().StringVar(&check, "check", schema.CheckStrict, "strict, or samples: test on no invented values")
 	return c
-}
-
-func readSamples(dir string) ([][]byte, error) {
-	if dir == "" {
-		return nil, nil
-	}
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	var out [][]byte
-	for _, e := range entries {
-		if e.IsDir() {
-			continue
-		}
-		b, err := os.ReadFile(filepath.Join(dir, e.Name()))
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, b)
-	}
-	return out, nil
 }
 
 // checkReport is the result of an offline check.
@@ -103,6 +87,7 @@ type checkReport struct {
 	ByLaw    map[string]int  `json:"tested_by_law"`
 	Deletes  int             `json:"tested_with_deletes"`
 	Ancestor int             `json:"tested_with_ancestor"`
+	ThreeWay bool            `json:"three_way"`
 	Failed   int             `json:"failed"`
 	Unasked  int             `json:"unasked"`
 	Missed   []string        `json:"never_tested,omitempty"`
@@ -133,6 +118,7 @@ func (k checkReport) run(c *cobra.Command, form output, m offlineModule, samples
 	}
 	k.Laws, k.Tested, k.Failed, k.ByLaw = r.Outcome, r.Tested, r.Failed, r.Laws
 	k.Deletes, k.Ancestor, k.Evidence = r.Deletes, r.Ancestors, r.Evidence
+	k.ThreeWay, k.Samples = r.ThreeWay(), max(k.Samples, r.Samples) // operations may create samples
 	k.Unasked, k.Missed, k.Refusal = r.Unasked, r.Missed, r.Refusal
 	if v := r.Violation; v != nil {
 		k.Broken = &checkFailure{*v, v.Outputs[0], v.Outputs[1]}

@@ -105,6 +105,9 @@ func (s *Server) putResolver(c *call) error {
 			return badRequest("%s", err)
 		}
 		u.Module, u.Media, u.Config, u.Samples = parts.Module, parts.Media, parts.Config, parts.Samples
+		for _, p := range parts.Operations {
+			u.Operations = append(u.Operations, schema.SampleOperation(p))
+		}
 	default:
 		u.Media = httptext.MediaType(contentType)
 	}

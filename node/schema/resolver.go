@@ -25,6 +25,8 @@ type Upload struct {
 	Builtin string
 	// Samples are values for the law check, beside those of the module and of the keyspace. They are not kept.
 	Samples [][]byte
+	// Operations are sample operations for the law check, in addition to those of the module.
+	Operations []SampleOperation
 	// Check is CheckStrict, CheckSamples, CheckWarn or CheckOff.
 	Check string
 	// Retry has a module tried again that failed to compile within limits.
@@ -89,6 +91,8 @@ type ResolverCheck struct {
 	// Question is what only the author of the module knows: no law is broken on values that somebody wrote, but the one
 	// above is on invented ones.
 	Question string `json:"question,omitempty"`
+	// OperationsUntested is set if all merge laws were tested, but the update function was not.
+	OperationsUntested bool `json:"operations_untested,omitempty"`
 }
 
 // Answered is the check of an author who says that the invented values cannot occur.
@@ -96,15 +100,26 @@ func (c ResolverCheck) Answered() ResolverCheck {
 	if c.Question == "" {
 		return c
 	}
-	return ResolverCheck{
+	out := ResolverCheck{
 		Outcome: OutcomeLawful, Tested: c.Tested, Failed: c.Failed, Evidence: c.Evidence,
 		Detail: fmt.Sprintf("%d equations held on samples and stored values; invented values do not count (check=samples)", c.Tested),
 	}
+	if c.OperationsUntested {
+		out.Outcome, out.OperationsUntested = OutcomeInconclusive, true
+		out.Detail += "; the update function was not tested"
+	}
+	return out
 }
 
-// Sound says that all laws were tested, and that no value that somebody wrote breaks one. Such a version may collapse siblings.
+// Sound says that all merge laws were tested, and that no value that somebody wrote breaks one. Such a version may collapse siblings.
 func (c ResolverCheck) Sound() bool {
-	return c.Outcome == OutcomeLawful || c.Question != ""
+	return c.Outcome == OutcomeLawful || c.Question != "" || c.OperationsUntested
+}
+
+// SampleOperation is an operation on which the law check tests a resolver's update function.
+type SampleOperation struct {
+	Body        []byte
+	ContentType string
 }
 
 // ResolverCandidate is a module that was uploaded and is not active.

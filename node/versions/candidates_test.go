@@ -19,7 +19,7 @@ func TestCandidatesAreListed(t *testing.T) {
 	f := newFixture(t)
 	f.s.Certificate = func([32]byte) json.RawMessage { return nil }
 	found := schema.ResolverCheck{Outcome: "unlawful", Law: "commutative", Inputs: [][]byte{[]byte("a"), []byte("b")}, Detail: "short"}
-	f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, [][]byte) schema.ResolverCheck {
+	f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
 		return found
 	}
 	status := func() schema.ResolverStatus {
@@ -82,7 +82,7 @@ func TestCandidatesAreListed(t *testing.T) {
 func TestRefusedCandidateShowsWhy(t *testing.T) {
 	f := newFixture(t)
 	found := schema.ResolverCheck{Outcome: "untested"}
-	f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, [][]byte) schema.ResolverCheck {
+	f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
 		return found
 	}
 	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selecting(1), Check: schema.CheckStrict, Inactive: true})

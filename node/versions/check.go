@@ -15,7 +15,7 @@ import (
 )
 
 // laws runs the law check. One that was cut short says nothing, and is an error.
-func (r *Resolvers) laws(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more [][]byte) (schema.ResolverCheck, error) {
+func (r *Resolvers) laws(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) (schema.ResolverCheck, error) {
 	check := r.s.Laws(ctx, ks, m, module, more)
 	if m.Closed() {
 		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true}
@@ -61,7 +61,7 @@ func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, sampl
 	if err != nil {
 		return schema.ResolverCheck{}, resolverError(err)
 	}
-	return r.laws(ctx, ks, m, module, samples)
+	return r.laws(ctx, ks, m, module, Samples{Values: samples})
 }
 
 // regression says on which conflict of the keyspace a version fails that the active one merges; empty if on none that this

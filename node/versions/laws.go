@@ -54,19 +54,28 @@ const birthBudget = 2 * time.Second
 // liveSamples bounds how many values of the keyspace a law check takes from this node's disk.
 const liveSamples = 64
 
+// Samples are the inputs that a request adds to a law check.
+type Samples struct {
+	Values     [][]byte
+	Operations []schema.SampleOperation
+}
+
 // Check tests a resolver on the conflicts that this node holds of the keyspace, key by key and as they are, then
 // on the samples that it carries together with more of them and values of the keyspace, and on mutations of those.
-func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more [][]byte) schema.ResolverCheck {
+func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) schema.ResolverCheck {
 	samples, err := laws.SamplesOf(module, m)
 	if err != nil {
 		return schema.ResolverCheck{Outcome: string(laws.Untested), Detail: err.Error()}
 	}
-	samples = append(samples, more...)
+	samples = append(samples, more.Values...)
 	o := laws.Options{Budget: laws.DefaultBudget - watchBudget, ContentTypes: make([]string, len(samples))}
 	if !l.s.Ready() {
 		o.Budget = birthBudget
 	}
 	o.Rounds = l.s.Rounds
+	for _, op := range more.Operations {
+		o.Operations = append(o.Operations, laws.Operation(op))
+	}
 	live, types := l.liveValues(ks)
 	samples, o.ContentTypes = append(samples, live...), append(o.ContentTypes, types...)
 	r := l.checkConflicts(ctx, ks, m, l.liveConflicts(l.s.View(), ks))
@@ -92,7 +101,8 @@ func lawAnswer(r laws.Report) schema.ResolverCheck {
 			out.Detail = "neither the module nor the keyspace holds two different values to test with"
 		}
 	default:
-		if out.Detail = r.Summary(); r.Question != nil && len(r.Missed) == 0 {
+		out.OperationsUntested = r.OnlyOperationsUntested()
+		if out.Detail = r.Summary(); r.Question != nil && (len(r.Missed) == 0 || out.OperationsUntested) {
 			out.Question = laws.CanOccur
 		}
 	}

@@ -60,7 +60,7 @@ type Settings struct {
 	// BuiltinNames lists what Builtins knows; unlike the other fields it may be empty.
 	BuiltinNames []string
 	// Laws tests a module on its samples, on more of them, and on values of the keyspace.
-	Laws func(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more [][]byte) schema.ResolverCheck
+	Laws func(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) schema.ResolverCheck
 	// Conflicts returns a few keys of a keyspace that have siblings on this node.
 	Conflicts func(v *cluster.View, ks cluster.Keyspace) []conflict.Conflicted
 	// Certificate returns what the last law check of a version found, as JSON; nil for nothing.
@@ -120,7 +120,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		Check: schema.ResolverCheck{Outcome: schema.OutcomeUntested, Detail: "check=off"}, Warnings: m.Info().Warnings,
 	}
 	if u.Check != schema.CheckOff {
-		if up.Check, err = r.laws(ctx, ks, m, u.Module, u.Samples); err != nil {
+		if up.Check, err = r.laws(ctx, ks, m, u.Module, Samples{Values: u.Samples, Operations: u.Operations}); err != nil {
 			return schema.ResolverUpload{}, err
 		}
 	}

@@ -198,7 +198,7 @@ func (f *fixture) upload(t *testing.T, module []byte) error {
 // TestCheckOfAClosedModuleIsNone: a node that stops while it checks a module has not checked it.
 func TestCheckOfAClosedModuleIsNone(t *testing.T) {
 	f := newFixture(t)
-	f.s.Laws = func(ctx context.Context, _ cluster.Keyspace, m *resolver.Module, _ []byte, _ [][]byte) schema.ResolverCheck {
+	f.s.Laws = func(ctx context.Context, _ cluster.Keyspace, m *resolver.Module, _ []byte, _ Samples) schema.ResolverCheck {
 		if err := m.Close(ctx); err != nil {
 			t.Error(err)
 		}

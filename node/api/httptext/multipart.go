@@ -23,10 +23,18 @@ type Parts struct {
 	Media string
 	// Samples are values for the law check, in their order.
 	Samples [][]byte
+	// Operations are sample operations for the law check.
+	Operations []Part
+}
+
+// Part is the body of one part and its content type.
+type Part struct {
+	Body        []byte
+	ContentType string
 }
 
 // ModuleParts takes a multipart body apart: the part "module", the part "config" if there is one, and up to so many
-// parts "sample".
+// parts each of "sample" and "operation".
 func ModuleParts(contentType string, body []byte, maxSamples int) (Parts, error) {
 	_, params, err := mime.ParseMediaType(contentType)
 	if err != nil {
@@ -55,12 +63,14 @@ func ModuleParts(contentType string, body []byte, maxSamples int) (Parts, error)
 			out.Module, out.Media = content, MediaType(p.Header.Get("Content-Type"))
 		case name == "config" && out.Config == nil:
 			out.Config = content
-		case name == "sample" && len(out.Samples) == maxSamples:
-			return Parts{}, fmt.Errorf("more than %d parts named sample", maxSamples)
+		case name == "sample" && len(out.Samples) == maxSamples, name == "operation" && len(out.Operations) == maxSamples:
+			return Parts{}, fmt.Errorf("more than %d parts named %s", maxSamples, name)
 		case name == "sample":
 			out.Samples = append(out.Samples, content)
+		case name == "operation":
+			out.Operations = append(out.Operations, Part{content, p.Header.Get("Content-Type")})
 		default:
-			return Parts{}, fmt.Errorf("a part named %q: one part is to be module, another may be config, any others sample", name)
+			return Parts{}, fmt.Errorf("a part named %q: one part is to be module, another may be config, any others sample or operation", name)
 		}
 	}
 	if len(out.Module) == 0 {

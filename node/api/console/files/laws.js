@@ -9,6 +9,7 @@ export const laws = {
   associative: 'the grouping of merges must not matter',
   idempotent: 'merging again must not change the result',
   'one-sided': 'what one side alone has changed must stay',
+  'in turn': 'two concurrent operations must have the effect of one after the other',
   preserving: 'what all siblings have in common must stay as it was',
 };
 

@@ -1,0 +1,39 @@
+package main
+
+import (
+	"os"
+	"reflect"
+	"testing"
+	"testing/fstest"
+
+	"dynamo/node/api/httptext"
+)
+
+func TestUploadSendsSampleOperations(t *testing.T) {
+	dir := t.TempDir()
+	err := os.CopyFS(dir, fstest.MapFS{
+		"value.json":              {Data: []byte("0")},
+		"operations/a.json":       {Data: []byte("1")},
+		"operations/b.Patch.JSON": {Data: []byte("2")},
+		"operations/c.txt":        {Data: []byte("3")},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	body, header, err := uploadBody([]byte("module"), "", "", dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []httptext.Part{
+		{Body: []byte("1"), ContentType: "application/json"},
+		{Body: []byte("2"), ContentType: "application/merge-patch+json"},
+		{Body: []byte("3"), ContentType: "text/plain"},
+	}
+	parts, err := httptext.ModuleParts(header.Get("Content-Type"), body, 3)
+	if err != nil || len(parts.Samples) != 1 || !reflect.DeepEqual(parts.Operations, want) {
+		t.Errorf("got %q, %v", parts, err)
+	}
+	if _, err := httptext.ModuleParts(header.Get("Content-Type"), body, 2); err == nil {
+		t.Error("three operations were accepted with a limit of two")
+	}
+}
