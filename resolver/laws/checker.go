@@ -329,9 +329,6 @@ func (c *checker) round(n int) *finding {
 		if broken := c.judgeOneSided(t.inputs, t.ancestor); broken != nil {
 			return broken
 		}
-		if n < c.real && c.report.Laws[OneSided] > 0 {
-			c.probeThreeWay(t.inputs[0], t.inputs[1])
-		}
 	}
 	whole := equations(len(t.inputs))[0].right
 	t.equation = equation{whole, whole}

@@ -100,7 +100,7 @@ type Options struct {
 	MergeNew Merge
 	// Operations are the samples for Update. CheckModule adds those of the module.
 	Operations []Operation
-	// Quick skips the tests of operations and of deletes in three-way merges.
+	// Quick skips the tests of operations, of deletes in three-way merges, and for Report.ThreeWay.
 	Quick bool
 	// Evidence bounds the equations that the report lists [32]; the values in them have 64 KiB at the most.
 	Evidence int
@@ -202,6 +202,11 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 		c.report.rounds = o.Rounds
 	}
 	c.done = nil
+	if c.report.Violation == nil && c.report.Laws[OneSided] > 0 && !o.Quick {
+		for i := range min(c.samples-1, threeWayProbes) {
+			c.probeThreeWay(c.pool[i], c.pool[i+1])
+		}
+	}
 	if c.report.Violation == nil && c.report.Tested > 0 && threeWayDeletes {
 		c.report.Violation = c.checkThreeWayDeletes()
 	}

@@ -1,5 +1,8 @@
 package laws
 
+// threeWayProbes is the number of pairs of samples on which probeThreeWay runs.
+const threeWayProbes = 16
+
 // ThreeWay reports whether the laws for merges with an ancestor were tested and hold. It is false
 // for a module that disregards the ancestor, whether it declares so or not: such a module may be
 // lawful, but it undoes changes that only one side made.
