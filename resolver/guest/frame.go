@@ -68,6 +68,12 @@ func (r *reader) u64() uint64 {
 
 func (r *reader) bytes() []byte { return r.take(uint64(r.u32())) }
 
+// record returns the next record and its flags.
+func (r *reader) record() (Sibling, uint32) {
+	flags := r.u32()
+	return Sibling{Deleted: flags&flagDeleted != 0, TimeMs: r.u64(), ContentType: string(r.bytes()), Value: r.bytes()}, flags
+}
+
 // decodeRequest reads
 //
 //	request = u32 magic, u32 flags, bytes keyspace, bytes key, u32 count, count * sibling
@@ -88,8 +94,7 @@ func decodeRequest(frame []byte) (Request, error) {
 	}
 	r.Siblings = make([]Sibling, 0, count)
 	for i := range count {
-		flags := f.u32()
-		s := Sibling{Deleted: flags&flagDeleted != 0, TimeMs: f.u64(), ContentType: string(f.bytes()), Value: f.bytes()}
+		s, flags := f.record()
 		switch {
 		case flags&flagAncestor == 0:
 			r.Siblings = append(r.Siblings, s)

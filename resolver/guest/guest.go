@@ -25,6 +25,8 @@
 //	var _, _ = merge(example)
 //
 // The function has to be deterministic, so beware of the order of Go's maps.
+//
+// Package features adds operations and deletes in three-way merges.
 package guest
 
 // Sibling is one of the concurrent versions of a key.
@@ -35,7 +37,7 @@ type Sibling struct {
 	// TimeMs is when the version was written, in ms since 1970, by the writer's clock.
 	TimeMs uint64
 	// Deleted marks a concurrent delete; Value is empty then. Only modules that export a function
-	// dynamo_wants_deleted see such siblings.
+	// dynamo_wants_deleted, or set MergesDeletes in package features, see such siblings.
 	Deleted bool
 }
 
@@ -81,7 +83,7 @@ func Value(contentType string, value []byte) Result {
 // Deleted deletes the key.
 func Deleted() Result { return Result{kind: kindDeleted} }
 
-// Keep leaves the siblings as they are: readers get all of them.
+// Keep leaves the siblings as they are: readers get all of them. In an update it means unchanged.
 func Keep() Result { return Result{kind: kindKeep} }
 
 // Select takes siblings[i] as it is. An i that is no index of the request's siblings becomes an error.

@@ -1,0 +1,36 @@
+package features
+
+import (
+	"testing"
+
+	"dynamo/resolver"
+	"dynamo/resolver/frame"
+	"dynamo/resolver/guest"
+)
+
+func echo(r guest.UpdateRequest) (guest.Result, error) { return guest.Value("", r.Operation), nil }
+
+func TestBitsMatchHost(t *testing.T) {
+	for want, o := range map[resolver.Features]Options{
+		0:                               {},
+		resolver.FeatureUpdate:          {Update: echo},
+		resolver.FeatureMergesDeletes:   {MergesDeletes: true},
+		resolver.FeatureIgnoresAncestor: {IgnoresAncestor: true},
+		resolver.FeatureFieldByField:    {FieldByField: true},
+	} {
+		if Enable(o); resolver.Features(module.bits) != want {
+			t.Errorf("got %b, want %b", module.bits, want)
+		}
+	}
+}
+
+func TestUpdateAndOperations(t *testing.T) {
+	Enable(Options{Update: echo, Operations: []Operation{{Body: "+1", ContentType: "a/b"}}})
+	if want := "\x03\x00\x00\x00a/b\x02\x00\x00\x00+1"; string(module.operations) != want {
+		t.Errorf("operations %q, want %q", module.operations, want)
+	}
+	b := module.answer(frame.AppendUpdate(nil, frame.UpdateRequest{Operation: []byte("+1")}))
+	if got, err := frame.DecodeResponse(b, 1, 10); err != nil || string(got.Payload) != "+1" {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
