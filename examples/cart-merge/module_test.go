@@ -35,7 +35,7 @@ func build(t *testing.T) []byte {
 	return module
 }
 
-func read(t *testing.T, name string) []byte {
+func read(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(name)
 	if err != nil {
@@ -71,6 +71,7 @@ func TestModules(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
+		compareWithBuiltin(t, m, loadBuiltin(t, r))
 		for _, v := range vectors {
 			req := resolver.Request{Keyspace: "carts", Key: []byte("alice")}
 			for _, s := range v.siblings {

@@ -1,217 +1,124 @@
-// Package cart merges shopping carts. It knows nothing of the store: carts are JSON, and go in and come out
-// as bytes.
+// Package cart merges and updates shopping carts. It does not depend on the store: carts are JSON,
+// and go in and come out as bytes.
 package cart
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"strconv"
 	"strings"
-	"unicode/utf8"
 )
 
-// ContentType is that of a cart.
+// ContentType is the media type of a cart.
 const ContentType = "application/json"
 
-// maxQuantity is the largest quantity that every JSON reader, JavaScript's
-// included, can hold exactly.
-const maxQuantity = 1<<53 - 1
+// Empty is the encoding of a cart without items.
+const Empty = prefix + suffix
 
-// A cart maps a SKU (the shop's name for an article) to a quantity. As JSON:
+const (
+	// maxQuantity is the largest quantity that every JSON reader, including JavaScript, holds exactly.
+	maxQuantity = 1<<53 - 1
+	// maxDigits is the number of decimal digits in maxQuantity.
+	maxDigits = 16
+	// absent is the quantity of a SKU that is not in a cart.
+	absent = -1
+)
+
+// ErrAncestor is wrapped by the error of MergeFrom if the ancestor is not a cart.
+var ErrAncestor = errors.New("invalid ancestor")
+
+// A cart holds a quantity for each SKU (the shop's name for an article), sorted by SKU. As JSON:
 //
 //	{"items":{"apple":3,"pear":1}}
-type cart map[string]uint64
+type cart []item
 
-// Merge parses carts, merges them and spells the result. An error means that one is no cart.
+type item struct {
+	sku      string
+	quantity int64
+}
+
+// Merge merges carts whose common ancestor is unknown. It keeps every SKU with its largest
+// quantity. A maximum does not depend on order, grouping or repetition, as the merge laws require.
+// The drawback is that a removed item comes back if another cart still has it.
 func Merge(values [][]byte) ([]byte, error) {
-	carts := make([]cart, 0, len(values))
+	var merged cart
 	for _, v := range values {
 		c, err := parseCart(v)
 		if err != nil {
 			return nil, err
 		}
-		carts = append(carts, c)
-	}
-	return mergeCarts(carts).encode()
-}
-
-// MergeFrom merges two carts that were both made of the same one, of which they tell what has changed.
-func MergeFrom(ancestor, a, b []byte) ([]byte, error) {
-	var carts [3]cart
-	for i, v := range [][]byte{ancestor, a, b} {
-		var err error
-		if carts[i], err = parseCart(v); err != nil {
-			return nil, err
-		}
-	}
-	merged, err := mergeChanges(carts[0], carts[1], carts[2])
-	if err != nil {
-		return nil, err
+		merged = combine(merged, c, func(_ string, a, b int64) int64 { return max(a, b) })
 	}
 	return merged.encode()
 }
 
-// mergeChanges takes the side that has changed a quantity. If both have, it adds their changes up, and stops at 0. So what one side
-// has taken out stays out, but for what the other one has put in since.
-func mergeChanges(before, a, b cart) (cart, error) {
-	merged := cart{}
-	for _, c := range []cart{a, b} {
-		for sku := range c {
-			was, had := before[sku]
-			left, inA := a[sku]
-			right, inB := b[sku]
-			sum := max(left+right, was) - was
-			switch {
-			case inA == had && left == was:
-				if inB {
-					merged[sku] = right
-				}
-			case inB == had && right == was:
-				if inA {
-					merged[sku] = left
-				}
-			case sum > maxQuantity:
-				return nil, fmt.Errorf("the sum of %q is more than %d", sku, uint64(maxQuantity))
-			case inA && inB, sum > 0 && left+right > 0:
-				merged[sku] = sum
-			}
-		}
-	}
-	return merged, nil
-}
-
-// mergeCarts keeps every SKU that is in any cart, with the largest quantity
-// seen for it. Taking a maximum gives the same result in whatever order and
-// grouping the carts come, and however often, which is what a resolver must
-// promise. Its price: a removed item comes back when another cart still has it.
-// With the cart that both were made of, see mergeChanges, it does not.
-func mergeCarts(carts []cart) cart {
-	merged := cart{}
-	for _, c := range carts {
-		for sku, quantity := range c {
-			merged[sku] = max(merged[sku], quantity)
-		}
-	}
-	return merged
-}
-
-// encode writes the one and only spelling of a cart: sorted SKUs, no spaces.
-// Replicas compare bytes, so two spellings of the same cart would be two values.
-func (c cart) encode() ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(struct {
-		Items map[string]uint64 `json:"items"`
-	}{c})
+// MergeFrom merges two carts by what each has changed since their common ancestor.
+func MergeFrom(ancestor, a, b []byte) ([]byte, error) {
+	before, err := parseCart(ancestor)
 	if err != nil {
-		return nil, fmt.Errorf("encode cart: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrAncestor, err)
 	}
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
-}
-
-// parseCart reads a cart. It refuses what it does not fully understand:
-// guessing would drop data, and a failed merge loses nothing, since the store
-// then keeps all versions for the application to look at.
-func parseCart(text []byte) (cart, error) {
-	if !utf8.Valid(text) {
-		return nil, errors.New("not valid UTF-8")
-	}
-	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(text, []byte("\ufeff")))) // some editors write a byte order mark
-	d.UseNumber()
-	c := cart{}
-	if err := expect(d, json.Delim('{')); err != nil {
+	left, err := parseCart(a)
+	if err != nil {
 		return nil, err
 	}
-	if err := expect(d, "items"); err != nil {
+	right, err := parseCart(b)
+	if err != nil {
 		return nil, err
 	}
-	if err := expect(d, json.Delim('{')); err != nil {
-		return nil, err
+	return combine(left, right, func(sku string, a, b int64) int64 {
+		return mergeChanges(before.seek(sku), a, b)
+	}).encode()
+}
+
+// mergeChanges takes the side that changed a quantity. If both did, it adds up their changes and
+// stops at 0. A removed item therefore stays removed, except for what the other side has added.
+func mergeChanges(before, a, b int64) int64 {
+	switch sum := max(a, 0) + max(b, 0) - max(before, 0); {
+	case a == before:
+		return b
+	case b == before:
+		return a
+	case sum <= 0 && (a == absent || b == absent):
+		return absent
+	default:
+		return max(sum, 0)
 	}
-	for d.More() {
-		if err := c.parseItem(d); err != nil {
-			return nil, err
+}
+
+// combine calls rule for each SKU of a or b, in order, and returns the cart of the results. Both
+// the arguments and the result of rule may be absent.
+func combine(a, b cart, rule func(sku string, a, b int64) int64) cart {
+	out := make(cart, 0, len(a)+len(b))
+	for len(a)+len(b) > 0 {
+		order := len(b) - len(a) // selects the other cart if one is exhausted
+		if len(a) > 0 && len(b) > 0 {
+			order = strings.Compare(a[0].sku, b[0].sku)
+		}
+		sku, x, y := "", int64(absent), int64(absent)
+		if order <= 0 {
+			sku, x, a = a[0].sku, a[0].quantity, a[1:]
+		}
+		if order >= 0 {
+			sku, y, b = b[0].sku, b[0].quantity, b[1:]
+		}
+		if quantity := rule(sku, x, y); quantity != absent {
+			out = append(out, item{sku, quantity})
 		}
 	}
-	for range 2 {
-		if err := expect(d, json.Delim('}')); err != nil {
-			return nil, err
+	return out
+}
+
+// seek returns the quantity of sku and advances c past it. Calls must be in ascending SKU order.
+func (c *cart) seek(sku string) int64 {
+	for len(*c) > 0 {
+		first := (*c)[0]
+		order := strings.Compare(first.sku, sku)
+		if order > 0 {
+			break
+		}
+		if *c = (*c)[1:]; order == 0 {
+			return first.quantity
 		}
 	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("something follows the cart")
-	}
-	return c, nil
-}
-
-// parseItem reads one `"SKU":quantity`.
-func (c cart) parseItem(d *json.Decoder) error {
-	key, err := d.Token()
-	if err != nil {
-		return fmt.Errorf("not a cart: %w", err)
-	}
-	sku, ok := key.(string)
-	switch {
-	case !ok:
-		return fmt.Errorf("a SKU must be a string, not %v", key)
-	case strings.ContainsRune(sku, utf8.RuneError):
-		// The decoder puts this rune where text was broken: two different SKUs
-		// could look the same.
-		return fmt.Errorf("SKU %q is not proper text", sku)
-	}
-	if _, twice := c[sku]; twice {
-		return fmt.Errorf("SKU %q is there twice", sku)
-	}
-	value, err := d.Token()
-	if err != nil {
-		return fmt.Errorf("not a cart: %w", err)
-	}
-	number, ok := value.(json.Number)
-	if !ok {
-		return fmt.Errorf("quantity of %q must be a number", sku)
-	}
-	quantity, ok := integer(number.String())
-	if !ok || quantity > maxQuantity {
-		return fmt.Errorf("quantity of %q must be an integer from 0 to %d", sku, uint64(maxQuantity))
-	}
-	c[sku] = quantity
-	return nil
-}
-
-// integer reads a JSON number that is a whole one, however it is spelled: 3, 3.0 or 0.3e1.
-func integer(number string) (uint64, bool) {
-	mantissa, exponent, hasExponent := strings.Cut(strings.ToLower(number), "e")
-	shift := 0
-	if hasExponent {
-		shift, _ = strconv.Atoi(exponent)      // of one that no int can hold, the nearest int
-		shift = max(-1<<30, min(shift, 1<<30)) // more digits than a cart can have, and sums do not overflow
-	}
-	whole, fraction, _ := strings.Cut(strings.TrimPrefix(mantissa, "-"), ".")
-	digits, point := strings.TrimRight(whole+fraction, "0"), len(whole)+shift
-	significant := strings.TrimLeft(digits, "0")
-	if significant == "" {
-		return 0, true
-	}
-	missing := point - len(digits) // zeros
-	if mantissa[0] == '-' || missing < 0 || len(significant)+missing > len("9007199254740991") {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(significant+strings.Repeat("0", missing), 10, 64)
-	return n, err == nil
-}
-
-// expect consumes the next JSON token, which must be want.
-func expect(d *json.Decoder, want json.Token) error {
-	got, err := d.Token()
-	if err != nil {
-		return fmt.Errorf("not a cart: %w", err)
-	}
-	if got != want {
-		return fmt.Errorf("not a cart: want %v, not %v", want, got)
-	}
-	return nil
+	return absent
 }

@@ -3,6 +3,7 @@ package cart
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -123,9 +124,9 @@ func TestNothingAddedIsLost(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for sku, n := range c {
-				if merged[sku] < n {
-					t.Fatalf("%q: %s has %d of %d", values, sku, merged[sku], n)
+			for _, it := range c {
+				if !slices.ContainsFunc(merged, func(m item) bool { return m.sku == it.sku && m.quantity >= it.quantity }) {
+					t.Fatalf("%q: %v is missing from %v", values, it, merged)
 				}
 			}
 		}
@@ -146,6 +147,23 @@ func FuzzMerge(f *testing.F) {
 		}
 		if again, err := c.encode(); err != nil || string(again) != string(merged) {
 			t.Fatalf("%s is not canonical: %s, %v", merged, again, err)
+		}
+	})
+}
+
+// FuzzFastPath checks that parseCompact never changes the result of parseCart.
+func FuzzFastPath(f *testing.F) {
+	for _, items := range []string{
+		``, `"b":10,"a":0`, `"a":1,`, `"a":01`, `"a":`, `"a":1"b":2`, `"a":1,"b":1,"a":1`, `"a\":1`, `"":1e1`,
+		`"a":999999999999999`, `"a":9007199254740992`, `"a":18446744073709551617`,
+	} {
+		f.Add([]byte(prefix + items + suffix))
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		got, err := parseCart(text)
+		want, wantErr := parseGeneral(text)
+		if !slices.Equal(got, want) || (err == nil) != (wantErr == nil) {
+			t.Fatalf("got %v, %v, want %v, %v", got, err, want, wantErr)
 		}
 	})
 }

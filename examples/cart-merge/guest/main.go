@@ -7,33 +7,74 @@
 package main
 
 import (
+	"bytes"
+	"errors"
+	"strings"
+
 	"dynamo/examples/cart-merge/cart"
 	"dynamo/resolver/guest"
+	"dynamo/resolver/guest/features"
 )
 
 var _ = guest.RequestResolver(merge)
 
-// Packages prepare themselves when they are first used: encoding/json does, and the memory allocator. What is done here,
-// once, is part of the state that every merge begins with.
-var _, _ = cart.Merge([][]byte{[]byte(`{"items":{"apple":1,"pear":2}}`)})
+var _ = features.Enable(features.Options{
+	Update:        update,
+	MergesDeletes: true,
+	FieldByField:  true,
+	Operations: []features.Operation{
+		{Body: `{"add":{"apple":1}}`},
+		{Body: `{"add":{"apple":2,"tea":1}}`},
+		{Body: `{"take":{"apple":2}}`},
+		{Body: `{"remove":["apple","pear"]}`},
+	},
+})
 
-// merge tells what was taken out where the store knows the cart that both siblings were made of.
+// encoding/json and the allocator initialize themselves on first use. Using them here makes that
+// work part of the initial state, so that calls do not repeat it.
+var _, _ = cart.Update([]byte(`{"items":{"apple":1,"pear":2}}`), []byte(`{"add":{"tea":1},"remove":["pear"]}`))
+
+// contents returns the cart in s. A missing or deleted cart counts as empty.
+func contents(s *guest.Sibling) []byte {
+	if s == nil || s.Deleted {
+		return []byte(cart.Empty)
+	}
+	return s.Value
+}
+
 func merge(r guest.Request) (guest.Result, error) {
-	values := make([][]byte, 0, len(r.Siblings))
-	for _, s := range r.Siblings {
-		values = append(values, s.Value)
+	values, deleted := make([][]byte, len(r.Siblings)), false
+	for i, s := range r.Siblings {
+		values[i], deleted = contents(&s), deleted || s.Deleted
 	}
-	before := []byte(`{"items":{}}`) // where there was no cart
-	if r.Ancestor != nil {
-		before = r.Ancestor.Value
+	merged, err := mergeValues(r, values)
+	if deleted && string(merged) == cart.Empty {
+		return guest.Deleted(), nil
 	}
+	return guest.Value(cart.ContentType, merged), err
+}
+
+// mergeValues uses the ancestor if it is known and is a cart.
+func mergeValues(r guest.Request, values [][]byte) ([]byte, error) {
 	if (r.Ancestor != nil || r.New) && len(values) == 2 {
-		if merged, err := cart.MergeFrom(before, values[0], values[1]); err == nil {
-			return guest.Value(cart.ContentType, merged), nil
+		merged, err := cart.MergeFrom(contents(r.Ancestor), values[0], values[1])
+		if !errors.Is(err, cart.ErrAncestor) {
+			return merged, err
 		}
 	}
-	merged, err := cart.Merge(values)
-	return guest.Value(cart.ContentType, merged), err
+	return cart.Merge(values)
+}
+
+func update(r guest.UpdateRequest) (guest.Result, error) {
+	if strings.HasPrefix(strings.ToLower(r.ContentType), "application/merge-patch+json") {
+		return guest.Result{}, errors.New("this resolver does not support merge patches")
+	}
+	before := contents(&r.Value)
+	after, err := cart.Update(before, r.Operation)
+	if bytes.Equal(after, before) {
+		return guest.Keep(), err
+	}
+	return guest.Value("", after), err
 }
 
 // main is not called in a module of this kind, but Go wants one.
