@@ -2,6 +2,7 @@ package resolver
 
 import (
 	"testing"
+	"time"
 
 	"dynamo/resolver/frame"
 )
@@ -22,7 +23,7 @@ func updateModule(resp Response, code ...byte) asm {
 
 func TestUpdate(t *testing.T) {
 	limits := DefaultLimits()
-	limits.Fuel = 100_000
+	limits.Fuel, limits.Timeout = 100_000, time.Hour
 	r := newCachedRuntime(t, limits, "")
 	text, none := Sibling{Value: []byte("x"), ContentType: "text/csv"}, Sibling{Deleted: true}
 	// trapIfDirty traps if the byte at address 0 is set, and then sets it.
@@ -63,7 +64,9 @@ func TestUpdate(t *testing.T) {
 }
 
 func TestFeatures(t *testing.T) {
-	r := newCachedRuntime(t, DefaultLimits(), "")
+	limits := DefaultLimits()
+	limits.Timeout = time.Hour
+	r := newCachedRuntime(t, limits, "")
 	plain := func() asm { return resolverModule(nil, trapOp) }
 	declare := func(a asm, bits int64) asm { return a.withExport(exportFeatures, fn{results: "i", code: i32(bits)}) }
 	for name, c := range map[string]struct {

@@ -85,6 +85,36 @@ func TestMergesAreTheSame(t *testing.T) {
 	}
 }
 
+func TestUpdatesAreTheSame(t *testing.T) {
+	_, engine := here(t)
+	code, _ := plugins.Module("cart")
+	limits := resolver.DefaultLimits()
+	limits.Timeout = patience
+	var results [2][]any
+	for i, e := range []resolver.Engine{nil, engine} {
+		r, err := resolver.New(resolver.Options{Limits: limits, Engine: e})
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := r.Load(t.Context(), code, nil)
+		if err != nil || !m.HasUpdate() {
+			t.Fatalf("no update function: %v", err)
+		}
+		results[i] = []any{m.Description()}
+		for _, op := range []string{`{"add":{"tea":1}}`, `{"remove":["tea"]}`, `invalid`} {
+			req := resolver.UpdateRequest{Value: resolver.Sibling{Deleted: true}, Operation: []byte(op), ID: "a/1"}
+			resp, outcome, err := m.Update(t.Context(), req, 0)
+			results[i] = append(results[i], resp.Status, resp.ContentType, string(resp.Payload), outcome.Fuel, resolver.CodeOf(err))
+		}
+		if err := r.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}
+	if !reflect.DeepEqual(results[0], results[1]) {
+		t.Errorf("in process: %v\nthrough the engine: %v", results[0], results[1])
+	}
+}
+
 // A host that answers nonsense gives errors.
 func TestBrokenAnswers(t *testing.T) {
 	for _, answer := range [][]byte{nil, {0}, {0, 0}, {9}, {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}} {
