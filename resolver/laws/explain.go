@@ -176,7 +176,7 @@ func (v Violation) String() string {
 		fmt.Fprintf(&b, "%c = %s, ", 'a'+i, v.input(i))
 	}
 	for i, op := range v.Operations {
-		fmt.Fprintf(&b, "%c = %s, ", 'p'+i, excerpt(op, `""`))
+		fmt.Fprintf(&b, "%c = %s, ", 'p'+i, operationText(op))
 	}
 	if v.Ancestor != nil {
 		fmt.Fprintf(&b, "ancestor = %s, ", excerpt(v.Ancestor, ""))

@@ -1,6 +1,8 @@
 package laws
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"strings"
 )
@@ -35,7 +37,7 @@ func nondeterministicUpdate(v value, s step, first, second value) *Violation {
 			Outputs: [2][]byte{first.bytes, second.bytes},
 		},
 		Loss: fmt.Sprintf("The operation p = %s gave two different results on the same value. "+
-			"An update must depend on its request alone.", excerpt(s.Body, `""`)),
+			"An update must depend on its request alone.", operationText(s.Body)),
 	}
 }
 
@@ -46,7 +48,7 @@ func (e Equation) isRace() bool {
 
 func (e Equation) raceSummary() string {
 	return fmt.Sprintf("%s, the concurrent operations p = %s and q = %s merge to %s, but p then q gives %s and q then p gives %s",
-		excerpt(e.Ancestor, noValue), excerpt(e.Operations[0], `""`), excerpt(e.Operations[1], `""`),
+		excerpt(e.Ancestor, noValue), operationText(e.Operations[0]), operationText(e.Operations[1]),
 		excerpt(e.Outputs[0], noValue), excerpt(e.Outputs[1], noValue), excerpt(e.OtherOrder, noValue))
 }
 
@@ -63,10 +65,19 @@ func (e Equation) explainRace() string {
 	fmt.Fprintf(&b, "broken law: %s, %s\n", e.Law, e.Text)
 	fmt.Fprintf(&b, "  ancestor = %s\n", excerpt(e.Ancestor, noValue))
 	for i, op := range e.Operations {
-		fmt.Fprintf(&b, "  %c = %s  gives  %c = %s\n", 'p'+i, excerpt(op, `""`), 'a'+i, excerpt(e.Inputs[i], noValue))
+		fmt.Fprintf(&b, "  %c = %s  gives  %c = %s\n", 'p'+i, operationText(op), 'a'+i, excerpt(e.Inputs[i], noValue))
 	}
 	fmt.Fprintf(&b, "  f(a,b)    gives  %s\n", excerpt(e.Outputs[0], noValue))
 	fmt.Fprintf(&b, "  p then q  gives  %s\n", excerpt(e.Outputs[1], noValue))
 	fmt.Fprintf(&b, "  q then p  gives  %s\n", excerpt(e.OtherOrder, noValue))
 	return b.String() + e.raceAdvice() + "\n"
+}
+
+// operationText formats an operation. JSON is compacted, because sample files contain line breaks.
+func operationText(body []byte) string {
+	var compact bytes.Buffer
+	if json.Compact(&compact, body) == nil {
+		body = compact.Bytes()
+	}
+	return excerpt(body, `""`)
 }
