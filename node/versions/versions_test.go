@@ -317,7 +317,7 @@ func TestUnreadableModule(t *testing.T) {
 func TestOnlyCheckWarnActivatesARegression(t *testing.T) {
 	for check, refused := range map[string]bool{schema.CheckStrict: true, schema.CheckSamples: true, schema.CheckWarn: false} {
 		f := newFixture(t)
-		f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, [][]byte) schema.ResolverCheck {
+		f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
 			return schema.ResolverCheck{Outcome: schema.OutcomeLawful}
 		}
 		f.s.Conflicts = func(*cluster.View, cluster.Keyspace) []conflict.Conflicted {
