@@ -22,6 +22,9 @@ import (
 
 // TestStalledDisk: a node whose disk takes no tables rejects writes in time and says so, while everything else goes on.
 func TestStalledDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: fills the memtables")
+	}
 	free := make(chan struct{})
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") {

@@ -14,6 +14,9 @@ import (
 // TestCartIsTheExample: the plugin and examples/cart-merge agree in every byte. Under the race detector,
 // compiling the example alone takes 20 s.
 func TestCartIsTheExample(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
+	}
 	r := newRuntime(t)
 	b, err := os.ReadFile("../examples/cart-merge/cart.wasm")
 	if err != nil {

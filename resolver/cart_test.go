@@ -35,6 +35,9 @@ func carts(values ...string) Request {
 // TestToolchainGuest runs what a real toolchain made: a Go guest with runtime,
 // garbage collector, JSON and reflection.
 func TestToolchainGuest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
+	}
 	t.Parallel()
 	r := newCachedRuntime(t, testLimits(), sharedCache())
 	m := mustCompile(t, r, cartModule(t))

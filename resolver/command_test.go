@@ -128,6 +128,9 @@ func goCommand(t testing.TB) []byte {
 // TestLongCommand runs a program as anybody would write it, which remembers in a global how often it ran, draws
 // random numbers, looks at the clock and at what there might be outside.
 func TestLongCommand(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
+	}
 	if underRace {
 		t.Skip("too slow with the race detector, and nothing in it runs concurrently")
 	}

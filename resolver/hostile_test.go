@@ -1,6 +1,6 @@
 //go:build !race
 
-// Under the race detector these would take minutes, and could not measure what they do. `make test` runs TestHostile* without it.
+// Under the race detector these tests would take minutes, and their memory limits would not hold.
 
 package resolver
 
@@ -49,6 +49,9 @@ func stillMerges(t *testing.T, good *Module) {
 // TestHostileModules: each is refused, or fails as it should, or has no effect; it takes its share of memory at most, and the
 // next merge is as good as ever. In the end nothing is left.
 func TestHostileModules(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: runs every hostile module to its limit")
+	}
 	l := testLimits()
 	l.Fuel = 10_000_000
 	r, other := newRuntime(t, l), newRuntime(t, l)
@@ -130,6 +133,9 @@ func mergeTwice(t *testing.T, r *Runtime, a hostile.Attack) (Response, uint64) {
 
 // TestHostileModulesMeetTheClock: with fuel without end, those which would go on meet the time limit.
 func TestHostileModulesMeetTheClock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: runs every hostile module to its limit")
+	}
 	l := testLimits()
 	l.Timeout, l.Fuel = 15*time.Millisecond, math.MaxInt64
 	r := newRuntime(t, l)
@@ -175,6 +181,9 @@ func TestHostileModulesMeetTheClock(t *testing.T) {
 
 // TestHostileRecursion: at the deepest limit too, the stack is bounded.
 func TestHostileRecursion(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: runs every hostile module to its limit")
+	}
 	l := testLimits()
 	l.CallDepth = maxCallDepth
 	r := newRuntime(t, l)

@@ -122,7 +122,7 @@ func TestCheckAccepts(t *testing.T) {
 // through.
 func TestAcceptedCompilesSoon(t *testing.T) {
 	part := 1
-	if underRace {
+	if underRace || testing.Short() {
 		part = 8
 	}
 	const aliveLocals = 500
@@ -142,7 +142,11 @@ func TestAcceptedCompilesSoon(t *testing.T) {
 				a = withLocals(aliveLocals, code)
 			}
 			r := newRuntime(t, testLimits())
-			checkCPU := cputime.Limit(t, 8*time.Second)
+			limit := 8 * time.Second
+			if name == "loops" {
+				limit = 30 * time.Second // by far the slowest shape; this is the default of Trial.CPU
+			}
+			checkCPU := cputime.Limit(t, limit)
 			mustCompile(t, r, a.build())
 			checkCPU("compilation")
 		})

@@ -3,6 +3,7 @@ package resolver
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -19,10 +20,12 @@ import (
 // in fifteen such modules sees a wrong one.
 const processorSeeds = 150
 
+var arm64Flag = flag.Bool("arm64", false, "cross-compile the tests and compare merges under qemu-aarch64")
+
 // TestOtherProcessor merges with random modules here and, under qemu, as a node on arm64 does: results and fuel must be equal.
 func TestOtherProcessor(t *testing.T) {
-	if underRace {
-		t.Skip("NOT COMPARED under the race detector: make arm64-check does")
+	if !*arm64Flag {
+		t.Skip("needs a second compilation: run make arm64-check")
 	}
 	qemu, err := exec.LookPath("qemu-aarch64")
 	if err != nil {

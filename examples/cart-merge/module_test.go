@@ -48,6 +48,9 @@ func read(t testing.TB, name string) []byte {
 // now: the former must be what its source says. Their bytes are equal only for
 // equal versions of Go, so it is their behaviour that is compared.
 func TestModules(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
+	}
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
 	r, err := resolver.New(resolver.Options{

@@ -180,6 +180,9 @@ func demand(t *testing.T, all map[string]*resolver.Module, name string, req reso
 }
 
 func TestLanguages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
+	}
 	all := modules(t)
 	t.Run("vectors", func(t *testing.T) {
 		for _, v := range vectors(t) {

@@ -2,5 +2,12 @@
 
 package causal
 
-// scale is the number of schedules or states that a test plays; fewer under the race detector.
-func scale(n int) int { return n }
+import "testing"
+
+// scale returns the number of schedules or states that a test runs.
+func scale(n int) int {
+	if testing.Short() {
+		return n / 4
+	}
+	return n
+}

@@ -106,8 +106,8 @@ func TestBusyKeyForgetsFormerLives(t *testing.T) {
 
 // TestLongFormerLives: a key that has seen more actors than a header has room for can be read and written with its context.
 func TestLongFormerLives(t *testing.T) {
-	if underRace {
-		t.Skip("too slow with the race detector")
+	if underRace || testing.Short() {
+		t.Skip("too slow for short mode and the race detector")
 	}
 	inBubble(t, 3, 23, func(t *testing.T, ctx context.Context, c *Cluster) {
 		ids := []string{"n1", "n2", "n3"}

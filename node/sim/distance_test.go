@@ -63,8 +63,8 @@ func fillFast(t *testing.T, ctx context.Context, c *Cluster, n int) {
 
 // TestLongRefillFromAfar: a disk that was lost gets its copies back over links on which a message takes 40 ms.
 func TestLongRefillFromAfar(t *testing.T) {
-	if underRace {
-		t.Skip("too slow with the race detector")
+	if underRace || testing.Short() {
+		t.Skip("too slow for short mode and the race detector")
 	}
 	const keys, bound = 4000, 5 * time.Second
 	far(t, func(t *testing.T, ctx context.Context, c *Cluster, apart func()) {
@@ -95,8 +95,8 @@ func TestLongRefillFromAfar(t *testing.T) {
 
 // TestLongJoinFromAfar: a node that has waited for it is a full member soon after it was let in, though clients go on writing.
 func TestLongJoinFromAfar(t *testing.T) {
-	if underRace {
-		t.Skip("too slow with the race detector")
+	if underRace || testing.Short() {
+		t.Skip("too slow for short mode and the race detector")
 	}
 	const keys, bound = 4000, 15 * time.Second
 	far(t, func(t *testing.T, ctx context.Context, c *Cluster, apart func()) {

@@ -14,8 +14,8 @@ import (
 
 // TestLongListMeta: a listing tells the sizes of values without the values, and ends early where they are large.
 func TestLongListMeta(t *testing.T) {
-	if underRace {
-		t.Skip("too slow with the race detector")
+	if underRace || testing.Short() {
+		t.Skip("too slow for short mode and the race detector")
 	}
 	inBubble(t, 3, 43, func(t *testing.T, ctx context.Context, c *Cluster) {
 		all := coordinator.Options{W: coordinator.QuorumAll}

@@ -29,6 +29,9 @@ func carts(values ...string) []byte {
 const plenty = 1 << 40
 
 func TestCart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
+	}
 	t.Parallel()
 	module := cartModule(t)
 	res := mustRewrite(t, module, fuel.Options{})

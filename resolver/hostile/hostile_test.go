@@ -9,6 +9,9 @@ import (
 
 // TestAttacks: each is there once, and is the same each time.
 func TestAttacks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: builds every hostile module")
+	}
 	names := map[string]bool{}
 	again := hostile.Attacks()
 	for i, a := range hostile.Attacks() {

@@ -290,6 +290,9 @@ func TestTheVerdictIsNotThatOfTheClock(t *testing.T) {
 
 // TestEverydayMistakes: samples as an author has them do not show these; values that vary as people's data do.
 func TestEverydayMistakes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: runs many law checks")
+	}
 	elements := func(in []document, at string, each func(v any)) {
 		for _, d := range in {
 			list, _ := d[at].([]any)

@@ -604,6 +604,9 @@ func FuzzSamples(f *testing.F) {
 
 // TestCartModule: the example's module is lawful on the samples it carries, through the real runtime.
 func TestCartModule(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
+	}
 	b, err := os.ReadFile("../../examples/cart-merge/cart.wasm")
 	if err != nil {
 		t.Fatal(err)

@@ -199,6 +199,9 @@ func unsteady() []animal {
 
 // TestZoo: every unlawful resolver is caught, for what it does, with a small counterexample that holds.
 func TestZoo(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: runs many law checks")
+	}
 	t.Parallel()
 	for _, a := range zoo() {
 		t.Run(a.name, func(t *testing.T) {

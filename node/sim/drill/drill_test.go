@@ -20,6 +20,9 @@ var (
 
 // TestDrills plays all of them on the node as it is: every promise holds.
 func TestDrills(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: simulates many cluster runs")
+	}
 	for _, d := range All() {
 		for seed := *first; seed < *first+*seeds; seed++ {
 			t.Run(fmt.Sprint(d.Name, "/", seed), func(t *testing.T) {

@@ -24,6 +24,9 @@ const root = "../../.."
 
 // TestOverlay checks the types of all mutants: a row whose place has changed fails here, not a month later.
 func TestOverlay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: type-checks all mutants")
+	}
 	var overlay struct{ Replace map[string]string }
 	file, err := mutants.Overlay(root, t.TempDir())
 	if err != nil {

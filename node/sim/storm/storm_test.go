@@ -30,6 +30,9 @@ var (
 // TestStorm runs a few seeds on the machine's own scheduler, under the race detector where tests have it: the order of
 // what happens at one instant differs from run to run, the promises do not.
 func TestStorm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: simulates many cluster runs")
+	}
 	var kinds []plan.Kind
 	for k := range strings.SplitSeq(*only, ",") {
 		if k != "" {
@@ -56,8 +59,8 @@ var onceAtMost = []plan.Kind{plan.Late, plan.OldDisk, plan.Remove}
 
 // TestLongKinds runs each kind of fault alone.
 func TestLongKinds(t *testing.T) {
-	if underRace {
-		t.Skip("too slow with the race detector, which watches TestKindsInTurn")
+	if underRace || testing.Short() {
+		t.Skip("too slow for short mode and the race detector, which watches TestKindsInTurn")
 	}
 	for i, k := range kinds() {
 		if *kind != "" && plan.Kind(*kind) != k {
@@ -73,6 +76,9 @@ func TestLongKinds(t *testing.T) {
 
 // TestKindsInTurn runs all kinds of faults, several in one storm.
 func TestKindsInTurn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: simulates many cluster runs")
+	}
 	const storms = 7
 	all, happened := kinds(), make(map[plan.Kind]int)
 	for seed := range storms {
@@ -154,8 +160,8 @@ func storm(t *testing.T, q Request) (out Report) {
 // TestFormerLives: all nodes are killed again and again while clients write, and then stay up for long enough that busy keys forget the actors
 // which the former lives left in their contexts. Other faults go on.
 func TestLongFormerLives(t *testing.T) {
-	if underRace {
-		t.Skip("too slow with the race detector")
+	if underRace || testing.Short() {
+		t.Skip("too slow for short mode and the race detector")
 	}
 	for seed := *first; seed < *first+max(1, *seeds/4); seed++ {
 		p := plan.DrawOf(seed, 3, 90*time.Second, []plan.Kind{plan.Cut, plan.Slow, plan.Reorder, plan.Pause, plan.Restart, plan.Kill, plan.OldDisk})

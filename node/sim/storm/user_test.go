@@ -36,6 +36,9 @@ func echo(t *testing.T) []byte {
 }
 
 func TestUsersResolver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: simulates many cluster runs")
+	}
 	lawful, _ := plugins.Module("json-merge")
 	for name, c := range map[string]struct {
 		module []byte
