@@ -12,7 +12,7 @@ var _ = guest.RequestResolver(merge)
 
 // Packages prepare themselves when they are first used: encoding/json does, and the memory allocator. In a guest that
 // would be in every merge. What is done here, once, is part of the state that every merge begins with.
-var _, _ = cart.Merge([][]byte{[]byte(`{"items":{"apple":1,"pear":2}}`)})
+var _, _ = cart.Merge([][]byte{[]byte(`{"items": {"apple": 1, "pear": 2}}`)})
 
 // merge adds up what both sides changed where the store knows the cart that they were made of.
 func merge(r guest.Request) (guest.Result, error) {
