@@ -13,8 +13,8 @@ const noValue = "no value"
 // equation describes r. Inputs and Ancestor are those of the merge, so the equation is still
 // meaningful to readers of earlier releases, which ignore the fields for operations.
 func (r race) equation() Equation {
-	if r.merged.sameBytes(r.qp) {
-		r.p, r.q, r.a, r.b, r.pq, r.qp = r.q, r.p, r.b, r.a, r.qp, r.pq
+	if r.merged.sameBytes(r.qp) { // show the order that matches
+		r = race{base: r.base, p: r.q, q: r.p, a: r.b, b: r.a, merged: r.merged, pq: r.qp, qp: r.pq}
 	}
 	return Equation{
 		Law: InTurn, Text: "f(a,b) = p and q in turn",
