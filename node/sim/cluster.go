@@ -59,7 +59,7 @@ type Options struct {
 	Rand func(id string, r io.Reader) io.Reader
 }
 
-// Cluster is a simulated cluster. It belongs to one goroutine, but for Node; the nodes run on their own.
+// Cluster is a simulated cluster. It belongs to one goroutine, but for Node and RoundTrip; the nodes run on their own.
 type Cluster struct {
 	o       Options
 	rng     *rand.ChaCha8
@@ -70,8 +70,11 @@ type Cluster struct {
 	// mu guards the nodes that run, so that clients may look one up at any time.
 	mu struct {
 		sync.RWMutex
-		nodes map[string]*node.Node
+		nodes   map[string]*node.Node
+		servers map[string]*httpServer
 	}
+	// closing counts the HTTP servers that are shutting down.
+	closing sync.WaitGroup
 }
 
 // New returns a cluster with all nodes down.
@@ -92,7 +95,7 @@ func New(o Options) *Cluster {
 		Network: peer.NewNetwork(peer.NetworkOptions{Rand: fork(rng), Logger: o.Logger, Now: o.Now, Way: o.Way, OnMessage: o.OnMessage}),
 		disks:   make(map[string]*drive), clocks: make(map[string]*clock),
 	}
-	c.mu.nodes = make(map[string]*node.Node)
+	c.mu.nodes, c.mu.servers = make(map[string]*node.Node), make(map[string]*httpServer)
 	for _, n := range o.Config.Nodes {
 		c.disks[n.ID], c.clocks[n.ID] = newDrive(vfs.NewCrashableMem()), newClock(o.Now)
 	}
@@ -247,6 +250,7 @@ func (c *Cluster) stop(ctx context.Context, id string) error {
 	c.mu.Lock()
 	n := c.mu.nodes[id]
 	delete(c.mu.nodes, id)
+	c.closeServer(id)
 	c.mu.Unlock()
 	if n == nil {
 		return nil
@@ -313,6 +317,7 @@ func (c *Cluster) Close(ctx context.Context) error {
 	for _, n := range c.o.Config.Nodes {
 		errs = append(errs, c.stop(ctx, n.ID))
 	}
+	c.closing.Wait()
 	return errors.Join(errs...)
 }
 

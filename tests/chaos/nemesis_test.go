@@ -213,6 +213,7 @@ func (n *nemesis) end(ctx context.Context, f fault) error {
 func (n *nemesis) becomeWhole(ctx context.Context) error {
 	n.run.gate.Lock()
 	defer n.run.gate.Unlock()
+	defer n.run.orders.Pause()()
 	began := n.run.since()
 	if err := n.run.whole(ctx); err != nil {
 		return err

@@ -17,6 +17,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/node/sim/history"
+	"dynamo/node/sim/oracle"
 	"dynamo/tests/testcluster"
 )
 
@@ -37,12 +38,13 @@ const readsHelp = false
 
 // run is one storm.
 type run struct {
-	t     testing.TB
-	c     *cluster
-	seed  uint64
-	began time.Time
-	book  *book
-	n     *nemesis
+	t      testing.TB
+	c      *cluster
+	seed   uint64
+	began  time.Time
+	book   *book
+	n      *nemesis
+	orders orders
 	// gate is held by clients during an operation, and by who wants them to pause.
 	gate sync.RWMutex
 
@@ -91,8 +93,10 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 	if err := c.startAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	r.prepareOrders()
 	r.weather(t.Context(), length)
 	r.check(t.Context())
+	r.orders.finish(t)
 	r.report(filepath.Join(dir, "violations.txt"))
 }
 
@@ -110,6 +114,7 @@ func (r *run) weather(ctx context.Context, length time.Duration) {
 	working, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	r.users(working, &wg)
+	wg.Go(func() { r.orders.Run(working) })
 	if err := r.n.play(ctx, faults, length); err != nil {
 		r.violation("the nemesis was stopped: %v", err)
 	}
@@ -134,7 +139,7 @@ func (r *run) weather(ctx context.Context, length time.Duration) {
 
 // whole waits until all replicas are equal and no hint is left.
 func (r *run) whole(ctx context.Context) error {
-	keys := r.book.names()
+	keys := append(r.book.names(), keyName{oracle.Keyspace, oracle.Key})
 	return testcluster.Poll(ctx, testcluster.Timeout, func(ctx context.Context) error {
 		if err := r.c.drained(ctx); err != nil {
 			return err

@@ -23,6 +23,8 @@ type Admin struct {
 	// Module is the resolver that the keyspace began with; Number tells his versions of it from those of others.
 	Module []byte
 	Number int
+	// Config is the configuration of Module, or nil.
+	Config []byte
 	Rand   *rand.Rand
 	// Node returns some node that is ready, or nil.
 	Node func() *node.Node
@@ -37,7 +39,7 @@ func (a *Admin) sound() []byte { return rigged.Version(a.Module, a.Number) }
 // Mend binds a sound version in the place of another.
 func (a *Admin) Mend(ctx context.Context) {
 	a.try(ctx, "a sound version again", func(ctx context.Context, at *node.Node) error {
-		return a.upload(ctx, at, schema.Upload{Module: a.sound(), Check: schema.CheckStrict})
+		return a.upload(ctx, at, schema.Upload{Module: a.sound(), Config: a.Config, Check: schema.CheckStrict})
 	})
 }
 
@@ -76,7 +78,7 @@ func (a *Admin) upload(ctx context.Context, at *node.Node, u schema.Upload) erro
 
 // Upgrade binds a version of the same meaning, in one of the ways that there are.
 func (a *Admin) Upgrade(ctx context.Context, way int) {
-	u := schema.Upload{Module: a.sound(), Check: schema.CheckStrict}
+	u := schema.Upload{Module: a.sound(), Config: a.Config, Check: schema.CheckStrict}
 	switch way % 4 {
 	case 0:
 		u.Alone = true
@@ -128,7 +130,7 @@ func (a *Admin) BindFailing(ctx context.Context, how int) {
 		return
 	}
 	a.try(ctx, "a version that fails", func(ctx context.Context, at *node.Node) error {
-		_, err := at.Resolvers().Upload(ctx, a.Keyspace, schema.Upload{Module: module, Check: check})
+		_, err := at.Resolvers().Upload(ctx, a.Keyspace, schema.Upload{Module: module, Config: a.Config, Check: check})
 		return err
 	})
 }

@@ -25,39 +25,39 @@ type Drill struct {
 	Name, Promise string
 	nodes         int
 	play          func(*stage, context.Context) error
-	// merges says that the cluster has the keyspace baskets, too. Its resolver takes longer than a drill.
-	merges bool
+	// configure, if set, adjusts the cluster before it starts.
+	configure func(*sim.Options)
 }
 
 // All lists the drills.
 func All() []Drill {
 	return []Drill{
-		{"hint-holders-lose-power", history.NotLost, 5, hintHoldersLosePower, false},
-		{"hint-grows-on-its-way", history.NotLost, 4, hintGrowsOnItsWay, false},
-		{"wiped-disk-writes", history.NotLost, 5, wipedDiskWrites, false},
-		{"write-is-handed-on", history.StaysAway, 5, writeIsHandedOn, false},
-		{"strict-read-sees-strict-write", history.Strict, 3, strictReadSeesWrite, false},
-		{"strict-read-beside-fallbacks", history.Strict, 5, strictReadBesideFallbacks, false},
-		{"unsure-node-is-read", history.Strict, 3, unsureNodeIsRead, false},
-		{"unsure-node-is-restarted", history.Strict, 3, unsureNodeIsRestarted, false},
-		{"token-of-a-write", history.NotLost, 3, tokenOfAWrite, false},
-		{"context-is-kept", history.NotLost, 3, contextIsKept, false},
-		{"buffered-end-is-lost", history.NotLost, 5, bufferedEndIsLost, false},
-		{"delete-while-one-is-away", history.StaysAway, 3, deleteWhileOneIsAway, false},
-		{"drop-while-one-is-away", history.DropsAll, 3, dropWhileOneIsAway, false},
-		{"owners-leave", history.Strict, 6, ownersLeave, false},
-		{"copies-change", history.Strict, 5, copiesChange, false},
-		{"far-zones-see-writes", history.Fresh, 6, farZonesSeeWrites, false},
-		{"cut-zones-see-writes", history.Fresh, 6, cutZonesSeeWrites, false},
-		{"one-clock-is-wrong", history.Accepted, 3, oneClockIsWrong, false},
-		{"removed-disk-returns", history.StaysAway, 5, removedDiskReturns, false},
-		{"removed-beside-a-cut", history.StaysAway, 3, removedBesideACut, true},
-		{"removed-among-three", history.StaysAway, 3, removedAmongThree, true},
-		{"write-is-repeated", history.StaysAway, 3, writeIsRepeated, true},
-		{"ancestor-is-elsewhere", history.StaysAway, 3, ancestorIsElsewhere, true},
-		{"ancestor-is-missing", history.NotLost, 3, ancestorIsMissing, true},
-		{"written-on-one-of-two", history.StaysAway, 3, writtenOnOneOfTwo, true},
-		{"written-twice-on-one-of-two", history.StaysAway, 3, writtenTwiceOnOneOfTwo, true},
+		{"hint-holders-lose-power", history.NotLost, 5, hintHoldersLosePower, nil},
+		{"hint-grows-on-its-way", history.NotLost, 4, hintGrowsOnItsWay, nil},
+		{"wiped-disk-writes", history.NotLost, 5, wipedDiskWrites, nil},
+		{"write-is-handed-on", history.StaysAway, 5, writeIsHandedOn, nil},
+		{"strict-read-sees-strict-write", history.Strict, 3, strictReadSeesWrite, nil},
+		{"strict-read-beside-fallbacks", history.Strict, 5, strictReadBesideFallbacks, nil},
+		{"unsure-node-is-read", history.Strict, 3, unsureNodeIsRead, nil},
+		{"unsure-node-is-restarted", history.Strict, 3, unsureNodeIsRestarted, nil},
+		{"token-of-a-write", history.NotLost, 3, tokenOfAWrite, nil},
+		{"context-is-kept", history.NotLost, 3, contextIsKept, nil},
+		{"buffered-end-is-lost", history.NotLost, 5, bufferedEndIsLost, nil},
+		{"delete-while-one-is-away", history.StaysAway, 3, deleteWhileOneIsAway, nil},
+		{"drop-while-one-is-away", history.DropsAll, 3, dropWhileOneIsAway, nil},
+		{"owners-leave", history.Strict, 6, ownersLeave, nil},
+		{"copies-change", history.Strict, 5, copiesChange, nil},
+		{"far-zones-see-writes", history.Fresh, 6, farZonesSeeWrites, nil},
+		{"cut-zones-see-writes", history.Fresh, 6, cutZonesSeeWrites, nil},
+		{"one-clock-is-wrong", history.Accepted, 3, oneClockIsWrong, nil},
+		{"removed-disk-returns", history.StaysAway, 5, removedDiskReturns, nil},
+		{"removed-beside-a-cut", history.StaysAway, 3, removedBesideACut, withBaskets},
+		{"removed-among-three", history.StaysAway, 3, removedAmongThree, withBaskets},
+		{"write-is-repeated", history.StaysAway, 3, writeIsRepeated, withBaskets},
+		{"ancestor-is-elsewhere", history.StaysAway, 3, ancestorIsElsewhere, withBaskets},
+		{"ancestor-is-missing", history.NotLost, 3, ancestorIsMissing, withBaskets},
+		{"written-on-one-of-two", history.StaysAway, 3, writtenOnOneOfTwo, withBaskets},
+		{"written-twice-on-one-of-two", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withBaskets},
 	}
 }
 
@@ -69,6 +69,10 @@ type Options struct {
 	ModuleCache string
 	// Builtins are the ready-made resolver modules by name.
 	Builtins func(name string) ([]byte, bool)
+	// Changes and Clients, if set, override the size of a scenario.
+	Changes, Clients int
+	// Summary, if set, receives the statistics of a scenario.
+	Summary func(line string)
 }
 
 const (
@@ -92,12 +96,9 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 		return config.Keyspace{Name: name, N: 3, R: 2, W: 2, Conflict: config.PolicySiblings, Durability: d, MaxValueBytes: 1 << 16}
 	}
 	c := sim.Config(d.nodes, 16, keyspace(notes, config.DurabilitySync), keyspace(quick, config.DurabilityBuffered))
-	if d.merges {
-		c.Keyspaces = append(c.Keyspaces, mergedKeyspace())
-	}
 	c.Limits.RequestTimeout, c.Limits.MaxTimeout = 2*time.Second, 5*time.Second
 	c.Limits.ContextLifetime, c.Limits.SettleAfter = contextLifetime, settleAfter
-	s := &stage{o: o, c: sim.New(sim.Options{
+	options := sim.Options{
 		Config:           c,
 		Seed:             o.Seed,
 		Logger:           o.Logger,
@@ -106,9 +107,16 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 		Builtins:         o.Builtins,
 		LawRounds:        1,
 		PauseNetworkOnly: true,
-	})}
+	}
+	if d.configure != nil {
+		d.configure(&options)
+	}
+	s := &stage{o: o, c: sim.New(options), limits: c.Limits}
 	for _, n := range c.Nodes {
-		s.ids = append(s.ids, n.ID)
+		s.c.SetFree(n.ID, ampleBytes)
+		if !slices.Contains(options.Spare, n.ID) {
+			s.ids = append(s.ids, n.ID)
+		}
 	}
 	defer func() {
 		if closing := s.c.Close(ctx); err == nil {
@@ -126,6 +134,7 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 type stage struct {
 	o      Options
 	c      *sim.Cluster
+	limits config.Limits
 	ids    []string
 	broken []string
 }

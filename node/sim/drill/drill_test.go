@@ -16,25 +16,39 @@ import (
 var (
 	seeds = flag.Uint64("drill.seeds", 3, "how many times each drill is played")
 	first = flag.Uint64("drill.first", 1, "the first seed")
+
+	runs    = flag.Uint64("drill.runs", 1, "number of seeds for each scenario")
+	changes = flag.Int("drill.changes", defaultChanges, "number of changes in each scenario")
+	clients = flag.Int("drill.clients", 0, "number of clients; 0 uses each scenario's default")
+	trace   = flag.Bool("drill.trace", false, "print all requests and the nodes' logs")
 )
 
-// TestDrills plays all of them on the node as it is: every promise holds.
-func TestDrills(t *testing.T) {
+func TestDrills(t *testing.T) { playAll(t, All(), *seeds) }
+
+func TestScenarios(t *testing.T) { playAll(t, Scenarios(), *runs) }
+
+func playAll(t *testing.T, drills []Drill, seeds uint64) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: simulates many cluster runs")
 	}
-	for _, d := range All() {
-		for seed := *first; seed < *first+*seeds; seed++ {
+	logger := slog.New(slog.DiscardHandler)
+	if *trace {
+		logger = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	}
+	for _, d := range drills {
+		for seed := *first; seed < *first+seeds; seed++ {
 			t.Run(fmt.Sprint(d.Name, "/", seed), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					broken, err := d.Run(t.Context(), Options{
-						Seed: seed, Logger: slog.New(slog.DiscardHandler), Now: time.Now, ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), Builtins: plugins.Module,
+						Seed: seed, Logger: logger, Now: time.Now, Builtins: plugins.Module,
+						ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"),
+						Changes:     *changes, Clients: *clients, Summary: func(line string) { t.Log(line) },
 					})
 					if err != nil {
-						t.Fatal(err)
+						t.Error(err)
 					}
 					for _, b := range broken {
-						t.Errorf("%s: %s", d.Promise, b)
+						t.Error(b)
 					}
 				})
 			})

@@ -7,14 +7,15 @@ import (
 
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
+	"dynamo/node/sim"
 )
 
-// mergedKeyspace is that of the drills that merge: sets that lose elements again.
-func mergedKeyspace() config.Keyspace {
-	return config.Keyspace{
+// withBaskets adds a keyspace of sets with removals.
+func withBaskets(o *sim.Options) {
+	o.Config.Keyspaces = append(o.Config.Keyspaces, config.Keyspace{
 		Name: baskets, N: 3, R: 2, W: 2, Conflict: config.PolicyResolver, Durability: config.DurabilitySync, MaxValueBytes: 1 << 16,
 		Resolver: config.BuiltinPrefix + "set-union", Ancestors: true,
-	}
+	})
 }
 
 // basket is one such set on its three primaries. After the first error nothing more is written.

@@ -50,6 +50,11 @@ func (r *run) prepare(ctx context.Context) error {
 	if r.has(baskets) {
 		r.remember(ctx)
 	}
+	if r.has(orders) {
+		if err := r.prepareOrders(ctx); err != nil {
+			return err
+		}
+	}
 	if !r.has(fleeting) {
 		return nil
 	}

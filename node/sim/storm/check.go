@@ -55,6 +55,9 @@ func (r *run) check(ctx context.Context) error {
 	}
 	before := r.checkKeys(ctx)
 	if r.settles() {
+		if r.orders != nil {
+			r.orders.Verify(ctx, r.ids())
+		}
 		if err := r.settle(ctx); err != nil {
 			return err
 		}
@@ -67,6 +70,9 @@ func (r *run) check(ctx context.Context) error {
 	}
 	if r.plan.Outvoted() { // else the time of the cluster may still be settling, and contexts expire at once
 		r.checkGuards(ctx)
+	}
+	if r.orders != nil {
+		r.orders.Finish(ctx, r.ids(), 500*time.Millisecond)
 	}
 	r.stories(ctx)
 	return ctx.Err()
@@ -224,6 +230,9 @@ func (r *run) ask(ctx context.Context, k name, id string, quorum coordinator.Quo
 // checkLists asks that listings show the keys that reads show. A listing is made in pages of a few keys.
 func (r *run) checkLists(ctx context.Context, views map[name]view) {
 	for i, w := range r.workloads {
+		if w.keyspace == orders {
+			continue // Its keys are not in the book.
+		}
 		at := r.ids()[i%len(r.ids())]
 		listed, err := r.list(ctx, at, w.keyspace)
 		if err != nil {

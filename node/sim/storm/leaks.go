@@ -34,7 +34,7 @@ func use() usage {
 
 // leaks compares what the process holds after the cluster is closed with what it held before.
 func (r *run) leaks(ctx context.Context, before usage) {
-	r.c, r.watcher, r.book = nil, nil, nil
+	r.c, r.watcher, r.book, r.orders = nil, nil, nil, nil
 	after := use()
 	for range 50 { // some end by themselves, soon
 		if after.goroutines <= before.goroutines {

@@ -92,6 +92,7 @@ func (r *run) until(ctx context.Context, at time.Duration) error {
 
 // begin lets a fault happen.
 func (r *run) begin(ctx context.Context, i int) error {
+	r.faulty.Store(true)
 	f := r.plan.Faults[i]
 	switch f.Kind {
 	case plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk:

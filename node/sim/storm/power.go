@@ -221,6 +221,9 @@ func (r *run) meets(id string, others []string) bool {
 func (r *run) lose(ctx context.Context, f plan.Fault, i int) error {
 	r.hold()
 	defer r.release()
+	if r.orders != nil {
+		defer r.orders.Pause()()
+	}
 	if err := r.becomeWhole(ctx); err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func (r *run) administrator(i int) *admin.Admin {
 	module, _ := r.o.Builtins(w.resolver)
 	rng := rand.New(rand.NewPCG(r.plan.Seed, 0x72657300+uint64(i)))
 	return &admin.Admin{
-		Keyspace: w.keyspace, Module: module, Number: i, Rand: rng, Note: r.note,
+		Keyspace: w.keyspace, Module: module, Config: w.resolverConfig(), Number: i, Rand: rng, Note: r.note,
 		Violation: func(promise, detail string) { r.violation(promise, w.keyspace, "%s", detail) },
 		Node: func() *node.Node {
 			ids := r.ids()
@@ -91,7 +91,7 @@ func (r *run) mend(ctx context.Context) error {
 			continue
 		}
 		module, _ := r.o.Builtins(w.resolver)
-		u := schema.Upload{Module: rigged.Version(module, ending+i), Check: schema.CheckStrict}
+		u := schema.Upload{Module: rigged.Version(module, ending+i), Config: w.resolverConfig(), Check: schema.CheckStrict}
 		up, err := r.c.Node(r.ids()[i%len(r.ids())]).Resolvers().Upload(ctx, w.keyspace, u)
 		r.note("%s gets a sound version in the end: %v", w.keyspace, err)
 		why := fmt.Sprint(err)

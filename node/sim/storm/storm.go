@@ -19,6 +19,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
+	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
 	"dynamo/node/sim/watch"
 	"dynamo/resolver"
@@ -117,6 +118,10 @@ type run struct {
 	// trialed is the fuel that trial merges have used.
 	trialed   uint64
 	workloads []workload
+	// orders is nil unless the run has that keyspace.
+	orders *oracle.Workload
+	// faulty is set when the first fault begins.
+	faulty atomic.Bool
 	// untraced says that not all nodes kept ancestors from the start.
 	untraced bool
 	limits   config.Limits
@@ -209,7 +214,7 @@ func (r *run) newWatcher() *watch.Watcher {
 func (r *run) config() *config.Cluster {
 	var all []config.Keyspace
 	for _, w := range r.workloads {
-		if w.keyspace == fleeting {
+		if w.keyspace == fleeting || w.keyspace == orders {
 			continue // made by the administrator
 		}
 		k := config.Keyspace{
@@ -354,6 +359,10 @@ func (r *run) count() {
 			}
 		}
 		r.report.Workloads[k.keyspace] = w
+	}
+	if r.orders != nil {
+		s := r.orders.Stats()
+		r.report.Workloads[orders] = Counts{Keys: 1, Reads: s.Reads, Acked: s.Acknowledged, Unknown: s.Unknown, Refused: s.Refused, Verified: s.Acknowledged}
 	}
 	for _, w := range r.report.Workloads {
 		r.report.Counts = r.report.plus(w)

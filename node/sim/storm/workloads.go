@@ -12,6 +12,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/sim/history"
+	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
 )
 
@@ -27,6 +28,8 @@ const (
 	fleeting = "fleeting" // like plain, dropped and created again in the middle
 	user     = "user"     // whatever a user's resolver makes of its samples
 	lawless  = "lawless"  // like sets, with a resolver that loses elements for a time
+
+	orders = oracle.Keyspace // one busy document under merge rules; package oracle has its clients and checks
 )
 
 // workload is one way of using the store: a keyspace, what clients do with it and how it is judged.
@@ -68,6 +71,9 @@ func (r *run) drawWorkloads() []workload {
 	}
 	if r.plan.Has(plan.Unlawful) {
 		out = append(out, workload{lawless, config.PolicyResolver, "set-union", history.Any, elements, func(c *client, ctx context.Context) { c.addElement(ctx, lawless) }})
+	}
+	if r.drawsOrders() {
+		out = append(out, workload{keyspace: orders, policy: config.PolicyResolver, resolver: "json-merge"})
 	}
 	if len(r.o.Resolver) > 0 {
 		out = append(out, workload{user, config.PolicyResolver, user, history.Any, whole, (*client).useResolver})

@@ -1,0 +1,210 @@
+package drill
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dynamo/node/config"
+	"dynamo/node/schema"
+	"dynamo/node/sim/oracle"
+	"dynamo/node/sim/rigged"
+)
+
+// Scenarios lists the long drills, in which many clients change one key.
+func Scenarios() []Drill {
+	const keep = `{"stale_writes":"keep"}`
+	full := oracle.FullMix()
+	puts, deletes := full, full
+	puts.Operations = 0
+	deletes.Twins, deletes.Deletes = 0, 0.05
+	operations := oracle.Mix{Retries: 0.2, Batches: 0.15, Operations: 1}
+	smallLog := func(l *config.Limits) { l.HistoryBytes = 64 << 10 }
+	earlyGC := func(l *config.Limits) { l.ContextLifetime, l.SettleAfter = contextLifetime, settleAfter }
+	split, noPrimary := longPartition(2, 3), longPartition(3, 4)
+
+	var drills []Drill
+	for _, sc := range []scenario{
+		{name: "healthy-2", clients: 2, mix: oracle.Mix{Twins: 0.1}},
+		{name: "healthy-64", clients: 64, maxCalls: 1.5},
+		{name: "retries", clients: 16, mix: puts},
+		{name: "operations", clients: 16, mix: full},
+		{name: "deletes", clients: 4, mix: deletes},
+		{name: "failovers", clients: 16, mix: full, faults: (*busyKey).failovers, maxFailed: 2, maxConflicts: 2},
+		{name: "failovers-keep", clients: 8, mix: full, keyspace: keep, faults: (*busyKey).failovers, maxFailed: 20, maxConflicts: 90},
+		{name: "competing-queues", clients: 16, mix: puts, faults: (*busyKey).cutPrimaries, maxFailed: 2, maxConflicts: 2},
+		{name: "partition", clients: 16, mix: puts, faults: split, maxFailed: 2},
+		{name: "partition-operations", clients: 16, mix: operations, faults: split, maxFailed: 2},
+		{name: "partition-deletes", clients: 4, mix: deletes, faults: split, maxFailed: 2},
+		{name: "no-primary", clients: 16, mix: full, faults: noPrimary, maxFailed: 10, maxConflicts: 10},
+		{name: "roaming", clients: 8, mix: full, roaming: true, faults: split, maxFailed: 20, maxConflicts: 10},
+		{name: "flapping", clients: 16, mix: full, faults: (*busyKey).flap, maxFailed: 40, maxConflicts: 40},
+		{name: "flapping-keep", clients: 8, mix: full, keyspace: keep, roaming: true, faults: (*busyKey).flap, maxFailed: 40, maxConflicts: 95},
+		{name: "small-log", clients: 16, mix: full, limits: smallLog, faults: split, maxFailed: 15, maxConflicts: 10},
+		{name: "broken-resolver", clients: 8, mix: full, faults: (*busyKey).breakResolver, maxFailed: 40, maxConflicts: 60},
+		{name: "join-and-leave", clients: 16, mix: full, faults: (*busyKey).changeMembers, maxFailed: 2, maxConflicts: 2},
+		{name: "full-disk", clients: 8, mix: full, faults: (*busyKey).fillDisks, maxFailed: 20, maxConflicts: 10},
+		{name: "garbage-collection", clients: 8, mix: full, limits: earlyGC, faults: (*busyKey).idle, maxFailed: 10, maxConflicts: 2},
+	} {
+		drills = append(drills, sc.drill())
+	}
+	return drills
+}
+
+// isolate cuts off the nodes at two positions of the preference list from the others.
+func (b *busyKey) isolate(i, j int) {
+	minority := []string{b.nodes[i], b.nodes[j]}
+	b.partition(minority, without(b.nodes, minority...))
+}
+
+func without(ids []string, excluded ...string) []string {
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(excluded, id) })
+}
+
+// longPartition isolates two nodes for most of the run. Both sides must stay writable.
+func longPartition(i, j int) func(*busyKey, context.Context) error {
+	return func(b *busyKey, ctx context.Context) error {
+		b.isolate(i, j)
+		for range 2 {
+			if err := b.advance(ctx, 35); err != nil {
+				return err
+			}
+			resume := b.workload.Pause()
+			b.workload.CheckWritable(ctx, b.nodes)
+			resume()
+		}
+		b.partition(b.nodes)
+		return b.advance(ctx, 10)
+	}
+}
+
+// flap changes the partition 20 times.
+func (b *busyKey) flap(ctx context.Context) error {
+	defer b.partition(b.nodes)
+	for range 20 {
+		if order := b.rng.Perm(len(b.nodes)); b.rng.IntN(3) > 0 {
+			b.isolate(order[0], order[1])
+		} else {
+			b.partition(b.nodes)
+		}
+		if err := b.advance(ctx, 4); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cutPrimaries cuts only the link between the first two primaries, so that both run a queue.
+func (b *busyKey) cutPrimaries(ctx context.Context) error {
+	defer b.c.Heal()
+	b.c.Cut(b.nodes[:1], b.nodes[1:2])
+	return b.advance(ctx, 80)
+}
+
+// failovers crashes the first primary five times, which moves the queue ten times.
+func (b *busyKey) failovers(ctx context.Context) error {
+	for range 5 {
+		if err := b.c.Crash(ctx, b.nodes[0], 0); err != nil {
+			return err
+		}
+		if err := b.advance(ctx, 8); err != nil {
+			return err
+		}
+		if err := b.boot(ctx, b.nodes[0]); err != nil {
+			return err
+		}
+		if err := b.advance(ctx, 8); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// breakResolver activates a resolver that traps on some merges, then one that traps on all of
+// them, and rolls back each.
+func (b *busyKey) breakResolver(ctx context.Context) error {
+	module, _ := b.o.Builtins("json-merge")
+	resolvers := b.c.Node(b.nodes[0]).Resolvers()
+	for _, every := range []byte{5, 1} {
+		broken, err := rigged.Trapping(module, every)
+		if err != nil {
+			return err
+		}
+		upload := schema.Upload{Module: broken, Config: []byte(oracle.Rules), Check: schema.CheckOff}
+		if _, err := resolvers.Upload(ctx, oracle.Keyspace, upload); err != nil {
+			return err
+		}
+		if err := b.advance(ctx, 10); err != nil {
+			return err
+		}
+		if _, err := resolvers.Rollback(ctx, oracle.Keyspace, 1); err != nil {
+			return err
+		}
+		if err := b.advance(ctx, 30); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changeMembers adds a node and then decommissions the first two primaries.
+func (b *busyKey) changeMembers(ctx context.Context) error {
+	admin := b.c.Node(b.nodes[4])
+	finish := func(_ schema.MembershipPlan, err error) error {
+		if err != nil {
+			return err
+		}
+		if err := b.advance(ctx, 25); err != nil {
+			return err
+		}
+		return b.until(ctx, patience, "the transfers end", func() bool { return !admin.Cluster().Info().Moving })
+	}
+	if err := b.c.Boot(ctx, spareNode); err != nil {
+		return err
+	}
+	if err := finish(admin.Membership().Join(ctx, b.c.Member(spareNode), "", false)); err != nil {
+		return err
+	}
+	b.ids = append(b.ids, spareNode)
+	for _, id := range b.nodes[:2] {
+		b.ids = without(b.ids, id)
+		b.partition(b.ids)
+		if err := finish(admin.Membership().Leave(ctx, id, false)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fillDisks fills the disk of the first primary, and then those of the other two.
+func (b *busyKey) fillDisks(ctx context.Context) error {
+	for _, full := range [][]string{b.nodes[:1], b.nodes[1:3]} {
+		for _, id := range full {
+			b.c.SetFree(id, scarceBytes)
+		}
+		if err := b.advance(ctx, 40); err != nil {
+			return err
+		}
+		for _, id := range full {
+			b.c.SetFree(id, ampleBytes)
+		}
+	}
+	return nil
+}
+
+// idle pauses the clients until their contexts have expired, and then until the key has been
+// garbage collected. They continue with the contexts that they hold.
+func (b *busyKey) idle(ctx context.Context) error {
+	for _, d := range []time.Duration{contextLifetime + time.Second, settleAfter + time.Second, 3 * settleAfter} {
+		resume := b.workload.Pause()
+		err := b.wait(ctx, d)
+		resume()
+		if err != nil {
+			return err
+		}
+		if err := b.advance(ctx, 25); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,247 @@
+package oracle
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"sync"
+	"time"
+
+	"dynamo/node/jobs"
+)
+
+const (
+	maxAttempts = 6
+	// targetItems is the size around which clients keep the set.
+	targetItems = 4
+)
+
+// client is one user of the application. It belongs to one goroutine.
+type client struct {
+	w      *Workload
+	id     int
+	mix    Mix
+	rng    *rand.Rand
+	active chan struct{}
+	// sequence numbers the idempotency keys.
+	sequence int
+	// pinned, if set, is the only host that the client uses.
+	pinned string
+}
+
+// snapshot is a value that a client holds, with its context.
+type snapshot struct {
+	value
+	context string
+	// at is no later than the time at which the context was issued.
+	at time.Duration
+	// resolved is set if the client merged the value from siblings.
+	resolved bool
+}
+
+func (c *client) chance(p float64) bool { return c.rng.Float64() < p }
+
+// sleep waits for a random time up to limit and reports whether the client should continue.
+func (c *client) sleep(ctx context.Context, limit time.Duration) bool {
+	return jobs.Pause(ctx, time.Duration(1+c.rng.Int64N(int64(limit))))
+}
+
+func (c *client) host() string {
+	if c.pinned != "" {
+		return c.pinned
+	}
+	hosts := c.w.o.Hosts(c.id)
+	return hosts[c.rng.IntN(len(hosts))]
+}
+
+func (c *client) run(ctx context.Context) {
+	var held *snapshot
+	for c.sleep(ctx, c.w.o.Think/4) {
+		if held == nil || !c.chance(c.mix.Chained) {
+			held = c.read(ctx, false)
+		}
+		pause := c.w.o.Think
+		if c.chance(c.mix.Late) {
+			pause = c.w.o.LateBy
+		}
+		if held != nil && !held.resolved && c.chance(c.mix.Twins) {
+			c.putTwins(ctx, held)
+			held = nil
+		}
+		if c.sleep(ctx, pause) && held != nil {
+			held = c.modify(ctx, held)
+		}
+	}
+}
+
+// modify makes one change. It returns the snapshot for a chained write, if one is possible.
+func (c *client) modify(ctx context.Context, s *snapshot) *snapshot {
+	switch {
+	case s.resolved && c.mix.Deletes > 0:
+	case c.chance(c.mix.Deletes):
+		if index, ok := c.w.ledger.addDelete(s.changes); ok {
+			r := c.write(ctx, "delete", s, Request{Method: http.MethodDelete, Context: s.context})
+			c.w.ledger.finishDelete(index, r.outcome)
+		}
+	case !s.resolved && c.chance(c.mix.Operations):
+		c.post(ctx, s)
+	default:
+		next, _ := c.put(ctx, s, c.newChange(s.value, true))
+		return next
+	}
+	return nil
+}
+
+func (c *client) weight() int64 { return 1 + c.rng.Int64N(1<<30) }
+
+func (c *client) newChange(base value, overwrite bool) *change {
+	ch := &change{weight: c.weight(), setOwner: overwrite && c.chance(0.3), setNote: overwrite && c.chance(0.3)}
+	if c.chance(0.6) {
+		if ch.insert = c.rng.IntN(2*targetItems) >= len(base.Items); !ch.insert {
+			ch.remove = base.Items[c.rng.IntN(len(base.Items))]
+		}
+	}
+	c.w.ledger.add(ch, base)
+	return ch
+}
+
+func (c *client) idempotencyKey() string {
+	c.sequence++
+	return fmt.Sprintf("c%d/%d", c.id, c.sequence)
+}
+
+// put writes s with a change applied. The returned snapshot is nil unless the last attempt succeeded.
+func (c *client) put(ctx context.Context, s *snapshot, ch *change) (*snapshot, Response) {
+	next := &snapshot{value: value{s.clone(), s.changes.with(ch.number), s.deleted}, at: c.w.o.Elapsed()}
+	next.apply(ch)
+	q := Request{Method: http.MethodPut, Context: s.context, Body: encode(next.document)}
+	if !ch.twin && c.chance(c.mix.Retries) {
+		q.IdempotencyKey = c.idempotencyKey()
+	}
+	r := c.submit(ctx, s, ch, q)
+	if r.outcome() != acknowledged {
+		return nil, r
+	}
+	next.context = r.Context
+	return next, r
+}
+
+// putTwins acts as two users who each read the document and make the same change.
+func (c *client) putTwins(ctx context.Context, first *snapshot) {
+	second := c.read(ctx, false)
+	if second == nil || second.resolved {
+		return
+	}
+	ch := &change{weight: c.weight(), twin: true}
+	c.w.ledger.add(ch, value{changes: first.changes.intersect(second.changes)})
+	c.put(ctx, first, ch)
+	c.put(ctx, second, ch)
+}
+
+// post makes a change as an operation.
+func (c *client) post(ctx context.Context, s *snapshot) {
+	if c.chance(0.5) { // Without a context, the operation must not depend on anything.
+		s = &snapshot{at: c.w.o.Elapsed()}
+	}
+	asChange := s.context != "" && c.chance(0.3)
+	ch := c.newChange(s.value, asChange)
+	q := Request{Method: http.MethodPost, Context: s.context, IdempotencyKey: c.idempotencyKey(), Body: ch.operation()}
+	if asChange {
+		next := s.clone()
+		next.apply(ch)
+		q.ContentType = "application/vnd.dynamo.change+json"
+		q.Body = encode(map[string]any{
+			"base_base64": encode(s.document), "value_base64": encode(next), "content_type": "application/json",
+		})
+	}
+	c.submit(ctx, s, ch, q)
+}
+
+// submit sends a change, records its outcome and returns the last response.
+func (c *client) submit(ctx context.Context, s *snapshot, ch *change, q Request) Response {
+	label := fmt.Sprint("#", ch.number)
+	if ch.twin {
+		label += " twin"
+	}
+	if s.resolved {
+		label += " resolution"
+	}
+	r := c.write(ctx, label, s, q)
+	if err := c.w.ledger.finish(ch, r.outcome, r.log); err != nil {
+		c.w.violation(ExactlyOnce, "%v", err)
+	}
+	return r.last
+}
+
+// writeResult sums up the attempts of a write.
+type writeResult struct {
+	outcome outcome
+	last    Response
+	log     []string
+}
+
+// write sends a request until it gets a final answer or runs out of attempts. An acknowledgement
+// binds the store even if the client pretends to have lost it.
+func (c *client) write(ctx context.Context, label string, s *snapshot, q Request) (result writeResult) {
+	var deadline time.Duration
+	for attempt := range maxAttempts {
+		c.active <- struct{}{}
+		if attempt == 0 {
+			deadline = c.w.o.Elapsed() + c.w.o.RetryFor
+		} else if c.w.o.Elapsed() > deadline {
+			<-c.active
+			break
+		}
+		copies := make([]exchange, 1, 2)
+		if c.chance(c.mix.Retries / 3) {
+			copies = copies[:2]
+		}
+		var wg sync.WaitGroup
+		for i := range copies {
+			copies[i] = c.newExchange(label, q, s.at)
+			wg.Go(func() { c.w.do(ctx, &copies[i]) })
+		}
+		wg.Wait()
+		<-c.active
+		for _, e := range copies {
+			result = writeResult{max(result.outcome, e.response.outcome()), e.response, append(result.log, e.String())}
+		}
+		failed := result.last.Status == 0 || result.last.Status >= http.StatusInternalServerError
+		if !failed && !c.chance(c.mix.Retries) || !c.sleep(ctx, c.w.o.Think) {
+			break
+		}
+	}
+	c.w.count(func(s *Stats) {
+		switch result.outcome {
+		case acknowledged:
+			s.Acknowledged++
+		case unknown:
+			s.Unknown++
+		case refused:
+			s.Refused++
+		}
+	})
+	return result
+}
+
+func (c *client) newExchange(label string, q Request, contextAt time.Duration) exchange {
+	return exchange{client: c.id, label: label, host: c.host(), batch: c.chance(c.mix.Batches), request: q, contextAt: contextAt}
+}
+
+// read reads and checks the document, and returns nil if the request failed. If converged is set,
+// the read must contain all acknowledged changes despite earlier faults.
+func (c *client) read(ctx context.Context, converged bool) *snapshot {
+	e := c.newExchange("document", Request{Method: http.MethodGet}, 0)
+	c.active <- struct{}{}
+	b := c.w.ledger.bounds()
+	c.w.do(ctx, &e)
+	<-c.active
+	if !e.succeeded() {
+		return nil
+	}
+	if !converged && !c.w.o.Healthy() {
+		b = bounds{}
+	}
+	return &snapshot{c.w.checkRead(&e, b), e.response.Context, e.at, e.response.Status == http.StatusMultipleChoices}
+}

@@ -1,0 +1,104 @@
+package oracle
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+)
+
+// Rules are the merge rules of the document, in the form that builtin:json-merge also accepts as
+// its configuration.
+const Rules = `{"checksum":"sum","count":"sum","items":"set","marks.*":"sum"}`
+
+// marksPerField keeps each number below 2^53. It is even, so that twins share a field.
+const marksPerField = 50
+
+// document is the value of the key. Changes are numbered from 1, so 0 means that a field is unset.
+type document struct {
+	// Count is incremented by every change.
+	Count int64 `json:"count,omitempty"`
+	// Marks is a bitmap of the changes that took effect. Each change adds its own power of two.
+	Marks map[int]int64 `json:"marks,omitempty"`
+	// Checksum is the sum of the changes' random weights. A change that is applied twice carries
+	// into the mark of another change, whose weight does not match.
+	Checksum int64 `json:"checksum,omitempty"`
+	// Items is a set. An item is the number of the change that inserted it.
+	Items []int `json:"items,omitempty"`
+	// Owner is only overwritten by a client that has seen the latest overwrite, so its value is
+	// known exactly. Note is overwritten concurrently. Both hold the weight of a change.
+	Owner int64 `json:"owner,omitempty"`
+	Note  int64 `json:"note,omitempty"`
+}
+
+// change is one modification of the document.
+type change struct {
+	number int
+	weight int64
+	// twin is set if two users make this same change, so that it must count twice. A twin has the
+	// numbers number and number+1, and its two marks form a two-bit counter.
+	twin              bool
+	insert            bool
+	remove            int
+	setOwner, setNote bool
+	// base holds the changes that the client had seen.
+	base set
+	// log describes the attempts, for violation reports. The ledger's mutex guards it.
+	log []string
+}
+
+// mark returns the field of Marks that the change adds to, and the amount.
+func (c *change) mark() (field int, amount int64) {
+	return c.number / marksPerField, 1 << (c.number % marksPerField)
+}
+
+func (d document) clone() document {
+	d.Marks, d.Items = maps.Clone(d.Marks), slices.Clone(d.Items)
+	return d
+}
+
+func (d *document) apply(c *change) {
+	if d.Marks == nil {
+		d.Marks = map[int]int64{}
+	}
+	field, amount := c.mark()
+	d.Marks[field] += amount
+	d.Count++
+	d.Checksum += c.weight
+	if c.insert {
+		d.Items = append(d.Items, c.number)
+	}
+	if c.remove != 0 {
+		d.Items = slices.DeleteFunc(d.Items, func(item int) bool { return item == c.remove })
+	}
+	if c.setOwner {
+		d.Owner = c.weight
+	}
+	if c.setNote {
+		d.Note = c.weight
+	}
+}
+
+// operation returns the change as the body of a POST. It cannot overwrite fields.
+func (c *change) operation() []byte {
+	field, amount := c.mark()
+	op := map[string]any{
+		"add": map[string]int64{"count": 1, "checksum": c.weight, "marks." + strconv.Itoa(field): amount},
+	}
+	if c.insert {
+		op["insert"] = map[string][]int{"items": {c.number}}
+	}
+	if c.remove != 0 {
+		op["remove"] = map[string][]int{"items": {c.remove}}
+	}
+	return encode(op)
+}
+
+func encode(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(fmt.Sprintf("oracle: encode %T: %v", v, err))
+	}
+	return b
+}

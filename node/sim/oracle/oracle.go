@@ -1,0 +1,185 @@
+// Package oracle checks that every acknowledged change to a busy key takes effect exactly once.
+// It acts as an application and uses only the HTTP API, so it runs against both simulated clusters
+// and real processes.
+//
+// Clients change one document that has a counter, a set and overwritten fields. Comparing the
+// counter with the number of acknowledgements would be weak: a lost change could hide behind a
+// doubled one or behind a write with an unknown outcome, and stale reads could not be checked.
+// Each change therefore also adds its own bit to a bitmap in the document. Every value thus lists
+// the changes that it contains, and the other fields must be the result of exactly those.
+package oracle
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// The location of the document.
+const (
+	Keyspace = "orders"
+	Key      = "busy"
+)
+
+// The promises that violations refer to.
+const (
+	ExactlyOnce     = "every acknowledged change takes effect exactly once"
+	Available       = "refusals and conflicts have a cause"
+	Writable        = "a client that reads again can write"
+	OwnContext      = "every answer has its own context"
+	CheckpointsStop = "checkpoints stop when writes stop"
+)
+
+// Mix holds the probabilities of client behaviours. The zero value is plain read-modify-write.
+type Mix struct {
+	// Retries ignore an answer and repeat the request, or send it to two nodes at once.
+	Retries float64
+	// Twins are byte-equal changes by two users.
+	Twins float64
+	// Late writes wait for up to Options.LateBy after their read.
+	Late float64
+	// Chained writes use the context of the previous PUT instead of reading.
+	Chained float64
+	// Batches are requests sent as a line of a batch.
+	Batches float64
+	// Operations are POSTs with an Idempotency-Key.
+	Operations float64
+	// Deletes remove the document. They cannot be combined with Twins, and clients then do not
+	// resolve siblings, because a tombstone does not say which changes it removed.
+	Deletes float64
+}
+
+// FullMix returns a mix of everything except deletes.
+func FullMix() Mix {
+	return Mix{Retries: 0.1, Twins: 0.05, Late: 0.01, Chained: 0.3, Batches: 0.15, Operations: 0.2}
+}
+
+// Options configure a Workload. The functions must be safe for concurrent use.
+type Options struct {
+	Mix
+	Seed    uint64
+	Clients int
+	// Think is the maximum pause before an ordinary write, and LateBy before a late one.
+	Think, LateBy time.Duration
+	// RetryFor limits the retries of a write. It must be well below settle_after, after which a
+	// key forgets idempotency keys.
+	RetryFor time.Duration
+	// ContextLifetime is the age from which a context may be rejected as expired.
+	ContextLifetime time.Duration
+	// DamagedDisks permits status 500.
+	DamagedDisks bool
+
+	Transport http.RoundTripper
+	// Hosts returns the nodes that a client can currently use.
+	Hosts func(client int) []string
+	// Healthy reports whether there has been no fault so far. While it does, every request must
+	// succeed and every read must contain all acknowledged changes.
+	Healthy func() bool
+	// Elapsed returns the time since the start of the run.
+	Elapsed   func() time.Duration
+	Violation func(promise, detail string)
+	// Trace, if set, receives a line for each request.
+	Trace func(line string)
+}
+
+// Stats count the results of a workload.
+type Stats struct {
+	// Acknowledged, Unknown and Refused count changes by their outcome after all retries.
+	Acknowledged, Unknown, Refused int
+	// Reads counts the reads that were checked, and Conflicts those that returned siblings.
+	Reads, Conflicts int
+	// Wrong counts incorrect values.
+	Wrong int
+	// Counter is the document's counter in the latest read.
+	Counter int64
+}
+
+// Changes returns the number of finished changes.
+func (s Stats) Changes() int { return s.Acknowledged + s.Unknown + s.Refused }
+
+// Workload is a group of clients and the record of their changes.
+type Workload struct {
+	o      Options
+	ledger ledger
+	// active holds a token for each client with a request in progress. It is a channel because
+	// waiting for a mutex would stop virtual time.
+	active chan struct{}
+	// verifier is the client that makes the requests of Verify and CheckWritable.
+	verifier *client
+	mu       struct {
+		sync.Mutex
+		stats      Stats
+		contexts   map[string]bool
+		violations map[string]int
+	}
+}
+
+// New returns a workload. Call Setup before Run.
+func New(o Options) *Workload {
+	w := &Workload{o: o, active: make(chan struct{}, o.Clients)}
+	w.mu.contexts, w.mu.violations = map[string]bool{}, map[string]int{}
+	w.verifier = w.newClient(o.Clients, Mix{}, make(chan struct{}, 1))
+	return w
+}
+
+func (w *Workload) newClient(id int, mix Mix, active chan struct{}) *client {
+	rng := rand.New(rand.NewPCG(w.o.Seed, 0x6f720000+uint64(id)))
+	return &client{w: w, id: id, mix: mix, rng: rng, active: active}
+}
+
+// Run runs the clients until ctx is cancelled. It may be called once.
+func (w *Workload) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	for id := range w.o.Clients {
+		wg.Go(func() { w.newClient(id, w.o.Mix, w.active).run(ctx) })
+	}
+	wg.Wait()
+}
+
+// Pause waits for the requests in progress and holds back new ones until resume is called.
+func (w *Workload) Pause() (resume func()) {
+	for range cap(w.active) {
+		w.active <- struct{}{}
+	}
+	return func() {
+		for range cap(w.active) {
+			<-w.active
+		}
+	}
+}
+
+// Stats returns the counts so far.
+func (w *Workload) Stats() Stats {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.stats
+}
+
+func (w *Workload) count(update func(*Stats)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	update(&w.mu.stats)
+}
+
+// maxReports limits the violations per promise: after one wrong merge, all later values are wrong.
+const maxReports = 2
+
+func (w *Workload) violation(promise, format string, args ...any) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.mu.violations[promise]++; w.mu.violations[promise] <= maxReports {
+		w.o.Violation(promise, fmt.Sprintf(format, args...))
+	}
+}
+
+// isNewContext records a context and reports whether no earlier answer had it.
+func (w *Workload) isNewContext(token string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	seen := w.mu.contexts[token]
+	w.mu.contexts[token] = true
+	return token != "" && !seen
+}

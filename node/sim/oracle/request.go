@@ -1,0 +1,136 @@
+package oracle
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// requestTimeout is longer than any timeout of the server.
+const requestTimeout = 35 * time.Second
+
+// Request is an HTTP request to a node.
+type Request struct {
+	Method, Path            string
+	Context, IdempotencyKey string
+	// ContentType defaults to application/json.
+	ContentType string
+	Body        []byte
+}
+
+// Response is an HTTP response or a line of a batch response. It is declared here from the
+// documented API, so that the checker shares no code with the server.
+type Response struct {
+	// Status is 0 if there was no response.
+	Status        int    `json:"status"`
+	Context       string `json:"context"`
+	Body          []byte `json:"value_base64"`
+	Inexact       string `json:"inexact"`
+	ResolverError string `json:"resolver_error"`
+	Siblings      []struct {
+		Value   []byte `json:"value_base64"`
+		Deleted bool   `json:"deleted"`
+	} `json:"siblings"`
+	Code        string `json:"code"`
+	Detail      string `json:"detail"`
+	MaybeStored bool   `json:"maybe_stored"`
+}
+
+// String returns the status and the error, if any.
+func (r Response) String() string {
+	return strings.TrimSpace(fmt.Sprintf("%d %s%s %s", r.Status, r.Code, r.ResolverError, r.Detail))
+}
+
+func (r Response) outcome() outcome {
+	switch {
+	case r.Status/100 == 2:
+		return acknowledged
+	case r.MaybeStored:
+		return unknown
+	}
+	return refused
+}
+
+// Send sends the request to a host. It waits for the response even if ctx is cancelled, so that
+// stopping a workload does not leave outcomes unknown.
+func (q Request) Send(ctx context.Context, transport http.RoundTripper, host string) Response {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, q.Method, "http://"+host+q.Path, bytes.NewReader(q.Body))
+	if err != nil {
+		return Response{Code: "malformed", Detail: err.Error()}
+	}
+	req.GetBody = nil // The transport must not retry a write without the ledger knowing.
+	req.Header.Set("Accept", "application/json")
+	if q.Body != nil {
+		req.Header.Set("Content-Type", cmp.Or(q.ContentType, "application/json"))
+	}
+	if q.Context != "" {
+		req.Header.Set("X-Dynamo-Context", q.Context)
+	}
+	if q.IdempotencyKey != "" {
+		req.Header.Set("Idempotency-Key", q.IdempotencyKey)
+	}
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		op, ok := errors.AsType[*net.OpError](err)
+		return Response{Code: noResponse, Detail: err.Error(), MaybeStored: !ok || op.Op != "dial"}
+	}
+	defer resp.Body.Close()
+	r := Response{
+		Status: resp.StatusCode, Context: resp.Header.Get("X-Dynamo-Context"),
+		Inexact: resp.Header.Get("X-Dynamo-Inexact"), ResolverError: resp.Header.Get("X-Dynamo-Resolver-Error"),
+	}
+	if r.Body, err = io.ReadAll(resp.Body); err != nil {
+		return Response{Code: noResponse, Detail: err.Error(), MaybeStored: true}
+	}
+	if r.Status >= http.StatusMultipleChoices {
+		return decodeResponse(r.Body, r)
+	}
+	return r
+}
+
+// noResponse is the Code of a request whose connection failed.
+const noResponse = "no_response"
+
+func decodeResponse(body []byte, r Response) Response {
+	if err := json.Unmarshal(body, &r); err != nil {
+		return Response{Code: "malformed", Detail: fmt.Sprintf("%v: %.200q", err, body), MaybeStored: true}
+	}
+	return r
+}
+
+// send sends a request for the workload's key, on its own or as a line of a batch.
+func (w *Workload) send(ctx context.Context, host string, q Request, batch bool) Response {
+	if !batch {
+		q.Path = "/v1/kv/" + Keyspace + "/" + Key
+		return q.Send(ctx, w.o.Transport, host)
+	}
+	line := map[string]any{"op": strings.ToLower(q.Method), "key": Key}
+	if q.Method == http.MethodPost {
+		line["op"] = "update"
+	}
+	if q.Body != nil {
+		line["value_base64"], line["content_type"] = q.Body, cmp.Or(q.ContentType, "application/json")
+	}
+	if q.Context != "" {
+		line["context"] = q.Context
+	}
+	if q.IdempotencyKey != "" {
+		line["idempotency_key"] = q.IdempotencyKey
+	}
+	q = Request{Method: http.MethodPost, Path: "/v1/kv/" + Keyspace, ContentType: "application/x-ndjson", Body: encode(line)}
+	r := q.Send(ctx, w.o.Transport, host)
+	if r.Status != http.StatusOK {
+		return r
+	}
+	return decodeResponse(r.Body, Response{})
+}

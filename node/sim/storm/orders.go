@@ -1,0 +1,58 @@
+package storm
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"dynamo/node/sim/oracle"
+	"dynamo/node/sim/plan"
+)
+
+// drawsOrders reports whether the run includes the busy key of package oracle. Exact merges need a
+// storage format that cannot be activated until every member has started once.
+func (r *run) drawsOrders() bool {
+	return rand.New(rand.NewPCG(r.plan.Seed, 0x6f7264)).IntN(2) == 0 && !r.plan.Has(plan.Late)
+}
+
+// prepareOrders creates the keyspace and the clients of the busy key.
+func (r *run) prepareOrders(ctx context.Context) error {
+	rng := rand.New(rand.NewPCG(r.plan.Seed, 0x6f7265))
+	clients := 2 << rng.IntN(4)
+	o := oracle.Options{
+		Mix: oracle.FullMix(), Seed: r.plan.Seed, Clients: clients,
+		// All clients together make at most about ten changes a second.
+		Think: time.Duration(clients) * 150 * time.Millisecond, LateBy: settleAfter, RetryFor: settleAfter / 3,
+		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError),
+		Transport:    r.c,
+		Hosts:        func(int) []string { return r.ids() },
+		Healthy:      func() bool { return !r.faulty.Load() },
+		Elapsed:      r.since,
+		Violation:    func(promise, detail string) { r.violation(promise, orders+"/"+oracle.Key, "%s", detail) },
+		Trace: func(line string) {
+			r.log.Lock()
+			defer r.log.Unlock()
+			r.write(orders + " " + line)
+		},
+	}
+	if r.plan.Outvoted() {
+		o.ContextLifetime = contextLifetime - clockSlack
+	}
+	// A clock that jumps past settle_after makes a key forget its idempotency keys.
+	if r.plan.Skewed() || rng.IntN(3) == 0 {
+		o.Operations = 0
+	}
+	r.orders = oracle.New(o)
+	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"refuse", "refuse", "keep"}[rng.IntN(3)])
+	r.note("%s has %d clients and the options %s", orders, clients, options)
+	return oracle.Setup(ctx, r.c, r.ids(), options)
+}
+
+// resolverConfig returns the configuration of the workload's resolver module.
+func (w workload) resolverConfig() []byte {
+	if w.keyspace == orders {
+		return []byte(oracle.Rules)
+	}
+	return nil
+}
