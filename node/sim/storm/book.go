@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 
-	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/sim/history"
 )
@@ -28,8 +27,6 @@ type book struct {
 	shown map[tagOf]string
 	// carts are the carts that were written, by key and name of the write.
 	carts map[name]map[string]map[string]int
-	// parted are keys of which something was read that had been merged without its ancestor.
-	parted map[name]bool
 }
 
 type tagOf struct {
@@ -38,7 +35,7 @@ type tagOf struct {
 }
 
 func newBook() *book {
-	return &book{keys: map[name][]history.Operation{}, shown: map[tagOf]string{}, carts: map[name]map[string]map[string]int{}, parted: map[name]bool{}}
+	return &book{keys: map[name][]history.Operation{}, shown: map[tagOf]string{}, carts: map[name]map[string]map[string]int{}}
 }
 
 func (b *book) add(k name, o history.Operation) {
@@ -78,7 +75,6 @@ func (b *book) keep(k name, write string, items map[string]int) {
 func (b *book) compare(k name, a coordinator.Answer) (promise, detail string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.parted[k] = b.parted[k] || a.Lack != causal.LackNone
 	at, now := tagOf{k, a.ETag}, shown(a)
 	if was, ok := b.shown[at]; ok && was != now {
 		return "equal versions show equal bytes", fmt.Sprintf("%s showed %s and shows %s", a.ETag, was, now)
@@ -99,13 +95,6 @@ func (b *book) compare(k name, a coordinator.Answer) (promise, detail string) {
 		return "a merge is that of its siblings", fmt.Sprintf("the cart %v should be %v", c.Items, want)
 	}
 	return "", ""
-}
-
-// apart says that a removed element may have come back: somebody read the key without an ancestor, and may have written what he saw.
-func (b *book) apart(k name) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.parted[k]
 }
 
 // shown names what a client sees of an answer.

@@ -161,7 +161,8 @@ func (r *run) checkKey(ctx context.Context, k name) (out view, err error) {
 		}
 		out = now
 		final := r.read(k, a)
-		if r.workload(k.keyspace).resolver != "" && k.keyspace != user && len(a.Siblings) > 0 {
+		unmerged := k.keyspace == baskets && a.ResolverError == "history_missing" && r.faulty.Load()
+		if r.workload(k.keyspace).resolver != "" && k.keyspace != user && len(a.Siblings) > 0 && !unmerged {
 			r.violation("clients never see a conflict", k.String(), "%s shows %d siblings: %s", v.node, len(a.Siblings), a.ResolverError)
 		}
 		if k.keyspace == user && i == 0 {
@@ -169,14 +170,14 @@ func (r *run) checkKey(ctx context.Context, k name) (out view, err error) {
 				return out, err
 			}
 		}
-		rule := r.rule(k.keyspace)
-		if r.book.apart(k) || k.keyspace == baskets && r.untraced {
-			rule = history.Any
+		verdict, wrong := history.Judge(r.rule(k.keyspace), operations, final)
+		// A removed element is still visible in an unmerged sibling, or after a two-way merge.
+		mayReturn := unmerged || r.untraced
+		if k.keyspace != baskets {
+			mayReturn = r.watcher.Mixed(k.keyspace, k.key)
 		}
-		verdict, wrong := history.Judge(rule, operations, final)
-		mixed := k.keyspace != baskets && r.watcher.Mixed(k.keyspace, k.key) // ancestors tell what was superseded
 		for _, w := range wrong {
-			if promise := history.Promise(w); promise != history.StaysAway || !mixed {
+			if promise := history.Promise(w); promise != history.StaysAway || !mayReturn {
 				r.violation(promise, k.String(), "%s: %s", v.node, w)
 			}
 		}

@@ -43,6 +43,7 @@ func (r *run) start(ctx context.Context) error {
 	if i := slices.IndexFunc(r.plan.Faults, func(f plan.Fault) bool { return f.Kind == plan.Late }); i >= 0 {
 		r.nemesis.active[i] = true
 		r.report.Faults[plan.Late]++
+		r.faulty.Store(true)
 	}
 	if err := r.boot(ctx); err != nil {
 		return err

@@ -33,10 +33,9 @@ func (c *client) addElement(ctx context.Context, keyspace string) {
 	}
 }
 
-// fillBasket adds an element to a set or takes one out, now and then by a reading of long ago. A basket has few writes, so that all
-// ancestors are kept.
+// fillBasket adds an element to a set or removes one, sometimes with an old context or none.
 func (c *client) fillBasket(ctx context.Context) {
-	const writes = 3 // of each client
+	const writes = 12 // per client and key
 	turn := name{baskets, fmt.Sprint(c.rng.IntN(c.plan.Keys))}
 	k := name{baskets, fmt.Sprintf("%s-%d", turn.key, c.turns[turn]/writes)}
 	c.turns[turn]++
