@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"dynamo/plugins"
 	"dynamo/resolver"
+	"dynamo/resolver/laws"
 )
 
 const (
@@ -154,6 +156,35 @@ func TestUpdateRefusals(t *testing.T) {
 			if got, err := update(m, c.value, c.op, "web/7"); !refused(err) || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s: %s on %s = %s, %v; want the error %q", name, c.op, c.value, got, err, c.want)
 			}
+		}
+	}
+}
+
+func TestSampleOperationsAreLawful(t *testing.T) {
+	r := newRuntime(t)
+	for _, name := range append(plugins.Names(), shopRules, `"sum"`, `"set"`, `"min"`, `"changed"`, `{"a\\.\"b.\\*":"sum","*":"changed"}`) {
+		m := loadAny(t, r, name)
+		if !m.HasUpdate() {
+			continue
+		}
+		operations, err := laws.OperationsOf(m)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, op := range operations {
+			req := resolver.UpdateRequest{Value: sibling(nothing), Operation: op.Body, ContentType: op.ContentType, ID: "a"}
+			if _, _, err := m.Update(t.Context(), req, 0); err != nil {
+				t.Errorf("%s refuses its sample operation %s: %v", name, op.Body, err)
+			}
+		}
+		module, _ := plugins.Module(name)
+		samples, err := laws.SamplesOf(module, m)
+		if err != nil {
+			t.Fatal(err)
+		}
+		report := laws.CheckModule(t.Context(), m, "ks", nil, mib, samples, laws.Options{Budget: time.Hour})
+		if report.Outcome != laws.Lawful || report.Laws[laws.InTurn] == 0 || !m.IgnoresAncestor() && !report.ThreeWay() {
+			t.Errorf("%s: %s, %s, laws tested: %v", name, report.Outcome, report.Summary(), report.Laws)
 		}
 	}
 }

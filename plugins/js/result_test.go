@@ -82,6 +82,9 @@ func TestExceptionsRefuseTheMerge(t *testing.T) {
 
 // TestOutOfMemory leaves less and less memory for the result. The merge must be correct or fail.
 func TestOutOfMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	limits := testLimits()
 	limits.MemoryBytes, limits.Fuel = 4<<20, 1<<40
 	m := mustLoad(t, runtimeWith(t, limits), `let ballast
