@@ -197,6 +197,16 @@ func (c collector) resolvers(m sink) {
 	for why, v := range t.Lacks {
 		m.counter("merges_by_ancestor_total", "Times that siblings were merged in keyspaces with ancestors, by why one was missing.", v, "missing", why)
 	}
+	exact := c.n.coordinator.MergeStats()
+	for reason, v := range exact.Inexact {
+		m.counter("inexact_merges_total", "Reads and writes that were answered with X-Dynamo-Inexact, by its value.", v, "reason", reason)
+	}
+	for code, v := range exact.Refused {
+		m.counter("merge_refusals_total", "Writes and operations that were refused because they could not be merged exactly, by error code.", v, "code", string(code))
+	}
+	m.counter("history_missing_total", "Reads that got siblings because no exact merge was possible.", exact.HistoryMissing)
+	m.counter("queued_writes_total", "Operations and contended writes that the key queues of this node have stored.", exact.Queued)
+	m.counter("checkpoints_total", "Merged values that the key queues of this node have stored.", exact.Checkpoints)
 	held := c.n.merger.Quarantines()
 	for _, ks := range c.n.state.View().Keyspaces() {
 		if ks.Conflict == config.PolicyResolver {

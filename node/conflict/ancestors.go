@@ -7,52 +7,118 @@ import (
 	"slices"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/replay"
 	"dynamo/resolver"
 )
 
-// errNotMerged ends the merges of an object.
-var errNotMerged = errors.New("conflict: not merged")
+// Failure is the error of a resolver that failed or could not be called.
+type Failure struct{ Code, Detail string }
 
-// remembers reports whether versions know what their writers had seen, so that ancestors can be told.
-func remembers(vs []causal.Version) bool {
-	return slices.ContainsFunc(vs, func(v causal.Version) bool { return v.History != nil })
+// Error implements error.
+func (f *Failure) Error() string { return f.Detail }
+
+// Transient reports whether the failure is due to this node, so that a retry may succeed.
+func (f *Failure) Transient() bool {
+	switch resolver.Code(f.Code) {
+	case CodePending, resolver.CodeCanceled, resolver.CodeClosed, resolver.CodeUnavailable:
+		return true
+	}
+	return false
 }
 
-// byAncestors merges the versions of o two at a time, each two with what their writers had both seen: see [causal.Object.Merge].
-// Every such merge is a view of its own, so a sibling that comes costs one more.
-func (s *Merger) byAncestors(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, o causal.Object, count int) Result {
-	res := Result{Kind: Single, Count: count}
-	value, lack, err := o.Merge(m.WantsDeleted(), func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
-		switch {
-		case a.Deleted && !m.WantsDeleted():
-			return b.Value, nil
-		case b.Deleted && !m.WantsDeleted():
-			return a.Value, nil
-		case !base.Known && len(distinct([]causal.Version{a, b}, false)) == 1:
-			a.TimeMs = max(a.TimeMs, b.TimeMs)
-			return a.Value, nil
-		}
+// Exact reports whether writes under p are merged exactly: the keyspace has ancestors and a resolver
+// that uses them. A module that is still being compiled is assumed to use them.
+func (s *Merger) Exact(p Policy) bool {
+	return p.Remembers && p.Module != [32]byte{} && !s.ignoresAncestor(p)
+}
+
+func (s *Merger) ignoresAncestor(p Policy) bool {
+	switch p.Builtin {
+	case "lww", "max", "min", "or-set", "pn-counter": // their modules from before 0.3 do not say so
+		return true
+	}
+	m := s.modules.compiled(p.Module)
+	return m != nil && m.IgnoresAncestor()
+}
+
+// usesAncestors reports whether siblings are merged by replay, instead of by one call for all of them.
+func (s *Merger) usesAncestors(p Policy, vs []causal.Version) bool {
+	return slices.ContainsFunc(vs, func(v causal.Version) bool { return v.History != nil }) && !s.ignoresAncestor(p)
+}
+
+// callable returns the active module, or a *Failure.
+func (s *Merger) callable(ctx context.Context, p Policy) (*resolver.Module, *Failure) {
+	if p.Module == ([32]byte{}) {
+		return nil, &Failure{CodeNoResolver, "the keyspace has no active resolver"}
+	}
+	if q := s.wards.held(p); q != nil {
+		return nil, &Failure{CodeQuarantined, "the resolver is in quarantine on this node: " + q.Reason}
+	}
+	m, err := s.modules.soon(ctx, p.Module)
+	if err != nil {
+		return nil, &Failure{codeOf(err), err.Error()}
+	}
+	return m, nil
+}
+
+// Resolver returns the active module for merging writes of a key. Its errors are of type *Failure.
+func (s *Merger) Resolver(ctx context.Context, p Policy, key []byte) replay.Resolver {
+	s.stats.paths[PathWrite].Add(1)
+	m, failure := s.callable(ctx, p)
+	if failure != nil {
+		// Without the module, it is not known what a concurrent delete means either.
+		return replay.Resolver{WantsDeleted: true, MergesDeletes: true, Merge: func(causal.Ancestor, causal.Version, causal.Version) (causal.Value, error) {
+			return causal.Value{}, failure
+		}}
+	}
+	return s.pairwise(ctx, PathWrite, p, m, key, new(Result))
+}
+
+// pairwise adapts a module to package replay, and records its calls in res. Each call is cached by
+// itself, so a new sibling costs one more.
+func (s *Merger) pairwise(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, res *Result) replay.Resolver {
+	merge := func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
 		in := siblings{[]causal.Version{a, b}, base}
 		v := s.view(ctx, path, p, m, key, in)
-		if path == PathRead {
-			s.offer(p, key, in, outcome(p, v, in.versions))
-		}
 		res.Fuel, res.Duration = res.Fuel+v.fuel, res.Duration+v.duration
+		switch path {
+		case PathRead, PathWrite:
+			s.offer(p, key, in, outcome(p, v, in.versions))
+		case PathExplain:
+			res.Steps = append(res.Steps, Step{Base: base, A: a, B: b, Result: v.value, Failed: v.code != ""})
+		}
 		if v.code != "" {
-			res.Kind, res.Code, res.Detail = Conflict, v.code, v.detail
-			return causal.Value{}, errNotMerged
+			return causal.Value{}, &Failure{v.code, v.detail}
 		}
 		res.Merged = hex.EncodeToString(p.Module[:])
 		return v.value, nil
-	})
-	s.stats.lacks[lack].Add(1)
+	}
+	return replay.Resolver{Merge: merge, WantsDeleted: m.WantsDeleted(), MergesDeletes: m.MergesDeletes(), IgnoresAncestor: s.ignoresAncestor(p)}
+}
+
+// byAncestors merges the siblings of o by replay.
+func (s *Merger) byAncestors(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, o causal.Object) Result {
+	var log replay.Log
+	if s.o.History != nil {
+		log = s.o.History(ctx, p.Keyspace, key)
+	}
+	res := Result{Kind: Single, Count: 1}
+	r := replay.New(o, log, s.pairwise(ctx, path, p, m, key, &res))
+	state, err := r.Merge()
+	res.Lack = r.Lack
+	s.stats.lacks[r.Lack].Add(1)
 	if err != nil {
-		res.Merged = ""
+		res.Kind, res.Merged, res.Code, res.Detail = Conflict, "", CodeHistoryMissing, err.Error()
+		if f, ok := errors.AsType[*Failure](err); ok {
+			res.Code = f.Code
+		}
 		return res
 	}
-	if res.Value = value; value.Deleted {
+	if res.Value, res.Inexact = state.Value, r.Inexact; res.Value.Deleted {
 		res.Kind = Deleted
 	}
-	res.Lack = lack
+	if res.Merged != "" {
+		res.Count = len(o.Versions)
+	}
 	return res
 }

@@ -1,6 +1,7 @@
 package conflict
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/config"
+	"dynamo/node/internal/replay"
 	"dynamo/resolver"
 )
 
@@ -17,10 +19,18 @@ func remembered(o causal.Object, by byte, seen causal.Basis, value string) causa
 	return o
 }
 
+// unreachableLog is the log of a node that reaches no other.
+type unreachableLog struct{}
+
+func (unreachableLog) Summaries(causal.Dots) []causal.Summary { return nil }
+func (unreachableLog) Versions(causal.Dots) []causal.Version  { return nil }
+func (unreachableLog) Incomplete() bool                       { return true }
+
 // TestMergeByAncestors: a module that counts what it is given gets two siblings at a time, and what both of their writers had seen.
 func TestMergeByAncestors(t *testing.T) {
 	f := newFixtureOf(t, counting(), resolver.DefaultLimits())
 	p := f.policy(config.PolicyResolver)
+	f.o.History = func(context.Context, string, []byte) replay.Log { return unreachableLog{} }
 	o := remembered(causal.Object{}, 1, causal.Basis{}, "o")
 	x, y, z := remembered(o, 1, o.Basis(), "x"), remembered(o, 2, o.Basis(), "y"), remembered(o, 3, o.Basis(), "z")
 	away := x.Join(y)

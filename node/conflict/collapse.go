@@ -17,7 +17,7 @@ func (s *Merger) Collapse(ctx context.Context, p Policy, key []byte, o causal.Ob
 		return o, false
 	}
 	v, ok := s.made(ctx, p, key, o)
-	if !ok || !remembers(o.Versions) && !s.stands(ctx, p, key, canonical(o.Versions), v) {
+	if !ok || !s.usesAncestors(p, o.Versions) && !s.stands(ctx, p, key, canonical(o.Versions), v) {
 		return o, false
 	}
 	c, err := o.Collapse(v, causal.Provenance{Epoch: p.Epoch, SHA256: p.Module})
@@ -59,7 +59,7 @@ func (s *Merger) made(ctx context.Context, p Policy, key []byte, o causal.Object
 		return causal.Value{Deleted: true, TimeMs: newestTime(vs)}, true
 	case res.Kind == Deleted:
 		m, err := s.modules.soon(ctx, p.Module)
-		return res.Value, err == nil && m.WantsDeleted()
+		return res.Value, err == nil && (m.WantsDeleted() || m.MergesDeletes() && s.usesAncestors(p, vs))
 	}
 	return causal.Value{}, false
 }

@@ -3,10 +3,13 @@
 //
 // Siblings are the truth and the merged value is a view: replicas keep and exchange siblings, and what
 // a resolver makes of them is an answer to one read. So nodes that run different resolver versions
-// disagree in answers at most, for as long as an activation takes, and never in state.
+// disagree in answers at most, for as long as an activation takes, and never in state. Busy keys in
+// keyspaces with ancestors are the exception: their writes are merged when they are stored, through
+// [Merger.Resolver] and package replay.
 package conflict
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -16,6 +19,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/config"
+	"dynamo/node/internal/replay"
 	"dynamo/resolver"
 )
 
@@ -31,17 +35,19 @@ const (
 	PathExplain
 	PathConflicts
 	PathShadow
+	PathWrite
+	PathUpdate
 	paths
 )
 
 // String is the path's name in metrics.
 func (p Path) String() string {
-	return [...]string{"read", "collapse", "try", "explain", "conflicts", "shadow"}[p]
+	return [...]string{"read", "collapse", "try", "explain", "conflicts", "shadow", "write", "update"}[p]
 }
 
 // counts reports whether merges for this path can put a resolver into quarantine. Those for an operator do not: looking at a
 // page would undo a release.
-func (p Path) counts() bool { return p == PathRead || p == PathCollapse }
+func (p Path) counts() bool { return p == PathRead || p == PathCollapse || p == PathWrite }
 
 // Kind is what Merge came to.
 type Kind int
@@ -62,6 +68,8 @@ const (
 const (
 	CodeNoResolver = "no_resolver"
 	CodePending    = "pending"
+	// CodeHistoryMissing: the siblings cannot be merged exactly.
+	CodeHistoryMissing = "history_missing"
 )
 
 // Policy is what Merge needs to know of a keyspace. Take it from one View for a whole request.
@@ -72,6 +80,8 @@ type Policy struct {
 	// Module is the active resolver's SHA-256, zero if none; Epoch orders it among its versions.
 	Module [32]byte
 	Epoch  uint64
+	// Builtin is the name of the active resolver if it is a built-in one.
+	Builtin string
 	// Lawful says that the active version passed the law check: only then siblings may be collapsed.
 	Lawful bool
 	// Outcome is what the last law check of the active version came to, for people.
@@ -121,6 +131,8 @@ type Options struct {
 	Runtime *resolver.Runtime
 	// Fetch returns a module's bytes from this disk or from any node that has them.
 	Fetch func(ctx context.Context, sha [32]byte) ([]byte, error)
+	// History returns the logged versions of a key. If it is nil, merges use only the object.
+	History func(ctx context.Context, keyspace string, key []byte) replay.Log
 	// ViewBytes bounds the memory of memoised views; too small a cache merges at every read.
 	ViewBytes int
 	Logger    *slog.Logger
@@ -186,7 +198,7 @@ func (s *Merger) Merge(ctx context.Context, path Path, p Policy, key []byte, o c
 		return Result{Kind: Deleted, Count: len(ordered)}
 	case p.Conflict == config.PolicyResolver && (len(values) > 1 || len(ordered) > 1):
 		res := s.resolve(ctx, path, p, key, o, ordered, values)
-		if path == PathRead && !remembers(ordered) {
+		if path == PathRead && !s.usesAncestors(p, ordered) {
 			s.offer(p, key, siblings{versions: ordered}, res)
 		}
 		return res
@@ -204,46 +216,34 @@ func plain(vs []causal.Version) Result {
 
 // resolve merges the versions of o through the active module. all includes tombstones, values does not.
 func (s *Merger) resolve(ctx context.Context, path Path, p Policy, key []byte, o causal.Object, all, values []causal.Version) Result {
+	m, failure := s.callable(ctx, p)
+	byAncestors := s.usesAncestors(p, all)
 	in := distinct(values, false)
-	if remembers(all) { // equal changes of two writers are two
-		in = values
-	}
-	if q := s.wards.held(p); q != nil {
-		res := plain(distinct(values, true))
-		res.Code, res.Detail = CodeQuarantined, "the resolver is in quarantine on this node: "+q.Reason
-		return res
-	}
-	var m *resolver.Module
-	var err error
-	if p.Module != ([32]byte{}) {
-		m, err = s.modules.soon(ctx, p.Module)
-	}
 	if m != nil && m.WantsDeleted() {
 		in = distinct(all, false)
-		if remembers(all) {
-			in = all
-		}
-	}
-	// Without the module nobody knows whether it would prefer a concurrent delete to the value.
-	if len(in) == 1 && !in[0].Deleted && (m != nil || len(values) == len(all)) {
-		return plain(in)
-	}
-	if m == nil {
-		res := plain(distinct(values, true))
-		res.Code, res.Detail = CodeNoResolver, "the keyspace has no active resolver"
-		if err != nil {
-			res.Code, res.Detail = codeOf(err), err.Error()
-		}
-		return res
 	}
 	var res Result
-	if remembers(all) {
-		res = s.byAncestors(ctx, path, p, m, key, o, len(values))
-	} else {
+	switch {
+	case byAncestors && failure == nil:
+		res = s.byAncestors(ctx, path, p, m, key, o)
+	case byAncestors && failure.Code != CodeNoResolver:
+		res = Result{Kind: Conflict, Code: failure.Code, Detail: failure.Detail}
+	// Without the module nobody knows whether it would prefer a concurrent delete to the value.
+	case len(in) == 1 && (failure == nil || len(values) == len(all) && failure.Code != CodeQuarantined):
+		return plain(in)
+	case failure != nil:
+		res = plain(distinct(values, true))
+		res.Code, res.Detail = failure.Code, failure.Detail
+		return res
+	default:
 		res = outcome(p, s.view(ctx, path, p, m, key, siblings{versions: in}), in)
 	}
 	if res.Code != "" {
-		shown := distinct(values, true)
+		// With ancestors, equal values may be different changes, and a delete is a change too.
+		shown := all
+		if !byAncestors {
+			shown = distinct(values, true)
+		}
 		res.Siblings, res.Dots, res.Count = valuesOf(shown), dotsOf(shown), len(shown)
 	}
 	return res
@@ -264,7 +264,7 @@ func (s *Merger) Try(ctx context.Context, p Policy, key []byte, ancestor causal.
 	}
 	vs := make([]causal.Version, 0, len(in))
 	for _, v := range in {
-		if !v.Deleted || m.WantsDeleted() {
+		if !v.Deleted || takesDeletes(m, ancestor) {
 			vs = append(vs, causal.Version{Value: v})
 		}
 	}
@@ -275,6 +275,11 @@ func (s *Merger) Try(ctx context.Context, p Policy, key []byte, ancestor causal.
 		return s.Merge(ctx, PathTry, Policy{Conflict: config.PolicySiblings}, key, causal.Object{Versions: vs}), nil
 	}
 	return outcome(p, s.merge(ctx, PathTry, p, m, key, siblings{vs, ancestor}), vs), nil
+}
+
+// takesDeletes reports whether a merge with this ancestor is given tombstones.
+func takesDeletes(m *resolver.Module, ancestor causal.Ancestor) bool {
+	return m.WantsDeleted() || ancestor.Value != nil && m.MergesDeletes()
 }
 
 // outcome turns a merge into what stands for the key; on failure the siblings stay.
@@ -345,7 +350,7 @@ func (s *Merger) run(ctx context.Context, p Policy, m *resolver.Module, key []by
 
 // answer makes a value of a response that resolver has validated.
 func answer(resp resolver.Response, in []causal.Version) causal.Value {
-	newest := slices.MaxFunc(in, func(a, b causal.Version) int { return compareTimes(a.TimeMs, b.TimeMs) })
+	newest := slices.MaxFunc(in, func(a, b causal.Version) int { return cmp.Compare(a.TimeMs, b.TimeMs) })
 	switch resp.Status {
 	case resolver.StatusSelect:
 		return in[resp.Index].Value
@@ -353,16 +358,6 @@ func answer(resp resolver.Response, in []causal.Version) causal.Value {
 		return newest.Tombstone()
 	}
 	return newest.Merged(resp.Payload, resp.ContentType)
-}
-
-func compareTimes(a, b uint64) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
 }
 
 // SiblingOf is a value as a module sees it.

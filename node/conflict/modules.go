@@ -66,6 +66,9 @@ func (m *modules) get(ctx context.Context, sha [32]byte) (*resolver.Module, erro
 
 // soon is get for a read, whose client would rather have the siblings than wait for a compiler.
 func (m *modules) soon(ctx context.Context, sha [32]byte) (*resolver.Module, error) {
+	if module := m.compiled(sha); module != nil {
+		return module, nil
+	}
 	if m.o.Patience > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, m.o.Patience)
@@ -161,19 +164,19 @@ func Parts(ctx context.Context, fetch func(context.Context, [32]byte) ([]byte, e
 	return module, config, err
 }
 
-// ready reports whether the module is compiled.
-func (m *modules) ready(sha [32]byte) bool {
+// compiled returns the module if it is compiled, and otherwise nil.
+func (m *modules) compiled(sha [32]byte) *resolver.Module {
 	m.mu.Lock()
 	l, ok := m.mu.byID[sha]
 	m.mu.Unlock()
 	if !ok {
-		return false
+		return nil
 	}
 	select {
 	case <-l.done:
-		return l.err == nil
+		return l.module
 	default:
-		return false
+		return nil
 	}
 }
 
@@ -240,4 +243,4 @@ func (s *Merger) Preload(sha [32]byte) {
 }
 
 // Loaded reports whether the module is compiled on this node.
-func (s *Merger) Loaded(sha [32]byte) bool { return s.modules.ready(sha) }
+func (s *Merger) Loaded(sha [32]byte) bool { return s.modules.compiled(sha) != nil }

@@ -216,7 +216,7 @@ func (s *Merger) asIf(ctx context.Context, module [32]byte, p Policy, key []byte
 		return Result{Kind: Conflict, Code: codeOf(err), Detail: err.Error()}, true
 	}
 	in := all.versions
-	if !m.WantsDeleted() {
+	if !takesDeletes(m, all.ancestor) {
 		in = withoutTombstones(in)
 	}
 	if !all.ancestor.Known {

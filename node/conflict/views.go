@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"strconv"
 	"sync"
 	"time"
 
@@ -69,6 +70,7 @@ func viewKey(p Policy, key []byte, in siblings) viewID {
 		field([]byte("ancestor"))
 		field([]byte(o.Value.ContentType))
 		field(o.Value.Bytes)
+		field(binary.AppendUvarint(nil, o.Value.TimeMs))
 	case o.Known:
 		field([]byte("new"))
 	}
@@ -79,7 +81,7 @@ func viewKey(p Policy, key []byte, in siblings) viewID {
 			dots = binary.AppendUvarint(dots, r.From)
 			dots = binary.AppendUvarint(dots, r.To)
 		}
-		field(dots)
+		field(strconv.AppendBool(dots, v.Deleted))
 		field([]byte(v.ContentType))
 		field(v.Bytes)
 		binary.BigEndian.PutUint64(n[:], v.TimeMs)
@@ -145,16 +147,22 @@ func (s *views) get(ctx context.Context, id viewID, create func() view) view {
 			return view{code: CodePending, detail: "the merge is still running", transient: true}
 		}
 	}
-	f := &flight{done: make(chan struct{})}
+	// If create panics, the view stays transient, and the waiters make their own attempt.
+	f := &flight{done: make(chan struct{}), view: view{code: CodePending, detail: "the merge was aborted", transient: true}}
 	s.mu.flight[id] = f
 	s.mu.Unlock()
+	defer s.finish(id, f)
 
 	if f.view = create(); f.view.code != "" {
 		if f.view.failures = 1; f.view.code == before.code {
 			f.view.failures += before.failures
 		}
 	}
+	return f.view
+}
 
+// finish caches the result of a merge and wakes its waiters.
+func (s *views) finish(id viewID, f *flight) {
 	s.mu.Lock()
 	delete(s.mu.flight, id)
 	if !f.view.transient {
@@ -162,7 +170,6 @@ func (s *views) get(ctx context.Context, id viewID, create func() view) view {
 	}
 	s.mu.Unlock()
 	close(f.done)
-	return f.view
 }
 
 // kept looks id up under s.mu. What has expired is returned for the last time, and does not count.

@@ -114,14 +114,11 @@ func (l *listing) add(ctx context.Context, s swept) error {
 // entry is what the page says of a key; false if there is no value.
 func (l *listing) entry(ctx context.Context, k sweptKey, o causal.Object) (ListEntry, bool) {
 	e := ListEntry{Key: k.key}
-	if !l.req.Values && !l.req.Meta {
-		return e, k.stands == live || hasValue(o)
-	}
-	if !hasValue(o) {
-		return e, false
-	}
 	p := l.p
 	p.target.Key = k.key
+	if !l.req.Values && !l.req.Meta {
+		return e, k.certain || l.c.show(ctx, conflict.PathExplain, p, o, false).Found()
+	}
 	path := conflict.PathRead
 	if l.req.Meta {
 		path = conflict.PathExplain // clients ask for values, people for what there is
@@ -146,7 +143,7 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []sweptKey, all 
 	var odd []int
 	for i, k := range keys {
 		switch {
-		case k.stands == live && !all:
+		case k.certain && !all:
 		case k.hash == causal.Hash{}:
 			odd = append(odd, i)
 		default:

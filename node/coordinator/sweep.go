@@ -11,6 +11,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
+	"dynamo/node/config"
 	"dynamo/node/problem"
 	"dynamo/node/ring"
 	"dynamo/node/wire"
@@ -41,6 +42,8 @@ type sweptKey struct {
 	place placing
 	// stands is what its replicas make of it.
 	stands standing
+	// certain reports that the key shows a value, so that a listing need not read it.
+	certain bool
 	// hash is that of the object, if R replicas have the same one.
 	hash causal.Hash
 	// holders are the members that have it.
@@ -278,6 +281,9 @@ func join(p plan, answered map[string]*memberKeys) swept {
 		}
 		k.place = p.placing(p.view.Ring.Partition(ring.Hash(p.keyspace.Name, k.key)))
 		k.judge(answered, single)
+		// Several versions can amount to a delete: by their times under lww, or by a resolver's choice.
+		oneVersion := single && (k.hash != causal.Hash{} || p.policy.Conflict != config.PolicyResolver)
+		k.certain = k.stands == live && (oneVersion || p.policy.Conflict == config.PolicySiblings)
 		out.keys = append(out.keys, k)
 		from = to
 	}

@@ -70,6 +70,10 @@ type Options struct {
 	Draw func(n uint64) uint64
 	// Local joins an object into this node's own copy, durably.
 	Local func(ctx context.Context, t wire.Target, o causal.Object) error
+	// Keys lists this node's keys.
+	Keys func(ctx context.Context, m *wire.Keys) (*wire.KeysReply, error)
+	// Checkpoint stores the merged value of a key if its siblings need the version log.
+	Checkpoint func(ctx context.Context, keyspace string, key []byte)
 	// HintMaxAge is how long a hint is kept for a node that does not return.
 	HintMaxAge time.Duration
 	// HandoffEvery is the pause between two looks at the hints; too long a pause leaves a returned primary

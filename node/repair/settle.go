@@ -91,7 +91,10 @@ func (r *Repairer) runSettle(j *jobs.Job) {
 			return
 		case <-t.C:
 		}
-		j.Work(func() { r.settleRound(r.o.View()) })
+		j.Work(func() {
+			r.checkpointForks(r.o.View())
+			r.settleRound(r.o.View())
+		})
 		t.Reset(pause/2 + r.jitter(pause))
 	}
 }

@@ -64,7 +64,7 @@ func encodeListed(o causal.Object, values bool) []byte {
 	if !values {
 		bare := make([]causal.Version, len(o.Versions))
 		for i, v := range o.Versions {
-			v.Bytes, v.ContentType, v.History = nil, "", nil
+			v.Bytes, v.ContentType, v.History, v.Operations = nil, "", nil, nil
 			bare[i] = v
 		}
 		o.Versions, o.Past = bare, nil

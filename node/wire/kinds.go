@@ -57,6 +57,11 @@ const (
 	KindClockReply
 	KindKeys
 	KindKeysReply
+	KindChange
+	KindChangeReply
+	KindCheckpoint
+	KindHistory
+	KindHistoryReply
 )
 
 // row is all that there is to know of a kind: its name, the kind that answers it if it is a request, and how to read it.
@@ -118,6 +123,11 @@ var kinds = [...]row{
 	KindClockReply:         {"clock-reply", 0, func(d *Decoder) Message { return d.clockReply() }},
 	KindKeys:               {"keys", KindKeysReply, func(d *Decoder) Message { return d.keysAsked() }},
 	KindKeysReply:          {"keys-reply", 0, func(d *Decoder) Message { return d.keysReply() }},
+	KindChange:             {"change", KindChangeReply, func(d *Decoder) Message { return d.change() }},
+	KindChangeReply:        {"change-reply", 0, func(d *Decoder) Message { return &ChangeReply{*d.writeReply(), d.String()} }},
+	KindCheckpoint:         {"checkpoint", KindChangeReply, func(d *Decoder) Message { return &Checkpoint{d.target(), d.dots()} }},
+	KindHistory:            {"history", KindHistoryReply, func(d *Decoder) Message { return d.history() }},
+	KindHistoryReply:       {"history-reply", 0, func(d *Decoder) Message { return d.historyReply() }},
 }
 
 func (k Kind) row() row {

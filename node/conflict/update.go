@@ -1,0 +1,34 @@
+package conflict
+
+import (
+	"context"
+
+	"dynamo/node/causal"
+	"dynamo/resolver"
+)
+
+// Update runs the resolver's update function on a value, which is deleted if the key has none, and
+// returns the new value. Errors are of type *Failure. They do not count toward a quarantine, because
+// any client can send an operation that fails.
+func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operation causal.Value, id string) (causal.Value, error) {
+	m, failure := s.callable(ctx, p)
+	if failure != nil {
+		return causal.Value{}, failure
+	}
+	s.stats.paths[PathUpdate].Add(1)
+	resp, _, err := m.Update(ctx, resolver.UpdateRequest{
+		Keyspace: p.Keyspace, Key: key, Value: SiblingOf(value),
+		Operation: operation.Bytes, ContentType: operation.ContentType, TimeMs: operation.TimeMs, ID: id,
+	}, p.MaxValueBytes)
+	switch {
+	case resolver.CodeOf(err) == resolver.CodeGuestError:
+		return causal.Value{}, &Failure{codeOf(err), string(resp.Payload)}
+	case err != nil:
+		return causal.Value{}, &Failure{codeOf(err), err.Error()}
+	case resp.Status == resolver.StatusKeep:
+		return value, nil
+	case resp.Status == resolver.StatusDeleted:
+		return value.Tombstone(), nil
+	}
+	return value.Merged(resp.Payload, resp.ContentType), nil
+}

@@ -1,0 +1,134 @@
+package coordinator
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/internal/replay"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+const (
+	// checkpointTimeout bounds the merge of a long fork, which may take longer than a request.
+	checkpointTimeout = time.Minute
+	// longFork is the divergence from which readers wait for one checkpoint, instead of each scanning
+	// the log.
+	longFork = 2 * replay.PageDots
+	// maxCheckpointCalls bounds the keys for which a node waits for a checkpoint.
+	maxCheckpointCalls = 64
+)
+
+// checkpointCall is a request for a checkpoint. object is set before done is closed, and is zero
+// after a failure.
+type checkpointCall struct {
+	object causal.Object
+	done   chan struct{}
+}
+
+// checkpointCalls lets the readers of a key share one request.
+type checkpointCalls struct {
+	mu struct {
+		sync.Mutex
+		running map[queueID]*checkpointCall
+	}
+}
+
+// checkpointForRead asks for a checkpoint if the siblings of o need the version log, and returns
+// the object to show.
+func (c *Coordinator) checkpointForRead(ctx context.Context, p plan, o causal.Object) (causal.Object, error) {
+	call := c.requestCheckpoint(p, o)
+	if call == nil || replay.Divergence(o) < longFork {
+		return o, nil
+	}
+	select {
+	case <-call.done:
+		return o.Join(call.object), nil
+	case <-ctx.Done():
+		return o, &problem.Error{Code: problem.NotReady, Detail: "the key's siblings are still being merged; retry shortly", Retryable: true}
+	}
+}
+
+// Checkpoint stores the merged value of a key if the siblings in this node's copy need the version
+// log. A failure is only logged: the next read or repair pass tries again.
+func (c *Coordinator) Checkpoint(ctx context.Context, keyspace string, key []byte) {
+	p, err := c.plan(keyspace, key, Options{})
+	if err != nil {
+		return // the keyspace was dropped
+	}
+	o, err := c.s.Local.Read(p.target, false)
+	if err != nil {
+		c.s.Logger.Debug("failed to store a checkpoint", "keyspace", keyspace, "err", err)
+		return
+	}
+	if call := c.requestCheckpoint(p, o); call != nil {
+		select {
+		case <-call.done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// requestCheckpoint starts or joins the request for a key. It returns nil if o needs no checkpoint,
+// or cannot have one now.
+func (c *Coordinator) requestCheckpoint(p plan, o causal.Object) *checkpointCall {
+	if len(o.Versions) < 2 || !p.policy.Lawful || !c.s.Merger.Exact(p.policy) || !c.s.Format.Active() || !replay.NeedsLog(o) {
+		return nil
+	}
+	id, calls := p.queueID(""), &c.checkpoints
+	p.target.Key = []byte(id.key) // the request's buffer is reused
+	calls.mu.Lock()
+	defer calls.mu.Unlock()
+	if call := calls.mu.running[id]; call != nil || len(calls.mu.running) >= maxCheckpointCalls {
+		return call
+	}
+	call := &checkpointCall{done: make(chan struct{})}
+	started := c.spawn(func() {
+		defer close(call.done)
+		out, err := c.callCheckpoint(p, o.Heads())
+		if call.object = out.object; err != nil {
+			c.s.Logger.Debug("failed to store a checkpoint", "keyspace", p.keyspace.Name, "err", err)
+		}
+		calls.mu.Lock()
+		defer calls.mu.Unlock()
+		delete(calls.mu.running, id)
+	})
+	if !started {
+		return nil
+	}
+	calls.mu.running[id] = call
+	return call
+}
+
+func (c *Coordinator) callCheckpoint(p plan, heads causal.Dots) (outcome, error) {
+	ctx, cancel := context.WithTimeout(c.background, checkpointTimeout)
+	defer cancel()
+	host := append(c.queueHosts(p.list), c.s.Self)[0]
+	reply, err := c.s.Transport.Call(ctx, host, &wire.Checkpoint{Target: p.target, Heads: heads})
+	if err != nil {
+		return outcome{}, err
+	}
+	return written(reply)
+}
+
+// HandleCheckpoint runs a request for a checkpoint in this node's queue.
+func (c *Coordinator) HandleCheckpoint(ctx context.Context, m *wire.Checkpoint) (wire.Message, error) {
+	end, err := c.begin()
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	// No client depends on the checkpoint, so it needs no quorum.
+	p, hintFor, err := c.planForwarded(m.Target, Options{R: 1, W: 1})
+	if err != nil {
+		return nil, err
+	}
+	q := &queued{checkpoint: true, change: change{context: causal.Token{Kind: causal.TokenSiblings, Heads: m.Heads}}}
+	out, err := c.enqueue(ctx, p, hintFor, q)
+	if err != nil {
+		return nil, AsError(err)
+	}
+	return out.reply(), nil
+}

@@ -1,0 +1,139 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/internal/replay"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+const (
+	// historyTimeout bounds one request for logged versions, on top of the hedge delay.
+	historyTimeout = 750 * time.Millisecond
+	// maxFetchedBytes bounds the versions that one merge or batch holds in memory.
+	maxFetchedBytes = 256 << 20
+)
+
+// History returns the versions of a key that the cluster's logs have, or nil if the keyspace is gone.
+func (c *Coordinator) History(ctx context.Context, keyspace string, key []byte) replay.Log {
+	p, err := c.plan(keyspace, key, Options{})
+	if err != nil {
+		return nil
+	}
+	return &clusterLog{c: c, ctx: ctx, p: p}
+}
+
+// clusterLog implements replay.Log for one request or batch. It is not safe for concurrent use.
+type clusterLog struct {
+	c   *Coordinator
+	ctx context.Context
+	p   plan
+	// failed are the nodes that did not answer, and absent the dots that no other node has. Neither
+	// is asked for again.
+	failed       []string
+	absent       causal.Dots
+	incomplete   bool
+	fetchedBytes int
+}
+
+// Incomplete implements replay.Log.
+func (l *clusterLog) Incomplete() bool { return l.incomplete }
+
+// Summaries implements replay.Log.
+func (l *clusterLog) Summaries(dots causal.Dots) (out []causal.Summary) {
+	l.fetch(dots, false, func(d causal.Dot, entry []byte) error {
+		s, err := causal.DecodeSummary(d, entry)
+		if err == nil {
+			out = append(out, s)
+		}
+		return err
+	})
+	return out
+}
+
+// Versions implements replay.Log.
+func (l *clusterLog) Versions(dots causal.Dots) (out []causal.Version) {
+	l.fetch(dots, true, func(_ causal.Dot, entry []byte) error {
+		l.fetchedBytes += len(entry)
+		v, err := causal.DecodeLogEntry(entry)
+		if err == nil {
+			out = append(out, v)
+		}
+		return err
+	})
+	return out
+}
+
+// fetch asks one node after the other for the dots that are still missing.
+func (l *clusterLog) fetch(dots causal.Dots, values bool, decode func(causal.Dot, []byte) error) {
+	dots = l.fetchFrom(l.c.s.Self, dots.Minus(l.absent), values, decode)
+	if dots.Empty() {
+		return
+	}
+	for _, node := range l.sources(dots) {
+		dots = l.fetchFrom(node, dots, values, decode)
+	}
+	if !dots.Empty() {
+		l.absent = l.absent.Union(dots)
+		l.incomplete = l.incomplete || len(l.failed) > 0
+	}
+}
+
+// sources returns the other nodes that may have some of the dots: the primaries, the nodes that
+// minted them, and the first fallbacks, which hold hints and were primaries before others joined.
+func (l *clusterLog) sources(dots causal.Dots) []string {
+	nodes := l.c.nearest(l.p.primaries())
+	for i, node := range l.p.fallbacks() {
+		minted := func(r causal.Range) bool { return l.p.view.OwnerOf(r.Actor.Node) == node }
+		if i < 2*l.p.owners || slices.ContainsFunc(dots, minted) {
+			nodes = append(nodes, node)
+		}
+	}
+	return without(nodes, l.c.s.Self)
+}
+
+// fetchFrom returns the dots that the node did not supply.
+func (l *clusterLog) fetchFrom(node string, dots causal.Dots, values bool, decode func(causal.Dot, []byte) error) causal.Dots {
+	for more := !slices.Contains(l.failed, node); more && !dots.Empty() && l.fetchedBytes < maxFetchedBytes; {
+		reply, err := l.ask(node, &wire.History{Target: l.p.target, Dots: dots, Values: values})
+		if err != nil || !reply.Dots.SubsetOf(dots) {
+			l.failed = append(l.failed, node)
+			break
+		}
+		for i, d := range reply.Dots.List(len(reply.Entries)) {
+			if err := decode(d, reply.Entries[i]); err != nil {
+				l.c.s.Logger.Error("failed to decode a logged version", "node", node, "dot", d, "err", err)
+			}
+		}
+		dots, more = dots.Minus(reply.Dots), reply.More
+	}
+	return dots
+}
+
+var errUnreachable = errors.New("the node is unreachable")
+
+func (l *clusterLog) ask(node string, m *wire.History) (*wire.HistoryReply, error) {
+	switch {
+	case l.ctx.Err() != nil:
+		return nil, l.ctx.Err()
+	case node == l.c.s.Self:
+		return l.c.s.Local.History(m)
+	case !l.c.s.Members.Reachable(node):
+		return nil, errUnreachable
+	}
+	ctx, cancel := context.WithTimeout(l.ctx, historyTimeout+l.c.patience(node))
+	defer cancel()
+	reply, err := l.c.call(ctx, node, m)
+	if e, ok := errors.AsType[*problem.Error](err); ok && e.Code == problem.BadRequest {
+		return &wire.HistoryReply{}, nil // an older release has no log
+	}
+	if err != nil {
+		return nil, err
+	}
+	return reply.(*wire.HistoryReply), nil
+}

@@ -1,0 +1,109 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+
+	"dynamo/node/causal"
+	"dynamo/node/conflict"
+	"dynamo/node/internal/replay"
+	"dynamo/node/problem"
+	"dynamo/resolver"
+)
+
+// checkOperation returns an error if the keyspace cannot run an operation, and activates format 3.
+func (c *Coordinator) checkOperation(ctx context.Context, p plan, ch change) error {
+	switch {
+	case p.policy.Module == [32]byte{}:
+		return noOperations(p, "it has no resolver")
+	case !p.policy.Remembers:
+		return noOperations(p, "the option ancestors is off")
+	case ch.context.Expired:
+		return badContext(causal.ErrTokenExpired)
+	}
+	if ch.Base == nil {
+		m, err := c.s.Merger.Load(ctx, p.policy.Module)
+		if err != nil {
+			return resolverNotReady(err)
+		}
+		if !m.HasUpdate() {
+			return noOperations(p, "its resolver has no update function; built-in resolvers and rules from before 0.3 must be uploaded again")
+		}
+	}
+	return c.s.Format.Activate(ctx)
+}
+
+func noOperations(p plan, reason string) error {
+	return &problem.Error{Code: problem.MethodNotAllowed, Detail: fmt.Sprintf("keyspace %s takes no operations: %s", p.keyspace.Name, reason)}
+}
+
+// update plans an operation. The error is the answer to its client.
+func (b *queueBatch) update(ch change) (replay.Receipt, error) {
+	// Without a quorum the operation runs on this node's copy, and its result is merged later.
+	if b.readErr != nil && (!b.p.sloppy || ch.conditional()) {
+		return replay.Receipt{}, b.readErr
+	}
+	id := ch.IdempotencyKey
+	if id == "" {
+		id = b.newOperationID()
+	}
+	receipt, err := b.drafts.Update(replay.Operation{
+		Key: causal.ParseOperationKey(id), Idempotent: ch.IdempotencyKey != "", After: ch.context, TimeMs: ch.Value.TimeMs,
+		Apply: func(current causal.Value) (causal.Value, error) { return b.apply(ch, id, current) },
+	})
+	switch _, answered := errors.AsType[*problem.Error](err); {
+	case err == nil || answered:
+		return receipt, err
+	case isTransient(err):
+		return receipt, resolverNotReady(err)
+	case errors.Is(err, replay.ErrBehind) || b.drafts.Unreachable(err):
+		return receipt, b.historyUnreachable()
+	case errors.Is(err, replay.ErrForgotten):
+		return receipt, &problem.Error{Code: problem.Conflict, Detail: err.Error()}
+	}
+	b.c.stats.unmerged.Add(1)
+	return receipt, &problem.Error{
+		Code:   problem.Conflict,
+		Detail: fmt.Sprintf("the key has siblings that are not merged (%v); read them and write with that context", err),
+	}
+}
+
+// newOperationID invents NAME/NUMBER. Resolvers may keep a counter for each name, so a name must be
+// used only on values that include its earlier operations. This holds for the copy's actor.
+func (b *queueBatch) newOperationID() string {
+	if b.client == "" {
+		name := b.c.s.Draw(math.MaxUint64)
+		if actor := b.c.s.Local.Actor(b.p.target, b.hintFor); !actor.IsZero() {
+			name = causal.ParseOperationKey(string(causal.AppendActor(nil, actor)) + "/0").Client
+		}
+		b.client = strconv.FormatUint(name, 36)
+	}
+	return b.client + "/" + strconv.FormatUint(b.c.sequence.Add(1), 10)
+}
+
+// apply returns the result of an operation on the current value.
+func (b *queueBatch) apply(ch change, id string, current causal.Value) (value causal.Value, err error) {
+	tagged := b.object
+	if b.drafts.Changed() {
+		tagged = causal.Object{} // no client has an ETag of the drafts
+	}
+	if err := checkConditions(b.p, ch.WriteRequest, tagged, !current.Deleted); err != nil {
+		return value, err
+	}
+	if ch.Base != nil {
+		value, err = b.drafts.Rebase(current, *ch.Base, ch.Value)
+	} else {
+		value, err = b.c.s.Merger.Update(b.ctx, b.p.policy, b.p.target.Key, current, ch.Value, id)
+	}
+	f, failed := errors.AsType[*conflict.Failure](err)
+	switch {
+	case !failed || f.Transient():
+		return value, err
+	case f.Code == string(resolver.CodeOversize):
+		return value, &problem.Error{Code: problem.TooLarge, Detail: "the result exceeds max_value_bytes: " + f.Detail}
+	}
+	return value, &problem.Error{Code: problem.OperationRefused, Detail: f.Detail}
+}

@@ -1,0 +1,234 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/conflict"
+	"dynamo/node/internal/replay"
+	"dynamo/node/problem"
+	"dynamo/node/replica"
+)
+
+const (
+	// A batch takes no more writes after maxBatchTime, or when its values reach maxBatchBytes.
+	maxBatchTime  = 100 * time.Millisecond
+	maxBatchBytes = 4 << 20
+	// replicationWait is how long a queue waits for a batch's quorum before it starts the next batch.
+	// Waiting makes batches larger; the limit keeps a slow replica from blocking the key.
+	replicationWait = 50 * time.Millisecond
+)
+
+// queueBatch is a group of queued writes that are planned on one snapshot and stored together.
+type queueBatch struct {
+	c       *Coordinator
+	ctx     context.Context
+	p       plan
+	hintFor string
+	object  causal.Object
+	// readErr is set if object is only this node's copy, because the quorum read failed.
+	readErr  error
+	drafts   *replay.Batch
+	accepted []*queued
+	// client is the name in the ids of operations that have no idempotency key.
+	client string
+}
+
+// runBatch plans and stores writes, and returns those for which the batch had no time or room.
+func (c *Coordinator) runBatch(hintFor string, writes []*queued) (unprocessed []*queued) {
+	defer c.s.Flights.End(c.s.Flights.Join())
+	// Merging a long fork may outlast the requests. Its checkpoint is still stored, for their retries.
+	ctx, cancel := context.WithTimeout(c.background, checkpointTimeout)
+	defer cancel()
+	b := &queueBatch{c: c, ctx: ctx, p: writes[0].p, hintFor: hintFor}
+	if err := b.begin(writes); err != nil {
+		for _, q := range writes {
+			q.finish(outcome{}, err)
+		}
+		return nil
+	}
+	budget, stop := context.WithTimeout(ctx, maxBatchTime)
+	defer stop()
+	for i, q := range writes {
+		if i > 0 && (budget.Err() != nil || b.drafts.Bytes() >= maxBatchBytes) {
+			unprocessed = writes[i:]
+			break
+		}
+		if err := b.add(q); err != nil {
+			q.finish(outcome{}, err)
+		} else {
+			b.accepted = append(b.accepted, q)
+		}
+	}
+	b.commit()
+	return unprocessed
+}
+
+// begin takes the snapshot. It reads a quorum for operations, and for writes whose clients have seen
+// versions that this node lacks.
+func (b *queueBatch) begin(writes []*queued) (err error) {
+	c, p := b.c, b.p
+	if b.object, err = c.s.Local.Read(p.target, b.hintFor != ""); err != nil {
+		return err
+	}
+	var wanted causal.Dots
+	for _, q := range writes {
+		if t := q.change.context; t.Exact() {
+			wanted = wanted.Union(t.Heads.Unseen(b.object.Context))
+		} else {
+			wanted = wanted.Union(t.Seen.All().Unseen(b.object.Context))
+		}
+	}
+	log := &clusterLog{c: c, ctx: b.ctx, p: p}
+	if !wanted.Empty() || slices.ContainsFunc(writes, func(q *queued) bool { return q.change.Operation }) {
+		complete := b.readQuorum(wanted)
+		log.incomplete = !complete && !wanted.SeenBy(b.object.Context)
+	}
+	resolver := c.s.Merger.Resolver(b.ctx, p.policy, p.target.Key)
+	exact := c.s.Merger.Exact(p.policy)
+	b.drafts = replay.NewBatch(replay.New(b.object, log, resolver), replay.Options{
+		Merge: exact, Checkpoints: exact && p.policy.Lawful, KeepStale: p.keyspace.KeepStaleWrites, MaxSiblings: c.s.Limits.MaxSiblings,
+		CheckRoom: func(siblings []causal.Version) error { return c.s.Local.CheckRoom(p.policy, siblings) },
+	})
+	return nil
+}
+
+// readQuorum joins R replicas into the snapshot, and more until it has the wanted dots. It reports
+// whether all nodes that could have them seem to be reachable.
+func (b *queueBatch) readQuorum(wanted causal.Dots) (complete bool) {
+	c, p := b.c, b.p
+	ctx, cancel := context.WithTimeout(b.ctx, 2*c.patience(p.primaries()...))
+	defer cancel()
+	hasWanted := func(o causal.Object) bool { return wanted.SeenBy(o.Context) }
+	o, ok := c.quickRead(ctx, p)
+	if !ok || !hasWanted(o) {
+		o, b.readErr = c.readUntil(ctx, p, hasWanted)
+	}
+	if !b.object.Context.Covers(o.Context) {
+		b.object = b.object.Traced().Join(o)
+	}
+	return b.readErr == nil && ctx.Err() == nil && c.reachable(p.list) == len(p.list)
+}
+
+// add plans one write. The error is the answer to its client.
+func (b *queueBatch) add(q *queued) (err error) {
+	defer func() { // as on a request's own goroutine, a panic fails only that request
+		if v := recover(); v != nil {
+			err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
+		}
+	}()
+	switch {
+	case q.ctx.Err() != nil:
+		return q.ctx.Err()
+	case q.checkpoint:
+		b.drafts.RequestCheckpoint()
+	case q.change.Operation:
+		q.receipt, err = b.update(q.change)
+	default:
+		if q.receipt, err = b.drafts.Put(q.write); err != nil {
+			err = b.refusal(q.change, err)
+		}
+	}
+	return err
+}
+
+// refusal is the answer to a put or delete that could be neither merged nor kept as a sibling.
+func (b *queueBatch) refusal(ch change, err error) error {
+	switch {
+	case errors.Is(err, replica.ErrTooManySiblings):
+		return err
+	case isTransient(err):
+		return resolverNotReady(err)
+	case b.drafts.Unreachable(err):
+		return b.historyUnreachable()
+	case ch.context.Expired:
+		b.c.stats.expired.Add(1)
+		return badContext(causal.ErrTokenExpired)
+	}
+	b.c.stats.stale.Add(1)
+	// The client's next read must see the siblings here, or its next write would be refused too.
+	if len(b.object.Versions) > 1 {
+		for _, node := range without(b.p.primaries(), b.c.s.Self) {
+			b.c.s.Stale(node, b.p.target, b.object)
+		}
+	}
+	return &problem.Error{Code: problem.StaleContext, Detail: err.Error() + "; read the key again", Err: err}
+}
+
+func (b *queueBatch) historyUnreachable() error {
+	b.c.stats.unreachable.Add(1)
+	return &problem.Error{
+		Code: problem.HistoryUnreachable, Retryable: true,
+		Detail: "versions that this request depends on may be on an unreachable node; repeat it, preferably through another node",
+	}
+}
+
+func isTransient(err error) bool {
+	f, ok := errors.AsType[*conflict.Failure](err)
+	return ok && f.Transient()
+}
+
+func resolverNotReady(err error) error {
+	return &problem.Error{Code: problem.NotReady, Detail: "the resolver is not ready on this node: " + err.Error(), Retryable: true}
+}
+
+// commit stores the batch and answers its writes once W replicas have it. A batch of retries has no
+// drafts, but is replicated too: the first attempts may not have reached W replicas.
+func (b *queueBatch) commit() {
+	c, batch := b.c, b.drafts.Finish()
+	w := replica.Write{Target: b.p.target, Policy: b.p.policy, HintFor: b.hintFor, Durability: b.p.durability(), Batch: &batch}
+	hasWrites := slices.ContainsFunc(b.accepted, func(q *queued) bool { return !q.checkpoint })
+	if len(batch.Drafts) == 0 && (!hasWrites || b.object.IsZero()) {
+		b.answer(w, replica.Written{Object: b.object}, nil)
+		return
+	}
+	visible, done := make(chan struct{}), make(chan struct{})
+	w.OnVisible = func() { close(visible) }
+	started := c.spawn(func() {
+		defer close(done)
+		defer c.s.Flights.End(c.s.Flights.Join())
+		ctx, cancel := context.WithTimeout(c.background, b.timeout())
+		defer cancel()
+		written, err := c.store(ctx, b.p, w)
+		c.stats.countBatch(written.Minted)
+		b.answer(w, written, err)
+	})
+	if !started {
+		b.answer(w, replica.Written{}, stopping())
+		return
+	}
+	select {
+	case <-done:
+	case <-visible:
+		select {
+		case <-done:
+		case <-time.After(replicationWait):
+		}
+	}
+}
+
+// timeout returns the time until the last deadline of a client, but at least the default.
+func (b *queueBatch) timeout() time.Duration {
+	timeout := b.c.s.Limits.RequestTimeout
+	for _, q := range b.accepted {
+		if deadline, ok := q.ctx.Deadline(); ok && !q.checkpoint {
+			timeout = max(timeout, time.Until(deadline))
+		}
+	}
+	return timeout
+}
+
+func (b *queueBatch) answer(w replica.Write, written replica.Written, err error) {
+	for _, q := range b.accepted {
+		if err != nil {
+			q.finish(outcome{}, err)
+		} else {
+			q.finish(b.c.outcomeOf(b.p, localWrite{w, q.receipt}, written), nil)
+		}
+	}
+}

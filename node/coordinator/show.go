@@ -1,0 +1,119 @@
+package coordinator
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"strings"
+
+	"dynamo/node/causal"
+	"dynamo/node/config"
+	"dynamo/node/conflict"
+	"dynamo/node/internal/replay"
+	"dynamo/node/problem"
+)
+
+// show decides what a key shows: a value, siblings or nothing. Reads, preconditions and listings all
+// use it. The answer has no token.
+func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) (a Answer) {
+	if len(o.Versions) == 0 {
+		return Answer{Deleted: !o.IsZero()}
+	}
+	a.ETag = etag(p, o, raw)
+	if raw && len(o.Versions) > 1 {
+		a.Siblings, a.Dots = conflict.Ordered(o.Versions)
+		a.Count = len(a.Siblings)
+		return a
+	}
+	res := c.s.Merger.Merge(ctx, path, p.policy, p.target.Key, o)
+	a.Count, a.Lack, a.Inexact = res.Count, res.Lack, res.Inexact
+	switch res.Kind {
+	case conflict.Deleted:
+		a.Deleted = true
+	case conflict.Single:
+		a.Value, a.Merged = &res.Value, res.Merged
+	case conflict.Conflict:
+		a.Siblings, a.Dots = res.Siblings, res.Dots
+		if p.policy.Conflict == config.PolicyResolver {
+			a.ResolverError = res.Code
+			a.ResolverMessage = strings.TrimPrefix(res.Detail, "resolver: "+res.Code+": ")
+			a.ETag = etag(p, o, true)
+		}
+	}
+	return a
+}
+
+// answer is show with a context for the client's next write.
+func (c *Coordinator) answer(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) Answer {
+	a := c.show(ctx, path, p, o, raw)
+	if path == conflict.PathRead {
+		c.stats.countRead(a)
+	}
+	if a.Private = c.s.Merger.Exact(p.policy) && c.s.Format.Available(); a.Private {
+		a.Token = c.encodeToken(p, exactToken(o, a), o)
+	} else {
+		a.Token = c.encodeToken(p, plainToken(o.Basis()), o)
+	}
+	return a
+}
+
+// exactToken describes the value that a reader of o has after the answer a.
+func exactToken(o causal.Object, a Answer) causal.Token {
+	switch {
+	case a.Value != nil:
+		return replay.ValueToken(o, a.Value)
+	case a.Found():
+		return replay.NewToken(causal.TokenSiblings, o)
+	}
+	return replay.NewToken(causal.TokenNothing, o)
+}
+
+// checkConditions checks If-Match and If-None-Match. exists reports whether a read of o shows
+// anything. The ETag of the siblings names the same versions as that of their merge, so both match.
+//
+// A condition guards against mistakes and is not a lock: two writers can pass it at the same time.
+func checkConditions(p plan, req WriteRequest, o causal.Object, exists bool) error {
+	if req.IfNoneMatch && exists {
+		return &problem.Error{Code: problem.PreconditionFailed, Detail: "the key exists"}
+	}
+	switch {
+	case req.IfMatch == "":
+	case exists && (req.IfMatch == "*" || req.IfMatch == etag(p, o, false)):
+	case len(o.Versions) > 1 && req.IfMatch == etag(p, o, true):
+	default:
+		return &problem.Error{Code: problem.PreconditionFailed, Detail: "the key's ETag is not " + req.IfMatch}
+	}
+	return nil
+}
+
+// etag names what a read shows: the siblings, and where a resolver merges them also that, and the ancestors that are known. It is
+// the same on every node, whatever the replicas' contexts have seen besides.
+func etag(p plan, o causal.Object, raw bool) string {
+	var buf [256]byte
+	all := appendLabels(buf[:0], o.Versions)
+	if len(o.Versions) > 1 && !raw {
+		all = append(all, p.policy.Module[:]...)
+		all = appendLabels(all, o.Past)
+	}
+	sum := sha256.Sum256(all)
+	var tag [26]byte
+	tag[0], tag[25] = '"', '"'
+	hex.Encode(tag[1:], sum[:12])
+	return string(tag[:])
+}
+
+func appendLabels(all []byte, vs []causal.Version) []byte {
+	var one [256]byte
+	for i := range vs {
+		b := one[:0]
+		for _, r := range vs[i].Label {
+			b = causal.AppendActor(b, r.Actor)
+			b = binary.AppendUvarint(b, r.From)
+			b = binary.AppendUvarint(b, r.To)
+		}
+		all = append(binary.AppendUvarint(all, uint64(len(b))), b...)
+		all = append(all, vs[i].Resolver.SHA256[:]...)
+	}
+	return all
+}

@@ -1,0 +1,50 @@
+package coordinator
+
+import (
+	"encoding/binary"
+	"math"
+
+	"dynamo/node/causal"
+	"dynamo/node/problem"
+)
+
+// contextBytes bounds the context in a token, so that the header has little more than 4 KiB. Many
+// servers and proxies end at 8.
+const contextBytes = 3000
+
+// decodeToken opens a client's context. An expired one is not an error here.
+func (c *Coordinator) decodeToken(p plan, token string) (causal.Token, error) {
+	if token == "" {
+		return causal.Token{}, nil
+	}
+	t, err := c.s.Tokens.OpenToken(token, p.target.Keyspace, p.target.Key, c.s.ClusterNow(), c.s.Limits.ContextLifetime)
+	if err != nil {
+		return causal.Token{}, badContext(err)
+	}
+	return t, nil
+}
+
+func badContext(err error) *problem.Error {
+	return &problem.Error{Code: problem.BadContext, Detail: err.Error(), Err: err}
+}
+
+// encodeToken seals the context of a client that has read or written o. Each token for exact merges
+// gets its own nonce.
+func (c *Coordinator) encodeToken(p plan, t causal.Token, o causal.Object) string {
+	if t.Exact() {
+		binary.BigEndian.PutUint64(t.Nonce[:], c.s.Draw(math.MaxUint64))
+		binary.BigEndian.PutUint32(t.Nonce[8:], uint32(c.sequence.Add(1)))
+		t.Activated = c.s.Format.Active()
+	} else if t.Seen.IsZero() {
+		return ""
+	}
+	if whole := t.Seen.Context; causal.SizeOf(causal.Object{Context: whole}) > contextBytes {
+		t.Seen = t.Seen.Within(contextBytes, o.Live().Union(t.Heads))
+		t.Partial = t.Partial || len(t.Seen.Context) < len(whole)
+	}
+	return c.s.Tokens.SealToken(p.target.Keyspace, p.target.Key, t, c.s.ClusterNow())
+}
+
+func plainToken(seen causal.Basis) causal.Token {
+	return causal.Token{Kind: causal.TokenPlain, Seen: seen}
+}

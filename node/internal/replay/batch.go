@@ -1,0 +1,327 @@
+package replay
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"dynamo/node/causal"
+)
+
+// Errors of operations.
+var (
+	// ErrForgotten refuses an operation whose number is older than those that the key remembers.
+	ErrForgotten = errors.New("the operation's number is too old to tell whether it was applied")
+	// ErrBehind refuses an operation whose context has versions that the object lacks.
+	ErrBehind = errors.New("the versions of the context have not arrived")
+)
+
+// Write is a client's put or delete.
+type Write struct {
+	ID    causal.WriteID
+	Token causal.Token
+	Value causal.Value
+	// searched are dots that are known to have no copy of the write.
+	searched causal.Dots
+}
+
+// Presearch looks for copies of a write that is far behind, so that the key's queue does not have
+// to. The queue repeats a search that found a gap.
+func (w *Write) Presearch(o causal.Object, log Log) {
+	behind := o.Basis().All().Minus(w.Token.Seen.All())
+	if w.Token.Kind == causal.TokenNone || !behind.Exceeds(PageDots) {
+		return
+	}
+	h := newHistory(o, log)
+	if dot, found, err := h.findCopy(w.ID, behind); found {
+		w.searched = behind.Minus(causal.DotsOf(dot))
+	} else if err == nil {
+		w.searched = behind
+	}
+}
+
+// Options configure a Batch.
+type Options struct {
+	// Merge merges each write into the current value, and refuses it if that cannot be done exactly.
+	// Otherwise a concurrent write becomes a sibling, which is safe if it does not need the queue.
+	Merge bool
+	// Checkpoints stores the merged value. It needs a lawful resolver.
+	Checkpoints bool
+	// KeepStale stores a write as a sibling if its history is missing, instead of refusing it.
+	KeepStale bool
+	// MaxSiblings is the number of siblings from which a key counts as contended.
+	MaxSiblings int
+	// CheckRoom returns an error if the siblings may not grow by another one. It may be nil.
+	CheckRoom func(siblings []causal.Version) error
+}
+
+// Batch plans the versions of one update of a key: a draft for each accepted write, followed by a
+// checkpoint if writes were merged. It is not safe for concurrent use.
+type Batch struct {
+	r    *Replayer
+	o    Options
+	plan causal.Batch
+	// siblings and seen are those of the object with the drafts so far.
+	siblings []causal.Version
+	seen     causal.Dots
+	// current is the merged value, without drafts that could not be merged. It is computed on first
+	// use, and is not valid if currentErr is set.
+	current        *State
+	currentErr     error
+	currentInexact string
+	// needsCheckpoint reports that no version has the current value.
+	needsCheckpoint bool
+}
+
+// NewBatch returns an empty batch on the object of r.
+func NewBatch(r *Replayer, o Options) *Batch {
+	return &Batch{
+		r: r, o: o, siblings: slices.Clone(r.object.Versions), seen: r.seen,
+		plan: causal.Batch{Snapshot: r.object, Operations: r.object.Operations()},
+	}
+}
+
+// Put adds a write, unless it is a retry. After an error the batch is unchanged.
+func (b *Batch) Put(w Write) (Receipt, error) {
+	seen, err := b.r.seenBy(w.Token)
+	if err != nil {
+		return Receipt{}, err
+	}
+	w.Token.Seen.Context = slices.DeleteFunc(slices.Clone(w.Token.Seen.Context), func(s causal.Seen) bool {
+		return !hasActor(seen, s.Actor) // do not bring pruned actors back
+	})
+	receipt := Receipt{token: w.Token}
+	if w.Token.Kind == causal.TokenNone && slices.ContainsFunc(b.siblings, func(v causal.Version) bool { return !v.Deleted }) {
+		receipt.Inexact = InexactNoContext
+	}
+
+	if w.Token.Kind != causal.TokenDetached && (causal.Object{Versions: b.siblings}).Live().SubsetOf(seen) {
+		// The write supersedes all siblings, so it needs no merge and is never refused.
+		change := causal.Change{ID: w.ID}
+		if w.Token.Kind != causal.TokenVersion { // otherwise the base is the parent
+			change, _ = b.changeOf(w, seen)
+		}
+		receipt.dot = b.replaceCurrent(b.draft(w.Value, change, seen), w.Token.Seen.Context)
+		return receipt, nil
+	}
+
+	dot, isRetry, searchErr := b.findCopy(w, seen)
+	if isRetry {
+		receipt.dot = dot
+		return receipt, nil
+	}
+	change, baseErr := b.changeOf(w, seen)
+	v := b.draft(w.Value, change, seen)
+	var merged State
+	if err = cmp.Or(searchErr, baseErr); err == nil {
+		merged, err = b.mergeIn(v)
+	}
+	if err != nil || !b.o.Checkpoints {
+		if err := b.checkSibling(w.Token, err); err != nil {
+			return Receipt{}, err
+		}
+	}
+	if err == nil {
+		b.current, b.needsCheckpoint = &merged, true
+		receipt.Inexact = cmp.Or(receipt.Inexact, b.r.Inexact, b.currentInexact)
+	}
+	receipt.dot = b.add(v, w.Token.Seen.Context)
+	return receipt, nil
+}
+
+func (b *Batch) findCopy(w Write, seen causal.Dots) (dot causal.Dot, found bool, err error) {
+	if w.Token.Kind == causal.TokenNone {
+		dot, found = b.r.findBlindCopy(w.ID, b.seen)
+		return dot, found, nil
+	}
+	return b.r.findCopy(w.ID, b.seen.Minus(seen).Minus(w.searched))
+}
+
+// changeOf describes a write. If its base cannot be found, the change has none and the error says why.
+func (b *Batch) changeOf(w Write, seen causal.Dots) (causal.Change, error) {
+	switch w.Token.Kind {
+	case causal.TokenNone:
+		return causal.Change{ID: w.ID, Kind: causal.KindNoContext}, nil
+	case causal.TokenSiblings:
+		return causal.Change{ID: w.ID, Kind: causal.KindResolution}, nil
+	}
+	base, err := b.r.heldBy(w.Token, seen)
+	switch {
+	case errors.Is(err, errNoBase):
+		return causal.Change{ID: w.ID, Kind: causal.KindResolution}, err
+	case err != nil:
+		return causal.Change{ID: w.ID}, err
+	case w.Token.Kind == causal.TokenDetached:
+		return causal.DetachedChange(w.ID, base, w.Value), nil
+	}
+	return causal.ChangeFrom(w.ID, base, w.Value), nil
+}
+
+var (
+	errNotMerged    = errors.New("the write is not merged when it is stored")
+	errNoCheckpoint = errors.New("the context needs a resolver that has passed the law check")
+)
+
+// mergeIn returns the current value with a draft, of which the object has no copy.
+func (b *Batch) mergeIn(v version) (State, error) {
+	blind := v.kind() == causal.KindNoContext
+	if !b.o.Merge || blind && !b.o.Checkpoints {
+		return State{}, errNotMerged
+	}
+	s, err := b.Current()
+	if err != nil {
+		return State{}, err
+	}
+	b.r.calls, b.r.Inexact = 0, ""
+	var value causal.Value
+	switch base, hasBase := v.Base(); {
+	case blind:
+		value, err = b.r.mergeTwoWay(s, v)
+	case hasBase && v.seen.Minus(v.Label).SubsetOf(s.Seen):
+		value, err = b.r.mergeThreeWay(base, s, v)
+	case v.kind() == causal.KindDetached:
+		err = errMissing
+	default:
+		known := len(b.r.known)
+		b.r.known = append(b.r.known, v)
+		value, err = b.r.combine(s, v)
+		b.r.forget(known)
+	}
+	return s.with(v, value), err
+}
+
+// checkSibling returns an error if a write may not stay as a sibling. cause is the reason why it
+// could not be merged, if any.
+func (b *Batch) checkSibling(t causal.Token, cause error) error {
+	switch {
+	case t.Kind == causal.TokenDetached || t.Expired:
+		return cmp.Or(cause, errNoCheckpoint)
+	case !b.o.Merge || !errors.Is(cause, ErrHistory) || b.o.KeepStale || t.Kind == causal.TokenNone:
+	case !b.Unreachable(cause) || contended(b.r.object, t, b.o.MaxSiblings):
+		return cause
+	}
+	if b.o.CheckRoom == nil {
+		return nil
+	}
+	return b.o.CheckRoom(b.siblings)
+}
+
+// Unreachable reports whether err is due to versions that may be on a node that did not answer.
+func (b *Batch) Unreachable(err error) bool {
+	return errors.Is(err, errMissing) && b.r.log.Incomplete()
+}
+
+// Current returns the merged value of the object and the drafts.
+func (b *Batch) Current() (State, error) {
+	if b.current == nil {
+		b.r.Inexact = ""
+		s, err := b.r.Merge()
+		b.current, b.currentErr, b.currentInexact = &s, err, b.r.Inexact
+	}
+	return *b.current, b.currentErr
+}
+
+// Bytes returns the size of the drafts' values.
+func (b *Batch) Bytes() (n int) {
+	for i := range b.plan.Drafts {
+		n += len(b.plan.Drafts[i].Value.Bytes)
+	}
+	return n
+}
+
+// Changed reports whether the batch has drafts.
+func (b *Batch) Changed() bool { return len(b.plan.Drafts) > 0 }
+
+// Operation is a client's request to change the current value.
+type Operation struct {
+	Key causal.OperationKey
+	// Idempotent records Key, so that a retry has no effect.
+	Idempotent bool
+	// After is a context that the current value must include.
+	After  causal.Token
+	TimeMs uint64
+	// Apply returns the new value. A deleted value stands for none.
+	Apply func(current causal.Value) (causal.Value, error)
+}
+
+// Update adds the result of an operation, unless it is a retry. The new version supersedes exactly
+// the versions from which its input was merged. After an error the batch is unchanged.
+func (b *Batch) Update(op Operation) (Receipt, error) {
+	if applied, forgotten := b.plan.Operations.Lookup(op.Key); applied {
+		return Receipt{}, nil
+	} else if forgotten {
+		return Receipt{}, ErrForgotten
+	}
+	s, err := b.Current()
+	if err != nil {
+		return Receipt{}, err
+	}
+	// The tombstones of a context that saw no value may have been garbage collected.
+	collected := op.After.Kind == causal.TokenNothing && !b.r.log.Incomplete()
+	if !collected && !b.r.withoutPruned(op.After.Seen.All(), op.After.Heads).SubsetOf(s.Seen) {
+		return Receipt{}, ErrBehind
+	}
+	b.r.calls, b.r.Inexact = 0, ""
+	value, err := op.Apply(s.Value)
+	if err != nil {
+		return Receipt{}, err
+	}
+	receipt := Receipt{Inexact: cmp.Or(b.r.Inexact, b.currentInexact)}
+	if op.Idempotent {
+		// Even without an effect: a late retry could have one.
+		b.plan.Operations = b.plan.Operations.With(op.Key, op.TimeMs)
+	} else if value.Alike(&s.Value) {
+		return receipt, nil
+	}
+	value.TimeMs = max(op.TimeMs, s.Value.TimeMs)
+	b.replaceCurrent(b.draft(value, causal.ChangeFrom(op.Key.WriteID(), s.Value, value), s.Seen), nil)
+	return receipt, nil
+}
+
+// Rebase returns current with the change from base to value.
+func (b *Batch) Rebase(current, base, value causal.Value) (causal.Value, error) {
+	s, v := State{Value: current}, version{Version: &causal.Version{Value: value}}
+	if b.r.resolver.IgnoresAncestor {
+		return b.r.mergeTwoWay(s, v)
+	}
+	return b.r.mergeThreeWay(base, s, v)
+}
+
+// RequestCheckpoint adds a checkpoint if the siblings can be merged, but only with the log. Siblings
+// that are all checkpoints of the same writes need no log, so checkpoints stop when writes stop.
+func (b *Batch) RequestCheckpoint() {
+	if !b.Changed() && b.o.Checkpoints && NeedsLog(b.r.object) {
+		_, err := b.Current()
+		b.needsCheckpoint = err == nil && b.currentInexact != InexactLegacy
+	}
+}
+
+// Finish returns the versions to store.
+func (b *Batch) Finish() causal.Batch {
+	if b.needsCheckpoint && b.o.Checkpoints {
+		b.replaceCurrent(b.draft(b.current.Value, causal.Change{Kind: causal.KindCheckpoint}, b.current.Seen), nil)
+	}
+	return b.plan
+}
+
+// draft returns the next version of the batch, without adding it.
+func (b *Batch) draft(value causal.Value, change causal.Change, seen causal.Dots) version {
+	label := causal.DotsOf(causal.DraftDot(len(b.plan.Drafts)))
+	return version{&causal.Version{Value: value, Label: label, Live: label, History: &causal.History{Change: change}}, seen.Union(label)}
+}
+
+// add appends a draft whose writer had the given context.
+func (b *Batch) add(v version, context causal.Context) causal.Dot {
+	b.plan.Drafts = append(b.plan.Drafts, causal.Draft{Value: v.Value, Change: v.Change(), Seen: v.seen.Minus(v.Label)})
+	b.plan.Seen = b.plan.Seen.Join(context)
+	b.siblings = append(slices.DeleteFunc(b.siblings, func(s causal.Version) bool { return s.Live.SubsetOf(v.seen) }), *v.Version)
+	b.seen = b.seen.Union(v.seen)
+	b.r.known = append(b.r.known, v)
+	return v.Dot()
+}
+
+// replaceCurrent appends a draft that supersedes the current value.
+func (b *Batch) replaceCurrent(v version, context causal.Context) causal.Dot {
+	b.current, b.currentErr, b.currentInexact, b.needsCheckpoint = new(v.state()), nil, "", false
+	return b.add(v, context)
+}

@@ -1,0 +1,69 @@
+package replay
+
+import "dynamo/node/causal"
+
+// contended reports whether a write is part of a series of overlapping writes, not a simple fork.
+func contended(o causal.Object, t causal.Token, maxSiblings int) bool {
+	if t.Kind == causal.TokenDetached || t.Expired || o.HasCheckpoint() {
+		return true
+	}
+	return (t.Heads.Exceeds(1) || len(o.Versions) >= maxSiblings) && !t.Seen.Covers(o)
+}
+
+// NeedsQueue reports whether a write must go through the key's queue, which merges it with the
+// current value and stores a checkpoint. Other writes can be stored by any replica: they supersede
+// all siblings, or readers can merge them from the object alone.
+func NeedsQueue(o causal.Object, w Write, maxSiblings int) bool {
+	t := w.Token
+	if contended(o, t, maxSiblings) {
+		return true
+	}
+	if t.Seen.Covers(o) {
+		needsHeads := t.Kind == causal.TokenMerged || t.Partial || t.Operations
+		return needsHeads && !t.Heads.SeenBy(o.Context)
+	}
+	r := dryRun(o)
+	if t.Kind == causal.TokenNone {
+		// The client's next write, with the context of this one, is compared with the whole history.
+		return r.scanWrites(r.seen, func(causal.Summary) {}) != nil
+	}
+	_, err := NewBatch(r, Options{Merge: true, MaxSiblings: maxSiblings}).Put(w)
+	return err != nil || r.usedLog
+}
+
+// NeedsLog reports whether merging the siblings of o needs versions that o does not hold. Such
+// siblings should get a checkpoint before the log is trimmed.
+func NeedsLog(o causal.Object) bool {
+	if len(o.Versions) < 2 {
+		return false
+	}
+	if Divergence(o) > PageDots {
+		return true
+	}
+	r := dryRun(o)
+	_, _ = r.Merge() // only the lookups matter
+	return r.usedLog
+}
+
+// Divergence returns the number of dots that some siblings have seen and others have not. The cost
+// of a merge is linear in it.
+func Divergence(o causal.Object) uint64 {
+	if len(o.Versions) < 2 {
+		return 0
+	}
+	var some, all causal.Dots
+	for i := range o.Versions {
+		seen := newVersion(&o.Versions[i]).seen
+		if some, all = some.Union(seen), all.Intersect(seen); i == 0 {
+			all = seen
+		}
+	}
+	return some.Minus(all).Count()
+}
+
+// dryRun returns a Replayer without a log, whose merges only pick a side.
+func dryRun(o causal.Object) *Replayer {
+	return New(o, nil, Resolver{MergesDeletes: true, Merge: func(_ causal.Ancestor, a, _ causal.Version) (causal.Value, error) {
+		return a.Value, nil
+	}})
+}

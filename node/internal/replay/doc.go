@@ -1,0 +1,12 @@
+// Package replay merges the versions of a key so that every client's change takes effect exactly
+// once. It does no I/O: the resolver and the version log are passed in.
+//
+// Every write has an id, which its retries share, and a base, the value that its client held. A
+// [State] is a value together with the dots that it covers. The invariant is that a state's value
+// contains each write id among its dots exactly once. An operation that cannot keep the invariant
+// fails with an error that wraps [ErrHistory].
+//
+// [Replayer.Merge] computes the value that readers see; start reading in merge.go. [Batch] plans new
+// versions on top of that value, and [NeedsQueue] decides which writes are merged when they are
+// stored.
+package replay

@@ -1,0 +1,331 @@
+package replay
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"dynamo/node/causal"
+)
+
+// ErrHistory is wrapped by all errors that prevent an exact merge, except those of the resolver.
+var ErrHistory = errors.New("no exact merge is possible")
+
+var (
+	errMissing     = fmt.Errorf("%w: earlier versions of the key are not available", ErrHistory)
+	errUntraced    = fmt.Errorf("%w: a sibling was written without ancestors", ErrHistory)
+	errNoBase      = fmt.Errorf("%w: the value that a writer had read is not known", ErrHistory)
+	errResolutions = fmt.Errorf("%w: two clients have resolved the same conflict", ErrHistory)
+	errTooCostly   = fmt.Errorf("%w: too many writes would have to be replayed", ErrHistory)
+)
+
+const (
+	// PageDots is the maximum number of summaries that are requested from the log at once.
+	PageDots = 4096
+	// maxScanDots bounds the versions on one side of a fork, and thus the memory for their ids.
+	maxScanDots = 1 << 22
+	// maxCachedSummaries bounds the summaries that a Replayer caches.
+	maxCachedSummaries = 1 << 16
+)
+
+// Log finds the versions of one key that are not in its object. The results have at most one element
+// for each requested dot, and none for other dots.
+type Log interface {
+	Summaries(dots causal.Dots) []causal.Summary
+	Versions(dots causal.Dots) []causal.Version
+	// Incomplete reports whether a version that was not found may be on a node that did not answer.
+	Incomplete() bool
+}
+
+// emptyLog is the log of a Replayer that has only the object.
+type emptyLog struct{}
+
+func (emptyLog) Summaries(causal.Dots) []causal.Summary { return nil }
+func (emptyLog) Versions(causal.Dots) []causal.Version  { return nil }
+func (emptyLog) Incomplete() bool                       { return false }
+
+// version is a version with its history as a set, which includes its label.
+type version struct {
+	*causal.Version
+	seen causal.Dots
+}
+
+func newVersion(v *causal.Version) version {
+	if v.History == nil {
+		return version{v, v.Label}
+	}
+	return version{v, v.History.Seen.All()}
+}
+
+func (v version) kind() causal.Kind { return v.Change().Kind }
+
+// collapsed reports whether the version replaced several siblings without a dot of its own.
+func (v version) collapsed() bool { return v.Label.Exceeds(1) }
+
+// history looks up the versions of one key, first in its object and then in the log.
+//
+// Garbage collection prunes finished actors from an object, but not from tokens, log entries or
+// replicas that it missed. Histories are therefore adjusted before they are compared: complete adds
+// actors that were pruned only from some versions, and withoutPruned removes the others.
+type history struct {
+	log Log
+	// heads are the object's siblings, and seen is the union of their histories.
+	heads []version
+	seen  causal.Dots
+	// known are the versions from the object, the log and the batch.
+	known []version
+	// summaries caches those of the log and of known[:summarized].
+	summaries  map[causal.Dot]causal.Summary
+	summarized int
+	usedLog    bool
+}
+
+func newHistory(o causal.Object, log Log) history {
+	o = o.Traced()
+	h := history{log: log, known: make([]version, 0, len(o.Versions)+len(o.Past)+1)}
+	for v := range o.All() {
+		h.known = append(h.known, newVersion(v))
+	}
+	h.heads = h.known[:len(o.Versions)]
+	for i := range h.heads {
+		head := &h.heads[i]
+		head.seen = h.complete(head.seen)
+		if h.seen = h.seen.Union(head.seen); head.History == nil {
+			h.seen = h.seen.Union(o.Basis().All())
+		}
+	}
+	return h
+}
+
+// complete adds the histories of the known versions in seen.
+func (h *history) complete(seen causal.Dots) causal.Dots {
+	for _, v := range h.known {
+		if !v.seen.SubsetOf(seen) && v.Label.SubsetOf(seen) {
+			seen = seen.Union(v.seen)
+		}
+	}
+	return seen
+}
+
+// withoutPruned removes pruned actors from seen, the history of the versions in labels. If the
+// object has seen those versions, an actor that it lacks can only have been pruned.
+func (h *history) withoutPruned(seen, labels causal.Dots) causal.Dots {
+	if labels.Empty() || !labels.SubsetOf(h.seen) || seen.SubsetOf(h.seen) {
+		return seen
+	}
+	return slices.DeleteFunc(slices.Clone(seen), func(r causal.Range) bool { return !hasActor(h.seen, r.Actor) })
+}
+
+func hasActor(dots causal.Dots, a causal.Actor) bool {
+	return slices.ContainsFunc(dots, func(r causal.Range) bool { return r.Actor == a })
+}
+
+// lookup returns the known version with a dot or, failing that, a collapsed version that covers it.
+func (h *history) lookup(d causal.Dot) (found version, ok bool) {
+	for _, v := range h.known {
+		if v.Label.Contains(d) && (!ok || v.Label.SubsetOf(found.Label)) {
+			found, ok = v, true
+		}
+	}
+	return found, ok
+}
+
+// fetch makes the versions with these dots known, as far as the log has them.
+func (h *history) fetch(dots causal.Dots) {
+	for _, v := range h.known {
+		if dots = dots.Minus(v.Label); dots.Empty() {
+			break
+		}
+	}
+	if dots.Empty() {
+		return
+	}
+	h.usedLog = true
+	for _, logged := range h.log.Versions(dots) {
+		v := newVersion(&logged)
+		v.seen = h.withoutPruned(v.seen, v.Label)
+		h.known = append(h.known, v)
+	}
+}
+
+// versions returns the versions with these dots, all of which must be found.
+func (h *history) versions(dots causal.Dots) ([]version, error) {
+	h.fetch(dots)
+	var out []version
+	for d := range dots.All() {
+		v, ok := h.lookup(d)
+		if !ok {
+			return nil, errMissing
+		}
+		v.seen = h.complete(v.seen)
+		out = append(out, v)
+	}
+	return out, nil
+}
+
+// scanWrites calls visit for every write among dots, in no particular order. It fails if a dot is
+// not found, because the gap could hide a copy of a write.
+func (h *history) scanWrites(dots causal.Dots, visit func(causal.Summary)) error {
+	if dots.Exceeds(maxScanDots) {
+		return errTooCostly
+	}
+	h.summarize()
+	visitWrite := func(s causal.Summary) {
+		if s.Kind != causal.KindCheckpoint {
+			visit(s)
+		}
+	}
+	var page []causal.Dot
+	for d := range dots.All() {
+		if s, ok := h.summaries[d]; ok {
+			visitWrite(s)
+		} else if page = append(page, d); len(page) == PageDots {
+			if err := h.scanLog(causal.DotsOf(page...), visitWrite); err != nil {
+				return err
+			}
+			page = page[:0]
+		}
+	}
+	return h.scanLog(causal.DotsOf(page...), visitWrite)
+}
+
+func (h *history) scanLog(page causal.Dots, visit func(causal.Summary)) error {
+	for _, v := range h.known {
+		if !page.Empty() && v.collapsed() { // its parts have no ids
+			for d := range page.Intersect(v.Label).All() {
+				visit(causal.Summary{Dot: d, Derived: true})
+			}
+			page = page.Minus(v.Label)
+		}
+	}
+	if page.Empty() {
+		return nil
+	}
+	h.usedLog = true
+	found := h.log.Summaries(page)
+	for _, s := range found {
+		if len(h.summaries) < maxCachedSummaries {
+			h.summaries[s.Dot] = s
+		}
+		visit(s)
+	}
+	if page.Exceeds(uint64(len(found))) {
+		return errMissing
+	}
+	return nil
+}
+
+func (h *history) summarize() {
+	if h.summaries == nil {
+		h.summaries = make(map[causal.Dot]causal.Summary, len(h.known))
+	}
+	for _, v := range h.known[h.summarized:] {
+		if v.History != nil && !v.collapsed() {
+			h.summaries[v.Dot()] = v.Summary()
+		}
+	}
+	h.summarized = len(h.known)
+}
+
+// findCopy looks for a write id among dots. Gaps do not matter if it is found.
+func (h *history) findCopy(id causal.WriteID, dots causal.Dots) (dot causal.Dot, found bool, err error) {
+	err = h.scanWrites(dots, func(s causal.Summary) {
+		if s.ID == id {
+			dot, found = s.Dot, true
+		}
+	})
+	if found {
+		return dot, true, nil
+	}
+	return dot, false, err
+}
+
+// blindWindow is the number of each actor's latest dots in which the copy of a write without a
+// context is looked for.
+const blindWindow = 256
+
+// findBlindCopy is findCopy for a write without a context, whose id is only a hash of its value.
+// The same value is a new write after a delete, and directly after another write without a context:
+// saving A, B and A again makes three writes.
+func (h *history) findBlindCopy(id causal.WriteID, seen causal.Dots) (dot causal.Dot, found bool) {
+	if v, ok := h.newestWrite(seen); ok && (v.Deleted || v.kind() == causal.KindNoContext) {
+		return v.Dot(), v.Change().ID == id
+	}
+	deleted := false
+	// Gaps are expected here, since the window may reach further back than the log.
+	_ = h.scanWrites(latest(seen, blindWindow), func(s causal.Summary) {
+		if deleted = deleted || s.Deleted; s.ID == id {
+			dot, found = s.Dot, true
+		}
+	})
+	return dot, found && !deleted
+}
+
+// newestWrite returns the known write in seen with the latest time.
+func (h *history) newestWrite(seen causal.Dots) (newest version, ok bool) {
+	for _, v := range h.known {
+		if v.kind() != causal.KindCheckpoint && v.Label.SubsetOf(seen) && (!ok || compareTimes(v, newest) > 0) {
+			newest, ok = v, true
+		}
+	}
+	return newest, ok
+}
+
+// latest returns the last n dots of each range.
+func latest(dots causal.Dots, n uint64) causal.Dots {
+	out := slices.Clone(dots)
+	for i, r := range out {
+		if r.To-r.From >= n {
+			out[i].From = r.To - n + 1
+		}
+	}
+	return out
+}
+
+// largestWithin returns the state of the version with the largest history within seen, or the empty
+// state. That version is nearly always among the last of its actor, so the search goes backwards.
+func (h *history) largestWithin(seen causal.Dots) State {
+	best := h.largestKnownWithin(seen)
+	for depth := uint64(1); depth <= causal.MaxMerges && !seen.SubsetOf(best.Seen); depth *= 16 {
+		h.fetch(latest(seen.Minus(best.Seen), depth))
+		best = h.largestKnownWithin(seen)
+	}
+	return best
+}
+
+func (h *history) largestKnownWithin(seen causal.Dots) State {
+	var best version
+	for _, v := range h.known {
+		usable := v.History != nil && v.kind() != causal.KindDetached && v.seen.SubsetOf(seen)
+		if usable && (best.Version == nil || largestFirst(v, best) < 0) {
+			best = v
+		}
+	}
+	if best.Version == nil {
+		return State{Value: causal.Value{Deleted: true}}
+	}
+	best.seen = h.complete(best.seen)
+	return best.state()
+}
+
+// base returns the value that the client of a write held.
+func (h *history) base(w version) (causal.Value, error) {
+	if base, ok := w.Base(); ok {
+		return base, nil
+	}
+	if w.kind() == causal.KindWrite && !w.collapsed() {
+		before := w.seen.Minus(w.Label)
+		if parent := h.largestWithin(before); before.SubsetOf(parent.Seen) {
+			return parent.Value, nil
+		}
+	}
+	return causal.Value{}, errNoBase
+}
+
+// forget removes known[i], a draft that is not part of the batch yet.
+func (h *history) forget(i int) {
+	h.summarize()
+	delete(h.summaries, h.known[i].Dot())
+	h.known = slices.Delete(h.known, i, i+1)
+	h.summarized--
+}

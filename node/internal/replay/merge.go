@@ -1,0 +1,309 @@
+package replay
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"dynamo/node/causal"
+)
+
+// Reasons why a merge is not exact, as clients see them.
+const (
+	// InexactNoContext: a write without a context met a value.
+	InexactNoContext = "no-context"
+	// InexactDelete: a value won over a concurrent delete that the resolver cannot merge.
+	InexactDelete = "concurrent-delete"
+	// InexactLegacy: a version from before format 3 was merged without its ancestor.
+	InexactLegacy = "legacy"
+)
+
+// Resolver is the keyspace's merge function and its abilities.
+type Resolver struct {
+	Merge causal.Merging
+	// WantsDeleted passes tombstones to all merges, and MergesDeletes to those with an ancestor.
+	WantsDeleted, MergesDeletes bool
+	// IgnoresAncestor merges two ways, which needs no history.
+	IgnoresAncestor bool
+}
+
+// State is a value and the dots of the versions that it covers.
+type State struct {
+	Value causal.Value
+	Seen  causal.Dots
+	// label names the merged versions, for explain.
+	label causal.Dots
+}
+
+func (v version) state() State { return State{v.Value, v.seen, v.Label} }
+
+// with returns the state after v has been merged into s, giving value.
+func (s State) with(v version, value causal.Value) State {
+	return State{value, s.Seen.Union(v.seen), s.label.Union(v.Label)}
+}
+
+// Replayer merges the versions of one object. It is not safe for concurrent use.
+type Replayer struct {
+	history
+	object   causal.Object
+	resolver Resolver
+	// calls counts the resolver calls for the value that is being computed.
+	calls int
+	// Inexact is the reason why a merge was not exact, or empty.
+	Inexact string
+	// Lack is the reason why siblings were merged without their ancestor, or not at all.
+	Lack causal.Lack
+}
+
+// New returns a Replayer for o. With a nil log it uses only the versions in o.
+func New(o causal.Object, log Log, resolver Resolver) *Replayer {
+	if log == nil {
+		log = emptyLog{}
+	}
+	return &Replayer{history: newHistory(o, log), object: o, resolver: resolver}
+}
+
+// Merge returns the merged value of the object's siblings, which is a tombstone if there are none.
+func (r *Replayer) Merge() (State, error) {
+	s, err := r.merge(r.heads)
+	s.Seen = r.seen
+	return s, err
+}
+
+// merge starts with the sibling that has the largest history and adds the others to it.
+func (r *Replayer) merge(heads []version) (State, error) {
+	if !slices.ContainsFunc(heads, func(v version) bool { return !v.Deleted }) {
+		return State{Value: causal.Value{Deleted: true}}, nil
+	}
+	heads = slices.DeleteFunc(slices.Clone(heads), func(v version) bool {
+		return v.Deleted && !v.HasChange() && !r.resolver.MergesDeletes // as before format 3
+	})
+	slices.SortFunc(heads, largestFirst)
+	r.calls = 0
+	s := heads[0].state()
+	for _, v := range heads[1:] {
+		value, err := r.add(s, v)
+		if errors.Is(err, ErrHistory) {
+			r.Lack = r.lackOf(err)
+			if !v.HasChange() || !heads[0].HasChange() {
+				value, err = r.mergeTwoWay(s, v)
+				r.Inexact = InexactLegacy
+			}
+		}
+		if err != nil {
+			return State{}, err
+		}
+		s = s.with(v, value)
+	}
+	return s, nil
+}
+
+func (r *Replayer) lackOf(err error) causal.Lack {
+	switch {
+	case errors.Is(err, errUntraced):
+		return causal.LackUntraced
+	case errors.Is(err, errMissing) && r.log.Incomplete():
+		return causal.LackAway
+	case errors.Is(err, errTooCostly):
+		return causal.LackCostly
+	}
+	return causal.LackForgotten
+}
+
+// largestFirst orders versions by descending size of history, with unknown histories last.
+func largestFirst(a, b version) int {
+	return cmp.Or(cmp.Compare(b.size(), a.size()), compareTimes(a, b))
+}
+
+// causalOrder puts each version after those that its writer had seen.
+func causalOrder(a, b version) int {
+	return cmp.Or(cmp.Compare(a.size(), b.size()), compareTimes(a, b))
+}
+
+func compareTimes(a, b version) int {
+	return cmp.Or(cmp.Compare(a.TimeMs, b.TimeMs), a.Label.Compare(b.Label))
+}
+
+func (v version) size() uint64 {
+	if v.History == nil {
+		return 0
+	}
+	return v.seen.Count()
+}
+
+// add returns the value of s merged with one more sibling.
+func (r *Replayer) add(s State, v version) (causal.Value, error) {
+	switch {
+	case v.seen.SubsetOf(s.Seen):
+		return s.Value, nil
+	case r.resolver.IgnoresAncestor:
+		return r.mergeTwoWay(s, v)
+	case v.History == nil:
+		return causal.Value{}, errUntraced
+	case v.kind() != causal.KindCheckpoint && v.seen.Minus(v.Label).SubsetOf(s.Seen):
+		if value, err := r.apply(s, v); !errors.Is(err, errNoBase) {
+			return value, err
+		}
+	}
+	return r.combine(s, v)
+}
+
+// apply returns the value of s with the change of one write, unless s has a copy of that write. A
+// writer cannot have seen a copy of its own write, so only the rest of s is searched.
+func (r *Replayer) apply(s State, w version) (causal.Value, error) {
+	switch {
+	case w.History == nil || w.collapsed():
+		return causal.Value{}, errNoBase
+	case w.kind() == causal.KindNoContext:
+		if _, found := r.findBlindCopy(w.History.ID, s.Seen); found {
+			return s.Value, nil
+		}
+		return r.mergeTwoWay(s, w)
+	}
+	if _, found, err := r.findCopy(w.Summary().ID, s.Seen.Minus(w.seen)); found || err != nil {
+		return s.Value, err
+	}
+	base, err := r.base(w)
+	if err != nil {
+		return causal.Value{}, err
+	}
+	return r.mergeThreeWay(base, s, w)
+}
+
+// replay applies writes to s in causal order.
+func (r *Replayer) replay(s State, writes []causal.Dot) (causal.Value, error) {
+	if len(writes) > causal.MaxMerges {
+		return causal.Value{}, errTooCostly
+	}
+	versions, err := r.versions(causal.DotsOf(writes...))
+	if err != nil {
+		return causal.Value{}, err
+	}
+	slices.SortFunc(versions, causalOrder)
+	for _, w := range versions {
+		if s.Value, err = r.apply(s, w); err != nil {
+			return causal.Value{}, err
+		}
+		// Only the change of w has been applied, not those that its writer had seen.
+		s.Seen, s.label = s.Seen.Union(w.Label), s.label.Union(w.Label)
+	}
+	return s.Value, nil
+}
+
+// branch describes the writes that only one side of a fork has.
+type branch struct {
+	// writes holds their dots, or enough of them to show that there are too many to replay.
+	writes                    []causal.Dot
+	count, blind, resolutions int
+}
+
+func (b *branch) add(s causal.Summary) {
+	b.count++
+	b.writes = appendForReplay(b.writes, s.Dot)
+	switch s.Kind {
+	case causal.KindNoContext:
+		b.blind++
+	case causal.KindResolution:
+		b.resolutions++
+	}
+}
+
+func appendForReplay(writes []causal.Dot, d causal.Dot) []causal.Dot {
+	if len(writes) > causal.MaxMerges {
+		return writes
+	}
+	return append(writes, d)
+}
+
+// combine merges two sides that may each have many writes, with one three-way merge. Its ancestor
+// has exactly the writes that both sides have, by dot or by id:
+//
+//	a: 9 → Ed's +1 → 2,010     The largest common version is 9. Ed's write and its retry have
+//	b: 9 → Ed's +1 → 2,010     one id, so the ancestor is 10, and the result 4,010.
+func (r *Replayer) combine(a State, b version) (causal.Value, error) {
+	var onlyA, onlyB branch
+	var shared []causal.Dot
+	idsOfB := make(map[causal.WriteID]bool)
+	err := r.scanWrites(b.seen.Minus(a.Seen), func(s causal.Summary) {
+		onlyB.add(s)
+		idsOfB[s.ID] = s.ID != causal.WriteID{}
+	})
+	if err != nil || onlyB.count == 0 {
+		return a.Value, err
+	}
+	err = r.scanWrites(a.Seen.Minus(b.seen), func(s causal.Summary) {
+		if onlyA.add(s); idsOfB[s.ID] {
+			shared = appendForReplay(shared, s.Dot)
+		}
+	})
+	switch {
+	case err != nil || onlyA.count == 0:
+		return b.Value, err
+	case onlyA.resolutions > 0 && onlyB.resolutions > 0:
+		return causal.Value{}, errResolutions
+	case onlyA.blind == onlyA.count && onlyB.blind == onlyB.count:
+		return r.mergeTwoWay(a, b)
+	}
+
+	common := a.Seen.Intersect(b.seen)
+	start := r.largestWithin(common)
+	err = r.scanWrites(common.Minus(start.Seen), func(s causal.Summary) { shared = appendForReplay(shared, s.Dot) })
+
+	// Replaying b's own writes is cheaper if there are few, and needs no common version. It also
+	// keeps a write without a context from being added up as if it were a change.
+	if onlyB.count <= len(shared) || err != nil || onlyB.blind > 0 {
+		if value, err := r.replay(a, onlyB.writes); !errors.Is(err, ErrHistory) {
+			return value, err
+		}
+	}
+	if err != nil {
+		return causal.Value{}, err
+	}
+	ancestor, err := r.replay(start, shared)
+	if err != nil {
+		return causal.Value{}, err
+	}
+	return r.mergeThreeWay(ancestor, a, b)
+}
+
+// mergeThreeWay merges two values that both descend from base, which is deleted if there was none.
+func (r *Replayer) mergeThreeWay(base causal.Value, a State, b version) (causal.Value, error) {
+	if r.calls++; r.calls > causal.MaxMerges {
+		return causal.Value{}, errTooCostly
+	}
+	value, tombstone := a.Value, b.Value
+	if value.Deleted {
+		value, tombstone = tombstone, value
+	}
+	switch {
+	case value.Deleted, tombstone.Deleted && base.Deleted:
+		return value, nil
+	case tombstone.Deleted && !r.resolver.MergesDeletes:
+		if value.Alike(&base) {
+			return tombstone, nil
+		}
+		r.Inexact = InexactDelete
+		return value, nil
+	case base.Deleted:
+		return r.call(causal.Ancestor{Known: true}, a, b)
+	}
+	return r.call(causal.Ancestor{Known: true, Value: &base}, a, b)
+}
+
+// mergeTwoWay merges as a keyspace without ancestors does.
+func (r *Replayer) mergeTwoWay(a State, b version) (causal.Value, error) {
+	switch {
+	case a.Value.Alike(&b.Value):
+		a.Value.TimeMs = max(a.Value.TimeMs, b.TimeMs)
+		return a.Value, nil
+	case a.Value.Deleted && !r.resolver.WantsDeleted:
+		return b.Value, nil
+	case b.Deleted && !r.resolver.WantsDeleted:
+		return a.Value, nil
+	}
+	return r.call(causal.Ancestor{}, a, b)
+}
+
+func (r *Replayer) call(base causal.Ancestor, a State, b version) (causal.Value, error) {
+	return r.resolver.Merge(base, causal.Version{Value: a.Value, Label: a.label}, causal.Version{Value: b.Value, Label: b.Label})
+}

@@ -1,0 +1,153 @@
+package replay
+
+import (
+	"slices"
+
+	"dynamo/node/causal"
+)
+
+// maxSingleRuns bounds the runs of single dots in the token of a client that keeps writing without
+// reading. Beyond it the token is detached.
+const maxSingleRuns = 64
+
+// NewToken returns a token of the given kind that has seen all of o.
+func NewToken(kind causal.TokenKind, o causal.Object) causal.Token {
+	return causal.Token{Kind: kind, Seen: o.Basis(), Heads: o.Heads(), Operations: hasOperations(o)}
+}
+
+// ValueToken returns the token of a reader of o who was shown one value.
+func ValueToken(o causal.Object, shown *causal.Value) causal.Token {
+	t := NewToken(causal.TokenVersion, o)
+	if len(o.Versions) > 1 || o.Versions[0].Label.Exceeds(1) {
+		t.Kind, t.Digest = causal.TokenMerged, shown.Digest()
+	}
+	return t
+}
+
+func hasOperations(o causal.Object) bool {
+	return slices.ContainsFunc(o.Versions, func(v causal.Version) bool { return len(v.Operations) > 0 })
+}
+
+// Receipt describes a write that a Batch has accepted.
+type Receipt struct {
+	// Inexact is the reason why the write was not merged exactly, or empty.
+	Inexact string
+	// dot is that of the write's draft, or of an earlier copy. It is zero for an operation.
+	dot   causal.Dot
+	token causal.Token
+}
+
+// Token returns the client's next context, given the results of [causal.Object.PutBatch]. After a
+// put it stands for the value that was sent, not for the merged value, which the client has not seen.
+func (r Receipt) Token(stored causal.Object, minted []causal.Version) causal.Token {
+	dot := r.dot
+	switch {
+	case dot.Counter == 0:
+		return NewToken(causal.TokenOperation, stored)
+	case dot.Actor.IsZero():
+		dot = minted[dot.Counter-1].Dot()
+	}
+	merged := !stored.Live().Contains(dot) && (stored.HasCheckpoint() || r.token.Expired)
+	if merged || r.token.Kind == causal.TokenDetached || len(r.token.Seen.Dots) >= maxSingleRuns {
+		t := NewToken(causal.TokenDetached, stored)
+		t.Written = dot
+		return t
+	}
+	return causal.Token{
+		Kind: causal.TokenVersion, Seen: r.token.Seen.After(dot, stored), Heads: causal.DotsOf(dot),
+		Partial: r.token.Partial, Operations: hasOperations(stored),
+	}
+}
+
+// seenBy returns the history of a token's holder, in a form that can be compared with the object's.
+func (r *Replayer) seenBy(t causal.Token) (causal.Dots, error) {
+	switch {
+	case t.Expired && (t.Seen.IsZero() || !t.Heads.SubsetOf(r.seen)):
+		return nil, errMissing
+	case t.Operations && !t.Heads.SubsetOf(r.seen) && (t.Kind != causal.TokenNothing || r.log.Incomplete()):
+		// The write would have the effects of operations without their keys, so retries would run again.
+		return nil, errMissing
+	case t.Partial || t.Expired:
+		if _, err := r.versions(t.Heads); err != nil {
+			return nil, err
+		}
+	}
+	seen := r.complete(r.withoutPruned(t.Seen.All(), t.Heads))
+	if t.Expired {
+		return seen, r.checkExpired(seen)
+	}
+	return seen, nil
+}
+
+// checkExpired fails if garbage collection may have removed a dot of an expired token, or the id of
+// an earlier write with that token.
+func (r *Replayer) checkExpired(seen causal.Dots) error {
+	collected := !seen.SubsetOf(r.seen)
+	err := r.scanWrites(r.seen.Minus(seen), func(s causal.Summary) { collected = collected || s.Derived })
+	if collected {
+		return errMissing
+	}
+	return err
+}
+
+// heldBy returns the value that came with a token whose history is seen.
+func (r *Replayer) heldBy(t causal.Token, seen causal.Dots) (causal.Value, error) {
+	switch t.Kind {
+	case causal.TokenNothing:
+		return causal.Value{Deleted: true}, nil
+	case causal.TokenPlain:
+		return r.valueOf(seen)
+	case causal.TokenMerged:
+		return r.mergedValueOf(t, seen)
+	case causal.TokenDetached:
+		t.Heads = causal.DotsOf(t.Written)
+	}
+	found, err := r.versions(t.Heads)
+	if err != nil || len(found) != 1 || found[0].collapsed() {
+		return causal.Value{}, errMissing
+	}
+	return found[0].Value, nil
+}
+
+// mergedValueOf recomputes the merged value that a reader was shown. It fails with errNoBase if the
+// result is different now, for example because the resolver has changed.
+func (r *Replayer) mergedValueOf(t causal.Token, seen causal.Dots) (causal.Value, error) {
+	for _, v := range r.known { // another reader of the same siblings may have stored it
+		if v.kind() == causal.KindFromBase && v.seen.Count() == seen.Count()+1 {
+			if base, _ := v.Base(); base.Digest() == t.Digest {
+				return base, nil
+			}
+		}
+	}
+	value, err := r.valueOfHeads(t.Heads, seen)
+	if err == nil && value.Digest() != t.Digest {
+		err = errNoBase
+	}
+	return value, err
+}
+
+// valueOf returns the value of a history whose heads are not known, as for a token of version 1.
+func (r *Replayer) valueOf(seen causal.Dots) (causal.Value, error) {
+	start := r.largestWithin(seen)
+	rest := seen.Minus(start.Seen)
+	if rest.Exceeds(causal.MaxMerges) {
+		return causal.Value{}, errMissing
+	}
+	return r.valueOfHeads(rest.Union(latest(start.label, 1)), seen)
+}
+
+// valueOfHeads merges the versions with these dots, and the collapsed versions within seen that
+// have replaced them. A version that another one has seen adds nothing.
+func (r *Replayer) valueOfHeads(dots, seen causal.Dots) (causal.Value, error) {
+	heads, err := r.versions(dots)
+	if err != nil || slices.ContainsFunc(heads, func(v version) bool { return !v.Label.SubsetOf(seen) }) {
+		return causal.Value{}, errMissing
+	}
+	for _, v := range r.known {
+		if v.collapsed() && dots.Contains(v.Dot()) && v.Label.SubsetOf(seen) {
+			heads = append(heads, v)
+		}
+	}
+	s, err := r.merge(heads)
+	return s.Value, err
+}

@@ -1,0 +1,49 @@
+package repair
+
+import (
+	"slices"
+
+	"dynamo/node/cluster"
+	"dynamo/node/replica"
+	"dynamo/node/wire"
+)
+
+// checkpointPage is the number of keys that are taken from the list of conflicts at a time.
+const checkpointPage = 256
+
+// checkpointForks gives a checkpoint to siblings that can only be merged with the version log. A key
+// that nobody reads after a network partition would otherwise show a conflict once the log has been
+// trimmed. Unlike a settle round, the pass does not need all members.
+func (r *Repairer) checkpointForks(v *cluster.View) {
+	for _, ks := range v.Keyspaces() {
+		if p := replica.PolicyOf(v, ks); !p.Remembers || !p.Lawful {
+			continue
+		}
+		if err := r.checkpointKeyspace(ks); err != nil {
+			r.o.Logger.Debug("failed to list keys with siblings", "keyspace", ks.Name, "err", err)
+		}
+	}
+}
+
+func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace) error {
+	list := &wire.Keys{Keyspace: ks.Name, KeyspaceID: ks.ID(), Siblings: true, Limit: checkpointPage}
+	for {
+		page, err := r.o.Keys(r.ctx, list)
+		if err != nil {
+			return err
+		}
+		for _, k := range page.Keys {
+			if list.After = k.Key; r.isFirstReachable(r.o.Members.Primaries(ks.Name, ks.ID(), k.Key)) {
+				r.o.Checkpoint(r.ctx, ks.Name, k.Key)
+			}
+		}
+		if !page.More {
+			return nil
+		}
+	}
+}
+
+func (r *Repairer) isFirstReachable(nodes []string) bool {
+	i := slices.Index(nodes, r.o.Self)
+	return i >= 0 && !slices.ContainsFunc(nodes[:i], r.o.Members.Reachable)
+}

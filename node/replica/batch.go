@@ -1,0 +1,72 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+
+	"dynamo/node/causal"
+	"dynamo/node/conflict"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+// ErrContended refuses a write that was planned outside the key's queue, if other writes have made
+// the queue necessary since. Nothing is stored.
+var ErrContended = errors.New("replica: the key has become contended")
+
+// mintBatch stores the drafts of w.Batch. It runs under the key's lock.
+func (r *Replica) mintBatch(rec store.Record, w *Write, out *Written) (store.Record, error) {
+	if w.Contended != nil && !rec.Object.Context.Equal(w.Batch.Snapshot.Context) && w.Contended(rec.Object) {
+		return store.Record{}, ErrContended
+	}
+	own, err := r.actor(rec)
+	if err != nil {
+		return store.Record{}, err
+	}
+	before := rec.Object
+	if len(w.Batch.Drafts) > 0 {
+		before = before.Traced()
+	}
+	o, minted := before.PutBatch(*w.Batch, own)
+	*out = Written{Object: o, Minted: minted, Evicted: evicted(causal.Object{Versions: minted}, causal.Object{}, o)}
+	return store.Record{Object: o, Own: own, Evicted: append(evicted(before, w.Batch.Snapshot, o), out.Evicted...)}, nil
+}
+
+// CheckRoom returns a *FullError if the siblings of a key may not grow by another one.
+func (r *Replica) CheckRoom(p conflict.Policy, siblings []causal.Version) error {
+	bytes := causal.Object{Versions: siblings}.ValueBytes()
+	if len(siblings) >= r.o.Limits.SiblingRefusal || len(siblings) > 1 && bytes >= 4*p.MaxValueBytes {
+		return &FullError{len(siblings), bytes, p.WhyKept()}
+	}
+	return nil
+}
+
+// Actor returns the actor with which this node has written its copy or hint of a key. The record
+// then includes all writes of that actor. It is zero if the next write needs a new actor.
+func (r *Replica) Actor(t wire.Target, hintFor string) causal.Actor {
+	rec, err := r.o.Store.Get(Ref(r.o.View(), t, hintFor))
+	if err != nil || !r.o.Store.Owns(rec.Own) {
+		return causal.Actor{}
+	}
+	return rec.Own
+}
+
+// Message returns the message that replicates a write.
+func (w Written) Message(t wire.Target, d store.Durability) wire.Apply {
+	m := wire.Apply{Target: t, Object: causal.AppendObject(make([]byte, 0, causal.SizeOf(w.Object)), w.Object), Buffered: d == store.Buffered}
+	for _, v := range w.Evicted {
+		m.Log = append(m.Log, causal.AppendLogEntry(nil, v))
+	}
+	return m
+}
+
+func decodeLog(entries [][]byte) ([]causal.Version, error) {
+	out := make([]causal.Version, len(entries))
+	for i, entry := range entries {
+		var err error
+		if out[i], err = causal.DecodeLogEntry(entry); err != nil {
+			return nil, fmt.Errorf("log entry %d: %w", i, err)
+		}
+	}
+	return out, nil
+}

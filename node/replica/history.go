@@ -1,0 +1,106 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+
+	"dynamo/node/causal"
+	"dynamo/node/wire"
+)
+
+// A reply to wire.History ends when it reaches one of these limits.
+const (
+	maxHistoryBytes   = 4 << 20
+	maxHistoryEntries = 8192
+)
+
+// History returns versions of a key from the version log, this node's own copy and its hints.
+func (r *Replica) History(m *wire.History) (*wire.HistoryReply, error) {
+	found := historyPage{request: m, entries: make(map[causal.Dot][]byte)}
+	if err := r.o.Store.History(m.KeyspaceID, m.Dots, found.add); err != nil {
+		return nil, fmt.Errorf("read version log: %w", err)
+	}
+	if found.full() || !m.Dots.Exceeds(uint64(len(found.entries))) {
+		return found.reply(), nil
+	}
+	copies, err := r.Inspect(m.Target)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range copies {
+		for v := range c.Object.Traced().All() {
+			if v.History != nil && m.Dots.Contains(v.Dot()) && !found.full() {
+				found.add(v.Dot(), causal.AppendLogEntry(nil, *v))
+			}
+		}
+	}
+	// A version may have moved from a copy to the log between the two reads.
+	if err := r.o.Store.History(m.KeyspaceID, m.Dots.Minus(found.dots()), found.add); err != nil {
+		return nil, fmt.Errorf("read version log: %w", err)
+	}
+	return found.reply(), nil
+}
+
+// historyPage collects the entries of one reply.
+type historyPage struct {
+	request *wire.History
+	entries map[causal.Dot][]byte
+	bytes   int
+}
+
+// add copies an entry and reports whether there is room for more.
+func (p *historyPage) add(d causal.Dot, entry []byte) bool {
+	if !p.request.Values {
+		entry = entry[:min(len(entry), causal.SummaryBytes)]
+	}
+	p.entries[d] = bytes.Clone(entry)
+	p.bytes += len(entry)
+	return !p.full()
+}
+
+func (p *historyPage) full() bool {
+	return p.bytes >= maxHistoryBytes || len(p.entries) >= maxHistoryEntries
+}
+
+func (p *historyPage) dots() causal.Dots {
+	return causal.DotsOf(slices.Collect(maps.Keys(p.entries))...)
+}
+
+func (p *historyPage) reply() *wire.HistoryReply {
+	reply := &wire.HistoryReply{Dots: p.dots(), More: p.full()}
+	for d := range reply.Dots.All() {
+		reply.Entries = append(reply.Entries, p.entries[d])
+	}
+	return reply
+}
+
+// evicted returns the versions for the log when an object changes from before to after: those that
+// it has dropped, and those of incoming that are new here but did not fit into its past.
+func evicted(before, incoming, after causal.Object) []causal.Version {
+	if !after.Remembers() {
+		return nil
+	}
+	var out []causal.Version
+	for v := range before.All() {
+		if v.History != nil && !holds(after, v) {
+			out = append(out, *v)
+		}
+	}
+	for v := range incoming.All() {
+		if v.History != nil && !v.Label.SeenBy(before.Context) && !holds(after, v) {
+			out = append(out, *v)
+		}
+	}
+	return out
+}
+
+func holds(o causal.Object, v *causal.Version) bool {
+	for held := range o.All() {
+		if held.Label[0].To == v.Label[0].To && slices.Equal(held.Label, v.Label) {
+			return true
+		}
+	}
+	return false
+}

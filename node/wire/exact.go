@@ -1,0 +1,148 @@
+package wire
+
+import (
+	"encoding/binary"
+
+	"dynamo/node/causal"
+)
+
+// Kind implements Message.
+func (*Change) Kind() Kind       { return KindChange }
+func (*ChangeReply) Kind() Kind  { return KindChangeReply }
+func (*Checkpoint) Kind() Kind   { return KindCheckpoint }
+func (*History) Kind() Kind      { return KindHistory }
+func (*HistoryReply) Kind() Kind { return KindHistoryReply }
+
+// Change forwards a put, delete or operation that needs format 3.
+//
+//	change := u8 flags (1 operation, 2 base)  bytes idempotencyKey  fullValue  [fullValue base]
+//	          write, with an empty value
+type Change struct {
+	Write
+	// Operation makes Value an operation or, with Base, the result of a change from Base.
+	Operation      bool
+	Base           *causal.Value
+	IdempotencyKey string
+}
+
+// AppendTo implements Message.
+func (m *Change) AppendTo(dst []byte) []byte {
+	dst = AppendBytes(AppendFlags(dst, m.Operation, m.Base != nil), m.IdempotencyKey)
+	dst = causal.AppendFullValue(dst, &m.Value)
+	if m.Base != nil {
+		dst = causal.AppendFullValue(dst, m.Base)
+	}
+	w := m.Write
+	w.Value = causal.Value{}
+	return w.AppendTo(dst)
+}
+
+func (d *Decoder) change() *Change {
+	f := d.Flags(2)
+	m := &Change{Operation: f&1 != 0, IdempotencyKey: d.String()}
+	value := d.valueBy(causal.DecodeFullValue)
+	if f&2 != 0 {
+		m.Base = new(d.valueBy(causal.DecodeFullValue))
+	}
+	if m.Write = *d.write(); m.Value.Compare(causal.Value{}) != 0 {
+		d.Fail("two values")
+	}
+	m.Value = value
+	return m
+}
+
+// ChangeReply answers Change and Checkpoint: writeReply, bytes inexact.
+type ChangeReply struct {
+	WriteReply
+	// Inexact is the reason why the write was not merged exactly, or empty.
+	Inexact string
+}
+
+// AppendTo implements Message.
+func (m *ChangeReply) AppendTo(dst []byte) []byte {
+	return AppendBytes(m.WriteReply.AppendTo(dst), m.Inexact)
+}
+
+// Checkpoint asks a key's queue to store the merged value of siblings that need the version log.
+// It is idempotent.
+//
+//	checkpoint := target  dots heads
+type Checkpoint struct {
+	Target
+	// Heads are the siblings that the sender has read.
+	Heads causal.Dots
+}
+
+// AppendTo implements Message.
+func (m *Checkpoint) AppendTo(dst []byte) []byte {
+	return causal.AppendDots(m.Target.appendTo(dst), m.Heads)
+}
+
+// History asks for versions of a key from the node's copies and its version log. Nodes before 0.3
+// answer bad_request.
+//
+//	history := u8 flags (1 values)  target  dots
+type History struct {
+	Target
+	Dots causal.Dots
+	// Values asks for whole log entries instead of their summaries.
+	Values bool
+}
+
+// AppendTo implements Message.
+func (m *History) AppendTo(dst []byte) []byte {
+	return causal.AppendDots(m.Target.appendTo(AppendFlags(dst, m.Values)), m.Dots)
+}
+
+func (d *Decoder) history() *History {
+	return &History{Values: d.Flags(1) != 0, Target: d.target(), Dots: d.dots()}
+}
+
+// HistoryReply answers History.
+//
+//	historyReply := u8 flags (1 more)  dots  blobs
+//	blobs        := uvarint count  count * bytes
+type HistoryReply struct {
+	// Dots are those that were found. Entries has an element for each, in the same order.
+	Dots    causal.Dots
+	Entries [][]byte
+	// More reports that the reply is full, and that the node may have some of the other dots too.
+	More bool
+}
+
+// AppendTo implements Message.
+func (m *HistoryReply) AppendTo(dst []byte) []byte {
+	return appendBlobs(causal.AppendDots(AppendFlags(dst, m.More), m.Dots), m.Entries)
+}
+
+func (d *Decoder) historyReply() *HistoryReply {
+	m := &HistoryReply{More: d.Flags(1) != 0, Dots: d.dots(), Entries: d.blobs()}
+	if n := uint64(len(m.Entries)); m.Dots.Exceeds(n) || m.Dots.Count() != n || m.More && n == 0 {
+		d.Fail("dots and entries do not match")
+	}
+	return m
+}
+
+func (d *Decoder) dots() causal.Dots {
+	dots, rest, err := causal.DecodeDots(d.b)
+	if d.b = rest; err != nil {
+		d.Fail("bad dots")
+	}
+	return dots
+}
+
+func appendBlobs(dst []byte, blobs [][]byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(blobs)))
+	for _, b := range blobs {
+		dst = AppendBytes(dst, b)
+	}
+	return dst
+}
+
+// blobs reads log entries or their summaries.
+func (d *Decoder) blobs() (out [][]byte) {
+	for n := d.Count(1 + causal.SummaryBytes); n > 0 && d.err == nil; n-- {
+		out = append(out, d.Blob())
+	}
+	return out
+}
