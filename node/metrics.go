@@ -29,6 +29,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByC
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	m := sink(ch)
 	c.store(m)
+	c.versionLog(m)
 	c.disk(m)
 	c.peers(m)
 	c.jobs(m)
@@ -85,6 +86,16 @@ func (c collector) store(m sink) {
 	m.counter("store_cache_hits_total", "Blocks of the database that were found in memory.", uint64(st.CacheHits))
 	m.counter("store_cache_misses_total", "Blocks of the database that were read from files.", uint64(st.CacheMisses))
 	m.gauge("store_hot_bytes", "Memory of copies that are kept ready for use.", float64(st.HotBytes))
+}
+
+func (c collector) versionLog(m sink) {
+	st := c.n.store.HistoryStats()
+	m.gauge("history_bytes", "Size of the version log before compression.", float64(st.Bytes))
+	m.gauge("history_limit_bytes", "Size limit of the version log: history_bytes, or less if disk space is low.", float64(st.LimitBytes))
+	m.gauge("history_oldest_seconds", "Age of the oldest entry in the version log; 0 if it is empty.", st.OldestAge.Seconds())
+	for reason, n := range st.Trimmed {
+		m.counter("history_trimmed_total", "Entries removed from the version log.", n, "reason", reason)
+	}
 }
 
 // disk shows what the guard of the disk's space and the mender of corrupt records do.

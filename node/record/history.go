@@ -48,3 +48,82 @@ func DecodeHistoryEntry(key, value []byte) (counter uint64, entry []byte, err er
 	entry, err = checked(key, value)
 	return binary.BigEndian.Uint64(key[HistoryKeyBytes-8:]), entry, err
 }
+
+// LogPosition counts everything that was appended to a keyspace's version log up to some point.
+// The size of a log is the difference between its two ends, so no total has to be stored.
+type LogPosition struct{ Bytes, Entries uint64 }
+
+// AgeRecord lists the entries that one batch appended to a keyspace's version log. The age index
+// holds these records in commit order, keyed by Start.Bytes.
+//
+//	age := blob of: u64 timeMs  u64 start.entries  u32 bytes  dots
+type AgeRecord struct {
+	Keyspace uint64
+	Start    LogPosition
+	// TimeMs is when the entries were logged, in milliseconds since 1970.
+	TimeMs int64
+	// Bytes is the size of the entries and of this record, including their keys.
+	Bytes uint32
+	Dots  causal.Dots
+}
+
+const (
+	ageKeyBytes    = historyScopeBytes + 1 + 8
+	ageHeaderBytes = 8 + 8 + 4
+)
+
+// AgeRecordBytes returns the stored size, including the key, of an age record with these dots.
+func AgeRecordBytes(dots causal.Dots) int {
+	var buf [64]byte
+	return ageKeyBytes + 1 + ageHeaderBytes + len(causal.AppendDots(buf[:0], dots)) + ChecksumBytes
+}
+
+// End returns the position at which the next record starts.
+func (a AgeRecord) End() LogPosition {
+	return LogPosition{a.Start.Bytes + uint64(a.Bytes), a.Start.Entries + a.Dots.Count()}
+}
+
+// AgeKey returns the database key of the age record that starts at offset.
+func AgeKey(keyspace, offset uint64) []byte {
+	key := append(AppendHistoryScope(make([]byte, 0, ageKeyBytes), keyspace), sectionAge)
+	return binary.BigEndian.AppendUint64(key, offset)
+}
+
+// Encode returns the record's database key and value.
+func (a AgeRecord) Encode() (key, value []byte) {
+	var buf [96]byte
+	body := binary.BigEndian.AppendUint64(buf[:0], uint64(a.TimeMs))
+	body = binary.BigEndian.AppendUint64(body, a.Start.Entries)
+	body = causal.AppendDots(binary.BigEndian.AppendUint32(body, a.Bytes), a.Dots)
+	key = AgeKey(a.Keyspace, a.Start.Bytes)
+	return key, AppendBlob(make([]byte, 0, 1+len(body)+ChecksumBytes), key, body)
+}
+
+// DecodeAgeRecord is the inverse of [AgeRecord.Encode], for any bytes.
+func DecodeAgeRecord(key, value []byte) (AgeRecord, error) {
+	if len(key) != ageKeyBytes || key[0] != FamilyHistory || key[historyScopeBytes] != sectionAge {
+		return AgeRecord{}, ErrKey
+	}
+	body, err := DecodeBlob(key, value)
+	if err != nil {
+		return AgeRecord{}, err
+	}
+	if len(body) < ageHeaderBytes {
+		return AgeRecord{}, ErrShort
+	}
+	dots, rest, err := causal.DecodeDots(body[ageHeaderBytes:])
+	if err != nil {
+		return AgeRecord{}, err
+	}
+	a := AgeRecord{
+		Keyspace: binary.BigEndian.Uint64(key[1:]),
+		Start:    LogPosition{binary.BigEndian.Uint64(key[historyScopeBytes+1:]), binary.BigEndian.Uint64(body[8:])},
+		TimeMs:   int64(binary.BigEndian.Uint64(body)),
+		Bytes:    binary.BigEndian.Uint32(body[16:]),
+		Dots:     dots,
+	}
+	if len(rest) > 0 || dots.Empty() || dots.Exceeds(uint64(a.Bytes)/uint64(HistoryKeyBytes)) {
+		return AgeRecord{}, ErrShape
+	}
+	return a, nil
+}

@@ -62,6 +62,7 @@ func (s *Store) backgroundError(err error) {
 		s.log.Error("flush or compaction failed, will be tried again", "dir", s.dir, "in_a_row", n, "err", err)
 	}
 	switch {
+	case inHistory(pebble.ExtractDataCorruptionInfo(err)): // the trimming job discards the table
 	case pebble.IsCorruptionError(err):
 		s.impassable(err)
 	case over && !passing(err):

@@ -2,12 +2,17 @@ package store
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/causal"
 	"dynamo/node/record"
 )
+
+// typicalEntryOverhead sizes buffers: most log entries add fewer bytes than this to their value.
+const typicalEntryOverhead = 192
 
 // History calls fn for each of the dots that has an entry in the keyspace's version log, in dot
 // order, until fn returns false. The entry is valid only during the call. Damaged entries count as
@@ -46,31 +51,55 @@ func (s *Store) History(keyspace uint64, dots causal.Dots, fn func(d causal.Dot,
 	return nil
 }
 
-// batchHistory adds log entries to b for those of the versions that have a history.
-func batchHistory(b *pebble.Batch, keyspace uint64, versions []causal.Version) error {
+// batchHistory adds log entries to b for those of the versions that have a history. If there are any,
+// it appends their age record to logged, which must be passed to apply with b.
+func (s *Store) batchHistory(logged []record.AgeRecord, b *pebble.Batch, keyspace uint64, versions []causal.Version) ([]record.AgeRecord, error) {
 	var key, value []byte
+	dots, size := make([]causal.Dot, 0, len(versions)), 0
 	for _, v := range versions {
 		if v.History == nil {
 			continue
 		}
-		key = record.AppendHistoryKey(key[:0], keyspace, v.Dot())
-		value = record.AppendHistoryEntry(value[:0], key, v)
+		key = record.AppendHistoryKey(slices.Grow(key[:0], record.HistoryKeyBytes), keyspace, v.Dot())
+		value = record.AppendHistoryEntry(slices.Grow(value[:0], len(v.Bytes)+typicalEntryOverhead), key, v)
 		if err := b.Set(key, value, nil); err != nil {
-			return fmt.Errorf("store: writing the version log: %w", err)
+			return nil, fmt.Errorf("store: writing the version log: %w", err)
+		}
+		dots, size = append(dots, v.Dot()), size+len(key)+len(value)
+	}
+	if len(dots) == 0 {
+		return logged, nil
+	}
+	a := record.AgeRecord{Keyspace: keyspace, TimeMs: s.now().UnixMilli(), Dots: causal.DotsOf(dots...)}
+	a.Bytes = uint32(size + record.AgeRecordBytes(a.Dots)) // pebble limits a batch to 4 GiB
+	return append(logged, a), nil
+}
+
+// batchHistoryMany is batchHistory for UpdateMany. It returns one age record for each keyspace.
+func (s *Store) batchHistoryMany(b *pebble.Batch, all []many) (logged []record.AgeRecord, err error) {
+	evicted := make(map[uint64][]causal.Version)
+	for _, m := range all {
+		if len(m.now.evicted) > 0 {
+			evicted[m.ref.Keyspace] = append(evicted[m.ref.Keyspace], m.now.evicted...)
 		}
 	}
-	return nil
+	for _, keyspace := range slices.Sorted(maps.Keys(evicted)) {
+		if logged, err = s.batchHistory(logged, b, keyspace, evicted[keyspace]); err != nil {
+			return nil, err
+		}
+	}
+	return logged, nil
 }
 
 // putHistory logs versions for an update that leaves its record unchanged. The caller holds st.
 func (s *Store) putHistory(st *stripe, keyspace uint64, versions []causal.Version, d Durability) (*pending, error) {
-	b := s.db.NewBatch()
-	if err := batchHistory(b, keyspace, versions); err != nil {
-		return nil, err
-	}
-	if b.Empty() {
-		_ = b.Close() // only returns the batch to its pool
+	if !(causal.Object{Versions: versions}).Remembers() {
 		return s.unsynced(st, d)
 	}
-	return s.apply(b, d, st)
+	b := s.db.NewBatch()
+	logged, err := s.batchHistory(nil, b, keyspace, versions)
+	if err != nil {
+		return nil, err
+	}
+	return s.apply(b, d, st, logged...)
 }

@@ -1,0 +1,209 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/record"
+)
+
+const (
+	// historyDiskShare makes the default size limit of the version log a tenth of the disk.
+	historyDiskShare = 10
+	// fallbackHistoryBytes is the default where the file system does not report its size.
+	fallbackHistoryBytes = 1 << 30
+)
+
+// versionLog is the in-memory state of the version log.
+//
+// Entries are keyed by dot, so each keyspace also has an age index: a queue with one record for each
+// batch that logged something. Records get their positions under the commit lock. A crash therefore
+// leaves a queue without gaps, whose first and last record give the size of the log.
+//
+// A dot that is logged twice is counted twice, and removed with its first record.
+type versionLog struct {
+	maxAge   time.Duration
+	maxBytes int64
+	// bytes is the size of all queues.
+	bytes atomic.Int64
+	// spaceLimit is the size for which the disk has room, and spaceNeeded reports that writes need
+	// the space of the log's tables. The space guard sets both.
+	spaceLimit  atomic.Int64
+	spaceNeeded atomic.Bool
+	// corrupt reports that a table of the log or a record of its index is unreadable.
+	corrupt atomic.Bool
+	wake    chan struct{}
+	// trimMu serializes removals. The lock order is trimMu, Store.wal.mu, mu.
+	trimMu sync.Mutex
+	mu     struct {
+		sync.Mutex
+		queues  map[uint64]ageQueue
+		trimmed [trimReasons]uint64
+	}
+}
+
+// ageQueue describes the age index of one keyspace.
+type ageQueue struct {
+	keyspace   uint64
+	start, end record.LogPosition
+	// oldestMs is the time of the first record.
+	oldestMs int64
+}
+
+func (q ageQueue) empty() bool { return q.start == q.end }
+
+func (l *versionLog) init(o Options) {
+	l.maxAge, l.maxBytes = o.HistoryAge, o.HistoryBytes
+	l.spaceLimit.Store(math.MaxInt64)
+	l.wake = make(chan struct{}, 1)
+	l.mu.queues = make(map[uint64]ageQueue)
+}
+
+// openHistory restores the state of the version log.
+func (s *Store) openHistory() error {
+	l := &s.history
+	if l.maxBytes <= 0 {
+		l.maxBytes = fallbackHistoryBytes
+		if _, total, err := s.DiskSpace(); err == nil && total > 0 {
+			l.maxBytes = int64(total / historyDiskShare)
+		}
+	}
+	err := s.loadAgeQueues()
+	if isCorruption(err) {
+		return s.discardHistory(trimCorrupt)
+	}
+	return err
+}
+
+// loadAgeQueues reads two records for each keyspace.
+func (s *Store) loadAgeQueues() (err error) {
+	span := historySpan()
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(it.Close(), err) }()
+	for ok := it.First(); ok; {
+		first, err := ageRecordAt(it)
+		if err != nil {
+			return err
+		}
+		if !it.SeekLT(record.AgeKey(first.Keyspace, math.MaxUint64)) {
+			return it.Error()
+		}
+		last, err := ageRecordAt(it)
+		if err != nil {
+			return err
+		}
+		s.history.mu.queues[first.Keyspace] = ageQueue{first.Keyspace, first.Start, last.End(), first.TimeMs}
+		s.history.bytes.Add(int64(last.End().Bytes - first.Start.Bytes))
+		ok = it.SeekGE(record.Successor(record.AppendHistoryScope(nil, first.Keyspace)))
+	}
+	return nil
+}
+
+func ageRecordAt(it *pebble.Iterator) (record.AgeRecord, error) {
+	value, err := it.ValueAndErr()
+	if err != nil {
+		return record.AgeRecord{}, err
+	}
+	a, err := record.DecodeAgeRecord(it.Key(), value)
+	if err != nil {
+		return a, &CorruptError{Name: "the index of the version log", Err: err}
+	}
+	return a, nil
+}
+
+func isCorruption(err error) bool { return errors.Is(err, ErrCorrupt) || pebble.IsCorruptionError(err) }
+
+func (l *versionLog) queue(keyspace uint64) ageQueue {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.queues[keyspace]
+}
+
+// queues returns the queues that are not empty.
+func (l *versionLog) queues() (all []ageQueue) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, q := range l.mu.queues {
+		if !q.empty() {
+			all = append(all, q)
+		}
+	}
+	return all
+}
+
+// index assigns positions to records of distinct keyspaces and adds them to b. The caller holds the
+// commit lock until it has applied b and called appended.
+func (l *versionLog) index(b *pebble.Batch, records []record.AgeRecord) error {
+	for i := range records {
+		records[i].Start = l.queue(records[i].Keyspace).end
+		key, value := records[i].Encode()
+		if err := b.Set(key, value, nil); err != nil {
+			return fmt.Errorf("store: writing the index of the version log: %w", err)
+		}
+	}
+	return nil
+}
+
+// appended accounts for records that have become visible.
+func (l *versionLog) appended(records []record.AgeRecord) {
+	if len(records) == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, a := range records {
+		q := l.mu.queues[a.Keyspace]
+		if q.empty() {
+			q.keyspace, q.oldestMs = a.Keyspace, a.TimeMs
+		}
+		q.end = a.End()
+		l.mu.queues[a.Keyspace] = q
+		l.bytes.Add(int64(a.Bytes))
+	}
+	l.wakeNearLimit()
+}
+
+// removed accounts for the removal of a queue's records before start. The caller holds trimMu.
+func (l *versionLog) removed(keyspace uint64, start record.LogPosition, oldestMs int64, reason trimReason) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	q := l.mu.queues[keyspace]
+	l.bytes.Add(-int64(start.Bytes - q.start.Bytes))
+	l.mu.trimmed[reason] += start.Entries - q.start.Entries
+	q.start, q.oldestMs = start, oldestMs
+	l.mu.queues[keyspace] = q
+}
+
+// HistoryStats describes the version log.
+type HistoryStats struct {
+	// Bytes is the size before compression, and LimitBytes its current limit.
+	Bytes, LimitBytes int64
+	// OldestAge is the age of the oldest entry, or 0 if the log is empty.
+	OldestAge time.Duration
+	// Trimmed counts the entries removed since Open, by reason.
+	Trimmed map[string]uint64
+}
+
+// HistoryStats returns the current figures without reading the disk.
+func (s *Store) HistoryStats() HistoryStats {
+	l := &s.history
+	stats := HistoryStats{Bytes: l.bytes.Load(), LimitBytes: l.limit(), Trimmed: make(map[string]uint64)}
+	for _, q := range l.queues() {
+		stats.OldestAge = max(stats.OldestAge, entryAge(s.now(), q.oldestMs))
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for reason := range trimReasons {
+		stats.Trimmed[reason.String()] = l.mu.trimmed[reason]
+	}
+	return stats
+}

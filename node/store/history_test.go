@@ -1,0 +1,216 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/node/causal"
+	"dynamo/node/record"
+)
+
+func dotRange(from, to uint64) causal.Dots {
+	return causal.Dots{{Actor: someActor(1), From: from, To: to}}
+}
+
+// loggedVersion returns a version of format 2 with 1000 incompressible bytes.
+func loggedVersion(d causal.Dot) causal.Version {
+	value := make([]byte, 1000)
+	_, _ = rand.NewChaCha8([32]byte{byte(d.Counter), byte(d.Counter >> 8)}).Read(value) // never fails
+	history := &causal.History{Seen: causal.Basis{Context: causal.Context{causal.Seen(d)}}, Weight: 1000}
+	return causal.Version{Value: causal.Value{Bytes: value}, Label: causal.DotsOf(d), History: history}
+}
+
+func withEvicted(r Record, from, to uint64) Record {
+	for d := range dotRange(from, to).All() {
+		r.Evicted = append(r.Evicted, loggedVersion(d))
+	}
+	return r
+}
+
+// logRange logs the dots from..to in one update.
+func logRange(t testing.TB, s *Store, keyspace, from, to uint64) {
+	t.Helper()
+	mustUpdate(t, s, own(0, keyspace, "k"), Buffered, func(r Record) (Record, error) {
+		return withEvicted(withValue(r, "v"), from, to), nil
+	})
+}
+
+// readHistory returns those of the dots that the log has, and checks their order and content.
+func readHistory(t *testing.T, s *Store, keyspace uint64, dots causal.Dots) causal.Dots {
+	t.Helper()
+	var found []causal.Dot
+	must(t, s.History(keyspace, dots, func(d causal.Dot, entry []byte) bool {
+		if !bytes.Equal(entry, causal.AppendLogEntry(nil, loggedVersion(d))) {
+			t.Errorf("wrong entry for %s", d)
+		}
+		if len(found) > 0 && found[len(found)-1].Compare(d) >= 0 {
+			t.Errorf("%s is out of order", d)
+		}
+		found = append(found, d)
+		return true
+	}))
+	return causal.DotsOf(found...)
+}
+
+func wantHistory(t *testing.T, s *Store, keyspace uint64, want causal.Dots) {
+	t.Helper()
+	if got := readHistory(t, s, keyspace, dotRange(1, 1<<62)); got.Compare(want) != 0 {
+		t.Fatalf("log of keyspace %d has %v, want %v", keyspace, []causal.Range(got), []causal.Range(want))
+	}
+}
+
+// checkHistoryBytes compares the reported size with a scan.
+func checkHistoryBytes(t *testing.T, s *Store) {
+	t.Helper()
+	var size int64
+	must(t, s.each(historySpan().Start, historySpan().End, func(it *pebble.Iterator) (bool, error) {
+		value, err := it.ValueAndErr()
+		size += int64(len(it.Key()) + len(value))
+		return true, err
+	}))
+	if got := s.HistoryStats().Bytes; got != size {
+		t.Fatalf("the log reports %d bytes and has %d", got, size)
+	}
+}
+
+type updateFunc = func(Record) (Record, error)
+
+// forEachUpdatePath runs test with each way to update a record durably.
+func forEachUpdatePath(t *testing.T, test func(t *testing.T, ref Ref, update func(*Store, updateFunc) error)) {
+	for name, ref := range map[string]Ref{"Update": own(0, 1, "k"), "hint": hintFor("n2", 0, 1, "k")} {
+		t.Run(name, func(t *testing.T) {
+			test(t, ref, func(s *Store, fn updateFunc) error {
+				r, err := s.Update(t.Context(), ref, Sync, fn)
+				if r.Evicted != nil {
+					t.Error("Update returned evicted versions")
+				}
+				return err
+			})
+		})
+	}
+	ref, done := own(0, 1, "k"), make(chan error, 1)
+	t.Run("UpdateThen", func(t *testing.T) {
+		test(t, ref, func(s *Store, fn updateFunc) error {
+			if _, err := s.UpdateThen(t.Context(), ref, Sync, fn, func(err error) { done <- err }); err != nil {
+				return err
+			}
+			return <-done
+		})
+	})
+	t.Run("UpdateMany", func(t *testing.T) {
+		test(t, ref, func(s *Store, fn updateFunc) error {
+			errs := s.UpdateMany(t.Context(), []Ref{ref}, func(_ int, r Record) (Record, error) { return fn(r) })
+			s.WhenDurable(func(err error) { done <- err })
+			return errors.Join(errs[0], <-done)
+		})
+	})
+}
+
+func TestHistoryIsAsDurableAsTheUpdate(t *testing.T) {
+	forEachUpdatePath(t, func(t *testing.T, ref Ref, update func(*Store, updateFunc) error) {
+		fs := vfs.NewCrashableMem()
+		s := mustOpen(t, testOptions(fs, 1))
+		remove := func(Record) (Record, error) { return Record{}, nil }
+		for i, step := range []struct {
+			fn   updateFunc
+			want string
+		}{{same, ""}, {write("v"), "v"}, {same, "v"}, {remove, ""}} {
+			n := uint64(i + 1)
+			must(t, update(s, func(r Record) (Record, error) {
+				if r.Evicted != nil {
+					t.Error("evicted versions were cached")
+				}
+				r, err := step.fn(r)
+				return withEvicted(r, n, n), err
+			}))
+			crashed := mustOpen(t, testOptions(fs.CrashClone(vfs.CrashCloneCfg{}), 2))
+			wantValue(t, crashed, ref, step.want)
+			wantHistory(t, crashed, 1, dotRange(1, n))
+			checkHistoryBytes(t, crashed)
+		}
+	})
+}
+
+func TestFormat3IsAdoptedBeforeItIsWritten(t *testing.T) {
+	forEachUpdatePath(t, func(t *testing.T, ref Ref, update func(*Store, updateFunc) error) {
+		refusal, calls := errors.New("refused"), 0
+		o := testOptions(vfs.NewMem(), 1)
+		o.AdoptFormat3 = func() error { calls++; return refusal }
+		s := mustOpen(t, o)
+		must(t, update(s, func(r Record) (Record, error) { return withEvicted(withValue(r, "old"), 1, 1), nil }))
+		expiring := withValue(Record{}, "new")
+		expiring.Object.Versions[0].ExpiresMs = 1
+		inRecord := func(Record) (Record, error) { return expiring, nil }
+		inLog := func(r Record) (Record, error) {
+			r = withEvicted(r, 2, 2)
+			r.Evicted[0].History.ID[0] = 1
+			return r, nil
+		}
+		_, replaceErr := s.ReplaceCorrupt(t.Context(), ref, expiring.Object)
+		for i, err := range []error{replaceErr, update(s, inRecord), update(s, inLog)} {
+			if !errors.Is(err, refusal) {
+				t.Errorf("write %d: %v", i, err)
+			}
+		}
+		wantValue(t, s, ref, "old")
+		wantHistory(t, s, 1, dotRange(1, 1))
+		refusal, calls = nil, 0
+		must(t, errors.Join(update(s, inRecord), update(s, inLog)))
+		if calls != 1 {
+			t.Errorf("adopted %d times", calls)
+		}
+	})
+}
+
+func TestHistoryReadsRanges(t *testing.T) {
+	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
+	refs := []Ref{own(0, 1, "a"), own(0, 2, "b"), own(1, 1, "c")}
+	must(t, errors.Join(s.UpdateMany(t.Context(), refs, func(i int, r Record) (Record, error) {
+		return withEvicted(r, uint64(100*i+1), uint64(100*i+100)), nil
+	})...))
+	checkHistoryBytes(t, s)
+	wantHistory(t, s, 2, dotRange(101, 200))
+	logRange(t, s, 1, 90, 95) // a second time
+	putRaw(t, s, record.AppendHistoryKey(nil, 1, causal.Dot{Actor: someActor(1), Counter: 250}), []byte("damaged"))
+	asked := dotRange(3, 3).Union(dotRange(90, 260)).Union(causal.Dots{{Actor: someActor(2), From: 1, To: 9}})
+	want := dotRange(3, 3).Union(dotRange(90, 100)).Union(dotRange(201, 249)).Union(dotRange(251, 260))
+	if got := readHistory(t, s, 1, asked); got.Compare(want) != 0 {
+		t.Errorf("found %v", []causal.Range(got))
+	}
+	calls := 0
+	must(t, s.History(1, asked, func(causal.Dot, []byte) bool { calls++; return false }))
+	if calls != 1 {
+		t.Errorf("%d calls of a callback that returns false", calls)
+	}
+}
+
+func TestHistoryTakesDeliveredHints(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	s := mustOpen(t, testOptions(fs, 1))
+	versions := withEvicted(Record{}, 1, 2).Evicted
+	versions[1].Live = versions[1].Label
+	o := causal.Object{Context: versions[1].History.Seen.Context, Versions: versions[1:], Past: versions[:1]}
+	o, _ = o.Put(nil, someActor(1), causal.Value{}) // a sibling without a history
+	ref := hintFor("n2", 0, 1, "k")
+	mustUpdate(t, s, ref, Sync, func(Record) (Record, error) { return Record{Object: o}, nil })
+	if ok, err := s.DeleteHint(ref, o.Hash()); !ok || err != nil {
+		t.Fatal(ok, err)
+	}
+	wantHistory(t, mustOpen(t, testOptions(fs.CrashClone(vfs.CrashCloneCfg{}), 2)), 1, dotRange(1, 2))
+}
+
+func BenchmarkHistory(b *testing.B) {
+	s := mustOpen(b, testOptions(vfs.NewMem(), 1))
+	logRange(b, s, 1, 1, 1000)
+	b.ReportAllocs()
+	for b.Loop() {
+		if err := s.History(1, dotRange(501, 600), func(causal.Dot, []byte) bool { return true }); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,313 @@
+package store
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/node/record"
+)
+
+// startTrimming runs the background job until the test ends.
+func startTrimming(t *testing.T, s *Store) {
+	var wg sync.WaitGroup
+	wg.Go(func() { s.TrimHistory(t.Context(), func(pass func()) { pass() }) })
+	t.Cleanup(wg.Wait)
+}
+
+func advance(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func wantTrimmed(t *testing.T, s *Store, reason string, want uint64) {
+	t.Helper()
+	if got := s.HistoryStats().Trimmed; got[reason] != want {
+		t.Errorf("trimmed %v, want %s:%d", got, reason, want)
+	}
+}
+
+func TestHistoryExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(vfs.NewMem(), 1)
+		o.HistoryAge = time.Hour
+		s := mustOpen(t, o)
+		logRange(t, s, 1, 1, 300)
+		logRange(t, s, 1, 291, 600)
+		advance(30 * time.Minute)
+		logRange(t, s, 1, 601, 610)
+		mustClose(t, s)
+		s = mustOpen(t, o)
+		startTrimming(t, s)
+		advance(30 * time.Minute)
+		wantHistory(t, s, 1, dotRange(1, 610))
+		advance(time.Minute)
+		wantHistory(t, s, 1, dotRange(601, 610))
+		checkHistoryBytes(t, s)
+		if age := s.HistoryStats().OldestAge; age != 31*time.Minute {
+			t.Errorf("the oldest entry is %s old", age)
+		}
+		advance(30 * time.Minute)
+		wantHistory(t, s, 1, nil)
+		wantTrimmed(t, s, "age", 620)
+	})
+}
+
+func TestHistoryExpiresAfterTheClockIsSetBack(t *testing.T) {
+	for _, step := range []time.Duration{time.Minute, 59 * time.Minute, 100_000 * time.Hour} {
+		now := time.Unix(2e9, 0)
+		var offset atomic.Int64
+		o := testOptions(vfs.NewMem(), 1)
+		o.HistoryAge, o.Now = time.Hour, func() time.Time { return now.Add(time.Duration(offset.Load())) }
+		s := mustOpen(t, o)
+		offset.Store(int64(step))
+		logRange(t, s, 1, 1, 1)
+		offset.Store(0)
+		logRange(t, s, 1, 2, 2)
+		must(t, s.trimHistory(t.Context()))
+		if step < time.Hour {
+			wantHistory(t, s, 1, dotRange(1, 2))
+		} else {
+			wantHistory(t, s, 1, dotRange(2, 2))
+		}
+		offset.Store(int64(2 * time.Hour))
+		must(t, s.trimHistory(t.Context()))
+		wantHistory(t, s, 1, nil)
+	}
+}
+
+func TestHistoryTrimsOldestFirstAcrossKeyspaces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(vfs.NewMem(), 1)
+		o.HistoryBytes = 54_000 // room for four batches of ten
+		s := mustOpen(t, o)
+		for i, keyspace := range []uint64{2, 1, 2, 1} {
+			logRange(t, s, keyspace, uint64(10*i+1), uint64(10*i+10))
+			advance(time.Minute)
+		}
+		startTrimming(t, s)
+		logRange(t, s, 3, 41, 60)
+		synctest.Wait()
+		wantHistory(t, s, 2, dotRange(21, 30))
+		wantHistory(t, s, 1, dotRange(31, 40))
+		wantTrimmed(t, s, "size", 20)
+	})
+}
+
+// The job does not run here, as if it never got the processor.
+func TestHistoryLimitHoldsUnderLoad(t *testing.T) {
+	const writers, batchBytes = 4, 10 << 10
+	o := testOptions(vfs.NewMem(), 1)
+	o.HistoryBytes = 200 << 10
+	s := mustOpen(t, o)
+	var wg sync.WaitGroup
+	var next atomic.Uint64
+	for w := range writers {
+		wg.Go(func() {
+			for range 100 {
+				n := next.Add(8)
+				_, err := s.Update(t.Context(), own(0, 1, numbered(w)), Buffered, func(r Record) (Record, error) {
+					return withEvicted(r, n-7, n), nil
+				})
+				if size := s.HistoryStats().Bytes; err != nil || size > o.HistoryBytes+2*writers*batchBytes {
+					t.Errorf("the log has %d bytes: %v", size, err)
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+	checkHistoryBytes(t, s)
+}
+
+func TestHistorySizeSurvivesCrashes(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	fs, next := vfs.NewCrashableMem(), uint64(1)
+	for range 40 {
+		o := testOptions(fs, 1)
+		o.HistoryBytes = 100 << 10
+		s := mustOpen(t, o)
+		checkHistoryBytes(t, s)
+		for range rng.IntN(40) {
+			switch keyspace := rng.Uint64N(3); rng.IntN(30) {
+			case 0:
+				must(t, s.DropKeyspaces([]uint64{keyspace}))
+				wantHistory(t, s, keyspace, nil)
+			case 1:
+				must(t, s.discardHistory(trimDiskSpace))
+			case 2, 3:
+				must(t, s.trimHistory(t.Context()))
+			case 4, 5, 6:
+				mustUpdate(t, s, own(0, 9, "sync"), Sync, write("v"))
+			default:
+				logRange(t, s, keyspace, next, next+9)
+				next += 10
+			}
+		}
+		checkHistoryBytes(t, s)
+		fs = fs.CrashClone(vfs.CrashCloneCfg{})
+		mustClose(t, s)
+	}
+}
+
+// tableDisk is a file system whose free space is its capacity less the size of the tables.
+type tableDisk struct {
+	*vfs.MemFS
+	capacity atomic.Int64
+}
+
+func (d *tableDisk) tableBytes() (size int64) {
+	names, _ := d.List(testDir + "/db") // a missing directory is empty
+	for _, name := range names {
+		if info, err := d.Stat(testDir + "/db/" + name); err == nil && strings.HasSuffix(name, ".sst") {
+			size += info.Size()
+		}
+	}
+	return size
+}
+
+func (d *tableDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: uint64(max(d.capacity.Load()-d.tableBytes(), 0)), TotalBytes: diskTotal}, nil
+}
+
+// openWithLargeHistory returns a store whose keyspace 1 has a log of about 4 MiB.
+func openWithLargeHistory(t *testing.T) (*Store, *tableDisk) {
+	disk := &tableDisk{MemFS: vfs.NewMem()}
+	disk.capacity.Store(diskTotal)
+	s := mustOpen(t, guarded(disk, 1))
+	startTrimming(t, s)
+	for n := uint64(100); n <= 4000; n += 100 {
+		logRange(t, s, 1, n-99, n)
+	}
+	must(t, s.db.Flush())
+	logRange(t, s, 2, 1, 1)
+	advance(spaceEvery)
+	if stats := s.HistoryStats(); stats.LimitBytes != diskTotal/10 || disk.tableBytes() < 3*mib {
+		t.Fatalf("%+v, %d bytes in tables", stats, disk.tableBytes())
+	}
+	return s, disk
+}
+
+func TestHistoryShrinksWithFreeSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk := openWithLargeHistory(t)
+		disk.capacity.Store(diskMark + 6*mib)
+		advance(time.Minute)
+		if stats := s.HistoryStats(); stats.Bytes > 3*mib || stats.Bytes < 2*mib || stats.Trimmed["disk_space"] == 0 {
+			t.Errorf("with 6 MiB available: %+v", stats)
+		}
+	})
+}
+
+func TestHistoryYieldsToWritesOnAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk := openWithLargeHistory(t)
+		disk.capacity.Store(diskMark + mib)
+		for range 50 {
+			advance(spaceEvery / 5)
+			must(t, s.Room(1000))
+		}
+		if size := disk.tableBytes(); size > worthReclaiming {
+			t.Errorf("%d bytes are left in tables", size)
+		}
+		wantTrimmed(t, s, "disk_space", 4001)
+		wantValue(t, s, own(0, 1, "k"), "v")
+		logRange(t, s, 1, 5000, 5001)
+		advance(time.Minute)
+		wantHistory(t, s, 1, dotRange(5000, 5001))
+		checkHistoryBytes(t, s)
+	})
+}
+
+func TestHistoryOfADroppedKeyspaceIsReclaimed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk := openWithLargeHistory(t)
+		must(t, s.DropKeyspaces([]uint64{1}))
+		advance(time.Minute)
+		wantHistory(t, s, 1, nil)
+		wantHistory(t, s, 2, dotRange(1, 1))
+		wantTrimmed(t, s, "keyspace_dropped", 4000)
+		if size := disk.tableBytes(); size > mib {
+			t.Errorf("%d bytes are left in tables", size)
+		}
+	})
+}
+
+// withCorruptHistory returns a directory with a flipped bit in the log's only table. A negative
+// offset counts from the end of the file.
+func withCorruptHistory(t *testing.T, offset int) FS {
+	fs := vfs.NewMem()
+	s := mustOpen(t, testOptions(fs, 1))
+	logRange(t, s, 1, 1, 100)
+	must(t, s.db.Flush())
+	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(historySpan().Start, historySpan().End))
+	must(t, err)
+	mustClose(t, s)
+	for _, tables := range levels {
+		for _, table := range tables {
+			flip(t, fs, fmt.Sprintf("%s/db/%s.sst", testDir, table.FileNum), (offset+int(table.Size))%int(table.Size))
+		}
+	}
+	return fs
+}
+
+func TestHistoryWithACorruptBlockIsDiscarded(t *testing.T) {
+	for name, c := range map[string]struct {
+		offset int
+		touch  func(*testing.T, *Store)
+	}{
+		"age index": {100, func(*testing.T, *Store) {}},
+		"footer":    {-3, func(*testing.T, *Store) {}},
+		"read": {50_000, func(t *testing.T, s *Store) {
+			got := readHistory(t, s, 1, dotRange(1, 80).Union(dotRange(90, 100)))
+			if dotRange(1, 80).SubsetOf(got) || !dotRange(90, 100).SubsetOf(got) {
+				t.Errorf("found %d entries", got.Count())
+			}
+		}},
+		"compaction": {50_000, func(t *testing.T, s *Store) {
+			logRange(t, s, 1, 1, 100)
+			must(t, s.db.Flush())
+			advance(time.Second)
+			if n := s.Stats().BackgroundErrors; n <= impassablePatience {
+				t.Errorf("only %d compactions failed", n)
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := mustOpen(t, testOptions(withCorruptHistory(t, c.offset), 2))
+				c.touch(t, s)
+				wantValue(t, s, own(0, 1, "k"), "v")
+				wantValue(t, s, own(9, 9, "missing"), "")
+				startTrimming(t, s)
+				advance(10 * longestPause)
+				logRange(t, s, 1, 101, 102)
+				advance(2 * backgroundPatience)
+				must(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
+				wantValue(t, s, own(0, 1, "k"), "v")
+				wantHistory(t, s, 1, dotRange(101, 102))
+				checkHistoryBytes(t, s)
+			})
+		})
+	}
+}
+
+func TestHistoryWithADamagedAgeRecordIsDiscarded(t *testing.T) {
+	o := testOptions(vfs.NewMem(), 1)
+	o.HistoryBytes = 1000
+	s := mustOpen(t, o)
+	logRange(t, s, 1, 1, 10)
+	putRaw(t, s, record.AgeKey(1, 0), []byte("damaged"))
+	logRange(t, s, 1, 11, 20)
+	must(t, s.trimHistory(t.Context()))
+	wantHistory(t, s, 1, nil)
+	wantTrimmed(t, s, "corrupt", 20)
+}
