@@ -100,6 +100,7 @@ func newResolverPromote() *cobra.Command {
 			var up schema.ResolverUpload
 			return r.call(c, req, &up, func() {
 				fmt.Fprintf(c.OutOrStdout(), "version  %d\nsha256   %s\nlaws     %s %s\n", up.Version, up.SHA256, up.Check.Outcome, up.Check.Detail)
+				fmt.Fprint(c.OutOrStdout(), ancestorsLine(up))
 			})
 		},
 	}

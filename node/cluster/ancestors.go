@@ -6,6 +6,8 @@ import (
 	"fmt"
 )
 
+func autoAncestorsKey(keyspace string) string { return "auto-ancestors/" + keyspace }
+
 // StartAncestors sets Remembers in all keyspaces that have Ancestors. The caller has checked that
 // every member can read objects with ancestors.
 func (s *State) StartAncestors(ctx context.Context) error {

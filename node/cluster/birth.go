@@ -24,6 +24,10 @@ func birth(f *config.Cluster) (records, error) {
 			return nil, fmt.Errorf("keyspace %s: %w", k.Name, err)
 		}
 		rs[keyspaceKey(k.Name)] = record{version: 1, body: body}
+		// A separate record keeps the keyspace record equal to the one that older releases derive.
+		if k.AutoAncestors {
+			rs[autoAncestorsKey(k.Name)] = record{version: 1}
+		}
 	}
 	return rs, nil
 }

@@ -15,6 +15,7 @@ import (
 //	member/<id>                                      Member
 //	place/<id>                                       placeBody: zone and weight of a member that has others than at first
 //	keyspace/<name>                                  keyspaceBody
+//	auto-ancestors/<name>                            no body; sets AutoAncestors while the keyspace record is that of the bootstrap
 //	binding/<keyspace>/<generation>/<epoch>-<sha256> Binding, rewritten by law checks alone
 //	active/<keyspace>                                which binding is active, or none
 //	shadow/<keyspace>                                which candidate runs beside the active binding, or none

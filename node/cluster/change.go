@@ -148,12 +148,27 @@ func (s *State) DropKeyspace(ctx context.Context, name string) error {
 // one is meant), Keyspace, SHA256, Builtin, Size, ABI, Lawful and Outcome are the caller's; Version, Epoch and Time are assigned.
 // Binding what is active already changes nothing. Errors wrap ErrUnknown.
 func (s *State) Bind(ctx context.Context, b Binding) (Binding, error) {
+	return s.bindResolver(ctx, b, false)
+}
+
+// BindWithAncestors is Bind, and also switches ancestors on if the option was never set. Both are one
+// change, so no node merges with the new resolver before it keeps ancestors.
+func (s *State) BindWithAncestors(ctx context.Context, b Binding) (Binding, error) {
+	return s.bindResolver(ctx, b, true)
+}
+
+func (s *State) bindResolver(ctx context.Context, b Binding, ancestors bool) (Binding, error) {
 	v, err := s.applyEverywhere(ctx, func(c *change) error {
 		k, ok := c.old.Keyspace(b.Keyspace)
 		if !ok || (b.Generation != 0 && b.Generation != k.Generation) {
 			return fmt.Errorf("generation %d of keyspace %.64q: %w", b.Generation, b.Keyspace, ErrUnknown)
 		}
 		b.Generation = k.Generation
+		if ancestors && k.AutoAncestors {
+			if err := c.enableAncestors(k); err != nil {
+				return err
+			}
+		}
 		if now, ok := c.old.Active(b.Keyspace); ok {
 			b.Version, b.Epoch, b.Time = now.Version, now.Epoch, now.Time
 			same := now

@@ -24,7 +24,12 @@ func TestBirthIsTheSameEverywhere(t *testing.T) {
 	var disks [3]disk
 	for i, id := range []string{"n1", "n2", "n3"} {
 		s := h.open(t, id, f, &disks[i], &logs{})
-		if got := hex.EncodeToString(s.View().Digest[:]); got != golden {
+		// Older releases lack this record, and take it over without reading it.
+		d := s.View().doc
+		d.records = maps.Clone(d.records)
+		delete(d.records, autoAncestorsKey(config.DefaultKeyspace))
+		_, digest, err := d.encode()
+		if got := hex.EncodeToString(digest[:]); err != nil || got != golden {
 			t.Errorf("%s: digest %s, want %s", id, got, golden)
 		}
 	}

@@ -142,6 +142,9 @@ type Keyspace struct {
 	MaxValueBytes int
 	// Ancestors keeps the versions that siblings diverged from, for three-way merges.
 	Ancestors bool
+	// AutoAncestors lets the first resolver switch Ancestors on. It is true for a keyspace that does not
+	// set the option.
+	AutoAncestors bool
 	// KeepStaleWrites is "stale_writes: keep": a write that can no longer be merged exactly is stored
 	// as a sibling instead of being refused.
 	KeepStaleWrites bool
@@ -196,7 +199,7 @@ func (c *Cluster) NewKeyspace(name string) Keyspace {
 	}
 	k := Keyspace{
 		Name: name, N: r.N, R: r.R, W: r.W,
-		Conflict: PolicySiblings, Durability: DurabilitySync, MaxValueBytes: c.Limits.MaxValueBytes,
+		Conflict: PolicySiblings, Durability: DurabilitySync, MaxValueBytes: c.Limits.MaxValueBytes, AutoAncestors: true,
 	}
 	if name == DefaultKeyspace {
 		k.Conflict = PolicyLWW

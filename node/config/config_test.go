@@ -111,7 +111,7 @@ limits: {}
 	}
 	want.Keyspaces = []Keyspace{{
 		Name: "carts", N: 3, R: 2, W: 2, Conflict: PolicyResolver,
-		Resolver: "/x/examples/cart-merge/cart.wasm", Durability: DurabilitySync, MaxValueBytes: 1 << 20,
+		Resolver: "/x/examples/cart-merge/cart.wasm", Durability: DurabilitySync, MaxValueBytes: 1 << 20, AutoAncestors: true,
 	}}
 	if !reflect.DeepEqual(c, want) {
 		t.Errorf("got  %+v\nwant %+v", c, want)
@@ -192,9 +192,9 @@ func TestDefaultsFollowTheNumberOfNodes(t *testing.T) {
 		}
 		got := c.BirthKeyspaces()
 		wants := []Keyspace{
-			{Name: "default", N: want.N, R: want.R, W: want.W, Conflict: PolicyLWW, Durability: DurabilitySync, MaxValueBytes: 1 << 20},
-			{Name: "a", N: want.N, R: want.R, W: want.W, Conflict: PolicySiblings, Durability: DurabilitySync, MaxValueBytes: 1 << 20},
-			{Name: "b", N: 1, R: 1, W: 1, Conflict: PolicySiblings, Durability: DurabilitySync, MaxValueBytes: 1 << 20},
+			{Name: "default", N: want.N, R: want.R, W: want.W, Conflict: PolicyLWW, Durability: DurabilitySync, MaxValueBytes: 1 << 20, AutoAncestors: true},
+			{Name: "a", N: want.N, R: want.R, W: want.W, Conflict: PolicySiblings, Durability: DurabilitySync, MaxValueBytes: 1 << 20, AutoAncestors: true},
+			{Name: "b", N: 1, R: 1, W: 1, Conflict: PolicySiblings, Durability: DurabilitySync, MaxValueBytes: 1 << 20, AutoAncestors: true},
 		}
 		if !reflect.DeepEqual(got, wants) {
 			t.Errorf("%d nodes: got %+v", nodes, got)
@@ -253,7 +253,7 @@ keyspaces:
 	got := fmt.Sprint(c.Name, " ", c.Secret, " ", c.Insecure, c.Replication, c.Nodes, c.Keyspaces)
 	const want = "my-shop.shop x$y${NAME}a$NAME${NAME} true {2 2 2} " +
 		"[{n1 default 1 h1:81 h1:181 [::1]:2 {  } /n1} {n2 default 1 h2:81 h2:181 [::1]:3 {  } /etc/d/n2}] " +
-		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false false} {other 2 2 2 resolver /$m.wasm sync 1048576 false false}]"
+		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false true false} {other 2 2 2 resolver /$m.wasm sync 1048576 false true false}]"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

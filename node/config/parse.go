@@ -297,7 +297,7 @@ func (d *decoder) keyspaces(top *fields, c *Cluster, nodes int) {
 		}
 		k.Durability = Durability(f.enum("durability", string(k.Durability), durabilities()))
 		k.MaxValueBytes = int(f.size("max_value_bytes", int64(k.MaxValueBytes)))
-		k.Ancestors = f.boolean("ancestors")
+		k.Ancestors, k.AutoAncestors = f.boolean("ancestors"), f.value["ancestors"] == nil
 		k.KeepStaleWrites = f.enum("stale_writes", StaleWritesRefuse, []string{StaleWritesRefuse, StaleWritesKeep}) == StaleWritesKeep
 		f.adopt(checkKeyspace(k, nodes, c.Limits))
 		f.unique(names, name, "name", "keyspace "+f.shown("name"))

@@ -104,7 +104,9 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	setIf(&ks.R, c.R)
 	setIf(&ks.W, c.W)
 	setIf(&ks.MaxValueBytes, c.MaxValueBytes)
-	setIf(&ks.Ancestors, c.Ancestors)
+	if c.Ancestors != nil {
+		ks.Ancestors, ks.AutoAncestors = *c.Ancestors, false
+	}
 	if !ks.Ancestors {
 		ks.Remembers = false
 	} else if !ks.Remembers {
@@ -189,7 +191,7 @@ func (k *Keyspaces) defaults(v *cluster.View, name string) cluster.Keyspace {
 	d := k.file.NewKeyspace(name)
 	return cluster.Keyspace{
 		Name: name, N: min(d.N, len(v.Members)), R: d.R, W: d.W, Conflict: d.Conflict, Durability: d.Durability,
-		MaxValueBytes: d.MaxValueBytes, Ancestors: d.Ancestors,
+		MaxValueBytes: d.MaxValueBytes, Ancestors: d.Ancestors, AutoAncestors: d.AutoAncestors,
 	}
 }
 

@@ -48,6 +48,10 @@ type ResolverUpload struct {
 	// ConfigSize is the size of the configuration that belongs to the version.
 	ConfigSize int           `json:"config_size,omitempty"`
 	Check      ResolverCheck `json:"check"`
+	// Ancestors reports whether the activated resolver merges with ancestors, and AncestorsReason why.
+	// The reason is empty for a candidate.
+	Ancestors       bool   `json:"ancestors"`
+	AncestorsReason string `json:"ancestors_reason,omitempty"`
 	// Fits says how large values may be; nil if that is not known.
 	Fits *ResolverFits `json:"fits,omitempty"`
 	// Warnings say what is probably not meant about a module that is taken all the same.
@@ -79,6 +83,8 @@ type ResolverCheck struct {
 	Failed int `json:"failed,omitempty"`
 	// Evidence is how many of the tested ones were kept with their inputs and outputs.
 	Evidence int `json:"evidence,omitempty"`
+	// ThreeWay means that the laws for merges with an ancestor were tested and hold.
+	ThreeWay bool `json:"three_way,omitempty"`
 	// Of an unlawful module, the law, the equation and what its two sides came to: nil is a delete.
 	Law      string   `json:"law,omitempty"`
 	Equation string   `json:"equation,omitempty"`
@@ -101,7 +107,7 @@ func (c ResolverCheck) Answered() ResolverCheck {
 		return c
 	}
 	out := ResolverCheck{
-		Outcome: OutcomeLawful, Tested: c.Tested, Failed: c.Failed, Evidence: c.Evidence,
+		Outcome: OutcomeLawful, Tested: c.Tested, Failed: c.Failed, Evidence: c.Evidence, ThreeWay: c.ThreeWay,
 		Detail: fmt.Sprintf("%d equations held on samples and stored values; invented values do not count (check=samples)", c.Tested),
 	}
 	if c.OperationsUntested {

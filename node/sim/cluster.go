@@ -46,6 +46,8 @@ type Options struct {
 	Engine resolver.Engine
 	// LawRounds bounds the law checks of the nodes [as in node.Options].
 	LawRounds int
+	// MaxFormat is node.Options.MaxFormat by node. It is read each time a node boots.
+	MaxFormat map[string]int
 	// PauseNetworkOnly lets the disk of a paused node go on: where a log is changed by another one under a lock, the others
 	// that wait for that lock keep the virtual time of testing/synctest from passing.
 	PauseNetworkOnly bool
@@ -151,6 +153,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 		Fatal:         fatal,
 		Builtins:      c.o.Builtins,
 		LawRounds:     c.o.LawRounds,
+		MaxFormat:     c.o.MaxFormat[id],
 		Seams: node.Seams{
 			Now:         c.clocks[id].now,
 			Rand:        c.o.Rand(id, &lockedReader{r: fork(c.rng)}),

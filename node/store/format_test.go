@@ -89,3 +89,25 @@ func sealedAgain(b []byte) []byte {
 	n := len(b) - 4
 	return binary.BigEndian.AppendUint32(b[:n:n], crc32.Checksum(b[:n], crc32.MakeTable(crc32.Castagnoli)))
 }
+
+func TestFormat3MarkIsPermanent(t *testing.T) {
+	o := testOptions(vfs.NewMem(), 1)
+	s := mustOpen(t, o)
+	wantVersion := func(want byte) {
+		t.Helper()
+		b, err := disk.ReadFile(o.FS, testDir+"/"+disk.IdentityName, 999)
+		if err != nil || b[0] != want || s.Format3() != (want == 2) {
+			t.Fatalf("identity %x, Format3 %t, %v; want version %d", b, s.Format3(), err, want)
+		}
+	}
+	wantVersion(1)
+	for _, step := range []func() error{s.MarkFormat3, s.RenewIdentity} {
+		if err := step(); err != nil {
+			t.Fatal(err)
+		}
+		wantVersion(2)
+	}
+	mustClose(t, s)
+	s = mustOpen(t, o)
+	wantVersion(2)
+}

@@ -51,6 +51,10 @@ func NewLaws(s LawSettings) *Laws { return &Laws{s} }
 // nodes do it.
 const birthBudget = 2 * time.Second
 
+// minThreeWayTests is the number of tests after which a short check may conclude that a resolver
+// does not use ancestors.
+const minThreeWayTests = 8
+
 // liveSamples bounds how many values of the keyspace a law check takes from this node's disk.
 const liveSamples = 64
 
@@ -82,13 +86,19 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	if r.Outcome != laws.Unlawful {
 		r = laws.CheckModule(ctx, m, ks.Name, nil, ks.MaxValueBytes, samples, o).And(r)
 	}
+	// The speed of the machine must not decide whether a keyspace of the cluster file gets ancestors.
+	undecided := r.Outcome != laws.Unlawful && !r.ThreeWay() && r.Laws[laws.OneSided] < minThreeWayTests
+	if undecided && o.Budget == birthBudget && ks.AutoAncestors && !m.IgnoresAncestor() {
+		o.Budget = laws.DefaultBudget
+		r = laws.CheckModule(ctx, m, ks.Name, nil, ks.MaxValueBytes, samples, o)
+	}
 	l.certify(m.SHA256(), r, false)
 	return lawAnswer(r)
 }
 
 // lawAnswer is what an upload says of a check.
 func lawAnswer(r laws.Report) schema.ResolverCheck {
-	out := schema.ResolverCheck{Outcome: string(r.Outcome), Tested: r.Tested, Failed: r.Failed, Evidence: len(r.Evidence)}
+	out := schema.ResolverCheck{Outcome: string(r.Outcome), Tested: r.Tested, Failed: r.Failed, Evidence: len(r.Evidence), ThreeWay: r.ThreeWay()}
 	if v := cmp.Or(r.Violation, r.Question); v != nil {
 		out.Law, out.Equation, out.Inputs, out.Outputs, out.Loss = v.Law, v.Text, v.Inputs, v.Outputs[:], v.Loss
 		out.OutputTypes = v.OutputTypes

@@ -29,6 +29,7 @@ import (
 // Bindings are the resolver versions in the cluster's metadata.
 type Bindings interface {
 	Bind(ctx context.Context, b cluster.Binding) (cluster.Binding, error)
+	BindWithAncestors(ctx context.Context, b cluster.Binding) (cluster.Binding, error)
 	Activate(ctx context.Context, keyspace string, version int) error
 	Unbind(ctx context.Context, keyspace string) error
 	Shadow(ctx context.Context, keyspace string, candidate [32]byte) error
@@ -65,6 +66,8 @@ type Settings struct {
 	Conflicts func(v *cluster.View, ks cluster.Keyspace) []conflict.Conflicted
 	// Certificate returns what the last law check of a version found, as JSON; nil for nothing.
 	Certificate func(id [32]byte) json.RawMessage
+	// CheckFormat returns a *problem.Error if storage format 3 is not available.
+	CheckFormat func() error
 	Logger      *slog.Logger
 	Now         func() time.Time
 }
@@ -167,18 +170,18 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 	if u.Check == schema.CheckOff {
 		outcome = schema.CheckOff // it is not to be tested later, either
 	}
-	b, err := r.s.Bindings.Bind(ctx, cluster.Binding{
+	b := cluster.Binding{
 		Keyspace: keyspace, Generation: ks.Generation, SHA256: id, Builtin: u.Builtin, Size: len(u.Module),
 		ABI: up.ABI, Lawful: up.Check.Sound(), Outcome: outcome,
-	})
-	if err != nil {
-		return schema.ResolverUpload{}, coordinator.MetadataError(err)
+	}
+	if err := r.bind(ctx, b, m, &up); err != nil {
+		return schema.ResolverUpload{}, err
 	}
 	if err := r.policy(ctx, keyspace, config.PolicyResolver); err != nil {
 		return schema.ResolverUpload{}, err
 	}
-	up.Version = b.Version
-	r.s.Logger.Info("resolver activated", "keyspace", keyspace, "version", b.Version, "sha256", up.SHA256, "check", up.Check.Outcome)
+	r.s.Logger.Info("resolver activated", "keyspace", keyspace, "version", up.Version, "sha256", up.SHA256, "check", up.Check.Outcome,
+		"ancestors", up.Ancestors, "reason", up.AncestorsReason)
 	return up, nil
 }
 

@@ -161,7 +161,8 @@ func newFixture(t *testing.T) *fixture {
 	f.Resolvers = New(Settings{
 		Self: file.Nodes[0].ID, Catalog: state, Bindings: state, Members: members{state, f.others}, Transport: f.others, Modules: f.blobs,
 		Merger: merger, Limits: config.DefaultLimits(), Builtins: func(string) ([]byte, bool) { return nil, false }, Logger: log,
-		Now: func() time.Time { return time.Now().Add(f.late) },
+		Now:         func() time.Time { return time.Now().Add(f.late) },
+		CheckFormat: func() error { return nil },
 	})
 	t.Cleanup(func() {
 		if err := errors.Join(merger.Close(context.Background()), rt.Close(context.Background()), state.Close()); err != nil {

@@ -1,0 +1,81 @@
+package versions
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"dynamo/node/cluster"
+	"dynamo/node/coordinator"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+	"dynamo/resolver"
+	"dynamo/resolver/laws"
+)
+
+// bind activates a module, switches ancestors on if it is a keyspace's first resolver and qualifies,
+// and reports the result in up.
+func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Module, up *schema.ResolverUpload) error {
+	v := r.s.Catalog.View()
+	before, _ := v.Keyspace(b.Keyspace)
+	obstacle := r.ancestorsObstacle(v, before, b.SHA256, up.Check)
+	bind := r.s.Bindings.Bind
+	if obstacle == "" && !m.IgnoresAncestor() {
+		bind = r.s.Bindings.BindWithAncestors
+	}
+	b, err := bind(ctx, b)
+	if err != nil {
+		return coordinator.MetadataError(err)
+	}
+	up.Version = b.Version
+	switch ks, _ := r.s.Catalog.View().Keyspace(b.Keyspace); {
+	case m.IgnoresAncestor():
+		up.AncestorsReason = "the resolver does not use ancestors"
+	case ks.Remembers && !before.Ancestors:
+		up.Ancestors, up.AncestorsReason = true, "switched on, because the keyspace's first resolver passes the three-way laws"
+	case ks.Remembers:
+		up.Ancestors, up.AncestorsReason = true, "the keyspace has the option"
+	case ks.Ancestors:
+		up.AncestorsReason = "the keyspace has the option, but it takes effect only when all members run release 0.2 or later"
+	case obstacle == "":
+		up.AncestorsReason = "the keyspace was changed during the upload"
+	default:
+		up.AncestorsReason = fmt.Sprintf(`%s; "dynamo keyspace update %s --ancestors" switches them on`, obstacle, b.Keyspace)
+	}
+	return nil
+}
+
+// ancestorsObstacle returns the reason why module id does not switch ancestors on, or "" if it does.
+func (r *Resolvers) ancestorsObstacle(v *cluster.View, ks cluster.Keyspace, id [32]byte, check schema.ResolverCheck) string {
+	if !ks.AutoAncestors {
+		return "the option was set to false, or the keyspace is from an older release"
+	}
+	// The same module may be bound already: every node binds the resolver of the cluster file.
+	if slices.ContainsFunc(v.Bindings(ks.Name), func(b cluster.Binding) bool { return b.SHA256 != id }) {
+		return "this is not the keyspace's first resolver"
+	}
+	if !check.ThreeWay && (check.Outcome != schema.OutcomeUntested || !passedAsCandidate(v, ks.Name, id)) {
+		switch check.Outcome {
+		case string(laws.Unlawful):
+			return "the resolver breaks a merge law"
+		case schema.OutcomeUntested:
+			return "the three-way laws were not tested"
+		}
+		return "the law check did not show that the resolver merges by its ancestor"
+	}
+	if e, ok := errors.AsType[*problem.Error](r.s.CheckFormat()); ok {
+		return e.Detail
+	}
+	return ""
+}
+
+// passedAsCandidate reports whether a module passed the three-way laws when it was uploaded as a
+// candidate. The samples of that upload are gone when it is promoted.
+func passedAsCandidate(v *cluster.View, keyspace string, id [32]byte) bool {
+	return slices.ContainsFunc(v.Candidates(keyspace), func(c cluster.Candidate) bool {
+		var check schema.ResolverCheck
+		return c.SHA256 == id && json.Unmarshal(c.Check, &check) == nil && check.ThreeWay
+	})
+}
