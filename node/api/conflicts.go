@@ -59,5 +59,10 @@ func (s *Server) explain(c *call) error {
 	if err != nil {
 		return err
 	}
+	// Changes contain overwritten and deleted values, which GET does not return. An administrator
+	// can already obtain ancestors through a resolver.
+	if e.Changes != nil && c.grant.allows(config.RoleAdmin, c.keyspace) != nil {
+		e.Changes, e.ChangesHidden = nil, true
+	}
 	return c.answerJSON(fasthttp.StatusOK, e)
 }

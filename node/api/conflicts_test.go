@@ -1,6 +1,11 @@
 package api
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"dynamo/node/config"
+)
 
 func TestConflictsOverHTTP(t *testing.T) {
 	h := start(t)
@@ -29,5 +34,16 @@ func TestConflictsOverHTTP(t *testing.T) {
 	}
 	for _, bad := range []string{"limit=0", "limit=1001", "unmerged=1", "prefix=a"} {
 		h.do(t, "GET", "/v1/conflicts/ks?"+bad, "").problem(t, 400, "bad_request")
+	}
+}
+
+func TestExplainShowsChangesToAdministratorsOnly(t *testing.T) {
+	h := start(t)
+	for role, shown := range map[config.Role]bool{config.RoleRead: false, config.RoleWrite: false, config.RoleAdmin: true} {
+		h.SetTokens([]config.Token{{Name: "t", Token: "t", Role: role, Keyspaces: []string{"ks"}}})
+		body := string(h.do(t, "GET", "/v1/explain/ks/k", "", "Authorization: Bearer t").want(t, 200).body)
+		if strings.Contains(body, "overwritten") != shown || strings.Contains(body, `"changes_hidden":true`) == shown {
+			t.Errorf("role %s: %s", role, body)
+		}
 	}
 }

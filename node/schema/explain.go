@@ -16,6 +16,10 @@ type Explanation struct {
 	// Actors are the nodes behind the actors in the contexts, as far as they are known.
 	Actors map[string]string `json:"actors"`
 	Result ExplainResult     `json:"result"`
+	// Changes is nil in keyspaces without ancestors, and if ChangesHidden is set.
+	Changes *ExplainChanges `json:"changes,omitempty"`
+	// ChangesHidden reports that the caller's role may not see superseded values.
+	ChangesHidden bool `json:"changes_hidden,omitempty"`
 }
 
 // ExplainReplica is one copy.
@@ -43,6 +47,8 @@ type ExplainVersion struct {
 	SHA256      string    `json:"sha256"`
 	ContentType string    `json:"content_type"`
 	Resolver    string    `json:"resolver,omitempty"`
+	// Kind is write, checkpoint, no-context or resolution. It is empty for a version without history.
+	Kind string `json:"kind,omitempty"`
 }
 
 // ExplainResult is what a read of all reachable copies would answer.
@@ -62,4 +68,58 @@ type ExplainMerge struct {
 	// WithoutAncestor is why siblings of a keyspace with ancestors were merged without one, if they were: untraced, forgotten,
 	// away or costly.
 	WithoutAncestor string `json:"without_ancestor,omitempty"`
+	// Inexact is no-context, concurrent-delete or legacy if the merge is not exact.
+	Inexact string `json:"inexact,omitempty"`
+	// Detail explains why the merge failed or is inexact.
+	Detail string `json:"detail,omitempty"`
+}
+
+// ExplainChanges describes the changes that led to a key's value.
+type ExplainChanges struct {
+	// Steps are the last resolver calls of the merge, in order. StepsOmitted counts the earlier ones.
+	Steps        []ExplainStep `json:"steps,omitempty"`
+	StepsOmitted int           `json:"steps_omitted,omitempty"`
+	// Writes are the latest writes that are stored with the key, newest first.
+	Writes []ExplainWrite `json:"writes,omitempty"`
+}
+
+// ExplainStep is one merge of two values.
+type ExplainStep struct {
+	// Base is nil for a merge without an ancestor.
+	Base  *ExplainValue  `json:"base,omitempty"`
+	Sides []ExplainValue `json:"sides"`
+	// Result is nil if the merge failed.
+	Result *ExplainValue `json:"result,omitempty"`
+}
+
+// ExplainWrite is one client's change.
+type ExplainWrite struct {
+	Kind string    `json:"kind"`
+	Time time.Time `json:"time"`
+	// Base is the value that the client changed, or nil if it is unknown.
+	Base  *ExplainValue `json:"base,omitempty"`
+	Value ExplainValue  `json:"value"`
+}
+
+// ExplainValue describes a value for display.
+type ExplainValue struct {
+	// Dots name the versions that the value was made of, if they are known.
+	Dots []string `json:"dots,omitempty"`
+	// Deleted marks a tombstone or, for a base, that there was no value.
+	Deleted bool `json:"deleted,omitempty"`
+	Size    int  `json:"size"`
+	// Preview is the start of the value as JSON, quoted text or hex.
+	Preview string `json:"preview,omitempty"`
+	// Diff has the first differences from the base. DiffOmitted counts the others.
+	Diff        []ExplainDifference `json:"diff,omitempty"`
+	DiffOmitted int                 `json:"diff_omitted,omitempty"`
+}
+
+// ExplainDifference is one changed part of a value, as text for display.
+type ExplainDifference struct {
+	// Path is a JSON field, a line or an offset. It is empty for the whole value.
+	Path string `json:"path,omitempty"`
+	// Before is empty for an addition, and After for a removal.
+	Before string `json:"before,omitempty"`
+	After  string `json:"after,omitempty"`
 }

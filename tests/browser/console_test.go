@@ -50,6 +50,9 @@ func TestConsole(t *testing.T) {
 	t.Run("Conflict", s.testConflict)
 	t.Run("Edit", s.testEdit)
 	t.Run("Tabs", s.testTabs)
+	t.Run("Changes", s.testChanges)
+	t.Run("Stale", s.testStale)
+	t.Run("ExactKeyspace", s.testExactKeyspace)
 	t.Run("Markup", s.testMarkup)
 	t.Run("StoredPage", s.testStoredPage)
 	t.Run("Pages", s.testPages)
@@ -74,6 +77,7 @@ func (s *suite) testConflict(t *testing.T) {
 	p.click(startTutorial())
 	p.click(createCart())
 	p.click(moreOf("Ann", "mug"))
+	p.click(moreOf("Ann", "tea"))
 	p.click(moreOf("Ben", "tea"))
 	p.click(moreOf("Ben", "bread"))
 	p.click(saveCart("Ann"))
@@ -85,8 +89,8 @@ func (s *suite) testConflict(t *testing.T) {
 	}
 
 	p.click(mergeCarts())
-	p.shows(`{ "items": { "bread": 1, "mug": 1, "tea": 2 } }`, "answers 200 OK")
-	const merged = `{"items":{"bread":1,"mug":1,"tea":2}}`
+	p.shows(`{ "items": { "bread": 1, "mug": 1, "tea": 3 } }`, "answers 200 OK", "items.tea: 1 → 3")
+	const merged = `{"items":{"bread":1,"mug":1,"tea":3}}`
 	if v := s.get(t, "console-tour", "cart"); string(v.Bytes) != merged || v.Count != 2 || v.Merged == "" {
 		t.Errorf("clients get %s of %d siblings, merged by %q", v.Bytes, v.Count, v.Merged)
 	}

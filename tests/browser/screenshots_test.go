@@ -87,17 +87,15 @@ func (s *suite) visitors(t *testing.T, keyspace string) {
 	})
 }
 
-// pictureMerge writes a cart and then, from the same context, two others.
+// pictureMerge writes a cart and two concurrent changes.
 func (s *suite) pictureMerge(t *testing.T) {
 	p := open(t, s.browser, s.page("key", "carts", "ann"))
 	p.size(1280, 1400, 2)
 	p.shows("No versions")
-	o := client.CallOptions{ContentType: "application/json"}
-	o.Context = s.put(t, "carts", "ann", `{"items":{"tea":1}}`, o)
+	s.overlap(t, "carts", "ann", `{"items":{"tea":1}}`)
 	p.refreshes("one version", "tea:1")
-	s.put(t, "carts", "ann", `{"items":{"tea":1,"mug":1}}`, o)
-	s.put(t, "carts", "ann", `{"items":{"tea":2,"bread":1}}`, o)
-	p.refreshes("2 siblings, merged", "tea:2, bread:1")
+	s.overlap(t, "carts", "ann", `{"items":{"tea":1,"mug":1}}`, `{"items":{"tea":2,"bread":1}}`)
+	p.refreshes("2 siblings, merged", "tea:2, bread:1", "items.tea: 1 → 2")
 	for _, scheme := range []string{"light", "dark"} {
 		p.scheme(scheme)
 		p.picture("merge-"+scheme, ".versions", 11)

@@ -96,6 +96,8 @@ declare namespace Api {
     conflict: 'siblings' | 'lww' | 'resolver';
     durability: string;
     max_value_bytes: number;
+    ancestors: boolean;
+    stale_writes: 'refuse' | 'keep';
     generation: number;
     resolver_sha256?: string;
     moving?: boolean;
@@ -129,6 +131,7 @@ declare namespace Api {
   }
   interface Version {
     dots: string[];
+    kind?: string;
     replaced?: string[];
     time: string;
     deleted: boolean;
@@ -143,13 +146,44 @@ declare namespace Api {
     reachable: boolean;
     context: Record<string, number>;
     versions: Version[];
+    past?: Version[];
+  }
+  interface Difference {
+    path?: string;
+    before?: string;
+    after?: string;
+  }
+  interface ExplainValue {
+    dots?: string[];
+    deleted?: boolean;
+    size: number;
+    preview?: string;
+    diff?: Difference[];
+    diff_omitted?: number;
+  }
+  interface Step {
+    base?: ExplainValue;
+    sides: ExplainValue[];
+    result?: ExplainValue;
+  }
+  interface Write {
+    kind: string;
+    time: string;
+    base?: ExplainValue;
+    value: ExplainValue;
   }
   interface Explained {
     partition: number;
     preference_list: string[];
     replicas: Replica[];
     actors: Record<string, string>;
-    result: { status: number; siblings: number; merge?: { resolver: string; outcome: string; micros?: number } };
+    result: {
+      status: number;
+      siblings: number;
+      merge?: { resolver: string; outcome: string; micros?: number; inexact?: string; detail?: string };
+    };
+    changes?: { steps?: Step[]; steps_omitted?: number; writes?: Write[] };
+    changes_hidden?: boolean;
   }
   /** Result of a law check. `law` and the fields after it are those of the counterexample. */
   interface Check {

@@ -1,4 +1,4 @@
-// Observed history of a key. Nodes do not keep replaced versions, so the history is what this tab has seen.
+// Observed history of a key. It has the versions that this tab has seen, and the bases of their merges.
 
 /**
  * A version in the observed history of a key.
@@ -8,6 +8,7 @@
  * @property {string[]} [replaced] dots that it replaced, as runs
  * @property {string} label node that coordinated the write and its counter
  * @property {string} name D1, D2, … in the order of observation
+ * @property {string} [kind] write, checkpoint, no-context or resolution
  * @property {string} time
  * @property {number} size
  * @property {boolean} deleted
@@ -38,6 +39,16 @@ function label(lineage, actors, dot) {
   return `${node}${'′'.repeat(count)}:${n}`;
 }
 
+/**
+ * Names a version as the graph does, or by its label if it is not in the graph.
+ * @param {Lineage} lineage @param {Record<string, string>} actors @param {string[]} dots
+ */
+export function nameOf(lineage, actors, dots) {
+  const one = (/** @type {string} */ dot) =>
+    lineage.nodes.find((n) => n.id === dot)?.name ?? label(lineage, actors, dot);
+  return dots.length && dots.length <= 3 ? dots.map(one).join(' + ') : 'merged versions';
+}
+
 /** Whether a version has replaced a dot. `replaced` has entries such as ACTOR:3 and ACTOR:1-5. @param {Seen | Api.Version} v @param {string} dot */
 const replaces = (v, dot) => {
   const [actor, n] = parts(dot);
@@ -54,7 +65,7 @@ const follows = (v, w) =>
 /**
  * Finds the observed versions that v directly replaced. `unseen`: it also replaced versions that were not observed. If the nodes
  * do not know what it replaced, it is inferred: the versions that disappeared when it appeared.
- * @param {Lineage} lineage @param {Api.Version} v @param {string[]} gone
+ * @param {Lineage} lineage @param {Seen | Api.Version} v @param {string[]} gone
  */
 function origin(lineage, v, gone) {
   if (!v.replaced && v.dots.length === 1) return { parents: gone, unseen: !gone.length, sure: false };
@@ -90,16 +101,19 @@ export function observe(lineage, explained) {
   const standing = [...found].filter(([id, v]) => replicas.every((r) => !covers(r, v) || stores(r, id)));
   const ids = new Set(standing.map(([id]) => id));
   const gone = lineage.nodes.filter((n) => n.live && !ids.has(n.id)).map((n) => n.id);
+  const bases = new Set(explained.changes?.steps?.map((s) => s.base?.dots?.join('+')));
+  for (const r of replicas) for (const v of r.past ?? []) if (bases.has(idOf(v))) found.set(idOf(v), v);
   const fresh = [...found]
     .filter(([id]) => !lineage.nodes.some((n) => n.id === id))
-    .sort((a, b) => a[1].time.localeCompare(b[1].time));
-  for (const [id, v] of fresh)
-    lineage.nodes.push({
+    .sort((a, b) => Date.parse(a[1].time) - Date.parse(b[1].time));
+  for (const [id, v] of fresh) {
+    const node = {
       id,
       dots: v.dots,
       replaced: v.replaced,
       label: v.dots.map((d) => label(lineage, explained.actors, d)).join('+'),
       name: '',
+      kind: v.kind,
       time: v.time,
       size: v.size,
       deleted: v.deleted,
@@ -107,7 +121,12 @@ export function observe(lineage, explained) {
       type: v.content_type,
       live: true,
       ...origin(lineage, v, gone),
-    });
+    };
+    // A base can appear after its successors, but must come before them.
+    const later = lineage.nodes.filter((n) => follows(n, node));
+    lineage.nodes.splice(later.length ? lineage.nodes.indexOf(later[0]) : lineage.nodes.length, 0, node);
+    for (const n of later) Object.assign(n, origin(lineage, n, []));
+  }
   for (const n of lineage.nodes) n.live = ids.has(n.id);
   /** @type {Record<string, number>} */
   const writes = {};

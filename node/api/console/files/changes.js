@@ -1,0 +1,67 @@
+// The changes behind a key's value: the steps of its merge, and its latest writes. The node formats all values as
+// text, because JSON.parse would round large numbers.
+import { h, panel, table, badge, since, count, plural } from './ui.js';
+import { nameOf } from './lineage.js';
+
+/** @typedef {import('./key.js').Look} Look */
+
+/** @param {Api.ExplainValue} value */
+const preview = (value, none = 'deleted') => (value.deleted ? h('span.soft', none) : h('code', value.preview));
+
+/** @param {Api.Difference} difference */
+function line({ path, before, after }) {
+  const change = !before ? h('ins', `added ${after}`) : !after ? h('del', `removed ${before}`) : `${before} → ${after}`;
+  return h('li', path && h('b', `${path}: `), change);
+}
+
+/**
+ * The differences of a value from its base, or the value itself if the base is unknown.
+ * @param {Api.ExplainValue} value
+ * @param {Api.ExplainValue} [base]
+ */
+function change(value, base) {
+  if (!base || value.deleted) return preview(value);
+  if (!value.diff) return h('span.soft', 'no change');
+  const more = !!value.diff_omitted && h('li.soft', `and ${count(value.diff_omitted)} more`);
+  return h('ul.diff.mono', value.diff.map(line), more);
+}
+
+/** The base and each side's change, for each call of the resolver. @param {Look} look */
+export function mergePanel({ explained, lineage }) {
+  const { steps, steps_omitted: omitted = 0 } = explained.changes ?? {};
+  if (!steps) return null;
+  const name = (/** @type {Api.ExplainValue} */ value) => nameOf(lineage, explained.actors, value.dots ?? []);
+  /** @param {Api.Step} step @param {number} i */
+  const draw = ({ base, sides, result }, i) => [
+    steps.length > 1 && h('h3', `Step ${omitted + i + 1}`),
+    base
+      ? h('p', h('b', 'Base', base.dots && ` ${name(base)}`), ': ', preview(base, 'no value'))
+      : h('p', 'There is no base: the resolver got only these two values.'),
+    h(
+      'div.cards.sides',
+      sides.map((side) => h('div.card', h('h3', base && 'Change in ', name(side)), change(side, base))),
+      h('div.card', h('h3', 'Result'), result ? change(result, base) : h('p.bad', 'The merge failed.')),
+    ),
+  ];
+  return panel('Merge', omitted > 0 && h('p.soft', `${plural(omitted, 'earlier step')} not shown.`), steps.map(draw));
+}
+
+/** The latest writes. On a busy key, they are the inputs of the checkpoint. @param {Look} look */
+export function writesPanel({ explained, lineage }) {
+  if (explained.changes_hidden)
+    return panel('Changes', h('p.soft', 'Earlier values and changes require a token with the role admin.'));
+  const writes = explained.changes?.writes;
+  if (!writes) return null;
+  const row = (/** @type {Api.Write} */ { kind, time, base, value }) => [
+    [h('b', nameOf(lineage, explained.actors, value.dots ?? [])), ' ', kind !== 'write' && badge('soft', kind)],
+    base ? preview(base, 'no value') : h('span.soft', 'unknown'),
+    change(value, base),
+    since(time),
+  ];
+  const columns = [['Version'], ['Base'], ['Change'], ['Written', 'num']];
+  return panel(
+    'Latest writes',
+    h('div.writes', table('Latest writes, newest first', columns, writes.map(row))),
+    h('p.soft', 'The base is the value that the client had before its change.'),
+  );
+}

@@ -1,0 +1,132 @@
+package valuediff
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"dynamo/node/causal"
+)
+
+// absent marks a missing field or document. JSON null is nil.
+type absent struct{}
+
+// compactJSON goes by the bytes, because clients such as curl send JSON under other content types.
+func compactJSON(b []byte) (string, bool) {
+	var out bytes.Buffer
+	if len(b) > maxJSONBytes || !utf8.Valid(b) || json.Compact(&out, bytes.TrimPrefix(b, []byte("\ufeff"))) != nil {
+		return "", false
+	}
+	return out.String(), true
+}
+
+func parse(v causal.Value) (doc any, ok bool) {
+	if v.Deleted {
+		return absent{}, true
+	}
+	text, ok := compactJSON(v.Bytes)
+	if !ok {
+		return nil, false
+	}
+	d := json.NewDecoder(strings.NewReader(text))
+	d.UseNumber() // keeps all digits
+	err := d.Decode(&doc)
+	return doc, err == nil
+}
+
+// encode returns JSON with sorted fields, or "" for absent.
+func encode(v any) string {
+	if v == (absent{}) {
+		return ""
+	}
+	var b strings.Builder
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(v) // cannot fail for a decoded value
+	return strings.TrimSuffix(b.String(), "\n")
+}
+
+// documents adds the differences of two values if both are JSON, and reports whether they are.
+func (d *differ) documents(before, after causal.Value) bool {
+	a, okA := parse(before)
+	b, okB := parse(after)
+	if okA && okB {
+		d.values("", a, b)
+	}
+	return okA && okB
+}
+
+func (d *differ) values(path string, before, after any) {
+	switch b := after.(type) {
+	case map[string]any:
+		if a, ok := before.(map[string]any); ok || (before == absent{} && len(b) > 0) {
+			d.objects(path, a, b)
+			return
+		}
+	case []any:
+		if a, ok := before.([]any); ok && d.arrays(path, a, b) {
+			return
+		}
+	case string:
+		if a, ok := before.(string); ok && a != b && max(len(a), len(b)) > excerptBytes {
+			d.text(path, []byte(a), []byte(b))
+			return
+		}
+	}
+	if a, b := encode(before), encode(after); a != b {
+		d.add(path, clip(a, excerptBytes), clip(b, excerptBytes))
+	}
+}
+
+func (d *differ) objects(path string, before, after map[string]any) {
+	if path != "" {
+		path += "."
+	}
+	names := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		segment := name
+		if name == "" || strings.ContainsAny(name, `."[ `) {
+			segment = strconv.Quote(name)
+		}
+		d.values(clip(path+segment, excerptBytes), field(before, name), field(after, name))
+	}
+}
+
+func field(object map[string]any, name string) any {
+	if v, ok := object[name]; ok {
+		return v
+	}
+	return absent{}
+}
+
+// arrays adds the removed and the inserted elements, and reports whether there are any.
+func (d *differ) arrays(path string, before, after []any) bool {
+	removed, inserted := subtract(before, after), subtract(after, before)
+	for _, e := range removed {
+		d.add(path+"[]", clip(e, excerptBytes), "")
+	}
+	for _, e := range inserted {
+		d.add(path+"[]", "", clip(e, excerptBytes))
+	}
+	return len(removed)+len(inserted) > 0
+}
+
+// subtract returns the encoded elements of the multiset a - b.
+func subtract(a, b []any) (rest []string) {
+	counts := make(map[string]int)
+	for _, v := range b {
+		counts[encode(v)]++
+	}
+	for _, v := range a {
+		e := encode(v)
+		if counts[e]--; counts[e] < 0 {
+			rest = append(rest, e)
+		}
+	}
+	return rest
+}

@@ -1,0 +1,111 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"dynamo/node/config"
+	"dynamo/node/coordinator"
+	"dynamo/node/schema"
+)
+
+func explainCart(t *testing.T, ctx context.Context, c *Cluster) schema.Explanation {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	e, err := c.Node("n1").Requests().Explain(ctx, "carts", []byte("ann"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return e
+}
+
+func TestExplainWithPausedMember(t *testing.T) {
+	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		time.Sleep(5 * time.Second)
+		for _, cart := range []string{`{"items":{"tea":1}}`, `{"items":{"mug":1}}`} {
+			put(t, ctx, c, "n2", "carts", "ann", cart, "", coordinator.Options{W: coordinator.QuorumAll})
+		}
+		c.Pause("n3")
+		defer c.Resume("n3")
+		e := explainCart(t, ctx, c)
+		if e.Result.Status != 200 || e.Result.Merge.Outcome != "merged" {
+			t.Errorf("status %d, merge %+v", e.Result.Status, e.Result.Merge)
+		}
+		for _, r := range e.Replicas {
+			if r.Reachable != (r.Node != "n3") {
+				t.Errorf("%s: reachable is %v", r.Node, r.Reachable)
+			}
+		}
+	}, keyspace("carts", config.PolicyResolver))
+}
+
+func TestExplainShowsChanges(t *testing.T) {
+	carts := keyspace("carts", config.PolicyResolver)
+	carts.Ancestors = true
+	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		time.Sleep(5 * time.Second)
+		all := coordinator.Options{W: coordinator.QuorumAll}
+		// All clients read before the first one writes.
+		overlap := func(items ...string) schema.Explanation {
+			var contexts []string
+			for range items {
+				contexts = append(contexts, get(t, ctx, c, "n1", "carts", "ann", all).Token)
+			}
+			for i, s := range items {
+				put(t, ctx, c, "n1", "carts", "ann", `{"items":{`+s+`}}`, contexts[i], all)
+				time.Sleep(time.Second)
+			}
+			get(t, ctx, c, "n1", "carts", "ann", all) // fills the merge cache, which has no steps
+			return explainCart(t, ctx, c)
+		}
+		overlap(`"mug":1,"tea":5`)
+		steps := overlap(`"tea":5`, `"mug":1,"tea":6`).Changes.Steps
+		if len(steps) != 1 {
+			t.Fatalf("steps of a fork: %+v", steps)
+		}
+		s := steps[0]
+		sides := []string{fmt.Sprint(s.Sides[0].Diff), fmt.Sprint(s.Sides[1].Diff)}
+		slices.Sort(sides)
+		got := fmt.Sprintf("%s %s %s", s.Base.Preview, sides, s.Result.Preview)
+		if got != `{"items":{"mug":1,"tea":5}} [[{items.mug 1 }] [{items.tea 5 6}]] {"items":{"tea":6}}` || len(s.Base.Dots) != 1 {
+			t.Errorf("fork: %s, base %v", got, s.Base.Dots)
+		}
+
+		e := overlap(`"tea":7`, `"tea":8`)
+		if v := e.Replicas[0].Versions; len(v) != 1 || v[0].Kind != "checkpoint" {
+			t.Errorf("versions of a busy key: %+v", v)
+		}
+		var writes []string
+		for _, w := range e.Changes.Writes {
+			writes = append(writes, fmt.Sprint(w.Value.Diff))
+		}
+		want := []string{"[{items.tea 6 8}]", "[{items.tea 6 7}]", "[{items.tea 5 6}]", "[{items.mug 1 }]", "[{items.mug  1} {items.tea  5}]"}
+		if !slices.Equal(writes, want) {
+			t.Errorf("writes %q, want %q", writes, want)
+		}
+	}, carts)
+}
+
+func TestExplainGivesReasons(t *testing.T) {
+	carts := keyspace("carts", config.PolicyResolver)
+	carts.Ancestors = true
+	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		time.Sleep(5 * time.Second)
+		for _, cart := range []string{`{"items":{"tea":1}}`, `{"items":{"mug":1}}`} {
+			put(t, ctx, c, "n1", "carts", "ann", cart, "", coordinator.Options{})
+		}
+		e := explainCart(t, ctx, c)
+		if m := e.Result.Merge; m.Inexact != "no-context" || m.Detail == "" || e.Changes.Steps[0].Base != nil {
+			t.Errorf("writes without a context: %+v, %+v", m, e.Changes)
+		}
+		put(t, ctx, c, "n1", "carts", "ann", "not a cart", "", coordinator.Options{})
+		e = explainCart(t, ctx, c)
+		if m, s := e.Result.Merge, e.Changes.Steps; m.Outcome != "guest_error" || m.Detail == "" || len(s) == 0 || s[len(s)-1].Result != nil {
+			t.Errorf("an invalid cart: %+v, %+v", m, s)
+		}
+	}, carts)
+}
