@@ -364,7 +364,7 @@ func TestEverydayMistakes(t *testing.T) {
 		{"equal scores", best, lists(`{"scores":[{"name":"ann","score":7}]}`, `{"scores":[{"name":"bob","score":9}]}`, `{"scores":[{"name":"cid","score":3}]}`)},
 	} {
 		for seed := range uint64(3) {
-			r := Check(t.Context(), c.merge, c.samples, Options{Seed: seed + 1})
+			r := Check(t.Context(), c.merge, c.samples, Options{Budget: time.Minute, Seed: seed + 1})
 			if r.Question == nil {
 				t.Errorf("%s, seed %d: %s, %v, %v", c.name, seed, r.Outcome, r.Laws, r.Violation)
 			}

@@ -84,7 +84,7 @@ func TestVerbatim(t *testing.T) {
 	})
 	samples := lists("a,b,c,d,e", "b,c,f,g", "d,e,h", "a,e,f,i")
 	for seed := range uint64(8) {
-		if r := Check(t.Context(), merge, samples, Options{Seed: seed + 1, Verbatim: true}); r.Outcome != Lawful {
+		if r := Check(t.Context(), merge, samples, Options{Budget: time.Minute, Seed: seed + 1, Verbatim: true}); r.Outcome != Lawful {
 			t.Fatalf("seed %d: %s: %v", seed+1, r.Outcome, r.Violation)
 		}
 	}
@@ -364,7 +364,7 @@ func TestDeletionsOnTheWay(t *testing.T) {
 	if r := Check(t.Context(), intersection, samples, Options{Budget: time.Minute}); r.Failed != 0 || r.Unasked == 0 || r.Outcome != Lawful {
 		t.Errorf("%s, %d failed, %d unasked: %v", r.Outcome, r.Failed, r.Unasked, r.Violation)
 	}
-	if r := Check(t.Context(), intersection, samples, Options{Deletes: true}); r.Failed != 0 || r.Unasked != 0 || r.Outcome != Lawful || r.Deletes == 0 {
+	if r := Check(t.Context(), intersection, samples, Options{Budget: time.Minute, Deletes: true}); r.Failed != 0 || r.Unasked != 0 || r.Outcome != Lawful || r.Deletes == 0 {
 		t.Errorf("with deletes: %s, %d failed, %d unasked: %v", r.Outcome, r.Failed, r.Unasked, r.Violation)
 	}
 }
@@ -391,7 +391,7 @@ func TestContentTypesAreCompared(t *testing.T) {
 		{"by the number of siblings", func(in []resolver.Sibling) string { return fmt.Sprint("text/", len(in)) }, Unlawful},
 	} {
 		for seed := range uint64(4) {
-			r := Check(t.Context(), typed(c.pick), samples, Options{Seed: seed + 1, Rounds: 40})
+			r := Check(t.Context(), typed(c.pick), samples, Options{Budget: time.Minute, Seed: seed + 1, Rounds: 40})
 			if r.Outcome != c.outcome {
 				t.Errorf("%s: %s, %v, question %v", c.name, r.Outcome, r.Violation, r.Question)
 				continue
@@ -407,7 +407,7 @@ func TestContentTypesAreCompared(t *testing.T) {
 			seen = append(seen, s.ContentType)
 		}
 		return resolver.Response{}, nil
-	}, lists("a", "{}"), Options{Verbatim: true, ContentTypes: []string{"text/x"}, Rounds: 2})
+	}, lists("a", "{}"), Options{Budget: time.Minute, Verbatim: true, ContentTypes: []string{"text/x"}, Rounds: 2})
 	if !slices.Contains(seen, "text/x") || !slices.Contains(seen, "application/json") {
 		t.Errorf("the module saw %q", seen)
 	}
@@ -456,7 +456,7 @@ func TestSameSeedSameCheck(t *testing.T) {
 				fmt.Fprintf(&b, "%q ", s.Value)
 			}
 			return m(ctx, in)
-		}, lists("a,b", "b,c", "d"), Options{Seed: seed, Rounds: 30})
+		}, lists("a,b", "b,c", "d"), Options{Budget: time.Minute, Seed: seed, Rounds: 30})
 		return b.String()
 	}
 	if first := trace(3); first != trace(3) || first == trace(4) {

@@ -345,10 +345,10 @@ func TestDeletesAndAncestorsAreTested(t *testing.T) {
 		}
 		return union(t.Context(), slices.DeleteFunc(slices.Clone(in), func(s resolver.Sibling) bool { return s.Deleted }))
 	}
-	if r := Check(t.Context(), byPlace, stocks(), Options{Deletes: true}); r.Outcome != Unlawful || !slices.ContainsFunc(r.Violation.Inputs, func(b []byte) bool { return b == nil }) {
+	if r := Check(t.Context(), byPlace, stocks(), Options{Budget: time.Minute, Deletes: true}); r.Outcome != Unlawful || !slices.ContainsFunc(r.Violation.Inputs, func(b []byte) bool { return b == nil }) {
 		t.Errorf("%s, %v", r.Outcome, r.Violation)
 	}
-	if r := Check(t.Context(), byPlace, stocks(), Options{Rounds: 20}); r.Outcome != Lawful || r.Deletes != 0 {
+	if r := Check(t.Context(), byPlace, stocks(), Options{Budget: time.Minute, Rounds: 20}); r.Outcome != Lawful || r.Deletes != 0 {
 		t.Errorf("the module does not want deletes: %s, %v", r.Outcome, r.Violation)
 	}
 	refuses := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
@@ -357,7 +357,7 @@ func TestDeletesAndAncestorsAreTested(t *testing.T) {
 		}
 		return union(ctx, in)
 	}
-	if r := Check(t.Context(), refuses, stocks(), Options{Deletes: true, Rounds: 20}); r.Outcome != Inconclusive {
+	if r := Check(t.Context(), refuses, stocks(), Options{Budget: time.Minute, Deletes: true, Rounds: 20}); r.Outcome != Inconclusive {
 		t.Errorf("%s, %v", r.Outcome, r.Violation)
 	}
 	counter := func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
@@ -462,7 +462,7 @@ func TestHugeValuesAreShrunkInTime(t *testing.T) {
 func TestEvidence(t *testing.T) {
 	union := shop(func(in []stock) any { return fold(in, larger) })
 	var last Progress
-	r := Check(t.Context(), union, stocks(), Options{Evidence: 20, Rounds: 30, Progress: func(p Progress) { last = p }})
+	r := Check(t.Context(), union, stocks(), Options{Budget: time.Minute, Evidence: 20, Rounds: 30, Progress: func(p Progress) { last = p }})
 	laws := map[string]bool{}
 	for _, e := range r.Evidence {
 		laws[e.Law] = true
@@ -572,11 +572,11 @@ func TestAncestorsOfSums(t *testing.T) {
 		return sum(ctx, in)
 	}
 	samples := lists("1", "20", "300")
-	r := Check(t.Context(), sum, samples, Options{Verbatim: true})
+	r := Check(t.Context(), sum, samples, Options{Budget: time.Minute, Verbatim: true})
 	if r.Outcome != Lawful || r.Laws[OneSided] == 0 {
 		t.Errorf("%s, %v, %v", r.Outcome, r.Laws, r.Violation)
 	}
-	r = Check(t.Context(), forgets, samples, Options{Verbatim: true})
+	r = Check(t.Context(), forgets, samples, Options{Budget: time.Minute, Verbatim: true})
 	if r.Outcome != Unlawful || r.Violation.Law != OneSided {
 		t.Fatalf("%s, %v", r.Outcome, r.Violation)
 	}

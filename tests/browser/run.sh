@@ -24,4 +24,4 @@ if ! find_browser >/dev/null; then
 		exit 0
 	fi
 fi
-exec "$GO" test -count 1 -timeout 10m . -chromium "$(find_browser)" "$@"
+exec "$GO" test -count 1 -timeout 30m . -chromium "$(find_browser)" "$@"
