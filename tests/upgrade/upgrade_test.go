@@ -16,7 +16,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"dynamo/client"
 	"dynamo/node/schema"
@@ -333,7 +332,6 @@ func (c *cluster) startLoad() (stop func()) {
 					return
 				}
 				c.writes.Add(1)
-				time.Sleep(10 * time.Millisecond)
 			}
 		})
 	}
