@@ -55,3 +55,47 @@ func BenchmarkDecodeObject(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkReplicatedWrite is this package's share of an uncontended write to three replicas.
+func BenchmarkReplicatedWrite(b *testing.B) {
+	b.Run("plain", func(b *testing.B) { benchmarkReplicatedWrite(b, false) })
+	b.Run("ancestors", func(b *testing.B) { benchmarkReplicatedWrite(b, true) })
+}
+
+func benchmarkReplicatedWrite(b *testing.B, ancestors bool) {
+	put := func(o Object, n int) Object {
+		v := Value{Bytes: make([]byte, 100), ContentType: "application/json", TimeMs: 1.8e12}
+		v.Bytes[50] = byte(n)
+		if ancestors {
+			draft := Draft{Value: v, Change: Change{ID: WriteID{1, byte(n)}}, Seen: o.Basis().All()}
+			o, _ = o.PutBatch(Batch{Drafts: []Draft{draft}}, writer(1+n%3))
+		} else {
+			o, _ = o.Put(o.Context, writer(1+n%3), v)
+		}
+		return o
+	}
+	encode := func(o Object) []byte {
+		encoded := AppendObject(make([]byte, 0, SizeOf(o)), o)
+		HashOf(encoded)
+		return encoded
+	}
+	decode := func(encoded []byte) Object {
+		o, err := DecodeObject(encoded)
+		if err != nil {
+			b.Fatal(err)
+		}
+		return o
+	}
+	var o Object
+	for n := range 100 {
+		o = put(o, n)
+	}
+	stored := encode(o)
+	b.ReportAllocs()
+	for b.Loop() {
+		sent := encode(put(decode(stored), 100))
+		for range 2 {
+			encode(decode(stored).Join(decode(sent)))
+		}
+	}
+}

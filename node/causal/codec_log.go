@@ -47,7 +47,8 @@ func (d *decoder) summary() (s Summary) {
 // DecodeLogEntry is the inverse of AppendLogEntry, for any bytes. The version aliases entry.
 func DecodeLogEntry(entry []byte) (Version, error) {
 	d := decoder{b: entry}
-	if d.summary(); d.err != nil {
+	summary := d.summary()
+	if d.err != nil {
 		return Version{}, d.err
 	}
 	o, err := DecodeObject(d.b)
@@ -58,7 +59,12 @@ func DecodeLogEntry(entry []byte) (Version, error) {
 		d.fail("log entry is not one version with a history")
 		return Version{}, d.err
 	}
-	return o.Versions[0], nil
+	v := o.Versions[0]
+	if summary.Dot = v.Dot(); summary != v.Summary() {
+		d.fail("summary of log entry does not match its version")
+		return Version{}, d.err
+	}
+	return v, nil
 }
 
 // AppendDots appends the encoding of s.

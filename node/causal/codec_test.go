@@ -71,6 +71,7 @@ func TestDecodeDamaged(t *testing.T) {
 func FuzzDecodeObject(f *testing.F) {
 	f.Add(AppendObject(nil, golden()))
 	f.Add(AppendObject(nil, remembering()))
+	f.Add(AppendObject(nil, goldenV3()))
 	f.Add(AppendObject(nil, Object{}))
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, b []byte) { checkDecode(t, b) })

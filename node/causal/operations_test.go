@@ -1,0 +1,72 @@
+package causal
+
+import (
+	"reflect"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func drawOperationKey(t *rapid.T) OperationKey {
+	return OperationKey{rapid.Uint64Range(0, 3).Draw(t, "client"), rapid.Uint64Range(0, 15).Draw(t, "number")}
+}
+
+func TestOperationsAgainstAMap(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var sides [2]Operations
+		want := make(map[OperationKey]bool)
+		for range rapid.IntRange(1, 60).Draw(t, "operations") {
+			i, k := rapid.IntRange(0, 1).Draw(t, "side"), drawOperationKey(t)
+			sides[i], want[k] = sides[i].With(k, 1).trimmed(), true
+		}
+		ops := sides[0].union(sides[1])
+		if !reflect.DeepEqual(ops, sides[1].union(sides[0])) {
+			t.Fatal("union is not commutative")
+		}
+		for i := range uint64(5 * 17) {
+			k := OperationKey{i / 17, i % 17}
+			if applied, forgotten := ops.Lookup(k); applied != want[k] || forgotten {
+				t.Fatalf("Lookup(%v) = %t, %t in %v", k, applied, forgotten, ops)
+			}
+		}
+	})
+}
+
+func TestOperationsForgetTheLowestNumbers(t *testing.T) {
+	var ops Operations
+	for n := range uint64(MaxNumberRuns + 3) {
+		ops = ops.With(OperationKey{1, 2 * n}, 1).trimmed()
+	}
+	for n := range uint64(2 * (MaxNumberRuns + 3)) {
+		if applied, forgotten := ops.Lookup(OperationKey{1, n}); forgotten != (n <= 4) || applied != (n > 4 && n%2 == 0) {
+			t.Errorf("Lookup(%d) = %t, %t", n, applied, forgotten)
+		}
+	}
+}
+
+func TestOperationsForgetTheLeastRecentClient(t *testing.T) {
+	var ops Operations
+	for client := range uint64(MaxClients + 1) {
+		nowMs := 1000 - client // the clock runs backwards
+		ops = ops.With(OperationKey{Client: client}, nowMs).With(OperationKey{Number: client}, nowMs).trimmed()
+	}
+	for client := range uint64(MaxClients + 1) {
+		if applied, _ := ops.Lookup(OperationKey{Client: client}); applied != (client != 1) {
+			t.Errorf("client %d: applied = %t", client, applied)
+		}
+	}
+}
+
+func TestParseOperationKey(t *testing.T) {
+	if a, b := ParseOperationKey("a/b/1"), ParseOperationKey("a/b/20"); a.Client != b.Client || a.Number != 1 || b.Number != 20 {
+		t.Errorf("parsed %v and %v", a, b)
+	}
+	ids := make(map[WriteID]string)
+	for _, s := range []string{"a", "A", "a/", "a/0", "a/1", "a/+1", "a/-1", "/1", "1", "a/4611686018427387903", "a/4611686018427387904"} {
+		k := ParseOperationKey(s)
+		if other, ok := ids[k.WriteID()]; ok || k.Number > maxCounter {
+			t.Errorf("%q is %v: out of range, or the same as %q", s, k, other)
+		}
+		ids[k.WriteID()] = s
+	}
+}
