@@ -87,8 +87,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not call the resolver of {{ $labels.keyspace }}: clients get siblings"
           runbook: docs/troubleshooting.md#resolver-quarantined
+      - alert: DynamoMergesInexact
+        expr: increase(dynamo_inexact_merges_total[15m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} merges without an ancestor ({{ $labels.reason }}): changes may be overridden"
+          runbook: docs/exact-merges.md#inexact-merges
+      - alert: DynamoHistoryMissing
+        expr: increase(dynamo_merge_refusals_total[5m]) > 0 or increase(dynamo_history_missing_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing writes or showing siblings because no exact merge is possible"
+          runbook: docs/exact-merges.md#limits
       - alert: DynamoMergesFail
-        expr: increase(dynamo_merge_failures_total{path=~"read|collapse"}[15m]) > 0
+        expr: increase(dynamo_merge_failures_total{path=~"read|collapse|write"}[15m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
