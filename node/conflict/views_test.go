@@ -3,6 +3,7 @@ package conflict
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dynamo/node/config"
@@ -115,4 +116,17 @@ func TestExhaustedFuelLeadsToQuarantine(t *testing.T) {
 	if q := f.Quarantined(p); q == nil || q.Code != string(resolver.CodeFuel) {
 		t.Fatalf("%+v", q)
 	}
+}
+
+func TestPanicDoesNotBlockLaterMerges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cache := newViews(1<<20, time.Now)
+		func() {
+			defer func() { _ = recover() }()
+			cache.get(t.Context(), viewID{1}, func() view { panic("bug") })
+		}()
+		if v := cache.get(t.Context(), viewID{1}, func() view { return view{fuel: 7} }); v.fuel != 7 {
+			t.Errorf("got %+v, want the result of a new merge", v)
+		}
+	})
 }

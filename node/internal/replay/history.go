@@ -263,6 +263,13 @@ func (h *history) findBlindCopy(id causal.WriteID, seen causal.Dots) (dot causal
 
 // newestWrite returns the known write in seen with the latest time.
 func (h *history) newestWrite(seen causal.Dots) (newest version, ok bool) {
+	for _, head := range h.heads {
+		// A checkpoint follows the writes of its batch, which may have gone straight to the log.
+		if d := head.Dot(); head.kind() == causal.KindCheckpoint && d.Counter > 1 {
+			d.Counter--
+			h.fetch(causal.DotsOf(d))
+		}
+	}
 	for _, v := range h.known {
 		if v.kind() != causal.KindCheckpoint && v.Label.SubsetOf(seen) && (!ok || compareTimes(v, newest) > 0) {
 			newest, ok = v, true

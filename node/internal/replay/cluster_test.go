@@ -1,0 +1,225 @@
+package replay
+
+import (
+	"encoding/binary"
+	"slices"
+	"testing"
+
+	"dynamo/node/causal"
+)
+
+// The test application keeps one counter in each byte of its value.
+func sumCounters(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
+	at := func(v *causal.Value, i int) byte {
+		if v == nil || i >= len(v.Bytes) {
+			return 0
+		}
+		return v.Bytes[i]
+	}
+	out := make([]byte, max(len(a.Bytes), len(b.Bytes)))
+	for i := range out {
+		if out[i] = at(&a.Value, i) + at(&b.Value, i) - at(base.Value, i); !base.Known {
+			out[i] = max(at(&a.Value, i), at(&b.Value, i))
+		}
+	}
+	return causal.Value{Bytes: out, TimeMs: max(a.TimeMs, b.TimeMs)}, nil
+}
+
+func increment(value []byte, counter int) []byte {
+	out := make([]byte, max(len(value), counter+1))
+	copy(out, value)
+	out[counter]++
+	return out
+}
+
+// testLog is a version log that all replicas share.
+type testLog struct {
+	versions   map[causal.Dot]causal.Version
+	incomplete bool
+}
+
+func (l *testLog) Incomplete() bool { return l.incomplete }
+
+func (l *testLog) Versions(dots causal.Dots) (out []causal.Version) {
+	for d := range dots.All() {
+		if v, ok := l.versions[d]; ok {
+			out = append(out, v)
+		}
+	}
+	return out
+}
+
+func (l *testLog) Summaries(dots causal.Dots) (out []causal.Summary) {
+	for _, v := range l.Versions(dots) {
+		out = append(out, v.Summary())
+	}
+	return out
+}
+
+// testCluster has three replicas of one key, which exchange objects only in join.
+type testCluster struct {
+	t        *testing.T
+	objects  [3]causal.Object
+	actors   [3]causal.Actor
+	log      testLog
+	resolver Resolver
+	options  Options
+	clock    uint64
+}
+
+func newCluster(t *testing.T) *testCluster {
+	c := &testCluster{
+		t: t, log: testLog{versions: map[causal.Dot]causal.Version{}}, resolver: Resolver{Merge: sumCounters},
+		options: Options{Merge: true, Checkpoints: true, MaxSiblings: 16},
+	}
+	for i := range c.actors {
+		c.actors[i] = causal.Actor{Node: causal.NodeID{byte(i + 1)}, Incarnation: 1}
+	}
+	return c
+}
+
+// held is a client's value and context.
+type held struct {
+	value []byte
+	token causal.Token
+}
+
+func (c *testCluster) issue(value []byte, t causal.Token) held {
+	c.clock++
+	binary.BigEndian.PutUint64(t.Nonce[:], c.clock)
+	return held{value, t}
+}
+
+func (c *testCluster) replayer(node int) *Replayer { return New(c.objects[node], &c.log, c.resolver) }
+
+func (c *testCluster) tryRead(node int) (held, error) {
+	o := c.objects[node]
+	switch s, err := c.replayer(node).Merge(); {
+	case err != nil:
+		return c.issue(nil, NewToken(causal.TokenSiblings, o)), err
+	case s.Value.Deleted:
+		return c.issue(nil, NewToken(causal.TokenNothing, o)), nil
+	default:
+		return c.issue(s.Value.Bytes, ValueToken(o, &s.Value)), nil
+	}
+}
+
+func (c *testCluster) read(node int) held {
+	c.t.Helper()
+	h, err := c.tryRead(node)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return h
+}
+
+func (c *testCluster) want(node int, value ...byte) {
+	c.t.Helper()
+	if got := c.read(node).value; !slices.Equal(got, value) {
+		c.t.Fatalf("replica %d shows %v, want %v", node, got, value)
+	}
+}
+
+// write builds a put, or a delete if there is no value.
+func (c *testCluster) write(h held, value []byte) Write {
+	c.clock++
+	v := causal.Value{Bytes: value, Deleted: value == nil, TimeMs: c.clock}
+	return Write{ID: h.token.WriteID("", v), Token: h.token, Value: v}
+}
+
+func (c *testCluster) tryPut(node int, h held, value ...byte) (held, error) {
+	w, options := c.write(h, value), Options{}
+	if NeedsQueue(c.objects[node], w, c.options.MaxSiblings) {
+		options = c.options
+		w.Presearch(c.objects[node], &c.log)
+	}
+	b := NewBatch(c.replayer(node), options)
+	receipt, err := b.Put(w)
+	if err != nil {
+		return held{}, err
+	}
+	minted := c.commit(node, b)
+	return c.issue(value, receipt.Token(c.objects[node], minted)), nil
+}
+
+func (c *testCluster) put(node int, h held, value ...byte) held {
+	c.t.Helper()
+	next, err := c.tryPut(node, h, value...)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return next
+}
+
+// sell reads and increments the first counter n times.
+func (c *testCluster) sell(node, n int) {
+	c.t.Helper()
+	for range n {
+		h := c.read(node)
+		c.put(node, h, increment(h.value, 0)...)
+	}
+}
+
+func incrementOperation(key string, counter int) Operation {
+	return Operation{Key: causal.ParseOperationKey(key), Idempotent: true, Apply: func(v causal.Value) (causal.Value, error) {
+		return causal.Value{Bytes: increment(v.Bytes, counter)}, nil
+	}}
+}
+
+func (c *testCluster) update(node int, op Operation) error {
+	b := NewBatch(c.replayer(node), c.options)
+	_, err := b.Update(op)
+	c.commit(node, b)
+	return err
+}
+
+// checkpoint reports whether a checkpoint was stored.
+func (c *testCluster) checkpoint(node int) bool {
+	b := NewBatch(c.replayer(node), c.options)
+	b.RequestCheckpoint()
+	return len(c.commit(node, b)) > 0
+}
+
+func (c *testCluster) commit(node int, b *Batch) []causal.Version {
+	before := c.objects[node].Traced()
+	o, minted := before.PutBatch(b.Finish(), c.actors[node])
+	for _, v := range slices.Concat(before.Versions, minted) {
+		if v.History != nil {
+			c.log.versions[v.Dot()] = v
+		}
+	}
+	c.store(node, o)
+	return minted
+}
+
+func (c *testCluster) store(node int, o causal.Object) {
+	var err error
+	if c.objects[node], err = causal.DecodeObject(causal.AppendObject(nil, o)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *testCluster) join(to, from int) { c.store(to, c.objects[to].Join(c.objects[from])) }
+
+func (c *testCluster) heal() {
+	c.join(0, 1)
+	c.join(0, 2)
+	c.join(1, 0)
+	c.join(2, 0)
+}
+
+// collect does what garbage collection does to a quiet key.
+func (c *testCluster) collect() {
+	c.heal()
+	o := c.objects[0]
+	if len(o.Versions) > 1 {
+		var err error
+		if o, err = o.Collapse(causal.Value{Bytes: c.read(0).value}, causal.Provenance{Epoch: 1}); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	for node := range c.objects {
+		c.store(node, o.Forget().Prune(c.actors[:]))
+	}
+	clear(c.log.versions)
+}
