@@ -63,6 +63,28 @@ func (o Object) Operations() (all Operations) {
 	return all
 }
 
+// HasForkedClient reports whether two siblings each have operations of one client that the other lacks.
+func (o Object) HasForkedClient() bool {
+	for i := range o.Versions {
+		for _, other := range o.Versions[:i] {
+			for _, a := range o.Versions[i].Operations {
+				j, ok := other.Operations.find(a.client)
+				if ok && !a.includes(other.Operations[j]) && !other.Operations[j].includes(a) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// includes reports whether c has all numbers of other, apart from those that it has forgotten.
+func (c clientNumbers) includes(other clientNumbers) bool {
+	return !slices.ContainsFunc(other.runs, func(r numberRun) bool {
+		return r.to >= c.floor && !slices.ContainsFunc(c.runs, func(own numberRun) bool { return own.from <= r.from && r.to <= own.to })
+	})
+}
+
 func (ops Operations) find(client uint64) (int, bool) {
 	return slices.BinarySearchFunc(ops, client, func(c clientNumbers, client uint64) int { return cmp.Compare(c.client, client) })
 }

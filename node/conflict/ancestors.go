@@ -61,10 +61,19 @@ func (s *Merger) callable(ctx context.Context, p Policy) (*resolver.Module, *Fai
 	return m, nil
 }
 
-// Resolver returns the active module for merging writes of a key. Its errors are of type *Failure.
-func (s *Merger) Resolver(ctx context.Context, p Policy, key []byte) replay.Resolver {
+// callableFor is callable for merging the siblings of o. pn-counter keeps the larger of a client's
+// two counts, which would lose operations that the client made on both sides of a fork.
+func (s *Merger) callableFor(ctx context.Context, p Policy, o causal.Object) (*resolver.Module, *Failure) {
+	if p.Builtin == "pn-counter" && o.HasForkedClient() {
+		return nil, &Failure{CodeHistoryMissing, "one client has counted on both sides of a fork, which pn-counter cannot add up; the rule sum can"}
+	}
+	return s.callable(ctx, p)
+}
+
+// Resolver returns the active module for merging writes into o. Its errors are of type *Failure.
+func (s *Merger) Resolver(ctx context.Context, p Policy, key []byte, o causal.Object) replay.Resolver {
 	s.stats.paths[PathWrite].Add(1)
-	m, failure := s.callable(ctx, p)
+	m, failure := s.callableFor(ctx, p, o)
 	if failure != nil {
 		// Without the module, it is not known what a concurrent delete means either.
 		return replay.Resolver{WantsDeleted: true, MergesDeletes: true, Merge: func(causal.Ancestor, causal.Version, causal.Version) (causal.Value, error) {

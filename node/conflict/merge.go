@@ -216,8 +216,8 @@ func plain(vs []causal.Version) Result {
 
 // resolve merges the versions of o through the active module. all includes tombstones, values does not.
 func (s *Merger) resolve(ctx context.Context, path Path, p Policy, key []byte, o causal.Object, all, values []causal.Version) Result {
-	m, failure := s.callable(ctx, p)
-	byAncestors := s.usesAncestors(p, all)
+	m, failure := s.callableFor(ctx, p, o)
+	byAncestors := s.usesAncestors(p, all) || failure != nil && failure.Code == CodeHistoryMissing
 	in := distinct(values, false)
 	if m != nil && m.WantsDeleted() {
 		in = distinct(all, false)

@@ -89,13 +89,27 @@ func (b *queueBatch) begin(writes []*queued) (err error) {
 		complete := b.readQuorum(wanted)
 		log.incomplete = !complete && !wanted.SeenBy(b.object.Context)
 	}
-	resolver := c.s.Merger.Resolver(b.ctx, p.policy, p.target.Key)
+	resolver := c.s.Merger.Resolver(b.ctx, p.policy, p.target.Key, b.object)
 	exact := c.s.Merger.Exact(p.policy)
+	if exact && p.policy.Lawful {
+		resolver.Merge = b.verified(resolver.Merge)
+	}
 	b.drafts = replay.NewBatch(replay.New(b.object, log, resolver), replay.Options{
 		Merge: exact, Checkpoints: exact && p.policy.Lawful, KeepStale: p.keyspace.KeepStaleWrites, MaxSiblings: c.s.Limits.MaxSiblings,
 		CheckRoom: func(siblings []causal.Version) error { return c.s.Local.CheckRoom(p.policy, siblings) },
 	})
 	return nil
+}
+
+// verified checks merges without an ancestor as a collapse would, since a checkpoint takes its place.
+func (b *queueBatch) verified(merge causal.Merging) causal.Merging {
+	return func(base causal.Ancestor, x, y causal.Version) (causal.Value, error) {
+		v, err := merge(base, x, y)
+		if err == nil && !base.Known && !b.c.s.Verify(b.ctx, b.p.policy, b.p.target.Key, []causal.Version{x, y}) {
+			return v, errors.New("the merge laws could not be confirmed on these values")
+		}
+		return v, err
+	}
 }
 
 // readQuorum joins R replicas into the snapshot, and more until it has the wanted dots. It reports
@@ -228,7 +242,7 @@ func (b *queueBatch) answer(w replica.Write, written replica.Written, err error)
 		if err != nil {
 			q.finish(outcome{}, err)
 		} else {
-			q.finish(b.c.outcomeOf(b.p, localWrite{w, q.receipt}, written), nil)
+			q.finish(b.c.outcomeOf(b.p, localWrite{w, q.change, q.receipt}, written), nil)
 		}
 	}
 }

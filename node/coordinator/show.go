@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"slices"
 	"strings"
 
 	"dynamo/node/causal"
@@ -96,7 +97,27 @@ func etag(p plan, o causal.Object, raw bool) string {
 		all = append(all, p.policy.Module[:]...)
 		all = appendLabels(all, o.Past)
 	}
-	sum := sha256.Sum256(all)
+	return hashETag(all)
+}
+
+// writeETag is the ETag in the answer to a write that left o. Where merges are exact, it matches
+// only if o shows the value that was sent. Otherwise a 304 would give the client a context for
+// changes that it has not seen, and its next write would undo them.
+func writeETag(p plan, ch change, o causal.Object) string {
+	changesValue := func(v causal.Version) bool {
+		if ch.context.Kind == causal.TokenNone && v.Deleted {
+			return false
+		}
+		return !v.Alike(&ch.Value) || len(o.Versions) > 1 && v.Change().ID != ch.id
+	}
+	if ch.exact && !ch.Operation && slices.ContainsFunc(o.Versions, changesValue) {
+		return hashETag(ch.id[:])
+	}
+	return etag(p, o, false)
+}
+
+func hashETag(b []byte) string {
+	sum := sha256.Sum256(b)
 	var tag [26]byte
 	tag[0], tag[25] = '"', '"'
 	hex.Encode(tag[1:], sum[:12])

@@ -15,6 +15,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
+	"dynamo/plugins"
 )
 
 const (
@@ -51,7 +52,7 @@ func inBubbleOf(t *testing.T, n int, seed uint64, lawRounds int, tune func(*conf
 		tune(&cfg.Limits)
 		c := New(Options{
 			Config: cfg, Seed: seed, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
-			ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), LawRounds: lawRounds,
+			ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), LawRounds: lawRounds, Builtins: plugins.Module,
 		})
 		defer func() {
 			if err := c.Close(ctx); err != nil {

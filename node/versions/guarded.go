@@ -19,18 +19,23 @@ type Guarded struct {
 // Collapse is that of the Merger. A version that breaks a law is not called any more.
 func (c Guarded) Collapse(ctx context.Context, p conflict.Policy, key []byte, o causal.Object) (causal.Object, bool) {
 	to, ok := c.Merger.Collapse(ctx, p, key, o)
-	if !ok {
+	if !ok || !c.Verify(ctx, p, key, o.Versions) {
 		return o, false
 	}
+	return to, true
+}
+
+// Verify reports whether the two-way laws hold on these siblings. A violation quarantines the version.
+func (c Guarded) Verify(ctx context.Context, p conflict.Policy, key []byte, versions []causal.Version) bool {
 	m, err := c.Load(ctx, p.Module)
 	if err != nil {
-		return o, false
+		return false
 	}
 	merge := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: p.Keyspace, Key: key, Siblings: in}, p.MaxValueBytes)
 		return resp, err
 	}
-	values, _ := conflict.Ordered(o.Versions)
+	values, _ := conflict.Ordered(versions)
 	siblings := make([]resolver.Sibling, len(values))
 	for i, v := range values {
 		siblings[i] = conflict.SiblingOf(v)
@@ -39,8 +44,5 @@ func (c Guarded) Collapse(ctx context.Context, p conflict.Policy, key []byte, o 
 	if broken != nil {
 		c.Laws.condemn(p, laws.Report{Outcome: laws.Unlawful, Violation: broken})
 	}
-	if broken != nil || err != nil {
-		return o, false
-	}
-	return to, true
+	return broken == nil && err == nil
 }

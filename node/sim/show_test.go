@@ -1,0 +1,136 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/config"
+	"dynamo/node/conflict"
+	"dynamo/node/coordinator"
+	"dynamo/node/problem"
+)
+
+func writeAll() coordinator.Options { return coordinator.Options{W: coordinator.QuorumAll} }
+
+func send(ctx context.Context, c *Cluster, id string, req coordinator.WriteRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	req.Keyspace, req.Key = "ks", []byte("k")
+	_, err := c.Node(id).Requests().Write(ctx, req)
+	return err
+}
+
+func builtinKeyspace(name string, ancestors bool) config.Keyspace {
+	ks := keyspace("ks", config.PolicyResolver)
+	ks.Resolver, ks.Ancestors = "builtin:"+name, ancestors
+	return ks
+}
+
+func TestIfMatchAcceptsETagOfSiblings(t *testing.T) {
+	for second, raw := range map[string]bool{`not a cart`: false, `{"items":{"milk":1}}`: true} {
+		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+			put(t, ctx, c, "n1", "ks", "k", `{"items":{"tea":1}}`, "", writeAll())
+			put(t, ctx, c, "n2", "ks", "k", second, "", writeAll())
+			a, err := c.Node("n1").Requests().Get(ctx, coordinator.ReadRequest{Keyspace: "ks", Key: []byte("k"), Raw: raw})
+			if err != nil || len(a.Siblings) != 2 {
+				t.Fatalf("got %+v, %v", a, err)
+			}
+			req := coordinator.WriteRequest{Token: a.Token, IfMatch: a.ETag, Value: causal.Value{Bytes: []byte(`{"items":{}}`)}}
+			if err := send(ctx, c, "n3", req); err != nil {
+				t.Errorf("current ETag: %v", err)
+			}
+			if err := send(ctx, c, "n3", req); !isCode(err, problem.PreconditionFailed) {
+				t.Errorf("outdated ETag: %v", err)
+			}
+		}, builtinKeyspace("cart", false))
+	}
+}
+
+func TestKeyThatMergesToDeletedIsAbsent(t *testing.T) {
+	for name, ancestors := range map[string]bool{"lww": false, "cart": true} {
+		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+			first := put(t, ctx, c, "n1", "ks", "k", `{"items":{"milk":1,"tea":1}}`, "", writeAll())
+			put(t, ctx, c, "n1", "ks", "k", `{"items":{"tea":1}}`, first, writeAll())
+			time.Sleep(time.Second)
+			if err := send(ctx, c, "n2", coordinator.WriteRequest{Token: first, Value: causal.Value{Deleted: true}, Options: writeAll()}); err != nil {
+				t.Fatal(err)
+			}
+			if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.Found() || !a.Deleted {
+				t.Errorf("%s: read gives %+v", name, a)
+			}
+			if page, err := c.Node("n3").Requests().List(ctx, coordinator.ListRequest{Keyspace: "ks", Limit: 10}); err != nil || len(page.Entries) != 0 {
+				t.Errorf("%s: listing gives %+v, %v", name, page, err)
+			}
+			if err := send(ctx, c, "n3", coordinator.WriteRequest{IfMatch: "*"}); !isCode(err, problem.PreconditionFailed) {
+				t.Errorf("%s: If-Match gives %v", name, err)
+			}
+			if err := send(ctx, c, "n3", coordinator.WriteRequest{IfNoneMatch: true}); err != nil {
+				t.Errorf("%s: If-None-Match gives %v", name, err)
+			}
+		}, builtinKeyspace(name, ancestors))
+	}
+}
+
+func TestETagOfPutStandsForSentValue(t *testing.T) {
+	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		first := put(t, ctx, c, "n1", "ks", "k", `{"items":{}}`, "", writeAll())
+		for i := range 20 { // a plain write, then siblings, then checkpoints
+			sent := fmt.Sprintf(`{"items":{"sku%d":1}}`, i)
+			written, err := write(ctx, c, "n1", "ks", "k", sent, first, writeAll())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if a := get(t, ctx, c, "n2", "ks", "k", coordinator.Options{}); (a.ETag == written.ETag) != (string(a.Value.Bytes) == sent) {
+				t.Fatalf("sent %s with ETag %s, read %s with ETag %s", sent, written.ETag, a.Value.Bytes, a.ETag)
+			}
+		}
+	}, builtinKeyspace("cart", true))
+}
+
+func TestCounterOperationsAcrossPartition(t *testing.T) {
+	for name, tc := range map[string]struct{ left, right, failure string }{
+		"two clients":              {"a/1", "b/1", ""},
+		"a retry":                  {"a/1", "a/1", ""},
+		"one client on both sides": {"a/1", "a/2", conflict.CodeHistoryMissing},
+	} {
+		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+			c.Cut([]string{"n1"}, []string{"n2", "n3"})
+			for node, key := range map[string]string{"n1": tc.left, "n2": tc.right} {
+				req := coordinator.WriteRequest{
+					Operation: true, IdempotencyKey: key, Value: causal.Value{Bytes: []byte(`{"add":1}`)}, Options: coordinator.Options{R: 1, W: 1},
+				}
+				if err := send(ctx, c, node, req); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.Heal()
+			time.Sleep(10 * time.Second)
+			if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.ResolverError != tc.failure || (a.Value == nil) != (tc.failure != "") {
+				t.Errorf("%s: got %+v", name, a)
+			}
+		}, builtinKeyspace("pn-counter", true))
+	}
+}
+
+func TestUnreadForkGetsCheckpoint(t *testing.T) {
+	tune := func(l *config.Limits) { l.ContextLifetime, l.SettleAfter = time.Minute, 100*time.Second }
+	inTunedBubble(t, 3, 1, tune, func(t *testing.T, ctx context.Context, c *Cluster) {
+		put(t, ctx, c, "n1", "ks", "k", `{"items":{"tea":1}}`, "", writeAll())
+		c.Cut([]string{"n1"}, []string{"n2", "n3"})
+		one := coordinator.Options{R: 1, W: 1}
+		for _, node := range []string{"n1", "n2"} {
+			token := get(t, ctx, c, node, "ks", "k", one).Token
+			for i := range 50 {
+				token = put(t, ctx, c, node, "ks", "k", fmt.Sprintf(`{"items":{"tea":%d}}`, i+2), token, one)
+			}
+		}
+		c.Heal()
+		time.Sleep(3 * time.Minute) // the logs are empty by now
+		if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != `{"items":{"tea":101}}` {
+			t.Errorf("got %+v", a)
+		}
+	}, builtinKeyspace("cart", true))
+}
