@@ -31,7 +31,7 @@ type Drill struct {
 
 // All lists the drills.
 func All() []Drill {
-	return []Drill{
+	return append([]Drill{
 		{"hint-holders-lose-power", history.NotLost, 5, hintHoldersLosePower, nil},
 		{"hint-grows-on-its-way", history.NotLost, 4, hintGrowsOnItsWay, nil},
 		{"wiped-disk-writes", history.NotLost, 5, wipedDiskWrites, nil},
@@ -58,7 +58,7 @@ func All() []Drill {
 		{"ancestor-is-missing", history.NotLost, 3, ancestorIsMissing, withBaskets},
 		{"written-on-one-of-two", history.StaysAway, 3, writtenOnOneOfTwo, withBaskets},
 		{"written-twice-on-one-of-two", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withBaskets},
-	}
+	}, exactMerges()...)
 }
 
 // Options describe one play.

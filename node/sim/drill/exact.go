@@ -1,0 +1,222 @@
+package drill
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"dynamo/node/sim"
+	"dynamo/node/sim/oracle"
+)
+
+// exactMerges lists short drills for single rules of exact merges. Each changes a counter on three
+// nodes through HTTP, in a keyspace that gets its ancestors from its first resolver.
+func exactMerges() []Drill {
+	tinyLog := func(o *sim.Options) { o.Config.Limits.HistoryBytes = 1 }
+	return []Drill{
+		counterDrill("equal-changes", equalChanges, nil),
+		counterDrill("chained-put", chainedPut, nil),
+		counterDrill("retry-across-partition", retryAcrossPartition, nil),
+		counterDrill("retry-without-quorum", retryWithoutQuorum, nil),
+		counterDrill("retry-after-trimming", retryAfterTrimming, tinyLog),
+		counterDrill("partition-outlasts-log", partitionOutlastsLog, tinyLog),
+		counterDrill("writes-without-context", writesWithoutContext, nil),
+		counterDrill("delete-beside-change", deleteBesideChange, nil),
+		counterDrill("operation-is-retried", operationIsRetried, nil),
+	}
+}
+
+// beyondPast is a number of writes after which an object no longer holds an earlier version.
+const beyondPast = 40
+
+// counter is a key whose value is {"count":n}. Nodes are named by their position in its preference
+// list.
+type counter struct {
+	*stage
+	ctx   context.Context
+	nodes []string
+	// path is the key's URL path, and query selects the quorums.
+	path, query string
+}
+
+func counterDrill(name string, play func(*counter), configure func(*sim.Options)) Drill {
+	return Drill{name, oracle.ExactlyOnce, 3, func(s *stage, ctx context.Context) error {
+		if err := oracle.Setup(ctx, s.c, s.ids, "{}"); err != nil {
+			return err
+		}
+		key, nodes, err := s.cast(oracle.Keyspace, 0)
+		if err == nil {
+			play(&counter{s, ctx, nodes, "/v1/kv/" + oracle.Keyspace + "/" + key, "?w=all"})
+		}
+		return err
+	}, configure}
+}
+
+func (c *counter) send(via int, q oracle.Request, status int) oracle.Response {
+	q.Path = c.path + c.query
+	r := q.Send(c.ctx, c.c, c.nodes[via])
+	if r.Status != status {
+		c.breaks("%s %s via %s: got %v %.80s, want %d", q.Method, q.Body, c.nodes[via], r, r.Body, status)
+	}
+	return r
+}
+
+func putRequest(token string, count int) oracle.Request {
+	return oracle.Request{Method: http.MethodPut, Context: token, Body: fmt.Appendf(nil, `{"count":%d}`, count)}
+}
+
+func incrementRequest(idempotencyKey string) oracle.Request {
+	return oracle.Request{Method: http.MethodPost, IdempotencyKey: idempotencyKey, Body: []byte(`{"add":{"count":1}}`)}
+}
+
+// put writes a count and returns the context of the answer.
+func (c *counter) put(via int, token string, count int) string {
+	return c.send(via, putRequest(token, count), http.StatusNoContent).Context
+}
+
+// get checks the count and returns the context of the answer. A count of 0 stands for no value.
+func (c *counter) get(via, want int) string {
+	if want == 0 {
+		return c.send(via, oracle.Request{Method: http.MethodGet}, http.StatusNotFound).Context
+	}
+	r := c.send(via, oracle.Request{Method: http.MethodGet}, http.StatusOK)
+	var got struct{ Count int }
+	if err := json.Unmarshal(r.Body, &got); r.Status == http.StatusOK && (err != nil || got.Count != want) {
+		c.breaks("GET via %s: got %s, want count %d", c.nodes[via], r.Body, want)
+	}
+	return r.Context
+}
+
+// increment reads and increments the count several times, starting at from.
+func (c *counter) increment(via, from, times int) {
+	for i := 0; i < times && len(c.broken) == 0; i++ {
+		c.put(via, c.get(via, from+i), from+i+1)
+	}
+}
+
+func (c *counter) check(err error) {
+	if err != nil {
+		c.breaks("%v", err)
+	}
+}
+
+// split cuts node 0 off from the others and lowers the quorums to 1.
+func (c *counter) split() {
+	c.c.Cut(c.nodes[:1], c.nodes[1:])
+	c.query = "?r=1&w=1"
+	c.check(c.wait(c.ctx, heard))
+}
+
+func (c *counter) heal() {
+	c.query = "?w=all"
+	c.check(c.recover(c.ctx))
+}
+
+// awaitTrimming gives the nodes time to trim their version logs.
+func (c *counter) awaitTrimming() { c.check(c.wait(c.ctx, 4*time.Second)) }
+
+// equalChanges has two clients make the same change, first to a stored value and then to a merged one.
+func equalChanges(c *counter) {
+	c.put(0, c.get(0, 0), 5)
+	for _, count := range []int{5, 7} {
+		first, second := c.get(0, count), c.get(0, count)
+		c.put(0, first, count+1)
+		c.put(1, second, count+1)
+	}
+	c.get(2, 9)
+}
+
+// chainedPut writes with the context of a PUT that was merged with another client's change.
+func chainedPut(c *counter) {
+	equalChanges(c)
+	mine := c.get(0, 9)
+	c.put(1, c.get(1, 9), 109)
+	c.put(2, c.put(0, mine, 10), 11)
+	c.get(0, 111)
+}
+
+// retryAcrossPartition sends a write to both sides of a partition. Merging them needs both logs.
+func retryAcrossPartition(c *counter) {
+	c.put(0, c.get(0, 0), 9)
+	token := c.get(0, 9)
+	c.split()
+	for via := range 2 {
+		c.put(via, token, 10)
+		c.increment(via, 10, beyondPast)
+	}
+	c.heal()
+	c.get(2, 10+2*beyondPast)
+}
+
+// retryWithoutQuorum repeats writes that only their coordinator has. They must fail again.
+func retryWithoutQuorum(c *counter) {
+	token := c.put(0, c.get(0, 0), 1)
+	c.split()
+	for _, q := range []oracle.Request{putRequest(token, 2), incrementRequest("a/1")} {
+		c.query = "?r=1&w=1"
+		c.send(0, q, http.StatusNoContent)
+		c.query = "?r=1&w=2"
+		c.send(0, q, http.StatusServiceUnavailable)
+	}
+	c.heal()
+	c.get(1, 3)
+}
+
+// retryAfterTrimming repeats a write whose first copy is no longer in any log. The retry must be
+// refused, and the client can then read and write through the same node.
+func retryAfterTrimming(c *counter) {
+	token := c.get(0, 0)
+	c.put(0, token, 1)
+	c.increment(0, 1, beyondPast)
+	c.awaitTrimming()
+	c.send(1, putRequest(token, 1), http.StatusConflict)
+	c.increment(1, 1+beyondPast, 2)
+}
+
+// partitionOutlastsLog loses the common ancestor. Readers get the siblings and operations are
+// refused. Of two clients that resolve the siblings, only the first succeeds.
+func partitionOutlastsLog(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	c.split()
+	c.increment(0, 1, beyondPast)
+	c.increment(1, 1, beyondPast+1)
+	c.awaitTrimming()
+	c.heal()
+	read := oracle.Request{Method: http.MethodGet}
+	first, second := c.send(0, read, http.StatusMultipleChoices), c.send(1, read, http.StatusMultipleChoices)
+	c.send(2, incrementRequest("a/1"), http.StatusConflict)
+	c.put(0, first.Context, 100)
+	c.send(1, putRequest(second.Context, 101), http.StatusConflict)
+	c.increment(1, 100, 2)
+}
+
+// writesWithoutContext saves 1, 2 and 3. These are not changes, so they must not add up.
+func writesWithoutContext(c *counter) {
+	for via := range 3 {
+		if r := c.send(via, putRequest("", via+1), http.StatusNoContent); (r.Inexact == "no-context") != (via > 0) {
+			c.breaks("write %d has X-Dynamo-Inexact %q", via+1, r.Inexact)
+		}
+	}
+	c.get(0, 3)
+}
+
+// deleteBesideChange deletes 5 while another client adds 2.
+func deleteBesideChange(c *counter) {
+	c.put(0, c.get(0, 0), 5)
+	first, second := c.get(0, 5), c.get(1, 5)
+	c.send(0, oracle.Request{Method: http.MethodDelete, Context: first}, http.StatusNoContent)
+	c.put(1, second, 7)
+	c.get(2, 2)
+}
+
+// operationIsRetried repeats an operation after a PUT has replaced its version. The operation's
+// context does not serve a PUT, because its client has not seen the value.
+func operationIsRetried(c *counter) {
+	c.send(0, incrementRequest("a/1"), http.StatusNoContent)
+	c.increment(1, 1, 1)
+	r := c.send(2, incrementRequest("a/1"), http.StatusNoContent)
+	c.send(0, putRequest(r.Context, 7), http.StatusBadRequest)
+	c.get(0, 2)
+}
