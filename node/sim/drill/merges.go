@@ -49,12 +49,12 @@ func (b *basket) becomes(ctx context.Context, want string) error {
 }
 
 // shows asks the first primary for the value at once.
-func (b *basket) shows(ctx context.Context, want string) error {
+func (b *basket) shows(ctx context.Context, want ...string) error {
 	if b.err != nil {
 		return b.err
 	}
 	got, _, err := b.read(ctx, call{via: b.at[0], keyspace: baskets, key: b.key})
-	if err == nil && !slices.Equal(got, []string{want}) {
+	if err == nil && !slices.Equal(got, want) {
 		b.breaks("%s/%s via %s is %q and should be %q", baskets, b.key, b.at[0], got, want)
 	}
 	return err
@@ -120,8 +120,8 @@ func ancestorIsElsewhere(s *stage, ctx context.Context) error {
 	return b.shows(ctx, `["b","c"]`)
 }
 
-// ancestorIsMissing: e was taken out and put in again. Who knows the cart with e from before, and not the one without it, must not think
-// that the other side has taken it out.
+// ancestorIsMissing removes e and adds it again. A node that lacks the version without e must not
+// merge with an older ancestor, which would lose e. It shows the siblings until the network heals.
 func ancestorIsMissing(s *stage, ctx context.Context) error {
 	b, err := s.basket()
 	if err != nil {
@@ -132,7 +132,8 @@ func ancestorIsMissing(s *stage, ctx context.Context) error {
 	without := b.put(ctx, 1, first, `["a"]`, 1)
 	b.put(ctx, 0, without, `["a","e"]`, 1)
 	b.put(ctx, 2, without, `["a","y"]`, 1)
-	return b.shows(ctx, `["a","e","y"]`)
+	b.err = b.shows(ctx, `["a","e"]`, `["a","y"]`)
+	return b.becomes(ctx, `["a","e","y"]`)
 }
 
 // writtenOnOneOfTwo: two clients write on w, which somebody wrote blindly beside another value. They have seen w and not that one, so no

@@ -7,6 +7,7 @@ package mutants
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"go/parser"
 	"go/token"
@@ -99,12 +100,16 @@ func Overlay(root, dir string) (string, error) {
 	guest := chooser()
 	guest.New = strings.ReplaceAll(guest.New, "Variable", fmt.Sprintf("%q", Variable))
 	sources := map[string]string{}
+	var errs []error
 	for _, m := range append(All(), Mutant{Name: "the choice", Edits: []Edit{guest}}) {
 		for _, e := range m.Edits {
 			if err := e.apply(root, sources); err != nil {
-				return "", fmt.Errorf("mutant %s: %w", m.Name, err)
+				errs = append(errs, fmt.Errorf("mutant %s: %w", m.Name, err))
 			}
 		}
+	}
+	if len(errs) > 0 {
+		return "", errors.Join(errs...)
 	}
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	for file, text := range sources {

@@ -94,7 +94,7 @@ func (w *Workload) checkRead(e *exchange, b bounds) value {
 		}
 		resolved, wrong := w.ledger.resolve(siblings, bounds{present: b.present})
 		v, err = resolved, cmp.Or(err, wrong)
-		w.count(func(s *Stats) { s.Conflicts++ })
+		w.count(func(s *Stats) { s.Conflicts, s.Ambiguous = s.Conflicts+1, w.ledger.countExcluded() })
 	}
 	w.count(func(s *Stats) { s.Reads, s.Counter = s.Reads+1, v.Count })
 	if err != nil {

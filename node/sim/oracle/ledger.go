@@ -258,6 +258,12 @@ func (l *ledger) resolve(siblings []value, b bounds) (value, error) {
 	return value{document: l.replay(all), changes: all}, l.checkChanges(all, b)
 }
 
+func (l *ledger) countExcluded() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(slices.Collect(l.excluded.all))
+}
+
 // none returns an error unless s is empty.
 func (l *ledger) none(s set, problem string) error {
 	numbers := slices.Collect(s.all)

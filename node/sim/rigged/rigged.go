@@ -90,7 +90,7 @@ func guarded(module []byte, every byte, code ...byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	inner, err := findMerge(sections)
+	inner, imports, err := findMerge(sections)
 	if err != nil {
 		return nil, err
 	}
@@ -112,14 +112,14 @@ func guarded(module []byte, every byte, code ...byte) ([]byte, error) {
 			for i := uint64(0); i < n && !r.bad; i++ {
 				name, kind, index := string(r.take(r.uint())), r.take(1), r.uint()
 				if name == merge {
-					index = functions
+					index = imports + functions
 				}
 				s.body = binary.AppendUvarint(append(s.body, named(name, kind)...), index)
 			}
 		case codeSection:
 			n := r.uint()
 			f := slices.Concat([]byte{0, opLocalGet, 1, opI32Const, every, opI32RemU, opI32Eqz, opIf, noResult}, code, []byte{opEnd, opLocalGet, 0, opLocalGet, 1, opCall})
-			f = append(binary.AppendUvarint(f, inner), opEnd)
+			f = append(binary.AppendUvarint(f, imports+inner), opEnd)
 			s.body = slices.Concat(binary.AppendUvarint(nil, n+1), r.b, binary.AppendUvarint(nil, uint64(len(f))), f)
 		}
 		if r.bad {
@@ -130,23 +130,24 @@ func guarded(module []byte, every byte, code ...byte) ([]byte, error) {
 	return out, nil
 }
 
-// findMerge returns the index of the function that merges. Imports would come before all functions of the module's own.
-func findMerge(sections []section) (uint64, error) {
+// findMerge returns the index of the merge function among the module's own functions, and the
+// number of imported functions, which are numbered first.
+func findMerge(sections []section) (own, imports uint64, err error) {
 	for _, s := range sections {
 		switch s.id {
-		case importSection:
-			return 0, fmt.Errorf("%w: it has imports", errMalformed)
+		case importSection: // A resolver can import only functions.
+			imports = (&reader{b: s.body}).uint()
 		case exportSection:
 			r := reader{b: s.body}
 			n := r.uint()
 			for i := uint64(0); i < n && !r.bad; i++ {
-				if name, kind, index := string(r.take(r.uint())), r.take(1), r.uint(); name == merge && !r.bad && kind[0] == 0 && index < maxFunctions {
-					return index, nil
+				if name, kind, index := string(r.take(r.uint())), r.take(1), r.uint(); name == merge && !r.bad && kind[0] == 0 && imports <= index && index < maxFunctions {
+					return index - imports, imports, nil
 				}
 			}
 		}
 	}
-	return 0, fmt.Errorf("%w: it does not export %s", errMalformed, merge)
+	return 0, 0, fmt.Errorf("%w: it does not export %s", errMalformed, merge)
 }
 
 // maxFunctions bounds what is looked at.
