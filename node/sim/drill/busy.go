@@ -21,7 +21,7 @@ type scenario struct {
 	name    string
 	clients int
 	mix     oracle.Mix
-	// keyspace holds the options of the keyspace as JSON. By default none is set.
+	// keyspace holds the options of the keyspace as JSON. The default is withAncestors.
 	keyspace string
 	limits   func(*config.Limits)
 	// roaming clients reach both sides of a network partition.
@@ -37,6 +37,7 @@ type scenario struct {
 
 const (
 	defaultChanges = 1000
+	withAncestors  = `{"ancestors":true}`
 	spareNode      = "n6"
 	// The free space of a normal disk, and of one on which a node refuses writes.
 	ampleBytes, scarceBytes = 500 << 20, 10 << 20
@@ -68,7 +69,7 @@ type busyKey struct {
 
 func (sc scenario) play(s *stage, ctx context.Context) error {
 	s.c.Network.SetFaults(peer.Faults{MinDelay: 100 * time.Microsecond, MaxDelay: 3 * time.Millisecond})
-	if err := oracle.Setup(ctx, s.c, s.ids, cmp.Or(sc.keyspace, "{}")); err != nil {
+	if err := oracle.Setup(ctx, s.c, s.ids, cmp.Or(sc.keyspace, withAncestors)); err != nil {
 		return err
 	}
 	at, err := s.c.Node(s.ids[0]).Requests().Locate(oracle.Keyspace, []byte(oracle.Key))
@@ -88,7 +89,8 @@ func (sc scenario) play(s *stage, ctx context.Context) error {
 		return err
 	}
 	b.workload.Finish(ctx, s.ids, 5*time.Second)
-	return sc.checkCost(b)
+	sc.checkCost(b)
+	return nil
 }
 
 func (sc scenario) newWorkload(b *busyKey) *oracle.Workload {
@@ -152,15 +154,9 @@ func (b *busyKey) partition(sides ...[]string) {
 }
 
 // checkCost checks that the store did not achieve exactness by refusing or by excessive merging.
-func (sc scenario) checkCost(b *busyKey) error {
-	stats, calls := b.workload.Stats(), 0.0
-	for _, id := range b.ids {
-		status, err := b.c.Node(id).Resolvers().Status(oracle.Keyspace)
-		if err != nil {
-			return err
-		}
-		calls += float64(status.Calls) / float64(stats.Changes())
-	}
+func (sc scenario) checkCost(b *busyKey) {
+	stats := b.workload.Stats()
+	calls := float64(b.resolverCalls()) / float64(stats.Changes())
 	if b.o.Summary != nil {
 		b.o.Summary(fmt.Sprintf("%+v, %.2f resolver calls per change", stats, calls))
 	}
@@ -173,5 +169,16 @@ func (sc scenario) checkCost(b *busyKey) error {
 	if sc.maxCalls > 0 && calls > sc.maxCalls {
 		b.breaks("%.2f resolver calls per change, want at most %.2f", calls, sc.maxCalls)
 	}
-	return nil
+}
+
+// resolverCalls returns the sum of the nodes' resolver calls since each last started.
+func (s *stage) resolverCalls() (calls uint64) {
+	for _, id := range s.ids {
+		status, err := s.c.Node(id).Resolvers().Status(oracle.Keyspace)
+		if err != nil {
+			s.breaks("resolver status of %s: %v", id, err)
+		}
+		calls += status.Calls
+	}
+	return calls
 }

@@ -61,6 +61,16 @@ func All() []Drill {
 	}, exactMerges()...)
 }
 
+// Find returns the drill or scenario with a name.
+func Find(name string) (Drill, bool) {
+	for _, d := range append(All(), Scenarios()...) {
+		if d.Name == name {
+			return d, true
+		}
+	}
+	return Drill{}, false
+}
+
 // Options describe one play.
 type Options struct {
 	Seed        uint64

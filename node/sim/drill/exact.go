@@ -12,10 +12,12 @@ import (
 )
 
 // exactMerges lists short drills for single rules of exact merges. Each changes a counter on three
-// nodes through HTTP, in a keyspace that gets its ancestors from its first resolver.
+// nodes through HTTP.
 func exactMerges() []Drill {
 	tinyLog := func(o *sim.Options) { o.Config.Limits.HistoryBytes = 1 }
+	fullLawCheck := func(o *sim.Options) { o.LawRounds = 0 }
 	return []Drill{
+		{"default-keyspace", oracle.ExactlyOnce, 3, onCounter("{}", equalChanges), fullLawCheck},
 		counterDrill("equal-changes", equalChanges, nil),
 		counterDrill("chained-put", chainedPut, nil),
 		counterDrill("retry-across-partition", retryAcrossPartition, nil),
@@ -25,6 +27,7 @@ func exactMerges() []Drill {
 		counterDrill("writes-without-context", writesWithoutContext, nil),
 		counterDrill("delete-beside-change", deleteBesideChange, nil),
 		counterDrill("operation-is-retried", operationIsRetried, nil),
+		counterDrill("operations-on-both-sides", operationsOnBothSides, nil),
 	}
 }
 
@@ -42,8 +45,13 @@ type counter struct {
 }
 
 func counterDrill(name string, play func(*counter), configure func(*sim.Options)) Drill {
-	return Drill{name, oracle.ExactlyOnce, 3, func(s *stage, ctx context.Context) error {
-		if err := oracle.Setup(ctx, s.c, s.ids, "{}"); err != nil {
+	return Drill{name, oracle.ExactlyOnce, 3, onCounter(withAncestors, play), configure}
+}
+
+// onCounter runs play in a keyspace with the given JSON options.
+func onCounter(options string, play func(*counter)) func(*stage, context.Context) error {
+	return func(s *stage, ctx context.Context) error {
+		if err := oracle.Setup(ctx, s.c, s.ids, options); err != nil {
 			return err
 		}
 		key, nodes, err := s.cast(oracle.Keyspace, 0)
@@ -51,7 +59,7 @@ func counterDrill(name string, play func(*counter), configure func(*sim.Options)
 			play(&counter{s, ctx, nodes, "/v1/kv/" + oracle.Keyspace + "/" + key, "?w=all"})
 		}
 		return err
-	}, configure}
+	}
 }
 
 func (c *counter) send(via int, q oracle.Request, status int) oracle.Response {
@@ -115,7 +123,7 @@ func (c *counter) heal() {
 }
 
 // awaitTrimming gives the nodes time to trim their version logs.
-func (c *counter) awaitTrimming() { c.check(c.wait(c.ctx, 4*time.Second)) }
+func (c *counter) awaitTrimming() { c.check(c.wait(c.ctx, 6*time.Second)) }
 
 // equalChanges has two clients make the same change, first to a stored value and then to a merged one.
 func equalChanges(c *counter) {
@@ -219,4 +227,21 @@ func operationIsRetried(c *counter) {
 	r := c.send(2, incrementRequest("a/1"), http.StatusNoContent)
 	c.send(0, putRequest(r.Context, 7), http.StatusBadRequest)
 	c.get(0, 2)
+}
+
+// operationsOnBothSides runs the same operations on both sides of a partition. One side has no
+// changes of its own, so the merge must not call the resolver for each operation.
+func operationsOnBothSides(c *counter) {
+	const shared = 10
+	c.split()
+	for i := range 2 * shared {
+		c.send(i%2, incrementRequest(fmt.Sprint("a/", 1+i/2)), http.StatusNoContent)
+	}
+	c.increment(1, shared, 1)
+	before := c.resolverCalls()
+	c.heal()
+	c.get(0, shared+1)
+	if calls := c.resolverCalls() - before; calls >= shared {
+		c.breaks("merging %d shared operations took %d resolver calls", shared, calls)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dynamo/node/config"
+	"dynamo/node/peer"
 	"dynamo/node/schema"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/rigged"
@@ -13,7 +14,7 @@ import (
 
 // Scenarios lists the long drills, in which many clients change one key.
 func Scenarios() []Drill {
-	const keep = `{"stale_writes":"keep"}`
+	const keep = `{"ancestors":true,"stale_writes":"keep"}`
 	full := oracle.FullMix()
 	puts, deletes := full, full
 	puts.Operations = 0
@@ -26,25 +27,27 @@ func Scenarios() []Drill {
 	var drills []Drill
 	for _, sc := range []scenario{
 		{name: "healthy-2", clients: 2, mix: oracle.Mix{Twins: 0.1}},
-		{name: "healthy-64", clients: 64, maxCalls: 1.5},
+		{name: "healthy-64", clients: 64, maxCalls: 1.25},
 		{name: "retries", clients: 16, mix: puts},
 		{name: "operations", clients: 16, mix: full},
 		{name: "deletes", clients: 4, mix: deletes},
 		{name: "failovers", clients: 16, mix: full, faults: (*busyKey).failovers, maxFailed: 2, maxConflicts: 2},
-		{name: "failovers-keep", clients: 8, mix: full, keyspace: keep, faults: (*busyKey).failovers, maxFailed: 20, maxConflicts: 90},
+		{name: "failovers-keep", clients: 8, mix: full, keyspace: keep, faults: (*busyKey).failovers, maxFailed: 5, maxConflicts: 20},
 		{name: "competing-queues", clients: 16, mix: puts, faults: (*busyKey).cutPrimaries, maxFailed: 2, maxConflicts: 2},
-		{name: "partition", clients: 16, mix: puts, faults: split, maxFailed: 2},
-		{name: "partition-operations", clients: 16, mix: operations, faults: split, maxFailed: 2},
-		{name: "partition-deletes", clients: 4, mix: deletes, faults: split, maxFailed: 2},
+		{name: "partition", clients: 16, mix: puts, faults: split, maxFailed: 2, maxConflicts: 2},
+		{name: "partition-operations", clients: 16, mix: operations, faults: split, maxFailed: 2, maxConflicts: 2},
+		{name: "partition-deletes", clients: 4, mix: deletes, faults: split, maxFailed: 2, maxConflicts: 2},
 		{name: "no-primary", clients: 16, mix: full, faults: noPrimary, maxFailed: 10, maxConflicts: 10},
 		{name: "roaming", clients: 8, mix: full, roaming: true, faults: split, maxFailed: 20, maxConflicts: 10},
-		{name: "flapping", clients: 16, mix: full, faults: (*busyKey).flap, maxFailed: 40, maxConflicts: 40},
-		{name: "flapping-keep", clients: 8, mix: full, keyspace: keep, roaming: true, faults: (*busyKey).flap, maxFailed: 40, maxConflicts: 95},
+		{name: "flapping", clients: 16, mix: full, faults: (*busyKey).flap, maxFailed: 15, maxConflicts: 15},
+		{name: "flapping-keep", clients: 8, mix: full, keyspace: keep, roaming: true, faults: (*busyKey).flap, maxFailed: 15, maxConflicts: 40},
 		{name: "small-log", clients: 16, mix: full, limits: smallLog, faults: split, maxFailed: 15, maxConflicts: 10},
 		{name: "broken-resolver", clients: 8, mix: full, faults: (*busyKey).breakResolver, maxFailed: 40, maxConflicts: 60},
 		{name: "join-and-leave", clients: 16, mix: full, faults: (*busyKey).changeMembers, maxFailed: 2, maxConflicts: 2},
 		{name: "full-disk", clients: 8, mix: full, faults: (*busyKey).fillDisks, maxFailed: 20, maxConflicts: 10},
 		{name: "garbage-collection", clients: 8, mix: full, limits: earlyGC, faults: (*busyKey).idle, maxFailed: 10, maxConflicts: 2},
+		{name: "turmoil", clients: 16, mix: full, limits: smallLog, roaming: true, faults: (*busyKey).turmoil, maxFailed: 50, maxConflicts: 50},
+		{name: "turmoil-keep", clients: 16, mix: puts, keyspace: keep, limits: earlyGC, roaming: true, faults: (*busyKey).turmoil, maxFailed: 50, maxConflicts: 95},
 	} {
 		drills = append(drills, sc.drill())
 	}
@@ -203,6 +206,31 @@ func (b *busyKey) idle(ctx context.Context) error {
 			return err
 		}
 		if err := b.advance(ctx, 25); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// turmoil combines changing partitions, crashes and a slow, lossy network.
+func (b *busyKey) turmoil(ctx context.Context) error {
+	defer b.c.Fair()
+	defer b.partition(b.nodes)
+	for range 16 {
+		order := b.rng.Perm(len(b.nodes))
+		victim := b.nodes[b.rng.IntN(len(b.nodes))]
+		b.c.Fair()
+		b.c.Slow(peer.Faults{MaxDelay: 200 * time.Millisecond, Loss: 0.05, Duplicate: 0.05}, b.nodes[order[2]])
+		if b.partition(b.nodes); b.rng.IntN(2) == 0 {
+			b.isolate(order[0], order[1])
+		}
+		if err := b.c.Crash(ctx, victim, 0); err != nil {
+			return err
+		}
+		if err := b.c.Boot(ctx, victim); err != nil {
+			return err
+		}
+		if err := b.advance(ctx, 5); err != nil {
 			return err
 		}
 	}

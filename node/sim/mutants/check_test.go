@@ -74,16 +74,26 @@ func TestMutants(t *testing.T) {
 			t.Logf("%-26s runs %2d, seed %2d: %s %s", name, f.Runs, f.Seed, strings.Join(f.Promises, ", "), f.Detail)
 		})
 	}
-	// What a node that is not broken does is no sign of a mutant.
-	for _, d := range append(drill.All(), drill.Drill{}) {
-		if f := hunt(t.Context(), "", d.Name, *whole); f.Runs > 0 {
-			t.Errorf("the node that is not broken breaks promises at seed %d of %q: %s: %s", f.Seed, d.Name, strings.Join(f.Promises, ", "), f.Detail)
+	selected := slices.DeleteFunc(mutants.All(), func(m mutants.Mutant) bool {
+		return *only != "" && !slices.Contains(strings.Split(*only, ","), m.Name)
+	})
+	// A finding only counts if the unchanged node passes the same drill or storms.
+	checked := map[string]bool{}
+	for _, m := range selected {
+		name, runs := mutants.Drills()[m.Name], *whole
+		if checked[name] {
+			continue
+		}
+		checked[name] = true
+		if slices.ContainsFunc(drill.Scenarios(), func(d drill.Drill) bool { return d.Name == name }) {
+			runs = min(runs, 2) // Each takes seconds.
+		}
+		if f := hunt(t.Context(), "", name, runs); f.Runs > 0 {
+			t.Errorf("the unchanged node fails at seed %d of %q: %s: %s", f.Seed, name, strings.Join(f.Promises, ", "), f.Detail)
 		}
 	}
-	for _, m := range mutants.All() {
-		if *only == "" || slices.Contains(strings.Split(*only, ","), m.Name) {
-			try(m.Name, *seeds)
-		}
+	for _, m := range selected {
+		try(m.Name, *seeds)
 	}
 	wg.Wait()
 	var b strings.Builder
@@ -178,8 +188,7 @@ func one(t *testing.T, name string) {
 // run plays one drill, or a storm if none is named.
 func run(t *testing.T, seed uint64, situation string) (f finding) {
 	modules := filepath.Join(os.TempDir(), "dynamo-test-modules")
-	if i := slices.IndexFunc(drill.All(), func(d drill.Drill) bool { return d.Name == situation }); i >= 0 {
-		d := drill.All()[i]
+	if d, ok := drill.Find(situation); ok {
 		synctest.Test(t, func(t *testing.T) {
 			broken, err := d.Run(t.Context(), drill.Options{Seed: seed, Logger: slog.New(slog.DiscardHandler), Now: time.Now, ModuleCache: modules, Builtins: plugins.Module})
 			if err != nil {

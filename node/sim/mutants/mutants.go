@@ -36,7 +36,7 @@ type Edit struct {
 
 // All returns the table.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving())
+	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving())
 }
 
 // Drills says which drill finds a mutant that needs a situation that hardly ever comes up in a storm. The others are found
@@ -67,12 +67,31 @@ func Drills() map[string]string {
 		"removed-disk-taken":           "removed-disk-returns",
 		"own-clock-judges":             "one-clock-is-wrong",
 		"past-forgotten":               "removed-beside-a-cut",
-		"one-ancestor-for-all":         "removed-among-three",
-		"repeated-write-counts":        "write-is-repeated",
-		"ancestor-not-asked-for":       "ancestor-is-elsewhere",
 		"ancestor-guessed":             "ancestor-is-missing",
 		"history-without-singles":      "written-on-one-of-two",
 		"token-drops-singles":          "written-twice-on-one-of-two",
+		"no-nonce":                     "equal-changes",
+		"no-stored-base":               "equal-changes",
+		"ancestors-stay-off":           "default-keyspace",
+		"no-write-ids":                 "retry-across-partition",
+		"no-version-log":               "retry-across-partition",
+		"own-log-only":                 "retry-across-partition",
+		"no-replay":                    "retry-across-partition",
+		"no-shared-ids":                "retry-across-partition",
+		"retry-not-replicated":         "retry-without-quorum",
+		"no-direct-replay":             "operations-on-both-sides",
+		"gaps-ignored":                 "retry-after-trimming",
+		"no-refusal":                   "retry-after-trimming",
+		"two-way-fallback":             "partition-outlasts-log",
+		"no-queue":                     "healthy-64",
+		"queue-at-any-primary":         "healthy-64",
+		"endless-checkpoints":          "healthy-2",
+		"wide-put-context":             "chained-put",
+		"blind-write-adds":             "writes-without-context",
+		"value-beats-delete":           "delete-beside-change",
+		"operation-keys-dropped":       "operation-is-retried",
+		"operation-runs-again":         "operation-is-retried",
+		"operation-context-serves-put": "operation-is-retried",
 	}
 }
 

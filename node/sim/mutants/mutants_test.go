@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -117,7 +116,7 @@ func TestTable(t *testing.T) {
 		if !seen[name] {
 			t.Errorf("%s is no mutant", name)
 		}
-		if !slices.ContainsFunc(drill.All(), func(d drill.Drill) bool { return d.Name == situation }) {
+		if _, ok := drill.Find(situation); !ok {
 			t.Errorf("%s is no drill", situation)
 		}
 	}

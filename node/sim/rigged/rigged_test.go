@@ -33,9 +33,6 @@ func TestRigged(t *testing.T) {
 		return string(res.Payload)
 	}
 	for _, name := range plugins.Names() {
-		if name == "json-merge" {
-			continue // it asks the host for its configuration, and functions behind imports are not rigged
-		}
 		module, _ := plugins.Module(name)
 		trapping, err := Trapping(Version(module, 7), 2)
 		burning, err2 := Burning(module, 2)
