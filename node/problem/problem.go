@@ -47,6 +47,10 @@ const (
 	NotMember Code = "not_a_member"
 )
 
+// UnknownPathDetail is the detail of NotFound for a path without a route. It must not change:
+// the Go client uses it to tell a wrong endpoint from a missing key, with nodes of any release.
+const UnknownPathDetail = "there is nothing at this path"
+
 // Error is a refused or failed request. It is the same for the node that reports it, those that it passes on its way, and the client.
 type Error struct {
 	// Code is for programs, Detail for people.

@@ -1,0 +1,107 @@
+package client
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+
+	"dynamo/node/problem"
+)
+
+// Error is an error response from a node or a proxy.
+type Error struct {
+	Status int    `json:"status"`
+	Title  string `json:"title"`
+	Detail string `json:"detail"`
+	// Code is one of the codes of package dynamo/node/problem. A proxy's response has none.
+	Code      string `json:"code"`
+	Retryable bool   `json:"retryable"`
+	// MaybeStored reports that a write may have taken effect, in any of the call's attempts.
+	MaybeStored bool `json:"maybe_stored"`
+}
+
+// Error implements error.
+func (e *Error) Error() string {
+	if e.Code != "" {
+		return fmt.Sprintf("%s (%d): %s", e.Code, e.Status, e.Detail)
+	}
+	text := fmt.Sprintf("HTTP %d %s", e.Status, http.StatusText(e.Status))
+	if e.Detail != "" {
+		text += ": " + e.Detail
+	}
+	return text
+}
+
+// unavailable reports whether the request may succeed later or through another endpoint.
+func (e *Error) unavailable() bool {
+	return e.Status == http.StatusBadGateway || e.Status == http.StatusServiceUnavailable ||
+		e.Status == http.StatusGatewayTimeout
+}
+
+// UndecidedError reports that the client stopped retrying a write that may have taken effect.
+// To find out, repeat the call with the same arguments and this IdempotencyKey.
+type UndecidedError struct {
+	IdempotencyKey string
+	// Err is the last failure. A refusal does not mean that the earlier attempts failed too.
+	Err error
+}
+
+// Error implements error.
+func (e *UndecidedError) Error() string {
+	return fmt.Sprintf("%v; the write may have been applied: repeat it with the idempotency key %s", e.Err, e.IdempotencyKey)
+}
+
+// Unwrap returns the last failure.
+func (e *UndecidedError) Unwrap() error { return e.Err }
+
+// IsStaleContext reports whether a write was refused with stale_context, so that the caller should
+// read the key again and redo its change. It is false if an earlier attempt of the same call may
+// have been stored, because the change could then count twice.
+func IsStaleContext(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Code == string(problem.StaleContext) && !e.MaybeStored
+}
+
+// MaybeStored reports whether a write that returned the error err may have taken effect.
+func MaybeStored(err error) bool {
+	if _, ok := errors.AsType[*UndecidedError](err); ok {
+		return true
+	}
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.MaybeStored
+	}
+	if failures, ok := errors.AsType[transportErrors](err); ok {
+		return slices.ContainsFunc(failures, MaybeStored)
+	}
+	if e, ok := errors.AsType[*net.OpError](err); ok && (e.Op == "dial" || e.Op == "proxyconnect") {
+		return false
+	}
+	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	return err != nil && !badCertificate && !errors.Is(err, errNotSent)
+}
+
+var errNotSent = errors.New("request not sent")
+
+// isAbsent reports whether a node answered that the key has no value. Other 404 responses come
+// from a proxy, or from a node behind an endpoint with a wrong path.
+func isAbsent(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Code == string(problem.NotFound) && e.Detail != problem.UnknownPathDetail
+}
+
+// transportErrors holds the errors of attempts that got no response. It prints as one line.
+type transportErrors []error
+
+func (t transportErrors) Error() string {
+	texts := make([]string, len(t))
+	for i, err := range t {
+		texts[i] = err.Error()
+	}
+	return strings.Join(texts, "; ")
+}
+
+func (t transportErrors) Unwrap() []error { return t }

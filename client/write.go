@@ -1,0 +1,124 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"dynamo/node/schema"
+)
+
+// Result is the response to a write.
+type Result struct {
+	// Context goes with the next write. After an operation it serves only the next operation,
+	// unless CallOptions.ReturnValue was set.
+	Context string
+	// Inexact is the reason why versions were merged without their ancestor, such as "no-context".
+	Inexact string
+	// Value is the key after the write if CallOptions.ReturnValue was set, and nil otherwise.
+	Value *Value
+}
+
+// Put writes a value and returns the new context.
+func (c *Client) Put(ctx context.Context, keyspace, key string, value []byte, o CallOptions) (string, error) {
+	r, err := c.PutWithResult(ctx, keyspace, key, value, o)
+	return r.Context, err
+}
+
+// PutWithResult is like Put, but returns the whole response.
+func (c *Client) PutWithResult(ctx context.Context, keyspace, key string, value []byte, o CallOptions) (Result, error) {
+	return c.write(ctx, http.MethodPut, Path("kv", keyspace, key), value, o)
+}
+
+// Delete deletes the versions that o.Context has seen, or without a context those that a quorum
+// holds now. It returns the new context.
+func (c *Client) Delete(ctx context.Context, keyspace, key string, o CallOptions) (string, error) {
+	r, err := c.DeleteWithResult(ctx, keyspace, key, o)
+	return r.Context, err
+}
+
+// DeleteWithResult is like Delete, but returns the whole response. It ignores o.ReturnValue.
+func (c *Client) DeleteWithResult(ctx context.Context, keyspace, key string, o CallOptions) (Result, error) {
+	o.ReturnValue = false
+	return c.write(ctx, http.MethodDelete, Path("kv", keyspace, key), nil, o)
+}
+
+// Apply runs an operation, such as {"add":{"items.tea":1}}, on a key. The keyspace's resolver
+// defines its format. The default content type is application/json.
+//
+// Apply generates an idempotency key unless o has one, and retries through all endpoints for
+// Options.RetryTimeout. If the outcome is then unknown, the error is an *UndecidedError. Up to 64
+// operations with generated idempotency keys run on one key at a time, and further ones wait.
+func (c *Client) Apply(ctx context.Context, keyspace, key string, operation []byte, o CallOptions) (Result, error) {
+	o.ContentType = cmp.Or(o.ContentType, "application/json")
+	return c.operate(ctx, http.MethodPost, Path("kv", keyspace, key), operation, o)
+}
+
+// Patch applies a JSON merge patch (RFC 7396) to a key. It retries as Apply does.
+func (c *Client) Patch(ctx context.Context, keyspace, key string, patch []byte, o CallOptions) (Result, error) {
+	o.ContentType = "application/merge-patch+json"
+	return c.operate(ctx, http.MethodPatch, Path("kv", keyspace, key), patch, o)
+}
+
+// ApplyChange merges the change from base to value into the key's current value. It needs no
+// context, so it suits clients that were offline for a long time. A nil base means that there was
+// no value, and o.ContentType is the type of both values. It retries as Apply does.
+func (c *Client) ApplyChange(ctx context.Context, keyspace, key string, base, value []byte, o CallOptions) (Result, error) {
+	if value == nil {
+		value = []byte{} // nil would be encoded as null
+	}
+	change := schema.Change{Value: &value, ContentType: o.ContentType}
+	if base != nil {
+		change.Base = &base
+	}
+	body, err := json.Marshal(change)
+	if err != nil {
+		return Result{}, fmt.Errorf("%w: encode the change: %w", errNotSent, err)
+	}
+	o.ContentType = "application/vnd.dynamo.change+json"
+	return c.Apply(ctx, keyspace, key, body, o)
+}
+
+// operate sends an operation, with a generated idempotency key if it has none.
+func (c *Client) operate(ctx context.Context, method, path string, body []byte, o CallOptions) (_ Result, err error) {
+	if o.IdempotencyKey == "" {
+		var release func(retire bool)
+		if o.IdempotencyKey, release, err = c.names.acquire(ctx, path); err != nil {
+			return Result{}, err
+		}
+		defer func() { release(MaybeStored(err)) }()
+	}
+	return c.write(ctx, method, path, body, o)
+}
+
+func (c *Client) write(ctx context.Context, method, path string, body []byte, o CallOptions) (Result, error) {
+	r := Request{Method: method, Path: path, Query: o.query(), Header: o.header(), Body: body}
+	if o.ReturnValue {
+		r.Query.Set("return", "value")
+		r.Header.Set("Accept", "application/json")
+	}
+	send := c.Do
+	if o.IdempotencyKey != "" {
+		r.Header.Set(HeaderIdempotencyKey, o.IdempotencyKey)
+		// A node recognizes the retry of a PUT or DELETE by its context and key together.
+		if method == http.MethodPost || method == http.MethodPatch || o.Context != "" {
+			send = c.retry
+		}
+	}
+	resp, err := send(ctx, r)
+	switch {
+	case o.ReturnValue:
+		v, err := decodeValue(resp, err)
+		if err != nil {
+			return Result{}, err
+		}
+		return Result{Context: v.Context, Inexact: v.Inexact, Value: &v}, nil
+	case err != nil:
+		return Result{}, err
+	case resp.Status >= http.StatusMultipleChoices:
+		return Result{}, &Error{Status: resp.Status}
+	}
+	return Result{Context: resp.Header.Get(HeaderContext), Inexact: resp.Header.Get(HeaderInexact)}, nil
+}
