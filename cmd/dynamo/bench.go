@@ -28,6 +28,7 @@ type load struct {
 	keys       int
 	valueBytes int
 	reads      float64
+	writes     string
 	duration   time.Duration
 	seed       uint64
 	rate       float64
@@ -43,6 +44,7 @@ func (l *load) check() error {
 		{l.keys < 1, "--keys is not positive"},
 		{l.valueBytes < 0 || l.valueBytes > 16<<20, "--value-bytes is not from 0 to 16777216"},
 		{!(l.reads >= 0 && l.reads <= 1), "--reads is not from 0 to 1"},
+		{l.writes != writesPut && l.writes != writesOperation && l.writes != writesReadModifyWrite, "--writes must be put, operation or read-modify-write"},
 		{l.duration <= 0, "--duration is not positive"},
 		{!(l.rate >= 0 && l.rate <= 10_000_000), "--rate is not from 0 to 10000000"},
 	} {
@@ -67,7 +69,12 @@ carries the causal context of what that client last saw of the key. Writes to th
 keyspace: use one of its own. A progress line goes to stderr. Ctrl-C ends it early and
 shows what was measured. Exit 1 if any request failed.
 
-  dynamo bench --clients 32 --duration 30s --reads 0.9`,
+With --writes operation or read-modify-write, each write adds 1 to {"count":N} and
+--value-bytes does not apply. The keyspace needs the merge rule "count: sum". The GET
+and the PUT of a read-modify-write are measured together, as one request.
+
+  dynamo bench --clients 32 --duration 30s --reads 0.9
+  dynamo bench --keyspace counters --clients 64 --keys 1 --reads 0 --writes operation`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := l.check(); err != nil {
@@ -94,6 +101,7 @@ shows what was measured. Exit 1 if any request failed.
 	f.IntVar(&l.keys, "keys", 10000, "number of different keys")
 	f.IntVar(&l.valueBytes, "value-bytes", 100, "size of a value, in bytes")
 	f.Float64Var(&l.reads, "reads", 0.5, "share of reads, 0 to 1")
+	f.StringVar(&l.writes, "writes", writesPut, "kind of write: put, operation or read-modify-write")
 	f.DurationVar(&l.duration, "duration", 10*time.Second, "how long to measure")
 	f.Float64Var(&l.rate, "rate", 0, "requests to begin per second, by all clients together; 0 = closed loop")
 	f.Uint64Var(&l.seed, "seed", 1, "chooses keys and values")
@@ -215,6 +223,12 @@ func (w *worker) request(ctx context.Context, key string) (*latency.Histogram, e
 			w.seen[key] = v.Context
 		}
 		return &w.get, err
+	}
+	switch w.writes {
+	case writesOperation:
+		return &w.put, w.incrementByOperation(ctx, key)
+	case writesReadModifyWrite:
+		return &w.put, w.incrementByPut(ctx, key)
 	}
 	for i := range w.value {
 		w.value[i] = byte(w.rng.Uint32())

@@ -62,6 +62,35 @@ func TestBench(t *testing.T) {
 	}
 }
 
+func TestBenchCounters(t *testing.T) {
+	const path = " /v1/kv/ks/bench-00000000"
+	for writes, want := range map[string]string{writesOperation: `{"add":{"count":1}}`, writesReadModifyWrite: `{"count":42}`} {
+		n := newNode(t, map[string]http.HandlerFunc{
+			"GET /v1/keyspaces/ks": says(keyspaceJSON),
+			"POST" + path:          says(""),
+			"GET" + path: func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("X-Dynamo-Context", "tok")
+				fmt.Fprint(w, `{"count":41}`)
+			},
+			"PUT" + path: func(_ http.ResponseWriter, r *http.Request) {
+				if r.Header.Get("X-Dynamo-Context") != "tok" {
+					t.Error("the PUT lacks the context of the read")
+				}
+			},
+		})
+		// On a slow machine, a short run can end before its first request.
+		for d := 20 * time.Millisecond; n.body == "" && d < time.Minute; d *= 2 {
+			code, out, errs := n.ask(t, "bench", "--keyspace=ks", "--clients=1", "--keys=1", "--reads=0", "--writes", writes, "--duration", d.String())
+			if code != 0 || !strings.Contains(out, writes) {
+				t.Fatalf("%s: exit %d\n%s%s", writes, code, out, errs)
+			}
+		}
+		if n.body != want {
+			t.Errorf("%s: sent %s, want %s", writes, n.body, want)
+		}
+	}
+}
+
 func TestBenchCountsFailures(t *testing.T) {
 	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks": says(keyspaceJSON)})
 	var code int
@@ -76,7 +105,7 @@ func TestBenchCountsFailures(t *testing.T) {
 	if code, _, errs = n.ask(t, "bench", "--keyspace", "none"); code != 1 || !strings.Contains(errs, "keyspace_unknown") {
 		t.Errorf("exit %d\n%s", code, errs)
 	}
-	for _, flag := range []string{"--clients=0", "--keys=0", "--reads=1.5", "--reads=NaN", "--duration=0s", "--value-bytes=-1"} {
+	for _, flag := range []string{"--clients=0", "--keys=0", "--writes=post", "--reads=1.5", "--reads=NaN", "--duration=0s", "--value-bytes=-1"} {
 		if code, _, errs = n.ask(t, "bench", flag); code != 2 || !strings.Contains(errs, strings.Split(flag, "=")[0]) {
 			t.Errorf("%s: exit %d, %s", flag, code, errs)
 		}

@@ -48,7 +48,7 @@ func (l *load) sum(workers []*worker, took time.Duration) benchResult {
 	for _, x := range []struct {
 		op string
 		*latency.Histogram
-	}{{"get", &get}, {"put", &put}, {"all", &all}} {
+	}{{"get", &get}, {l.writes, &put}, {"all", &all}} {
 		out.Ops = append(out.Ops, opResult{
 			Op: x.op, Count: x.N, PerSecond: float64(x.N) / took.Seconds(), Max: micros(x.Max),
 			P50: micros(x.Quantile(500)), P95: micros(x.Quantile(950)), P99: micros(x.Quantile(990)), P999: micros(x.Quantile(999)),

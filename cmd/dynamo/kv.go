@@ -15,7 +15,7 @@ import (
 )
 
 func newKV() *cobra.Command {
-	return group("kv", "Read and write keys", newPut(), newGet(), newDelete(), newList())
+	return group("kv", "Read and write keys", newPut(), newGet(), newKVUpdate(), newDelete(), newList())
 }
 
 // callFlags are those of one request.
@@ -44,6 +44,7 @@ func (f *callFlags) register(c *cobra.Command, write bool) {
 	if write {
 		c.Flags().StringVar(&f.W, "w", "", "replicas that must have the write on disk: a number, one, quorum or all")
 		c.Flags().StringVar(&f.Context, "context", "", "causal context this write supersedes, from a read")
+		c.Flags().StringVar(&f.IdempotencyKey, "idempotency-key", "", "with --context: retry the write; with exact merges it takes effect once")
 	}
 	c.Flags().StringVar(&f.R, "r", "", "replicas that must answer: a number, one, quorum or all")
 	c.Flags().DurationVar(&f.Timeout, "timeout", 0, "deadline at the node, like 500ms (default: the cluster's, 2s)")
@@ -82,11 +83,11 @@ func newPut() *cobra.Command {
 				return err
 			}
 			defer cancel()
-			token, err := cl.Put(ctx, args[0], args[1], value, f.CallOptions)
+			result, err := cl.PutWithResult(ctx, args[0], args[1], value, f.CallOptions)
 			if err != nil {
 				return err
 			}
-			return printToken(c, r.output, token)
+			return printResult(c, r.output, result)
 		},
 	}
 	r.register(c)
@@ -95,11 +96,42 @@ func newPut() *cobra.Command {
 	return c
 }
 
-func printToken(c *cobra.Command, o output, token string) error {
+// printResult prints the context of a write.
+func printResult(c *cobra.Command, o output, r client.Result) error {
+	warnInexact(c, r.Inexact)
 	if o == outputJSON {
-		return printJSON(c, map[string]string{"context": token})
+		return printJSON(c, struct {
+			Context string `json:"context"`
+			Inexact string `json:"inexact,omitempty"`
+		}{r.Context, r.Inexact})
 	}
-	_, err := fmt.Fprintln(c.OutOrStdout(), token)
+	_, err := fmt.Fprintln(c.OutOrStdout(), r.Context)
+	return err
+}
+
+func warnInexact(c *cobra.Command, reason string) {
+	if reason == "" {
+		return
+	}
+	advice := ""
+	if reason == "no-context" {
+		advice = "; write with the --context of a read"
+	}
+	fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: inexact merge (%s): changes may be overridden%s\n", reason, advice)
+}
+
+// showValue prints the result of a read.
+func showValue(c *cobra.Command, o output, v client.Value) error {
+	warnInexact(c, v.Inexact)
+	switch {
+	case o == outputJSON:
+		return printValue(c, v)
+	case !v.Found:
+		return errNotFound
+	case len(v.Siblings) > 0:
+		return printSiblings(c, v)
+	}
+	_, err := c.OutOrStdout().Write(v.Bytes)
 	return err
 }
 
@@ -130,18 +162,10 @@ like any other, exit 0.
 			}
 			defer cancel()
 			v, err := cl.Get(ctx, args[0], args[1], f.CallOptions)
-			switch {
-			case err != nil:
+			if err != nil {
 				return err
-			case r.output == outputJSON:
-				return printValue(c, v)
-			case !v.Found:
-				return errNotFound
-			case len(v.Siblings) > 0:
-				return printSiblings(c, v)
 			}
-			_, err = c.OutOrStdout().Write(v.Bytes)
-			return err
+			return showValue(c, r.output, v)
 		},
 	}
 	r.register(c)
@@ -166,14 +190,18 @@ func printSiblings(c *cobra.Command, v client.Value) error {
 		}
 	}
 	fmt.Fprintf(c.ErrOrStderr(), "--- context %s\n", v.Context)
-	why := "nothing merges this keyspace"
-	if v.ResolverError != "" {
-		why = "the resolver failed: " + v.ResolverError
-		if v.ResolverMessage != "" {
-			why += ": " + v.ResolverMessage
-		}
+	return fmt.Errorf("the key holds %d siblings (%s); a put with --context replaces them", len(v.Siblings), unmergedReason(v))
+}
+
+func unmergedReason(v client.Value) string {
+	if v.ResolverError == "" {
+		return "nothing merges this keyspace"
 	}
-	return fmt.Errorf("the key holds %d siblings (%s); a put with --context replaces them", len(v.Siblings), why)
+	reason := "the resolver failed: " + v.ResolverError
+	if v.ResolverMessage != "" {
+		reason += ": " + v.ResolverMessage
+	}
+	return reason
 }
 
 func printValue(c *cobra.Command, v client.Value) error {
@@ -188,8 +216,9 @@ func printValue(c *cobra.Command, v client.Value) error {
 		ResolverError   string           `json:"resolver_error,omitempty"`
 		ResolverMessage string           `json:"resolver_message,omitempty"`
 		Siblings        []client.Sibling `json:"siblings,omitempty"`
+		Inexact         string           `json:"inexact,omitempty"`
 	}
-	if err := printJSON(c, value{v.Found, v.Bytes, v.ContentType, v.Context, v.ETag, v.Count, v.Merged, v.ResolverError, v.ResolverMessage, v.Siblings}); err != nil {
+	if err := printJSON(c, value{v.Found, v.Bytes, v.ContentType, v.Context, v.ETag, v.Count, v.Merged, v.ResolverError, v.ResolverMessage, v.Siblings, v.Inexact}); err != nil {
 		return err
 	}
 	if !v.Found {
@@ -216,11 +245,11 @@ func newDelete() *cobra.Command {
 				return err
 			}
 			defer cancel()
-			token, err := cl.Delete(ctx, args[0], args[1], f.CallOptions)
+			result, err := cl.DeleteWithResult(ctx, args[0], args[1], f.CallOptions)
 			if err != nil {
 				return err
 			}
-			return printToken(c, r.output, token)
+			return printResult(c, r.output, result)
 		},
 	}
 	r.register(c)

@@ -1,0 +1,39 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+)
+
+// Values of bench --writes. The last two increment the counter in {"count":N}.
+const (
+	writesPut             = "put"
+	writesOperation       = "operation"
+	writesReadModifyWrite = "read-modify-write"
+)
+
+func (w *worker) incrementByOperation(ctx context.Context, key string) error {
+	_, err := w.cl.Apply(ctx, w.keyspace, key, []byte(`{"add":{"count":1}}`), w.call)
+	return err
+}
+
+func (w *worker) incrementByPut(ctx context.Context, key string) error {
+	v, err := w.cl.Get(ctx, w.keyspace, key, w.call)
+	if err != nil {
+		return err
+	}
+	if len(v.Siblings) > 0 {
+		return fmt.Errorf("%s has %d siblings: %s", key, len(v.Siblings), unmergedReason(v))
+	}
+	var counter struct{ Count int64 }
+	if v.Found {
+		if err := json.Unmarshal(v.Bytes, &counter); err != nil {
+			return fmt.Errorf("%s is not a counter; use an empty keyspace: %w", key, err)
+		}
+	}
+	o := w.call
+	o.Context, o.ContentType = v.Context, "application/json"
+	_, err = w.cl.Put(ctx, w.keyspace, key, fmt.Appendf(nil, `{"count":%d}`, counter.Count+1), o)
+	return err
+}

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+)
+
+func newKVUpdate() *cobra.Command {
+	var r remote
+	var f callFlags
+	var patch bool
+	c := &cobra.Command{
+		Use:   "update KEYSPACE KEY OPERATION",
+		Short: "Run an operation on a value; - is standard input, @file a file",
+		Long: `The keyspace's resolver applies the operation to the current value. Prints a context
+for the next operation, or with --return-value the new value.
+
+Failed attempts are retried through all endpoints for up to 10 seconds, and the operation
+takes effect once. If its outcome is still unknown then, the error names the
+--idempotency-key with which to repeat the command.
+
+  dynamo kv update carts alice '{"add":{"items.tea":1}}' --return-value
+  dynamo kv update profiles ann '{"name":"Ann","note":null}' --patch`,
+		Args: usageArgs(cobra.ExactArgs(3)),
+		RunE: func(c *cobra.Command, args []string) error {
+			if patch && f.ContentType != "" {
+				return usageError{errors.New("--patch and --content-type cannot be combined")}
+			}
+			cl, err := r.client()
+			if err != nil {
+				return err
+			}
+			operation, err := readValue(c.InOrStdin(), args[2])
+			if err != nil {
+				return err
+			}
+			ctx, cancel, err := f.deadline(c)
+			if err != nil {
+				return err
+			}
+			defer cancel()
+			send := cl.Apply
+			if patch {
+				send = cl.Patch
+			}
+			result, err := send(ctx, args[0], args[1], operation, f.CallOptions)
+			if err != nil {
+				return err
+			}
+			if result.Value == nil {
+				return printResult(c, r.output, result)
+			}
+			err = showValue(c, r.output, *result.Value)
+			if v := result.Value; err != nil && (!v.Found || len(v.Siblings) > 0) {
+				// Exit with 0, or a script would repeat an operation that has succeeded.
+				fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: the operation was applied, but there is no single value to print: %v\n", err)
+				return nil
+			}
+			return err
+		},
+	}
+	r.register(c)
+	f.register(c, true)
+	flags := c.Flags()
+	flags.Lookup("context").Usage = "run on a value that includes all writes that this causal context has seen"
+	flags.Lookup("idempotency-key").Usage = "NAME/NUMBER; operations with the same key take effect once (default: a random name)"
+	flags.BoolVar(&patch, "patch", false, "send the operation as a JSON merge patch (RFC 7396)")
+	flags.BoolVar(&f.ReturnValue, "return-value", false, "print the new value instead of the context")
+	flags.StringVar(&f.ContentType, "content-type", "", "media type of the operation (default application/json)")
+	return c
+}

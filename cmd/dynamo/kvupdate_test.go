@@ -1,0 +1,55 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestKVUpdate(t *testing.T) {
+	echo := func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Idempotency-Key") == "" {
+			t.Error("the operation has no idempotency key")
+		}
+		w.Header().Set("X-Dynamo-Context", r.Header.Get("Content-Type"))
+		fmt.Fprint(w, r.Header.Get("Idempotency-Key"), " ", r.Header.Get("X-Dynamo-Context"))
+	}
+	n := newNode(t, map[string]http.HandlerFunc{
+		"POST /v1/kv/ks/k":    echo,
+		"PATCH /v1/kv/ks/p":   echo,
+		"POST /v1/kv/ks/gone": problemOf(404, "not_found"),
+		"POST /v1/kv/ks/bad":  problemOf(422, "operation_refused"),
+	})
+	for _, tc := range []struct {
+		args            string
+		code            int
+		body, out, errs string
+	}{
+		{"k -", 0, "from stdin", "application/json\n", ""},
+		{"k @testdata/value --content-type a/b", 0, "from a file\n", "a/b\n", ""},
+		{"p {} --patch", 0, "{}", "application/merge-patch+json\n", ""},
+		{"k {} --return-value --idempotency-key me/7 --context tok", 0, "{}", "me/7 tok", ""},
+		{"gone {} --return-value", 0, "{}", "", "the operation was applied"},
+		{"bad {}", 1, "{}", "", "operation_refused"},
+		{"p {} --patch --content-type a/b", 2, "", "", "cannot be combined"},
+	} {
+		n.body = ""
+		code, out, errs := n.ask(t, strings.Fields("kv update ks "+tc.args)...)
+		if code != tc.code || n.body != tc.body || out != tc.out || !strings.Contains(errs, tc.errs) {
+			t.Errorf("%s: exit %d, sent %q, stdout %q, stderr %q", tc.args, code, n.body, out, errs)
+		}
+	}
+}
+
+func TestKVWarnsOfInexactMerges(t *testing.T) {
+	for method, args := range map[string]string{"GET": "get ks k", "PUT": "put ks k v", "DELETE": "delete ks k", "POST": "update ks k {}"} {
+		n := newNode(t, map[string]http.HandlerFunc{method + " /v1/kv/ks/k": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Dynamo-Inexact", "legacy")
+		}})
+		code, out, errs := n.ask(t, strings.Fields("kv "+args+" -o json")...)
+		if code != 0 || !strings.Contains(out, `"inexact": "legacy"`) || !strings.Contains(errs, "warning: inexact merge (legacy)") {
+			t.Errorf("%s: exit %d, stdout %q, stderr %q", args, code, out, errs)
+		}
+	}
+}
