@@ -12,10 +12,10 @@ import (
 const maxQuantity = 1<<53 - 1
 
 // A cart maps a SKU to a quantity: {"items":{"apple":3,"pear":1}}.
-type cart map[string]uint64
+type cart map[string]int64
 
 type cartJSON struct {
-	Items map[string]uint64 `json:"items"`
+	Items map[string]int64 `json:"items"`
 }
 
 func parseCart(b []byte) (cart, error) {
@@ -40,24 +40,17 @@ func (c cart) encode() ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }
 
-// plus returns the cart after one event. What is taken out stays in the cart with quantity 0: the merge keeps every SKU
-// of every version, so one that simply vanished would come back from any version that had not seen it go.
+// plus returns the cart after one event. Like the operation "take", a return stops at 0.
 func (c cart) plus(sku string, quantity int64) cart {
 	next := maps.Clone(c)
 	if next == nil {
 		next = cart{}
 	}
-	have := next[sku]
-	if quantity < 0 {
-		next[sku] = have - min(have, uint64(-quantity))
-	} else {
-		next[sku] = min(have+uint64(quantity), maxQuantity)
-	}
+	next[sku] = min(max(next[sku]+quantity, 0), maxQuantity)
 	return next
 }
 
-// missing lists, sorted, the SKUs that ought to be in the cart and are not. A quantity of 0 is not missing: somebody
-// took the item out again.
+// missing lists, sorted, the SKUs that ought to be in the cart and are not.
 func (c cart) missing(added map[string]bool) []string {
 	var out []string
 	for _, sku := range slices.Sorted(maps.Keys(added)) {

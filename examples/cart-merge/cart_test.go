@@ -40,7 +40,7 @@ func TestParseCart(t *testing.T) {
 	if c, err := parseCart([]byte(`{"items":{}}`)); err != nil || len(c) != 0 {
 		t.Errorf("got %v, %v", c, err)
 	}
-	for _, bad := range []string{``, `{}`, `null`, `[]`, `{"items":[]}`, `{"items":{"a":-1}}`, `{"items":null}`} {
+	for _, bad := range []string{``, `{}`, `null`, `[]`, `{"items":[]}`, `{"items":{"a":1.5}}`, `{"items":null}`} {
 		if c, err := parseCart([]byte(bad)); err == nil || !isNonsense(err) {
 			t.Errorf("%s: got %v, %v", bad, c, err)
 		}

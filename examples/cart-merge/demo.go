@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// demoTimeout bounds the whole story, the stop of the nodes aside.
+	// demoTimeout bounds the start of the nodes and the story of Alice and Bob.
 	demoTimeout = 25 * time.Second
 	// healTimeout bounds every wait for the nodes to agree.
 	healTimeout = 15 * time.Second
@@ -42,13 +42,16 @@ type story struct {
 // demo runs the story on a cluster of its own. Whatever happens, no process and no file is left.
 func demo(ctx context.Context, o demoOptions, out io.Writer) (err error) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, demoTimeout)
+	storyCtx, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
 	fmt.Fprintln(out, "Two people fill one cart while the network between them is broken.")
-	l, err := launch(ctx, o)
+	l, err := launch(storyCtx, o.dynamo, o.config)
 	s := &story{nodes: l.nodes, out: out}
 	if err == nil {
-		err = s.tell(ctx, o)
+		err = s.tell(storyCtx, o)
+	}
+	if err == nil {
+		err = s.replayWithFaults(ctx, l)
 	}
 	interrupted := errors.Is(context.Cause(ctx), context.Canceled)
 	err = errors.Join(err, l.stop())
@@ -164,14 +167,7 @@ func names(nodes []node) string {
 func (s *story) cut(ctx context.Context) error {
 	alone, rest := s.nodes[:1], s.nodes[1:]
 	s.title("The network breaks: %s | %s", names(alone), names(rest))
-	for _, side := range []struct{ here, there []node }{{alone, rest}, {rest, alone}} {
-		for _, n := range side.here {
-			if err := n.cutOff(ctx, side.there); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return partition(ctx, alone, rest)
 }
 
 // cutOff makes a node ignore others and be ignored by them, from now until the next call; none heals it.
@@ -256,10 +252,8 @@ func (s *story) expect(what string, n node, v client.Value, value string, siblin
 
 func (s *story) heal(ctx context.Context) error {
 	s.title("The network heals")
-	for _, n := range s.nodes {
-		if err := n.cutOff(ctx, nil); err != nil {
-			return err
-		}
+	if err := partition(ctx, s.nodes, nil); err != nil {
+		return err
 	}
 	began := time.Now()
 	n := s.nodes[0]

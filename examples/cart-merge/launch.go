@@ -24,7 +24,7 @@ const (
 )
 
 // errEnded means that there is nothing to wait for any more.
-var errEnded = errors.New("dynamo up has ended")
+var errEnded = errors.New("the process has exited")
 
 // launched is a cluster of our own, with its data in a directory that goes with it.
 type launched struct {
@@ -32,27 +32,50 @@ type launched struct {
 	cluster *config.Cluster
 	dir     string
 
+	// binary and file are the paths of dynamo and of the rewritten cluster file.
+	binary, file string
+	// log receives the output of all nodes.
+	log       *os.File
+	processes map[string]*process // by node ID
+}
+
+// process is one run of "dynamo serve".
+type process struct {
 	cmd    *exec.Cmd
-	log    *os.File
 	waiter sync.WaitGroup
-	// exited is closed when `dynamo up` has ended.
 	exited chan struct{}
+}
+
+func (p *process) signal(s os.Signal) error {
+	if err := p.cmd.Process.Signal(s); !errors.Is(err, os.ErrProcessDone) {
+		return err
+	}
+	return nil
+}
+
+// kill sends SIGKILL and waits until the process has exited.
+func (p *process) kill() error {
+	if err := p.signal(syscall.SIGKILL); err != nil {
+		return err
+	}
+	p.waiter.Wait()
+	return nil
 }
 
 // launch starts the nodes of a cluster file on fresh data and waits until they are ready. The caller must stop what it
 // returns, also after an error.
-func launch(ctx context.Context, o demoOptions) (*launched, error) {
-	l := &launched{exited: make(chan struct{})}
-	text, err := os.ReadFile(o.config)
+func launch(ctx context.Context, binary, configFile string) (*launched, error) {
+	l := &launched{processes: map[string]*process{}}
+	text, err := os.ReadFile(configFile)
 	if err != nil {
 		return l, err
 	}
-	c, err := config.Parse(text, config.Options{File: o.config, Lookup: os.LookupEnv})
+	c, err := config.Parse(text, config.Options{File: configFile, Lookup: os.LookupEnv})
 	if err != nil {
 		return l, err
 	}
 	if len(c.Nodes) < 3 {
-		return l, fmt.Errorf("%s has %d nodes, the demo needs three", o.config, len(c.Nodes))
+		return l, fmt.Errorf("%s has %d nodes, the demo needs three", configFile, len(c.Nodes))
 	}
 	if err := checkPorts(c); err != nil {
 		return l, err
@@ -60,42 +83,44 @@ func launch(ctx context.Context, o demoOptions) (*launched, error) {
 	if l.dir, err = os.MkdirTemp("", "dynamo-demo-"); err != nil {
 		return l, err
 	}
-	rewritten, c, err := rewriteConfig(string(text), o.config, l.dir, c)
+	rewritten, c, err := rewriteConfig(string(text), configFile, l.dir, c)
 	if err != nil {
 		return l, err
 	}
 	l.cluster = c
-	file := filepath.Join(l.dir, filepath.Base(o.config))
-	if err := os.WriteFile(file, []byte(rewritten), 0o600); err != nil { // there may be tokens in it
+	l.file = filepath.Join(l.dir, filepath.Base(configFile))
+	if err := os.WriteFile(l.file, []byte(rewritten), 0o600); err != nil { // there may be tokens in it
 		return l, err
 	}
-	if err := l.start(o.dynamo, file); err != nil {
+	if l.log, err = os.Create(filepath.Join(l.dir, "log")); err != nil {
 		return l, err
+	}
+	// A bare name would be looked for in $PATH.
+	if l.binary, err = filepath.Abs(binary); err != nil {
+		return l, err
+	}
+	for _, n := range c.Nodes {
+		if err := l.start(n.ID); err != nil {
+			return l, err
+		}
 	}
 	return l, l.awaitReady(ctx)
 }
 
-func (l *launched) start(dynamo, file string) error {
-	var err error
-	if l.log, err = os.Create(filepath.Join(l.dir, "log")); err != nil {
-		return err
-	}
-	// A bare name would be looked for in $PATH.
-	if dynamo, err = filepath.Abs(dynamo); err != nil {
-		return err
-	}
-	cmd := exec.Command(dynamo, "up", "-f", file, "--fault-injection")
+// start starts a node without waiting until it is ready.
+func (l *launched) start(id string) error {
+	cmd := exec.Command(l.binary, "serve", "-f", l.file, "--node", id, "--fault-injection")
 	cmd.Stdout, cmd.Stderr = l.log, l.log
-	// A process group of their own: Ctrl-C reaches us alone and we stop them in order, and if need be we can kill the
-	// whole group.
+	// With its own process group, the node does not receive Ctrl-C in addition to our SIGTERM.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("start the cluster: %w", err)
+		return fmt.Errorf("start node %s: %w", id, err)
 	}
-	l.cmd = cmd
-	l.waiter.Go(func() {
-		_ = cmd.Wait() // how it ended is in its log
-		close(l.exited)
+	p := &process{cmd: cmd, exited: make(chan struct{})}
+	l.processes[id] = p
+	p.waiter.Go(func() {
+		_ = cmd.Wait() // the log has the reason
+		close(p.exited)
 	})
 	return nil
 }
@@ -115,7 +140,7 @@ func (l *launched) awaitReady(ctx context.Context) error {
 	for _, n := range l.nodes {
 		err := poll(ctx, func(ctx context.Context) error {
 			select {
-			case <-l.exited:
+			case <-l.processes[n.name].exited:
 				return errEnded
 			default:
 			}
@@ -140,8 +165,17 @@ func (l *launched) tail() string {
 // stop ends all nodes and removes their data. It may be called on whatever launch returned.
 func (l *launched) stop() error {
 	var errs []error
-	if l.cmd != nil {
-		errs = append(errs, l.end())
+	for _, p := range l.processes {
+		errs = append(errs, p.signal(syscall.SIGTERM))
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	for _, p := range l.processes {
+		select {
+		case <-p.exited:
+		case <-ctx.Done(): // killing a slow node is harmless, since its data is removed
+		}
+		errs = append(errs, p.kill())
 	}
 	if l.log != nil {
 		errs = append(errs, l.log.Close())
@@ -150,24 +184,4 @@ func (l *launched) stop() error {
 		errs = append(errs, os.RemoveAll(l.dir))
 	}
 	return errors.Join(errs...)
-}
-
-func (l *launched) end() error {
-	var slow error
-	if err := l.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		slow = err
-	}
-	patience := time.NewTimer(stopTimeout)
-	defer patience.Stop()
-	select {
-	case <-l.exited:
-	case <-patience.C:
-		slow = fmt.Errorf("the nodes did not stop within %v and were killed", stopTimeout)
-	}
-	// Whoever is left of the group has lost its parent; usually nobody is.
-	if err := syscall.Kill(-l.cmd.Process.Pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
-		slow = errors.Join(slow, err)
-	}
-	l.waiter.Wait()
-	return slow
 }

@@ -2,7 +2,7 @@
 // made of it, and this program two clients of such a store.
 //
 //	go run ./examples/cart-merge demo      two people write one cart on both sides of a broken network
-//	go run ./examples/cart-merge replay    many clients write many carts; nothing that was added may be missing
+//	go run ./examples/cart-merge replay    many clients write many carts; no acknowledged change may be lost
 package main
 
 import (
@@ -46,6 +46,7 @@ func main() {
 const usage = `usage:
   cart-merge demo   [--dynamo FILE] [--config FILE] [--resolver FILE]
   cart-merge replay [--endpoints URL,URL,...] --file FILE.csv[.gz] [--clients N] [--keyspace NAME] [--limit N]
+                    [--exact] [--operations] [--faults [--dynamo FILE] [--config FILE]]
 "cart-merge demo -h" and "cart-merge replay -h" explain the flags.
 `
 
@@ -99,8 +100,22 @@ func replayFlags(args []string, errs io.Writer) (replayOptions, error) {
 	f.StringVar(&o.token, "token", os.Getenv("DYNAMO_TOKEN"), "bearer token of a cluster with authentication (default $DYNAMO_TOKEN)")
 	f.Uint64Var(&o.seed, "seed", 1, "chooses through which nodes each event goes")
 	f.DurationVar(&o.patience, "patience", defaultPatience, "how long one read or write is retried before it is given up")
+	f.BoolVar(&o.exact, "exact", false, "check every quantity; changes the defaults to the keyspace "+exactKeyspace+" and the rules of sum.yaml")
+	f.BoolVar(&o.operations, "operations", false, "send operations instead of reading and writing carts; implies --exact")
+	f.BoolVar(&o.faults, "faults", false, "start a temporary cluster, partition it and kill a node during the replay; implies --exact")
+	f.StringVar(&o.dynamo, "dynamo", "bin/dynamo", "with --faults: the dynamo binary")
+	f.StringVar(&o.config, "config", "configs/local.yaml", "with --faults: a cluster file with at least three nodes; its data directories are not touched")
 	if err := parseFlags(f, args); err != nil {
 		return o, err
+	}
+	given := map[string]bool{}
+	f.Visit(func(f *flag.Flag) { given[f.Name] = true })
+	o.exact = o.exact || o.operations || o.faults
+	if o.exact && !given["keyspace"] {
+		o.keyspace = exactKeyspace
+	}
+	if o.exact && !given["resolver"] {
+		o.module = ""
 	}
 	o.endpoints = strings.Split(endpoints, ",")
 	var wrong string
@@ -109,6 +124,10 @@ func replayFlags(args []string, errs io.Writer) (replayOptions, error) {
 		wrong = "--file is required"
 	case o.clients < 1 || o.clients > maxClients:
 		wrong = fmt.Sprintf("--clients must be from 1 to %d", maxClients)
+	case o.faults && given["endpoints"]:
+		wrong = "--faults starts its own cluster and cannot be combined with --endpoints"
+	case !o.faults && (given["dynamo"] || given["config"]):
+		wrong = "--dynamo and --config need --faults"
 	case o.limit < 0:
 		wrong = "--limit must not be negative"
 	case o.patience <= 0:

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +14,8 @@ import (
 )
 
 const (
+	// exactKeyspace is the default keyspace of an exact replay.
+	exactKeyspace = "exact-carts"
 	// defaultPatience is longer than the cluster needs to notice that a node is gone.
 	defaultPatience = 30 * time.Second
 	// maxClients bounds --clients.
@@ -33,12 +37,19 @@ type replayOptions struct {
 	clients, limit         int
 	seed                   uint64
 	patience               time.Duration
+	exact, operations      bool
+	// With faults, the replay starts its own cluster from dynamo and config.
+	faults         bool
+	dynamo, config string
 }
 
 // replayer is the state that the clients of one replay share.
 type replayer struct {
-	o     replayOptions
-	nodes []node
+	o      replayOptions
+	nodes  []node
+	faults *faultSchedule
+	// removable is the result of ledger.removableItems.
+	removable map[lineItem]bool
 
 	// mu guards the tally. A SKU is in added only after a write that contained it was acknowledged.
 	mu struct {
@@ -59,11 +70,28 @@ type tally struct {
 	added  map[string]map[string]bool
 	// failure is the first reason why an event was given up, hiccup the first one why a request was sent again.
 	failure, hiccup error
+
+	// ledger is kept only in an exact replay.
+	ledger ledger
+	// running counts the changes in progress for each customer, and contended those that started
+	// during another change of the same cart.
+	running   map[string]int
+	contended int
+	// returns are acknowledged events with a negative quantity; removals left the SKU out.
+	returns, removals int
+	// decided writes were acknowledged after an attempt of unknown outcome, and isolated ones by
+	// the node that was cut off.
+	decided, isolated int
+	// rereads counts the changes that started over after stale_context.
+	rereads int
 }
 
 func newReplayer(o replayOptions, nodes []node) *replayer {
-	r := &replayer{o: o, nodes: nodes}
-	r.mu.tally = tally{merged: make(map[string]bool), added: make(map[string]map[string]bool)}
+	r := &replayer{o: o, nodes: nodes, faults: &faultSchedule{}}
+	r.mu.tally = tally{
+		merged: map[string]bool{}, added: map[string]map[string]bool{}, running: map[string]int{},
+		ledger: ledger{carts: map[string]cart{}, undecided: map[lineItem]bool{}},
+	}
 	return r
 }
 
@@ -73,19 +101,42 @@ func replay(ctx context.Context, o replayOptions, out, errs io.Writer) error {
 	if err != nil {
 		return err
 	}
-	nodes, err := connect(o.endpoints, o.endpoints, o.token)
-	if err != nil {
+	if !o.faults {
+		nodes, err := connect(o.endpoints, o.endpoints, o.token)
+		if err != nil {
+			return err
+		}
+		return newReplayer(o, nodes).run(ctx, events, out, errs)
+	}
+	launchCtx, cancel := context.WithTimeout(ctx, max(setupTimeout, o.patience))
+	defer cancel()
+	l, err := launch(launchCtx, o.dynamo, o.config)
+	if err == nil {
+		r := newReplayer(o, l.nodes)
+		r.faults = newFaultSchedule(l, o.patience/2)
+		err = r.run(ctx, events, out, errs)
+	}
+	return errors.Join(err, l.stop())
+}
+
+// run sets up the keyspace, plays the events, verifies the carts and prints the report.
+func (r *replayer) run(ctx context.Context, events []event, out, progress io.Writer) error {
+	if err := prepare(ctx, r.nodes, r.o, out); err != nil {
 		return err
 	}
-	if err := prepare(ctx, nodes, o, out); err != nil {
-		return err
+	if r.o.exact {
+		if err := r.openLedger(ctx, events); err != nil {
+			return err
+		}
 	}
-	r := newReplayer(o, nodes)
 	began := time.Now()
-	r.work(ctx, deal(events, len(nodes), o.seed), errs)
+	err := r.work(ctx, deal(events, len(r.nodes), r.o.seed), progress)
 	took := time.Since(began)
 	if ctx.Err() != nil {
 		return errors.New("interrupted; nothing was verified")
+	}
+	if err != nil {
+		return err
 	}
 	v := r.verify(ctx)
 	if ctx.Err() != nil {
@@ -93,6 +144,25 @@ func replay(ctx context.Context, o replayOptions, out, errs io.Writer) error {
 	}
 	r.report(out, events, took, v)
 	return r.judge(len(events), v)
+}
+
+// openLedger reads the initial contents of the carts, which an earlier replay may have filled.
+func (r *replayer) openLedger(ctx context.Context, events []event) error {
+	l := &r.mu.ledger // no client is running yet
+	for _, e := range events {
+		if l.carts[e.customer] != nil {
+			continue
+		}
+		err := r.retry(ctx, 0, func(ctx context.Context, n node) (err error) {
+			_, l.carts[e.customer], err = n.read(ctx, r.o.keyspace, e.customer, client.CallOptions{})
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("cart %s before the replay: %w", e.customer, err)
+		}
+	}
+	r.removable = l.removableItems(events)
+	return nil
 }
 
 // prepare creates the keyspace, and gives it a resolver, unless it is there and has one.
@@ -113,22 +183,24 @@ func prepare(ctx context.Context, nodes []node, o replayOptions, out io.Writer) 
 			return err
 		}
 		sha = up.SHA256
-		fmt.Fprintf(out, "uploaded        %s, sha256 %.12s, check %s\n", o.module, sha, up.Check.Outcome)
+		fmt.Fprintf(out, "uploaded        %s, sha256 %.12s, check %s\n", cmp.Or(o.module, "sum.yaml"), sha, up.Check.Outcome)
 	}
 	return awaitResolver(ctx, nodes, o.keyspace, sha)
 }
 
 // work lets the clients work off the tasks, in their order: each takes the next one when it is done with its last. It
-// ends early when ctx ends or too many events were given up.
-func (r *replayer) work(ctx context.Context, tasks []task, progress io.Writer) {
+// ends early when ctx ends or too many events were given up, and fails if a fault cannot be injected.
+func (r *replayer) work(ctx context.Context, tasks []task, progress io.Writer) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	queue := make(chan task)
 	var clients sync.WaitGroup
 	for range r.o.clients {
 		clients.Go(func() {
+			name, number := rand.Text(), 0
 			for t := range queue {
-				if r.apply(ctx, t) >= maxGivenUp {
+				number++
+				if r.apply(ctx, t, fmt.Sprintf("%s/%d", name, number)) >= maxGivenUp {
 					cancel()
 				}
 			}
@@ -137,8 +209,14 @@ func (r *replayer) work(ctx context.Context, tasks []task, progress io.Writer) {
 	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
 feed:
-	for i := 0; i < len(tasks); {
+	for i := 0; i < len(tasks) && err == nil; {
+		if r.faults.due(i, len(tasks)) {
+			err = r.faults.advance(ctx, i)
+			continue
+		}
 		select {
+		case <-r.faults.timeout:
+			err = r.faults.advance(ctx, i)
 		case queue <- tasks[i]:
 			i++
 		case <-tick.C:
@@ -149,33 +227,40 @@ feed:
 	}
 	close(queue)
 	clients.Wait()
+	return err
 }
 
-// apply reads the customer's cart, changes it, writes it, and counts the outcome. It returns how many events were given
-// up so far.
-func (r *replayer) apply(ctx context.Context, t task) int {
-	var seen client.Value
-	var before cart
-	err := r.retry(ctx, t.readVia, func(ctx context.Context, n node) (err error) {
-		seen, before, err = n.read(ctx, r.o.keyspace, t.customer, client.CallOptions{})
-		return err
+// apply makes one change and records its outcome. It returns the number of events given up so far.
+func (r *replayer) apply(ctx context.Context, t task, idempotencyKey string) int {
+	r.count(func(c *tally) {
+		if c.running[t.customer]++; c.running[t.customer] > 1 {
+			c.contended++
+		}
 	})
-	stored := false // may an attempt have been stored that was not acknowledged?
-	if err == nil {
-		r.countRead(t.customer, seen)
-		stored, err = r.write(ctx, t, before.plus(t.sku, t.quantity), seen.Context)
+	var err error
+	if r.o.operations {
+		err = r.changeByOperation(ctx, t, idempotencyKey)
+	} else {
+		err = r.changeByPut(ctx, t)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.mu.running[t.customer]--
 	switch {
 	case err == nil:
 		r.mu.acknowledged++
-		if t.quantity > 0 {
+		if t.quantity < 0 {
+			r.mu.returns++
+		}
+		if r.o.exact {
+			r.mu.ledger.carts[t.customer][t.sku] += t.quantity
+		} else if t.quantity > 0 {
 			r.mu.add(t.customer, t.sku)
 		}
-	case ctx.Err() != nil: // interrupted: nobody's fault
-	case stored:
+	case errors.Is(err, errUndecided):
 		r.mu.unknown++
+		r.mu.ledger.undecided[lineItem{t.customer, t.sku}] = true
+	case ctx.Err() != nil: // interrupted before anything was stored
 	default:
 		r.mu.refused++
 	}
@@ -192,6 +277,13 @@ func (t *tally) add(customer, sku string) {
 		t.added[customer] = skus
 	}
 	skus[sku] = true
+}
+
+// count updates the tally under its lock.
+func (r *replayer) count(update func(*tally)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	update(&r.mu.tally)
 }
 
 func (r *replayer) countRetry(err error) {
@@ -212,22 +304,6 @@ func (r *replayer) countRead(customer string, v client.Value) {
 	if v.Merged != "" {
 		r.mu.merged[customer] = true
 	}
-}
-
-// write stores the cart. Every attempt sends the same bytes under the same context. So it does no harm if an attempt
-// that seemed to fail was stored after all: its twin becomes a sibling of the same content, and a cart merged with
-// itself is the same cart. (Had we read again and added again, the quantity might count twice.)
-func (r *replayer) write(ctx context.Context, t task, c cart, seen string) (stored bool, err error) {
-	value, err := c.encode()
-	if err != nil {
-		return false, err
-	}
-	err = r.retry(ctx, t.writeVia, func(ctx context.Context, n node) error {
-		err := n.write(ctx, r.o.keyspace, t.customer, value, client.CallOptions{Context: seen})
-		stored = stored || (err != nil && maybeStored(err))
-		return err
-	})
-	return stored, err
 }
 
 // retry tries one node after the other, beginning with the one at index first, until the call succeeds, fails for good,

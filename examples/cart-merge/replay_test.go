@@ -186,7 +186,9 @@ func TestRetryDoesNotAddTwice(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newReplayer(replayOptions{keyspace: "carts", clients: 1, patience: time.Minute}, nodes)
-	r.work(t.Context(), deal([]event{{"ann", "apple", 2}, {"ann", "apple", 3}}, len(nodes), 1), io.Discard)
+	if err := r.work(t.Context(), deal([]event{{"ann", "apple", 2}, {"ann", "apple", 3}}, len(nodes), 1), io.Discard); err != nil {
+		t.Fatal(err)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if got := f.mu.carts["ann"]["apple"]; got != 5 || f.mu.puts != 4 {
@@ -211,7 +213,9 @@ func TestUnknownIsNotAcknowledged(t *testing.T) {
 		nodes := []node{{"n1", c}, {"n2", c}, {"n3", c}}
 		r := newReplayer(replayOptions{keyspace: "carts", clients: 1, patience: 200 * time.Millisecond}, nodes)
 		events := []event{{"ann", "apple", 1}, {"ann", "pear", 1}, {"bob", "plum", 1}}
-		r.work(t.Context(), deal(events, len(nodes), 1), io.Discard)
+		if err := r.work(t.Context(), deal(events, len(nodes), 1), io.Discard); err != nil {
+			t.Fatal(err)
+		}
 		if r.mu.acknowledged != 1 || r.mu.unknown+r.mu.refused != 2 || r.mu.unknown == 0 || r.mu.failure == nil {
 			t.Errorf("acknowledged %d, unknown %d, refused %d, %v", r.mu.acknowledged, r.mu.unknown, r.mu.refused, r.mu.failure)
 		}
@@ -239,7 +243,9 @@ func TestReplayFindsLosses(t *testing.T) {
 	for i := range 60 {
 		events = append(events, event{fmt.Sprint("customer", i/6), fmt.Sprint("sku", i), 1})
 	}
-	r.work(t.Context(), deal(events, len(nodes), 1), io.Discard)
+	if err := r.work(t.Context(), deal(events, len(nodes), 1), io.Discard); err != nil {
+		t.Fatal(err)
+	}
 	var v verdict
 	for customer, added := range r.mu.added {
 		v.join(r.verifyCart(t.Context(), customer, added, time.Now()))
@@ -283,6 +289,8 @@ func TestUsage(t *testing.T) {
 		{"replay", "--file", "x", "more"},
 		{"demo", "--loud"},
 		{"demo", "now"},
+		{"replay", "--file", "x", "--faults", "--endpoints", "http://127.0.0.1:1"},
+		{"replay", "--file", "x", "--config", "y"},
 		{"replay", "--file", "x", "--limit", "-1"},
 	} {
 		var errs strings.Builder

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"os"
@@ -23,10 +24,11 @@ type node struct {
 }
 
 // connect makes one client for each node: which node a request goes through matters here.
+// For the same reason, the callers retry instead of the client.
 func connect(names, endpoints []string, token string) ([]node, error) {
 	nodes := make([]node, len(endpoints))
 	for i, e := range endpoints {
-		c, err := client.New(client.Options{Endpoints: []string{e}, Token: token})
+		c, err := client.New(client.Options{Endpoints: []string{e}, Token: token, RetryTimeout: -1})
 		if err != nil {
 			return nil, err
 		}
@@ -66,6 +68,16 @@ func (n node) write(ctx context.Context, keyspace, key string, value []byte, o c
 	return nil
 }
 
+// apply runs an operation on a cart.
+func (n node) apply(ctx context.Context, keyspace, key string, operation []byte, o client.CallOptions) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if _, err := n.c.Apply(ctx, keyspace, key, operation, o); err != nil {
+		return fmt.Errorf("operation via %s: %w", n.name, err)
+	}
+	return nil
+}
+
 // unmergedError is an answer with siblings where one cart was wanted.
 type unmergedError struct {
 	node, key string
@@ -86,21 +98,12 @@ func (e *unmergedError) Error() string {
 // resolver that was just bound has not arrived there yet.
 func transient(err error) bool {
 	if e, ok := errors.AsType[*client.Error](err); ok {
-		return e.Retryable || e.Status == 503
+		return e.Retryable || e.Status == 503 || errors.Is(err, errUndecided)
 	}
 	if e, ok := errors.AsType[*unmergedError](err); ok {
 		return e.code != ""
 	}
 	return !isNonsense(err)
-}
-
-// maybeStored reports whether a write that failed may have been stored all the same. Only a node that answered can say
-// that it was not; a broken connection says nothing.
-func maybeStored(err error) bool {
-	if e, ok := errors.AsType[*client.Error](err); ok {
-		return e.MaybeStored || (e.Status >= 500 && e.Code == "")
-	}
-	return true
 }
 
 // poll calls ask until it succeeds, fails for good, or ctx ends. Its error is then the last one of ask.
@@ -132,18 +135,23 @@ type upload struct {
 	} `json:"check"`
 }
 
-// uploadResolver reads the module and binds it to the keyspace.
-func (n node) uploadResolver(ctx context.Context, keyspace, file string) (upload, error) {
-	var up upload
-	module, err := os.ReadFile(file)
-	if err != nil {
-		return up, fmt.Errorf("the resolver: %w", err)
+//go:embed sum.yaml
+var sumRules string
+
+// uploadResolver binds a module to the keyspace, or the rules of sum.yaml if file is empty.
+func (n node) uploadResolver(ctx context.Context, keyspace, file string) (up upload, err error) {
+	module, contentType := []byte(sumRules), "application/yaml"
+	if file != "" {
+		contentType = "application/wasm"
+		if module, err = os.ReadFile(file); err != nil {
+			return up, fmt.Errorf("the resolver: %w", err)
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*callTimeout) // it is compiled and checked
 	defer cancel()
 	err = n.c.JSON(ctx, client.Request{
 		Method: "PUT", Path: client.Path("keyspaces", keyspace, "resolver"), Body: module,
-		Header: map[string][]string{"Content-Type": {"application/wasm"}},
+		Header: map[string][]string{"Content-Type": {contentType}},
 	}, &up)
 	if err != nil {
 		return up, fmt.Errorf("upload the resolver via %s: %w", n.name, err)

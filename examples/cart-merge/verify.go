@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// settleTimeout is how long the nodes may take to agree on carts that nobody writes any more.
+	// settleTimeout is the minimum time that the nodes get to agree on carts that nobody writes any more.
 	settleTimeout = 15 * time.Second
 	// maxComplaints bounds the list of what is wrong.
 	maxComplaints = 20
@@ -29,6 +29,8 @@ type verdict struct {
 	// Lines about SKUs that were acknowledged and are not there, about carts that nodes do not agree on, and about
 	// carts that could not be read.
 	missing, different, unread []string
+	// wrong lists the quantities that differ from the ledger.
+	wrong []string
 }
 
 func (v *verdict) join(w verdict) {
@@ -37,17 +39,21 @@ func (v *verdict) join(w verdict) {
 	v.merged += w.merged
 	v.missing = append(v.missing, w.missing...)
 	v.different = append(v.different, w.different...)
+	v.wrong = append(v.wrong, w.wrong...)
 	v.unread = append(v.unread, w.unread...)
 }
 
-// verify reads every cart to which something was added, through every node.
+// verify reads every cart that is in the ledger or had an addition, through every node.
 func (r *replayer) verify(ctx context.Context) verdict {
 	r.mu.Lock()
 	added := maps.Clone(r.mu.added) // nobody writes any more, so its sets stay as they are
+	for customer := range r.mu.ledger.carts {
+		added[customer] = nil // the ledger checks its SKUs
+	}
 	r.mu.Unlock()
 	queue := make(chan string)
 	verdicts := make([]verdict, r.o.clients)
-	deadline := time.Now().Add(settleTimeout)
+	deadline := time.Now().Add(max(settleTimeout, r.o.patience/2))
 	var clients sync.WaitGroup
 	for i := range r.o.clients {
 		clients.Go(func() {
@@ -77,7 +83,10 @@ func (r *replayer) verifyCart(ctx context.Context, customer string, added map[st
 			return verdict{unread: []string{fmt.Sprintf("cart %s: %v", customer, err)}}
 		}
 		v := compare(customer, added, answers)
-		if len(v.different)+len(v.missing) == 0 || time.Now().After(deadline) || ctx.Err() != nil {
+		if r.o.exact {
+			r.checkQuantities(&v, customer, answers)
+		}
+		if len(v.different)+len(v.missing)+len(v.wrong) == 0 || time.Now().After(deadline) || ctx.Err() != nil {
 			return v
 		}
 		pause := time.NewTimer(pollInterval)
@@ -86,6 +95,17 @@ func (r *replayer) verifyCart(ctx context.Context, customer string, added map[st
 		case <-ctx.Done():
 		}
 		pause.Stop()
+	}
+}
+
+func (r *replayer) checkQuantities(v *verdict, customer string, answers []answer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	v.skus = len(r.mu.ledger.carts[customer])
+	for _, a := range answers {
+		for _, wrong := range r.mu.ledger.check(customer, a.cart) {
+			v.wrong = append(v.wrong, fmt.Sprintf("cart %s via %s: %s", customer, a.node, wrong))
+		}
 	}
 }
 
@@ -151,6 +171,16 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	line("events", "%d", len(events))
 	line("customers", "%d", len(customers))
 	line("acknowledged", "%d", t.acknowledged)
+	line("contended", "%d", t.contended)
+	line("returns", "%d (%d removed the SKU)", t.returns, t.removals)
+	for _, step := range r.faults.log {
+		line("fault", "%s", step)
+	}
+	if len(r.faults.log) > 0 {
+		line("isolated writes", "%d", t.isolated)
+	}
+	line("decided later", "%d", t.decided)
+	line("read again", "%d", t.rereads)
 	line("unknown", "%d", t.unknown)
 	line("refused", "%d", t.refused)
 	line("retries", "%d", t.retries)
@@ -162,7 +192,11 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	line("duration", "%.1f s", took.Seconds())
 	line("writes/s", "%.0f", float64(t.acknowledged)/max(took.Seconds(), 1e-9))
 	line("verified", "%d SKUs in %d carts via each of %d nodes", v.skus, v.carts, len(r.nodes))
-	complain(out, "missing", v.missing)
+	if r.o.exact {
+		complain(out, "wrong quantity", v.wrong)
+	} else {
+		complain(out, "missing", v.missing)
+	}
 	complain(out, "different", v.different)
 	complain(out, "not readable", v.unread)
 }
@@ -185,6 +219,12 @@ func (r *replayer) judge(events int, v verdict) error {
 	var wrong []string
 	if n := len(v.missing); n > 0 {
 		wrong = append(wrong, fmt.Sprintf("%d acknowledged items are missing", n))
+	}
+	if n := len(v.wrong); n > 0 {
+		wrong = append(wrong, fmt.Sprintf("%d quantities differ from the ledger", n))
+	}
+	if r.o.exact && t.unknown+t.refused > 0 {
+		wrong = append(wrong, fmt.Sprintf("%d events have an unknown outcome and %d were refused", t.unknown, t.refused))
 	}
 	if n := len(v.different); n > 0 {
 		wrong = append(wrong, fmt.Sprintf("nodes do not agree on %d carts", n))
