@@ -1,6 +1,8 @@
 package causal
 
 import (
+	"cmp"
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -24,6 +26,27 @@ func TestJoinLawsV3(t *testing.T) {
 		checkJoinLaws(t, r[0], r[1], r[2])
 		if expired := withMarkers(r[0], 2); !r[0].Join(expired).Equal(expired) {
 			t.Fatal("a join revived an expired value")
+		}
+	})
+}
+
+func TestJoinedPastAgainstItsDefinition(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		r := drawReplicas(t)
+		got := r[0].Join(r[1])
+		all := slices.Concat(r[0].Versions, r[0].Past, r[1].Versions, r[1].Past)
+		slices.SortFunc(all, func(a, b Version) int {
+			return -cmp.Or(cmp.Compare(a.History.Seen.count(), b.History.Seen.count()), compareLabels(a, b), compareStrength(a, b))
+		})
+		var want []Version
+		weight := uint64(0)
+		for _, v := range slices.CompactFunc(all, func(a, b Version) bool { return a.Dot() == b.Dot() }) {
+			if weight < MaxPastBytes && !got.Heads().Contains(v.Dot()) {
+				want, weight = append(want, v), weight+pastOverhead+v.History.Weight
+			}
+		}
+		if !slices.EqualFunc(got.Past, want, sameWrite) {
+			t.Fatalf("past %+v, want %+v", got.Past, want)
 		}
 	})
 }
