@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,6 +32,11 @@ func (r *replayer) readAndPut(ctx context.Context, t task) error {
 	var c cart
 	err := r.retry(ctx, t.readVia, func(ctx context.Context, n node) (err error) {
 		seen, c, err = n.read(ctx, r.o.keyspace, t.customer, r.faults.callOptions(n))
+		// Write on the side of the partition that served the read. The other side lacks the versions
+		// of this context, so it might not merge the cart until the partition heals.
+		if r.faults.isolates(n) != r.faults.isolates(r.nodes[t.writeVia]) {
+			t.writeVia = slices.Index(r.nodes, n)
+		}
 		return err
 	})
 	if err != nil {

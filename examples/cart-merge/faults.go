@@ -70,10 +70,13 @@ func (f *faultSchedule) advance(ctx context.Context, index int) error {
 	return nil
 }
 
+// isolates reports whether n is cut off from the other nodes. Clients may call it concurrently.
+func (f *faultSchedule) isolates(n node) bool { return f.isolated.Load() == n.name }
+
 // callOptions lowers the quorums on the isolated node, so that both sides of the partition accept
-// writes. Unlike the other methods, it is safe for concurrent use.
+// writes.
 func (f *faultSchedule) callOptions(n node) client.CallOptions {
-	if f.isolated.Load() == n.name {
+	if f.isolates(n) {
 		return client.CallOptions{R: "1", W: "1"}
 	}
 	return client.CallOptions{}
