@@ -14,7 +14,7 @@ import (
 
 const (
 	// demoTimeout bounds the start of the nodes and the story of Alice and Bob.
-	demoTimeout = 25 * time.Second
+	demoTimeout = 2 * time.Minute
 	// healTimeout bounds every wait for the nodes to agree.
 	healTimeout = 15 * time.Second
 
