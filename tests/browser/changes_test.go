@@ -9,6 +9,7 @@ import (
 )
 
 // overlap writes each value from a read of its own. All reads come before the first write.
+// Writes wait for all replicas, so that the next coordinator sees the overlap.
 func (c *cluster) overlap(t *testing.T, keyspace, key string, values ...string) {
 	t.Helper()
 	var contexts []string
@@ -16,14 +17,14 @@ func (c *cluster) overlap(t *testing.T, keyspace, key string, values ...string) 
 		contexts = append(contexts, c.get(t, keyspace, key).Context)
 	}
 	for i, value := range values {
-		c.put(t, keyspace, key, value, client.CallOptions{ContentType: "application/json", Context: contexts[i]})
+		c.put(t, keyspace, key, value, client.CallOptions{ContentType: "application/json", Context: contexts[i], W: "all"})
 	}
 }
 
 // testChanges opens a key after a fork, and follows it until it has a checkpoint.
 func (s *suite) testChanges(t *testing.T) {
 	s.keyspace(t, "orders", `{"conflict":"siblings","ancestors":true}`)
-	s.resolver(t, "orders", "json-merge")
+	s.resolver(t, "orders", "json-union") // testResolver counts the calls of json-merge
 	s.overlap(t, "orders", "o1", `{"gift":true,"id":9007199254740993}`)
 	s.overlap(t, "orders", "o1", `{"id":9007199254740993,"note":"<img src=x>"}`, `{"gift":true,"id":9007199254740995}`)
 	p := open(t, s.browser, s.page("key", "orders", "o1"))

@@ -9,7 +9,7 @@ import { counterexample, outcomeBadge, sampleCheck } from './laws.js';
  * @type {Record<string, [string, string, string]>}
  */
 export const builtins = {
-  cart: ['{"items":{"tea":1}}: highest quantity per item', '{"items":{"tea":1,"mug":2}}', '{"items":{"tea":3}}'],
+  cart: ['{"items":{"tea":1}}: quantities merged per item', '{"items":{"tea":1,"mug":2}}', '{"items":{"tea":3}}'],
   'set-union': ['["a","b"]: union of all elements', '["red","blue"]', '["blue","green"]'],
   'or-set': ['set with removal', '{"adds":{"tea":["1"]}}', '{"adds":{"mug":["2"]},"removes":["1"]}'],
   'pn-counter': ['distributed counter', '{"p":{"ann":3}}', '{"p":{"ben":2},"n":{"ben":1}}'],

@@ -76,7 +76,7 @@ export function playground(keyspace, signal, module) {
         'Playground',
         h(
           'div.row.between',
-          h('span', 'Edit the siblings to see the merged value. ', which),
+          h('span', 'Edit the siblings to see their merge without a base. ', which),
           h('span.row', button('Add sibling', add), button('Remove sibling', less)),
         ),
         fields,
