@@ -58,6 +58,11 @@ func All() []Drill {
 		{"ancestor-is-missing", history.NotLost, 3, ancestorIsMissing, withBaskets},
 		{"written-on-one-of-two", history.StaysAway, 3, writtenOnOneOfTwo, withBaskets},
 		{"written-twice-on-one-of-two", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withBaskets},
+		{"removed-beside-a-cut-format-2", history.StaysAway, 3, removedBesideACut, withFormat2Baskets},
+		{"removed-among-three-format-2", history.StaysAway, 3, removedAmongThree, withFormat2Baskets},
+		{"write-is-repeated-format-2", history.StaysAway, 3, writeIsRepeated, withFormat2Baskets},
+		{"written-on-one-of-two-format-2", history.StaysAway, 3, writtenOnOneOfTwo, withFormat2Baskets},
+		{"written-twice-on-one-of-two-format-2", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withFormat2Baskets},
 	}, exactMerges()...)
 }
 

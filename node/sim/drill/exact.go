@@ -66,7 +66,7 @@ func (c *counter) send(via int, q oracle.Request, status int) oracle.Response {
 	q.Path = c.path + c.query
 	r := q.Send(c.ctx, c.c, c.nodes[via])
 	if r.Status != status {
-		c.breaks("%s %s via %s: got %v %.80s, want %d", q.Method, q.Body, c.nodes[via], r, r.Body, status)
+		c.breaks("%s %s via %s: got %v, want %d", q.Method, q.Body, c.nodes[via], r, status)
 	}
 	return r
 }

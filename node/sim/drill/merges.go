@@ -18,6 +18,13 @@ func withBaskets(o *sim.Options) {
 	})
 }
 
+// withFormat2Baskets is withBaskets in a cluster that has postponed storage format 3. Its writes
+// have no ids or bases, so merges depend on the past versions in the object.
+func withFormat2Baskets(o *sim.Options) {
+	withBaskets(o)
+	o.MaxFormat = 2
+}
+
 // basket is one such set on its three primaries. After the first error nothing more is written.
 type basket struct {
 	*stage

@@ -10,10 +10,10 @@ import (
 	"dynamo/node/sim/plan"
 )
 
-// drawsOrders reports whether the run includes the busy key of package oracle. Exact merges need a
+// drawsOrders reports whether a run includes the busy key of package oracle. Exact merges need a
 // storage format that cannot be activated until every member has started once.
-func (r *run) drawsOrders() bool {
-	return rand.New(rand.NewPCG(r.plan.Seed, 0x6f7264)).IntN(2) == 0 && !r.plan.Has(plan.Late)
+func drawsOrders(p plan.Plan) bool {
+	return rand.New(rand.NewPCG(p.Seed, 0x6f7264)).IntN(2) == 0 && !p.Has(plan.Late)
 }
 
 // prepareOrders creates the keyspace and the clients of the busy key.

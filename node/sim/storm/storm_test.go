@@ -24,6 +24,7 @@ var (
 	lasts = flag.Duration("storm.length", 15*time.Second, "virtual time of each")
 	kind  = flag.String("storm.kind", "", "the kind of fault that TestLongKinds is to run")
 	only  = flag.String("storm.only", "", "the kinds of faults that TestStorm is to draw from, with commas between them")
+	busy  = flag.Bool("storm.busy", false, "skip the seeds of TestStorm that have no busy key")
 	trace = flag.Bool("storm.trace", false, "print every line of the runs' logs")
 )
 
@@ -41,8 +42,12 @@ func TestStorm(t *testing.T) {
 	}
 	idle := 0
 	for seed := *first; seed < *first+*seeds; seed++ {
+		p := plan.DrawOf(seed, 0, *lasts, kinds)
+		if *busy && !drawsOrders(p) {
+			continue
+		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			if r := bubble(t, plan.DrawOf(seed, 0, *lasts, kinds)); r.Acked == 0 || r.Verified == 0 {
+			if r := bubble(t, p); r.Acked == 0 || r.Verified == 0 {
 				t.Log("nothing was acknowledged: the run tests nothing")
 				idle++
 			}

@@ -72,7 +72,7 @@ func (r *run) drawWorkloads() []workload {
 	if r.plan.Has(plan.Unlawful) {
 		out = append(out, workload{lawless, config.PolicyResolver, "set-union", history.Any, elements, func(c *client, ctx context.Context) { c.addElement(ctx, lawless) }})
 	}
-	if r.drawsOrders() {
+	if drawsOrders(r.plan) {
 		out = append(out, workload{keyspace: orders, policy: config.PolicyResolver, resolver: "json-merge"})
 	}
 	if len(r.o.Resolver) > 0 {
