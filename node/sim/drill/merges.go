@@ -22,7 +22,7 @@ func withBaskets(o *sim.Options) {
 // have no ids or bases, so merges depend on the past versions in the object.
 func withFormat2Baskets(o *sim.Options) {
 	withBaskets(o)
-	o.MaxFormat = 2
+	o.MaxFormat = map[string]int{"n1": 2, "n2": 2, "n3": 2}
 }
 
 // basket is one such set on its three primaries. After the first error nothing more is written.

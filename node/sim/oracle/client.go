@@ -78,7 +78,7 @@ func (c *client) run(ctx context.Context) {
 // modify makes one change. It returns the snapshot for a chained write, if one is possible.
 func (c *client) modify(ctx context.Context, s *snapshot) *snapshot {
 	switch {
-	case s.resolved && c.mix.Deletes > 0:
+	case s.resolved && c.mix.Deletes > 0: // See Mix.Deletes.
 	case c.chance(c.mix.Deletes):
 		if index, ok := c.w.ledger.addDelete(s.changes); ok {
 			r := c.write(ctx, "delete", s, Request{Method: http.MethodDelete, Context: s.context})
@@ -101,6 +101,9 @@ func (c *client) newChange(base value, overwrite bool) *change {
 		if ch.insert = c.rng.IntN(2*targetItems) >= len(base.Items); !ch.insert {
 			ch.remove = base.Items[c.rng.IntN(len(base.Items))]
 		}
+	}
+	if c.w.o.Deletes == 0 { // A decrement conflicts with a concurrent delete.
+		ch.stock = c.rng.Int64N(7) - 3
 	}
 	c.w.ledger.add(ch, base)
 	return ch

@@ -10,7 +10,7 @@ import (
 
 // Rules are the merge rules of the document, in the form that builtin:json-merge also accepts as
 // its configuration.
-const Rules = `{"checksum":"sum","count":"sum","items":"set","marks.*":"sum"}`
+const Rules = `{"checksum":"sum","count":"sum","items":"set","marks.*":"sum","stock.*":"sum"}`
 
 // marksPerField keeps each number below 2^53. It is even, so that twins share a field.
 const marksPerField = 50
@@ -24,6 +24,9 @@ type document struct {
 	// Checksum is the sum of the changes' random weights. A change that is applied twice carries
 	// into the mark of another change, whose weight does not match.
 	Checksum int64 `json:"checksum,omitempty"`
+	// Stock holds counters that go up and down. New ones keep appearing, so that an ancestor may
+	// lack a counter that both sides have changed.
+	Stock map[int]int64 `json:"stock,omitempty"`
 	// Items is a set. An item is the number of the change that inserted it.
 	Items []int `json:"items,omitempty"`
 	// Owner is only overwritten by a client that has seen the latest overwrite, so its value is
@@ -42,6 +45,8 @@ type change struct {
 	insert            bool
 	remove            int
 	setOwner, setNote bool
+	// stock is added to the counter of Stock that has the same index as the mark.
+	stock int64
 	// base holds the changes that the client had seen.
 	base set
 	// log describes the attempts, for violation reports. The ledger's mutex guards it.
@@ -54,7 +59,7 @@ func (c *change) mark() (field int, amount int64) {
 }
 
 func (d document) clone() document {
-	d.Marks, d.Items = maps.Clone(d.Marks), slices.Clone(d.Items)
+	d.Marks, d.Stock, d.Items = maps.Clone(d.Marks), maps.Clone(d.Stock), slices.Clone(d.Items)
 	return d
 }
 
@@ -66,6 +71,12 @@ func (d *document) apply(c *change) {
 	d.Marks[field] += amount
 	d.Count++
 	d.Checksum += c.weight
+	if c.stock != 0 {
+		if d.Stock == nil {
+			d.Stock = map[int]int64{}
+		}
+		d.Stock[field] += c.stock
+	}
 	if c.insert {
 		d.Items = append(d.Items, c.number)
 	}
@@ -83,9 +94,11 @@ func (d *document) apply(c *change) {
 // operation returns the change as the body of a POST. It cannot overwrite fields.
 func (c *change) operation() []byte {
 	field, amount := c.mark()
-	op := map[string]any{
-		"add": map[string]int64{"count": 1, "checksum": c.weight, "marks." + strconv.Itoa(field): amount},
+	add := map[string]int64{"count": 1, "checksum": c.weight, "marks." + strconv.Itoa(field): amount}
+	if c.stock != 0 {
+		add["stock."+strconv.Itoa(field)] = c.stock
 	}
+	op := map[string]any{"add": add}
 	if c.insert {
 		op["insert"] = map[string][]int{"items": {c.number}}
 	}

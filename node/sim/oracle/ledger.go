@@ -3,6 +3,7 @@ package oracle
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -178,6 +179,8 @@ func (l *ledger) checkFields(v value) error {
 			v.Count, want.Count, v.Checksum-want.Checksum, l.findDouble(v.document))
 	case !slices.Equal(items, want.Items):
 		return fmt.Errorf("items are %v, want %v", items, want.Items)
+	case !maps.Equal(v.Stock, want.Stock):
+		return fmt.Errorf("stock is %v, want %v", v.Stock, want.Stock)
 	case v.Owner != want.Owner:
 		return fmt.Errorf("owner is %d, want %d", v.Owner, want.Owner)
 	case v.Note == want.Note || len(l.deletes) > 0: // A delete conflicts with concurrent notes.

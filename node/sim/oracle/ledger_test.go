@@ -19,7 +19,7 @@ func TestLedgerCheck(t *testing.T) {
 	}
 	insert := add(change{insert: true, setOwner: true}, nil, acknowledged)
 	remove := add(change{remove: insert.number, setOwner: true}, set{}.with(insert.number), acknowledged)
-	a, b := add(change{}, nil, acknowledged), add(change{setNote: true}, nil, acknowledged)
+	a, b := add(change{stock: -2}, nil, acknowledged), add(change{setNote: true}, nil, acknowledged)
 	maybe, never := add(change{}, nil, unknown), add(change{}, nil, refused)
 	twin := add(change{twin: true}, nil, acknowledged, acknowledged)
 	all := []*change{insert, remove, a, b, twin, twin}
@@ -43,6 +43,7 @@ func TestLedgerCheck(t *testing.T) {
 		{name: "stale without base", changes: []*change{remove}, stale: true, want: "build on them"},
 		{name: "item back", changes: all, edit: func(d *document) { d.Items = []int{insert.number} }, want: "items are"},
 		{name: "owner back", changes: all, edit: func(d *document) { d.Owner = insert.weight }, want: "owner is"},
+		{name: "decrement lost", changes: all, edit: func(d *document) { d.Stock[0] = 0 }, want: "stock is"},
 		{name: "note lost", changes: all, edit: func(d *document) { d.Note = 0 }, want: "note is"},
 		{name: "negative", changes: all, edit: func(d *document) { d.Marks[0] = -2 }, want: "out of range"},
 	} {
