@@ -23,6 +23,7 @@ func exactMerges() []Drill {
 		counterDrill("retry-across-partition", retryAcrossPartition, nil),
 		counterDrill("retry-without-quorum", retryWithoutQuorum, nil),
 		counterDrill("retry-after-trimming", retryAfterTrimming, tinyLog),
+		counterDrill("fork-without-log", forkWithoutLog, tinyLog),
 		counterDrill("partition-outlasts-log", partitionOutlastsLog, tinyLog),
 		counterDrill("writes-without-context", writesWithoutContext, nil),
 		counterDrill("delete-beside-change", deleteBesideChange, nil),
@@ -181,6 +182,17 @@ func retryAfterTrimming(c *counter) {
 	c.awaitTrimming()
 	c.send(1, putRequest(token, 1), http.StatusConflict)
 	c.increment(1, 1+beyondPast, 2)
+}
+
+// forkWithoutLog merges a short fork from the past versions in the object alone.
+func forkWithoutLog(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	c.split()
+	c.increment(0, 1, 2)
+	c.increment(1, 1, 2)
+	c.awaitTrimming()
+	c.heal()
+	c.get(2, 5)
 }
 
 // partitionOutlastsLog loses the common ancestor. Readers get the siblings and operations are

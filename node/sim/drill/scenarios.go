@@ -40,6 +40,7 @@ func Scenarios() []Drill {
 		{name: "no-primary", clients: 16, mix: full, faults: noPrimary, maxFailed: 10, maxConflicts: 10},
 		{name: "roaming", clients: 8, mix: full, roaming: true, faults: split, maxFailed: 20, maxConflicts: 10},
 		{name: "roaming-operations", clients: 8, mix: operations, roaming: true, faults: (*busyKey).flap, maxFailed: 20, maxConflicts: 10},
+		{name: "roaming-deletes", clients: 8, mix: deletes, roaming: true, faults: (*busyKey).flap, maxFailed: 20, maxConflicts: 20},
 		{name: "flapping", clients: 16, mix: full, faults: (*busyKey).flap, maxFailed: 15, maxConflicts: 15},
 		{name: "flapping-keep", clients: 8, mix: full, keyspace: keep, roaming: true, faults: (*busyKey).flap, maxFailed: 15, maxConflicts: 40},
 		{name: "small-log", clients: 16, mix: full, limits: smallLog, faults: split, maxFailed: 15, maxConflicts: 10},

@@ -66,7 +66,7 @@ func Drills() map[string]string {
 		"number-given-up-at-once":      "copies-change",
 		"removed-disk-taken":           "removed-disk-returns",
 		"own-clock-judges":             "one-clock-is-wrong",
-		"past-forgotten":               "removed-beside-a-cut-format-2",
+		"past-forgotten":               "fork-without-log",
 		"ancestor-guessed":             "ancestor-is-missing",
 		"history-without-singles":      "written-on-one-of-two-format-2",
 		"token-drops-singles":          "written-twice-on-one-of-two-format-2",
