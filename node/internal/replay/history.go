@@ -16,6 +16,7 @@ var (
 	errUntraced    = fmt.Errorf("%w: a sibling was written without ancestors", ErrHistory)
 	errNoBase      = fmt.Errorf("%w: the value that a writer had read is not known", ErrHistory)
 	errResolutions = fmt.Errorf("%w: two clients have resolved the same conflict", ErrHistory)
+	errDependent   = fmt.Errorf("%w: a write depends on others that its copy has not seen", ErrHistory)
 	errTooCostly   = fmt.Errorf("%w: too many writes would have to be replayed", ErrHistory)
 )
 

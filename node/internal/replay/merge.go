@@ -170,100 +170,45 @@ func (r *Replayer) apply(s State, w version) (causal.Value, error) {
 	return r.mergeThreeWay(base, s, w)
 }
 
-// replay applies writes to s in causal order.
-func (r *Replayer) replay(s State, writes []causal.Dot) (causal.Value, error) {
-	if len(writes) > causal.MaxMerges {
-		return causal.Value{}, errTooCostly
-	}
-	versions, err := r.versions(causal.DotsOf(writes...))
+// replay applies writes to s in causal order. All writes in the set within are in s or among them.
+// A write that had seen others must make the same change without those, or the error is errDependent.
+func (r *Replayer) replay(s State, writes []causal.Dot, within causal.Dots) (causal.Value, error) {
+	versions, err := r.inCausalOrder(writes)
 	if err != nil {
 		return causal.Value{}, err
 	}
-	slices.SortFunc(versions, causalOrder)
 	for _, w := range versions {
-		if s.Value, err = r.apply(s, w); err != nil {
+		value, err := r.apply(s, w)
+		if err != nil {
 			return causal.Value{}, err
 		}
+		if !w.seen.Minus(w.Label).SubsetOf(within) && !r.sameChange(s.Value, value, w) {
+			return causal.Value{}, errDependent
+		}
 		// Only the change of w has been applied, not those that its writer had seen.
-		s.Seen, s.label = s.Seen.Union(w.Label), s.label.Union(w.Label)
+		s = State{value, s.Seen.Union(w.Label), s.label.Union(w.Label)}
 	}
 	return s.Value, nil
 }
 
-// branch describes the writes that only one side of a fork has.
-type branch struct {
-	// writes holds their dots, or enough of them to show that there are too many to replay.
-	writes                    []causal.Dot
-	count, blind, resolutions int
-}
-
-func (b *branch) add(s causal.Summary) {
-	b.count++
-	b.writes = appendForReplay(b.writes, s.Dot)
-	switch s.Kind {
-	case causal.KindNoContext:
-		b.blind++
-	case causal.KindResolution:
-		b.resolutions++
-	}
-}
-
-func appendForReplay(writes []causal.Dot, d causal.Dot) []causal.Dot {
+func (r *Replayer) inCausalOrder(writes []causal.Dot) ([]version, error) {
 	if len(writes) > causal.MaxMerges {
-		return writes
+		return nil, errTooCostly
 	}
-	return append(writes, d)
+	versions, err := r.versions(causal.DotsOf(writes...))
+	slices.SortFunc(versions, causalOrder)
+	return versions, err
 }
 
-// combine merges two sides that may each have many writes, with one three-way merge. Its ancestor
-// has exactly the writes that both sides have, by dot or by id:
-//
-//	a: 9 → Ed's +1 → 2,010     The largest common version is 9. Ed's write and its retry have
-//	b: 9 → Ed's +1 → 2,010     one id, so the ancestor is 10, and the result 4,010.
-func (r *Replayer) combine(a State, b version) (causal.Value, error) {
-	var onlyA, onlyB branch
-	var shared []causal.Dot
-	idsOfB := make(map[causal.WriteID]bool)
-	err := r.scanWrites(b.seen.Minus(a.Seen), func(s causal.Summary) {
-		onlyB.add(s)
-		idsOfB[s.ID] = s.ID != causal.WriteID{}
-	})
-	if err != nil || onlyB.count == 0 {
-		return a.Value, err
-	}
-	err = r.scanWrites(a.Seen.Minus(b.seen), func(s causal.Summary) {
-		if onlyA.add(s); idsOfB[s.ID] {
-			shared = appendForReplay(shared, s.Dot)
-		}
-	})
-	switch {
-	case err != nil || onlyA.count == 0:
-		return b.Value, err
-	case onlyA.resolutions > 0 && onlyB.resolutions > 0:
-		return causal.Value{}, errResolutions
-	case onlyA.blind == onlyA.count && onlyB.blind == onlyB.count:
-		return r.mergeTwoWay(a, b)
-	}
-
-	common := a.Seen.Intersect(b.seen)
-	start := r.largestWithin(common)
-	err = r.scanWrites(common.Minus(start.Seen), func(s causal.Summary) { shared = appendForReplay(shared, s.Dot) })
-
-	// Replaying b's own writes is cheaper if there are few, and needs no common version. It also
-	// keeps a write without a context from being added up as if it were a change.
-	if onlyB.count <= len(shared) || err != nil || onlyB.blind > 0 {
-		if value, err := r.replay(a, onlyB.writes); !errors.Is(err, ErrHistory) {
-			return value, err
-		}
-	}
+// sameChange reports whether the change from before to after is the one that w made to its base.
+func (r *Replayer) sameChange(before, after causal.Value, w version) bool {
+	base, err := r.base(w)
 	if err != nil {
-		return causal.Value{}, err
+		return false
 	}
-	ancestor, err := r.replay(start, shared)
-	if err != nil {
-		return causal.Value{}, err
-	}
-	return r.mergeThreeWay(ancestor, a, b)
+	r.calls-- // a check does not count toward the limit
+	value, err := r.mergeThreeWay(before, State{Value: after}, version{Version: &causal.Version{Value: base}})
+	return err == nil && value.Alike(&w.Value)
 }
 
 // mergeThreeWay merges two values that both descend from base, which is deleted if there was none.

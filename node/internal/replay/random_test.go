@@ -16,8 +16,9 @@ var seeds = flag.Uint64("replay.seeds", 3, "number of random histories for each 
 // TestRandomHistories gives each change a counter of its own. Every read must show 1 for the changes
 // in its history and 0 for all others, however batches, retries and exchanges interleave.
 func TestRandomHistories(t *testing.T) {
-	for name, config := range map[string]struct{ checkpoints, keep, loseLog bool }{
+	for name, config := range map[string]struct{ checkpoints, keep, loseLog, dependent bool }{
 		"default":        {checkpoints: true},
+		"dependent":      {checkpoints: true, dependent: true},
 		"no checkpoints": {},
 		"lost log":       {checkpoints: true, loseLog: true},
 		"lost log, keep": {checkpoints: true, loseLog: true, keep: true},
@@ -26,6 +27,12 @@ func TestRandomHistories(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
 				r := randomRun{testCluster: newCluster(t), rand: rand.New(rand.NewPCG(seed, 1)), counterOf: map[causal.WriteID]int{}, counterAt: map[causal.Dot]int{}}
 				r.options.Checkpoints, r.options.KeepStale, r.lossy = config.checkpoints, config.keep, config.loseLog
+				if config.dependent { // no merge then equals a written value, so forks are combined in steps
+					r.resolver.Merge = func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
+						v, err := sumCounters(base, a, b)
+						return v.Merged(v.Bytes, "merged"), err
+					}
+				}
 				r.run()
 			})
 		}

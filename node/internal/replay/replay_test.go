@@ -324,3 +324,24 @@ func TestOperations(t *testing.T) {
 	}
 	wantError(t, c.update(0, incrementOperation("a/1", 0)), ErrForgotten)
 }
+
+// An operation that takes stock cannot be applied to an ancestor that has none.
+func TestRetriedOperationDependsOnItsSide(t *testing.T) {
+	c := startAt(t, 0)
+	c.resolver.Merge = func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
+		v, err := sumCounters(base, a, b)
+		v.Bytes[0] = byte(max(int8(v.Bytes[0]), 0))
+		return v, err
+	}
+	for node := range 2 {
+		for _, key := range []string{"a/1", "a/2"} {
+			c.sell(node, 40)
+			wantError(t, c.update(node, Operation{Key: causal.ParseOperationKey(key), Idempotent: true, Apply: func(v causal.Value) (causal.Value, error) {
+				return causal.Value{Bytes: []byte{v.Bytes[0] - 30}}, nil
+			}}), nil)
+		}
+		c.sell(node, 1)
+	}
+	c.heal()
+	c.want(0, 4*40-2*30+2)
+}
