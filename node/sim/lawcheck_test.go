@@ -24,6 +24,9 @@ func cartModule(t *testing.T) []byte {
 	if err == nil {
 		b, err = laws.WithSamples(b, nil)
 	}
+	if err == nil { // the results of sample operations are samples too
+		b, err = laws.WithOperations(b, nil)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -230,7 +230,7 @@ func TestAlerts(t *testing.T) {
 func TestMessagesInDocs(t *testing.T) {
 	var sources strings.Builder
 	walk(t, ".go", func(name string) {
-		if strings.HasPrefix(name, "node/") && !strings.HasSuffix(name, "_test.go") {
+		if (strings.HasPrefix(name, "node/") || strings.HasPrefix(name, "resolver/")) && !strings.HasSuffix(name, "_test.go") {
 			sources.WriteString(read(t, name))
 		}
 	})

@@ -13,6 +13,7 @@ func exactMerges() []Mutant {
 		batch   = "node/internal/replay/batch.go"
 		history = "node/internal/replay/history.go"
 		merge   = "node/internal/replay/merge.go"
+		combine = "node/internal/replay/combine.go"
 		change  = "node/coordinator/change.go"
 		fetch   = "node/coordinator/history.go"
 		queue   = "node/coordinator/queuebatch.go"
@@ -34,15 +35,17 @@ func exactMerges() []Mutant {
 		guarded("own-log-only", "missing versions are not fetched from other nodes", available,
 			before(fetch, "for _, node := range l.sources(dots)", "return")),
 		guarded("no-replay", "only a stored version can be an ancestor", available,
-			before(merge, "if s.Value, err = r.apply(s, w);", "return causal.Value{}, errMissing")),
+			before(merge, "value, err := r.apply(s, w)", "return causal.Value{}, errMissing")),
 		guarded("no-shared-ids", "a write that reached both sides of a fork is not added to their ancestor", once,
-			before(merge, "common := a.Seen.Intersect(b.seen)", "shared = nil")),
+			before(combine, "start, sharedByDot, err :=", "shared = nil")),
+		guarded("dependent-retry", "a retried operation is applied to an ancestor on which it has another effect", once,
+			unless(merge, "!r.sameChange(s.Value, value, w)")),
 		guarded("no-direct-replay", "the ancestor is rebuilt even if replaying one side is cheaper", cheap,
-			unless(merge, "onlyB.count <= len(shared)")),
+			unless(combine, "onlyB.count <= len(shared)")),
 		guarded("gaps-ignored", "a missing version is assumed not to be a copy of the write", once,
 			unless(history, "page.Exceeds(uint64(len(found)))")),
 		guarded("ancestor-guessed", "an older version replaces a missing ancestor", lost,
-			before(merge, "// Replaying b's own writes", "return r.mergeThreeWay(start.Value, a, b)")),
+			before(combine, "// Replaying b's own writes", "return r.mergeThreeWay(start.Value, a, b)")),
 		guarded("two-way-fallback", "siblings whose history is missing are merged without an ancestor", once,
 			or(merge, "!heads[0].HasChange()")),
 		guarded("no-refusal", "a write that cannot be merged becomes a sibling despite stale_writes: refuse", available,
