@@ -17,15 +17,12 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// cartModule is the example's module without its samples.
+// cartModule returns builtin:cart of release 0.2, which has no operations, without its samples.
 func cartModule(t *testing.T) []byte {
 	t.Helper()
-	b, err := os.ReadFile("../../plugins/wasm/cart.wasm")
+	b, err := os.ReadFile("testdata/cart-0.2.wasm")
 	if err == nil {
 		b, err = laws.WithSamples(b, nil)
-	}
-	if err == nil { // the results of sample operations are samples too
-		b, err = laws.WithOperations(b, nil)
 	}
 	if err != nil {
 		t.Fatal(err)
