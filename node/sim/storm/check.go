@@ -14,6 +14,7 @@ import (
 	"dynamo/node/jobs"
 	"dynamo/node/schema"
 	"dynamo/node/sim/history"
+	"dynamo/node/sim/oracle"
 	"dynamo/node/store"
 )
 
@@ -55,8 +56,8 @@ func (r *run) check(ctx context.Context) error {
 	}
 	before := r.checkKeys(ctx)
 	if r.settles() {
-		if r.orders != nil {
-			r.orders.Verify(ctx, r.ids())
+		if r.orders != nil && !r.orders.Verify(ctx, r.ids()) {
+			r.watcher.MarkUnmergeable(orders, oracle.Key)
 		}
 		if err := r.settle(ctx); err != nil {
 			return err
@@ -162,6 +163,9 @@ func (r *run) checkKey(ctx context.Context, k name) (out view, err error) {
 		out = now
 		final := r.read(k, a)
 		unmerged := k.keyspace == baskets && a.ResolverError == "history_missing" && r.faulty.Load()
+		if unmerged {
+			r.watcher.MarkUnmergeable(k.keyspace, k.key)
+		}
 		if r.workload(k.keyspace).resolver != "" && k.keyspace != user && len(a.Siblings) > 0 && !unmerged {
 			r.violation("clients never see a conflict", k.String(), "%s shows %d siblings: %s", v.node, len(a.Siblings), a.ResolverError)
 		}

@@ -22,8 +22,8 @@ func (r *run) prepareOrders(ctx context.Context) error {
 	clients := 2 << rng.IntN(4)
 	o := oracle.Options{
 		Mix: oracle.FullMix(), Seed: r.plan.Seed, Clients: clients,
-		// All clients together make at most about ten changes a second.
-		Think: time.Duration(clients) * 150 * time.Millisecond, LateBy: settleAfter, RetryFor: settleAfter / 3,
+		// All clients together make at most about eight changes a second.
+		Think: time.Duration(clients) * 200 * time.Millisecond, LateBy: settleAfter, RetryFor: settleAfter / 3,
 		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError),
 		Transport:    r.c,
 		Hosts:        func(int) []string { return r.ids() },

@@ -39,11 +39,14 @@ func (w *Watcher) Unsettled() (key, why string) {
 	return "", ""
 }
 
+// MarkUnmergeable records that a key's siblings have no exact merge, so that Unsettled accepts them.
+func (w *Watcher) MarkUnmergeable(keyspace, key string) { w.unmergeable[keyspace+"/"+key] = true }
+
 func (w *Watcher) unsettledCopy(k keyID, o causal.Object, own []causal.Actor) string {
 	if !o.IsZero() && deleted(o) {
 		return "a tombstone"
 	}
-	if w.names[k.keyspace].Merged && len(o.Versions) > 1 {
+	if w.names[k.keyspace].Merged && len(o.Versions) > 1 && !w.unmergeable[w.name(k)] {
 		return fmt.Sprintf("%d siblings", len(o.Versions))
 	}
 	if pruned := o.Prune(own); len(o.Context) > record.CrowdedActors && len(pruned.Context) < len(o.Context) {

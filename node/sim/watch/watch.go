@@ -74,6 +74,8 @@ type Watcher struct {
 	collapsed map[string]uint64
 	// mixed are the keys that had a version made of several, of which some were superseded and others were not.
 	mixed map[keyID]bool
+	// unmergeable holds the names of keys whose siblings only a client can resolve.
+	unmergeable map[string]bool
 	// states are the live dots that a context of a key went with, by the bytes of the context.
 	states map[keyID]map[string]uint64
 	// actors are the identities that disks have had so far.
@@ -169,7 +171,7 @@ func New(o Options) *Watcher {
 	w := &Watcher{
 		o: o, looking: make(chan struct{}, 1), seed: maphash.MakeSeed(), nodes: map[string]*watched{}, values: map[causal.Dot]written{}, collapsed: map[string]uint64{},
 		states: map[keyID]map[string]uint64{}, past: map[keyID][]sighting{}, actors: map[store.Identity]bool{}, names: map[uint64]Keyspace{},
-		mixed: map[keyID]bool{},
+		mixed: map[keyID]bool{}, unmergeable: map[string]bool{},
 	}
 	for _, k := range o.Keyspaces {
 		for g := range uint64(generations) {
