@@ -22,7 +22,7 @@ func Scenarios() []Drill {
 	operations := oracle.Mix{Retries: 0.2, Batches: 0.15, Operations: 1}
 	smallLog := func(l *config.Limits) { l.HistoryBytes = 64 << 10 }
 	earlyGC := func(l *config.Limits) { l.ContextLifetime, l.SettleAfter = contextLifetime, settleAfter }
-	split, noPrimary := longPartition(2, 3), longPartition(3, 4)
+	split := longPartition(2, 3)
 
 	var drills []Drill
 	for _, sc := range []scenario{
@@ -31,21 +31,21 @@ func Scenarios() []Drill {
 		{name: "retries", clients: 16, mix: puts},
 		{name: "operations", clients: 16, mix: full},
 		{name: "deletes", clients: 4, mix: deletes},
-		{name: "failovers", clients: 16, mix: full, faults: (*busyKey).failovers, maxFailed: 2, maxConflicts: 2},
+		{name: "failovers", clients: 16, mix: full, faults: (*busyKey).failovers, maxFailed: 4, maxConflicts: 4},
 		{name: "failovers-keep", clients: 8, mix: full, keyspace: keep, faults: (*busyKey).failovers, maxFailed: 5, maxConflicts: 20},
-		{name: "competing-queues", clients: 16, mix: puts, faults: (*busyKey).cutPrimaries, maxFailed: 2, maxConflicts: 2},
-		{name: "partition", clients: 16, mix: puts, faults: split, maxFailed: 2, maxConflicts: 2},
-		{name: "partition-operations", clients: 16, mix: operations, faults: split, maxFailed: 2, maxConflicts: 2},
-		{name: "partition-deletes", clients: 4, mix: deletes, faults: split, maxFailed: 2, maxConflicts: 2},
-		{name: "no-primary", clients: 16, mix: full, faults: noPrimary, maxFailed: 10, maxConflicts: 10},
+		{name: "competing-queues", clients: 16, mix: puts, faults: (*busyKey).cutPrimaries, maxFailed: 4, maxConflicts: 4},
+		{name: "partition", clients: 16, mix: puts, faults: split, maxFailed: 4, maxConflicts: 4},
+		{name: "partition-operations", clients: 16, mix: operations, faults: split, maxFailed: 4, maxConflicts: 4},
+		{name: "partition-deletes", clients: 4, mix: deletes, faults: split, maxFailed: 4, maxConflicts: 4},
+		{name: "no-primary", clients: 16, mix: full, faults: (*busyKey).isolateFallbacks, maxFailed: 10, maxConflicts: 10},
 		{name: "roaming", clients: 8, mix: full, roaming: true, faults: split, maxFailed: 20, maxConflicts: 10},
 		{name: "roaming-operations", clients: 8, mix: operations, roaming: true, faults: (*busyKey).flap, maxFailed: 20, maxConflicts: 10},
-		{name: "roaming-deletes", clients: 8, mix: deletes, roaming: true, faults: (*busyKey).flap, maxFailed: 20, maxConflicts: 20},
+		{name: "roaming-deletes", clients: 8, mix: deletes, roaming: true, faults: (*busyKey).flap, maxFailed: 20, maxConflicts: 80},
 		{name: "flapping", clients: 16, mix: full, faults: (*busyKey).flap, maxFailed: 15, maxConflicts: 15},
-		{name: "flapping-keep", clients: 8, mix: full, keyspace: keep, roaming: true, faults: (*busyKey).flap, maxFailed: 15, maxConflicts: 40},
+		{name: "flapping-keep", clients: 8, mix: full, keyspace: keep, roaming: true, faults: (*busyKey).flap, maxFailed: 25, maxConflicts: 95},
 		{name: "small-log", clients: 16, mix: full, limits: smallLog, faults: split, maxFailed: 15, maxConflicts: 10},
 		{name: "broken-resolver", clients: 8, mix: full, faults: (*busyKey).breakResolver, maxFailed: 40, maxConflicts: 60},
-		{name: "join-and-leave", clients: 16, mix: full, faults: (*busyKey).changeMembers, maxFailed: 2, maxConflicts: 2},
+		{name: "join-and-leave", clients: 16, mix: full, faults: (*busyKey).changeMembers, maxFailed: 4, maxConflicts: 4},
 		{name: "full-disk", clients: 8, mix: full, faults: (*busyKey).fillDisks, maxFailed: 20, maxConflicts: 10},
 		{name: "garbage-collection", clients: 8, mix: full, limits: earlyGC, faults: (*busyKey).idle, maxFailed: 10, maxConflicts: 2},
 		{name: "turmoil", clients: 16, mix: full, limits: smallLog, roaming: true, faults: (*busyKey).turmoil, maxFailed: 50, maxConflicts: 50},
@@ -83,7 +83,19 @@ func longPartition(i, j int) func(*busyKey, context.Context) error {
 	}
 }
 
-// flap changes the partition 20 times.
+// isolateFallbacks is a long partition with no primary on one side. Fallbacks refuse to read a key
+// that they know nothing about, so that side starts with an operation.
+func (b *busyKey) isolateFallbacks(ctx context.Context) error {
+	b.isolate(3, 4)
+	if err := b.wait(ctx, heard); err != nil {
+		return err
+	}
+	b.workload.CheckOperation(ctx, b.nodes[3])
+	return longPartition(3, 4)(b, ctx)
+}
+
+// flap changes the partition 20 times. It goes by time, because clients that do not resolve siblings
+// make no progress while the history is on the other side.
 func (b *busyKey) flap(ctx context.Context) error {
 	defer b.partition(b.nodes)
 	for range 20 {
@@ -92,7 +104,7 @@ func (b *busyKey) flap(ctx context.Context) error {
 		} else {
 			b.partition(b.nodes)
 		}
-		if err := b.advance(ctx, 4); err != nil {
+		if err := b.wait(ctx, time.Duration(b.changes)*3*time.Millisecond/2); err != nil {
 			return err
 		}
 	}

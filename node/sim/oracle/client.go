@@ -143,7 +143,7 @@ func (c *client) putTwins(ctx context.Context, first *snapshot) {
 }
 
 // post makes a change as an operation.
-func (c *client) post(ctx context.Context, s *snapshot) {
+func (c *client) post(ctx context.Context, s *snapshot) Response {
 	if c.chance(0.5) { // Without a context, the operation must not depend on anything.
 		s = &snapshot{at: c.w.o.Elapsed()}
 	}
@@ -158,7 +158,7 @@ func (c *client) post(ctx context.Context, s *snapshot) {
 			"base_base64": encode(s.document), "value_base64": encode(next), "content_type": "application/json",
 		})
 	}
-	c.submit(ctx, s, ch, q)
+	return c.submit(ctx, s, ch, q)
 }
 
 // submit sends a change, records its outcome and returns the last response.

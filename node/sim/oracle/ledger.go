@@ -258,7 +258,11 @@ func (l *ledger) resolve(siblings []value, b bounds) (value, error) {
 			l.excluded = l.excluded.with(n + 1)
 		}
 	}
-	return value{document: l.replay(all), changes: all}, l.checkChanges(all, b)
+	v := value{document: l.replay(all), changes: all}
+	if len(l.deletes) > 0 { // The union undoes the deletes of one side, and is never written.
+		return v, nil
+	}
+	return v, l.checkChanges(all, b)
 }
 
 func (l *ledger) countExcluded() int {

@@ -30,12 +30,13 @@ type Request struct {
 // documented API, so that the checker shares no code with the server.
 type Response struct {
 	// Status is 0 if there was no response.
-	Status        int    `json:"status"`
-	Context       string `json:"context"`
-	Body          []byte `json:"value_base64"`
-	Inexact       string `json:"inexact"`
-	ResolverError string `json:"resolver_error"`
-	Siblings      []struct {
+	Status          int    `json:"status"`
+	Context         string `json:"context"`
+	Body            []byte `json:"value_base64"`
+	Inexact         string `json:"inexact"`
+	ResolverError   string `json:"resolver_error"`
+	ResolverMessage string `json:"resolver_message"`
+	Siblings        []struct {
 		Value   []byte `json:"value_base64"`
 		Deleted bool   `json:"deleted"`
 	} `json:"siblings"`
@@ -46,7 +47,7 @@ type Response struct {
 
 // String returns the status and the error, if any.
 func (r Response) String() string {
-	return strings.TrimSpace(fmt.Sprintf("%d %s%s %s", r.Status, r.Code, r.ResolverError, r.Detail))
+	return strings.TrimSpace(fmt.Sprintf("%d %s%s %s", r.Status, r.Code, r.ResolverError, r.Detail+r.ResolverMessage))
 }
 
 func (r Response) outcome() outcome {

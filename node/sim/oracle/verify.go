@@ -67,6 +67,14 @@ func (w *Workload) CheckWritable(ctx context.Context, hosts []string) {
 	}
 }
 
+// CheckOperation checks that a host accepts an operation without a context.
+func (w *Workload) CheckOperation(ctx context.Context, host string) {
+	w.verifier.pinned = host
+	if r := w.verifier.post(ctx, &snapshot{}); r.outcome() != acknowledged {
+		w.violation(Available, "an operation without a context via %s failed: %v", host, r)
+	}
+}
+
 // awaitRead retries a read for a while, because a node may still be repairing a damaged table.
 func (w *Workload) awaitRead(ctx context.Context, converged bool) *snapshot {
 	for range 15 {
