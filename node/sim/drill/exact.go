@@ -29,6 +29,7 @@ func exactMerges() []Drill {
 		counterDrill("delete-beside-change", deleteBesideChange, nil),
 		counterDrill("operation-is-retried", operationIsRetried, nil),
 		counterDrill("operations-on-both-sides", operationsOnBothSides, nil),
+		counterDrill("decrement-on-both-sides", decrementOnBothSides, nil),
 	}
 }
 
@@ -256,4 +257,19 @@ func operationsOnBothSides(c *counter) {
 	if calls := c.resolverCalls() - before; calls >= shared {
 		c.breaks("merging %d shared operations took %d resolver calls", shared, calls)
 	}
+}
+
+// decrementOnBothSides retries a decrement across a partition, on a field that the ancestor lacks.
+func decrementOnBothSides(c *counter) {
+	c.send(0, oracle.Request{Method: http.MethodPut, Context: c.get(0, 0), Body: []byte("{}")}, http.StatusNoContent)
+	c.split()
+	for via, amounts := range [][]int{{3, -2, 10}, {4, -2, 20}} {
+		for _, n := range amounts {
+			q := incrementRequest(fmt.Sprint("add", n))
+			q.Body = fmt.Appendf(nil, `{"add":{"count":%d}}`, n)
+			c.send(via, q, http.StatusNoContent)
+		}
+	}
+	c.heal()
+	c.get(2, 35)
 }

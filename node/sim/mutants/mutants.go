@@ -77,7 +77,7 @@ func Drills() map[string]string {
 		"no-version-log":               "retry-across-partition",
 		"own-log-only":                 "retry-across-partition",
 		"no-replay":                    "retry-across-partition",
-		"dependent-retry":              "roaming-operations",
+		"dependent-retry":              "decrement-on-both-sides",
 		"no-shared-ids":                "retry-across-partition",
 		"retry-not-replicated":         "retry-without-quorum",
 		"no-direct-replay":             "operations-on-both-sides",
