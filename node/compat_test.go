@@ -3,6 +3,4 @@ package node
 import "dynamo/node/coordinator"
 
 // Code written for release 0.1 must still compile. apidiff does not follow aliases in other packages.
-//
-//lint:ignore SA1019 the deprecated name is the subject of this check
 var _ func(*Node) []coordinator.PartitionCopy = (*Node).Partitions

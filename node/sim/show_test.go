@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -132,5 +133,24 @@ func TestUnreadForkGetsCheckpoint(t *testing.T) {
 		if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != `{"items":{"tea":101}}` {
 			t.Errorf("got %+v", a)
 		}
+	}, builtinKeyspace("cart", true))
+}
+
+func TestRetryOfWriteThatReadsFirst(t *testing.T) {
+	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		// twice sends a request through two nodes, with an operation in between.
+		twice := func(req coordinator.WriteRequest, want string) {
+			t.Helper()
+			add := coordinator.WriteRequest{Operation: true, Value: causal.Value{Bytes: []byte(`{"add":{"tea":1}}`)}}
+			err := errors.Join(send(ctx, c, "n1", req), send(ctx, c, "n2", add), send(ctx, c, "n3", req))
+			if a := get(t, ctx, c, "n1", "ks", "k", coordinator.Options{}); err != nil || a.Value == nil || string(a.Value.Bytes) != want {
+				t.Fatalf("got %+v, %v; want %s", a.Value, err, want)
+			}
+		}
+		tea := func(n int) causal.Value { return causal.Value{Bytes: fmt.Appendf(nil, `{"items":{"tea":%d}}`, n)} }
+		twice(coordinator.WriteRequest{IfNoneMatch: true, IdempotencyKey: "create", Value: tea(4)}, `{"items":{"tea":5}}`)
+		a := get(t, ctx, c, "n1", "ks", "k", coordinator.Options{})
+		twice(coordinator.WriteRequest{IfMatch: a.ETag, Token: a.Token, Value: tea(6)}, `{"items":{"tea":7}}`)
+		twice(coordinator.WriteRequest{IdempotencyKey: "delete", Value: causal.Value{Deleted: true}}, `{"items":{"tea":1}}`)
 	}, builtinKeyspace("cart", true))
 }

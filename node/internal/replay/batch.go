@@ -21,6 +21,8 @@ type Write struct {
 	ID    causal.WriteID
 	Token causal.Token
 	Value causal.Value
+	// Keyed reports that ID comes from an idempotency key.
+	Keyed bool
 	// searched are dots that are known to have no copy of the write.
 	searched causal.Dots
 }
@@ -38,6 +40,20 @@ func (w *Write) Presearch(o causal.Object, log Log) {
 	} else if err == nil {
 		w.searched = behind
 	}
+}
+
+// IsRetry reports whether o has a copy of a write that a nonce or an idempotency key identifies.
+func (w Write) IsRetry(o causal.Object, log Log) bool {
+	if !w.Token.Exact() && !w.Keyed {
+		return false
+	}
+	b := NewBatch(New(o, log, Resolver{}), Options{})
+	seen, err := b.r.seenBy(w.Token)
+	if err != nil {
+		return false
+	}
+	_, found, _ := b.findCopy(w, seen)
+	return found
 }
 
 // Options configure a Batch.
@@ -130,7 +146,11 @@ func (b *Batch) Put(w Write) (Receipt, error) {
 }
 
 func (b *Batch) findCopy(w Write, seen causal.Dots) (dot causal.Dot, found bool, err error) {
-	if w.Token.Kind == causal.TokenNone {
+	switch {
+	case w.Token.Kind == causal.TokenNone && w.Keyed:
+		dot, found, _ = b.r.findCopy(w.ID, latest(b.seen, blindWindow)) // the window may have gaps
+		return dot, found, nil
+	case w.Token.Kind == causal.TokenNone:
 		dot, found = b.r.findBlindCopy(w.ID, b.seen)
 		return dot, found, nil
 	}

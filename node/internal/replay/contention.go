@@ -48,17 +48,22 @@ func NeedsLog(o causal.Object) bool {
 // Divergence returns the number of dots that some siblings have seen and others have not. The cost
 // of a merge is linear in it.
 func Divergence(o causal.Object) uint64 {
-	if len(o.Versions) < 2 {
-		return 0
+	heads := make([]version, len(o.Versions))
+	for i := range heads {
+		heads[i] = newVersion(&o.Versions[i])
 	}
-	var some, all causal.Dots
-	for i := range o.Versions {
-		seen := newVersion(&o.Versions[i]).seen
-		if some, all = some.Union(seen), all.Intersect(seen); i == 0 {
-			all = seen
+	some, all := unionAndIntersection(heads)
+	return some.Minus(all).Count()
+}
+
+// unionAndIntersection returns the dots that some of the versions have seen, and those that all have.
+func unionAndIntersection(versions []version) (some, all causal.Dots) {
+	for i, v := range versions {
+		if some, all = some.Union(v.seen), all.Intersect(v.seen); i == 0 {
+			all = v.seen
 		}
 	}
-	return some.Minus(all).Count()
+	return some, all
 }
 
 // dryRun returns a Replayer without a log, whose merges only pick a side.

@@ -241,44 +241,6 @@ func (h *history) findCopy(id causal.WriteID, dots causal.Dots) (dot causal.Dot,
 	return dot, false, err
 }
 
-// blindWindow is the number of each actor's latest dots in which the copy of a write without a
-// context is looked for.
-const blindWindow = 256
-
-// findBlindCopy is findCopy for a write without a context, whose id is only a hash of its value.
-// The same value is a new write after a delete, and directly after another write without a context:
-// saving A, B and A again makes three writes.
-func (h *history) findBlindCopy(id causal.WriteID, seen causal.Dots) (dot causal.Dot, found bool) {
-	if v, ok := h.newestWrite(seen); ok && (v.Deleted || v.kind() == causal.KindNoContext) {
-		return v.Dot(), v.Change().ID == id
-	}
-	deleted := false
-	// Gaps are expected here, since the window may reach further back than the log.
-	_ = h.scanWrites(latest(seen, blindWindow), func(s causal.Summary) {
-		if deleted = deleted || s.Deleted; s.ID == id {
-			dot, found = s.Dot, true
-		}
-	})
-	return dot, found && !deleted
-}
-
-// newestWrite returns the known write in seen with the latest time.
-func (h *history) newestWrite(seen causal.Dots) (newest version, ok bool) {
-	for _, head := range h.heads {
-		// A checkpoint follows the writes of its batch, which may have gone straight to the log.
-		if d := head.Dot(); head.kind() == causal.KindCheckpoint && d.Counter > 1 {
-			d.Counter--
-			h.fetch(causal.DotsOf(d))
-		}
-	}
-	for _, v := range h.known {
-		if v.kind() != causal.KindCheckpoint && v.Label.SubsetOf(seen) && (!ok || compareTimes(v, newest) > 0) {
-			newest, ok = v, true
-		}
-	}
-	return newest, ok
-}
-
 // latest returns the last n dots of each range.
 func latest(dots causal.Dots, n uint64) causal.Dots {
 	out := slices.Clone(dots)

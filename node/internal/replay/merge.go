@@ -80,6 +80,10 @@ func (r *Replayer) merge(heads []version) (State, error) {
 	})
 	slices.SortFunc(heads, largestFirst)
 	r.calls = 0
+	if value, ok, err := r.mergeInTimeOrder(heads); ok {
+		return State{Value: value}, err
+	}
+	r.calls = 0
 	s := heads[0].state()
 	for _, v := range heads[1:] {
 		value, err := r.add(s, v)
@@ -155,10 +159,7 @@ func (r *Replayer) apply(s State, w version) (causal.Value, error) {
 	case w.History == nil || w.collapsed():
 		return causal.Value{}, errNoBase
 	case w.kind() == causal.KindNoContext:
-		if _, found := r.findBlindCopy(w.History.ID, s.Seen); found {
-			return s.Value, nil
-		}
-		return r.mergeTwoWay(s, w)
+		return r.applyBlind(s, w)
 	}
 	if _, found, err := r.findCopy(w.Summary().ID, s.Seen.Minus(w.seen)); found || err != nil {
 		return s.Value, err
@@ -177,7 +178,12 @@ func (r *Replayer) replay(s State, writes []causal.Dot, within causal.Dots) (cau
 	if err != nil {
 		return causal.Value{}, err
 	}
-	for _, w := range versions {
+	return r.applyAll(s, versions, within)
+}
+
+// applyAll is replay for writes that are in order.
+func (r *Replayer) applyAll(s State, writes []version, within causal.Dots) (causal.Value, error) {
+	for _, w := range writes {
 		value, err := r.apply(s, w)
 		if err != nil {
 			return causal.Value{}, err

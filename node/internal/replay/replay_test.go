@@ -164,6 +164,33 @@ func TestWritesWithoutContext(t *testing.T) {
 		c.heal()
 		c.want(0, 89)
 	})
+	t.Run("keep their place among changes", func(t *testing.T) {
+		c := startAt(t, 100)
+		h := c.put(0, held{}, 90)
+		for i := range byte(50) {
+			c.want(0, 100-i)
+			h = c.put(0, h, 89-i)
+		}
+	})
+	t.Run("do not override later changes", func(t *testing.T) {
+		c := startAt(t, 5)
+		late := c.read(0)
+		c.resolver.MergesDeletes = true
+		c.put(0, c.read(0))
+		c.put(0, held{}, 2)
+		c.put(0, late, 6)
+		c.want(0, 3)
+	})
+	t.Run("mark reads", func(t *testing.T) {
+		c := newCluster(t)
+		c.sell(0, 1)
+		c.put(1, held{}, 100)
+		c.heal()
+		r := c.replayer(0)
+		if _, err := r.Merge(); err != nil || r.Inexact != InexactNoContext {
+			t.Fatalf("got %v, inexact %q", err, r.Inexact)
+		}
+	})
 	t.Run("retry", func(t *testing.T) {
 		c := newCluster(t)
 		c.put(0, c.put(0, held{}, 100), 60)

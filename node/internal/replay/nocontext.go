@@ -1,0 +1,111 @@
+package replay
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"dynamo/node/causal"
+)
+
+// blindWindow is the number of each actor's latest dots in which the copy of a write without a
+// context is looked for.
+const blindWindow = 256
+
+// findBlindCopy is findCopy for a write without a context, whose id is only a hash of its value.
+// The same value is a new write after a delete, and directly after another write without a context:
+// saving A, B and A again makes three writes.
+func (h *history) findBlindCopy(id causal.WriteID, seen causal.Dots) (dot causal.Dot, found bool) {
+	if v, ok := h.newestWrite(seen); ok && (v.Deleted || v.kind() == causal.KindNoContext) {
+		return v.Dot(), v.Change().ID == id
+	}
+	deleted := false
+	// Gaps are expected here, since the window may reach further back than the log.
+	_ = h.scanWrites(latest(seen, blindWindow), func(s causal.Summary) {
+		if deleted = deleted || s.Deleted; s.ID == id {
+			dot, found = s.Dot, true
+		}
+	})
+	return dot, found && !deleted
+}
+
+// newestWrite returns the known write in seen with the latest time.
+func (h *history) newestWrite(seen causal.Dots) (newest version, ok bool) {
+	for _, head := range h.heads {
+		// A checkpoint follows the writes of its batch, which may have gone straight to the log.
+		if d := head.Dot(); head.kind() == causal.KindCheckpoint && d.Counter > 1 {
+			d.Counter--
+			h.fetch(causal.DotsOf(d))
+		}
+	}
+	for _, v := range h.known {
+		if v.kind() != causal.KindCheckpoint && v.Label.SubsetOf(seen) && (!ok || compareTimes(v, newest) > 0) {
+			newest, ok = v, true
+		}
+	}
+	return newest, ok
+}
+
+// mergeInTimeOrder merges siblings whose histories differ by writes both with and without a context.
+// Those do not commute, and the usual order, largest history first, changes as clients go on writing:
+//
+//	create 100; put 90 without a context     100, the larger one
+//	change that 90 to 89                     99 in time order; 189 if the creation came last
+//
+// ok is false if there is no such mix, or if the writes cannot all be replayed.
+func (r *Replayer) mergeInTimeOrder(heads []version) (value causal.Value, ok bool, err error) {
+	some, all := unionAndIntersection(heads)
+	diverged := some.Minus(all)
+	if diverged.Empty() || diverged.Exceeds(causal.MaxMerges) || r.resolver.IgnoresAncestor {
+		return value, false, nil
+	}
+	var found branch
+	if r.scanWrites(diverged, found.add) != nil || found.blind == 0 || found.blind == found.count {
+		return value, false, nil
+	}
+	s, shared, commonErr := r.common(State{Seen: all}, version{seen: all})
+	writes, err := r.inCausalOrder(append(shared, found.writes...))
+	if commonErr != nil || err != nil {
+		return value, false, nil
+	}
+	sortByTime(writes)
+
+	// Start at the last write that had seen all earlier ones.
+	earlier, rest := s.Seen, writes
+	for i, w := range writes {
+		if earlier = earlier.Union(w.Label); earlier.SubsetOf(w.seen) && w.kind() != causal.KindDetached {
+			s, rest = w.state(), writes[i+1:]
+		}
+	}
+	value, err = r.applyAll(s, rest, some)
+	return value, !errors.Is(err, ErrHistory), err
+}
+
+// sortByTime sorts writes that are in causal order by time. Whatever the clocks say, each stays
+// after those that it had seen.
+func sortByTime(writes []version) {
+	times := make(map[*causal.Version]uint64, len(writes))
+	for i, w := range writes {
+		for _, earlier := range writes[:i+1] {
+			if earlier.Label.SubsetOf(w.seen) {
+				times[w.Version] = max(times[w.Version], earlier.TimeMs)
+			}
+		}
+	}
+	slices.SortStableFunc(writes, func(a, b version) int { return cmp.Compare(times[a.Version], times[b.Version]) })
+}
+
+// applyBlind is apply for a write without a context.
+func (r *Replayer) applyBlind(s State, w version) (causal.Value, error) {
+	if _, found := r.findBlindCopy(w.History.ID, s.Seen); found {
+		return s.Value, nil
+	}
+	// The writer may not have been told: its coordinator may have had no value.
+	overridable := func(v version) bool {
+		return v.kind() != causal.KindNoContext && !v.Deleted && v.Label.SubsetOf(s.label)
+	}
+	if !s.Value.Deleted && slices.ContainsFunc(r.known, overridable) {
+		r.Inexact = cmp.Or(r.Inexact, InexactNoContext)
+	}
+	return r.mergeTwoWay(s, w)
+}
