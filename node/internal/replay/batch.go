@@ -198,7 +198,7 @@ func (b *Batch) mergeIn(v version) (State, error) {
 	case blind:
 		value, err = b.r.mergeTwoWay(s, v)
 	case hasBase && v.seen.Minus(v.Label).SubsetOf(s.Seen):
-		value, err = b.r.mergeThreeWay(base, s, v)
+		value, err = b.r.applyChange(base, s, v)
 	case v.kind() == causal.KindDetached:
 		err = errMissing
 	default:

@@ -10,13 +10,16 @@ import (
 // branch describes the writes that only one side of a fork has.
 type branch struct {
 	// writes holds their dots, or enough of them to show that there are too many to replay.
-	writes                    []causal.Dot
-	count, blind, resolutions int
+	writes                             []causal.Dot
+	count, blind, resolutions, deletes int
 }
 
 func (b *branch) add(s causal.Summary) {
 	b.count++
 	b.writes = appendForReplay(b.writes, s.Dot)
+	if s.Deleted {
+		b.deletes++
+	}
 	switch s.Kind {
 	case causal.KindNoContext:
 		b.blind++
@@ -60,6 +63,10 @@ func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 		return causal.Value{}, errResolutions
 	case onlyA.blind == onlyA.count && onlyB.blind == onlyB.count:
 		return r.mergeTwoWay(a, b)
+	case onlyA.deletes > 0 && onlyB.deletes > 0:
+		if value, ok, err := r.combineDeleted(a, b, shared); (ok || err != nil) && !errors.Is(err, errDependent) {
+			return value, err
+		}
 	}
 
 	start, sharedByDot, err := r.common(a, b)

@@ -168,7 +168,7 @@ func (r *Replayer) apply(s State, w version) (causal.Value, error) {
 	if err != nil {
 		return causal.Value{}, err
 	}
-	return r.mergeThreeWay(base, s, w)
+	return r.applyChange(base, s, w)
 }
 
 // replay applies writes to s in causal order. All writes in the set within are in s or among them.
