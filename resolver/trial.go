@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"dynamo/resolver/fuel"
@@ -200,6 +201,7 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 	reply, ready := bytes.CutPrefix(out.b, []byte(trialReady))
 	complaint, _, _ := strings.Cut(string(complaints.b), "\n")
 	complaint = guestText([]byte(complaint))
+	restricted := memoryBytes < t.MemoryBytes || cpuSeconds < wantSeconds
 	switch {
 	case ctx.Err() != nil:
 		return &Error{Code: CodeCanceled, Message: "compiling in a child process", Err: context.Cause(ctx)}
@@ -207,7 +209,7 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 		return failf(CodeUnavailable, "not compiled within %v: the machine may be overloaded", t.Wall)
 	case !ready:
 		return &Error{Code: CodeUnavailable, Message: "the child process did not start: " + complaint, Err: err}
-	case err != nil && (memoryBytes < t.MemoryBytes || cpuSeconds < wantSeconds):
+	case err != nil && restricted:
 		return failf(CodeUnavailable, "the compiler process died under the node's resource limits (ulimit -d, ulimit -t): %v %s", err, complaint)
 	case err != nil && !causedByModule(cmd.ProcessState.ExitCode(), complaint):
 		return failf(CodeUnavailable, "the compiler process was interrupted, possibly for lack of memory: %v %s", err, complaint)
@@ -217,6 +219,9 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 	var answer trialAnswer
 	if err := json.Unmarshal(reply, &answer); err != nil || answer.Version != trialVersion {
 		return failf(CodeUnavailable, "the child process gave no answer: %.100q", reply)
+	}
+	if restricted && strings.HasSuffix(answer.Message, syscall.ENOMEM.Error()) {
+		answer.Code = CodeUnavailable
 	}
 	if answer.Code != "" {
 		return failf(answer.Code, "%s", guestText([]byte(answer.Message)))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"regexp"
 	"runtime"
 	"strings"
 	"sync"
@@ -129,13 +130,14 @@ func TestTrialFails(t *testing.T) {
 		trial Trial
 		says  string
 	}{
-		{"memory", Trial{Command: child(t), MemoryBytes: 80 << 20}, "died"},
+		// The limit is reached either in the Go runtime, which dies, or where machine code is mapped.
+		{"memory", Trial{Command: child(t), MemoryBytes: 80 << 20}, "died|cannot allocate memory"},
 		{"processor time", Trial{Command: append(child(t), "spin"), CPU: time.Second}, "CPU time limit exceeded"},
 	} {
 		failed := &failures{}
 		r := trialRuntime(t, c.trial, failed, "")
 		_, err := r.Load(t.Context(), module, nil)
-		if CodeOf(err) != CodeCompile || !strings.Contains(err.Error(), c.says) || failed.known() != 1 {
+		if CodeOf(err) != CodeCompile || !regexp.MustCompile(c.says).MatchString(err.Error()) || failed.known() != 1 {
 			t.Fatalf("%s: got %v, %d remembered", c.name, err, failed.known())
 		}
 		t.Logf("%s: %v", c.name, err)
