@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/node/disk"
 	"dynamo/node/record"
@@ -56,6 +58,59 @@ func checkUsable(fsys FS, db string) error {
 		}
 		if info.Size() > 0 {
 			return &UnusableError{Dir: db, Err: fmt.Errorf("there is data (%s), but the file that names the current MANIFEST is missing", name)}
+		}
+	}
+	return nil
+}
+
+// classifyOpenError separates faults of the environment from damage. They say nothing about the data,
+// so the result does not wrap ErrUnusable and the database is never set aside.
+func classifyOpenError(dir string, err error) error {
+	cause := err
+	if u, ok := errors.AsType[*UnusableError](err); ok {
+		cause = u.Err
+	}
+	var advice string
+	switch {
+	case errors.Is(cause, fs.ErrPermission):
+		advice = "give the node's user read and write access to the directory and all files in it"
+	case errors.Is(cause, syscall.EROFS):
+		advice = "mount the file system read-write"
+	case disk.NoSpace(cause):
+		advice = "free some disk space"
+	case disk.TooManyFiles(cause):
+		advice = "raise the limit of open files"
+	default:
+		return err
+	}
+	return fmt.Errorf("store: failed to open %s: %w; %s, then start the node again", dir, cause, advice)
+}
+
+// checkAccess finds the wrong permissions that pebble.Open does not report: it retries forever in a
+// directory that it cannot write, and opens tables only on first use. Other errors are left to pebble.
+func checkAccess(fsys FS, db string) error {
+	probe := fsys.PathJoin(db, "write-probe")
+	f, err := fsys.Create(probe, vfs.WriteCategoryUnspecified)
+	if err == nil {
+		err = errors.Join(f.Close(), fsys.Remove(probe))
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	names, err := fsys.List(db)
+	if err != nil {
+		return fmt.Errorf("store: listing %s: %w", db, err)
+	}
+	for _, name := range names {
+		if !strings.HasSuffix(name, ".sst") {
+			continue
+		}
+		f, err := fsys.Open(fsys.PathJoin(db, name))
+		if err == nil {
+			err = f.Close()
+		}
+		if errors.Is(err, fs.ErrPermission) {
+			return err
 		}
 	}
 	return nil

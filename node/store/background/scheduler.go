@@ -22,11 +22,27 @@ type Scheduler struct {
 		sync.Mutex
 		running int
 		closed  bool
+		paused  bool
 	}
 }
 
 // NewScheduler returns the scheduler of one database. The function reports why its store failed, nil while it has not.
 func NewScheduler(failed func() error) *Scheduler { return &Scheduler{failed: failed} }
+
+// Pause prevents new compactions until Resume.
+func (s *Scheduler) Pause() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.paused = true
+}
+
+// Resume starts the compactions that have been waiting. The database must be open.
+func (s *Scheduler) Resume() {
+	s.mu.Lock()
+	s.mu.paused = false
+	s.mu.Unlock()
+	s.grant()
+}
 
 // Register implements pebble.CompactionScheduler.
 func (s *Scheduler) Register(_ int, db pebble.DBForCompaction) { s.db = db }
@@ -54,7 +70,7 @@ func (s *Scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 
 // allowed reports whether one more may run. Its caller holds mu.
 func (s *Scheduler) allowed() bool {
-	return !s.mu.closed && s.failed() == nil && s.db.GetAllowedWithoutPermission() > s.mu.running
+	return !s.mu.closed && !s.mu.paused && s.failed() == nil && s.db.GetAllowedWithoutPermission() > s.mu.running
 }
 
 // UpdateGetAllowedWithoutPermission implements pebble.CompactionScheduler. Pebble holds its locks meanwhile.
