@@ -73,8 +73,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has kept writes for {{ $labels.for }} for more than an hour"
           runbook: docs/troubleshooting.md#hints-not-delivered
+      # The timestamp is missing until the first comparison after a start.
       - alert: DynamoReplicasNotCompared
-        expr: time() - dynamo_exchange_clean_timestamp_seconds > 3600
+        expr: time() - (dynamo_exchange_clean_timestamp_seconds or (process_start_time_seconds and dynamo_ready)) > 3600
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -244,8 +244,8 @@ func (c collector) members(m sink) {
 	m.gauge("clock_offset_seconds", "By how much this node's clock is ahead of that of most members.", c.n.clock.Ahead()[c.n.o.ID].Seconds())
 	m.gauge("metadata_version", "Version of the cluster metadata.", float64(v.Version))
 	ready := 0.0
-	if c.n.isReady() {
+	if c.n.readiness() == nil {
 		ready = 1
 	}
-	m.gauge("ready", "Whether this node can coordinate.", ready)
+	m.gauge("ready", "Whether /readyz answers 200.", ready)
 }

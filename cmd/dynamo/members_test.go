@@ -138,6 +138,9 @@ func TestMembersChange(t *testing.T) {
 		}
 		return nil
 	})
+	if _, metrics := p.page("n1", "/metrics"); !strings.Contains(metrics, "\ndynamo_ready 0\n") {
+		t.Error("dynamo_ready is not 0 on the node that left")
+	}
 	p.Stop("n1")
 
 	p.Node("n3").Kill()

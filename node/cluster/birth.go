@@ -64,32 +64,3 @@ func ownAddresses(rs records, self string, f *config.Cluster) (records, bool, er
 	out[memberKey(self)] = record{version: r.version + 1, writer: self, body: body}
 	return out, true, nil
 }
-
-// differences lists what the file says otherwise than the cluster about members, and keyspaces that it alone has.
-func differences(f *config.Cluster, v *View) []string {
-	var out []string
-	for _, n := range f.Nodes {
-		m, ok := v.Member(n.ID)
-		switch {
-		case !ok:
-			out = append(out, fmt.Sprintf("node %s is not a member", n.ID))
-		case m.Zone != n.Zone:
-			out = append(out, fmt.Sprintf("node %s: zone is %s, not %s until \"dynamo cluster join %s -f FILE\" changes it", n.ID, m.Zone, n.Zone, n.ID))
-		case m.Weight != n.Weight:
-			out = append(out, fmt.Sprintf("node %s: weight is %d, not %d until \"dynamo cluster join %s -f FILE\" changes it", n.ID, m.Weight, n.Weight, n.ID))
-		case m.HTTP != n.HTTP || m.Peer != n.Peer || m.Gossip != n.Gossip:
-			out = append(out, fmt.Sprintf("node %s: its addresses are %s, %s and %s until it is started with the new ones", n.ID, m.HTTP, m.Peer, m.Gossip))
-		}
-	}
-	for _, m := range v.Members {
-		if _, ok := f.Node(m.ID); !ok {
-			out = append(out, fmt.Sprintf("member %s is not in the file", m.ID))
-		}
-	}
-	for _, k := range f.BirthKeyspaces() {
-		if _, known := v.keyspaces[k.Name]; !known {
-			out = append(out, fmt.Sprintf("keyspace %s was never created", k.Name))
-		}
-	}
-	return out
-}

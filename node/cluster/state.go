@@ -207,15 +207,8 @@ func (s *State) load() error {
 	if moved {
 		s.log.Info("this node's addresses changed in the cluster file, the others will be told")
 	}
-	s.warnDifferences(v)
+	s.WarnDifferences(s.o.File)
 	return nil
-}
-
-func (s *State) warnDifferences(v *View) {
-	for _, difference := range differences(s.o.File, v) {
-		s.log.Warn("cluster file differs from the cluster metadata; the difference is ignored: "+
-			"change members and keyspaces through the API", "difference", difference)
-	}
 }
 
 // save stores metadata, unless they are from the file and not trusted yet.
@@ -417,11 +410,11 @@ func (s *State) join(theirs records) error {
 	if err != nil {
 		return err
 	}
-	v, err := s.commit(next, false)
+	_, err = s.commit(next, false)
 	if err == nil && behind {
 		s.fresh.Store(false)
 		s.log.Info("this node takes over what the others know of the cluster")
-		s.warnDifferences(v)
+		s.WarnDifferences(s.o.File)
 	}
 	return err
 }

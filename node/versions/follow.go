@@ -44,6 +44,9 @@ func (r *Resolvers) BindFirst(ctx context.Context, keyspaces []config.Keyspace) 
 			jobs.Pause(ctx, bindRetry)
 		}
 	}
+	if ctx.Err() == nil {
+		r.WarnDifferences(keyspaces)
+	}
 }
 
 // BindError returns the last error that made a running BindFirst retry, or nil.
@@ -62,16 +65,46 @@ func (r *Resolvers) bindFirst(ctx context.Context, ks config.Keyspace) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.s.Limits.MaxTimeout)
 	defer cancel()
-	if name, builtin := strings.CutPrefix(ks.Resolver, "builtin:"); builtin {
-		_, err := r.Upload(ctx, ks.Name, schema.Upload{Builtin: name, Check: schema.CheckWarn, Alone: true})
-		return err
+	u, err := uploadOf(ks)
+	if err == nil {
+		_, err = r.Upload(ctx, ks.Name, u)
 	}
-	module, err := os.ReadFile(ks.Resolver)
-	if err != nil {
-		return err
-	}
-	_, err = r.Upload(ctx, ks.Name, schema.Upload{Module: module, Media: MediaOf(ks.Resolver), Check: schema.CheckWarn, Alone: true})
 	return err
+}
+
+// uploadOf reads the resolver that the cluster file names for a keyspace.
+func uploadOf(ks config.Keyspace) (u schema.Upload, err error) {
+	u = schema.Upload{Check: schema.CheckWarn, Alone: true}
+	if name, builtin := strings.CutPrefix(ks.Resolver, config.BuiltinPrefix); builtin {
+		u.Builtin = name
+		return u, nil
+	}
+	u.Media = MediaOf(ks.Resolver)
+	u.Module, err = os.ReadFile(ks.Resolver)
+	return u, err
+}
+
+// WarnDifferences logs each resolver of the cluster file that is not the active one of its keyspace.
+func (r *Resolvers) WarnDifferences(keyspaces []config.Keyspace) {
+	v := r.s.Catalog.View()
+	for _, ks := range keyspaces {
+		if _, ok := v.Keyspace(ks.Name); !ok || ks.Resolver == "" {
+			continue
+		}
+		u, err := uploadOf(ks)
+		if err == nil && u.Builtin == "" {
+			err = r.translate(&u)
+		}
+		active, _ := v.Active(ks.Name)
+		switch {
+		case err != nil:
+			r.s.Logger.Warn("failed to read a resolver of the cluster file", "keyspace", ks.Name, "err", err)
+		case ks.Resolver == config.BuiltinPrefix+active.Builtin: // its module may be from another release
+		case resolver.Identity(u.Module, u.Config) != active.SHA256:
+			r.s.Logger.Warn("resolver in the cluster file differs from the active one and is ignored",
+				"keyspace", ks.Name, "command", fmt.Sprintf("dynamo resolver upload %s %s", ks.Name, ks.Resolver))
+		}
+	}
 }
 
 // LoadActive compiles the active modules, so that the first conflict does not wait for it, and recalls which of

@@ -1,0 +1,80 @@
+package cluster
+
+import (
+	"fmt"
+	"strings"
+
+	"dynamo/node/config"
+)
+
+// WarnDifferences logs each member and keyspace setting of a cluster file that is not in effect.
+func (s *State) WarnDifferences(f *config.Cluster) {
+	v := s.View()
+	for _, difference := range append(memberDifferences(f, v), keyspaceDifferences(f, v)...) {
+		s.log.Warn("cluster file differs from the cluster metadata; the difference is ignored: "+
+			"change members and keyspaces through the API", "difference", difference)
+	}
+}
+
+func memberDifferences(f *config.Cluster, v *View) (out []string) {
+	for _, n := range f.Nodes {
+		m, ok := v.Member(n.ID)
+		if !ok {
+			out = append(out, fmt.Sprintf("node %s is not a member", n.ID))
+			continue
+		}
+		if m.Zone != n.Zone {
+			out = append(out, fmt.Sprintf("node %s: zone is %s, not %s until \"dynamo cluster join %s -f FILE\" changes it", n.ID, m.Zone, n.Zone, n.ID))
+		}
+		if m.Weight != n.Weight {
+			out = append(out, fmt.Sprintf("node %s: weight is %d, not %d until \"dynamo cluster join %s -f FILE\" changes it", n.ID, m.Weight, n.Weight, n.ID))
+		}
+		if m.HTTP != n.HTTP || m.Peer != n.Peer || m.Gossip != n.Gossip {
+			out = append(out, fmt.Sprintf("node %s: its addresses are %s, %s and %s until it is started with the new ones", n.ID, m.HTTP, m.Peer, m.Gossip))
+		}
+	}
+	for _, m := range v.Members {
+		if _, ok := f.Node(m.ID); !ok {
+			out = append(out, fmt.Sprintf("member %s is not in the file", m.ID))
+		}
+	}
+	return out
+}
+
+func keyspaceDifferences(f *config.Cluster, v *View) (out []string) {
+	for _, want := range f.BirthKeyspaces() {
+		have, ok := v.Keyspace(want.Name)
+		if !ok {
+			state := "was never created"
+			if _, known := v.keyspaces[want.Name]; known {
+				state = "was deleted"
+			}
+			out = append(out, fmt.Sprintf("keyspace %s %s; \"dynamo keyspace create %[1]s\" creates it", want.Name, state))
+			continue
+		}
+		compare := func(option string, actual, inFile any) {
+			if actual != inFile {
+				out = append(out, fmt.Sprintf("keyspace %s: %s is %v, not %v until \"dynamo keyspace update %[1]s --%[5]s=%[4]v\" changes it",
+					want.Name, option, actual, inFile, strings.ReplaceAll(option, "_", "-")))
+			}
+		}
+		compare("n", have.N, want.N)
+		compare("r", have.R, want.R)
+		compare("w", have.W, want.W)
+		compare("conflict", have.Conflict, want.Conflict)
+		compare("durability", have.Durability, want.Durability)
+		compare("max_value_bytes", have.MaxValueBytes, want.MaxValueBytes)
+		compare("stale_writes", staleWrites(have.KeepStaleWrites), staleWrites(want.KeepStaleWrites))
+		if !want.AutoAncestors {
+			compare("ancestors", have.Ancestors, want.Ancestors)
+		}
+	}
+	return out
+}
+
+func staleWrites(keep bool) string {
+	if keep {
+		return config.StaleWritesKeep
+	}
+	return config.StaleWritesRefuse
+}

@@ -1,0 +1,104 @@
+package sim
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/node/config"
+	"dynamo/plugins"
+)
+
+// fileWarnings collects the log lines about the cluster file.
+type fileWarnings struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (w *fileWarnings) Write(line []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if s := string(line); strings.Contains(s, "level=WARN") && strings.Contains(s, "cluster file") {
+		w.lines = append(w.lines, s)
+	}
+	return len(line), nil
+}
+
+// expect checks that there was one warning for each text since the last call, and no other.
+func (w *fileWarnings) expect(t *testing.T, texts ...string) {
+	t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	all := strings.Join(w.lines, "")
+	if len(w.lines) != len(texts) || slices.ContainsFunc(texts, func(s string) bool { return !strings.Contains(all, s) }) {
+		t.Errorf("want warnings %q, got:\n%s", texts, all)
+	}
+	w.lines = nil
+}
+
+func TestIgnoredSettingsAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		check := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		module := filepath.Join(t.TempDir(), "merge.wasm")
+		install := func(name string) {
+			b, _ := plugins.Module(name)
+			check(os.WriteFile(module, b, 0o600))
+		}
+		install("max")
+		cfg := Config(1, 16)
+		cfg.Insecure = true
+		cfg.Keyspaces = []config.Keyspace{cfg.NewKeyspace("carts"), cfg.NewKeyspace("scores")}
+		cfg.Keyspaces[1].Conflict, cfg.Keyspaces[1].Resolver = config.PolicyResolver, module
+		ctx, log := t.Context(), &fileWarnings{}
+		c := New(Options{Config: cfg, Logger: slog.New(slog.NewTextHandler(log, nil)), Now: time.Now, LawRounds: 1, Builtins: plugins.Module})
+		defer func() { check(c.Close(ctx)) }()
+		check(c.StartAll(ctx))
+		check(c.Stop(ctx, "n1"))
+		check(c.Start(ctx, "n1"))
+		check(c.Node("n1").Reload(cfg))
+		log.expect(t)
+
+		check(c.Stop(ctx, "n1"))
+		install("min")
+		cfg.Keyspaces[0] = config.Keyspace{
+			Name: "carts", N: 3, R: 2, W: 2, Conflict: config.PolicyResolver, Resolver: "builtin:cart",
+			Durability: config.DurabilityBuffered, MaxValueBytes: 99, Ancestors: true, KeepStaleWrites: true,
+		}
+		check(c.Start(ctx, "n1"))
+		ignored := []string{
+			"update carts --n=3", "--r=2", "--w=2", "--conflict=resolver", "--durability=buffered", "--max-value-bytes=99",
+			"--ancestors=true", "--stale-writes=keep", "upload carts builtin:cart", "upload scores",
+		}
+		log.expect(t, ignored...)
+
+		cfg.Limits.MaxSiblings++
+		cfg.Partitions *= 2
+		check(c.Node("n1").Reload(cfg))
+		log.expect(t, append(ignored, "setting=limits", "setting=partitions")...)
+	})
+}
+
+func TestWarningIfQuorumNeedsEveryNode(t *testing.T) {
+	all := keyspace("all", config.PolicySiblings)
+	all.W = 3
+	for nodes, want := range map[int]int{3: 1, 4: 0} { // a fourth node serves as a fallback
+		inTunedBubble(t, nodes, 1, func(*config.Limits) {}, func(t *testing.T, _ context.Context, c *Cluster) {
+			got := c.Node("n1").Cluster().Info().Warnings
+			if len(got) != want || want > 0 && !strings.Contains(got[0], "keyspace update all --r 2 --w 2") {
+				t.Errorf("%d nodes: warnings %q, want %d", nodes, got, want)
+			}
+		}, all, keyspace("majority", config.PolicySiblings))
+	}
+}
