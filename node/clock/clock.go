@@ -12,7 +12,7 @@ import (
 // Clock knows what the clocks of the other members show. It is safe for concurrent use.
 type Clock struct {
 	own    func() time.Time
-	agreed atomic.Pointer[reading]
+	agreed atomic.Pointer[agreement]
 	mu     struct {
 		sync.Mutex
 		others map[string]reading
@@ -26,6 +26,17 @@ type reading struct{ shown, at time.Time }
 
 func (r reading) when(own time.Time) time.Time { return r.shown.Add(own.Sub(r.at)) }
 
+// agreement is the time of the cluster.
+type agreement struct {
+	reading
+	// spread is the distance to the two middle clocks if the number of clocks is even, otherwise 0.
+	spread time.Duration
+}
+
+// maxSkew is how far a node's clock may be from most others and still give writes their timestamps.
+// It is well above the error of reading another clock over the network.
+const maxSkew = 2 * time.Second
+
 // New returns a Clock that goes by this node's own clock until it has heard of others.
 func New(own func() time.Time) *Clock {
 	c := &Clock{own: own}
@@ -38,6 +49,17 @@ func (c *Clock) Now() time.Time {
 	own := c.own()
 	if r := c.agreed.Load(); r != nil {
 		return r.when(own)
+	}
+	return own
+}
+
+// Timestamp returns the time for a new write. That is the node's own time, which NTP keeps more
+// precise than Now, unless most clocks are more than maxSkew ahead of it or behind it. A timestamp in
+// the future would outlive its cause, because each later write of an lww key must exceed it.
+func (c *Clock) Timestamp() time.Time {
+	own := c.own()
+	if a := c.agreed.Load(); a != nil && own.Sub(a.when(own)).Abs() > a.spread+maxSkew {
+		return a.when(own)
 	}
 	return own
 }
@@ -65,24 +87,25 @@ func (c *Clock) Agree(self string, others []string) {
 		}
 		shown[id] = r.when(own)
 	}
-	now := median(shown)
+	now, spread := median(shown)
 	c.mu.ahead = make(map[string]time.Duration, len(shown))
 	for id, t := range shown {
 		c.mu.ahead[id] = t.Sub(now)
 	}
-	c.agreed.Store(&reading{now, own})
+	c.agreed.Store(&agreement{reading{now, own}, spread})
 }
 
 // median is between the two in the middle if the number is even: of two clocks that differ nobody can tell which is wrong, but both nodes
 // come to the same time.
-func median(shown map[string]time.Time) time.Time {
+func median(shown map[string]time.Time) (mid time.Time, spread time.Duration) {
 	all := make([]time.Time, 0, len(shown))
 	for _, t := range shown {
 		all = append(all, t)
 	}
 	slices.SortFunc(all, time.Time.Compare)
 	low, high := all[(len(all)-1)/2], all[len(all)/2]
-	return low.Add(high.Sub(low) / 2)
+	spread = high.Sub(low) / 2
+	return low.Add(spread), spread
 }
 
 // Ahead returns by how much the clock of each member, this node included, is ahead of the cluster's time; it was negative for one that is

@@ -66,3 +66,28 @@ func TestRemovedMemberDoesNotCount(t *testing.T) {
 		t.Errorf("%v alone", k.Now())
 	}
 }
+
+func TestTimestamp(t *testing.T) {
+	own := time.Unix(1e9, 0)
+	for name, tt := range map[string]struct {
+		others []time.Duration
+		want   time.Duration
+	}{
+		"alone":           {nil, 0},
+		"small skew":      {[]time.Duration{time.Second, time.Second}, 0},
+		"ahead of most":   {[]time.Duration{-time.Hour, -time.Hour}, -time.Hour},
+		"behind most":     {[]time.Duration{time.Hour, time.Hour, time.Hour}, time.Hour},
+		"another is off":  {[]time.Duration{0, time.Hour}, 0},
+		"one against one": {[]time.Duration{time.Hour}, 0},
+	} {
+		c := New(func() time.Time { return own })
+		ids := []string{"n2", "n3", "n4"}
+		for i, offset := range tt.others {
+			c.Heard(ids[i], own.Add(offset), own)
+		}
+		c.Agree("n1", ids)
+		if got := c.Timestamp().Sub(own); got != tt.want {
+			t.Errorf("%s: timestamp is %v from the own clock, want %v", name, got, tt.want)
+		}
+	}
+}
