@@ -189,6 +189,9 @@ func (c collector) exchanges(m sink, st repair.Stats) {
 	m.counter("settle_keys_total", "Keys cleaned up by settle rounds (garbage collection).", s.Pruned, "what", "context")
 	m.counter("settle_keys_total", "Keys cleaned up by settle rounds (garbage collection).", s.Forgotten, "what", "past")
 	m.counter("settle_refused_total", "Keys on which the primaries did not agree yet.", s.Refused)
+	const backlog = "Keys that are due for garbage collection in the partitions that this node leads."
+	m.gauge("settle_backlog_keys", backlog, float64(s.Backlog.Tombstones), "what", "tombstone")
+	m.gauge("settle_backlog_keys", backlog, float64(s.Backlog.Other), "what", "other")
 }
 
 func (c collector) resolvers(m sink) {

@@ -4,12 +4,18 @@ import (
 	"slices"
 
 	"dynamo/node/cluster"
+	"dynamo/node/jobs"
 	"dynamo/node/replica"
 	"dynamo/node/wire"
 )
 
 // checkpointPage is the number of keys that are taken from the list of conflicts at a time.
 const checkpointPage = 256
+
+// runCheckpoints is a job of its own, so that a long garbage collection pass does not delay it.
+func (r *Repairer) runCheckpoints(j *jobs.Job) {
+	r.runPasses(j, func() { r.checkpointForks(r.o.View()) })
+}
 
 // checkpointForks gives a checkpoint to siblings that can only be merged with the version log. A key
 // that nobody reads after a network partition would otherwise show a conflict once the log has been
@@ -37,7 +43,8 @@ func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace) error {
 				r.o.Checkpoint(r.ctx, ks.Name, k.Key)
 			}
 		}
-		if !page.More {
+		r.pace(len(page.Keys))
+		if !page.More || r.ctx.Err() != nil {
 			return nil
 		}
 	}

@@ -66,6 +66,8 @@ type Options struct {
 	// Throttle paces all that is not urgent.
 	Throttle ThrottleOptions
 	Now      func() time.Time
+	// Age returns the time since an index entry was changed.
+	Age func(changed time.Time) time.Duration
 	// Draw returns a random number below n.
 	Draw func(n uint64) uint64
 	// Local joins an object into this node's own copy, durably.
@@ -106,6 +108,9 @@ type Repairer struct {
 	exchanges exchangeStats
 	settled   settleStats
 	spent     sightings
+	// rewriting admits one batch of a settle round at a time to spent and to the resolver, whose
+	// instances clients need too.
+	rewriting chan struct{}
 }
 
 type counters struct {
@@ -146,11 +151,13 @@ func Start(o Options) *Repairer {
 	r.jobs.Start("check", r.runCheck)
 	r.jobs.Start("anti_entropy", r.runAntiEntropy)
 	r.jobs.Start("settle", r.runSettle)
+	r.jobs.Start("checkpoint", r.runCheckpoints)
 	return r
 }
 
 func newRepairer(o Options) *Repairer {
 	r := &Repairer{o: o, throttle: NewThrottle(o.Throttle), queue: newRepairQueue(o.QueueLength, o.Now), hurry: make(chan struct{}, 1), messages: make(chan struct{}, messagesAtOnce), spent: make(sightings)}
+	r.rewriting = make(chan struct{}, 1)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.doubt.since, r.doubt.met = o.Now(), make(map[string]bool)
 	r.doubt.unsure.Store(o.Unclean)

@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
-	"dynamo/node/jobs"
-	"dynamo/node/merkle"
 	"dynamo/node/replica"
 	"dynamo/node/ring"
 	"dynamo/node/store"
@@ -46,11 +45,10 @@ type Merger interface {
 }
 
 const (
-	// settleKeys bounds the keys of one round, settleAtOnce those of one message.
-	settleKeys   = 4096
-	settleAtOnce = 256
-	// Rounds are a tenth of settle_after apart, within these bounds.
-	settleLeast, settleMost = time.Second, 10 * time.Minute
+	// batchKeys bounds the keys of one message.
+	batchKeys = 256
+	// applyBytes is the size of objects at which a SettleApply message is full.
+	applyBytes = 1 << 20
 )
 
 // SettleStats count what settle rounds did since the start.
@@ -60,6 +58,8 @@ type SettleStats struct {
 	// Reaped tombstones, Collapsed siblings, Pruned contexts and Forgotten ancestors are counted by key; Refused are keys on which
 	// the primaries did not agree, or had moved on.
 	Reaped, Collapsed, Pruned, Forgotten, Refused uint64
+	// Backlog is counted at the start of each pass, and shrinks during it.
+	Backlog Backlog
 }
 
 type settleStats struct {
@@ -81,24 +81,6 @@ func (s *settleStats) get() SettleStats {
 	return s.mu.SettleStats
 }
 
-func (r *Repairer) runSettle(j *jobs.Job) {
-	pause := min(max(r.o.SettleAfter/10, settleLeast), settleMost)
-	t := time.NewTimer(pause + r.jitter(pause))
-	defer t.Stop()
-	for {
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-t.C:
-		}
-		j.Work(func() {
-			r.checkpointForks(r.o.View())
-			r.settleRound(r.o.View())
-		})
-		t.Reset(pause/2 + r.jitter(pause))
-	}
-}
-
 // candidate is a key that may have something to forget.
 type candidate struct {
 	id   store.TreeID
@@ -106,74 +88,43 @@ type candidate struct {
 	hash causal.Hash
 	// busy says that the key is not quiet.
 	busy bool
+	// deleted says that the key has only tombstones.
+	deleted bool
 }
 
-func (r *Repairer) settleRound(v *cluster.View) {
-	if v.Moving() {
-		return // who holds what is not settled
-	}
-	r.spent.forget(r.o.Now(), 2*r.o.SettleAfter)
-	all := r.candidates(v)
-	if len(all) == 0 {
-		return
-	}
+// settleRound runs one round with up to the given number of concurrent batches. It returns how many
+// keys it cleaned up, and the partitions that it had to skip.
+func (r *Repairer) settleRound(v *cluster.View, keys []candidate, batches int) (int, map[ring.Partition]bool, error) {
 	r.settled.add(func(s *SettleStats) { s.Rounds++ })
 	hinted, err := r.fence(v)
 	if err != nil {
 		r.settled.add(func(s *SettleStats) { s.Aborted++ })
-		r.o.Logger.Debug("settle round put off", "err", err)
-		return
+		return 0, nil, err
 	}
-	for len(all) > 0 {
+	var cleaned atomic.Int64
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, batches)
+	for len(keys) > 0 {
 		n := 1
-		for n < len(all) && n < settleAtOnce && all[n].id == all[0].id {
+		for n < len(keys) && n < batchKeys && keys[n].id == keys[0].id {
 			n++
 		}
-		if !hinted[all[0].id.Partition] {
-			if err := r.settleKeys(v, all[:n]); err != nil {
-				r.o.Logger.Debug("keys not settled", "partition", all[0].id.Partition, "err", err)
-			}
+		batch, partition := keys[:n], keys[0].id.Partition
+		if keys = keys[n:]; hinted[partition] {
+			continue
 		}
-		all = all[n:]
-	}
-}
-
-// candidates looks through the index of the partitions that this node is the first primary of.
-func (r *Repairer) candidates(v *cluster.View) []candidate {
-	var out []candidate
-	busy := 0
-	before := r.o.Now().Add(-r.o.SettleAfter)
-	for _, ks := range v.Keyspaces() {
-		wanted := store.EntryDeleted | store.EntryCrowded | store.EntryPast
-		if !ks.Remembers {
-			wanted |= store.EntryTraced
-		}
-		if replica.PolicyOf(v, ks).Lawful {
-			wanted |= store.EntrySiblings
-		}
-		for p := range v.Ring.Q() {
-			id := store.TreeID{Partition: ring.Partition(p), Keyspace: ks.ID()}
-			if list := v.Ring.PreferenceList(id.Partition); list[0] != r.o.Self || r.ctx.Err() != nil {
-				continue
-			}
-			err := r.o.Trees.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
-				if e.Flags&wanted != 0 && e.Changed.Before(before) {
-					out = append(out, candidate{id: id, key: e.Key, hash: e.Hash})
-				} else if e.Flags&store.EntryCrowded != 0 && busy < spentKeys {
-					busy++
-					out = append(out, candidate{id: id, key: e.Key, busy: true})
-				}
-				return len(out) < settleKeys
-			})
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			done, err := r.settleKeys(v, batch)
 			if err != nil {
-				r.o.Logger.Warn("the index cannot be read", "partition", p, "err", err)
+				r.o.Logger.Debug("keys not settled", "partition", partition, "err", err)
 			}
-			if len(out) >= settleKeys {
-				return out
-			}
-		}
+			cleaned.Add(int64(done))
+		})
 	}
-	return out
+	wg.Wait()
+	return int(cleaned.Load()), hinted, nil
 }
 
 // fence is steps 1 and 2; it returns the partitions of which copies are in the wrong place.
@@ -219,10 +170,10 @@ func callAll[T wire.Message](r *Repairer, nodes []string, m wire.Message) ([]T, 
 }
 
 // settleKeys is steps 3 and 4 for keys of one tree.
-func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) error {
+func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, err error) {
 	ks, ok := v.KeyspaceByID(keys[0].id.Keyspace)
 	if !ok {
-		return nil
+		return 0, nil
 	}
 	list := v.Ring.PreferenceList(keys[0].id.Partition)
 	primaries := list[:min(ks.N, len(list))]
@@ -232,26 +183,47 @@ func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) error {
 	}
 	checks, err := callAll[*wire.SettleCheckReply](r, primaries, m)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	apply := &wire.SettleApply{KeyspaceID: ks.ID()}
-	for i, c := range keys {
-		if c.busy && i < len(checks[0].Copies) {
-			c.hash = checks[0].Copies[i].Hash
+	for i := 0; i < len(keys); {
+		apply := &wire.SettleApply{KeyspaceID: ks.ID()}
+		var changed []candidate
+		for size := 0; i < len(keys) && size < applyBytes; i++ {
+			c := keys[i]
+			if c.busy && i < len(checks[0].Copies) {
+				c.hash = checks[0].Copies[i].Hash
+			}
+			if next, change := r.agreed(v, ks, c, i, checks); change {
+				apply.Items = append(apply.Items, wire.SettleItem{Key: c.key, Agreed: c.hash, Object: next})
+				changed, size = append(changed, c), size+len(next)
+			}
 		}
-		if next, change := r.agreed(v, ks, c, i, checks); change {
-			apply.Items = append(apply.Items, wire.SettleItem{Key: c.key, Agreed: c.hash, Object: next})
+		if err := r.settleApply(primaries, apply, changed); err != nil {
+			return cleaned, err
 		}
+		cleaned += len(changed)
 	}
-	if len(apply.Items) == 0 {
+	return cleaned, nil
+}
+
+// settleApply is step 4. A key that a primary refuses has changed, so it leaves the backlog too.
+func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys []candidate) error {
+	if len(keys) == 0 {
 		return nil
 	}
 	done, err := callAll[*wire.SettleApplyReply](r, primaries, apply)
-	for _, d := range done {
-		if d != nil && d.Done < uint64(len(apply.Items)) {
-			r.settled.add(func(s *SettleStats) { s.Refused += uint64(len(apply.Items)) - d.Done })
+	r.settled.add(func(s *SettleStats) {
+		for _, d := range done {
+			if d != nil && d.Done < uint64(len(keys)) {
+				s.Refused += uint64(len(keys)) - d.Done
+			}
 		}
-	}
+		if err == nil {
+			for _, c := range keys {
+				s.Backlog.add(c, -1)
+			}
+		}
+	})
 	return err
 }
 
@@ -274,6 +246,12 @@ func (r *Repairer) agreed(v *cluster.View, ks cluster.Keyspace, c candidate, i i
 		r.o.Logger.Error("own object cannot be decoded", "err", err)
 		return nil, false
 	}
+	if !c.busy && !slices.ContainsFunc(o.Versions, func(v causal.Version) bool { return !v.Deleted }) {
+		r.settled.add(func(s *SettleStats) { s.Reaped++ })
+		return nil, true
+	}
+	r.rewriting <- struct{}{}
+	defer func() { <-r.rewriting }()
 	if c.busy {
 		next := r.spent.prune(fmt.Sprint(c.id, string(c.key)), o, owns, r.o.Now(), r.o.SettleAfter)
 		if len(next.Context) == len(o.Context) {
@@ -281,10 +259,6 @@ func (r *Repairer) agreed(v *cluster.View, ks cluster.Keyspace, c candidate, i i
 		}
 		r.settled.add(func(s *SettleStats) { s.Pruned++ })
 		return causal.AppendObject(nil, next), true
-	}
-	if !slices.ContainsFunc(o.Versions, func(v causal.Version) bool { return !v.Deleted }) {
-		r.settled.add(func(s *SettleStats) { s.Reaped++ })
-		return nil, true
 	}
 	next := o
 	if p := replica.PolicyOf(v, ks); p.Lawful && p.Conflict == config.PolicyResolver && len(o.Versions) > 1 {

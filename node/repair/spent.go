@@ -14,7 +14,7 @@ import (
 // that was on its way at the first and could still bring what the actor wrote; and a disk that goes back to a snapshot finds it spent, too.
 // docs/decisions/0010 has the reasons, and node/causal tries what happens without each of the conditions.
 
-// spentKeys bounds the keys that are not quiet, in a round and in memory.
+// spentKeys bounds the keys that are not quiet, in a pass and in memory.
 const spentKeys = 1024
 
 // sighting is since when an actor has been spent, and how much it had written then.
@@ -23,7 +23,7 @@ type sighting struct {
 	counter uint64
 }
 
-// sightings remember the actors of keys that are not quiet, for the goroutine of the settle rounds.
+// sightings remember the actors of keys that are not quiet. It is not safe for concurrent use.
 type sightings map[string]*watchedKey
 
 type watchedKey struct {

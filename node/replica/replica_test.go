@@ -75,7 +75,7 @@ func newFixture(t *testing.T) *fixture {
 	f := &fixture{store: s, state: state, merger: &union{}}
 	f.Replica = New(Options{
 		Self: "n1", Store: s, Trees: s, Flights: NewFlights(1), Merger: f.merger, View: state.View, Limits: config.DefaultLimits(),
-		Now: time.Now, Logger: log,
+		Age: time.Since, Logger: log,
 	})
 	return f
 }

@@ -87,7 +87,7 @@ func (r *Replica) SettleCheck(ctx context.Context, m *wire.SettleCheck) (*wire.S
 		c := &out.Copies[i]
 		c.Hash = rec.Object.Hash()
 		if found && e.Hash == c.Hash {
-			c.QuietMs = uint64(max(r.o.Now().Sub(e.Changed), 0) / time.Millisecond)
+			c.QuietMs = uint64(r.o.Age(e.Changed) / time.Millisecond)
 		}
 		if !rec.Own.IsZero() && r.o.Store.Owns(rec.Own) {
 			c.Own = rec.Own

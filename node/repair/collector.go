@@ -1,0 +1,207 @@
+package repair
+
+import (
+	"slices"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/jobs"
+	"dynamo/node/merkle"
+	"dynamo/node/replica"
+	"dynamo/node/ring"
+	"dynamo/node/store"
+)
+
+// Garbage collection runs in passes. A pass counts the keys that are due in the partitions that this
+// node leads, then offers each of them to one settle round. Keys that cannot be cleaned up therefore
+// never hide later ones.
+//
+// The throttle paces the rounds, but under load it allows far fewer keys than clients can delete. So
+// a pass that outlasts the interval between passes is late: it runs larger rounds with concurrent
+// batches, and waits only for the keys that it fails to clean up. The unthrottled work is bounded by
+// what clients have written.
+
+const (
+	// Passes are a tenth of settle_after apart, within these bounds.
+	minPassInterval, maxPassInterval = time.Second, 10 * time.Minute
+	// roundKeys bounds the keys of a round, and lateRoundKeys those of a round in a late pass.
+	roundKeys, lateRoundKeys = 4096, 16384
+	// lateBatches is the number of concurrent batches in a late pass.
+	lateBatches = 32
+	// paceKeys is the number of keys for which the throttle is asked at a time. It serves requests
+	// in order, so a large one would delay hints and anti-entropy.
+	paceKeys = 64
+)
+
+// Backlog counts the keys that are due for garbage collection in the partitions that a node leads.
+type Backlog struct {
+	// Other are keys with siblings, past versions or a large context. Some may never be cleaned up,
+	// such as siblings that the resolver refuses.
+	Tombstones, Other int
+}
+
+func (b *Backlog) add(c candidate, n int) {
+	switch {
+	case c.busy:
+	case c.deleted:
+		b.Tombstones = max(b.Tombstones+n, 0) // a pass also takes keys that became due after the count
+	default:
+		b.Other = max(b.Other+n, 0)
+	}
+}
+
+// cursor is the position of a pass.
+type cursor struct {
+	// trees are still to be visited, the first one from the key after `after`.
+	trees []store.TreeID
+	after []byte
+	// busy counts the busy keys that the pass has taken.
+	busy int
+}
+
+func (c *cursor) nextTree() { c.trees, c.after = c.trees[1:], nil }
+
+func (r *Repairer) passInterval() time.Duration {
+	return min(max(r.o.SettleAfter/10, minPassInterval), maxPassInterval)
+}
+
+// runPasses calls pass at jittered intervals until the Repairer is closed.
+func (r *Repairer) runPasses(j *jobs.Job, pass func()) {
+	pause := r.passInterval()
+	t := time.NewTimer(pause + r.jitter(pause))
+	defer t.Stop()
+	for {
+		select {
+		case <-r.ctx.Done():
+			return
+		case <-t.C:
+		}
+		j.Work(pass)
+		t.Reset(pause/2 + r.jitter(pause))
+	}
+}
+
+// pace waits until the throttle allows the work on a number of keys.
+func (r *Repairer) pace(keys int) {
+	for ; keys > 0; keys -= paceKeys {
+		if r.throttle.Wait(r.ctx, min(keys, paceKeys)*objectCost) != nil {
+			return
+		}
+	}
+}
+
+func (r *Repairer) runSettle(j *jobs.Job) {
+	var at cursor
+	r.runPasses(j, func() { at = r.collect(at) })
+}
+
+// collect runs a pass, or resumes the one that stopped at the cursor. It returns where it stopped.
+func (r *Repairer) collect(at cursor) cursor {
+	began := r.o.Now()
+	r.spent.forget(began, 2*r.o.SettleAfter)
+	if trees := r.countBacklog(r.o.View()); len(at.trees) == 0 {
+		at = cursor{trees: trees}
+	}
+	for len(at.trees) > 0 && r.ctx.Err() == nil {
+		v := r.o.View()
+		if v.Moving() {
+			break // the owners of partitions are changing
+		}
+		limit, batches := roundKeys, 1
+		late := r.o.Now().Sub(began) > r.passInterval()
+		if late {
+			limit, batches = lateRoundKeys, lateBatches
+		}
+		keys, next := r.candidates(v, at, limit)
+		if len(keys) == 0 {
+			return next
+		}
+		cleaned, hinted, err := r.settleRound(v, keys, batches)
+		if err != nil {
+			r.o.Logger.Debug("settle round put off", "err", err)
+			break
+		}
+		at = next
+		for len(at.trees) > 0 && hinted[at.trees[0].Partition] {
+			at.nextTree()
+		}
+		// Waiting here keeps the time between a round's fence and its last step short.
+		if late {
+			r.pace(len(keys) - cleaned)
+		} else {
+			r.pace(len(keys))
+		}
+	}
+	return at
+}
+
+// countBacklog updates the backlog and returns the trees that have candidates. It needs no other
+// member, so the metric grows while rounds are impossible.
+func (r *Repairer) countBacklog(v *cluster.View) (trees []store.TreeID) {
+	var backlog Backlog
+	for _, ks := range v.Keyspaces() {
+		for p := range v.Ring.Q() {
+			id, found := store.TreeID{Partition: ring.Partition(p), Keyspace: ks.ID()}, false
+			r.scan(v, id, nil, func(c candidate) bool {
+				backlog.add(c, 1)
+				found = true
+				return true
+			})
+			if found {
+				trees = append(trees, id)
+			}
+		}
+	}
+	r.settled.add(func(s *SettleStats) { s.Backlog = backlog })
+	return trees
+}
+
+// candidates returns up to limit keys from the cursor on, and the cursor after them.
+func (r *Repairer) candidates(v *cluster.View, at cursor, limit int) ([]candidate, cursor) {
+	var keys []candidate
+	for ; len(at.trees) > 0; at.nextTree() {
+		r.scan(v, at.trees[0], at.after, func(c candidate) bool {
+			if c.busy {
+				if at.busy == spentKeys {
+					return true
+				}
+				at.busy++
+			}
+			keys = append(keys, c)
+			return len(keys) < limit
+		})
+		if len(keys) == limit {
+			at.after = keys[limit-1].key
+			break
+		}
+	}
+	return keys, at
+}
+
+// scan calls fn for the candidates of a tree until it returns false. Only the first primary of a
+// partition finds any.
+func (r *Repairer) scan(v *cluster.View, id store.TreeID, after []byte, fn func(candidate) bool) {
+	ks, ok := v.KeyspaceByID(id.Keyspace)
+	if !ok || slices.Index(v.Ring.PreferenceList(id.Partition), r.o.Self) != 0 || r.ctx.Err() != nil {
+		return
+	}
+	wanted := store.EntryDeleted | store.EntryCrowded | store.EntryPast
+	if !ks.Remembers {
+		wanted |= store.EntryTraced
+	}
+	if replica.PolicyOf(v, ks).Lawful {
+		wanted |= store.EntrySiblings
+	}
+	err := r.o.Trees.Entries(id, 0, merkle.Positions, after, func(e store.Entry) bool {
+		switch {
+		case e.Flags&wanted != 0 && r.o.Age(e.Changed) > r.o.SettleAfter:
+			return fn(candidate{id: id, key: e.Key, hash: e.Hash, deleted: e.Flags&store.EntryDeleted != 0})
+		case e.Flags&store.EntryCrowded != 0:
+			return fn(candidate{id: id, key: e.Key, busy: true})
+		}
+		return true
+	})
+	if err != nil {
+		r.o.Logger.Warn("failed to read the index", "keyspace", ks.Name, "partition", id.Partition, "err", err)
+	}
+}

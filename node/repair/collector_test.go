@@ -1,0 +1,147 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/cluster"
+	"dynamo/node/merkle"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+// fakeGarbage is one tree of old tombstones, and members that answer settle rounds in 100 ms.
+type fakeGarbage struct {
+	*fakeDisk // nil: only Entries is called
+	Copies
+	Members
+	id     store.TreeID
+	object []byte
+	keys   []string
+	// The members disagree about keys below stuck.
+	stuck string
+
+	mu     sync.Mutex
+	reaped map[string]bool
+	// barriers is the number of barrier messages that still succeed.
+	barriers int
+}
+
+func (g *fakeGarbage) Reachable(string) bool { return true }
+
+func (g *fakeGarbage) Entries(id store.TreeID, _, _ merkle.Position, after []byte, fn func(store.Entry) bool) error {
+	if id != g.id {
+		return nil
+	}
+	hash := causal.HashOf(g.object)
+	from, _ := slices.BinarySearch(g.keys, string(after)+"\x00")
+	for _, key := range g.keys[from:] {
+		if !g.reaped[key] && !fn(store.Entry{Key: []byte(key), Hash: hash, Flags: store.EntryDeleted}) {
+			break
+		}
+	}
+	return nil
+}
+
+func (g *fakeGarbage) Objects(*wire.ObjectsGet) (*wire.ObjectsReply, error) {
+	return &wire.ObjectsReply{Entries: []wire.ListEntry{{Object: g.object}}}, nil
+}
+
+func (g *fakeGarbage) Call(_ context.Context, _ string, m wire.Message) (wire.Message, error) {
+	time.Sleep(100 * time.Millisecond)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch m := m.(type) {
+	case *wire.SettleBarrier:
+		if g.barriers--; g.barriers < 0 {
+			return nil, errors.New("member is down")
+		}
+		return &wire.SettleBarrierReply{}, nil
+	case *wire.SettleCheck:
+		copies, hash := make([]wire.SettleCopy, len(m.Keys)), causal.HashOf(g.object)
+		for i, key := range m.Keys {
+			if string(key) >= g.stuck {
+				copies[i] = wire.SettleCopy{Hash: hash, QuietMs: 1e9}
+			}
+		}
+		return &wire.SettleCheckReply{Copies: copies}, nil
+	case *wire.SettleApply:
+		for _, item := range m.Items {
+			g.reaped[string(item.Key)] = true
+		}
+		return &wire.SettleApplyReply{Done: uint64(len(m.Items))}, nil
+	}
+	return &wire.SettleFenceReply{}, nil
+}
+
+// throttledKeys is the number of keys a second that the throttle of newCollector allows.
+const throttledKeys = 256
+
+// newCollector returns a Repairer with a pass interval of 10 s.
+func newCollector(t *testing.T, keys, stuck int) (*Repairer, *fakeGarbage) {
+	v := view(t)
+	ks, _ := v.Keyspace("notes")
+	o, _ := causal.Object{}.Put(nil, causal.Actor{Incarnation: 1, Seq: 1}, causal.Value{Deleted: true})
+	g := &fakeGarbage{
+		id: store.TreeID{Keyspace: ks.ID()}, object: causal.AppendObject(nil, o), stuck: fmt.Sprintf("%06d", stuck),
+		reaped: map[string]bool{}, barriers: 1000,
+	}
+	for i := range keys {
+		g.keys = append(g.keys, fmt.Sprintf("%06d", i))
+	}
+	r := newRepairer(Options{
+		Self: v.Ring.PreferenceList(0)[0], Transport: g, Members: g, Trees: g, Copies: g, View: func() *cluster.View { return v },
+		SettleAfter: 100 * time.Second, Now: time.Now, Age: time.Since, Logger: slog.New(slog.DiscardHandler),
+		Throttle: ThrottleOptions{Most: throttledKeys * objectCost, Least: throttledKeys * objectCost, Every: time.Second, Now: time.Now},
+	})
+	t.Cleanup(r.Close)
+	return r, g
+}
+
+func TestPassPacing(t *testing.T) {
+	for _, tt := range []struct {
+		name        string
+		keys, stuck int
+		least, most time.Duration
+	}{
+		{"small backlog is throttled", 8 * throttledKeys, 0, 8 * time.Second, 11 * time.Second},
+		{"large backlog outruns the throttle", 400 * throttledKeys, 0, 10 * time.Second, 30 * time.Second},
+		{"stuck keys stay throttled", 41 * throttledKeys, 40 * throttledKeys, 40 * time.Second, 45 * time.Second},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, g := newCollector(t, tt.keys, tt.stuck)
+				began := time.Now()
+				r.collect(cursor{})
+				if took := time.Since(began); took < tt.least || took > tt.most {
+					t.Errorf("the pass took %v, want %v to %v", took, tt.least, tt.most)
+				}
+				if got := r.settled.get().Backlog; len(g.reaped) != tt.keys-tt.stuck || got != (Backlog{Tombstones: tt.stuck}) {
+					t.Errorf("collected %d of %d keys, backlog %+v; want %d left", len(g.reaped), tt.keys, got, tt.stuck)
+				}
+			})
+		})
+	}
+}
+
+func TestInterruptedPassResumes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, g := newCollector(t, roundKeys+10, roundKeys)
+		var at cursor
+		for i, step := range []struct{ rounds, backlog int }{{0, roundKeys + 10}, {1, roundKeys + 10}, {1, roundKeys}} {
+			g.barriers = step.rounds * len(r.o.View().Members)
+			at = r.collect(at)
+			if got := r.settled.get().Backlog.Tombstones; got != step.backlog {
+				t.Errorf("attempt %d: backlog %d, want %d", i, got, step.backlog)
+			}
+		}
+	})
+}
