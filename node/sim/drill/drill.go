@@ -50,6 +50,11 @@ func All() []Drill {
 		{"far-zones-see-writes", history.Fresh, 6, farZonesSeeWrites, nil},
 		{"cut-zones-see-writes", history.Fresh, 6, cutZonesSeeWrites, nil},
 		{"one-clock-is-wrong", history.Accepted, 3, oneClockIsWrong, nil},
+		{"skewed-writers-leave-a-winner", history.NotLost, 4, skewedWritersLeaveAWinner, withLatest},
+		{"slow-clock-overwrites", history.NotLost, 4, slowClockOverwrites, withLatest},
+		{"clock-was-years-ahead", history.NotLost, 4, clockWasYearsAhead, withLatest},
+		{"tombstone-from-the-future", history.Collected, 1, tombstoneFromTheFuture, withSingleCopies},
+		{"tombstone-behind-conflicts", history.Collected, 1, tombstoneBehindConflicts, withSingleCopies},
 		{"removed-disk-returns", history.StaysAway, 5, removedDiskReturns, nil},
 		{"removed-beside-a-cut", history.StaysAway, 3, removedBesideACut, withBaskets},
 		{"removed-among-three", history.StaysAway, 3, removedAmongThree, withBaskets},
@@ -187,6 +192,28 @@ func (s *stage) write(ctx context.Context, q call) (token string, err error) {
 		return "", fmt.Errorf("drill: write of %q via %s: %w", q.value, q.via, err)
 	}
 	return a.Token, nil
+}
+
+func (s *stage) writeRequest(ctx context.Context, via string, req coordinator.WriteRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, s.limits.RequestTimeout)
+	defer cancel()
+	_, err := s.c.Node(via).Requests().Write(ctx, req)
+	return err
+}
+
+// writeBatch writes different keys of one keyspace in the way of the batch route.
+func (s *stage) writeBatch(ctx context.Context, via string, reqs []coordinator.WriteRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, s.limits.MaxTimeout)
+	defer cancel()
+	for i, r := range s.c.Node(via).Requests().WriteMany(ctx, reqs) {
+		if r.Alone {
+			r.Err = s.writeRequest(ctx, via, reqs[i])
+		}
+		if r.Err != nil {
+			return fmt.Errorf("drill: write of key %q via %s: %w", reqs[i].Key, via, r.Err)
+		}
+	}
+	return nil
 }
 
 func (s *stage) read(ctx context.Context, q call) (values []string, token string, err error) {

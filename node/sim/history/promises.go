@@ -14,6 +14,8 @@ const (
 	Fresh = "reads see acknowledged writes while a quorum of primaries can be reached"
 	// Accepted: the context of a read or write is good for the next write, through any node.
 	Accepted = "contexts are accepted until they expire"
+	// Collected: a healthy cluster removes tombstones and other garbage soon after settle_after.
+	Collected = "what may be forgotten is forgotten"
 	// DropsAll: of a keyspace that was dropped nothing is left.
 	DropsAll = "what is dropped is gone"
 )

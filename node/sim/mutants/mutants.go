@@ -45,6 +45,13 @@ func Drills() map[string]string {
 	return map[string]string{
 		"strict-read-counts-fallbacks": "strict-read-beside-fallbacks",
 		"fallback-counts-early":        "cut-zones-see-writes",
+		"lww-supersedes-unseen":        "skewed-writers-leave-a-winner",
+		"lww-fetches-nothing":          "slow-clock-overwrites",
+		"lww-batch-fetches-nothing":    "slow-clock-overwrites",
+		"own-clock-stamps":             "clock-was-years-ahead",
+		"pass-has-one-round":           "tombstone-behind-conflicts",
+		"future-never-ages":            "tombstone-from-the-future",
+		"clock-step-missed":            "tombstone-from-the-future",
 		"hint-not-stored":              "hint-holders-lose-power",
 		"hint-not-durable":             "hint-holders-lose-power",
 		"hint-removed-grown":           "hint-grows-on-its-way",

@@ -3,6 +3,8 @@ package storm
 import (
 	"context"
 	"time"
+
+	"dynamo/node/sim/history"
 )
 
 // settles says whether the run goes on until all is forgotten that may be.
@@ -26,7 +28,7 @@ func (r *run) settle(ctx context.Context) error {
 		}
 	}
 	if why != "" {
-		r.violation("what may be forgotten is forgotten", k, "not after %v of quiet: %s", r.since()-began, why)
+		r.violation(history.Collected, k, "not after %v of quiet: %s", r.since()-began, why)
 	}
 	if err := r.becomeWhole(ctx); err != nil {
 		return err

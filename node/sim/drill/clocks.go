@@ -1,0 +1,120 @@
+package drill
+
+import (
+	"context"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/config"
+	"dynamo/node/coordinator"
+	"dynamo/node/sim"
+)
+
+const (
+	// latest is a last-write-wins keyspace with four replicas.
+	latest   = "latest"
+	tenYears = 10 * 365 * 24 * time.Hour
+)
+
+func withLatest(o *sim.Options) {
+	o.Config.Keyspaces = append(o.Config.Keyspaces, config.Keyspace{
+		Name: latest, N: 4, R: 3, W: 1, Conflict: config.PolicyLWW, Durability: config.DurabilitySync, MaxValueBytes: 1 << 16,
+	})
+}
+
+// skewedWritersLeaveAWinner writes x, y and w with descending timestamps, w with the context of x.
+// One pair of nodes then drops y for x, and the other drops w for y. If w had superseded x, no
+// version would be left.
+func skewedWritersLeaveAWinner(s *stage, ctx context.Context) error {
+	key, at, err := s.cast(latest, 0)
+	if err != nil {
+		return err
+	}
+	s.c.SetClock(at[0], time.Second, 0)
+	s.c.SetClock(at[3], -time.Second, 0)
+	s.c.Cut(at[:1], at[1:3], at[3:])
+	if err := s.wait(ctx, heard); err != nil {
+		return err
+	}
+	token, err := s.write(ctx, call{via: at[0], keyspace: latest, key: key, value: "x"})
+	if err != nil {
+		return err
+	}
+	if _, err := s.write(ctx, call{via: at[1], keyspace: latest, key: key, value: "y", Options: coordinator.Options{W: 2}}); err != nil {
+		return err
+	}
+	if _, err := s.write(ctx, call{via: at[3], keyspace: latest, key: key, value: "w", token: token}); err != nil {
+		return err
+	}
+	s.c.Heal()
+	s.c.Cut(at[:2], at[2:])
+	err = s.until(ctx, patience, "each pair picks a winner", func() bool {
+		return s.holds(at[1], key, "x") && s.holds(at[3], key, "y")
+	})
+	if err != nil {
+		return err
+	}
+	return s.expect(ctx, latest, key, "x")
+}
+
+// slowClockOverwrites replaces a value through a node that has not received it yet and whose clock
+// is behind the value's timestamp.
+func slowClockOverwrites(s *stage, ctx context.Context) error {
+	for i, kind := range []string{"put", "batch", "conditional", "delete"} {
+		key, _, err := s.cast(latest, i)
+		if err != nil {
+			return err
+		}
+		first, second := s.ids[0], s.ids[1]
+		s.c.SetClock(second, -time.Second, 0)
+		s.slow(first, second, 300*time.Millisecond, 400*time.Millisecond, 0)
+		token, err := s.write(ctx, call{via: first, keyspace: latest, key: key, value: "old", Options: coordinator.Options{W: 3}})
+		if err != nil {
+			return err
+		}
+		req := coordinator.WriteRequest{Keyspace: latest, Key: []byte(key), Token: token, Value: causal.Value{Bytes: []byte(kind)}}
+		want := []string{kind}
+		switch kind {
+		case "conditional":
+			req.IfMatch = "*"
+		case "delete":
+			req.Token, req.Value, want = "", causal.Value{Deleted: true}, nil
+		}
+		if kind == "batch" {
+			err = s.writeBatch(ctx, second, []coordinator.WriteRequest{req})
+		} else {
+			err = s.writeRequest(ctx, second, req)
+		}
+		if err != nil {
+			return err
+		}
+		if err := s.expect(ctx, latest, key, want...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// clockWasYearsAhead writes a key through a node whose clock is far ahead. After the clock has been
+// corrected, the last of several concurrent writes must win.
+func clockWasYearsAhead(s *stage, ctx context.Context) error {
+	key, at, err := s.cast(latest, 0)
+	if err != nil {
+		return err
+	}
+	s.c.SetClock(at[0], tenYears, 0)
+	if _, err := s.write(ctx, call{via: at[0], keyspace: latest, key: key, value: "first", Options: coordinator.Options{W: coordinator.QuorumAll}}); err != nil {
+		return err
+	}
+	s.c.SetClock(at[0], 0, 0)
+	s.c.Cut(at[:2], at[2:])
+	for i, value := range []string{"early", "early again", "late"} {
+		if err := s.wait(ctx, heard); err != nil {
+			return err
+		}
+		if _, err := s.write(ctx, call{via: at[i], keyspace: latest, key: key, value: value}); err != nil {
+			return err
+		}
+	}
+	return s.expect(ctx, latest, key, "late")
+}
