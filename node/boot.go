@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/node/internal/trash"
 	"dynamo/node/jobs"
 	"dynamo/node/wire"
 )
@@ -29,7 +30,7 @@ const (
 	handoffEvery = 500 * time.Millisecond
 	// repairQueue bounds the replicas that wait for read repair.
 	repairQueue = 1024
-	// dropEvery is the pause between two looks for data of dropped keyspaces.
+	// dropEvery is the pause between two looks for data of purged keyspaces.
 	dropEvery = 30 * time.Second
 	// repairMost and repairLeast bound what background work moves, in bytes per second.
 	repairMost  = 128 << 20
@@ -61,6 +62,7 @@ func (n *Node) becomeReady() {
 	n.jobs.Start("clocks", func(*jobs.Job) { n.watchClocks() })
 	n.startFormat()
 	n.dropKeyspaces()
+	n.jobs.Start("trash", n.maintainTrash)
 	n.resolvers.BindFirst(n.ctx, n.o.Cluster.BirthKeyspaces())
 	n.resolvers.LoadActive(n.ctx, true)
 	n.awaitSure()
@@ -206,7 +208,7 @@ func (n *Node) metadataChanged() {
 	}
 }
 
-// followMetadata does on this disk what the cluster's metadata says: data of dropped keyspaces goes,
+// followMetadata does on this disk what the cluster's metadata says: data of purged keyspaces goes,
 // modules are fetched and compiled.
 func (n *Node) followMetadata(j *jobs.Job) {
 	again := time.NewTicker(dropEvery)
@@ -255,10 +257,20 @@ func (n *Node) followMetadata(j *jobs.Job) {
 	}
 }
 
-// dropKeyspaces removes the data of dropped keyspaces, and what a write that was on its way left behind
+// dropKeyspaces removes the data of purged keyspaces, and what a write that was on its way left behind
 // the last time.
 func (n *Node) dropKeyspaces() {
-	if err := n.store.DropKeyspaces(n.state.View().DroppedIDs()); err != nil {
+	if err := n.store.DropKeyspaces(n.state.View().PurgedIDs()); err != nil {
 		n.log.Error("failed to remove the data of deleted keyspaces", "err", err)
 	}
+}
+
+func (n *Node) maintainTrash(j *jobs.Job) {
+	trash.Run(n.ctx, trash.Options{
+		Self:      n.o.ID,
+		Retention: n.o.Cluster.Limits.TrashRetention,
+		Metadata:  n.state,
+		Disk:      n.store,
+		Logger:    n.log,
+	}, j)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func newKeyspace() *cobra.Command {
-	return group("keyspace", "Administer keyspaces", newKeyspacePut("create"), newKeyspacePut("update"), newKeyspaceList(), newKeyspaceShow(), newKeyspaceDelete())
+	return group("keyspace", "Administer keyspaces", newKeyspacePut("create"), newKeyspacePut("update"), newKeyspaceList(), newKeyspaceShow(), newKeyspaceDelete(), newKeyspaceUndelete())
 }
 
 // newKeyspacePut is create and update: they differ in what must be there before.
@@ -115,9 +115,14 @@ func showKeyspaces(c *cobra.Command, ks ...schema.KeyspaceInfo) {
 
 func newKeyspaceList() *cobra.Command {
 	var r remote
+	var trashed bool
 	c := &cobra.Command{
 		Use: "list", Short: "List keyspaces", Long: "  dynamo keyspace list", Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
+			if trashed {
+				var trash schema.Trash
+				return r.call(c, trashRequest(), &trash, func() { showTrash(c.OutOrStdout(), trash) })
+			}
 			var body struct {
 				Keyspaces []schema.KeyspaceInfo `json:"keyspaces"`
 			}
@@ -125,6 +130,7 @@ func newKeyspaceList() *cobra.Command {
 		},
 	}
 	r.register(c)
+	c.Flags().BoolVar(&trashed, "trash", false, "list the deleted keyspaces that can be restored")
 	return c
 }
 
@@ -138,22 +144,5 @@ func newKeyspaceShow() *cobra.Command {
 		},
 	}
 	r.register(c)
-	return c
-}
-
-func newKeyspaceDelete() *cobra.Command {
-	var r remote
-	var yes bool
-	c := &cobra.Command{
-		Use: "delete KEYSPACE", Short: "Drop a keyspace and all its data", Long: "  dynamo keyspace delete notes --yes", Args: usageArgs(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, args []string) error {
-			if !yes {
-				return usageError{fmt.Errorf("this drops keyspace %s with all of its data on every node; say --yes", args[0])}
-			}
-			return r.call(c, client.Request{Method: http.MethodDelete, Path: client.Path("keyspaces", args[0])}, nil, nil)
-		},
-	}
-	r.register(c)
-	c.Flags().BoolVar(&yes, "yes", false, "delete it; without this flag nothing happens")
 	return c
 }

@@ -17,6 +17,7 @@ type Keyspaces interface {
 	Keyspace(name string) (schema.KeyspaceInfo, error)
 	PutKeyspace(ctx context.Context, name string, c schema.KeyspaceChange) (info schema.KeyspaceInfo, created bool, err error)
 	DropKeyspace(ctx context.Context, name string) error
+	Trash
 }
 
 // keyspaceRoutes are those of keyspaces.
@@ -28,7 +29,7 @@ func (s *Server) keyspaceRoutes() []resource {
 		{pattern: "/v1/keyspaces/{keyspace}", endpoints: []endpoint{
 			{method: get, role: config.RoleRead, params: []string{"stats"}, handle: s.showKeyspace},
 			{method: put, role: config.RoleAdmin, params: []string{"timeout"}, body: bodyJSON, wait: waitLong, isWrite: true, isChange: true, handle: s.putKeyspace},
-			{method: del, role: config.RoleAdmin, params: []string{"timeout"}, wait: waitLong, isWrite: true, isChange: true, handle: s.dropKeyspace},
+			{method: del, role: config.RoleAdmin, params: []string{"purge", "generation", "timeout"}, wait: waitLong, isWrite: true, isChange: true, handle: s.dropKeyspace},
 		}},
 	}
 }
@@ -113,11 +114,26 @@ func (s *Server) putKeyspace(c *call) error {
 
 // dropKeyspace is DELETE /v1/keyspaces/{keyspace}.
 func (s *Server) dropKeyspace(c *call) error {
-	if _, err := s.o.Keyspaces.Keyspace(c.keyspace); err != nil {
+	purge, err := c.query.boolean("purge", false)
+	if err != nil {
 		return err
 	}
-	if done, err := c.checkExistence(true); done {
+	generation, err := c.query.generation()
+	if err != nil {
 		return err
+	}
+	if generation != 0 && !purge {
+		return badRequest("generation selects a keyspace in the trash and needs purge=true")
+	}
+	_, unknown := s.o.Keyspaces.Keyspace(c.keyspace)
+	if unknown != nil && !purge {
+		return unknown
+	}
+	if done, err := c.checkExistence(unknown == nil); done {
+		return err
+	}
+	if purge {
+		return c.nothing(s.o.Keyspaces.PurgeKeyspace(c.context, c.keyspace, generation))
 	}
 	return c.nothing(s.o.Keyspaces.DropKeyspace(c.context, c.keyspace))
 }

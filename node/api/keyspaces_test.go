@@ -232,6 +232,11 @@ func TestTokens(t *testing.T) {
 	for _, open := range []string{"/healthz", "/readyz", "/metrics", "/", "/app.js"} {
 		h.do(t, "GET", open, "").want(t, 200)
 	}
+	var trash schema.Trash
+	h.do(t, "GET", "/v1/trash", "", "Authorization: Bearer shop-secret").want(t, 200).json(t, &trash)
+	if len(trash.Keyspaces) != 1 || trash.Keyspaces[0].Name != "ks" {
+		t.Errorf("a token for ks sees this trash: %+v", trash)
+	}
 	all := map[string][4]int{ // ops, shop, eye, local
 		"GET /v1/kv/ks/k":                           {404, 404, 404, 404},
 		"GET /v1/kv/other/k":                        {404, 403, 404, 403},
@@ -245,6 +250,7 @@ func TestTokens(t *testing.T) {
 		"PUT /v1/keyspaces/ks":                      {200, 403, 403, 200},
 		"PUT /v1/keyspaces/other":                   {200, 403, 403, 403},
 		"DELETE /v1/keyspaces/ks/resolver":          {204, 403, 403, 204},
+		"POST /v1/keyspaces/other/undelete":         {200, 403, 403, 403},
 		"PUT /v1/debug/cut":                         {400, 403, 403, 403},
 		"POST /v1/cluster/join":                     {400, 403, 403, 403},
 		"POST /v1/cluster/leave":                    {400, 403, 403, 403},

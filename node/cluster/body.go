@@ -16,6 +16,8 @@ import (
 //	place/<id>                                       placeBody: zone and weight of a member that has others than at first
 //	keyspace/<name>                                  keyspaceBody
 //	auto-ancestors/<name>                            no body; sets AutoAncestors while the keyspace record is that of the bootstrap
+//	trash/<name>/<generation>                        trashBody; the version encodes the state, see trash.go
+//	lost/<id>                                        no body; the version counts removals of the node with data on it
 //	binding/<keyspace>/<generation>/<epoch>-<sha256> Binding, rewritten by law checks alone
 //	active/<keyspace>                                which binding is active, or none
 //	shadow/<keyspace>                                which candidate runs beside the active binding, or none
@@ -39,6 +41,8 @@ const (
 	kindFloor      = "floor"
 	kindRetired    = "retired"
 	kindFormat     = "format"
+	kindTrash      = "trash"
+	kindLost       = "lost"
 )
 
 func memberKey(id string) string        { return kindMember + "/" + id }
@@ -135,6 +139,7 @@ type contents struct {
 	members    []Member
 	places     []placeBody
 	keyspaces  []Keyspace
+	trash      []trashBody
 	bindings   []Binding
 	activated  []activation
 	shadowed   []shadowing
@@ -166,6 +171,11 @@ func (c *contents) read(key string, body []byte) {
 		var b keyspaceBody
 		if ok = json.Unmarshal(body, &b) == nil && b.check() == nil && keyspaceKey(b.Name) == key; ok {
 			c.keyspaces = append(c.keyspaces, b.keyspace())
+		}
+	case kindTrash:
+		var b trashBody
+		if ok = json.Unmarshal(body, &b) == nil && b.valid(key); ok {
+			c.trash = append(c.trash, b)
 		}
 	case kindBinding:
 		var b bindingBody

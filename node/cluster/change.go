@@ -101,8 +101,10 @@ func (s *State) putKeyspace(ctx context.Context, k Keyspace, resize bool) (*View
 		switch {
 		case !known:
 			k.Generation = 1
+		case was.Dropped && c.old.restoring(k.Name):
+			return errRestoring(k.Name)
 		case was.Dropped:
-			k.Generation = was.Generation + 1
+			k.Generation = c.old.lastGeneration(k.Name) + 1
 		default:
 			k.Generation = was.Generation
 		}
@@ -125,23 +127,6 @@ func (s *State) putKeyspace(ctx context.Context, k Keyspace, resize bool) (*View
 		return nil, fmt.Errorf("put keyspace: %w", err)
 	}
 	return v, nil
-}
-
-// DropKeyspace drops a keyspace; nodes remove its data when they hear of it. The error wraps ErrUnknown if there is none.
-func (s *State) DropKeyspace(ctx context.Context, name string) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
-		k, ok := c.old.Keyspace(name)
-		if !ok {
-			return fmt.Errorf("keyspace %.64q: %w", name, ErrUnknown)
-		}
-		was := k
-		k.Dropped = true
-		return c.putWanted(was, k)
-	})
-	if err != nil {
-		return fmt.Errorf("drop keyspace: %w", err)
-	}
-	return nil
 }
 
 // Bind adds a resolver to the history of its keyspace and makes it the active one. Generation (unless 0, then the present

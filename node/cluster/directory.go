@@ -6,14 +6,14 @@ import (
 	"dynamo/node/ring"
 )
 
-// KeyspaceName finds the name of a keyspace by its id; false for one that was dropped, or that this node has not heard of.
+// KeyspaceName finds the name of a keyspace by its id; false for one that was purged, or that this node has not heard of.
 func (s *State) KeyspaceName(id uint64) (string, bool) {
-	ks, ok := s.View().KeyspaceByID(id)
+	ks, ok := s.View().StoredByID(id)
 	return ks.Name, ok
 }
 
 // KeyspaceDropped tells a keyspace that is gone from one that this node has not heard of.
-func (s *State) KeyspaceDropped(id uint64) bool { return slices.Contains(s.View().DroppedIDs(), id) }
+func (s *State) KeyspaceDropped(id uint64) bool { return slices.Contains(s.View().PurgedIDs(), id) }
 
 // Placed reports whether a node is a member with partitions.
 func (s *State) Placed(node string) bool {
@@ -22,11 +22,11 @@ func (s *State) Placed(node string) bool {
 	return ok && v.Placed(node)
 }
 
-// Primaries are the nodes that ought to hold a key, none if its keyspace was dropped.
+// Primaries are the nodes that ought to hold a key, none if its keyspace was purged.
 func (s *State) Primaries(keyspace string, id uint64, key []byte) []string {
 	v := s.View()
-	ks, ok := v.Keyspace(keyspace)
-	if !ok || ks.ID() != id {
+	ks, ok := v.StoredByID(id)
+	if !ok {
 		return nil
 	}
 	return v.Owners(v.Ring.Partition(ring.Hash(keyspace, key)), ks)

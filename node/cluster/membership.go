@@ -197,6 +197,9 @@ func (c *change) decide(m Member) error {
 	if was, known := c.old.anyone(m.ID); !known || was.Status != m.Status {
 		m.Decided = c.now
 	}
+	if m.Status == Removed && c.old.Placed(m.ID) {
+		c.recordLoss(m.ID)
+	}
 	return c.prevail(key, m.body())
 }
 

@@ -32,6 +32,8 @@ var (
 	ErrStaleIdentity = errors.New("stale identity")
 	// ErrApart refuses a change on a node that has not heard from its cluster yet, or is no member of it.
 	ErrApart = errors.New("this node does not take part in the cluster yet, or not any more")
+	// ErrUnreachable refuses a change that every member must confirm.
+	ErrUnreachable = errors.New("a member is unreachable")
 	// ErrClosed says that the State was closed.
 	ErrClosed = errors.New("cluster state closed")
 )
@@ -92,7 +94,7 @@ type Keyspace struct {
 	AutoAncestors bool `json:"auto_ancestors,omitempty"`
 	// KeepStaleWrites stores a write that cannot be merged exactly as a sibling instead of refusing it.
 	KeepStaleWrites bool `json:"keep_stale_writes,omitempty"`
-	// Dropped says that this generation and its data are gone.
+	// Dropped says that this generation is in the trash or purged.
 	Dropped bool `json:"dropped,omitempty"`
 	// Numbers are all N in force while N changes, each with its R and W; nil otherwise. The owners by the first one have all
 	// data; see resize.go.

@@ -97,6 +97,9 @@ type Limits struct {
 	// HistoryBytes is the disk space for superseded versions that exact merges need, in bytes; 0 means
 	// 10 % of the disk. Too small: writes with an old context get stale_context.
 	HistoryBytes int64
+	// TrashRetention is how long a dropped keyspace can be undeleted, in running time of a node; 0
+	// makes drops final. Too small: the data is gone before the mistake is noticed.
+	TrashRetention time.Duration
 }
 
 // DefaultLimits returns the limits of a cluster whose file has none.
@@ -128,6 +131,7 @@ func DefaultLimits() Limits {
 		MaxInflightBytes:    256 << 20,
 		HintMaxBytes:        4 << 30,
 		HintMaxAge:          72 * time.Hour,
+		TrashRetention:      24 * time.Hour,
 	}
 }
 
@@ -189,6 +193,7 @@ func (l *Limits) table() []limit {
 		large("hint_max_bytes", size, &l.HintMaxBytes, 1, 1<<50),
 		lasting("hint_max_age", &l.HintMaxAge, year),
 		large("history_bytes", size, &l.HistoryBytes, 0, 1<<50),
+		large("trash_retention", duration, (*int64)(&l.TrashRetention), 0, year),
 	}
 }
 

@@ -20,7 +20,7 @@ type Catalog interface {
 	PutKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
 	// ResizeKeyspace is PutKeyspace for another N. It returns when the owners by the new N have all data, or when that takes long.
 	ResizeKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
-	DropKeyspace(ctx context.Context, name string) error
+	TrashCatalog
 	// StartAncestors puts ancestors into effect in all keyspaces that have the option.
 	StartAncestors(ctx context.Context) error
 }
@@ -29,6 +29,8 @@ type Catalog interface {
 type Formats interface {
 	// CheckAncestors names a member that may be unable to read objects with ancestors.
 	CheckAncestors(ctx context.Context) error
+	// Available reports whether storage format 3 is active or can be activated.
+	Available() bool
 	// Activate activates storage format 3, or names the member that prevents it.
 	Activate(ctx context.Context) error
 }
@@ -210,15 +212,6 @@ func (k *Keyspaces) check(v *cluster.View, ks cluster.Keyspace) error {
 	return nil
 }
 
-// DropKeyspace drops a keyspace and all of its data on every node, on those that are away when they
-// return.
-func (k *Keyspaces) DropKeyspace(ctx context.Context, name string) error {
-	if _, ok := k.catalog.View().Keyspace(name); !ok {
-		return UnknownKeyspace(name)
-	}
-	return MetadataError(k.catalog.DropKeyspace(ctx, name))
-}
-
 // MetadataError maps what a change of the metadata answered to what the client is told; nil stays nil.
 func MetadataError(err error) error {
 	if e, ok := errors.AsType[*problem.Error](err); ok {
@@ -227,9 +220,9 @@ func MetadataError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, cluster.ErrApart):
+	case errors.Is(err, cluster.ErrApart), errors.Is(err, cluster.ErrUnreachable):
 		return &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
-	case errors.Is(err, cluster.ErrImmutable):
+	case errors.Is(err, cluster.ErrImmutable), errors.Is(err, cluster.ErrConflict):
 		return &problem.Error{Code: problem.Conflict, Detail: err.Error(), Err: err}
 	case errors.Is(err, cluster.ErrUnknown):
 		return &problem.Error{Code: problem.KeyspaceUnknown, Detail: err.Error(), Err: err}

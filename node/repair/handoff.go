@@ -86,7 +86,7 @@ func (p *primary) look() {
 	p.reachable = now
 }
 
-// nameless lets the hint of a dropped keyspace go. One that this node has not heard of yet stays.
+// nameless lets the hint of a purged keyspace go. One that this node has not heard of yet stays.
 func (p *primary) nameless(h store.Hint) verdict {
 	if !p.r.o.Members.KeyspaceDropped(h.Ref.Keyspace) {
 		return kept
@@ -340,7 +340,11 @@ func (p *primary) push(h store.Hint) (acks, asked int, known bool) {
 func (p *primary) local(t wire.Target, h store.Hint) error {
 	ctx, cancel := context.WithTimeout(p.r.ctx, p.r.o.CallTimeout)
 	defer cancel()
-	return p.r.o.Local(ctx, t, h.Record.Object)
+	err := p.r.o.Local(ctx, t, h.Record.Object)
+	if isDropped(err) {
+		return p.r.apply(p.r.o.Self, t, h.Record.Object)
+	}
+	return err
 }
 
 func (p *primary) target(h store.Hint) (wire.Target, bool) {

@@ -253,6 +253,9 @@ func (m *Mender) read(node string, r *wire.Read) (causal.Object, error) {
 	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
 	defer cancel()
 	reply, err := m.o.Transport.Call(ctx, node, r)
+	if isDropped(err) {
+		return m.readTrashed(ctx, node, r.Target)
+	}
 	if err != nil {
 		return causal.Object{}, err
 	}
@@ -264,4 +267,20 @@ func (m *Mender) read(node string, r *wire.Read) (causal.Object, error) {
 		return causal.Object{}, nil
 	}
 	return causal.DecodeObject(rr.Object)
+}
+
+// readTrashed reads a node's own copy of a key whose keyspace is in the trash.
+func (m *Mender) readTrashed(ctx context.Context, node string, t wire.Target) (causal.Object, error) {
+	reply, err := m.o.Transport.Call(ctx, node, &wire.ObjectsGet{KeyspaceID: t.KeyspaceID, Keys: [][]byte{t.Key}})
+	if err != nil {
+		return causal.Object{}, err
+	}
+	objects, ok := reply.(*wire.ObjectsReply)
+	if !ok || len(objects.Entries) != 1 {
+		return causal.Object{}, errors.New("unexpected reply to a request for one object")
+	}
+	if len(objects.Entries[0].Object) == 0 {
+		return causal.Object{}, nil
+	}
+	return causal.DecodeObject(objects.Entries[0].Object)
 }

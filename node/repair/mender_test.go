@@ -28,6 +28,7 @@ type others struct {
 	}
 	replaced  map[string]causal.Object
 	discarded []string
+	trashed   bool
 }
 
 func (o *others) Call(_ context.Context, node string, m wire.Message) (wire.Message, error) {
@@ -36,6 +37,12 @@ func (o *others) Call(_ context.Context, node string, m wire.Message) (wire.Mess
 	o.mu.calls++
 	r, ok := m.(*wire.Read)
 	obj, has := o.mu.objects[node]
+	if o.trashed {
+		if _, ok := m.(*wire.ObjectsGet); !ok {
+			return nil, replica.ErrDropped
+		}
+		return &wire.ObjectsReply{Entries: []wire.ListEntry{{Object: causal.AppendObject(nil, obj)}}}, nil
+	}
 	if !ok || !r.WantObject || !has {
 		return nil, errors.New("failed")
 	}
@@ -157,6 +164,21 @@ func TestMenderDiscardsHintsAndIsBounded(t *testing.T) {
 		}
 		if st := m.Stats(); st.Pending != 2 || st.Dropped != 3 {
 			t.Errorf("%+v", st)
+		}
+	})
+}
+
+func TestMenderRepairsTheTrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := &others{trashed: true}
+		o.set(map[string]causal.Object{"n2": written(2), "n3": written(3)}, "n4")
+		m := startMender(t, o, 10)
+		defer m.Close()
+		ref := store.Ref{Keyspace: 1, Key: []byte("k")}
+		m.Corrupt(ref)
+		synctest.Wait()
+		if want := written(2).Join(written(3)); o.replaced[ref.String()].Hash() != want.Hash() {
+			t.Errorf("%+v, %v", m.Stats(), o.replaced)
 		}
 	})
 }

@@ -46,7 +46,7 @@ func (s *sweeps) get() (begun, whole uint64) {
 // write came by an older ring.
 func (r *Repairer) foreign(v *cluster.View) []store.TreeID {
 	return slices.DeleteFunc(r.o.Trees.Trees(), func(id store.TreeID) bool {
-		ks, known := v.KeyspaceByID(id.Keyspace)
+		ks, known := v.StoredByID(id.Keyspace)
 		if root, sound := r.o.Trees.TreeRoot(id); !known || root.IsZero() && sound {
 			return true
 		}
@@ -100,7 +100,7 @@ func (r *Repairer) releaseTree(v *cluster.View, id store.TreeID) (released int, 
 // the others have while it gives copies up: that wants a barrier, and a comparison after it.
 func (r *Repairer) releaseBranches(v *cluster.View, id store.TreeID, from, to merkle.Position) (released int, err error) {
 	defer r.o.Flights.End(r.o.Flights.Begin())
-	ks, ok := v.KeyspaceByID(id.Keyspace)
+	ks, ok := v.StoredByID(id.Keyspace)
 	if !ok || r.o.View().Rings() != v.Rings() {
 		return 0, nil
 	}
@@ -173,7 +173,7 @@ func (r *Repairer) copies(v *cluster.View) (all []wire.PartitionCopies, size uin
 	var from uint64
 	for _, id := range r.o.Trees.Trees() {
 		root, _ := r.o.Trees.TreeRoot(id)
-		if _, known := v.KeyspaceByID(id.Keyspace); !known || root.Count == 0 {
+		if _, known := v.StoredByID(id.Keyspace); !known || root.Count == 0 {
 			continue
 		}
 		counts[id.Partition] += root.Count

@@ -4,6 +4,7 @@ package repair
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/jobs"
+	"dynamo/node/problem"
 	"dynamo/node/replica"
 	"dynamo/node/store"
 	"dynamo/node/wire"
@@ -191,6 +193,18 @@ func (r *Repairer) apply(node string, t wire.Target, o causal.Object) error {
 	defer cancel()
 	flight := r.o.Flights.Join()
 	defer r.o.Flights.End(flight)
-	_, err := r.o.Transport.Call(ctx, node, &wire.Apply{Target: t, Object: causal.AppendObject(nil, o), Generation: flight})
+	object := causal.AppendObject(nil, o)
+	_, err := r.o.Transport.Call(ctx, node, &wire.Apply{Target: t, Object: object, Generation: flight})
+	if isDropped(err) {
+		entries := []wire.ListEntry{{Key: t.Key, Object: object}}
+		_, err = r.o.Transport.Call(ctx, node, &wire.ObjectsPut{KeyspaceID: t.KeyspaceID, Entries: entries, Generation: flight})
+	}
 	return err
+}
+
+// isDropped reports whether a replica refused a read or write because the keyspace was dropped.
+// While the keyspace is in the trash, the replica still serves the messages of anti-entropy.
+func isDropped(err error) bool {
+	e, ok := errors.AsType[*problem.Error](err)
+	return ok && e.Code == problem.KeyspaceUnknown || errors.Is(err, replica.ErrDropped)
 }

@@ -123,7 +123,7 @@ func (r *Repairer) meet(all []*meeting, shared func(node string) []store.TreeID,
 // are not its own - the ring has changed, or another node saw it otherwise - offers them to all primaries.
 func (r *Repairer) shared(v *cluster.View, other string) []store.TreeID {
 	var out []store.TreeID
-	for _, ks := range v.Keyspaces() {
+	for _, ks := range v.Stored() {
 		for p := range v.Ring.Q() {
 			owners := v.Owners(ring.Partition(p), ks)
 			id := store.TreeID{Partition: ring.Partition(p), Keyspace: ks.ID()}

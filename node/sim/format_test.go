@@ -233,3 +233,24 @@ func TestFirstResolverSwitchesAncestorsOn(t *testing.T) {
 		}
 	})
 }
+
+func TestTrashNeedsFormat3(t *testing.T) {
+	withFormatCluster(t, func(t *testing.T, c formatCluster) {
+		c.run(2, "n3")
+		c.run(3, "n1", "n2")
+		ctx, keyspaces := t.Context(), c.Node("n1").Keyspaces()
+		c.must(keyspaces.DropKeyspace(ctx, "a"))
+		if trash := keyspaces.Trash(); trash.Disabled == "" || len(trash.Keyspaces) != 0 {
+			t.Errorf("with a member on format 2: %+v", trash)
+		}
+
+		c.run(3, "n3")
+		if _, err := keyspaces.UndeleteKeyspace(ctx, "a", 0, false); !isCode(err, problem.KeyspaceUnknown) {
+			t.Errorf("undelete after a permanent drop: %v", err)
+		}
+		c.must(keyspaces.PurgeKeyspace(ctx, "b", 0))
+		c.wantFormat(2, 3, "n1")
+		c.must(keyspaces.DropKeyspace(ctx, "default"))
+		c.wantFormat(3, 3, "n1")
+	}, keyspace("a", config.PolicySiblings), keyspace("b", config.PolicySiblings))
+}

@@ -177,7 +177,7 @@ func TestDroppedKeyspaceIsGoneFromNodesThatWereAway(t *testing.T) {
 		if err := c.Stop(ctx, "n3"); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.Node("n1").DropKeyspace(ctx, "notes"); err != nil {
+		if err := c.Node("n1").Keyspaces().PurgeKeyspace(ctx, "notes", 0); err != nil {
 			t.Fatal(err)
 		}
 		holds := func() (n uint64) {

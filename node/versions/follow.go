@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/jobs"
 	"dynamo/node/problem"
@@ -114,6 +115,7 @@ func (r *Resolvers) LoadActive(ctx context.Context, boots bool) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	v := r.s.Catalog.View()
+	r.preloadTrashed(v)
 	var wg sync.WaitGroup
 	for _, ks := range v.Keyspaces() {
 		if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
@@ -140,6 +142,20 @@ func (r *Resolvers) PreloadActive() {
 	for _, ks := range v.Keyspaces() {
 		if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
 			r.s.Merger.Preload(b.SHA256)
+		}
+	}
+	r.preloadTrashed(v)
+}
+
+// preloadTrashed fetches the resolvers of the trash, so that they outlive the members that had them
+// at the time of the drop.
+func (r *Resolvers) preloadTrashed(v *cluster.View) {
+	for _, t := range v.Trash() {
+		if t.Resolver == [32]byte{} {
+			continue
+		}
+		if stored, _ := r.shelf.has(t.Resolver); !stored { // an unreadable module is fetched again
+			r.s.Merger.Preload(t.Resolver)
 		}
 	}
 }

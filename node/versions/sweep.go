@@ -163,9 +163,14 @@ func (s *shelf) partsOf(id [32]byte) ([][32]byte, error) {
 }
 
 // needed are the versions that the metadata names: of each keyspace the active one, the latest of the history, and the
-// candidate that runs beside them.
+// candidate that runs beside them. Keyspaces in the trash keep all of theirs.
 func needed(v *cluster.View) map[[32]byte]bool {
 	out := make(map[[32]byte]bool)
+	for _, t := range v.Trash() {
+		for _, id := range t.Modules {
+			out[id] = true
+		}
+	}
 	for _, ks := range v.Keyspaces() {
 		if b, ok := v.Active(ks.Name); ok {
 			out[b.SHA256] = true

@@ -99,7 +99,14 @@ func TestSweepKeepsWhatIsNeeded(t *testing.T) {
 	if _, err := f.Rollback(t.Context(), "notes", 1); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.state.DropKeyspace(t.Context(), "notes"); err != nil {
+	if err := f.state.TrashKeyspace(t.Context(), "notes"); err != nil {
+		t.Fatal(err)
+	}
+	f.sweep(t, 0)
+	if f.sweep(t, CandidateLife); !f.has(selecting(0)) || !f.has(selecting(1)) {
+		t.Fatal("a module of a keyspace in the trash was removed")
+	}
+	if err := f.state.PurgeKeyspace(t.Context(), "notes", 0); err != nil {
 		t.Fatal(err)
 	}
 	f.sweep(t, 0)

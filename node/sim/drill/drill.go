@@ -31,7 +31,7 @@ type Drill struct {
 
 // All lists the drills.
 func All() []Drill {
-	return append([]Drill{
+	return slices.Concat([]Drill{
 		{"hint-holders-lose-power", history.NotLost, 5, hintHoldersLosePower, nil},
 		{"hint-grows-on-its-way", history.NotLost, 4, hintGrowsOnItsWay, nil},
 		{"wiped-disk-writes", history.NotLost, 5, wipedDiskWrites, nil},
@@ -44,7 +44,7 @@ func All() []Drill {
 		{"context-is-kept", history.NotLost, 3, contextIsKept, nil},
 		{"buffered-end-is-lost", history.NotLost, 5, bufferedEndIsLost, nil},
 		{"delete-while-one-is-away", history.StaysAway, 3, deleteWhileOneIsAway, nil},
-		{"drop-while-one-is-away", history.DropsAll, 3, dropWhileOneIsAway, nil},
+		{"drop-while-one-is-away", history.DropsAll, 3, dropWhileOneIsAway, withShortRetention},
 		{"owners-leave", history.Strict, 6, ownersLeave, nil},
 		{"copies-change", history.Strict, 5, copiesChange, nil},
 		{"far-zones-see-writes", history.Fresh, 6, farZonesSeeWrites, nil},
@@ -68,7 +68,7 @@ func All() []Drill {
 		{"write-is-repeated-format-2", history.StaysAway, 3, writeIsRepeated, withFormat2Baskets},
 		{"written-on-one-of-two-format-2", history.StaysAway, 3, writtenOnOneOfTwo, withFormat2Baskets},
 		{"written-twice-on-one-of-two-format-2", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withFormat2Baskets},
-	}, exactMerges()...)
+	}, exactMerges(), trashDrills())
 }
 
 // Find returns the drill or scenario with a name.

@@ -36,7 +36,7 @@ type Edit struct {
 
 // All returns the table.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving())
+	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash())
 }
 
 // Drills says which drill finds a mutant that needs a situation that hardly ever comes up in a storm. The others are found
@@ -65,6 +65,15 @@ func Drills() map[string]string {
 		"incarnation-kept":             "buffered-end-is-lost",
 		"reaped-without-absent":        "delete-while-one-is-away",
 		"drop-not-heard-of":            "drop-while-one-is-away",
+		"trash-not-repaired":           "undelete-after-lost-disks",
+		"trash-not-moved":              "trash-follows-members",
+		"trash-loses-hints":            "trash-keeps-hints",
+		"undelete-unconfirmed":         "undelete-after-isolated-purge",
+		"undelete-ignores-losses":      "undelete-after-lost-disks",
+		"undelete-without-resolver":    "undelete-earlier-generation",
+		"trash-age-forgotten":          "trash-counts-running-time",
+		"trash-fills-disk":             "undelete-after-isolated-purge",
+		"trash-purged-at-once":         "undelete-after-isolated-purge",
 		"ring-given-up-early":          "copies-change",
 		"old-owners-alone":             "owners-leave",
 		"new-owners-alone":             "owners-leave",

@@ -230,6 +230,8 @@ func (r *run) config() *config.Cluster {
 	c.Replication = config.Majority(r.copies())
 	c.Limits.RequestTimeout, c.Limits.MaxTimeout = 2*time.Second, 5*time.Second
 	c.Limits.ContextLifetime, c.Limits.SettleAfter = contextLifetime, settleAfter
+	// The final checks begin MaxTimeout after the last drop, and expect an empty trash.
+	c.Limits.TrashRetention = c.Limits.MaxTimeout / 2
 	c.Limits.MaxSiblings, c.Limits.SiblingRefusal = maxSiblings, siblingRefusal
 	c.Limits.ResolverTimeout = time.Minute
 	return c

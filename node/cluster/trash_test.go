@@ -1,0 +1,188 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+// trashPair is two members that exchange metadata only when a change or the test does so.
+type trashPair struct {
+	*testing.T
+	a, b *State
+	// intercept, if set, runs before each exchange and can fail it.
+	intercept func() error
+}
+
+// newTrashPair returns a cluster with generation 1 of the keyspace "x" in the trash.
+func newTrashPair(t *testing.T) *trashPair {
+	p := &trashPair{T: t, a: aloneAs(t, file(2), "n1"), b: aloneAs(t, file(2), "n2")}
+	p.a.o.Exchange = func(_ context.Context, _ string, digest [32]byte, state []byte) ([32]byte, []byte, error) {
+		if p.intercept != nil {
+			if err := p.intercept(); err != nil {
+				return [32]byte{}, nil, err
+			}
+		}
+		return p.b.Sync(digest, state)
+	}
+	p.must(p.create(p.a))
+	p.must(p.a.TrashKeyspace(t.Context(), "x"))
+	return p
+}
+
+func (p *trashPair) want(err, want error) {
+	p.Helper()
+	if !errors.Is(err, want) {
+		p.Fatalf("got %v, want %v", err, want)
+	}
+}
+
+func (p *trashPair) must(err error) {
+	p.Helper()
+	p.want(err, nil)
+}
+
+func (p *trashPair) create(s *State) error {
+	k := keyspace("x")
+	k.N, k.R, k.W = 2, 1, 2
+	_, err := s.PutKeyspace(p.Context(), k)
+	return err
+}
+
+func (p *trashPair) undelete(generation uint64) error {
+	_, err := p.a.Undelete(p.Context(), "x", generation, false)
+	return err
+}
+
+// betweenPhases runs f once after node a has begun an undelete and before node b learns of it.
+func (p *trashPair) betweenPhases(f func() error) {
+	p.intercept = func() error {
+		if !p.a.View().restoring("x") {
+			return nil
+		}
+		p.intercept = nil
+		return f()
+	}
+}
+
+// wantGenerations checks which generation is in use (0 for none), and which are in the trash.
+func (p *trashPair) wantGenerations(used uint64, trashed ...uint64) {
+	p.Helper()
+	for _, v := range []*View{p.a.View(), p.b.View()} {
+		var got []uint64
+		for _, t := range v.Trash() {
+			got = append(got, t.Generation)
+		}
+		if k, _ := v.Keyspace("x"); k.Generation != used || !slices.Equal(got, trashed) {
+			p.Fatalf("generation %d is in use and %v in the trash, want %d and %v", k.Generation, got, used, trashed)
+		}
+		for g := uint64(1); g <= v.lastGeneration("x"); g++ {
+			id := KeyspaceID("x", g)
+			dropped, purged := v.Dropped("x", id), slices.Contains(v.PurgedIDs(), id)
+			if dropped != (g != used) || purged != (dropped && !slices.Contains(trashed, g)) {
+				p.Fatalf("generation %d: dropped %t, purged %t", g, dropped, purged)
+			}
+		}
+	}
+}
+
+func TestTrashGenerations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTrashPair(t)
+		options := p.a.View().Trash()[0].Keyspace
+		p.must(p.create(p.a))
+		p.want(p.undelete(1), ErrConflict)
+		p.must(p.a.TrashKeyspace(t.Context(), "x"))
+		p.must(p.undelete(1))
+		p.wantGenerations(1, 2)
+		if got, _ := p.b.View().Keyspace("x"); !reflect.DeepEqual(got, options) {
+			t.Errorf("got %+v, want %+v", got, options)
+		}
+
+		// The most recent drop counts, not the highest generation.
+		p.must(p.a.TrashKeyspace(t.Context(), "x"))
+		p.must(p.a.PurgeKeyspace(t.Context(), "x", 0))
+		p.want(p.a.PurgeKeyspace(t.Context(), "x", 0), ErrUnknown)
+		if err := p.undelete(0); !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), "--generation 2") {
+			t.Errorf("undelete after a purge: %v", err)
+		}
+		p.must(p.create(p.a))
+		p.wantGenerations(3, 2)
+	})
+}
+
+func TestPurgeOverridesUnconfirmedUndelete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTrashPair(t)
+		p.betweenPhases(func() error { return p.b.PurgeKeyspace(t.Context(), "x", 0) })
+		p.want(p.undelete(0), ErrUnknown)
+		p.wantGenerations(0)
+	})
+}
+
+func TestCreationOverridesUnconfirmedUndelete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTrashPair(t)
+		p.betweenPhases(func() error { return p.create(p.b) })
+		p.want(p.undelete(0), ErrConflict)
+		p.wantGenerations(2, 1)
+	})
+}
+
+func TestInterruptedUndeleteBlocksPurges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTrashPair(t)
+		p.betweenPhases(func() error { return errors.New("connection reset") })
+		p.want(p.undelete(0), ErrUnreachable)
+		p.want(p.a.PurgeKeyspace(t.Context(), "x", 0), ErrConflict)
+		p.want(p.create(p.a), ErrConflict)
+		if purged, err := p.a.Evict(t.Context(), p.a.View().Trash()[0], "in a test"); purged || err != nil {
+			t.Fatalf("Evict = %t, %v", purged, err)
+		}
+		p.must(p.a.FinishUndeletes(t.Context()))
+		p.wantGenerations(1)
+	})
+}
+
+func TestOldSnapshotCannotPurgeUndeletedKeyspace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTrashPair(t)
+		snapshot := aloneAs(t, file(2), "n2")
+		p.must(snapshot.take(p.b.View().encoded))
+		p.must(p.undelete(0))
+		p.must(snapshot.PurgeKeyspace(t.Context(), "x", 0))
+		p.must(p.a.take(snapshot.View().encoded))
+		p.wantGenerations(1)
+	})
+}
+
+func TestConcurrentUpdateDoesNotRevivePurgedKeyspace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTrashPair(t)
+		p.must(p.undelete(0))
+		k, _ := p.b.View().Keyspace("x")
+		k.MaxValueBytes++
+		_, err := p.b.PutKeyspace(t.Context(), k)
+		p.must(err)
+		p.must(p.a.DropKeyspace(t.Context(), "x"))
+		p.wantGenerations(0)
+	})
+}
+
+func TestTrashRecordFormat(t *testing.T) {
+	s := alone(t, file(2), &disk{})
+	const body = `{"name":"x","generation":2,"sequence":1,"dropped_ms":1000,"options":` +
+		`{"name":"x","generation":2,"n":2,"r":1,"w":2,"conflict":"lww","durability":"sync","max_value_bytes":9}}`
+	r := record{version: 13, writer: "n2", body: []byte(body)}
+	if err := s.join(records{"trash/x/2": r, "trash/x/3": r}); err != nil {
+		t.Fatal(err)
+	}
+	got := s.View().Trash()
+	if len(got) != 1 || got[0].Drop != 3 || !got[0].Restoring || got[0].MaxValueBytes != 9 || got[0].DroppedAt.Unix() != 1 {
+		t.Errorf("got %+v", got)
+	}
+}

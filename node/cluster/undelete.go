@@ -1,0 +1,211 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Any node may purge the trash on its own, even behind a network partition. A keyspace that was
+// undeleted at the same time would have an empty replica, so an undelete has two phases:
+//
+//  1. A node writes stateRestoring. No node that has stored this state starts a purge.
+//  2. A node exchanges metadata with every member. Each of them has then either stored the state, or
+//     reported an earlier purge, which overrides it. If the state still holds, the node writes
+//     stateRestored.
+//
+// Every node retries the second phase, so an undelete survives the failure of the node that began it.
+
+// confirmTimeout bounds the exchange of metadata with all members.
+const confirmTimeout = 5 * time.Second
+
+func errRestoring(name string) error {
+	return refuse(ErrConflict, "keyspace %s is being undeleted, which finishes once all members are reachable", name)
+}
+
+// Undelete brings a generation back from the trash, or the most recently dropped one if generation
+// is 0. Unless acceptLoss is set, it refuses if acknowledged writes may have been lost with disks
+// since the drop. Errors wrap ErrUnknown, ErrConflict and ErrUnreachable.
+func (s *State) Undelete(ctx context.Context, name string, generation uint64, acceptLoss bool) (*View, error) {
+	if s.Apart() {
+		return nil, ErrApart
+	}
+	// The first phase cannot be withdrawn, so do not begin it if the second would have to wait.
+	_, unreachable := s.syncAll(ctx)
+	_, err := s.apply(func(c *change) error {
+		d, err := c.old.checkUndelete(name, generation, acceptLoss)
+		if err != nil {
+			return err
+		}
+		generation = d.Generation
+		if d.state == stateRestoring {
+			return nil
+		}
+		if unreachable != nil {
+			return refuse(ErrUnreachable, "every member must confirm that it has not purged keyspace %s: %v; start, replace or remove that node, then retry", name, unreachable)
+		}
+		return c.putDrop(d, stateRestoring)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := s.FinishUndeletes(ctx); err != nil {
+		return nil, refuse(ErrUnreachable, "%v: %v", errRestoring(name), err)
+	}
+	v := s.View()
+	if k, ok := v.Keyspace(name); ok && k.Generation == generation {
+		return v, nil
+	}
+	_, err = v.checkUndelete(name, generation, acceptLoss)
+	return nil, cmp.Or(err, refuse(ErrConflict, "keyspace %s was changed by another request; retry", name))
+}
+
+// checkUndelete returns the record to restore, or the reason why the keyspace cannot come back.
+func (v *View) checkUndelete(name string, generation uint64, acceptLoss bool) (drop, error) {
+	if _, used := v.Keyspace(name); used {
+		return drop{}, refuse(ErrConflict, "keyspace %s already exists; to undelete an earlier one, delete it and select the earlier one with --generation", name)
+	}
+	d, err := v.findInTrash(name, generation)
+	if err != nil || d.state == stateRestoring {
+		return d, err
+	}
+	if v.restoring(name) {
+		return d, errRestoring(name)
+	}
+	k := d.Options.keyspace()
+	if nodes := v.Places(); k.N > nodes {
+		return d, refuse(ErrConflict, "keyspace %s has n=%d, but the cluster has %d nodes: add nodes with \"dynamo cluster join\" first", name, k.N, nodes)
+	}
+	copies := min(k.W, d.Options.W) // they differ while N changes
+	if lost := v.lostSince(d); len(lost) >= copies && !acceptLoss {
+		return d, refuse(ErrConflict, "keyspace %s (w=%d) may be incomplete, because these nodes were removed or got a new disk after the drop: %s; "+
+			"use --accept-data-loss to undelete the remaining data", name, copies, strings.Join(lost, ", "))
+	}
+	return d, nil
+}
+
+func (v *View) restoring(name string) bool {
+	return slices.ContainsFunc(v.trash, func(t Trashed) bool { return t.Restoring && t.Name == name })
+}
+
+// FinishUndeletes runs the second phase of all undeletes that have begun.
+func (s *State) FinishUndeletes(ctx context.Context) error {
+	for _, t := range s.View().trash {
+		if !t.Restoring {
+			continue
+		}
+		confirmed, err := s.syncAll(ctx)
+		if err != nil {
+			return err
+		}
+		if err := s.applyIfNeeded(ctx, func(c *change) error { return c.restore(t, confirmed) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restore ends the undelete of t, which the members of the view confirmed have stored.
+func (c *change) restore(t Trashed, confirmed *View) error {
+	d, _ := c.old.findDrop(t.Name, t.Generation)
+	if d.number != t.Drop || d.state != stateRestoring {
+		return nil
+	}
+	for _, m := range c.old.Members {
+		if was, ok := confirmed.Member(m.ID); !ok || was.Life != m.Life {
+			return fmt.Errorf("node %s has just joined", m.ID)
+		}
+	}
+	if _, used := c.old.Keyspace(d.Name); used {
+		d.number++ // back to the trash
+		return c.putDrop(d, stateTrashed)
+	}
+	if err := c.put(keyspaceKey(d.Name), d.Options); err != nil {
+		return err
+	}
+	if d.Active != nil {
+		if err := c.put(activeKey(d.Name), d.Active); err != nil {
+			return err
+		}
+	}
+	return c.putDrop(d, stateRestored)
+}
+
+// syncAll sends the current view to all of its members and joins their metadata. Unless it fails,
+// every member has stored the view that it returns.
+func (s *State) syncAll(ctx context.Context) (*View, error) {
+	v, state := s.told()
+	if state == nil {
+		return v, ErrApart
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	errs := make([]error, len(v.Members))
+	var wg sync.WaitGroup
+	for i, m := range v.Members {
+		if m.ID == s.o.Self || s.o.Exchange == nil {
+			continue
+		}
+		wg.Go(func() {
+			if err := s.syncWith(ctx, m.ID, v); err != nil {
+				errs[i] = fmt.Errorf("node %s is unavailable (%w)", m.ID, err)
+			}
+		})
+	}
+	wg.Wait()
+	return v, cmp.Or(errs...)
+}
+
+func (s *State) syncWith(ctx context.Context, node string, v *View) error {
+	digest, theirs, err := s.o.Exchange(ctx, node, v.Digest, v.encoded)
+	switch {
+	case err != nil || digest == v.Digest:
+		return err
+	case len(theirs) == 0:
+		return errors.New("it has not joined the cluster")
+	}
+	return s.take(theirs)
+}
+
+func lostKey(id string) string { return kindLost + "/" + id }
+
+// recordLoss notes that a member is removed without transferring its data.
+func (c *change) recordLoss(id string) {
+	c.raise(lostKey(id), c.old.doc.records[lostKey(id)].version+1)
+}
+
+// diskLosses counts how often each node has changed its disk or was removed with data on it.
+func (v *View) diskLosses() map[string]uint64 {
+	losses := make(map[string]uint64)
+	for _, m := range slices.Concat(v.Members, v.Former) {
+		if n := v.doc.records[lostKey(m.ID)].version; n > 0 {
+			losses[m.ID] = n
+		}
+	}
+	type life struct {
+		node   string
+		number uint64
+	}
+	seen := make(map[life]bool)
+	for _, i := range v.identities {
+		l := life{i.Node, i.Life}
+		if seen[l] {
+			losses[i.Node]++
+		}
+		seen[l] = true
+	}
+	return losses
+}
+
+// lostSince returns the nodes that have lost a disk since a drop.
+func (v *View) lostSince(d drop) []string {
+	losses := v.diskLosses()
+	maps.DeleteFunc(losses, func(id string, n uint64) bool { return n <= d.Losses[id] })
+	return slices.Sorted(maps.Keys(losses))
+}

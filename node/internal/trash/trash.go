@@ -1,0 +1,164 @@
+// Package trash purges dropped keyspaces when their retention ends or the disk runs short of space,
+// and finishes interrupted undeletes. The trash itself is part of the cluster metadata.
+package trash
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/jobs"
+	"dynamo/node/store"
+)
+
+const (
+	checkInterval = 500 * time.Millisecond
+	// saveInterval bounds how much a crash extends the retention.
+	saveInterval = time.Minute
+	// reclaimDelay gives compactions time to free the space of one keyspace before the next is purged.
+	reclaimDelay = 10 * time.Second
+	// agesName is the name under which the disk stores collector.ages, as JSON.
+	agesName = "trash-ages-v1"
+)
+
+// Metadata is the node's copy of the cluster metadata.
+type Metadata interface {
+	View() *cluster.View
+	Evict(ctx context.Context, t cluster.Trashed, reason string) (bool, error)
+	FinishUndeletes(ctx context.Context) error
+}
+
+// Disk is the node's store.
+type Disk interface {
+	Meta(name string) ([]byte, bool, error)
+	PutMeta(name string, value []byte) error
+	Space() store.SpaceStats
+	HasCopies(keyspace uint64) bool
+}
+
+// Options configure Run. All fields are required.
+type Options struct {
+	Self      string
+	Retention time.Duration
+	Metadata  Metadata
+	Disk      Disk
+	Logger    *slog.Logger
+}
+
+type collector struct {
+	o Options
+	// ages is how long this node has run with each drop in the trash. It counts checks instead of
+	// reading the clock, so neither downtime nor a wrong clock shortens the retention.
+	ages map[string]time.Duration
+	// unsaved is how far the stored ages are behind.
+	unsaved time.Duration
+	// reclaiming is the remainder of reclaimDelay.
+	reclaiming time.Duration
+}
+
+// Run maintains the trash until ctx ends.
+func Run(ctx context.Context, o Options, j *jobs.Job) {
+	c := &collector{o: o}
+	c.load()
+	defer c.save()
+	failing := false
+	for jobs.Pause(ctx, checkInterval) {
+		c.reclaiming = max(0, c.reclaiming-checkInterval)
+		trash := o.Metadata.View().Trash()
+		if len(trash) == 0 {
+			continue
+		}
+		j.Work(func() {
+			c.advance(trash)
+			err := errors.Join(c.expire(ctx, trash), c.makeRoom(ctx, trash), o.Metadata.FinishUndeletes(ctx))
+			if err != nil && !failing && ctx.Err() == nil {
+				o.Logger.Warn("failed to purge or undelete a keyspace; retrying", "err", err)
+			}
+			failing = err != nil
+		})
+	}
+}
+
+func ageKey(t cluster.Trashed) string { return fmt.Sprintf("%s/%d/%d", t.Name, t.Generation, t.Drop) }
+
+func (c *collector) advance(trash []cluster.Trashed) {
+	ages := make(map[string]time.Duration, len(trash))
+	for _, t := range trash {
+		key := ageKey(t)
+		ages[key] = c.ages[key] + checkInterval
+	}
+	c.ages = ages
+	if c.unsaved += checkInterval; c.unsaved >= saveInterval {
+		c.save()
+	}
+}
+
+func (c *collector) expire(ctx context.Context, trash []cluster.Trashed) error {
+	for _, t := range trash {
+		if t.Restoring || c.ages[ageKey(t)] <= c.o.Retention {
+			continue
+		}
+		if err := c.purge(ctx, t, fmt.Sprintf("after trash_retention (%s)", c.o.Retention)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// makeRoom purges the oldest keyspace with data on this disk if space is short. It starts a quarter
+// above the watermark, so that the space is normally back before a write is refused.
+func (c *collector) makeRoom(ctx context.Context, trash []cluster.Trashed) error {
+	space := c.o.Disk.Space()
+	if !space.Guarded || space.Free >= space.Watermark+space.Watermark/4 || c.reclaiming > 0 {
+		return nil
+	}
+	i := slices.IndexFunc(trash, func(t cluster.Trashed) bool { return !t.Restoring && c.o.Disk.HasCopies(t.ID()) })
+	if i < 0 {
+		return nil
+	}
+	return c.purge(ctx, trash[i], fmt.Sprintf("because node %s was short of disk space", c.o.Self))
+}
+
+func (c *collector) purge(ctx context.Context, t cluster.Trashed, reason string) error {
+	frees := c.o.Disk.HasCopies(t.ID())
+	purged, err := c.o.Metadata.Evict(ctx, t, reason)
+	if err != nil {
+		return fmt.Errorf("purge keyspace %s: %w", t.Name, err)
+	}
+	if frees {
+		c.reclaiming = reclaimDelay
+	}
+	if purged {
+		c.o.Logger.Warn("keyspace purged from the trash", "keyspace", t.Name, "generation", t.Generation, "reason", reason)
+	}
+	return nil
+}
+
+func (c *collector) load() {
+	b, found, err := c.o.Disk.Meta(agesName)
+	if found && err == nil {
+		err = json.Unmarshal(b, &c.ages)
+	}
+	if err != nil {
+		c.o.Logger.Warn("failed to read the age of the trash; its retention starts again", "err", err)
+	}
+}
+
+func (c *collector) save() {
+	if c.unsaved == 0 {
+		return
+	}
+	c.unsaved = 0
+	b, err := json.Marshal(c.ages)
+	if err == nil {
+		err = c.o.Disk.PutMeta(agesName, b)
+	}
+	if err != nil {
+		c.o.Logger.Warn("failed to store the age of the trash", "err", err)
+	}
+}
