@@ -88,6 +88,17 @@ declare namespace Api {
     merges?: { calls: number; failures: number; trials: number };
     clock_seconds?: number;
   }
+  interface Trash {
+    keyspaces: TrashedKeyspace[];
+    retention_seconds: number;
+    disabled?: string;
+  }
+  interface TrashedKeyspace {
+    name: string;
+    generation: number;
+    dropped_at: string;
+    restoring?: boolean;
+  }
   interface Keyspace {
     name: string;
     n: number;

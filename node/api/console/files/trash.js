@@ -1,0 +1,39 @@
+// Deleted keyspaces that can still be restored.
+import { call, may } from './api.js';
+import { h, button, panel, table, act, say, sure, since, duration } from './ui.js';
+
+/** @param {Api.Trash} trash @param {() => void} reload */
+export function trashPanel(trash, reload) {
+  const note = trash.disabled
+    ? `Deleting a keyspace is permanent: ${trash.disabled}.`
+    : `A deleted keyspace stays in the trash for ${duration(trash.retention_seconds)}, or until a disk needs the space.`;
+  if (!trash.keyspaces.length) return h('p.soft', note);
+  const columns = [['Name'], ['Generation', 'num'], ['Deleted'], ['', 'num']];
+  const rows = trash.keyspaces.map((k) => [
+    h('b', k.name),
+    String(k.generation),
+    since(k.dropped_at),
+    k.restoring ? 'Undelete is waiting for all nodes' : may('admin') ? actions(k, reload) : '',
+  ]);
+  return panel('Trash', table('Trash', columns, rows), h('p.soft', note));
+}
+
+/** @param {Api.TrashedKeyspace} k @param {() => void} reload */
+function actions({ name, generation }, reload) {
+  const undelete = async () => {
+    await call('POST', `/v1/keyspaces/${name}/undelete?generation=${generation}`, { timeout: 30_000 });
+    say(`Keyspace ${name} restored.`);
+    reload();
+  };
+  const purge = async () => {
+    await call('DELETE', `/v1/keyspaces/${name}?purge=true&generation=${generation}`, { timeout: 30_000 });
+    say(`Keyspace ${name} purged.`);
+    reload();
+  };
+  return h(
+    'span',
+    button('Undelete', act(undelete), { 'aria-label': `Undelete ${name}, generation ${generation}` }),
+    ' ',
+    sure('Purge', `Purge ${name} permanently?`, act(purge)),
+  );
+}
