@@ -101,7 +101,7 @@ func (s *State) putKeyspace(ctx context.Context, k Keyspace, resize bool) (*View
 		switch {
 		case !known:
 			k.Generation = 1
-		case was.Dropped && c.old.restoring(k.Name):
+		case was.Dropped && c.old.Restoring(k.Name):
 			return errRestoring(k.Name)
 		case was.Dropped:
 			k.Generation = c.old.lastGeneration(k.Name) + 1

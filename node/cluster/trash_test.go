@@ -61,7 +61,7 @@ func (p *trashPair) undelete(generation uint64) error {
 // betweenPhases runs f once after node a has begun an undelete and before node b learns of it.
 func (p *trashPair) betweenPhases(f func() error) {
 	p.intercept = func() error {
-		if !p.a.View().restoring("x") {
+		if !p.a.View().Restoring("x") {
 			return nil
 		}
 		p.intercept = nil
@@ -185,4 +185,16 @@ func TestTrashRecordFormat(t *testing.T) {
 	if len(got) != 1 || got[0].Drop != 3 || !got[0].Restoring || got[0].MaxValueBytes != 9 || got[0].DroppedAt.Unix() != 1 {
 		t.Errorf("got %+v", got)
 	}
+}
+
+func TestUndeleteReachesMemberThatJustReturned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTrashPair(t)
+		p.a.Observe("n2", errors.New("connection refused"))
+		if p.a.Reachable("n2") {
+			t.Fatal("n2 still counts as reachable")
+		}
+		p.must(p.undelete(0))
+		p.wantGenerations(1)
+	})
 }

@@ -60,6 +60,9 @@ func (s *State) Undelete(ctx context.Context, name string, generation uint64, ac
 	}
 	v := s.View()
 	if k, ok := v.Keyspace(name); ok && k.Generation == generation {
+		// The usual broadcast skips a member that has only just returned. One that misses this message
+		// too answers 503 until the next exchange.
+		_, _ = s.syncAll(ctx)
 		return v, nil
 	}
 	_, err = v.checkUndelete(name, generation, acceptLoss)
@@ -75,7 +78,7 @@ func (v *View) checkUndelete(name string, generation uint64, acceptLoss bool) (d
 	if err != nil || d.state == stateRestoring {
 		return d, err
 	}
-	if v.restoring(name) {
+	if v.Restoring(name) {
 		return d, errRestoring(name)
 	}
 	k := d.Options.keyspace()
@@ -90,7 +93,8 @@ func (v *View) checkUndelete(name string, generation uint64, acceptLoss bool) (d
 	return d, nil
 }
 
-func (v *View) restoring(name string) bool {
+// Restoring reports whether a keyspace of this name is being undeleted.
+func (v *View) Restoring(name string) bool {
 	return slices.ContainsFunc(v.trash, func(t Trashed) bool { return t.Restoring && t.Name == name })
 }
 

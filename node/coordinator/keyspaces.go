@@ -63,7 +63,7 @@ func (k *Keyspaces) Keyspace(name string) (schema.KeyspaceInfo, error) {
 	v := k.catalog.View()
 	ks, ok := v.Keyspace(name)
 	if !ok {
-		return schema.KeyspaceInfo{}, UnknownKeyspace(name)
+		return schema.KeyspaceInfo{}, missingKeyspace(v, name)
 	}
 	return keyspaceInfo(v, ks), nil
 }

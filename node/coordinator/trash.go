@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dynamo/node/cluster"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -73,4 +74,13 @@ func (k *Keyspaces) UndeleteKeyspace(ctx context.Context, name string, generatio
 	}
 	ks, _ := v.Keyspace(name)
 	return keyspaceInfo(v, ks), nil
+}
+
+// missingKeyspace returns the error for a name that is not in use in v. During an undelete it is not
+// a 404, because another node may already have reported success.
+func missingKeyspace(v *cluster.View, name string) error {
+	if v.Restoring(name) {
+		return &problem.Error{Code: problem.NotReady, Detail: "keyspace " + name + " is being undeleted", Retryable: true}
+	}
+	return UnknownKeyspace(name)
 }
