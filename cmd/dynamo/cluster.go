@@ -16,7 +16,7 @@ import (
 
 func newCluster() *cobra.Command {
 	return group("cluster", "Show the cluster and change its members",
-		newStatus(), newRing(), newJoin(), newLeave(), newRemove(), newReplace(), newTransfers())
+		newStatus(), newRing(), newJoin(), newLeave(), newRemove(), newReplace(), newCancel(), newTransfers())
 }
 
 func newStatus() *cobra.Command {

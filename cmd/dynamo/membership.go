@@ -22,22 +22,28 @@ import (
 // changing are the flags of the commands that change the members.
 type changing struct {
 	remote
-	yes, wait bool
+	yes, wait, acceptDataLoss bool
 }
 
 func (ch *changing) register(c *cobra.Command) {
 	ch.remote.register(c)
 	c.Flags().BoolVar(&ch.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&ch.wait, "wait", false, "return when the change is complete, and show its progress on stderr")
+	if c.Name() != "leave" { // all others can remove a lost member, join by cancelling a replacement
+		c.Flags().BoolVar(&ch.acceptDataLoss, "accept-data-loss", false, "remove a lost node even if no complete copy of some of its data is left")
+	}
 }
 
-// run shows the plan of a change, asks, has it done, and waits until the members have these statuses if it is to.
-func (ch *changing) run(c *cobra.Command, verb string, body any, want map[string]string) error {
+// run shows the plan of a change, asks, has it done, and waits for its end if --wait is set.
+func (ch *changing) run(c *cobra.Command, verb string, body any) error {
 	cl, err := ch.client()
 	if err != nil {
 		return err
 	}
 	req := client.Request{Method: http.MethodPost, Path: client.Path("cluster", verb), Query: url.Values{"preview": {"true"}}}
+	if ch.acceptDataLoss {
+		req.Query.Set("accept_data_loss", "true")
+	}
 	if req.Body, err = json.Marshal(body); err != nil {
 		return err
 	}
@@ -52,14 +58,14 @@ func (ch *changing) run(c *cobra.Command, verb string, body any, want map[string
 			return err
 		}
 	}
-	req.Query = nil
+	req.Query.Del("preview")
 	err = ch.call(c, req, &plan, func() {
 		fmt.Fprintf(c.OutOrStdout(), "\n%s is %s; \"dynamo cluster transfers\" shows what moves\n", plan.Node, plan.Status)
 	})
 	if err != nil || !ch.wait {
 		return err
 	}
-	return moving.Await(c.Context(), cl, want, c.ErrOrStderr())
+	return moving.Await(c.Context(), cl, moving.FinalStatuses(plan), c.ErrOrStderr())
 }
 
 // confirm asks whoever sits at the terminal. Without one it takes --yes.
@@ -152,7 +158,7 @@ A member whose zone or weight has changed in the file gets its new share. Shows 
 			if err != nil {
 				return err
 			}
-			return ch.run(c, "join", map[string]any{"node": node}, map[string]string{args[0]: "up"})
+			return ch.run(c, "join", map[string]any{"node": node})
 		},
 	}
 	ch.register(c)
@@ -175,7 +181,7 @@ no member from then on, and the others fill the new one; else it hands over what
 			if err != nil {
 				return err
 			}
-			return ch.run(c, "replace", map[string]any{"old": args[0], "node": node}, map[string]string{args[0]: "removed", args[1]: "up"})
+			return ch.run(c, "replace", map[string]any{"old": args[0], "node": node})
 		},
 	}
 	ch.register(c)
@@ -183,13 +189,13 @@ no member from then on, and the others fill the new one; else it hands over what
 	return c
 }
 
-// newDeparture is leave and remove.
-func newDeparture(verb, short, long string) *cobra.Command {
+// newMemberCommand returns a command whose only argument is a member.
+func newMemberCommand(verb, short, long string) *cobra.Command {
 	var ch changing
 	c := &cobra.Command{
 		Use: verb + " NODE", Short: short, Long: long, Args: usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
-			return ch.run(c, verb, map[string]string{"id": args[0]}, map[string]string{args[0]: "removed"})
+			return ch.run(c, verb, map[string]string{"id": args[0]})
 		},
 	}
 	ch.register(c)
@@ -197,18 +203,26 @@ func newDeparture(verb, short, long string) *cobra.Command {
 }
 
 func newLeave() *cobra.Command {
-	return newDeparture("leave", "Decommission a member: transfer its data, then remove it",
+	return newMemberCommand("leave", "Decommission a member: transfer its data, then remove it",
 		`The member goes on until others hold all that it does; stop its process when its status is removed.
 
   dynamo cluster leave n1 --wait`)
 }
 
 func newRemove() *cobra.Command {
-	return newDeparture("remove", "Remove a member that is lost",
-		`For a member that will not come back: the others make up its copies from their own. What it alone held is lost.
-One that runs ought to leave.
+	return newMemberCommand("remove", "Remove a member that is lost",
+		`For a member that will not come back: the others make up its copies from their own. The plan shows how many
+copies are left; if there are none, the command requires --accept-data-loss. A running member is refused: use "leave".
 
   dynamo cluster remove n3 --yes`)
+}
+
+func newCancel() *cobra.Command {
+	return newMemberCommand("cancel", "Cancel the unfinished change of a member",
+		`Reverts a join, a leave, a replacement, or a change of zone or weight, even while members are down.
+For a replacement, name either node. A removal is final.
+
+  dynamo cluster cancel n4 --wait`)
 }
 
 func newTransfers() *cobra.Command {

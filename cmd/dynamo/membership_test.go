@@ -96,3 +96,39 @@ func TestWaitForMembers(t *testing.T) {
 		t.Errorf("exit %d after %d looks: %q", code, looks, errs)
 	}
 }
+
+func TestAcceptDataLoss(t *testing.T) {
+	done := 0
+	n := newNode(t, map[string]http.HandlerFunc{
+		"POST /v1/cluster/remove": func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Query().Get("accept_data_loss") != "true" {
+				problemOf(409, "conflict")(w, r)
+				return
+			}
+			changes(&done, `{"node":"n1","copies":[{"keyspace":"carts","n":1,"w":1,"left":0,"lost_partitions":5}]}`)(w, r)
+		},
+	})
+	if code, _, _ := n.ask(t, "cluster", "remove", "n1", "--yes"); code != 1 || done != 0 {
+		t.Errorf("--yes alone: exit %d, %d removals", code, done)
+	}
+	code, out, _ := n.ask(t, "cluster", "remove", "n1", "--yes", "--accept-data-loss")
+	if code != 0 || done != 1 || !strings.Contains(out, "warning: data loss") {
+		t.Errorf("exit %d, %d removals: %s", code, done, out)
+	}
+}
+
+func TestWaitEndsOnCancel(t *testing.T) {
+	t.Parallel()
+	done, status := 0, "leaving"
+	n := newNode(t, map[string]http.HandlerFunc{
+		"POST /v1/cluster/leave": changes(&done, `{"node":"n1","status":"leaving"}`),
+		"GET /v1/cluster": func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprintf(w, `{"members":[{"id":"n1","status":%q}]}`, status)
+			status = "up"
+		},
+		"GET /v1/cluster/transfers": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") },
+	})
+	if code, _, errs := n.ask(t, "cluster", "leave", "n1", "--yes", "--wait"); code != 1 || !strings.Contains(errs, "cancelled: n1 is up") {
+		t.Errorf("exit %d: %s", code, errs)
+	}
+}

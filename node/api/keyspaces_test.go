@@ -253,6 +253,7 @@ func TestTokens(t *testing.T) {
 		"POST /v1/keyspaces/other/undelete":         {200, 403, 403, 403},
 		"PUT /v1/debug/cut":                         {400, 403, 403, 403},
 		"POST /v1/cluster/join":                     {400, 403, 403, 403},
+		"POST /v1/cluster/cancel":                   {400, 403, 403, 403},
 		"POST /v1/cluster/leave":                    {400, 403, 403, 403},
 		"POST /v1/cluster/remove":                   {400, 403, 403, 403},
 		"POST /v1/cluster/replace?preview=true":     {400, 403, 403, 403},

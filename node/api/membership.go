@@ -25,12 +25,9 @@ type newcomer struct {
 	Listen json.RawMessage `json:"listen"`
 }
 
-// Membership changes who the members of the cluster are. With preview nothing is changed.
+// Membership changes who the members of the cluster are.
 type Membership interface {
-	// Join makes a node a member; it takes the place of replaces, unless that is empty.
-	Join(ctx context.Context, n cluster.Member, replaces string, preview bool) (schema.MembershipPlan, error)
-	Leave(ctx context.Context, id string, preview bool) (schema.MembershipPlan, error)
-	Remove(ctx context.Context, id string, preview bool) (schema.MembershipPlan, error)
+	Change(ctx context.Context, cmd cluster.Command) (schema.MembershipPlan, error)
 	Transfers() schema.Transfers
 }
 
@@ -40,12 +37,18 @@ func (s *Server) memberRoutes() []resource {
 		{pattern: "/v1/cluster/transfers", endpoints: []endpoint{{method: get, role: config.RoleRead, wait: waitLong, handle: s.showTransfers}}},
 	}
 	for _, change := range []struct {
-		verb   string
-		handle func(*call) error
-	}{{"join", s.joinNode}, {"leave", s.leaveNode}, {"remove", s.removeNode}, {"replace", s.replaceNode}} {
-		rows = append(rows, resource{pattern: "/v1/cluster/" + change.verb, endpoints: []endpoint{{
-			method: post, role: config.RoleAdmin, params: []string{"timeout", "preview"}, body: bodyJSON, wait: waitLong,
-			isWrite: true, isChange: true, handle: change.handle,
+		verb   cluster.Verb
+		handle func(*call, cluster.Verb) error
+	}{
+		{cluster.VerbJoin, s.joinNode},
+		{cluster.VerbLeave, s.changeMember},
+		{cluster.VerbRemove, s.changeMember},
+		{cluster.VerbReplace, s.replaceNode},
+		{cluster.VerbCancel, s.changeMember},
+	} {
+		rows = append(rows, resource{pattern: "/v1/cluster/" + string(change.verb), endpoints: []endpoint{{
+			method: post, role: config.RoleAdmin, params: []string{"timeout", "preview", "accept_data_loss"}, body: bodyJSON, wait: waitLong,
+			isWrite: true, isChange: true, handle: func(c *call) error { return change.handle(c, change.verb) },
 		}}})
 	}
 	return rows
@@ -68,7 +71,7 @@ func (n *newcomer) member() (cluster.Member, error) {
 }
 
 // joinNode is POST /v1/cluster/join.
-func (s *Server) joinNode(c *call) error {
+func (s *Server) joinNode(c *call, verb cluster.Verb) error {
 	var body struct {
 		Node *newcomer `json:"node"`
 	}
@@ -82,13 +85,11 @@ func (s *Server) joinNode(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.planned(func(preview bool) (schema.MembershipPlan, error) {
-		return s.o.Membership.Join(c.context, m, "", preview)
-	})
+	return s.runCommand(c, verb, m)
 }
 
 // replaceNode is POST /v1/cluster/replace.
-func (s *Server) replaceNode(c *call) error {
+func (s *Server) replaceNode(c *call, verb cluster.Verb) error {
 	var body struct {
 		Old  string    `json:"old"`
 		Node *newcomer `json:"node"`
@@ -109,31 +110,17 @@ func (s *Server) replaceNode(c *call) error {
 	if m.ID == body.Old {
 		return badRequest("node %s cannot replace itself; with an empty data directory it is filled again without a change of the membership", m.ID)
 	}
-	return c.planned(func(preview bool) (schema.MembershipPlan, error) {
-		return s.o.Membership.Join(c.context, m, body.Old, preview)
-	})
+	m.Replaces = body.Old
+	return s.runCommand(c, verb, m)
 }
 
-// leaveNode is POST /v1/cluster/leave.
-func (s *Server) leaveNode(c *call) error {
-	id, err := c.nodeID("leave")
+// changeMember is POST /v1/cluster/leave, remove and cancel.
+func (s *Server) changeMember(c *call, verb cluster.Verb) error {
+	id, err := c.nodeID(string(verb))
 	if err != nil {
 		return err
 	}
-	return c.planned(func(preview bool) (schema.MembershipPlan, error) {
-		return s.o.Membership.Leave(c.context, id, preview)
-	})
-}
-
-// removeNode is POST /v1/cluster/remove.
-func (s *Server) removeNode(c *call) error {
-	id, err := c.nodeID("remove")
-	if err != nil {
-		return err
-	}
-	return c.planned(func(preview bool) (schema.MembershipPlan, error) {
-		return s.o.Membership.Remove(c.context, id, preview)
-	})
+	return s.runCommand(c, verb, cluster.Member{ID: id})
 }
 
 // nodeID reads the body of the calls that name a member.
@@ -157,13 +144,17 @@ func checkNodeID(field, id string) error {
 	return nil
 }
 
-// planned answers with the plan of a change: 202 if it was taken on, 200 if it was only looked at.
-func (c *call) planned(change func(preview bool) (schema.MembershipPlan, error)) error {
+// runCommand runs a membership command and answers with its plan: 202, or 200 for a preview.
+func (s *Server) runCommand(c *call, verb cluster.Verb, node cluster.Member) error {
 	preview, err := c.query.boolean("preview", false)
 	if err != nil {
 		return err
 	}
-	p, err := change(preview)
+	accept, err := c.query.boolean("accept_data_loss", false)
+	if err != nil {
+		return err
+	}
+	p, err := s.o.Membership.Change(c.context, cluster.Command{Verb: verb, Node: node, Preview: preview, AcceptDataLoss: accept})
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,8 @@ func TestMembershipOverHTTP(t *testing.T) {
 		{"leave", `{"id":"n1"}`, 202, "leave n1 false"},
 		{"leave?preview=true", `{"id":"n1"}`, 200, "leave n1 true"},
 		{"remove", `{"id":"n1"}`, 202, "remove n1 false"},
+		{"remove?accept_data_loss=true", `{"id":"n1"}`, 202, "remove n1, accepting data loss"},
+		{"cancel", `{"id":"n1"}`, 202, "cancel n1 false"},
 	} {
 		var p schema.MembershipPlan
 		h.do(t, "POST", "/v1/cluster/"+c.target, c.body).want(t, c.status).json(t, &p)

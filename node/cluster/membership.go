@@ -36,6 +36,26 @@ func (s *State) Preview(d Decision) (*View, error) {
 	if err := d.do(c); err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
 	}
+	return c.result()
+}
+
+// Checked returns a decision that fails if check rejects the effect of d. No other change on this
+// node can come between the check and the decision, so check must not block.
+func (d Decision) Checked(check func(before, after *View) error) Decision {
+	return Decision{d.name, func(c *change) error {
+		if err := d.do(c); err != nil {
+			return err
+		}
+		after, err := c.result()
+		if err != nil {
+			return err
+		}
+		return check(c.old, after)
+	}}
+}
+
+// result returns the view that committing c would produce.
+func (c *change) result() (*View, error) {
 	if c.next == nil {
 		return c.old, nil
 	}
@@ -47,7 +67,9 @@ func (s *State) Preview(d Decision) (*View, error) {
 // Join makes a node a member, or says once more that it is to be one. A member that has another zone or weight by now gets its new share
 // of the partitions. It takes over partitions once it runs: those of m.Replaces
 // if that is given, whose member leaves then, or is removed at once if it is lost. Errors wrap ErrConflict if another member has
-// the id or an address of it, if the id is still being removed, or if the one to replace is no member; and ErrInvalid.
+// the id or an address of it, or if the one to replace is no member; and ErrInvalid.
+//
+// Joining a leaving member cancels its leave; lost then has the same meaning as for [Cancel].
 func Join(m Member, lost bool) Decision {
 	return Decision{"join", func(c *change) error { return c.join(m, lost) }}
 }
@@ -71,16 +93,24 @@ func (c *change) join(m Member, lost bool) error {
 		return fmt.Errorf("node %.64q: %w: it wants an id, a zone, and a weight of 1 to %d", m.ID, ErrInvalid, ring.MaxWeight)
 	}
 	if known && was.Status != Removed {
-		return c.again(was, m)
+		return c.again(was, m, lost)
 	}
 	if known {
-		if c.old.Placed(m.ID) {
-			return fmt.Errorf("node %s is still being removed: %w", m.ID, ErrConflict)
-		}
 		m.Life++
 	}
-	if err := c.old.free(m); err != nil {
+	if err := c.old.free(m, lost); err != nil {
 		return err
+	}
+	if c.old.Placed(m.ID) {
+		// The ID is still on a ring, so the node is refilled like a member with a new disk. Its
+		// record keeps the old zone and weight, because the first ring is computed from them.
+		if m.Replaces != "" {
+			return fmt.Errorf("node %s still owns partitions and cannot replace another node: join it instead: %w", m.ID, ErrConflict)
+		}
+		if err := c.setPlace(m, m.Zone, m.Weight); err != nil {
+			return err
+		}
+		m.Zone, m.Weight = was.body().Zone, was.body().Weight
 	}
 	if m.Replaces != "" {
 		if err := c.replace(m.Replaces, lost); err != nil {
@@ -91,19 +121,34 @@ func (c *change) join(m Member, lost bool) error {
 }
 
 // again accepts that a member is to join as it did already, or with another zone or weight.
-func (c *change) again(was, m Member) error {
+func (c *change) again(was, m Member, lost bool) error {
 	old, there := c.old.Member(m.Replaces)
 	switch {
-	case was.Status == Leaving:
+	case was.Status == Leaving && m.Replaces != "":
 		return fmt.Errorf("node %s is leaving the cluster: %w", m.ID, ErrConflict)
 	case !slices.Equal(was.addresses(), m.addresses()):
 		return fmt.Errorf("node %s is already a member, with http %s, peer %s and gossip %s: %w", m.ID, was.HTTP, was.Peer, was.Gossip, ErrConflict)
 	case there && old.Status != Leaving:
 		return fmt.Errorf("node %s is already a member and cannot replace node %s: decommission that one, or remove it if it is lost: %w", m.ID, old.ID, ErrConflict)
-	case was.Zone != m.Zone || was.Weight != m.Weight:
-		return c.put(placeKey(m.ID), placeBody{ID: m.ID, Zone: m.Zone, Weight: m.Weight, Life: was.Life})
+	}
+	updated := was.Zone != m.Zone || was.Weight != m.Weight
+	if updated {
+		if err := c.setPlace(was, m.Zone, m.Weight); err != nil {
+			return err
+		}
+	}
+	switch {
+	case was.Status == Leaving:
+		return c.cancelLeave(was, lost)
+	case updated && was.Cancelled:
+		was.Cancelled = false
+		return c.decide(was)
 	}
 	return nil
+}
+
+func (c *change) setPlace(m Member, zone string, weight int) error {
+	return c.put(placeKey(m.ID), placeBody{ID: m.ID, Zone: zone, Weight: weight, Life: m.Life})
 }
 
 // addresses of a member, equal ones written equally.
@@ -124,15 +169,18 @@ func (c *change) replace(id string, lost bool) error {
 	default:
 		old.Status = Leaving
 	}
+	old.Cancelled = false
 	return c.decide(old)
 }
 
 // free refuses a member with an address that another one has, and one more than there are partitions.
-func (v *View) free(m Member) error {
-	if len(v.Members) >= v.Ring.Q() {
+// A lost member that m replaces does not count.
+func (v *View) free(m Member, lost bool) error {
+	others := slices.DeleteFunc(slices.Clone(v.Members), func(o Member) bool { return lost && o.ID == m.Replaces })
+	if len(others) >= v.Ring.Q() {
 		return fmt.Errorf("node %s: a cluster with %d partitions cannot have more than %d nodes: %w", m.ID, v.Ring.Q(), len(v.Members), ErrConflict)
 	}
-	for _, o := range v.Members {
+	for _, o := range others {
 		for _, a := range m.addresses() {
 			if o.ID != m.ID && slices.Contains(o.addresses(), a) {
 				return fmt.Errorf("node %s: the address %s belongs to node %s: %w", m.ID, a, o.ID, ErrConflict)
@@ -150,13 +198,12 @@ func (c *change) part(id string, status Status) error {
 	case m.Status == Removed, m.Status == status:
 		return nil
 	case m.Status == Joining && !c.old.Placed(id):
-		m.Status = Removed // it holds nothing, and may never have run
-		return c.decide(m)
+		return c.cancelJoin(m, false)
 	}
 	if err := c.old.spares(m); err != nil {
 		return err
 	}
-	m.Status = status
+	m.Status, m.Cancelled = status, false
 	return c.decide(m)
 }
 
@@ -191,6 +238,10 @@ func (v *View) anyone(id string) (Member, bool) {
 	return v.Former[i], true
 }
 
+// removalLead is added to the version of a removal, so that it outranks the commands that a node
+// accepted for the same member before it learned of the removal.
+const removalLead = 100
+
 // decide writes a member as an administrator wants it.
 func (c *change) decide(m Member) error {
 	key := memberKey(m.ID)
@@ -200,7 +251,14 @@ func (c *change) decide(m Member) error {
 	if m.Status == Removed && c.old.Placed(m.ID) {
 		c.recordLoss(m.ID)
 	}
-	return c.prevail(key, m.body())
+	if err := c.prevail(key, m.body()); err != nil {
+		return err
+	}
+	if r, written := c.next[key]; written && m.Status == Removed {
+		r.version += removalLead
+		c.next[key] = r
+	}
+	return nil
 }
 
 // prevail is put for what an administrator wants: it counts for more than a step that a node takes meanwhile without having heard
@@ -217,7 +275,7 @@ func (c *change) prevail(key string, body any) error {
 }
 
 // Place puts a ring in force that has the members as they ought to be; false if the newest one does. Those that join are placed
-// once heard says that they run. While partitions move, only the loss of a member is reason enough for another ring.
+// once heard says that they run. While partitions move, only a removal or a cancellation adds another ring.
 func (s *State) Place(ctx context.Context, heard func(id string) bool) (bool, error) {
 	answers := make(map[string]bool)
 	_, due := s.View().due(func(id string) bool {
@@ -256,7 +314,7 @@ func bodyOf(history []ring.Member) ringBody {
 
 func (v *View) due(heard func(id string) bool) ([]ring.Member, bool) {
 	lost := slices.ContainsFunc(v.Former, func(m Member) bool { return v.Ring.Tokens(m.ID) > 0 })
-	if v.Moving() && !lost {
+	if v.Moving() && !lost && !v.reverting() {
 		return nil, false
 	}
 	return v.Wanted(heard)
@@ -265,6 +323,9 @@ func (v *View) due(heard func(id string) bool) ([]ring.Member, bool) {
 // Wanted returns the history of the ring that has the members as they ought to be, and whether that differs from the newest
 // ring.
 func (v *View) Wanted(heard func(id string) bool) ([]ring.Member, bool) {
+	if history, ok := v.earlierHistory(); ok {
+		return history, true
+	}
 	history := slices.Clone(v.newest().history)
 	order := uint64(0)
 	for _, m := range history {
@@ -312,8 +373,13 @@ func (v *View) Wanted(heard func(id string) bool) ([]ring.Member, bool) {
 // since, -1 if nowhere.
 func (v *View) misplaced(m Member) int {
 	return slices.IndexFunc(v.newest().history, func(h ring.Member) bool {
-		return m.recorded.Weight > 0 && h.ID == m.ID && h.Left == 0 && (h.Zone != m.Zone || h.Weight != m.Weight)
+		return h.ID == m.ID && h.Left == 0 && m.differsFrom(h)
 	})
+}
+
+// differsFrom reports whether m was given a different zone or weight than its entry in a ring has.
+func (m Member) differsFrom(h ring.Member) bool {
+	return m.recorded.Weight > 0 && (h.Zone != m.Zone || h.Weight != m.Weight)
 }
 
 // Misplaced reports whether a member is still to get the share of the partitions that its zone and weight ask for.
@@ -419,7 +485,8 @@ func (s *State) Finish(ctx context.Context, drained func(id string) bool) error 
 		return m, true
 	}
 	var next []Member
-	if v := s.View(); !v.Moving() {
+	v := s.View()
+	if !v.Moving() {
 		for _, m := range v.Members {
 			if m, ok := done(v, m); ok {
 				next = append(next, m)
@@ -431,8 +498,8 @@ func (s *State) Finish(ctx context.Context, drained func(id string) bool) error 
 	}
 	_, err := s.applyEverywhere(ctx, func(c *change) error {
 		for _, m := range next {
-			if now, ok := c.old.Member(m.ID); !ok || c.old.Moving() || now.Status == m.Status || now.Status == Leaving && m.Status != Removed {
-				continue
+			if c.old.Rings() != v.Rings() || c.old.members[m.ID] != v.members[m.ID] {
+				continue // changed while drained was running, for example by a cancellation
 			}
 			if err := c.put(memberKey(m.ID), m.body()); err != nil {
 				return err

@@ -59,6 +59,8 @@ func TestDecisions(t *testing.T) {
 	other.Weight, elsewhere.Peer, taken.Peer = 2, "127.0.0.1:9", "127.0.0.1:7201"
 	heir := newcomer(4)
 	heir.Replaces = "n2"
+	sameAddress := heir
+	sameAddress.Peer = file(3).Nodes[1].Peer
 	for name, c := range map[string]struct {
 		nodes int
 		do    []Decision
@@ -77,6 +79,12 @@ func TestDecisions(t *testing.T) {
 		"remove":                     {4, []Decision{Remove("n4"), Leave("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
 		"replace":                    {3, []Decision{Join(heir, false), Join(heir, false)}, nil, "n1=up n3=up n4=up n2=removed"},
 		"replace, lost after all":    {3, []Decision{Join(heir, false), Join(heir, true)}, nil, "n1=up n3=up n4=up n2=removed"},
+		"address of a lost node":     {3, []Decision{Join(sameAddress, true)}, nil, "n1=up n3=up n4=up n2=removed"},
+		"address of a running node":  {3, []Decision{Join(sameAddress, false)}, ErrConflict, ""},
+		"replace given up":           {3, []Decision{Join(heir, false), Remove("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
+		"cancel a removal":           {4, []Decision{Remove("n4"), Cancel("n4", false)}, ErrConflict, ""},
+		"cancel nothing":             {3, []Decision{Cancel("n2", false)}, ErrConflict, ""},
+		"cancel an unknown node":     {3, []Decision{Cancel("n7", false)}, ErrUnknown, ""},
 		"join in vain":               {3, []Decision{Join(newcomer(4), false), Remove("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -170,7 +178,7 @@ func TestRingsConverge(t *testing.T) {
 			id := rapid.IntRange(1, 8).Draw(r, "node")
 			ctx := contextOf()
 			var err error
-			switch rapid.IntRange(0, 7).Draw(r, "what") {
+			switch rapid.IntRange(0, 9).Draw(r, "what") {
 			case 0:
 				_, err = s.Decide(ctx, Join(newcomer(max(id, 6)), false))
 			case 7:
@@ -179,6 +187,12 @@ func TestRingsConverge(t *testing.T) {
 				if known {
 					_, err = s.Decide(ctx, Join(m, false))
 				}
+			case 8:
+				_, err = s.Decide(ctx, Cancel(fmt.Sprint("n", id), rapid.Bool().Draw(r, "lost")))
+			case 9:
+				m := newcomer(rapid.IntRange(6, 8).Draw(r, "successor"))
+				m.Replaces = fmt.Sprint("n", min(id, 5))
+				_, err = s.Decide(ctx, Join(m, rapid.Bool().Draw(r, "lost")))
 			case 1:
 				_, err = s.Decide(ctx, Leave(fmt.Sprint("n", id)))
 			case 2:
@@ -296,10 +310,6 @@ func TestRemovedDiskStaysOut(t *testing.T) {
 		t.Fatalf("a node that was removed: %v", err)
 	}
 	again := NewMember(file(4).Nodes[3])
-	if _, err := s.Decide(t.Context(), Join(again, false)); !errors.Is(err, ErrConflict) {
-		t.Fatalf("it joins while it is still placed: %v", err)
-	}
-	run(t, s)
 	if _, err := s.Decide(t.Context(), Join(again, false)); err != nil {
 		t.Fatal(err)
 	}

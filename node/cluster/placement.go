@@ -36,6 +36,16 @@ func (l placement) owners(p ring.Partition, n int) []string {
 	return list[:min(n, len(list))]
 }
 
+// entry returns the zone and weight with which a member is on the ring.
+func (l placement) entry(id string) (ring.Member, bool) {
+	for _, h := range l.history {
+		if h.ID == id && h.Left == 0 {
+			return h, true
+		}
+	}
+	return ring.Member{}, false
+}
+
 // placed is a member in the body of a ring record.
 type placed struct {
 	ID     string `json:"id"`
@@ -207,6 +217,13 @@ func (v *View) Quorums(p ring.Partition, ks Keyspace) []Quorum {
 		return nil
 	}
 	return out
+}
+
+// Established returns the owners of p before all unfinished changes of the ring and of N. Other
+// owners are still being filled. The slice is shared.
+func (v *View) Established(p ring.Partition, ks Keyspace) Quorum {
+	copies := ks.inForce()[0]
+	return Quorum{v.placements[0].owners(p, copies.N), copies}
 }
 
 func appendNew(list, more []string) []string {

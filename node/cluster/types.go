@@ -69,6 +69,9 @@ type Member struct {
 	Replaces string `json:"replaces,omitempty"`
 	// Decided is when an administrator gave the member its last status, in milliseconds since 1970; 0 if that is not known.
 	Decided uint64 `json:"decided_ms,omitempty"`
+	// Cancelled means that the member's last change was cancelled. It makes Cancel idempotent.
+	// Releases before 0.3 ignore it.
+	Cancelled bool `json:"cancelled,omitempty"`
 
 	// recorded are the zone and weight of the member's own record, if a place record has others since; see placeBody.
 	recorded ring.Member

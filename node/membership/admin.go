@@ -21,54 +21,85 @@ import (
 // weight that are given, and keeps others.
 func (m *Mover) Join(ctx context.Context, n cluster.Member, replaces string, preview bool) (schema.MembershipPlan, error) {
 	n.Replaces = replaces
-	lost := replaces != "" && !m.answers(replaces)
-	p := schema.MembershipPlan{Change: "join", Node: n.ID, Replaces: replaces}
-	was, known := m.o.State.View().Member(n.ID)
-	n.Zone, n.Weight = cmp.Or(n.Zone, was.Zone, config.DefaultZone), cmp.Or(n.Weight, was.Weight, 1)
-	if known && (was.Zone != n.Zone || was.Weight != n.Weight) {
-		p.Change = "update"
-	}
+	verb := cluster.VerbJoin
 	if replaces != "" {
-		p.Change = "replace"
+		verb = cluster.VerbReplace
 	}
-	return m.decide(ctx, p, cluster.Join(n, lost), preview)
+	return m.Change(ctx, cluster.Command{Verb: verb, Node: n, Preview: preview})
 }
 
-// answers asks a node whether it is there: what this one thinks of it may be a moment old.
-func (m *Mover) answers(id string) bool {
-	_, err := m.ask(id, &wire.MoveState{Rings: m.o.State.View().Rings()})
-	_, answered := errors.AsType[*problem.Error](err)
-	return err == nil || answered
-}
-
-// Leave has a member hand over what it holds and go.
+// Leave decommissions a member: it transfers its data and is then removed.
 func (m *Mover) Leave(ctx context.Context, id string, preview bool) (schema.MembershipPlan, error) {
-	return m.decide(ctx, schema.MembershipPlan{Change: "leave", Node: id}, cluster.Leave(id), preview)
+	return m.Change(ctx, cluster.Command{Verb: cluster.VerbLeave, Node: cluster.Member{ID: id}, Preview: preview})
 }
 
-// Remove takes a member out that is lost.
+// Remove removes a lost member, unless that leaves a partition without a copy.
 func (m *Mover) Remove(ctx context.Context, id string, preview bool) (schema.MembershipPlan, error) {
-	return m.decide(ctx, schema.MembershipPlan{Change: "remove", Node: id}, cluster.Remove(id), preview)
+	return m.Change(ctx, cluster.Command{Verb: cluster.VerbRemove, Node: cluster.Member{ID: id}, Preview: preview})
 }
 
-func (m *Mover) decide(ctx context.Context, p schema.MembershipPlan, d cluster.Decision, preview bool) (schema.MembershipPlan, error) {
+// Cancel reverts the unfinished change of a member.
+func (m *Mover) Cancel(ctx context.Context, id string, preview bool) (schema.MembershipPlan, error) {
+	return m.Change(ctx, cluster.Command{Verb: cluster.VerbCancel, Node: cluster.Member{ID: id}, Preview: preview})
+}
+
+// Change runs a membership command and returns its plan.
+func (m *Mover) Change(ctx context.Context, cmd cluster.Command) (schema.MembershipPlan, error) {
+	v, n := m.o.State.View(), cmd.Node
+	p := schema.MembershipPlan{Change: string(cmd.Verb), Node: n.ID, Replaces: n.Replaces, Preview: cmd.Preview}
+	var d cluster.Decision
+	var s survey
+	switch joiner := v.Joiner(n.ID); {
+	case cmd.Verb == cluster.VerbCancel, cmd.Verb == cluster.VerbRemove && joiner == n.ID:
+		s = m.survey(v, joiner)
+		d = cluster.Cancel(n.ID, s.lost != "")
+	case cmd.Verb == cluster.VerbRemove:
+		s = m.survey(v, n.ID)
+		d = cluster.Remove(n.ID)
+	case cmd.Verb == cluster.VerbLeave:
+		d = cluster.Leave(n.ID)
+	default:
+		was, known := v.Member(n.ID)
+		n.Zone, n.Weight = cmp.Or(n.Zone, was.Zone, config.DefaultZone), cmp.Or(n.Weight, was.Weight, 1)
+		if known && n.Replaces == "" && (was.Zone != n.Zone || was.Weight != n.Weight) {
+			p.Change = "update"
+		}
+		displaced := n.Replaces
+		if was.Status == cluster.Leaving {
+			displaced = joiner
+		}
+		s = m.survey(v, displaced)
+		d = cluster.Join(n, s.lost != "")
+	}
+	d = d.Checked(func(before, after *cluster.View) (err error) {
+		setStatuses(&p, before, after)
+		p.Copies, err = s.checkRemoval(before, after, cmd.AcceptDataLoss)
+		return err
+	})
 	v, err := m.o.State.Preview(d)
-	if err == nil && !preview {
+	if err == nil && !cmd.Preview {
 		v, err = m.o.State.Decide(ctx, d)
 	}
 	if err != nil {
-		return p, membershipError(err)
+		return schema.MembershipPlan{}, membershipError(err)
 	}
-	p.Preview = preview
-	for _, member := range slices.Concat(v.Members, v.Former) {
+	return m.plan(v, p)
+}
+
+// setStatuses records in p how a decision changes the members.
+func setStatuses(p *schema.MembershipPlan, before, after *cluster.View) {
+	p.Cancelled = make(map[string]string)
+	for _, member := range slices.Concat(after.Members, after.Former) {
 		switch member.ID {
 		case p.Node:
 			p.Status = string(member.Status)
 		case p.Replaces:
 			p.ReplacesStatus = string(member.Status)
 		}
+		if was, known := before.Member(member.ID); known && member.Cancelled && member != was {
+			p.Cancelled[member.ID] = string(member.Status)
+		}
 	}
-	return m.plan(v, p)
 }
 
 // plan says what has to move until the members are placed as v wants them.
@@ -111,8 +142,8 @@ func (m *Mover) Transfers() schema.Transfers {
 		switch {
 		case member.Status == cluster.Joining && !v.Placed(member.ID):
 			why = "its process to run, and for earlier moves to end"
-			if !m.answers(member.ID) {
-				todo = append(slices.Clone(away), member.ID+" cannot be reached: start it, or remove it")
+			if !m.Reaches(m.ctx, member.ID) {
+				todo = append(slices.Clone(away), member.ID+" cannot be reached: start it, or cancel its join")
 			}
 		case member.Status == cluster.Leaving && v.Placed(member.ID) && !v.Moving() && v.Short():
 			why = "other nodes to join first, so that enough are left for all copies"
@@ -121,7 +152,7 @@ func (m *Mover) Transfers() schema.Transfers {
 			why = "its last copies and hints to be handed over"
 		case member.Status == cluster.Leaving || member.Status == cluster.Joining:
 			why = "its partitions to move"
-		case v.Misplaced(member):
+		case v.Misplaced(member), v.Ring.Tokens(member.ID) == 0:
 			why = "its new share of the partitions, and for earlier moves to end"
 		default:
 			continue

@@ -141,6 +141,9 @@ func (m *Mover) step() error {
 	if v = m.o.State.View(); v.Moving() {
 		return m.move(v)
 	}
+	if err := m.checkRejoined(v); err != nil {
+		return err
+	}
 	return m.o.State.Finish(m.ctx, m.drained(v))
 }
 

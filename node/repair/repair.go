@@ -101,6 +101,7 @@ type Repairer struct {
 	stats    counters
 	throttle *Throttle
 	doubt    doubt
+	refill   refill
 	sweeps   sweeps
 	inForce  inForce
 	hurry    chan struct{}
@@ -148,6 +149,7 @@ type Stats struct {
 // Start starts the jobs.
 func Start(o Options) *Repairer {
 	r := newRepairer(o)
+	r.refill.startedEmpty = len(o.Trees.Trees()) == 0
 	r.jobs.Start("read_repair", r.runReadRepair)
 	r.jobs.Start("handoff", r.runHandoff)
 	r.jobs.Start("check", r.runCheck)

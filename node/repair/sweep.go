@@ -60,6 +60,7 @@ func (r *Repairer) sweep(v *cluster.View) (whole bool) {
 		err, _ := m.result()
 		if err == nil {
 			r.doubt.met[m.node] = true
+			r.refill.fetched.Store(m.node, true)
 			continue
 		}
 		whole = false
@@ -123,6 +124,7 @@ func (r *Repairer) meet(all []*meeting, shared func(node string) []store.TreeID,
 // are not its own - the ring has changed, or another node saw it otherwise - offers them to all primaries.
 func (r *Repairer) shared(v *cluster.View, other string) []store.TreeID {
 	var out []store.TreeID
+	fetchAll := r.Unsure() || r.refill.lacks(other) && v.ChangedDisk(r.o.Self)
 	for _, ks := range v.Stored() {
 		for p := range v.Ring.Q() {
 			owners := v.Owners(ring.Partition(p), ks)
@@ -131,7 +133,7 @@ func (r *Repairer) shared(v *cluster.View, other string) []store.TreeID {
 				continue
 			}
 			root, sound := r.o.Trees.TreeRoot(id)
-			if !root.IsZero() || !sound || (slices.Contains(owners, r.o.Self) && r.Unsure()) {
+			if !root.IsZero() || !sound || (slices.Contains(owners, r.o.Self) && fetchAll) {
 				out = append(out, id)
 			}
 		}

@@ -2,9 +2,9 @@ package schema
 
 import "time"
 
-// MembershipPlan says what a change of the membership moves (POST /v1/cluster/join, leave, remove, replace).
+// MembershipPlan says what a change of the membership moves (POST /v1/cluster/join, leave, remove, replace, cancel).
 type MembershipPlan struct {
-	// Change is join, leave, remove, replace, or update for a member that gets another zone or weight; Node is the member that it is about.
+	// Change is join, leave, remove, replace, cancel, or update for a member that gets another zone or weight; Node is the member that it is about.
 	Change string `json:"change"`
 	Node   string `json:"node"`
 	// Replaces is the member whose place Node takes, ReplacesStatus its status then: removed if it cannot be reached, leaving
@@ -19,8 +19,25 @@ type MembershipPlan struct {
 	Bytes      uint64 `json:"bytes"`
 	// Moves are the same by giver and taker.
 	Moves []MembershipMove `json:"moves"`
+	// Copies has an entry for each keyspace that loses replicas because a member is removed at once.
+	Copies []CopiesLeft `json:"copies,omitempty"`
+	// Cancelled maps each member whose change is cancelled to its new status.
+	Cancelled map[string]string `json:"cancelled,omitempty"`
 	// Preview says that nothing was changed.
 	Preview bool `json:"preview,omitempty"`
+}
+
+// CopiesLeft counts the complete, reachable copies of a keyspace that a removal leaves.
+type CopiesLeft struct {
+	Keyspace string `json:"keyspace"`
+	N        int    `json:"n"`
+	W        int    `json:"w"`
+	// Left is the minimum over the partitions of the removed member.
+	Left int `json:"left"`
+	// LostPartitions is the number of partitions that have no copy left.
+	LostPartitions int `json:"lost_partitions,omitempty"`
+	// WritesAtRisk means that at least W copies are missing, so the rest may lack acknowledged writes.
+	WritesAtRisk bool `json:"writes_at_risk,omitempty"`
 }
 
 // MembershipMove sums up the partitions that one member takes over from another.

@@ -62,6 +62,8 @@ const (
 	KindCheckpoint
 	KindHistory
 	KindHistoryReply
+	KindSurvey
+	KindSurveyReply
 )
 
 // row is all that there is to know of a kind: its name, the kind that answers it if it is a request, and how to read it.
@@ -128,6 +130,8 @@ var kinds = [...]row{
 	KindCheckpoint:         {"checkpoint", KindChangeReply, func(d *Decoder) Message { return &Checkpoint{d.target(), d.dots()} }},
 	KindHistory:            {"history", KindHistoryReply, func(d *Decoder) Message { return d.history() }},
 	KindHistoryReply:       {"history-reply", 0, func(d *Decoder) Message { return d.historyReply() }},
+	KindSurvey:             {"survey", KindSurveyReply, func(d *Decoder) Message { return &Survey{d.String()} }},
+	KindSurveyReply:        {"survey-reply", 0, func(d *Decoder) Message { return d.surveyReply() }},
 }
 
 func (k Kind) row() row {

@@ -78,6 +78,16 @@ func (s *suite) testBlocked(t *testing.T) {
 	p.size(1280, 900, 1)
 	p.click(replaceOrRemove(down.ID))
 	p.shows("Take this node out of the cluster", "unreachable")
+	p.click(button("Remove…"))
+	p.shows("nodes would be left")
+
+	p.visit(s.page("members", leaving.ID))
+	p.click(button("Cancel the change…"))
+	p.click(button("Cancel the change of " + leaving.ID))
+	p.shows("Started: " + leaving.ID + " is up")
+	p.visit(s.page("members", down.ID))
+	p.click(button("Remove…"))
+	p.shows("Keyspace default: at least 2 of 3 copies left")
 }
 
 // testUnreadable leaves a key with too few replicas. Its page shows what the one that is left knows, beside the error.

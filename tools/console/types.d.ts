@@ -55,12 +55,22 @@ declare namespace Api {
     waiting: Waiting[];
   }
   /** What a membership change moves. */
+  interface CopiesLeft {
+    keyspace: string;
+    n: number;
+    w: number;
+    left: number;
+    lost_partitions?: number;
+    writes_at_risk?: boolean;
+  }
   interface Plan {
     change: string;
     node: string;
     status: string;
     replaces?: string;
     replaces_status?: 'leaving' | 'removed';
+    copies?: CopiesLeft[];
+    cancelled?: Record<string, string>;
     partitions: number;
     keys: number;
     bytes: number;

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -27,6 +28,19 @@ func Plan(out io.Writer, p schema.MembershipPlan) {
 	}
 	if p.Replaces != "" && p.ReplacesStatus == "removed" {
 		fmt.Fprintf(out, "%s does not answer: it is no member from now on, and the others give %s what they have\n", p.Replaces, p.Node)
+	}
+	for _, id := range slices.Sorted(maps.Keys(p.Cancelled)) {
+		fmt.Fprintf(out, "cancels the change of %s: its status becomes %s\n", id, p.Cancelled[id])
+	}
+	for _, c := range p.Copies {
+		if c.LostPartitions > 0 {
+			fmt.Fprintf(out, "warning: data loss in keyspace %s; partitions without a copy: %d\n", c.Keyspace, c.LostPartitions)
+			continue
+		}
+		fmt.Fprintf(out, "keyspace %s: at least %d of %d copies left\n", c.Keyspace, c.Left, c.N)
+		if c.WritesAtRisk {
+			fmt.Fprintf(out, "   warning: recent writes with w=%d may exist only on the missing copies\n", c.W)
+		}
 	}
 	if len(p.Moves) == 0 {
 		return
@@ -88,10 +102,34 @@ const (
 	patience  = 30 * time.Second
 )
 
+// FinalStatuses returns the statuses that the members in a plan have when it is complete.
+func FinalStatuses(p schema.MembershipPlan) map[string]string {
+	want := map[string]string{p.Node: finalStatus(p.Status)}
+	if p.Replaces != "" {
+		want[p.Replaces] = "removed"
+	}
+	for id, status := range p.Cancelled {
+		want[id] = finalStatus(status)
+	}
+	return want
+}
+
+func finalStatus(status string) string {
+	switch status {
+	case "joining":
+		return "up"
+	case "leaving":
+		return "removed"
+	}
+	return status
+}
+
 // Await returns once nothing moves and all members of want have these statuses. It keeps a line about that up to date.
+// It fails if the change is cancelled meanwhile.
 func Await(ctx context.Context, cl *client.Client, want map[string]string, progress io.Writer) error {
 	defer fmt.Fprintln(progress)
 	began, heard, last := time.Now(), time.Now(), ""
+	started := make(map[string]bool) // the first answers may come from a node that lags
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	for {
@@ -103,6 +141,13 @@ func Await(ctx context.Context, cl *client.Client, want map[string]string, progr
 		switch {
 		case err == nil:
 			heard = time.Now()
+			for id, status := range want {
+				if finalStatus(now[id]) == status {
+					started[id] = true
+				} else if started[id] {
+					return fmt.Errorf("the change was cancelled: %s is %s", id, now[id])
+				}
+			}
 			for _, m := range t.Waiting {
 				if m.Now != "" && m.Now != last {
 					last = m.Now

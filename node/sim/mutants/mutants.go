@@ -36,13 +36,22 @@ type Edit struct {
 
 // All returns the table.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash())
+	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), membershipCommands())
 }
 
 // Drills says which drill finds a mutant that needs a situation that hardly ever comes up in a storm. The others are found
 // by storms.
 func Drills() map[string]string {
 	return map[string]string{
+		"running-node-removed": "remove-running-node",
+		"only-own-probe":       "remove-running-node",
+		"last-copy-removed":    "remove-last-copy",
+		"new-owners-counted":   "remove-last-copy",
+		"empty-disk-counted":   "remove-beside-new-disks",
+		"half-cancelled":       "cancel-replace",
+		"cancel-toggles":       "cancel-replace",
+		"reused-id-trusted":    "reuse-id",
+
 		"strict-read-counts-fallbacks": "strict-read-beside-fallbacks",
 		"fallback-counts-early":        "cut-zones-see-writes",
 		"lww-supersedes-unseen":        "skewed-writers-leave-a-winner",

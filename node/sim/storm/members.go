@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -97,7 +98,7 @@ func (r *run) alter(ctx context.Context, i int) error {
 	if len(f.Nodes) > 0 {
 		c.leaves = f.Nodes[0]
 	}
-	if c.leaves != "" && slices.ContainsFunc(r.members.changes, func(o *change) bool { return o.leaves == c.leaves && !o.refused }) {
+	if c.leaves != "" && r.departs(c.leaves) {
 		r.note("%s is going already, or gone", c.leaves)
 		return nil
 	}
@@ -111,6 +112,11 @@ func (r *run) alter(ctx context.Context, i int) error {
 	}
 	r.decide(ctx)
 	return nil
+}
+
+// departs reports whether a change that takes a member out has begun.
+func (r *run) departs(id string) bool {
+	return slices.ContainsFunc(r.members.changes, func(c *change) bool { return c.leaves == id && !c.refused })
 }
 
 // destroyed reports whether a fault takes the machine of a member away, for good.
@@ -159,7 +165,8 @@ func (r *run) decide(ctx context.Context) {
 		}
 		err := r.request(ctx, at, c)
 		e, answered := errors.AsType[*problem.Error](err)
-		c.refused = answered && e.Code == problem.Conflict
+		// If no copy would be left, the operator retries when more nodes are up.
+		c.refused = answered && e.Code == problem.Conflict && !strings.Contains(e.Detail, "--accept-data-loss")
 		c.decided = err == nil || c.refused
 		r.note("%s of %s %s: %v", c.kind, c.enters, c.leaves, err)
 		if c.refused && (c.enters != "" || r.members.lost[c.leaves]) {
@@ -234,7 +241,7 @@ func (r *run) request(ctx context.Context, at *node.Node, c *change) error {
 // reweigh has a node that is ready give a member another weight. Whether that comes through does not matter: the metadata decide.
 func (r *run) reweigh(ctx context.Context, id string, weight int) {
 	at := r.administrating()
-	if at == nil || !slices.Contains(r.ids(), id) {
+	if at == nil || !slices.Contains(r.ids(), id) || r.departs(id) { // a join would cancel the leave
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, decisionPatience)

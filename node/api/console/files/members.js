@@ -23,7 +23,7 @@ import { inTheWay } from './problems.js';
 
 export const title = 'Nodes';
 
-/** @typedef {'join' | 'leave' | 'remove' | 'replace'} Change */
+/** @typedef {'join' | 'leave' | 'remove' | 'replace' | 'cancel'} Change */
 
 /** @param {HTMLElement} root @param {Visit} visit */
 export function page(root, { signal, rest: [id] }) {
@@ -52,7 +52,9 @@ export function page(root, { signal, rest: [id] }) {
     } else if (!id) {
       main('change', 'join', () => changeForm('join', '', signal));
     } else if (member) {
-      main('choice', [member.status, member.reachable, chosen], () => choices(member, chosen, choose));
+      main('choice', [member.status, member.reachable, isChanging(member), chosen], () =>
+        choices(member, chosen, choose),
+      );
       main('change', chosen, () => chosen && changeForm(chosen, id, signal));
     }
     if (id && !member) {
@@ -102,8 +104,12 @@ const about = (m) =>
     ]),
   );
 
-/** @type {Record<'leave' | 'replace' | 'remove', [string, string]>} */
+/** @type {Record<'leave' | 'replace' | 'remove' | 'cancel', [string, string]>} */
 const ways = {
+  cancel: [
+    'Cancel the change',
+    'A leaving node stays, and a joining node leaves. A replacement is cancelled for both.',
+  ],
   leave: [
     'Decommission',
     'The node transfers its data to the others, then leaves the cluster. Use this for a node that runs.',
@@ -118,16 +124,19 @@ const ways = {
   ],
 };
 
+/** @param {Api.Member} member */
+const isChanging = ({ id, status }) =>
+  status === 'joining' || status === 'leaving' || !!state.transfers?.waiting.some((w) => w.node === id);
+
 /** @param {Api.Member} member @param {string} chosen @param {(change: Change) => void} choose */
 function choices(member, chosen, choose) {
   const { id, status, reachable } = member;
   /** @type {(keyof typeof ways)[]} */
-  const open = { up: /** @type {const} */ (['leave', 'replace', 'remove']), leaving: [], joining: [], removed: [] }[
-    status
-  ].slice();
+  const open = status === 'up' ? ['leave', 'replace', 'remove'] : [];
   // A change that waits for a lost node goes on without it, once the node is replaced or removed.
   if (status === 'leaving' && !reachable) open.push('replace', 'remove');
   if (status === 'joining' && !reachable) open.push('remove');
+  if (isChanging(member)) open.push('cancel');
   const choice = (/** @type {keyof typeof ways} */ change) => {
     const [name, text] = ways[change];
     const main = !chosen && !reachable && change === open.find((c) => c !== 'leave');
@@ -139,7 +148,7 @@ function choices(member, chosen, choose) {
     );
   };
   if (!open.length) return panel('', h('p', `${id} is ${status}. Transfers shows its progress.`));
-  return panel('Take this node out of the cluster', open.map(choice));
+  return panel(status === 'up' ? 'Take this node out of the cluster' : `${id} is ${status}`, open.map(choice));
 }
 
 const addresses = {
@@ -173,7 +182,13 @@ function nodeFields(replaced) {
   ];
 }
 
-const titles = { join: 'New node', leave: 'Decommission', replace: 'Replace', remove: 'Remove' };
+const titles = {
+  join: 'New node',
+  leave: 'Decommission',
+  replace: 'Replace',
+  remove: 'Remove',
+  cancel: 'Cancel the change of',
+};
 
 /** Form of a change: settings, plan, confirmation. @param {Change} change @param {string} id @param {AbortSignal} signal */
 function changeForm(change, id, signal) {
@@ -184,20 +199,22 @@ function changeForm(change, id, signal) {
   const preview = async () => {
     keepFocus(plan, () => plan.replaceChildren(h('p.soft', { role: 'status' }, 'Loading the plan…')));
     try {
+      // Without accept_data_loss, the node would refuse to show a plan that loses data.
+      const path = `/v1/cluster/${change}?preview=true&accept_data_loss=true`;
       /** @type {Api.Plan} */
-      const found = await json('POST', `/v1/cluster/${change}?preview=true`, { body, signal, timeout: 30_000 });
+      const found = await json('POST', path, { body, signal, timeout: 30_000 });
       plan.replaceChildren(...confirmation(change, id, found, start));
     } catch (e) {
       if (signal.aborted) return;
       plan.replaceChildren(h('p.note.bad', { role: 'alert' }, messageOf(e)), h('p', button('Try again', preview)));
     }
   };
-  const start = async () => {
+  const start = async (/** @type {boolean} */ acceptDataLoss) => {
+    const query = acceptDataLoss ? '?accept_data_loss=true' : '';
     /** @type {Api.Plan} */
-    const begun = await json('POST', `/v1/cluster/${change}`, { body, timeout: 60_000 });
+    const begun = await json('POST', `/v1/cluster/${change}${query}`, { body, timeout: 60_000 });
     say(`${begun.node} is ${begun.status}.`);
-    const note =
-      begun.status === 'removed' ? 'The other nodes restore its replicas.' : 'The cluster continues without this page.';
+    const note = begun.copies ? 'The other nodes restore its replicas.' : 'The cluster continues without this page.';
     const started = `Started: ${begun.node} is ${begun.status}. ${note} Progress is shown under Transfers.`;
     keepFocus(plan, () => plan.replaceChildren(h('p.note.good', started)));
     state.measured = -1e9;
@@ -231,10 +248,13 @@ function changeForm(change, id, signal) {
  * @param {Change} change
  * @param {string} id
  * @param {Api.Plan} plan
- * @param {() => Promise<void>} start
+ * @param {(acceptDataLoss: boolean) => Promise<void>} start
  */
 function confirmation(change, id, plan, start) {
-  const lost = change === 'remove' || plan.replaces_status === 'removed';
+  const copies = plan.copies ?? [];
+  const cancelled = Object.entries(plan.cancelled ?? {});
+  const lost = change === 'remove' || plan.replaces_status === 'removed' || copies.length > 0;
+  const removed = cancelled.find(([, status]) => status === 'removed')?.[0] ?? id;
   const moves = plan.moves.map((m) => [
     `${m.from || '–'} → ${m.to}`,
     count(m.partitions),
@@ -243,14 +263,21 @@ function confirmation(change, id, plan, start) {
   ]);
   const columns = [['From → to'], ['Partitions', 'num'], ['Keys', 'num'], ['Data', 'num']];
   const sum = plan.moves.length
-    ? `${plural(plan.partitions, 'replica')} of partitions move: about ${plural(plan.keys, 'key')}, ${size(plan.bytes)}. Clients are served meanwhile.${lost ? ` The other replicas provide the data of ${id}.` : ''}`
+    ? `${plural(plan.partitions, 'replica')} of partitions move: about ${plural(plan.keys, 'key')}, ${size(plan.bytes)}. Clients are served meanwhile.${lost ? ` The other replicas provide the data of ${removed}.` : ''}`
     : 'No data moves.';
-  const parts = [h('h3', 'Plan'), h('p', sum), moves.length > 0 && table('Planned transfers', columns, moves)];
+  const parts = [
+    h('h3', 'Plan'),
+    ...cancelled.map(([node, status]) => h('p', `Cancels the change of ${node}: its status becomes ${status}.`)),
+    h('p', sum),
+    ...copies.map(copiesLeft),
+    moves.length > 0 && table('Planned transfers', columns, moves),
+  ];
   const verb = {
     join: `Add ${plan.node}`,
     leave: `Decommission ${id}`,
     remove: `Remove ${id}`,
     replace: `Replace ${id} with ${plan.node}`,
+    cancel: `Cancel the change of ${id}`,
   }[change];
   const go = h('button', { type: 'submit', class: lost ? 'danger' : 'main', disabled: lost }, verb);
   const typed = h('input', {
@@ -258,18 +285,26 @@ function confirmation(change, id, plan, start) {
     autocomplete: 'off',
     spellcheck: 'false',
     autocapitalize: 'off',
-    oninput: () => (go.disabled = typed.value.trim() !== id),
+    oninput: () => (go.disabled = typed.value.trim() !== removed),
   });
-  const up = change === 'remove' && state.cluster?.members.find((m) => m.id === id)?.reachable;
+  const accept = h('input', { id: 'accept-data-loss', type: 'checkbox', required: true });
   const warning = [
-    up && h('p.note.bad', `${id} is up. Decommission it instead, so that it transfers its data before it leaves.`),
-    h(
-      'p.note.warn',
-      `${id} cannot come back with its present data. Writes that only ${id} stores are lost: with a write quorum of 2 or more, there are none while the disks of the other nodes are sound.`,
-    ),
-    h('p', h('label', `Type ${id} to confirm `, typed)),
+    h('p.note.warn', `${removed} cannot come back with its present data. Writes that only ${removed} stores are lost.`),
+    copies.some((c) => c.lost_partitions) && h('p', h('label', accept, ' Accept the loss of data')),
+    h('p', h('label', `Type ${removed} to confirm `, typed)),
   ];
-  return [...parts, h('form.stack', { onsubmit: act(start) }, lost && warning, h('p', go))].filter((p) => p !== false);
+  const form = h('form.stack', { onsubmit: act(() => start(accept.checked)) }, lost && warning, h('p', go));
+  return [...parts, form].filter((p) => p !== false);
+}
+
+/** @param {Api.CopiesLeft} c */
+function copiesLeft(c) {
+  const left = `Keyspace ${c.keyspace}: at least ${c.left} of ${c.n} copies left.`;
+  if (c.lost_partitions)
+    return h('p.note.bad', `Keyspace ${c.keyspace}: no copy of ${plural(c.lost_partitions, 'partition')} is left.`);
+  if (c.writes_at_risk)
+    return h('p.note.warn', `${left} Recent writes with W = ${c.w} may exist only on the missing copies.`);
+  return h('p', left);
 }
 
 /** @param {string} id */

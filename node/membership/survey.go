@@ -1,0 +1,100 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"dynamo/node/cluster"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+// survey is what the members report before a command that may remove one of them.
+type survey struct {
+	// lost is the probed member if no member reaches it, and "" otherwise.
+	lost string
+	// replies has an entry for each member that serves requests.
+	replies map[string]*wire.SurveyReply
+}
+
+// survey asks all members to probe the member id. The failure detector is not enough for this: it
+// lags by seconds, and it covers only this node's links.
+func (m *Mover) survey(v *cluster.View, id string) survey {
+	if _, known := v.Member(id); !known {
+		return survey{}
+	}
+	s := survey{lost: id, replies: make(map[string]*wire.SurveyReply)}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, member := range v.Members {
+		wg.Go(func() {
+			r, err := m.surveyOne(member.ID, id)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				s.replies[member.ID] = r
+			}
+			if member.ID == id && responded(err) || err == nil && r.Reached {
+				s.lost = ""
+			}
+		})
+	}
+	wg.Wait()
+	return s
+}
+
+func (m *Mover) surveyOne(id, probe string) (*wire.SurveyReply, error) {
+	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
+	defer cancel()
+	reply, err := m.o.Transport.Call(ctx, id, &wire.Survey{Probe: probe})
+	if e, ok := errors.AsType[*problem.Error](err); ok && e.Code == problem.BadRequest {
+		return &wire.SurveyReply{}, nil // an older release, whose replicas are assumed complete
+	}
+	if err != nil {
+		return nil, fmt.Errorf("node %s: %w", id, err)
+	}
+	r, ok := reply.(*wire.SurveyReply)
+	if !ok {
+		return nil, fmt.Errorf("node %s: unexpected reply %s", id, reply.Kind())
+	}
+	return r, nil
+}
+
+// Reaches reports whether the member id responds. It waits for half of the call timeout, so that
+// the result reaches a surveying node in time.
+func (m *Mover) Reaches(ctx context.Context, id string) bool {
+	v := m.o.State.View()
+	if _, known := v.Member(id); !known {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.o.CallTimeout/2)
+	defer cancel()
+	_, err := m.o.Transport.Call(ctx, id, &wire.MoveState{Rings: v.Rings()})
+	return responded(err)
+}
+
+// responded reports whether the other node answered a call, even if with an error.
+func responded(err error) bool {
+	e, ok := errors.AsType[*problem.Error](err)
+	return err == nil || ok && !e.Local
+}
+
+// checkRejoined returns an error while a node that reuses an ID is down or recovering. Such a node
+// may inherit the partitions of its ID without a new ring, so no transfer has checked it.
+func (m *Mover) checkRejoined(v *cluster.View) error {
+	for _, member := range v.Holders() {
+		if member.Status != cluster.Joining || member.Life == 0 {
+			continue
+		}
+		r, err := m.surveyOne(member.ID, "")
+		if err != nil {
+			return err
+		}
+		if r.Recovering || len(r.Unfetched) > 0 {
+			return fmt.Errorf("node %s is restoring its replicas", member.ID)
+		}
+	}
+	return nil
+}

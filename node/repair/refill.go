@@ -1,0 +1,57 @@
+package repair
+
+import (
+	"sync"
+	"sync/atomic"
+)
+
+// refill tracks the progress of a node that started without data. Recovery (see doubt) times out
+// so that reads stay available, but a count of copies needs to know what was really fetched.
+type refill struct {
+	startedEmpty bool
+	// life is the Member.Life for which the node last began to recover.
+	life atomic.Uint64
+	// fetched is the set of node IDs with which all shared trees were exchanged.
+	fetched sync.Map
+}
+
+// lacks reports whether the node started empty and has not fetched the data of id since.
+func (f *refill) lacks(id string) bool {
+	_, done := f.fetched.Load(id)
+	return f.startedEmpty && !done
+}
+
+// Unfetched lists the owners whose data this node has not fetched since it started empty.
+func (r *Repairer) Unfetched() []string {
+	v := r.o.View()
+	var ids []string
+	for _, m := range v.Members {
+		if m.ID != r.o.Self && v.Placed(m.ID) && r.refill.lacks(m.ID) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// rejoined reports whether this node has just joined under the ID of a removed member. It may own
+// partitions at once, and its first recovery may have timed out while it waited for the join.
+func (r *Repairer) rejoined() bool {
+	return r.refill.startedEmpty && r.life() > r.refill.life.Load()
+}
+
+func (r *Repairer) life() uint64 {
+	self, _ := r.o.View().Member(r.o.Self)
+	return self.Life
+}
+
+// recoverIfRejoined restarts recovery after such a join. Only anti-entropy calls it.
+func (r *Repairer) recoverIfRejoined() {
+	if !r.rejoined() {
+		return
+	}
+	r.doubt.since = r.o.Now()
+	clear(r.doubt.met)
+	r.doubt.unsure.Store(true)
+	r.refill.fetched.Clear()
+	r.refill.life.Store(r.life())
+}
