@@ -13,6 +13,6 @@
 // caller's deadline (0 = none). The payloads are described at the messages, the handshake in
 // handshake.go, the reasons in docs/decisions/0002-peer-protocol.md.
 //
-// The handshake proves that both nodes know the cluster's secret. What follows is neither encrypted
-// nor sealed: the network between the nodes must be trusted.
+// The handshake proves that both nodes know the cluster's secret. With Options.TLS, it and all frames
+// travel inside mutual TLS. Otherwise frames are neither encrypted nor authenticated.
 package peer

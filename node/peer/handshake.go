@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"crypto/hmac"
 	"crypto/sha256"
+	"crypto/x509"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -23,9 +24,12 @@ import (
 //	proof    := 32 bytes mac                                     dialler to acceptor
 //	accepted := nothing                                          acceptor to dialler
 //	refusal  := 32 bytes nonce  u8 flags (1 stale, 2 outsider)  bytes reason  32 bytes mac   either way, then the end
-//	mac      := HMAC-SHA256(key, role  0  body of hello  nonce and hello of welcome)
+//	mac      := HMAC-SHA256(key, role  0  body of hello  nonce and hello of welcome  binding)
 //	            of a refusal: HMAC-SHA256(key, role "refusal"  0  both nonces  flags  reason)
 //	key      := HMAC-SHA256(secret, "dynamo peer handshake 1")
+//	binding  := 32 bytes exported from the TLS session; empty without TLS
+//
+// A node signs with its first secret and accepts a mac under any of its secrets.
 //
 // Hellos go before the proofs, in the clear: the reason of a refusal must be tellable to a node that
 // has the wrong secret. Admit runs only after the proof.
@@ -141,10 +145,14 @@ func notAdmitted(err error) *refusal {
 type handshake struct {
 	conn    *meter
 	r       *bufio.Reader
-	key     []byte
+	keys    [][]byte
 	self    Hello
 	admit   func(Hello) error
 	blocked func(node string) bool
+	address func(node string) (string, bool)
+	// certificate is the peer's. Both it and binding are nil without TLS.
+	certificate *x509.Certificate
+	binding     []byte
 	// other is the node at the far end, as soon as it has said its name.
 	other Hello
 	// opening is the body of hello, welcome the nonce and hello of the body of welcome.
@@ -188,13 +196,16 @@ func (h *handshake) dial(wanted string, rand io.Reader) error {
 	if h.other.Node != wanted {
 		return h.refuse("dialler", unexpectedNode(wanted, h.other.Node))
 	}
-	if !hmac.Equal(proof, h.proof("acceptor")) {
+	if !h.validProof("acceptor", proof) {
 		return h.refuse("dialler", wrongSecret())
+	}
+	if r := h.checkCertificate(); r != nil {
+		return h.refuse("dialler", r)
 	}
 	if err := h.admit(h.other); err != nil {
 		return h.refuse("dialler", notAdmitted(err))
 	}
-	if err := h.write(recordProof, h.proof("dialler")); err != nil {
+	if err := h.write(recordProof, h.proof(h.keys[0], "dialler")); err != nil {
 		return err
 	}
 	body, err = h.read(recordAccepted, "acceptor")
@@ -238,15 +249,18 @@ func (h *handshake) accept(rand io.Reader) error {
 		return h.refuse("acceptor", r)
 	}
 	h.welcome = append(h.nonceA[:len(h.nonceA):len(h.nonceA)], wire.AppendBytes(nil, appendHello(nil, h.self))...)
-	if err := h.write(recordWelcome, slices.Concat(h.welcome, h.proof("acceptor"))); err != nil {
+	if err := h.write(recordWelcome, slices.Concat(h.welcome, h.proof(h.keys[0], "acceptor"))); err != nil {
 		return err
 	}
 	proof, err := h.read(recordProof, "dialler")
 	if err != nil {
 		return err
 	}
-	if !hmac.Equal(proof, h.proof("dialler")) {
+	if !h.validProof("dialler", proof) {
 		return h.refuse("acceptor", wrongSecret())
+	}
+	if r := h.checkCertificate(); r != nil {
+		return h.refuse("acceptor", r)
 	}
 	if err := h.admit(h.other); err != nil {
 		return h.refuse("acceptor", notAdmitted(err))
@@ -254,16 +268,21 @@ func (h *handshake) accept(rand io.Reader) error {
 	return h.write(recordAccepted, nil)
 }
 
-func (h *handshake) proof(role string) []byte {
-	m := hmac.New(sha256.New, h.key)
+func (h *handshake) validProof(role string, proof []byte) bool {
+	return slices.ContainsFunc(h.keys, func(key []byte) bool { return hmac.Equal(proof, h.proof(key, role)) })
+}
+
+func (h *handshake) proof(key []byte, role string) []byte {
+	m := hmac.New(sha256.New, key)
 	m.Write(append([]byte(role), 0))
 	m.Write(h.opening)
 	m.Write(h.welcome)
+	m.Write(h.binding)
 	return m.Sum(nil)
 }
 
-func (h *handshake) refusalMAC(role string, flags byte, reason string) []byte {
-	m := hmac.New(sha256.New, h.key)
+func (h *handshake) refusalMAC(key []byte, role string, flags byte, reason string) []byte {
+	m := hmac.New(sha256.New, key)
 	m.Write(append([]byte(role+" refusal"), 0))
 	m.Write(h.nonceD[:])
 	m.Write(h.nonceA[:])
@@ -279,7 +298,7 @@ func (h *handshake) refuse(role string, r *refusal) error {
 	}
 	reason := r.there[:min(len(r.there), maxReasonBytes)]
 	body := wire.AppendFlags(nonce[:nonceBytes:nonceBytes], r.stale, r.outsider)
-	body = append(wire.AppendBytes(body, reason), h.refusalMAC(role, body[nonceBytes], reason)...)
+	body = append(wire.AppendBytes(body, reason), h.refusalMAC(h.keys[0], role, body[nonceBytes], reason)...)
 	refused := &Refused{Node: h.other.Node, Reason: r.here}
 	if err := h.write(recordRefusal, body); err != nil {
 		refused.Reason += fmt.Sprintf(" (and it could not be told: %v)", err)
@@ -301,7 +320,9 @@ func (h *handshake) refusedBy(role string, body []byte) error {
 	if role == "acceptor" {
 		copy(h.nonceA[:], nonce)
 	}
-	proved := hmac.Equal(mac, h.refusalMAC(role, flags, reason))
+	proved := slices.ContainsFunc(h.keys, func(key []byte) bool {
+		return hmac.Equal(mac, h.refusalMAC(key, role, flags, reason))
+	})
 	return &Refused{Node: h.other.Node, Reason: reason, Stale: proved && flags&1 != 0, Outsider: proved && flags&2 != 0, ByPeer: true}
 }
 

@@ -636,8 +636,9 @@ func FuzzHandshake(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 69, 1, recordRefusal}, false)
 	f.Fuzz(func(t *testing.T, in []byte, accept bool) {
 		m := &meter{Conn: fakeConn{Reader: bytes.NewReader(in)}}
+		m.stream = m.Conn
 		h := &handshake{
-			conn: m, r: bufio.NewReader(m), key: handshakeKey("secret"), self: spec{id: "n1"}.hello(),
+			conn: m, r: bufio.NewReader(m), keys: [][]byte{handshakeKey("secret")}, self: spec{id: "n1"}.hello(),
 			admit:   func(Hello) error { panic("admitted without a proof") },
 			blocked: func(string) bool { return false },
 		}

@@ -1,0 +1,105 @@
+package peer
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+
+	"dynamo/internal/certs"
+)
+
+const (
+	// bindingLabel derives the value that ties the handshake's proofs to one TLS session, so that
+	// they cannot be relayed into another (RFC 8446, section 7.5).
+	bindingLabel = "EXPORTER-dynamo-peer-handshake"
+	bindingBytes = 32
+	// maxDrainBytes bounds what is read from a peer after its TLS handshake was rejected.
+	maxDrainBytes = 64 << 10
+)
+
+// errNoTLS reports that the dialled node does not appear to use TLS.
+var errNoTLS = errors.New("the peer did not answer with TLS; set tls on all nodes, or tls.peers: accept while moving to TLS")
+
+// dialTLS starts TLS on an outgoing connection.
+func (t *TCP) dialTLS(h *handshake) error {
+	err := h.startTLS(tls.Client(h.conn.Conn, t.o.TLS.PeerConfig()))
+	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
+	// Release 0.2 closes the connection without a response.
+	if plaintext || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return fmt.Errorf("%w (%v)", errNoTLS, err)
+	}
+	return err
+}
+
+// acceptTLS starts TLS on an incoming connection if the peer asks for it. It refuses a peer whose
+// choice the options do not allow.
+func (t *TCP) acceptTLS(h *handshake) error {
+	stream, isTLS, err := certs.Sniff(h.conn.Conn)
+	if err != nil {
+		return err
+	}
+	h.conn.stream = stream
+	switch {
+	case isTLS && t.o.TLS == nil:
+		err = h.refuse("acceptor", &refusal{
+			here:  "it uses TLS, and this node has no tls section (expected while a cluster moves to TLS)",
+			there: "it does not use TLS",
+		})
+	case isTLS:
+		err = h.startTLS(tls.Server(stream, t.o.TLS.PeerConfig()))
+	case t.o.TLS != nil && !t.o.AllowPlaintext:
+		err = h.refuse("acceptor", &refusal{
+			here:  "it connected without TLS, which this node requires (tls.peers)",
+			there: "it requires TLS, and this node connected without it",
+		})
+	}
+	if err != nil {
+		// Closing with unread input resets the connection, and the peer might miss the reason. The
+		// handshake timeout bounds this wait.
+		if half, ok := h.conn.Conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+			_, _ = io.CopyN(io.Discard, stream, maxDrainBytes)
+		}
+	}
+	return err
+}
+
+func (h *handshake) startTLS(c *tls.Conn) (err error) {
+	if err := c.Handshake(); err != nil {
+		return err
+	}
+	state := c.ConnectionState()
+	h.conn.stream, h.certificate = c, state.PeerCertificates[0]
+	h.binding, err = state.ExportKeyingMaterial(bindingLabel, nil, bindingBytes)
+	return err
+}
+
+// checkCertificate refuses a peer whose certificate does not name the node that it claims to be.
+func (h *handshake) checkCertificate() *refusal {
+	if h.certificate == nil {
+		return nil
+	}
+	address, known := h.address(h.other.Node)
+	if err := certs.CheckName(h.certificate, h.other.Node, address); err != nil {
+		// A certificate that names only a host cannot match until its node has been added.
+		return &refusal{here: "its " + err.Error(), there: "this node's " + err.Error(), outsider: !known}
+	}
+	return nil
+}
+
+// certificateRefusal converts the rejection of either side's certificate to a *Refused. It returns
+// other errors unchanged.
+func (t *TCP) certificateRefusal(h *handshake, err error) error {
+	if t.o.TLS == nil {
+		return err
+	}
+	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		reason := fmt.Sprintf("invalid certificate %q: %v", e.UnverifiedCertificates[0].Subject, e.Err)
+		return &Refused{Node: h.other.Node, Reason: reason}
+	}
+	if reason := t.o.TLS.ExplainAlert(err); reason != "" {
+		return &Refused{Node: h.other.Node, Reason: reason, ByPeer: true}
+	}
+	return err
+}
