@@ -46,6 +46,8 @@ type GossipOptions struct {
 	Partitions int
 	// Secret encrypts and authenticates what is gossiped; "" = neither.
 	Secret string
+	// OtherSecrets are also accepted from other nodes.
+	OtherSecrets []string
 	// Seeds returns the members by id with their gossip addresses; it may contain this node. It is called every 2 seconds.
 	Seeds  func() map[string]string
 	Logger *slog.Logger

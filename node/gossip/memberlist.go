@@ -3,7 +3,6 @@ package gossip
 
 import (
 	"context"
-	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -58,6 +57,7 @@ type Memberlist struct {
 	list      *memberlist.Memberlist
 	transport *gossipTransport
 	queue     memberlist.TransmitLimitedQueue
+	keyring   memberlist.Keyring
 	digest    atomic.Pointer[[32]byte]
 	running   atomic.Bool
 	// heard counts the nodes that are alive, this one included.
@@ -90,6 +90,11 @@ func NewMemberlist(o cluster.GossipOptions) *Memberlist {
 
 // Start implements Gossip.
 func (m *Memberlist) Start(e cluster.Events) error {
+	if m.o.Secret != "" {
+		if err := m.SetSecrets(m.o.Secret, m.o.OtherSecrets...); err != nil {
+			return fmt.Errorf("gossip keyring: %w", err)
+		}
+	}
 	host, port, err := resolve(m.ctx, m.o.Bind)
 	if err != nil {
 		return fmt.Errorf("gossip address %s: %w", m.o.Bind, err)
@@ -118,7 +123,7 @@ func (m *Memberlist) Start(e cluster.Events) error {
 	}
 	c.Label = clusterLabel(m.o.Cluster)
 	if m.o.Secret != "" {
-		c.SecretKey = gossipKey(m.o.Cluster, m.o.Secret)
+		c.Keyring = &m.keyring
 	}
 	c.ProbeInterval, c.ProbeTimeout = m.probeInterval, probeTimeout
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = suspicionMult, suspicionMaxMult
@@ -276,13 +281,6 @@ const labelPrefix = "dynamo/1/"
 
 // clusterLabel marks everything that is gossiped, so that other clusters drop it unread and can say whose it was.
 func clusterLabel(name string) string { return labelPrefix + name }
-
-// gossipKey derives the AES-256 key.
-func gossipKey(cluster, secret string) []byte {
-	h := hmac.New(sha256.New, []byte(secret))
-	h.Write([]byte("dynamo gossip\x00" + cluster))
-	return h.Sum(nil)
-}
 
 // metaFormat and digestFormat start what nodes tell about themselves and their digests.
 const (

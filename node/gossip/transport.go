@@ -22,9 +22,11 @@ import (
 // nothing.
 const (
 	streamFormat = 0xD1
-	// introduceTimeout bounds how long the other side may take to say it, maxStrangers how many may be at it.
+	// introduceTimeout bounds how long the other side may take to say it.
 	introduceTimeout = time.Second
-	maxStrangers     = 64
+	// maxInboundStreams bounds the open streams from other hosts. The library closes each within
+	// streamTimeout.
+	maxInboundStreams = 64
 )
 
 var errBlocked = errors.New("cut off by fault injection")
@@ -100,7 +102,7 @@ func (t *gossipTransport) receivePackets() {
 }
 
 func (t *gossipTransport) receiveStreams() {
-	slots := make(chan struct{}, maxStrangers)
+	slots := make(chan struct{}, maxInboundStreams)
 	for {
 		select {
 		case <-t.closed:
@@ -108,7 +110,8 @@ func (t *gossipTransport) receiveStreams() {
 		case c := <-t.NetTransport.StreamCh():
 			select {
 			case slots <- struct{}{}:
-				t.wg.Go(func() { t.receiveStream(c); <-slots })
+				stream := &gossipStream{Conn: c, release: sync.OnceFunc(func() { <-slots })}
+				t.wg.Go(func() { t.receiveStream(stream) })
 			default:
 				_ = c.Close() // too many at once; whoever it was tries again
 			}
@@ -187,7 +190,8 @@ func (t *gossipTransport) DialAddressTimeout(a memberlist.Address, timeout time.
 	if _, err := c.Write(introduction(t.self)); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	return &gossipStream{Conn: c, release: context.AfterFunc(t.gossip, func() { _ = c.Close() })}, nil
+	stop := context.AfterFunc(t.gossip, func() { _ = c.Close() })
+	return &gossipStream{Conn: c, release: func() { stop() }}, nil
 }
 
 // Shutdown implements memberlist.Transport. The listeners go first, and to the end somebody takes what they hand over:
@@ -203,10 +207,10 @@ func (t *gossipTransport) Shutdown() error {
 	return err
 }
 
-// gossipStream is a stream that this node opened.
+// gossipStream is a stream that calls release when it is closed.
 type gossipStream struct {
 	net.Conn
-	release func() bool
+	release func()
 }
 
 // Close implements net.Conn.

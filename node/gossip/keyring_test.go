@@ -1,0 +1,29 @@
+package gossip
+
+import (
+	"reflect"
+	"testing"
+
+	"dynamo/node/cluster"
+)
+
+func TestKeyring(t *testing.T) {
+	t.Parallel()
+	n := newNetwork(t, 2)
+	a := n.start(t, "n1", func(o *cluster.GossipOptions) { o.Secret, o.OtherSecrets = "old", []string{"new", "unused"} })
+	b := n.start(t, "n2", func(o *cluster.GossipOptions) { o.Secret, o.OtherSecrets = "new", []string{"old"} })
+	eventually(t, "nodes with different first secrets connect", func() bool { return a.isUp("n2") && b.isUp("n1") })
+
+	if err := a.SetSecrets("new", "next", "new"); err != nil {
+		t.Fatal(err)
+	}
+	want := [][]byte{gossipKey("demo", "new"), gossipKey("demo", "next")}
+	if got := a.keyring.GetKeys(); !reflect.DeepEqual(got, want) {
+		t.Errorf("keys = %x, want %x", got, want)
+	}
+	if err := b.SetSecrets("new"); err != nil {
+		t.Fatal(err)
+	}
+	a.SetDigest([32]byte{42})
+	eventually(t, "gossip continues", func() bool { return b.digestOf("n1")[0] == 42 })
+}
