@@ -119,3 +119,20 @@ func FuzzTokenOpen(f *testing.F) {
 		}
 	})
 }
+
+func TestTokenSecretRotation(t *testing.T) {
+	k, now := NewTokenKey("c", "old"), time.UnixMilli(1)
+	seal := func(k TokenKey) string { return k.Seal("ks", []byte("key"), Basis{}, now) }
+	token := seal(k)
+	k.SetSecrets("new", "old")
+	if _, err := k.Open(token, "ks", []byte("key"), now, time.Hour); err != nil {
+		t.Errorf("token of a listed secret: %v", err)
+	}
+	if seal(k) != seal(NewTokenKey("c", "new")) {
+		t.Error("new tokens are not signed with the first secret")
+	}
+	k.SetSecrets("new")
+	if _, err := k.Open(token, "ks", []byte("key"), now, time.Hour); !errors.Is(err, ErrTokenForged) {
+		t.Errorf("token of a removed secret: %v", err)
+	}
+}
