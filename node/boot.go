@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
+	"dynamo/node/cluster"
 	"dynamo/node/internal/trash"
 	"dynamo/node/jobs"
+	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
 
@@ -179,22 +181,9 @@ func (n *Node) confirmIdentity() error {
 func (n *Node) refusedAnywhere() bool {
 	ctx, cancel := context.WithTimeout(n.ctx, probeTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	refused := false
-	for _, m := range n.state.View().Members {
-		if m.ID == n.o.ID {
-			continue
-		}
-		wg.Go(func() {
-			_, err := n.transport.Call(ctx, m.ID, &wire.Ping{})
-			mu.Lock()
-			defer mu.Unlock()
-			refused = refused || stale(err)
-		})
-	}
-	wg.Wait()
-	return refused
+	others := slices.DeleteFunc(cluster.IDs(n.state.View().Members), func(id string) bool { return id == n.o.ID })
+	results := peer.Broadcast[*wire.Ack](ctx, n.transport, others, &wire.Ping{})
+	return slices.ContainsFunc(results, func(r peer.Result[*wire.Ack]) bool { return stale(r.Err) })
 }
 
 // metadataChanged wakes followMetadata and the format gate; it never blocks.

@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"dynamo/node/jobs"
-	"dynamo/node/problem"
+	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
 
@@ -69,24 +67,25 @@ func (n *Node) readClocks() bool {
 	ctx, cancel := context.WithTimeout(n.ctx, probeTimeout)
 	defer cancel()
 	others := n.standing.Others()
-	var answered atomic.Int64
-	var wg sync.WaitGroup
-	for _, id := range others {
-		wg.Go(func() {
-			asked := n.o.Now()
-			reply, err := n.transport.Call(ctx, id, &wire.Clock{})
-			if r, ok := reply.(*wire.ClockReply); ok && err == nil {
-				n.clock.Heard(id, time.UnixMilli(int64(r.UnixMs)), asked)
-			}
-			// A release that does not know the message has answered, too.
-			if e, refused := errors.AsType[*problem.Error](err); err == nil || refused && e.Code == problem.BadRequest {
-				answered.Add(1)
-			}
-		})
+	answered := 0
+	for _, r := range peer.Broadcast[*wire.ClockReply](ctx, peer.TransportFunc(n.readClock), others, &wire.Clock{}) {
+		// A release that does not know the message has answered, too.
+		if r.Err == nil || peer.Unsupported(r.Err) {
+			answered++
+		}
 	}
-	wg.Wait()
 	n.clock.Agree(n.o.ID, others)
-	return 2*(int(answered.Load())+1) > len(others)+1
+	return 2*(answered+1) > len(others)+1
+}
+
+// readClock records a member's time at the moment when its reply arrives.
+func (n *Node) readClock(ctx context.Context, id string, m wire.Message) (wire.Message, error) {
+	asked := n.o.Now()
+	reply, err := peer.Call[*wire.ClockReply](ctx, n.transport, id, m)
+	if err == nil {
+		n.clock.Heard(id, time.UnixMilli(int64(reply.UnixMs)), asked)
+	}
+	return reply, err
 }
 
 // wrongClocks warns of members whose clocks are not as those of most others.

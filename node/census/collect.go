@@ -3,17 +3,17 @@ package census
 import (
 	"context"
 	"encoding/json"
-	"sync"
 	"time"
 
+	"dynamo/node/peer"
 	"dynamo/node/ring"
 	"dynamo/node/schema"
 	"dynamo/node/store"
 	"dynamo/node/wire"
 )
 
-// patience bounds how long Collect waits for a member.
-const patience = time.Second
+// collectTimeout bounds how long Collect waits for a member.
+const collectTimeout = time.Second
 
 // Report is what a node holds, by keyspace and partition. Members of other releases read it, so fields may be added but keep their
 // meaning.
@@ -38,27 +38,17 @@ func ReportOf(counts map[store.TreeID]schema.KeyspaceCounts) Report {
 	return r
 }
 
-// Transport calls other nodes, and this one.
-type Transport interface {
-	Call(ctx context.Context, node string, m wire.Message) (wire.Message, error)
-}
-
 // Collect asks these members what they hold, all at once, and sums it up by keyspace. Of the copies of a partition it takes
 // the greatest figures, so a member that does not answer is missed only where it holds the only copy. ok is false if none
 // answered.
-func Collect(ctx context.Context, t Transport, members []string) (sums map[uint64]schema.KeyspaceCounts, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func Collect(ctx context.Context, t peer.Transport, members []string) (sums map[uint64]schema.KeyspaceCounts, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
-	reports := make([]*Report, len(members))
-	var wg sync.WaitGroup
-	for i, id := range members {
-		wg.Go(func() { reports[i] = ask(ctx, t, id) })
-	}
-	wg.Wait()
 	parts := make(map[store.TreeID]schema.KeyspaceCounts)
-	for _, r := range reports {
-		if r == nil {
-			continue
+	for _, res := range peer.Broadcast[*wire.CensusReply](ctx, t, members, &wire.Census{}) {
+		var r Report
+		if res.Err != nil || json.Unmarshal(res.Reply.Report, &r) != nil {
+			continue // the member is down or runs an older release
 		}
 		ok = true
 		for keyspace, held := range r.Keyspaces {
@@ -77,17 +67,4 @@ func Collect(ctx context.Context, t Transport, members []string) (sums map[uint6
 		sums[id.Keyspace] = sum
 	}
 	return sums, ok
-}
-
-// ask returns nil for a member that does not answer, or runs an older release.
-func ask(ctx context.Context, t Transport, id string) *Report {
-	reply, err := t.Call(ctx, id, &wire.Census{})
-	if err != nil {
-		return nil
-	}
-	r := &Report{}
-	if err := json.Unmarshal(reply.(*wire.CensusReply).Report, r); err != nil {
-		return nil
-	}
-	return r
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/backoff"
 	"dynamo/resolver"
 )
 
@@ -43,7 +44,7 @@ func (v view) life() time.Duration {
 	case resolver.CodeTimeout:
 		first, most = timeoutLife, timeoutMost
 	}
-	return min(most, first<<min(max(v.failures-1, 0), 8))
+	return backoff.Policy{Min: first, Max: most}.Delay(v.failures - 1)
 }
 
 // viewOverhead is charged for an entry beside its value.

@@ -13,7 +13,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/jobs"
-	"dynamo/node/problem"
+	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
 
@@ -166,20 +166,24 @@ func (m *Mover) heard(v *cluster.View) func(id string) bool {
 }
 
 func (m *Mover) ask(id string, q *wire.MoveState) (*wire.MoveStateReply, error) {
+	r := m.broadcast([]string{id}, q)[0]
+	return r.Reply, r.Err
+}
+
+// broadcast sends q to the nodes. Each error names its node.
+func (m *Mover) broadcast(nodes []string, q *wire.MoveState) []peer.Result[*wire.MoveStateReply] {
 	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
 	defer cancel()
-	reply, err := m.o.Transport.Call(ctx, id, q)
-	if e, answered := errors.AsType[*problem.Error](err); answered && e.Code == problem.BadRequest && q.Resizes {
-		err = errOutdated
+	results := peer.Broadcast[*wire.MoveStateReply](ctx, m.o.Transport, nodes, q)
+	for i, r := range results {
+		if q.Resizes && peer.Unsupported(r.Err) {
+			r.Err = errOutdated
+		}
+		if r.Err != nil {
+			results[i].Err = fmt.Errorf("node %s: %w", r.Node, r.Err)
+		}
 	}
-	if err != nil {
-		return nil, fmt.Errorf("node %s: %w", id, err)
-	}
-	r, ok := reply.(*wire.MoveStateReply)
-	if !ok {
-		return nil, fmt.Errorf("node %s answers with another kind of message", id)
-	}
-	return r, nil
+	return results
 }
 
 // askAll asks all members that may hold copies; all have to answer.
@@ -195,22 +199,14 @@ func (m *Mover) askAll(v *cluster.View, q *wire.MoveState) (map[string]*wire.Mov
 
 // askEach asks the same members, and returns what came of each.
 func (m *Mover) askEach(v *cluster.View, q *wire.MoveState) (map[string]*wire.MoveStateReply, map[string]error) {
-	var mu sync.Mutex
 	replies, errs := make(map[string]*wire.MoveStateReply), make(map[string]error)
-	var wg sync.WaitGroup
-	for _, member := range v.Holders() {
-		wg.Go(func() {
-			r, err := m.ask(member.ID, q)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				errs[member.ID] = err
-			} else {
-				replies[member.ID] = r
-			}
-		})
+	for _, r := range m.broadcast(cluster.IDs(v.Holders()), q) {
+		if r.Err != nil {
+			errs[r.Node] = r.Err
+		} else {
+			replies[r.Node] = r.Reply
+		}
 	}
-	wg.Wait()
 	return replies, errs
 }
 

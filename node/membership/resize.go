@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"dynamo/node/cluster"
@@ -55,15 +54,9 @@ var errOutdated = errors.New("it runs an older release, in which n of a keyspace
 
 // outdated returns an error that wraps errOutdated if a member answers that it does not know of changes of N.
 func (m *Mover) outdated(v *cluster.View) error {
-	errs := make([]error, len(v.Members))
-	var wg sync.WaitGroup
-	for i, member := range v.Members {
-		wg.Go(func() { _, errs[i] = m.ask(member.ID, &wire.MoveState{Rings: v.Rings(), Resizes: true}) })
-	}
-	wg.Wait()
-	for _, err := range errs {
-		if errors.Is(err, errOutdated) {
-			return err
+	for _, r := range m.broadcast(cluster.IDs(v.Members), &wire.MoveState{Rings: v.Rings(), Resizes: true}) {
+		if errors.Is(r.Err, errOutdated) {
+			return r.Err
 		}
 	}
 	return nil

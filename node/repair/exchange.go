@@ -10,6 +10,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
+	"dynamo/node/peer"
 	"dynamo/node/store"
 	"dynamo/node/wire"
 )
@@ -68,18 +69,9 @@ func atOnce[T any](most int, items []T, f func(T) error) error {
 
 // call sends a message of an exchange and returns its answer.
 func call[T wire.Message](r *Repairer, node string, m wire.Message) (T, error) {
-	var none T
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
 	defer cancel()
-	reply, err := r.o.Transport.Call(ctx, node, m)
-	if err != nil {
-		return none, err
-	}
-	t, ok := reply.(T)
-	if !ok {
-		return none, fmt.Errorf("repair: node %s answered with %s", node, reply.Kind())
-	}
-	return t, nil
+	return peer.Call[T](ctx, r.o.Transport, node, m)
 }
 
 // exchange makes one tree equal on this node and another: from the root to the branches that differ, the

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/internal/backoff"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
@@ -119,7 +120,7 @@ func (p *primary) pace(ok bool) {
 		return
 	}
 	p.failures++
-	pause := min(p.r.o.HandoffEvery<<min(p.failures-1, 10), maxHandoffPause)
+	pause := backoff.Policy{Min: p.r.o.HandoffEvery, Max: maxHandoffPause}.Delay(p.failures - 1)
 	p.notBefore = p.r.o.Now().Add(pause)
 }
 
@@ -232,14 +233,7 @@ const maxTurned = 64
 
 // rest waits a little after a hint was turned away; false when the Repairer stops.
 func (p *primary) rest(turned int) bool {
-	t := time.NewTimer(min(10*time.Millisecond<<min(turned, 7), time.Second))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-p.r.ctx.Done():
-		return false
-	}
+	return jobs.Pause(p.r.ctx, backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Delay(turned))
 }
 
 // deliver sends one hint to its primary. Only an acknowledgement of that very content lets it go.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/peer"
 	"dynamo/node/replica"
 	"dynamo/node/ring"
 	"dynamo/node/store"
@@ -252,16 +253,12 @@ func (m *Mender) gather(ref store.Ref, t wire.Target) (joined causal.Object, eve
 func (m *Mender) read(node string, r *wire.Read) (causal.Object, error) {
 	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
 	defer cancel()
-	reply, err := m.o.Transport.Call(ctx, node, r)
+	rr, err := peer.Call[*wire.ReadReply](ctx, m.o.Transport, node, r)
 	if isDropped(err) {
 		return m.readTrashed(ctx, node, r.Target)
 	}
 	if err != nil {
 		return causal.Object{}, err
-	}
-	rr, ok := reply.(*wire.ReadReply)
-	if !ok {
-		return causal.Object{}, errors.New("answered by another kind of message")
 	}
 	if len(rr.Object) == 0 {
 		return causal.Object{}, nil

@@ -13,6 +13,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
+	"dynamo/node/peer"
 	"dynamo/node/replica"
 	"dynamo/node/ring"
 	"dynamo/node/store"
@@ -159,14 +160,14 @@ func (r *Repairer) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 
 // callAll sends one message to several nodes; all have to answer.
 func callAll[T wire.Message](r *Repairer, nodes []string, m wire.Message) ([]T, error) {
-	out := make([]T, len(nodes))
-	errs := make([]error, len(nodes))
-	var wg sync.WaitGroup
-	for i, node := range nodes {
-		wg.Go(func() { out[i], errs[i] = call[T](r, node, m) })
+	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
+	defer cancel()
+	replies := make([]T, len(nodes))
+	var err error
+	for i, res := range peer.Broadcast[T](ctx, r.o.Transport, nodes, m) {
+		replies[i], err = res.Reply, cmp.Or(err, res.Err)
 	}
-	wg.Wait()
-	return out, cmp.Or(errs...)
+	return replies, err
 }
 
 // settleKeys is steps 3 and 4 for keys of one tree.

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/disk"
+	"dynamo/node/internal/backoff"
 )
 
 const (
@@ -88,7 +89,7 @@ func (s *Store) pauseAfterFailures() {
 	n := s.failures.row
 	s.failures.Unlock()
 	if n > freeFailures {
-		time.Sleep(min(longestPause, time.Millisecond<<min(n-freeFailures, 20)))
+		time.Sleep(backoff.Policy{Min: time.Millisecond, Max: longestPause}.Delay(int(n - freeFailures)))
 	}
 }
 

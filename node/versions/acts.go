@@ -3,13 +3,13 @@ package versions
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
-	"sync"
 	"time"
 
+	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
+	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/replica"
 	"dynamo/node/schema"
@@ -52,42 +52,18 @@ func (r *Resolvers) act(m *wire.ResolverAct) (*wire.ResolverActReply, error) {
 	return nil, &problem.Error{Code: problem.BadRequest, Detail: "not something that can be done about a resolver"}
 }
 
-// acted is what one member answered.
-type acted struct {
-	member string
-	reply  *wire.ResolverActReply
-	err    error
-}
-
 // everywhere has all members do something about a resolver, side by side, this node included. The answers are in
 // the order of the members.
-func (r *Resolvers) everywhere(ctx context.Context, m *wire.ResolverAct) []acted {
+func (r *Resolvers) everywhere(ctx context.Context, m *wire.ResolverAct) []peer.Result[*wire.ResolverActReply] {
 	ctx, cancel := context.WithTimeout(ctx, actTimeout)
 	defer cancel()
-	members := r.s.Catalog.View().Members
-	out := make([]acted, len(members))
-	var wg sync.WaitGroup
-	for i, member := range members {
-		out[i].member = member.ID
-		wg.Go(func() { out[i].reply, out[i].err = r.tell(ctx, member.ID, m) })
-	}
-	wg.Wait()
-	return out
-}
-
-func (r *Resolvers) tell(ctx context.Context, member string, m *wire.ResolverAct) (*wire.ResolverActReply, error) {
-	if member == r.s.Self {
-		return r.act(m)
-	}
-	reply, err := r.s.Transport.Call(ctx, member, m)
-	if err != nil {
-		return nil, err
-	}
-	done, ok := reply.(*wire.ResolverActReply)
-	if !ok {
-		return nil, errors.New("answered by another kind of message")
-	}
-	return done, nil
+	send := peer.TransportFunc(func(ctx context.Context, member string, _ wire.Message) (wire.Message, error) {
+		if member == r.s.Self {
+			return r.act(m)
+		}
+		return r.s.Transport.Call(ctx, member, m)
+	})
+	return peer.Broadcast[*wire.ResolverActReply](ctx, send, cluster.IDs(r.s.Catalog.View().Members), m)
 }
 
 // Release lets the active version be called again by all nodes that have it in quarantine. A node that cannot be
@@ -105,11 +81,11 @@ func (r *Resolvers) Release(ctx context.Context, keyspace string) (schema.Resolv
 	out := schema.ResolverRelease{Released: []string{}}
 	for _, a := range r.everywhere(ctx, &wire.ResolverAct{Act: wire.ActRelease, Keyspace: keyspace, SHA256: p.Module}) {
 		switch {
-		case a.err != nil:
-			r.s.Logger.Warn("a member was not told to release the resolver", "keyspace", keyspace, "member", a.member, "err", a.err)
-			out.Unheard = append(out.Unheard, a.member)
-		case a.reply.Done:
-			out.Released = append(out.Released, a.member)
+		case a.Err != nil:
+			r.s.Logger.Warn("a member was not told to release the resolver", "keyspace", keyspace, "member", a.Node, "err", a.Err)
+			out.Unheard = append(out.Unheard, a.Node)
+		case a.Reply.Done:
+			out.Released = append(out.Released, a.Node)
 		}
 	}
 	slices.Sort(out.Released)

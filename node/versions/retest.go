@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/internal/backoff"
 	"dynamo/node/replica"
 	"dynamo/node/schema"
 )
@@ -51,7 +52,7 @@ func (t *retests) putOff(b cluster.Binding, now time.Time) {
 	if r.epoch != b.Epoch {
 		r = retest{epoch: b.Epoch, pause: RetestEvery}
 	}
-	r.pause = min(2*r.pause, retestMost)
+	r.pause = backoff.Policy{Min: RetestEvery, Max: retestMost}.Next(r.pause)
 	r.next = now.Add(r.pause)
 	t.mu.byKeyspace[b.Keyspace] = r
 }

@@ -37,12 +37,12 @@ func (r *Resolvers) Shadow(ctx context.Context, keyspace, candidate string) (sch
 	}
 	out := schema.ShadowStart{SHA256: candidate, Nodes: []string{}}
 	for _, a := range r.everywhere(ctx, &wire.ResolverAct{Act: wire.ActShadow, Keyspace: keyspace, SHA256: id}) {
-		if a.err != nil {
-			r.s.Logger.Warn("a member does not run the candidate", "keyspace", keyspace, "member", a.member, "err", a.err)
-			out.Unheard = append(out.Unheard, a.member)
+		if a.Err != nil {
+			r.s.Logger.Warn("a member does not run the candidate", "keyspace", keyspace, "member", a.Node, "err", a.Err)
+			out.Unheard = append(out.Unheard, a.Node)
 			continue
 		}
-		out.Nodes = append(out.Nodes, a.member)
+		out.Nodes = append(out.Nodes, a.Node)
 	}
 	return out, nil
 }
@@ -62,14 +62,14 @@ func (r *Resolvers) ShadowStatus(ctx context.Context, keyspace string) (schema.S
 	out := schema.ShadowStatus{Nodes: map[string]schema.ShadowReport{}}
 	for _, a := range r.everywhere(ctx, &wire.ResolverAct{Act: wire.ActShadowReport, Keyspace: keyspace}) {
 		var report schema.ShadowReport
-		if a.err == nil && a.reply.Done {
-			a.err = json.Unmarshal(a.reply.Report, &report)
+		if a.Err == nil && a.Reply.Done {
+			a.Err = json.Unmarshal(a.Reply.Report, &report)
 		}
 		switch {
-		case a.err != nil:
-			out.Unheard = append(out.Unheard, a.member)
-		case a.reply.Done:
-			out.Nodes[a.member] = report
+		case a.Err != nil:
+			out.Unheard = append(out.Unheard, a.Node)
+		case a.Reply.Done:
+			out.Nodes[a.Node] = report
 			out.Add(report)
 		}
 	}
@@ -88,8 +88,8 @@ func (r *Resolvers) StopShadow(ctx context.Context, keyspace string) error {
 		return coordinator.MetadataError(err)
 	}
 	for _, a := range r.everywhere(ctx, &wire.ResolverAct{Act: wire.ActShadowStop, Keyspace: keyspace}) {
-		if a.err != nil {
-			r.s.Logger.Warn("a member was not told to stop the candidate", "keyspace", keyspace, "member", a.member, "err", a.err)
+		if a.Err != nil {
+			r.s.Logger.Warn("a member was not told to stop the candidate", "keyspace", keyspace, "member", a.Node, "err", a.Err)
 		}
 	}
 	return nil

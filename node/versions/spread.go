@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"dynamo/node/cluster"
 	"dynamo/node/conflict"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
@@ -68,28 +68,20 @@ func moduleRefusal(err error) error {
 func (r *Resolvers) spread(ctx context.Context, m *wire.ModulePut) error {
 	ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
 	defer cancel()
-	members := r.s.Catalog.View().Members
-	errs := make([]error, len(members))
-	var wg sync.WaitGroup
-	for i, member := range members {
-		if member.ID == r.s.Self || !r.s.Members.Reachable(member.ID) {
-			continue
-		}
-		wg.Go(func() {
-			if _, err := r.s.Transport.Call(ctx, member.ID, m); err != nil {
-				errs[i] = r.missed(member.ID, err)
-			}
-		})
-	}
-	wg.Wait()
+	members := slices.DeleteFunc(cluster.IDs(r.s.Catalog.View().Members), func(id string) bool {
+		return id == r.s.Self || !r.s.Members.Reachable(id)
+	})
 	var why *problem.Error
 	var details []string
-	for i, err := range errs {
-		e, ok := errors.AsType[*problem.Error](err)
+	for _, res := range peer.Broadcast[*wire.Ack](ctx, r.s.Transport, members, m) {
+		if res.Err == nil {
+			continue
+		}
+		e, ok := errors.AsType[*problem.Error](r.missed(res.Node, res.Err))
 		if !ok {
 			continue
 		}
-		details = append(details, fmt.Sprintf("node %s: %s", members[i].ID, e.Detail))
+		details = append(details, fmt.Sprintf("node %s: %s", res.Node, e.Detail))
 		if why == nil || e.Code == problem.ResolverInvalid {
 			why = e
 		}

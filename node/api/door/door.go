@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"dynamo/node/internal/backoff"
 )
 
 const (
@@ -88,7 +90,7 @@ func (d *Door) Accept() (net.Conn, error) {
 			t.Stop()
 			return nil, net.ErrClosed
 		}
-		pause = min(2*pause, acceptPauseMax)
+		pause = backoff.Policy{Min: acceptPauseMin, Max: acceptPauseMax}.Next(pause)
 	}
 }
 

@@ -1,0 +1,61 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+// Call sends a request and waits for its reply, which must have type T.
+func Call[T wire.Message](ctx context.Context, t Transport, node string, m wire.Message) (T, error) {
+	return As[T](t.Call(ctx, node, m))
+}
+
+// As converts the result of a call to the reply type T.
+func As[T wire.Message](m wire.Message, err error) (T, error) {
+	reply, ok := m.(T)
+	if err == nil && !ok {
+		err = fmt.Errorf("peer: got a reply of type %T, want %T", m, reply)
+	}
+	return reply, err
+}
+
+// Result is one node's reply to a broadcast, or the error of the call.
+type Result[T wire.Message] struct {
+	Node  string
+	Reply T
+	Err   error
+}
+
+// Broadcast sends a request to the nodes concurrently and waits until every call has ended. The
+// results are in the order of nodes.
+func Broadcast[T wire.Message](ctx context.Context, t Transport, nodes []string, m wire.Message) []Result[T] {
+	results := make([]Result[T], len(nodes))
+	var wg sync.WaitGroup
+	for i, node := range nodes {
+		wg.Go(func() {
+			reply, err := Call[T](ctx, t, node, m)
+			results[i] = Result[T]{node, reply, err}
+		})
+	}
+	wg.Wait()
+	return results
+}
+
+// TransportFunc adapts a function to the Transport interface.
+type TransportFunc func(ctx context.Context, node string, m wire.Message) (wire.Message, error)
+
+// Call implements Transport.
+func (f TransportFunc) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+	return f(ctx, node, m)
+}
+
+// Unsupported reports whether err is the reply of a node whose release does not know the request.
+func Unsupported(err error) bool {
+	e, ok := errors.AsType[*problem.Error](err)
+	return ok && e.Code == problem.BadRequest
+}
