@@ -53,7 +53,7 @@ func (r *Replica) Actor(t wire.Target, hintFor string) causal.Actor {
 
 // Message returns the message that replicates a write.
 func (w Written) Message(t wire.Target, d store.Durability) wire.Apply {
-	m := wire.Apply{Target: t, Object: causal.AppendObject(make([]byte, 0, causal.SizeOf(w.Object)), w.Object), Buffered: d == store.Buffered}
+	m := wire.Apply{Target: t, Object: w.Bytes(), Buffered: d == store.Buffered}
 	for _, v := range w.Evicted {
 		m.Log = append(m.Log, causal.AppendLogEntry(nil, v))
 	}

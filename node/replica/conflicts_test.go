@@ -16,7 +16,7 @@ func TestConflictsPages(t *testing.T) {
 		key := fmt.Sprintf("k%02d", i)
 		target := f.target("notes", key)
 		for v := range 1 + i%2 {
-			if _, err := f.Write(t.Context(), Write{Target: target, Policy: siblings(), Value: causal.Value{Bytes: []byte{byte(v)}, TimeMs: 1}}); err != nil {
+			if _, err := f.writeOne(t.Context(), Write{Target: target, Policy: siblings(), Value: causal.Value{Bytes: []byte{byte(v)}, TimeMs: 1}}); err != nil {
 				t.Fatal(err)
 			}
 		}

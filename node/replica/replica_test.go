@@ -87,7 +87,7 @@ func (f *fixture) target(keyspace, key string) wire.Target {
 
 func (f *fixture) put(t *testing.T, keyspace string, p conflict.Policy, seen causal.Basis, v string) (Written, error) {
 	t.Helper()
-	return f.Write(t.Context(), Write{
+	return f.writeOne(t.Context(), Write{
 		Target: f.target(keyspace, "k"), Policy: p, Seen: seen, Value: causal.Value{Bytes: []byte(v), TimeMs: 1},
 	})
 }
@@ -134,7 +134,7 @@ func TestActors(t *testing.T) {
 	if err != nil || len(two.Object.Context) != 1 {
 		t.Fatalf("a second write took another actor: %v", two.Object.Context)
 	}
-	hint, err := f.Write(t.Context(), Write{Target: f.target("notes", "k"), Policy: siblings(), HintFor: "n2", Value: causal.Value{Bytes: []byte("h")}})
+	hint, err := f.writeOne(t.Context(), Write{Target: f.target("notes", "k"), Policy: siblings(), HintFor: "n2", Value: causal.Value{Bytes: []byte("h")}})
 	if err != nil || hint.Object.Context[0].Actor == one.Object.Context[0].Actor {
 		t.Fatalf("the hint shares the own copy's actor: %v, %v", hint.Object.Context, err)
 	}
@@ -149,7 +149,7 @@ func TestActors(t *testing.T) {
 	if _, err := f.store.DeleteHint(Ref(f.state.View(), f.target("notes", "k"), "n2"), hint.Object.Hash()); err != nil {
 		t.Fatal(err)
 	}
-	again, err := f.Write(t.Context(), Write{Target: f.target("notes", "k"), Policy: siblings(), HintFor: "n2", Value: causal.Value{Bytes: []byte("h")}})
+	again, err := f.writeOne(t.Context(), Write{Target: f.target("notes", "k"), Policy: siblings(), HintFor: "n2", Value: causal.Value{Bytes: []byte("h")}})
 	if err != nil || again.Object.Context[0].Actor == hint.Object.Context[0].Actor {
 		t.Fatal("a delivered hint's actor mints again: its dots could name two writes")
 	}
@@ -274,7 +274,7 @@ func TestDroppedKeyspace(t *testing.T) {
 	if _, err := f.Keys(t.Context(), &wire.Keys{KeyspaceID: target.KeyspaceID, Limit: 1}); !errors.Is(err, ErrDropped) {
 		t.Errorf("keys: %v", err)
 	}
-	if _, err := f.Write(t.Context(), Write{Target: target, Policy: siblings()}); !errors.Is(err, ErrDropped) {
+	if _, err := f.writeOne(t.Context(), Write{Target: target, Policy: siblings()}); !errors.Is(err, ErrDropped) {
 		t.Fatal(err)
 	}
 }
@@ -286,7 +286,7 @@ func TestListIsInByteOrderAndPages(t *testing.T) {
 		key := fmt.Sprintf("k%02d", (i*7)%50)
 		want = append(want, key)
 		target := f.target("notes", key)
-		if _, err := f.Write(t.Context(), Write{Target: target, Policy: siblings(), Value: causal.Value{Bytes: []byte("v")}}); err != nil {
+		if _, err := f.writeOne(t.Context(), Write{Target: target, Policy: siblings(), Value: causal.Value{Bytes: []byte("v")}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -371,4 +371,14 @@ func TestBareReads(t *testing.T) {
 			t.Errorf("bare %t: a token of it would claim %v", bare, o.Basis())
 		}
 	}
+}
+
+// writeOne performs a write and waits until it is durable.
+func (r *Replica) writeOne(ctx context.Context, w Write) (Written, error) {
+	synced := make(chan error, 1)
+	result := r.Write(ctx, []Write{w}, func(err error) { synced <- err })[0]
+	if result.Err != nil {
+		return Written{}, result.Err
+	}
+	return result.Written, <-synced
 }

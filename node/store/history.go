@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -73,22 +72,6 @@ func (s *Store) batchHistory(logged []record.AgeRecord, b *pebble.Batch, keyspac
 	a := record.AgeRecord{Keyspace: keyspace, TimeMs: s.now().UnixMilli(), Dots: causal.DotsOf(dots...)}
 	a.Bytes = uint32(size + record.AgeRecordBytes(a.Dots)) // pebble limits a batch to 4 GiB
 	return append(logged, a), nil
-}
-
-// batchHistoryMany is batchHistory for UpdateMany. It returns one age record for each keyspace.
-func (s *Store) batchHistoryMany(b *pebble.Batch, all []many) (logged []record.AgeRecord, err error) {
-	evicted := make(map[uint64][]causal.Version)
-	for _, m := range all {
-		if len(m.now.evicted) > 0 {
-			evicted[m.ref.Keyspace] = append(evicted[m.ref.Keyspace], m.now.evicted...)
-		}
-	}
-	for _, keyspace := range slices.Sorted(maps.Keys(evicted)) {
-		if logged, err = s.batchHistory(logged, b, keyspace, evicted[keyspace]); err != nil {
-			return nil, err
-		}
-	}
-	return logged, nil
 }
 
 // putHistory logs versions for an update that leaves its record unchanged. The caller holds st.

@@ -80,9 +80,9 @@ func checkHistoryBytes(t *testing.T, s *Store) {
 
 type updateFunc = func(Record) (Record, error)
 
-// forEachUpdatePath runs test with each way to update a record durably.
+// forEachUpdatePath runs test for a replica and for a hint.
 func forEachUpdatePath(t *testing.T, test func(t *testing.T, ref Ref, update func(*Store, updateFunc) error)) {
-	for name, ref := range map[string]Ref{"Update": own(0, 1, "k"), "hint": hintFor("n2", 0, 1, "k")} {
+	for name, ref := range map[string]Ref{"replica": own(0, 1, "k"), "hint": hintFor("n2", 0, 1, "k")} {
 		t.Run(name, func(t *testing.T) {
 			test(t, ref, func(s *Store, fn updateFunc) error {
 				r, err := s.Update(t.Context(), ref, Sync, fn)
@@ -93,22 +93,6 @@ func forEachUpdatePath(t *testing.T, test func(t *testing.T, ref Ref, update fun
 			})
 		})
 	}
-	ref, done := own(0, 1, "k"), make(chan error, 1)
-	t.Run("UpdateThen", func(t *testing.T) {
-		test(t, ref, func(s *Store, fn updateFunc) error {
-			if _, err := s.UpdateThen(t.Context(), ref, Sync, fn, func(err error) { done <- err }); err != nil {
-				return err
-			}
-			return <-done
-		})
-	})
-	t.Run("UpdateMany", func(t *testing.T) {
-		test(t, ref, func(s *Store, fn updateFunc) error {
-			errs := s.UpdateMany(t.Context(), []Ref{ref}, func(_ int, r Record) (Record, error) { return fn(r) })
-			s.WhenDurable(func(err error) { done <- err })
-			return errors.Join(errs[0], <-done)
-		})
-	})
 }
 
 func TestHistoryIsAsDurableAsTheUpdate(t *testing.T) {
@@ -170,7 +154,7 @@ func TestFormat3IsAdoptedBeforeItIsWritten(t *testing.T) {
 func TestHistoryReadsRanges(t *testing.T) {
 	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
 	refs := []Ref{own(0, 1, "a"), own(0, 2, "b"), own(1, 1, "c")}
-	must(t, errors.Join(s.UpdateMany(t.Context(), refs, func(i int, r Record) (Record, error) {
+	must(t, errors.Join(applyMany(t.Context(), s, refs, func(i int, r Record) (Record, error) {
 		return withEvicted(r, uint64(100*i+1), uint64(100*i+100)), nil
 	})...))
 	checkHistoryBytes(t, s)

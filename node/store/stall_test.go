@@ -66,10 +66,10 @@ func TestWriteStall(t *testing.T) {
 		if err := s.Stalled(); !errors.Is(err, ErrStalled) {
 			t.Errorf("stalled: %v", err)
 		}
-		if _, err := s.UpdateThen(t.Context(), own(0, 1, "then"), Sync, write("v"), func(error) { t.Error("acknowledged") }); !errors.Is(err, ErrStalled) {
+		if err := applyOne(t.Context(), s, own(0, 1, "then"), Sync, write("v"), func(error) { t.Error("acknowledged") }); !errors.Is(err, ErrStalled) {
 			t.Errorf("a write that nobody waits for: %v", err)
 		}
-		if errs := s.UpdateMany(t.Context(), []Ref{own(0, 1, "many")}, func(int, Record) (Record, error) { return withValue(Record{}, "v"), nil }); !errors.Is(errs[0], ErrStalled) {
+		if errs := applyMany(t.Context(), s, []Ref{own(0, 1, "many")}, func(int, Record) (Record, error) { return withValue(Record{}, "v"), nil }); !errors.Is(errs[0], ErrStalled) {
 			t.Errorf("many writes: %v", errs)
 		}
 		if st := s.Stats(); st.WriteStalls != 1 || st.Keys != int64(n) {
