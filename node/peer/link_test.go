@@ -17,3 +17,21 @@ func TestPatience(t *testing.T) {
 		t.Errorf("%v for a node that is 600 ms away", l.patience())
 	}
 }
+
+// A restarted node forwards writes at once, and the primary must be able to call it back.
+func TestIncomingConnectionEndsBackoff(t *testing.T) {
+	f := &tcpFabric{}
+	o := f.options(spec{id: "n1", handler: echo})
+	o.MinBackoff, o.MaxBackoff = time.Hour, time.Hour
+	n1 := f.listen(t, o)
+	if _, err := n1.Call(t.Context(), "n2", read("k")); err == nil {
+		t.Fatal("n2 answered before it started")
+	}
+	n2 := f.start(t, spec{id: "n2", handler: echo})
+	if _, err := n2.Call(t.Context(), "n1", read("k")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n1.Call(t.Context(), "n2", read("k")); err != nil {
+		t.Errorf("call back: %v", err)
+	}
+}
