@@ -32,6 +32,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	c.versionLog(m)
 	c.disk(m)
 	c.peers(m)
+	c.certificates(m)
 	c.jobs(m)
 	c.repair(m)
 	c.resolvers(m)
@@ -86,6 +87,17 @@ func (c collector) store(m sink) {
 	m.counter("store_cache_hits_total", "Blocks of the database that were found in memory.", uint64(st.CacheHits))
 	m.counter("store_cache_misses_total", "Blocks of the database that were read from files.", uint64(st.CacheMisses))
 	m.gauge("store_hot_bytes", "Memory of copies that are kept ready for use.", float64(st.HotBytes))
+}
+
+func (c collector) certificates(m sink) {
+	for _, cert := range c.n.certificates {
+		failing := 0.0
+		if cert.failing.Load() {
+			failing = 1
+		}
+		m.gauge("tls_certificate_expiry_timestamp_seconds", "When the certificate in use or its CA expires.", float64(cert.Expiry().Unix()), "certificate", cert.name)
+		m.gauge("tls_reload_failing", "Whether the certificate files are unusable, so that their previous contents stay in use.", failing, "certificate", cert.name)
+	}
 }
 
 func (c collector) versionLog(m sink) {

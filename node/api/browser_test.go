@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/node/api/door"
 	"dynamo/node/config"
 )
 
@@ -64,8 +65,8 @@ func TestNothingIsSniffed(t *testing.T) {
 	if a := dial(t, h.addr).send("nonsense\r\n\r\n").read("GET").want(t, 400); a.Header.Get("X-Content-Type-Options") != "nosniff" {
 		t.Errorf("broken HTTP: %v", a.Header)
 	}
-	if !strings.Contains(string(h.refusal()), "\r\nX-Content-Type-Options: nosniff\r\n") {
-		t.Errorf("too many connections: %s", h.refusal())
+	if !strings.Contains(string(h.refusal(door.ErrLimit)), "\r\nX-Content-Type-Options: nosniff\r\n") {
+		t.Errorf("too many connections: %s", h.refusal(door.ErrLimit))
 	}
 }
 
@@ -94,7 +95,7 @@ func TestPagesOfOtherOriginsChangeNothing(t *testing.T) {
 	}
 	h.do(t, "GET", "/v1/kv/ks/k", "").want(t, 404)
 	h.do(t, "GET", "/v1/keyspaces/other", "").want(t, 200)
-	for _, headers := range [][]string{nil, {"Sec-Fetch-Site: same-origin"}, {"Sec-Fetch-Site: none"}, {"Origin: http://elsewhere"}} {
+	for _, headers := range [][]string{nil, {"Sec-Fetch-Site: same-origin"}, {"Sec-Fetch-Site: none"}, {"Origin: http://x"}} {
 		for _, c := range change[:3] {
 			if a := h.do(t, c.method, c.target, c.body, headers...); a.StatusCode > 299 {
 				t.Errorf("%s %s with %q: %d %s", c.method, c.target, headers, a.StatusCode, a.body)
@@ -104,4 +105,25 @@ func TestPagesOfOtherOriginsChangeNothing(t *testing.T) {
 	// A token does not make it the cluster's own page: a proxy may add one to every request.
 	guarded := start(t, func(o *Options) { o.Tokens = []config.Token{{Name: "ops", Token: "secret", Role: config.RoleAdmin}} })
 	guarded.do(t, "PUT", "/v1/kv/ks/k", "v", "Authorization: Bearer secret", "Sec-Fetch-Site: cross-site").problem(t, 403, "forbidden")
+}
+
+func TestOriginWithoutFetchMetadata(t *testing.T) {
+	h := start(t)
+	for _, origin := range []string{"http://page.test", "http://x:8080", "null"} {
+		h.do(t, "POST", "/v1/kv/ks", `{"op":"put","key":"k","value_base64":"aGk="}`, "Origin: "+origin).problem(t, 403, "forbidden")
+	}
+	h.do(t, "GET", "/v1/kv/ks/k", "").want(t, 404)
+}
+
+func TestHostCheck(t *testing.T) {
+	hosts := func(o *Options) { o.Hosts = []string{"db.test"} }
+	open, withTokens := start(t, hosts), start(t, hosts, withAdminToken)
+	const request = "GET /v1/whoami HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer ops-secret\r\n\r\n"
+	for host, status := range map[string]int{
+		"127.0.0.1:1": 200, "[::1]:1": 200, "localhost:1": 200, "a.localhost": 200, "DB.test.:1": 200, "upstream": 200,
+		"page.test": 403, "localhost.page.test:1": 403, "127.0.0.1.page.test": 403,
+	} {
+		dial(t, open.addr).send(request, host).read("GET").want(t, status)
+		dial(t, withTokens.addr).send(request, host).read("GET").want(t, 200)
+	}
 }

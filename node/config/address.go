@@ -74,8 +74,8 @@ func CanonicalAddress(address string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// isLoopback reports whether only this machine can reach the address.
-func isLoopback(address string) bool {
+// IsLoopback reports whether only this machine can reach the address.
+func IsLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(CanonicalAddress(address))
 	if err != nil {
 		return false

@@ -74,6 +74,16 @@ type Cluster struct {
 	Replication Replication
 	// Secret is shared by all nodes and proves to a node that the other one belongs to the cluster; empty = none.
 	Secret string
+	// OtherSecrets are accepted like Secret, but never used to sign or encrypt.
+	OtherSecrets []string
+	// SecretFile is the path from which ReadSecrets reads Secret and OtherSecrets, or empty.
+	SecretFile string
+	// TLS configures the encryption of the peer and HTTP ports.
+	TLS TLS
+	// CORSOrigins are the origins of web pages that may call the API.
+	CORSOrigins []string
+	// AllowedHosts are additional names under which a node on loopback without tokens answers.
+	AllowedHosts []string
 	// Insecure lets a node listen beyond loopback without secret and tokens; see CheckExposure.
 	Insecure bool
 	// Tokens authenticate clients; none = everybody may do everything.
@@ -107,7 +117,11 @@ type Token struct {
 	Name string
 	// Token is what the client sends as "Authorization: Bearer ...".
 	Token string
-	Role  Role
+	// OtherTokens are accepted like Token.
+	OtherTokens []string
+	// File is the path from which Cluster.ReadSecrets reads Token and OtherTokens, or empty.
+	File string
+	Role Role
 	// Keyspaces are the only ones that the token opens; none = all.
 	Keyspaces []string
 }
@@ -225,17 +239,17 @@ var ErrExposed = errors.New("the node could be reached from other machines witho
 func (c *Cluster) CheckExposure(n Node) error {
 	var missing string
 	switch {
-	case c.Insecure || (c.Secret != "" && len(c.Tokens) > 0):
+	case c.Insecure || (c.HasSecret() && len(c.Tokens) > 0):
 		return nil
-	case c.Secret == "" && len(c.Tokens) == 0:
+	case !c.HasSecret() && len(c.Tokens) == 0:
 		missing = "neither secret nor tokens"
-	case c.Secret == "":
+	case !c.HasSecret():
 		missing = "no secret"
 	default:
 		missing = "no tokens"
 	}
 	for _, a := range n.Listening().named() {
-		if !isLoopback(a.address) {
+		if !IsLoopback(a.address) {
 			return fmt.Errorf("node %s: %s: %s is not a loopback address and the cluster has %s: %w; set secret and tokens, or say insecure: true",
 				n.ID, a.key, a.address, missing, ErrExposed)
 		}

@@ -215,6 +215,20 @@ func (f *fields) text(key, fallback string, check func(string) (wrong string)) s
 	return s
 }
 
+// texts returns a list of strings that pass check.
+func (f *fields) texts(key string, check func(string) (wrong string)) []string {
+	var values []string
+	for i, n := range f.list(key) {
+		item := fmt.Sprintf("%s[%d]", key, i)
+		f.value[item] = n
+		values = append(values, f.text(item, "", check))
+	}
+	return values
+}
+
+// has reports whether a key is present, or already has an error such as a misspelling.
+func (f *fields) has(key string) bool { return f.value[key] != nil || f.broken[key] }
+
 // word returns a string that isAllowed accepts; rule describes which those are.
 func (f *fields) word(key, fallback, rule string, isAllowed func(string) bool) string {
 	return f.text(key, fallback, func(s string) string {

@@ -59,6 +59,17 @@ func (n Node) Listening() Addresses {
 	return Addresses{cmp.Or(n.Listen.HTTP, n.HTTP), cmp.Or(n.Listen.Peer, n.Peer), cmp.Or(n.Listen.Gossip, n.Gossip)}
 }
 
+// Hosts returns the hosts of the node's HTTP, peer and gossip addresses.
+func (n Node) Hosts() []string {
+	var hosts []string
+	for _, a := range n.addresses() {
+		if host, _, err := net.SplitHostPort(a.address); err == nil {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
 // Dialable returns n with addresses that others can dial. "All interfaces" (0.0.0.0 or ::) is where a node listens and not where it is:
 // its host is that of another address of the same node.
 func (n Node) Dialable() Node {

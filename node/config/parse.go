@@ -60,14 +60,20 @@ func Parse(data []byte, o Options) (*Cluster, error) {
 
 func (d *decoder) cluster(root *yaml.Node) *Cluster {
 	f := d.mapping(root, "",
-		[]string{"cluster", "partitions", "replication", "secret", "insecure", "tokens", "nodes", "keyspaces", "limits"},
+		[]string{
+			"cluster", "partitions", "replication", "secret", "secret_file", "insecure", "tokens", "tls",
+			"cors_origins", "allowed_hosts", "nodes", "keyspaces", "limits",
+		},
 		[]string{"cluster", "nodes"})
 	c := &Cluster{
-		Name:       f.word("cluster", "", nameRule, IsName),
-		Partitions: f.integer("partitions", DefaultPartitions),
-		Secret:     f.text("secret", "", checkSecret),
-		Insecure:   f.boolean("insecure"),
+		Name:         f.word("cluster", "", nameRule, IsName),
+		Partitions:   f.integer("partitions", DefaultPartitions),
+		Insecure:     f.boolean("insecure"),
+		TLS:          d.tls(f),
+		CORSOrigins:  f.origins("cors_origins"),
+		AllowedHosts: f.texts("allowed_hosts", checkHost),
 	}
+	c.Secret, c.OtherSecrets, c.SecretFile = f.secrets("secret", checkSecret)
 	if p := c.Partitions; p < MinPartitions || p > MaxPartitions || p&(p-1) != 0 {
 		f.fail("partitions", fmt.Sprintf("the nearest is %d", nearestPowerOfTwo(p)),
 			"%d is not a power of two from %d to %d", p, MinPartitions, MaxPartitions)
@@ -143,14 +149,19 @@ func (d *decoder) tokens(top *fields, c *Cluster) {
 		top.fail("tokens", "remove the key to let everybody in on loopback", "the list of tokens is empty")
 	}
 	for i, n := range items {
-		f := d.mapping(n, top.item("tokens", i), []string{"name", "token", "role", "keyspaces"}, []string{"name", "token", "role"})
+		f := d.mapping(n, top.item("tokens", i), []string{"name", "token", "token_file", "role", "keyspaces"}, []string{"name", "role"})
+		if !f.has("token") && !f.has("token_file") {
+			d.fail(n, f.path, "", `missing required key "token" or "token_file"`)
+		}
 		t := Token{
-			Name:  f.word("name", "", nameRule, IsName),
-			Token: f.text("token", "", checkToken),
-			Role:  Role(f.enum("role", "", roles())),
+			Name: f.word("name", "", nameRule, IsName),
+			Role: Role(f.enum("role", "", roles())),
 		}
 		f.unique(names, t.Name, "name", "token name "+f.shown("name"))
-		f.unique(values, t.Token, "token", "token value")
+		t.Token, t.OtherTokens, t.File = f.secrets("token", checkToken)
+		for _, value := range t.Values() {
+			f.unique(values, value, "token", "token value")
+		}
 		t.Keyspaces = d.tokenKeyspaces(f)
 		c.Tokens = append(c.Tokens, t)
 	}

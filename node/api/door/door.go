@@ -1,7 +1,9 @@
-// Package door is a listener that bounds the connections of clients, says no to those beyond, and knows each until it is closed.
+// Package door is the listener of the HTTP port. It limits and tracks connections, and terminates TLS.
 package door
 
 import (
+	"container/list"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -20,21 +22,42 @@ const (
 	lingerBytes = 64 << 20
 	// MaxRefusing is the number of refused connections that may linger at a time.
 	MaxRefusing = 64
+	// refuseTimeout bounds the TLS handshake of a refused connection.
+	refuseTimeout = 3 * time.Second
 	// acceptPauseMin and acceptPauseMax are the waits after a failed accept, such as for want of file
 	// descriptors.
 	acceptPauseMin = 5 * time.Millisecond
 	acceptPauseMax = time.Second
 )
 
+// ErrLimit is the reason for refusing a connection beyond Options.Limit.
+var ErrLimit = errors.New("connection limit reached (max_connections); retry later or use another node")
+
+// Options configure a Door. All but TLS and AllowPlaintext are required.
+type Options struct {
+	// Limit is the maximum number of connections, including those in a TLS handshake.
+	Limit int
+	// TLS enables HTTPS. With AllowPlaintext, the port serves plain HTTP as well.
+	TLS              *tls.Config
+	AllowPlaintext   bool
+	HandshakeTimeout time.Duration
+	// RequiresToken reports whether clients must authenticate.
+	RequiresToken func() bool
+	// Response returns the complete HTTP response for ErrLimit, ErrPlaintext or ErrNoTLS.
+	Response func(error) []byte
+	// OnRefused is called for each connection beyond the limit.
+	OnRefused func()
+	// OnHandshakeError is called with ErrPlaintext, ErrNoTLS or the error of a TLS handshake.
+	OnHandshakeError func(client net.Addr, err error)
+	Now              func() time.Time
+	Logger           *slog.Logger
+}
+
 // Door is a listener with a limit of connections. It knows every connection until it is closed, so
 // that whoever shuts it can wait for them.
 type Door struct {
 	net.Listener
-	limit int
-	// refusal is the whole answer to a connection beyond the limit.
-	refusal func() []byte
-	refused func()
-	log     *slog.Logger
+	o Options
 	// stop is closed, and left is how the listener was closed, once leave is done.
 	stop  chan struct{}
 	leave sync.Once
@@ -51,16 +74,14 @@ type Door struct {
 		conns  map[*conn]struct{}
 		closed bool
 		empty  chan struct{}
+		// anonymous lists the conns that have not authenticated, oldest first.
+		anonymous list.List
 	}
 }
 
-// New returns a Door in front of a listener. What refusal returns is the answer to a connection beyond the limit; refused is
-// told of each.
-func New(l net.Listener, limit int, refusal func() []byte, refused func(), log *slog.Logger) *Door {
-	d := &Door{
-		Listener: l, limit: limit, refusal: refusal, refused: refused, log: log,
-		stop: make(chan struct{}), refusing: make(chan struct{}, MaxRefusing),
-	}
+// New returns a Door in front of a listener.
+func New(l net.Listener, o Options) *Door {
+	d := &Door{Listener: l, o: o, stop: make(chan struct{}), refusing: make(chan struct{}, MaxRefusing)}
 	d.mu.conns = make(map[*conn]struct{})
 	d.mu.empty = make(chan struct{})
 	return d
@@ -82,7 +103,7 @@ func (d *Door) Accept() (net.Conn, error) {
 		case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) || d.IsLeft():
 			return nil, net.ErrClosed
 		}
-		d.log.Warn("connections cannot be accepted", "err", err)
+		d.o.Logger.Warn("connections cannot be accepted", "err", err)
 		t := time.NewTimer(pause)
 		select {
 		case <-t.C:
@@ -96,11 +117,13 @@ func (d *Door) Accept() (net.Conn, error) {
 
 // admit takes a connection in, or refuses it and returns nil.
 func (d *Door) admit(nc net.Conn) *conn {
-	c := &conn{Conn: nc, door: d}
+	c := &conn{Conn: nc, door: d, opened: d.o.Now()}
 	d.mu.Lock()
-	shut, full := d.mu.closed, len(d.mu.conns) >= d.limit
+	shut := d.mu.closed
+	full := !shut && len(d.mu.conns) >= d.o.Limit && !d.evictLocked()
 	if !shut && !full {
 		d.mu.conns[c] = struct{}{}
+		c.element = d.mu.anonymous.PushBack(c)
 	}
 	d.mu.Unlock()
 	switch {
@@ -116,7 +139,7 @@ func (d *Door) admit(nc net.Conn) *conn {
 
 // refuse answers a connection beyond the limit and closes it.
 func (d *Door) refuse(c *conn) {
-	d.refused()
+	d.o.OnRefused()
 	select {
 	case d.refusing <- struct{}{}:
 		d.wg.Go(func() {
@@ -128,13 +151,24 @@ func (d *Door) refuse(c *conn) {
 	}
 }
 
-func (d *Door) sayNo(c *conn, linger bool) {
-	c.linger.Store(linger)
-	// The answer fits the empty buffer of a new connection, so this does not wait for the client.
-	if _, err := c.Conn.Write(d.refusal()); err != nil {
-		d.log.Debug("refused connection", "err", err)
+func (d *Door) sayNo(c *conn, mayWait bool) {
+	defer c.Close()
+	c.linger.Store(mayWait)
+	if d.o.TLS != nil {
+		// The response requires a handshake.
+		if !mayWait {
+			return
+		}
+		timeout := time.AfterFunc(refuseTimeout, func() { _ = c.Conn.Close() })
+		defer timeout.Stop()
+		if c.negotiate() != nil {
+			return
+		}
 	}
-	_ = c.Close() // the client is gone or told; either way there is nothing to do
+	// The answer fits the empty buffer of a new connection, so this does not wait for the client.
+	if _, err := c.Write(d.o.Response(ErrLimit)); err != nil {
+		d.o.Logger.Debug("refused connection", "err", err)
+	}
 }
 
 // Leave closes the listener. The connections can still be used, and whoever answers on one should say that it ends.
@@ -201,6 +235,7 @@ func (d *Door) forget(c *conn) {
 		return
 	}
 	delete(d.mu.conns, c)
+	d.mu.anonymous.Remove(c.element)
 	if d.mu.closed && len(d.mu.conns) == 0 {
 		close(d.mu.empty)
 	}
@@ -213,10 +248,22 @@ func (d *Door) Count() int {
 	return len(d.mu.conns)
 }
 
-// conn is one connection of a client.
+// conn is one connection of a client. TLS runs inside it, so that the HTTP server passes a *conn to
+// SetActive and the other functions of this package.
 type conn struct {
+	// Conn is the socket.
 	net.Conn
 	door *Door
+	// reader or negotiateErr is set by the first Read. Only the reading goroutine uses them.
+	reader       io.Reader
+	negotiateErr error
+	// secure is set after a TLS handshake.
+	secure atomic.Pointer[tls.Conn]
+
+	opened        time.Time
+	authenticated atomic.Bool
+	element       *list.Element // in Door.mu.anonymous
+
 	// active is set while a request is read or answered.
 	active atomic.Bool
 	// linger lets Close read on for a moment.
@@ -226,29 +273,20 @@ type conn struct {
 	ended atomic.Bool
 }
 
-// Read implements net.Conn.
-func (c *conn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	if errors.Is(err, io.EOF) {
-		c.ended.Store(true)
-	}
-	return n, err
-}
-
 // Close closes the connection once; later calls do nothing.
 func (c *conn) Close() error {
 	if c.closed.Swap(true) {
 		return nil
 	}
 	defer c.door.forget(c)
-	half, ok := c.Conn.(interface{ CloseWrite() error })
-	if !ok || !c.linger.Load() || half.CloseWrite() != nil {
-		return c.Conn.Close()
+	timeout := time.AfterFunc(lingerTime, func() { _ = c.Conn.Close() })
+	defer timeout.Stop()
+	if secure := c.secure.Load(); secure != nil {
+		_ = secure.CloseWrite() // sends close_notify, unless the client is gone
 	}
-	end := time.AfterFunc(lingerTime, func() { _ = c.Conn.Close() })
-	defer end.Stop()
-	// What comes is of no interest, and neither is how it ends.
-	_, _ = io.CopyN(io.Discard, c.Conn, lingerBytes)
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok && c.linger.Load() && half.CloseWrite() == nil {
+		_, _ = io.CopyN(io.Discard, c.Conn, lingerBytes)
+	}
 	return c.Conn.Close()
 }
 

@@ -1,0 +1,38 @@
+package api
+
+import (
+	"bytes"
+	"log/slog"
+)
+
+// maxAuditBytes bounds each piece of client input in a log record.
+const maxAuditBytes = 1024
+
+// isAudited reports whether the request asks for an administrative change, even without a valid token.
+func (c *call) isAudited() bool {
+	e := c.endpoint
+	if e == nil && c.resource != nil {
+		e, _ = c.resource.endpoint(string(c.header.Method()))
+	}
+	return e != nil && e.isChange
+}
+
+// auditAttrs describes what an administrative request asked for. Modules and samples are left out.
+func (c *call) auditAttrs() []slog.Attr {
+	attrs := []slog.Attr{slog.Bool("audit", true)}
+	add := func(key string, value []byte) {
+		if len(value) > 0 {
+			attrs = append(attrs, slog.String(key, string(value[:min(len(value), maxAuditBytes)])))
+		}
+	}
+	add("forwarded_for", []byte(c.list("X-Forwarded-For")))
+	// A request that was rejected before its body may have anything in its query, such as a token.
+	if c.context != nil {
+		_, query, _ := bytes.Cut(c.header.RequestURI(), []byte("?"))
+		add("query", query)
+		if c.endpoint.body == bodyJSON {
+			add("body", c.body)
+		}
+	}
+	return attrs
+}

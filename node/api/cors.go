@@ -1,0 +1,56 @@
+package api
+
+import (
+	"slices"
+	"strings"
+
+	"dynamo/node/api/httptext"
+)
+
+const (
+	corsMethods = "GET, HEAD, PUT, POST, PATCH, DELETE"
+	// corsExposed are exposed in addition to the X-Dynamo-* headers of a response.
+	corsExposed       = "ETag, Location, Retry-After, Allow, Accept-Patch, WWW-Authenticate, " + headerRequestID
+	corsMaxAgeSeconds = "600"
+)
+
+// hasListedOrigin reports whether the request comes from a page in Options.CORSOrigins.
+func (c *call) hasListedOrigin() bool {
+	origins := c.s.o.CORSOrigins
+	return len(origins) > 0 && slices.Contains(origins, string(c.header.Peek(headerOrigin)))
+}
+
+// isPreflight reports whether the request is a CORS preflight, which never has a token.
+func (c *call) isPreflight() bool {
+	return c.header.IsOptions() && len(c.header.Peek("Access-Control-Request-Method")) > 0 && c.hasListedOrigin()
+}
+
+// corsHeaders must run after all other response headers are set.
+func (c *call) corsHeaders() {
+	if len(c.s.o.CORSOrigins) == 0 {
+		return
+	}
+	response := &c.ctx.Response.Header
+	c.set("Vary", strings.TrimPrefix(string(response.Peek("Vary"))+", "+headerOrigin, ", "))
+	if !c.hasListedOrigin() {
+		return
+	}
+	c.set("Access-Control-Allow-Origin", string(c.header.Peek(headerOrigin)))
+	if c.isPreflight() {
+		c.set("Access-Control-Allow-Methods", corsMethods)
+		c.set("Access-Control-Max-Age", corsMaxAgeSeconds)
+		if names := c.list("Access-Control-Request-Headers"); names != "" && httptext.IsPrintable(names) {
+			c.set("Access-Control-Allow-Headers", names)
+		}
+		return
+	}
+	exposed := []string{corsExposed}
+	for name := range response.All() {
+		if strings.HasPrefix(string(name), "X-Dynamo-") {
+			exposed = append(exposed, string(name))
+		}
+	}
+	// A browser merges a 304 into its cached response, which has more headers than are listed here.
+	// The wildcard covers those, except in old browsers.
+	c.set("Access-Control-Expose-Headers", strings.Join(append(exposed, "*"), ", "))
+}

@@ -1,0 +1,63 @@
+package api
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"dynamo/node/api/door"
+	"dynamo/node/cluster"
+	"dynamo/node/problem"
+)
+
+func (s *Server) newDoor() *door.Door {
+	logLimit := cluster.NewLimiter(s.o.Now, time.Minute)
+	o := door.Options{
+		Limit:            s.o.Limits.MaxConnections,
+		AllowPlaintext:   s.o.AllowPlaintext,
+		HandshakeTimeout: s.o.Limits.ClientTimeout,
+		RequiresToken:    s.requiresToken,
+		Response:         s.refusal,
+		OnRefused:        func() { s.metrics.refused.Inc() },
+		OnHandshakeError: func(client net.Addr, err error) { s.logHandshakeError(logLimit, client, err) },
+		Now:              s.o.Now,
+		Logger:           s.log,
+	}
+	if s.o.TLS != nil {
+		o.TLS = s.o.TLS.HTTPConfig()
+	}
+	return door.New(s.o.Listener, o)
+}
+
+func (s *Server) logHandshakeError(limit *cluster.Limiter, client net.Addr, err error) {
+	// Other error texts contain ports or client input, which would defeat the rate limit.
+	var reason string
+	if errors.Is(err, door.ErrPlaintext) || errors.Is(err, door.ErrNoTLS) {
+		reason = err.Error()
+	} else {
+		reason = s.o.TLS.ExplainAlert(err)
+	}
+	host, _, _ := net.SplitHostPort(client.String())
+	if limit.Allow(host + " " + reason) {
+		s.log.Warn("client handshake failed", "client", client.String(), "err", cmp.Or(reason, err.Error()))
+	}
+}
+
+// refusal returns the response to a connection that is rejected before a request is read.
+func (s *Server) refusal(cause error) []byte {
+	e, retryAfter := &problem.Error{Code: problem.BadRequest, Detail: cause.Error()}, ""
+	if errors.Is(cause, door.ErrLimit) {
+		e.Code, e.Retryable, retryAfter = problem.Overloaded, true, "Retry-After: "+retryAfterSeconds+"\r\n"
+	}
+	id := s.requestID("")
+	p := s.describe(e, id, false)
+	body := problemBytes(p)
+	return fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nContent-Type: application/problem+json\r\nContent-Length: %d\r\n"+
+		"%s%s: %s\r\n%s: %s\r\n%s: %s\r\nConnection: close\r\n\r\n%s",
+		p.Status, fasthttp.StatusMessage(p.Status), len(body),
+		retryAfter, headerNode, s.o.Node, headerRequestID, id, headerSniff, noSniff, body)
+}
