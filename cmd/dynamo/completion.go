@@ -159,6 +159,7 @@ func ask(c *cobra.Command, names func(context.Context, *client.Client) ([]string
 	var r remote
 	r.endpoints, _ = c.Flags().GetStringArray("endpoint") // nothing, where the command has no such flag
 	r.token, _ = c.Flags().GetString("token")             // the same
+	r.ca, _ = c.Flags().GetString("ca")
 	cl, err := r.client()
 	if err != nil {
 		return nil

@@ -37,6 +37,9 @@ other machines without authentication. Prints what the file says if all is well.
 			}
 			w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 3, ' ', 0)
 			fmt.Fprintf(w, "cluster %s: %d partitions, N=%d R=%d W=%d\n\n", cfg.Name, cfg.Partitions, cfg.Replication.N, cfg.Replication.R, cfg.Replication.W)
+			if cfg.TLS.Peers != config.TLSOff {
+				fmt.Fprintf(w, "TLS: peers %s, http %s; each node checks its certificate when it starts\n\n", cfg.TLS.Peers, cfg.TLS.HTTP)
+			}
 			fmt.Fprintln(w, "NODE\tZONE\tWEIGHT\tHTTP\tPEER\tGOSSIP\tDATA")
 			for _, n := range cfg.Nodes {
 				fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\n", n.ID, n.Zone, n.Weight, n.HTTP, n.Peer, n.Gossip, n.Data)
@@ -62,6 +65,7 @@ type summary struct {
 	Partitions  int               `json:"partitions"`
 	Replication map[string]int    `json:"replication"`
 	Secret      bool              `json:"secret"`
+	TLS         map[string]string `json:"tls,omitempty"`
 	Tokens      []string          `json:"tokens"`
 	Nodes       []summaryNode     `json:"nodes"`
 	Keyspaces   []summaryKeyspace `json:"keyspaces"`
@@ -89,8 +93,11 @@ type summaryKeyspace struct {
 
 func summaryOf(cfg *config.Cluster) summary {
 	s := summary{
-		Cluster: cfg.Name, Partitions: cfg.Partitions, Secret: cfg.Secret != "", Tokens: []string{},
+		Cluster: cfg.Name, Partitions: cfg.Partitions, Secret: cfg.HasSecret(), Tokens: []string{},
 		Replication: map[string]int{"n": cfg.Replication.N, "r": cfg.Replication.R, "w": cfg.Replication.W},
+	}
+	if cfg.TLS.Peers != config.TLSOff {
+		s.TLS = map[string]string{"peers": cfg.TLS.Peers.String(), "http": cfg.TLS.HTTP.String()}
 	}
 	for _, t := range cfg.Tokens {
 		s.Tokens = append(s.Tokens, t.Name)
@@ -104,9 +111,12 @@ func summaryOf(cfg *config.Cluster) summary {
 	return s
 }
 
-// checkSurroundings checks what a file refers to: resolver modules, and addresses that are open to all.
+// checkSurroundings checks what a file refers to: secret files, resolver modules, and addresses that are open to all.
 func checkSurroundings(cfg *config.Cluster) error {
 	var errs []error
+	if _, err := cfg.ReadSecrets(); err != nil {
+		errs = append(errs, err)
+	}
 	for _, n := range cfg.Nodes {
 		if err := cfg.CheckExposure(n); err != nil {
 			errs = append(errs, err)

@@ -38,7 +38,7 @@ func TestCommandsInDocs(t *testing.T) {
 				return
 			}
 			used[f.Name] = true
-			if !slices.Contains([]string{"endpoint", "token", "output"}, f.Name) { // they are the same everywhere
+			if !slices.Contains([]string{"endpoint", "token", "ca", "output"}, f.Name) { // they are the same everywhere
 				own = append(own, f.Name)
 			}
 		})

@@ -69,7 +69,9 @@ type nodeHealth struct {
 // checkHealth returns the name of the node at an endpoint if it is ready. Its errors are texts, without the failed
 // connection inside, to which the command line would add a line of advice: health checks are logged line by line.
 func (r *remote) checkHealth(ctx context.Context, endpoint string, timeout time.Duration) (string, error) {
-	cl, err := client.New(client.Options{Endpoints: []string{endpoint}, Token: r.bearer()})
+	single := *r
+	single.endpoints = []string{endpoint}
+	cl, err := single.client()
 	if err != nil {
 		return "", err
 	}
@@ -83,7 +85,7 @@ func (r *remote) checkHealth(ctx context.Context, endpoint string, timeout time.
 	case limited.Err() != nil && ctx.Err() == nil:
 		return "", fmt.Errorf("%s: not ready: no answer within %v", endpoint, timeout)
 	case err != nil:
-		return "", fmt.Errorf("%s: not ready: %v", endpoint, err)
+		return "", fmt.Errorf("%s: not ready: %v", endpoint, withTLSHint(err))
 	}
 	node := resp.Header.Get(client.HeaderNode)
 	if node == "" {

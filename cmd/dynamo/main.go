@@ -70,7 +70,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	if err == nil {
 		return 0
 	}
-	for line := range strings.SplitSeq(err.Error(), "\n") {
+	for line := range strings.SplitSeq(withTLSHint(err).Error(), "\n") {
 		fmt.Fprintln(errs, "dynamo:", line)
 	}
 	if _, ok := errors.AsType[usageError](err); ok {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"cmp"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/internal/certs"
 )
 
 // defaultEndpoint is the first node of the built-in cluster.
@@ -37,7 +40,7 @@ module that you upload per keyspace.
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	root.AddCommand(
 		newServe(), newUp(), newConfig(), newKV(), newKeyspace(), newResolver(), newCluster(), newExplain(), newBench(), newSim(), newHealth(), newVersion(),
-		newCompletion(), newManual(), newCompile(),
+		newCerts(), newCompletion(), newManual(), newCompile(),
 	)
 	completeArguments(root)
 	return root
@@ -118,6 +121,7 @@ func (o *output) register(c *cobra.Command) {
 type remote struct {
 	endpoints []string
 	token     string
+	ca        string
 	output    output
 }
 
@@ -125,14 +129,41 @@ func (r *remote) register(c *cobra.Command) {
 	f := c.Flags()
 	f.StringArrayVar(&r.endpoints, "endpoint", nil, "URL of a node, repeatable (default $DYNAMO_ENDPOINT, else "+defaultEndpoint+")")
 	f.StringVar(&r.token, "token", "", "bearer token (default $DYNAMO_TOKEN)")
+	f.StringVar(&r.ca, "ca", "", "PEM file with the CAs to trust for https (default $DYNAMO_CA, else those of the system)")
 	r.output.register(c)
 }
 
 func (r *remote) client() (*client.Client, error) { return r.clientOver(nil) }
 
-// clientOver makes a client with connections of its own kind; nil takes the usual ones.
+// clientOver makes a client with connections of its own kind; nil takes the usual ones. It applies
+// --ca to h.Transport, which must be an *http.Transport.
 func (r *remote) clientOver(h *http.Client) (*client.Client, error) {
-	return client.New(client.Options{Endpoints: r.targets(), Token: r.bearer(), HTTP: h})
+	o := client.Options{Endpoints: r.targets(), Token: r.bearer(), HTTP: h}
+	if path := r.caFile(); path != "" {
+		trust, err := certs.ClientConfig(path)
+		if err != nil {
+			return nil, fmt.Errorf("CA file: %w", err)
+		}
+		if h == nil {
+			o.TLS = trust
+		} else {
+			h.Transport.(*http.Transport).TLSClientConfig = trust
+		}
+	}
+	return client.New(o)
+}
+
+func (r *remote) caFile() string { return cmp.Or(r.ca, os.Getenv("DYNAMO_CA")) }
+
+// withTLSHint adds the next step to common TLS errors.
+func withTLSHint(err error) error {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return fmt.Errorf("%w; pass the cluster's ca.pem with --ca or DYNAMO_CA", err)
+	}
+	if errors.Is(err, http.ErrSchemeMismatch) {
+		return fmt.Errorf("%w; the node does not use TLS, so use http://", err)
+	}
+	return err
 }
 
 // targets are the endpoints by flag, environment or default.
@@ -142,6 +173,9 @@ func (r *remote) targets() []string {
 	}
 	if env := os.Getenv("DYNAMO_ENDPOINT"); env != "" {
 		return strings.Split(env, ",")
+	}
+	if r.caFile() != "" {
+		return []string{strings.Replace(defaultEndpoint, "http:", "https:", 1)}
 	}
 	return []string{defaultEndpoint}
 }
