@@ -5,10 +5,14 @@
 
 cluster: example
 
-# Needed by nodes that other machines can reach. ${NAME} is an environment variable; "openssl rand -hex 32" makes a good value.
-secret: ${DYNAMO_SECRET}
+# Required for nodes that other machines can reach. Create each file once, with "openssl rand -hex 32 > FILE", and copy it
+# next to cluster.yaml on every machine. "systemctl reload dynamo@n1" reads them again.
+secret_file: secret
 tokens:
-  - {name: ops, token: "${OPS_TOKEN}", role: admin}
+  - {name: ops, token_file: ops.token, role: admin}
+
+# Enable TLS unless you trust the network. "dynamo certs -f cluster.yaml certs" creates the certificates.
+#tls: {dir: certs}
 
 # http is for clients, peer and gossip (TCP and UDP) for the other nodes. The copies of a key go to different zones first.
 nodes:
