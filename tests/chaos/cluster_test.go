@@ -72,6 +72,7 @@ type cluster struct {
 	*testcluster.Cluster
 	servers []*server
 	network network
+	caFile  string // empty without TLS
 
 	mu struct {
 		sync.Mutex
@@ -110,8 +111,13 @@ keyspaces:
 		s := &server{Node: &testcluster.Node{ID: fmt.Sprint("n", i+1), Zone: c.network.zone(i), HTTP: a[0], Peer: a[1], Gossip: a[2]}}
 		s.Command = func(name string, args ...string) *exec.Cmd { return c.network.command(s, name, args...) }
 		c.Add(s.Node)
-		s.client = c.Client(s.ID)
 		c.servers = append(c.servers, s)
+	}
+	if *tlsFlag {
+		c.caFile = c.EnableTLS()
+	}
+	for _, s := range c.servers {
+		s.client = c.Client(s.ID)
 	}
 }
 

@@ -267,7 +267,7 @@ func (m *meter) transfers(spare *server) {
 	began = time.Now()
 	m.must(spare.Start())
 	m.must(spare.WaitLive(ctx))
-	join := m.c.network.command(m.c.servers[0], m.c.Binary, "cluster", "join", spare.ID, "-f", m.c.File, "--yes", "--wait", "--endpoint", m.c.servers[0].URL())
+	join := m.c.network.command(m.c.servers[0], m.c.Binary, "cluster", "join", spare.ID, "-f", m.c.File, "--yes", "--wait", "--ca", m.c.caFile, "--endpoint", m.c.servers[0].URL())
 	if out, err := join.CombinedOutput(); err != nil {
 		m.t.Fatalf("join: %v\n%s", err, out)
 	}

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net/http"
 	"sync"
@@ -19,13 +20,17 @@ type orders struct {
 }
 
 // newOrders creates the keyspace and the workload. Violations fail the test.
-func newOrders(t testing.TB, nodes []*testcluster.Node, keyspace string, o oracle.Options) orders {
+func newOrders(t testing.TB, c *testcluster.Cluster, keyspace string, o oracle.Options) orders {
 	t.Helper()
 	var hosts []string
-	for _, n := range nodes {
+	for _, n := range c.Nodes {
 		hosts = append(hosts, n.HTTP)
 	}
 	transport := &http.Transport{MaxIdleConnsPerHost: o.Clients}
+	if c.TLS != nil {
+		// The workload always uses http:// URLs.
+		transport.DialContext = (&tls.Dialer{Config: c.TLS}).DialContext
+	}
 	t.Cleanup(transport.CloseIdleConnections)
 	if err := oracle.Setup(t.Context(), transport, hosts, keyspace); err != nil {
 		t.Fatal(err)
@@ -44,7 +49,7 @@ func (o orders) finish(t testing.TB) {
 // prepareOrders adds a busy key to the storm. Even seeds keep stale writes as siblings.
 func (r *run) prepareOrders() {
 	keyspace := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"keep", "refuse"}[r.seed%2])
-	r.orders = newOrders(r.t, r.c.Nodes, keyspace, oracle.Options{
+	r.orders = newOrders(r.t, r.c.Cluster, keyspace, oracle.Options{
 		Seed: r.seed, Clients: 16, Think: 100 * time.Millisecond, Elapsed: r.since,
 		Healthy: func() bool { return false },
 	})
@@ -58,7 +63,7 @@ func TestBusyKey(t *testing.T) {
 	c.Start()
 	c.WaitReady()
 	began := time.Now()
-	o := newOrders(t, c.Nodes, "{}", oracle.Options{
+	o := newOrders(t, c, "{}", oracle.Options{
 		Seed: *seedFlag, Clients: 64, Think: 20 * time.Millisecond,
 		Elapsed: func() time.Duration { return time.Since(began) },
 		Healthy: func() bool { return true },

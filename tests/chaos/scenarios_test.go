@@ -104,7 +104,7 @@ func (s *scenario) write(ctx context.Context) {
 	}
 	for w := range scenarioClients {
 		wg.Go(func() {
-			c, err := client.New(client.Options{Endpoints: endpoints})
+			c, err := client.New(client.Options{Endpoints: endpoints, TLS: s.c.TLS})
 			for i := w; i < s.keys && err == nil; i += scenarioClients {
 				ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
 				_, err := c.Put(ctx, plain, s.key(i), s.value(i), client.CallOptions{W: "2"})

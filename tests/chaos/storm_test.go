@@ -26,6 +26,7 @@ var (
 	runsFlag     = flag.Int("chaos.runs", 1, "how many storms, each with the next seed")
 	secondsFlag  = flag.Int("chaos.seconds", 6, "how long a storm lasts")
 	raceFlag     = flag.Bool("chaos.race", false, "build the nodes with the race detector")
+	tlsFlag      = flag.Bool("chaos.tls", false, "use TLS between nodes and for clients")
 	networkFlag  = flag.String("chaos.network", "loopback", "loopback: nodes cut themselves off; netns: network namespaces; auto: these if they work here")
 	binaryFlag   = flag.String("chaos.binary", "", "a binary to test instead of one built now")
 	scenarioFlag = flag.Bool("chaos.scenarios", false, "play the scenarios with all keys")

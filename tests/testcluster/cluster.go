@@ -12,6 +12,7 @@ package testcluster
 
 import (
 	"cmp"
+	"crypto/tls"
 	"fmt"
 	"maps"
 	"os"
@@ -24,6 +25,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/certs"
 )
 
 // Config describes a cluster. It has 64 partitions and up to three replicas with majority quorums.
@@ -43,6 +45,9 @@ type Config struct {
 	DefaultTimeouts bool
 	// YAML is appended to the cluster file, for example to define keyspaces or tokens.
 	YAML string
+	// Token and TLS configure the clients. With TLS, they use https.
+	Token string
+	TLS   *tls.Config
 }
 
 // Cluster is a cluster file and its nodes. Its methods fail the test on errors. Methods that take
@@ -117,6 +122,24 @@ func (c *Cluster) WriteFile(ids ...string) {
 	if err := os.WriteFile(c.File, []byte(b.String()), 0o600); err != nil {
 		c.t.Fatal(err)
 	}
+}
+
+// EnableTLS runs "dynamo certs" and configures nodes and clients for TLS. Call it before Start. It
+// returns the path of the CA's certificate.
+func (c *Cluster) EnableTLS() string {
+	c.t.Helper()
+	dir := filepath.Join(c.Dir, "certs")
+	if out, err := exec.Command(c.Binary, "certs", "-f", c.File, dir).CombinedOutput(); err != nil {
+		c.t.Fatalf("dynamo certs: %v\n%s", err, out)
+	}
+	ca := filepath.Join(dir, "ca.pem")
+	var err error
+	if c.TLS, err = certs.ClientConfig(ca); err != nil {
+		c.t.Fatal(err)
+	}
+	c.YAML += "tls: {dir: certs}\n"
+	c.WriteFile()
+	return ca
 }
 
 // IDs returns the IDs of all nodes.
@@ -199,7 +222,7 @@ func (c *Cluster) client(endpoints ...string) (_ *client.Client, err error) {
 	defer c.mu.Unlock()
 	key := strings.Join(endpoints, " ")
 	if c.mu.clients[key] == nil {
-		c.mu.clients[key], err = client.New(client.Options{Endpoints: endpoints})
+		c.mu.clients[key], err = client.New(client.Options{Endpoints: endpoints, Token: c.Token, TLS: c.TLS})
 	}
 	return c.mu.clients[key], err
 }

@@ -46,7 +46,12 @@ func Nodes(t testing.TB, count int) []*Node {
 }
 
 // URL returns the base URL of the node's HTTP API.
-func (n *Node) URL() string { return "http://" + n.HTTP }
+func (n *Node) URL() string {
+	if n.cluster != nil && n.cluster.TLS != nil {
+		return "https://" + n.HTTP
+	}
+	return "http://" + n.HTTP
+}
 
 // Start runs "dynamo serve" with fault injection and the given flags. It does not wait for
 // readiness.
