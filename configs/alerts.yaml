@@ -116,6 +116,20 @@ groups:
         annotations:
           summary: "the clock of {{ $labels.instance }} differs from those of most other nodes by more than a minute"
           runbook: docs/troubleshooting.md#wrong-clock
+      - alert: DynamoCertificateExpiring
+        expr: dynamo_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.certificate }} certificate of {{ $labels.instance }} or its CA expires within 14 days"
+          runbook: docs/security.md#renew-certificates
+      - alert: DynamoCertificateNotReloaded
+        expr: dynamo_tls_reload_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its changed certificate files"
+          runbook: docs/security.md#renew-certificates
       - alert: DynamoNodeRejected
         expr: increase(dynamo_peer_refused_total[15m]) > 0
         for: 15m
