@@ -41,6 +41,7 @@ module that you upload per keyspace.
 	root.AddCommand(
 		newServe(), newUp(), newConfig(), newKV(), newKeyspace(), newResolver(), newCluster(), newExplain(), newBench(), newSim(), newHealth(), newVersion(),
 		newCerts(), newCompletion(), newManual(), newCompile(),
+		newImport(), newExport(),
 	)
 	completeArguments(root)
 	return root

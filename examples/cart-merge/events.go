@@ -1,9 +1,6 @@
 package main
 
 import (
-	"bufio"
-	"compress/gzip"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
@@ -12,9 +9,11 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"dynamo/internal/textfile"
 )
 
-// csvHeader is the first line of a file of events.
+// csvHeader is the usual header of a file of events. Only customer, sku and quantity are used.
 const csvHeader = "time,customer,invoice,sku,quantity"
 
 // Bounds of one event: what a key, and a cart of sane size, can take.
@@ -44,40 +43,30 @@ func readEvents(name string, limit int) (_ []event, err error) {
 	return events, nil
 }
 
-// parseEvents reads events, compressed with gzip or not. An error names the line.
+// parseEvents reads events with the CSV reader of "dynamo import". An error names the line.
 func parseEvents(in io.Reader, limit int) ([]event, error) {
-	buffered := bufio.NewReader(in)
-	in = buffered
-	// A file of fewer than two bytes is not compressed, and has no header either.
-	if magic, err := buffered.Peek(2); err == nil && string(magic) == "\x1f\x8b" {
-		z, err := gzip.NewReader(buffered)
-		if err != nil {
-			return nil, err
-		}
-		in = z
-	}
-	r := csv.NewReader(in)
-	r.ReuseRecord = true
-	header, err := r.Read()
-	if err != nil && !errors.Is(err, io.EOF) {
+	warn := func(format string, args ...any) { fmt.Fprintf(os.Stderr, "warning: "+format+"\n", args...) }
+	text, err := textfile.NewReader(in, textfile.Options{Warn: warn})
+	if err != nil {
 		return nil, err
 	}
-	if got := strings.Join(header, ","); got != csvHeader {
-		return nil, fmt.Errorf("line 1: want the header %s, got %.80q", csvHeader, got)
+	table, err := textfile.NewTable(text, 0, "customer", "sku", "quantity")
+	if err != nil {
+		return nil, err
 	}
+	customer, sku, quantity := table.Required[0], table.Required[1], table.Required[2]
 	var events []event
 	for limit == 0 || len(events) < limit {
-		fields, err := r.Read()
+		row, err := table.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		e, err := parseEvent(fields)
+		e, err := parseEvent(row.Cells[customer].Trimmed(), row.Cells[sku].Trimmed(), row.Cells[quantity].Trimmed())
 		if err != nil {
-			line, _ := r.FieldPos(0)
-			return nil, fmt.Errorf("line %d: %w", line, err)
+			return nil, fmt.Errorf("line %d: %w", row.Line, err)
 		}
 		events = append(events, e)
 	}
@@ -87,17 +76,16 @@ func parseEvents(in io.Reader, limit int) ([]event, error) {
 	return events, nil
 }
 
-func parseEvent(fields []string) (event, error) {
-	customer, sku := strings.Clone(fields[1]), strings.Clone(fields[3])
+func parseEvent(customer, sku, amount string) (event, error) {
 	if customer == "" || len(customer) > maxCustomerBytes {
 		return event{}, fmt.Errorf("the customer must have 1 to %d bytes", maxCustomerBytes)
 	}
-	if sku == "" || len(sku) > maxSKUBytes || !utf8.ValidString(sku) || strings.ContainsRune(sku, utf8.RuneError) {
+	if sku == "" || len(sku) > maxSKUBytes || strings.ContainsRune(sku, utf8.RuneError) {
 		return event{}, fmt.Errorf("the SKU must be proper text of 1 to %d bytes", maxSKUBytes)
 	}
-	quantity, err := strconv.ParseInt(fields[4], 10, 64)
+	quantity, err := strconv.ParseInt(amount, 10, 64)
 	if err != nil || quantity > maxEventQuantity || quantity < -maxEventQuantity {
-		return event{}, fmt.Errorf("the quantity must be an integer from -%d to %d, not %.40q", maxEventQuantity, maxEventQuantity, fields[4])
+		return event{}, fmt.Errorf("the quantity must be an integer from -%d to %d, not %.40q", maxEventQuantity, maxEventQuantity, amount)
 	}
 	return event{customer: customer, sku: sku, quantity: quantity}, nil
 }

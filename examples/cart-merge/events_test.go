@@ -25,7 +25,8 @@ func TestParseEvents(t *testing.T) {
 	if err := z.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range map[string]string{"plain": threeEvents, "gzip": zipped.String()} {
+	const spreadsheet = "\ufeffOrders;;\r\nSKU;Quantity;Customer\r\napple;2;ann\r\n;;\r\npear, green;1;ann\r\napple;-3;bob"
+	for name, text := range map[string]string{"plain": threeEvents, "spreadsheet": spreadsheet, "gzip": zipped.String()} {
 		for limit, n := range map[int]int{0: 3, 1: 1, 2: 2, 3: 3, 9: 3} {
 			got, err := parseEvents(strings.NewReader(text), limit)
 			if err != nil || !reflect.DeepEqual(got, want[:n]) {
@@ -45,7 +46,7 @@ func TestParseEventsRefuses(t *testing.T) {
 		line("2024,ann,1,pear"):       "wrong number of fields",
 		line("2024,,1,pear,1"):        "line 3: the customer",
 		line("2024,ann,1,,1"):         "line 3: the SKU",
-		line("2024,ann,1,p\xffr,1"):   "line 3: the SKU",
+		line("2024,ann,1,p\x81r,1"):   "line 3, column 13",
 		line("2024,ann,1,p\ufffdr,1"): "line 3: the SKU",
 		line("2024,ann,1,pear,many"):  "line 3: the quantity",
 		line("2024,ann,1,pear,1.5"):   "line 3: the quantity",

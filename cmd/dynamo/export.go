@@ -1,0 +1,67 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dynamo/cmd/dynamo/internal/bulk"
+	"dynamo/cmd/dynamo/internal/progress"
+)
+
+func newExport() *cobra.Command {
+	var r retryingRemote
+	var e bulk.Exporter
+	var resume bool
+	c := &cobra.Command{
+		Use:   "export KEYSPACE [FILE]",
+		Short: "Write the values of a keyspace as NDJSON, CSV or a JSON array",
+		Long: `Writes each key as a read shows it, to FILE or standard output. The name of the file
+selects format and compression. NDJSON, the default, consists of the lines of a batch
+request, with one line for each unmerged sibling.
+
+  dynamo export carts carts.ndjson.gz
+  dynamo export products products.csv --prefix tea-`,
+		Args: usageArgs(cobra.RangeArgs(1, 2)),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			file := "-"
+			if len(args) > 1 {
+				file = args[1]
+			}
+			if resume && file == "-" {
+				return usageError{errors.New("--resume needs a FILE")}
+			}
+			if e.Format, err = fileFormat(e.Format, file); err != nil {
+				return err
+			}
+			if e.Client, err = r.connect(); err != nil {
+				return err
+			}
+			e.Keyspace, e.Meter = args[0], progress.New(c.ErrOrStderr(), "export")
+			e.Gzip = e.Gzip || strings.HasSuffix(strings.ToLower(file), ".gz")
+			if file == "-" {
+				err = e.Export(c.Context(), c.OutOrStdout())
+				c.SetOut(c.ErrOrStderr()) // keep the summary out of the data
+			} else {
+				err = e.ExportFile(c.Context(), file, resume)
+			}
+			if e.Meter.Stop(); err != nil {
+				return err
+			}
+			if r.output == outputJSON {
+				return printJSON(c, e.Summary)
+			}
+			fmt.Fprintf(c.OutOrStdout(), "exported %d keys, %d with siblings\n", e.Summary.Keys, e.Summary.Conflicts)
+			return nil
+		},
+	}
+	r.register(c)
+	f := c.Flags()
+	f.StringVar(&e.Prefix, "prefix", "", "export only keys with this prefix")
+	f.StringVar(&e.Format, "format", "", "ndjson, json or csv (default: by the file name, else ndjson)")
+	f.BoolVar(&e.Gzip, "gzip", false, "compress the output (default: if the file name ends in .gz)")
+	f.BoolVar(&resume, "resume", false, "continue FILE.partial, which an interrupted export has left")
+	return c
+}

@@ -1,0 +1,149 @@
+package bulk
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"dynamo/cmd/dynamo/internal/clustertest"
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/cmd/dynamo/internal/retry"
+	"dynamo/node/sim"
+)
+
+func withCluster(t *testing.T, policy string, f func(*testing.T, *clustertest.Cluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		file := sim.Config(3, 16)
+		file.Limits.BatchLines = 20
+		c := clustertest.Start(t, 1, file)
+		c.CreateKeyspace("ks", policy)
+		f(t, c)
+	})
+}
+
+func importText(t *testing.T, c *retry.Client, keyspace, file string, keys ...string) ImportSummary {
+	t.Helper()
+	meter := progress.New(t.Output(), "import")
+	src, err := NewSource(strings.NewReader(file), SourceOptions{Keys: keys}, meter)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer src.Close()
+	w, err := NewWriter(t.Context(), c, keyspace, meter)
+	if err != nil {
+		t.Fatal(err)
+	}
+	summary, err := Import(t.Context(), src, w)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return summary
+}
+
+func exporter(c *clustertest.Cluster, format string) *Exporter {
+	return &Exporter{Client: c.Retrying(nil), Meter: progress.New(io.Discard, ""), Keyspace: "ks", Format: format}
+}
+
+func TestRoundTrip(t *testing.T) {
+	withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
+		for _, text := range []string{"\xff\x00", "=1+1", "'=1", " a;\"b\"\r\n", "007", "\ufffd"} {
+			c.Set("ks", text, text)
+		}
+		c.Set("ks", "empty", "")
+		c.Set("ks", "siblings", "a", "b", "c")
+		for i := range 100 {
+			c.Set("ks", fmt.Sprint("k", i), "v")
+		}
+		want := c.Dump("ks")
+		for _, format := range []string{FormatNDJSON, FormatJSON, FormatCSV} {
+			var file strings.Builder
+			e := exporter(c, format)
+			e.Gzip = format == FormatJSON
+			c.Must(e.Export(t.Context(), &file))
+			c.CreateKeyspace(format, "siblings")
+			c.Set(format, "siblings", "a", "old")
+			for _, counts := range []Counts{{Written: 108}, {Unchanged: 108}} {
+				if s := importText(t, c.Retrying(nil), format, file.String()); s.Counts != counts {
+					t.Errorf("%s: %s, want %s", format, s, counts)
+				}
+			}
+			c.Expect(format, want)
+		}
+	})
+}
+
+func TestImportDoesNotDoubleSums(t *testing.T) {
+	withCluster(t, "sum", func(t *testing.T, c *clustertest.Cluster) {
+		for _, n := range []string{"5", "12"} { // a new key, then an existing one
+			file, writes := "key,n\nk,"+n, 0
+			// A second import runs between the read and the write, whose first response is lost.
+			importText(t, c.Retrying(func(r *http.Request) (*http.Response, error) {
+				if r.Method == "POST" && r.URL.RawQuery == "" {
+					if writes++; writes == 1 {
+						importText(t, c.Retrying(nil), "ks", file)
+						_, _ = c.RoundTrip(r)
+						return nil, io.ErrUnexpectedEOF
+					}
+				}
+				return c.RoundTrip(r)
+			}), "ks", file)
+			if writes != 2 {
+				t.Errorf("%d write requests, want 2", writes)
+			}
+			c.Expect("ks", map[string]string{"k": `{"n":` + n + `}`})
+			importText(t, c.Retrying(nil), "ks", file)
+			c.Expect("ks", map[string]string{"k": `{"n":` + n + `}`})
+		}
+
+		siblings := `{"key":"k","value_base64":"eyJuIjo2fQ=="}` + "\n" + `{"key":"k","value_base64":"eyJuIjo3fQ=="}`
+		if s := importText(t, c.Retrying(nil), "ks", siblings); s.Counts != (Counts{Refused: 1}) {
+			t.Errorf("import of siblings: %s", s)
+		}
+	})
+}
+
+func TestImportCountsDuplicatesAndRefusals(t *testing.T) {
+	withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
+		file := "key,v\na,x\n" + strings.Repeat("k", 2000) + ",x\nbig," + strings.Repeat("x", 1<<20) + "\na,y\nshort\n"
+		if s := importText(t, c.Retrying(nil), "ks", file); s.Duplicates != 1 || s.Refused != 3 {
+			t.Errorf("%d duplicates, %s", s.Duplicates, s)
+		}
+		c.Expect("ks", map[string]string{"a": `{"v":"y"}`})
+	})
+}
+
+func TestCSVExportEscapesFormulas(t *testing.T) {
+	withCluster(t, "lww", func(t *testing.T, c *clustertest.Cluster) {
+		c.Set("ks", "@a", `{"=f":"=1+1","n":-5}`)
+		c.Set("ks", "b", `{"=f":"-1+2","list":[1,2],"s":"x;=1"}`)
+		var file strings.Builder
+		c.Must(exporter(c, FormatCSV).Export(t.Context(), &file))
+		if want := "key,'=f,n,list,s\n'@a,'=1+1,-5,,\nb,'-1+2,,\"[1,2]\",\"x;=1\"\n"; file.String() != want {
+			t.Errorf("got\n%swant\n%s", &file, want)
+		}
+	})
+}
+
+func TestExportResumes(t *testing.T) {
+	withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
+		for _, key := range []string{"a", "b\xff", "c"} {
+			c.Set("ks", key, "1", "2")
+		}
+		var whole strings.Builder
+		c.Must(exporter(c, "").Export(t.Context(), &whole))
+		name := filepath.Join(t.TempDir(), "export")
+		for cut := 0; cut < whole.Len(); cut += 43 {
+			c.Must(os.WriteFile(name+".partial", []byte(whole.String()[:cut]), 0o600))
+			e := exporter(c, "")
+			c.Must(e.ExportFile(t.Context(), name, true))
+			if got, _ := os.ReadFile(name); string(got) != whole.String() || e.Summary != (ExportSummary{3, 3}) {
+				t.Fatalf("resumed at byte %d: %+v\n%s", cut, e.Summary, got)
+			}
+		}
+	})
+}

@@ -1,0 +1,189 @@
+package bulk
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/internal/textfile"
+)
+
+// maxExactDigits is the number of integer digits that survive in JSON parsers that use float64.
+const maxExactDigits = 15
+
+// column is the name and type of a CSV column.
+type column struct {
+	name string
+	// decimal is the decimal separator of a column of numbers, and 0 for text.
+	decimal rune
+	// fixed reports that the user has set the type.
+	fixed bool
+}
+
+// inferColumns reads the whole table. A column holds numbers only if all its cells are plain
+// numbers, so that a field has the same type in every record.
+func inferColumns(t *textfile.Table, o SourceOptions, meter *progress.Meter) ([]column, error) {
+	keys, keysErr := findColumns(t, o.Keys)
+	numbers, numbersErr := findColumns(t, o.Numbers)
+	texts, textsErr := findColumns(t, o.Texts)
+	if err := cmp.Or(keysErr, numbersErr, textsErr); err != nil {
+		return nil, err
+	}
+	stats := make([]columnStats, len(t.Header))
+	var last textfile.Row
+	for {
+		row, err := t.Next()
+		if err == io.EOF {
+			break
+		}
+		if err != nil && !errors.Is(err, textfile.ErrFieldCount) { // the second pass refuses the row
+			return nil, err
+		}
+		last = row
+		for i, c := range row.Cells {
+			stats[i].add(strings.TrimSpace(c.Text), cellPosition(row, i))
+		}
+	}
+	if last.Cells != nil && slices.Contains([]string{"total", "totals", "grand total", "sum"}, strings.ToLower(last.Cells[0].Trimmed())) {
+		meter.Warnf("line %d looks like a row of totals, and is imported like any other", last.Line)
+	}
+
+	columns := make([]column, len(t.Header))
+	for i, s := range stats {
+		c := &columns[i]
+		c.name, c.fixed = unescapeFormula(t.Header[i]), numbers[i] || texts[i]
+		if c.name == "" {
+			for c.name = fmt.Sprint("column_", i+1); slices.Contains(t.Header, c.name); {
+				c.name += "_"
+			}
+		}
+		if texts[i] || s.cells == 0 || keys[i] && !numbers[i] {
+			continue
+		}
+		decimal, n := s.notation(o.Decimal, t.Delimiter)
+		switch {
+		case !numbers[i] && n.plain < s.cells:
+			if 2*n.valid > s.cells {
+				meter.Warnf("%s is not a plain number, so column %q is stored as text; --number or --text sets its type", n.firstOther, c.name)
+			}
+		case o.Decimal == 0 && s.ambiguous != "" && s.point.valid == s.comma.valid && (t.Delimiter == ';' || n.plain < n.valid):
+			return nil, fmt.Errorf("%s could have a decimal or a thousands separator; use --decimal with --number %q, or --text %[2]q", s.ambiguous, c.name)
+		default:
+			c.decimal = decimal
+		}
+	}
+	return columns, nil
+}
+
+func findColumns(t *textfile.Table, names []string) (map[int]bool, error) {
+	found := make(map[int]bool)
+	for _, name := range names {
+		i, err := textfile.FindName(t.Header, name)
+		if err != nil {
+			return nil, err
+		}
+		found[i] = true
+	}
+	return found, nil
+}
+
+// columnStats counts the non-empty cells of a column.
+type columnStats struct {
+	cells        int
+	point, comma notationStats
+	// ambiguous describes the first cell that is a different number in each notation.
+	ambiguous string
+}
+
+// notationStats counts the cells that are numbers with one decimal separator.
+type notationStats struct {
+	// valid cells can be converted. Plain ones also lose nothing by it, such as a leading zero.
+	valid, plain int
+	// firstOther describes the first cell that is not plain.
+	firstOther string
+}
+
+func (s *columnStats) add(text string, at textfile.Position) {
+	if text == "" {
+		return
+	}
+	s.cells++
+	a, b := s.point.add(text, '.', at), s.comma.add(text, ',', at)
+	if s.ambiguous == "" && a != "" && b != "" && a != b {
+		s.ambiguous = fmt.Sprintf("%s: %.40q", at, text)
+	}
+}
+
+func (s *notationStats) add(text string, decimal rune, at textfile.Position) json.Number {
+	number, ok := parseNumber(text, decimal)
+	if ok {
+		s.valid++
+	}
+	whole, _, _ := strings.Cut(strings.TrimPrefix(text, "-"), string(decimal))
+	if ok && string(number) == strings.Replace(text, string(decimal), ".", 1) && len(whole) <= maxExactDigits && !strings.ContainsAny(text, "eE") {
+		s.plain++
+	} else if s.firstOther == "" {
+		s.firstOther = fmt.Sprintf("%s: %.40q", at, text)
+	}
+	return number
+}
+
+// notation returns the column's decimal separator. Spreadsheets that write decimal commas also
+// separate fields by semicolons; in other files "1,2" may well be a list.
+func (s *columnStats) notation(decimal, delimiter rune) (rune, notationStats) {
+	commaFits := cmp.Or(cmp.Compare(s.comma.valid, s.point.valid), cmp.Compare(s.comma.plain, s.point.plain)) > 0
+	if decimal == ',' || decimal == 0 && delimiter == ';' && commaFits {
+		return ',', s.comma
+	}
+	return '.', s.point
+}
+
+// parseNumber converts a number with optional sign, thousands separators and exponent to JSON. It
+// works on the digits, so nothing is rounded.
+func parseNumber(text string, decimal rune) (json.Number, bool) {
+	var sign, exponent string
+	if rest, ok := strings.CutPrefix(strings.Replace(text, "−", "-", 1), "-"); ok {
+		sign, text = "-", rest
+	} else {
+		text = strings.TrimPrefix(text, "+")
+	}
+	if i := strings.IndexAny(text, "eE"); i >= 0 {
+		text, exponent = text[:i], text[i:]
+	}
+	whole, fraction, hasFraction := strings.Cut(text, string(decimal))
+	whole = removeGrouping(whole)
+	if text == "" || strings.Trim(whole+fraction, "0123456789") != "" {
+		return "", false
+	}
+	number := sign + cmp.Or(strings.TrimLeft(whole, "0"), "0")
+	if hasFraction {
+		number += "." + fraction
+	}
+	if number += exponent; !json.Valid([]byte(number)) {
+		return "", false
+	}
+	return json.Number(number), true
+}
+
+// removeGrouping removes thousands separators if they are in the right places.
+func removeGrouping(whole string) string {
+	for i, c := range whole {
+		if c >= '0' && c <= '9' {
+			continue
+		}
+		if i < 1 || i > 3 || whole[0] == '0' || !strings.ContainsRune(",. '’\u00a0\u202f", c) {
+			break
+		}
+		groups := strings.Split(whole, string(c))
+		if slices.ContainsFunc(groups[1:], func(g string) bool { return len(g) != 3 }) {
+			break
+		}
+		return strings.Join(groups, "")
+	}
+	return whole
+}

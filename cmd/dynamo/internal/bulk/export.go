@@ -1,0 +1,142 @@
+package bulk
+
+import (
+	"bufio"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+
+	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/cmd/dynamo/internal/retry"
+	"dynamo/node/api/httptext"
+	"dynamo/node/conflict"
+	"dynamo/node/schema"
+)
+
+// Exporter writes the values of a keyspace in key order.
+type Exporter struct {
+	Client           *retry.Client
+	Meter            *progress.Meter
+	Keyspace, Prefix string
+	// Format is NDJSON by default.
+	Format string
+	Gzip   bool
+	// Summary counts the keys that have been exported.
+	Summary ExportSummary
+
+	// after is the last key that an interrupted export has written.
+	after string
+}
+
+// ExportSummary is the outcome of an export.
+type ExportSummary struct {
+	Keys int64 `json:"keys"`
+	// Conflicts counts the keys with unmerged siblings.
+	Conflicts int64 `json:"conflicts"`
+}
+
+// Export writes to out.
+func (e *Exporter) Export(ctx context.Context, out io.Writer) (err error) {
+	if e.Gzip {
+		z := gzip.NewWriter(out)
+		out = z
+		defer func() {
+			if err == nil { // without its trailer, a failed export cannot pass as complete
+				err = z.Close()
+			}
+		}()
+	}
+	w := bufio.NewWriterSize(out, 64<<10)
+	switch e.Format {
+	case FormatCSV:
+		err = e.writeCSV(ctx, w)
+	case FormatJSON:
+		err = e.writeArray(ctx, w)
+	default:
+		encoder := newEncoder(w)
+		err = e.each(ctx, func(l batchLine) error { return encoder.Encode(l) })
+	}
+	return cmp.Or(err, w.Flush())
+}
+
+func (e *Exporter) writeArray(ctx context.Context, w *bufio.Writer) error {
+	separator := "\n"
+	w.WriteString("[")
+	err := e.each(ctx, func(l batchLine) error {
+		b, err := json.Marshal(l)
+		if err == nil {
+			_, err = fmt.Fprintf(w, "%s%s", separator, b)
+		}
+		separator = ",\n"
+		return err
+	})
+	if err == nil {
+		_, err = w.WriteString("\n]\n")
+	}
+	return err
+}
+
+type listedKey struct {
+	jsonKey
+	readResult
+}
+
+// each calls emit for every value, and for every sibling of a key in conflict.
+func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
+	if err := e.startMeter(ctx); err != nil {
+		return err
+	}
+	for after := httptext.EncodeCursor([]byte(e.after)); ; {
+		keys, next, err := e.list(ctx, after)
+		if err != nil {
+			return err
+		}
+		for _, k := range keys {
+			if e.Summary.Keys++; len(k.Siblings) > 0 {
+				e.Summary.Conflicts++
+			}
+			for _, v := range k.versions() {
+				if err := emit(batchLine{Op: "put", jsonKey: k.jsonKey, Value: v.Value}); err != nil {
+					return err
+				}
+			}
+		}
+		e.Meter.Add(len(keys), int64(len(keys)))
+		if after = next; next == "" {
+			return nil
+		}
+	}
+}
+
+func (e *Exporter) startMeter(ctx context.Context) error {
+	if e.Prefix != "" {
+		return nil // the number of keys is not known
+	}
+	var info struct{ Stats schema.KeyspaceCounts }
+	req := client.Request{Method: "GET", Path: client.Path("keyspaces", e.Keyspace), Query: url.Values{"stats": {"true"}}}
+	err := e.Client.JSON(ctx, req, nil, &info)
+	e.Meter.Start(int64(info.Stats.Keys) - e.Summary.Keys)
+	return err
+}
+
+// list returns one page. It waits for a node that is still compiling the keyspace's resolver.
+func (e *Exporter) list(ctx context.Context, after string) (keys []listedKey, next string, err error) {
+	query := url.Values{"values": {"true"}, "limit": {"1000"}, "sloppy": {"false"}, "prefix": {e.Prefix}, "after": {after}}
+	for backoff := e.Client.Backoff(); ; {
+		var page struct {
+			Keys []listedKey
+			Next string
+		}
+		err := e.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("kv", e.Keyspace), Query: query}, nil, &page)
+		pending := slices.ContainsFunc(page.Keys, func(k listedKey) bool { return k.ResolverError == conflict.CodePending })
+		if err != nil || !pending || !backoff.Wait(ctx) {
+			return page.Keys, page.Next, err
+		}
+	}
+}

@@ -1,0 +1,152 @@
+package bulk
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"strings"
+	"unicode/utf8"
+)
+
+const (
+	keyColumn = "key"
+	// maxFieldColumns bounds the columns of an export with one column for each field.
+	maxFieldColumns = 1000
+)
+
+// rawColumns is the header of an export whose values do not form a table.
+func rawColumns() []string {
+	return []string{keyColumn, "value", "content_type", "key_base64", "value_base64"}
+}
+
+// writeCSV collects the values in a temporary file, because the header depends on all of them.
+func (e *Exporter) writeCSV(ctx context.Context, w *bufio.Writer) error {
+	tmp, err := newSpool()
+	if err != nil {
+		return err
+	}
+	defer tmp.remove()
+	buffered := bufio.NewWriter(tmp)
+	encoder := newEncoder(buffered)
+	fields := fieldLayout{header: []string{keyColumn}, index: map[string]int{keyColumn: 0}}
+	tabular, hasAttributes := true, false
+	err = e.each(ctx, func(l batchLine) error {
+		tabular = tabular && e.Summary.Conflicts == 0 && fields.add(l)
+		hasAttributes = hasAttributes || !l.Expires.IsZero() || len(l.Meta) > 0
+		return encoder.Encode(l)
+	})
+	if err = cmp.Or(err, buffered.Flush()); err != nil {
+		return err
+	}
+	if hasAttributes {
+		e.Meter.Warnf("CSV omits deadlines and metadata; NDJSON keeps them")
+	}
+
+	header, row := rawColumns(), rawRow
+	if tabular {
+		header, row = fields.header, fields.row
+	}
+	err = writeRow(w, header)
+	for d := json.NewDecoder(io.NewSectionReader(tmp, 0, math.MaxInt64)); err == nil; {
+		var l batchLine
+		if err := d.Decode(&l); err == io.EOF {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("read the temporary file: %w", err)
+		}
+		err = cmp.Or(writeRow(w, row(l)), ctx.Err())
+	}
+	return err
+}
+
+// fieldLayout has a column for each top-level field of JSON objects.
+type fieldLayout struct {
+	header []string
+	index  map[string]int
+}
+
+// add adds the fields of a value, and reports whether it fits the layout.
+func (f *fieldLayout) add(l batchLine) bool {
+	if !isCellText(l.key()) || !utf8.Valid(l.Bytes) || !json.Valid(l.Bytes) {
+		return false
+	}
+	names, values, err := objectFields(l.Bytes)
+	for i, name := range names {
+		text := cellText(values[i])
+		if name == "" || name == keyColumn && text != l.Key || !isCellText(name+text) {
+			return false
+		}
+		if _, ok := f.index[name]; !ok {
+			f.index[name], f.header = len(f.header), append(f.header, name)
+		}
+	}
+	return err == nil && len(f.header) <= maxFieldColumns
+}
+
+func (f *fieldLayout) row(l batchLine) []string {
+	row := make([]string, len(f.header))
+	row[0] = l.Key
+	names, values, _ := objectFields(l.Bytes) // add has checked the value
+	for i, name := range names {
+		row[f.index[name]] = cellText(values[i])
+	}
+	return row
+}
+
+// cellText returns a string without its quotes, nothing for null, and other values as JSON.
+func cellText(value json.RawMessage) (text string) {
+	if json.Unmarshal(value, &text) != nil {
+		return string(value)
+	}
+	return text
+}
+
+func isCellText(s string) bool { return utf8.ValidString(s) && !strings.Contains(s, "\x00") }
+
+func rawRow(l batchLine) []string {
+	row := []string{l.key(), string(l.Bytes), l.ContentType, "", ""}
+	for i, text := range row[:2] {
+		if !isCellText(text) {
+			row[i], row[i+3] = "", base64.StdEncoding.EncodeToString([]byte(text))
+		}
+	}
+	return row
+}
+
+// writeRow also quotes semicolons and tabs, at which a spreadsheet might start a new cell.
+func writeRow(w *bufio.Writer, cells []string) error {
+	for i, text := range cells {
+		if i > 0 {
+			w.WriteByte(',')
+		}
+		if isFormula(text) {
+			text = "'" + text
+		}
+		if strings.ContainsAny(text, "\",;\t\r\n") || text != strings.TrimSpace(text) {
+			text = `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
+		}
+		w.WriteString(text)
+	}
+	return w.WriteByte('\n') // returns any earlier error
+}
+
+// isFormula reports whether a spreadsheet might evaluate text. It ignores leading apostrophes, so
+// that adding one can be undone.
+func isFormula(text string) bool {
+	text = strings.TrimLeft(text, "' \n")
+	first, _ := utf8.DecodeRuneInString(text)
+	negativeNumber := first == '-' && json.Valid([]byte(text))
+	return strings.ContainsRune("=+-@\t\r＝＋－＠", first) && !negativeNumber
+}
+
+func unescapeFormula(text string) string {
+	if rest, ok := strings.CutPrefix(text, "'"); ok && isFormula(rest) {
+		return rest
+	}
+	return text
+}

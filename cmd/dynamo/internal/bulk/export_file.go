@@ -1,0 +1,76 @@
+package bulk
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+)
+
+// ExportFile writes to name.partial and renames it when it is complete. With resume, it continues
+// the partial file of an interrupted export.
+func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) error {
+	resumable := !e.Gzip && e.Format != FormatCSV && e.Format != FormatJSON
+	if resume && !resumable {
+		return errors.New("only an export to uncompressed NDJSON can be resumed")
+	}
+	if info, err := os.Lstat(name); err == nil && !info.Mode().IsRegular() {
+		// Renaming would replace the pipe, device or link.
+		f, err := os.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0)
+		if err != nil {
+			return err
+		}
+		return cmp.Or(e.Export(ctx, f), f.Close())
+	}
+
+	f, err := os.OpenFile(name+".partial", os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	var keep int64
+	if resume {
+		if keep, err = e.findResumePoint(f); err != nil {
+			return fmt.Errorf("%s: %w", f.Name(), err)
+		}
+	}
+	if err := f.Truncate(keep); err != nil {
+		return err
+	}
+	switch err := cmp.Or(e.Export(ctx, f), f.Sync(), f.Close()); {
+	case err == nil:
+		return os.Rename(f.Name(), name)
+	case resumable && e.Summary.Keys > 0:
+		return fmt.Errorf("%w; --resume continues %s", err, f.Name())
+	default:
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+}
+
+// findResumePoint returns the number of bytes to keep. The last key is dropped, because some of its
+// siblings may be missing.
+func (e *Exporter) findResumePoint(partial io.Reader) (keep int64, err error) {
+	d := json.NewDecoder(partial)
+	last, values := "", 0
+	for {
+		end := d.InputOffset() + int64(len("\n"))
+		var k jsonKey
+		if d.Decode(&k) != nil {
+			return keep, nil // the rest is exported again
+		}
+		if !strings.HasPrefix(k.key(), e.Prefix) || k.key() < last {
+			return 0, errors.New("the file is not from this export")
+		}
+		if k.key() != last && last != "" {
+			if e.Summary.Keys++; values > 1 {
+				e.Summary.Conflicts++
+			}
+			e.after, keep, values = last, end, 0
+		}
+		last, values = k.key(), values+1
+	}
+}

@@ -1,0 +1,153 @@
+package bulk
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"hash/maphash"
+	"io"
+	"unicode/utf8"
+
+	"golang.org/x/sync/errgroup"
+
+	"dynamo/cmd/dynamo/internal/progress"
+)
+
+const (
+	// importLanes is the number of concurrent batches. A key always uses the same lane, so its
+	// records are written in the order of the file.
+	importLanes = 4
+	// maxTrackedKeys bounds the memory for finding repeated keys.
+	maxTrackedKeys = 1 << 21
+	previewRecords = 10
+)
+
+// ImportSummary is the outcome of an import.
+type ImportSummary struct {
+	// Records counts the readable records, and Duplicates those that repeat an earlier key.
+	Records    int64 `json:"records"`
+	Duplicates int64 `json:"duplicates"`
+	Counts
+}
+
+// keyTracker counts records and repeated keys.
+type keyTracker struct {
+	summary ImportSummary
+	seed    maphash.Seed
+	seen    map[uint64]struct{}
+	meter   *progress.Meter
+}
+
+func newKeyTracker(meter *progress.Meter) *keyTracker {
+	return &keyTracker{seed: maphash.MakeSeed(), seen: make(map[uint64]struct{}), meter: meter}
+}
+
+// add returns the hash of the record's key.
+func (t *keyTracker) add(r Record) uint64 {
+	t.summary.Records++
+	hash := maphash.String(t.seed, r.Key)
+	if _, ok := t.seen[hash]; ok {
+		if t.summary.Duplicates++; t.summary.Duplicates == 1 {
+			t.meter.Warnf("line %d: duplicate key %.100q; the last record of a key wins. Repeat --key to combine several columns", r.Line, r.Key)
+		}
+	} else if len(t.seen) < maxTrackedKeys {
+		t.seen[hash] = struct{}{}
+	}
+	return hash
+}
+
+// Import writes the records of src. After an error in the file, the records before it are stored.
+func Import(ctx context.Context, src *Source, w *Writer) (ImportSummary, error) {
+	group, ctx := errgroup.WithContext(ctx)
+	var lanes [importLanes]chan Record
+	for i := range lanes {
+		lanes[i] = make(chan Record)
+		group.Go(func() error { return writeLane(ctx, lanes[i], w) })
+	}
+	tracker := newKeyTracker(w.meter)
+	readErr := src.each(func(r Record) error {
+		select {
+		case lanes[tracker.add(r)%importLanes] <- r:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}, w.Refuse)
+	for _, lane := range lanes {
+		close(lane)
+	}
+	err := cmp.Or(group.Wait(), readErr)
+	tracker.summary.Counts = w.Counts()
+	return tracker.summary, err
+}
+
+// writeLane collects the next batch while the previous one is being written.
+func writeLane(ctx context.Context, records <-chan Record, w *Writer) error {
+	writes, ctx := errgroup.WithContext(ctx)
+	writes.SetLimit(1)
+	for ctx.Err() == nil {
+		batch := collectBatch(records)
+		if len(batch) == 0 {
+			return writes.Wait()
+		}
+		writes.Go(func() error { return w.Write(ctx, batch) })
+	}
+	return cmp.Or(writes.Wait(), ctx.Err())
+}
+
+// collectBatch returns records with distinct keys. A later record replaces an earlier one.
+func collectBatch(records <-chan Record) (batch []Record) {
+	index, size := make(map[string]int), 0
+	for r := range records {
+		if i, ok := index[r.Key]; ok {
+			batch[i] = r
+		} else {
+			index[r.Key], batch = len(batch), append(batch, r)
+		}
+		if size += r.size(); len(batch) == batchRecords || size >= batchBytes {
+			break
+		}
+	}
+	return batch
+}
+
+// Preview checks all records of src, and prints the first ones as they would be stored.
+func Preview(ctx context.Context, src *Source, out io.Writer, meter *progress.Meter) (ImportSummary, error) {
+	tracker := newKeyTracker(meter)
+	err := src.each(func(r Record) error {
+		meter.Add(1, 0)
+		if tracker.add(r); tracker.summary.Records > previewRecords {
+			return ctx.Err()
+		}
+		return printRecord(out, r)
+	}, func(err error) {
+		tracker.summary.Refused++
+		printRefusal(meter, tracker.summary.Refused, err)
+	})
+	return tracker.summary, err
+}
+
+func printRecord(out io.Writer, r Record) error {
+	if len(r.Values) == 0 {
+		return newEncoder(out).Encode(batchLine{Op: "delete", jsonKey: newJSONKey(r.Key)})
+	}
+	for _, v := range r.Values {
+		var readable any
+		switch {
+		case !utf8.Valid(v.Bytes):
+		case json.Valid(v.Bytes):
+			readable, v.Bytes = json.RawMessage(v.Bytes), nil
+		default:
+			readable, v.Bytes = string(v.Bytes), nil
+		}
+		err := newEncoder(out).Encode(struct {
+			jsonKey
+			Readable any `json:"value,omitempty"`
+			Value
+		}{newJSONKey(r.Key), readable, v})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,182 @@
+package bulk
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"golang.org/x/text/encoding"
+
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/internal/textfile"
+)
+
+// keySeparator joins the parts of a key that comes from several columns.
+const keySeparator = "/"
+
+// SourceOptions describe a file to import. Zero values are detected from its content.
+type SourceOptions struct {
+	Format   string
+	Encoding encoding.Encoding
+	// Keys are the columns or fields that form the key. Without them the file must be an export.
+	Keys []string
+	// Prefix selects the records whose keys start with it.
+	Prefix string
+	// Delimiter and Decimal are the field and decimal separators of a CSV file.
+	Delimiter, Decimal rune
+	// Numbers and Texts are CSV columns with a fixed type.
+	Numbers, Texts []string
+}
+
+// recordError is a defect of one record. Reading can continue after it.
+type recordError struct{ error }
+
+// Source reads the records of a file. Close it.
+type Source struct {
+	// next returns a record, a recordError, io.EOF or a fatal error.
+	next   func() (Record, error)
+	prefix string
+	spool  *spool
+}
+
+// NewSource detects the format of in. A CSV file is read twice, first to check it and to find the
+// types of its columns, so CSV from a pipe is copied to a temporary file.
+func NewSource(in io.Reader, o SourceOptions, meter *progress.Meter) (_ *Source, err error) {
+	s := &Source{prefix: o.Prefix}
+	file := remainder(in)
+	var head bytes.Buffer
+	if o.Format == "" {
+		if o.Format, err = detectFormat(io.TeeReader(in, &head), o.Encoding); err != nil {
+			return nil, err
+		}
+		in = io.MultiReader(&head, in)
+	}
+	if o.Format != FormatCSV {
+		if file != nil {
+			meter.Start(file.Size())
+		}
+		s.next, err = openJSON(meteredReader{in, meter}, o, meter)
+		return s, err
+	}
+	defer func() {
+		if err != nil {
+			s.Close()
+		}
+	}()
+	if file == nil {
+		if s.spool, err = newSpool(); err != nil {
+			return nil, err
+		}
+		size, err := io.Copy(s.spool, in)
+		if err != nil {
+			return nil, fmt.Errorf("copy the input to a temporary file: %w", err)
+		}
+		file = io.NewSectionReader(s.spool, 0, size)
+	}
+	s.next, err = openCSV(file, o, meter)
+	return s, err
+}
+
+// remainder returns the unread part of a regular file, or nil for other input.
+func remainder(in io.Reader) *io.SectionReader {
+	f, ok := in.(*os.File)
+	if !ok {
+		return nil
+	}
+	info, statErr := f.Stat()
+	offset, seekErr := f.Seek(0, io.SeekCurrent)
+	if statErr != nil || seekErr != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	return io.NewSectionReader(f, offset, info.Size()-offset)
+}
+
+func detectFormat(in io.Reader, e encoding.Encoding) (string, error) {
+	text, err := textfile.NewReader(in, textfile.Options{Encoding: e})
+	if err != nil {
+		return "", err
+	}
+	if s := strings.TrimSpace(text.Sample()); s == "" || s[0] == '{' || s[0] == '[' {
+		return FormatJSON, nil
+	}
+	return FormatCSV, nil
+}
+
+// Close removes the temporary file, if there is one.
+func (s *Source) Close() {
+	if s.spool != nil {
+		s.spool.remove()
+	}
+}
+
+// each calls accept for every selected record, and refuse for every defective one.
+func (s *Source) each(accept func(Record) error, refuse func(error)) error {
+	for {
+		r, err := s.next()
+		_, defective := errors.AsType[recordError](err)
+		switch {
+		case err == io.EOF:
+			return nil
+		case defective:
+			refuse(err)
+		case err != nil:
+			return err
+		case strings.HasPrefix(r.Key, s.prefix):
+			if err := accept(r); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// groupSiblings combines adjacent values of one key, which is how an export lists siblings.
+func groupSiblings(next func() (Record, error)) func() (Record, error) {
+	const maxSiblings, maxBytes = 1024, 64 << 20
+	ahead, aheadErr := next()
+	return func() (Record, error) {
+		r, err := ahead, aheadErr
+		if _, defective := errors.AsType[recordError](err); err != nil && !defective {
+			return r, err
+		}
+		for {
+			ahead, aheadErr = next()
+			if err != nil || aheadErr != nil || ahead.Key != r.Key || len(r.Values) == 0 || len(ahead.Values) == 0 {
+				return r, err
+			}
+			if r.Values = append(r.Values, ahead.Values...); len(r.Values) > maxSiblings || r.size() > maxBytes {
+				return r, fmt.Errorf("line %d: key %.100q has more than %d siblings or %d MiB", r.Line, r.Key, maxSiblings, maxBytes>>20)
+			}
+		}
+	}
+}
+
+type meteredReader struct {
+	in    io.Reader
+	meter *progress.Meter
+}
+
+func (r meteredReader) Read(p []byte) (int, error) {
+	n, err := r.in.Read(p)
+	r.meter.Add(0, int64(n))
+	return n, err
+}
+
+// spool is a temporary file.
+type spool struct{ *os.File }
+
+func newSpool() (*spool, error) {
+	f, err := os.CreateTemp("", "dynamo-")
+	if err != nil {
+		return nil, err
+	}
+	_ = os.Remove(f.Name()) // where an open file can be removed, a killed process leaves nothing
+	return &spool{f}, nil
+}
+
+func (s *spool) remove() {
+	_ = s.Close()
+	_ = os.Remove(s.Name())
+}

@@ -1,0 +1,217 @@
+package bulk
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/internal/textfile"
+)
+
+func openJSON(in io.Reader, o SourceOptions, meter *progress.Meter) (func() (Record, error), error) {
+	if len(o.Numbers) > 0 || len(o.Texts) > 0 || o.Delimiter != 0 || o.Decimal != 0 {
+		return nil, errors.New("--number, --text, --delimiter and --decimal apply only to CSV, and the input is JSON")
+	}
+	text, err := textfile.NewReader(in, textfile.Options{Encoding: o.Encoding, Warn: meter.Warnf})
+	if err != nil {
+		return nil, err
+	}
+	s := newJSONSplitter(text)
+	next := func() (r Record, err error) {
+		raw, err := s.next()
+		if err != nil {
+			return r, err
+		}
+		if !json.Valid(raw) {
+			return r, recordError{syntaxError(raw, s.start)}
+		}
+		if len(o.Keys) > 0 {
+			r, err = documentRecord(raw, o.Keys)
+		} else {
+			r, err = batchRecord(raw)
+		}
+		if r.Line = s.start.Line; err != nil {
+			return r, recordError{s.start.Errorf("%w", err)}
+		}
+		return r, nil
+	}
+	if len(o.Keys) == 0 {
+		return groupSiblings(next), nil
+	}
+	return next, nil
+}
+
+// syntaxError locates the defect of invalid JSON that starts at the given position.
+func syntaxError(raw []byte, at textfile.Position) error {
+	err := json.Unmarshal(raw, new(json.RawMessage))
+	if e, ok := errors.AsType[*json.SyntaxError](err); ok {
+		for _, c := range string(raw[:max(e.Offset-1, 0)]) {
+			if at.Column++; c == '\n' {
+				at = textfile.Position{Line: at.Line + 1, Column: 1}
+			}
+		}
+	}
+	return at.Errorf("invalid JSON: %w", err)
+}
+
+// jsonSplitter cuts its input into records: lines, elements of an array, or indented objects. It
+// does not validate them, so that one invalid record does not end the import.
+type jsonSplitter struct {
+	in           *textfile.Reader
+	array, lines bool
+	// opened and closed report that the brackets of the array have been read.
+	opened, closed bool
+	// start is the position of the latest record.
+	start textfile.Position
+	buf   []byte
+}
+
+func newJSONSplitter(in *textfile.Reader) *jsonSplitter {
+	sample := strings.TrimSpace(in.Sample())
+	first, rest, _ := strings.Cut(sample, "\n")
+	array := strings.HasPrefix(sample, "[")
+	indented := strings.TrimSpace(first) == "{" || strings.HasPrefix(strings.TrimSpace(rest), `"`) && !json.Valid([]byte(first))
+	return &jsonSplitter{in: in, array: array, lines: !array && !indented}
+}
+
+// next returns a record that is valid until the next call.
+func (s *jsonSplitter) next() ([]byte, error) {
+	for {
+		s.start = s.in.Position()
+		c, err := s.in.Next()
+		switch {
+		case err == io.EOF && s.array && !s.closed:
+			return nil, s.start.Errorf("the file ends inside the JSON array")
+		case err != nil:
+			return nil, err
+		case unicode.IsSpace(c) || c == '\ufeff':
+		case s.closed:
+			return nil, s.start.Errorf("text follows the JSON array")
+		case s.array && !s.opened:
+			s.opened = true
+		case s.array && c == ']':
+			s.closed = true
+		default:
+			return s.readRecord(c)
+		}
+	}
+}
+
+func (s *jsonSplitter) readRecord(c rune) (_ []byte, err error) {
+	s.buf = s.buf[:0]
+	depth, inString, escaped := 0, false, false
+	for ; err == nil; c, err = s.in.Next() {
+		switch {
+		case len(s.buf) > textfile.MaxRecordBytes:
+			return nil, s.start.Errorf("the record is longer than %d MiB", textfile.MaxRecordBytes>>20)
+		case s.lines:
+			if c == '\n' || c == '\r' {
+				return s.buf, nil
+			}
+		case inString:
+			inString, escaped = escaped || c != '"', !escaped && c == '\\'
+		case c == '"':
+			inString = true
+		case s.array && depth == 0 && (c == ',' || c == ']'):
+			s.closed = c == ']'
+			return s.buf, nil
+		case c == '{' || c == '[':
+			depth++
+		case c == '}' || c == ']':
+			if depth--; depth == 0 && !s.array {
+				return append(s.buf, byte(c)), nil
+			}
+		}
+		s.buf = utf8.AppendRune(s.buf, c)
+	}
+	if err != io.EOF {
+		return nil, err
+	}
+	return s.buf, nil
+}
+
+var errNotObject = errors.New("the record is not a JSON object")
+
+// objectFields returns the fields of valid JSON in their order, including repeated ones.
+func objectFields(raw []byte) (names []string, values []json.RawMessage, err error) {
+	d := json.NewDecoder(bytes.NewReader(raw))
+	if open, err := d.Token(); err != nil || open != json.Delim('{') {
+		return nil, nil, errNotObject
+	}
+	for d.More() {
+		name, err := d.Token()
+		var value json.RawMessage
+		if err = cmp.Or(err, d.Decode(&value)); err != nil {
+			return nil, nil, err
+		}
+		names, values = append(names, name.(string)), append(values, value)
+	}
+	return names, values, nil
+}
+
+// documentRecord stores a JSON object under the key in its fields. Numbers are copied as text.
+func documentRecord(raw []byte, keys []string) (Record, error) {
+	names, values, err := objectFields(raw)
+	if err != nil {
+		return Record{}, err
+	}
+	parts := make([]string, len(keys))
+	for i, name := range keys {
+		at, err := textfile.FindName(names, name)
+		if err != nil {
+			return Record{}, err
+		}
+		value := values[at]
+		if value[0] == '-' || value[0] >= '0' && value[0] <= '9' {
+			parts[i] = string(value)
+		} else if json.Unmarshal(value, &parts[i]) != nil || parts[i] == "" || lostSurrogate(parts[i], value) {
+			return Record{}, fmt.Errorf("the key field %q must be a number or non-empty text, not %.60q", name, value)
+		}
+	}
+	var compact bytes.Buffer
+	err = json.Compact(&compact, raw)
+	return Record{Key: strings.Join(parts, keySeparator), Values: []Value{{Bytes: compact.Bytes(), ContentType: mediaJSON}}}, err
+}
+
+// lostSurrogate reports whether decoding raw replaced half a surrogate pair in key, which would
+// make different keys equal.
+func lostSurrogate(key string, raw []byte) bool {
+	n := strings.Count(key, "\ufffd")
+	return n > 0 && n > bytes.Count(raw, []byte("\ufffd"))+bytes.Count(bytes.ToLower(raw), []byte(`\ufffd`))
+}
+
+// batchRecord decodes a line of an export or a batch. Its context is ignored.
+func batchRecord(raw []byte) (Record, error) {
+	var line batchLine
+	d := json.NewDecoder(bytes.NewReader(raw))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&line); err != nil {
+		return Record{}, fmt.Errorf("not a line of an export (%w); to import documents, name their key field with --key", err)
+	}
+	if lostSurrogate(line.Key, raw) {
+		return Record{}, errors.New("the key has half a surrogate pair")
+	}
+	return line.record()
+}
+
+func (l batchLine) record() (Record, error) {
+	switch {
+	case (l.Key == "") == (len(l.KeyBase64) == 0):
+		return Record{}, errors.New("either key or key_base64 must be set")
+	case l.Op == "delete":
+		return Record{Key: l.key()}, nil
+	case l.Op != "put" && l.Op != "":
+		return Record{}, fmt.Errorf("op must be put or delete, not %.40q", l.Op)
+	case l.Bytes == nil:
+		return Record{}, errors.New("value_base64 is missing")
+	}
+	l.ContentType = cmp.Or(l.ContentType, mediaBytes)
+	return Record{Key: l.key(), Values: []Value{l.Value}}, nil
+}

@@ -1,0 +1,151 @@
+package bulk
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/unicode"
+
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/internal/textfile"
+)
+
+// parse returns the records of a file as "key=value" and all messages.
+func parse(file string, o SourceOptions) (records, messages string) {
+	var out []string
+	var log strings.Builder
+	src, err := NewSource(strings.NewReader(file), o, progress.New(&log, "import"))
+	if err == nil {
+		defer src.Close()
+		err = src.each(func(r Record) error {
+			for _, v := range r.Values {
+				out = append(out, r.Key+"="+string(v.Bytes))
+			}
+			return nil
+		}, func(err error) { fmt.Fprintln(&log, err) })
+	}
+	if err != nil {
+		fmt.Fprintln(&log, err)
+	}
+	return strings.Join(out, " "), log.String()
+}
+
+func encoded(e encoding.Encoding, text string) string {
+	s, _ := e.NewEncoder().String(text)
+	return s
+}
+
+func gzipped(text string) string {
+	var b bytes.Buffer
+	z := gzip.NewWriter(&b)
+	z.Write([]byte(text))
+	z.Close()
+	return b.String()
+}
+
+func TestEquivalentFiles(t *testing.T) {
+	const (
+		csv  = "id,n,name\n007,1.5,Zoë\n8,-2,\"a\n\"\"b\"\"\"\n"
+		a, b = `{"id":"007","n":1.5,"name":"Zoë"}`, `{"id":"8","n":-2,"name":"a\n\"b\""}`
+	)
+	for name, file := range map[string]string{
+		"plain":            csv,
+		"no final newline": strings.TrimSpace(csv),
+		"BOM":              "\ufeff" + csv,
+		"gzip":             gzipped(csv),
+		"UTF-16":           encoded(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), csv),
+		"UTF-16, no BOM":   encoded(unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), csv),
+		"Windows-1252":     encoded(charmap.Windows1252, csv),
+		"semicolons":       "sep=;\r\n" + strings.NewReplacer(",", ";", ".", ",").Replace(csv),
+		"tabs":             strings.ReplaceAll(csv, ",", "\t"),
+		"padding":          strings.ReplaceAll(csv, ",", " , "),
+		"title":            "ID,,\n\"Größe, 2024\n,,\n" + csv + "\n,,\nid,n,name\n\x1a",
+		"order and CR":     "name,id,n,\rZoë,007,1.5,\r\"a\n\"\"b\"\"\",8,-2\r",
+		"NDJSON":           a + "\r\n\r\n" + b,
+		"array":            "\ufeff [" + a + ",\n" + b + "]\n",
+		"indented objects": strings.ReplaceAll(a+b, "{", "{\n  "),
+	} {
+		if got, log := parse(file, SourceOptions{Keys: []string{"ID"}}); got != "007="+a+" 8="+b {
+			t.Errorf("%s: got %s\n%s", name, got, log)
+		}
+	}
+}
+
+func TestTypesAndDefects(t *testing.T) {
+	number := SourceOptions{Numbers: []string{"n"}}
+	for _, tc := range []struct {
+		file          string
+		o             SourceOptions
+		want, message string
+	}{
+		{file: "id,n\na,1\nb,01", want: `a={"id":"a","n":"1"} b={"id":"b","n":"01"}`, message: `line 3, column 2: "01"`},
+		{file: "id,n\na,9007199254740993", want: `a={"id":"a","n":"9007199254740993"}`},
+		{file: `{"id":18446744073709551615}`, want: `18446744073709551615={"id":18446744073709551615}`},
+		{file: "id,n\na,1.234\nb,", want: `a={"id":"a","n":1.234} b={"id":"b"}`},
+		{file: "id,n\na,\"1,2\"", want: `a={"id":"a","n":"1,2"}`},
+		{file: "id;n\na;1.234", message: `line 2, column 2: "1.234" could have`},
+		{file: "id;n\na;1,234", message: "--decimal"},
+		{file: "id,n\na,\"1,234\"", o: number, message: "--decimal"},
+		{file: "id;n\na;1.234", o: SourceOptions{Decimal: ',', Numbers: []string{"n"}}, want: `a={"id":"a","n":1234}`},
+		{file: "id,n\na,\"+1,234.50\"\nb,x", o: number, want: `a={"id":"a","n":1234.50}`, message: `line 3, column 2: "x" is not a number`},
+		{file: "id,n\na,1", o: SourceOptions{Keys: []string{"n", "id"}}, want: `1/a={"id":"a","n":"1"}`},
+		{file: "id,n\na,1,2\nb,2", want: `b={"id":"b","n":2}`, message: "line 2, column 3: wrong number of fields"},
+		{file: "id,n\r\n,1", message: "line 2, column 1: the key is empty"},
+		{file: "id,n\n1.23457E+17,1", message: "rounded"},
+		{file: "id,n\na,1\nb,\"2\nc,3", message: "line 3, column 2: the quote is never closed"},
+		{file: "id,n\na,\"1\"2", message: "line 2, column 2: text follows"},
+		{file: "id,n,n\n", message: "line 1, column 3: column 2 is also named"},
+		{file: "Id,ID\n", message: "several fields"},
+		{file: "id,n\nTotal,1", want: `Total={"id":"Total","n":1}`, message: "line 2 looks like a row of totals"},
+		{file: "a,b\n", message: "--key"},
+		{file: "id\né\n\xe9", message: "line 3, column 1: unknown or wrong text encoding"},
+		{file: encoded(charmap.Windows1251, "id\nМосква"), message: "line 2, column 1: unknown or wrong text encoding"},
+		{file: encoded(charmap.Windows1251, "id\nМир"), o: SourceOptions{Encoding: charmap.Windows1251}, want: `Мир={"id":"Мир"}`},
+		{file: "id" + strings.Repeat("\n", 100_000) + "\xe9", want: `é={"id":"é"}`, message: "line 100001 is not UTF-8"},
+		{file: strings.TrimSuffix(gzipped("id\na\n"), "\x00"), message: "truncated"},
+		{file: "PK\x03\x04", message: "save it as CSV"},
+		{file: "id\n" + strings.Repeat(",", textfile.MaxColumns), message: "more than 16384 columns"},
+		{file: "id\n\"" + strings.Repeat("x", textfile.MaxRecordBytes+1), message: "longer than 24 MiB"},
+		{file: "{\"id\":1,}\n{\"id\":2}", want: `2={"id":2}`, message: "line 1, column 9: invalid JSON"},
+		{file: `[{"id":1},`, want: `1={"id":1}`, message: "ends inside the JSON array"},
+		{file: `[] []`, message: "text follows"},
+		{file: `{"id":1,"id":2}`, message: "several fields"},
+		{file: `{"id":null}`, message: "must be a number or non-empty text"},
+		{file: `{"id":"\ud800"}`, message: "must be a number or non-empty text"},
+		{file: `{"id":1}`, o: SourceOptions{Keys: []string{}}, message: "--key"},
+	} {
+		if tc.o.Keys == nil {
+			tc.o.Keys = []string{"id"}
+		}
+		if got, log := parse(tc.file, tc.o); got != tc.want || !strings.Contains(log, tc.message) {
+			t.Errorf("%.60q: got %s and %q, want %s and %q", tc.file, got, log, tc.want, tc.message)
+		}
+	}
+}
+
+func FuzzSource(f *testing.F) {
+	for _, seed := range []string{"t\nid;n\n\"a\";1,5\n", `[{"id":1}]`, "{\"id\":\"a\"}\n", "\xff\xfei\x00d\x00"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, file string) {
+		parse(file, SourceOptions{})
+		src, err := NewSource(strings.NewReader(file), SourceOptions{Keys: []string{"id"}}, progress.New(io.Discard, ""))
+		if err != nil {
+			return
+		}
+		defer src.Close()
+		_ = src.each(func(r Record) error {
+			if r.Key == "" || !json.Valid(r.Values[0].Bytes) {
+				t.Errorf("invalid record %q: %q", r.Key, r.Values[0].Bytes)
+			}
+			return nil
+		}, func(error) {})
+	})
+}

@@ -1,0 +1,148 @@
+// Package clustertest runs simulated clusters for tests of commands. Use it inside synctest.Test.
+package clustertest
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/retry"
+	"dynamo/node/config"
+	"dynamo/node/sim"
+	"dynamo/plugins"
+)
+
+// Cluster is a running simulated cluster. Its methods use node n1 and fail the test on errors.
+type Cluster struct {
+	*sim.Cluster
+	t *testing.T
+}
+
+// Start starts a cluster. Clusters in one test need different seeds, which determine their disk ids.
+func Start(t *testing.T, seed uint64, file *config.Cluster) *Cluster {
+	t.Helper()
+	file.Limits.ResolverTimeout = time.Minute
+	c := &Cluster{t: t, Cluster: sim.New(sim.Options{
+		Config: file, Seed: seed, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
+		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), LawRounds: 1, Builtins: plugins.Module,
+	})}
+	t.Cleanup(func() { c.Must(c.Close(context.Background())) })
+	c.Must(c.StartAll(t.Context()))
+	time.Sleep(5 * time.Second) // new nodes count as recovering until they have met
+	return c
+}
+
+// Must fails the test if err is not nil.
+func (c *Cluster) Must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// Client returns a client of one node.
+func (c *Cluster) Client(id string) *client.Client { return c.clientOver(id, c.Cluster) }
+
+func (c *Cluster) clientOver(id string, transport http.RoundTripper) *client.Client {
+	cl, err := client.New(client.Options{Endpoints: []string{"http://" + id}, HTTP: &http.Client{Transport: transport}})
+	c.Must(err)
+	return cl
+}
+
+// Interceptor is a function that implements http.RoundTripper.
+type Interceptor func(*http.Request) (*http.Response, error)
+
+// RoundTrip calls f.
+func (f Interceptor) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// Retrying returns a retrying client whose requests go to intercept, or to the cluster if it is nil.
+func (c *Cluster) Retrying(intercept Interceptor) *retry.Client {
+	if intercept == nil {
+		intercept = c.RoundTrip
+	}
+	return retry.New(c.clientOver("n1", intercept), 5*time.Second)
+}
+
+// Do sends a request with a JSON body and returns the response body.
+func (c *Cluster) Do(method, path, body string) string {
+	c.t.Helper()
+	resp, err := c.Client("n1").Do(c.t.Context(), client.Request{
+		Method: method, Path: path, Body: []byte(body), Header: http.Header{"Content-Type": {"application/json"}},
+	})
+	c.Must(err)
+	return string(resp.Body)
+}
+
+// CreateKeyspace creates a keyspace with a conflict policy. The policy "sum" stands for exact
+// merges that add up the field n.
+func (c *Cluster) CreateKeyspace(name, policy string) {
+	c.t.Helper()
+	if policy != "sum" {
+		c.Do("PUT", client.Path("keyspaces", name), `{"conflict":"`+policy+`"}`)
+		return
+	}
+	c.Do("PUT", client.Path("keyspaces", name), `{"conflict":"siblings","ancestors":true}`)
+	c.Do("PUT", client.Path("keyspaces", name, "resolver"), `{"n":"sum"}`)
+}
+
+// Get reads a key.
+func (c *Cluster) Get(keyspace, key string) client.Value {
+	c.t.Helper()
+	v, err := c.Client("n1").Get(c.t.Context(), keyspace, key, client.CallOptions{})
+	c.Must(err)
+	return v
+}
+
+// Set replaces the value of a key. Several values are concurrent writes.
+func (c *Cluster) Set(keyspace, key string, values ...string) {
+	c.t.Helper()
+	o := client.CallOptions{Context: c.Get(keyspace, key).Context}
+	for _, v := range values {
+		_, err := c.Client("n1").Put(c.t.Context(), keyspace, key, []byte(v), o)
+		c.Must(err)
+	}
+}
+
+// Dump returns all keys with their values. Siblings are sorted and joined with "|".
+func (c *Cluster) Dump(keyspace string) map[string]string {
+	c.t.Helper()
+	dump := make(map[string]string)
+	for after := ""; ; {
+		page, err := c.Client("n1").List(c.t.Context(), keyspace, "", after, 1000)
+		c.Must(err)
+		for _, key := range page.Keys {
+			v := c.Get(keyspace, key)
+			var siblings []string
+			for _, s := range v.Siblings {
+				siblings = append(siblings, string(s.Value))
+			}
+			slices.Sort(siblings)
+			dump[key] = string(v.Bytes) + strings.Join(siblings, "|")
+		}
+		if after = page.Next; after == "" {
+			return dump
+		}
+	}
+}
+
+// Expect compares a keyspace with a dump.
+func (c *Cluster) Expect(keyspace string, want map[string]string) {
+	c.t.Helper()
+	got := c.Dump(keyspace)
+	for key, value := range want {
+		if v, ok := got[key]; !ok || v != value {
+			c.t.Errorf("%s/%q = %.80q (found: %t), want %.80q", keyspace, key, v, ok, value)
+		}
+		delete(got, key)
+	}
+	if len(got) > 0 {
+		c.t.Errorf("%s has unexpected keys: %.80q", keyspace, got)
+	}
+}

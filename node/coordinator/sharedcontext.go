@@ -1,0 +1,17 @@
+package coordinator
+
+import "dynamo/node/causal"
+
+// ShareContext replaces the random nonce in the context of a read by a hash of the versions that
+// it has seen. Clients that read the same versions and write the same value then make one change
+// between them. It suits writes that assign a value, as an import does, and would lose increments.
+func (c *Coordinator) ShareContext(keyspace string, key []byte, token string) (string, error) {
+	now := c.s.ClusterNow()
+	t, err := c.s.Tokens.OpenToken(token, keyspace, key, now, c.s.Limits.ContextLifetime)
+	if err != nil {
+		return "", badContext(err)
+	}
+	seen := causal.HashOf(causal.AppendDots(nil, t.Seen.All()))
+	copy(t.Nonce[:], seen[:])
+	return c.s.Tokens.SealToken(keyspace, key, t, now), nil
+}
