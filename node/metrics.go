@@ -124,9 +124,11 @@ func (c collector) disk(m sink) {
 		m.counter("disk_full_refused_total", "Writes of clients and of other nodes that a full disk refused.", sp.Refused)
 	}
 	st := c.n.mender.Stats()
-	m.counter("corrupt_records_total", "Corrupt records that were refilled from other replicas, discarded, or found no room to wait.", st.Mended, "outcome", "refilled")
-	m.counter("corrupt_records_total", "Corrupt records that were refilled from other replicas, discarded, or found no room to wait.", st.Discarded, "outcome", "discarded")
-	m.counter("corrupt_records_total", "Corrupt records that were refilled from other replicas, discarded, or found no room to wait.", st.Dropped, "outcome", "dropped")
+	const corruptHelp = "Corrupt records by the outcome of their repair."
+	m.counter("corrupt_records_total", corruptHelp, st.Lost, "outcome", "lost")
+	m.counter("corrupt_records_total", corruptHelp, st.Mended, "outcome", "refilled")
+	m.counter("corrupt_records_total", corruptHelp, st.Discarded, "outcome", "discarded")
+	m.counter("corrupt_records_total", corruptHelp, st.Dropped, "outcome", "dropped")
 	m.counter("corrupt_refill_failures_total", "Attempts to refill a corrupt record that failed and will be repeated.", st.Failed)
 	m.gauge("corrupt_pending", "Corrupt records that wait to be refilled.", float64(st.Pending))
 }

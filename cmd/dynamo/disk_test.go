@@ -294,8 +294,10 @@ func TestUnusableData(t *testing.T) {
 	if err != nil || len(tables) == 0 {
 		t.Fatal(tables, err)
 	}
-	if err := os.Truncate(tables[0], 10); err != nil {
-		t.Fatal(err)
+	for _, table := range tables { // both copies of the metadata
+		if err := os.Truncate(table, 10); err != nil {
+			t.Fatal(err)
+		}
 	}
 	out, err := exec.Command(p.Binary, "serve", "-f", p.File, "--node", "n1", "--log-level", "error").CombinedOutput()
 	var exit *exec.ExitError

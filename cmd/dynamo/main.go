@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"dynamo/node/store"
 )
 
 // The Makefile reads the default version from here, and sets both variables through the linker.
@@ -22,7 +24,11 @@ var (
 	commit  = ""
 )
 
+// exitRestart is the result of run for a node that must restart to repair its database.
+const exitRestart = -1
+
 func main() {
+	restart := prepareRestart()
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // as nohup has it
@@ -36,6 +42,11 @@ func main() {
 	signal.Stop(signals)
 	close(signals)
 	wg.Wait()
+	if code == exitRestart {
+		if code = 1; ctx.Err() == nil { // unless a signal asked it to stop
+			fmt.Fprintln(os.Stderr, "dynamo: failed to restart:", restart())
+		}
+	}
 	os.Exit(code)
 }
 
@@ -72,6 +83,9 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	}
 	for line := range strings.SplitSeq(withTLSHint(err).Error(), "\n") {
 		fmt.Fprintln(errs, "dynamo:", line)
+	}
+	if errors.Is(err, store.ErrNeedsRepair) {
+		return exitRestart
 	}
 	if _, ok := errors.AsType[usageError](err); ok {
 		fmt.Fprintf(errs, "usage: %s\n%q explains it\n", c.UseLine(), helpLine(c))

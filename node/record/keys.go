@@ -15,6 +15,7 @@ import (
 //	hint     := 'h'  u8 length  node  u32 partition  u64 keyspace  key
 //	queue    := 'q'  u8 length  node  u64 sequence number
 //	metadata := 'm'  name
+//	its copy := 'n'  name
 //	module   := 'w'  32 bytes sha256
 //	entry    := 'i'  u32 partition  u64 keyspace  u16 leaf  key
 //	branch   := 't'  u32 partition  u64 keyspace  u8 branch
@@ -25,15 +26,16 @@ import (
 // Integers are big-endian, so a partition is one contiguous range, a keyspace one within it, and keys
 // are in byte order within that.
 const (
-	FamilyOwn     = 'o'
-	FamilyHint    = 'h'
-	FamilyQueue   = 'q'
-	FamilyMeta    = 'm'
-	FamilyModule  = 'w'
-	FamilyIndex   = 'i'
-	FamilyTree    = 't'
-	FamilyList    = 'l'
-	FamilyHistory = 'v'
+	FamilyOwn      = 'o'
+	FamilyHint     = 'h'
+	FamilyQueue    = 'q'
+	FamilyMeta     = 'm'
+	FamilyMetaCopy = 'n'
+	FamilyModule   = 'w'
+	FamilyIndex    = 'i'
+	FamilyTree     = 't'
+	FamilyList     = 'l'
+	FamilyHistory  = 'v'
 )
 
 // MaxNodeBytes bounds the node id of a hint.

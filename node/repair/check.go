@@ -101,10 +101,16 @@ func (r *Repairer) checkAll(ids []store.TreeID) (sum store.TreeCheck, err error)
 	pace := func(bytes int) { _ = r.throttle.Wait(r.ctx, bytes) } // an ended context ends the check too
 	for _, id := range ids {
 		c, err := r.o.Checker.CheckTree(r.ctx, id, pace)
+		if errors.Is(err, store.ErrCorrupt) {
+			c, err = r.o.Checker.CheckTree(r.ctx, id, pace) // a second failure makes the store repair the table
+		}
 		if r.ctx.Err() != nil {
 			return sum, r.ctx.Err()
 		}
 		errs = append(errs, err)
+		for _, ref := range c.Damaged {
+			r.o.OnDamaged(ref)
+		}
 		sum.Copies += c.Copies
 		sum.Bytes += c.Bytes
 		sum.Entries += c.Entries

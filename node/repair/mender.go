@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +35,8 @@ type MenderOptions struct {
 	Replace func(ctx context.Context, ref store.Ref, o causal.Object) (bool, error)
 	// Discard removes a record that is corrupt.
 	Discard func(ref store.Ref) (bool, error)
+	// MarkLost lets writes replace a damaged record of which no node has a copy.
+	MarkLost func(ref store.Ref) (bool, error)
 	// RetryEvery is the pause before a record that could not be mended is tried again.
 	RetryEvery time.Duration
 	// CallTimeout bounds one message.
@@ -54,7 +59,7 @@ type Mender struct {
 		sync.Mutex
 		pending map[string]*corrupt
 	}
-	stats struct{ mended, discarded, failed, dropped atomic.Uint64 }
+	stats struct{ mended, discarded, failed, dropped, lost atomic.Uint64 }
 }
 
 type corrupt struct {
@@ -66,7 +71,9 @@ type corrupt struct {
 type MenderStats struct {
 	// Mended and Discarded count records, Failed attempts, Dropped records that found no room to wait.
 	Mended, Discarded, Failed, Dropped uint64
-	Pending                            int
+	// Lost counts records of which no node has an intact copy.
+	Lost    uint64
+	Pending int
 }
 
 // StartMender starts the worker; Close it.
@@ -90,19 +97,25 @@ func (m *Mender) Stats() MenderStats {
 	defer m.mu.Unlock()
 	return MenderStats{
 		Mended: m.stats.mended.Load(), Discarded: m.stats.discarded.Load(), Failed: m.stats.failed.Load(),
-		Dropped: m.stats.dropped.Load(), Pending: len(m.mu.pending),
+		Dropped: m.stats.dropped.Load(), Lost: m.stats.lost.Load(), Pending: len(m.mu.pending),
 	}
 }
 
 // Corrupt takes note of a record. It never blocks. The ref is the mender's to keep.
-func (m *Mender) Corrupt(ref store.Ref) {
+func (m *Mender) Corrupt(ref store.Ref) { m.enqueue(ref, m.o.Pending) }
+
+// Damaged is Corrupt for a record of a damaged table. It is never dropped, because anti-entropy does
+// not notice a record whose index entry is intact.
+func (m *Mender) Damaged(ref store.Ref) { m.enqueue(ref, math.MaxInt) }
+
+func (m *Mender) enqueue(ref store.Ref, limit int) {
 	name := ref.String()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.pending[name] != nil {
 		return
 	}
-	if len(m.mu.pending) >= m.o.Pending {
+	if len(m.mu.pending) >= limit {
 		m.stats.dropped.Add(1)
 		return
 	}
@@ -125,12 +138,7 @@ func (m *Mender) run() {
 		case <-t.C:
 			again = true
 		}
-		for name, ref := range m.due(again) {
-			if m.ctx.Err() != nil {
-				return
-			}
-			m.attempt(name, ref)
-		}
+		m.attemptAll(m.due(again))
 	}
 }
 
@@ -148,15 +156,33 @@ func (m *Mender) due(again bool) map[string]store.Ref {
 	return out
 }
 
-func (m *Mender) attempt(name string, ref store.Ref) {
-	if err := m.mend(ref); err != nil {
-		m.stats.failed.Add(1)
-		m.o.Logger.Warn("a corrupt record cannot be refilled yet", "record", name, "err", err)
-		return
+// concurrentRefills is the number of records that are restored at a time, so that they share syncs.
+const concurrentRefills = 32
+
+func (m *Mender) attemptAll(refs map[string]store.Ref) {
+	var wg sync.WaitGroup
+	var warn sync.Once
+	slots, before := make(chan struct{}, concurrentRefills), m.stats.mended.Load()
+	for name, ref := range refs {
+		if slots <- struct{}{}; m.ctx.Err() != nil {
+			break
+		}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			if err := m.mend(ref); err != nil {
+				m.stats.failed.Add(1)
+				warn.Do(func() { m.o.Logger.Warn("a corrupt record cannot be refilled yet", "record", name, "err", err) })
+				return
+			}
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			delete(m.mu.pending, name)
+		})
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.mu.pending, name)
+	wg.Wait()
+	if n := m.stats.mended.Load() - before; n > 0 {
+		m.o.Logger.Info("restored corrupt records", "records", n)
+	}
 }
 
 // mend brings one record back, or ends with the reason why it cannot be.
@@ -170,14 +196,24 @@ func (m *Mender) mend(ref store.Ref) error {
 		// A hint is one of several copies; its primary has, or gets, the others.
 		return m.discard(ref)
 	}
-	o, everybody, err := m.gather(ref, wire.Target{Keyspace: name, KeyspaceID: ref.Keyspace, Key: ref.Key})
+	found, err := m.gather(ref, wire.Target{Keyspace: name, KeyspaceID: ref.Keyspace, Key: ref.Key})
 	if err != nil {
 		return err
 	}
-	if o.IsZero() {
-		if !everybody {
-			return errors.New("the replicas that answer have nothing of the key, and some do not answer")
+	o := found.joined
+	if found.incomplete && (o.IsZero() || found.intact == 0) {
+		return errors.New("no reachable replica has the key, and some nodes do not answer")
+	}
+	if o.IsZero() && (found.corrupt > 0 || found.intact == 0) {
+		// Discarding it would turn an acknowledged write into a 404.
+		marked, err := m.o.MarkLost(ref)
+		if marked {
+			m.stats.lost.Add(1)
+			m.o.Logger.Error("all copies of a key are lost", "keyspace", name, "key", string(ref.Key))
 		}
+		return err
+	}
+	if o.IsZero() {
 		// It never was anywhere else. Kept, it would fail the reads of this replica for ever.
 		m.o.Logger.Error("a corrupt record that no other replica has is lost", "record", ref.String())
 		return m.discard(ref)
@@ -209,45 +245,47 @@ func (m *Mender) discard(ref store.Ref) error {
 	return err
 }
 
-// gather joins what the other replicas have: every primary that can be reached must answer, and at least
-// one. everybody says that none of the others was left out.
-func (m *Mender) gather(ref store.Ref, t wire.Target) (joined causal.Object, everybody bool, err error) {
+// otherCopies is what the other nodes have of a key.
+type otherCopies struct {
+	joined causal.Object
+	// intact and corrupt count primaries. One that does not have the key is intact.
+	intact, corrupt int
+	// incomplete means that some node did not answer.
+	incomplete bool
+}
+
+// gather reads the key from all other nodes. It fails unless every reachable primary answers.
+func (m *Mender) gather(ref store.Ref, t wire.Target) (found otherCopies, err error) {
 	primaries, fallbacks := m.o.Replicas(ref.Partition, ref.Keyspace)
-	heard := 0
-	everybody = true
-	for _, id := range primaries {
+	for i, id := range slices.Concat(primaries, fallbacks) {
 		if id == m.o.Self {
 			continue
 		}
 		if !m.o.Members.Reachable(id) {
-			everybody = false
+			found.incomplete = true
 			continue
 		}
-		o, err := m.read(id, &wire.Read{Target: t, WantObject: true})
-		if err != nil {
-			return causal.Object{}, false, fmt.Errorf("replica %s: %w", id, err)
+		fallback := i >= len(primaries)
+		o, err := m.read(id, &wire.Read{Target: t, WantObject: true, Hints: fallback})
+		switch {
+		case fallback:
+			found.incomplete = found.incomplete || err != nil && !isCorrupt(err)
+		case isCorrupt(err):
+			found.corrupt++
+		case err != nil:
+			return found, fmt.Errorf("replica %s: %w", id, err)
+		default:
+			found.intact++
 		}
-		heard++
-		joined = joined.Join(o)
+		found.joined = found.joined.Join(o)
 	}
-	if heard == 0 {
-		return causal.Object{}, false, errors.New("no other replica can be reached")
-	}
-	for _, id := range fallbacks {
-		if id == m.o.Self {
-			continue
-		}
-		o, err := causal.Object{}, error(nil)
-		if m.o.Members.Reachable(id) {
-			o, err = m.read(id, &wire.Read{Target: t, WantObject: true, Hints: true})
-		}
-		if err != nil || !m.o.Members.Reachable(id) {
-			everybody = false
-			continue
-		}
-		joined = joined.Join(o)
-	}
-	return joined, everybody, nil
+	return found, nil
+}
+
+// isCorrupt reports whether another node failed to read a corrupt record. All releases send the text
+// of the error, without a specific code.
+func isCorrupt(err error) bool {
+	return err != nil && strings.Contains(err.Error(), store.ErrCorrupt.Error())
 }
 
 func (m *Mender) read(node string, r *wire.Read) (causal.Object, error) {
@@ -277,7 +315,7 @@ func (m *Mender) readTrashed(ctx context.Context, node string, t wire.Target) (c
 		return causal.Object{}, errors.New("unexpected reply to a request for one object")
 	}
 	if len(objects.Entries[0].Object) == 0 {
-		return causal.Object{}, nil
+		return causal.Object{}, store.ErrCorrupt // or absent; the reply does not say which
 	}
 	return causal.DecodeObject(objects.Entries[0].Object)
 }

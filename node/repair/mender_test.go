@@ -83,7 +83,12 @@ func startMender(t *testing.T, o *others, pending int) *Mender {
 			o.replaced[ref.String()] = obj
 			return true, nil
 		},
-		Discard:    func(ref store.Ref) (bool, error) { o.discarded = append(o.discarded, ref.String()); return true, nil },
+		Discard: func(ref store.Ref) (bool, error) {
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			o.discarded = append(o.discarded, ref.String())
+			return true, nil
+		},
 		RetryEvery: time.Second, CallTimeout: time.Second, Pending: pending, Logger: slog.New(slog.DiscardHandler),
 	})
 	t.Cleanup(m.Close)

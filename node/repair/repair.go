@@ -45,7 +45,9 @@ type Hints interface {
 
 // Options configure a Repairer. All fields are required.
 type Options struct {
-	Self string
+	// OnDamaged is called for each placeholder that Checker finds.
+	OnDamaged func(store.Ref)
+	Self      string
 	// Process is random for each process.
 	Process   [16]byte
 	Transport Transport

@@ -63,9 +63,9 @@ func (s *Store) backgroundError(err error) {
 		s.log.Error("flush or compaction failed, will be tried again", "dir", s.dir, "in_a_row", n, "err", err)
 	}
 	switch {
-	case inHistory(pebble.ExtractDataCorruptionInfo(err)): // the trimming job discards the table
+	case pebble.ExtractDataCorruptionInfo(err) != nil: // handled by the DataCorruption listener
 	case pebble.IsCorruptionError(err):
-		s.impassable(err)
+		s.fileCorrupt("a table", err)
 	case over && !passing(err):
 		s.fail(fmt.Errorf("flushes and compactions have failed for %s: %w", backgroundPatience, err)) //nolint:errcheck // what operations answer from now on
 	}
@@ -91,30 +91,4 @@ func (s *Store) pauseAfterFailures() {
 	if n > freeFailures {
 		time.Sleep(backoff.Policy{Min: time.Millisecond, Max: longestPause}.Delay(int(n - freeFailures)))
 	}
-}
-
-// impassablePatience is how often a corrupt file may be met by what has to read all of it: twice is neither the memory nor
-// the cable.
-const impassablePatience = 2
-
-// impassable is told of a flush, a compaction or a check of the trees that met a corrupt file. It will fail for ever: reads get
-// slower and writes stall, or this replica cannot be compared with others. Only a new database heals that, and the store
-// says so while the rest still works.
-func (s *Store) impassable(cause error) {
-	path := "a table"
-	if i := pebble.ExtractDataCorruptionInfo(cause); i != nil {
-		path, cause = i.Path, i.Details
-	}
-	s.broken.Lock()
-	s.broken.byPath[path]++
-	n := s.broken.byPath[path]
-	s.broken.Unlock()
-	if n != impassablePatience {
-		return
-	}
-	err := fmt.Errorf("%s is corrupt and cannot be read whole: %w", path, cause)
-	if markErr := s.markUnusable(err); markErr != nil {
-		s.log.Error("the database cannot be marked as unusable", "dir", s.dir, "err", markErr)
-	}
-	s.fail(&UnusableError{Dir: dbDir(s.fs, s.dir), Err: err}) //nolint:errcheck // what operations answer from now on
 }

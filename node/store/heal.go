@@ -36,7 +36,7 @@ func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (b
 	if err != nil || !ok {
 		return false, err
 	}
-	s.log.Warn("replaced a corrupt record by what other replicas have", "dir", s.dir, "record", ref.String())
+	s.log.Debug("replaced a corrupt record by what other replicas have", "dir", s.dir, "record", ref.String())
 	return true, s.await(ctx, p)
 }
 

@@ -276,7 +276,7 @@ func TestHistoryWithACorruptBlockIsDiscarded(t *testing.T) {
 			logRange(t, s, 1, 1, 100)
 			must(t, s.db.Flush())
 			advance(time.Second)
-			if n := s.Stats().BackgroundErrors; n <= impassablePatience {
+			if n := s.Stats().BackgroundErrors; n <= maxReadFailures {
 				t.Errorf("only %d compactions failed", n)
 			}
 		}},

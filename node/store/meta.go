@@ -14,7 +14,8 @@ import (
 
 // PutMeta keeps a value under a name and returns when it is durable.
 func (s *Store) PutMeta(name string, value []byte) error {
-	return s.putBlob(metaKey(name), value)
+	keys := record.MetaKeys(name)
+	return s.putBlob(value, keys[:]...)
 }
 
 // Meta returns the value of a name, false if there is none.
@@ -30,7 +31,7 @@ func (s *Store) PutModule(sha [32]byte, b []byte) error {
 	if sha256.Sum256(b) != sha {
 		return fmt.Errorf("store: module %x: %w", sha[:8], errModuleHash)
 	}
-	return s.putBlob(moduleKey(sha), b)
+	return s.putBlob(b, moduleKey(sha))
 }
 
 // Module returns a module by its SHA-256, verified, false if it is not here.
@@ -77,14 +78,18 @@ func metaKey(name string) []byte { return append([]byte{record.FamilyMeta}, name
 
 func moduleKey(sha [32]byte) []byte { return slices.Concat([]byte{record.FamilyModule}, sha[:]) }
 
-func (s *Store) putBlob(key, value []byte) error {
+// putBlob writes the same bytes under all keys, with the checksum of the first.
+func (s *Store) putBlob(value []byte, keys ...[]byte) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
 	defer s.exit()
 	b := s.db.NewBatch()
-	if err := b.Set(key, record.AppendBlob(nil, key, value), nil); err != nil {
-		return fmt.Errorf("store: writing metadata: %w", err)
+	raw := record.AppendBlob(nil, keys[0], value)
+	for _, key := range keys {
+		if err := b.Set(key, raw, nil); err != nil {
+			return fmt.Errorf("store: writing metadata: %w", err)
+		}
 	}
 	p, err := s.apply(b, Sync, nil)
 	if err != nil {

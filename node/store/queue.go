@@ -288,6 +288,7 @@ func (s *Store) placeHints(node string) error {
 		if err != nil {
 			return true, nil // whoever reads it reports it
 		}
+		raise(&s.hints.seq, r.Place.Seq) // its queue entry may be lost
 		if r.Place.Seq == 0 {
 			r.Place = s.newPlace()
 			if err := b.Set(key, record.Append(nil, key, r), nil); err != nil {

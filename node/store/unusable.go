@@ -11,31 +11,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/node/disk"
-	"dynamo/node/record"
 )
 
-// unusableName is the file in the database's directory that says why it must not be used again.
-const unusableName = "UNUSABLE"
-
-// maxCause bounds what is read of it, in bytes.
-const maxCause = 4096
-
-// markUnusable leaves the mark that checkUsable finds. It moves along with the database.
-func (s *Store) markUnusable(cause error) error {
-	text := strings.ReplaceAll(cause.Error(), "\n", "; ")
-	return disk.ReplaceFile(s.fs, dbDir(s.fs, s.dir), unusableName, []byte(text[:min(len(text), maxCause)]))
-}
-
-// checkUsable finds what pebble would not refuse: a database that was marked, and one that lost the file
-// which names its MANIFEST. Pebble takes that for an empty directory, and removes what it does not know.
+// checkUsable finds a database that lost the file which names its MANIFEST. Pebble would take it for
+// an empty directory and remove its files.
 func checkUsable(fsys FS, db string) error {
-	cause, err := disk.ReadFile(fsys, fsys.PathJoin(db, unusableName), maxCause)
-	switch {
-	case err == nil:
-		return &UnusableError{Dir: db, Err: errors.New(string(cause))}
-	case !errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("store: looking for a mark in %s: %w", db, err)
-	}
 	d, err := pebble.Peek(db, fsys)
 	if err != nil {
 		return &UnusableError{Dir: db, Err: err}
@@ -114,21 +94,6 @@ func checkAccess(fsys FS, db string) error {
 		}
 	}
 	return nil
-}
-
-// checkMeta reads all metadata: without it a node cannot start, and nobody refills it piece by piece.
-func (s *Store) checkMeta() error {
-	lower := []byte{record.FamilyMeta}
-	return s.each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
-		v, err := it.ValueAndErr()
-		if err == nil {
-			_, err = record.DecodeBlob(it.Key(), v)
-		}
-		if err != nil {
-			return false, fmt.Errorf("metadata %q: %w", it.Key()[1:], err)
-		}
-		return true, nil
-	})
 }
 
 // setAside renames the directory of an unusable database to the given name beside it.

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,6 +39,11 @@ func playAll(t *testing.T, drills []Drill, seeds uint64) {
 	for _, d := range drills {
 		for seed := *first; seed < *first+seeds; seed++ {
 			t.Run(fmt.Sprint(d.Name, "/", seed), func(t *testing.T) {
+				defer func() {
+					if r := recover(); r != nil && !(d.StaysOpen() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
+						panic(r)
+					}
+				}()
 				synctest.Test(t, func(t *testing.T) {
 					broken, err := d.Run(t.Context(), Options{
 						Seed: seed, Logger: logger, Now: time.Now, Builtins: plugins.Module,

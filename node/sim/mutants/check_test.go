@@ -189,6 +189,11 @@ func one(t *testing.T, name string) {
 func run(t *testing.T, seed uint64, situation string) (f finding) {
 	modules := filepath.Join(os.TempDir(), "dynamo-test-modules")
 	if d, ok := drill.Find(situation); ok {
+		defer func() {
+			if r := recover(); r != nil && !(d.StaysOpen() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
+				panic(r)
+			}
+		}()
 		synctest.Test(t, func(t *testing.T) {
 			broken, err := d.Run(t.Context(), drill.Options{Seed: seed, Logger: slog.New(slog.DiscardHandler), Now: time.Now, ModuleCache: modules, Builtins: plugins.Module})
 			if err != nil {

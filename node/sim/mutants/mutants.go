@@ -36,7 +36,7 @@ type Edit struct {
 
 // All returns the table.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), membershipCommands())
+	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), damage(), membershipCommands())
 }
 
 // Drills says which drill finds a mutant that needs a situation that hardly ever comes up in a storm. The others are found
@@ -51,6 +51,12 @@ func Drills() map[string]string {
 		"half-cancelled":       "cancel-replace",
 		"cancel-toggles":       "cancel-replace",
 		"reused-id-trusted":    "reuse-id",
+
+		"damage-reads-as-absent":   "tables-are-lost",
+		"damage-keeps-older-value": "tables-are-lost",
+		"damage-costs-the-table":   "bad-blocks-on-all-disks",
+		"damaged-replicas-wait":    "bad-blocks-on-all-disks",
+		"lost-key-discarded":       "all-copies-are-damaged",
 
 		"strict-read-counts-fallbacks": "strict-read-beside-fallbacks",
 		"fallback-counts-early":        "cut-zones-see-writes",

@@ -104,6 +104,9 @@ func (r *run) bootOne(ctx context.Context, id string) error {
 	case r.hits(id, plan.SyncError, plan.ReadError, plan.NoSpace):
 		r.note("%s does not boot: %v", id, err)
 		return nil
+	case errors.Is(err, store.ErrNeedsRepair) && r.nemesis.damaged[id]:
+		r.forgive(id)
+		return r.bootOne(ctx, id)
 	case errors.Is(err, store.ErrUnusable) && r.nemesis.damaged[id]:
 		r.note("%s is set aside: %v", id, err)
 		r.report.SetAside++
@@ -121,8 +124,7 @@ func (r *run) close(ctx context.Context) error {
 	var errs []error
 	for _, id := range r.all() {
 		err := r.c.Stop(ctx, id)
-		if errors.Is(err, store.ErrUnusable) && r.nemesis.damaged[id] {
-			r.report.SetAside++
+		if errors.Is(err, store.ErrNeedsRepair) && r.nemesis.damaged[id] {
 			err = nil
 		}
 		errs = append(errs, err)

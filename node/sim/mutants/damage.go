@@ -1,0 +1,21 @@
+package mutants
+
+// damage returns a mutant for each rule of the repair of damaged tables.
+func damage() []Mutant {
+	const (
+		recovery = "node/internal/salvage/recover.go"
+		mender   = "node/repair/mender.go"
+	)
+	return []Mutant{
+		guarded("damage-reads-as-absent", "a key of a damaged table gets no placeholder", lost,
+			before(recovery, "r.report.Damaged++", "return nil, nil")),
+		guarded("damage-keeps-older-value", "the value below a damaged table is taken for current", lost,
+			before(recovery, "entry, err := record.DecodeEntry(rawEntry)", "return true")),
+		guarded("damage-costs-the-table", "one bad block discards its whole table", lost,
+			before("node/internal/salvage/view.go", "f, err := fs.Open(path)", "return nil, errGap")),
+		guarded("damaged-replicas-wait", "two damaged replicas wait for each other", lost,
+			before(mender, "return err != nil && strings.Contains(", "return false")),
+		guarded("lost-key-discarded", "a key without an intact copy answers 404", lost,
+			before(mender, "marked, err := m.o.MarkLost(ref)", "return m.discard(ref)")),
+	}
+}

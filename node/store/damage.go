@@ -1,0 +1,168 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/disk"
+	"dynamo/node/internal/salvage"
+	"dynamo/node/record"
+)
+
+// Pebble can neither scan nor compact past a corrupt block. A store that finds one leaves a marker
+// file and fails with ErrNeedsRepair. The next Open repairs the tables before it uses them.
+
+const (
+	// damageMarker is the name of that file in the database directory. It holds the cause. Earlier
+	// releases write the same file, and refuse to open the database.
+	damageMarker = "UNUSABLE"
+	// damagedDir keeps the damaged tables, below the data directory.
+	damagedDir = "damaged"
+	// maxReadFailures is the number of failed reads after which a file counts as damaged. A single
+	// failure may come from memory or cabling.
+	maxReadFailures = 2
+)
+
+// ErrNeedsRepair is wrapped by the failure of a store that has found a damaged table. The process
+// must restart, because pebble may be unable to close.
+var ErrNeedsRepair = errors.New("store: the database is damaged; the next start repairs it")
+
+// damageTracker counts failed reads of corrupt files.
+type damageTracker struct {
+	sync.Mutex
+	failures map[string]int
+	// open is false while Open runs. Open then reports early, the last failure, instead of OnFatal.
+	open  bool
+	early error
+}
+
+// fileCorrupt is called for every failed read of a corrupt file.
+func (s *Store) fileCorrupt(path string, cause error) {
+	cause = fmt.Errorf("%s is corrupt: %w", path, cause)
+	if !s.damage.add(path, cause) {
+		return
+	}
+	text := strings.ReplaceAll(cause.Error(), "\n", "; ")
+	if err := disk.ReplaceFile(s.fs, dbDir(s.fs, s.dir), damageMarker, []byte(text)); err != nil {
+		// Without the marker, a restart would not repair anything.
+		_ = s.fail(fmt.Errorf("%s; failed to schedule its repair: %w", text, err))
+		return
+	}
+	_ = s.fail(fmt.Errorf("%w: %s", ErrNeedsRepair, text))
+}
+
+// add records a failure and reports whether the store must stop. It does so at most once.
+func (d *damageTracker) add(path string, cause error) bool {
+	d.Lock()
+	defer d.Unlock()
+	if !d.open {
+		d.early = cause
+		return false
+	}
+	d.failures[path]++
+	d.open = d.failures[path] < maxReadFailures
+	return !d.open
+}
+
+// finishOpen returns the corruption that was found while the store opened, if any.
+func (d *damageTracker) finishOpen() error {
+	d.Lock()
+	defer d.Unlock()
+	d.failures, d.open = make(map[string]int), d.early == nil
+	return d.early
+}
+
+// repairTables repairs the closed database if it has the marker, or if a previous attempt to open it
+// failed with openErr. Neither leaves the mark of a clean stop, so the incarnation has been raised.
+func (s *Store) repairTables(o Options, openErr error) error {
+	db := dbDir(s.fs, s.dir)
+	marker := s.fs.PathJoin(db, damageMarker)
+	_, err := s.fs.Stat(marker)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	marked := err == nil
+	if !marked && openErr == nil {
+		return nil
+	}
+	s.log.Warn("checking all tables for damage", "dir", s.dir)
+	report, err := salvage.Repair(salvage.Options{
+		Dir: db, KeepDir: s.fs.PathJoin(s.dir, damagedDir), IndexMeta: []string{metaTrees, metaLists},
+		Force: marked || pebble.IsCorruptionError(openErr),
+		Pebble: func() *pebble.Options {
+			o.FS = s.fs // no latency monitor
+			p := s.pebbleOptions(o)
+			p.FS = s.fs // ingestion needs a comparable value
+			return p
+		},
+	})
+	if err != nil {
+		return &UnusableError{Dir: db, Err: fmt.Errorf("repair failed: %w", err)}
+	}
+	if s.repaired = len(report.Tables)+report.Copied > 0; s.repaired {
+		s.counts.corrupt.Add(1)
+		s.log.Warn("repaired damaged tables", "dir", s.dir, "tables", report.Tables, "entries_copied", report.Copied,
+			"keys_to_restore", report.Damaged, "unknown_keys_lost", report.Incomplete, "hints_lost", report.HintsLost)
+	}
+	if !marked {
+		return nil
+	}
+	return errors.Join(s.fs.Remove(marker), disk.SyncDir(s.fs, db))
+}
+
+// Repaired reports whether Open has repaired damaged tables.
+func (s *Store) Repaired() bool { return s.repaired }
+
+// checkMeta verifies the metadata, without which a node cannot start, and updates its copy. Earlier
+// releases do not maintain the copy.
+func (s *Store) checkMeta() error {
+	return s.each([]byte{record.FamilyMeta}, []byte{record.FamilyMeta + 1}, func(it *pebble.Iterator) (bool, error) {
+		name := string(it.Key()[1:])
+		var value, second []byte
+		raw, err := it.ValueAndErr()
+		if err == nil {
+			value, err = record.DecodeBlob(it.Key(), raw)
+		}
+		if err == nil {
+			second, err = s.value(record.MetaKeys(name)[1])
+		}
+		if err == nil && !bytes.Equal(second, raw) {
+			err = s.PutMeta(name, value)
+		}
+		if err != nil {
+			return false, fmt.Errorf("metadata %q: %w", name, err)
+		}
+		return true, nil
+	})
+}
+
+// MarkLost records that no node has an intact copy of a damaged replica, so that a write may replace
+// it. It reports whether the replica was record.Damaged. After a crash it may be so again.
+func (s *Store) MarkLost(ref Ref) (bool, error) {
+	key, err := ref.Encode()
+	if err != nil {
+		return false, err
+	}
+	if err := s.enter(); err != nil {
+		return false, err
+	}
+	defer s.exit()
+	st := s.stripe(key)
+	st.Lock()
+	defer st.Unlock()
+	if raw, err := s.value(key); err != nil || string(raw) != record.Damaged {
+		return false, err
+	}
+	b := s.db.NewBatch()
+	if err := b.Set(key, []byte(record.Lost), nil); err != nil {
+		return false, err
+	}
+	_, err = s.apply(b, Buffered, st)
+	return err == nil, err
+}
