@@ -123,6 +123,8 @@ func arguments(c *cobra.Command, args []string, begun string) ([]string, cobra.S
 		}), done
 	case word == "NODE", word == "OLD":
 		return ask(c, memberNames), done
+	case word == "DIR":
+		return nil, cobra.ShellCompDirectiveFilterDirs
 	case word == "SIBLING...":
 		return nil, cobra.ShellCompDirectiveDefault
 	case strings.HasPrefix(word, "FILE"):
