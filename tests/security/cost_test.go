@@ -15,11 +15,11 @@ func BenchmarkTLSCost(b *testing.B) {
 		m.Start()
 		m.WaitReady()
 		warmUp := *m
-		warmUp.measure()
+		warmUp.measure("2s")
 	}
 	for b.Loop() {
 		for _, m := range []*measurement{plain, secure, secure, plain} {
-			m.measure()
+			m.measure("10s") // long enough to amortize the handshakes of each run
 		}
 	}
 	b.ReportMetric(0, "ns/op")
@@ -38,8 +38,8 @@ type measurement struct {
 
 func (m *measurement) throughput() float64 { return m.requests / m.seconds }
 
-func (m *measurement) measure() {
-	cmd := exec.Command(m.Binary, "bench", "--clients", "64", "--duration", "3s", "-o", "json")
+func (m *measurement) measure(duration string) {
+	cmd := exec.Command(m.Binary, "bench", "--clients", "64", "--duration", duration, "-o", "json")
 	for _, n := range m.Nodes {
 		cmd.Args = append(cmd.Args, "--endpoint", n.URL())
 		m.cpuSeconds -= m.metric(n.ID, "process_cpu_seconds_total")
