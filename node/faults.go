@@ -21,7 +21,7 @@ func (f faults) Cut(nodes []string) error {
 		}
 	}
 	done := false
-	for _, part := range []any{f.n.transport.(guarded).Transport, f.n.gossip} {
+	for _, part := range []any{f.n.transport.Transport, f.n.gossip} {
 		if b, ok := part.(blocker); ok {
 			b.Block(nodes)
 			done = true

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
-	"dynamo/node/coordinator"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/replica"
@@ -66,31 +65,32 @@ func (n *Node) refused(r *peer.Refused) {
 	}
 }
 
-// guarded stops the node when a peer says that this disk is an old copy: whatever it mints could name
-// another write already.
-type guarded struct {
+// observedTransport applies what replies reveal about this node: that it is no longer a member, that
+// its generation is fenced, or that its disk is an old copy whose dots may already be in use.
+type observedTransport struct {
 	Transport
-	n *Node
+	sender peer.Sender
+	n      *Node
 }
 
 // Call implements coordinator.Transport.
-func (g guarded) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+func (g *observedTransport) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
 	began := g.n.o.Now()
 	reply, err := g.Transport.Call(ctx, node, m)
 	if e, answered := errors.AsType[*problem.Error](err); node != g.n.o.ID && (err == nil || answered && !e.Local) {
 		g.n.state.Answered(node, g.n.o.Now().Sub(began))
 	}
-	return reply, g.heard(node, m.Kind(), err)
+	return reply, g.observe(node, m.Kind(), err)
 }
 
-// heard takes in how a call to another node ended, and returns the error for whoever made it.
-func (g guarded) heard(node string, asked wire.Kind, err error) error {
+// observe inspects the result of a call and returns the error for the caller.
+func (g *observedTransport) observe(node string, asked wire.Kind, err error) error {
 	g.n.standing.Heard(node, asked, err)
 	if r, ok := errors.AsType[*peer.Refused](err); ok {
 		g.n.refused(r)
 	}
 	if e, ok := errors.AsType[*problem.Error](err); ok && e.Code == problem.NotMember {
-		// It concerns this node; whoever asked it for something is to ask another.
+		// The peer rejects this node as a non-member. not_ready makes the client try another node.
 		err = &problem.Error{Code: problem.NotReady, Detail: e.Detail, Retryable: true}
 	}
 	if least, ok := replica.Fenced(err); ok {
@@ -99,35 +99,21 @@ func (g guarded) heard(node string, asked wire.Kind, err error) error {
 	return err
 }
 
-// started is a call that was started, whose answer passes by here as that of any other call.
-type started struct {
-	guarded
-	asked  wire.Kind
-	caller peer.Awaiter
+// Send implements peer.Sender.
+func (g *observedTransport) Send(node string, m wire.Message, timeout time.Duration, h peer.ReplyHandler) peer.PendingCall {
+	return g.sender.Send(node, m, timeout, &observedCall{g, m.Kind(), h})
 }
 
-// Answered implements peer.Awaiter.
-func (s *started) Answered(node string, m wire.Message, err error) {
-	s.caller.Answered(node, m, s.heard(node, s.asked, err))
+// observedCall inspects the result of a Send before it reaches the handler.
+type observedCall struct {
+	transport *observedTransport
+	request   wire.Kind
+	handler   peer.ReplyHandler
 }
 
-// Start implements coordinator.Starter, if the transport can.
-func (g guarded) Start(node string, m wire.Message, timeout time.Duration, a peer.Awaiter) (peer.Ticket, bool) {
-	if s, ok := g.Transport.(coordinator.Starter); ok {
-		return s.Start(node, m, timeout, &started{g, m.Kind(), a})
-	}
-	// Another transport, as in a simulation: the same with a goroutine. It sends what m is now.
-	if r, ok := m.(*wire.Read); ok {
-		read := *r
-		m = &read
-	}
-	g.n.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(g.n.ctx, timeout)
-		defer cancel()
-		reply, err := g.Call(ctx, node, m)
-		a.Answered(node, reply, err)
-	})
-	return peer.Ticket{}, true
+// OnReply implements peer.ReplyHandler.
+func (c *observedCall) OnReply(node string, m wire.Message, err error) {
+	c.handler.OnReply(node, m, c.transport.observe(node, c.request, err))
 }
 
 // stale reports whether a peer refused this node for its identity.

@@ -110,23 +110,23 @@ func (c *Coordinator) callCheckpoint(p plan, heads causal.Dots) (outcome, error)
 	if err != nil {
 		return outcome{}, err
 	}
-	return written(reply)
+	return decodeOutcome(reply)
 }
 
 // HandleCheckpoint runs a request for a checkpoint in this node's queue.
 func (c *Coordinator) HandleCheckpoint(ctx context.Context, m *wire.Checkpoint) (wire.Message, error) {
-	end, err := c.begin()
+	generation, err := c.begin()
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer c.end(generation)
 	// No client depends on the checkpoint, so it needs no quorum.
-	p, hintFor, err := c.planForwarded(m.Target, Options{R: 1, W: 1})
+	p, err := c.planForwarded(m.Target, Options{R: 1, W: 1})
 	if err != nil {
 		return nil, err
 	}
 	q := &queued{checkpoint: true, change: change{context: causal.Token{Kind: causal.TokenSiblings, Heads: m.Heads}}}
-	out, err := c.enqueue(ctx, p, hintFor, q)
+	out, err := c.enqueue(ctx, p, p.hintFor(c.s.Self), q)
 	if err != nil {
 		return nil, AsError(err)
 	}

@@ -121,3 +121,6 @@ func (c *Coordinator) claim(ctx context.Context, from string, id uint64) error {
 	}
 	return nil
 }
+
+// alreadyClaimed is the claim function of a write that needs no further permission.
+func alreadyClaimed() error { return nil }

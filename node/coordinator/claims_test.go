@@ -72,20 +72,18 @@ func TestOnlyTheHolderOfAClaimHasTheLastWord(t *testing.T) {
 	c := &Coordinator{}
 	c.claims.init(time.Unix(1, 0))
 	id := c.claims.begin()
-	f := &forwarding{c: c, id: id, failed: &noTaker{}}
-	refuses := func(node string) reply {
-		return reply{target: target{node: node}, err: &problem.Error{Code: problem.PreconditionFailed}}
-	}
+	f := &forwarder{c: c, claim: id}
+	failed := &problem.Error{Code: problem.PreconditionFailed}
 	if !c.claims.take(id, "n1") {
 		t.Fatal("the claim is not free")
 	}
-	if err := f.lost(refuses("n2")); err != nil {
+	if err := f.handleError("n2", failed); err != nil {
 		t.Fatalf("n2 answers for n1: %v", err)
 	}
 	if c.claims.release(id, "n1"); c.claims.take(id, "n2") {
 		t.Fatal("a node that has answered may still mint")
 	}
-	if err := f.lost(refuses("n3")); err == nil {
+	if err := f.handleError("n3", failed); err == nil {
 		t.Fatal("nobody holds the claim, and an answer is passed over")
 	}
 }

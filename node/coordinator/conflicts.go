@@ -3,7 +3,6 @@ package coordinator
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"dynamo/node/causal"
@@ -11,12 +10,12 @@ import (
 	"dynamo/node/problem"
 )
 
-// conflictPatience bounds how long a conflict list waits for members that say nothing: what the others
+// conflictScanTimeout bounds how long a conflict list waits for members that say nothing: what the others
 // know is worth more than an error.
-const conflictPatience = time.Second
+const conflictScanTimeout = time.Second
 
-// conflictReads is how many keys of a conflict list are read at a time.
-const conflictReads = 16
+// maxParallelReads is how many keys of a conflict list are read at a time.
+const maxParallelReads = 16
 
 // ConflictRequest pages through the keys that hold siblings, in byte order.
 type ConflictRequest struct {
@@ -59,7 +58,7 @@ func (c *Coordinator) Conflicts(ctx context.Context, req ConflictRequest) (Confl
 	page, after := ConflictPage{}, req.After
 	unheard := make(map[string]bool)
 	for {
-		s, err := c.sweepConflicts(ctx, p, req, after)
+		s, err := c.scanConflicts(ctx, p, req, after)
 		if err != nil {
 			return ConflictPage{}, err
 		}
@@ -87,29 +86,21 @@ func (c *Coordinator) Conflicts(ctx context.Context, req ConflictRequest) (Confl
 	}
 }
 
-func (c *Coordinator) sweepConflicts(ctx context.Context, p plan, req ConflictRequest, after []byte) (swept, error) {
-	ctx, cancel := context.WithTimeout(ctx, conflictPatience)
+func (c *Coordinator) scanConflicts(ctx context.Context, p plan, req ConflictRequest, after []byte) (scanResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, conflictScanTimeout)
 	defer cancel()
-	return c.sweep(ctx, p, sweeping{after: after, limit: req.Limit, siblings: true, all: true})
+	return c.scanKeys(ctx, p, scanRequest{after: after, limit: req.Limit, siblings: true, all: true})
 }
 
 // inspectConflicts reads keys, some at a time, and merges what they hold.
-func (c *Coordinator) inspectConflicts(ctx context.Context, req ConflictRequest, keys []sweptKey) []ConflictEntry {
+func (c *Coordinator) inspectConflicts(ctx context.Context, req ConflictRequest, keys []scannedKey) []ConflictEntry {
 	out := make([]ConflictEntry, len(keys))
-	turns := make(chan struct{}, conflictReads)
-	var wg sync.WaitGroup
-	for i, k := range keys {
-		turns <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-turns }()
-			out[i] = c.inspectConflict(ctx, req.Keyspace, k.key)
-		})
-	}
-	wg.Wait()
+	forEachLimit(len(keys), maxParallelReads, func(i int) { out[i] = c.inspectConflict(ctx, req.Keyspace, keys[i].key) })
 	return out
 }
 
 func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key []byte) ConflictEntry {
+	defer c.s.Flights.End(c.s.Flights.Begin())
 	e := ConflictEntry{Key: key}
 	p, err := c.plan(keyspace, key, Options{})
 	var o causal.Object

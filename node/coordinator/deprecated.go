@@ -6,3 +6,8 @@ import "dynamo/node/schema"
 //
 // Deprecated: Use [schema.PartitionCopy].
 type PartitionCopy = schema.PartitionCopy
+
+// Answer is the name of Response in releases before 0.3.
+//
+// Deprecated: Use [Response].
+type Answer = Response

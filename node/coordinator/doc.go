@@ -1,6 +1,10 @@
-// Package coordinator runs the state machine of one client request: which replicas to ask, how many
-// answers suffice, what to say and what goes on afterwards (Dynamo paper, sections 4.5 and 5).
+// Package coordinator executes client requests: it chooses the replicas, waits for a quorum, and
+// builds the response (Dynamo paper, sections 4.5 and 5).
 //
-// Writes start in put.go and reads in get.go; show.go decides what a key shows. change.go prepares
-// writes for exact merges, and queue.go takes operations and contended writes.
+// Start with write.go, which follows a PUT from validation to replication, and read.go. Both take a
+// plan (plan.go) and run a fanout (fanout.go), which sends the requests that a quorum.Tracker asks
+// for. batch.go runs one fanout per key and combines their messages.
+//
+// forward.go passes a write to another node. change.go prepares writes for exact merges, and queue.go
+// serializes operations and contended writes. show.go turns an object into a response.
 package coordinator

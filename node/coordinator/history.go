@@ -8,7 +8,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/internal/replay"
-	"dynamo/node/problem"
+	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
 
@@ -126,14 +126,11 @@ func (l *clusterLog) ask(node string, m *wire.History) (*wire.HistoryReply, erro
 	case !l.c.s.Members.Reachable(node):
 		return nil, errUnreachable
 	}
-	ctx, cancel := context.WithTimeout(l.ctx, historyTimeout+l.c.patience(node))
+	ctx, cancel := context.WithTimeout(l.ctx, historyTimeout+l.c.hedgeDelay(node))
 	defer cancel()
-	reply, err := l.c.call(ctx, node, m)
-	if e, ok := errors.AsType[*problem.Error](err); ok && e.Code == problem.BadRequest {
+	reply, err := peer.As[*wire.HistoryReply](l.c.call(ctx, node, m))
+	if peer.Unsupported(err) {
 		return &wire.HistoryReply{}, nil // an older release has no log
 	}
-	if err != nil {
-		return nil, err
-	}
-	return reply.(*wire.HistoryReply), nil
+	return reply, err
 }

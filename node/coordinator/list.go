@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
+	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
 
@@ -24,11 +26,11 @@ const (
 // List returns one page of a keyspace's live keys in byte order over the whole cluster. It needs R replicas of every partition. A page
 // that takes long ends before it is full, and the next one goes on from there.
 func (c *Coordinator) List(ctx context.Context, req ListRequest) (ListPage, error) {
-	end, err := c.begin()
+	generation, err := c.begin()
 	if err != nil {
 		return ListPage{}, err
 	}
-	defer end()
+	defer c.end(generation)
 	p, err := c.plan(req.Keyspace, []byte{0}, req.Options)
 	if err != nil {
 		return ListPage{}, err
@@ -41,7 +43,7 @@ func (c *Coordinator) List(ctx context.Context, req ListRequest) (ListPage, erro
 		half = time.Until(deadline) / 2
 	}
 	for after := req.After; ; {
-		s, err := c.sweep(ctx, p, sweeping{prefix: req.Prefix, after: after, limit: req.Limit - len(l.page.Entries)})
+		s, err := c.scanKeys(ctx, p, scanRequest{prefix: req.Prefix, after: after, limit: req.Limit - len(l.page.Entries)})
 		if err == nil {
 			err = l.add(ctx, s)
 		}
@@ -77,13 +79,13 @@ type listing struct {
 }
 
 // add puts the keys of one sweep on the page, as many as fit.
-func (l *listing) add(ctx context.Context, s swept) error {
+func (l *listing) add(ctx context.Context, s scanResult) error {
 	objects := l.req.Values || l.req.Meta
 	atOnce := firstObjects
 	if !objects {
 		atOnce = l.req.Limit
 	}
-	keys := slices.DeleteFunc(s.keys, func(k sweptKey) bool { return k.stands == gone })
+	keys := slices.DeleteFunc(s.keys, func(k scannedKey) bool { return k.stands == gone })
 	for len(keys) > 0 {
 		n := min(len(keys), atOnce, l.req.Limit-len(l.page.Entries))
 		found, err := l.c.objects(ctx, l.p, keys[:n], objects)
@@ -112,7 +114,7 @@ func (l *listing) add(ctx context.Context, s swept) error {
 }
 
 // entry is what the page says of a key; false if there is no value.
-func (l *listing) entry(ctx context.Context, k sweptKey, o causal.Object) (ListEntry, bool) {
+func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (ListEntry, bool) {
 	e := ListEntry{Key: k.key}
 	p := l.p
 	p.target.Key = k.key
@@ -123,7 +125,7 @@ func (l *listing) entry(ctx context.Context, k sweptKey, o causal.Object) (ListE
 	if l.req.Meta {
 		path = conflict.PathExplain // clients ask for values, people for what there is
 	}
-	a := l.c.answer(ctx, path, p, o, false)
+	a := l.c.respond(ctx, path, p, o, false)
 	if !a.Found() {
 		return e, false
 	}
@@ -137,7 +139,7 @@ func (l *listing) entry(ctx context.Context, k sweptKey, o causal.Object) (ListE
 
 // objects returns those of some keys: of all, or only of those that have to be read to know whether there is a value. Where R replicas
 // have the same one, one copy serves, this node's if it has one.
-func (c *Coordinator) objects(ctx context.Context, p plan, keys []sweptKey, all bool) ([]causal.Object, error) {
+func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, all bool) ([]causal.Object, error) {
 	out, errs := make([]causal.Object, len(keys)), make([]error, len(keys))
 	remote := make(map[string][]int)
 	var odd []int
@@ -170,37 +172,26 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []sweptKey, all 
 		})
 	}
 	wg.Wait()
-	turns := make(chan struct{}, conflictReads)
-	for _, i := range odd {
-		turns <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-turns }()
-			q, err := c.plan(p.keyspace.Name, keys[i].key, Options{R: p.askedR, PrimariesOnly: !p.sloppy})
-			if err == nil {
-				out[i], err = c.read(ctx, q)
-			}
-			errs[i] = err
-		})
-	}
-	wg.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return nil, err
+	forEachLimit(len(odd), maxParallelReads, func(j int) {
+		i := odd[j]
+		q, err := c.plan(p.keyspace.Name, keys[i].key, Options{R: p.askedR, PrimariesOnly: !p.sloppy})
+		if err == nil {
+			out[i], err = c.read(ctx, q)
 		}
-	}
-	return out, nil
+		errs[i] = err
+	})
+	return out, cmp.Or(errs...)
 }
 
 // copies takes the objects of some keys from one member, and returns the keys for which it has not the one that is wanted.
-func (c *Coordinator) copies(ctx context.Context, node string, p plan, keys []sweptKey, at []int, out []causal.Object) (left []int) {
+func (c *Coordinator) copies(ctx context.Context, node string, p plan, keys []scannedKey, at []int, out []causal.Object) (left []int) {
 	m := &wire.ObjectsGet{KeyspaceID: p.keyspace.ID()}
 	for _, i := range at {
 		m.Keys = append(m.Keys, keys[i].key)
 	}
 	for len(at) > 0 {
-		reply, err := c.call(ctx, node, m)
-		r, ok := reply.(*wire.ObjectsReply)
-		if err != nil || !ok || len(r.Entries) == 0 || len(r.Entries) > len(at) {
+		r, err := peer.As[*wire.ObjectsReply](c.call(ctx, node, m))
+		if err != nil || len(r.Entries) == 0 || len(r.Entries) > len(at) {
 			return append(left, at...)
 		}
 		for j, e := range r.Entries {

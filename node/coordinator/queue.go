@@ -28,7 +28,7 @@ type queueID struct {
 	key, hintFor string
 }
 
-func (p plan) queueID(hintFor string) queueID {
+func (p *plan) queueID(hintFor string) queueID {
 	return queueID{p.target.KeyspaceID, string(p.target.Key), hintFor}
 }
 
@@ -94,7 +94,8 @@ func (qs *queues) take(id queueID, unprocessed []*queued) (batch []*queued) {
 }
 
 func samePlan(a, b plan) bool {
-	return a.view == b.view && a.askedR == b.askedR && a.askedW == b.askedW && a.sloppy == b.sloppy
+	return a.view == b.view && a.askedR == b.askedR && a.askedW == b.askedW && a.sloppy == b.sloppy &&
+		a.localR == b.localR && a.localW == b.localW && a.zone == b.zone
 }
 
 // enqueueChange runs a write or an operation in this node's queue.
@@ -119,7 +120,7 @@ func (c *Coordinator) enqueueChange(ctx context.Context, p plan, ch change, hint
 // enqueue adds q to this node's queue of the key and waits for its result.
 func (c *Coordinator) enqueue(ctx context.Context, p plan, hintFor string, q *queued) (outcome, error) {
 	id := p.queueID(hintFor)
-	p.target.Key = []byte(id.key)
+	p.target.Key, p.generation = []byte(id.key), 0 // the batch may outlive the request
 	q.ctx, q.p, q.done = ctx, p, make(chan struct{})
 	first, err := c.queues.push(id, q)
 	if err != nil {

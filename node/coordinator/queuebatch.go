@@ -37,6 +37,8 @@ type queueBatch struct {
 	accepted []*queued
 	// client is the name in the ids of operations that have no idempotency key.
 	client string
+	// local means that a local quorum has acknowledged the batch.
+	local bool
 }
 
 // runBatch plans and stores writes, and returns those for which the batch had no time or room.
@@ -116,17 +118,15 @@ func (b *queueBatch) verified(merge causal.Merging) causal.Merging {
 // whether all nodes that could have them seem to be reachable.
 func (b *queueBatch) readQuorum(wanted causal.Dots) (complete bool) {
 	c, p := b.c, b.p
-	ctx, cancel := context.WithTimeout(b.ctx, 2*c.patience(p.primaries()...))
+	ctx, cancel := context.WithTimeout(b.ctx, 2*c.hedgeDelay(p.primaries()...))
 	defer cancel()
 	hasWanted := func(o causal.Object) bool { return wanted.SeenBy(o.Context) }
-	o, ok := c.quickRead(ctx, p)
-	if !ok || !hasWanted(o) {
-		o, b.readErr = c.readUntil(ctx, p, hasWanted)
-	}
+	o, err := c.startRead(ctx, &p, readOptions{minimal: true, until: hasWanted}).wait()
+	b.readErr = err
 	if !b.object.Context.Covers(o.Context) {
 		b.object = b.object.Traced().Join(o)
 	}
-	return b.readErr == nil && ctx.Err() == nil && c.reachable(p.list) == len(p.list)
+	return b.readErr == nil && ctx.Err() == nil && !slices.ContainsFunc(p.list, c.unreachable)
 }
 
 // add plans one write. The error is the answer to its client.
@@ -208,7 +208,8 @@ func (b *queueBatch) commit() {
 		defer c.s.Flights.End(c.s.Flights.Join())
 		ctx, cancel := context.WithTimeout(c.background, b.timeout())
 		defer cancel()
-		written, err := c.store(ctx, b.p, w)
+		written, local, err := c.store(ctx, &b.p, w)
+		b.local = local
 		c.stats.countBatch(written.Minted)
 		b.answer(w, written, err)
 	})
@@ -242,7 +243,9 @@ func (b *queueBatch) answer(w replica.Write, written replica.Written, err error)
 		if err != nil {
 			q.finish(outcome{}, err)
 		} else {
-			q.finish(b.c.outcomeOf(b.p, localWrite{w, q.change, q.receipt}, written), nil)
+			out := b.c.outcomeOf(b.p, localWrite{w, q.receipt}, written)
+			out.local = b.local
+			q.finish(out, nil)
 		}
 	}
 }

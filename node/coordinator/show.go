@@ -17,9 +17,9 @@ import (
 
 // show decides what a key shows: a value, siblings or nothing. Reads, preconditions and listings all
 // use it. The answer has no token.
-func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) (a Answer) {
+func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) (a Response) {
 	if len(o.Versions) == 0 {
-		return Answer{Deleted: !o.IsZero()}
+		return Response{Deleted: !o.IsZero()}
 	}
 	a.ETag = etag(p, o, raw)
 	if raw && len(o.Versions) > 1 {
@@ -46,7 +46,7 @@ func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o ca
 }
 
 // answer is show with a context for the client's next write.
-func (c *Coordinator) answer(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) Answer {
+func (c *Coordinator) respond(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) Response {
 	a := c.show(ctx, path, p, o, raw)
 	if path == conflict.PathRead {
 		c.stats.countRead(a)
@@ -60,7 +60,7 @@ func (c *Coordinator) answer(ctx context.Context, path conflict.Path, p plan, o 
 }
 
 // exactToken describes the value that a reader of o has after the answer a.
-func exactToken(o causal.Object, a Answer) causal.Token {
+func exactToken(o causal.Object, a Response) causal.Token {
 	switch {
 	case a.Value != nil:
 		return replay.ValueToken(o, a.Value)

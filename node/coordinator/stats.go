@@ -57,7 +57,7 @@ func (s *mergeCounters) countInexact(reason string) {
 	}
 }
 
-func (s *mergeCounters) countRead(a Answer) {
+func (s *mergeCounters) countRead(a Response) {
 	s.countInexact(a.Inexact)
 	if a.ResolverError == conflict.CodeHistoryMissing {
 		s.historyMissing.Add(1)

@@ -13,10 +13,10 @@ import (
 	"dynamo/node/wire"
 )
 
-// ear counts what a started call brings.
-type ear struct{ answers atomic.Int32 }
+// replyCounter counts the calls of OnReply.
+type replyCounter struct{ answers atomic.Int32 }
 
-func (e *ear) Answered(string, wire.Message, error) { e.answers.Add(1) }
+func (e *replyCounter) OnReply(string, wire.Message, error) { e.answers.Add(1) }
 
 // TestStartedCallIsAnsweredOnce: whoever started a call hears of it exactly once, and of one that was not started never, also if the
 // connection breaks while its queue is full. Otherwise an answer could be taken for that of a later call.
@@ -32,8 +32,8 @@ func TestStartedCallIsAnsweredOnce(t *testing.T) {
 				return
 			default:
 			}
-			if w := c.take(id); w != nil {
-				w.finish(c, frame{})
+			if w, ok := c.take(id); ok {
+				c.finish(w, nil, ErrUnreachable)
 			}
 			c.mu.Lock()
 			id = c.mu.last
@@ -42,8 +42,8 @@ func TestStartedCallIsAnsweredOnce(t *testing.T) {
 	})
 	both := 0
 	for range 200_000 {
-		e := &ear{}
-		_, ok := c.start(read("k"), time.Second, e)
+		e := &replyCounter{}
+		_, ok := c.trySend(read("k"), time.Second, e)
 		if ok {
 			both++
 			for e.answers.Load() == 0 { // the other goroutine is about to
@@ -63,7 +63,7 @@ func TestStartedCallIsAnsweredOnce(t *testing.T) {
 }
 
 // A caller under load may compute its timeout after the deadline has passed.
-func TestStartEncodesAnyTimeout(t *testing.T) {
+func TestSendEncodesAnyTimeout(t *testing.T) {
 	n1 := (&tcpFabric{}).listen(t, (&tcpFabric{}).options(spec{id: "n1", handler: echo}))
 	c := newClientConn(&line{t: n1, node: "n2", out: make(chan *[]byte, 1)})
 	for timeout, want := range map[time.Duration]time.Duration{
@@ -74,7 +74,7 @@ func TestStartEncodesAnyTimeout(t *testing.T) {
 		time.Second:   time.Second,
 		math.MaxInt64: math.MaxUint32 * time.Millisecond,
 	} {
-		if _, ok := c.start(read("k"), timeout, &ear{}); !ok {
+		if _, ok := c.trySend(read("k"), timeout, &replyCounter{}); !ok {
 			t.Fatalf("timeout %v: not started", timeout)
 		}
 		f, err := readFrame(bufio.NewReader(bytes.NewReader(*<-c.out)), true, 1<<20)

@@ -13,21 +13,29 @@ func (*Checkpoint) Kind() Kind   { return KindCheckpoint }
 func (*History) Kind() Kind      { return KindHistory }
 func (*HistoryReply) Kind() Kind { return KindHistoryReply }
 
-// Change forwards a put, delete or operation that needs format 3.
+// Change forwards a put, delete or operation to a node of release 0.3 or later.
 //
-//	change := u8 flags (1 operation, 2 base)  bytes idempotencyKey  fullValue  [fullValue base]
-//	          write, with an empty value
+//	change := u8 flags (1 operation, 2 base, 4 plain, 8 local r, 16 local w)  bytes idempotencyKey
+//	          [bytes zone]  fullValue  [fullValue base]  write, with an empty value
 type Change struct {
 	Write
 	// Operation makes Value an operation or, with Base, the result of a change from Base.
 	Operation      bool
 	Base           *causal.Value
 	IdempotencyKey string
+	// Plain means that the write does not need an exact merge. Otherwise format 3 is active.
+	Plain bool
+	// LocalR and LocalW ask for quorums in Zone, where the client's request arrived.
+	LocalR, LocalW bool
+	Zone           string
 }
 
 // AppendTo implements Message.
 func (m *Change) AppendTo(dst []byte) []byte {
-	dst = AppendBytes(AppendFlags(dst, m.Operation, m.Base != nil), m.IdempotencyKey)
+	dst = AppendBytes(AppendFlags(dst, m.Operation, m.Base != nil, m.Plain, m.LocalR, m.LocalW), m.IdempotencyKey)
+	if m.LocalR || m.LocalW {
+		dst = AppendBytes(dst, m.Zone)
+	}
 	dst = causal.AppendFullValue(dst, &m.Value)
 	if m.Base != nil {
 		dst = causal.AppendFullValue(dst, m.Base)
@@ -38,8 +46,11 @@ func (m *Change) AppendTo(dst []byte) []byte {
 }
 
 func (d *Decoder) change() *Change {
-	f := d.Flags(2)
-	m := &Change{Operation: f&1 != 0, IdempotencyKey: d.String()}
+	f := d.Flags(5)
+	m := &Change{Operation: f&1 != 0, Plain: f&4 != 0, LocalR: f&8 != 0, LocalW: f&16 != 0, IdempotencyKey: d.String()}
+	if m.LocalR || m.LocalW {
+		m.Zone = d.String()
+	}
 	value := d.valueBy(causal.DecodeFullValue)
 	if f&2 != 0 {
 		m.Base = new(d.valueBy(causal.DecodeFullValue))
@@ -51,16 +62,18 @@ func (d *Decoder) change() *Change {
 	return m
 }
 
-// ChangeReply answers Change and Checkpoint: writeReply, bytes inexact.
+// ChangeReply answers Change and Checkpoint: writeReply, bytes inexact, u8 flags (1 local).
 type ChangeReply struct {
 	WriteReply
 	// Inexact is the reason why the write was not merged exactly, or empty.
 	Inexact string
+	// Local means that a local quorum has acknowledged the write.
+	Local bool
 }
 
 // AppendTo implements Message.
 func (m *ChangeReply) AppendTo(dst []byte) []byte {
-	return AppendBytes(m.WriteReply.AppendTo(dst), m.Inexact)
+	return AppendFlags(AppendBytes(m.WriteReply.AppendTo(dst), m.Inexact), m.Local)
 }
 
 // Checkpoint asks a key's queue to store the merged value of siblings that need the version log.

@@ -64,6 +64,10 @@ const (
 	KindHistoryReply
 	KindSurvey
 	KindSurveyReply
+	KindReadMany
+	KindReadManyReply
+	KindMint
+	KindMintReply
 )
 
 // row is all that there is to know of a kind: its name, the kind that answers it if it is a request, and how to read it.
@@ -126,12 +130,16 @@ var kinds = [...]row{
 	KindKeys:               {"keys", KindKeysReply, func(d *Decoder) Message { return d.keysAsked() }},
 	KindKeysReply:          {"keys-reply", 0, func(d *Decoder) Message { return d.keysReply() }},
 	KindChange:             {"change", KindChangeReply, func(d *Decoder) Message { return d.change() }},
-	KindChangeReply:        {"change-reply", 0, func(d *Decoder) Message { return &ChangeReply{*d.writeReply(), d.String()} }},
+	KindChangeReply:        {"change-reply", 0, func(d *Decoder) Message { return &ChangeReply{*d.writeReply(), d.String(), d.Flags(1) != 0} }},
 	KindCheckpoint:         {"checkpoint", KindChangeReply, func(d *Decoder) Message { return &Checkpoint{d.target(), d.dots()} }},
 	KindHistory:            {"history", KindHistoryReply, func(d *Decoder) Message { return d.history() }},
 	KindHistoryReply:       {"history-reply", 0, func(d *Decoder) Message { return d.historyReply() }},
 	KindSurvey:             {"survey", KindSurveyReply, func(d *Decoder) Message { return &Survey{d.String()} }},
 	KindSurveyReply:        {"survey-reply", 0, func(d *Decoder) Message { return d.surveyReply() }},
+	KindReadMany:           {"read-many", KindReadManyReply, func(d *Decoder) Message { return d.readMany() }},
+	KindReadManyReply:      {"read-many-reply", 0, func(d *Decoder) Message { return d.readManyReply() }},
+	KindMint:               {"mint", KindMintReply, func(d *Decoder) Message { return d.mint() }},
+	KindMintReply:          {"mint-reply", 0, func(d *Decoder) Message { return d.mintReply() }},
 }
 
 func (k Kind) row() row {

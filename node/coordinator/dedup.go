@@ -8,20 +8,20 @@ import (
 	"dynamo/node/wire"
 )
 
-// arrivals see to it that a forwarded write which arrives twice is carried out and answered once. Claims alone keep it from
+// forwardDedup see to it that a forwarded write which arrives twice is carried out and answered once. Claims alone keep it from
 // being minted twice, but not from a second answer that comes first: the duplicate is refused its claim, or fails the
 // write's precondition because it sees this very write in place, while the write itself still waits for its replicas.
-type arrivals struct {
+type forwardDedup struct {
 	// Invariant: known holds the writes at work, and nil for those in past, which are done.
 	mu struct {
 		sync.Mutex
-		known map[arrival]*carried
-		past  []arrival
+		known map[forwardID]*carried
+		past  []forwardID
 	}
 }
 
-// arrival names a forwarded write.
-type arrival struct {
+// forwardID names a forwarded write.
+type forwardID struct {
 	from  string
 	claim uint64
 }
@@ -36,10 +36,10 @@ type carried struct {
 // keptArrivals is how many writes are remembered after they are done: a duplicate is late by little.
 const keptArrivals = 1024
 
-func (a *arrivals) init() { a.mu.known = make(map[arrival]*carried) }
+func (a *forwardDedup) init() { a.mu.known = make(map[forwardID]*carried) }
 
 // once carries a write out, or answers as the same write is or was answered.
-func (a *arrivals) once(ctx context.Context, id arrival, work func() (wire.Message, error)) (wire.Message, error) {
+func (a *forwardDedup) once(ctx context.Context, id forwardID, work func() (wire.Message, error)) (wire.Message, error) {
 	a.mu.Lock()
 	w, twice := a.mu.known[id]
 	if !twice {
@@ -65,7 +65,7 @@ func (a *arrivals) once(ctx context.Context, id arrival, work func() (wire.Messa
 	return w.reply, w.err
 }
 
-func (a *arrivals) end(id arrival) {
+func (a *forwardDedup) end(id forwardID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.known[id] = nil

@@ -11,7 +11,7 @@ const formerLives = 3
 
 // steadier returns the primaries that should write a key in place of this node, if there are any: first those whose present life has written
 // it already, otherwise those that have left less in its context.
-func (c *Coordinator) steadier(p plan) []string {
+func (c *Coordinator) preferredWriters(p plan) []string {
 	if !c.s.Restarted() || p.sets != nil {
 		return nil
 	}

@@ -12,13 +12,15 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/internal/quorum"
+	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/ring"
 	"dynamo/node/wire"
 )
 
-// sweeping is one step of a listing: the next keys of all members.
-type sweeping struct {
+// scanRequest is one step of a listing: the next keys of all members.
+type scanRequest struct {
 	prefix, after []byte
 	// limit is how many keys are wanted.
 	limit int
@@ -28,18 +30,18 @@ type sweeping struct {
 	all bool
 }
 
-// swept is what came of it: all keys up to end, in order; nil if there are none after them.
-type swept struct {
-	keys []sweptKey
+// scanResult is what came of it: all keys up to end, in order; nil if there are none after them.
+type scanResult struct {
+	keys []scannedKey
 	end  []byte
 	// unheard are the members that did not answer.
 	unheard []string
 }
 
-// sweptKey is a key that a member has.
-type sweptKey struct {
+// scannedKey is a key that a member has.
+type scannedKey struct {
 	key   []byte
-	place placing
+	place placement
 	// stands is what its replicas make of it.
 	stands standing
 	// certain reports that the key shows a value, so that a listing need not read it.
@@ -60,34 +62,34 @@ const (
 	gone
 )
 
-// placing are the owners of a key, by each ring and each N in force; R of each have to answer.
-type placing struct {
+// placement are the owners of a key, by each ring and each N in force; R of each have to answer.
+type placement struct {
 	partition ring.Partition
 	sets      []ownerSet
 }
 
-func (p plan) placing(at ring.Partition) placing {
+func (p *plan) placement(at ring.Partition) placement {
 	if sets := p.setsOf(at); sets != nil {
-		return placing{at, sets}
+		return placement{at, sets}
 	}
-	return placing{at, []ownerSet{{nodes: p.view.Owners(at, p.keyspace), r: p.r}}}
+	return placement{at, []ownerSet{{nodes: p.view.Owners(at, p.keyspace), r: p.r}}}
 }
 
-// placings has a partition for each different set of owners that there is of a keyspace.
-type placings struct {
+// placements has a partition for each different set of owners that there is of a keyspace.
+type placements struct {
 	view     *cluster.View
 	keyspace uint64
 	one      []ring.Partition
 }
 
-// placings returns all different ones of the plan's keyspace. Who they are is worked out once for each view.
-func (c *Coordinator) placings(p plan) []placing {
-	known := c.placed.Load()
+// placements returns all different ones of the plan's keyspace. Who they are is worked out once for each view.
+func (c *Coordinator) placements(p plan) []placement {
+	known := c.placementCache.Load()
 	if known == nil || known.view != p.view || known.keyspace != p.keyspace.ID() {
-		known = &placings{view: p.view, keyspace: p.keyspace.ID()}
+		known = &placements{view: p.view, keyspace: p.keyspace.ID()}
 		seen := make(map[string]bool)
 		for i := range ring.Partition(p.view.Ring.Q()) {
-			at := p.placing(i)
+			at := p.placement(i)
 			sets := make([]string, len(at.sets))
 			for j, set := range at.sets {
 				sets[j] = strings.Join(slices.Sorted(slices.Values(set.nodes)), " ")
@@ -97,18 +99,18 @@ func (c *Coordinator) placings(p plan) []placing {
 				known.one = append(known.one, i)
 			}
 		}
-		c.placed.Store(known)
+		c.placementCache.Store(known)
 	}
-	all := make([]placing, len(known.one))
+	all := make([]placement, len(known.one))
 	for i, at := range known.one {
-		all[i] = p.placing(at)
+		all[i] = p.placement(at)
 	}
 	return all
 }
 
 // uncovered returns a partition of which fewer than R replicas have answered, by any ring and any N in force, how many are needed, and
 // how many there are.
-func uncovered(all []placing, answered map[string]*memberKeys) (partition ring.Partition, need, have int, ok bool) {
+func uncovered(all []placement, answered map[string]*memberKeys) (partition ring.Partition, need, have int, ok bool) {
 	for _, at := range all {
 		for _, set := range at.sets {
 			n := 0
@@ -136,7 +138,7 @@ type memberKeys struct {
 }
 
 // sweep asks every member for its next keys and goes as far as the one that has said the least. It needs R replicas of every partition.
-func (c *Coordinator) sweep(ctx context.Context, p plan, s sweeping) (swept, error) {
+func (c *Coordinator) scanKeys(ctx context.Context, p plan, s scanRequest) (scanResult, error) {
 	m := &wire.Keys{
 		Keyspace: p.keyspace.Name, KeyspaceID: p.keyspace.ID(), Prefix: s.prefix, After: s.after, Siblings: s.siblings,
 		Limit: shareOf(s.limit+1, p.keyspace.N, len(p.list)),
@@ -144,28 +146,28 @@ func (c *Coordinator) sweep(ctx context.Context, p plan, s sweeping) (swept, err
 	replies := make(chan *memberKeys, len(p.list))
 	for _, id := range p.list {
 		if !c.spawn(func() { replies <- c.keysOf(ctx, id, m) }) {
-			return swept{}, stopping()
+			return scanResult{}, stopping()
 		}
 	}
-	all, answered := c.placings(p), make(map[string]*memberKeys)
-	t := newTally(plan{}, p.r, nil)
+	all, answered := c.placements(p), make(map[string]*memberKeys)
+	var failures []quorum.Failure
 	covered := false
 	for open := len(p.list); open > 0 && (s.all || !covered); open-- {
 		select {
 		case a := <-replies:
 			if a.err != nil {
-				t.fail(a.node, a.err)
+				failures = append(failures, quorum.Failure{Node: a.node, Err: a.err})
 				continue
 			}
 			answered[a.node] = a
 			_, _, _, covered = uncovered(all, answered)
 		case <-ctx.Done():
-			t.fail("deadline", ctx.Err())
+			failures = append(failures, quorum.Failure{Node: "deadline", Err: ctx.Err()})
 			open = 1
 		}
 	}
 	if missing, need, have, ok := uncovered(all, answered); !ok {
-		return swept{}, &problem.Error{Code: problem.QuorumUnmet, Retryable: true, Detail: t.describe(fmt.Sprintf("the listing of partition %d", missing), need, have)}
+		return scanResult{}, quorumUnmet(fmt.Sprintf("the listing of partition %d", missing), have, need, failures)
 	}
 	out := join(p, answered)
 	out.unheard = slices.DeleteFunc(slices.Clone(p.list), func(id string) bool { return answered[id] != nil })
@@ -183,17 +185,12 @@ func shareOf(limit, n, members int) int {
 
 // keysOf asks one member.
 func (c *Coordinator) keysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
-	reply, err := c.call(ctx, node, m)
+	l, err := peer.As[*wire.KeysReply](c.call(ctx, node, m))
 	if e, ok := errors.AsType[*problem.Error](err); ok && !e.Local && (e.Code == problem.BadRequest || e.Code == problem.NotReady) {
-		return c.copiesOf(ctx, node, m)
+		return c.legacyKeysOf(ctx, node, m)
 	}
 	out := &memberKeys{node: node, err: err}
 	if err != nil {
-		return out
-	}
-	l, ok := reply.(*wire.KeysReply)
-	if !ok {
-		out.err = errAnotherKind
 		return out
 	}
 	if out.keys, out.unsure = l.Keys, l.Unsure; l.More {
@@ -202,21 +199,15 @@ func (c *Coordinator) keysOf(ctx context.Context, node string, m *wire.Keys) *me
 	return out
 }
 
-var errAnotherKind = errors.New("answered by another kind of message")
+// minLegacyListLimit is how many copies are asked for at least: deleted ones are among them.
+const minLegacyListLimit = 250
 
-// leastCopies is how many copies are asked for at least: deleted ones are among them.
-const leastCopies = 250
-
-// copiesOf asks a member that keeps no lists, or has not made them yet.
-func (c *Coordinator) copiesOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
+// legacyKeysOf asks a member that keeps no lists, or has not made them yet.
+func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
 	out := &memberKeys{node: node}
-	reply, err := c.call(ctx, node, &wire.List{
-		Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Prefix: m.Prefix, After: m.After, Limit: max(m.Limit, leastCopies), Conflicts: m.Siblings,
-	})
-	l, ok := reply.(*wire.ListReply)
-	if err == nil && !ok {
-		err = errAnotherKind
-	}
+	l, err := peer.As[*wire.ListReply](c.call(ctx, node, &wire.List{
+		Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Prefix: m.Prefix, After: m.After, Limit: max(m.Limit, minLegacyListLimit), Conflicts: m.Siblings,
+	}))
 	if out.err = err; err != nil {
 		return out
 	}
@@ -246,8 +237,8 @@ func hasValue(o causal.Object) bool {
 }
 
 // join brings the answers together, as far as all of them go.
-func join(p plan, answered map[string]*memberKeys) swept {
-	var out swept
+func join(p plan, answered map[string]*memberKeys) scanResult {
+	var out scanResult
 	for _, a := range answered {
 		if a.end != nil && (out.end == nil || bytes.Compare(a.end, out.end) < 0) {
 			out.end = a.end
@@ -271,7 +262,7 @@ func join(p plan, answered map[string]*memberKeys) swept {
 		if to < len(all) && bytes.Equal(all[to].Key, all[from].Key) {
 			continue
 		}
-		k := sweptKey{key: all[from].Key, hash: all[from].Hash}
+		k := scannedKey{key: all[from].Key, hash: all[from].Hash}
 		single := true
 		for _, h := range all[from:to] {
 			k.holders = append(k.holders, h.by)
@@ -279,7 +270,7 @@ func join(p plan, answered map[string]*memberKeys) swept {
 				k.hash = causal.Hash{}
 			}
 		}
-		k.place = p.placing(p.view.Ring.Partition(ring.Hash(p.keyspace.Name, k.key)))
+		k.place = p.placement(p.view.Ring.Partition(ring.Hash(p.keyspace.Name, k.key)))
 		k.judge(answered, single)
 		// Several versions can amount to a delete: by their times under lww, or by a resolver's choice.
 		oneVersion := single && (k.hash != causal.Hash{} || p.policy.Conflict != config.PolicyResolver)
@@ -295,7 +286,7 @@ func join(p plan, answered map[string]*memberKeys) swept {
 //
 //	n1 holds a, and a tombstone that has seen b; n2 holds b, and a tombstone that has seen a.
 //	Both have a value, and together there is none.
-func (k *sweptKey) judge(answered map[string]*memberKeys, single bool) {
+func (k *scannedKey) judge(answered map[string]*memberKeys, single bool) {
 	has, lacks := true, true
 	for _, set := range k.place.sets {
 		have, lack := 0, 0

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"dynamo/node/internal/quorum"
 	"dynamo/node/problem"
 	"dynamo/node/store"
 )
@@ -26,12 +27,12 @@ func TestRefusals(t *testing.T) {
 		{[]error{&problem.Error{Code: "overloaded", MaybeStored: true}}, problem.QuorumUnmet},
 		{[]error{&problem.Error{Code: "keyspace_unknown"}}, problem.QuorumUnmet},
 	} {
-		y := newTally(plan{}, 2, nil)
+		var failures []quorum.Failure
 		for _, err := range c.failed {
-			y.fail("n2", err)
+			failures = append(failures, quorum.Failure{Node: "n2", Err: err})
 		}
-		if e := y.unmet("the write"); e.Code != c.want || !e.Retryable {
-			t.Errorf("%v: %v, want %s", c.failed, e, c.want)
+		if got := commonRefusal(failures); got != c.want {
+			t.Errorf("%v: %s, want %s", c.failed, got, c.want)
 		}
 	}
 }
@@ -44,7 +45,7 @@ func TestFailedDisk(t *testing.T) {
 	if !ok || e.Code != problem.NotReady || !e.Retryable || !e.MaybeStored || !errors.Is(err, store.ErrFailed) {
 		t.Errorf("%+v", e)
 	}
-	if refused(err) != "" {
+	if refusalCode(err) != "" {
 		t.Error("another node is asked in its place as if nothing had been done")
 	}
 }

@@ -37,7 +37,7 @@ func TestJudge(t *testing.T) {
 		"old and new owners have it":                   {two, map[string]byte{"n1": a, "n2": a, "n3": 0, "n4": a}, "", "", live, true},
 	} {
 		answered, single := make(map[string]*memberKeys), true
-		k := sweptKey{place: placing{sets: c.sets}}
+		k := scannedKey{place: placement{sets: c.sets}}
 		for id, what := range c.has {
 			answered[id] = &memberKeys{node: id, unsure: c.unsure == id}
 			if what == 0 {
@@ -59,7 +59,7 @@ func TestJudge(t *testing.T) {
 
 // earlier is a member of a release that keeps no lists of keys.
 type earlier struct {
-	*stage
+	*fakeCluster
 	asked []int
 }
 
@@ -82,14 +82,14 @@ func (e *earlier) Call(_ context.Context, _ string, m wire.Message) (wire.Messag
 }
 
 func TestKeysOfEarlierReleases(t *testing.T) {
-	s := &stage{}
+	s := &fakeCluster{}
 	c := s.coordinator()
 	defer c.Close()
-	e := &earlier{stage: s}
+	e := &earlier{fakeCluster: s}
 	c.s.Transport = e
 	got := c.keysOf(t.Context(), "n2", &wire.Keys{Limit: 2})
 	want := []wire.ListedKey{{Key: []byte("alive")}, {Key: []byte("both"), Siblings: true}}
-	if got.err != nil || fmt.Sprint(got.keys) != fmt.Sprint(want) || string(got.end) != "deleted" || !slices.Equal(e.asked, []int{leastCopies}) {
+	if got.err != nil || fmt.Sprint(got.keys) != fmt.Sprint(want) || string(got.end) != "deleted" || !slices.Equal(e.asked, []int{minLegacyListLimit}) {
 		t.Errorf("%+v after questions for %d keys, want %+v up to the deleted one", got, e.asked, want)
 	}
 }

@@ -15,9 +15,9 @@ import (
 // has been said, that nobody can know: never that the write was refused.
 func TestArrivesTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var a arrivals
+		var a forwardDedup
 		a.init()
-		id, runs, goOn := arrival{"n1", 7}, 0, make(chan struct{})
+		id, runs, goOn := forwardID{"n1", 7}, 0, make(chan struct{})
 		failure := errors.New("not W replicas")
 		work := func() (wire.Message, error) {
 			runs++
@@ -45,7 +45,7 @@ func TestArrivesTwice(t *testing.T) {
 			t.Errorf("a late duplicate is answered %v after %d runs", err, runs)
 		}
 		for i := range keptArrivals {
-			_, _ = a.once(t.Context(), arrival{"n2", uint64(i)}, func() (wire.Message, error) { return &wire.Ack{}, nil })
+			_, _ = a.once(t.Context(), forwardID{"n2", uint64(i)}, func() (wire.Message, error) { return &wire.Ack{}, nil })
 		}
 		if len(a.mu.known) != keptArrivals || len(a.mu.past) != keptArrivals {
 			t.Errorf("%d writes are remembered", len(a.mu.known))
@@ -54,12 +54,12 @@ func TestArrivesTwice(t *testing.T) {
 }
 
 func TestDuplicateDoesNotWaitForEver(t *testing.T) {
-	var a arrivals
+	var a forwardDedup
 	a.init()
-	a.mu.known[arrival{"n1", 1}] = &carried{done: make(chan struct{})}
+	a.mu.known[forwardID{"n1", 1}] = &carried{done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := a.once(ctx, arrival{"n1", 1}, nil)
+	_, err := a.once(ctx, forwardID{"n1", 1}, nil)
 	if e, ok := errors.AsType[*problem.Error](err); !ok || !e.MaybeStored {
 		t.Errorf("answered %v", err)
 	}

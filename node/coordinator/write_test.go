@@ -20,14 +20,14 @@ import (
 	"dynamo/node/wire"
 )
 
-// stage is a cluster of which only the coordinator n1 is real.
-type stage struct {
+// fakeCluster is a cluster of which only the coordinator n1 is real.
+type fakeCluster struct {
 	Local
 	// own is when and how the sync of this node's own copy ends; it begins before there is anything to send.
 	ownAfter time.Duration
 	own      error
 	// answers are when and how others answer; nobody answers who is missing.
-	answers map[string]answering
+	answers map[string]fakeReply
 	// odd is a key that n3 cannot take, which refuses the whole message that it comes in; "release" is any of an objects-keep.
 	odd string
 	// alive answers everything else at once, however long it takes over a write.
@@ -41,20 +41,20 @@ type stage struct {
 	wg   sync.WaitGroup
 }
 
-type answering struct {
+type fakeReply struct {
 	after time.Duration
 	err   error
 }
 
-func (s *stage) View() *cluster.View { return nil }
-func (s *stage) Reachable(id string) bool {
+func (s *fakeCluster) View() *cluster.View { return nil }
+func (s *fakeCluster) Reachable(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return id == s.alive || s.silent[id] < 2
 }
-func (s *stage) Distance(string) time.Duration { return 0 }
-func (s *stage) Farness(string) int            { return 0 }
-func (s *stage) Observe(id string, err error) {
+func (s *fakeCluster) Distance(string) time.Duration { return 0 }
+func (s *fakeCluster) Farness(string) int            { return 0 }
+func (s *fakeCluster) Observe(id string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if errors.Is(err, cluster.ErrSilent) {
@@ -62,7 +62,7 @@ func (s *stage) Observe(id string, err error) {
 	}
 }
 
-func (s *stage) Write(_ context.Context, w []replica.Write, done func(error)) []replica.Result {
+func (s *fakeCluster) Write(_ context.Context, w []replica.Write, done func(error)) []replica.Result {
 	if s.ownAfter == 0 {
 		done(s.own)
 	} else {
@@ -72,7 +72,7 @@ func (s *stage) Write(_ context.Context, w []replica.Write, done func(error)) []
 	return []replica.Result{{Written: replica.Written{Object: o}}}
 }
 
-func (s *stage) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+func (s *fakeCluster) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
 	var sent [][]byte
 	how, ok := s.answers[node]
 	switch m := m.(type) {
@@ -115,27 +115,20 @@ func (s *stage) Call(ctx context.Context, node string, m wire.Message) (wire.Mes
 	}
 }
 
-func (s *stage) Start(node string, m wire.Message, timeout time.Duration, a peer.Awaiter) (peer.Ticket, bool) {
-	s.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), timeout)
-		defer cancel()
-		reply, err := s.Call(ctx, node, m)
-		a.Answered(node, reply, err)
-	})
-	return peer.Ticket{}, true
-}
+func (s *fakeCluster) coordinator() *Coordinator { return s.coordinatorOver(s) }
 
-func (s *stage) coordinator() *Coordinator {
+func (s *fakeCluster) coordinatorOver(t Transport) *Coordinator {
+	sender, _ := peer.SenderFor(t) // synctest waits for its goroutines
 	s.applied, s.silent, s.kept = map[string][]string{}, map[string]int{}, map[string]int{}
 	return New(Settings{
-		Self: "n1", Members: s, Transport: s, Local: s, Flights: replica.NewFlights(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Self: "n1", Members: s, Transport: t, Sender: sender, Local: s, Flights: replica.NewFlights(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Limits: config.Limits{RequestTimeout: 5 * time.Second}, Draw: func(uint64) uint64 { return 0 },
 	})
 }
 
-// TestSpread: a write is answered at W acknowledgements of different nodes and not before, whoever of them fails or is slow, this node's
+// TestWriteQuorum: a write is answered at W acknowledgements of different nodes and not before, whoever of them fails or is slow, this node's
 // own disk included; and never after its deadline.
-func TestSpread(t *testing.T) {
+func TestWriteQuorum(t *testing.T) {
 	const ms = time.Millisecond
 	failed := fmt.Errorf("%w: input/output error", store.ErrFailed)
 	for name, c := range map[string]struct {
@@ -144,48 +137,48 @@ func TestSpread(t *testing.T) {
 		strict   bool
 		ownAfter time.Duration
 		own      error
-		answers  map[string]answering
+		answers  map[string]fakeReply
 		deadline time.Duration
 		// within is when the client has its answer, and what it is.
 		from, within time.Duration
 		fails        bool
 	}{
-		"all well": {w: 2, ownAfter: 5 * ms, answers: map[string]answering{"n2": {after: ms}, "n3": {after: 9 * ms}}, from: 5 * ms, within: 5 * ms},
+		"all well": {w: 2, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 9 * ms}}, from: 5 * ms, within: 5 * ms},
 		"the others are faster than the own disk": {
-			w: 2, ownAfter: time.Hour, answers: map[string]answering{"n2": {after: ms}, "n3": {after: 2 * ms}}, from: 2 * ms, within: 2 * ms,
+			w: 2, ownAfter: time.Hour, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}}, from: 2 * ms, within: 2 * ms,
 		},
 		"the own sync fails at once": {
-			w: 2, own: failed, answers: map[string]answering{"n2": {after: ms}, "n3": {after: 2 * ms}}, from: 2 * ms, within: 4 * ms,
+			w: 2, own: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}}, from: 2 * ms, within: 4 * ms,
 		},
 		"the own sync fails when others have acknowledged": {
-			w: 2, ownAfter: 50 * ms, own: failed, answers: map[string]answering{"n2": {after: ms}, "n3": {after: 2 * ms}}, from: 2 * ms, within: 2 * ms,
+			w: 2, ownAfter: 50 * ms, own: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}}, from: 2 * ms, within: 2 * ms,
 		},
 		"the own sync fails, and all three are wanted": {
-			w: 3, strict: true, ownAfter: 5 * ms, own: failed, answers: map[string]answering{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}},
+			w: 3, strict: true, ownAfter: 5 * ms, own: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}},
 			from: 5 * ms, within: 10 * ms, fails: true,
 		},
 		"a fallback stands in for the own disk": {
-			w: 3, ownAfter: 5 * ms, own: failed, answers: map[string]answering{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}}, from: 5 * ms, within: 10 * ms,
+			w: 3, ownAfter: 5 * ms, own: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}}, from: 5 * ms, within: 10 * ms,
 		},
 		"one acknowledges twice": {
-			w: 3, strict: true, ownAfter: 5 * ms, answers: map[string]answering{"n2": {after: 260 * ms}}, deadline: 2 * time.Second, from: 2 * time.Second, within: 2 * time.Second, fails: true,
+			w: 3, strict: true, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: 260 * ms}}, deadline: 2 * time.Second, from: 2 * time.Second, within: 2 * time.Second, fails: true,
 		},
 		"a fallback stands in for a silent one": {
-			w: 3, ownAfter: 5 * ms, answers: map[string]answering{"n2": {after: ms}, "n4": {after: ms}}, from: hedgeAfter, within: hedgeAfter * 3 / 2,
+			w: 3, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n4": {after: ms}}, from: baseHedgeDelay, within: baseHedgeDelay * 3 / 2,
 		},
 		"an answer long after the usual deadline": {
-			w: 3, strict: true, ownAfter: 5 * ms, answers: map[string]answering{"n2": {after: ms}, "n3": {after: 9 * time.Second}}, deadline: 20 * time.Second,
+			w: 3, strict: true, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 9 * time.Second}}, deadline: 20 * time.Second,
 			from: 9 * time.Second, within: 9 * time.Second,
 		},
 		"an answer after the deadline": {
-			w: 2, ownAfter: 5 * ms, answers: map[string]answering{"n2": {after: 150 * ms}}, deadline: 100 * ms, from: 100 * ms, within: 100 * ms, fails: true,
+			w: 2, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: 150 * ms}}, deadline: 100 * ms, from: 100 * ms, within: 100 * ms, fails: true,
 		},
-		"fewer nodes are left than are wanted": {w: 3, owners: 2, ownAfter: 5 * ms, answers: map[string]answering{"n2": {after: ms}}, from: ms, within: 5 * ms, fails: true},
+		"fewer nodes are left than are wanted": {w: 3, owners: 2, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}}, from: ms, within: 5 * ms, fails: true},
 		"no answer by the deadline":            {w: 2, ownAfter: 5 * ms, deadline: 600 * ms, from: 600 * ms, within: 600 * ms, fails: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &stage{ownAfter: c.ownAfter, own: c.own, answers: c.answers}
+				s := &fakeCluster{ownAfter: c.ownAfter, own: c.own, answers: c.answers}
 				co := s.coordinator()
 				if c.deadline == 0 {
 					c.deadline = 5 * time.Second
@@ -198,15 +191,7 @@ func TestSpread(t *testing.T) {
 				}
 				w := replica.Write{Value: causal.Value{Bytes: []byte("v")}}
 				began := time.Now()
-				var err error
-				if starter, ok := co.canSpread(ctx, p, ""); ok {
-					_, err = co.spread(ctx, starter, p, w)
-				} else {
-					out := s.Write(ctx, []replica.Write{w}, func(error) {})[0]
-					if err = out.Err; err == nil {
-						err = co.replicate(ctx, p, wire.Apply{Object: causal.AppendObject(nil, out.Object)}, target{node: "n1"}, nil, nil)
-					}
-				}
+				_, _, err := co.store(ctx, &p, w)
 				if took := time.Since(began); (err != nil) != c.fails || took < c.from || took > c.within {
 					t.Errorf("%v after %v, want an answer from %v to %v, an error: %t", err, took, c.from, c.within, c.fails)
 				}
@@ -224,7 +209,7 @@ func TestSpread(t *testing.T) {
 						}
 					}
 				}
-				if n3, there := c.answers["n3"]; c.owners == 0 && (!there || n3.after > hedgeAfter) && c.deadline > hedgeAfter && s.silent["n3"] == 0 {
+				if n3, there := c.answers["n3"]; c.owners == 0 && (!there || n3.after > baseHedgeDelay) && c.deadline > baseHedgeDelay && s.silent["n3"] == 0 {
 					t.Error("nobody noted that n3 is silent")
 				}
 			})

@@ -1,0 +1,212 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"math/bits"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dynamo/node/peer"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+const (
+	// batchMessageBytes is the size at which a combined write message ends.
+	batchMessageBytes = 1 << 20
+	// maxBatchCalls limits the concurrent calls of one batch to one node.
+	maxBatchCalls = 64
+	// maxBatchReadBytes is the size of the objects after which a batch sends no more reads.
+	maxBatchReadBytes = 16 << 20
+	// maxRejectedKeys is about how many keys of a message a node may reject before all count as failed.
+	maxRejectedKeys = 8
+)
+
+// errReadAlone aborts a read because the batch is full or a replica runs an older release.
+var errReadAlone = errors.New("the key must be read outside the batch")
+
+// batchSender is the peer.Sender for the fanouts of a batch. It queues their messages by destination,
+// and sends the reads in a queue as ReadMany and the writes as ObjectsPut.
+type batchSender struct {
+	c        *Coordinator
+	deadline time.Time
+	// minDelay is the minimum hedge delay: a combined message takes longer than a single key.
+	minDelay  time.Duration
+	readBytes atomic.Int64
+	// Invariant: once started, a node has an entry in queues exactly while a goroutine drains it.
+	mu struct {
+		sync.Mutex
+		started bool
+		queues  map[string][]batchCall
+	}
+}
+
+type batchCall struct {
+	message wire.Message
+	handler peer.ReplyHandler
+}
+
+func (c *Coordinator) newBatchSender(ctx context.Context) *batchSender {
+	s := &batchSender{c: c, deadline: c.deadline(ctx)}
+	s.minDelay = min(time.Until(s.deadline)/2, 2*time.Second)
+	s.mu.queues = make(map[string][]batchCall)
+	return s
+}
+
+func (s *batchSender) hedgeDelay(node string) time.Duration {
+	return max(s.minDelay, s.c.hedgeDelay(node))
+}
+
+func (s *batchSender) full() bool { return s.readBytes.Load() >= maxBatchReadBytes }
+
+// Send implements peer.Sender. All calls have the deadline of the batch.
+func (s *batchSender) Send(node string, m wire.Message, _ time.Duration, h peer.ReplyHandler) peer.PendingCall {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	queue, draining := s.mu.queues[node]
+	s.mu.queues[node] = append(queue, batchCall{m, h})
+	if s.mu.started && !draining {
+		s.c.spawn(func() { s.drain(node) }) // after Close, the fanouts expire by themselves
+	}
+	return peer.PendingCall{}
+}
+
+// start begins to send. Until then, messages only accumulate.
+func (s *batchSender) start() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.mu.started {
+		s.mu.started = true
+		for node := range s.mu.queues {
+			s.c.spawn(func() { s.drain(node) })
+		}
+	}
+}
+
+// take empties the queue of a node, or removes it if it is already empty.
+func (s *batchSender) take(node string) []batchCall {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	calls := s.mu.queues[node]
+	if s.mu.queues[node] = nil; calls == nil {
+		delete(s.mu.queues, node)
+	}
+	return calls
+}
+
+func (s *batchSender) drain(node string) {
+	ctx, cancel := context.WithDeadline(s.c.background, s.deadline)
+	defer cancel()
+	for calls := s.take(node); calls != nil; calls = s.take(node) {
+		groups := splitCalls(calls)
+		forEachLimit(len(groups), maxBatchCalls, func(i int) {
+			if _, isRead := groups[i][0].message.(*wire.Read); isRead {
+				s.sendReads(ctx, node, groups[i])
+			} else {
+				retries := 2 * maxRejectedKeys * bits.Len(uint(len(groups[i])))
+				s.sendWrites(ctx, node, groups[i], &retries)
+			}
+		})
+	}
+}
+
+// splitCalls divides calls into runs that fit into one message each.
+func splitCalls(calls []batchCall) (groups [][]batchCall) {
+	start, size := 0, 0
+	for i, call := range calls {
+		if m, ok := call.message.(*wire.Apply); ok {
+			size += len(m.Key) + len(m.Object)
+		}
+		next := i + 1
+		if next == len(calls) || size >= batchMessageBytes || next-start == wire.MaxBatchItems || !combinable(call.message, calls[next].message) {
+			groups, start, size = append(groups, calls[start:next]), next, 0
+		}
+	}
+	return groups
+}
+
+func combinable(a, b wire.Message) bool {
+	x, isWrite := a.(*wire.Apply)
+	y, alsoWrite := b.(*wire.Apply)
+	if !isWrite || !alsoWrite {
+		return isWrite == alsoWrite
+	}
+	return x.HintFor == "" && y.HintFor == "" && x.KeyspaceID == y.KeyspaceID && x.Generation == y.Generation && x.Buffered == y.Buffered
+}
+
+func (s *batchSender) call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+	return s.c.callWithDelay(ctx, node, m, s.hedgeDelay(node))
+}
+
+// sendWrites sends writes as one message. The reply covers all keys, so it bisects a rejected message
+// to find the keys at fault, such as one with an unreadable copy.
+func (s *batchSender) sendWrites(ctx context.Context, node string, calls []batchCall, retries *int) {
+	reply, err := s.putObjects(ctx, node, calls)
+	if *retries--; mayConcernOneKey(err) && len(calls) > 1 && *retries > 0 {
+		s.sendWrites(ctx, node, calls[:len(calls)/2], retries)
+		s.sendWrites(ctx, node, calls[len(calls)/2:], retries)
+		return
+	}
+	replyToAll(node, calls, reply, err)
+}
+
+func (s *batchSender) putObjects(ctx context.Context, node string, calls []batchCall) (wire.Message, error) {
+	first := calls[0].message.(*wire.Apply)
+	if first.HintFor != "" {
+		return s.call(ctx, node, first)
+	}
+	m := wire.ObjectsPut{KeyspaceID: first.KeyspaceID, Generation: first.Generation, Buffered: first.Buffered, Entries: make([]wire.ListEntry, len(calls))}
+	for i, call := range calls {
+		apply := call.message.(*wire.Apply)
+		m.Entries[i] = wire.ListEntry{Key: apply.Key, Object: apply.Object}
+	}
+	reply, err := s.call(ctx, node, new(m))
+	if m.Buffered && peer.Unsupported(err) { // release 0.1 always syncs
+		m.Buffered = false
+		return s.call(ctx, node, &m)
+	}
+	return reply, err
+}
+
+// sendReads repeats ReadMany until all reads are answered.
+func (s *batchSender) sendReads(ctx context.Context, node string, calls []batchCall) {
+	for rejected := 0; len(calls) > 0 && !s.full(); {
+		m := &wire.ReadMany{Reads: make([]*wire.Read, len(calls))}
+		for i, call := range calls {
+			m.Reads[i] = call.message.(*wire.Read)
+		}
+		reply, err := peer.As[*wire.ReadManyReply](s.call(ctx, node, m))
+		switch {
+		case err == nil && len(reply.Replies) > 0 && len(reply.Replies) <= len(calls):
+			for i, r := range reply.Replies {
+				s.readBytes.Add(int64(len(r.Object)))
+				calls[i].handler.OnReply(node, r, nil)
+			}
+			calls = calls[len(reply.Replies):]
+		case err == nil || peer.Unsupported(err):
+			replyToAll(node, calls, nil, errReadAlone)
+			return
+		case mayConcernOneKey(err) && rejected < maxRejectedKeys:
+			calls[0].handler.OnReply(node, nil, err)
+			calls, rejected = calls[1:], rejected+1
+		default:
+			replyToAll(node, calls, nil, err)
+			return
+		}
+	}
+	replyToAll(node, calls, nil, errReadAlone)
+}
+
+// mayConcernOneKey reports whether err is an error reply other than a refusal of all requests.
+func mayConcernOneKey(err error) bool {
+	_, replied := errors.AsType[*problem.Error](err)
+	return replied && refusalCode(err) == ""
+}
+
+func replyToAll(node string, calls []batchCall, reply wire.Message, err error) {
+	for _, call := range calls {
+		call.handler.OnReply(node, reply, err)
+	}
+}

@@ -1,0 +1,83 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"dynamo/node/internal/quorum"
+	"dynamo/node/problem"
+	"dynamo/node/replica"
+	"dynamo/node/store"
+)
+
+// AsError is what the client is told of an error.
+func AsError(err error) error {
+	if e, ok := errors.AsType[*problem.Error](replica.AsProblem(err)); ok {
+		return e
+	}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return &problem.Error{Code: problem.QuorumUnmet, Detail: "the deadline passed", Retryable: true, MaybeStored: true, Err: err}
+	}
+	return &problem.Error{Code: problem.Internal, Detail: "internal error", Err: err}
+}
+
+// UnknownKeyspace is the answer to a name that no keyspace has.
+func UnknownKeyspace(name string) error {
+	return &problem.Error{Code: problem.KeyspaceUnknown, Detail: fmt.Sprintf("there is no keyspace %q", name)}
+}
+
+func stopping() *problem.Error {
+	return &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true}
+}
+
+// refusalCode returns the code of an error that means that a node is up but cannot serve requests now,
+// and "" for other errors. The node has stored nothing, so another one may take its place.
+func refusalCode(err error) problem.Code {
+	var code problem.Code
+	if e, ok := errors.AsType[*problem.Error](err); ok && !e.MaybeStored {
+		code = e.Code
+	}
+	switch {
+	case code == problem.Overloaded, code == problem.NotReady, code == problem.DiskFull:
+		return code
+	case errors.Is(err, store.ErrDiskFull):
+		return problem.DiskFull
+	case errors.Is(err, store.ErrStalled):
+		return problem.NotReady
+	case errors.Is(err, store.ErrHintsFull):
+		return problem.Overloaded
+	}
+	return ""
+}
+
+// commonRefusal returns the code with which all failed nodes have refused, or else QuorumUnmet.
+func commonRefusal(failures []quorum.Failure) problem.Code {
+	code := problem.QuorumUnmet
+	for i, f := range failures {
+		next := refusalCode(f.Err)
+		if next == "" || i > 0 && next != code {
+			return problem.QuorumUnmet
+		}
+		code = next
+	}
+	return code
+}
+
+// quorumUnmet returns an error with the counts and the error of each node.
+func quorumUnmet(request string, have, need int, failures []quorum.Failure) *problem.Error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s needs %d replicas, %d answered", request, need, have)
+	separator := "; "
+	for _, f := range failures {
+		fmt.Fprintf(&b, "%s%s: %v", separator, f.Node, f.Err)
+		separator = ", "
+	}
+	return &problem.Error{Code: problem.QuorumUnmet, Detail: b.String(), Retryable: true}
+}
+
+// coordinatorLost is the answer when nobody can know whether a write was carried out.
+func coordinatorLost() *problem.Error {
+	return &problem.Error{Code: problem.QuorumUnmet, Detail: "another node accepted this write and became unreachable; it may still be applied", Retryable: true, MaybeStored: true}
+}

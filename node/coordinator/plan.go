@@ -1,0 +1,157 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+
+	"dynamo/node/cluster"
+	"dynamo/node/config"
+	"dynamo/node/conflict"
+	"dynamo/node/internal/quorum"
+	"dynamo/node/problem"
+	"dynamo/node/replica"
+	"dynamo/node/ring"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+// plan holds the replicas, quorums and policy of one request. They come from a single snapshot of the
+// metadata, and do not change while the request runs.
+type plan struct {
+	view      *cluster.View
+	keyspace  cluster.Keyspace
+	policy    conflict.Policy
+	target    wire.Target
+	partition ring.Partition
+	// list is the preference list, and owners the number of primaries at its start. That is N unless
+	// the partition is moving.
+	list   []string
+	owners int
+	// sets has the owners for each active ring and N. It is nil if there is only one such set.
+	sets []ownerSet
+	r, w int
+	// askedR and askedW are the client's R and W, with "local" replaced by "quorum".
+	askedR, askedW Quorum
+	// localR and localW ask for a quorum in zone, with r and w as the fallback.
+	localR, localW bool
+	zone           string
+	// sloppy lets fallbacks count for unreachable primaries.
+	sloppy bool
+	// generation is that of the request in Settings.Flights, or 0 if the plan may outlive the request.
+	generation uint64
+}
+
+// ownerSet is a set of owners, with the R and W that are wanted of it.
+type ownerSet struct {
+	nodes []string
+	r, w  int
+}
+
+// setsOf returns the sets of owners of a partition in each of which a quorum is wanted; nil if there is one only.
+func (p *plan) setsOf(at ring.Partition) []ownerSet {
+	var out []ownerSet
+	for _, q := range p.view.Quorums(at, p.keyspace) {
+		out = append(out, ownerSet{q.Owners, p.askedR.of(q.R, q.N, len(q.Owners)), p.askedW.of(q.W, q.N, len(q.Owners))})
+	}
+	return out
+}
+
+func (p *plan) primaries() []string { return p.list[:p.owners] }
+func (p *plan) fallbacks() []string { return p.list[p.owners:] }
+
+func (p *plan) isPrimary(node string) bool { return slices.Contains(p.primaries(), node) }
+
+// hasAllData is isPrimary without the new owners of a moving partition.
+func (p *plan) hasAllData(node string) bool {
+	if p.sets != nil {
+		return slices.Contains(p.sets[0].nodes, node)
+	}
+	return p.isPrimary(node)
+}
+
+// hintFor returns the primary in whose hint a coordinating node stores writes, or "" for a primary.
+func (p *plan) hintFor(node string) string {
+	if p.isPrimary(node) {
+		return ""
+	}
+	return p.list[0]
+}
+
+func (p *plan) readQuorum(d quorum.FailureDetector) quorum.Plan {
+	q := quorum.Plan{Primaries: p.primaries(), Fallbacks: p.fallbacks(), Need: p.r, Sloppy: p.sloppy, Read: true, Detector: d}
+	for _, s := range p.sets {
+		q.Sets = append(q.Sets, quorum.Set{Nodes: s.nodes, Need: s.r})
+	}
+	if p.localR {
+		q.Local = p.localSets(overlapsMajority)
+	}
+	return q
+}
+
+func (p *plan) writeQuorum(d quorum.FailureDetector) quorum.Plan {
+	q := quorum.Plan{Primaries: p.primaries(), Fallbacks: p.fallbacks(), Need: p.w, Sloppy: p.sloppy, Detector: d}
+	for _, s := range p.sets {
+		q.Sets = append(q.Sets, quorum.Set{Nodes: s.nodes, Need: s.w})
+	}
+	if p.localW {
+		q.Local = p.localSets(majority)
+	}
+	return q
+}
+
+func (p *plan) durability() store.Durability {
+	if p.keyspace.Durability == config.DurabilityBuffered {
+		return store.Buffered
+	}
+	return store.Sync
+}
+
+// plan resolves names and quorums of a request.
+func (c *Coordinator) plan(keyspace string, key []byte, o Options) (plan, error) {
+	v := c.s.Members.View()
+	ks, ok := v.Keyspace(keyspace)
+	if !ok {
+		return plan{}, missingKeyspace(v, keyspace)
+	}
+	if n := len(key); n == 0 || n > c.s.Limits.MaxKeyBytes {
+		return plan{}, &problem.Error{Code: problem.BadKey, Detail: fmt.Sprintf("a key has 1 to %d bytes, not %d", c.s.Limits.MaxKeyBytes, n)}
+	}
+	p := plan{
+		view: v, keyspace: ks, sloppy: !o.PrimariesOnly,
+		target: wire.Target{Keyspace: ks.Name, KeyspaceID: ks.ID(), Key: key},
+		policy: replica.PolicyOf(v, ks),
+	}
+	at := replica.Ref(v, p.target, "").Partition
+	p.list, p.owners = v.PreferenceList(at, ks)
+	p.partition, p.askedR, p.askedW = at, o.R.global(), o.W.global()
+	p.sets = p.setsOf(at)
+	var err error
+	if p.r, err = resolveQuorum("r", p.askedR, ks.R, ks.N); err != nil {
+		return plan{}, err
+	}
+	if p.w, err = resolveQuorum("w", p.askedW, ks.W, ks.N); err != nil {
+		return plan{}, err
+	}
+	return p, nil
+}
+
+// resolveQuorum resolves a client's R or W against the keyspace's default and N.
+func resolveQuorum(name string, q Quorum, def, n int) (int, error) {
+	if q < QuorumAll || int(q) > n {
+		return 0, &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("%s=%d is not within 1 and N=%d", name, q, n)}
+	}
+	return q.of(def, n, n), nil
+}
+
+// of is how many replicas a quorum is, by the default and the N of some owners; at most all of them.
+func (q Quorum) of(def, n, owners int) int {
+	switch q {
+	case QuorumDefault:
+		return min(def, owners)
+	case QuorumMajority:
+		return min(majority(n), owners)
+	case QuorumAll:
+		return min(n, owners)
+	}
+	return min(int(q), owners)
+}

@@ -1,0 +1,120 @@
+package coordinator
+
+import (
+	"context"
+
+	"dynamo/node/causal"
+	"dynamo/node/config"
+	"dynamo/node/conflict"
+)
+
+// readBeforeWrite checks the preconditions of a put or delete, gives a delete without a context that
+// of a quorum read, and fetches dots of the client's context that have not arrived here.
+func (c *Coordinator) readBeforeWrite(ctx context.Context, p plan, ch *change, hintFor string) (nothingToDelete bool, err error) {
+	switch {
+	case ch.Operation: // the queue reads for it
+		return false, nil
+	case p.policy.Conflict == config.PolicyLWW:
+		ch.fetched = c.fetchSeen(ctx, p, ch.context.Seen, hintFor)
+	case !ch.conditional():
+		c.fetchMissingDots(ctx, p, ch.context.Seen, hintFor)
+	}
+	if !ch.deletesCurrent() && !ch.conditional() {
+		return false, nil
+	}
+	o, err := c.read(ctx, p)
+	if err != nil {
+		return false, err
+	}
+	if ch.exact && ch.write().IsRetry(o, &clusterLog{c: c, ctx: ctx, p: p}) {
+		// The first attempt has passed the conditions. This node needs its version to replicate it.
+		return false, c.s.Local.Apply(ctx, p.target, o, hintFor, p.durability())
+	}
+	ch.fetched = ch.fetched.Join(o)
+	if ch.conditional() {
+		err = checkConditions(p, ch.WriteRequest, o, c.show(ctx, conflict.PathRead, p, o, false).Found())
+	}
+	if err != nil || !ch.deletesCurrent() {
+		return false, err
+	}
+	return len(o.Versions) == 0, c.setDeleteContext(ctx, p, ch, o)
+}
+
+// setDeleteContext gives a delete the context of a client that has read o.
+func (c *Coordinator) setDeleteContext(ctx context.Context, p plan, ch *change, o causal.Object) (err error) {
+	if !ch.exact {
+		ch.context = plainToken(causal.Basis{Context: o.Context})
+		return nil
+	}
+	ch.Token = c.encodeToken(p, exactToken(o, c.show(ctx, conflict.PathRead, p, o, false)), o)
+	if ch.context, err = c.decodeToken(p, ch.Token); ch.IdempotencyKey == "" {
+		ch.id = ch.context.WriteID("", ch.Value)
+	}
+	return err
+}
+
+// lacksContext reports whether readBeforeWrite may have to fetch versions for a client's context.
+func (c *Coordinator) lacksContext(p plan, seen causal.Basis) bool {
+	if len(seen.Dots) == 0 && p.policy.Conflict != config.PolicyLWW {
+		return false
+	}
+	_, held := c.holdsSeen(p, seen, "")
+	return !held
+}
+
+// fetchMissingDots joins into this node's copy what the client has seen singly and this node has not: a context
+// cannot supersede a dot before its predecessors are known. It is bounded and may fail: then that dot
+// stays a sibling, and nothing is lost.
+func (c *Coordinator) fetchMissingDots(ctx context.Context, p plan, seen causal.Basis, hintFor string) {
+	if len(seen.Dots) == 0 {
+		return
+	}
+	own, err := c.s.Local.Read(p.target, hintFor != "")
+	if err != nil || own.Known(seen) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.hedgeDelay(p.primaries()...))
+	defer cancel()
+	o, err := c.readAny(ctx, p, func(o causal.Object) bool { return o.Known(seen) })
+	if err == nil {
+		err = c.s.Local.Apply(ctx, p.target, o, hintFor, p.durability())
+	}
+	if err != nil {
+		c.s.Logger.Debug("failed to fetch the dots of a context", "keyspace", p.keyspace.Name, "err", err)
+	}
+}
+
+// fetchSeen returns a copy of an lww key that includes what the client has seen, if it can get one
+// soon. A version that it misses is not superseded, and competes with the write by its timestamp.
+func (c *Coordinator) fetchSeen(ctx context.Context, p plan, seen causal.Basis, hintFor string) causal.Object {
+	own, ok := c.holdsSeen(p, seen, hintFor)
+	if ok {
+		return own // a fallback may hold it in the hint for another primary
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.hedgeDelay(p.primaries()...))
+	defer cancel()
+	o, err := c.readAny(ctx, p, func(o causal.Object) bool { return includes(o, seen) })
+	if err != nil {
+		c.s.Logger.Debug("failed to fetch the versions of a context", "keyspace", p.keyspace.Name, "err", err)
+	}
+	return own.Join(o)
+}
+
+// holdsSeen reports whether this node's copy includes seen. It returns the copy unless seen is empty.
+func (c *Coordinator) holdsSeen(p plan, seen causal.Basis, hintFor string) (own causal.Object, ok bool) {
+	if includes(own, seen) {
+		return own, true
+	}
+	own, err := c.s.Local.Read(p.target, hintFor != "")
+	return own, err == nil && includes(own, seen)
+}
+
+func includes(o causal.Object, seen causal.Basis) bool {
+	return o.Context.Covers(seen.Context) && o.Known(seen)
+}
+
+// readAny reads without a quorum, until the joined object is accepted or no replica is left.
+func (c *Coordinator) readAny(ctx context.Context, p plan, accept func(causal.Object) bool) (causal.Object, error) {
+	p.r, p.sets, p.localR = 1, nil, false
+	return c.startRead(ctx, &p, readOptions{until: accept}).wait()
+}

@@ -1,0 +1,226 @@
+package coordinator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/conflict"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+// readCluster answers reads from fixed objects, after the delays in fakeCluster.answers.
+type readCluster struct {
+	fakeCluster
+	objects    map[string]causal.Object
+	recovering string
+	// oldRelease rejects ReadMany.
+	oldRelease bool
+	// messages counts requests by node, and repaired lists the targets of read repair.
+	messages map[string]int
+	repaired []string
+}
+
+func (s *readCluster) coordinator() *Coordinator {
+	c := s.coordinatorOver(s)
+	s.messages, c.s.Local = map[string]int{}, s
+	c.s.Stale = func(node string, _ wire.Target, _ causal.Object) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.repaired = append(s.repaired, node)
+	}
+	return c
+}
+
+func (s *readCluster) Unsure() bool { return s.recovering == "n1" }
+
+func (s *readCluster) ReadHashed(wire.Target, bool) (causal.Object, causal.Hash, error) {
+	return s.objects["n1"], s.objects["n1"].Hash(), nil
+}
+
+func (s *readCluster) Call(_ context.Context, node string, m wire.Message) (wire.Message, error) {
+	s.mu.Lock()
+	s.messages[node]++
+	how := s.answers[node]
+	s.mu.Unlock()
+	time.Sleep(how.after)
+	many, ok := m.(*wire.ReadMany)
+	switch {
+	case !ok:
+		return s.reply(node, m.(*wire.Read)), how.err
+	case s.oldRelease:
+		return nil, &problem.Error{Code: problem.BadRequest}
+	}
+	out := &wire.ReadManyReply{}
+	for _, read := range many.Reads[:min(len(many.Reads), 10)] {
+		out.Replies = append(out.Replies, s.reply(node, read))
+	}
+	return out, how.err
+}
+
+func (s *readCluster) reply(node string, m *wire.Read) *wire.ReadReply {
+	o := s.objects[node]
+	r := &wire.ReadReply{Hash: o.Hash(), Unsure: node == s.recovering}
+	if m.Bare {
+		o = o.Bare()
+	}
+	if m.WantObject && m.Known != r.Hash && !o.IsZero() {
+		r.Object = causal.AppendObject(nil, o)
+	}
+	return r
+}
+
+func readPlan(r int, primaries ...string) *plan {
+	return &plan{list: primaries, owners: len(primaries), r: r, sloppy: true, policy: conflict.Policy{Remembers: true}}
+}
+
+// overwritten returns an object with one version and a past.
+func overwritten(seq uint64) (o causal.Object) {
+	for range 2 {
+		o, _ = o.PutRemembered(o.Basis(), causal.Actor{Seq: seq}, causal.Value{Bytes: fmt.Append(nil, seq)})
+	}
+	return o
+}
+
+// TestReadAllCombinations tries every assignment of four objects to three replicas, every R, and
+// every order of replies, with and without a local copy. The last delay makes a read overdue.
+func TestReadAllCombinations(t *testing.T) {
+	a, b := overwritten(1), overwritten(2)
+	objects := []causal.Object{{}, a, b, a.Join(b)}
+	orders := [][3]time.Duration{{1, 2, 9}, {1, 9, 2}, {2, 1, 9}, {2, 9, 1}, {9, 1, 2}, {9, 2, 1}}
+	synctest.Test(t, func(t *testing.T) {
+		for _, nodes := range [][]string{{"n1", "n2", "n3"}, {"n2", "n3", "n4"}} {
+			for _, order := range orders {
+				for i := range 64 * 3 * 2 {
+					s := &readCluster{objects: map[string]causal.Object{}}
+					s.answers = map[string]fakeReply{}
+					for j, node := range nodes {
+						s.objects[node], s.answers[node] = objects[i>>(2*j)&3], fakeReply{after: order[j] * time.Millisecond}
+					}
+					checkRead(t, s, readPlan(1+i/64%3, nodes...), i >= 64*3)
+				}
+			}
+		}
+	})
+}
+
+func checkRead(t *testing.T, s *readCluster, p *plan, minimal bool) {
+	t.Helper()
+	c := s.coordinator()
+	got, err := c.startRead(t.Context(), p, readOptions{minimal: minimal}).wait()
+	c.Close()
+	var all causal.Object
+	included, asked := 0, map[causal.Hash]bool{}
+	for node, o := range s.objects {
+		if all = all.Join(o); got.Context.Covers(o.Context) {
+			included++
+		}
+		if node == "n1" || s.messages[node] > 0 {
+			asked[o.Hash()] = true
+		}
+		if n := c.statsOf(node).inflight.Load(); n != 0 {
+			t.Fatalf("%d reads of %s remain in flight", n, node)
+		}
+	}
+	if err != nil || included < p.r || len(got.Versions) > 1 && !got.Equal(all) {
+		t.Fatalf("R=%d of %v: got %v, %v", p.r, s.objects, got, err)
+	}
+	for node, o := range s.objects {
+		if want := len(asked) > 1 && !o.Equal(all); slices.Contains(s.repaired, node) != want {
+			t.Fatalf("R=%d of %v: repaired %v", p.r, s.objects, s.repaired)
+		}
+	}
+}
+
+func TestReadDoesNotCountRecoveringReplica(t *testing.T) {
+	for _, node := range []string{"n1", "n2"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &readCluster{recovering: node, objects: map[string]causal.Object{"n3": overwritten(1)}}
+			s.answers = map[string]fakeReply{"n3": {after: time.Second}}
+			c := s.coordinator()
+			defer c.Close()
+			if o, err := c.read(t.Context(), *readPlan(2, "n1", "n2", "n3")); err != nil || o.IsZero() {
+				t.Errorf("%s is recovering: got %v, %v; want the object of n3", node, o, err)
+			}
+		})
+	}
+}
+
+func TestReadsAvoidSlowReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const fast, reads = 200 * time.Microsecond, 1000
+		s := &readCluster{}
+		c := s.coordinator()
+		defer c.Close()
+		run := func(latency time.Duration) (toN2, toN3 int, longest time.Duration) {
+			s.mu.Lock()
+			s.answers = map[string]fakeReply{"n2": {after: fast}, "n3": {after: latency}}
+			clear(s.messages)
+			s.mu.Unlock()
+			for range reads {
+				start := time.Now()
+				if _, err := c.startRead(t.Context(), readPlan(2, "n1", "n2", "n3"), readOptions{minimal: true}).wait(); err != nil {
+					t.Fatal(err)
+				}
+				longest = max(longest, time.Since(start))
+				time.Sleep(time.Second)
+			}
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			return s.messages["n2"], s.messages["n3"], longest
+		}
+		if n2, n3, _ := run(fast); min(n2, n3) < reads/2 || n2+n3 != reads+reads/fullReadInterval {
+			t.Errorf("healthy replicas got %d and %d of %d reads", n2, n3, reads)
+		}
+		if _, n3, longest := run(90 * time.Millisecond); n3 > reads/50 || longest > minOverdue+fast {
+			t.Errorf("the slow replica got %d of %d reads, and one read took %v", n3, reads, longest)
+		}
+		if _, n3, _ := run(fast); n3 < reads/5 {
+			t.Errorf("the replica got %d of %d reads after it recovered", n3, reads)
+		}
+	})
+}
+
+func TestRankingPrefersIdleReplicas(t *testing.T) {
+	c := (&fakeCluster{}).coordinator()
+	defer c.Close()
+	c.statsOf("n2").inflight.Add(2)
+	c.statsOf("n3").inflight.Add(1)
+	for turn := range uint64(4) {
+		if got, _ := c.rankForRead([]string{"n3", "n1", "n2", "n4"}, 2, turn); fmt.Sprint(got) != "[n4 n3 n2 n1]" {
+			t.Errorf("turn %d: got %v", turn, got)
+		}
+	}
+}
+
+func TestReadMany(t *testing.T) {
+	const keys = 40
+	for name, c := range map[string]struct {
+		node            string
+		valueBytes      int
+		oldRelease      bool
+		found, messages int
+	}{
+		"truncated replies continue":    {node: "n2", found: keys, messages: 4},
+		"memory limit":                  {node: "n2", valueBytes: 1 << 20, found: 20, messages: 2},
+		"memory limit for local copies": {node: "n1", valueBytes: 1 << 20, found: 16},
+		"older release":                 {node: "n2", oldRelease: true, messages: 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o, _ := causal.Object{}.Put(nil, causal.Actor{Seq: 1}, causal.Value{Bytes: make([]byte, c.valueBytes)})
+			s := &readCluster{oldRelease: c.oldRelease, objects: map[string]causal.Object{c.node: o, "n9": overwritten(2)}}
+			co, p, found := s.coordinator(), readPlan(1, c.node), 0
+			p.list = append(p.list, "n9") // this fallback must not count for a healthy primary
+			co.readMany(t.Context(), slices.Repeat([]*plan{p}, keys), func(int, *quorumRead) { found++ })
+			co.Close()
+			if found != c.found || s.messages[c.node] != c.messages {
+				t.Errorf("%s: read %d keys with %v messages, want %d with %d", name, found, s.messages, c.found, c.messages)
+			}
+		})
+	}
+}

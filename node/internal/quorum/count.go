@@ -1,0 +1,95 @@
+package quorum
+
+import "slices"
+
+// Met reports whether the acknowledgements so far are a quorum.
+func (t *Tracker) Met() bool {
+	have, need := t.Progress()
+	return have >= need
+}
+
+// Progress returns how many replicas count and how many are needed, in the set that lacks the most.
+func (t *Tracker) Progress() (have, need int) {
+	if t.Local() {
+		return t.weakest(0, t.plan.Local...)
+	}
+	fallbacks := 0
+	if t.plan.Sloppy {
+		fallbacks = t.ackedOutside(t.allPrimaries())
+	}
+	exhausted := t.askedAll && t.Done()
+	// While a key is moving, a sloppy request does not wait for slow owners.
+	relaxed := t.plan.Sloppy && (t.slow || exhausted)
+	switch {
+	case t.plan.Sets == nil, relaxed && !t.plan.Read:
+		return t.weakest(fallbacks, t.allPrimaries())
+	case !relaxed:
+		return t.weakest(fallbacks, t.plan.Sets...)
+	case exhausted:
+		// The new owners have part of the data, so as a last resort they count like fallbacks.
+		fallbacks = t.ackedOutside(t.plan.Sets[0])
+	}
+	return t.weakest(fallbacks, t.plan.Sets[0])
+}
+
+// Local reports whether Met refers to the local quorum.
+func (t *Tracker) Local() bool {
+	for _, s := range t.plan.Local {
+		if t.plan.Sloppy && t.count(s, isAcked)+t.count(s, isAwaited) < s.Need {
+			return false
+		}
+	}
+	return len(t.plan.Local) > 0
+}
+
+// Authoritative reports whether a primary with all data has acknowledged. Only then can a read
+// conclude that a key does not exist: fallbacks and new owners hold just a part of the writes.
+func (t *Tracker) Authoritative() bool {
+	if t.plan.Sets != nil {
+		return t.count(t.plan.Sets[0], isAcked) > 0
+	}
+	return t.count(t.allPrimaries(), isAcked) > 0
+}
+
+// weakest implements Progress for the given sets. A fallback takes the place of a failed or
+// unreachable primary, but never of one that may still reply, however long that takes:
+//
+//	n1 writes, and n2 and n3 are far away. If the hint on n4 counted, n1 and n4 would make W = 2.
+//	A read of n2 and n3 would then miss the write although R + W > N.
+func (t *Tracker) weakest(fallbacks int, sets ...Set) (have, need int) {
+	for i, s := range sets {
+		n := t.count(s, isAcked)
+		if fallbacks > 0 {
+			vacant := max(s.Need-n-t.count(s, isAwaited), 0)
+			n += min(fallbacks, vacant)
+		}
+		if i == 0 || s.Need-n > need-have {
+			have, need = n, s.Need
+		}
+	}
+	return have, need
+}
+
+func (t *Tracker) allPrimaries() Set { return Set{t.plan.Primaries, t.plan.Need} }
+
+func isAcked(r *replica) bool   { return r.state == acked }
+func isAwaited(r *replica) bool { return r.state != acked && r.state != failed && !r.unreachable }
+
+// count returns the number of primaries in s that match.
+func (t *Tracker) count(s Set, match func(*replica) bool) (n int) {
+	for i := range t.plan.Primaries {
+		if r := &t.replicas[i]; match(r) && slices.Contains(s.Nodes, r.Node) {
+			n++
+		}
+	}
+	return n
+}
+
+func (t *Tracker) ackedOutside(s Set) (n int) {
+	for i := range t.replicas {
+		if r := &t.replicas[i]; isAcked(r) && !slices.Contains(s.Nodes, r.Node) {
+			n++
+		}
+	}
+	return n
+}

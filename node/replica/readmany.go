@@ -1,0 +1,29 @@
+package replica
+
+import (
+	"context"
+
+	"dynamo/node/wire"
+)
+
+// readManyBytes is the size at which a reply to ReadMany ends.
+const readManyBytes = 1 << 20
+
+// serveReadMany stops before a read that fails, so an error always concerns the first read.
+func (r *Replica) serveReadMany(ctx context.Context, m *wire.ReadMany) (wire.Message, error) {
+	out, size := &wire.ReadManyReply{}, 0
+	for i, read := range m.Reads {
+		reply, err := r.serveRead(read)
+		if err != nil {
+			if i == 0 {
+				return nil, err
+			}
+			break
+		}
+		out.Replies = append(out.Replies, reply)
+		if size += len(reply.Object); size >= readManyBytes || ctx.Err() != nil {
+			break
+		}
+	}
+	return out, nil
+}
