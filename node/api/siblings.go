@@ -22,7 +22,7 @@ const (
 )
 
 // answerSiblings shows a conflict: 300, as multipart or as JSON.
-func (c *call) answerSiblings(a coordinator.Answer) error {
+func (c *call) answerSiblings(a coordinator.Response) error {
 	r := &c.ctx.Response
 	r.SetStatusCode(fasthttp.StatusMultipleChoices)
 	if httptext.Prefers(c.list("Accept"), mediaJSON, mediaMultipart) {

@@ -17,15 +17,15 @@ import (
 // recordingKV records writes and gives the same answer to every request.
 type recordingKV struct {
 	KV
-	answer coordinator.Answer
+	answer coordinator.Response
 	writes chan coordinator.WriteRequest
 }
 
-func (r recordingKV) Get(context.Context, coordinator.ReadRequest) (coordinator.Answer, error) {
+func (r recordingKV) Get(context.Context, coordinator.ReadRequest) (coordinator.Response, error) {
 	return r.answer, nil
 }
 
-func (r recordingKV) Write(_ context.Context, w coordinator.WriteRequest) (coordinator.Answer, error) {
+func (r recordingKV) Write(_ context.Context, w coordinator.WriteRequest) (coordinator.Response, error) {
 	w.RequestID = ""
 	r.writes <- w
 	return r.answer, nil
@@ -35,7 +35,7 @@ func (r recordingKV) List(context.Context, coordinator.ListRequest) (coordinator
 	return coordinator.ListPage{Entries: []coordinator.ListEntry{{Key: []byte("k"), Answer: &r.answer}}}, nil
 }
 
-func startRecording(t *testing.T, a coordinator.Answer) (*house, chan coordinator.WriteRequest) {
+func startRecording(t *testing.T, a coordinator.Response) (*house, chan coordinator.WriteRequest) {
 	kv := recordingKV{answer: a, writes: make(chan coordinator.WriteRequest, 100)}
 	return start(t, func(o *Options) { o.KV = kv }), kv.writes
 }
@@ -51,7 +51,7 @@ func marshal(t *testing.T, v any) string {
 
 // TestOperationBodies sends each body as a POST and as a batch line.
 func TestOperationBodies(t *testing.T) {
-	h, writes := startRecording(t, coordinator.Answer{Token: "next"})
+	h, writes := startRecording(t, coordinator.Response{Token: "next"})
 	const maxValue = 1 << 20
 	h.admin.spaces["ks"] = schema.KeyspaceInfo{MaxValueBytes: maxValue}
 	value := func(s, contentType string) *causal.Value {
@@ -106,7 +106,7 @@ func TestOperationBodies(t *testing.T) {
 }
 
 func TestOperationRequests(t *testing.T) {
-	h, writes := startRecording(t, coordinator.Answer{Token: "next", Value: &causal.Value{Bytes: []byte("6")}})
+	h, writes := startRecording(t, coordinator.Response{Token: "next", Value: &causal.Value{Bytes: []byte("6")}})
 	const patchType = "Content-Type: " + mediaMergePatch
 	for _, method := range []string{"POST", "PATCH"} {
 		a := h.do(t, method, "/v1/kv/ks/?key=..&return=value&w=3", "{}", patchType, `If-Match: "e"`).want(t, 200)
@@ -138,7 +138,7 @@ func TestOperationRefusals(t *testing.T) {
 }
 
 func TestIdempotencyKey(t *testing.T) {
-	h, writes := startRecording(t, coordinator.Answer{})
+	h, writes := startRecording(t, coordinator.Response{})
 	longest := strings.Repeat("k", 128)
 	for _, method := range []string{"PUT", "DELETE", "POST", "PATCH"} {
 		longName := longest[:65] + "/1"
@@ -173,7 +173,7 @@ func TestIdempotencyKey(t *testing.T) {
 }
 
 func TestInexactAndPrivateAnswers(t *testing.T) {
-	h, _ := startRecording(t, coordinator.Answer{Token: "own", Private: true, Inexact: "legacy", ETag: `"e"`, Value: &causal.Value{}})
+	h, _ := startRecording(t, coordinator.Response{Token: "own", Private: true, Inexact: "legacy", ETag: `"e"`, Value: &causal.Value{}})
 	check := func(a answer, cacheControl string) {
 		t.Helper()
 		if g := a.Header.Get; g("X-Dynamo-Context") != "own" || g("X-Dynamo-Inexact") != "legacy" || g("Cache-Control") != cacheControl {
@@ -198,7 +198,7 @@ func TestInexactAndPrivateAnswers(t *testing.T) {
 		}
 	}
 	for deleted, want := range map[bool]string{false: "there is no such key", true: "the key was deleted"} {
-		h, _ := startRecording(t, coordinator.Answer{Token: "own", Private: true, Inexact: "legacy", Deleted: deleted})
+		h, _ := startRecording(t, coordinator.Response{Token: "own", Private: true, Inexact: "legacy", Deleted: deleted})
 		a := h.do(t, "GET", "/v1/kv/ks/k", "")
 		check(a, private)
 		line := lines(t, h.do(t, "POST", "/v1/kv/ks", `{"op":"get","key":"k"}`))[0]

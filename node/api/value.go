@@ -32,7 +32,7 @@ func bytesOf(v causal.Value) []byte {
 	return v.Bytes
 }
 
-func siblingsOf(a coordinator.Answer) []schema.Sibling {
+func siblingsOf(a coordinator.Response) []schema.Sibling {
 	out := make([]schema.Sibling, len(a.Siblings))
 	for i, v := range a.Siblings {
 		out[i] = schema.Sibling{
@@ -51,7 +51,7 @@ const maxTimeMs = 253402300799999
 
 func timeOf(ms uint64) time.Time { return time.UnixMilli(int64(min(ms, maxTimeMs))).UTC() }
 
-func show(a coordinator.Answer) schema.Answer {
+func show(a coordinator.Response) schema.Answer {
 	s := schema.Answer{Context: a.Token, Inexact: a.Inexact}
 	if !a.Found() {
 		return s

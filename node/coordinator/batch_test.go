@@ -16,8 +16,7 @@ import (
 	"dynamo/node/wire"
 )
 
-// TestBatchWriteQuorum: the writes of a batch are answered when W nodes have all of them; where a replica does not take them together they go
-// one by one, with stand-ins.
+// Each write of a batch needs W acknowledgements. Keys that a replica rejects go to a fallback.
 func TestBatchWriteQuorum(t *testing.T) {
 	const ms, keys = time.Millisecond, 40
 	failed := fmt.Errorf("%w: input/output error", store.ErrFailed)

@@ -9,11 +9,10 @@ import (
 	"dynamo/node/wire"
 )
 
-// claims see to it that a forwarded write is minted once. A node that is asked for it may be slow and not
-// dead, so another is asked as well; and a request may be read by a paused process long after everybody
-// else has moved on. Two mints of one write are two siblings, of which the client knows and supersedes
-// one; the other would come back. So whoever is about to mint asks the node that forwarded the write, and
-// that one says yes once.
+// claims ensures that a forwarded write is applied only once. The write may be sent to several
+// nodes if the first is slow, and a paused process may read it long after its deadline. Applying it
+// twice would create two siblings; the client would supersede one, and the other would reappear. So
+// a node must first claim the write from the forwarding node, which grants that once.
 type claims struct {
 	// Invariant: a claim is in open from before its write leaves this node until the client is answered.
 	mu struct {
@@ -24,16 +23,16 @@ type claims struct {
 }
 
 type claim struct {
-	// holder is the node that may mint, "" as long as nobody asked.
+	// holder is the node that may apply the write, or "" if it is unclaimed.
 	holder string
-	// barred are the nodes whose answer can no longer be heard.
+	// barred are the nodes whose replies are no longer awaited.
 	barred map[string]bool
 }
 
-// claimTimeout bounds the question: the node that forwarded the write is waiting for it.
+// claimTimeout limits a Claim call. It is short because the forwarding node is waiting.
 const claimTimeout = time.Second
 
-// init numbers claims from a time on, so that a write of an earlier life of this process finds none.
+// init starts the ids at the current time, so that they differ from those before a restart.
 func (c *claims) init(now time.Time) {
 	c.mu.next = uint64(now.UnixNano())
 	c.mu.open = make(map[uint64]*claim)
@@ -53,7 +52,7 @@ func (c *claims) end(id uint64) {
 	delete(c.mu.open, id)
 }
 
-// take lets a node mint, unless another may, or it is too late.
+// take grants the claim, unless it is taken, has ended, or the node is barred.
 func (c *claims) take(id uint64, node string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,14 +64,14 @@ func (c *claims) take(id uint64, node string) bool {
 	return true
 }
 
-// holder returns who may mint, "" for nobody yet.
+// holder returns the node that has the claim, or "".
 func (c *claims) holder(id uint64) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.open[id].holder
 }
 
-// release takes note that the holder minted nothing after all.
+// release frees the claim of a node that has stored nothing.
 func (c *claims) release(id uint64, node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,7 +80,7 @@ func (c *claims) release(id uint64, node string) {
 	}
 }
 
-// bar keeps a node from minting from now on, and reports whether it may have done so already.
+// bar denies a node's future claims, and reports whether it already holds the claim.
 func (c *claims) bar(id uint64, node string) (maybe bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +89,7 @@ func (c *claims) bar(id uint64, node string) (maybe bool) {
 	return k.holder == node
 }
 
-// giveUp bars nodes from minting, unless one may have done so already.
+// giveUp bars the nodes and reports true, unless the write has been claimed.
 func (c *claims) giveUp(id uint64, nodes []string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,20 +103,20 @@ func (c *claims) giveUp(id uint64, nodes []string) bool {
 	return true
 }
 
-// HandleClaim answers a node that is about to mint a write which this one forwarded.
+// HandleClaim grants or denies the claim to a write that this node has forwarded.
 func (c *Coordinator) HandleClaim(from string, m *wire.Claim) (wire.Message, error) {
 	if !c.claims.take(m.ID, from) {
-		return nil, &problem.Error{Code: problem.NotReady, Detail: "the write is done by another node, or was given up", Retryable: true}
+		return nil, &problem.Error{Code: problem.NotReady, Detail: "the write was claimed by another node or abandoned", Retryable: true}
 	}
 	return &wire.Ack{}, nil
 }
 
-// claim asks the node that forwarded a write whether to mint it.
+// claim asks the forwarding node for permission to apply a write.
 func (c *Coordinator) claim(ctx context.Context, from string, id uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	if _, err := c.s.Transport.Call(ctx, from, &wire.Claim{ID: id}); err != nil {
-		return &problem.Error{Code: problem.NotReady, Detail: "the node that forwarded the write does not want it any more", Retryable: true, Err: err}
+		return &problem.Error{Code: problem.NotReady, Detail: "failed to claim the write from the node that forwarded it", Retryable: true, Err: err}
 	}
 	return nil
 }

@@ -66,9 +66,9 @@ func TestClaimsOfAnEarlierLife(t *testing.T) {
 	}
 }
 
-// Of two nodes that were asked for a write one has claimed it. That the other fails its precondition, which may be because
-// it saw this very write, is not the answer; the same from the one that claimed it is.
-func TestOnlyTheHolderOfAClaimHasTheLastWord(t *testing.T) {
+// Once a node has claimed a write, a failed precondition on another node is not the result: that
+// node may have seen the write itself.
+func TestOnlyClaimHolderDecidesResult(t *testing.T) {
 	c := &Coordinator{}
 	c.claims.init(time.Unix(1, 0))
 	id := c.claims.begin()

@@ -10,11 +10,11 @@ import (
 	"dynamo/node/problem"
 )
 
-// conflictScanTimeout bounds how long a conflict list waits for members that say nothing: what the others
-// know is worth more than an error.
+// conflictScanTimeout limits the wait for unresponsive members. A partial list is more useful than
+// an error.
 const conflictScanTimeout = time.Second
 
-// maxParallelReads is how many keys of a conflict list are read at a time.
+// maxParallelReads is the number of keys that a listing reads at a time.
 const maxParallelReads = 16
 
 // ConflictRequest pages through the keys that hold siblings, in byte order.
@@ -29,7 +29,7 @@ type ConflictRequest struct {
 // ConflictEntry is one key that holds siblings now.
 type ConflictEntry struct {
 	Key []byte
-	// Count is the number of siblings that stand against each other.
+	// Count is the number of siblings.
 	Count int
 	// Since is when the second of them was written, by the clock of the node that took it.
 	Since time.Time
@@ -38,7 +38,8 @@ type ConflictEntry struct {
 	Why, Detail, Merged string
 }
 
-// ConflictPage is one page; Next is the key to go on after, nil at the end.
+// ConflictPage is one page of conflicts. Next is the After of the next page, or nil on the last
+// one.
 type ConflictPage struct {
 	Entries []ConflictEntry
 	Next    []byte
@@ -46,26 +47,25 @@ type ConflictPage struct {
 	Unheard []string
 }
 
-// Conflicts returns one page of the keys that hold siblings, over the whole cluster. Every member is asked for
-// the keys of which its copy has several versions, and what stands for those keys is read like any other
-// read. It needs one replica of every partition. A conflict of which each replica knows one side only is found
-// once a read or anti-entropy has brought the sides together.
+// Conflicts returns one page of the keys with siblings. It asks every member for its keys with
+// several versions, and reads those with a quorum. It needs one replica of every partition. If no
+// replica has both sides of a conflict, the key appears only after read repair or anti-entropy.
 func (c *Coordinator) Conflicts(ctx context.Context, req ConflictRequest) (ConflictPage, error) {
 	p, err := c.plan(req.Keyspace, []byte{0}, Options{R: 1})
 	if err != nil {
 		return ConflictPage{}, err
 	}
 	page, after := ConflictPage{}, req.After
-	unheard := make(map[string]bool)
+	unanswered := make(map[string]bool)
 	for {
 		s, err := c.scanConflicts(ctx, p, req, after)
 		if err != nil {
 			return ConflictPage{}, err
 		}
-		for _, id := range s.unheard {
-			unheard[id] = true
+		for _, id := range s.unanswered {
+			unanswered[id] = true
 		}
-		page.Unheard = slices.DeleteFunc(slices.Clone(p.list), func(id string) bool { return !unheard[id] })
+		page.Unheard = slices.DeleteFunc(slices.Clone(p.list), func(id string) bool { return !unanswered[id] })
 		slices.Sort(page.Unheard)
 		for _, e := range c.inspectConflicts(ctx, req, s.keys) {
 			if e.Count < 2 && e.Why == "" || req.Unmerged && e.Merged != "" {
@@ -92,7 +92,7 @@ func (c *Coordinator) scanConflicts(ctx context.Context, p plan, req ConflictReq
 	return c.scanKeys(ctx, p, scanRequest{after: after, limit: req.Limit, siblings: true, all: true})
 }
 
-// inspectConflicts reads keys, some at a time, and merges what they hold.
+// inspectConflicts reads the keys and tries to merge their siblings.
 func (c *Coordinator) inspectConflicts(ctx context.Context, req ConflictRequest, keys []scannedKey) []ConflictEntry {
 	out := make([]ConflictEntry, len(keys))
 	forEachLimit(len(keys), maxParallelReads, func(i int) { out[i] = c.inspectConflict(ctx, req.Keyspace, keys[i].key) })

@@ -8,48 +8,48 @@ import (
 	"dynamo/node/wire"
 )
 
-// forwardDedup see to it that a forwarded write which arrives twice is carried out and answered once. Claims alone keep it from
-// being minted twice, but not from a second answer that comes first: the duplicate is refused its claim, or fails the
-// write's precondition because it sees this very write in place, while the write itself still waits for its replicas.
+// forwardDedup gives a duplicate of a forwarded write the same reply as the original. Claims alone
+// prevent a second write, but not a wrong reply that arrives first: the duplicate would be denied
+// its claim, or fail its precondition, while the original still waits for its quorum.
 type forwardDedup struct {
-	// Invariant: known holds the writes at work, and nil for those in past, which are done.
+	// Invariant: known has the running writes, and nil for the finished ones in past.
 	mu struct {
 		sync.Mutex
-		known map[forwardID]*carried
+		known map[forwardID]*forwardResult
 		past  []forwardID
 	}
 }
 
-// forwardID names a forwarded write.
+// forwardID identifies a forwarded write.
 type forwardID struct {
 	from  string
 	claim uint64
 }
 
-// carried is a write at work; reply and err are set before done is closed.
-type carried struct {
+// forwardResult is the result of a write. reply and err are set before done is closed.
+type forwardResult struct {
 	done  chan struct{}
 	reply wire.Message
 	err   error
 }
 
-// keptArrivals is how many writes are remembered after they are done: a duplicate is late by little.
-const keptArrivals = 1024
+// dedupWindow is the number of finished writes that are remembered. Duplicates arrive soon.
+const dedupWindow = 1024
 
-func (a *forwardDedup) init() { a.mu.known = make(map[forwardID]*carried) }
+func (a *forwardDedup) init() { a.mu.known = make(map[forwardID]*forwardResult) }
 
-// once carries a write out, or answers as the same write is or was answered.
+// once runs work, unless id is a duplicate. A duplicate waits for the result of the original.
 func (a *forwardDedup) once(ctx context.Context, id forwardID, work func() (wire.Message, error)) (wire.Message, error) {
 	a.mu.Lock()
-	w, twice := a.mu.known[id]
-	if !twice {
-		w = &carried{done: make(chan struct{})}
+	w, duplicate := a.mu.known[id]
+	if !duplicate {
+		w = &forwardResult{done: make(chan struct{})}
 		a.mu.known[id] = w
 	}
 	a.mu.Unlock()
 	late := &problem.Error{Code: problem.QuorumUnmet, Detail: "the write arrived twice, and was answered", Retryable: true, MaybeStored: true}
 	switch {
-	case !twice:
+	case !duplicate:
 		w.reply, w.err = work()
 		a.end(id)
 		close(w.done)
@@ -69,7 +69,7 @@ func (a *forwardDedup) end(id forwardID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.known[id] = nil
-	if a.mu.past = append(a.mu.past, id); len(a.mu.past) > keptArrivals {
+	if a.mu.past = append(a.mu.past, id); len(a.mu.past) > dedupWindow {
 		delete(a.mu.known, a.mu.past[0])
 		a.mu.past = a.mu.past[1:]
 	}

@@ -44,10 +44,10 @@ func TestArrivesTwice(t *testing.T) {
 		if e, ok := errors.AsType[*problem.Error](err); !ok || !e.MaybeStored || runs != 1 {
 			t.Errorf("a late duplicate is answered %v after %d runs", err, runs)
 		}
-		for i := range keptArrivals {
+		for i := range dedupWindow {
 			_, _ = a.once(t.Context(), forwardID{"n2", uint64(i)}, func() (wire.Message, error) { return &wire.Ack{}, nil })
 		}
-		if len(a.mu.known) != keptArrivals || len(a.mu.past) != keptArrivals {
+		if len(a.mu.known) != dedupWindow || len(a.mu.past) != keptArrivals {
 			t.Errorf("%d writes are remembered", len(a.mu.known))
 		}
 	})
@@ -56,7 +56,7 @@ func TestArrivesTwice(t *testing.T) {
 func TestDuplicateDoesNotWaitForEver(t *testing.T) {
 	var a forwardDedup
 	a.init()
-	a.mu.known[forwardID{"n1", 1}] = &carried{done: make(chan struct{})}
+	a.mu.known[forwardID{"n1", 1}] = &forwardResult{done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := a.once(ctx, forwardID{"n1", 1}, nil)

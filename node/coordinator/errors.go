@@ -12,7 +12,7 @@ import (
 	"dynamo/node/store"
 )
 
-// AsError is what the client is told of an error.
+// AsError converts err to the *problem.Error that the client receives.
 func AsError(err error) error {
 	if e, ok := errors.AsType[*problem.Error](replica.AsProblem(err)); ok {
 		return e
@@ -23,7 +23,7 @@ func AsError(err error) error {
 	return &problem.Error{Code: problem.Internal, Detail: "internal error", Err: err}
 }
 
-// UnknownKeyspace is the answer to a name that no keyspace has.
+// UnknownKeyspace returns the error for a keyspace that does not exist.
 func UnknownKeyspace(name string) error {
 	return &problem.Error{Code: problem.KeyspaceUnknown, Detail: fmt.Sprintf("there is no keyspace %q", name)}
 }
@@ -77,7 +77,7 @@ func quorumUnmet(request string, have, need int, failures []quorum.Failure) *pro
 	return &problem.Error{Code: problem.QuorumUnmet, Detail: b.String(), Retryable: true}
 }
 
-// coordinatorLost is the answer when nobody can know whether a write was carried out.
+// coordinatorLost is the error for a forwarded write with an unknown outcome.
 func coordinatorLost() *problem.Error {
 	return &problem.Error{Code: problem.QuorumUnmet, Detail: "another node accepted this write and became unreachable; it may still be applied", Retryable: true, MaybeStored: true}
 }

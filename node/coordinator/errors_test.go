@@ -10,7 +10,7 @@ import (
 	"dynamo/node/store"
 )
 
-// TestRefusals: the client sees a refusal only if nobody could take part, and all for the same reason.
+// The client gets the code of a refusal only if all failed nodes have refused for the same reason.
 func TestRefusals(t *testing.T) {
 	full := &problem.Error{Code: "disk_full"}
 	busy := &problem.Error{Code: "overloaded"}
@@ -37,8 +37,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestFailedDisk: after a sync that failed nobody knows whether the write is there, and the client is not told that it is
-// not.
+// After a failed sync the write may be on disk, and the error must say so.
 func TestFailedDisk(t *testing.T) {
 	err := AsError(fmt.Errorf("%w: sync of the write-ahead log: input/output error", store.ErrFailed))
 	e, ok := errors.AsType[*problem.Error](err)

@@ -58,7 +58,7 @@ func (k *Keyspaces) Keyspaces() []schema.KeyspaceInfo {
 	return out
 }
 
-// Keyspace shows one.
+// Keyspace returns the options of one keyspace.
 func (k *Keyspaces) Keyspace(name string) (schema.KeyspaceInfo, error) {
 	v := k.catalog.View()
 	ks, ok := v.Keyspace(name)
@@ -99,7 +99,7 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 					"n=%d needs %d nodes, and the cluster has %d: add nodes with \"dynamo cluster join\" first", *c.N, *c.N, places)}
 			}
 		}
-		if err := k.follow(&ks, exists, c); err != nil {
+		if err := k.setN(&ks, exists, c); err != nil {
 			return schema.KeyspaceInfo{}, false, err
 		}
 	}
@@ -150,9 +150,9 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	return keyspaceInfo(v, ks), !exists, nil
 }
 
-// follow gives a keyspace the N of a change, with the R and W that belong to it. Those that were set to something else than the default
-// stay, if there can be so many.
-func (k *Keyspaces) follow(ks *cluster.Keyspace, exists bool, c schema.KeyspaceChange) error {
+// setN changes the N of a keyspace. R and W follow if they had their default values; otherwise they
+// stay, and must not exceed the new N.
+func (k *Keyspaces) setN(ks *cluster.Keyspace, exists bool, c schema.KeyspaceChange) error {
 	was, now := k.file.Replication.WithN(ks.N), k.file.Replication.WithN(*c.N)
 	ks.N = now.N
 	for _, q := range []struct {
@@ -212,7 +212,7 @@ func (k *Keyspaces) check(v *cluster.View, ks cluster.Keyspace) error {
 	return nil
 }
 
-// MetadataError maps what a change of the metadata answered to what the client is told; nil stays nil.
+// MetadataError converts the error of a metadata change for the client. It returns nil for nil.
 func MetadataError(err error) error {
 	if e, ok := errors.AsType[*problem.Error](err); ok {
 		return e

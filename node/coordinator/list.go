@@ -14,17 +14,18 @@ import (
 )
 
 const (
-	// maxListBytes ends a page early whose values take more.
+	// maxListBytes is the size of the values at which a page ends early.
 	maxListBytes = 16 << 20
-	// firstObjects is how many objects are read at first, and growObjects how many times more after that, as long as they take less
-	// than smallObjects: so many large ones are never in memory at once.
+	// A listing first reads firstObjects objects at a time. The number grows by the factor
+	// growObjects while they total less than smallObjects bytes, so few large objects are in memory
+	// at once.
 	firstObjects = 16
 	growObjects  = 4
 	smallObjects = 1 << 20
 )
 
-// List returns one page of a keyspace's live keys in byte order over the whole cluster. It needs R replicas of every partition. A page
-// that takes long ends before it is full, and the next one goes on from there.
+// List returns one page of a keyspace's live keys in byte order. It needs R replicas of every
+// partition. A slow listing returns a partial page.
 func (c *Coordinator) List(ctx context.Context, req ListRequest) (ListPage, error) {
 	generation, err := c.begin()
 	if err != nil {
@@ -36,7 +37,7 @@ func (c *Coordinator) List(ctx context.Context, req ListRequest) (ListPage, erro
 		return ListPage{}, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // members that are not waited for
+	defer cancel() // ends the calls to members that were not needed
 	l := listing{c: c, p: p, req: req}
 	half := time.Duration(0)
 	if deadline, ok := ctx.Deadline(); ok {
@@ -65,27 +66,27 @@ func (c *Coordinator) List(ctx context.Context, req ListRequest) (ListPage, erro
 	}
 }
 
-// listing is one page in the making.
+// listing builds one page.
 type listing struct {
 	c    *Coordinator
 	p    plan
 	req  ListRequest
 	page ListPage
-	// full says that nothing more fits.
+	// full means that the page has reached its limit of keys or bytes.
 	full bool
-	// read is up to where the page is complete; nil at its beginning.
+	// read is the last key that has been processed, or nil at the start.
 	read  []byte
 	bytes int
 }
 
-// add puts the keys of one sweep on the page, as many as fit.
+// add appends the keys of one scan until the page is full.
 func (l *listing) add(ctx context.Context, s scanResult) error {
 	objects := l.req.Values || l.req.Meta
 	atOnce := firstObjects
 	if !objects {
 		atOnce = l.req.Limit
 	}
-	keys := slices.DeleteFunc(s.keys, func(k scannedKey) bool { return k.stands == gone })
+	keys := slices.DeleteFunc(s.keys, func(k scannedKey) bool { return k.status == gone })
 	for len(keys) > 0 {
 		n := min(len(keys), atOnce, l.req.Limit-len(l.page.Entries))
 		found, err := l.c.objects(ctx, l.p, keys[:n], objects)
@@ -113,7 +114,7 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 	return nil
 }
 
-// entry is what the page says of a key; false if there is no value.
+// entry returns the list entry of a key, or false if the key has no value.
 func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (ListEntry, bool) {
 	e := ListEntry{Key: k.key}
 	p := l.p
@@ -123,7 +124,7 @@ func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (Lis
 	}
 	path := conflict.PathRead
 	if l.req.Meta {
-		path = conflict.PathExplain // clients ask for values, people for what there is
+		path = conflict.PathExplain // browsing does not count as client reads
 	}
 	a := l.c.respond(ctx, path, p, o, false)
 	if !a.Found() {
@@ -137,17 +138,17 @@ func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (Lis
 	return e, true
 }
 
-// objects returns those of some keys: of all, or only of those that have to be read to know whether there is a value. Where R replicas
-// have the same one, one copy serves, this node's if it has one.
+// objects reads the objects of the keys. Unless all is set, it skips keys that certainly have a
+// value. If R replicas have reported the same hash, one copy suffices, preferably the local one.
 func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, all bool) ([]causal.Object, error) {
 	out, errs := make([]causal.Object, len(keys)), make([]error, len(keys))
 	remote := make(map[string][]int)
-	var odd []int
+	var needQuorum []int
 	for i, k := range keys {
 		switch {
 		case k.certain && !all:
 		case k.hash == causal.Hash{}:
-			odd = append(odd, i)
+			needQuorum = append(needQuorum, i)
 		default:
 			t := p.target
 			t.Key = k.key
@@ -165,15 +166,15 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, al
 	var mu sync.Mutex
 	for node, at := range remote {
 		wg.Go(func() {
-			left := c.copies(ctx, node, p, keys, at, out)
+			left := c.fetchObjects(ctx, node, p, keys, at, out)
 			mu.Lock()
 			defer mu.Unlock()
-			odd = append(odd, left...)
+			needQuorum = append(needQuorum, left...)
 		})
 	}
 	wg.Wait()
-	forEachLimit(len(odd), maxParallelReads, func(j int) {
-		i := odd[j]
+	forEachLimit(len(needQuorum), maxParallelReads, func(j int) {
+		i := needQuorum[j]
 		q, err := c.plan(p.keyspace.Name, keys[i].key, Options{R: p.askedR, PrimariesOnly: !p.sloppy})
 		if err == nil {
 			out[i], err = c.read(ctx, q)
@@ -183,8 +184,9 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, al
 	return out, cmp.Or(errs...)
 }
 
-// copies takes the objects of some keys from one member, and returns the keys for which it has not the one that is wanted.
-func (c *Coordinator) copies(ctx context.Context, node string, p plan, keys []scannedKey, at []int, out []causal.Object) (left []int) {
+// fetchObjects reads the keys at the given indexes from one member. It returns the indexes for
+// which it did not get the object with the expected hash.
+func (c *Coordinator) fetchObjects(ctx context.Context, node string, p plan, keys []scannedKey, at []int, out []causal.Object) (left []int) {
 	m := &wire.ObjectsGet{KeyspaceID: p.keyspace.ID()}
 	for _, i := range at {
 		m.Keys = append(m.Keys, keys[i].key)

@@ -41,13 +41,13 @@ type plan struct {
 	generation uint64
 }
 
-// ownerSet is a set of owners, with the R and W that are wanted of it.
+// ownerSet is the owners of a partition under one ring and N, with their R and W.
 type ownerSet struct {
 	nodes []string
 	r, w  int
 }
 
-// setsOf returns the sets of owners of a partition in each of which a quorum is wanted; nil if there is one only.
+// setsOf returns the owner sets of a moving partition, and nil for any other.
 func (p *plan) setsOf(at ring.Partition) []ownerSet {
 	var out []ownerSet
 	for _, q := range p.view.Quorums(at, p.keyspace) {
@@ -106,7 +106,7 @@ func (p *plan) durability() store.Durability {
 	return store.Sync
 }
 
-// plan resolves names and quorums of a request.
+// plan looks up the keyspace, replicas and quorums of a key. It treats "local" as "quorum".
 func (c *Coordinator) plan(keyspace string, key []byte, o Options) (plan, error) {
 	v := c.s.Members.View()
 	ks, ok := v.Keyspace(keyspace)
@@ -143,7 +143,7 @@ func resolveQuorum(name string, q Quorum, def, n int) (int, error) {
 	return q.of(def, n, n), nil
 }
 
-// of is how many replicas a quorum is, by the default and the N of some owners; at most all of them.
+// of returns the number of replicas that q stands for, at most owners. def is the default.
 func (q Quorum) of(def, n, owners int) int {
 	switch q {
 	case QuorumDefault:

@@ -62,9 +62,9 @@ func (c *Coordinator) lacksContext(p plan, seen causal.Basis) bool {
 	return !held
 }
 
-// fetchMissingDots joins into this node's copy what the client has seen singly and this node has not: a context
-// cannot supersede a dot before its predecessors are known. It is bounded and may fail: then that dot
-// stays a sibling, and nothing is lost.
+// fetchMissingDots fetches the single dots of a client's context that the local copy lacks, because
+// a write can supersede a dot only if its predecessors are known. If this fails or times out, the
+// dot remains as a sibling and nothing is lost.
 func (c *Coordinator) fetchMissingDots(ctx context.Context, p plan, seen causal.Basis, hintFor string) {
 	if len(seen.Dots) == 0 {
 		return

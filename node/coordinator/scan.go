@@ -19,10 +19,10 @@ import (
 	"dynamo/node/wire"
 )
 
-// scanRequest is one step of a listing: the next keys of all members.
+// scanRequest asks all members for their next keys. A listing consists of one or more scans.
 type scanRequest struct {
 	prefix, after []byte
-	// limit is how many keys are wanted.
+	// limit is the number of keys that the caller needs.
 	limit int
 	// siblings asks for keys with several versions, deleted ones among them.
 	siblings bool
@@ -30,20 +30,20 @@ type scanRequest struct {
 	all bool
 }
 
-// scanResult is what came of it: all keys up to end, in order; nil if there are none after them.
+// scanResult has all keys up to end, in order. end is nil if no keys follow.
 type scanResult struct {
 	keys []scannedKey
 	end  []byte
-	// unheard are the members that did not answer.
-	unheard []string
+	// unanswered are the members that did not reply.
+	unanswered []string
 }
 
-// scannedKey is a key that a member has.
+// scannedKey is a key that at least one member has listed.
 type scannedKey struct {
 	key   []byte
 	place placement
-	// stands is what its replicas make of it.
-	stands standing
+	// status is the verdict of its replicas.
+	status keyStatus
 	// certain reports that the key shows a value, so that a listing need not read it.
 	certain bool
 	// hash is that of the object, if R replicas have the same one.
@@ -52,17 +52,17 @@ type scannedKey struct {
 	holders []string
 }
 
-// standing is whether a key has a value.
-type standing int
+// keyStatus tells whether a key has a value.
+type keyStatus int
 
 const (
 	// unclear: the replicas differ, and the key has to be read.
-	unclear standing = iota
+	unclear keyStatus = iota
 	live
 	gone
 )
 
-// placement are the owners of a key, by each ring and each N in force; R of each have to answer.
+// placement is the owner sets of a partition. R owners of each set must reply.
 type placement struct {
 	partition ring.Partition
 	sets      []ownerSet
@@ -75,14 +75,14 @@ func (p *plan) placement(at ring.Partition) placement {
 	return placement{at, []ownerSet{{nodes: p.view.Owners(at, p.keyspace), r: p.r}}}
 }
 
-// placements has a partition for each different set of owners that there is of a keyspace.
+// placements caches one sample partition for each distinct placement of a keyspace.
 type placements struct {
 	view     *cluster.View
 	keyspace uint64
-	one      []ring.Partition
+	samples  []ring.Partition
 }
 
-// placements returns all different ones of the plan's keyspace. Who they are is worked out once for each view.
+// placements returns the distinct placements of the plan's keyspace.
 func (c *Coordinator) placements(p plan) []placement {
 	known := c.placementCache.Load()
 	if known == nil || known.view != p.view || known.keyspace != p.keyspace.ID() {
@@ -96,21 +96,21 @@ func (c *Coordinator) placements(p plan) []placement {
 			}
 			if name := strings.Join(sets, "\n"); !seen[name] {
 				seen[name] = true
-				known.one = append(known.one, i)
+				known.samples = append(known.samples, i)
 			}
 		}
 		c.placementCache.Store(known)
 	}
-	all := make([]placement, len(known.one))
-	for i, at := range known.one {
+	all := make([]placement, len(known.samples))
+	for i, at := range known.samples {
 		all[i] = p.placement(at)
 	}
 	return all
 }
 
-// uncovered returns a partition of which fewer than R replicas have answered, by any ring and any N in force, how many are needed, and
-// how many there are.
-func uncovered(all []placement, answered map[string]*memberKeys) (partition ring.Partition, need, have int, ok bool) {
+// checkCoverage reports whether R replicas of every owner set have replied. If not, it returns a
+// partition that lacks replies, and the counts.
+func checkCoverage(all []placement, answered map[string]*memberKeys) (partition ring.Partition, need, have int, ok bool) {
 	for _, at := range all {
 		for _, set := range at.sets {
 			n := 0
@@ -131,13 +131,14 @@ func uncovered(all []placement, answered map[string]*memberKeys) (partition ring
 type memberKeys struct {
 	node string
 	keys []wire.ListedKey
-	// end is how far they go; nil if there are none after them.
-	end    []byte
-	unsure bool
-	err    error
+	// end is the last key that the reply covers, or nil if no keys follow.
+	end        []byte
+	recovering bool
+	err        error
 }
 
-// sweep asks every member for its next keys and goes as far as the one that has said the least. It needs R replicas of every partition.
+// scanKeys asks every member for its next keys, and returns the range that all replies cover. It
+// needs R replicas of every partition.
 func (c *Coordinator) scanKeys(ctx context.Context, p plan, s scanRequest) (scanResult, error) {
 	m := &wire.Keys{
 		Keyspace: p.keyspace.Name, KeyspaceID: p.keyspace.ID(), Prefix: s.prefix, After: s.after, Siblings: s.siblings,
@@ -160,22 +161,22 @@ func (c *Coordinator) scanKeys(ctx context.Context, p plan, s scanRequest) (scan
 				continue
 			}
 			answered[a.node] = a
-			_, _, _, covered = uncovered(all, answered)
+			_, _, _, covered = checkCoverage(all, answered)
 		case <-ctx.Done():
 			failures = append(failures, quorum.Failure{Node: "deadline", Err: ctx.Err()})
 			open = 1
 		}
 	}
-	if missing, need, have, ok := uncovered(all, answered); !ok {
+	if missing, need, have, ok := checkCoverage(all, answered); !ok {
 		return scanResult{}, quorumUnmet(fmt.Sprintf("the listing of partition %d", missing), have, need, failures)
 	}
-	out := join(p, answered)
-	out.unheard = slices.DeleteFunc(slices.Clone(p.list), func(id string) bool { return answered[id] != nil })
+	out := mergeScans(p, answered)
+	out.unanswered = slices.DeleteFunc(slices.Clone(p.list), func(id string) bool { return answered[id] != nil })
 	return out, nil
 }
 
-// shareOf is how many of the next keys to ask one member for: all, where each has all, else its part of them, and some more because parts
-// differ.
+// shareOf returns the number of keys to request from each member: its expected share of limit, plus
+// a margin for uneven distribution.
 func shareOf(limit, n, members int) int {
 	if members <= n {
 		return limit
@@ -193,16 +194,16 @@ func (c *Coordinator) keysOf(ctx context.Context, node string, m *wire.Keys) *me
 	if err != nil {
 		return out
 	}
-	if out.keys, out.unsure = l.Keys, l.Unsure; l.More {
+	if out.keys, out.recovering = l.Keys, l.Unsure; l.More {
 		out.end = l.Keys[len(l.Keys)-1].Key
 	}
 	return out
 }
 
-// minLegacyListLimit is how many copies are asked for at least: deleted ones are among them.
+// minLegacyListLimit is the minimum page size of legacyKeysOf, whose pages include tombstones.
 const minLegacyListLimit = 250
 
-// legacyKeysOf asks a member that keeps no lists, or has not made them yet.
+// legacyKeysOf asks a member that has no key index, or is still building it.
 func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
 	out := &memberKeys{node: node}
 	l, err := peer.As[*wire.ListReply](c.call(ctx, node, &wire.List{
@@ -236,8 +237,8 @@ func hasValue(o causal.Object) bool {
 	return slices.ContainsFunc(o.Versions, func(v causal.Version) bool { return !v.Deleted })
 }
 
-// join brings the answers together, as far as all of them go.
-func join(p plan, answered map[string]*memberKeys) scanResult {
+// mergeScans combines the replies in the range that all of them cover.
+func mergeScans(p plan, answered map[string]*memberKeys) scanResult {
 	var out scanResult
 	for _, a := range answered {
 		if a.end != nil && (out.end == nil || bytes.Compare(a.end, out.end) < 0) {
@@ -271,29 +272,29 @@ func join(p plan, answered map[string]*memberKeys) scanResult {
 			}
 		}
 		k.place = p.placement(p.view.Ring.Partition(ring.Hash(p.keyspace.Name, k.key)))
-		k.judge(answered, single)
+		k.classify(answered, single)
 		// Several versions can amount to a delete: by their times under lww, or by a resolver's choice.
 		oneVersion := single && (k.hash != causal.Hash{} || p.policy.Conflict != config.PolicyResolver)
-		k.certain = k.stands == live && (oneVersion || p.policy.Conflict == config.PolicySiblings)
+		k.certain = k.status == live && (oneVersion || p.policy.Conflict == config.PolicySiblings)
 		out.keys = append(out.keys, k)
 		from = to
 	}
 	return out
 }
 
-// judge tells whether the key has a value, if R owners by each ring say the same. What they hold may differ all the same: where each has
-// one version only, and none of them is a tombstone, one of these versions stands. Where there are siblings it need not:
+// classify sets the status of the key if R owners of each set agree. Their objects may still differ.
+// If each has a single live version, one of these survives the join. With siblings, none may:
 //
 //	n1 holds a, and a tombstone that has seen b; n2 holds b, and a tombstone that has seen a.
 //	Both have a value, and together there is none.
-func (k *scannedKey) judge(answered map[string]*memberKeys, single bool) {
+func (k *scannedKey) classify(answered map[string]*memberKeys, single bool) {
 	has, lacks := true, true
 	for _, set := range k.place.sets {
 		have, lack := 0, 0
 		for _, id := range set.nodes {
 			if slices.Contains(k.holders, id) {
 				have++
-			} else if a := answered[id]; a != nil && !a.unsure {
+			} else if a := answered[id]; a != nil && !a.recovering {
 				lack++
 			}
 		}
@@ -302,11 +303,11 @@ func (k *scannedKey) judge(answered map[string]*memberKeys, single bool) {
 	same := k.hash != causal.Hash{}
 	switch {
 	case has && !lacks && (single || same):
-		k.stands = live
+		k.status = live
 	case lacks && !has:
-		k.stands = gone
+		k.status = gone
 	}
-	if k.stands != live {
+	if k.status != live {
 		k.hash = causal.Hash{}
 	}
 }

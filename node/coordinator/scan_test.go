@@ -18,10 +18,10 @@ func TestJudge(t *testing.T) {
 	for name, c := range map[string]struct {
 		sets []ownerSet
 		// has is what each member that has answered holds: 0 is nothing.
-		has              map[string]byte
-		siblings, unsure string
-		want             standing
-		same             bool
+		has                  map[string]byte
+		siblings, recovering string
+		want                 keyStatus
+		same                 bool
 	}{
 		"all have it":                                  {one, map[string]byte{"n1": a, "n2": a, "n3": a}, "", "", live, true},
 		"R have it, one has not answered":              {one, map[string]byte{"n1": a, "n2": a}, "", "", live, true},
@@ -39,7 +39,7 @@ func TestJudge(t *testing.T) {
 		answered, single := make(map[string]*memberKeys), true
 		k := scannedKey{place: placement{sets: c.sets}}
 		for id, what := range c.has {
-			answered[id] = &memberKeys{node: id, unsure: c.unsure == id}
+			answered[id] = &memberKeys{node: id, recovering: c.recovering == id}
 			if what == 0 {
 				continue
 			}
@@ -51,8 +51,8 @@ func TestJudge(t *testing.T) {
 			k.holders = append(k.holders, id)
 			single = single && c.siblings == ""
 		}
-		if k.judge(answered, single); k.stands != c.want || k.hash != (causal.Hash{}) != c.same {
-			t.Errorf("%s: %d, hash %x; want %d", name, k.stands, k.hash, c.want)
+		if k.classify(answered, single); k.status != c.want || k.hash != (causal.Hash{}) != c.same {
+			t.Errorf("%s: %d, hash %x; want %d", name, k.status, k.hash, c.want)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o ca
 	return a
 }
 
-// answer is show with a context for the client's next write.
+// respond is show plus a context for the client's next write.
 func (c *Coordinator) respond(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) Response {
 	a := c.show(ctx, path, p, o, raw)
 	if path == conflict.PathRead {
@@ -88,8 +88,8 @@ func checkConditions(p plan, req WriteRequest, o causal.Object, exists bool) err
 	return nil
 }
 
-// etag names what a read shows: the siblings, and where a resolver merges them also that, and the ancestors that are known. It is
-// the same on every node, whatever the replicas' contexts have seen besides.
+// etag hashes the inputs of a response: the siblings and, if they are merged, the resolver and the
+// known ancestors. It ignores the context, so it is the same on every replica with these versions.
 func etag(p plan, o causal.Object, raw bool) string {
 	var buf [256]byte
 	all := appendLabels(buf[:0], o.Versions)

@@ -8,8 +8,8 @@ import (
 	"dynamo/node/problem"
 )
 
-// contextBytes bounds the context in a token, so that the header has little more than 4 KiB. Many
-// servers and proxies end at 8.
+// contextBytes limits the context in a token, so that the header stays near 4 KiB. Many servers and
+// proxies reject headers above 8 KiB.
 const contextBytes = 3000
 
 // decodeToken opens a client's context. An expired one is not an error here.

@@ -20,23 +20,23 @@ import (
 	"dynamo/node/wire"
 )
 
-// fakeCluster is a cluster of which only the coordinator n1 is real.
+// fakeCluster simulates the peers and the local replica of the coordinator n1.
 type fakeCluster struct {
 	Local
-	// own is when and how the sync of this node's own copy ends; it begins before there is anything to send.
+	// The local sync ends after ownAfter, with the error own.
 	ownAfter time.Duration
 	own      error
-	// answers are when and how others answer; nobody answers who is missing.
+	// answers has the reply of each peer. Peers without an entry never reply.
 	answers map[string]fakeReply
-	// odd is a key that n3 cannot take, which refuses the whole message that it comes in; "release" is any of an objects-keep.
+	// n3 rejects every message with the key odd. With "release", it rejects buffered ObjectsPut.
 	odd string
-	// alive answers everything else at once, however long it takes over a write.
+	// alive is a node that stays reachable however slow its writes are.
 	alive string
 	mu    sync.Mutex
-	// applied are the values that others were sent, silent who was called so.
+	// applied has the values sent to each peer, and silent counts its strikes.
 	applied map[string][]string
 	silent  map[string]int
-	// kept is how many messages asked them to keep objects in memory.
+	// kept counts the buffered ObjectsPut messages.
 	kept map[string]int
 	wg   sync.WaitGroup
 }
@@ -126,8 +126,8 @@ func (s *fakeCluster) coordinatorOver(t Transport) *Coordinator {
 	})
 }
 
-// TestWriteQuorum: a write is answered at W acknowledgements of different nodes and not before, whoever of them fails or is slow, this node's
-// own disk included; and never after its deadline.
+// A write returns at W acknowledgements from different nodes and no later than its deadline,
+// whichever replicas fail or are slow.
 func TestWriteQuorum(t *testing.T) {
 	const ms = time.Millisecond
 	failed := fmt.Errorf("%w: input/output error", store.ErrFailed)
@@ -139,7 +139,7 @@ func TestWriteQuorum(t *testing.T) {
 		own      error
 		answers  map[string]fakeReply
 		deadline time.Duration
-		// within is when the client has its answer, and what it is.
+		// The write must return between from and within.
 		from, within time.Duration
 		fails        bool
 	}{

@@ -7,18 +7,18 @@ import (
 	"dynamo/node/wire"
 )
 
-// InlineHandler is a Handler that can answer some messages without waiting for anything.
+// InlineHandler is a Handler that can serve some requests without keeping a goroutine waiting.
 type InlineHandler interface {
-	// HandleQuick appends the payload of the answer to dst, or reports false: then the message goes the usual way. It is
-	// called by the goroutine that reads the connection.
+	// HandleQuick appends the payload of the reply to dst, or reports false to leave the request to
+	// Handle. It runs on the goroutine that reads the connection and must not block.
 	HandleQuick(from string, kind wire.Kind, payload, dst []byte) (reply wire.Kind, out []byte, ok bool)
-	// HandleThen begins what a message asks for, and answers when it is done, from any goroutine; or it reports false and has
-	// done nothing. It may wait, as for a disk that is slow, but answer must not. The payload is its own.
+	// HandleThen starts a request and later calls answer, from any goroutine, or reports false to
+	// leave the request to Handle. It owns the payload and may block; answer does not.
 	HandleThen(from string, kind wire.Kind, payload []byte, answer func(wire.Message, error)) bool
 }
 
-// quickly answers as the reader of a TCP connection does, if the handler can, and reports whether it will. What the handler keeps
-// of a message that is not its own is gone when it has returned.
+// quickly offers a request to the InlineHandler, as TCP does, and reports whether it was accepted.
+// The payload is cleared afterwards, to expose handlers that retain it.
 func (x *exchange) quickly(to *Endpoint) bool {
 	h, ok := to.dispatcher.handler.(InlineHandler)
 	if !ok {

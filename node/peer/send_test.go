@@ -18,8 +18,8 @@ type replyCounter struct{ answers atomic.Int32 }
 
 func (e *replyCounter) OnReply(string, wire.Message, error) { e.answers.Add(1) }
 
-// TestStartedCallIsAnsweredOnce: whoever started a call hears of it exactly once, and of one that was not started never, also if the
-// connection breaks while its queue is full. Otherwise an answer could be taken for that of a later call.
+// The handler runs exactly once if trySend reports true, and never otherwise, even if the
+// connection breaks while its queue is full.
 func TestStartedCallIsAnsweredOnce(t *testing.T) {
 	n1 := (&tcpFabric{}).listen(t, (&tcpFabric{}).options(spec{id: "n1", handler: echo}))
 	c := newClientConn(&line{t: n1, node: "n2", out: make(chan *[]byte)}) // nobody takes what is sent

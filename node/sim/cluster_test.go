@@ -83,7 +83,7 @@ func put(t *testing.T, ctx context.Context, c *Cluster, id, ks, key, value, toke
 	return a.Token
 }
 
-func write(ctx context.Context, c *Cluster, id, ks, key, value, token string, o coordinator.Options) (coordinator.Answer, error) {
+func write(ctx context.Context, c *Cluster, id, ks, key, value, token string, o coordinator.Options) (coordinator.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	return c.Node(id).Requests().Write(ctx, coordinator.WriteRequest{
@@ -92,7 +92,7 @@ func write(ctx context.Context, c *Cluster, id, ks, key, value, token string, o 
 	})
 }
 
-func get(t *testing.T, ctx context.Context, c *Cluster, id, ks, key string, o coordinator.Options) coordinator.Answer {
+func get(t *testing.T, ctx context.Context, c *Cluster, id, ks, key string, o coordinator.Options) coordinator.Response {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

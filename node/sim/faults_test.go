@@ -76,7 +76,7 @@ func (f *faultRun) write() {
 	}
 }
 
-func shown(a coordinator.Answer) []string {
+func shown(a coordinator.Response) []string {
 	if a.Value != nil {
 		return []string{string(a.Value.Bytes)}
 	}

@@ -72,7 +72,7 @@ func (b *book) keep(k name, write string, items map[string]int) {
 // compare says what is wrong with an answer as such, empty for nothing: an ETag names the versions that it was made of
 // and the resolver, so it stands for the same bytes on all nodes and at all times; and a cart is the merge of the
 // writes that it bears the marks of.
-func (b *book) compare(k name, a coordinator.Answer) (promise, detail string) {
+func (b *book) compare(k name, a coordinator.Response) (promise, detail string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	at, now := tagOf{k, a.ETag}, shown(a)
@@ -98,7 +98,7 @@ func (b *book) compare(k name, a coordinator.Answer) (promise, detail string) {
 }
 
 // shown names what a client sees of an answer.
-func shown(a coordinator.Answer) string {
+func shown(a coordinator.Response) string {
 	s := ""
 	if a.Value != nil {
 		s = "value " + digest(a.Value.Bytes) + a.Value.ContentType

@@ -44,11 +44,11 @@ func value(s string) causal.Value { return causal.Value{Bytes: []byte(s)} }
 
 // TestBookCatches: an ETag for two values, and carts that are not the merge of their writes.
 func TestBookCatches(t *testing.T) {
-	k, answer := name{carts, "k"}, func(etag, body string) coordinator.Answer {
+	k, answer := name{carts, "k"}, func(etag, body string) coordinator.Response {
 		v := value(body)
-		return coordinator.Answer{ETag: etag, Value: &v}
+		return coordinator.Response{ETag: etag, Value: &v}
 	}
-	for want, answers := range map[string][]coordinator.Answer{
+	for want, answers := range map[string][]coordinator.Response{
 		"":                                    {answer("1", `{"items":{"#w1":1,"a":3,"#w2":1,"b":1}}`), answer("1", `{"items":{"#w1":1,"a":3,"#w2":1,"b":1}}`), answer("2", `{"items":{"#w1":1,"a":3}}`)},
 		"equal versions show equal bytes":     {answer("1", `{"items":{"#w1":1,"a":3}}`), answer("1", `{"items":{"#w2":1,"a":2,"b":1}}`)},
 		"a merge is that of its siblings":     {answer("1", `{"items":{"#w1":1,"#w2":1,"a":2,"b":1}}`)},

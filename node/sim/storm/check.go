@@ -216,7 +216,7 @@ const resolverPatience = 30 * time.Second
 
 // ask reads a key through a node. One that was wiped fetches a resolver when a reader first needs it, and shows the siblings
 // to that one; it may not do so for long.
-func (r *run) ask(ctx context.Context, k name, id string, quorum coordinator.Quorum) (coordinator.Answer, error) {
+func (r *run) ask(ctx context.Context, k name, id string, quorum coordinator.Quorum) (coordinator.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, resolverPatience)
 	defer cancel()
 	for {

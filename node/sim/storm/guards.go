@@ -25,7 +25,7 @@ func (r *run) checkGuards(ctx context.Context) {
 			r.violation("guards hold", k.String(), "%s was answered %v", what, err)
 		}
 	}
-	read := func(i int) (a coordinator.Answer) {
+	read := func(i int) (a coordinator.Response) {
 		a, err := r.ask(ctx, k, ids[i%len(ids)], 0)
 		if err == nil && a.Value == nil {
 			err = fmt.Errorf("%d siblings", len(a.Siblings))

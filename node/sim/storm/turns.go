@@ -68,7 +68,7 @@ func (c *client) fillBasket(ctx context.Context) {
 // goOn keeps what a client knows after a write, as if it had read that.
 func (c *client) goOn(k name, o history.Operation, token string, values []string) {
 	if o.Outcome == history.Acked && c.rng.IntN(2) == 0 {
-		c.old[k] = reading{a: coordinator.Answer{Token: token}, values: values, began: o.At, ended: o.At + o.Took}
+		c.old[k] = reading{a: coordinator.Response{Token: token}, values: values, began: o.At, ended: o.At + o.Took}
 	} else {
 		delete(c.old, k)
 	}

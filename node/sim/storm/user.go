@@ -44,7 +44,7 @@ func samplesOf(module []byte) ([][]byte, error) {
 
 // checkMerge asks that what a read shows of a user's key is what the module makes of the siblings, on another node and
 // in another order, and that the module keeps its laws on them. Nothing else is known of a module of strangers.
-func (r *run) checkMerge(ctx context.Context, k name, a coordinator.Answer, via, other string) error {
+func (r *run) checkMerge(ctx context.Context, k name, a coordinator.Response, via, other string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	raw, err := r.c.Node(via).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: k.keyspace, Key: []byte(k.key), Raw: true})

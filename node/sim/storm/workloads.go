@@ -96,7 +96,7 @@ func (r *run) builtins(name string) ([]byte, bool) {
 }
 
 // valuesOf reads an answer as the keyspace means it, over all siblings if it shows a conflict.
-func (r *run) valuesOf(keyspace string, a coordinator.Answer) ([]string, error) {
+func (r *run) valuesOf(keyspace string, a coordinator.Response) ([]string, error) {
 	siblings := slices.Clone(a.Siblings)
 	if a.Value != nil {
 		siblings = append(siblings, *a.Value)
