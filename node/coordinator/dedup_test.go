@@ -47,7 +47,7 @@ func TestArrivesTwice(t *testing.T) {
 		for i := range dedupWindow {
 			_, _ = a.once(t.Context(), forwardID{"n2", uint64(i)}, func() (wire.Message, error) { return &wire.Ack{}, nil })
 		}
-		if len(a.mu.known) != dedupWindow || len(a.mu.past) != keptArrivals {
+		if len(a.mu.known) != dedupWindow || len(a.mu.past) != dedupWindow {
 			t.Errorf("%d writes are remembered", len(a.mu.known))
 		}
 	})
