@@ -41,6 +41,7 @@ func (n *Node) Reload(c *config.Cluster) error {
 	if keys := unappliedSecuritySettings(n.o.Cluster, c); len(keys) > 0 {
 		n.log.Warn("changed security settings take effect only after a restart", "keys", keys)
 	}
+	n.warnIgnoredSettings(c)
 	return nil
 }
 

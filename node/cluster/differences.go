@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"dynamo/node/config"
@@ -10,10 +11,32 @@ import (
 // WarnDifferences logs each member and keyspace setting of a cluster file that is not in effect.
 func (s *State) WarnDifferences(f *config.Cluster) {
 	v := s.View()
-	for _, difference := range append(memberDifferences(f, v), keyspaceDifferences(f, v)...) {
+	ignored := differences(f, v)
+	s.ignored.Store(&fileDifferences{f, ignored})
+	for _, difference := range slices.Concat(ignored, unlistedMembers(f, v)) {
 		s.log.Warn("cluster file differs from the cluster metadata; the difference is ignored: "+
 			"change members and keyspaces through the API", "difference", difference)
 	}
+}
+
+// fileDifferences is a cluster file and its settings that were not in effect when it was read.
+type fileDifferences struct {
+	file  *config.Cluster
+	texts []string
+}
+
+// IgnoredSettings returns the settings that WarnDifferences last reported and that are still not in
+// effect. A later change through the API adds none.
+func (s *State) IgnoredSettings() []string {
+	d := s.ignored.Load()
+	if d == nil {
+		return nil
+	}
+	return slices.DeleteFunc(differences(d.file, s.View()), func(text string) bool { return !slices.Contains(d.texts, text) })
+}
+
+func differences(f *config.Cluster, v *View) []string {
+	return append(memberDifferences(f, v), keyspaceDifferences(f, v)...)
 }
 
 func memberDifferences(f *config.Cluster, v *View) (out []string) {
@@ -33,6 +56,10 @@ func memberDifferences(f *config.Cluster, v *View) (out []string) {
 			out = append(out, fmt.Sprintf("node %s: its addresses are %s, %s and %s until it is started with the new ones", n.ID, m.HTTP, m.Peer, m.Gossip))
 		}
 	}
+	return out
+}
+
+func unlistedMembers(f *config.Cluster, v *View) (out []string) {
 	for _, m := range v.Members {
 		if _, ok := f.Node(m.ID); !ok {
 			out = append(out, fmt.Sprintf("member %s is not in the file", m.ID))

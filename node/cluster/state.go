@@ -94,6 +94,8 @@ type Options struct {
 // State is this node's copy of the cluster's metadata and its opinion of who can be reached. All methods are safe for
 // concurrent use.
 type State struct {
+	ignored atomic.Pointer[fileDifferences]
+
 	o    Options
 	log  *slog.Logger
 	rare *Limiter

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/node/config"
+	"dynamo/node/schema"
 	"dynamo/plugins"
 )
 
@@ -87,6 +88,13 @@ func TestIgnoredSettingsAreReported(t *testing.T) {
 		cfg.Partitions *= 2
 		check(c.Node("n1").Reload(cfg))
 		log.expect(t, append(ignored, "setting=limits", "setting=partitions")...)
+
+		status := func() *fileWarnings { return &fileWarnings{lines: c.Node("n1").Cluster().Info().Warnings} }
+		status().expect(t, append(ignored, "limits needs a restart", "partitions is fixed")...)
+		_, err := c.Node("n1").Resolvers().Upload(ctx, "scores", schema.Upload{Builtin: "min", Check: schema.CheckOff})
+		check(err)
+		check(c.Node("n1").DropKeyspace(ctx, "carts"))
+		status().expect(t, "limits", "partitions")
 	})
 }
 

@@ -88,6 +88,7 @@ func uploadOf(ks config.Keyspace) (u schema.Upload, err error) {
 // WarnDifferences logs each resolver of the cluster file that is not the active one of its keyspace.
 func (r *Resolvers) WarnDifferences(keyspaces []config.Keyspace) {
 	v := r.s.Catalog.View()
+	var ignored []ignoredResolver
 	for _, ks := range keyspaces {
 		if _, ok := v.Keyspace(ks.Name); !ok || ks.Resolver == "" {
 			continue
@@ -104,8 +105,33 @@ func (r *Resolvers) WarnDifferences(keyspaces []config.Keyspace) {
 		case resolver.Identity(u.Module, u.Config) != active.SHA256:
 			r.s.Logger.Warn("resolver in the cluster file differs from the active one and is ignored",
 				"keyspace", ks.Name, "command", fmt.Sprintf("dynamo resolver upload %s %s", ks.Name, ks.Resolver))
+			ignored = append(ignored, ignoredResolver{ks.Name, ks.Resolver, active.SHA256})
 		}
 	}
+	r.ignored.Store(&ignored)
+}
+
+// ignoredResolver is a resolver of the cluster file, and the module that was active instead.
+type ignoredResolver struct {
+	keyspace, source string
+	active           [32]byte
+}
+
+// IgnoredSettings describes the resolvers that WarnDifferences last reported, unless another one has
+// been activated since.
+func (r *Resolvers) IgnoredSettings() (out []string) {
+	ignored := r.ignored.Load()
+	if ignored == nil {
+		return nil
+	}
+	v := r.s.Catalog.View()
+	for _, i := range *ignored {
+		_, exists := v.Keyspace(i.keyspace)
+		if active, _ := v.Active(i.keyspace); exists && active.SHA256 == i.active {
+			out = append(out, fmt.Sprintf("keyspace %s: the resolver is not active until \"dynamo resolver upload %[1]s %s\"", i.keyspace, i.source))
+		}
+	}
+	return out
 }
 
 // LoadActive compiles the active modules, so that the first conflict does not wait for it, and recalls which of

@@ -74,6 +74,8 @@ type Settings struct {
 
 // Resolvers administers the resolver of each keyspace.
 type Resolvers struct {
+	ignored atomic.Pointer[[]ignoredResolver]
+
 	s       Settings
 	shelf   shelf
 	retests retests
