@@ -109,6 +109,13 @@ groups:
         annotations:
           summary: "a resolver fails on data that clients read from {{ $labels.instance }}"
           runbook: docs/troubleshooting.md#resolver-quarantined
+      - alert: DynamoBackupOld
+        expr: time() - (max without (instance) (dynamo_backup_last_success_timestamp_seconds) > 0) > 26 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "the last complete backup of keyspace {{ $labels.keyspace }} is older than 26 hours"
+          runbook: docs/backup.md#schedule-and-monitor-backups
       - alert: DynamoClockWrong
         expr: abs(dynamo_clock_offset_seconds) > 60
         for: 5m

@@ -37,6 +37,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	c.repair(m)
 	c.resolvers(m)
 	c.members(m)
+	c.backups(m)
 	c.conflicts(m)
 }
 

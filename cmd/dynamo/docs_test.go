@@ -18,7 +18,7 @@ func TestCommandsInDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	commands, flags, _ := strings.Cut(string(page), "\n## Flags\n")
-	flag := regexp.MustCompile("`--([a-z-]+)`")
+	flag := regexp.MustCompile("`--([a-z0-9-]+)`")
 	names := func(text string) []string {
 		found := make(map[string]bool)
 		for _, m := range flag.FindAllStringSubmatch(text, -1) {
@@ -42,7 +42,7 @@ func TestCommandsInDocs(t *testing.T) {
 				own = append(own, f.Name)
 			}
 		})
-		if !c.HasAvailableSubCommands() {
+		if !c.HasAvailableSubCommands() || c.Use != c.Name() {
 			usage := strings.TrimPrefix(strings.TrimSuffix(c.UseLine(), " [flags]"), "dynamo ")
 			lines[strings.ReplaceAll(usage, "|builtin:NAME", "")] = strings.Join(own, " ")
 		}

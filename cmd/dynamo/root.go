@@ -41,7 +41,7 @@ module that you upload per keyspace.
 	root.AddCommand(
 		newServe(), newUp(), newConfig(), newKV(), newKeyspace(), newResolver(), newCluster(), newExplain(), newBench(), newSim(), newHealth(), newVersion(),
 		newCerts(), newCompletion(), newManual(), newCompile(),
-		newImport(), newExport(),
+		newImport(), newExport(), newBackup(), newRestore(),
 	)
 	completeArguments(root)
 	return root

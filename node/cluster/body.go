@@ -26,6 +26,7 @@ import (
 //	identity/<disk>                                  the last boot of a disk that anybody has seen; the version is the boot
 //	retired/<disk>                                   no body; the version is the boot after which its node took another disk
 //	format                                           no body; the version is the active storage format, see format.go
+//	last-backup/…, restore/…, restore-progress/…     see backup.go
 //	ring/<number>-<writer>, floor                    who owns which partition, see placement.go
 const (
 	kindMember     = "member"

@@ -99,6 +99,8 @@ type Keyspace struct {
 	KeepStaleWrites bool `json:"keep_stale_writes,omitempty"`
 	// Dropped says that this generation is in the trash or purged.
 	Dropped bool `json:"dropped,omitempty"`
+	// InRestore reports that an unfinished restore closes the keyspace to clients. See backup.go.
+	InRestore bool `json:"-"`
 	// Numbers are all N in force while N changes, each with its R and W; nil otherwise. The owners by the first one have all
 	// data; see resize.go.
 	Numbers []Copies `json:"numbers,omitempty"`

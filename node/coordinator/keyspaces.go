@@ -72,7 +72,7 @@ func keyspaceInfo(v *cluster.View, ks cluster.Keyspace) schema.KeyspaceInfo {
 	info := schema.KeyspaceInfo{
 		Name: ks.Name, N: ks.N, R: ks.R, W: ks.W, Conflict: string(ks.Conflict), Durability: string(ks.Durability),
 		MaxValueBytes: ks.MaxValueBytes, Ancestors: ks.Ancestors, Generation: ks.Generation, Moving: ks.Resizing(),
-		StaleWrites: config.StaleWritesRefuse,
+		StaleWrites: config.StaleWritesRefuse, InRestore: ks.InRestore, LastBackup: v.LastBackup(ks),
 	}
 	if ks.KeepStaleWrites {
 		info.StaleWrites = config.StaleWritesKeep

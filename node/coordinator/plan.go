@@ -113,6 +113,9 @@ func (c *Coordinator) plan(keyspace string, key []byte, o Options) (plan, error)
 	if !ok {
 		return plan{}, missingKeyspace(v, keyspace)
 	}
+	if ks.InRestore {
+		return plan{}, &problem.Error{Code: problem.NotReady, Detail: "the keyspace is being restored from a backup", Retryable: true}
+	}
 	if n := len(key); n == 0 || n > c.s.Limits.MaxKeyBytes {
 		return plan{}, &problem.Error{Code: problem.BadKey, Detail: fmt.Sprintf("a key has 1 to %d bytes, not %d", c.s.Limits.MaxKeyBytes, n)}
 	}

@@ -182,7 +182,7 @@ func (r *Repairer) candidates(v *cluster.View, at cursor, limit int) ([]candidat
 // partition finds any.
 func (r *Repairer) scan(v *cluster.View, id store.TreeID, after []byte, fn func(candidate) bool) {
 	ks, ok := v.KeyspaceByID(id.Keyspace)
-	if !ok || slices.Index(v.Ring.PreferenceList(id.Partition), r.o.Self) != 0 || r.ctx.Err() != nil {
+	if !ok || ks.InRestore || slices.Index(v.Ring.PreferenceList(id.Partition), r.o.Self) != 0 || r.ctx.Err() != nil {
 		return
 	}
 	wanted := store.EntryDeleted | store.EntryCrowded | store.EntryPast

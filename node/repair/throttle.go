@@ -190,3 +190,6 @@ func (t *Throttle) Rate() (bytesPerSecond float64, p99 time.Duration) {
 	t.serve()
 	return t.mu.rate, t.mu.p99
 }
+
+// Throttle returns the throttle that all background work of the node shares.
+func (r *Repairer) Throttle() *Throttle { return r.throttle }

@@ -3,6 +3,7 @@ package ring
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"math/bits"
 )
 
 // hashBuffer holds a length byte, a keyspace of up to 255 bytes and a key of up
@@ -33,4 +34,9 @@ func hashLong(keyspace string, key []byte) uint64 {
 	h.Write(key)
 	var sum [sha256.Size]byte
 	return binary.BigEndian.Uint64(h.Sum(sum[:0]))
+}
+
+// PartitionOf is [Ring.Partition] for any ring of q partitions.
+func PartitionOf(hash uint64, q int) Partition {
+	return Partition(hash >> (64 - bits.TrailingZeros(uint(q))))
 }

@@ -1,5 +1,7 @@
 package schema
 
+import "time"
+
 // KeyspaceInfo is a keyspace as the API shows it.
 type KeyspaceInfo struct {
 	Name          string `json:"name"`
@@ -15,6 +17,10 @@ type KeyspaceInfo struct {
 	Resolver      string `json:"resolver_sha256,omitempty"`
 	// Moving says that N has changed, and that copies are on their way to their new owners.
 	Moving bool `json:"moving,omitempty"`
+	// InRestore reports an unfinished restore from a backup. The keyspace answers 503 meanwhile.
+	InRestore bool `json:"in_restore,omitempty"`
+	// LastBackup is the start of the keyspace's last complete backup.
+	LastBackup time.Time `json:"last_backup,omitzero"`
 }
 
 // KeyspaceChange creates or updates a keyspace; nil fields keep what is there, or take the default.

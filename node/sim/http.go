@@ -73,7 +73,7 @@ func (c *Cluster) dial(id string) (net.Conn, *node.Node, error) {
 			Node: id, Listener: l, KV: n.Requests(), Keyspaces: n.Keyspaces(), Resolvers: unmeasured{n.Resolvers()},
 			Cluster: n.Cluster(), Membership: struct{ api.Membership }{}, Limits: c.o.Config.Limits,
 			Ready: ready, Quorum: ready, Now: c.clocks[id].now, Rand: rand.NewChaCha8([32]byte{}),
-			Logger: c.o.Logger,
+			Backups: n.Backups(), Logger: c.o.Logger,
 		})
 		if err != nil {
 			return nil, nil, err

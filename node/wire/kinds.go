@@ -68,6 +68,9 @@ const (
 	KindReadManyReply
 	KindMint
 	KindMintReply
+	KindBackupRead
+	KindBackupPage
+	KindRestoreCheck
 )
 
 // row is all that there is to know of a kind: its name, the kind that answers it if it is a request, and how to read it.
@@ -140,6 +143,9 @@ var kinds = [...]row{
 	KindReadManyReply:      {"read-many-reply", 0, func(d *Decoder) Message { return d.readManyReply() }},
 	KindMint:               {"mint", KindMintReply, func(d *Decoder) Message { return d.mint() }},
 	KindMintReply:          {"mint-reply", 0, func(d *Decoder) Message { return d.mintReply() }},
+	KindBackupRead:         {"backup-read", KindBackupPage, func(d *Decoder) Message { return d.backupRead() }},
+	KindBackupPage:         {"backup-page", 0, func(d *Decoder) Message { return d.backupPage() }},
+	KindRestoreCheck:       {"restore-check", KindAck, func(d *Decoder) Message { return &RestoreCheck{d.Uint64(), d.String()} }},
 }
 
 func (k Kind) row() row {

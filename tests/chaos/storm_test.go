@@ -39,13 +39,14 @@ const readsHelp = false
 
 // run is one storm.
 type run struct {
-	t      testing.TB
-	c      *cluster
-	seed   uint64
-	began  time.Time
-	book   *book
-	n      *nemesis
-	orders orders
+	t       testing.TB
+	c       *cluster
+	seed    uint64
+	began   time.Time
+	book    *book
+	n       *nemesis
+	orders  orders
+	backups *backups
 	// gate is held by clients during an operation, and by who wants them to pause.
 	gate sync.RWMutex
 
@@ -95,9 +96,11 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 		t.Fatal(err)
 	}
 	r.prepareOrders()
+	r.backups = newBackups(r)
 	r.weather(t.Context(), length)
 	r.check(t.Context())
 	r.orders.finish(t)
+	r.backups.check(t.Context())
 	r.report(filepath.Join(dir, "violations.txt"))
 }
 
@@ -116,6 +119,7 @@ func (r *run) weather(ctx context.Context, length time.Duration) {
 	var wg sync.WaitGroup
 	r.users(working, &wg)
 	wg.Go(func() { r.orders.Run(working) })
+	r.backups.start(working, &wg)
 	if err := r.n.play(ctx, faults, length); err != nil {
 		r.violation("the nemesis was stopped: %v", err)
 	}

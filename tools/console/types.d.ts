@@ -121,6 +121,8 @@ declare namespace Api {
     stale_writes: 'refuse' | 'keep';
     generation: number;
     resolver_sha256?: string;
+    in_restore?: boolean;
+    last_backup?: string;
     moving?: boolean;
     stats?: { keys: number; bytes: number; conflicts: number };
   }

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"bytes"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"dynamo/client"
+	"dynamo/tests/ports"
+	"dynamo/tests/testcluster"
+)
+
+// startS3 serves dir on loopback, and points the AWS variables at it.
+func startS3(t *testing.T, dir string) {
+	if help, _ := exec.Command("rclone", "serve", "s3", "--help").Output(); !bytes.Contains(help, []byte("--auth-key")) {
+		t.Skip(`SKIPPED: the S3 test needs rclone with the command "serve s3" in PATH`)
+	}
+	address := ports.Free(t, 1)[0]
+	server := exec.CommandContext(t.Context(), "rclone", "serve", "s3", dir, "--addr", address, "--auth-key", "test-key,test-secret", "--config", os.DevNull)
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Wait() }) // killed by the end of the context
+	testcluster.Eventually(t, "start rclone", func() error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	t.Setenv("AWS_ENDPOINT_URL_S3", "http://"+address)
+	t.Setenv("AWS_ACCESS_KEY_ID", "test-key")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
+	t.Setenv("AWS_SESSION_TOKEN", "")
+}
+
+func expectCLI(t *testing.T, wantCode int, want string, args ...string) {
+	t.Helper()
+	if code, out, errs := cli(t, args...); code != wantCode || !strings.Contains(out+errs, want) {
+		t.Fatalf("dynamo %q: exit %d, want %d and %q\n%s%s", args, code, wantCode, want, out, errs)
+	}
+}
+
+func TestBackupToDirectory(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "new", "shop")
+	testBackupCommands(t, dir, dir)
+}
+
+func TestBackupToS3(t *testing.T) {
+	root := t.TempDir()
+	if err := os.Mkdir(filepath.Join(root, "bucket"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	startS3(t, root)
+	testBackupCommands(t, "s3://bucket/shop", filepath.Join(root, "bucket", "shop"))
+	expectCLI(t, 1, "does not exist", "backup", "s3://missing")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
+	expectCLI(t, 1, "signature", "backup", "list", "s3://bucket/shop")
+}
+
+// testBackupCommands uses a location whose files are in dir.
+func testBackupCommands(t *testing.T, location, dir string) {
+	p := newProcesses(t, 1)
+	p.Start()
+	p.WaitReady()
+	t.Setenv("DYNAMO_ENDPOINT", p.Nodes[0].URL())
+	const table = "key,n\na,1\nb,2\n"
+	expectCLI(t, 0, "2 written", "import", "default", writeFile(t, "in.csv", table))
+	expectCLI(t, 1, "no backup", "backup", "verify", location)
+	expectCLI(t, 0, "(full, complete): 2 keys", "backup", location+"2")
+	expectCLI(t, 0, "(full, complete)", "backup", location)
+	expectCLI(t, 0, "(incremental, complete): 2 keys, 0 changed", "backup", location)
+	expectCLI(t, 0, `"kind": "full"`, "backup", location, "--full", "-o", "json")
+
+	metrics, err := p.Client().Do(t.Context(), client.Request{Method: "GET", Path: "/metrics"})
+	const metric = `dynamo_backup_last_success_timestamp_seconds{keyspace="default"} `
+	if err != nil || !bytes.Contains(metrics.Body, []byte(metric)) || bytes.Contains(metrics.Body, []byte(metric+"0")) {
+		t.Errorf("the metric does not show the backup: %v", err)
+	}
+
+	expectCLI(t, 2, "--keep-last", "backup", "prune", location)
+	expectCLI(t, 0, "deleted 0", "backup", "prune", location, "--keep-within", "1d")
+	expectCLI(t, 0, "would delete 2", "backup", "prune", location, "--keep-last", "1", "--dry-run")
+	expectCLI(t, 0, "deleted 2", "backup", "prune", location, "--keep-last", "1")
+	expectCLI(t, 0, "complete", "backup", "verify", location+"2") // prune spares a similar prefix
+	expectCLI(t, 1, "not empty", "restore", location)
+	expectCLI(t, 2, "must not be empty", "restore", location, "--replace", "--key", "")
+	expectCLI(t, 0, "2 written", "restore", location, "--keyspace", "default", "--as", "copy")
+	expectCLI(t, 0, table, "export", "copy", "--format", "csv")
+
+	packs, _ := filepath.Glob(filepath.Join(dir, "points", "*", "*.pack"))
+	data, err := os.ReadFile(packs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	clear(data[:len(data)-100])
+	if err := os.WriteFile(packs[0], data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	expectCLI(t, 1, "000000.pack: checksum mismatch", "backup", "verify", location)
+	expectCLI(t, 1, "000000.pack: checksum mismatch", "restore", location, "--replace")
+}

@@ -1,0 +1,183 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dynamo/cmd/dynamo/internal/archive"
+	"dynamo/cmd/dynamo/internal/progress"
+)
+
+// pointInfo is a restore point as the commands print it.
+type pointInfo struct {
+	ID        string    `json:"id"`
+	Time      time.Time `json:"time,omitzero"`
+	Cluster   string    `json:"cluster"`
+	Kind      string    `json:"kind"`
+	Parent    string    `json:"parent,omitempty"`
+	Status    string    `json:"status"`
+	Error     string    `json:"error,omitempty"`
+	Keyspaces []string  `json:"keyspaces"`
+	Keys      uint64    `json:"keys"`
+	Bytes     int64     `json:"bytes"`
+}
+
+func describePoint(p *archive.Point) pointInfo {
+	info := pointInfo{ID: p.ID, Status: "complete", Keyspaces: []string{}}
+	switch {
+	case !p.Finished:
+		info.Status = "unfinished"
+	case p.Err != nil:
+		info.Status, info.Error = "damaged", p.Err.Error()
+	case p.Manifest.Partial:
+		info.Status = "partial"
+	}
+	m := p.Manifest
+	if m == nil {
+		return info
+	}
+	info.Time, info.Cluster, info.Kind, info.Parent, info.Bytes = m.Time, m.Cluster, "full", m.Parent, m.Bytes()
+	if m.Parent != "" {
+		info.Kind = "incremental"
+	}
+	for _, k := range m.Keyspaces {
+		if info.Keyspaces = append(info.Keyspaces, k.Name); p.Finished {
+			info.Keys += k.Keys
+		}
+	}
+	return info
+}
+
+func printPoints(c *cobra.Command, format output, points []*archive.Point) error {
+	var infos []pointInfo
+	for _, p := range points {
+		infos = append(infos, describePoint(p))
+	}
+	if format == outputJSON {
+		return printJSON(c, map[string]any{"points": infos})
+	}
+	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "POINT\tKIND\tSTATUS\tKEYS\tSTORED\tKEYSPACES")
+	for _, p := range infos {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", p.ID, p.Kind, p.Status, p.Keys, formatBytes(p.Bytes), strings.Join(p.Keyspaces, ","))
+	}
+	return w.Flush()
+}
+
+func formatBytes(n int64) string {
+	size, unit := float64(n)/1024, 0
+	for ; size >= 1024; unit++ {
+		size /= 1024
+	}
+	return fmt.Sprintf("%.1f %ciB", size, "KMGTPE"[unit])
+}
+
+// archiveCommand completes a subcommand that works on a backup without a cluster.
+func archiveCommand(c *cobra.Command, run func(*archive.Archive, output) error) *cobra.Command {
+	var location archiveFlags
+	var format output
+	location.register(c)
+	format.register(c)
+	c.Args = usageArgs(cobra.ExactArgs(1))
+	c.RunE = func(c *cobra.Command, args []string) error {
+		a, err := location.openExisting(c.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		return run(a, format)
+	}
+	return c
+}
+
+func newBackupList() *cobra.Command {
+	c := &cobra.Command{Use: "list DIR", Short: "List the restore points of a backup", Long: "  dynamo backup list /var/backups/dynamo"}
+	return archiveCommand(c, func(a *archive.Archive, format output) error { return printPoints(c, format, a.Points()) })
+}
+
+func newBackupVerify() *cobra.Command {
+	c := &cobra.Command{
+		Use: "verify DIR", Short: "Read all restore points and check them",
+		Long: "Exits with 1 if a point is damaged or none is finished.\n\n  dynamo backup verify /var/backups/dynamo",
+	}
+	return archiveCommand(c, func(a *archive.Archive, format output) error {
+		meter := progress.New(c.ErrOrStderr(), "verify")
+		err := a.Verify(c.Context(), meter)
+		if meter.Stop(); err != nil {
+			return err
+		}
+		errs := []error{printPoints(c, format, a.Points())}
+		finished := slices.DeleteFunc(a.Points(), func(p *archive.Point) bool { return !p.Finished })
+		if len(finished) == 0 {
+			return errors.New("no restore point is finished")
+		}
+		for _, p := range finished {
+			if !slices.Contains(errs, p.Err) { // increments share the error of their parent
+				errs = append(errs, p.Err)
+			}
+		}
+		return errors.Join(errs...)
+	})
+}
+
+func newBackupPrune() *cobra.Command {
+	var keep archive.Retention
+	var dryRun bool
+	c := &cobra.Command{
+		Use: "prune DIR", Short: "Delete old restore points",
+		Long: `Deletes a full point and its increments once none of them is to be kept. The newest
+complete point of each keyspace always stays.
+
+  dynamo backup prune /var/backups/dynamo --keep-within 30d --dry-run`,
+		PreRunE: func(*cobra.Command, []string) error {
+			if keep.Last < 0 || keep == (archive.Retention{}) {
+				return usageError{errors.New("--keep-last or --keep-within must be positive")}
+			}
+			return nil
+		},
+	}
+	f := c.Flags()
+	f.IntVar(&keep.Last, "keep-last", 0, "number of complete points to keep")
+	f.Func("keep-within", "keep the points that are younger than this `duration`, such as 36h or 30d", func(s string) (err error) {
+		keep.Within, err = parseLongDuration(s)
+		return err
+	})
+	f.BoolVar(&dryRun, "dry-run", false, "print the points that would be deleted")
+	return archiveCommand(c, func(a *archive.Archive, format output) error {
+		plan, verb := a.PlanPrune(keep, time.Now()), "would delete"
+		if !dryRun {
+			if err := a.Prune(c.Context(), plan); err != nil {
+				return err
+			}
+			verb = "deleted"
+		}
+		if format == outputJSON {
+			return printJSON(c, plan)
+		}
+		fmt.Fprintf(c.OutOrStdout(), "%s %d restore points, %s\n", verb, len(plan.Points), formatBytes(plan.Bytes))
+		for _, id := range plan.Points {
+			fmt.Fprintln(c.OutOrStdout(), " ", id)
+		}
+		return nil
+	})
+}
+
+// parseLongDuration is time.ParseDuration for durations that are not negative. It also takes days.
+func parseLongDuration(s string) (time.Duration, error) {
+	const day = 24 * time.Hour
+	if number, ok := strings.CutSuffix(s, "d"); ok {
+		if days, err := strconv.ParseUint(number, 10, 32); err == nil && days <= uint64(math.MaxInt64/day) {
+			return time.Duration(days) * day, nil
+		}
+	} else if d, err := time.ParseDuration(s); err == nil && d >= 0 {
+		return d, nil
+	}
+	return 0, errors.New("not a duration such as 90m, 36h or 30d")
+}

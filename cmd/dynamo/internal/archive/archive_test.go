@@ -1,0 +1,266 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/cmd/dynamo/internal/storage"
+	"dynamo/internal/backupapi"
+	"dynamo/node/causal"
+)
+
+// memory is a Storage that fails after a number of changes, and the test's clock.
+type memory struct {
+	t           *testing.T
+	files       map[string][]byte
+	changesLeft int
+	now         time.Time
+}
+
+const unlimited = 1 << 30
+
+func newMemory(t *testing.T) *memory {
+	return &memory{t, map[string][]byte{}, unlimited, time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)}
+}
+
+func (m *memory) change(f func()) error {
+	if m.changesLeft--; m.changesLeft < 0 {
+		return syscall.ENOSPC
+	}
+	f()
+	return nil
+}
+
+func (m *memory) Put(_ context.Context, name string, data []byte) error {
+	return m.change(func() { m.files[name] = slices.Clone(data) })
+}
+
+func (m *memory) Delete(_ context.Context, name string) error {
+	return m.change(func() { delete(m.files, name) })
+}
+
+func (m *memory) Read(_ context.Context, name string, offset, size int64) ([]byte, error) {
+	return m.files[name][offset : offset+size], nil
+}
+
+func (m *memory) List(context.Context, string) (files []storage.File, _ error) {
+	for name, data := range m.files {
+		files = append(files, storage.File{Name: name, Size: int64(len(data))})
+	}
+	return files, nil
+}
+
+func (m *memory) must(err error) {
+	m.t.Helper()
+	if err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+func (m *memory) open() *Archive {
+	a, err := Open(m.t.Context(), m)
+	m.must(err)
+	return a
+}
+
+func object(value string) []byte {
+	o, _ := causal.Object{}.Put(nil, causal.Actor{Node: causal.NodeID{1}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte(value)})
+	return causal.AppendObject(nil, o)
+}
+
+// begin starts a point an hour after the last one, and adds a key to it.
+func (m *memory) begin(keyspace string, full bool) *Writer {
+	m.now = m.now.Add(time.Hour)
+	ctx := m.t.Context()
+	w, err := m.open().Begin(ctx, backupapi.Catalog{Partitions: 2, Time: m.now, Keyspaces: []backupapi.Keyspace{{Name: keyspace}}}, full, m.t.Logf)
+	m.must(err)
+	l := w.NewLayer(TreeID{keyspace, 0})
+	m.must(errors.Join(l.Set(ctx, []byte(m.now.String()), object("v"), causal.Hash{}), l.Commit(ctx)))
+	return w
+}
+
+func (m *memory) add(keyspace string, full bool) *Manifest {
+	manifest, err := m.begin(keyspace, full).Finish(m.t.Context(), false)
+	m.must(err)
+	return manifest
+}
+
+// verify returns the ids of the usable points, and the number of damaged ones.
+func (m *memory) verify() (usable []string, damaged int) {
+	a := m.open()
+	m.must(a.Verify(m.t.Context(), progress.New(io.Discard, "")))
+	for _, p := range a.Points() {
+		if p.Complete() {
+			usable = append(usable, p.ID)
+		} else if p.Finished {
+			damaged++
+		}
+	}
+	return usable, damaged
+}
+
+func (m *memory) expect(want ...string) {
+	m.t.Helper()
+	if got, damaged := m.verify(); !slices.Equal(got, want) || damaged > 0 {
+		m.t.Fatalf("points %q and %d damaged ones, want %q", got, damaged, want)
+	}
+}
+
+func (m *memory) prune(r Retention) error {
+	a := m.open()
+	return a.Prune(m.t.Context(), a.PlanPrune(r, m.now))
+}
+
+func TestVerifyFindsEveryDamagedByte(t *testing.T) {
+	m := newMemory(t)
+	first, second := m.add("ks", false), m.add("ks", false)
+	for name, data := range m.files {
+		for i := 0; i < len(data) && strings.Contains(name, second.ID); i++ {
+			data[i] ^= 1
+			if usable, damaged := m.verify(); damaged != 1 || !slices.Equal(usable, []string{first.ID}) {
+				t.Fatalf("byte %d of %s: usable points %q", i, name, usable)
+			}
+			data[i] ^= 1
+		}
+	}
+}
+
+func TestMissingPackStartsNewChain(t *testing.T) {
+	m := newMemory(t)
+	first, _ := m.add("ks", false), m.add("ks", false)
+	delete(m.files, first.Packs[0].name())
+	third := m.add("ks", false)
+	if usable, damaged := m.verify(); damaged != 2 || !slices.Equal(usable, []string{third.ID}) {
+		t.Errorf("usable points %q, %d damaged", usable, damaged)
+	}
+}
+
+func TestFullDisk(t *testing.T) {
+	for files := range 2 {
+		m := newMemory(t)
+		first, w := m.add("ks", false), m.begin("ks", false)
+		m.changesLeft = files
+		if _, err := w.Finish(t.Context(), false); !errors.Is(err, syscall.ENOSPC) {
+			t.Fatalf("got %v, want a full disk", err)
+		}
+		m.expect(first.ID)
+		m.changesLeft = unlimited
+		resumed := m.add("ks", false)
+		m.must(m.prune(Retention{Last: 1}))
+		if m.expect(first.ID, resumed.ID); len(resumed.Packs) != 1+files {
+			t.Errorf("the resumed point has %d packs, want %d", len(resumed.Packs), 1+files)
+		}
+	}
+}
+
+func TestLargeLayersAreReadInPasses(t *testing.T) {
+	m, id := newMemory(t), TreeID{"ks", 1}
+	var previous causal.Hash
+	for _, value := range [][]byte{object("old"), object(strings.Repeat("new", 20))} {
+		w := m.begin("ks", false)
+		l := w.NewLayer(id)
+		for i := range maxKeysInMemory + 1 {
+			m.must(l.Set(t.Context(), fmt.Append(nil, i), value, previous))
+		}
+		m.must(l.Commit(t.Context()))
+		_, err := w.Finish(t.Context(), false)
+		m.must(err)
+		previous = causal.HashOf(value)
+	}
+	a, count := m.open(), 0
+	s, err := a.Snapshot(t.Context(), a.Points()[1])
+	m.must(err)
+	m.must(s.Objects(t.Context(), id, nil, func(entries []Entry) error {
+		count += len(slices.DeleteFunc(entries, func(e Entry) bool { return causal.HashOf(e.Object) != previous }))
+		return nil
+	}))
+	if count != maxKeysInMemory+1 {
+		t.Errorf("read %d new values", count)
+	}
+}
+
+func TestPruneKeepsWholeChains(t *testing.T) {
+	m := newMemory(t)
+	only := m.add("other", true).ID
+	m.add("ks", true)
+	full, increment, last := m.add("ks", true).ID, m.add("ks", false).ID, m.add("ks", true).ID
+	for _, r := range []Retention{{Last: 2}, {Within: time.Hour}} {
+		m.must(m.prune(r))
+		m.expect(only, full, increment, last)
+	}
+	m.now = m.now.AddDate(1, 0, 0)
+	m.must(m.prune(Retention{Within: time.Hour}))
+	m.expect(only, last)
+}
+
+func TestPruneDuringBackup(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		m := newMemory(t)
+		first, running, last := m.add("ks", false), m.begin("ks", false), m.add("ks", true)
+		if late {
+			m.now = m.now.Add(resumeWindow)
+		}
+		m.must(m.prune(Retention{Last: 1}))
+		switch finished, err := running.Finish(t.Context(), false); {
+		case late && errors.Is(err, ErrDamaged):
+			m.expect(last.ID)
+		case !late && err == nil:
+			m.expect(first.ID, finished.ID, last.ID)
+		default:
+			t.Errorf("late=%t: %v", late, err)
+		}
+	}
+}
+
+func TestPruneResumes(t *testing.T) {
+	for deletes := range 6 {
+		m := newMemory(t)
+		first, _, last := m.add("ks", false), m.add("ks", false), m.add("ks", true)
+		foreign := pointFile(first.ID+"-copy", "000000.pack")
+		m.files[foreign] = nil
+		m.changesLeft = deletes
+		err := m.prune(Retention{Last: 1})
+		if _, damaged := m.verify(); err == nil || damaged > 0 {
+			t.Fatalf("after %d deletes: error %v, %d damaged points", deletes, err, damaged)
+		}
+		m.changesLeft = unlimited
+		m.must(m.prune(Retention{Last: 1}))
+		want := append([]string{foreign}, m.open().byID[last.ID].files...)
+		if got := slices.Sorted(maps.Keys(m.files)); !slices.Equal(got, want) {
+			t.Errorf("after %d deletes: files %q, want %q", deletes, got, want)
+		}
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	const id = "20270101T000000.000Z-00000000"
+	f.Add([]byte(`{"id":"` + id + `","partitions":1,"packs":[{"contents":{"file":"points/` + id + `/0.pack","size":4}}]}`))
+	f.Add(appendEntry(nil, []byte("k"), object("v")))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if entries, err := decodeEntries(b); err == nil {
+			var again []byte
+			for _, e := range entries {
+				again = appendEntry(again, e.Key, e.Object)
+			}
+			if !slices.Equal(again, b) {
+				t.Errorf("%x was encoded again as %x", b, again)
+			}
+		}
+		m := newMemory(t)
+		m.files[pointFile(id, manifestFile)] = fmt.Appendln(slices.Clip(b), checksumPrefix+checksum(b))
+		m.files[pointFile(id, "0.pack")] = make([]byte, footerBytes+4)
+		if _, err := Open(t.Context(), m); err == nil {
+			m.verify()
+			m.must(m.prune(Retention{Last: 1}))
+		}
+	})
+}

@@ -1,0 +1,193 @@
+// Package archive reads and writes the files of a backup. Files are immutable:
+//
+//	points/<UTC time>-<random>/started        a Manifest, written first
+//	                           <number>.pack  data
+//	                           manifest       a Manifest, written last
+//
+// A point lists the packs that it adds to its parent. A full point has no parent, and forms a chain
+// with its descendants. Chains share no files.
+//
+// A tree holds the keys of one keyspace in one partition. Each run that finds it changed adds a
+// layer, whose entries replace those of older layers. They are never joined: a tombstone may have
+// been garbage collected between two runs.
+//
+//	manifest := JSON  "\nsha256 "  hex SHA-256 of the JSON  "\n"
+//	pack     := block*  block with packContents  footer
+//	footer   := u32 size of the last block  its SHA-256  SHA-256 of all earlier bytes  "DYPACK1\n"
+//	block    := zstd frame of JSON or of entry*
+//	entry    := uvarint length  key  uvarint length  value
+//
+// The value of an entry is an encoded causal.Object in a data block, and its hash in an index
+// block. An empty value removes the key.
+package archive
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"dynamo/internal/backupapi"
+	"dynamo/node/merkle"
+	"dynamo/node/wire"
+)
+
+const (
+	formatVersion = 1
+
+	pointsDir    = "points"
+	startedFile  = "started"
+	manifestFile = "manifest"
+	idTimeLayout = "20060102T150405.000Z"
+
+	packMagic   = "DYPACK1\n"
+	footerBytes = 4 + 2*sha256.Size + int64(len(packMagic))
+	// maxFileBytes bounds any file and any decompressed block.
+	maxFileBytes  = 256 << 20
+	maxPartitions = 1 << 16
+)
+
+// ErrDamaged is wrapped by errors about missing or corrupt files.
+var ErrDamaged = errors.New("damaged backup")
+
+func damaged(name, format string, args ...any) error {
+	return fmt.Errorf("%w: %s: %s", ErrDamaged, name, fmt.Sprintf(format, args...))
+}
+
+// Manifest describes a restore point.
+type Manifest struct {
+	Format int    `json:"format"`
+	ID     string `json:"id"`
+	Parent string `json:"parent,omitempty"`
+	// Chain is the id of the chain's first run.
+	Chain string `json:"chain"`
+	// Resumes is the id of the unfinished run whose packs this one has taken over.
+	Resumes    string               `json:"resumes,omitempty"`
+	Cluster    string               `json:"cluster"`
+	Partitions int                  `json:"partitions"`
+	Time       time.Time            `json:"time"`
+	Partial    bool                 `json:"partial,omitempty"`
+	Keyspaces  []backupapi.Keyspace `json:"keyspaces"`
+	Packs      []Pack               `json:"packs"`
+}
+
+// Bytes returns the size of the packs that the point adds.
+func (m *Manifest) Bytes() (n int64) {
+	for _, p := range m.Packs {
+		n += p.size()
+	}
+	return n
+}
+
+// Pack identifies a pack file.
+type Pack struct {
+	Contents Block  `json:"contents"`
+	SHA256   string `json:"sha256"`
+}
+
+func (p Pack) name() string { return p.Contents.File }
+func (p Pack) size() int64  { return p.Contents.Offset + p.Contents.Size + footerBytes }
+
+// Block locates a compressed block.
+type Block struct {
+	File   string `json:"file"`
+	Offset int64  `json:"offset"`
+	Size   int64  `json:"size"`
+	SHA256 string `json:"sha256"`
+}
+
+// packContents lists what a pack completes. A layer may begin in earlier packs.
+type packContents struct {
+	Layers []layer `json:"layers,omitempty"`
+	// Modules has a backupapi.Module for each resolver hash.
+	Modules map[string]Block `json:"modules,omitempty"`
+}
+
+// TreeID names the keys of one keyspace in one partition.
+type TreeID struct {
+	Keyspace  string `json:"keyspace"`
+	Partition int    `json:"partition"`
+}
+
+// layer is one run's changes to a tree. It has at most one entry for each key.
+type layer struct {
+	TreeID
+	// Root is the digest of the tree with this layer. It is computed from the stored objects, since
+	// the replicas keep changing during a run.
+	Root    digest `json:"root"`
+	Entries uint64 `json:"entries"`
+	// Segments moves to the block SegmentList if it is long, so that only layers in use take memory.
+	Segments    []segment `json:"segments,omitempty"`
+	SegmentList *Block    `json:"segment_list,omitempty"`
+}
+
+// segment is a data block and its index, which has the same keys.
+type segment struct {
+	Data  Block `json:"data"`
+	Index Block `json:"index"`
+}
+
+// digest is hex in JSON.
+type digest struct{ merkle.Digest }
+
+func (d digest) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d.AppendTo(nil)), nil }
+
+func (d *digest) UnmarshalText(text []byte) error {
+	b, err := hex.AppendDecode(nil, text)
+	if err == nil {
+		d.Digest, err = merkle.DecodeDigest(b)
+	}
+	return err
+}
+
+// Entry is a key with its object or, from an index, with the object's hash.
+type Entry = wire.ListEntry
+
+func appendEntry(dst, key, value []byte) []byte {
+	return wire.AppendBytes(wire.AppendBytes(dst, key), value)
+}
+
+func decodeEntries(b []byte) ([]Entry, error) {
+	var entries []Entry
+	d := wire.NewDecoder(b)
+	for d.Len() > 0 {
+		e := Entry{Key: d.Key(), Object: d.Blob()}
+		if len(e.Key) == 0 {
+			d.Fail("empty key")
+		}
+		entries = append(entries, e)
+	}
+	return entries, d.End()
+}
+
+func checksum(b []byte) string {
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:])
+}
+
+const checksumPrefix = "\nsha256 "
+
+func encodeManifest(m *Manifest) ([]byte, error) {
+	b, err := json.MarshalIndent(m, "", " ")
+	return fmt.Appendln(b, checksumPrefix+checksum(b)), err
+}
+
+func decodeManifest(name string, b []byte) (*Manifest, error) {
+	body, sum, _ := bytes.Cut(b, []byte(checksumPrefix))
+	if string(sum) != checksum(body)+"\n" {
+		return nil, damaged(name, "checksum mismatch")
+	}
+	var m Manifest
+	switch err := json.Unmarshal(body, &m); {
+	case m.Format > formatVersion:
+		return nil, fmt.Errorf("%s has backup format %d, which needs a newer release of dynamo", name, m.Format)
+	case err != nil:
+		return nil, damaged(name, "%v", err)
+	case m.Partitions < 1 || m.Partitions > maxPartitions || m.Parent >= m.ID:
+		return nil, damaged(name, "invalid partition count or parent")
+	}
+	return &m, nil
+}

@@ -1,0 +1,88 @@
+package archive
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"slices"
+
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/node/causal"
+)
+
+// Verify checks every byte of the finished points against its checksum. It also decodes the last
+// point of each chain, as a restore would. It sets Err in the points that fail.
+func (a *Archive) Verify(ctx context.Context, meter *progress.Meter) error {
+	points := slices.DeleteFunc(a.Points(), func(p *Point) bool { return !p.Finished || p.Err != nil })
+	isParent := make(map[string]bool)
+	var total int64
+	for _, p := range points {
+		isParent[p.Manifest.Parent] = true
+		total += 2 * p.Manifest.Bytes() // once for the checksums, once for the objects
+	}
+	meter.Start(total)
+	for _, p := range points {
+		if p.Err = a.verifyFiles(ctx, p.Manifest, meter); p.Err == nil && !isParent[p.ID] {
+			p.Err = a.verifyObjects(ctx, p.Manifest, meter)
+		}
+		if p.Err != nil && !errors.Is(p.Err, ErrDamaged) {
+			return p.Err
+		}
+	}
+	return nil
+}
+
+func (a *Archive) verifyFiles(ctx context.Context, m *Manifest, meter *progress.Meter) error {
+	if parent := a.byID[m.Parent]; parent != nil && parent.Err != nil {
+		return parent.Err
+	}
+	if _, err := a.readManifest(ctx, m.ID, startedFile); err != nil {
+		return err
+	}
+	for _, pack := range m.Packs {
+		footer, err := a.readFooter(ctx, pack.name())
+		if err != nil {
+			return err
+		}
+		b, err := a.read(ctx, pack.name(), 0, pack.size()-sha256.Size-int64(len(packMagic)))
+		if err != nil {
+			return err
+		}
+		if footer != pack || checksum(b) != pack.SHA256 {
+			return damaged(pack.name(), "checksum mismatch")
+		}
+		meter.Add(0, pack.size())
+	}
+	return nil
+}
+
+func (a *Archive) verifyObjects(ctx context.Context, m *Manifest, meter *progress.Meter) error {
+	s, err := a.snapshot(ctx, m)
+	if err != nil {
+		return err
+	}
+	for _, k := range m.Keyspaces {
+		if _, err := s.Module(ctx, k); err != nil {
+			return err
+		}
+	}
+	var chainBytes int64
+	for _, m := range a.lineage(m) {
+		chainBytes += m.Bytes()
+	}
+	for id := range s.layers {
+		err := s.Objects(ctx, id, nil, func(entries []Entry) error {
+			for _, e := range entries {
+				if _, err := causal.DecodeObject(e.Object); err != nil {
+					return damaged("keyspace "+id.Keyspace, "key %.100q: %v", e.Key, err)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		meter.Add(int(s.Root(id).Count), chainBytes/int64(len(s.layers)))
+	}
+	return nil
+}

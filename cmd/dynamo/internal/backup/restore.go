@@ -1,0 +1,222 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/archive"
+	"dynamo/cmd/dynamo/internal/bulk"
+	"dynamo/internal/backupapi"
+	"dynamo/node/causal"
+	"dynamo/node/ring"
+)
+
+// RestoreOptions configure a restore.
+type RestoreOptions struct {
+	// At is the id of a point, a time, or empty for the last complete point.
+	At string
+	// Keyspaces is empty for all.
+	Keyspaces   []string
+	Prefix, Key string
+	// As renames the only selected keyspace.
+	As string
+	// Missing and Replace restore by ordinary writes.
+	Missing, Replace bool
+	// TTL gives expiring values a new deadline, or none if it is 0. If nil, deadlines are kept.
+	TTL *time.Duration
+}
+
+// RestoreSummary is the outcome of a restore.
+type RestoreSummary struct {
+	Point     string             `json:"point"`
+	Keyspaces []RestoredKeyspace `json:"keyspaces"`
+}
+
+// RestoredKeyspace counts the keys that one run has restored into a keyspace.
+type RestoredKeyspace struct {
+	Name string `json:"name"`
+	bulk.Counts
+}
+
+// restoreRun is one call of Restore.
+type restoreRun struct {
+	Job
+	o          RestoreOptions
+	snapshot   *archive.Snapshot
+	partitions int
+	summary    RestoreSummary
+}
+
+// Restore brings a point into the cluster.
+func (j Job) Restore(ctx context.Context, o RestoreOptions) (RestoreSummary, error) {
+	point, err := j.findPoint(o.At, o.Keyspaces)
+	if err != nil {
+		return RestoreSummary{}, err
+	}
+	r := &restoreRun{Job: j, o: o, summary: RestoreSummary{Point: point.ID}}
+	if r.snapshot, err = j.Archive.Snapshot(ctx, point); err != nil {
+		return r.summary, err
+	}
+	r.partitions = point.Manifest.Partitions
+	keyspaces, err := r.selectSources(ctx, point.Manifest)
+	if err != nil {
+		return r.summary, fmt.Errorf("restore point %s: %w", point.ID, err)
+	}
+	j.warnAbout(point, o)
+	catalog, err := j.catalog(ctx)
+	if err != nil {
+		return r.summary, err
+	}
+	if o.Missing || o.Replace {
+		err = r.restoreByWrites(ctx, keyspaces, catalog)
+	} else {
+		err = r.restoreExactly(ctx, keyspaces)
+	}
+	return r.summary, err
+}
+
+// findPoint never passes over a damaged point, which would restore older data unnoticed.
+func (j Job) findPoint(at string, keyspaces []string) (*archive.Point, error) {
+	points := j.Archive.Points()
+	if i := slices.IndexFunc(points, func(p *archive.Point) bool { return p.ID == at }); i >= 0 {
+		return points[i], nil
+	}
+	limit, err := time.Parse(time.RFC3339, at)
+	if at != "" && err != nil {
+		return nil, fmt.Errorf(`--at %q is neither a restore point (see "dynamo backup list") nor a time such as 2027-01-31T18:00:00Z`, at)
+	}
+	for _, p := range slices.Backward(points) {
+		if !p.Finished {
+			continue
+		}
+		if m := p.Manifest; m != nil {
+			if _, err := selectKeyspaces(m.Keyspaces, keyspaces); err != nil || m.Partial || at != "" && m.Time.After(limit) {
+				continue
+			}
+		}
+		if p.Err != nil {
+			return nil, fmt.Errorf("%w; select an earlier point with --at", p.Err)
+		}
+		return p, nil
+	}
+	if len(keyspaces) > 0 {
+		return nil, fmt.Errorf(`found no complete restore point with the keyspaces %q; see "dynamo backup list"`, keyspaces)
+	}
+	return nil, errors.New(`found no complete restore point; see "dynamo backup list"`)
+}
+
+func (j Job) warnAbout(point *archive.Point, o RestoreOptions) {
+	if point.Manifest.Partial {
+		j.Meter.Warnf("restore point %s is partial and may lack acknowledged writes", point.ID)
+	}
+	if len(o.Keyspaces) > 0 || o.At != "" {
+		return
+	}
+	known := slices.Clone(point.Manifest.Keyspaces)
+	for _, p := range j.Archive.Points() {
+		if !p.Complete() {
+			continue
+		}
+		for _, k := range p.Manifest.Keyspaces {
+			if !hasKeyspace(known, k.Name) {
+				known = append(known, k)
+				j.Meter.Warnf("keyspace %s is only in earlier points; --keyspace %[1]s restores it", k.Name)
+			}
+		}
+	}
+}
+
+// selectSources returns the keyspaces to restore. With --key or --prefix, it leaves out those
+// without a matching key.
+func (r *restoreRun) selectSources(ctx context.Context, m *archive.Manifest) (sources []backupapi.Keyspace, err error) {
+	keyspaces, err := selectKeyspaces(m.Keyspaces, r.o.Keyspaces)
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range keyspaces {
+		found := r.filter() == nil
+		for p, end := r.partitionRange(k); p < end && !found; p++ {
+			id := archive.TreeID{Keyspace: k.Name, Partition: p}
+			if err := r.snapshot.Hashes(ctx, id, r.filter(), func([]byte, causal.Hash) { found = true }); err != nil {
+				return nil, err
+			}
+		}
+		if found {
+			sources = append(sources, k)
+		}
+	}
+	switch {
+	case len(sources) == 0 && r.filter() != nil:
+		return nil, fmt.Errorf("no key matches %.100q", cmp.Or(r.o.Key, r.o.Prefix))
+	case r.o.As != "" && len(sources) != 1:
+		return nil, errors.New("--as needs exactly one keyspace; select it with --keyspace")
+	}
+	return sources, nil
+}
+
+// filter returns the test for selected keys, or nil if all are selected.
+func (r *restoreRun) filter() func([]byte) bool {
+	switch {
+	case r.o.Key != "":
+		return func(key []byte) bool { return string(key) == r.o.Key }
+	case r.o.Prefix != "":
+		return func(key []byte) bool { return bytes.HasPrefix(key, []byte(r.o.Prefix)) }
+	}
+	return nil
+}
+
+// partitionRange returns the partitions of the backup that can hold selected keys.
+func (r *restoreRun) partitionRange(k backupapi.Keyspace) (first, end int) {
+	if r.o.Key == "" {
+		return 0, r.partitions
+	}
+	p := int(ring.PartitionOf(ring.Hash(k.Name, []byte(r.o.Key)), r.partitions))
+	return p, p + 1
+}
+
+// work estimates the work for the selected partitions of a keyspace, starting at next.
+func (r *restoreRun) work(k backupapi.Keyspace, next int) int64 {
+	first, end := r.partitionRange(k)
+	return int64(end-max(first, next)) * partitionWork(k, r.partitions)
+}
+
+// readPartition calls visit with batches of the selected objects.
+func (r *restoreRun) readPartition(ctx context.Context, k backupapi.Keyspace, p int, visit func([]archive.Entry) error) error {
+	defer r.Meter.Add(0, partitionWork(k, r.partitions))
+	return r.snapshot.Objects(ctx, archive.TreeID{Keyspace: k.Name, Partition: p}, r.filter(), visit)
+}
+
+func (r *restoreRun) target(k backupapi.Keyspace) string { return cmp.Or(r.o.As, k.Name) }
+
+// restoreID is equal for runs that restore the same keys, which may resume each other.
+func (r *restoreRun) restoreID(k backupapi.Keyspace) string {
+	id := r.summary.Point + "/" + k.Name
+	if r.filter() != nil {
+		id += fmt.Sprintf("/%.8x", sha256.Sum256(fmt.Appendf(nil, "%q %q", r.o.Key, r.o.Prefix)))
+	}
+	if r.o.Missing || r.o.Replace {
+		id += "/writes"
+	}
+	return id
+}
+
+func (r *restoreRun) step(ctx context.Context, k backupapi.Keyspace, req backupapi.RestoreRequest) (status backupapi.RestoreStatus, err error) {
+	if req.ID = r.restoreID(k); req.Step == backupapi.StepBegin {
+		req.Keyspace = &k
+		if req.Module, err = r.snapshot.Module(ctx, k); err != nil {
+			return status, err
+		}
+	}
+	err = r.Client.JSON(ctx, client.Request{Method: "POST", Path: client.Path("restore", r.target(k))}, req, &status)
+	if status.Warning != "" {
+		r.Meter.Warnf("%s", status.Warning)
+	}
+	return status, err
+}

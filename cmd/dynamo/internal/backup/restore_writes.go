@@ -1,0 +1,86 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"dynamo/cmd/dynamo/internal/archive"
+	"dynamo/cmd/dynamo/internal/bulk"
+	"dynamo/internal/backupapi"
+)
+
+// clockTolerance allows for the difference between the cluster's time and that of a write.
+const clockTolerance = time.Second
+
+// restoreByWrites stores the backup's values as new versions. Its objects cannot be joined with live
+// data: a later tombstone would hide them, but only until it is garbage collected.
+func (r *restoreRun) restoreByWrites(ctx context.Context, keyspaces []backupapi.Keyspace, catalog backupapi.Catalog) error {
+	var total int64
+	for _, k := range keyspaces {
+		total += r.work(k, 0)
+		if hasKeyspace(catalog.Keyspaces, r.target(k)) {
+			continue
+		}
+		// An exact restore of no keys creates the keyspace with its options and resolver.
+		for _, step := range []backupapi.Step{backupapi.StepBegin, backupapi.StepFinish} {
+			if _, err := r.step(ctx, k, backupapi.RestoreRequest{Step: step}); err != nil {
+				return fmt.Errorf("create keyspace %s: %w", r.target(k), err)
+			}
+		}
+	}
+	r.Meter.Start(total)
+	for _, k := range keyspaces {
+		if err := r.writeKeyspace(ctx, k, catalog.Time); err != nil {
+			return fmt.Errorf("keyspace %s: %w", r.target(k), err)
+		}
+	}
+	return nil
+}
+
+func (r *restoreRun) writeKeyspace(ctx context.Context, k backupapi.Keyspace, now time.Time) error {
+	module, err := r.snapshot.Module(ctx, k)
+	if err != nil {
+		return err
+	}
+	reader, err := newValueReader(ctx, k, module, now, r.o.TTL)
+	if err != nil {
+		return err
+	}
+	defer reader.close(ctx)
+	w, err := bulk.NewWriter(ctx, r.Client, r.target(k), r.Meter)
+	if err != nil {
+		return err
+	}
+	status, err := r.step(ctx, k, backupapi.RestoreRequest{Step: backupapi.StepBeginWrites})
+	if err != nil {
+		return err
+	}
+	if w.OnlyMissing = r.o.Missing; !status.InterruptedRun.IsZero() {
+		w.InterruptedRun = status.InterruptedRun.Add(-clockTolerance)
+	}
+
+	first, end := r.partitionRange(k)
+	err = forEachPartition(ctx, first, end, func(ctx context.Context, p int) error {
+		return r.readPartition(ctx, k, p, func(entries []archive.Entry) error {
+			var records []bulk.Record
+			for _, e := range entries {
+				switch values, err := reader.values(ctx, e); {
+				case ctx.Err() != nil:
+					return ctx.Err()
+				case err != nil:
+					w.Refuse(fmt.Errorf("key %.100q: %w", e.Key, err))
+				case len(values) > 0: // a restore deletes nothing
+					records = append(records, bulk.Record{Key: string(e.Key), Values: values})
+				}
+			}
+			return w.Write(ctx, records)
+		})
+	})
+	if err != nil {
+		return err
+	}
+	r.summary.Keyspaces = append(r.summary.Keyspaces, RestoredKeyspace{r.target(k), w.Counts()})
+	_, err = r.step(ctx, k, backupapi.RestoreRequest{Step: backupapi.StepFinishWrites})
+	return err
+}

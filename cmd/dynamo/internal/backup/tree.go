@@ -1,0 +1,200 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/archive"
+	"dynamo/internal/backupapi"
+	"dynamo/node/causal"
+	"dynamo/node/merkle"
+	"dynamo/node/ring"
+	"dynamo/node/wire"
+)
+
+// keysPerGet bounds the keys in one request for objects.
+const keysPerGet = 2048
+
+// errUnavailable ends the copy of a tree in a partial backup. The other keys stay as in the parent.
+var errUnavailable = errors.New("no replica is available")
+
+// treeCopy brings one tree of the archive up to date.
+type treeCopy struct {
+	run    *backupRun
+	id     archive.TreeID
+	source wire.Tree
+	layer  *archive.LayerWriter
+}
+
+func (r *backupRun) copyTree(ctx context.Context, k backupapi.Keyspace, partition int) (err error) {
+	id := archive.TreeID{Keyspace: k.Name, Partition: partition}
+	t := treeCopy{r, id, wire.Tree{Partition: ring.Partition(partition), KeyspaceID: k.ID}, r.writer.NewLayer(id)}
+	if r.writer.Base.Root(id).IsZero() {
+		err = t.copyAll(ctx)
+	} else {
+		err = t.copyChanges(ctx)
+	}
+	if err != nil && !errors.Is(err, errUnavailable) {
+		return err
+	}
+	r.changed.Add(t.layer.Len())
+	return t.layer.Commit(ctx)
+}
+
+func (t *treeCopy) read(ctx context.Context, m wire.BackupRead) (*wire.BackupPage, error) {
+	m.Tree, m.AllowPartial = t.source, t.run.allowPartial
+	body, err := t.run.Client.Do(ctx, client.Request{Method: "POST", Path: client.Path("backup", t.id.Keyspace, "read"), Body: m.AppendTo(nil)})
+	if err != nil {
+		return nil, err
+	}
+	reply, err := wire.Decode(wire.KindBackupPage, body)
+	if err != nil {
+		return nil, err
+	}
+	page := reply.(*wire.BackupPage)
+	if page.Partial {
+		t.run.partial.Store(true)
+	}
+	if page.Unavailable {
+		return nil, errUnavailable
+	}
+	t.run.unmerged.Add(page.Unmerged)
+	return page, nil
+}
+
+// readPages calls visit for each page of a scan or a listing.
+func (t *treeCopy) readPages(ctx context.Context, m wire.BackupRead, visit func([]wire.ListEntry) error) error {
+	for {
+		page, err := t.read(ctx, m)
+		if err != nil {
+			return err
+		}
+		if err := visit(page.Entries); err != nil || !page.More {
+			return err
+		}
+		m.After = bytes.Clone(page.Entries[len(page.Entries)-1].Key)
+	}
+}
+
+func (t *treeCopy) copyAll(ctx context.Context) error {
+	return t.readPages(ctx, wire.BackupRead{Mode: wire.BackupScan}, func(entries []wire.ListEntry) error {
+		for _, e := range entries {
+			if err := t.layer.Set(ctx, e.Key, e.Object, causal.Hash{}); err != nil {
+				return err
+			}
+		}
+		t.run.Meter.Add(len(entries), 0)
+		return nil
+	})
+}
+
+// copyChanges skips a tree or a branch only if all replicas that answered match the archive. One
+// match is not enough: that replica may have missed a write.
+func (t *treeCopy) copyChanges(ctx context.Context) error {
+	live, err := t.read(ctx, wire.BackupRead{Mode: wire.BackupDigests})
+	if err != nil {
+		return err
+	}
+	var liveRoot merkle.Digest
+	for _, d := range live.Digests {
+		liveRoot = liveRoot.Add(d)
+	}
+	root := t.run.writer.Base.Root(t.id)
+	if live.Diverged == 0 && liveRoot == root {
+		return nil
+	}
+	for _, part := range archive.SplitBranches(root.Count) {
+		changed, stored, err := t.compareBranches(ctx, part, live)
+		if err == nil && changed != 0 {
+			err = t.copyBranches(ctx, changed, stored)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compareBranches returns the branches of part that have changed, and their keys in the archive.
+func (t *treeCopy) compareBranches(ctx context.Context, part archive.Branches, live *wire.BackupPage) (archive.Branches, map[string]causal.Hash, error) {
+	type keyHash struct {
+		key  string
+		hash causal.Hash
+	}
+	var keys [merkle.Branches][]keyHash
+	var digests [merkle.Branches]merkle.Digest
+	err := t.run.writer.Base.Hashes(ctx, t.id, part.Contains, func(key []byte, hash causal.Hash) {
+		b := merkle.PositionOf(key).Branch()
+		keys[b], digests[b] = append(keys[b], keyHash{string(key), hash}), digests[b].Add(merkle.Item(key, hash))
+	})
+	changed := archive.Branches(live.Diverged)
+	for _, b := range merkle.Differ(digests[:], live.Digests) {
+		changed |= 1 << b
+	}
+	count := 0
+	for b := range keys {
+		if changed>>b&1 == 0 {
+			keys[b] = nil
+		}
+		count += len(keys[b])
+	}
+	stored := make(map[string]causal.Hash, count)
+	for _, branch := range keys {
+		for _, k := range branch {
+			stored[k.key] = k.hash
+		}
+	}
+	return changed & part, stored, err
+}
+
+// copyBranches copies the keys that differ from stored, and removes those that no replica has.
+func (t *treeCopy) copyBranches(ctx context.Context, branches archive.Branches, stored map[string]causal.Hash) error {
+	err := t.readPages(ctx, wire.BackupRead{Mode: wire.BackupHashes, Branches: uint64(branches)}, func(entries []wire.ListEntry) error {
+		var changed [][]byte
+		for _, e := range entries {
+			if hash := stored[string(e.Key)]; bytes.Equal(hash[:], e.Object) {
+				delete(stored, string(e.Key))
+			} else {
+				changed = append(changed, e.Key)
+			}
+		}
+		return t.copyKeys(ctx, changed, stored)
+	})
+	if err != nil {
+		return err
+	}
+	for key, hash := range stored {
+		if err := t.layer.Set(ctx, []byte(key), nil, hash); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyKeys copies those of the keys that still exist, and deletes them from stored.
+func (t *treeCopy) copyKeys(ctx context.Context, keys [][]byte, stored map[string]causal.Hash) error {
+	slices.SortFunc(keys, bytes.Compare)
+	for len(keys) > 0 {
+		done := min(len(keys), keysPerGet)
+		page, err := t.read(ctx, wire.BackupRead{Mode: wire.BackupGet, Keys: keys[:done]})
+		if err != nil {
+			return err
+		}
+		for _, e := range page.Entries {
+			if err := t.layer.Set(ctx, e.Key, e.Object, stored[string(e.Key)]); err != nil {
+				return err
+			}
+			delete(stored, string(e.Key))
+		}
+		if page.More {
+			last, _ := slices.BinarySearchFunc(keys, page.Entries[len(page.Entries)-1].Key, bytes.Compare)
+			done = min(done, last+1)
+		}
+		keys = keys[done:]
+		t.run.Meter.Add(len(page.Entries), 0)
+	}
+	return nil
+}

@@ -1,0 +1,39 @@
+// Package storage keeps immutable files in a directory or an S3 bucket.
+package storage
+
+import (
+	"context"
+	"fmt"
+	"strings"
+)
+
+// File is an entry of a listing.
+type File struct {
+	Name string
+	Size int64
+}
+
+// Storage is safe for concurrent use. Names are relative paths with slashes.
+type Storage interface {
+	// Put stores a file durably. The file appears completely or not at all.
+	Put(ctx context.Context, name string, data []byte) error
+	// Read returns exactly size bytes, starting at offset.
+	Read(ctx context.Context, name string, offset, size int64) ([]byte, error)
+	// List returns all files below a directory, which need not exist.
+	List(ctx context.Context, dir string) ([]File, error)
+	// Delete removes a file, which need not exist.
+	Delete(ctx context.Context, name string) error
+}
+
+// Open returns the storage at a path or at s3://BUCKET/PREFIX. It does not access it yet.
+func Open(location, s3Endpoint string, getenv func(string) string) (Storage, error) {
+	switch scheme, rest, isURL := strings.Cut(location, "://"); {
+	case isURL && strings.EqualFold(scheme, "s3"):
+		return openS3(rest, s3Endpoint, getenv)
+	case isURL || location == "":
+		return nil, fmt.Errorf("%q is neither a directory nor s3://BUCKET/PREFIX", location)
+	case s3Endpoint != "":
+		return nil, fmt.Errorf("--s3-endpoint needs s3://BUCKET/PREFIX, and %q is a directory", location)
+	}
+	return Dir(location), nil
+}

@@ -1,0 +1,107 @@
+package api
+
+import (
+	"context"
+
+	"github.com/valyala/fasthttp"
+
+	"dynamo/internal/backupapi"
+	"dynamo/node/config"
+	peerwire "dynamo/node/wire"
+)
+
+// maxBackupBytes bounds the body of a backup route. It holds the largest object that nodes can
+// exchange, or a resolver with its configuration.
+const maxBackupBytes = 80 << 20
+
+// Backups serves the commands backup and restore. Package node/internal/backup describes the methods.
+type Backups interface {
+	Catalog(ctx context.Context) (backupapi.Catalog, error)
+	Module(ctx context.Context, keyspace, sha256 string) (backupapi.Module, error)
+	Read(ctx context.Context, keyspace string, m *peerwire.BackupRead) (*peerwire.BackupPage, error)
+	Complete(ctx context.Context, c backupapi.Completion) error
+	Restore(ctx context.Context, keyspace string, req backupapi.RestoreRequest) (backupapi.RestoreStatus, error)
+	Load(ctx context.Context, keyspace, restoreID string, m *peerwire.ObjectsPut) error
+}
+
+func (s *Server) backupRoutes() []resource {
+	const admin = config.RoleAdmin
+	return []resource{
+		{pattern: "/v1/backup", endpoints: []endpoint{
+			{method: get, role: admin, wait: waitLong, handle: s.backupCatalog},
+			{method: post, role: admin, wait: waitLong, body: bodyBackup, isChange: true, handle: s.completeBackup},
+		}},
+		{pattern: "/v1/backup/{keyspace}/resolver", endpoints: []endpoint{
+			{method: get, role: admin, wait: waitLong, params: []string{"sha256"}, handle: s.backupModule},
+		}},
+		{pattern: "/v1/backup/{keyspace}/read", endpoints: []endpoint{
+			{method: post, role: admin, wait: waitLong, body: bodyBackup, handle: s.backupRead},
+		}},
+		{pattern: "/v1/restore/{keyspace}", endpoints: []endpoint{
+			{method: post, role: admin, wait: waitLong, body: bodyBackup, isWrite: true, isChange: true, handle: s.restoreStep},
+		}},
+		{pattern: "/v1/restore/{keyspace}/objects", endpoints: []endpoint{
+			{method: post, role: admin, wait: waitLong, params: []string{"id"}, body: bodyBackup, isWrite: true, handle: s.restoreObjects},
+		}},
+	}
+}
+
+func (s *Server) backupCatalog(c *call) error {
+	catalog, err := s.o.Backups.Catalog(c.context)
+	if err != nil {
+		return err
+	}
+	return c.answerJSON(fasthttp.StatusOK, catalog)
+}
+
+func (s *Server) completeBackup(c *call) error {
+	var completion backupapi.Completion
+	if err := c.decode(&completion); err != nil {
+		return err
+	}
+	return c.nothing(s.o.Backups.Complete(c.context, completion))
+}
+
+func (s *Server) backupModule(c *call) error {
+	sha256, _ := c.query.get("sha256")
+	module, err := s.o.Backups.Module(c.context, c.keyspace, sha256)
+	if err != nil {
+		return err
+	}
+	return c.answerJSON(fasthttp.StatusOK, module)
+}
+
+func (s *Server) backupRead(c *call) error {
+	m, err := peerwire.Decode(peerwire.KindBackupRead, c.body)
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	page, err := s.o.Backups.Read(c.context, c.keyspace, m.(*peerwire.BackupRead))
+	if err != nil {
+		return err
+	}
+	c.ctx.Response.Header.SetContentType(defaultContentType)
+	c.ctx.Response.SetBodyRaw(page.AppendTo(nil))
+	return nil
+}
+
+func (s *Server) restoreStep(c *call) error {
+	var req backupapi.RestoreRequest
+	if err := c.decode(&req); err != nil {
+		return err
+	}
+	status, err := s.o.Backups.Restore(c.context, c.keyspace, req)
+	if err != nil {
+		return err
+	}
+	return c.answerJSON(fasthttp.StatusOK, status)
+}
+
+func (s *Server) restoreObjects(c *call) error {
+	m, err := peerwire.Decode(peerwire.KindObjectsPut, c.body)
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	id, _ := c.query.get("id")
+	return c.nothing(s.o.Backups.Load(c.context, c.keyspace, id, m.(*peerwire.ObjectsPut)))
+}

@@ -1,0 +1,167 @@
+// Package backup is the node's side of backup and restore. The commands drive both through any
+// node, so nodes hold no storage credentials and no state between requests.
+//
+// read.go reads pages from a quorum of replicas, replica.go serves those reads, and restore.go
+// loads objects into an empty keyspace.
+package backup
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"dynamo/internal/backupapi"
+	"dynamo/node/cluster"
+	"dynamo/node/config"
+	"dynamo/node/conflict"
+	"dynamo/node/coordinator"
+	"dynamo/node/health"
+	"dynamo/node/internal/format"
+	"dynamo/node/peer"
+	"dynamo/node/problem"
+	"dynamo/node/repair"
+	"dynamo/node/replica"
+	"dynamo/node/ring"
+	"dynamo/node/store"
+)
+
+// Resolvers stores and activates resolver modules.
+type Resolvers interface {
+	Fetch(ctx context.Context, sha [32]byte) ([]byte, error)
+	Restore(ctx context.Context, b cluster.Binding, module, config []byte) error
+}
+
+// Service serves the backup routes and their peer messages. All fields are required.
+type Service struct {
+	Self      string
+	File      *config.Cluster
+	State     *cluster.State
+	Store     *store.Store
+	Transport peer.Transport
+	Flights   *replica.Flights
+	Format    *format.Gate
+	Keyspaces *coordinator.Keyspaces
+	Resolvers Resolvers
+	Merger    *conflict.Merger
+	Throttle  *repair.Throttle
+	// Recovering reports whether this node may lack writes that it has acknowledged.
+	Recovering func() bool
+	// Ready returns an error while this node cannot coordinate requests.
+	Ready      func() error
+	ClusterNow func() time.Time
+}
+
+func fail(code problem.Code, format string, args ...any) error {
+	retryable := code == problem.NotReady || code == problem.QuorumUnmet
+	return &problem.Error{Code: code, Detail: fmt.Sprintf(format, args...), Retryable: retryable}
+}
+
+// refresh fetches the metadata of the reachable members.
+func (s *Service) refresh(ctx context.Context) error {
+	if err := s.Ready(); err != nil {
+		return fail(problem.NotReady, "%v", err)
+	}
+	s.State.Meet(ctx)
+	return nil
+}
+
+// keyspace returns the generation of a keyspace with which a backup or restore began.
+func (s *Service) keyspace(name string, id uint64) (*cluster.View, cluster.Keyspace, error) {
+	v := s.State.View()
+	ks, ok := v.Keyspace(name)
+	switch err := s.Ready(); {
+	case err != nil:
+		return v, ks, fail(problem.NotReady, "%v", err)
+	case v.Dropped(name, id):
+		return v, ks, fail(problem.KeyspaceUnknown, "keyspace %s was dropped", name)
+	case !ok || ks.ID() != id:
+		return v, ks, fail(problem.NotReady, "node %s does not know keyspace %s yet", s.Self, name)
+	}
+	return v, ks, nil
+}
+
+func memberIDs(v *cluster.View) []string {
+	var ids []string
+	for _, m := range v.Holders() {
+		ids = append(ids, m.ID)
+	}
+	return ids
+}
+
+// Catalog describes the cluster and its keyspaces.
+func (s *Service) Catalog(ctx context.Context) (backupapi.Catalog, error) {
+	c := backupapi.Catalog{Protocol: backupapi.Protocol, Cluster: s.File.Name, Time: s.ClusterNow().UTC()}
+	if err := s.refresh(ctx); err != nil {
+		return c, err
+	}
+	v := s.State.View()
+	c.Partitions = v.Ring.Q()
+	for _, ks := range v.Keyspaces() {
+		if ks.InRestore {
+			c.Restoring = append(c.Restoring, ks.Name)
+			continue
+		}
+		k, err := s.describe(v, ks)
+		if err != nil {
+			return c, err
+		}
+		c.Keyspaces = append(c.Keyspaces, k)
+	}
+	for _, n := range health.Collect(ctx, s.Transport, memberIDs(v)).Nodes {
+		if n.HealthReport != nil {
+			for _, h := range n.Hints {
+				c.Hints += h.Count
+			}
+		}
+	}
+	return c, nil
+}
+
+func (s *Service) describe(v *cluster.View, ks cluster.Keyspace) (backupapi.Keyspace, error) {
+	k := backupapi.Keyspace{Name: ks.Name, ID: ks.ID(), AutoAncestors: ks.AutoAncestors, Keys: s.estimateKeys(v, ks)}
+	if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
+		l := s.File.Limits
+		k.Resolver = &backupapi.Resolver{
+			SHA256: hex.EncodeToString(b.SHA256[:]), Builtin: b.Builtin, Lawful: b.Lawful, Outcome: b.Outcome,
+			Fuel: uint64(l.ResolverFuel), MemoryBytes: uint64(l.ResolverMemoryBytes), CallDepth: l.ResolverCallDepth,
+		}
+	}
+	info, err := s.Keyspaces.Keyspace(ks.Name)
+	if err == nil {
+		k.Options, err = json.Marshal(info)
+	}
+	return k, err
+}
+
+// estimateKeys extrapolates from the partitions of this node.
+func (s *Service) estimateKeys(v *cluster.View, ks cluster.Keyspace) uint64 {
+	var keys, owned uint64
+	for p := range ring.Partition(v.Ring.Q()) {
+		if slices.Contains(v.Owners(p, ks), s.Self) {
+			root, _ := s.Store.TreeRoot(store.TreeID{Partition: p, Keyspace: ks.ID()})
+			keys, owned = keys+root.Count, owned+1
+		}
+	}
+	return keys * uint64(v.Ring.Q()) / max(owned, 1)
+}
+
+// Module returns a version of a keyspace's resolver.
+func (s *Service) Module(ctx context.Context, keyspace, sha256 string) (m backupapi.Module, err error) {
+	for _, b := range s.State.View().Bindings(keyspace) {
+		if hex.EncodeToString(b.SHA256[:]) == sha256 {
+			if m.Code, m.Config, err = conflict.Parts(ctx, s.Resolvers.Fetch, b.SHA256); err != nil {
+				return m, fail(problem.NotReady, "%v", err)
+			}
+			return m, nil
+		}
+	}
+	return m, fail(problem.NotFound, "keyspace %s has no resolver %.64q", keyspace, sha256)
+}
+
+// Complete records the time of a complete backup.
+func (s *Service) Complete(ctx context.Context, c backupapi.Completion) error {
+	return coordinator.MetadataError(s.State.RecordBackup(ctx, c.KeyspaceIDs, c.Time))
+}

@@ -1,0 +1,26 @@
+package versions
+
+import (
+	"context"
+
+	"dynamo/node/cluster"
+	"dynamo/node/coordinator"
+	"dynamo/node/wire"
+	"dynamo/resolver"
+)
+
+// Restore activates a resolver from a backup. Unlike Upload, it leaves the keyspace's options alone
+// and keeps the verdict in b, because the samples of the original law check are not available.
+func (r *Resolvers) Restore(ctx context.Context, b cluster.Binding, module, config []byte) error {
+	b.SHA256, b.Size = resolver.Identity(module, config), len(module)
+	m, err := r.take(ctx, b.SHA256, module, config, true)
+	if err != nil {
+		return resolverError(err)
+	}
+	if err := r.spread(ctx, &wire.ModulePut{Module: module, Config: config}); err != nil {
+		return err
+	}
+	b.ABI = string(m.Info().ABI)
+	_, err = r.s.Bindings.Bind(ctx, b)
+	return coordinator.MetadataError(err)
+}

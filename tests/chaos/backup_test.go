@@ -1,0 +1,203 @@
+package chaos
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dynamo/client"
+	"dynamo/tests/testcluster"
+)
+
+const (
+	backedUp = "backed-up"
+	// A writer makes writesPerKey writes to a key, of which the last is a delete for every other key.
+	backupWriters, writesPerKey = 3, 4
+	restoredPoints              = 4
+)
+
+// keyHistory counts the writes to one key.
+type keyHistory struct {
+	sent, acked             int
+	deleteSent, deleteAcked bool
+}
+
+// restorePoint is a complete backup with the state of all keys at its start and at its end.
+type restorePoint struct {
+	ID            string
+	before, after []keyHistory
+	// unmerged reports that the command warned of siblings that it could not merge.
+	unmerged bool
+}
+
+// backups takes backups during the storm. Its clients add 1 to counters with sloppy=false, since a
+// backup covers only writes that primaries have acknowledged. All clients share counter 0.
+type backups struct {
+	run    *run
+	dir    string
+	points []restorePoint
+	failed int
+
+	mu   sync.Mutex
+	keys []keyHistory
+}
+
+func newBackups(r *run) *backups {
+	for _, req := range []client.Request{
+		{Method: "PUT", Path: client.Path("keyspaces", backedUp), Body: []byte(`{"conflict":"siblings","ancestors":true}`)},
+		{
+			Method: "PUT", Path: client.Path("keyspaces", backedUp, "resolver"), Body: []byte(`{"n":"sum"}`),
+			Header: map[string][]string{"Content-Type": {"application/json"}},
+		},
+	} {
+		testcluster.Eventually(r.t, req.Path, func() error { return r.c.servers[0].client.JSON(r.t.Context(), req, nil) })
+	}
+	return &backups{run: r, dir: filepath.Join(r.c.Dir, "backups"), keys: make([]keyHistory, 1)}
+}
+
+func (b *backups) locked(f func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	f()
+}
+
+func (b *backups) start(ctx context.Context, wg *sync.WaitGroup) {
+	for i := range backupWriters {
+		u := &user{run: b.run, r: rand.New(rand.NewPCG(b.run.seed, uint64(1000+i)))}
+		key := 0
+		wg.Go(func() {
+			u.work(ctx, func(context.Context) {
+				if u.seq%writesPerKey == 0 {
+					b.locked(func() { key, b.keys = len(b.keys), append(b.keys, keyHistory{}) })
+				}
+				u.seq++
+				b.write(u, 0, false)
+				b.write(u, key, u.seq%(2*writesPerKey) == 0)
+			})
+		})
+	}
+	wg.Go(func() {
+		for ; ctx.Err() == nil; <-time.After(500 * time.Millisecond) {
+			if err := b.take(ctx); err != nil { // the end of the storm kills a running command
+				b.failed++
+			}
+		}
+	})
+}
+
+func (b *backups) write(u *user, key int, remove bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+	defer cancel()
+	req := client.Request{Method: "DELETE", Path: client.Path("kv", backedUp, fmt.Sprint(key)), Query: url.Values{"sloppy": {"false"}}}
+	b.locked(func() {
+		if b.keys[key].deleteSent = remove; !remove {
+			req.Method, req.Body = "POST", []byte(`{"add":{"n":1}}`)
+			b.keys[key].sent++
+		}
+	})
+	servers := b.run.c.servers
+	if _, err := servers[u.r.IntN(len(servers))].client.Do(ctx, req); err == nil {
+		b.locked(func() {
+			if b.keys[key].deleteAcked = remove; !remove {
+				b.keys[key].acked++
+			}
+		})
+	}
+}
+
+func (b *backups) command(ctx context.Context, args ...string) (stdout []byte, stderr string, err error) {
+	var log bytes.Buffer
+	cmd := exec.CommandContext(ctx, b.run.c.Binary, args...)
+	cmd.Stderr = &log
+	if stdout, err = cmd.Output(); err != nil {
+		err = fmt.Errorf("dynamo %s: %w: %s", args[0], err, &log)
+	}
+	return stdout, log.String(), err
+}
+
+func (b *backups) take(ctx context.Context) error {
+	c := b.run.c
+	args := []string{"backup", b.dir, "-o", "json", "--ca=" + c.caFile}
+	for i := range c.servers {
+		args = append(args, "--endpoint", c.servers[(i+len(b.points))%len(c.servers)].URL())
+	}
+	var p restorePoint
+	b.locked(func() { p.before = slices.Clone(b.keys) })
+	out, warnings, err := b.command(ctx, args...)
+	if err != nil {
+		return err
+	}
+	b.locked(func() { p.after = slices.Clone(b.keys) })
+	p.unmerged = strings.Contains(warnings, "could not be merged") || len(b.points) > 0 && b.points[len(b.points)-1].unmerged
+	err = json.Unmarshal(out, &p)
+	b.points = append(b.points, p)
+	return err
+}
+
+// check restores some points of the storm into a smaller cluster. It then compares a last increment
+// with all keys of the storm's other clients.
+func (b *backups) check(ctx context.Context) {
+	t, during := b.run.t, len(b.points)
+	must := func(args ...string) []byte {
+		out, _, err := b.command(ctx, args...)
+		if err != nil {
+			t.Error(err)
+		}
+		return out
+	}
+	testcluster.Eventually(t, "backup after the storm", func() error { return b.take(ctx) })
+	must("backup", "verify", b.dir)
+	target := testcluster.New(t, testcluster.Config{Binary: b.run.c.Binary, Name: "restored", Nodes: testcluster.Nodes(t, 2)})
+	defer target.Close()
+	target.Start()
+	target.WaitReady()
+	endpoint := "--endpoint=" + target.Nodes[0].URL()
+
+	for i := during - 1; i >= 0; i -= during/restoredPoints + 1 {
+		keyspace := fmt.Sprint("point", i)
+		must("restore", b.dir, endpoint, "--at", b.points[i].ID, "--keyspace", backedUp, "--as", keyspace)
+		b.checkPoint(ctx, target.Client(), keyspace, b.points[i])
+	}
+	must("restore", b.dir, endpoint)
+	b.checkPoint(ctx, target.Client(), backedUp, b.points[during])
+	for _, keyspace := range []string{sets, plain, newest} {
+		want := must("export", keyspace, "--endpoint", b.run.c.servers[0].URL(), "--ca="+b.run.c.caFile)
+		if got := must("export", keyspace, endpoint); !bytes.Equal(got, want) {
+			t.Errorf("the restored keyspace %s differs from the original:\n%.2000s\nwant\n%.2000s", keyspace, got, want)
+		}
+	}
+	t.Logf("backups: %d complete and %d failed or killed during the storm, %d counters, %d increments of the busy one", during, b.failed, len(b.keys), b.keys[0].acked)
+}
+
+func (b *backups) checkPoint(ctx context.Context, c *client.Client, keyspace string, p restorePoint) {
+	for key, before := range p.before {
+		after := p.after[key]
+		least, most := before.acked, after.sent
+		if after.deleteSent {
+			least = 0
+		}
+		if before.deleteAcked {
+			most -= before.acked // increments with an unknown outcome can survive the delete
+		}
+		var value struct{ N int }
+		v, err := c.Get(ctx, keyspace, fmt.Sprint(key), client.CallOptions{})
+		if len(v.Siblings) > 0 && p.unmerged {
+			continue
+		}
+		if v.Found {
+			err = json.Unmarshal(v.Bytes, &value)
+		}
+		if err != nil || value.N < least || value.N > most {
+			b.run.t.Errorf("point %s, counter %d: %q (%d siblings, error %v), want %d to %d", p.ID, key, v.Bytes, len(v.Siblings), err, least, most)
+		}
+	}
+}
