@@ -290,3 +290,37 @@ func TestBusyKeyKeepsExactValue(t *testing.T) {
 		other.Expect("ks", values{"k": `{"n":1120}`})
 	})
 }
+
+func TestRecoveringReplicaDoesNotCount(t *testing.T) {
+	withFixture(t, "lww", func(t *testing.T, f *fixture) {
+		catalog, err := f.job().catalog(t.Context())
+		f.Must(err)
+		f.Must(f.Stop(t.Context(), "n3"))
+		f.Must(f.Crash(t.Context(), "n2", 0))
+		f.Must(f.Boot(t.Context(), "n2"))
+		time.Sleep(time.Second)
+		k := catalog.Keyspaces[0]
+		_, err = f.Node("n1").Backups().Read(t.Context(), k.Name, &wire.BackupRead{Tree: wire.Tree{KeyspaceID: k.ID}})
+		f.expectError(err, "n2: not_ready: recovering")
+	})
+}
+
+// While N grows, the new owners form a quorum but do not have the data yet.
+func TestBackupNeedsOldOwnersDuringMove(t *testing.T) {
+	withFixture(t, "lww", func(t *testing.T, f *fixture) {
+		f.Do("PUT", "/v1/keyspaces/ks", `{"n":1}`)
+		time.Sleep(time.Minute)
+		f.fill(50)
+		f.backup()
+		want := f.Dump("ks")
+		f.Must(f.Stop(t.Context(), "n3"))
+		f.Do("PUT", "/v1/keyspaces/ks", `{"n":3}`)
+		_, err := f.job().Backup(t.Context(), Options{})
+		f.expectError(err, "0 of 1 primaries")
+
+		other := f.otherCluster(3)
+		other.CreateKeyspace("ks", "lww") // the restore changes its N
+		other.restore(RestoreOptions{})
+		other.Expect("ks", want)
+	})
+}
