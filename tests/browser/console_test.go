@@ -64,6 +64,7 @@ func TestConsole(t *testing.T) {
 	t.Run("Join", s.testJoin)
 	t.Run("Unreadable", s.testUnreadable)
 	t.Run("Blocked", s.testBlocked)
+	t.Run("DataLoss", s.testDataLoss)
 	t.Run("Token", s.testToken)
 }
 

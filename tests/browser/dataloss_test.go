@@ -1,0 +1,24 @@
+package browser
+
+import (
+	"testing"
+
+	"dynamo/tests/testcluster"
+)
+
+// testDataLoss removes a node that has the only copy of some partitions. Typing its name is not enough.
+func (s *suite) testDataLoss(t *testing.T) {
+	c := startCluster(t, s.Binary, testcluster.Nodes(t, 2), "replication: {n: 1, r: 1, w: 1}\n")
+	c.Node("n2").Kill()
+	p := open(t, s.browser, c.Nodes[0].URL()+"/#/members/n2")
+	p.click(button("Remove…"))
+	p.shows("Keyspace default: no copy of")
+	p.fill(field("Type n2 to confirm"), "n2")
+	p.click(button("Remove n2"))
+	accept := element{"checkbox", "Accept the loss of data"}
+	p.hasFocus(accept) // the browser has refused to submit the form
+	p.hides("Started:")
+	p.click(accept)
+	p.click(button("Remove n2"))
+	p.shows("n2 is removed")
+}
