@@ -31,6 +31,8 @@ type agreement struct {
 	reading
 	// spread is the distance to the two middle clocks if the number of clocks is even, otherwise 0.
 	spread time.Duration
+	// confirmed means that the clocks of most members are within maxSkew of this time.
+	confirmed bool
 }
 
 // maxSkew is how far a node's clock may be from most others and still give writes their timestamps.
@@ -64,6 +66,12 @@ func (c *Clock) Timestamp() time.Time {
 	return own
 }
 
+// Confirmed reports whether the latest readings of most members' clocks agree with each other.
+func (c *Clock) Confirmed() bool {
+	a := c.agreed.Load()
+	return a != nil && a.confirmed
+}
+
 // Heard takes note of what the clock of a member shows. The member was asked when this node's own clock showed asked, and has just
 // answered: it looked at its clock about half-way.
 func (c *Clock) Heard(member string, shown, asked time.Time) {
@@ -89,10 +97,14 @@ func (c *Clock) Agree(self string, others []string) {
 	}
 	now, spread := median(shown)
 	c.mu.ahead = make(map[string]time.Duration, len(shown))
+	near := 0
 	for id, t := range shown {
 		c.mu.ahead[id] = t.Sub(now)
+		if t.Sub(now).Abs() <= maxSkew {
+			near++
+		}
 	}
-	c.agreed.Store(&agreement{reading{now, own}, spread})
+	c.agreed.Store(&agreement{reading{now, own}, spread, 2*near > len(others)+1})
 }
 
 // median is between the two in the middle if the number is even: of two clocks that differ nobody can tell which is wrong, but both nodes

@@ -86,6 +86,9 @@ func TestTimestamp(t *testing.T) {
 			c.Heard(ids[i], own.Add(offset), own)
 		}
 		c.Agree("n1", ids)
+		if want := len(tt.others) == 3 || name == "small skew"; c.Confirmed() != want { // three of four agree
+			t.Errorf("%s: Confirmed is not %t", name, want)
+		}
 		if got := c.Timestamp().Sub(own); got != tt.want {
 			t.Errorf("%s: timestamp is %v from the own clock, want %v", name, got, tt.want)
 		}

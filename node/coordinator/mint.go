@@ -48,7 +48,7 @@ func (c *Coordinator) mintLocally(ctx context.Context, writes []*batchWrite, onS
 		case r.Err == nil:
 			out := c.outcomeOf(w.plan, localWrite{mutations[i], receipts[i]}, r.Written)
 			w.object, w.result = r.Bytes(), Result{Answer: out.response(w.plan, w.change)}
-		case refusalCode(r.Err) == "" && !errors.Is(r.Err, replica.ErrContended):
+		case refusalCode(r.Err) == "" && !errors.Is(r.Err, replica.ErrContended) && !errors.Is(r.Err, replica.ErrFutureTimestamp):
 			w.fail(r.Err)
 		}
 	}

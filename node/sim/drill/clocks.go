@@ -107,6 +107,50 @@ func clockWasYearsAhead(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.c.SetClock(at[0], 0, 0)
+	return s.expectLastWriteWins(ctx, key, at)
+}
+
+// allClocksWereAhead stores a timestamp far in the future. After the clocks have been corrected, the
+// last write must win, and a write that reaches all replicas must get the right time.
+func allClocksWereAhead(s *stage, ctx context.Context) error {
+	key, at, err := s.cast(latest, 0)
+	if err != nil {
+		return err
+	}
+	setClocks := func(offset time.Duration) error {
+		for _, id := range at {
+			s.c.SetClock(id, offset, 0)
+		}
+		return s.wait(ctx, 4*heard)
+	}
+	write := func(offset time.Duration) error {
+		req := coordinator.WriteRequest{Keyspace: latest, Key: []byte(key), Value: causal.Value{Bytes: []byte("v")}}
+		req.W = coordinator.QuorumAll
+		if err := s.writeBatch(ctx, at[0], []coordinator.WriteRequest{req}); err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, s.limits.RequestTimeout)
+		defer cancel()
+		got, err := s.c.Node(at[1]).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: latest, Key: req.Key})
+		want := s.o.Now().Add(offset)
+		if err == nil && (got.Value == nil || want.Sub(time.UnixMilli(int64(got.Value.TimeMs))).Abs() > time.Minute) {
+			s.breaks("got %+v, want a value written at %v", got.Value, want)
+		}
+		return err
+	}
+	return inOrder(
+		func() error { return setClocks(tenYears) },
+		func() error { return write(tenYears) },
+		func() error { return setClocks(0) },
+		func() error { return s.expectLastWriteWins(ctx, key, at) },
+		func() error { return s.wait(ctx, heard) },
+		func() error { return write(0) },
+		func() error { return s.expectLastWriteWins(ctx, key, at) },
+	)
+}
+
+// expectLastWriteWins writes twice on one side of a network partition, then once on the other.
+func (s *stage) expectLastWriteWins(ctx context.Context, key string, at []string) error {
 	s.c.Cut(at[:2], at[2:])
 	for i, value := range []string{"early", "early again", "late"} {
 		if err := s.wait(ctx, heard); err != nil {

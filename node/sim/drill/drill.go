@@ -53,6 +53,7 @@ func All() []Drill {
 		{"skewed-writers-leave-a-winner", history.NotLost, 4, skewedWritersLeaveAWinner, withLatest},
 		{"slow-clock-overwrites", history.NotLost, 4, slowClockOverwrites, withLatest},
 		{"clock-was-years-ahead", history.NotLost, 4, clockWasYearsAhead, withLatest},
+		{"all-clocks-were-ahead", history.NotLost, 4, allClocksWereAhead, withLatest},
 		{"tombstone-from-the-future", history.Collected, 1, tombstoneFromTheFuture, withSingleCopies},
 		{"tombstone-behind-conflicts", history.Collected, 1, tombstoneBehindConflicts, withSingleCopies},
 		{"removed-disk-returns", history.StaysAway, 5, removedDiskReturns, nil},

@@ -63,6 +63,7 @@ func Drills() map[string]string {
 		"lww-supersedes-unseen":        "skewed-writers-leave-a-winner",
 		"lww-fetches-nothing":          "slow-clock-overwrites",
 		"lww-batch-fetches-nothing":    "slow-clock-overwrites",
+		"future-timestamp-inherited":   "all-clocks-were-ahead",
 		"own-clock-stamps":             "clock-was-years-ahead",
 		"pass-has-one-round":           "tombstone-behind-conflicts",
 		"future-never-ages":            "tombstone-from-the-future",
