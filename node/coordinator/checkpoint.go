@@ -125,6 +125,7 @@ func (c *Coordinator) HandleCheckpoint(ctx context.Context, m *wire.Checkpoint) 
 	if err != nil {
 		return nil, err
 	}
+	p.generation = generation
 	q := &queued{checkpoint: true, change: change{context: causal.Token{Kind: causal.TokenSiblings, Heads: m.Heads}}}
 	out, err := c.enqueue(ctx, p, p.hintFor(c.s.Self), q)
 	if err != nil {

@@ -36,6 +36,7 @@ func (c *Coordinator) List(ctx context.Context, req ListRequest) (ListPage, erro
 	if err != nil {
 		return ListPage{}, err
 	}
+	p.generation = generation
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the calls to members that were not needed
 	l := listing{c: c, p: p, req: req}
@@ -176,6 +177,7 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, al
 	forEachLimit(len(needQuorum), maxParallelReads, func(j int) {
 		i := needQuorum[j]
 		q, err := c.plan(p.keyspace.Name, keys[i].key, Options{R: p.askedR, PrimariesOnly: !p.sloppy})
+		q.generation = p.generation
 		if err == nil {
 			out[i], err = c.read(ctx, q)
 		}

@@ -37,7 +37,7 @@ type plan struct {
 	zone           string
 	// sloppy lets fallbacks count for unreachable primaries.
 	sloppy bool
-	// generation is that of the request in Settings.Flights, or 0 if the plan may outlive the request.
+	// generation is that of the request in Settings.Flights, or 0 if it is unknown.
 	generation uint64
 }
 

@@ -120,7 +120,7 @@ func (c *Coordinator) enqueueChange(ctx context.Context, p plan, ch change, hint
 // enqueue adds q to this node's queue of the key and waits for its result.
 func (c *Coordinator) enqueue(ctx context.Context, p plan, hintFor string, q *queued) (outcome, error) {
 	id := p.queueID(hintFor)
-	p.target.Key, p.generation = []byte(id.key), 0 // the batch may outlive the request
+	p.target.Key = []byte(id.key) // the batch may outlive the request
 	q.ctx, q.p, q.done = ctx, p, make(chan struct{})
 	first, err := c.queues.push(id, q)
 	if err != nil {

@@ -43,11 +43,13 @@ type queueBatch struct {
 
 // runBatch plans and stores writes, and returns those for which the batch had no time or room.
 func (c *Coordinator) runBatch(hintFor string, writes []*queued) (unprocessed []*queued) {
-	defer c.s.Flights.End(c.s.Flights.Join())
+	p := writes[0].p
+	p.generation = c.s.Flights.Extend(p.generation)
+	defer c.s.Flights.End(p.generation)
 	// Merging a long fork may outlast the requests. Its checkpoint is still stored, for their retries.
 	ctx, cancel := context.WithTimeout(c.background, checkpointTimeout)
 	defer cancel()
-	b := &queueBatch{c: c, ctx: ctx, p: writes[0].p, hintFor: hintFor}
+	b := &queueBatch{c: c, ctx: ctx, p: p, hintFor: hintFor}
 	if err := b.begin(writes); err != nil {
 		for _, q := range writes {
 			q.finish(outcome{}, err)
@@ -168,7 +170,7 @@ func (b *queueBatch) refusal(ch change, err error) error {
 	// The client's next read must see the siblings here, or its next write would be refused too.
 	if len(b.object.Versions) > 1 {
 		for _, node := range without(b.p.primaries(), b.c.s.Self) {
-			b.c.s.Stale(node, b.p.target, b.object)
+			b.c.s.Stale(node, b.p.target, b.object, b.p.generation)
 		}
 	}
 	return &problem.Error{Code: problem.StaleContext, Detail: err.Error() + "; read the key again", Err: err}
@@ -205,7 +207,7 @@ func (b *queueBatch) commit() {
 	w.OnVisible = func() { close(visible) }
 	started := c.spawn(func() {
 		defer close(done)
-		defer c.s.Flights.End(c.s.Flights.Join())
+		defer c.s.Flights.End(c.s.Flights.Extend(b.p.generation))
 		ctx, cancel := context.WithTimeout(c.background, b.timeout())
 		defer cancel()
 		written, local, err := c.store(ctx, &b.p, w)

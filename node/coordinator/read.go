@@ -289,7 +289,7 @@ func (r *quorumRead) repair() {
 	hash := o.Hash()
 	for _, from := range r.replicas {
 		if from.replied && from.hash != hash && from.HintFor == "" {
-			r.c.s.Stale(from.Node, r.target, o)
+			r.c.s.Stale(from.Node, r.target, o, r.generation)
 		}
 	}
 }

@@ -29,7 +29,7 @@ type readCluster struct {
 func (s *readCluster) coordinator() *Coordinator {
 	c := s.coordinatorOver(s)
 	s.messages, c.s.Local = map[string]int{}, s
-	c.s.Stale = func(node string, _ wire.Target, _ causal.Object) {
+	c.s.Stale = func(node string, _ wire.Target, _ causal.Object, _ uint64) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.repaired = append(s.repaired, node)

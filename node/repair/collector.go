@@ -17,17 +17,16 @@ import (
 // never hide later ones.
 //
 // The throttle paces the rounds, but under load it allows far fewer keys than clients can delete. So
-// a pass that outlasts the interval between passes is late: it runs larger rounds with concurrent
-// batches, and waits only for the keys that it fails to clean up. The unthrottled work is bounded by
-// what clients have written.
+// a pass that outlasts the interval between passes is late: it runs larger rounds, and waits only
+// for the keys that it fails to clean up. The unthrottled work is bounded by what clients have written.
 
 const (
 	// Passes are a tenth of settle_after apart, within these bounds.
 	minPassInterval, maxPassInterval = time.Second, 10 * time.Minute
 	// roundKeys bounds the keys of a round, and lateRoundKeys those of a round in a late pass.
-	roundKeys, lateRoundKeys = 4096, 16384
-	// lateBatches is the number of concurrent batches in a late pass.
-	lateBatches = 32
+	roundKeys, lateRoundKeys = 4096, 65536
+	// concurrentBatches is the number of batches of a round in flight. Each waits for two syncs.
+	concurrentBatches = 32
 	// paceKeys is the number of keys for which the throttle is asked at a time. It serves requests
 	// in order, so a large one would delay hints and anti-entropy.
 	paceKeys = 64
@@ -107,16 +106,16 @@ func (r *Repairer) collect(at cursor) cursor {
 		if v.Moving() {
 			break // the owners of partitions are changing
 		}
-		limit, batches := roundKeys, 1
+		limit := roundKeys
 		late := r.o.Now().Sub(began) > r.passInterval()
 		if late {
-			limit, batches = lateRoundKeys, lateBatches
+			limit = lateRoundKeys
 		}
 		keys, next := r.candidates(v, at, limit)
 		if len(keys) == 0 {
 			return next
 		}
-		cleaned, hinted, err := r.settleRound(v, keys, batches)
+		cleaned, hinted, err := r.settleRound(v, keys)
 		if err != nil {
 			r.o.Logger.Debug("settle round put off", "err", err)
 			break

@@ -14,6 +14,9 @@ const (
 	// repairDelay is how long a stale replica waits: what it lacks may be on its way to it, and what other
 	// reads see meanwhile goes with the same message.
 	repairDelay = 50 * time.Millisecond
+	// maxRepairWait is the time after which a queued repair is left to anti-entropy. The barriers of
+	// garbage collection and membership changes wait for the queue.
+	maxRepairWait = 2 * time.Second
 	// repairsPerNode bounds the messages under way to one node, so that a slow one does not hold up the rest;
 	// repairsAtOnce those to all nodes.
 	repairsPerNode = 4
@@ -151,8 +154,9 @@ func (q *repairQueue) sent(node string) {
 
 // Stale takes note that a node is behind the given object. It never blocks: what waits for the same key of that
 // node is joined, and when there is no room the replica waits for the next read that sees it.
-func (r *Repairer) Stale(node string, t wire.Target, o causal.Object) {
-	flight := r.o.Flights.Join()
+// generation is that of the caller's flight.
+func (r *Repairer) Stale(node string, t wire.Target, o causal.Object, generation uint64) {
+	flight := r.o.Flights.Extend(generation)
 	spare, ok := r.queue.add(node, t, o, flight)
 	if spare != 0 {
 		r.o.Flights.End(spare)
@@ -197,9 +201,13 @@ func (r *Repairer) runReadRepair(j *jobs.Job) {
 
 func (r *Repairer) repairOne(node string, c *staleCopy) {
 	defer r.o.Flights.End(c.flight)
+	if r.o.Now().Sub(c.due) > maxRepairWait {
+		r.stats.dropped.Add(1)
+		return
+	}
 	err := errAway
 	if r.o.Members.Reachable(node) {
-		err = r.apply(node, c.target, c.object)
+		err = r.send(node, c.target, c.object, c.flight)
 	}
 	if err != nil {
 		r.stats.repairFailed.Add(1)

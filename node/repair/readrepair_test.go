@@ -85,10 +85,10 @@ func TestRepairsOfAKeyAreJoined(t *testing.T) {
 		defer r.Close()
 		a, b := seen(t, 1, "a"), seen(t, 2, "b")
 		for range 500 {
-			r.Stale("n2", key("k"), a)
-			r.Stale("n2", key("k"), b)
-			r.Stale("n3", key("k"), a)
-			r.Stale("n2", key("l"), a)
+			r.Stale("n2", key("k"), a, 0)
+			r.Stale("n2", key("k"), b, 0)
+			r.Stale("n3", key("k"), a, 0)
+			r.Stale("n2", key("l"), a, 0)
 		}
 		pass(time.Second)
 		if n2, n3 := c.sent("n2"), c.sent("n3"); len(n2) != 2 || len(n3) != 1 {
@@ -117,13 +117,13 @@ func TestSlowNodeHoldsUpNobody(t *testing.T) {
 		r := start(c, 100)
 		defer r.Close()
 		for i := range 200 {
-			r.Stale("n2", key(fmt.Sprint(i)), seen(t, 1, "a"))
+			r.Stale("n2", key(fmt.Sprint(i)), seen(t, 1, "a"), 0)
 		}
 		if st := r.Stats(); st.Dropped != 150 {
 			t.Errorf("%d of 200 dropped by a queue of 100", st.Dropped)
 		}
 		for i := range 40 {
-			r.Stale("n3", key(fmt.Sprint(i)), seen(t, 1, "a"))
+			r.Stale("n3", key(fmt.Sprint(i)), seen(t, 1, "a"), 0)
 		}
 		pass(time.Second)
 		if n := len(c.sent("n3")); n != 40 {
@@ -143,7 +143,7 @@ func TestAbsentNodeIsNotTried(t *testing.T) {
 		c := newCalls()
 		r := start(c, 100)
 		defer r.Close()
-		r.Stale("away", key("k"), seen(t, 1, "a"))
+		r.Stale("away", key("k"), seen(t, 1, "a"), 0)
 		pass(time.Second)
 		if st := r.Stats(); len(c.sent("away")) != 0 || st.RepairFailed != 1 {
 			t.Errorf("%d messages, %+v", len(c.sent("away")), st)
@@ -164,4 +164,30 @@ func TestQueueBytesAreBounded(t *testing.T) {
 	if n != 6 || q.mu.bytes > repairQueueBytes {
 		t.Errorf("%d objects of 10 MiB, %d bytes", n, q.mu.bytes)
 	}
+}
+
+// Garbage collection and membership changes need barriers to finish while repairs overlap.
+func TestSteadyRepairsDoNotBlockBarriers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCalls()
+		c.hangs = "n2"
+		r := start(c, 1000)
+		defer r.Close()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			for i := range 1500 {
+				read := r.o.Flights.Begin()
+				r.Stale("n2", key(fmt.Sprint(i)), seen(t, 1, "a"), read)
+				r.o.Flights.End(read)
+				pass(10 * time.Millisecond)
+			}
+		})
+		pass(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), exchangeTimeout)
+		defer cancel()
+		if _, err := r.o.Flights.Barrier(ctx); err != nil {
+			t.Error(err)
+		}
+	})
 }

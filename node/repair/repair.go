@@ -191,12 +191,17 @@ func (r *Repairer) Stats() Stats {
 	}
 }
 
-// apply sends an object to a node and returns once it is durable there.
+// apply is send for a hint. Until it is deleted, the hint itself keeps settle rounds away.
 func (r *Repairer) apply(node string, t wire.Target, o causal.Object) error {
+	flight := r.o.Flights.Begin()
+	defer r.o.Flights.End(flight)
+	return r.send(node, t, o, flight)
+}
+
+// send sends an object to a node and returns once it is durable there. The caller holds the flight.
+func (r *Repairer) send(node string, t wire.Target, o causal.Object, flight uint64) error {
 	ctx, cancel := context.WithTimeout(r.ctx, r.o.CallTimeout)
 	defer cancel()
-	flight := r.o.Flights.Join()
-	defer r.o.Flights.End(flight)
 	object := causal.AppendObject(nil, o)
 	_, err := r.o.Transport.Call(ctx, node, &wire.Apply{Target: t, Object: object, Generation: flight})
 	if isDropped(err) {

@@ -93,9 +93,8 @@ type candidate struct {
 	deleted bool
 }
 
-// settleRound runs one round with up to the given number of concurrent batches. It returns how many
-// keys it cleaned up, and the partitions that it had to skip.
-func (r *Repairer) settleRound(v *cluster.View, keys []candidate, batches int) (int, map[ring.Partition]bool, error) {
+// settleRound runs one round. It returns how many keys it cleaned up, and the partitions that it skipped.
+func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring.Partition]bool, error) {
 	r.settled.add(func(s *SettleStats) { s.Rounds++ })
 	hinted, err := r.fence(v)
 	if err != nil {
@@ -104,7 +103,7 @@ func (r *Repairer) settleRound(v *cluster.View, keys []candidate, batches int) (
 	}
 	var cleaned atomic.Int64
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, batches)
+	slots := make(chan struct{}, concurrentBatches)
 	for len(keys) > 0 {
 		n := 1
 		for n < len(keys) && n < batchKeys && keys[n].id == keys[0].id {

@@ -27,7 +27,7 @@ func TestBarrierWaitsForOlderFlights(t *testing.T) {
 		}()
 		synctest.Wait()
 		young := f.Begin()
-		heir := f.Join() // of whoever is oldest
+		heir := f.Extend(0) // of whoever is oldest
 		f.End(old)
 		synctest.Wait()
 		select {
