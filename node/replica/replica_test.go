@@ -359,7 +359,7 @@ func TestBareReads(t *testing.T) {
 		if !ok || !slices.Equal(fast, slow.AppendTo(nil)) {
 			t.Errorf("bare %t: answered %x at once and %x otherwise", bare, fast, slow.AppendTo(nil))
 		}
-		reply := slow.(*wire.ReadReply)
+		reply := slow
 		o, err := causal.DecodeObject(reply.Object)
 		if err != nil {
 			t.Fatal(err)
