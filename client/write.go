@@ -17,6 +17,8 @@ type Result struct {
 	Context string
 	// Inexact is the reason why versions were merged without their ancestor, such as "no-context".
 	Inexact string
+	// Quorum is "local" or "global" if the request asked for a local quorum.
+	Quorum string
 	// Value is the key after the write if CallOptions.ReturnValue was set, and nil otherwise.
 	Value *Value
 }
@@ -114,11 +116,11 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 		if err != nil {
 			return Result{}, err
 		}
-		return Result{Context: v.Context, Inexact: v.Inexact, Value: &v}, nil
+		return Result{Context: v.Context, Inexact: v.Inexact, Quorum: v.Quorum, Value: &v}, nil
 	case err != nil:
 		return Result{}, err
 	case resp.Status >= http.StatusMultipleChoices:
 		return Result{}, &Error{Status: resp.Status}
 	}
-	return Result{Context: resp.Header.Get(HeaderContext), Inexact: resp.Header.Get(HeaderInexact)}, nil
+	return Result{Context: resp.Header.Get(HeaderContext), Inexact: resp.Header.Get(HeaderInexact), Quorum: resp.Header.Get(HeaderQuorum)}, nil
 }

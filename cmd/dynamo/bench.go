@@ -105,7 +105,7 @@ and the PUT of a read-modify-write are measured together, as one request.
 	f.DurationVar(&l.duration, "duration", 10*time.Second, "how long to measure")
 	f.Float64Var(&l.rate, "rate", 0, "requests to begin per second, by all clients together; 0 = closed loop")
 	f.Uint64Var(&l.seed, "seed", 1, "chooses keys and values")
-	f.StringVar(&l.call.R, "r", "", "replicas that must answer: a number, one, quorum or all")
+	f.StringVar(&l.call.R, "r", "", "replicas that must answer: a number, one, quorum, all or local")
 	f.StringVar(&l.call.W, "w", "", "replicas that must have a write on disk: likewise")
 	return c
 }

@@ -46,7 +46,7 @@ other machines without authentication. Prints what the file says if all is well.
 			}
 			fmt.Fprintln(w, "\nKEYSPACE\tN\tR\tW\tCONFLICT\tRESOLVER")
 			for _, k := range cfg.BirthKeyspaces() {
-				fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\n", k.Name, k.N, k.R, k.W, k.Conflict, k.Resolver)
+				fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\n", k.Name, k.N, config.FormatQuorum(k.R, k.LocalR), config.FormatQuorum(k.W, k.LocalW), k.Conflict, k.Resolver)
 			}
 			if err := w.Flush(); err != nil {
 				return err
@@ -86,6 +86,8 @@ type summaryKeyspace struct {
 	N          int    `json:"n"`
 	R          int    `json:"r"`
 	W          int    `json:"w"`
+	LocalR     bool   `json:"local_r,omitempty"`
+	LocalW     bool   `json:"local_w,omitempty"`
 	Conflict   string `json:"conflict"`
 	Resolver   string `json:"resolver,omitempty"`
 	Durability string `json:"durability"`
@@ -106,7 +108,7 @@ func summaryOf(cfg *config.Cluster) summary {
 		s.Nodes = append(s.Nodes, summaryNode{n.ID, n.Zone, n.Weight, n.HTTP, n.Peer, n.Gossip, n.Data})
 	}
 	for _, k := range cfg.BirthKeyspaces() {
-		s.Keyspaces = append(s.Keyspaces, summaryKeyspace{k.Name, k.N, k.R, k.W, string(k.Conflict), k.Resolver, string(k.Durability)})
+		s.Keyspaces = append(s.Keyspaces, summaryKeyspace{k.Name, k.N, k.R, k.W, k.LocalR, k.LocalW, string(k.Conflict), k.Resolver, string(k.Durability)})
 	}
 	return s
 }

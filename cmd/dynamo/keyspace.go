@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/node/config"
 	"dynamo/node/schema"
 )
 
@@ -20,7 +22,8 @@ func newKeyspace() *cobra.Command {
 // newKeyspacePut is create and update: they differ in what must be there before.
 func newKeyspacePut(verb string) *cobra.Command {
 	var r remote
-	var n, rq, wq, maxBytes int
+	var n, maxBytes int
+	var rq, wq quorumFlag
 	var conflict, durability, staleWrites string
 	var ancestors bool
 	c := &cobra.Command{
@@ -29,11 +32,11 @@ func newKeyspacePut(verb string) *cobra.Command {
 		Long:  "  dynamo keyspace " + verb + " notes --conflict siblings --w 3",
 		Args:  usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
-			var change schema.KeyspaceChange
+			change := schema.KeyspaceChange{R: rq.replicas, LocalR: rq.local, W: wq.replicas, LocalW: wq.local}
 			for name, p := range map[string]struct {
 				dst **int
 				v   *int
-			}{"n": {&change.N, &n}, "r": {&change.R, &rq}, "w": {&change.W, &wq}, "max-value-bytes": {&change.MaxValueBytes, &maxBytes}} {
+			}{"n": {&change.N, &n}, "max-value-bytes": {&change.MaxValueBytes, &maxBytes}} {
 				if c.Flags().Changed(name) {
 					*p.dst = p.v
 				}
@@ -64,6 +67,9 @@ func newKeyspacePut(verb string) *cobra.Command {
 			req := client.Request{Method: http.MethodPut, Path: client.Path("keyspaces", args[0]), Body: body}
 			return r.call(c, req, &ks, func() {
 				showKeyspaces(c, ks)
+				if ks.Warning != "" {
+					fmt.Fprintln(c.ErrOrStderr(), "warning:", ks.Warning)
+				}
 				if ks.Moving {
 					fmt.Fprintln(c.OutOrStdout(), "\ndata is being copied to its new owners; \"dynamo cluster transfers\" shows how far that is")
 				}
@@ -73,14 +79,35 @@ func newKeyspacePut(verb string) *cobra.Command {
 	r.register(c)
 	f := c.Flags()
 	f.IntVar(&n, "n", 0, "replicas of each key")
-	f.IntVar(&rq, "r", 0, "replicas that must answer a read")
-	f.IntVar(&wq, "w", 0, "replicas that must have a write on disk")
+	f.Var(&rq, "r", "replicas that must answer a read: a number or local")
+	f.Var(&wq, "w", "replicas that must have a write on disk: a number or local")
 	f.IntVar(&maxBytes, "max-value-bytes", 0, "largest value, in bytes")
 	f.StringVar(&conflict, "conflict", "", "siblings, lww or resolver")
 	f.StringVar(&durability, "durability", "", "sync or buffered")
 	f.BoolVar(&ancestors, "ancestors", false, "keep what siblings have in common, so that resolvers know what was removed")
 	f.StringVar(&staleWrites, "stale-writes", "", "refuse a write that cannot be merged exactly, or keep it as a sibling: refuse or keep")
 	return c
+}
+
+// quorumFlag is a keyspace's --r or --w.
+type quorumFlag struct {
+	replicas *int
+	local    bool
+}
+
+func (*quorumFlag) Type() string   { return "quorum" }
+func (*quorumFlag) String() string { return "" }
+
+func (q *quorumFlag) Set(s string) error {
+	if q.local = s == config.QuorumLocal; q.local {
+		return nil
+	}
+	n, err := strconv.Atoi(s)
+	if err != nil {
+		return errors.New("must be a number or local")
+	}
+	q.replicas = &n
+	return nil
 }
 
 // exists checks that a keyspace is there, or is not.
@@ -108,7 +135,7 @@ func showKeyspaces(c *cobra.Command, ks ...schema.KeyspaceInfo) {
 		if k.Resolver != "" {
 			sha = short(k.Resolver)
 		}
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\t%s\n", k.Name, k.N, k.R, k.W, k.Conflict, k.Durability, k.MaxValueBytes, sha)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%d\t%s\n", k.Name, k.N, config.FormatQuorum(k.R, k.LocalR), config.FormatQuorum(k.W, k.LocalW), k.Conflict, k.Durability, k.MaxValueBytes, sha)
 	}
 	_ = w.Flush() // the screen
 }

@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/valyala/fasthttp"
@@ -95,12 +97,19 @@ func (s *Server) putKeyspace(c *call) error {
 	if done, err := c.checkExistence(unknown == nil); done {
 		return err
 	}
-	var change schema.KeyspaceChange
+	var body struct {
+		schema.KeyspaceChange
+		R keyspaceQuorum `json:"r"`
+		W keyspaceQuorum `json:"w"`
+	}
 	if len(c.body) > 0 {
-		if err := c.decode(&change); err != nil {
+		if err := c.decode(&body); err != nil {
 			return err
 		}
 	}
+	change := body.KeyspaceChange
+	change.R, change.LocalR = body.R.replicas, change.LocalR || body.R.local
+	change.W, change.LocalW = body.W.replicas, change.LocalW || body.W.local
 	info, created, err := s.o.Keyspaces.PutKeyspace(c.context, c.keyspace, change)
 	if err != nil {
 		return err
@@ -110,6 +119,22 @@ func (s *Server) putKeyspace(c *call) error {
 		return c.answerJSON(fasthttp.StatusCreated, info)
 	}
 	return c.answerJSON(fasthttp.StatusOK, info)
+}
+
+// keyspaceQuorum is the r or w in a request body: a number or "local".
+type keyspaceQuorum struct {
+	replicas *int
+	local    bool
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (q *keyspaceQuorum) UnmarshalJSON(b []byte) error {
+	var word string
+	q.local = json.Unmarshal(b, &word) == nil && word == config.QuorumLocal
+	if !q.local && json.Unmarshal(b, &q.replicas) != nil {
+		return fmt.Errorf(`r and w must be an integer or "local", not %.64s`, b)
+	}
+	return nil
 }
 
 // dropKeyspace is DELETE /v1/keyspaces/{keyspace}.

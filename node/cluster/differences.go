@@ -86,8 +86,8 @@ func keyspaceDifferences(f *config.Cluster, v *View) (out []string) {
 			}
 		}
 		compare("n", have.N, want.N)
-		compare("r", have.R, want.R)
-		compare("w", have.W, want.W)
+		compare("r", config.FormatQuorum(have.R, have.LocalR), config.FormatQuorum(want.R, want.LocalR))
+		compare("w", config.FormatQuorum(have.W, have.LocalW), config.FormatQuorum(want.W, want.LocalW))
 		compare("conflict", have.Conflict, want.Conflict)
 		compare("durability", have.Durability, want.Durability)
 		compare("max_value_bytes", have.MaxValueBytes, want.MaxValueBytes)

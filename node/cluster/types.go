@@ -95,6 +95,9 @@ type Keyspace struct {
 	Remembers bool `json:"remembers,omitempty"`
 	// AutoAncestors means that the option was never set, so the first resolver may switch it on.
 	AutoAncestors bool `json:"auto_ancestors,omitempty"`
+	// LocalR and LocalW make a local quorum the default. R or W is then a majority, its fallback.
+	LocalR bool `json:"local_r,omitempty"`
+	LocalW bool `json:"local_w,omitempty"`
 	// KeepStaleWrites stores a write that cannot be merged exactly as a sibling instead of refusing it.
 	KeepStaleWrites bool `json:"keep_stale_writes,omitempty"`
 	// Dropped says that this generation is in the trash or purged.

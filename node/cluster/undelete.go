@@ -86,6 +86,9 @@ func (v *View) checkUndelete(name string, generation uint64, acceptLoss bool) (d
 		return d, refuse(ErrConflict, "keyspace %s has n=%d, but the cluster has %d nodes: add nodes with \"dynamo cluster join\" first", name, k.N, nodes)
 	}
 	copies := min(k.W, d.Options.W) // they differ while N changes
+	if k.LocalW {
+		copies = 1 // the zones at the time of the drop are unknown
+	}
 	if lost := v.lostSince(d); len(lost) >= copies && !acceptLoss {
 		return d, refuse(ErrConflict, "keyspace %s (w=%d) may be incomplete, because these nodes were removed or got a new disk after the drop: %s; "+
 			"use --accept-data-loss to undelete the remaining data", name, copies, strings.Join(lost, ", "))

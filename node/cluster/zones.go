@@ -1,6 +1,10 @@
 package cluster
 
-import "dynamo/node/ring"
+import (
+	"fmt"
+
+	"dynamo/node/ring"
+)
 
 // ZoneOwners returns the owners of p that are in a zone, once for each active ring and N. A member
 // whose zone is changing counts for its old zone in the old ring, and for its new zone in the new one.
@@ -17,4 +21,38 @@ func (v *View) ZoneOwners(p ring.Partition, ks Keyspace, zone string) (sets [][]
 		}
 	}
 	return sets
+}
+
+// MinWriteCopies returns the smallest number of q's owners that acknowledge a write with the
+// keyspace's default: W, or the smallest majority of a zone.
+func (v *View) MinWriteCopies(ks Keyspace, q Quorum) int {
+	copies := q.W
+	if !ks.LocalW {
+		return copies
+	}
+	for _, l := range v.placements {
+		perZone := make(map[string]int)
+		for _, id := range q.Owners {
+			if m, ok := l.entry(id); ok {
+				perZone[m.Zone]++
+			}
+		}
+		for _, n := range perZone {
+			copies = min(copies, n/2+1)
+		}
+	}
+	return copies
+}
+
+// LocalWriteWarning returns a warning if the keyspace's default w=local can mean a single disk, or "".
+func (v *View) LocalWriteWarning(ks Keyspace) string {
+	if !ks.LocalW || ks.N == 1 {
+		return ""
+	}
+	for p := range ring.Partition(v.Ring.Q()) {
+		if v.MinWriteCopies(ks, Quorum{v.newest().owners(p, ks.N), ks.copies()}) == 1 {
+			return fmt.Sprintf("keyspace %s has w=local and only one replica in some zone (n=%d): losing one disk can lose acknowledged writes; raise n to at least twice the number of zones", ks.Name, ks.N)
+		}
+	}
+	return ""
 }

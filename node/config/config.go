@@ -159,6 +159,8 @@ type Keyspace struct {
 	// AutoAncestors lets the first resolver switch Ancestors on. It is true for a keyspace that does not
 	// set the option.
 	AutoAncestors bool
+	// LocalR and LocalW make a local quorum the default. R or W is then a majority, its fallback.
+	LocalR, LocalW bool
 	// KeepStaleWrites is "stale_writes: keep": a write that can no longer be merged exactly is stored
 	// as a sibling instead of being refused.
 	KeepStaleWrites bool

@@ -253,7 +253,7 @@ keyspaces:
 	got := fmt.Sprint(c.Name, " ", c.Secret, " ", c.Insecure, c.Replication, c.Nodes, c.Keyspaces)
 	const want = "my-shop.shop x$y${NAME}a$NAME${NAME} true {2 2 2} " +
 		"[{n1 default 1 h1:81 h1:181 [::1]:2 {  } /n1} {n2 default 1 h2:81 h2:181 [::1]:3 {  } /etc/d/n2}] " +
-		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false true false} {other 2 2 2 resolver /$m.wasm sync 1048576 false true false}]"
+		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false true false false false} {other 2 2 2 resolver /$m.wasm sync 1048576 false true false false false}]"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -529,8 +529,8 @@ func render(c *Cluster) []byte {
 		p("keyspaces:\n")
 	}
 	for _, k := range c.Keyspaces {
-		p("  - name: %s\n    n: %d\n    r: %d\n    w: %d\n    conflict: %s\n    durability: %s\n    max_value_bytes: %d\n    ancestors: %t\n",
-			q(k.Name), k.N, k.R, k.W, k.Conflict, k.Durability, k.MaxValueBytes, k.Ancestors)
+		p("  - name: %s\n    n: %d\n    r: %s\n    w: %s\n    conflict: %s\n    durability: %s\n    max_value_bytes: %d\n    ancestors: %t\n",
+			q(k.Name), k.N, FormatQuorum(k.R, k.LocalR), FormatQuorum(k.W, k.LocalW), k.Conflict, k.Durability, k.MaxValueBytes, k.Ancestors)
 		if k.KeepStaleWrites {
 			p("    stale_writes: keep\n")
 		}

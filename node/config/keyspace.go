@@ -3,8 +3,20 @@ package config
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 )
+
+// QuorumLocal is the value of a keyspace's r or w that selects a local quorum.
+const QuorumLocal = "local"
+
+// FormatQuorum returns a keyspace's r or w as the cluster file spells it.
+func FormatQuorum(replicas int, local bool) string {
+	if local {
+		return QuorumLocal
+	}
+	return strconv.Itoa(replicas)
+}
 
 // FieldError is one setting that breaks a rule. Field is its key in YAML and JSON.
 type FieldError struct {

@@ -277,6 +277,16 @@ func (f *fields) quorums(defaults Replication) Replication {
 	return r
 }
 
+// takeLocal reports whether a quorum is "local", and if so removes it from the fields.
+func (f *fields) takeLocal(key string) bool {
+	n := f.value[key]
+	if n == nil || n.Value != QuorumLocal {
+		return false
+	}
+	delete(f.value, key)
+	return true
+}
+
 // adopt reports what a rule found wrong, unless that follows from a mistake that has been reported.
 func (f *fields) adopt(wrong []*FieldError) {
 	reported := maps.Clone(f.broken)
@@ -299,8 +309,15 @@ func (d *decoder) keyspaces(top *fields, c *Cluster, nodes int) {
 			[]string{"name"})
 		name := f.word("name", "", keyspaceNameRule, IsKeyspaceName)
 		k := c.NewKeyspace(name)
+		k.LocalR, k.LocalW = f.takeLocal("r"), f.takeLocal("w")
 		r := f.quorums(Replication{N: k.N, R: k.R, W: k.W})
 		k.N, k.R, k.W = r.N, r.R, r.W
+		if k.LocalR {
+			k.R = Majority(k.N).R
+		}
+		if k.LocalW {
+			k.W = Majority(k.N).W
+		}
 		k.Conflict = Policy(f.enum("conflict", string(k.Conflict), policies()))
 		k.Resolver = f.file("resolver")
 		if !strings.HasPrefix(k.Resolver, BuiltinPrefix) {

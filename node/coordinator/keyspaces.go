@@ -73,6 +73,7 @@ func keyspaceInfo(v *cluster.View, ks cluster.Keyspace) schema.KeyspaceInfo {
 		Name: ks.Name, N: ks.N, R: ks.R, W: ks.W, Conflict: string(ks.Conflict), Durability: string(ks.Durability),
 		MaxValueBytes: ks.MaxValueBytes, Ancestors: ks.Ancestors, Generation: ks.Generation, Moving: ks.Resizing(),
 		StaleWrites: config.StaleWritesRefuse, InRestore: ks.InRestore, LastBackup: v.LastBackup(ks),
+		LocalR: ks.LocalR, LocalW: ks.LocalW,
 	}
 	if ks.KeepStaleWrites {
 		info.StaleWrites = config.StaleWritesKeep
@@ -103,8 +104,7 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 			return schema.KeyspaceInfo{}, false, err
 		}
 	}
-	setIf(&ks.R, c.R)
-	setIf(&ks.W, c.W)
+	setQuorums(&ks, c)
 	setIf(&ks.MaxValueBytes, c.MaxValueBytes)
 	if c.Ancestors != nil {
 		ks.Ancestors, ks.AutoAncestors = *c.Ancestors, false
@@ -134,7 +134,7 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 		return schema.KeyspaceInfo{}, false, err
 	}
 	// Activation is permanent, so it comes after all checks.
-	if c.StaleWrites != nil && ks.KeepStaleWrites {
+	if c.LocalR || c.LocalW || c.StaleWrites != nil && ks.KeepStaleWrites {
 		if err := k.formats.Activate(ctx); err != nil {
 			return schema.KeyspaceInfo{}, false, err
 		}
@@ -147,7 +147,9 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	if !ok {
 		return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: "the keyspace was dropped meanwhile", Retryable: true}
 	}
-	return keyspaceInfo(v, ks), !exists, nil
+	info = keyspaceInfo(v, ks)
+	info.Warning = v.LocalWriteWarning(ks)
+	return info, !exists, nil
 }
 
 // setN changes the N of a keyspace. R and W follow if they had their default values; otherwise they
@@ -160,7 +162,7 @@ func (k *Keyspaces) setN(ks *cluster.Keyspace, exists bool, c schema.KeyspaceCha
 		value     *int
 		was, now  int
 		mentioned bool
-	}{{"r", &ks.R, was.R, now.R, c.R != nil}, {"w", &ks.W, was.W, now.W, c.W != nil}} {
+	}{{"r", &ks.R, was.R, now.R, c.R != nil || c.LocalR || ks.LocalR}, {"w", &ks.W, was.W, now.W, c.W != nil || c.LocalW || ks.LocalW}} {
 		switch {
 		case !exists || *q.value == q.was:
 			*q.value = q.now
@@ -181,6 +183,18 @@ func (k *Keyspaces) Remember(ctx context.Context) error {
 		return err
 	}
 	return k.catalog.StartAncestors(ctx)
+}
+
+// setQuorums applies the R and W of a change. A local default falls back to a majority of N.
+func setQuorums(ks *cluster.Keyspace, c schema.KeyspaceChange) {
+	setIf(&ks.R, c.R)
+	setIf(&ks.W, c.W)
+	if ks.LocalR = c.LocalR || ks.LocalR && c.R == nil; ks.LocalR {
+		ks.R = majority(ks.N)
+	}
+	if ks.LocalW = c.LocalW || ks.LocalW && c.W == nil; ks.LocalW {
+		ks.W = majority(ks.N)
+	}
 }
 
 func setIf[T any](dst, src *T) {

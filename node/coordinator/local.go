@@ -23,6 +23,11 @@ func (c *Coordinator) planRequest(ctx context.Context, generation uint64, keyspa
 	}
 	p.generation = generation
 	p.localR, p.localW = o.R == QuorumLocal, o.W == QuorumLocal
+	// A default from the cluster file may precede format 3. Until then it means a majority.
+	if ks := &p.keyspace; (ks.LocalR || ks.LocalW) && c.s.Format.Available() {
+		p.localR = p.localR || ks.LocalR && o.R == QuorumDefault
+		p.localW = p.localW || ks.LocalW && o.W == QuorumDefault
+	}
 	if !p.localR && !p.localW {
 		return p, nil
 	}

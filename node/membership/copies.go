@@ -53,7 +53,7 @@ func (s survey) copiesLeft(v *cluster.View, ks cluster.Keyspace) (c schema.Copie
 			c, affected = schema.CopiesLeft{Keyspace: ks.Name, N: q.N, W: q.W, Left: q.N}, true
 		}
 		left := s.complete(v, q.Owners)
-		c.Left = min(c.Left, left)
+		c.Left, c.W = min(c.Left, left), min(c.W, v.MinWriteCopies(ks, q))
 		if left == 0 {
 			c.LostPartitions++
 		}

@@ -15,6 +15,11 @@ type KeyspaceInfo struct {
 	StaleWrites   string `json:"stale_writes"`
 	Generation    uint64 `json:"generation"`
 	Resolver      string `json:"resolver_sha256,omitempty"`
+	// LocalR and LocalW make a local quorum the default. R or W is then a majority, its fallback.
+	LocalR bool `json:"local_r,omitempty"`
+	LocalW bool `json:"local_w,omitempty"`
+	// Warning describes a risk of the options. Only the response to a change has it.
+	Warning string `json:"warning,omitempty"`
 	// Moving says that N has changed, and that copies are on their way to their new owners.
 	Moving bool `json:"moving,omitempty"`
 	// InRestore reports an unfinished restore from a backup. The keyspace answers 503 meanwhile.
@@ -32,6 +37,10 @@ type KeyspaceChange struct {
 	Durability    *string `json:"durability"`
 	MaxValueBytes *int    `json:"max_value_bytes"`
 	Ancestors     *bool   `json:"ancestors"`
+	// LocalR and LocalW make a local quorum the default, and override R and W. Setting R or W without
+	// them ends that.
+	LocalR bool `json:"local_r,omitempty"`
+	LocalW bool `json:"local_w,omitempty"`
 	// StaleWrites is "refuse" or "keep". It is omitted if nil, because older nodes reject the field.
 	StaleWrites *string `json:"stale_writes,omitempty"`
 }

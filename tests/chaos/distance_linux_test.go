@@ -74,7 +74,9 @@ func TestDistances(t *testing.T) {
 			c.WaitReady(members...)
 			m := &meter{scenario{t: t, c: c, keys: 50_000}, network, d, short}
 			m.must(testcluster.Poll(t.Context(), testcluster.Timeout, m.sure))
-			m.requests()
+			m.requests("quorum")
+			m.requests("local")
+			m.localReads()
 			m.fresh("all healthy")
 			if d != satellite {
 				m.apart()
@@ -109,7 +111,7 @@ func (m *meter) sure(ctx context.Context) error {
 }
 
 // requests has one client in each zone send 20 requests a second to a node there, and compares what they take with the limit.
-func (m *meter) requests() {
+func (m *meter) requests(quorum string) {
 	length := 8 * time.Second
 	if m.short {
 		length = time.Second
@@ -122,7 +124,7 @@ func (m *meter) requests() {
 		var mu sync.Mutex
 		for _, zone := range []string{"a", "b", "c"} {
 			wg.Go(func() {
-				all := m.client(zone, op, length)
+				all := m.client(zone, op, quorum, length)
 				mu.Lock()
 				defer mu.Unlock()
 				took[zone] = all
@@ -135,7 +137,7 @@ func (m *meter) requests() {
 			if len(all) == 0 {
 				m.t.Fatalf("no %s from zone %s was answered", op, zone)
 			}
-			m.t.Logf("%s from zone %s: median %.2f of the limit, 90th percentile %.2f, 99th %.2f (%d requests, limit %v)", op, zone,
+			m.t.Logf("%s (%s) from zone %s: median %.2f of the limit, 90th percentile %.2f, 99th %.2f (%d requests, limit %v)", op, quorum, zone,
 				ratio(all, 50, limit), ratio(all, 90, limit), ratio(all, 99, limit), len(all), limit)
 			if op == http.MethodPut {
 				writes += len(all)
@@ -150,7 +152,7 @@ func ratio(sorted []time.Duration, percent int, limit time.Duration) float64 {
 }
 
 // client returns how long each request took. None may fail.
-func (m *meter) client(zone, op string, length time.Duration) (took []time.Duration) {
+func (m *meter) client(zone, op, quorum string, length time.Duration) (took []time.Duration) {
 	const each = 50 * time.Millisecond
 	rng := rand.New(rand.NewPCG(uint64(zone[0]), uint64(op[0])))
 	var mu sync.Mutex
@@ -164,9 +166,9 @@ func (m *meter) client(zone, op string, length time.Duration) (took []time.Durat
 			began := time.Now()
 			var err error
 			if op == http.MethodPut {
-				_, err = m.at(zone).client.Put(m.t.Context(), newest, key, make([]byte, 100), client.CallOptions{})
+				_, err = m.at(zone).client.Put(m.t.Context(), newest, key, make([]byte, 100), client.CallOptions{W: quorum})
 			} else {
-				_, err = m.at(zone).client.Get(m.t.Context(), newest, key, client.CallOptions{})
+				_, err = m.at(zone).client.Get(m.t.Context(), newest, key, client.CallOptions{R: quorum})
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -228,6 +230,28 @@ func (m *meter) fresh(when string) {
 	m.t.Logf("%s: of %d acknowledged writes the next read elsewhere misses %d, and %d reads fail", when, writes/8*8, missed, refused)
 	if missed+refused > 0 {
 		m.t.Errorf("%s: reads miss writes", when)
+	}
+}
+
+// localReads checks that a local read sees a local write through the other node of the same zone.
+func (m *meter) localReads() {
+	const writes = 60
+	local := 0
+	for i := range writes {
+		key, writer := fmt.Sprint("local-", i), i%6
+		w, err := m.c.servers[writer].client.PutWithResult(m.t.Context(), plain, key, []byte("v"), client.CallOptions{W: "local"})
+		m.must(err)
+		v, err := m.c.servers[writer^1].client.Get(m.t.Context(), plain, key, client.CallOptions{R: "local"})
+		m.must(err)
+		if w.Quorum == "local" && v.Quorum == "local" {
+			if local++; string(v.Bytes) != "v" {
+				m.t.Errorf("a local read misses the local write of %s", key)
+			}
+		}
+	}
+	m.t.Logf("%d of %d writes and their reads had local quorums", local, writes)
+	if local == 0 {
+		m.t.Error("all local requests fell back to a global quorum")
 	}
 }
 

@@ -74,6 +74,9 @@ func (s *Service) Read(ctx context.Context, keyspace string, m *wire.BackupRead)
 	}
 	m.Rings = v.Rings()
 	r := read{s: s, request: m, quorums: quorums(v, ks, m.Partition), outcomes: outcomes{}}
+	for i, q := range r.quorums {
+		r.quorums[i].W = v.MinWriteCopies(ks, q) // less than W for local writes
+	}
 	groups := r.groupByDigests(ctx, v.Owners(m.Partition, ks))
 	var pages []*wire.BackupPage
 	for _, g := range groups {
