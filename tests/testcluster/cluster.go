@@ -28,7 +28,7 @@ import (
 	"dynamo/internal/certs"
 )
 
-// Config describes a cluster. It has 64 partitions and up to three replicas with majority quorums.
+// Config describes a cluster. It has up to three replicas with majority quorums.
 type Config struct {
 	// Binary is the path of the dynamo binary; see Builder.
 	Binary string
@@ -36,6 +36,8 @@ type Config struct {
 	Nodes []*Node
 	// Name is the name of the cluster, "test" by default.
 	Name string
+	// Partitions is 64 by default.
+	Partitions int
 	// Dir holds the cluster file, data and logs. The default is a temporary directory.
 	Dir string
 	// Limits are the entries under "limits" in the cluster file.
@@ -101,7 +103,7 @@ func (c *Cluster) WriteFile(ids ...string) {
 	nodes := c.selectNodes(ids)
 	replicas := min(3, len(nodes))
 	var b strings.Builder
-	fmt.Fprintf(&b, "cluster: %s\npartitions: 64\n", cmp.Or(c.Name, "test"))
+	fmt.Fprintf(&b, "cluster: %s\npartitions: %d\n", cmp.Or(c.Name, "test"), cmp.Or(c.Partitions, 64))
 	fmt.Fprintf(&b, "replication: {n: %d, r: %d, w: %[2]d}\nnodes:\n", replicas, replicas/2+1)
 	for _, n := range nodes {
 		fmt.Fprintf(&b, "  - {id: %s, zone: %s, http: %q, peer: %q, gossip: %q, data: %q}\n",

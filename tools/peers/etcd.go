@@ -39,3 +39,17 @@ func (c etcdClient) PutAll(ctx context.Context, keys []string, values [][]byte) 
 	_, err := c.Txn(ctx).Then(puts...).Commit()
 	return err
 }
+
+func (c etcdClient) GetRevision(ctx context.Context, key string) ([]byte, int64, error) {
+	response, err := c.Client.Get(ctx, key)
+	if err != nil || len(response.Kvs) == 0 {
+		return nil, 0, err
+	}
+	return response.Kvs[0].Value, response.Kvs[0].ModRevision, nil
+}
+
+func (c etcdClient) PutIfRevision(ctx context.Context, key string, value []byte, revision int64) (bool, error) {
+	unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", revision)
+	response, err := c.Txn(ctx).If(unchanged).Then(clientv3.OpPut(key, string(value))).Commit()
+	return err == nil && response.Succeeded, err
+}

@@ -38,8 +38,8 @@ type result struct {
 
 // measure runs all rounds of one mode. Every other round goes backwards, so that a machine that slows down steadily favours nobody.
 func (b *bench) measure(ctx context.Context, m mode, rows []contender) []result {
-	if m.storesOnly {
-		rows = slices.DeleteFunc(slices.Clone(rows), func(row contender) bool { return row.group == noStore })
+	if m.supports != nil {
+		rows = slices.DeleteFunc(slices.Clone(rows), func(row contender) bool { return !m.supports(row.open()) })
 	}
 	results := make([]result, len(rows))
 	for i, row := range rows {

@@ -24,6 +24,10 @@ type EtcdClient interface {
 	Get(ctx context.Context, key string) error
 	// PutAll writes all in one transaction.
 	PutAll(ctx context.Context, keys []string, values [][]byte) error
+	// GetRevision returns a value and the revision of its last change, which is 0 for an absent key.
+	GetRevision(ctx context.Context, key string) ([]byte, int64, error)
+	// PutIfRevision writes a value if the key still has that revision, and reports whether it did.
+	PutIfRevision(ctx context.Context, key string, value []byte, revision int64) (bool, error)
 	Close() error
 }
 

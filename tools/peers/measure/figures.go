@@ -24,6 +24,7 @@ const (
 	writeTail      metric = "write_p999_to_p50"
 	peakMemory     metric = "server_peak_memory_mib"
 	failedRequests metric = "failed_requests"
+	attemptsPerOp  metric = "attempts_per_op"
 
 	saturatedPutsPerSecond metric = "saturated_puts_per_second"
 	offeredPutsPerSecond   metric = "offered_puts_per_second"

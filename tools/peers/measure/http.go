@@ -18,6 +18,7 @@ import (
 type dynamoStore struct {
 	cluster
 	binary, durability string
+	dir                string
 	http               []string
 }
 
@@ -26,7 +27,7 @@ func (s *dynamoStore) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	s.http = p[:3]
+	s.dir, s.http = dir, p[:3]
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster: peers\nkeyspaces:\n  - {name: bench, conflict: lww, durability: %s}\nnodes:\n", s.durability)
 	for i := range 3 {
@@ -67,12 +68,16 @@ func dialHTTP(address string) *httpConn {
 }
 
 func (c *httpConn) do(method, path string, body []byte, want int) error {
+	return c.send(method, path, "", body, want)
+}
+
+func (c *httpConn) send(method, path, contentType string, body []byte, want int) error {
 	c.request.Reset()
 	c.request.Header.SetMethod(method)
 	c.request.SetRequestURI("http://" + c.client.Addr + path)
 	c.request.SetBodyRaw(body)
-	if method == fasthttp.MethodPost {
-		c.request.Header.SetContentType("application/x-ndjson")
+	if contentType != "" {
+		c.request.Header.SetContentType(contentType)
 	}
 	if err := c.client.Do(&c.request, &c.response); err != nil {
 		return err
@@ -100,7 +105,7 @@ func (c *httpConn) putAll(_ context.Context, batch []entry) error {
 		lines = base64.StdEncoding.AppendEncode(lines, e.value)
 		lines = append(lines, "\"}\n"...)
 	}
-	if err := c.do(fasthttp.MethodPost, "/v1/kv/bench", lines, fasthttp.StatusOK); err != nil {
+	if err := c.send(fasthttp.MethodPost, "/v1/kv/bench", "application/x-ndjson", lines, fasthttp.StatusOK); err != nil {
 		return err
 	}
 	// Each line succeeds or fails by itself.

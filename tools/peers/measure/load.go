@@ -73,7 +73,6 @@ func (d *dataset) batches() step {
 
 // fill writes every key once, so that no read misses.
 func (d *dataset) fill(ctx context.Context, conns []conn) error {
-	const attempts = 20 // a store may still be electing leaders
 	errs := make([]error, len(conns))
 	var wg sync.WaitGroup
 	for i, c := range conns {
@@ -81,12 +80,7 @@ func (d *dataset) fill(ctx context.Context, conns []conn) error {
 			rnd := newRand(i)
 			for n := i; n < d.keys && errs[i] == nil; n += len(conns) {
 				e := d.entry(n, rnd)
-				for range attempts {
-					if errs[i] = c.put(ctx, e); errs[i] == nil || ctx.Err() != nil {
-						break
-					}
-					pause(ctx, errorPause*5)
-				}
+				errs[i] = retry(ctx, func() error { return c.put(ctx, e) })
 			}
 		})
 	}
@@ -97,6 +91,32 @@ func (d *dataset) fill(ctx context.Context, conns []conn) error {
 		}
 	}
 	return nil
+}
+
+// fillInBatches is fill for stores that take batches.
+func (d *dataset) fillInBatches(ctx context.Context, c conn) error {
+	rnd := newRand(0)
+	for first := 0; first < d.keys; first += batchKeys {
+		batch := make([]entry, min(batchKeys, d.keys-first))
+		for i := range batch {
+			batch[i] = d.entry(first+i, rnd)
+		}
+		if err := retry(ctx, func() error { return c.putAll(ctx, batch) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// retry repeats a failed write a few times, because a store may still be electing leaders.
+func retry(ctx context.Context, write func() error) (err error) {
+	for range 20 {
+		if err = write(); err == nil || ctx.Err() != nil {
+			break
+		}
+		pause(ctx, 5*errorPause)
+	}
+	return err
 }
 
 // traffic is what the clients of one load did.

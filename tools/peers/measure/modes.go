@@ -9,42 +9,43 @@ import (
 
 // mode is one kind of measurement.
 type mode struct {
-	name       string
-	title      func(settings) string
-	run        func(context.Context, *session) (figures, error)
-	tables     []table
-	storesOnly bool // the bare server has no part in it
+	name     string
+	title    func(settings) string
+	run      func(context.Context, *session) (figures, error)
+	tables   []table
+	supports func(store) bool // nil means all stores
 }
 
 func modes() []mode {
+	mixedTables := []table{
+		{each: opsPerSecond, columns: []column{
+			{"ops/s", opsPerSecond, whole},
+			{"ratio", opsPerSecond, ratio},
+			{"server CPU us/op", cpuPerOp, tenths},
+			{"ratio", cpuPerOp, ratio},
+			{"us/GET", cpuPerGet, tenths},
+			{"us/PUT", cpuPerPut, tenths},
+			{"client us/op", clientCPUPerOp, tenths},
+			{"peak MiB", peakMemory, whole},
+			{"failed", failedRequests, whole},
+		}},
+		{columns: []column{
+			{"read p50 ms", readP50, millis},
+			{"p99", readP99, millis},
+			{"p99.9", readP999, millis},
+			{"write p50 ms", writeP50, millis},
+			{"p99", writeP99, millis},
+			{"p99.9", writeP999, millis},
+		}},
+	}
 	return []mode{
 		{
 			name: "mixed",
 			title: func(s settings) string {
 				return fmt.Sprintf("mixed: half reads, half writes; %d clients, each sends its next request when the last one is answered", s.Clients)
 			},
-			run: mixedLoad,
-			tables: []table{
-				{each: opsPerSecond, columns: []column{
-					{"ops/s", opsPerSecond, whole},
-					{"ratio", opsPerSecond, ratio},
-					{"server CPU us/op", cpuPerOp, tenths},
-					{"ratio", cpuPerOp, ratio},
-					{"us/GET", cpuPerGet, tenths},
-					{"us/PUT", cpuPerPut, tenths},
-					{"client us/op", clientCPUPerOp, tenths},
-					{"peak MiB", peakMemory, whole},
-					{"failed", failedRequests, whole},
-				}},
-				{columns: []column{
-					{"read p50 ms", readP50, millis},
-					{"p99", readP99, millis},
-					{"p99.9", readP999, millis},
-					{"write p50 ms", writeP50, millis},
-					{"p99", writeP99, millis},
-					{"p99.9", writeP999, millis},
-				}},
-			},
+			run:    mixedLoad,
+			tables: mixedTables,
 		},
 		{
 			name: "paced",
@@ -68,8 +69,8 @@ func modes() []mode {
 			title: func(s settings) string {
 				return fmt.Sprintf("batch: keys written by %d client(s) in batches of %d, against single puts by %d clients", s.BatchClients, batchKeys, s.Clients)
 			},
-			run:        batchesAndSingles,
-			storesOnly: true,
+			run:      batchesAndSingles,
+			supports: hasBatches,
 			tables: []table{{each: batchKeysPerSecond, columns: []column{
 				{"single keys/s", singleKeysPerSecond, whole},
 				{"ratio", singleKeysPerSecond, ratio},
@@ -79,7 +80,38 @@ func modes() []mode {
 				{"failed", failedRequests, whole},
 			}}},
 		},
+		{
+			name: "large",
+			title: func(s settings) string {
+				return fmt.Sprintf("large: the mixed load on %d keys (%d MiB of values)", s.LargeKeys, s.LargeKeys*s.ValueBytes>>20)
+			},
+			run:      largeLoad,
+			supports: hasBatches,
+			tables:   mixedTables,
+		},
+		{
+			name: "counter",
+			title: func(s settings) string {
+				return fmt.Sprintf("counter: %d clients increment one key, by operations in dynamo and by compare-and-set loops elsewhere", s.Clients)
+			},
+			run:      contendedCounter,
+			supports: hasCounter,
+			tables: []table{{each: opsPerSecond, columns: []column{
+				{"increments/s", opsPerSecond, whole},
+				{"ratio", opsPerSecond, ratio},
+				{"attempts each", attemptsPerOp, tenths},
+				{"server CPU us each", cpuPerOp, whole},
+				{"p50 ms", writeP50, millis},
+				{"p99", writeP99, millis},
+				{"failed", failedRequests, whole},
+			}}},
+		},
 	}
+}
+
+func hasBatches(s store) bool {
+	_, bare := s.(*bareStore)
+	return !bare
 }
 
 func modeNames() (names []string) {
@@ -143,11 +175,24 @@ func (s *session) measured(f figures, server, client metric, load func() traffic
 	return t, nil
 }
 
-// mixedLoad measures reads and writes together, and then the CPU of each by itself.
 func mixedLoad(ctx context.Context, s *session) (figures, error) {
 	if err := s.data.fill(ctx, s.conns); err != nil {
 		return nil, fmt.Errorf("failed to write the keys: %w", err)
 	}
+	return measureMixed(ctx, s)
+}
+
+// largeLoad is mixedLoad on more data than dynamo caches.
+func largeLoad(ctx context.Context, s *session) (figures, error) {
+	s.data = newDataset(s.LargeKeys, s.ValueBytes)
+	if err := s.data.fillInBatches(ctx, s.conns[0]); err != nil {
+		return nil, fmt.Errorf("failed to write the keys: %w", err)
+	}
+	return measureMixed(ctx, s)
+}
+
+// measureMixed measures reads and writes together, and then the CPU of each by itself.
+func measureMixed(ctx context.Context, s *session) (figures, error) {
 	closedLoop(ctx, s.conns, s.Duration/4, s.data.mixed(s.Reads)) // warms caches up
 	f := figures{}
 	t, err := s.measured(f, cpuPerOp, clientCPUPerOp, func() traffic {

@@ -70,6 +70,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	f.IntVar(&o.Clients, "clients", 64, "number of clients")
 	f.IntVar(&o.BatchClients, "batch-clients", 1, "number of clients that send batches")
 	f.IntVar(&o.Keys, "keys", 20000, "number of keys, drawn evenly")
+	f.IntVar(&o.LargeKeys, "large-keys", 500000, "number of keys in the mode large")
 	f.IntVar(&o.ValueBytes, "value-bytes", 1024, "size of a value")
 	f.StringVar(&o.output, "o", "table", "output `format`: table or json")
 	f.StringVar(&o.cache, "cache", filepath.Join(home, "dynamo-peers"), "`directory` in which the other stores are installed")

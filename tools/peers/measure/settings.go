@@ -18,6 +18,7 @@ type settings struct {
 	Clients      int           `json:"clients"`
 	BatchClients int           `json:"batch_clients"`
 	Keys         int           `json:"keys"`
+	LargeKeys    int           `json:"large_keys"`
 	ValueBytes   int           `json:"value_bytes"`
 	Reads        float64       `json:"reads"` // share of reads in the mixed load
 }
@@ -30,8 +31,8 @@ func (s settings) check() error {
 		return errors.New("-duration must be at least 100ms: server CPU is counted in steps of 10ms")
 	case s.Clients < 1 || s.BatchClients < 1:
 		return errors.New("-clients and -batch-clients must be at least 1")
-	case s.Keys < batchKeys:
-		return fmt.Errorf("-keys must be at least %d, the size of a batch", batchKeys)
+	case min(s.Keys, s.LargeKeys) < batchKeys:
+		return fmt.Errorf("-keys and -large-keys must be at least %d, the size of a batch", batchKeys)
 	case s.ValueBytes < 1 || s.ValueBytes > 8192:
 		return errors.New("-value-bytes must be from 1 to 8192: a batch must fit into one request of every store")
 	}
