@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -232,6 +233,8 @@ func TestLanguages(t *testing.T) {
 			want, err := cart.MergeFrom(before, values[0], values[1])
 			if err == nil {
 				byChanges++
+			} else if !errors.Is(err, cart.ErrAncestor) {
+				want = nil // a sum is too large
 			} else if want, err = cart.Merge(values); err != nil {
 				t.Fatal(err)
 			}

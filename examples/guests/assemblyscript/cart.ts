@@ -530,10 +530,12 @@ export function dynamo_resolve_v1(request: usize, size: usize): u64 {
     else return fail(p.why);
   }
   if (f.bad || f.at != f.end) return fail(BAD_FRAME);
-  let merged: Item[] | null = null;
-  if (before !== null && siblings.length == 2) merged = mergeChanges(before, siblings[0], siblings[1]);
-  if (merged === null) {
-    merged = [];
+  let merged: Item[] = [];
+  if (before !== null && siblings.length == 2) {
+    const sums = mergeChanges(before, siblings[0], siblings[1]);
+    if (sums === null) return fail("the sum of a quantity is more than 9007199254740991");
+    merged = sums;
+  } else {
     for (let i = 0; i < siblings.length; i++) merged = unite(merged, siblings[i]);
   }
   const out = new Buffer();

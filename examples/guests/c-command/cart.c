@@ -210,7 +210,12 @@ EXPORT("_start") void start(void) {
 		fail(p.why);
 		return;
 	}
-	list l = merge(&s);
+	list l;
+	const char *error = merge(&s, &l);
+	if (error) {
+		fail(error);
+		return;
+	}
 	uint8_t *value = allocate(spelled(&l));
 	size_t size = (size_t)(spell_cart(value, &l) - value);
 	uint8_t *answer = allocate(sizeof head + (size + 2) / 3 * 4 + 3);

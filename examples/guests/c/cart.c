@@ -95,7 +95,10 @@ EXPORT("dynamo_resolve_v1") uint64_t dynamo_resolve_v1(uint8_t *request, uint32_
 	}
 	if (r.bad || r.left)
 		return fail("malformed request frame");
-	list l = merge(&s);
+	list l;
+	const char *error = merge(&s, &l);
+	if (error)
+		return fail(error);
 	uint8_t *answer = allocate(12 + sizeof content_type - 1 + spelled(&l));
 	uint8_t *p = put_u32(answer, STATUS_VALUE);
 	p = put_u32(p, sizeof content_type - 1);

@@ -492,10 +492,14 @@ static int64_t changed(int64_t before, int64_t a, int64_t b) {
 	return a == ABSENT || b == ABSENT ? ABSENT : 0;
 }
 
-/* merge goes by what two siblings have changed if it can; or else each SKU has its largest quantity. */
-static list merge(const siblings *s) {
+/*
+ * merge adds up the changes of two siblings if their ancestor is known, and otherwise takes the largest quantity of
+ * each SKU. It returns an error message, or NULL.
+ */
+static const char *merge(const siblings *s, list *result) {
+	*result = s->all;
 	if (!s->known || s->count != 2)
-		return s->all;
+		return NULL;
 	list before = s->before, a = s->first, b = s->last, merged = s->all;
 	merged.items = allocate(s->all.count * sizeof(item));
 	merged.count = 0;
@@ -503,11 +507,12 @@ static list merge(const siblings *s) {
 		item it = s->all.items[i];
 		it.quantity = changed(quantity_of(&it, &before), quantity_of(&it, &a), quantity_of(&it, &b));
 		if (it.quantity > MAX_QUANTITY)
-			return s->all; /* the sum is too large */
+			return "the sum of a quantity is more than 9007199254740991";
 		if (it.quantity != ABSENT)
 			merged.items[merged.count++] = it;
 	}
-	return merged;
+	*result = merged;
+	return NULL;
 }
 
 /* --- spelling --- */

@@ -6,6 +6,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -57,11 +58,14 @@ func answer(req request) response {
 		before = req.Ancestor.Value
 	}
 	if (req.Ancestor != nil || req.New) && len(values) == 2 {
-		if merged, err := cart.MergeFrom(before, values[0], values[1]); err == nil {
-			return response{Status: "value", Value: merged, ContentType: cart.ContentType}
+		if merged, err := cart.MergeFrom(before, values[0], values[1]); !errors.Is(err, cart.ErrAncestor) {
+			return respond(merged, err)
 		}
 	}
-	merged, err := cart.Merge(values)
+	return respond(cart.Merge(values))
+}
+
+func respond(merged []byte, err error) response {
 	if err != nil {
 		return response{Status: "error", Message: err.Error()}
 	}

@@ -4,6 +4,8 @@
 package main
 
 import (
+	"errors"
+
 	"dynamo/examples/guests/parse"
 	"dynamo/resolver/guest"
 )
@@ -21,8 +23,8 @@ func merge(r guest.Request) (guest.Result, error) {
 		before = r.Ancestor.Value
 	}
 	if (r.Ancestor != nil || r.New) && len(values) == 2 {
-		if merged, err := parse.MergeFrom(before, values[0], values[1]); err == nil {
-			return guest.Value("application/json", merged), nil
+		if merged, err := parse.MergeFrom(before, values[0], values[1]); !errors.Is(err, parse.ErrAncestor) {
+			return guest.Value("application/json", merged), err
 		}
 	}
 	merged, err := parse.Merge(values)

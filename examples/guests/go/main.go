@@ -4,6 +4,8 @@
 package main
 
 import (
+	"errors"
+
 	"dynamo/examples/cart-merge/cart"
 	"dynamo/resolver/guest"
 )
@@ -25,8 +27,8 @@ func merge(r guest.Request) (guest.Result, error) {
 		before = r.Ancestor.Value
 	}
 	if (r.Ancestor != nil || r.New) && len(values) == 2 {
-		if merged, err := cart.MergeFrom(before, values[0], values[1]); err == nil {
-			return guest.Value(cart.ContentType, merged), nil
+		if merged, err := cart.MergeFrom(before, values[0], values[1]); !errors.Is(err, cart.ErrAncestor) {
+			return guest.Value(cart.ContentType, merged), err
 		}
 	}
 	merged, err := cart.Merge(values)

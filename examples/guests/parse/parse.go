@@ -54,12 +54,17 @@ func Merge(values [][]byte) ([]byte, error) {
 	return appendCart(make([]byte, 0, size+16), merged), nil
 }
 
+// ErrAncestor is the error of MergeFrom if the ancestor is not a cart.
+var ErrAncestor = errors.New("invalid ancestor")
+
 // MergeFrom merges two carts that were both made of the same one, of which they tell what has changed.
 func MergeFrom(ancestor, a, b []byte) ([]byte, error) {
 	var carts [3][]item
 	for i, v := range [][]byte{ancestor, a, b} {
 		var err error
-		if carts[i], err = parseCart(v); err != nil {
+		if carts[i], err = parseCart(v); err != nil && i == 0 {
+			return nil, ErrAncestor
+		} else if err != nil {
 			return nil, err
 		}
 	}

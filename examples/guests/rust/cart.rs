@@ -39,11 +39,12 @@ struct Item<'a> {
 }
 
 /// merge goes by what two siblings have changed if it can; or else each SKU has its largest quantity.
-fn merge<'a>(before: Option<&[Item<'a>]>, siblings: &[Vec<Item<'a>>]) -> Vec<Item<'a>> {
+fn merge<'a>(before: Option<&[Item<'a>]>, siblings: &[Vec<Item<'a>>]) -> Result<Vec<Item<'a>>> {
     let all = siblings.iter().fold(Vec::new(), |all, cart| unite(&all, cart));
     match (before, siblings) {
-        (Some(before), [a, b]) => merge_changes(before, a, b, &all).unwrap_or(all),
-        _ => all,
+        (Some(before), [a, b]) => merge_changes(before, a, b, &all)
+            .ok_or_else(|| "the sum of a quantity is more than 9007199254740991".into()),
+        _ => Ok(all),
     }
 }
 
@@ -440,7 +441,7 @@ fn resolve(request: &[u8]) -> Result<String> {
         }
     }
     match f.0 {
-        [] => Ok(spell(&merge(before.as_deref(), &siblings))),
+        [] => Ok(spell(&merge(before.as_deref(), &siblings)?)),
         _ => Err(BAD_FRAME.into()),
     }
 }
