@@ -9,6 +9,7 @@ import (
 	"math/big"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -93,7 +94,7 @@ func TestRules(t *testing.T) {
 		{`{"n":"sum"}`, nothing, `{"n":1}`, `{"n":2,"m":1}`, `{"m":1,"n":3}`},
 		{`{"n":"sum"}`, `{}`, `{"n":999.5}`, `{"n":0.5}`, `{"n":1000}`},
 		{`{"tags":"set"}`, ``, `{"tags":["b","a"]}`, `{"tags":["c","a"]}`, `{"tags":["a","b","c"]}`},
-		{`{"tags":"set"}`, ``, `{"tags":["b","a"]}`, `{"n":1}`, `{"n":1,"tags":["a","b"]}`},
+		{`{"tags":"set"}`, ``, `{"tags":["b","a"]}`, `{"n":1}`, `{"n":1,"tags":["b","a"]}`},
 		{`{"tags":"set"}`, `{"tags":["a","b"]}`, `{"tags":["a"]}`, `{"tags":["b","a","c"]}`, `{"tags":["a","c"]}`},
 		{`{"at":"max","first":"min"}`, ``, `{"at":"2026-01-02","first":3}`, `{"at":"2026-01-10","first":null}`, `{"at":"2026-01-10","first":3}`},
 		{`{"*":"changed"}`, `{"name":"ann","age":3}`, `{"name":"ann","age":4}`, `{"name":"al","age":3}`, `{"age":4,"name":"al"}`},
@@ -121,10 +122,10 @@ func TestRules(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ rules, a, b, want string }{
-		{`{"a.name":"sum"}`, `{"a":{"name":"x"}}`, `{"a":{"name":"y"}}`, "a.name differs, and sum is for numbers: choose another rule, such as changed"},
-		{`{"tags":"set"}`, `{"tags":"x"}`, `{"tags":["y"]}`, "tags differs, and set is for lists"},
-		{`{"tags":"max"}`, `{"tags":["x"]}`, `{"tags":["y"]}`, "tags differs, and max and min are for numbers and texts"},
-		{`"sum"`, `"x"`, `"y"`, "the values differ, and sum is for numbers"},
+		{`{"a.name":"sum"}`, `{"a":{"name":"x"}}`, `{"a":{"name":"y"}}`, "a.name: the rule sum needs numbers"},
+		{`{"tags":"set"}`, `{"tags":"x"}`, `{"tags":["y"]}`, "tags: the rule set needs arrays"},
+		{`{"tags":"max"}`, `{"tags":["x"]}`, `{"tags":["y"]}`, "tags: the rule needs two numbers"},
+		{`"sum"`, `"x"`, `"y"`, "the value: the rule sum needs numbers"},
 		{`{"a":"sum"}`, `[]`, `{}`, "sibling 0, byte 0: not an object"},
 	} {
 		m, err := withRules(t, r, c.rules)
@@ -144,8 +145,8 @@ func TestRules(t *testing.T) {
 		t.Errorf("a deep value: %s, %v", got, err)
 	}
 	for rules, want := range map[string]string{
-		`{"a":"most"}`: "a rule is to be changed, max, min, sum or set", `{"a":"max","A":"min"}`: "a path has two rules", `{"a..b":"max"}`: "a path has an empty name",
-		`{"a":`: "a value is missing", `[]`: "a rule is to be",
+		`{"a":"most"}`: "a rule must be changed,", `{"a":"max","A":"min"}`: "a path has two rules", `{"a..b":"max"}`: "a path has an empty name",
+		`{"a":`: "a value is missing", `[]`: "a rule must be",
 	} {
 		if _, err := withRules(t, r, rules); resolver.CodeOf(err) != resolver.CodeConfig || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", rules, err, want)
@@ -157,6 +158,8 @@ func TestRules(t *testing.T) {
 func FuzzRules(f *testing.F) {
 	f.Add([]byte(`{"items.*":"sum","*":"set"}`), []byte(`{"items":{"a":1}}`), []byte(`{"items":{"a":2},"b":["x"]}`), []byte(`{"items":{}}`))
 	f.Add([]byte(`{"a":"sum"}`), []byte(`{"a":{"b":1}}`), []byte(nothing), []byte(`{"a":{"b":2}}`))
+	f.Add([]byte(orderRules), []byte(`{"l":[{"id":1},{"id":2,"n":1}],"note":"a\nb\na\n"}`),
+		[]byte(`{"l":[{"id":2,"n":2},{"id":1}],"note":"b\na\n","pos":{"at":"2026-01-01"}}`), []byte(`{"l":[{"id":3}],"note":"a\nb\n","pos":{"at":"2026-01-01T00:00Z"}}`))
 	f.Add([]byte(`"max"`), []byte(`1`), []byte(`2`), []byte(`null`))
 	r := cachedRuntime(f)
 	f.Fuzz(func(t *testing.T, rules, o, a, b []byte) {
@@ -182,11 +185,11 @@ func FuzzRules(f *testing.F) {
 }
 
 // randomRules are rules for the fields of the random states.
-func randomRules(t *rapid.T) map[string]string {
+func randomRules(t *rapid.T, more ...string) map[string]string {
 	paths := rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"*", "a", "b", "a.*", "*.a", "*.b", "b.*.a", "*.*.b", "é", "ab.b"}), 1, 5, rapid.ID).Draw(t, "paths")
 	rules := map[string]string{}
 	for _, p := range paths {
-		rules[p] = rapid.SampledFrom([]string{"sum", "max", "min", "set", "changed"}).Draw(t, "rule")
+		rules[p] = rapid.SampledFrom(append(more, "sum", "max", "min", "set", "changed")).Draw(t, "rule")
 	}
 	return rules
 }
@@ -195,7 +198,7 @@ func randomRules(t *rapid.T) map[string]string {
 func TestRulesAreLawful(t *testing.T) {
 	r := cachedRuntime(t)
 	rapid.Check(t, func(rt *rapid.T) {
-		rules := marshal(rt, randomRules(rt))
+		rules := marshal(rt, randomRules(rt, "latest", "latest by a", "whole", "text"))
 		m, err := withRules(t, r, rules)
 		if err != nil {
 			rt.Fatal(err)
@@ -238,12 +241,12 @@ func TestRulesModel(t *testing.T) {
 			}
 			want, wantErr := rules.merge(nil, docs)
 			got, err := merge(m, texts...)
-			if (err == nil) != (wantErr == nil) || err == nil && meaning(rt, got) != meaning(rt, marshal(rt, want)) {
+			if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && meaning(rt, got) != meaning(rt, marshal(rt, want)) {
 				rt.Fatalf("%v of %q: %s, %v, want %v, %v", rules, texts, got, err, want, wantErr)
 			}
 			want, wantErr = rules.between(nil, docs[0], docs[1], docs[2])
 			got, err = mergeFrom(m, " "+texts[0], texts[1], texts[2])
-			if (err == nil) != (wantErr == nil) || err == nil && meaning(rt, got) != meaning(rt, marshal(rt, want)) {
+			if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && meaning(rt, got) != meaning(rt, marshal(rt, want)) {
 				rt.Fatalf("%v of %q: %s, %v, want %v, %v", rules, texts, got, err, want, wantErr)
 			}
 			if compared++; err != nil {
@@ -260,6 +263,13 @@ func TestRulesModel(t *testing.T) {
 	if refusals > compared*3/4 {
 		t.Errorf("%d of %d merges were refused: the documents are one-sided", refusals, compared)
 	}
+}
+
+// refusedShape reports whether err is a refusal that depends on how the paths of the rules are
+// written. The model leaves these out; TestDocumentRules covers them.
+func refusedShape(err error) bool {
+	reasons := []string{"this array needs the rule", "there are rules for its fields", "both sides added this object", "both sides made the same change"}
+	return refused(err) && slices.ContainsFunc(reasons, func(r string) bool { return strings.Contains(err.Error(), r) })
 }
 
 // meaning is a text in which equal numbers have one spelling.
@@ -323,14 +333,13 @@ func (m ruleModel) merge(place []string, values []any) (any, error) {
 	isObject := func(v any) bool { _, ok := v.(map[string]any); return ok }
 	isList := func(v any) bool { _, ok := v.([]any); return ok }
 	isNumber := func(v any) bool { _, ok := v.(json.Number); return ok }
-	differ := slices.ContainsFunc(values, func(v any) bool {
-		return order(v, values[0]) != 0 && (rule != "set" || !isList(v) || !isList(values[0]))
-	})
-	if objects := slices.ContainsFunc(values, isObject); rule != "changed" && differ {
-		for _, v := range values {
-			if objects != isObject(v) || !objects && (rule == "sum" && !isNumber(v) || rule == "set" && !isList(v) || (rule == "max" || rule == "min") && isList(v)) {
-				return nil, errMisfit
-			}
+	if !slices.ContainsFunc(values, func(v any) bool { return !reflect.DeepEqual(v, values[0]) }) {
+		return values[0], nil
+	}
+	for _, v := range values {
+		fits := isObject(v) || rule == "sum" && isNumber(v) || rule == "set" && isList(v) || (rule == "max" || rule == "min") && !isList(v)
+		if rule != "changed" && (!fits || reflect.TypeOf(v) != reflect.TypeOf(values[0])) {
+			return nil, errMisfit
 		}
 	}
 	best := slices.MaxFunc(values, order)
@@ -444,6 +453,10 @@ func (m ruleModel) between(place []string, o, a, b any) (any, error) {
 	isNumber := func(v any) bool { _, ok := v.(json.Number); return ok }
 	isList := func(v any) bool { _, ok := v.([]any); return ok }
 	switch rule := m.at(place); {
+	case a == nil && b == nil:
+		return nil, nil
+	case rule == "sum" && isNumber(a) && isNumber(b) && !kind(o, isNumber):
+		return nil, errMisfit
 	case rule == "sum" && kind(a, isNumber) && kind(b, isNumber):
 		both := new(big.Rat).Add(number(a), number(b))
 		sum := new(big.Rat).Sub(both, number(o))

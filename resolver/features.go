@@ -23,6 +23,9 @@ const (
 	// FeatureFieldByField means that values are JSON documents whose fields merge independently.
 	// The law check then compares the effect of concurrent operations for each field separately.
 	FeatureFieldByField
+	// FeatureInterpreter means that the module interprets a script. Its fuel grows faster with the
+	// size of a request, up to the same maximum.
+	FeatureInterpreter
 )
 
 // Description is what a module declares about itself once it is configured.

@@ -49,6 +49,24 @@ func (l Limits) FuelOf(requestBytes int) uint64 {
 	return l.Fuel + l.Fuel/fuelPerByte*uint64(min(requestBytes, fuelBytes))
 }
 
+// interpreterByteWeight is how many times each byte counts for a module with FeatureInterpreter.
+// Yjs in QuickJS takes about 32,000 units for each byte of a heavily edited document.
+const interpreterByteWeight = 10
+
+// Loading a configuration has its own budget, as multiples of Limits.Fuel and Limits.Timeout. A
+// script is parsed and its libraries are initialized then, which costs far more than a merge.
+const (
+	configureFuelFactor    = 40
+	configureTimeoutFactor = 8
+)
+
+// forConfigure returns the limits of dynamo_configure_v1.
+func (l Limits) forConfigure() Limits {
+	l.Fuel = min(l.Fuel, math.MaxUint64/configureFuelFactor) * configureFuelFactor
+	l.Timeout = min(l.Timeout, math.MaxInt64/configureTimeoutFactor) * configureTimeoutFactor
+	return l
+}
+
 // DefaultLimits returns what suits merges of values up to a few MiB.
 func DefaultLimits() Limits {
 	return Limits{

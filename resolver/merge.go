@@ -122,7 +122,11 @@ func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte)
 		o.Program = programName
 	}
 	l := m.runtime.limits
-	l.Fuel = l.FuelOf(c.size)
+	weight := 1
+	if m.description.Features&FeatureInterpreter != 0 {
+		weight = interpreterByteWeight
+	}
+	l.Fuel = l.FuelOf(weight * c.size)
 	in.begin(ctx, l, o)
 	if in.turn.Err() != nil { // a short merge does not look
 		sound = true

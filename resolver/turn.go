@@ -32,9 +32,15 @@ type turnKey struct{}
 
 // begin starts the time.
 func (t *turn) begin(ctx context.Context, l Limits, o wasi.Options) {
-	t.caller, t.meter, t.late = ctx, *fuel.NewMeter(l.Fuel, 0), false
-	t.begun, t.limit = time.Now(), l.Timeout
+	t.caller = ctx
+	t.setBudget(l)
 	t.world.Reset(o)
+}
+
+// setBudget restarts the fuel meter and the timeout.
+func (t *turn) setBudget(l Limits) {
+	t.meter, t.late = *fuel.NewMeter(l.Fuel, 0), false
+	t.begun, t.limit = time.Now(), l.Timeout
 }
 
 // rest lets go of what belongs to the merge that is over.

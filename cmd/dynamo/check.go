@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/node/schema"
+	"dynamo/node/versions"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -24,12 +25,14 @@ func newResolverCheck() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check FILE|builtin:NAME",
 		Short: "Check a resolver offline: ABI, limits and merge laws",
-		Long: `Tests the laws on the samples that the module carries (custom section dynamo.samples)
-and on the files of --samples, then on values that it invents from them and the module accepts. A
-broken law is printed with a small counterexample, exit 1. Exit 1 is also for a check that tested
-nothing ("untested": no two samples, or the module refused them all), and for an "inconclusive"
-one: the module refused or failed on too much, or breaks a law on invented values alone. If such
-values cannot occur, repeat with --check=samples. It is a test, not a proof.
+		Long: `Tests the merge laws on the resolver's own samples, on the files of --samples, and on values
+that the check invents from them. It is a test, not a proof. The exit code is 1 unless the result
+is "lawful":
+
+  unlawful       a law is broken; a small counterexample is printed
+  untested       there are fewer than two samples, or the resolver refused all of them
+  inconclusive   some law or kind of call could not be tested, or a law is broken only on
+                 invented values. If such values cannot occur, repeat with --check=samples
 
 An update function is tested on the module's sample operations and on the files in the subdirectory
 "operations" of --samples. Without any, the check is inconclusive.
@@ -62,6 +65,11 @@ An update function is tested on the module's sample operations and on the files 
 				report := checkReport{
 					File: args[0], SHA256: hex.EncodeToString(sum[:]), ABI: m.Info().ABI, Size: len(m.code), Samples: len(samples),
 					Warnings: m.Info().Warnings,
+				}
+				if media := versions.MediaOf(args[0]); media == versions.MediaYAML || media == versions.MediaJSON {
+					warnings := versions.RuleWarnings(m.config, more)
+					warn(c.ErrOrStderr(), warnings)
+					report.Warnings = append(warnings, report.Warnings...)
 				}
 				return report.run(c, form, m, samples, laws.Options{Operations: operations, Verbatim: check == schema.CheckSamples, Budget: time.Minute})
 			})
@@ -131,8 +139,12 @@ func (k checkReport) run(c *cobra.Command, form output, m offlineModule, samples
 			return err
 		}
 	} else {
-		fmt.Fprintf(c.OutOrStdout(), "module   %s: ok\nsha256   %s\nabi      %s\nsize     %d\nlaws     %s: %d equations tested on %d samples, %d could not be\n",
-			k.File, k.SHA256, k.ABI, k.Size, k.Laws, k.Tested, k.Samples, k.Failed)
+		fmt.Fprintf(c.OutOrStdout(), "module   %s: ok\nsha256   %s\nabi      %s\nsize     %d bytes\nlaws     %s: ran %d tests on %d samples",
+			k.File, k.SHA256, k.ABI, k.Size, k.Laws, k.Tested, k.Samples)
+		if k.Failed > 0 {
+			fmt.Fprintf(c.OutOrStdout(), ", and skipped %d because the resolver refused the input or failed", k.Failed)
+		}
+		fmt.Fprintln(c.OutOrStdout())
 		if v := cmp.Or(r.Violation, r.Question); v != nil {
 			fmt.Fprint(c.OutOrStdout(), "\n", v.Explain())
 		}
@@ -174,13 +186,14 @@ func showProgress(w io.Writer, p laws.Progress) {
 	if p.Shrinking {
 		what = "a law is broken, looking for a small example"
 	}
-	fmt.Fprintf(w, "%s%s: round %d of %d, %d equations tested, %d could not be", clearLine, what, p.Round, p.Rounds, p.Tested, p.Failed)
+	fmt.Fprintf(w, "%s%s: round %d of %d, %d tests run, %d skipped", clearLine, what, p.Round, p.Rounds, p.Tested, p.Failed)
 }
 
 func newResolverRun() *cobra.Command {
 	var form output
 	var o offline
-	var contentType string
+	var contentType, ancestor string
+	var isNew bool
 	c := &cobra.Command{
 		Use:   "run FILE|builtin:NAME SIBLING...",
 		Short: "Merge files offline and print the result",
@@ -188,12 +201,24 @@ func newResolverRun() *cobra.Command {
 How long it took goes to stderr.
 
   dynamo resolver run rules.yaml a.json b.json
-  dynamo resolver run merge.js a.json b.json
+  dynamo resolver run merge.js a.json b.json --ancestor before.json
   dynamo resolver run cart.wasm a.json b.json
   dynamo resolver run engine.wasm a.json b.json --config settings -f cluster.yaml`,
 		Args: usageArgs(cobra.MinimumNArgs(3)),
 		RunE: func(c *cobra.Command, args []string) error {
-			req := resolver.Request{Keyspace: "run", Key: []byte("run")}
+			req := resolver.Request{Keyspace: "run", Key: []byte("run"), New: isNew}
+			switch {
+			case ancestor != "" && isNew:
+				return usageError{errors.New("--ancestor and --new cannot be combined")}
+			case (ancestor != "" || isNew) && len(args) != 3:
+				return usageError{errors.New("--ancestor and --new need exactly two siblings")}
+			case ancestor != "":
+				b, err := os.ReadFile(ancestor)
+				if err != nil {
+					return err
+				}
+				req.Siblings = append(req.Siblings, resolver.Sibling{Value: b, ContentType: contentType, Ancestor: true})
+			}
 			for i, name := range args[1:] {
 				b, err := os.ReadFile(name)
 				if err != nil {
@@ -202,6 +227,10 @@ How long it took goes to stderr.
 				req.Siblings = append(req.Siblings, resolver.Sibling{Value: b, ContentType: contentType, TimeMs: uint64(i + 1)})
 			}
 			return o.with(c.Context(), c.ErrOrStderr(), args[0], func(m offlineModule) error {
+				if m.IgnoresAncestor() && (ancestor != "" || isNew) {
+					warn(c.ErrOrStderr(), []string{"this resolver does not use ancestors"})
+					req.Siblings, req.New = req.Siblings[len(req.Siblings)-2:], false
+				}
 				resp, out, err := m.Merge(c.Context(), req, m.limits.OutputBytes)
 				if err != nil {
 					return err
@@ -217,6 +246,8 @@ How long it took goes to stderr.
 	form.register(c)
 	o.register(c)
 	c.Flags().StringVar(&contentType, "content-type", "", "content type of all files")
+	c.Flags().StringVar(&ancestor, "ancestor", "", "file with the value that the writers of both siblings had read")
+	c.Flags().BoolVar(&isNew, "new", false, "merge the siblings as the first writes of a key")
 	return c
 }
 

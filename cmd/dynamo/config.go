@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"text/tabwriter"
@@ -11,6 +13,7 @@ import (
 
 	"dynamo/node/config"
 	"dynamo/node/versions"
+	"dynamo/resolver/laws"
 )
 
 func newConfig() *cobra.Command {
@@ -20,7 +23,8 @@ func newConfig() *cobra.Command {
 		Short: "Parse and check a cluster file",
 		Long: `Reports every mistake with file, line, column and key, and a suggestion where a key
 is misspelt; also resolvers that are not there, and nodes that would be open to
-other machines without authentication. Prints what the file says if all is well.
+other machines without authentication. Loads and tests scripts and merge rules as an
+upload does. Prints a summary if the file is valid.
 
   dynamo config check configs/local.yaml`,
 		Args: usageArgs(cobra.ExactArgs(1)),
@@ -30,6 +34,9 @@ other machines without authentication. Prints what the file says if all is well.
 				return err
 			}
 			if err := checkSurroundings(cfg); err != nil {
+				return err
+			}
+			if err := checkResolverSources(c.Context(), c.ErrOrStderr(), cfg); err != nil {
 				return err
 			}
 			if form == outputJSON {
@@ -139,10 +146,32 @@ func checkSurroundings(cfg *config.Cluster) error {
 			errs = append(errs, fmt.Errorf("keyspace %s: resolver: %w", k.Name, err))
 		case !info.Mode().IsRegular():
 			errs = append(errs, fmt.Errorf("keyspace %s: resolver: %s is not a file", k.Name, k.Resolver))
-		case versions.MediaOf(k.Resolver) != "":
-			if _, _, err := translated(k.Resolver, nil); err != nil {
-				errs = append(errs, fmt.Errorf("keyspace %s: resolver: %w", k.Name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// checkResolverSources reports the scripts and merge rules that an upload would reject.
+func checkResolverSources(ctx context.Context, stderr io.Writer, cfg *config.Cluster) error {
+	var errs []error
+	for _, k := range cfg.BirthKeyspaces() {
+		media := versions.MediaOf(k.Resolver)
+		if media == "" {
+			continue
+		}
+		err := withResolver(ctx, stderr, k.Resolver, nil, versions.ResolverLimits(cfg.Limits), func(m offlineModule) error {
+			samples, err := laws.SamplesOf(m.code, m.Module)
+			if err != nil {
+				return err
 			}
+			report := laws.CheckModule(ctx, m.Module, k.Name, nil, k.MaxValueBytes, samples, laws.Options{})
+			if reason := versions.Rejection(media, report); reason != "" {
+				return errors.New(reason)
+			}
+			return ctx.Err()
+		})
+		if err != nil {
+			errs = append(errs, fmt.Errorf("keyspace %s: %w", k.Name, err))
 		}
 	}
 	return errors.Join(errs...)

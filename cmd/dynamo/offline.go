@@ -112,6 +112,7 @@ func (o *offline) limits() (resolver.Limits, error) {
 type offlineModule struct {
 	*resolver.Module
 	code   []byte
+	config []byte
 	limits resolver.Limits
 }
 
@@ -124,11 +125,16 @@ func (o *offline) with(ctx context.Context, stderr io.Writer, file string, use f
 			return err
 		}
 	}
-	code, configuration, err := translated(file, configuration)
+	limits, err := o.limits()
 	if err != nil {
 		return err
 	}
-	limits, err := o.limits()
+	return withResolver(ctx, stderr, file, configuration, limits, use)
+}
+
+// withResolver loads a resolver in any language as a node would, calls use, and closes it.
+func withResolver(ctx context.Context, stderr io.Writer, file string, configuration []byte, limits resolver.Limits, use func(m offlineModule) error) error {
+	code, configuration, err := translated(file, configuration)
 	if err != nil {
 		return err
 	}
@@ -139,7 +145,7 @@ func (o *offline) with(ctx context.Context, stderr io.Writer, file string, use f
 	m, err := rt.Load(ctx, code, configuration)
 	if err == nil {
 		warn(stderr, m.Info().Warnings)
-		err = use(offlineModule{m, code, limits})
+		err = use(offlineModule{m, code, configuration, limits})
 	}
 	return errors.Join(about(file, err), rt.Close(ctx))
 }

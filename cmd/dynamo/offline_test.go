@@ -138,7 +138,7 @@ func TestResolverCheck(t *testing.T) {
 		{lawful, samples, 1, "inconclusive", "Can siblings like these occur?"}, // it replaces what all of them say
 		{lawful, nil, 1, "untested", "dynamo: the laws are untested: give at least two"},
 		{first, samples, 1, "unlawful", "dynamo: the module breaks a law: commutative"},
-		{refuses, samples, 1, "untested", "dynamo: the laws are untested: nothing was tested: of all "},
+		{refuses, samples, 1, "untested", "dynamo: the laws are untested: nothing was tested: the resolver refused or failed all "},
 		{deletes, samples, 1, "inconclusive", "never tested: associative, idempotent"},
 	} {
 		args := append([]string{"resolver", "check", c.module}, c.samples...)
@@ -178,6 +178,44 @@ func TestOfflineLanguages(t *testing.T) {
 		code, out, errs := offlineCLI(t, "resolver", "run", writeFile(t, c.name, c.text), a, b)
 		if (code == 0) != (c.out != "") || out != c.out || !strings.Contains(errs, c.errs) {
 			t.Errorf("%s: exit %d, %q, %s", c.name, code, out, errs)
+		}
+	}
+}
+
+func TestResolverRunWithAncestor(t *testing.T) {
+	five, six := writeFile(t, "five", "5"), writeFile(t, "six", "6")
+	for _, c := range []struct {
+		args []string
+		code int
+		want string
+	}{
+		{[]string{six, six, "--ancestor", five}, 0, "7"},
+		{[]string{five, six, "--ancestor", six}, 0, "5"},
+		{[]string{five, six, "--new"}, 0, "11"},
+		{[]string{five, six, six, "--ancestor", five}, 2, ""},
+	} {
+		code, out, errs := offlineCLI(t, append([]string{"resolver", "run", writeFile(t, "rules.yaml", "sum")}, c.args...)...)
+		if code != c.code || out != c.want {
+			t.Errorf("%q: exit %d, %q, %s", c.args, code, out, errs)
+		}
+	}
+}
+
+func TestConfigCheckLoadsScripts(t *testing.T) {
+	if _, err := js.Engine(); err != nil {
+		t.Skip(err)
+	}
+	for body, want := range map[string]string{
+		"return greatest(v)":                          "",
+		"return greatest(v":                           "SyntaxError",
+		"return about.ancestor ? v.x.y : greatest(v)": "merges with an ancestor failed",
+	} {
+		script := writeFile(t, "m.js", "export const samples = [1, 2], merge = (v, about) => { "+body+" }")
+		file := writeFile(t, "c.yaml", "cluster: c\nreplication: {n: 1, r: 1, w: 1}\n"+
+			"nodes: [{id: n1, http: '127.0.0.1:1', peer: '127.0.0.1:2', gossip: '127.0.0.1:3', data: n1}]\n"+
+			"keyspaces: [{name: k, conflict: resolver, resolver: '"+script+"'}]\n")
+		if code, _, errs := offlineCLI(t, "config", "check", file); (code == 0) != (want == "") || !strings.Contains(errs, want) {
+			t.Errorf("%s: exit %d, %s", body, code, errs)
 		}
 	}
 }

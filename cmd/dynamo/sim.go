@@ -27,7 +27,7 @@ func newSim() *cobra.Command {
 on a virtual clock and a network and disks in memory that fail by a plan drawn from the seed. Clients
 write meanwhile; afterwards every promise of the store is checked. A seed gives the same run
 every time, to the byte: a violated promise is printed with its seed, the smallest
-plan that still violates it, and the history of the key on all nodes. With --resolver a module of
+plan that still violates it, and the history of the key on all nodes. With --resolver a resolver of
 yours merges the values of one keyspace; the samples that it carries, and the files of --samples,
 are what is written there.
 
@@ -42,10 +42,7 @@ Exit 1 if a promise was violated. The last line is a summary as JSON.
 				return err
 			}
 			if file != "" {
-				if versions.MediaOf(file) != "" {
-					return usageError{errors.New("the simulator takes WebAssembly modules alone")}
-				}
-				if o.Resolver, err = sampled(file, samples); err != nil {
+				if o.Resolver, o.ResolverConfig, err = simResolver(c, file, samples); err != nil {
 					return err
 				}
 			} else if samples != "" {
@@ -65,7 +62,7 @@ Exit 1 if a promise was violated. The last line is a summary as JSON.
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&file, "resolver", "", "a module that merges the values of one keyspace, or builtin:NAME")
+	f.StringVar(&file, "resolver", "", "rules, script, module or builtin:NAME that merges the values of one keyspace")
 	f.StringVar(&samples, "samples", "", "directory of values that clients write to the resolver's keyspace, one a file")
 	f.IntVar(&o.Nodes, "nodes", 0, "nodes of each cluster, 3 to 9; 0 lets the seed choose")
 	f.Uint64Var(&o.Seed, "seed", 1, "the first seed")
@@ -75,6 +72,29 @@ Exit 1 if a promise was violated. The last line is a summary as JSON.
 	f.BoolVar(&o.Trace, "trace", false, "print what clients, faults and nodes did")
 	f.IntVar(&o.Parallel, "parallel", runtime.GOMAXPROCS(0), "seeds that run at the same time; each takes a few hundred MB")
 	return c
+}
+
+// simResolver returns a resolver's module and configuration. The module carries all samples,
+// including those that a script or rules produce when they are loaded.
+func simResolver(c *cobra.Command, file, samplesDir string) (module, configuration []byte, err error) {
+	if versions.MediaOf(file) == "" {
+		module, err = sampled(file, samplesDir)
+		return module, nil, err
+	}
+	more, err := readSamples(samplesDir)
+	if err != nil {
+		return nil, nil, err
+	}
+	err = new(offline).with(c.Context(), c.ErrOrStderr(), file, func(m offlineModule) error {
+		samples, err := laws.SamplesOf(m.code, m.Module)
+		if err != nil {
+			return err
+		}
+		configuration = m.config
+		module, err = laws.WithSamples(m.code, append(samples, more...))
+		return err
+	})
+	return module, configuration, err
 }
 
 // sampled reads a module, and adds the files of a directory to its samples.

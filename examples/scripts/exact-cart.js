@@ -10,7 +10,7 @@ export function merge(carts, { ancestor, isNew }) {
     const removed = before.has(sku) && sides.some(side => !side.has(sku))
     if (n > 0 || !removed) items.set(sku, Math.max(n, 0))
   }
-  return { items }
+  return mergeFields(carts, ancestor, { items })
 }
 
 const isCount = n => Number.isSafeInteger(n) && n >= 0
@@ -25,7 +25,7 @@ export function update(cart = empty, op) {
     if (!isCount(n)) throw new Error(`invalid quantity of ${sku}`)
     items.set(sku, (items.get(sku) ?? 0) + n)
   }
-  return { items }
+  return { ...cart, items }
 }
 
 export const samples = [

@@ -7,35 +7,44 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"gopkg.in/yaml.v3"
+
+	"dynamo/node/internal/rulepath"
 )
 
-// maxRules bounds a file of merge rules: each merge looks for those of each field.
+// maxRules limits a rules file, because a merge searches the rules for each field.
 const maxRules = 1000
 
-// mergeRules are the rules that a field can have.
-func mergeRules() []string { return []string{"changed", "max", "min", "set", "sum"} }
+// maxRuleDepth is the deepest nesting that the resolver accepts in a value.
+const maxRuleDepth = 64
 
-// otherRules are names that people try, with the answer.
-func otherRules() map[string]string {
-	newest := "a merge cannot tell which field is newer: keep a time in the value, or write changed"
+// mergeRules returns the names of the rules.
+func mergeRules() []string {
+	return []string{"changed", "latest", "list", "max", "min", "set", "sum", "text", "whole"}
+}
+
+// ruleSynonyms maps names that users may try to the rule that they probably mean.
+func ruleSynonyms() map[string]string {
 	return map[string]string{
-		"add": "write sum", "count": "write sum", "counter": "write sum", "total": "write sum", "largest": "write max", "greatest": "write max",
-		"maximum": "write max", "smallest": "write min", "minimum": "write min", "union": "write set", "list": "write set", "merge": "write changed",
-		"newest": newest, "latest": newest, "last": newest, "lww": newest,
+		"add": "sum", "count": "sum", "counter": "sum", "total": "sum", "union": "set", "merge": "changed",
+		"largest": "max", "greatest": "max", "maximum": "max", "smallest": "min", "minimum": "min",
+		"newest": "latest", "last": "latest", "lww": "latest", "recent": "latest",
+		"atomic": "whole", "one": "whole", "array": "list", "lines": "text", "diff3": "text",
 	}
 }
 
-// Rules reads merge rules in YAML or JSON, such as "items.*: sum", and returns them as the resolver builtin:json-merge takes them for its
-// configuration. Letter case, order and nesting make no difference. The error is one or more of type *Error, and gives the lines.
+// Rules converts merge rules in YAML or JSON, such as "items.*: sum", to the configuration of
+// builtin:json-merge. Equivalent files give the same bytes. The error wraps one *Error per mistake.
 func Rules(file string, text []byte) ([]byte, error) {
-	r := &ruleReader{report: report{file: file}, rules: map[string]string{}, lines: map[string]int{}}
+	r := &ruleReader{report: report{file: file}, rules: map[string]string{}, nodes: map[string]*yaml.Node{}}
 	if plain, wrong := toUTF8(text); wrong == nil {
 		text = quoteAsterisks(bytes.TrimPrefix(plain, []byte("\ufeff")))
 	}
 	if root := readYAML(text, &r.report); root != nil {
 		r.read(root, nil)
+		r.checkNesting()
 		if len(r.rules) == 0 && r.count == 0 {
 			r.add(&Error{Line: root.Line, Column: root.Column, Message: "there are no rules", Suggestion: `write "*": changed to merge field by field`})
 		}
@@ -43,92 +52,115 @@ func Rules(file string, text []byte) ([]byte, error) {
 	if err := r.err(); err != nil {
 		return nil, err
 	}
-	if rule, whole := r.rules[""]; whole {
+	if rule, whole := r.rules[rulepath.Root]; whole && len(r.rules) == 1 {
 		return json.Marshal(rule)
 	}
 	return json.Marshal(r.rules) // sorted
 }
 
-// quoteAsterisks makes names of the first fields of lines that begin with an asterisk, which YAML takes for aliases, and tabs in JSON, which it
-// refuses, spaces.
+// quoteAsterisks quotes keys that start with an asterisk, which YAML would read as aliases. In JSON
+// it replaces tabs, which YAML rejects.
 func quoteAsterisks(text []byte) []byte {
 	if start := bytes.TrimSpace(text); len(start) > 0 && start[0] == '{' {
 		return bytes.ReplaceAll(text, []byte("\t"), []byte(" "))
 	}
 	text = bytes.ReplaceAll(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))
-	return regexp.MustCompile(`(?m)^([ \t]*)(\*[^\s:"'#]*)([ \t]*:)`).ReplaceAll(text, []byte(`$1"$2"$3`))
+	return regexp.MustCompile(`(?m)^([ \t]*)(\*[^\s:"'#]*)([ \t]*:)`).ReplaceAll(text, []byte(`$1'$2'$3`))
 }
 
-// ruleReader collects rules by their paths.
+// ruleReader collects rules and their positions by canonical path.
 type ruleReader struct {
 	report
 	rules map[string]string
-	lines map[string]int
+	nodes map[string]*yaml.Node
+	paths []rulepath.Path // in file order
 }
 
-func (r *ruleReader) fail(n *yaml.Node, path []string, suggestion, format string, args ...any) {
-	r.add(&Error{Line: n.Line, Column: n.Column, Key: shorten(strings.Join(path, ".")), Message: fmt.Sprintf(format, args...), Suggestion: suggestion})
+func (r *ruleReader) fail(n *yaml.Node, path rulepath.Path, suggestion, format string, args ...any) {
+	e := &Error{Line: n.Line, Column: n.Column, Message: fmt.Sprintf(format, args...), Suggestion: suggestion}
+	if len(path) > 0 {
+		e.Key = shorten(path.String())
+	}
+	r.add(e)
 }
 
-// read takes the rules below a path, or the one for it.
-func (r *ruleReader) read(n *yaml.Node, path []string) {
+// read reads the rule for path, or the rules below it.
+func (r *ruleReader) read(n *yaml.Node, path rulepath.Path) {
+	const quoting = `write a name with special characters as '["name"]'`
 	switch n.Kind {
 	case yaml.MappingNode:
 		for i := 0; i+1 < len(n.Content); i += 2 {
-			name, value := n.Content[i], n.Content[i+1]
-			if name.Kind != yaml.ScalarNode {
-				r.fail(name, path, "", "expected the name of a field, got %s", describe(name))
-				continue
-			}
-			name.Value = strings.TrimSpace(name.Value) // a no-break space, too
-			if r.named(name, path) {
-				r.read(value, append(slices.Clone(path), name.Value))
+			key, value := n.Content[i], n.Content[i+1]
+			if key.Kind != yaml.ScalarNode {
+				r.fail(key, path, quoting, "expected the name of a field, got %s", describe(key))
+			} else if names, err := rulepath.Parse(strings.TrimSpace(key.Value)); err != nil {
+				r.fail(key, path, quoting, "%s is not a path: %v", quote(key.Value), err)
+			} else {
+				r.read(value, slices.Concat(path, names))
 			}
 		}
 	case yaml.ScalarNode:
-		r.rule(n, path)
+		r.readRule(n, path)
 	default:
 		r.fail(n, path, "write one of "+strings.Join(mergeRules(), ", "), "expected a rule, got %s", describe(n))
 	}
 }
 
-// named checks the name of a field, or a path of several.
-func (r *ruleReader) named(n *yaml.Node, path []string) bool {
-	name := strings.ReplaceAll(n.Value, `\.`, "_")
-	switch {
-	case name == "" || strings.HasPrefix(name, ".") || strings.HasSuffix(name, ".") || strings.Contains(name, ".."):
-		r.fail(n, path, `write a dot that belongs to a name as \.`, "%s has an empty name", quote(n.Value))
-	case strings.ContainsAny(name, "[]$/"):
-		r.fail(n, path, "write items.* for all fields of items; a list is merged as a whole", "%s is not a path", quote(n.Value))
-	default:
-		return true
-	}
-	return false
-}
-
-func (r *ruleReader) rule(n *yaml.Node, path []string) {
-	at, rule := strings.Map(lowerASCII, strings.Join(path, ".")), strings.ToLower(strings.TrimSpace(n.Value))
-	switch line, twice := r.lines[at]; {
+func (r *ruleReader) readRule(n *yaml.Node, path rulepath.Path) {
+	rule, argument := cutWord(n.Value)
+	by, field := cutWord(argument)
+	names, err := rulepath.Parse(field)
+	switch first := r.nodes[path.String()]; {
 	case n.Tag == "!!null":
 		r.fail(n, path, "write one of "+strings.Join(mergeRules(), ", "), "the rule is missing")
 	case !slices.Contains(mergeRules(), rule):
-		suggestion, known := otherRules()[rule]
-		if !known {
-			suggestion, _ = suggest(rule, mergeRules())
+		suggestion, _ := suggest(rule, mergeRules())
+		if meant, ok := ruleSynonyms()[rule]; ok {
+			suggestion = "write " + meant
 		}
 		r.fail(n, path, suggestion, "unknown rule %s", quote(n.Value))
-	case twice:
-		r.fail(n, path, "letter case makes no difference", "a second rule, the first is at line %d", line)
+	case argument != "" && rule != "list" && rule != "latest":
+		r.fail(n, path, "only list and latest take a field", "unexpected %s after %s", quote(argument), rule)
+	case argument != "" && (by != "by" || err != nil || len(names) != 1 || names[0].Match == rulepath.Wildcard):
+		r.fail(n, path, "write "+rule+" by FIELD, with the name of one field", "unexpected %s after %s", quote(argument), rule)
+	case len(path) > maxRuleDepth:
+		r.fail(n, path, "", "the path has more than %d names", maxRuleDepth)
+	case first != nil:
+		r.fail(n, path, `letter case matters only in '["Name"]'`, "a second rule, the first is at line %d", first.Line)
 	case len(r.rules) == maxRules:
 		r.fail(n, path, "use * for fields that are alike", "more than %d rules", maxRules)
 	default:
-		r.rules[at], r.lines[at] = rule, n.Line
+		if argument != "" {
+			rule += " by " + names.String()
+		}
+		r.rules[path.String()], r.nodes[path.String()] = rule, n
+		r.paths = append(r.paths, path)
 	}
 }
 
-func lowerASCII(c rune) rune {
-	if 'A' <= c && c <= 'Z' {
-		return c + 'a' - 'A'
+// checkNesting reports rules that contradict the rule of an enclosing field.
+func (r *ruleReader) checkNesting() {
+	for _, path := range r.paths {
+		n := r.nodes[path.String()]
+		for i, name := range path {
+			parent := path[:i]
+			rule, _ := cutWord(r.rules[parent.String()])
+			switch {
+			case rule == "list" && name.Match != rulepath.Wildcard:
+				meant := slices.Concat(parent, rulepath.Path{{Match: rulepath.Wildcard}}, path[i:])
+				r.fail(n, path, "write "+meant.String(), "%s is a list, so * must stand for its entries", parent)
+			case rule == "whole" || rule == "latest":
+				r.fail(n, path, "remove one of the two rules", "%s has the rule %s, which keeps it in one piece", parent, rule)
+			}
+		}
 	}
-	return c
+}
+
+// cutWord returns the first word of s in lower case, and the rest without surrounding spaces.
+func cutWord(s string) (word, rest string) {
+	word = strings.TrimSpace(s)
+	if i := strings.IndexFunc(word, unicode.IsSpace); i >= 0 {
+		word, rest = word[:i], strings.TrimSpace(word[i:])
+	}
+	return strings.ToLower(word), rest
 }

@@ -25,7 +25,14 @@ func TestRules(t *testing.T) {
 			t.Errorf("%s: %s, %v", name, got, err)
 		}
 	}
-	for text, want := range map[string]string{"max": `"max"`, `"Set"`: `"set"`, `a\.b: min`: `{"a\\.b":"min"}`} {
+	for text, want := range map[string]string{
+		"l: LIST  By SKU":           `{"l":"list by sku"}`,
+		"$: list\n*.a\\.b: sum":     `{"$":"list","*.a\\.b":"sum"}`,
+		"l:\n  $: list\n  *: whole": `{"l":"list","l.*":"whole"}`,
+		"$ref: max\ntext/html: sum": `{"$ref":"max","text/html":"sum"}`,
+		`a["ID"][""].b: max`:        `{"a.[\"ID\"].[\"\"].b":"max"}`,
+		"max":                       `"max"`, `"Set"`: `"set"`, `a\.b: min`: `{"a\\.b":"min"}`,
+	} {
 		if got, err := Rules("", []byte(text)); err != nil || string(got) != want {
 			t.Errorf("%q: %s, %v", text, got, err)
 		}
@@ -49,14 +56,25 @@ func TestRulesMessages(t *testing.T) {
 		"{}":                             `r.yaml:1:1: there are no rules (write "*": changed`,
 		"tags: set\nitems: summ":         `r.yaml:2:8: items: unknown rule "summ" (did you mean "sum"?)`,
 		"tags: union":                    `r.yaml:1:7: tags: unknown rule "union" (write set)`,
-		"name: newest":                   "r.yaml:1:7: name: unknown rule \"newest\" (a merge cannot tell which field is newer",
-		"tags: set\nTags: sum":           "r.yaml:2:7: Tags: a second rule, the first is at line 1",
+		"name: newest":                   "r.yaml:1:7: name: unknown rule \"newest\" (write latest)",
+		"tags: set\nTags: sum":           "r.yaml:2:7: tags: a second rule, the first is at line 1",
 		"items:\n  a: sum\nitems.a: set": "r.yaml:3:10: items.a: a second rule, the first is at line 2",
-		"tags:":                          "r.yaml:1:6: tags: the rule is missing (write one of changed, max, min, set, sum)",
+		"tags:":                          "r.yaml:1:6: tags: the rule is missing (write one of changed, latest, list,",
 		"tags: [set]":                    "r.yaml:1:7: tags: expected a rule, got a list",
 		"- tags: set":                    "r.yaml:1:1: expected a rule, got a list",
-		"items[*]: sum":                  `r.yaml:1:1: "items[*]" is not a path (write items.*`,
-		"items..a: sum":                  `r.yaml:1:1: "items..a" has an empty name`,
+		"items[*]: sum":                  `r.yaml:1:1: "items[*]" is not a path: use dots`,
+		"items..a: sum":                  `r.yaml:1:1: "items..a" is not a path: it has an empty name`,
+		"$.items: sum":                   "must start with a field name",
+		"/items/tea: sum":                "must start with a field name",
+		"item*: sum":                     "use dots between names",
+		"items.**: sum":                  "use dots between names",
+		"items. qty: sum":                "starts or ends with a space",
+		`a["b: sum`:                      "a quoted name must end",
+		"l: list\nl.qty: sum":            "r.yaml:2:8: l.qty: l is a list, so * must stand for its entries (write l.*.qty)",
+		"a: whole\na.n: sum":             "a has the rule whole",
+		"l: list sku":                    "write list by FIELD",
+		"l: list by a.b":                 "write list by FIELD",
+		"l: set by id":                   "only list and latest take a field",
 		"a: sum\n\tb: set":               "r.yaml:2:1: a tab in the indentation (indent with spaces)",
 		"tags set":                       `r.yaml:1:1: unknown rule "tags set"`,
 		"a: sum\nb: \xff":                "r.yaml:2:4: byte 0xff is not UTF-8",
@@ -77,7 +95,7 @@ func manyRules() string {
 }
 
 func FuzzRules(f *testing.F) {
-	for _, s := range []string{"items.*: sum\n*: changed", `{"a":{"b":"max"}}`, "max", "a: &b sum\nc: *b"} {
+	for _, s := range []string{"items.*: sum\n*: changed", `{"a":{"b":"max"}}`, "max", `a["B.\""].\$: list by ["Id"]`, "a: &b sum\nc: *b"} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -99,6 +99,8 @@ type ResolverCheck struct {
 	Question string `json:"question,omitempty"`
 	// OperationsUntested is set if all merge laws were tested, but the update function was not.
 	OperationsUntested bool `json:"operations_untested,omitempty"`
+	// AlwaysFails describes a kind of call, such as a merge with an ancestor, that failed on every input.
+	AlwaysFails string `json:"always_fails,omitempty"`
 }
 
 // Answered is the check of an author who says that the invented values cannot occur.
@@ -107,8 +109,8 @@ func (c ResolverCheck) Answered() ResolverCheck {
 		return c
 	}
 	out := ResolverCheck{
-		Outcome: OutcomeLawful, Tested: c.Tested, Failed: c.Failed, Evidence: c.Evidence, ThreeWay: c.ThreeWay,
-		Detail: fmt.Sprintf("%d equations held on samples and stored values; invented values do not count (check=samples)", c.Tested),
+		Outcome: OutcomeLawful, Tested: c.Tested, Failed: c.Failed, Evidence: c.Evidence, ThreeWay: c.ThreeWay, AlwaysFails: c.AlwaysFails,
+		Detail: fmt.Sprintf("%d tests passed on samples and stored values; invented values do not count (check=samples)", c.Tested),
 	}
 	if c.OperationsUntested {
 		out.Outcome, out.OperationsUntested = OutcomeInconclusive, true

@@ -198,7 +198,7 @@ func TestFirstResolverSwitchesAncestorsOn(t *testing.T) {
 		}{
 			{builtin: "cart", want: true, reason: "switched on"},
 			{builtin: "cart", promote: true, want: true, reason: "switched on"},
-			{builtin: "cart", option: new(true), want: true, reason: "has the option"},
+			{builtin: "cart", option: new(true), want: true, reason: "option ancestors is on"},
 			{builtin: "cart", option: new(false), reason: "set to false"},
 			{builtin: "cart", check: schema.CheckOff, reason: "not tested"},
 			{builtin: "cart", earlier: "max", reason: "not the keyspace's first"},

@@ -65,14 +65,14 @@ func TestUploadIsCheckedOnLiveConflicts(t *testing.T) {
 			up, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: module, Check: how, Inactive: true})
 			return up.Check, err
 		}
-		if got, err := check(cartModule(t), schema.CheckStrict); err != nil || got.Outcome != "untested" || !strings.Contains(got.Detail, "neither") {
+		if got, err := check(cartModule(t), schema.CheckStrict); err != nil || got.Outcome != "untested" || !strings.Contains(got.Detail, "needs two different values") {
 			t.Fatalf("an empty keyspace: %+v, %v", got, err)
 		}
 		for i := range 70 {
 			put(t, ctx, c, "n1", "notes", fmt.Sprint("junk", i), fmt.Sprint("no cart ", i), "", all)
 		}
 		got, err := check(cartModule(t), schema.CheckStrict)
-		if err != nil || got.Outcome != "untested" || got.Failed == 0 || !strings.Contains(got.Detail, "the module merged none") {
+		if err != nil || got.Outcome != "untested" || got.Failed == 0 || !strings.Contains(got.Detail, "refused or failed all") {
 			t.Fatalf("nothing but refused values: %+v, %v", got, err)
 		}
 		for _, v := range []string{apples, pears, `{"items":{"apple":5,"fig":1}}`} {

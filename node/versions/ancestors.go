@@ -36,9 +36,9 @@ func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Mod
 	case ks.Remembers && !before.Ancestors:
 		up.Ancestors, up.AncestorsReason = true, "switched on, because the keyspace's first resolver passes the three-way laws"
 	case ks.Remembers:
-		up.Ancestors, up.AncestorsReason = true, "the keyspace has the option"
+		up.Ancestors, up.AncestorsReason = true, "the keyspace option ancestors is on"
 	case ks.Ancestors:
-		up.AncestorsReason = "the keyspace has the option, but it takes effect only when all members run release 0.2 or later"
+		up.AncestorsReason = "the keyspace option ancestors is on, but it takes effect only when all members run release 0.2 or later"
 	case obstacle == "":
 		up.AncestorsReason = "the keyspace was changed during the upload"
 	default:
@@ -63,7 +63,7 @@ func (r *Resolvers) ancestorsObstacle(v *cluster.View, ks cluster.Keyspace, id [
 		case schema.OutcomeUntested:
 			return "the three-way laws were not tested"
 		}
-		return "the law check did not show that the resolver merges by its ancestor"
+		return "the law check did not show that the resolver uses the ancestor"
 	}
 	if e, ok := errors.AsType[*problem.Error](r.s.CheckFormat()); ok {
 		return e.Detail

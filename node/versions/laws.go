@@ -99,6 +99,7 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 // lawAnswer is what an upload says of a check.
 func lawAnswer(r laws.Report) schema.ResolverCheck {
 	out := schema.ResolverCheck{Outcome: string(r.Outcome), Tested: r.Tested, Failed: r.Failed, Evidence: len(r.Evidence), ThreeWay: r.ThreeWay()}
+	out.AlwaysFails = r.AlwaysFails()
 	if v := cmp.Or(r.Violation, r.Question); v != nil {
 		out.Law, out.Equation, out.Inputs, out.Outputs, out.Loss = v.Law, v.Text, v.Inputs, v.Outputs[:], v.Loss
 		out.OutputTypes = v.OutputTypes
@@ -108,7 +109,7 @@ func lawAnswer(r laws.Report) schema.ResolverCheck {
 		out.Detail = r.Violation.String()
 	case laws.Untested:
 		if out.Detail = r.Summary(); r.Samples < 2 {
-			out.Detail = "neither the module nor the keyspace holds two different values to test with"
+			out.Detail = "the check needs two different values, as samples or stored in the keyspace"
 		}
 	default:
 		out.OperationsUntested = r.OnlyOperationsUntested()
@@ -117,6 +118,12 @@ func lawAnswer(r laws.Report) schema.ResolverCheck {
 		}
 	}
 	return out
+}
+
+// Values returns a sample of the values of a keyspace on this node.
+func (l *Laws) Values(ks cluster.Keyspace) [][]byte {
+	values, _ := l.liveValues(ks)
+	return values
 }
 
 // liveValues returns some values of a keyspace that this node holds, with their content types.

@@ -2,20 +2,18 @@ package versions
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
-	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 	"dynamo/resolver"
+	"dynamo/resolver/laws"
 )
 
 // The languages of resolvers other than WebAssembly, by the media types of their texts.
@@ -102,56 +100,41 @@ func (r *Resolvers) translate(u *schema.Upload) (err error) {
 	return nil
 }
 
-// unproven tells about a script that has merged nothing yet: an error if it had values to merge, as it may have a slip, and else a
-// warning. Nothing is said about modules, which are tested where they are made.
-func unproven(u schema.Upload, check schema.ResolverCheck) (warning string, err error) {
+// notActivated ends the message of an upload that check=warn would accept.
+const notActivated = "; the resolver was not activated (check=warn activates it anyway)"
+
+// scriptFailure describes how a script failed on all inputs of some kind, or returns "". Scripts
+// are not compiled, so this is how a typo shows. A module is merely untested or inconclusive then.
+func scriptFailure(media string, check schema.ResolverCheck) string {
 	switch {
-	case !isScript(u.Media) || check.Outcome != schema.OutcomeUntested || u.Check == schema.CheckOff:
+	case !isScript(media):
+		return ""
+	case check.Outcome == schema.OutcomeUntested && check.Failed > 0:
+		return check.Detail
+	}
+	return check.AlwaysFails
+}
+
+// Rejection returns the reason why a strict upload would reject a resolver with this report, or "".
+func Rejection(media string, r laws.Report) string {
+	if r.Outcome == laws.Unlawful {
+		return "the resolver breaks a merge law: " + r.Violation.String()
+	}
+	return scriptFailure(media, lawAnswer(r))
+}
+
+// unproven rejects a script that always fails, and warns about one that had nothing to merge.
+func unproven(u schema.Upload, check schema.ResolverCheck) (warning string, err error) {
+	switch failure := scriptFailure(u.Media, check); {
+	case !isScript(u.Media) || u.Check == schema.CheckOff:
 		return "", nil
-	case check.Failed == 0:
+	case failure == "" && check.Outcome == schema.OutcomeUntested:
 		return "the script has not merged anything yet: export samples, two or more values, to have it tested at each upload", nil
-	case u.Check == schema.CheckWarn:
-		return check.Detail, nil
+	case failure == "" || u.Check == schema.CheckWarn:
+		return failure, nil
+	default:
+		return "", &problem.Error{Code: problem.ResolverInvalid, Detail: failure + notActivated}
 	}
-	return "", &problem.Error{Code: problem.ResolverInvalid, Detail: check.Detail + "; nothing was activated (check=warn activates it all the same)"}
-}
-
-// unmatched warns of rules for fields that no value in conflict has: a misspelt name is a rule for nothing. Without conflicts, nothing is known.
-func (r *Resolvers) unmatched(ks cluster.Keyspace, rules []byte) (warnings []string) {
-	var byPath map[string]string
-	if json.Unmarshal(rules, &byPath) != nil {
-		return nil // one rule for the whole value
-	}
-	var values []any
-	for _, c := range r.s.Conflicts(r.s.Catalog.View(), ks) {
-		for _, version := range c.Versions {
-			var v any
-			if json.Unmarshal(version.Bytes, &v) == nil {
-				values = append(values, v)
-			}
-		}
-	}
-	for _, path := range slices.Sorted(maps.Keys(byPath)) {
-		names := strings.Split(strings.ReplaceAll(path, `\.`, "\x00"), ".")
-		if len(values) > 0 && !slices.ContainsFunc(values, func(v any) bool { return hasField(v, names) }) {
-			warnings = append(warnings, fmt.Sprintf("no value in conflict now has a field %s: is its name right?", path))
-		}
-	}
-	return warnings
-}
-
-func hasField(v any, names []string) bool {
-	object, ok := v.(map[string]any)
-	if len(names) == 0 || !ok {
-		return len(names) == 0
-	}
-	for name, inner := range object {
-		want := strings.NewReplacer("\x00", ".", `\`, "").Replace(names[0])
-		if (names[0] == "*" || strings.EqualFold(name, want)) && hasField(inner, names[1:]) {
-			return true
-		}
-	}
-	return false
 }
 
 // advised tells who sent a text without saying what it is.

@@ -52,7 +52,9 @@ func TestUnproven(t *testing.T) {
 		warning, refusal string
 	}{
 		{MediaJavaScript, schema.CheckStrict, untested, "has not merged anything yet", ""},
-		{MediaJavaScript, schema.CheckStrict, failed, "", "not a cart; nothing was activated"},
+		{MediaJavaScript, schema.CheckStrict, failed, "", "not a cart; the resolver was not activated"},
+		{MediaJavaScript, schema.CheckStrict, schema.ResolverCheck{AlwaysFails: "typo"}, "", "typo"},
+		{MediaJavaScript, schema.CheckWarn, schema.ResolverCheck{AlwaysFails: "typo"}, "typo", ""},
 		{MediaJavaScript, schema.CheckWarn, failed, "not a cart", ""},
 		{MediaJavaScript, schema.CheckStrict, schema.ResolverCheck{Outcome: "lawful"}, "", ""},
 		{"", schema.CheckStrict, failed, "", ""},
@@ -60,15 +62,6 @@ func TestUnproven(t *testing.T) {
 		warning, err := unproven(schema.Upload{Media: c.media, Check: c.mode}, c.check)
 		if (c.warning == "") != (warning == "") || !strings.Contains(warning, c.warning) || (c.refusal == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), c.refusal) {
 			t.Errorf("%+v: %q, %v", c, warning, err)
-		}
-	}
-}
-
-func TestHasField(t *testing.T) {
-	value := map[string]any{"Items": map[string]any{"tea": 1.0}, "a.b": 1.0, "tags": nil}
-	for path, want := range map[string]bool{"items.*": true, "items.tea": true, "*.tea": true, "itmes.*": false, "tags": true, "tags.*": false, "a\x00b": true, "*": true, "*.milk": false} {
-		if got := hasField(value, strings.Split(path, ".")); got != want {
-			t.Errorf("%q: %t", path, got)
 		}
 	}
 }

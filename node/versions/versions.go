@@ -64,6 +64,8 @@ type Settings struct {
 	Laws func(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) schema.ResolverCheck
 	// Conflicts returns a few keys of a keyspace that have siblings on this node.
 	Conflicts func(v *cluster.View, ks cluster.Keyspace) []conflict.Conflicted
+	// Values returns a sample of the values of a keyspace on this node.
+	Values func(ks cluster.Keyspace) [][]byte
 	// Certificate returns what the last law check of a version found, as JSON; nil for nothing.
 	Certificate func(id [32]byte) json.RawMessage
 	// CheckFormat returns a *problem.Error if storage format 3 is not available.
@@ -144,7 +146,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		up.Warnings = append(slices.Clone(up.Warnings), warning)
 	}
 	if isRules(u.Media) {
-		up.Warnings = append(slices.Clone(up.Warnings), r.unmatched(ks, u.Config)...)
+		up.Warnings = append(slices.Clone(up.Warnings), RuleWarnings(u.Config, slices.Concat(u.Samples, r.s.Values(ks)))...)
 	}
 	if u.Measure {
 		up.Fits = r.fits(ctx, ks, m, u)
@@ -154,7 +156,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		switch {
 		case worse == "":
 		case u.Check == schema.CheckStrict || u.Check == schema.CheckSamples:
-			return schema.ResolverUpload{}, &problem.Error{Code: problem.ResolverInvalid, Detail: worse + "; nothing was activated (check=warn activates it all the same)"}
+			return schema.ResolverUpload{}, &problem.Error{Code: problem.ResolverInvalid, Detail: worse + notActivated}
 		default:
 			up.Warnings = append(slices.Clone(up.Warnings), worse)
 		}

@@ -25,7 +25,8 @@ tool() {
 # wasm-ld imports the memory from "env". wasm-merge needs the name of the module that exports it.
 node -e 'let [from, to] = process.argv.slice(1)
 	fs.writeFileSync(to, fs.readFileSync(from, "latin1").replace("env\x06memory", "qjs\x06memory"), "latin1")' host.wasm "$work/linked.wasm"
-tool wasm-merge "$work/linked.wasm" env "$work/node_modules/quickjs-wasi/quickjs.wasm" qjs --skip-export-conflicts -o "$work/all.wasm"
+node patch.cjs "$work/node_modules/quickjs-wasi/quickjs.wasm" "$work/quickjs.wasm"
+tool wasm-merge "$work/linked.wasm" env "$work/quickjs.wasm" qjs --skip-export-conflicts -o "$work/all.wasm"
 tool wasm-metadce "$work/all.wasm" --graph-file=exports.json -o "$work/engine.wasm" >/dev/null
 cat "$work/node_modules/quickjs-wasi/LICENSE" >"$out/LICENSE"
 gzip -9 -n -c "$work/engine.wasm" >"$work/engine.wasm.gz"

@@ -125,7 +125,7 @@ func TestMerges(t *testing.T) {
 		{script: all + "values[0]", in: []string{"1", "\"\xff\""}, refusal: "sibling 1 is not UTF-8"},
 		{script: all + "values[0] / 0", in: []string{"1", "2"}, refusal: "NaN or Infinity"},
 		{script: all + "{ throw new Error('not a cart') }", in: []string{"1", "2"}, refusal: "merge.js:1:53: not a cart"},
-		{script: all + "Math.random()", in: []string{"1", "2"}, refusal: "Math.random: a merge has to give the same on every node"},
+		{script: all + "Math.random()", in: []string{"1", "2"}, refusal: "Math.random is not available"},
 	} {
 		m, err := load(t, r, c.script)
 		if err != nil {
@@ -158,6 +158,8 @@ func TestSlips(t *testing.T) {
 		"export const merge = a => { a[0] }\nexport const samples = [1, 2]":          "merge returned nothing",
 		"export const merge = async a => a[0]\nexport const samples = [1, 2]":        "merge is async",
 
+		"export const merge = (v, about) => about.ancestor ? ancester : 1":   "ancester is not defined",
+		mergeGreatest + "export const valueType = 'blob'":                    "valueType must be",
 		mergeGreatest + "export const update = 1":                            "update must be a function",
 		mergeGreatest + "export const operations = {}":                       "operations must be an array",
 		mergeGreatest + "export const empty = () => 0":                       "empty must be a JSON value",

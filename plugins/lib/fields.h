@@ -1,134 +1,88 @@
-// fields.h merges documents field by field, each by the rule for its place. Without a common ancestor every rule is a greatest
-// value or a union, which no order or repetition changes. With one, what a single side has changed stands, and a rule
-// merges what both have.
+// fields.h merges documents field by field. Without a common ancestor, every rule is a maximum or a
+// union, so order and repetition do not matter. With one, a change by a single side is kept, and
+// the rule merges the fields that both sides changed.
 #ifndef FIELDS_H
 #define FIELDS_H
 
-#include "decimal.h"
-#include "plugin.h"
+#include "lists.h"
+#include "text.h"
 
-enum rule {
-  INHERITED,
-  CHANGED,  // the greater value, see compare_values
-  LISTS,    // the same, but lists are sets
-  MAX,      // the greatest, and refuses what has no natural order
-  MIN,
-  SUM,      // of changes; the largest number without an ancestor
-  QUANTITY, // the same, and not below 0
-  SET,      // lists as sets
-};
+// visits_all makes resolve descend into fields that only one sibling has. set-union and json-union
+// need this to sort every array, and the rule latest to find fields that the newest sibling lacks.
+static int visits_all;
 
-static const char *const rule_names[] = {[CHANGED] = "changed", [MAX] = "max", [MIN] = "min", [SUM] = "sum", [SET] = "set"};
+// overwrites is set during an operation. Side b then wins wherever one value must be chosen.
+static int overwrites;
 
-// place is a field with a rule for itself or below.
-struct place {
-  struct place *next, *below;
-  u8 *name; // NULL: any field
-  u32 len;
-  enum rule rule;
-};
+// --- Values that do not fit their rule. ---
 
-// scope is where in the documents a merge is, and what is to be done there.
-struct scope {
-  const struct scope *above;
-  const struct node *member; // which bears the name; NULL: the whole value
-  enum rule rule;
-  u32 n;
-  struct place **at; // the places that this one is, the most specific first
-};
-
-// unites says that some list is a set: then all lists are gone through, as the spelling of a set must not depend on how many
-// siblings have it.
-static int unites;
-
-// path_name is the first name of a dotted path.
-struct path_name {
-  u32 len;
-  int is_wildcard;
-  u8 *rest; // the path after the dot, or NULL if this is the last name
-};
-
-// read_name decodes the first name of a path in place. A backslash escapes the next byte.
-static struct path_name read_name(u8 *path, const u8 *end) {
-  u8 *from = path, *to = path;
-  for (; from < end && *from != '.'; *to++ = *from++)
-    if (*from == '\\' && from + 1 < end) from++;
-  if (to == path) fail("a path has an empty name");
-  return (struct path_name){(u32)(to - path), from - path == 1 && *path == '*', from < end ? from + 1 : NULL};
+static NOINLINE struct node *refuse_type(const struct scope *s) {
+  switch (s->rule) {
+  case SUM: return refuse_field(s, "the rule sum needs numbers");
+  case SET: return refuse_field(s, "the rule set needs arrays");
+  case LIST: return refuse_field(s, "the rule list needs arrays of objects");
+  case TEXT: return refuse_field(s, "the rule text needs strings");
+  case ID: return refuse_field(s, "the id is a number on one side and a string on the other");
+  default: return refuse_field(s, "the rule needs two numbers, two timestamps, two other strings or two booleans");
+  }
 }
 
-// enter goes to a member of the object in whose scope it is called. A longer path beats a shorter one, and a name an asterisk.
-static struct scope enter(const struct scope *s, const struct node *member) {
-  struct scope in = {s, member, INHERITED, 0, NULL};
-  for (u32 i = 0; i < s->n; i++)
-    for (int any = 0; any < 2; any++)
-      for (struct place *p = s->at[i]->below; p; p = p->next) {
-        if (any == !!p->name || (p->name && !same_name(p->name, p->len, member->key, member->key_len))) continue;
-        struct place **slot = alloc(sizeof *slot); // right behind the last one
-        if (!slot) return in;
-        if (!in.n++) in.at = slot;
-        *slot = p;
-        if (!in.rule) in.rule = p->rule;
-      }
-  if (!in.rule) in.rule = s->rule;
-  return in;
+static int has_objects(const struct node *v) {
+  for (const struct node *e = v->kind == ARRAY ? v->child : NULL; e; e = e->next)
+    if (e->kind == OBJECT) return 1;
+  return 0;
+}
+
+#define NEEDS_LIST_RULE "this array needs the rule \"list by FIELD\" to merge its entries, or \"whole\" to keep one side"
+
+// check_types fails unless the rule can merge two different values, neither of which is null.
+static void check_types(const struct node *a, const struct node *b, const struct scope *s) {
+  enum kind kind = a->kind == b->kind ? a->kind : ANY;
+  if (kind == OBJECT && s->rule != LIST) return;
+  int fits = 1;
+  switch (s->rule) {
+  case MAX: case MIN: fits = are_comparable(a, b); break;
+  case SUM: fits = kind == NUMBER; break;
+  case SET: case LIST: fits = kind == ARRAY; break;
+  case TEXT: fits = kind == STRING; break;
+  case ID: fits = 0; break;
+  default:
+    if ((has_objects(a) || has_objects(b)) && (s->inner || !is_named(s)))
+      refuse_field(s, NEEDS_LIST_RULE);
+    else if (s->inner && (s->inner->name.match != WILDCARD || a->kind == OBJECT || b->kind == OBJECT))
+      refuse_field(s, "there are rules for its fields, but it is not an object");
+  }
+  if (!fits) refuse_type(s);
+}
+
+// check_equal_changes fails if both sides made the same change to something that the rules would
+// add up if it had the right type. Keeping the value would count only one of the changes.
+static void check_equal_changes(const struct node *o, const struct node *v, const struct scope *s) {
+  int looks_numeric = v->kind == STRING && v->len;
+  for (u32 i = 0; looks_numeric && i < v->len; i++)
+    looks_numeric = (v->text[i] >= '0' && v->text[i] <= '9') || v->text[i] == (i ? '.' : '-');
+  if (s->rule == SUM && (is_named(s) || (o && (looks_numeric || v->kind == ARRAY))))
+    refuse_field(s, "the rule sum needs numbers, also if both sides made the same change");
+  if (s->inner && has_objects(v)) refuse_field(s, NEEDS_LIST_RULE);
+}
+
+// check_new_records fails if both sides added the same record, such as {"price":5,"qty":1}, and its
+// numbers only inherit the rule sum. There is no telling which of them are amounts.
+static NOINLINE void check_new_records(const struct node *a, const struct node *b, const struct scope *s) {
+  u32 shared = 0, numbers = 0;
+  struct node *others = b->child;
+  for (const struct node *m = a->child; m; m = m->next) {
+    if (!take_member(&others, m)) continue;
+    struct scope in = enter(s, m);
+    if (in.rule != SUM || in.source) continue;
+    shared++;
+    numbers += m->kind == NUMBER;
+  }
+  if (shared > 1 && numbers)
+    refuse_field(s, "both sides added this object, and sum would add up all its numbers: name the fields to add up, or append .* to the path");
 }
 
 // --- Without an ancestor. ---
-
-static int is_set(const struct scope *s) { return s->rule == SET || s->rule == LISTS; }
-
-// spell gives an array its canonical text, once.
-static void spell(struct node *n) {
-  if (n->kind != ARRAY || n->text) return;
-  u8 *from = top;
-  put_value(n);
-  n->text = from;
-  n->len = (u32)(top - from);
-}
-
-// compare_values orders all values: null < false < true < numbers < texts by their bytes < lists by their canonical text <
-// objects, which are equal here, as unspelled lists are.
-static i32 compare_values(const struct node *a, const struct node *b) {
-  if (a->kind != b->kind) return a->kind < b->kind ? -1 : 1;
-  if (a->kind == NUMBER) return compare_numbers(a, b);
-  return compare(a->text, a->len, b->text, b->len); // null, true and false have no text
-}
-
-static void put_path(const struct scope *s) {
-  if (!s->member) return;
-  put_path(s->above);
-  if (s->above->member) put('.');
-  put_bytes(s->member->key, s->member->key_len);
-}
-
-// refuse_kind says that the rule of a field does not fit its values.
-static NOINLINE void refuse_kind(const struct scope *s) {
-  u8 *text = top;
-  if (s->member) {
-    put_path(s);
-    put_text(" differs");
-  } else {
-    put_text("the values differ");
-  }
-  if (s->rule == SET)
-    put_text(", and set is for lists");
-  else if (s->rule == SUM)
-    put_text(", and sum is for numbers");
-  else
-    put_text(", and max and min are for numbers and texts");
-  put_text(": choose another rule, such as changed");
-  fail_with(text);
-}
-
-static int fits(enum rule rule, enum kind kind) {
-  switch (rule) {
-  case SUM: return kind == NUMBER;
-  case SET: return kind == ARRAY;
-  case MAX: case MIN: return kind != ARRAY;
-  default: return 1;
-  }
-}
 
 // united returns the elements of a list, once each and sorted by their canonical text.
 static struct node *united(struct node *list) {
@@ -145,45 +99,56 @@ static struct node *united(struct node *list) {
   return wrong ? NULL : distinct(sort(elements));
 }
 
-static struct node *join(struct node *members, const struct scope *s);
-
-// resolve merges the values of one place, from the first up to another. It consumes them and returns one of them.
-static struct node *resolve(struct node *first, struct node *after, const struct scope *s) {
-  if (first->next == after && !unites) return first;
-  struct node *best = first, *inside = NULL, **tail = &inside;
-  u32 objects = 0, others = 0, misfits = 0, differ = 0;
-  for (struct node *v = first; v != after && !wrong; v = v->next) {
-    if (!is_set(s)) spell(v);
-    i32 order = compare_values(v, best);
-    if (v->kind != NUL && best->kind != NUL) {
-      differ |= order != 0;
-      if (s->rule == MIN) order = -order; // null is nothing, not the smallest
+// choose returns one of the values from first up to after, for the rules whole and latest.
+static NOINLINE struct node *choose(struct node *first, const struct node *after, const struct scope *s) {
+  struct node *best = NULL;
+  for (struct node *v = first; v != after; v = v->next) {
+    if (s->rule == LATEST && !s->by && !v->is_newest) continue;
+    if (equal(v, best)) continue;
+    i32 order = !best;
+    if (s->rule == LATEST && s->by && !is_missing(v) && !is_missing(best)) {
+      const struct node *x = by_field(v, s), *y = by_field(best, s);
+      if (wrong || !are_comparable(x, y)) return refuse_type(s);
+      order = compare_values(x, y);
+    }
+    if (!order) {
+      spell(v);
+      spell(best);
+      order = compare_values(v, best);
     }
     if (order > 0) best = v;
-    if (v->kind == OBJECT)
-      objects++;
-    else if (v->kind != NUL)
-      others++, misfits += !fits(s->rule, v->kind);
   }
-  if (differ && s->rule >= MAX && (misfits || (objects && others))) {
-    refuse_kind(s);
-    return best;
+  // The result gets the time of the newest sibling. An older field in it would wrongly beat a newer
+  // one in the next merge.
+  return best ? best : refuse_field(s, "without a common ancestor, the rule latest needs this field in the newest write");
+}
+
+// resolve merges the values of one field, from first up to after, and consumes them. The result is
+// undefined after a failure.
+static struct node *resolve(struct node *first, struct node *after, const struct scope *s) {
+  if (first->next == after && !visits_all) return first;
+  if (is_indivisible(s)) return choose(first, after, s);
+  struct node *best = NULL, *inside = NULL, **tail = &inside;
+  int differ = !has_rules, in_newest = 0;
+  for (struct node *v = first; v != after && !wrong; v = v->next) {
+    if (v->kind == NUL) continue;
+    in_newest |= has_rules && visits_all && v->is_newest;
+    if (v->kind == ARRAY && !is_set(s) && !is_list(s)) spell(v);
+    if (has_rules && best && !equal(v, best)) {
+      differ = 1;
+      check_types(v, best, s);
+    }
+    if (!best || compare_values(v, best) * (s->rule == MIN ? -1 : 1) > 0) best = v;
   }
-  if (best->kind == OBJECT ? objects < 2 && !unites : best->kind != ARRAY || !is_set(s)) return best;
+  if (!best || wrong) return first;
+  if (!differ && (!visits_all || in_newest)) return best;
+  if (is_list(s)) return best->kind == ARRAY ? join_lists(first, after, s) : best;
+  if (has_rules && s->rule == TEXT && best->kind == STRING) return join_texts(first, after, s);
+  if (best->kind != OBJECT && !(best->kind == ARRAY && is_set(s) && differ)) return best;
   for (struct node *v = first; v != after; v = v->next)
     if (v->kind == best->kind) tail = append(tail, v->child);
   best->child = best->kind == ARRAY ? united(inside) : join(sort(inside), s);
-  best->text = NULL;
   return best;
-}
-
-// become gives a member the value of another.
-static void become(struct node *n, const struct node *value) {
-  n->kind = value->kind;
-  n->negative = value->negative;
-  n->text = value->text;
-  n->len = value->len;
-  n->child = value->child; // or the exponent
 }
 
 // join merges a sorted list of members that may have names in common. It consumes the list.
@@ -191,10 +156,10 @@ static struct node *join(struct node *members, const struct scope *s) {
   for (struct node *first = members, *after; first && !wrong; first = after) {
     after = first->next;
     while (after && compare_keys(first, after) == 0) after = after->next;
-    if (first->next != after || unites) {
+    if (first->next != after || visits_all) {
       struct scope in = enter(s, first);
-      if (wrong) break;
       struct node *best = resolve(first, after, &in);
+      if (wrong) break;
       if (best != first) become(first, best);
     }
     first->next = after;
@@ -202,76 +167,80 @@ static struct node *join(struct node *members, const struct scope *s) {
   return members;
 }
 
-// --- With an ancestor. Each value may be absent, NULL. ---
-
-static int equal(struct node *a, struct node *b) {
-  if (!a || !b) return a == b;
-  spell(a);
-  spell(b);
-  if (compare_values(a, b) != 0) return 0;
-  if (a->kind != OBJECT) return 1;
-  for (a = a->child, b = b->child; a && b; a = a->next, b = b->next)
-    if (compare_keys(a, b) != 0 || !equal(a, b)) return 0;
-  return a == b;
-}
-
-static int is_kind(const struct node *n, enum kind kind) { return !n || n->kind == NUL || n->kind == kind; }
+// --- With an ancestor. NULL stands for a missing field. ---
 
 static struct node *between_members(struct node *o, struct node *a, struct node *b, const struct scope *s);
 
-// between merges what two sides have made of o. It consumes both, and returns one of them, another member, or NULL if the place is
-// to be empty.
+static struct node *merge_sum(const struct node *o, const struct node *a, const struct node *b, const struct scope *s) {
+  if (has_rules && !is_kind(o, NUMBER) && !is_missing(a) && !is_missing(b)) return refuse_type(s);
+  struct node *sum = sum_changes(o && o->kind == NUMBER ? o : &zero, is_missing(a) ? &zero : a, is_missing(b) ? &zero : b);
+  if (sum && s->rule == QUANTITY && sum->negative) *sum = zero;
+  if (!sum || (a && b)) return sum;
+  // A removal subtracts the number that its writer saw, but does not change the sign of the other
+  // side: removing 5 leaves 2 of 7, and nothing of 3.
+  const struct node *rest = a ? a : b;
+  return sum->len && rest->len && sum->negative == rest->negative ? sum : NULL;
+}
+
+static struct node *merge_set(const struct node *o, const struct node *a, const struct node *b) {
+  static const struct scope elements = {.rule = CHANGED};
+  struct node *was = united(o && o->kind == ARRAY ? o->child : NULL);
+  return new_array(between_members(was, united(a ? a->child : NULL), united(b ? b->child : NULL), &elements));
+}
+
+// merge_removal merges a changed value with the other side's removal of o.
+static struct node *merge_removal(struct node *o, struct node *changed, const struct scope *s) {
+  if (is_indivisible(s)) {
+    int by_time = s->rule == LATEST && !s->by && s->member && !s->parent_removed;
+    return by_time && !changed->is_newest ? NULL : changed;
+  }
+  if (changed->kind != OBJECT || o->kind != OBJECT) return resolve(changed, changed->next, s);
+  // Removing an object removes the fields that the writer saw in it, each by its own rule.
+  struct scope removed = *s;
+  removed.parent_removed = 1;
+  changed->child = between_members(o->child, changed->child, NULL, &removed);
+  return changed->child ? changed : NULL;
+}
+
+// between merges two values that descend from o. It consumes both, and returns one of them, a new
+// member, or NULL if the field is removed.
 static struct node *between(struct node *o, struct node *a, struct node *b, const struct scope *s) {
-  if (a && b && a->kind == OBJECT && b->kind == OBJECT) {
-    a->child = between_members(o && o->kind == OBJECT ? o->child : NULL, a->child, b->child, s);
+  if (a && b && a->kind == OBJECT && b->kind == OBJECT && !is_indivisible(s) && !is_list(s)) {
+    if (o && o->kind != OBJECT) o = NULL;
+    if (has_rules && !o && s->rule == SUM && !is_named(s)) check_new_records(a, b, s);
+    a->child = between_members(o ? o->child : NULL, a->child, b->child, s);
     return a;
   }
   if (equal(a, o)) return b ? resolve(b, b->next, s) : NULL;
   if (equal(b, o)) return a ? resolve(a, a->next, s) : NULL;
-  int removed = !a || !b;
-  struct node *rest = a ? a : b;
-  if (removed && rest->kind == OBJECT && o->kind == OBJECT) {
-    // Removing an object removes the fields that the writer saw in it, each by its own rule.
-    rest->child = between_members(o->child, rest->child, NULL, s);
-    return rest->child ? rest : NULL;
+  if (has_rules && a && b && a->kind == NUL && b->kind == NUL) return a;
+  if ((s->rule == SUM || s->rule == QUANTITY) && is_kind(a, NUMBER) && is_kind(b, NUMBER)) return merge_sum(o, a, b, s);
+  if ((is_set(s) || is_list(s)) && is_kind(a, ARRAY) && is_kind(b, ARRAY)) {
+    struct node *array = is_list(s) ? merge_list(o, a, b, s) : merge_set(o, a, b);
+    return array && (array->child || (a && b)) ? array : NULL;
   }
-  if ((s->rule == SUM || s->rule == QUANTITY) && is_kind(a, NUMBER) && is_kind(b, NUMBER)) {
-    struct node *sum = sum_changes(o && o->kind == NUMBER ? o : &zero, a && a->kind == NUMBER ? a : &zero, b && b->kind == NUMBER ? b : &zero);
-    if (sum && s->rule == QUANTITY && sum->negative) *sum = (struct node){.kind = NUMBER};
-    // A removal subtracts the number that its writer saw, but does not change the sign of the
-    // other side: removing 5 leaves 2 of 7, and nothing of 3.
-    return sum && removed && (!sum->len || !rest->len || sum->negative != rest->negative) ? NULL : sum;
+  if (!a || !b) return merge_removal(o, a ? a : b, s);
+  if (has_rules) {
+    if (overwrites && (s->rule < MAX || s->rule == TEXT) && !s->inner) return b;
+    if (s->rule == TEXT && a->kind == STRING && b->kind == STRING) return merge_text(o, a, b, s);
+    if (equal(a, b)) check_equal_changes(o, a, s);
   }
-  if (is_set(s) && is_kind(a, ARRAY) && is_kind(b, ARRAY)) {
-    static const struct scope elements = {.rule = CHANGED};
-    struct node *set = new_node(ARRAY, 1);
-    if (!set) return NULL;
-    set->child = between_members(united(o && o->kind == ARRAY ? o->child : NULL), united(a ? a->child : NULL), united(b ? b->child : NULL), &elements);
-    return !set->child && removed ? NULL : set;
-  }
-  if (removed) return resolve(rest, rest->next, s);
   a->next = b;
   b->next = NULL;
   return resolve(a, NULL, s);
 }
 
-// between_members does so for sorted lists of members.
+// between_members is between for sorted lists of members.
 static struct node *between_members(struct node *o, struct node *a, struct node *b, const struct scope *s) {
   struct node *merged = NULL, **tail = &merged;
   while ((a || b) && !wrong) {
-    struct node *first = !b || (a && compare_keys(a, b) <= 0) ? a : b;
-    while (o && compare_keys(o, first) < 0) o = o->next;
-    struct node *was = o && compare_keys(o, first) == 0 ? o : NULL;
-    struct node *left = a && compare_keys(a, first) == 0 ? a : NULL, *right = b && compare_keys(b, first) == 0 ? b : NULL;
-    if (left) a = a->next;
-    if (right) b = b->next;
-    u8 *key = first->key;
-    u32 key_len = first->key_len;
+    struct node *first = lesser_key(a, b);
+    struct node *was = take_member(&o, first), *left = take_member(&a, first), *right = take_member(&b, first);
     struct scope in = enter(s, first);
     struct node *m = wrong ? NULL : between(was, left, right, &in);
     if (!m) continue;
-    m->key = key;
-    m->key_len = key_len;
+    m->key = first->key;
+    m->key_len = first->key_len;
     *tail = m;
     tail = &m->next;
   }

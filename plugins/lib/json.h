@@ -12,6 +12,7 @@ enum kind { NUL, FALSE, TRUE, NUMBER, STRING, ARRAY, OBJECT, SPELLED, ANY = SPEL
 struct node {
   struct node *next; // in its array or object
   u8 kind, negative;
+  u8 is_newest; // part of the newest sibling; set only for the rule latest
   u32 len;      // of text
   u8 *text;     // of a string, or the digits of a number
   union {

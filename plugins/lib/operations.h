@@ -14,33 +14,19 @@ enum verb { REMOVE, INSERT, ADD, SEE, VERBS };
 static const char *const verbs[VERBS + 1] = {"remove", "insert", "add", "see"};
 
 #define PATCH_USAGE "PATCH with " MERGE_PATCH
+#define ID_IS_FIXED "the id of an entry cannot be changed"
 #define TOO_DEEP "the result would be nested more than 64 deep"
 
-// begin_message starts an error message with the path of a field.
-static u8 *begin_message(const struct scope *s) {
-  u8 *message = top;
-  if (s->member)
-    put_path(s);
-  else
-    put_text("the value");
-  return message;
-}
-
-static NOINLINE struct node *refuse_field(const struct scope *s, const char *reason) {
-  u8 *message = begin_message(s);
-  put_text(": ");
-  put_cstring(reason);
-  fail_with(message);
-  return NULL;
-}
+static int is_patchable(enum rule rule) { return rule < MAX || rule == TEXT || rule == ID; }
 
 // refuse_rule reports that the attempted operation does not fit the rule of a field.
 static NOINLINE struct node *refuse_rule(const struct scope *s, enum rule rule, const char *attempted) {
+  if (rule == ID) return refuse_field(s, ID_IS_FIXED);
   u8 *message = begin_message(s);
   put_text(" has the rule ");
   put_cstring(rule_names[rule]);
   put_text(": use ");
-  put_cstring(rule == CHANGED ? PATCH_USAGE : rule == SUM ? "add" : rule == SET ? "insert or remove" : "see");
+  put_cstring(is_patchable(rule) ? PATCH_USAGE : rule == SUM ? "add" : rule == SET || rule == LIST ? "insert or remove" : "see");
   put_text(", not ");
   put_cstring(attempted);
   fail_with(message);
@@ -53,17 +39,9 @@ static enum rule rule_for(const struct scope *s, const struct node *value) {
   return value->kind == ARRAY ? SET : CHANGED;
 }
 
-static int is_missing(const struct node *n) { return !n || n->kind == NUL; }
-
-static struct node *clone(const struct node *value) {
-  struct node *n = new_node(NUL, 1);
-  if (n) become(n, value);
-  return n;
-}
-
 // nesting returns the number of levels of arrays and objects in a value.
 static u32 nesting(const struct node *n) {
-  if (n->kind != ARRAY && n->kind != OBJECT) return 0;
+  if (!is_container(n)) return 0;
   u32 max = 0;
   for (const struct node *c = n->child; c; c = c->next) {
     u32 depth = nesting(c);
@@ -82,8 +60,8 @@ static struct node *apply_add(struct node *old, const struct node *arg, const st
 
 static struct node *apply_see(struct node *old, const struct node *arg, const struct scope *s) {
   if (arg->kind != NUMBER && arg->kind != STRING) return refuse_field(s, "see needs a number or a string");
-  if (!is_kind(old, arg->kind)) return refuse_field(s, "see needs a value of the same type as the stored one");
   if (is_missing(old)) return clone(arg);
+  if (!are_comparable(old, arg)) return refuse_field(s, "see needs a value of the same type as the stored one");
   i32 order = compare_values(arg, old);
   return (s->rule == MAX ? order > 0 : order < 0) ? clone(arg) : old;
 }
@@ -104,11 +82,48 @@ static struct node *apply_set(enum verb verb, struct node *old, const struct nod
   return set;
 }
 
+static struct list stored_list(const struct node *old, const struct scope *s) {
+  if (!is_kind(old, ARRAY)) refuse_field(s, "the rule is list, but the stored value is not an array");
+  return index_list(old, s);
+}
+
+static struct node *refuse_entry(const struct scope *s, const struct node *name) {
+  return refuse_with(s, "there is no entry with the id ", name->key, name->key_len);
+}
+
+// insert_entries appends entries to a list. One whose id exists is merged into the stored entry as
+// a concurrent insert would be, so that their sums add up.
+static struct node *insert_entries(struct node *old, const struct node *arg, const struct scope *s) {
+  if (arg->kind != ARRAY) return refuse_field(s, "insert needs an array of entries");
+  if (!is_kind(old, ARRAY)) return refuse_type(s);
+  return arg->child ? merge_list(NULL, old, arg, s) : old;
+}
+
+static NOINLINE struct node *remove_entries(struct node *old, const struct node *arg, const struct scope *s) {
+  if (arg->kind != ARRAY) return refuse_field(s, "remove needs an array of ids");
+  struct node *ids = NULL, **tail = &ids;
+  for (const struct node *v = arg->child; v; v = v->next) {
+    const struct node *id = v->kind == STRING || v->kind == NUMBER ? v : by_field(v, s);
+    struct node *key = new_node(NUL, 1);
+    if (wrong) return NULL;
+    set_id(key, id);
+    tail = append(tail, key);
+  }
+  struct list l = stored_list(old, s);
+  for (ids = sort(ids); ids; ids = ids->next) {
+    struct entry *e = take_entry(&l, ids);
+    if (e) e->result = NULL;
+  }
+  return l.n ? list_results(&l) : old;
+}
+
 static struct node *apply_to_field(enum verb verb, struct node *old, const struct node *arg, const struct scope *s) {
   enum rule rule = rule_for(s, is_missing(old) ? arg : old);
   if (verb == ADD && rule == SUM) return apply_add(old, arg, s);
   if (verb == SEE && (rule == MAX || rule == MIN)) return apply_see(old, arg, s);
   if ((verb == INSERT || verb == REMOVE) && rule == SET) return apply_set(verb, old, arg, s);
+  if (verb == INSERT && is_list(s)) return insert_entries(old, arg, s);
+  if (verb == REMOVE && is_list(s)) return remove_entries(old, arg, s);
   return refuse_rule(s, rule, verbs[verb]);
 }
 
@@ -116,16 +131,16 @@ static struct node *apply_to_field(enum verb verb, struct node *old, const struc
 // {"a.x":1,"a.y.z":2} becomes {"a":{"x":1,"y.z":2}}.
 static struct node *group_paths(struct node *members) {
   for (struct node *m = members; m; m = m->next) {
-    u8 *end = m->key + m->key_len;
-    struct path_name name = read_name(m->key, end);
-    if (name.is_wildcard) fail("the path of an operation cannot contain *: name one field");
+    u8 *rest = m->key, *end = rest + m->key_len;
+    struct name name = read_name(&rest, end);
+    if (name.match == WILDCARD) fail("the path of an operation cannot contain *: name one field");
     if (wrong) return NULL;
     m->key_len = name.len;
-    if (!name.rest) continue;
+    if (!rest) continue;
     struct node *inner = clone(m);
     if (!inner) return NULL;
-    inner->key = name.rest;
-    inner->key_len = (u32)(end - name.rest);
+    inner->key = rest;
+    inner->key_len = (u32)(end - rest);
     become(m, &(struct node){.kind = OBJECT, .child = inner});
   }
   members = sort(members);
@@ -142,6 +157,16 @@ static struct node *group_paths(struct node *members) {
 static struct node *apply(enum verb verb, struct node *old, struct node *arg, const struct scope *s, u32 depth) {
   if (depth + (arg->kind == OBJECT ? 1 : nesting(arg)) > MAX_DEPTH) return fail(TOO_DEEP), NULL;
   if (arg->kind != OBJECT) return apply_to_field(verb, old, arg, s);
+  if (is_list(s)) {
+    struct list l = stored_list(old, s);
+    for (struct node *m = group_paths(arg->child); m && !wrong; m = m->next) {
+      struct scope in = enter(s, m);
+      struct entry *e = take_entry(&l, m);
+      if (!e) return refuse_entry(s, m);
+      e->result = apply(verb, &e->node, m, &in, depth + 1);
+    }
+    return l.n ? list_results(&l) : old;
+  }
   if (!is_kind(old, OBJECT)) return refuse_field(s, "the stored value is not an object");
   struct node *object = is_missing(old) ? new_node(OBJECT, 1) : old;
   if (!object) return NULL;
@@ -156,9 +181,10 @@ static struct node *apply(enum verb verb, struct node *old, struct node *arg, co
 
 // --- Merge patches (RFC 7396). ---
 
-// check_patchable fails if value, or a field within it, has another rule than changed.
+// check_patchable fails if value, or a field within it, has a rule with its own verbs.
 static void check_patchable(const struct node *value, const struct scope *s) {
-  if (rule_for(s, value) != CHANGED) refuse_rule(s, rule_for(s, value), "a patch");
+  if (!is_patchable(rule_for(s, value))) refuse_rule(s, rule_for(s, value), "a patch");
+  if (s->inner && has_objects(value)) refuse_field(s, NEEDS_LIST_RULE);
   if (value->kind != OBJECT) return;
   for (const struct node *m = value->child; m && !wrong; m = m->next) {
     struct scope in = enter(s, m);
@@ -166,7 +192,36 @@ static void check_patchable(const struct node *value, const struct scope *s) {
   }
 }
 
+static struct node *apply_patch(struct node *old, const struct node *patch, const struct scope *s);
+
+// patch_entries patches a list as if it were an object with the ids as keys.
+static NOINLINE struct node *patch_entries(struct node *old, const struct node *patch, const struct scope *s) {
+  struct list l = stored_list(old, s);
+  for (const struct node *m = patch->child; m && !wrong; m = m->next) {
+    struct entry *e = take_entry(&l, m);
+    if (m->kind == NUL) {
+      if (e) e->result = NULL;
+      continue;
+    }
+    if (!e) return refuse_entry(s, m);
+    struct scope in = enter(s, m);
+    const struct node *id = by_field(&e->node, s);
+    e->result = apply_patch(&e->node, m, &in);
+    if (!wrong && !equal(id, by_field(e->result, s))) return refuse_field(&in, ID_IS_FIXED);
+  }
+  return l.n ? list_results(&l) : old;
+}
+
+// check_complete fails unless a patch sets or removes every field of an indivisible object. Of two
+// concurrent patches of different fields, the merge would keep only one.
+static void check_complete(const struct node *old, const struct node *patch, const struct scope *s) {
+  struct node *patched = patch->child;
+  for (const struct node *m = old->child; m && !wrong; m = m->next)
+    if (!take_member(&patched, m)) refuse_with(s, "the object is merged in one piece, so the patch must also set ", m->key, m->key_len);
+}
+
 static struct node *apply_patch(struct node *old, const struct node *patch, const struct scope *s) {
+  if (is_list(s) && patch->kind == OBJECT) return patch_entries(old, patch, s);
   struct node *object = old;
   if (!old || old->kind != OBJECT || patch->kind != OBJECT) {
     // The field is replaced. The members of an object are checked as they are added.
@@ -176,6 +231,7 @@ static struct node *apply_patch(struct node *old, const struct node *patch, cons
     if (patch->kind != OBJECT) return clone(patch);
     if (!(object = new_node(OBJECT, 1))) return NULL;
   }
+  if (is_indivisible(s)) check_complete(object, patch, s);
   struct node **link = &object->child;
   for (const struct node *m = patch->child; m && !wrong; m = m->next) {
     struct scope in = enter(s, m);

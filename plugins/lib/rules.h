@@ -1,35 +1,77 @@
-// rules.h is a whole plugin: values of kind ROOT, or else WHAT is the message, merged by RULE.
+// rules.h is a complete plugin. It merges values of the kind ROOT by the rule RULE, and refuses
+// other values with the message WHAT.
 #include "operations.h"
 
 static struct scope all = {.rule = RULE};
 static enum kind wanted = ROOT;
+static int uses_write_times; // some field has the rule latest, without "by"
 
-EXPORT("dynamo_features_v1") i32 dynamo_features_v1(void) { return HAS_UPDATE | MERGES_DELETES | FIELDWISE; }
+enum { SORTS_ARRAYS = RULE == LISTS || RULE == SET };
+
+// merges_plain_text reports whether the rules file is the single word "text".
+static int merges_plain_text(void) { return has_rules && all.rule == TEXT && !all.inner; }
+
+EXPORT("dynamo_features_v1") i32 dynamo_features_v1(void) {
+  return MERGES_DELETES | (merges_plain_text() ? 0 : HAS_UPDATE | FIELDWISE);
+}
+
+static int has_json_type(const struct sibling *s) {
+  for (u32 i = 0; i + 5 <= s->type_len && s->type[i] != ';'; i++)
+    if ((s->type[i] == '/' || s->type[i] == '+') && same_name(s->type + i + 1, 4, (const u8 *)"json", 4)) return 1;
+  return 0;
+}
+
+static void mark_newest(struct node *v, u8 is_newest) {
+  v->is_newest = is_newest;
+  for (struct node *c = is_container(v) ? v->child : NULL; c; c = c->next) mark_newest(c, is_newest);
+}
 
 static u64 merge(struct sibling *s, u32 n) {
-  if (RULE == LISTS || RULE == SET) unites = 1;
   u64 response = take_other(s, n);
   if (response) return response;
+  int is_plain = merges_plain_text();
+  u64 newest_ms = 0;
+  for (u32 i = 0; i < n; i++) {
+    if (s[i].flags & DELETED) continue;
+    if (s[i].time_ms > newest_ms) newest_ms = s[i].time_ms;
+    is_plain = is_plain && !has_json_type(&s[i]); // merging JSON by lines could make it invalid
+  }
   struct node *first = NULL, **tail = &first;
   for (u32 i = 0; i < n; i++) {
     if (s[i].flags & DELETED) continue;
-    struct node *value = parse(&s[i], wanted, WHAT);
+    struct node *value = is_plain ? new_key(s[i].value, s[i].len) : parse(&s[i], wanted, WHAT);
     if (!value) return 0;
+    if (uses_write_times) mark_newest(value, s[i].time_ms == newest_ms);
     *tail = value;
     tail = &value->next;
   }
   if (!first) return respond(NULL);
-  struct node *o = n == 2 ? parse_ancestor(wanted) : NULL;
-  if (!o && !(newborn && n == 2)) return respond(resolve(first, NULL, &all));
-  struct node *second = first->next; // NULL for a delete, which merges like a removed field
-  first->next = NULL;
-  return respond(between(o, first, second, &all));
+
+  struct node *o = NULL, *merged;
+  if (ancestor && n == 2) o = is_plain ? new_key(ancestor->value, ancestor->len) : parse_ancestor(wanted);
+  int three_way = o || (newborn && n == 2);
+  visits_all = SORTS_ARRAYS || (uses_write_times && !three_way);
+  overwrites = 0;
+  if (three_way) {
+    struct node *second = first->next; // NULL for a delete, which merges like a removed field
+    first->next = NULL;
+    time_order = (s[0].time_ms > s[1].time_ms) - (s[0].time_ms < s[1].time_ms);
+    merged = between(o, first, second, &all);
+  } else {
+    merged = resolve(first, NULL, &all);
+  }
+  if (!is_plain || !merged || wrong) return respond(merged);
+  u8 *text = begin(VALUE, "");
+  put_bytes(merged->text, merged->len);
+  return end(text);
 }
 
 static struct node *update(struct sibling *stored, const struct operation *op) {
-  if (RULE == LISTS || RULE == SET) unites = 1;
+  visits_all = SORTS_ARRAYS;
+  overwrites = 1;
+  time_order = -1;
   struct node *value = stored ? parse(stored, wanted, WHAT) : NULL;
   if (!wrong) value = apply_operation(value, wanted, op, &all);
-  // Sort the untouched sets too, so that the result has the same bytes as a merged value.
-  return value && !wrong ? resolve(value, NULL, &all) : NULL;
+  // If merges sort all arrays, an operation must do so too, to give the same bytes.
+  return SORTS_ARRAYS && value && !wrong ? resolve(value, NULL, &all) : value;
 }

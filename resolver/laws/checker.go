@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 
 	"dynamo/resolver"
 )
@@ -48,6 +47,8 @@ type checker struct {
 	report        Report
 	// merges are all that were made, spent those that used up their fuel or their time.
 	merges, spent int
+	// inventing is set during the rounds on invented values.
+	inventing bool
 }
 
 // hopeless says that by round n each sample was merged, and every merge has used up its fuel or its time. What is invented would do the
@@ -146,6 +147,7 @@ func (c *checker) run(ancestor *value, values []value) (value, error) {
 		in = append(in, resolver.Sibling{Value: bytes.Clone(v.bytes), ContentType: v.ctype, TimeMs: v.timeMs, Deleted: v.deleted})
 	}
 	resp, err := merge(c.ctx, in)
+	c.recordCall(kindOf(ancestor, values), err)
 	c.merges++
 	if code := resolver.CodeOf(err); code == resolver.CodeFuel || code == resolver.CodeTimeout {
 		c.spent++
@@ -238,7 +240,7 @@ func (c *checker) testOneSided(t *finding) (err error) {
 		return err
 	}
 	t.r = a
-	if t.l.equal(a) || !t.l.deleted && sameJSON(t.l.bytes, a.bytes) {
+	if t.l.sameBytes(a) || !t.l.deleted && sameJSON(t.l.bytes, a.bytes) {
 		t.r = t.l
 		return nil
 	}
@@ -398,8 +400,7 @@ func (c *checker) miss(err error) {
 		return
 	}
 	if c.report.Failed++; c.report.Refusal == "" {
-		text := err.Error()
-		c.report.Refusal = strings.ToValidUTF8(text[:min(len(text), 300)], "")
+		c.report.Refusal = errorText(err)
 	}
 }
 

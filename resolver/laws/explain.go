@@ -22,6 +22,8 @@ type Equation struct {
 	TimesMs []uint64 `json:"times_ms"`
 	// Ancestor was given to every merge, if not nil.
 	Ancestor []byte `json:"ancestor_base64,omitzero"`
+	// New means that the inputs were merged as the first writes of a key.
+	New bool `json:"new,omitempty"`
 	// Outputs are what the two sides came to; nil is a deletion.
 	Outputs [2][]byte `json:"outputs_base64"`
 	// InputTypes are the content types of the inputs, empty if they have the same one; OutputTypes those of the
@@ -55,7 +57,7 @@ func (t finding) equationOf(law string) Equation {
 		e.Inputs, e.TimesMs = append(e.Inputs, v.bytes), append(e.TimesMs, v.timeMs)
 	}
 	if t.ancestor != nil {
-		e.Ancestor = t.ancestor.bytes
+		e.Ancestor, e.New = t.ancestor.bytes, t.ancestor.deleted
 	}
 	if t.mixed() {
 		for _, v := range t.inputs {
@@ -102,7 +104,7 @@ func (t finding) violation() *Violation {
 		return v
 	}
 	if law == Deterministic && t.isCanonical() {
-		v.Loss += " Both mean the same: the module writes a map in the order in which it happens to lie."
+		v.Loss += " Both results mean the same, so the resolver probably writes a map in random order."
 	}
 	if d := difference(v.Outputs[0], v.Outputs[1]); d != "" {
 		v.Loss += " Here " + d + "."
@@ -117,7 +119,7 @@ func (t finding) loss() *Violation {
 	if len(t.inputs) > 1 {
 		v.Text = t.left.String() + " keeps " + string(rune('a'+t.changed))
 	}
-	v.Loss = fmt.Sprintf("What all siblings have in common has to come out as it went in; a write on top of the merged value makes the change permanent. Here %s. %s", t.change, t.change.advice())
+	v.Loss = fmt.Sprintf("A merge must keep the data that all siblings share, or the next write makes the change permanent. Here %s. %s", t.change, t.change.advice())
 	return v
 }
 
@@ -149,20 +151,21 @@ func (c *checker) addEvidence(e Equation, limit int) {
 	}
 }
 
+// loss explains how breaking a law loses data, and how to fix the resolver.
 func loss(law string) string {
 	switch law {
 	case Deterministic:
-		return "Two nodes that merge the very same siblings show different values, and the next write keeps one of them only: what the other one showed is lost. Sort what comes out of a map, and use neither a clock nor random numbers."
+		return "Two nodes that merge the same siblings get different values, and the next write keeps only one of them. Sort the keys of maps, and do not use a clock or random numbers."
 	case Commutative:
-		return "The outcome hangs on which sibling comes first, not on what is in them: what only the later one holds, or only the earlier one, can vanish. Where two entries count as equal, have their bytes decide which one stays."
+		return "The result depends on the order of the siblings, so data from one of them can be lost. Break ties by comparing the values, not by their position."
 	case Idempotent:
-		return "A merged value that meets one of its own siblings again, as after a partition, changes once more: things count twice or vanish, with each exchange. Do not add up: keep a number for each writer or id, and the largest of each."
+		return "The result changes when it is merged with one of its inputs again, as happens after a network partition, so data is counted twice or lost. Without an ancestor, do not add numbers up: keep one for each writer or id, and take the largest of each."
 	case OneSided:
-		return "Where one side still has the ancestor's value, the other side's change has to stand. Compare both sides with the ancestor first, and merge what both have changed."
+		return "If one side still has the ancestor's value, the result must be the other side. Compare both sides with the ancestor first, and merge only what both have changed."
 	case Canonical:
-		return "The values mean the same but have different bytes, so nodes never agree that they are equal, and keep siblings that are merged again and again. Write fields in one order, without spaces, and numbers in one spelling."
+		return "The results mean the same but have different bytes, so nodes never agree and keep merging them. Write fields in a fixed order, without spaces, and numbers in one format."
 	}
-	return "A node that merges some siblings first and the rest later ends with another value than one that merges all at once: what the one keeps, the other one drops, and a write on top of it makes that final. What stays has to depend on the entries alone, not on how many were merged at a time."
+	return "Merging the siblings in steps gives a different result than merging them at once, so nodes disagree and the next write loses data. The result must depend only on the values, not on how they are grouped."
 }
 
 // String tells a person in a line what is wrong.
@@ -178,8 +181,8 @@ func (v Violation) String() string {
 	for i, op := range v.Operations {
 		fmt.Fprintf(&b, "%c = %s, ", 'p'+i, operationText(op))
 	}
-	if v.Ancestor != nil {
-		fmt.Fprintf(&b, "ancestor = %s, ", excerpt(v.Ancestor, ""))
+	if v.Ancestor != nil || v.New {
+		fmt.Fprintf(&b, "ancestor = %s, ", excerpt(v.Ancestor, "no value"))
 	}
 	if v.tied() {
 		b.WriteString("all written in the same millisecond, ")
@@ -205,8 +208,8 @@ func (v Violation) Explain() string {
 	for i := range v.Inputs {
 		fmt.Fprintf(&b, "  %c = %s\n", 'a'+i, v.input(i))
 	}
-	if v.Ancestor != nil {
-		fmt.Fprintf(&b, "  ancestor = %s\n", excerpt(v.Ancestor, ""))
+	if v.Ancestor != nil || v.New {
+		fmt.Fprintf(&b, "  ancestor = %s\n", excerpt(v.Ancestor, "no value"))
 	}
 	if v.tied() {
 		b.WriteString("  all written in the same millisecond\n")

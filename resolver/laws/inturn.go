@@ -49,6 +49,7 @@ func (c *checker) apply(v value, s step) (value, error) {
 		Value:     resolver.Sibling{Value: bytes.Clone(v.bytes), ContentType: v.ctype, TimeMs: v.timeMs, Deleted: v.deleted},
 		Operation: bytes.Clone(s.Body), ContentType: cmp.Or(s.ContentType, jsonType), TimeMs: s.timeMs, ID: s.id,
 	})
+	c.recordCall(callUpdate, err)
 	switch {
 	case err != nil:
 		return value{}, fmt.Errorf("update: %w", err)
@@ -241,9 +242,18 @@ func matchesByField(merged, x, y value) bool {
 	return fieldMatches(trees[0], trees[1], trees[2])
 }
 
-// fieldMatches is matchesByField for one field; nil means absent. Arrays are compared as a whole.
+// fieldMatches is matchesByField for one field; nil means absent. An array counts as one field,
+// unless it has the same number of objects in all three.
 func fieldMatches(merged, x, y *tree) bool {
 	if equalTrees(merged, x) || equalTrees(merged, y) {
+		return true
+	}
+	if n := merged.entries(); n > 0 && n == x.entries() && n == y.entries() {
+		for i := range n {
+			if !fieldMatches(merged.kids[i], x.kids[i], y.kids[i]) {
+				return false
+			}
+		}
 		return true
 	}
 	ms, xs, ys := merged.members(), x.members(), y.members()
@@ -269,6 +279,14 @@ func equalTrees(a, b *tree) bool {
 	}
 	return a.kind == b.kind && a.text == b.text && slices.Equal(a.fields, b.fields) &&
 		slices.EqualFunc(a.kids, b.kids, equalTrees)
+}
+
+// entries returns the length of an array of objects, or 0 for any other value.
+func (t *tree) entries() int {
+	if t == nil || t.kind != '[' || slices.ContainsFunc(t.kids, func(e *tree) bool { return e.kind != '{' }) {
+		return 0
+	}
+	return len(t.kids)
 }
 
 // members returns the fields of an object by name, or nil if t is not an object.

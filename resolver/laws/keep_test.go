@@ -280,7 +280,7 @@ func TestTheVerdictIsNotThatOfTheClock(t *testing.T) {
 		}
 		return slow(ctx, in)
 	}, lists("a,b", "b,c", "d"), Options{Budget: time.Minute})
-	if r.Outcome != Inconclusive || r.Question != nil || !strings.Contains(r.Summary(), "of 60 rounds, as the time was over") {
+	if r.Outcome != Inconclusive || r.Question != nil || !strings.Contains(r.Summary(), "of 60 rounds, because the check timed out") {
 		t.Errorf("%s: %s", r.Outcome, r.Summary())
 	}
 	if whole := Check(t.Context(), slow, lists("a,b", "b,c", "d"), Options{Budget: time.Minute}); whole.Outcome != Lawful || whole.And(r).Outcome != Inconclusive {

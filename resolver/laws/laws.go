@@ -61,7 +61,7 @@ const missedOperations = InTurn + " (the module has an update function but no sa
 const jsonType = "application/json"
 
 // CanOccur is the question to the author of a module that breaks a law on invented siblings alone.
-const CanOccur = "Can siblings like these occur? If so, mend the module; if not, repeat with check=samples"
+const CanOccur = "Can siblings like these occur? If so, fix the resolver; if not, repeat with check=samples"
 
 // Merge runs the module on siblings, from its initial state. The ancestor, if any, comes first.
 type Merge func(ctx context.Context, siblings []resolver.Sibling) (resolver.Response, error)
@@ -100,7 +100,8 @@ type Options struct {
 	MergeNew Merge
 	// Operations are the samples for Update. CheckModule adds those of the module.
 	Operations []Operation
-	// Quick skips the tests of operations, of deletes in three-way merges, and for Report.ThreeWay.
+	// Quick skips the tests of operations, of first writes, of deletes in three-way merges, and for
+	// Report.ThreeWay and Report.AlwaysFails.
 	Quick bool
 	// Evidence bounds the equations that the report lists [32]; the values in them have 64 KiB at the most.
 	Evidence int
@@ -151,6 +152,9 @@ type Report struct {
 	cutShort bool
 	// changesKept and changesUndone count the results of probeThreeWay.
 	changesKept, changesUndone int
+	// calls has the results by kind of call. callsChecked is set once checkCalls has finished.
+	calls        [callKinds]callResults
+	callsChecked bool
 }
 
 // Check tests the laws on samples, of which the first 256 different ones count. It returns early only
@@ -186,6 +190,7 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	}
 	var broken *finding
 	for n := 0; n < o.Rounds && searching.Err() == nil && broken == nil && !c.hopeless(n); n++ {
+		c.inventing = n >= c.real
 		broken = c.round(n)
 		c.progress(n+1, broken != nil)
 		switch {
@@ -201,7 +206,7 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	if !o.Verbatim && broken == nil {
 		c.report.rounds = o.Rounds
 	}
-	c.done = nil
+	c.done, c.inventing = nil, false
 	if c.report.Violation == nil && c.report.Laws[OneSided] > 0 && !o.Quick {
 		for i := range min(c.samples-1, threeWayProbes) {
 			c.probeThreeWay(c.pool[i], c.pool[i+1])
@@ -212,6 +217,9 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	}
 	if c.report.Violation == nil && c.report.Tested > 0 {
 		c.report.Violation = c.checkOperations()
+	}
+	if c.report.Violation == nil && c.report.Tested > 0 && !o.Quick {
+		c.report.Violation = c.checkCalls()
 	}
 	if c.report.Violation != nil {
 		c.report.Question = nil
@@ -229,6 +237,10 @@ func (r Report) And(s Report) Report {
 	r.hasUpdate, r.hasOperations = r.hasUpdate || s.hasUpdate, r.hasOperations || s.hasOperations
 	r.cutShort = r.cutShort || s.cutShort
 	r.changesKept, r.changesUndone = r.changesKept+s.changesKept, r.changesUndone+s.changesUndone
+	r.callsChecked = r.callsChecked || s.callsChecked
+	for kind, other := range s.calls {
+		r.calls[kind].succeeded = r.calls[kind].succeeded || other.succeeded
+	}
 	r.rounds, r.done = r.rounds+s.rounds, r.done+s.done
 	r.Violation, r.Question = cmp.Or(r.Violation, s.Violation), cmp.Or(r.Question, s.Question)
 	r.Evidence = append(slices.Clone(r.Evidence), s.Evidence...)
@@ -321,16 +333,21 @@ func (r *Report) judge() {
 		return
 	}
 	if r.wantsDeletes && r.Deletes == 0 {
-		r.Missed = append(r.Missed, "merges with a delete")
+		r.Missed = append(r.Missed, callDelete.String())
 	}
 	r.Missed = append(r.Missed, missed...)
+	for _, kind := range r.failingCalls() {
+		if kind != callUpdate && !slices.Contains(r.Missed, kind.String()) { // InTurn stands for operations
+			r.Missed = append(r.Missed, kind.String())
+		}
+	}
 	if r.hasUpdate && !r.hasOperations {
 		r.Missed = append(r.Missed, missedOperations)
 	} else if r.hasUpdate && r.Laws[InTurn] == 0 {
 		r.Missed = append(r.Missed, InTurn)
 	}
 	if r.done < r.rounds {
-		r.Missed = append(r.Missed, fmt.Sprintf("%d of %d rounds, as the time was over", r.rounds-r.done, r.rounds))
+		r.Missed = append(r.Missed, fmt.Sprintf("%d of %d rounds, because the check timed out", r.rounds-r.done, r.rounds))
 	} else if r.cutShort {
 		r.Missed = append(r.Missed, "some deletes or operations, because the check timed out")
 	}
@@ -344,15 +361,18 @@ func (r Report) Summary() string {
 	var b strings.Builder
 	switch {
 	case r.Outcome == Untested && r.Samples < 2:
-		return "there are no two different values to test with"
+		return "the check needs at least two different values"
 	case r.Outcome == Untested && r.Failed == 0:
-		fmt.Fprintf(&b, "nothing was tested on %d samples: the module deletes, and does not want to see deletes", r.Samples)
+		fmt.Fprintf(&b, "nothing was tested on %d samples: the resolver returns deletes but does not accept them", r.Samples)
 	case r.Outcome == Untested:
-		fmt.Fprintf(&b, "nothing was tested: of all %d equations on %d samples the module merged none", r.Failed, r.Samples)
+		fmt.Fprintf(&b, "nothing was tested: the resolver refused or failed all %d tests on %d samples", r.Failed, r.Samples)
 	default:
-		fmt.Fprintf(&b, "%d equations held on %d samples, %d could not be tested", r.Tested, r.Samples, r.Failed)
+		fmt.Fprintf(&b, "%d tests passed on %d samples", r.Tested, r.Samples)
+		if r.Failed > 0 {
+			fmt.Fprintf(&b, ", %d were skipped because the resolver refused the input or failed", r.Failed)
+		}
 		if r.Unasked > 0 {
-			fmt.Fprintf(&b, ", %d more have a delete inside that the module does not want to see", r.Unasked)
+			fmt.Fprintf(&b, ", %d were skipped because the resolver does not accept deletes", r.Unasked)
 		}
 		if len(r.Missed) > 0 {
 			fmt.Fprintf(&b, "; never tested: %s", strings.Join(r.Missed, ", "))
@@ -362,8 +382,10 @@ func (r Report) Summary() string {
 		fmt.Fprintf(&b, ". On invented siblings a law is broken: %s. %s", strings.TrimSuffix(r.Question.String(), "."), CanOccur)
 		return b.String()
 	}
-	if r.Refusal != "" && r.Outcome != Lawful {
-		fmt.Fprintf(&b, " (the first: %s)", r.Refusal)
+	if failure := r.AlwaysFails(); failure != "" && r.Outcome == Inconclusive {
+		fmt.Fprintf(&b, " (%s)", failure)
+	} else if r.Refusal != "" && r.Outcome != Lawful {
+		fmt.Fprintf(&b, " (first error: %s)", r.Refusal)
 	}
 	return b.String()
 }

@@ -1,5 +1,7 @@
 package laws
 
+import "slices"
+
 // threeWayProbes is the number of pairs of samples on which probeThreeWay runs.
 const threeWayProbes = 16
 
@@ -7,7 +9,8 @@ const threeWayProbes = 16
 // for a module that disregards the ancestor, whether it declares so or not: such a module may be
 // lawful, but it undoes changes that only one side made.
 func (r Report) ThreeWay() bool {
-	return r.Violation == nil && r.Outcome != Untested && r.changesKept > 0 && r.changesUndone == 0
+	return r.Violation == nil && r.Outcome != Untested && r.changesKept > 0 && r.changesUndone == 0 &&
+		!slices.Contains(r.failingCalls(), callAncestor)
 }
 
 // probeThreeWay records whether a one-sided change from x to y survives a merge, and one from y to

@@ -38,6 +38,8 @@ type Options struct {
 	Command string
 	// Resolver is a user's module, to merge the values of one keyspace; empty: none.
 	Resolver []byte
+	// ResolverConfig is its configuration, such as a script or merge rules.
+	ResolverConfig []byte
 	// Progress, if not nil, is told after each seed how far it is; Clear before anything is printed.
 	Progress func(Summary)
 	Clear    func()
@@ -185,7 +187,7 @@ func (c *run) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *see
 
 // simulate makes one run. One that fails, as a node may panic or wait for ever, violates a promise, too.
 func (c *run) simulate(ctx context.Context, p plan.Plan, trace io.Writer) (storm.Report, error) {
-	r, err := c.machine.Run(ctx, storm.Request{Plan: p, Resolver: c.o.Resolver}, trace)
+	r, err := c.machine.Run(ctx, storm.Request{Plan: p, Resolver: c.o.Resolver, ResolverConfig: c.o.ResolverConfig}, trace)
 	if err == nil || ctx.Err() != nil || errors.Is(err, storm.ErrRequest) {
 		return r, err
 	}

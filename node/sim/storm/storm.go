@@ -30,6 +30,8 @@ type Request struct {
 	Plan plan.Plan
 	// Resolver is a user's module, to be tried in a keyspace of its own; empty: none.
 	Resolver []byte `json:",omitempty"`
+	// ResolverConfig is its configuration, such as a script or merge rules.
+	ResolverConfig []byte `json:",omitempty"`
 }
 
 // ErrRequest says that there can be no run of what was asked for.
@@ -220,7 +222,9 @@ func (r *run) config() *config.Cluster {
 		k := config.Keyspace{
 			Name: w.keyspace, N: r.copies(), R: 2, W: 2, Conflict: w.policy, Durability: config.DurabilitySync, MaxValueBytes: maxValue,
 		}
-		if w.resolver != "" {
+		if w.keyspace == user && len(r.o.ResolverConfig) > 0 {
+			k.Conflict = config.PolicySiblings // until uploadUserResolver
+		} else if w.resolver != "" {
 			k.Resolver = config.BuiltinPrefix + w.resolver
 		}
 		k.Ancestors = w.keyspace == baskets
@@ -280,6 +284,9 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	})
 	r.arm()
 	if err := r.start(ctx); err != nil {
+		return r.report, errors.Join(err, r.c.Close(ctx))
+	}
+	if err := r.uploadUserResolver(ctx); err != nil {
 		return r.report, errors.Join(err, r.c.Close(ctx))
 	}
 	if err := r.prepare(ctx); err != nil {

@@ -42,6 +42,19 @@ func samplesOf(module []byte) ([][]byte, error) {
 	return out[:min(len(out), 64)], nil
 }
 
+// uploadUserResolver activates a resolver with a configuration, which the simulated cluster file
+// cannot name.
+func (r *run) uploadUserResolver(ctx context.Context) error {
+	if len(r.o.ResolverConfig) == 0 {
+		return nil
+	}
+	u := schema.Upload{Module: r.o.Resolver, Config: r.o.ResolverConfig, Check: schema.CheckWarn}
+	if _, err := r.c.Node(r.ids()[0]).Resolvers().Upload(ctx, user, u); err != nil {
+		return fmt.Errorf("%w: upload the resolver: %w", ErrRequest, err)
+	}
+	return nil
+}
+
 // checkMerge asks that what a read shows of a user's key is what the module makes of the siblings, on another node and
 // in another order, and that the module keeps its laws on them. Nothing else is known of a module of strangers.
 func (r *run) checkMerge(ctx context.Context, k name, a coordinator.Response, via, other string) error {

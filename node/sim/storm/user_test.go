@@ -42,12 +42,14 @@ func TestUsersResolver(t *testing.T) {
 	lawful, _ := plugins.Module("json-merge")
 	for name, c := range map[string]struct {
 		module []byte
+		config string
 		want   string
 	}{
-		"lawful":   {lawful, ""},
-		"unlawful": {echo(t), "the resolver is lawful"},
+		"lawful":   {lawful, "", ""},
+		"rules":    {lawful, `{"tags":"set"}`, ""},
+		"unlawful": {echo(t), "", "the resolver is lawful"},
 	} {
-		r := storm(t, Request{Plan: plan.Draw(7, 3, 10*time.Second), Resolver: c.module})
+		r := storm(t, Request{Plan: plan.Draw(7, 3, 10*time.Second), Resolver: c.module, ResolverConfig: []byte(c.config)})
 		if w := r.Workloads[user]; w.Acked == 0 || w.Reads == 0 {
 			t.Errorf("%s: nobody used it: %+v", name, w)
 		}

@@ -1,0 +1,35 @@
+package versions
+
+import (
+	"strings"
+	"testing"
+
+	"dynamo/node/config"
+)
+
+func TestRuleWarnings(t *testing.T) {
+	values := [][]byte{[]byte(`{"Items":{"tea":1},"a.b":1,"empty":{},"tags":null,"name":"x","lines":[{"sku":"a","qty":1}]}`), []byte("not JSON")}
+	for text, want := range map[string]string{
+		"items.*: sum\na\\.b: max\ntags: set\nempty.*.n: sum\n*: latest": "",
+		"lines: list by SKU\nlines.*.qty: sum":                           "",
+		"lines: list by sku\nlines.*.qyt: sum":                           `has the field lines.*.qyt; found ["qty" "sku"]`,
+
+		"itmes.*: sum":     "has the field itmes;",
+		`'["items"]': sum`: `has the field ["items"];`,
+		"lines.*.qty: sum": `add the rule "lines: list by FIELD"`,
+		"lines: list":      "expected objects with the field id",
+		"name: sum":        "not always a number",
+		"name.first: max":  "name is not an object",
+	} {
+		rules, err := config.Rules("", []byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(RuleWarnings(rules, values), "\n"); (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+		if got := RuleWarnings(rules, nil); got != nil {
+			t.Errorf("%q without values: %q", text, got)
+		}
+	}
+}

@@ -1,0 +1,65 @@
+// Types for resolver scripts. Copy this file into your project; it needs no import.
+//
+//   export const merge: Dynamo.Merge<Cart> = (carts, { ancestor }) => ...
+
+/** Return this from merge or update to delete the key. */
+declare const DELETE: unique symbol
+
+/** Returns the greatest value, or the one for which `by` is greatest. Only equal values tie. */
+declare function greatest<T>(values: readonly T[], by?: (value: T) => unknown): T
+
+/**
+ * Returns the fields of `merged`, plus all other fields of `values` merged one by one: a change by
+ * one side is kept, and of two changes the greater. Throws if two arrays conflict.
+ */
+declare function mergeFields<T extends object>(values: readonly T[], ancestor?: T, merged?: { [K in keyof T]?: Dynamo.Result<T[K]> }): T
+
+declare namespace Dynamo {
+  /** The export `valueType`: values are parsed JSON, strings or Uint8Arrays. */
+  type ValueType = 'json' | 'text' | 'bytes'
+
+  /** A value in which a Set may stand for an array, and a Map for an object. */
+  type Result<T> = T extends Uint8Array ? Uint8Array
+    : T extends readonly (infer E)[] ? readonly Result<E>[] | Set<Result<E>>
+    : T extends object ? { [K in keyof T]: Result<T[K]> } | Map<keyof T, Result<T[keyof T]>>
+    : T
+
+  interface Sibling<T> {
+    value: T
+    /** The time of the write, in milliseconds since 1970. */
+    time: number
+    /** The content type. */
+    type: string
+    /** Set for a delete, whose value is the export `empty`. */
+    deleted?: true
+  }
+
+  interface Location {
+    keyspace: string
+    /** Undefined if the key is not UTF-8. */
+    key: string | undefined
+  }
+
+  interface MergeInfo<T> extends Location {
+    siblings: Sibling<T>[]
+    /** The value that both writers had seen, if it is known. There are then exactly two siblings. */
+    ancestor: T | undefined
+    /** True if the two siblings are first writes of the key. */
+    isNew: boolean
+  }
+
+  interface UpdateInfo extends Location {
+    /** The client's Idempotency-Key, or an id that the node generated. */
+    id: string
+    /** The time of the operation, in milliseconds since 1970. */
+    time: number
+    /** The media type of the operation, in lower case and without parameters. */
+    type: string
+  }
+
+  /** The export `merge`. If it throws, readers get all siblings. */
+  type Merge<T> = (values: T[], about: MergeInfo<T>) => Result<T> | typeof DELETE
+
+  /** The export `update`. If it throws, the client gets 422. */
+  type Update<T, Operation> = (value: T | undefined, operation: Operation, about: UpdateInfo) => Result<T> | typeof DELETE
+}

@@ -1,0 +1,211 @@
+// lists.h implements the rule list. An array of objects is merged like an object whose keys are
+// the ids of its entries, and the entries are then put back in order.
+#ifndef LISTS_H
+#define LISTS_H
+
+#include "decimal.h"
+#include "values.h"
+
+// Defined in fields.h.
+static struct node *join(struct node *members, const struct scope *s);
+static struct node *between(struct node *o, struct node *a, struct node *b, const struct scope *s);
+
+// time_order compares the write times of the sides a and b of a three-way merge.
+static i32 time_order;
+
+struct entry {
+  struct node node;    // a copy of the element, with its id as the key
+  struct node *result; // the merged entry, or NULL if it is removed
+  // The entries with the same id in the ancestor and on the other side, if any.
+  struct entry *was, *peer;
+  struct entry *previous; // used by mark_unmoved
+  int unmoved;
+};
+
+struct list {
+  u32 n;
+  struct entry *at;    // in the order of the array
+  struct node *sorted; // the same entries, linked by id
+};
+
+// set_id sets the key of n to a string, or to the canonical text of a number.
+static void set_id(struct node *n, const struct node *id) {
+  n->key = id->kind == STRING ? id->text : top;
+  if (id->kind == NUMBER) put_number(id);
+  n->key_len = id->kind == STRING ? id->len : (u32)(top - n->key);
+}
+
+// index_list indexes an array by id. The list is empty for other values and after a failure.
+static NOINLINE struct list index_list(const struct node *array, const struct scope *s) {
+  struct list l = {0}, none = {0};
+  if (!array || array->kind != ARRAY) return none;
+  for (const struct node *v = array->child; v; v = v->next) l.n++;
+  struct entry *e = l.at = alloc_array(l.n, sizeof *e);
+  struct node **tail = &l.sorted;
+  for (const struct node *v = array->child; v; v = v->next, e++) {
+    const struct node *id = by_field(v, s);
+    if (wrong) return none;
+    become(&e->node, v);
+    set_id(&e->node, id);
+    *tail = e->result = &e->node;
+    tail = &e->node.next;
+  }
+  l.sorted = sort(l.sorted);
+  for (const struct node *m = l.sorted; m && m->next && !wrong; m = m->next)
+    if (compare_keys(m, m->next) == 0) refuse_with(s, "two entries have the id ", m->key, m->key_len);
+  return wrong ? none : l;
+}
+
+// take_entry returns the entry whose id is the key of name. Calls must be in ascending key order.
+static struct entry *take_entry(struct list *l, const struct node *name) { return (struct entry *)take_member(&l->sorted, name); }
+
+static struct node **append_result(struct node **tail, const struct entry *e) {
+  if (!e->result) return tail;
+  *tail = e->result;
+  e->result->next = NULL;
+  return &e->result->next;
+}
+
+static struct node *new_array(struct node *elements) {
+  struct node *array = new_node(ARRAY, 1);
+  if (array) array->child = elements;
+  return array;
+}
+
+// list_results returns an array of the results of a list's entries, in their original order.
+static struct node *list_results(const struct list *l) {
+  struct node *elements = NULL, **tail = &elements;
+  for (u32 i = 0; i < l->n; i++) tail = append_result(tail, &l->at[i]);
+  return new_array(elements);
+}
+
+// compare_ids orders lists by their sequences of ids.
+static i32 compare_ids(const struct list *a, const struct list *b) {
+  for (u32 i = 0; i < a->n && i < b->n; i++) {
+    i32 order = compare_keys(&a->at[i].node, &b->at[i].node);
+    if (order) return order;
+  }
+  return (i32)(a->n - b->n);
+}
+
+// --- Without an ancestor. ---
+
+// sort_numeric_ids reorders entries that are sorted by key, so that the id 9 comes before 10.
+static struct node *sort_numeric_ids(struct node *entries, const struct scope *s) {
+  for (struct node *e = entries; e && !wrong; e = e->next) {
+    const struct node *id = by_field(e, s);
+    if (!id || id->kind != NUMBER) continue;
+    e->key = top;
+    put((u8)e->key_len); // the sort is stable, so the length is enough
+    e->key_len = 1;
+  }
+  return wrong ? NULL : sort(entries);
+}
+
+// join_lists returns the union of lists. It keeps their order if they all have the same sequence
+// of ids, and otherwise sorts by id: an interleaving would depend on which lists met first.
+static NOINLINE struct node *join_lists(struct node *first, const struct node *after, const struct scope *s) {
+  struct list model = {0};
+  struct node *all = NULL, **tail = &all;
+  int same_order = 1;
+  for (const struct node *v = first; v != after; v = v->next) {
+    struct list l = index_list(v, s);
+    if (!model.n) model = l;
+    same_order &= !l.n || compare_ids(&model, &l) == 0;
+    tail = append(tail, l.sorted);
+  }
+  all = join(sort(all), s); // leaves each result in the first entry with that id
+  return same_order ? list_results(&model) : new_array(sort_numeric_ids(all, s));
+}
+
+// --- With an ancestor. ---
+
+// survives_removal reports whether v has a change that the other side, which removed o, did not
+// see. It subtracts the removed amounts from the sums in v, stopping at 0.
+static int survives_removal(const struct node *o, struct node *v, const struct scope *s) {
+  if (!o || o->kind != v->kind) return 1;
+  if (s->rule == SUM && v->kind == NUMBER) {
+    const struct node *rest = sum_changes(o, v, &zero);
+    become(v, rest && v->len && rest->negative == v->negative ? rest : &zero);
+    return v->len != 0;
+  }
+  if (v->kind != OBJECT || is_indivisible(s)) return !equal(o, v);
+  int survives = 0;
+  struct node *old = o->child;
+  for (struct node *m = v->child; m && !wrong; m = m->next) {
+    struct scope in = enter(s, m);
+    survives |= survives_removal(take_member(&old, m), m, &in);
+  }
+  return survives;
+}
+
+// merge_entries sets the result, was and peer of all entries of a and b.
+static void merge_entries(struct list *o, struct list *a, struct list *b, const struct scope *s) {
+  while ((a->sorted || b->sorted) && !wrong) {
+    struct node *first = lesser_key(a->sorted, b->sorted);
+    struct entry *was = take_entry(o, first), *x = take_entry(a, first), *y = take_entry(b, first);
+    struct scope in = enter(s, first);
+    if (x && y) {
+      x->result = y->result = between((struct node *)was, &x->node, &y->node, &in);
+      x->was = y->was = was;
+      x->peer = y;
+      y->peer = x;
+    } else if (!survives_removal((struct node *)was, first, &in)) {
+      (x ? x : y)->result = NULL;
+    }
+  }
+}
+
+// mark_unmoved marks a longest subsequence of shared entries that is still in the ancestor's order.
+static NOINLINE void mark_unmoved(const struct list *l) {
+  struct entry **ends = alloc_array(l->n, sizeof *ends); // ends[i] ends a subsequence of length i+1
+  u32 longest = 0;
+  for (u32 i = 0; ends && i < l->n; i++) {
+    struct entry *e = &l->at[i];
+    if (!e->was) continue;
+    u32 low = 0;
+    for (u32 high = longest; low < high;) {
+      u32 middle = (low + high) / 2;
+      if (ends[middle]->was < e->was)
+        low = middle + 1;
+      else
+        high = middle;
+    }
+    e->previous = low ? ends[low - 1] : NULL;
+    ends[low] = e;
+    longest += low == longest;
+  }
+  for (struct entry *e = longest ? ends[longest - 1] : NULL; e; e = e->previous) e->unmoved = 1;
+}
+
+static int is_anchor(const struct entry *e) { return e->unmoved && e->peer->unmoved; }
+
+// moved reports whether a side has moved an entry that the other side has too.
+static int moved(const struct entry *e) { return e->was && !e->unmoved; }
+
+// interleave orders the merged entries. Anchors, which neither side moved, keep their order. Every
+// other entry goes between the same anchors as on the side that added or moved it.
+static struct node *interleave(const struct list *older, const struct list *newer) {
+  struct node *elements = NULL, **tail = &elements;
+  for (u32 i = 0, k = 0;; i++, k++) {
+    for (; i < older->n && !is_anchor(&older->at[i]); i++)
+      if (!older->at[i].peer || !moved(older->at[i].peer)) tail = append_result(tail, &older->at[i]);
+    for (; k < newer->n && !is_anchor(&newer->at[k]); k++)
+      if (!newer->at[k].peer || moved(&newer->at[k])) tail = append_result(tail, &newer->at[k]);
+    if (i == older->n) return new_array(elements);
+    tail = append_result(tail, &older->at[i]);
+  }
+}
+
+// merge_list merges two arrays with their ancestor. A missing one counts as empty.
+static NOINLINE struct node *merge_list(const struct node *o, const struct node *a, const struct node *b, const struct scope *s) {
+  struct list was = index_list(o, s), left = index_list(a, s), right = index_list(b, s);
+  merge_entries(&was, &left, &right, s);
+  mark_unmoved(&left);
+  mark_unmoved(&right);
+  if (wrong) return NULL;
+  i32 order = time_order ? time_order : compare_ids(&left, &right);
+  return order <= 0 ? interleave(&left, &right) : interleave(&right, &left);
+}
+
+#endif

@@ -1,0 +1,90 @@
+// values.h compares and copies JSON values. NULL stands for a missing field.
+#ifndef VALUES_H
+#define VALUES_H
+
+#include "scope.h"
+#include "timestamp.h"
+
+static int is_missing(const struct node *n) { return !n || n->kind == NUL; }
+
+static int is_kind(const struct node *n, enum kind kind) { return is_missing(n) || n->kind == kind; }
+
+static int is_container(const struct node *n) { return n->kind == ARRAY || n->kind == OBJECT; }
+
+// become gives a member the value of another.
+static void become(struct node *n, const struct node *value) {
+  n->kind = value->kind;
+  n->negative = value->negative;
+  n->is_newest = value->is_newest;
+  n->text = value->text;
+  n->len = value->len;
+  n->child = value->child; // or the exponent
+}
+
+// clone returns a shallow copy that can be a member of an object.
+static struct node *clone(const struct node *value) {
+  struct node *n = new_node(NUL, 1);
+  if (n) become(n, value);
+  return n;
+}
+
+// spell caches the canonical text of an array or an object, by which compare_values orders it.
+static void spell(struct node *n) {
+  if (!is_container(n) || n->text) return;
+  u8 *from = top;
+  put_value(n);
+  n->text = from;
+  n->len = (u32)(top - from);
+}
+
+// compare_values orders values: null < false < true < numbers < strings < arrays < objects. Arrays
+// and objects tie unless they have been spelled.
+static i32 compare_values(const struct node *a, const struct node *b) {
+  if (a->kind != b->kind) return a->kind < b->kind ? -1 : 1;
+  if (a->kind == NUMBER) return compare_numbers(a, b);
+  i32 order = has_rules && a->kind == STRING ? compare_timestamps(a, b) : 0;
+  return order ? order : compare(a->text, a->len, b->text, b->len);
+}
+
+// are_comparable reports whether two values have a natural order: both are numbers, booleans,
+// timestamps or other strings. The empty string also counts as an unset timestamp.
+static int are_comparable(const struct node *a, const struct node *b) {
+  if (a->kind != b->kind) return a->kind <= TRUE && b->kind <= TRUE;
+  struct timestamp unused;
+  if (has_rules && a->kind == STRING && a->len && b->len) return parse_timestamp(a, &unused) == parse_timestamp(b, &unused);
+  return !is_container(a);
+}
+
+static int equal(const struct node *a, const struct node *b) {
+  if (!a || !b) return a == b;
+  if (a->kind != b->kind) return 0;
+  if (a->kind == NUMBER) return compare_numbers(a, b) == 0;
+  if (!is_container(a)) return a->len == b->len && compare(a->text, a->len, b->text, b->len) == 0;
+  int is_object = a->kind == OBJECT;
+  for (a = a->child, b = b->child; a && b; a = a->next, b = b->next)
+    if ((is_object && compare_keys(a, b) != 0) || !equal(a, b)) return 0;
+  return a == b;
+}
+
+// take_member advances a sorted list past the key of name, and returns the member with that key.
+static struct node *take_member(struct node **list, const struct node *name) {
+  for (struct node *m; (m = *list);) {
+    i32 order = m == name ? 0 : compare_keys(m, name);
+    if (order > 0) break;
+    *list = m->next;
+    if (!order) return m;
+  }
+  return NULL;
+}
+
+// lesser_key returns the member with the smaller key. One of them may be NULL.
+static struct node *lesser_key(struct node *a, struct node *b) { return !b || (a && compare_keys(a, b) <= 0) ? a : b; }
+
+// alloc_array returns count zeroed elements, or NULL after a failure.
+static NOINLINE void *alloc_array(u32 count, u32 size) {
+  void *p = alloc((u64)count * size >> 32 ? ~0u : count * size);
+  if (p) __builtin_memset(p, 0, count * size);
+  return p;
+}
+
+#endif
