@@ -8,11 +8,11 @@ import (
 
 // testDataLoss removes a node that has the only copy of some partitions. Typing its name is not enough.
 func (s *suite) testDataLoss(t *testing.T) {
-	c := startCluster(t, s.Binary, testcluster.Nodes(t, 2), "replication: {n: 1, r: 1, w: 1}\n")
+	c := startCluster(t, s.Binary, testcluster.Nodes(t, 4), "keyspaces: [{name: single, n: 1, r: 1, w: 1}]\n")
 	c.Node("n2").Kill()
 	p := open(t, s.browser, c.Nodes[0].URL()+"/#/members/n2")
 	p.click(button("Remove…"))
-	p.shows("Keyspace default: no copy of")
+	p.shows("Keyspace single: no copy of")
 	p.fill(field("Type n2 to confirm"), "n2")
 	p.click(button("Remove n2"))
 	accept := element{"checkbox", "Accept the loss of data"}
