@@ -254,6 +254,13 @@ func (n *Node) dropKeyspaces() {
 	}
 }
 
+// onUnpurge keeps this node out of read quorums until it has fetched the keyspace that it had purged.
+func (n *Node) onUnpurge() {
+	if n.unpurged.Store(true); n.serving.Load() {
+		n.repairer.Recover()
+	}
+}
+
 func (n *Node) maintainTrash(j *jobs.Job) {
 	trash.Run(n.ctx, trash.Options{
 		Self:      n.o.ID,

@@ -84,7 +84,7 @@ func newKeyspaceUndelete() *cobra.Command {
 	r.register(c)
 	f := c.Flags()
 	f.Uint64Var(&generation, "generation", 0, "the generation to restore instead of the most recently deleted one")
-	f.BoolVar(&acceptLoss, "accept-data-loss", false, "restore the remaining data although disks were lost after the keyspace was deleted")
+	f.BoolVar(&acceptLoss, "accept-data-loss", false, "restore the remaining data although nodes are down or disks were lost after the deletion")
 	return c
 }
 
@@ -107,6 +107,8 @@ func showTrash(out io.Writer, trash schema.Trash) {
 		state := "in the trash"
 		if k.Restoring {
 			state = "being undeleted"
+		} else if k.Held {
+			state = "held until undeleted or purged"
 		}
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\n", k.Name, k.Generation, k.DroppedAt.Format(time.RFC3339), state)
 	}

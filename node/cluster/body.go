@@ -17,6 +17,7 @@ import (
 //	keyspace/<name>                                  keyspaceBody
 //	auto-ancestors/<name>                            no body; sets AutoAncestors while the keyspace record is that of the bootstrap
 //	trash/<name>/<generation>                        trashBody; the version encodes the state, see trash.go
+//	created/<name>/<generation>/<node>-<time>        keyspaceBody; no body once a drop has seen it, see creation.go
 //	lost/<id>                                        no body; the version counts removals of the node with data on it
 //	binding/<keyspace>/<generation>/<epoch>-<sha256> Binding, rewritten by law checks alone
 //	active/<keyspace>                                which binding is active, or none
@@ -43,6 +44,7 @@ const (
 	kindRetired    = "retired"
 	kindFormat     = "format"
 	kindTrash      = "trash"
+	kindCreated    = "created"
 	kindLost       = "lost"
 )
 
@@ -141,6 +143,7 @@ type contents struct {
 	places     []placeBody
 	keyspaces  []Keyspace
 	trash      []trashBody
+	creations  []creation
 	bindings   []Binding
 	activated  []activation
 	shadowed   []shadowing
@@ -172,6 +175,12 @@ func (c *contents) read(key string, body []byte) {
 		var b keyspaceBody
 		if ok = json.Unmarshal(body, &b) == nil && b.check() == nil && keyspaceKey(b.Name) == key; ok {
 			c.keyspaces = append(c.keyspaces, b.keyspace())
+		}
+	case kindCreated:
+		if created := (creation{key: key}); len(body) > 0 {
+			if ok = json.Unmarshal(body, &created.options) == nil && created.valid(); ok {
+				c.creations = append(c.creations, created)
+			}
 		}
 	case kindTrash:
 		var b trashBody

@@ -116,7 +116,7 @@ func (s *State) putKeyspace(ctx context.Context, k Keyspace, resize bool) (*View
 			return err
 		}
 		if !known || was.Dropped {
-			return c.put(keyspaceKey(k.Name), k.body())
+			return c.create(k)
 		}
 		if was.N != k.N && !resize {
 			return fmt.Errorf("keyspace %s: N is %d and %w", k.Name, was.N, ErrImmutable)

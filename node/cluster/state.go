@@ -89,6 +89,9 @@ type Options struct {
 	// OnChange is called after each change, one at a time and in order, by whoever made it; it must neither block nor
 	// change the State. May be nil.
 	OnChange func(*View)
+	// OnUnpurge, if set, is called both before and after a keyspace that this node had purged becomes
+	// visible again. It must not block.
+	OnUnpurge func()
 }
 
 // State is this node's copy of the cluster's metadata and its opinion of who can be reached. All methods are safe for
@@ -378,6 +381,10 @@ func (s *State) commit(next records, fresh bool) (*View, error) {
 	}
 	if err := s.save(v, fresh); err != nil {
 		return nil, err
+	}
+	if s.o.OnUnpurge != nil && v.unpurges(old) {
+		s.o.OnUnpurge()
+		defer s.o.OnUnpurge()
 	}
 	s.view.Store(v)
 	s.warnUnreadable(v, old)

@@ -15,7 +15,7 @@ import (
 //
 // The version of the record is trashStates times the number of drops, plus the state. A join
 // therefore keeps the latest drop, and of that drop the highest state. Nodes delete data only in
-// statePurged. undelete.go explains why a purge and an undelete cannot both succeed.
+// statePurged. undelete.go explains how an undelete excludes a concurrent purge.
 type trashState uint64
 
 const (
@@ -46,6 +46,8 @@ type trashBody struct {
 	Active      *activation       `json:"active,omitempty"`
 	Losses      map[string]uint64 `json:"losses,omitempty"`
 	PurgeReason string            `json:"purge_reason,omitempty"`
+	// Absent are the members whose confirmation an undelete does not need.
+	Absent []string `json:"absent,omitempty"`
 }
 
 func (b trashBody) valid(key string) bool {
@@ -60,6 +62,7 @@ type drop struct {
 	trashBody
 	number uint64 // how often this generation has been dropped
 	state  trashState
+	held   bool // see Trashed.Held
 }
 
 func (d drop) inTrash() bool { return d.state < statePurged && d.Options != nil }
@@ -70,8 +73,10 @@ type Trashed struct {
 	// Drop counts how often this generation has been dropped.
 	Drop      uint64
 	DroppedAt time.Time
-	// Restoring means that an undelete has begun and waits for confirmation by all members.
+	// Restoring means that an undelete has begun and waits for confirmation by the members.
 	Restoring bool
+	// Held means that the keyspace was created concurrently with its drop. Only an administrator purges it.
+	Held bool
 	// Resolver identifies the module that was active, and is zero if there was none.
 	Resolver [32]byte
 	// Modules identifies all modules in the resolver's history.
@@ -81,10 +86,12 @@ type Trashed struct {
 // setTrash applies the trash records to v.keyspaces and lists the trash.
 func (v *View) setTrash(c contents) {
 	v.drops = make(map[string][]drop)
+	c.trash = append(c.trash, v.setCreations(c.creations)...)
 	slices.SortStableFunc(c.trash, func(a, b trashBody) int { return cmp.Compare(a.Sequence, b.Sequence) })
 	for _, b := range c.trash {
 		version := v.doc.records[trashKey(b.Name, b.Generation)].version
-		d := drop{b, version / trashStates, trashState(version % trashStates)}
+		d := drop{trashBody: b, number: version / trashStates, state: trashState(version % trashStates)}
+		v.hold(&d)
 		if k, ok := v.keyspaces[b.Name]; ok && k.Generation == b.Generation {
 			k.Dropped = d.state != stateRestored
 			v.keyspaces[b.Name] = k
@@ -102,7 +109,7 @@ func (v *View) setTrash(c contents) {
 
 func (d drop) trashed(bindings []Binding) Trashed {
 	t := Trashed{
-		Keyspace: d.Options.keyspace(), Drop: d.number,
+		Keyspace: d.Options.keyspace(), Drop: d.number, Held: d.held,
 		DroppedAt: time.UnixMilli(int64(d.DroppedMs)).UTC(), Restoring: d.state == stateRestoring,
 	}
 	t.id = KeyspaceID(d.Name, d.Generation)
@@ -134,6 +141,14 @@ func (v *View) PurgedIDs() []uint64 {
 	return slices.DeleteFunc(v.DroppedIDs(), func(id uint64) bool {
 		_, stored := v.storedByID[id]
 		return stored
+	})
+}
+
+// unpurges reports whether v stores a generation that was purged in old.
+func (v *View) unpurges(old *View) bool {
+	return slices.ContainsFunc(v.stored, func(k Keyspace) bool {
+		d, _ := old.findDrop(k.Name, k.Generation)
+		return d.state == statePurged
 	})
 }
 
@@ -223,6 +238,7 @@ func (c *change) moveToTrash(name string) (drop, error) {
 	if err := c.putWanted(k, dropped); err != nil {
 		return d, err
 	}
+	c.dropCreations(d)
 	return d, c.putDrop(d, stateTrashed)
 }
 
@@ -264,17 +280,18 @@ func (s *State) PurgeKeyspace(ctx context.Context, name string, generation uint6
 		if err != nil {
 			return err
 		}
+		c.dropCreations(d)
 		return c.purge(d, "by an administrator")
 	})
 	return err
 }
 
-// Evict purges t unless it has been purged or undeleted meanwhile, and reports whether it did.
-// reason completes the sentence "it was purged".
+// Evict purges t unless it is held or has been purged or undeleted meanwhile, and reports whether it
+// did. reason completes the sentence "it was purged".
 func (s *State) Evict(ctx context.Context, t Trashed, reason string) (purged bool, err error) {
 	_, err = s.applyEverywhere(ctx, func(c *change) error {
 		d, _ := c.old.findDrop(t.Name, t.Generation)
-		if purged = d.number == t.Drop && d.state == stateTrashed; !purged {
+		if purged = d.number == t.Drop && d.state == stateTrashed && !d.held; !purged {
 			return nil
 		}
 		return c.purge(d, reason)

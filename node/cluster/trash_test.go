@@ -198,3 +198,45 @@ func TestUndeleteReachesMemberThatJustReturned(t *testing.T) {
 		p.wantGenerations(1)
 	})
 }
+
+func TestPurgeMissesConcurrentCreation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTrashPair(t)
+		p.intercept = func() error { return errors.New("network partition") }
+		p.must(errors.Join(p.create(p.a), p.create(p.b), p.a.DropKeyspace(t.Context(), "x")))
+		p.exchange()
+		p.wantGenerations(0, 1, 2)
+		if purged, err := p.a.Evict(t.Context(), p.a.View().Held()[0], "in a test"); purged || err != nil {
+			t.Fatalf("Evict = %t, %v", purged, err)
+		}
+		p.must(p.a.PurgeKeyspace(t.Context(), "x", 2))
+		p.exchange()
+		p.wantGenerations(0, 1)
+	})
+}
+
+func TestUpdatesOfDroppedGenerationDoNotDestroyTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTrashPair(t)
+		p.must(p.undelete(0))
+		p.intercept = func() error { return errors.New("network partition") }
+		p.must(errors.Join(p.a.DropKeyspace(t.Context(), "x"), p.create(p.a)))
+		k, _ := p.b.View().Keyspace("x")
+		for range 5 {
+			k.MaxValueBytes++
+			_, err := p.b.PutKeyspace(t.Context(), k)
+			p.must(err)
+		}
+		p.exchange()
+		p.wantGenerations(0, 2)
+		p.must(p.create(p.a))
+		p.exchange()
+		p.wantGenerations(3, 2)
+	})
+}
+
+func (p *trashPair) exchange() {
+	p.Helper()
+	p.must(p.a.take(p.b.View().encoded))
+	p.must(p.b.take(p.a.View().encoded))
+}

@@ -21,6 +21,9 @@ import (
 //     stateRestored.
 //
 // Every node retries the second phase, so an undelete survives the failure of the node that began it.
+//
+// Members that are unreachable at the start are left out, and count as lost disks. If one of them has
+// purged the keyspace meanwhile, stateRestored overrides that, and anti-entropy refills the member.
 
 // confirmTimeout bounds the exchange of metadata with all members.
 const confirmTimeout = 5 * time.Second
@@ -36,8 +39,8 @@ func (s *State) Undelete(ctx context.Context, name string, generation uint64, ac
 	if s.Apart() {
 		return nil, ErrApart
 	}
-	// The first phase cannot be withdrawn, so do not begin it if the second would have to wait.
-	_, unreachable := s.syncAll(ctx)
+	_, unreachable := s.syncAll(ctx, nil)
+	absent := slices.Sorted(maps.Keys(unreachable))
 	_, err := s.apply(func(c *change) error {
 		d, err := c.old.checkUndelete(name, generation, acceptLoss)
 		if err != nil {
@@ -47,8 +50,11 @@ func (s *State) Undelete(ctx context.Context, name string, generation uint64, ac
 		if d.state == stateRestoring {
 			return nil
 		}
-		if unreachable != nil {
-			return refuse(ErrUnreachable, "every member must confirm that it has not purged keyspace %s: %v; start, replace or remove that node, then retry", name, unreachable)
+		d.Absent = absent
+		missing := slices.Compact(slices.Sorted(slices.Values(append(c.old.lostSince(d), absent...))))
+		if len(missing) >= d.writeQuorum() && !acceptLoss {
+			return refuse(ErrUnreachable, "too few members can confirm that they have not purged keyspace %s (w=%d); unavailable: %s; "+
+				"start them and retry, or use --accept-data-loss", name, d.writeQuorum(), strings.Join(absent, ", "))
 		}
 		return c.putDrop(d, stateRestoring)
 	})
@@ -62,7 +68,7 @@ func (s *State) Undelete(ctx context.Context, name string, generation uint64, ac
 	if k, ok := v.Keyspace(name); ok && k.Generation == generation {
 		// The usual broadcast skips a member that has only just returned. One that misses this message
 		// too answers 503 until the next exchange.
-		_, _ = s.syncAll(ctx)
+		_, _ = s.syncAll(ctx, absent)
 		return v, nil
 	}
 	_, err = v.checkUndelete(name, generation, acceptLoss)
@@ -85,15 +91,21 @@ func (v *View) checkUndelete(name string, generation uint64, acceptLoss bool) (d
 	if nodes := v.Places(); k.N > nodes {
 		return d, refuse(ErrConflict, "keyspace %s has n=%d, but the cluster has %d nodes: add nodes with \"dynamo cluster join\" first", name, k.N, nodes)
 	}
-	copies := min(k.W, d.Options.W) // they differ while N changes
-	if k.LocalW {
-		copies = 1 // the zones at the time of the drop are unknown
-	}
+	copies := d.writeQuorum()
 	if lost := v.lostSince(d); len(lost) >= copies && !acceptLoss {
 		return d, refuse(ErrConflict, "keyspace %s (w=%d) may be incomplete, because these nodes were removed or got a new disk after the drop: %s; "+
 			"use --accept-data-loss to undelete the remaining data", name, copies, strings.Join(lost, ", "))
 	}
 	return d, nil
+}
+
+// writeQuorum is the fewest disks that have an acknowledged write. There are two W while N changes.
+func (d drop) writeQuorum() int {
+	k := d.Options.keyspace()
+	if k.LocalW {
+		return 1 // a zone may have a single replica
+	}
+	return min(k.W, d.Options.W)
 }
 
 // Restoring reports whether a keyspace of this name is being undeleted.
@@ -107,9 +119,11 @@ func (s *State) FinishUndeletes(ctx context.Context) error {
 		if !t.Restoring {
 			continue
 		}
-		confirmed, err := s.syncAll(ctx)
-		if err != nil {
-			return err
+		d, _ := s.View().findDrop(t.Name, t.Generation)
+		confirmed, failed := s.syncAll(ctx, d.Absent)
+		if len(failed) > 0 {
+			id := slices.Min(slices.Collect(maps.Keys(failed)))
+			return fmt.Errorf("node %s is unavailable: %w", id, failed[id])
 		}
 		if err := s.applyIfNeeded(ctx, func(c *change) error { return c.restore(t, confirmed) }); err != nil {
 			return err
@@ -144,29 +158,31 @@ func (c *change) restore(t Trashed, confirmed *View) error {
 	return c.putDrop(d, stateRestored)
 }
 
-// syncAll sends the current view to all of its members and joins their metadata. Unless it fails,
-// every member has stored the view that it returns.
-func (s *State) syncAll(ctx context.Context) (*View, error) {
+// syncAll sends the current view to its members, except skip, and joins their metadata. It returns that
+// view, and the errors of the members that may not have stored it.
+func (s *State) syncAll(ctx context.Context, skip []string) (*View, map[string]error) {
 	v, state := s.told()
 	if state == nil {
-		return v, ErrApart
+		return v, map[string]error{s.o.Self: ErrApart}
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	errs := make([]error, len(v.Members))
 	var wg sync.WaitGroup
 	for i, m := range v.Members {
-		if m.ID == s.o.Self || s.o.Exchange == nil {
+		if m.ID == s.o.Self || s.o.Exchange == nil || slices.Contains(skip, m.ID) {
 			continue
 		}
-		wg.Go(func() {
-			if err := s.syncWith(ctx, m.ID, v); err != nil {
-				errs[i] = fmt.Errorf("node %s is unavailable (%w)", m.ID, err)
-			}
-		})
+		wg.Go(func() { errs[i] = s.syncWith(ctx, m.ID, v) })
 	}
 	wg.Wait()
-	return v, cmp.Or(errs...)
+	failed := make(map[string]error)
+	for i, err := range errs {
+		if err != nil {
+			failed[v.Members[i].ID] = err
+		}
+	}
+	return v, failed
 }
 
 func (s *State) syncWith(ctx context.Context, node string, v *View) error {

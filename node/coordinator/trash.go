@@ -26,7 +26,7 @@ func (k *Keyspaces) Trash() schema.Trash {
 	}
 	for _, t := range k.catalog.View().Trash() {
 		out.Keyspaces = append(out.Keyspaces, schema.TrashedKeyspace{
-			Name: t.Name, Generation: t.Generation, DroppedAt: t.DroppedAt, Restoring: t.Restoring,
+			Name: t.Name, Generation: t.Generation, DroppedAt: t.DroppedAt, Restoring: t.Restoring, Held: t.Held,
 		})
 	}
 	return out

@@ -58,7 +58,7 @@ func (s survey) copiesLeft(v *cluster.View, ks cluster.Keyspace) (c schema.Copie
 			c.LostPartitions++
 		}
 	}
-	c.WritesAtRisk = c.N-c.Left >= c.W
+	c.WritesAtRisk = c.N-c.Left >= c.W || ks.LocalW // a local quorum may be a single replica
 	return c, affected
 }
 

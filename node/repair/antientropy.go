@@ -94,7 +94,7 @@ func (r *Repairer) runAntiEntropy(j *jobs.Job) {
 
 // compareAll is one sweep over all trees and replicas.
 func (r *Repairer) compareAll() {
-	r.recoverIfRejoined()
+	r.recoverIfRequested()
 	number := r.sweeps.begin()
 	v := r.o.View() // after the number was taken: who asks for a later one wants what he knows to be in it
 	whole := r.sweep(v)

@@ -11,6 +11,8 @@ type refill struct {
 	startedEmpty bool
 	// life is the Member.Life for which the node last began to recover.
 	life atomic.Uint64
+	// requested counts the calls of Recover, and begun those that anti-entropy has acted on.
+	requested, begun atomic.Uint64
 	// fetched is the set of node IDs with which all shared trees were exchanged.
 	fetched sync.Map
 }
@@ -44,9 +46,18 @@ func (r *Repairer) life() uint64 {
 	return self.Life
 }
 
-// recoverIfRejoined restarts recovery after such a join. Only anti-entropy calls it.
-func (r *Repairer) recoverIfRejoined() {
-	if !r.rejoined() {
+// Recover restarts recovery. It is for a node that turns out to lack data.
+func (r *Repairer) Recover() {
+	r.refill.requested.Add(1)
+	r.Hurry()
+}
+
+func (f *refill) pending() bool { return f.requested.Load() > f.begun.Load() }
+
+// recoverIfRequested acts on Recover, and on such a join. Only anti-entropy calls it.
+func (r *Repairer) recoverIfRequested() {
+	requested := r.refill.requested.Load()
+	if requested == r.refill.begun.Load() && !r.rejoined() {
 		return
 	}
 	r.doubt.since = r.o.Now()
@@ -54,4 +65,5 @@ func (r *Repairer) recoverIfRejoined() {
 	r.doubt.unsure.Store(true)
 	r.refill.fetched.Clear()
 	r.refill.life.Store(r.life())
+	r.refill.begun.Store(requested)
 }

@@ -18,4 +18,6 @@ type TrashedKeyspace struct {
 	DroppedAt  time.Time `json:"dropped_at"`
 	// Restoring means that an undelete was interrupted and finishes once all members are reachable.
 	Restoring bool `json:"restoring,omitempty"`
+	// Held means that the keyspace was created concurrently with its drop, and does not expire.
+	Held bool `json:"held,omitempty"`
 }

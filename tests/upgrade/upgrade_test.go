@@ -52,6 +52,11 @@ func TestRollingUpgrade(t *testing.T) {
 	var builder testcluster.Builder
 	t.Cleanup(builder.Remove)
 	current, previous := builder.Binary(t), previousBinary(t)
+	t.Run("administration", func(t *testing.T) { testAdministration(t, current, previous) })
+	t.Run("load", func(t *testing.T) { testUnderLoad(t, current, previous) })
+}
+
+func testUnderLoad(t *testing.T, current, previous string) {
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 3)})}
 	c.Start()
 	c.WaitReady()

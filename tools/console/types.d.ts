@@ -107,6 +107,7 @@ declare namespace Api {
     name: string;
     generation: number;
     dropped_at: string;
+    held?: boolean;
     restoring?: boolean;
   }
   interface Keyspace {

@@ -100,7 +100,7 @@ func (c *collector) advance(trash []cluster.Trashed) {
 
 func (c *collector) expire(ctx context.Context, trash []cluster.Trashed) error {
 	for _, t := range trash {
-		if t.Restoring || c.ages[ageKey(t)] <= c.o.Retention {
+		if t.Restoring || t.Held || c.ages[ageKey(t)] <= c.o.Retention {
 			continue
 		}
 		if err := c.purge(ctx, t, fmt.Sprintf("after trash_retention (%s)", c.o.Retention)); err != nil {
@@ -117,7 +117,7 @@ func (c *collector) makeRoom(ctx context.Context, trash []cluster.Trashed) error
 	if !space.Guarded || space.Free >= space.Watermark+space.Watermark/4 || c.reclaiming > 0 {
 		return nil
 	}
-	i := slices.IndexFunc(trash, func(t cluster.Trashed) bool { return !t.Restoring && c.o.Disk.HasCopies(t.ID()) })
+	i := slices.IndexFunc(trash, func(t cluster.Trashed) bool { return !t.Restoring && !t.Held && c.o.Disk.HasCopies(t.ID()) })
 	if i < 0 {
 		return nil
 	}

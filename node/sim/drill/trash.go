@@ -2,12 +2,15 @@ package drill
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"dynamo/node/coordinator"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
@@ -24,6 +27,9 @@ func trashDrills() []Drill {
 		{"undelete-earlier-generation", history.NotLost, 3, undeleteEarlierGeneration, withBaskets},
 		{"undelete-after-isolated-purge", history.NotLost, 3, undeleteAfterIsolatedPurge, nil},
 		{"undelete-after-lost-disks", history.NotLost, 4, undeleteAfterLostDisks, nil},
+		{"undelete-without-one-node", history.NotLost, 3, undeleteWithoutOneNode, withShortRetention},
+		{"undelete-is-interrupted", history.NotLost, 3, undeleteIsInterrupted, nil},
+		{"drop-misses-creation", history.NotLost, 4, dropMissesCreation, withShortRetention},
 		{"trash-counts-running-time", history.NotLost, 3, trashCountsRunningTime, withShortRetention},
 	}
 }
@@ -155,13 +161,13 @@ func undeleteAfterIsolatedPurge(s *stage, ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.c.Cut(at[:1], at[1:])
+	s.c.Cut(at[:1], at[1:2], at[2:])
 	s.c.SetFree(at[0], 10<<20)
 	if err := s.wait(ctx, heard); err != nil {
 		return err
 	}
 	s.c.SetFree(at[0], ampleBytes)
-	s.expectUndeleteRefused(ctx, at[1], notes, "node "+at[0]+" is unavailable")
+	s.expectUndeleteRefused(ctx, at[1], notes, "too few members")
 	s.c.Heal()
 	if err := s.wait(ctx, heard); err != nil {
 		return err
@@ -235,4 +241,99 @@ func trashCountsRunningTime(s *stage, ctx context.Context) error {
 		s.breaks("every node should hold the undeleted key and no other")
 	}
 	return s.expect(ctx, notes, key, "v")
+}
+
+// undeleteWithoutOneNode undeletes a keyspace while one node is cut off. That node purges its
+// replicas when the retention ends, and must get them back.
+func undeleteWithoutOneNode(s *stage, ctx context.Context) error {
+	key, at, err := s.writeAndDrop(ctx, notes)
+	if err != nil {
+		return err
+	}
+	s.c.Cut(at[:1], at[1:])
+	if err := s.undelete(ctx, at[1], notes, 0); err != nil {
+		return err
+	}
+	s.shows(ctx, at[2], key, "v")
+	if err := s.until(ctx, patience, "the isolated node purges", func() bool { return s.c.Node(at[0]).Keys() == 0 }); err != nil {
+		return err
+	}
+	s.c.Heal()
+	return s.until(ctx, patience, "the node is refilled", func() bool {
+		got, _, err := s.read(ctx, call{via: at[0], keyspace: notes, key: key, Options: coordinator.Options{R: 1}})
+		if err == nil && len(got) == 0 {
+			s.breaks("%s answers from its purged replica", at[0])
+			return true
+		}
+		return s.holds(at[0], key, "v")
+	})
+}
+
+// undeleteIsInterrupted cuts a node off between the phases of an undelete. Clients get not_ready until
+// the undelete finishes by itself.
+func undeleteIsInterrupted(s *stage, ctx context.Context) error {
+	key, at, err := s.writeAndDrop(ctx, notes)
+	if err != nil {
+		return err
+	}
+	for _, id := range at[:2] {
+		s.slow(id, at[2], 100*time.Millisecond, 101*time.Millisecond, 0)
+	}
+	restoring := func() bool {
+		trash := s.c.Node(at[0]).Keyspaces().Trash().Keyspaces
+		return len(trash) == 1 && trash[0].Restoring
+	}
+	var undeleteErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { undeleteErr = s.undelete(ctx, at[0], notes, 0) })
+	err = s.until(ctx, patience, "the undelete begins", restoring)
+	s.c.Cut(at[:2], at[2:])
+	if wg.Wait(); err != nil {
+		return err
+	}
+	_, _, readErr := s.read(ctx, call{via: at[1], keyspace: notes, key: key})
+	_, writeErr := s.write(ctx, call{via: at[0], keyspace: notes, key: key, value: "w"})
+	for _, err := range []error{undeleteErr, readErr, writeErr} {
+		if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.NotReady || !e.Retryable {
+			s.breaks("during an undelete: got %v, want a retryable not_ready", err)
+		}
+	}
+	s.c.Heal()
+	return inOrder(
+		func() error {
+			return s.until(ctx, patience, "the undelete finishes", func() bool { return !restoring() })
+		},
+		func() error { return s.wait(ctx, 2*heard) },
+		func() error { return s.expect(ctx, notes, key, "v") },
+	)
+}
+
+// dropMissesCreation creates a keyspace on both sides of a network partition, and drops or purges it
+// on one. The other side's data must outlive the retention.
+func dropMissesCreation(s *stage, ctx context.Context) error {
+	const name = "twice"
+	dropper, writer := s.c.Node(s.ids[0]).Keyspaces(), s.c.Node(s.ids[2]).Keyspaces()
+	s.c.Cut(s.ids[:2], s.ids[2:])
+	if err := s.wait(ctx, heard); err != nil {
+		return err
+	}
+	for _, k := range []*coordinator.Keyspaces{dropper, writer} {
+		if _, _, err := k.PutKeyspace(ctx, name, schema.KeyspaceChange{}); err != nil {
+			return err
+		}
+	}
+	if _, err := s.write(ctx, call{via: s.ids[2], keyspace: name, key: "k", value: "v"}); err != nil {
+		return err
+	}
+	drop := func() error { return dropper.DropKeyspace(ctx, name) }
+	if s.o.Seed%2 == 0 {
+		drop = func() error { return dropper.PurgeKeyspace(ctx, name, 0) }
+	}
+	return inOrder(
+		drop,
+		func() error { return s.recover(ctx) },
+		func() error { return s.wait(ctx, 2*shortRetention) },
+		func() error { return s.undelete(ctx, s.ids[1], name, 0) },
+		func() error { return s.expect(ctx, name, "k", "v") },
+	)
 }

@@ -58,6 +58,9 @@ func Drills() map[string]string {
 		"damaged-replicas-wait":    "bad-blocks-on-all-disks",
 		"lost-key-discarded":       "all-copies-are-damaged",
 
+		"drop-destroys-unseen-creation": "drop-misses-creation",
+		"undelete-answers-404":          "undelete-is-interrupted",
+
 		"strict-read-counts-fallbacks": "strict-read-beside-fallbacks",
 		"fallback-counts-early":        "cut-zones-see-writes",
 		"lww-supersedes-unseen":        "skewed-writers-leave-a-winner",

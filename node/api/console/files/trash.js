@@ -12,7 +12,7 @@ export function trashPanel(trash, reload) {
   const rows = trash.keyspaces.map((k) => [
     h('b', k.name),
     String(k.generation),
-    since(k.dropped_at),
+    k.held ? 'Held: created and deleted concurrently' : since(k.dropped_at),
     k.restoring ? 'Undelete is waiting for all nodes' : may('admin') ? actions(k, reload) : '',
   ]);
   return panel('Trash', table('Trash', columns, rows), h('p.soft', note));
