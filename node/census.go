@@ -60,10 +60,7 @@ func (c collector) conflicts(m sink) {
 		return
 	}
 	v := c.n.state.View()
-	counts, complete, err := c.n.counter.Count(present(v))
-	if err != nil {
-		c.n.log.Warn("failed to count conflicts", "err", err)
-	}
+	counts, complete := c.n.counter.Conflicts(present(v))
 	if !complete {
 		return
 	}
@@ -75,7 +72,7 @@ func (c collector) conflicts(m sink) {
 		}
 		for _, owner := range v.Owners(id.Partition, ks) {
 			if owner == c.n.o.ID {
-				sums[id.Keyspace] += n.Conflicts
+				sums[id.Keyspace] += n
 				break
 			}
 			if c.n.state.Reachable(owner) {

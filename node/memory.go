@@ -13,3 +13,13 @@ func fitMemory(l config.Limits, memoryBytes int64) config.Limits {
 	}
 	return l
 }
+
+// memTableBytes returns the size of the store's memtables. Writes stall when memtables, dirty records
+// and journal buffers reach about ten times that size, which is a third of the node's memory at most.
+func memTableBytes(memoryBytes int64) int {
+	const minBytes, maxBytes = 16 << 10, 32 << 20
+	if memoryBytes <= 0 {
+		return maxBytes
+	}
+	return int(min(max(memoryBytes/32, minBytes), maxBytes))
+}

@@ -85,6 +85,8 @@ func (c collector) store(m sink) {
 	m.gauge("store_read_amplification", "Tables that a read of the database may have to look into.", float64(st.ReadAmplification))
 	m.gauge("store_compaction_debt_bytes", "What compactions still have to rewrite.", float64(st.DebtBytes))
 	m.gauge("store_unflushed_bytes", "Memory of writes that are in no table yet.", float64(st.MemTableBytes))
+	m.gauge("store_journal_bytes", "Size of the journal that a restart after a crash would replay.", float64(st.WALBytes))
+	m.counter("store_checkpoints_total", "Times that the journal was moved into tables.", st.Checkpoints)
 	m.counter("store_cache_hits_total", "Blocks of the database that were found in memory.", uint64(st.CacheHits))
 	m.counter("store_cache_misses_total", "Blocks of the database that were read from files.", uint64(st.CacheMisses))
 	m.gauge("store_hot_bytes", "Memory of copies that are kept ready for use.", float64(st.HotBytes))

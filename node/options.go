@@ -29,8 +29,8 @@ type Options struct {
 	Logger *slog.Logger
 	// FaultInjection opens /v1/debug, where tests cut this node off from others.
 	FaultInjection bool
-	// MemoryBytes is what the machine has for this process. A 64th part of it, 64 MiB at most, goes to each of the two caches of the store:
-	// blocks of its files, and copies that are ready for use [64 MiB for each].
+	// MemoryBytes is the memory available to this process, or 0 if unknown. The block cache and the record
+	// cache each get 1/64 of it, up to 64 MiB. A memtable gets 1/32, up to 32 MiB.
 	MemoryBytes int64
 	// Files is how many files this process may hold open: the database and the connections of clients share them [any number].
 	Files int

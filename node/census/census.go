@@ -2,6 +2,8 @@
 package census
 
 import (
+	"context"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -15,102 +17,138 @@ const (
 	budget = 300 * time.Millisecond
 	// samples is how many keys of each partition are read to tell what one takes.
 	samples = 4
+	// recountInterval is how often Run looks for trees with unknown counts.
+	recountInterval = 10 * time.Second
 )
 
 // Store has the copies of this node, their hash trees and their index.
 type Store interface {
 	Trees() []store.TreeID
 	TreeRoot(id store.TreeID) (root merkle.Digest, sound bool)
+	KeyCounts(id store.TreeID) (counts store.KeyCounts, known bool)
+	CountKeys(id store.TreeID) error
 	Entries(id store.TreeID, from, to merkle.Position, after []byte, fn func(store.Entry) bool) error
 	Get(ref store.Ref) (store.Record, error)
 }
 
-// Counter counts the copies of one node. The index has an entry for each, and a hash tree tells whether a partition has
-// changed: so only what has changed since the last time is read, and values only to learn their sizes.
+// Counter counts the keys of one node and estimates their size. The store maintains the counts of a
+// tree once its index has been scanned, which is needed after a start and after a repair.
 type Counter struct {
 	store Store
 	now   func() time.Time
-	// mu is held while somebody counts. Invariant: each tally was true when its tree had that root.
+	// mu is held during Count.
 	mu struct {
 		sync.Mutex
-		tallies map[store.TreeID]tally
+		samples map[store.TreeID]sample
 	}
 }
 
-// tally is what was counted of one tree.
-type tally struct {
-	schema.KeyspaceCounts
-	root merkle.Digest
-	// sample is what the values of some keys took, when there were sampled keys in the tree.
-	sample  struct{ keys, bytes uint64 }
-	sampled uint64
+// sample is the size of the values of a few keys, taken when their tree had treeKeys keys and that root.
+type sample struct {
+	keys, bytes, treeKeys uint64
+	root                  merkle.Digest
 }
 
 // New returns a Counter.
-func New(s Store, now func() time.Time) *Counter { return &Counter{store: s, now: now} }
+func New(s Store, now func() time.Time) *Counter {
+	c := &Counter{store: s, now: now}
+	c.mu.samples = make(map[store.TreeID]sample)
+	return c
+}
 
-// Count returns what this node holds of the wanted keyspaces, by tree. Not all of it is up to date if that takes long: then
-// complete is false, and trees that were never counted are missing.
+// Run scans the trees with unknown counts until ctx ends. It runs each pass through work, so that the
+// caller can show when the job is busy.
+func (c *Counter) Run(ctx context.Context, work func(pass func()), log *slog.Logger) {
+	ticker := time.NewTicker(recountInterval)
+	defer ticker.Stop()
+	for {
+		work(func() {
+			for _, id := range c.store.Trees() {
+				if ctx.Err() != nil {
+					return
+				}
+				if err := c.store.CountKeys(id); err != nil {
+					log.Warn("failed to count keys", "partition", id.Partition, "err", err)
+					return
+				}
+			}
+		})
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// Conflicts returns the number of keys with siblings in each tree of the wanted keyspaces that has any.
+// It never reads the disk. complete is false while the counts of a tree are unknown.
+func (c *Counter) Conflicts(wanted func(keyspace uint64) bool) (conflicts map[store.TreeID]uint64, complete bool) {
+	conflicts = make(map[store.TreeID]uint64)
+	for _, id := range c.store.Trees() {
+		switch counts, known := c.store.KeyCounts(id); {
+		case !wanted(id.Keyspace):
+		case !known:
+			return nil, false
+		case counts.Conflicts > 0:
+			conflicts[id] = uint64(counts.Conflicts)
+		}
+	}
+	return conflicts, true
+}
+
+// Count returns the counts and estimated sizes of the trees of the wanted keyspaces. If the disk fails
+// or takes too long, complete is false: sizes may be outdated, and trees with unknown counts are missing.
 func (c *Counter) Count(wanted func(keyspace uint64) bool) (out map[store.TreeID]schema.KeyspaceCounts, complete bool, err error) {
-	end := c.now().Add(budget)
+	deadline := c.now().Add(budget)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	known := c.mu.tallies
-	c.mu.tallies = make(map[store.TreeID]tally, len(known))
 	out, complete = make(map[store.TreeID]schema.KeyspaceCounts), true
 	for _, id := range c.store.Trees() {
-		t, counted := known[id]
-		if root, sound := c.store.TreeRoot(id); wanted(id.Keyspace) && (!counted || !sound || root != t.root) {
-			if err != nil || c.now().After(end) {
-				complete = false
-			} else if t, err = c.count(id, root, t); err == nil {
-				counted = true
-			} else {
-				complete = false
-			}
-		}
-		if !counted {
+		if !wanted(id.Keyspace) {
+			delete(c.mu.samples, id)
 			continue
 		}
-		c.mu.tallies[id] = t
-		if wanted(id.Keyspace) {
-			out[id] = t.KeyspaceCounts
+		inTime := !c.now().After(deadline)
+		if err == nil && inTime {
+			err = c.refresh(id)
+		}
+		counts, known := c.store.KeyCounts(id)
+		complete = complete && known && inTime && err == nil
+		if keys, s := uint64(counts.Live), c.mu.samples[id]; known {
+			out[id] = schema.KeyspaceCounts{Keys: keys, Conflicts: uint64(counts.Conflicts), Bytes: keys * s.bytes / max(s.keys, 1)}
 		}
 	}
 	return out, complete, err
 }
 
-// count reads the index of one tree. The sizes of a few keys stand for all; they are read again once there are twice as many
-// keys, or half. The entries are in the order of hashes, so that the first ones are a fair sample.
-func (c *Counter) count(id store.TreeID, root merkle.Digest, was tally) (tally, error) {
-	t := tally{root: root, sample: was.sample, sampled: was.sampled}
-	if root.Count == 0 {
-		return t, nil
+// refresh counts a tree if necessary. It takes a new sample if the tree is small, or if its number of
+// keys has doubled or halved. The index is ordered by hash, so its first entries are a fair sample.
+func (c *Counter) refresh(id store.TreeID) error {
+	if err := c.store.CountKeys(id); err != nil {
+		return err
+	}
+	counts, known := c.store.KeyCounts(id)
+	root, _ := c.store.TreeRoot(id)
+	keys, old := uint64(counts.Live), c.mu.samples[id]
+	if !known || keys == 0 || root == old.root || keys > samples && keys <= 2*old.treeKeys && 2*keys >= old.treeKeys {
+		return nil
 	}
 	var first [][]byte
 	err := c.store.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
-		if e.Flags&store.EntryDeleted != 0 {
-			return true
-		}
-		if t.Keys++; len(first) < samples {
+		if e.Flags&store.EntryDeleted == 0 {
 			first = append(first, e.Key)
 		}
-		if e.Flags&store.EntrySiblings != 0 {
-			t.Conflicts++
-		}
-		return true
+		return len(first) < samples
 	})
 	if err != nil {
-		return was, err
+		return err
 	}
-	if t.Keys <= samples || t.Keys > 2*t.sampled || 2*t.Keys < t.sampled {
-		if t.sample.bytes, err = c.size(id, first); err != nil {
-			return was, err
-		}
-		t.sample.keys, t.sampled = uint64(len(first)), t.Keys
+	bytes, err := c.size(id, first)
+	if err == nil {
+		c.mu.samples[id] = sample{keys: uint64(len(first)), bytes: bytes, treeKeys: keys, root: root}
 	}
-	t.Bytes = t.Keys * t.sample.bytes / max(t.sample.keys, 1)
-	return t, nil
+	return err
 }
 
 // size is what the values of these keys take.

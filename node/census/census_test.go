@@ -76,10 +76,14 @@ func TestCount(t *testing.T) {
 		put(1, fmt.Sprint(i), "1234")
 	}
 	s.err = errors.New("a bad disk")
-	want(schema.KeyspaceCounts{Keys: 2, Bytes: 8, Conflicts: 1}, false, 1)
+	want(schema.KeyspaceCounts{Keys: 102, Bytes: 408, Conflicts: 1}, false, 1)
+	scans := s.scans
+	if got, ok := c.Conflicts(func(uint64) bool { return true }); !ok || got[store.TreeID{Keyspace: 1}] != 1 || s.scans != scans {
+		t.Errorf("conflicts %v, complete %t, after %d scans", got, ok, s.scans-scans)
+	}
 	s.err = nil
 	c.now = func() time.Time { now = now.Add(time.Second); return now }
-	want(schema.KeyspaceCounts{Keys: 2, Bytes: 8, Conflicts: 1}, false, 0) // no time
+	want(schema.KeyspaceCounts{Keys: 102, Bytes: 408, Conflicts: 1}, false, 0) // no time
 	c.now = func() time.Time { return now }
 	got, _, err := c.Count(func(uint64) bool { return true })
 	if sum := got[store.TreeID{Keyspace: 1}]; err != nil || sum.Keys != 102 || sum.Conflicts != 1 || sum.Bytes < 300 || sum.Bytes > 500 || len(got) != 2 {

@@ -41,6 +41,9 @@ func (e Entry) Position() merkle.Position { return merkle.PositionOf(e.Key) }
 
 const entryV1 = 1
 
+// MaxEntryBytes is the maximum size of an encoded index entry.
+const MaxEntryBytes = 2 + len(causal.Hash{}) + binary.MaxVarintLen64
+
 // AppendEntry appends an index entry.
 func AppendEntry(dst []byte, h causal.Hash, changed time.Time, f EntryFlags) []byte {
 	dst = append(dst, entryV1, byte(f))

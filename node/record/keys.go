@@ -126,7 +126,7 @@ func Successor(prefix []byte) []byte {
 
 // BranchKey is where the digest of a branch is.
 func BranchKey(id TreeID, branch int) []byte {
-	b := AppendScope([]byte{FamilyTree}, id.Partition, id.Keyspace)
+	b := AppendScope(append(make([]byte, 0, 1+ScopeBytes+1), FamilyTree), id.Partition, id.Keyspace)
 	return append(b, byte(branch))
 }
 
@@ -149,4 +149,11 @@ func IndexScope(id TreeID, p merkle.Position) []byte {
 // IndexKey is where the entry of a copy is.
 func IndexKey(id TreeID, key []byte) []byte {
 	return append(IndexScope(id, merkle.PositionOf(key)), key...)
+}
+
+// AppendIndexKey appends the IndexKey of a replica, given its database key and its leaf.
+func AppendIndexKey(dst, replicaKey []byte, p merkle.Position) []byte {
+	scope, key := replicaKey[1:1+ScopeBytes], replicaKey[1+ScopeBytes:]
+	dst = append(append(dst, FamilyIndex), scope...)
+	return append(binary.BigEndian.AppendUint16(dst, uint16(p)), key...)
 }

@@ -46,6 +46,8 @@ type Options struct {
 	Engine resolver.Engine
 	// LawRounds bounds the law checks of the nodes [as in node.Options].
 	LawRounds int
+	// MemoryBytes is node.Options.MemoryBytes. A small value makes checkpoints of the store frequent.
+	MemoryBytes int64
 	// MaxFormat is node.Options.MaxFormat by node. It is read each time a node boots.
 	MaxFormat map[string]int
 	// PauseNetworkOnly lets the disk of a paused node go on: where a log is changed by another one under a lock, the others
@@ -153,6 +155,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 		Fatal:         fatal,
 		Builtins:      c.o.Builtins,
 		LawRounds:     c.o.LawRounds,
+		MemoryBytes:   c.o.MemoryBytes,
 		MaxFormat:     c.o.MaxFormat[id],
 		Seams: node.Seams{
 			Now:         c.clocks[id].now,

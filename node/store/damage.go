@@ -95,6 +95,7 @@ func (s *Store) repairTables(o Options, openErr error) error {
 	report, err := salvage.Repair(salvage.Options{
 		Dir: db, KeepDir: s.fs.PathJoin(s.dir, damagedDir), IndexMeta: []string{metaTrees, metaLists},
 		Force: marked || pebble.IsCorruptionError(openErr),
+		Log:   func(batch []byte) error { return s.appendBeforeReplay(o, batch) },
 		Pebble: func() *pebble.Options {
 			o.FS = s.fs // no latency monitor
 			p := s.pebbleOptions(o)
@@ -156,13 +157,13 @@ func (s *Store) MarkLost(ref Ref) (bool, error) {
 	st := s.stripe(key)
 	st.Lock()
 	defer st.Unlock()
-	if raw, err := s.value(key); err != nil || string(raw) != record.Damaged {
+	if raw, err := s.lookup(ref, key); err != nil || string(raw) != record.Damaged {
 		return false, err
 	}
 	b := s.db.NewBatch()
 	if err := b.Set(key, []byte(record.Lost), nil); err != nil {
 		return false, err
 	}
-	_, err = s.apply(b, Buffered, st)
+	err = s.commit(b)
 	return err == nil, err
 }

@@ -83,12 +83,12 @@ func (s *Store) backgroundEnd(err error) {
 	}
 }
 
-// pauseAfterFailures waits before a flush or a compaction writes, the longer the more have failed in a row.
-func (s *Store) pauseAfterFailures() {
-	s.failures.Lock()
-	n := s.failures.row
-	s.failures.Unlock()
-	if n > freeFailures {
-		time.Sleep(backoff.Policy{Min: time.Millisecond, Max: longestPause}.Delay(int(n - freeFailures)))
+// retryDelay returns the pause before the next flush or compaction. Pebble would retry at once.
+func (f *failures) retryDelay() time.Duration {
+	f.Lock()
+	defer f.Unlock()
+	if f.row <= freeFailures {
+		return 0
 	}
+	return backoff.Policy{Min: time.Millisecond, Max: longestPause}.Delay(int(f.row - freeFailures))
 }

@@ -11,98 +11,90 @@ import (
 	"dynamo/node/record"
 )
 
-// ReplaceCorrupt puts an object in the place of an own copy or hint that Get calls corrupt, in one step:
-// at no moment does the key read as absent. False if there is nothing there or it is sound. It returns
-// when that is durable.
+var errEmptyReplacement = errors.New("store: the replacement of a corrupt record is empty")
+
+// ReplaceCorrupt durably replaces a corrupt replica or hint by an object. The key never reads as
+// absent in between. It returns false if the record is missing or intact.
 //
-// The new record has no actor of its own: what this disk minted for the key and told nobody is lost, and
-// its dots must not name anything else.
+// The new record has no actor. Writes that were not replicated are lost, and their dots must not be
+// used again.
 func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (bool, error) {
 	if o.IsZero() {
-		return false, errNothing
+		return false, errEmptyReplacement
 	}
-	key, err := ref.Encode()
-	if err != nil {
+	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
+		c.to = describe(record.Append(nil, c.key, Record{Object: o}), o, o.Hash())
+		return isCorrupt(c.key, c.from.raw), s.adoptFormat(Record{Object: o})
+	})
+	if !ok {
 		return false, err
 	}
-	if err := s.enter(); err != nil {
-		return false, err
-	}
-	defer s.exit()
-	if err := s.adoptFormat(Record{Object: o}); err != nil {
-		return false, err
-	}
-	p, ok, err := s.replaceCorrupt(ref, key, stored{raw: record.Append(nil, key, Record{Object: o}), flags: record.FlagsOf(o), parts: partsOf(o)})
-	if err != nil || !ok {
-		return false, err
-	}
-	s.log.Debug("replaced a corrupt record by what other replicas have", "dir", s.dir, "record", ref.String())
-	return true, s.await(ctx, p)
+	s.log.Debug("replaced a corrupt record with data from other replicas", "dir", s.dir, "record", ref.String())
+	return true, s.sync(ctx)
 }
 
-// RestoreCorrupt writes an own copy again that is sound in memory and corrupt on the disk; false if it is not in memory, or sound on the
-// disk. It returns when that is durable. Nothing is lost by it, and no other node is needed.
+// RestoreCorrupt durably rewrites a corrupt replica from the cache, which loses nothing. It returns
+// false if the replica is not cached, or is intact on disk.
 func (s *Store) RestoreCorrupt(ctx context.Context, ref Ref) (bool, error) {
 	key, err := ref.Encode()
-	if err != nil || ref.HintFor != "" {
-		return false, err
+	if cached, _ := s.cache.get(key); cached == nil {
+		return false, err // without another failed read of the database
 	}
-	if err := s.enter(); err != nil {
-		return false, err
-	}
-	defer s.exit()
-	p, ok, err := s.restoreCorrupt(ref, key)
-	if err != nil || !ok {
+	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
+		cached, _ := s.cache.get(key)
+		if cached == nil || bytes.Equal(cached.raw, c.from.raw) {
+			return false, nil
+		}
+		r, hash, err := cached.decode(key)
+		c.from.hash, c.to = hash, describe(cached.raw, r.Object, hash)
+		return err == nil, nil
+	})
+	if !ok {
 		return false, err
 	}
 	s.log.Warn("restored a corrupt record from memory", "dir", s.dir, "record", ref.String())
-	return true, s.await(ctx, p)
+	return true, s.sync(ctx)
 }
 
-func (s *Store) restoreCorrupt(ref Ref, key []byte) (*pending, bool, error) {
-	st := s.stripe(key)
-	st.Lock()
-	defer st.Unlock()
-	c, _ := s.hot.get(key)
-	if c == nil {
-		return nil, false, nil
+// DiscardCorrupt durably removes a corrupt record, so that other replicas can supply it again. The
+// next write of the key gets a new actor. It returns false if the record is missing or intact.
+func (s *Store) DiscardCorrupt(ref Ref) (bool, error) {
+	ok, err := s.overwrite(ref, func(c *change) (bool, error) { return isCorrupt(c.key, c.from.raw), nil })
+	if !ok {
+		return false, err
 	}
-	r, h, err := c.decode(key)
+	s.log.Warn("discarded a corrupt record", "dir", s.dir, "record", ref.String())
+	return true, s.sync(context.Background())
+}
+
+func isCorrupt(key, raw []byte) bool {
+	_, err := record.Decode(key, raw)
+	return raw != nil && err != nil
+}
+
+// overwrite replaces a record that may be unreadable, and reports whether it did. It prepares a change
+// that removes the record. decide may modify that change, and returns whether to commit it.
+func (s *Store) overwrite(ref Ref, decide func(*change) (bool, error)) (bool, error) {
+	key, err := ref.Encode()
 	if err != nil {
-		return nil, false, nil // it was never sound
+		return false, err
 	}
-	was, err := s.value(key)
-	switch {
-	case err != nil && !pebble.IsCorruptionError(err):
-		return nil, false, s.readError(ref, "", err)
-	case err != nil:
-		was = []byte{} // something is there, of unknown size
-	case bytes.Equal(was, c.raw):
-		return nil, false, nil
+	if err := s.enter(); err != nil {
+		return false, err
 	}
-	p, err := s.put(st, ref, key, was, stored{raw: c.raw, flags: record.FlagsOf(r.Object), parts: c.parts, before: h}, Sync)
-	return p, err == nil, err
-}
-
-var errNothing = errors.New("store: a corrupt record cannot be replaced by nothing")
-
-func (s *Store) replaceCorrupt(ref Ref, key []byte, now stored) (*pending, bool, error) {
+	defer s.exit()
 	st := s.stripe(key)
 	st.Lock()
 	defer st.Unlock()
-	was, err := s.value(key)
-	switch {
-	case err != nil && !pebble.IsCorruptionError(err):
-		return nil, false, s.readError(ref, "", err)
-	case err != nil:
-		was = []byte{} // something is there, of unknown size
-	case was == nil:
-		return nil, false, nil
-	default:
-		if _, err := record.Decode(key, was); err == nil {
-			return nil, false, nil
-		}
+	c := change{ref: ref, key: key, to: noRecord(), damaged: true}
+	if c.from.raw, err = s.lookup(ref, key); pebble.IsCorruptionError(err) {
+		c.from.raw, c.badBlock = []byte{}, true // its size is unknown
+	} else if err != nil {
+		return false, s.readError(ref, "", err)
 	}
-	p, err := s.put(st, ref, key, was, now, Sync)
-	return p, err == nil, err
+	if ok, err := decide(&c); !ok || err != nil {
+		return false, err
+	}
+	err = s.put(&c)
+	return err == nil, err
 }

@@ -66,6 +66,19 @@ func (h *hintTotals) add(node string, count, size int64) {
 	h.mu.byNode[node] = t
 }
 
+// countHint keeps the totals.
+func (s *Store) countHint(ref Ref, key, was, raw []byte) {
+	var n, size int64
+	if was != nil {
+		n, size = n-1, size-int64(len(key)+len(was))
+	}
+	if raw != nil {
+		n, size = n+1, size+int64(len(key)+len(raw))
+	}
+	s.hints.add(ref.HintFor, n, size)
+	s.hints.moved(ref.HintFor, key, was, raw)
+}
+
 // HintStats returns the totals by node id. It costs one look at the disk for each node whose oldest hint
 // was removed since the last call.
 func (s *Store) HintStats() map[string]HintStat {
@@ -138,11 +151,7 @@ func (s *Store) DeleteHints(all []HintContent) (int, error) {
 		}
 	}
 	if n > 0 {
-		p, err := s.barrier()
-		if err == nil {
-			err = s.await(context.Background(), p)
-		}
-		errs = append(errs, err)
+		errs = append(errs, s.sync(context.Background()))
 	}
 	return n, errors.Join(errs...)
 }
@@ -166,32 +175,22 @@ func (s *Store) deleteHint(ref Ref, content causal.Hash) (bool, error) {
 	if r.Object.Hash() != content {
 		return false, nil
 	}
-	_, err = s.put(st, ref, key, raw, stored{evicted: slices.Concat(r.Object.Versions, r.Object.Past)}, Buffered)
+	err = s.put(&change{ref: ref, key: key, from: encodedRecord{raw: raw}, evicted: slices.Concat(r.Object.Versions, r.Object.Past)})
 	return err == nil, err
 }
 
-// dropHints removes the hints of some keyspaces, readable or not. Only the last deletion is waited for: the
-// log is sequential.
+// dropHints removes the hints of some keyspaces, readable or not. It does not wait for a sync.
 func (s *Store) dropHints(match func(keyspace uint64) bool) error {
 	if len(s.HintStats()) == 0 {
 		return nil
 	}
-	var last *pending
 	lower := []byte{record.FamilyHint}
-	err := s.each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
+	return s.each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
 		ref, err := record.DecodeRef(it.Key())
 		if err != nil || !match(ref.Keyspace) {
 			return true, nil
 		}
-		key := append([]byte(nil), it.Key()...)
-		p, ok, err := s.remove(ref, key, Sync, func([]byte, error) (bool, error) { return true, nil })
-		if err == nil && ok {
-			if last != nil {
-				err = s.await(context.Background(), last)
-			}
-			last = p
-		}
+		_, err = s.overwrite(ref, func(c *change) (bool, error) { return c.from.raw != nil, nil })
 		return true, err
 	})
-	return errors.Join(err, s.await(context.Background(), last))
 }

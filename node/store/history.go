@@ -50,9 +50,13 @@ func (s *Store) History(keyspace uint64, dots causal.Dots, fn func(d causal.Dot,
 	return nil
 }
 
-// batchHistory adds log entries to b for those of the versions that have a history. If there are any,
-// it appends their age record to logged, which must be passed to apply with b.
-func (s *Store) batchHistory(logged []record.AgeRecord, b *pebble.Batch, keyspace uint64, versions []causal.Version) ([]record.AgeRecord, error) {
+// batchHistory returns a batch of log entries for the versions that have a history, and its age record
+// for commitParts. Both are nil if there are no such versions.
+func (s *Store) batchHistory(keyspace uint64, versions []causal.Version) (*pebble.Batch, []record.AgeRecord, error) {
+	if !slices.ContainsFunc(versions, func(v causal.Version) bool { return v.History != nil }) {
+		return nil, nil, nil
+	}
+	b := s.db.NewBatch()
 	var key, value []byte
 	dots, size := make([]causal.Dot, 0, len(versions)), 0
 	for _, v := range versions {
@@ -62,27 +66,11 @@ func (s *Store) batchHistory(logged []record.AgeRecord, b *pebble.Batch, keyspac
 		key = record.AppendHistoryKey(slices.Grow(key[:0], record.HistoryKeyBytes), keyspace, v.Dot())
 		value = record.AppendHistoryEntry(slices.Grow(value[:0], len(v.Bytes)+typicalEntryOverhead), key, v)
 		if err := b.Set(key, value, nil); err != nil {
-			return nil, fmt.Errorf("store: writing the version log: %w", err)
+			return nil, nil, fmt.Errorf("store: writing the version log: %w", err)
 		}
 		dots, size = append(dots, v.Dot()), size+len(key)+len(value)
 	}
-	if len(dots) == 0 {
-		return logged, nil
-	}
 	a := record.AgeRecord{Keyspace: keyspace, TimeMs: s.now().UnixMilli(), Dots: causal.DotsOf(dots...)}
 	a.Bytes = uint32(size + record.AgeRecordBytes(a.Dots)) // pebble limits a batch to 4 GiB
-	return append(logged, a), nil
-}
-
-// putHistory logs versions for an update that leaves its record unchanged. The caller holds st.
-func (s *Store) putHistory(st *stripe, keyspace uint64, versions []causal.Version, d Durability) (*pending, error) {
-	if !(causal.Object{Versions: versions}).Remembers() {
-		return s.unsynced(st, d)
-	}
-	b := s.db.NewBatch()
-	logged, err := s.batchHistory(nil, b, keyspace, versions)
-	if err != nil {
-		return nil, err
-	}
-	return s.apply(b, d, st, logged...)
+	return b, []record.AgeRecord{a}, nil
 }

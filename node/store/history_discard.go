@@ -17,8 +17,8 @@ import (
 // replicas, and a merge that cannot find them fails.
 
 const (
-	// discardMinFreeBytes is the space needed to record a discard. Pebble treats a failed write to
-	// its manifest or write-ahead log as fatal.
+	// discardMinFreeBytes is the space needed to record a discard. A failed write to the manifest or
+	// the journal is fatal.
 	discardMinFreeBytes = 256 << 10
 	// discardPollInterval is how often reclaimHistory checks whether the tables are gone.
 	discardPollInterval = 50 * time.Millisecond
@@ -108,15 +108,22 @@ func (s *Store) discardHistory(reason trimReason) (err error) {
 	l := &s.history
 	l.trimMu.Lock()
 	defer l.trimMu.Unlock()
-	s.wal.mu.Lock()
-	defer s.wal.mu.Unlock()
+	s.commitMu.Lock()
+	defer s.commitMu.Unlock()
 	if err := s.failure(); err != nil {
 		return err
 	}
-	defer s.recoverCommit(&err)
-	if err := s.db.Excise(context.Background(), historySpan()); err != nil {
+	defer s.failOnPanic(&err)
+	// The journal gets the equivalent range deletion, so that a replay does not restore entries.
+	b, span := s.db.NewBatch(), historySpan()
+	defer closeBatch(b)
+	if err := b.DeleteRange(span.Start, span.End, nil); err != nil {
 		return fmt.Errorf("store: discarding the version log: %w", err)
 	}
+	if err := s.db.Excise(context.Background(), span); err != nil {
+		return fmt.Errorf("store: discarding the version log: %w", err)
+	}
+	s.journal.Append(b.Repr())
 	s.log.Warn("discarded the version log", "dir", s.dir, "reason", reason.String(), "bytes", l.bytes.Load())
 	for _, q := range l.queues() {
 		l.removed(q.keyspace, q.end, q.oldestMs, reason)

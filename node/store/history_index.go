@@ -39,7 +39,7 @@ type versionLog struct {
 	// corrupt reports that a table of the log or a record of its index is unreadable.
 	corrupt atomic.Bool
 	wake    chan struct{}
-	// trimMu serializes removals. The lock order is trimMu, Store.wal.mu, mu.
+	// trimMu serializes removals. The lock order is trimMu, Store.commitMu, mu.
 	trimMu sync.Mutex
 	mu     struct {
 		sync.Mutex

@@ -182,7 +182,7 @@ func (s *Store) trimQueue(q ageQueue, reason trimReason, due func(record.AgeReco
 		return nil
 	}
 	if err == nil {
-		_, err = s.apply(b, Buffered, nil)
+		err = s.commit(b)
 	}
 	if err == nil {
 		s.history.removed(q.keyspace, start, oldestMs, reason)
@@ -203,22 +203,22 @@ func deleteEntries(b *pebble.Batch, a record.AgeRecord) error {
 	return nil
 }
 
-// dropHistory removes the version log of a keyspace and returns the sync to wait for, if any.
-func (s *Store) dropHistory(keyspace uint64) (*pending, error) {
+// dropHistory removes the version log of a keyspace. It does not wait for a sync.
+func (s *Store) dropHistory(keyspace uint64) error {
 	l := &s.history
 	l.trimMu.Lock()
 	defer l.trimMu.Unlock()
 	q := l.queue(keyspace)
 	if q.empty() {
-		return nil, nil
+		return nil
 	}
 	b, scope := s.db.NewBatch(), record.AppendHistoryScope(nil, keyspace)
 	if err := b.DeleteRange(scope, record.Successor(scope), nil); err != nil {
-		return nil, fmt.Errorf("store: dropping the version log of keyspace %016x: %w", keyspace, err)
+		return fmt.Errorf("store: dropping the version log of keyspace %016x: %w", keyspace, err)
 	}
-	p, err := s.apply(b, Sync, nil)
+	err := s.commit(b)
 	if err == nil {
 		l.removed(keyspace, q.end, q.oldestMs, trimDropped)
 	}
-	return p, err
+	return err
 }

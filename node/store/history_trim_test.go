@@ -187,7 +187,7 @@ func openWithLargeHistory(t *testing.T) (*Store, *tableDisk) {
 	for n := uint64(100); n <= 4000; n += 100 {
 		logRange(t, s, 1, n-99, n)
 	}
-	must(t, s.db.Flush())
+	must(t, s.checkpoint(s.waitFor))
 	logRange(t, s, 2, 1, 1)
 	advance(spaceEvery)
 	if stats := s.HistoryStats(); stats.LimitBytes != diskTotal/10 || disk.tableBytes() < 3*mib {
@@ -247,7 +247,7 @@ func withCorruptHistory(t *testing.T, offset int) FS {
 	fs := vfs.NewMem()
 	s := mustOpen(t, testOptions(fs, 1))
 	logRange(t, s, 1, 1, 100)
-	must(t, s.db.Flush())
+	must(t, database(t, s).Flush())
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(historySpan().Start, historySpan().End))
 	must(t, err)
 	mustClose(t, s)
@@ -274,7 +274,7 @@ func TestHistoryWithACorruptBlockIsDiscarded(t *testing.T) {
 		}},
 		"compaction": {50_000, func(t *testing.T, s *Store) {
 			logRange(t, s, 1, 1, 100)
-			must(t, s.db.Flush())
+			must(t, database(t, s).Flush())
 			advance(time.Second)
 			if n := s.Stats().BackgroundErrors; n <= maxReadFailures {
 				t.Errorf("only %d compactions failed", n)

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -54,11 +53,7 @@ func (s *Store) DeleteModule(sha [32]byte) error {
 	if err := b.Delete(moduleKey(sha), nil); err != nil {
 		return fmt.Errorf("store: removing module %x: %w", sha[:8], err)
 	}
-	p, err := s.apply(b, Sync, nil)
-	if err != nil {
-		return err
-	}
-	return s.await(context.Background(), p)
+	return s.commitSync(b)
 }
 
 // Modules returns the SHA-256 of every module that is here, in order.
@@ -91,11 +86,7 @@ func (s *Store) putBlob(value []byte, keys ...[]byte) error {
 			return fmt.Errorf("store: writing metadata: %w", err)
 		}
 	}
-	p, err := s.apply(b, Sync, nil)
-	if err != nil {
-		return err
-	}
-	return s.await(context.Background(), p)
+	return s.commitSync(b)
 }
 
 func (s *Store) blob(key []byte, name string) ([]byte, bool, error) {

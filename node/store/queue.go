@@ -170,8 +170,7 @@ func (s *Store) deleteEntries(keys [][]byte) error {
 			return fmt.Errorf("store: removing a queue entry: %w", err)
 		}
 	}
-	_, err := s.apply(b, Buffered, nil)
-	return err
+	return s.commit(b)
 }
 
 // queued returns the hint that a queue entry leads to, zero if it is gone.
@@ -274,7 +273,7 @@ func (s *Store) placeHints(node string) error {
 	b := s.db.NewBatch()
 	n := 0
 	commit := func() error {
-		_, err := s.apply(b, Buffered, nil)
+		err := s.commit(b)
 		b = s.db.NewBatch()
 		return err
 	}

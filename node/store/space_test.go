@@ -102,11 +102,11 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 // Writes count what they take, so that they cannot run through the margin between two looks.
 func TestWritesDoNotOutrunTheGuard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
-		setFree(disk, diskMark+4*mib) // no room for a ballast
-		s := mustOpen(t, guarded(disk, 1))
+		s := mustOpen(t, guarded(smallDisk{vfs.NewMem(), diskMark + 4*mib}, 1)) // no room for a ballast
 		synctest.Wait()
-		value := strings.Repeat("x", 64<<10)
+		noise := make([]byte, 64<<10)
+		_, _ = seeded(1).Read(noise)
+		value := string(noise)
 		n := 0
 		for ; n < 1000 && s.Room(len(value)) == nil; n++ { // virtual time stands still: no tick comes
 			mustUpdate(t, s, own(0, 1, numbered(n)), Sync, write(value))
@@ -181,4 +181,33 @@ func TestBallastIsAllocated(t *testing.T) {
 	if fmt.Sprint(s.Space().Refused) != "0" {
 		t.Errorf("%+v", s.Space())
 	}
+}
+
+// smallDisk is a file system whose free space is its capacity less the size of the database.
+type smallDisk struct {
+	FS
+	capacity int64
+}
+
+func (d smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	free := d.capacity
+	names, err := d.List(testDir + "/db")
+	for _, name := range names {
+		if info, err := d.Stat(testDir + "/db/" + name); err == nil {
+			free -= info.Size()
+		}
+	}
+	return vfs.DiskUsage{AvailBytes: uint64(free), TotalBytes: diskTotal}, err
+}
+
+func TestJournalDoesNotFillASmallDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := mustOpen(t, guarded(smallDisk{vfs.NewMem(), diskMark + 4*mib}, 1))
+		value := strings.Repeat("x", 64<<10)
+		for range 200 {
+			must(t, s.Room(len(value)))
+			mustUpdate(t, s, own(0, 1, "k"), Sync, write(value))
+			synctest.Wait()
+		}
+	})
 }

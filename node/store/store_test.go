@@ -366,7 +366,7 @@ func TestCorruptRecords(t *testing.T) {
 	bad, good := own(0, 1, "bad"), own(0, 1, "good")
 	mustUpdate(t, s, bad, Sync, write("v"))
 	mustUpdate(t, s, good, Sync, write("v"))
-	raw, err := s.value(mustKey(t, good))
+	raw, err := s.lookup(good, mustKey(t, good))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func TestInaccessibleDatabaseIsNotSetAside(t *testing.T) {
 			mem := vfs.NewMem()
 			s := mustOpen(t, testOptions(mem, 1))
 			mustUpdate(t, s, own(0, 1, "flushed"), Sync, write("v"))
-			must(t, s.db.Flush())
+			must(t, database(t, s).Flush())
 			mustUpdate(t, s, own(0, 1, "logged"), Sync, write("v"))
 			mustClose(t, s)
 

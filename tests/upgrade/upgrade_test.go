@@ -346,3 +346,42 @@ func (c *cluster) startLoad() (stop func()) {
 		c.t.Logf("%d acknowledged writes", c.writes.Load())
 	}
 }
+
+// The previous release cannot replay the journal, so it must refuse the data of a killed node.
+func TestDowngradeAfterAKill(t *testing.T) {
+	var builder testcluster.Builder
+	t.Cleanup(builder.Remove)
+	current, previous := builder.Binary(t), previousBinary(t)
+	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 1)})}
+	n, count := c.Node("n1"), 0
+	startAndIncrement := func(binary string, flags ...string) {
+		n.Binary = binary
+		c.must(n.Start(flags...))
+		c.WaitReady()
+		var token string
+		testcluster.Eventually(t, "read the count", func() (err error) {
+			token, err = read(t.Context(), c.Client(), "default", "k", count)
+			return err
+		})
+		count++
+		_, err := write(t.Context(), c.Client(), "default", "k", count, token)
+		c.must(err)
+	}
+	startAndIncrement(previous)
+	n.Kill()
+	startAndIncrement(current, "--max-format", "2")
+	n.Kill()
+
+	c.must(os.Remove(filepath.Join(n.DataDir, "identity"))) // as in the restore of a snapshot
+	n.Binary = previous
+	c.must(n.Start("--reset-unusable-data"))
+	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "was written by a newer release (format 1001") {
+		t.Fatalf("the old binary on a journal: %v", err)
+	}
+
+	startAndIncrement(current, "--max-format", "2")
+	c.Stop()
+	startAndIncrement(previous)
+	n.Kill()
+	startAndIncrement(current)
+}

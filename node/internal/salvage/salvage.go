@@ -42,6 +42,9 @@ type Options struct {
 	// IndexMeta are the names of the metadata that mark the index, hash trees and key lists as
 	// complete. Repair deletes them if any of that data is lost, so that the store rebuilds it.
 	IndexMeta []string
+	// Log durably appends a batch to the store's journal. Repair logs the ranges that it discards, so
+	// that the replay of older entries does not restore parts of them.
+	Log func(batch []byte) error
 }
 
 // Report describes a repair.
@@ -105,12 +108,16 @@ func (r *recovery) install(paths []string) (err error) {
 	defer func() { err = errors.Join(err, db.Close()) }()
 	// Discarded ranges may extend beyond the span. They go first, because nothing would show that
 	// they are incomplete once the damaged tables are gone.
+	b := db.NewBatch()
 	for _, s := range r.discarded {
-		if err := db.DeleteRange(s.start, s.end, pebble.NoSync); err != nil {
+		if err := b.DeleteRange(s.start, s.end, nil); err != nil {
 			return err
 		}
 	}
-	if err := db.Flush(); err != nil {
+	if err := r.o.Log(b.Repr()); err != nil {
+		return err
+	}
+	if err := errors.Join(b.Commit(pebble.NoSync), db.Flush()); err != nil {
 		return err
 	}
 	span := pebble.KeyRange{Start: r.span.start, End: r.span.end}

@@ -280,6 +280,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		Fatal:            r.died,
 		PauseNetworkOnly: runtime.GOARCH != "wasm",
 		LawRounds:        lawRounds,
+		MemoryBytes:      nodeMemory(o.Plan.Seed),
 		Way:              r.ways(),
 	})
 	r.arm()
@@ -377,3 +378,7 @@ func (r *run) count() {
 		r.report.Counts = r.report.plus(w)
 	}
 }
+
+// nodeMemory returns the memory of a run's nodes. In two of three runs it is so small that the stores
+// reach checkpoints by size, with memtables of 16 or 32 KiB.
+func nodeMemory(seed uint64) int64 { return int64(seed/2%3) * 512 << 10 }

@@ -3,6 +3,7 @@ package background
 
 import (
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -11,7 +12,12 @@ import (
 // fails. Pebble tries a compaction that failed again at once and for ever, so a table that cannot be read would take a
 // core from the machine for as long as the process is there. It is safe for concurrent use.
 type Scheduler struct {
+	// RetryDelay, if set, returns how long to wait after a compaction before the next one may start.
+	RetryDelay func() time.Duration
+
 	failed func() error
+	// unregistered ends those waits.
+	unregistered chan struct{}
 	// db is set before any other call.
 	db pebble.DBForCompaction
 	// turn is held by the one that grants: what pebble is told of its turn is true until it has taken it.
@@ -27,7 +33,9 @@ type Scheduler struct {
 }
 
 // NewScheduler returns the scheduler of one database. The function reports why its store failed, nil while it has not.
-func NewScheduler(failed func() error) *Scheduler { return &Scheduler{failed: failed} }
+func NewScheduler(failed func() error) *Scheduler {
+	return &Scheduler{failed: failed, unregistered: make(chan struct{})}
+}
 
 // Pause prevents new compactions until Resume.
 func (s *Scheduler) Pause() {
@@ -50,6 +58,9 @@ func (s *Scheduler) Register(_ int, db pebble.DBForCompaction) { s.db = db }
 // Unregister implements pebble.CompactionScheduler.
 func (s *Scheduler) Unregister() {
 	s.mu.Lock()
+	if !s.mu.closed {
+		close(s.unregistered)
+	}
 	s.mu.closed = true
 	s.mu.Unlock()
 	s.grants.Wait()
@@ -109,6 +120,12 @@ func (s *Scheduler) count(n int) {
 
 // Done implements pebble.CompactionGrantHandle.
 func (s *Scheduler) Done() {
+	if s.RetryDelay != nil {
+		select {
+		case <-time.After(s.RetryDelay()):
+		case <-s.unregistered:
+		}
+	}
 	s.count(-1)
 	s.grant()
 }

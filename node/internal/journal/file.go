@@ -1,0 +1,94 @@
+package journal
+
+import (
+	"errors"
+	"syscall"
+	"unsafe"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/node/disk"
+)
+
+// Syncing a file that has grown also commits file system metadata. To pay for that less often, a group
+// of less than smallGroupBytes that extends the file is followed by zeroFillBytes of zeros.
+const (
+	smallGroupBytes = 64 << 10
+	zeroFillBytes   = 512 << 10
+)
+
+// segmentFile is a segment that is open for writing.
+type segmentFile struct {
+	vfs.File
+	segment
+	// padded is false for files in memory, which have no blocks that could tear.
+	padded bool
+	// direct reports that writes bypass the page cache. That only saves CPU time: durability always
+	// comes from the sync.
+	direct bool
+	zeros  []byte
+}
+
+func newSegmentFile(f vfs.File, s segment) *segmentFile {
+	onDisk := f.Fd() != vfs.InvalidFd
+	return &segmentFile{File: f, segment: s, padded: onDisk, direct: onDisk && setDirectIO(f.Fd(), true)}
+}
+
+// appendGroup writes and syncs a group, whose memory is from alignedBuffer.
+func (f *segmentFile) appendGroup(group []byte) error {
+	f.entryBytes += int64(len(group) - headerBytes)
+	padding := 0
+	if f.padded {
+		padding = roundToBlocks(len(group)) - len(group)
+	}
+	group = finishGroup(group, f.tag, f.usedBytes, padding)
+	n, err := f.Write(group)
+	if f.fallBack(err) {
+		_, err = f.Write(group[n:])
+	}
+	if err != nil {
+		return err
+	}
+	if f.usedBytes += int64(len(group)); f.usedBytes > f.fileBytes {
+		f.fileBytes = f.usedBytes
+		if f.direct && len(group) < smallGroupBytes {
+			if err := f.zeroFill(); err != nil {
+				return err
+			}
+		}
+	}
+	return f.SyncData()
+}
+
+// zeroFill extends the file, as far as the disk has space.
+func (f *segmentFile) zeroFill() error {
+	if f.zeros == nil {
+		f.zeros = alignedBuffer(zeroFillBytes)
+	}
+	n, err := f.WriteAt(f.zeros, f.fileBytes)
+	f.fileBytes += int64(n)
+	if disk.NoSpace(err) || f.fallBack(err) {
+		return nil
+	}
+	return err
+}
+
+// fallBack turns direct I/O off if it is the likely cause of err, and reports whether it did. Some
+// file systems accept the flag but reject the writes, or need a larger alignment.
+func (f *segmentFile) fallBack(err error) bool {
+	if !f.direct || !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+		return false
+	}
+	f.direct = false
+	return setDirectIO(f.Fd(), false)
+}
+
+func roundToBlocks(n int) int { return (n + blockBytes - 1) / blockBytes * blockBytes }
+
+// alignedBuffer returns at least n bytes, with the address and length that direct I/O requires.
+func alignedBuffer(n int) []byte {
+	n = roundToBlocks(n)
+	b := make([]byte, n+blockBytes)
+	skip := int(-uintptr(unsafe.Pointer(unsafe.SliceData(b))) % blockBytes)
+	return b[skip : skip+n : skip+n]
+}

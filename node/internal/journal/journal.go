@@ -1,0 +1,326 @@
+// Package journal is a write-ahead log with group commit.
+//
+// [Journal.Append] copies an entry into a buffer and gives it a sequence number. One goroutine writes
+// the whole buffer as a group, syncs it, and runs the callbacks registered with [Journal.OnSync].
+// Only one group is in flight at a time, so a crash can tear only the last one.
+//
+// The log is a sequence of segment files. To truncate it, call [Journal.Seal], make the effects of
+// all earlier entries durable elsewhere, and call [Journal.Release]. [Open] replays the segments that
+// were not released. format.go describes the files.
+package journal
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"dynamo/node/disk"
+)
+
+const (
+	// eagerWriteBytes is the size at which the buffer is written even if no caller waits for it.
+	eagerWriteBytes = 512 << 10
+	// maxReusedBufferBytes keeps a burst from pinning a large buffer.
+	maxReusedBufferBytes = 2 << 20
+)
+
+// ErrClosed is returned for entries that were not synced before Close.
+var ErrClosed = errors.New("journal: closed")
+
+// Options configure a Journal. All fields are required.
+type Options struct {
+	FS  disk.FS
+	Dir string
+	// Salt is a random number, new for each Open, from which the tags of segments are derived.
+	Salt uint64
+	// SyncInterval is how long an entry stays in the buffer if no caller waits for it.
+	SyncInterval time.Duration
+	// Watch observes every write and sync, timed by Now.
+	Watch *disk.SyncWatch
+	Now   func() time.Time
+	// OnError is called when a write or sync fails, which stops the journal. It returns the error to
+	// pass to waiting callers.
+	OnError func(error) error
+}
+
+// Journal is an open log. It is safe for concurrent use, except that calls of Seal, Release and Close
+// must not overlap.
+type Journal struct {
+	o      Options
+	wake   chan struct{}
+	writer sync.WaitGroup
+	// file is the active segment, or nil before its first write. Only the writer uses it.
+	file *segmentFile
+
+	// mu is never held during I/O or callbacks.
+	mu struct {
+		sync.Mutex
+		// buffer is the next group. It starts with space for the header.
+		buffer []byte
+		// Entries up to synced are durable, those up to taken have left the buffer, and last is the
+		// newest one.
+		synced, taken, last uint64
+		waiters             []waiter
+		waits               uint64
+		// onSealed, if set, asks the writer to end the active segment after the next group.
+		onSealed chan<- error
+		// timer is set while a sync is scheduled for SyncInterval.
+		timer *time.Timer
+		// err is set once the journal has stopped.
+		err error
+
+		active segment
+		sealed []segment // oldest first
+		spare  segment   // a released file that awaits reuse, or zero
+	}
+}
+
+type waiter struct {
+	seq  uint64
+	done func(error)
+}
+
+// Append adds a copy of entry and returns its sequence number. It never waits for the disk, so the
+// caller has to hold back writes when Stats.BufferedBytes grows.
+func (j *Journal) Append(entry []byte) uint64 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	b := j.mu.buffer
+	if need := len(b) + binary.MaxVarintLen64 + len(entry); need > cap(b) {
+		b = append(alignedBuffer(max(need, 2*cap(b)))[:0], b...)
+	}
+	j.mu.buffer = appendEntry(b, entry)
+	j.mu.last++
+	if len(j.mu.buffer) >= eagerWriteBytes {
+		j.wakeWriter()
+	} else if j.mu.timer == nil && j.mu.err == nil {
+		j.mu.timer = time.AfterFunc(j.o.SyncInterval, j.onTimer)
+	}
+	return j.mu.last
+}
+
+func (j *Journal) onTimer() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.mu.timer = nil
+	j.wakeWriter()
+}
+
+// Last returns the sequence number of the newest entry.
+func (j *Journal) Last() uint64 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.mu.last
+}
+
+// OnSync calls done exactly once: with nil when the entries up to seq are durable, or with an error
+// if the journal stops first. done may run before OnSync returns, and must not block.
+func (j *Journal) OnSync(seq uint64, done func(error)) {
+	j.mu.Lock()
+	switch err := j.mu.err; {
+	case seq <= j.mu.synced:
+		j.mu.Unlock()
+		done(nil)
+	case err != nil:
+		j.mu.Unlock()
+		done(err)
+	default:
+		j.mu.waiters = append(j.mu.waiters, waiter{seq, done})
+		if seq > j.mu.taken {
+			j.wakeWriter()
+		}
+		j.mu.Unlock()
+	}
+}
+
+// Sync waits until the entries up to seq are durable.
+func (j *Journal) Sync(seq uint64) error {
+	done := make(chan error, 1)
+	j.OnSync(seq, func(err error) { done <- err })
+	return <-done
+}
+
+// Seal syncs all entries and ends the active segment. Entries that are appended after it returns go
+// to a new one.
+func (j *Journal) Seal() error {
+	done := make(chan error, 1)
+	j.mu.Lock()
+	if j.mu.err != nil {
+		done <- j.mu.err
+	} else {
+		j.mu.onSealed = done
+		j.wakeWriter()
+	}
+	j.mu.Unlock()
+	return <-done
+}
+
+// Abort stops the journal without waiting for the disk. Current and future waiters get err.
+func (j *Journal) Abort(err error) {
+	j.mu.Lock()
+	if j.mu.err != nil {
+		j.mu.Unlock()
+		return
+	}
+	waiters := j.mu.waiters
+	j.mu.err, j.mu.waiters = err, nil
+	if j.mu.timer != nil {
+		j.mu.timer.Stop()
+	}
+	j.finishSeal(err)
+	j.wakeWriter()
+	j.mu.Unlock()
+	for _, w := range waiters {
+		w.done(err)
+	}
+}
+
+// Stats describes the size of a journal.
+type Stats struct {
+	// Segments is the number of files that Open would replay.
+	Segments int
+	// EntryBytes is the size of all entries that have not been released.
+	EntryBytes int64
+	// BufferedBytes is the part of it that has not been handed to the disk.
+	BufferedBytes int64
+	// ReplayBytes is EntryBytes plus headers and padding. ActiveBytes is the part since the last Seal.
+	ReplayBytes, ActiveBytes int64
+	// DiskBytes is the size of all files, including the spare one.
+	DiskBytes int64
+	// Waits counts the callers that have waited for a successful sync.
+	Waits uint64
+}
+
+// Stats returns the current figures.
+func (j *Journal) Stats() Stats {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	buffered, active := int64(len(j.mu.buffer)-headerBytes), j.mu.active
+	st := Stats{
+		Segments:      len(j.mu.sealed),
+		EntryBytes:    buffered + active.entryBytes,
+		BufferedBytes: buffered,
+		ReplayBytes:   buffered + active.usedBytes,
+		ActiveBytes:   buffered + active.usedBytes,
+		DiskBytes:     active.fileBytes + j.mu.spare.fileBytes,
+		Waits:         j.mu.waits,
+	}
+	if active.exists() {
+		st.Segments++
+	}
+	for _, s := range j.mu.sealed {
+		st.EntryBytes += s.entryBytes
+		st.ReplayBytes += s.usedBytes
+		st.DiskBytes += s.fileBytes
+	}
+	return st
+}
+
+// wakeWriter requires mu.
+func (j *Journal) wakeWriter() {
+	select {
+	case j.wake <- struct{}{}:
+	default:
+	}
+}
+
+// finishSeal answers the call of Seal that is waiting, if any. It requires mu.
+func (j *Journal) finishSeal(err error) {
+	if j.mu.onSealed != nil {
+		j.mu.onSealed <- err
+		j.mu.onSealed = nil
+	}
+}
+
+// group is the work of one round of the writer.
+type group struct {
+	// bytes has space for the header, followed by the entries from first to last, if any.
+	bytes       []byte
+	first, last uint64
+	seal        bool
+}
+
+// writeLoop runs until the journal stops.
+func (j *Journal) writeLoop() {
+	defer j.closeFile()
+	unused := alignedBuffer(blockBytes)
+	var ready []waiter
+	for range j.wake {
+		runtime.Gosched() // let runnable goroutines add their entries to this group
+		g, ok := j.takeGroup(unused)
+		if !ok {
+			return
+		}
+		if err := j.writeGroup(g); err != nil {
+			j.Abort(j.o.OnError(fmt.Errorf("writing the journal (write-ahead log): %w", err)))
+			return
+		}
+		ready = j.markSynced(g, ready[:0])
+		for _, w := range ready {
+			w.done(nil)
+		}
+		clear(ready)
+		if g.seal {
+			j.closeFile()
+		}
+		if unused = g.bytes; cap(unused) > maxReusedBufferBytes {
+			unused = alignedBuffer(blockBytes)
+		}
+	}
+}
+
+// takeGroup exchanges the buffer for an unused one. It returns false if the journal has stopped.
+func (j *Journal) takeGroup(unused []byte) (group, bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	select {
+	case <-j.wake: // this group serves all requests so far
+	default:
+	}
+	g := group{bytes: j.mu.buffer, first: j.mu.taken + 1, last: j.mu.last, seal: j.mu.onSealed != nil}
+	j.mu.buffer, j.mu.taken = unused[:headerBytes], j.mu.last
+	j.mu.active.entryBytes += int64(len(g.bytes) - headerBytes)
+	return g, j.mu.err == nil
+}
+
+func (j *Journal) writeGroup(g group) error {
+	if g.first > g.last {
+		return nil
+	}
+	j.o.Watch.Begin(j.o.Now())
+	defer func() { j.o.Watch.End(j.o.Now()) }()
+	if j.file == nil {
+		if err := j.createSegment(g.first); err != nil {
+			return err
+		}
+	}
+	return j.file.appendGroup(g.bytes)
+}
+
+// markSynced records that g is durable, and moves the waiters that it satisfies to ready.
+func (j *Journal) markSynced(g group, ready []waiter) []waiter {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.mu.synced = g.last
+	j.mu.waiters = slices.DeleteFunc(j.mu.waiters, func(w waiter) bool {
+		if w.seq <= g.last {
+			ready = append(ready, w)
+		}
+		return w.seq <= g.last
+	})
+	j.mu.waits += uint64(len(ready))
+	if j.file != nil {
+		j.mu.active = j.file.segment
+	}
+	if g.seal {
+		if j.mu.active.exists() {
+			j.mu.sealed, j.mu.active = append(j.mu.sealed, j.mu.active), segment{}
+		}
+		j.finishSeal(nil)
+	}
+	return ready
+}

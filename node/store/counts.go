@@ -1,0 +1,92 @@
+package store
+
+import (
+	"dynamo/node/merkle"
+	"dynamo/node/record"
+)
+
+// KeyCounts are the numbers of keys in a tree.
+type KeyCounts struct {
+	// Live keys have a value. Conflicts are the live keys with siblings.
+	Live, Conflicts int64
+}
+
+func (c *KeyCounts) add(flags record.EntryFlags, n int64) {
+	if flags.On(record.ListLive) {
+		c.Live += n
+		if flags.On(record.ListSiblings) {
+			c.Conflicts += n
+		}
+	}
+}
+
+// keyCounter keeps the KeyCounts of a tree up to date. They are not stored, so they are unknown after
+// Open until CountKeys has scanned the index.
+type keyCounter struct {
+	// KeyCounts includes every write, but is off by a constant while known is false.
+	KeyCounts
+	known bool
+	// epoch changes whenever that constant does.
+	epoch uint64
+}
+
+func (c *keyCounter) reset(counts KeyCounts, known bool) {
+	*c = keyCounter{counts, known, c.epoch + 1}
+}
+
+// countChange requires t.mu.
+func (t *tree) countChange(c *change) {
+	if c.damaged {
+		t.mu.counter.reset(KeyCounts{}, false)
+		return
+	}
+	t.mu.counter.add(c.from.flags, -1)
+	t.mu.counter.add(c.to.flags, 1)
+}
+
+// KeyCounts returns the counts of a tree in constant time, if they are known. See CountKeys.
+func (s *Store) KeyCounts(id TreeID) (counts KeyCounts, known bool) {
+	t := s.trees.get(id)
+	if t == nil {
+		return KeyCounts{}, true
+	}
+	t.view.Lock()
+	defer t.view.Unlock()
+	return t.view.counter.KeyCounts, t.view.counter.known
+}
+
+// CountKeys scans the index of a tree if its counts are unknown. Writes continue meanwhile. The counts
+// stay unknown if the index is being rebuilt or repaired.
+func (s *Store) CountKeys(id TreeID) error {
+	_, known := s.KeyCounts(id)
+	if _, sound := s.TreeRoot(id); known || !sound {
+		return nil
+	}
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.exit()
+	t := s.trees.get(id)
+	snap, before, err := s.snapshotTree(t)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = snap.Close() }() // never fails
+	var counts KeyCounts
+	err = s.scanIndex(snap, id, record.IndexScope(id, 0), merkle.Positions, func(e Entry) bool {
+		counts.add(e.Flags, 1)
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := &t.mu.counter; c.epoch == before.counter.epoch {
+		counts.Live += c.Live - before.counter.Live
+		counts.Conflicts += c.Conflicts - before.counter.Conflicts
+		c.reset(counts, true)
+		t.publish()
+	}
+	return nil
+}

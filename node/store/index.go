@@ -1,0 +1,94 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/merkle"
+	"dynamo/node/record"
+)
+
+// Entry returns the index entry of a replica.
+func (s *Store) Entry(ref Ref) (e Entry, found bool, err error) {
+	if err := s.enter(); err != nil {
+		return Entry{}, false, err
+	}
+	defer s.exit()
+	var raw []byte
+	if d := s.findDirty(ref); d != nil && d.indexChanged {
+		raw = d.entry
+	} else if raw, err = s.value(record.IndexKey(ref.Tree(), ref.Key)); err != nil {
+		return Entry{}, false, s.readError(ref, "", err)
+	}
+	if raw == nil {
+		return Entry{}, false, nil
+	}
+	e, err = s.decodeEntry(ref.Key, raw)
+	return e, err == nil, err
+}
+
+// Entries calls fn for the index entries of the leaves in [from, to), ordered by leaf and key, until fn
+// returns false. If after is not nil, it starts behind that key. Concurrent writes may or may not be
+// seen. fn may keep the entries.
+//
+// Anti-entropy calls it all the time, so it merges the dirty records in instead of writing them back.
+func (s *Store) Entries(id TreeID, from, to merkle.Position, after []byte, fn func(Entry) bool) error {
+	lower := record.IndexScope(id, from)
+	if after != nil {
+		lower = append(record.IndexKey(id, after), 0)
+	}
+	dirty, more := s.dirtyEntries(id, from, to, after), true
+	var dirtyErr error
+	emitDirty := func() {
+		if d := dirty[0]; d.entry != nil {
+			var e Entry
+			e, dirtyErr = s.decodeEntry(bytes.Clone(d.userKey()), d.entry)
+			more = dirtyErr == nil && fn(e)
+		}
+		dirty = dirty[1:]
+	}
+	err := s.scanIndex(s.db, id, lower, to, func(e Entry) bool {
+		for more && len(dirty) > 0 {
+			order := dirty[0].compareInIndex(e.Position(), e.Key)
+			if order > 0 {
+				break
+			}
+			emitDirty()
+			if order == 0 {
+				return more // e is outdated
+			}
+		}
+		more = more && fn(e)
+		return more
+	})
+	for err == nil && more && len(dirty) > 0 {
+		emitDirty()
+	}
+	return errors.Join(err, dirtyErr)
+}
+
+// scanIndex reads the index entries in r from the database key lower up to the leaf to.
+func (s *Store) scanIndex(r pebble.Reader, id TreeID, lower []byte, to merkle.Position, fn func(Entry) bool) error {
+	upper := record.IndexScope(id, to)
+	return s.eachIn(r, lower, upper, func(it *pebble.Iterator) (bool, error) {
+		raw, err := it.ValueAndErr()
+		if err != nil {
+			return false, s.readError(Ref{}, "the index", err)
+		}
+		e, err := s.decodeEntry(bytes.Clone(it.Key()[len(upper):]), raw)
+		return err == nil && fn(e), err
+	})
+}
+
+func (s *Store) decodeEntry(key, raw []byte) (Entry, error) {
+	e, err := record.DecodeEntry(raw)
+	if err != nil {
+		s.doubt.Raise()
+		return Entry{}, s.corrupt(Ref{}, fmt.Sprintf("index entry of key %q", key), err)
+	}
+	e.Key = key
+	return e, nil
+}

@@ -1,0 +1,106 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/node/disk"
+	"dynamo/node/internal/journal"
+)
+
+// journalFormat is the database format that other programs see while a journal may exist.
+const journalFormat = 1000 + journal.Version
+
+// journalMarker returns the name of an empty file that overrides pebble's own format marker. Earlier
+// releases and pebble's tools would ignore the journal and lose its writes. With this file they refuse
+// the database as too new. The identity file cannot do that job: restoring a snapshot removes it.
+func journalMarker() string { return fmt.Sprintf("marker.%s.999999.%d", formatMarker, journalFormat) }
+
+// hideMarkerFS hides the journal marker from our own pebble. That of another version stays visible.
+type hideMarkerFS struct{ FS }
+
+func (f hideMarkerFS) List(dir string) ([]string, error) {
+	names, err := f.FS.List(dir)
+	if i := slices.Index(names, journalMarker()); i >= 0 {
+		names = slices.Delete(names, i, i+1)
+	}
+	return names, err
+}
+
+func (f hideMarkerFS) Unwrap() FS { return f.FS }
+
+// openJournal creates the marker and opens the journal, which syncs the directory.
+func (s *Store) openJournal(fs FS, o Options, replay func(entry []byte) error) (*journal.Journal, error) {
+	var salt [8]byte
+	if _, err := io.ReadFull(o.Rand, salt[:]); err != nil {
+		return nil, fmt.Errorf("generating the salt of the journal: %w", err)
+	}
+	dir := dbDir(fs, s.dir)
+	// Create would remove an existing marker first.
+	marker, err := fs.OpenReadWrite(fs.PathJoin(dir, journalMarker()), vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(marker.Sync(), marker.Close()); err != nil {
+		return nil, err
+	}
+	return journal.Open(journal.Options{
+		FS: fs, Dir: dir, Salt: binary.BigEndian.Uint64(salt[:]), SyncInterval: o.SyncInterval,
+		Watch: &s.syncs, Now: s.now, OnError: s.fail,
+	}, replay)
+}
+
+// replayJournal opens the journal and applies its entries. The tables may already include some of
+// them. That does no harm, because entries only set and delete keys, and the last one wins.
+func (s *Store) replayJournal(fs FS, o Options) (err error) {
+	start, entries := s.now(), 0
+	s.journal, err = s.openJournal(fs, o, func(entry []byte) error {
+		entries++
+		b := s.db.NewBatch()
+		defer closeBatch(b)
+		if err := b.SetRepr(bytes.Clone(entry)); err != nil {
+			return err
+		}
+		return s.db.Apply(b, pebble.NoSync)
+	})
+	if err != nil {
+		return err
+	}
+	// The caller of fail may hold locks, so the waiters are notified on another goroutine.
+	context.AfterFunc(s.failed.ctx, func() { s.journal.Abort(s.failure()) })
+	if entries == 0 {
+		return nil
+	}
+	s.log.Info("replayed the journal", "dir", s.dir, "entries", entries, "took", s.now().Sub(start))
+	return s.tryCheckpoint()
+}
+
+// appendBeforeReplay durably adds an entry to a journal that is not open yet.
+func (s *Store) appendBeforeReplay(o Options, entry []byte) error {
+	j, err := s.openJournal(s.fs, o, func([]byte) error { return nil })
+	if err != nil {
+		return err
+	}
+	j.Append(entry)
+	return j.Close()
+}
+
+// closeJournal syncs and closes the journal. If it is empty, the marker is removed.
+func (s *Store) closeJournal() error {
+	if s.journal == nil {
+		return nil
+	}
+	if err := s.journal.Close(); err != nil || s.journal.Stats().Segments > 0 {
+		return err
+	}
+	dir := dbDir(s.fs, s.dir)
+	return errors.Join(s.fs.Remove(s.fs.PathJoin(dir, journalMarker())), disk.SyncDir(s.fs, dir))
+}
