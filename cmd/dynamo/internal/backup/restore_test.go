@@ -20,7 +20,7 @@ import (
 
 func TestSiblingsSurviveOtherPartitionCount(t *testing.T) {
 	withFixture(t, "siblings", func(t *testing.T, f *fixture) {
-		f.Do("PUT", "/v1/keyspaces/ks", `{"w":3,"durability":"buffered","max_value_bytes":5000}`)
+		f.Do("PUT", "/v1/keyspaces/ks", `{"r":"local","w":3,"durability":"buffered","max_value_bytes":5000}`)
 		f.fill(50)
 		f.Set("ks", "k1", "a", "b")
 		f.backup()
