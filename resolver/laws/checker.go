@@ -49,6 +49,8 @@ type checker struct {
 	merges, spent int
 	// inventing is set during the rounds on invented values.
 	inventing bool
+	// maxListLength limits invented lists once longer ones were too costly; 0 means no limit.
+	maxListLength int
 }
 
 // hopeless says that by round n each sample was merged, and every merge has used up its fuel or its time. What is invented would do the

@@ -107,6 +107,9 @@ type Options struct {
 	Evidence int
 	// Progress, if not nil, is called after each round, by the goroutine of the check.
 	Progress func(Progress)
+
+	// lastFuel is the fuel of the latest merge. CheckModule sets it for scripts.
+	lastFuel *uint64
 }
 
 // Progress is how far a check has come.
@@ -267,9 +270,14 @@ func CheckModule(ctx context.Context, m *resolver.Module, keyspace string, key [
 	if len(key) == 0 {
 		key = []byte("law-check")
 	}
+	var lastFuel uint64
+	if o.Features&resolver.FeatureInterpreter != 0 {
+		o.lastFuel = &lastFuel
+	}
 	merge := func(isNew bool) Merge {
 		return func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
-			resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: keyspace, Key: key, Siblings: in, New: isNew}, maxValueBytes)
+			resp, cost, err := m.Merge(ctx, resolver.Request{Keyspace: keyspace, Key: key, Siblings: in, New: isNew}, maxValueBytes)
+			lastFuel = cost.Fuel
 			return resp, err
 		}
 	}

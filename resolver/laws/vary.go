@@ -167,18 +167,28 @@ func otherSpelling(c *checker, t *tree) bool {
 	return true
 }
 
+// maxLongListFuel is the cost of one merge above which a script gets shorter lists. A round repeats
+// the merge about ten times, and a slow script would otherwise use up the time of the check.
+const maxLongListFuel = 150_000_000
+
 // long makes two lists, of a list or a map in a value, that are longer than people try by hand, and have a part in common.
 func (c *checker) long(n int) ([]value, *finding) {
 	size := []int{150, 700}[n%2]
 	const tries = 6
 	for try := range tries {
+		if c.maxListLength > 0 {
+			size = min(size, c.maxListLength)
+		}
 		v := c.pool[(n+try)%c.samples]
 		at := c.rng.IntN(1 << 16)
 		a, b := v.rewritten(longer(v.bytes, at, 0, size, try%2 == 1)), v.rewritten(longer(v.bytes, at, size*2/3, size, try%2 == 1))
 		if a.sameBytes(b) {
 			continue
 		}
-		if _, err := c.run(nil, []value{a, b}); err == nil {
+		_, err := c.run(nil, []value{a, b})
+		if c.o.lastFuel != nil && *c.o.lastFuel > maxLongListFuel {
+			c.maxListLength = size/4 + 1
+		} else if err == nil {
 			return []value{a, b}, nil
 		}
 	}
