@@ -1,21 +1,17 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/internal/trash"
 	"dynamo/node/jobs"
-	"dynamo/node/peer"
-	"dynamo/node/wire"
 )
 
 const (
-	// probeTimeout bounds how long a booting node waits to hear whether its identity is still its own.
+	// probeTimeout bounds the wait for the other members' clocks.
 	probeTimeout = time.Second
 	// peerMaxBackoff and peerSilence let a node that returns be found within a second: the first bounds the
 	// pause between two attempts to connect, the second how long a connection is kept that says nothing
@@ -24,8 +20,8 @@ const (
 	peerSilence    = 3 * time.Second
 	// peerInflightBytes bounds the memory of the messages on one connection, on each of its ends.
 	peerInflightBytes = 64 << 20
-	// renewedTries is how often peers are asked about a new identity before the node gives up.
-	renewedTries = 5
+	// placementInterval is the pause between checks whether a joining node has partitions.
+	placementInterval = 250 * time.Millisecond
 	// restartedFor is how long a node that was killed leaves writes to steadier ones, where it would crowd contexts.
 	restartedFor = time.Hour
 	// handoffEvery is the pause between two looks at the hints.
@@ -51,14 +47,11 @@ const (
 	mergePatience = 500 * time.Millisecond
 )
 
-// becomeReady does what must happen before this node mints dots, and then keeps its place in the cluster.
+// becomeReady does what must happen before this node mints dots.
 func (n *Node) becomeReady() {
-	if err := n.confirmIdentity(); err != nil {
-		n.die(err)
-		return
-	}
-	if err := n.standing.AwaitMembership(n.ctx); err != nil {
-		n.die(err)
+	select {
+	case <-n.admission.Joined():
+	case <-n.ctx.Done():
 		return
 	}
 	n.jobs.Start("clocks", func(*jobs.Job) { n.watchClocks() })
@@ -69,12 +62,13 @@ func (n *Node) becomeReady() {
 	n.resolvers.LoadActive(n.ctx, true)
 	n.awaitSure()
 	n.awaitClocks()
-	n.standing.AwaitPlace(n.ctx)
+	for n.admission.CheckServing() != nil && n.ctx.Err() == nil {
+		jobs.Pause(n.ctx, placementInterval)
+	}
 	if n.ctx.Err() == nil {
 		close(n.ready)
 		n.log.Info("node ready", "http", n.self.HTTP)
 	}
-	n.standing.Keep(n.ctx)
 }
 
 // awaitSure gives a node that was stopped uncleanly, or has an empty disk, the time to compare itself with
@@ -142,53 +136,11 @@ func (n *Node) quorum() error {
 	return nil
 }
 
-// renewSpent takes a new identity if that of this disk turns out to be another node's.
-func (n *Node) renewSpent() {
-	if !n.spent.Swap(false) {
-		return
-	}
-	if err := n.confirmIdentity(); err != nil {
-		n.die(err)
-	}
-}
-
-// confirmIdentity asks the peers that can be reached whether they know a later boot of this disk. If so
-// the directory is an old copy, or a clone: what it holds is good, but its identity is spent, and it
-// takes a new one.
-//
-// Where all addresses are new, the disks may be copies that were taken one after the other. Then each of them may know of later boots of
-// the others, and nobody is asked.
-func (n *Node) confirmIdentity() error {
-	if !n.state.Relocated() && !n.refusedAnywhere() {
-		return nil
-	}
-	old := n.store.Identity()
-	if err := n.store.RenewIdentity(); err != nil {
-		return fmt.Errorf("renew identity: %w", err)
-	}
-	n.log.Warn("this data directory is a copy, or was moved with the whole cluster: it gets a new identity",
-		"old", old.Node, "boot", old.Boot, "new", n.store.Identity().Node)
-	for range renewedTries {
-		// A link repeats what the last attempt to connect came to until its pause is over.
-		jobs.Pause(n.ctx, peerMaxBackoff)
-		if n.ctx.Err() != nil || !n.refusedAnywhere() {
-			return nil
-		}
-	}
-	return errors.New("the peers refuse this node's new identity too")
-}
-
-func (n *Node) refusedAnywhere() bool {
-	ctx, cancel := context.WithTimeout(n.ctx, probeTimeout)
-	defer cancel()
-	others := slices.DeleteFunc(cluster.IDs(n.state.View().Members), func(id string) bool { return id == n.o.ID })
-	results := peer.Broadcast[*wire.Ack](ctx, n.transport, others, &wire.Ping{})
-	return slices.ContainsFunc(results, func(r peer.Result[*wire.Ack]) bool { return stale(r.Err) })
-}
-
 // metadataChanged wakes followMetadata and the format gate; it never blocks.
-func (n *Node) metadataChanged() {
-	n.standing.Judge()
+func (n *Node) metadataChanged(v *cluster.View) {
+	if n.connected.Load() {
+		n.admission.MetadataChanged(v)
+	}
 	for _, wake := range []chan struct{}{n.changed, n.formatChanged} {
 		select {
 		case wake <- struct{}{}:

@@ -51,7 +51,7 @@ func (n *Node) awaitClocks() {
 // barred says why this node takes no requests, nil if it does. Contexts that it gave out before it knows what most clocks show, with a
 // wrong clock of its own, would have expired for the others.
 func (n *Node) barred() error {
-	if err := n.standing.Barred(); err != nil {
+	if err := n.admission.CheckServing(); err != nil {
 		return err
 	}
 	select {
@@ -66,7 +66,12 @@ func (n *Node) barred() error {
 func (n *Node) readClocks() bool {
 	ctx, cancel := context.WithTimeout(n.ctx, probeTimeout)
 	defer cancel()
-	others := n.standing.Others()
+	var others []string
+	for _, m := range n.state.View().Members {
+		if m.ID != n.o.ID {
+			others = append(others, m.ID)
+		}
+	}
 	answered := 0
 	for _, r := range peer.Broadcast[*wire.ClockReply](ctx, peer.TransportFunc(n.readClock), others, &wire.Clock{}) {
 		// A release that does not know the message has answered, too.

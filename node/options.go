@@ -40,8 +40,8 @@ type Options struct {
 	// MaxFormat is the highest storage format that this node accepts, 2 or 3; 0 means the latest. With 2,
 	// the cluster cannot activate format 3, so a downgrade to release 0.2 stays possible.
 	MaxFormat int
-	// Fatal is told once of a failure after which the node must not go on (a disk that does not sync, an
-	// identity that another process uses). The caller closes the node and ends the process.
+	// Fatal is told once of a failure after which the node must not go on (a disk that does not sync).
+	// The caller closes the node and ends the process, or opens the node again after [ErrRestart].
 	Fatal func(error)
 	// CompileCommand is a program and its arguments that calls resolver.TrialMain: a module new to this node is
 	// compiled there first, within limits. Empty: in this process alone.

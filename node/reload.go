@@ -89,6 +89,9 @@ func unappliedSecuritySettings(running, file *config.Cluster) (keys []string) {
 	if running.HasSecret() != file.HasSecret() {
 		keys = append(keys, "secret")
 	}
+	if running.ID != file.ID {
+		keys = append(keys, "cluster_id")
+	}
 	if running.TLS != file.TLS {
 		keys = append(keys, "tls")
 	}

@@ -39,6 +39,9 @@ func newStatus() *cobra.Command {
 						time.Duration(m.Hints.OldestSeconds*float64(time.Second)).Round(time.Second), m.HTTP)
 				}
 				_ = w.Flush() // the screen
+				if info.ID != "" {
+					fmt.Fprintln(out, "\ncluster_id:", info.ID)
+				}
 				for _, warning := range info.Warnings {
 					fmt.Fprintln(out, "\nwarning:", warning)
 				}

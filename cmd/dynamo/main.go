@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dynamo/node"
 	"dynamo/node/store"
 )
 
@@ -24,7 +25,7 @@ var (
 	commit  = ""
 )
 
-// exitRestart is the result of run for a node that must restart to repair its database.
+// exitRestart is the result of run for a node that must restart to repair or replace its database.
 const exitRestart = -1
 
 func main() {
@@ -84,7 +85,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	for line := range strings.SplitSeq(withTLSHint(err).Error(), "\n") {
 		fmt.Fprintln(errs, "dynamo:", line)
 	}
-	if errors.Is(err, store.ErrNeedsRepair) {
+	if errors.Is(err, store.ErrNeedsRepair) || errors.Is(err, node.ErrRestart) {
 		return exitRestart
 	}
 	if _, ok := errors.AsType[usageError](err); ok {

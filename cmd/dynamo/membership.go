@@ -22,13 +22,16 @@ import (
 // changing are the flags of the commands that change the members.
 type changing struct {
 	remote
-	yes, wait, acceptDataLoss bool
+	yes, wait, acceptDataLoss, discardData bool
 }
 
 func (ch *changing) register(c *cobra.Command) {
 	ch.remote.register(c)
 	c.Flags().BoolVar(&ch.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&ch.wait, "wait", false, "return when the change is complete, and show its progress on stderr")
+	if c.Name() == "join" || c.Name() == "replace" {
+		c.Flags().BoolVar(&ch.discardData, "discard-data", false, "add a node that has the database of another cluster, which it sets aside")
+	}
 	if c.Name() != "leave" { // all others can remove a lost member, join by cancelling a replacement
 		c.Flags().BoolVar(&ch.acceptDataLoss, "accept-data-loss", false, "remove a lost node even if no complete copy of some of its data is left")
 	}
@@ -41,6 +44,9 @@ func (ch *changing) run(c *cobra.Command, verb string, body any) error {
 		return err
 	}
 	req := client.Request{Method: http.MethodPost, Path: client.Path("cluster", verb), Query: url.Values{"preview": {"true"}}}
+	if ch.discardData {
+		req.Query.Set("discard_data", "true")
+	}
 	if ch.acceptDataLoss {
 		req.Query.Set("accept_data_loss", "true")
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -114,5 +115,51 @@ func TestNodesWithOtherDisks(t *testing.T) {
 	p.run("n1", "keyspace", "create", "single", "--n", "1")
 	if out := p.run("n2", "cluster", "status"); !strings.Contains(out, "warning: keyspace single has one copy") {
 		t.Errorf("%s", out)
+	}
+}
+
+func TestForeignDiskIsSetAside(t *testing.T) {
+	t.Parallel()
+	p := newProcesses(t, 3)
+	p.Start()
+	p.WaitReady()
+	p.put("n1", "default", "k", "v", client.CallOptions{W: "all"})
+	p.Stop("n3")
+	dir := p.Node("n3").DataDir
+	if err := os.Remove(filepath.Join(dir, "identity")); err != nil {
+		t.Fatal(err)
+	}
+	p.Start("n3")
+	testcluster.Eventually(t, "n3 and n1 report the disk", func() error {
+		_, body := p.page("n3", "/readyz")
+		if both := body + p.run("n1", "cluster", "status"); strings.Count(both, "--discard-data") != 2 {
+			return errors.New(both)
+		}
+		return nil
+	})
+	if status, body := p.page("n3", "/v1/keyspaces/unknown"); status != 503 {
+		t.Errorf("a quarantined node answers %d %s", status, body)
+	}
+	p.run("n1", "cluster", "join", "n3", "-f", p.File, "--yes", "--discard-data")
+	p.WaitReady("n3")
+	if v := p.get("n3", "default", "k", client.CallOptions{}); string(v.Bytes) != "v" {
+		t.Errorf("got %q", v.Bytes)
+	}
+	if aside, err := filepath.Glob(filepath.Join(dir, "db.refused-*")); len(aside) != 1 {
+		t.Errorf("databases set aside: %v, %v", aside, err)
+	}
+}
+
+func TestNodeExitsWithoutItsDirectory(t *testing.T) {
+	t.Parallel()
+	p := newProcesses(t, 1)
+	p.Start()
+	p.WaitReady()
+	n := p.Node("n1")
+	if err := os.Rename(n.DataDir, n.DataDir+".moved"); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "was removed or replaced") {
+		t.Errorf("exit: %v\n%s", err, n.Output())
 	}
 }

@@ -47,7 +47,7 @@ func (s *Server) memberRoutes() []resource {
 		{cluster.VerbCancel, s.changeMember},
 	} {
 		rows = append(rows, resource{pattern: "/v1/cluster/" + string(change.verb), endpoints: []endpoint{{
-			method: post, role: config.RoleAdmin, params: []string{"timeout", "preview", "accept_data_loss"}, body: bodyJSON, wait: waitLong,
+			method: post, role: config.RoleAdmin, params: []string{"timeout", "preview", "accept_data_loss", "discard_data"}, body: bodyJSON, wait: waitLong,
 			isWrite: true, isChange: true, handle: func(c *call) error { return change.handle(c, change.verb) },
 		}}})
 	}
@@ -154,7 +154,11 @@ func (s *Server) runCommand(c *call, verb cluster.Verb, node cluster.Member) err
 	if err != nil {
 		return err
 	}
-	p, err := s.o.Membership.Change(c.context, cluster.Command{Verb: verb, Node: node, Preview: preview, AcceptDataLoss: accept})
+	discard, err := c.query.boolean("discard_data", false)
+	if err != nil {
+		return err
+	}
+	p, err := s.o.Membership.Change(c.context, cluster.Command{Verb: verb, Node: node, Preview: preview, AcceptDataLoss: accept, DiscardData: discard})
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,11 @@ func (s *Server) describe(err error, id string, isWrite bool) schema.Problem {
 		e, p.Status = se.cause, se.status
 	} else {
 		e = failure(err, isWrite)
+		if e.Code == problem.KeyspaceUnknown {
+			if why := s.o.Ready(); why != nil { // the node may not have its cluster's metadata
+				e = problem.Error{Code: problem.NotReady, Detail: why.Error(), Retryable: true}
+			}
+		}
 		p.Status = statusOf(e.Code)
 	}
 	if p.Status == fasthttp.StatusInternalServerError {

@@ -45,23 +45,23 @@ func bornKeyspace(k config.Keyspace) Keyspace {
 }
 
 // ownAddresses returns rs with the addresses of self as the file has them: where a node listens is the one thing about
-// a member that its own file decides. It reports whether that is a change.
-func ownAddresses(rs records, self string, f *config.Cluster) (records, bool, error) {
+// a member that its own file decides.
+func ownAddresses(rs records, self string, f *config.Cluster) (records, error) {
 	n, ok := f.Node(self)
 	r, known := rs[memberKey(self)]
 	var m Member
 	if !ok || !known || json.Unmarshal(r.body, &m) != nil || m.Status == Removed {
-		return rs, false, nil
+		return rs, nil
 	}
 	if m.HTTP == n.HTTP && m.Peer == n.Peer && m.Gossip == n.Gossip {
-		return rs, false, nil
+		return rs, nil
 	}
 	m.HTTP, m.Peer, m.Gossip = n.HTTP, n.Peer, n.Gossip
 	body, err := json.Marshal(m)
 	if err != nil {
-		return nil, false, fmt.Errorf("member %s: %w", self, err)
+		return nil, fmt.Errorf("member %s: %w", self, err)
 	}
 	out := maps.Clone(rs)
 	out[memberKey(self)] = record{version: r.version + 1, writer: self, body: body}
-	return out, true, nil
+	return out, nil
 }

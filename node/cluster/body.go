@@ -25,6 +25,9 @@ import (
 //	candidates/<keyspace>/<node>                     resolvers that were uploaded through that node and not activated
 //	release/<keyspace>                               how often which binding was released from quarantine
 //	identity/<disk>                                  the last boot of a disk that anybody has seen; the version is the boot
+//	process/<id>                                     the nonce of the member's latest process, in hex; see Claim
+//	id, restored, used                               the ID, RestoredFrom and Used of the Lineage
+//	epoch, horizon                                   counters of garbage collection, see epoch.go
 //	retired/<disk>                                   no body; the version is the boot after which its node took another disk
 //	format                                           no body; the version is the active storage format, see format.go
 //	last-backup/…, restore/…, restore-progress/…     see backup.go
@@ -39,6 +42,12 @@ const (
 	kindCandidates = "candidates"
 	kindRelease    = "release"
 	kindIdentity   = "identity"
+	kindProcess    = "process"
+	kindID         = "id"
+	kindRestored   = "restored"
+	kindUsed       = "used"
+	kindEpoch      = "epoch"
+	kindHorizon    = "horizon"
 	kindRing       = "ring"
 	kindFloor      = "floor"
 	kindRetired    = "retired"

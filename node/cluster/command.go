@@ -21,4 +21,6 @@ type Command struct {
 	Preview bool
 	// AcceptDataLoss allows a removal that leaves a partition without a complete, reachable copy.
 	AcceptDataLoss bool
+	// DiscardData lets a node with the database of another cluster join. It sets the database aside.
+	DiscardData bool
 }

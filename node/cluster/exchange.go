@@ -26,7 +26,9 @@ const (
 func (s *State) Sync(digest [32]byte, state []byte) ([32]byte, []byte, error) {
 	v := s.View()
 	if len(state) > 0 && digest != v.Digest {
-		if err := s.take(state); err != nil {
+		if err := s.take(state); errors.Is(err, errNotAdmitted) {
+			return v.Digest, nil, nil
+		} else if err != nil {
 			return [32]byte{}, nil, fmt.Errorf("take cluster metadata: %w", err)
 		}
 		v = s.View()
@@ -102,6 +104,12 @@ func (s *State) others() []string {
 // Meet takes over what the other members know, of those that can be reached, and waits for them until ctx ends or a second has
 // passed. A node that was away, or is new, ought to do so before it serves.
 func (s *State) Meet(ctx context.Context) { s.exchangeAll(ctx, false) }
+
+// SyncWith exchanges metadata with one node, and waits at most a second.
+func (s *State) SyncWith(node string) { s.exchange(node, false) }
+
+// SyncSoon exchanges metadata with one node in the background.
+func (s *State) SyncSoon(node string) { s.compareSoon(node) }
 
 // spread tells all members that can be reached, and waits as Meet does.
 func (s *State) spread(ctx context.Context) { s.exchangeAll(ctx, true) }

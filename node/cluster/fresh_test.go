@@ -32,6 +32,7 @@ func TestFreshNode(t *testing.T) {
 	if _, err := old.PutKeyspace(t.Context(), keyspace("later")); err != nil {
 		t.Fatal(err)
 	}
+	claim(t, old, 1)
 	s := open()
 	members(s, 4)
 	if _, state, err := s.Sync(old.View().Digest, nil); err != nil || state != nil || !s.Fresh() {
@@ -40,6 +41,10 @@ func TestFreshNode(t *testing.T) {
 	if _, err := s.PutKeyspace(t.Context(), keyspace("early")); !errors.Is(err, ErrApart) {
 		t.Fatalf("a change that may be lost: %v", err)
 	}
+	if _, _, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || !s.Fresh() {
+		t.Fatalf("it adopted a cluster that admission has not chosen: %v", err)
+	}
+	s.Expect([16]byte{1})
 	if _, found, _ := d.load(); found {
 		t.Fatal("it is on the disk before it is believed")
 	}
@@ -65,8 +70,34 @@ func TestFreshNode(t *testing.T) {
 	if _, found, _ := d.load(); !found {
 		t.Fatal("what is believed is not on the disk")
 	}
-	if _, state, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || len(state) == 0 {
-		t.Fatalf("%d bytes, %v", len(state), err)
+	before := s.View().Digest
+	if after, _, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || after != before {
+		t.Fatalf("it merged the metadata of another cluster: %v", err)
 	}
-	members(s, 4)
+	if err := errors.Join(s.Reset(), s.Close()); err != nil || !open().Fresh() {
+		t.Fatalf("the reset did not survive a restart: %v", err)
+	}
+}
+
+// claim records a disk for the node of s.
+func claim(t *testing.T, s *State, disk byte) {
+	t.Helper()
+	if _, err := s.Claim(Identity{Node: s.o.Self, Disk: [16]byte{disk}, Boot: 1}, 0, 0); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestFoundersAgreeOnClusterID(t *testing.T) {
+	t.Parallel()
+	l := &logs{}
+	a, b := newHub().open(t, "n1", file(3), &disk{}, l), aloneAs(t, file(3), "n2")
+	claim(t, a, 1)
+	claim(t, b, 2)
+	earlier := a.View().ClusterID()
+	if err := errors.Join(a.take(b.View().encoded), b.take(a.View().encoded)); err != nil {
+		t.Fatal(err)
+	}
+	if got := b.View().Lineage(); got.ID != a.View().ClusterID() || !got.Has(earlier) || l.count("level=ERROR") > 0 {
+		t.Errorf("%+v\n%s", got, l)
+	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"dynamo/node/config"
 	"dynamo/node/ring"
 )
 
@@ -319,24 +318,5 @@ func TestRemovedDiskStaysOut(t *testing.T) {
 	}
 	if err := s.Admit(fresh); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// TestNewMemberTakesMetadataOver: a node whose cluster file has more than the cluster knows brings nothing of that along.
-func TestNewMemberTakesMetadataOver(t *testing.T) {
-	old := alone(t, file(3), &disk{})
-	f := file(4)
-	f.Nodes[3].HTTP, f.Nodes[3].Peer, f.Nodes[3].Gossip = newcomer(4).HTTP, newcomer(4).Peer, newcomer(4).Gossip
-	f.Keyspaces = []config.Keyspace{{Name: "later", N: 3, R: 2, W: 2, Conflict: config.PolicySiblings, Durability: config.DurabilitySync, MaxValueBytes: 1}}
-	s := aloneAs(t, f, "n4")
-	if _, err := old.Decide(t.Context(), Join(newcomer(4), false)); err != nil {
-		t.Fatal(err)
-	}
-	v := old.View()
-	if _, _, err := s.Sync(v.Digest, v.encoded); err != nil {
-		t.Fatal(err)
-	}
-	if _, ok := s.View().Keyspace("later"); ok || s.View().Rings() != v.Rings() || s.View().Placed("n4") {
-		t.Fatalf("it keeps what its file says: %+v", s.View().Keyspaces())
 	}
 }

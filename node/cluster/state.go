@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -62,10 +61,6 @@ type Options struct {
 	File *config.Cluster
 	// Load returns what Save stored last, and whether there is anything. Required.
 	Load func() ([]byte, bool, error)
-	// LoadMoves and SaveMoves do the same with what was in the cluster file at the last start; without them, addresses are those of the
-	// metadata alone.
-	LoadMoves func() ([]byte, bool, error)
-	SaveMoves func([]byte) error
 	// Save stores the metadata; when it returns, they survive a power failure. Nothing is told to anybody before. Required.
 	Save func([]byte) error
 	// Gossip detects failures; nil = none, all members count as reachable until requests say otherwise.
@@ -82,6 +77,8 @@ type Options struct {
 	Outside func() bool
 	// Now is the clock of bindings and of the failure detector. Required.
 	Now func() time.Time
+	// ClusterNow is the clock of garbage collection epochs; nil = Now.
+	ClusterNow func() time.Time
 	// Rand chooses whom to compare metadata with; nil = crypto/rand.
 	Rand io.Reader
 	// Logger is required.
@@ -104,14 +101,16 @@ type State struct {
 	rare *Limiter
 	// view is the metadata that the disk holds, or is about to forget in favour of the next. Only commit replaces it.
 	view atomic.Pointer[View]
-	// moves are set at the start and not changed after it.
-	moves moves
 	// changes makes one change wait for the other: a change is made from the view that it replaces.
-	changes sync.Mutex
+	changes diskLock
 	health  *health
 	// fresh says that the metadata are what this node has made of its file, and that it has heard of no others. They are not
 	// on the disk then.
 	fresh atomic.Bool
+	// expected has the disk by which a fresh node recognizes the metadata to adopt. changes guards it.
+	expected records
+	// storedHorizon is a horizon that all members are known to have stored.
+	storedHorizon atomic.Uint64
 
 	ctx  context.Context
 	stop context.CancelFunc
@@ -131,6 +130,13 @@ type State struct {
 	wake chan struct{}
 }
 
+// diskLock is a mutex that is held while the disk syncs. It is a channel because virtual time stops
+// while a goroutine waits for a sync.Mutex, so a simulated slow disk would never finish.
+type diskLock chan struct{}
+
+func (l diskLock) Lock()   { l <- struct{}{} }
+func (l diskLock) Unlock() { <-l }
+
 // WarnEvery is the pause between two warnings of the same thing.
 const WarnEvery = time.Minute
 
@@ -144,12 +150,15 @@ func Open(o Options) (*State, error) {
 	if _, ok := o.File.Node(o.Self); !ok {
 		return nil, fmt.Errorf("cluster %s: node %s: %w", o.File.Name, o.Self, ErrNotMember)
 	}
+	if o.ClusterNow == nil {
+		o.ClusterNow = o.Now
+	}
 	if o.Rand == nil {
 		o.Rand = rand.Reader
 	}
 	s := &State{
 		o: o, log: o.Logger, rare: NewLimiter(o.Now, WarnEvery), health: newHealth(o.Now, o.Probe != nil),
-		calls: make(chan struct{}, maxCalls), wake: make(chan struct{}, 1),
+		changes: make(diskLock, 1), calls: make(chan struct{}, maxCalls), wake: make(chan struct{}, 1),
 	}
 	s.pending.nodes = make(map[string]struct{})
 	if err := s.load(); err != nil {
@@ -179,6 +188,7 @@ func (s *State) load() error {
 	if err != nil {
 		return fmt.Errorf("load cluster metadata: %w", err)
 	}
+	found = found && len(b) > 0 // Reset stores an empty value
 	d := document{cluster: s.o.File.Name, partitions: s.o.File.Partitions}
 	if found {
 		if d.records, err = s.decode(b); err != nil {
@@ -187,20 +197,12 @@ func (s *State) load() error {
 	} else if d.records, err = birth(s.o.File); err != nil {
 		return err
 	}
-	if err := s.follow(d.records); err != nil {
-		return err
-	}
-	records, moved, err := ownAddresses(d.records, s.o.Self, s.o.File)
-	if err != nil {
-		return err
-	}
-	d.records = records
 	v, err := newView(d, nil)
 	if err != nil {
 		return err
 	}
 	s.fresh.Store(!found && s.o.Outside != nil)
-	if !found || moved {
+	if !found {
 		if err := s.save(v, s.fresh.Load()); err != nil {
 			return err
 		}
@@ -210,9 +212,6 @@ func (s *State) load() error {
 	if !found {
 		s.log.Info("cluster bootstrapped from its file", "cluster", d.cluster, "partitions", d.partitions, "members", len(v.Members))
 		return nil
-	}
-	if moved {
-		s.log.Info("this node's addresses changed in the cluster file, the others will be told")
 	}
 	s.WarnDifferences(s.o.File)
 	return nil
@@ -243,16 +242,6 @@ func (s *State) Trust() error {
 	s.fresh.Store(false)
 	s.compareSoon(s.others()...)
 	return nil
-}
-
-// Doubt makes a node new again that has trusted its file with nobody there to ask, and now hears that it is no member.
-func (s *State) Doubt() {
-	s.changes.Lock()
-	defer s.changes.Unlock()
-	v := s.View()
-	if us, ok := v.doc.records[memberKey(s.o.Self)]; ok && us.writer == "" && v.newest().id == "" {
-		s.fresh.Store(true)
-	}
 }
 
 // Fresh reports whether this node knows its cluster from the file alone, and does not trust it yet.
@@ -408,34 +397,30 @@ func (s *State) join(theirs records) error {
 	s.changes.Lock()
 	defer s.changes.Unlock()
 	ours := s.View().doc.records
-	behind := s.fresh.Load() || joined(ours, theirs, s.o.Self)
-	if behind {
-		ours = ours.identities()
+	known, adopting := ours, s.fresh.Load()
+	if adopting {
+		ours, known = s.View().legacyIdentities(), s.expected
+	}
+	// A message can outlive the admission of its connection.
+	if s.o.Outside != nil && !known.sharesDisk(theirs) {
+		return errNotAdmitted
 	}
 	s.warnBirths(ours, theirs)
 	next, grown := ours.join(theirs)
 	if !grown {
 		return nil
 	}
-	next, _, err := ownAddresses(next, s.o.Self, s.o.File)
+	next, err := ownAddresses(next, s.o.Self, s.o.File)
 	if err != nil {
 		return err
 	}
 	_, err = s.commit(next, false)
-	if err == nil && behind {
+	if err == nil && adopting {
 		s.fresh.Store(false)
 		s.log.Info("this node takes over what the others know of the cluster")
 		s.WarnDifferences(s.o.File)
 	}
 	return err
-}
-
-// joined reports whether a node that has known its cluster from the file alone hears for the first time from one in which
-// an administrator has made it a member. What else the file says was decided there long ago.
-func joined(ours, theirs records, self string) bool {
-	us, them := ours[memberKey(self)], theirs[memberKey(self)]
-	var m Member
-	return us.writer == "" && them.writer != "" && json.Unmarshal(them.body, &m) == nil && (m.Joined == 0 || m.Life > 0) && m.Status != Removed
 }
 
 // warnBirths notices nodes that were born from different cluster files.

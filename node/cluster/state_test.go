@@ -133,6 +133,7 @@ func TestFileChangedAfterBirth(t *testing.T) {
 	f.Keyspaces = []config.Keyspace{f.NewKeyspace("new")}
 	f.Nodes = slices.Delete(f.Nodes, 2, 3)
 	s = h.open(t, "n1", f, d, l)
+	claim(t, s, 1)
 	v := s.View()
 	if m, _ := v.Member("n1"); m.HTTP != "127.0.0.1:9999" || m.Weight != 1 {
 		t.Errorf("own addresses, and nothing else, follow the file: %+v", m)

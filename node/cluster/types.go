@@ -34,6 +34,7 @@ var (
 	ErrApart = errors.New("this node does not take part in the cluster yet, or not any more")
 	// ErrUnreachable refuses a change that every member must confirm.
 	ErrUnreachable = errors.New("a member is unreachable")
+	errNotAdmitted = errors.New("the metadata is from a node that is not admitted")
 	// ErrClosed says that the State was closed.
 	ErrClosed = errors.New("cluster state closed")
 )

@@ -84,6 +84,8 @@ type Cluster struct {
 	CORSOrigins []string
 	// AllowedHosts are additional names under which a node on loopback without tokens answers.
 	AllowedHosts []string
+	// ID, if set, is the only cluster that the node may belong to. An empty node then never founds one.
+	ID string
 	// Insecure lets a node listen beyond loopback without secret and tokens; see CheckExposure.
 	Insecure bool
 	// Tokens authenticate clients; none = everybody may do everything.

@@ -61,7 +61,7 @@ func Parse(data []byte, o Options) (*Cluster, error) {
 func (d *decoder) cluster(root *yaml.Node) *Cluster {
 	f := d.mapping(root, "",
 		[]string{
-			"cluster", "partitions", "replication", "secret", "secret_file", "insecure", "tokens", "tls",
+			"cluster", "cluster_id", "partitions", "replication", "secret", "secret_file", "insecure", "tokens", "tls",
 			"cors_origins", "allowed_hosts", "nodes", "keyspaces", "limits",
 		},
 		[]string{"cluster", "nodes"})
@@ -74,6 +74,7 @@ func (d *decoder) cluster(root *yaml.Node) *Cluster {
 		AllowedHosts: f.texts("allowed_hosts", checkHost),
 	}
 	c.Secret, c.OtherSecrets, c.SecretFile = f.secrets("secret", checkSecret)
+	c.ID = strings.ToLower(f.word("cluster_id", "", `32 hexadecimal digits, as shown by "dynamo cluster status"`, isClusterID))
 	if p := c.Partitions; p < MinPartitions || p > MaxPartitions || p&(p-1) != 0 {
 		f.fail("partitions", fmt.Sprintf("the nearest is %d", nearestPowerOfTwo(p)),
 			"%d is not a power of two from %d to %d", p, MinPartitions, MaxPartitions)
@@ -384,4 +385,8 @@ func (d *decoder) relations(f *fields, l Limits) {
 		}
 		f.fail(key, suggestion, "%s", message)
 	}
+}
+
+func isClusterID(s string) bool {
+	return len(s) == 32 && strings.Trim(s, "0123456789abcdefABCDEF") == ""
 }

@@ -134,6 +134,8 @@ type Keeper struct {
 	dir     string
 	rand    io.Reader
 	current atomic.Pointer[Identity]
+	// restored is set by Boot; see restore.go.
+	restored bool
 	// mu.file is what the disk has, or had before a write that failed half-way. next is the sequence
 	// number to hand out next: never above file.seq + 1.
 	mu struct {
@@ -154,6 +156,9 @@ func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *Keeper, 
 	state, exists, err := fingerprint(fs, db)
 	if err != nil {
 		return nil, Unclean, fmt.Errorf("%w: %w", ErrDatabase, err)
+	}
+	if id.restored, err = detectRestore(fs, dir, exists); err != nil {
+		return nil, Unclean, err
 	}
 	next := was
 	switch {
@@ -282,6 +287,19 @@ func (id *Keeper) Renew() error {
 	}
 	id.mu.next = 1
 	return nil
+}
+
+// RaiseIncarnation takes a higher incarnation, at once and durably.
+func (id *Keeper) RaiseIncarnation() error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	step, err := id.step()
+	if err != nil {
+		return err
+	}
+	f := id.mu.file
+	f.Incarnation += step // Boot leaves room for one step
+	return id.write(f)
 }
 
 // Format3 reports whether the directory is marked for storage format 3.

@@ -45,7 +45,12 @@ func (m *Mover) Cancel(ctx context.Context, id string, preview bool) (schema.Mem
 
 // Change runs a membership command and returns its plan.
 func (m *Mover) Change(ctx context.Context, cmd cluster.Command) (schema.MembershipPlan, error) {
-	v, n := m.o.State.View(), cmd.Node
+	v := m.o.State.View()
+	setAside, copies, err := m.planSetAside(ctx, v, &cmd)
+	if err != nil {
+		return schema.MembershipPlan{}, membershipError(err)
+	}
+	n := cmd.Node
 	p := schema.MembershipPlan{Change: string(cmd.Verb), Node: n.ID, Replaces: n.Replaces, Preview: cmd.Preview}
 	var d cluster.Decision
 	var s survey
@@ -76,12 +81,16 @@ func (m *Mover) Change(ctx context.Context, cmd cluster.Command) (schema.Members
 		p.Copies, err = s.checkRemoval(before, after, cmd.AcceptDataLoss)
 		return err
 	})
-	v, err := m.o.State.Preview(d)
+	v, err = m.o.State.Preview(d)
 	if err == nil && !cmd.Preview {
 		v, err = m.o.State.Decide(ctx, d)
 	}
 	if err != nil {
 		return schema.MembershipPlan{}, membershipError(err)
+	}
+	p.SetsAside, p.Copies = setAside != nil, append(p.Copies, copies...)
+	if p.SetsAside && !cmd.Preview {
+		setAside()
 	}
 	return m.plan(v, p)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/internal/admit"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
@@ -25,6 +26,7 @@ type State interface {
 	ResizeKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
 	Reachable(id string) bool
 	Steps
+	Epochs
 }
 
 // Steps are what nodes do of their own accord once an administrator has decided.
@@ -44,6 +46,8 @@ type Options struct {
 	Self      string
 	State     State
 	Transport Transport
+	// RefusedDatabase returns the database that keeps a running node from being admitted.
+	RefusedDatabase func(node string) (admit.Database, bool)
 	// Every is the pause between two steps, CallTimeout bounds one message.
 	Every, CallTimeout time.Duration
 	Logger             *slog.Logger
@@ -141,6 +145,7 @@ func (m *Mover) step() error {
 	if v = m.o.State.View(); v.Moving() {
 		return m.move(v)
 	}
+	m.advanceEpoch(v)
 	if err := m.checkRejoined(v); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
@@ -67,4 +68,20 @@ func TestResizeNeedsAllReleases(t *testing.T) {
 			}
 		})
 	}
+}
+
+// threeMembers is what n1 knows of a cluster of n1 to n3 from its file.
+func threeMembers(t *testing.T) *cluster.State {
+	file := &config.Cluster{Name: "demo", Partitions: 16, Replication: config.Replication{N: 1, R: 1, W: 1}, Limits: config.DefaultLimits()}
+	for _, id := range []string{"n1", "n2", "n3"} {
+		file.Nodes = append(file.Nodes, config.Node{ID: id, Zone: "a", Weight: 1})
+	}
+	s, err := cluster.Open(cluster.Options{
+		Self: "n1", File: file, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Load: func() ([]byte, bool, error) { return nil, false, nil }, Save: func([]byte) error { return nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
 }

@@ -26,14 +26,14 @@ func (x *exchange) quickly(to *Endpoint) bool {
 	}
 	lent := bytes.Clone(x.payload)
 	defer clear(lent)
-	if kind, reply, ok := to.dispatcher.quick(h, x.from.id, x.kind, lent, nil); ok {
+	if kind, reply, ok := to.dispatcher.quick(h, x.from.node, x.kind, lent, nil); ok {
 		defer to.leave(x)
 		to.counters.requests.Add(1)
 		x.carry(to, kind, reply)
 		return true
 	}
 	var told atomic.Bool
-	if !to.dispatcher.then(h, x.from.id, x.kind, lent, func(m wire.Message, err error) {
+	if !to.dispatcher.then(h, x.from.node, x.kind, lent, func(m wire.Message, err error) {
 		if told.Swap(true) {
 			return
 		}

@@ -34,4 +34,4 @@ func (d *doubt) judge(v *cluster.View, r *Repairer) {
 }
 
 // Unsure reports whether this node may lack what it acknowledged before an unclean stop.
-func (r *Repairer) Unsure() bool { return r.rejoined() || r.refill.pending() || r.doubt.unsure.Load() }
+func (r *Repairer) Unsure() bool { return r.refill.pending() || r.doubt.unsure.Load() }

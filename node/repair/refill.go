@@ -9,18 +9,16 @@ import (
 // so that reads stay available, but a count of copies needs to know what was really fetched.
 type refill struct {
 	startedEmpty bool
-	// life is the Member.Life for which the node last began to recover.
-	life atomic.Uint64
 	// requested counts the calls of Recover, and begun those that anti-entropy has acted on.
 	requested, begun atomic.Uint64
 	// fetched is the set of node IDs with which all shared trees were exchanged.
 	fetched sync.Map
 }
 
-// lacks reports whether the node started empty and has not fetched the data of id since.
+// lacks reports whether the node started empty or outdated, and has not fetched the data of id since.
 func (f *refill) lacks(id string) bool {
 	_, done := f.fetched.Load(id)
-	return f.startedEmpty && !done
+	return (f.startedEmpty || f.requested.Load() > 0) && !done
 }
 
 // Unfetched lists the owners whose data this node has not fetched since it started empty.
@@ -35,18 +33,8 @@ func (r *Repairer) Unfetched() []string {
 	return ids
 }
 
-// rejoined reports whether this node has just joined under the ID of a removed member. It may own
-// partitions at once, and its first recovery may have timed out while it waited for the join.
-func (r *Repairer) rejoined() bool {
-	return r.refill.startedEmpty && r.life() > r.refill.life.Load()
-}
-
-func (r *Repairer) life() uint64 {
-	self, _ := r.o.View().Member(r.o.Self)
-	return self.Life
-}
-
-// Recover restarts recovery. It is for a node that turns out to lack data.
+// Recover restarts recovery. It is for a node that turns out to lack data, or whose first
+// recovery may have timed out while it waited for admission.
 func (r *Repairer) Recover() {
 	r.refill.requested.Add(1)
 	r.Hurry()
@@ -54,16 +42,15 @@ func (r *Repairer) Recover() {
 
 func (f *refill) pending() bool { return f.requested.Load() > f.begun.Load() }
 
-// recoverIfRequested acts on Recover, and on such a join. Only anti-entropy calls it.
+// recoverIfRequested acts on Recover. Only anti-entropy calls it.
 func (r *Repairer) recoverIfRequested() {
 	requested := r.refill.requested.Load()
-	if requested == r.refill.begun.Load() && !r.rejoined() {
+	if requested == r.refill.begun.Load() {
 		return
 	}
 	r.doubt.since = r.o.Now()
 	clear(r.doubt.met)
 	r.doubt.unsure.Store(true)
 	r.refill.fetched.Clear()
-	r.refill.life.Store(r.life())
 	r.refill.begun.Store(requested)
 }

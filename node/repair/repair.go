@@ -67,6 +67,8 @@ type Options struct {
 	// SettleAfter is how long a key must be quiet before what is settled about it is forgotten. Shorter than
 	// a context token lives, and a token could bring back what was deleted.
 	SettleAfter time.Duration
+	// RaiseHorizon, if set, makes all members refuse the disks that are too old for a collection.
+	RaiseHorizon func(context.Context) error
 	// Throttle paces all that is not urgent.
 	Throttle ThrottleOptions
 	Now      func() time.Time

@@ -97,6 +97,9 @@ type candidate struct {
 func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring.Partition]bool, error) {
 	r.settled.add(func(s *SettleStats) { s.Rounds++ })
 	hinted, err := r.fence(v)
+	if err == nil && r.o.RaiseHorizon != nil && r.mayCollect(keys) {
+		err = r.o.RaiseHorizon(r.ctx)
+	}
 	if err != nil {
 		r.settled.add(func(s *SettleStats) { s.Aborted++ })
 		return 0, nil, err
@@ -125,6 +128,12 @@ func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring
 	}
 	wg.Wait()
 	return int(cleaned.Load()), hinted, nil
+}
+
+// mayCollect is false for a round that only observes the contexts of busy keys.
+func (r *Repairer) mayCollect(keys []candidate) bool {
+	return slices.ContainsFunc(keys, func(c candidate) bool { return !c.busy }) ||
+		r.spent.anyBefore(r.o.Now().Add(-r.o.SettleAfter*3/4))
 }
 
 // fence is steps 1 and 2; it returns the partitions of which copies are in the wrong place.

@@ -68,3 +68,15 @@ func (s sightings) forget(now time.Time, long time.Duration) {
 		}
 	}
 }
+
+// anyBefore reports whether some actor has been spent since before t.
+func (s sightings) anyBefore(t time.Time) bool {
+	for _, k := range s {
+		for _, a := range k.actors {
+			if a.since.Before(t) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -21,6 +21,8 @@ type MembershipPlan struct {
 	Moves []MembershipMove `json:"moves"`
 	// Copies has an entry for each keyspace that loses replicas because a member is removed at once.
 	Copies []CopiesLeft `json:"copies,omitempty"`
+	// SetsAside means that Node was refused because of its database, which it now moves aside.
+	SetsAside bool `json:"sets_aside,omitempty"`
 	// Cancelled maps each member whose change is cancelled to its new status.
 	Cancelled map[string]string `json:"cancelled,omitempty"`
 	// Preview says that nothing was changed.
@@ -118,6 +120,8 @@ type ClusterInfo struct {
 	Version    uint64       `json:"version"`
 	Digest     string       `json:"digest"`
 	Members    []MemberInfo `json:"members"`
+	// ID is the value for the setting cluster_id. Releases before 0.3 have none.
+	ID string `json:"id,omitempty"`
 	// Moving says that partitions are on their way to new owners.
 	Moving bool `json:"moving"`
 	// Format is absent in the answers of releases before 0.3.

@@ -33,6 +33,9 @@ type Options struct {
 	Config *config.Cluster
 	// Spare are nodes of Config that the others do not know at the birth of the cluster: they may join it later.
 	Spare []string
+	// Configure, if set, returns the node ID and the cluster file with which a machine boots. The
+	// nodes of Config are then machines, and methods of Cluster take their names.
+	Configure func(machine string) (id string, file *config.Cluster)
 	// Seed determines every random choice of the simulation.
 	Seed   uint64
 	Logger *slog.Logger
@@ -138,8 +141,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 	// The process would be gone, but one that is still booting says so itself, and closes what it has opened.
 	var booted, dies atomic.Bool
 	fatal := func(err error) {
-		var refused *peer.Refused
-		if !errors.Is(err, cluster.ErrStaleIdentity) && !errors.As(err, &refused) { // with these the disk has nothing to do: it can be closed
+		if !errors.Is(err, node.ErrRestart) { // its disk is healthy and can be closed
 			dies.Store(true)
 			if booted.Load() {
 				disk.die()
@@ -147,9 +149,13 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 		}
 		c.o.Fatal(id, err)
 	}
+	name, file := id, c.file(id)
+	if c.o.Configure != nil {
+		name, file = c.o.Configure(id)
+	}
 	n, err := node.Open(ctx, node.Options{
-		Cluster:       c.file(id),
-		ID:            id,
+		Cluster:       file,
+		ID:            name,
 		Logger:        c.o.Logger,
 		ResetUnusable: reset,
 		Fatal:         fatal,
@@ -167,9 +173,9 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 			// Virtual time does not pass while a real DNS server is asked.
 			Lookup: func(context.Context, string) ([]string, error) { return []string{"192.0.2.1"}, nil },
 			Transport: func(p peer.Options) (node.Transport, error) {
-				return c.Network.Attach(p.Hello, p.Handler, p.Admit), nil
+				return c.Network.Listen(p), nil
 			},
-			Gossip: func(m cluster.GossipOptions) cluster.Gossip { return c.air.station(m.Self) },
+			Gossip: func(cluster.GossipOptions) cluster.Gossip { return c.air.station(id) },
 		},
 	})
 	if err != nil {

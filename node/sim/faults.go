@@ -76,6 +76,9 @@ func (c *Cluster) Snapshot(id string) *vfs.MemFS {
 	return c.disks[id].CrashClone(vfs.CrashCloneCfg{})
 }
 
+// CopyDisk returns an independent copy of a snapshot.
+func CopyDisk(d *Disk) *Disk { return d.CrashClone(vfs.CrashCloneCfg{}) }
+
 // CrashInBoot boots a node that is down and takes its power after so many writes and syncs of its disk, or when the
 // boot is over. Of what was not synced the given percentage survives: with 1 to 99 a new MANIFEST may be lost and the file
 // that names it not, which file systems that keep directories in order do not do. Nobody hears of the boot. It reports whether the boot was still going on.

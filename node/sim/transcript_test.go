@@ -215,7 +215,7 @@ func (p *stage) tell() {
 		switch metaSync, ok := m.m.(*wire.MetaSync); {
 		case m.m == nil:
 			text = "= " + m.toTheClient
-		case m.idle:
+		case m.idle, p.advancesEpoch(m.m):
 		case ok && len(metaSync.State) > 0:
 			if m.at.Sub(metadata) > rest/4 {
 				text = "... all nodes exchange the metadata of the cluster"
@@ -234,6 +234,13 @@ func (p *stage) tell() {
 	for _, l := range lines {
 		fmt.Fprintf(&p.text, "  %s\n", l.text)
 	}
+}
+
+// advancesEpoch reports whether m belongs to a garbage collection epoch. With a short settle_after,
+// these begin every few seconds.
+func (p *stage) advancesEpoch(m wire.Message) bool {
+	kinds := []wire.Kind{wire.KindMetaSync, wire.KindMoveState, wire.KindMoveStateReply}
+	return p.c.o.Config.Limits.SettleAfter < time.Hour && slices.Contains(kinds, m.Kind())
 }
 
 // dismiss marks the last message, a reply, and its request.

@@ -71,6 +71,7 @@ declare namespace Api {
     replaces_status?: 'leaving' | 'removed';
     copies?: CopiesLeft[];
     cancelled?: Record<string, string>;
+    sets_aside?: boolean;
     partitions: number;
     keys: number;
     bytes: number;

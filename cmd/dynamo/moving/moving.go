@@ -32,6 +32,9 @@ func Plan(out io.Writer, p schema.MembershipPlan) {
 	for _, id := range slices.Sorted(maps.Keys(p.Cancelled)) {
 		fmt.Fprintf(out, "cancels the change of %s: its status becomes %s\n", id, p.Cancelled[id])
 	}
+	if p.SetsAside {
+		fmt.Fprintf(out, "%s renames its database to db.refused-TIME, restarts, and is filled by the other nodes\n", p.Node)
+	}
 	for _, c := range p.Copies {
 		if c.LostPartitions > 0 {
 			fmt.Fprintf(out, "warning: data loss in keyspace %s; partitions without a copy: %d\n", c.Keyspace, c.LostPartitions)

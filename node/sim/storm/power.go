@@ -23,6 +23,8 @@ type backup struct {
 	disk *sim.Disk
 	// members are those that it knows.
 	members []string
+	// epoch is its garbage collection epoch.
+	epoch uint64
 }
 
 // crash takes the power from nodes, of those that run.
@@ -198,7 +200,8 @@ func (r *run) copyDisk(_ context.Context, i int) error {
 		return nil
 	}
 	r.note("a backup is made of %s", id)
-	b := backup{at: r.since(), disk: r.c.Snapshot(id)}
+	epoch, _ := n.GCEpochs()
+	b := backup{at: r.since(), disk: r.c.Snapshot(id), epoch: epoch}
 	for _, m := range n.Cluster().Info().Members {
 		b.members = append(b.members, m.ID)
 	}
@@ -214,6 +217,14 @@ const oldestBackup = settleAfter / 2
 // mayGoBack reports whether a disk may go back by so much. Nodes tell by their clocks for how long a key has been quiet, and one
 // that is put forward makes all of them older at once.
 func (r *run) mayGoBack(by time.Duration) bool { return by+r.plan.Skew() <= oldestBackup }
+
+// stale reports whether a node would quarantine a backup. Package mistakes covers that case.
+func (r *run) stale(b backup) bool {
+	return slices.ContainsFunc(r.ids(), func(id string) bool {
+		_, oldest := r.c.Node(id).GCEpochs()
+		return b.epoch < oldest
+	})
+}
 
 // meets reports whether one of these others is still a member: a disk that knows nobody who is there hears nothing of the cluster.
 func (r *run) meets(id string, others []string) bool {
@@ -237,7 +248,7 @@ func (r *run) lose(ctx context.Context, f plan.Fault, i int) error {
 		r.note("%s was lost before", f.Nodes[0])
 		return nil
 	}
-	if b := r.nemesis.backups[i]; f.Kind == plan.OldDisk && (b.disk == nil || !r.mayGoBack(r.since()-b.at) || !r.meets(f.Nodes[0], b.members)) {
+	if b := r.nemesis.backups[i]; f.Kind == plan.OldDisk && (b.disk == nil || !r.mayGoBack(r.since()-b.at) || !r.meets(f.Nodes[0], b.members) || r.stale(b)) {
 		r.note("there is no backup of %s, or it is too old to be used", f.Nodes[0])
 		return nil
 	}

@@ -253,7 +253,7 @@ function changeForm(change, id, signal) {
 function confirmation(change, id, plan, start) {
   const copies = plan.copies ?? [];
   const cancelled = Object.entries(plan.cancelled ?? {});
-  const lost = change === 'remove' || plan.replaces_status === 'removed' || copies.length > 0;
+  const lost = change === 'remove' || plan.replaces_status === 'removed' || (copies.length > 0 && !plan.sets_aside);
   const removed = cancelled.find(([, status]) => status === 'removed')?.[0] ?? id;
   const moves = plan.moves.map((m) => [
     `${m.from || '–'} → ${m.to}`,
@@ -269,6 +269,7 @@ function confirmation(change, id, plan, start) {
     h('h3', 'Plan'),
     ...cancelled.map(([node, status]) => h('p', `Cancels the change of ${node}: its status becomes ${status}.`)),
     h('p', sum),
+    plan.sets_aside === true && h('p', `${plan.node} sets its database aside and is filled by the other nodes.`),
     ...copies.map(copiesLeft),
     moves.length > 0 && table('Planned transfers', columns, moves),
   ];

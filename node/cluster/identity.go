@@ -1,0 +1,181 @@
+package cluster
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+)
+
+// Claim names the process that has most recently started as a member.
+type Claim struct {
+	// Version grows with each start. A snapshot or an earlier disk knows only an older version.
+	Version uint64 `json:"version,omitempty"`
+	// Process is the nonce of the process, in hex.
+	Process string `json:"process,omitempty"`
+}
+
+// MemberState is what admission needs to know of a member. It is zero for an unknown node.
+type MemberState struct {
+	// Version orders the states that different nodes have of the member.
+	Version uint64 `json:"version,omitempty"`
+	Status  Status `json:"status,omitempty"`
+	Life    uint64 `json:"life,omitempty"`
+	Claim   Claim  `json:"claim,omitzero"`
+}
+
+func processKey(id string) string { return kindProcess + "/" + id }
+
+// MemberState returns the state of a member or former member.
+func (v *View) MemberState(id string) MemberState {
+	m, _ := v.anyone(id)
+	claim := v.doc.records[processKey(id)]
+	return MemberState{v.doc.records[memberKey(id)].version, m.Status, m.Life, Claim{claim.version, string(claim.body)}}
+}
+
+// LifeOf returns the [Member.Life] in which a disk was last seen.
+func (v *View) LifeOf(disk [16]byte) uint64 { return v.identities[disk].Life }
+
+// CheckBoot returns ErrStaleIdentity if the disk of h was seen at a later boot, or in another
+// process at the same boot. The directory is then a snapshot or a clone.
+func (v *View) CheckBoot(h Identity) error {
+	switch seen := v.identities[h.Disk]; {
+	case h.Boot < seen.Boot:
+		return fmt.Errorf("node %s: %w: it is at boot %d of disk %x, and boot %d was seen", h.Node, ErrStaleIdentity, h.Boot, h.Disk, seen.Boot)
+	case h.Boot == seen.Boot && h.Nonce != seen.Nonce:
+		return fmt.Errorf("node %s: %w: another process runs boot %d of disk %x", h.Node, ErrStaleIdentity, h.Boot, h.Disk)
+	}
+	return nil
+}
+
+// Admit checks and records a node of release 0.2 or earlier, which presents only its identity.
+// Errors wrap ErrNotMember, ErrStaleIdentity and ErrInvalid.
+func (s *State) Admit(h Identity) error {
+	v := s.View()
+	m, member := v.Member(h.Node)
+	_, known := v.anyone(h.Node)
+	seen, diskKnown := v.identities[h.Disk]
+	switch {
+	case !known:
+		return fmt.Errorf("node %.64q: %w", h.Node, ErrNotMember)
+	case !member:
+		return fmt.Errorf("node %s: %w any more: it was removed", h.Node, ErrNotMember)
+	case !diskKnown && v.Lineage().Has(hex.EncodeToString(h.Disk[:])):
+		return fmt.Errorf("node %s: %w with disk %x, which was not part of the restore: start it with an empty data directory", h.Node, ErrNotMember, h.Disk)
+	case !diskKnown:
+	case seen.Node != h.Node:
+		return fmt.Errorf("node %s: %w: its disk %x is that of node %s", h.Node, ErrStaleIdentity, h.Disk, seen.Node)
+	case seen.Life < m.Life:
+		return fmt.Errorf("node %s: %w with disk %x, which is from before it was removed: start it with an empty data directory", h.Node, ErrNotMember, h.Disk)
+	}
+	return s.RecordBoot(h, m.Life)
+}
+
+// RecordBoot adds the disk of an admitted node to the cluster and notes its boot.
+func (s *State) RecordBoot(h Identity, life uint64) error {
+	if h.Boot < 1 || h.Boot > maxVersion {
+		return fmt.Errorf("node %s: boot %d: %w", h.Node, h.Boot, ErrInvalid)
+	}
+	if v := s.View(); v.identities[h.Disk].Boot >= h.Boot {
+		return v.CheckBoot(h)
+	}
+	if _, err := s.apply(func(c *change) error {
+		if err := c.old.CheckBoot(h); err != nil {
+			return err
+		}
+		return c.putBoot(h, life)
+	}); err != nil {
+		return fmt.Errorf("admit %.64q: %w", h.Node, err)
+	}
+	s.compareSoon(s.others()...)
+	return nil
+}
+
+func (c *change) putBoot(h Identity, life uint64) error {
+	if c.old.identities[h.Disk].Boot >= h.Boot {
+		return nil
+	}
+	body, err := json.Marshal(identityBody{Node: h.Node, Disk: h.Disk, Incarnation: h.Incarnation, Boot: h.Boot, Nonce: h.Nonce, Life: life})
+	c.write(identityKey(h.Disk), record{version: h.Boot, writer: c.self, body: body})
+	return err
+}
+
+// Claim records this process, its disk and its addresses as the current ones of its member, with
+// a version greater than after.
+func (s *State) Claim(self Identity, life, after uint64) (Claim, error) {
+	v, err := s.apply(func(c *change) (err error) {
+		key := processKey(self.Node)
+		c.write(key, record{version: max(after, c.old.doc.records[key].version) + 1, writer: c.self, body: hex.AppendEncode(nil, self.Nonce[:])})
+		if c.old.ClusterID() == "" {
+			c.write(kindID, record{version: 1, writer: c.self, body: hex.AppendEncode(nil, self.Disk[:])})
+		}
+		if c.next, err = ownAddresses(c.next, c.self, s.o.File); err != nil {
+			return err
+		}
+		return c.putBoot(self, life)
+	})
+	if err != nil {
+		return Claim{}, fmt.Errorf("record this process in the cluster metadata: %w", err)
+	}
+	return v.MemberState(self.Node).Claim, nil
+}
+
+// Restore makes this node the first of a new cluster with the same members and keyspaces. It is
+// idempotent for one disk ID.
+func (s *State) Restore(self Identity) error {
+	_, err := s.apply(func(c *change) error {
+		if c.old.OwnerOf(self.Disk) != "" {
+			return nil
+		}
+		c.next = c.old.doc.records.restored()
+		return c.putBoot(self, c.old.MemberState(self.Node).Life)
+	})
+	return err
+}
+
+// Reset discards the metadata and makes the node fresh again.
+func (s *State) Reset() error {
+	s.changes.Lock()
+	defer s.changes.Unlock()
+	initial, err := birth(s.o.File)
+	if err != nil {
+		return err
+	}
+	s.fresh.Store(true)
+	s.expected = nil
+	if err := s.o.Save(nil); err != nil {
+		return fmt.Errorf("reset cluster metadata: %w", err)
+	}
+	_, err = s.commit(initial, true)
+	return err
+}
+
+// Expect lets a fresh node adopt the metadata of the cluster that knows a disk, and of no other.
+func (s *State) Expect(disk [16]byte) {
+	s.changes.Lock()
+	defer s.changes.Unlock()
+	s.expected = records{identityKey(disk): {}}
+}
+
+// legacyIdentities returns the identity records of releases before 0.3. Such nodes do not record
+// their own disks, so a fresh node keeps these records when it adopts a cluster.
+func (v *View) legacyIdentities() records {
+	out := v.doc.records.identities()
+	for disk, i := range v.identities {
+		if AnnouncedFormat(i.Nonce) > 0 {
+			delete(out, identityKey(disk))
+		}
+	}
+	return out
+}
+
+// KeyspaceIDs maps every known keyspace name to its current ID, or to 0 if it was dropped.
+func (v *View) KeyspaceIDs() map[string]uint64 {
+	ids := make(map[string]uint64, len(v.keyspaces))
+	for name := range v.keyspaces {
+		ids[name] = 0
+	}
+	for _, k := range v.present {
+		ids[k.Name] = k.ID()
+	}
+	return ids
+}

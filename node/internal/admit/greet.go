@@ -1,0 +1,206 @@
+package admit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/peer"
+)
+
+// pingTimeout bounds the check for a duplicate process, in addition to the round trip.
+const pingTimeout = 400 * time.Millisecond
+
+// contact is the latest exchange of credentials with a peer.
+type contact struct {
+	*credentials
+	disk [16]byte
+	// verdict is the one on this node.
+	verdict verdict
+	// dialled means that the peer was found at an address that this node has for it.
+	dialled bool
+	// err is the result of the admission.
+	err error
+	// fetchFailed is set if an empty node failed to get the metadata from the peer.
+	fetchFailed bool
+}
+
+// session is the admitted process of a peer. Ending it closes all connections with the process.
+type session struct {
+	ctx              context.Context
+	end              context.CancelFunc
+	process, address string
+	life             uint64
+	// silentFor is a later process of the member, for which this one was pinged without success.
+	silentFor string
+}
+
+// Greet implements [peer.GreetFunc].
+func (c *Controller) Greet(self, other peer.Hello, dialled bool) peer.Greeting {
+	if isLegacy(other) {
+		return peer.Greeting{Admit: func([]byte) (context.Context, error) { return c.openLegacySession(other) }}
+	}
+	var runningAt string
+	if !dialled {
+		runningAt = c.findOtherProcess(other)
+	}
+	stored := c.storedKeyspaces()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ours, generation := c.credentialsFor(other, stored), c.mu.generation
+	ours.Peer.RunningAt = runningAt
+	ours.Surveying = ours.Surveying || self != c.o.Hello()
+	return peer.Greeting{Credentials: ours.encode(), Admit: func(b []byte) (context.Context, error) {
+		theirs, err := decodeCredentials(b)
+		if err != nil {
+			return nil, err
+		}
+		if theirs.Node != other.Node {
+			return nil, fmt.Errorf("node %s presented the credentials of node %s", other.Node, theirs.Node)
+		}
+		if self.Disk != c.o.Hello().Disk {
+			return nil, peer.ErrNotYet
+		}
+		ctx, err := c.decide(ours, &contact{credentials: theirs, disk: other.Disk, dialled: dialled}, generation)
+		switch {
+		case err != nil || ours.Empty:
+		case theirs.Empty:
+			// An empty node records its disk itself, once it is certain to stay in this cluster. It
+			// may not have this node's address.
+			c.o.State.SyncSoon(other.Node)
+		default:
+			err = c.o.State.RecordBoot(identityOf(other), theirs.Life)
+		}
+		return ctx, err
+	}}
+}
+
+// findOtherProcess returns the address of the admitted process of a member if it still answers and
+// is not the one that says hello.
+func (c *Controller) findOtherProcess(h peer.Hello) string {
+	c.mu.Lock()
+	s := c.mu.sessions[h.Node]
+	known := s == nil || s.process == processOf(h) || s.silentFor == processOf(h)
+	c.mu.Unlock()
+	if known || !c.o.State.Reachable(h.Node) {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, pingTimeout+c.o.State.Distance(h.Node))
+	defer cancel()
+	err := c.o.Ping(ctx, h.Node)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// After a restart, the ping reaches the new process, which replaces the session.
+	if err != nil || c.mu.sessions[h.Node] != s {
+		s.silentFor = processOf(h)
+		return ""
+	}
+	return s.address
+}
+
+// decide judges both ends of a connection and records the result.
+func (c *Controller) decide(ours *credentials, k *contact, generation uint64) (context.Context, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if generation != c.mu.generation {
+		return nil, peer.ErrNotYet
+	}
+	theirs := judge(k.credentials, ours)
+	if k.Quarantine.needsOperator() && theirs.Code != foreign && theirs.Code != setAside {
+		theirs = k.Quarantine
+	}
+	ours.Epoch = c.o.State.View().Epoch() // it may have advanced during a slow handshake
+	k.verdict = judge(ours, k.credentials)
+
+	c.noteContact(k, theirs)
+	if k.verdict.Code == duplicate {
+		c.mu.local.DuplicateOf = k.verdict.Detail
+	}
+	c.evaluate()
+	c.noteApplicant(k.credentials, theirs)
+
+	switch {
+	case c.mu.quarantine.needsOperator():
+		k.err = errors.New(c.mu.quarantine.message(c.o.Self))
+	case theirs.needsOperator():
+		k.err = errors.New(theirs.message(k.Node))
+	case k.verdict.Code != admitted, theirs.Code != admitted, ours.Surveying, k.Surveying, ours.Quarantine.needsOperator():
+		k.err = peer.ErrNotYet
+	default:
+		life := k.Life
+		if k.Empty {
+			life = ours.Peer.Life
+		}
+		c.confirmAddress(k.Node, k.Address)
+		return c.openSession(k.Node, k.Process, k.Address, life), nil
+	}
+	return nil, k.err
+}
+
+// noteContact stores the latest contact with a peer, given the verdict on it. c.mu must be held.
+func (c *Controller) noteContact(k *contact, theirs verdict) {
+	old := c.mu.contacts[k.Node]
+	if !k.dialled {
+		sameProcess := old != nil && old.Process == k.Process
+		if theirs.needsOperator() && old != nil && !sameProcess {
+			return // it may be a copy, and must not hide the real member
+		}
+		if !k.Empty && !theirs.needsOperator() && !k.verdict.needsOperator() {
+			c.mu.local.DuplicateOf = "" // the cluster looks for this member here
+		}
+		k.dialled = sameProcess && old.dialled
+	}
+	c.mu.contacts[k.Node] = k
+	if old == nil || old.verdict != k.verdict || old.Empty != k.Empty || old.Surveying != k.Surveying {
+		c.wakeUp()
+	}
+}
+
+// openSession makes a process the only admitted one of its member. c.mu must be held.
+func (c *Controller) openSession(node, process, address string, life uint64) context.Context {
+	s := c.mu.sessions[node]
+	if s == nil || s.process != process {
+		c.endSession(node)
+		s = &session{process: process, address: address}
+		s.ctx, s.end = context.WithCancel(context.Background())
+		c.mu.sessions[node] = s
+	}
+	s.life, s.silentFor = life, ""
+	return s.ctx
+}
+
+// endSession closes all connections with a node. c.mu must be held.
+func (c *Controller) endSession(node string) {
+	if s := c.mu.sessions[node]; s != nil {
+		s.end()
+		delete(c.mu.sessions, node)
+	}
+}
+
+// endSessions closes all connections. c.mu must be held.
+func (c *Controller) endSessions() {
+	for node := range c.mu.sessions {
+		c.endSession(node)
+	}
+}
+
+// MetadataChanged repeats admission where the new metadata may change its result. It never blocks.
+func (c *Controller) MetadataChanged(v *cluster.View) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.empty {
+		c.wakeUp()
+		return
+	}
+	for node, s := range c.mu.sessions {
+		if m, _ := v.Member(node); s.life < m.Life {
+			c.endSession(node)
+		}
+	}
+	if c.mu.claim.Process == c.process && v.MemberState(c.o.Self).Claim.Process != c.process {
+		c.endSessions() // another process was admitted as this member during a network partition
+	}
+	c.evaluate()
+}

@@ -1,0 +1,190 @@
+package admit
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"dynamo/node/cluster"
+	"dynamo/node/problem"
+)
+
+var errStarting = errors.New("the node is starting")
+
+// Joined is closed once the node is admitted and has exchanged metadata with its reachable peers.
+func (c *Controller) Joined() <-chan struct{} { return c.joined }
+
+// Refusal returns why the node takes no part in the cluster, or nil if it does.
+func (c *Controller) Refusal() error { return *c.refusal.Load() }
+
+// CheckServing returns why the node cannot coordinate requests, or nil if it can.
+func (c *Controller) CheckServing() error {
+	v := c.o.State.View()
+	if err := c.Refusal(); err != nil || v.Placed(c.o.Self) {
+		return err
+	}
+	if m, _ := v.Member(c.o.Self); m.Status == cluster.Leaving {
+		return errors.New("this node is leaving the cluster")
+	}
+	return errors.New("this node joins the cluster and has no partitions yet")
+}
+
+// CheckMessage rejects a request if this node or its sender is not a member. The connection of a
+// removed member stays open, so that it can still fetch the metadata and see its status.
+func (c *Controller) CheckMessage(from string) error {
+	if from == c.o.Self {
+		return nil
+	}
+	if c.Refusal() != nil {
+		return &problem.Error{Code: problem.NotReady, Detail: "the node is not a member of the cluster, or not yet", Retryable: true}
+	}
+	v := c.o.State.View()
+	if _, ok := v.Member(from); ok {
+		return nil
+	}
+	if v.MemberState(from).Status == cluster.Removed {
+		return &problem.Error{Code: problem.NotMember, Detail: fmt.Sprintf("node %s is not a member any more", from)}
+	}
+	return &problem.Error{Code: problem.NotReady, Detail: fmt.Sprintf("the join of node %s is not known here yet", from), Retryable: true}
+}
+
+// evaluate derives the node's status from its disk and its contacts. c.mu must be held.
+func (c *Controller) evaluate() {
+	q := c.findQuarantine()
+	if was := c.mu.quarantine; q.Code != was.Code {
+		if q.needsOperator() {
+			c.o.Logger.Warn("node is not admitted to the cluster", "reason", q.ownMessage(c.o.Self))
+			c.endSessions()
+			c.mu.surveying, c.mu.wasQuarantined = true, true
+		}
+		c.wakeUp()
+	}
+	c.mu.quarantine = q
+	var err error
+	switch {
+	case q.needsOperator():
+		err = errors.New(q.ownMessage(c.o.Self))
+	case c.mu.legacy.rejection != "":
+		err = fmt.Errorf(`this node is not a member of the cluster: add it with "dynamo cluster join"; rejected by its peers: %s`, c.mu.legacy.rejection)
+	case c.mu.surveying, c.mu.empty, c.findContact(renew, startOver, setAside) != nil:
+		err = errStarting
+	}
+	c.refusal.Store(&err)
+}
+
+func (c *Controller) findQuarantine() verdict {
+	var own verdict
+	if c.mu.local.DuplicateOf != "" {
+		own = verdict{duplicate, c.mu.local.DuplicateOf}
+	}
+	if c.mu.empty {
+		_, obstacle := c.chooseSource()
+		return cmp.Or(own, obstacle)
+	}
+	v := c.o.State.View()
+	if id := c.o.File.ID; id != "" && !v.Lineage().Has(id) {
+		return verdict{wrongCluster, v.ClusterID()}
+	}
+	// Only a handshake finds out whether the disk is blank and can start over.
+	disk := &credentials{Node: c.o.Self, Owner: c.mu.owner, Life: c.mu.life, HasData: true}
+	var peers verdict
+	if k := c.findContact(removed, earlierLife, stale, duplicate, displaced); k != nil {
+		peers = k.verdict
+	} else if k := c.findContact(unverified); k != nil && !c.verified(k.Epoch) {
+		peers = k.verdict
+	}
+	return cmp.Or(c.vote(v), judgeOwner(disk, v.MemberState(c.o.Self)), own, peers)
+}
+
+// verified reports whether a peer that is at least at epoch, and has met all members, has accepted
+// the age of this disk.
+func (c *Controller) verified(epoch uint64) bool {
+	return c.o.State.View().Epoch() >= epoch || slices.ContainsFunc(c.sortedContacts(), func(k *contact) bool {
+		return k.MetAll && k.Epoch >= epoch && !k.verdict.needsOperator()
+	})
+}
+
+// vote quarantines this node if more of the nodes that it dials belong to one foreign cluster than
+// to its own. A partial cluster always loses against an established one.
+func (c *Controller) vote(v *cluster.View) verdict {
+	if c.findContact(foreign) == nil {
+		return verdict{}
+	}
+	var others []*contact
+	allies, partial := 1, v.Lineage().Partial
+	for _, k := range c.sortedContacts() {
+		switch {
+		case k.Empty:
+		case k.verdict.Code != foreign:
+			allies++
+		case k.dialled && k.Cluster.Used && (partial || !k.Cluster.Partial):
+			others = append(others, k)
+		}
+	}
+	for _, k := range others {
+		var nodes []string
+		for _, o := range others {
+			if o.Cluster.SameCluster(k.Cluster) {
+				nodes = append(nodes, o.Node)
+			}
+		}
+		if len(nodes) > allies || partial && !k.Cluster.Partial {
+			return verdict{foreign, strings.Join(nodes, ", ")}
+		}
+	}
+	return verdict{}
+}
+
+// chooseSource returns the peer from which an empty node fetches the metadata, or the reason why
+// it has to wait. If it returns neither, the node has found no cluster.
+func (c *Controller) chooseSource() (*contact, verdict) {
+	found := slices.DeleteFunc(c.sortedContacts(), func(k *contact) bool { return k.Empty || k.verdict.Code == clusterNotFound })
+	if len(found) == 0 {
+		if c.o.File.ID != "" {
+			return nil, verdict{clusterNotFound, c.o.File.ID}
+		}
+		return nil, verdict{}
+	}
+	first := found[0]
+	if found = slices.DeleteFunc(found, func(k *contact) bool { return k.Quarantine.needsOperator() }); len(found) == 0 {
+		return nil, verdict{noSource, first.Node}
+	}
+	best := slices.MaxFunc(found, func(a, b *contact) int { return compareClusters(a.Cluster, b.Cluster) })
+	var sources []*contact
+	var horizon uint64
+	for _, k := range found {
+		if k == best || k.Cluster.SameCluster(best.Cluster) {
+			sources, horizon = append(sources, k), max(horizon, k.Horizon)
+		} else if established(k.Cluster) {
+			return nil, verdict{twoClusters, best.Node + " and " + k.Node}
+		}
+	}
+	latest := slices.MaxFunc(sources, func(a, b *contact) int { return cmp.Compare(a.Peer.Version, b.Peer.Version) }).Peer
+	sources = slices.DeleteFunc(sources, func(k *contact) bool {
+		return k.Epoch < horizon || !k.Peer.isMember() || k.Peer.Life < latest.Life
+	})
+	if len(sources) == 0 || !latest.isMember() {
+		return nil, verdict{Code: notMember}
+	}
+	return slices.MaxFunc(sources, func(a, b *contact) int {
+		return cmp.Or(compareBools(b.fetchFailed, a.fetchFailed), compareBools(b.Surveying, a.Surveying), cmp.Compare(a.Epoch, b.Epoch))
+	}), verdict{}
+}
+
+func (c *Controller) sortedContacts() []*contact {
+	return slices.SortedFunc(maps.Values(c.mu.contacts), func(a, b *contact) int { return cmp.Compare(a.Node, b.Node) })
+}
+
+// findContact returns the first contact, by node ID, that has one of the verdicts on this node.
+func (c *Controller) findContact(codes ...code) *contact {
+	var first *contact
+	for _, k := range c.mu.contacts {
+		if slices.Contains(codes, k.verdict.Code) && (first == nil || k.Node < first.Node) {
+			first = k
+		}
+	}
+	return first
+}

@@ -1,0 +1,46 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/node/disk"
+)
+
+// Restored reports whether the operator has declared a restore by removing the identity file.
+func (s *Store) Restored() bool { return s.id.Restored() }
+
+// AcknowledgeRestore records that the restore has been handled.
+func (s *Store) AcknowledgeRestore() error { return s.id.AcknowledgeRestore() }
+
+// Resumed reports whether this boot has kept the incarnation of a graceful shutdown.
+func (s *Store) Resumed() bool { return s.stop != disk.Unclean }
+
+// RaiseIncarnation durably retires all actors of this disk.
+func (s *Store) RaiseIncarnation() error { return s.id.RaiseIncarnation() }
+
+// SetAside renames the database of a closed store, so that the next Open starts an empty one.
+func SetAside(o Options, name string) error {
+	s := &Store{dir: o.Dir, fs: o.FS, log: o.Logger}
+	if s.fs == nil {
+		s.fs = vfs.Default
+	}
+	return s.setAside(name, errors.New("the cluster refused it, and an administrator joined the node"))
+}
+
+// CheckDirectory fails the store if its database was deleted, moved or hidden by a mount. Writes to
+// the open files would still succeed, but the next start would not find them.
+func (s *Store) CheckDirectory() {
+	if s.opened == nil {
+		return
+	}
+	path := dbDir(s.fs, s.dir)
+	now, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(s.opened, now) {
+		_ = s.fail(fmt.Errorf("%s was removed or replaced while the node was running", path))
+	}
+}
