@@ -4,6 +4,7 @@ package mutants_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"dynamo/node/sim/drill"
+	"dynamo/node/sim/mistakes"
 	"dynamo/node/sim/mutants"
 	"dynamo/node/sim/mutants/mutant"
 	"dynamo/node/sim/plan"
@@ -67,7 +69,7 @@ func TestMutants(t *testing.T) {
 		places <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-places }()
-			f := hunt(t.Context(), name, mutants.Drills()[name], n)
+			f := hunt(t.Context(), name, situationOf(name), n)
 			mu.Lock()
 			defer mu.Unlock()
 			found[name] = f
@@ -80,11 +82,14 @@ func TestMutants(t *testing.T) {
 	// A finding only counts if the unchanged node passes the same drill or storms.
 	checked := map[string]bool{}
 	for _, m := range selected {
-		name, runs := mutants.Drills()[m.Name], *whole
+		name, runs := situationOf(m.Name), *whole
 		if checked[name] {
 			continue
 		}
 		checked[name] = true
+		if mutants.Scripts()[m.Name] != "" {
+			runs = min(runs, 8)
+		}
 		if slices.ContainsFunc(drill.Scenarios(), func(d drill.Drill) bool { return d.Name == name }) {
 			runs = min(runs, 2) // Each takes seconds.
 		}
@@ -104,7 +109,7 @@ func TestMutants(t *testing.T) {
 			continue
 		}
 		by := "storms"
-		if d := mutants.Drills()[m.Name]; d != "" {
+		if d := situationOf(m.Name); d != "" {
 			by = "drill " + d
 		}
 		if f.Runs == 0 {
@@ -120,6 +125,9 @@ func TestMutants(t *testing.T) {
 		}
 	}
 }
+
+// situationOf returns the drill or script that catches a mutant, or "" if storms do.
+func situationOf(name string) string { return cmp.Or(mutants.Drills()[name], mutants.Scripts()[name]) }
 
 // hunt runs seeds in a process of their own, for a mutant may panic or hang.
 func hunt(ctx context.Context, name, situation string, n int) finding {
@@ -188,6 +196,16 @@ func one(t *testing.T, name string) {
 // run plays one drill, or a storm if none is named.
 func run(t *testing.T, seed uint64, situation string) (f finding) {
 	modules := filepath.Join(os.TempDir(), "dynamo-test-modules")
+	if p, ok := mistakes.Scripts()[situation]; ok {
+		p.Seed = seed
+		synctest.Test(t, func(t *testing.T) {
+			r := mistakes.Run(t.Context(), p, mistakes.Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now})
+			if n := len(r.Violations); n > 0 {
+				f.Promises, f.Detail = []string{"an operator's mistake does no harm"}, r.Violations[n-1]
+			}
+		})
+		return f
+	}
 	if d, ok := drill.Find(situation); ok {
 		defer func() {
 			if r := recover(); r != nil && !(d.StaysOpen() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {

@@ -36,7 +36,7 @@ type Edit struct {
 
 // All returns the table.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), damage(), membershipCommands())
+	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), damage(), membershipCommands(), admission())
 }
 
 // Drills says which drill finds a mutant that needs a situation that hardly ever comes up in a storm. The others are found
@@ -99,7 +99,6 @@ func Drills() map[string]string {
 		"copies-released-unsent":       "owners-leave",
 		"new-number-alone":             "copies-change",
 		"number-given-up-at-once":      "copies-change",
-		"removed-disk-taken":           "removed-disk-returns",
 		"own-clock-judges":             "one-clock-is-wrong",
 		"past-forgotten":               "fork-without-log",
 		"ancestor-guessed":             "ancestor-is-missing",

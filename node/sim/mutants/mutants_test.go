@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"dynamo/node/sim/drill"
+	"dynamo/node/sim/mistakes"
 	"dynamo/node/sim/mutants"
 )
 
@@ -118,6 +119,11 @@ func TestTable(t *testing.T) {
 		}
 		if _, ok := drill.Find(situation); !ok {
 			t.Errorf("%s is no drill", situation)
+		}
+	}
+	for name, script := range mutants.Scripts() {
+		if _, ok := mistakes.Scripts()[script]; !ok || !seen[name] {
+			t.Errorf("mutant %s or its script %s does not exist", name, script)
 		}
 	}
 	if len(seen) < 25 {

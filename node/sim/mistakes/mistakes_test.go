@@ -1,0 +1,68 @@
+package mistakes
+
+import (
+	"flag"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var (
+	seeds  = flag.Uint64("mistakes.seeds", 5, "number of random plans")
+	first  = flag.Uint64("mistakes.first", 1, "seed of the first plan")
+	shrink = flag.Bool("mistakes.shrink", false, "print the fewest steps with which a plan still fails")
+	trace  = flag.Bool("mistakes.trace", false, "print the nodes' logs")
+)
+
+func TestRandom(t *testing.T) {
+	var total Report
+	for seed := *first; seed < *first+*seeds; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			r := checkPlan(t, Draw(seed))
+			total.Verified += r.Verified
+			total.Excused += r.Excused
+			total.Actions += r.Actions
+		})
+	}
+	t.Logf("%d writes verified, %d excused, %d actions of the operator", total.Verified, total.Excused, total.Actions)
+}
+
+func TestScripts(t *testing.T) {
+	for name, p := range Scripts() {
+		t.Run(name, func(t *testing.T) {
+			if p.Seed = *first; checkPlan(t, p).Verified == 0 {
+				t.Error("no write was verified")
+			}
+		})
+	}
+}
+
+func checkPlan(t *testing.T, p Plan) Report {
+	if testing.Short() {
+		t.Skip("skipped in short mode: simulates many cluster runs")
+	}
+	r := play(t, p)
+	if len(r.Violations) == 0 {
+		return r
+	}
+	if *shrink {
+		for _, s := range Shrink(p, func(p Plan) bool { return len(play(t, p).Violations) > 0 }).Steps {
+			t.Log("needed:", s)
+		}
+	}
+	t.Errorf("%d nodes: %s\n%s", p.Nodes, strings.Join(r.Violations[:min(3, len(r.Violations))], "\n"), strings.Join(r.Log, "\n"))
+	return r
+}
+
+func play(t *testing.T, p Plan) (r Report) {
+	logger := slog.New(slog.DiscardHandler)
+	if *trace {
+		logger = slog.New(slog.NewTextHandler(os.Stdout, nil))
+	}
+	synctest.Test(t, func(t *testing.T) { r = Run(t.Context(), p, Options{Logger: logger, Now: time.Now}) })
+	return r
+}

@@ -1,0 +1,197 @@
+package mistakes
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"dynamo/node/cluster"
+)
+
+const (
+	// The operator looks at the cluster in rounds, and acts on messages that last for a whole one.
+	operatorInterval = 3 * time.Second
+	operatorRounds   = 50
+	// maxRefusals is how many rounds of refused joins the operator accepts before a restore.
+	maxRefusals = 5
+)
+
+// operator knows the machines, but learns what is wrong with them only from their messages.
+type operator struct {
+	*run
+	// seen are the messages of the previous round.
+	seen map[*machine]string
+	// refusals counts the rounds in which the only advice was refused for lack of copies.
+	refusals int
+}
+
+// operate ends all faults and follows the messages. It returns the machines of the healthy cluster.
+func (r *run) operate() []*machine {
+	r.logf("the operator arrives")
+	r.c.Heal()
+	for _, m := range r.inUse() {
+		r.start(m)
+	}
+	o := &operator{run: r}
+	var problem string
+	for range operatorRounds {
+		r.sleep(operatorInterval)
+		if o.followMessages() {
+			r.Actions++
+			continue
+		}
+		var members []*machine
+		if members, problem = r.health(); problem == "" {
+			r.logf("undelete: %v", r.command(members[0], Undelete, nil))
+			return members
+		}
+	}
+	r.violatef("the operator does not reach a healthy cluster: %s", problem)
+	for _, m := range r.running() {
+		n := r.c.Node(m.name)
+		r.logf("%s: %q %q %+v", m.name, r.status(m), n.Cluster().Info().Warnings, n.Membership().Transfers().Waiting)
+	}
+	return nil
+}
+
+// followMessages takes at most one action, and reports whether it did.
+func (o *operator) followMessages() bool {
+	previous := o.seen
+	o.seen = make(map[*machine]string)
+	via := o.adminNode()
+	for _, m := range o.inUse() {
+		o.seen[m] = o.status(m)
+		if o.seen[m] == "" && via != nil {
+			for _, w := range o.c.Node(via.name).Cluster().Info().Warnings {
+				if strings.HasPrefix(w, "the process at "+m.config().Peer) {
+					o.seen[m] = w
+				}
+			}
+		}
+	}
+	troubled := slices.DeleteFunc(o.inUse(), func(m *machine) bool { return o.seen[m] == "" || o.seen[m] != previous[m] })
+	if slices.ContainsFunc(troubled, o.fixMachine) {
+		return true
+	}
+	if via == nil {
+		return false
+	}
+	lacksCopies := false
+	for _, m := range troubled {
+		if !strings.Contains(o.seen[m], "dynamo cluster join "+m.node) {
+			continue
+		}
+		err := o.changeMembers(via, cluster.Command{
+			Verb: cluster.VerbJoin, Node: cluster.NewMember(m.config()), DiscardData: strings.Contains(o.seen[m], "--discard-data"),
+		})
+		o.logf("join via %s: %v; because %s", via.name, err, o.seen[m])
+		if delete(o.seen, m); err == nil {
+			return true
+		}
+		lacksCopies = lacksCopies || strings.Contains(err.Error(), "restore the whole cluster")
+	}
+	if lacksCopies {
+		if o.refusals++; o.refusals%maxRefusals == 0 {
+			o.restoreCluster()
+			return true
+		}
+	}
+	for _, w := range o.c.Node(via.name).Membership().Transfers().Waiting {
+		if strings.Contains(w.Now, "too few nodes") {
+			o.logf("cancel %s: %v", w.Node, o.command(via, Cancel, []*machine{o.machine(w.Node)}))
+			return true
+		}
+	}
+	return false
+}
+
+// adminNode returns a ready node of the cluster that has the most ready nodes, or nil.
+func (o *operator) adminNode() *machine {
+	var best *machine
+	size, largest := make(map[string]int), 0
+	for _, m := range o.ready() {
+		id := o.c.Node(m.name).Cluster().Info().ID
+		if size[id]++; size[id] > largest {
+			best, largest = m, size[id]
+		}
+	}
+	return best
+}
+
+// fixMachine follows advice that needs no command.
+func (o *operator) fixMachine(m *machine) bool {
+	message := o.seen[m]
+	owner := regexp.MustCompile(`data directory of node (\w+)`).FindStringSubmatch(message)
+	other := regexp.MustCompile(`already running at (x\d+)`).FindStringSubmatch(message)
+	switch {
+	case m.isCopy():
+		o.takeOut(m)
+	case other != nil && o.c.Node(other[1]) != nil:
+		o.takeOut(o.machine(other[1]))
+	case owner != nil && strings.Contains(o.seen[o.machine(owner[1])], "data directory of node"):
+		o.swap(m, o.machine(owner[1]))
+		o.start(m)
+		o.start(o.machine(owner[1]))
+	default:
+		return false
+	}
+	o.logf("fixed by hand: %s: %s", m.name, message)
+	clear(o.seen)
+	return true
+}
+
+// restoreCluster declares the disks as they are to be a restore, which may undo deletes.
+func (o *operator) restoreCluster() {
+	o.logf("restore the whole cluster")
+	for _, m := range o.inUse() {
+		o.stop(m)
+		o.declareRestore(m)
+		m.disk.collected = nil
+	}
+	for _, m := range o.inUse() {
+		o.start(m)
+	}
+}
+
+// health returns the members if all machines form one cluster with equal replicas, or else a problem.
+func (r *run) health() (members []*machine, problem string) {
+	members = r.inUse()
+	replicas := make(map[string]string)
+	first := r.c.Node(members[0].name).Cluster().Info()
+	for _, m := range members {
+		if status := r.status(m); status != "" {
+			return nil, m.name + ": " + status
+		}
+		n := r.c.Node(m.name)
+		info := n.Cluster().Info()
+		if info.ID != first.ID || info.Version != first.Version || info.Moving || n.Unsure() || n.Hints() > 0 {
+			return nil, fmt.Sprintf("%s: cluster %s, version %d, moving %t, recovering %t, %d hints", m.name, info.ID, info.Version, info.Moving, n.Unsure(), n.Hints())
+		}
+		up := 0
+		for _, member := range info.Members {
+			if member.Status == string(cluster.Up) && member.Reachable {
+				up++
+			} else if member.Status != string(cluster.Removed) {
+				return nil, fmt.Sprintf("%s: %s is %s, reachable %t", m.name, member.ID, member.Status, member.Reachable)
+			}
+		}
+		if up != len(members) {
+			return nil, fmt.Sprintf("%d machines serve a cluster of %d", len(members), up)
+		}
+		for _, tree := range n.Disk().Trees() {
+			if root, _ := n.Disk().TreeRoot(tree); !root.IsZero() && n.Misplaced(tree) {
+				return nil, m.name + " has replicas of other nodes"
+			}
+		}
+		for _, p := range n.Partitions() {
+			key := fmt.Sprint(p.Keyspace, "/", p.Partition)
+			if sum, ok := replicas[key]; ok && sum != p.Sum {
+				return nil, "the replicas of " + key + " differ"
+			}
+			replicas[key] = p.Sum
+		}
+	}
+	return members, ""
+}
