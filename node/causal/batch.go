@@ -11,6 +11,11 @@ type Batch struct {
 	Drafts []Draft
 	// Operations are recorded together with those of the siblings that the batch supersedes.
 	Operations Operations
+	// Lapsed are dots that the batch supersedes although no draft has them in its history, because
+	// they had expired when a writer read the key.
+	Lapsed Dots
+	// ExpireMs is the time for [Object.Expire]. The batch supersedes all expiry markers.
+	ExpireMs uint64
 }
 
 // Draft is a version of a Batch.
@@ -34,11 +39,11 @@ func (o Object) PutBatch(b Batch, own Actor) (Object, []Version) {
 	if len(b.Drafts) == 0 {
 		return o, nil
 	}
-	o = o.Traced()
+	o = o.Traced().Expire(b.ExpireMs)
 	context := o.Context.Join(b.Seen)
 	offset := context.Counter(own)
 	minted, previous := make([]Version, len(b.Drafts)), o.Versions
-	var superseded Dots
+	superseded := b.Lapsed.Union(o.Markers())
 	for i, draft := range b.Drafts {
 		label, seen := assignDots(DotsOf(DraftDot(i)), own, offset), assignDots(draft.Seen, own, offset)
 		minted[i] = Version{Value: draft.Value, Label: label, Live: label, History: &History{

@@ -40,22 +40,6 @@ func drawBatch(t *rapid.T, states []Object) (b Batch) {
 	return b
 }
 
-// withMarkers replaces the siblings that are due by expiry markers.
-func withMarkers(o Object, nowMs uint64) Object {
-	o.Versions = slices.Clone(o.Versions)
-	for i := range o.Versions {
-		v := &o.Versions[i]
-		if v.ExpiresMs == 0 || v.ExpiresMs > nowMs {
-			continue
-		}
-		v.Value = Value{TimeMs: v.TimeMs, ExpiresMs: v.ExpiresMs, Deleted: true, Expired: true}
-		if h := v.History; h != nil && h.Kind.storesBase() { // the base cannot outlive the value
-			v.History = &History{h.Seen, h.Weight, Change{ID: h.ID, Kind: KindResolution}}
-		}
-	}
-	return o
-}
-
 // drawReplicas returns three replicas after random batches, joins and expiries. Replica i writes
 // as writer(i+1).
 func drawReplicas(t *rapid.T) (replicas [3]Object) {
@@ -68,7 +52,7 @@ func drawReplicas(t *rapid.T) (replicas [3]Object) {
 		case 2, 3:
 			replicas[i] = replicas[i].Join(rapid.SampledFrom(states).Draw(t, "other"))
 		default:
-			replicas[i] = withMarkers(replicas[i], rapid.Uint64Range(1, 2).Draw(t, "now"))
+			replicas[i] = replicas[i].Expire(rapid.Uint64Range(1, 2).Draw(t, "now"))
 		}
 		states = slices.Insert(states, 0, replicas[i]) // rapid prefers low indexes
 	}

@@ -108,10 +108,10 @@ func (o Object) Heads() Dots {
 	return DotsOf(dots...)
 }
 
-// HasCheckpoint reports whether a sibling or a past version is a checkpoint.
+// HasCheckpoint reports whether a sibling or a past version is an unexpired checkpoint.
 func (o Object) HasCheckpoint() bool {
 	for v := range o.All() {
-		if v.History != nil && v.History.Kind == KindCheckpoint {
+		if v.History != nil && v.History.Kind == KindCheckpoint && !v.Expired {
 			return true
 		}
 	}
@@ -157,7 +157,7 @@ type Summary struct {
 
 // Summary returns the summary of a version that has a history.
 func (v *Version) Summary() Summary {
-	s := Summary{Dot: v.Dot(), ID: v.History.ID, Kind: v.History.Kind, Deleted: v.Deleted, Derived: !v.HasChange()}
+	s := Summary{Dot: v.Dot(), ID: v.History.ID, Kind: v.History.Kind, Deleted: v.Deleted && !v.Expired, Derived: !v.HasChange()}
 	if s.Derived {
 		s.ID = Token{Seen: v.History.Seen.before(v.Label)}.WriteID("", v.Value)
 	}

@@ -24,7 +24,7 @@ func TestJoinLawsV3(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := drawReplicas(t)
 		checkJoinLaws(t, r[0], r[1], r[2])
-		if expired := withMarkers(r[0], 2); !r[0].Join(expired).Equal(expired) {
+		if expired := r[0].Expire(2); !r[0].Join(expired).Equal(expired) {
 			t.Fatal("a join revived an expired value")
 		}
 	})
@@ -62,7 +62,7 @@ func TestJoinOfCollectedCopies(t *testing.T) {
 			if !c.Join(o).Equal(o) {
 				t.Fatal("a collected copy changed the original")
 			}
-			copies = append(copies, withMarkers(c, 2))
+			copies = append(copies, c.Expire(2))
 		}
 		pick := rapid.SampledFrom(copies)
 		x, y, z := pick.Draw(t, "x"), pick.Draw(t, "y"), pick.Draw(t, "z")
@@ -77,7 +77,7 @@ func TestLastPicksTheSameVersionAfterExpiry(t *testing.T) {
 		for i := range 4 {
 			o, _ := Object{}.Put(nil, writer(i+1), drawValue(t))
 			plain = plain.Join(o)
-			mixed = mixed.Join(withMarkers(o, rapid.Uint64Range(0, 2).Draw(t, "now"))).Last()
+			mixed = mixed.Join(o.Expire(rapid.Uint64Range(0, 2).Draw(t, "now"))).Last()
 		}
 		if got, want := mixed.Heads(), plain.Last().Heads(); got.Compare(want) != 0 {
 			t.Fatalf("%s wins with markers, %s without", got, want)

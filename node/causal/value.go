@@ -57,9 +57,16 @@ func compareBools(a, b bool) int {
 
 // Alike reports whether readers see no difference but the time and the deadline.
 func (v *Value) Alike(w *Value) bool {
-	return v.Deleted == w.Deleted && v.ContentType == w.ContentType && string(v.Bytes) == string(w.Bytes) &&
-		slices.Equal(v.Metadata, w.Metadata)
+	return v.SameContent(w) && slices.Equal(v.Metadata, w.Metadata)
 }
+
+// SameContent is Alike without the metadata, which resolvers do not see.
+func (v *Value) SameContent(w *Value) bool {
+	return v.Deleted == w.Deleted && v.ContentType == w.ContentType && string(v.Bytes) == string(w.Bytes)
+}
+
+// HasAttributes reports whether the value has a deadline or metadata, which need format 3.
+func (v *Value) HasAttributes() bool { return v.attributeFlags() != 0 }
 
 // Merged is what a merge has made of siblings, of which v is the newest: the rest of it is v's. An empty type is v's, too.
 func (v Value) Merged(b []byte, contentType string) Value {

@@ -33,6 +33,10 @@ type agreement struct {
 	spread time.Duration
 	// confirmed means that the clocks of most members are within maxSkew of this time.
 	confirmed bool
+	// majority reports that the clocks of most members have been read.
+	majority bool
+	// pause is the remainder of JumpPause.
+	pause time.Duration
 }
 
 // maxSkew is how far a node's clock may be from most others and still give writes their timestamps.
@@ -104,7 +108,9 @@ func (c *Clock) Agree(self string, others []string) {
 			near++
 		}
 	}
-	c.agreed.Store(&agreement{reading{now, own}, spread, 2*near > len(others)+1})
+	a := &agreement{reading: reading{now, own}, spread: spread, confirmed: 2*near > len(others)+1, majority: 2*len(shown) > len(others)+1}
+	a.noteJump(c.agreed.Load())
+	c.agreed.Store(a)
 }
 
 // median is between the two in the middle if the number is even: of two clocks that differ nobody can tell which is wrong, but both nodes

@@ -64,7 +64,7 @@ func (s *Merger) callable(ctx context.Context, p Policy) (*resolver.Module, *Fai
 // callableFor is callable for merging the siblings of o. pn-counter keeps the larger of a client's
 // two counts, which would lose operations that the client made on both sides of a fork.
 func (s *Merger) callableFor(ctx context.Context, p Policy, o causal.Object) (*resolver.Module, *Failure) {
-	if p.Builtin == "pn-counter" && o.HasForkedClient() {
+	if p.Builtin == "pn-counter" && o.WithoutMarkers().HasForkedClient() {
 		return nil, &Failure{CodeHistoryMissing, "one client has counted on both sides of a fork, which pn-counter cannot add up; the rule sum can"}
 	}
 	return s.callable(ctx, p)

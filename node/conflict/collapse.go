@@ -13,11 +13,15 @@ import (
 // independently agree. It needs a resolver that passed the law check, and a result that means the same as the siblings
 // to every later read; otherwise ok is false and o stays as it is.
 func (s *Merger) Collapse(ctx context.Context, p Policy, key []byte, o causal.Object) (out causal.Object, ok bool) {
-	if !p.Lawful || len(o.Versions) < 2 {
+	parts := o.WithoutMarkers().Versions
+	if !p.Lawful || len(parts) < 2 {
 		return o, false
 	}
+	if d := o.Deadlines(); p.Quiet && d.NextMs != d.LastMs {
+		return o, false // only a full key is a reason to extend a sibling's life
+	}
 	v, ok := s.made(ctx, p, key, o)
-	if !ok || !s.usesAncestors(p, o.Versions) && !s.stands(ctx, p, key, canonical(o.Versions), v) {
+	if !ok || !s.usesAncestors(p, parts) && !s.stands(ctx, p, key, canonical(parts), v) {
 		return o, false
 	}
 	c, err := o.Collapse(v, causal.Provenance{Epoch: p.Epoch, SHA256: p.Module})
@@ -45,7 +49,7 @@ func (p Policy) WhyKept() string {
 // not be asked cannot: a module that sees deletes may prefer the delete to the value beside it. Nor can a delete made by a
 // module that never sees any: it would be left out of the next merge, and whatever it deleted may come back.
 func (s *Merger) made(ctx context.Context, p Policy, key []byte, o causal.Object) (causal.Value, bool) {
-	vs := o.Versions
+	vs := o.WithoutMarkers().Versions
 	if len(vs) == 1 {
 		return vs[0].Value, true
 	}
@@ -73,7 +77,7 @@ func (s *Merger) stands(ctx context.Context, p Policy, key []byte, all []causal.
 		return s.made(ctx, p, key, causal.Object{Versions: vs})
 	}
 	again, ok := made(append([]causal.Version{standing(all, v)}, all...))
-	if !ok || again.Compare(v) != 0 {
+	if !ok || !sameMerge(again, v) {
 		return false
 	}
 	if len(all) == 2 {
@@ -88,8 +92,11 @@ func (s *Merger) stands(ctx context.Context, p Policy, key []byte, all []causal.
 		halves[i] = []causal.Version{standing(half, part)}
 	}
 	joined, ok := made(append(halves[0], halves[1]...))
-	return ok && joined.Compare(v) == 0
+	return ok && sameMerge(joined, v)
 }
+
+// sameMerge compares the parts of two values that a resolver determines.
+func sameMerge(a, b causal.Value) bool { return a.SameContent(&b) && a.TimeMs == b.TimeMs }
 
 // standing is the version that v would be in the place of vs.
 func standing(vs []causal.Version, v causal.Value) causal.Version {

@@ -179,12 +179,14 @@ type siblings struct {
 }
 
 // Merge is the one way from siblings to a value, for every path. It never changes anything.
+// It ignores expiry markers but reads no clock; see [Policy.Visible].
 func (s *Merger) Merge(ctx context.Context, path Path, p Policy, key []byte, o causal.Object) Result {
 	s.stats.paths[path].Add(1)
-	vs := o.Versions
-	if len(vs) == 0 {
+	if len(o.Versions) == 0 {
 		return Result{Kind: Absent}
 	}
+	o = p.WithoutMarkers(o)
+	vs := o.Versions
 	if len(vs) == 1 && !vs[0].Deleted {
 		return Result{Kind: Single, Value: vs[0].Value, Count: 1}
 	}
@@ -201,6 +203,7 @@ func (s *Merger) Merge(ctx context.Context, path Path, p Policy, key []byte, o c
 		if path == PathRead && !s.usesAncestors(p, ordered) {
 			s.offer(p, key, siblings{versions: ordered}, res)
 		}
+		res.Value = res.Value.WithAttributesOf(values...) // the merge cache ignores them
 		return res
 	}
 	return plain(distinct(values, true))
@@ -345,6 +348,7 @@ func (s *Merger) run(ctx context.Context, p Policy, m *resolver.Module, key []by
 		resp.Index-- // the ancestor comes first, and cannot be selected
 	}
 	v.value = answer(resp, in.versions)
+	v.value.ExpiresMs, v.value.Metadata = 0, nil // not part of the cache key
 	return v
 }
 
@@ -407,12 +411,13 @@ func distinct(vs []causal.Version, sameTime bool) []causal.Version {
 	out := make([]causal.Version, 0, len(vs))
 	for _, v := range vs {
 		i := slices.IndexFunc(out, func(w causal.Version) bool {
-			return w.Alike(&v.Value) && (!sameTime || w.TimeMs == v.TimeMs)
+			return w.SameContent(&v.Value) && (!sameTime || w.TimeMs == v.TimeMs && w.Alike(&v.Value))
 		})
 		if i < 0 {
 			out = append(out, v)
 			continue
 		}
+		out[i].Value = out[i].WithAttributesOf(out[i], v)
 		out[i].TimeMs = max(out[i].TimeMs, v.TimeMs)
 		out[i].Label = out[i].Label.Union(v.Label)
 	}

@@ -27,6 +27,9 @@ type Write struct {
 	searched causal.Dots
 }
 
+// identifiedByValue reports whether the write's id is only a hash of its value.
+func (w Write) identifiedByValue() bool { return w.Token.Kind == causal.TokenNone && !w.Keyed }
+
 // Presearch looks for copies of a write that is far behind, so that the key's queue does not have
 // to. The queue repeats a search that found a gap.
 func (w *Write) Presearch(o causal.Object, log Log) {
@@ -35,6 +38,7 @@ func (w *Write) Presearch(o causal.Object, log Log) {
 		return
 	}
 	h := newHistory(o, log)
+	behind = behind.Minus(h.lapsed)
 	if dot, found, err := h.findCopy(w.ID, behind); found {
 		w.searched = behind.Minus(causal.DotsOf(dot))
 	} else if err == nil {
@@ -52,7 +56,10 @@ func (w Write) IsRetry(o causal.Object, log Log) bool {
 	if err != nil {
 		return false
 	}
-	_, found, _ := b.findCopy(w, seen)
+	if _, found := b.r.findLapsedCopy(w); found {
+		return true
+	}
+	_, found, _ := b.findCopy(w, b.r.coveredBy(w.Token, seen))
 	return found
 }
 
@@ -92,7 +99,7 @@ type Batch struct {
 // NewBatch returns an empty batch on the object of r.
 func NewBatch(r *Replayer, o Options) *Batch {
 	return &Batch{
-		r: r, o: o, siblings: slices.Clone(r.object.Versions), seen: r.seen,
+		r: r, o: o, siblings: slices.Clone(r.object.WithoutMarkers().Versions), seen: r.seen,
 		plan: causal.Batch{Snapshot: r.object, Operations: r.object.Operations()},
 	}
 }
@@ -103,26 +110,34 @@ func (b *Batch) Put(w Write) (Receipt, error) {
 	if err != nil {
 		return Receipt{}, err
 	}
+	covered := b.r.coveredBy(w.Token, seen)
 	w.Token.Seen.Context = slices.DeleteFunc(slices.Clone(w.Token.Seen.Context), func(s causal.Seen) bool {
-		return !hasActor(seen, s.Actor) // do not bring pruned actors back
+		return !hasActor(covered, s.Actor) // do not bring pruned actors back
 	})
 	receipt := Receipt{token: w.Token}
+	if dot, isRetry := b.r.findLapsedCopy(w); isRetry {
+		receipt.dot = dot
+		return receipt, nil
+	}
 	if w.Token.Kind == causal.TokenNone && slices.ContainsFunc(b.siblings, func(v causal.Version) bool { return !v.Deleted }) {
 		receipt.Inexact = InexactNoContext
 	}
 
-	if w.Token.Kind != causal.TokenDetached && (causal.Object{Versions: b.siblings}).Live().SubsetOf(seen) {
+	if w.Token.Kind != causal.TokenDetached && (causal.Object{Versions: b.siblings}).Live().SubsetOf(covered) {
 		// The write supersedes all siblings, so it needs no merge and is never refused.
-		change := causal.Change{ID: w.ID}
-		if w.Token.Kind != causal.TokenVersion { // otherwise the base is the parent
+		var change causal.Change
+		if w.Token.Kind == causal.TokenVersion {
+			change = b.r.changeOfSuccessor(w)
+		} else {
 			change, _ = b.changeOf(w, seen)
 		}
+		b.supersede(covered.Minus(seen))
 		receipt.dot = b.replaceCurrent(b.draft(w.Value, change, seen), w.Token.Seen.Context)
 		return receipt, nil
 	}
 
-	dot, isRetry, searchErr := b.findCopy(w, seen)
-	if isRetry {
+	dot, isRetry, searchErr := b.findCopy(w, covered)
+	if isRetry && !b.refreshes(w) {
 		receipt.dot = dot
 		return receipt, nil
 	}
@@ -130,7 +145,7 @@ func (b *Batch) Put(w Write) (Receipt, error) {
 	v := b.draft(w.Value, change, seen)
 	var merged State
 	if err = cmp.Or(searchErr, baseErr); err == nil {
-		merged, err = b.mergeIn(v)
+		merged, err = b.mergeIn(v, isRetry)
 	}
 	if err != nil || !b.o.Checkpoints {
 		if err := b.checkSibling(w.Token, err); err != nil {
@@ -141,6 +156,7 @@ func (b *Batch) Put(w Write) (Receipt, error) {
 		b.current, b.needsCheckpoint = &merged, true
 		receipt.Inexact = cmp.Or(receipt.Inexact, b.r.Inexact, b.currentInexact)
 	}
+	b.supersede(covered.Minus(seen))
 	receipt.dot = b.add(v, w.Token.Seen.Context)
 	return receipt, nil
 }
@@ -182,8 +198,9 @@ var (
 	errNoCheckpoint = errors.New("the context needs a resolver that has passed the law check")
 )
 
-// mergeIn returns the current value with a draft, of which the object has no copy.
-func (b *Batch) mergeIn(v version) (State, error) {
+// mergeIn returns the current value with a draft. If the object has a copy of the draft, only its
+// deadline and metadata count.
+func (b *Batch) mergeIn(v version, hasCopy bool) (State, error) {
 	blind := v.kind() == causal.KindNoContext
 	if !b.o.Merge || blind && !b.o.Checkpoints {
 		return State{}, errNotMerged
@@ -195,10 +212,14 @@ func (b *Batch) mergeIn(v version) (State, error) {
 	b.r.calls, b.r.Inexact = 0, ""
 	var value causal.Value
 	switch base, hasBase := v.Base(); {
+	case hasCopy:
+		value = s.Value
 	case blind:
 		value, err = b.r.mergeTwoWay(s, v)
 	case hasBase && v.seen.Minus(v.Label).SubsetOf(s.Seen):
 		value, err = b.r.applyChange(base, s, v)
+	case v.kind() == causal.KindDetached && !v.seen.Intersect(b.r.lapsed).Empty():
+		err = errValueExpired
 	case v.kind() == causal.KindDetached:
 		err = errMissing
 	default:
@@ -207,7 +228,7 @@ func (b *Batch) mergeIn(v version) (State, error) {
 		value, err = b.r.combine(s, v)
 		b.r.forget(known)
 	}
-	return s.with(v, value), err
+	return s.with(v, value.WithAttributesOf(causal.Version{Value: s.Value}, *v.Version)), err
 }
 
 // checkSibling returns an error if a write may not stay as a sibling. cause is the reason why it
@@ -278,7 +299,7 @@ func (b *Batch) Update(op Operation) (Receipt, error) {
 	}
 	// The tombstones of a context that saw no value may have been garbage collected.
 	collected := op.After.Kind == causal.TokenNothing && !b.r.log.Incomplete()
-	if !collected && !b.r.withoutPruned(op.After.Seen.All(), op.After.Heads).SubsetOf(s.Seen) {
+	if !collected && !b.r.withoutPruned(op.After.Seen.All(), op.After.Heads).Minus(b.r.lapsed).SubsetOf(s.Seen) {
 		return Receipt{}, ErrBehind
 	}
 	b.r.calls, b.r.Inexact = 0, ""
@@ -290,7 +311,7 @@ func (b *Batch) Update(op Operation) (Receipt, error) {
 	if op.Idempotent {
 		// Even without an effect: a late retry could have one.
 		b.plan.Operations = b.plan.Operations.With(op.Key, op.TimeMs)
-	} else if value.Alike(&s.Value) {
+	} else if value.Alike(&s.Value) && value.ExpiresMs == s.Value.ExpiresMs {
 		return receipt, nil
 	}
 	value.TimeMs = max(op.TimeMs, s.Value.TimeMs)
@@ -338,6 +359,12 @@ func (b *Batch) add(v version, context causal.Context) causal.Dot {
 	b.seen = b.seen.Union(v.seen)
 	b.r.known = append(b.r.known, v)
 	return v.Dot()
+}
+
+// supersede removes the versions that had lapsed when a writer read the key.
+func (b *Batch) supersede(lapsed causal.Dots) {
+	b.plan.Lapsed = b.plan.Lapsed.Union(lapsed)
+	b.siblings = slices.DeleteFunc(b.siblings, func(s causal.Version) bool { return s.Live.SubsetOf(lapsed) })
 }
 
 // replaceCurrent appends a draft that supersedes the current value.

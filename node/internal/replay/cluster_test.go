@@ -65,6 +65,8 @@ type testCluster struct {
 	resolver Resolver
 	options  Options
 	clock    uint64
+	// nowMs is the time by which values expire, and ttlMs the lifetime of new ones, or 0.
+	nowMs, ttlMs uint64
 }
 
 func newCluster(t *testing.T) *testCluster {
@@ -90,10 +92,19 @@ func (c *testCluster) issue(value []byte, t causal.Token) held {
 	return held{value, t}
 }
 
-func (c *testCluster) replayer(node int) *Replayer { return New(c.objects[node], &c.log, c.resolver) }
+func (c *testCluster) visible(node int) causal.Object { return c.objects[node].Expire(c.nowMs) }
+
+func (c *testCluster) deadline() uint64 {
+	if c.ttlMs == 0 {
+		return 0
+	}
+	return c.nowMs + c.ttlMs
+}
+
+func (c *testCluster) replayer(node int) *Replayer { return New(c.visible(node), &c.log, c.resolver) }
 
 func (c *testCluster) tryRead(node int) (held, error) {
-	o := c.objects[node]
+	o := c.visible(node)
 	switch s, err := c.replayer(node).Merge(); {
 	case err != nil:
 		return c.issue(nil, NewToken(causal.TokenSiblings, o)), err
@@ -124,14 +135,17 @@ func (c *testCluster) want(node int, value ...byte) {
 func (c *testCluster) write(h held, value []byte) Write {
 	c.clock++
 	v := causal.Value{Bytes: value, Deleted: value == nil, TimeMs: c.clock}
+	if !v.Deleted {
+		v.ExpiresMs = c.deadline()
+	}
 	return Write{ID: h.token.WriteID("", v), Token: h.token, Value: v}
 }
 
 func (c *testCluster) tryPut(node int, h held, value ...byte) (held, error) {
 	w, options := c.write(h, value), Options{}
-	if NeedsQueue(c.objects[node], w, c.options.MaxSiblings) {
+	if NeedsQueue(c.visible(node), w, c.options.MaxSiblings) {
 		options = c.options
-		w.Presearch(c.objects[node], &c.log)
+		w.Presearch(c.visible(node), &c.log)
 	}
 	b := NewBatch(c.replayer(node), options)
 	receipt, err := b.Put(w)
@@ -182,7 +196,9 @@ func (c *testCluster) checkpoint(node int) bool {
 
 func (c *testCluster) commit(node int, b *Batch) []causal.Version {
 	before := c.objects[node].Traced()
-	o, minted := before.PutBatch(b.Finish(), c.actors[node])
+	plan := b.Finish()
+	plan.ExpireMs = c.nowMs
+	o, minted := before.PutBatch(plan, c.actors[node])
 	for _, v := range slices.Concat(before.Versions, minted) {
 		if v.History != nil {
 			c.log.versions[v.Dot()] = v
@@ -211,7 +227,7 @@ func (c *testCluster) heal() {
 // collect does what garbage collection does to a quiet key.
 func (c *testCluster) collect() {
 	c.heal()
-	o := c.objects[0]
+	o := c.visible(0).WithoutMarkers()
 	if len(o.Versions) > 1 {
 		var err error
 		if o, err = o.Collapse(causal.Value{Bytes: c.read(0).value}, causal.Provenance{Epoch: 1}); err != nil {

@@ -7,7 +7,8 @@ func contended(o causal.Object, t causal.Token, maxSiblings int) bool {
 	if t.Kind == causal.TokenDetached || t.Expired || o.HasCheckpoint() {
 		return true
 	}
-	return (t.Heads.Exceeds(1) || len(o.Versions) >= maxSiblings) && !t.Seen.Covers(o)
+	o = o.WithoutMarkers()
+	return (liveHeads(t).Exceeds(1) || len(o.Versions) >= maxSiblings) && !t.Seen.Covers(o)
 }
 
 // NeedsQueue reports whether a write must go through the key's queue, which merges it with the
@@ -18,7 +19,7 @@ func NeedsQueue(o causal.Object, w Write, maxSiblings int) bool {
 	if contended(o, t, maxSiblings) {
 		return true
 	}
-	if t.Seen.Covers(o) {
+	if t.Seen.Covers(o.WithoutMarkers()) {
 		needsHeads := t.Kind == causal.TokenMerged || t.Partial || t.Operations
 		return needsHeads && !t.Heads.SeenBy(o.Context)
 	}
@@ -27,6 +28,10 @@ func NeedsQueue(o causal.Object, w Write, maxSiblings int) bool {
 		// The client's next write, with the context of this one, is compared with the whole history.
 		return r.scanWrites(r.seen, func(causal.Summary) {}) != nil
 	}
+	if !t.Lapsed.Empty() && (t.Partial || !t.Lapsed.Intersect(r.seen).Empty()) {
+		// Another writer has kept the expired value alive. Readers would need its whole history.
+		return true
+	}
 	_, err := NewBatch(r, Options{Merge: true, MaxSiblings: maxSiblings}).Put(w)
 	return err != nil || r.usedLog
 }
@@ -34,7 +39,7 @@ func NeedsQueue(o causal.Object, w Write, maxSiblings int) bool {
 // NeedsLog reports whether merging the siblings of o needs versions that o does not hold. Such
 // siblings should get a checkpoint before the log is trimmed.
 func NeedsLog(o causal.Object) bool {
-	if len(o.Versions) < 2 {
+	if o = o.WithoutMarkers(); len(o.Versions) < 2 {
 		return false
 	}
 	if Divergence(o) > PageDots {
@@ -48,6 +53,7 @@ func NeedsLog(o causal.Object) bool {
 // Divergence returns the number of dots that some siblings have seen and others have not. The cost
 // of a merge is linear in it.
 func Divergence(o causal.Object) uint64 {
+	o = o.WithoutMarkers()
 	heads := make([]version, len(o.Versions))
 	for i := range heads {
 		heads[i] = newVersion(&o.Versions[i])

@@ -12,12 +12,13 @@ import (
 var ErrHistory = errors.New("no exact merge is possible")
 
 var (
-	errMissing     = fmt.Errorf("%w: earlier versions of the key are not available", ErrHistory)
-	errUntraced    = fmt.Errorf("%w: a sibling was written without ancestors", ErrHistory)
-	errNoBase      = fmt.Errorf("%w: the value that a writer had read is not known", ErrHistory)
-	errResolutions = fmt.Errorf("%w: two clients have resolved the same conflict", ErrHistory)
-	errDependent   = fmt.Errorf("%w: a write depends on others that its copy has not seen", ErrHistory)
-	errTooCostly   = fmt.Errorf("%w: too many writes would have to be replayed", ErrHistory)
+	errMissing      = fmt.Errorf("%w: earlier versions of the key are not available", ErrHistory)
+	errUntraced     = fmt.Errorf("%w: a sibling was written without ancestors", ErrHistory)
+	errNoBase       = fmt.Errorf("%w: the value that a writer had read is not known", ErrHistory)
+	errResolutions  = fmt.Errorf("%w: two clients have resolved the same conflict", ErrHistory)
+	errDependent    = fmt.Errorf("%w: a write depends on others that its copy has not seen", ErrHistory)
+	errValueExpired = fmt.Errorf("%w: a value that a writer had read has expired", ErrHistory)
+	errTooCostly    = fmt.Errorf("%w: too many writes would have to be replayed", ErrHistory)
 )
 
 const (
@@ -70,9 +71,11 @@ func (v version) collapsed() bool { return v.Label.Exceeds(1) }
 // actors that were pruned only from some versions, and withoutPruned removes the others.
 type history struct {
 	log Log
-	// heads are the object's siblings, and seen is the union of their histories.
+	// heads are the object's unexpired siblings, and seen is the union of their histories.
 	heads []version
 	seen  causal.Dots
+	// lapsed are the other dots that the object has seen; see expiry.go.
+	lapsed causal.Dots
 	// known are the versions from the object, the log and the batch.
 	known []version
 	// summaries caches those of the log and of known[:summarized].
@@ -88,13 +91,18 @@ func newHistory(o causal.Object, log Log) history {
 		h.known = append(h.known, newVersion(v))
 	}
 	h.heads = h.known[:len(o.Versions)]
+	if o.HasMarker() {
+		h.heads = slices.DeleteFunc(slices.Clone(h.heads), isMarker)
+	}
+	all := o.Basis().All()
 	for i := range h.heads {
 		head := &h.heads[i]
 		head.seen = h.complete(head.seen)
 		if h.seen = h.seen.Union(head.seen); head.History == nil {
-			h.seen = h.seen.Union(o.Basis().All())
+			h.seen = h.seen.Union(all.Minus(o.Markers()))
 		}
 	}
+	h.lapsed = all.Minus(h.seen)
 	return h
 }
 
@@ -111,10 +119,17 @@ func (h *history) complete(seen causal.Dots) causal.Dots {
 // withoutPruned removes pruned actors from seen, the history of the versions in labels. If the
 // object has seen those versions, an actor that it lacks can only have been pruned.
 func (h *history) withoutPruned(seen, labels causal.Dots) causal.Dots {
-	if labels.Empty() || !labels.SubsetOf(h.seen) || seen.SubsetOf(h.seen) {
+	if labels.SubsetOf(h.seen) {
+		return withoutPrunedFrom(h.seen, seen, labels)
+	}
+	return withoutPrunedFrom(h.all(), seen, labels)
+}
+
+func withoutPrunedFrom(object, seen, labels causal.Dots) causal.Dots {
+	if labels.Empty() || !labels.SubsetOf(object) || seen.SubsetOf(object) {
 		return seen
 	}
-	return slices.DeleteFunc(slices.Clone(seen), func(r causal.Range) bool { return !hasActor(h.seen, r.Actor) })
+	return slices.DeleteFunc(slices.Clone(seen), func(r causal.Range) bool { return !hasActor(object, r.Actor) })
 }
 
 func hasActor(dots causal.Dots, a causal.Actor) bool {
@@ -258,7 +273,11 @@ func (h *history) largestWithin(seen causal.Dots) State {
 	best := h.largestKnownWithin(seen)
 	for depth := uint64(1); depth <= causal.MaxMerges && !seen.SubsetOf(best.Seen); depth *= 16 {
 		h.fetch(latest(seen.Minus(best.Seen), depth))
-		best = h.largestKnownWithin(seen)
+		if best = h.largestKnownWithin(seen); h.hasMarkerIn(seen.Minus(best.Seen)) {
+			if value, err := h.recoverValue(seen); err == nil {
+				return State{Value: value, Seen: seen}
+			}
+		}
 	}
 	return best
 }
@@ -266,7 +285,7 @@ func (h *history) largestWithin(seen causal.Dots) State {
 func (h *history) largestKnownWithin(seen causal.Dots) State {
 	var best version
 	for _, v := range h.known {
-		usable := v.History != nil && v.kind() != causal.KindDetached && v.seen.SubsetOf(seen)
+		usable := v.History != nil && !v.Expired && v.kind() != causal.KindDetached && v.seen.SubsetOf(seen)
 		if usable && (best.Version == nil || largestFirst(v, best) < 0) {
 			best = v
 		}

@@ -66,7 +66,7 @@ func New(o causal.Object, log Log, resolver Resolver) *Replayer {
 // Merge returns the merged value of the object's siblings, which is a tombstone if there are none.
 func (r *Replayer) Merge() (State, error) {
 	s, err := r.merge(r.heads)
-	s.Seen = r.seen
+	s.Value, s.Seen = s.Value.WithAttributesOf(r.object.Versions...), r.seen
 	return s, err
 }
 
@@ -202,6 +202,9 @@ func (r *Replayer) inCausalOrder(writes []causal.Dot) ([]version, error) {
 		return nil, errTooCostly
 	}
 	versions, err := r.versions(causal.DotsOf(writes...))
+	if slices.ContainsFunc(versions, isMarker) {
+		return nil, errValueExpired
+	}
 	slices.SortFunc(versions, causalOrder)
 	return versions, err
 }
@@ -214,7 +217,7 @@ func (r *Replayer) sameChange(before, after causal.Value, w version) bool {
 	}
 	r.calls-- // a check does not count toward the limit
 	value, err := r.mergeThreeWay(before, State{Value: after}, version{Version: &causal.Version{Value: base}})
-	return err == nil && value.Alike(&w.Value)
+	return err == nil && value.SameContent(&w.Value)
 }
 
 // mergeThreeWay merges two values that both descend from base, which is deleted if there was none.
@@ -230,7 +233,7 @@ func (r *Replayer) mergeThreeWay(base causal.Value, a State, b version) (causal.
 	case value.Deleted, tombstone.Deleted && base.Deleted:
 		return value, nil
 	case tombstone.Deleted && !r.resolver.MergesDeletes:
-		if value.Alike(&base) {
+		if value.SameContent(&base) {
 			return tombstone, nil
 		}
 		r.Inexact = InexactDelete
@@ -244,7 +247,7 @@ func (r *Replayer) mergeThreeWay(base causal.Value, a State, b version) (causal.
 // mergeTwoWay merges as a keyspace without ancestors does.
 func (r *Replayer) mergeTwoWay(a State, b version) (causal.Value, error) {
 	switch {
-	case a.Value.Alike(&b.Value):
+	case a.Value.SameContent(&b.Value):
 		a.Value.TimeMs = max(a.Value.TimeMs, b.TimeMs)
 		return a.Value, nil
 	case a.Value.Deleted && !r.resolver.WantsDeleted:

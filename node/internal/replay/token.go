@@ -12,13 +12,13 @@ const maxSingleRuns = 64
 
 // NewToken returns a token of the given kind that has seen all of o.
 func NewToken(kind causal.TokenKind, o causal.Object) causal.Token {
-	return causal.Token{Kind: kind, Seen: o.Basis(), Heads: o.Heads(), Operations: hasOperations(o)}
+	return withLapsed(causal.Token{Kind: kind, Seen: o.Basis(), Heads: o.Heads(), Operations: hasOperations(o)}, o)
 }
 
 // ValueToken returns the token of a reader of o who was shown one value.
 func ValueToken(o causal.Object, shown *causal.Value) causal.Token {
 	t := NewToken(causal.TokenVersion, o)
-	if len(o.Versions) > 1 || o.Versions[0].Label.Exceeds(1) {
+	if liveHeads(t).Exceeds(1) || o.WithoutMarkers().Versions[0].Label.Exceeds(1) {
 		t.Kind, t.Digest = causal.TokenMerged, shown.Digest()
 	}
 	return t
@@ -55,24 +55,29 @@ func (r Receipt) Token(stored causal.Object, minted []causal.Version) causal.Tok
 	}
 	return causal.Token{
 		Kind: causal.TokenVersion, Seen: r.token.Seen.After(dot, stored), Heads: causal.DotsOf(dot),
-		Partial: r.token.Partial, Operations: hasOperations(stored),
+		Lapsed: r.token.Lapsed, Partial: r.token.Partial, Operations: hasOperations(stored),
 	}
 }
 
 // seenBy returns the history of a token's holder, in a form that can be compared with the object's.
 func (r *Replayer) seenBy(t causal.Token) (causal.Dots, error) {
+	seen, heads := t.Seen.All().Minus(t.Lapsed), liveHeads(t)
 	switch {
 	case t.Expired && (t.Seen.IsZero() || !t.Heads.SubsetOf(r.seen)):
 		return nil, errMissing
-	case t.Operations && !t.Heads.SubsetOf(r.seen) && (t.Kind != causal.TokenNothing || r.log.Incomplete()):
+	case t.Operations && !t.Heads.SubsetOf(r.all()) && (t.Kind != causal.TokenNothing || r.log.Incomplete()):
 		// The write would have the effects of operations without their keys, so retries would run again.
 		return nil, errMissing
 	case t.Partial || t.Expired:
-		if _, err := r.versions(t.Heads); err != nil {
+		found, err := r.versions(heads)
+		if err != nil {
 			return nil, err
 		}
+		if t.Partial && !t.Lapsed.Empty() {
+			seen, _ = unionAndIntersection(found)
+		}
 	}
-	seen := r.complete(r.withoutPruned(t.Seen.All(), t.Heads))
+	seen = r.complete(r.withoutPruned(seen, heads))
 	if t.Expired {
 		return seen, r.checkExpired(seen)
 	}
@@ -92,6 +97,7 @@ func (r *Replayer) checkExpired(seen causal.Dots) error {
 
 // heldBy returns the value that came with a token whose history is seen.
 func (r *Replayer) heldBy(t causal.Token, seen causal.Dots) (causal.Value, error) {
+	t.Heads = liveHeads(t)
 	switch t.Kind {
 	case causal.TokenNothing:
 		return causal.Value{Deleted: true}, nil
@@ -100,13 +106,22 @@ func (r *Replayer) heldBy(t causal.Token, seen causal.Dots) (causal.Value, error
 	case causal.TokenMerged:
 		return r.mergedValueOf(t, seen)
 	case causal.TokenDetached:
+		if !t.Lapsed.Empty() && !seen.Contains(t.Written) {
+			return causal.Value{}, errValueExpired // the token answered a retry after the expiry
+		}
 		t.Heads = causal.DotsOf(t.Written)
 	}
 	found, err := r.versions(t.Heads)
 	if err != nil || len(found) != 1 || found[0].collapsed() {
 		return causal.Value{}, errMissing
 	}
-	return found[0].Value, nil
+	switch {
+	case !found[0].Expired:
+		return found[0].Value, nil
+	case t.Kind == causal.TokenDetached:
+		return causal.Value{}, errValueExpired
+	}
+	return r.recoverValue(seen)
 }
 
 // mergedValueOf recomputes the merged value that a reader was shown. It fails with errNoBase if the
@@ -129,6 +144,9 @@ func (r *Replayer) mergedValueOf(t causal.Token, seen causal.Dots) (causal.Value
 // valueOf returns the value of a history whose heads are not known, as for a token of version 1.
 func (r *Replayer) valueOf(seen causal.Dots) (causal.Value, error) {
 	start := r.largestWithin(seen)
+	if r.hasMarkerIn(seen) {
+		return causal.Value{}, errValueExpired // the token does not say whether its client saw that value
+	}
 	rest := seen.Minus(start.Seen)
 	if rest.Exceeds(causal.MaxMerges) {
 		return causal.Value{}, errMissing
@@ -147,6 +165,9 @@ func (r *Replayer) valueOfHeads(dots, seen causal.Dots) (causal.Value, error) {
 		if v.collapsed() && dots.Contains(v.Dot()) && v.Label.SubsetOf(seen) {
 			heads = append(heads, v)
 		}
+	}
+	if slices.ContainsFunc(heads, isMarker) {
+		return r.recoverValue(seen)
 	}
 	s, err := r.merge(heads)
 	return s.Value, err

@@ -1,0 +1,132 @@
+package causal
+
+import (
+	"cmp"
+	"slices"
+)
+
+// After its deadline a version becomes an expiry marker: a tombstone with the same label, time,
+// deadline, history and operations. No dot is created, so all replicas produce the same bytes. A join
+// prefers the marker to the value and never reads a clock.
+
+func (v *Value) expiring() bool { return v.ExpiresMs != 0 && !v.Deleted }
+
+// HasValue reports whether a sibling is neither a tombstone nor an expiry marker.
+func (o Object) HasValue() bool {
+	return slices.ContainsFunc(o.Versions, func(v Version) bool { return !v.Deleted })
+}
+
+// Deadlines summarizes when an object expires, in milliseconds since 1970. Zero means never.
+type Deadlines struct {
+	// NextMs is the earliest time at which Expire changes the object.
+	NextMs uint64
+	// LastMs is the deadline of the sibling that lives longest.
+	LastMs uint64
+}
+
+// Due reports whether Expire would change the object.
+func (d Deadlines) Due(nowMs uint64) bool { return d.NextMs != 0 && d.NextMs <= nowMs }
+
+// AllExpired reports whether every value of the object has reached its deadline.
+func (d Deadlines) AllExpired(nowMs uint64) bool { return d.LastMs != 0 && d.LastMs <= nowMs }
+
+// Deadlines returns the object's deadlines.
+func (o Object) Deadlines() Deadlines {
+	if !o.HasValue() {
+		return Deadlines{NextMs: firstDeadline(o.Past)}
+	}
+	return Deadlines{firstDeadline(o.Versions), lastDeadline(o.Versions)}
+}
+
+// EarlierDeadline returns the earlier of two deadlines, where 0 means never.
+func EarlierDeadline(a, b uint64) uint64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+
+func firstDeadline(versions []Version) (ms uint64) {
+	for i := range versions {
+		if v := &versions[i]; v.expiring() {
+			ms = EarlierDeadline(ms, v.ExpiresMs)
+		}
+	}
+	return ms
+}
+
+func lastDeadline(versions []Version) (ms uint64) {
+	for i := range versions {
+		if v := &versions[i]; v.expiring() {
+			ms = max(ms, v.ExpiresMs)
+		} else if !v.Deleted {
+			return 0
+		}
+	}
+	return ms
+}
+
+// Expire replaces the siblings that have reached their deadline by markers. Past versions may be
+// needed as ancestors, so they expire only when no value remains.
+func (o Object) Expire(nowMs uint64) Object {
+	if !o.Deadlines().Due(nowMs) {
+		return o
+	}
+	if o.Versions = expireAll(o.Versions, nowMs); !o.HasValue() {
+		o.Past = expireAll(o.Past, nowMs)
+	}
+	return o
+}
+
+func expireAll(versions []Version, nowMs uint64) []Version {
+	out := slices.Clone(versions)
+	for i := range out {
+		v := &out[i]
+		if !v.expiring() || v.ExpiresMs > nowMs {
+			continue
+		}
+		v.Value = Value{TimeMs: v.TimeMs, ExpiresMs: v.ExpiresMs, Deleted: true, Expired: true}
+		if h := v.History; h != nil && h.Kind.storesBase() {
+			v.History = &History{h.Seen, h.Weight, Change{ID: h.ID}}
+		}
+	}
+	return out
+}
+
+func isMarker(v Version) bool { return v.Expired }
+
+// HasMarker reports whether a sibling is an expiry marker.
+func (o Object) HasMarker() bool { return slices.ContainsFunc(o.Versions, isMarker) }
+
+// Markers returns the live dots of the siblings that are expiry markers.
+func (o Object) Markers() (dots Dots) {
+	for i := range o.Versions {
+		if v := &o.Versions[i]; v.Expired {
+			dots = dots.Union(v.Live)
+		}
+	}
+	return dots
+}
+
+// WithoutMarkers removes the expiry markers from the siblings. Under lww, call Last first: a marker
+// still hides the values that it has beaten.
+func (o Object) WithoutMarkers() Object {
+	if o.HasMarker() {
+		o.Versions = slices.DeleteFunc(slices.Clone(o.Versions), isMarker)
+	}
+	return o
+}
+
+// WithAttributesOf gives v, the merge of some siblings, the latest of their deadlines and the
+// metadata of the newest one. The order of the siblings does not matter.
+func (v Value) WithAttributesOf(siblings ...Version) Value {
+	v.ExpiresMs, v.Metadata = 0, nil
+	if v.Deleted {
+		return v
+	}
+	v.ExpiresMs = lastDeadline(siblings)
+	var newestMs uint64
+	for i := range siblings {
+		s := &siblings[i]
+		order := cmp.Or(cmp.Compare(s.TimeMs, newestMs), slices.CompareFunc(s.Metadata, v.Metadata, compareFields))
+		if order > 0 && !s.Deleted {
+			newestMs, v.Metadata = s.TimeMs, s.Metadata
+		}
+	}
+	return v
+}

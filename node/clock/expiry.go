@@ -1,0 +1,63 @@
+package clock
+
+import "time"
+
+// Clock errors must make expiry late, never early. With an even number of clocks, deadlines therefore
+// count from the later of the two middle ones, and are compared with the earlier.
+
+const (
+	// maxJump is the largest forward step of the cluster's time that is trusted at once.
+	maxJump = time.Minute
+	// JumpPause is how long expired values are kept after a larger step, so that an operator can
+	// correct the clocks without losing data.
+	JumpPause = time.Hour
+)
+
+func (a *agreement) lower(own time.Time) time.Time { return a.when(own).Add(-a.spread) }
+
+// noteJump carries the pause over from the previous agreement, or starts one.
+func (a *agreement) noteJump(previous *agreement) {
+	if previous == nil {
+		return
+	}
+	a.pause = max(previous.pause-max(a.at.Sub(previous.at), 0), 0)
+	if previous.majority && a.lower(a.at).Sub(previous.lower(a.at)) > maxJump {
+		a.pause = JumpPause
+	}
+}
+
+// DeadlineMs returns the deadline of a value that is written now, in milliseconds since 1970.
+func (c *Clock) DeadlineMs(ttl time.Duration) uint64 {
+	now := c.own()
+	if a := c.agreed.Load(); a != nil {
+		now = a.when(now).Add(a.spread)
+	}
+	return unixMs(now.Add(ttl + time.Millisecond - 1))
+}
+
+// ExpiryMs returns the time up to which readers treat deadlines as reached.
+func (c *Clock) ExpiryMs() uint64 {
+	now := c.own()
+	if a := c.agreed.Load(); a != nil {
+		now = a.lower(now)
+	}
+	return unixMs(now)
+}
+
+// ReclaimMs is ExpiryMs for changes that cannot be undone. It returns 0 until the node has read a
+// majority of the clocks, and for JumpPause after a jump.
+func (c *Clock) ReclaimMs() uint64 {
+	a := c.agreed.Load()
+	if a == nil || !a.majority || a.pause > 0 {
+		return 0
+	}
+	return unixMs(a.lower(c.own()))
+}
+
+// Jumped reports whether the cluster's time has jumped forward within the last JumpPause.
+func (c *Clock) Jumped() bool {
+	a := c.agreed.Load()
+	return a != nil && a.pause > 0
+}
+
+func unixMs(t time.Time) uint64 { return uint64(max(t.UnixMilli(), 1)) }

@@ -1,0 +1,110 @@
+package replay
+
+import (
+	"slices"
+
+	"dynamo/node/causal"
+)
+
+// Merges leave out expired siblings. The dots that only those had seen have lapsed: the object's
+// context covers them, but its value does not contain their changes. A write supersedes lapsed dots
+// without taking them into its history, so a value still has exactly the writes of its history:
+//
+//	a:1 = 5    expires
+//	a:2 = 1    written after a 404, with the history {a:2}
+//	b:1 = 2    likewise on another node, with the history {b:1}
+//
+// The two have nothing in common and add up to 3. With a:1 as their ancestor they would give -2.
+//
+// This package reads no clock. Callers apply [causal.Object.Expire] first.
+
+// maxLapsedRuns bounds the runs of lapsed dots in a token, apart from its heads.
+const maxLapsedRuns = 32
+
+// withLapsed records the lapsed dots of o in a token that has seen all of o.
+func withLapsed(t causal.Token, o causal.Object) causal.Token {
+	if len(o.Versions) == 1 && !o.HasMarker() {
+		if h := o.Versions[0].History; h == nil || h.Seen.Context.Covers(o.Context) {
+			return t
+		}
+	}
+	if t.Lapsed = newHistory(o, nil).lapsed; len(t.Lapsed) > maxLapsedRuns {
+		// One run stays, to tell seenBy that it must take the history from the heads.
+		t.Lapsed, t.Partial = t.Lapsed.Intersect(t.Heads).Union(t.Lapsed[:1:1]), true
+	}
+	return t
+}
+
+// liveHeads returns the heads of a token that had not expired when it was issued.
+func liveHeads(t causal.Token) causal.Dots { return t.Heads.Minus(t.Lapsed) }
+
+// all returns the dots that the object has seen, including lapsed ones.
+func (h *history) all() causal.Dots { return h.seen.Union(h.lapsed) }
+
+// coveredBy returns the dots that a write supersedes, given its token and the result of seenBy.
+func (h *history) coveredBy(t causal.Token, seen causal.Dots) causal.Dots {
+	if t.Lapsed.Empty() {
+		return seen
+	}
+	return seen.Union(withoutPrunedFrom(h.all(), t.Seen.All(), t.Heads))
+}
+
+// findLapsedCopy recognizes the retry of a write that has expired since. It searches only the
+// object, because the log of an expired key is dropped. A miss cannot make the write count twice.
+func (h *history) findLapsedCopy(w Write) (causal.Dot, bool) {
+	if h.lapsed.Empty() || w.identifiedByValue() {
+		return causal.Dot{}, false
+	}
+	for _, v := range h.known {
+		if v.Change().ID == w.ID && v.Label.SubsetOf(h.lapsed) {
+			return v.Dot(), true
+		}
+	}
+	return causal.Dot{}, false
+}
+
+// changeOfSuccessor describes a write over the one version of its token. That parent is its base. If
+// the parent can expire, the base is stored too: a replica that misses the write turns the parent
+// into a marker, which then replaces it in every copy's past.
+func (h *history) changeOfSuccessor(w Write) causal.Change {
+	dot, _ := liveHeads(w.Token).Min()
+	parent, ok := h.lookup(dot)
+	if ok && parent.ExpiresMs != 0 && !parent.Deleted && !parent.collapsed() && !w.Value.Deleted {
+		return causal.ChangeFrom(w.ID, parent.Value, w.Value)
+	}
+	return causal.Change{ID: w.ID}
+}
+
+// hasMarkerIn reports whether a known version in seen is an expiry marker.
+func (h *history) hasMarkerIn(seen causal.Dots) bool {
+	return slices.ContainsFunc(h.known, func(v version) bool { return v.Expired && v.Label.SubsetOf(seen) })
+}
+
+// recoverValue returns the value of a history with markers, from a write that stored it as its base.
+func (h *history) recoverValue(seen causal.Dots) (causal.Value, error) {
+	isSuccessor := func(v version) bool { return v.kind() == causal.KindFromBase && v.seen.Minus(v.Label).Equal(seen) }
+	if !slices.ContainsFunc(h.known, isSuccessor) {
+		next := slices.Clone(h.seen.Minus(seen))
+		for i := range next {
+			next[i].To = next[i].From
+		}
+		h.fetch(next)
+	}
+	i := slices.IndexFunc(h.known, isSuccessor)
+	if i < 0 {
+		return causal.Value{}, errValueExpired
+	}
+	base, _ := h.known[i].Base()
+	return base, nil
+}
+
+func isMarker(v version) bool { return v.Expired }
+
+// refreshes reports whether a write that looks like a retry must be stored for its deadline or
+// metadata. Saving a value again without a context is a common way to extend its life.
+func (b *Batch) refreshes(w Write) bool {
+	differs := func(v causal.Version) bool {
+		return !v.Deleted && (v.ExpiresMs != w.Value.ExpiresMs || !slices.Equal(v.Metadata, w.Value.Metadata))
+	}
+	return w.identifiedByValue() && slices.ContainsFunc(b.siblings, differs)
+}
