@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"time"
 
 	"dynamo/node/schema"
 )
@@ -19,6 +20,8 @@ type Result struct {
 	Inexact string
 	// Quorum is "local" or "global" if the request asked for a local quorum.
 	Quorum string
+	// Expires is the deadline, rounded down to a second, or zero for none.
+	Expires time.Time
 	// Value is the key after the write if CallOptions.ReturnValue was set, and nil otherwise.
 	Value *Value
 }
@@ -31,7 +34,11 @@ func (c *Client) Put(ctx context.Context, keyspace, key string, value []byte, o 
 
 // PutWithResult is like Put, but returns the whole response.
 func (c *Client) PutWithResult(ctx context.Context, keyspace, key string, value []byte, o CallOptions) (Result, error) {
-	return c.write(ctx, http.MethodPut, Path("kv", keyspace, key), value, o)
+	r, err := c.write(ctx, http.MethodPut, Path("kv", keyspace, key), value, o)
+	if err == nil && o.TTL > 0 && r.Expires.IsZero() && !o.ReturnValue {
+		err = ErrTTLIgnored
+	}
+	return r, err
 }
 
 // Delete deletes the versions that o.Context has seen, or without a context those that a quorum
@@ -97,6 +104,7 @@ func (c *Client) operate(ctx context.Context, method, path string, body []byte, 
 
 func (c *Client) write(ctx context.Context, method, path string, body []byte, o CallOptions) (Result, error) {
 	r := Request{Method: method, Path: path, Query: o.query(), Header: o.header(), Body: body}
+	o.setAttributes(r.Header)
 	if o.ReturnValue {
 		r.Query.Set("return", "value")
 		r.Header.Set("Accept", "application/json")
@@ -116,11 +124,12 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 		if err != nil {
 			return Result{}, err
 		}
-		return Result{Context: v.Context, Inexact: v.Inexact, Quorum: v.Quorum, Value: &v}, nil
+		return Result{Context: v.Context, Inexact: v.Inexact, Quorum: v.Quorum, Expires: v.Expires, Value: &v}, nil
 	case err != nil:
 		return Result{}, err
 	case resp.Status >= http.StatusMultipleChoices:
 		return Result{}, &Error{Status: resp.Status}
 	}
-	return Result{Context: resp.Header.Get(HeaderContext), Inexact: resp.Header.Get(HeaderInexact), Quorum: resp.Header.Get(HeaderQuorum)}, nil
+	h := resp.Header
+	return Result{Context: h.Get(HeaderContext), Inexact: h.Get(HeaderInexact), Quorum: h.Get(HeaderQuorum), Expires: expiresOf(h)}, nil
 }

@@ -20,6 +20,7 @@ func (n *Node) openBackup() error {
 		Throttle:   n.repairer.Throttle(),
 		Recovering: n.Unsure,
 		Ready:      n.readiness,
+		ReclaimMs:  n.clock.ReclaimMs,
 		ClusterNow: n.clock.Now,
 	}
 	return nil

@@ -79,7 +79,10 @@ func (n *Node) readClocks() bool {
 			answered++
 		}
 	}
-	n.clock.Agree(n.o.ID, others)
+	jumped := n.clock.Jumped()
+	if n.clock.Agree(n.o.ID, others); !jumped && n.clock.Jumped() {
+		n.log.Warn("cluster time jumped forward: expired values are kept for an hour", "now", n.clock.Now())
+	}
 	return 2*(answered+1) > len(others)+1
 }
 
@@ -96,6 +99,9 @@ func (n *Node) readClock(ctx context.Context, id string, m wire.Message) (wire.M
 // wrongClocks warns of members whose clocks are not as those of most others.
 func (n *Node) wrongClocks() []string {
 	var out []string
+	if n.clock.Jumped() {
+		out = append(out, "the cluster's time has jumped forward: node "+n.o.ID+" keeps expired values for an hour; if the clocks are wrong, correct them now")
+	}
 	ahead := n.clock.Ahead()
 	for _, id := range slices.Sorted(maps.Keys(ahead)) {
 		off, where := ahead[id], "ahead of"

@@ -104,6 +104,7 @@ func (c collector) certificates(m sink) {
 }
 
 func (c collector) versionLog(m sink) {
+	m.counter("expired_keys_total", "Keys from which a sweep has dropped expired values.", c.n.store.ExpiredKeys())
 	st := c.n.store.HistoryStats()
 	m.gauge("history_bytes", "Size of the version log before compression.", float64(st.Bytes))
 	m.gauge("history_limit_bytes", "Size limit of the version log: history_bytes, or less if disk space is low.", float64(st.LimitBytes))

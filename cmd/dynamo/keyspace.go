@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"text/tabwriter"
 
@@ -26,13 +27,14 @@ func newKeyspacePut(verb string) *cobra.Command {
 	var rq, wq quorumFlag
 	var conflict, durability, staleWrites string
 	var ancestors bool
+	var ttl *schema.TTL
 	c := &cobra.Command{
 		Use:   verb + " KEYSPACE",
 		Short: map[string]string{"create": "Create a keyspace", "update": "Change settings of a keyspace; what is not named stays"}[verb],
 		Long:  "  dynamo keyspace " + verb + " notes --conflict siblings --w 3",
 		Args:  usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
-			change := schema.KeyspaceChange{R: rq.replicas, LocalR: rq.local, W: wq.replicas, LocalW: wq.local}
+			change := schema.KeyspaceChange{R: rq.replicas, LocalR: rq.local, W: wq.replicas, LocalW: wq.local, TTL: ttl}
 			for name, p := range map[string]struct {
 				dst **int
 				v   *int
@@ -86,6 +88,7 @@ func newKeyspacePut(verb string) *cobra.Command {
 	f.StringVar(&durability, "durability", "", "sync or buffered")
 	f.BoolVar(&ancestors, "ancestors", false, "keep what siblings have in common, so that resolvers know what was removed")
 	f.StringVar(&staleWrites, "stale-writes", "", "refuse a write that cannot be merged exactly, or keep it as a sibling: refuse or keep")
+	registerTTL(c, "expire values that are written without a TTL after this `duration`; 0 means never", func(t schema.TTL) { ttl = &t })
 	return c
 }
 
@@ -129,13 +132,24 @@ func (r *remote) exists(c *cobra.Command, name string, want bool) error {
 
 func showKeyspaces(c *cobra.Command, ks ...schema.KeyspaceInfo) {
 	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 3, ' ', 0)
-	fmt.Fprintln(w, "KEYSPACE\tN\tR\tW\tCONFLICT\tDURABILITY\tMAX VALUE\tRESOLVER")
+	fmt.Fprint(w, "KEYSPACE\tN\tR\tW\tCONFLICT\tDURABILITY\tMAX VALUE\tRESOLVER")
+	hasTTL := slices.ContainsFunc(ks, func(k schema.KeyspaceInfo) bool { return k.TTL > 0 })
+	if hasTTL {
+		fmt.Fprint(w, "\tTTL")
+	}
+	fmt.Fprintln(w)
 	for _, k := range ks {
 		sha := "-"
 		if k.Resolver != "" {
 			sha = short(k.Resolver)
 		}
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%d\t%s\n", k.Name, k.N, config.FormatQuorum(k.R, k.LocalR), config.FormatQuorum(k.W, k.LocalW), k.Conflict, k.Durability, k.MaxValueBytes, sha)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%d\t%s", k.Name, k.N, config.FormatQuorum(k.R, k.LocalR), config.FormatQuorum(k.W, k.LocalW), k.Conflict, k.Durability, k.MaxValueBytes, sha)
+		if k.TTL > 0 {
+			fmt.Fprintf(w, "\t%s", k.TTL)
+		} else if hasTTL {
+			fmt.Fprint(w, "\t-")
+		}
+		fmt.Fprintln(w)
 	}
 	_ = w.Flush() // the screen
 }

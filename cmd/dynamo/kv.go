@@ -92,6 +92,7 @@ func newPut() *cobra.Command {
 	}
 	r.register(c)
 	f.register(c, true)
+	f.registerAttributes(c)
 	c.Flags().StringVar(&f.ContentType, "content-type", "", "kept with the value")
 	return c
 }
@@ -101,9 +102,10 @@ func printResult(c *cobra.Command, o output, r client.Result) error {
 	warnInexact(c, r.Inexact)
 	if o == outputJSON {
 		return printJSON(c, struct {
-			Context string `json:"context"`
-			Inexact string `json:"inexact,omitempty"`
-		}{r.Context, r.Inexact})
+			Context string    `json:"context"`
+			Inexact string    `json:"inexact,omitempty"`
+			Expires time.Time `json:"expires,omitzero"`
+		}{r.Context, r.Inexact, r.Expires})
 	}
 	_, err := fmt.Fprintln(c.OutOrStdout(), r.Context)
 	return err
@@ -180,6 +182,8 @@ func printSiblings(c *cobra.Command, v client.Value) error {
 		what := fmt.Sprintf("%d bytes %s", len(s.Value), s.ContentType)
 		if s.Deleted {
 			what = "deleted"
+		} else if !s.Expires.IsZero() {
+			what += ", expires " + s.Expires.Format(time.RFC3339)
 		}
 		fmt.Fprintf(c.ErrOrStderr(), "--- sibling %d of %d, %s, %s\n", i+1, len(v.Siblings), s.Time.Format(time.RFC3339), what)
 		if s.Deleted {
@@ -217,8 +221,10 @@ func printValue(c *cobra.Command, v client.Value) error {
 		ResolverMessage string           `json:"resolver_message,omitempty"`
 		Siblings        []client.Sibling `json:"siblings,omitempty"`
 		Inexact         string           `json:"inexact,omitempty"`
+		Expires         time.Time        `json:"expires,omitzero"`
+		Meta            client.Metadata  `json:"meta,omitempty"`
 	}
-	if err := printJSON(c, value{v.Found, v.Bytes, v.ContentType, v.Context, v.ETag, v.Count, v.Merged, v.ResolverError, v.ResolverMessage, v.Siblings, v.Inexact}); err != nil {
+	if err := printJSON(c, value{v.Found, v.Bytes, v.ContentType, v.Context, v.ETag, v.Count, v.Merged, v.ResolverError, v.ResolverMessage, v.Siblings, v.Inexact, v.Expires, v.Meta}); err != nil {
 		return err
 	}
 	if !v.Found {

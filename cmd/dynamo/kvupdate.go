@@ -63,6 +63,7 @@ takes effect once. If its outcome is still unknown then, the error names the
 	}
 	r.register(c)
 	f.register(c, true)
+	f.registerAttributes(c)
 	flags := c.Flags()
 	flags.Lookup("context").Usage = "run on a value that includes all writes that this causal context has seen"
 	flags.Lookup("idempotency-key").Usage = "NAME/NUMBER; operations with the same key take effect once (default: a random name)"

@@ -30,6 +30,7 @@ func describeKey(e coordinator.ListEntry) schema.ListedMeta {
 	return schema.ListedMeta{
 		ListedKey: listed(e.Key), Size: e.Size, ContentType: shownType(v.ContentType), Time: timeOf(v.TimeMs),
 		Count: count(*e.Answer), Merged: e.Answer.Merged, Inexact: e.Answer.Inexact,
+		Expires: deadlineOf(e.Answer.ExpiresMs), Meta: metadataOf(v),
 	}
 }
 

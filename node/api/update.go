@@ -61,7 +61,9 @@ func (c *call) makeOperation(r *coordinator.WriteRequest) error {
 	case mediaMergePatch:
 		r.Value.ContentType = media // lets modules compare it byte by byte
 	case mediaChange:
-		r.Base, r.Value, err = decodeChange(r.Value.Bytes, ks.MaxValueBytes)
+		var value causal.Value
+		r.Base, value, err = decodeChange(r.Value.Bytes, ks.MaxValueBytes)
+		r.Value.Bytes, r.Value.ContentType = value.Bytes, value.ContentType
 	}
 	return err
 }

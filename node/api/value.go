@@ -41,6 +41,8 @@ func siblingsOf(a coordinator.Response) []schema.Sibling {
 			Time:        timeOf(v.TimeMs),
 			Deleted:     v.Deleted,
 			Dots:        a.DotsOf(i),
+			Expires:     deadlineOf(v.ExpiresMs),
+			Meta:        metadataOf(v),
 		}
 	}
 	return out
@@ -52,7 +54,7 @@ const maxTimeMs = 253402300799999
 func timeOf(ms uint64) time.Time { return time.UnixMilli(int64(min(ms, maxTimeMs))).UTC() }
 
 func show(a coordinator.Response) schema.Answer {
-	s := schema.Answer{Context: a.Token, Inexact: a.Inexact}
+	s := schema.Answer{Context: a.Token, Inexact: a.Inexact, Expires: deadlineOf(a.ExpiresMs)}
 	if !a.Found() {
 		return s
 	}
@@ -64,17 +66,18 @@ func show(a coordinator.Response) schema.Answer {
 	}
 	b, t := bytesOf(*a.Value), timeOf(a.Value.TimeMs)
 	s.Value, s.Time, s.ContentType = &b, &t, shownType(a.Value.ContentType)
+	s.Meta = metadataOf(*a.Value)
 	return s
 }
 
 // sizeOf is about what s takes in JSON, in bytes.
 func sizeOf(s schema.Answer) int {
-	n := 512
+	n := 512 + metadataSize(s.Meta)
 	if s.Value != nil {
 		n += len(*s.Value) * 4 / 3
 	}
 	for _, b := range s.Siblings {
-		n += 128 + len(b.Value)*4/3
+		n += 128 + len(b.Value)*4/3 + metadataSize(b.Meta)
 	}
 	return n
 }
@@ -112,6 +115,7 @@ func (c *call) partHeader(v causal.Value) textproto.MIMEHeader {
 	if v.Deleted {
 		h.Set(headerDeleted, "true")
 	}
+	attributeHeaders(h.Set, v.ExpiresMs, v.Metadata)
 	return h
 }
 

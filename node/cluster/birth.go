@@ -39,7 +39,7 @@ func bornMember(n config.Node) Member {
 func bornKeyspace(k config.Keyspace) Keyspace {
 	return Keyspace{
 		Name: k.Name, Generation: 1, N: k.N, R: k.R, W: k.W, Conflict: k.Conflict, Durability: k.Durability,
-		LocalR: k.LocalR, LocalW: k.LocalW,
+		LocalR: k.LocalR, LocalW: k.LocalW, TTL: k.TTL,
 		MaxValueBytes: k.MaxValueBytes, Ancestors: k.Ancestors, KeepStaleWrites: k.KeepStaleWrites,
 	}
 }

@@ -92,6 +92,7 @@ func keyspaceDifferences(f *config.Cluster, v *View) (out []string) {
 		compare("durability", have.Durability, want.Durability)
 		compare("max_value_bytes", have.MaxValueBytes, want.MaxValueBytes)
 		compare("stale_writes", staleWrites(have.KeepStaleWrites), staleWrites(want.KeepStaleWrites))
+		compare("ttl", have.TTL, want.TTL)
 		if !want.AutoAncestors {
 			compare("ancestors", have.Ancestors, want.Ancestors)
 		}

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"time"
 
 	"dynamo/node/config"
 	"dynamo/node/ring"
@@ -101,6 +102,8 @@ type Keyspace struct {
 	LocalW bool `json:"local_w,omitempty"`
 	// KeepStaleWrites stores a write that cannot be merged exactly as a sibling instead of refusing it.
 	KeepStaleWrites bool `json:"keep_stale_writes,omitempty"`
+	// TTL is the lifetime of values that are written without one, or 0.
+	TTL time.Duration `json:"ttl,omitempty"`
 	// Dropped says that this generation is in the trash or purged.
 	Dropped bool `json:"dropped,omitempty"`
 	// InRestore reports that an unfinished restore closes the keyspace to clients. See backup.go.

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 )
 
 // The bounds and defaults of a cluster file that are not Limits.
@@ -166,6 +167,8 @@ type Keyspace struct {
 	// KeepStaleWrites is "stale_writes: keep": a write that can no longer be merged exactly is stored
 	// as a sibling instead of being refused.
 	KeepStaleWrites bool
+	// TTL is the lifetime of values that are written without one. Zero means that they do not expire.
+	TTL time.Duration
 }
 
 // Values of the keyspace option stale_writes.

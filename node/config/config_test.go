@@ -253,7 +253,7 @@ keyspaces:
 	got := fmt.Sprint(c.Name, " ", c.Secret, " ", c.Insecure, c.Replication, c.Nodes, c.Keyspaces)
 	const want = "my-shop.shop x$y${NAME}a$NAME${NAME} true {2 2 2} " +
 		"[{n1 default 1 h1:81 h1:181 [::1]:2 {  } /n1} {n2 default 1 h2:81 h2:181 [::1]:3 {  } /etc/d/n2}] " +
-		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false true false false false} {other 2 2 2 resolver /$m.wasm sync 1048576 false true false false false}]"
+		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false true false false false 0s} {other 2 2 2 resolver /$m.wasm sync 1048576 false true false false false 0s}]"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -481,6 +481,7 @@ func drawCluster(t *rapid.T) *Cluster {
 			MaxValueBytes:   rapid.IntRange(1, HardMaxValueBytes).Draw(t, "max value bytes"),
 			Ancestors:       rapid.Bool().Draw(t, "ancestors"),
 			KeepStaleWrites: rapid.Bool().Draw(t, "keep stale writes"),
+			TTL:             time.Duration(rapid.IntRange(0, 100).Draw(t, "ttl")) * time.Second,
 		}
 		if k.Conflict == PolicyResolver {
 			k.Resolver = rapid.OneOf(path, rapid.Just("builtin:or-set")).Draw(t, "resolver")
@@ -531,6 +532,11 @@ func render(c *Cluster) []byte {
 	for _, k := range c.Keyspaces {
 		p("  - name: %s\n    n: %d\n    r: %s\n    w: %s\n    conflict: %s\n    durability: %s\n    max_value_bytes: %d\n    ancestors: %t\n",
 			q(k.Name), k.N, FormatQuorum(k.R, k.LocalR), FormatQuorum(k.W, k.LocalW), k.Conflict, k.Durability, k.MaxValueBytes, k.Ancestors)
+		if k.TTL < time.Minute {
+			p("    ttl: %d\n", k.TTL/time.Second)
+		} else {
+			p("    ttl: %s\n", k.TTL)
+		}
 		if k.KeepStaleWrites {
 			p("    stale_writes: keep\n")
 		}

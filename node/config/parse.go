@@ -306,7 +306,7 @@ func (d *decoder) keyspaces(top *fields, c *Cluster, nodes int) {
 	names := map[string]string{}
 	for i, item := range top.list("keyspaces") {
 		f := d.mapping(item, top.item("keyspaces", i),
-			[]string{"name", "n", "r", "w", "conflict", "resolver", "durability", "max_value_bytes", "ancestors", "stale_writes"},
+			[]string{"name", "n", "r", "w", "conflict", "resolver", "durability", "max_value_bytes", "ancestors", "stale_writes", "ttl"},
 			[]string{"name"})
 		name := f.word("name", "", keyspaceNameRule, IsKeyspaceName)
 		k := c.NewKeyspace(name)
@@ -328,6 +328,7 @@ func (d *decoder) keyspaces(top *fields, c *Cluster, nodes int) {
 		k.MaxValueBytes = int(f.size("max_value_bytes", int64(k.MaxValueBytes)))
 		k.Ancestors, k.AutoAncestors = f.boolean("ancestors"), f.value["ancestors"] == nil
 		k.KeepStaleWrites = f.enum("stale_writes", StaleWritesRefuse, []string{StaleWritesRefuse, StaleWritesKeep}) == StaleWritesKeep
+		k.TTL = f.ttl("ttl")
 		f.adopt(checkKeyspace(k, nodes, c.Limits))
 		f.unique(names, name, "name", "keyspace "+f.shown("name"))
 		c.Keyspaces = append(c.Keyspaces, k)

@@ -40,7 +40,7 @@ type checkpointCalls struct {
 // the object to show.
 func (c *Coordinator) checkpointForRead(ctx context.Context, p plan, o causal.Object) (causal.Object, error) {
 	call := c.requestCheckpoint(p, o)
-	if call == nil || replay.Divergence(o) < longFork {
+	if call == nil || replay.Divergence(p.visible(o)) < longFork {
 		return o, nil
 	}
 	select {
@@ -74,7 +74,7 @@ func (c *Coordinator) Checkpoint(ctx context.Context, keyspace string, key []byt
 // requestCheckpoint starts or joins the request for a key. It returns nil if o needs no checkpoint,
 // or cannot have one now.
 func (c *Coordinator) requestCheckpoint(p plan, o causal.Object) *checkpointCall {
-	if len(o.Versions) < 2 || !p.policy.Lawful || !c.s.Merger.Exact(p.policy) || !c.s.Format.Active() || !replay.NeedsLog(o) {
+	if o = p.visible(o); len(o.Versions) < 2 || !p.policy.Lawful || !c.s.Merger.Exact(p.policy) || !c.s.Format.Active() || !replay.NeedsLog(o) {
 		return nil
 	}
 	id, calls := p.queueID(""), &c.checkpoints

@@ -112,6 +112,7 @@ func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key 
 		e.Why, e.Detail = string(why.Code), why.Detail
 		return e
 	}
+	o = p.visible(o).WithoutMarkers()
 	res := c.s.Merger.Merge(ctx, conflict.PathConflicts, p.policy, key, o)
 	e.Count, e.Merged, e.Since = res.Count, res.Merged, conflictBegan(o)
 	if res.Kind == conflict.Conflict {

@@ -54,10 +54,10 @@ func explainStep(o causal.Object, s conflict.Step) schema.ExplainStep {
 	return out
 }
 
-// latestWrites returns the newest versions with a history, except checkpoints.
+// latestWrites returns the newest versions with a history, except checkpoints and markers.
 func latestWrites(o causal.Object) []*causal.Version {
 	writes := slices.DeleteFunc(slices.Collect(o.All()), func(v *causal.Version) bool {
-		return v.History == nil || v.Change().Kind == causal.KindCheckpoint
+		return v.History == nil || v.Expired || v.Change().Kind == causal.KindCheckpoint
 	})
 	slices.SortStableFunc(writes, func(v, w *causal.Version) int { return cmp.Compare(w.TimeMs, v.TimeMs) })
 	return writes[:min(len(writes), maxExplainWrites)]
@@ -76,7 +76,7 @@ func writeBase(o causal.Object, v *causal.Version) *causal.Value {
 		return &causal.Value{Deleted: true}
 	}
 	for parent := range o.All() {
-		if parent.History != nil && parent.History.Seen.All().Compare(before) == 0 {
+		if parent.History != nil && !parent.Expired && parent.History.Seen.All().Compare(before) == 0 {
 			return &parent.Value
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
@@ -73,7 +74,7 @@ func keyspaceInfo(v *cluster.View, ks cluster.Keyspace) schema.KeyspaceInfo {
 		Name: ks.Name, N: ks.N, R: ks.R, W: ks.W, Conflict: string(ks.Conflict), Durability: string(ks.Durability),
 		MaxValueBytes: ks.MaxValueBytes, Ancestors: ks.Ancestors, Generation: ks.Generation, Moving: ks.Resizing(),
 		StaleWrites: config.StaleWritesRefuse, InRestore: ks.InRestore, LastBackup: v.LastBackup(ks),
-		LocalR: ks.LocalR, LocalW: ks.LocalW,
+		LocalR: ks.LocalR, LocalW: ks.LocalW, TTL: schema.TTL(ks.TTL),
 	}
 	if ks.KeepStaleWrites {
 		info.StaleWrites = config.StaleWritesKeep
@@ -106,6 +107,7 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	}
 	setQuorums(&ks, c)
 	setIf(&ks.MaxValueBytes, c.MaxValueBytes)
+	setIf(&ks.TTL, (*time.Duration)(c.TTL))
 	if c.Ancestors != nil {
 		ks.Ancestors, ks.AutoAncestors = *c.Ancestors, false
 	}
@@ -134,7 +136,7 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 		return schema.KeyspaceInfo{}, false, err
 	}
 	// Activation is permanent, so it comes after all checks.
-	if c.LocalR || c.LocalW || c.StaleWrites != nil && ks.KeepStaleWrites {
+	if c.LocalR || c.LocalW || c.StaleWrites != nil && ks.KeepStaleWrites || c.TTL != nil && ks.TTL > 0 {
 		if err := k.formats.Activate(ctx); err != nil {
 			return schema.KeyspaceInfo{}, false, err
 		}

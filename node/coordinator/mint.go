@@ -76,7 +76,7 @@ func (c *Coordinator) mintRemotely(ctx context.Context, node string, writes []*b
 		} else if r := reply.Results[i]; r.Failure != nil {
 			w.fail(&r.Failure.Why)
 		} else if r.Object != nil {
-			w.object, w.result = r.Object, Result{Answer: Response{Token: r.Token, ETag: r.ETag, Inexact: r.Inexact}}
+			w.object, w.result = r.Object, Result{Answer: Response{Token: r.Token, ETag: r.ETag, Inexact: r.Inexact, ExpiresMs: r.ExpiresMs}}
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (c *Coordinator) HandleMint(ctx context.Context, from string, m *wire.Mint)
 		reply := &wire.MintReply{}
 		for i := range writes {
 			r := &writes[i].result
-			minted := &wire.Minted{Object: writes[i].object, Token: r.Answer.Token, ETag: r.Answer.ETag, Inexact: r.Answer.Inexact}
+			minted := &wire.Minted{Object: writes[i].object, Token: r.Answer.Token, ETag: r.Answer.ETag, Inexact: r.Answer.Inexact, ExpiresMs: r.Answer.ExpiresMs}
 			if e, ok := errors.AsType[*problem.Error](r.Err); ok {
 				minted.Failure = &wire.Failure{Why: *e}
 			}

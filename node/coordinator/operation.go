@@ -101,7 +101,7 @@ func (b *queueBatch) apply(ch change, id string, current causal.Value) (value ca
 	f, failed := errors.AsType[*conflict.Failure](err)
 	switch {
 	case !failed || f.Transient():
-		return value, err
+		return ch.withAttributes(value, current), err
 	case f.Code == string(resolver.CodeOversize):
 		return value, &problem.Error{Code: problem.TooLarge, Detail: "the result exceeds max_value_bytes: " + f.Detail}
 	}

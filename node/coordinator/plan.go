@@ -39,6 +39,8 @@ type plan struct {
 	sloppy bool
 	// generation is that of the request in Settings.Flights, or 0 if it is unknown.
 	generation uint64
+	// nowMs is the time at which the request evaluates deadlines.
+	nowMs uint64
 }
 
 // ownerSet is the owners of a partition under one ring and N, with their R and W.
@@ -122,7 +124,7 @@ func (c *Coordinator) plan(keyspace string, key []byte, o Options) (plan, error)
 	p := plan{
 		view: v, keyspace: ks, sloppy: !o.PrimariesOnly,
 		target: wire.Target{Keyspace: ks.Name, KeyspaceID: ks.ID(), Key: key},
-		policy: replica.PolicyOf(v, ks),
+		policy: replica.PolicyOf(v, ks), nowMs: c.s.Expiry.ExpiryMs(),
 	}
 	at := replica.Ref(v, p.target, "").Partition
 	p.list, p.owners = v.PreferenceList(at, ks)

@@ -26,7 +26,7 @@ func (c *Coordinator) readBeforeWrite(ctx context.Context, p plan, ch *change, h
 	if err != nil {
 		return false, err
 	}
-	if ch.exact && ch.write().IsRetry(o, &clusterLog{c: c, ctx: ctx, p: p}) {
+	if ch.exact && ch.write().IsRetry(p.visible(o), &clusterLog{c: c, ctx: ctx, p: p}) {
 		// The first attempt has passed the conditions. This node needs its version to replicate it.
 		return false, c.s.Local.Apply(ctx, p.target, o, hintFor, p.durability())
 	}
@@ -46,7 +46,7 @@ func (c *Coordinator) setDeleteContext(ctx context.Context, p plan, ch *change, 
 		ch.context = plainToken(causal.Basis{Context: o.Context})
 		return nil
 	}
-	ch.Token = c.encodeToken(p, exactToken(o, c.show(ctx, conflict.PathRead, p, o, false)), o)
+	ch.Token = c.encodeToken(p, exactToken(p.visible(o), c.show(ctx, conflict.PathRead, p, o, false)), o)
 	if ch.context, err = c.decodeToken(p, ch.Token); ch.IdempotencyKey == "" {
 		ch.id = ch.context.WriteID("", ch.Value)
 	}

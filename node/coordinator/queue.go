@@ -112,7 +112,7 @@ func (c *Coordinator) enqueueChange(ctx context.Context, p plan, ch change, hint
 		if err != nil {
 			return outcome{}, AsError(err)
 		}
-		q.write.Presearch(o, &clusterLog{c: c, ctx: ctx, p: p})
+		q.write.Presearch(p.visible(o), &clusterLog{c: c, ctx: ctx, p: p})
 	}
 	return c.enqueue(ctx, p, hintFor, q)
 }

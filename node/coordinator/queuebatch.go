@@ -93,12 +93,14 @@ func (b *queueBatch) begin(writes []*queued) (err error) {
 		complete := b.readQuorum(wanted)
 		log.incomplete = !complete && !wanted.SeenBy(b.object.Context)
 	}
-	resolver := c.s.Merger.Resolver(b.ctx, p.policy, p.target.Key, b.object)
+	b.p.nowMs = c.s.Expiry.ExpiryMs() // later than that of any request in the batch
+	visible := b.p.visible(b.object)
+	resolver := c.s.Merger.Resolver(b.ctx, p.policy, p.target.Key, visible)
 	exact := c.s.Merger.Exact(p.policy)
 	if exact && p.policy.Lawful {
 		resolver.Merge = b.verified(resolver.Merge)
 	}
-	b.drafts = replay.NewBatch(replay.New(b.object, log, resolver), replay.Options{
+	b.drafts = replay.NewBatch(replay.New(visible, log, resolver), replay.Options{
 		Merge: exact, Checkpoints: exact && p.policy.Lawful, KeepStale: p.keyspace.KeepStaleWrites, MaxSiblings: c.s.Limits.MaxSiblings,
 		CheckRoom: func(siblings []causal.Version) error { return c.s.Local.CheckRoom(p.policy, siblings) },
 	})
@@ -197,6 +199,7 @@ func resolverNotReady(err error) error {
 // drafts, but is replicated too: the first attempts may not have reached W replicas.
 func (b *queueBatch) commit() {
 	c, batch := b.c, b.drafts.Finish()
+	batch.Snapshot = b.object // see plan.visible
 	w := replica.Write{Target: b.p.target, Policy: b.p.policy, HintFor: b.hintFor, Durability: b.p.durability(), Batch: &batch}
 	hasWrites := slices.ContainsFunc(b.accepted, func(q *queued) bool { return !q.checkpoint })
 	if len(batch.Drafts) == 0 && (!hasWrites || b.object.IsZero()) {

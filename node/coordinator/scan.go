@@ -220,7 +220,7 @@ func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Key
 				out.err = err
 				return out
 			}
-			if !hasValue(o) {
+			if !o.Expire(c.s.Expiry.ExpiryMs()).HasValue() {
 				continue
 			}
 			k.Siblings = len(o.Versions) > 1
@@ -231,10 +231,6 @@ func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Key
 		out.end = l.Entries[n-1].Key
 	}
 	return out
-}
-
-func hasValue(o causal.Object) bool {
-	return slices.ContainsFunc(o.Versions, func(v causal.Version) bool { return !v.Deleted })
 }
 
 // mergeScans combines the replies in the range that all of them cover.

@@ -21,7 +21,10 @@ func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o ca
 	if len(o.Versions) == 0 {
 		return Response{Deleted: !o.IsZero()}
 	}
-	a.ETag = etag(p, o, raw)
+	if o = p.visible(o).WithoutMarkers(); len(o.Versions) == 0 {
+		return Response{Deleted: true, Expired: true}
+	}
+	a.ETag, a.ExpiresMs = etag(p, o, raw), o.Deadlines().LastMs
 	if raw && len(o.Versions) > 1 {
 		a.Siblings, a.Dots = conflict.Ordered(o.Versions)
 		a.Count = len(a.Siblings)
@@ -31,9 +34,9 @@ func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o ca
 	a.Count, a.Lack, a.Inexact = res.Count, res.Lack, res.Inexact
 	switch res.Kind {
 	case conflict.Deleted:
-		a.Deleted = true
+		a.Deleted, a.ExpiresMs = true, 0
 	case conflict.Single:
-		a.Value, a.Merged = &res.Value, res.Merged
+		a.Value, a.Merged, a.ExpiresMs = &res.Value, res.Merged, res.Value.ExpiresMs
 	case conflict.Conflict:
 		a.Siblings, a.Dots = res.Siblings, res.Dots
 		if p.policy.Conflict == config.PolicyResolver {
@@ -52,7 +55,7 @@ func (c *Coordinator) respond(ctx context.Context, path conflict.Path, p plan, o
 		c.stats.countRead(a)
 	}
 	if a.Private = c.s.Merger.Exact(p.policy) && c.s.Format.Available(); a.Private {
-		a.Token = c.encodeToken(p, exactToken(o, a), o)
+		a.Token = c.encodeToken(p, exactToken(p.visible(o), a), o)
 	} else {
 		a.Token = c.encodeToken(p, plainToken(o.Basis()), o)
 	}
@@ -81,7 +84,7 @@ func checkConditions(p plan, req WriteRequest, o causal.Object, exists bool) err
 	switch {
 	case req.IfMatch == "":
 	case exists && (req.IfMatch == "*" || req.IfMatch == etag(p, o, false)):
-	case len(o.Versions) > 1 && req.IfMatch == etag(p, o, true):
+	case len(p.visible(o).WithoutMarkers().Versions) > 1 && req.IfMatch == etag(p, o, true):
 	default:
 		return &problem.Error{Code: problem.PreconditionFailed, Detail: "the key's ETag is not " + req.IfMatch}
 	}
@@ -91,6 +94,7 @@ func checkConditions(p plan, req WriteRequest, o causal.Object, exists bool) err
 // etag hashes the inputs of a response: the siblings and, if they are merged, the resolver and the
 // known ancestors. It ignores the context, so it is the same on every replica with these versions.
 func etag(p plan, o causal.Object, raw bool) string {
+	o = p.visible(o).WithoutMarkers()
 	var buf [256]byte
 	all := appendLabels(buf[:0], o.Versions)
 	if len(o.Versions) > 1 && !raw {
@@ -104,6 +108,7 @@ func etag(p plan, o causal.Object, raw bool) string {
 // only if o shows the value that was sent. Otherwise a 304 would give the client a context for
 // changes that it has not seen, and its next write would undo them.
 func writeETag(p plan, ch change, o causal.Object) string {
+	o = p.visible(o).WithoutMarkers()
 	changesValue := func(v causal.Version) bool {
 		if ch.context.Kind == causal.TokenNone && v.Deleted {
 			return false

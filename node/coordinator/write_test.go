@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/clock"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/peer"
@@ -121,7 +122,8 @@ func (s *fakeCluster) coordinatorOver(t Transport) *Coordinator {
 	sender, _ := peer.SenderFor(t) // synctest waits for its goroutines
 	s.applied, s.silent, s.kept = map[string][]string{}, map[string]int{}, map[string]int{}
 	return New(Settings{
-		Self: "n1", Members: s, Transport: t, Sender: sender, Local: s, Flights: replica.NewFlights(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Expiry: clock.New(time.Now),
+		Self:   "n1", Members: s, Transport: t, Sender: sender, Local: s, Flights: replica.NewFlights(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Limits: config.Limits{RequestTimeout: 5 * time.Second}, Draw: func(uint64) uint64 { return 0 },
 	})
 }

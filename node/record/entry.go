@@ -32,23 +32,31 @@ type Entry struct {
 	Key  []byte
 	Hash causal.Hash
 	// Changed is when this disk last changed the object, by the node's clock.
-	Changed time.Time
-	Flags   EntryFlags
+	Changed   time.Time
+	Flags     EntryFlags
+	Deadlines causal.Deadlines
 }
 
 // Position is the leaf that the key is under.
 func (e Entry) Position() merkle.Position { return merkle.PositionOf(e.Key) }
 
-const entryV1 = 1
+// Only objects with deadlines have entries of version 2, so releases before 0.3 never meet one.
+const entryV1, entryV2 = 1, 2
 
 // MaxEntryBytes is the maximum size of an encoded index entry.
-const MaxEntryBytes = 2 + len(causal.Hash{}) + binary.MaxVarintLen64
+const MaxEntryBytes = 2 + len(causal.Hash{}) + 3*binary.MaxVarintLen64
 
 // AppendEntry appends an index entry.
-func AppendEntry(dst []byte, h causal.Hash, changed time.Time, f EntryFlags) []byte {
+func AppendEntry(dst []byte, h causal.Hash, changed time.Time, f EntryFlags, d causal.Deadlines) []byte {
+	start := len(dst)
 	dst = append(dst, entryV1, byte(f))
 	dst = append(dst, h[:]...)
-	return binary.AppendUvarint(dst, uint64(max(changed.UnixMilli(), 0)))
+	dst = binary.AppendUvarint(dst, uint64(max(changed.UnixMilli(), 0)))
+	if d == (causal.Deadlines{}) {
+		return dst
+	}
+	dst[start] = entryV2
+	return binary.AppendUvarint(binary.AppendUvarint(dst, d.NextMs), d.LastMs)
 }
 
 var ErrEntry = errors.New("malformed index entry")
@@ -56,14 +64,24 @@ var ErrEntry = errors.New("malformed index entry")
 // DecodeEntry is the inverse of AppendEntry, for any bytes.
 func DecodeEntry(b []byte) (Entry, error) {
 	const head = 2 + len(causal.Hash{})
-	if len(b) <= head || b[0] != entryV1 {
+	if len(b) <= head || b[0] != entryV1 && b[0] != entryV2 {
 		return Entry{}, ErrEntry
 	}
-	ms, n := binary.Uvarint(b[head:])
-	if n <= 0 || head+n != len(b) || ms > 1<<52 {
+	rest, valid := b[head:], true
+	next := func() uint64 {
+		v, n := binary.Uvarint(rest)
+		rest, valid = rest[max(n, 0):], valid && n > 0
+		return v
+	}
+	ms := next()
+	e := Entry{Flags: EntryFlags(b[1]), Hash: causal.Hash(b[2:head]), Changed: time.UnixMilli(int64(ms))}
+	if b[0] == entryV2 {
+		e.Deadlines = causal.Deadlines{NextMs: next(), LastMs: next()}
+	}
+	if !valid || len(rest) > 0 || ms > 1<<52 {
 		return Entry{}, ErrEntry
 	}
-	return Entry{Flags: EntryFlags(b[1]), Hash: causal.Hash(b[2:head]), Changed: time.UnixMilli(int64(ms))}, nil
+	return e, nil
 }
 
 // FlagsOf returns the flags of the entry of an object.
@@ -81,6 +99,8 @@ func FlagsOf(o causal.Object) EntryFlags {
 		f |= EntryCrowded
 	}
 	switch {
+	case len(o.Versions) > 1 && o.HasMarker():
+		f |= EntryPast
 	case len(o.Versions) != 1:
 	case len(o.Past) > 0:
 		f |= EntryPast
@@ -98,7 +118,7 @@ const (
 	EntrySiblings
 	// EntryCrowded: the context has more than [CrowdedActors] actors.
 	EntryCrowded
-	// EntryPast: beside a lone version stand others that it has superseded.
+	// EntryPast: a lone version has a past, or there are expiry markers among the siblings.
 	EntryPast
 	// EntryTraced: a lone version has a history, which costs nothing, but releases without ancestors cannot read it.
 	EntryTraced
@@ -107,6 +127,7 @@ const (
 // The index has one entry for each own copy, in the order of the leaves, so that a leaf's keys are found
 // without reading the others':
 //
-//	entry := u8 version=1  u8 flags  16 bytes hash of the object  uvarint changed, in ms since 1970
+//	entry := u8 version  u8 flags  16 bytes hash of the object  uvarint changed, in ms since 1970
+//	         [uvarint next deadline  uvarint last deadline, in version 2]
 //
 // A branch is stored as a blob of its digest; none for no keys.

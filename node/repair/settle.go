@@ -255,7 +255,11 @@ func (r *Repairer) agreed(v *cluster.View, ks cluster.Keyspace, c candidate, i i
 		r.o.Logger.Error("own object cannot be decoded", "err", err)
 		return nil, false
 	}
-	if !c.busy && !slices.ContainsFunc(o.Versions, func(v causal.Version) bool { return !v.Deleted }) {
+	p := replica.PolicyOf(v, ks)
+	if !c.busy {
+		o = p.WithoutMarkers(o)
+	}
+	if !c.busy && !o.HasValue() {
 		r.settled.add(func(s *SettleStats) { s.Reaped++ })
 		return nil, true
 	}
@@ -270,7 +274,7 @@ func (r *Repairer) agreed(v *cluster.View, ks cluster.Keyspace, c candidate, i i
 		return causal.AppendObject(nil, next), true
 	}
 	next := o
-	if p := replica.PolicyOf(v, ks); p.Lawful && p.Conflict == config.PolicyResolver && len(o.Versions) > 1 {
+	if p.Lawful && p.Conflict == config.PolicyResolver && len(o.Versions) > 1 {
 		p.Quiet = true
 		if merged, ok := r.o.Merger.Collapse(r.ctx, p, c.key, o); ok {
 			next = merged

@@ -27,7 +27,13 @@ func (r *Replica) mintBatch(rec store.Record, w *Write, out *Written) (store.Rec
 	if len(w.Batch.Drafts) > 0 {
 		before = before.Traced()
 	}
-	o, minted := before.PutBatch(*w.Batch, own)
+	batch := *w.Batch
+	batch.ExpireMs = r.o.Clock.ReclaimMs()
+	o, minted := before.PutBatch(batch, own)
+	if len(o.Versions) > max(len(before.Versions), r.o.Limits.SiblingRefusal) && !r.mayCollapse(o) {
+		// The batch was planned without the expired siblings.
+		return store.Record{}, &FullError{len(before.Versions), before.ValueBytes(), "expired siblings are kept until the clocks can be trusted"}
+	}
 	*out = Written{Object: o, Minted: minted, Evicted: evicted(causal.Object{Versions: minted}, causal.Object{}, o)}
 	return store.Record{Object: o, Own: own, Evicted: append(evicted(before, w.Batch.Snapshot, o), out.Evicted...)}, nil
 }

@@ -32,6 +32,7 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 	}
 	out := &wire.KeysReply{Unsure: r.Unsure()}
 	limit := min(max(m.Limit, 1), maxKeys)
+	nowMs := r.o.Clock.ExpiryMs()
 	var failed error
 	err := r.o.Store.Keys(m.KeyspaceID, list, m.Prefix, m.After, func(key []byte) bool {
 		if len(out.Keys) == limit {
@@ -43,7 +44,7 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 		if failed = errors.Join(err, ctx.Err()); failed != nil {
 			return false
 		}
-		if found && e.Flags.On(list) { // else it has changed meanwhile
+		if found && e.Flags.On(list) && !e.Deadlines.AllExpired(nowMs) { // the list may be outdated
 			out.Keys = append(out.Keys, wire.ListedKey{Key: key, Hash: e.Hash, Siblings: e.Flags&store.EntrySiblings != 0})
 		}
 		return true

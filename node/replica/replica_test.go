@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/clock"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
@@ -74,7 +75,8 @@ func newFixture(t *testing.T) *fixture {
 	})
 	f := &fixture{store: s, state: state, merger: &union{}}
 	f.Replica = New(Options{
-		Self: "n1", Store: s, Trees: s, Flights: NewFlights(1), Merger: f.merger, View: state.View, Limits: config.DefaultLimits(),
+		Clock: clock.New(time.Now),
+		Self:  "n1", Store: s, Trees: s, Flights: NewFlights(1), Merger: f.merger, View: state.View, Limits: config.DefaultLimits(),
 		Age: time.Since, Logger: log,
 	})
 	return f

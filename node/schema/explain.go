@@ -49,6 +49,10 @@ type ExplainVersion struct {
 	Resolver    string    `json:"resolver,omitempty"`
 	// Kind is write, checkpoint, no-context or resolution. It is empty for a version without history.
 	Kind string `json:"kind,omitempty"`
+	// Expires is the deadline, or zero for none.
+	Expires time.Time `json:"expires,omitzero"`
+	// Expired reports that the deadline has passed. Deleted is set once the value has been dropped.
+	Expired bool `json:"expired,omitempty"`
 }
 
 // ExplainResult is what a read of all reachable copies would answer.

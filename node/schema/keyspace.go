@@ -13,6 +13,7 @@ type KeyspaceInfo struct {
 	MaxValueBytes int    `json:"max_value_bytes"`
 	Ancestors     bool   `json:"ancestors"`
 	StaleWrites   string `json:"stale_writes"`
+	TTL           TTL    `json:"ttl,omitempty"`
 	Generation    uint64 `json:"generation"`
 	Resolver      string `json:"resolver_sha256,omitempty"`
 	// LocalR and LocalW make a local quorum the default. R or W is then a majority, its fallback.
@@ -43,6 +44,8 @@ type KeyspaceChange struct {
 	LocalW bool `json:"local_w,omitempty"`
 	// StaleWrites is "refuse" or "keep". It is omitted if nil, because older nodes reject the field.
 	StaleWrites *string `json:"stale_writes,omitempty"`
+	// TTL is the default lifetime of values that are written from now on. Zero removes it.
+	TTL *TTL `json:"ttl,omitempty"`
 }
 
 // KeyspaceCounts are those of a keyspace, or of a part of it.

@@ -10,6 +10,9 @@ type Sibling struct {
 	Deleted     bool      `json:"deleted"`
 	// Dots name the versions that it stands for, as explain has them.
 	Dots []string `json:"dots"`
+	// Expires is the deadline, or zero for none.
+	Expires time.Time         `json:"expires,omitzero"`
+	Meta    map[string]string `json:"meta,omitempty"`
 }
 
 // Siblings is the answer to a read that meets a conflict.
@@ -35,6 +38,9 @@ type Answer struct {
 	ResolverMessage string    `json:"resolver_message,omitempty"`
 	// Inexact is the reason for a merge without an ancestor: no-context, concurrent-delete or legacy.
 	Inexact string `json:"inexact,omitempty"`
+	// Expires is the deadline, or zero for none.
+	Expires time.Time         `json:"expires,omitzero"`
+	Meta    map[string]string `json:"meta,omitempty"`
 }
 
 // ListedKey is one key of a listing; exactly one of Key and KeyBase64 is set.
@@ -53,6 +59,9 @@ type ListedMeta struct {
 	Count       int       `json:"sibling_count"`
 	Merged      string    `json:"merged,omitempty"`
 	Inexact     string    `json:"inexact,omitempty"`
+	// Expires is the deadline, or zero for none.
+	Expires time.Time         `json:"expires,omitzero"`
+	Meta    map[string]string `json:"meta,omitempty"`
 }
 
 // KeyList is one page of a listing: of ListedKey, or of ListedMeta with meta=true.
@@ -90,6 +99,10 @@ type BatchLine struct {
 	Context     string  `json:"context"`
 	// IdempotencyKey is omitted if empty, because nodes before 0.3 reject unknown fields.
 	IdempotencyKey string `json:"idempotency_key,omitempty"`
+	// Either TTL or Expires, an RFC 3339 time, overrides the keyspace's ttl.
+	TTL     *TTL              `json:"ttl,omitempty"`
+	Expires string            `json:"expires,omitempty"`
+	Meta    map[string]string `json:"meta,omitempty"`
 }
 
 // Change is an operation of type application/vnd.dynamo.change+json. It merges the change from

@@ -158,7 +158,7 @@ func (s *Store) ScanQueue(node string, after uint64, fn func(Hint) bool) error {
 	return err
 }
 
-// deleteEntries removes queue entries, at the disk's leisure.
+// deleteEntries removes entries of a hint queue or the version log, without a sync.
 func (s *Store) deleteEntries(keys [][]byte) error {
 	if err := s.enter(); err != nil {
 		return err
@@ -167,7 +167,7 @@ func (s *Store) deleteEntries(keys [][]byte) error {
 	b := s.db.NewBatch()
 	for _, k := range keys {
 		if err := b.Delete(k, nil); err != nil {
-			return fmt.Errorf("store: removing a queue entry: %w", err)
+			return fmt.Errorf("store: removing an entry: %w", err)
 		}
 	}
 	return s.commit(b)

@@ -19,7 +19,7 @@ type Guarded struct {
 // Collapse is that of the Merger. A version that breaks a law is not called any more.
 func (c Guarded) Collapse(ctx context.Context, p conflict.Policy, key []byte, o causal.Object) (causal.Object, bool) {
 	to, ok := c.Merger.Collapse(ctx, p, key, o)
-	if !ok || !c.Verify(ctx, p, key, o.Versions) {
+	if !ok || !c.Verify(ctx, p, key, o.WithoutMarkers().Versions) {
 		return o, false
 	}
 	return to, true

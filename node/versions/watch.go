@@ -151,7 +151,7 @@ func (l *Laws) Conflicts(v *cluster.View, ks cluster.Keyspace) []conflict.Confli
 	var out []conflict.Conflicted
 	for _, ref := range keys {
 		if rec, err := l.s.Disk.Get(ref); err == nil { // else as above
-			out = append(out, conflict.Conflicted{Key: ref.Key, Versions: rec.Object.Versions})
+			out = append(out, conflict.Conflicted{Key: ref.Key, Versions: rec.Object.WithoutMarkers().Versions})
 		}
 	}
 	return out

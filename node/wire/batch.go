@@ -68,17 +68,18 @@ func (d *Decoder) mintReply() *MintReply { return &MintReply{decodeItems(d, (*De
 // Minted is the result of one change. The zero value means that the node has declined the change and
 // stored nothing.
 //
-//	minted := bytes object  bytes token  bytes etag  bytes inexact  [failure]
+//	minted := bytes object  bytes token  bytes etag  bytes inexact  uvarint expiresMs  [failure]
 type Minted struct {
 	Object               []byte
 	Token, ETag, Inexact string
+	ExpiresMs            uint64
 	Failure              *Failure
 }
 
 // AppendTo appends the encoding of m.
 func (m *Minted) AppendTo(dst []byte) []byte {
 	dst = AppendBytes(AppendBytes(dst, m.Object), m.Token)
-	dst = AppendBytes(AppendBytes(dst, m.ETag), m.Inexact)
+	dst = binary.AppendUvarint(AppendBytes(AppendBytes(dst, m.ETag), m.Inexact), m.ExpiresMs)
 	if m.Failure != nil {
 		dst = m.Failure.AppendTo(dst)
 	}
@@ -86,7 +87,7 @@ func (m *Minted) AppendTo(dst []byte) []byte {
 }
 
 func (d *Decoder) minted() *Minted {
-	m := &Minted{Object: d.Blob(), Token: string(d.Bytes(causal.MaxTokenBytes)), ETag: d.String(), Inexact: d.String()}
+	m := &Minted{Object: d.Blob(), Token: string(d.Bytes(causal.MaxTokenBytes)), ETag: d.String(), Inexact: d.String(), ExpiresMs: d.Uvarint()}
 	if d.Len() > 0 {
 		m.Failure = d.failure()
 	}

@@ -15,8 +15,8 @@ func (*HistoryReply) Kind() Kind { return KindHistoryReply }
 
 // Change forwards a put, delete or operation to a node of release 0.3 or later.
 //
-//	change := u8 flags (1 operation, 2 base, 4 plain, 8 local r, 16 local w)  bytes idempotencyKey
-//	          [bytes zone]  fullValue  [fullValue base]  write, with an empty value
+//	change := u8 flags (1 operation, 2 base, 4 plain, 8 local r, 16 local w, 32 keep deadline)
+//	          bytes idempotencyKey  [bytes zone]  fullValue  [fullValue base]  write, with an empty value
 type Change struct {
 	Write
 	// Operation makes Value an operation or, with Base, the result of a change from Base.
@@ -28,11 +28,13 @@ type Change struct {
 	// LocalR and LocalW ask for quorums in Zone, where the client's request arrived.
 	LocalR, LocalW bool
 	Zone           string
+	// KeepDeadline limits the deadline in Value to an operation that creates the value.
+	KeepDeadline bool
 }
 
 // AppendTo implements Message.
 func (m *Change) AppendTo(dst []byte) []byte {
-	dst = AppendBytes(AppendFlags(dst, m.Operation, m.Base != nil, m.Plain, m.LocalR, m.LocalW), m.IdempotencyKey)
+	dst = AppendBytes(AppendFlags(dst, m.Operation, m.Base != nil, m.Plain, m.LocalR, m.LocalW, m.KeepDeadline), m.IdempotencyKey)
 	if m.LocalR || m.LocalW {
 		dst = AppendBytes(dst, m.Zone)
 	}
@@ -46,8 +48,8 @@ func (m *Change) AppendTo(dst []byte) []byte {
 }
 
 func (d *Decoder) change() *Change {
-	f := d.Flags(5)
-	m := &Change{Operation: f&1 != 0, Plain: f&4 != 0, LocalR: f&8 != 0, LocalW: f&16 != 0, IdempotencyKey: d.String()}
+	f := d.Flags(6)
+	m := &Change{Operation: f&1 != 0, Plain: f&4 != 0, LocalR: f&8 != 0, LocalW: f&16 != 0, KeepDeadline: f&32 != 0, IdempotencyKey: d.String()}
 	if m.LocalR || m.LocalW {
 		m.Zone = d.String()
 	}

@@ -53,6 +53,7 @@ func TestConsole(t *testing.T) {
 	t.Run("Changes", s.testChanges)
 	t.Run("Stale", s.testStale)
 	t.Run("ExactKeyspace", s.testExactKeyspace)
+	t.Run("Expiry", s.testExpiry)
 	t.Run("Trash", s.testTrash)
 	t.Run("Markup", s.testMarkup)
 	t.Run("StoredPage", s.testStoredPage)

@@ -121,6 +121,7 @@ declare namespace Api {
     max_value_bytes: number;
     ancestors: boolean;
     stale_writes: 'refuse' | 'keep';
+    ttl?: string;
     generation: number;
     resolver_sha256?: string;
     in_restore?: boolean;
@@ -138,6 +139,8 @@ declare namespace Api {
     content_type?: string;
     time: string;
     deleted?: boolean;
+    expires?: string;
+    meta?: Record<string, string>;
     dots?: string[];
   }
   /** One key of a listing with `meta=true`. With `values=true`, it has a value or siblings, too. */
@@ -160,6 +163,7 @@ declare namespace Api {
     replaced?: string[];
     time: string;
     deleted: boolean;
+    expired?: boolean;
     size: number;
     sha256: string;
     content_type?: string;

@@ -108,6 +108,7 @@ func (s *Service) detachFromLog(ctx context.Context, v *cluster.View, ks cluster
 		if err != nil {
 			return fmt.Errorf("decode key %q: %w", e.Key, err)
 		}
+		o = o.Expire(s.ReclaimMs()) // or the collapse would revive an expired sibling
 		if !o.Remembers() || !replay.NeedsLog(o) {
 			continue
 		}
@@ -116,9 +117,6 @@ func (s *Service) detachFromLog(ctx context.Context, v *cluster.View, ks cluster
 			return fail(problem.NotReady, "failed to merge key %.100q: %s", e.Key, merged.Detail)
 		}
 		merged.Value.Deleted = merged.Kind == conflict.Deleted
-		if !merged.Value.Deleted {
-			merged.Value.ExpiresMs = o.LatestDeadline()
-		}
 		o, err = o.Collapse(merged.Value, causal.Provenance{Epoch: policy.Epoch, SHA256: policy.Module})
 		if err != nil || merged.Kind == conflict.Conflict || merged.Lack != causal.LackNone {
 			page.Unmerged++

@@ -154,6 +154,9 @@ func (r *restore) options() (o schema.KeyspaceChange, err error) {
 	if k == nil || json.Unmarshal(k.Options, &o) != nil || o.N == nil || o.R == nil || o.W == nil || (k.Resolver == nil) != (r.req.Module == nil) {
 		return o, fail(problem.BadRequest, "the keyspace's options or resolver are missing or invalid")
 	}
+	if o.TTL == nil {
+		o.TTL = new(schema.TTL) // the target may have one
+	}
 	if k.AutoAncestors && (!r.exists || r.ks.AutoAncestors) {
 		o.Ancestors = nil
 	}

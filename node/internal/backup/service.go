@@ -52,6 +52,8 @@ type Service struct {
 	// Ready returns an error while this node cannot coordinate requests.
 	Ready      func() error
 	ClusterNow func() time.Time
+	// ReclaimMs is the time up to which expired values may be dropped.
+	ReclaimMs func() uint64
 }
 
 func fail(code problem.Code, format string, args ...any) error {

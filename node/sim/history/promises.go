@@ -16,6 +16,8 @@ const (
 	Accepted = "contexts are accepted until they expire"
 	// Collected: a healthy cluster removes tombstones and other garbage soon after settle_after.
 	Collected = "what may be forgotten is forgotten"
+	// Expires: a value is shown until its deadline and dropped after it, and no other value is affected.
+	Expires = "values expire at their deadlines"
 	// DropsAll: of a keyspace that was dropped nothing is left.
 	DropsAll = "what is dropped is gone"
 )

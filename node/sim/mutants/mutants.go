@@ -36,7 +36,7 @@ type Edit struct {
 
 // All returns the table.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), damage(), membershipCommands(), admission())
+	return slices.Concat(causality(), ancestry(), exactMerges(), expiry(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), damage(), membershipCommands(), admission())
 }
 
 // Drills says which drill finds a mutant that needs a situation that hardly ever comes up in a storm. The others are found
@@ -60,6 +60,18 @@ func Drills() map[string]string {
 
 		"drop-destroys-unseen-creation": "drop-misses-creation",
 		"undelete-answers-404":          "undelete-is-interrupted",
+
+		"expiry-by-midpoint":        "one-of-two-clocks-is-wrong",
+		"deadline-by-midpoint":      "one-of-two-clocks-is-wrong",
+		"sweep-without-majority":    "lone-node-starts-years-ahead",
+		"sweep-after-jump":          "all-clocks-jump-and-return",
+		"reads-wait-for-sweep":      "expired-siblings-make-room",
+		"sweep-removes-record":      "late-loser-stays-hidden",
+		"sweep-leaves-no-marker":    "late-loser-stays-hidden",
+		"deadlines-lost-at-restart": "repair-does-not-revive-expired",
+		"markers-fill-key":          "expired-siblings-make-room",
+		"collapse-extends-life":     "merged-siblings-expire-apart",
+		"expired-ancestor":          "cart-restarts-after-expiry",
 
 		"strict-read-counts-fallbacks": "strict-read-beside-fallbacks",
 		"fallback-counts-early":        "cut-zones-see-writes",

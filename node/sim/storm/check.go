@@ -41,7 +41,7 @@ func (r *run) check(ctx context.Context) error {
 		r.replace(ctx, rand.New(rand.NewPCG(r.plan.Seed, 1)), 0)
 	}
 	// Requests of the clients may still be under way; none lasts longer.
-	if err := r.until(ctx, r.since()+r.limits.MaxTimeout); err != nil {
+	if err := r.until(ctx, r.since()+r.limits.MaxTimeout+r.timeToExpire()); err != nil {
 		return err
 	}
 	if err := r.becomeWhole(ctx); err != nil {
@@ -162,6 +162,7 @@ func (r *run) checkKey(ctx context.Context, k name) (out view, err error) {
 		}
 		out = now
 		final := r.read(k, a)
+		r.checkExpired(k, a)
 		unmerged := k.keyspace == baskets && a.ResolverError == "history_missing" && r.faulty.Load()
 		if unmerged {
 			r.watcher.MarkUnmergeable(k.keyspace, k.key)

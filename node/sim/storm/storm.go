@@ -210,6 +210,7 @@ func (r *run) newWatcher() *watch.Watcher {
 			Name: w.keyspace, LWW: w.policy == config.PolicyLWW, Merged: w.resolver != "" && w.keyspace != user, Fleeting: w.keyspace == fleeting,
 		})
 	}
+	o.Now = r.o.Now
 	return watch.New(o)
 }
 

@@ -26,6 +26,7 @@ const (
 	tagged   = "tagged"   // sets that can remove, through a resolver
 	baskets  = "baskets"  // sets that lose elements again, through a resolver that is told what its siblings have in common
 	fleeting = "fleeting" // like plain, dropped and created again in the middle
+	sessions = "sessions" // like plain, with expiring values instead of deletes
 	user     = "user"     // whatever a user's resolver makes of its samples
 	lawless  = "lawless"  // like sets, with a resolver that loses elements for a time
 
@@ -72,6 +73,9 @@ func (r *run) drawWorkloads() []workload {
 	if r.plan.Has(plan.Unlawful) {
 		out = append(out, workload{lawless, config.PolicyResolver, "set-union", history.Any, elements, func(c *client, ctx context.Context) { c.addElement(ctx, lawless) }})
 	}
+	if drawsSessions(r.plan) {
+		out = append(out, workload{sessions, config.PolicySiblings, "", history.Siblings, padded, (*client).workSessions})
+	}
 	if drawsOrders(r.plan) {
 		out = append(out, workload{keyspace: orders, policy: config.PolicyResolver, resolver: "json-merge"})
 	}
@@ -102,7 +106,7 @@ func (r *run) valuesOf(keyspace string, a coordinator.Response) ([]string, error
 		siblings = append(siblings, *a.Value)
 	}
 	read, all := r.workload(keyspace).values, map[string]bool{}
-	for _, v := range siblings {
+	for _, v := range slices.DeleteFunc(siblings, isSession) {
 		values, err := read(v.Bytes)
 		if err != nil {
 			return nil, fmt.Errorf("the value %.200q is not what anybody wrote: %w", v.Bytes, err)

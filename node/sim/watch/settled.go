@@ -46,6 +46,9 @@ func (w *Watcher) unsettledCopy(k keyID, o causal.Object, own []causal.Actor) st
 	if !o.IsZero() && deleted(o) {
 		return "a tombstone"
 	}
+	if o.HasMarker() || o.Deadlines().NextMs != 0 {
+		return "an expired version"
+	}
 	if w.names[k.keyspace].Merged && len(o.Versions) > 1 && !w.unmergeable[w.name(k)] {
 		return fmt.Sprintf("%d siblings", len(o.Versions))
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/maphash"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/merkle"
+	"dynamo/node/sim/history"
 	"dynamo/node/store"
 )
 
@@ -32,6 +34,7 @@ type Options struct {
 	Nodes func() []string
 	Node  func(id string) *node.Node
 	Since func() time.Duration
+	Now   func() time.Time
 	// Violation is told of broken promises; key may be empty.
 	Violation func(promise, key, format string, args ...any)
 	Keyspaces []Keyspace
@@ -338,6 +341,9 @@ func (w *Watcher) copy(id string, k keyID, h *held, r store.Record, looked time.
 			w.o.Violation("a context keeps what it has seen", w.name(k), "%s had seen %v:%d, and now :%d", id, s.Actor, s.Counter, n)
 		}
 	}
+	if quiet {
+		h.reaped = h.reaped.Union(h.object.Markers()) // these too are back if a round did not reach all
+	}
 	h.spend(o, looked)
 	h.object, h.own, h.gone, h.changed, h.seen = o, r.Own, false, looked, h.seen.Join(o.Context)
 	w.keep(id, "", k, o)
@@ -377,7 +383,7 @@ const maxDots = 256
 // same says whether two objects have seen the same and have the same versions.
 func same(a, b causal.Object) bool {
 	return a.Context.Equal(b.Context) && slices.EqualFunc(a.Versions, b.Versions, func(v, w causal.Version) bool {
-		return v.Label.Compare(w.Label) == 0 && v.Live.Compare(w.Live) == 0 && v.Resolver == w.Resolver
+		return v.Label.Compare(w.Label) == 0 && v.Live.Compare(w.Live) == 0 && v.Resolver == w.Resolver && v.Expired == w.Expired
 	})
 }
 
@@ -428,7 +434,8 @@ func (w *Watcher) object(id string, k keyID, o causal.Object) {
 		w.states[k] = all
 	}
 	context := string(causal.AppendContext(nil, o.Context))
-	live := maphash.Bytes(w.seed, dotBytes(o.Live()))
+	// Garbage collection drops expired siblings without changing the context.
+	live := maphash.Bytes(w.seed, dotBytes(o.Expire(math.MaxUint64).WithoutMarkers().Live()))
 	if was, ok := all[context]; ok && was != live {
 		w.o.Violation("equal contexts go with equal versions", at, "%s has seen what another had seen, but holds %v", id, o.Live())
 	}
@@ -446,7 +453,13 @@ func dotBytes(dots causal.Dots) (b []byte) {
 
 // version asks that a dot is never used again, by whomever, for anything else.
 func (w *Watcher) version(id string, k keyID, v causal.Version) {
-	b := binary.AppendUvarint(slices.Clone(v.Bytes), v.TimeMs)
+	if v.Expired {
+		if early := time.UnixMilli(int64(v.ExpiresMs)).Sub(w.o.Now()); early > clockSlack/2 {
+			w.o.Violation(history.Expires, w.name(k), "%s has dropped %v %v before its deadline", id, v.Label, early)
+		}
+		return
+	}
+	b := binary.AppendUvarint(binary.AppendUvarint(slices.Clone(v.Bytes), v.TimeMs), v.ExpiresMs)
 	b = binary.AppendUvarint(append(b, v.Resolver.SHA256[:]...), v.Resolver.Epoch)
 	if v.Deleted {
 		b = append(b, 0)

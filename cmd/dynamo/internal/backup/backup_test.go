@@ -206,6 +206,35 @@ func TestTooFewReplicas(t *testing.T) {
 	})
 }
 
+func TestRestoreKeepsDeadlinesAndMetadata(t *testing.T) {
+	withFixture(t, "siblings", func(t *testing.T, f *fixture) {
+		f.Do("PUT", "/v1/keyspaces/ks", `{"ttl":"1h"}`)
+		f.Do("POST", "/v1/kv/ks", `{"op":"put","key":"brief","value_base64":"dg==","ttl":5}
+{"op":"put","key":"permanent","value_base64":"dg==","ttl":0}
+{"op":"put","key":"session","value_base64":"dg==","meta":{"by":"ann"}}`)
+		deadline := f.Get("ks", "session").Expires
+		f.backup()
+		time.Sleep(10 * time.Second)
+		for _, o := range []RestoreOptions{{As: "exact"}, {As: "missing", Missing: true}, {As: "renewed", Replace: true, TTL: new(2 * time.Hour)}} {
+			o.Keyspaces = []string{"ks"}
+			f.restore(o)
+			renewed := o.TTL != nil
+			if v := f.Get(o.As, "session"); v.Expires.Before(deadline) || v.Expires.After(deadline) != renewed || v.Meta["by"] != "ann" {
+				t.Errorf("%s: session is %+v", o.As, v)
+			}
+			if v := f.Get(o.As, "permanent"); !v.Found || !v.Expires.IsZero() {
+				t.Errorf("%s: permanent is %+v", o.As, v)
+			}
+			if v := f.Get(o.As, "brief"); v.Found != renewed {
+				t.Errorf("%s: brief is %+v", o.As, v)
+			}
+			if f.Set(o.As, "new", "v"); f.Get(o.As, "new").Expires.IsZero() {
+				t.Errorf("%s has lost the option ttl", o.As)
+			}
+		}
+	})
+}
+
 func TestCollectedTombstoneRemovesKey(t *testing.T) {
 	withFixture(t, "siblings", func(t *testing.T, f *fixture) {
 		f.Set("ks", "k", "1")

@@ -91,7 +91,6 @@ func (r *valueReader) values(ctx context.Context, e archive.Entry) ([]bulk.Value
 		return nil, fmt.Errorf("the siblings cannot be merged (%s); restore the keyspace with --as to inspect them", cmp.Or(result.Detail, result.Code))
 	}
 	if result.Kind == conflict.Single {
-		result.Value.ExpiresMs = o.LatestDeadline()
 		return []bulk.Value{batchValue(result.Value)}, nil
 	}
 	slices.SortStableFunc(result.Siblings, func(a, b causal.Value) int { return cmp.Compare(a.TimeMs, b.TimeMs) })
@@ -123,6 +122,8 @@ func batchValue(v causal.Value) bulk.Value {
 	out := bulk.Value{Bytes: append([]byte{}, v.Bytes...), ContentType: cmp.Or(v.ContentType, "application/octet-stream")}
 	if v.ExpiresMs != 0 {
 		out.Expires = time.UnixMilli(int64(v.ExpiresMs)).UTC()
+	} else {
+		out.TTL = json.RawMessage("0") // the keyspace may have a default
 	}
 	if len(v.Metadata) > 0 {
 		out.Meta = make(map[string]string)

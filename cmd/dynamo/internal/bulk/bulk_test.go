@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/progress"
@@ -73,6 +74,30 @@ func TestRoundTrip(t *testing.T) {
 				}
 			}
 			c.Expect(format, want)
+		}
+	})
+}
+
+func TestRoundTripKeepsDeadlinesAndMetadata(t *testing.T) {
+	withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
+		c.Do("PUT", "/v1/keyspaces/ks", `{"ttl":"1h"}`)
+		c.Do("PUT", "/v1/keyspaces/copy", `{"ttl":"2h"}`)
+		c.Do("POST", "/v1/kv/ks", `{"op":"put","key":"brief","value_base64":"","ttl":5}
+{"op":"put","key":"permanent","value_base64":"","ttl":0}
+{"op":"put","key":"session","value_base64":"","meta":{"by":"ann"}}`)
+		var file strings.Builder
+		c.Must(exporter(c, FormatNDJSON).Export(t.Context(), &file))
+		time.Sleep(10 * time.Second)
+		for _, counts := range []Counts{{Written: 2, Expired: 1}, {Unchanged: 2, Expired: 1}} {
+			if s := importText(t, c.Retrying(nil), "copy", file.String()); s.Counts != counts {
+				t.Errorf("%s, want %s", s, counts)
+			}
+		}
+		if v := c.Get("copy", "session"); v.Expires.IsZero() || !v.Expires.Equal(c.Get("ks", "session").Expires) || v.Meta["by"] != "ann" {
+			t.Errorf("session: %+v", v)
+		}
+		if v := c.Get("copy", "permanent"); !v.Found || !v.Expires.IsZero() {
+			t.Errorf("permanent: %+v", v)
 		}
 	})
 }

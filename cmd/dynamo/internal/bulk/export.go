@@ -92,6 +92,10 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 	if err := e.startMeter(ctx); err != nil {
 		return err
 	}
+	var keyspace schema.KeyspaceInfo
+	if err := e.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("keyspaces", e.Keyspace)}, nil, &keyspace); err != nil {
+		return err
+	}
 	for after := httptext.EncodeCursor([]byte(e.after)); ; {
 		keys, next, err := e.list(ctx, after)
 		if err != nil {
@@ -102,6 +106,9 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 				e.Summary.Conflicts++
 			}
 			for _, v := range k.versions() {
+				if keyspace.TTL > 0 && v.Expires.IsZero() {
+					v.TTL = json.RawMessage("0") // or an import would apply the default
+				}
 				if err := emit(batchLine{Op: "put", jsonKey: k.jsonKey, Value: v.Value}); err != nil {
 					return err
 				}

@@ -37,7 +37,7 @@ func (e *Exporter) writeCSV(ctx context.Context, w *bufio.Writer) error {
 	tabular, hasAttributes := true, false
 	err = e.each(ctx, func(l batchLine) error {
 		tabular = tabular && e.Summary.Conflicts == 0 && fields.add(l)
-		hasAttributes = hasAttributes || !l.Expires.IsZero() || len(l.Meta) > 0
+		hasAttributes = hasAttributes || !l.Expires.IsZero() || l.TTL != nil || len(l.Meta) > 0
 		return encoder.Encode(l)
 	})
 	if err = cmp.Or(err, buffered.Flush()); err != nil {

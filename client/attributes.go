@@ -1,0 +1,61 @@
+package client
+
+import (
+	"errors"
+	"math"
+	"net/http"
+	"strings"
+	"time"
+
+	"dynamo/node/schema"
+)
+
+// Headers for expiry and metadata.
+const (
+	HeaderTTL        = "X-Dynamo-TTL"
+	HeaderExpires    = "X-Dynamo-Expires"
+	HeaderMetaPrefix = "X-Dynamo-Meta-"
+)
+
+// NoExpiry as CallOptions.TTL stores a value without a deadline, even if the keyspace has a ttl.
+const NoExpiry time.Duration = math.MinInt64
+
+// ErrTTLIgnored reports that a Put with a TTL was stored without a deadline. It is not detected with
+// CallOptions.ReturnValue, because a merged value may rightly have none.
+var ErrTTLIgnored = errors.New("the value was stored without a deadline: the node runs a release before 0.3, or a proxy removed " + HeaderTTL)
+
+// Metadata is stored with a value, up to 2 KiB. Names are case-insensitive, and reads return them
+// in lower case.
+type Metadata map[string]string
+
+func (o CallOptions) setAttributes(h http.Header) {
+	if o.TTL == NoExpiry {
+		h.Set(HeaderTTL, "0")
+	} else if o.TTL != 0 {
+		h.Set(HeaderTTL, schema.TTL(o.TTL).String())
+	}
+	if o.Meta != nil {
+		for name, value := range *o.Meta {
+			h.Add(HeaderMetaPrefix+name, value)
+		}
+	}
+}
+
+func expiresOf(h http.Header) (t time.Time) {
+	if text := h.Get(HeaderExpires); text != "" {
+		t, _ = http.ParseTime(text) // zero if it is invalid
+	}
+	return t
+}
+
+func metadataOf(h http.Header) (meta Metadata) {
+	for header := range h {
+		if name, ok := strings.CutPrefix(header, HeaderMetaPrefix); ok {
+			if meta == nil {
+				meta = Metadata{}
+			}
+			meta[strings.ToLower(name)] = h.Get(header)
+		}
+	}
+	return meta
+}

@@ -1,0 +1,159 @@
+package api
+
+import (
+	"bytes"
+	"net/textproto"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/valyala/fasthttp"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/schema"
+)
+
+// Headers for the attributes of a value: its deadline and its metadata.
+const (
+	headerTTL        = "X-Dynamo-TTL"
+	headerExpires    = "X-Dynamo-Expires"
+	headerMetaPrefix = "X-Dynamo-Meta-"
+)
+
+// readAttributes copies the TTL and the metadata from the request's headers to r.
+func (c *call) readAttributes(r *coordinator.WriteRequest) error {
+	var meta map[string]string
+	for header, value := range c.header.All() {
+		switch n := len(headerMetaPrefix); {
+		case len(header) >= n && bytes.EqualFold(header[:n], []byte(headerMetaPrefix)):
+			name, text := strings.ToLower(string(header[n:])), string(value)
+			if earlier, ok := meta[name]; ok {
+				text = earlier + ", " + text // as a proxy may combine them
+			} else if meta == nil {
+				meta = make(map[string]string)
+			}
+			meta[name] = text
+		case !bytes.EqualFold(header, []byte(headerTTL)):
+		case r.TTL != nil:
+			return badRequest("%s is given more than once", headerTTL)
+		default:
+			ttl, err := schema.ParseTTL(string(value))
+			if err != nil {
+				return badRequest("%s: %s", headerTTL, err)
+			}
+			r.TTL = new(time.Duration(ttl))
+		}
+	}
+	r.Value.Metadata = metadataFields(meta)
+	return checkMetadata(r.Value.Metadata)
+}
+
+// checkLineAttributes validates ttl, expires and meta of a batch line.
+func checkLineAttributes(l schema.BatchLine) error {
+	switch {
+	case (l.Op == "get" || l.Op == "delete") && (l.TTL != nil || l.Expires != "" || len(l.Meta) > 0):
+		return badRequest("%s takes no ttl, expires or meta", l.Op)
+	case l.TTL != nil && l.Expires != "":
+		return badRequest("ttl and expires cannot be combined")
+	case l.Expires != "" && parseDeadline(l.Expires) == 0:
+		return badRequest("expires must be an RFC 3339 time after 1970, such as 2030-01-02T15:04:05Z, not %.64q", l.Expires)
+	}
+	return checkMetadata(metadataFields(l.Meta))
+}
+
+// setLineAttributes copies the attributes of a valid batch line to r.
+func setLineAttributes(r *coordinator.WriteRequest, l schema.BatchLine) {
+	r.TTL, r.Value.Metadata = (*time.Duration)(l.TTL), metadataFields(l.Meta)
+	if l.Expires != "" {
+		r.Value.ExpiresMs = parseDeadline(l.Expires)
+	}
+}
+
+// parseDeadline returns milliseconds since 1970, or 0 if text is invalid.
+func parseDeadline(text string) uint64 {
+	t, err := time.Parse(time.RFC3339, strings.ToUpper(strings.TrimSpace(text)))
+	if err != nil {
+		return 0
+	}
+	return uint64(min(max(t.UnixMilli(), 0), maxTimeMs))
+}
+
+// metadataFields returns the stored form of metadata, which is the same for headers and JSON.
+func metadataFields(meta map[string]string) (fields []causal.Field) {
+	for name, value := range meta {
+		fields = append(fields, causal.Field{Name: strings.ToLower(name), Value: strings.Trim(value, " \t")})
+	}
+	slices.SortFunc(fields, func(a, b causal.Field) int { return strings.Compare(a.Name, b.Name) })
+	return fields
+}
+
+func checkMetadata(fields []causal.Field) error {
+	size := 0
+	for i, f := range fields {
+		if err := checkField(f); err != nil {
+			return err
+		}
+		if i > 0 && f.Name == fields[i-1].Name {
+			return badRequest("metadata name %.64q is given more than once; names are case-insensitive", f.Name)
+		}
+		size += len(f.Name) + len(f.Value)
+	}
+	if size > schema.MaxMetadataBytes {
+		return badRequest("the metadata (%s*) has %d bytes in names and values; the limit is %d", headerMetaPrefix, size, schema.MaxMetadataBytes)
+	}
+	return nil
+}
+
+// checkField accepts only metadata that both a header and JSON can carry.
+func checkField(f causal.Field) error {
+	const tokenCharacters = "abcdefghijklmnopqrstuvwxyz0123456789!#$%&'*+-.^_`|~"
+	if f.Name == "" || strings.Trim(f.Name, tokenCharacters) != "" {
+		return badRequest("metadata name %.64q is not a valid header name; use ASCII letters, digits and hyphens", f.Name)
+	}
+	if !utf8.ValidString(f.Value) || strings.ContainsFunc(f.Value, func(r rune) bool { return r != '\t' && unicode.IsControl(r) }) {
+		return badRequest("the value of metadata %.64q must be UTF-8 without control characters", f.Name)
+	}
+	return nil
+}
+
+// attributeHeaders calls set for the headers of a deadline, which is rounded down, and of metadata.
+func attributeHeaders(set func(name, value string), expiresMs uint64, fields []causal.Field) {
+	if expiresMs != 0 {
+		set(headerExpires, string(fasthttp.AppendHTTPDate(nil, timeOf(expiresMs))))
+	}
+	for _, f := range fields {
+		if checkField(f) == nil { // restored objects have not been validated
+			set(textproto.CanonicalMIMEHeaderKey(headerMetaPrefix+f.Name), f.Value)
+		}
+	}
+}
+
+// deadlineOf returns the zero time if there is no deadline.
+func deadlineOf(expiresMs uint64) time.Time {
+	if expiresMs == 0 {
+		return time.Time{}
+	}
+	return timeOf(expiresMs)
+}
+
+func metadataOf(v causal.Value) map[string]string {
+	if len(v.Metadata) == 0 {
+		return nil
+	}
+	meta := make(map[string]string, len(v.Metadata))
+	for _, f := range v.Metadata {
+		meta[f.Name] = f.Value
+	}
+	return meta
+}
+
+// metadataSize estimates the bytes of metadata in JSON.
+func metadataSize(meta map[string]string) (n int) {
+	for name, value := range meta {
+		n += len(name) + len(value) + len(`"":"",`)
+	}
+	return n
+}

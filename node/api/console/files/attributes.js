@@ -1,0 +1,64 @@
+// The deadline and metadata of a value: display and form fields.
+import { Problem } from './api.js';
+import { h } from './ui.js';
+
+/** @typedef {import('./api.js').Value} Value */
+/** @typedef {import('./api.js').Attributes} Attributes */
+
+/** @param {Value} value */
+export function attributesView({ expires, meta = {} }) {
+  const entries = Object.entries(meta);
+  return [
+    expires && h('p.soft', `Expires ${new Date(expires).toLocaleString()}`),
+    entries.length > 0 &&
+      h(
+        'ul.metadata',
+        { 'aria-label': 'Metadata' },
+        entries.map(([name, text]) => h('li', h('b', name), `: ${text}`)),
+      ),
+  ];
+}
+
+/**
+ * Attributes for a write that keeps those of a value. A PUT does not inherit them.
+ * @param {Value} value
+ * @param {import('./api.js').Reading} reading
+ * @returns {Attributes}
+ */
+export function keptAttributes({ expires, meta }, { clockOffset }) {
+  const seconds = expires ? Math.max(1, Math.ceil((Date.parse(expires) - Date.now() - clockOffset) / 1000)) : 0;
+  return { ttl: String(seconds), meta };
+}
+
+/** @param {string} line */
+function parseMetadataLine(line) {
+  const match = /^\s*([\w!#$%&'*+.^`|~-]+)\s*:(.*)$/s.exec(line);
+  if (!match) throw new Problem(0, { detail: `Write metadata as "name: value", not "${line}".` });
+  return [match[1], match[2].trim()];
+}
+
+/** Form fields, and a function that returns their content. @param {Value} value @param {import('./api.js').Reading} reading */
+export function attributeFields(value, reading) {
+  const exists = reading.status === 200;
+  const ttl = h('input', { size: 16, placeholder: exists ? 'unchanged' : 'keyspace default' });
+  const lines = Object.entries(value.meta ?? {}).map(([name, text]) => `${name}: ${text}`);
+  const meta = h('textarea.metadata', {
+    placeholder: 'name: value, one per line',
+    spellcheck: 'false',
+    value: lines.join('\n'),
+  });
+  const fields = [
+    h('p.row', h('label', 'Time to live ', ttl), h('span.soft', 'Such as 30m or 24h. 0 means no expiry.')),
+    h('label', 'Metadata', meta),
+  ];
+  const entered = () => ({
+    ttl: ttl.value.trim() || (exists ? keptAttributes(value, reading).ttl : ''),
+    meta: Object.fromEntries(
+      meta.value
+        .split('\n')
+        .filter((line) => line.trim())
+        .map(parseMetadataLine),
+    ),
+  });
+  return { fields, entered };
+}

@@ -1,0 +1,63 @@
+package coordinator
+
+import (
+	"cmp"
+	"time"
+
+	"dynamo/node/causal"
+)
+
+// ExpiryClock is the cluster's time for deadlines. Package node/clock describes the methods.
+type ExpiryClock interface {
+	DeadlineMs(ttl time.Duration) uint64
+	ExpiryMs() uint64
+}
+
+// visible returns o as this request sees it. The result must not be stored or replicated: only
+// replicas make markers permanent, when they trust the time.
+func (p *plan) visible(o causal.Object) causal.Object { return p.policy.Visible(o, p.nowMs) }
+
+// setDeadline converts the TTL of a client's write into a deadline, which no other node changes.
+func (c *Coordinator) setDeadline(p plan, req *WriteRequest) {
+	if req.Value.Deleted || req.Value.ExpiresMs != 0 {
+		return
+	}
+	req.keepDeadline = req.Operation && req.TTL == nil
+	if ttl := *cmp.Or(req.TTL, &p.keyspace.TTL); ttl > 0 {
+		req.Value.ExpiresMs = c.s.Expiry.DeadlineMs(ttl)
+	}
+}
+
+// withAttributes gives the result of an operation the deadline and metadata of the request or, where
+// that has none, those of the current value.
+func (ch change) withAttributes(result, current causal.Value) causal.Value {
+	if result.Deleted {
+		return result.Tombstone()
+	}
+	result.ExpiresMs, result.Metadata = ch.Value.ExpiresMs, ch.Value.Metadata
+	if ch.keepDeadline && !current.Deleted {
+		result.ExpiresMs = current.ExpiresMs
+	}
+	if len(result.Metadata) == 0 {
+		result.Metadata = current.Metadata
+	}
+	return result
+}
+
+// storedDeadline returns the deadline for the response to a write that left o. A retry gets that of
+// its first attempt, which is earlier than its own.
+func (ch change) storedDeadline(o causal.Object) uint64 {
+	switch {
+	case ch.Operation:
+		return o.Deadlines().LastMs
+	case !ch.exact || ch.Value.ExpiresMs == 0:
+		return ch.Value.ExpiresMs
+	}
+	var stored uint64
+	for i := range o.Versions {
+		if v := &o.Versions[i]; v.Change().ID == ch.id {
+			stored = max(stored, v.ExpiresMs)
+		}
+	}
+	return causal.EarlierDeadline(ch.Value.ExpiresMs, cmp.Or(stored, o.Deadlines().LastMs))
+}

@@ -1,0 +1,275 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/config"
+	"dynamo/node/coordinator"
+	"dynamo/node/sim"
+	"dynamo/node/sim/history"
+)
+
+const (
+	// lifetime is the TTL of most values in these drills.
+	lifetime = 10 * time.Second
+	// sweptAfter is enough for a node to read the other clocks, or to sweep.
+	sweptAfter = 6 * time.Second
+)
+
+func expiryDrills() []Drill {
+	return []Drill{
+		{"repair-does-not-revive-expired", history.Expires, 4, repairDoesNotReviveExpired, nil},
+		{"late-loser-stays-hidden", history.Expires, 4, lateLoserStaysHidden, withLatest},
+		{"expired-siblings-make-room", history.Expires, 3, expiredSiblingsMakeRoom, withFewSiblings},
+		{"one-of-two-clocks-is-wrong", history.Expires, 2, oneOfTwoClocksIsWrong, withTwoCopies},
+		{"all-clocks-jump-and-return", history.Expires, 3, allClocksJumpAndReturn, nil},
+		{"lone-node-starts-years-ahead", history.Expires, 3, loneNodeStartsYearsAhead, nil},
+		{"cart-restarts-after-expiry", history.Expires, 3, cartRestartsAfterExpiry, withCartBaskets},
+		{"merged-siblings-expire-apart", history.Expires, 3, mergedSiblingsExpireApart, withCartBaskets},
+	}
+}
+
+func withTwoCopies(o *sim.Options) {
+	o.Config.Replication = config.Replication{N: 2, R: 2, W: 2}
+	for i := range o.Config.Keyspaces {
+		o.Config.Keyspaces[i].N = 2
+	}
+}
+
+func withCartBaskets(o *sim.Options) {
+	withBaskets(o)
+	o.Config.Keyspaces[len(o.Config.Keyspaces)-1].Resolver = config.BuiltinPrefix + "cart"
+}
+
+func withFewSiblings(o *sim.Options) {
+	o.Config.Limits.MaxSiblings, o.Config.Limits.SiblingRefusal = 2, 4
+}
+
+func (s *stage) writeExpiring(ctx context.Context, q call, ttl time.Duration) error {
+	return s.writeRequest(ctx, q.via, coordinator.WriteRequest{
+		Keyspace: q.keyspace, Key: []byte(q.key), Options: q.Options, Token: q.token, TTL: &ttl,
+		Value: causal.Value{Bytes: []byte(q.value), ContentType: "text/plain"},
+	})
+}
+
+// replaceExpiring reads a key and overwrites it.
+func (s *stage) replaceExpiring(ctx context.Context, q call, ttl time.Duration) (err error) {
+	if _, q.token, err = s.read(ctx, q); err != nil {
+		return err
+	}
+	return s.writeExpiring(ctx, q, ttl)
+}
+
+// expectAfter waits and then reads a key, without ending the faults.
+func (s *stage) expectAfter(ctx context.Context, d time.Duration, q call, want ...string) error {
+	if err := s.wait(ctx, d); err != nil {
+		return err
+	}
+	got, _, err := s.read(ctx, q)
+	if err == nil && !slices.Equal(got, want) {
+		s.breaks("%s/%s via %s is %q and should be %q", q.keyspace, q.key, q.via, got, want)
+	}
+	return err
+}
+
+// repairDoesNotReviveExpired overwrites a permanent value with an expiring one while a replica is
+// down. The others must free its space meanwhile, also after a restart, and neither value may return.
+func repairDoesNotReviveExpired(s *stage, ctx context.Context) error {
+	key, at, err := s.cast(notes, 0)
+	if err != nil {
+		return err
+	}
+	q := call{via: at[0], keyspace: notes, key: key, value: "permanent", Options: coordinator.Options{W: coordinator.QuorumAll}}
+	if q.token, err = s.write(ctx, q); err != nil {
+		return err
+	}
+	if err := s.c.Stop(ctx, at[2]); err != nil {
+		return err
+	}
+	q.value, q.W = "expiring", 2
+	if err := s.writeExpiring(ctx, q, lifetime); err != nil {
+		return err
+	}
+	if err := s.powerCut(ctx, at[0], at[1]); err != nil {
+		return err
+	}
+	if err := s.boot(ctx, at[0], at[1]); err != nil {
+		return err
+	}
+	if err := s.wait(ctx, lifetime+sweptAfter); err != nil {
+		return err
+	}
+	if s.holds(at[0], key, q.value) || s.holds(at[1], key, q.value) {
+		s.breaks("a replica still stores the expired value")
+	}
+	if err := s.expect(ctx, notes, key); err != nil {
+		return err
+	}
+	return s.expectKeys(ctx, 2*settleAfter, 0)
+}
+
+// lateLoserStaysHidden delivers a permanent lww value after the newer one has expired.
+func lateLoserStaysHidden(s *stage, ctx context.Context) error {
+	key, at, err := s.cast(latest, 0)
+	if err != nil {
+		return err
+	}
+	s.c.Cut(at[:1], at[1:])
+	if _, err := s.write(ctx, call{via: at[0], keyspace: latest, key: key, value: "loser"}); err != nil {
+		return err
+	}
+	if err := s.wait(ctx, heard); err != nil {
+		return err
+	}
+	q := call{via: at[1], keyspace: latest, key: key, value: "winner"}
+	if err := s.writeExpiring(ctx, q, time.Second); err != nil {
+		return err
+	}
+	if err := s.expectAfter(ctx, time.Second+sweptAfter, q); err != nil {
+		return err
+	}
+	s.c.Heal()
+	q.R = coordinator.QuorumAll
+	if err := s.until(ctx, patience, "all replicas answer", func() bool { return s.expectAfter(ctx, 0, q) == nil }); err != nil {
+		return err
+	}
+	return s.expect(ctx, latest, key)
+}
+
+// expiredSiblingsMakeRoom writes more short-lived values without a context than a key has room for.
+func expiredSiblingsMakeRoom(s *stage, ctx context.Context) error {
+	q := call{via: s.ids[0], keyspace: notes, key: "k", value: "permanent"}
+	if _, err := s.write(ctx, q); err != nil {
+		return err
+	}
+	for i := range 2 * s.limits.SiblingRefusal {
+		q.value = fmt.Sprint(i)
+		if err := s.writeExpiring(ctx, q, 100*time.Millisecond); err != nil {
+			s.breaks("write %d: %v", i, err)
+			return nil
+		}
+		if err := s.expectAfter(ctx, 200*time.Millisecond, q, "permanent"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// oneOfTwoClocksIsWrong checks that the wrong clock shortens neither old nor new lifetimes.
+func oneOfTwoClocksIsWrong(s *stage, ctx context.Context) error {
+	var written []call
+	for i, offset := range []time.Duration{0, -tenYears, tenYears} {
+		s.c.SetClock(s.ids[0], offset, 0)
+		if err := s.wait(ctx, sweptAfter); err != nil {
+			return err
+		}
+		q := call{via: s.ids[0], keyspace: notes, key: fmt.Sprint(i), value: "v"}
+		if err := s.writeExpiring(ctx, q, time.Hour); err != nil {
+			return err
+		}
+		written = append(written, q)
+	}
+	for _, q := range written {
+		if err := s.expect(ctx, notes, q.key, q.value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// allClocksJumpAndReturn hides a value for a while. Neither a sweep nor a write may drop it.
+func allClocksJumpAndReturn(s *stage, ctx context.Context) error {
+	q := call{via: s.ids[0], keyspace: notes, key: "k", value: "before"}
+	if err := s.writeExpiring(ctx, q, time.Hour); err != nil {
+		return err
+	}
+	for _, id := range s.ids {
+		s.c.SetClock(id, tenYears, 0)
+	}
+	if err := s.expectAfter(ctx, 3*sweptAfter, q); err != nil {
+		return err
+	}
+	q.value = "during"
+	if _, err := s.write(ctx, q); err != nil {
+		return err
+	}
+	for _, id := range s.ids {
+		s.c.SetClock(id, 0, 0)
+	}
+	return s.expectAfter(ctx, sweptAfter, q, "before", "during")
+}
+
+// loneNodeStartsYearsAhead restarts a node that has only its own wrong clock to go by.
+func loneNodeStartsYearsAhead(s *stage, ctx context.Context) error {
+	q := call{via: s.ids[0], keyspace: notes, key: "k", value: "v"}
+	if err := s.writeExpiring(ctx, q, time.Hour); err != nil {
+		return err
+	}
+	if err := s.c.Stop(ctx, q.via); err != nil {
+		return err
+	}
+	s.c.SetClock(q.via, tenYears, 0)
+	s.c.Cut(s.ids[:1], s.ids[1:])
+	if err := s.c.Boot(ctx, q.via); err != nil {
+		return err
+	}
+	if err := s.wait(ctx, 3*sweptAfter); err != nil {
+		return err
+	}
+	s.c.Heal()
+	if err := s.wait(ctx, sweptAfter); err != nil {
+		return err
+	}
+	return s.expect(ctx, notes, q.key, q.value)
+}
+
+func teas(n int) string { return fmt.Sprintf(`{"items":{"tea":%d}}`, n) }
+
+// cartRestartsAfterExpiry fills an expired cart again on both sides of a network partition.
+func cartRestartsAfterExpiry(s *stage, ctx context.Context) error {
+	q := call{via: s.ids[0], keyspace: baskets, key: "k", value: teas(5), Options: coordinator.Options{W: coordinator.QuorumAll}}
+	if err := s.replaceExpiring(ctx, q, time.Second); err != nil {
+		return err
+	}
+	s.c.Cut(s.ids[:1], s.ids[1:])
+	if err := s.wait(ctx, heard); err != nil {
+		return err
+	}
+	q.R, q.W = 1, 1
+	for i := range 4 {
+		q.via, q.value = s.ids[i%2], teas(1+i/2)
+		if err := s.replaceExpiring(ctx, q, time.Hour); err != nil {
+			return err
+		}
+	}
+	return s.expect(ctx, baskets, q.key, teas(4))
+}
+
+// mergedSiblingsExpireApart lets a sibling expire after garbage collection could have collapsed it.
+// Its expiry must not act as a delete of the common ancestor.
+func mergedSiblingsExpireApart(s *stage, ctx context.Context) (err error) {
+	q := call{via: s.ids[0], keyspace: baskets, key: "k", value: teas(5)}
+	if err := s.replaceExpiring(ctx, q, 0); err != nil {
+		return err
+	}
+	if _, q.token, err = s.read(ctx, q); err != nil {
+		return err
+	}
+	for i, ttl := range []time.Duration{0, 2 * settleAfter} {
+		q.value = teas(6 + i)
+		if err := s.writeExpiring(ctx, q, ttl); err != nil {
+			return err
+		}
+	}
+	if err := s.expectAfter(ctx, 2*settleAfter-time.Second, q, teas(8)); err != nil {
+		return err
+	}
+	if err := s.expectAfter(ctx, 2*time.Second, q, teas(6)); err != nil {
+		return err
+	}
+	return s.expectAfter(ctx, 2*settleAfter, q, teas(6))
+}

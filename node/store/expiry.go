@@ -1,0 +1,304 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/merkle"
+	"dynamo/node/record"
+)
+
+// Each replica drops expired values by itself. Index entries have the deadlines, and the earliest one
+// of each tree branch is kept in memory. A sweep scans only the branches that are due, so a TTL costs
+// a write no further database entry.
+
+const (
+	// sweepInterval is the pause between two sweeps.
+	sweepInterval = 5 * time.Second
+	// A sweep pauses for sweepPause after passing sweepPauseEntries entries that are not due. Expiring
+	// is not paced: that work is bounded by what clients write, and must keep up with them.
+	sweepPause, sweepPauseEntries = 10 * time.Millisecond, 1000
+	// sweepBatchKeys bounds the records that a sweep has in memory.
+	sweepBatchKeys = 32
+	// maxExpiredLogs bounds the keys whose version logs await a sweep. Others are trimmed by age.
+	maxExpiredLogs = 1 << 16
+	// Space is reclaimed once the expired values reach minReclaimBytes and 1/reclaimShare of the tables.
+	minReclaimBytes, reclaimShare = 1 << 20, 4
+)
+
+// branchDeadlines has the earliest deadline in each branch of a tree, or 0 for none.
+type branchDeadlines [merkle.Branches]uint64
+
+// expiredLog names the log entries of a key that has no value left.
+type expiredLog struct {
+	keyspace uint64
+	dots     causal.Dots
+}
+
+// expirySchedule holds the work for the next sweeps. The zero value is ready for use.
+type expirySchedule struct {
+	expired atomic.Uint64
+	// freedBytes have expired in the trees of mu.shrunk since those were last compacted.
+	freedBytes atomic.Uint64
+	// Invariant: next is never later than a deadline in the index, except while a sweep scans the
+	// branch. Writers add a deadline after their entry is visible.
+	mu struct {
+		sync.Mutex
+		next   map[TreeID]*branchDeadlines
+		logs   []expiredLog
+		shrunk map[TreeID]bool
+	}
+}
+
+func (e *expirySchedule) add(id TreeID, branch int, deadlineMs uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.mu.next == nil {
+		e.mu.next = make(map[TreeID]*branchDeadlines)
+	}
+	next := e.mu.next[id]
+	if next == nil {
+		next = new(branchDeadlines)
+		e.mu.next[id] = next
+	}
+	next[branch] = causal.EarlierDeadline(next[branch], deadlineMs)
+}
+
+// noteEntry schedules a key whose index entry has been written.
+func (e *expirySchedule) noteEntry(ref Ref, d causal.Deadlines) {
+	if d.NextMs != 0 {
+		e.add(ref.Tree(), merkle.PositionOf(ref.Key).Branch(), d.NextMs)
+	}
+}
+
+// noteChange records the space that an expiry has freed, whether by a sweep or by a marker from another
+// replica. If no value is left, it schedules the removal of the key's version log.
+func (e *expirySchedule) noteChange(ref Ref, before, after causal.Object) {
+	if !after.HasMarker() || !before.HasValue() {
+		return
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.mu.shrunk == nil {
+		e.mu.shrunk = make(map[TreeID]bool)
+	}
+	e.mu.shrunk[ref.Tree()] = true
+	e.freedBytes.Add(uint64(max(before.ValueBytes()-after.ValueBytes(), 0)))
+	if !after.HasValue() && after.Remembers() && len(e.mu.logs) < maxExpiredLogs {
+		e.mu.logs = append(e.mu.logs, expiredLog{ref.Keyspace, after.Basis().All()})
+	}
+}
+
+func (e *expirySchedule) takeShrunk() []TreeID {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	defer clear(e.mu.shrunk)
+	e.freedBytes.Store(0)
+	return slices.SortedFunc(maps.Keys(e.mu.shrunk), compareTrees)
+}
+
+// takeDue removes the due branches of a tree from the schedule.
+func (e *expirySchedule) takeDue(id TreeID, nowMs uint64) (branches []int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	next := e.mu.next[id]
+	for branch, ms := range next {
+		if ms != 0 && ms <= nowMs {
+			branches, next[branch] = append(branches, branch), 0
+		}
+	}
+	if *next == (branchDeadlines{}) {
+		delete(e.mu.next, id)
+	}
+	return branches
+}
+
+func (e *expirySchedule) trees() []TreeID {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(e.mu.next), compareTrees)
+}
+
+func (e *expirySchedule) takeLogs() (logs []expiredLog) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	logs, e.mu.logs = e.mu.logs, nil
+	return logs
+}
+
+// ExpiredKeys returns how many records the sweeps have changed since Open.
+func (s *Store) ExpiredKeys() uint64 { return s.expiry.expired.Load() }
+
+// SweepExpired replaces expired values by markers until ctx ends, even on a full disk. nowMs returns
+// 0 while the time cannot be trusted. Each sweep runs through work, as in TrimHistory.
+func (s *Store) SweepExpired(ctx context.Context, nowMs func() uint64, work func(pass func())) {
+	w := s.newSweeper(nowMs)
+	for sleep(ctx, sweepInterval) {
+		var err error
+		work(func() { err = w.sweep(ctx) })
+		if ctx.Err() != nil || errors.Is(err, ErrClosed) || errors.Is(err, ErrFailed) {
+			return
+		}
+		if err != nil {
+			s.log.Warn("failed to drop expired values", "dir", s.dir, "err", err)
+		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// sweeper is the state of SweepExpired.
+type sweeper struct {
+	s     *Store
+	nowMs func() uint64
+	// skipped counts the entries that were not due since the last pause.
+	skipped int
+	// lastFreed is the schedule's freedBytes after the previous sweep.
+	lastFreed uint64
+}
+
+// newSweeper makes every branch with keys due, so that the first sweep rebuilds the schedule.
+func (s *Store) newSweeper(nowMs func() uint64) *sweeper {
+	if s.Format3() {
+		for _, id := range s.Trees() {
+			for branch, digest := range s.TreeBranches(id) {
+				if !digest.IsZero() {
+					s.expiry.add(id, branch, 1)
+				}
+			}
+		}
+	}
+	return &sweeper{s: s, nowMs: nowMs}
+}
+
+// sweep visits all due branches. It returns the first error; the next sweep retries what has failed.
+func (w *sweeper) sweep(ctx context.Context) (err error) {
+	schedule := &w.s.expiry
+	for _, id := range schedule.trees() {
+		nowMs := w.nowMs()
+		for _, branch := range schedule.takeDue(id, nowMs) {
+			nextMs, branchErr := w.sweepBranch(ctx, id, branch, nowMs)
+			if branchErr != nil {
+				nextMs, err = nowMs, cmp.Or(err, branchErr)
+			}
+			if nextMs != 0 {
+				schedule.add(id, branch, nextMs)
+			}
+		}
+		if err = cmp.Or(err, w.dropLogs()); ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+	w.reclaim()
+	return cmp.Or(err, w.dropLogs())
+}
+
+// sweepBranch expires the due keys of a branch, and returns the earliest deadline of the others.
+func (w *sweeper) sweepBranch(ctx context.Context, id TreeID, branch int, nowMs uint64) (nextMs uint64, err error) {
+	from := merkle.Position(branch * merkle.Leaves)
+	var after []byte
+	for more := true; more && ctx.Err() == nil; {
+		var due [][]byte
+		more = false
+		scanErr := w.s.Entries(id, from, from+merkle.Leaves, after, func(e Entry) bool {
+			if e.Deadlines.Due(nowMs) {
+				due = append(due, e.Key)
+			} else {
+				nextMs = causal.EarlierDeadline(nextMs, e.Deadlines.NextMs)
+				w.skipped++
+			}
+			after, more = e.Key, len(due) == sweepBatchKeys || w.skipped == sweepPauseEntries
+			return !more
+		})
+		err = cmp.Or(err, scanErr, w.expire(ctx, id, due, nowMs))
+		if w.skipped == sweepPauseEntries {
+			w.skipped = 0
+			sleep(ctx, sweepPause)
+		}
+	}
+	return nextMs, cmp.Or(err, ctx.Err())
+}
+
+// errNotDue leaves a record untouched that was overwritten since the scan, or is marked as lost.
+var errNotDue = errors.New("no value has expired")
+
+func (w *sweeper) expire(ctx context.Context, id TreeID, keys [][]byte, nowMs uint64) (err error) {
+	update := func(r Record) (Record, error) {
+		if !r.Object.Deadlines().Due(nowMs) {
+			return r, errNotDue
+		}
+		r.Object = r.Object.Expire(nowMs)
+		return r, nil
+	}
+	mutations := make([]Mutation, len(keys))
+	for i, key := range keys {
+		mutations[i] = Mutation{Ref: Ref{Partition: id.Partition, Keyspace: id.Keyspace, Key: key}, Update: update}
+	}
+	w.s.Apply(ctx, mutations, Buffered, nil)
+	for i := range mutations {
+		if m := &mutations[i]; m.Err == nil {
+			w.s.expiry.expired.Add(1)
+		} else if !errors.Is(m.Err, errNotDue) {
+			err = cmp.Or(err, m.Err)
+		}
+	}
+	return err
+}
+
+// dropLogs removes the log entries of expired keys. Their age records stay, so they count toward the
+// size of the log until they would have been trimmed.
+func (w *sweeper) dropLogs() error {
+	for _, log := range w.s.expiry.takeLogs() {
+		for rest := log.dots; !rest.Empty(); {
+			var keys [][]byte
+			var last causal.Dot
+			err := w.s.History(log.keyspace, rest, func(d causal.Dot, _ []byte) bool {
+				keys, last = append(keys, record.AppendHistoryKey(nil, log.keyspace, d)), d
+				return len(keys) < trimBatchEntries
+			})
+			if err == nil && len(keys) > 0 {
+				err = w.s.deleteEntries(keys)
+			}
+			if err != nil {
+				return err
+			}
+			if len(keys) < trimBatchEntries {
+				break
+			}
+			rest = rest.Unseen(causal.Context{}.With(last))
+		}
+	}
+	return nil
+}
+
+// reclaim releases the journal and compacts the tables when a wave of expiries has subsided. Writes
+// cause both anyway, but the small markers alone would not.
+func (w *sweeper) reclaim() {
+	s, freed := w.s, w.s.expiry.freedBytes.Load()
+	subsided := freed-w.lastFreed < worthReclaiming
+	if w.lastFreed = freed; !subsided || freed < minReclaimBytes || s.enter() != nil {
+		return
+	}
+	defer s.exit()
+	size, err := s.db.EstimateDiskUsage([]byte{record.FamilyOwn}, []byte{record.FamilyOwn + 1})
+	if err == nil && freed >= size/reclaimShare {
+		w.lastFreed = 0
+		s.checkpoints.requested.Store(true)
+		s.checkBacklog()
+		s.space.reclaim(s.expiry.takeShrunk())
+	}
+}
