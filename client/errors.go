@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -43,11 +44,25 @@ func (e *Error) unavailable() bool {
 }
 
 // UndecidedError reports that the client stopped retrying a write that may have taken effect.
-// To find out, repeat the call with the same arguments and this IdempotencyKey.
+// To find out, call Retry. Except for Update, repeating the call with the same arguments and this
+// IdempotencyKey does the same.
 type UndecidedError struct {
 	IdempotencyKey string
 	// Err is the last failure. A refusal does not mean that the earlier attempts failed too.
 	Err error
+
+	client  *Client
+	request *Request
+}
+
+// Retry resends the same request, again for up to Options.RetryTimeout. If no node accepts it, the
+// error is another *UndecidedError.
+func (e *UndecidedError) Retry(ctx context.Context) (Result, error) {
+	if e.request == nil {
+		return Result{}, e
+	}
+	resp, err := e.client.retry(ctx, *e.request, true)
+	return decodeResult(*e.request, resp, err)
 }
 
 // Error implements error.
@@ -68,6 +83,9 @@ func IsStaleContext(err error) bool {
 
 // MaybeStored reports whether a write that returned the error err may have taken effect.
 func MaybeStored(err error) bool {
+	if _, ok := errors.AsType[notWrittenError](err); ok {
+		return false
+	}
 	if _, ok := errors.AsType[*UndecidedError](err); ok {
 		return true
 	}
@@ -85,6 +103,11 @@ func MaybeStored(err error) bool {
 }
 
 var errNotSent = errors.New("request not sent")
+
+// notWrittenError marks a failure before a call's write, whatever its cause.
+type notWrittenError struct{ error }
+
+func (e notWrittenError) Unwrap() error { return e.error }
 
 // isAbsent reports whether a node answered that the key has no value. Other 404 responses come
 // from a proxy, or from a node behind an endpoint with a wrong path.

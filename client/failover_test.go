@@ -33,6 +33,8 @@ func newScript(t *testing.T, endpoints int, steps ...string) (*Client, *script) 
 		s.mu.Unlock()
 		switch step {
 		case "ok":
+		case "read":
+			w.Header().Set(HeaderContext, "context")
 		case "disconnect":
 			panic(http.ErrAbortHandler)
 		case "silent":

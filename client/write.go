@@ -92,6 +92,8 @@ func (c *Client) ApplyChange(ctx context.Context, keyspace, key string, base, va
 
 // operate sends an operation, with a generated idempotency key if it has none.
 func (c *Client) operate(ctx context.Context, method, path string, body []byte, o CallOptions) (_ Result, err error) {
+	ctx, cancel := withCallTimeout(ctx, o.Timeout)
+	defer cancel()
 	if o.IdempotencyKey == "" {
 		var release func(retire bool)
 		if o.IdempotencyKey, release, err = c.names.acquire(ctx, path); err != nil {
@@ -103,23 +105,30 @@ func (c *Client) operate(ctx context.Context, method, path string, body []byte, 
 }
 
 func (c *Client) write(ctx context.Context, method, path string, body []byte, o CallOptions) (Result, error) {
+	ctx, cancel := withCallTimeout(ctx, o.Timeout)
+	defer cancel()
 	r := Request{Method: method, Path: path, Query: o.query(), Header: o.header(), Body: body}
 	o.setAttributes(r.Header)
 	if o.ReturnValue {
 		r.Query.Set("return", "value")
 		r.Header.Set("Accept", "application/json")
 	}
-	send := c.Do
 	if o.IdempotencyKey != "" {
 		r.Header.Set(HeaderIdempotencyKey, o.IdempotencyKey)
 		// A node recognizes the retry of a PUT or DELETE by its context and key together.
 		if method == http.MethodPost || method == http.MethodPatch || o.Context != "" {
-			send = c.retry
+			resp, err := c.retry(ctx, r, false)
+			return decodeResult(r, resp, err)
 		}
 	}
-	resp, err := send(ctx, r)
+	resp, err := c.Do(ctx, r)
+	return decodeResult(r, resp, err)
+}
+
+// decodeResult converts the outcome of the write r.
+func decodeResult(r Request, resp *Response, err error) (Result, error) {
 	switch {
-	case o.ReturnValue:
+	case r.Query.Has("return"):
 		v, err := decodeValue(resp, err)
 		if err != nil {
 			return Result{}, err

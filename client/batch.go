@@ -1,0 +1,137 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"dynamo/node/schema"
+)
+
+// BatchOp is the kind of a BatchItem.
+type BatchOp string
+
+// The kinds of batch items. They correspond to the Client's methods.
+const (
+	BatchGet    BatchOp = "get"
+	BatchPut    BatchOp = "put"
+	BatchDelete BatchOp = "delete"
+	BatchApply  BatchOp = "update"
+)
+
+// BatchItem is one request of a batch.
+type BatchItem struct {
+	Op  BatchOp
+	Key string
+	// Value is the value of a BatchPut or the operation of a BatchApply.
+	Value []byte
+	// The remaining fields are those of CallOptions. No IdempotencyKey is generated.
+	ContentType    string
+	Context        string
+	IdempotencyKey string
+	TTL            time.Duration
+	Meta           Metadata
+}
+
+// BatchOptions apply to all items of a batch. They are those of CallOptions.
+type BatchOptions struct {
+	R, W    string
+	Timeout time.Duration
+	Raw     bool
+}
+
+// BatchResult is the outcome of one BatchItem.
+type BatchResult struct {
+	// Value is the result of a BatchGet. A write sets only Context, ETag, Inexact and Expires.
+	Value Value
+	// Err is the item's failure. A key without a value is not a failure.
+	Err error
+}
+
+// Batch sends items in one request, by default up to 1,000 and 32 MiB. It is not atomic, but items
+// with the same key run in order. A batch that may have stored something is never sent again.
+//
+// There is always one result for each item. The error is not nil if any item failed; each result's
+// Err then tells which ones did, and whether they may have been stored.
+func (c *Client) Batch(ctx context.Context, keyspace string, items []BatchItem, o BatchOptions) ([]BatchResult, error) {
+	results := make([]BatchResult, len(items))
+	if err := c.sendBatch(ctx, keyspace, items, o, results); err != nil {
+		for i := range results {
+			results[i] = BatchResult{Err: err}
+		}
+		return results, err
+	}
+	for i, r := range results {
+		if r.Err != nil {
+			// Not wrapped: one item's refusal must not suggest that the whole batch can be redone.
+			return results, fmt.Errorf("batch item %d (%s %q): %v", i, items[i].Op, items[i].Key, r.Err)
+		}
+	}
+	return results, nil
+}
+
+func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchItem, o BatchOptions, results []BatchResult) error {
+	if len(items) == 0 {
+		return nil
+	}
+	var body bytes.Buffer
+	encoder, readOnly := json.NewEncoder(&body), true
+	for _, item := range items {
+		readOnly = readOnly && item.Op == BatchGet
+		if err := encoder.Encode(item.line()); err != nil {
+			return notWrittenError{err}
+		}
+	}
+	ctx, cancel := withCallTimeout(ctx, o.Timeout)
+	defer cancel()
+	f := failover{client: c, idempotent: readOnly, request: Request{
+		Method: http.MethodPost, Path: Path("kv", keyspace), Body: body.Bytes(),
+		Query:  CallOptions{R: o.R, W: o.W, Timeout: o.Timeout, Raw: o.Raw}.query(),
+		Header: http.Header{"Content-Type": {"application/x-ndjson"}},
+	}}
+	resp, err := f.run(ctx)
+	if err != nil {
+		return err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(resp.Body))
+	for i := range results {
+		var line struct {
+			schema.Answer
+			Error
+		}
+		if err := decoder.Decode(&line); err != nil {
+			return fmt.Errorf("decode the result of batch item %d: %w", i, err)
+		}
+		if line.Status >= http.StatusOK && line.Status <= http.StatusMultipleChoices || isAbsent(&line.Error) {
+			results[i].Value = valueFromJSON(line.Answer)
+		} else {
+			results[i].Err = &line.Error
+		}
+	}
+	return nil
+}
+
+func (item BatchItem) line() schema.BatchLine {
+	l := schema.BatchLine{
+		Op: string(item.Op), KeyBase64: []byte(item.Key), ContentType: item.ContentType,
+		Context: item.Context, IdempotencyKey: item.IdempotencyKey, Meta: item.Meta,
+	}
+	if item.Value != nil {
+		l.Value = &item.Value
+	} else if item.Op == BatchPut {
+		l.Value = &[]byte{}
+	}
+	if item.Op == BatchApply {
+		l.ContentType = cmp.Or(l.ContentType, "application/json")
+	}
+	if item.TTL == NoExpiry {
+		l.TTL = new(schema.TTL(0))
+	} else if item.TTL != 0 {
+		l.TTL = new(schema.TTL(item.TTL))
+	}
+	return l
+}

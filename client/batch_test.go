@@ -1,0 +1,35 @@
+package client
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"testing/synctest"
+)
+
+func TestBatchResults(t *testing.T) {
+	c := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"status":204,"context":"a"}
+			{"status":404,"code":"not_found","context":"b"}
+			{"status":409,"code":"stale_context"}`)
+	})
+	items := []BatchItem{{Op: BatchPut}, {Op: BatchGet}, {Op: BatchPut}, {Op: BatchPut}}
+	r, err := c.Batch(t.Context(), "ks", items[:3], BatchOptions{})
+	if outcome(err) != "maybe stored" || r[0].Value.Context != "a" || r[1].Value.Context != "b" || outcome(r[2].Err) != "stale" {
+		t.Errorf("got %+v, %v", r, err)
+	}
+	if r, err = c.Batch(t.Context(), "ks", items, BatchOptions{}); err == nil || !MaybeStored(r[3].Err) {
+		t.Errorf("truncated response: %+v, %v", r, err)
+	}
+}
+
+func TestOnlyReadBatchesAreResent(t *testing.T) {
+	for op, want := range map[BatchOp]int{BatchGet: 2, BatchApply: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			c, s := newScript(t, 2, "disconnect")
+			if _, err := c.Batch(t.Context(), "ks", []BatchItem{{Op: op}}, BatchOptions{}); err == nil || len(s.keys) != want {
+				t.Errorf("%s: %d requests: %v", op, len(s.keys), err)
+			}
+		})
+	}
+}

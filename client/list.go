@@ -1,0 +1,128 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"net/http"
+	"strconv"
+	"time"
+
+	"dynamo/node/schema"
+)
+
+// Page is one page of keys.
+type Page struct {
+	Keys []string
+	// Next is the argument "after" for the next page, and empty on the last page.
+	Next string
+}
+
+// List returns a page of live keys in byte order. Scan iterates over all pages.
+func (c *Client) List(ctx context.Context, keyspace, prefix, after string, limit int) (Page, error) {
+	page, err := c.listPage(ctx, keyspace, after, ScanOptions{Prefix: prefix, PageSize: limit})
+	if err != nil {
+		return Page{}, err
+	}
+	p := Page{Next: page.Next}
+	for _, k := range page.Keys {
+		p.Keys = append(p.Keys, entryFromJSON(k).Key)
+	}
+	return p, nil
+}
+
+// ScanOptions configure a Scan.
+type ScanOptions struct {
+	// Prefix restricts the scan to the keys that start with it.
+	Prefix string
+	// Values adds the value and its context to each entry.
+	Values bool
+	// PageSize is the number of keys per request, up to 1,000. The default is 100.
+	PageSize int
+	// R and Timeout are those of CallOptions, for each page.
+	R       string
+	Timeout time.Duration
+}
+
+// Entry is one key of a Scan.
+type Entry struct {
+	Key string
+	// Value is set only with ScanOptions.Values.
+	Value Value
+}
+
+// Scan iterates over the live keys in byte order. It is not a snapshot: keys that are written
+// meanwhile may or may not appear. An error is the last element of the sequence.
+func (c *Client) Scan(ctx context.Context, keyspace string, o ScanOptions) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		for after := ""; ; {
+			page, err := c.listPage(ctx, keyspace, after, o)
+			if err != nil {
+				yield(Entry{}, err)
+				return
+			}
+			for _, k := range page.Keys {
+				if !yield(entryFromJSON(k), nil) {
+					return
+				}
+			}
+			if after = page.Next; after == "" {
+				return
+			}
+		}
+	}
+}
+
+type listResponse struct {
+	Keys []schema.ListedKey `json:"keys"`
+	Next string             `json:"next"`
+}
+
+func (c *Client) listPage(ctx context.Context, keyspace, after string, o ScanOptions) (page listResponse, err error) {
+	q := CallOptions{R: o.R, Timeout: o.Timeout}.query()
+	if o.Prefix != "" {
+		q.Set("prefix", o.Prefix)
+	}
+	if after != "" {
+		q.Set("after", after)
+	}
+	if o.PageSize > 0 {
+		q.Set("limit", strconv.Itoa(o.PageSize))
+	}
+	if o.Values {
+		q.Set("values", "true")
+	}
+	ctx, cancel := withCallTimeout(ctx, o.Timeout)
+	defer cancel()
+	err = c.JSON(ctx, Request{Method: http.MethodGet, Path: Path("kv", keyspace), Query: q}, &page)
+	return page, err
+}
+
+func entryFromJSON(k schema.ListedKey) Entry {
+	e := Entry{Key: string(k.KeyBase64)}
+	if k.Key != nil {
+		e.Key = *k.Key
+	}
+	if k.Answer != nil {
+		e.Value = valueFromJSON(*k.Answer)
+	}
+	return e
+}
+
+// valueFromJSON converts a value in a listing, a batch or a watch.
+func valueFromJSON(a schema.Answer) Value {
+	v := Value{
+		Found:       a.Value != nil || len(a.Siblings) > 0,
+		ContentType: a.ContentType, Context: a.Context, ETag: a.ETag, Count: a.Count, Merged: a.Merged,
+		ResolverError: a.ResolverError, ResolverMessage: a.ResolverMessage, Inexact: a.Inexact,
+		Expires: a.Expires.Truncate(time.Second), Meta: a.Meta,
+	}
+	if a.Value != nil {
+		v.Bytes = *a.Value
+	}
+	for _, s := range a.Siblings {
+		v.Siblings = append(v.Siblings, Sibling{
+			Value: s.Value, ContentType: s.ContentType, Time: s.Time, Deleted: s.Deleted, Expires: s.Expires, Meta: s.Meta,
+		})
+	}
+	return v
+}
