@@ -144,7 +144,7 @@ func (r *quorumRead) readLocal() {
 		r.batch.readBytes.Add(int64(causal.SizeOf(o)))
 	}
 	r.joined, r.knownHash = o, hash
-	r.replicas = append(r.replicas, replicaRead{Target: self, replied: true, complete: true, hash: hash, recovering: r.c.s.Local.Unsure()})
+	r.replicas = append(r.replicas, replicaRead{Target: self, replied: true, complete: true, hash: hash, recovering: r.c.s.Local.Recovering()})
 	r.countReplies()
 }
 

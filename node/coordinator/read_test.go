@@ -37,7 +37,7 @@ func (s *readCluster) coordinator() *Coordinator {
 	return c
 }
 
-func (s *readCluster) Unsure() bool { return s.recovering == "n1" }
+func (s *readCluster) Recovering() bool { return s.recovering == "n1" }
 
 func (s *readCluster) ReadHashed(wire.Target, bool) (causal.Object, causal.Hash, error) {
 	return s.objects["n1"], s.objects["n1"].Hash(), nil

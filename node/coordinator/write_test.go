@@ -123,7 +123,7 @@ func (s *fakeCluster) coordinatorOver(t Transport) *Coordinator {
 	s.applied, s.silent, s.kept = map[string][]string{}, map[string]int{}, map[string]int{}
 	return New(Settings{
 		Expiry: clock.New(time.Now),
-		Self:   "n1", Members: s, Transport: t, Sender: sender, Local: s, Flights: replica.NewFlights(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Self:   "n1", Members: s, Transport: t, Sender: sender, Local: s, Flights: replica.NewInflightTracker(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Limits: config.Limits{RequestTimeout: 5 * time.Second}, Draw: func(uint64) uint64 { return 0 },
 	})
 }

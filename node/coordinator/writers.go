@@ -15,7 +15,7 @@ func (c *Coordinator) preferredWriters(p plan) []string {
 	if !c.s.Restarted() || p.sets != nil {
 		return nil
 	}
-	seen := c.s.Local.FormerLives(p.target, maxOldActors)
+	seen := c.s.Local.OldIncarnations(p.target, maxOldActors)
 	if seen == nil {
 		return nil
 	}

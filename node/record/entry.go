@@ -10,7 +10,7 @@ import (
 	"dynamo/node/ring"
 )
 
-// TreeID names the hash tree of the own copies of one keyspace in one partition. Keyspaces have trees of
+// TreeID names the hash tree of the replicas of one keyspace in one partition. Keyspaces have trees of
 // their own because they may have different replicas.
 type TreeID struct {
 	Partition ring.Partition
@@ -20,14 +20,14 @@ type TreeID struct {
 // Tree is the tree that a copy belongs to.
 func (r Ref) Tree() TreeID { return TreeID{r.Partition, r.Keyspace} }
 
-// EntryFlags say what a clean-up would have to do with a key.
+// EntryFlags summarize an object for listings and garbage collection.
 type EntryFlags uint8
 
-// CrowdedActors is how many actors a context may have before it is worth a look at which of them are
-// closed: each costs some 20 bytes in every copy and message.
+// CrowdedActors is the number of actors above which garbage collection tries to prune a context.
+// Each costs about 20 bytes in every replica and message.
 const CrowdedActors = 8
 
-// Entry is what the index knows of an own copy, without reading it.
+// Entry is the index entry of a replica.
 type Entry struct {
 	Key  []byte
 	Hash causal.Hash
@@ -120,14 +120,14 @@ const (
 	EntryCrowded
 	// EntryPast: a lone version has a past, or there are expiry markers among the siblings.
 	EntryPast
-	// EntryTraced: a lone version has a history, which costs nothing, but releases without ancestors cannot read it.
+	// EntryTraced: the object has a single version with a history, which release 0.1 cannot read.
 	EntryTraced
 )
 
-// The index has one entry for each own copy, in the order of the leaves, so that a leaf's keys are found
+// The index has one entry for each replica, in the order of the leaves, so that a leaf's keys are found
 // without reading the others':
 //
 //	entry := u8 version  u8 flags  16 bytes hash of the object  uvarint changed, in ms since 1970
 //	         [uvarint next deadline  uvarint last deadline, in version 2]
 //
-// A branch is stored as a blob of its digest; none for no keys.
+// A branch is stored as a blob of its digest. Empty branches are not stored.

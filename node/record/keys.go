@@ -44,13 +44,13 @@ const MaxNodeBytes = 255
 // ScopeBytes is the encoded size of a partition and a keyspace.
 const ScopeBytes = 4 + 8
 
-// Ref names one record.
+// Ref identifies a record.
 type Ref struct {
 	Partition ring.Partition
-	// Keyspace is the id of the keyspace, not its name: one that was dropped and made anew has another.
+	// Keyspace is the keyspace's ID. A keyspace that is dropped and created again gets a new one.
 	Keyspace uint64
 	Key      []byte
-	// HintFor is empty for the node's own copy, else the id of the node that a hint is kept for.
+	// HintFor is empty for the node's replica, else the id of the node that a hint is kept for.
 	HintFor string
 }
 
@@ -79,13 +79,13 @@ func (r Ref) Encode() ([]byte, error) {
 	return append(AppendScope(b, r.Partition, r.Keyspace), r.Key...), nil
 }
 
-// AppendScope appends what all keys of a keyspace in a partition have in common.
+// AppendScope appends the prefix of the keys of a keyspace in a partition.
 func AppendScope(b []byte, p ring.Partition, keyspace uint64) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(p))
 	return binary.BigEndian.AppendUint64(b, keyspace)
 }
 
-// AppendHintNode appends what the keys of all hints for a node begin with.
+// AppendHintNode appends the prefix of the keys of all hints for a node.
 func AppendHintNode(b []byte, node string) []byte {
 	return append(append(b, FamilyHint, byte(len(node))), node...)
 }
@@ -124,7 +124,7 @@ func Successor(prefix []byte) []byte {
 	return nil
 }
 
-// BranchKey is where the digest of a branch is.
+// BranchKey returns the database key of a branch digest.
 func BranchKey(id TreeID, branch int) []byte {
 	b := AppendScope(append(make([]byte, 0, 1+ScopeBytes+1), FamilyTree), id.Partition, id.Keyspace)
 	return append(b, byte(branch))
@@ -146,7 +146,7 @@ func IndexScope(id TreeID, p merkle.Position) []byte {
 	return binary.BigEndian.AppendUint16(b, uint16(p))
 }
 
-// IndexKey is where the entry of a copy is.
+// IndexKey returns the database key of an index entry.
 func IndexKey(id TreeID, key []byte) []byte {
 	return append(IndexScope(id, merkle.PositionOf(key)), key...)
 }

@@ -2,8 +2,8 @@ package record
 
 import "encoding/binary"
 
-// List is a set of keys that a store keeps for each keyspace, in byte order over all partitions: copies are in the order of their
-// partitions, and entries in that of their leaves, so a page of a listing would have to be looked for in each of them.
+// List is a sorted set of the keys of a keyspace. Replicas and index entries are grouped by
+// partition, so without lists, every page of a listing would have to search all partitions.
 //
 //	listed := 'l'  u64 keyspace  u8 list  key      without a value
 //
@@ -37,7 +37,7 @@ func ListsScope(keyspace uint64) []byte {
 // ListScope is the prefix of the keys on a list.
 func ListScope(keyspace uint64, l List) []byte { return append(ListsScope(keyspace), byte(l)) }
 
-// ListKey is where a key is on a list.
+// ListKey returns the database key of a list entry.
 func ListKey(keyspace uint64, l List, key []byte) []byte {
 	b := make([]byte, 0, 1+8+1+len(key))
 	b = binary.BigEndian.AppendUint64(append(b, FamilyList), keyspace)

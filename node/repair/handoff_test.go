@@ -74,7 +74,7 @@ func newWorld(t *testing.T, answer func(ctx context.Context, node, key string) e
 	}
 	w := &world{network: &network{got: map[string][]string{}, flight: map[string]int{}, most: map[string]int{}, answer: answer}, store: s}
 	w.o = Options{
-		Self: "self", Transport: w.network, Hints: s, Flights: replica.NewFlights(1), Now: time.Now, HintMaxAge: time.Hour,
+		Self: "self", Transport: w.network, Hints: s, Flights: replica.NewInflightTracker(1), Now: time.Now, HintMaxAge: time.Hour,
 		Members:      &people{},
 		Local:        func(context.Context, wire.Target, causal.Object) error { return nil },
 		Throttle:     ThrottleOptions{Most: 1e9, Least: 1e9, Every: time.Second, Now: time.Now},

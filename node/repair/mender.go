@@ -25,7 +25,7 @@ type MenderOptions struct {
 	Self      string
 	Transport Transport
 	// Flights counts the objects that are in hand here.
-	Flights *replica.Flights
+	Flights *replica.InflightTracker
 	Members Members
 	// Replicas returns the primaries of a key, and the fallbacks behind them.
 	Replicas func(p ring.Partition, keyspace uint64) (primaries, fallbacks []string)

@@ -73,7 +73,7 @@ func startMender(t *testing.T, o *others, pending int) *Mender {
 	t.Helper()
 	o.replaced = make(map[string]causal.Object)
 	m := StartMender(MenderOptions{
-		Self: "n1", Transport: o, Flights: replica.NewFlights(1),
+		Self: "n1", Transport: o, Flights: replica.NewInflightTracker(1),
 		Members: o,
 		Replicas: func(ring.Partition, uint64) ([]string, []string) {
 			return []string{"n1", "n2", "n3"}, []string{"n4"}

@@ -69,7 +69,7 @@ func seen(t *testing.T, writer byte, value string) causal.Object {
 
 func start(c *calls, limit int) *Repairer {
 	r := newRepairer(Options{
-		Self: "n1", Transport: c, Flights: replica.NewFlights(1), Members: &people{away: map[string]bool{"away": true}},
+		Self: "n1", Transport: c, Flights: replica.NewInflightTracker(1), Members: &people{away: map[string]bool{"away": true}},
 		CallTimeout: 2 * time.Second, QueueLength: limit, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Throttle: ThrottleOptions{Most: 1e9, Least: 1e9, Every: time.Second, Now: time.Now},
 	})

@@ -53,7 +53,7 @@ type Options struct {
 	Transport Transport
 	Hints     Hints
 	// Flights counts the objects that are in hand here.
-	Flights *replica.Flights
+	Flights *replica.InflightTracker
 	Members Members
 	// Trees, Copies and Checker are this node's disk and replica as anti-entropy needs them.
 	Trees   Trees

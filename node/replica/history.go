@@ -16,7 +16,7 @@ const (
 	maxHistoryEntries = 8192
 )
 
-// History returns versions of a key from the version log, this node's own copy and its hints.
+// History returns versions of a key from the version log, this node's replica and its hints.
 func (r *Replica) History(m *wire.History) (*wire.HistoryReply, error) {
 	found := historyPage{request: m, entries: make(map[causal.Dot][]byte)}
 	if err := r.o.Store.History(m.KeyspaceID, m.Dots, found.add); err != nil {

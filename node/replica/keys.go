@@ -11,7 +11,7 @@ import (
 	"dynamo/node/wire"
 )
 
-// errNotListed says that the keys are being put in order: an earlier release has kept them before.
+// errNotListed means that the key lists are being rebuilt.
 var errNotListed = errors.New("replica: the keys are not listed yet")
 
 // maxKeys bounds one answer.
@@ -30,7 +30,7 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 	if m.Siblings {
 		list = record.ListSiblings
 	}
-	out := &wire.KeysReply{Unsure: r.Unsure()}
+	out := &wire.KeysReply{Unsure: r.Recovering()}
 	limit := min(max(m.Limit, 1), maxKeys)
 	nowMs := r.o.Clock.ExpiryMs()
 	var failed error

@@ -11,14 +11,14 @@ import (
 	"dynamo/node/wire"
 )
 
-// MaxListBytes bounds one answer to a listing; what does not fit comes with the next page.
+// MaxListBytes limits one reply to a listing. The remaining keys go to the next page.
 const MaxListBytes = 8 << 20
 
 // List returns the first keys of a keyspace that this node holds, in byte order over all partitions,
 // strictly after l.After. Without values the versions' bytes are left out.
 //
-// A partition is one run on the disk and the order of a listing cuts across all of them, so the
-// smallest keys are kept in a heap: a partition is left as soon as it yields a key beyond them.
+// Keys are sorted only within a partition, so a heap collects the smallest ones. The scan of a
+// partition stops at the first key beyond them.
 func (r *Replica) List(l *wire.List) (*wire.ListReply, error) {
 	var h keyHeap
 	more, v := false, r.o.View()

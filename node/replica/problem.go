@@ -8,7 +8,8 @@ import (
 	"dynamo/node/store"
 )
 
-// AsProblem gives an error of the disk, or of this package, the code that other nodes and clients know. Others stay as they are.
+// AsProblem maps errors of the store and of this package to API error codes. Other errors are
+// unchanged.
 func AsProblem(err error) error {
 	if err == nil {
 		return nil
@@ -35,7 +36,7 @@ func AsProblem(err error) error {
 	case errors.Is(err, store.ErrDiskFull):
 		return &problem.Error{Code: problem.DiskFull, Detail: err.Error(), Retryable: true, Err: err}
 	case errors.Is(err, store.ErrFailed):
-		// A sync that failed may have left the write on the disk all the same, and it is read again after the next boot.
+		// The write may have reached the disk although its sync failed.
 		return &problem.Error{Code: problem.NotReady, Detail: "the disk of this node failed; the node stops", Retryable: true, MaybeStored: true, Err: err}
 	case errors.Is(err, store.ErrClosed):
 		return &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true, Err: err}

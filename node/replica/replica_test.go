@@ -76,7 +76,7 @@ func newFixture(t *testing.T) *fixture {
 	f := &fixture{store: s, state: state, merger: &union{}}
 	f.Replica = New(Options{
 		Clock: clock.New(time.Now),
-		Self:  "n1", Store: s, Trees: s, Flights: NewFlights(1), Merger: f.merger, View: state.View, Limits: config.DefaultLimits(),
+		Self:  "n1", Store: s, Trees: s, Flights: NewInflightTracker(1), Merger: f.merger, View: state.View, Limits: config.DefaultLimits(),
 		Age: time.Since, Logger: log,
 	})
 	return f
@@ -148,7 +148,7 @@ func TestActors(t *testing.T) {
 	if err != nil || len(all.Versions) != 3 {
 		t.Fatalf("with hints: %+v, %v", all, err)
 	}
-	if _, err := f.store.DeleteHint(Ref(f.state.View(), f.target("notes", "k"), "n2"), hint.Object.Hash()); err != nil {
+	if _, err := f.store.DeleteHints([]store.HintContent{{Ref: Ref(f.state.View(), f.target("notes", "k"), "n2"), Content: hint.Object.Hash()}}); err != nil {
 		t.Fatal(err)
 	}
 	again, err := f.writeOne(t.Context(), Write{Target: f.target("notes", "k"), Policy: siblings(), HintFor: "n2", Value: causal.Value{Bytes: []byte("h")}})

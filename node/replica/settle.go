@@ -14,36 +14,37 @@ import (
 	"dynamo/node/wire"
 )
 
-// admit refuses what a settle round has fenced off.
-func (r *Replica) admit(from string, generation uint64) error {
-	least, ok := r.fence.passes(from, generation)
+// checkFence refuses objects of a generation that garbage collection has fenced off.
+func (r *Replica) checkFence(from string, generation uint64) error {
+	minimum, ok := r.fence.passes(from, generation)
 	if ok {
 		return nil
 	}
-	return &problem.Error{Code: problem.Fenced, Detail: fmt.Sprintf("generation %d of node %s has ended"+leastIs+"%d", generation, from, least), Retryable: true}
+	return &problem.Error{Code: problem.Fenced, Detail: fmt.Sprintf("generation %d of node %s has ended"+minGenerationPrefix+"%d", generation, from, minimum), Retryable: true}
 }
 
-// leastIs stands before the generation that would pass.
-const leastIs = ", the least is "
+// minGenerationPrefix precedes the minimum generation in the error. Other nodes parse it, so it must
+// not change.
+const minGenerationPrefix = ", the least is "
 
 // maxGeneration is more than any clock shows in this millennium, in microseconds.
 const maxGeneration = 1 << 56
 
-// Fenced returns the least generation that would have passed, if err says that another node has fenced this one off. Where
-// it is above all of this life, a life before this one had reached it, by a clock that has been set back since: what this
-// life takes in hand is later all the same, and may say so by [Flights.Raise].
-func Fenced(err error) (least uint64, ok bool) {
+// Fenced returns the minimum generation that a peer accepts, if err is its refusal. That can exceed
+// the current generation if the clock was set back since an earlier run. New requests are newer all
+// the same, so the caller may pass it to [InflightTracker.Raise].
+func Fenced(err error) (minimum uint64, ok bool) {
 	e, ok := errors.AsType[*problem.Error](err)
 	if !ok || e.Code != problem.Fenced {
 		return 0, false
 	}
-	_, text, _ := strings.Cut(e.Detail, leastIs)
-	least, err = strconv.ParseUint(text, 10, 64)
-	return least, err == nil && least < maxGeneration
+	_, text, _ := strings.Cut(e.Detail, minGenerationPrefix)
+	minimum, err = strconv.ParseUint(text, 10, 64)
+	return minimum, err == nil && minimum < maxGeneration
 }
 
-// SettleFence refuses from now on what other nodes took in hand before the generations given, waits for
-// the requests under way, and says of which partitions there are hints after that, or copies that others ought to hold.
+// SettleFence rejects objects of older generations from now on, and waits for running requests. It
+// returns the partitions for which this node has hints, or replicas that it does not own.
 func (r *Replica) SettleFence(ctx context.Context, m *wire.SettleFence) (*wire.SettleFenceReply, error) {
 	for _, g := range m.Generations {
 		if g.Node == r.o.Self {
@@ -66,7 +67,7 @@ func (r *Replica) SettleFence(ctx context.Context, m *wire.SettleFence) (*wire.S
 	return &wire.SettleFenceReply{Hinted: p}, err
 }
 
-// SettleCheck says what this node holds of some keys, once that is durable.
+// SettleCheck describes this node's replicas of some keys, once they are durable.
 func (r *Replica) SettleCheck(ctx context.Context, m *wire.SettleCheck) (*wire.SettleCheckReply, error) {
 	v := r.o.View()
 	ks, ok := v.KeyspaceByID(m.KeyspaceID)
@@ -96,7 +97,7 @@ func (r *Replica) SettleCheck(ctx context.Context, m *wire.SettleCheck) (*wire.S
 	return out, r.o.Store.Flush(ctx)
 }
 
-// SettleApply replaces the copies that are still what the round agreed on, durably, and counts them.
+// SettleApply durably replaces the replicas that still have the agreed hash, and counts them.
 func (r *Replica) SettleApply(ctx context.Context, m *wire.SettleApply) (*wire.SettleApplyReply, error) {
 	v := r.o.View()
 	ks, ok := v.KeyspaceByID(m.KeyspaceID)

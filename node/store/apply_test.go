@@ -17,9 +17,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// TestThenWhenTheLogFails: whoever does not wait for itself hears exactly once, also when the sync fails; and what was called durable
-// is there after the power went.
-func TestThenWhenTheLogFails(t *testing.T) {
+// Each callback runs exactly once, even if the sync fails. A write that was reported as durable
+// survives a power failure.
+func TestCallbacksWhenTheJournalFails(t *testing.T) {
 	for _, after := range []time.Duration{0, 3 * syncTime, 7*syncTime + 1} {
 		synctest.Test(t, func(t *testing.T) {
 			var failing, swift atomic.Bool
@@ -88,8 +88,7 @@ func TestThenWhenTheLogFails(t *testing.T) {
 	}
 }
 
-// TestCloseHearsAll: Close waits for those who are still to hear.
-func TestCloseHearsAll(t *testing.T) {
+func TestCloseRunsAllCallbacks(t *testing.T) {
 	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
 	var heard atomic.Int32
 	for i := range 500 {

@@ -289,7 +289,7 @@ func (w *sweeper) dropLogs() error {
 // cause both anyway, but the small markers alone would not.
 func (w *sweeper) reclaim() {
 	s, freed := w.s, w.s.expiry.freedBytes.Load()
-	subsided := freed-w.lastFreed < worthReclaiming
+	subsided := freed-w.lastFreed < minCompactBytes
 	if w.lastFreed = freed; !subsided || freed < minReclaimBytes || s.enter() != nil {
 		return
 	}

@@ -13,52 +13,54 @@ import (
 )
 
 const (
-	// backgroundPatience is for how long flushes and compactions may fail: pebble never gives up.
-	backgroundPatience = time.Minute
-	// freeFailures is how many of them in a row are tried again at once, longestPause the longest rest before one after that.
-	freeFailures = 3
-	longestPause = time.Second
+	// backgroundTimeout is how long flushes and compactions may fail before the store does. Pebble
+	// itself retries forever.
+	backgroundTimeout = time.Minute
+	// After immediateRetries consecutive failures, retries back off up to maxRetryDelay.
+	immediateRetries = 3
+	maxRetryDelay    = time.Second
 )
 
-// failures are those of flushes and compactions since one succeeded.
+// failures counts consecutive failures of flushes and compactions.
 type failures struct {
 	sync.Mutex
-	row uint64
-	// patience ends backgroundPatience after the first of them: the node's clock may be set meanwhile. forget ends it early.
-	patience context.Context
-	forget   context.CancelFunc
+	consecutive uint64
+	// timeout expires backgroundTimeout after the first failure. It uses a timer because the node's
+	// clock may jump.
+	timeout context.Context
+	cancel  context.CancelFunc
 }
 
-// add counts one more, and reports whether patience with them has ended.
-func (f *failures) add() (row uint64, over bool) {
+// add counts a failure and reports whether the timeout has expired.
+func (f *failures) add() (consecutive uint64, expired bool) {
 	f.Lock()
 	defer f.Unlock()
-	if f.row == 0 {
-		f.patience, f.forget = context.WithTimeout(context.Background(), backgroundPatience)
+	if f.consecutive == 0 {
+		f.timeout, f.cancel = context.WithTimeout(context.Background(), backgroundTimeout)
 	}
-	f.row++
-	return f.row, f.patience.Err() != nil
+	f.consecutive++
+	return f.consecutive, f.timeout.Err() != nil
 }
 
 // any reports whether the last flush or compaction has failed.
 func (f *failures) any() bool {
 	f.Lock()
 	defer f.Unlock()
-	return f.row > 0
+	return f.consecutive > 0
 }
 
 func (f *failures) clear() {
 	f.Lock()
 	defer f.Unlock()
-	if f.row > 0 {
-		f.row = 0
-		f.forget()
+	if f.consecutive > 0 {
+		f.consecutive = 0
+		f.cancel()
 	}
 }
 
 func (s *Store) backgroundError(err error) {
 	s.counts.backgroundErrors.Add(1)
-	n, over := s.failures.add()
+	n, expired := s.failures.add()
 	if n&(n-1) == 0 {
 		s.log.Error("flush or compaction failed, will be tried again", "dir", s.dir, "in_a_row", n, "err", err)
 	}
@@ -66,13 +68,14 @@ func (s *Store) backgroundError(err error) {
 	case pebble.ExtractDataCorruptionInfo(err) != nil: // handled by the DataCorruption listener
 	case pebble.IsCorruptionError(err):
 		s.fileCorrupt("a table", err)
-	case over && !passing(err):
-		s.fail(fmt.Errorf("flushes and compactions have failed for %s: %w", backgroundPatience, err)) //nolint:errcheck // what operations answer from now on
+	case expired && !isTransient(err):
+		s.fail(fmt.Errorf("flushes and compactions have failed for %s: %w", backgroundTimeout, err)) //nolint:errcheck // later operations return it
 	}
 }
 
-// passing reports whether an error says nothing of the disk itself: somebody may make room, or close files.
-func passing(err error) bool {
+// isTransient reports whether err is a shortage of space or file descriptors, and not a fault of the
+// disk.
+func isTransient(err error) bool {
 	return disk.TooManyFiles(err) || disk.NoSpace(err)
 }
 
@@ -87,8 +90,8 @@ func (s *Store) backgroundEnd(err error) {
 func (f *failures) retryDelay() time.Duration {
 	f.Lock()
 	defer f.Unlock()
-	if f.row <= freeFailures {
+	if f.consecutive <= immediateRetries {
 		return 0
 	}
-	return backoff.Policy{Min: time.Millisecond, Max: longestPause}.Delay(int(f.row - freeFailures))
+	return backoff.Policy{Min: time.Millisecond, Max: maxRetryDelay}.Delay(int(f.consecutive - immediateRetries))
 }

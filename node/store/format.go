@@ -13,15 +13,16 @@ import (
 	"dynamo/node/disk"
 )
 
-// databaseFormat is the format of new databases, and of older ones once they were opened. The release before this one must be able to read
-// it, or nobody could go back to that: raise it one release after the one that came with a pebble that knows the new format.
-// Much older ones share channels between databases, which virtual time in tests cannot have.
+// databaseFormat is the pebble format of new and upgraded databases. To keep downgrades possible,
+// raise it only after a release whose pebble can read the new format. Much older formats share
+// channels between databases, which does not work under synctest.
 const databaseFormat = pebble.FormatValueSeparation
 
-// formatMarker is how pebble names the file whose name ends in the format of a database.
+// formatMarker is the name of pebble's marker file for the database format.
 const formatMarker = "format-version"
 
-// checkFormat returns a *disk.FormatError for a database that only another release can read. It is sound, so it must not pass for unusable.
+// checkFormat returns a *disk.FormatError if only another release can read the database. It is
+// intact, so it must not be reported as unusable.
 func checkFormat(fsys FS, db string) error {
 	v, err := atomicfs.ReadMarker(fsys, db, formatMarker)
 	if errors.Is(err, fs.ErrNotExist) || v == "" {

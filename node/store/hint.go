@@ -46,8 +46,9 @@ type hintTotals struct {
 
 type hintTotal struct {
 	count, bytes int64
-	// oldest is the head of the queue if its time is known; else the head is not before its number.
-	oldest record.Place
+	// oldest is the head of the queue. If its time is zero, its sequence number is only a lower
+	// bound.
+	oldest record.QueuePosition
 }
 
 func (h *hintTotals) init() { h.mu.byNode = make(map[string]hintTotal) }
@@ -66,7 +67,7 @@ func (h *hintTotals) add(node string, count, size int64) {
 	h.mu.byNode[node] = t
 }
 
-// countHint keeps the totals.
+// countHint updates the totals after a hint has changed from was to raw.
 func (s *Store) countHint(ref Ref, key, was, raw []byte) {
 	var n, size int64
 	if was != nil {
@@ -76,11 +77,11 @@ func (s *Store) countHint(ref Ref, key, was, raw []byte) {
 		n, size = n+1, size+int64(len(key)+len(raw))
 	}
 	s.hints.add(ref.HintFor, n, size)
-	s.hints.moved(ref.HintFor, key, was, raw)
+	s.hints.updateOldest(ref.HintFor, key, was, raw)
 }
 
-// HintStats returns the totals by node id. It costs one look at the disk for each node whose oldest hint
-// was removed since the last call.
+// HintStats returns the totals by node ID. It does one database lookup for each node whose oldest
+// hint was removed since the last call.
 func (s *Store) HintStats() map[string]HintStat {
 	out := make(map[string]HintStat)
 	var unknown []string
@@ -100,9 +101,8 @@ func (s *Store) HintStats() map[string]HintStat {
 	return out
 }
 
-// ScanHints calls fn for the hints for a node, or for all nodes if it is empty, until fn returns false.
-// As with Scan, one moment is seen, what is passed is the caller's to keep, and unreadable hints are
-// passed over and reported in the end.
+// ScanHints calls fn for the hints for a node, or for all nodes if forNode is empty, until fn
+// returns false. It has the guarantees of Scan.
 func (s *Store) ScanHints(forNode string, fn func(Hint) bool) error {
 	lower := []byte{record.FamilyHint}
 	if len(forNode) > record.MaxNodeBytes {
@@ -118,22 +118,15 @@ func (s *Store) ScanHints(forNode string, fn func(Hint) bool) error {
 
 var errNotHint = errors.New("store: not the ref of a hint")
 
-// DeleteHint removes a hint if its object is still the one of that hash, and returns when that is
-// durable; false if it is gone or has grown. It has to be durable because a hint that came back after a
-// crash could bring back what was reaped meanwhile, in the belief that no hint is left.
-func (s *Store) DeleteHint(ref Ref, content causal.Hash) (bool, error) {
-	n, err := s.DeleteHints([]HintContent{{ref, content}})
-	return n == 1, err
-}
-
-// HintContent names a hint while its object is the one of that hash.
+// HintContent identifies a hint with a particular object.
 type HintContent struct {
 	Ref     Ref
 	Content causal.Hash
 }
 
-// DeleteHints is DeleteHint for many, at the cost of one sync, and returns how many it removed. After an
-// error some may be removed and others not.
+// DeleteHints removes the hints that still have the given objects, and returns their number. After
+// an error, some may have been removed. It syncs, because a hint that reappeared after a crash could
+// restore a value whose tombstone has been collected.
 func (s *Store) DeleteHints(all []HintContent) (int, error) {
 	if err := s.enter(); err != nil {
 		return 0, err

@@ -57,9 +57,9 @@ func (s *Store) historyTableBytes() int64 {
 func (g *spaceGuard) fitHistory(headroom int64) (credit int64) {
 	l, tables := &g.s.history, g.s.historyTableBytes()
 	// The log may use half of the available space. The rest is for entries that await compaction.
-	l.spaceLimit.Store(max((headroom+tables)/2, worthReclaiming))
+	l.spaceLimit.Store(max((headroom+tables)/2, minCompactBytes))
 	l.wakeNearLimit()
-	if tables < worthReclaiming {
+	if tables < minCompactBytes {
 		tables = 0
 	}
 	needed := tables > 0 && headroom < min(tables/4, g.watermark)

@@ -182,7 +182,7 @@ func TestHistoryTakesDeliveredHints(t *testing.T) {
 	o, _ = o.Put(nil, someActor(1), causal.Value{}) // a sibling without a history
 	ref := hintFor("n2", 0, 1, "k")
 	mustUpdate(t, s, ref, Sync, func(Record) (Record, error) { return Record{Object: o}, nil })
-	if ok, err := s.DeleteHint(ref, o.Hash()); !ok || err != nil {
+	if ok, err := deleteOneHint(s, ref, o.Hash()); !ok || err != nil {
 		t.Fatal(ok, err)
 	}
 	wantHistory(t, mustOpen(t, testOptions(fs.CrashClone(vfs.CrashCloneCfg{}), 2)), 1, dotRange(1, 2))

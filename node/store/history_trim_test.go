@@ -189,7 +189,7 @@ func openWithLargeHistory(t *testing.T) (*Store, *tableDisk) {
 	}
 	must(t, s.checkpoint(s.waitFor))
 	logRange(t, s, 2, 1, 1)
-	advance(spaceEvery)
+	advance(spaceCheckInterval)
 	if stats := s.HistoryStats(); stats.LimitBytes != diskTotal/10 || disk.tableBytes() < 3*mib {
 		t.Fatalf("%+v, %d bytes in tables", stats, disk.tableBytes())
 	}
@@ -212,10 +212,10 @@ func TestHistoryYieldsToWritesOnAFullDisk(t *testing.T) {
 		s, disk := openWithLargeHistory(t)
 		disk.capacity.Store(diskMark + mib)
 		for range 50 {
-			advance(spaceEvery / 5)
+			advance(spaceCheckInterval / 5)
 			must(t, s.Room(1000))
 		}
-		if size := disk.tableBytes(); size > worthReclaiming {
+		if size := disk.tableBytes(); size > minCompactBytes {
 			t.Errorf("%d bytes are left in tables", size)
 		}
 		wantTrimmed(t, s, "disk_space", 4001)
@@ -288,9 +288,9 @@ func TestHistoryWithACorruptBlockIsDiscarded(t *testing.T) {
 				wantValue(t, s, own(0, 1, "k"), "v")
 				wantValue(t, s, own(9, 9, "missing"), "")
 				startTrimming(t, s)
-				advance(10 * longestPause)
+				advance(10 * maxRetryDelay)
 				logRange(t, s, 1, 101, 102)
-				advance(2 * backgroundPatience)
+				advance(2 * backgroundTimeout)
 				must(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
 				wantValue(t, s, own(0, 1, "k"), "v")
 				wantHistory(t, s, 1, dotRange(101, 102))

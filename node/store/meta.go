@@ -11,7 +11,7 @@ import (
 	"dynamo/node/record"
 )
 
-// PutMeta keeps a value under a name and returns when it is durable.
+// PutMeta durably stores a value under a name.
 func (s *Store) PutMeta(name string, value []byte) error {
 	keys := record.MetaKeys(name)
 	return s.putBlob(value, keys[:]...)
@@ -24,8 +24,7 @@ func (s *Store) Meta(name string) ([]byte, bool, error) {
 
 var errModuleHash = errors.New("content does not have the SHA-256 that names it")
 
-// PutModule keeps a module under its SHA-256 and returns when it is durable. It refuses content that
-// has another hash.
+// PutModule durably stores a module under its SHA-256, which it verifies.
 func (s *Store) PutModule(sha [32]byte, b []byte) error {
 	if sha256.Sum256(b) != sha {
 		return fmt.Errorf("store: module %x: %w", sha[:8], errModuleHash)

@@ -6,15 +6,15 @@ import (
 	"dynamo/node/record"
 )
 
-// The words of package record that callers of a store need.
+// Aliases for the types of package record that callers need.
 type (
-	// Ref names one record.
+	// Ref identifies a record.
 	Ref = record.Ref
-	// Record is what is kept under a Ref.
+	// Record is a stored replica or hint.
 	Record = record.Record
 	// TreeID names a hash tree.
 	TreeID = record.TreeID
-	// Entry is what the index knows of an own copy.
+	// Entry is the index entry of a replica.
 	Entry = record.Entry
 )
 
@@ -27,9 +27,9 @@ const (
 	EntryTraced   = record.EntryTraced
 )
 
-// CorruptError is a record that is there and cannot be trusted.
+// CorruptError reports a record that exists but is unreadable.
 type CorruptError struct {
-	// Ref is the record, if it is a copy or a hint; else Name says what it is.
+	// Ref identifies a replica or hint. Name describes any other kind of data.
 	Ref  Ref
 	Name string
 	Err  error

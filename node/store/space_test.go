@@ -56,7 +56,7 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 		r := mustUpdate(t, s, hint, Sync, write("v"))
 
 		setFree(disk, diskMark-mib)
-		time.Sleep(spaceEvery)
+		time.Sleep(spaceCheckInterval)
 		synctest.Wait()
 		if err := s.Room(1); !errors.Is(err, ErrDiskFull) {
 			t.Fatalf("below the watermark: %v", err)
@@ -65,12 +65,12 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 			t.Errorf("%+v", st)
 		}
 		// What frees space works on.
-		if ok, err := s.DeleteHint(hint, r.Object.Hash()); !ok || err != nil {
+		if ok, err := deleteOneHint(s, hint, r.Object.Hash()); !ok || err != nil {
 			t.Errorf("delete hint: %t, %v", ok, err)
 		}
 
 		setFree(disk, diskMark/criticalShare-mib)
-		time.Sleep(spaceEvery)
+		time.Sleep(spaceCheckInterval)
 		synctest.Wait()
 		if got := ballastBytes(t, disk); got != 0 || s.Space().Ballast != 0 {
 			t.Errorf("ballast of %d bytes on a disk that is critically low", got)
@@ -78,7 +78,7 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 
 		// Space that only the missing ballast makes is none.
 		setFree(disk, diskMark+mib)
-		time.Sleep(5 * spaceEvery)
+		time.Sleep(5 * spaceCheckInterval)
 		synctest.Wait()
 		if err := s.Room(1); !errors.Is(err, ErrDiskFull) {
 			t.Errorf("without the ballast's space: %v", err)

@@ -41,12 +41,12 @@ func TestWriteStall(t *testing.T) {
 			return time.Since(began), err
 		}
 		n := 0
-		for ; s.pressed() == nil; n++ {
+		for ; s.stallError() == nil; n++ {
 			if took, err := put(n, deadline); err != nil && !errors.Is(err, ErrStalled) || took > deadline {
 				t.Fatalf("write %d: %v after %v", n, err, took)
 			}
-			if synctest.Wait(); s.pressed() == nil { // a new memtable may not have counted yet
-				time.Sleep(pressureEvery)
+			if synctest.Wait(); s.stallError() == nil { // a new memtable may not have counted yet
+				time.Sleep(pressureInterval)
 				synctest.Wait()
 			}
 		}
@@ -78,7 +78,7 @@ func TestWriteStall(t *testing.T) {
 		wantValue(t, s, own(0, 1, numbered(0)), value)
 		close(fs.free)
 		synctest.Wait()
-		if took, err := put(n, deadline); err != nil || took > pressureEvery || s.Stalled() != nil {
+		if took, err := put(n, deadline); err != nil || took > pressureInterval || s.Stalled() != nil {
 			t.Errorf("after the stall: %v after %v, %v", err, took, s.Stalled())
 		}
 	})

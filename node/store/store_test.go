@@ -245,17 +245,17 @@ func TestHints(t *testing.T) {
 
 	// A hint that grew meanwhile stays.
 	grown := mustUpdate(t, s, a, Sync, write("more for n2"))
-	if ok, err := s.DeleteHint(a, ra.Object.Hash()); ok || err != nil {
+	if ok, err := deleteOneHint(s, a, ra.Object.Hash()); ok || err != nil {
 		t.Errorf("deleted a hint that grew: %t, %v", ok, err)
 	}
 	collect("n2")
-	if ok, err := s.DeleteHint(a, grown.Object.Hash()); !ok || err != nil {
+	if ok, err := deleteOneHint(s, a, grown.Object.Hash()); !ok || err != nil {
 		t.Errorf("delete: %t, %v", ok, err)
 	}
-	if ok, err := s.DeleteHint(a, grown.Object.Hash()); ok || err != nil {
+	if ok, err := deleteOneHint(s, a, grown.Object.Hash()); ok || err != nil {
 		t.Errorf("delete twice: %t, %v", ok, err)
 	}
-	if _, err := s.DeleteHint(own(1, 5, "a"), causal.Hash{}); err == nil {
+	if _, err := deleteOneHint(s, own(1, 5, "a"), causal.Hash{}); err == nil {
 		t.Error("DeleteHint took an own copy")
 	}
 	wantValue(t, s, own(1, 5, "a"), "mine")
@@ -406,7 +406,7 @@ func TestCorruptRecords(t *testing.T) {
 	hint := hintFor("n2", 0, 1, "bad")
 	mustUpdate(t, s, hint, Sync, write("v"))
 	putRaw(t, s, mustKey(t, hint), []byte{1, 2})
-	_, err = s.DeleteHint(hint, causal.Hash{})
+	_, err = deleteOneHint(s, hint, causal.Hash{})
 	isCorrupt("delete hint", err)
 	isCorrupt("scan hints", s.ScanHints("", func(Hint) bool { return true }))
 
@@ -455,7 +455,7 @@ func TestClosed(t *testing.T) {
 		"Update":         func() error { _, err := s.Update(t.Context(), own(0, 1, "k"), Sync, same); return err },
 		"Scan":           func() error { return s.Scan(0, 1, nil, nil, func([]byte, Record) bool { return true }) },
 		"ScanHints":      func() error { return s.ScanHints("", func(Hint) bool { return true }) },
-		"DeleteHint":     func() error { _, err := s.DeleteHint(hintFor("n", 0, 1, "k"), causal.Hash{}); return err },
+		"DeleteHint":     func() error { _, err := deleteOneHint(s, hintFor("n", 0, 1, "k"), causal.Hash{}); return err },
 		"DiscardCorrupt": func() error { _, err := s.DiscardCorrupt(own(0, 1, "k")); return err },
 		"DropKeyspaces":  func() error { return s.DropKeyspaces([]uint64{1}) },
 		"PutMeta":        func() error { return s.PutMeta("m", nil) },

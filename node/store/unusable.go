@@ -28,7 +28,7 @@ func checkUsable(fsys FS, db string) error {
 		return fmt.Errorf("store: listing %s: %w", db, err)
 	}
 	for _, name := range names {
-		// A database that was being made when the power failed has an empty log at most.
+		// A database whose creation was interrupted has at most an empty log.
 		if !strings.HasSuffix(name, ".sst") && !strings.HasSuffix(name, ".log") {
 			continue
 		}

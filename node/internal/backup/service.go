@@ -41,7 +41,7 @@ type Service struct {
 	State     *cluster.State
 	Store     *store.Store
 	Transport peer.Transport
-	Flights   *replica.Flights
+	Flights   *replica.InflightTracker
 	Format    *format.Gate
 	Keyspaces *coordinator.Keyspaces
 	Resolvers Resolvers

@@ -1,4 +1,5 @@
-// Package background is what a store asks of pebble for the work that it does by itself, and when that fails.
+// Package background adapts pebble's flushes and compactions to the store: their scheduling, file
+// system and logging.
 package background
 
 import (
@@ -8,9 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Scheduler says when pebble compacts: whenever it may by its own limits, as with the scheduler that it has, until the store
-// fails. Pebble tries a compaction that failed again at once and for ever, so a table that cannot be read would take a
-// core from the machine for as long as the process is there. It is safe for concurrent use.
+// Scheduler starts compactions within pebble's concurrency limit, until the store fails. Pebble's
+// own scheduler would retry a failing compaction forever without a pause. It is safe for concurrent
+// use.
 type Scheduler struct {
 	// RetryDelay, if set, returns how long to wait after a compaction before the next one may start.
 	RetryDelay func() time.Duration
@@ -20,7 +21,7 @@ type Scheduler struct {
 	unregistered chan struct{}
 	// db is set before any other call.
 	db pebble.DBForCompaction
-	// turn is held by the one that grants: what pebble is told of its turn is true until it has taken it.
+	// turn serializes calls of grant.
 	turn sync.Mutex
 	// grants are the goroutines that grant. None begins once closed is set.
 	grants sync.WaitGroup
@@ -93,8 +94,8 @@ func (s *Scheduler) UpdateGetAllowedWithoutPermission() {
 	}
 }
 
-// grant lets pebble begin the compactions that wait. It takes no room before one has begun: a compaction that finds none
-// meanwhile would wait for an end that never comes.
+// grant starts waiting compactions. It counts each only after it has started. If it reserved a slot
+// and then did not use it, a compaction that was refused meanwhile would never be retried.
 func (s *Scheduler) grant() {
 	s.turn.Lock()
 	defer s.turn.Unlock()

@@ -89,21 +89,21 @@ func TestHintMaxBytes(t *testing.T) {
 
 func TestQueueGolden(t *testing.T) {
 	k := record.QueueKey("n2", 5)
-	v := record.QueueEntry(k, record.Place{Seq: 5, FirstMs: 9}, mustKey(t, hintFor("n2", 3, 9, "c")))
+	v := record.QueueEntry(k, record.QueuePosition{Seq: 5, FirstMs: 9}, mustKey(t, hintFor("n2", 3, 9, "c")))
 	if got := fmt.Sprintf("%x", k); got != "71026e320000000000000005" {
 		t.Errorf("key %s", got)
 	}
 	if got := fmt.Sprintf("%x", v[:len(v)-record.ChecksumBytes]); got != "01"+"0000000000000009"+"68026e32"+"00000003"+"0000000000000009"+"63" {
 		t.Errorf("entry %s", got)
 	}
-	if p, _, err := record.DecodeQueueEntry(k, v); err != nil || p != (record.Place{Seq: 5, FirstMs: 9}) || !p.Time().Equal(time.UnixMilli(9)) {
+	if p, _, err := record.DecodeQueueEntry(k, v); err != nil || p != (record.QueuePosition{Seq: 5, FirstMs: 9}) || !p.Time().Equal(time.UnixMilli(9)) {
 		t.Error(p, err)
 	}
 }
 
 func FuzzQueueEntry(f *testing.F) {
 	k := record.QueueKey("n2", 5)
-	f.Add(k, record.QueueEntry(k, record.Place{Seq: 5, FirstMs: 9}, []byte("h\x02n2aaaabbbbbbbbc")))
+	f.Add(k, record.QueueEntry(k, record.QueuePosition{Seq: 5, FirstMs: 9}, []byte("h\x02n2aaaabbbbbbbbc")))
 	f.Fuzz(func(_ *testing.T, key, raw []byte) {
 		_, _, _ = record.DecodeQueueEntry(key, raw)
 		_, _, _ = record.DecodeQueueEntry(key, record.AppendBlob(nil, key, raw))

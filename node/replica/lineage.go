@@ -9,38 +9,38 @@ import (
 )
 
 const (
-	// pastsKept is of how many siblings a node remembers what they replaced.
-	pastsKept = 4096
-	// maxPastRanges leaves out siblings whose past is long to tell.
+	// lineageCacheSize is the maximum number of siblings in the cache.
+	lineageCacheSize = 4096
+	// Siblings that replaced more than maxPastRanges dot ranges are not cached.
 	maxPastRanges = 64
 )
 
-// pasts remembers what siblings had replaced when they met. Alone, a version has replaced all else in its object's context.
-// Afterwards the context is that of both, and nothing says any more who replaced what:
+// lineageCache records which dots each sibling had replaced. A single version has replaced
+// everything else in its object's context, but a join loses that information:
 //
 //	n1 has version a:2, context {a:2}         a:2 replaced a:1
 //	n2 has version b:1, context {a:1, b:1}    b:1 replaced a:1
 //	joined: both, context {a:2, b:1}          did b:1 replace a:1, or was it a blind write?
 //
-// Replicas do not need to know; people who look at a conflict do. So it is kept in memory only.
-type pasts struct {
+// Only explain uses it, so it is not stored.
+type lineageCache struct {
 	mu struct {
 		sync.Mutex
 		by map[causal.Dot]causal.Dots
-		// ring has the keys of by; once it is full, the one at next goes next.
+		// ring has the keys of by, for FIFO eviction at next.
 		ring []causal.Dot
 		next int
 	}
 }
 
-// meet notes the past of the version of o, which is about to get a sibling.
-func (p *pasts) meet(o causal.Object) {
+// addObject records the lineage of o's version if it has only one. Call it before o gets a sibling.
+func (p *lineageCache) addObject(o causal.Object) {
 	if d, past, ok := o.Alone(); ok {
-		p.note(d, past)
+		p.add(d, past)
 	}
 }
 
-func (p *pasts) note(d causal.Dot, past causal.Dots) {
+func (p *lineageCache) add(d causal.Dot, past causal.Dots) {
 	if len(past) > maxPastRanges {
 		return
 	}
@@ -53,16 +53,16 @@ func (p *pasts) note(d causal.Dot, past causal.Dots) {
 	p.mu.by[d] = past
 	switch {
 	case known:
-	case len(p.mu.ring) < pastsKept:
+	case len(p.mu.ring) < lineageCacheSize:
 		p.mu.ring = append(p.mu.ring, d)
 	default:
 		delete(p.mu.by, p.mu.ring[p.mu.next])
 		p.mu.ring[p.mu.next] = d
-		p.mu.next = (p.mu.next + 1) % pastsKept
+		p.mu.next = (p.mu.next + 1) % lineageCacheSize
 	}
 }
 
-func (p *pasts) of(d causal.Dot) (past causal.Dots, known bool) {
+func (p *lineageCache) get(d causal.Dot) (past causal.Dots, known bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	past, known = p.mu.by[d]
@@ -79,7 +79,7 @@ func (r *Replica) servePasts(m *wire.Pasts) (wire.Message, error) {
 	for _, c := range copies {
 		for _, v := range c.Object.Versions {
 			d, _ := v.Label.Min()
-			if past, known := r.pasts.of(d); known {
+			if past, known := r.lineage.get(d); known {
 				report[d.String()] = Runs(past)
 			}
 		}
@@ -88,7 +88,7 @@ func (r *Replica) servePasts(m *wire.Pasts) (wire.Message, error) {
 	return &wire.PastsReply{Report: b}, err
 }
 
-// Runs writes dots as explain shows them.
+// Runs formats dots for explain.
 func Runs(dots causal.Dots) []string {
 	out := make([]string, len(dots))
 	for i, r := range dots {

@@ -11,22 +11,22 @@ import (
 	"dynamo/node/record"
 )
 
-func (s *Store) newPlace() record.Place {
-	return record.Place{Seq: s.hints.seq.Add(1), FirstMs: uint64(max(s.now().UnixMilli(), 1))}
+func (s *Store) nextPosition() record.QueuePosition {
+	return record.QueuePosition{Seq: s.hints.seq.Add(1), FirstMs: uint64(max(s.now().UnixMilli(), 1))}
 }
 
-// placeOf is the place of what is written under ref in the stead of old.
-func (s *Store) placeOf(ref Ref, old Record) record.Place {
+// queuePosition returns the position for the record that replaces old. A hint keeps its position.
+func (s *Store) queuePosition(ref Ref, old Record) record.QueuePosition {
 	switch {
 	case ref.HintFor == "":
-		return record.Place{}
+		return record.QueuePosition{}
 	case old.Place.Seq != 0:
 		return old.Place
 	}
-	return s.newPlace()
+	return s.nextPosition()
 }
 
-// admitHint refuses what would take more room than the hints may have.
+// admitHint returns ErrHintsFull if a change would exceed the limit on hints.
 func (s *Store) admitHint(ref Ref, key, was, raw []byte) error {
 	grow := int64(len(raw) - len(was))
 	if was == nil {
@@ -43,26 +43,26 @@ func (s *Store) admitHint(ref Ref, key, was, raw []byte) error {
 	return nil
 }
 
-// placeIn is the place in a record's bytes, zero if there is none.
-func placeIn(key, raw []byte) record.Place {
+// storedPosition returns the queue position in a stored record, or zero.
+func storedPosition(key, raw []byte) record.QueuePosition {
 	r, err := record.Decode(key, raw)
 	if err != nil {
-		return record.Place{} // an entry that leads nowhere is passed over
+		return record.QueuePosition{} // ScanQueue removes the dangling entry
 	}
 	return r.Place
 }
 
-// batchHint adds to b what the queue needs when the hint under key changes from was to raw.
+// batchHint adds the queue changes to b for a hint that changes from was to raw.
 func (s *Store) batchHint(b *pebble.Batch, ref Ref, key, was, raw []byte) error {
 	if ref.HintFor == "" {
 		return nil
 	}
-	var from, to record.Place
+	var from, to record.QueuePosition
 	if was != nil {
-		from = placeIn(key, was)
+		from = storedPosition(key, was)
 	}
 	if raw != nil {
-		to = placeIn(key, raw)
+		to = storedPosition(key, raw)
 	}
 	if from == to {
 		return nil
@@ -79,8 +79,8 @@ func (s *Store) batchHint(b *pebble.Batch, ref Ref, key, was, raw []byte) error 
 	return b.Set(k, record.QueueEntry(k, to, key), nil)
 }
 
-// moved keeps the head of the queue after a hint changed from was to raw.
-func (h *hintTotals) moved(node string, key, was, raw []byte) {
+// updateOldest updates the cached head of the queue after a hint has changed from was to raw.
+func (h *hintTotals) updateOldest(node string, key, was, raw []byte) {
 	if was != nil && raw != nil {
 		return
 	}
@@ -91,21 +91,21 @@ func (h *hintTotals) moved(node string, key, was, raw []byte) {
 		return
 	}
 	if raw != nil {
-		if p := placeIn(key, raw); t.count == 1 || p.Seq < t.oldest.Seq {
+		if p := storedPosition(key, raw); t.count == 1 || p.Seq < t.oldest.Seq {
 			t.oldest = p
 		}
-	} else if p := placeIn(key, was); p.Seq == 0 || p.Seq == t.oldest.Seq {
+	} else if p := storedPosition(key, was); p.Seq == 0 || p.Seq == t.oldest.Seq {
 		t.oldest.FirstMs = 0
 	}
 	h.mu.byNode[node] = t
 }
 
-// findOldest reads the head of a node's queue and takes note of it.
+// findOldest reads and caches the head of a node's queue.
 func (s *Store) findOldest(node string) time.Time {
 	s.hints.mu.Lock()
 	from := s.hints.mu.byNode[node].oldest
 	s.hints.mu.Unlock()
-	var head record.Place
+	var head record.QueuePosition
 	err := s.each(record.QueueKey(node, from.Seq), record.Successor(record.AppendQueueNode(nil, node)), func(it *pebble.Iterator) (bool, error) {
 		v, err := it.ValueAndErr()
 		if err != nil {
@@ -129,28 +129,29 @@ func (s *Store) findOldest(node string) time.Time {
 	return head.Time()
 }
 
-// ScanQueue calls fn for the hints for a node, oldest first, strictly after the number `after`, until fn
-// returns false. Hints that come or change meanwhile may be seen or not. What is passed is the caller's to
-// keep; unreadable hints are passed over, and the first of them is the error in the end.
+// ScanQueue calls fn for the hints for a node with sequence numbers above after, oldest first, until
+// fn returns false. Concurrent changes may or may not be seen. fn may keep the hints. Unreadable
+// hints are skipped, and the first is returned as the error at the end.
 func (s *Store) ScanQueue(node string, after uint64, fn func(Hint) bool) error {
 	if len(node) > record.MaxNodeBytes {
 		return record.ErrNodeID
 	}
 	var first error
-	var loose [][]byte
+	var dangling [][]byte
 	err := s.each(record.QueueKey(node, after+1), record.Successor(record.AppendQueueNode(nil, node)), func(it *pebble.Iterator) (bool, error) {
 		h, err := s.queued(it)
 		if err != nil && first == nil {
 			first = err
 		}
 		if err == nil && h.Seq == 0 {
-			loose = append(loose, bytes.Clone(it.Key()))
+			dangling = append(dangling, bytes.Clone(it.Key()))
 		}
 		return err != nil || h.Seq == 0 || fn(h), nil
 	})
-	// An entry that leads nowhere is of a hint that was removed meanwhile, or unreadable when it was.
-	if len(loose) > 0 {
-		first = errors.Join(first, s.deleteEntries(loose))
+	// A dangling entry belongs to a hint that was removed concurrently, or was unreadable when it
+	// was removed.
+	if len(dangling) > 0 {
+		first = errors.Join(first, s.deleteEntries(dangling))
 	}
 	if first != nil {
 		return first
@@ -196,9 +197,8 @@ func (s *Store) queued(it *pebble.Iterator) (Hint, error) {
 	return Hint{Ref: ref, Record: r, Bytes: len(key) + len(raw), Seq: p.Seq, First: p.Time()}, nil
 }
 
-// rebuildHints counts the hints that are there. Values
-// of hints are read only where the queue does not match them: those of earlier releases had none. Hints in
-// a corrupt file are left out: they are lost, which is no reason to refuse the rest.
+// rebuildHints computes the totals of hints. It reads their values only if the queue is incomplete,
+// as it is in data of earlier releases. Hints in a corrupt file are skipped.
 func (s *Store) rebuildHints() error {
 	places, heads, err := s.readQueue()
 	if err != nil && !errors.Is(err, ErrCorrupt) {
@@ -232,16 +232,16 @@ func (s *Store) rebuildHints() error {
 	}
 	s.hints.mu.Unlock()
 	for _, node := range odd {
-		if err := s.placeHints(node); err != nil && !errors.Is(err, ErrCorrupt) {
+		if err := s.enqueueHints(node); err != nil && !errors.Is(err, ErrCorrupt) {
 			return err
 		}
 	}
 	return nil
 }
 
-// readQueue counts the sound queue entries by node and finds the first of each.
-func (s *Store) readQueue() (places map[string]int64, heads map[string]record.Place, err error) {
-	places, heads = make(map[string]int64), make(map[string]record.Place)
+// readQueue counts the intact queue entries of each node and finds the first.
+func (s *Store) readQueue() (places map[string]int64, heads map[string]record.QueuePosition, err error) {
+	places, heads = make(map[string]int64), make(map[string]record.QueuePosition)
 	lower := []byte{record.FamilyQueue}
 	err = s.each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
 		node, seq, err := record.DecodeQueueKey(it.Key())
@@ -263,12 +263,12 @@ func (s *Store) readQueue() (places map[string]int64, heads map[string]record.Pl
 	return places, heads, err
 }
 
-// placeBatch is how many hints get their place in one commit.
-const placeBatch = 1000
+// enqueueBatchHints is the number of hints that enqueueHints commits at a time.
+const enqueueBatchHints = 1000
 
-// placeHints gives a place to the hints of a node that have none, in key order. It runs within Open, alone;
-// after a crash the next Open goes on.
-func (s *Store) placeHints(node string) error {
+// enqueueHints adds a node's hints to its queue, in key order. It runs during Open, and resumes at
+// the next Open after a crash.
+func (s *Store) enqueueHints(node string) error {
 	lower := record.AppendHintNode(nil, node)
 	b := s.db.NewBatch()
 	n := 0
@@ -285,11 +285,11 @@ func (s *Store) placeHints(node string) error {
 		}
 		r, err := record.Decode(key, v)
 		if err != nil {
-			return true, nil // whoever reads it reports it
+			return true, nil // reported when the hint is read
 		}
 		raise(&s.hints.seq, r.Place.Seq) // its queue entry may be lost
 		if r.Place.Seq == 0 {
-			r.Place = s.newPlace()
+			r.Place = s.nextPosition()
 			if err := b.Set(key, record.Append(nil, key, r), nil); err != nil {
 				return false, err
 			}
@@ -299,7 +299,7 @@ func (s *Store) placeHints(node string) error {
 		if err := b.Set(k, record.QueueEntry(k, r.Place, key), nil); err != nil {
 			return false, err
 		}
-		if n++; n%placeBatch == 0 {
+		if n++; n%enqueueBatchHints == 0 {
 			return true, commit()
 		}
 		return true, nil
@@ -309,9 +309,9 @@ func (s *Store) placeHints(node string) error {
 	}
 	s.hints.mu.Lock()
 	t := s.hints.mu.byNode[node]
-	t.oldest = record.Place{}
+	t.oldest = record.QueuePosition{}
 	s.hints.mu.byNode[node] = t
 	s.hints.mu.Unlock()
-	s.log.Info("hints were put in order", "for", node, "hints", n)
+	s.log.Info("rebuilt the hint queue", "for", node, "hints", n)
 	return err
 }

@@ -35,7 +35,7 @@ func TestPasts(t *testing.T) {
 	}
 	for _, v := range o.Versions {
 		dot, _ := v.Label.Min()
-		past, known := f.pasts.of(dot)
+		past, known := f.lineage.get(dot)
 		if !known {
 			t.Errorf("the past of %s is not known", v.Bytes)
 		}
@@ -51,24 +51,24 @@ func TestPasts(t *testing.T) {
 }
 
 func TestPastsForgetTheOldest(t *testing.T) {
-	var p pasts
+	var p lineageCache
 	dot := func(n int) causal.Dot { return causal.Dot{Actor: causal.Actor{Seq: 1}, Counter: uint64(n)} }
-	for n := 1; n <= 2*pastsKept+10; n++ {
-		p.note(dot(n), causal.DotsOf(dot(n+1)))
-		p.note(dot(n), causal.DotsOf(dot(n+2)))
+	for n := 1; n <= 2*lineageCacheSize+10; n++ {
+		p.add(dot(n), causal.DotsOf(dot(n+1)))
+		p.add(dot(n), causal.DotsOf(dot(n+2)))
 	}
-	if len(p.mu.by) != pastsKept || len(p.mu.ring) != pastsKept {
+	if len(p.mu.by) != lineageCacheSize || len(p.mu.ring) != lineageCacheSize {
 		t.Errorf("%d siblings are remembered, %d counted", len(p.mu.by), len(p.mu.ring))
 	}
-	for n, want := range map[int]bool{pastsKept + 10: false, pastsKept + 11: true, 2*pastsKept + 10: true} {
-		if past, known := p.of(dot(n)); known != want || known && !past.Contains(dot(n+2)) {
+	for n, want := range map[int]bool{lineageCacheSize + 10: false, lineageCacheSize + 11: true, 2*lineageCacheSize + 10: true} {
+		if past, known := p.get(dot(n)); known != want || known && !past.Contains(dot(n+2)) {
 			t.Errorf("sibling %d: %v, %v", n, past, known)
 		}
 	}
 }
 
 func TestCollapsedVersionHasNoPastOfItsOwn(t *testing.T) {
-	var p pasts
+	var p lineageCache
 	one, d := causal.Object{}.Put(nil, causal.Actor{Seq: 1}, causal.Value{})
 	two, _ := one.Put(nil, causal.Actor{Seq: 2}, causal.Value{})
 	collapsed, err := two.Collapse(causal.Value{}, causal.Provenance{Epoch: 1})
@@ -76,12 +76,12 @@ func TestCollapsedVersionHasNoPastOfItsOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, o := range []causal.Object{{}, two, collapsed} {
-		p.meet(o)
+		p.addObject(o)
 	}
-	if past, known := p.of(d); known {
+	if past, known := p.get(d); known {
 		t.Errorf("%v", past)
 	}
-	if p.meet(one); len(p.mu.by) != 1 {
+	if p.addObject(one); len(p.mu.by) != 1 {
 		t.Errorf("%v", p.mu.by)
 	}
 }

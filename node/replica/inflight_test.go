@@ -15,7 +15,7 @@ import (
 
 func TestBarrierWaitsForOlderFlights(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := NewFlights(100)
+		f := NewInflightTracker(100)
 		old := f.Begin()
 		done := make(chan uint64)
 		go func() {
@@ -87,15 +87,15 @@ func TestFenceRefusesOldObjects(t *testing.T) {
 func TestFencedTellsWhatWouldPass(t *testing.T) {
 	var r Replica
 	r.fence.raise("n1", 41)
-	if least, ok := Fenced(fmt.Errorf("asking n2: %w", r.admit("n1", 40))); !ok || least != 41 {
-		t.Errorf("%d, %t", least, ok)
+	if minimum, ok := Fenced(fmt.Errorf("asking n2: %w", r.checkFence("n1", 40))); !ok || minimum != 41 {
+		t.Errorf("%d, %t", minimum, ok)
 	}
 	for _, err := range []error{
-		nil, r.admit("n1", 41), errors.New("fenced, the least is 5"), &problem.Error{Code: problem.Fenced}, &problem.Error{Code: problem.Fenced, Detail: leastIs + "-1"},
-		&problem.Error{Code: problem.Fenced, Detail: leastIs + "18446744073709551615"}, &problem.Error{Code: "other", Detail: leastIs + "5"},
+		nil, r.checkFence("n1", 41), errors.New("fenced, the least is 5"), &problem.Error{Code: problem.Fenced}, &problem.Error{Code: problem.Fenced, Detail: minGenerationPrefix + "-1"},
+		&problem.Error{Code: problem.Fenced, Detail: minGenerationPrefix + "18446744073709551615"}, &problem.Error{Code: "other", Detail: minGenerationPrefix + "5"},
 	} {
-		if least, ok := Fenced(err); ok {
-			t.Errorf("%v: %d", err, least)
+		if minimum, ok := Fenced(err); ok {
+			t.Errorf("%v: %d", err, minimum)
 		}
 	}
 }
