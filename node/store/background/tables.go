@@ -54,8 +54,10 @@ type bufferedFile struct {
 
 func (f *bufferedFile) Write(b []byte) (int, error) { return f.w.Write(b) }
 func (f *bufferedFile) Sync() error                 { return errors.Join(f.w.Flush(), f.File.Sync()) }
-func (f *bufferedFile) SyncData() error             { return errors.Join(f.w.Flush(), f.File.SyncData()) }
-func (f *bufferedFile) Close() error                { return errors.Join(f.w.Flush(), f.File.Close()) }
+
+func (f *bufferedFile) SyncData() error { return errors.Join(f.w.Flush(), f.File.SyncData()) }
+
+func (f *bufferedFile) Close() error { return errors.Join(f.w.Flush(), f.File.Close()) }
 
 // SyncTo leaves the buffer alone, so it never reports a full sync.
 func (f *bufferedFile) SyncTo(length int64) (fullSync bool, err error) {
