@@ -11,7 +11,7 @@ import (
 func timerNow() time.Time { return time.Now() }
 
 // scheduler calls fanout.check when it is due. All fanouts share one timer. Most of them finish
-// before their first check and never touch it. A fanout's lock is taken before the scheduler's.
+// before their first check. A fanout's lock is taken before the scheduler's.
 type scheduler struct {
 	mu struct {
 		sync.Mutex
@@ -45,6 +45,11 @@ func (s *scheduler) remove(f *fanout) {
 	defer s.mu.Unlock()
 	if f.slot.queued {
 		heap.Remove(&s.mu.queue, f.slot.index)
+	}
+	// Reads are due within milliseconds. Without this, a lightly loaded node would wake after each.
+	if len(s.mu.queue) == 0 && !s.mu.firesAt.IsZero() && time.Until(s.mu.firesAt) < checkInterval {
+		s.mu.timer.Stop()
+		s.mu.firesAt = time.Time{}
 	}
 }
 
