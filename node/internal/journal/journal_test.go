@@ -254,9 +254,9 @@ func TestSyncInterval(t *testing.T) {
 		fs := vfs.NewCrashableMem()
 		j, _ := mustOpen(t, fs, "/")
 		j.Append([]byte("a"))
-		time.Sleep(j.o.SyncInterval - 1)
+		time.Sleep(j.o.SyncInterval - time.Second)
 		wantEntries(t, crash(fs), "/")
-		time.Sleep(2)
+		time.Sleep(2 * time.Second)
 		wantEntries(t, crash(fs), "/", "a")
 	})
 }
