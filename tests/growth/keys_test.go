@@ -52,16 +52,17 @@ func TestKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	table := "| keys | load: keys/s, CPU per key | GET: p99, CPU | PUT: p99, CPU | `/metrics` | peak memory | first read after `kill -9` |\n" +
-		strings.Repeat("| --- ", 7) + "|\n"
+	var table strings.Builder
+	table.WriteString("| keys | load: keys/s, CPU per key | GET: p99, CPU | PUT: p99, CPU | `/metrics` | peak memory | first read after `kill -9` |\n" +
+		strings.Repeat("| --- ", 7) + "|\n")
 	for i, keys := range sizes[1:] {
 		row := fmt.Sprintf("| %d | %s | %s | %s | %s | %d MiB | %s |\n", keys, loadKeys(t, c, sizes[i], keys),
 			randomRequests(t, c, http.MethodGet, keys), randomRequests(t, c, http.MethodPut, keys),
 			scrapeTime(t, c), peakMemoryMiB(t, c), restartTime(t, c, keys))
 		t.Log(row)
-		table += row
+		table.WriteString(row)
 	}
-	fmt.Print(table)
+	fmt.Print(table.String())
 }
 
 // loadKeys writes the keys in [from, to). It repeats batches that fail, as they may in a write stall.

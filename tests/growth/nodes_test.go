@@ -37,15 +37,16 @@ func TestNodes(t *testing.T) {
 		defer builder.Remove()
 		binary = builder.Binary(t)
 	}
-	table := "| nodes | idle node, per second | batch put | batch get | batch delete | PUT | GET |\n| --- | --- | --- | --- | --- | --- | --- |\n"
+	var table strings.Builder
+	table.WriteString("| nodes | idle node, per second | batch put | batch get | batch delete | PUT | GET |\n| --- | --- | --- | --- | --- | --- | --- |\n")
 	for size := range strings.SplitSeq(*nodesFlag, ",") {
 		nodes, err := strconv.Atoi(size)
 		if err != nil || nodes < 1 || *nodesKeys < 1000 {
 			t.Fatal("-growth.nodes must list positive numbers, and -growth.nodes.keys must be at least 1000")
 		}
-		t.Run(size, func(t *testing.T) { table += measureCluster(t, binary, nodes) })
+		t.Run(size, func(t *testing.T) { table.WriteString(measureCluster(t, binary, nodes)) })
 	}
-	fmt.Print(table)
+	fmt.Print(table.String())
 }
 
 // measureCluster returns one row of the table.
