@@ -39,7 +39,7 @@ module that you upload per keyspace.
 	root.SetHelpCommand(newHelp())
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	root.AddCommand(
-		newServe(), newUp(), newConfig(), newKV(), newKeyspace(), newResolver(), newCluster(), newExplain(), newBench(), newSim(), newHealth(), newVersion(),
+		newServe(), newUp(), newConfig(), newKV(), newWatch(), newKeyspace(), newResolver(), newCluster(), newExplain(), newBench(), newSim(), newHealth(), newVersion(),
 		newCerts(), newCompletion(), newManual(), newCompile(),
 		newImport(), newExport(), newBackup(), newRestore(),
 	)

@@ -100,6 +100,9 @@ type Limits struct {
 	// TrashRetention is how long a dropped keyspace can be undeleted, in running time of a node; 0
 	// makes drops final. Too small: the data is gone before the mistake is noticed.
 	TrashRetention time.Duration
+	// MaxWatchers is the number of open watches and long polls of one node; 0 means half of
+	// MaxConnections. Further ones get 503. Too large: they leave no connections for other requests.
+	MaxWatchers int
 }
 
 // DefaultLimits returns the limits of a cluster whose file has none.
@@ -194,6 +197,7 @@ func (l *Limits) table() []limit {
 		lasting("hint_max_age", &l.HintMaxAge, year),
 		large("history_bytes", size, &l.HistoryBytes, 0, 1<<50),
 		large("trash_retention", duration, (*int64)(&l.TrashRetention), 0, year),
+		number("max_watchers", count, &l.MaxWatchers, 0, 1_000_000),
 	}
 }
 

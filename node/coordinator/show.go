@@ -24,7 +24,11 @@ func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o ca
 	if o = p.visible(o).WithoutMarkers(); len(o.Versions) == 0 {
 		return Response{Deleted: true, Expired: true}
 	}
-	a.ETag, a.ExpiresMs = etag(p, o, raw), o.Deadlines().LastMs
+	deadlines := o.Deadlines()
+	a.ETag, a.ExpiresMs = etag(p, o, raw), deadlines.LastMs
+	if deadlines.NextMs > p.nowMs {
+		a.ExpiresInMs = deadlines.NextMs - p.nowMs
+	}
 	if raw && len(o.Versions) > 1 {
 		a.Siblings, a.Dots = conflict.Ordered(o.Versions)
 		a.Count = len(a.Siblings)
@@ -54,6 +58,11 @@ func (c *Coordinator) respond(ctx context.Context, path conflict.Path, p plan, o
 	if path == conflict.PathRead {
 		c.stats.countRead(a)
 	}
+	return c.withToken(p, o, a)
+}
+
+// withToken adds a new context to the response a, which shows o.
+func (c *Coordinator) withToken(p plan, o causal.Object, a Response) Response {
 	if a.Private = c.s.Merger.Exact(p.policy) && c.s.Format.Available(); a.Private {
 		a.Token = c.encodeToken(p, exactToken(p.visible(o), a), o)
 	} else {

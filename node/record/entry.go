@@ -31,6 +31,8 @@ const CrowdedActors = 8
 type Entry struct {
 	Key  []byte
 	Hash causal.Hash
+	// Stamp is that of the last change, or zero if the disk had never been watched by then.
+	Stamp Stamp
 	// Changed is when this disk last changed the object, by the node's clock.
 	Changed   time.Time
 	Flags     EntryFlags
@@ -61,8 +63,8 @@ func AppendEntry(dst []byte, h causal.Hash, changed time.Time, f EntryFlags, d c
 
 var ErrEntry = errors.New("malformed index entry")
 
-// DecodeEntry is the inverse of AppendEntry, for any bytes.
-func DecodeEntry(b []byte) (Entry, error) {
+// decodeUnstamped is the inverse of AppendEntry, for any bytes.
+func decodeUnstamped(b []byte) (Entry, error) {
 	const head = 2 + len(causal.Hash{})
 	if len(b) <= head || b[0] != entryV1 && b[0] != entryV2 {
 		return Entry{}, ErrEntry

@@ -70,7 +70,7 @@ func (c *Cluster) dial(id string) (net.Conn, *node.Node, error) {
 		l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 		ready := func() error { return nil } // The coordinator checks readiness itself.
 		s, err := api.Serve(api.Options{
-			Node: id, Listener: l, KV: n.Requests(), Keyspaces: n.Keyspaces(), Resolvers: unmeasured{n.Resolvers()},
+			Node: id, Listener: l, KV: n.Requests(), Feed: n.Feed(), Keyspaces: n.Keyspaces(), Resolvers: unmeasured{n.Resolvers()},
 			Cluster: n.Cluster(), Membership: struct{ api.Membership }{}, Limits: c.o.Config.Limits,
 			Ready: ready, Quorum: ready, Now: c.clocks[id].now, Rand: rand.NewChaCha8([32]byte{}),
 			Backups: n.Backups(), Logger: c.o.Logger,

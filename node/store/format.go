@@ -46,6 +46,10 @@ func (s *Store) adoptFormat(r Record) error {
 	if s.adopted.Load() || max(r.Object.Format(), causal.Object{Versions: r.Evicted}.Format()) < 3 {
 		return nil
 	}
+	return s.adoptFormat3()
+}
+
+func (s *Store) adoptFormat3() error {
 	adopt := s.adopt
 	if adopt == nil {
 		adopt = s.id.MarkFormat3

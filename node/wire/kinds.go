@@ -71,6 +71,8 @@ const (
 	KindBackupRead
 	KindBackupPage
 	KindRestoreCheck
+	KindPoll
+	KindPollReply
 )
 
 // row is all that there is to know of a kind: its name, the kind that answers it if it is a request, and how to read it.
@@ -146,6 +148,8 @@ var kinds = [...]row{
 	KindBackupRead:         {"backup-read", KindBackupPage, func(d *Decoder) Message { return d.backupRead() }},
 	KindBackupPage:         {"backup-page", 0, func(d *Decoder) Message { return d.backupPage() }},
 	KindRestoreCheck:       {"restore-check", KindAck, func(d *Decoder) Message { return &RestoreCheck{d.Uint64(), d.String()} }},
+	KindPoll:               {"poll", KindPollReply, func(d *Decoder) Message { return d.poll() }},
+	KindPollReply:          {"poll-reply", 0, func(d *Decoder) Message { return d.pollReply() }},
 }
 
 func (k Kind) row() row {

@@ -26,6 +26,7 @@ import (
 var (
 	sessions = flag.Int("expiry.sessions", 3000, "number of sessions in TestSessionsExpire")
 	steady   = flag.Duration("expiry.steady", 0, "length of TestDiskUseLevelsOff, at least 3m; 0 skips it")
+	lifetime = flag.Duration("expiry.lifetime", 10*time.Second, "context_lifetime in TestSessionsExpire; a watcher that lags more is reset")
 	builder  testcluster.Builder
 )
 
@@ -48,10 +49,10 @@ type cluster struct {
 	written int
 }
 
-func start(t *testing.T, nodes []*testcluster.Node, replicas int) *cluster {
+func start(t *testing.T, nodes []*testcluster.Node, replicas int, lifetime time.Duration) *cluster {
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{
 		Binary: builder.Binary(t), Nodes: nodes, DefaultTimeouts: true,
-		Limits: map[string]string{"request_timeout": "5s", "max_timeout": "5s", "context_lifetime": "1s", "settle_after": "6s"},
+		Limits: map[string]string{"request_timeout": "5s", "max_timeout": "5s", "context_lifetime": lifetime.String(), "settle_after": (lifetime + 5*time.Second).String()},
 		YAML:   fmt.Sprintf("keyspaces:\n  - {name: %s, n: %d, conflict: lww, ttl: 5s}\n", keyspace, replicas),
 	})}
 	c.Start()
@@ -115,7 +116,8 @@ func (c *cluster) diskMiB() (total int) {
 func TestSessionsExpire(t *testing.T) {
 	const valueBytes, replicas = 1 << 10, 3
 	nodes := testcluster.Nodes(t, 6)
-	c := start(t, nodes[:5], replicas)
+	c := start(t, nodes[:5], replicas, *lifetime)
+	m := c.startMirror()
 	c.write(permanent, valueBytes, new(schema.TTL(0)))
 	for _, id := range []string{"n2", "n4"} {
 		c.write(*sessions/5, valueBytes, nil)
@@ -153,6 +155,7 @@ func TestSessionsExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("%v later: %s", time.Since(began).Round(time.Second), status())
+	testcluster.Eventually(t, "the mirror is exact", func() error { return c.compareMirror(m) })
 	for _, id := range c.IDs() {
 		page, err := c.Client(id).List(t.Context(), keyspace, "", "", 1000)
 		if err != nil || len(page.Keys) != permanent || page.Keys[permanent-1] != fmt.Sprintf("s%08d", permanent) {
@@ -168,7 +171,7 @@ func TestDiskUseLevelsOff(t *testing.T) {
 		t.Skip("needs -expiry.steady")
 	}
 	const valueBytes, perSecond = 8 << 10, 500
-	c := start(t, testcluster.Nodes(t, 1), 1)
+	c := start(t, testcluster.Nodes(t, 1), 1, time.Second)
 	var sizes []int
 	tick := time.Tick(time.Second)
 	for len(sizes) < int(steady.Seconds()) {

@@ -116,6 +116,8 @@ declare namespace Api {
     n: number;
     r: number;
     w: number;
+    local_r?: boolean;
+    local_w?: boolean;
     conflict: 'siblings' | 'lww' | 'resolver';
     durability: string;
     max_value_bytes: number;

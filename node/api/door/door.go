@@ -267,8 +267,9 @@ type conn struct {
 	// active is set while a request is read or answered.
 	active atomic.Bool
 	// linger lets Close read on for a moment.
-	linger atomic.Bool
-	closed atomic.Bool
+	linger  atomic.Bool
+	closed  atomic.Bool
+	onClose atomic.Pointer[func()]
 	// ended is set once the client has closed its side and all it sent was read.
 	ended atomic.Bool
 }
@@ -279,6 +280,9 @@ func (c *conn) Close() error {
 		return nil
 	}
 	defer c.door.forget(c)
+	if f := c.onClose.Load(); f != nil {
+		(*f)()
+	}
 	timeout := time.AfterFunc(lingerTime, func() { _ = c.Conn.Close() })
 	defer timeout.Stop()
 	if secure := c.secure.Load(); secure != nil {

@@ -69,7 +69,7 @@ func All() []Drill {
 		{"write-is-repeated-format-2", history.StaysAway, 3, writeIsRepeated, withFormat2Baskets},
 		{"written-on-one-of-two-format-2", history.StaysAway, 3, writtenOnOneOfTwo, withFormat2Baskets},
 		{"written-twice-on-one-of-two-format-2", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withFormat2Baskets},
-	}, exactMerges(), expiryDrills(), trashDrills(), damageDrills(), membershipCommands())
+	}, exactMerges(), expiryDrills(), trashDrills(), watchDrills(), damageDrills(), membershipCommands())
 }
 
 // Find returns the drill or scenario with a name.

@@ -36,7 +36,7 @@ type Edit struct {
 
 // All returns the table.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), expiry(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), damage(), membershipCommands(), admission())
+	return slices.Concat(causality(), ancestry(), exactMerges(), expiry(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), watches(), damage(), membershipCommands(), admission())
 }
 
 // Drills says which drill finds a mutant that needs a situation that hardly ever comes up in a storm. The others are found
@@ -51,6 +51,24 @@ func Drills() map[string]string {
 		"half-cancelled":       "cancel-replace",
 		"cancel-toggles":       "cancel-replace",
 		"reused-id-trusted":    "reuse-id",
+
+		"only-coordinators-stamp": "watch-repaired-key",
+		"stamp-is-write-time":     "watch-late-hint",
+		"no-epoch":                "watch-across-restarts",
+		"advance-inside-scan":     "watch-across-restarts",
+		"cursor-by-node":          "watch-new-disk",
+		"new-disk-at-head":        "watch-new-disk",
+		"reporter-only":           "watch-stale-reporter",
+		"reporter-left-out":       "watch-only-reporter",
+		"failed-read-skipped":     "watch-unreadable-key",
+		"list-before-cursor":      "watch-write-in-snapshot",
+		"watch-without-n":         "watch-without-primaries",
+		"down-member-rewinds":     "watch-node-down",
+		"ring-change-ignored":     "watch-ring-changed",
+		"cursor-scope-ignored":    "watch-recreated-keyspace",
+		"no-reset":                "watch-reaped-delete",
+		"every-poll-renews":       "watch-without-primaries",
+		"first-contact-silent":    "watch-write-during-subscribe",
 
 		"damage-reads-as-absent":   "tables-are-lost",
 		"damage-keeps-older-value": "tables-are-lost",

@@ -54,6 +54,7 @@ func (r *run) check(ctx context.Context) error {
 			r.violation("what is dropped is gone", fleeting, "%s", why)
 		}
 	}
+	r.checkMirror(ctx)
 	before := r.checkKeys(ctx)
 	if r.settles() {
 		if r.orders != nil && !r.orders.Verify(ctx, r.ids()) {
@@ -75,6 +76,7 @@ func (r *run) check(ctx context.Context) error {
 	if r.orders != nil {
 		r.orders.Finish(ctx, r.ids(), 500*time.Millisecond)
 	}
+	r.checkMirror(ctx)
 	r.stories(ctx)
 	return ctx.Err()
 }

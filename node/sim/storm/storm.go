@@ -19,6 +19,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
+	"dynamo/node/sim/mirror"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
 	"dynamo/node/sim/watch"
@@ -122,6 +123,8 @@ type run struct {
 	workloads []workload
 	// orders is nil unless the run has that keyspace.
 	orders *oracle.Workload
+	// mirror is nil unless the run watches a keyspace.
+	mirror *mirror.Mirror
 	// faulty is set when the first fault begins.
 	faulty atomic.Bool
 	// untraced says that not all nodes kept ancestors from the start.
@@ -302,6 +305,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	r.resolvers = newBinder(working, &wg)
 	r.clients(working, &wg)
 	r.administer(working, &wg)
+	stopMirror := r.startMirror(ctx)
 	err := r.play(ctx)
 	stop()
 	r.c.Resume(r.all()...) // the administrator may wait for the disk of one that stands still
@@ -309,6 +313,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	if err == nil {
 		err = r.check(ctx)
 	}
+	stopMirror()
 	r.watcher.End()
 	r.members.asked.Wait()
 	r.report.Watched.Stats = r.watcher.Stats

@@ -1,0 +1,53 @@
+package client
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// serverEvent is one server-sent event.
+type serverEvent struct {
+	name, id string
+	data     []byte
+}
+
+// eventReader parses a text/event-stream whose lines end in LF or CRLF.
+type eventReader struct{ lines *bufio.Scanner }
+
+func newEventReader(r io.Reader) eventReader {
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, maxAnswerBytes)
+	return eventReader{lines}
+}
+
+// next returns the next complete event. One that is cut off by the end of the stream is discarded.
+func (r eventReader) next() (serverEvent, error) {
+	var e serverEvent
+	for len(e.data) <= maxAnswerBytes && r.lines.Scan() {
+		line := r.lines.Bytes()
+		if len(line) == 0 {
+			if e.data != nil {
+				e.data = e.data[:len(e.data)-1]
+				return e, nil
+			}
+			e = serverEvent{}
+		}
+		field, value, _ := bytes.Cut(line, []byte(":"))
+		switch value = bytes.TrimPrefix(value, []byte(" ")); string(field) {
+		case "event":
+			e.name = string(value)
+		case "id":
+			e.id = string(value)
+		case "data":
+			e.data = append(append(e.data, value...), '\n')
+		}
+	}
+	if len(e.data) > maxAnswerBytes || errors.Is(r.lines.Err(), bufio.ErrTooLong) {
+		return serverEvent{}, fmt.Errorf("%w: an event is larger than %d bytes", errBadStream, maxAnswerBytes)
+	}
+	return serverEvent{}, cmp.Or(r.lines.Err(), io.EOF)
+}

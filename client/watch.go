@@ -1,0 +1,260 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+)
+
+const (
+	// watchConnectTimeout bounds the wait for the response headers of a watch.
+	watchConnectTimeout = 10 * time.Second
+	// watchIdleTimeout is the silence after which a stream counts as broken: three heartbeats.
+	watchIdleTimeout = 45 * time.Second
+)
+
+var (
+	// ErrWatchReset ends a watch without Snapshot whose cursor is no longer valid, so that it may
+	// have missed changes.
+	ErrWatchReset = errors.New("the watch was reset")
+
+	errBadStream = errors.New("invalid event stream")
+	errSilent    = errors.New("timed out waiting for the node")
+	errStopped   = errors.New("the caller ended the iteration")
+)
+
+// WatchOptions configure a watch.
+type WatchOptions struct {
+	// Prefix restricts the watch to the keys that start with it.
+	Prefix string
+	// Since is the Cursor of an earlier event with the same keyspace and Prefix, to resume after it.
+	Since string
+	// Snapshot reports all existing keys first, unless Since is set, and again after each EventReset.
+	Snapshot bool
+	// Values adds the value and its context to each change.
+	Values bool
+	// OnRetry, if not nil, is called with each error after which the watch reconnects.
+	OnRetry func(error)
+}
+
+// EventType is the type of an Event.
+type EventType string
+
+const (
+	// EventReady means that the snapshot, if any, is complete and changes are being followed.
+	// It comes once at the start and once after each EventReset.
+	EventReady EventType = schema.EventReady
+	// EventChange reports the current state of a key. It may be repeated.
+	EventChange EventType = schema.EventChange
+	// EventProgress only advances the cursor.
+	EventProgress EventType = schema.EventProgress
+	// EventReset tells the caller to discard the state and the cursor from all earlier events.
+	// A new snapshot follows.
+	EventReset EventType = schema.EventReset
+)
+
+// Event is one event of a watch.
+type Event struct {
+	Type EventType
+	// Cursor is the latest cursor, for WatchOptions.Since. It is empty until a snapshot is complete.
+	Cursor string
+	Key    string
+	// Value is the state of Key. Without WatchOptions.Values, only Found, ETag and Count are set.
+	Value Value
+	// Data is the event's JSON object.
+	Data json.RawMessage
+}
+
+// Watch reports the changes of a keyspace. When a connection breaks, it resumes through the next
+// endpoint, and keeps trying until ctx ends.
+//
+// An error is the last element of the sequence. It is that of ctx, ErrWatchReset, a refusal that
+// retrying cannot change, or the failure to reach any endpoint at the start.
+func (c *Client) Watch(ctx context.Context, keyspace string, o WatchOptions) iter.Seq2[Event, error] {
+	return func(yield func(Event, error) bool) {
+		w := watch{client: c, keyspace: keyspace, o: o, cursor: o.Since, yield: yield}
+		if err := w.run(ctx); !errors.Is(err, errStopped) {
+			yield(Event{}, err)
+		}
+	}
+}
+
+type watch struct {
+	client   *Client
+	keyspace string
+	o        WatchOptions
+	yield    func(Event, error) bool
+	cursor   string
+	// reached means that some endpoint has responded.
+	reached bool
+	// ready means that EventReady has been yielded, and inSnapshot that changes precede it.
+	ready, inSnapshot bool
+}
+
+func (w *watch) run(ctx context.Context) error {
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		var failures transportErrors
+		for _, e := range w.client.endpoints.order() {
+			started := time.Now()
+			err := w.follow(ctx, e.url)
+			if ctx.Err() != nil && !errors.Is(err, errStopped) {
+				return ctx.Err()
+			}
+			if fatal := w.prepareRetry(err); fatal != nil {
+				return fatal
+			}
+			failures = append(failures, err)
+			if time.Since(started) > maxBackoff {
+				backoff = minBackoff
+			}
+		}
+		if !w.reached {
+			return failures
+		}
+		select {
+		case <-time.After(backoff/2 + rand.N(backoff/2)):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// prepareRetry returns nil if the watch can reconnect after err.
+func (w *watch) prepareRetry(err error) error {
+	refusal, refused := errors.AsType[*Error](err)
+	reset := errors.Is(err, ErrWatchReset)
+	switch {
+	case errors.Is(err, errStopped), errors.Is(err, errBadStream), reset && !w.o.Snapshot:
+		return err
+	case refused && !refusal.unavailable() && refusal.Code != string(problem.Internal):
+		return err
+	case w.reached && w.o.OnRetry != nil:
+		w.o.OnRetry(err)
+	}
+	// A new snapshot would not report the deletion of a key that an interrupted one has listed.
+	if !reset && !w.inSnapshot {
+		return nil
+	}
+	w.cursor, w.ready, w.inSnapshot = "", false, false
+	data, _ := json.Marshal(schema.ResetEvent{Reason: err.Error()}) // a string always encodes
+	return w.emit(Event{Type: EventReset, Data: data})
+}
+
+func (w *watch) request() Request {
+	q := url.Values{}
+	if w.o.Prefix != "" {
+		q.Set("prefix", w.o.Prefix)
+	}
+	if w.o.Values {
+		q.Set("values", "true")
+	}
+	if w.cursor != "" {
+		q.Set("since", w.cursor)
+	} else if w.o.Snapshot {
+		q.Set("snapshot", "true")
+	}
+	return Request{Method: http.MethodGet, Path: Path("watch", w.keyspace), Query: q, Header: http.Header{"Accept": {"text/event-stream"}}}
+}
+
+// follow yields the events of one connection, and returns the reason for its end.
+func (w *watch) follow(ctx context.Context, endpoint string) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(watchConnectTimeout, func() { cancel(errSilent) })
+	defer timeout.Stop()
+	httpClient := *w.client.o.HTTP
+	httpClient.Timeout = 0 // it would limit the duration of the stream
+	resp, err := w.client.open(ctx, httpClient, endpoint, w.request())
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	w.reached = true
+	if contentType := resp.Header.Get("Content-Type"); resp.StatusCode != http.StatusOK || !strings.HasPrefix(contentType, "text/event-stream") {
+		if _, err := readResponse(endpoint, http.MethodGet, resp); err != nil {
+			return err
+		}
+		return fmt.Errorf("%s: %w: HTTP %d with Content-Type %q", endpoint, errBadStream, resp.StatusCode, contentType)
+	}
+	for events := newEventReader(timedReader{resp.Body, timeout}); ; {
+		e, err := events.next()
+		if err != nil {
+			return fmt.Errorf("%s: the stream ended: %w", endpoint, err)
+		}
+		if err := w.handle(e); err != nil {
+			return err
+		}
+	}
+}
+
+// timedReader runs its timer only while it waits for data, so a slow caller causes no timeout.
+type timedReader struct {
+	io.Reader
+	timer *time.Timer
+}
+
+func (r timedReader) Read(p []byte) (int, error) {
+	r.timer.Reset(watchIdleTimeout)
+	defer r.timer.Stop()
+	return r.Reader.Read(p)
+}
+
+func (w *watch) handle(raw serverEvent) (err error) {
+	if raw.id != "" {
+		w.cursor = raw.id
+	}
+	e := Event{Type: EventType(raw.name), Cursor: w.cursor, Data: raw.data}
+	switch e.Type {
+	case EventChange:
+		if e.Key, e.Value, err = decodeChange(raw.data); err != nil {
+			return fmt.Errorf("%w: %w", errBadStream, err)
+		}
+		w.inSnapshot = w.cursor == ""
+	case EventReady:
+		if w.ready {
+			e.Type = EventProgress
+		}
+		w.ready, w.inSnapshot = true, false
+	case EventReset:
+		var reset schema.ResetEvent
+		_ = json.Unmarshal(raw.data, &reset) // the reason is only for the message
+		return fmt.Errorf("%w: %s", ErrWatchReset, reset.Reason)
+	case EventProgress:
+	default:
+		return nil // a later release may add types
+	}
+	return w.emit(e)
+}
+
+func (w *watch) emit(e Event) error {
+	if !w.yield(e, nil) {
+		return errStopped
+	}
+	return nil
+}
+
+func decodeChange(data []byte) (key string, v Value, err error) {
+	var e schema.ChangeEvent
+	e.Answer = &schema.Answer{}
+	if err := json.Unmarshal(data, &e); err != nil {
+		return "", v, err
+	}
+	if key = string(e.KeyBase64); e.Key != nil {
+		key = *e.Key
+	}
+	e.Answer.Siblings = e.SiblingValues
+	v = valueFromJSON(*e.Answer)
+	v.Found, v.ETag, v.Count = !e.Deleted, e.ETag, e.Siblings
+	return key, v, nil
+}

@@ -1,0 +1,50 @@
+package door
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+// OnDisconnect calls f if the client closes the connection before stop is called. The caller must
+// have read its request, and must not read again until stop has returned.
+func OnDisconnect(nc net.Conn, f func()) (stop func()) {
+	c, ok := nc.(*conn)
+	if !ok {
+		return func() {}
+	}
+	// Setting a deadline fails only on a closed connection, which the read then reports.
+	_ = c.SetReadDeadline(time.Time{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		b := make([]byte, 1)
+		if n, err := c.reader.Read(b); n > 0 {
+			c.reader = io.MultiReader(bytes.NewReader(b), c.reader) // the start of a pipelined request
+		} else if !errors.Is(err, os.ErrDeadlineExceeded) {
+			f()
+		}
+	})
+	return func() {
+		_ = c.SetReadDeadline(time.Unix(1, 0))
+		wg.Wait()
+		_ = c.SetReadDeadline(time.Time{})
+	}
+}
+
+// OnClose sets a function to be called when the server closes the connection.
+func OnClose(nc net.Conn, f func()) {
+	if c, ok := nc.(*conn); ok {
+		c.onClose.Store(&f)
+	}
+}
+
+// Interrupt makes all reads and writes of the connection fail. It must still be closed.
+func Interrupt(nc net.Conn) {
+	if c, ok := nc.(*conn); ok {
+		_ = c.Conn.Close() // it may be closed already
+	}
+}

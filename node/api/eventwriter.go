@@ -1,0 +1,138 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"dynamo/node/internal/feed"
+	"dynamo/node/schema"
+)
+
+const (
+	// flushBytes is the buffer size at which a part of a batch is written.
+	flushBytes = 64 << 10
+	// keptEventBytes is the capacity up to which an idle stream keeps its buffers.
+	keptEventBytes = 8 << 10
+)
+
+// eventWriter writes server-sent events to a connection. It implements feed.Sink.
+type eventWriter struct {
+	s         *Server
+	conn      net.Conn
+	chunked   bool
+	authorize func() error
+	// timeout runs during each write, and ends the stream when it fires.
+	timeout *time.Timer
+	buf     bytes.Buffer
+	chunk   []byte
+	// err is the first error. Nothing is written after it.
+	err error
+}
+
+func (w *eventWriter) writeHeader(h *fasthttp.ResponseHeader) error {
+	h.SetContentLength(-1)
+	if !w.chunked {
+		h.Del("Transfer-Encoding") // the body ends with the connection
+	}
+	return w.write(h.Header())
+}
+
+// Changes implements feed.Sink.
+func (w *eventWriter) Changes(events []*feed.Event, cursor string) error {
+	last := len(events) - 1
+	for _, e := range events[:last] {
+		w.add(schema.EventChange, "", changeEvent(e))
+		if w.buf.Len() >= flushBytes && w.flush() != nil {
+			return w.err
+		}
+	}
+	w.add(schema.EventChange, cursor, changeEvent(events[last]))
+	w.s.metrics.watchEvents.Add(float64(len(events)))
+	return w.flush()
+}
+
+// Ready implements feed.Sink.
+func (w *eventWriter) Ready(cursor string) error {
+	w.add(schema.EventReady, cursor, struct{}{})
+	return w.flush()
+}
+
+// Progress implements feed.Sink.
+func (w *eventWriter) Progress(cursor string) error {
+	if cursor == "" {
+		w.buf.WriteString(": snapshot in progress\n\n")
+	} else {
+		w.add(schema.EventProgress, cursor, struct{}{})
+	}
+	return w.flush()
+}
+
+// finish ends the response. The connection is closed next, so errors do not matter.
+func (w *eventWriter) finish(reason error) {
+	if reset, ok := errors.AsType[*feed.ResetError](reason); ok {
+		w.add(schema.EventReset, "", schema.ResetEvent{Reason: reset.Reason})
+		_ = w.flush()
+	}
+	if w.chunked {
+		_ = w.write([]byte("0\r\n\r\n"))
+	}
+}
+
+func changeEvent(e *feed.Event) *schema.ChangeEvent {
+	out := &schema.ChangeEvent{ListedKey: listed(e.Key), ETag: e.ETag, Deleted: e.Siblings == 0, Siblings: e.Siblings}
+	if e.State != nil {
+		a := show(e.State.Response)
+		a.Context = e.State.NewToken()
+		out.Answer, out.SiblingValues = &a, a.Siblings
+	}
+	return out
+}
+
+// add buffers an event. JSON escapes line breaks, so the data is always one line.
+func (w *eventWriter) add(event, id string, data any) {
+	w.buf.WriteString("event: " + event)
+	// The empty id of a reset makes a browser reconnect without its cursor.
+	if id != "" || event == schema.EventReset {
+		w.buf.WriteString("\nid: ")
+		w.buf.WriteString(id)
+	}
+	w.buf.WriteString("\ndata: ")
+	encoder := json.NewEncoder(&w.buf)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(data); w.err == nil {
+		w.err = err
+	}
+	w.buf.WriteByte('\n')
+}
+
+func (w *eventWriter) flush() error {
+	if w.err == nil {
+		w.err = w.authorize()
+	}
+	b := w.buf.Bytes()
+	w.s.metrics.out.Add(float64(len(b)))
+	if w.chunked {
+		w.chunk = append(strconv.AppendInt(w.chunk[:0], int64(len(b)), 16), "\r\n"...)
+		w.chunk = append(append(w.chunk, b...), "\r\n"...)
+		b = w.chunk
+	}
+	if w.buf.Reset(); w.buf.Cap() > keptEventBytes {
+		w.buf, w.chunk = bytes.Buffer{}, nil
+	}
+	return w.write(b)
+}
+
+func (w *eventWriter) write(b []byte) error {
+	if w.err == nil {
+		w.timeout.Reset(w.s.o.Limits.ClientTimeout)
+		_, w.err = w.conn.Write(b)
+		w.timeout.Stop()
+	}
+	return w.err
+}

@@ -1,0 +1,99 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"dynamo/node/api/door"
+	"dynamo/node/api/httptext"
+	"dynamo/node/coordinator"
+)
+
+const (
+	maxWait = 5 * time.Minute
+	// waitRetryInterval is the pause after a read of a long poll has failed.
+	waitRetryInterval = 500 * time.Millisecond
+)
+
+// readOrWait reads a key. With ?wait=, it waits until the key differs from the client's copy.
+func (c *call) readOrWait(r coordinator.ReadRequest) (coordinator.Response, error) {
+	text, ok := c.query.get("wait")
+	if !ok {
+		return c.s.o.KV.Get(c.context, r)
+	}
+	wait, err := time.ParseDuration(text)
+	if err != nil || wait < 0 || wait > maxWait {
+		return coordinator.Response{}, badRequest("wait=%q must be a duration of at most 5m, such as 30s", text)
+	}
+	if err := c.admitWatcher(); err != nil {
+		return coordinator.Response{}, err
+	}
+	defer c.s.releaseWatcher()
+	c.isLongPoll = true
+	c.s.metrics.inflight.Dec()
+	defer c.s.metrics.inflight.Inc()
+	ctx, cancel := context.WithTimeout(c.s.draining, wait)
+	defer cancel()
+	defer door.OnDisconnect(c.ctx.Conn(), cancel)()
+
+	p := longPoll{c: c, request: r, etags: c.list("If-None-Match"), authorize: c.reauthorizer()}
+	switch err := c.s.o.Feed.Await(ctx, r.Keyspace, r.Key, p.check); {
+	case err != nil:
+		return coordinator.Response{}, err
+	case p.done:
+		return p.response, p.err
+	case c.s.draining.Err() != nil:
+		return coordinator.Response{}, context.Canceled
+	}
+	return p.read() // a 304 or 404 must be as fresh as that of any other read
+}
+
+// longPoll is the state of a GET with ?wait=.
+type longPoll struct {
+	c         *call
+	request   coordinator.ReadRequest
+	etags     string
+	authorize func() error
+
+	// response and err are the result of the last read. done means that it is the answer.
+	response      coordinator.Response
+	err           error
+	started, done bool
+}
+
+// check implements feed.Check. Once the first read has succeeded, temporary failures are retried.
+func (p *longPoll) check() (done bool, again time.Duration) {
+	p.response, p.err = p.read()
+	switch {
+	case p.err != nil:
+		p.done, again = !p.started || !failure(p.err, false).Retryable, waitRetryInterval
+	case p.etags == "":
+		p.done = p.response.Found()
+	default:
+		p.done = !p.response.Found() || !httptext.MatchesETag(p.etags, p.response.ETag)
+		again = time.Duration(min(p.response.ExpiresInMs, uint64(maxWait.Milliseconds()))) * time.Millisecond
+	}
+	if p.started = true; !p.done {
+		p.response = coordinator.Response{} // do not hold the value while waiting
+	}
+	return p.done, again
+}
+
+// read is one ordinary read, with its own deadline and request slot.
+func (p *longPoll) read() (coordinator.Response, error) {
+	s := p.c.s
+	timeout, err := p.c.query.timeout(s.o.Limits.RequestTimeout, s.o.Limits.MaxTimeout)
+	if err == nil {
+		err = p.authorize()
+	}
+	if err != nil {
+		return coordinator.Response{}, err
+	}
+	ctx := newDeadline(s.base, timeout)
+	defer ctx.end()
+	if s.gate.Enter(ctx) != nil {
+		return coordinator.Response{}, overloaded()
+	}
+	defer s.gate.Leave()
+	return s.o.KV.Get(ctx, p.request)
+}

@@ -1,0 +1,145 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"dynamo/node/api/door"
+	"dynamo/node/config"
+	"dynamo/node/internal/feed"
+	"dynamo/node/problem"
+)
+
+// streamCloseTimeout is how long a cancelled stream may take to finish its current write.
+const streamCloseTimeout = 100 * time.Millisecond
+
+func (s *Server) watchRoutes() []resource {
+	return []resource{{pattern: "/v1/watch/{keyspace}", endpoints: []endpoint{
+		{method: get, role: config.RoleRead, params: []string{"prefix", "since", "snapshot", "values"}, wait: waitLong, handle: s.watch},
+	}}}
+}
+
+// admitWatcher counts a stream or a long poll against max_watchers, until releaseWatcher. The request
+// gives up its slot, because it will mostly wait.
+func (c *call) admitWatcher() error {
+	s := c.s
+	if s.o.Feed == nil {
+		return &problem.Error{Code: problem.Conflict, Detail: "this server was started without support for watches"}
+	}
+	limit := cmp.Or(s.o.Limits.MaxWatchers, max(s.o.Limits.MaxConnections/2, 1))
+	if s.watchers.Add(1) > int64(limit) {
+		s.releaseWatcher()
+		detail := fmt.Sprintf("limit of %d watches and long polls reached (max_watchers); retry later or use another node", limit)
+		return &problem.Error{Code: problem.Overloaded, Detail: detail, Retryable: true}
+	}
+	c.gate().Leave()
+	c.isHeld = false
+	return nil
+}
+
+func (s *Server) releaseWatcher() { s.watchers.Add(-1) }
+
+// reauthorizer returns a function that fails once a reload has revoked the request's access.
+func (c *call) reauthorizer() func() error {
+	s, keyspace, header := c.s, c.keyspace, string(c.header.Peek("Authorization"))
+	var checked *guard
+	var err error
+	return func() error {
+		if current := s.guard.Load(); current != checked {
+			checked = current
+			var g *grant
+			if g, err = current.authenticate(header); err == nil {
+				err = g.allows(config.RoleRead, keyspace)
+			}
+		}
+		return err
+	}
+}
+
+// watch is GET /v1/watch/{keyspace}.
+func (s *Server) watch(c *call) error {
+	r, err := c.watchRequest()
+	if err != nil {
+		return err
+	}
+	if err := c.admitWatcher(); err != nil {
+		return err
+	}
+	defer func() {
+		if !c.ctx.Hijacked() {
+			s.releaseWatcher()
+		}
+	}()
+	ctx, cancel := context.WithTimeout(s.draining, s.o.Limits.MaxTimeout)
+	defer cancel()
+	stream, err := s.o.Feed.Open(ctx, r)
+	if err != nil {
+		return err
+	}
+	header := &c.ctx.Response.Header
+	header.SetContentType("text/event-stream")
+	header.SetConnectionClose()
+	c.set("Cache-Control", "no-cache, no-store, no-transform")
+	c.set("X-Accel-Buffering", "no") // for nginx
+	if c.header.IsHead() {
+		return nil
+	}
+
+	// The stream takes the connection over. fasthttp would apply one write deadline to the whole
+	// body, and use chunks even for HTTP/1.0, which nginx speaks by default.
+	w := &eventWriter{s: s, conn: c.ctx.Conn(), chunked: c.header.IsHTTP11(), authorize: c.reauthorizer()}
+	door.OnClose(w.conn, s.releaseWatcher)
+	c.ctx.HijackSetNoResponse(true)
+	c.ctx.Hijack(func(net.Conn) { c.runStream(stream, w) })
+	return nil
+}
+
+func (c *call) watchRequest() (r feed.Request, err error) {
+	prefix, _ := c.query.get("prefix")
+	if limit := c.s.o.Limits.MaxKeyBytes; len(prefix) > limit {
+		return r, badKey("prefix has %d bytes, more than a key's %d", len(prefix), limit)
+	}
+	// A browser reconnects with the original URL, so its header is newer than the parameter.
+	since, _ := c.query.get("since")
+	r = feed.Request{Keyspace: c.keyspace, Prefix: []byte(prefix), Cursor: cmp.Or(c.list("Last-Event-ID"), strings.TrimSpace(since))}
+	if r.Snapshot, err = c.query.boolean("snapshot", false); err != nil {
+		return r, err
+	}
+	r.Values, err = c.query.boolean("values", false)
+	return r, err
+}
+
+// runStream writes the response of a watch. It runs in its own goroutine, after the handler.
+func (c *call) runStream(stream *feed.Stream, w *eventWriter) {
+	s := c.s
+	defer func() {
+		if v := recover(); v != nil {
+			s.log.Error("panic in a watch", "request_id", c.id, "panic", v, "stack", string(debug.Stack()))
+		}
+	}()
+	ctx, cancel := context.WithCancelCause(s.draining)
+	defer cancel(nil)
+	defer door.OnDisconnect(w.conn, func() { cancel(nil) })()
+	defer context.AfterFunc(ctx, func() {
+		time.AfterFunc(streamCloseTimeout, func() { door.Interrupt(w.conn) })
+	})()
+	w.timeout = time.AfterFunc(s.o.Limits.ClientTimeout, func() { cancel(feed.ErrSlow) })
+
+	err := w.writeHeader(&c.ctx.Response.Header)
+	if err == nil {
+		err = stream.Run(ctx, cancel, w)
+		w.finish(err)
+	}
+	if errors.Is(context.Cause(ctx), feed.ErrSlow) {
+		s.metrics.slowWatchers.Inc()
+		s.log.Info("slow watcher disconnected", "request_id", c.id, "keyspace", c.keyspace, "client", w.conn.RemoteAddr().String())
+	} else {
+		s.log.Debug("watch ended", "request_id", c.id, "keyspace", c.keyspace, "reason", err)
+	}
+}

@@ -1,0 +1,88 @@
+package coordinator
+
+import (
+	"context"
+	"fmt"
+
+	"dynamo/node/causal"
+	"dynamo/node/conflict"
+	"dynamo/node/peer"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+// KeyState is the result of a read that several watchers share.
+type KeyState struct {
+	// Response has no Token.
+	Response
+	// NewToken returns a context for one client. Exact merges need a different one for each.
+	NewToken func() string
+	// Hash and Bytes are the hash and the size of the object that was read.
+	Hash  causal.Hash
+	Bytes int
+}
+
+// ReadChanged reads a key for a watch, like a GET with sloppy=false. If reporter is not empty, that
+// member has reported a change to an object with the given hash, and the result includes its copy.
+func (c *Coordinator) ReadChanged(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash) (KeyState, error) {
+	generation, err := c.begin()
+	if err != nil {
+		return KeyState{}, err
+	}
+	defer c.end(generation)
+	p, err := c.plan(keyspace, key, Options{PrimariesOnly: true})
+	if err != nil {
+		return KeyState{}, err
+	}
+	p.generation = generation
+	// Waiting for a timeout would delay the events of other keys, and the caller retries anyway.
+	if n := len(c.reachable(p.primaries())); n < min(p.r, p.owners) {
+		return KeyState{}, &problem.Error{Code: problem.QuorumUnmet, Detail: fmt.Sprintf("the read needs %d replicas, %d are reachable", p.r, n), Retryable: true}
+	}
+	// A minimal read may omit the object's past, which is part of the hash.
+	o, err := c.startRead(ctx, &p, readOptions{minimal: !p.policy.Remembers}).wait()
+	if err == nil && reporter != "" && o.Hash() != hash {
+		o, err = c.joinCopyOf(ctx, reporter, p, o)
+	}
+	if err == nil {
+		o, err = c.checkpointForRead(ctx, p, o)
+	}
+	if err != nil {
+		return KeyState{}, AsError(err)
+	}
+	a := c.show(ctx, conflict.PathRead, p, o, false)
+	if a.MergeInterrupted() {
+		return KeyState{}, &problem.Error{Code: problem.NotReady, Detail: "the key's siblings cannot be merged yet: " + a.ResolverError, Retryable: true}
+	}
+	newToken := func() string { return c.withToken(p, o, a).Token }
+	return KeyState{Response: a, NewToken: newToken, Hash: o.Hash(), Bytes: causal.SizeOf(o)}, nil
+}
+
+func (c *Coordinator) joinCopyOf(ctx context.Context, node string, p plan, o causal.Object) (causal.Object, error) {
+	if c.unreachable(node) {
+		return o, &problem.Error{Code: problem.QuorumUnmet, Detail: "node " + node + " is unreachable", Retryable: true}
+	}
+	reply, err := peer.As[*wire.ReadReply](c.call(ctx, node, &wire.Read{Target: p.target, WantObject: true, Known: o.Hash()}))
+	if err != nil || len(reply.Object) == 0 {
+		return o, err
+	}
+	theirs, err := causal.DecodeObject(reply.Object)
+	return o.Join(theirs), err
+}
+
+// MergeInterrupted reports whether the response has siblings only because of a temporary condition,
+// such as a resolver that is still being compiled.
+func (a Response) MergeInterrupted() bool {
+	return (&conflict.Failure{Code: a.ResolverError}).Transient()
+}
+
+// CheckKeyspace returns the error that any request for the keyspace would get now, or nil.
+func (c *Coordinator) CheckKeyspace(keyspace string) error {
+	generation, err := c.begin()
+	if err != nil {
+		return err
+	}
+	defer c.end(generation)
+	_, err = c.plan(keyspace, []byte{0}, Options{})
+	return err
+}

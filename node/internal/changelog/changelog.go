@@ -1,0 +1,184 @@
+// Package changelog finds the keys that have changed on one disk since a given stamp.
+//
+// No separate log is stored. Each change of a replica gets the next stamp, which the store writes
+// into the key's index entry. A reader that keeps up is served from a memory buffer, which exists
+// only while the keyspace is being read. Any other reader scans the index.
+package changelog
+
+import (
+	"context"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/merkle"
+	"dynamo/node/record"
+)
+
+const (
+	// maxBufferBytes bounds the buffer of one keyspace, which counts changeBytes plus the key for
+	// each change.
+	maxBufferBytes = 8 << 20
+	changeBytes    = 96
+	// bufferTimeout is how long a buffer outlives its last read.
+	bufferTimeout = time.Minute
+)
+
+// Change reports that a key's object got a new hash.
+type Change struct {
+	Key   []byte
+	Hash  causal.Hash
+	Stamp record.Stamp
+}
+
+// Log assigns the stamps of one run of a node. It is safe for concurrent use.
+type Log struct {
+	index             Index
+	firstEpoch, epoch uint64
+	mu                struct {
+		sync.Mutex
+		counter uint64
+		// pending has the counters of the changes that are not visible yet, in ascending order.
+		pending []uint64
+		buffers map[uint64]*buffer
+		// blocked has the buffers whose readers wait for the head to reach a buffered change.
+		blocked []*buffer
+		// highest bounds the stamps in each branch. Zero means an unknown stamp of an earlier epoch.
+		highest map[record.TreeID]*[merkle.Branches]record.Stamp
+	}
+}
+
+// buffer holds all changes of a keyspace after start, in stamp order. Elements are never modified.
+type buffer struct {
+	start   record.Stamp
+	changes []Change
+	bytes   int
+	expiry  *time.Timer
+	// wake is nil unless readers are waiting.
+	wake chan struct{}
+}
+
+// New returns the Log for an epoch. The disk has stamped all its changes since firstEpoch.
+func New(index Index, firstEpoch, epoch uint64) *Log {
+	l := &Log{index: index, firstEpoch: firstEpoch, epoch: epoch}
+	l.mu.buffers = make(map[uint64]*buffer)
+	l.mu.highest = make(map[record.TreeID]*[merkle.Branches]record.Stamp)
+	return l
+}
+
+// Begin stamps a change and keeps key. Call End once the change is visible or has failed.
+func (l *Log) Begin(tree record.TreeID, branch int, key []byte, hash causal.Hash) record.Stamp {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.counter++
+	stamp := record.Stamp{Epoch: l.epoch, Counter: l.mu.counter}
+	l.mu.pending = append(l.mu.pending, stamp.Counter)
+	l.raiseLocked(tree, branch, stamp)
+	if b := l.mu.buffers[tree.Keyspace]; b != nil {
+		b.add(Change{key, hash, stamp})
+		l.wakeOnAdvanceLocked(b)
+	}
+	return stamp
+}
+
+// End lets the head pass a stamp.
+func (l *Log) End(stamp record.Stamp) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	i, _ := slices.BinarySearch(l.mu.pending, stamp.Counter)
+	l.mu.pending = slices.Delete(l.mu.pending, i, i+1)
+	if i > 0 {
+		return
+	}
+	for _, b := range l.mu.blocked {
+		close(b.wake)
+		b.wake = nil
+	}
+	clear(l.mu.blocked)
+	l.mu.blocked = l.mu.blocked[:0]
+}
+
+func (l *Log) wakeOnAdvanceLocked(b *buffer) {
+	if b.wake != nil && !slices.Contains(l.mu.blocked, b) {
+		l.mu.blocked = append(l.mu.blocked, b)
+	}
+}
+
+// Head returns the highest stamp up to which all changes are visible. It also starts to buffer the
+// changes of the keyspace, or continues to.
+func (l *Log) Head(keyspace uint64) record.Stamp {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if b := l.mu.buffers[keyspace]; b != nil {
+		b.expiry.Reset(bufferTimeout)
+	} else {
+		l.mu.buffers[keyspace] = &buffer{
+			start:  record.Stamp{Epoch: l.epoch, Counter: l.mu.counter},
+			expiry: time.AfterFunc(bufferTimeout, func() { l.dropBuffer(keyspace) }),
+		}
+	}
+	return l.headLocked()
+}
+
+func (l *Log) headLocked() record.Stamp {
+	if len(l.mu.pending) > 0 {
+		return record.Stamp{Epoch: l.epoch, Counter: l.mu.pending[0] - 1}
+	}
+	return record.Stamp{Epoch: l.epoch, Counter: l.mu.counter}
+}
+
+func (l *Log) dropBuffer(keyspace uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.mu.buffers, keyspace)
+}
+
+// Covers reports whether all changes after the stamp have a later one. That is false if the database
+// has gone back to a state that does not know the stamp's epoch.
+func (l *Log) Covers(stamp record.Stamp) bool {
+	return l.firstEpoch <= stamp.Epoch && stamp.Epoch <= l.epoch
+}
+
+// Recent returns the changes of a keyspace in (since, head], in stamp order. While there are none, it
+// waits until ctx ends. If the buffer does not reach back to since, ok is false; use Scan.
+func (l *Log) Recent(ctx context.Context, keyspace uint64, since record.Stamp) (changes []Change, head record.Stamp, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for {
+		b, head := l.mu.buffers[keyspace], l.headLocked()
+		if b == nil || b.start.After(since) {
+			return nil, head, false
+		}
+		later := b.changes[countUpTo(b.changes, since):]
+		if n := countUpTo(later, head); n > 0 || ctx.Err() != nil {
+			return later[:n:n], head, true
+		}
+		if b.wake == nil {
+			b.wake = make(chan struct{})
+		}
+		if len(later) > 0 {
+			l.wakeOnAdvanceLocked(b)
+		}
+		wake := b.wake
+		l.mu.Unlock()
+		select {
+		case <-wake:
+		case <-ctx.Done():
+		}
+		l.mu.Lock()
+	}
+}
+
+func countUpTo(changes []Change, stamp record.Stamp) int {
+	return sort.Search(len(changes), func(i int) bool { return changes[i].Stamp.After(stamp) })
+}
+
+func (b *buffer) add(c Change) {
+	b.changes = append(b.changes, c)
+	for b.bytes += changeBytes + len(c.Key); b.bytes > maxBufferBytes; b.changes = b.changes[1:] {
+		b.start = b.changes[0].Stamp
+		b.bytes -= changeBytes + len(b.changes[0].Key)
+	}
+}

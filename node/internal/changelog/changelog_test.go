@@ -1,0 +1,69 @@
+package changelog
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/record"
+)
+
+func begin(l *Log, keyspace uint64, key []byte) record.Stamp {
+	return l.Begin(record.TreeID{Keyspace: keyspace}, 0, key, causal.Hash{})
+}
+
+func TestHeadWaitsForInvisibleChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(nil, 1, 1)
+		start := l.Head(1)
+		result := make(chan []Change, 1)
+		go func() {
+			changes, _, _ := l.Recent(t.Context(), 1, start)
+			result <- changes
+		}()
+		synctest.Wait()
+		first, second, watched := begin(l, 2, nil), begin(l, 2, nil), begin(l, 1, []byte("k"))
+		l.End(watched)
+		l.End(first)
+		synctest.Wait()
+		if head := l.Head(1); head != first || len(result) > 0 {
+			t.Fatalf("the head is %v while %v is not visible", head, second)
+		}
+		l.End(second)
+		if changes := <-result; len(changes) != 1 || changes[0].Stamp != watched {
+			t.Errorf("got %v", changes)
+		}
+	})
+}
+
+func TestBufferIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, key := New(nil, 1, 1), make([]byte, maxBufferBytes/3)
+		var heads []record.Stamp
+		for range 3 {
+			heads = append(heads, l.Head(1))
+			l.End(begin(l, 1, key))
+		}
+		if _, _, ok := l.Recent(t.Context(), 1, heads[0]); ok {
+			t.Error("the buffer claims a change that it has evicted")
+		}
+		if changes, _, _ := l.Recent(t.Context(), 1, heads[1]); len(changes) != 2 {
+			t.Errorf("got %d changes, want 2", len(changes))
+		}
+		time.Sleep(2 * bufferTimeout)
+		if _, _, ok := l.Recent(t.Context(), 1, heads[1]); ok {
+			t.Error("the buffer outlives its readers")
+		}
+	})
+}
+
+// BenchmarkStamp measures the work that a write adds on a disk that has been watched before.
+func BenchmarkStamp(b *testing.B) {
+	l, entry := New(nil, 1, 1_800_000_000), make([]byte, 24)
+	for b.Loop() {
+		stamp := begin(l, 1, nil)
+		record.StampEntry(entry, stamp)
+		l.End(stamp)
+	}
+}

@@ -1,0 +1,116 @@
+package feed
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/wire"
+)
+
+const (
+	cursorV1 = 1
+	// maxMembers keeps a cursor within the 8 KiB that proxies allow for a header.
+	maxMembers = 300
+)
+
+// cursor is the progress of a watcher. Clients get it in base64url. It grants no access, so it has a
+// checksum and no signature.
+//
+//	cursor := u8 version=1  8 bytes scope  8 bytes placement  uvarint time in ms  entry*  u32 CRC-32
+//	entry  := 4 bytes member  6 bytes disk  varint (time in s - epoch)  uvarint counter
+type cursor struct {
+	// scope identifies the keyspace's configuration and the prefix.
+	scope [8]byte
+	// placement is the result of placementOf when the watch began.
+	placement [8]byte
+	// time is when the watcher had last seen all changes of all but fewer than N members. A tombstone
+	// stays on N members for longer than context_lifetime, so a younger cursor misses no delete.
+	time time.Time
+	// entries lacks the members that must be read from the beginning.
+	entries []cursorEntry
+}
+
+type cursorEntry struct {
+	member memberHash
+	// position is zero for a deferred member, which was unreachable when the watch began. It starts at
+	// its head on first contact, provided that the placement is still the same.
+	position wire.Position
+}
+
+// memberHash stands for a member's id.
+type memberHash [4]byte
+
+func hashMember(id string) memberHash {
+	sum := sha256.Sum256([]byte(id))
+	return memberHash(sum[:])
+}
+
+func scopeOf(c keyspaceConfig, prefix []byte) [8]byte {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %d %q %x %d %x", c.id, c.n, c.policy, c.resolver, c.resolverEpoch, prefix))
+	return [8]byte(sum[:])
+}
+
+// placementOf identifies the active rings and the keyspace's R.
+func placementOf(v *cluster.View, keyspace string) [8]byte {
+	ks, _ := v.Keyspace(keyspace)
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s", ks.R, v.Rings()))
+	return [8]byte(sum[:])
+}
+
+func (c cursor) find(member memberHash) (wire.Position, bool) {
+	for _, e := range c.entries {
+		if e.member == member {
+			return e.position, true
+		}
+	}
+	return wire.Position{}, false
+}
+
+func (c cursor) encode() string {
+	b := append(make([]byte, 0, 256), cursorV1)
+	b = append(append(b, c.scope[:]...), c.placement[:]...)
+	b = binary.AppendUvarint(b, uint64(c.time.UnixMilli()))
+	for _, e := range c.entries {
+		b = append(append(b, e.member[:]...), e.position.Disk[:]...)
+		b = binary.AppendVarint(b, c.time.Unix()-int64(e.position.Epoch))
+		b = binary.AppendUvarint(b, e.position.Counter)
+	}
+	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
+}
+
+func decodeCursor(text string) (c cursor, err error) {
+	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
+	end := len(b) - crc32.Size
+	switch {
+	case err != nil:
+		return c, errors.New("it is not valid base64url")
+	case end < 1 || crc32.ChecksumIEEE(b[:end]) != binary.BigEndian.Uint32(b[end:]):
+		return c, errors.New("its checksum does not match")
+	case b[0] != cursorV1:
+		return c, fmt.Errorf("it has the unknown version %d", b[0])
+	}
+	d := wire.NewDecoder(b[1:end])
+	read := func(dst []byte) { copy(dst, d.Take(uint64(len(dst)))) }
+	read(c.scope[:])
+	read(c.placement[:])
+	c.time = time.UnixMilli(int64(d.Uvarint()))
+	for d.Len() > 0 {
+		var e cursorEntry
+		read(e.member[:])
+		read(e.position.Disk[:])
+		zigzag := d.Uvarint()
+		e.position.Epoch = uint64(c.time.Unix()) - (zigzag>>1 ^ -(zigzag & 1))
+		e.position.Counter = d.Uvarint()
+		c.entries = append(c.entries, e)
+	}
+	if d.End() != nil {
+		return cursor{}, errors.New("it is malformed")
+	}
+	return c, nil
+}

@@ -1,0 +1,136 @@
+package feed
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/wire"
+)
+
+// eventOverheadBytes is about the memory of an event without its key and value.
+const eventOverheadBytes = 256
+
+// Event is the current state of a key. Watchers share events and must not modify them.
+type Event struct {
+	Key []byte
+	// ETag is empty and Siblings is 0 if the key has no value.
+	ETag     string
+	Siblings int
+	// State is nil unless the watcher has asked for values.
+	State *coordinator.KeyState
+
+	// queues is the number of subscribers that have yet to send the event.
+	queues int
+}
+
+func newEvent(key []byte, state *coordinator.KeyState, withValue bool) *Event {
+	e := &Event{Key: key}
+	if state.Found() {
+		e.ETag, e.Siblings = state.ETag, max(state.Count, len(state.Siblings), 1)
+	}
+	if withValue {
+		e.State = state
+	}
+	return e
+}
+
+func (e *Event) size() int {
+	if e.State == nil {
+		return eventOverheadBytes + len(e.Key)
+	}
+	return 4*eventOverheadBytes + len(e.Key) + e.State.Bytes
+}
+
+// filterChanges removes the changes that need no event.
+func (h *hub) filterChanges(changes []wire.ChangedKey, only *subscriber) []wire.ChangedKey {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.DeleteFunc(changes, func(c wire.ChangedKey) bool {
+		// A read in progress may be about to send an older state.
+		return h.mu.reading[string(c.Key)] == nil && h.allSentLocked(h.recipientsLocked(c.Key, only), c)
+	})
+}
+
+func (h *hub) recipientsLocked(key []byte, only *subscriber) []*subscriber {
+	if only != nil {
+		return []*subscriber{only}
+	}
+	return h.mu.subscribers.match(key)
+}
+
+func (h *hub) allSentLocked(subscribers []*subscriber, c wire.ChangedKey) bool {
+	return !slices.ContainsFunc(subscribers, func(s *subscriber) bool { return !h.mu.sent.isLast(s.id, string(c.Key), c.Hash) })
+}
+
+// readAndQueue reads a changed key and queues an event for the subscriber only, or for all matching
+// subscribers if that is nil. It returns the subscribers to wake.
+func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedKey, only *subscriber) ([]*subscriber, error) {
+	audience := uint64(allSubscribers)
+	if only != nil {
+		audience = only.id
+		if err := only.acquireRead(ctx); err != nil {
+			return nil, err
+		}
+		defer h.feed.catchUpReads.release()
+	}
+	recipients, sequence, err := h.beginRead(ctx, c, only)
+	if recipients == nil {
+		return nil, err
+	}
+	c.Key = bytes.Clone(c.Key) // a queued event must not keep the whole reply in memory
+	state, err := h.feed.read(ctx, h.config.name, c.Key, reporter, c.Hash)
+
+	key := string(c.Key)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	close(h.mu.reading[key])
+	delete(h.mu.reading, key)
+	if err != nil {
+		return nil, err
+	}
+	plain, withValue := newEvent(c.Key, &state, false), newEvent(c.Key, &state, true)
+	for _, s := range recipients {
+		switch {
+		case h.mu.sent.isLast(s.id, key, state.Hash):
+		case s.values:
+			s.pushLocked(withValue, only == nil)
+		default:
+			s.pushLocked(plain, only == nil)
+		}
+	}
+	h.mu.sent.record(audience, key, state.Hash, sequence)
+	return recipients, nil
+}
+
+// beginRead waits for other reads of the key. If an event is still needed then, it marks the key as
+// being read and returns the recipients.
+func (h *hub) beginRead(ctx context.Context, c wire.ChangedKey, only *subscriber) (recipients []*subscriber, sequence uint64, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for done := h.mu.reading[string(c.Key)]; done != nil; done = h.mu.reading[string(c.Key)] {
+		h.mu.Unlock()
+		err := wait(ctx, done)
+		h.mu.Lock()
+		if err != nil {
+			return nil, 0, err
+		}
+	}
+	if recipients = h.recipientsLocked(c.Key, only); h.allSentLocked(recipients, c) {
+		return nil, 0, nil
+	}
+	h.mu.reading[string(c.Key)] = make(chan struct{})
+	h.mu.sequence++
+	return recipients, h.mu.sequence, nil
+}
+
+func (f *Feed) read(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash) (coordinator.KeyState, error) {
+	if err := ctx.Err(); err != nil {
+		return coordinator.KeyState{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.o.Limits.RequestTimeout)
+	defer cancel()
+	return f.o.Reader.ReadChanged(ctx, keyspace, key, reporter, hash)
+}

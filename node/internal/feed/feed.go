@@ -1,0 +1,209 @@
+// Package feed implements watches and long polls.
+//
+// Every disk stamps its changes (package changelog). A node with watchers runs one hub per keyspace,
+// which polls every member for changed keys, reads each of them once, and queues the result for the
+// matching subscribers. A subscriber that starts behind the hub fetches the missing range itself,
+// for each member separately, so a member that is down delays nothing else.
+//
+// The last event of a key is its final state, for three reasons:
+//
+//   - An event is a quorum read that includes the reporting replica. If it is stale, so is that
+//     replica, which reports the key again when it is repaired.
+//   - Reads of one key run in sequence, and go only to subscribers that existed at their start.
+//   - A position advances only when the events of all earlier changes have been queued.
+//
+// A client's cursor holds one position per disk and is the only state that outlives a connection.
+package feed
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/cluster"
+	"dynamo/node/config"
+	"dynamo/node/coordinator"
+	"dynamo/node/peer"
+	"dynamo/node/problem"
+)
+
+const (
+	// These bound the load when many clients connect at once. maxCatchUpPolls is per member.
+	maxCatchUpPolls = 8
+	maxCatchUpReads = 64
+	maxListings     = 8
+	// retryInterval is the pause after a failed read or poll.
+	retryInterval = 250 * time.Millisecond
+)
+
+// Reader reads keys from the cluster.
+type Reader interface {
+	ReadChanged(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash) (coordinator.KeyState, error)
+	List(ctx context.Context, r coordinator.ListRequest) (coordinator.ListPage, error)
+	// CheckKeyspace returns the error that any request for the keyspace would get now, or nil.
+	CheckKeyspace(keyspace string) error
+}
+
+// Members provides the cluster metadata and the failure detector.
+type Members interface {
+	View() *cluster.View
+	Reachable(id string) bool
+}
+
+// Options are the dependencies of a Feed. All fields are required.
+type Options struct {
+	Reader    Reader
+	Members   Members
+	Transport peer.Transport
+	// Activate activates storage format 3, or returns the reason why that is not possible.
+	Activate func(context.Context) error
+	Limits   config.Limits
+	// Now is the time of the cluster, by which cursors expire.
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Feed serves the watchers of one node. It is safe for concurrent use.
+type Feed struct {
+	o    Options
+	ctx  context.Context
+	stop context.CancelFunc
+	wg   sync.WaitGroup
+
+	catchUpReads, listings semaphore
+	// queuedBytes is the size of all queued events. A shared event counts once.
+	queuedBytes atomic.Int64
+	mu          struct {
+		sync.Mutex
+		hubs map[keyspaceConfig]*hub
+	}
+}
+
+// New returns a Feed. The caller must close it.
+func New(o Options) *Feed {
+	f := &Feed{o: o, catchUpReads: make(semaphore, maxCatchUpReads), listings: make(semaphore, maxListings)}
+	f.ctx, f.stop = context.WithCancel(context.Background())
+	f.mu.hubs = make(map[keyspaceConfig]*hub)
+	return f
+}
+
+// Close ends all streams and long polls.
+func (f *Feed) Close() {
+	f.mu.Lock()
+	f.stop()
+	f.mu.Unlock()
+	f.wg.Wait()
+}
+
+// keyspaceConfig has the properties of a keyspace whose change invalidates cursors.
+type keyspaceConfig struct {
+	name          string
+	id            uint64
+	n             int
+	policy        config.Policy
+	resolver      [32]byte
+	resolverEpoch uint64
+}
+
+// currentConfig returns the zero value if the keyspace does not exist.
+func (f *Feed) currentConfig(keyspace string) keyspaceConfig {
+	v := f.o.Members.View()
+	ks, _ := v.Keyspace(keyspace)
+	if ks.Name == "" {
+		return keyspaceConfig{}
+	}
+	active, _ := v.Active(keyspace)
+	return keyspaceConfig{ks.Name, ks.ID(), ks.N, ks.Conflict, active.SHA256, active.Epoch}
+}
+
+// prepare checks that a keyspace can be watched.
+func (f *Feed) prepare(ctx context.Context, keyspace string) (keyspaceConfig, error) {
+	if err := f.o.Reader.CheckKeyspace(keyspace); err != nil {
+		return keyspaceConfig{}, err
+	}
+	c := f.currentConfig(keyspace)
+	if c.name == "" {
+		return c, &problem.Error{Code: problem.KeyspaceUnknown, Detail: "keyspace " + keyspace + " was dropped"}
+	}
+	return c, f.o.Activate(ctx)
+}
+
+// minReplicas returns the number of members that hold each key at least, even during a move.
+func minReplicas(v *cluster.View, keyspace string) int {
+	ks, _ := v.Keyspace(keyspace)
+	return max(1, min(ks.N, len(v.Members), len(v.Established(0, ks).Owners)))
+}
+
+// acquireHub returns the hub of a keyspace, and keeps it running until releaseHub.
+func (f *Feed) acquireHub(c keyspaceConfig) (*hub, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := f.ctx.Err(); err != nil {
+		return nil, err
+	}
+	h := f.mu.hubs[c]
+	if h == nil {
+		h = startHub(f, c)
+		f.mu.hubs[c] = h
+	}
+	h.users++
+	h.idle = 0
+	return h, nil
+}
+
+func (f *Feed) releaseHub(h *hub) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	h.users--
+}
+
+// retireHub removes h if it is outdated or has been unused for long, and reports whether it did.
+func (f *Feed) retireHub(h *hub) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if h.users == 0 {
+		h.idle += hubCheckInterval
+	}
+	if h.idle < hubIdleTimeout && f.currentConfig(h.config.name) == h.config {
+		return false
+	}
+	delete(f.mu.hubs, h.config)
+	return true
+}
+
+type semaphore chan struct{}
+
+func (s semaphore) acquire(ctx context.Context) error {
+	select {
+	case s <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (s semaphore) release() { <-s }
+
+// signal is a notification that is kept until it is received. Notifications coalesce.
+type signal chan struct{}
+
+func newSignal() signal { return make(signal, 1) }
+
+func (s signal) notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+func wait(ctx context.Context, c <-chan struct{}) error {
+	select {
+	case <-c:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,178 @@
+package feed
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"dynamo/node/jobs"
+	"dynamo/node/wire"
+)
+
+const (
+	// hubCheckInterval is how often a hub looks for changes of the members and the keyspace.
+	hubCheckInterval = 250 * time.Millisecond
+	// hubIdleTimeout is how long a hub outlives its last user, so that repeated long polls reuse it.
+	hubIdleTimeout = 10 * time.Second
+	// maxPollWait is how long a member holds a poll while nothing changes.
+	maxPollWait = 5 * time.Second
+)
+
+// hub follows the changes of one keyspace on all members, for all of its watchers on this node.
+type hub struct {
+	feed   *Feed
+	config keyspaceConfig
+	ctx    context.Context
+	// users and idle are guarded by Feed.mu.
+	users int
+	idle  time.Duration
+	// mu also guards the mutable fields of members, subscribers and events.
+	mu struct {
+		sync.Mutex
+		members     []*member
+		subscribers prefixIndex[*subscriber]
+		// waiters has the long polls of each key.
+		waiters map[string][]signal
+		// reading has a channel for each key that is being read, closed at the end of the read.
+		reading map[string]chan struct{}
+		sent    sentCache
+		// sequence orders subscriptions and the starts of reads.
+		sequence uint64
+	}
+}
+
+// member is the hub's progress on one member.
+type member struct {
+	id           string
+	hash         memberHash
+	catchUpPolls semaphore
+	// ctx ends when the member is removed or the hub stops.
+	ctx  context.Context
+	stop context.CancelFunc
+	// reconnected is nil while polls succeed. Otherwise the next successful poll closes it.
+	reconnected chan struct{}
+	// A new subscriber gets all changes after fetched from the hub.
+	fetched wire.Position
+	// The events up to committed have been queued. They include all changes before committedAt.
+	committed   wire.Position
+	committedAt time.Time
+}
+
+func startHub(f *Feed, c keyspaceConfig) *hub {
+	ctx, stop := context.WithCancel(f.ctx)
+	h := &hub{feed: f, config: c, ctx: ctx}
+	h.mu.waiters = make(map[string][]signal)
+	h.mu.reading = make(map[string]chan struct{})
+	h.updateMembers(true)
+	f.wg.Go(func() {
+		defer stop()
+		for jobs.Pause(ctx, hubCheckInterval) && !f.retireHub(h) {
+			h.updateMembers(false)
+		}
+	})
+	return h
+}
+
+// updateMembers starts and stops polls. The initial members are followed from their heads. Later
+// ones are read from the beginning, because the existing subscribers have no position for them.
+func (h *hub) updateMembers(initial bool) {
+	v := h.feed.o.Members.View()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	followed := make(map[string]bool)
+	h.mu.members = slices.DeleteFunc(h.mu.members, func(m *member) bool {
+		if _, followed[m.id] = v.Member(m.id); !followed[m.id] {
+			m.stop()
+		}
+		return !followed[m.id]
+	})
+	for _, added := range v.Members {
+		if !followed[added.ID] {
+			m := &member{id: added.ID, hash: hashMember(added.ID), catchUpPolls: make(semaphore, maxCatchUpPolls), reconnected: make(chan struct{})}
+			m.ctx, m.stop = context.WithCancel(h.ctx)
+			h.mu.members = append(h.mu.members, m)
+			h.feed.wg.Go(func() { h.follow(m, initial) })
+		}
+	}
+}
+
+// follow delivers the changes of one member until it is removed.
+func (h *hub) follow(m *member, fromHead bool) {
+	p := newPoller(h, m.id, nil)
+	p.request.HeadOnly = fromHead
+	// Polls must end often enough to keep the cursors of an idle keyspace from expiring.
+	p.wait = min(maxPollWait, h.feed.o.Limits.ContextLifetime/8)
+	for m.ctx.Err() == nil {
+		reply, err := p.fetch(m.ctx)
+		if err != nil {
+			h.onPollError(m, err)
+			jobs.Pause(m.ctx, retryInterval)
+			continue
+		}
+		h.onReply(m, reply)
+		p.deliver(m.ctx, reply.Changes, func() {
+			m.committed, m.committedAt = reply.Next, p.completeAt
+		})
+	}
+}
+
+func (h *hub) onPollError(m *member, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if m.reconnected == nil && m.ctx.Err() == nil {
+		m.reconnected = make(chan struct{})
+		h.feed.o.Logger.Info("failed to poll a member for changes; retrying", "keyspace", h.config.name, "peer", m.id, "err", err)
+	}
+}
+
+// onReply records a successful poll and wakes long polls.
+func (h *hub) onReply(m *member, reply *wire.PollReply) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if m.fetched == (wire.Position{}) {
+		// Any key may have changed between a long poll's read and this first contact.
+		for key := range h.mu.waiters {
+			h.wakeWaitersLocked(key)
+		}
+	}
+	for _, c := range reply.Changes {
+		h.wakeWaitersLocked(string(c.Key))
+	}
+	m.fetched = reply.Next
+	if reply.Scan != nil {
+		m.fetched = reply.Scan.Head
+	}
+	if m.reconnected != nil {
+		close(m.reconnected)
+		m.reconnected = nil
+	}
+}
+
+// awaitMember waits until m answers polls, and returns m.fetched.
+func (h *hub) awaitMember(ctx context.Context, m *member) (wire.Position, error) {
+	for {
+		h.mu.Lock()
+		reconnected, fetched := m.reconnected, m.fetched
+		h.mu.Unlock()
+		if reconnected == nil {
+			return fetched, ctx.Err()
+		}
+		if err := wait(ctx, reconnected); err != nil {
+			return wire.Position{}, err
+		}
+	}
+}
+
+// isolated reports whether the polls of most members fail.
+func (h *hub) isolated() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	failing := 0
+	for _, m := range h.mu.members {
+		if m.reconnected != nil {
+			failing++
+		}
+	}
+	return failing > len(h.mu.members)/2
+}

@@ -1,0 +1,95 @@
+package feed
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/internal/changelog"
+	"dynamo/node/record"
+	"dynamo/node/wire"
+)
+
+// maxPollKeys is the maximum number of keys in the reply to a poll.
+const maxPollKeys = 512
+
+// Serve answers a poll from the change log of this node's disk.
+func Serve(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.Poll) (*wire.PollReply, error) {
+	head := positionOf(disk, log.Head(m.KeyspaceID))
+	if m.HeadOnly {
+		return &wire.PollReply{Next: head}, nil
+	}
+	valid := func(p wire.Position) bool {
+		return p.Disk == head.Disk && log.Covers(stampOf(p)) && !stampOf(p).After(stampOf(head))
+	}
+	p := page{prefix: m.Prefix, indexOf: make(map[string]int)}
+	if valid(m.Since) {
+		p.Next = m.Since // otherwise the disk is read from the beginning
+	}
+	if m.Scan != nil && valid(m.Scan.Head) {
+		return p.scan(log, m.KeyspaceID, *m.Scan)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(m.WaitMs)*time.Millisecond)
+	defer cancel()
+	changes, end, buffered := log.Recent(ctx, m.KeyspaceID, stampOf(p.Next))
+	if !buffered {
+		return p.scan(log, m.KeyspaceID, wire.ScanState{Head: head})
+	}
+	for _, c := range changes {
+		if !p.add(c) {
+			end, p.More = c.Stamp, true
+			break
+		}
+	}
+	p.Next = positionOf(disk, end)
+	return &p.PollReply, nil
+}
+
+// page builds a reply with the latest change of each key.
+type page struct {
+	wire.PollReply
+	prefix  []byte
+	indexOf map[string]int
+}
+
+// add reports whether the page has room for another change.
+func (p *page) add(c changelog.Change) bool {
+	if !bytes.HasPrefix(c.Key, p.prefix) {
+		return true
+	}
+	if i, ok := p.indexOf[string(c.Key)]; ok {
+		p.Changes[i].Hash = c.Hash
+		return true
+	}
+	p.indexOf[string(c.Key)] = len(p.Changes)
+	p.Changes = append(p.Changes, wire.ChangedKey{Key: c.Key, Hash: c.Hash})
+	return len(p.Changes) < maxPollKeys
+}
+
+func (p *page) scan(log *changelog.Log, keyspace uint64, s wire.ScanState) (*wire.PollReply, error) {
+	last, err := log.Scan(keyspace, stampOf(p.Next), changelog.Bookmark{Partition: s.Partition, Key: s.Key}, p.add)
+	switch {
+	case err != nil:
+		return nil, err
+	case last.Key == nil:
+		p.Next = s.Head
+	default:
+		p.More, p.Scan = true, &wire.ScanState{Head: s.Head, Partition: last.Partition, Key: last.Key}
+	}
+	return &p.PollReply, nil
+}
+
+func positionOf(disk causal.NodeID, s record.Stamp) wire.Position {
+	p := wire.Position{Epoch: s.Epoch, Counter: s.Counter}
+	copy(p.Disk[:], disk[:])
+	return p
+}
+
+func stampOf(p wire.Position) record.Stamp { return record.Stamp{Epoch: p.Epoch, Counter: p.Counter} }
+
+// reached reports whether p is on the same disk as target and not before it.
+func reached(p, target wire.Position) bool {
+	return p.Disk == target.Disk && !stampOf(target).After(stampOf(p))
+}

@@ -1,0 +1,91 @@
+package feed
+
+import (
+	"context"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/jobs"
+)
+
+const (
+	// The number of keys per page adapts so that a page, which a slow client holds, has about pageBytes.
+	firstPageKeys = 16
+	maxPageKeys   = 1000
+	pageBytes     = 1 << 20
+	// A stream ends after maxPageAttempts failed listings in a row, pageRetryInterval apart.
+	maxPageAttempts   = 30
+	pageRetryInterval = time.Second
+)
+
+// snapshot lists the existing keys of a watch.
+type snapshot struct {
+	feed *Feed
+	// next is the request for the page after events. Its After is nil if there is none.
+	next   coordinator.ListRequest
+	events []*Event
+}
+
+func newSnapshot(f *Feed, r Request) *snapshot {
+	return &snapshot{feed: f, next: coordinator.ListRequest{
+		Keyspace: r.Keyspace, Prefix: r.Prefix, Limit: firstPageKeys, Values: r.Values, Meta: !r.Values,
+		Options: coordinator.Options{PrimariesOnly: true},
+	}}
+}
+
+// readPage fills events with the next page.
+func (s *snapshot) readPage(ctx context.Context) error {
+	if err := s.feed.listings.acquire(ctx); err != nil {
+		return err
+	}
+	defer s.feed.listings.release()
+	ctx, cancel := context.WithTimeout(ctx, 2*s.feed.o.Limits.RequestTimeout)
+	defer cancel()
+	page, err := s.feed.o.Reader.List(ctx, s.next)
+	if err != nil {
+		return err
+	}
+	events, size := make([]*Event, len(page.Entries)), 1
+	for i, e := range page.Entries {
+		state := coordinator.KeyState{
+			Response: *e.Answer,
+			NewToken: func() string { return e.Answer.Token },
+			Bytes:    len(e.Answer.Newest().Bytes) * max(len(e.Answer.Siblings), 1),
+		}
+		if state.MergeInterrupted() {
+			if state, err = s.feed.read(ctx, s.next.Keyspace, e.Key, "", causal.Hash{}); err != nil {
+				return err
+			}
+		}
+		events[i] = newEvent(e.Key, &state, s.next.Values)
+		size += events[i].size()
+	}
+	s.events, s.next.After = events, page.Next
+	if len(events) > 0 {
+		s.next.Limit = min(1+len(events)*pageBytes/size, maxPageKeys)
+	}
+	return nil
+}
+
+// send sends the page that has been read, and all further ones. It calls check before each.
+func (s *snapshot) send(ctx context.Context, sink Sink, check func() error) error {
+	for failures := 0; ; {
+		err := check()
+		switch {
+		case err != nil:
+		case len(s.events) > 0:
+			err = sink.Changes(s.events, "")
+		case s.next.After != nil:
+			err = sink.Progress("")
+		}
+		if s.events = nil; err != nil || s.next.After == nil {
+			return err
+		}
+		if err := s.readPage(ctx); err == nil {
+			failures = 0
+		} else if failures++; failures == maxPageAttempts || !jobs.Pause(ctx, pageRetryInterval) {
+			return err
+		}
+	}
+}

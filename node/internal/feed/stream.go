@@ -1,0 +1,218 @@
+package feed
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/peer"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+const (
+	heartbeatInterval = 15 * time.Second
+	// maxIsolatedHeartbeats is the number of heartbeats after which a node that cannot reach most
+	// members ends a stream, so that the client tries another node.
+	maxIsolatedHeartbeats = 3
+)
+
+var errIsolated = errors.New("this node cannot reach most members")
+
+// ResetError ends a stream whose cursor is no longer valid.
+type ResetError struct{ Reason string }
+
+// Error implements error.
+func (e *ResetError) Error() string { return e.Reason }
+
+// Request describes a watch.
+type Request struct {
+	Keyspace string
+	Prefix   []byte
+	// Cursor resumes an earlier watch. Snapshot is then ignored.
+	Cursor           string
+	Snapshot, Values bool
+}
+
+// Sink sends a stream to a client. An error ends the stream.
+type Sink interface {
+	// Changes sends at least one event. The cursor is empty during a snapshot.
+	Changes(events []*Event, cursor string) error
+	Ready(cursor string) error
+	// Progress sends a heartbeat. The cursor is empty during a snapshot.
+	Progress(cursor string) error
+}
+
+// Stream is a watch that has been accepted. It holds no resources outside Run.
+type Stream struct {
+	feed     *Feed
+	request  Request
+	config   keyspaceConfig
+	cursor   cursor
+	snapshot *snapshot
+}
+
+// Open checks a request and determines the starting point of its stream.
+func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
+	s = &Stream{feed: f, request: r}
+	if r.Cursor != "" {
+		if s.cursor, err = decodeCursor(r.Cursor); err != nil {
+			return nil, &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("the cursor is damaged: %v; pass the id of an event unchanged", err)}
+		}
+	}
+	if n := len(f.o.Members.View().Members); n > maxMembers {
+		return nil, &problem.Error{Code: problem.Conflict, Detail: fmt.Sprintf("watches support at most %d members, and the cluster has %d", maxMembers, n)}
+	}
+	if s.config, err = f.prepare(ctx, r.Keyspace); err != nil || r.Cursor != "" {
+		return s, err
+	}
+	// The cursor is taken before the listing, so that no write can fall between the two.
+	if s.cursor, err = f.currentCursor(ctx, s.config, r.Prefix); err != nil || !r.Snapshot {
+		return s, err
+	}
+	s.snapshot = newSnapshot(f, r)
+	return s, s.snapshot.readPage(ctx)
+}
+
+// currentCursor returns a cursor at the heads of the members.
+func (f *Feed) currentCursor(ctx context.Context, config keyspaceConfig, prefix []byte) (cursor, error) {
+	v := f.o.Members.View()
+	c := cursor{scope: scopeOf(config, prefix), placement: placementOf(v, config.name), time: f.o.Now()}
+	ctx, cancel := context.WithTimeout(ctx, f.o.Limits.RequestTimeout)
+	defer cancel()
+	var reachable, missing []string
+	for _, id := range cluster.IDs(v.Members) {
+		if f.o.Members.Reachable(id) {
+			reachable = append(reachable, id)
+		} else {
+			missing = append(missing, id)
+		}
+	}
+	for _, r := range peer.Broadcast[*wire.PollReply](ctx, f.o.Transport, reachable, &wire.Poll{KeyspaceID: config.id, HeadOnly: true}) {
+		if r.Err != nil {
+			missing = append(missing, r.Node)
+		} else {
+			c.entries = append(c.entries, cursorEntry{hashMember(r.Node), r.Reply.Next})
+		}
+	}
+	if n := minReplicas(v, config.name); len(missing) >= n {
+		slices.Sort(missing)
+		detail := fmt.Sprintf("a new watch needs fewer than N=%d members to be unreachable; unreachable: %s", n, strings.Join(missing, ", "))
+		return c, &problem.Error{Code: problem.QuorumUnmet, Detail: detail, Retryable: true}
+	}
+	// Up to R-1 members can be deferred. Every read then includes a primary that is followed from now
+	// on, and that reports whatever the read has missed. Further members are read from the beginning.
+	if ks, ok := v.Keyspace(config.name); ok && !v.Moving() {
+		for _, id := range missing[:min(len(missing), ks.R-1)] {
+			c.entries = append(c.entries, cursorEntry{member: hashMember(id)})
+		}
+	}
+	return c, nil
+}
+
+// Run sends the stream to sink, and returns the reason for its end. If that is a *ResetError, the
+// caller must tell the client. abort must cancel ctx and interrupt the sink, without blocking.
+func (s *Stream) Run(ctx context.Context, abort context.CancelCauseFunc, sink Sink) error {
+	if s.cursor.scope != scopeOf(s.config, s.request.Prefix) {
+		return &ResetError{"the cursor is for another prefix or keyspace, or the keyspace's N, policy or resolver has changed"}
+	}
+	if err := s.checkCursor(); err != nil {
+		return err
+	}
+	if s.snapshot != nil {
+		if err := s.snapshot.send(ctx, sink, s.checkCursor); err != nil {
+			return err
+		}
+		s.snapshot = nil
+	}
+	h, err := s.feed.acquireHub(s.config)
+	if err != nil {
+		return err
+	}
+	defer s.feed.releaseHub(h)
+	sub := h.subscribe(s.request, s.cursor, abort)
+	defer sub.close()
+
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for m := range sub.progress {
+		wg.Go(func() { sub.catchUp(ctx, m) })
+	}
+	if err := sink.Ready(s.cursor.encode()); err != nil {
+		return err
+	}
+	return s.forward(ctx, sub, sink)
+}
+
+// forward sends queued events and heartbeats.
+func (s *Stream) forward(ctx context.Context, sub *subscriber, sink Sink) (err error) {
+	interval := min(heartbeatInterval, s.feed.o.Limits.ContextLifetime/4)
+	heartbeat := time.NewTimer(interval)
+	defer heartbeat.Stop()
+	if s.feed.o.Now().Sub(s.cursor.time) > interval {
+		// Otherwise the cursor of a client that connects only briefly would expire while nothing changes.
+		heartbeat.Reset(interval / 15)
+	}
+	for isolated := 0; err == nil; {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-sub.hub.ctx.Done():
+			return errors.Join(s.checkCursor(), sub.hub.ctx.Err())
+		case <-sub.wake:
+			err = s.sendQueued(sub, sink)
+		case <-heartbeat.C:
+			heartbeat.Reset(interval)
+			if !sub.hub.isolated() {
+				isolated = 0
+			} else if isolated++; isolated == maxIsolatedHeartbeats {
+				return errIsolated
+			}
+			if err = s.sendQueued(sub, sink); err == nil {
+				err = sink.Progress(s.cursor.encode())
+			}
+		}
+	}
+	return err
+}
+
+func (s *Stream) sendQueued(sub *subscriber, sink Sink) error {
+	events, next, err := sub.take()
+	if err != nil {
+		return err
+	}
+	defer sub.release(events)
+	// The old cursor decides: once it has expired, a later poll may have missed a collected tombstone.
+	if err := s.checkCursor(); err != nil {
+		return err
+	}
+	if next.time.Before(s.cursor.time) {
+		next.time = s.cursor.time // new members have not completed a poll yet
+	}
+	s.cursor = next
+	if len(events) == 0 {
+		return nil
+	}
+	return sink.Changes(events, next.encode())
+}
+
+// checkCursor returns a *ResetError if the stream cannot continue from its cursor.
+func (s *Stream) checkCursor() error {
+	lifetime := s.feed.o.Limits.ContextLifetime
+	switch current := s.feed.currentConfig(s.config.name); {
+	case current.id != s.config.id:
+		return &ResetError{"the keyspace was dropped"}
+	case current != s.config:
+		return &ResetError{"the keyspace's N, policy or resolver has changed"}
+	case s.feed.o.Now().Sub(s.cursor.time).Abs() > lifetime:
+		return &ResetError{fmt.Sprintf("the cursor is more than context_lifetime (%s) behind", lifetime)}
+	}
+	return nil
+}

@@ -1,0 +1,225 @@
+package feed
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dynamo/node/jobs"
+	"dynamo/node/wire"
+)
+
+const (
+	// maxQueueBytes is the size of the unsent live events at which a subscriber is disconnected.
+	maxQueueBytes = 16 << 20
+	// maxTotalQueueBytes bounds all queues of a node. Beyond it, each is limited to batchBytes.
+	maxTotalQueueBytes = 256 << 20
+	// batchBytes is the queue size at which a batch is sent at once, and catching up pauses.
+	batchBytes = 128 << 10
+)
+
+// ErrSlow ends the stream of a client that does not keep up with the changes.
+var ErrSlow = errors.New("the client reads too slowly")
+
+// subscriber is the state of one stream in a hub.
+type subscriber struct {
+	hub    *hub
+	id     uint64
+	prefix string
+	values bool
+	// start is the cursor at the time of the subscription.
+	start cursor
+	abort context.CancelCauseFunc
+	wake  signal
+	// progress has the members that the hub had at the subscription. The map is not modified.
+	progress map[*member]*progress
+
+	closed bool
+	queue  []*Event
+	// liveBytes is the part of queueBytes that came from the hub, which never waits for a subscriber.
+	queueBytes, liveBytes int
+	// drained, if not nil, is closed when the queue is taken.
+	drained chan struct{}
+}
+
+// progress is a subscriber's own position on a member.
+type progress struct {
+	position wire.Position
+	// deferred is described at cursorEntry.
+	deferred bool
+	// caughtUp means that the hub delivers all changes after position.
+	caughtUp bool
+}
+
+func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) *subscriber {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.sequence++
+	s := &subscriber{
+		hub: h, id: h.mu.sequence, prefix: string(r.Prefix), values: r.Values, start: start,
+		abort: abort, wake: newSignal(), progress: make(map[*member]*progress),
+	}
+	for _, m := range h.mu.members {
+		position, listed := start.find(m.hash)
+		s.progress[m] = &progress{position: position, deferred: listed && position == wire.Position{}}
+	}
+	h.mu.subscribers.add(s.prefix, s)
+	return s
+}
+
+func (s *subscriber) close() {
+	s.hub.mu.Lock()
+	defer s.hub.mu.Unlock()
+	s.closeLocked()
+}
+
+func (s *subscriber) closeLocked() {
+	if !s.closed {
+		s.closed = true
+		s.hub.mu.subscribers.remove(s.prefix, s)
+		s.releaseLocked(s.drainLocked())
+	}
+}
+
+// catchUp delivers the changes of one member between the subscriber's position and the hub's.
+func (s *subscriber) catchUp(ctx context.Context, m *member) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(m.ctx, cancel)()
+	h, own := s.hub, s.progress[m]
+	p := newPoller(h, m.id, s)
+	p.request.Prefix, p.request.Since, p.request.HeadOnly = []byte(s.prefix), own.position, own.deferred
+	var target wire.Position
+	for !own.caughtUp {
+		fetched, err := h.awaitMember(ctx, m)
+		if err != nil || m.catchUpPolls.acquire(ctx) != nil {
+			return
+		}
+		if !reached(fetched, target) {
+			target = fetched // at first, and after the member's disk was replaced or restored
+		}
+		skipping := p.request.HeadOnly
+		reply, err := p.fetch(ctx)
+		m.catchUpPolls.release()
+		if err != nil {
+			jobs.Pause(ctx, retryInterval)
+			continue
+		}
+		if skipping && placementOf(h.feed.o.Members.View(), h.config.name) != s.start.placement {
+			p.request.Since = wire.Position{}
+			continue
+		}
+		p.deliver(ctx, reply.Changes, func() {
+			*own = progress{position: reply.Next, caughtUp: reached(reply.Next, target)}
+		})
+		if !reply.More && (p.retryTimer != nil || !reached(reply.Next, target)) {
+			jobs.Pause(ctx, retryInterval) // for a read quorum, or for the hub to notice a new disk
+		}
+	}
+}
+
+// acquireRead waits until the queue has room, and then takes a slot of Feed.catchUpReads.
+func (s *subscriber) acquireRead(ctx context.Context) error {
+	for {
+		if err := s.hub.feed.catchUpReads.acquire(ctx); err != nil {
+			return err
+		}
+		s.hub.mu.Lock()
+		if s.queueBytes >= batchBytes && s.drained == nil {
+			s.drained = make(chan struct{})
+		}
+		drained := s.drained
+		s.hub.mu.Unlock()
+		if drained == nil {
+			return nil
+		}
+		s.hub.feed.catchUpReads.release()
+		if err := wait(ctx, drained); err != nil {
+			return err
+		}
+	}
+}
+
+// pushLocked queues an event, or disconnects the subscriber if its queue is full.
+func (s *subscriber) pushLocked(e *Event, live bool) {
+	if s.closed {
+		return
+	}
+	total := &s.hub.feed.queuedBytes
+	if s.liveBytes > maxQueueBytes || s.queueBytes > batchBytes && total.Load() > maxTotalQueueBytes {
+		s.closeLocked()
+		s.abort(ErrSlow)
+		return
+	}
+	s.queue = append(s.queue, e)
+	if e.queues++; e.queues == 1 {
+		total.Add(int64(e.size()))
+	}
+	if live {
+		s.liveBytes += e.size()
+	}
+	if s.queueBytes += e.size(); s.queueBytes >= batchBytes {
+		s.wake.notify()
+	}
+}
+
+func (s *subscriber) drainLocked() []*Event {
+	events := s.queue
+	s.queue, s.queueBytes, s.liveBytes = nil, 0, 0
+	if s.drained != nil {
+		close(s.drained)
+		s.drained = nil
+	}
+	return events
+}
+
+// release removes events that have been sent from Feed.queuedBytes.
+func (s *subscriber) release(events []*Event) {
+	s.hub.mu.Lock()
+	defer s.hub.mu.Unlock()
+	s.releaseLocked(events)
+}
+
+func (s *subscriber) releaseLocked(events []*Event) {
+	for _, e := range events {
+		if e.queues--; e.queues == 0 {
+			s.hub.feed.queuedBytes.Add(-int64(e.size()))
+		}
+	}
+}
+
+// take returns the queued events and the cursor that is valid once the client has them. The caller
+// must release the events.
+func (s *subscriber) take() ([]*Event, cursor, error) {
+	h := s.hub
+	replicas := minReplicas(h.feed.o.Members.View(), h.config.name)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if s.closed {
+		return nil, cursor{}, ErrSlow
+	}
+	c := s.start
+	c.entries = make([]cursorEntry, 0, len(h.mu.members))
+	times := make([]time.Time, len(h.mu.members))
+	for i, m := range h.mu.members {
+		own := progress{caughtUp: true}
+		if p := s.progress[m]; p != nil {
+			own = *p
+		}
+		if own.caughtUp && m.committed.Disk == m.fetched.Disk {
+			times[i] = m.committedAt
+			if !reached(own.position, m.committed) {
+				own.position = m.committed
+			}
+		}
+		if own.deferred || own.position != (wire.Position{}) {
+			c.entries = append(c.entries, cursorEntry{m.hash, own.position})
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	if t := times[min(replicas, len(times))-1]; t.After(c.time) {
+		c.time = t
+	}
+	return s.drainLocked(), c, nil
+}

@@ -1,0 +1,26 @@
+package schema
+
+// Types of the server-sent events of a watch.
+const (
+	EventReady    = "ready"
+	EventChange   = "change"
+	EventProgress = "progress"
+	EventReset    = "reset"
+)
+
+// ChangeEvent is the data of a change event. The Answer in ListedKey is set only with values=true.
+type ChangeEvent struct {
+	ListedKey
+	// ETag is empty if the key has no value.
+	ETag    string `json:"etag"`
+	Deleted bool   `json:"deleted"`
+	// Siblings is the number of siblings before merging, or 0 if the key has no value.
+	Siblings int `json:"siblings"`
+	// SiblingValues takes the place of Answer.Siblings.
+	SiblingValues []Sibling `json:"sibling_values,omitempty"`
+}
+
+// ResetEvent is the data of a reset event.
+type ResetEvent struct {
+	Reason string `json:"reason"`
+}

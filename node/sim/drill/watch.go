@@ -1,0 +1,278 @@
+package drill
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/internal/feed"
+	"dynamo/node/schema"
+	"dynamo/node/sim"
+	"dynamo/node/sim/mirror"
+)
+
+func watchDrills() []Drill {
+	// A reset would hide a missed change.
+	noReset := func(o *sim.Options) {
+		o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
+	}
+	oneCopy := func(o *sim.Options) {
+		noReset(o)
+		withSingleCopies(o)
+	}
+	return []Drill{
+		{"watch-repaired-key", mirror.Promise, 3, watching(repairedKeyIsReported), noReset},
+		{"watch-expiry", mirror.Promise, 3, watching(expiryEmitsDelete), noReset},
+		{"watch-late-hint", mirror.Promise, 5, watching(lateHintIsReported), noReset},
+		{"watch-across-restarts", mirror.Promise, 1, watching(resumeAcrossRestarts), oneCopy},
+		{"watch-new-disk", mirror.Promise, 3, watching(newDiskIsReadFromBeginning), oneCopy},
+		{"watch-stale-reporter", mirror.Promise, 5, watching(staleReporterIsOutvoted), noReset},
+		{"watch-only-reporter", mirror.Promise, 5, watching(reportersCopyIsShown), noReset},
+		{"watch-unreadable-key", mirror.Promise, 5, watching(heartbeatNeverOvertakesEvents), noReset},
+		{"watch-write-in-snapshot", mirror.Promise, 3, watching(writeDuringSnapshot), noReset},
+		{"watch-node-down", mirror.Promise, 3, watching(nodeDownDoesNotRewind), noReset},
+		{"watch-ring-changed", mirror.Promise, 5, watching(ringChangeRewinds), noReset},
+		{"watch-owners-leave", mirror.Promise, 6, watching(watchFollowsOwners), noReset},
+		{"watch-recreated-keyspace", mirror.Promise, 3, watching(recreatedKeyspaceResets), noReset},
+		{"watch-reaped-delete", mirror.Promise, 3, watching(reapedDeleteResets), nil},
+		{"watch-without-primaries", mirror.Promise, 5, watching(watchWithoutPrimaries), nil},
+		{"watch-write-during-subscribe", mirror.Promise, 3, watching(writeDuringSubscribeWakesPoll), oneCopy},
+	}
+}
+
+// repairedKeyIsReported loses the disk of a write's coordinator while the watcher is disconnected.
+func repairedKeyIsReported(w *watcher) {
+	w.takeCursor(w.at[0])
+	w.put(w.at[0], "v", coordinator.QuorumAll)
+	w.check(w.powerCut(w.ctx, w.at[0]))
+	w.c.Wipe(w.at[0])
+	w.heal()
+	w.connect(w.at[2])
+	w.expectShown("v")
+}
+
+// expiryEmitsDelete also expects a long poll to end at the deadline, before any replica has changed.
+func expiryEmitsDelete(w *watcher) {
+	w.connect(w.at[1])
+	ttl, began := 2100*time.Millisecond, w.o.Now()
+	w.check(w.writeRequest(w.ctx, w.at[0], coordinator.WriteRequest{Keyspace: notes, Key: []byte(w.key), Value: causal.Value{Bytes: []byte("v")}, TTL: &ttl}))
+	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, fmt.Sprintf("http://%s/v1/kv/%s/%s?wait=1m", w.at[2], notes, w.key), nil)
+	if w.check(err); err != nil {
+		return
+	}
+	req.Header.Set("If-None-Match", "*")
+	resp, err := w.c.RoundTrip(req)
+	if w.check(err); err != nil {
+		return
+	}
+	if waited := w.o.Now().Sub(began); resp.StatusCode != http.StatusNotFound || (waited-ttl).Abs() > 50*time.Millisecond {
+		w.breaks("a long poll on a value with a TTL of %v got %d after %v", ttl, resp.StatusCode, waited)
+	}
+	w.expectShown("v")
+	w.pause(heard)
+}
+
+// lateHintIsReported starts a watch after a write that only fallbacks hold.
+func lateHintIsReported(w *watcher) {
+	w.c.Cut(w.at[:3], w.at[3:])
+	w.pause(heard)
+	w.put(w.at[3], "v", 0)
+	w.connect(w.at[0])
+	w.pause(heard)
+	w.expectShown()
+}
+
+// resumeAcrossRestarts catches up by an index scan of several pages, over stamps of several epochs.
+func resumeAcrossRestarts(w *watcher) {
+	w.connect(w.at[0])
+	for _, count := range []int{20, 700, 100} {
+		reqs := make([]coordinator.WriteRequest, count)
+		for i := range reqs {
+			reqs[i] = coordinator.WriteRequest{Keyspace: notes, Key: fmt.Append(nil, count, "-", i), Value: causal.Value{Bytes: []byte("v")}}
+		}
+		if count > 20 {
+			w.disconnect()
+			w.check(w.powerCut(w.ctx, w.at[0]))
+			w.heal()
+		}
+		w.check(w.writeBatch(w.ctx, w.at[0], reqs))
+		w.pause(time.Second)
+	}
+	w.connect(w.at[0])
+	if got := w.mirror.Stats().Changes; got != 820 {
+		w.breaks("820 writes caused %d events", got)
+	}
+}
+
+// newDiskIsReadFromBeginning replaces a disk by one whose stamps are lower, because of a wrong clock.
+func newDiskIsReadFromBeginning(w *watcher) {
+	w.takeCursor(w.at[1])
+	w.check(w.powerCut(w.ctx, w.at[0]))
+	w.c.Wipe(w.at[0])
+	w.c.SetClock(w.at[0], -time.Minute, 0)
+	w.heal()
+	w.put(w.at[0], "v", 0)
+	w.connect(w.at[1])
+}
+
+// staleReporterIsOutvoted lets a replica report an old write after the others have reported a new one.
+func staleReporterIsOutvoted(w *watcher) {
+	w.takeCursor(w.at[4])
+	w.put(w.at[0], "old", coordinator.QuorumAll)
+	w.isolate(w.at[2])
+	w.put(w.at[0], "new", 0)
+	w.connect(w.at[4])
+	w.isolate(w.at[2], w.at[4])
+	w.expectShown("new")
+}
+
+// reportersCopyIsShown writes to one distant replica, which a quorum read does not wait for.
+func reportersCopyIsShown(w *watcher) {
+	w.connect(w.at[4])
+	w.slow(w.at[2], w.at[4], 20*time.Millisecond, 20*time.Millisecond, 0)
+	w.isolate(w.at[2], w.at[4])
+	w.pause(heard)
+	_, err := w.write(w.ctx, call{via: w.at[2], keyspace: notes, key: w.key, value: "v", Options: coordinator.Options{W: 1, PrimariesOnly: true}})
+	w.check(err)
+	w.pause(200 * time.Millisecond)
+	w.expectShown("v")
+}
+
+// heartbeatNeverOvertakesEvents lets each primary report a write while the key has no read quorum.
+func heartbeatNeverOvertakesEvents(w *watcher) {
+	w.connect(w.at[4])
+	w.isolate(w.at[4], w.at[3])
+	w.put(w.at[0], "v", coordinator.QuorumAll)
+	for _, primary := range w.at[:3] {
+		w.isolate(w.at[4], w.at[3], primary)
+		w.pause(heard)
+	}
+	w.pause(16 * time.Second)
+	w.expectShown()
+	w.connect(w.at[0])
+}
+
+func writeDuringSnapshot(w *watcher) {
+	w.put(w.at[0], "old", coordinator.QuorumAll)
+	deleted := make(chan error, 1)
+	w.mirror.OnChange = func(e *feed.Event) {
+		if w.mirror.Stats().Changes == 1 {
+			_, err := w.write(w.ctx, call{via: w.at[0], keyspace: notes, key: w.key, token: e.State.NewToken(), Options: coordinator.Options{W: coordinator.QuorumAll}})
+			deleted <- err
+		}
+	}
+	w.connect(w.at[1])
+	if len(deleted) == 0 || <-deleted != nil {
+		w.breaks("the key was not deleted during the snapshot")
+	}
+}
+
+// startWithNodeDown takes a snapshot with one key while one of its primaries is down.
+func startWithNodeDown(w *watcher) {
+	w.put(w.at[0], "v", coordinator.QuorumAll)
+	w.check(w.stop(w.ctx, w.at[2]))
+	w.pause(heard)
+	w.takeCursor(w.at[0])
+	w.heal()
+}
+
+func nodeDownDoesNotRewind(w *watcher) {
+	startWithNodeDown(w)
+	w.connect(w.at[1])
+	w.expectShown("v")
+	w.put(w.at[2], "new", 0)
+	w.expectShown("v", "new")
+}
+
+// ringChangeRewinds expects the member that was down to be read from the beginning, because the other
+// primaries of its keys may have changed.
+func ringChangeRewinds(w *watcher) {
+	startWithNodeDown(w)
+	w.decommission(w.at[0], w.at[4])
+	w.connect(w.at[1])
+	w.expectShown("v", "v")
+}
+
+func watchFollowsOwners(w *watcher) {
+	w.takeCursor(w.at[0])
+	w.put(w.at[0], "v", coordinator.QuorumAll)
+	w.decommission(w.at[3], w.at[:3]...)
+	w.connect(w.at[4])
+}
+
+func (w *watcher) decommission(via string, ids ...string) {
+	for _, id := range ids {
+		_, err := w.c.Node(via).Membership().Leave(w.ctx, id, false)
+		w.check(err)
+	}
+	w.check(w.until(w.ctx, patience, "the members leave", func() bool { return w.gone(via, ids...) }))
+	w.leave(ids...)
+	w.pause(heard)
+}
+
+func recreatedKeyspaceResets(w *watcher) {
+	w.put(w.at[0], "v", 0)
+	w.takeCursor(w.at[0])
+	n := w.c.Node(w.at[1])
+	w.check(n.DropKeyspace(w.ctx, notes))
+	_, _, err := n.Keyspaces().PutKeyspace(w.ctx, notes, schema.KeyspaceChange{})
+	w.check(err)
+	w.connect(w.at[1])
+	w.expectReset()
+}
+
+func reapedDeleteResets(w *watcher) {
+	w.put(w.at[0], "v", 0)
+	w.connect(w.at[0])
+	w.pause(2 * contextLifetime)
+	for range 2 * contextLifetime / time.Second {
+		w.connect(w.at[0]) // for less than a heartbeat interval
+	}
+	if w.mirror.Stats().Resets > 0 {
+		w.breaks("an idle watcher was reset")
+	}
+	w.disconnect()
+	var err error
+	_, w.token, err = w.read(w.ctx, call{via: w.at[0], keyspace: notes, key: w.key})
+	w.check(err)
+	w.put(w.at[0], "", 0)
+	w.check(w.until(w.ctx, patience, "the tombstone is collected", func() bool { return w.c.Node(w.at[0]).Keys() == 0 }))
+	w.connect(w.at[1])
+	w.expectReset()
+}
+
+// watchWithoutPrimaries cuts the serving node off from N members. It must refuse new watches, and
+// must not renew the cursor of an open one.
+func watchWithoutPrimaries(w *watcher) {
+	w.connect(w.at[4])
+	w.c.Cut(w.at[:3], w.at[3:])
+	w.pause(heard)
+	if _, err := w.c.Node(w.at[4]).Feed().Open(w.ctx, feed.Request{Keyspace: notes}); err == nil {
+		w.breaks("a watch started while N members were unreachable")
+	}
+	w.put(w.at[0], "v", 0)
+	w.pause(2 * contextLifetime)
+	w.expectReset()
+}
+
+// writeDuringSubscribeWakesPoll writes after a long poll's read, but before the first poll reaches
+// the key's only replica.
+func writeDuringSubscribeWakesPoll(w *watcher) {
+	w.slow(w.at[0], w.at[1], 100*time.Millisecond, 100*time.Millisecond, 0)
+	began, written := w.o.Now(), false
+	w.check(w.c.Node(w.at[1]).Feed().Await(w.ctx, notes, []byte(w.key), func() (bool, time.Duration) {
+		if !written {
+			_, err := w.write(w.ctx, call{via: w.at[0], keyspace: notes, key: w.key, value: "v"})
+			w.check(err)
+			written = true
+		}
+		// Earlier calls follow the replies of other members.
+		return w.o.Now().Sub(began) >= 200*time.Millisecond, heard
+	}))
+	if w.o.Now().Sub(began) >= heard {
+		w.breaks("the long poll was not woken")
+	}
+	w.connect(w.at[1])
+}

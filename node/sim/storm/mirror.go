@@ -1,0 +1,86 @@
+package storm
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/jobs"
+	"dynamo/node/sim/mirror"
+	"dynamo/node/sim/plan"
+)
+
+// mirrorTimeout is how long a mirror may take to agree with reads once the replicas are equal.
+const mirrorTimeout = 20 * time.Second
+
+// startMirror starts a watcher that keeps reconnecting through random nodes, in half of the runs.
+// The watch activates storage format 3, so the other half still covers clusters without it.
+func (r *run) startMirror(ctx context.Context) (stop func()) {
+	rng := rand.New(rand.NewPCG(r.plan.Seed, 0x6d6972))
+	keyspace := r.workloads[rng.IntN(len(r.workloads))].keyspace
+	if rng.IntN(2) == 0 || r.plan.Has(plan.Late) || keyspace == user {
+		return func() {}
+	}
+	r.mirror = &mirror.Mirror{Keyspace: keyspace}
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for jobs.Pause(ctx, time.Duration(1+rng.IntN(800))*time.Millisecond) {
+			ids := r.ids()
+			connected, disconnect := context.WithTimeout(ctx, time.Duration(rng.IntN(6000))*time.Millisecond)
+			_ = r.mirror.Follow(connected, r.c.Node(ids[rng.IntN(len(ids))])) // every end leads to a reconnect
+			disconnect()
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+func (r *run) checkMirror(ctx context.Context) {
+	if r.mirror == nil {
+		return
+	}
+	var differences []mirror.Difference
+	var err error
+	for deadline, attempt := r.since()+mirrorTimeout, 0; attempt < 3 || r.since() < deadline; attempt++ {
+		differences, err = r.mirror.Compare(ctx, r.c.Node(r.ids()[0]))
+		differences = slices.DeleteFunc(differences, r.showsLostWrite)
+		if err == nil && len(differences) == 0 || !jobs.Pause(ctx, time.Second) {
+			break
+		}
+	}
+	r.note("the mirror of %s got %+v", r.mirror.Keyspace, r.mirror.Stats())
+	if err != nil {
+		r.violation("reads succeed when nothing is wrong", r.mirror.Keyspace, "%v", err)
+	}
+	for _, d := range differences {
+		r.violation(mirror.Promise, r.mirror.Keyspace+"/"+d.Key, "%s", d)
+	}
+}
+
+// showsLostWrite reports whether an event shows a write that no replica has seen since its coordinator
+// crashed. Like a read, an event can show a write before it is durable, and no event corrects that.
+// Had the write been acknowledged, checkKeys would report its loss.
+func (r *run) showsLostWrite(d mirror.Difference) bool {
+	key := causal.NewTokenKey(r.cluster.Name, r.cluster.Secret)
+	seen := func(token string) causal.Basis {
+		t, _ := key.OpenToken(token, r.mirror.Keyspace, []byte(d.Key), r.o.Now(), 1<<62) // a missing token has seen nothing
+		return t.Seen
+	}
+	for _, dots := range seen(d.Event.Token).All().Unseen(seen(d.Read.Token).Context) {
+		running := slices.ContainsFunc(r.ids(), func(id string) bool {
+			disk := r.c.Node(id).Disk().Identity()
+			return disk.Node == dots.Actor.Node && disk.Incarnation == dots.Actor.Incarnation
+		})
+		if !running {
+			r.note("the mirror shows a write that a crash has lost: %s", d)
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,99 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"dynamo/node/causal"
+	"dynamo/node/internal/changelog"
+	"dynamo/node/record"
+)
+
+// metaEpochs names the first and the latest epoch of the disk's stamps.
+//
+//	epochs := u8 version=1  u64 first  u64 latest
+const (
+	metaEpochs  = "epochs"
+	epochsV1    = 1
+	epochsBytes = 17
+)
+
+// stamps is the state of change tracking. A disk stamps no changes until it is first watched, and
+// all changes from then on.
+type stamps struct {
+	// mu keeps readers out while stamping is being enabled.
+	mu  sync.Mutex
+	log atomic.Pointer[changelog.Log]
+}
+
+// ChangeLog returns the disk's change log. The first call enables stamps, and thereby format 3.
+func (s *Store) ChangeLog() (*changelog.Log, error) {
+	if err := s.enter(); err != nil {
+		return nil, err
+	}
+	defer s.exit()
+	s.stamps.mu.Lock()
+	defer s.stamps.mu.Unlock()
+	if l := s.stamps.log.Load(); l != nil {
+		return l, nil
+	}
+	if err := s.adoptFormat3(); err != nil {
+		return nil, err
+	}
+	epoch := s.nextEpoch(0)
+	if err := s.startEpoch(epoch, epoch); err != nil {
+		return nil, err
+	}
+	// Wait until the writes that began without a stamp are visible.
+	for i := range stripeCount {
+		s.unlockStripes(s.lockStripes([]int{i}))
+	}
+	return s.stamps.log.Load(), nil
+}
+
+// openStamps starts a new epoch if stamps are enabled. If their metadata is damaged, the next watch
+// enables them again, and watchers read this disk from the beginning.
+func (s *Store) openStamps() error {
+	b, _, err := s.Meta(metaEpochs)
+	if err != nil && !errors.Is(err, ErrCorrupt) {
+		return err
+	}
+	if len(b) != epochsBytes || b[0] != epochsV1 {
+		return nil
+	}
+	first, latest := binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])
+	return s.startEpoch(first, s.nextEpoch(latest))
+}
+
+// nextEpoch also uses the clock, because a restored snapshot does not know the latest epoch.
+func (s *Store) nextEpoch(latest uint64) uint64 {
+	return max(latest+1, uint64(max(s.now().Unix(), 0)))
+}
+
+func (s *Store) startEpoch(first, epoch uint64) error {
+	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{epochsV1}, first), epoch)
+	if err := s.PutMeta(metaEpochs, b); err != nil {
+		return fmt.Errorf("store: starting an epoch of stamps: %w", err)
+	}
+	s.stamps.log.Store(changelog.New(s, first, epoch))
+	return nil
+}
+
+// begin stamps the new index entry of d, if it has one. The caller holds the key's stripe, and
+// passes the result to end once d is visible.
+func (s *stamps) begin(tree TreeID, d *dirtyRecord, hash causal.Hash) (stamp record.Stamp) {
+	if l := s.log.Load(); l != nil && d.entry != nil {
+		stamp = l.Begin(tree, d.position.Branch(), d.userKey(), hash)
+		d.entry = record.StampEntry(d.entry, stamp)
+	}
+	return stamp
+}
+
+func (s *stamps) end(stamp record.Stamp) {
+	if stamp != (record.Stamp{}) {
+		s.log.Load().End(stamp)
+	}
+}
