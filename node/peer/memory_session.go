@@ -64,7 +64,9 @@ func (n *Network) connect(from, to *Endpoint, wanted string) error {
 		}
 	}
 	n.mu.Lock()
-	n.mu.sessions[[2]*Endpoint{from, to}] = s
+	if n.mu.endpoints[to.id] == to && from.dispatcher.ctx.Err() == nil { // or it would never be deleted
+		n.mu.sessions[[2]*Endpoint{from, to}] = s
+	}
 	n.mu.Unlock()
 	from.mu.Lock()
 	defer from.mu.Unlock()

@@ -216,7 +216,9 @@ func (s *stage) readUnsure(ctx context.Context, restarted bool) error {
 		return err
 	}
 	s.c.Wipe(at[0])
-	s.c.Cut(at[:1], at[1:2])
+	// The empty node finds the cluster through the replica that lacks the value.
+	s.c.Heal()
+	s.c.Cut(at[1:2], []string{at[0], at[2]})
 	if err := s.boot(ctx, at[0]); err != nil {
 		return err
 	}
