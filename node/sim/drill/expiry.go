@@ -77,7 +77,8 @@ func (s *stage) expectAfter(ctx context.Context, d time.Duration, q call, want .
 }
 
 // repairDoesNotReviveExpired overwrites a permanent value with an expiring one while a replica is
-// down. The others must free its space meanwhile, also after a restart, and neither value may return.
+// down. The others must free its space meanwhile, also after a restart and on a full disk, and neither
+// value may return.
 func repairDoesNotReviveExpired(s *stage, ctx context.Context) error {
 	key, at, err := s.cast(notes, 0)
 	if err != nil {
@@ -100,12 +101,14 @@ func repairDoesNotReviveExpired(s *stage, ctx context.Context) error {
 	if err := s.boot(ctx, at[0], at[1]); err != nil {
 		return err
 	}
+	s.c.SetFree(at[0], 1<<20)
 	if err := s.wait(ctx, lifetime+sweptAfter); err != nil {
 		return err
 	}
 	if s.holds(at[0], key, q.value) || s.holds(at[1], key, q.value) {
 		s.breaks("a replica still stores the expired value")
 	}
+	s.c.SetFree(at[0], ampleBytes)
 	if err := s.expect(ctx, notes, key); err != nil {
 		return err
 	}
