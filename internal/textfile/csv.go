@@ -60,6 +60,8 @@ type Table struct {
 	Required []int
 
 	in *Reader
+	// foldedHeader has the folded column names, sorted.
+	foldedHeader []string
 	// padded reports that the header has spaces around its delimiters, so all cells are trimmed.
 	padded bool
 	buf    []byte
@@ -95,7 +97,7 @@ func NewTable(in *Reader, delimiter rune, required ...string) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.Header = names(row.Cells)
+	t.Header, t.foldedHeader = names(row.Cells), foldedNames(row.Cells)
 	for i, name := range t.Header {
 		if first := slices.Index(t.Header, name); name != "" && first < i {
 			return nil, Position{row.Line, i + 1}.Errorf("column %d is also named %.60q", first+1, name)
@@ -117,6 +119,16 @@ func names(cells []Cell) []string {
 	for i, c := range cells {
 		out[i] = strings.TrimSpace(strings.TrimPrefix(c.Text, "\ufeff"))
 	}
+	return out
+}
+
+// foldedNames returns the folded names of cells in sorted order.
+func foldedNames(cells []Cell) []string {
+	out := names(cells)
+	for i, name := range out {
+		out[i] = fold(name)
+	}
+	slices.Sort(out)
 	return out
 }
 
@@ -213,7 +225,12 @@ func (t *Table) Next() (Row, error) {
 			return Row{}, Position{row.Line, min(n, width) + 1}.Errorf("%w: the row has %d, the header %d", ErrFieldCount, n, width)
 		}
 		row.Cells = row.Cells[:width]
-		if width > 1 && slices.Equal(names(row.Cells), t.Header) {
+		if width > 1 && t.isHeader(row) {
+			for i, name := range names(row.Cells) {
+				if fold(name) != fold(t.Header[i]) {
+					return Row{}, Position{row.Line, i + 1}.Errorf("the header is repeated in another order; split the file at this line")
+				}
+			}
 			t.in.warn("line %d repeats the header; skipping it", row.Line)
 			continue
 		}
@@ -224,6 +241,13 @@ func (t *Table) Next() (Row, error) {
 		}
 		return row, nil
 	}
+}
+
+// isHeader reports whether row consists of the column names, in any order and letter case.
+func (t *Table) isHeader(row Row) bool {
+	// The first cell rules out most rows cheaply.
+	_, found := slices.BinarySearch(t.foldedHeader, foldedNames(row.Cells[:1])[0])
+	return found && slices.Equal(foldedNames(row.Cells), t.foldedHeader)
 }
 
 // readRow reads up to a CR or LF outside quotes. The LF of a CRLF thus yields an empty row.

@@ -163,12 +163,54 @@ func TestExportResumes(t *testing.T) {
 		c.Must(exporter(c, "").Export(t.Context(), &whole))
 		name := filepath.Join(t.TempDir(), "export")
 		for cut := 0; cut < whole.Len(); cut += 43 {
+			interruptExport(t, c, name, "")
 			c.Must(os.WriteFile(name+".partial", []byte(whole.String()[:cut]), 0o600))
 			e := exporter(c, "")
 			c.Must(e.ExportFile(t.Context(), name, true))
 			if got, _ := os.ReadFile(name); string(got) != whole.String() || e.Summary != (ExportSummary{3, 3}) {
 				t.Fatalf("resumed at byte %d: %+v\n%s", cut, e.Summary, got)
 			}
+		}
+	})
+}
+
+// interruptExport leaves the files of an export whose final rename has failed.
+func interruptExport(t *testing.T, c *clustertest.Cluster, name, prefix string) {
+	t.Helper()
+	c.Must(os.RemoveAll(name))
+	e := exporter(c, "")
+	e.Prefix = prefix
+	e.Client = c.Retrying(func(r *http.Request) (*http.Response, error) {
+		c.Must(os.MkdirAll(name, 0o700))
+		return c.RoundTrip(r)
+	})
+	if err := e.ExportFile(t.Context(), name, false); err == nil {
+		t.Fatal("the export replaced a directory")
+	}
+	c.Must(os.Remove(name))
+}
+
+func TestExportResumesOnlyTheSameSource(t *testing.T) {
+	withCluster(t, "lww", func(t *testing.T, c *clustertest.Cluster) {
+		c.CreateKeyspace("other", "lww")
+		for _, key := range []string{"a", "b1", "b2"} {
+			c.Set("ks", key, "1")
+		}
+		name := filepath.Join(t.TempDir(), "export")
+		interruptExport(t, c, name, "b")
+		resume := func(keyspace, prefix string) error {
+			e := exporter(c, "")
+			e.Keyspace, e.Prefix = keyspace, prefix
+			return e.ExportFile(t.Context(), name, true)
+		}
+		for keyspace, prefix := range map[string]string{"ks": "", "other": "b"} {
+			if err := resume(keyspace, prefix); err == nil || !strings.Contains(err.Error(), "not from this export") {
+				t.Errorf("resume of %s with prefix %q: %v", keyspace, prefix, err)
+			}
+		}
+		c.Must(resume("ks", "b"))
+		if left, _ := filepath.Glob(name + ".*"); len(left) > 0 {
+			t.Errorf("the export left %q", left)
 		}
 	})
 }

@@ -53,6 +53,12 @@ func inferColumns(t *textfile.Table, o SourceOptions, meter *progress.Meter) ([]
 		meter.Warnf("line %d looks like a row of totals, and is imported like any other", last.Line)
 	}
 
+	// In a file with decimal commas, "1.234" may mean 1234.
+	mayUseCommas := t.Delimiter == ';'
+	for i, s := range stats {
+		mayUseCommas = mayUseCommas || !texts[i] && s.comma.valid == s.cells && s.point.valid < s.cells
+	}
+
 	columns := make([]column, len(t.Header))
 	for i, s := range stats {
 		c := &columns[i]
@@ -71,7 +77,7 @@ func inferColumns(t *textfile.Table, o SourceOptions, meter *progress.Meter) ([]
 			if 2*n.valid > s.cells {
 				meter.Warnf("%s is not a plain number, so column %q is stored as text; --number or --text sets its type", n.firstOther, c.name)
 			}
-		case o.Decimal == 0 && s.ambiguous != "" && s.point.valid == s.comma.valid && (t.Delimiter == ';' || n.plain < n.valid):
+		case o.Decimal == 0 && s.ambiguous != "" && s.point.valid == s.comma.valid && (mayUseCommas || n.plain < n.valid):
 			return nil, fmt.Errorf("%s could have a decimal or a thousands separator; use --decimal with --number %q, or --text %[2]q", s.ambiguous, c.name)
 		default:
 			c.decimal = decimal

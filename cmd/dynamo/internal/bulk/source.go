@@ -31,6 +31,9 @@ type SourceOptions struct {
 	Numbers, Texts []string
 }
 
+// errKeyWithExport prevents storing the lines of an export in place of the values in them.
+var errKeyWithExport = errors.New("this is an export; import it without --key")
+
 // recordError is a defect of one record. Reading can continue after it.
 type recordError struct{ error }
 

@@ -45,8 +45,11 @@ func openCSV(file *io.SectionReader, o SourceOptions, meter *progress.Meter) (fu
 	if err := open(io.NewSectionReader(file, 0, file.Size()), meter.Warnf); err != nil {
 		return nil, err
 	}
-	raw := s.exported && slices.Equal(s.table.Header, rawColumns())
+	raw := slices.Equal(s.table.Header, rawColumns())
 	if raw {
+		if !s.exported {
+			return nil, errKeyWithExport
+		}
 		o.Texts = rawColumns()
 	}
 	var err error

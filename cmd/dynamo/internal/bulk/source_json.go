@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -161,6 +162,11 @@ func documentRecord(raw []byte, keys []string) (Record, error) {
 	names, values, err := objectFields(raw)
 	if err != nil {
 		return Record{}, err
+	}
+	if slices.Contains(names, "op") && slices.Contains(names, "value_base64") {
+		if _, err := batchRecord(raw); err == nil {
+			return Record{}, errKeyWithExport
+		}
 	}
 	parts := make([]string, len(keys))
 	for i, name := range keys {
