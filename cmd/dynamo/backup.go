@@ -58,6 +58,10 @@ and AWS_REGION. Backups are compressed, not encrypted.
   dynamo backup s3://backups/shop --s3-endpoint https://s3.example.com`,
 		Args: usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) (err error) {
+			switch args[0] {
+			case "ls", "show", "status", "check", "create", "delete", "restore", "help":
+				return usageError{fmt.Errorf("%q is not a backup command; for a directory of this name, write ./%[1]s", args[0])}
+			}
 			job := backup.Job{Meter: progress.New(c.ErrOrStderr(), "backup")}
 			if job.Client, err = r.connect(); err != nil {
 				return err

@@ -62,6 +62,21 @@ func TestBackupToS3(t *testing.T) {
 	expectCLI(t, 1, "signature", "backup", "list", "s3://bucket/shop")
 }
 
+func TestMisleadingArguments(t *testing.T) {
+	p := newProcesses(t, 1)
+	p.Start()
+	p.WaitReady()
+	t.Setenv("DYNAMO_ENDPOINT", p.Nodes[0].URL())
+	t.Chdir(t.TempDir())
+	expectCLI(t, 0, "", "kv", "put", "default", "k", "v")
+	expectCLI(t, 0, "", "kv", "delete", "default", "k")
+	expectCLI(t, 2, "./ls", "backup", "ls")
+	expectCLI(t, 0, "complete", "backup", "./ls")
+	expectCLI(t, 0, "deleted or have expired", "restore", "./ls", "--key", "k", "--replace")
+	expectCLI(t, 2, "--format", "export", "default", "out.XLSX")
+	expectCLI(t, 0, "exported", "export", "default", "out.tsv", "--format", "csv")
+}
+
 // testBackupCommands uses a location whose files are in dir.
 func testBackupCommands(t *testing.T, location, dir string) {
 	p := newProcesses(t, 1)

@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -32,6 +34,10 @@ request, with one line for each unmerged sibling.
 			}
 			if resume && file == "-" {
 				return usageError{errors.New("--resume needs a FILE")}
+			}
+			extension := filepath.Ext(strings.TrimSuffix(strings.ToLower(file), ".gz"))
+			if e.Format == "" && slices.Contains([]string{".tsv", ".xls", ".xlsx", ".ods", ".parquet", ".zip", ".zst"}, extension) {
+				return usageError{fmt.Errorf("cannot write %s files; use .ndjson, .json or .csv, or set --format", extension)}
 			}
 			if e.Format, err = fileFormat(e.Format, file); err != nil {
 				return err

@@ -80,6 +80,9 @@ func (r *restoreRun) writeKeyspace(ctx context.Context, k backupapi.Keyspace, no
 	if err != nil {
 		return err
 	}
+	if r.filter() != nil && w.Counts() == (bulk.Counts{}) {
+		r.Meter.Warnf("keyspace %s: the selected keys are deleted or have expired in this restore point; --at selects an earlier one", k.Name)
+	}
 	r.summary.Keyspaces = append(r.summary.Keyspaces, RestoredKeyspace{r.target(k), w.Counts()})
 	_, err = r.step(ctx, k, backupapi.RestoreRequest{Step: backupapi.StepFinishWrites})
 	return err

@@ -30,7 +30,7 @@ func Open(location, s3Endpoint string, getenv func(string) string) (Storage, err
 	switch scheme, rest, isURL := strings.Cut(location, "://"); {
 	case isURL && strings.EqualFold(scheme, "s3"):
 		return openS3(rest, s3Endpoint, getenv)
-	case isURL || location == "":
+	case isURL, location == "", strings.HasPrefix(strings.ToLower(location), "s3:"):
 		return nil, fmt.Errorf("%q is neither a directory nor s3://BUCKET/PREFIX", location)
 	case s3Endpoint != "":
 		return nil, fmt.Errorf("--s3-endpoint needs s3://BUCKET/PREFIX, and %q is a directory", location)

@@ -31,6 +31,7 @@ func TestUploadWithoutChecksumTrailers(t *testing.T) {
 func TestOpenRejects(t *testing.T) {
 	for location, want := range map[string]string{
 		"s3://bucket": "AWS_ACCESS_KEY_ID", "s3://": "bucket is missing", "gs://bucket": "neither", "": "neither", "dir": "--s3-endpoint",
+		"s3:/bucket": "neither", "S3:bucket": "neither",
 	} {
 		if _, err := Open(location, "http://127.0.0.1", func(string) string { return "" }); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", location, err, want)
