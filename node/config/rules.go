@@ -123,6 +123,8 @@ func (r *ruleReader) readRule(n *yaml.Node, path rulepath.Path) {
 		r.fail(n, path, "only list and latest take a field", "unexpected %s after %s", quote(argument), rule)
 	case argument != "" && (by != "by" || err != nil || len(names) != 1 || names[0].Match == rulepath.Wildcard):
 		r.fail(n, path, "write "+rule+" by FIELD, with the name of one field", "unexpected %s after %s", quote(argument), rule)
+	case strings.ContainsAny(field, ",+") && !strings.HasPrefix(field, "["):
+		r.fail(n, path, "write "+rule+` by FIELD, or ["NAME"] if this is one name`, "%s takes one field, not %s", rule, quote(field))
 	case len(path) > maxRuleDepth:
 		r.fail(n, path, "", "the path has more than %d names", maxRuleDepth)
 	case first != nil:

@@ -74,6 +74,7 @@ func TestRulesMessages(t *testing.T) {
 		"a: whole\na.n: sum":             "a has the rule whole",
 		"l: list sku":                    "write list by FIELD",
 		"l: list by a.b":                 "write list by FIELD",
+		"l: list by a, b":                "write list by FIELD",
 		"l: set by id":                   "only list and latest take a field",
 		"a: sum\n\tb: set":               "r.yaml:2:1: a tab in the indentation (indent with spaces)",
 		"tags set":                       `r.yaml:1:1: unknown rule "tags set"`,

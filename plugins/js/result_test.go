@@ -67,6 +67,10 @@ func TestExceptionsRefuseTheMerge(t *testing.T) {
 		{`new Proxy({}, {ownKeys() { throw 'boom' }})`, "boom"},
 		{`{get a() { throw Object.create(null) }}`, "cannot be printed"},
 		{`{get a() { throw '' }}`, ""},
+		{`{a: new Map([[1, 2]]).values()}`, "iterator"},
+		{`[function* () { yield 1 }()]`, "iterator"},
+		{`{a: new ArrayBuffer(1)}`, "ArrayBuffer"},
+		{`{a: new Date('31.12.2026')}`, "invalid Date"},
 		{`{a: Promise.resolve(1)}`, "Promise"},
 		{`new Map([[1, 'a'], ['1', 'b']])`, "two keys of a Map"},
 		{`greatest([1, 2], () => NaN)`, "cannot order NaN"},
@@ -132,4 +136,11 @@ func FuzzUpdate(f *testing.F) {
 			t.Fatalf("%q became %q", op, resp.Payload)
 		}
 	})
+}
+
+func TestTypoInMergeOfThreeSiblings(t *testing.T) {
+	_, err := load(t, newRuntime(t), "export const merge = v => v.length > 2 ? typo() : greatest(v)")
+	if err == nil || !strings.Contains(err.Error(), "typo is not defined") {
+		t.Errorf("got %v, want the undefined name", err)
+	}
 }

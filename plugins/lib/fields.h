@@ -41,7 +41,10 @@ static void check_types(const struct node *a, const struct node *b, const struct
   if (kind == OBJECT && s->rule != LIST) return;
   int fits = 1;
   switch (s->rule) {
-  case MAX: case MIN: fits = are_comparable(a, b); break;
+  case MAX: case MIN:
+    if (are_unordered_numbers(a, b)) refuse_field(s, QUOTED_NUMBERS);
+    fits = are_comparable(a, b);
+    break;
   case SUM: fits = kind == NUMBER; break;
   case SET: case LIST: fits = kind == ARRAY; break;
   case TEXT: fits = kind == STRING; break;
@@ -109,6 +112,7 @@ static NOINLINE struct node *choose(struct node *first, const struct node *after
     if (s->rule == LATEST && s->by && !is_missing(v) && !is_missing(best)) {
       const struct node *x = by_field(v, s), *y = by_field(best, s);
       if (wrong || !are_comparable(x, y)) return refuse_type(s);
+      if (are_unordered_numbers(x, y)) return refuse_field(s, QUOTED_NUMBERS);
       order = compare_values(x, y);
     }
     if (!order) {

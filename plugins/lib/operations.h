@@ -62,6 +62,7 @@ static struct node *apply_see(struct node *old, const struct node *arg, const st
   if (arg->kind != NUMBER && arg->kind != STRING) return refuse_field(s, "see needs a number or a string");
   if (is_missing(old)) return clone(arg);
   if (!are_comparable(old, arg)) return refuse_field(s, "see needs a value of the same type as the stored one");
+  if (are_unordered_numbers(old, arg)) return refuse_field(s, QUOTED_NUMBERS);
   i32 order = compare_values(arg, old);
   return (s->rule == MAX ? order > 0 : order < 0) ? clone(arg) : old;
 }

@@ -1,4 +1,4 @@
-// timestamp.h parses RFC 3339 timestamps and their common ISO 8601 and SQL variants.
+// timestamp.h parses RFC 3339 timestamps, their common ISO 8601 and SQL variants, and HTTP dates.
 #ifndef TIMESTAMP_H
 #define TIMESTAMP_H
 
@@ -22,27 +22,50 @@ static i32 day_number(i32 year, i32 month, i32 day) {
   return year * 365 + year / 4 - year / 100 + year / 400 + (153 * ((month + 9) % 12) + 2) / 5 + day;
 }
 
-// read_zone reads the rest of a timestamp: nothing, Z, ±hh, ±hhmm or ±hh:mm.
+// read_abbreviation reads one of the three-letter names in a list. It returns its position from 1, or 0.
+static NOINLINE i32 read_abbreviation(struct reader *r, const char *names) {
+  for (i32 i = 1; *names && r->end - r->at >= 3; i++, names += 3) {
+    if (compare(r->at, 3, (const u8 *)names, 3)) continue;
+    r->at += 3;
+    return i;
+  }
+  return 0;
+}
+
+// read_date reads "2026-03-01" or "Sun, 01 Mar 2026".
+static int read_date(struct reader *r, i32 *year, i32 *month, i32 *day) {
+  if (is_digit(r))
+    return read_digits(r, 4, 9999, year) && skip(r, '-') && read_digits(r, 2, 12, month) && skip(r, '-') &&
+           read_digits(r, 2, 31, day);
+  if (!read_abbreviation(r, "MonTueWedThuFriSatSun") || !skip(r, ',') || !skip(r, ' ')) return 0;
+  read_digits(r, 2, 31, day); // one digit is enough
+  if (*day > 31 || !skip(r, ' ')) return 0;
+  *month = read_abbreviation(r, "JanFebMarAprMayJunJulAugSepOctNovDec");
+  return skip(r, ' ') && read_digits(r, 4, 9999, year);
+}
+
+// read_zone reads the rest of a timestamp: nothing, Z, UTC, GMT, ±hh, ±hhmm or ±hh:mm. The name of
+// the zone may follow an offset, as in "+02:00[Europe/Kyiv]" and "+0200 EET".
 static int read_zone(struct reader *r, struct timestamp *t) {
   skip(r, ' ');
   i32 sign = skip(r, '+') ? 1 : -skip(r, '-'), hours = 0, minutes = 0;
   if (sign) {
     if (!read_digits(r, 2, 23, &hours)) return 0;
     if ((skip(r, ':') || is_digit(r)) && !read_digits(r, 2, 59, &minutes)) return 0;
-  } else if (!skip(r, 'Z')) {
-    skip(r, 'z');
+    if (skip(r, ' '))
+      while (r->at < r->end && *r->at >= 'A' && *r->at <= 'Z') r->at++;
+  } else if (!skip(r, 'Z') && !skip(r, 'z') && !read_abbreviation(r, "UTCGMT")) {
+    return r->at == r->end;
   }
   t->seconds -= sign * (hours * 3600 + minutes * 60);
-  return r->at == r->end;
+  return r->at == r->end || (*r->at == '[' && r->end[-1] == ']');
 }
 
 // parse_timestamp reports whether a string is a date with an optional time. The default zone is UTC.
 static NOINLINE int parse_timestamp(const struct node *string, struct timestamp *t) {
   struct reader r = {.at = string->text, .end = string->text + string->len};
   i32 year, month, day, hour, minute, second = 0;
-  if (!read_digits(&r, 4, 9999, &year) || !skip(&r, '-') || !read_digits(&r, 2, 12, &month) || !skip(&r, '-') ||
-      !read_digits(&r, 2, 31, &day) || !month || !day)
-    return 0;
+  if (!read_date(&r, &year, &month, &day) || !month || !day) return 0;
   *t = (struct timestamp){.seconds = (i64)day_number(year, month, day) * 86400};
   if (r.at == r.end) return 1;
   if (!skip(&r, 'T') && !skip(&r, 't') && !skip(&r, ' ')) return 0;

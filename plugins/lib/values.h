@@ -46,6 +46,28 @@ static i32 compare_values(const struct node *a, const struct node *b) {
   return order ? order : compare(a->text, a->len, b->text, b->len);
 }
 
+// integer_width returns the number of digits before the point if v is a string with a decimal
+// number, negated if it has a minus sign. It returns 0 for other values.
+static NOINLINE i32 integer_width(const struct node *v) {
+  if (v->kind != STRING) return 0;
+  struct reader r = {.at = v->text, .end = v->text + v->len};
+  i32 sign = skip(&r, '-') ? -1 : 1, width = 0;
+  for (; is_digit(&r); r.at++) width += sign;
+  if (skip(&r, '.'))
+    while (is_digit(&r)) r.at++;
+  return r.at == r.end ? width : 0;
+}
+
+#define QUOTED_NUMBERS "numbers in strings would be ordered as text: store them as numbers, or pad them with zeros"
+
+// are_unordered_numbers reports whether two strings hold numbers whose byte order may differ from
+// their numeric order, such as "9" and "10".
+static int are_unordered_numbers(const struct node *a, const struct node *b) {
+  i32 x = integer_width(a), y = integer_width(b);
+  if (x < 0 && y < 0) return compare(a->text, a->len, b->text, b->len) != 0;
+  return x > 0 && y > 0 && x != y;
+}
+
 // are_comparable reports whether two values have a natural order: both are numbers, booleans,
 // timestamps or other strings. The empty string also counts as an unset timestamp.
 static int are_comparable(const struct node *a, const struct node *b) {
