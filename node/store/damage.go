@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -40,6 +41,8 @@ type damageTracker struct {
 	// open is false while Open runs. Open then reports early, the last failure, instead of OnFatal.
 	open  bool
 	early error
+	// retries counts the failures while open is false.
+	retries int
 }
 
 // fileCorrupt is called for every failed read of a corrupt file.
@@ -68,6 +71,21 @@ func (d *damageTracker) add(path string, cause error) bool {
 	d.failures[path]++
 	d.open = d.failures[path] < maxReadFailures
 	return !d.open
+}
+
+// retryDelay returns how long to wait after a failed read. Pebble's statistics job retries a corrupt
+// table without a pause, which would spin and flood the log while the store opens or has failed.
+func (d *damageTracker) retryDelay() time.Duration {
+	const freeRetries = 100 // more than other readers cause, which may hold locks
+	d.Lock()
+	defer d.Unlock()
+	if d.open {
+		return 0
+	}
+	if d.retries++; d.retries <= freeRetries {
+		return 0
+	}
+	return 100 * time.Millisecond
 }
 
 // finishOpen returns the corruption that was found while the store opened, if any.

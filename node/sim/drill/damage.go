@@ -179,7 +179,16 @@ func tablesAreLost(s *stage, ctx context.Context) error {
 	); err != nil {
 		return err
 	}
-	s.unreadableKeys(ctx, s.ids[0], notes, coordinator.Options{})
+	err := s.until(ctx, patience, "the two nodes serve other keys", func() bool {
+		_, _, err := s.read(ctx, call{via: s.ids[0], keyspace: notes, key: "absent"})
+		return err == nil
+	})
+	if err != nil {
+		return err
+	}
+	if len(s.unreadableKeys(ctx, s.ids[0], notes, coordinator.Options{})) == 0 {
+		s.breaks("all keys are readable although their tables are gone")
+	}
 	if err := s.restartForRepair(ctx, s.ids[2]); err != nil {
 		return err
 	}
