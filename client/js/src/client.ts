@@ -1,0 +1,244 @@
+import {
+  type Body,
+  type Key,
+  percentEncode,
+  type Query,
+  toByteString,
+  toBytes,
+  toJSON,
+  toText,
+  withQuery,
+} from './encoding.js';
+import { ConflictError, DynamoError, UndecidedError } from './errors.js';
+import { NamePool } from './names.js';
+import { type ClientOptions, Transport } from './transport.js';
+import {
+  decodeKey,
+  decodeResult,
+  decodeValue,
+  META_PREFIX,
+  type Metadata,
+  type Reply,
+  type Sibling,
+  Value,
+  type WireValue,
+  type WriteResult,
+} from './value.js';
+import { type WatchEvent, type WatchOptions, watch } from './watch.js';
+
+const MAX_UPDATE_ATTEMPTS = 10;
+
+export type Quorum = number | 'one' | 'quorum' | 'all' | 'local';
+
+export interface CallOptions {
+  r?: Quorum;
+  w?: Quorum;
+  signal?: AbortSignal;
+}
+
+export interface DeleteOptions extends CallOptions {
+  /** The context of the read or write that this write is based on. */
+  context?: string;
+  ifMatch?: string;
+  /** Identifies the retries of a write. Operations get one automatically. */
+  idempotencyKey?: string;
+}
+
+export interface ValueOptions extends CallOptions {
+  contentType?: string;
+  /** The value's lifetime, or 0 for no expiry. By default, a put gets the keyspace's ttl. */
+  ttlSeconds?: number;
+  meta?: Metadata;
+  /** Requests the key's new value in the result. */
+  returnValue?: boolean;
+}
+
+export interface WriteOptions extends DeleteOptions, ValueOptions {
+  /** Fails with precondition_failed if the key has a value. */
+  ifAbsent?: boolean;
+}
+
+export interface UpdateOptions extends ValueOptions {
+  /** Combines siblings, which may include deletes. Without it, siblings cause a ConflictError. */
+  merge?: (siblings: Sibling[]) => Body | Promise<Body>;
+}
+
+export interface ScanOptions extends CallOptions {
+  prefix?: Key;
+  /** Adds the value and its context to each entry. */
+  values?: boolean;
+  /** Keys per request, up to 1,000. */
+  pageSize?: number;
+}
+
+/** A client of one cluster. Share one instance within a program. */
+export class Client {
+  readonly #transport: Transport;
+  readonly #names = new NamePool();
+
+  constructor(options: ClientOptions) {
+    this.#transport = new Transport(options);
+  }
+
+  /** Reads a key. A missing key is not an error: `found` is false. */
+  async get(keyspace: string, key: Key, { r, signal }: CallOptions = {}): Promise<Value> {
+    return decodeValue(await this.#read(keyTarget(keyspace, key, { r }), signal));
+  }
+
+  /** Writes a value. Without a context, it is concurrent with any existing value. */
+  async put(keyspace: string, key: Key, value: Body, options: WriteOptions = {}): Promise<WriteResult> {
+    const result = await this.#write('PUT', keyspace, key, toBytes(value), options);
+    if (options.ttlSeconds && !options.returnValue && !result.expires) {
+      throw new DynamoError('ttl_ignored', 'stored without a deadline; the node may be older than 0.3', 204, true);
+    }
+    return result;
+  }
+
+  /** Deletes the versions that the context has seen, or without one those that a quorum holds now. */
+  async delete(keyspace: string, key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
+    return this.#write('DELETE', keyspace, key, undefined, options);
+  }
+
+  /**
+   * Reads a key, calls `change`, and writes its result, keeping the content type and metadata.
+   * `change` runs again only if the write was refused and cannot have been stored. This is not a
+   * lock: the keyspace's conflict policy decides between concurrent updates.
+   */
+  async update(
+    keyspace: string,
+    key: Key,
+    change: (current: Value) => Body | Promise<Body>,
+    options: UpdateOptions = {},
+  ): Promise<WriteResult> {
+    for (let attempt = 1; ; attempt++) {
+      const current = await mergeSiblings(await this.get(keyspace, key, options), options);
+      const value = await change(current);
+      const { contentType = current.contentType, meta = current.meta } = options;
+      try {
+        return await this.put(keyspace, key, value, { ...options, contentType, meta, context: current.context });
+      } catch (error) {
+        const stale = error instanceof DynamoError && error.code === 'stale_context';
+        if (!stale || attempt === MAX_UPDATE_ATTEMPTS) throw error;
+      }
+    }
+  }
+
+  /** Runs an operation, such as `{ add: { stock: -1 } }`. Strings and bytes are sent as they are. */
+  async apply(keyspace: string, key: Key, operation: Body | object, options: WriteOptions = {}): Promise<WriteResult> {
+    return this.#operate('POST', keyspace, key, operation, {
+      ...options,
+      contentType: options.contentType ?? 'application/json',
+    });
+  }
+
+  /** Applies a JSON merge patch (RFC 7396). */
+  async patch(keyspace: string, key: Key, patch: Body | object, options: WriteOptions = {}): Promise<WriteResult> {
+    return this.#operate('PATCH', keyspace, key, patch, { ...options, contentType: 'application/merge-patch+json' });
+  }
+
+  /** Merges the change from `base` (null for no value) to `value` into the key. It needs no context. */
+  async applyChange(
+    keyspace: string,
+    key: Key,
+    base: Body | null,
+    value: Body,
+    options: WriteOptions = {},
+  ): Promise<WriteResult> {
+    const change = {
+      base_base64: base === null ? null : btoa(toByteString(base)),
+      value_base64: btoa(toByteString(value)),
+      content_type: options.contentType,
+    };
+    return this.apply(keyspace, key, change, { ...options, contentType: 'application/vnd.dynamo.change+json' });
+  }
+
+  /** Iterates over the live keys in byte order. It is not a snapshot. */
+  async *scan(keyspace: string, options: ScanOptions = {}): AsyncGenerator<{ key: Key; value?: Value }> {
+    const { prefix, values, pageSize: limit, r, signal } = options;
+    let after: string | undefined;
+    do {
+      const target = withQuery(`/v1/kv/${percentEncode(keyspace)}`, { prefix, values, limit, r, after });
+      const { body } = await this.#read(target, signal);
+      const page: { keys: WireValue[]; next: string | null } = JSON.parse(toText(body));
+      for (const entry of page.keys) yield { key: decodeKey(entry), value: values ? new Value(entry) : undefined };
+      after = page.next ?? undefined;
+    } while (after);
+  }
+
+  /** Follows the changes of a keyspace. Once connected, it resumes through any endpoint until it is aborted. */
+  watch(keyspace: string, options: WatchOptions = {}): AsyncGenerator<WatchEvent> {
+    return watch(this.#transport, keyspace, options);
+  }
+
+  #read(target: string, signal?: AbortSignal): Promise<Reply> {
+    return this.#transport.send({
+      method: 'GET',
+      target,
+      headers: this.#transport.headers(),
+      idempotent: true,
+      signal,
+    });
+  }
+
+  async #operate(
+    method: string,
+    keyspace: string,
+    key: Key,
+    operation: Body | object,
+    options: WriteOptions,
+  ): Promise<WriteResult> {
+    const body = toBytes(
+      typeof operation === 'string' || operation instanceof Uint8Array ? operation : toJSON(operation),
+    );
+    if (options.idempotencyKey) return this.#write(method, keyspace, key, body, options);
+    const { idempotencyKey, release } = await this.#names.acquire();
+    try {
+      const result = await this.#write(method, keyspace, key, body, { ...options, idempotencyKey });
+      release(false);
+      return result;
+    } catch (error) {
+      release(error instanceof UndecidedError);
+      throw error;
+    }
+  }
+
+  async #write(
+    method: string,
+    keyspace: string,
+    key: Key,
+    body: Uint8Array<ArrayBuffer> | undefined,
+    options: WriteOptions,
+  ): Promise<WriteResult> {
+    const { r, w, ttlSeconds, signal } = options;
+    const target = keyTarget(keyspace, key, { r, w, return: options.returnValue ? 'value' : undefined });
+    const headers = this.#transport.headers({
+      'content-type': options.contentType,
+      'idempotency-key': options.idempotencyKey,
+      'if-match': options.ifMatch,
+      'if-none-match': options.ifAbsent ? '*' : undefined,
+      'x-dynamo-context': options.context,
+      'x-dynamo-ttl': ttlSeconds === undefined ? undefined : `${ttlSeconds}s`,
+    });
+    for (const [name, text] of Object.entries(options.meta ?? {}))
+      headers.append(META_PREFIX + name, toByteString(text));
+    // Nodes recognize the retry of an operation by its idempotency key, and other retries by their context.
+    const idempotent = method === 'POST' || method === 'PATCH' || Boolean(options.context);
+    return decodeResult(await this.#transport.send({ method, target, headers, body, idempotent, signal }));
+  }
+}
+
+/** Puts the key into the query, because fetch removes the path segments "." and "..". */
+function keyTarget(keyspace: string, key: Key, query: Query): string {
+  return withQuery(`/v1/kv/${percentEncode(keyspace)}/`, {
+    key: typeof key === 'string' ? key : toBytes(key),
+    ...query,
+  });
+}
+
+async function mergeSiblings(value: Value, { merge }: UpdateOptions): Promise<Value> {
+  if (value.siblings.length === 0) return value;
+  if (!merge) throw new ConflictError(value);
+  const [newest] = value.siblings.filter((s) => !s.deleted).sort((a, b) => b.time.getTime() - a.time.getTime());
+  const merged = toBytes(await merge(value.siblings));
+  return new Value({ context: value.context, content_type: newest?.contentType, meta: newest?.meta }, merged);
+}

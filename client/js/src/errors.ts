@@ -1,0 +1,40 @@
+import type { Value, WriteResult } from './value.js';
+
+/** A failed call. A write has stored nothing unless `maybeStored` is true. */
+export class DynamoError extends Error {
+  override name = 'DynamoError';
+
+  constructor(
+    /** An error code of the HTTP API or of this client, such as "unreachable". */
+    readonly code: string,
+    detail: string,
+    /** The HTTP status, or 0 if there was no response. */
+    readonly status = 0,
+    readonly maybeStored = false,
+  ) {
+    super(`${code}: ${detail}`);
+  }
+}
+
+/** The key has siblings where one value is needed. */
+export class ConflictError extends DynamoError {
+  override name = 'ConflictError';
+
+  constructor(readonly value: Value) {
+    const reason = value.resolverMessage ?? value.resolverError ?? 'merge them or upload a resolver';
+    super('siblings', `the key has ${value.siblings.length} siblings: ${reason}`, 300);
+  }
+}
+
+/** A write may have taken effect. Repeating the call could make the change twice; use `retry`. */
+export class UndecidedError extends DynamoError {
+  override name = 'UndecidedError';
+
+  constructor(
+    override readonly cause: Error,
+    /** Resends the same request. Throws another UndecidedError if no node accepts it. */
+    readonly retry: (signal?: AbortSignal) => Promise<WriteResult>,
+  ) {
+    super('undecided', `the write may have been applied; last error: ${cause.message}`, 0, true);
+  }
+}

@@ -1,0 +1,160 @@
+import { toText } from './encoding.js';
+import { DynamoError, UndecidedError } from './errors.js';
+import { decodeResult, type Reply } from './value.js';
+
+export interface ClientOptions {
+  /** Base URLs of nodes, such as "http://127.0.0.1:7101". */
+  endpoints: string[];
+  /** The bearer token. */
+  token?: string;
+  /** Limits one attempt; default 5,000. Keep it above the cluster's request_timeout. */
+  timeoutMs?: number;
+  /** The time after which a request starts no further pass over the endpoints; default 10,000. */
+  retryTimeoutMs?: number;
+}
+
+export interface Request {
+  method: string;
+  target: string;
+  headers: Headers;
+  body?: Uint8Array<ArrayBuffer>;
+  /** Allows another attempt after one that may have been stored. */
+  idempotent: boolean;
+  signal?: AbortSignal;
+}
+
+/** Node.js reports these before it has sent a request. Browsers give no cause. */
+const CONNECT_ERRORS = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT|UNABLE_TO_VERIFY/;
+/** Distinguishes the 404 for a wrong path from that for a missing key. */
+const UNKNOWN_PATH = 'there is nothing at this path';
+/** Browsers silently resend a request when a reused connection breaks. */
+const FETCH_MAY_RESEND = 'document' in globalThis || !('process' in globalThis);
+
+export function isTransient(error: DynamoError): boolean {
+  return error.code === 'unreachable' || [502, 503, 504].includes(error.status);
+}
+
+/** Pauses after a failed pass over the endpoints, for at most a second. */
+export function backoff(pass: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, Math.min(10 * 2 ** pass, 500) * (1 + Math.random())));
+}
+
+/** One request to one endpoint. The caller must close it. */
+export class Attempt {
+  readonly #controller = new AbortController();
+
+  constructor(
+    readonly endpoint: string,
+    readonly request: Request,
+  ) {
+    request.signal?.addEventListener('abort', () => this.close(), { signal: this.#controller.signal });
+  }
+
+  close(): void {
+    this.#controller.abort();
+  }
+
+  open(): Promise<Response> {
+    const { method, target, headers, body } = this.request;
+    const { signal } = this.#controller;
+    // A redirect can turn a write into a GET, and a cache could give one context to two readers.
+    return fetch(this.endpoint + target, { method, headers, body, signal, redirect: 'manual', cache: 'no-store' });
+  }
+
+  /** Waits for network I/O, and converts its failure to a DynamoError. */
+  async wait<T>(io: Promise<T>, timeoutMs: number): Promise<T> {
+    const timer = setTimeout(() => this.#controller.abort(new Error(`no response in ${timeoutMs} ms`)), timeoutMs);
+    try {
+      return await io;
+    } catch (error) {
+      if (error instanceof DynamoError) throw error;
+      const { message, cause } = error as { message: string; cause?: { code?: string; message?: string } };
+      const maybeStored = this.request.method !== 'GET' && !CONNECT_ERRORS.test(cause?.code ?? '');
+      throw new DynamoError('unreachable', `${this.endpoint}: ${cause?.message || message}`, 0, maybeStored);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** Reads a whole response. Throws unless a node reports success, siblings or a missing key. */
+  async read(response: Response): Promise<Reply> {
+    const { status, headers } = response;
+    const reply = { status, headers, body: new Uint8Array(await response.arrayBuffer()) };
+    if (status >= 200 && status <= 300 && headers.has('x-dynamo-node')) return reply;
+    const isWrite = this.request.method !== 'GET';
+    const isProblem = headers.get('content-type')?.startsWith('application/problem+json');
+    const { code, detail, maybe_stored } = isProblem ? JSON.parse(toText(reply.body)) : Object.create(null);
+    if (!code) {
+      const maybeStored = isWrite && (status >= 500 || response.ok);
+      throw new DynamoError('bad_response', `${this.endpoint}: HTTP ${status} is not from a node`, status, maybeStored);
+    }
+    if (code === 'not_found' && detail !== UNKNOWN_PATH) return reply;
+    throw new DynamoError(code, detail, status, maybe_stored || (FETCH_MAY_RESEND && code === 'stale_context'));
+  }
+}
+
+/** Sends requests to one endpoint until it fails, because a context merges best on the node that issued it. */
+export class Transport {
+  readonly timeoutMs: number;
+  readonly retryTimeoutMs: number;
+  readonly #token?: string;
+  readonly #endpoints: string[];
+  #preferred: number;
+
+  constructor({ endpoints, token, timeoutMs = 5000, retryTimeoutMs = 10000 }: ClientOptions) {
+    if (!Array.isArray(endpoints) || endpoints.length === 0) throw new TypeError('endpoints must be a list of URLs');
+    this.#endpoints = endpoints.map((url) => {
+      if (!/^https?:\/\/[^?#@]+$/i.test(url.trim())) throw new TypeError(`endpoint "${url}" is not http://host:port`);
+      return new URL(url).href.replace(/\/+$/, '');
+    });
+    this.#preferred = Math.floor(Math.random() * endpoints.length);
+    this.#token = token;
+    this.timeoutMs = timeoutMs;
+    this.retryTimeoutMs = retryTimeoutMs;
+  }
+
+  headers(fields: Record<string, string | undefined> = {}): Headers {
+    const headers = new Headers({ accept: 'application/json' });
+    if (this.#token) headers.set('authorization', `Bearer ${this.#token}`);
+    for (const [name, value] of Object.entries(fields)) {
+      if (value !== undefined) headers.set(name, value);
+    }
+    return headers;
+  }
+
+  /** Returns all endpoints, the preferred one first. */
+  order(): string[] {
+    return [...this.#endpoints.slice(this.#preferred), ...this.#endpoints.slice(0, this.#preferred)];
+  }
+
+  /** Sends a request with failover and retries. `maybeStored` is true if an earlier call may have stored it. */
+  async send(request: Request, maybeStored = false): Promise<Reply> {
+    const deadline = performance.now() + this.retryTimeoutMs;
+    const fail = (error: Error) =>
+      maybeStored
+        ? new UndecidedError(error, (signal) => this.send({ ...request, signal }, true).then(decodeResult))
+        : error;
+    let failure: DynamoError | undefined;
+    for (let pass = 0; !failure || performance.now() < deadline; pass++) {
+      if (pass > 0) await backoff(pass);
+      for (const endpoint of this.order()) {
+        if (request.signal?.aborted) throw fail(request.signal.reason);
+        const attempt = new Attempt(endpoint, request);
+        try {
+          const reply = attempt.open().then((response) => attempt.read(response));
+          return await attempt.wait(reply, this.timeoutMs);
+        } catch (thrown) {
+          const error = thrown as DynamoError;
+          maybeStored ||= error.maybeStored;
+          if (!isTransient(error)) throw fail(error);
+          this.#preferred = (this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length;
+          if (error.maybeStored && !request.idempotent) throw fail(error);
+          if (error.status || !failure?.status) failure = error; // a response says more than a network error
+        } finally {
+          attempt.close();
+        }
+      }
+    }
+    throw fail(failure);
+  }
+}

@@ -1,0 +1,132 @@
+import { fromByteString, type Key, toText } from './encoding.js';
+import { ConflictError, DynamoError } from './errors.js';
+
+/** Names are case-insensitive, and reads return them in lower case. */
+export type Metadata = Record<string, string>;
+
+export const META_PREFIX = 'x-dynamo-meta-';
+
+/** One of several concurrent values. */
+export interface Sibling {
+  bytes: Uint8Array;
+  contentType?: string;
+  time: Date;
+  deleted: boolean;
+  expires?: Date;
+  meta: Metadata;
+}
+
+export interface WriteResult {
+  /** The context for the next write. After an operation, `put` accepts it only with `returnValue`. */
+  context?: string;
+  /** The reason why versions were merged without their ancestor. */
+  inexact?: string;
+  expires?: Date;
+  /** The key after the write, with `returnValue`. */
+  value?: Value;
+}
+
+/** The JSON form of values, siblings and listed keys. */
+export interface WireValue {
+  key?: string;
+  key_base64?: string;
+  value_base64?: string;
+  content_type?: string;
+  context?: string;
+  etag?: string;
+  expires?: string;
+  meta?: Metadata;
+  inexact?: string;
+  resolver_error?: string;
+  resolver_message?: string;
+  siblings?: (WireValue & { time: string; deleted: boolean })[];
+}
+
+export interface Reply {
+  status: number;
+  headers: Headers;
+  body: Uint8Array;
+}
+
+const decodeBase64 = (text?: string) => (text === undefined ? undefined : fromByteString(atob(text)));
+const decodeDate = (text?: string) => (text === undefined ? undefined : new Date(text));
+
+/** The state of a key. `bytes`, `text` and `json` throw if it has siblings or no value. */
+export class Value {
+  readonly found: boolean;
+  /** Pass it to the next write, also if the key was not found. */
+  readonly context?: string;
+  /** Empty unless there is a conflict that no resolver merged. */
+  readonly siblings: Sibling[];
+  readonly contentType?: string;
+  readonly etag?: string;
+  readonly expires?: Date;
+  readonly meta: Metadata;
+  /** The reason why versions were merged without their ancestor. */
+  readonly inexact?: string;
+  readonly resolverError?: string;
+  readonly resolverMessage?: string;
+  readonly #bytes?: Uint8Array;
+
+  constructor(wire: WireValue, bytes = decodeBase64(wire.value_base64)) {
+    this.#bytes = bytes;
+    this.siblings = (wire.siblings ?? []).map((sibling) => ({
+      bytes: decodeBase64(sibling.value_base64) ?? new Uint8Array(),
+      contentType: sibling.content_type,
+      time: new Date(sibling.time),
+      deleted: sibling.deleted,
+      expires: decodeDate(sibling.expires),
+      meta: sibling.meta ?? {},
+    }));
+    this.found = bytes !== undefined || this.siblings.length > 0;
+    this.context = wire.context;
+    this.contentType = wire.content_type;
+    this.etag = wire.etag;
+    this.expires = decodeDate(wire.expires);
+    this.meta = wire.meta ?? {};
+    this.inexact = wire.inexact;
+    this.resolverError = wire.resolver_error;
+    this.resolverMessage = wire.resolver_message;
+  }
+
+  bytes(): Uint8Array {
+    if (this.siblings.length > 0) throw new ConflictError(this);
+    if (!this.#bytes) throw new DynamoError('not_found', 'the key has no value', 404);
+    return this.#bytes;
+  }
+
+  text(): string {
+    return toText(this.bytes());
+  }
+
+  /** Uses JSON.parse, which rounds numbers to 64-bit floats. */
+  json<T = unknown>(): T {
+    return JSON.parse(this.text().replace(/^\uFEFF/, ''));
+  }
+}
+
+export function decodeKey(wire: WireValue): Key {
+  return decodeBase64(wire.key_base64) ?? wire.key ?? '';
+}
+
+export function decodeValue({ status, headers, body }: Reply): Value {
+  const header = (name: string) => headers.get(name) ?? undefined;
+  const meta = [...headers]
+    .filter(([name]) => name.startsWith(META_PREFIX))
+    .map(([name, text]) => [name.slice(META_PREFIX.length), toText(fromByteString(text))]);
+  const wire: WireValue = {
+    context: header('x-dynamo-context'),
+    etag: header('etag'),
+    expires: header('x-dynamo-expires'),
+    inexact: header('x-dynamo-inexact'),
+    meta: Object.fromEntries(meta),
+  };
+  if (status === 200) return new Value({ ...wire, content_type: header('content-type') }, body);
+  return new Value(status === 300 ? { ...wire, ...JSON.parse(toText(body)) } : wire);
+}
+
+export function decodeResult(reply: Reply): WriteResult {
+  const value = decodeValue(reply);
+  const { context, inexact, expires } = value;
+  return { context, inexact, expires, value: reply.status === 204 ? undefined : value };
+}

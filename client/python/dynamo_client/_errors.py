@@ -1,0 +1,46 @@
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._value import Value, WriteResult
+
+
+class DynamoError(Exception):
+    """A failed call. A write has stored nothing unless maybe_stored is true.
+
+    code is an error code of the HTTP API or of this client, such as "unreachable". status is the
+    HTTP status, or 0 if there was no response.
+    """
+
+    def __init__(self, code: str, detail: str, status: int = 0, maybe_stored: bool = False) -> None:
+        super().__init__(f"{code}: {detail}")
+        self.code = code
+        self.detail = detail
+        self.status = status
+        self.maybe_stored = maybe_stored
+
+    def __reduce__(self) -> tuple[object, ...]:
+        # Process pools pickle exceptions. A retry callback cannot move to another process.
+        return DynamoError, (self.code, self.detail, self.status, self.maybe_stored)
+
+
+class ConflictError(DynamoError):
+    """The key has siblings where one value is needed."""
+
+    def __init__(self, value: Value) -> None:
+        reason = value.resolver_message or value.resolver_error or "merge them or upload a resolver"
+        super().__init__("siblings", f"the key has {len(value.siblings)} siblings: {reason}", 300)
+        self.value = value
+
+
+class UndecidedError(DynamoError):
+    """A write may have taken effect. Repeating the call could make the change twice.
+
+    retry() resends the same request, and raises another UndecidedError if no node accepts it.
+    """
+
+    def __init__(self, cause: DynamoError, retry: Callable[[], WriteResult]) -> None:
+        super().__init__("undecided", f"the write may have been applied; last error: {cause}", 0, True)
+        self.retry = retry

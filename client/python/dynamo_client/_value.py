@@ -1,0 +1,144 @@
+"""Values and their decoding from responses."""
+
+import json
+from base64 import b64decode
+from dataclasses import dataclass, replace
+from datetime import datetime
+from email.utils import parsedate_to_datetime
+from typing import Any, NamedTuple
+
+from ._errors import ConflictError, DynamoError
+
+META_PREFIX = "x-dynamo-meta-"
+
+
+@dataclass(frozen=True)
+class Sibling:
+    """One of several concurrent values."""
+
+    data: bytes
+    content_type: str
+    time: datetime
+    deleted: bool
+    expires: datetime | None
+    meta: dict[str, str]
+
+
+@dataclass(frozen=True)
+class Value:
+    """The state of a key. data, text() and json() raise if it has siblings or no value."""
+
+    _data: bytes | None
+    context: str | None
+    """Pass it to the next write, also if the key was not found."""
+    siblings: list[Sibling]
+    """Empty unless there is a conflict that no resolver merged."""
+    content_type: str | None
+    etag: str | None
+    expires: datetime | None
+    meta: dict[str, str]
+    inexact: str | None
+    """The reason why versions were merged without their ancestor."""
+    resolver_error: str | None
+    resolver_message: str | None
+
+    @property
+    def found(self) -> bool:
+        return self._data is not None or bool(self.siblings)
+
+    @property
+    def data(self) -> bytes:
+        if self.siblings:
+            raise ConflictError(self)
+        if self._data is None:
+            raise DynamoError("not_found", "the key has no value", 404)
+        return self._data
+
+    def text(self) -> str:
+        return self.data.decode()
+
+    def json(self) -> Any:
+        return json.loads(self.data)
+
+
+@dataclass(frozen=True)
+class WriteResult:
+    """The response to a write. value is set only with return_value."""
+
+    context: str | None
+    """For the next write. After an operation, put accepts it only with return_value."""
+    inexact: str | None
+    expires: datetime | None
+    value: Value | None
+
+
+class Entry(NamedTuple):
+    """One key of a scan. value is set only with values=True."""
+
+    key: str
+    value: Value | None
+
+
+class Reply(NamedTuple):
+    status: int
+    headers: dict[str, str]  # names in lower case
+    body: bytes
+
+
+def _parse_time(text: str) -> datetime:
+    return datetime.strptime(text, "%Y-%m-%dT%H:%M:%S.%f%z" if "." in text else "%Y-%m-%dT%H:%M:%S%z")
+
+
+def key_from_json(wire: dict[str, Any]) -> str:
+    return wire.get("key") or b64decode(wire["key_base64"]).decode(errors="surrogateescape")
+
+
+def _sibling_from_json(wire: dict[str, Any]) -> Sibling:
+    value = value_from_json(wire)
+    return Sibling(
+        value.data,
+        wire["content_type"],
+        _parse_time(wire["time"]),
+        wire["deleted"],
+        value.expires,
+        value.meta,
+    )
+
+
+def value_from_json(wire: dict[str, Any]) -> Value:
+    return Value(
+        _data=b64decode(wire["value_base64"]) if "value_base64" in wire else None,
+        context=wire.get("context"),
+        siblings=[_sibling_from_json(sibling) for sibling in wire.get("siblings", [])],
+        content_type=wire.get("content_type"),
+        etag=wire.get("etag"),
+        expires=_parse_time(wire["expires"]) if "expires" in wire else None,
+        meta=wire.get("meta", {}),
+        inexact=wire.get("inexact"),
+        resolver_error=wire.get("resolver_error"),
+        resolver_message=wire.get("resolver_message"),
+    )
+
+
+def decode_value(reply: Reply) -> Value:
+    status, headers, body = reply
+    expires = headers.get("x-dynamo-expires")
+    return replace(
+        value_from_json(json.loads(body) if status == 300 else {}),
+        _data=body if status == 200 else None,
+        content_type=headers.get("content-type") if status == 200 else None,
+        context=headers.get("x-dynamo-context"),
+        etag=headers.get("etag"),
+        expires=parsedate_to_datetime(expires) if expires else None,
+        inexact=headers.get("x-dynamo-inexact"),
+        meta={
+            name.removeprefix(META_PREFIX): text.encode("latin-1").decode()
+            for name, text in headers.items()
+            if name.startswith(META_PREFIX)
+        },
+    )
+
+
+def decode_result(reply: Reply) -> WriteResult:
+    value = decode_value(reply)
+    return WriteResult(value.context, value.inexact, value.expires, None if reply.status == 204 else value)

@@ -1,0 +1,49 @@
+"""Cases that are specific to Python. tests/clients has the conformance scenario."""
+
+import multiprocessing
+import socket
+import unittest
+
+from dynamo_client import Client, DynamoError, UndecidedError
+from dynamo_client._names import NamePool
+from dynamo_client._transport import Request
+from dynamo_client._value import key_from_json
+
+
+class ClientTest(unittest.TestCase):
+    def setUp(self):
+        self.server = socket.create_server(("127.0.0.1", 0))  # never responds
+        self.addCleanup(self.server.close)
+        self.client = Client(f"http://127.0.0.1:{self.server.getsockname()[1]}", timeout=0.2, retry_timeout=0)
+
+    def test_timeout_is_undecided(self):
+        self.assertRaises(UndecidedError, self.client.apply, "ks", "k", {})
+
+    def test_refused_connection_stores_nothing(self):
+        self.server.close()
+        with self.assertRaises(DynamoError) as raised:
+            self.client.apply("ks", "k", {})
+        self.assertFalse(raised.exception.maybe_stored)
+
+    def test_invalid_arguments(self):
+        self.assertRaises(TypeError, self.client.put, "ks", "k", None)
+        self.assertRaises(TypeError, self.client.put, "ks", "k", "v", contxt="c")
+        self.assertRaises(ValueError, Client, "127.0.0.1:1")
+
+    def test_binary_key_round_trip(self):
+        key = key_from_json({"key_base64": "/w=="})
+        self.assertEqual(Request("GET", [key], {"prefix": key}).target(), "/v1/%FF?prefix=%FF")
+
+    def test_forked_process_has_its_own_names(self):
+        fork = multiprocessing.get_context("fork")
+        pool, keys = NamePool(), fork.Queue()
+
+        def issue():
+            with pool.acquire() as key:
+                keys.put(key)
+
+        child = fork.Process(target=issue)
+        child.start()
+        child.join()
+        issue()
+        self.assertNotEqual(keys.get(timeout=60), keys.get(timeout=60))

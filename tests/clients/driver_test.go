@@ -1,0 +1,193 @@
+package clients
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"iter"
+	"maps"
+	"math"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"dynamo/client"
+	"dynamo/tests/testcluster"
+)
+
+// command is the input of all drivers.
+type command struct {
+	Op, KS, Key, Value, Base, Type string
+	TTL                            float64
+	Meta                           *client.Metadata
+	IfAbsent                       bool
+	// Context sends the context of the last get.
+	Context bool
+	// Merge makes an update start from the greatest sibling.
+	Merge bool
+	// Times runs the command that many times concurrently.
+	Times int
+	// Until is the content of the keyspace that a watch waits for.
+	Until map[string]string
+}
+
+type goDriver struct {
+	t         *testing.T
+	client    *client.Client
+	context   string
+	undecided *client.UndecidedError
+	calls     atomic.Int64
+	nextEvent func() (client.Event, error, bool)
+	mirror    map[string]string
+}
+
+func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
+	c, err := client.New(client.Options{Endpoints: endpoints, Token: token, RetryTimeout: testcluster.Timeout})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := &goDriver{t: t, client: c, mirror: map[string]string{}}
+	return func(text string) result {
+		var cmd command
+		if err := json.Unmarshal([]byte(text), &cmd); err != nil {
+			t.Fatal(err)
+		}
+		var others errgroup.Group
+		for range cmd.Times - 1 {
+			others.Go(func() error { return d.run(ctx, cmd, result{}) })
+		}
+		r := result{}
+		if err := cmp.Or(d.run(ctx, cmd, r), others.Wait()); err != nil {
+			d.undecided, _ = errors.AsType[*client.UndecidedError](err)
+			r["error"], r["message"] = errorCode(err), err.Error()
+		}
+		r["calls"] = d.calls.Swap(0)
+		encoded, err := json.Marshal(r) // for the same types as in the results of other drivers
+		if err := cmp.Or(err, json.Unmarshal(encoded, &r)); err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+}
+
+func errorCode(err error) string {
+	if client.MaybeStored(err) {
+		return "undecided"
+	}
+	if _, ok := errors.AsType[*client.ConflictError](err); ok {
+		return "siblings"
+	}
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		return cmp.Or(e.Code, "bad_response")
+	}
+	return "unreachable"
+}
+
+func (d *goDriver) run(ctx context.Context, cmd command, r result) (err error) {
+	o := client.CallOptions{
+		ContentType: cmd.Type, TTL: time.Duration(cmd.TTL * float64(time.Second)), Meta: cmd.Meta,
+		IfNoneMatch: cmd.IfAbsent, ReturnValue: cmd.Op != "put",
+	}
+	if cmd.Context {
+		o.Context = d.context
+	}
+	var written client.Result
+	switch value := []byte(cmd.Value); cmd.Op {
+	case "get":
+		v, err := d.client.Get(ctx, cmd.KS, cmd.Key, o)
+		d.context = v.Context
+		describe(v, r)
+		return err
+	case "put":
+		_, err = d.client.Put(ctx, cmd.KS, cmd.Key, value, o)
+	case "delete":
+		_, err = d.client.Delete(ctx, cmd.KS, cmd.Key, o)
+	case "apply":
+		written, err = d.client.Apply(ctx, cmd.KS, cmd.Key, value, o)
+	case "patch":
+		written, err = d.client.Patch(ctx, cmd.KS, cmd.Key, value, o)
+	case "change":
+		written, err = d.client.ApplyChange(ctx, cmd.KS, cmd.Key, []byte(cmd.Base), value, o)
+	case "retry":
+		_, err = d.undecided.Retry(ctx)
+	case "update":
+		options := client.UpdateOptions{ContentType: o.ContentType, TTL: o.TTL}
+		if cmd.Merge {
+			options.Merge = func(s []client.Sibling) ([]byte, error) { return []byte(slices.Max(texts(s))), nil }
+		}
+		_, err = d.client.UpdateWithOptions(ctx, cmd.KS, cmd.Key, d.increment, options)
+	case "scan":
+		var entries []string
+		for e, err := range d.client.Scan(ctx, cmd.KS, client.ScanOptions{Values: true, PageSize: 2}) {
+			if err != nil {
+				return err
+			}
+			entries = append(entries, e.Key+"="+string(e.Value.Bytes))
+		}
+		r["entries"] = entries
+	case "watch":
+		r["resets"], err = d.watch(ctx, cmd)
+	default:
+		return errors.ErrUnsupported
+	}
+	if written.Value != nil {
+		describe(*written.Value, r)
+	}
+	return err
+}
+
+func (d *goDriver) increment(v client.Value) ([]byte, error) {
+	d.calls.Add(1)
+	document := map[string]int{}
+	if v.Found {
+		if err := json.Unmarshal(v.Bytes, &document); err != nil {
+			return nil, err
+		}
+	}
+	document["n"]++
+	return json.Marshal(document)
+}
+
+func (d *goDriver) watch(ctx context.Context, cmd command) (resets int, _ error) {
+	if d.nextEvent == nil {
+		next, stop := iter.Pull2(d.client.Watch(ctx, cmd.KS, client.WatchOptions{Snapshot: true, Values: true}))
+		d.nextEvent = next
+		d.t.Cleanup(stop)
+	}
+	for {
+		e, err, _ := d.nextEvent()
+		switch {
+		case err != nil:
+			return resets, err
+		case e.Type == client.EventReset:
+			resets++
+			clear(d.mirror)
+		case e.Type == client.EventChange && e.Value.Found:
+			d.mirror[e.Key] = string(e.Value.Bytes)
+		case e.Type == client.EventChange:
+			delete(d.mirror, e.Key)
+		}
+		if e.Cursor != "" && maps.Equal(d.mirror, cmd.Until) {
+			return resets, nil
+		}
+	}
+}
+
+func describe(v client.Value, r result) {
+	maps.Copy(r, result{
+		"found": v.Found, "value": string(v.Bytes), "siblings": texts(v.Siblings), "type": v.ContentType,
+		"meta": v.Meta, "hoursLeft": math.Round(time.Until(v.Expires).Hours()),
+	})
+}
+
+func texts(siblings []client.Sibling) (sorted []string) {
+	for _, s := range siblings {
+		sorted = append(sorted, string(s.Value))
+	}
+	slices.Sort(sorted)
+	return sorted
+}

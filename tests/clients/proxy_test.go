@@ -1,0 +1,98 @@
+package clients
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"sync/atomic"
+	"testing"
+
+	"dynamo/tests/testcluster"
+)
+
+// proxy gives one client an endpoint for each node, and injects faults. Until n1 is killed, the
+// other endpoints answer not_ready, so that the client is certain to be using n1.
+type proxy struct {
+	endpoints []string
+	faults    chan string
+	skipReads atomic.Bool // exempts reads from faults
+	killing   atomic.Bool // keeps retries from succeeding before the kill
+	killed    atomic.Bool
+	awaitKill func()
+}
+
+func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
+	p := &proxy{faults: make(chan string, 8), awaitKill: awaitKill}
+	for _, n := range c.Nodes {
+		node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.HTTP})
+		node.ErrorLog = log.New(io.Discard, "", 0)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if n.ID != "n1" && !p.killed.Load() || n.ID == "n1" && p.killing.Load() {
+				refuse(w, http.StatusServiceUnavailable, "not_ready")
+				return
+			}
+			p.inject(p.nextFault(r), node, w, r)
+		}))
+		t.Cleanup(server.Close)
+		p.endpoints = append(p.endpoints, server.URL)
+	}
+	return p
+}
+
+func (p *proxy) nextFault(r *http.Request) (fault string) {
+	if r.Method != http.MethodGet || !p.skipReads.Load() {
+		select {
+		case fault = <-p.faults:
+		default:
+		}
+	}
+	return fault
+}
+
+func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r *http.Request) {
+	switch fault {
+	case "":
+		node.ServeHTTP(w, r)
+	case "lose", "502", "kill": // the node stores the write, but the client does not learn that
+		p.killing.Store(fault == "kill")
+		node.ServeHTTP(httptest.NewRecorder(), r.WithContext(context.WithoutCancel(r.Context())))
+		if fault == "502" {
+			w.WriteHeader(http.StatusBadGateway)
+			return
+		}
+		if fault == "kill" {
+			p.awaitKill()
+			p.killed.Store(true)
+			_ = r.Context().Value(http.ServerContextKey).(*http.Server).Close()
+		}
+		panic(http.ErrAbortHandler)
+	case "stale":
+		refuse(w, http.StatusConflict, "stale_context")
+	case "404":
+		http.NotFound(w, r)
+	case "wrong-path":
+		r.URL.Path = "/v1" + r.URL.Path
+		node.ServeHTTP(w, r)
+	case "redirect":
+		http.Redirect(w, r, r.RequestURI, http.StatusSeeOther)
+	case "partial-snapshot", "reset":
+		w.Header().Set("Content-Type", "text/event-stream")
+		fmt.Fprint(w, ": comment\n\nevent: change\n", `data: {"key":"gone","etag":"x","deleted":false,"siblings":1,"value_base64":""}`, "\n\n")
+		if fault == "reset" {
+			fmt.Fprint(w, "event: ready\nid: old\ndata: {}\n\nevent: reset\nid:\ndata: {\"reason\":\"test\"}\n\n")
+		}
+	default:
+		panic("unknown fault " + fault)
+	}
+}
+
+func refuse(w http.ResponseWriter, status int, code string) {
+	w.Header().Set("Content-Type", "application/problem+json")
+	w.WriteHeader(status)
+	fmt.Fprintf(w, `{"status":%d,"code":%q,"detail":"injected"}`, status, code)
+}
