@@ -1,0 +1,31 @@
+package api
+
+import (
+	"fmt"
+	"sync"
+
+	"dynamo/node/config"
+	"dynamo/node/internal/openapi"
+)
+
+func (s *Server) openAPIRoutes() []resource {
+	build := sync.OnceValues(func() ([]byte, error) { return describeRoutes(s.table()) })
+	handle := func(c *call) error {
+		document, err := build()
+		if err != nil {
+			return fmt.Errorf("build the OpenAPI document: %w", err)
+		}
+		return c.text(mediaJSON, document)
+	}
+	return []resource{{pattern: "/v1/openapi.json", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: handle}}}}
+}
+
+func describeRoutes(table []resource) ([]byte, error) {
+	var routes []openapi.Route
+	for _, r := range table {
+		for _, e := range r.endpoints {
+			routes = append(routes, openapi.Route{Method: e.method, Path: r.pattern, Role: string(e.role), Query: e.params})
+		}
+	}
+	return openapi.Build(routes)
+}

@@ -1,0 +1,165 @@
+package openapi
+
+import (
+	"maps"
+
+	"dynamo/node/schema"
+)
+
+const (
+	mediaJSON    = "application/json"
+	mediaNDJSON  = "application/x-ndjson"
+	mediaProblem = "application/problem+json"
+)
+
+// operations maps "METHOD PATH" to its description.
+type operations map[string]operation
+
+func (ops operations) add(route, id, summary string, request, responses object, headers ...string) {
+	ops[route] = operation{id: id, summary: summary, headers: headers, request: request, responses: responses}
+}
+
+func describeOperations(s schemas) operations {
+	ops := operations{}
+	ops.addValues(s)
+	ops.addCollections(s)
+	ops.addKeyspaces(s)
+	ops.addResolvers(s)
+	ops.addCluster(s)
+	return ops
+}
+
+func required(request object) object { return with(request, "required", true) }
+
+func jsonBody(description string, s object) object { return body(description, object{mediaJSON: s}) }
+
+func takes(s object) object { return required(jsonBody("Unknown fields are rejected.", s)) }
+
+func returns(s object) object { return object{"200": jsonBody("Success.", s)} }
+
+func noContent() object { return object{"204": object{"description": "Success."}} }
+
+// stream is the schema of a sequence of JSON documents, which OpenAPI 3.0 cannot express.
+func stream(item object) object { return with(typed("string"), "x-item-schema", item) }
+
+func (ops operations) addValues(s schemas) {
+	const path = " /v1/kv/{keyspace}/{key}"
+	headers := object{}
+	for name := range describeResponseHeaders() {
+		headers[name] = ref("headers", name)
+	}
+	binary := formatted("binary")
+	value := body("The value, with any content type. Its metadata is in headers X-Dynamo-Meta-NAME.", object{"*/*": binary, mediaJSON: object{}})
+	siblings := body("Concurrent values. Merge them, and write with this context. Send Accept: application/json to get JSON.",
+		object{mediaJSON: s.output(schema.Siblings{}), "multipart/mixed": binary})
+	missing := body("The key has no value (not_found), or the keyspace does not exist (keyspace_unknown).",
+		object{mediaProblem: s.output(schema.Problem{})})
+	read := object{"200": with(value, "headers", headers), "300": with(siblings, "headers", headers), "404": with(missing, "headers", headers)}
+	stored := object{"description": "Stored on W replicas.", "headers": headers}
+	written := with(read, "204", stored)
+	deleteHeaders := []string{"X-Dynamo-Context", "Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since"}
+	writeHeaders := append([]string{"X-Dynamo-TTL"}, deleteHeaders...)
+	change := body("An operation in the format of the keyspace's resolver, or a change document.",
+		object{"*/*": binary, mediaJSON: object{}, "application/vnd.dynamo.change+json": s.input(schema.Change{}, "value_base64")})
+	s.properties("Change")["base_base64"] = nullable(formatted("byte"))
+	patch := required(body("A JSON merge patch (RFC 7396).", object{"application/merge-patch+json": object{}}))
+
+	ops.add("GET"+path, "getValue", "Read a key", nil,
+		with(read, "304", object{"description": "Not modified.", "headers": headers}), "If-Match", "If-None-Match")
+	ops.add("PUT"+path, "putValue", "Write a value", value, written, writeHeaders...)
+	ops.add("POST"+path, "applyOperation", "Run an operation", change, written, writeHeaders...)
+	ops.add("PATCH"+path, "patchValue", "Apply a merge patch", patch, written, writeHeaders...)
+	ops.add("DELETE"+path, "deleteValue", "Delete a key", nil, object{"204": stored}, deleteHeaders...)
+	ops.add("GET /v1/explain/{keyspace}/{key}", "explainKey", "Show the replicas of a key and their merge", nil, returns(s.output(schema.Explanation{})))
+}
+
+func (ops operations) addCollections(s schemas) {
+	ops.add("GET /v1/kv/{keyspace}", "listKeys", "List keys in byte order", nil, returns(s.output(schema.KeyList{})))
+	s.properties("KeyList")["keys"] = array(s.output(schema.ListedKey{}))
+	s.properties("ListedKey")["size"] = typed("integer")
+
+	lines := body("One BatchLine per line.", object{mediaNDJSON: stream(s.input(schema.BatchLine{}, "op"))})
+	s.properties("BatchLine")["op"] = enum("get", "put", "delete", "update")
+	results := body("One BatchResult per line, in order.", object{mediaNDJSON: stream(s.output(schema.BatchResult{}))})
+	ops.add("POST /v1/kv/{keyspace}", "batch", "Run several requests, not atomically", lines, object{"200": results})
+
+	data := object{"anyOf": []object{s.output(schema.ChangeEvent{}), s.output(schema.ResetEvent{}), with(typed("object"), "maxProperties", 0)}}
+	events := body("Server-sent events: ready, progress, change (ChangeEvent) and reset (ResetEvent). An event's id is a cursor.",
+		object{"text/event-stream": stream(data)})
+	ops.add("GET /v1/watch/{keyspace}", "watch", "Follow changes", nil, object{"200": events}, "Last-Event-ID")
+	ops.add("GET /v1/conflicts/{keyspace}", "listConflicts", "List keys that have siblings", nil, returns(s.output(schema.ConflictList{})))
+}
+
+func (ops operations) addKeyspaces(s schemas) {
+	const path = " /v1/keyspaces/{keyspace}"
+	info, change := s.output(schema.KeyspaceInfo{}), s.input(schema.KeyspaceChange{})
+	s.properties("KeyspaceInfo")["stats"] = s.output(schema.KeyspaceCounts{})
+	quorum := object{"oneOf": []object{typed("integer"), enum("local")}}
+	maps.Copy(s.properties("KeyspaceChange"), object{
+		"r": quorum, "w": quorum, "conflict": enum("siblings", "lww", "resolver"),
+		"durability": enum("sync", "buffered"), "stale_writes": enum("refuse", "keep"),
+	})
+	ops.add("GET /v1/keyspaces", "listKeyspaces", "List keyspaces", nil, returns(record(object{"keyspaces": array(info)}, "keyspaces")))
+	ops.add("GET"+path, "getKeyspace", "Show a keyspace", nil, returns(info))
+	ops.add("PUT"+path, "putKeyspace", "Create or update a keyspace", jsonBody("Absent fields keep their value or default.", change),
+		with(returns(info), "201", jsonBody("Created.", info)), "If-Match", "If-None-Match")
+	ops.add("DELETE"+path, "deleteKeyspace", "Move a keyspace to the trash", nil, noContent(), "If-Match")
+	ops.add("POST"+path+"/undelete", "undeleteKeyspace", "Restore a keyspace from the trash", nil, returns(info))
+	ops.add("GET /v1/trash", "listTrash", "List dropped keyspaces", nil, returns(s.output(schema.Trash{})))
+}
+
+func (ops operations) addResolvers(s schemas) {
+	const path = " /v1/keyspaces/{keyspace}/resolver"
+	binary, text := formatted("binary"), typed("string")
+	source := body("A WebAssembly module, merge rules or a script.", object{
+		"application/wasm": binary, "application/yaml": object{}, mediaJSON: object{}, "text/javascript": text,
+		"multipart/form-data": record(object{"module": binary, "config": binary, "sample": array(binary), "operation": array(binary)}, "module"),
+	})
+	status := body("The status, or with Accept: application/wasm the module.",
+		object{mediaJSON: s.output(schema.ResolverStatus{}), "application/wasm": binary})
+	uploaded, candidate := returns(s.output(schema.ResolverUpload{})), record(object{"sha256": text}, "sha256")
+
+	ops.add("GET"+path, "getResolver", "Show the resolver and its history", nil, object{"200": status})
+	ops.add("PUT"+path, "uploadResolver", "Upload a resolver", source, uploaded)
+	ops.add("DELETE"+path, "removeResolver", "Deactivate the resolver", nil, noContent())
+	ops.add("POST"+path+"/rollback", "rollBackResolver", "Activate an earlier version",
+		takes(record(object{"version": typed("integer")}, "version")), returns(s.output(schema.ResolverVersion{})))
+	ops.add("POST"+path+"/release", "releaseResolver", "End a quarantine", nil, returns(s.output(schema.ResolverRelease{})))
+	ops.add("POST"+path+"/try", "tryResolver", "Merge siblings without storing anything",
+		takes(s.input(schema.TryRequest{}, "siblings")), returns(s.output(schema.TryResult{})))
+	ops.add("POST"+path+"/check", "checkResolver", "Run the law check",
+		takes(record(object{"samples_base64": array(formatted("byte"))})), returns(s.output(schema.ResolverCheck{})))
+	ops.add("POST"+path+"/shadow", "startShadow", "Run a candidate beside the active resolver", takes(candidate), returns(s.output(schema.ShadowStart{})))
+	ops.add("GET"+path+"/shadow", "getShadow", "Compare the shadow with the active resolver", nil, returns(s.output(schema.ShadowStatus{})))
+	ops.add("DELETE"+path+"/shadow", "stopShadow", "Stop the shadow", nil, noContent())
+	ops.add("POST"+path+"/promote", "promoteResolver", "Activate a candidate", jsonBody("By default, the shadow.", candidate), uploaded)
+}
+
+func (ops operations) addCluster(s schemas) {
+	text := typed("string")
+	s["NewNode"] = record(object{"id": text, "zone": text, "weight": typed("integer"), "http": text, "peer": text, "gossip": text},
+		"id", "http", "peer", "gossip")
+	node, member, plan := ref("schemas", "NewNode"), record(object{"id": text}, "id"), s.output(schema.MembershipPlan{})
+	change := func(verb, id, summary string, request object) {
+		ops.add("POST /v1/cluster/"+verb, id, summary, takes(request),
+			object{"200": jsonBody("The preview.", plan), "202": jsonBody("The change has started.", plan)})
+	}
+	change("join", "joinNode", "Add a node", record(object{"node": node}, "node"))
+	change("replace", "replaceNode", "Replace a member", record(object{"old": text, "node": node}, "old", "node"))
+	change("leave", "decommissionNode", "Transfer a member's data, then remove it", member)
+	change("remove", "removeNode", "Remove a lost member", member)
+	change("cancel", "cancelChange", "Cancel a membership change", member)
+
+	ring := object{"oneOf": []object{s.output(schema.RingInfo{}), s.output(schema.Location{})}}
+	identity := record(object{"name": text, "role": enum("read", "write", "admin"), "keyspaces": nullable(array(text))}, "name", "role", "keyspaces")
+	plainText := object{"200": body("Success.", object{"text/plain": text})}
+	ops.add("GET /v1/cluster", "getCluster", "Show the members", nil, returns(s.output(schema.ClusterInfo{})))
+	ops.add("GET /v1/cluster/health", "getClusterHealth", "Show the health of all members", nil, returns(s.output(schema.ClusterHealth{})))
+	ops.add("GET /v1/cluster/ring", "getRing", "Show the ring, or the location of a key", nil, returns(ring))
+	ops.add("GET /v1/cluster/transfers", "getTransfers", "Show data transfers", nil, returns(s.output(schema.Transfers{})))
+	ops.add("GET /v1/whoami", "getIdentity", "Show the token's permissions", nil, returns(identity))
+	ops.add("GET /v1/openapi.json", "getOpenAPI", "Get this document", nil, returns(typed("object")))
+	ops.add("GET /healthz", "getLiveness", "Check that the process is running", nil, plainText)
+	ops.add("GET /readyz", "getReadiness", "Check that the node can serve requests", nil, plainText)
+	ops.add("GET /metrics", "getMetrics", "Get Prometheus metrics", nil, plainText)
+}

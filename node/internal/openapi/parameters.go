@@ -1,0 +1,84 @@
+package openapi
+
+import "dynamo/node/schema"
+
+// describeParameters returns all parameters by name. Path parameters have the prefix "path-".
+func describeParameters() object {
+	text, flag := typed("string"), typed("boolean")
+	quorum := with(text, "pattern", "^([0-9]+|one|quorum|all|local)$")
+	parameters := object{}
+	for _, p := range []struct {
+		in, name    string
+		schema      object
+		description string
+	}{
+		{"path", "keyspace", with(text, "pattern", "^[a-z][a-z0-9_-]{0,62}$"), "The keyspace."},
+		{"path", "key", text, "Any bytes, percent-encoded."},
+
+		{"query", "accept_data_loss", flag, "Proceed even if data has no copy left."},
+		{"query", "activate", flag, "If false, store the resolver as a candidate."},
+		{"query", "after", text, "The field next of the previous page."},
+		{"query", "builtin", text, "The name of a built-in resolver, instead of a body."},
+		{"query", "candidate", text, "The SHA-256 of a candidate to use instead of the active resolver."},
+		{"query", "check", enum(schema.CheckStrict, schema.CheckSamples, schema.CheckWarn, schema.CheckOff), "The law check; default strict."},
+		{"query", "discard_data", flag, "Add the node even if it has data from another cluster, and discard that data."},
+		{"query", "generation", typed("integer"), "Selects one of several dropped keyspaces with this name."},
+		{"query", "key", text, "The key to locate; requires keyspace."},
+		{"query", "keyspace", text, "The keyspace of the key to locate."},
+		{"query", "limit", object{"type": "integer", "minimum": 1, "maximum": 1000}, "The maximum number of entries; default 100."},
+		{"query", "meta", flag, "Include size, content type and time. Cannot be combined with values."},
+		{"query", "prefix", text, "Only keys that start with it."},
+		{"query", "preview", flag, "Return the plan without changing anything."},
+		{"query", "purge", flag, "Delete permanently instead of moving to the trash."},
+		{"query", "quorum", flag, "Also require enough reachable nodes for all keyspaces."},
+		{"query", "r", quorum, "The read quorum; by default the keyspace's."},
+		{"query", "resolve", flag, "If false, return siblings without merging them."},
+		{"query", "retry", flag, "Compile a module again that exceeded the limits before."},
+		{"query", "return", enum("value"), "Respond like a read."},
+		{"query", "shared_context", flag, "Return contexts with which equal writes count as one change."},
+		{"query", "since", text, "The cursor to resume from."},
+		{"query", "sloppy", flag, "If false, only primaries count toward the quorum."},
+		{"query", "snapshot", flag, "Report all existing keys first."},
+		{"query", "stats", flag, "Include the numbers of keys, bytes and conflicts."},
+		{"query", "timeout", text, "The deadline at the node, such as 500ms."},
+		{"query", "unmerged", flag, "Only keys that no resolver merges."},
+		{"query", "values", flag, "Include values and their contexts."},
+		{"query", "w", quorum, "The write quorum; by default the keyspace's."},
+		{"query", "wait", text, "Wait this long, such as 30s, for a value or for a change from If-None-Match."},
+
+		{"header", "Idempotency-Key", with(text, "minLength", 1), "Identifies the retries of a write. For operations, use NAME/NUMBER."},
+		{"header", "If-Match", text, "An ETag, or * to require existence. Not a lock."},
+		{"header", "If-None-Match", text, "An ETag, or * to require absence. Not a lock."},
+		{"header", "If-Unmodified-Since", text, "An HTTP date."},
+		{"header", "Last-Event-ID", text, "The cursor to resume from; overrides since."},
+		{"header", "X-Dynamo-Context", text, "The context of the response that this write is based on."},
+		{"header", "X-Dynamo-TTL", text, "The value's lifetime: seconds, a duration such as 30m, or 0 for no expiry."},
+	} {
+		id := p.name
+		if p.in == "path" {
+			id = "path-" + id
+		}
+		parameters[id] = object{"in": p.in, "name": p.name, "required": p.in == "path", "schema": p.schema, "description": p.description}
+	}
+	return parameters
+}
+
+// describeResponseHeaders returns the headers of responses about one key.
+func describeResponseHeaders() object {
+	headers := object{}
+	for name, description := range map[string]string{
+		"ETag":                      "Identifies the state of the key.",
+		"Last-Modified":             "The time of the newest write.",
+		"X-Dynamo-Context":          "Send it with the next write. Clients must not share one.",
+		"X-Dynamo-Expires":          "The value's deadline as an HTTP date.",
+		"X-Dynamo-Inexact":          "The reason why versions were merged without their ancestor.",
+		"X-Dynamo-Merged":           "The SHA-256 of the resolver that merged the siblings.",
+		"X-Dynamo-Quorum":           "local or global, if a local quorum was requested.",
+		"X-Dynamo-Resolver-Error":   "The code of the reason why siblings were not merged.",
+		"X-Dynamo-Resolver-Message": "That reason as percent-encoded text.",
+		"X-Dynamo-Siblings":         "The number of siblings before merging.",
+	} {
+		headers[name] = object{"description": description, "schema": typed("string")}
+	}
+	return headers
+}
