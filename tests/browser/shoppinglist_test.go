@@ -1,0 +1,124 @@
+package browser
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/chromedp"
+
+	"dynamo/tests/ports"
+	"dynamo/tests/testcluster"
+)
+
+func TestShoppingList(t *testing.T) {
+	url := startShoppingList(t, binaryToTest(t))
+	browser := startBrowser(t, *chromiumFlag)
+	ann, bob := open(t, browser, url), open(t, browser, url)
+	add := func(p *tab, names ...string) {
+		for _, name := range names {
+			p.fill(element{"textbox", "Item"}, name)
+			p.click(element{"button", "Add"})
+		}
+	}
+	bothShow := func(want string) {
+		t.Helper()
+		for _, p := range []*tab{ann, bob} {
+			p.shows("Up to date")
+			testcluster.Eventually(t, "the list "+want, func() error {
+				got, err := run[string](p, `() => [...document.querySelectorAll('li label')]
+					.map((label) => label.textContent.trim() + (label.control.checked ? ' (bought)' : '')).sort().join(', ')`)
+				if err == nil && got != want {
+					return fmt.Errorf("got %s", got)
+				}
+				return err
+			})
+		}
+	}
+	bothShow("")
+	add(ann, "milk", "eggs", "bread", "jam")
+	bothShow("1 bread, 1 eggs, 1 jam, 1 milk")
+
+	setDisconnected(bob, true)
+	add(bob, " Milk", "<b>tea")
+	bob.click(element{"button", "Remove eggs"})
+	bob.click(element{"checkbox", "1 bread"})
+	bob.click(element{"checkbox", "1 jam"})
+	bob.shows("Retrying, 5 unsent", "2 milk")
+	add(ann, "<b>tea", "rice")
+	ann.click(element{"button", "More milk"})
+	ann.click(element{"button", "Remove jam"})
+	ann.shows("Up to date", "2 milk", "1 eggs")
+	setDisconnected(bob, false)
+	bothShow("1 bread (bought), 1 rice, 2 <b>tea, 3 milk")
+
+	// An edit whose responses are lost is sent again after a reload, and counts once.
+	if _, err := run[bool](bob, `() => {
+		const send = fetch;
+		window.fetch = (...args) => send(...args).then(() => Promise.reject(new TypeError('lost')));
+		return true;
+	}`); err != nil {
+		t.Fatal(err)
+	}
+	add(bob, "milk")
+	ann.shows("4 milk")
+	bob.click(element{"checkbox", "Work offline"})
+	add(bob, "milk")
+	bob.visit(url + "/?reload")
+	bob.shows("Offline, 2 unsent")
+	bob.click(element{"checkbox", "Work offline"})
+	bothShow("1 bread (bought), 1 rice, 2 <b>tea, 5 milk")
+}
+
+func setDisconnected(p *tab, offline bool) {
+	params := network.EmulateNetworkConditionsByRuleParams{MatchedNetworkConditions: []*network.Conditions{
+		{Offline: offline, DownloadThroughput: -1, UploadThroughput: -1},
+	}}
+	if _, err := chromedp.Call(p.ctx, network.EmulateNetworkConditionsByRule, params); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// startShoppingList runs the example on free ports with temporary data, and returns its URL.
+func startShoppingList(t *testing.T, binary string) string {
+	const root = "../.."
+	if _, err := exec.LookPath("npm"); err != nil {
+		t.Skip("the TypeScript client needs npm")
+	}
+	if out, err := exec.Command("make", "-C", root, "bin/shopping-list").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	dir, addresses := t.TempDir(), ports.Free(t, 10)
+	replacements := []string{"../../data", "data"}
+	for i, address := range addresses {
+		replacements = append(replacements, fmt.Sprint("127.0.0.1:", 7400+i), address)
+	}
+	for _, name := range []string{"cluster.yaml", "rules.yaml"} {
+		text, err := os.ReadFile(filepath.Join(root, "examples/shopping-list", name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = []byte(strings.NewReplacer(replacements...).Replace(string(text)))
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cmd := exec.Command("bin/shopping-list", "-dynamo", binary, "-config", filepath.Join(dir, "cluster.yaml"))
+	cmd.Dir = root
+	process := testcluster.StartProcess(t, cmd)
+	if err := process.Poll(t.Context(), func(context.Context) error {
+		if !strings.Contains(process.Output(), "http://"+addresses[1]) {
+			return errors.New("the nodes are not ready")
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return "http://" + addresses[0]
+}
