@@ -118,4 +118,6 @@ func testBackupCommands(t *testing.T, location, dir string) {
 	}
 	expectCLI(t, 1, "000000.pack: checksum mismatch", "backup", "verify", location)
 	expectCLI(t, 1, "000000.pack: checksum mismatch", "restore", location, "--replace")
+	expectCLI(t, 0, "damaged", "backup", "list", location)
+	expectCLI(t, 0, "(full, complete)", "backup", location)
 }

@@ -105,7 +105,7 @@ func newBackupList() *cobra.Command {
 func newBackupVerify() *cobra.Command {
 	c := &cobra.Command{
 		Use: "verify DIR", Short: "Read all restore points and check them",
-		Long: "Exits with 1 if a point is damaged or none is finished.\n\n  dynamo backup verify /var/backups/dynamo",
+		Long: "Exits with 1 if a point is damaged or none is finished. Damaged points are marked, so that\nno later backup builds on them.\n\n  dynamo backup verify /var/backups/dynamo",
 	}
 	return archiveCommand(c, func(a *archive.Archive, format output) error {
 		meter := progress.New(c.ErrOrStderr(), "verify")

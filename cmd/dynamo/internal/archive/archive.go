@@ -23,9 +23,11 @@ type Point struct {
 	Manifest *Manifest
 	// Finished reports that the file manifest exists.
 	Finished bool
-	// Err is why the point cannot be used, as far as the listing and the manifests show.
+	// Err is why the point cannot be used, as far as the listing, manifests and markers show.
 	Err error
 
+	// marked reports that Err comes from a damage marker of this point or an ancestor.
+	marked bool
 	// resumed reports that a later run has taken over this one's packs.
 	resumed bool
 	files   []string
@@ -55,7 +57,7 @@ func Open(ctx context.Context, s storage.Storage) (*Archive, error) {
 	if a.sizes, err = listSizes(ctx, s); err != nil {
 		return nil, err
 	}
-	own := regexp.MustCompile(`^points/(\d{8}T\d{6}\.\d{3}Z-[0-9a-f]{8})/(started|manifest|\d+\.pack|\d+\.tmp)$`)
+	own := regexp.MustCompile(`^points/(\d{8}T\d{6}\.\d{3}Z-[0-9a-f]{8})/(started|manifest|damaged|\d+\.pack|\d+\.tmp)$`)
 	for _, name := range slices.Sorted(maps.Keys(a.sizes)) {
 		match := own.FindStringSubmatch(name)
 		if match == nil {
@@ -72,6 +74,9 @@ func Open(ctx context.Context, s storage.Storage) (*Archive, error) {
 		if p.Err = a.load(ctx, p); p.Err != nil && !errors.Is(p.Err, ErrDamaged) {
 			return nil, p.Err
 		}
+	}
+	if err := a.loadMarkers(ctx); err != nil {
+		return nil, err
 	}
 	return a, nil
 }

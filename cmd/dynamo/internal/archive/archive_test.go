@@ -144,6 +144,53 @@ func TestMissingPackStartsNewChain(t *testing.T) {
 	}
 }
 
+func TestBackupAndPruneAfterFailedVerify(t *testing.T) {
+	m := newMemory(t)
+	sound, broken := m.add("ks", true), m.add("ks", true)
+	m.files[broken.Packs[0].name()][0] ^= 1
+	m.verify()
+	m.must(m.prune(Retention{Last: 1}))
+	if m.open().byID[sound.ID] == nil {
+		t.Error("prune deleted the last sound point")
+	}
+	next := m.add("ks", false)
+	if next.Parent != "" {
+		t.Error("the backup extended the damaged chain")
+	}
+	m.must(m.prune(Retention{Last: 1}))
+	if m.expect(next.ID); len(m.open().points) != 1 {
+		t.Error("prune left files of the damaged point")
+	}
+}
+
+func TestDamageMarker(t *testing.T) {
+	m := newMemory(t)
+	first, second := m.add("ks", false), m.add("ks", false)
+	pack := m.files[first.Packs[0].name()]
+	pack[0] ^= 1
+	m.changesLeft = 0
+	var log strings.Builder
+	m.must(m.open().Verify(t.Context(), progress.New(&log, "")))
+	if !strings.Contains(log.String(), "--full") {
+		t.Errorf("no advice for a read-only location: %q", log.String())
+	}
+
+	m.changesLeft = unlimited
+	m.verify()
+	a := m.open()
+	if a.byID[second.ID].Complete() {
+		t.Error("the increment of a damaged point is complete")
+	}
+	if _, err := a.Snapshot(t.Context(), a.byID[second.ID]); err != nil {
+		t.Errorf("the intact parts cannot be read: %v", err)
+	}
+
+	pack[0] ^= 1
+	if m.expect(first.ID, second.ID); !m.open().byID[second.ID].Complete() {
+		t.Error("the marker remains after the file was repaired")
+	}
+}
+
 func TestFullDisk(t *testing.T) {
 	for files := range 2 {
 		m := newMemory(t)

@@ -3,6 +3,7 @@
 //	points/<UTC time>-<random>/started        a Manifest, written first
 //	                           <number>.pack  data
 //	                           manifest       a Manifest, written last
+//	                           damaged        the error as text, while the point fails verification
 //
 // A point lists the packs that it adds to its parent. A full point has no parent, and forms a chain
 // with its descendants. Chains share no files.
@@ -41,6 +42,7 @@ const (
 	pointsDir    = "points"
 	startedFile  = "started"
 	manifestFile = "manifest"
+	markerFile   = "damaged"
 	idTimeLayout = "20060102T150405.000Z"
 
 	packMagic   = "DYPACK1\n"

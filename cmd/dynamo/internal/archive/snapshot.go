@@ -37,9 +37,10 @@ type Snapshot struct {
 	modules map[string]Block
 }
 
-// Snapshot opens a point for reading.
+// Snapshot opens a point for reading. A damage marker does not prevent that: every block is
+// checked when it is read, so the intact parts can still be restored.
 func (a *Archive) Snapshot(ctx context.Context, p *Point) (*Snapshot, error) {
-	if p.Err != nil {
+	if p.Err != nil && !p.marked {
 		return nil, p.Err
 	}
 	if !p.Finished {

@@ -11,8 +11,14 @@ import (
 )
 
 // Verify checks every byte of the finished points against its checksum. It also decodes the last
-// point of each chain, as a restore would. It sets Err in the points that fail.
+// point of each chain, as a restore would. It sets Err in the points that fail, and leaves
+// markers for later backups and prunes. Points with a marker are checked again.
 func (a *Archive) Verify(ctx context.Context, meter *progress.Meter) error {
+	for _, p := range a.points {
+		if p.marked {
+			p.Err, p.marked = nil, false
+		}
+	}
 	points := slices.DeleteFunc(a.Points(), func(p *Point) bool { return !p.Finished || p.Err != nil })
 	isParent := make(map[string]bool)
 	var total int64
@@ -27,6 +33,9 @@ func (a *Archive) Verify(ctx context.Context, meter *progress.Meter) error {
 		}
 		if p.Err != nil && !errors.Is(p.Err, ErrDamaged) {
 			return p.Err
+		}
+		if err := a.updateMarker(ctx, p); err != nil {
+			meter.Warnf("failed to record the result for point %s: %v; take the next backup with --full, and do not prune before that", p.ID, err)
 		}
 	}
 	return nil
