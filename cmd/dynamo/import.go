@@ -83,6 +83,7 @@ written again, so an interrupted import is resumed by running it again.
 	f.StringVar(&cmd.source.Format, "format", "", "ndjson, json or csv (default: detected)")
 	f.StringVar(&cmd.encoding, "encoding", "", "text encoding, such as windows-1250 (default: detected)")
 	f.StringVar(&cmd.delimiter, "delimiter", "", "CSV field separator: one character, or tab (default: detected)")
+	f.IntVar(&cmd.source.HeaderLine, "header-line", 0, "line of the CSV header, counted from 1 (default: detected)")
 	f.StringVar(&cmd.decimal, "decimal", "", "CSV decimal separator: . or , (default: detected)")
 	f.StringArrayVar(&cmd.source.Numbers, "number", nil, "CSV column to store as numbers, repeatable")
 	f.StringArrayVar(&cmd.source.Texts, "text", nil, "CSV column to store as text, repeatable")

@@ -50,7 +50,7 @@ func parseEvents(in io.Reader, limit int) ([]event, error) {
 	if err != nil {
 		return nil, err
 	}
-	table, err := textfile.NewTable(text, 0, "customer", "sku", "quantity")
+	table, err := textfile.NewTable(text, textfile.Layout{}, "customer", "sku", "quantity")
 	if err != nil {
 		return nil, err
 	}

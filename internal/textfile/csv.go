@@ -1,7 +1,6 @@
 package textfile
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -16,7 +15,7 @@ const (
 	MaxRecordBytes = 24 << 20
 	// MaxColumns bounds the cells of a row. It is the limit of common spreadsheets.
 	MaxColumns = 16384
-	// maxHeaderLine is the last line on which the header may start.
+	// maxHeaderLine is the last line on which a header is detected.
 	maxHeaderLine = 50
 )
 
@@ -24,6 +23,8 @@ const (
 var (
 	// ErrNoHeader reports that no row has the required column names.
 	ErrNoHeader = errors.New("no header found")
+	// ErrAmbiguousHeader reports that a row could be the header or a title above it.
+	ErrAmbiguousHeader = errors.New("ambiguous header")
 	// ErrFieldCount reports a row that does not fit the header. Reading can continue after it.
 	ErrFieldCount = errors.New("wrong number of fields")
 )
@@ -67,15 +68,20 @@ type Table struct {
 	buf    []byte
 }
 
-// NewTable reads up to the header, which is the first row with all required columns. If delimiter
-// is 0, it is detected.
-func NewTable(in *Reader, delimiter rune, required ...string) (*Table, error) {
+// Layout describes a CSV file. Fields that are zero are detected.
+type Layout struct {
+	Delimiter  rune
+	HeaderLine int
+}
+
+// NewTable reads up to the header, which must have all required columns.
+func NewTable(in *Reader, layout Layout, required ...string) (*Table, error) {
 	delimiters := ",;\t|"
-	if delimiter != 0 {
-		delimiters = string(delimiter)
+	if layout.Delimiter != 0 {
+		delimiters = string(layout.Delimiter)
 	}
 	sample := in.Sample()
-	offset, delimiter, err := findHeader(sample, delimiters, required)
+	header, err := findHeader(sample, delimiters, layout.HeaderLine, required)
 	if err != nil {
 		for range sample[:len(sample)/2] { // a wrong encoding is the more likely cause
 			if _, readErr := in.Next(); readErr != nil && readErr != io.EOF {
@@ -84,15 +90,15 @@ func NewTable(in *Reader, delimiter rune, required ...string) (*Table, error) {
 		}
 		return nil, err
 	}
-	for range sample[:offset] {
+	for range sample[:header.offset] {
 		if _, err := in.Next(); err != nil {
 			return nil, err
 		}
 	}
-	if title := strings.Trim(sample[:offset], " \r\n"+delimiters); title != "" {
+	if title := strings.Trim(sample[:header.offset], " \r\n"+delimiters); title != "" {
 		in.warn("the header is on line %d; skipping the text above it: %.60q", in.next.Line, title)
 	}
-	t := &Table{Delimiter: delimiter, in: in}
+	t := &Table{Delimiter: header.delimiter, in: in}
 	row, err := t.readRow()
 	if err != nil {
 		return nil, err
@@ -156,55 +162,6 @@ func fold(name string) string {
 		}
 		return unicode.ToLower(c)
 	}, name)
-}
-
-// findHeader returns the offset of the header in sample, and its delimiter. A row with a single
-// name may be a title, so it is the header only if there is no other.
-func findHeader(sample, delimiters string, required []string) (offset int, delimiter rune, err error) {
-	single, singleDelimiter := -1, rune(0)
-	for line := 1; line <= maxHeaderLine; line++ {
-		for _, d := range delimiters {
-			switch width := headerWidth(sample[offset:], d, required); {
-			case width > 1 && delimiter != 0:
-				return 0, 0, Position{Line: line}.Errorf("the delimiter could be %q or %q", delimiter, d)
-			case width > 1:
-				delimiter = d
-			case width == 1 && single < 0:
-				single, singleDelimiter = offset, d
-			}
-		}
-		if delimiter != 0 {
-			return offset, delimiter, nil
-		}
-		end := strings.IndexAny(sample[offset:], "\r\n")
-		if end < 0 {
-			break
-		}
-		if offset += end + 1; strings.HasPrefix(sample[offset-1:], "\r\n") {
-			offset++
-		}
-	}
-	if single >= 0 {
-		return single, singleDelimiter, nil
-	}
-	first, _, _ := strings.Cut(sample, "\n")
-	return 0, 0, fmt.Errorf("%w: no row has the columns %q; line 1 is %.200q", ErrNoHeader, required, strings.TrimSpace(first))
-}
-
-// headerWidth returns the number of names in the first row of text, or 0 if one is missing.
-func headerWidth(text string, delimiter rune, required []string) int {
-	t := Table{Delimiter: delimiter, in: &Reader{in: bufio.NewReader(strings.NewReader(text)), detected: true}}
-	row, err := t.readRow()
-	if err != nil {
-		return 0
-	}
-	found := slices.DeleteFunc(names(row.Cells), func(s string) bool { return s == "" })
-	for _, name := range required {
-		if !slices.ContainsFunc(found, func(s string) bool { return fold(s) == fold(name) }) {
-			return 0
-		}
-	}
-	return len(found)
 }
 
 // Next returns the next row, or io.EOF. It skips empty rows and repetitions of the header.

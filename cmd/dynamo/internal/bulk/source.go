@@ -27,6 +27,8 @@ type SourceOptions struct {
 	Prefix string
 	// Delimiter and Decimal are the field and decimal separators of a CSV file.
 	Delimiter, Decimal rune
+	// HeaderLine is the line of the CSV header, or 0 to detect it.
+	HeaderLine int
 	// Numbers and Texts are CSV columns with a fixed type.
 	Numbers, Texts []string
 }

@@ -34,8 +34,17 @@ func openCSV(file *io.SectionReader, o SourceOptions, meter *progress.Meter) (fu
 	}
 	open := func(in io.Reader, warn func(string, ...any)) error {
 		text, err := textfile.NewReader(in, textfile.Options{Encoding: o.Encoding, Warn: warn})
-		if err == nil {
-			s.table, err = textfile.NewTable(text, o.Delimiter, o.Keys...)
+		if err != nil {
+			return err
+		}
+		layout := textfile.Layout{Delimiter: o.Delimiter, HeaderLine: o.HeaderLine}
+		// An export has no title, and any of its cells may read "key".
+		if s.exported && regexp.MustCompile(`^`+keyColumn+`,[^,\r\n]`).MatchString(text.Sample()) {
+			layout.HeaderLine = cmp.Or(o.HeaderLine, 1)
+		}
+		s.table, err = textfile.NewTable(text, layout, o.Keys...)
+		if errors.Is(err, textfile.ErrAmbiguousHeader) {
+			return fmt.Errorf("%w; select the header with --header-line", err)
 		}
 		if errors.Is(err, textfile.ErrNoHeader) {
 			return fmt.Errorf("%w; name the key column with --key", err)
