@@ -18,11 +18,11 @@ import (
 	"dynamo/cmd/dynamo/latency"
 )
 
-// errorPause keeps a client whose requests fail from doing nothing but that.
+// errorPause keeps a failing client from spinning.
 const errorPause = 10 * time.Millisecond
 
-// load is what a benchmark does.
-type load struct {
+// workload holds the options of a benchmark.
+type workload struct {
 	keyspace   string
 	clients    int
 	keys       int
@@ -35,21 +35,21 @@ type load struct {
 	call       client.CallOptions
 }
 
-func (l *load) check() error {
+func (l *workload) check() error {
 	for _, rule := range []struct {
-		bad  bool
-		what string
+		bad     bool
+		message string
 	}{
-		{l.clients < 1 || l.clients > 4096, "--clients is not from 1 to 4096"},
-		{l.keys < 1, "--keys is not positive"},
-		{l.valueBytes < 0 || l.valueBytes > 16<<20, "--value-bytes is not from 0 to 16777216"},
-		{!(l.reads >= 0 && l.reads <= 1), "--reads is not from 0 to 1"},
+		{l.clients < 1 || l.clients > 4096, "--clients must be from 1 to 4096"},
+		{l.keys < 1, "--keys must be positive"},
+		{l.valueBytes < 0 || l.valueBytes > 16<<20, "--value-bytes must be from 0 to 16777216"},
+		{!(l.reads >= 0 && l.reads <= 1), "--reads must be from 0 to 1"},
 		{l.writes != writesPut && l.writes != writesOperation && l.writes != writesReadModifyWrite, "--writes must be put, operation or read-modify-write"},
-		{l.duration <= 0, "--duration is not positive"},
-		{!(l.rate >= 0 && l.rate <= 10_000_000), "--rate is not from 0 to 10000000"},
+		{l.duration <= 0, "--duration must be positive"},
+		{!(l.rate >= 0 && l.rate <= 10_000_000), "--rate must be from 0 to 10000000"},
 	} {
 		if rule.bad {
-			return usageError{errors.New(rule.what)}
+			return usageError{errors.New(rule.message)}
 		}
 	}
 	return nil
@@ -57,17 +57,17 @@ func (l *load) check() error {
 
 func newBench() *cobra.Command {
 	var r remote
-	var l load
+	var l workload
 	c := &cobra.Command{
 		Use:   "bench",
-		Short: "Put load on a running cluster and measure it",
-		Long: `Each client sends its next request when the last one is answered (closed loop), so
-latencies are those at the throughput that was reached. With --rate requests begin at their
-times whether or not others are answered (open loop, as far as there are clients free), and
-latencies count from then: this is how to see a cluster under overload. Keys are chosen evenly; a put
-carries the causal context of what that client last saw of the key. Writes to the
-keyspace: use one of its own. A progress line goes to stderr. Ctrl-C ends it early and
-shows what was measured. Exit 1 if any request failed.
+		Short: "Benchmark a running cluster",
+		Long: `By default, each client waits for a response before it sends its next request (closed
+loop). With --rate, requests start on a fixed schedule whenever a client is free (open
+loop), and latency counts from the scheduled time. Use this to measure overload.
+
+Keys are chosen uniformly. A put sends the last causal context that its client saw for
+the key. The benchmark writes, so give it its own keyspace. Progress goes to stderr.
+Ctrl-C stops early and prints the results. The exit code is 1 if any request failed.
 
 With --writes operation or read-modify-write, each write adds 1 to {"count":N} and
 --value-bytes does not apply. The keyspace needs the merge rule "count: sum". The GET
@@ -81,7 +81,7 @@ and the PUT of a read-modify-write are measured together, as one request.
 				return err
 			}
 			cl, err := r.clientOver(&http.Client{Transport: &http.Transport{
-				DialContext:         (&net.Dialer{Timeout: answerGrace}).DialContext,
+				DialContext:         (&net.Dialer{Timeout: networkGrace}).DialContext,
 				MaxIdleConnsPerHost: l.clients, MaxConnsPerHost: l.clients,
 			}})
 			if err != nil {
@@ -103,28 +103,29 @@ and the PUT of a read-modify-write are measured together, as one request.
 	f.Float64Var(&l.reads, "reads", 0.5, "share of reads, 0 to 1")
 	f.StringVar(&l.writes, "writes", writesPut, "kind of write: put, operation or read-modify-write")
 	f.DurationVar(&l.duration, "duration", 10*time.Second, "how long to measure")
-	f.Float64Var(&l.rate, "rate", 0, "requests to begin per second, by all clients together; 0 = closed loop")
-	f.Uint64Var(&l.seed, "seed", 1, "chooses keys and values")
+	f.Float64Var(&l.rate, "rate", 0, "total requests per second; 0 = closed loop")
+	f.Uint64Var(&l.seed, "seed", 1, "random seed for keys and values")
 	f.StringVar(&l.call.R, "r", "", "replicas that must answer: a number, one, quorum, all or local")
-	f.StringVar(&l.call.W, "w", "", "replicas that must have a write on disk: likewise")
+	f.StringVar(&l.call.W, "w", "", "replicas that must have a write on disk: a number, one, quorum, all or local")
 	return c
 }
 
-// worker is one client of the load.
+// worker is one benchmark client.
 type worker struct {
-	*load
+	*workload
 	cl       *client.Client
 	rng      *rand.Rand
-	seen     map[string]string // contexts by key
+	contexts map[string]string // contexts by key
 	value    []byte
 	get, put latency.Histogram
-	first    error // the first failure
+	firstErr error // the first failure
 	failed   int
-	done     *atomic.Int64 // of all workers, for the progress line
+	done     *atomic.Int64 // requests completed by all workers
 }
 
-// run puts the load on until its time is over or ctx ends; requests that are under way then still count.
-func (l *load) run(ctx context.Context, cl *client.Client, progress io.Writer) benchResult {
+// run generates load until the duration has passed or ctx is cancelled. Requests that are in flight
+// at the end of the duration still count.
+func (l *workload) run(ctx context.Context, cl *client.Client, progress io.Writer) benchResult {
 	timed, cancel := context.WithTimeout(ctx, l.duration)
 	defer cancel()
 	var done atomic.Int64
@@ -133,18 +134,18 @@ func (l *load) run(ctx context.Context, cl *client.Client, progress io.Writer) b
 	var wg sync.WaitGroup
 	for i := range workers {
 		workers[i] = &worker{
-			load: l, cl: cl, rng: rand.New(rand.NewPCG(l.seed, uint64(i))), seen: make(map[string]string),
+			workload: l, cl: cl, rng: rand.New(rand.NewPCG(l.seed, uint64(i))), contexts: make(map[string]string),
 			value: make([]byte, l.valueBytes), done: &done,
 		}
 		wg.Go(func() { workers[i].run(ctx, timed) })
 	}
-	show(timed, start, &done, progress)
+	showBenchProgress(timed, start, &done, progress)
 	wg.Wait()
-	return l.sum(workers, time.Since(start))
+	return l.summarize(workers, time.Since(start))
 }
 
-// show keeps the progress line up to date until ctx ends.
-func show(ctx context.Context, start time.Time, done *atomic.Int64, w io.Writer) {
+// showBenchProgress updates the progress line until ctx is done.
+func showBenchProgress(ctx context.Context, start time.Time, done *atomic.Int64, w io.Writer) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for last := int64(0); ; {
@@ -160,13 +161,13 @@ func show(ctx context.Context, start time.Time, done *atomic.Int64, w io.Writer)
 	}
 }
 
-// run sends one request after the other until timed ends. Only the end of ctx breaks a request off.
+// run sends requests until timed is done. Only ctx cancels a request in flight.
 func (w *worker) run(ctx, timed context.Context) {
 	due := time.Now()
-	every := time.Duration(0)
+	interval := time.Duration(0)
 	if w.rate > 0 {
-		every = time.Duration(float64(w.clients) / w.rate * float64(time.Second))
-		due = due.Add(time.Duration(w.rng.Float64() * float64(every))) // not all at once
+		interval = time.Duration(float64(w.clients) / w.rate * float64(time.Second))
+		due = due.Add(time.Duration(w.rng.Float64() * float64(interval))) // stagger the clients
 	}
 	for timed.Err() == nil {
 		key := fmt.Sprintf("bench-%08d", w.rng.IntN(w.keys))
@@ -175,21 +176,21 @@ func (w *worker) run(ctx, timed context.Context) {
 			if !wait(timed, due.Sub(start)) {
 				return
 			}
-			start, due = due, due.Add(every)
+			start, due = due, due.Add(interval)
 		}
-		into, err := w.request(ctx, key)
+		histogram, err := w.request(ctx, key)
 		took := time.Since(start)
 		if ctx.Err() != nil {
-			return // broken off: neither a success nor a failure
+			return // cancelled: neither a success nor a failure
 		}
 		w.done.Add(1)
 		if err == nil {
-			into.Add(took)
+			histogram.Add(took)
 			continue
 		}
 		w.failed++
-		if w.first == nil {
-			w.first = err
+		if w.firstErr == nil {
+			w.firstErr = err
 		}
 		if w.rate == 0 {
 			wait(timed, errorPause)
@@ -197,7 +198,7 @@ func (w *worker) run(ctx, timed context.Context) {
 	}
 }
 
-// wait reports whether d has passed before ctx ended.
+// wait sleeps for d. It returns false if ctx is done first.
 func wait(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil
@@ -212,15 +213,15 @@ func wait(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// request sends one request and says where its latency belongs.
+// request sends one request and returns the histogram for its latency.
 func (w *worker) request(ctx context.Context, key string) (*latency.Histogram, error) {
-	ctx, cancel := context.WithTimeout(ctx, longestCall+answerGrace)
+	ctx, cancel := context.WithTimeout(ctx, maxRequestTime+networkGrace)
 	defer cancel()
 	o := w.call
 	if w.rng.Float64() < w.reads {
 		v, err := w.cl.Get(ctx, w.keyspace, key, o)
 		if err == nil {
-			w.seen[key] = v.Context
+			w.contexts[key] = v.Context
 		}
 		return &w.get, err
 	}
@@ -233,10 +234,10 @@ func (w *worker) request(ctx context.Context, key string) (*latency.Histogram, e
 	for i := range w.value {
 		w.value[i] = byte(w.rng.Uint32())
 	}
-	o.Context = w.seen[key]
+	o.Context = w.contexts[key]
 	token, err := w.cl.Put(ctx, w.keyspace, key, w.value, o)
 	if err == nil {
-		w.seen[key] = token
+		w.contexts[key] = token
 	}
 	return &w.put, err
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The load does what its flags say, and every request is in the result.
+// The load follows the flags, and the result counts every request.
 func TestBench(t *testing.T) {
 	var gets, puts, withContext atomic.Int64
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -66,8 +66,8 @@ func TestBenchCounters(t *testing.T) {
 	const path = " /v1/kv/ks/bench-00000000"
 	for writes, want := range map[string]string{writesOperation: `{"add":{"count":1}}`, writesReadModifyWrite: `{"count":42}`} {
 		n := newNode(t, map[string]http.HandlerFunc{
-			"GET /v1/keyspaces/ks": says(keyspaceJSON),
-			"POST" + path:          says(""),
+			"GET /v1/keyspaces/ks": respondWith(keyspaceJSON),
+			"POST" + path:          respondWith(""),
 			"GET" + path: func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("X-Dynamo-Context", "tok")
 				fmt.Fprint(w, `{"count":41}`)
@@ -92,7 +92,7 @@ func TestBenchCounters(t *testing.T) {
 }
 
 func TestBenchCountsFailures(t *testing.T) {
-	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks": says(keyspaceJSON)})
+	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks": respondWith(keyspaceJSON)})
 	var code int
 	var out, errs string
 	// On a slow machine, a short run can end before its first request.

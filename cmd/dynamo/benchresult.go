@@ -10,7 +10,7 @@ import (
 	"dynamo/cmd/dynamo/latency"
 )
 
-// opResult is what was measured of one kind of request; latencies in microseconds.
+// opResult holds the measurements of one request type. Latencies are in microseconds.
 type opResult struct {
 	Op        string  `json:"op"`
 	Count     uint64  `json:"count"`
@@ -22,7 +22,7 @@ type opResult struct {
 	Max       float64 `json:"max_micros"`
 }
 
-// benchResult is what a benchmark measured.
+// benchResult is the output of "dynamo bench".
 type benchResult struct {
 	Clients int        `json:"clients"`
 	Seconds float64    `json:"seconds"`
@@ -31,15 +31,15 @@ type benchResult struct {
 	Ops     []opResult `json:"ops"`
 }
 
-func (l *load) sum(workers []*worker, took time.Duration) benchResult {
+func (l *workload) summarize(workers []*worker, took time.Duration) benchResult {
 	out := benchResult{Clients: l.clients, Seconds: took.Seconds()}
 	var get, put, all latency.Histogram
 	for _, w := range workers {
 		get.Merge(&w.get)
 		put.Merge(&w.put)
 		out.Failed += w.failed
-		if out.Error == "" && w.first != nil {
-			out.Error = w.first.Error()
+		if out.Error == "" && w.firstErr != nil {
+			out.Error = w.firstErr.Error()
 		}
 	}
 	all.Merge(&get)
@@ -57,7 +57,7 @@ func (l *load) sum(workers []*worker, took time.Duration) benchResult {
 	return out
 }
 
-// print shows the result; failed requests are an error.
+// print writes the result. It returns an error if any request failed.
 func (b benchResult) print(c *cobra.Command, o output) error {
 	if o == outputJSON {
 		if err := printJSON(c, b); err != nil {

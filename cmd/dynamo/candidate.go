@@ -20,9 +20,10 @@ func newResolverShadow() *cobra.Command {
 	var stop bool
 	c := &cobra.Command{
 		Use:   "shadow KEYSPACE [SHA256]",
-		Short: "Run a candidate beside the active version, or show how it does",
-		Long: `With a SHA-256, that of an upload with --no-activate, the nodes run the candidate on the conflicts
-that reads meet, without effect. Without one it shows how often both agreed.
+		Short: "Start a shadow test of a candidate, or show its results",
+		Long: `With the SHA-256 of a resolver uploaded with --no-activate, the nodes also run that
+candidate whenever a read finds a conflict. Clients never see its results. Without a
+SHA-256, the command shows how often the candidate agreed with the active version.
 
   dynamo resolver shadow carts 3f0c...
   dynamo resolver shadow carts
@@ -85,7 +86,8 @@ func newResolverPromote() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "promote KEYSPACE [SHA256]",
 		Short: "Activate a candidate",
-		Long: `Activates an uploaded candidate; without a SHA-256 the one that runs as a shadow, which ends.
+		Long: `Activates an uploaded candidate. Without a SHA-256, it activates the candidate of the
+current shadow test, and ends the test.
 
   dynamo resolver promote carts`,
 		Args: usageArgs(cobra.RangeArgs(1, 2)),

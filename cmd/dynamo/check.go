@@ -20,7 +20,7 @@ import (
 
 func newResolverCheck() *cobra.Command {
 	var dir, check string
-	var form output
+	var format output
 	var o offline
 	c := &cobra.Command{
 		Use:   "check FILE|builtin:NAME",
@@ -71,14 +71,14 @@ An update function is tested on the module's sample operations and on the files 
 					warn(c.ErrOrStderr(), warnings)
 					report.Warnings = append(warnings, report.Warnings...)
 				}
-				return report.run(c, form, m, samples, laws.Options{Operations: operations, Verbatim: check == schema.CheckSamples, Budget: time.Minute})
+				return report.run(c, format, m, samples, laws.Options{Operations: operations, Verbatim: check == schema.CheckSamples, Budget: time.Minute})
 			})
 		},
 	}
-	form.register(c)
+	format.register(c)
 	o.register(c)
 	c.Flags().StringVar(&dir, "samples", "", samplesUsage)
-	c.Flags().StringVar(&check, "check", schema.CheckStrict, "strict, or samples: test on no invented values")
+	c.Flags().StringVar(&check, "check", schema.CheckStrict, "strict, or samples to test without invented values")
 	return c
 }
 
@@ -105,16 +105,16 @@ type checkReport struct {
 	Evidence []laws.Equation `json:"evidence,omitempty"`
 }
 
-// checkFailure is a broken law: two results that ought to be equal.
+// checkFailure is a law violation with the two results that should be equal.
 type checkFailure struct {
 	laws.Violation
 	Left  []byte `json:"left_base64"`
 	Right []byte `json:"right_base64"`
 }
 
-// run tests the laws and prints what was tested. Only a lawful module is no error.
-func (k checkReport) run(c *cobra.Command, form output, m offlineModule, samples [][]byte, o laws.Options) error {
-	if onTerminal(c.ErrOrStderr()) {
+// run tests the laws and prints the report. It returns an error unless the module is lawful.
+func (k checkReport) run(c *cobra.Command, format output, m offlineModule, samples [][]byte, o laws.Options) error {
+	if isTerminal(c.ErrOrStderr()) {
 		o.Progress = func(p laws.Progress) { showProgress(c.ErrOrStderr(), p) }
 	}
 	r := laws.CheckModule(c.Context(), m.Module, "check", nil, m.limits.OutputBytes, samples, o)
@@ -122,7 +122,7 @@ func (k checkReport) run(c *cobra.Command, form output, m offlineModule, samples
 		fmt.Fprint(c.ErrOrStderr(), clearLine)
 	}
 	if err := c.Context().Err(); err != nil {
-		return fmt.Errorf("the check was interrupted: %w", err) // what was tested so far proves nothing
+		return fmt.Errorf("the check was interrupted: %w", err) // a partial result proves nothing
 	}
 	k.Laws, k.Tested, k.Failed, k.ByLaw = r.Outcome, r.Tested, r.Failed, r.Laws
 	k.Deletes, k.Ancestor, k.Evidence = r.Deletes, r.Ancestors, r.Evidence
@@ -134,7 +134,7 @@ func (k checkReport) run(c *cobra.Command, form output, m offlineModule, samples
 	if v := r.Question; v != nil {
 		k.Question = &checkFailure{*v, v.Outputs[0], v.Outputs[1]}
 	}
-	if form == outputJSON {
+	if format == outputJSON {
 		if err := printJSON(c, k); err != nil {
 			return err
 		}
@@ -167,11 +167,11 @@ func (k checkReport) run(c *cobra.Command, form output, m offlineModule, samples
 	return fmt.Errorf("the check is inconclusive: %s", r.Summary())
 }
 
-// clearLine goes to the start of a terminal's line and empties it.
+// clearLine erases the current terminal line.
 const clearLine = "\r\x1b[K"
 
-// onTerminal reports whether a person watches.
-func onTerminal(w io.Writer) bool {
+// isTerminal reports whether w is a character device.
+func isTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
 		return false
@@ -180,7 +180,7 @@ func onTerminal(w io.Writer) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// showProgress keeps one line up to date.
+// showProgress redraws the progress line of a law check.
 func showProgress(w io.Writer, p laws.Progress) {
 	what := "testing laws"
 	if p.Shrinking {
@@ -190,7 +190,7 @@ func showProgress(w io.Writer, p laws.Progress) {
 }
 
 func newResolverRun() *cobra.Command {
-	var form output
+	var format output
 	var o offline
 	var contentType, ancestor string
 	var isNew bool
@@ -198,7 +198,7 @@ func newResolverRun() *cobra.Command {
 		Use:   "run FILE|builtin:NAME SIBLING...",
 		Short: "Merge files offline and print the result",
 		Long: `Merges the files in the order given, the last as the newest, and prints the merged value.
-How long it took goes to stderr.
+The duration of the merge goes to stderr.
 
   dynamo resolver run rules.yaml a.json b.json
   dynamo resolver run merge.js a.json b.json --ancestor before.json
@@ -239,11 +239,11 @@ How long it took goes to stderr.
 					chosen := req.Siblings[resp.Index]
 					resp.Payload, resp.ContentType = chosen.Value, chosen.ContentType
 				}
-				return printMerge(c, form, resp, out)
+				return printMerge(c, format, resp, out)
 			})
 		},
 	}
-	form.register(c)
+	format.register(c)
 	o.register(c)
 	c.Flags().StringVar(&contentType, "content-type", "", "content type of all files")
 	c.Flags().StringVar(&ancestor, "ancestor", "", "file with the value that the writers of both siblings had read")
@@ -252,8 +252,8 @@ How long it took goes to stderr.
 }
 
 // printMerge prints a merged value.
-func printMerge(c *cobra.Command, form output, resp resolver.Response, out resolver.Outcome) error {
-	if form == outputJSON {
+func printMerge(c *cobra.Command, format output, resp resolver.Response, out resolver.Outcome) error {
+	if format == outputJSON {
 		type merged struct {
 			Status      string `json:"status"`
 			Value       []byte `json:"value_base64"`

@@ -2,8 +2,8 @@ package main
 
 import "syscall"
 
-// childAttributes make a node end with its launcher, even if that is killed. Children get a process
-// group of their own, so that Ctrl-C reaches them through the launcher and once.
+// childAttributes makes a node exit with its launcher, even if the launcher is killed. Each node gets
+// its own process group, so it receives Ctrl-C only once, through the launcher.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 }

@@ -4,5 +4,5 @@ package main
 
 import "syscall"
 
-// childAttributes have nothing to add where there are neither process groups nor signals.
+// childAttributes returns nil on systems without process groups and signals.
 func childAttributes() *syscall.SysProcAttr { return nil }

@@ -4,6 +4,6 @@ package main
 
 import "syscall"
 
-// childAttributes give a node a process group of its own, so that Ctrl-C reaches it through the
-// launcher and once.
+// childAttributes gives a node its own process group, so it receives Ctrl-C only once, through the
+// launcher.
 func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

@@ -24,7 +24,7 @@ func cli(t *testing.T, args ...string) (code int, out, errs string) {
 	return code, o.String(), e.String()
 }
 
-// writeFile puts a file into a directory of the test and returns its path.
+// writeFile creates a temporary file and returns its path.
 func writeFile(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
@@ -110,7 +110,6 @@ func TestCommandLine(t *testing.T) {
 	}
 }
 
-// Every command explains itself, with an example.
 func TestEveryCommandHasAnExample(t *testing.T) {
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
@@ -124,23 +123,23 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 	visit(newRoot())
 }
 
-// The file that is checked may hold secrets; what is printed of it must not.
-func TestConfigCheckKeepsSecrets(t *testing.T) {
+// The output of "config check" must not contain secrets.
+func TestConfigCheckHidesSecrets(t *testing.T) {
 	file := writeFile(t, "secret.yaml", `
 cluster: x
 secret: not-for-the-screen
 tokens: [{name: ops, token: nor-this-one, role: admin}]
 nodes: [{id: n1, http: "0.0.0.0:1", peer: "127.0.0.1:2", gossip: "127.0.0.1:3", data: d}]
 `)
-	for _, form := range []string{"raw", "json"} {
-		code, out, errs := cli(t, "config", "check", file, "-o", form)
+	for _, format := range []string{"raw", "json"} {
+		code, out, errs := cli(t, "config", "check", file, "-o", format)
 		if code != 0 || strings.Contains(out+errs, "not-for-the-screen") || strings.Contains(out+errs, "nor-this-one") {
 			t.Errorf("exit %d\n%s%s", code, out, errs)
 		}
 	}
 }
 
-// A cluster that runs already must not be taken for the one that is being started.
+// A running cluster must not be mistaken for the one being started.
 func TestUpRefusesTakenAddresses(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -163,7 +162,7 @@ func TestSignals(t *testing.T) {
 		}
 		close(signals)
 		var got string
-		obey(signals, newHangup(), func() { got += "stop " }, func() { got += "abort " })
+		handleSignals(signals, newHangup(), func() { got += "stop " }, func() { got += "abort " })
 		if got != want {
 			t.Errorf("%d signals: %q, want %q", count, got, want)
 		}
@@ -181,7 +180,7 @@ func TestSignals(t *testing.T) {
 		if c.reloads {
 			onReload(context.WithValue(t.Context(), hangupKey{}, h), func() { got += "reload " })
 		}
-		obey(signals, h, func() { got += "stop " }, func() { got += "abort " })
+		handleSignals(signals, h, func() { got += "stop " }, func() { got += "abort " })
 		if got != c.want {
 			t.Errorf("%+v: %q", c, got)
 		}

@@ -22,7 +22,7 @@ func newCluster() *cobra.Command {
 func newStatus() *cobra.Command {
 	var r remote
 	c := &cobra.Command{
-		Use: "status", Short: "Show members and who can be reached", Long: "  dynamo cluster status", Args: usageArgs(cobra.NoArgs),
+		Use: "status", Short: "Show the members and their status", Long: "  dynamo cluster status", Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			var info schema.ClusterInfo
 			return r.call(c, client.Request{Method: http.MethodGet, Path: client.Path("cluster")}, &info, func() {
@@ -38,7 +38,7 @@ func newStatus() *cobra.Command {
 					fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%v\t%d\t%d\t%d\t%d\t%s\t%s\n", m.ID, m.Zone, m.Weight, m.Status, m.Reachable, m.Partitions, m.Replicas, m.Hints.Count, m.Hints.Bytes,
 						time.Duration(m.Hints.OldestSeconds*float64(time.Second)).Round(time.Second), m.HTTP)
 				}
-				_ = w.Flush() // the screen
+				_ = w.Flush() // best-effort output
 				if info.ID != "" {
 					fmt.Fprintln(out, "\ncluster_id:", info.ID)
 				}

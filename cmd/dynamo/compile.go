@@ -23,8 +23,8 @@ func newCompile() *cobra.Command {
 	}
 }
 
-// compileCommand runs newCompile in a process of its own. On Linux, the link leads to this program even if
-// its file has been replaced since.
+// compileCommand returns the command line of the compiler subprocess. On Linux, /proc/self/exe refers
+// to the running binary even after an upgrade has replaced the file.
 func compileCommand() []string {
 	if runtime.GOOS == "linux" {
 		return []string{"/proc/self/exe", compileName}

@@ -22,7 +22,7 @@ func newCompletion() *cobra.Command {
 		Use:   "completion bash|zsh|fish",
 		Short: "Print the completion script of a shell",
 		Long: `Completes commands, flags and files, and, if a cluster runs at --endpoint or $DYNAMO_ENDPOINT,
-keyspaces, keys and members. Packages and "make install" bring the scripts along.
+keyspaces, keys and members. The packages and "make install" install these scripts.
 
   source <(dynamo completion bash)
   dynamo completion zsh > "${fpath[1]}/_dynamo"
@@ -44,14 +44,14 @@ keyspaces, keys and members. Packages and "make install" bring the scripts along
 }
 
 const (
-	// completionTimeout bounds a question to the cluster: somebody sits at the keyboard.
+	// completionTimeout is short because the user is waiting at the prompt.
 	completionTimeout = time.Second
-	// completedKeys is how many keys are offered.
-	completedKeys = 100
+	// maxCompletedKeys limits the number of keys offered.
+	maxCompletedKeys = 100
 )
 
-// completeArguments lets the shell complete the arguments of a command and of all below it. What an argument is stands in
-// the usage line already, as in "put KEYSPACE KEY VALUE", so a new command needs nothing.
+// completeArguments registers shell completion for c and its subcommands. Argument types come from
+// the usage line, such as "put KEYSPACE KEY VALUE", so new commands need no extra code.
 func completeArguments(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		completeArguments(sub)
@@ -69,7 +69,7 @@ func completeArguments(c *cobra.Command) {
 		"builtin":    plugins.Names(),
 	} {
 		if c.Flags().Lookup(flag) != nil {
-			// It fails for a flag that is not there, or is completed already.
+			// This fails only if the flag is missing or already has a completion.
 			_ = c.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 		}
 	}
@@ -80,7 +80,7 @@ func completeArguments(c *cobra.Command) {
 	}
 }
 
-// positional are the words of a usage line that stand for arguments, without those that belong to a flag.
+// positional returns the positional arguments of a usage line.
 func positional(use string) []string {
 	var out []string
 	flag := false
@@ -98,14 +98,14 @@ func positional(use string) []string {
 	return out
 }
 
-// completeArgument offers what can follow args and begins as it was begun.
-func completeArgument(c *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	all, directive := arguments(c, args, begun)
-	return slices.DeleteFunc(all, func(s string) bool { return !strings.HasPrefix(s, begun) }), directive
+// completeArgument returns the values that can follow args and start with prefix.
+func completeArgument(c *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	all, directive := argumentCandidates(c, args, prefix)
+	return slices.DeleteFunc(all, func(s string) bool { return !strings.HasPrefix(s, prefix) }), directive
 }
 
-func arguments(c *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
-	const done = cobra.ShellCompDirectiveNoFileComp
+func argumentCandidates(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	const noFiles = cobra.ShellCompDirectiveNoFileComp
 	words := positional(c.Use)
 	word := ""
 	if len(args) < len(words) {
@@ -115,14 +115,14 @@ func arguments(c *cobra.Command, args []string, begun string) ([]string, cobra.S
 	}
 	switch {
 	case word == "KEYSPACE":
-		return ask(c, keyspaceNames), done
+		return fetchNames(c, keyspaceNames), noFiles
 	case word == "KEY":
-		return ask(c, func(ctx context.Context, cl *client.Client) ([]string, error) {
-			page, err := cl.List(ctx, args[0], begun, "", completedKeys)
+		return fetchNames(c, func(ctx context.Context, cl *client.Client) ([]string, error) {
+			page, err := cl.List(ctx, args[0], prefix, "", maxCompletedKeys)
 			return page.Keys, err
-		}), done
+		}), noFiles
 	case word == "NODE", word == "OLD":
-		return ask(c, memberNames), done
+		return fetchNames(c, memberNames), noFiles
 	case word == "DIR":
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	case word == "SIBLING...":
@@ -137,18 +137,18 @@ func arguments(c *cobra.Command, args []string, begun string) ([]string, cobra.S
 		}
 		return names, cobra.ShellCompDirectiveDefault
 	case word == "COMMAND...":
-		return subcommands(c.Root(), args), done
+		return subcommands(c.Root(), args), noFiles
 	}
-	return nil, done
+	return nil, noFiles
 }
 
 func subcommands(root *cobra.Command, path []string) []string {
-	about, rest, err := root.Find(path)
+	target, rest, err := root.Find(path)
 	if err != nil || len(rest) > 0 {
 		return nil
 	}
 	var names []string
-	for _, sub := range about.Commands() {
+	for _, sub := range target.Commands() {
 		if !sub.Hidden {
 			names = append(names, sub.Name()+"\t"+sub.Short)
 		}
@@ -156,11 +156,11 @@ func subcommands(root *cobra.Command, path []string) []string {
 	return names
 }
 
-// ask gets names from the cluster that the flags of c lead to. Without an answer there is nothing to offer.
-func ask(c *cobra.Command, names func(context.Context, *client.Client) ([]string, error)) []string {
+// fetchNames queries the cluster selected by the flags of c. It returns nil on any error.
+func fetchNames(c *cobra.Command, names func(context.Context, *client.Client) ([]string, error)) []string {
 	var r remote
-	r.endpoints, _ = c.Flags().GetStringArray("endpoint") // nothing, where the command has no such flag
-	r.token, _ = c.Flags().GetString("token")             // the same
+	r.endpoints, _ = c.Flags().GetStringArray("endpoint") // empty if the command lacks the flag
+	r.token, _ = c.Flags().GetString("token")
 	r.ca, _ = c.Flags().GetString("ca")
 	cl, err := r.client()
 	if err != nil {

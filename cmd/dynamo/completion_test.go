@@ -13,12 +13,12 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// clusterNames answers what completion asks for.
+// clusterNames returns handlers for the requests that completion sends.
 func clusterNames() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
-		"GET /v1/keyspaces": says(`{"keyspaces":[{"name":"carts"},{"name":"notes"}]}`),
-		"GET /v1/cluster":   says(`{"members":[{"id":"n1"},{"id":"n2"}]}`),
-		"GET /v1/kv/carts":  says(`{"keys":[{"key":"alice"},{"key":"ada"}],"next":null}`),
+		"GET /v1/keyspaces": respondWith(`{"keyspaces":[{"name":"carts"},{"name":"notes"}]}`),
+		"GET /v1/cluster":   respondWith(`{"members":[{"id":"n1"},{"id":"n2"}]}`),
+		"GET /v1/kv/carts":  respondWith(`{"keys":[{"key":"alice"},{"key":"ada"}],"next":null}`),
 	}
 }
 
@@ -69,7 +69,7 @@ func TestCompletionOffers(t *testing.T) {
 	})
 }
 
-// TestCompletionInShells lets every shell that is there complete a line with its script.
+// TestCompletionInShells runs the completion script in each installed shell.
 func TestCompletionInShells(t *testing.T) {
 	n := newNode(t, clusterNames())
 	dir := filepath.Dir(builder.Binary(t))
@@ -79,7 +79,7 @@ func TestCompletionInShells(t *testing.T) {
 			COMP_LINE="dynamo kv get ca" COMP_POINT=16 COMP_WORDS=(dynamo kv get ca) COMP_CWORD=3 COMP_TYPE=9
 			__start_dynamo && echo "${COMPREPLY[@]}"`,
 		"fish": `dynamo completion fish | source; complete --do-complete "dynamo kv get ca"`,
-		// The widget that asks needs a terminal; this is as far as a script gets.
+		// The zsh widget needs a terminal, so only check that it is registered.
 		"zsh": `autoload -Uz compinit && compinit -u -D && source <(dynamo completion zsh) && [[ $_comps[dynamo] == _dynamo ]] && echo carts`,
 	} {
 		t.Run(shell, func(t *testing.T) {

@@ -17,14 +17,14 @@ import (
 )
 
 func newConfig() *cobra.Command {
-	var form output
+	var format output
 	check := &cobra.Command{
 		Use:   "check FILE",
 		Short: "Parse and check a cluster file",
-		Long: `Reports every mistake with file, line, column and key, and a suggestion where a key
-is misspelt; also resolvers that are not there, and nodes that would be open to
-other machines without authentication. Loads and tests scripts and merge rules as an
-upload does. Prints a summary if the file is valid.
+		Long: `Reports each error with its file, line, column and key, and suggests corrections for
+misspelt keys. Also reports missing resolvers, and nodes that other machines could reach
+without authentication. Loads and tests scripts and merge rules as an upload does.
+Prints a summary if the file is valid.
 
   dynamo config check configs/local.yaml`,
 		Args: usageArgs(cobra.ExactArgs(1)),
@@ -33,13 +33,13 @@ upload does. Prints a summary if the file is valid.
 			if err != nil {
 				return err
 			}
-			if err := checkSurroundings(cfg); err != nil {
+			if err := checkEnvironment(cfg); err != nil {
 				return err
 			}
 			if err := checkResolverSources(c.Context(), c.ErrOrStderr(), cfg); err != nil {
 				return err
 			}
-			if form == outputJSON {
+			if format == outputJSON {
 				return printJSON(c, summaryOf(cfg))
 			}
 			w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 3, ' ', 0)
@@ -62,11 +62,11 @@ upload does. Prints a summary if the file is valid.
 			return nil
 		},
 	}
-	form.register(check)
+	format.register(check)
 	return group("config", "Check cluster files", check)
 }
 
-// summary is a checked file for machines, without its secrets.
+// summary is the JSON output of "config check". It omits secrets.
 type summary struct {
 	Cluster     string            `json:"cluster"`
 	Partitions  int               `json:"partitions"`
@@ -120,8 +120,9 @@ func summaryOf(cfg *config.Cluster) summary {
 	return s
 }
 
-// checkSurroundings checks what a file refers to: secret files, resolver modules, and addresses that are open to all.
-func checkSurroundings(cfg *config.Cluster) error {
+// checkEnvironment checks the secret files and resolvers that cfg refers to, and that no node is
+// exposed without authentication.
+func checkEnvironment(cfg *config.Cluster) error {
 	var errs []error
 	if _, err := cfg.ReadSecrets(); err != nil {
 		errs = append(errs, err)

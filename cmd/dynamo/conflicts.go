@@ -37,14 +37,14 @@ func newResolverConflicts() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "conflicts KEYSPACE",
 		Short: "List the keys that hold siblings",
-		Long: `One line for each key that holds siblings now, over the whole cluster: how many, since when,
-and why they are not merged (no_resolver, pending, or the resolver's error).
+		Long: `Prints a line for each key in the cluster that has siblings, with their number, their age,
+and the reason if they are not merged (no_resolver, pending, or the resolver's error).
 
   dynamo resolver conflicts carts --unmerged`,
 		Args: usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
-			if limit < 1 || limit > pageKeys {
-				return usageError{fmt.Errorf("--limit %d is not within 1 and %d", limit, pageKeys)}
+			if limit < 1 || limit > maxPageKeys {
+				return usageError{fmt.Errorf("--limit %d is not within 1 and %d", limit, maxPageKeys)}
 			}
 			q := url.Values{"limit": {strconv.Itoa(limit)}}
 			if after != "" {
@@ -75,7 +75,7 @@ func (p conflictPage) show(c *cobra.Command) {
 		age := time.Duration(e.AgeSeconds * float64(time.Second)).Round(time.Second)
 		fmt.Fprintf(w, "%s\t%d\t%v\t%s\t%s\n", key, e.Count, age, cmp.Or(e.Why, "merged"), strconv.Quote(e.Detail))
 	}
-	_ = w.Flush() // the screen
+	_ = w.Flush() // best-effort output
 	if p.Next != nil {
 		fmt.Fprintf(c.ErrOrStderr(), "there are more: --after %s\n", strconv.Quote(*p.Next))
 	}
@@ -88,9 +88,9 @@ func newResolverRelease() *cobra.Command {
 	var r remote
 	c := &cobra.Command{
 		Use:   "release KEYSPACE",
-		Short: "Let the nodes call a quarantined version again",
-		Long: `A node that saw the active version fail too often calls it no more, and readers get the siblings.
-This ends it on all nodes that can be reached; find out first why it failed.
+		Short: "Release a resolver from quarantine",
+		Long: `A node quarantines a resolver that fails too often, and returns siblings to readers.
+This command lifts the quarantine on all reachable nodes. Find the cause first.
 
   dynamo resolver release carts`,
 		Args: usageArgs(cobra.ExactArgs(1)),

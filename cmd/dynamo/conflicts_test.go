@@ -10,14 +10,14 @@ import (
 
 func TestLifecycleCommands(t *testing.T) {
 	n := newNode(t, map[string]http.HandlerFunc{
-		"GET /v1/conflicts/ks":                    says(`{"conflicts":[{"key":"a\u001b","count":3,"age_seconds":61.2,"why":"trap","detail":"x"},{"key_base64":"/w==","count":2,"age_seconds":0,"merged":"feed"}],"next":"b","unheard":["n3"]}`),
-		"POST /v1/keyspaces/ks/resolver/release":  says(`{"released":["n1"],"unheard":["n2"]}`),
-		"POST /v1/keyspaces/ks/resolver/shadow":   says(`{"sha256":"ab","nodes":["n1"]}`),
-		"GET /v1/keyspaces/ks/resolver/shadow":    says(`{"calls":4,"equal":3,"different":1,"equal_share":0.75,"nodes":{"n1":{"sha256":"abcdabcdabcdabcd","examples":[{"key_base64":"aw==","siblings":2,"active":{"status":"value","value_base64":"YQ=="},"candidate":{"status":"error","error":"trap"}}]}}}`),
+		"GET /v1/conflicts/ks":                    respondWith(`{"conflicts":[{"key":"a\u001b","count":3,"age_seconds":61.2,"why":"trap","detail":"x"},{"key_base64":"/w==","count":2,"age_seconds":0,"merged":"feed"}],"next":"b","unheard":["n3"]}`),
+		"POST /v1/keyspaces/ks/resolver/release":  respondWith(`{"released":["n1"],"unheard":["n2"]}`),
+		"POST /v1/keyspaces/ks/resolver/shadow":   respondWith(`{"sha256":"ab","nodes":["n1"]}`),
+		"GET /v1/keyspaces/ks/resolver/shadow":    respondWith(`{"calls":4,"equal":3,"different":1,"equal_share":0.75,"nodes":{"n1":{"sha256":"abcdabcdabcdabcd","examples":[{"key_base64":"aw==","siblings":2,"active":{"status":"value","value_base64":"YQ=="},"candidate":{"status":"error","error":"trap"}}]}}}`),
 		"DELETE /v1/keyspaces/ks/resolver/shadow": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) },
-		"POST /v1/keyspaces/ks/resolver/promote":  says(`{"sha256":"ab","version":7,"check":{"outcome":"lawful"}}`),
-		"PUT /v1/keyspaces/ks/resolver":           says(`{"sha256":"feed","version":0,"abi":"v1","size":1,"check":{"outcome":"lawful"}}`),
-		"GET /v1/keyspaces/ks/resolver":           says(`{"active":null,"history":[],"quarantine":{"since":"2026-01-02T03:04:05Z","code":"trap","reason":"20 in a row"}}`),
+		"POST /v1/keyspaces/ks/resolver/promote":  respondWith(`{"sha256":"ab","version":7,"check":{"outcome":"lawful"}}`),
+		"PUT /v1/keyspaces/ks/resolver":           respondWith(`{"sha256":"feed","version":0,"abi":"v1","size":1,"check":{"outcome":"lawful"}}`),
+		"GET /v1/keyspaces/ks/resolver":           respondWith(`{"active":null,"history":[],"quarantine":{"since":"2026-01-02T03:04:05Z","code":"trap","reason":"20 in a row"}}`),
 	})
 	dir := t.TempDir()
 	for name, content := range map[string]string{"m.wasm": "\x00asm", "c.js": "the config"} {

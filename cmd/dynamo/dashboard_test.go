@@ -29,8 +29,8 @@ type target struct {
 	Legend string `json:"legendFormat"`
 }
 
-// TestDashboard compares the queries of the Grafana dashboard with what nodes expose, in a cluster where all that it shows has happened:
-// a member is down and has hints, and a resolver failed.
+// TestDashboard checks the Grafana queries against real metrics. To make all series appear, a member
+// is down with pending hints, and a resolver has failed.
 func TestDashboard(t *testing.T) {
 	b, err := os.ReadFile("../../configs/grafana.json")
 	if err != nil {
@@ -78,7 +78,7 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
-// exposed are the metrics of some nodes, each with its labels and those that Prometheus adds.
+// exposed returns the label names of each metric, including those that Prometheus adds.
 func (p *processes) exposed(ids ...string) map[string][]string {
 	p.t.Helper()
 	out := map[string][]string{}
@@ -98,7 +98,7 @@ func (p *processes) exposed(ids ...string) map[string][]string {
 	return out
 }
 
-// checkQuery looks up all metrics of a query and the labels that it chooses, groups and names them by.
+// checkQuery checks that all metrics and labels in a query and its legend exist.
 func checkQuery(q target, exposed map[string][]string) error {
 	metrics := selector.FindAllStringSubmatch(q.Expr, -1)
 	if len(metrics) == 0 {
@@ -133,7 +133,7 @@ func checkQuery(q target, exposed map[string][]string) error {
 	return nil
 }
 
-func TestDashboardCheckFinds(t *testing.T) {
+func TestCheckQueryRejectsInvalidQueries(t *testing.T) {
 	exposed := map[string][]string{"up": {"job", "instance"}}
 	for _, q := range []target{
 		{"sum (down{})", ""}, {"up", ""}, {`up{zone="a"}`, ""}, {"sum by (zone) (up{})", ""}, {"up{}", "{{zone}}"}, {"sum (up{})", "{{job}}"},

@@ -33,7 +33,7 @@ func (p *processes) edit(from, to string) {
 	}
 }
 
-// smallDisk mounts a small file system for a node's data. Where that is not allowed it says false.
+// smallDisk mounts a small file system for a node's data. ok is false if mounting is not allowed.
 func (p *processes) smallDisk(id, size string) (dir string, ok bool) {
 	p.t.Helper()
 	dir = p.Node(id).DataDir
@@ -71,8 +71,8 @@ func total(t *testing.T, dir string) int64 {
 	return int64(st.Blocks) * st.Bsize
 }
 
-// filler takes all but so many bytes of the disk.
-func filler(t *testing.T, dir string, leave int64) (remove func()) {
+// fillDisk fills the file system until leave bytes are free.
+func fillDisk(t *testing.T, dir string, leave int64) (remove func()) {
 	t.Helper()
 	path := filepath.Join(dir, "filler")
 	f, err := os.Create(path)
@@ -115,16 +115,16 @@ func isDiskFull(err error) bool {
 	return ok && e.Status == http.StatusInsufficientStorage && e.Code == "disk_full"
 }
 
-// once writes without the client's own retries.
-func (p *processes) once(id, key string, o client.CallOptions) error {
+// putOnce writes without client retries.
+func (p *processes) putOnce(id, key string, o client.CallOptions) error {
 	ctx, cancel := context.WithTimeout(p.t.Context(), testcluster.Timeout)
 	defer cancel()
 	_, err := p.Client(id).Put(ctx, "notes", key, []byte("v"), o)
 	return err
 }
 
-// TestFullDisk fills the disk of one node of three: every node goes on taking writes, for the others do,
-// the full one goes on reading, and it takes writes again once there is space.
+// TestFullDisk fills the disk of one of three nodes. All nodes still coordinate writes. The full node
+// serves reads, and stores writes again once there is space.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
@@ -132,7 +132,7 @@ func TestFullDisk(t *testing.T) {
 	limits := map[string]string{"min_free_bytes": "16MiB", "min_free_percent": "50"}
 	leave := int64(12 << 20)
 	if !small {
-		// The disk that the test runs on is full for a node that is told to leave nearly all of it free.
+		// Simulate a full disk by requiring nearly all available space to stay free.
 		mark := min(free(t, dir)-4<<30, total(t, dir)/100*50)
 		limits["min_free_bytes"] = fmt.Sprint(mark)
 		leave = mark - 1<<30
@@ -143,7 +143,7 @@ func TestFullDisk(t *testing.T) {
 	for i := range 30 {
 		p.put(p.IDs()[i%3], "notes", fmt.Sprint("before", i), "v", client.CallOptions{})
 	}
-	remove := filler(t, dir, leave)
+	remove := fillDisk(t, dir, leave)
 	testcluster.Eventually(t, "n1 shows that its disk is full", func() error {
 		if v := p.metric("n1", "disk_full"); v != "1" {
 			return fmt.Errorf("disk_full is %q", v)
@@ -151,10 +151,10 @@ func TestFullDisk(t *testing.T) {
 		return nil
 	})
 	if small {
-		p.worksAround(t)
+		p.checkWhileDiskFull(t)
 	} else {
 		testcluster.Eventually(t, "507 with every disk full", func() error {
-			if err := p.once("n1", "all are full", client.CallOptions{}); !isDiskFull(err) {
+			if err := p.putOnce("n1", "all are full", client.CallOptions{}); !isDiskFull(err) {
 				return fmt.Errorf("answer: %v", err)
 			}
 			return nil
@@ -163,8 +163,8 @@ func TestFullDisk(t *testing.T) {
 	remove()
 	attempts := 0
 	testcluster.Eventually(t, "n1 takes writes", func() error {
-		attempts++ // another key each time: what W=all refuses may be on the others, as a sibling of the next
-		return p.once("n1", fmt.Sprint("after", attempts), client.CallOptions{W: "all"})
+		attempts++ // use a new key: a failed W=all write may leave a sibling on other nodes
+		return p.putOnce("n1", fmt.Sprint("after", attempts), client.CallOptions{W: "all"})
 	})
 	if v := p.metric("n1", "disk_full"); v != "0" {
 		t.Errorf("n1 took a write with disk_full %q", v)
@@ -184,8 +184,8 @@ func TestFullDisk(t *testing.T) {
 	p.Stop("n1")
 }
 
-// worksAround is what a cluster does while the disk of n1 is full.
-func (p *processes) worksAround(t *testing.T) {
+// checkWhileDiskFull checks the cluster's behaviour while the disk of n1 is full.
+func (p *processes) checkWhileDiskFull(t *testing.T) {
 	for i := range 30 {
 		p.put(p.IDs()[i%3], "notes", fmt.Sprint("during", i), "v", client.CallOptions{})
 	}
@@ -207,11 +207,11 @@ func (p *processes) worksAround(t *testing.T) {
 	if _ = r.Body.Close(); r.StatusCode != http.StatusOK {
 		t.Errorf("readyz of the full node: %d", r.StatusCode)
 	}
-	// With nobody to turn to, the client hears the reason.
+	// If no other node can take the write, the client gets the cause.
 	attempts := 0
 	p.cut("n1", "n2", "n3")
 	testcluster.Eventually(t, "507 from a full node that is alone", func() error {
-		if err := p.once("n1", "alone", client.CallOptions{W: "1"}); !isDiskFull(err) {
+		if err := p.putOnce("n1", "alone", client.CallOptions{W: "1"}); !isDiskFull(err) {
 			return fmt.Errorf("answer: %v", err)
 		}
 		return nil
@@ -219,12 +219,12 @@ func (p *processes) worksAround(t *testing.T) {
 	p.cut("n1")
 	testcluster.Eventually(t, "n1 finds the others again", func() error {
 		attempts++
-		return p.once("n1", fmt.Sprint("again", attempts), client.CallOptions{})
+		return p.putOnce("n1", fmt.Sprint("again", attempts), client.CallOptions{})
 	})
 }
 
-// TestLogWithoutSpace turns the guard off and fills the disk: the node must stop, loudly, and must not
-// have acknowledged what is not there after the restart.
+// TestLogWithoutSpace disables the free-space check and fills the disk. The node must exit with an
+// error, and have every acknowledged write after a restart.
 func TestLogWithoutSpace(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 1)
@@ -237,12 +237,12 @@ func TestLogWithoutSpace(t *testing.T) {
 	p.Start("n1")
 	p.WaitReady("n1")
 	if small {
-		filler(t, dir, 2<<20)
+		fillDisk(t, dir, 2<<20)
 	}
-	p.stopsLoudly(t)
+	p.checkExitOnLogFailure(t)
 }
 
-func (p *processes) stopsLoudly(t *testing.T) {
+func (p *processes) checkExitOnLogFailure(t *testing.T) {
 	n := p.Node("n1")
 	acked := map[string]bool{}
 	value := bytes.Repeat([]byte("x"), 32<<10)
@@ -264,7 +264,7 @@ func (p *processes) stopsLoudly(t *testing.T) {
 	}
 	log := p.Node("n1").Output()
 	if !strings.Contains(log, "no space left on device") && !strings.Contains(log, "file too large") {
-		t.Errorf("nothing says why: %s", log)
+		t.Errorf("the log lacks the cause: %s", log)
 	}
 	t.Logf("%d writes were acknowledged, then: %v", len(acked), err)
 	if len(acked) == 0 {
@@ -281,7 +281,7 @@ func (p *processes) stopsLoudly(t *testing.T) {
 	}
 }
 
-// TestUnusableData breaks the database of a node that is down.
+// TestUnusableData corrupts the database of a stopped node.
 func TestUnusableData(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
@@ -328,7 +328,7 @@ func TestUnusableData(t *testing.T) {
 	}
 }
 
-// TestRestoredSnapshot sets a disk back to a copy from before its last run.
+// TestRestoredSnapshot restores a data directory from a copy taken before its last run.
 func TestRestoredSnapshot(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
@@ -353,12 +353,12 @@ func TestRestoredSnapshot(t *testing.T) {
 		t.Errorf("n3 answers %q", v.Bytes)
 	}
 	if log := p.Node("n3").Output(); !strings.Contains(log, "new identity") {
-		t.Error("the restored disk goes on under its old identity")
+		t.Error("the restored disk kept its old identity")
 	}
 }
 
-// TestDeletesMakeRoom fills the disks of all nodes with values. Deletes are taken all the same, and what they free can be written to soon,
-// without a restart.
+// TestDeletesMakeRoom fills all disks. Deletes must still succeed, and the freed space must become
+// writable without a restart.
 func TestDeletesMakeRoom(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
@@ -371,7 +371,7 @@ func TestDeletesMakeRoom(t *testing.T) {
 	p.Start()
 	p.WaitReady()
 	value, contexts := make([]byte, 1<<20), map[string]string{}
-	random := rand.NewChaCha8([32]byte{1}) // the database compresses what repeats
+	random := rand.NewChaCha8([32]byte{1}) // incompressible data
 	for i := 0; ; i++ {
 		_, _ = random.Read(value) // it never fails
 		key := fmt.Sprint("big", i)

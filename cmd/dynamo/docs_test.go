@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// TestCommandsInDocs compares the tables of docs/cli.md with the commands and flags that there are.
+// TestCommandsInDocs compares the tables in docs/cli.md with the actual commands and flags.
 func TestCommandsInDocs(t *testing.T) {
 	page, err := os.ReadFile("../../docs/cli.md")
 	if err != nil {
@@ -31,14 +31,14 @@ func TestCommandsInDocs(t *testing.T) {
 	root.InitDefaultHelpCmd()
 	lines := make(map[string]string)
 	used := make(map[string]bool)
-	for _, c := range documented(root) {
+	for _, c := range visibleCommands(root) {
 		var own []string
 		c.Flags().VisitAll(func(f *pflag.Flag) {
 			if f.Hidden || f.Name == "help" {
 				return
 			}
 			used[f.Name] = true
-			if !slices.Contains([]string{"endpoint", "token", "ca", "output"}, f.Name) { // they are the same everywhere
+			if !slices.Contains([]string{"endpoint", "token", "ca", "output"}, f.Name) { // common flags
 				own = append(own, f.Name)
 			}
 		})

@@ -6,9 +6,10 @@ import (
 	"sync"
 )
 
-// hangup tells the two meanings of SIGHUP apart: the terminal was closed, or a service manager or logrotate asks for a reload.
+// hangup distinguishes the two meanings of SIGHUP: the terminal was closed, or a service manager or
+// logrotate requests a reload.
 type hangup struct {
-	// closed reports whether the terminal that the process was started from is gone.
+	// closed reports whether the process has lost its controlling terminal.
 	closed func() bool
 	mu     struct {
 		sync.Mutex
@@ -32,7 +33,8 @@ func hasTerminal() bool {
 	return true
 }
 
-// onReload has f called at each SIGHUP that does not come from a closed terminal. Without it such a signal ends the command.
+// onReload registers f for each SIGHUP that is not caused by a closed terminal. Without a callback,
+// SIGHUP stops the command.
 func onReload(ctx context.Context, f func()) {
 	if h, ok := ctx.Value(hangupKey{}).(*hangup); ok {
 		h.mu.Lock()
@@ -54,7 +56,7 @@ func queueReloads(ctx context.Context) <-chan struct{} {
 	return requests
 }
 
-// reload reports whether a SIGHUP was a request to reload.
+// reload runs the callback if the SIGHUP is a reload request, and reports whether it did.
 func (h *hangup) reload() bool {
 	h.mu.Lock()
 	f := h.mu.reload

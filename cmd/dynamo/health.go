@@ -12,7 +12,7 @@ import (
 	"dynamo/client"
 )
 
-// healthTimeout is short enough for the checks of container engines and load balancers, which come every few seconds.
+// healthTimeout suits container and load balancer probes, which run every few seconds.
 const healthTimeout = 3 * time.Second
 
 func newHealth() *cobra.Command {
@@ -21,9 +21,9 @@ func newHealth() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "health",
 		Short: "Check whether a node is ready",
-		Long: `Exits with 0 if the node at --endpoint is ready to serve, and otherwise with 1 and one line
-that says why. It is the health check of containers that have no shell. With several endpoints
-every one of them must be ready.
+		Long: `Exits with 0 if the node at --endpoint is ready. Otherwise it prints the reason on one
+line and exits with 1. Use it as the health check in containers without a shell. With
+several endpoints, all must be ready.
 
   dynamo health
   dynamo health --endpoint http://127.0.0.1:7102 --timeout 500ms`,
@@ -59,15 +59,15 @@ every one of them must be ready.
 	return c
 }
 
-// nodeHealth is a node that is ready, in the output of -o json.
+// nodeHealth is the JSON output for a ready node.
 type nodeHealth struct {
 	Endpoint string `json:"endpoint"`
 	Node     string `json:"node"`
 	Ready    bool   `json:"ready"`
 }
 
-// checkHealth returns the name of the node at an endpoint if it is ready. Its errors are texts, without the failed
-// connection inside, to which the command line would add a line of advice: health checks are logged line by line.
+// checkHealth returns the ID of the node at endpoint if it is ready. It does not wrap dial errors:
+// run would add a line of advice, and a health check should log a single line.
 func (r *remote) checkHealth(ctx context.Context, endpoint string, timeout time.Duration) (string, error) {
 	single := *r
 	single.endpoints = []string{endpoint}

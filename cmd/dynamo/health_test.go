@@ -13,7 +13,7 @@ func TestHealth(t *testing.T) {
 		w.Header().Set("X-Dynamo-Node", "n1")
 	}})
 	starting := newNode(t, map[string]http.HandlerFunc{"GET /readyz": problemOf(503, "not_ready")})
-	other := newNode(t, map[string]http.HandlerFunc{"GET /readyz": says("welcome")})
+	other := newNode(t, map[string]http.HandlerFunc{"GET /readyz": respondWith("welcome")})
 	silent := newNode(t, map[string]http.HandlerFunc{"GET /readyz": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }})
 	absent := "http://" + ports.Free(t, 1)[0]
 	for _, c := range []struct {

@@ -20,13 +20,13 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// victim is a node, a process of its own, that all attacks are made upon.
+// victim is the node process that runs the hostile modules.
 type victim struct {
 	p   *processes
 	url string
 }
 
-// The values are what the ready-made set-union merges. Modules of attacks do not look at them.
+// The values are valid for the built-in set-union. Hostile modules ignore them.
 const (
 	oneElement   = `["a"]`
 	otherElement = `["b"]`
@@ -70,7 +70,7 @@ func (v victim) do(t *testing.T, method, path string, header http.Header, body [
 	return a.StatusCode, a.Header, b
 }
 
-// want makes a request that is to be answered with a status.
+// want sends a request and checks its status.
 func (v victim) want(t *testing.T, status int, method, path string, header http.Header, body []byte) (http.Header, []byte) {
 	t.Helper()
 	got, answered, b := v.do(t, method, path, header, body)
@@ -83,7 +83,7 @@ func (v victim) want(t *testing.T, status int, method, path string, header http.
 // upload activates a module without a check of the laws.
 func (v victim) upload(t *testing.T, keyspace string, a hostile.Attack) (int, string) {
 	t.Helper()
-	body, form := a.Module, "application/wasm"
+	body, format := a.Module, "application/wasm"
 	if a.Config != nil {
 		var b bytes.Buffer
 		w := multipart.NewWriter(&b)
@@ -100,31 +100,31 @@ func (v victim) upload(t *testing.T, keyspace string, a hostile.Attack) (int, st
 		if err := w.Close(); err != nil {
 			t.Fatal(err)
 		}
-		body, form = b.Bytes(), w.FormDataContentType()
+		body, format = b.Bytes(), w.FormDataContentType()
 	}
-	status, _, b := v.do(t, http.MethodPut, "/v1/keyspaces/"+keyspace+"/resolver?check=off", http.Header{"Content-Type": {form}}, body)
+	status, _, b := v.do(t, http.MethodPut, "/v1/keyspaces/"+keyspace+"/resolver?check=off", http.Header{"Content-Type": {format}}, body)
 	return status, string(b)
 }
 
-// siblings writes two values that know nothing of each other.
+// siblings writes two concurrent values.
 func (v victim) siblings(t *testing.T, path string) {
 	t.Helper()
 	v.want(t, http.StatusNoContent, http.MethodPut, path, nil, []byte(oneElement))
 	v.want(t, http.StatusNoContent, http.MethodPut, path, nil, []byte(otherElement))
 }
 
-// heal activates a good resolver, which has to merge, and writes what it made.
+// heal activates a working resolver, checks its merge, and writes the result back.
 func (v victim) heal(t *testing.T, keyspace, path string) {
 	t.Helper()
 	v.want(t, http.StatusOK, http.MethodPut, "/v1/keyspaces/"+keyspace+"/resolver?builtin=set-union&check=off", nil, nil)
 	answered, b := v.want(t, http.StatusOK, http.MethodGet, path, nil, nil)
 	if string(b) != united {
-		t.Errorf("a good resolver makes %q of it", b)
+		t.Errorf("the working resolver returned %q", b)
 	}
 	v.want(t, http.StatusNoContent, http.MethodPut, path, http.Header{"X-Dynamo-Context": answered["X-Dynamo-Context"]}, b)
 }
 
-// attack plays one attack from the upload to the next good resolver.
+// attack runs one hostile module, from its upload to its replacement.
 func (v victim) attack(t *testing.T, keyspace string, a hostile.Attack) {
 	status, problem := v.upload(t, keyspace, a)
 	if a.Refused != "" {
@@ -150,7 +150,7 @@ func (v victim) attack(t *testing.T, keyspace string, a hostile.Attack) {
 		if reason := answered.Get("X-Dynamo-Resolver-Error"); !strings.Contains(reason, a.Fails) {
 			t.Errorf("the read says %q, want %s", reason, a.Fails)
 		}
-		v.listed(t, keyspace, a)
+		v.checkConflictListed(t, keyspace, a)
 	}
 	if answered.Get("X-Injected") != "" || answered.Get("Set-Cookie") != "" {
 		t.Errorf("the module wrote a header: %v", answered)
@@ -158,8 +158,8 @@ func (v victim) attack(t *testing.T, keyspace string, a hostile.Attack) {
 	v.heal(t, keyspace, path)
 }
 
-// listed looks for the key of an attack among the conflicts.
-func (v victim) listed(t *testing.T, keyspace string, a hostile.Attack) {
+// checkConflictListed checks that the conflict list has the attack's key.
+func (v victim) checkConflictListed(t *testing.T, keyspace string, a hostile.Attack) {
 	t.Helper()
 	_, b := v.want(t, http.StatusOK, http.MethodGet, "/v1/conflicts/"+keyspace, nil, nil)
 	var list struct {
@@ -173,16 +173,16 @@ func (v victim) listed(t *testing.T, keyspace string, a hostile.Attack) {
 	}
 }
 
-// attackers work at the same time, each in a keyspace of its own.
+// attackers is the number of concurrent attacks, each in its own keyspace.
 const attackers = 3
 
-// mostGrowth is in KiB: 256 MiB of instances that wait, and for each attacker the memory of a merge and some copies of
-// a module of 16 MiB.
-const mostGrowth = (256 + attackers*(64+48)) << 10
+// maxGrowthKiB allows 256 MiB of idle instances and, for each attacker, the memory of one merge and a
+// few copies of a 16 MiB module.
+const maxGrowthKiB = (256 + attackers*(64+48)) << 10
 
-// TestAttacks makes a node of its own process serve all of the hostile modules: uploads are refused with a reason, or reads
-// give all siblings; a good resolver merges afterwards, and the node lives on, with a bounded memory. Then it is
-// killed while hostile modules are active, and starts again.
+// TestAttacks runs all hostile modules on a real node. Either the upload is rejected with a reason,
+// or reads return all siblings. A working resolver must merge afterwards, and memory must stay
+// bounded. Finally, the node is killed and restarted with hostile modules active.
 func TestAttacks(t *testing.T) {
 	v := newVictim(t)
 	pid := v.p.Node("n1").Pid()
@@ -206,18 +206,18 @@ func TestAttacks(t *testing.T) {
 		after = peakKB(t, pid)
 	})
 	t.Logf("memory: %d MB before, %d MB at most", before>>10, after>>10)
-	if grown := after - before; grown > mostGrowth {
+	if grown := after - before; grown > maxGrowthKiB {
 		t.Errorf("%d MB of memory more", grown>>10)
 	}
 	if log := v.p.Node("n1").Output(); strings.Contains(log, "panic") || strings.Contains(log, "fatal error") {
 		t.Errorf("the node panicked: %s", log)
 	}
-	t.Run("checked", v.checked)
+	t.Run("checked", v.uploadWithLawCheck)
 	t.Run("restart", v.restart)
 }
 
-// checked uploads without the force option to a keyspace with values, which the law check merges.
-func (v victim) checked(t *testing.T) {
+// uploadWithLawCheck uploads to a keyspace with values, so that the law check runs the module.
+func (v victim) uploadWithLawCheck(t *testing.T) {
 	const keyspace = "calm" // without conflicts that another version merges
 	v.want(t, http.StatusCreated, http.MethodPut, "/v1/keyspaces/"+keyspace, nil, []byte(`{"conflict":"siblings"}`))
 	for i := range 5 {
@@ -274,12 +274,12 @@ func (v victim) restart(t *testing.T) {
 	}
 }
 
-// peakKB is the most memory that a process had.
+// peakKB returns the peak resident memory of a process.
 func peakKB(t *testing.T, pid int) int {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if os.IsNotExist(err) {
-		return 0 // no Linux
+		return 0 // not Linux
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,8 @@ func newKeyspace() *cobra.Command {
 	return group("keyspace", "Administer keyspaces", newKeyspacePut("create"), newKeyspacePut("update"), newKeyspaceList(), newKeyspaceShow(), newKeyspaceDelete(), newKeyspaceUndelete())
 }
 
-// newKeyspacePut is create and update: they differ in what must be there before.
+// newKeyspacePut returns the create or update command. They differ in whether the keyspace must
+// already exist.
 func newKeyspacePut(verb string) *cobra.Command {
 	var r remote
 	var n, maxBytes int
@@ -30,7 +31,7 @@ func newKeyspacePut(verb string) *cobra.Command {
 	var ttl *schema.TTL
 	c := &cobra.Command{
 		Use:   verb + " KEYSPACE",
-		Short: map[string]string{"create": "Create a keyspace", "update": "Change settings of a keyspace; what is not named stays"}[verb],
+		Short: map[string]string{"create": "Create a keyspace", "update": "Change the given options of a keyspace"}[verb],
 		Long:  "  dynamo keyspace " + verb + " notes --conflict siblings --w 3",
 		Args:  usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -62,7 +63,7 @@ func newKeyspacePut(verb string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := r.exists(c, args[0], verb == "update"); err != nil {
+			if err := r.checkExistence(c, args[0], verb == "update"); err != nil {
 				return err
 			}
 			var ks schema.KeyspaceInfo
@@ -73,7 +74,7 @@ func newKeyspacePut(verb string) *cobra.Command {
 					fmt.Fprintln(c.ErrOrStderr(), "warning:", ks.Warning)
 				}
 				if ks.Moving {
-					fmt.Fprintln(c.OutOrStdout(), "\ndata is being copied to its new owners; \"dynamo cluster transfers\" shows how far that is")
+					fmt.Fprintln(c.OutOrStdout(), "\ndata is being copied to its new owners; \"dynamo cluster transfers\" shows the progress")
 				}
 			})
 		},
@@ -86,7 +87,7 @@ func newKeyspacePut(verb string) *cobra.Command {
 	f.IntVar(&maxBytes, "max-value-bytes", 0, "largest value, in bytes")
 	f.StringVar(&conflict, "conflict", "", "siblings, lww or resolver")
 	f.StringVar(&durability, "durability", "", "sync or buffered")
-	f.BoolVar(&ancestors, "ancestors", false, "keep what siblings have in common, so that resolvers know what was removed")
+	f.BoolVar(&ancestors, "ancestors", false, "keep the common ancestors of siblings, so that resolvers can detect removals")
 	f.StringVar(&staleWrites, "stale-writes", "", "refuse a write that cannot be merged exactly, or keep it as a sibling: refuse or keep")
 	registerTTL(c, "expire values that are written without a TTL after this `duration`; 0 means never", func(t schema.TTL) { ttl = &t })
 	return c
@@ -113,8 +114,8 @@ func (q *quorumFlag) Set(s string) error {
 	return nil
 }
 
-// exists checks that a keyspace is there, or is not.
-func (r *remote) exists(c *cobra.Command, name string, want bool) error {
+// checkExistence returns an error unless the existence of the keyspace matches want.
+func (r *remote) checkExistence(c *cobra.Command, name string, want bool) error {
 	cl, err := r.client()
 	if err != nil {
 		return err
@@ -151,7 +152,7 @@ func showKeyspaces(c *cobra.Command, ks ...schema.KeyspaceInfo) {
 		}
 		fmt.Fprintln(w)
 	}
-	_ = w.Flush() // the screen
+	_ = w.Flush() // best-effort output
 }
 
 func newKeyspaceList() *cobra.Command {

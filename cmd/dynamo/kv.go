@@ -18,25 +18,25 @@ func newKV() *cobra.Command {
 	return group("kv", "Read and write keys", newPut(), newGet(), newKVUpdate(), newDelete(), newList())
 }
 
-// callFlags are those of one request.
+// callFlags holds the per-request flags.
 type callFlags struct{ client.CallOptions }
 
 const (
-	// longestCall is the longest that a node takes for one request.
-	longestCall = 30 * time.Second
-	// answerGrace is what the way to the node and back may take on top.
-	answerGrace = 5 * time.Second
+	// maxRequestTime is the longest time that a node spends on a request.
+	maxRequestTime = 30 * time.Second
+	// networkGrace is added to timeouts for the round trip.
+	networkGrace = 5 * time.Second
 )
 
-// deadline bounds a call on this side too, for a node that accepts a connection and then says nothing.
+// deadline adds a client-side timeout, in case a node accepts the connection but never responds.
 func (f *callFlags) deadline(c *cobra.Command) (context.Context, context.CancelFunc, error) {
-	limit := longestCall
+	limit := maxRequestTime
 	if c.Flags().Changed("timeout") {
 		if limit = f.Timeout; limit <= 0 {
 			return nil, nil, usageError{fmt.Errorf("--timeout %v is not positive", limit)}
 		}
 	}
-	ctx, cancel := context.WithTimeout(c.Context(), limit+answerGrace)
+	ctx, cancel := context.WithTimeout(c.Context(), limit+networkGrace)
 	return ctx, cancel, nil
 }
 
@@ -93,7 +93,7 @@ func newPut() *cobra.Command {
 	r.register(c)
 	f.register(c, true)
 	f.registerAttributes(c)
-	c.Flags().StringVar(&f.ContentType, "content-type", "", "kept with the value")
+	c.Flags().StringVar(&f.ContentType, "content-type", "", "content type to store with the value")
 	return c
 }
 
@@ -143,12 +143,11 @@ func newGet() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "get KEYSPACE KEY",
 		Short: "Read a value",
-		Long: `Prints the value as it is. A key that is not there is an error ("not found", exit 1).
+		Long: `Prints the value unchanged. A missing key is an error ("not found", exit code 1).
 
-Siblings that nothing merged are printed one after the other, each ended by a newline,
-with a header for each and the context to replace them on stderr; the exit code is 1,
-so that a script does not take them for one value. With -o json siblings are an answer
-like any other, exit 0.
+Unmerged siblings are printed in turn, each followed by a newline. Their headers and the
+context that replaces them go to stderr. The exit code is 1, so that a script does not
+mistake them for one value. With -o json, siblings are a normal result with exit code 0.
 
   dynamo kv get default hello
   dynamo kv get carts alice -o json`,
@@ -176,7 +175,7 @@ like any other, exit 0.
 	return c
 }
 
-// printSiblings shows all siblings to a person; it always returns an error, for there is no one value.
+// printSiblings prints all siblings. It always returns an error, because there is no single value.
 func printSiblings(c *cobra.Command, v client.Value) error {
 	for i, s := range v.Siblings {
 		what := fmt.Sprintf("%d bytes %s", len(s.Value), s.ContentType)
@@ -238,7 +237,7 @@ func newDelete() *cobra.Command {
 	var f callFlags
 	c := &cobra.Command{
 		Use:   "delete KEYSPACE KEY",
-		Short: "Delete what a context has seen, or what a quorum holds now",
+		Short: "Delete a key, or only the versions that --context covers",
 		Long:  "  dynamo kv delete default hello\n  dynamo kv delete carts alice --context TOKEN",
 		Args:  usageArgs(cobra.ExactArgs(2)),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -270,9 +269,9 @@ func newList() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list KEYSPACE",
 		Short: "List keys in byte order",
-		Long: `Prints one key a line, as its bytes are. With -o json: {"keys":[{"key":...}],"next":...},
-where a key that is not UTF-8 comes as "key_base64", and "next", if set, is the --after
-of the next page.
+		Long: `Prints one key per line, unescaped. With -o json: {"keys":[{"key":...}],"next":...}.
+A key that is not UTF-8 appears as "key_base64". If "next" is set, pass it as --after
+to get the next page.
 
   dynamo kv list carts --prefix a --limit 20`,
 		Args: usageArgs(cobra.ExactArgs(1)),
@@ -286,7 +285,7 @@ of the next page.
 			}
 			out := keyPage{Keys: []listedKey{}}
 			for left := limit; left > 0; {
-				p, err := cl.List(c.Context(), args[0], prefix, after, min(left, pageKeys))
+				p, err := cl.List(c.Context(), args[0], prefix, after, min(left, maxPageKeys))
 				if err != nil {
 					return err
 				}
@@ -311,8 +310,8 @@ of the next page.
 	return c
 }
 
-// pageKeys is the most that a node lists in one answer.
-const pageKeys = 1000
+// maxPageKeys is the maximum number of keys in a list response.
+const maxPageKeys = 1000
 
 // keyPage is the JSON of a listing.
 type keyPage struct {
@@ -320,13 +319,13 @@ type keyPage struct {
 	Next string      `json:"next,omitempty"`
 }
 
-// listedKey is one key; JSON strings hold UTF-8 only, so others go in base64.
+// listedKey uses base64 for keys that are not UTF-8, which JSON strings cannot hold.
 type listedKey struct {
 	Key    string `json:"key,omitempty"`
 	Base64 []byte `json:"key_base64,omitempty"`
 }
 
-// add prints a page at once, or keeps it for the JSON document.
+// add prints a page immediately, or collects it for JSON output.
 func (k *keyPage) add(c *cobra.Command, o output, p client.Page) error {
 	k.Next = p.Next
 	for _, key := range p.Keys {

@@ -1,4 +1,7 @@
-// Command dynamo runs nodes of a cluster and talks to them.
+// Command dynamo is the server and its command-line client.
+//
+// Start with newRoot in root.go, which lists all commands. serve.go runs one node, and up.go a local
+// cluster. Client commands share the flags and request helpers of the type remote.
 package main
 
 import (
@@ -32,13 +35,13 @@ func main() {
 	restart := prepareRestart()
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // as nohup has it
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	h := newHangup()
 	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), hangupKey{}, h))
 	var wg sync.WaitGroup
-	wg.Go(func() { obey(signals, h, cancel, func() { os.Exit(1) }) })
+	wg.Go(func() { handleSignals(signals, h, cancel, func() { os.Exit(1) }) })
 	code := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	signal.Stop(signals)
 	close(signals)
@@ -51,9 +54,9 @@ func main() {
 	os.Exit(code)
 }
 
-// obey asks the command to stop at the first signal, and does not wait for it any longer at the second.
-// It returns when signals is closed. A SIGHUP that asks for a reload is neither.
-func obey(signals <-chan os.Signal, h *hangup, stop, abort func()) {
+// handleSignals calls stop at the first signal and abort at the second. Reload requests do not count.
+// It returns after abort, or when signals is closed.
+func handleSignals(signals <-chan os.Signal, h *hangup, stop, abort func()) {
 	stopping := false
 	for s := range signals {
 		switch {
@@ -68,10 +71,10 @@ func obey(signals <-chan os.Signal, h *hangup, stop, abort func()) {
 	}
 }
 
-// usageError is a mistake in the command line: exit 2.
+// usageError is an invalid command line. It causes exit code 2.
 type usageError struct{ error }
 
-// run is main without the process: it returns the exit code.
+// run executes a command line and returns the exit code.
 func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) int {
 	root := newRoot()
 	root.SetArgs(args)
@@ -98,7 +101,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	return 1
 }
 
-// helpLine is the command that explains c.
+// helpLine returns the command line that prints the help for c.
 func helpLine(c *cobra.Command) string {
 	return strings.TrimSpace("dynamo help" + strings.TrimPrefix(c.CommandPath(), c.Root().Name()))
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// newManual is a hidden command: packages and "make install" write the manual pages with it, from the texts that
-// "dynamo help" prints.
+// newManual returns the hidden command that generates manual pages from the help texts. The packages
+// and "make install" use it.
 func newManual() *cobra.Command {
 	var date string
 	c := &cobra.Command{
@@ -27,9 +27,9 @@ func newManual() *cobra.Command {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return err
 			}
-			for _, about := range documented(c.Root()) {
-				name := filepath.Join(args[0], pageName(about)+".1")
-				if err := os.WriteFile(name, []byte(manualPage(about, day)), 0o644); err != nil {
+			for _, cmd := range visibleCommands(c.Root()) {
+				name := filepath.Join(args[0], pageName(cmd)+".1")
+				if err := os.WriteFile(name, []byte(manualPage(cmd, day)), 0o644); err != nil {
 					return err
 				}
 			}
@@ -40,12 +40,12 @@ func newManual() *cobra.Command {
 	return c
 }
 
-// documented are a command and all below it that "dynamo help" lists.
-func documented(c *cobra.Command) []*cobra.Command {
+// visibleCommands returns c and all its descendants that are not hidden.
+func visibleCommands(c *cobra.Command) []*cobra.Command {
 	out := []*cobra.Command{c}
 	for _, sub := range c.Commands() {
 		if !sub.Hidden {
-			out = append(out, documented(sub)...)
+			out = append(out, visibleCommands(sub)...)
 		}
 	}
 	return out
@@ -53,19 +53,19 @@ func documented(c *cobra.Command) []*cobra.Command {
 
 func pageName(c *cobra.Command) string { return strings.ReplaceAll(c.CommandPath(), " ", "-") }
 
-// manualPage is one page in the language of man(7).
+// manualPage renders the page of c in man(7) format.
 func manualPage(c *cobra.Command, day time.Time) string {
 	c.InitDefaultHelpFlag()
 	var b strings.Builder
-	fmt.Fprintf(&b, ".TH %s 1 %s %s %s\n", quoted(strings.ToUpper(pageName(c))), day.Format(time.DateOnly), quoted("dynamo "+version), quoted("dynamo manual"))
-	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", escaped(pageName(c)), escaped(c.Short))
-	fmt.Fprintf(&b, ".SH SYNOPSIS\n.B %s\n", escaped(c.UseLine()))
+	fmt.Fprintf(&b, ".TH %s 1 %s %s %s\n", quoteRoff(strings.ToUpper(pageName(c))), day.Format(time.DateOnly), quoteRoff("dynamo "+version), quoteRoff("dynamo manual"))
+	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", escapeRoff(pageName(c)), escapeRoff(c.Short))
+	fmt.Fprintf(&b, ".SH SYNOPSIS\n.B %s\n", escapeRoff(c.UseLine()))
 	writeLong(&b, c)
-	if subs := documented(c)[1:]; len(subs) > 0 {
+	if subs := visibleCommands(c)[1:]; len(subs) > 0 {
 		b.WriteString(".SH COMMANDS\n")
 		for _, sub := range subs {
 			if sub.Parent() == c {
-				fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", escaped(sub.Name()), escaped(sub.Short))
+				fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", escapeRoff(sub.Name()), escapeRoff(sub.Short))
 			}
 		}
 	}
@@ -77,10 +77,10 @@ func manualPage(c *cobra.Command, day time.Time) string {
 	return b.String()
 }
 
-// writeLong prints the long text of the help: indented lines are examples and stay as they are.
+// writeLong renders the long help text. Indented lines are examples and are not reflowed.
 func writeLong(b *strings.Builder, c *cobra.Command) {
 	text := strings.Trim(c.Long, "\n")
-	if text == "" || strings.HasPrefix(text, "  ") { // nothing but examples
+	if text == "" || strings.HasPrefix(text, "  ") { // only examples
 		text = c.Short + ".\n\n" + text
 	}
 	b.WriteString(".SH DESCRIPTION\n")
@@ -99,7 +99,7 @@ func writeLong(b *strings.Builder, c *cobra.Command) {
 			b.WriteString(".PP\n")
 		}
 		example, paragraph = indented, false
-		fmt.Fprintln(b, escaped(strings.TrimPrefix(line, "  ")))
+		fmt.Fprintln(b, escapeRoff(strings.TrimPrefix(line, "  ")))
 	}
 	if example {
 		b.WriteString(".fi\n.RE\n")
@@ -121,7 +121,7 @@ func writeFlag(b *strings.Builder, f *pflag.Flag) {
 	if d := f.DefValue; d != "" && d != "0" && d != "0s" && d != "false" && d != "[]" {
 		usage += " (default " + d + ")"
 	}
-	fmt.Fprintf(b, ".TP\n.B %s\n%s\n", escaped(name), escaped(usage))
+	fmt.Fprintf(b, ".TP\n.B %s\n%s\n", escapeRoff(name), escapeRoff(usage))
 }
 
 func writeSeeAlso(b *strings.Builder, c *cobra.Command) {
@@ -140,13 +140,13 @@ func writeSeeAlso(b *strings.Builder, c *cobra.Command) {
 		if i == len(pages)-1 {
 			comma = ""
 		}
-		fmt.Fprintf(b, ".BR %s (1)%s\n", escaped(page), comma)
+		fmt.Fprintf(b, ".BR %s (1)%s\n", escapeRoff(page), comma)
 	}
 }
 
-// escaped protects what has a meaning in man(7): backslashes, hyphens that must stay ASCII, quotes that it would make curly, and a dot or
-// a quote at the beginning of a line.
-func escaped(s string) string {
+// escapeRoff escapes backslashes, a leading dot, and the hyphens, quotes and accents that man(7)
+// would replace with typographic characters.
+func escapeRoff(s string) string {
 	s = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", "\\(ga", "^", `\(ha`, "~", `\(ti`).Replace(s)
 	if strings.HasPrefix(s, ".") {
 		s = `\&` + s
@@ -154,4 +154,4 @@ func escaped(s string) string {
 	return s
 }
 
-func quoted(s string) string { return `"` + strings.ReplaceAll(escaped(s), `"`, `\(dq`) + `"` }
+func quoteRoff(s string) string { return `"` + strings.ReplaceAll(escapeRoff(s), `"`, `\(dq`) + `"` }

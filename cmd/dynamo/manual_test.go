@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// TestManualPages compares the pages, as man prints them, with the texts of the help.
+// TestManualPages compares the rendered pages with the help texts.
 func TestManualPages(t *testing.T) {
 	dir := t.TempDir()
 	if code, _, errs := cli(t, "internal-manual", "--date", "2026-01-31", dir); code != 0 {
@@ -22,7 +22,7 @@ func TestManualPages(t *testing.T) {
 	}
 	root := newRoot()
 	root.InitDefaultHelpCmd()
-	commands := documented(root)
+	commands := visibleCommands(root)
 	for _, c := range commands {
 		file := filepath.Join(dir, pageName(c)+".1")
 		b, err := os.ReadFile(file)
@@ -39,7 +39,7 @@ func TestManualPages(t *testing.T) {
 			if err != nil {
 				t.Errorf("%s: %v", file, err)
 			}
-			page = plain(string(out))
+			page = stripOverstrike(string(out))
 		}
 		want := []string{c.Short, c.UseLine()}
 		for line := range strings.SplitSeq(c.Long, "\n") {
@@ -58,8 +58,8 @@ func TestManualPages(t *testing.T) {
 	}
 }
 
-// plain removes what a printer does for bold: each letter, a step back, and the letter again.
-func plain(s string) string {
+// stripOverstrike removes the backspace sequences that man uses for bold text.
+func stripOverstrike(s string) string {
 	var out []rune
 	for _, r := range s {
 		if r == '\b' {

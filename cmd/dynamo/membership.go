@@ -19,13 +19,13 @@ import (
 	"dynamo/node/schema"
 )
 
-// changing are the flags of the commands that change the members.
-type changing struct {
+// membershipFlags holds the flags shared by the commands that change the membership.
+type membershipFlags struct {
 	remote
 	yes, wait, acceptDataLoss, discardData bool
 }
 
-func (ch *changing) register(c *cobra.Command) {
+func (ch *membershipFlags) register(c *cobra.Command) {
 	ch.remote.register(c)
 	c.Flags().BoolVar(&ch.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&ch.wait, "wait", false, "return when the change is complete, and show its progress on stderr")
@@ -37,8 +37,9 @@ func (ch *changing) register(c *cobra.Command) {
 	}
 }
 
-// run shows the plan of a change, asks, has it done, and waits for its end if --wait is set.
-func (ch *changing) run(c *cobra.Command, verb string, body any) error {
+// run prints the plan of a change, asks for confirmation and applies it. With --wait, it returns when
+// the change is complete.
+func (ch *membershipFlags) run(c *cobra.Command, verb string, body any) error {
 	cl, err := ch.client()
 	if err != nil {
 		return err
@@ -54,7 +55,7 @@ func (ch *changing) run(c *cobra.Command, verb string, body any) error {
 		return err
 	}
 	var plan schema.MembershipPlan
-	if ch.output != outputJSON || !ch.yes { // one document is enough
+	if ch.output != outputJSON || !ch.yes { // print only one JSON document
 		if err := ch.call(c, req, &plan, func() { moving.Plan(c.OutOrStdout(), plan) }); err != nil {
 			return err
 		}
@@ -66,7 +67,7 @@ func (ch *changing) run(c *cobra.Command, verb string, body any) error {
 	}
 	req.Query.Del("preview")
 	err = ch.call(c, req, &plan, func() {
-		fmt.Fprintf(c.OutOrStdout(), "\n%s is %s; \"dynamo cluster transfers\" shows what moves\n", plan.Node, plan.Status)
+		fmt.Fprintf(c.OutOrStdout(), "\n%s is %s; \"dynamo cluster transfers\" shows the progress\n", plan.Node, plan.Status)
 	})
 	if err != nil || !ch.wait {
 		return err
@@ -74,9 +75,9 @@ func (ch *changing) run(c *cobra.Command, verb string, body any) error {
 	return moving.Await(c.Context(), cl, moving.FinalStatuses(plan), c.ErrOrStderr())
 }
 
-// confirm asks whoever sits at the terminal. Without one it takes --yes.
+// confirm prompts on the terminal. Without a terminal, it returns an error that asks for --yes.
 func confirm(c *cobra.Command) error {
-	needed := usageError{errors.New("nothing was changed; say --yes to do it")}
+	needed := usageError{errors.New("nothing was changed; pass --yes to confirm")}
 	in, ok := c.InOrStdin().(*os.File)
 	if !ok {
 		return needed
@@ -84,31 +85,31 @@ func confirm(c *cobra.Command) error {
 	if info, err := in.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
 		return needed
 	}
-	stop := context.AfterFunc(c.Context(), func() { // nothing else ends a read from a terminal
+	stop := context.AfterFunc(c.Context(), func() { // a terminal read cannot be cancelled
 		fmt.Fprintln(c.ErrOrStderr(), "\ndynamo: nothing was changed")
 		os.Exit(1)
 	})
 	defer stop()
-	fmt.Fprint(c.ErrOrStderr(), "\nDo it? [y/N] ")
+	fmt.Fprint(c.ErrOrStderr(), "\nContinue? [y/N] ")
 	answer, err := bufio.NewReader(in).ReadString('\n')
 	switch strings.ToLower(strings.TrimSpace(answer)) {
 	case "y", "yes":
 		return nil
 	case "":
-		if err != nil { // nobody is there
+		if err != nil { // end of input
 			return needed
 		}
 	}
 	return errors.New("nothing was changed")
 }
 
-// newcomer are the flags that describe a new node.
-type newcomer struct {
+// nodeFlags holds the flags that describe a new node.
+type nodeFlags struct {
 	file string
 	node config.Node
 }
 
-func (n *newcomer) register(c *cobra.Command) {
+func (n *nodeFlags) register(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVarP(&n.file, "file", "f", "", "cluster file that describes the node")
 	f.StringVar(&n.node.Zone, "zone", config.DefaultZone, "zone of the node, without a file")
@@ -118,13 +119,13 @@ func (n *newcomer) register(c *cobra.Command) {
 	f.StringVar(&n.node.Gossip, "gossip", "", "host:port for gossip")
 }
 
-// describe returns the node as the API takes it.
-func (n *newcomer) describe(c *cobra.Command, id string) (map[string]any, error) {
+// describe returns the node's description for the request body.
+func (n *nodeFlags) describe(c *cobra.Command, id string) (map[string]any, error) {
 	n.node.ID = id
 	if n.file != "" {
 		for _, flag := range []string{"zone", "weight", "http", "peer", "gossip"} {
 			if c.Flags().Changed(flag) {
-				return nil, usageError{fmt.Errorf("--%s and -f do not go together: the file says what the node is", flag)}
+				return nil, usageError{fmt.Errorf("--%s and -f cannot be combined: the file describes the node", flag)}
 			}
 		}
 		cfg, err := config.Load(n.file, os.LookupEnv)
@@ -139,7 +140,7 @@ func (n *newcomer) describe(c *cobra.Command, id string) (map[string]any, error)
 		return nil, usageError{fmt.Errorf("%w; describe the node with -f FILE, or with --http, --peer and --gossip", err)}
 	}
 	node := map[string]any{"id": n.node.ID, "http": n.node.HTTP, "peer": n.node.Peer, "gossip": n.node.Gossip}
-	if n.file != "" || c.Flags().Changed("zone") { // a member keeps what is not named
+	if n.file != "" || c.Flags().Changed("zone") { // an existing member keeps omitted fields
 		node["zone"] = n.node.Zone
 	}
 	if n.file != "" || c.Flags().Changed("weight") {
@@ -149,12 +150,13 @@ func (n *newcomer) describe(c *cobra.Command, id string) (map[string]any, error)
 }
 
 func newJoin() *cobra.Command {
-	var ch changing
-	var n newcomer
+	var ch membershipFlags
+	var n nodeFlags
 	c := &cobra.Command{
-		Use: "join NODE", Short: "Make a node a member",
-		Long: `The node takes over its share of the partitions once it runs ("dynamo serve"); the others give up what it has.
-A member whose zone or weight has changed in the file gets its new share. Shows first what is going to move.
+		Use: "join NODE", Short: "Add a node to the cluster",
+		Long: `Once the node runs ("dynamo serve"), it receives its share of the partitions, and the other
+members delete the replicas that they no longer own. Also applies a changed zone or weight
+to an existing member. Prints the planned transfers first.
 
   dynamo cluster join n4 -f cluster.yaml --wait
   dynamo cluster join n4 --zone b --http 10.0.0.4:7100 --peer 10.0.0.4:7200 --gossip 10.0.0.4:7300`,
@@ -173,12 +175,13 @@ A member whose zone or weight has changed in the file gets its new share. Shows 
 }
 
 func newReplace() *cobra.Command {
-	var ch changing
-	var n newcomer
+	var ch membershipFlags
+	var n nodeFlags
 	c := &cobra.Command{
-		Use: "replace OLD NEW", Short: "Put a new node in the place of a member",
-		Long: `The new node takes over exactly the partitions of the old one once it runs. If the old one is lost it is
-no member from then on, and the others fill the new one; else it hands over what it holds and leaves.
+		Use: "replace OLD NEW", Short: "Replace a member with a new node",
+		Long: `Once the new node runs, it takes over exactly the partitions of the old one. If the old
+node is down, it is removed at once, and the other replicas send its data. Otherwise it
+transfers its data and then leaves.
 
   dynamo cluster replace n3 n6 -f cluster.yaml --wait`,
 		Args: usageArgs(cobra.ExactArgs(2)),
@@ -197,7 +200,7 @@ no member from then on, and the others fill the new one; else it hands over what
 
 // newMemberCommand returns a command whose only argument is a member.
 func newMemberCommand(verb, short, long string) *cobra.Command {
-	var ch changing
+	var ch membershipFlags
 	c := &cobra.Command{
 		Use: verb + " NODE", Short: short, Long: long, Args: usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -210,15 +213,16 @@ func newMemberCommand(verb, short, long string) *cobra.Command {
 
 func newLeave() *cobra.Command {
 	return newMemberCommand("leave", "Decommission a member: transfer its data, then remove it",
-		`The member goes on until others hold all that it does; stop its process when its status is removed.
+		`The member serves until its data is transferred. Stop it once its status is "removed".
 
   dynamo cluster leave n1 --wait`)
 }
 
 func newRemove() *cobra.Command {
 	return newMemberCommand("remove", "Remove a member that is lost",
-		`For a member that will not come back: the others make up its copies from their own. The plan shows how many
-copies are left; if there are none, the command requires --accept-data-loss. A running member is refused: use "leave".
+		`Removes a permanently lost member. Its data is restored from the other replicas. The plan
+shows how many copies are left; if there are none, the command requires --accept-data-loss.
+A running member is refused: use "leave".
 
   dynamo cluster remove n3 --yes`)
 }
@@ -234,7 +238,7 @@ For a replacement, name either node. A removal is final.
 func newTransfers() *cobra.Command {
 	var r remote
 	c := &cobra.Command{
-		Use: "transfers", Short: "Show what moves between members, and what a change waits for", Long: "  dynamo cluster transfers", Args: usageArgs(cobra.NoArgs),
+		Use: "transfers", Short: "Show the progress of data transfers and membership changes", Long: "  dynamo cluster transfers", Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			var t schema.Transfers
 			req := client.Request{Method: http.MethodGet, Path: client.Path("cluster", "transfers")}

@@ -9,8 +9,8 @@ import (
 
 const planOfN4 = `{"change":"join","node":"n4","status":"joining","partitions":32,"keys":138,"bytes":9384,"moves":[{"from":"n1","to":"n4","partitions":32,"keys":138,"bytes":9384}]}`
 
-// changes answers like a node whose members change, and counts what was really done.
-func changes(done *int, plan string) http.HandlerFunc {
+// membershipHandler responds with plan, and counts the requests that are not previews.
+func membershipHandler(done *int, plan string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("preview") != "true" {
 			*done++
@@ -23,12 +23,12 @@ func changes(done *int, plan string) http.HandlerFunc {
 func TestMembershipCommands(t *testing.T) {
 	done := 0
 	n := newNode(t, map[string]http.HandlerFunc{
-		"POST /v1/cluster/join":     changes(&done, planOfN4),
-		"POST /v1/cluster/leave":    changes(&done, `{"change":"leave","node":"n1","status":"removed","moves":[]}`),
+		"POST /v1/cluster/join":     membershipHandler(&done, planOfN4),
+		"POST /v1/cluster/leave":    membershipHandler(&done, `{"change":"leave","node":"n1","status":"removed","moves":[]}`),
 		"POST /v1/cluster/remove":   problemOf(409, "conflict"),
-		"POST /v1/cluster/replace":  changes(&done, `{"change":"replace","node":"n4","replaces":"n3","replaces_status":"removed","status":"joining","partitions":1,"moves":[]}`),
-		"GET /v1/cluster/transfers": says(`{"moving":true,"transfers":[{"from":"n1","to":"n4","state":"running","partitions":2,"keys":5,"keys_total":9,"rate":7,"eta_seconds":3.2}],"waiting":[{"node":"n4","status":"joining","for":"its partitions to move","now":"n3 cannot be reached"},{"node":"","keyspace":"carts","status":"moving","for":"its data"}]}`),
-		"GET /v1/cluster":           says(`{"name":"demo","node":"n1","members":[{"id":"n1","status":"up"},{"id":"n3","zone":"a","weight":1,"status":"removed"}]}`),
+		"POST /v1/cluster/replace":  membershipHandler(&done, `{"change":"replace","node":"n4","replaces":"n3","replaces_status":"removed","status":"joining","partitions":1,"moves":[]}`),
+		"GET /v1/cluster/transfers": respondWith(`{"moving":true,"transfers":[{"from":"n1","to":"n4","state":"running","partitions":2,"keys":5,"keys_total":9,"rate":7,"eta_seconds":3.2}],"waiting":[{"node":"n4","status":"joining","for":"its partitions to move","now":"n3 cannot be reached"},{"node":"","keyspace":"carts","status":"moving","for":"its data"}]}`),
+		"GET /v1/cluster":           respondWith(`{"name":"demo","node":"n1","members":[{"id":"n1","status":"up"},{"id":"n3","zone":"a","weight":1,"status":"removed"}]}`),
 	})
 	file := writeFile(t, "five.yaml", "cluster: x\nnodes:\n  - {id: n1, http: 127.0.0.1:1, peer: 127.0.0.1:2, gossip: 127.0.0.1:3, data: a}\n  - {id: n4, zone: b, http: 127.0.0.1:4, peer: 127.0.0.1:5, gossip: 127.0.0.1:6, data: b}\n")
 	flags := []string{"--http", "127.0.0.1:4", "--peer", "127.0.0.1:5", "--gossip", "127.0.0.1:6"}
@@ -42,11 +42,11 @@ func TestMembershipCommands(t *testing.T) {
 	}{
 		{[]string{"join", "n4", "-f", file, "--yes"}, 0, 1, `"id":"n4",`, "n1     n4   32           138    9384\n\nn4 is joining"},
 		{[]string{"join", "n4", "-f", file}, 2, 0, `"zone":"b"`, "32 replicas of partitions move"},
-		{[]string{"join", "n4", "-f", file}, 2, 0, `"zone":"b"`, "nothing was changed; say --yes to do it"},
+		{[]string{"join", "n4", "-f", file}, 2, 0, `"zone":"b"`, "nothing was changed; pass --yes to confirm"},
 		{[]string{"join", "n4", "-f", file, "--yes", "-o", "json"}, 0, 1, `"weight":1`, planOfN4 + "\n"},
 		{[]string{"join", "n4", "-f", file, "-o", "json"}, 2, 0, `"weight":1`, planOfN4 + "\n"},
 		{with("join", "n4", "--yes", "--weight", "3"), 0, 1, `"peer":"127.0.0.1:5","weight":3}`, "n4 is joining"},
-		{with("join", "n4", "-f", file), 2, 0, "", "--http and -f do not go together"},
+		{with("join", "n4", "-f", file), 2, 0, "", "--http and -f cannot be combined"},
 		{[]string{"join", "n5", "-f", file}, 1, 0, "", `has no node "n5"`},
 		{[]string{"join", "n4", "-f", "none.yaml"}, 1, 0, "", "none.yaml"},
 		{[]string{"join", "n4", "--http", "127.0.0.1:4"}, 2, 0, "", "peer: the address is missing"},
@@ -73,27 +73,27 @@ func TestMembershipCommands(t *testing.T) {
 	}
 }
 
-// --wait returns when the members are what they are to be and nothing moves.
+// --wait returns once the members have their final statuses and all transfers are complete.
 func TestWaitForMembers(t *testing.T) {
 	t.Parallel()
-	done, looks := 0, 0
+	done, polls := 0, 0
 	n := newNode(t, map[string]http.HandlerFunc{
-		"POST /v1/cluster/leave": changes(&done, `{"change":"leave","node":"n1","status":"leaving","moves":[]}`),
+		"POST /v1/cluster/leave": membershipHandler(&done, `{"change":"leave","node":"n1","status":"leaving","moves":[]}`),
 		"GET /v1/cluster": func(w http.ResponseWriter, _ *http.Request) {
-			looks++
-			fmt.Fprintf(w, `{"members":[{"id":"n1","status":%q}]}`, map[bool]string{true: "removed", false: "leaving"}[looks > 1])
+			polls++
+			fmt.Fprintf(w, `{"members":[{"id":"n1","status":%q}]}`, map[bool]string{true: "removed", false: "leaving"}[polls > 1])
 		},
 		"GET /v1/cluster/transfers": func(w http.ResponseWriter, _ *http.Request) {
 			waiting := ""
-			if looks < 4 {
+			if polls < 4 {
 				waiting = `{"node":"n1","now":"somebody"}`
 			}
-			fmt.Fprintf(w, `{"moving":%v,"waiting":[%s]}`, looks < 3, waiting)
+			fmt.Fprintf(w, `{"moving":%v,"waiting":[%s]}`, polls < 3, waiting)
 		},
 	})
 	code, _, errs := n.ask(t, "cluster", "leave", "n1", "--yes", "--wait")
-	if code != 0 || done != 1 || looks != 4 || !strings.Contains(errs, "now: somebody\n") || !strings.Contains(errs, "n1 leaving") {
-		t.Errorf("exit %d after %d looks: %q", code, looks, errs)
+	if code != 0 || done != 1 || polls != 4 || !strings.Contains(errs, "now: somebody\n") || !strings.Contains(errs, "n1 leaving") {
+		t.Errorf("exit %d after %d polls: %q", code, polls, errs)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestAcceptDataLoss(t *testing.T) {
 				problemOf(409, "conflict")(w, r)
 				return
 			}
-			changes(&done, `{"node":"n1","copies":[{"keyspace":"carts","n":1,"w":1,"left":0,"lost_partitions":5}]}`)(w, r)
+			membershipHandler(&done, `{"node":"n1","copies":[{"keyspace":"carts","n":1,"w":1,"left":0,"lost_partitions":5}]}`)(w, r)
 		},
 	})
 	if code, _, _ := n.ask(t, "cluster", "remove", "n1", "--yes"); code != 1 || done != 0 {
@@ -121,7 +121,7 @@ func TestWaitEndsOnCancel(t *testing.T) {
 	t.Parallel()
 	done, status := 0, "leaving"
 	n := newNode(t, map[string]http.HandlerFunc{
-		"POST /v1/cluster/leave": changes(&done, `{"node":"n1","status":"leaving"}`),
+		"POST /v1/cluster/leave": membershipHandler(&done, `{"node":"n1","status":"leaving"}`),
 		"GET /v1/cluster": func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprintf(w, `{"members":[{"id":"n1","status":%q}]}`, status)
 			status = "up"

@@ -22,14 +22,14 @@ import (
 	"dynamo/resolver"
 )
 
-// offline is what `resolver check` and `resolver run` know of the module and of the nodes that will run it.
+// offline holds the flags of the commands that run a resolver without a cluster.
 type offline struct {
 	configFile  string
 	clusterFile string
 }
 
 func (o *offline) register(c *cobra.Command) {
-	c.Flags().StringVar(&o.configFile, "config", "", "file that goes to the module's dynamo_configure_v1, as with upload")
+	c.Flags().StringVar(&o.configFile, "config", "", "configuration file to pass to the module's dynamo_configure_v1")
 	c.Flags().StringVarP(&o.clusterFile, "file", "f", "", "cluster file whose limits apply; default: the default limits")
 }
 
@@ -46,8 +46,8 @@ func readModule(file string) ([]byte, error) {
 	return b, nil
 }
 
-// translated reads a resolver in any language, and returns its module and configuration.
-func translated(file string, configuration []byte) (module, _ []byte, err error) {
+// readResolver reads a resolver in any language, and returns its module and configuration.
+func readResolver(file string, configuration []byte) (module, _ []byte, err error) {
 	text, err := readModule(file)
 	if err != nil {
 		return nil, nil, err
@@ -59,7 +59,8 @@ func translated(file string, configuration []byte) (module, _ []byte, err error)
 	return versions.Engines{Builtins: plugins.Module, JavaScript: js.Engine}.Translate(media, file, text, configuration)
 }
 
-// languageOf returns the media type of a resolver by the name of its file. A text of which the name tells nothing is refused.
+// languageOf returns a resolver's media type from its file name. It rejects a text file with an
+// unknown extension.
 func languageOf(file string, text []byte) (string, error) {
 	media := versions.MediaOf(file)
 	if media == "" && len(text) > 0 && !bytes.HasPrefix(text, []byte("\x00asm")) && utf8.Valid(text) {
@@ -68,29 +69,29 @@ func languageOf(file string, text []byte) (string, error) {
 	return media, nil
 }
 
-// scriptName is what messages about a script call it, since nodes do not know its file.
+// scriptName is the placeholder in script errors, since nodes do not know the file name.
 const scriptName = "merge.js"
 
-// about puts the name of the file in its place.
-func about(file string, err error) error {
+// withScriptName replaces the placeholder in err with the script's file name.
+func withScriptName(file string, err error) error {
 	if err == nil || versions.MediaOf(file) != versions.MediaJavaScript {
 		return err
 	}
-	return renamed{err, filepath.Base(file)}
+	return scriptError{err, filepath.Base(file)}
 }
 
-type renamed struct {
+type scriptError struct {
 	error
 	file string
 }
 
-func (r renamed) Error() string {
+func (r scriptError) Error() string {
 	return strings.ReplaceAll(r.error.Error(), scriptName+":", r.file+":")
 }
 
-func (r renamed) Unwrap() error { return r.error }
+func (r scriptError) Unwrap() error { return r.error }
 
-// limits are those of a node that is started from the cluster file.
+// limits returns the resolver limits of the cluster file, or the defaults.
 func (o *offline) limits() (resolver.Limits, error) {
 	if o.clusterFile == "" {
 		return resolver.DefaultLimits(), nil
@@ -99,7 +100,7 @@ func (o *offline) limits() (resolver.Limits, error) {
 		if v, ok := os.LookupEnv(name); ok {
 			return v, true
 		}
-		// Secrets are not at hand where modules are written, and have no say in the limits.
+		// Resolver authors may not have the secrets, which do not affect the limits.
 		return "not-set-" + name + strings.Repeat("-", 32), true
 	})
 	if err != nil {
@@ -108,7 +109,7 @@ func (o *offline) limits() (resolver.Limits, error) {
 	return versions.ResolverLimits(cluster.Limits), nil
 }
 
-// offlineModule is a compiled module with all that came with it.
+// offlineModule is a compiled module with its code, configuration and limits.
 type offlineModule struct {
 	*resolver.Module
 	code   []byte
@@ -116,7 +117,7 @@ type offlineModule struct {
 	limits resolver.Limits
 }
 
-// with compiles a module with its configuration, and warns of what is probably not meant.
+// with calls withResolver with the configuration and limits that the flags select.
 func (o *offline) with(ctx context.Context, stderr io.Writer, file string, use func(m offlineModule) error) error {
 	var configuration []byte
 	var err error
@@ -134,7 +135,7 @@ func (o *offline) with(ctx context.Context, stderr io.Writer, file string, use f
 
 // withResolver loads a resolver in any language as a node would, calls use, and closes it.
 func withResolver(ctx context.Context, stderr io.Writer, file string, configuration []byte, limits resolver.Limits, use func(m offlineModule) error) error {
-	code, configuration, err := translated(file, configuration)
+	code, configuration, err := readResolver(file, configuration)
 	if err != nil {
 		return err
 	}
@@ -147,7 +148,7 @@ func withResolver(ctx context.Context, stderr io.Writer, file string, configurat
 		warn(stderr, m.Info().Warnings)
 		err = use(offlineModule{m, code, configuration, limits})
 	}
-	return errors.Join(about(file, err), rt.Close(ctx))
+	return errors.Join(withScriptName(file, err), rt.Close(ctx))
 }
 
 // warn prints warnings about a module.

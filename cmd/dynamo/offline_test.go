@@ -11,11 +11,10 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// constantModule assembles a module of a few bytes, quick to compile, that gives one response to every
-// request.
+// constantModule assembles a tiny module that returns resp for every request.
 func constantModule(t *testing.T, resp resolver.Response) string {
 	t.Helper()
-	const at = 16 // where the response lies
+	const at = 16 // memory offset of the response
 	response := frame.AppendResponse(nil, resp)
 	text := func(s string) []byte { return append([]byte{byte(len(s))}, s...) }
 	section := func(id byte, parts ...[]byte) []byte {
@@ -29,7 +28,7 @@ func constantModule(t *testing.T, resp resolver.Response) string {
 		b := append(append([]byte{0, op}, leb(v, true)...), 0x0b)
 		return append([]byte{byte(len(b))}, b...)
 	}
-	lengthIs5 := []byte{7, 0, 0x20, 1, 0x41, 5, 0x47, 0x0b} // dynamo_configure_v1 takes what is five bytes long
+	lengthIs5 := []byte{7, 0, 0x20, 1, 0x41, 5, 0x47, 0x0b} // dynamo_configure_v1 accepts exactly five bytes
 	module := append([]byte("\x00asm\x01\x00\x00\x00"), section(1, []byte{3, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e, 0x60, 2, 0x7f, 0x7f, 1, 0x7f})...)
 	module = append(module, section(3, []byte{3, 0, 1, 2})...)
 	module = append(module, section(5, []byte{1, 0, 1})...)
@@ -39,7 +38,7 @@ func constantModule(t *testing.T, resp resolver.Response) string {
 	return writeFile(t, "module.wasm", string(module))
 }
 
-// leb is LEB128, as WebAssembly writes its numbers.
+// leb encodes v as LEB128.
 func leb(v int64, signed bool) []byte {
 	var out []byte
 	for {
@@ -89,7 +88,7 @@ func TestResolverRun(t *testing.T) {
 	}
 }
 
-// The configuration and the cluster's limits are those of an upload.
+// Offline commands apply the configuration and limits as an upload does.
 func TestOfflineConfigurationAndLimits(t *testing.T) {
 	module := constantModule(t, resolver.Response{Payload: []byte(strings.Repeat("merged", 100))})
 	small := writeFile(t, "small.yaml", "cluster: small\nsecret: ${NOT_SET_ANYWHERE}\nlimits: {max_value_bytes: 500}\n"+
@@ -120,7 +119,7 @@ func TestOfflineConfigurationAndLimits(t *testing.T) {
 	}
 }
 
-// Only a check that tested something and found nothing wrong is a success, and each says what it did.
+// A check succeeds only if it ran tests and found no violation. It always prints a report.
 func TestResolverCheck(t *testing.T) {
 	lawful := constantModule(t, resolver.Response{Status: resolver.StatusValue, Payload: []byte("same")})
 	first := constantModule(t, resolver.Response{Status: resolver.StatusSelect})
@@ -135,7 +134,7 @@ func TestResolverCheck(t *testing.T) {
 		errs    string
 	}{
 		{lawful, []string{"--samples", "testdata/samples", "--check=samples"}, 0, "lawful", ""},
-		{lawful, samples, 1, "inconclusive", "Can siblings like these occur?"}, // it replaces what all of them say
+		{lawful, samples, 1, "inconclusive", "Can siblings like these occur?"}, // it changes a value on which all siblings agree
 		{lawful, nil, 1, "untested", "dynamo: the laws are untested: give at least two"},
 		{first, samples, 1, "unlawful", "dynamo: the module breaks a law: commutative"},
 		{refuses, samples, 1, "untested", "dynamo: the laws are untested: nothing was tested: the resolver refused or failed all "},

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// servePprof shows the runtime's profiles at a loopback address; an empty one is none.
+// servePprof serves runtime profiles on a loopback address. It does nothing if addr is empty.
 func servePprof(addr string) (stop func(), err error) {
 	if addr == "" {
 		return func() {}, nil

@@ -101,7 +101,7 @@ const (
 	both   = `{"items":{"apple":2,"pear":1}}`
 )
 
-// TestRealCluster plays the main job with three processes: merge, siblings, a cut, kill -9 of all.
+// TestRealCluster runs three processes through merges, siblings, a network partition and kill -9.
 func TestRealCluster(t *testing.T) {
 	t.Parallel()
 	module, err := filepath.Abs("../../examples/cart-merge/cart.wasm")
@@ -112,15 +112,15 @@ func TestRealCluster(t *testing.T) {
 	p.edit("builtin:cart", module)
 	p.Start()
 	p.WaitReady()
-	t.Run("concurrent writes are merged on every node", p.merges)
-	t.Run("a ready-made resolver merges", p.mergesBuiltin)
-	t.Run("siblings are shown and replaced by a write that saw them", p.shows)
-	t.Run("two sides of a cut come together", p.heals)
-	t.Run("kill -9 of all loses nothing acknowledged", p.survives)
-	t.Run("a graceful stop exits with 0", p.stops)
+	t.Run("concurrent writes are merged on every node", p.testMerge)
+	t.Run("a ready-made resolver merges", p.testBuiltinMerge)
+	t.Run("siblings are shown and replaced by a write that saw them", p.testSiblings)
+	t.Run("two sides of a cut come together", p.testPartition)
+	t.Run("kill -9 of all loses nothing acknowledged", p.testCrashRecovery)
+	t.Run("a graceful stop exits with 0", p.testShutdown)
 }
 
-func (p *processes) merges(t *testing.T) {
+func (p *processes) testMerge(t *testing.T) {
 	var wg sync.WaitGroup
 	for id, cart := range map[string]string{"n1": apples, "n2": pears} {
 		wg.Go(func() { p.put(id, "carts", "both", cart, client.CallOptions{ContentType: "application/json"}) })
@@ -133,7 +133,7 @@ func (p *processes) merges(t *testing.T) {
 	}
 }
 
-func (p *processes) mergesBuiltin(t *testing.T) {
+func (p *processes) testBuiltinMerge(t *testing.T) {
 	p.put("n1", "profiles", "ada", `{"name":"ada","at":{"home":1}}`, client.CallOptions{})
 	p.put("n2", "profiles", "ada", `{"name":"ada","at":{"work":2}}`, client.CallOptions{})
 	for _, id := range p.IDs() {
@@ -144,7 +144,7 @@ func (p *processes) mergesBuiltin(t *testing.T) {
 	}
 }
 
-func (p *processes) shows(t *testing.T) {
+func (p *processes) testSiblings(t *testing.T) {
 	p.put("n1", "notes", "k", "one", client.CallOptions{})
 	p.put("n3", "notes", "k", "two", client.CallOptions{})
 	v := p.get("n2", "notes", "k", client.CallOptions{})
@@ -159,7 +159,7 @@ func (p *processes) shows(t *testing.T) {
 	}
 }
 
-func (p *processes) heals(t *testing.T) {
+func (p *processes) testPartition(t *testing.T) {
 	one := client.CallOptions{R: "1", W: "1"}
 	p.cut("n1", "n2", "n3")
 	p.cut("n2", "n1")
@@ -192,7 +192,7 @@ func (p *processes) heals(t *testing.T) {
 	}
 }
 
-func (p *processes) survives(t *testing.T) {
+func (p *processes) testCrashRecovery(t *testing.T) {
 	const writers, each = 8, 25
 	var wg sync.WaitGroup
 	for w := range writers {
@@ -226,9 +226,9 @@ func (p *processes) survives(t *testing.T) {
 	}
 }
 
-func (p *processes) stops(t *testing.T) {
-	if !signal.Ignored(syscall.SIGHUP) { // as under nohup, whose nodes ignore it, too
-		p.reloads(t)
+func (p *processes) testShutdown(t *testing.T) {
+	if !signal.Ignored(syscall.SIGHUP) { // under nohup, the nodes ignore it too
+		p.testReload(t)
 	}
 	ways := []os.Signal{syscall.SIGTERM, os.Interrupt, syscall.SIGTERM}
 	for i, way := range ways {
@@ -243,8 +243,8 @@ func (p *processes) stops(t *testing.T) {
 	}
 }
 
-// reloads changes the tokens while a node runs, as "systemctl reload" does.
-func (p *processes) reloads(t *testing.T) {
+// testReload changes the tokens while a node runs, as "systemctl reload" does.
+func (p *processes) testReload(t *testing.T) {
 	file, err := os.ReadFile(p.File)
 	if err != nil {
 		t.Fatal(err)
@@ -276,8 +276,8 @@ func (p *processes) reloads(t *testing.T) {
 	}
 }
 
-// TestStrangersAreRefused starts nodes that do not belong together.
-func TestStrangersAreRefused(t *testing.T) {
+// TestForeignNodesAreRejected starts nodes that belong to different clusters.
+func TestForeignNodesAreRejected(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
 	p.Start("n1", "n2")
@@ -288,21 +288,21 @@ func TestStrangersAreRefused(t *testing.T) {
 		"another secret":               {"partitions: 64", "partitions: 64\nsecret: another-secret-than-theirs", "secret"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			stranger := newProcesses(t, 3)
-			for i, n := range stranger.Nodes {
+			foreign := newProcesses(t, 3)
+			for i, n := range foreign.Nodes {
 				n.HTTP, n.Peer, n.Gossip = p.Nodes[i].HTTP, p.Nodes[i].Peer, p.Nodes[i].Gossip
 			}
-			stranger.WriteFile()
-			stranger.edit(c.from, c.to)
-			stranger.Start("n3")
+			foreign.WriteFile()
+			foreign.edit(c.from, c.to)
+			foreign.Start("n3")
 			testcluster.Eventually(t, "a clear line about the stranger", func() error {
-				log := p.Node("n1").Output() + p.Node("n2").Output() + stranger.Node("n3").Output()
+				log := p.Node("n1").Output() + p.Node("n2").Output() + foreign.Node("n3").Output()
 				for line := range strings.SplitSeq(log, "\n") {
 					if strings.Contains(line, "refused") && strings.Contains(line, c.want) {
 						return nil
 					}
 				}
-				return fmt.Errorf("log of n3: %s", stranger.Node("n3").Output())
+				return fmt.Errorf("log of n3: %s", foreign.Node("n3").Output())
 			})
 		})
 	}

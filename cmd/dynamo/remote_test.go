@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// fakeNode answers like a node of a cluster and keeps what it was asked.
+// fakeNode serves canned responses and records the last request.
 type fakeNode struct {
 	url, asked, body string
 }
@@ -43,7 +43,7 @@ func (n *fakeNode) ask(t *testing.T, args ...string) (code int, out, errs string
 	return cli(t, append(args, "--endpoint", n.url)...)
 }
 
-func says(body string) http.HandlerFunc {
+func respondWith(body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body) }
 }
 
@@ -70,12 +70,12 @@ func TestKVCommands(t *testing.T) {
 	n := newNode(t, map[string]http.HandlerFunc{
 		"PUT /v1/kv/ks/k":      stored,
 		"DELETE /v1/kv/ks/k":   stored,
-		"GET /v1/kv/ks/k":      says("value"),
+		"GET /v1/kv/ks/k":      respondWith("value"),
 		"GET /v1/kv/ks/gone":   problemOf(404, "not_found"),
 		"GET /v1/kv/ks/two":    siblings,
 		"PUT /v1/kv/ks/slow":   problemOf(503, "quorum_unmet"),
-		"GET /v1/kv/ks":        says(`{"keys":[{"key":"a"},{"key_base64":"/w=="}],"next":null}`),
-		"GET /v1/kv/unlimited": says(`{"keys":[],"next":null}`),
+		"GET /v1/kv/ks":        respondWith(`{"keys":[{"key":"a"},{"key_base64":"/w=="}],"next":null}`),
+		"GET /v1/kv/unlimited": respondWith(`{"keys":[],"next":null}`),
 	})
 	for _, c := range []struct {
 		args        []string
@@ -108,7 +108,7 @@ func TestKVJSON(t *testing.T) {
 	n := newNode(t, map[string]http.HandlerFunc{
 		"GET /v1/kv/ks/two":  siblings,
 		"GET /v1/kv/ks/gone": problemOf(404, "not_found"),
-		"GET /v1/kv/ks":      says(`{"keys":[{"key":"a"},{"key_base64":"/w=="}],"next":"z"}`),
+		"GET /v1/kv/ks":      respondWith(`{"keys":[{"key":"a"},{"key_base64":"/w=="}],"next":"z"}`),
 	})
 	for _, c := range []struct {
 		args []string
@@ -137,7 +137,7 @@ func TestKVJSON(t *testing.T) {
 	}
 }
 
-// A listing goes on from page to page until the limit, and asks for no more than is left.
+// A listing fetches pages up to the limit, and requests only the remaining number of keys.
 func TestListPages(t *testing.T) {
 	var asked []string
 	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/kv/ks": func(w http.ResponseWriter, r *http.Request) {
@@ -161,20 +161,20 @@ const keyspaceJSON = `{"name":"ks","n":3,"r":2,"w":2,"conflict":"lww","durabilit
 
 func TestAdminCommands(t *testing.T) {
 	n := newNode(t, map[string]http.HandlerFunc{
-		"GET /v1/keyspaces":                       says(`{"keyspaces":[` + keyspaceJSON + `]}`),
-		"GET /v1/keyspaces/ks":                    says(keyspaceJSON),
-		"PUT /v1/keyspaces/ks":                    says(keyspaceJSON),
-		"PUT /v1/keyspaces/new":                   says(keyspaceJSON),
+		"GET /v1/keyspaces":                       respondWith(`{"keyspaces":[` + keyspaceJSON + `]}`),
+		"GET /v1/keyspaces/ks":                    respondWith(keyspaceJSON),
+		"PUT /v1/keyspaces/ks":                    respondWith(keyspaceJSON),
+		"PUT /v1/keyspaces/new":                   respondWith(keyspaceJSON),
 		"DELETE /v1/keyspaces/ks":                 func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) },
-		"POST /v1/keyspaces/ks/undelete":          says(keyspaceJSON),
-		"GET /v1/trash":                           says(`{"keyspaces":[{"name":"old","generation":4}],"disabled":"trash_retention is 0"}`),
-		"PUT /v1/keyspaces/ks/resolver":           says(`{"sha256":"abc","version":2,"abi":"function-v1","size":5,"check":{"outcome":"lawful"}}`),
-		"GET /v1/keyspaces/ks/resolver":           says(`{"active":{"version":2,"sha256":"abc","active":true},"history":[{"version":1,"sha256":"def"},{"version":2,"sha256":"abc","active":true}],"calls":7,"failures":1}`),
-		"POST /v1/keyspaces/ks/resolver/rollback": says(`{"version":1,"sha256":"def","active":true}`),
-		"DELETE /v1/keyspaces/ks/resolver":        says(keyspaceJSON),
-		"GET /v1/cluster":                         says(`{"name":"demo","partitions":64,"node":"n1","members":[{"id":"n1","zone":"a","status":"up","reachable":true}]}`),
-		"GET /v1/cluster/ring":                    says(`{"hash":"ab","partition":3,"preference_list":["n1","n2"],"n":9,"primaries":[["n1","n2"]]}`),
-		"GET /v1/explain/ks/k":                    says(explanation),
+		"POST /v1/keyspaces/ks/undelete":          respondWith(keyspaceJSON),
+		"GET /v1/trash":                           respondWith(`{"keyspaces":[{"name":"old","generation":4}],"disabled":"trash_retention is 0"}`),
+		"PUT /v1/keyspaces/ks/resolver":           respondWith(`{"sha256":"abc","version":2,"abi":"function-v1","size":5,"check":{"outcome":"lawful"}}`),
+		"GET /v1/keyspaces/ks/resolver":           respondWith(`{"active":{"version":2,"sha256":"abc","active":true},"history":[{"version":1,"sha256":"def"},{"version":2,"sha256":"abc","active":true}],"calls":7,"failures":1}`),
+		"POST /v1/keyspaces/ks/resolver/rollback": respondWith(`{"version":1,"sha256":"def","active":true}`),
+		"DELETE /v1/keyspaces/ks/resolver":        respondWith(keyspaceJSON),
+		"GET /v1/cluster":                         respondWith(`{"name":"demo","partitions":64,"node":"n1","members":[{"id":"n1","zone":"a","status":"up","reachable":true}]}`),
+		"GET /v1/cluster/ring":                    respondWith(`{"hash":"ab","partition":3,"preference_list":["n1","n2"],"n":9,"primaries":[["n1","n2"]]}`),
+		"GET /v1/explain/ks/k":                    respondWith(explanation),
 	})
 	for _, c := range []struct {
 		args  []string
@@ -225,9 +225,9 @@ const explanation = `{"keyspace":"ks","key":"k\u001b","hash":"ab","partition":3,
 {"node":"n2","role":"fallback","reachable":false,"hint_for":"n3","error":"gone"}],
 "result":{"status":200,"siblings":2,"merge":{"resolver":"0123456789abcdef","outcome":"merged","micros":12}}}`
 
-// A key must not steer the terminal.
+// Control characters in a key must not reach the terminal.
 func TestExplainQuotesKeys(t *testing.T) {
-	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/explain/ks/k": says(explanation)})
+	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/explain/ks/k": respondWith(explanation)})
 	if _, out, _ := n.ask(t, "explain", "ks", "k"); strings.Contains(out, "\x1b") || !strings.Contains(out, `ks/"k\x1b"`) {
 		t.Errorf("%q", out)
 	}

@@ -47,25 +47,25 @@ module that you upload per keyspace.
 	return root
 }
 
-// newHelp replaces the library's help, which takes a command that is not there for a success.
+// newHelp replaces cobra's help command, which succeeds for unknown commands.
 func newHelp() *cobra.Command {
 	return &cobra.Command{
 		Use: "help [COMMAND...]", Short: "Explain a command", Long: "  dynamo help kv put", ValidArgsFunction: completeArgument,
 		RunE: func(c *cobra.Command, args []string) error {
-			about, rest, err := c.Root().Find(args)
+			target, rest, err := c.Root().Find(args)
 			if err != nil {
 				return usageError{err}
 			}
 			if len(rest) > 0 {
-				return usageError{fmt.Errorf("unknown command %q for %q", rest[0], about.CommandPath())}
+				return usageError{fmt.Errorf("unknown command %q for %q", rest[0], target.CommandPath())}
 			}
-			about.InitDefaultHelpFlag()
-			return about.Help()
+			target.InitDefaultHelpFlag()
+			return target.Help()
 		},
 	}
 }
 
-// usageArgs makes wrong arguments a usage error.
+// usageArgs wraps the errors of f in usageError.
 func usageArgs(f cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if err := f(c, args); err != nil {
@@ -75,7 +75,7 @@ func usageArgs(f cobra.PositionalArgs) cobra.PositionalArgs {
 	}
 }
 
-// group is a command that only holds others.
+// group returns a command that only has subcommands.
 func group(use, short string, subs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short,
@@ -90,7 +90,7 @@ func group(use, short string, subs ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// output is the flag -o.
+// output is the value of the -o flag.
 type output string
 
 const (
@@ -98,10 +98,10 @@ const (
 	outputJSON output = "json"
 )
 
-// String, Set and Type make output a flag.
+// String implements pflag.Value.
 func (o *output) String() string { return string(*o) }
 
-// Set takes raw or json.
+// Set implements pflag.Value.
 func (o *output) Set(s string) error {
 	if v := output(s); v == outputRaw || v == outputJSON {
 		*o = v
@@ -110,15 +110,15 @@ func (o *output) Set(s string) error {
 	return fmt.Errorf("%q is neither raw nor json", s)
 }
 
-// Type is what the help shows for the value.
+// Type implements pflag.Value.
 func (o *output) Type() string { return "raw|json" }
 
 func (o *output) register(c *cobra.Command) {
 	*o = outputRaw
-	c.Flags().VarP(o, "output", "o", "form of the output")
+	c.Flags().VarP(o, "output", "o", "output format")
 }
 
-// remote are the flags of every command that talks to a cluster.
+// remote holds the flags shared by all commands that connect to a cluster.
 type remote struct {
 	endpoints []string
 	token     string
@@ -136,8 +136,8 @@ func (r *remote) register(c *cobra.Command) {
 
 func (r *remote) client() (*client.Client, error) { return r.clientOver(nil) }
 
-// clientOver makes a client with connections of its own kind; nil takes the usual ones. It applies
-// --ca to h.Transport, which must be an *http.Transport.
+// clientOver returns a client that uses h, or the default HTTP client if h is nil. It applies --ca to
+// h.Transport, which must be an *http.Transport.
 func (r *remote) clientOver(h *http.Client) (*client.Client, error) {
 	o := client.Options{Endpoints: r.targets(), Token: r.bearer(), HTTP: h}
 	if path := r.caFile(); path != "" {
@@ -167,7 +167,7 @@ func withTLSHint(err error) error {
 	return err
 }
 
-// targets are the endpoints by flag, environment or default.
+// targets returns the endpoints from the flags, the environment or the default, in that order.
 func (r *remote) targets() []string {
 	if len(r.endpoints) > 0 {
 		return r.endpoints
@@ -181,7 +181,7 @@ func (r *remote) targets() []string {
 	return []string{defaultEndpoint}
 }
 
-// bearer is the token by flag or environment.
+// bearer returns the token from the flag or the environment.
 func (r *remote) bearer() string {
 	if r.token != "" {
 		return r.token
@@ -196,8 +196,8 @@ func printJSON(c *cobra.Command, v any) error {
 	return e.Encode(v)
 }
 
-// passJSON prints the JSON that a node answered as it is, so that no field is lost; an empty answer
-// becomes an empty object.
+// passJSON prints a response body unchanged, so that unknown fields are kept. An empty body becomes
+// an empty object.
 func passJSON(c *cobra.Command, body []byte) error {
 	body = bytes.TrimSpace(body)
 	if len(body) == 0 {
@@ -207,8 +207,8 @@ func passJSON(c *cobra.Command, body []byte) error {
 	return err
 }
 
-// call sends a request, prints its JSON answer with -o json, and otherwise decodes it into v and lets
-// show print it.
+// call sends a request. With -o json it prints the response; otherwise it decodes it into v and calls
+// show.
 func (r *remote) call(c *cobra.Command, req client.Request, v any, show func()) error {
 	cl, err := r.client()
 	if err != nil {
@@ -223,7 +223,7 @@ func (r *remote) call(c *cobra.Command, req client.Request, v any, show func()) 
 	}
 	if v != nil {
 		if err := json.Unmarshal(resp.Body, v); err != nil {
-			return fmt.Errorf("answer of the node: %w", err)
+			return fmt.Errorf("decode response: %w", err)
 		}
 	}
 	if show != nil {
@@ -232,7 +232,7 @@ func (r *remote) call(c *cobra.Command, req client.Request, v any, show func()) 
 	return nil
 }
 
-// short is the beginning of a hash, enough to tell modules apart.
+// short abbreviates a module hash.
 func short(sha string) string { return sha[:min(len(sha), 12)] }
 
 var errNotFound = errors.New("not found")

@@ -23,15 +23,14 @@ func newSim() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "sim",
 		Short: "Simulate whole clusters under faults, on virtual time",
-		Long: `Runs clusters of real nodes - ring, quorums, handoff, repair, storage, resolvers - in one process,
-on a virtual clock and a network and disks in memory that fail by a plan drawn from the seed. Clients
-write meanwhile; afterwards every promise of the store is checked. A seed gives the same run
-every time, to the byte: a violated promise is printed with its seed, the smallest
-plan that still violates it, and the history of the key on all nodes. With --resolver a resolver of
-yours merges the values of one keyspace; the samples that it carries, and the files of --samples,
-are what is written there.
+		Long: `Runs clusters of real nodes in one process, with a virtual clock and an in-memory network
+and disks. Clients write while faults derived from the seed are injected. Afterwards, all
+invariants are checked. The same seed always gives the same run. A violation is printed
+with its seed, the smallest fault plan that reproduces it, and the key's history on all
+nodes. With --resolver, your resolver merges one keyspace, to which the clients write its
+embedded samples and the files of --samples.
 
-Exit 1 if a promise was violated. The last line is a summary as JSON.
+The exit code is 1 after a violation. The last line is a JSON summary.
 
   dynamo sim --seeds 20
   dynamo sim --resolver cart.wasm --nodes 7 --seed 42 --trace
@@ -63,12 +62,12 @@ Exit 1 if a promise was violated. The last line is a summary as JSON.
 	}
 	f := c.Flags()
 	f.StringVar(&file, "resolver", "", "rules, script, module or builtin:NAME that merges the values of one keyspace")
-	f.StringVar(&samples, "samples", "", "directory of values that clients write to the resolver's keyspace, one a file")
+	f.StringVar(&samples, "samples", "", "directory of values that clients write to the resolver's keyspace, one per file")
 	f.IntVar(&o.Nodes, "nodes", 0, "nodes of each cluster, 3 to 9; 0 lets the seed choose")
 	f.Uint64Var(&o.Seed, "seed", 1, "the first seed")
-	f.IntVar(&o.Seeds, "seeds", 1, "how many seeds to run, one after the other")
-	f.DurationVar(&o.For, "for", 0, "begin seeds for so long, as 10m, instead of a number of them")
-	f.Float64Var(&seconds, "seconds", 30, "how long clients and faults go on in each, in simulated seconds")
+	f.IntVar(&o.Seeds, "seeds", 1, "number of consecutive seeds to run")
+	f.DurationVar(&o.For, "for", 0, "keep starting new seeds for this duration, such as 10m")
+	f.Float64Var(&seconds, "seconds", 30, "simulated seconds of load and faults per seed")
 	f.BoolVar(&o.Trace, "trace", false, "print what clients, faults and nodes did")
 	f.IntVar(&o.Parallel, "parallel", runtime.GOMAXPROCS(0), "seeds that run at the same time; each takes a few hundred MB")
 	return c
@@ -78,7 +77,7 @@ Exit 1 if a promise was violated. The last line is a summary as JSON.
 // including those that a script or rules produce when they are loaded.
 func simResolver(c *cobra.Command, file, samplesDir string) (module, configuration []byte, err error) {
 	if versions.MediaOf(file) == "" {
-		module, err = sampled(file, samplesDir)
+		module, err = readModuleWithSamples(file, samplesDir)
 		return module, nil, err
 	}
 	more, err := readSamples(samplesDir)
@@ -97,8 +96,8 @@ func simResolver(c *cobra.Command, file, samplesDir string) (module, configurati
 	return module, configuration, err
 }
 
-// sampled reads a module, and adds the files of a directory to its samples.
-func sampled(file, dir string) ([]byte, error) {
+// readModuleWithSamples reads a module and adds the files in dir to its samples.
+func readModuleWithSamples(file, dir string) ([]byte, error) {
 	module, err := readModule(file)
 	if err != nil || dir == "" {
 		return module, err
@@ -114,7 +113,7 @@ func sampled(file, dir string) ([]byte, error) {
 	return laws.WithSamples(module, append(samples, more...))
 }
 
-// simCommand is the command that simulates the same clusters with another seed.
+// simCommand returns the command line that reproduces a run, without its seed.
 func simCommand(file, samples string, nodes int, seconds float64) string {
 	command := []string{"dynamo sim"}
 	for _, f := range [][2]string{{"resolver", file}, {"samples", samples}} {
@@ -130,26 +129,27 @@ func simCommand(file, samples string, nodes int, seconds float64) string {
 
 func checkSim(o campaign.Options, seconds float64) error {
 	for _, rule := range []struct {
-		bad  bool
-		what string
+		bad     bool
+		message string
 	}{
-		{o.Nodes != 0 && (o.Nodes < 3 || o.Nodes > 9), "--nodes is not from 3 to 9"},
+		{o.Nodes != 0 && (o.Nodes < 3 || o.Nodes > 9), "--nodes must be from 3 to 9"},
 		{o.For < 0, "--for is negative"},
-		{o.Seeds < 1, "--seeds is not positive"},
-		{!(seconds >= 1 && seconds <= 3600), "--seconds is not from 1 to 3600"},
-		{o.Parallel < 1 || o.Parallel > 256, "--parallel is not from 1 to 256"},
+		{o.Seeds < 1, "--seeds must be positive"},
+		{!(seconds >= 1 && seconds <= 3600), "--seconds must be from 1 to 3600"},
+		{o.Parallel < 1 || o.Parallel > 256, "--parallel must be from 1 to 256"},
 	} {
 		if rule.bad {
-			return usageError{errors.New(rule.what)}
+			return usageError{errors.New(rule.message)}
 		}
 	}
 	return nil
 }
 
-// progressEvery is the pause between two lines of progress in a log.
-const progressEvery = time.Minute
+// progressInterval is the time between progress lines if stderr is not a terminal.
+const progressInterval = time.Minute
 
-// simProgress is a line for whoever watches, and how to take it away. In a log it is one a minute, and stays.
+// simProgress returns functions that draw and erase the progress line. If w is not a terminal, show
+// appends a line every progressInterval, and clean does nothing.
 func simProgress(w io.Writer, seeds int) (show func(campaign.Summary), clean func()) {
 	began := time.Now()
 	of := ""
@@ -160,14 +160,14 @@ func simProgress(w io.Writer, seeds int) (show func(campaign.Summary), clean fun
 		return fmt.Sprintf("%d%s seeds, %.0f s simulated in %.0f s, %d writes acknowledged, %d faults, %d violations",
 			t.Seeds, of, t.SimulatedSeconds, time.Since(began).Seconds(), t.Acked, t.Faults, t.Violations)
 	}
-	if onTerminal(w) {
+	if isTerminal(w) {
 		return func(t campaign.Summary) { fmt.Fprint(w, clearLine, line(t)) }, func() { fmt.Fprint(w, clearLine) }
 	}
-	next := began.Add(progressEvery)
+	next := began.Add(progressInterval)
 	return func(t campaign.Summary) {
 		if now := time.Now(); !now.Before(next) {
 			fmt.Fprintln(w, line(t))
-			next = now.Add(progressEvery)
+			next = now.Add(progressInterval)
 		}
 	}, func() {}
 }

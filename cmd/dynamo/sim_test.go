@@ -7,7 +7,7 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// TestSimCommand: what a violation prints makes the same run again, in a shell.
+// The command printed for a violation must reproduce the run in a shell.
 func TestSimCommand(t *testing.T) {
 	for _, c := range []struct {
 		file    string
@@ -25,14 +25,14 @@ func TestSimCommand(t *testing.T) {
 	}
 }
 
-// TestSimSamples: files are written beside what a module carries.
+// Sample files are added to the module's embedded samples.
 func TestSimSamples(t *testing.T) {
 	dir := filepath.Dir(writeFile(t, "a", "mine"))
-	module, err := sampled("builtin:lww", dir)
+	module, err := readModuleWithSamples("builtin:lww", dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, err := sampled("builtin:lww", "")
+	before, err := readModuleWithSamples("builtin:lww", "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func newVersion() *cobra.Command {
-	var form output
+	var format output
 	c := &cobra.Command{
 		Use: "version", Short: "Show version, commit, Go version and optional parts", Long: "  dynamo version", Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -30,7 +30,7 @@ func newVersion() *cobra.Command {
 			_, engineErr := js.Engine()
 			javascript, simulator := partStatus(engineErr == nil), partStatus(host.Embedded())
 			platform := runtime.GOOS + "/" + runtime.GOARCH
-			if form == outputJSON {
+			if format == outputJSON {
 				return printJSON(c, map[string]string{
 					"version": version, "commit": rev, "go": runtime.Version(), "platform": platform,
 					"javascript": javascript, "simulator": simulator,
@@ -41,7 +41,7 @@ func newVersion() *cobra.Command {
 			return err
 		},
 	}
-	form.register(c)
+	format.register(c)
 	return c
 }
 

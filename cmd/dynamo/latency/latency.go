@@ -1,4 +1,4 @@
-// Package latency measures how long requests take, in constant memory.
+// Package latency provides Histogram, which records request latencies in constant memory.
 package latency
 
 import (
@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// subBuckets divide each power of two, so that a bucket's bounds are at most 1/64 apart.
+// subBuckets is the number of buckets per power of two. It limits the relative error to 1/64.
 const subBuckets = 64
 
 // Histogram holds latencies in constant size: exact below 128 ns, within 1.6 % above.
@@ -17,7 +17,7 @@ type Histogram struct {
 	Max time.Duration
 }
 
-// bucketOf and bucketTop are inverse: bucketTop is the largest duration of a bucket.
+// bucketOf returns the bucket for d. Its inverse, bucketTop, returns a bucket's largest duration.
 func bucketOf(d time.Duration) int {
 	v := uint64(max(d, 0))
 	shift := max(bits.Len64(v)-7, 0) // leaves v with at most 7 bits
@@ -39,7 +39,7 @@ func (l *Histogram) Add(d time.Duration) {
 	l.Max = max(l.Max, d)
 }
 
-// Merge counts those of another histogram as well.
+// Merge adds the counts of o to l.
 func (l *Histogram) Merge(o *Histogram) {
 	for i, n := range o.counts {
 		l.counts[i] += n
@@ -48,9 +48,9 @@ func (l *Histogram) Merge(o *Histogram) {
 	l.Max = max(l.Max, o.Max)
 }
 
-// Quantile is the smallest duration that per of 1000 latencies do not exceed; 0 if there are none.
-func (l *Histogram) Quantile(per uint64) time.Duration {
-	want := (l.N*per + 999) / 1000
+// Quantile returns a quantile given in thousandths (990 is p99), or 0 if l is empty.
+func (l *Histogram) Quantile(perMille uint64) time.Duration {
+	want := (l.N*perMille + 999) / 1000
 	var sum uint64
 	for b, n := range l.counts {
 		if sum += n; n > 0 && sum >= want {

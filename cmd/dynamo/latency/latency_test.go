@@ -21,7 +21,7 @@ func TestBuckets(t *testing.T) {
 		}
 	}
 	if new(Histogram).Quantile(500) != 0 {
-		t.Error("no latencies have a median")
+		t.Error("an empty histogram has a non-zero median")
 	}
 	var l Histogram
 	l.Add(-time.Second) // a clock that went back

@@ -1,4 +1,5 @@
-// Package moving shows people what a change of the members moves, and how far it is.
+// Package moving prints the plan and progress of membership changes for the CLI. Plan and Transfers
+// format API responses, and Await polls until a change is complete.
 package moving
 
 import (
@@ -15,7 +16,7 @@ import (
 	"dynamo/node/schema"
 )
 
-// Plan prints what a change is going to move.
+// Plan prints the data transfers that a change requires.
 func Plan(out io.Writer, p schema.MembershipPlan) {
 	what := p.Change + " " + p.Node
 	if p.Replaces != "" {
@@ -27,7 +28,7 @@ func Plan(out io.Writer, p schema.MembershipPlan) {
 		fmt.Fprintf(out, "%s: %d replicas of partitions move, about %d keys and %d bytes\n", what, p.Partitions, p.Keys, p.Bytes)
 	}
 	if p.Replaces != "" && p.ReplacesStatus == "removed" {
-		fmt.Fprintf(out, "%s does not answer: it is no member from now on, and the others give %s what they have\n", p.Replaces, p.Node)
+		fmt.Fprintf(out, "%s does not answer: it is removed at once, and the other replicas send its data to %s\n", p.Replaces, p.Node)
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.Cancelled)) {
 		fmt.Fprintf(out, "cancels the change of %s: its status becomes %s\n", id, p.Cancelled[id])
@@ -53,10 +54,10 @@ func Plan(out io.Writer, p schema.MembershipPlan) {
 	for _, m := range p.Moves {
 		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\n", m.From, m.To, m.Partitions, m.Keys, m.Bytes)
 	}
-	_ = w.Flush() // the screen
+	_ = w.Flush() // best-effort output
 }
 
-// Transfers prints what moves now, and what members wait for.
+// Transfers prints the current transfers and the conditions that members are waiting for.
 func Transfers(out io.Writer, t schema.Transfers) {
 	if !t.Moving && len(t.Waiting) == 0 {
 		fmt.Fprintln(out, "nothing moves")
@@ -73,7 +74,7 @@ func Transfers(out io.Writer, t schema.Transfers) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d of %d\t%d of %d\t%d\t%s\n", m.From, m.To, m.State, m.Partitions, m.Keys, m.KeysTotal, m.Bytes, m.BytesTotal, m.Rate, left)
 	}
-	_ = w.Flush() // the screen
+	_ = w.Flush() // best-effort output
 	for _, m := range t.Waiting {
 		who := m.Node
 		if m.Keyspace != "" {
@@ -86,7 +87,7 @@ func Transfers(out io.Writer, t schema.Transfers) {
 	}
 }
 
-// Statuses asks for the members of a cluster, former ones included, by id.
+// Statuses returns the status of each current and former member, by ID.
 func Statuses(ctx context.Context, cl *client.Client) (map[string]string, error) {
 	var info schema.ClusterInfo
 	if err := cl.JSON(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, &info); err != nil {
@@ -100,9 +101,9 @@ func Statuses(ctx context.Context, cl *client.Client) (map[string]string, error)
 }
 
 const (
-	// pollEvery is the pause between two looks, patience how long nobody may answer.
-	pollEvery = 500 * time.Millisecond
-	patience  = 30 * time.Second
+	// Await polls every pollInterval, and fails after unreachableTimeout without a response.
+	pollInterval       = 500 * time.Millisecond
+	unreachableTimeout = 30 * time.Second
 )
 
 // FinalStatuses returns the statuses that the members in a plan have when it is complete.
@@ -127,28 +128,28 @@ func finalStatus(status string) string {
 	return status
 }
 
-// Await returns once nothing moves and all members of want have these statuses. It keeps a line about that up to date.
-// It fails if the change is cancelled meanwhile.
+// Await prints progress until all transfers are complete and the members have the statuses in want.
+// It fails if the change is cancelled.
 func Await(ctx context.Context, cl *client.Client, want map[string]string, progress io.Writer) error {
 	defer fmt.Fprintln(progress)
-	began, heard, last := time.Now(), time.Now(), ""
+	began, lastResponse, last := time.Now(), time.Now(), ""
 	started := make(map[string]bool) // the first answers may come from a node that lags
-	tick := time.NewTicker(pollEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		var t schema.Transfers
-		now, err := Statuses(ctx, cl)
+		statuses, err := Statuses(ctx, cl)
 		if err == nil {
 			err = cl.JSON(ctx, client.Request{Method: "GET", Path: client.Path("cluster", "transfers")}, &t)
 		}
 		switch {
 		case err == nil:
-			heard = time.Now()
+			lastResponse = time.Now()
 			for id, status := range want {
-				if finalStatus(now[id]) == status {
+				if finalStatus(statuses[id]) == status {
 					started[id] = true
 				} else if started[id] {
-					return fmt.Errorf("the change was cancelled: %s is %s", id, now[id])
+					return fmt.Errorf("the change was cancelled: %s is %s", id, statuses[id])
 				}
 			}
 			for _, m := range t.Waiting {
@@ -157,44 +158,44 @@ func Await(ctx context.Context, cl *client.Client, want map[string]string, progr
 					fmt.Fprintf(progress, "\rnow: %s\n", last)
 				}
 			}
-			fmt.Fprintf(progress, "\r%4.0f s  %s ", time.Since(began).Seconds(), line(t, now, want))
-			if !t.Moving && reached(now, want) && !waits(t, want) {
+			fmt.Fprintf(progress, "\r%4.0f s  %s ", time.Since(began).Seconds(), progressLine(t, statuses, want))
+			if !t.Moving && reached(statuses, want) && !isWaiting(t, want) {
 				return nil
 			}
-		case time.Since(heard) > patience:
+		case time.Since(lastResponse) > unreachableTimeout:
 			return err
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("not waited for: %w; the change goes on", ctx.Err())
+			return fmt.Errorf("stopped waiting: %w; the change continues", ctx.Err())
 		case <-tick.C:
 		}
 	}
 }
 
-// waits reports whether a member is still to get what was decided for it.
-func waits(t schema.Transfers, want map[string]string) bool {
+// isWaiting reports whether a member in want still has a pending change.
+func isWaiting(t schema.Transfers, want map[string]string) bool {
 	return slices.ContainsFunc(t.Waiting, func(w schema.WaitReason) bool { return want[w.Node] != "" })
 }
 
-func reached(now, want map[string]string) bool {
+func reached(statuses, want map[string]string) bool {
 	for id, status := range want {
-		if now[id] != status {
+		if statuses[id] != status {
 			return false
 		}
 	}
 	return true
 }
 
-// line says how far everything is, in about as many characters each time.
-func line(t schema.Transfers, now, want map[string]string) string {
+// progressLine pads its numbers, so that each line overwrites the previous one.
+func progressLine(t schema.Transfers, statuses, want map[string]string) string {
 	var keys, total uint64
 	for _, m := range t.Transfers {
 		keys, total = keys+m.Keys, total+m.KeysTotal
 	}
 	var members []string
 	for id := range want {
-		members = append(members, id+" "+now[id])
+		members = append(members, id+" "+statuses[id])
 	}
 	slices.Sort(members)
 	return fmt.Sprintf("%9d of %9d keys  %s", keys, total, strings.Join(members, ", "))

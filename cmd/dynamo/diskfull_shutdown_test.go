@@ -9,8 +9,7 @@ import (
 	"dynamo/client"
 )
 
-// TestStopOnFullDisk: a node whose disk has no space for its unflushed writes stops gracefully all the same, and has all of them after
-// the next start.
+// A node without space to flush still shuts down gracefully, and has all writes after a restart.
 func TestStopOnFullDisk(t *testing.T) {
 	t.Parallel()
 	const values = 10
@@ -28,12 +27,12 @@ func TestStopOnFullDisk(t *testing.T) {
 			p.Start("n1")
 			p.WaitReady("n1")
 			random := rand.NewChaCha8([32]byte{1})
-			value := make([]byte, 1<<20) // a table takes as much as the log
+			value := make([]byte, 1<<20) // a flush needs as much space as the log
 			_, _ = random.Read(value)
 			for i := range values {
 				p.put("n1", "notes", fmt.Sprint("k", i), string(value), client.CallOptions{})
 			}
-			remove := filler(t, dir, 0)
+			remove := fillDisk(t, dir, 0)
 			p.Stop("n1")
 			remove()
 			p.Start("n1")

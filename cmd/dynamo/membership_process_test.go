@@ -44,7 +44,7 @@ func (p *processes) page(id, path string) (status int, body string) {
 	return r.StatusCode, string(b)
 }
 
-// reads fails unless a node shows these keys, each with itself as its value.
+// reads checks that a node returns each key with its own name as the value.
 func (p *processes) reads(id string, keys []string) {
 	p.t.Helper()
 	var b bytes.Buffer
@@ -68,7 +68,7 @@ func (p *processes) reads(id string, keys []string) {
 	}
 }
 
-// writer puts keys through one node until it is stopped, and returns them. None may fail.
+// writer writes keys through one node until stop, which returns them. No write may fail.
 func (p *processes) writer(via, prefix string) (stop func() []string) {
 	var wg sync.WaitGroup
 	var keys []string
@@ -96,8 +96,8 @@ func (p *processes) writer(via, prefix string) (stop func() []string) {
 	}
 }
 
-// TestMembersChange lets a fourth node into a cluster of three, has one of the first leave, and puts a fifth in the place of one
-// that is lost, as an administrator would.
+// TestMembersChange uses the CLI to add a fourth node, decommission an original one, and replace a
+// lost one.
 func TestMembersChange(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 5)
@@ -154,8 +154,8 @@ func TestMembersChange(t *testing.T) {
 	}
 }
 
-// TestCopiesChange gives a keyspace one copy of each key and then three, and a node a greater share of them, while clients write; then a
-// machine is lost.
+// TestCopiesChange sets N to 1 and then 3, and raises a node's weight, while clients write. Then it
+// loses a node.
 func TestCopiesChange(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)

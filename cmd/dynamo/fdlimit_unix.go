@@ -7,8 +7,9 @@ import (
 	"syscall"
 )
 
-// openFiles returns how many files this process may hold open, 0 if nobody says. The runtime has raised the limit as far as it may.
-func openFiles() int {
+// openFileLimit returns the file descriptor limit, or 0 if it is unknown or unlimited. The Go runtime
+// has already raised the soft limit.
+func openFileLimit() int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil || uint64(l.Cur) > math.MaxInt32 {
 		return 0

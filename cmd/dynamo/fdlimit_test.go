@@ -11,9 +11,9 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// TestIdleConnectionsLeaveFilesToTheDisk: clients that only connect cannot take the files from the database, also where the limit that
-// was configured is beyond what the process may open.
-func TestIdleConnectionsLeaveFilesToTheDisk(t *testing.T) {
+// Idle connections must not use up the file descriptors that the database needs, even if
+// max_connections exceeds the process limit.
+func TestIdleConnectionsDoNotExhaustDescriptors(t *testing.T) {
 	t.Parallel()
 	const files, mib = 256, 80
 	p := newProcesses(t, 1)
@@ -58,7 +58,7 @@ func TestIdleConnectionsLeaveFilesToTheDisk(t *testing.T) {
 		}
 	}
 	if log := p.Node("n1").Output(); strings.Contains(log, "too many open files") || !strings.Contains(log, "max_connections") {
-		t.Error("the log has no word on max_connections, or the node has run out of files")
+		t.Error("the log does not mention max_connections, or the node has run out of files")
 	}
 	p.Stop("n1")
 }

@@ -11,7 +11,7 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// move gives all nodes other addresses.
+// move assigns new addresses to all nodes.
 func (p *processes) move() {
 	p.t.Helper()
 	for i, moved := range testcluster.Nodes(p.t, len(p.Nodes)) {
@@ -21,14 +21,14 @@ func (p *processes) move() {
 	p.WriteFile()
 }
 
-// All machines got other addresses while they were off: the nodes find each other by the file.
+// If all addresses change while the nodes are down, they find each other through the cluster file.
 func TestAllAddressesChange(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
 	p.Start()
 	p.WaitReady()
 	p.put("n1", "default", "k", "v", client.CallOptions{W: "all"})
-	for range 2 { // the second time the disks know of the first
+	for range 2 { // the second round starts with the stored addresses of the first
 		for _, id := range p.IDs() {
 			p.Stop(id)
 		}
@@ -44,8 +44,8 @@ func TestAllAddressesChange(t *testing.T) {
 	}
 }
 
-// A staging cluster is made from copies of all disks, with a cluster file that differs in the addresses alone. Neither it nor the original
-// may notice the other.
+// A staging cluster runs from copies of all disks, with only the addresses changed. It must stay
+// isolated from the original.
 func TestCopyOfACluster(t *testing.T) {
 	t.Parallel()
 	original, staging := newProcesses(t, 3), newProcesses(t, 3)
@@ -73,8 +73,8 @@ func TestCopyOfACluster(t *testing.T) {
 	}
 }
 
-// A machine is renamed and keeps its disk, and the directory of a new node is filled with a copy of another's to save the transfer. Both
-// disks bring an identity that is not theirs.
+// A renamed node keeps its disk, and a new node starts from a copy of another node's directory. Both
+// disks carry the identity of a different node.
 func TestNodesWithOtherDisks(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 5)
