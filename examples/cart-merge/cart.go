@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// maxQuantity is the largest quantity that the resolver takes.
+// maxQuantity is the largest quantity that the resolver accepts.
 const maxQuantity = 1<<53 - 1
 
 // A cart maps a SKU to a quantity: {"items":{"apple":3,"pear":1}}.
@@ -29,7 +29,7 @@ func parseCart(b []byte) (cart, error) {
 	return j.Items, nil
 }
 
-// encode spells a cart as the resolver does: sorted SKUs, no spaces.
+// encode returns the resolver's canonical form: sorted SKUs, no spaces.
 func (c cart) encode() ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -50,7 +50,7 @@ func (c cart) plus(sku string, quantity int64) cart {
 	return next
 }
 
-// missing lists, sorted, the SKUs that ought to be in the cart and are not.
+// missing returns the sorted SKUs of added that are not in the cart.
 func (c cart) missing(added map[string]bool) []string {
 	var out []string
 	for _, sku := range slices.Sorted(maps.Keys(added)) {

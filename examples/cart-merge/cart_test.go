@@ -28,7 +28,7 @@ func TestPlus(t *testing.T) {
 	}
 }
 
-func TestPlusLeavesTheCartAlone(t *testing.T) {
+func TestPlusDoesNotMutate(t *testing.T) {
 	c := cart{"a": 1}
 	c.plus("a", 5)
 	if c["a"] != 1 {
@@ -41,7 +41,7 @@ func TestParseCart(t *testing.T) {
 		t.Errorf("got %v, %v", c, err)
 	}
 	for _, bad := range []string{``, `{}`, `null`, `[]`, `{"items":[]}`, `{"items":{"a":1.5}}`, `{"items":null}`} {
-		if c, err := parseCart([]byte(bad)); err == nil || !isNonsense(err) {
+		if c, err := parseCart([]byte(bad)); err == nil || !isPermanent(err) {
 			t.Errorf("%s: got %v, %v", bad, c, err)
 		}
 	}

@@ -18,7 +18,7 @@ var errUndecided = errors.New("outcome unknown")
 // changeByPut reads the cart, applies the event and writes the cart with the context of the read.
 // It starts over only if it is certain that the write was not stored.
 func (r *replayer) changeByPut(ctx context.Context, t task) error {
-	for deadline := time.Now().Add(r.o.patience); ; t.readVia = t.writeVia {
+	for deadline := time.Now().Add(r.o.retryTimeout); ; t.readVia = t.writeVia {
 		err := r.readAndPut(ctx, t)
 		if !client.IsStaleContext(err) || errors.Is(err, errUndecided) || time.Now().After(deadline) {
 			return err

@@ -28,18 +28,18 @@ const (
 
 type demoOptions struct{ dynamo, config, module string }
 
-// story tells the demo: it does one step after the other and prints what came back.
+// story runs the steps of the demo and prints their results.
 type story struct {
 	nodes []node
 	out   io.Writer
 	step  int
-	// sha256 is the resolver that must have merged.
+	// sha256 identifies the resolver that is expected to merge.
 	sha256 string
-	// seen is the context with which both have read the cart.
-	seen string
+	// sharedContext is the causal context of the cart that Alice and Bob both read.
+	sharedContext string
 }
 
-// demo runs the story on a cluster of its own. Whatever happens, no process and no file is left.
+// demo runs the story on a temporary cluster. It always stops the nodes and removes their data.
 func demo(ctx context.Context, o demoOptions, out io.Writer) (err error) {
 	began := time.Now()
 	storyCtx, cancel := context.WithTimeout(ctx, demoTimeout)
@@ -48,7 +48,7 @@ func demo(ctx context.Context, o demoOptions, out io.Writer) (err error) {
 	l, err := launch(storyCtx, o.dynamo, o.config)
 	s := &story{nodes: l.nodes, out: out}
 	if err == nil {
-		err = s.tell(storyCtx, o)
+		err = s.run(storyCtx, o)
 	}
 	if err == nil {
 		err = s.replayWithFaults(ctx, l)
@@ -70,11 +70,11 @@ func (s *story) title(format string, args ...any) {
 	fmt.Fprintf(s.out, "\n%d. %s\n", s.step, fmt.Sprintf(format, args...))
 }
 
-func (s *story) say(format string, args ...any) {
+func (s *story) printf(format string, args ...any) {
 	fmt.Fprintf(s.out, "     %s\n", fmt.Sprintf(format, args...))
 }
 
-func (s *story) tell(ctx context.Context, o demoOptions) error {
+func (s *story) run(ctx context.Context, o demoOptions) error {
 	s.title("A cluster of %d nodes, every cart on three of them", len(s.nodes))
 	for _, step := range []func(context.Context) error{
 		s.showNodes,
@@ -98,20 +98,20 @@ func (s *story) showNodes(ctx context.Context) error {
 		return err
 	}
 	for _, m := range c.Members {
-		s.say("%s  http://%s  zone %s  %s", m.ID, strings.TrimPrefix(m.HTTP, "http://"), m.Zone, m.Status)
+		s.printf("%s  http://%s  zone %s  %s", m.ID, strings.TrimPrefix(m.HTTP, "http://"), m.Zone, m.Status)
 	}
 	return nil
 }
 
 func (s *story) upload(ctx context.Context, file string) error {
 	s.title("Keyspace %q merges concurrent carts with a WebAssembly module", demoKeyspace)
-	// The store tries a module on values that are there already, so let there be some.
+	// The upload tests the module on existing values, so write some first.
 	for customer, value := range map[string]string{"carol": `{"items":{"coffee":1,"milk":1}}`, "dave": `{"items":{"milk":2,"tea":5}}`} {
 		if err := s.nodes[0].write(ctx, demoKeyspace, customer, []byte(value), client.CallOptions{W: "all"}); err != nil {
 			return err
 		}
 	}
-	s.say("two other customers have carts; the module is checked with them")
+	s.printf("two other customers have carts; the module is checked with them")
 	up, err := s.nodes[0].uploadResolver(ctx, demoKeyspace, file)
 	if err != nil {
 		return err
@@ -120,17 +120,18 @@ func (s *story) upload(ctx context.Context, file string) error {
 		return err
 	}
 	s.sha256 = up.SHA256
-	s.say("uploaded %s: %d bytes, version %d", file, up.Size, up.Version)
-	s.say("sha256 %s", up.SHA256)
+	s.printf("uploaded %s: %d bytes, version %d", file, up.Size, up.Version)
+	s.printf("sha256 %s", up.SHA256)
 	check := up.Check.Outcome
 	if up.Check.Detail != "" {
 		check += " (" + up.Check.Detail + ")"
 	}
-	s.say("merge laws (any order, any grouping, the same bytes): %s", check)
+	s.printf("merge laws (any order, any grouping, the same bytes): %s", check)
 	return nil
 }
 
-// share: both have the same cart before the network breaks. The store keeps it, so as to know later who changed what.
+// share writes the cart that Alice and Bob read before the partition. The store keeps it as the
+// common ancestor of their changes.
 func (s *story) share(ctx context.Context) error {
 	s.title("Alice and Bob share the cart %q", demoKey)
 	err := s.retry(ctx, func(ctx context.Context) error {
@@ -150,12 +151,12 @@ func (s *story) share(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.seen = v.Context
-	s.say("both read it: %s", v.Bytes)
+	s.sharedContext = v.Context
+	s.printf("both read it: %s", v.Bytes)
 	return s.expect("the cart that both share", s.nodes[0], v, firstCart, 1)
 }
 
-// names lists nodes for the eye.
+// names joins the node names for display.
 func names(nodes []node) string {
 	var out []string
 	for _, n := range nodes {
@@ -170,7 +171,8 @@ func (s *story) cut(ctx context.Context) error {
 	return partition(ctx, alone, rest)
 }
 
-// cutOff makes a node ignore others and be ignored by them, from now until the next call; none heals it.
+// cutOff drops all traffic between n and the given nodes until the next call. An empty list restores
+// the network.
 func (n node) cutOff(ctx context.Context, from []node) error {
 	ids := make([]string, 0, len(from))
 	for _, f := range from {
@@ -190,7 +192,7 @@ func (n node) cutOff(ctx context.Context, from []node) error {
 	return nil
 }
 
-// shop: each side writes what it can and sees what it has.
+// shop writes and reads the cart on each side of the partition.
 func (s *story) shop(ctx context.Context) error {
 	s.title("On one side Alice takes the apples out, on the other one Bob adds bread; both succeed")
 	sides := []struct {
@@ -202,16 +204,16 @@ func (s *story) shop(ctx context.Context) error {
 		{"Bob  ", bobCart, s.nodes[1], client.CallOptions{R: "2", W: "2"}},
 	}
 	for _, side := range sides {
-		// Until the nodes have noticed the cut, a request may wait in vain for the other side.
+		// Requests may time out until the nodes have detected the partition.
 		err := s.retry(ctx, func(ctx context.Context) error {
 			o := side.o
-			o.Context = s.seen
+			o.Context = s.sharedContext
 			return side.n.write(ctx, demoKeyspace, demoKey, []byte(side.cart), o)
 		})
 		if err != nil {
 			return err
 		}
-		s.say("%s PUT via %s (w=%s)  %s", side.who, side.n.name, side.o.W, side.cart)
+		s.printf("%s PUT via %s (w=%s)  %s", side.who, side.n.name, side.o.W, side.cart)
 	}
 	for _, side := range sides {
 		var v client.Value
@@ -222,7 +224,7 @@ func (s *story) shop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.say("%s GET via %s (r=%s)  %s", side.who, side.n.name, side.o.R, v.Bytes)
+		s.printf("%s GET via %s (r=%s)  %s", side.who, side.n.name, side.o.R, v.Bytes)
 		if err := s.expect("the cart of one side only", side.n, v, side.cart, 1); err != nil {
 			return err
 		}
@@ -230,14 +232,14 @@ func (s *story) shop(ctx context.Context) error {
 	return nil
 }
 
-// retry asks until it is served, for a bounded time.
-func (s *story) retry(ctx context.Context, ask func(context.Context) error) error {
+// retry polls attempt for at most healTimeout.
+func (s *story) retry(ctx context.Context, attempt func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()
-	return poll(ctx, ask)
+	return poll(ctx, attempt)
 }
 
-// expect checks one answer, bytes and number of siblings, and who merged them.
+// expect checks a response's value, sibling count and resolver.
 func (s *story) expect(what string, n node, v client.Value, value string, siblings int) error {
 	merged := ""
 	if siblings > 1 {
@@ -265,13 +267,13 @@ func (s *story) heal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.say("GET via %s (r=all)  %s", n.name, v.Bytes)
-	s.say("served by all replicas %.1f s after the healing", time.Since(began).Seconds())
+	s.printf("GET via %s (r=all)  %s", n.name, v.Bytes)
+	s.printf("served by all replicas %.1f s after the healing", time.Since(began).Seconds())
 	return s.expect("the merged cart", n, v, bothCarts, 2)
 }
 
 func (s *story) readEverywhere(ctx context.Context) error {
-	// The read of all replicas has repaired them in passing; how far that is, explain knows.
+	// The read with r=all started read repair. Wait until it has finished.
 	e, err := s.await(ctx, 2)
 	if err != nil {
 		return err
@@ -282,17 +284,17 @@ func (s *story) readEverywhere(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.say("GET via %s  %s  X-Dynamo-Siblings: %d  X-Dynamo-Merged: %.12s…", n.name, v.Bytes, v.Count, v.Merged)
+		s.printf("GET via %s  %s  X-Dynamo-Siblings: %d  X-Dynamo-Merged: %.12s…", n.name, v.Bytes, v.Count, v.Merged)
 		if err := s.expect("the merged cart", n, v, bothCarts, 2); err != nil {
 			return err
 		}
 	}
 	s.title("dynamo explain %s %s: the replicas keep both versions, the merge is a view of them", demoKeyspace, demoKey)
-	e.print(s.say)
+	e.print(s.printf)
 	return nil
 }
 
-// checkOut: a write with the context of a merged read replaces the siblings behind it.
+// checkOut writes with the context of a merged read, which replaces the siblings.
 func (s *story) checkOut(ctx context.Context) error {
 	n := s.nodes[2]
 	s.title("Bob adds tea via %s, with the context of the merged cart: the conflict is over", n.name)
@@ -307,18 +309,18 @@ func (s *story) checkOut(ctx context.Context) error {
 	if err := n.write(ctx, demoKeyspace, demoKey, next, client.CallOptions{Context: v.Context}); err != nil {
 		return err
 	}
-	s.say("PUT via %s  %s", n.name, next)
+	s.printf("PUT via %s  %s", n.name, next)
 	e, err := s.await(ctx, 1)
 	if err != nil {
 		return err
 	}
-	e.print(s.say)
+	e.print(s.printf)
 	for _, n := range s.nodes {
 		v, _, err := n.read(ctx, demoKeyspace, demoKey, client.CallOptions{})
 		if err != nil {
 			return err
 		}
-		s.say("GET via %s  %s  X-Dynamo-Siblings: %d", n.name, v.Bytes, v.Count)
+		s.printf("GET via %s  %s  X-Dynamo-Siblings: %d", n.name, v.Bytes, v.Count)
 		if err := s.expect("the final cart", n, v, finalCart, 1); err != nil {
 			return err
 		}
@@ -326,7 +328,7 @@ func (s *story) checkOut(ctx context.Context) error {
 	return nil
 }
 
-// explanation is what the demo needs of GET /v1/explain.
+// explanation has the fields of GET /v1/explain that the demo uses.
 type explanation struct {
 	Replicas []struct {
 		Node, Role string
@@ -346,7 +348,7 @@ type explanation struct {
 	}
 }
 
-// await asks for an explanation until every primary holds that many versions.
+// await polls /v1/explain until every primary has the given number of versions.
 func (s *story) await(ctx context.Context, versions int) (explanation, error) {
 	var e explanation
 	err := s.retry(ctx, func(ctx context.Context) error {
@@ -376,19 +378,19 @@ func (e explanation) check(versions int) error {
 	return nil
 }
 
-func (e explanation) print(say func(string, ...any)) {
+func (e explanation) print(printf func(string, ...any)) {
 	for _, r := range e.Replicas {
 		var versions []string
 		for _, v := range r.Versions {
 			versions = append(versions, fmt.Sprintf("[%d bytes, sha256 %.8s…]", v.Size, v.SHA256))
 		}
-		say("%s (%s) holds %d: %s", r.Node, r.Role, len(r.Versions), strings.Join(versions, " "))
+		printf("%s (%s) holds %d: %s", r.Node, r.Role, len(r.Versions), strings.Join(versions, " "))
 	}
 	if m := e.Result.Merge; m != nil {
 		cost := fmt.Sprintf("%.0f µs", m.Micros)
 		if m.Fuel > 0 {
 			cost = fmt.Sprintf("%d instructions, %s", m.Fuel, cost)
 		}
-		say("a read gives %d: %s by %.12s…, %s", e.Result.Status, m.Outcome, m.Resolver, cost)
+		printf("a read gives %d: %s by %.12s…, %s", e.Result.Status, m.Outcome, m.Resolver, cost)
 	}
 }

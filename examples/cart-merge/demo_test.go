@@ -22,7 +22,7 @@ func parseConfig(t *testing.T, text, file string) *config.Cluster {
 	return c
 }
 
-// TestRewriteShipped: the files that come with the project, as the demo runs them.
+// TestRewriteShipped rewrites the cluster files in the repository.
 func TestRewriteShipped(t *testing.T) {
 	for _, name := range []string{"local.yaml", "five.yaml"} {
 		// The larger one has no default for its secrets.
@@ -84,7 +84,7 @@ func TestRewriteSpellings(t *testing.T) {
 			t.Errorf("%s: %v\n%s", spelling, err, out)
 		}
 	}
-	// What it does not understand it refuses; the real data directory is never used.
+	// Unsupported syntax is rejected, so the real data directory is never used.
 	for _, spelling := range []string{"d/n 1", `"d/\x6e1"`, "\n      d/n1"} {
 		text := nodeLines + spelling + "\n"
 		if _, _, err := rewriteConfig(text, "conf/x.yaml", t.TempDir(), parseConfig(t, text, "conf/x.yaml")); err == nil {
@@ -123,7 +123,7 @@ func TestAdminToken(t *testing.T) {
 	}
 }
 
-// TestExpect: the demo fails on every kind of answer that it does not promise.
+// The demo must fail on every kind of unexpected response.
 func TestExpect(t *testing.T) {
 	s := &story{out: io.Discard, sha256: "abc"}
 	good := client.Value{Bytes: []byte(bothCarts), Count: 2, Merged: "abc"}
@@ -161,7 +161,7 @@ func TestExplanation(t *testing.T) {
 		t.Errorf("two versions are not one: %v", err)
 	}
 	var out strings.Builder
-	e.print((&story{out: &out}).say)
+	e.print((&story{out: &out}).printf)
 	for _, want := range []string{"n1 (primary) holds 2: [1 bytes, sha256 aa…]", "a read gives 200: merged by 0123456789ab…, 7 instructions"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in:\n%s", want, out.String())

@@ -12,12 +12,12 @@ import (
 	"dynamo/node/config"
 )
 
-// rewriteConfig returns the text of a cluster file with every data directory moved below dir, and with the resolvers'
-// paths made absolute, because relative ones start at the file and the text goes elsewhere. All else, comments and
-// ${NAME} included, stays as it is. file is where the text comes from, checked is what it says.
+// rewriteConfig moves the data directories of a cluster file below dir. It makes resolver paths
+// absolute, because the result is saved in another directory. Comments, ${NAME} and all other text
+// are kept. file is the path of text, and checked its parsed form.
 //
-// It looks for the paths that checked has, so that it cannot change anything else, and reads its own result again, so
-// that a spelling which it does not know is an error and never a demo that writes to the real data.
+// It replaces only paths that occur in checked, and then parses the result. Unsupported YAML syntax
+// therefore causes an error, and the demo never writes to the real data directories.
 func rewriteConfig(text, file, dir string, checked *config.Cluster) (string, *config.Cluster, error) {
 	base, err := filepath.Abs(filepath.Dir(file))
 	if err != nil {
@@ -62,7 +62,7 @@ func rewriteConfig(text, file, dir string, checked *config.Cluster) (string, *co
 	return out, c, nil
 }
 
-// adminToken returns a token that may do everything; empty if the cluster is open.
+// adminToken returns an admin token for all keyspaces, or "" if authentication is off.
 func adminToken(c *config.Cluster) (string, error) {
 	for _, t := range c.Tokens {
 		if t.Role == config.RoleAdmin && len(t.Keyspaces) == 0 {
@@ -70,12 +70,12 @@ func adminToken(c *config.Cluster) (string, error) {
 		}
 	}
 	if len(c.Tokens) > 0 {
-		return "", errors.New("the cluster file has no token that may do everything (role: admin)")
+		return "", errors.New("the cluster file has no token for all keyspaces with role: admin")
 	}
 	return "", nil
 }
 
-// checkPorts reports an address of the cluster that somebody else uses.
+// checkPorts returns an error if an address of the cluster is in use.
 func checkPorts(c *config.Cluster) error {
 	for _, n := range c.Nodes {
 		for _, a := range []struct{ key, address string }{{"http", n.HTTP}, {"peer", n.Peer}, {"gossip", n.Gossip}} {

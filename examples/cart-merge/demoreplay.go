@@ -15,7 +15,7 @@ var sampleEvents string
 const demoRounds, demoClients = 8, 32
 
 // replayWithFaults runs a small exact replay, once by PUTs and once by operations.
-func (s *story) replayWithFaults(ctx context.Context, l *launched) error {
+func (s *story) replayWithFaults(ctx context.Context, l *localCluster) error {
 	sample, err := parseEvents(strings.NewReader(sampleEvents), 0)
 	if err != nil {
 		return fmt.Errorf("sample.csv: %w", err)
@@ -31,20 +31,20 @@ func (s *story) replayWithFaults(ctx context.Context, l *launched) error {
 		s.title("Every change counts once: %d clients send %d purchases and returns as %s", demoClients, len(events), mode)
 		r := newReplayer(replayOptions{
 			keyspace: exactKeyspace, exact: true, operations: mode == "operations",
-			clients: demoClients, seed: 1, patience: defaultPatience,
+			clients: demoClients, seed: 1, retryTimeout: defaultRetryTimeout,
 		}, l.nodes)
-		r.faults = newFaultSchedule(l, defaultPatience/2)
+		r.faults = newFaultSchedule(l, defaultRetryTimeout/2)
 		var report strings.Builder
 		if err := r.run(ctx, events, &report, io.Discard); err != nil {
 			fmt.Fprint(s.out, report.String())
 			return err
 		}
 		for _, step := range r.faults.log {
-			s.say("%s", step)
+			s.printf("%s", step)
 		}
 		t := &r.mu.tally // the clients have finished
-		s.say("%d acknowledged: %d by the isolated node, %d after an attempt of unknown outcome", t.acknowledged, t.isolated, t.decided)
-		s.say("through every node, all %d carts have exactly the quantities that these changes add up to", len(t.ledger.carts))
+		s.printf("%d acknowledged: %d by the isolated node, %d after an attempt of unknown outcome", t.acknowledged, t.isolated, t.decided)
+		s.printf("through every node, all %d carts have exactly the quantities that these changes add up to", len(t.ledger.carts))
 	}
 	return nil
 }

@@ -16,14 +16,14 @@ import (
 // csvHeader is the usual header of a file of events. Only customer, sku and quantity are used.
 const csvHeader = "time,customer,invoice,sku,quantity"
 
-// Bounds of one event: what a key, and a cart of sane size, can take.
+// Limits of an event. They keep keys valid and carts reasonably small.
 const (
 	maxCustomerBytes = 1024
 	maxSKUBytes      = 256
 	maxEventQuantity = 1 << 31
 )
 
-// event is one line: somebody puts quantity of sku into the cart, or takes it out if quantity is negative.
+// event adds quantity of sku to a customer's cart. A negative quantity is a return.
 type event struct {
 	customer, sku string
 	quantity      int64
@@ -96,10 +96,10 @@ type task struct {
 	readVia, writeVia int
 }
 
-// deal chooses the nodes of every event, the same ones for the same seed. Files list the items of a purchase one after
-// the other, and the clients work on neighbours at the same time: where these are of one customer, they are written
-// through different nodes. So one cart is written at once by several clients through several nodes.
-func deal(events []event, nodes int, seed uint64) []task {
+// assignNodes picks the nodes for each event, deterministically for a seed. The items of a purchase
+// are adjacent in the file, and clients process adjacent events concurrently. Such events are written
+// through different nodes, to provoke conflicts.
+func assignNodes(events []event, nodes int, seed uint64) []task {
 	random := rand.New(rand.NewPCG(seed, 0))
 	tasks := make([]task, len(events))
 	for i, e := range events {

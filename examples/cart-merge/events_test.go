@@ -82,7 +82,7 @@ func FuzzParseEvents(f *testing.F) {
 	})
 }
 
-// TestSample: the sample is what the tutorial says it is.
+// sample.csv must match its description in the tutorial.
 func TestSample(t *testing.T) {
 	events, err := readEvents("sample.csv", 0)
 	if err != nil {
@@ -99,22 +99,22 @@ func TestSample(t *testing.T) {
 	}
 }
 
-func TestDeal(t *testing.T) {
+func TestAssignNodes(t *testing.T) {
 	var events []event
 	for i := range 300 {
 		events = append(events, event{fmt.Sprint("customer", i/10), fmt.Sprint("sku", i), 1})
 	}
-	tasks := deal(events, 3, 7)
-	if !reflect.DeepEqual(tasks, deal(events, 3, 7)) {
-		t.Error("the same seed gave another deal")
+	tasks := assignNodes(events, 3, 7)
+	if !reflect.DeepEqual(tasks, assignNodes(events, 3, 7)) {
+		t.Error("the same seed gave a different assignment")
 	}
-	if reflect.DeepEqual(tasks, deal(events, 3, 8)) {
-		t.Error("another seed gave the same deal")
+	if reflect.DeepEqual(tasks, assignNodes(events, 3, 8)) {
+		t.Error("another seed gave the same assignment")
 	}
 	reads, writes := make([]int, 3), make([]int, 3)
 	for i, task := range tasks {
 		if task.event != events[i] {
-			t.Fatalf("event %d was dealt as %v", i, task.event)
+			t.Fatalf("event %d was assigned as %v", i, task.event)
 		}
 		if i > 0 && tasks[i-1].customer == task.customer && tasks[i-1].writeVia == task.writeVia {
 			t.Errorf("events %d and %d write one cart through one node", i-1, i)
@@ -127,7 +127,7 @@ func TestDeal(t *testing.T) {
 			t.Errorf("reads %v and writes %v are not spread over the nodes", reads, writes)
 		}
 	}
-	for _, task := range deal(events, 1, 7) {
+	for _, task := range assignNodes(events, 1, 7) {
 		if task.readVia != 0 || task.writeVia != 0 {
 			t.Fatal("there is one node only")
 		}

@@ -92,7 +92,7 @@ func TestExactReplay(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			o := replayOptions{keyspace: "carts", exact: true, operations: tc.operations, clients: 1, patience: time.Second}
+			o := replayOptions{keyspace: "carts", exact: true, operations: tc.operations, clients: 1, retryTimeout: time.Second}
 			var out strings.Builder
 			err = newReplayer(o, []node{{"n1", c}}).run(t.Context(), []event{{"ann", "tea", 2}, {"ann", "tea", -7}}, &out, io.Discard)
 			if (err == nil) != tc.ok || field(t, out.String(), tc.line) != 1 || tc.ok && store.cart["tea"] != -4 {

@@ -31,7 +31,7 @@ type faultStep struct {
 }
 
 // newFaultSchedule isolates the first node for a while, and later kills and restarts the second.
-func newFaultSchedule(l *launched, maxDuration time.Duration) *faultSchedule {
+func newFaultSchedule(l *localCluster, maxDuration time.Duration) *faultSchedule {
 	f := &faultSchedule{maxDuration: maxDuration}
 	alone, rest, victim := l.nodes[:1], l.nodes[1:], l.nodes[1].name
 	f.steps = []faultStep{

@@ -19,15 +19,15 @@ import (
 const (
 	// stopTimeout is how long the nodes may take to stop before they are killed.
 	stopTimeout = 4 * time.Second
-	// logTail is how much of the nodes' log is shown if they do not start.
+	// logTail is the number of log bytes to print if a node fails to start.
 	logTail = 1500
 )
 
-// errEnded means that there is nothing to wait for any more.
-var errEnded = errors.New("the process has exited")
+// errExited stops the wait for a node whose process has exited.
+var errExited = errors.New("the process has exited")
 
-// launched is a cluster of our own, with its data in a directory that goes with it.
-type launched struct {
+// localCluster is a cluster of child processes with a temporary data directory.
+type localCluster struct {
 	nodes   []node
 	cluster *config.Cluster
 	dir     string
@@ -62,10 +62,10 @@ func (p *process) kill() error {
 	return nil
 }
 
-// launch starts the nodes of a cluster file on fresh data and waits until they are ready. The caller must stop what it
-// returns, also after an error.
-func launch(ctx context.Context, binary, configFile string) (*launched, error) {
-	l := &launched{processes: map[string]*process{}}
+// launch starts the nodes of a cluster file with empty data directories and waits until they are
+// ready. The caller must stop the result, even after an error.
+func launch(ctx context.Context, binary, configFile string) (*localCluster, error) {
+	l := &localCluster{processes: map[string]*process{}}
 	text, err := os.ReadFile(configFile)
 	if err != nil {
 		return l, err
@@ -89,13 +89,13 @@ func launch(ctx context.Context, binary, configFile string) (*launched, error) {
 	}
 	l.cluster = c
 	l.file = filepath.Join(l.dir, filepath.Base(configFile))
-	if err := os.WriteFile(l.file, []byte(rewritten), 0o600); err != nil { // there may be tokens in it
+	if err := os.WriteFile(l.file, []byte(rewritten), 0o600); err != nil { // it may contain tokens
 		return l, err
 	}
 	if l.log, err = os.Create(filepath.Join(l.dir, "log")); err != nil {
 		return l, err
 	}
-	// A bare name would be looked for in $PATH.
+	// A bare name would be looked up in $PATH.
 	if l.binary, err = filepath.Abs(binary); err != nil {
 		return l, err
 	}
@@ -108,7 +108,7 @@ func launch(ctx context.Context, binary, configFile string) (*launched, error) {
 }
 
 // start starts a node without waiting until it is ready.
-func (l *launched) start(id string) error {
+func (l *localCluster) start(id string) error {
 	cmd := exec.Command(l.binary, "serve", "-f", l.file, "--node", id, "--fault-injection")
 	cmd.Stdout, cmd.Stderr = l.log, l.log
 	// With its own process group, the node does not receive Ctrl-C in addition to our SIGTERM.
@@ -125,7 +125,7 @@ func (l *launched) start(id string) error {
 	return nil
 }
 
-func (l *launched) awaitReady(ctx context.Context) error {
+func (l *localCluster) awaitReady(ctx context.Context) error {
 	token, err := adminToken(l.cluster)
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (l *launched) awaitReady(ctx context.Context) error {
 		err := poll(ctx, func(ctx context.Context) error {
 			select {
 			case <-l.processes[n.name].exited:
-				return errEnded
+				return errExited
 			default:
 			}
 			_, err := n.c.Do(ctx, client.Request{Method: "GET", Path: "/readyz"})
@@ -154,7 +154,7 @@ func (l *launched) awaitReady(ctx context.Context) error {
 	return nil
 }
 
-func (l *launched) tail() string {
+func (l *localCluster) tail() string {
 	b, err := os.ReadFile(l.log.Name())
 	if err != nil {
 		return err.Error()
@@ -162,8 +162,8 @@ func (l *launched) tail() string {
 	return strings.TrimSpace(string(b[max(0, len(b)-logTail):]))
 }
 
-// stop ends all nodes and removes their data. It may be called on whatever launch returned.
-func (l *launched) stop() error {
+// stop stops all nodes and removes their data. It is safe after a failed launch.
+func (l *localCluster) stop() error {
 	var errs []error
 	for _, p := range l.processes {
 		errs = append(errs, p.signal(syscall.SIGTERM))

@@ -1,5 +1,5 @@
-// Cart-merge is a complete example of a store with a resolver: guest is the resolver's source, cart.wasm the module
-// made of it, and this program two clients of such a store.
+// Cart-merge is a complete example of a resolver and its clients. The directory guest has the
+// source of the resolver cart.wasm. The two clients are in demo.go and replay.go.
 //
 //	go run ./examples/cart-merge demo      two people write one cart on both sides of a broken network
 //	go run ./examples/cart-merge replay    many clients write many carts; no acknowledged change may be lost
@@ -23,10 +23,10 @@ const (
 	exitUsage  = 2
 )
 
-// defaultModule is the resolver, as seen from the root of the repository.
+// defaultModule is relative to the repository root.
 const defaultModule = "examples/cart-merge/cart.wasm"
 
-// errUsage is a command line that makes no sense; what is wrong with it has been said already.
+// errUsage reports an invalid command line whose details were already printed.
 var errUsage = errors.New("usage")
 
 func main() {
@@ -94,12 +94,12 @@ func replayFlags(args []string, errs io.Writer) (replayOptions, error) {
 	f.StringVar(&endpoints, "endpoints", "http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103", "the nodes to talk to, separated by commas")
 	f.StringVar(&o.file, "file", "", "the events, CSV with the header "+csvHeader+"; may be compressed with gzip")
 	f.IntVar(&o.clients, "clients", 8, "how many clients write at the same time")
-	f.StringVar(&o.keyspace, "keyspace", "carts", "where the carts are; created if it does not exist")
+	f.StringVar(&o.keyspace, "keyspace", "carts", "keyspace of the carts; created if it does not exist")
 	f.IntVar(&o.limit, "limit", 0, "stop after that many events; 0 = all")
 	f.StringVar(&o.module, "resolver", defaultModule, "uploaded if the keyspace has no resolver yet")
 	f.StringVar(&o.token, "token", os.Getenv("DYNAMO_TOKEN"), "bearer token of a cluster with authentication (default $DYNAMO_TOKEN)")
-	f.Uint64Var(&o.seed, "seed", 1, "chooses through which nodes each event goes")
-	f.DurationVar(&o.patience, "patience", defaultPatience, "how long one read or write is retried before it is given up")
+	f.Uint64Var(&o.seed, "seed", 1, "random seed for assigning events to nodes")
+	f.DurationVar(&o.retryTimeout, "patience", defaultRetryTimeout, "time limit for retrying one read or write")
 	f.BoolVar(&o.exact, "exact", false, "check every quantity; changes the defaults to the keyspace "+exactKeyspace+" and the rules of sum.yaml")
 	f.BoolVar(&o.operations, "operations", false, "send operations instead of reading and writing carts; implies --exact")
 	f.BoolVar(&o.faults, "faults", false, "start a temporary cluster, partition it and kill a node during the replay; implies --exact")
@@ -130,7 +130,7 @@ func replayFlags(args []string, errs io.Writer) (replayOptions, error) {
 		wrong = "--dynamo and --config need --faults"
 	case o.limit < 0:
 		wrong = "--limit must not be negative"
-	case o.patience <= 0:
+	case o.retryTimeout <= 0:
 		wrong = "--patience must be positive"
 	default:
 		return o, nil

@@ -44,9 +44,8 @@ func read(t testing.TB, name string) []byte {
 	return b
 }
 
-// TestModules runs the same vectors on the committed module and on one built
-// now: the former must be what its source says. Their bytes are equal only for
-// equal versions of Go, so it is their behaviour that is compared.
+// TestModules runs the same vectors on the committed module and on a fresh build. It compares
+// behaviour, because the bytes depend on the Go version.
 func TestModules(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")

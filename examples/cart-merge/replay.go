@@ -16,15 +16,15 @@ import (
 const (
 	// exactKeyspace is the default keyspace of an exact replay.
 	exactKeyspace = "exact-carts"
-	// defaultPatience is longer than the cluster needs to notice that a node is gone.
-	defaultPatience = 30 * time.Second
+	// defaultRetryTimeout is longer than the cluster needs to detect a failed node.
+	defaultRetryTimeout = 30 * time.Second
 	// maxClients bounds --clients.
 	maxClients = 1024
-	// maxGivenUp events without an acknowledgement end a replay: the cluster does not serve.
-	maxGivenUp = 16
-	// Waits between two attempts of one request.
+	// maxFailedEvents is the number of unacknowledged events that aborts a replay.
+	maxFailedEvents = 16
+	// Bounds of the delay between retries.
 	firstBackoff, maxBackoff = 5 * time.Millisecond, 500 * time.Millisecond
-	// progressInterval is how often a long replay says how far it is.
+	// progressInterval is the time between progress lines.
 	progressInterval = 5 * time.Second
 	// setupTimeout bounds the creation of the keyspace and the upload of the resolver.
 	setupTimeout = 30 * time.Second
@@ -36,7 +36,7 @@ type replayOptions struct {
 	token                  string
 	clients, limit         int
 	seed                   uint64
-	patience               time.Duration
+	retryTimeout           time.Duration
 	exact, operations      bool
 	// With faults, the replay starts its own cluster from dynamo and config.
 	faults         bool
@@ -58,18 +58,18 @@ type replayer struct {
 	}
 }
 
-// tally is what a replay counted.
+// tally holds the counters of a replay.
 type tally struct {
-	// acknowledged events were answered with success; unknown ones failed but may have been stored; refused ones were
-	// certainly not stored.
+	// Event outcomes. An unknown event failed but may have been stored; a refused one was not stored.
 	acknowledged, unknown, refused int
-	// retries of single requests; conflicts are reads that stood for more than one sibling.
+	// retries counts repeated requests, and conflicts the reads that merged siblings.
 	retries, conflicts int
-	// merged are the customers whose cart was seen merged; added says which SKUs must be in whose cart.
+	// merged has the customers for whom a read returned a merge. added has the SKUs that each cart
+	// must contain.
 	merged map[string]bool
 	added  map[string]map[string]bool
-	// failure is the first reason why an event was given up, hiccup the first one why a request was sent again.
-	failure, hiccup error
+	// failure is the error of the first failed event, and firstRetryErr the cause of the first retry.
+	failure, firstRetryErr error
 
 	// ledger is kept only in an exact replay.
 	ledger ledger
@@ -108,12 +108,12 @@ func replay(ctx context.Context, o replayOptions, out, errs io.Writer) error {
 		}
 		return newReplayer(o, nodes).run(ctx, events, out, errs)
 	}
-	launchCtx, cancel := context.WithTimeout(ctx, max(setupTimeout, o.patience))
+	launchCtx, cancel := context.WithTimeout(ctx, max(setupTimeout, o.retryTimeout))
 	defer cancel()
 	l, err := launch(launchCtx, o.dynamo, o.config)
 	if err == nil {
 		r := newReplayer(o, l.nodes)
-		r.faults = newFaultSchedule(l, o.patience/2)
+		r.faults = newFaultSchedule(l, o.retryTimeout/2)
 		err = r.run(ctx, events, out, errs)
 	}
 	return errors.Join(err, l.stop())
@@ -130,7 +130,7 @@ func (r *replayer) run(ctx context.Context, events []event, out, progress io.Wri
 		}
 	}
 	began := time.Now()
-	err := r.work(ctx, deal(events, len(r.nodes), r.o.seed), progress)
+	err := r.work(ctx, assignNodes(events, len(r.nodes), r.o.seed), progress)
 	took := time.Since(began)
 	if ctx.Err() != nil {
 		return errors.New("interrupted; nothing was verified")
@@ -165,7 +165,7 @@ func (r *replayer) openLedger(ctx context.Context, events []event) error {
 	return nil
 }
 
-// prepare creates the keyspace, and gives it a resolver, unless it is there and has one.
+// prepare creates the keyspace and uploads the resolver, if they are missing.
 func prepare(ctx context.Context, nodes []node, o replayOptions, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
@@ -188,8 +188,8 @@ func prepare(ctx context.Context, nodes []node, o replayOptions, out io.Writer) 
 	return awaitResolver(ctx, nodes, o.keyspace, sha)
 }
 
-// work lets the clients work off the tasks, in their order: each takes the next one when it is done with its last. It
-// ends early when ctx ends or too many events were given up, and fails if a fault cannot be injected.
+// work feeds the tasks to the clients in order. It stops early if ctx is done or too many events have
+// failed. It returns an error if a fault cannot be injected.
 func (r *replayer) work(ctx context.Context, tasks []task, progress io.Writer) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -200,7 +200,7 @@ func (r *replayer) work(ctx context.Context, tasks []task, progress io.Writer) (
 			name, number := rand.Text(), 0
 			for t := range queue {
 				number++
-				if r.apply(ctx, t, fmt.Sprintf("%s/%d", name, number)) >= maxGivenUp {
+				if r.apply(ctx, t, fmt.Sprintf("%s/%d", name, number)) >= maxFailedEvents {
 					cancel()
 				}
 			}
@@ -230,7 +230,7 @@ feed:
 	return err
 }
 
-// apply makes one change and records its outcome. It returns the number of events given up so far.
+// apply makes one change and records its outcome. It returns the number of failed events so far.
 func (r *replayer) apply(ctx context.Context, t task, idempotencyKey string) int {
 	r.count(func(c *tally) {
 		if c.running[t.customer]++; c.running[t.customer] > 1 {
@@ -290,8 +290,8 @@ func (r *replayer) countRetry(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.retries++
-	if r.mu.hiccup == nil {
-		r.mu.hiccup = err
+	if r.mu.firstRetryErr == nil {
+		r.mu.firstRetryErr = err
 	}
 }
 
@@ -306,10 +306,10 @@ func (r *replayer) countRead(customer string, v client.Value) {
 	}
 }
 
-// retry tries one node after the other, beginning with the one at index first, until the call succeeds, fails for good,
-// or our patience ends.
+// retry tries the nodes in turn, starting at index first, until call succeeds, fails permanently or
+// the retry timeout expires.
 func (r *replayer) retry(ctx context.Context, first int, call func(context.Context, node) error) error {
-	ctx, cancel := context.WithTimeout(ctx, r.o.patience)
+	ctx, cancel := context.WithTimeout(ctx, r.o.retryTimeout)
 	defer cancel()
 	backoff := firstBackoff
 	for i := 0; ; i++ {

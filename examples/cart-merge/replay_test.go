@@ -21,10 +21,10 @@ import (
 	"dynamo/tests/memnet"
 )
 
-// fake is a store of carts in memory, as wrong as a test wants it. A write whose context is not the latest is merged
-// with what is there, as the resolver would.
+// fake is an in-memory cart store with injectable faults. It merges a write with a stale context as
+// the resolver would.
 type fake struct {
-	// fault is told the number of a PUT, from 1, and says what to do with it.
+	// fault returns the fault to inject into a PUT. PUTs are numbered from 1.
 	fault func(put int) string
 	mu    struct {
 		sync.Mutex
@@ -120,13 +120,13 @@ func (f *fake) put(w http.ResponseWriter, r *http.Request, key string) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func replaySample(t *testing.T, endpoints []string, patience time.Duration) (string, error) {
+func replaySample(t *testing.T, endpoints []string, retryTimeout time.Duration) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var out strings.Builder
 	err := replay(ctx, replayOptions{
-		endpoints: endpoints, file: "sample.csv", keyspace: "carts", module: "cart.wasm", clients: 4, seed: 1, patience: patience,
+		endpoints: endpoints, file: "sample.csv", keyspace: "carts", module: "cart.wasm", clients: 4, seed: 1, retryTimeout: retryTimeout,
 	}, &out, io.Discard)
 	return out.String(), err
 }
@@ -172,8 +172,7 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestRetryDoesNotAddTwice: the quantity is right though the first attempt of every write was stored and not
-// acknowledged.
+// Quantities stay correct if the first attempt of each write is stored but not acknowledged.
 func TestRetryDoesNotAddTwice(t *testing.T) {
 	f, endpoints := newFake(t, func(put int) string {
 		if put%2 == 1 {
@@ -185,8 +184,8 @@ func TestRetryDoesNotAddTwice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := newReplayer(replayOptions{keyspace: "carts", clients: 1, patience: time.Minute}, nodes)
-	if err := r.work(t.Context(), deal([]event{{"ann", "apple", 2}, {"ann", "apple", 3}}, len(nodes), 1), io.Discard); err != nil {
+	r := newReplayer(replayOptions{keyspace: "carts", clients: 1, retryTimeout: time.Minute}, nodes)
+	if err := r.work(t.Context(), assignNodes([]event{{"ann", "apple", 2}, {"ann", "apple", 3}}, len(nodes), 1), io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	f.mu.Lock()
@@ -196,7 +195,7 @@ func TestRetryDoesNotAddTwice(t *testing.T) {
 	}
 }
 
-// TestUnknownIsNotAcknowledged: what was never acknowledged may be missing.
+// An unacknowledged write may be missing.
 func TestUnknownIsNotAcknowledged(t *testing.T) {
 	f, _ := newFake(t, func(put int) string {
 		if put == 1 {
@@ -211,9 +210,9 @@ func TestUnknownIsNotAcknowledged(t *testing.T) {
 			t.Fatal(err)
 		}
 		nodes := []node{{"n1", c}, {"n2", c}, {"n3", c}}
-		r := newReplayer(replayOptions{keyspace: "carts", clients: 1, patience: 200 * time.Millisecond}, nodes)
+		r := newReplayer(replayOptions{keyspace: "carts", clients: 1, retryTimeout: 200 * time.Millisecond}, nodes)
 		events := []event{{"ann", "apple", 1}, {"ann", "pear", 1}, {"bob", "plum", 1}}
-		if err := r.work(t.Context(), deal(events, len(nodes), 1), io.Discard); err != nil {
+		if err := r.work(t.Context(), assignNodes(events, len(nodes), 1), io.Discard); err != nil {
 			t.Fatal(err)
 		}
 		if r.mu.acknowledged != 1 || r.mu.unknown+r.mu.refused != 2 || r.mu.unknown == 0 || r.mu.failure == nil {
@@ -226,7 +225,7 @@ func TestUnknownIsNotAcknowledged(t *testing.T) {
 	})
 }
 
-// TestReplayFindsLosses: a store that acknowledges a write and forgets it is found out.
+// The replay detects a store that drops acknowledged writes.
 func TestReplayFindsLosses(t *testing.T) {
 	_, endpoints := newFake(t, func(put int) string {
 		if put%10 == 5 {
@@ -238,19 +237,19 @@ func TestReplayFindsLosses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := newReplayer(replayOptions{keyspace: "carts", clients: 4, patience: time.Minute}, nodes)
+	r := newReplayer(replayOptions{keyspace: "carts", clients: 4, retryTimeout: time.Minute}, nodes)
 	var events []event
 	for i := range 60 {
 		events = append(events, event{fmt.Sprint("customer", i/6), fmt.Sprint("sku", i), 1})
 	}
-	if err := r.work(t.Context(), deal(events, len(nodes), 1), io.Discard); err != nil {
+	if err := r.work(t.Context(), assignNodes(events, len(nodes), 1), io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	var v verdict
 	for customer, added := range r.mu.added {
 		v.join(r.verifyCart(t.Context(), customer, added, time.Now()))
 	}
-	// Six writes were forgotten, and three nodes miss each.
+	// Six writes were dropped, and each is missing on three nodes.
 	if err := r.judge(len(events), v); err == nil || len(v.missing) != 18 || !strings.Contains(err.Error(), "18 acknowledged items are missing") {
 		t.Errorf("got %v, %v", v.missing, err)
 	}

@@ -11,13 +11,13 @@ import (
 	"dynamo/client"
 )
 
-// callTimeout bounds one request, and tells a node that hangs from one that is slow.
+// callTimeout bounds one request, in case a node hangs.
 const callTimeout = 10 * time.Second
 
-// pollInterval is how often something is asked for that is about to happen.
+// pollInterval is the delay between the attempts of poll.
 const pollInterval = 50 * time.Millisecond
 
-// node is one node as its clients see it.
+// node is a client for a single node.
 type node struct {
 	name string
 	c    *client.Client
@@ -37,7 +37,7 @@ func connect(names, endpoints []string, token string) ([]node, error) {
 	return nodes, nil
 }
 
-// read reads a cart; one that does not exist is empty. Siblings that nobody merged are an error.
+// read returns a cart, which is empty if the key is missing. Unmerged siblings are an error.
 func (n node) read(ctx context.Context, keyspace, key string, o client.CallOptions) (client.Value, cart, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -57,7 +57,7 @@ func (n node) read(ctx context.Context, keyspace, key string, o client.CallOptio
 	return v, c, nil
 }
 
-// write writes a cart that supersedes what the context has seen.
+// write stores a cart that supersedes the versions in o.Context.
 func (n node) write(ctx context.Context, keyspace, key string, value []byte, o client.CallOptions) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -78,11 +78,11 @@ func (n node) apply(ctx context.Context, keyspace, key string, operation []byte,
 	return nil
 }
 
-// unmergedError is an answer with siblings where one cart was wanted.
+// unmergedError reports a read that returned siblings instead of a merged cart.
 type unmergedError struct {
 	node, key string
 	siblings  int
-	// code is why the resolver failed; empty if there is none.
+	// code is the resolver's error code, or "" if there is no resolver.
 	code string
 }
 
@@ -94,8 +94,8 @@ func (e *unmergedError) Error() string {
 	return fmt.Sprintf("read of %s via %s: %d siblings and no merged cart: %s", e.key, e.node, e.siblings, why)
 }
 
-// transient reports whether the same request may succeed later: the node said so, or it could not be reached, or a
-// resolver that was just bound has not arrived there yet.
+// transient reports whether a retry may succeed: the error is marked retryable, the node was
+// unreachable, or it has not received a new resolver yet.
 func transient(err error) bool {
 	if e, ok := errors.AsType[*client.Error](err); ok {
 		return e.Retryable || e.Status == 503 || errors.Is(err, errUndecided)
@@ -103,15 +103,15 @@ func transient(err error) bool {
 	if e, ok := errors.AsType[*unmergedError](err); ok {
 		return e.code != ""
 	}
-	return !isNonsense(err)
+	return !isPermanent(err)
 }
 
-// poll calls ask until it succeeds, fails for good, or ctx ends. Its error is then the last one of ask.
-func poll(ctx context.Context, ask func(context.Context) error) error {
+// poll calls attempt until it succeeds, fails permanently or ctx is done. It returns the last error.
+func poll(ctx context.Context, attempt func(context.Context) error) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		err := ask(ctx)
+		err := attempt(ctx)
 		if err == nil || !transient(err) {
 			return err
 		}
@@ -123,7 +123,7 @@ func poll(ctx context.Context, ask func(context.Context) error) error {
 	}
 }
 
-// upload is the answer to the upload of a resolver.
+// upload is the response to a resolver upload.
 type upload struct {
 	SHA256  string `json:"sha256"`
 	Version int    `json:"version"`
@@ -159,7 +159,7 @@ func (n node) uploadResolver(ctx context.Context, keyspace, file string) (up upl
 	return up, nil
 }
 
-// activeResolver returns the SHA-256 of the keyspace's active resolver as this node knows it; empty if it has none.
+// activeResolver returns the SHA-256 of the keyspace's active resolver on this node, or "".
 func (n node) activeResolver(ctx context.Context, keyspace string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -175,7 +175,7 @@ func (n node) activeResolver(ctx context.Context, keyspace string) (string, erro
 	return status.Active.SHA256, nil
 }
 
-// awaitResolver waits until every node has heard of the resolver.
+// awaitResolver waits until the resolver is active on every node.
 func awaitResolver(ctx context.Context, nodes []node, keyspace, sha256 string) error {
 	for _, n := range nodes {
 		err := poll(ctx, func(ctx context.Context) error {
@@ -197,17 +197,17 @@ func awaitResolver(ctx context.Context, nodes []node, keyspace, sha256 string) e
 }
 
 var (
-	// errNotYet is what a poll waits for.
+	// errNotYet makes poll try again.
 	errNotYet = errors.New("not yet")
-	// errMismatch is an answer that breaks what the store promises.
+	// errMismatch reports a response that violates the store's guarantees.
 	errMismatch = errors.New("mismatch")
-	// errNotCart is a value that somebody else must have written.
+	// errNotCart reports a value that this program cannot have written.
 	errNotCart = errors.New("not a cart")
 )
 
-// isNonsense reports whether an answer came and waiting will not make it better.
-func isNonsense(err error) bool {
-	return errors.Is(err, errMismatch) || errors.Is(err, errNotCart) || errors.Is(err, errEnded)
+// isPermanent reports whether retrying cannot fix err.
+func isPermanent(err error) bool {
+	return errors.Is(err, errMismatch) || errors.Is(err, errNotCart) || errors.Is(err, errExited)
 }
 
 func isCode(err error, code string) bool {

@@ -15,19 +15,18 @@ import (
 )
 
 const (
-	// settleTimeout is the minimum time that the nodes get to agree on carts that nobody writes any more.
+	// settleTimeout is the minimum time that replicas get to converge after the last write.
 	settleTimeout = 15 * time.Second
-	// maxComplaints bounds the list of what is wrong.
-	maxComplaints = 20
+	// maxProblems limits the problems printed for each category.
+	maxProblems = 20
 )
 
-// verdict is what reading every cart through every node found.
+// verdict is the result of reading every cart through every node.
 type verdict struct {
 	carts, skus int
-	// merged counts the carts that more than one sibling stands behind.
+	// merged counts the carts that have several siblings.
 	merged int
-	// Lines about SKUs that were acknowledged and are not there, about carts that nodes do not agree on, and about
-	// carts that could not be read.
+	// Messages about lost SKUs, carts that differ between nodes, and unreadable carts.
 	missing, different, unread []string
 	// wrong lists the quantities that differ from the ledger.
 	wrong []string
@@ -46,14 +45,14 @@ func (v *verdict) join(w verdict) {
 // verify reads every cart that is in the ledger or had an addition, through every node.
 func (r *replayer) verify(ctx context.Context) verdict {
 	r.mu.Lock()
-	added := maps.Clone(r.mu.added) // nobody writes any more, so its sets stay as they are
+	added := maps.Clone(r.mu.added) // the writers have stopped, so a shallow copy is safe
 	for customer := range r.mu.ledger.carts {
 		added[customer] = nil // the ledger checks its SKUs
 	}
 	r.mu.Unlock()
 	queue := make(chan string)
 	verdicts := make([]verdict, r.o.clients)
-	deadline := time.Now().Add(max(settleTimeout, r.o.patience/2))
+	deadline := time.Now().Add(max(settleTimeout, r.o.retryTimeout/2))
 	var clients sync.WaitGroup
 	for i := range r.o.clients {
 		clients.Go(func() {
@@ -74,8 +73,8 @@ func (r *replayer) verify(ctx context.Context) verdict {
 	return all
 }
 
-// verifyCart reads one cart through every node. What a stand-in keeps for a node that was away, and what was written
-// without an acknowledgement, may still be on its way: an answer that is not right is asked for again until deadline.
+// verifyCart reads one cart through every node. It retries a wrong result until deadline, because
+// hints and unacknowledged writes may still be in transit.
 func (r *replayer) verifyCart(ctx context.Context, customer string, added map[string]bool, deadline time.Time) verdict {
 	for {
 		answers, err := r.readEverywhere(ctx, customer)
@@ -109,7 +108,7 @@ func (r *replayer) checkQuantities(v *verdict, customer string, answers []answer
 	}
 }
 
-// answer is what one node said.
+// answer is the cart that one node returned.
 type answer struct {
 	node     string
 	value    string
@@ -118,7 +117,7 @@ type answer struct {
 }
 
 func (r *replayer) readEverywhere(ctx context.Context, customer string) ([]answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.o.patience)
+	ctx, cancel := context.WithTimeout(ctx, r.o.retryTimeout)
 	defer cancel()
 	answers := make([]answer, 0, len(r.nodes))
 	for _, n := range r.nodes {
@@ -137,7 +136,7 @@ func (r *replayer) readEverywhere(ctx context.Context, customer string) ([]answe
 	return answers, nil
 }
 
-// compare judges the answers of all nodes about one cart.
+// compare checks that all nodes returned the same cart, with all added SKUs.
 func compare(customer string, added map[string]bool, answers []answer) verdict {
 	v := verdict{carts: 1, skus: len(added)}
 	merged := false
@@ -184,8 +183,8 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	line("unknown", "%d", t.unknown)
 	line("refused", "%d", t.refused)
 	line("retries", "%d", t.retries)
-	if t.hiccup != nil {
-		line("", "the first because: %v", t.hiccup)
+	if t.firstRetryErr != nil {
+		line("", "the first because: %v", t.firstRetryErr)
 	}
 	line("conflicts seen", "%d", t.conflicts)
 	line("merged carts", "%d while writing, %d at the end", len(t.merged), v.merged)
@@ -193,25 +192,25 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	line("writes/s", "%.0f", float64(t.acknowledged)/max(took.Seconds(), 1e-9))
 	line("verified", "%d SKUs in %d carts via each of %d nodes", v.skus, v.carts, len(r.nodes))
 	if r.o.exact {
-		complain(out, "wrong quantity", v.wrong)
+		printProblems(out, "wrong quantity", v.wrong)
 	} else {
-		complain(out, "missing", v.missing)
+		printProblems(out, "missing", v.missing)
 	}
-	complain(out, "different", v.different)
-	complain(out, "not readable", v.unread)
+	printProblems(out, "different", v.different)
+	printProblems(out, "not readable", v.unread)
 }
 
-func complain(out io.Writer, name string, lines []string) {
+func printProblems(out io.Writer, name string, lines []string) {
 	fmt.Fprintf(out, "%-15s %d\n", name, len(lines))
-	for _, l := range lines[:min(len(lines), maxComplaints)] {
+	for _, l := range lines[:min(len(lines), maxProblems)] {
 		fmt.Fprintf(out, "  %s\n", l)
 	}
-	if n := len(lines) - maxComplaints; n > 0 {
+	if n := len(lines) - maxProblems; n > 0 {
 		fmt.Fprintf(out, "  and %d more\n", n)
 	}
 }
 
-// judge makes an error of a replay that did not do what it was meant to show.
+// judge returns an error if the replay lost data, diverged or did not finish.
 func (r *replayer) judge(events int, v verdict) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

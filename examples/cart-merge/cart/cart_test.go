@@ -64,7 +64,7 @@ func TestMergeFrom(t *testing.T) {
 	}
 }
 
-func TestRefusesWhatItDoesNotUnderstand(t *testing.T) {
+func TestRejectsInvalidCarts(t *testing.T) {
 	for _, bad := range []string{
 		``, `null`, `[]`, `{}`, `{"items":null}`, `{"items":[]}`, `{"things":{}}`, `{"items":{},"more":1}`,
 		`{"items":{"a":-1}}`, `{"items":{"a":1.5}}`, `{"items":{"a":1e-2}}`, `{"items":{"a":1e99999999999999999999}}`, `{"items":{"a":1e9223372036854775807}}`,
@@ -88,7 +88,7 @@ func randomCart(r *rand.Rand) string {
 	return `{"items":{` + strings.Join(items, ", ") + `}}`
 }
 
-// TestLaws: what a resolver must promise, in bytes.
+// TestLaws checks that the merge laws hold byte for byte.
 func TestLaws(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 300 {

@@ -22,7 +22,7 @@ func main() {
 	}
 }
 
-// embed gives the module these samples in place of those that it has.
+// embed replaces the module's samples with the contents of files.
 func embed(module string, files []string) error {
 	b, err := os.ReadFile(module)
 	if err != nil {
