@@ -1,12 +1,12 @@
 #!/bin/sh
 # Runs every fuzz target of the module for FUZZTIME, two at a time with one worker each.
 #
-# Before Go 1.27 the fuzzer can report "context deadline exceeded" of its own clock when FUZZTIME ends
-# (go.dev/issue/75804). That finds nothing, so such a run is made again; a failing input is never passed over.
+# Before Go 1.27, the fuzzer can fail with a spurious "context deadline exceeded" when FUZZTIME ends
+# (go.dev/issue/75804). Such a run is retried, unless it found a failing input.
 set -eu
 GO=${GO:-go}
 
-# one BINARIES FOUND PACKAGE DIR TARGET is one target. The output is shown when it ends, and the exit status is that of the test.
+# "one BINARIES FOUND PACKAGE DIR TARGET" fuzzes one target and then prints its output.
 one() {
 	binaries=$1 found=$2 package=$3 dir=$4 target=$5 tries=1
 	log=$(mktemp "$binaries/log.XXXXXX")
@@ -19,8 +19,8 @@ one() {
 		tries=$((tries + 1))
 	done
 	{ echo "fuzz $package $target" && cat "$log"; } >"$log.all"
-	cat "$log.all" # at once, so that two do not mix
-	[ "$status" = 0 ] || exit 255 # ends the others, too
+	cat "$log.all" # in one piece, so that parallel runs do not interleave
+	[ "$status" = 0 ] || exit 255 # 255 stops xargs
 }
 if [ "${1:-}" = one ]; then
 	"$@"
@@ -30,7 +30,7 @@ fi
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 module=$($GO list -m)
-found=$($GO env GOCACHE)/fuzz # where `go test -fuzz` keeps what it finds, too
+found=$($GO env GOCACHE)/fuzz # the corpus cache of `go test -fuzz`
 
 targets() { grep -hoE '^func Fuzz[A-Za-z0-9_]+' "$1"/*_test.go 2>/dev/null | sed 's/func //' | sort -u; }
 
@@ -43,10 +43,11 @@ for pair in $pairs; do
 done >"$tmp/targets"
 [ -s "$tmp/targets" ] || { echo "no fuzz target found"; exit 1; }
 
-# The test binary of a package is linked once for all of its targets, two at a time: a linker uses one core.
+# Link one test binary per package, two at a time, because the linker uses one core.
 #
-# Coverage guides the fuzzer: that of this module, or of the packages that GUIDES names, as a pattern of -gcflags; if it is empty, of the
-# target's package alone. What these are built on needs no second compilation, which takes minutes, and no guidance.
+# GUIDES is the -gcflags pattern of the packages to instrument for coverage. It defaults to this
+# module; if empty, only the target's package is instrumented. Instrumenting the dependencies would
+# take minutes.
 cut -d ' ' -f 1 "$tmp/targets" | uniq | xargs -P 2 -I '{}' "$GO" test -c -ldflags='-s -w' -gcflags="${GUIDES-$module/...=}-d=libfuzzer -dwarf=false" -o "$tmp/{}/test" '{}'
 xargs -P 2 -L 1 "$0" one "$tmp" "$found" <"$tmp/targets"
 echo "$(wc -l <"$tmp/targets") fuzz targets ran"

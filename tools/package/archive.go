@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// pack makes a compressed archive of files below one directory, with an entry for each directory. All of it follows from its arguments.
+// pack returns a reproducible tar.gz of files under the directory top, with an entry for each
+// directory.
 func pack(top string, files []file, modified time.Time) ([]byte, error) {
 	var b bytes.Buffer
 	packed, err := gzip.NewWriterLevel(&b, gzip.BestCompression)

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// file is one packaged file; its path is relative to where the package is installed, such as /usr/local.
+// file is a packaged file. Its path is relative to the install prefix, such as /usr/local.
 type file struct {
 	path string
 	mode fs.FileMode
@@ -38,7 +38,7 @@ func commitTime(root string) (time.Time, error) {
 	return time.Unix(seconds, 0).UTC(), nil
 }
 
-// compile builds the static binary for a platform, once.
+// compile builds the static binary for a platform and caches it.
 func (r *release) compile(system, arch string) ([]byte, error) {
 	if b := r.compiled[system+"/"+arch]; b != nil {
 		return b, nil
@@ -62,8 +62,8 @@ func platform(system, arch string) []string {
 	return []string{"CGO_ENABLED=0", "GOFLAGS=", "GOOS=" + system, "GOARCH=" + arch}
 }
 
-// sharedFiles are the files that are the same on all platforms. Manual pages and completion scripts come out of a binary for this
-// machine, by way of install.sh, so that packages and "make install" cannot differ.
+// sharedFiles returns the platform-independent files. It generates manual pages and completion
+// scripts with install.sh and a host binary, so that packages match "make install".
 func (r *release) sharedFiles() ([]file, error) {
 	dir, err := os.MkdirTemp("", "dynamo-package-")
 	if err != nil {
@@ -105,7 +105,7 @@ func (r *release) sharedFiles() ([]file, error) {
 	return files, nil
 }
 
-// run returns what a command prints; an error has what it said on stderr.
+// run returns the stdout of a command. Errors include its stderr.
 func run(dir string, env []string, name string, args ...string) ([]byte, error) {
 	c := exec.Command(name, args...)
 	c.Dir, c.Env = dir, append(os.Environ(), env...)

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// control describes the package; dpkg reads it.
+// control is the template of the dpkg control file.
 const control = `Package: dynamo
 Version: %s
 Section: database
@@ -70,18 +70,18 @@ func (r *release) writeDeb(arch string, installed []file) (string, error) {
 	}
 	slices.SortFunc(contents, func(a, b file) int { return strings.Compare(a.path, b.path) })
 
-	var sums, settings strings.Builder
+	var sums, conffiles strings.Builder
 	size := 0
 	for _, f := range contents {
 		fmt.Fprintf(&sums, "%x  %s\n", md5.Sum(f.data), f.path)
-		if strings.HasPrefix(f.path, "etc/") { // dpkg keeps what an administrator changed there
-			settings.WriteString("/" + f.path + "\n")
+		if strings.HasPrefix(f.path, "etc/") { // dpkg preserves local changes to conffiles
+			conffiles.WriteString("/" + f.path + "\n")
 		}
 		size += len(f.data)
 	}
-	about := []file{
+	controlFiles := []file{
 		{"control", 0o644, fmt.Appendf(nil, control, version, arch, (size+1023)/1024)},
-		{"conffiles", 0o644, []byte(settings.String())},
+		{"conffiles", 0o644, []byte(conffiles.String())},
 		{"md5sums", 0o644, []byte(sums.String())},
 	}
 	for _, script := range []string{"postinst", "prerm", "postrm"} {
@@ -89,14 +89,14 @@ func (r *release) writeDeb(arch string, installed []file) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		about = append(about, file{script, 0o755, b})
+		controlFiles = append(controlFiles, file{script, 0o755, b})
 	}
 
 	b := []byte("!<arch>\n")
 	for _, member := range []struct {
 		name  string
 		files []file
-	}{{"debian-binary", nil}, {"control.tar.gz", about}, {"data.tar.gz", contents}} {
+	}{{"debian-binary", nil}, {"control.tar.gz", controlFiles}, {"data.tar.gz", contents}} {
 		data := []byte("2.0\n")
 		if member.files != nil {
 			var err error
@@ -114,7 +114,7 @@ func (r *release) writeDeb(arch string, installed []file) (string, error) {
 	return name, os.WriteFile(filepath.Join(r.out, name), b, 0o644)
 }
 
-// debianFile puts a file where Debian wants it, and compresses manual pages and the changelog.
+// debianFile maps a file to its Debian path, and compresses manual pages and the changelog.
 func debianFile(f file) (file, error) {
 	switch {
 	case f.path == "share/zsh/site-functions/_dynamo":
@@ -139,15 +139,15 @@ func debianFile(f file) (file, error) {
 }
 
 var (
-	tagged     = regexp.MustCompile(`^v?(\d+(?:\.\d+)*)(?:-((?:alpha|beta|rc)[.\d]*))?(-.+)?$`)
-	notDebians = regexp.MustCompile(`[^A-Za-z0-9.+~]+`)
+	tagged              = regexp.MustCompile(`^v?(\d+(?:\.\d+)*)(?:-((?:alpha|beta|rc)[.\d]*))?(-.+)?$`)
+	invalidVersionChars = regexp.MustCompile(`[^A-Za-z0-9.+~]+`)
 )
 
 // debianVersion converts a version so that dpkg orders it correctly: 1.2.0-dev (by commit time),
 // v1.2.0-rc1, v1.2.0, v1.2.0-5-gabcdef. Anything else becomes 0~ and the commit time, which sorts
 // before every numbered version.
 func debianVersion(version, commit string, at time.Time) string {
-	snapshot := "~" + at.Format("20060102150405") + "." + notDebians.ReplaceAllString(commit, ".")
+	snapshot := "~" + at.Format("20060102150405") + "." + invalidVersionChars.ReplaceAllString(commit, ".")
 	m := tagged.FindStringSubmatch(version)
 	if m == nil || !strings.Contains(m[1], ".") { // a hash may be all digits
 		suffix := ""
@@ -164,7 +164,7 @@ func debianVersion(version, commit string, at time.Time) string {
 		out += "~" + m[2]
 	}
 	if m[3] != "" {
-		out += "+" + notDebians.ReplaceAllString(m[3][1:], ".")
+		out += "+" + invalidVersionChars.ReplaceAllString(m[3][1:], ".")
 	}
 	return out
 }

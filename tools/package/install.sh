@@ -1,9 +1,11 @@
 #!/bin/sh
-# Installs a built binary with its manual pages and completion scripts, or removes them: install.sh ROOT BINARY, or
-# install.sh --remove ROOT. ROOT is $DESTDIR$PREFIX. The pages and scripts come out of the binary itself, so it must run here.
+# Usage: install.sh ROOT BINARY, or install.sh --remove ROOT
+#
+# Installs or removes the binary, manual pages and completion scripts. ROOT is $DESTDIR$PREFIX.
+# The binary generates the pages and scripts, so it must be able to run on this machine.
 set -eu
 
-# The date on the manual pages is that of the commit, so that one commit gives the same pages every time.
+# Manual pages carry the commit date, so that they are reproducible.
 manual() {
 	seconds=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 	day=$(date -u -d "@$seconds" +%Y-%m-%d 2>/dev/null || date -u -r "$seconds" +%Y-%m-%d)
@@ -12,7 +14,7 @@ manual() {
 
 if [ "$1" = --remove ]; then
 	root=$2
-	if [ -x "$root/bin/dynamo" ]; then # it knows the names of its pages
+	if [ -x "$root/bin/dynamo" ]; then # generate the pages to get their names
 		pages=$(mktemp -d)
 		manual "$root/bin/dynamo" "$pages"
 		for page in "$pages"/*; do
@@ -32,6 +34,6 @@ manual "$binary" "$root/share/man/man1"
 "$binary" completion bash >"$root/share/bash-completion/completions/dynamo"
 "$binary" completion zsh >"$root/share/zsh/site-functions/_dynamo"
 "$binary" completion fish >"$root/share/fish/vendor_completions.d/dynamo.fish"
-cp "$binary" "$root/bin/dynamo.new" # a program that runs cannot be overwritten, but replaced
+cp "$binary" "$root/bin/dynamo.new" # a running binary cannot be overwritten in place
 chmod 755 "$root/bin/dynamo.new"
 mv "$root/bin/dynamo.new" "$root/bin/dynamo"

@@ -15,27 +15,28 @@ import (
 	"strings"
 )
 
-// module is what "go list" says of a Go module.
+// module is a Go module in the output of "go list".
 type module struct {
 	Path, Version, Dir string
 	Main               bool
 	Replace            *module
 }
 
-// source is a module, or the Go toolchain, with the directories of it whose packages are linked into the binary.
+// source is a module or the standard library, with the directories of its linked packages.
 type source struct {
 	name, root string
 	dirs       []string
 }
 
-// licences is one text with the licences and notices of everything in the binary of a platform. The embedded simulator is a program of its
-// own and links other packages; the embedded resolvers are C without any library, and so have no licence but that of dynamo, except for the JavaScript engine.
+// licences returns the licences and notices of all code in a platform's binary. This includes the
+// embedded simulator, which links other packages, and the JavaScript engine. The other embedded
+// resolvers use no libraries.
 func (r *release) licences(system, arch string) ([]byte, error) {
 	sources := map[string]*source{}
-	if err := r.linked(sources, platform(system, arch), "./cmd/dynamo"); err != nil {
+	if err := r.addLinkedSources(sources, platform(system, arch), "./cmd/dynamo"); err != nil {
 		return nil, err
 	}
-	if err := r.linked(sources, platform("wasip1", "wasm"), "./node/sim/guest"); err != nil {
+	if err := r.addLinkedSources(sources, platform("wasip1", "wasm"), "./node/sim/guest"); err != nil {
 		return nil, err
 	}
 	names := make([]string, 0, len(sources))
@@ -46,7 +47,7 @@ func (r *release) licences(system, arch string) ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteString("dynamo contains the following software. The sources of each are in the Go module of that name and version.\n")
 	if own, err := os.ReadFile(filepath.Join(r.root, "LICENSE")); err == nil {
-		fmt.Fprintf(&b, "\n%s\ndynamo\n\n%s", line, own)
+		fmt.Fprintf(&b, "\n%s\ndynamo\n\n%s", separator, own)
 	}
 	var missing []error
 	for _, name := range names {
@@ -55,7 +56,7 @@ func (r *release) licences(system, arch string) ([]byte, error) {
 			missing = append(missing, err)
 		}
 		for _, text := range texts {
-			fmt.Fprintf(&b, "\n%s\n%s: %s\n\n%s", line, name, text.path, text.data)
+			fmt.Fprintf(&b, "\n%s\n%s: %s\n\n%s", separator, name, text.path, text.data)
 		}
 	}
 	engine, err := r.engineNotices()
@@ -63,7 +64,8 @@ func (r *release) licences(system, arch string) ([]byte, error) {
 	return b.Bytes(), errors.Join(append(missing, err)...)
 }
 
-// engineNotices are those of the JavaScript engine, which is linked from an npm package; none if there is no engine.
+// engineNotices returns the notices of the JavaScript engine, which comes from an npm package. It
+// returns nil if the engine is not built.
 func (r *release) engineNotices() ([]byte, error) {
 	dir := filepath.Join(r.root, "plugins", "js")
 	if _, err := os.Stat(filepath.Join(dir, "module", "engine.wasm.gz")); errors.Is(err, fs.ErrNotExist) {
@@ -76,15 +78,15 @@ func (r *release) engineNotices() ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("a notice of the JavaScript engine is missing: %w", err)
 		}
-		fmt.Fprintf(&b, "\n%s\nthe JavaScript engine, npm package quickjs-wasi: %s\n\n%s", line, filepath.Base(name), text)
+		fmt.Fprintf(&b, "\n%s\nthe JavaScript engine, npm package quickjs-wasi: %s\n\n%s", separator, filepath.Base(name), text)
 	}
 	return b.Bytes(), nil
 }
 
-var line = strings.Repeat("=", 80)
+var separator = strings.Repeat("=", 80)
 
-// linked adds the sources of a program.
-func (r *release) linked(sources map[string]*source, env []string, program string) error {
+// addLinkedSources adds the dependencies of program to sources.
+func (r *release) addLinkedSources(sources map[string]*source, env []string, program string) error {
 	out, err := run(r.root, env, "go", "list", "-deps", "-json=Dir,Standard,Module", program)
 	if err != nil {
 		return err
@@ -128,8 +130,8 @@ var (
 	noticeName  = regexp.MustCompile(`(?i)^(notice|copyright|patents|authors)([._-].*)?$`)
 )
 
-// texts are the licences and notices of a source: those in its root, and in every directory between that and a linked package, for
-// code that was taken over from elsewhere lies in a directory of its own.
+// texts returns the licences and notices in every directory from the source's root down to a linked
+// package, because vendored code has its licence in a subdirectory.
 func (s *source) texts() ([]file, error) {
 	dirs := []string{s.root}
 	for _, dir := range s.dirs {

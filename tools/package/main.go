@@ -1,5 +1,5 @@
-// Command package makes what people install: archives for each platform, Debian packages, and the sums of both. The same
-// commit gives the same bytes with the same Go toolchain, wherever and whenever it is built.
+// Command package builds the release archives, Debian packages and their checksums. The output is
+// reproducible for a given commit and Go toolchain. Start reading at release.make.
 package main
 
 import (
@@ -14,17 +14,17 @@ import (
 	"time"
 )
 
-// release is one state of the sources, and where the packages of it go.
+// release describes the commit to package and the output directory.
 type release struct {
 	// root is the checkout.
 	root string
 	// out is the directory of the packages.
 	out string
-	// version and commit are what "dynamo version" prints.
+	// version and commit appear in the output of "dynamo version".
 	version, commit string
-	// time is that of the commit; every packaged file bears it.
+	// time is the commit time, used as the modification time of all files.
 	time time.Time
-	// compiled are the binaries by platform.
+	// compiled caches the binaries by platform.
 	compiled map[string][]byte
 }
 
@@ -43,7 +43,7 @@ func main() {
 	}
 }
 
-// make writes all packages and the file with their sums.
+// make writes all packages and SHA256SUMS.
 func (r *release) make(targets []string) error {
 	var err error
 	if r.time, err = commitTime(r.root); err != nil {

@@ -69,8 +69,8 @@ func TestLicences(t *testing.T) {
 	}
 }
 
-// TestSameBytes packs the same files twice, from different directories and at different times.
-func TestSameBytes(t *testing.T) {
+// TestReproduciblePackages packs the same files twice, from different directories and at different times.
+func TestReproduciblePackages(t *testing.T) {
 	files := []file{{"bin/dynamo", 0o755, []byte("binary")}, {"share/man/man1/dynamo.1", 0o644, []byte("page")}, {"share/doc/dynamo/LICENCES.txt", 0o644, []byte("text")}}
 	var archives, debs [2][]byte
 	for i := range archives {

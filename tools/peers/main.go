@@ -1,7 +1,7 @@
-// Command peers measures dynamo beside etcd, NATS JetStream and Redis on this machine: the same requests for each in turn,
-// round by round, so that their ratios hold on a machine whose speed varies.
+// Command peers benchmarks dynamo against etcd, NATS JetStream and Redis on this machine. Each round
+// runs the same load on every store, so the ratios hold even if the machine's speed varies.
 //
-// Every store runs as three processes on loopback. docs/benchmarks.md says what an acknowledged write is for each.
+// Every store runs as three processes on loopback. docs/benchmarks.md compares their durability.
 package main
 
 import (

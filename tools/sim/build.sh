@@ -1,10 +1,9 @@
 #!/bin/sh
 # Builds the simulator: whole clusters of real nodes as one WebAssembly module. Usage: tools/sim/build.sh OUT [go build flags]
 #
-# pebble does not build for wasip1: a few definitions are missing that depend on the operating system. tools/sim/pebble has
-# them, and one changed file: it does not look for the bit that made a block bad. The other files of pebble are laid over
-# that directory, for the compiler only. A copy elsewhere would do too, but its path would stand in the module, and two
-# builds of one commit would differ.
+# pebble lacks a few OS-specific definitions for wasip1. tools/sim/pebble adds them, and disables the
+# bit-flip search in corrupt blocks. A compiler overlay supplies the rest of pebble. A temporary copy
+# would put its path into the module and make the build irreproducible.
 set -eu
 cd "$(dirname "$0")/../.."
 case "$1" in /*) out=$1 ;; *) out=$OLDPWD/$1 ;; esac
@@ -13,7 +12,7 @@ GO=${GO:-go}
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 pebble=github.com/cockroachdb/pebble/v2
-$GO mod download "$pebble" # go list knows no directory of a module that was never downloaded
+$GO mod download "$pebble" # go list reports no directory before the download
 sources=$($GO list -m -f '{{.Dir}}' "$pebble")
 cp go.mod "$tmp/sim.mod"
 cp go.sum "$tmp/sim.sum"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Lets the simulator hunt for the mutants. Usage: tools/sim/mutants.sh [flags of the test]
+# Runs the mutation tests. Usage: tools/sim/mutants.sh [test flags]
 set -eu
 cd "$(dirname "$0")/../.."
 GO=${GO:-go}

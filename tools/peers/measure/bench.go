@@ -17,7 +17,7 @@ type bench struct {
 	failures []failure
 }
 
-// failure is a measurement that is absent from the medians.
+// failure is a failed measurement. It is excluded from the medians.
 type failure struct {
 	Mode  string `json:"mode"`
 	Store string `json:"store"`
@@ -36,7 +36,8 @@ type result struct {
 	Rounds  []figures `json:"rounds"` // null: the round failed
 }
 
-// measure runs all rounds of one mode. Every other round goes backwards, so that a machine that slows down steadily favours nobody.
+// measure runs all rounds of one mode. It reverses the order in every other round, so that a steady
+// slowdown of the machine favours no store.
 func (b *bench) measure(ctx context.Context, m mode, rows []contender) []result {
 	if m.supports != nil {
 		rows = slices.DeleteFunc(slices.Clone(rows), func(row contender) bool { return !m.supports(row.open()) })
@@ -58,9 +59,9 @@ func (b *bench) measure(ctx context.Context, m mode, rows []contender) []result 
 			if ctx.Err() != nil {
 				break
 			}
-			f, err := b.once(ctx, m, rows[i], data)
+			f, err := b.measureStore(ctx, m, rows[i], data)
 			if ctx.Err() != nil {
-				break // cut short
+				break // interrupted
 			}
 			if err != nil {
 				b.failures = append(b.failures, failure{Mode: m.name, Store: rows[i].name, Round: round + 1, Error: err.Error()})
@@ -68,8 +69,8 @@ func (b *bench) measure(ctx context.Context, m mode, rows []contender) []result 
 				continue
 			}
 			results[i].Rounds[round] = f
-			each := m.tables[0].each
-			fmt.Fprintf(b.progress, "%s, round %d of %d, %s: %.1f %s\n", m.name, round+1, b.Rounds, rows[i].name, f[each], each)
+			perRound := m.tables[0].perRound
+			fmt.Fprintf(b.progress, "%s, round %d of %d, %s: %.1f %s\n", m.name, round+1, b.Rounds, rows[i].name, f[perRound], perRound)
 		}
 	}
 	compare(results)
@@ -86,8 +87,8 @@ func compare(results []result) {
 	}
 }
 
-// remove removes a directory to which a killed process may still end a write.
-func remove(dir string) (err error) {
+// removeDir retries, because a killed process may still be finishing a write to dir.
+func removeDir(dir string) (err error) {
 	for range 20 {
 		if err = os.RemoveAll(dir); err == nil {
 			return nil
@@ -97,14 +98,14 @@ func remove(dir string) (err error) {
 	return err
 }
 
-// once starts a store with an empty directory, measures it, and removes all of it.
-func (b *bench) once(ctx context.Context, m mode, row contender, data *dataset) (f figures, err error) {
+// measureStore starts a store in an empty directory, measures it and cleans up.
+func (b *bench) measureStore(ctx context.Context, m mode, row contender, data *dataset) (f figures, err error) {
 	dir, err := os.MkdirTemp(b.data, "run-")
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
-		if failed := remove(dir); failed != nil && err == nil {
+		if failed := removeDir(dir); failed != nil && err == nil {
 			err = failed
 		}
 	}()

@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// startTimeout is how long a store may take until it serves.
+// startTimeout bounds the startup of a store.
 const startTimeout = time.Minute
 
-// cluster is what all stores share: their processes.
+// cluster manages the processes of a store.
 type cluster struct {
 	ports     *ports
 	processes []*process
@@ -27,7 +27,7 @@ type cluster struct {
 type process struct {
 	cmd  *exec.Cmd
 	log  string
-	done chan struct{} // closed when it has ended
+	done chan struct{} // closed on exit
 }
 
 // run starts a process that writes its log to a file in dir.
@@ -37,7 +37,7 @@ func (c *cluster) run(dir, binary string, args ...string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // the process has its own
+	defer func() { _ = f.Close() }() // the child has its own descriptor
 	p := &process{cmd: exec.Command(binary, args...), log: log, done: make(chan struct{})}
 	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr, p.cmd.SysProcAttr = dir, f, f, attributes()
 	if err := p.cmd.Start(); err != nil {
@@ -46,17 +46,17 @@ func (c *cluster) run(dir, binary string, args ...string) error {
 	c.processes = append(c.processes, p)
 	c.waiting.Go(func() {
 		defer close(p.done)
-		_ = p.cmd.Wait() // ended tells
+		_ = p.cmd.Wait() // checkRunning reports the exit status
 	})
 	return nil
 }
 
-// ended reports a process that is no longer there.
-func (c *cluster) ended() error {
+// checkRunning returns an error if a process has exited.
+func (c *cluster) checkRunning() error {
 	for _, p := range c.processes {
 		select {
 		case <-p.done:
-			out, _ := os.ReadFile(p.log) // without a log the state has to do
+			out, _ := os.ReadFile(p.log) // best effort
 			return fmt.Errorf("%s ended: %s: %s", filepath.Base(p.cmd.Path), p.cmd.ProcessState, lastLine(out))
 		default:
 		}
@@ -64,17 +64,18 @@ func (c *cluster) ended() error {
 	return nil
 }
 
-// ready retries f until it succeeds. It gives up when a process has ended: another program may have taken its port, and would answer.
+// ready retries f until it succeeds. It fails if a process has exited, since the response could then
+// come from another program on the same port.
 func (c *cluster) ready(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
-		if err := c.ended(); err != nil {
+		if err := c.checkRunning(); err != nil {
 			return err
 		}
 		err := f(ctx)
 		if err == nil {
-			return c.ended()
+			return c.checkRunning()
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("not ready: %w", err)
@@ -83,25 +84,26 @@ func (c *cluster) ready(ctx context.Context, f func(context.Context) error) erro
 	}
 }
 
-// takesWrites is ready for a store that takes its first write, on a connection that it closes.
-func (c *cluster) takesWrites(ctx context.Context, client conn) error {
+// waitWritable waits until a write through client succeeds, and closes client.
+func (c *cluster) waitWritable(ctx context.Context, client conn) error {
 	defer client.close()
 	return c.ready(ctx, func(ctx context.Context) error { return client.put(ctx, entry{key: "ready"}) })
 }
 
-// stop kills the processes that run started with what they have started, no others. Their data is thrown away, so nothing is lost by it.
+// stop kills the cluster's processes and their children. The data is temporary, so there is no need
+// for a graceful shutdown.
 func (c *cluster) stop() {
 	for _, p := range c.processes {
 		select {
-		case <-p.done: // its number may be another's by now
+		case <-p.done: // the PID may have been reused
 		default:
-			_ = kill(p.cmd.Process) // it may have ended
+			_ = kill(p.cmd.Process) // it may have exited
 		}
 	}
 	c.waiting.Wait()
 }
 
-// usage is what processes used since their start.
+// usage is the resource usage of processes since their start.
 type usage struct {
 	cpu       time.Duration
 	peakBytes int
@@ -109,7 +111,7 @@ type usage struct {
 
 func (c *cluster) usage() (usage, error) {
 	var sum usage
-	if err := c.ended(); err != nil {
+	if err := c.checkRunning(); err != nil {
 		return sum, err
 	}
 	for _, p := range c.processes {
@@ -137,8 +139,8 @@ func (c *cluster) usage() (usage, error) {
 
 // parseCPU adds up user and system time of a process and of its children, such as Redis forks, from /proc/PID/stat.
 func parseCPU(stat string) (time.Duration, error) {
-	const tick = 10 * time.Millisecond // USER_HZ is 100 on all of Linux's platforms that Go has
-	// The name, in parentheses, may hold anything.
+	const tick = 10 * time.Millisecond // USER_HZ is 100 on all Linux platforms that Go supports
+	// The command name, in parentheses, may contain any character.
 	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 15 {
 		return 0, errors.New("unexpected /proc/PID/stat")
@@ -165,7 +167,7 @@ func parsePeak(status string) (int, error) {
 	return 0, errors.New("no VmHWM in /proc/PID/status")
 }
 
-// ownCPU is the time that this process, which is all the clients, has used.
+// ownCPU returns the CPU time of this process, which runs all clients.
 func ownCPU() time.Duration {
 	var r syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {

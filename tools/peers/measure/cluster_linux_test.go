@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A store may write its files in a process of their own, and its directory is removed afterwards.
-func TestStopEndsWhatAStoreHasStarted(t *testing.T) {
+// A store's child process must not keep writing while the directory is removed.
+func TestStopKillsChildProcesses(t *testing.T) {
 	dir := t.TempDir()
 	var c cluster
 	if err := c.run(dir, "sh", "-c", "while :; do echo more >>written; sleep 0.01; done & wait"); err != nil {

@@ -46,7 +46,7 @@ func contendedCounter(ctx context.Context, s *session) (figures, error) {
 	warmUp := closedLoop(ctx, s.conns, s.Duration/4, increment)
 	attempts.Store(0)
 	f := figures{}
-	t, err := s.measured(f, cpuPerOp, clientCPUPerOp, func() traffic { return closedLoop(ctx, s.conns, s.Duration, increment) })
+	t, err := s.measureLoad(f, cpuPerOp, clientCPUPerOp, func() traffic { return closedLoop(ctx, s.conns, s.Duration, increment) })
 	if err != nil {
 		return nil, err
 	}

@@ -17,12 +17,13 @@ type etcdStore struct {
 	urls   []string
 }
 
-// EtcdClient is the connection of one client to etcd. Its library is larger than all else here, and tests do without it.
+// EtcdClient is one connection to etcd. The interface keeps the large etcd library out of this
+// package and its tests.
 type EtcdClient interface {
 	Put(ctx context.Context, key string, value []byte) error
 	// Get fails if there is no such key.
 	Get(ctx context.Context, key string) error
-	// PutAll writes all in one transaction.
+	// PutAll writes all keys in one transaction.
 	PutAll(ctx context.Context, keys []string, values [][]byte) error
 	// GetRevision returns a value and the revision of its last change, which is 0 for an absent key.
 	GetRevision(ctx context.Context, key string) ([]byte, int64, error)
@@ -31,7 +32,7 @@ type EtcdClient interface {
 	Close() error
 }
 
-// DialEtcd opens one. Requests have at most so many bytes.
+// DialEtcd connects to etcd. requestBytes is the maximum request size.
 type DialEtcd func(url string, timeout time.Duration, requestBytes int) (EtcdClient, error)
 
 // etcdRequestBytes has room for a batch; the default is 1.5 MiB.
@@ -61,7 +62,7 @@ func (s *etcdStore) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	return s.takesWrites(ctx, c)
+	return s.waitWritable(ctx, c)
 }
 
 func (s *etcdStore) dial(_ context.Context, client int) (conn, error) {

@@ -34,7 +34,7 @@ const (
 	batchToSingle       metric = "batch_to_single"
 )
 
-// figures are what one round measured of one store, or the medians of several rounds. An absent figure was not measured.
+// figures holds a store's measurements from one round, or their medians over several rounds.
 type figures map[metric]float64
 
 // median is the middle value, or the mean of the middle two.
@@ -50,7 +50,7 @@ func median(values []float64) float64 {
 	return (sorted[middle-1] + sorted[middle]) / 2
 }
 
-// medians takes the median of each figure by itself. A nil round failed and does not count.
+// medians returns the median of each metric. It ignores failed (nil) rounds.
 func medians(rounds []figures) figures {
 	values := map[metric][]float64{}
 	for _, round := range rounds {
@@ -65,8 +65,8 @@ func medians(rounds []figures) figures {
 	return result
 }
 
-// ratios compares each figure with that of base in the same round, and takes the median: what slowed both down in one round
-// leaves the ratio alone.
+// ratios returns the median of the per-round ratios to base, so a slowdown that affects both stores
+// in a round cancels out.
 func ratios(rounds, base []figures) figures {
 	var compared []figures
 	for i := range min(len(rounds), len(base)) {
@@ -81,13 +81,13 @@ func ratios(rounds, base []figures) figures {
 	return medians(compared)
 }
 
-// percentile is the smallest latency that is not exceeded by a share q of all. The latencies are sorted.
+// percentile returns the q-quantile by the nearest-rank method.
 func percentile(sorted []time.Duration, q float64) time.Duration {
 	rank := int(math.Ceil(q*float64(len(sorted)) - 1e-9))
 	return sorted[min(max(rank, 1), len(sorted))-1]
 }
 
-// latencies adds the three percentiles of a load to f; there are none without a request.
+// latencies adds three percentiles to f, unless there were no requests.
 func (f figures) latencies(all []time.Duration, p50, p99, p999 metric) {
 	if len(all) == 0 {
 		return
@@ -98,7 +98,7 @@ func (f figures) latencies(all []time.Duration, p50, p99, p999 metric) {
 	f[p999] = micros(percentile(all, 0.999))
 }
 
-// divide adds a quotient to f, unless there is nothing to divide by.
+// divide adds a quotient to f, unless the divisor is 0.
 func (f figures) divide(m metric, dividend, divisor float64) {
 	if divisor != 0 {
 		f[m] = dividend / divisor

@@ -53,7 +53,7 @@ func TestFailedRoundsDoNotCount(t *testing.T) {
 	}
 }
 
-// The definition, counted out, checks the rank.
+// TestPercentile compares percentile with a brute-force count.
 func TestPercentile(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, n := range []int{1, 2, 3, 10, 99, 100, 101, 1000, 1001} {

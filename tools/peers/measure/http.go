@@ -108,7 +108,7 @@ func (c *httpConn) putAll(_ context.Context, batch []entry) error {
 	if err := c.send(fasthttp.MethodPost, "/v1/kv/bench", "application/x-ndjson", lines, fasthttp.StatusOK); err != nil {
 		return err
 	}
-	// Each line succeeds or fails by itself.
+	// Each line has its own status.
 	if stored := bytes.Count(c.response.Body(), []byte(`"status":204`)); stored != len(batch) {
 		return fmt.Errorf("batch: %d of %d puts succeeded", stored, len(batch))
 	}
@@ -117,10 +117,10 @@ func (c *httpConn) putAll(_ context.Context, batch []entry) error {
 
 func (c *httpConn) close() { c.client.CloseIdleConnections() }
 
-// bareCommand is the argument with which this program is the bare server.
+// bareCommand is the argument that runs this program as the bare server.
 const bareCommand = "serve-bare"
 
-// bareStore is fasthttp with a map behind it: what is left of a GET and a PUT without a store.
+// bareStore is fasthttp backed by a map. It measures the cost of HTTP alone.
 type bareStore struct {
 	cluster
 	address string
@@ -139,7 +139,7 @@ func (s *bareStore) start(ctx context.Context, dir string) error {
 	if err := s.run(dir, self, bareCommand, s.address); err != nil {
 		return err
 	}
-	return s.takesWrites(ctx, dialHTTP(s.address))
+	return s.waitWritable(ctx, dialHTTP(s.address))
 }
 
 func (s *bareStore) dial(context.Context, int) (conn, error) { return dialHTTP(s.address), nil }

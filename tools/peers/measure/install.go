@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// The versions that are installed; a new one gets a new file in the cache.
+// Server versions. Each version has its own file in the cache.
 const (
 	etcdPackage = "go.etcd.io/etcd/server/v3"
 	etcdVersion = "v3.6.17"
@@ -20,11 +20,11 @@ const (
 	natsVersion = "v2.15.3"
 )
 
-// installer brings the servers into its cache directory.
+// installer installs the servers in a cache directory.
 type installer struct {
 	cache    string
 	progress io.Writer
-	versions map[string]string // as the binaries tell them
+	versions map[string]string // as reported by the binaries
 	failed   map[string]error
 }
 
@@ -32,7 +32,7 @@ func newInstaller(cache string, progress io.Writer) *installer {
 	return &installer{cache: cache, progress: progress, versions: map[string]string{}, failed: map[string]error{}}
 }
 
-// install returns the binary of a server; an empty name needs none. A second call for the same server repeats the first answer.
+// install returns the path of a server's binary, or "" if server is empty. Failures are cached.
 func (i *installer) install(ctx context.Context, server string) (string, error) {
 	if err := i.failed[server]; err != nil {
 		return "", err
@@ -72,7 +72,7 @@ func (i *installer) check(ctx context.Context, name, path, argument string) (str
 	return path, nil
 }
 
-// cached builds a server unless it is there. It is moved into its place when it is whole.
+// cached builds a server unless it is in the cache. The finished binary is renamed into place.
 func (i *installer) cached(ctx context.Context, server, version string, build func(ctx context.Context, dir string) error) (string, error) {
 	binary := filepath.Join(i.cache, server+"-"+version)
 	if _, err := os.Stat(binary); err == nil {
@@ -82,7 +82,7 @@ func (i *installer) cached(ctx context.Context, server, version string, build fu
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = os.RemoveAll(dir) }() // what is left over harms nothing
+	defer func() { _ = os.RemoveAll(dir) }() // best effort
 	fmt.Fprintf(i.progress, "building %s %s, once\n", server, version)
 	if err := build(ctx, dir); err != nil {
 		return "", err
@@ -90,7 +90,7 @@ func (i *installer) cached(ctx context.Context, server, version string, build fu
 	return binary, os.Rename(filepath.Join(dir, server), binary)
 }
 
-// goEnvironment needs no C compiler, and keeps out a workspace around the cache.
+// goEnvironment disables cgo and ignores any go.work above the cache.
 func goEnvironment() []string { return []string{"CGO_ENABLED=0", "GOWORK=off"} }
 
 func (i *installer) buildNATS(ctx context.Context, dir string) error {
@@ -113,8 +113,8 @@ func (i *installer) buildEtcd(ctx context.Context, dir string) error {
 
 // redis finds redis-server, or installs it from Debian's packages.
 //
-// The package redis-server starts a service and enables it for every boot. The program itself is in redis-tools, which does
-// neither: it is one binary that does what the name says under which it is called, and the other package only adds that name.
+// It installs redis-tools, because the package redis-server would start and enable a service.
+// redis-tools has the same multi-call binary, so a symlink named redis-server is enough.
 func (i *installer) redis(ctx context.Context) (string, error) {
 	const program = "redis-server"
 	if binary, err := exec.LookPath(program); err == nil {
@@ -131,7 +131,7 @@ func (i *installer) redis(ctx context.Context) (string, error) {
 	quiet := []string{"DEBIAN_FRONTEND=noninteractive"}
 	install := []string{"install", "-y", "--no-install-recommends", "redis-tools"}
 	if err := command(ctx, i.cache, quiet, "apt-get", install...); err != nil {
-		// The lists of packages are absent or old.
+		// The package lists may be missing or stale.
 		if err := command(ctx, i.cache, quiet, "apt-get", "update"); err != nil {
 			return "", err
 		}
@@ -143,11 +143,11 @@ func (i *installer) redis(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	_ = os.Remove(link) // one that points nowhere
+	_ = os.Remove(link) // it may be a dangling link
 	return link, os.Symlink(server, link)
 }
 
-// command runs a program to its end; the error has the last line that it printed.
+// command runs a program. Errors include the last line of its output.
 func command(ctx context.Context, dir string, env []string, name string, args ...string) error {
 	var out bytes.Buffer
 	c := exec.CommandContext(ctx, name, args...)

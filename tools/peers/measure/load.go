@@ -10,11 +10,12 @@ import (
 )
 
 const (
-	// requestTimeout is above every store's own, so that a store can answer what went wrong.
+	// requestTimeout exceeds the stores' own timeouts, so that their errors are reported.
 	requestTimeout = 5 * time.Second
-	// errorPause keeps a client whose requests fail from doing nothing but that.
+	// errorPause keeps a failing client from spinning.
 	errorPause = 10 * time.Millisecond
-	// timerSlack is how late a timer may fire: Go rounds waits up to a millisecond on Linux, which is not the store's latency.
+	// timerSlack is the timer delay that does not count as latency. On Linux, Go rounds waits up to a
+	// millisecond.
 	timerSlack = 2 * time.Millisecond
 )
 
@@ -31,8 +32,8 @@ type dataset struct {
 	pool       []byte
 }
 
-// newDataset prepares random bytes. Values are pieces of them at random places, as equal ones would be compressed by some
-// stores and not by others.
+// newDataset fills a pool with random bytes. Values are random slices of it, because identical values
+// would favour the stores that compress.
 func newDataset(keys, valueBytes int) *dataset {
 	d := &dataset{keys: keys, valueBytes: valueBytes, pool: make([]byte, 4<<20+valueBytes)}
 	rnd := rand.NewChaCha8([32]byte{1})
@@ -59,7 +60,7 @@ func (d *dataset) mixed(reads float64) step {
 	}
 }
 
-// batches writes keys that follow each other: etcd takes no key twice in one transaction.
+// batches writes consecutive keys, because etcd rejects duplicate keys in a transaction.
 func (d *dataset) batches() step {
 	return func(ctx context.Context, c conn, rnd *rand.Rand) (bool, error) {
 		first := rnd.IntN(d.keys - batchKeys + 1)
@@ -119,11 +120,11 @@ func retry(ctx context.Context, write func() error) (err error) {
 	return err
 }
 
-// traffic is what the clients of one load did.
+// traffic holds the latencies and errors of one load.
 type traffic struct {
 	reads, writes []time.Duration
 	failed        int
-	err           error // the first one of a client
+	err           error // the first error of one of the clients
 	elapsed       time.Duration
 }
 
@@ -145,8 +146,8 @@ func (t *traffic) add(read bool, latency time.Duration, err error) {
 	}
 }
 
-// together runs one client for each connection and sums up what they did.
-func together(conns []conn, client func(i int, c conn, t *traffic)) traffic {
+// runClients runs one client per connection concurrently and combines their results.
+func runClients(conns []conn, client func(i int, c conn, t *traffic)) traffic {
 	parts := make([]traffic, len(conns))
 	begin := time.Now()
 	var wg sync.WaitGroup
@@ -165,10 +166,10 @@ func together(conns []conn, client func(i int, c conn, t *traffic)) traffic {
 	return sum
 }
 
-// closedLoop lets each client send its next request when it has the answer to the last one.
+// closedLoop runs clients that each wait for a response before sending the next request.
 func closedLoop(ctx context.Context, conns []conn, d time.Duration, do step) traffic {
 	begin := time.Now()
-	return together(conns, func(i int, c conn, t *traffic) {
+	return runClients(conns, func(i int, c conn, t *traffic) {
 		rnd := newRand(i)
 		for time.Since(begin) < d && ctx.Err() == nil {
 			sent := time.Now()
@@ -181,12 +182,12 @@ func closedLoop(ctx context.Context, conns []conn, d time.Duration, do step) tra
 	})
 }
 
-// openLoop sends requests at a fixed rate, whether or not earlier ones have been answered. A request that finds all clients
-// busy waits for one, and its latency begins when it was due: a stall of the store delays all requests of that time, not just those it held.
+// openLoop sends requests at a fixed rate. If all clients are busy, a request waits, and its latency
+// counts from its scheduled time. This avoids coordinated omission.
 func openLoop(ctx context.Context, conns []conn, perSecond float64, d time.Duration, do step) traffic {
 	begin := time.Now()
 	var next atomic.Int64
-	return together(conns, func(i int, c conn, t *traffic) {
+	return runClients(conns, func(i int, c conn, t *traffic) {
 		rnd := newRand(i)
 		for ctx.Err() == nil {
 			offset := time.Duration(float64(next.Add(1)-1) / perSecond * float64(time.Second))
@@ -202,7 +203,7 @@ func openLoop(ctx context.Context, conns []conn, perSecond float64, d time.Durat
 	})
 }
 
-// startOf is when the latency of a request begins that was due and then sent.
+// startOf returns the time from which a request's latency is measured.
 func startOf(due, sent time.Time) time.Time {
 	if sent.Sub(due) <= timerSlack {
 		return sent

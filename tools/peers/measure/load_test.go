@@ -36,7 +36,7 @@ func TestClosedLoopWaitsForAnswers(t *testing.T) {
 	})
 }
 
-func TestFailedRequestsAreNoOperations(t *testing.T) {
+func TestFailedRequestsAreNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broken := errors.New("broken")
 		got := closedLoop(t.Context(), []conn{fakeConn{latency: steady(0), err: broken}}, time.Second, write)
@@ -61,8 +61,8 @@ func TestOpenLoopKeepsTheRate(t *testing.T) {
 	})
 }
 
-// One client is held for half a second while 100 requests a second are due. In a closed loop one latency would show it. Here those
-// that were due meanwhile have waited, too: 50 of 100, the longest 500 ms.
+// The only client stalls for 500 ms at 100 requests per second. A closed loop would record one slow
+// request; the open loop must record 50 of 100 as delayed.
 func TestOpenLoopCountsTheWaitForAStalledStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stalled := false

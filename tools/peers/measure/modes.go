@@ -18,7 +18,7 @@ type mode struct {
 
 func modes() []mode {
 	mixedTables := []table{
-		{each: opsPerSecond, columns: []column{
+		{perRound: opsPerSecond, columns: []column{
 			{"ops/s", opsPerSecond, whole},
 			{"ratio", opsPerSecond, ratio},
 			{"server CPU us/op", cpuPerOp, tenths},
@@ -53,7 +53,7 @@ func modes() []mode {
 				return fmt.Sprintf("paced: writes at half of the rate that saturates the store with %d clients, sent on time whatever the answers", s.Clients)
 			},
 			run: pacedWrites,
-			tables: []table{{each: writeTail, columns: []column{
+			tables: []table{{perRound: writeTail, columns: []column{
 				{"saturated/s", saturatedPutsPerSecond, whole},
 				{"offered/s", offeredPutsPerSecond, whole},
 				{"answered/s", opsPerSecond, whole},
@@ -71,7 +71,7 @@ func modes() []mode {
 			},
 			run:      batchesAndSingles,
 			supports: hasBatches,
-			tables: []table{{each: batchKeysPerSecond, columns: []column{
+			tables: []table{{perRound: batchKeysPerSecond, columns: []column{
 				{"single keys/s", singleKeysPerSecond, whole},
 				{"ratio", singleKeysPerSecond, ratio},
 				{"batch keys/s", batchKeysPerSecond, whole},
@@ -96,7 +96,7 @@ func modes() []mode {
 			},
 			run:      contendedCounter,
 			supports: hasCounter,
-			tables: []table{{each: opsPerSecond, columns: []column{
+			tables: []table{{perRound: opsPerSecond, columns: []column{
 				{"increments/s", opsPerSecond, whole},
 				{"ratio", opsPerSecond, ratio},
 				{"attempts each", attemptsPerOp, tenths},
@@ -130,7 +130,7 @@ func modeNamed(name string) mode {
 	panic("no mode " + name) // choose has checked it
 }
 
-// session is one store that runs, with connected clients.
+// session is a running store with connected clients.
 type session struct {
 	settings
 	data  *dataset
@@ -138,8 +138,8 @@ type session struct {
 	store store
 }
 
-// answered is an error where no request succeeded, which keeps the store out of the medians.
-func (t *traffic) answered() error {
+// checkSucceeded returns an error if no request succeeded, which excludes the round.
+func (t *traffic) checkSucceeded() error {
 	switch {
 	case t.ops() > 0:
 		return nil
@@ -150,8 +150,8 @@ func (t *traffic) answered() error {
 	}
 }
 
-// measured runs a load and adds the CPU that servers and clients spent on one operation.
-func (s *session) measured(f figures, server, client metric, load func() traffic) (traffic, error) {
+// measureLoad runs a load and records the server and client CPU time per operation.
+func (s *session) measureLoad(f figures, server, client metric, load func() traffic) (traffic, error) {
 	before, err := s.store.usage()
 	if err != nil {
 		return traffic{}, err
@@ -164,7 +164,7 @@ func (s *session) measured(f figures, server, client metric, load func() traffic
 		return t, err
 	}
 	f[failedRequests] += float64(t.failed)
-	if err := t.answered(); err != nil {
+	if err := t.checkSucceeded(); err != nil {
 		return t, err
 	}
 	f.divide(server, micros(after.cpu-before.cpu), float64(t.ops()))
@@ -191,11 +191,11 @@ func largeLoad(ctx context.Context, s *session) (figures, error) {
 	return measureMixed(ctx, s)
 }
 
-// measureMixed measures reads and writes together, and then the CPU of each by itself.
+// measureMixed measures the mixed load, and then the CPU cost of reads and writes separately.
 func measureMixed(ctx context.Context, s *session) (figures, error) {
 	closedLoop(ctx, s.conns, s.Duration/4, s.data.mixed(s.Reads)) // warms caches up
 	f := figures{}
-	t, err := s.measured(f, cpuPerOp, clientCPUPerOp, func() traffic {
+	t, err := s.measureLoad(f, cpuPerOp, clientCPUPerOp, func() traffic {
 		return closedLoop(ctx, s.conns, s.Duration, s.data.mixed(s.Reads))
 	})
 	if err != nil {
@@ -208,7 +208,7 @@ func measureMixed(ctx context.Context, s *session) (figures, error) {
 		cpu   metric
 		reads float64
 	}{{cpuPerGet, 1}, {cpuPerPut, 0}} {
-		if _, err := s.measured(f, part.cpu, "", func() traffic {
+		if _, err := s.measureLoad(f, part.cpu, "", func() traffic {
 			return closedLoop(ctx, s.conns, s.Duration/2, s.data.mixed(part.reads))
 		}); err != nil {
 			return nil, err
@@ -221,12 +221,12 @@ func pacedWrites(ctx context.Context, s *session) (figures, error) {
 	writes := s.data.mixed(0)
 	closedLoop(ctx, s.conns, s.Duration/4, writes)
 	saturated := closedLoop(ctx, s.conns, s.Duration/2, writes)
-	if err := saturated.answered(); err != nil {
+	if err := saturated.checkSucceeded(); err != nil {
 		return nil, err
 	}
 	f := figures{saturatedPutsPerSecond: saturated.perSecond(), offeredPutsPerSecond: saturated.perSecond() / 2}
-	pause(ctx, time.Second) // the store works off what the saturation left
-	t, err := s.measured(f, cpuPerPut, clientCPUPerOp, func() traffic {
+	pause(ctx, time.Second) // let the store drain its backlog
+	t, err := s.measureLoad(f, cpuPerPut, clientCPUPerOp, func() traffic {
 		return openLoop(ctx, s.conns, f[offeredPutsPerSecond], s.Duration, writes)
 	})
 	if err != nil {
@@ -242,7 +242,7 @@ func batchesAndSingles(ctx context.Context, s *session) (figures, error) {
 	writes := s.data.mixed(0)
 	closedLoop(ctx, s.conns, s.Duration/4, writes)
 	f := figures{}
-	singles, err := s.measured(f, cpuPerPut, "", func() traffic {
+	singles, err := s.measureLoad(f, cpuPerPut, "", func() traffic {
 		return closedLoop(ctx, s.conns, s.Duration, writes)
 	})
 	if err != nil {
@@ -250,7 +250,7 @@ func batchesAndSingles(ctx context.Context, s *session) (figures, error) {
 	}
 	batches := closedLoop(ctx, s.conns[:min(s.BatchClients, len(s.conns))], s.Duration, s.data.batches())
 	f[failedRequests] += float64(batches.failed)
-	if err := batches.answered(); err != nil {
+	if err := batches.checkSucceeded(); err != nil {
 		return nil, fmt.Errorf("batches: %w", err)
 	}
 	f[singleKeysPerSecond] = singles.perSecond()

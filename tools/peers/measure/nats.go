@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// natsStore is a JetStream key-value bucket with three replicas; a batch is so many puts sent before the first answer.
+// natsStore is a JetStream key-value bucket with three replicas. A batch is a pipeline of puts.
 type natsStore struct {
 	cluster
 	binary string
@@ -112,7 +112,7 @@ func (c *natsConn) get(ctx context.Context, key string) error {
 	return err
 }
 
-// putAll publishes to the subjects of the keys, as Put does, because a bucket has no call that does not wait.
+// putAll publishes directly to the keys' subjects, because a bucket has no asynchronous Put.
 func (c *natsConn) putAll(ctx context.Context, batch []entry) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -7,11 +7,11 @@ import (
 	"net"
 )
 
-// ports hands out free loopback addresses. The range lies below the ports that systems give to outgoing connections, as one of
-// those may be taken between its choice and its use.
+// ports allocates free loopback addresses. The range is below the ephemeral ports, which an outgoing
+// connection could take before the server listens.
 type ports struct{ first, last, next int }
 
-// parsePorts reads FIRST-LAST. Runs at the same time begin at different places, by seed.
+// parsePorts parses FIRST-LAST. seed selects the first port, to keep concurrent runs apart.
 func parsePorts(text string, seed int) (*ports, error) {
 	var p ports
 	var rest string
@@ -22,8 +22,8 @@ func parsePorts(text string, seed int) (*ports, error) {
 	return &p, nil
 }
 
-// take returns n addresses on which nobody listens. It goes on where the last call ended, so that no store meets the closing
-// connections of another.
+// take returns n unused addresses. It continues after the previous call, to avoid ports whose
+// connections are still closing.
 func (p *ports) take(n int) ([]string, error) {
 	var free []string
 	for range p.last - p.first + 1 {

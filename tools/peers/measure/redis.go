@@ -29,7 +29,7 @@ func (s *redisStore) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	policy := "everysec" // the default of a log
+	policy := "everysec" // the default of appendfsync
 	if s.always {
 		policy = "always"
 	}
@@ -54,10 +54,10 @@ func (s *redisStore) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	return s.takesWrites(ctx, c)
+	return s.waitWritable(ctx, c)
 }
 
-// redisConn is a pool of a single connection, which opens it again when it broke.
+// redisConn is a pool of one connection, so that it reconnects after an error.
 type redisConn struct{ pool *redis.Pool }
 
 func (s *redisStore) dial(context.Context, int) (conn, error) {
@@ -79,7 +79,7 @@ func (c redisConn) putAll(ctx context.Context, batch []entry) error {
 		if err := r.Send("WAIT", 1, 1000); err != nil {
 			return err
 		}
-		answers, err := redis.Values(r.Do("")) // all answers to what was sent
+		answers, err := redis.Values(r.Do("")) // flush and read all replies
 		if err != nil {
 			return err
 		}

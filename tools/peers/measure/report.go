@@ -17,7 +17,7 @@ type report struct {
 	Machine  machine           `json:"machine"`
 	Versions map[string]string `json:"versions"`
 	Settings settings          `json:"settings"`
-	Missing  []absence         `json:"missing"`
+	Missing  []missingStore    `json:"missing"`
 	Failures []failure         `json:"failures"`
 	Results  []result          `json:"results"`
 }
@@ -52,10 +52,10 @@ type column struct {
 	format format
 }
 
-// table has a line for each store; each, if set, is the metric that is also shown for every round.
+// table has a row per store. If perRound is set, that metric also gets a column for each round.
 type table struct {
-	columns []column
-	each    metric
+	columns  []column
+	perRound metric
 }
 
 func (c column) cell(r result) string {
@@ -128,7 +128,7 @@ func (r *report) writeTable(w io.Writer) error {
 	return err
 }
 
-// write prints a line of titles above each group.
+// write prints the table, with a header above each group.
 func (t table) write(w io.Writer, results []result) error {
 	var lines [][]string
 	group := ""
@@ -150,7 +150,7 @@ func (t table) write(w io.Writer, results []result) error {
 	return align(w, lines)
 }
 
-// align prints lines of equally many cells: names to the left, figures to the right.
+// align prints rows of equal length, with names left-aligned and numbers right-aligned.
 func align(w io.Writer, lines [][]string) error {
 	widths := make([]int, len(lines[0]))
 	for _, cells := range lines {
@@ -173,7 +173,7 @@ func align(w io.Writer, lines [][]string) error {
 func (t table) roundTitles(rounds int) []string {
 	var titles []string
 	for _, c := range t.columns {
-		if c.metric == t.each && c.format != ratio {
+		if c.metric == t.perRound && c.format != ratio {
 			for i := range rounds {
 				titles = append(titles, strconv.Itoa(i+1))
 			}
@@ -188,7 +188,7 @@ func (t table) roundCells(r result) []string {
 	var cells []string
 	for _, round := range r.Rounds {
 		for _, c := range t.columns {
-			if c.metric == t.each && c.format != ratio {
+			if c.metric == t.perRound && c.format != ratio {
 				cells = append(cells, c.cell(result{Medians: round}))
 			}
 		}

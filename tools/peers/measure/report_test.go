@@ -14,7 +14,7 @@ func TestTable(t *testing.T) {
 	}
 	compare(results)
 	var b strings.Builder
-	err := table{each: opsPerSecond, columns: []column{
+	err := table{perRound: opsPerSecond, columns: []column{
 		{"ops/s", opsPerSecond, whole}, {"ratio", opsPerSecond, ratio}, {"p99", writeP99, millis},
 	}}.write(&b, results)
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package measure starts stores, puts load on them and compares the figures.
+// Package measure benchmarks stores and compares the results. Start at Main: for each mode, a bench
+// measures every store over several rounds, and a report prints the medians.
 package measure
 
 import (
@@ -17,7 +18,7 @@ import (
 	"time"
 )
 
-// Main is the whole program but for the client of etcd: it takes the arguments and returns the exit status.
+// Main runs the program with the given etcd client and returns the exit status.
 func Main(args []string, etcd DialEtcd) int {
 	if len(args) == 2 && args[0] == bareCommand {
 		fmt.Fprintln(os.Stderr, serveBare(args[1]))
@@ -37,12 +38,12 @@ func Main(args []string, etcd DialEtcd) int {
 	return 1
 }
 
-// usageError is a command line that makes no sense.
+// usageError is an invalid command line.
 type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
 
-// options are the command line.
+// options holds the parsed flags.
 type options struct {
 	settings
 	builds []build
@@ -167,7 +168,7 @@ func run(ctx context.Context, args []string, etcd DialEtcd, stdout, stderr io.Wr
 		return err
 	}
 	if ctx.Err() != nil {
-		return errors.New("interrupted: the figures are those of the rounds until then")
+		return errors.New("interrupted: the results cover only the completed rounds")
 	}
 	if len(r.Failures) > 0 {
 		return fmt.Errorf("measurements failed: %d", len(r.Failures))

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// batchKeys is the number of puts in a batch: the most that dynamo takes by default.
+// batchKeys is the number of puts in a batch, which is dynamo's default limit.
 const batchKeys = 1000
 
-// settings are the load, the same for every store.
+// settings describes the load, which is the same for every store.
 type settings struct {
 	Rounds       int           `json:"rounds"`
 	Duration     time.Duration `json:"duration_ns"`

@@ -9,7 +9,7 @@ import (
 
 // store is one system under test.
 type store interface {
-	start(ctx context.Context, dir string) error        // launches its processes, and returns once it takes writes
+	start(ctx context.Context, dir string) error        // returns once the store accepts writes
 	dial(ctx context.Context, client int) (conn, error) // spreads clients over the nodes that serve them
 	usage() (usage, error)                              // of its processes
 	stop()                                              // ends its processes and waits for them
@@ -36,14 +36,14 @@ const (
 	noStore  = "no store" // compared with the first of all stores
 )
 
-// offer is a store that can be chosen; dynamo has a row for each build.
-type offer struct {
+// storeSpec describes a selectable store. dynamo gets a row for each build.
+type storeSpec struct {
 	name, group string
-	server      string // what has to be installed
+	server      string // the program to install
 }
 
-func offers() []offer {
-	return []offer{
+func storeSpecs() []storeSpec {
+	return []storeSpec{
 		{"dynamo", synced, ""},
 		{"etcd", synced, "etcd"},
 		{"nats-sync", synced, "nats-server"},
@@ -56,23 +56,23 @@ func offers() []offer {
 }
 
 func storeNames() (names []string) {
-	for _, o := range offers() {
+	for _, o := range storeSpecs() {
 		names = append(names, o.name)
 	}
 	return names
 }
 
-// absence is a store that cannot be measured here.
-type absence struct {
+// missingStore is a store that could not be installed.
+type missingStore struct {
 	Store  string `json:"store"`
 	Reason string `json:"reason"`
 }
 
-// contenders installs the chosen stores and returns a row for each, and those that are missing.
-func (i *installer) contenders(ctx context.Context, chosen []string, builds []build, p *ports, etcd DialEtcd) ([]contender, []absence, error) {
+// contenders installs the chosen stores. It returns their rows and the stores that are unavailable.
+func (i *installer) contenders(ctx context.Context, chosen []string, builds []build, p *ports, etcd DialEtcd) ([]contender, []missingStore, error) {
 	var rows []contender
-	var missing []absence
-	for _, o := range offers() {
+	var missing []missingStore
+	for _, o := range storeSpecs() {
 		if !slices.Contains(chosen, o.name) {
 			continue
 		}
@@ -96,7 +96,7 @@ func (i *installer) contenders(ctx context.Context, chosen []string, builds []bu
 			return nil, nil, errors.New("interrupted")
 		}
 		if err != nil {
-			missing = append(missing, absence{Store: o.name, Reason: err.Error()})
+			missing = append(missing, missingStore{Store: o.name, Reason: err.Error()})
 			continue
 		}
 		rows = append(rows, contender{name: o.name, group: o.group, open: func() store {

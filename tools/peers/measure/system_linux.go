@@ -5,12 +5,13 @@ import (
 	"syscall"
 )
 
-// attributes keep a Ctrl-C in the terminal from the stores, which this process ends itself, and end them when it is killed.
+// attributes shields the stores from Ctrl-C, since this process stops them itself, and kills them if
+// this process dies.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// kill ends a process and what it has started: Redis writes its files anew in a process of their own.
+// kill kills the whole process group, because Redis forks to rewrite its files.
 func kill(p *os.Process) error { return syscall.Kill(-p.Pid, syscall.SIGKILL) }
 
 // inMemory reports whether a directory is on tmpfs.

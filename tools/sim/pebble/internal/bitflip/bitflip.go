@@ -1,5 +1,5 @@
-// Package bitflip takes the place of pebble's, which tries all bits of a bad block for the one that makes it good, to say so
-// in the error. In simulated clusters disks are bad all the time, and that took a twentieth of the time.
+// Package bitflip replaces pebble's search for a flipped bit in a corrupt block. The search only
+// improves an error message, and took 5% of the simulator's time, where corruption is frequent.
 package bitflip
 
 // CheckSliceForBitFlip finds nothing.
