@@ -43,14 +43,19 @@ func watchDrills() []Drill {
 }
 
 // repairedKeyIsReported loses the disk of a write's coordinator while the watcher is disconnected.
+// The other replicas report the write, and the new disk repeats it after repair.
 func repairedKeyIsReported(w *watcher) {
 	w.takeCursor(w.at[0])
 	w.put(w.at[0], "v", coordinator.QuorumAll)
 	w.check(w.powerCut(w.ctx, w.at[0]))
 	w.c.Wipe(w.at[0])
-	w.heal()
+	w.pause(heard)
 	w.connect(w.at[2])
 	w.expectShown("v")
+	w.disconnect()
+	w.heal()
+	w.connect(w.at[1])
+	w.expectShown("v", "v")
 }
 
 // expiryEmitsDelete also expects a long poll to end at the deadline, before any replica has changed.
