@@ -63,6 +63,13 @@ func TestPutBatchMatchesPutRemembered(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		replicas := drawReplicas(t)
 		o, b, own := replicas[0], drawBatch(t, replicas[:]), writer(1)
+		// Unlike PutRemembered, a batch also supersedes expiry markers that its writers have not seen.
+		if got, _ := o.PutBatch(b, own); !got.Markers().Intersect(o.Markers()).Empty() {
+			t.Fatalf("markers remain in %+v", got)
+		}
+		if o.HasMarker() {
+			b.Drafts[0].Seen = b.Drafts[0].Seen.Union(o.Markers())
+		}
 		before := o.Hash()
 		got, minted := o.PutBatch(b, own)
 		if o.Hash() != before {
