@@ -22,6 +22,11 @@ func (n *Node) warnIgnoredSettings(c *config.Cluster) {
 		{"partitions", fixed, c.Partitions != running.Partitions},
 		{"replication", restart, c.Replication != running.Replication},
 		{"limits", restart, c.Limits != running.Limits},
+		{"cluster_id", restart, c.ID != running.ID},
+		{"secret", restart, c.HasSecret() != running.HasSecret()},
+		{"tls", restart, c.TLS != running.TLS},
+		{"cors_origins", restart, !slices.Equal(c.CORSOrigins, running.CORSOrigins)},
+		{"allowed_hosts", restart, !slices.Equal(c.AllowedHosts, running.AllowedHosts)},
 		{"listen", restart, self.Listen != n.self.Listen},
 		{"data", restart, self.Data != n.self.Data},
 	} {
@@ -29,9 +34,6 @@ func (n *Node) warnIgnoredSettings(c *config.Cluster) {
 			n.log.Warn("changed setting in the cluster file is ignored", "setting", s.name, "reason", s.reason)
 			ignored = append(ignored, s.name+" "+s.reason)
 		}
-	}
-	for _, name := range unappliedSecuritySettings(running, c) {
-		ignored = append(ignored, name+" "+restart)
 	}
 	n.notReloaded.Store(&ignored)
 	n.state.WarnDifferences(c)

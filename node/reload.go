@@ -38,9 +38,6 @@ func (n *Node) Reload(c *config.Cluster) error {
 	added, changed, removed := diffTokens(previous.Tokens, c.Tokens)
 	n.log.Info("cluster file reloaded: settings other than secrets and tokens need a restart", "tokens", len(c.Tokens),
 		"tokens_added", added, "tokens_changed", changed, "tokens_removed", removed, "secret_changed", secretChanged)
-	if keys := unappliedSecuritySettings(n.o.Cluster, c); len(keys) > 0 {
-		n.log.Warn("changed security settings take effect only after a restart", "keys", keys)
-	}
 	n.warnIgnoredSettings(c)
 	return nil
 }
@@ -82,24 +79,4 @@ func diffTokens(before, after []config.Token) (added, changed, removed []string)
 		}
 	}
 	return added, changed, removed
-}
-
-// unappliedSecuritySettings returns the keys whose change an operator might expect a reload to apply.
-func unappliedSecuritySettings(running, file *config.Cluster) (keys []string) {
-	if running.HasSecret() != file.HasSecret() {
-		keys = append(keys, "secret")
-	}
-	if running.ID != file.ID {
-		keys = append(keys, "cluster_id")
-	}
-	if running.TLS != file.TLS {
-		keys = append(keys, "tls")
-	}
-	if !slices.Equal(running.CORSOrigins, file.CORSOrigins) {
-		keys = append(keys, "cors_origins")
-	}
-	if !slices.Equal(running.AllowedHosts, file.AllowedHosts) {
-		keys = append(keys, "allowed_hosts")
-	}
-	return keys
 }

@@ -25,18 +25,10 @@ func TestReloadKeepsAuthenticationOnPublicPort(t *testing.T) {
 	}
 }
 
-func TestSecurityWarnings(t *testing.T) {
+func TestPlaintextWarning(t *testing.T) {
 	var log strings.Builder
-	n := publicNode(&log)
-	n.warnAboutPlaintext()
-	changed := *n.o.Cluster
-	changed.TLS = config.TLSInDir("certs")
-	if err := n.Reload(&changed); err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{`unencrypted="tokens and values of clients (tls.http)"`, `only after a restart" keys=[tls]`} {
-		if !strings.Contains(log.String(), want) {
-			t.Errorf("%s is missing in:\n%s", want, &log)
-		}
+	publicNode(&log).warnAboutPlaintext()
+	if want := `unencrypted="tokens and values of clients (tls.http)"`; !strings.Contains(log.String(), want) {
+		t.Errorf("%s is missing in:\n%s", want, &log)
 	}
 }

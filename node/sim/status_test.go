@@ -86,15 +86,16 @@ func TestIgnoredSettingsAreReported(t *testing.T) {
 
 		cfg.Limits.MaxSiblings++
 		cfg.Partitions *= 2
+		cfg.TLS = config.TLSInDir("certs")
 		check(c.Node("n1").Reload(cfg))
-		log.expect(t, append(ignored, "setting=limits", "setting=partitions")...)
+		log.expect(t, append(ignored, "setting=limits", "setting=partitions", "setting=tls")...)
 
 		status := func() *fileWarnings { return &fileWarnings{lines: c.Node("n1").Cluster().Info().Warnings} }
-		status().expect(t, append(ignored, "limits needs a restart", "partitions is fixed")...)
+		status().expect(t, append(ignored, "limits needs a restart", "partitions is fixed", "tls needs a restart")...)
 		_, err := c.Node("n1").Resolvers().Upload(ctx, "scores", schema.Upload{Builtin: "min", Check: schema.CheckOff})
 		check(err)
 		check(c.Node("n1").DropKeyspace(ctx, "carts"))
-		status().expect(t, "limits", "partitions")
+		status().expect(t, "limits", "partitions", "tls")
 	})
 }
 
