@@ -50,8 +50,8 @@ func inParallel(b *testing.B, call func() error) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "calls/s")
 }
 
-// cpuTime is what this process has used of all cores: it counts both ends of a call, and other
-// processes disturb it less than they do the clock.
+// cpuTime returns the CPU time of this process. It covers both ends of a call and is less sensitive
+// to other processes than wall time.
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -60,7 +60,7 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// answers is what a replica would say: an acknowledgement to wire.Apply, an object of 1 KiB to wire.Read.
+// answers returns a handler that acknowledges wire.Apply and replies to wire.Read with object.
 func answers(object []byte) handlerFunc {
 	return func(_ context.Context, _ string, m wire.Message) (wire.Message, error) {
 		if m.Kind() == wire.KindApply {
@@ -118,7 +118,7 @@ func benchFastHTTP(b *testing.B, object []byte, m wire.Message) {
 			timeout := binary.BigEndian.Uint32(rc.Request.Header.Peek("T"))
 			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(timeout)*time.Millisecond)
 			defer cancel()
-			// The body belongs to fasthttp, a message to its handler.
+			// fasthttp reuses the body, but the handler may retain the message.
 			m, err := wire.Decode(wire.Kind(rc.Path()[1]-'a'), bytes.Clone(rc.PostBody()))
 			if err != nil {
 				rc.Error(err.Error(), fasthttp.StatusBadRequest)

@@ -1,18 +1,17 @@
-// Package peer is what the nodes of a cluster say to each other and how: the messages, their bytes,
-// and two transports with the same behaviour, TCP for real clusters and a memory [Network] for tests
-// and simulation.
+// Package peer carries the messages of package wire between nodes. It has two implementations of
+// [Transport] with the same behaviour: [TCP] for real clusters, and an in-memory [Network] for
+// tests and simulation. Start with the interfaces in serve.go, then read tcp.go and conn.go.
 //
-// One connection carries many calls at a time: every request has an id, and replies come back in any
-// order. The node that dials sends the requests of that connection, the node that accepts answers
-// them, so a pair of nodes uses at least one connection for each direction:
+// Calls are multiplexed over a connection by request ID, and replies may arrive in any order. Only
+// the dialling node sends requests, so two nodes use at least one connection per direction:
 //
 //	request := u32 length  u8 version  u8 kind  u64 id  u32 timeoutMs  payload
 //	reply   := u32 length  u8 version  u8 kind  u64 id  payload
 //
-// Length counts what comes after it, integers are big-endian, timeoutMs is what is left of the
-// caller's deadline (0 = none). The payloads are described at the messages, the handshake in
-// handshake.go, the reasons in docs/decisions/0002-peer-protocol.md.
+// Integers are big-endian. length excludes itself. timeoutMs is the time until the caller's
+// deadline, or 0 for none. See handshake.go for the handshake and
+// docs/decisions/0002-peer-protocol.md for the rationale.
 //
-// The handshake proves that both nodes know the cluster's secret. With Options.TLS, it and all frames
-// travel inside mutual TLS. Otherwise frames are neither encrypted nor authenticated.
+// The handshake proves that both nodes know the cluster's secret. With Options.TLS, it and all
+// frames travel inside mutual TLS. Otherwise frames are neither encrypted nor authenticated.
 package peer

@@ -15,8 +15,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// The handshake, before any frame. Both sides prove that they know the secret, over both nonces and
-// both hellos, and name their role, so that no proof can be replayed or reflected:
+// The handshake precedes all frames. Each side proves that it knows the secret with a MAC over its
+// role, both nonces and both hellos, which prevents replay and reflection:
 //
 //	record   := u32 length  u8 version  u8 kind  body           at most 4 KiB
 //	hello    := 32 bytes nonce  bytes wanted node  bytes hello   dialler to acceptor
@@ -29,10 +29,10 @@ import (
 //	key      := HMAC-SHA256(secret, "dynamo peer handshake 1")
 //	binding  := 32 bytes exported from the TLS session; empty without TLS
 //
-// A node signs with its first secret and accepts a mac under any of its secrets.
+// A node signs with its first secret and accepts a MAC under any of its secrets.
 //
-// Hellos go before the proofs, in the clear: the reason of a refusal must be tellable to a node that
-// has the wrong secret. Admit runs only after the proof.
+// Hellos are sent before the proofs and are not encrypted with the secret, so that a node with the
+// wrong secret can be told why it is rejected. Admit runs only after the proof.
 const (
 	recordHello    = 0xf0
 	recordWelcome  = 0xf1
@@ -46,7 +46,7 @@ const (
 	maxReasonBytes = 1 << 10
 )
 
-// Hello is what a node says of itself at the handshake.
+// Hello identifies a node in the handshake.
 type Hello struct {
 	Cluster    string
 	Partitions int
@@ -55,7 +55,7 @@ type Hello struct {
 	Disk        causal.NodeID
 	Incarnation uint32
 	Boot        uint64
-	// Nonce tells this process from another one with a copy of its directory.
+	// Nonce distinguishes processes that run on copies of the same directory.
 	Nonce [16]byte
 }
 
@@ -75,7 +75,7 @@ func appendHello(dst []byte, h Hello) []byte {
 
 func decodeHello(b []byte) (Hello, error) {
 	d := wire.NewDecoder(b)
-	h := Hello{Cluster: name(d), Partitions: d.Int(), Node: name(d)}
+	h := Hello{Cluster: decodeName(d), Partitions: d.Int(), Node: decodeName(d)}
 	copy(h.Disk[:], d.Take(16))
 	h.Incarnation = d.Uint32()
 	h.Boot = d.Uvarint()
@@ -83,49 +83,49 @@ func decodeHello(b []byte) (Hello, error) {
 	return h, d.End()
 }
 
-func name(d *wire.Decoder) string { return string(d.Bytes(255)) }
+func decodeName(d *wire.Decoder) string { return string(d.Bytes(255)) }
 
-// refusal is why a handshake ends, in the words of either side.
+// refusal is the reason for a rejected handshake, phrased once for each side.
 type refusal struct {
-	here, there     string
+	local, remote   string
 	stale, outsider bool
 }
 
-// mismatch says why two nodes do not belong together, nil if they do. The first argument is this node.
+// mismatch returns a refusal if the hellos are incompatible, and nil otherwise.
 func mismatch(self, other Hello) *refusal {
 	switch {
 	case self.Cluster != other.Cluster:
-		say := func(it, this string) string {
+		reason := func(it, this string) string {
 			return fmt.Sprintf("it belongs to cluster %q, this node to %q", it, this)
 		}
-		return &refusal{here: say(other.Cluster, self.Cluster), there: say(self.Cluster, other.Cluster)}
+		return &refusal{local: reason(other.Cluster, self.Cluster), remote: reason(self.Cluster, other.Cluster)}
 	case self.Partitions != other.Partitions:
-		say := func(it, this int) string {
+		reason := func(it, this int) string {
 			return fmt.Sprintf("its ring has %d partitions, this node's has %d", it, this)
 		}
-		return &refusal{here: say(other.Partitions, self.Partitions), there: say(self.Partitions, other.Partitions)}
+		return &refusal{local: reason(other.Partitions, self.Partitions), remote: reason(self.Partitions, other.Partitions)}
 	case self.Node == other.Node:
-		say := fmt.Sprintf("both nodes call themselves %q", self.Node)
-		return &refusal{here: say, there: say}
+		reason := fmt.Sprintf("both nodes call themselves %q", self.Node)
+		return &refusal{local: reason, remote: reason}
 	}
 	return nil
 }
 
 func unexpectedNode(wanted, got string) *refusal {
 	return &refusal{
-		here:  fmt.Sprintf("node %q was looked for at this address, and it is node %q", wanted, got),
-		there: fmt.Sprintf("node %q was looked for at the address of node %q", wanted, got),
+		local:  fmt.Sprintf("node %q was looked for at this address, and it is node %q", wanted, got),
+		remote: fmt.Sprintf("node %q was looked for at the address of node %q", wanted, got),
 	}
 }
 
 func wrongSecret() *refusal {
-	const say = "the secrets of the two nodes differ"
-	return &refusal{here: say, there: say}
+	const reason = "the secrets of the two nodes differ"
+	return &refusal{local: reason, remote: reason}
 }
 
 // notAdmitted is the refusal for an error of Options.Admit.
 func notAdmitted(err error) *refusal {
-	r := &refusal{here: err.Error(), there: err.Error()}
+	r := &refusal{local: err.Error(), remote: err.Error()}
 	if s, ok := errors.AsType[interface {
 		error
 		Stale() bool
@@ -143,7 +143,7 @@ func notAdmitted(err error) *refusal {
 
 // handshake is one run of the protocol above.
 type handshake struct {
-	conn    *meter
+	conn    *meteredConn
 	r       *bufio.Reader
 	keys    [][]byte
 	self    Hello
@@ -153,9 +153,9 @@ type handshake struct {
 	// certificate is the peer's. Both it and binding are nil without TLS.
 	certificate *x509.Certificate
 	binding     []byte
-	// other is the node at the far end, as soon as it has said its name.
+	// other is the peer's hello, once received.
 	other Hello
-	// opening is the body of hello, welcome the nonce and hello of the body of welcome.
+	// opening is the body of the hello record. welcome is the welcome record's body without its MAC.
 	opening, welcome []byte
 	nonceD, nonceA   [nonceBytes]byte
 }
@@ -215,7 +215,7 @@ func (h *handshake) dial(wanted string, rand io.Reader) error {
 	return err
 }
 
-// errBlocked ends a handshake without a word, as a cut network would.
+// errBlocked aborts a handshake without a reply, to simulate a network partition.
 var errBlocked = errors.New("blocked by fault injection")
 
 // accept runs the acceptor's side. A refusal is a *Refused.
@@ -227,7 +227,7 @@ func (h *handshake) accept(rand io.Reader) error {
 	h.opening = body
 	d := wire.NewDecoder(body)
 	copy(h.nonceD[:], d.Take(nonceBytes))
-	wanted, hello := name(d), d.Bytes(maxRecordBytes)
+	wanted, hello := decodeName(d), d.Bytes(maxRecordBytes)
 	if err := d.End(); err != nil {
 		return err
 	}
@@ -243,7 +243,7 @@ func (h *handshake) accept(rand io.Reader) error {
 	r := mismatch(h.self, h.other)
 	if r == nil && wanted != h.self.Node {
 		r = unexpectedNode(wanted, h.self.Node)
-		r.here, r.there = r.there, r.here
+		r.local, r.remote = r.remote, r.local
 	}
 	if r != nil {
 		return h.refuse("acceptor", r)
@@ -290,24 +290,23 @@ func (h *handshake) refusalMAC(key []byte, role string, flags byte, reason strin
 	return m.Sum(nil)
 }
 
-// refuse tells the other side why, and returns it as an error.
+// refuse sends r to the peer and returns it as a *Refused.
 func (h *handshake) refuse(role string, r *refusal) error {
 	nonce := &h.nonceA
 	if role == "dialler" {
 		nonce = &h.nonceD
 	}
-	reason := r.there[:min(len(r.there), maxReasonBytes)]
+	reason := r.remote[:min(len(r.remote), maxReasonBytes)]
 	body := wire.AppendFlags(nonce[:nonceBytes:nonceBytes], r.stale, r.outsider)
 	body = append(wire.AppendBytes(body, reason), h.refusalMAC(h.keys[0], role, body[nonceBytes], reason)...)
-	refused := &Refused{Node: h.other.Node, Reason: r.here}
+	refused := &Refused{Node: h.other.Node, Reason: r.local}
 	if err := h.write(recordRefusal, body); err != nil {
-		refused.Reason += fmt.Sprintf(" (and it could not be told: %v)", err)
+		refused.Reason += fmt.Sprintf(" (failed to notify the peer: %v)", err)
 	}
 	return refused
 }
 
-// refusedBy reads a refusal of the side with the given role. What it says of this node's identity
-// counts only under a valid mac.
+// refusedBy decodes a refusal from the given role. It trusts the flags only if the MAC is valid.
 func (h *handshake) refusedBy(role string, body []byte) error {
 	d := wire.NewDecoder(body)
 	nonce := d.Take(nonceBytes)
@@ -333,8 +332,8 @@ func (h *handshake) write(kind byte, body []byte) error {
 	return err
 }
 
-// read returns the body of the next record, which must be of the given kind, or the refusal that came
-// instead from the side with the given role.
+// read returns the body of the next record, which must have the given kind. role is the peer's
+// role. A refusal is returned as an error.
 func (h *handshake) read(kind byte, role string) ([]byte, error) {
 	var head [6]byte
 	if _, err := io.ReadFull(h.r, head[:]); err != nil {
@@ -345,10 +344,10 @@ func (h *handshake) read(kind byte, role string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: not the peer protocol of a dynamo node", wire.ErrMalformed)
 	}
 	if v := head[4]; v != protocolVersion {
-		say := func(it, this byte) string {
+		reason := func(it, this byte) string {
 			return fmt.Sprintf("it speaks version %d of the peer protocol, this node version %d", it, this)
 		}
-		return nil, h.refuse(otherRole(role), &refusal{here: say(v, protocolVersion), there: say(protocolVersion, v)})
+		return nil, h.refuse(otherRole(role), &refusal{local: reason(v, protocolVersion), remote: reason(protocolVersion, v)})
 	}
 	body := make([]byte, n-2)
 	if _, err := io.ReadFull(h.r, body); err != nil {

@@ -17,24 +17,24 @@ type InlineHandler interface {
 	HandleThen(from string, kind wire.Kind, payload []byte, answer func(wire.Message, error)) bool
 }
 
-// quickly offers a request to the InlineHandler, as TCP does, and reports whether it was accepted.
-// The payload is cleared afterwards, to expose handlers that retain it.
-func (x *exchange) quickly(to *Endpoint) bool {
+// serveInline offers a request to the InlineHandler, as TCP does, and reports whether it was
+// accepted. The payload is cleared afterwards, to expose handlers that retain it.
+func (x *memoryCall) serveInline(to *Endpoint) bool {
 	h, ok := to.dispatcher.handler.(InlineHandler)
 	if !ok {
 		return false
 	}
 	lent := bytes.Clone(x.payload)
 	defer clear(lent)
-	if kind, reply, ok := to.dispatcher.quick(h, x.from.node, x.kind, lent, nil); ok {
+	if kind, reply, ok := to.dispatcher.handleQuick(h, x.from.node, x.kind, lent, nil); ok {
 		defer to.leave(x)
 		to.counters.requests.Add(1)
-		x.carry(to, kind, reply)
+		x.deliverReply(to, kind, reply)
 		return true
 	}
-	var told atomic.Bool
-	if !to.dispatcher.then(h, x.from.node, x.kind, lent, func(m wire.Message, err error) {
-		if told.Swap(true) {
+	var replied atomic.Bool
+	if !to.dispatcher.handleThen(h, x.from.node, x.kind, lent, func(m wire.Message, err error) {
+		if replied.Swap(true) {
 			return
 		}
 		if err != nil {
@@ -44,7 +44,7 @@ func (x *exchange) quickly(to *Endpoint) bool {
 			defer to.leave(x)
 			x.answer(to, m)
 		}) {
-			to.leave(x) // Close has told the caller
+			to.leave(x) // Close has already failed the call
 		}
 	}) {
 		return false

@@ -38,12 +38,12 @@ func (e *Endpoint) route(node string) string {
 // connect runs the handshake and the admission, unless there is a session.
 func (n *Network) connect(from, to *Endpoint, wanted string) error {
 	if to.node != wanted {
-		return &Refused{Node: wanted, Reason: unexpectedNode(wanted, to.node).here, ByPeer: true}
+		return &Refused{Node: wanted, Reason: unexpectedNode(wanted, to.node).local, ByPeer: true}
 	}
 	if n.connected(from, to) {
 		return nil
 	}
-	if r := n.shakeHands(from, to); r != nil {
+	if r := n.handshake(from, to); r != nil {
 		return r
 	}
 	s := session{context.Background(), context.Background()}

@@ -80,7 +80,7 @@ func trace(t *testing.T, seed uint64) []string {
 	return lines
 }
 
-func TestMemoryNetworkRepeatsItself(t *testing.T) {
+func TestMemoryNetworkIsDeterministic(t *testing.T) {
 	want := trace(t, 1)
 	if len(want) < 200 {
 		t.Fatalf("only %d deliveries", len(want))
@@ -166,8 +166,8 @@ func TestMemoryFaults(t *testing.T) {
 	})
 }
 
-// A node that another one of its name has replaced still calls, and is told what it is.
-func TestMemoryOldCopy(t *testing.T) {
+// A replaced endpoint can still make calls, and is rejected as stale.
+func TestMemoryStaleClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(NetworkOptions{})
 		var mu sync.Mutex

@@ -22,10 +22,10 @@ func (e *replyCounter) OnReply(string, wire.Message, error) { e.answers.Add(1) }
 // connection breaks while its queue is full.
 func TestStartedCallIsAnsweredOnce(t *testing.T) {
 	n1 := (&tcpFabric{}).listen(t, (&tcpFabric{}).options(spec{id: "n1", handler: echo}))
-	c := newClientConn(&line{t: n1, node: "n2", out: make(chan *[]byte)}) // nobody takes what is sent
+	c := newClientConn(&framedConn{t: n1, node: "n2", out: make(chan *[]byte)}) // the queue is never drained
 	end := make(chan struct{})
 	var breaking sync.WaitGroup
-	breaking.Go(func() { // settles all that wait, as a connection does that breaks
+	breaking.Go(func() { // fails all pending calls, like a broken connection
 		for id := uint64(1); ; {
 			select {
 			case <-end:
@@ -46,7 +46,7 @@ func TestStartedCallIsAnsweredOnce(t *testing.T) {
 		_, ok := c.trySend(read("k"), time.Second, e)
 		if ok {
 			both++
-			for e.answers.Load() == 0 { // the other goroutine is about to
+			for e.answers.Load() == 0 { // wait for the other goroutine
 				runtime.Gosched()
 			}
 		}
@@ -56,7 +56,7 @@ func TestStartedCallIsAnsweredOnce(t *testing.T) {
 	}
 	close(end)
 	breaking.Wait()
-	if owed := c.owedBytes.Load(); owed != 0 {
+	if owed := c.pendingBytes.Load(); owed != 0 {
 		t.Errorf("%d bytes are still owed", owed)
 	}
 	t.Logf("%d calls met the end of their connection", both)
@@ -65,7 +65,7 @@ func TestStartedCallIsAnsweredOnce(t *testing.T) {
 // A caller under load may compute its timeout after the deadline has passed.
 func TestSendEncodesAnyTimeout(t *testing.T) {
 	n1 := (&tcpFabric{}).listen(t, (&tcpFabric{}).options(spec{id: "n1", handler: echo}))
-	c := newClientConn(&line{t: n1, node: "n2", out: make(chan *[]byte, 1)})
+	c := newClientConn(&framedConn{t: n1, node: "n2", out: make(chan *[]byte, 1)})
 	for timeout, want := range map[time.Duration]time.Duration{
 		math.MinInt64: time.Millisecond,
 		-1:            time.Millisecond,
@@ -84,7 +84,7 @@ func TestSendEncodesAnyTimeout(t *testing.T) {
 	}
 }
 
-// stuckDisk begins what it is asked, but for the key "stuck" only when it is let go.
+// stuckDisk is an InlineHandler that blocks on the key "stuck" until it is released.
 type stuckDisk struct {
 	handlerFunc
 	free chan struct{}
@@ -106,8 +106,8 @@ func (d stuckDisk) HandleThen(_ string, kind wire.Kind, payload []byte, answer f
 	return true
 }
 
-// TestStuckJoinHoldsUpNobody: a write that waits for the disk leaves the others of the same peer alone.
-func TestStuckJoinHoldsUpNobody(t *testing.T) {
+// A write that waits for the disk does not block other requests from the same peer.
+func TestStalledWriteDoesNotBlockConnection(t *testing.T) {
 	f := &tcpFabric{}
 	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
 	free := make(chan struct{})

@@ -24,7 +24,7 @@ import (
 	"dynamo/tests/memnet"
 )
 
-// relay is a network path between two nodes that a test can freeze: bytes are taken and go nowhere.
+// relay is a proxy between two nodes. When frozen, it discards all bytes.
 type relay struct {
 	l      net.Listener
 	frozen atomic.Bool
@@ -107,7 +107,7 @@ func TestHalfOpenConnectionIsFound(t *testing.T) {
 		r := f.startRelay(t, n2.Addr().String())
 		f.route("n2", r.l.Addr().String())
 
-		// A slow handler is no silence: pings are answered meanwhile.
+		// A slow handler does not trigger SilenceTimeout, because pings are still answered.
 		done := make(chan error, 1)
 		go func() {
 			_, err := n1.Call(t.Context(), "n2", read("slow"))
@@ -142,7 +142,7 @@ func TestStalledReaderIsCutOff(t *testing.T) {
 	o.StallTimeout = 100 * time.Millisecond
 	n1 := f.listen(t, o)
 	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
-	// A far end that shakes hands and then reads nothing at all.
+	// The peer completes the handshake and then stops reading.
 	l := f.newListener(t)
 	defer l.Close()
 	accepted := make(chan net.Conn, 2)
@@ -185,7 +185,7 @@ func TestCallersShareADialAndBackOff(t *testing.T) {
 	if s := n1.Stats(); s.Dials != 1 || r.conns.Load() != 1 || s.ConnectionsOut != 1 {
 		t.Errorf("64 callers made %d dials, %d connections, %+v", s.Dials, r.conns.Load(), s)
 	}
-	// Bulk goes another way.
+	// Bulk messages use a second connection.
 	if _, err := n1.Call(t.Context(), "n2", &wire.MetaSync{}); err != nil {
 		t.Error(err)
 	}
@@ -287,8 +287,7 @@ func TestAcceptorLearnsThatItIsStale(t *testing.T) {
 	}
 }
 
-// An impostor without the secret can refuse, but not make a node give up its identity; nor does it
-// get as far as Admit.
+// A peer without the secret cannot make a node abandon its identity, and never reaches Admit.
 func TestStaleNeedsTheSecret(t *testing.T) {
 	f := &tcpFabric{}
 	o := f.options(spec{id: "n2", handler: echo, admit: func(Hello) error {
@@ -312,7 +311,7 @@ func TestStaleNeedsTheSecret(t *testing.T) {
 		if _, err := h.read(recordHello, "dialler"); err != nil {
 			t.Error(err)
 		}
-		h.refuse("acceptor", &refusal{there: "you are stale", stale: true})
+		h.refuse("acceptor", &refusal{remote: "you are stale", stale: true})
 	}()
 	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
 	f.route("n2", l.Addr().String())
@@ -326,7 +325,7 @@ func TestStaleNeedsTheSecret(t *testing.T) {
 	}
 }
 
-// A proof sent back to the one who made it, or one of another run, proves nothing.
+// Reflected and replayed proofs are rejected.
 func TestProofsCannotBeReflected(t *testing.T) {
 	f := &tcpFabric{}
 	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
@@ -402,13 +401,13 @@ func TestGarbageLeavesTheNodeHealthy(t *testing.T) {
 		eventually(t, "no connection is left over", func() bool {
 			n1.mu.Lock()
 			defer n1.mu.Unlock()
-			return len(n1.mu.conns) == 1 && n1.shaking.Load() == 0
+			return len(n1.mu.conns) == 1 && n1.handshakes.Load() == 0
 		})
 	})
 }
 
-// shake opens an authenticated connection by hand.
-func shake(t *testing.T, as, to *TCP) *handshake {
+// dialAuthenticated opens a raw connection and completes the handshake.
+func dialAuthenticated(t *testing.T, as, to *TCP) *handshake {
 	t.Helper()
 	h := as.newHandshake(dialRaw(t, to))
 	if err := h.dial(to.self, &as.rand); err != nil {
@@ -435,7 +434,7 @@ func TestLyingLengthAllocatesLittle(t *testing.T) {
 	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
 	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
 	for _, length := range []uint32{0, 13, 80<<20 + 1, 1<<32 - 1} {
-		h := shake(t, n2, n1)
+		h := dialAuthenticated(t, n2, n1)
 		binary.BigEndian.PutUint32(head[:], length)
 		if _, err := h.conn.Write(head[:]); err != nil {
 			t.Fatal(err)
@@ -453,7 +452,7 @@ func TestMalformedAndUnknownRequestsAreAnswered(t *testing.T) {
 	f := &tcpFabric{}
 	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
 	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
-	h := shake(t, n2, n1)
+	h := dialAuthenticated(t, n2, n1)
 	for i, request := range []frame{{kind: wire.KindRead, payload: []byte("\xff")}, {kind: 200}, {kind: wire.KindPing}} {
 		b := []byte{0, 0, 0, byte(requestHeadBytes + len(request.payload)), protocolVersion, byte(request.kind)}
 		b = binary.BigEndian.AppendUint64(b, uint64(i))
@@ -517,7 +516,7 @@ func TestInflightBytesAreBounded(t *testing.T) {
 	}
 	close(release)
 	if err := <-done; err != nil {
-		t.Errorf("one alone is always taken: %v", err)
+		t.Errorf("a lone request was rejected: %v", err)
 	}
 }
 
@@ -594,20 +593,20 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 }
 
-func TestQuietIsBounded(t *testing.T) {
+func TestLogLimiterIsBounded(t *testing.T) {
 	now := time.Unix(0, 0)
-	q := quiet{now: func() time.Time { return now }}
+	q := logLimiter{now: func() time.Time { return now }}
 	if !q.allow("a") || q.allow("a") || !q.allow("b") {
 		t.Error("one line per remote")
 	}
-	now = now.Add(quietFor)
+	now = now.Add(logInterval)
 	if !q.allow("a") {
 		t.Error("again after a minute")
 	}
-	for i := range 3 * quietRemotes {
+	for i := range 3 * maxLoggedRemotes {
 		q.allow(string(binary.BigEndian.AppendUint32(nil, uint32(i))))
 	}
-	if n := len(q.mu.last); n > quietRemotes {
+	if n := len(q.mu.last); n > maxLoggedRemotes {
 		t.Errorf("%d remotes remembered", n)
 	}
 }
@@ -621,7 +620,7 @@ type fakeConn struct {
 func (c fakeConn) Read(p []byte) (int, error)  { return c.Reader.Read(p) }
 func (c fakeConn) Write(p []byte) (int, error) { return len(p), nil }
 
-// Whatever arrives before the proof, the handshake ends with an error and without Admit.
+// Without a valid proof, any input fails the handshake before Admit is called.
 func FuzzHandshake(f *testing.F) {
 	hello := appendHello(nil, spec{id: "n2"}.hello())
 	opening := append(make([]byte, nonceBytes), wire.AppendBytes(wire.AppendBytes(nil, "n1"), hello)...)
@@ -635,7 +634,7 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(append(append(record, protocolVersion, recordWelcome), welcome...), false)
 	f.Add([]byte{0, 0, 0, 69, 1, recordRefusal}, false)
 	f.Fuzz(func(t *testing.T, in []byte, accept bool) {
-		m := &meter{Conn: fakeConn{Reader: bytes.NewReader(in)}}
+		m := &meteredConn{Conn: fakeConn{Reader: bytes.NewReader(in)}}
 		m.stream = m.Conn
 		h := &handshake{
 			conn: m, r: bufio.NewReader(m), keys: [][]byte{handshakeKey("secret")}, self: spec{id: "n1"}.hello(),
@@ -670,7 +669,7 @@ func FuzzReadFrame(f *testing.F) {
 				head += 4
 			}
 			if total += head + len(fr.payload); total > len(in) {
-				t.Fatal("more came out than went in")
+				t.Fatal("payload is longer than the input")
 			}
 		}
 	})

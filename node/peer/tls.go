@@ -44,15 +44,15 @@ func (t *TCP) acceptTLS(h *handshake) error {
 	switch {
 	case isTLS && t.o.TLS == nil:
 		err = h.refuse("acceptor", &refusal{
-			here:  "it uses TLS, and this node has no tls section (expected while a cluster moves to TLS)",
-			there: "it does not use TLS",
+			local:  "it uses TLS, and this node has no tls section (expected while a cluster moves to TLS)",
+			remote: "it does not use TLS",
 		})
 	case isTLS:
 		err = h.startTLS(tls.Server(stream, t.o.TLS.PeerConfig()))
 	case t.o.TLS != nil && !t.o.AllowPlaintext:
 		err = h.refuse("acceptor", &refusal{
-			here:  "it connected without TLS, which this node requires (tls.peers)",
-			there: "it requires TLS, and this node connected without it",
+			local:  "it connected without TLS, which this node requires (tls.peers)",
+			remote: "it requires TLS, and this node connected without it",
 		})
 	}
 	if err != nil {
@@ -83,7 +83,7 @@ func (h *handshake) checkCertificate() *refusal {
 	address, known := h.address(h.other.Node)
 	if err := certs.CheckName(h.certificate, h.other.Node, address); err != nil {
 		// A certificate that names only a host cannot match until its node has been added.
-		return &refusal{here: "its " + err.Error(), there: "this node's " + err.Error(), outsider: !known}
+		return &refusal{local: "its " + err.Error(), remote: "this node's " + err.Error(), outsider: !known}
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func (f handlerFunc) Handle(ctx context.Context, from string, m wire.Message) (w
 	return f(ctx, from, m)
 }
 
-// echo answers every kind of request with what it said.
+// echo replies to each request with the request's contents.
 func echo(_ context.Context, from string, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *wire.Read:
@@ -58,7 +58,7 @@ type spec struct {
 	handler     handlerFunc
 	admit       func(Hello) error
 	maxInflight int
-	// blocked nodes take as long as this to fail; others need it only on a busy machine.
+	// Dials to blocked nodes take this long to fail. Other dials need it only on a busy machine.
 	dialTimeout time.Duration
 }
 
@@ -79,10 +79,10 @@ type testNode interface {
 	Stats() Stats
 }
 
-// fabric is a kind of network: the suite runs over each.
+// fabric abstracts the network so that the conformance tests run on every transport.
 type fabric interface {
 	start(t *testing.T, s spec) testNode
-	// stop closes a node and leaves nobody at its address.
+	// stop closes a node and leaves its address without a listener.
 	stop(t *testing.T, n testNode)
 	cut(a, b string)
 	heal()
@@ -147,7 +147,7 @@ func (f *tcpFabric) address(node string) (string, bool) {
 }
 
 func (f *tcpFabric) options(s spec) Options {
-	orElse(&s.dialTimeout, time.Minute)
+	setDefault(&s.dialTimeout, time.Minute)
 	return Options{
 		Addr: "127.0.0.1:0", Hello: s.hello, Secret: "open sesame", Address: f.address, Handler: s.handler, Admit: s.admit,
 		MaxInflight: s.maxInflight, DialTimeout: s.dialTimeout, HandshakeTimeout: time.Minute, MinBackoff: 10 * time.Millisecond, MaxBackoff: 50 * time.Millisecond,
@@ -177,7 +177,7 @@ func (f *tcpFabric) listen(t *testing.T, o Options) *TCP {
 	return tr
 }
 
-// stop leads callers to a port where nothing listens; the old one may be another test's soon.
+// stop redirects callers to a closed port, because another test may reuse the old one.
 func (f *tcpFabric) stop(t *testing.T, n testNode) {
 	t.Helper()
 	if err := n.Close(); err != nil {
@@ -197,7 +197,7 @@ func (f *tcpFabric) heal() {
 	}
 }
 
-// await returns what comes from a handler, and fails the test if its call ends before.
+// await receives from entered, and fails the test if the call ends first.
 func await[T any](t *testing.T, entered <-chan T, ended <-chan error) T {
 	t.Helper()
 	select {
@@ -333,7 +333,7 @@ func conformDeadline(t *testing.T, f fabric) {
 	}
 	n1 := f.start(t, spec{id: "n1", handler: handler})
 	f.start(t, spec{id: "n2", handler: handler})
-	// The deadline is not for the connection to be made.
+	// Connect first, so that dialling does not use up the deadline.
 	if _, err := n1.Call(within(t, time.Minute), "n2", &wire.Ping{}); err != nil {
 		t.Fatal(err)
 	}
@@ -426,11 +426,11 @@ func conformFailures(t *testing.T, f fabric) {
 				t.Errorf("to %s: %+v", to, got)
 			}
 			if errors.Is(err, ErrUnreachable) {
-				t.Errorf("to %s: a failure is no unreachable node", to)
+				t.Errorf("to %s: handler error matches ErrUnreachable", to)
 			}
 		}
 	}
-	// A request that is no request is refused by the far side, not handled.
+	// A reply sent as a request is rejected before it reaches the handler.
 	if _, err := n1.Call(within(t, time.Minute), "n2", &wire.Ack{}); err == nil || !strings.Contains(err.Error(), string(problem.BadRequest)) {
 		t.Errorf("an answer sent as a request: %v", err)
 	}

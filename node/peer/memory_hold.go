@@ -2,25 +2,25 @@ package peer
 
 import "time"
 
-// ClearLinks undoes all SetLink.
+// ClearLinks removes all faults set by SetLink.
 func (n *Network) ClearLinks() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.mu.links)
 }
 
-// Kill takes a node off the network at once, as when its power goes: nothing that it does from now on is seen, though its
-// program may take its time to end.
+// Kill disconnects a node immediately, like a power failure. It does not wait for running handlers,
+// and their messages are dropped.
 func (n *Network) Kill(node string) {
 	n.mu.Lock()
 	e := n.mu.endpoints[node]
 	n.mu.Unlock()
 	if e != nil {
-		e.fallSilent()
+		e.disconnect()
 	}
 }
 
-// Hold keeps back all that the node sends and is sent, until Release; then it arrives, in an order of its own.
+// Hold delays all messages to and from a node until Release. They may then be reordered.
 func (n *Network) Hold(node string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -39,8 +39,8 @@ func (n *Network) Release(node string) {
 	}
 }
 
-// holder returns what to wait for before a message passes, nil if nothing.
-func (n *Network) holder(from, to string) chan struct{} {
+// holdChan returns a channel to wait on if either node is held, and nil otherwise.
+func (n *Network) holdChan(from, to string) chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if held := n.mu.held[from]; held != nil {
@@ -49,12 +49,12 @@ func (n *Network) holder(from, to string) chan struct{} {
 	return n.mu.held[to]
 }
 
-// travel is sleep, and waits while one of the ends stands still. What was held is delivered one by one.
-func (e *Endpoint) travel(s slot, to string) bool {
+// awaitDelivery sleeps until s and while either node is held. Released messages are staggered.
+func (e *Endpoint) awaitDelivery(s slot, to string) bool {
 	if !e.sleep(s.after) {
 		return false
 	}
-	for held := e.n.holder(e.id, to); held != nil; held = e.n.holder(e.id, to) {
+	for held := e.n.holdChan(e.id, to); held != nil; held = e.n.holdChan(e.id, to) {
 		select {
 		case <-held:
 		case <-e.dispatcher.ctx.Done():
