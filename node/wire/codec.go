@@ -7,7 +7,7 @@ import (
 	"math"
 )
 
-// Bounds of single fields; the message as a whole is bounded by the frame.
+// Size limits of individual fields. The frame size limits the whole message.
 const (
 	maxKeyBytes    = 64 << 10
 	maxStringBytes = 16 << 10
@@ -38,13 +38,13 @@ var ErrMalformed = errors.New("wire: malformed message")
 // NewDecoder returns a Decoder of b.
 func NewDecoder(b []byte) *Decoder { return &Decoder{b: b} }
 
-// Decoder reads from the front of b. The first error sticks, and everything read after it is zero.
+// Decoder reads fields from a byte slice. After the first error, all reads return zero values.
 type Decoder struct {
 	b   []byte
 	err error
 }
 
-// Fail notes what is wrong, unless something was before.
+// Fail records an error, unless there already is one.
 func (d *Decoder) Fail(what string) {
 	if d.err == nil {
 		d.err = fmt.Errorf("%w: %s", ErrMalformed, what)
@@ -52,7 +52,7 @@ func (d *Decoder) Fail(what string) {
 	d.b = nil
 }
 
-// End returns the first error, or that there is more than was read.
+// End returns the first error, or an error if unread bytes remain.
 func (d *Decoder) End() error {
 	if d.err == nil && len(d.b) > 0 {
 		d.Fail("trailing bytes")
@@ -105,7 +105,7 @@ func (d *Decoder) Uint32() uint32 {
 	return uint32(v)
 }
 
-// Int reads what AppendInt wrote, within 32 bits.
+// Int reads a zigzag varint of at most 32 bits.
 func (d *Decoder) Int() int {
 	u := d.Uvarint()
 	v := int64(u>>1) ^ -int64(u&1)
@@ -116,7 +116,7 @@ func (d *Decoder) Int() int {
 	return int(v)
 }
 
-// Bytes returns nil for no bytes.
+// Bytes reads a length-prefixed field of at most limit bytes. It returns nil if the field is empty.
 func (d *Decoder) Bytes(limit uint64) []byte {
 	n := d.Uvarint()
 	if n > limit {
@@ -128,7 +128,7 @@ func (d *Decoder) Bytes(limit uint64) []byte {
 	return d.Take(n)
 }
 
-// Blob reads bytes that only the frame bounds.
+// Blob is like Bytes without a limit.
 func (d *Decoder) Blob() []byte { return d.Bytes(math.MaxUint64) }
 
 // Key reads a key.
@@ -137,7 +137,7 @@ func (d *Decoder) Key() []byte { return d.Bytes(maxKeyBytes) }
 // String reads a string.
 func (d *Decoder) String() string { return string(d.Bytes(maxStringBytes)) }
 
-// Count reads the number of items that follow, none of them shorter than size.
+// Count reads an item count and checks that the input can hold that many items of at least size bytes.
 func (d *Decoder) Count(size int) int {
 	n := d.Uvarint()
 	if n > uint64(len(d.b)/size) {
@@ -147,5 +147,5 @@ func (d *Decoder) Count(size int) int {
 	return int(n)
 }
 
-// Len is how many bytes are left.
+// Len returns the number of unread bytes.
 func (d *Decoder) Len() int { return len(d.b) }

@@ -6,18 +6,19 @@ import (
 	"dynamo/node/causal"
 )
 
-// Keys asks for the keys of a keyspace that a node holds, in byte order, without their objects and without those that were deleted. A node
-// that cannot tell them fast, or is of a release before this message, refuses it as not_ready or bad_request: then List serves.
+// Keys lists a node's live keys of a keyspace in byte order, without their objects. A node that
+// cannot list them efficiently answers not_ready, and an older release bad_request. The caller then
+// falls back to List.
 //
 //	keys := u8 flags (1 siblings)  bytes keyspace  u64 keyspaceID  bytes prefix  bytes after  varint limit
 type Keys struct {
 	Keyspace   string
 	KeyspaceID uint64
 	Prefix     []byte
-	// After is the key to start behind; nil: at the beginning.
+	// After is the exclusive start key, or nil.
 	After []byte
 	Limit int
-	// Siblings asks for the keys of which the node's copy has several versions, deleted ones among them.
+	// Siblings selects keys with more than one version, counting tombstones.
 	Siblings bool
 }
 
@@ -26,9 +27,9 @@ type Keys struct {
 //	keysReply := u8 flags (1 more, 2 unsure)  uvarint count  count * (bytes key  16 bytes hash  u8 flags (1 siblings))
 type KeysReply struct {
 	Keys []ListedKey
-	// More says that there are keys after the last one, of which there is one then.
+	// More means that more keys follow. Keys is then not empty.
 	More bool
-	// Unsure says that the node may have lost keys since it acknowledged them.
+	// Unsure means that the node is recovering and may lack keys that it acknowledged.
 	Unsure bool
 }
 
@@ -49,7 +50,7 @@ func (m *Keys) AppendTo(dst []byte) []byte {
 	return AppendInt(AppendBytes(AppendBytes(dst, m.Prefix), m.After), m.Limit)
 }
 
-func (d *Decoder) keysAsked() *Keys {
+func (d *Decoder) keysRequest() *Keys {
 	return &Keys{Siblings: d.Flags(1) != 0, Keyspace: d.String(), KeyspaceID: d.Uint64(), Prefix: d.Key(), After: d.Key(), Limit: d.Int()}
 }
 
@@ -69,7 +70,7 @@ func (d *Decoder) keysReply() *KeysReply {
 		m.Keys = append(m.Keys, ListedKey{d.Key(), d.hash(), d.Flags(1) != 0})
 	}
 	if m.More && len(m.Keys) == 0 {
-		d.Fail("more keys after none")
+		d.Fail("empty page before the end")
 	}
 	return m
 }

@@ -2,7 +2,7 @@ package wire
 
 import "fmt"
 
-// Kind is the byte on the wire that names a message. Numbers are never used again.
+// Kind is the byte that identifies a message type on the wire. Values must never be reused.
 type Kind uint8
 
 // The kinds of messages.
@@ -75,15 +75,14 @@ const (
 	KindPollReply
 )
 
-// row is all that there is to know of a kind: its name, the kind that answers it if it is a request, and how to read it.
-type row struct {
+// kindInfo describes a message type. reply is 0 unless the message is a request.
+type kindInfo struct {
 	name   string
 	reply  Kind
 	decode func(*Decoder) Message
 }
 
-// kinds has a row for each message.
-var kinds = [...]row{
+var kinds = [...]kindInfo{
 	KindPing:               {"ping", KindAck, func(d *Decoder) Message { return &Ping{} }},
 	KindAck:                {"ack", 0, func(d *Decoder) Message { return &Ack{} }},
 	KindFailure:            {"failure", 0, func(d *Decoder) Message { return d.failure() }},
@@ -132,7 +131,7 @@ var kinds = [...]row{
 	KindObjectsKeep:        {"objects-keep", KindAck, func(d *Decoder) Message { return d.objectsPut(true) }},
 	KindClock:              {"clock", KindClockReply, func(d *Decoder) Message { return &Clock{} }},
 	KindClockReply:         {"clock-reply", 0, func(d *Decoder) Message { return d.clockReply() }},
-	KindKeys:               {"keys", KindKeysReply, func(d *Decoder) Message { return d.keysAsked() }},
+	KindKeys:               {"keys", KindKeysReply, func(d *Decoder) Message { return d.keysRequest() }},
 	KindKeysReply:          {"keys-reply", 0, func(d *Decoder) Message { return d.keysReply() }},
 	KindChange:             {"change", KindChangeReply, func(d *Decoder) Message { return d.change() }},
 	KindChangeReply:        {"change-reply", 0, func(d *Decoder) Message { return &ChangeReply{*d.writeReply(), d.String(), d.Flags(1) != 0} }},
@@ -152,31 +151,31 @@ var kinds = [...]row{
 	KindPollReply:          {"poll-reply", 0, func(d *Decoder) Message { return d.pollReply() }},
 }
 
-func (k Kind) row() row {
+func (k Kind) info() kindInfo {
 	if int(k) < len(kinds) {
 		return kinds[k]
 	}
-	return row{}
+	return kindInfo{}
 }
 
 // String returns the name of the message.
 func (k Kind) String() string {
-	if name := k.row().name; name != "" {
+	if name := k.info().name; name != "" {
 		return name
 	}
 	return fmt.Sprintf("kind-%d", uint8(k))
 }
 
-// Reply returns the kind that answers a request of kind k, 0 if k is no request. Any request may be
-// answered by KindFailure instead.
-func (k Kind) Reply() Kind { return k.row().reply }
+// Reply returns the kind of the reply to k, or 0 if k is not a request. Any request may also be
+// answered with KindFailure.
+func (k Kind) Reply() Kind { return k.info().reply }
 
-// Decode reads a payload. It is total: any bytes yield a message or an error that wraps
-// ErrMalformed. Byte fields alias b; those of length zero are nil.
+// Decode decodes a payload. It is safe on arbitrary input, and errors wrap ErrMalformed. Byte
+// slices in the result alias b, and are nil if empty.
 func Decode(kind Kind, b []byte) (Message, error) {
 	d := NewDecoder(b)
 	var m Message
-	if decode := kind.row().decode; decode != nil {
+	if decode := kind.info().decode; decode != nil {
 		m = decode(d)
 	} else {
 		d.Fail("unknown kind")

@@ -6,16 +6,16 @@ import (
 	"dynamo/node/ring"
 )
 
-// MoveState asks a member how far it is with a change of the membership. It is refused as not ready unless the member has the
-// same rings in force as who asks. With Barrier it is answered once all requests from before have ended.
+// MoveState requests a member's progress in a membership change. The member answers not_ready
+// unless its active rings equal Rings. With Barrier, it first waits for all earlier requests.
 //
 //	moveState := u8 flags (1 barrier, 2 copies, 4 resizes)  bytes rings
 type MoveState struct {
 	Rings   string
 	Barrier bool
-	// Copies asks how many copies there are of each partition.
+	// Copies requests the number of objects in each partition.
 	Copies bool
-	// Resizes says that N of a keyspace changes. Releases that do not know of that refuse the message as a bad request.
+	// Resizes means that the N of a keyspace is changing. Releases without support answer bad_request.
 	Resizes bool
 }
 
@@ -34,21 +34,21 @@ func (d *Decoder) moveState() *MoveState {
 //	moveStateReply := 16 bytes process  uvarint begun  uvarint whole  uvarint foreign  uvarint hints
 //	                  uvarint elapsedMs  uvarint copyBytes  uvarint count  count * (u32 partition  uvarint copies)
 type MoveStateReply struct {
-	// Process tells one life of the member from the next, which counts anew.
+	// Process changes when the member restarts, which resets Begun and Whole.
 	Process [16]byte
-	// Begun counts the comparisons with all others that the member has begun; Whole is the number of the last one in which
-	// it found, or made, everything equal.
+	// Begun is the number of the latest anti-entropy pass. Whole is the number of the latest pass
+	// that synchronized all trees with all replicas.
 	Begun, Whole uint64
-	// Foreign are the copies that others ought to hold, Hints those that it keeps for others.
+	// Foreign counts objects that the member stores but does not own. Hints counts its hints.
 	Foreign, Hints uint64
-	// ElapsedMs is for how long it has had these rings in force.
+	// ElapsedMs is how long these rings have been active on the member.
 	ElapsedMs uint64
-	// CopyBytes is about what one copy takes.
+	// CopyBytes is the estimated size of one object.
 	CopyBytes uint64
 	Copies    []PartitionCopies
 }
 
-// PartitionCopies is how many copies a member holds of a partition.
+// PartitionCopies is the number of objects that a member stores in a partition.
 type PartitionCopies struct {
 	Partition ring.Partition
 	Copies    uint64

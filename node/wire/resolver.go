@@ -17,8 +17,8 @@ func (m *ModuleReply) AppendTo(dst []byte) []byte {
 	return AppendBytes(AppendFlags(dst, m.Found), m.Module)
 }
 
-// ModulePut hands a resolver module over, and the configuration that belongs to it: bytes module, bytes config. It
-// is answered once the module is compiled, or by a failure that says why it cannot be. Idempotent.
+// ModulePut sends a resolver module and its configuration: bytes module, bytes config. The node
+// replies after compiling the module, or with the compile error. It is idempotent.
 type ModulePut struct{ Module, Config []byte }
 
 // AppendTo implements Message.
@@ -26,23 +26,23 @@ func (m *ModulePut) AppendTo(dst []byte) []byte {
 	return AppendBytes(AppendBytes(dst, m.Module), m.Config)
 }
 
-// Act is what a node is to do about the resolver of a keyspace. Numbers are never used again.
+// Act is an action on a keyspace's resolver. Values must never be reused.
 type Act uint8
 
-// The acts.
+// The actions. Done refers to the field of ResolverActReply.
 const (
-	// ActRelease ends the quarantine of the active version; done: there was one.
+	// ActRelease lifts the quarantine of the active version. Done reports whether it was quarantined.
 	ActRelease Act = iota + 1
-	// ActShadow runs a candidate beside the active version; done: always.
+	// ActShadow runs a candidate alongside the active version. Done is always true.
 	ActShadow
-	// ActShadowStop ends that; done: there was one.
+	// ActShadowStop stops the shadow run. Done reports whether there was one.
 	ActShadowStop
-	// ActShadowReport asks how it went; done: there is one, and the report is JSON.
+	// ActShadowReport requests the JSON report of the shadow run. Done reports whether there is one.
 	ActShadowReport
 )
 
-// ResolverAct tells a node about the resolver of a keyspace: u8 act, bytes keyspace, 32 bytes hash of the version
-// that is meant. Idempotent.
+// ResolverAct requests an action on a resolver version: u8 act, bytes keyspace, 32 bytes hash. It
+// is idempotent.
 type ResolverAct struct {
 	Act      Act
 	Keyspace string
