@@ -29,7 +29,7 @@ func (c *change) enableAncestors(was Keyspace) error {
 	k.Ancestors, k.Remembers, k.AutoAncestors = true, true, false
 	old := c.old.doc.records[key]
 	if old.writer != "" {
-		return c.putWanted(was, k)
+		return c.updateKeyspace(was, k)
 	}
 	// The record is from the cluster file, and this node may have started with an empty disk behind a
 	// network partition. With the same version and a writer, the new record replaces the one from the

@@ -78,7 +78,7 @@ func (v *View) RestoreProgress(k Keyspace, id string) RestoreProgress {
 
 // RecordBackup records a complete backup of those keyspaces that still exist.
 func (s *State) RecordBackup(ctx context.Context, keyspaceIDs []uint64, started time.Time) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		for _, id := range keyspaceIDs {
 			if k, ok := c.old.KeyspaceByID(id); ok {
 				if err := c.put(generationKey(kindLastBackup, k), started.UTC()); err != nil {
@@ -94,7 +94,7 @@ func (s *State) RecordBackup(ctx context.Context, keyspaceIDs []uint64, started 
 // SetRestore changes the restore record of k from old to next. k may be the generation that is
 // about to be created. The error wraps ErrConflict if the record is neither old nor next.
 func (s *State) SetRestore(ctx context.Context, k Keyspace, old, next Restore) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		if r := c.old.Restore(k); r != old && r != next {
 			return refuse(ErrConflict, "another restore has changed keyspace %s", k.Name)
 		}
@@ -105,7 +105,7 @@ func (s *State) SetRestore(ctx context.Context, k Keyspace, old, next Restore) e
 
 // SetRestoreProgress records the progress of a restore. It sets p.RestoreVersion.
 func (s *State) SetRestoreProgress(ctx context.Context, k Keyspace, p RestoreProgress) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		p.RestoreVersion = c.old.doc.records[generationKey(kindRestore, k)].version
 		return c.put(generationKey(kindRestoreProgress, k), p)
 	})

@@ -10,28 +10,29 @@ import (
 	"dynamo/node/ring"
 )
 
-// The kinds of records. Records of other kinds, which a newer version may write, are kept and passed on unread.
+// The kinds of records. Records of other kinds, which a newer version may write, are kept and
+// passed on unread.
 //
 //	member/<id>                                      Member
-//	place/<id>                                       placeBody: zone and weight of a member that has others than at first
+//	place/<id>                                       placeBody; overrides the member's zone and weight
 //	keyspace/<name>                                  keyspaceBody
 //	auto-ancestors/<name>                            no body; sets AutoAncestors while the keyspace record is that of the bootstrap
 //	trash/<name>/<generation>                        trashBody; the version encodes the state, see trash.go
 //	created/<name>/<generation>/<node>-<time>        keyspaceBody; no body once a drop has seen it, see creation.go
 //	lost/<id>                                        no body; the version counts removals of the node with data on it
-//	binding/<keyspace>/<generation>/<epoch>-<sha256> Binding, rewritten by law checks alone
+//	binding/<keyspace>/<generation>/<epoch>-<sha256> Binding, rewritten only by law checks
 //	active/<keyspace>                                which binding is active, or none
 //	shadow/<keyspace>                                which candidate runs beside the active binding, or none
 //	candidates/<keyspace>/<node>                     resolvers that were uploaded through that node and not activated
-//	release/<keyspace>                               how often which binding was released from quarantine
-//	identity/<disk>                                  the last boot of a disk that anybody has seen; the version is the boot
+//	release/<keyspace>                               number of quarantine releases of a binding
+//	identity/<disk>                                  latest known boot of a disk; the version is the boot number
 //	process/<id>                                     the nonce of the member's latest process, in hex; see Claim
 //	id, restored, used                               the ID, RestoredFrom and Used of the Lineage
 //	epoch, horizon                                   counters of garbage collection, see epoch.go
 //	retired/<disk>                                   no body; the version is the boot after which its node took another disk
 //	format                                           no body; the version is the active storage format, see format.go
 //	last-backup/…, restore/…, restore-progress/…     see backup.go
-//	ring/<number>-<writer>, floor                    who owns which partition, see placement.go
+//	ring/<number>-<writer>, floor                    partition ownership, see placement.go
 const (
 	kindMember     = "member"
 	kindPlace      = "place"
@@ -64,16 +65,16 @@ func activeKey(keyspace string) string  { return kindActive + "/" + keyspace }
 func shadowKey(keyspace string) string  { return kindShadow + "/" + keyspace }
 func releaseKey(keyspace string) string { return kindRelease + "/" + keyspace }
 
-// identityKey is per disk and not per node: the version of such a record is the boot, so that the latest boot wins in
-// whatever order nodes hear of several; boots of different disks cannot be compared.
+// identityKey is per disk, not per node. The record's version is the boot number, so that the
+// latest boot wins a join, and boot numbers of different disks are not comparable.
 func identityKey(disk [16]byte) string { return kindIdentity + "/" + hex.EncodeToString(disk[:]) }
 
-// bindingKey has a width for the epoch, so that keys sort like bindings.
+// bindingKey pads the epoch so that keys sort in binding order.
 func bindingKey(b Binding) string {
 	return fmt.Sprintf("%s/%s/%d/%020d-%x", kindBinding, b.Keyspace, b.Generation, b.Epoch, b.SHA256)
 }
 
-// bindingBody is the body of a binding record; Version is not stored, it follows from the history.
+// bindingBody is the body of a binding record. Version is derived from the history, not stored.
 type bindingBody struct {
 	Keyspace   string `json:"keyspace"`
 	Generation uint64 `json:"generation"`
@@ -91,23 +92,23 @@ type bindingBody struct {
 type activation struct {
 	Keyspace   string `json:"keyspace"`
 	Generation uint64 `json:"generation"`
-	// None says that the keyspace has no resolver; then Epoch and SHA256 are zero.
+	// None means that the keyspace has no resolver. Epoch and SHA256 are then zero.
 	None   bool   `json:"none,omitempty"`
 	Epoch  uint64 `json:"epoch,omitempty"`
 	SHA256 hash   `json:"sha256"`
 }
 
-// shadowing is the body of a shadow record.
-type shadowing struct {
+// shadowBody is the body of a shadow record.
+type shadowBody struct {
 	Keyspace   string `json:"keyspace"`
 	Generation uint64 `json:"generation"`
-	// None says that no candidate runs; then SHA256 is zero.
+	// None means that there is no shadow resolver. SHA256 is then zero.
 	None   bool `json:"none,omitempty"`
 	SHA256 hash `json:"sha256"`
 }
 
-// release is the body of a release record.
-type release struct {
+// releaseBody is the body of a release record.
+type releaseBody struct {
 	Keyspace   string `json:"keyspace"`
 	Generation uint64 `json:"generation"`
 	Epoch      uint64 `json:"epoch"`
@@ -123,7 +124,7 @@ type identityBody struct {
 	Incarnation uint32 `json:"incarnation"`
 	Boot        uint64 `json:"boot"`
 	Nonce       uuid   `json:"nonce"`
-	// Life is the member's when the disk was seen last.
+	// Life is the Member.Life at the time the disk was last seen.
 	Life uint64 `json:"life,omitempty"`
 }
 
@@ -140,14 +141,14 @@ func (u *uuid) UnmarshalText(text []byte) error { return unhex(u[:], text) }
 
 func unhex(dst, text []byte) error {
 	if hex.DecodedLen(len(text)) != len(dst) {
-		return fmt.Errorf("%d characters are no %d bytes in hex", len(text), len(dst))
+		return fmt.Errorf("%d characters are not the hex encoding of %d bytes", len(text), len(dst))
 	}
 	_, err := hex.Decode(dst, text)
 	return err
 }
 
-// contents are decoded records, as far as this version can read them.
-type contents struct {
+// decodedRecords holds the records that this release can decode.
+type decodedRecords struct {
 	members    []Member
 	places     []placeBody
 	keyspaces  []Keyspace
@@ -155,24 +156,24 @@ type contents struct {
 	creations  []creation
 	bindings   []Binding
 	activated  []activation
-	shadowed   []shadowing
-	nominated  []nomination
-	released   []release
+	shadowed   []shadowBody
+	nominated  []candidatesBody
+	released   []releaseBody
 	identities []identityBody
-	rings      []recorded
-	floor      string // the key of the oldest ring in force, "" for that of the birth
-	// unreadable are the keys of records of a known kind with a body that cannot be right. They are passed on like all
-	// others: a newer version may well read them.
+	rings      []ringRecord
+	floor      string // key of the oldest active ring; "" for the bootstrap ring
+	// unreadable lists the keys of records with a known kind and an invalid body. They are still
+	// replicated, because a newer release may be able to read them.
 	unreadable []string
 }
 
 // read decodes the record of one key into c.
-func (c *contents) read(key string, body []byte) {
+func (c *decodedRecords) read(key string, body []byte) {
 	ok := true
 	switch kind, _, _ := strings.Cut(key, "/"); kind {
 	case kindMember:
 		var m Member
-		if ok = json.Unmarshal(body, &m) == nil && m.check() && memberKey(m.ID) == key; ok {
+		if ok = json.Unmarshal(body, &m) == nil && m.valid() && memberKey(m.ID) == key; ok {
 			c.members = append(c.members, m)
 		}
 	case kindPlace:
@@ -207,17 +208,17 @@ func (c *contents) read(key string, body []byte) {
 			c.activated = append(c.activated, a)
 		}
 	case kindShadow:
-		var h shadowing
+		var h shadowBody
 		if ok = json.Unmarshal(body, &h) == nil && shadowKey(h.Keyspace) == key; ok {
 			c.shadowed = append(c.shadowed, h)
 		}
 	case kindCandidates:
-		var n nomination
+		var n candidatesBody
 		if ok = json.Unmarshal(body, &n) == nil && candidatesKey(n.Keyspace, n.Node) == key; ok {
 			c.nominated = append(c.nominated, n)
 		}
 	case kindRelease:
-		var r release
+		var r releaseBody
 		if ok = json.Unmarshal(body, &r) == nil && releaseKey(r.Keyspace) == key; ok {
 			c.released = append(c.released, r)
 		}
@@ -239,13 +240,14 @@ func (c *contents) read(key string, body []byte) {
 	}
 }
 
-// placeBody is the body of a place record. It is not in the record of the member, because the first ring follows from those, and because
-// previous releases leave out what they do not know when they write one.
+// placeBody is the body of a place record, which overrides a member's zone and weight. It is
+// separate from the member record because the bootstrap ring is derived from member records, and
+// because older releases drop unknown fields when they rewrite one.
 type placeBody struct {
 	ID     string `json:"id"`
 	Zone   string `json:"zone"`
 	Weight int    `json:"weight"`
-	// Life is that of the member: a node that was removed and joins again is placed as it says then.
+	// Life must match Member.Life, so the override ends when a removed node joins again.
 	Life uint64 `json:"life,omitempty"`
 }
 
@@ -253,7 +255,7 @@ func validPlace(zone string, weight int) bool {
 	return zone != "" && weight >= 1 && weight <= ring.MaxWeight
 }
 
-func (m Member) check() bool {
+func (m Member) valid() bool {
 	switch m.Status {
 	case Joining, Up, Leaving, Removed:
 	default:

@@ -18,7 +18,7 @@ func Cancel(id string, lost bool) Decision {
 }
 
 func (c *change) cancel(id string, lost bool) error {
-	m, known := c.old.anyone(id)
+	m, known := c.old.memberOrFormer(id)
 	if !known {
 		return fmt.Errorf("node %.64q: %w", id, ErrUnknown)
 	}
@@ -47,7 +47,7 @@ func (c *change) cancelJoin(m Member, lost bool) error {
 	if old.Status == Leaving && len(c.old.successors(old.ID)) == 1 {
 		return c.cancelLeave(old, lost)
 	}
-	if c.old.Placed(m.ID) && c.old.spares(m) != nil {
+	if c.old.Placed(m.ID) && c.old.checkCanLeave(m) != nil {
 		for _, other := range c.old.Members {
 			if other.Status == Leaving && !other.Cancelled {
 				return fmt.Errorf("too few nodes would be left without node %s: cancel the leave of node %s first: %w", m.ID, other.ID, ErrConflict)
@@ -132,7 +132,7 @@ func (v *View) fits(p placement) bool {
 	size := 0
 	for _, m := range slices.Concat(v.Members, v.Former) {
 		entry, onRing := p.entry(m.ID)
-		if _, waits := v.heir(m.ID); waits && v.Ring.Tokens(m.ID) > 0 {
+		if _, waits := v.unplacedSuccessor(m.ID); waits && v.Ring.Tokens(m.ID) > 0 {
 			return false // its partitions are reserved for its successor
 		}
 		stays := v.Placed(m.ID) && (m.Status == Up || m.Status == Joining)

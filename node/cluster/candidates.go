@@ -9,22 +9,22 @@ import (
 	"slices"
 )
 
-// keptCandidates is how many uploads of a keyspace each node remembers, the latest ones.
-const keptCandidates = 8
+// maxCandidates is the number of recent uploads that each node records per keyspace.
+const maxCandidates = 8
 
 // Candidate is a resolver that was uploaded and not activated.
 type Candidate struct {
 	SHA256 hash `json:"sha256"`
 	Size   int  `json:"size"`
-	// Time of the upload in milliseconds since 1970, by the clock of the node that took it.
+	// Time is the upload time in Unix milliseconds, by the clock of the receiving node.
 	Time uint64 `json:"time_ms"`
-	// Check is what the law check found, as the uploader wrote it.
+	// Check is the result of the law check. This package does not interpret it.
 	Check json.RawMessage `json:"check"`
 }
 
-// nomination is the body of a candidates record: the uploads that one node took. Each node writes its own, so that two
-// uploads at the same time are both remembered.
-type nomination struct {
+// candidatesBody lists the uploads that one node received. Each node writes its own record so that
+// concurrent uploads do not overwrite each other.
+type candidatesBody struct {
 	Keyspace   string      `json:"keyspace"`
 	Generation uint64      `json:"generation"`
 	Node       string      `json:"node"`
@@ -35,24 +35,25 @@ func candidatesKey(keyspace, node string) string {
 	return kindCandidates + "/" + keyspace + "/" + node
 }
 
-// Nominate remembers a candidate of a keyspace; Time is assigned. Errors wrap ErrUnknown if there is no such keyspace.
+// Nominate records a candidate resolver and sets its Time. Errors wrap ErrUnknown if the keyspace
+// does not exist.
 func (s *State) Nominate(ctx context.Context, keyspace string, n Candidate) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		n.Time = uint64(max(0, s.o.Now().UnixMilli()))
 		return s.nominate(c, keyspace, n)
 	})
 	if err != nil {
-		return fmt.Errorf("remember candidate: %w", err)
+		return fmt.Errorf("record candidate: %w", err)
 	}
 	return nil
 }
 
-// Recheck replaces what the law check of a candidate found. A module that is not a candidate is left alone.
+// Recheck replaces a candidate's law check result. It ignores modules that are not candidates.
 func (s *State) Recheck(ctx context.Context, keyspace string, sha256 [32]byte, check json.RawMessage) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		for _, n := range c.old.Candidates(keyspace) {
 			if n.SHA256 == sha256 {
-				n.Time++ // the latest record of a module stands, and the one until now may be another node's
+				n.Time++ // supersede the existing entry, which may be in another node's record
 				n.Check = check
 				return s.nominate(c, keyspace, n)
 			}
@@ -60,24 +61,24 @@ func (s *State) Recheck(ctx context.Context, keyspace string, sha256 [32]byte, c
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("remember law check: %w", err)
+		return fmt.Errorf("record law check: %w", err)
 	}
 	return nil
 }
 
-// nominate puts n first among the uploads that this node took.
+// nominate prepends n to this node's list of candidates.
 func (s *State) nominate(c *change, keyspace string, n Candidate) error {
 	k, ok := c.old.Keyspace(keyspace)
 	if !ok {
 		return fmt.Errorf("keyspace %.64q: %w", keyspace, ErrUnknown)
 	}
-	list := nomination{Keyspace: keyspace, Generation: k.Generation, Node: s.o.Self, Candidates: []Candidate{n}}
+	list := candidatesBody{Keyspace: keyspace, Generation: k.Generation, Node: s.o.Self, Candidates: []Candidate{n}}
 	for _, was := range c.old.nominations[keyspace] {
 		if was.Node != s.o.Self {
 			continue
 		}
 		for _, old := range was.Candidates {
-			if old.SHA256 != n.SHA256 && len(list.Candidates) < keptCandidates {
+			if old.SHA256 != n.SHA256 && len(list.Candidates) < maxCandidates {
 				list.Candidates = append(list.Candidates, old)
 			}
 		}
@@ -85,7 +86,7 @@ func (s *State) nominate(c *change, keyspace string, n Candidate) error {
 	return c.put(candidatesKey(keyspace, s.o.Self), list)
 }
 
-// Candidates returns the uploads of a keyspace that came after the last activation of the same module, the latest first.
+// Candidates returns the modules that have not been activated since their upload, newest first.
 func (v *View) Candidates(name string) []Candidate {
 	var all []Candidate
 	for _, n := range v.nominations[name] {

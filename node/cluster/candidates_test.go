@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Candidates that two nodes took without hearing of each other are both remembered, until they are activated or the keyspace is dropped.
+// Candidates uploaded concurrently to two nodes are both kept until activation or a keyspace drop.
 func TestCandidates(t *testing.T) {
 	t.Parallel()
 	s, peer := alone(t, file(3), &disk{}), alone(t, file(3), &disk{})
@@ -44,7 +44,7 @@ func TestCandidates(t *testing.T) {
 		}
 	}
 	if err := s.Nominate(ctx, "carts", Candidate{}); !errors.Is(err, ErrUnknown) {
-		t.Errorf("of no keyspace: %v", err)
+		t.Errorf("unknown keyspace: %v", err)
 	}
 	if _, err := s.PutKeyspace(ctx, keyspace("carts")); err != nil {
 		t.Fatal(err)
@@ -73,10 +73,10 @@ func TestCandidates(t *testing.T) {
 		t.Fatal(err)
 	}
 	want(1, 3) // the other one is in the history
-	for i := range byte(2 * keptCandidates) {
+	for i := range byte(2 * maxCandidates) {
 		nominate(s, 100+i)
 	}
-	if want := 1 + keptCandidates; len(s.View().Candidates("carts")) != want {
+	if want := 1 + maxCandidates; len(s.View().Candidates("carts")) != want {
 		t.Errorf("%d candidates are kept, want %d", len(s.View().Candidates("carts")), want)
 	}
 	if err := s.DropKeyspace(ctx, "carts"); err != nil {

@@ -8,15 +8,15 @@ import (
 	"maps"
 )
 
-// change is one change of the metadata in the making.
+// change is an uncommitted update of the metadata.
 type change struct {
 	self string
-	now  uint64 // in ms since 1970
+	now  uint64 // Unix milliseconds
 	old  *View
 	next records // nil until the first put
 }
 
-// put writes a record as the successor of the one seen, unless it says the same already.
+// put writes the next version of a record, unless the body is unchanged.
 func (c *change) put(key string, body any) error {
 	b, err := json.Marshal(body)
 	if err != nil {
@@ -37,16 +37,16 @@ func (c *change) write(key string, r record) {
 	c.next[key] = r
 }
 
-func (s *State) change() *change {
+func (s *State) newChange() *change {
 	return &change{self: s.o.Self, now: uint64(max(0, s.o.Now().UnixMilli())), old: s.View()}
 }
 
-// apply makes one change: f gets the latest view and says what is to be written. When apply returns, the change is on
-// disk and visible here.
+// apply calls f to build a change from the latest view, and commits it. The change is durable and
+// locally visible when apply returns.
 func (s *State) apply(f func(c *change) error) (*View, error) {
 	s.changes.Lock()
 	defer s.changes.Unlock()
-	c := s.change()
+	c := s.newChange()
 	if err := f(c); err != nil {
 		return nil, err
 	}
@@ -56,8 +56,9 @@ func (s *State) apply(f func(c *change) error) (*View, error) {
 	return s.commit(c.next, s.fresh.Load())
 }
 
-// applyEverywhere is apply, and gives the other members a moment to hear of it. The error wraps ErrApart if none would.
-func (s *State) applyEverywhere(ctx context.Context, f func(c *change) error) (*View, error) {
+// applyAndBroadcast calls apply and then waits briefly for the other members to receive the change.
+// It returns ErrApart if this node is not part of the cluster.
+func (s *State) applyAndBroadcast(ctx context.Context, f func(c *change) error) (*View, error) {
 	if s.Apart() {
 		return nil, ErrApart
 	}
@@ -65,37 +66,38 @@ func (s *State) applyEverywhere(ctx context.Context, f func(c *change) error) (*
 	if err != nil {
 		return nil, err
 	}
-	s.spread(ctx)
+	s.broadcast(ctx)
 	return v, nil
 }
 
-// applyIfNeeded is applyEverywhere for background work. It sends nothing and succeeds if f has
+// applyIfNeeded is applyAndBroadcast for background work. It sends nothing and succeeds if f has
 // nothing to write. f is called up to twice.
 func (s *State) applyIfNeeded(ctx context.Context, f func(c *change) error) error {
-	trial := s.change()
+	trial := s.newChange()
 	if err := f(trial); err != nil || trial.next == nil {
 		return err
 	}
-	_, err := s.applyEverywhere(ctx, f)
+	_, err := s.applyAndBroadcast(ctx, f)
 	return err
 }
 
-// PutKeyspace creates a keyspace or changes one; k is the full record, what is to stay included. A name that was dropped
-// is created again as its next generation. If k.Generation is not 0, that generation must be the one in being. The
-// change is durable on this node when PutKeyspace returns, and members that can be reached have normally heard of it; the
-// others will. Errors wrap ErrImmutable if N differs, ErrUnknown if the generation was dropped meanwhile, ErrInvalid.
+// PutKeyspace creates a keyspace or replaces all of its options. A dropped name is recreated with
+// the next generation. A nonzero k.Generation must be the current generation.
+//
+// On return the change is durable on this node and has normally reached the reachable members.
+// Errors wrap ErrImmutable if N differs, ErrUnknown if the generation was dropped, or ErrInvalid.
 func (s *State) PutKeyspace(ctx context.Context, k Keyspace) (*View, error) {
 	return s.putKeyspace(ctx, k, false)
 }
 
-// ResizeKeyspace is PutKeyspace where N may differ: then the old and the new number are in force until the owners by the new one
-// have all data.
+// ResizeKeyspace is like PutKeyspace but allows N to change. Both values of N stay active until the
+// new owners have all data.
 func (s *State) ResizeKeyspace(ctx context.Context, k Keyspace) (*View, error) {
 	return s.putKeyspace(ctx, k, true)
 }
 
 func (s *State) putKeyspace(ctx context.Context, k Keyspace, resize bool) (*View, error) {
-	v, err := s.applyEverywhere(ctx, func(c *change) error {
+	v, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		was, known := c.old.keyspaces[k.Name]
 		wanted := k.Generation
 		switch {
@@ -129,9 +131,9 @@ func (s *State) putKeyspace(ctx context.Context, k Keyspace, resize bool) (*View
 	return v, nil
 }
 
-// Bind adds a resolver to the history of its keyspace and makes it the active one. Generation (unless 0, then the present
-// one is meant), Keyspace, SHA256, Builtin, Size, ABI, Lawful and Outcome are the caller's; Version, Epoch and Time are assigned.
-// Binding what is active already changes nothing. Errors wrap ErrUnknown.
+// Bind appends a resolver to its keyspace's history and activates it. It assigns Version, Epoch and
+// Time; a zero Generation means the current one. Binding the active resolver again is a no-op.
+// Errors wrap ErrUnknown.
 func (s *State) Bind(ctx context.Context, b Binding) (Binding, error) {
 	return s.bindResolver(ctx, b, false)
 }
@@ -143,7 +145,7 @@ func (s *State) BindWithAncestors(ctx context.Context, b Binding) (Binding, erro
 }
 
 func (s *State) bindResolver(ctx context.Context, b Binding, ancestors bool) (Binding, error) {
-	v, err := s.applyEverywhere(ctx, func(c *change) error {
+	v, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		k, ok := c.old.Keyspace(b.Keyspace)
 		if !ok || (b.Generation != 0 && b.Generation != k.Generation) {
 			return fmt.Errorf("generation %d of keyspace %.64q: %w", b.Generation, b.Keyspace, ErrUnknown)
@@ -184,15 +186,16 @@ func (s *State) bind(c *change, b *Binding) error {
 	return c.put(activeKey(b.Keyspace), activation{Keyspace: b.Keyspace, Generation: b.Generation, Epoch: b.Epoch, SHA256: b.SHA256})
 }
 
-// Certify keeps what a later law check said of the active binding: Lawful and Outcome of b. Its version and epoch stay.
-// Members of all releases heed Lawful. Errors wrap ErrUnknown if another binding is active by now.
+// Certify stores the result of a later law check (b.Lawful and b.Outcome) in the active binding
+// without changing its version or epoch. All releases honor Lawful. Errors wrap ErrUnknown if b is
+// no longer active.
 func (s *State) Certify(ctx context.Context, b Binding) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		now, ok := c.old.Active(b.Keyspace)
 		if !ok || now.Epoch != b.Epoch || now.SHA256 != b.SHA256 {
 			return fmt.Errorf("binding %d of keyspace %.64q: %w", b.Epoch, b.Keyspace, ErrUnknown)
 		}
-		if now.Lawful { // by another node meanwhile
+		if now.Lawful { // already certified by another node
 			return nil
 		}
 		now.Lawful, now.Outcome = b.Lawful, b.Outcome
@@ -204,11 +207,11 @@ func (s *State) Certify(ctx context.Context, b Binding) error {
 	return nil
 }
 
-// Activate goes back to the module of a version in the keyspace's history. That becomes a new version with a new epoch:
-// of values which resolvers have merged the greater epoch stays, so the module that rules must have the greatest. Going
-// back to the active version changes nothing. Errors wrap ErrUnknown.
+// Activate rolls back to the module of an earlier version. This creates a new version and epoch:
+// the merge result with the higher epoch wins, so the active module must have the highest.
+// Activating the active version is a no-op. Errors wrap ErrUnknown.
 func (s *State) Activate(ctx context.Context, keyspace string, version int) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		history := c.old.bindings[keyspace]
 		if version < 1 || version > len(history) {
 			return fmt.Errorf("version %d of the resolver of keyspace %.64q: %w", version, keyspace, ErrUnknown)
@@ -225,9 +228,10 @@ func (s *State) Activate(ctx context.Context, keyspace string, version int) erro
 	return nil
 }
 
-// Unbind leaves a keyspace without a resolver; the history stays. Errors wrap ErrUnknown if there is no such keyspace.
+// Unbind deactivates a keyspace's resolver and keeps its history. Errors wrap ErrUnknown if the
+// keyspace does not exist.
 func (s *State) Unbind(ctx context.Context, keyspace string) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		k, ok := c.old.Keyspace(keyspace)
 		if !ok {
 			return fmt.Errorf("keyspace %.64q: %w", keyspace, ErrUnknown)
@@ -243,10 +247,10 @@ func (s *State) Unbind(ctx context.Context, keyspace string) error {
 	return nil
 }
 
-// Shadow runs a candidate beside the active binding of a keyspace, in the place of the one that ran before, if any; the
-// zero hash ends it. Errors wrap ErrUnknown if there is no such keyspace.
+// Shadow sets the candidate that runs alongside a keyspace's active resolver. The zero hash stops
+// shadowing. Errors wrap ErrUnknown if the keyspace does not exist.
 func (s *State) Shadow(ctx context.Context, keyspace string, candidate [32]byte) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		k, ok := c.old.Keyspace(keyspace)
 		if !ok {
 			return fmt.Errorf("keyspace %.64q: %w", keyspace, ErrUnknown)
@@ -254,7 +258,7 @@ func (s *State) Shadow(ctx context.Context, keyspace string, candidate [32]byte)
 		if now, runs := c.old.Shadow(keyspace); now == candidate && runs == (candidate != [32]byte{}) {
 			return nil
 		}
-		return c.put(shadowKey(keyspace), shadowing{Keyspace: keyspace, Generation: k.Generation, None: candidate == [32]byte{}, SHA256: candidate})
+		return c.put(shadowKey(keyspace), shadowBody{Keyspace: keyspace, Generation: k.Generation, None: candidate == [32]byte{}, SHA256: candidate})
 	})
 	if err != nil {
 		return fmt.Errorf("shadow resolver: %w", err)
@@ -262,15 +266,15 @@ func (s *State) Shadow(ctx context.Context, keyspace string, candidate [32]byte)
 	return nil
 }
 
-// Release says that the active binding of a keyspace is to be called again by all members that have it in quarantine.
-// Errors wrap ErrUnknown if there is none.
+// Release lifts the quarantine of a keyspace's active resolver on all members. Errors wrap
+// ErrUnknown if no resolver is active.
 func (s *State) Release(ctx context.Context, keyspace string) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		b, ok := c.old.Active(keyspace)
 		if !ok {
 			return fmt.Errorf("active resolver of keyspace %.64q: %w", keyspace, ErrUnknown)
 		}
-		return c.put(releaseKey(keyspace), release{
+		return c.put(releaseKey(keyspace), releaseBody{
 			Keyspace: keyspace, Generation: b.Generation, Epoch: b.Epoch, SHA256: b.SHA256, Count: c.old.Releases(keyspace) + 1,
 		})
 	})

@@ -6,13 +6,13 @@ import (
 	"dynamo/node/ring"
 )
 
-// KeyspaceName finds the name of a keyspace by its id; false for one that was purged, or that this node has not heard of.
+// KeyspaceName returns the name for a keyspace ID, or false if the ID is unknown or purged.
 func (s *State) KeyspaceName(id uint64) (string, bool) {
 	ks, ok := s.View().StoredByID(id)
 	return ks.Name, ok
 }
 
-// KeyspaceDropped tells a keyspace that is gone from one that this node has not heard of.
+// KeyspaceDropped reports whether a keyspace was purged. It returns false for an unknown ID.
 func (s *State) KeyspaceDropped(id uint64) bool { return slices.Contains(s.View().PurgedIDs(), id) }
 
 // Placed reports whether a node is a member with partitions.
@@ -22,7 +22,7 @@ func (s *State) Placed(node string) bool {
 	return ok && v.Placed(node)
 }
 
-// Primaries are the nodes that ought to hold a key, none if its keyspace was purged.
+// Primaries returns the owners of a key, or nil if its keyspace was purged.
 func (s *State) Primaries(keyspace string, id uint64, key []byte) []string {
 	v := s.View()
 	ks, ok := v.StoredByID(id)

@@ -1,14 +1,17 @@
-// Package cluster holds what all nodes of a cluster agree on, and says which of them can be heard.
+// Package cluster replicates the cluster metadata and tracks which members are reachable.
 //
-// The two are kept apart on purpose (Dynamo paper, section 4.8): who is a member is an explicit, persisted record that
-// only an administrator changes, while reachability is a node's own, volatile opinion. A node that stops answering stays
-// a member and keeps its place on the ring.
+// Membership and reachability are separate (Dynamo paper, section 4.8). Membership is persistent
+// and only administrators change it. Reachability is each node's own in-memory estimate. An
+// unreachable node remains a member and keeps its partitions.
 //
-// The metadata - members, keyspaces, resolver bindings, identities seen - is a map of versioned records. Two maps are
-// joined record by record, the greater one wins, so that nodes may exchange their maps in any order and as often as they
-// like and end up with the same (State). Every change is on disk before anybody hears of it. Readers take an immutable
-// snapshot (View) and never wait.
+// The metadata (members, rings, keyspaces, resolver bindings and disk identities) is a map of
+// versioned records. Joining two maps keeps the greater record for each key, so nodes converge
+// regardless of the order or number of exchanges. [State] owns the local copy and persists every
+// change before publishing it. Readers use an immutable [View] and never block.
 //
-// Reachability comes from two sources: a failure detector that gossips over UDP (Memberlist, behind the interface Gossip)
-// and the requests themselves (State.Observe), which notice within milliseconds what gossip notices within seconds.
+// Reachability combines [Gossip], which detects a failure within seconds, with the outcomes of
+// requests ([State.Observe]), which detect it within milliseconds.
+//
+// Start with state.go. body.go lists the record kinds, and membership.go describes how members are
+// added and removed.
 package cluster

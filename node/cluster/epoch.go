@@ -67,7 +67,7 @@ func (s *State) advanceEpoch(ctx context.Context, clean bool) error {
 	if err != nil {
 		return fmt.Errorf("advance the garbage collection epoch: %w", err)
 	}
-	_, err = s.applyEverywhere(ctx, func(c *change) error {
+	_, err = s.applyAndBroadcast(ctx, func(c *change) error {
 		if c.old.Epoch() != stored.Epoch() {
 			return nil // another node was faster
 		}

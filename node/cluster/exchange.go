@@ -12,21 +12,21 @@ import (
 )
 
 const (
-	// exchangeTimeout bounds one exchange, and how long a change waits for the other members to hear of it.
+	// exchangeTimeout bounds one exchange, and the wait for a broadcast.
 	exchangeTimeout = time.Second
-	// compareEvery is the pause between two comparisons with a random member, give or take a tenth.
-	compareEvery = time.Second
-	// maxCalls bounds the exchanges under way.
-	maxCalls = 16
+	// syncInterval is the time between exchanges with a random member, with 10% jitter.
+	syncInterval = time.Second
+	// maxExchanges limits concurrent exchanges.
+	maxExchanges = 16
 )
 
-// Sync answers Options.Exchange of another node: it joins what came, and answers with this node's digest, and with its
-// metadata unless the other has the same, or they are for this node alone. Without state it only compares. Errors wrap ErrFormat, ErrForeign and
-// ErrTooLarge; nothing is taken over then.
+// Sync handles another node's Options.Exchange call. It joins state, if present, and returns the
+// local digest. It also returns the local metadata if the digests differ and this node is not
+// [State.Apart]. Errors wrap ErrFormat, ErrForeign or ErrTooLarge and leave the metadata unchanged.
 func (s *State) Sync(digest [32]byte, state []byte) ([32]byte, []byte, error) {
 	v := s.View()
 	if len(state) > 0 && digest != v.Digest {
-		if err := s.take(state); errors.Is(err, errNotAdmitted) {
+		if err := s.joinEncoded(state); errors.Is(err, errNotAdmitted) {
 			return v.Digest, nil, nil
 		} else if err != nil {
 			return [32]byte{}, nil, fmt.Errorf("take cluster metadata: %w", err)
@@ -36,12 +36,11 @@ func (s *State) Sync(digest [32]byte, state []byte) ([32]byte, []byte, error) {
 	if digest == v.Digest {
 		return v.Digest, nil, nil
 	}
-	v, ours := s.told()
+	v, ours := s.shareableView()
 	return v.Digest, ours, nil
 }
 
-// take joins encoded metadata.
-func (s *State) take(state []byte) error {
+func (s *State) joinEncoded(state []byte) error {
 	theirs, err := s.decode(state)
 	if err != nil {
 		return err
@@ -49,31 +48,31 @@ func (s *State) take(state []byte) error {
 	return s.join(theirs)
 }
 
-// exchange makes this node and another one agree. With push this node's metadata goes along at once, because the other
-// is known to lack something; else digests are compared first.
+// exchange synchronizes metadata with a node. If push is set, the first message includes the local
+// metadata; otherwise the digests are compared first.
 func (s *State) exchange(node string, push bool) {
 	ctx, cancel := context.WithTimeout(s.ctx, exchangeTimeout)
 	defer cancel()
 	select {
-	case s.calls <- struct{}{}:
-		defer func() { <-s.calls }()
+	case s.exchangeSlots <- struct{}{}:
+		defer func() { <-s.exchangeSlots }()
 	case <-ctx.Done():
 		return
 	}
-	// The first round tells what the other has, the second gives it what it lacks.
+	// The first round pulls the peer's records, and the second pushes those that it lacks.
 	for range 2 {
-		v, state := s.told()
+		v, state := s.shareableView()
 		if !push {
 			state = nil
 		}
 		digest, theirs, err := s.o.Exchange(ctx, node, v.Digest, state)
 		if err != nil {
-			s.log.Debug("metadata not exchanged", "with", node, "err", err)
+			s.log.Debug("failed to exchange cluster metadata", "peer", node, "err", err)
 			return
 		}
 		if len(theirs) > 0 {
-			if err := s.take(theirs); err != nil {
-				s.warnTake(node, err)
+			if err := s.joinEncoded(theirs); err != nil {
+				s.warnRejected(node, err)
 				return
 			}
 		}
@@ -84,14 +83,13 @@ func (s *State) exchange(node string, push bool) {
 	}
 }
 
-func (s *State) warnTake(node string, err error) {
-	if s.ctx.Err() == nil && !errors.Is(err, ErrClosed) && s.rare.Allow("take "+node) {
-		s.log.Warn("the metadata of another node were refused", "from", node, "err", err)
+func (s *State) warnRejected(node string, err error) {
+	if s.ctx.Err() == nil && !errors.Is(err, ErrClosed) && s.logLimiter.Allow("take "+node) {
+		s.log.Warn("rejected cluster metadata from another node", "from", node, "err", err)
 	}
 }
 
-// others returns the other members that can be reached.
-func (s *State) others() []string {
+func (s *State) reachablePeers() []string {
 	var ids []string
 	for _, m := range s.View().Members {
 		if m.ID != s.o.Self && s.health.reachable(m.ID) {
@@ -101,34 +99,34 @@ func (s *State) others() []string {
 	return ids
 }
 
-// Meet takes over what the other members know, of those that can be reached, and waits for them until ctx ends or a second has
-// passed. A node that was away, or is new, ought to do so before it serves.
+// Meet exchanges metadata with all reachable members, waiting until ctx is done or for at most a
+// second. A node should call it at startup, before serving requests.
 func (s *State) Meet(ctx context.Context) { s.exchangeAll(ctx, false) }
 
 // SyncWith exchanges metadata with one node, and waits at most a second.
 func (s *State) SyncWith(node string) { s.exchange(node, false) }
 
 // SyncSoon exchanges metadata with one node in the background.
-func (s *State) SyncSoon(node string) { s.compareSoon(node) }
+func (s *State) SyncSoon(node string) { s.scheduleSync(node) }
 
-// spread tells all members that can be reached, and waits as Meet does.
-func (s *State) spread(ctx context.Context) { s.exchangeAll(ctx, true) }
+// broadcast pushes the metadata to all reachable members and waits like Meet.
+func (s *State) broadcast(ctx context.Context) { s.exchangeAll(ctx, true) }
 
 func (s *State) exchangeAll(ctx context.Context, push bool) {
 	if s.o.Exchange == nil {
 		return
 	}
-	others := s.others()
+	others := s.reachablePeers()
 	done := make(chan struct{}, len(others))
-	under := 0
+	started := 0
 	for _, id := range others {
 		if s.spawn(func() { s.exchange(id, push); done <- struct{}{} }) {
-			under++
+			started++
 		}
 	}
 	timer := time.NewTimer(exchangeTimeout)
 	defer timer.Stop()
-	for range under {
+	for range started {
 		select {
 		case <-done:
 		case <-timer.C:
@@ -139,16 +137,16 @@ func (s *State) exchangeAll(ctx context.Context, push bool) {
 	}
 }
 
-// heard takes a digest that was gossiped.
-func (s *State) heard(id string, digest [32]byte) {
+// onGossipDigest schedules an exchange if a member's digest differs from ours.
+func (s *State) onGossipDigest(id string, digest [32]byte) {
 	v := s.View()
 	if _, ok := v.Member(id); ok && id != s.o.Self && digest != v.Digest {
-		s.compareSoon(id)
+		s.scheduleSync(id)
 	}
 }
 
-// compareSoon has compare exchange with these nodes; it never blocks.
-func (s *State) compareSoon(ids ...string) {
+// scheduleSync queues nodes for syncLoop. It never blocks.
+func (s *State) scheduleSync(ids ...string) {
 	s.pending.Lock()
 	for _, id := range ids {
 		s.pending.nodes[id] = struct{}{}
@@ -160,9 +158,9 @@ func (s *State) compareSoon(ids ...string) {
 	}
 }
 
-// compare keeps the metadata of the members equal: with those named by compareSoon at once, with a random one each second.
-func (s *State) compare() {
-	timer := time.NewTimer(s.pause())
+// syncLoop exchanges metadata with queued nodes immediately, and with a random member periodically.
+func (s *State) syncLoop() {
+	timer := time.NewTimer(s.nextSyncDelay())
 	defer timer.Stop()
 	for {
 		var ids []string
@@ -171,7 +169,7 @@ func (s *State) compare() {
 			return
 		case <-timer.C:
 			ids = s.randomMember()
-			timer.Reset(s.pause())
+			timer.Reset(s.nextSyncDelay())
 		case <-s.wake:
 			ids = s.takePending()
 		}
@@ -195,8 +193,8 @@ func (s *State) takePending() []string {
 	return ids
 }
 
-// randomMember returns another member, if there is one. It may be one that is not reachable: this is the way by which
-// the metadata get through where gossip does not.
+// randomMember returns at most one other member. It includes unreachable members so that metadata
+// still propagates when gossip is blocked.
 func (s *State) randomMember() []string {
 	var ids []string
 	for _, m := range s.View().Members {
@@ -207,17 +205,17 @@ func (s *State) randomMember() []string {
 	if len(ids) == 0 {
 		return nil
 	}
-	i := s.draw(uint64(len(ids)))
+	i := s.randN(uint64(len(ids)))
 	return ids[i : i+1]
 }
 
-func (s *State) pause() time.Duration {
-	const jitter = compareEvery / 10
-	return compareEvery - jitter + time.Duration(s.draw(uint64(2*jitter)))
+func (s *State) nextSyncDelay() time.Duration {
+	const jitter = syncInterval / 10
+	return syncInterval - jitter + time.Duration(s.randN(uint64(2*jitter)))
 }
 
-// draw returns a number below n. Only compare draws.
-func (s *State) draw(n uint64) uint64 {
+// randN returns a random number in [0, n). Only syncLoop may call it.
+func (s *State) randN(n uint64) uint64 {
 	var b [8]byte
 	if _, err := io.ReadFull(s.o.Rand, b[:]); err != nil {
 		return 0

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// What is created on one node can be used on the next at once.
-func TestAChangeIsEverywhereWhenItReturns(t *testing.T) {
+// A change is visible on all reachable nodes when the call returns.
+func TestChangeIsBroadcast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, f := newHub(), file(3)
 		var states []*State
@@ -36,8 +36,8 @@ func TestAChangeIsEverywhereWhenItReturns(t *testing.T) {
 	})
 }
 
-// A node that was away catches up, and what it did meanwhile reaches the others.
-func TestNodeThatWasAwayCatchesUp(t *testing.T) {
+// After a network partition, changes propagate in both directions.
+func TestPartitionedNodeCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, f := newHub(), file(3)
 		var disks [3]disk
@@ -58,17 +58,17 @@ func TestNodeThatWasAwayCatchesUp(t *testing.T) {
 			must(err)
 		}
 		put(0, "old")
-		h.setAway("n3", true)
+		h.setUnreachable("n3", true)
 		put(0, "carts")
 		must(states[1].DropKeyspace(ctx, "old"))
 		_, err := states[1].Bind(ctx, Binding{Keyspace: "carts", SHA256: [32]byte{1}})
 		must(err)
 		put(2, "island")
 		if _, ok := states[2].View().Keyspace("carts"); ok {
-			t.Fatal("n3 is not away")
+			t.Fatal("n3 was not partitioned")
 		}
-		h.setAway("n3", false)
-		pass(5 * compareEvery) // virtual: the comparisons of five seconds
+		h.setUnreachable("n3", false)
+		advanceTime(5 * syncInterval) // virtual time
 		synctest.Wait()
 		want := states[0].View()
 		for _, s := range states {
@@ -84,12 +84,12 @@ func TestNodeThatWasAwayCatchesUp(t *testing.T) {
 				t.Errorf("%s: %v %v %v %v", s.o.Self, carts, island, old, bound)
 			}
 		}
-		// The same through a restart that missed everything.
+		// A node that was down during the changes catches up after a restart.
 		must(states[2].Close())
 		must(states[0].DropKeyspace(ctx, "carts"))
 		put(0, "carts")
 		states[2] = h.open(t, "n3", f, &disks[2], &logs{})
-		pass(5 * compareEvery)
+		advanceTime(5 * syncInterval)
 		synctest.Wait()
 		v := states[2].View()
 		if k, _ := v.Keyspace("carts"); v.Digest != states[0].View().Digest || k.Generation != 2 {
@@ -101,27 +101,27 @@ func TestNodeThatWasAwayCatchesUp(t *testing.T) {
 	})
 }
 
-// A gossiped digest that differs leads to an exchange at once; one that is the same, or from nobody, to none.
+// Only a differing digest from a known member triggers an exchange.
 func TestGossipedDigestLeadsToExchange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, f := newHub(), file(2)
 		a, b := h.open(t, "n1", f, &disk{}, &logs{}), h.open(t, "n2", f, &disk{}, &logs{})
-		h.setAway("n2", true)
+		h.setUnreachable("n2", true)
 		if _, err := a.PutKeyspace(t.Context(), Keyspace{Name: "x", N: 1, R: 1, W: 1, MaxValueBytes: 1}); err != nil {
 			t.Fatal(err)
 		}
-		h.setAway("n2", false)
+		h.setUnreachable("n2", false)
 		synctest.Wait()
 		calls := func() int { h.mu.Lock(); defer h.mu.Unlock(); return h.mu.calls }
 		before := calls()
-		b.heard("n1", b.View().Digest)
-		b.heard("n9", [32]byte{1})
-		b.heard("n2", [32]byte{1})
+		b.onGossipDigest("n1", b.View().Digest)
+		b.onGossipDigest("n9", [32]byte{1})
+		b.onGossipDigest("n2", [32]byte{1})
 		synctest.Wait()
 		if calls() != before {
-			t.Error("an exchange for nothing")
+			t.Error("unexpected exchange")
 		}
-		b.heard("n1", a.View().Digest)
+		b.onGossipDigest("n1", a.View().Digest)
 		synctest.Wait()
 		if b.View().Digest != a.View().Digest || calls() != before+1 {
 			t.Errorf("%d exchanges", calls()-before)
@@ -147,13 +147,13 @@ func TestReachable(t *testing.T) {
 			}
 		}
 		if !s.Reachable("n1") || s.Reachable("n9") {
-			t.Error("this node is, a stranger is not")
+			t.Error("want self reachable and a non-member unreachable")
 		}
 		is(true, "before any gossip")
 		s.Observe("n2", ErrSilent)
 		is(true, "one slow answer")
 		s.Observe("n2", nil)
-		pass(quietFor)
+		advanceTime(minSilence)
 		s.Observe("n2", ErrSilent)
 		s.Observe("n2", context.DeadlineExceeded)
 		is(true, "not in a row, and a deadline says nothing")
@@ -165,11 +165,11 @@ func TestReachable(t *testing.T) {
 		is(true, "some wait, but it answers others")
 		s.Observe("n2", fmt.Errorf("wrapped: %w", errCut))
 		is(false, "no connection")
-		pass(suspicionWithoutProbe)
+		advanceTime(suspicionWithoutProbe)
 		is(true, "after a rest")
 		s.Observe("n2", nil)
 		is(true, "an answer")
-		pass(2 * trustAnswer)
+		advanceTime(2 * responseTrustPeriod)
 		e.Down("n2")
 		is(false, "down")
 		s.Observe("n2", nil)
@@ -177,19 +177,19 @@ func TestReachable(t *testing.T) {
 		s.Observe("n2", errCut)
 		is(false, "down, and the last request failed")
 		s.Observe("n2", nil)
-		pass(trustAnswer)
+		advanceTime(responseTrustPeriod)
 		is(false, "down, and the answer is old")
 		s.Observe("n2", errCut)
 		e.Up("n2")
-		is(true, "up forgets failures where nobody probes")
+		is(true, "without probes, up clears failures")
 		if !s.Reachable("n3") {
-			t.Error("n3 has nothing to do with it")
+			t.Error("n3 was affected by another node's failures")
 		}
 	})
 }
 
-// TestProbes: a suspect member is left alone until a probe is answered, whatever gossip says; probes go at once, then with
-// growing pauses, one at a time, and stop when nobody is suspect.
+// A suspect member stays unreachable until it answers a probe, regardless of gossip. Probes start
+// immediately, run one at a time with backoff, and stop when the member recovers.
 func TestProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHub()
@@ -225,38 +225,38 @@ func TestProbes(t *testing.T) {
 		}
 		e := o.Gossip.(*fakeGossip).events
 		s.Observe("n2", errCut)
-		pass(10 * time.Second)
+		advanceTime(10 * time.Second)
 		if n := set(false, false); n < 20 || n > 40 {
 			t.Errorf("%d probes in 10 s", n)
 		}
 		e.Up("n2")
 		if s.Reachable("n2") {
-			t.Error("gossip alone brings back what requests found dead")
+			t.Error("gossip cleared a suspicion without a probe")
 		}
 		before := set(false, true)
-		pass(10 * time.Second)
+		advanceTime(10 * time.Second)
 		if n := set(true, false) - before; n < 8 || n > 13 {
 			t.Errorf("%d probes that hang in 10 s", n)
 		}
-		pass(livenessTimeout + 2*probePauseMax)
+		advanceTime(probeBaseTimeout + 2*maxProbeBackoff)
 		if !s.Reachable("n2") {
-			t.Error("it is back, and nobody noticed")
+			t.Error("recovered member is still unreachable")
 		}
 		before = set(true, false)
-		pass(time.Minute)
+		advanceTime(time.Minute)
 		if n := set(true, false); n != before {
 			t.Errorf("%d probes of a healthy member", n-before)
 		}
 		e.Down("n2")
-		pass(10 * time.Second)
+		advanceTime(10 * time.Second)
 		if !s.Reachable("n2") {
-			t.Error("gossip does not hear it, but it answers")
+			t.Error("a response did not override gossip")
 		}
 	})
 }
 
-// A member that does not answer delays a change by a second at most, and Close waits for nobody.
-func TestSilentMember(t *testing.T) {
+// An unresponsive member delays a change by at most a second, and does not delay Close.
+func TestUnresponsiveMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHub()
 		o := h.options("n1", file(3), &disk{}, &logs{})
@@ -279,7 +279,7 @@ func TestSilentMember(t *testing.T) {
 	})
 }
 
-// Nodes that change things at the same time, while one is closed and opened again, agree in the end and lose nothing.
+// Concurrent changes converge without loss, even while a node restarts.
 func TestConcurrentChangesConverge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, f := newHub(), file(3)
@@ -305,7 +305,7 @@ func TestConcurrentChangesConverge(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		pass(10 * compareEvery)
+		advanceTime(10 * syncInterval)
 		synctest.Wait()
 		for _, s := range states {
 			v := s.View()

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A new node keeps what its file says to itself, gives it up for what the others know, and believes it if nobody knows better.
+// A fresh node does not share its metadata. It adopts the cluster's, or persists its own after Trust.
 func TestFreshNode(t *testing.T) {
 	t.Parallel()
 	l, d := &logs{}, &disk{}
@@ -36,20 +36,20 @@ func TestFreshNode(t *testing.T) {
 	s := open()
 	members(s, 4)
 	if _, state, err := s.Sync(old.View().Digest, nil); err != nil || state != nil || !s.Fresh() {
-		t.Fatalf("a new node tells what its file says: %d bytes, %v", len(state), err)
+		t.Fatalf("fresh node shared its metadata: %d bytes, %v", len(state), err)
 	}
 	if _, err := s.PutKeyspace(t.Context(), keyspace("early")); !errors.Is(err, ErrApart) {
-		t.Fatalf("a change that may be lost: %v", err)
+		t.Fatalf("change on a fresh node: %v", err)
 	}
 	if _, _, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || !s.Fresh() {
 		t.Fatalf("it adopted a cluster that admission has not chosen: %v", err)
 	}
 	s.Expect([16]byte{1})
 	if _, found, _ := d.load(); found {
-		t.Fatal("it is on the disk before it is believed")
+		t.Fatal("metadata was saved before Trust")
 	}
 	if _, state, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || len(state) > 0 || s.Fresh() {
-		t.Fatalf("it does not take over what others know: %d bytes, %v", len(state), err)
+		t.Fatalf("fresh node did not adopt the metadata: %d bytes, %v", len(state), err)
 	}
 	members(s, 3)
 	if err := s.Close(); err != nil {
@@ -59,7 +59,7 @@ func TestFreshNode(t *testing.T) {
 	members(s, 3)
 	outside = true
 	if _, state, err := s.Sync([32]byte{}, nil); err != nil || state != nil || !s.Apart() {
-		t.Fatalf("one that is no member any more tells what it knows: %d bytes, %v", len(state), err)
+		t.Fatalf("rejected node shared its metadata: %d bytes, %v", len(state), err)
 	}
 
 	d, outside = &disk{}, false
@@ -68,7 +68,7 @@ func TestFreshNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, found, _ := d.load(); !found {
-		t.Fatal("what is believed is not on the disk")
+		t.Fatal("Trust did not save the metadata")
 	}
 	before := s.View().Digest
 	if after, _, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || after != before {
@@ -94,7 +94,7 @@ func TestFoundersAgreeOnClusterID(t *testing.T) {
 	claim(t, a, 1)
 	claim(t, b, 2)
 	earlier := a.View().ClusterID()
-	if err := errors.Join(a.take(b.View().encoded), b.take(a.View().encoded)); err != nil {
+	if err := errors.Join(a.joinEncoded(b.View().encoded), b.joinEncoded(a.View().encoded)); err != nil {
 		t.Fatal(err)
 	}
 	if got := b.View().Lineage(); got.ID != a.View().ClusterID() || !got.Has(earlier) || l.count("level=ERROR") > 0 {

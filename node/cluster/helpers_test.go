@@ -68,7 +68,7 @@ func (l *logs) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelInfo}))
 }
 
-// disk keeps what Save stores.
+// disk is in-memory storage for Options.Load and Options.Save.
 type disk struct {
 	mu struct {
 		sync.Mutex
@@ -95,13 +95,13 @@ func (d *disk) save(b []byte) error {
 	return nil
 }
 
-func (d *disk) breakDown(err error) {
+func (d *disk) failWith(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.fail = err
 }
 
-// fakeGossip reports what tests say, and digests to all others of its hub at once.
+// fakeGossip reports events injected by tests and delivers digests synchronously through its hub.
 type fakeGossip struct {
 	hub    *hub
 	id     string
@@ -111,7 +111,7 @@ type fakeGossip struct {
 
 func (g *fakeGossip) Start(e Events) error { g.hub.add(g, e); return nil }
 func (g *fakeGossip) Close() error         { g.hub.remove(g); return nil }
-func (g *fakeGossip) SetDigest(d [32]byte) { g.hub.tell(g, d) }
+func (g *fakeGossip) SetDigest(d [32]byte) { g.hub.gossipDigest(g, d) }
 
 var errCut = errors.New("cut")
 
@@ -146,7 +146,7 @@ func (h *hub) remove(g *fakeGossip) {
 	delete(h.mu.states, g.id)
 }
 
-func (h *hub) tell(from *fakeGossip, d [32]byte) {
+func (h *hub) gossipDigest(from *fakeGossip, d [32]byte) {
 	h.mu.Lock()
 	from.set = append(from.set, d)
 	var to []Events
@@ -161,7 +161,7 @@ func (h *hub) tell(from *fakeGossip, d [32]byte) {
 	}
 }
 
-func (h *hub) setAway(id string, away bool) {
+func (h *hub) setUnreachable(id string, away bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.away[id] = away
@@ -202,7 +202,7 @@ func (h *hub) options(id string, f *config.Cluster, d *disk, l *logs) Options {
 	}
 }
 
-// alone opens n1 of f without anybody to talk to.
+// alone opens node n1 of f without peers.
 func alone(t *testing.T, f *config.Cluster, d *disk) *State {
 	t.Helper()
 	return open(t, f, "n1", d)
@@ -231,14 +231,14 @@ func keyspace(name string) Keyspace {
 	}
 }
 
-// silent is an Exchange with a node that takes everything and says nothing.
+// silent is an Exchange that never responds.
 func silent(ctx context.Context, _ string, _ [32]byte, _ []byte) ([32]byte, []byte, error) {
 	<-ctx.Done()
 	return [32]byte{}, nil, ctx.Err()
 }
 
-// pass lets virtual time pass.
-func pass(d time.Duration) { <-time.After(d) }
+// advanceTime lets virtual time pass.
+func advanceTime(d time.Duration) { <-time.After(d) }
 
-// contextOf is for tests that have none.
+// contextOf returns a context for helpers without a *testing.T.
 func contextOf() context.Context { return context.Background() }

@@ -27,7 +27,7 @@ func processKey(id string) string { return kindProcess + "/" + id }
 
 // MemberState returns the state of a member or former member.
 func (v *View) MemberState(id string) MemberState {
-	m, _ := v.anyone(id)
+	m, _ := v.memberOrFormer(id)
 	claim := v.doc.records[processKey(id)]
 	return MemberState{v.doc.records[memberKey(id)].version, m.Status, m.Life, Claim{claim.version, string(claim.body)}}
 }
@@ -52,7 +52,7 @@ func (v *View) CheckBoot(h Identity) error {
 func (s *State) Admit(h Identity) error {
 	v := s.View()
 	m, member := v.Member(h.Node)
-	_, known := v.anyone(h.Node)
+	_, known := v.memberOrFormer(h.Node)
 	seen, diskKnown := v.identities[h.Disk]
 	switch {
 	case !known:
@@ -86,7 +86,7 @@ func (s *State) RecordBoot(h Identity, life uint64) error {
 	}); err != nil {
 		return fmt.Errorf("admit %.64q: %w", h.Node, err)
 	}
-	s.compareSoon(s.others()...)
+	s.scheduleSync(s.reachablePeers()...)
 	return nil
 }
 
@@ -108,7 +108,7 @@ func (s *State) Claim(self Identity, life, after uint64) (Claim, error) {
 		if c.old.ClusterID() == "" {
 			c.write(kindID, record{version: 1, writer: c.self, body: hex.AppendEncode(nil, self.Disk[:])})
 		}
-		if c.next, err = ownAddresses(c.next, c.self, s.o.File); err != nil {
+		if c.next, err = withOwnAddresses(c.next, c.self, s.o.File); err != nil {
 			return err
 		}
 		return c.putBoot(self, life)
@@ -136,7 +136,7 @@ func (s *State) Restore(self Identity) error {
 func (s *State) Reset() error {
 	s.changes.Lock()
 	defer s.changes.Unlock()
-	initial, err := birth(s.o.File)
+	initial, err := bootstrapRecords(s.o.File)
 	if err != nil {
 		return err
 	}

@@ -5,38 +5,38 @@ import (
 	"time"
 )
 
-// maxLimited bounds what a limiter remembers; beyond it starts afresh.
-const maxLimited = 1024
+// maxLimiterKeys is the number of keys at which a Limiter clears its state.
+const maxLimiterKeys = 1024
 
-// Limiter lets the same thing through only now and then.
+// Limiter rate-limits events, such as log messages, by key.
 type Limiter struct {
-	now   func() time.Time
-	every time.Duration
-	// mu guards when each thing was let through last.
+	now      func() time.Time
+	interval time.Duration
+	// mu guards the time at which each key was last allowed.
 	mu struct {
 		sync.Mutex
 		last map[string]time.Time
 	}
 }
 
-// NewLimiter returns a limiter that lets each thing through once in a time.
-func NewLimiter(now func() time.Time, every time.Duration) *Limiter {
-	l := &Limiter{now: now, every: every}
+// NewLimiter returns a limiter that allows each key once per interval.
+func NewLimiter(now func() time.Time, interval time.Duration) *Limiter {
+	l := &Limiter{now: now, interval: interval}
 	l.mu.last = make(map[string]time.Time)
 	return l
 }
 
-// Allow reports whether the thing was not let through for a while, and lets it through if so.
-func (l *Limiter) Allow(what string) bool {
+// Allow reports whether an event with this key may happen now, and records it if so.
+func (l *Limiter) Allow(key string) bool {
 	now := l.now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if last, ok := l.mu.last[what]; ok && now.Sub(last) < l.every {
+	if last, ok := l.mu.last[key]; ok && now.Sub(last) < l.interval {
 		return false
 	}
-	if len(l.mu.last) >= maxLimited {
+	if len(l.mu.last) >= maxLimiterKeys {
 		clear(l.mu.last)
 	}
-	l.mu.last[what] = now
+	l.mu.last[key] = now
 	return true
 }

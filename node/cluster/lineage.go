@@ -33,7 +33,7 @@ func (v *View) Lineage() Lineage {
 	}
 	l.RestoredFrom = strings.Fields(string(v.doc.records[kindRestored].body))
 	connected := l.Members()
-	for _, m := range v.born {
+	for _, m := range v.founders {
 		l.Founders = append(l.Founders, m.ID)
 		l.Partial = l.Partial || !connected[m.ID]
 	}

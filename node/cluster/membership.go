@@ -10,29 +10,32 @@ import (
 	"dynamo/node/ring"
 )
 
-// The membership is changed by administrators only (Dynamo paper, section 4.8.1): they say what is to be, and the nodes take
-// one step after the other towards it, whoever is there to take it. A Decision changes the status of a member; Place makes the
-// ring that follows from it; Retire gives up the rings before it, once the new owners hold what the old ones did; Finish says
-// who is a full member then, and who is none.
+// Only administrators change the membership (Dynamo paper, section 4.8.1). A change has four steps,
+// and any node can perform the next one:
+//
+// 1. Decide sets the member's status.
+// 2. Place adds a ring for the new membership.
+// 3. Retire deactivates the older rings once the new owners have all data.
+// 4. Finish marks joining members as up and leaving members as removed.
 
-// Decision is what an administrator wants of the membership. Decisions are idempotent.
+// Decision is an idempotent membership change requested by an administrator.
 type Decision struct {
 	name string
 	do   func(c *change) error
 }
 
-// Decide carries a decision out. Errors wrap ErrConflict, ErrUnknown and ErrInvalid, as the decision says.
+// Decide applies a decision. Depending on d, errors wrap ErrConflict, ErrUnknown or ErrInvalid.
 func (s *State) Decide(ctx context.Context, d Decision) (*View, error) {
-	v, err := s.applyEverywhere(ctx, d.do)
+	v, err := s.applyAndBroadcast(ctx, d.do)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
 	}
 	return v, nil
 }
 
-// Preview returns what the metadata would be after a decision, and changes nothing. Errors are those of Decide.
+// Preview returns the view or error that Decide would return, without changing anything.
 func (s *State) Preview(d Decision) (*View, error) {
-	c := s.change()
+	c := s.newChange()
 	if err := d.do(c); err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
 	}
@@ -64,41 +67,41 @@ func (c *change) result() (*View, error) {
 	return newView(doc, c.old)
 }
 
-// Join makes a node a member, or says once more that it is to be one. A member that has another zone or weight by now gets its new share
-// of the partitions. It takes over partitions once it runs: those of m.Replaces
-// if that is given, whose member leaves then, or is removed at once if it is lost. Errors wrap ErrConflict if another member has
-// the id or an address of it, or if the one to replace is no member; and ErrInvalid.
+// Join adds a member, or updates the zone and weight of an existing one. The node receives
+// partitions once it is running. If m.Replaces is set, it receives that member's partitions, and
+// that member leaves, or is removed immediately if lost is set. Errors wrap ErrInvalid, or
+// ErrConflict if the ID or an address is taken or m.Replaces is not a member.
 //
 // Joining a leaving member cancels its leave; lost then has the same meaning as for [Cancel].
 func Join(m Member, lost bool) Decision {
 	return Decision{"join", func(c *change) error { return c.join(m, lost) }}
 }
 
-// Leave has a member hand over all that it holds and go. Errors wrap ErrUnknown if there is no such member, and ErrConflict if
-// too few would be left for the copies of a keyspace.
+// Leave decommissions a member: it transfers its data and is then removed. Errors wrap ErrUnknown
+// if there is no such member, or ErrConflict if fewer than N members would remain for a keyspace.
 func Leave(id string) Decision {
-	return Decision{"leave", func(c *change) error { return c.part(id, Leaving) }}
+	return Decision{"leave", func(c *change) error { return c.leaveOrRemove(id, Leaving) }}
 }
 
-// Remove takes a member out that is gone for good: nobody talks to it any more, and the others make up its copies from their
-// own. Errors are as for Leave.
+// Remove removes a permanently lost member. The other nodes reject it from then on and restore its
+// replicas from their own. Errors are as for Leave.
 func Remove(id string) Decision {
-	return Decision{"remove", func(c *change) error { return c.part(id, Removed) }}
+	return Decision{"remove", func(c *change) error { return c.leaveOrRemove(id, Removed) }}
 }
 
 func (c *change) join(m Member, lost bool) error {
-	was, known := c.old.anyone(m.ID)
+	was, known := c.old.memberOrFormer(m.ID)
 	m.Status, m.Joined, m.Life = Joining, was.Joined, was.Life
-	if !m.check() || !validPlace(m.Zone, m.Weight) {
-		return fmt.Errorf("node %.64q: %w: it wants an id, a zone, and a weight of 1 to %d", m.ID, ErrInvalid, ring.MaxWeight)
+	if !m.valid() || !validPlace(m.Zone, m.Weight) {
+		return fmt.Errorf("node %.64q: %w: an id, a zone and a weight of 1 to %d are required", m.ID, ErrInvalid, ring.MaxWeight)
 	}
 	if known && was.Status != Removed {
-		return c.again(was, m, lost)
+		return c.joinExisting(was, m, lost)
 	}
 	if known {
 		m.Life++
 	}
-	if err := c.old.free(m, lost); err != nil {
+	if err := c.old.checkCanJoin(m, lost); err != nil {
 		return err
 	}
 	if c.old.Placed(m.ID) {
@@ -120,15 +123,16 @@ func (c *change) join(m Member, lost bool) error {
 	return c.decide(m)
 }
 
-// again accepts that a member is to join as it did already, or with another zone or weight.
-func (c *change) again(was, m Member, lost bool) error {
-	old, there := c.old.Member(m.Replaces)
+// joinExisting handles a join of a current member: a retry, a new zone or weight, or the
+// cancellation of a leave.
+func (c *change) joinExisting(was, m Member, lost bool) error {
+	old, present := c.old.Member(m.Replaces)
 	switch {
 	case was.Status == Leaving && m.Replaces != "":
 		return fmt.Errorf("node %s is leaving the cluster: %w", m.ID, ErrConflict)
 	case !slices.Equal(was.addresses(), m.addresses()):
 		return fmt.Errorf("node %s is already a member, with http %s, peer %s and gossip %s: %w", m.ID, was.HTTP, was.Peer, was.Gossip, ErrConflict)
-	case there && old.Status != Leaving:
+	case present && old.Status != Leaving:
 		return fmt.Errorf("node %s is already a member and cannot replace node %s: decommission that one, or remove it if it is lost: %w", m.ID, old.ID, ErrConflict)
 	}
 	updated := was.Zone != m.Zone || was.Weight != m.Weight
@@ -151,14 +155,14 @@ func (c *change) setPlace(m Member, zone string, weight int) error {
 	return c.put(placeKey(m.ID), placeBody{ID: m.ID, Zone: zone, Weight: weight, Life: m.Life})
 }
 
-// addresses of a member, equal ones written equally.
+// addresses returns the member's addresses in canonical form.
 func (m Member) addresses() []string {
 	return []string{config.CanonicalAddress(m.HTTP), config.CanonicalAddress(m.Peer), config.CanonicalAddress(m.Gossip)}
 }
 
-// replace has a member go whose partitions wait for another node.
+// replace marks a replaced member as leaving, or as removed if it is lost.
 func (c *change) replace(id string, lost bool) error {
-	old, ok := c.old.anyone(id)
+	old, ok := c.old.memberOrFormer(id)
 	switch {
 	case !ok || old.Status == Removed && !c.old.Placed(id):
 		return fmt.Errorf("the node to replace, %.64q, is not a member: %w", id, ErrConflict)
@@ -173,9 +177,9 @@ func (c *change) replace(id string, lost bool) error {
 	return c.decide(old)
 }
 
-// free refuses a member with an address that another one has, and one more than there are partitions.
+// checkCanJoin fails if an address of m is taken or if there would be more members than partitions.
 // A lost member that m replaces does not count.
-func (v *View) free(m Member, lost bool) error {
+func (v *View) checkCanJoin(m Member, lost bool) error {
 	others := slices.DeleteFunc(slices.Clone(v.Members), func(o Member) bool { return lost && o.ID == m.Replaces })
 	if len(others) >= v.Ring.Q() {
 		return fmt.Errorf("node %s: a cluster with %d partitions cannot have more than %d nodes: %w", m.ID, v.Ring.Q(), len(v.Members), ErrConflict)
@@ -190,8 +194,8 @@ func (v *View) free(m Member, lost bool) error {
 	return nil
 }
 
-func (c *change) part(id string, status Status) error {
-	m, known := c.old.anyone(id)
+func (c *change) leaveOrRemove(id string, status Status) error {
+	m, known := c.old.memberOrFormer(id)
 	switch {
 	case !known:
 		return fmt.Errorf("node %.64q: %w", id, ErrUnknown)
@@ -200,17 +204,17 @@ func (c *change) part(id string, status Status) error {
 	case m.Status == Joining && !c.old.Placed(id):
 		return c.cancelJoin(m, false)
 	}
-	if err := c.old.spares(m); err != nil {
+	if err := c.old.checkCanLeave(m); err != nil {
 		return err
 	}
 	m.Status, m.Cancelled = status, false
 	return c.decide(m)
 }
 
-// spares refuses to let a member go if too few would be left for the copies of a keyspace.
-func (v *View) spares(gone Member) error {
+// checkCanLeave fails if fewer than N members would remain for some keyspace.
+func (v *View) checkCanLeave(gone Member) error {
 	if gone.Status == Leaving {
-		return nil // that was decided before
+		return nil // checked when the leave began
 	}
 	left := 0
 	for _, m := range v.Members {
@@ -226,8 +230,7 @@ func (v *View) spares(gone Member) error {
 	return nil
 }
 
-// anyone returns a member, or a former one.
-func (v *View) anyone(id string) (Member, bool) {
+func (v *View) memberOrFormer(id string) (Member, bool) {
 	if m, ok := v.members[id]; ok {
 		return m, true
 	}
@@ -242,16 +245,16 @@ func (v *View) anyone(id string) (Member, bool) {
 // accepted for the same member before it learned of the removal.
 const removalLead = 100
 
-// decide writes a member as an administrator wants it.
+// decide writes a member record on behalf of an administrator.
 func (c *change) decide(m Member) error {
 	key := memberKey(m.ID)
-	if was, known := c.old.anyone(m.ID); !known || was.Status != m.Status {
+	if was, known := c.old.memberOrFormer(m.ID); !known || was.Status != m.Status {
 		m.Decided = c.now
 	}
 	if m.Status == Removed && c.old.Placed(m.ID) {
 		c.recordLoss(m.ID)
 	}
-	if err := c.prevail(key, m.body()); err != nil {
+	if err := c.putWithPriority(key, m.body()); err != nil {
 		return err
 	}
 	if r, written := c.next[key]; written && m.Status == Removed {
@@ -261,9 +264,9 @@ func (c *change) decide(m Member) error {
 	return nil
 }
 
-// prevail is put for what an administrator wants: it counts for more than a step that a node takes meanwhile without having heard
-// of it.
-func (c *change) prevail(key string, body any) error {
+// putWithPriority is like put but skips a version, so that an administrator's change wins over a
+// concurrent automatic step on another node.
+func (c *change) putWithPriority(key string, body any) error {
 	if err := c.put(key, body); err != nil {
 		return err
 	}
@@ -274,21 +277,22 @@ func (c *change) prevail(key string, body any) error {
 	return nil
 }
 
-// Place puts a ring in force that has the members as they ought to be; false if the newest one does. Those that join are placed
-// once heard says that they run. While partitions move, only a removal or a cancellation adds another ring.
-func (s *State) Place(ctx context.Context, heard func(id string) bool) (bool, error) {
+// Place adds a ring if the newest one does not match the membership, and reports whether it did. A
+// joining member is placed only once running returns true for it. While partitions are moving, only
+// a removal or a cancellation adds another ring.
+func (s *State) Place(ctx context.Context, running func(id string) bool) (bool, error) {
 	answers := make(map[string]bool)
-	_, due := s.View().due(func(id string) bool {
-		answers[id] = heard(id)
+	_, due := s.View().nextRing(func(id string) bool {
+		answers[id] = running(id)
 		return answers[id]
 	})
 	if !due {
 		return false, nil
 	}
 	placed := false
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
-		// Nobody is asked in here: whoever answers may have to be admitted first, which is a change as well.
-		history, due := c.old.due(func(id string) bool { return answers[id] })
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
+		// Use the cached answers. Contacting a node may admit it, which needs the lock held here.
+		history, due := c.old.nextRing(func(id string) bool { return answers[id] })
 		if !due {
 			return nil
 		}
@@ -296,7 +300,7 @@ func (s *State) Place(ctx context.Context, heard func(id string) bool) (bool, er
 			return err
 		}
 		placed = true
-		return c.put(ringKey(c.old.newest().number+1, c.self), bodyOf(history))
+		return c.put(ringKey(c.old.newest().number+1, c.self), newRingBody(history))
 	})
 	if err != nil {
 		return false, fmt.Errorf("place members: %w", err)
@@ -304,25 +308,25 @@ func (s *State) Place(ctx context.Context, heard func(id string) bool) (bool, er
 	return placed, nil
 }
 
-func bodyOf(history []ring.Member) ringBody {
+func newRingBody(history []ring.Member) ringBody {
 	var b ringBody
 	for _, m := range history {
-		b.Members = append(b.Members, placed{ID: m.ID, Zone: m.Zone, Weight: m.Weight, Joined: m.Joined, Left: m.Left})
+		b.Members = append(b.Members, ringEntry{ID: m.ID, Zone: m.Zone, Weight: m.Weight, Joined: m.Joined, Left: m.Left})
 	}
 	return b
 }
 
-func (v *View) due(heard func(id string) bool) ([]ring.Member, bool) {
+func (v *View) nextRing(running func(id string) bool) ([]ring.Member, bool) {
 	lost := slices.ContainsFunc(v.Former, func(m Member) bool { return v.Ring.Tokens(m.ID) > 0 })
 	if v.Moving() && !lost && !v.reverting() {
 		return nil, false
 	}
-	return v.Wanted(heard)
+	return v.Wanted(running)
 }
 
-// Wanted returns the history of the ring that has the members as they ought to be, and whether that differs from the newest
-// ring.
-func (v *View) Wanted(heard func(id string) bool) ([]ring.Member, bool) {
+// Wanted returns the ring history for the target membership, and whether it differs from that of
+// the newest ring.
+func (v *View) Wanted(running func(id string) bool) ([]ring.Member, bool) {
 	if history, ok := v.earlierHistory(); ok {
 		return history, true
 	}
@@ -335,33 +339,33 @@ func (v *View) Wanted(heard func(id string) bool) ([]ring.Member, bool) {
 	join := func(m Member) {
 		history, changed = append(history, ring.Member{ID: m.ID, Zone: m.Zone, Weight: m.Weight, Joined: order}), true
 	}
-	heirs := make(map[string]bool)
-	there := v.there(heard)
-	spare := len(there) - v.Copies()
+	successors := make(map[string]bool)
+	present := v.placeable(running)
+	spare := len(present) - v.Copies()
 	for _, m := range slices.Concat(v.Members, v.Former) {
 		if m.Status != Leaving && m.Status != Removed || v.Ring.Tokens(m.ID) == 0 {
 			continue
 		}
-		heir, replaced := v.heir(m.ID)
-		if replaced && !there[heir.ID] || !replaced && spare < 0 {
-			spare++ // it stays: its partitions wait for the new node, or it is needed until others have joined
+		successor, replaced := v.unplacedSuccessor(m.ID)
+		if replaced && !present[successor.ID] || !replaced && spare < 0 {
+			spare++ // keep it until its successor, or enough other nodes, have joined
 			continue
 		}
 		order++
 		i := slices.IndexFunc(history, func(h ring.Member) bool { return h.ID == m.ID && h.Left == 0 })
 		history[i].Left, changed = order, true
 		if replaced {
-			join(heir)
-			heirs[heir.ID] = true
+			join(successor)
+			successors[successor.ID] = true
 		}
 	}
 	for _, m := range v.Members {
-		if i := v.misplaced(m); i >= 0 && there[m.ID] {
-			order++ // it takes its own place, and gives or takes what its share has changed by
+		if i := v.misplaced(m); i >= 0 && present[m.ID] {
+			order++ // the member replaces itself, so only the difference in its share moves
 			history[i].Left = order
 			join(m)
 		}
-		if there[m.ID] && v.Ring.Tokens(m.ID) == 0 && !heirs[m.ID] {
+		if present[m.ID] && v.Ring.Tokens(m.ID) == 0 && !successors[m.ID] {
 			order++
 			join(m)
 		}
@@ -369,8 +373,8 @@ func (v *View) Wanted(heard func(id string) bool) ([]ring.Member, bool) {
 	return history, changed
 }
 
-// misplaced returns where the history of the newest ring has a member with another zone or weight than an administrator has given it
-// since, -1 if nowhere.
+// misplaced returns the index of m in the newest ring's history if that entry has an outdated zone
+// or weight, and -1 otherwise.
 func (v *View) misplaced(m Member) int {
 	return slices.IndexFunc(v.newest().history, func(h ring.Member) bool {
 		return h.ID == m.ID && h.Left == 0 && m.differsFrom(h)
@@ -379,48 +383,48 @@ func (v *View) misplaced(m Member) int {
 
 // differsFrom reports whether m was given a different zone or weight than its entry in a ring has.
 func (m Member) differsFrom(h ring.Member) bool {
-	return m.recorded.Weight > 0 && (h.Zone != m.Zone || h.Weight != m.Weight)
+	return m.original.Weight > 0 && (h.Zone != m.Zone || h.Weight != m.Weight)
 }
 
-// Misplaced reports whether a member is still to get the share of the partitions that its zone and weight ask for.
+// Misplaced reports whether the newest ring has an outdated zone or weight for m.
 func (v *View) Misplaced(m Member) bool { return v.misplaced(m) >= 0 }
 
-// body is what the record of a member says.
+// body returns m as stored in its member record, without the overrides of a place record.
 func (m Member) body() Member {
-	if m.recorded.Weight > 0 {
-		m.Zone, m.Weight = m.recorded.Zone, m.recorded.Weight
+	if m.original.Weight > 0 {
+		m.Zone, m.Weight = m.original.Zone, m.original.Weight
 	}
 	return m
 }
 
-// there are the members that are to stay, and either have partitions or run and so can be given some.
-func (v *View) there(heard func(id string) bool) map[string]bool {
-	there := make(map[string]bool)
+// placeable returns the up and joining members that own partitions or are running.
+func (v *View) placeable(running func(id string) bool) map[string]bool {
+	present := make(map[string]bool)
 	for _, m := range v.Members {
-		if (m.Status == Up || m.Status == Joining) && (v.Ring.Tokens(m.ID) > 0 || heard(m.ID)) {
-			there[m.ID] = true
+		if (m.Status == Up || m.Status == Joining) && (v.Ring.Tokens(m.ID) > 0 || running(m.ID)) {
+			present[m.ID] = true
 		}
 	}
-	return there
+	return present
 }
 
-// Places counts the members that have partitions, and are to keep some.
-func (v *View) Places() int { return len(v.there(func(string) bool { return false })) }
+// Places returns the number of members that own partitions and are not leaving.
+func (v *View) Places() int { return len(v.placeable(func(string) bool { return false })) }
 
-// Short reports whether those that are to stay are too few to hold all copies until others have joined.
+// Short reports whether [View.Places] is less than the N of some keyspace.
 func (v *View) Short() bool { return v.Places() < v.Copies() }
 
-// Copies is the largest N of all keyspaces, 0 if there are none.
+// Copies returns the largest N of all keyspaces, or 0 if there are none.
 func (v *View) Copies() int {
-	most := 0
+	maxN := 0
 	for _, k := range v.present {
-		most = max(most, k.N)
+		maxN = max(maxN, k.N)
 	}
-	return most
+	return maxN
 }
 
-// heir returns the node that takes the place of another one, if there is one that has not done so yet.
-func (v *View) heir(id string) (Member, bool) {
+// unplacedSuccessor returns a joining member that replaces id and has no partitions yet.
+func (v *View) unplacedSuccessor(id string) (Member, bool) {
 	i := slices.IndexFunc(v.Members, func(m Member) bool {
 		return m.Replaces == id && m.Status == Joining && v.Ring.Tokens(m.ID) == 0
 	})
@@ -439,15 +443,15 @@ func (v *View) RingOf(history []ring.Member) (*ring.Ring, error) {
 	return r, nil
 }
 
-// Retire gives up the rings before the newest one, and each N that is not wanted any more. The caller knows that every member has had
-// these rings and numbers in force, has ended all requests from before, and that all owners have got since then what the others
-// held. Nothing happens if others are in force by now.
+// Retire deactivates all rings but the newest, and each superseded N. It is a no-op unless rings
+// still equals [View.Rings]. The caller must have verified that every member activated these rings
+// and finished all earlier requests, and that all owners have since received the others' data.
 func (s *State) Retire(ctx context.Context, rings string) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		if c.old.Rings() != rings || !c.old.Moving() {
 			return nil
 		}
-		if err := c.giveUpNumbers(); err != nil || len(c.old.placements) == 1 {
+		if err := c.finishResizes(); err != nil || len(c.old.placements) == 1 {
 			return err
 		}
 		newest := c.old.newest()
@@ -455,7 +459,7 @@ func (s *State) Retire(ctx context.Context, rings string) error {
 		if err != nil {
 			return err
 		}
-		// The order of floors is that of their rings, whoever writes them.
+		// The version is the ring number, so the floor only rises, whichever node writes it.
 		c.write(kindFloor, record{version: newest.number, body: body})
 		for _, p := range c.old.placements[:len(c.old.placements)-1] {
 			if p.id != "" {
@@ -470,8 +474,8 @@ func (s *State) Retire(ctx context.Context, rings string) error {
 	return nil
 }
 
-// Finish ends what the members are doing, once one ring alone is in force: those that joined are full members, and those that
-// left and hold nothing any more, as drained says, are none.
+// Finish completes membership changes once a single ring is active. Placed joining members become
+// Up. Leaving members become Removed if drained reports that they store no data.
 func (s *State) Finish(ctx context.Context, drained func(id string) bool) error {
 	done := func(v *View, m Member) (Member, bool) {
 		switch placed := v.Ring.Tokens(m.ID) > 0; {
@@ -496,7 +500,7 @@ func (s *State) Finish(ctx context.Context, drained func(id string) bool) error 
 	if len(next) == 0 {
 		return nil
 	}
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		for _, m := range next {
 			if c.old.Rings() != v.Rings() || c.old.members[m.ID] != v.members[m.ID] {
 				continue // changed while drained was running, for example by a cancellation
@@ -508,12 +512,12 @@ func (s *State) Finish(ctx context.Context, drained func(id string) bool) error 
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("finish a change of the membership: %w", err)
+		return fmt.Errorf("finish membership change: %w", err)
 	}
 	return nil
 }
 
-// NewMember is a member as a cluster file describes it.
+// NewMember returns the member for a node of the cluster file.
 func NewMember(n config.Node) Member {
 	return Member{ID: n.ID, Zone: n.Zone, Weight: n.Weight, HTTP: n.HTTP, Peer: n.Peer, Gossip: n.Gossip}
 }

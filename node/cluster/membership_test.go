@@ -23,7 +23,7 @@ func newcomer(i int) Member {
 func everybody(string) bool { return true }
 func nobody(string) bool    { return false }
 
-// run takes all steps that are left, as nodes would that find everything in order.
+// run performs all remaining membership steps as if every transfer had succeeded.
 func run(t interface{ Fatal(...any) }, s *State) {
 	ctx := contextOf()
 	for range 10 {
@@ -74,7 +74,7 @@ func TestDecisions(t *testing.T) {
 		"leave":                      {4, []Decision{Leave("n2"), Leave("n2")}, nil, "n1=up n3=up n4=up n2=removed"},
 		"leave too few":              {3, []Decision{Leave("n2")}, ErrConflict, ""},
 		"leave again":                {5, []Decision{Leave("n2"), Leave("n3"), Leave("n4")}, ErrConflict, ""},
-		"leave as a stranger":        {3, []Decision{Leave("n7")}, ErrUnknown, ""},
+		"leave of a non-member":      {3, []Decision{Leave("n7")}, ErrUnknown, ""},
 		"remove":                     {4, []Decision{Remove("n4"), Leave("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
 		"replace":                    {3, []Decision{Join(heir, false), Join(heir, false)}, nil, "n1=up n3=up n4=up n2=removed"},
 		"replace, lost after all":    {3, []Decision{Join(heir, false), Join(heir, true)}, nil, "n1=up n3=up n4=up n2=removed"},
@@ -84,7 +84,7 @@ func TestDecisions(t *testing.T) {
 		"cancel a removal":           {4, []Decision{Remove("n4"), Cancel("n4", false)}, ErrConflict, ""},
 		"cancel nothing":             {3, []Decision{Cancel("n2", false)}, ErrConflict, ""},
 		"cancel an unknown node":     {3, []Decision{Cancel("n7", false)}, ErrUnknown, ""},
-		"join in vain":               {3, []Decision{Join(newcomer(4), false), Remove("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
+		"remove a joining node":      {3, []Decision{Join(newcomer(4), false), Remove("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := alone(t, file(c.nodes), &disk{})
@@ -113,7 +113,7 @@ func TestDecisions(t *testing.T) {
 			if got := describe(s.View()); got != c.want {
 				t.Fatalf("%s, want %s", got, c.want)
 			}
-			for _, d := range c.do[len(c.do)-1:] { // once more, when it is long done
+			for _, d := range c.do[len(c.do)-1:] { // repeat the decision after it has completed
 				if _, err := s.Decide(t.Context(), d); err != nil {
 					t.Fatalf("the same again: %v", err)
 				}
@@ -122,7 +122,7 @@ func TestDecisions(t *testing.T) {
 	}
 }
 
-// TestReplacementMovesNothingElse: the heir takes over the very partitions, and only once it runs.
+// A successor receives exactly the replaced node's partitions, and only once it is running.
 func TestReplacementMovesNothingElse(t *testing.T) {
 	s := alone(t, file(5), &disk{})
 	before := s.View().Ring
@@ -132,7 +132,7 @@ func TestReplacementMovesNothingElse(t *testing.T) {
 		t.Fatal(err)
 	}
 	if placed, err := s.Place(t.Context(), nobody); placed || err != nil {
-		t.Fatalf("placed %t without the heir: %v", placed, err)
+		t.Fatalf("placed %t without the successor: %v", placed, err)
 	}
 	if placed, err := s.Place(t.Context(), everybody); !placed || err != nil {
 		t.Fatalf("placed %t: %v", placed, err)
@@ -155,8 +155,8 @@ func TestReplacementMovesNothingElse(t *testing.T) {
 	}
 }
 
-// TestRingsConverge: whatever administrators and nodes do on their own, and in whatever order they hear of it, all come to the
-// same rings; none is in force that nobody has all members of; and no ring is given up for an older one.
+// Nodes converge on the same rings for any order of commands, steps and exchanges. Active rings
+// contain only known members, and the oldest active ring never moves backward.
 func TestRingsConverge(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		const n = 3
@@ -209,7 +209,7 @@ func TestRingsConverge(t *testing.T) {
 				r.Fatal(err)
 			}
 			if now := s.View().newest().number; now < number {
-				r.Fatalf("ring %d is given up for %d", number, now)
+				r.Fatalf("ring number went from %d back to %d", number, now)
 			}
 		}
 		for range n {
@@ -225,7 +225,7 @@ func TestRingsConverge(t *testing.T) {
 		run(r, states[0])
 		v := states[0].View()
 		if v.Short() {
-			return // whoever is on its way out stays until others have joined
+			return // leaving members stay until others have joined
 		}
 		for _, m := range v.Members {
 			if m.Status != Up || v.Ring.Tokens(m.ID) == 0 || v.Misplaced(m) {
@@ -240,8 +240,8 @@ func TestRingsConverge(t *testing.T) {
 	})
 }
 
-// TestWeightChanges: a member with another weight or zone keeps what it can of its partitions, the first ring stays as it was while it is
-// in force, and the same file on another node changes nothing.
+// A new weight or zone moves as few partitions as possible and leaves the active bootstrap ring
+// unchanged. Repeating the change on another node is a no-op.
 func TestWeightChanges(t *testing.T) {
 	f := file(4)
 	s := alone(t, f, &disk{})
@@ -295,8 +295,8 @@ func TestWeightChanges(t *testing.T) {
 	}
 }
 
-// TestRemovedDiskStaysOut: what a node held before it was removed is out of date for good; with an empty disk it may return.
-func TestRemovedDiskStaysOut(t *testing.T) {
+// A removed node can rejoin with an empty disk, but never with its old one.
+func TestRemovedDiskIsRejected(t *testing.T) {
 	s := alone(t, file(4), &disk{})
 	old, fresh := Identity{Node: "n4", Disk: [16]byte{4}, Boot: 7}, Identity{Node: "n4", Disk: [16]byte{5}, Boot: 1}
 	if err := s.Admit(old); err != nil {

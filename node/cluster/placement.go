@@ -10,27 +10,28 @@ import (
 	"dynamo/node/ring"
 )
 
-// Which rings are in force. A cluster begins with one, which follows from its members at birth. Every later one is a record
-// of its own that is never rewritten, and a floor says which is the oldest in force:
+// A cluster starts with one ring, derived from its initial members. Each later ring has its own
+// record, which does not change while the ring is active:
 //
-//	ring/<number>-<writer>   the membership history that the ring follows from
-//	floor                    the oldest ring in force; the version is its number
+//	ring/<number>-<writer>   the membership history from which the ring is built
+//	floor                    the oldest active ring; the version is its number
 //
-// While partitions move, two rings are in force, or more when administrators acted on both sides of a cut: writes go to
-// the owners by all of them, and reads ask all. Rings are only ever added, and the floor only rises, so nodes
-// may hear of changes in any order; what a node knows is at worst too little, never a ring that others have given up for another.
+// Two rings are active while partitions move, or more if administrators made changes on both sides
+// of a network partition. Reads and writes go to the owners in all active rings. Rings are only
+// added and the floor only rises, so nodes can receive changes in any order: a node's view may be
+// incomplete, but it never contains a ring that others have withdrawn.
 
-// placement is one ring in force.
+// placement is an active ring.
 type placement struct {
-	// id is the key of the ring's record, "" for the ring of the birth.
+	// id is the key of the ring's record, or "" for the bootstrap ring.
 	id     string
 	number uint64
 	ring   *ring.Ring
-	// history is what the ring was built from.
+	// history is the input to ring.New.
 	history []ring.Member
 }
 
-// owners are the first n nodes of the preference list of p. The slice is shared.
+// owners returns the first n nodes of the preference list of p. The slice is shared.
 func (l placement) owners(p ring.Partition, n int) []string {
 	list := l.ring.PreferenceList(p)
 	return list[:min(n, len(list))]
@@ -46,8 +47,8 @@ func (l placement) entry(id string) (ring.Member, bool) {
 	return ring.Member{}, false
 }
 
-// placed is a member in the body of a ring record.
-type placed struct {
+// ringEntry is a member in the body of a ring record.
+type ringEntry struct {
 	ID     string `json:"id"`
 	Zone   string `json:"zone"`
 	Weight int    `json:"weight"`
@@ -55,12 +56,12 @@ type placed struct {
 	Left   uint64 `json:"left,omitempty"`
 }
 
-// ringBody is the body of a ring record. One without members was given up.
+// ringBody is the body of a ring record. A retired ring has no members.
 type ringBody struct {
-	Members []placed `json:"members,omitempty"`
+	Members []ringEntry `json:"members,omitempty"`
 }
 
-// floorBody is the body of the floor.
+// floorBody is the body of the floor record, which names the oldest active ring.
 type floorBody struct {
 	Ring string `json:"ring"`
 }
@@ -76,13 +77,13 @@ func ringNumber(key string) (uint64, bool) {
 	return n, ok && err == nil && n > 0 && n <= maxVersion && strings.HasPrefix(key, kindRing+"/") && len(digits) == 20
 }
 
-// recorded is a ring record that was read.
-type recorded struct {
+// ringRecord is a decoded ring record.
+type ringRecord struct {
 	key     string
 	history []ring.Member
 }
 
-func (c *contents) readRing(key string, body []byte) bool {
+func (c *decodedRecords) readRing(key string, body []byte) bool {
 	var b ringBody
 	if _, ok := ringNumber(key); !ok || json.Unmarshal(body, &b) != nil {
 		return false
@@ -90,7 +91,7 @@ func (c *contents) readRing(key string, body []byte) bool {
 	if len(b.Members) == 0 {
 		return true
 	}
-	r := recorded{key: key}
+	r := ringRecord{key: key}
 	for _, m := range b.Members {
 		r.history = append(r.history, ring.Member{ID: m.ID, Zone: m.Zone, Weight: m.Weight, Joined: m.Joined, Left: m.Left})
 	}
@@ -98,15 +99,15 @@ func (c *contents) readRing(key string, body []byte) bool {
 	return true
 }
 
-// setRings works out the rings in force, the oldest first. It takes those of old, which may be nil, that are the same.
-func (v *View) setRings(c contents, old *View) error {
+// setRings builds the active rings, oldest first. It reuses unchanged rings of old, which may be nil.
+func (v *View) setRings(c decodedRecords, old *View) error {
 	known := make(map[string]placement)
 	if old != nil && old.Ring.Q() == v.doc.partitions {
 		for _, p := range old.placements {
 			known[p.id] = p
 		}
 	}
-	for _, r := range c.rings { // in order of their keys
+	for _, r := range c.rings { // sorted by key
 		if r.key < c.floor {
 			continue
 		}
@@ -124,12 +125,12 @@ func (v *View) setRings(c contents, old *View) error {
 	}
 	if c.floor == "" || len(v.placements) == 0 {
 		p, ok := known[""]
-		if !ok || !slices.Equal(p.history, v.born) {
-			assigned, err := ring.New(v.doc.partitions, v.born)
+		if !ok || !slices.Equal(p.history, v.founders) {
+			assigned, err := ring.New(v.doc.partitions, v.founders)
 			if err != nil {
 				return fmt.Errorf("cluster members: %w", err)
 			}
-			p = placement{ring: assigned, history: v.born}
+			p = placement{ring: assigned, history: v.founders}
 		}
 		v.placements = slices.Insert(v.placements, 0, p)
 	}
@@ -140,7 +141,8 @@ func (v *View) setRings(c contents, old *View) error {
 
 func (v *View) newest() placement { return v.placements[len(v.placements)-1] }
 
-// Rings names the rings in force, and each N that has changed. Nodes for which it is the same agree on who owns what.
+// Rings returns an identifier of the active rings and of all changes of N. Nodes with the same
+// identifier agree on the owners of every key.
 func (v *View) Rings() string { return v.rings }
 
 func (v *View) nameRings() string {
@@ -148,26 +150,28 @@ func (v *View) nameRings() string {
 	for _, p := range v.placements {
 		ids = append(ids, p.id)
 	}
-	if n := v.numbers(); n != "" {
+	if n := v.resizeDigest(); n != "" {
 		ids = append(ids, n)
 	}
 	return strings.Join(ids, " ")
 }
 
-// Moving reports whether copies are on their way to new owners: several rings are in force, or several N of a keyspace.
+// Moving reports whether replicas are moving to new owners, because more than one ring, or more
+// than one N of a keyspace, is active.
 func (v *View) Moving() bool { return len(v.placements) > 1 || v.resizing }
 
-// Resizing reports whether N of some keyspace changes.
+// Resizing reports whether the N of any keyspace is changing.
 func (v *View) Resizing() bool { return v.resizing }
 
-// moves reports whether the keys of a keyspace may have several sets of owners.
-func (v *View) moves(ks Keyspace) bool { return len(v.placements) > 1 || ks.Resizing() }
+// isMoving reports whether the keys of a keyspace may have several sets of owners.
+func (v *View) isMoving(ks Keyspace) bool { return len(v.placements) > 1 || ks.Resizing() }
 
-// PreferenceList returns all nodes that are asked for keys of p, in order, and how many of them ought to hold copies: the
-// first N of the ring, and, while copies move, those by every ring and every N in force, the oldest ring first. The slice is shared.
+// PreferenceList returns the nodes to contact for keys of p, in order, and the number of owners at
+// the start of the list. While replicas are moving, these are the owners for every active ring and
+// N, oldest ring first. The slice is shared.
 func (v *View) PreferenceList(p ring.Partition, ks Keyspace) (list []string, owners int) {
 	newest := v.Ring.PreferenceList(p)
-	if !v.moves(ks) {
+	if !v.isMoving(ks) {
 		return newest, min(ks.N, len(newest))
 	}
 	list = v.Owners(p, ks)
@@ -179,34 +183,34 @@ func (v *View) PreferenceList(p ring.Partition, ks Keyspace) (list []string, own
 	return list, owners
 }
 
-// Owners are the nodes that ought to hold a copy of the keys of p. The slice is shared.
+// Owners returns the nodes that should store the keys of p. The slice is shared.
 func (v *View) Owners(p ring.Partition, ks Keyspace) []string {
-	if !v.moves(ks) {
+	if !v.isMoving(ks) {
 		return v.newest().owners(p, ks.N)
 	}
-	most := ks.most()
+	maxN := ks.maxN()
 	var list []string
 	for _, l := range v.placements {
-		list = appendNew(list, l.owners(p, most))
+		list = appendNew(list, l.owners(p, maxN))
 	}
 	return list
 }
 
-// Quorum is a set of owners among which a request wants its quorum.
+// Quorum is a set of owners in which a request must reach R or W.
 type Quorum struct {
 	Owners []string
 	Copies
 }
 
-// Quorums returns the sets of owners of p in each of which a quorum is wanted: nil for the one set that there is unless
-// copies of it are moving. The owners of the first set have all data.
+// Quorums returns the owner sets of p in each of which a request needs a quorum, or nil if there is
+// only one. The owners in the first set have all data.
 func (v *View) Quorums(p ring.Partition, ks Keyspace) []Quorum {
-	if !v.moves(ks) {
+	if !v.isMoving(ks) {
 		return nil
 	}
 	var out []Quorum
 	for _, l := range v.placements {
-		for _, n := range ks.inForce() {
+		for _, n := range ks.activeCopies() {
 			set := slices.Sorted(slices.Values(l.owners(p, n.N)))
 			if !slices.ContainsFunc(out, func(o Quorum) bool { return o.Copies == n && slices.Equal(o.Owners, set) }) {
 				out = append(out, Quorum{set, n})
@@ -222,7 +226,7 @@ func (v *View) Quorums(p ring.Partition, ks Keyspace) []Quorum {
 // Established returns the owners of p before all unfinished changes of the ring and of N. Other
 // owners are still being filled. The slice is shared.
 func (v *View) Established(p ring.Partition, ks Keyspace) Quorum {
-	copies := ks.inForce()[0]
+	copies := ks.activeCopies()[0]
 	return Quorum{v.placements[0].owners(p, copies.N), copies}
 }
 
@@ -235,12 +239,12 @@ func appendNew(list, more []string) []string {
 	return list
 }
 
-// Placed reports whether a ring in force has that node.
+// Placed reports whether a node owns partitions in any active ring.
 func (v *View) Placed(id string) bool {
 	return slices.ContainsFunc(v.placements, func(p placement) bool { return p.ring.Tokens(id) > 0 })
 }
 
-// Holders are the members that may hold copies: all but those that wait to be given some.
+// Holders returns the members that may store data: all except joining members without partitions.
 func (v *View) Holders() []Member {
 	if !slices.ContainsFunc(v.Members, func(m Member) bool { return m.Status == Joining }) {
 		return v.Members
@@ -248,5 +252,5 @@ func (v *View) Holders() []Member {
 	return slices.DeleteFunc(slices.Clone(v.Members), func(m Member) bool { return m.Status == Joining && !v.Placed(m.ID) })
 }
 
-// Previous is the oldest ring in force, from which partitions move to Ring; the same one if they do not.
+// Previous returns the oldest active ring. It equals Ring unless partitions are moving.
 func (v *View) Previous() *ring.Ring { return v.placements[0].ring }

@@ -11,47 +11,47 @@ import (
 	"strings"
 )
 
-// Bounds of the metadata. They are far above what a cluster needs and far below what would hurt a node.
+// Size limits of the metadata. They protect the node and are far above what a cluster needs.
 const (
 	maxStateBytes = 16 << 20
 	maxRecords    = 100_000
 	maxKeyBytes   = 512
-	maxNameBytes  = 255 // of the cluster and of a writer
+	maxNameBytes  = 255 // cluster and writer names
 	maxBodyBytes  = 1 << 20
-	// maxVersion leaves room to count on: whoever writes a record takes the version after the one it saw.
+	// maxVersion leaves room to increment a version without overflow.
 	maxVersion = 1 << 62
 )
 
-// The encoding is
+// The encoding is:
 //
-//	"DYST", format byte, cluster, Q, count, count records in ascending order of their keys, SHA-256 of all before
+//	"DYST", format byte, cluster, Q, count, records sorted by key, SHA-256 of the preceding bytes
 //
-// with a record being key, version, writer, body. Strings are preceded by their length; numbers are minimal uvarints.
-// Equal metadata has equal bytes, so that the checksum is also the digest by which nodes compare theirs.
+// A record is its key, version, writer and body. Strings are length-prefixed and numbers are minimal
+// uvarints. The encoding is canonical, so the checksum is also the digest that nodes compare.
 const (
 	magic  = "DYST"
 	format = 1
 )
 
-// record is one entry of the metadata. Records are totally ordered, and of two with the same key the greater one stays:
-// that makes the join of two maps commutative, associative and idempotent, whatever the bodies mean. Writers take the
-// version after the one they saw, so that a change beats what it was made from.
+// record is one metadata entry. Records are totally ordered and a join keeps the greater one for
+// each key, which makes it commutative, associative and idempotent. Writers increment the version,
+// so an update wins over the record that it was based on.
 type record struct {
 	version uint64
-	// writer is the node that made this version, "" for what follows from the cluster file at birth.
+	// writer is the node that wrote this version, or "" if all nodes derive the same record.
 	writer string
 	body   []byte
 }
 
-// less reports whether r gives way to o.
+// less reports whether o wins a join with r.
 func (r record) less(o record) bool {
 	return cmp.Or(cmp.Compare(r.version, o.version), cmp.Compare(r.writer, o.writer), bytes.Compare(r.body, o.body)) < 0
 }
 
-// records are the metadata by key. A map that was published is never changed.
+// records maps keys to records. It is immutable once published.
 type records map[string]record
 
-// join returns the least upper bound of both, and whether that is more than r. Neither is changed.
+// join returns the least upper bound of r and o, and whether it differs from r. It modifies neither.
 func (r records) join(o records) (records, bool) {
 	out, grown := r, false
 	for key, theirs := range o {
@@ -67,7 +67,7 @@ func (r records) join(o records) (records, bool) {
 	return out, grown
 }
 
-// identities are the records of disks alone.
+// identities returns only the disk identity records.
 func (r records) identities() records {
 	out := make(records)
 	for key, rec := range r {
@@ -116,8 +116,7 @@ func appendBytes[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// decode is the inverse of encode: it accepts exactly what encode returns. The records do not refer to b. Errors wrap
-// ErrFormat.
+// decode accepts exactly the output of encode. The records do not alias b. Errors wrap ErrFormat.
 func decode(b []byte) (document, error) {
 	if len(b) > maxStateBytes {
 		return document{}, fmt.Errorf("%w: %d bytes, at most %d", ErrFormat, len(b), maxStateBytes)
@@ -135,7 +134,7 @@ func decode(b []byte) (document, error) {
 	r := reader{b: b[len(magic)+1 : len(b)-sha256.Size]}
 	d := document{cluster: string(r.bytes(maxNameBytes)), partitions: int(r.uvarint(1 << 30))}
 	count := int(r.uvarint(maxRecords))
-	// An encoded record has at least 4 bytes, so that a lying count reserves no more than the input is worth.
+	// A record takes at least 4 bytes, which bounds the allocation if count is corrupt.
 	d.records = make(records, min(count, len(r.b)/4))
 	last := ""
 	for i := range count {
@@ -155,13 +154,13 @@ func decode(b []byte) (document, error) {
 	return d, nil
 }
 
-// reader takes fields off b; after the first that is not there, bad stays set and all further fields are empty.
+// reader consumes fields from b. After an error, bad stays set and all reads return zero values.
 type reader struct {
 	b   []byte
 	bad bool
 }
 
-// uvarint takes a minimally encoded number of at most limit.
+// uvarint reads a minimally encoded number of at most limit.
 func (r *reader) uvarint(limit uint64) uint64 {
 	v, n := binary.Uvarint(r.b)
 	if r.bad || n <= 0 || v > limit || (n > 1 && r.b[n-1] == 0) {
@@ -172,7 +171,7 @@ func (r *reader) uvarint(limit uint64) uint64 {
 	return v
 }
 
-// bytes takes a string of at most limit bytes, which refers to r.b.
+// bytes reads a string of at most limit bytes. The result aliases r.b.
 func (r *reader) bytes(limit int) []byte {
 	n := int(r.uvarint(uint64(limit)))
 	if r.bad || n > len(r.b) {

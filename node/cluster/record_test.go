@@ -57,7 +57,7 @@ func TestJoinIsASemilattice(t *testing.T) {
 	})
 }
 
-// Nodes that write and exchange in any order agree once each has heard of each.
+// Nodes converge after a full exchange, for any order of earlier writes and exchanges.
 func TestJoinConverges(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -76,11 +76,11 @@ func TestJoinConverges(t *testing.T) {
 			next := maps.Clone(nodes[i])
 			next[key] = record{version: nodes[i][key].version + 1, writer: names[i], body: []byte(rapid.String().Draw(t, "body"))}
 			if nodes[i][key].less(next[key]) == false {
-				t.Fatal("a write does not beat what it was made from")
+				t.Fatal("an update lost against its predecessor")
 			}
 			nodes[i] = next
 		}
-		for range 2 { // once around to gather, once more to tell
+		for range 2 { // one round to collect the records and one to distribute them
 			for i := range nodes {
 				next := (i + 1) % len(nodes)
 				nodes[next] = join(nodes[next], nodes[i])
@@ -171,7 +171,7 @@ func seal(b []byte) []byte {
 }
 
 func FuzzDecode(f *testing.F) {
-	born, err := birth(file(3))
+	born, err := bootstrapRecords(file(3))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -213,7 +213,7 @@ func FuzzBodies(f *testing.F) {
 	f.Add("binding/k/1/00000000000000000001-00", []byte(`{"keyspace":"k","generation":1,"epoch":1,"sha256":"00"}`))
 	f.Add("identity/00", []byte(`{"disk":"00","boot":1}`))
 	f.Fuzz(func(t *testing.T, key string, body []byte) {
-		rs, err := birth(file(1))
+		rs, err := bootstrapRecords(file(1))
 		if err != nil {
 			t.Fatal(err)
 		}

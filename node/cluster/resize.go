@@ -7,22 +7,24 @@ import (
 	"slices"
 )
 
-// N of a keyspace changes like the members of the cluster: for some time both numbers are in force, and requests want the
-// quorum of each among its own owners. The old one is given up with the old rings, by the same proof. All of it is in the record
-// of the keyspace, so that changes that were decided on two sides of a cut are joined like any other.
+// Changing the N of a keyspace works like a membership change. Both values are active for a while,
+// and a request needs a quorum among the owners for each. The old value is retired together with
+// the old rings, under the same conditions. All state is in the keyspace record, so changes made on
+// both sides of a network partition are joined as usual.
 //
-// One record is enough, though the greater of two wins outright: numbers are given up only when every member has had that very record
-// in force. So all records that can still compete with the result were made from it, and a change of N never takes a number out.
-// Therefore any two nodes have a number in common at all times, and meet among its owners:
+// One record suffices even though a join discards the lesser one. Values are retired only after
+// every member has activated that exact record. Any record that can still compete with the result
+// is therefore derived from it, and changing N never removes a value. So any two nodes always share
+// an active N, and their quorums intersect among its owners.
 //
-//	n1 gives up 1 of "1 and 3", while n2, which has not heard of it, adds 5. Some nodes want the quorum of 3, others
-//	those of 1, 3 and 5, and all of them meet among the owners by 3.
+// For example, n1 retires 1 from {1, 3} while n2 concurrently adds 5. Some nodes then use {3} and
+// others {1, 3, 5}, and all quorums intersect among the owners for N=3.
 
-// keyspaceBody is the body of a keyspace record. While N changes, n, r and w are the first of the numbers in force. Releases that do
-// not know of the others go by this one, and until they have all been upgraded no number is given up.
+// keyspaceBody is the body of a keyspace record. While N is changing, n, r and w repeat Numbers[0]
+// for releases that ignore Numbers. No N is retired until those nodes have been upgraded.
 type keyspaceBody struct {
 	Keyspace
-	// Wanted is which of the numbers is to stay.
+	// Wanted is the target N.
 	Wanted int `json:"wanted,omitempty"`
 }
 
@@ -68,32 +70,32 @@ func (c Copies) valid() bool { return c.N >= 1 && c.R >= 1 && c.R <= c.N && c.W 
 func (k *Keyspace) set(c Copies)  { k.N, k.R, k.W = c.N, c.R, c.W }
 func (k Keyspace) copies() Copies { return Copies{N: k.N, R: k.R, W: k.W} }
 
-// Resizing reports whether N changes: several numbers are in force.
+// Resizing reports whether N is changing.
 func (k Keyspace) Resizing() bool { return len(k.Numbers) > 0 }
 
-// inForce are the numbers in force, at least one.
-func (k Keyspace) inForce() []Copies {
+// activeCopies returns the active replication settings. There is at least one.
+func (k Keyspace) activeCopies() []Copies {
 	if k.Resizing() {
 		return k.Numbers
 	}
 	return []Copies{k.copies()}
 }
 
-// most is the greatest N in force.
-func (k Keyspace) most() int {
-	most := k.N
+// maxN returns the largest active N.
+func (k Keyspace) maxN() int {
+	maxN := k.N
 	for _, n := range k.Numbers {
-		most = max(most, n.N)
+		maxN = max(maxN, n.N)
 	}
-	return most
+	return maxN
 }
 
-// putResized writes a keyspace in the place of what it was, with the numbers in force that follow.
+// putResized replaces was with k and updates the list of active N.
 func (c *change) putResized(was, k Keyspace) error {
 	k.Resized = was.Resized
 	if was.Resizing() || was.N != k.N {
-		first := was.inForce()[0]
-		k.Numbers = slices.DeleteFunc(slices.Clone(was.inForce()), func(n Copies) bool { return n.N == k.N })
+		first := was.activeCopies()[0]
+		k.Numbers = slices.DeleteFunc(slices.Clone(was.activeCopies()), func(n Copies) bool { return n.N == k.N })
 		if first.N == k.N {
 			k.Numbers = slices.Insert(k.Numbers, 0, k.copies())
 		} else {
@@ -103,19 +105,20 @@ func (c *change) putResized(was, k Keyspace) error {
 	if was.N != k.N {
 		k.Resized = fmt.Sprintf("%d-%s", c.old.doc.records[keyspaceKey(k.Name)].version+1, c.self)
 	}
-	return c.putWanted(was, k)
+	return c.updateKeyspace(was, k)
 }
 
-// putWanted writes a keyspace as an administrator wants it. While N changes, a node may give numbers up without having heard of it.
-func (c *change) putWanted(was, k Keyspace) error {
+// updateKeyspace writes an administrator's update. While N is changing, the update must win over
+// another node's concurrent finishResizes.
+func (c *change) updateKeyspace(was, k Keyspace) error {
 	if was.Resizing() {
-		return c.prevail(keyspaceKey(k.Name), k.body())
+		return c.putWithPriority(keyspaceKey(k.Name), k.body())
 	}
 	return c.put(keyspaceKey(k.Name), k.body())
 }
 
-// giveUpNumbers leaves each keyspace with the N that is wanted.
-func (c *change) giveUpNumbers() error {
+// finishResizes retires all but the target N of each keyspace.
+func (c *change) finishResizes() error {
 	for _, k := range c.old.present {
 		if !k.Resizing() {
 			continue
@@ -128,13 +131,13 @@ func (c *change) giveUpNumbers() error {
 	return nil
 }
 
-// numbers names which N are in force, "" if none has ever changed. It is different after each change, so that a node that has missed
-// some of them is not taken for one that knows them all.
-func (v *View) numbers() string {
-	h, any := sha256.New(), false
+// resizeDigest identifies the active values of N, or returns "" if none has ever changed. Every
+// change produces a new digest, so a node that missed changes never appears up to date.
+func (v *View) resizeDigest() string {
+	h, resized := sha256.New(), false
 	for _, k := range v.present {
 		if k.Resized != "" {
-			any = true
+			resized = true
 			fmt.Fprint(h, k.Name, " ", k.Generation, " ", k.Resized, " ", k.N)
 			for _, n := range k.Numbers {
 				fmt.Fprint(h, " ", n.N)
@@ -142,7 +145,7 @@ func (v *View) numbers() string {
 			fmt.Fprintln(h)
 		}
 	}
-	if !any {
+	if !resized {
 		return ""
 	}
 	return "n-" + hex.EncodeToString(h.Sum(nil)[:8])

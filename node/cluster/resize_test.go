@@ -21,7 +21,7 @@ func resized(n int) Keyspace {
 	return k
 }
 
-// TestResize: both numbers are in force until the old one is given up, and each has its own R and W.
+// Both values of N are active, each with its own R and W, until the old one is retired.
 func TestResize(t *testing.T) {
 	s := alone(t, file(5), &disk{})
 	if _, err := s.PutKeyspace(t.Context(), resized(1)); err != nil {
@@ -53,7 +53,7 @@ func TestResize(t *testing.T) {
 	}
 	changing := v.Rings()
 	if err := s.Retire(t.Context(), before.Rings()); err != nil || !s.View().Moving() {
-		t.Fatalf("given up with what was in force before: %v", err)
+		t.Fatalf("Retire with outdated rings: %v", err)
 	}
 	if err := s.Retire(t.Context(), changing); err != nil {
 		t.Fatal(err)
@@ -67,14 +67,14 @@ func TestResize(t *testing.T) {
 	}
 }
 
-// TestOldReleasesSeeTheFirstNumber: releases from before N could change go by the number whose owners have all data.
-func TestOldReleasesSeeTheFirstNumber(t *testing.T) {
+// Releases that cannot change N must use the value whose owners have all data.
+func TestOldReleasesUseOriginalN(t *testing.T) {
 	s := alone(t, file(5), &disk{})
 	for _, put := range []func() (*View, error){
 		func() (*View, error) { return s.PutKeyspace(t.Context(), resized(1)) },
 		func() (*View, error) { return s.ResizeKeyspace(t.Context(), resized(3)) },
 		func() (*View, error) { return s.ResizeKeyspace(t.Context(), resized(5)) },
-		func() (*View, error) { return s.ResizeKeyspace(t.Context(), resized(1)) }, // given up half way
+		func() (*View, error) { return s.ResizeKeyspace(t.Context(), resized(1)) }, // revert an unfinished change
 		func() (*View, error) { return s.ResizeKeyspace(t.Context(), resized(3)) },
 	} {
 		v, err := put()
@@ -98,7 +98,7 @@ func TestOldReleasesSeeTheFirstNumber(t *testing.T) {
 	}
 }
 
-// TestKeyspaceRecords reads records as releases have written them, and refuses numbers that cannot be.
+// TestKeyspaceRecords decodes released record formats and rejects invalid replication settings.
 func TestKeyspaceRecords(t *testing.T) {
 	const head, tail = `{"name":"notes","generation":1,`, `,"conflict":"siblings","durability":"sync","max_value_bytes":1`
 	for body, want := range map[string]string{
@@ -109,7 +109,7 @@ func TestKeyspaceRecords(t *testing.T) {
 		`"n":1,"r":1,"w":1` + tail + `,"numbers":[{"n":1,"r":1,"w":1},{"n":1,"r":1,"w":1}],"wanted":1}`:                  "",
 		`"n":1,"r":1,"w":1` + tail + `,"numbers":[{"n":1,"r":1,"w":1},{"n":3,"r":4,"w":2}],"wanted":1}`:                  "",
 	} {
-		var c contents
+		var c decodedRecords
 		c.read("keyspace/notes", []byte(head+body))
 		got := ""
 		for _, k := range c.keyspaces {
@@ -125,9 +125,9 @@ func TestKeyspaceRecords(t *testing.T) {
 	}
 }
 
-// TestNumbersConverge: whatever N administrators want on two sides of a cut, and in whatever order nodes hear of it, any two nodes
-// have a number in common, and in the end all have the same one.
-func TestNumbersConverge(t *testing.T) {
+// For any concurrent changes of N and any order of exchanges, every two nodes share an active N,
+// and all converge on one.
+func TestResizesConverge(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		const n = 3
 		f := file(5)
@@ -142,7 +142,7 @@ func TestNumbersConverge(t *testing.T) {
 			}
 		}
 		known := func(s *State) Keyspace { k, _ := s.View().Keyspace(config.DefaultKeyspace); return k }
-		// Nodes give up a number only when every member has confirmed what is in force.
+		// An N is retired only after every member has confirmed the active set.
 		retire := func(s *State) {
 			for _, o := range states {
 				if o.View().Rings() != s.View().Rings() {
@@ -185,8 +185,8 @@ func TestNumbersConverge(t *testing.T) {
 			}
 			for _, a := range states {
 				for _, b := range states {
-					if !slices.ContainsFunc(known(a).inForce(), func(x Copies) bool {
-						return slices.ContainsFunc(known(b).inForce(), func(y Copies) bool { return x.N == y.N })
+					if !slices.ContainsFunc(known(a).activeCopies(), func(x Copies) bool {
+						return slices.ContainsFunc(known(b).activeCopies(), func(y Copies) bool { return x.N == y.N })
 					}) {
 						r.Fatalf("nothing in common: %v and %v", known(a), known(b))
 					}

@@ -14,98 +14,96 @@ import (
 	"dynamo/node/config"
 )
 
-// Gossip is a failure detector that also carries a digest. Block, fault injection, is not part of it.
+// Gossip is a failure detector that also propagates each node's metadata digest.
 type Gossip interface {
-	// Start begins to listen and reports to e until Close. It is called once.
+	// Start starts listening and reports to e until Close. It is called once.
 	Start(e Events) error
-	// SetDigest tells the other nodes, some time later and perhaps not all of them, that this node's metadata has that
-	// digest. It never blocks.
+	// SetDigest announces the local digest. Delivery is asynchronous and best effort. It never blocks.
 	SetDigest(digest [32]byte)
-	// Close leaves; no event is reported once it has returned.
+	// Close stops gossiping. No events are reported after it returns.
 	Close() error
 }
 
-// Events are what Gossip reports, possibly from several goroutines; none of them blocks.
+// Events are the callbacks of Gossip. They may be called concurrently and must not block.
 type Events struct {
-	// Up and Down report changes: a node was heard for the first time or again; a node is gone.
+	// Up and Down report that a node has become reachable or unreachable.
 	Up, Down func(id string)
 	// Digest reports the digest of a node's metadata, which may be out of date.
 	Digest func(id string, digest [32]byte)
 }
 
-// GossipOptions are what an implementation of Gossip is told about its node.
+// GossipOptions configures an implementation of Gossip.
 type GossipOptions struct {
 	// Self is this node's id.
 	Self string
-	// Bind is the host:port to listen on, TCP and UDP, Advertise what the other nodes are told ["" = Bind]. Host names are looked
-	// up once.
+	// Bind is the TCP and UDP listen address. Advertise is the address given to other nodes and
+	// defaults to Bind. Host names are resolved once.
 	Bind, Advertise string
 	// Cluster and Partitions must be the same on all nodes; others are refused.
 	Cluster    string
 	Partitions int
-	// Secret encrypts and authenticates what is gossiped; "" = neither.
+	// Secret, if set, encrypts and authenticates gossip messages.
 	Secret string
 	// OtherSecrets are also accepted from other nodes.
 	OtherSecrets []string
-	// Seeds returns the members by id with their gossip addresses; it may contain this node. It is called every 2 seconds.
+	// Seeds maps member IDs to gossip addresses and may include this node. It is called every 2 seconds.
 	Seeds  func() map[string]string
 	Logger *slog.Logger
 	Now    func() time.Time
 }
 
-// Options of Open.
+// Options configures Open.
 type Options struct {
 	// Self is this node's id in File. Required.
 	Self string
-	// File is the cluster at its birth. Required.
+	// File is the cluster file from which the metadata is bootstrapped. Required.
 	File *config.Cluster
-	// Load returns what Save stored last, and whether there is anything. Required.
+	// Load returns the bytes last passed to Save, or false if there are none. Required.
 	Load func() ([]byte, bool, error)
-	// Save stores the metadata; when it returns, they survive a power failure. Nothing is told to anybody before. Required.
+	// Save stores the metadata durably. A change is published only after Save returns. Required.
 	Save func([]byte) error
-	// Gossip detects failures; nil = none, all members count as reachable until requests say otherwise.
+	// Gossip detects failures. If nil, only request outcomes determine reachability.
 	Gossip Gossip
-	// Exchange calls Sync on another node; nil = this node keeps its metadata to itself. It may be called before Open
-	// returns.
+	// Exchange calls Sync on another node, possibly before Open returns. If nil, the metadata is
+	// not replicated.
 	Exchange func(ctx context.Context, node string, digest [32]byte, state []byte) ([32]byte, []byte, error)
-	// Probe asks a member that seems dead for a small answer; nil error = it is back. It is called in the background, for one
-	// member at a time once. nil = a suspicion ends by itself after a second.
+	// Probe checks whether a member that appears to be down responds. It runs in the background,
+	// with at most one call per member at a time. If nil, a suspicion expires after a second.
 	Probe func(ctx context.Context, node string) error
-	// Outside reports whether the others do not take this node for a member: what it knows is then out of date, or from a
-	// cluster file that the cluster has never seen, and it keeps that to itself. If it is given, a node that is new trusts its
-	// file only once it is told to, see [State.Trust]. nil = the file is trusted at once.
+	// Outside reports whether the other nodes reject this node as a member. Its metadata is then stale
+	// or from an unrelated cluster file, and is not shared. If Outside is set, a new node stays fresh
+	// until it adopts a cluster or [State.Trust] is called. If nil, the file is trusted immediately.
 	Outside func() bool
 	// Now is the clock of bindings and of the failure detector. Required.
 	Now func() time.Time
 	// ClusterNow is the clock of garbage collection epochs; nil = Now.
 	ClusterNow func() time.Time
-	// Rand chooses whom to compare metadata with; nil = crypto/rand.
+	// Rand selects peers for periodic exchanges. It defaults to crypto/rand.
 	Rand io.Reader
 	// Logger is required.
 	Logger *slog.Logger
-	// OnChange is called after each change, one at a time and in order, by whoever made it; it must neither block nor
-	// change the State. May be nil.
+	// OnChange, if set, is called synchronously after each change, in order. It must not block or
+	// modify the State.
 	OnChange func(*View)
 	// OnUnpurge, if set, is called both before and after a keyspace that this node had purged becomes
 	// visible again. It must not block.
 	OnUnpurge func()
 }
 
-// State is this node's copy of the cluster's metadata and its opinion of who can be reached. All methods are safe for
+// State holds this node's copy of the cluster metadata and its failure detector. It is safe for
 // concurrent use.
 type State struct {
 	ignored atomic.Pointer[fileDifferences]
 
-	o    Options
-	log  *slog.Logger
-	rare *Limiter
-	// view is the metadata that the disk holds, or is about to forget in favour of the next. Only commit replaces it.
+	o          Options
+	log        *slog.Logger
+	logLimiter *Limiter
+	// view is the last committed metadata. Only commit replaces it.
 	view atomic.Pointer[View]
-	// changes makes one change wait for the other: a change is made from the view that it replaces.
+	// changes serializes updates, so that each is based on the view that it replaces.
 	changes diskLock
-	health  *health
-	// fresh says that the metadata are what this node has made of its file, and that it has heard of no others. They are not
-	// on the disk then.
+	health  *failureDetector
+	// fresh means that the metadata comes only from the cluster file and has not been persisted.
 	fresh atomic.Bool
 	// expected has the disk by which a fresh node recognizes the metadata to adopt. changes guards it.
 	expected records
@@ -114,15 +112,15 @@ type State struct {
 
 	ctx  context.Context
 	stop context.CancelFunc
-	// calls bounds the exchanges under way.
-	calls chan struct{}
-	// group counts everything that runs for the State; once closed nothing is added, so that Wait cannot race with Add.
+	// exchangeSlots is a semaphore that limits concurrent exchanges.
+	exchangeSlots chan struct{}
+	// group tracks background goroutines. closed keeps Add from racing with Wait.
 	group struct {
 		sync.Mutex
 		closed bool
 		sync.WaitGroup
 	}
-	// pending are the nodes to compare metadata with as soon as possible; wake says that there are some.
+	// pending holds the nodes queued for syncLoop. wake signals that it is not empty.
 	pending struct {
 		sync.Mutex
 		nodes map[string]struct{}
@@ -137,12 +135,12 @@ type diskLock chan struct{}
 func (l diskLock) Lock()   { l <- struct{}{} }
 func (l diskLock) Unlock() { <-l }
 
-// WarnEvery is the pause between two warnings of the same thing.
+// WarnEvery is the minimum interval between repetitions of a warning.
 const WarnEvery = time.Minute
 
-// Open loads the metadata, or derives them from the cluster file if the disk has none, and starts to gossip. Errors wrap
-// ErrForeign if the disk belongs to another cluster or has another number of partitions, and ErrFormat if what it holds
-// cannot be read.
+// Open loads the metadata, or bootstraps it from the cluster file, and starts gossip. Errors wrap
+// ErrForeign if the stored cluster name or partition count differs, or ErrFormat if the stored
+// metadata is unreadable.
 func Open(o Options) (*State, error) {
 	if o.File == nil || o.Load == nil || o.Save == nil || o.Now == nil || o.Logger == nil {
 		return nil, errors.New("cluster: File, Load, Save, Now and Logger are required")
@@ -157,8 +155,8 @@ func Open(o Options) (*State, error) {
 		o.Rand = rand.Reader
 	}
 	s := &State{
-		o: o, log: o.Logger, rare: NewLimiter(o.Now, WarnEvery), health: newHealth(o.Now, o.Probe != nil),
-		changes: make(diskLock, 1), calls: make(chan struct{}, maxCalls), wake: make(chan struct{}, 1),
+		o: o, log: o.Logger, logLimiter: NewLimiter(o.Now, WarnEvery), health: newFailureDetector(o.Now, o.Probe != nil),
+		changes: make(diskLock, 1), exchangeSlots: make(chan struct{}, maxExchanges), wake: make(chan struct{}, 1),
 	}
 	s.pending.nodes = make(map[string]struct{})
 	if err := s.load(); err != nil {
@@ -167,14 +165,14 @@ func Open(o Options) (*State, error) {
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	if o.Gossip != nil {
 		o.Gossip.SetDigest(s.View().Digest)
-		err := o.Gossip.Start(Events{Up: s.health.up, Down: s.health.down, Digest: s.heard})
+		err := o.Gossip.Start(Events{Up: s.health.up, Down: s.health.down, Digest: s.onGossipDigest})
 		if err != nil {
 			s.stop()
 			return nil, fmt.Errorf("gossip: %w", err)
 		}
 	}
 	if o.Exchange != nil {
-		s.spawn(s.compare)
+		s.spawn(s.syncLoop)
 	}
 	if o.Probe != nil {
 		s.spawn(s.probeLoop)
@@ -182,7 +180,7 @@ func Open(o Options) (*State, error) {
 	return s, nil
 }
 
-// load makes the first view.
+// load initializes the view.
 func (s *State) load() error {
 	b, found, err := s.o.Load()
 	if err != nil {
@@ -194,7 +192,7 @@ func (s *State) load() error {
 		if d.records, err = s.decode(b); err != nil {
 			return fmt.Errorf("cluster metadata on this disk: %w", err)
 		}
-	} else if d.records, err = birth(s.o.File); err != nil {
+	} else if d.records, err = bootstrapRecords(s.o.File); err != nil {
 		return err
 	}
 	v, err := newView(d, nil)
@@ -217,7 +215,7 @@ func (s *State) load() error {
 	return nil
 }
 
-// save stores metadata, unless they are from the file and not trusted yet.
+// save persists v unless the node is fresh.
 func (s *State) save(v *View, fresh bool) error {
 	if fresh {
 		return nil
@@ -228,8 +226,8 @@ func (s *State) save(v *View, fresh bool) error {
 	return nil
 }
 
-// Trust has a new node take its cluster for what the file says, unless it has heard better. Nothing that it knew before was on
-// the disk or told to others.
+// Trust makes a fresh node persist and share the metadata derived from its cluster file. It is a
+// no-op if the node is not fresh.
 func (s *State) Trust() error {
 	s.changes.Lock()
 	defer s.changes.Unlock()
@@ -240,19 +238,20 @@ func (s *State) Trust() error {
 		return err
 	}
 	s.fresh.Store(false)
-	s.compareSoon(s.others()...)
+	s.scheduleSync(s.reachablePeers()...)
 	return nil
 }
 
-// Fresh reports whether this node knows its cluster from the file alone, and does not trust it yet.
+// Fresh reports whether the metadata comes only from the cluster file and is not yet trusted.
 func (s *State) Fresh() bool { return s.fresh.Load() }
 
-// Apart reports whether this node does not take part in the cluster: it is fresh, or outside. What it knows is not for others then.
+// Apart reports whether this node is fresh or rejected by the cluster (see Options.Outside). Such a
+// node does not share its metadata.
 func (s *State) Apart() bool { return s.fresh.Load() || s.o.Outside != nil && s.o.Outside() }
 
-// told is the latest view, and what others may have of it. It asks in this order, so that what was for this node alone does not get out
-// while something better takes its place.
-func (s *State) told() (v *View, state []byte) {
+// shareableView returns the latest view and, unless the node is apart, its encoding. It checks
+// Apart first so that a private view cannot leak while the node adopts the cluster's metadata.
+func (s *State) shareableView() (v *View, state []byte) {
 	apart := s.Apart()
 	if v = s.View(); !apart {
 		state = v.encoded
@@ -260,7 +259,7 @@ func (s *State) told() (v *View, state []byte) {
 	return v, state
 }
 
-// decode decodes metadata and checks that it is of this cluster.
+// decode decodes metadata and checks that it belongs to this cluster.
 func (s *State) decode(b []byte) (records, error) {
 	d, err := decode(b)
 	if err != nil {
@@ -273,10 +272,11 @@ func (s *State) decode(b []byte) (records, error) {
 	return d.records, nil
 }
 
-// View returns the latest snapshot. It never waits.
+// View returns the latest snapshot. It never blocks.
 func (s *State) View() *View { return s.view.Load() }
 
-// Close stops gossip and waits for everything that runs. Changes fail from then on; View and Reachable still answer.
+// Close stops gossip and waits for background work. Later changes fail, but View and Reachable
+// still work.
 func (s *State) Close() error {
 	s.group.Lock()
 	closed := s.group.closed
@@ -291,7 +291,7 @@ func (s *State) Close() error {
 		err = s.o.Gossip.Close()
 	}
 	s.group.Wait()
-	// Whoever is changing something now finishes first.
+	// Wait for a change in progress.
 	s.changes.Lock()
 	defer s.changes.Unlock()
 	return err
@@ -308,9 +308,9 @@ func (s *State) spawn(f func()) bool {
 	return true
 }
 
-// Reachable reports whether a request to that member is worth trying. Members are, until gossip says that they are gone
-// or requests find them dead or silent; then a probe must be answered first. A member that gossip does not hear but that
-// has just answered counts too.
+// Reachable reports whether a request to a member is worth trying. It is false if requests have
+// made the member suspect and no probe has succeeded since, or if gossip reports the member down
+// and it has not responded recently.
 func (s *State) Reachable(id string) bool {
 	if id == s.o.Self {
 		return true
@@ -321,42 +321,43 @@ func (s *State) Reachable(id string) bool {
 	return s.health.reachable(id)
 }
 
-// Observe tells how a request to a member went: nil if the member answered, whatever it was; ErrSilent if it has kept the
-// request waiting for long, though it may still answer; another error if there is no way to it, and one such is enough.
-// The end of a request's context tells nothing: silence was observed when it was due.
+// Observe reports the outcome of a request to the failure detector. err is nil for any response and
+// ErrSilent for an overdue one. Context errors are ignored, because the caller has already reported
+// ErrSilent if it applied. Any other error makes the member suspect immediately.
 func (s *State) Observe(id string, err error) {
 	switch {
 	case id == s.o.Self || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded):
 	case err == nil:
-		s.health.answer(id)
+		s.health.recordResponse(id)
 	case errors.Is(err, ErrSilent):
-		s.health.silence(id)
+		s.health.recordOverdue(id)
 	default:
-		s.health.broken(id)
+		s.health.recordConnError(id)
 	}
 }
 
-// Answered tells how long a member took to answer a message of any kind.
-func (s *State) Answered(id string, took time.Duration) { s.health.took(id, took) }
+// Answered records a member's response time for a message of any kind.
+func (s *State) Answered(id string, took time.Duration) { s.health.recordRTT(id, took) }
 
-// Distance is the time that a message takes to a member and back, 0 if it is not known.
-func (s *State) Distance(id string) time.Duration { return s.health.distance(id) }
+// Distance returns the round-trip time to a member, or 0 if it is unknown.
+func (s *State) Distance(id string) time.Duration { return s.health.rtt(id) }
 
-// farnessStep is by how much a way must be longer to matter: below it load decides.
-const farnessStep = 10 * time.Millisecond
+// rttRankStep is the granularity of Farness. Smaller differences in RTT are dominated by load.
+const rttRankStep = 10 * time.Millisecond
 
-// Farness is 0 for members of this node's zone, and greater for others the longer the way to them is.
+// Farness ranks a member by proximity. It is 0 within this node's zone, and otherwise positive and
+// increasing with the round-trip time.
 func (s *State) Farness(id string) int {
 	v := s.View()
 	self, _ := v.Member(s.o.Self)
 	if m, ok := v.Member(id); ok && m.Zone == self.Zone {
 		return 0
 	}
-	return 1 + int(s.health.distance(id)/farnessStep)
+	return 1 + int(s.health.rtt(id)/rttRankStep)
 }
 
-// commit makes next the metadata: disk first, unless they are as fresh as before, then readers, then everybody else. The caller
-// holds s.changes.
+// commit persists next (unless fresh is set), publishes it to readers, and then announces it to
+// other nodes. The caller must hold s.changes.
 func (s *State) commit(next records, fresh bool) (*View, error) {
 	if s.ctx.Err() != nil {
 		return nil, ErrClosed
@@ -392,7 +393,7 @@ func (s *State) warnUnreadable(v, old *View) {
 	}
 }
 
-// join takes over what is greater in records that came from elsewhere.
+// join joins another node's records into the local metadata.
 func (s *State) join(theirs records) error {
 	s.changes.Lock()
 	defer s.changes.Unlock()
@@ -405,31 +406,31 @@ func (s *State) join(theirs records) error {
 	if s.o.Outside != nil && !known.sharesDisk(theirs) {
 		return errNotAdmitted
 	}
-	s.warnBirths(ours, theirs)
+	s.warnBootstrapMismatch(ours, theirs)
 	next, grown := ours.join(theirs)
 	if !grown {
 		return nil
 	}
-	next, err := ownAddresses(next, s.o.Self, s.o.File)
+	next, err := withOwnAddresses(next, s.o.Self, s.o.File)
 	if err != nil {
 		return err
 	}
 	_, err = s.commit(next, false)
 	if err == nil && adopting {
 		s.fresh.Store(false)
-		s.log.Info("this node takes over what the others know of the cluster")
+		s.log.Info("adopted the cluster metadata of the other members")
 		s.WarnDifferences(s.o.File)
 	}
 	return err
 }
 
-// warnBirths notices nodes that were born from different cluster files.
-func (s *State) warnBirths(ours, theirs records) {
+// warnBootstrapMismatch logs an error if two nodes were bootstrapped from different cluster files.
+func (s *State) warnBootstrapMismatch(ours, theirs records) {
 	for key, a := range ours {
 		b, ok := theirs[key]
-		born := a.version == 1 && b.version == 1 && a.writer == "" && b.writer == ""
-		if ok && born && string(a.body) != string(b.body) && s.rare.Allow("birth "+key) {
-			s.log.Error("nodes of this cluster were started for the first time from cluster files that differ; one of them wins",
+		initial := a.version == 1 && b.version == 1 && a.writer == "" && b.writer == ""
+		if ok && initial && string(a.body) != string(b.body) && s.logLimiter.Allow("birth "+key) {
+			s.log.Error("nodes were bootstrapped from cluster files that differ; only one version of the record is kept",
 				"record", key, "here", string(a.body), "there", string(b.body))
 		}
 	}

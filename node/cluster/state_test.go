@@ -15,10 +15,11 @@ import (
 	"dynamo/node/config"
 )
 
-// golden is the digest of the birth of file(3): binaries of different versions that start a cluster together must agree.
+// golden is the bootstrap digest of file(3). Different releases that start a cluster together must
+// agree.
 const golden = "7407ba13c280b3e230054e2aeb80dea04c9dc614bbb7b4c1ea159ad00c3b8d1e"
 
-func TestBirthIsTheSameEverywhere(t *testing.T) {
+func TestBootstrapIsDeterministic(t *testing.T) {
 	t.Parallel()
 	h, f := newHub(), file(3)
 	var disks [3]disk
@@ -120,7 +121,7 @@ func TestForeignDiskIsRefused(t *testing.T) {
 	}
 }
 
-func TestFileChangedAfterBirth(t *testing.T) {
+func TestFileChangedAfterBootstrap(t *testing.T) {
 	t.Parallel()
 	h, d, l := newHub(), &disk{}, &logs{}
 	s := h.open(t, "n1", file(3), d, l)
@@ -149,7 +150,7 @@ func TestFileChangedAfterBirth(t *testing.T) {
 			t.Errorf("no line says %q:\n%s", want, l)
 		}
 	}
-	// While it was away somebody changed its record further: it insists on its addresses, and on nothing else.
+	// The record changed while the node was down. The node restores only its own addresses.
 	m, _ := v.Member("n1")
 	m.HTTP, m.Zone = "127.0.0.1:1", "q"
 	body, _ := json.Marshal(m)
@@ -165,7 +166,7 @@ func TestFileChangedAfterBirth(t *testing.T) {
 	}
 }
 
-func TestKeyspaceLife(t *testing.T) {
+func TestKeyspaceLifecycle(t *testing.T) {
 	t.Parallel()
 	ctx, s := t.Context(), alone(t, file(3), &disk{})
 	v, err := s.PutKeyspace(ctx, keyspace("carts"))
@@ -179,7 +180,7 @@ func TestKeyspaceLife(t *testing.T) {
 	}
 	again, err := s.PutKeyspace(ctx, k)
 	if err != nil || again.Digest != v.Digest {
-		t.Errorf("putting the same is a change: %v", err)
+		t.Errorf("identical put is not a no-op: %v", err)
 	}
 	k.W = 3
 	if v, err = s.PutKeyspace(ctx, k); err != nil || v.Digest == again.Digest {
@@ -255,7 +256,7 @@ func TestResolverHistory(t *testing.T) {
 		}
 	}
 	if first, again := bind(9, true), bind(9, true); first != again {
-		t.Errorf("binding what is bound: %+v, %+v", first, again)
+		t.Errorf("rebinding the active resolver: %+v, %+v", first, again)
 	}
 	active(9, 1, 1)
 	bind(5, true)
@@ -267,7 +268,7 @@ func TestResolverHistory(t *testing.T) {
 	}
 	active(9, 4, 4)
 	if err := s.Activate(ctx, "carts", 4); err != nil || len(s.View().Bindings("carts")) != 4 {
-		t.Errorf("going back to the present: %v", err)
+		t.Errorf("activating the active version: %v", err)
 	}
 	for _, version := range []int{0, 5, -1} {
 		if err := s.Activate(ctx, "carts", version); !errors.Is(err, ErrUnknown) {
@@ -278,7 +279,7 @@ func TestResolverHistory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := s.View().Active("carts"); ok || len(s.View().Bindings("carts")) != 4 {
-		t.Error("unbind took the history, or nothing")
+		t.Error("Unbind must deactivate the resolver and keep the history")
 	}
 	if err := s.Activate(ctx, "carts", 4); err != nil {
 		t.Fatal(err)
@@ -289,7 +290,7 @@ func TestResolverHistory(t *testing.T) {
 	}
 }
 
-// The candidate beside the active binding is of a generation, too, and each member comes to hear of it.
+// A shadow resolver belongs to one keyspace generation and propagates to all members.
 func TestShadow(t *testing.T) {
 	t.Parallel()
 	s, peer := alone(t, file(3), &disk{}), alone(t, file(3), &disk{})
@@ -308,14 +309,14 @@ func TestShadow(t *testing.T) {
 		}
 	}
 	if err := s.Shadow(t.Context(), "carts", [32]byte{1}); !errors.Is(err, ErrUnknown) {
-		t.Errorf("of no keyspace: %v", err)
+		t.Errorf("unknown keyspace: %v", err)
 	}
 	if _, err := s.PutKeyspace(t.Context(), keyspace("carts")); err != nil {
 		t.Fatal(err)
 	}
 	before := s.View()
 	if shadow(0); s.View() != before {
-		t.Error("ending what does not run is a change")
+		t.Error("stopping an absent shadow changed the metadata")
 	}
 	for _, candidate := range []byte{1, 2, 2, 0, 3} {
 		shadow(candidate)
@@ -335,12 +336,12 @@ func TestShadow(t *testing.T) {
 	}
 }
 
-// Releases are counted for one binding, and each member comes to hear of them.
+// Quarantine releases are counted per binding and propagate to all members.
 func TestRelease(t *testing.T) {
 	t.Parallel()
 	s, peer := alone(t, file(3), &disk{}), alone(t, file(3), &disk{})
 	if err := s.Release(t.Context(), "default"); !errors.Is(err, ErrUnknown) {
-		t.Errorf("of no binding: %v", err)
+		t.Errorf("no active binding: %v", err)
 	}
 	for sha := range byte(2) {
 		if _, err := s.Bind(t.Context(), Binding{Keyspace: "default", SHA256: [32]byte{sha}}); err != nil {
@@ -364,9 +365,8 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// Two sides that bind without hearing of each other keep both in the history, numbered alike.
-// TestLaterLawCheckChangesNoVersion: what a check finds later belongs to the binding that it was made of. A binding of an older
-// release has no outcome, and is read by its Lawful alone.
+// A later law check updates only the binding that it checked. Bindings of older releases have no
+// Outcome, so their verdict comes from Lawful.
 func TestLaterLawCheckChangesNoVersion(t *testing.T) {
 	t.Parallel()
 	ctx, s := t.Context(), alone(t, file(3), &disk{})
@@ -397,7 +397,7 @@ func TestLaterLawCheckChangesNoVersion(t *testing.T) {
 	if err := certify(b, true, "lawful"); !errors.Is(err, ErrUnknown) {
 		t.Errorf("another version is active: %v", err)
 	}
-	var c contents
+	var c decodedRecords
 	old := Binding{Keyspace: "default", Generation: 1, Epoch: 7, SHA256: [32]byte{3}, Lawful: true}
 	c.read(bindingKey(old), []byte(`{"keyspace":"default","generation":1,"epoch":7,"sha256":"03`+strings.Repeat("00", 31)+`","size":0,"abi":"","time_ms":0,"lawful":true}`))
 	if len(c.bindings) != 1 || c.bindings[0] != old || old.Verdict() != "lawful" {
@@ -405,6 +405,7 @@ func TestLaterLawCheckChangesNoVersion(t *testing.T) {
 	}
 }
 
+// Concurrent bindings both stay in the history, with the same version numbers on all nodes.
 func TestConcurrentBindings(t *testing.T) {
 	t.Parallel()
 	a, b := alone(t, file(3), &disk{}), alone(t, file(3), &disk{})
@@ -456,7 +457,7 @@ func TestUnknownRecordsStay(t *testing.T) {
 	}
 }
 
-func TestSyncRefusesWhatIsWrong(t *testing.T) {
+func TestSyncRejectsInvalidMetadata(t *testing.T) {
 	t.Parallel()
 	d := &disk{}
 	s := alone(t, file(3), d)
@@ -474,9 +475,9 @@ func TestSyncRefusesWhatIsWrong(t *testing.T) {
 		d    document
 		want error
 	}{
-		"another cluster":   {document{"shop", 16, before.doc.records}, ErrForeign},
-		"another Q":         {document{"demo", 32, before.doc.records}, ErrForeign},
-		"a ring that isn't": {document{"demo", 16, nobody}, nil},
+		"another cluster": {document{"shop", 16, before.doc.records}, ErrForeign},
+		"another Q":       {document{"demo", 32, before.doc.records}, ErrForeign},
+		"invalid ring":    {document{"demo", 16, nobody}, nil},
 	} {
 		state, digest, err := c.d.encode()
 		if err != nil {
@@ -490,15 +491,15 @@ func TestSyncRefusesWhatIsWrong(t *testing.T) {
 		t.Error(err)
 	}
 	if s.View() != before || d.mu.saves != saves {
-		t.Error("something was taken over")
+		t.Error("rejected metadata was applied")
 	}
 	if digest, state, err := s.Sync([32]byte{1}, nil); err != nil || digest != before.Digest || !bytes.Equal(state, before.encoded) {
 		t.Error("a comparison is answered with the metadata", err)
 	}
 }
 
-// What is not on disk is neither shown nor told.
-func TestNothingIsToldBeforeItIsDurable(t *testing.T) {
+// A change is neither visible nor sent to peers until it is durable.
+func TestChangeIsDurableBeforePublished(t *testing.T) {
 	t.Parallel()
 	h, d := newHub(), &disk{}
 	o := h.options("n1", file(3), d, &logs{})
@@ -516,14 +517,14 @@ func TestNothingIsToldBeforeItIsDurable(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	before, told := s.View(), len(g.set)
-	d.breakDown(errCut)
+	d.failWith(errCut)
 	if _, err := s.PutKeyspace(context.Background(), keyspace("carts")); !errors.Is(err, errCut) {
 		t.Error(err)
 	}
 	if s.View() != before || len(g.set) != told || changes != 0 {
 		t.Error("a change that was not saved is visible")
 	}
-	d.breakDown(nil)
+	d.failWith(nil)
 	v, err := s.PutKeyspace(t.Context(), keyspace("carts"))
 	if err != nil || len(g.set) != told+1 || g.set[told] != v.Digest || changes != 1 {
 		t.Error(err, changes)
@@ -568,7 +569,7 @@ func TestAdmit(t *testing.T) {
 	}
 }
 
-func TestNodesBornFromDifferentFiles(t *testing.T) {
+func TestBootstrapMismatch(t *testing.T) {
 	t.Parallel()
 	l, h, f := &logs{}, newHub(), file(3)
 	f.Nodes[1].Weight = 2

@@ -84,7 +84,7 @@ type Trashed struct {
 }
 
 // setTrash applies the trash records to v.keyspaces and lists the trash.
-func (v *View) setTrash(c contents) {
+func (v *View) setTrash(c decodedRecords) {
 	v.drops = make(map[string][]drop)
 	c.trash = append(c.trash, v.setCreations(c.creations)...)
 	slices.SortStableFunc(c.trash, func(a, b trashBody) int { return cmp.Compare(a.Sequence, b.Sequence) })
@@ -235,7 +235,7 @@ func (c *change) moveToTrash(name string) (drop, error) {
 	}
 	dropped := k
 	dropped.Dropped = true
-	if err := c.putWanted(k, dropped); err != nil {
+	if err := c.updateKeyspace(k, dropped); err != nil {
 		return d, err
 	}
 	c.dropCreations(d)
@@ -253,7 +253,7 @@ func (c *change) purge(d drop, reason string) error {
 // TrashKeyspace moves a keyspace to the trash. The caller must have activated storage format 3,
 // because older releases delete the data of every dropped keyspace. Errors wrap ErrUnknown.
 func (s *State) TrashKeyspace(ctx context.Context, name string) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		_, err := c.moveToTrash(name)
 		return err
 	})
@@ -262,7 +262,7 @@ func (s *State) TrashKeyspace(ctx context.Context, name string) error {
 
 // DropKeyspace drops a keyspace and purges it in the same change. Errors wrap ErrUnknown.
 func (s *State) DropKeyspace(ctx context.Context, name string) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		d, err := c.moveToTrash(name)
 		if err != nil {
 			return err
@@ -275,7 +275,7 @@ func (s *State) DropKeyspace(ctx context.Context, name string) error {
 // PurgeKeyspace purges a generation from the trash, or the most recently dropped one if generation
 // is 0. Errors wrap ErrUnknown and ErrConflict.
 func (s *State) PurgeKeyspace(ctx context.Context, name string, generation uint64) error {
-	_, err := s.applyEverywhere(ctx, func(c *change) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		d, err := c.old.findInTrash(name, generation)
 		if err != nil {
 			return err
@@ -289,7 +289,7 @@ func (s *State) PurgeKeyspace(ctx context.Context, name string, generation uint6
 // Evict purges t unless it is held or has been purged or undeleted meanwhile, and reports whether it
 // did. reason completes the sentence "it was purged".
 func (s *State) Evict(ctx context.Context, t Trashed, reason string) (purged bool, err error) {
-	_, err = s.applyEverywhere(ctx, func(c *change) error {
+	_, err = s.applyAndBroadcast(ctx, func(c *change) error {
 		d, _ := c.old.findDrop(t.Name, t.Generation)
 		if purged = d.number == t.Drop && d.state == stateTrashed && !d.held; !purged {
 			return nil

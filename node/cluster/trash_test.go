@@ -152,10 +152,10 @@ func TestOldSnapshotCannotPurgeUndeletedKeyspace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTrashPair(t)
 		snapshot := aloneAs(t, file(2), "n2")
-		p.must(snapshot.take(p.b.View().encoded))
+		p.must(snapshot.joinEncoded(p.b.View().encoded))
 		p.must(p.undelete(0))
 		p.must(snapshot.PurgeKeyspace(t.Context(), "x", 0))
-		p.must(p.a.take(snapshot.View().encoded))
+		p.must(p.a.joinEncoded(snapshot.View().encoded))
 		p.wantGenerations(1)
 	})
 }
@@ -237,6 +237,6 @@ func TestUpdatesOfDroppedGenerationDoNotDestroyTheNext(t *testing.T) {
 
 func (p *trashPair) exchange() {
 	p.Helper()
-	p.must(p.a.take(p.b.View().encoded))
-	p.must(p.b.take(p.a.View().encoded))
+	p.must(p.a.joinEncoded(p.b.View().encoded))
+	p.must(p.b.joinEncoded(p.a.View().encoded))
 }

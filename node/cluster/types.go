@@ -10,48 +10,49 @@ import (
 	"dynamo/node/ring"
 )
 
-// Errors that callers branch on; all are wrapped with context.
+// Sentinel errors. Test for them with errors.Is.
 var (
-	// ErrUnknown says that a keyspace, its generation or a resolver version does not exist.
+	// ErrUnknown means that a keyspace, its generation or a resolver version does not exist.
 	ErrUnknown = errors.New("unknown")
-	// ErrImmutable refuses to change what is fixed when a keyspace is created.
+	// ErrImmutable is returned for a change to an option that is fixed at keyspace creation.
 	ErrImmutable = errors.New("cannot be changed")
-	// ErrInvalid refuses a record that can never be right.
+	// ErrInvalid means that a record failed validation.
 	ErrInvalid = errors.New("invalid")
-	// ErrForeign says that metadata is of another cluster or of another number of partitions.
+	// ErrForeign means that metadata has a different cluster name or partition count.
 	ErrForeign = errors.New("of another cluster")
-	// ErrFormat says that bytes are no metadata, or damaged.
+	// ErrFormat means that encoded metadata is malformed or corrupt.
 	ErrFormat = errors.New("not cluster metadata")
-	// ErrTooLarge says that the metadata would outgrow its bounds.
+	// ErrTooLarge means that the metadata would exceed its size limits.
 	ErrTooLarge = errors.New("cluster metadata too large")
-	// ErrNotMember refuses a node that is no member.
+	// ErrNotMember means that a node is not a member.
 	ErrNotMember = errors.New("not a member of the cluster")
-	// ErrConflict refuses a change of the membership that does not fit what there is.
+	// ErrConflict means that a change conflicts with the current state.
 	ErrConflict = errors.New("conflict")
-	// ErrStaleIdentity refuses a node whose disk was seen at a later boot, or in another process at the same boot: its
-	// directory is an old copy or a clone, and versions that it minted could name other writes already.
+	// ErrStaleIdentity means that a node's disk was seen at a later boot, or in another process at the
+	// same boot. The directory is a snapshot or clone, and could reuse the dots of earlier writes.
 	ErrStaleIdentity = errors.New("stale identity")
-	// ErrApart refuses a change on a node that has not heard from its cluster yet, or is no member of it.
+	// ErrApart is returned for a change on a node that has not yet contacted its cluster or is not
+	// a member.
 	ErrApart = errors.New("this node does not take part in the cluster yet, or not any more")
-	// ErrUnreachable refuses a change that every member must confirm.
+	// ErrUnreachable means that a member that must confirm a change is unreachable.
 	ErrUnreachable = errors.New("a member is unreachable")
 	errNotAdmitted = errors.New("the metadata is from a node that is not admitted")
-	// ErrClosed says that the State was closed.
+	// ErrClosed means that the State was closed.
 	ErrClosed = errors.New("cluster state closed")
 )
 
-// Status is where a member is in its life.
+// Status is the lifecycle state of a member.
 type Status string
 
 // The statuses of a member.
 const (
-	Joining Status = "joining" // takes over its partitions
+	Joining Status = "joining" // receiving its partitions
 	Up      Status = "up"
-	Leaving Status = "leaving" // gives its partitions away
-	Removed Status = "removed" // no member any more; the record stays
+	Leaving Status = "leaving" // transferring its partitions to other members
+	Removed Status = "removed" // no longer a member; the record is kept
 )
 
-// Member is a node as the cluster knows it.
+// Member describes a node in the cluster metadata.
 type Member struct {
 	ID   string `json:"id"`
 	Zone string `json:"zone"`
@@ -62,29 +63,29 @@ type Member struct {
 	Peer   string `json:"peer"`
 	Gossip string `json:"gossip"`
 	Status Status `json:"status"`
-	// Joined is 1 for a member since the birth of the cluster, and 0 for a later one: rings have a history of their own.
+	// Joined is 1 for an initial member and 0 otherwise. Ring records keep their own join order.
 	Joined uint64 `json:"joined"`
-	// Life counts how often the id was given to a new node after its last one had been removed. What a disk of an earlier
-	// life holds is out of date for good.
+	// Life counts how often the ID was reused after a removal. A disk from an earlier life is
+	// permanently stale.
 	Life uint64 `json:"life,omitempty"`
-	// Replaces is the node whose partitions this one takes over as it joins, "" for none.
+	// Replaces is the member, if any, whose partitions this joining node takes over.
 	Replaces string `json:"replaces,omitempty"`
-	// Decided is when an administrator gave the member its last status, in milliseconds since 1970; 0 if that is not known.
+	// Decided is when an administrator last set the status, in Unix milliseconds, or 0 if unknown.
 	Decided uint64 `json:"decided_ms,omitempty"`
 	// Cancelled means that the member's last change was cancelled. It makes Cancel idempotent.
 	// Releases before 0.3 ignore it.
 	Cancelled bool `json:"cancelled,omitempty"`
 
-	// recorded are the zone and weight of the member's own record, if a place record has others since; see placeBody.
-	recorded ring.Member
+	// original has the zone and weight of the member record if a placeBody overrides them.
+	original ring.Member
 }
 
-// Keyspace is a named set of keys that are stored and merged alike.
+// Keyspace is a named set of keys with common replication and conflict settings.
 type Keyspace struct {
 	Name string `json:"name"`
 	// Generation counts the creations of a keyspace of this name, from 1.
 	Generation uint64 `json:"generation"`
-	// N, R and W are as an administrator wants them: see Numbers.
+	// N, R and W are the target settings. See Numbers for those that are active during a change.
 	N             int               `json:"n"`
 	R             int               `json:"r"`
 	W             int               `json:"w"`
@@ -92,8 +93,8 @@ type Keyspace struct {
 	Durability    config.Durability `json:"durability"`
 	MaxValueBytes int               `json:"max_value_bytes"`
 	Ancestors     bool              `json:"ancestors,omitempty"`
-	// Remembers follows Ancestors once every member can read objects that remember what they were made of. Releases that cannot
-	// do not know this field either.
+	// Remembers means that Ancestors is in effect. It is set once every member can read objects
+	// with ancestors. Releases that cannot read them ignore this field.
 	Remembers bool `json:"remembers,omitempty"`
 	// AutoAncestors means that the option was never set, so the first resolver may switch it on.
 	AutoAncestors bool `json:"auto_ancestors,omitempty"`
@@ -104,20 +105,20 @@ type Keyspace struct {
 	KeepStaleWrites bool `json:"keep_stale_writes,omitempty"`
 	// TTL is the lifetime of values that are written without one, or 0.
 	TTL time.Duration `json:"ttl,omitempty"`
-	// Dropped says that this generation is in the trash or purged.
+	// Dropped means that this generation is in the trash or purged.
 	Dropped bool `json:"dropped,omitempty"`
 	// InRestore reports that an unfinished restore closes the keyspace to clients. See backup.go.
 	InRestore bool `json:"-"`
-	// Numbers are all N in force while N changes, each with its R and W; nil otherwise. The owners by the first one have all
-	// data; see resize.go.
+	// Numbers lists the active replication settings while N is changing, and is nil otherwise. The
+	// owners for the first entry have all data. See resize.go.
 	Numbers []Copies `json:"numbers,omitempty"`
-	// Resized names the last change of N, "" for none.
+	// Resized identifies the last change of N, if any.
 	Resized string `json:"resized,omitempty"`
 
-	id uint64 // in a View; 0 = not worked out yet
+	id uint64 // cached ID, or 0
 }
 
-// Copies is how many nodes hold a key (N), and how many of them must answer a read (R) and a write (W).
+// Copies holds the replication factor N and the read and write quorums R and W.
 type Copies struct {
 	N int `json:"n"`
 	R int `json:"r"`
@@ -132,8 +133,9 @@ func (k Keyspace) ID() uint64 {
 	return KeyspaceID(k.Name, k.Generation)
 }
 
-// KeyspaceID names one generation of a keyspace on disk and between nodes, so that a keyspace which was dropped and
-// created again never sees the old data. It is the first 8 bytes of SHA-256("keyspace" 0 name 0 generation), big-endian.
+// KeyspaceID names one generation of a keyspace on disk and between nodes, so that a keyspace which
+// was dropped and created again never sees the old data. It is the first 8 bytes of
+// SHA-256("keyspace" 0 name 0 generation), big-endian.
 func KeyspaceID(name string, generation uint64) uint64 {
 	b := make([]byte, 0, 64+len(name))
 	b = append(b, "keyspace\x00"...)
@@ -144,32 +146,33 @@ func KeyspaceID(name string, generation uint64) uint64 {
 	return binary.BigEndian.Uint64(sum[:8])
 }
 
-// Binding is one entry in the history of a keyspace's resolver. But for what law checks say of it, an entry never changes; a
-// rollback is a new entry with the module of an old one.
+// Binding is an entry in a keyspace's resolver history. It is immutable except for the law check
+// result. A rollback adds a new entry with an earlier module.
 type Binding struct {
 	Keyspace   string
 	Generation uint64
-	// Version numbers the entries for people: 1, 2, 3 in the order of (Epoch, SHA256). Two nodes that bind without hearing
-	// of each other take the same number, and one of the entries moves up when they meet.
+	// Version numbers the entries from 1 in (Epoch, SHA256) order, for display. Concurrent bindings
+	// get the same number until their nodes exchange metadata, which renumbers one of them.
 	Version int
-	// Epoch orders the values that resolvers made: of two merges of the same siblings the one of the greater epoch stays.
+	// Epoch orders merge results. Of two merges of the same siblings, the higher epoch wins.
 	Epoch  uint64
 	SHA256 [32]byte
-	// Builtin is the name of a ready-made resolver, "" for an uploaded one.
+	// Builtin is the name of a built-in resolver, or "" for an uploaded one.
 	Builtin string
 	// Size of the module in bytes.
 	Size int
 	ABI  string
-	// Time of the binding in milliseconds since 1970, by the clock of the node that took it.
+	// Time is when the binding was created, in Unix milliseconds by the creating node's clock.
 	Time uint64
-	// Lawful says that the module passed a law check, when it was bound or later, but for what only invented values speak against.
+	// Lawful means that the module passed a law check, at binding time or later. Violations found
+	// only with generated values do not count.
 	Lawful bool
-	// Outcome is what the last law check that said anything came to, "off" if there is to be none. "" is not known: members of
-	// releases before it was kept write none.
+	// Outcome is the result of the last conclusive law check, "off" if checks are disabled, or ""
+	// if unknown. Older releases do not write it.
 	Outcome string
 }
 
-// Verdict is the outcome to show, "" if it is not known.
+// Verdict returns the law check outcome for display, or "" if it is unknown.
 func (b Binding) Verdict() string {
 	if b.Outcome == "" && b.Lawful {
 		return "lawful"
@@ -177,7 +180,7 @@ func (b Binding) Verdict() string {
 	return b.Outcome
 }
 
-// Identity is how a node introduces itself: its name, its disk and its process.
+// Identity identifies a node, its disk and its process to peers.
 type Identity struct {
 	// Node is the member's id.
 	Node string

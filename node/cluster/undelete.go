@@ -161,7 +161,7 @@ func (c *change) restore(t Trashed, confirmed *View) error {
 // syncAll sends the current view to its members, except skip, and joins their metadata. It returns that
 // view, and the errors of the members that may not have stored it.
 func (s *State) syncAll(ctx context.Context, skip []string) (*View, map[string]error) {
-	v, state := s.told()
+	v, state := s.shareableView()
 	if state == nil {
 		return v, map[string]error{s.o.Self: ErrApart}
 	}
@@ -193,7 +193,7 @@ func (s *State) syncWith(ctx context.Context, node string, v *View) error {
 	case len(theirs) == 0:
 		return errors.New("it has not joined the cluster")
 	}
-	return s.take(theirs)
+	return s.joinEncoded(theirs)
 }
 
 func lostKey(id string) string { return kindLost + "/" + id }

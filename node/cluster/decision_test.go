@@ -19,7 +19,7 @@ func decide(t *testing.T, s *State, d Decision) {
 	}
 }
 
-func TestDecisionsThatAreRefused(t *testing.T) {
+func TestInvalidDecisions(t *testing.T) {
 	t.Parallel()
 	s := alone(t, file(3), &disk{})
 	n2, _ := s.View().Member("n2")
@@ -54,8 +54,8 @@ func TestDecisionsThatAreRefused(t *testing.T) {
 	}
 }
 
-// A node that leaves, or is lost, keeps its partitions until enough others are there to hold all copies.
-func TestDeparturesWaitForArrivals(t *testing.T) {
+// A leaving or lost node keeps its partitions until enough members exist for N replicas.
+func TestLeaveWaitsForJoin(t *testing.T) {
 	t.Parallel()
 	for name, gone := range map[string]Decision{"leave": Leave("n1"), "remove": Remove("n1")} {
 		s := alone(t, file(3), &disk{})

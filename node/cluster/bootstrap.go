@@ -8,18 +8,19 @@ import (
 	"dynamo/node/config"
 )
 
-// birth derives the first metadata from the cluster file. All nodes come to the same bytes without talking.
-func birth(f *config.Cluster) (records, error) {
+// bootstrapRecords derives the initial metadata from the cluster file. All nodes derive the same
+// bytes without communicating.
+func bootstrapRecords(f *config.Cluster) (records, error) {
 	rs := make(records)
 	for _, n := range f.Nodes {
-		body, err := json.Marshal(bornMember(n))
+		body, err := json.Marshal(initialMember(n))
 		if err != nil {
 			return nil, fmt.Errorf("member %s: %w", n.ID, err)
 		}
 		rs[memberKey(n.ID)] = record{version: 1, body: body}
 	}
 	for _, k := range f.BirthKeyspaces() {
-		body, err := json.Marshal(bornKeyspace(k).body())
+		body, err := json.Marshal(initialKeyspace(k).body())
 		if err != nil {
 			return nil, fmt.Errorf("keyspace %s: %w", k.Name, err)
 		}
@@ -32,11 +33,11 @@ func birth(f *config.Cluster) (records, error) {
 	return rs, nil
 }
 
-func bornMember(n config.Node) Member {
+func initialMember(n config.Node) Member {
 	return Member{ID: n.ID, Zone: n.Zone, Weight: n.Weight, HTTP: n.HTTP, Peer: n.Peer, Gossip: n.Gossip, Status: Up, Joined: 1}
 }
 
-func bornKeyspace(k config.Keyspace) Keyspace {
+func initialKeyspace(k config.Keyspace) Keyspace {
 	return Keyspace{
 		Name: k.Name, Generation: 1, N: k.N, R: k.R, W: k.W, Conflict: k.Conflict, Durability: k.Durability,
 		LocalR: k.LocalR, LocalW: k.LocalW, TTL: k.TTL,
@@ -44,9 +45,9 @@ func bornKeyspace(k config.Keyspace) Keyspace {
 	}
 }
 
-// ownAddresses returns rs with the addresses of self as the file has them: where a node listens is the one thing about
-// a member that its own file decides.
-func ownAddresses(rs records, self string, f *config.Cluster) (records, error) {
+// withOwnAddresses returns rs with the addresses of self taken from the cluster file. Addresses are
+// the only member settings that a node's own file can change.
+func withOwnAddresses(rs records, self string, f *config.Cluster) (records, error) {
 	n, ok := f.Node(self)
 	r, known := rs[memberKey(self)]
 	var m Member

@@ -1,0 +1,296 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"dynamo/node/internal/backoff"
+)
+
+// ErrSilent is passed to [State.Observe] when a response is overdue but the request is still pending.
+var ErrSilent = errors.New("cluster: no answer yet")
+
+const (
+	// strikesToSuspect is the number of consecutive overdue requests that make a member suspect.
+	strikesToSuspect = 2
+	// minSilence is how long a member must have sent no response before an overdue request counts
+	// as a strike. Under load some responses are late while others still arrive.
+	minSilence = 250 * time.Millisecond
+	// probeBaseTimeout bounds a probe, excluding the round-trip time. While the RTT is unknown, it
+	// doubles after each timeout, up to maxDoublings times.
+	probeBaseTimeout = 500 * time.Millisecond
+	maxDoublings     = 3
+	// Bounds of the backoff between probes.
+	minProbeBackoff = 50 * time.Millisecond
+	maxProbeBackoff = 400 * time.Millisecond
+	// responseResolution is the minimum interval between updates of lastResponse.
+	responseResolution = 10 * time.Millisecond
+	// responseTrustPeriod is how long a response overrides gossip's report that the member is down.
+	// It exceeds the probe timeout plus the backoff.
+	responseTrustPeriod = time.Second
+	// suspicionWithoutProbe is how long a member stays suspect if probing is disabled.
+	suspicionWithoutProbe = time.Second
+)
+
+// failureDetector estimates reachability from gossip and request outcomes. After failed or overdue
+// requests, a member is suspect until it answers a probe, so client requests are not used to detect
+// its recovery.
+type failureDetector struct {
+	now func() time.Time
+	// probes is set if probeLoop runs. wake signals it that a member needs a probe.
+	probes bool
+	wake   chan struct{}
+	// A member without an entry is reachable.
+	mu struct {
+		sync.Mutex
+		members map[string]memberHealth
+	}
+}
+
+// memberHealth is the failure detector's state for one member.
+type memberHealth struct {
+	// down is set by gossip, and suspect by failed requests.
+	down, suspect bool
+	// strikes counts failed or overdue requests since the last response.
+	strikes                    int
+	suspectSince, lastResponse time.Time
+	// probing is set while a probe is in flight.
+	probing   bool
+	nextProbe time.Time
+	backoff   time.Duration
+	// probeTimeouts counts timeouts since the last successful probe.
+	probeTimeouts int
+	rtt           minRTT
+}
+
+// minRTT tracks a member's shortest recent response time. The minimum is insensitive to load and
+// disk latency, so it measures network distance.
+type minRTT struct {
+	// The minimum of each window, or 0 if it has no samples.
+	current, previous time.Duration
+	windowStart       time.Time
+}
+
+// rttWindow is the length of a measurement window. An increase in RTT shows after two windows.
+const rttWindow = time.Minute
+
+func (w *minRTT) add(now time.Time, took time.Duration) {
+	if took <= 0 {
+		return // the clock was stepped
+	}
+	if now.Sub(w.windowStart) >= rttWindow {
+		w.previous, w.current, w.windowStart = w.current, 0, now
+	}
+	w.current = minNonzero(w.current, took)
+}
+
+func (w minRTT) shortest() time.Duration { return minNonzero(w.current, w.previous) }
+
+func minNonzero(a, b time.Duration) time.Duration {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+func newFailureDetector(now func() time.Time, probes bool) *failureDetector {
+	h := &failureDetector{now: now, probes: probes, wake: make(chan struct{}, 1)}
+	h.mu.members = make(map[string]memberHealth)
+	return h
+}
+
+func (h *failureDetector) reachable(id string) bool {
+	h.mu.Lock()
+	v, ok := h.mu.members[id]
+	h.mu.Unlock()
+	if !ok || !v.down && !v.suspect {
+		return true
+	}
+	now := h.now()
+	if v.suspect && (h.probes || now.Sub(v.suspectSince) < suspicionWithoutProbe) {
+		return false
+	}
+	return !v.down || (v.strikes == 0 && !v.lastResponse.IsZero() && now.Sub(v.lastResponse) < responseTrustPeriod)
+}
+
+func (h *failureDetector) update(id string, f func(*memberHealth)) {
+	h.mu.Lock()
+	v := h.mu.members[id]
+	before := v.needsProbe()
+	f(&v)
+	h.mu.members[id] = v
+	h.mu.Unlock()
+	if v.needsProbe() && (!before || !v.probing) {
+		select {
+		case h.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// needsProbe is true from the first strike on, because a probe distinguishes one slow request from
+// an unresponsive member.
+func (v memberHealth) needsProbe() bool { return v.down || v.suspect || v.strikes > 0 }
+
+// markSuspect makes the member suspect and schedules an immediate probe.
+func (v *memberHealth) markSuspect(now time.Time) {
+	if !v.suspect {
+		v.suspect, v.suspectSince, v.nextProbe, v.backoff = true, now, now, 0
+	}
+}
+
+func (h *failureDetector) recordRTT(id string, d time.Duration) {
+	now := h.now()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	v := h.mu.members[id]
+	v.rtt.add(now, d)
+	h.mu.members[id] = v
+}
+
+func (h *failureDetector) rtt(id string) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.members[id].rtt.shortest()
+}
+
+func (h *failureDetector) probeTimeout(id string) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	v := h.mu.members[id]
+	if rtt := v.rtt.shortest(); rtt > 0 || !v.lastResponse.IsZero() {
+		return probeBaseTimeout + 2*rtt
+	}
+	return backoff.Policy{Min: probeBaseTimeout, Max: probeBaseTimeout << maxDoublings}.Delay(v.probeTimeouts)
+}
+
+// recordResponse records any response, including an error response.
+func (h *failureDetector) recordResponse(id string) {
+	now := h.now()
+	h.mu.Lock()
+	v := h.mu.members[id]
+	h.mu.Unlock()
+	if !v.suspect && v.strikes == 0 && now.Sub(v.lastResponse) < responseResolution && !now.Before(v.lastResponse) {
+		return
+	}
+	h.update(id, func(v *memberHealth) { v.suspect, v.strikes, v.lastResponse = false, 0, now })
+}
+
+// recordOverdue records that a response is overdue.
+func (h *failureDetector) recordOverdue(id string) {
+	now := h.now()
+	h.update(id, func(v *memberHealth) {
+		if now.Sub(v.lastResponse) < minSilence+v.rtt.shortest() {
+			return
+		}
+		if v.strikes++; v.strikes >= strikesToSuspect {
+			v.markSuspect(now)
+		}
+	})
+}
+
+// recordConnError records a failed dial or a broken connection.
+func (h *failureDetector) recordConnError(id string) {
+	now := h.now()
+	h.update(id, func(v *memberHealth) {
+		v.strikes++
+		v.markSuspect(now)
+	})
+}
+
+// up records that gossip reports the member alive. A suspect member must still answer a probe,
+// because a process can gossip without serving requests.
+func (h *failureDetector) up(id string) {
+	now := h.now()
+	h.update(id, func(v *memberHealth) {
+		v.down, v.nextProbe, v.backoff = false, now, 0
+		if !h.probes {
+			v.suspect, v.strikes = false, 0
+		}
+	})
+}
+
+func (h *failureDetector) down(id string) {
+	now := h.now()
+	h.update(id, func(v *memberHealth) { v.down, v.nextProbe, v.backoff = true, now, 0 })
+}
+
+// takeDueProbes returns the members to probe now and marks them as probing. wait is the time until
+// the next probe, or negative if none is scheduled.
+func (h *failureDetector) takeDueProbes() (due []string, wait time.Duration) {
+	now := h.now()
+	wait = -1
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for id, v := range h.mu.members {
+		if !v.needsProbe() || v.probing {
+			continue
+		}
+		if left := v.nextProbe.Sub(now); left > 0 {
+			if wait < 0 || left < wait {
+				wait = left
+			}
+			continue
+		}
+		v.probing = true
+		h.mu.members[id] = v
+		due = append(due, id)
+	}
+	return due, wait
+}
+
+func (h *failureDetector) recordProbe(id string, err error) {
+	now := h.now()
+	h.update(id, func(v *memberHealth) {
+		v.probing = false
+		v.backoff = backoff.Policy{Min: minProbeBackoff, Max: maxProbeBackoff}.Next(v.backoff)
+		v.nextProbe = now.Add(v.backoff)
+		if errors.Is(err, context.DeadlineExceeded) {
+			v.probeTimeouts++
+		}
+		if err == nil {
+			v.suspect, v.strikes, v.probeTimeouts, v.lastResponse = false, 0, 0, now
+		}
+	})
+}
+
+// probeLoop probes members that are down or suspect. Each member has its own backoff and at most
+// one probe in flight.
+func (s *State) probeLoop() {
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for {
+		due, wait := s.health.takeDueProbes()
+		for _, id := range due {
+			if !s.spawn(func() { s.probe(id) }) {
+				return
+			}
+		}
+		var tick <-chan time.Time
+		if wait >= 0 {
+			timer.Reset(wait)
+			tick = timer.C
+		}
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.health.wake:
+		case <-tick:
+		}
+	}
+}
+
+func (s *State) probe(id string) {
+	err := ErrNotMember
+	if _, ok := s.View().Member(id); ok {
+		ctx, cancel := context.WithTimeout(s.ctx, s.health.probeTimeout(id))
+		defer cancel()
+		began := s.health.now()
+		if err = s.o.Probe(ctx, id); err == nil {
+			s.health.recordRTT(id, s.health.now().Sub(began))
+		}
+	}
+	s.health.recordProbe(id, err)
+}

@@ -1,0 +1,50 @@
+package cluster
+
+import (
+	"context"
+	"testing"
+	"time"
+)
+
+// The RTT is the minimum of the recent response times, so slow responses do not affect it.
+func TestMinRTT(t *testing.T) {
+	var w minRTT
+	if w.shortest() != 0 {
+		t.Errorf("%v without any answer", w.shortest())
+	}
+	now := time.Unix(1000, 0)
+	for _, step := range []struct {
+		after, took, want time.Duration
+	}{
+		{0, 80 * time.Millisecond, 80 * time.Millisecond},
+		{time.Second, 2 * time.Second, 80 * time.Millisecond},
+		{time.Second, 40 * time.Millisecond, 40 * time.Millisecond},
+		{time.Second, -time.Hour, 40 * time.Millisecond},
+		{rttWindow, 300 * time.Millisecond, 40 * time.Millisecond},
+		{rttWindow, 310 * time.Millisecond, 300 * time.Millisecond},
+	} {
+		now = now.Add(step.after)
+		if w.add(now, step.took); w.shortest() != step.want {
+			t.Errorf("after %v: %v, want %v", step.took, w.shortest(), step.want)
+		}
+	}
+}
+
+// The probe timeout grows while the RTT is unknown.
+func TestProbeTimeout(t *testing.T) {
+	now := time.Unix(1000, 0)
+	h := newFailureDetector(func() time.Time { return now }, true)
+	for _, want := range []time.Duration{500, 1000, 2000, 4000, 4000} {
+		if got := h.probeTimeout("n2"); got != want*time.Millisecond {
+			t.Errorf("%v, want %d ms", got, want)
+		}
+		h.recordProbe("n2", context.DeadlineExceeded)
+	}
+	h.recordProbe("n2", nil)
+	if got := h.probeTimeout("n2"); got != probeBaseTimeout {
+		t.Errorf("%v after an answer", got)
+	}
+	if h.recordRTT("n2", 600*time.Millisecond); h.probeTimeout("n2") != 1700*time.Millisecond {
+		t.Errorf("%v for a member that is 600 ms away", h.probeTimeout("n2"))
+	}
+}
