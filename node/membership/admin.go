@@ -17,8 +17,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// Join makes a node a member. It takes over partitions as soon as it runs; those of replaces, if that is given. A member gets the zone and
-// weight that are given, and keeps others.
+// Join adds a member, which receives partitions as soon as it runs. If replaces is set, it receives that
+// member's partitions. For an existing member, Join updates the zone and weight if they are set.
 func (m *Mover) Join(ctx context.Context, n cluster.Member, replaces string, preview bool) (schema.MembershipPlan, error) {
 	n.Replaces = replaces
 	verb := cluster.VerbJoin
@@ -111,7 +111,7 @@ func setStatuses(p *schema.MembershipPlan, before, after *cluster.View) {
 	}
 }
 
-// plan says what has to move until the members are placed as v wants them.
+// plan adds to p the transfers needed to reach the target membership of v.
 func (m *Mover) plan(v *cluster.View, p schema.MembershipPlan) (schema.MembershipPlan, error) {
 	p.Moves = []schema.MembershipMove{}
 	history, _ := v.Wanted(func(string) bool { return true })
@@ -119,8 +119,8 @@ func (m *Mover) plan(v *cluster.View, p schema.MembershipPlan) (schema.Membershi
 	if err != nil {
 		return p, membershipError(err)
 	}
-	c := m.census(m.o.State.View())
-	for _, t := range c.moves(v, to) {
+	c := m.countKeys(m.o.State.View())
+	for _, t := range c.transfers(v, to) {
 		p.Partitions += t.Partitions
 		p.Keys += t.KeysTotal
 		p.Bytes += t.BytesTotal
@@ -141,22 +141,22 @@ func membershipError(err error) error {
 	return coordinator.MetadataError(err)
 }
 
-// Transfers shows what is moving, and what changes wait for.
+// Transfers reports the transfers in progress and why unfinished changes are waiting.
 func (m *Mover) Transfers() schema.Transfers {
 	v := m.o.State.View()
 	out := schema.Transfers{Moving: v.Moving(), Transfers: []schema.Transfer{}, Waiting: []schema.WaitReason{}}
-	away := m.away(v)
+	unreachable := m.unreachableAdvice(v)
 	for _, member := range v.Members {
-		why, todo := "", away
+		why, todo := "", unreachable
 		switch {
 		case member.Status == cluster.Joining && !v.Placed(member.ID):
 			why = "its process to run, and for earlier moves to end"
 			if !m.Reaches(m.ctx, member.ID) {
-				todo = append(slices.Clone(away), member.ID+" cannot be reached: start it, or cancel its join")
+				todo = append(slices.Clone(unreachable), member.ID+" cannot be reached: start it, or cancel its join")
 			}
 		case member.Status == cluster.Leaving && v.Placed(member.ID) && !v.Moving() && v.Short():
 			why = "other nodes to join first, so that enough are left for all copies"
-			todo = append(slices.Clone(away), "too few nodes are left for all copies: join another one")
+			todo = append(slices.Clone(unreachable), "too few nodes are left for all copies: join another one")
 		case member.Status == cluster.Leaving && !v.Placed(member.ID):
 			why = "its last copies and hints to be handed over"
 		case member.Status == cluster.Leaving || member.Status == cluster.Joining:
@@ -166,73 +166,74 @@ func (m *Mover) Transfers() schema.Transfers {
 		default:
 			continue
 		}
-		w := m.waiting(v, schema.WaitReason{Node: member.ID, Status: string(member.Status), For: why}, todo)
+		w := m.explainWait(v, schema.WaitReason{Node: member.ID, Status: string(member.Status), For: why}, todo)
 		if member.Decided > 0 {
 			since := time.UnixMilli(int64(member.Decided)).UTC()
 			w.Since = &since
 		}
 		out.Waiting = append(out.Waiting, w)
 	}
-	out.Waiting = append(out.Waiting, m.resizing(v, away)...)
+	out.Waiting = append(out.Waiting, m.resizeWaits(v, unreachable)...)
 	if v.Moving() {
-		out.Transfers = append(out.Transfers, m.census(v).moves(v, v.Ring)...)
+		out.Transfers = append(out.Transfers, m.countKeys(v).transfers(v, v.Ring)...)
 	}
 	return out
 }
 
-// waiting completes what something waits for, by what somebody has to do for it.
-func (m *Mover) waiting(v *cluster.View, w schema.WaitReason, todo []string) schema.WaitReason {
+// explainWait sets w.Now to the required operator actions, or else to the last step's wait reason.
+func (m *Mover) explainWait(v *cluster.View, w schema.WaitReason, todo []string) schema.WaitReason {
 	w.Now, w.Blocked = strings.Join(todo, "; "), len(todo) > 0
-	if !w.Blocked && m.leads(v) {
-		w.Now = m.waits()
+	if !w.Blocked && m.isLeader(v) {
+		w.Now = m.waitReason()
 	}
 	return w
 }
 
-// away says that members cannot be reached, which every change waits for; nothing if all can.
-func (m *Mover) away(v *cluster.View) []string {
-	var away []string
+// unreachableAdvice returns a message that names the unreachable members, or nil if there are none.
+// An unreachable member blocks every change.
+func (m *Mover) unreachableAdvice(v *cluster.View) []string {
+	var unreachable []string
 	for _, member := range v.Holders() {
 		if !m.o.State.Reachable(member.ID) {
-			away = append(away, member.ID)
+			unreachable = append(unreachable, member.ID)
 		}
 	}
-	if len(away) == 0 {
+	if len(unreachable) == 0 {
 		return nil
 	}
-	return []string{strings.Join(away, ", ") + " cannot be reached: bring it back, or remove or replace it"}
+	return []string{strings.Join(unreachable, ", ") + " cannot be reached: bring it back, or remove or replace it"}
 }
 
-// census is who holds how many copies of each partition, as far as members answer.
-type census struct {
+// keyCounts holds the number of keys per partition on each member that responded.
+type keyCounts struct {
 	copies  map[string]map[ring.Partition]uint64
-	most    map[ring.Partition]uint64
+	maxKeys map[ring.Partition]uint64
 	elapsed map[string]uint64
-	// size is about what a copy takes.
-	size uint64
+	// objectBytes is the estimated size of one object.
+	objectBytes uint64
 }
 
-func (m *Mover) census(v *cluster.View) census {
-	c := census{copies: make(map[string]map[ring.Partition]uint64), most: make(map[ring.Partition]uint64), elapsed: make(map[string]uint64)}
-	sum, heard := uint64(0), uint64(0)
-	replies, _ := m.askEach(v, &wire.MoveState{Rings: v.Rings(), Copies: true}) // who is away is not counted
+func (m *Mover) countKeys(v *cluster.View) keyCounts {
+	c := keyCounts{copies: make(map[string]map[ring.Partition]uint64), maxKeys: make(map[ring.Partition]uint64), elapsed: make(map[string]uint64)}
+	sum, samples := uint64(0), uint64(0)
+	replies, _ := m.askEach(v, &wire.MoveState{Rings: v.Rings(), Copies: true}) // unreachable members are left out
 	for id, r := range replies {
 		c.copies[id], c.elapsed[id] = make(map[ring.Partition]uint64), r.ElapsedMs
 		for _, p := range r.Copies {
 			c.copies[id][p.Partition] = p.Copies
-			c.most[p.Partition] = max(c.most[p.Partition], p.Copies)
+			c.maxKeys[p.Partition] = max(c.maxKeys[p.Partition], p.Copies)
 		}
 		if r.CopyBytes > 0 {
-			sum, heard = sum+r.CopyBytes, heard+1
+			sum, samples = sum+r.CopyBytes, samples+1
 		}
 	}
-	c.size = sum / max(heard, 1)
+	c.objectBytes = sum / max(samples, 1)
 	return c
 }
 
-// moves sums up the way from the oldest ring in force to another one, by giver and taker. Where the ring stays, it is the way of the
-// keyspaces whose N changes.
-func (c census) moves(v *cluster.View, to *ring.Ring) []schema.Transfer {
+// transfers summarizes the moves from the oldest active ring to another ring, by source and
+// destination. If the rings are the same, it covers only keyspaces whose N is changing.
+func (c keyCounts) transfers(v *cluster.View, to *ring.Ring) []schema.Transfer {
 	before, after := 1, 1
 	for _, ks := range v.Keyspaces() {
 		switch {
@@ -253,12 +254,12 @@ func (c census) moves(v *cluster.View, to *ring.Ring) []schema.Transfer {
 			out = append(out, t)
 		}
 		t.Partitions++
-		t.KeysTotal += c.most[mv.Partition]
-		t.Keys += min(c.copies[mv.To][mv.Partition], c.most[mv.Partition])
+		t.KeysTotal += c.maxKeys[mv.Partition]
+		t.Keys += min(c.copies[mv.To][mv.Partition], c.maxKeys[mv.Partition])
 	}
 	done := make([]schema.Transfer, len(out))
 	for i, t := range out {
-		c.finish(t)
+		c.setProgress(t)
 		done[i] = *t
 	}
 	slices.SortFunc(done, func(a, b schema.Transfer) int {
@@ -267,9 +268,9 @@ func (c census) moves(v *cluster.View, to *ring.Ring) []schema.Transfer {
 	return done
 }
 
-// finish works out what follows from the keys.
-func (c census) finish(t *schema.Transfer) {
-	t.Bytes, t.BytesTotal = t.Keys*c.size, t.KeysTotal*c.size
+// setProgress derives the size, state, rate and ETA of t from its key counts.
+func (c keyCounts) setProgress(t *schema.Transfer) {
+	t.Bytes, t.BytesTotal = t.Keys*c.objectBytes, t.KeysTotal*c.objectBytes
 	switch {
 	case t.Keys >= t.KeysTotal:
 		t.State = "done"

@@ -15,7 +15,7 @@ type Epochs interface {
 
 // advanceEpoch begins a clean epoch if one is due and every copy is on its owners.
 func (m *Mover) advanceEpoch(v *cluster.View) {
-	if !m.o.State.EpochDue() || len(m.away(v)) > 0 {
+	if !m.o.State.EpochDue() || len(m.unreachableAdvice(v)) > 0 {
 		return
 	}
 	replies, err := m.askAll(v, &wire.MoveState{Rings: v.Rings()})

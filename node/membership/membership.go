@@ -1,6 +1,9 @@
-// Package membership carries out what administrators decide about the members of a running cluster: it places them on a
-// ring, waits until the new owners of partitions hold what the old ones did, and gives the old ring up (Dynamo paper, sections 4.8
-// and 4.9). Any node may do any step, and a step that two nodes take at once does no harm.
+// Package membership executes membership changes in a running cluster (Dynamo paper, sections 4.8 and
+// 4.9). It adds a ring for the new membership, waits until anti-entropy has copied the data to the new
+// owners, and retires the old ring. Any node may perform any step, even concurrently with another node.
+//
+// [Mover.Change] in admin.go validates and records an administrator's command. Mover.step in this
+// file then drives it to completion.
 package membership
 
 import (
@@ -29,14 +32,14 @@ type State interface {
 	Epochs
 }
 
-// Steps are what nodes do of their own accord once an administrator has decided.
+// Steps are the metadata changes that follow automatically from an administrator's decision.
 type Steps interface {
-	Place(ctx context.Context, heard func(id string) bool) (bool, error)
+	Place(ctx context.Context, running func(id string) bool) (bool, error)
 	Retire(ctx context.Context, rings string) error
 	Finish(ctx context.Context, drained func(id string) bool) error
 }
 
-// Transport reaches all members; a call to this node itself is served in place.
+// Transport calls any member, including this node.
 type Transport interface {
 	Call(ctx context.Context, node string, m wire.Message) (wire.Message, error)
 }
@@ -48,30 +51,31 @@ type Options struct {
 	Transport Transport
 	// RefusedDatabase returns the database that keeps a running node from being admitted.
 	RefusedDatabase func(node string) (admit.Database, bool)
-	// Every is the pause between two steps, CallTimeout bounds one message.
+	// Every is the interval between steps. CallTimeout bounds one call.
 	Every, CallTimeout time.Duration
 	Logger             *slog.Logger
 }
 
-// Mover takes the steps of changes of the membership, and answers administrators. Close it.
+// Mover handles membership commands and completes them in the background. It must be closed.
 type Mover struct {
 	o      Options
 	ctx    context.Context
 	cancel context.CancelFunc
 	jobs   jobs.Group
-	// marks belongs to the goroutine of run.
-	marks marks
-	// mu.waits is what the last step waited for, "" for nothing.
+	// barrier is owned by the run goroutine.
+	barrier barrierState
+	// mu.waitReason is the error of the last step, or "".
 	mu struct {
 		sync.Mutex
-		waits string
+		waitReason string
 	}
 }
 
-// marks are where the members were when all of them had ended what they began before the rings came into force.
-type marks struct {
-	rings string
-	at    map[string]*wire.MoveStateReply
+// barrierState records each member's progress at the point when it had finished all requests that
+// began before rings became active.
+type barrierState struct {
+	rings   string
+	replies map[string]*wire.MoveStateReply
 }
 
 // Start starts a Mover.
@@ -82,13 +86,13 @@ func Start(o Options) *Mover {
 	return m
 }
 
-// Close ends the step under way and waits for it.
+// Close cancels the current step and waits for it.
 func (m *Mover) Close() {
 	m.cancel()
 	m.jobs.Wait()
 }
 
-// Jobs says what its jobs are doing.
+// Jobs returns the state of each background job.
 func (m *Mover) Jobs() map[string]jobs.State { return m.jobs.States() }
 
 func (m *Mover) run(j *jobs.Job) {
@@ -105,45 +109,45 @@ func (m *Mover) run(j *jobs.Job) {
 		if m.ctx.Err() != nil {
 			return
 		}
-		m.note(err)
+		m.setWaitReason(err)
 	}
 }
 
-// note keeps what the change waits for, and logs it when that is something new.
-func (m *Mover) note(err error) {
+// setWaitReason records why the change is waiting, and logs the reason if it is new.
+func (m *Mover) setWaitReason(err error) {
 	now := ""
 	if err != nil {
 		now = err.Error()
 	}
 	m.mu.Lock()
-	was := m.mu.waits
-	m.mu.waits = now
+	was := m.mu.waitReason
+	m.mu.waitReason = now
 	m.mu.Unlock()
 	if now != was && now != "" {
-		m.o.Logger.Info("a change of the membership waits", "for", err)
+		m.o.Logger.Info("membership change is waiting", "reason", err)
 	}
 }
 
-func (m *Mover) waits() string {
+func (m *Mover) waitReason() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.mu.waits
+	return m.mu.waitReason
 }
 
-// step takes the next step of what is to be done, if this node is the one to take it. The error is what it waits for.
+// step advances pending changes if this node is the leader. The error explains why they must wait.
 func (m *Mover) step() error {
 	v := m.o.State.View()
-	if !m.leads(v) {
+	if !m.isLeader(v) {
 		return nil
 	}
-	if placed, err := m.o.State.Place(m.ctx, m.heard(v)); placed || err != nil {
+	if placed, err := m.o.State.Place(m.ctx, m.running(v)); placed || err != nil {
 		if placed {
-			m.o.Logger.Info("partitions begin to move", "rings", m.o.State.View().Rings())
+			m.o.Logger.Info("partition transfer started", "rings", m.o.State.View().Rings())
 		}
 		return err
 	}
 	if v = m.o.State.View(); v.Moving() {
-		return m.move(v)
+		return m.retireIfDone(v)
 	}
 	m.advanceEpoch(v)
 	if err := m.checkRejoined(v); err != nil {
@@ -152,8 +156,9 @@ func (m *Mover) step() error {
 	return m.o.State.Finish(m.ctx, m.drained(v))
 }
 
-// leads reports whether this node is the first of the full members that it can reach. Two nodes may both think so.
-func (m *Mover) leads(v *cluster.View) bool {
+// isLeader reports whether this node is the first reachable member that is up and owns partitions.
+// Several nodes can be leaders at the same time.
+func (m *Mover) isLeader(v *cluster.View) bool {
 	for _, member := range v.Members {
 		if member.Status == cluster.Up && v.Placed(member.ID) && (member.ID == m.o.Self || m.o.State.Reachable(member.ID)) {
 			return member.ID == m.o.Self
@@ -162,8 +167,8 @@ func (m *Mover) leads(v *cluster.View) bool {
 	return false
 }
 
-// heard returns what says that a node runs and has heard of its cluster.
-func (m *Mover) heard(v *cluster.View) func(id string) bool {
+// running returns a function that reports whether a node responds and has the same active rings.
+func (m *Mover) running(v *cluster.View) func(id string) bool {
 	return func(id string) bool {
 		_, err := m.ask(id, &wire.MoveState{Rings: v.Rings()})
 		return err == nil
@@ -191,7 +196,7 @@ func (m *Mover) broadcast(nodes []string, q *wire.MoveState) []peer.Result[*wire
 	return results
 }
 
-// askAll asks all members that may hold copies; all have to answer.
+// askAll queries all members that may store data, and fails if any of them fails.
 func (m *Mover) askAll(v *cluster.View, q *wire.MoveState) (map[string]*wire.MoveStateReply, error) {
 	replies, errs := m.askEach(v, q)
 	for _, member := range v.Holders() {
@@ -202,7 +207,7 @@ func (m *Mover) askAll(v *cluster.View, q *wire.MoveState) (map[string]*wire.Mov
 	return replies, nil
 }
 
-// askEach asks the same members, and returns what came of each.
+// askEach is like askAll but returns each member's reply or error.
 func (m *Mover) askEach(v *cluster.View, q *wire.MoveState) (map[string]*wire.MoveStateReply, map[string]error) {
 	replies, errs := make(map[string]*wire.MoveStateReply), make(map[string]error)
 	for _, r := range m.broadcast(cluster.IDs(v.Holders()), q) {
@@ -215,29 +220,29 @@ func (m *Mover) askEach(v *cluster.View, q *wire.MoveState) (map[string]*wire.Mo
 	return replies, errs
 }
 
-// errComparing says that copies are still on their way.
-var errComparing = errors.New("the members compare what they hold")
+// errComparing means that some member has not finished transferring its data.
+var errComparing = errors.New("the members are synchronizing their replicas")
 
-// move gives up the old rings once nothing depends on them: every member has had the new one in force, has ended its
-// requests from before, and has then handed all that it holds to all owners, by whichever ring.
-func (m *Mover) move(v *cluster.View) error {
+// retireIfDone retires the old rings once every member has, in this order, activated the new ring,
+// finished its earlier requests, and sent all of its data to the owners in all active rings.
+func (m *Mover) retireIfDone(v *cluster.View) error {
 	rings := v.Rings()
-	if m.marks.rings != rings {
+	if m.barrier.rings != rings {
 		at, err := m.askAll(v, &wire.MoveState{Rings: rings, Barrier: true, Resizes: v.Resizing()})
 		if err != nil {
 			return err
 		}
-		m.marks = marks{rings, at}
+		m.barrier = barrierState{rings, at}
 	}
 	now, err := m.askAll(v, &wire.MoveState{Rings: rings, Resizes: v.Resizing()})
 	if err != nil {
 		return err
 	}
 	for id, r := range now {
-		mark := m.marks.at[id]
+		mark := m.barrier.replies[id]
 		if mark == nil || mark.Process != r.Process {
-			m.marks = marks{} // what it had in hand is unknown, and so is what its disk has lost
-			return fmt.Errorf("node %s has begun anew", id)
+			m.barrier = barrierState{} // the restart may have lost data, and the fate of its requests is unknown
+			return fmt.Errorf("node %s has restarted", id)
 		}
 		if r.Whole <= mark.Begun {
 			return errComparing
@@ -246,11 +251,11 @@ func (m *Mover) move(v *cluster.View) error {
 	if err := m.o.State.Retire(m.ctx, rings); err != nil {
 		return err
 	}
-	m.o.Logger.Info("partitions have moved", "rings", m.o.State.View().Rings())
+	m.o.Logger.Info("partition transfer finished", "rings", m.o.State.View().Rings())
 	return nil
 }
 
-// drained returns what says that a node holds nothing any more, and will be given nothing.
+// drained returns a function that reports whether a node stores no data and will receive no more.
 func (m *Mover) drained(v *cluster.View) func(id string) bool {
 	return func(id string) bool {
 		if _, err := m.askAll(v, &wire.MoveState{Rings: v.Rings(), Barrier: true}); err != nil {

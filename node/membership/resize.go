@@ -13,25 +13,26 @@ import (
 )
 
 const (
-	// resizePatience bounds how long a change of N is waited for, resizeLook is the pause between two looks.
-	resizePatience = 10 * time.Second
-	resizeLook     = 50 * time.Millisecond
+	// resizeTimeout bounds how long Resize waits.
+	resizeTimeout      = 10 * time.Second
+	resizePollInterval = 50 * time.Millisecond
 )
 
-// Resize changes a keyspace and its N. It returns when the owners by the new N have all data, or after ten seconds: the change goes on
-// then. It is refused while a member that answers runs a release that does not know how.
+// Resize updates a keyspace, including its N. It returns when the new owners have all data, or
+// after ten seconds while the change continues in the background. It fails if a reachable member
+// runs a release that cannot change N.
 func (m *Mover) Resize(ctx context.Context, k cluster.Keyspace) (*cluster.View, error) {
-	if err := m.outdated(m.o.State.View()); err != nil {
+	if err := m.checkResizeSupport(m.o.State.View()); err != nil {
 		return nil, &problem.Error{Code: problem.Conflict, Detail: err.Error(), Err: err}
 	}
 	v, err := m.o.State.ResizeKeyspace(ctx, k)
 	if err != nil {
 		return nil, err
 	}
-	patience := time.NewTimer(resizePatience)
-	defer patience.Stop()
-	look := time.NewTicker(resizeLook)
-	defer look.Stop()
+	timeout := time.NewTimer(resizeTimeout)
+	defer timeout.Stop()
+	poll := time.NewTicker(resizePollInterval)
+	defer poll.Stop()
 	for {
 		if ks, ok := v.Keyspace(k.Name); !ok || !ks.Resizing() {
 			return v, nil
@@ -41,19 +42,18 @@ func (m *Mover) Resize(ctx context.Context, k cluster.Keyspace) (*cluster.View, 
 			return v, nil
 		case <-m.ctx.Done():
 			return v, nil
-		case <-patience.C:
+		case <-timeout.C:
 			return v, nil
-		case <-look.C:
+		case <-poll.C:
 			v = m.o.State.View()
 		}
 	}
 }
 
-// errOutdated is what keeps N from changing while some nodes are not upgraded.
 var errOutdated = errors.New("it runs an older release, in which n of a keyspace cannot change: upgrade it first")
 
-// outdated returns an error that wraps errOutdated if a member answers that it does not know of changes of N.
-func (m *Mover) outdated(v *cluster.View) error {
+// checkResizeSupport returns an error wrapping errOutdated if a member does not support changing N.
+func (m *Mover) checkResizeSupport(v *cluster.View) error {
 	for _, r := range m.broadcast(cluster.IDs(v.Members), &wire.MoveState{Rings: v.Rings(), Resizes: true}) {
 		if errors.Is(r.Err, errOutdated) {
 			return r.Err
@@ -62,13 +62,13 @@ func (m *Mover) outdated(v *cluster.View) error {
 	return nil
 }
 
-// resizing says what keyspaces wait for whose N changes.
-func (m *Mover) resizing(v *cluster.View, away []string) []schema.WaitReason {
+// resizeWaits returns a wait reason for each keyspace whose N is changing.
+func (m *Mover) resizeWaits(v *cluster.View, unreachable []string) []schema.WaitReason {
 	var out []schema.WaitReason
 	for _, ks := range v.Keyspaces() {
 		if ks.Resizing() {
-			w := schema.WaitReason{Keyspace: ks.Name, Status: "moving", For: fmt.Sprintf("its data to be on the owners by n=%d", ks.N)}
-			out = append(out, m.waiting(v, w, away))
+			w := schema.WaitReason{Keyspace: ks.Name, Status: "moving", For: fmt.Sprintf("its data to reach the owners for n=%d", ks.N)}
+			out = append(out, m.explainWait(v, w, unreachable))
 		}
 	}
 	return out

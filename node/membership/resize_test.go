@@ -15,13 +15,13 @@ import (
 	"dynamo/node/wire"
 )
 
-// members answer how far they are. Those of old know nothing of changes of N.
-type members struct {
+// fakeMembers answers MoveState. The members in old do not support changing N.
+type fakeMembers struct {
 	old    map[string]bool
 	sweeps uint64
 }
 
-func (m *members) Call(_ context.Context, node string, q wire.Message) (wire.Message, error) {
+func (m *fakeMembers) Call(_ context.Context, node string, q wire.Message) (wire.Message, error) {
 	s, ok := q.(*wire.MoveState)
 	if !ok || m.old[node] && s.Resizes {
 		return nil, &problem.Error{Code: problem.BadRequest, Detail: "unknown flags"}
@@ -30,25 +30,25 @@ func (m *members) Call(_ context.Context, node string, q wire.Message) (wire.Mes
 	return &wire.MoveStateReply{Begun: m.sweeps, Whole: m.sweeps}, nil
 }
 
-// one serves one call at a time.
-type one struct {
-	*members
+// serialTransport serves one call at a time.
+type serialTransport struct {
+	*fakeMembers
 	turn chan struct{}
 }
 
-func (o one) Call(ctx context.Context, node string, q wire.Message) (wire.Message, error) {
+func (o serialTransport) Call(ctx context.Context, node string, q wire.Message) (wire.Message, error) {
 	o.turn <- struct{}{}
 	defer func() { <-o.turn }()
-	return o.members.Call(ctx, node, q)
+	return o.fakeMembers.Call(ctx, node, q)
 }
 
-// TestResizeNeedsAllReleases: N changes only if no member that answers runs a release from before it could; then it is waited for.
-func TestResizeNeedsAllReleases(t *testing.T) {
+// Resize fails if a reachable member does not support it, and otherwise waits for completion.
+func TestResizeRequiresUpgradedMembers(t *testing.T) {
 	for _, old := range []string{"", "n2"} {
 		synctest.Test(t, func(t *testing.T) {
 			s := threeMembers(t)
 			m := Start(Options{
-				Self: "n1", State: s, Transport: one{&members{old: map[string]bool{old: true}}, make(chan struct{}, 1)},
+				Self: "n1", State: s, Transport: serialTransport{&fakeMembers{old: map[string]bool{old: true}}, make(chan struct{}, 1)},
 				Every: time.Second, CallTimeout: time.Second, Logger: slog.New(slog.DiscardHandler),
 			})
 			k, _ := s.View().Keyspace(config.DefaultKeyspace)
@@ -70,7 +70,7 @@ func TestResizeNeedsAllReleases(t *testing.T) {
 	}
 }
 
-// threeMembers is what n1 knows of a cluster of n1 to n3 from its file.
+// threeMembers returns the state of n1 in a new three-node cluster.
 func threeMembers(t *testing.T) *cluster.State {
 	file := &config.Cluster{Name: "demo", Partitions: 16, Replication: config.Replication{N: 1, R: 1, W: 1}, Limits: config.DefaultLimits()}
 	for _, id := range []string{"n1", "n2", "n3"} {
