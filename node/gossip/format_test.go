@@ -24,7 +24,7 @@ func TestGossipFormatsGolden(t *testing.T) {
 	for name, c := range map[string]struct{ got, want string }{
 		"digest": {hex.EncodeToString(encodeDigest("n1", d)), "01026e31aa" + strings.Repeat("00", 30) + "bb"},
 		"meta":   {hex.EncodeToString(nodeMeta("demo", 256)), "012a97516c354b6884" + "00000100"},
-		"stream": {hex.EncodeToString(introduction("n1")), "d1026e31"},
+		"stream": {hex.EncodeToString(streamHeader("n1")), "d1026e31"},
 		"key":    {hex.EncodeToString(gossipKey("demo", "s")), "4878f3ceef8dfbc020f20e9d7f90c0b78555f419b0362892eb8d3f0e286de719"},
 		"label":  {clusterLabel("demo"), "dynamo/1/demo"},
 	} {
@@ -32,10 +32,10 @@ func TestGossipFormatsGolden(t *testing.T) {
 			t.Errorf("%s: %s, want %s", name, c.got, c.want)
 		}
 	}
-	if name, err := readIntroduction(bytes.NewReader(introduction("n1"))); err != nil || name != "n1" {
+	if name, err := readStreamHeader(bytes.NewReader(streamHeader("n1"))); err != nil || name != "n1" {
 		t.Error(name, err)
 	}
-	if _, err := readIntroduction(strings.NewReader("GET / HTTP/1.1")); err == nil {
-		t.Error("HTTP is no introduction")
+	if _, err := readStreamHeader(strings.NewReader("GET / HTTP/1.1")); err == nil {
+		t.Error("an HTTP request was accepted as a stream header")
 	}
 }

@@ -11,20 +11,20 @@ import (
 	"dynamo/node/cluster"
 )
 
-// repeatEvery is the pause after which a complaint of the library that differs in numbers only is worth a line again.
-const repeatEvery = 30 * time.Second
+// repeatInterval rate-limits memberlist messages that differ only in their digits.
+const repeatInterval = 30 * time.Second
 
-// libraryLog turns the library's lines ("[WARN] memberlist: text from=address") into log records. What the library calls
-// an error is mostly a peer that went away, so errors become warnings; and the refusal of strangers, of which it says
-// something with every packet, becomes one clear line a minute for each host.
+// libraryLog converts memberlist's log lines ("[WARN] memberlist: text from=address") to slog
+// records. Its errors usually mean that a peer is down, so they become warnings. Its per-packet
+// messages about a wrong cluster or secret become one error per host and minute.
 type libraryLog struct {
-	log    *slog.Logger
-	rare   *cluster.Limiter // strangers
-	repeat *cluster.Limiter
+	log     *slog.Logger
+	limiter *cluster.Limiter // for rejected senders
+	repeat  *cluster.Limiter
 }
 
-func newLibraryLog(l *slog.Logger, rare *cluster.Limiter, now func() time.Time) *log.Logger {
-	return log.New(&libraryLog{log: l, rare: rare, repeat: cluster.NewLimiter(now, repeatEvery)}, "", 0)
+func newLibraryLog(l *slog.Logger, limiter *cluster.Limiter, now func() time.Time) *log.Logger {
+	return log.New(&libraryLog{log: l, limiter: limiter, repeat: cluster.NewLimiter(now, repeatInterval)}, "", 0)
 }
 
 // Write implements io.Writer; p is one line.
@@ -32,16 +32,16 @@ func (l *libraryLog) Write(p []byte) (int, error) {
 	level, text := splitLevel(strings.TrimSpace(string(p)))
 	remote := remoteOf(text)
 	switch {
-	case remote == "": // about what this node sent itself
+	case remote == "": // not about an incoming message
 	case strings.Contains(text, "unacceptable label"):
 		level = slog.LevelDebug
-		l.stranger("cluster", remote, "gossip of another cluster is refused", "cluster", foreignCluster(text))
+		l.logRejection("cluster", remote, "gossip of another cluster is refused", "cluster", foreignCluster(text))
 	case secretMismatch(text):
 		level = slog.LevelDebug
-		l.stranger("secret", remote, "gossip packet that this cluster's secret cannot open is refused: the sender has another secret or none", "err", text)
+		l.logRejection("secret", remote, "gossip packet that this cluster's secret cannot open is refused: the sender has another secret or none", "err", text)
 	}
 	if strings.Contains(text, "ignoring alive message") || strings.Contains(text, "Conflicting address") {
-		level = slog.LevelDebug // the delegates have said it better
+		level = slog.LevelDebug // already logged by the delegate
 	}
 	if level > slog.LevelDebug && !l.repeat.Allow(withoutDigits(text)) {
 		level = slog.LevelDebug
@@ -50,14 +50,14 @@ func (l *libraryLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// stranger reports a refusal, at most once a minute for each kind and host.
-func (l *libraryLog) stranger(kind, remote, message, key, value string) {
-	if l.rare.Allow(kind + " " + hostOf(remote)) {
+// logRejection logs a rejected sender, at most once a minute for each kind and host.
+func (l *libraryLog) logRejection(kind, remote, message, key, value string) {
+	if l.limiter.Allow(kind + " " + hostOf(remote)) {
 		l.log.Error(message, "remote", remote, key, value)
 	}
 }
 
-// secretMismatch recognises what the library says when one side has another secret than the other, or none.
+// secretMismatch reports whether a memberlist message indicates a different or missing secret.
 func secretMismatch(text string) bool {
 	for _, part := range []string{
 		"no installed keys could decrypt", "Decrypt packet failed", "encryption is configured but remote state is not encrypted",
@@ -70,7 +70,7 @@ func secretMismatch(text string) bool {
 	return false
 }
 
-// splitLevel takes the level and the library's name off a line.
+// splitLevel parses the level of a line and strips it along with the "memberlist: " prefix.
 func splitLevel(line string) (slog.Level, string) {
 	level := slog.LevelInfo
 	if strings.HasPrefix(line, "[") {

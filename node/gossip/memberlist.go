@@ -1,4 +1,8 @@
-// Package gossip is the failure detector of a real network: cluster.Gossip over memberlist.
+// Package gossip implements cluster.Gossip with hashicorp/memberlist. It detects failed nodes and
+// propagates metadata digests.
+//
+// Start with [Memberlist]. transport.go adds fault injection and a connection limit to the
+// library's transport, and keyring.go rotates the encryption keys.
 package gossip
 
 import (
@@ -19,53 +23,53 @@ import (
 	"dynamo/node/cluster"
 )
 
-// How fast failures are noticed: with these a crash is seen in 2 to 5 seconds and a healed partition in 2 to 6.
+// With these settings, a crash is detected in 2 to 5 seconds and a healed partition in 2 to 6.
 const (
-	probeEvery       = 500 * time.Millisecond
+	probeInterval    = 500 * time.Millisecond
 	probeTimeout     = 200 * time.Millisecond
 	suspicionMult    = 3
 	suspicionMaxMult = 2
-	gossipEvery      = 100 * time.Millisecond
-	pushPullEvery    = 5 * time.Second
+	gossipInterval   = 100 * time.Millisecond
+	pushPullInterval = 5 * time.Second
 	gossipToTheDead  = 5 * time.Minute
 	// reclaimAfter lets a dead member come back at another address.
 	reclaimAfter  = 2 * time.Second
 	streamTimeout = 3 * time.Second
-	// rejoinEvery is the pause between two attempts to reach members that are not heard. Gossip alone would forget them,
-	// and two halves of a healed partition would never meet.
-	rejoinEvery = 2 * time.Second
-	// rejoinAtOnce bounds how many of them are tried at the same time.
-	rejoinAtOnce = 8
-	// leaveTimeout bounds how long Close waits for the others to hear that this node goes.
+	// rejoinInterval is the time between attempts to contact unreachable members. memberlist
+	// eventually forgets them, so the sides of a healed partition would otherwise stay apart.
+	rejoinInterval    = 2 * time.Second
+	concurrentRejoins = 8
+	// leaveTimeout bounds how long Close waits for its leave message to be sent.
 	leaveTimeout = 400 * time.Millisecond
 	// retransmitMult scales how often a digest is sent.
 	retransmitMult = 3
 )
 
-// Memberlist is Gossip over github.com/hashicorp/memberlist (SWIM with Lifeguard), one UDP and one TCP port. It carries
-// the digest of the metadata, never the metadata.
+// Memberlist implements cluster.Gossip with github.com/hashicorp/memberlist (SWIM with Lifeguard)
+// on one UDP and one TCP port. It carries only the digest of the metadata.
 //
-// Facts about the library that matter here: it draws from the global source of math/rand (whom to probe and when), so
-// that nothing above it can be replayed from a seed - simulations bring a Gossip of their own; its packets are not
-// protected against replay, so that a recorded packet can revive an old opinion for a few seconds, which requests then
-// correct; it does not wait for its own goroutines when it shuts down, hence the gate in front of cluster.Events; and it calls
-// its delegates under its lock, so that these must not call back.
+// These properties of the library matter here:
+//   - It uses the global math/rand source, so deterministic simulations need their own Gossip.
+//   - It has no replay protection. A replayed packet can restore an outdated node state for a few
+//     seconds, until requests correct it.
+//   - Shutdown does not wait for its goroutines, so events pass through a gate.
+//   - It calls delegates with its lock held, so they must not call back into it.
 type Memberlist struct {
 	o         cluster.GossipOptions
 	log       *slog.Logger
-	rare      *cluster.Limiter
+	limiter   *cluster.Limiter
 	list      *memberlist.Memberlist
 	transport *gossipTransport
 	queue     memberlist.TransmitLimitedQueue
 	keyring   memberlist.Keyring
 	digest    atomic.Pointer[[32]byte]
 	running   atomic.Bool
-	// heard counts the nodes that are alive, this one included.
-	heard atomic.Int64
+	// alive counts the live nodes, including this one.
+	alive atomic.Int64
 	// Tests change these before Start. A probeInterval of zero disables failure detection.
 	probeInterval, leaveTimeout time.Duration
 
-	// gate lets events through while the gossip is open; Close shuts it and so waits for those under way.
+	// gate is read-locked while an event is reported, so closing it waits for running callbacks.
 	gate struct {
 		sync.RWMutex
 		open   bool
@@ -78,13 +82,13 @@ type Memberlist struct {
 
 var _ cluster.Gossip = (*Memberlist)(nil)
 
-// NewMemberlist returns a Gossip that does nothing yet.
+// NewMemberlist returns a Memberlist that has not been started.
 func NewMemberlist(o cluster.GossipOptions) *Memberlist {
-	m := &Memberlist{o: o, log: o.Logger.With("part", "gossip"), rare: cluster.NewLimiter(o.Now, cluster.WarnEvery)}
-	m.probeInterval, m.leaveTimeout = probeEvery, leaveTimeout
+	m := &Memberlist{o: o, log: o.Logger.With("part", "gossip"), limiter: cluster.NewLimiter(o.Now, cluster.WarnEvery)}
+	m.probeInterval, m.leaveTimeout = probeInterval, leaveTimeout
 	m.ctx, m.stop = context.WithCancel(context.Background())
-	m.transport = newGossipTransport(m.ctx, o.Self, o.Now, m.log, m.rare)
-	m.queue = memberlist.TransmitLimitedQueue{RetransmitMult: retransmitMult, NumNodes: func() int { return int(m.heard.Load()) }}
+	m.transport = newGossipTransport(m.ctx, o.Self, o.Now, m.log, m.limiter)
+	m.queue = memberlist.TransmitLimitedQueue{RetransmitMult: retransmitMult, NumNodes: func() int { return int(m.alive.Load()) }}
 	return m
 }
 
@@ -99,11 +103,11 @@ func (m *Memberlist) Start(e cluster.Events) error {
 	if err != nil {
 		return fmt.Errorf("gossip address %s: %w", m.o.Bind, err)
 	}
-	logger := newLibraryLog(m.log, m.rare, m.o.Now)
+	logger := newLibraryLog(m.log, m.limiter, m.o.Now)
 	if err := m.transport.listen(host, port, logger); err != nil {
 		return err
 	}
-	port = m.transport.GetAutoBindPort() // another one if it was 0
+	port = m.transport.GetAutoBindPort() // the assigned port, if 0 was requested
 	m.gate.Lock()
 	m.gate.open, m.gate.events = true, e
 	m.gate.Unlock()
@@ -117,7 +121,7 @@ func (m *Memberlist) Start(e cluster.Events) error {
 	c.AdvertisePort = port
 	if m.o.Advertise != "" && m.o.Advertise != m.o.Bind {
 		if c.AdvertiseAddr, c.AdvertisePort, err = resolve(m.ctx, m.o.Advertise); err != nil {
-			m.shut()
+			m.closeGate()
 			return errors.Join(fmt.Errorf("gossip address %s: %w", m.o.Advertise, err), m.transport.Shutdown())
 		}
 	}
@@ -127,15 +131,15 @@ func (m *Memberlist) Start(e cluster.Events) error {
 	}
 	c.ProbeInterval, c.ProbeTimeout = m.probeInterval, probeTimeout
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = suspicionMult, suspicionMaxMult
-	c.GossipInterval, c.GossipToTheDeadTime = gossipEvery, gossipToTheDead
-	c.PushPullInterval, c.TCPTimeout, c.DeadNodeReclaimTime = pushPullEvery, streamTimeout, reclaimAfter
+	c.GossipInterval, c.GossipToTheDeadTime = gossipInterval, gossipToTheDead
+	c.PushPullInterval, c.TCPTimeout, c.DeadNodeReclaimTime = pushPullInterval, streamTimeout, reclaimAfter
 	c.EnableCompression = false
 	hooks := delegate{m}
 	c.Delegate, c.Events, c.Alive, c.Merge, c.Conflict = hooks, hooks, hooks, hooks, hooks
 	c.DelegateProtocolVersion, c.DelegateProtocolMin, c.DelegateProtocolMax = 1, 1, 1
 	list, err := memberlist.Create(c)
 	if err != nil {
-		m.shut()
+		m.closeGate()
 		return errors.Join(fmt.Errorf("gossip on %s: %w", m.o.Bind, err), m.transport.Shutdown())
 	}
 	m.list = list
@@ -144,7 +148,7 @@ func (m *Memberlist) Start(e cluster.Events) error {
 	return nil
 }
 
-// Close implements Gossip. It tells the other nodes that this one goes, so that they need not find out.
+// Close implements Gossip. It announces the shutdown so that other nodes need not detect it.
 func (m *Memberlist) Close() error {
 	m.stop()
 	m.wg.Wait()
@@ -152,20 +156,19 @@ func (m *Memberlist) Close() error {
 		return nil
 	}
 	if err := m.list.Leave(m.leaveTimeout); err != nil {
-		m.log.Debug("nobody was told that this node leaves", "err", err)
+		m.log.Debug("failed to announce shutdown by gossip", "err", err)
 	}
-	m.shut()
+	m.closeGate()
 	return m.list.Shutdown()
 }
 
-// shut closes the gate.
-func (m *Memberlist) shut() {
+func (m *Memberlist) closeGate() {
 	m.gate.Lock()
 	m.gate.open = false
 	m.gate.Unlock()
 }
 
-// report lets f report an event.
+// report calls f unless the gate is closed or id is this node.
 func (m *Memberlist) report(id string, f func(e cluster.Events)) {
 	m.gate.RLock()
 	defer m.gate.RUnlock()
@@ -180,9 +183,9 @@ func (m *Memberlist) SetDigest(digest [32]byte) {
 	m.queue.QueueBroadcast(broadcast(encodeDigest(m.o.Self, digest)))
 }
 
-// Block is fault injection: nothing goes to or comes from the gossip addresses of these nodes until the next call.
+// Block injects a fault: it drops all gossip to and from these nodes until the next call.
 func (m *Memberlist) Block(ids []string) {
-	blocked := blockade{names: make(map[string]bool), addresses: make(map[string]bool)}
+	blocked := blocklist{names: make(map[string]bool), addresses: make(map[string]bool)}
 	seeds := m.o.Seeds()
 	for _, id := range ids {
 		blocked.names[id] = true
@@ -193,24 +196,24 @@ func (m *Memberlist) Block(ids []string) {
 	m.transport.blocked.Store(&blocked)
 }
 
-// rejoin tries to reach the members that are not heard.
+// rejoin periodically contacts the members that memberlist does not consider alive.
 func (m *Memberlist) rejoin() {
 	for {
 		missing := m.o.Seeds()
 		delete(missing, m.o.Self)
 		alive := m.list.Members()
-		m.heard.Store(int64(len(alive)))
+		m.alive.Store(int64(len(alive)))
 		for _, n := range alive {
 			delete(missing, n.Name)
 		}
 		var wg sync.WaitGroup
-		slots := make(chan struct{}, rejoinAtOnce)
+		slots := make(chan struct{}, concurrentRejoins)
 		for id, address := range missing {
 			slots <- struct{}{}
 			wg.Go(func() { m.join(id, address); <-slots })
 		}
 		wg.Wait()
-		timer := time.NewTimer(rejoinEvery)
+		timer := time.NewTimer(rejoinInterval)
 		select {
 		case <-m.ctx.Done():
 			timer.Stop()
@@ -221,7 +224,7 @@ func (m *Memberlist) rejoin() {
 }
 
 func (m *Memberlist) join(id, address string) {
-	// The library looks names up in ways of its own (TCP, type ANY); it gets an IP address.
+	// Pass an IP address to bypass memberlist's own DNS lookup (TCP, type ANY).
 	host, port, err := resolve(m.ctx, address)
 	if err == nil {
 		_, err = m.list.Join([]string{id + "/" + net.JoinHostPort(host, fmt.Sprint(port))})
@@ -231,12 +234,12 @@ func (m *Memberlist) join(id, address string) {
 	}
 	reason := oneLine(err)
 	if secretMismatch(reason) {
-		if m.rare.Allow("secret " + id) {
+		if m.limiter.Allow("secret " + id) {
 			m.log.Error("member with another secret rejected in gossip", "member", id, "address", address, "err", reason)
 		}
 		return
 	}
-	if m.rare.Allow("join " + id) {
+	if m.limiter.Allow("join " + id) {
 		m.log.Info("a member cannot be reached by gossip yet, it will be tried again", "member", id, "address", address, "err", reason)
 	}
 }
@@ -244,7 +247,8 @@ func (m *Memberlist) join(id, address string) {
 // oneLine flattens the library's lists of errors.
 func oneLine(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
 
-// resolve splits host:port and looks up the host, preferring IPv4: all nodes must come to the same address.
+// resolve splits host:port and resolves the host. It prefers IPv4 so that all nodes pick the same
+// address.
 func resolve(ctx context.Context, address string) (host string, port int, err error) {
 	name, service, err := net.SplitHostPort(address)
 	if err != nil {
@@ -279,37 +283,38 @@ func resolve(ctx context.Context, address string) (host string, port int, err er
 // labelPrefix precedes the cluster's name in the label of each packet and stream.
 const labelPrefix = "dynamo/1/"
 
-// clusterLabel marks everything that is gossiped, so that other clusters drop it unread and can say whose it was.
+// clusterLabel returns the label of all gossip messages. Other clusters use it to drop them and to
+// log where they came from.
 func clusterLabel(name string) string { return labelPrefix + name }
 
-// metaFormat and digestFormat start what nodes tell about themselves and their digests.
+// Format bytes of the node metadata and of digest messages.
 const (
 	metaFormat   = 1
 	digestFormat = 1
 )
 
-// nodeMeta is what a node tells about its cluster: format byte, 8 bytes of the SHA-256 of the name, Q in 4 bytes.
+// nodeMeta encodes a node's cluster: format byte, 8 bytes of the name's SHA-256, Q in 4 bytes.
 func nodeMeta(name string, partitions int) []byte {
 	sum := sha256.Sum256([]byte(name))
 	b := append([]byte{metaFormat}, sum[:8]...)
 	return binary.BigEndian.AppendUint32(b, uint32(partitions))
 }
 
-// checkMeta returns nil if a node is of this cluster, else the reason why not.
+// checkMeta returns an error wrapping ErrForeign unless meta describes this cluster.
 func checkMeta(meta []byte, name string, partitions int) error {
 	want := nodeMeta(name, partitions)
 	switch {
 	case len(meta) < len(want) || meta[0] != metaFormat:
-		return fmt.Errorf("%w: it does not say which", cluster.ErrForeign)
+		return fmt.Errorf("%w: its cluster name is missing", cluster.ErrForeign)
 	case string(meta[1:9]) != string(want[1:9]):
-		return fmt.Errorf("%w: another name", cluster.ErrForeign)
+		return fmt.Errorf("%w: the cluster name differs", cluster.ErrForeign)
 	case string(meta[9:13]) != string(want[9:13]):
 		return fmt.Errorf("%w: it has %d partitions, this one %d", cluster.ErrForeign, binary.BigEndian.Uint32(meta[9:13]), partitions)
 	}
 	return nil
 }
 
-// encodeDigest is the message with a node's digest: format byte, length of the id, id, digest.
+// encodeDigest encodes a digest message: format byte, ID length, ID, digest.
 func encodeDigest(id string, digest [32]byte) []byte {
 	b := append([]byte{digestFormat, byte(len(id))}, id...)
 	return append(b, digest[:]...)
@@ -323,7 +328,7 @@ func decodeDigest(b []byte) (id string, digest [32]byte, ok bool) {
 	return string(b[2 : 2+b[1]]), [32]byte(b[2+b[1]:]), true
 }
 
-// broadcast is a digest on its way; the latest replaces those before.
+// broadcast is a queued digest message. It replaces all earlier ones.
 type broadcast []byte
 
 // Invalidates implements memberlist.Broadcast.
@@ -335,7 +340,7 @@ func (b broadcast) Message() []byte { return b }
 // Finished implements memberlist.Broadcast.
 func (broadcast) Finished() {}
 
-// delegate is what the library calls; see there for the meaning of its methods.
+// delegate implements memberlist's callback interfaces.
 type delegate struct{ m *Memberlist }
 
 // NodeMeta implements memberlist.Delegate.
@@ -386,16 +391,16 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 // NotifyUpdate implements memberlist.EventDelegate.
 func (d delegate) NotifyUpdate(*memberlist.Node) {}
 
-// NotifyAlive implements memberlist.AliveDelegate: strangers are not gossiped with.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes from other clusters.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	err := checkMeta(n.Meta, d.m.o.Cluster, d.m.o.Partitions)
-	if err != nil && d.m.rare.Allow("alive "+n.Address()) {
+	if err != nil && d.m.limiter.Allow("alive "+n.Address()) {
 		d.m.log.Error("node from another cluster rejected", "node", n.Name, "address", n.Address(), "err", err)
 	}
 	return err
 }
 
-// NotifyMerge implements memberlist.MergeDelegate: what strangers know is not taken over.
+// NotifyMerge implements memberlist.MergeDelegate. It rejects state from other clusters.
 func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	for _, n := range nodes {
 		if err := d.NotifyAlive(n); err != nil {
@@ -407,8 +412,8 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 
 // NotifyConflict implements memberlist.ConflictDelegate.
 func (d delegate) NotifyConflict(known, other *memberlist.Node) {
-	if d.m.rare.Allow("conflict " + known.Name) {
-		d.m.log.Error("two nodes go by the same id, or one moved without its cluster file", "node", known.Name,
+	if d.m.limiter.Allow("conflict " + known.Name) {
+		d.m.log.Error("two nodes have the same id, or a node's address differs from its cluster file", "node", known.Name,
 			"known_at", known.Address(), "refused_at", other.Address())
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"dynamo/tests/ports"
 )
 
-// gossiper is a Memberlist and what it reported.
+// gossiper is a Memberlist that records its events.
 type gossiper struct {
 	*Memberlist
 	logs logs
@@ -43,7 +43,7 @@ func (g *gossiper) set(id string, up bool) {
 	g.mu.up[id] = up
 }
 
-// network are gossip addresses on loopback by id.
+// network maps node IDs to loopback gossip addresses.
 type network map[string]string
 
 // newNetwork reserves an address for each of n1, n2, ...
@@ -93,11 +93,11 @@ func (n network) start(t *testing.T, id string, change func(*cluster.GossipOptio
 	return g
 }
 
-// crash stops a node without a word.
+// crash stops a node without a leave message.
 func (g *gossiper) crash() {
 	g.stop()
 	g.wg.Wait()
-	g.shut()
+	g.closeGate()
 	g.running.Store(false)
 	_ = g.list.Shutdown()
 }
@@ -109,7 +109,7 @@ func TestMemberlistSeesCrashAndReturn(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t, 3)
 	a, b, c := n.start(t, "n1", nil), n.start(t, "n2", nil), n.start(t, "n3", nil)
-	eventually(t, "all hear each other", func() bool {
+	eventually(t, "all nodes are up", func() bool {
 		return a.isUp("n2") && a.isUp("n3") && b.isUp("n1") && b.isUp("n3") && c.isUp("n1") && c.isUp("n2")
 	})
 	a.SetDigest([32]byte{42})
@@ -152,7 +152,7 @@ func TestMemberlistBlock(t *testing.T) {
 	all := func() bool {
 		return a.isUp("n2") && a.isUp("n3") && b.isUp("n1") && b.isUp("n3") && c.isUp("n1") && c.isUp("n2")
 	}
-	eventually(t, "all hear each other", all)
+	eventually(t, "all nodes are up", all)
 	start := time.Now()
 	a.Block([]string{"n2", "n3"})
 	eventually(t, "n1 is cut off", func() bool {
@@ -162,23 +162,23 @@ func TestMemberlistBlock(t *testing.T) {
 	eventually(t, "n2 and n3 still reach each other", func() bool { return b.isUp("n3") && c.isUp("n2") })
 	start = time.Now()
 	a.Block(nil)
-	eventually(t, "all hear each other again", all)
+	eventually(t, "all nodes are up again", all)
 	t.Logf("heal seen after %v", time.Since(start))
 }
 
-// Strangers are refused with a line that says why, once and not with each packet.
-func TestMemberlistRefusesStrangers(t *testing.T) {
+// A node with the wrong cluster or secret is rejected, and the reason is logged once.
+func TestMemberlistRejectsForeignNodes(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(*cluster.GossipOptions)
 		// lines of which either side must show one
 		want []string
 	}{
-		"another cluster":  {func(o *cluster.GossipOptions) { o.Cluster = "shop" }, []string{"gossip of another cluster is refused", "cluster=shop"}},
-		"another Q":        {func(o *cluster.GossipOptions) { o.Partitions = 64 }, []string{"node from another cluster rejected", "it has 64 partitions, this one 16"}},
-		"another secret":   {func(o *cluster.GossipOptions) { o.Secret = "guess" }, []string{"gossip packet that this cluster's secret cannot open"}},
-		"no secret":        {func(o *cluster.GossipOptions) { o.Secret = "" }, []string{"gossip packet that this cluster's secret cannot open"}},
-		"no node whatever": {nil, []string{"connection to the gossip port was refused, it is not from a node"}},
+		"another cluster": {func(o *cluster.GossipOptions) { o.Cluster = "shop" }, []string{"gossip of another cluster is refused", "cluster=shop"}},
+		"another Q":       {func(o *cluster.GossipOptions) { o.Partitions = 64 }, []string{"node from another cluster rejected", "it has 64 partitions, this one 16"}},
+		"another secret":  {func(o *cluster.GossipOptions) { o.Secret = "guess" }, []string{"gossip packet that this cluster's secret cannot open"}},
+		"no secret":       {func(o *cluster.GossipOptions) { o.Secret = "" }, []string{"gossip packet that this cluster's secret cannot open"}},
+		"not a node":      {nil, []string{"connection to the gossip port was refused, it is not from a node"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -197,7 +197,7 @@ func TestMemberlistRefusesStrangers(t *testing.T) {
 				b := n.start(t, "n2", c.change)
 				defer func() {
 					if a.isUp("n2") || b.isUp("n1") {
-						t.Error("they hear each other")
+						t.Error("foreign node was accepted")
 					}
 					if strings.Contains(name, "secret") {
 						eventually(t, "the other side says so too", func() bool { return b.logs.count("level=ERROR", "secret") > 0 })
@@ -212,7 +212,7 @@ func TestMemberlistRefusesStrangers(t *testing.T) {
 	}
 }
 
-// Packets of strangers, however many, are one line in the log and nothing else.
+// Any number of foreign packets produce one log line and have no other effect.
 func TestMemberlistRefusesPackets(t *testing.T) {
 	t.Parallel()
 	const secret, cluster = "gossip packet that this cluster's secret cannot open", "gossip of another cluster is refused"

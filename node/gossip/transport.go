@@ -17,13 +17,12 @@ import (
 	"dynamo/node/cluster"
 )
 
-// Every stream between nodes begins with who opens it: streamFormat, the length of the id, the id. It is not
-// authenticated and decides nothing but whether fault injection has cut that node off: streams come from ports that say
-// nothing.
+// Every stream starts with a header: streamFormat, ID length, sender ID. The header is not
+// authenticated. Only fault injection uses it, because an ephemeral port does not identify a node.
 const (
 	streamFormat = 0xD1
-	// introduceTimeout bounds how long the other side may take to say it.
-	introduceTimeout = time.Second
+	// headerTimeout bounds the wait for the header.
+	headerTimeout = time.Second
 	// maxInboundStreams bounds the open streams from other hosts. The library closes each within
 	// streamTimeout.
 	maxInboundStreams = 64
@@ -31,26 +30,26 @@ const (
 
 var errBlocked = errors.New("cut off by fault injection")
 
-// blockade are the nodes that fault injection has cut off.
-type blockade struct{ names, addresses map[string]bool }
+// blocklist is the set of nodes blocked by fault injection.
+type blocklist struct{ names, addresses map[string]bool }
 
-func (b *blockade) has(name, address string) bool {
+func (b *blocklist) has(name, address string) bool {
 	return b != nil && (b.names[name] || b.addresses[address])
 }
 
-// gossipTransport is the library's network transport, with a blockade and with streams that end when the gossip does.
+// gossipTransport wraps memberlist's transport to add a blocklist and to close streams at shutdown.
 type gossipTransport struct {
 	*memberlist.NetTransport
 	self    string
 	now     func() time.Time
 	log     *slog.Logger
-	rare    *cluster.Limiter
-	blocked atomic.Pointer[blockade]
+	limiter *cluster.Limiter
+	blocked atomic.Pointer[blocklist]
 	packets chan *memberlist.Packet
 	streams chan net.Conn
-	// gossip ends when the gossip is closed: streams that this node opened end with it.
-	gossip context.Context
-	// While the transport shuts down, what comes in is thrown away (closing) until nothing can come in (closed).
+	// ctx is cancelled by Memberlist.Close, which closes the outgoing streams.
+	ctx context.Context
+	// Input is discarded once closing is closed. closed is closed when the listeners have stopped.
 	closing, closed chan struct{}
 	once            sync.Once
 	wg              sync.WaitGroup
@@ -58,9 +57,9 @@ type gossipTransport struct {
 
 var _ memberlist.NodeAwareTransport = (*gossipTransport)(nil)
 
-func newGossipTransport(gossip context.Context, self string, now func() time.Time, l *slog.Logger, rare *cluster.Limiter) *gossipTransport {
+func newGossipTransport(ctx context.Context, self string, now func() time.Time, l *slog.Logger, limiter *cluster.Limiter) *gossipTransport {
 	return &gossipTransport{
-		self: self, now: now, log: l, rare: rare, gossip: gossip,
+		self: self, now: now, log: l, limiter: limiter, ctx: ctx,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		closing: make(chan struct{}), closed: make(chan struct{}),
 	}
@@ -113,20 +112,20 @@ func (t *gossipTransport) receiveStreams() {
 				stream := &gossipStream{Conn: c, release: sync.OnceFunc(func() { <-slots })}
 				t.wg.Go(func() { t.receiveStream(stream) })
 			default:
-				_ = c.Close() // too many at once; whoever it was tries again
+				_ = c.Close() // over the limit; the sender will retry
 			}
 		}
 	}
 }
 
-// receiveStream hands a stream over once the other side has introduced itself.
+// receiveStream reads a stream's header and passes the stream to memberlist.
 func (t *gossipTransport) receiveStream(c net.Conn) {
-	// A timer and not a deadline: deadlines are of the wall clock, which this package does not read.
-	expire := time.AfterFunc(introduceTimeout, func() { _ = c.Close() })
-	name, err := readIntroduction(c)
+	// Use a timer because a deadline needs the wall clock, which this package does not read.
+	expire := time.AfterFunc(headerTimeout, func() { _ = c.Close() })
+	name, err := readStreamHeader(c)
 	if !expire.Stop() || err != nil {
 		_ = c.Close()
-		if err != nil && t.rare.Allow("introduction "+hostOf(c.RemoteAddr().String())) {
+		if err != nil && t.limiter.Allow("introduction "+hostOf(c.RemoteAddr().String())) {
 			t.log.Warn("a connection to the gossip port was refused, it is not from a node", "remote", c.RemoteAddr().String(), "err", err)
 		}
 		return
@@ -142,9 +141,9 @@ func (t *gossipTransport) receiveStream(c net.Conn) {
 	}
 }
 
-func introduction(self string) []byte { return append([]byte{streamFormat, byte(len(self))}, self...) }
+func streamHeader(self string) []byte { return append([]byte{streamFormat, byte(len(self))}, self...) }
 
-func readIntroduction(r io.Reader) (string, error) {
+func readStreamHeader(r io.Reader) (string, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return "", err
@@ -157,7 +156,7 @@ func readIntroduction(r io.Reader) (string, error) {
 	return string(name), err
 }
 
-// WriteToAddress implements memberlist.NodeAwareTransport. A packet to a blocked node is lost, as it would be.
+// WriteToAddress implements memberlist.NodeAwareTransport. It silently drops packets to blocked nodes.
 func (t *gossipTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	if t.blocked.Load().has(a.Name, a.Addr) {
 		return t.now(), nil
@@ -180,22 +179,22 @@ func (t *gossipTransport) DialAddressTimeout(a memberlist.Address, timeout time.
 	if t.blocked.Load().has(a.Name, a.Addr) {
 		return nil, errBlocked
 	}
-	ctx, cancel := context.WithTimeout(t.gossip, timeout)
+	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "tcp", a.Addr)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.Write(introduction(t.self)); err != nil {
+	if _, err := c.Write(streamHeader(t.self)); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	stop := context.AfterFunc(t.gossip, func() { _ = c.Close() })
+	stop := context.AfterFunc(t.ctx, func() { _ = c.Close() })
 	return &gossipStream{Conn: c, release: func() { stop() }}, nil
 }
 
-// Shutdown implements memberlist.Transport. The listeners go first, and to the end somebody takes what they hand over:
-// they would wait for it.
+// Shutdown implements memberlist.Transport. It keeps draining the listeners' channels until they
+// have stopped, because they would block otherwise.
 func (t *gossipTransport) Shutdown() error {
 	var err error
 	t.once.Do(func() {

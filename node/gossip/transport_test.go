@@ -12,7 +12,7 @@ import (
 	"dynamo/node/cluster"
 )
 
-// The introduction is not authenticated, so a stream counts against the limit until it is closed.
+// The header is not authenticated, so a stream counts against the limit until it is closed.
 func TestInboundStreamLimit(t *testing.T) {
 	address := newNetwork(t, 1)["n1"]
 	host, service, _ := net.SplitHostPort(address)
