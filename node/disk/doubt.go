@@ -2,22 +2,22 @@ package disk
 
 import "sync/atomic"
 
-// Doubt counts the reasons to look through what a disk holds. It is safe for concurrent use.
+// Doubt tracks outstanding requests to verify the data on a disk. It is safe for concurrent use.
 type Doubt struct{ raised, dismissed atomic.Uint64 }
 
-// Raise adds a reason.
+// Raise requests a verification.
 func (d *Doubt) Raise() { d.raised.Add(1) }
 
-// Pending reports whether there is a reason that stands, and how many there were so far, for Dismiss.
+// Pending reports whether a request is outstanding. Pass upTo to Dismiss after verifying.
 func (d *Doubt) Pending() (upTo uint64, pending bool) {
 	upTo = d.raised.Load()
 	return upTo, upTo != d.dismissed.Load()
 }
 
-// Dismiss ends the reasons that Pending had counted, and none that came after. One goroutine at a time calls it.
+// Dismiss completes the requests counted by Pending, but not later ones. Calls must not be concurrent.
 func (d *Doubt) Dismiss(upTo uint64) { d.dismissed.Store(upTo) }
 
-// Stop is what a stop in good order leaves.
+// Stop returns the state to record at a graceful shutdown.
 func (d *Doubt) Stop() Stop {
 	if _, pending := d.Pending(); pending {
 		return Doubtful

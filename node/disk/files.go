@@ -21,8 +21,7 @@ func ReadFile(fs FS, path string, limit int64) ([]byte, error) {
 	return b, errors.Join(err, f.Close())
 }
 
-// ReplaceFile puts a file in its place so that after a crash it has the old content or the new: written
-// beside, synced, renamed, directory synced.
+// ReplaceFile atomically and durably replaces a file by renaming a synced temporary file.
 func ReplaceFile(fs FS, dir, name string, b []byte) error {
 	tmp := fs.PathJoin(dir, name+".tmp")
 	f, err := fs.Create(tmp, vfs.WriteCategoryUnspecified)
@@ -42,23 +41,23 @@ func ReplaceFile(fs FS, dir, name string, b []byte) error {
 	return SyncDir(fs, dir)
 }
 
-// Reserve makes NAME.reserve beside a small file that always has the same size, for [ReplaceAnyway].
+// Reserve creates NAME.reserve, which holds space for [ReplaceAnyway]. The file must have a fixed size.
 func Reserve(fs FS, dir, name string, b []byte) error {
 	path := fs.PathJoin(dir, name+".reserve")
 	if _, err := fs.Stat(path); err == nil {
 		return nil
 	}
-	return writeOver(fs, path, b)
+	return overwrite(fs, path, b)
 }
 
-// ReplaceAnyway is ReplaceFile, but where there is no space for a new file it takes the reserved one.
+// ReplaceAnyway is like ReplaceFile but uses the file created by [Reserve] if the disk is full.
 func ReplaceAnyway(fs FS, dir, name string, b []byte) error {
 	err := ReplaceFile(fs, dir, name, b)
 	if err == nil || !NoSpace(err) {
 		return err
 	}
 	reserve := fs.PathJoin(dir, name+".reserve")
-	if writeOver(fs, reserve, b) != nil {
+	if overwrite(fs, reserve, b) != nil {
 		return err
 	}
 	if err := fs.Rename(reserve, fs.PathJoin(dir, name)); err != nil {
@@ -67,8 +66,8 @@ func ReplaceAnyway(fs FS, dir, name string, b []byte) error {
 	return SyncDir(fs, dir)
 }
 
-// writeOver writes and syncs a file without making it anew, if it is there.
-func writeOver(fs FS, path string, b []byte) error {
+// overwrite writes and syncs a file in place, creating it if necessary.
+func overwrite(fs FS, path string, b []byte) error {
 	f, err := fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
@@ -80,11 +79,11 @@ func writeOver(fs FS, path string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// NoSpace reports whether an error says that a disk, or what somebody may use of it, is full.
+// NoSpace reports whether err indicates a full disk or an exceeded quota.
 func NoSpace(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// MakeDir makes dir and its parents and syncs whatever names a new one, so that a crash does not leave
-// a synced file in a directory that nothing leads to.
+// MakeDir creates dir and its parents, and syncs the new directory entries so that a crash cannot
+// make a synced file unreachable.
 func MakeDir(fs FS, dir string) error {
 	var parents []string
 	for p := fs.PathDir(dir); ; p = fs.PathDir(p) {
@@ -113,8 +112,8 @@ func SyncDir(fs FS, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Allocate makes a file of n bytes that take their place on the disk, beside its place at first. Preallocation
-// is at liberty to do nothing, so what it did is looked up, and bytes are written where it did not.
+// Allocate atomically creates a file that occupies n bytes of disk space. Preallocation may be a
+// no-op, so Allocate checks the free space and writes the bytes if necessary.
 func Allocate(fs FS, dir, name string, n int64, free func() (int64, error)) (err error) {
 	tmp := fs.PathJoin(dir, name+".tmp")
 	before, err := free()
@@ -131,8 +130,8 @@ func Allocate(fs FS, dir, name string, n int64, free func() (int64, error)) (err
 		}
 	}()
 	err = f.Preallocate(0, n)
-	after, unseen := free()
-	if err != nil || unseen != nil || before-after < n/2 {
+	after, freeErr := free()
+	if err != nil || freeErr != nil || before-after < n/2 {
 		err = fill(f, n)
 	}
 	if err == nil {

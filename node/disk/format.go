@@ -2,14 +2,14 @@ package disk
 
 import "fmt"
 
-// FormatError says that a file is in a format which only another release can read. There is nothing wrong with it.
+// FormatError reports an intact file in a format that this release cannot read.
 type FormatError struct {
 	Path string
-	// Found is its version, Known the nearest one that this release can read.
+	// Found is the file's format version, and Known the closest supported one.
 	Found, Known int
 }
 
-// Error names the way out.
+// Error implements error.
 func (e *FormatError) Error() string {
 	if e.Found > e.Known {
 		return fmt.Sprintf("%s was written by a newer release (format %d, this release reads up to %d); nothing was changed: start the newer release again", e.Path, e.Found, e.Known)

@@ -1,5 +1,8 @@
-// Package disk is what a data directory is beside its database: whose it is, and the few file operations
-// that survive a crash.
+// Package disk manages the identity of a data directory and provides crash-safe file operations.
+//
+// Start with [Identity] and [Boot], which ensure that a disk that has lost writes never reuses a
+// dot. files.go has atomic file replacement, [Spared] reserves file descriptors for the database,
+// and [SyncWatch] detects a stalled disk.
 package disk
 
 import (
@@ -22,43 +25,42 @@ import (
 	"dynamo/node/causal"
 )
 
-// Identity is what the actors of this disk are named by. It rests on one rule: a dot names one value for
-// ever. A disk that lost writes (an unsynced log, a restored backup, a wiped directory) and went on as
-// the same actor would give their dots to other values, and replicas would take the new for the old.
+// Identity is the basis of this disk's actor IDs. It ensures that a dot never names two values. If
+// a disk lost writes (an unsynced log, a restored backup, a wiped directory) and kept its actors,
+// it would reuse their dots, and replicas would mistake the new values for the old.
 //
-//   - An empty or unreadable directory takes a new Node.
-//   - A boot that is not provably the state of a clean stop takes a higher Incarnation. The proof is a
-//     mark that Close leaves, with a fingerprint of the database as it left it. How much higher is drawn by
-//     chance: a disk that was set back to an earlier state, as by a backup or a snapshot of a machine, would
-//     take the same next one twice, and where it meets none of its peers nobody could tell it so.
-//   - Boot grows at every boot.
-//   - A stop in good order of a node that had not made up yet for what it may have lost leaves another mark: the identity
-//     goes on, and the doubt, too.
+//   - An empty or unreadable directory gets a new Node.
+//   - Incarnation increases unless the database matches the fingerprint recorded at a graceful
+//     shutdown. The increment is random: a disk rolled back to a snapshot would otherwise pick the
+//     same incarnation twice, and cannot detect that while its peers are unreachable.
+//   - Boot increases at every start.
+//   - A graceful shutdown during recovery keeps the identity, and recovery resumes at the next start.
 //
-// A copy of a directory that was stopped cleanly passes the proof, so two copies come up as the same
-// (Node, Incarnation, Boot), and an old copy with a Boot below one seen before: this disk cannot know,
-// its peers can. They refuse it, and the owner calls RenewIdentity.
+// A copy of a cleanly stopped directory matches its fingerprint. Two clones therefore start with
+// the same identity, and an old copy with an outdated Boot. Only peers can detect this. They reject
+// the node, which then needs a new identity ([Keeper.Renew]).
 type Identity struct {
 	Node        causal.NodeID
 	Incarnation uint32
 	Boot        uint64
 }
 
-// Stop is how the last run of a disk ended, provably.
+// Stop describes how the previous run on a disk ended.
 type Stop uint8
 
-// Stops.
+// The values of Stop.
 const (
-	// Unclean is a kill, a power loss, a disk that failed or was set back, and no run at all: something may be missing.
+	// Unclean means that data may be missing: after a crash, a disk failure or a rollback, and at
+	// the first start.
 	Unclean Stop = iota
-	// Clean is a stop in good order of a node that had no doubt of what it held.
+	// Clean is a graceful shutdown with no recovery or verification pending.
 	Clean
-	// Doubtful is a stop in good order of a node that still had.
+	// Doubtful is a graceful shutdown with recovery or verification pending.
 	Doubtful
 )
 
-// SeqLease is how many actors a lease covers: one synced write of the identity file for so many keys
-// written for the first time. A crash skips what is left of it.
+// SeqLease is the number of actor sequence numbers reserved by one synced write of the identity
+// file. A crash skips the rest of the lease.
 const SeqLease = 16384
 
 // identityFile is the content of the file "identity":
@@ -99,7 +101,7 @@ func (f identityFile) encode() []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// decodeIdentity is the inverse of encode, for any bytes.
+// decodeIdentity is the inverse of encode. It is safe on arbitrary input.
 func decodeIdentity(b []byte) (identityFile, error) {
 	var f identityFile
 	switch {
@@ -107,7 +109,7 @@ func decodeIdentity(b []byte) (identityFile, error) {
 		return f, errIdentityVersion
 	case len(b) != identityBytes:
 		return f, fmt.Errorf("identity of %d bytes, not %d", len(b), identityBytes)
-	case !sealed(b):
+	case !validChecksum(b):
 		return f, errIdentitySum
 	case b[29] > byte(Doubtful):
 		return f, errIdentityShape
@@ -122,13 +124,14 @@ func decodeIdentity(b []byte) (identityFile, error) {
 	return f, nil
 }
 
-// sealed reports whether the file is whole: every version of it ends with the checksum of all before it.
-func sealed(b []byte) bool {
+// validChecksum verifies the trailing checksum, which every version of the file has.
+func validChecksum(b []byte) bool {
 	n := len(b) - 4
 	return n > 0 && crc32.Checksum(b[:n], crc32.MakeTable(crc32.Castagnoli)) == binary.BigEndian.Uint32(b[n:])
 }
 
-// Keeper keeps the identity of an open directory. It is safe for concurrent use.
+// Keeper stores the identity of an open data directory and allocates actors. It is safe for
+// concurrent use.
 type Keeper struct {
 	fs      FS
 	dir     string
@@ -136,8 +139,8 @@ type Keeper struct {
 	current atomic.Pointer[Identity]
 	// restored is set by Boot; see restore.go.
 	restored bool
-	// mu.file is what the disk has, or had before a write that failed half-way. next is the sequence
-	// number to hand out next: never above file.seq + 1.
+	// mu.file is the last successfully written identity. mu.next is the next sequence number, at
+	// most file.seq + 1.
 	mu struct {
 		sync.Mutex
 		file identityFile
@@ -145,8 +148,8 @@ type Keeper struct {
 	}
 }
 
-// Boot decides the identity of this boot and makes it durable, with the mark of the last stop taken away, before
-// anything else may touch the database. The caller holds the directory's lock.
+// Boot chooses the identity for this run, persists it and clears the shutdown mark. The caller must
+// hold the directory lock and must not have opened the database yet.
 func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *Keeper, stop Stop, err error) {
 	id = &Keeper{fs: fs, dir: dir, rand: rand}
 	was, found, err := readIdentity(fs, dir, log)
@@ -162,10 +165,10 @@ func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *Keeper, 
 	}
 	next := was
 	switch {
-	case !found || !exists || was.Incarnation > math.MaxUint32-maxStep:
-		// An identity without a database is a disk that lost everything, as when a broken database was
-		// moved aside: it comes back as another.
-		if next, err = id.fresh(); err != nil {
+	case !found || !exists || was.Incarnation > math.MaxUint32-maxIncarnationStep:
+		// An identity without a database means that all data was lost, for example because a
+		// corrupt database was moved aside. Treat it as a new disk.
+		if next, err = id.newIdentity(); err != nil {
 			return nil, Unclean, err
 		}
 		if exists || found {
@@ -177,7 +180,7 @@ func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *Keeper, 
 		next.Boot++
 	default:
 		next.Boot++
-		step, err := id.step()
+		step, err := id.incarnationStep()
 		if err != nil {
 			return nil, Unclean, err
 		}
@@ -194,21 +197,20 @@ func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *Keeper, 
 	return id, stop, id.write(next)
 }
 
-// maxStep bounds how much an incarnation grows by: room for 65536 unclean boots at the least, in three bytes of
-// each actor.
-const maxStep = 1 << 16
+// maxIncarnationStep allows at least 65536 unclean starts. One step fits in three bytes of an actor.
+const maxIncarnationStep = 1 << 16
 
-// step draws how much the incarnation grows by.
-func (id *Keeper) step() (uint32, error) {
+// incarnationStep returns a random increment in [1, maxIncarnationStep].
+func (id *Keeper) incarnationStep() (uint32, error) {
 	var b [2]byte
 	if _, err := io.ReadFull(id.rand, b[:]); err != nil {
-		return 0, fmt.Errorf("disk: drawing an incarnation: %w", err)
+		return 0, fmt.Errorf("disk: generating an incarnation: %w", err)
 	}
 	return 1 + uint32(binary.BigEndian.Uint16(b[:])), nil
 }
 
-// readIdentity returns the content of the file; found is false if it is missing or corrupt. A file that
-// is there and cannot be read is an error: it may be readable again at the next boot.
+// readIdentity reads the identity file. found is false if it is missing or corrupt. An I/O error is
+// returned instead, because it may be transient.
 func readIdentity(fsys FS, dir string, log *slog.Logger) (f identityFile, found bool, err error) {
 	path := fsys.PathJoin(dir, IdentityName)
 	b, err := ReadFile(fsys, path, 4096)
@@ -219,7 +221,7 @@ func readIdentity(fsys FS, dir string, log *slog.Logger) (f identityFile, found 
 		return f, false, fmt.Errorf("disk: reading the identity: %w", err)
 	}
 	f, err = decodeIdentity(b)
-	if errors.Is(err, errIdentityVersion) && sealed(b) {
+	if errors.Is(err, errIdentityVersion) && validChecksum(b) {
 		return f, false, &FormatError{Path: path, Found: int(b[0]), Known: identityV2}
 	}
 	if err != nil {
@@ -229,11 +231,11 @@ func readIdentity(fsys FS, dir string, log *slog.Logger) (f identityFile, found 
 	return f, true, nil
 }
 
-// fresh is a first identity with a new uuid.
-func (id *Keeper) fresh() (identityFile, error) {
+// newIdentity returns an initial identity with a random UUID.
+func (id *Keeper) newIdentity() (identityFile, error) {
 	var f identityFile
 	if _, err := io.ReadFull(id.rand, f.Node[:]); err != nil {
-		return f, fmt.Errorf("disk: drawing a uuid: %w", err)
+		return f, fmt.Errorf("disk: generating a uuid: %w", err)
 	}
 	f.Node[6] = f.Node[6]&0x0f | 0x40 // version 4, random
 	f.Node[8] = f.Node[8]&0x3f | 0x80 // variant of RFC 9562
@@ -241,13 +243,13 @@ func (id *Keeper) fresh() (identityFile, error) {
 	return f, nil
 }
 
-// write makes f durable and current: beside, synced, renamed, directory synced. The caller holds mu.
+// write persists f and makes it current. The caller must hold mu.
 func (id *Keeper) write(f identityFile) error {
 	b := f.encode()
 	if err := ReplaceFile(id.fs, id.dir, IdentityName, b); err != nil {
 		return fmt.Errorf("disk: writing the identity: %w", err)
 	}
-	_ = Reserve(id.fs, id.dir, IdentityName, b) // tried again with the next change
+	_ = Reserve(id.fs, id.dir, IdentityName, b) // retried at the next write
 	id.set(f)
 	return nil
 }
@@ -257,7 +259,7 @@ func (id *Keeper) set(f identityFile) {
 	id.current.Store(&f.Identity)
 }
 
-// NewActor returns an actor that never was before. One call in SeqLease writes the file.
+// NewActor returns a unique actor. One call in SeqLease writes the identity file.
 func (id *Keeper) NewActor() (causal.Actor, error) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -273,11 +275,11 @@ func (id *Keeper) NewActor() (causal.Actor, error) {
 	return a, nil
 }
 
-// Renew takes a new uuid, at once and durably.
+// Renew durably switches to a new UUID.
 func (id *Keeper) Renew() error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	f, err := id.fresh()
+	f, err := id.newIdentity()
 	if err != nil {
 		return err
 	}
@@ -289,11 +291,11 @@ func (id *Keeper) Renew() error {
 	return nil
 }
 
-// RaiseIncarnation takes a higher incarnation, at once and durably.
+// RaiseIncarnation durably increases the incarnation.
 func (id *Keeper) RaiseIncarnation() error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	step, err := id.step()
+	step, err := id.incarnationStep()
 	if err != nil {
 		return err
 	}
@@ -321,17 +323,18 @@ func (id *Keeper) MarkFormat3() error {
 	return id.write(f)
 }
 
-// Mark leaves the proof of a stop in good order, and says whether it was Clean or Doubtful. The database is closed, its directory still locked.
+// Mark records a graceful shutdown as Clean or Doubtful. The database must be closed and its
+// directory still locked.
 func (id *Keeper) Mark(fs FS, db string, stop Stop) error {
 	state, exists, err := fingerprint(fs, db)
 	if err != nil || !exists {
-		return fmt.Errorf("disk: taking the fingerprint of %s (database there: %t): %w", db, exists, err)
+		return fmt.Errorf("disk: taking the fingerprint of %s (database exists: %t): %w", db, exists, err)
 	}
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	f := id.mu.file
 	f.stop, f.state, f.seq = stop, state, id.mu.next-1
-	// A node has to be able to stop gracefully on a full disk. To start on one it must not: pebble would wait for space.
+	// Shutdown must succeed on a full disk. Startup must not, because pebble would wait for space.
 	if err := ReplaceAnyway(id.fs, id.dir, IdentityName, f.encode()); err != nil {
 		return fmt.Errorf("disk: writing the identity: %w", err)
 	}
@@ -339,9 +342,9 @@ func (id *Keeper) Mark(fs FS, db string, stop Stop) error {
 	return nil
 }
 
-// fingerprint hashes the present MANIFEST, which names every table and which each opening of the
-// database changes, and the name and size of every log. The tables themselves are pebble's to check: it
-// refuses to open if one is missing or of another size, and each of their blocks has a checksum.
+// fingerprint hashes the current MANIFEST and the name and size of each log. The MANIFEST lists all
+// tables and changes whenever the database is opened. Pebble itself verifies the tables' presence,
+// sizes and block checksums.
 func fingerprint(fs FS, db string) (state [32]byte, exists bool, err error) {
 	d, err := pebble.Peek(db, fs)
 	if err != nil || !d.Exists {
@@ -375,11 +378,10 @@ func fingerprint(fs FS, db string) (state [32]byte, exists bool, err error) {
 	return state, true, nil
 }
 
-// Current is the identity of this boot.
+// Current returns the current identity.
 func (id *Keeper) Current() Identity { return *id.current.Load() }
 
-// ErrDatabase says that the database's state cannot be read, so that nobody can tell whether it continues a
-// clean stop.
+// ErrDatabase means that the database's fingerprint could not be computed.
 var ErrDatabase = errors.New("disk: the database's state cannot be read")
 
 var (

@@ -15,7 +15,7 @@ import (
 	"dynamo/node/causal"
 )
 
-// The tests of what an identity does are those of package store: they need a database.
+// Identity changes are tested in package store, because they need a database.
 
 func TestGoldenIdentity(t *testing.T) {
 	got := identityFile{
@@ -33,16 +33,16 @@ func FuzzDecodeIdentity(f *testing.F) {
 	f.Add([]byte{identityV1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if id, err := decodeIdentity(b); err == nil && !bytes.Equal(id.encode(), b) {
-			t.Errorf("%x decodes to what encodes otherwise", b)
+			t.Errorf("%x does not round-trip", b)
 		}
 	})
 }
 
-// TestFullDisk: the identity can change once more on a disk without space, for the clean mark, but not for another boot.
+// On a full disk, recording a clean shutdown succeeds and the next boot fails.
 func TestFullDisk(t *testing.T) {
 	full := false
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if full && (op.Kind == errorfs.OpCreate || op.Kind == errorfs.OpFileWrite) { // what is there can be written over
+		if full && (op.Kind == errorfs.OpCreate || op.Kind == errorfs.OpFileWrite) { // overwrites still succeed
 			return syscall.ENOSPC
 		}
 		return nil
@@ -59,7 +59,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	log, random := slog.New(slog.DiscardHandler), rand.NewChaCha8([32]byte{1})
 	boot := func() (*Keeper, Stop, error) { return Boot(fs, "/d", "/d/db", random, log) }
-	for range 2 { // the reserve is made again
+	for range 2 { // the reserve file must be recreated
 		full = false
 		id, _, err := boot()
 		if err != nil {

@@ -8,23 +8,23 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// scarce is a file system of a process that may hold so many files open.
-type scarce struct {
+// limitedFS limits the number of open files.
+type limitedFS struct {
 	vfs.FS
 	left int
 }
 
-type counted struct {
+type countedFile struct {
 	vfs.File
-	fs *scarce
+	fs *limitedFS
 }
 
-func (c counted) Close() error {
+func (c countedFile) Close() error {
 	c.fs.left++
 	return c.File.Close()
 }
 
-func (s *scarce) take(f vfs.File, err error) (vfs.File, error) {
+func (s *limitedFS) take(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -32,35 +32,35 @@ func (s *scarce) take(f vfs.File, err error) (vfs.File, error) {
 		return nil, errors.Join(syscall.EMFILE, f.Close())
 	}
 	s.left--
-	return counted{f, s}, nil
+	return countedFile{f, s}, nil
 }
 
-func (s *scarce) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (s *limitedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	return s.take(s.FS.Create(name, c))
 }
 
-func (s *scarce) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
+func (s *limitedFS) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
 	return s.take(s.FS.Open(name, o...))
 }
 
-func (s *scarce) OpenDir(name string) (vfs.File, error) { return s.take(s.FS.OpenDir(name)) }
+func (s *limitedFS) OpenDir(name string) (vfs.File, error) { return s.take(s.FS.OpenDir(name)) }
 
-func (s *scarce) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
+func (s *limitedFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
 	return s.take(s.FS.OpenReadWrite(name, c, o...))
 }
 
-func (s *scarce) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (s *limitedFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	return s.take(s.FS.ReuseForWrite(from, to, c))
 }
 
-func TestSpared(t *testing.T) {
+func TestReservedFDs(t *testing.T) {
 	const files = 100
-	under := &scarce{vfs.NewMem(), files}
+	under := &limitedFS{vfs.NewMem(), files}
 	if err := under.MkdirAll("/d", 0o755); err != nil {
 		t.Fatal(err)
 	}
 	s := NewSpared(under, "/d")
-	if under.left != files-spareFiles {
+	if under.left != files-reservedFDs {
 		t.Fatalf("%d files are left", under.left)
 	}
 	connections := under.left
@@ -85,7 +85,7 @@ func TestSpared(t *testing.T) {
 	if _, err := under.Stat("/d/new"); err != nil {
 		t.Error(err)
 	}
-	for range spareFiles - len(open) {
+	for range reservedFDs - len(open) {
 		if _, err := s.OpenDir("/d"); err != nil {
 			t.Error(err)
 		}
@@ -94,13 +94,13 @@ func TestSpared(t *testing.T) {
 		t.Errorf("without a reserve: %v", err)
 	}
 	under.left = connections // they are closed
-	for range spareFiles {
+	for range reservedFDs {
 		f, err := s.Open("/d/a")
 		if err != nil || f.Close() != nil {
 			t.Fatal(err)
 		}
 	}
-	if under.left != connections-spareFiles {
+	if under.left != connections-reservedFDs {
 		t.Errorf("the reserve has %d files again", connections-under.left)
 	}
 	if s.Close(); under.left != connections {

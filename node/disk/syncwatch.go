@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// SyncWatch sees whether waits for a disk come to an end. The zero value has none.
+// SyncWatch detects stalled disk syncs. The zero value is ready to use.
 type SyncWatch struct {
-	// since is when the last wait ended, or when the first of those under way began.
+	// mu.since is the time of the last End, or of a later Begin that found no waiters.
 	mu struct {
 		sync.Mutex
 		waiting int
@@ -15,7 +15,7 @@ type SyncWatch struct {
 	}
 }
 
-// Begin counts a wait in.
+// Begin records the start of a wait for a sync.
 func (w *SyncWatch) Begin(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -25,7 +25,7 @@ func (w *SyncWatch) Begin(now time.Time) {
 	w.mu.waiting++
 }
 
-// End counts a wait out.
+// End records the end of a wait.
 func (w *SyncWatch) End(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -33,7 +33,7 @@ func (w *SyncWatch) End(now time.Time) {
 	w.mu.since = now
 }
 
-// Stalled reports whether somebody waits and nobody has got through for so long.
+// Stalled reports whether there are waiters and none has finished for longer than after.
 func (w *SyncWatch) Stalled(now time.Time, after time.Duration) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
