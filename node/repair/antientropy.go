@@ -12,7 +12,7 @@ import (
 	"dynamo/node/wire"
 )
 
-// Trees is the part of the disk that exchanges work on.
+// Trees provides access to the store's hash trees and index.
 type Trees interface {
 	Trees() []store.TreeID
 	TreeRoot(id store.TreeID) (root merkle.Digest, sound bool)
@@ -21,7 +21,7 @@ type Trees interface {
 	Entries(id store.TreeID, from, to merkle.Position, after []byte, fn func(store.Entry) bool) error
 }
 
-// Copies is this node's replica, as exchanges need it.
+// Copies provides access to the objects of the local replica.
 type Copies interface {
 	Objects(m *wire.ObjectsGet) (*wire.ObjectsReply, error)
 	ApplyAll(ctx context.Context, keyspace uint64, entries []wire.ListEntry) error
@@ -29,18 +29,17 @@ type Copies interface {
 }
 
 const (
-	// sweepEvery is the pause between two comparisons with all other replicas.
-	sweepEvery = 5 * time.Second
-	// rootsAtOnce is how many roots go into one message.
-	rootsAtOnce = 256
-	// treesAtOnce is how many trees are exchanged at a time: each takes several messages one after the other, and over a long
-	// link most of that is waiting.
-	treesAtOnce = 16
+	// sweepInterval is the average time between anti-entropy passes (sweeps).
+	sweepInterval   = 5 * time.Second
+	rootsPerMessage = 256
+	// concurrentTrees is the number of trees exchanged in parallel. Each exchange takes several
+	// round trips, so on a high-latency link it mostly waits.
+	concurrentTrees = 16
 	// exchangeTimeout bounds one message of an exchange.
 	exchangeTimeout = 10 * time.Second
 )
 
-// exchangeStats count what anti-entropy did.
+// exchangeStats guards ExchangeStats.
 type exchangeStats struct {
 	mu struct {
 		sync.Mutex
@@ -48,17 +47,16 @@ type exchangeStats struct {
 	}
 }
 
-// ExchangeStats are the counters of anti-entropy since the start.
+// ExchangeStats holds cumulative anti-entropy counters.
 type ExchangeStats struct {
-	// Compared counts trees that were compared with another replica's, Differed those that were not equal,
-	// Unready those that one of the two could not tell about yet.
+	// Compared counts tree comparisons, Differed those that found a difference, and Unready those
+	// for which either side was not ready.
 	Compared, Differed, Unready uint64
-	// Keys differed, Sent and Received are the objects that were moved because of it.
+	// Keys counts differing keys. Sent and Received count the objects transferred for them.
 	Keys, Sent, Received uint64
-	// Failed counts exchanges that broke off.
+	// Failed counts failed exchanges.
 	Failed uint64
-	// Clean is when every tree was last found equal to, or made equal with, those of all other replicas
-	// that could be reached; zero for never.
+	// Clean is the end of the last pass that synchronized every tree with all other replicas, or zero.
 	Clean time.Time
 }
 
@@ -74,11 +72,10 @@ func (s *exchangeStats) get() ExchangeStats {
 	return s.mu.ExchangeStats
 }
 
-// runAntiEntropy compares this node's copies with those of the other replicas, for ever (Dynamo paper,
-// section 4.7). Each pair of replicas is compared from both ends, so that a node which is down, or has
-// just returned, does not have to wait for the other to begin.
+// runAntiEntropy periodically synchronizes this node with the other replicas (Dynamo paper, section
+// 4.7). Both nodes of a pair start comparisons, so a restarted node need not wait for its peer.
 func (r *Repairer) runAntiEntropy(j *jobs.Job) {
-	t := time.NewTimer(r.pause(r.jitter(sweepEvery)))
+	t := time.NewTimer(r.sweepDelay(r.jitter(sweepInterval)))
 	defer t.Stop()
 	for {
 		select {
@@ -87,25 +84,25 @@ func (r *Repairer) runAntiEntropy(j *jobs.Job) {
 		case <-t.C:
 		case <-r.hurry:
 		}
-		j.Work(r.compareAll)
-		t.Reset(r.pause(sweepEvery/2 + r.jitter(sweepEvery)))
+		j.Work(r.antiEntropyPass)
+		t.Reset(r.sweepDelay(sweepInterval/2 + r.jitter(sweepInterval)))
 	}
 }
 
-// compareAll is one sweep over all trees and replicas.
-func (r *Repairer) compareAll() {
+// antiEntropyPass runs one sweep. If it is complete, it then deletes data that this node no longer owns.
+func (r *Repairer) antiEntropyPass() {
 	r.recoverIfRequested()
 	number := r.sweeps.begin()
-	v := r.o.View() // after the number was taken: who asks for a later one wants what he knows to be in it
-	whole := r.sweep(v)
-	r.doubt.judge(v, r)
-	if whole {
+	v := r.o.View() // after begin, so the view is no older than any MoveState reply before this sweep
+	complete := r.sweep(v)
+	r.recovery.finishIfDone(v, r)
+	if complete {
 		r.sweeps.end(number)
-		r.release(v)
+		r.dropUnowned(v)
 	}
 }
 
-// Hurry begins the next comparison at once: partitions begin to move.
+// Hurry starts the next anti-entropy pass immediately, for example when partition transfer started.
 func (r *Repairer) Hurry() {
 	select {
 	case r.hurry <- struct{}{}:
@@ -113,35 +110,36 @@ func (r *Repairer) Hurry() {
 	}
 }
 
-// pause is d, longer with very many trees, and short for a node that has to be sure of itself soon, while partitions
-// move, and for one that hands over all it has.
-func (r *Repairer) pause(d time.Duration) time.Duration {
+// sweepDelay returns d scaled by the number of trees. It returns a short delay during recovery,
+// while partitions move, and on a node without partitions.
+func (r *Repairer) sweepDelay(d time.Duration) time.Duration {
 	v := r.o.View()
 	switch {
-	case r.doubt.unsure.Load():
-		return unsureEvery
+	case r.recovery.active.Load():
+		return recoveringInterval
 	case v.Moving(), !v.Placed(r.o.Self):
-		return movingEvery
+		return movingInterval
 	}
-	return d * time.Duration(1+len(r.o.Trees.Trees())/manyTrees)
+	return d * time.Duration(1+len(r.o.Trees.Trees())/treesPerInterval)
 }
 
-// manyTrees is how many trees a sweep may compare at its usual pace: each is 36 bytes for each peer.
-const manyTrees = 20_000
+// treesPerInterval is the number of trees that adds one interval to the delay between sweeps. Each
+// tree costs 36 bytes per peer.
+const treesPerInterval = 20_000
 
 const (
-	// unsureEvery is the pause between comparisons after an unclean stop.
-	unsureEvery = 100 * time.Millisecond
-	// movingEvery is the pause while partitions move: what clients write meanwhile differs in each comparison, and is looked into.
-	movingEvery = 500 * time.Millisecond
-	// awayAfter is when a member that has not been heard is not waited for any longer, unsureMost when
-	// nobody is.
-	awayAfter  = 5 * time.Second
-	unsureMost = time.Minute
+	// recoveringInterval is the time between sweeps after an unclean shutdown.
+	recoveringInterval = 100 * time.Millisecond
+	// movingInterval is the time between sweeps while partitions move. Concurrent client writes
+	// cause differences, and thus work, in every sweep.
+	movingInterval = 500 * time.Millisecond
+	// Recovery waits up to unreachableTimeout for unreachable members, and recoveryTimeout in total.
+	unreachableTimeout = 5 * time.Second
+	recoveryTimeout    = time.Minute
 )
 
-// jitter keeps nodes that start together from meeting in every sweep.
+// jitter returns a random duration below d, to desynchronize nodes that start together.
 func (r *Repairer) jitter(d time.Duration) time.Duration { return time.Duration(r.o.Draw(uint64(d))) }
 
-// errMoved says that partitions have got other owners since a sweep began.
-var errMoved = errors.New("repair: other rings are in force now")
+// errRingsChanged means that the active rings changed during a sweep.
+var errRingsChanged = errors.New("repair: the active rings have changed")

@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	// checkEvery is the pause between two looks at whether the trees are in doubt.
-	checkEvery = time.Second
-	// readEvery is in what time all copies are read from the disk once, whatever is known of them. Requests do not read those that are
-	// in memory, and a bad spot would be found only when the others are gone as well.
-	readEvery = 7 * 24 * time.Hour
+	// checkPollInterval is how often runCheck looks for work.
+	checkPollInterval = time.Second
+	// scrubPeriod is the time in which all objects are read from disk once. Requests for cached
+	// objects do not touch the disk, so corruption could otherwise go unnoticed until the other
+	// replicas have failed too.
+	scrubPeriod = 7 * 24 * time.Hour
 )
 
-// Checker is the part of the disk that makes trees anew.
+// Checker verifies and rebuilds the store's hash trees.
 type Checker interface {
 	TreesInDoubt() (upTo uint64, doubted bool)
 	Trees() []store.TreeID
@@ -27,17 +28,16 @@ type Checker interface {
 	TreesChecked(upTo uint64) error
 }
 
-// runCheck reads all copies and compares them with their trees whenever there is a doubt: after a boot
-// that was no clean one, after a change of format, after a read that found something wrong. Without a doubt it reads one partition
-// after the other, all of them in readEvery, to find the copies that a disk has spoilt.
+// runCheck verifies all objects against their trees after an unclean shutdown, a format change or a
+// read that found an inconsistency. It also scrubs each partition once per scrubPeriod.
 func (r *Repairer) runCheck(j *jobs.Job) {
-	t := time.NewTicker(checkEvery)
+	t := time.NewTicker(checkPollInterval)
 	defer t.Stop()
 	read := r.o.Now()
 	for {
 		now := r.o.Now()
-		if due := dueToRead(read, now, r.o.View().Ring.Q(), ring.Hash("", []byte(r.o.Self))); len(due) > 0 {
-			j.Work(func() { r.readPartitions(due) })
+		if due := partitionsToScrub(read, now, r.o.View().Ring.Q(), ring.Hash("", []byte(r.o.Self))); len(due) > 0 {
+			j.Work(func() { r.scrubPartitions(due) })
 		}
 		read = now
 		if upTo, doubted := r.o.Checker.TreesInDoubt(); doubted {
@@ -51,10 +51,10 @@ func (r *Repairer) runCheck(j *jobs.Job) {
 	}
 }
 
-// dueToRead returns the partitions whose turn came after since and up to now. It follows from the clock alone, so that a restart forgets
-// nothing; offset keeps the nodes from reading the same partition at the same time.
-func dueToRead(since, now time.Time, q int, offset uint64) []ring.Partition {
-	each := int64(readEvery) / int64(q)
+// partitionsToScrub returns the partitions scheduled in (since, now]. The schedule depends only on
+// the clock, so it survives restarts. offset staggers the nodes.
+func partitionsToScrub(since, now time.Time, q int, offset uint64) []ring.Partition {
+	each := int64(scrubPeriod) / int64(q)
 	from, to := since.UnixNano()/each, now.UnixNano()/each
 	var due []ring.Partition
 	for turn := max(from, to-int64(q)) + 1; turn <= to; turn++ {
@@ -63,14 +63,14 @@ func dueToRead(since, now time.Time, q int, offset uint64) []ring.Partition {
 	return due
 }
 
-// readPartitions checks all trees of some partitions.
-func (r *Repairer) readPartitions(due []ring.Partition) {
+// scrubPartitions checks all trees of the given partitions.
+func (r *Repairer) scrubPartitions(due []ring.Partition) {
 	sum, err := r.checkAll(slices.DeleteFunc(r.o.Checker.Trees(), func(id store.TreeID) bool { return !slices.Contains(due, id.Partition) }))
 	if r.ctx.Err() != nil {
 		return
 	}
 	if err != nil || len(sum.Corrupt)+sum.Entries+sum.Stray+sum.Branches > 0 {
-		r.o.Logger.Warn("reading all copies of some partitions found errors", "partitions", due, "copies", sum.Copies, "corrupt", len(sum.Corrupt),
+		r.o.Logger.Warn("disk scrub found errors", "partitions", due, "copies", sum.Copies, "corrupt", len(sum.Corrupt),
 			"entries_mended", sum.Entries, "entries_stray", sum.Stray, "branches_mended", sum.Branches, "err", err)
 	}
 }
@@ -87,7 +87,7 @@ func (r *Repairer) checkTrees(upTo uint64) {
 	r.o.Logger.Info("hash trees checked", "copies", sum.Copies, "bytes", sum.Bytes, "entries_mended", sum.Entries,
 		"entries_stray", sum.Stray, "branches_mended", sum.Branches, "corrupt", len(sum.Corrupt), "took", r.o.Now().Sub(began), "err", err)
 	if err != nil {
-		// Whatever it is will not be gone in a second.
+		// The error is unlikely to clear quickly.
 		select {
 		case <-r.ctx.Done():
 		case <-time.After(time.Minute):
@@ -95,10 +95,10 @@ func (r *Repairer) checkTrees(upTo uint64) {
 	}
 }
 
-// checkAll checks trees one after the other and adds up what was found.
+// checkAll checks the trees sequentially and sums the results.
 func (r *Repairer) checkAll(ids []store.TreeID) (sum store.TreeCheck, err error) {
 	var errs []error
-	pace := func(bytes int) { _ = r.throttle.Wait(r.ctx, bytes) } // an ended context ends the check too
+	pace := func(bytes int) { _ = r.throttle.Wait(r.ctx, bytes) } // CheckTree notices cancellation itself
 	for _, id := range ids {
 		c, err := r.o.Checker.CheckTree(r.ctx, id, pace)
 		if errors.Is(err, store.ErrCorrupt) {

@@ -117,7 +117,7 @@ func (r *Repairer) collect(at cursor) cursor {
 		}
 		cleaned, hinted, err := r.settleRound(v, keys)
 		if err != nil {
-			r.o.Logger.Debug("settle round put off", "err", err)
+			r.o.Logger.Debug("settle round postponed", "err", err)
 			break
 		}
 		at = next
@@ -161,7 +161,7 @@ func (r *Repairer) candidates(v *cluster.View, at cursor, limit int) ([]candidat
 	for ; len(at.trees) > 0; at.nextTree() {
 		r.scan(v, at.trees[0], at.after, func(c candidate) bool {
 			if c.busy {
-				if at.busy == spentKeys {
+				if at.busy == maxBusyKeys {
 					return true
 				}
 				at.busy++

@@ -16,30 +16,32 @@ import (
 )
 
 const (
-	// smallTree is the number of keys up to which a tree is compared key by key at once: that takes as many bytes as its digests.
+	// smallTree is the key count up to which a tree is compared by listing its keys, which takes no
+	// more bytes than its digests.
 	smallTree = 128
-	// smallBranch is the same for a branch of a larger tree: a level less to descend is worth more than the few keys it saves.
+	// smallBranch is the same threshold for a branch. Saving a round trip is worth listing a few
+	// more keys.
 	smallBranch = 512
-	// pageKeys is about how many keys one message lists, see replica.TreeKeys. smallGap is how many equal ones go with them to save
-	// a message.
+	// pageKeys is the approximate number of keys per message; see replica.TreeKeys. Two ranges
+	// share a message if at most smallGap equal keys lie between them.
 	pageKeys, smallGap = 4096, 64
-	// partsAtOnce is how many parts of one tree are compared at a time.
-	partsAtOnce = 4
-	// keysAtOnce is how many objects are asked for in one message; the answer is bounded by bytes as well, see replica.Objects.
-	keysAtOnce = 256
-	mostBytes  = 1 << 20
-	// messagesAtOnce bounds the messages with objects that this node has in hand for exchanges, and so the memory that they take.
-	messagesAtOnce = 16
+	// concurrentRanges is the number of ranges of one tree compared in parallel.
+	concurrentRanges = 4
+	// keysPerFetch limits the objects requested per message. replica.Objects also limits the bytes.
+	keysPerFetch  = 256
+	maxFetchBytes = 1 << 20
+	// maxObjectMessages limits the messages with objects in flight, to bound their memory.
+	maxObjectMessages = 16
 )
 
-// errOneTree is wrapped by errors that concern one tree and not the other node.
-var errOneTree = errors.New("repair: this tree cannot be exchanged")
+// errTreeFailed is wrapped by errors that affect one tree rather than the whole peer.
+var errTreeFailed = errors.New("repair: this tree cannot be exchanged")
 
-var errUnready = fmt.Errorf("%w: it is still being made", errOneTree)
+var errUnready = fmt.Errorf("%w: it is being rebuilt", errTreeFailed)
 
-// atOnce calls f with all items, at most so many at a time, and returns when all calls have. After an error it begins no
-// further one, and returns the first.
-func atOnce[T any](most int, items []T, f func(T) error) error {
+// forEachParallel calls f for each item, with at most limit calls at a time, and waits for them.
+// After the first error it starts no more calls and returns that error.
+func forEachParallel[T any](limit int, items []T, f func(T) error) error {
 	var mu sync.Mutex
 	var first error
 	next := 0
@@ -56,7 +58,7 @@ func atOnce[T any](most int, items []T, f func(T) error) error {
 		return items[next-1], true
 	}
 	var wg sync.WaitGroup
-	for range min(most, len(items)) {
+	for range min(limit, len(items)) {
 		wg.Go(func() {
 			for item, more := take(nil); more; {
 				item, more = take(f(item))
@@ -67,19 +69,19 @@ func atOnce[T any](most int, items []T, f func(T) error) error {
 	return first
 }
 
-// call sends a message of an exchange and returns its answer.
+// call sends a request with exchangeTimeout.
 func call[T wire.Message](r *Repairer, node string, m wire.Message) (T, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
 	defer cancel()
 	return peer.Call[T](ctx, r.o.Transport, node, m)
 }
 
-// exchange makes one tree equal on this node and another: from the root to the branches that differ, the
-// leaves, the keys, and at last the objects, which are joined on both sides.
+// exchange synchronizes one tree with another node. It descends through the differing branches and
+// leaves to the keys, and joins their objects on both sides.
 func (r *Repairer) exchange(node string, t wire.Tree) error {
 	id := store.TreeID{Partition: t.Partition, Keyspace: t.KeyspaceID}
 	if root, _ := r.o.Trees.TreeRoot(id); root.Count <= smallTree {
-		return r.exchangeLeaves(node, t, 0, merkle.Positions, r.level)
+		return r.exchangeLeaves(node, t, 0, merkle.Positions, r.syncKeys)
 	}
 	reply, err := call[*wire.TreeDigestsReply](r, node, &wire.TreeDigests{Tree: t, Branch: -1})
 	if err != nil {
@@ -88,11 +90,11 @@ func (r *Repairer) exchange(node string, t wire.Tree) error {
 	if len(reply.Digests) > merkle.Branches {
 		return errors.New("repair: more branches than a tree has")
 	}
-	return atOnce(partsAtOnce, parts(r.o.Trees.TreeBranches(id), reply.Digests, smallBranch), func(p part) error {
-		if p.alone(smallBranch) {
+	return forEachParallel(concurrentRanges, differingRanges(r.o.Trees.TreeBranches(id), reply.Digests, smallBranch), func(p digestRange) error {
+		if p.oversized(smallBranch) {
 			return r.exchangeBranch(node, t, p.from)
 		}
-		return r.exchangeLeaves(node, t, merkle.Position(p.from*merkle.Leaves), merkle.Position(p.to*merkle.Leaves), r.level)
+		return r.exchangeLeaves(node, t, merkle.Position(p.from*merkle.Leaves), merkle.Position(p.to*merkle.Leaves), r.syncKeys)
 	})
 }
 
@@ -109,23 +111,23 @@ func (r *Repairer) exchangeBranch(node string, t wire.Tree, branch int) error {
 		return err
 	}
 	first := merkle.Position(branch * merkle.Leaves)
-	return atOnce(partsAtOnce, parts(ours, reply.Digests, pageKeys), func(p part) error {
-		return r.exchangeLeaves(node, t, first+merkle.Position(p.from), first+merkle.Position(p.to), r.level)
+	return forEachParallel(concurrentRanges, differingRanges(ours, reply.Digests, pageKeys), func(p digestRange) error {
+		return r.exchangeLeaves(node, t, first+merkle.Position(p.from), first+merkle.Position(p.to), r.syncKeys)
 	})
 }
 
-// part is a range of branches, or of leaves, to be compared by the same message, and how many keys it has.
-type part struct {
+// digestRange is a range of branches or leaves that is compared in one message.
+type digestRange struct {
 	from, to int
 	keys     uint64
 }
 
-// alone says that a part is a single digest of more than so many keys.
-func (p part) alone(most uint64) bool { return p.to == p.from+1 && p.keys > most }
+// oversized reports whether the range is a single digest with more than limit keys.
+func (p digestRange) oversized(limit uint64) bool { return p.to == p.from+1 && p.keys > limit }
 
-// parts returns where two lists of digests differ. What is close together goes together if that saves a message and
-// costs few keys; a digest of more than most keys stays alone.
-func parts(ours, theirs []merkle.Digest, most uint64) (all []part) {
+// differingRanges returns the ranges in which two digest lists differ. It coalesces nearby ranges
+// to save messages. A digest with more than limit keys gets its own range.
+func differingRanges(ours, theirs []merkle.Digest, limit uint64) (all []digestRange) {
 	keys := func(from, to int) (n uint64) {
 		for i := from; i < to; i++ {
 			our, their := uint64(0), uint64(0)
@@ -140,12 +142,12 @@ func parts(ours, theirs []merkle.Digest, most uint64) (all []part) {
 		return n
 	}
 	for _, i := range merkle.Differ(ours, theirs) {
-		next := part{i, i + 1, keys(i, i+1)}
+		next := digestRange{i, i + 1, keys(i, i+1)}
 		if len(all) > 0 {
 			last := &all[len(all)-1]
 			gap := keys(last.to, i)
-			if gap <= smallGap && !last.alone(most) && !next.alone(most) && last.keys+gap+next.keys <= pageKeys {
-				*last = part{last.from, next.to, last.keys + gap + next.keys}
+			if gap <= smallGap && !last.oversized(limit) && !next.oversized(limit) && last.keys+gap+next.keys <= pageKeys {
+				*last = digestRange{last.from, next.to, last.keys + gap + next.keys}
 				continue
 			}
 		}
@@ -154,11 +156,11 @@ func parts(ours, theirs []merkle.Digest, most uint64) (all []part) {
 	return all
 }
 
-// mend does something about keys of which another node holds other objects than this one.
-type mend func(node string, keyspace uint64, differ []difference) error
+// repairFunc handles keys whose objects differ between this node and a peer.
+type repairFunc func(node string, keyspace uint64, differ []difference) error
 
 // exchangeLeaves compares the keys of the leaves in [from, to), page by page.
-func (r *Repairer) exchangeLeaves(node string, t wire.Tree, from, to merkle.Position, mend mend) error {
+func (r *Repairer) exchangeLeaves(node string, t wire.Tree, from, to merkle.Position, repair repairFunc) error {
 	m := &wire.TreeKeys{Tree: t, From: from, To: to}
 	for {
 		reply, err := call[*wire.TreeKeysReply](r, node, m)
@@ -175,22 +177,22 @@ func (r *Repairer) exchangeLeaves(node string, t wire.Tree, from, to merkle.Posi
 				return errors.New("repair: keys of other leaves")
 			}
 		}
-		if err := r.exchangePage(node, m, reply, end, mend); err != nil || !more {
+		if err := r.exchangePage(node, m, reply, end, repair); err != nil || !more {
 			return err
 		}
 		m = &wire.TreeKeys{Tree: t, From: end, To: to, After: reply.Keys[len(reply.Keys)-1].Key}
 	}
 }
 
-// difference is a key that two nodes hold different objects of; a zero hash is none.
+// difference is a key whose objects differ between two nodes. A zero hash means that it is absent.
 type difference struct {
 	key          []byte
 	ours, theirs causal.Hash
 }
 
-// exchangePage compares one page of the other node's keys with what this node has in the same range: up
-// to the last key of the page, or to the end of the leaves if it is the last page.
-func (r *Repairer) exchangePage(node string, m *wire.TreeKeys, page *wire.TreeKeysReply, end merkle.Position, mend mend) error {
+// exchangePage compares a page of the peer's keys with the local keys in the same range. The range
+// ends at the page's last key or, for the final page, at the end of the leaves.
+func (r *Repairer) exchangePage(node string, m *wire.TreeKeys, page *wire.TreeKeysReply, end merkle.Position, repair repairFunc) error {
 	theirs := make(map[string]causal.Hash, len(page.Keys))
 	for _, k := range page.Keys {
 		theirs[string(k.Key)] = k.Hash
@@ -216,7 +218,7 @@ func (r *Repairer) exchangePage(node string, m *wire.TreeKeys, page *wire.TreeKe
 				differ = append(differ, difference{key: e.Key, ours: e.Hash, theirs: h})
 			}
 			from, after = e.Position(), e.Key
-			full = len(differ) == pageKeys // the other node may have none of a million
+			full = len(differ) == pageKeys // bounds memory if the peer lacks many keys
 			return !full
 		})
 		if err != nil {
@@ -227,28 +229,27 @@ func (r *Repairer) exchangePage(node string, m *wire.TreeKeys, page *wire.TreeKe
 				differ = append(differ, difference{key: []byte(key), theirs: h})
 			}
 		}
-		if err := r.mendAll(node, m.KeyspaceID, differ, mend); err != nil || !full {
+		if err := r.repairChunks(node, m.KeyspaceID, differ, repair); err != nil || !full {
 			return err
 		}
 	}
 }
 
-// mendAll sends and fetches a window of messages at a time.
-func (r *Repairer) mendAll(node string, keyspace uint64, differ []difference, mend mend) error {
-	return atOnce(messagesAtOnce, slices.Collect(slices.Chunk(differ, keysAtOnce)), func(chunk []difference) error {
+// repairChunks calls repair for chunks of differ, with bounded concurrency.
+func (r *Repairer) repairChunks(node string, keyspace uint64, differ []difference, repair repairFunc) error {
+	return forEachParallel(maxObjectMessages, slices.Collect(slices.Chunk(differ, keysPerFetch)), func(chunk []difference) error {
 		select {
-		case r.messages <- struct{}{}:
-			defer func() { <-r.messages }()
-			return mend(node, keyspace, chunk)
+		case r.messageSlots <- struct{}{}:
+			defer func() { <-r.messageSlots }()
+			return repair(node, keyspace, chunk)
 		case <-r.ctx.Done():
 			return r.ctx.Err()
 		}
 	})
 }
 
-// level makes the objects of some keys equal: what the other has is joined here, and what it lacks of the
-// result is joined there.
-func (r *Repairer) level(node string, keyspace uint64, differ []difference) error {
+// syncKeys joins the peer's objects into the local ones, and sends back results that the peer lacks.
+func (r *Repairer) syncKeys(node string, keyspace uint64, differ []difference) error {
 	var fetch [][]byte
 	for _, d := range differ {
 		if d.theirs != (causal.Hash{}) {
@@ -263,11 +264,11 @@ func (r *Repairer) level(node string, keyspace uint64, differ []difference) erro
 		}
 		fetch = fetch[n:]
 	}
-	return r.give(node, keyspace, differ)
+	return r.pushKeys(node, keyspace, differ)
 }
 
-// give joins this node's objects into those of the other, and takes none.
-func (r *Repairer) give(node string, keyspace uint64, differ []difference) error {
+// pushKeys sends the local objects to the peer without fetching any.
+func (r *Repairer) pushKeys(node string, keyspace uint64, differ []difference) error {
 	var keys [][]byte
 	theirs := make(map[string]causal.Hash, len(differ))
 	for _, d := range differ {
@@ -286,43 +287,44 @@ func (r *Repairer) give(node string, keyspace uint64, differ []difference) error
 	return nil
 }
 
-// sizes guesses what objects take that are not at hand yet, from those that were moved before.
-type sizes struct{ typical atomic.Int64 }
+// sizeEstimator keeps a moving average of the size of transferred objects.
+type sizeEstimator struct{ typical atomic.Int64 }
 
-func (s *sizes) guess(objects int) int {
-	return int(min(int64(objects)*max(s.typical.Load(), 256), mostBytes))
+func (s *sizeEstimator) estimate(objects int) int {
+	return int(min(int64(objects)*max(s.typical.Load(), 256), maxFetchBytes))
 }
 
-func (s *sizes) note(objects, bytes int) {
+func (s *sizeEstimator) observe(objects, bytes int) {
 	if objects > 0 {
 		s.typical.Store((3*s.typical.Load() + int64(bytes/objects)) / 4)
 	}
 }
 
-// admit waits until some objects may be moved. What they take is a guess, and corrected by the function that it returns: a flight
-// that waited for the throttle would hold up all who wait for flights.
-func (r *Repairer) admit(objects int) (moved func(objects, bytes int), err error) {
-	guess := r.sizes.guess(objects) + objects*objectCost
+// reserveBandwidth waits for the throttle, using an estimated size that the returned function corrects.
+// The wait must precede reading the objects, because waiting during a flight would delay barriers.
+func (r *Repairer) reserveBandwidth(objects int) (moved func(objects, bytes int), err error) {
+	guess := r.sizes.estimate(objects) + objects*objectCost
 	return func(objects, bytes int) {
 		r.throttle.Correct(bytes + objects*objectCost - guess)
-		r.sizes.note(objects, bytes)
+		r.sizes.observe(objects, bytes)
 	}, r.throttle.Wait(r.ctx, guess)
 }
 
-// fetch joins the other node's objects into this one's: as many as fit into one message. It returns how many those were.
+// fetch joins one message's worth of the peer's objects into the local replica. It returns the
+// number of keys processed.
 func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, error) {
-	moved, err := r.admit(len(keys))
+	moved, err := r.reserveBandwidth(len(keys))
 	if err != nil {
 		return 0, err
 	}
-	flight := r.o.Flights.Begin() // before anything is taken in hand
+	flight := r.o.Flights.Begin() // must precede the read
 	defer r.o.Flights.End(flight)
 	reply, err := call[*wire.ObjectsReply](r, node, &wire.ObjectsGet{KeyspaceID: keyspace, Keys: keys})
 	if err != nil {
 		return 0, err
 	}
 	if len(reply.Entries) == 0 || len(reply.Entries) > len(keys) {
-		return 0, fmt.Errorf("%w: node %s cannot show its copy of key %q", errOneTree, node, keys[0])
+		return 0, fmt.Errorf("%w: node %s failed to read key %q", errTreeFailed, node, keys[0])
 	}
 	size := 0
 	entries := make([]wire.ListEntry, 0, len(reply.Entries))
@@ -336,16 +338,16 @@ func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, erro
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
 	defer cancel()
 	if err := r.o.Copies.ApplyAll(ctx, keyspace, entries); err != nil {
-		return 0, fmt.Errorf("%w: %w", errOneTree, err)
+		return 0, fmt.Errorf("%w: %w", errTreeFailed, err)
 	}
 	r.exchanges.add(func(s *ExchangeStats) { s.Received += uint64(len(entries)) })
 	return len(reply.Entries), nil
 }
 
-// push sends this node's objects, as many as fit into one message, but for those that are by now what the other had. It returns how
-// many those were.
+// push sends one message's worth of local objects, skipping those that the peer already has. It
+// returns the number of keys processed.
 func (r *Repairer) push(node string, keyspace uint64, keys [][]byte, theirs map[string]causal.Hash) (int, error) {
-	moved, err := r.admit(len(keys))
+	moved, err := r.reserveBandwidth(len(keys))
 	if err != nil {
 		return 0, err
 	}
@@ -356,7 +358,7 @@ func (r *Repairer) push(node string, keyspace uint64, keys [][]byte, theirs map[
 		return 0, err
 	}
 	if len(reply.Entries) == 0 {
-		return 0, fmt.Errorf("%w: key %q cannot be read", errOneTree, keys[0])
+		return 0, fmt.Errorf("%w: key %q cannot be read", errTreeFailed, keys[0])
 	}
 	m := &wire.ObjectsPut{KeyspaceID: keyspace, Generation: flight}
 	size := 0

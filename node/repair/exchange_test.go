@@ -12,7 +12,7 @@ import (
 	"dynamo/node/store"
 )
 
-// One side has more keys than a message lists, or than are kept in mind at a time, and the other has none of them, or a few.
+// One side has more than a page of keys, and the other has few or none.
 func TestExchangeFillsAnEmptySide(t *testing.T) {
 	const keys = 2*pageKeys + 100
 	v := view(t)
@@ -26,7 +26,7 @@ func TestExchangeFillsAnEmptySide(t *testing.T) {
 				for i := range other {
 					p.disks[1-side].put(fmt.Sprint("other", i), object(2, "w"))
 				}
-				if err := p.meet(); err != nil {
+				if err := p.synchronize(); err != nil {
 					t.Fatal(err)
 				}
 				if n := len(p.disks[1-side].objects); n != keys+other || p.disks[0].tree != p.disks[1].tree {
@@ -37,27 +37,27 @@ func TestExchangeFillsAnEmptySide(t *testing.T) {
 	}
 }
 
-// A sweep that knows outdated owners moves nothing more, and does not count.
+// A sweep with outdated rings stops transferring data and is not complete.
 func TestSweepEndsWhenPartitionsMove(t *testing.T) {
 	p := newPair(t, view(t))
 	p.disks[0].put("k", object(1, "v"))
-	m := &meeting{node: "n2"}
-	p.Repairer.meet([]*meeting{m}, func(string) []store.TreeID { return p.disks[0].Trees() }, func() bool { return true })
-	if err, _ := m.result(); !errors.Is(err, errMoved) || len(p.disks[1].objects) > 0 {
+	m := &peerComparison{node: "n2"}
+	p.Repairer.syncPeers([]*peerComparison{m}, func(string) []store.TreeID { return p.disks[0].Trees() }, func() bool { return true })
+	if err, _ := m.result(); !errors.Is(err, errRingsChanged) || len(p.disks[1].objects) > 0 {
 		t.Fatalf("%v, and %d keys were moved", err, len(p.disks[1].objects))
 	}
 }
 
-func TestPartsCoverWhatDiffers(t *testing.T) {
+func TestDifferingRanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		digest := rapid.Custom(func(t *rapid.T) merkle.Digest {
 			return merkle.Digest{Count: rapid.SampledFrom([]uint64{0, 1, 2, 40, smallBranch, smallBranch + 1, 2 * pageKeys}).Draw(t, "count")}
 		})
 		ours := rapid.SliceOfN(digest, merkle.Branches, merkle.Branches).Draw(t, "ours")
 		theirs := rapid.SliceOfN(digest, 0, merkle.Branches).Draw(t, "theirs")
-		covered := make(map[int]part)
+		covered := make(map[int]digestRange)
 		end := 0
-		for _, p := range parts(ours, theirs, smallBranch) {
+		for _, p := range differingRanges(ours, theirs, smallBranch) {
 			if p.from < end || p.to <= p.from || p.to > merkle.Branches {
 				t.Fatalf("part %+v after %d", p, end)
 			}
@@ -68,7 +68,7 @@ func TestPartsCoverWhatDiffers(t *testing.T) {
 					t.Fatalf("branch %d of %d keys is not alone in %+v", i, ours[i].Count, p)
 				}
 			}
-			if p.keys > pageKeys && !p.alone(smallBranch) {
+			if p.keys > pageKeys && !p.oversized(smallBranch) {
 				t.Fatalf("%+v does not fit into a message", p)
 			}
 		}
@@ -80,13 +80,13 @@ func TestPartsCoverWhatDiffers(t *testing.T) {
 	})
 }
 
-func TestAtOnce(t *testing.T) {
+func TestForEachParallel(t *testing.T) {
 	items := make([]int, 100)
 	for i := range items {
 		items[i] = i
 	}
 	var now, most, sum atomic.Int64
-	err := atOnce(7, items, func(i int) error {
+	err := forEachParallel(7, items, func(i int) error {
 		for n := now.Add(1); ; {
 			if was := most.Load(); n <= was || most.CompareAndSwap(was, n) {
 				break
@@ -101,7 +101,7 @@ func TestAtOnce(t *testing.T) {
 	}
 	failed := errors.New("failed")
 	calls := 0
-	if err := atOnce(1, items, func(i int) error { calls++; return failed }); !errors.Is(err, failed) || calls != 1 {
+	if err := forEachParallel(1, items, func(i int) error { calls++; return failed }); !errors.Is(err, failed) || calls != 1 {
 		t.Fatalf("%v after %d calls", err, calls)
 	}
 }

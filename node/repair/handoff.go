@@ -15,21 +15,20 @@ import (
 	"dynamo/node/wire"
 )
 
-// Bounds on the hints of one primary that are read from the disk before they are sent.
+// Limits of a batch of hints read from disk for one primary.
 const (
 	handoffBatch      = 256
 	handoffBatchBytes = 8 << 20
 )
 
-// maxHandoffPause bounds the pause after failures.
-const maxHandoffPause = 5 * time.Second
+const maxHandoffBackoff = 5 * time.Second
 
-// runHandoff gives hints back to primaries that have returned (Dynamo paper, section 4.6), each primary by
-// a goroutine of its own, so that a slow one holds up nobody else.
+// runHandoff delivers hints to primaries that are reachable again (Dynamo paper, section 4.6). Each
+// primary has its own goroutine, so a slow one does not delay the others.
 func (r *Repairer) runHandoff(j *jobs.Job) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	var busy sync.Map // node to *primary; present as long as the member has had hints
+	var handoffs sync.Map // node ID to *handoff; entries are never removed
 	t := time.NewTicker(r.o.HandoffEvery)
 	defer t.Stop()
 	for {
@@ -40,14 +39,14 @@ func (r *Repairer) runHandoff(j *jobs.Job) {
 		}
 		working := false
 		for node, st := range r.o.Hints.HintStats() {
-			v, _ := busy.LoadOrStore(node, &primary{r: r, node: node})
-			p := v.(*primary)
+			v, _ := handoffs.LoadOrStore(node, &handoff{r: r, node: node})
+			p := v.(*handoff)
 			if p.running.Load() {
 				working = true
 				continue
 			}
-			p.look()
-			work := p.choose(st)
+			p.updateReachable()
+			work := p.chooseAction(st)
 			if work == nil || r.o.Now().Before(p.notBefore) {
 				continue
 			}
@@ -55,7 +54,7 @@ func (r *Repairer) runHandoff(j *jobs.Job) {
 			p.running.Store(true)
 			wg.Go(func() {
 				defer p.running.Store(false)
-				p.pace(p.each(work))
+				p.updateBackoff(p.processAll(work))
 			})
 		}
 		if working {
@@ -66,20 +65,20 @@ func (r *Repairer) runHandoff(j *jobs.Job) {
 	}
 }
 
-// primary is the handoff to one node. All but running belongs to its goroutine while running is set, and to
-// the loop otherwise.
-type primary struct {
+// handoff delivers the hints for one node. While running is set, its goroutine owns the other
+// fields. Otherwise runHandoff does.
+type handoff struct {
 	r         *Repairer
 	node      string
 	running   atomic.Bool
 	window    window
 	failures  int
-	reachable bool // at the last look
+	reachable bool // as of the last updateReachable
 	notBefore time.Time
 }
 
-// look ends the pause of a primary that has just come back.
-func (p *primary) look() {
+// updateReachable resets the backoff if the node has become reachable.
+func (p *handoff) updateReachable() {
 	now := p.r.o.Members.Reachable(p.node)
 	if now && !p.reachable {
 		p.failures, p.notBefore = 0, time.Time{}
@@ -87,17 +86,18 @@ func (p *primary) look() {
 	p.reachable = now
 }
 
-// nameless lets the hint of a purged keyspace go. One that this node has not heard of yet stays.
-func (p *primary) nameless(h store.Hint) verdict {
+// unknownKeyspace discards a hint if its keyspace was purged, and keeps it if the keyspace is not
+// yet known.
+func (p *handoff) unknownKeyspace(h store.Hint) hintResult {
 	if !p.r.o.Members.KeyspaceDropped(h.Ref.Keyspace) {
-		return kept
+		return hintKeep
 	}
 	p.r.stats.droppedKeyspace.Add(1)
-	return done
+	return hintDone
 }
 
-// choose returns what is to be done with the hints now, nil for nothing.
-func (p *primary) choose(st store.HintStat) func(store.Hint) verdict {
+// chooseAction returns the function to apply to each hint, or nil if there is nothing to do.
+func (p *handoff) chooseAction(st store.HintStat) func(store.Hint) hintResult {
 	switch {
 	case st.Count == 0:
 		return nil
@@ -111,40 +111,38 @@ func (p *primary) choose(st store.HintStat) func(store.Hint) verdict {
 	return nil
 }
 
-func (p *primary) expired(first time.Time) bool { return p.r.o.Now().Sub(first) > p.r.o.HintMaxAge }
+func (p *handoff) expired(first time.Time) bool { return p.r.o.Now().Sub(first) > p.r.o.HintMaxAge }
 
-// pace sets the time of the next attempt by how this one went.
-func (p *primary) pace(ok bool) {
+// updateBackoff schedules the next attempt.
+func (p *handoff) updateBackoff(ok bool) {
 	if ok {
 		p.failures, p.notBefore = 0, time.Time{}
 		return
 	}
 	p.failures++
-	pause := backoff.Policy{Min: p.r.o.HandoffEvery, Max: maxHandoffPause}.Delay(p.failures - 1)
+	pause := backoff.Policy{Min: p.r.o.HandoffEvery, Max: maxHandoffBackoff}.Delay(p.failures - 1)
 	p.notBefore = p.r.o.Now().Add(pause)
 }
 
-// verdict says how the work on one hint ended.
-type verdict int
+// hintResult is the result of processing one hint.
+type hintResult int
 
 const (
-	done   verdict = iota // the hint may go
-	kept                  // it stays; the others go on
-	slower                // the primary is overloaded or slow: less at a time, then again
-	stop                  // nothing more of this primary now
-	enough                // nor is there any need
+	hintDone     hintResult = iota // delete the hint
+	hintKeep                       // keep the hint and continue with the next
+	hintRetry                      // the primary is overloaded or slow: shrink the window and retry
+	hintAbort                      // stop processing this node's hints and back off
+	hintSkipRest                   // stop, because the remaining hints need no work
 )
 
-// outcome is the verdict on one hint, and how long it took.
 type outcome struct {
 	hint store.Hint
-	verdict
+	hintResult
 	took time.Duration
 }
 
-// each does the work on all hints of the node, oldest first, batch by batch, until none is left; false if
-// some stay because of a failure.
-func (p *primary) each(work func(store.Hint) verdict) bool {
+// processAll applies work to the node's hints in batches, oldest first. It returns false if any failed.
+func (p *handoff) processAll(work func(store.Hint) hintResult) bool {
 	after := uint64(0)
 	ok := true
 	for p.r.ctx.Err() == nil {
@@ -156,7 +154,7 @@ func (p *primary) each(work func(store.Hint) verdict) bool {
 			return len(batch) < handoffBatch && size < handoffBatchBytes
 		})
 		if err != nil {
-			p.r.o.Logger.Error("hints cannot be read", "for", p.node, "err", err)
+			p.r.o.Logger.Error("failed to read hints", "primary", p.node, "err", err)
 			ok = false
 		}
 		if len(batch) == 0 {
@@ -166,7 +164,7 @@ func (p *primary) each(work func(store.Hint) verdict) bool {
 			return false
 		}
 		after = batch[len(batch)-1].Seq
-		passed, more := p.batch(batch, work)
+		passed, more := p.processBatch(batch, work)
 		ok = ok && passed
 		if !more {
 			return ok
@@ -175,136 +173,137 @@ func (p *primary) each(work func(store.Hint) verdict) bool {
 	return false
 }
 
-// batch works on some hints, no more at a time than the window allows, and removes those that may go with
-// one sync. passed says that none failed; more that the next batch may follow.
-func (p *primary) batch(hints []store.Hint, work func(store.Hint) verdict) (passed, more bool) {
+// processBatch applies work to the hints, as many at a time as the window allows, and deletes the
+// finished ones with one sync. passed means that none failed, and more that the next batch may follow.
+func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintResult) (passed, more bool) {
 	passed, more = true, true
 	results := make(chan outcome, len(hints))
-	var gone []store.HintContent
-	flight, turned := 0, 0
+	var finished []store.HintContent
+	inflight, rejections := 0, 0
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for len(hints) > 0 || flight > 0 {
-		for len(hints) > 0 && more && flight < p.window.size() {
+	for len(hints) > 0 || inflight > 0 {
+		for len(hints) > 0 && more && inflight < p.window.size() {
 			h := hints[0]
 			hints = hints[1:]
-			flight++
+			inflight++
 			wg.Go(func() {
 				from := p.r.o.Now()
 				v := work(h)
 				results <- outcome{h, v, p.r.o.Now().Sub(from)}
 			})
 		}
-		if flight == 0 {
+		if inflight == 0 {
 			break
 		}
 		o := <-results
-		flight--
-		p.window.observe(o.verdict, o.took)
-		switch o.verdict {
-		case done:
-			gone = append(gone, store.HintContent{Ref: o.hint.Ref, Content: o.hint.Record.Object.Hash()})
-			turned = 0
-		case kept:
+		inflight--
+		p.window.observe(o.hintResult, o.took)
+		switch o.hintResult {
+		case hintDone:
+			finished = append(finished, store.HintContent{Ref: o.hint.Ref, Content: o.hint.Record.Object.Hash()})
+			rejections = 0
+		case hintKeep:
 			passed = false
-		case slower:
-			if turned++; turned > maxTurned || !p.rest(turned) {
+		case hintRetry:
+			if rejections++; rejections > maxRejections || !p.waitToRetry(rejections) {
 				passed, more = false, false
 				continue
 			}
 			hints = append([]store.Hint{o.hint}, hints...)
-		case stop:
+		case hintAbort:
 			passed, more = false, false
-		case enough:
+		case hintSkipRest:
 			more = false
 		}
 	}
-	if len(gone) > 0 {
-		if _, err := p.r.o.Hints.DeleteHints(gone); err != nil {
-			p.r.o.Logger.Error("delivered hints cannot be removed", "for", p.node, "err", err)
+	if len(finished) > 0 {
+		if _, err := p.r.o.Hints.DeleteHints(finished); err != nil {
+			p.r.o.Logger.Error("failed to delete delivered hints", "primary", p.node, "err", err)
 			return false, false
 		}
 	}
 	return passed, more
 }
 
-// maxTurned is how often in a row a primary may turn hints away before it is left alone for a while.
-const maxTurned = 64
+// maxRejections is the number of consecutive rejections after which an attempt is abandoned.
+const maxRejections = 64
 
-// rest waits a little after a hint was turned away; false when the Repairer stops.
-func (p *primary) rest(turned int) bool {
-	return jobs.Pause(p.r.ctx, backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Delay(turned))
+// waitToRetry backs off after a rejection. It returns false if the Repairer is closed.
+func (p *handoff) waitToRetry(rejections int) bool {
+	return jobs.Pause(p.r.ctx, backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Delay(rejections))
 }
 
-// deliver sends one hint to its primary. Only an acknowledgement of that very content lets it go.
-func (p *primary) deliver(h store.Hint) verdict {
+// deliver sends a hint to its primary. The hint is deleted only if exactly that content was
+// acknowledged.
+func (p *handoff) deliver(h store.Hint) hintResult {
 	t, known := p.target(h)
 	if !known {
-		return p.nameless(h)
+		return p.unknownKeyspace(h)
 	}
 	err := p.r.apply(p.node, t, h.Record.Object)
 	if err == nil {
 		p.r.stats.delivered.Add(1)
-		return done
+		return hintDone
 	}
 	if p.r.ctx.Err() != nil {
-		return stop
+		return hintAbort
 	}
 	p.r.stats.deliveryFailed.Add(1)
-	p.r.o.Logger.Debug("hint not delivered", "for", p.node, "err", err)
-	return judge(err)
+	p.r.o.Logger.Debug("failed to deliver hint", "primary", p.node, "err", err)
+	return classifyError(err)
 }
 
-// judge tells a primary that is busy from one that is away, and both from a hint that it does not take.
-func judge(err error) verdict {
+// classifyError distinguishes an overloaded primary, a rejected hint and an unreachable primary.
+func classifyError(err error) hintResult {
 	var e *problem.Error
 	switch {
 	case errors.As(err, &e) && (e.Code == problem.Overloaded || e.Code == problem.Timeout):
-		return slower
+		return hintRetry
 	case errors.As(err, &e) && !e.Retryable:
-		return kept
+		return hintKeep
 	case errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, peer.ErrUnreachable):
-		return slower
+		return hintRetry
 	}
-	return stop
+	return hintAbort
 }
 
-// redirect gives the hint of a node that is no member any more to all present primaries.
-func (p *primary) redirect(h store.Hint) verdict {
+// redirect sends a hint for a former member to all current primaries.
+func (p *handoff) redirect(h store.Hint) hintResult {
 	acks, asked, known := p.push(h)
 	switch {
 	case !known:
-		return p.nameless(h)
+		return p.unknownKeyspace(h)
 	case p.r.ctx.Err() != nil:
-		return stop
+		return hintAbort
 	case asked > 0 && acks == asked || acks > 0 && p.expired(h.First):
 		p.r.stats.redirected.Add(1)
-		return done
+		return hintDone
 	}
-	return kept
+	return hintKeep
 }
 
-// expire lets a hint go that is too old, once at least one other primary holds its content durably: from
-// there anti-entropy takes it to the absent one. A younger hint, and with it all that follow, stays.
-func (p *primary) expire(h store.Hint) verdict {
+// expire discards an expired hint once another primary has stored it durably. Anti-entropy delivers
+// it from there. Processing stops at the first unexpired hint.
+func (p *handoff) expire(h store.Hint) hintResult {
 	if !p.expired(h.First) {
-		return enough
+		return hintSkipRest
 	}
 	acks, _, known := p.push(h)
 	switch {
 	case !known:
-		return p.nameless(h)
+		return p.unknownKeyspace(h)
 	case p.r.ctx.Err() != nil:
-		return stop
+		return hintAbort
 	case acks == 0:
-		return kept
+		return hintKeep
 	}
 	p.r.stats.expired.Add(1)
-	return done
+	return hintDone
 }
 
-// push joins a hint's object into the primaries other than the one it is kept for.
-func (p *primary) push(h store.Hint) (acks, asked int, known bool) {
+// push sends a hint's object to the primaries other than its intended recipient.
+func (p *handoff) push(h store.Hint) (acks, asked int, known bool) {
 	t, known := p.target(h)
 	if !known {
 		return 0, 0, false
@@ -315,7 +314,7 @@ func (p *primary) push(h store.Hint) (acks, asked int, known bool) {
 		case id == p.node && id != p.r.o.Self:
 			continue
 		case id == p.r.o.Self:
-			err = p.local(t, h)
+			err = p.applyLocal(t, h)
 		case !p.r.o.Members.Reachable(id):
 			err = peer.ErrUnreachable
 		default:
@@ -325,13 +324,13 @@ func (p *primary) push(h store.Hint) (acks, asked int, known bool) {
 		if err == nil {
 			acks++
 		} else {
-			p.r.o.Logger.Debug("hint not pushed", "for", p.node, "to", id, "err", err)
+			p.r.o.Logger.Debug("failed to redirect hint", "primary", p.node, "to", id, "err", err)
 		}
 	}
 	return acks, asked, true
 }
 
-func (p *primary) local(t wire.Target, h store.Hint) error {
+func (p *handoff) applyLocal(t wire.Target, h store.Hint) error {
 	ctx, cancel := context.WithTimeout(p.r.ctx, p.r.o.CallTimeout)
 	defer cancel()
 	err := p.r.o.Local(ctx, t, h.Record.Object)
@@ -341,28 +340,28 @@ func (p *primary) local(t wire.Target, h store.Hint) error {
 	return err
 }
 
-func (p *primary) target(h store.Hint) (wire.Target, bool) {
+func (p *handoff) target(h store.Hint) (wire.Target, bool) {
 	name, known := p.r.o.Members.KeyspaceName(h.Ref.Keyspace)
 	return wire.Target{Keyspace: name, KeyspaceID: h.Ref.Keyspace, Key: h.Ref.Key}, known
 }
 
-// A window bounds the messages to one primary that wait for their answer: one more for each that comes
-// soon, half as many when one comes late or is turned away.
+// window limits the hints in flight to one primary. It grows by one after a timely response and
+// halves after a slow response or a rejection.
 type window struct{ n int }
 
 const (
 	maxWindow = 64
-	// lateAfter is above a busy disk's fsync.
-	lateAfter = 500 * time.Millisecond
+	// slowResponse is longer than an fsync on a busy disk.
+	slowResponse = 500 * time.Millisecond
 )
 
 func (w *window) size() int { return max(w.n, 1) }
 
-func (w *window) observe(v verdict, took time.Duration) {
+func (w *window) observe(v hintResult, took time.Duration) {
 	switch {
-	case v == slower, v == stop, took > lateAfter:
+	case v == hintRetry, v == hintAbort, took > slowResponse:
 		w.n = max(w.size()/2, 1)
-	case v == done:
+	case v == hintDone:
 		w.n = min(w.size()+1, maxWindow)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"dynamo/node/wire"
 )
 
-// network answers applies by a function per node.
+// network is a Transport that handles Apply messages with a callback.
 type network struct {
 	mu     sync.Mutex
 	got    map[string][]string
@@ -51,31 +51,31 @@ func (n *network) received(node string) []string {
 	return slices.Clone(n.got[node])
 }
 
-// people are the members a, b and c, and keyspace 1, called k; 2 was dropped.
-type people struct{ away, gone map[string]bool }
+// fakeMembers has the members a, b and c. Keyspace 1 is named k, and keyspace 2 was dropped.
+type fakeMembers struct{ away, gone map[string]bool }
 
-func (p *people) Reachable(node string) bool                { return !p.away[node] }
-func (p *people) Placed(node string) bool                   { return !p.gone[node] }
-func (p *people) Primaries(string, uint64, []byte) []string { return []string{"a", "b", "c"} }
-func (p *people) KeyspaceName(id uint64) (string, bool)     { return "k", id == 1 }
-func (p *people) KeyspaceDropped(id uint64) bool            { return id == 2 }
+func (p *fakeMembers) Reachable(node string) bool                { return !p.away[node] }
+func (p *fakeMembers) Placed(node string) bool                   { return !p.gone[node] }
+func (p *fakeMembers) Primaries(string, uint64, []byte) []string { return []string{"a", "b", "c"} }
+func (p *fakeMembers) KeyspaceName(id uint64) (string, bool)     { return "k", id == 1 }
+func (p *fakeMembers) KeyspaceDropped(id uint64) bool            { return id == 2 }
 
-type world struct {
+type handoffTest struct {
 	*network
 	store *store.Store
 	o     Options
 }
 
-func newWorld(t *testing.T, answer func(ctx context.Context, node, key string) error) *world {
+func newHandoffTest(t *testing.T, answer func(ctx context.Context, node, key string) error) *handoffTest {
 	t.Helper()
 	s, err := store.Open(store.Options{Dir: "/d", FS: vfs.NewMem(), Rand: rand.Reader, Now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &world{network: &network{got: map[string][]string{}, flight: map[string]int{}, most: map[string]int{}, answer: answer}, store: s}
+	w := &handoffTest{network: &network{got: map[string][]string{}, flight: map[string]int{}, most: map[string]int{}, answer: answer}, store: s}
 	w.o = Options{
 		Self: "self", Transport: w.network, Hints: s, Flights: replica.NewInflightTracker(1), Now: time.Now, HintMaxAge: time.Hour,
-		Members:      &people{},
+		Members:      &fakeMembers{},
 		Local:        func(context.Context, wire.Target, causal.Object) error { return nil },
 		Throttle:     ThrottleOptions{Most: 1e9, Least: 1e9, Every: time.Second, Now: time.Now},
 		HandoffEvery: 500 * time.Millisecond, CallTimeout: 2 * time.Second, QueueLength: 1, Logger: slog.New(slog.DiscardHandler),
@@ -83,7 +83,7 @@ func newWorld(t *testing.T, answer func(ctx context.Context, node, key string) e
 	return w
 }
 
-func (w *world) keep(t *testing.T, node string, keyspace uint64, key, value string) {
+func (w *handoffTest) addHint(t *testing.T, node string, keyspace uint64, key, value string) {
 	t.Helper()
 	ref := store.Ref{Keyspace: keyspace, Key: []byte(key), HintFor: node}
 	_, err := w.store.Update(context.Background(), ref, store.Sync, func(r store.Record) (store.Record, error) {
@@ -97,7 +97,7 @@ func (w *world) keep(t *testing.T, node string, keyspace uint64, key, value stri
 }
 
 // run works for a while of virtual time.
-func (w *world) run(d time.Duration) Stats {
+func (w *handoffTest) run(d time.Duration) Stats {
 	r := newRepairer(w.o)
 	r.jobs.Start("handoff", r.runHandoff)
 	<-time.After(d)
@@ -106,19 +106,19 @@ func (w *world) run(d time.Duration) Stats {
 	return st
 }
 
-func (w *world) end(t *testing.T) {
+func (w *handoffTest) end(t *testing.T) {
 	t.Helper()
 	if err := w.store.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestOldestFirstAndNoMoreThanTheWindow(t *testing.T) {
+func TestHandoffOrderAndWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(context.Context, string, string) error { <-time.After(time.Millisecond); return nil })
+		w := newHandoffTest(t, func(context.Context, string, string) error { <-time.After(time.Millisecond); return nil })
 		defer w.end(t)
 		for i := range 600 {
-			w.keep(t, "a", 1, fmt.Sprintf("%03d", 999-i), "v")
+			w.addHint(t, "a", 1, fmt.Sprintf("%03d", 999-i), "v")
 		}
 		w.run(10 * time.Second)
 		got := w.received("a")
@@ -137,9 +137,9 @@ func TestOldestFirstAndNoMoreThanTheWindow(t *testing.T) {
 	})
 }
 
-func TestASilentPrimaryHoldsUpNobody(t *testing.T) {
+func TestUnresponsivePrimaryDoesNotBlockHandoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(ctx context.Context, node, _ string) error {
+		w := newHandoffTest(t, func(ctx context.Context, node, _ string) error {
 			if node == "a" {
 				<-ctx.Done()
 				return ctx.Err()
@@ -148,8 +148,8 @@ func TestASilentPrimaryHoldsUpNobody(t *testing.T) {
 		})
 		defer w.end(t)
 		for i := range 50 {
-			w.keep(t, "a", 1, fmt.Sprint(i), "v")
-			w.keep(t, "b", 1, fmt.Sprint(i), "v")
+			w.addHint(t, "a", 1, fmt.Sprint(i), "v")
+			w.addHint(t, "b", 1, fmt.Sprint(i), "v")
 		}
 		w.run(time.Second)
 		if len(w.received("b")) != 50 || w.store.HintStats()["a"].Count != 50 || w.most["a"] != 1 {
@@ -158,11 +158,11 @@ func TestASilentPrimaryHoldsUpNobody(t *testing.T) {
 	})
 }
 
-func TestOverloadIsTriedAgain(t *testing.T) {
+func TestHandoffRetriesOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refusals := 10
 		var mu sync.Mutex
-		w := newWorld(t, func(context.Context, string, string) error {
+		w := newHandoffTest(t, func(context.Context, string, string) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if refusals > 0 {
@@ -173,7 +173,7 @@ func TestOverloadIsTriedAgain(t *testing.T) {
 		})
 		defer w.end(t)
 		for i := range 20 {
-			w.keep(t, "a", 1, fmt.Sprint(i), "v")
+			w.addHint(t, "a", 1, fmt.Sprint(i), "v")
 		}
 		w.run(20 * time.Second)
 		if len(w.received("a")) != 20 || len(w.store.HintStats()) != 0 {
@@ -182,16 +182,16 @@ func TestOverloadIsTriedAgain(t *testing.T) {
 	})
 }
 
-func TestAHintThatGrewUnderWayStays(t *testing.T) {
+func TestHintUpdatedDuringDeliveryIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var w *world
+		var w *handoffTest
 		var once sync.Once
-		w = newWorld(t, func(context.Context, string, string) error {
-			once.Do(func() { w.keep(t, "a", 1, "k", "later") })
+		w = newHandoffTest(t, func(context.Context, string, string) error {
+			once.Do(func() { w.addHint(t, "a", 1, "k", "later") })
 			return nil
 		})
 		defer w.end(t)
-		w.keep(t, "a", 1, "k", "v")
+		w.addHint(t, "a", 1, "k", "v")
 		w.run(5 * time.Second)
 		if len(w.received("a")) != 2 || len(w.store.HintStats()) != 0 {
 			t.Fatalf("sent %d times, left %v", len(w.received("a")), w.store.HintStats())
@@ -199,21 +199,21 @@ func TestAHintThatGrewUnderWayStays(t *testing.T) {
 	})
 }
 
-func TestHintsThatGoAnotherWay(t *testing.T) {
+func TestExpiredAndRedirectedHints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(_ context.Context, node, _ string) error { return nil })
+		w := newHandoffTest(t, func(_ context.Context, node, _ string) error { return nil })
 		defer w.end(t)
 		away := map[string]bool{"a": true, "b": true, "c": true}
-		w.o.Members = &people{away: away, gone: map[string]bool{"gone": true}}
-		w.keep(t, "a", 1, "old", "v")
-		w.keep(t, "b", 2, "dropped", "v")
+		w.o.Members = &fakeMembers{away: away, gone: map[string]bool{"gone": true}}
+		w.addHint(t, "a", 1, "old", "v")
+		w.addHint(t, "b", 2, "dropped", "v")
 		w.o.HintMaxAge = time.Minute
 		w.run(2 * time.Minute)
 		if w.store.HintStats()["a"].Count != 1 {
 			t.Fatal("an old hint was dropped though nobody else has it")
 		}
-		w.keep(t, "a", 1, "young", "v")
-		w.keep(t, "gone", 1, "moved", "v")
+		w.addHint(t, "a", 1, "young", "v")
+		w.addHint(t, "gone", 1, "moved", "v")
 		away["b"], away["c"] = false, false
 		w.run(20 * time.Second)
 		if got := w.received("b"); !slices.Contains(got, "old") || slices.Contains(got, "young") {

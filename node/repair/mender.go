@@ -24,62 +24,62 @@ import (
 type MenderOptions struct {
 	Self      string
 	Transport Transport
-	// Flights counts the objects that are in hand here.
+	// Flights tracks objects in transit, for barriers.
 	Flights *replica.InflightTracker
 	Members Members
 	// Replicas returns the primaries of a key, and the fallbacks behind them.
 	Replicas func(p ring.Partition, keyspace uint64) (primaries, fallbacks []string)
-	// Restore writes a corrupt record again as it is in memory; false if it is not there.
+	// Restore rewrites a corrupt record from the cache. It returns false on a cache miss.
 	Restore func(ctx context.Context, ref store.Ref) (bool, error)
-	// Replace puts what other replicas have in the place of a corrupt record; false if it is sound again.
+	// Replace overwrites a corrupt record with o. It returns false if the record is no longer corrupt.
 	Replace func(ctx context.Context, ref store.Ref, o causal.Object) (bool, error)
 	// Discard removes a record that is corrupt.
 	Discard func(ref store.Ref) (bool, error)
 	// MarkLost lets writes replace a damaged record of which no node has a copy.
 	MarkLost func(ref store.Ref) (bool, error)
-	// RetryEvery is the pause before a record that could not be mended is tried again.
+	// RetryEvery is the interval between attempts to repair a record.
 	RetryEvery time.Duration
 	// CallTimeout bounds one message.
 	CallTimeout time.Duration
-	// Pending bounds the records that wait; a read that meets a further one after that names it again.
+	// Pending limits the queue length. A dropped record is reported again by the next read.
 	Pending int
 	Logger  *slog.Logger
 }
 
-// Mender refills corrupt records from the other replicas. A record that cannot be filled stays as it is, a
-// failed replica, and is tried again: one that is gone would be taken for one that was never written.
+// Mender restores corrupt records from the other replicas. If that fails, it leaves the record in
+// place and retries, because a deleted record would look like a key that was never written.
 type Mender struct {
 	o      MenderOptions
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	wake   chan struct{}
-	// mu.pending holds each record once, by its name; true once it was tried in vain.
+	// mu.pending is keyed by Ref.String.
 	mu struct {
 		sync.Mutex
-		pending map[string]*corrupt
+		pending map[string]*corruptRecord
 	}
 	stats struct{ mended, discarded, failed, dropped, lost atomic.Uint64 }
 }
 
-type corrupt struct {
+type corruptRecord struct {
 	ref   store.Ref
 	tried bool
 }
 
-// MenderStats are counted since the start, but for Pending.
+// MenderStats holds cumulative counters and the current queue length, Pending.
 type MenderStats struct {
-	// Mended and Discarded count records, Failed attempts, Dropped records that found no room to wait.
+	// Mended and Discarded count records, Failed counts attempts, and Dropped counts queue overflows.
 	Mended, Discarded, Failed, Dropped uint64
 	// Lost counts records of which no node has an intact copy.
 	Lost    uint64
 	Pending int
 }
 
-// StartMender starts the worker; Close it.
+// StartMender starts a Mender. The caller must close it.
 func StartMender(o MenderOptions) *Mender {
 	m := &Mender{o: o, wake: make(chan struct{}, 1)}
-	m.mu.pending = make(map[string]*corrupt)
+	m.mu.pending = make(map[string]*corruptRecord)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.run)
 	return m
@@ -101,7 +101,7 @@ func (m *Mender) Stats() MenderStats {
 	}
 }
 
-// Corrupt takes note of a record. It never blocks. The ref is the mender's to keep.
+// Corrupt queues a record for repair and takes ownership of ref. It never blocks.
 func (m *Mender) Corrupt(ref store.Ref) { m.enqueue(ref, m.o.Pending) }
 
 // Damaged is Corrupt for a record of a damaged table. It is never dropped, because anti-entropy does
@@ -119,7 +119,7 @@ func (m *Mender) enqueue(ref store.Ref, limit int) {
 		m.stats.dropped.Add(1)
 		return
 	}
-	m.mu.pending[name] = &corrupt{ref: ref}
+	m.mu.pending[name] = &corruptRecord{ref: ref}
 	select {
 	case m.wake <- struct{}{}:
 	default:
@@ -130,25 +130,25 @@ func (m *Mender) run() {
 	t := time.NewTicker(m.o.RetryEvery)
 	defer t.Stop()
 	for {
-		again := false
+		retry := false
 		select {
 		case <-m.ctx.Done():
 			return
 		case <-m.wake:
 		case <-t.C:
-			again = true
+			retry = true
 		}
-		m.attemptAll(m.due(again))
+		m.attemptAll(m.due(retry))
 	}
 }
 
-// due returns what is to be tried now: what is new, and with again all the rest.
-func (m *Mender) due(again bool) map[string]store.Ref {
+// due returns the records not yet attempted or, if retry is set, all pending records.
+func (m *Mender) due(retry bool) map[string]store.Ref {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := make(map[string]store.Ref)
 	for name, c := range m.mu.pending {
-		if again || !c.tried {
+		if retry || !c.tried {
 			c.tried = true
 			out[name] = c.ref
 		}
@@ -169,9 +169,9 @@ func (m *Mender) attemptAll(refs map[string]store.Ref) {
 		}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if err := m.mend(ref); err != nil {
+			if err := m.repairRecord(ref); err != nil {
 				m.stats.failed.Add(1)
-				warn.Do(func() { m.o.Logger.Warn("a corrupt record cannot be refilled yet", "record", name, "err", err) })
+				warn.Do(func() { m.o.Logger.Warn("failed to restore corrupt record; will retry", "record", name, "err", err) })
 				return
 			}
 			m.mu.Lock()
@@ -185,15 +185,15 @@ func (m *Mender) attemptAll(refs map[string]store.Ref) {
 	}
 }
 
-// mend brings one record back, or ends with the reason why it cannot be.
-func (m *Mender) mend(ref store.Ref) error {
+// repairRecord restores one record. An error means that it must be retried.
+func (m *Mender) repairRecord(ref store.Ref) error {
 	defer m.o.Flights.End(m.o.Flights.Begin())
 	if done, err := m.restore(ref); done || err != nil {
 		return err
 	}
 	name, known := m.o.Members.KeyspaceName(ref.Keyspace)
 	if ref.HintFor != "" || !known {
-		// A hint is one of several copies; its primary has, or gets, the others.
+		// A hint is redundant: its primary gets the data from the other replicas.
 		return m.discard(ref)
 	}
 	found, err := m.gather(ref, wire.Target{Keyspace: name, KeyspaceID: ref.Keyspace, Key: ref.Key})
@@ -214,7 +214,7 @@ func (m *Mender) mend(ref store.Ref) error {
 		return err
 	}
 	if o.IsZero() {
-		// It never was anywhere else. Kept, it would fail the reads of this replica for ever.
+		// The record was never replicated. Keeping it would fail reads on this replica permanently.
 		m.o.Logger.Error("a corrupt record that no other replica has is lost", "record", ref.String())
 		return m.discard(ref)
 	}

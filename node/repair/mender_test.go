@@ -17,9 +17,9 @@ import (
 	"dynamo/node/wire"
 )
 
-// others are the replicas that a mender asks. An entry without an object has nothing; no entry is a failure.
-type others struct {
-	people
+// fakeReplicas serves a Mender's reads. A zero object means an absent key, and a missing entry an error.
+type fakeReplicas struct {
+	fakeMembers
 	mu struct {
 		sync.Mutex
 		down    map[string]bool
@@ -31,7 +31,7 @@ type others struct {
 	trashed   bool
 }
 
-func (o *others) Call(_ context.Context, node string, m wire.Message) (wire.Message, error) {
+func (o *fakeReplicas) Call(_ context.Context, node string, m wire.Message) (wire.Message, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.calls++
@@ -52,7 +52,7 @@ func (o *others) Call(_ context.Context, node string, m wire.Message) (wire.Mess
 	return &wire.ReadReply{Hash: obj.Hash(), Object: causal.AppendObject(nil, obj)}, nil
 }
 
-func (o *others) set(objects map[string]causal.Object, down ...string) {
+func (o *fakeReplicas) set(objects map[string]causal.Object, down ...string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.objects, o.mu.down = objects, make(map[string]bool)
@@ -61,15 +61,15 @@ func (o *others) set(objects map[string]causal.Object, down ...string) {
 	}
 }
 
-func (o *others) Reachable(id string) bool {
+func (o *fakeReplicas) Reachable(id string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return !o.mu.down[id]
 }
 
-func (o *others) KeyspaceName(id uint64) (string, bool) { return "notes", id == 1 }
+func (o *fakeReplicas) KeyspaceName(id uint64) (string, bool) { return "notes", id == 1 }
 
-func startMender(t *testing.T, o *others, pending int) *Mender {
+func startMender(t *testing.T, o *fakeReplicas, pending int) *Mender {
 	t.Helper()
 	o.replaced = make(map[string]causal.Object)
 	m := StartMender(MenderOptions{
@@ -100,14 +100,14 @@ func written(n byte) causal.Object {
 	return o
 }
 
-func TestMenderJoinsWhatTheOthersHave(t *testing.T) {
+func TestMenderJoinsReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := &others{}
+		o := &fakeReplicas{}
 		m := startMender(t, o, 10)
 		defer m.Close()
 		ref := store.Ref{Keyspace: 1, Key: []byte("k")}
 
-		o.set(nil, "n2", "n3", "n4") // nobody is there
+		o.set(nil, "n2", "n3", "n4") // all replicas are down
 		for range 3 {
 			m.Corrupt(ref)
 		}
@@ -115,7 +115,7 @@ func TestMenderJoinsWhatTheOthersHave(t *testing.T) {
 		if st := m.Stats(); st.Pending != 1 || st.Failed != 1 || len(o.replaced)+len(o.discarded) != 0 {
 			t.Fatalf("%+v", st)
 		}
-		o.set(map[string]causal.Object{"n2": written(2)}) // n3 is there and fails: it may know more
+		o.set(map[string]causal.Object{"n2": written(2)}) // n3 is reachable but fails, and may have newer data
 		time.Sleep(1100 * time.Millisecond)
 		synctest.Wait()
 		if st := m.Stats(); st.Pending != 1 || len(o.replaced) != 0 {
@@ -131,9 +131,9 @@ func TestMenderJoinsWhatTheOthersHave(t *testing.T) {
 	})
 }
 
-func TestMenderKeepsWhatOthersMayHave(t *testing.T) {
+func TestMenderWaitsForUnreachableReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := &others{}
+		o := &fakeReplicas{}
 		m := startMender(t, o, 10)
 		defer m.Close()
 		o.set(map[string]causal.Object{"n2": {}, "n4": {}}, "n3")
@@ -153,7 +153,7 @@ func TestMenderKeepsWhatOthersMayHave(t *testing.T) {
 
 func TestMenderDiscardsHintsAndIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := &others{}
+		o := &fakeReplicas{}
 		o.set(nil, "n2", "n3", "n4")
 		m := startMender(t, o, 2)
 		defer m.Close()
@@ -175,7 +175,7 @@ func TestMenderDiscardsHintsAndIsBounded(t *testing.T) {
 
 func TestMenderRepairsTheTrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := &others{trashed: true}
+		o := &fakeReplicas{trashed: true}
 		o.set(map[string]causal.Object{"n2": written(2), "n3": written(3)}, "n4")
 		m := startMender(t, o, 10)
 		defer m.Close()

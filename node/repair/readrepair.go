@@ -11,48 +11,47 @@ import (
 )
 
 const (
-	// repairDelay is how long a stale replica waits: what it lacks may be on its way to it, and what other
-	// reads see meanwhile goes with the same message.
+	// repairDelay postpones a read repair, because the missing write may still be in flight and
+	// repairs from other reads can be coalesced.
 	repairDelay = 50 * time.Millisecond
 	// maxRepairWait is the time after which a queued repair is left to anti-entropy. The barriers of
 	// garbage collection and membership changes wait for the queue.
 	maxRepairWait = 2 * time.Second
-	// repairsPerNode bounds the messages under way to one node, so that a slow one does not hold up the rest;
-	// repairsAtOnce those to all nodes.
-	repairsPerNode = 4
-	repairsAtOnce  = 16
-	// repairQueueBytes bounds the objects that wait.
+	// Limits on repairs in flight. The per-node limit keeps a slow node from blocking the others.
+	repairsPerNode    = 4
+	concurrentRepairs = 16
+	// repairQueueBytes limits the total size of queued objects.
 	repairQueueBytes = 64 << 20
 )
 
-var errAway = errors.New("the node cannot be reached")
+var errUnreachable = errors.New("the node cannot be reached")
 
-// repairKey names a copy: one key on one node.
+// repairKey identifies one key on one node.
 type repairKey struct {
 	node     string
 	keyspace uint64
 	key      string
 }
 
-// staleCopy is a copy that reads saw behind, and the join of what they saw.
+// staleCopy is a queued repair. object is the join of all reads that found the replica stale.
 type staleCopy struct {
 	target wire.Target
 	object causal.Object
 	bytes  int
 	due    time.Time
-	// flight is held until the replica has the object, or it is given up.
+	// flight is held until the repair completes or is dropped.
 	flight uint64
 }
 
-// repairQueue holds the stale copies that wait for repair, each once.
+// repairQueue holds pending read repairs, at most one per key and node.
 type repairQueue struct {
-	// limit bounds the copies; one node may take half of it.
+	// limit is the maximum number of entries. One node may use half of them.
 	limit int
 	now   func() time.Time
-	// wake says that there may be something to do.
+	// wake signals that take may succeed.
 	wake chan struct{}
-	// mu guards the copies. Invariant: every key of copies is in order[its node] exactly once, and bytes is the
-	// sum of their sizes.
+	// mu guards the copies. Invariant: every key of copies is in order[its node] exactly once, and
+	// bytes is the sum of their sizes.
 	mu struct {
 		sync.Mutex
 		copies   map[repairKey]*staleCopy
@@ -71,9 +70,9 @@ func newRepairQueue(limit int, now func() time.Time) *repairQueue {
 	return q
 }
 
-// add joins the object into what waits for the copy; false: there is no room. It keeps the older flight of
-// the two and gives back the one that is to be ended, 0 for none.
-func (q *repairQueue) add(node string, t wire.Target, o causal.Object, flight uint64) (spare uint64, ok bool) {
+// add queues a repair, or joins o into an existing entry, which keeps the older flight. ok is false
+// if the queue is full. The caller must end unusedFlight unless it is 0.
+func (q *repairQueue) add(node string, t wire.Target, o causal.Object, flight uint64) (unusedFlight uint64, ok bool) {
 	k := repairKey{node, t.KeyspaceID, string(t.Key)}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -84,9 +83,9 @@ func (q *repairQueue) add(node string, t wire.Target, o causal.Object, flight ui
 			return flight, false
 		}
 		q.mu.bytes += size - c.bytes
-		spare = max(c.flight, flight)
+		unusedFlight = max(c.flight, flight)
 		c.object, c.bytes, c.flight = joined, size, min(c.flight, flight)
-		return spare, true
+		return unusedFlight, true
 	}
 	size := len(t.Key) + o.ValueBytes()
 	if len(q.mu.copies) >= q.limit || len(q.mu.order[node]) >= max(1, q.limit/2) || q.mu.bytes+size > repairQueueBytes {
@@ -106,14 +105,14 @@ func (q *repairQueue) signal() {
 	}
 }
 
-// take returns a copy that is due and may be sent, oldest of its node first; the caller calls sent after it. If
-// there is none, wait is when to look again; negative: when woken.
+// take dequeues a repair that is due, in FIFO order per node. The caller must call sent afterwards.
+// If there is none, wait is the time until the next is due, or negative to wait for q.wake.
 func (q *repairQueue) take() (node string, c *staleCopy, wait time.Duration) {
 	now := q.now()
 	wait = -1
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.mu.total >= repairsAtOnce {
+	if q.mu.total >= concurrentRepairs {
 		return "", nil, -1
 	}
 	for node, keys := range q.mu.order {
@@ -141,7 +140,7 @@ func (q *repairQueue) take() (node string, c *staleCopy, wait time.Duration) {
 	return "", nil, wait
 }
 
-// sent frees the place of a message that was under way.
+// sent releases the slot acquired by take.
 func (q *repairQueue) sent(node string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -152,14 +151,13 @@ func (q *repairQueue) sent(node string) {
 	q.signal()
 }
 
-// Stale takes note that a node is behind the given object. It never blocks: what waits for the same key of that
-// node is joined, and when there is no room the replica waits for the next read that sees it.
-// generation is that of the caller's flight.
+// Stale queues a read repair that sends o to node. It never blocks. If the queue is full, the
+// repair is left to a later read. generation is that of the caller's flight.
 func (r *Repairer) Stale(node string, t wire.Target, o causal.Object, generation uint64) {
 	flight := r.o.Flights.Extend(generation)
-	spare, ok := r.queue.add(node, t, o, flight)
-	if spare != 0 {
-		r.o.Flights.End(spare)
+	unusedFlight, ok := r.queue.add(node, t, o, flight)
+	if unusedFlight != 0 {
+		r.o.Flights.End(unusedFlight)
 	}
 	if !ok {
 		r.stats.dropped.Add(1)
@@ -205,7 +203,7 @@ func (r *Repairer) repairOne(node string, c *staleCopy) {
 		r.stats.dropped.Add(1)
 		return
 	}
-	err := errAway
+	err := errUnreachable
 	if r.o.Members.Reachable(node) {
 		err = r.send(node, c.target, c.object, c.flight)
 	}

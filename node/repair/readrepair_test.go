@@ -58,8 +58,8 @@ func (c *calls) sent(node string) []*wire.Apply {
 	return c.applies[node]
 }
 
-func pass(d time.Duration)     { <-time.After(d) }
-func key(s string) wire.Target { return wire.Target{Keyspace: "notes", KeyspaceID: 7, Key: []byte(s)} }
+func advanceTime(d time.Duration) { <-time.After(d) }
+func key(s string) wire.Target    { return wire.Target{Keyspace: "notes", KeyspaceID: 7, Key: []byte(s)} }
 
 func seen(t *testing.T, writer byte, value string) causal.Object {
 	t.Helper()
@@ -69,7 +69,7 @@ func seen(t *testing.T, writer byte, value string) causal.Object {
 
 func start(c *calls, limit int) *Repairer {
 	r := newRepairer(Options{
-		Self: "n1", Transport: c, Flights: replica.NewInflightTracker(1), Members: &people{away: map[string]bool{"away": true}},
+		Self: "n1", Transport: c, Flights: replica.NewInflightTracker(1), Members: &fakeMembers{away: map[string]bool{"away": true}},
 		CallTimeout: 2 * time.Second, QueueLength: limit, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Throttle: ThrottleOptions{Most: 1e9, Least: 1e9, Every: time.Second, Now: time.Now},
 	})
@@ -77,7 +77,7 @@ func start(c *calls, limit int) *Repairer {
 	return r
 }
 
-// TestRepairsOfAKeyAreJoined: many reads of a key in a short time are one message with all that they saw.
+// Repairs of one key within repairDelay are coalesced into one message.
 func TestRepairsOfAKeyAreJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCalls()
@@ -90,7 +90,7 @@ func TestRepairsOfAKeyAreJoined(t *testing.T) {
 			r.Stale("n3", key("k"), a, 0)
 			r.Stale("n2", key("l"), a, 0)
 		}
-		pass(time.Second)
+		advanceTime(time.Second)
 		if n2, n3 := c.sent("n2"), c.sent("n3"); len(n2) != 2 || len(n3) != 1 {
 			t.Fatalf("%d messages to n2, %d to n3", len(n2), len(n3))
 		}
@@ -109,8 +109,8 @@ func TestRepairsOfAKeyAreJoined(t *testing.T) {
 	})
 }
 
-// TestSlowNodeHoldsUpNobody: a node that hangs takes its own few places and half of the queue.
-func TestSlowNodeHoldsUpNobody(t *testing.T) {
+// An unresponsive node uses at most repairsPerNode slots and half of the queue.
+func TestSlowNodeDoesNotBlockRepairs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCalls()
 		c.hangs = "n2"
@@ -125,7 +125,7 @@ func TestSlowNodeHoldsUpNobody(t *testing.T) {
 		for i := range 40 {
 			r.Stale("n3", key(fmt.Sprint(i)), seen(t, 1, "a"), 0)
 		}
-		pass(time.Second)
+		advanceTime(time.Second)
 		if n := len(c.sent("n3")); n != 40 {
 			t.Errorf("%d of 40 repairs of n3 beside a node that hangs", n)
 		}
@@ -137,14 +137,14 @@ func TestSlowNodeHoldsUpNobody(t *testing.T) {
 	})
 }
 
-// TestAbsentNodeIsNotTried: whoever is away is repaired by hints and by later reads.
-func TestAbsentNodeIsNotTried(t *testing.T) {
+// An unreachable node is left to hinted handoff and later reads.
+func TestReadRepairSkipsUnreachableNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCalls()
 		r := start(c, 100)
 		defer r.Close()
 		r.Stale("away", key("k"), seen(t, 1, "a"), 0)
-		pass(time.Second)
+		advanceTime(time.Second)
 		if st := r.Stats(); len(c.sent("away")) != 0 || st.RepairFailed != 1 {
 			t.Errorf("%d messages, %+v", len(c.sent("away")), st)
 		}
@@ -180,10 +180,10 @@ func TestSteadyRepairsDoNotBlockBarriers(t *testing.T) {
 				read := r.o.Flights.Begin()
 				r.Stale("n2", key(fmt.Sprint(i)), seen(t, 1, "a"), read)
 				r.o.Flights.End(read)
-				pass(10 * time.Millisecond)
+				advanceTime(10 * time.Millisecond)
 			}
 		})
-		pass(time.Second)
+		advanceTime(time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), exchangeTimeout)
 		defer cancel()
 		if _, err := r.o.Flights.Barrier(ctx); err != nil {

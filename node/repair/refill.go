@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// refill tracks the progress of a node that started without data. Recovery (see doubt) times out
-// so that reads stay available, but a count of copies needs to know what was really fetched.
+// refill tracks the progress of a node that started without data. Recovery times out so that reads
+// stay available, but a count of copies needs to know what was really fetched.
 type refill struct {
 	startedEmpty bool
 	// requested counts the calls of Recover, and begun those that anti-entropy has acted on.
@@ -48,9 +48,9 @@ func (r *Repairer) recoverIfRequested() {
 	if requested == r.refill.begun.Load() {
 		return
 	}
-	r.doubt.since = r.o.Now()
-	clear(r.doubt.met)
-	r.doubt.unsure.Store(true)
+	r.recovery.since = r.o.Now()
+	clear(r.recovery.synced)
+	r.recovery.active.Store(true)
 	r.refill.fetched.Clear()
 	r.refill.begun.Store(requested)
 }

@@ -14,37 +14,37 @@ import (
 	"dynamo/node/wire"
 )
 
-// sweeps numbers the comparisons with all other replicas, so that others can wait for one that began after some moment.
-type sweeps struct {
+// sweepCounter numbers the sweeps, so that a caller can wait for one that began after a given point.
+type sweepCounter struct {
 	mu struct {
 		sync.Mutex
-		begun, whole uint64
+		begun, complete uint64
 	}
 }
 
-func (s *sweeps) begin() uint64 {
+func (s *sweepCounter) begin() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.begun++
 	return s.mu.begun
 }
 
-// end notes that a sweep found, or made, everything equal.
-func (s *sweeps) end(number uint64) {
+// end records that a sweep synchronized all trees with all replicas.
+func (s *sweepCounter) end(number uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.whole = number
+	s.mu.complete = number
 }
 
-func (s *sweeps) get() (begun, whole uint64) {
+func (s *sweepCounter) get() (begun, complete uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.begun, s.mu.whole
+	return s.mu.begun, s.mu.complete
 }
 
-// foreign returns the trees of copies that others ought to hold, and this node not: partitions have gone to new owners, or a
-// write came by an older ring.
-func (r *Repairer) foreign(v *cluster.View) []store.TreeID {
+// unownedTrees returns the nonempty trees that this node does not own, because the partition has
+// moved or a write was routed by an older ring.
+func (r *Repairer) unownedTrees(v *cluster.View) []store.TreeID {
 	return slices.DeleteFunc(r.o.Trees.Trees(), func(id store.TreeID) bool {
 		ks, known := v.StoredByID(id.Keyspace)
 		if root, sound := r.o.Trees.TreeRoot(id); !known || root.IsZero() && sound {
@@ -54,36 +54,37 @@ func (r *Repairer) foreign(v *cluster.View) []store.TreeID {
 	})
 }
 
-// release gives up foreign copies once every owner has been compared with them. While partitions move nothing goes: who is
-// an owner by any ring may be asked.
-func (r *Repairer) release(v *cluster.View) {
+// dropUnowned deletes unowned objects after transferring them to every owner. It does nothing while
+// partitions move, because requests may go to the owners in any active ring.
+func (r *Repairer) dropUnowned(v *cluster.View) {
 	if v.Moving() {
 		return
 	}
-	_ = atOnce(treesAtOnce, r.foreign(v), func(id store.TreeID) error {
+	_ = forEachParallel(concurrentTrees, r.unownedTrees(v), func(id store.TreeID) error {
 		n, err := r.releaseTree(v, id)
 		r.stats.released.Add(uint64(n))
 		if err != nil && r.ctx.Err() == nil {
-			r.o.Logger.Debug("copies of other nodes stay", "partition", id.Partition, "err", err)
+			r.o.Logger.Debug("failed to release unowned replicas", "partition", id.Partition, "err", err)
 		}
-		return nil // the others may go
+		return nil // continue with the other trees
 	})
 }
 
-// releasedAtOnce is about how many keys are in hand at a time.
-const releasedAtOnce = 1024
+// releaseBatchKeys is the approximate number of keys released at a time.
+const releaseBatchKeys = 1024
 
-// releaseTree goes from branch to branch, taking small ones together: each step asks every owner twice.
+// releaseTree releases a tree branch by branch. It batches small branches, because each step costs
+// two calls to every owner.
 func (r *Repairer) releaseTree(v *cluster.View, id store.TreeID) (released int, err error) {
 	from, keys := 0, uint64(0)
 	branches := r.o.Trees.TreeBranches(id)
 	for b, digest := range branches {
 		keys += digest.Count
-		if last := b == len(branches)-1; !last && keys < releasedAtOnce {
+		if last := b == len(branches)-1; !last && keys < releaseBatchKeys {
 			continue
 		}
 		if keys > 0 {
-			if err := r.throttle.Wait(r.ctx, int(keys)*objectCost); err != nil { // not in a flight: others wait for those
+			if err := r.throttle.Wait(r.ctx, int(keys)*objectCost); err != nil { // outside a flight, so barriers do not wait
 				return released, err
 			}
 			n, err := r.releaseBranches(v, id, merkle.Position(from*merkle.Leaves), merkle.Position((b+1)*merkle.Leaves))
@@ -96,8 +97,9 @@ func (r *Repairer) releaseTree(v *cluster.View, id store.TreeID) (released int, 
 	return released, nil
 }
 
-// releaseBranches holds a flight from before it looks at the ring, so that nobody takes this node for an owner that has what
-// the others have while it gives copies up: that wants a barrier, and a comparison after it.
+// releaseBranches transfers and deletes a range of a tree. It begins a flight before checking the
+// rings, so this node cannot count as a complete owner while it deletes data: that requires a
+// barrier followed by a sweep.
 func (r *Repairer) releaseBranches(v *cluster.View, id store.TreeID, from, to merkle.Position) (released int, err error) {
 	defer r.o.Flights.End(r.o.Flights.Begin())
 	ks, ok := v.StoredByID(id.Keyspace)
@@ -113,7 +115,7 @@ func (r *Repairer) releaseBranches(v *cluster.View, id store.TreeID, from, to me
 		return 0, err
 	}
 	for _, owner := range v.Owners(id.Partition, ks) {
-		if err := r.handOver(owner, id, from, to); err != nil {
+		if err := r.pushToOwner(owner, id, from, to); err != nil {
 			return 0, fmt.Errorf("owner %s: %w", owner, err)
 		}
 	}
@@ -122,13 +124,13 @@ func (r *Repairer) releaseBranches(v *cluster.View, id store.TreeID, from, to me
 	return r.o.Copies.Release(ctx, id.Keyspace, held)
 }
 
-// handOver joins some branches of this node's copies into an owner's, and returns when all that the owner holds is durable. It takes
-// nothing in return: copies of keys that clients go on writing would never be still for long enough to be given up.
-func (r *Repairer) handOver(owner string, id store.TreeID, from, to merkle.Position) error {
+// pushToOwner sends a range of a tree to an owner and waits until the owner's data is durable. It
+// fetches nothing, or frequently written keys would keep changing here and never be released.
+func (r *Repairer) pushToOwner(owner string, id store.TreeID, from, to merkle.Position) error {
 	if !r.o.Members.Reachable(owner) {
-		return errAway
+		return errUnreachable
 	}
-	if err := r.exchangeLeaves(owner, wire.Tree{Partition: id.Partition, KeyspaceID: id.Keyspace}, from, to, r.give); err != nil {
+	if err := r.exchangeLeaves(owner, wire.Tree{Partition: id.Partition, KeyspaceID: id.Keyspace}, from, to, r.pushKeys); err != nil {
 		return err
 	}
 	flight := r.o.Flights.Begin()
@@ -137,13 +139,13 @@ func (r *Repairer) handOver(owner string, id store.TreeID, from, to merkle.Posit
 	return err
 }
 
-// sampledCopies is how many copies are looked at to tell what one takes.
-const sampledCopies = 32
+// sizeSamples is the number of objects sampled to estimate the average size.
+const sizeSamples = 32
 
-// MoveState answers how far this node is with a change of the membership.
+// MoveState reports this node's progress in a membership change.
 func (r *Repairer) MoveState(ctx context.Context, m *wire.MoveState) (*wire.MoveStateReply, error) {
 	if v := r.o.View(); v.Rings() != m.Rings {
-		return nil, &problem.Error{Code: problem.NotReady, Detail: fmt.Sprintf("rings %q are in force here, not %q", v.Rings(), m.Rings), Retryable: true}
+		return nil, &problem.Error{Code: problem.NotReady, Detail: fmt.Sprintf("rings %q are active on this node, not %q", v.Rings(), m.Rings), Retryable: true}
 	}
 	if m.Barrier {
 		if _, err := r.o.Flights.Barrier(ctx); err != nil {
@@ -151,23 +153,23 @@ func (r *Repairer) MoveState(ctx context.Context, m *wire.MoveState) (*wire.Move
 		}
 	}
 	v := r.o.View()
-	out := &wire.MoveStateReply{Process: r.o.Process, ElapsedMs: r.forceMs(v)}
+	out := &wire.MoveStateReply{Process: r.o.Process, ElapsedMs: r.ringsActiveMs(v)}
 	out.Begun, out.Whole = r.sweeps.get()
 	for _, h := range r.o.Hints.HintStats() {
 		out.Hints += uint64(max(h.Count, 0))
 	}
-	for _, id := range r.foreign(v) {
+	for _, id := range r.unownedTrees(v) {
 		root, _ := r.o.Trees.TreeRoot(id)
 		out.Foreign += max(root.Count, 1)
 	}
 	if m.Copies {
-		out.Copies, out.CopyBytes = r.copies(v)
+		out.Copies, out.CopyBytes = r.countObjects(v)
 	}
 	return out, nil
 }
 
-// copies counts this node's copies by partition, and says about what one takes.
-func (r *Repairer) copies(v *cluster.View) (all []wire.PartitionCopies, size uint64) {
+// countObjects returns the number of local objects per partition and their estimated average size.
+func (r *Repairer) countObjects(v *cluster.View) (all []wire.PartitionCopies, size uint64) {
 	counts := make(map[ring.Partition]uint64)
 	var keys [][]byte
 	var from uint64
@@ -183,10 +185,10 @@ func (r *Repairer) copies(v *cluster.View) (all []wire.PartitionCopies, size uin
 		from = id.Keyspace
 		err := r.o.Trees.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
 			keys = append(keys, e.Key)
-			return len(keys) < sampledCopies
+			return len(keys) < sizeSamples
 		})
 		if err != nil {
-			return nil, 0 // told where it is read in earnest
+			return nil, 0 // other readers of the index report the error
 		}
 	}
 	for p := range ring.Partition(v.Ring.Q()) {
@@ -203,8 +205,8 @@ func (r *Repairer) copies(v *cluster.View) (all []wire.PartitionCopies, size uin
 	return all, size
 }
 
-// inForce is since when the rings are that this node has in force.
-type inForce struct {
+// activeSince records when the set of active rings was last seen to change.
+type activeSince struct {
 	mu struct {
 		sync.Mutex
 		rings string
@@ -212,12 +214,12 @@ type inForce struct {
 	}
 }
 
-func (r *Repairer) forceMs(v *cluster.View) uint64 {
+func (r *Repairer) ringsActiveMs(v *cluster.View) uint64 {
 	now := r.o.Now().UnixMilli()
-	r.inForce.mu.Lock()
-	defer r.inForce.mu.Unlock()
-	if r.inForce.mu.since == 0 || r.inForce.mu.rings != v.Rings() {
-		r.inForce.mu.rings, r.inForce.mu.since = v.Rings(), now
+	r.activeSince.mu.Lock()
+	defer r.activeSince.mu.Unlock()
+	if r.activeSince.mu.since == 0 || r.activeSince.mu.rings != v.Rings() {
+		r.activeSince.mu.rings, r.activeSince.mu.since = v.Rings(), now
 	}
-	return uint64(max(now-r.inForce.mu.since, 0))
+	return uint64(max(now-r.activeSince.mu.since, 0))
 }

@@ -1,5 +1,15 @@
-// Package repair is all that runs without a client: handing hints back to their primaries, bringing stale
-// replicas up to date, comparing replicas by their hash trees, and forgetting what all have agreed on.
+// Package repair runs the background work that makes replicas converge. A [Repairer] runs:
+//
+//   - hinted handoff (handoff.go) and read repair (readrepair.go);
+//   - anti-entropy over hash trees (antientropy.go, sweep.go, exchange.go);
+//   - deletion of replicas that have moved to other nodes (release.go);
+//   - garbage collection (collector.go, settle.go) and disk scrubbing (check.go).
+//
+// A [Mender] restores corrupt records, and a [Throttle] limits the effect of background work on
+// clients. [Start] is the entry point.
+//
+// Code that moves objects between nodes registers with replica.InflightTracker before reading them.
+// Such a registration is called a flight. A barrier waits for all earlier flights.
 package repair
 
 import (
@@ -23,20 +33,20 @@ type Transport interface {
 	Call(ctx context.Context, node string, m wire.Message) (wire.Message, error)
 }
 
-// Members tells who is there and holds what, by the cluster's metadata.
+// Members provides reachability and key ownership from the cluster state.
 type Members interface {
 	Reachable(node string) bool
-	// Placed reports whether a node is a member with partitions. A hint for another one would only be handed on.
+	// Placed reports whether a node is a member with partitions. Hints for other nodes are redirected.
 	Placed(node string) bool
-	// Primaries are the nodes that ought to hold a key.
+	// Primaries returns the owners of a key.
 	Primaries(keyspace string, id uint64, key []byte) []string
-	// KeyspaceName finds the name of a keyspace by its id, and KeyspaceDropped tells one that is gone from one that this node has not
-	// heard of.
+	// KeyspaceName returns the name for a keyspace ID. If there is none, KeyspaceDropped
+	// distinguishes a purged keyspace from an unknown one.
 	KeyspaceName(id uint64) (string, bool)
 	KeyspaceDropped(id uint64) bool
 }
 
-// Hints is the part of the disk that handoff works on.
+// Hints provides access to the store's hint queues.
 type Hints interface {
 	ScanQueue(node string, after uint64, fn func(store.Hint) bool) error
 	DeleteHints(all []store.HintContent) (int, error)
@@ -52,24 +62,23 @@ type Options struct {
 	Process   [16]byte
 	Transport Transport
 	Hints     Hints
-	// Flights counts the objects that are in hand here.
+	// Flights tracks objects in transit, for barriers.
 	Flights *replica.InflightTracker
 	Members Members
-	// Trees, Copies and Checker are this node's disk and replica as anti-entropy needs them.
 	Trees   Trees
 	Copies  Copies
 	Checker Checker
 	// Merger collapses siblings in the settle round.
 	Merger Merger
 	View   func() *cluster.View
-	// Unclean says that this boot is not the continuation of a clean stop.
+	// Unclean means that the previous shutdown was not clean, so the node starts in recovery.
 	Unclean bool
-	// SettleAfter is how long a key must be quiet before what is settled about it is forgotten. Shorter than
-	// a context token lives, and a token could bring back what was deleted.
+	// SettleAfter is how long a key must be unchanged before garbage collection. It must be at
+	// least the lifetime of a context token, or a token could resurrect deleted data.
 	SettleAfter time.Duration
 	// RaiseHorizon, if set, makes all members refuse the disks that are too old for a collection.
 	RaiseHorizon func(context.Context) error
-	// Throttle paces all that is not urgent.
+	// Throttle configures the rate limit of background work.
 	Throttle ThrottleOptions
 	Now      func() time.Time
 	// Age returns the time since an index entry was changed.
@@ -84,68 +93,64 @@ type Options struct {
 	Checkpoint func(ctx context.Context, keyspace string, key []byte)
 	// HintMaxAge is how long a hint is kept for a node that does not return.
 	HintMaxAge time.Duration
-	// HandoffEvery is the pause between two looks at the hints; too long a pause leaves a returned primary
-	// behind for longer.
+	// HandoffEvery is how often the hint queues are polled. It determines how soon a primary catches up.
 	HandoffEvery time.Duration
 	// CallTimeout bounds one message.
 	CallTimeout time.Duration
-	// QueueLength bounds the replicas that wait for read repair; beyond it the next read or exchange finds
-	// them again.
+	// QueueLength limits pending read repairs. The excess is left to later reads or anti-entropy.
 	QueueLength int
 	Logger      *slog.Logger
 }
 
 // Repairer runs the background work of one node until Close.
 type Repairer struct {
-	o        Options
-	ctx      context.Context
-	cancel   context.CancelFunc
-	jobs     jobs.Group
-	queue    *repairQueue
-	stats    counters
-	throttle *Throttle
-	doubt    doubt
-	refill   refill
-	sweeps   sweeps
-	inForce  inForce
-	hurry    chan struct{}
-	// messages has an element for each message with objects that exchanges have in hand.
-	messages  chan struct{}
-	sizes     sizes
-	exchanges exchangeStats
-	settled   settleStats
-	spent     sightings
+	o           Options
+	ctx         context.Context
+	cancel      context.CancelFunc
+	jobs        jobs.Group
+	queue       *repairQueue
+	stats       counters
+	throttle    *Throttle
+	recovery    recovery
+	refill      refill
+	sweeps      sweepCounter
+	activeSince activeSince
+	hurry       chan struct{}
+	// messageSlots is a semaphore that enforces maxObjectMessages.
+	messageSlots chan struct{}
+	sizes        sizeEstimator
+	exchanges    exchangeStats
+	settled      settleStats
+	spent        spentTracker
 	// rewriting admits one batch of a settle round at a time to spent and to the resolver, whose
 	// instances clients need too.
 	rewriting chan struct{}
 }
 
 type counters struct {
-	repaired, repairFailed, dropped atomic.Uint64
-	delivered, deliveryFailed       atomic.Uint64
-	// hints that went another way
+	repaired, repairFailed, dropped      atomic.Uint64
+	delivered, deliveryFailed            atomic.Uint64
 	expired, redirected, droppedKeyspace atomic.Uint64
-	// copies that went to new owners
-	released atomic.Uint64
+	released                             atomic.Uint64
 }
 
 // Stats are the counters of a Repairer since it started.
 type Stats struct {
-	// Repaired and RepairFailed count read repairs; Dropped those that found the queue full.
+	// Repaired and RepairFailed count read repairs. Dropped counts those that found the queue full
+	// or waited too long.
 	Repaired, RepairFailed, Dropped uint64
 	// Delivered and DeliveryFailed count hints.
 	Delivered, DeliveryFailed uint64
-	// Expired hints were too old and went to another primary; Redirected ones were for a node that is no
-	// member any more; DroppedKeyspace ones were of a keyspace that is gone.
+	// Expired counts old hints passed to another primary, Redirected counts hints for former
+	// members, and DroppedKeyspace counts hints of purged keyspaces.
 	Expired, Redirected, DroppedKeyspace uint64
-	// Released copies were given up to the new owners of their partitions.
+	// Released counts objects deleted after their transfer to new owners.
 	Released uint64
-	// Jobs says what each is doing, by its name.
+	// Jobs has the state of each job, by name.
 	Jobs      map[string]jobs.State
 	Exchanges ExchangeStats
 	Settled   SettleStats
-	// Rate is what background work may move now, in bytes per second; P99 is the latency of clients' requests
-	// when it was set.
+	// Rate is the throttle's limit in bytes per second. P99 is the client latency when it was set.
 	Rate float64
 	P99  time.Duration
 }
@@ -164,11 +169,11 @@ func Start(o Options) *Repairer {
 }
 
 func newRepairer(o Options) *Repairer {
-	r := &Repairer{o: o, throttle: NewThrottle(o.Throttle), queue: newRepairQueue(o.QueueLength, o.Now), hurry: make(chan struct{}, 1), messages: make(chan struct{}, messagesAtOnce), spent: make(sightings)}
+	r := &Repairer{o: o, throttle: NewThrottle(o.Throttle), queue: newRepairQueue(o.QueueLength, o.Now), hurry: make(chan struct{}, 1), messageSlots: make(chan struct{}, maxObjectMessages), spent: make(spentTracker)}
 	r.rewriting = make(chan struct{}, 1)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.doubt.since, r.doubt.met = o.Now(), make(map[string]bool)
-	r.doubt.unsure.Store(o.Unclean)
+	r.recovery.since, r.recovery.synced = o.Now(), make(map[string]bool)
+	r.recovery.active.Store(o.Unclean)
 	return r
 }
 
@@ -178,7 +183,7 @@ func (r *Repairer) Close() {
 	r.jobs.Wait()
 }
 
-// Foreground takes note of how long a client's request took; background work gives way to slow ones.
+// Foreground reports the latency of a client request to the throttle.
 func (r *Repairer) Foreground(d time.Duration) { r.throttle.Observe(d) }
 
 // Stats returns the counters.

@@ -20,27 +20,26 @@ import (
 	"dynamo/node/wire"
 )
 
-// The settle round is the one gate through which anything that replicas have agreed on is forgotten:
-// tombstones, actors in contexts that write no more, and siblings that a lawful resolver has merged. No
-// clean-up goes by age alone: that is how deleted data comes back elsewhere, from a replica, a hint or a
-// message that was away for longer.
+// The settle round is the only mechanism that collects tombstones, inactive actors in contexts, and
+// siblings merged by a lawful resolver. Age alone is never sufficient, because a replica, hint or
+// message that was delayed for longer would resurrect deleted data.
 //
-// The first primary of a partition holds it, and only while every member of the cluster answers:
+// The first primary of a partition runs the round, and only while every member responds:
 //
-//  1. barrier: every member finishes what it has in hand, and begins a new generation;
-//  2. fence: every member refuses objects of older generations from now on, wherever they have been
-//     waiting, and names the partitions that it keeps hints for, or copies that others ought to hold; those are left
-//     alone. A member with another ring in force refuses: it may know of more owners;
-//  3. check: all N primaries hold the same object, durably, and it has not changed for settle_after, which
-//     is longer than any context token lives;
-//  4. apply: each primary replaces the object if it is still that one.
+// 1. Barrier: every member finishes its flights and starts a new generation.
+// 2. Fence: every member starts rejecting objects of older generations, and lists the partitions
+//    for which it has hints or unowned objects. The round skips those partitions. A member with
+//    different active rings refuses, because it may know of more owners.
+// 3. Check: all N primaries durably store the same object, and it has been unchanged for
+//    settle_after, which exceeds the lifetime of a context token.
+// 4. Apply: each primary replaces the object unless it has changed since the check.
 //
-// Of a key that is not quiet, only actors that have been spent for so long are forgotten, see spent.go.
+// No older state of the key therefore exists anywhere when it is collected. If step 4 reaches only some
+// primaries, anti-entropy restores the object, including its tombstones, and a later round retries.
 //
-// So nothing older than the object is left anywhere when it goes. Where step 4 reaches only some of the
-// primaries, anti-entropy brings the object back to them, tombstone and all, and a later round repeats.
+// For a frequently written key, the round only prunes inactive actors. See spent.go.
 
-// Merger merges siblings for good.
+// Merger permanently replaces siblings with their merged value.
 type Merger interface {
 	Collapse(ctx context.Context, p conflict.Policy, key []byte, o causal.Object) (causal.Object, bool)
 }
@@ -52,12 +51,13 @@ const (
 	applyBytes = 1 << 20
 )
 
-// SettleStats count what settle rounds did since the start.
+// SettleStats holds cumulative garbage collection counters.
 type SettleStats struct {
-	// Rounds were begun; Aborted did not get through barrier and fence, as when a member is away.
+	// Rounds counts started rounds. Aborted counts those that failed before the check step, for
+	// example because a member was down.
 	Rounds, Aborted uint64
-	// Reaped tombstones, Collapsed siblings, Pruned contexts and Forgotten ancestors are counted by key; Refused are keys on which
-	// the primaries did not agree, or had moved on.
+	// These count keys whose tombstones were Reaped, siblings Collapsed, contexts Pruned or
+	// ancestors Forgotten. Refused counts keys that differed between primaries or had changed.
 	Reaped, Collapsed, Pruned, Forgotten, Refused uint64
 	// Backlog is counted at the start of each pass, and shrinks during it.
 	Backlog Backlog
@@ -82,14 +82,14 @@ func (s *settleStats) get() SettleStats {
 	return s.mu.SettleStats
 }
 
-// candidate is a key that may have something to forget.
+// candidate is a key that may have garbage to collect.
 type candidate struct {
 	id   store.TreeID
 	key  []byte
 	hash causal.Hash
-	// busy says that the key is not quiet.
+	// busy means that the key has changed within settle_after.
 	busy bool
-	// deleted says that the key has only tombstones.
+	// deleted means that the key has only tombstones.
 	deleted bool
 }
 
@@ -121,7 +121,7 @@ func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring
 			defer func() { <-slots }()
 			done, err := r.settleKeys(v, batch)
 			if err != nil {
-				r.o.Logger.Debug("keys not settled", "partition", partition, "err", err)
+				r.o.Logger.Debug("failed to garbage-collect keys", "partition", partition, "err", err)
 			}
 			cleaned.Add(int64(done))
 		})
@@ -136,13 +136,13 @@ func (r *Repairer) mayCollect(keys []candidate) bool {
 		r.spent.anyBefore(r.o.Now().Add(-r.o.SettleAfter*3/4))
 }
 
-// fence is steps 1 and 2; it returns the partitions of which copies are in the wrong place.
+// fence runs steps 1 and 2. It returns the partitions with hints or unowned objects.
 func (r *Repairer) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 	holders := v.Holders()
 	members := make([]string, len(holders))
 	for i, m := range holders {
 		if members[i] = m.ID; m.ID != r.o.Self && !r.o.Members.Reachable(m.ID) {
-			return nil, fmt.Errorf("repair: member %s is away", m.ID)
+			return nil, fmt.Errorf("repair: member %s is unreachable", m.ID)
 		}
 	}
 	barriers, err := callAll[*wire.SettleBarrierReply](r, members, &wire.SettleBarrier{})
@@ -166,7 +166,7 @@ func (r *Repairer) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 	return hinted, nil
 }
 
-// callAll sends one message to several nodes; all have to answer.
+// callAll broadcasts m and returns the replies and the first error.
 func callAll[T wire.Message](r *Repairer, nodes []string, m wire.Message) ([]T, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
 	defer cancel()
@@ -202,7 +202,7 @@ func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, e
 			if c.busy && i < len(checks[0].Copies) {
 				c.hash = checks[0].Copies[i].Hash
 			}
-			if next, change := r.agreed(v, ks, c, i, checks); change {
+			if next, change := r.replacement(v, ks, c, i, checks); change {
 				apply.Items = append(apply.Items, wire.SettleItem{Key: c.key, Agreed: c.hash, Object: next})
 				changed, size = append(changed, c), size+len(next)
 			}
@@ -236,8 +236,9 @@ func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys
 	return err
 }
 
-// agreed returns what takes the place of a key's object, nil for nothing; false if it stays.
-func (r *Repairer) agreed(v *cluster.View, ks cluster.Keyspace, c candidate, i int, checks []*wire.SettleCheckReply) ([]byte, bool) {
+// replacement returns the encoded object that replaces a key's object, or nil to delete it. It
+// returns false to leave the key unchanged.
+func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate, i int, checks []*wire.SettleCheckReply) ([]byte, bool) {
 	var owns []causal.Actor
 	for _, check := range checks {
 		if i >= len(check.Copies) || check.Copies[i].Hash != c.hash || !c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < r.o.SettleAfter {
@@ -252,7 +253,7 @@ func (r *Repairer) agreed(v *cluster.View, ks cluster.Keyspace, c candidate, i i
 	}
 	o, err := causal.DecodeObject(reply.Entries[0].Object)
 	if err != nil {
-		r.o.Logger.Error("own object cannot be decoded", "err", err)
+		r.o.Logger.Error("failed to decode local object", "err", err)
 		return nil, false
 	}
 	p := replica.PolicyOf(v, ks)

@@ -9,12 +9,12 @@ import (
 	"dynamo/node/causal"
 )
 
-// TestSpentActorsArePruned follows a key that is written all the time, through settle rounds an hour apart.
+// TestSpentActorsArePruned follows a frequently written key through hourly settle rounds.
 func TestSpentActorsArePruned(t *testing.T) {
 	life := func(n uint32) causal.Actor {
 		return causal.Actor{Node: causal.NodeID{1}, Incarnation: n, Seq: 1}
 	}
-	s, now, o := make(sightings), time.Unix(0, 0), causal.Object{}
+	s, now, o := make(spentTracker), time.Unix(0, 0), causal.Object{}
 	write := func(own causal.Actor, seen causal.Context) {
 		o, _ = o.Put(seen, own, causal.Value{Bytes: []byte("v")})
 	}
@@ -29,10 +29,10 @@ func TestSpentActorsArePruned(t *testing.T) {
 		}
 	}
 	write(life(1), nil)
-	write(life(2), nil) // stands beside the first, and stays
+	write(life(2), nil) // a sibling that stays live
 	write(life(3), o.Context.Join(nil)[:1])
 	write(life(4), causal.Context{{Actor: life(3), Counter: 1}})
-	// Of 1 and 3 nothing stands, 2 stands, 4 writes on.
+	// Actors 1 and 3 have no live version, 2 has one, and 4 is still writing.
 	for range 25 {
 		round("k", life(4), 1, 2, 3, 4)
 		now = now.Add(time.Hour)
@@ -40,7 +40,7 @@ func TestSpentActorsArePruned(t *testing.T) {
 	}
 	round("k", life(4), 2, 4)
 	round("other", life(4), 1, 2, 3, 4)
-	// A late write of the first life turns up, and is superseded.
+	// A delayed write of actor 1 arrives and is superseded.
 	o.Context = o.Context.With(causal.Dot{Actor: life(1), Counter: 2})
 	round("k", life(4), 1, 2, 4)
 	now = now.Add(time.Hour)
@@ -48,10 +48,10 @@ func TestSpentActorsArePruned(t *testing.T) {
 	if len(s) > 0 {
 		t.Errorf("%d keys are remembered", len(s))
 	}
-	for i := range spentKeys + 1 {
+	for i := range maxBusyKeys + 1 {
 		s.prune(fmt.Sprint(i), o, nil, now, time.Hour)
 	}
-	if len(s) != spentKeys {
-		t.Errorf("%d keys are remembered, want %d", len(s), spentKeys)
+	if len(s) != maxBusyKeys {
+		t.Errorf("%d keys are remembered, want %d", len(s), maxBusyKeys)
 	}
 }

@@ -13,12 +13,12 @@ import (
 	"dynamo/node/wire"
 )
 
-// meeting is the comparison with one other node in a sweep.
-type meeting struct {
+// peerComparison is the state of a sweep for one peer.
+type peerComparison struct {
 	node string
-	// differ are the trees of which the other node holds something else.
+	// differ lists the trees whose roots differ.
 	differ []wire.Tree
-	// Invariant: broken is set once the other node can no longer be asked; err is all that went wrong.
+	// mu.err joins all errors. mu.broken is set once the peer stops responding.
 	mu struct {
 		sync.Mutex
 		err    error
@@ -26,66 +26,66 @@ type meeting struct {
 	}
 }
 
-// fail takes note of an error. What is wrong with one tree does not keep the others from being repaired.
-func (m *meeting) fail(err error) {
+// fail records an error. An error in one tree does not stop the repair of the others.
+func (m *peerComparison) fail(err error) {
 	_, answered := errors.AsType[*problem.Error](err)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.err = errors.Join(m.mu.err, err)
-	m.mu.broken = m.mu.broken || !answered && !errors.Is(err, errOneTree)
+	m.mu.broken = m.mu.broken || !answered && !errors.Is(err, errTreeFailed)
 }
 
-func (m *meeting) result() (err error, broken bool) {
+func (m *peerComparison) result() (err error, broken bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.err, m.mu.broken
 }
 
-// sweep compares all trees once with every replica that can be reached, and reports whether those were all, and all that this
-// node holds is with them now. It ends early when v is outdated: nobody waits for what it would find.
-func (r *Repairer) sweep(v *cluster.View) (whole bool) {
-	whole = true
-	var all []*meeting
+// sweep synchronizes all trees with every reachable replica. It reports whether all replicas were
+// reachable and now have this node's data. It stops early if the active rings change.
+func (r *Repairer) sweep(v *cluster.View) (complete bool) {
+	complete = true
+	var all []*peerComparison
 	for _, m := range v.Holders() {
 		switch {
 		case m.ID == r.o.Self:
 		case r.o.Members.Reachable(m.ID):
-			all = append(all, &meeting{node: m.ID})
+			all = append(all, &peerComparison{node: m.ID})
 		default:
-			whole = false
+			complete = false
 		}
 	}
-	r.meet(all, func(node string) []store.TreeID { return r.shared(v, node) }, func() bool { return r.o.View().Rings() != v.Rings() })
+	r.syncPeers(all, func(node string) []store.TreeID { return r.sharedTrees(v, node) }, func() bool { return r.o.View().Rings() != v.Rings() })
 	for _, m := range all {
 		err, _ := m.result()
 		if err == nil {
-			r.doubt.met[m.node] = true
+			r.recovery.synced[m.node] = true
 			r.refill.fetched.Store(m.node, true)
 			continue
 		}
-		whole = false
-		if r.ctx.Err() == nil && !errors.Is(err, errMoved) {
+		complete = false
+		if r.ctx.Err() == nil && !errors.Is(err, errRingsChanged) {
 			r.exchanges.add(func(s *ExchangeStats) { s.Failed++ })
-			r.o.Logger.Debug("exchange broke off", "with", m.node, "err", err)
+			r.o.Logger.Debug("anti-entropy exchange failed", "peer", m.node, "err", err)
 		}
 	}
-	if whole {
+	if complete {
 		now := r.o.Now()
 		r.exchanges.add(func(s *ExchangeStats) { s.Clean = now })
 	}
-	return whole && r.ctx.Err() == nil
+	return complete && r.ctx.Err() == nil
 }
 
-// meet compares trees with those of other nodes, and makes equal what differs. All nodes are asked for their roots at once. A tree
-// that differs from those of several nodes is exchanged with one after the other, so that nothing is fetched twice.
-func (r *Repairer) meet(all []*meeting, shared func(node string) []store.TreeID, moved func() bool) {
-	_ = atOnce(treesAtOnce, all, func(m *meeting) error { // errors stay with their meeting
+// syncPeers compares roots with all peers concurrently and exchanges the differing trees. Each tree
+// is exchanged with one peer at a time, so that no object is fetched twice.
+func (r *Repairer) syncPeers(all []*peerComparison, shared func(node string) []store.TreeID, moved func() bool) {
+	_ = forEachParallel(concurrentTrees, all, func(m *peerComparison) error { // errors are recorded in m
 		if err := r.compareWith(m, shared(m.node)); err != nil {
 			m.fail(err)
 		}
 		return nil
 	})
-	differing := make(map[wire.Tree][]*meeting)
+	differing := make(map[wire.Tree][]*peerComparison)
 	var trees []wire.Tree
 	for _, m := range all {
 		for _, t := range m.differ {
@@ -96,11 +96,12 @@ func (r *Repairer) meet(all []*meeting, shared func(node string) []store.TreeID,
 		}
 	}
 	if len(trees) > 0 {
-		// The other nodes have found the same trees. If all began with the first one, each object would be on its way several times.
+		// Start at a random tree. The peers have found the same differences, and would transfer
+		// each object several times if all used the same order.
 		first := r.o.Draw(uint64(len(trees)))
 		trees = slices.Concat(trees[first:], trees[:first])
 	}
-	_ = atOnce(treesAtOnce, trees, func(t wire.Tree) error {
+	_ = forEachParallel(concurrentTrees, trees, func(t wire.Tree) error {
 		for _, m := range differing[t] {
 			_, broken := m.result()
 			switch {
@@ -108,7 +109,7 @@ func (r *Repairer) meet(all []*meeting, shared func(node string) []store.TreeID,
 			case r.ctx.Err() != nil:
 				m.fail(r.ctx.Err())
 			case moved():
-				m.fail(errMoved)
+				m.fail(errRingsChanged)
 			default:
 				if err := r.exchange(m.node, t); err != nil {
 					m.fail(err)
@@ -119,10 +120,10 @@ func (r *Repairer) meet(all []*meeting, shared func(node string) []store.TreeID,
 	})
 }
 
-// shared returns the trees that this node and another should hold alike, and that have keys here: the side
-// which has something begins, but for a node that is unsure of what it lacks. A node that holds copies which
-// are not its own - the ring has changed, or another node saw it otherwise - offers them to all primaries.
-func (r *Repairer) shared(v *cluster.View, other string) []store.TreeID {
+// sharedTrees returns the trees that other owns and that are nonempty here, including trees that
+// this node no longer owns. The side with data normally starts an exchange, but a recovering node
+// also compares the empty trees that it owns.
+func (r *Repairer) sharedTrees(v *cluster.View, other string) []store.TreeID {
 	var out []store.TreeID
 	fetchAll := r.Unsure() || r.refill.lacks(other) && v.ChangedDisk(r.o.Self)
 	for _, ks := range v.Stored() {
@@ -142,9 +143,9 @@ func (r *Repairer) shared(v *cluster.View, other string) []store.TreeID {
 }
 
 // compareWith compares the roots of trees with those of another node.
-func (r *Repairer) compareWith(with *meeting, ids []store.TreeID) error {
+func (r *Repairer) compareWith(with *peerComparison, ids []store.TreeID) error {
 	var first error
-	for chunk := range slices.Chunk(ids, rootsAtOnce) {
+	for chunk := range slices.Chunk(ids, rootsPerMessage) {
 		m := &wire.TreeCompare{}
 		for _, id := range chunk {
 			if root, sound := r.o.Trees.TreeRoot(id); sound {

@@ -7,73 +7,77 @@ import (
 	"time"
 )
 
-// Throttle is the admission controller of background work (Dynamo paper, section 6.5): it lets the background slow the requests of
-// clients down by a fifth at most.
+// Throttle rate-limits background work (Dynamo paper, section 6.5), aiming to add at most 20% to
+// the latency of client requests.
 //
-// Work asks Wait for bytes before it moves them. Once in a while the throttle looks at how long requests took, and compares that
-// with what was usual while the background did next to nothing. It halves the rate when they took too much longer, and lets it grow
-// when they did not. A load that grows looks the same at first; then the rate falls until there is next to no background work, and
-// the throttle learns what is usual now. It also rests now and then, for a load that shrinks looks like less harm. Where the disk or
-// the link carries less than the rate, half of what they carry is what remains: half of the rate would change nothing.
+// Jobs call Wait before transferring bytes. Periodically, the throttle compares the mean request
+// latency with a baseline measured while background work was nearly idle. If latency is too high,
+// it sets the rate to half of the actual throughput, which a disk or link may hold below the limit.
+// If latency is near the baseline, it raises the rate.
+//
+// Rising client load also lowers the rate, until background work is nearly idle and the baseline is
+// measured again. Falling load would hide the cost of background work, so the throttle also drops
+// to the minimum rate from time to time to refresh the baseline.
 type Throttle struct {
 	o ThrottleOptions
-	// Invariant: rate is within Least and Most. Work stands in line: asked is how many bytes were ever asked for, served how many of
-	// them may be moved by now; it grows at rate and is never more than asked. moved is what the background has moved since the last
-	// look; usual is 0 until a look found requests and next to no background work, which is looks ago. resume is the rate after a rest.
+	// rate stays within [Least, Most]. Waiters are served in order: requested is the total number
+	// of bytes requested, and granted grows toward it at rate. moved counts the bytes since the
+	// last adjustment. baseline is 0 until first measured, and baselineAge counts adjustments since
+	// the last measurement. resumeRate is restored after a measurement.
 	mu struct {
 		sync.Mutex
-		rate    float64
-		asked   float64
-		served  float64
-		at      time.Time
-		looked  time.Time
-		moved   float64
-		samples []time.Duration
-		seen    int
-		sum     time.Duration
-		usual   time.Duration
-		looks   int
-		resume  float64
-		p99     time.Duration
+		rate        float64
+		requested   float64
+		granted     float64
+		advancedAt  time.Time
+		adjustedAt  time.Time
+		moved       float64
+		samples     []time.Duration
+		seen        int
+		sum         time.Duration
+		baseline    time.Duration
+		baselineAge int
+		resumeRate  float64
+		p99         time.Duration
 	}
 }
 
-// ThrottleOptions are limits of background work, all required.
+// ThrottleOptions configures a Throttle. All fields are required.
 type ThrottleOptions struct {
-	// Most and Least bound the rate, in bytes per second. Least keeps repair going under any load: without
-	// it a cluster that is always busy would never heal. It has to be so little that nobody notices.
+	// Most and Least are the maximum and minimum rate in bytes per second. Least ensures that a
+	// permanently busy cluster still converges, and must be too low to affect clients.
 	Most, Least float64
-	// Every is the pause between two looks.
+	// Every is the interval between rate adjustments.
 	Every time.Duration
 	Now   func() time.Time
 }
 
 const (
-	// maxSamples bounds the latencies that are kept between two looks; beyond it they replace older ones.
+	// maxSamples is the size of the ring buffer of latencies.
 	maxSamples = 1024
-	// fewSamples is how many requests a look needs to judge by: a handful says little.
-	fewSamples = 20
+	// minSamples is the number of requests per interval below which the node counts as idle.
+	minSamples = 20
 	// burst is how far ahead of its rate the background may run.
 	burst = 50 * time.Millisecond
-	// objectCost is what an object takes beside its bytes, in bytes that take as long.
+	// objectCost is the fixed overhead of one object, expressed in bytes.
 	objectCost = 1024
-	// gentle is the rate, in times Least, at which background work begins beside clients.
-	gentle = 4
-	// learnEvery is after how many looks the background rests, to learn what is usual without it.
-	learnEvery = 16
-	// unnoticed is by how much longer a request may always take.
-	unnoticed = 200 * time.Microsecond
+	// initialRateFactor times Least is the starting rate under client load.
+	initialRateFactor = 4
+	// maxBaselineAge is the number of adjustments after which the baseline is measured again.
+	maxBaselineAge = 16
+	// latencySlack is the increase in latency that is always tolerated.
+	latencySlack = 200 * time.Microsecond
 )
 
 // NewThrottle returns a throttle at its full rate.
 func NewThrottle(o ThrottleOptions) *Throttle {
 	t := &Throttle{o: o}
 	t.mu.rate = o.Most
-	t.mu.at, t.mu.looked = o.Now(), o.Now()
+	t.mu.advancedAt, t.mu.adjustedAt = o.Now(), o.Now()
 	return t
 }
 
-// Observe takes note of how long a client's request took.
+// Observe records the latency of a client request.
 func (t *Throttle) Observe(d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -88,13 +92,13 @@ func (t *Throttle) Observe(d time.Duration) {
 
 // Wait returns when n bytes may be moved, or when ctx ends.
 func (t *Throttle) Wait(ctx context.Context, n int) error {
-	place := t.ask(n)
+	position := t.enqueue(n)
 	for {
-		wait := t.left(place)
+		wait := t.timeUntil(position)
 		if wait <= 0 {
 			return ctx.Err()
 		}
-		timer := time.NewTimer(min(wait, t.o.Every)) // the rate may be another one then
+		timer := time.NewTimer(min(wait, t.o.Every)) // the rate may change
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
@@ -104,90 +108,90 @@ func (t *Throttle) Wait(ctx context.Context, n int) error {
 	}
 }
 
-// Correct takes note of bytes that were moved beyond those that were asked for; n is negative if they were fewer.
+// Correct accounts for n more bytes than were passed to Wait. n may be negative.
 func (t *Throttle) Correct(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.served = min(t.mu.asked, t.mu.served-float64(n))
+	t.mu.granted = min(t.mu.requested, t.mu.granted-float64(n))
 }
 
-// ask puts n bytes in line and returns their place.
-func (t *Throttle) ask(n int) (place float64) {
+// enqueue requests n bytes and returns their position in the queue.
+func (t *Throttle) enqueue(n int) (position float64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.serve()
-	t.mu.asked += float64(n)
-	return t.mu.asked
+	t.advance()
+	t.mu.requested += float64(n)
+	return t.mu.requested
 }
 
-// left returns how long it takes until the line has moved up to a place, at the present rate.
-func (t *Throttle) left(place float64) time.Duration {
+// timeUntil returns the remaining wait for a queue position at the current rate.
+func (t *Throttle) timeUntil(position float64) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.serve()
-	return time.Duration((place-t.mu.served)/t.mu.rate*float64(time.Second)) - burst
+	t.advance()
+	return time.Duration((position-t.mu.granted)/t.mu.rate*float64(time.Second)) - burst
 }
 
-// serve lets the line move up to now.
-func (t *Throttle) serve() {
+// advance grants the bytes accrued since the last call. The caller must hold mu.
+func (t *Throttle) advance() {
 	now := t.o.Now()
-	before := t.mu.served
-	t.mu.served = min(t.mu.asked, before+now.Sub(t.mu.at).Seconds()*t.mu.rate)
-	t.mu.moved += t.mu.served - before
-	t.mu.at = now
-	t.look(now)
+	before := t.mu.granted
+	t.mu.granted = min(t.mu.requested, before+now.Sub(t.mu.advancedAt).Seconds()*t.mu.rate)
+	t.mu.moved += t.mu.granted - before
+	t.mu.advancedAt = now
+	t.maybeAdjust(now)
 }
 
-// look adapts the rate if it is time to.
-func (t *Throttle) look(now time.Time) {
-	since := now.Sub(t.mu.looked)
+// maybeAdjust adjusts the rate once per interval.
+func (t *Throttle) maybeAdjust(now time.Time) {
+	since := now.Sub(t.mu.adjustedAt)
 	if since < t.o.Every {
 		return
 	}
-	carried, n, sum := t.mu.moved/since.Seconds(), t.mu.seen, t.mu.sum
-	t.mu.looked, t.mu.moved, t.mu.p99 = now, 0, 0
-	if kept := len(t.mu.samples); kept >= fewSamples {
+	throughput, n, sum := t.mu.moved/since.Seconds(), t.mu.seen, t.mu.sum
+	t.mu.adjustedAt, t.mu.moved, t.mu.p99 = now, 0, 0
+	if kept := len(t.mu.samples); kept >= minSamples {
 		slices.Sort(t.mu.samples)
 		t.mu.p99 = t.mu.samples[kept-1-kept/100]
 	}
 	t.mu.samples, t.mu.seen, t.mu.sum = t.mu.samples[:0], 0, 0
-	if n < fewSamples {
+	if n < minSamples {
 		t.mu.rate = min(t.o.Most, t.mu.rate*2)
 		return
 	}
-	t.adapt(carried, sum/time.Duration(n))
+	t.adapt(throughput, sum/time.Duration(n))
 }
 
-// adapt sets the rate by what the background moved in a second, and by how long a request took meanwhile.
-func (t *Throttle) adapt(carried float64, took time.Duration) {
-	t.mu.looks++
-	much := t.mu.usual + max(t.mu.usual/5, unnoticed)
-	some := t.mu.usual + max(t.mu.usual/10, unnoticed)
+// adapt sets the rate from the background throughput and the mean request latency.
+func (t *Throttle) adapt(throughput float64, latency time.Duration) {
+	t.mu.baselineAge++
+	high := t.mu.baseline + max(t.mu.baseline/5, latencySlack)
+	low := t.mu.baseline + max(t.mu.baseline/10, latencySlack)
 	switch {
-	case carried <= t.o.Least*1.5:
-		if t.mu.usual == 0 {
-			t.mu.usual = took
+	case throughput <= t.o.Least*1.5:
+		if t.mu.baseline == 0 {
+			t.mu.baseline = latency
 		}
-		t.mu.usual += (took - t.mu.usual) * 3 / 4
-		t.mu.rate = max(min(t.mu.rate*2, t.o.Least*gentle), t.mu.resume)
-		t.mu.looks, t.mu.resume = 0, 0
-	case t.mu.usual == 0:
+		t.mu.baseline += (latency - t.mu.baseline) * 3 / 4
+		t.mu.rate = max(min(t.mu.rate*2, t.o.Least*initialRateFactor), t.mu.resumeRate)
+		t.mu.baselineAge, t.mu.resumeRate = 0, 0
+	case t.mu.baseline == 0:
 		t.mu.rate = t.o.Least
-	case took > much:
-		t.mu.rate = max(t.o.Least, min(t.mu.rate, carried)/2)
-	case t.mu.looks >= learnEvery:
-		t.mu.rate, t.mu.resume = t.o.Least, t.mu.rate
-	case took < some:
+	case latency > high:
+		t.mu.rate = max(t.o.Least, min(t.mu.rate, throughput)/2)
+	case t.mu.baselineAge >= maxBaselineAge:
+		t.mu.rate, t.mu.resumeRate = t.o.Least, t.mu.rate
+	case latency < low:
 		t.mu.rate = min(t.o.Most, t.mu.rate*1.25)
 	}
 }
 
-// Rate returns the present rate in bytes per second, and the foreground's 99th percentile when it was
-// set, 0 if there were too few requests.
+// Rate returns the current limit and the 99th percentile of client latency when it was set. p99 is
+// 0 if there were too few requests.
 func (t *Throttle) Rate() (bytesPerSecond float64, p99 time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.serve()
+	t.advance()
 	return t.mu.rate, t.mu.p99
 }
 

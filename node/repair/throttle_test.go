@@ -6,39 +6,39 @@ import (
 	"time"
 )
 
-// busy is a node under a load of so many requests a second, each of which takes as long as the background work beside it makes it.
-type busy struct {
+// loadModel simulates a node whose request latency grows with its background throughput.
+type loadModel struct {
 	t        *Throttle
 	now      time.Time
 	requests int
-	// alone is how long a request takes without background work; each megabyte a second of that adds slowed.
+	// alone is the latency without background work. Each MB/s of background work adds slowed.
 	alone, slowed time.Duration
-	// wants is how much the background would move in a second.
+	// wants is the unthrottled background throughput.
 	wants float64
 }
 
-// second lets a second pass, and returns what the background moved in it, and how long a request took.
-func (b *busy) second() (moved float64, took time.Duration) {
+// second simulates one second and returns the background bytes and the request latency.
+func (b *loadModel) second() (moved float64, took time.Duration) {
 	rate, _ := b.t.Rate()
 	moved = min(rate, b.wants)
 	took = b.alone + time.Duration(moved/1e6*float64(b.slowed))
 	for range b.requests {
 		b.t.Observe(took)
 	}
-	b.t.ask(int(moved))
+	b.t.enqueue(int(moved))
 	b.now = b.now.Add(time.Second)
 	return moved, took
 }
 
-func newBusy() *busy {
-	b := &busy{now: time.Unix(1, 0), requests: 1000, alone: 10 * time.Millisecond, slowed: time.Millisecond}
+func newLoadModel() *loadModel {
+	b := &loadModel{now: time.Unix(1, 0), requests: 1000, alone: 10 * time.Millisecond, slowed: time.Millisecond}
 	b.t = NewThrottle(ThrottleOptions{Most: 100e6, Least: 0.25e6, Every: time.Second, Now: func() time.Time { return b.now }})
 	return b
 }
 
-// TestThrottleGivesWay: whatever the load, requests take a fifth longer on average at most, and the background gets the most out of that.
-func TestThrottleGivesWay(t *testing.T) {
-	b := newBusy()
+// Under any load, mean latency rises by at most 20%, and background work uses that allowance.
+func TestThrottleUnderLoad(t *testing.T) {
+	b := newLoadModel()
 	for range 5 {
 		b.second()
 	}
@@ -64,9 +64,9 @@ func TestThrottleGivesWay(t *testing.T) {
 	}
 }
 
-// TestThrottleAlone: a node that no client asks gives its background work all there is, and does so again after a load.
-func TestThrottleAlone(t *testing.T) {
-	b := newBusy()
+// An idle node runs background work at the maximum rate, both before and after a period of load.
+func TestThrottleIdle(t *testing.T) {
+	b := newLoadModel()
 	b.wants, b.requests = 1e9, 3
 	if moved, _ := b.second(); moved != 100e6 {
 		t.Fatalf("%v bytes a second without clients", moved)
@@ -87,7 +87,7 @@ func TestThrottleAlone(t *testing.T) {
 	}
 }
 
-// TestThrottleWaits: work takes as long as its bytes do, in the order in which it was asked for, and no longer once the rate is higher.
+// Waits are served in order, are proportional to their size, and shorten when the rate rises.
 func TestThrottleWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th := NewThrottle(ThrottleOptions{Most: 1000, Least: 100, Every: time.Second, Now: time.Now})
@@ -96,7 +96,7 @@ func TestThrottleWaits(t *testing.T) {
 			if err := th.Wait(t.Context(), 600); err != nil {
 				t.Fatal(err)
 			}
-			th.Correct(-100) // they were fewer
+			th.Correct(-100) // the estimate was too high
 		}
 		if took := time.Since(began); took < 4500*time.Millisecond || took > 5500*time.Millisecond {
 			t.Errorf("5000 bytes at 1000 a second took %v", took)
@@ -120,14 +120,13 @@ func TestThrottleWaits(t *testing.T) {
 	})
 }
 
-// TestThrottleBesideASlowLink: where a link carries less than the rate, half of what it carries is left, for half of the rate would
-// change nothing.
-func TestThrottleBesideASlowLink(t *testing.T) {
-	b := newBusy()
+// If a link limits throughput to less than the rate, the throttle halves the throughput.
+func TestThrottleSlowLink(t *testing.T) {
+	b := newLoadModel()
 	for range 5 {
 		b.second()
 	}
-	b.t.Rate()          // looks at the last quiet second
+	b.t.Rate()          // adjusts for the last idle second
 	b.t.mu.rate = 100e6 // the link was quicker before
 	b.wants = 4e6
 	b.second()
