@@ -1,7 +1,7 @@
 // Package disk manages the identity of a data directory and provides crash-safe file operations.
 //
 // Start with [Identity] and [Boot], which ensure that a disk that has lost writes never reuses a
-// dot. files.go has atomic file replacement, [Spared] reserves file descriptors for the database,
+// dot. files.go has atomic file replacement, [ReservedFDFS] reserves file descriptors for the database,
 // and [SyncWatch] detects a stalled disk.
 package disk
 
@@ -38,7 +38,7 @@ import (
 //
 // A copy of a cleanly stopped directory matches its fingerprint. Two clones therefore start with
 // the same identity, and an old copy with an outdated Boot. Only peers can detect this. They reject
-// the node, which then needs a new identity ([Keeper.Renew]).
+// the node, which then needs a new identity ([IdentityStore.Renew]).
 type Identity struct {
 	Node        causal.NodeID
 	Incarnation uint32
@@ -130,9 +130,9 @@ func validChecksum(b []byte) bool {
 	return n > 0 && crc32.Checksum(b[:n], crc32.MakeTable(crc32.Castagnoli)) == binary.BigEndian.Uint32(b[n:])
 }
 
-// Keeper stores the identity of an open data directory and allocates actors. It is safe for
+// IdentityStore stores the identity of an open data directory and allocates actors. It is safe for
 // concurrent use.
-type Keeper struct {
+type IdentityStore struct {
 	fs      FS
 	dir     string
 	rand    io.Reader
@@ -150,8 +150,8 @@ type Keeper struct {
 
 // Boot chooses the identity for this run, persists it and clears the shutdown mark. The caller must
 // hold the directory lock and must not have opened the database yet.
-func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *Keeper, stop Stop, err error) {
-	id = &Keeper{fs: fs, dir: dir, rand: rand}
+func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *IdentityStore, stop Stop, err error) {
+	id = &IdentityStore{fs: fs, dir: dir, rand: rand}
 	was, found, err := readIdentity(fs, dir, log)
 	if err != nil {
 		return nil, Unclean, err
@@ -201,7 +201,7 @@ func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *Keeper, 
 const maxIncarnationStep = 1 << 16
 
 // incarnationStep returns a random increment in [1, maxIncarnationStep].
-func (id *Keeper) incarnationStep() (uint32, error) {
+func (id *IdentityStore) incarnationStep() (uint32, error) {
 	var b [2]byte
 	if _, err := io.ReadFull(id.rand, b[:]); err != nil {
 		return 0, fmt.Errorf("disk: generating an incarnation: %w", err)
@@ -232,7 +232,7 @@ func readIdentity(fsys FS, dir string, log *slog.Logger) (f identityFile, found 
 }
 
 // newIdentity returns an initial identity with a random UUID.
-func (id *Keeper) newIdentity() (identityFile, error) {
+func (id *IdentityStore) newIdentity() (identityFile, error) {
 	var f identityFile
 	if _, err := io.ReadFull(id.rand, f.Node[:]); err != nil {
 		return f, fmt.Errorf("disk: generating a uuid: %w", err)
@@ -244,7 +244,7 @@ func (id *Keeper) newIdentity() (identityFile, error) {
 }
 
 // write persists f and makes it current. The caller must hold mu.
-func (id *Keeper) write(f identityFile) error {
+func (id *IdentityStore) write(f identityFile) error {
 	b := f.encode()
 	if err := ReplaceFile(id.fs, id.dir, IdentityName, b); err != nil {
 		return fmt.Errorf("disk: writing the identity: %w", err)
@@ -254,13 +254,13 @@ func (id *Keeper) write(f identityFile) error {
 	return nil
 }
 
-func (id *Keeper) set(f identityFile) {
+func (id *IdentityStore) set(f identityFile) {
 	id.mu.file = f
 	id.current.Store(&f.Identity)
 }
 
 // NewActor returns a unique actor. One call in SeqLease writes the identity file.
-func (id *Keeper) NewActor() (causal.Actor, error) {
+func (id *IdentityStore) NewActor() (causal.Actor, error) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	if id.mu.next > id.mu.file.seq {
@@ -276,7 +276,7 @@ func (id *Keeper) NewActor() (causal.Actor, error) {
 }
 
 // Renew durably switches to a new UUID.
-func (id *Keeper) Renew() error {
+func (id *IdentityStore) Renew() error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	f, err := id.newIdentity()
@@ -292,7 +292,7 @@ func (id *Keeper) Renew() error {
 }
 
 // RaiseIncarnation durably increases the incarnation.
-func (id *Keeper) RaiseIncarnation() error {
+func (id *IdentityStore) RaiseIncarnation() error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	step, err := id.incarnationStep()
@@ -305,14 +305,14 @@ func (id *Keeper) RaiseIncarnation() error {
 }
 
 // Format3 reports whether the directory is marked for storage format 3.
-func (id *Keeper) Format3() bool {
+func (id *IdentityStore) Format3() bool {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.mu.file.format3
 }
 
 // MarkFormat3 durably marks the directory for storage format 3.
-func (id *Keeper) MarkFormat3() error {
+func (id *IdentityStore) MarkFormat3() error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	f := id.mu.file
@@ -325,7 +325,7 @@ func (id *Keeper) MarkFormat3() error {
 
 // Mark records a graceful shutdown as Clean or Doubtful. The database must be closed and its
 // directory still locked.
-func (id *Keeper) Mark(fs FS, db string, stop Stop) error {
+func (id *IdentityStore) Mark(fs FS, db string, stop Stop) error {
 	state, exists, err := fingerprint(fs, db)
 	if err != nil || !exists {
 		return fmt.Errorf("disk: taking the fingerprint of %s (database exists: %t): %w", db, exists, err)
@@ -379,7 +379,7 @@ func fingerprint(fs FS, db string) (state [32]byte, exists bool, err error) {
 }
 
 // Current returns the current identity.
-func (id *Keeper) Current() Identity { return *id.current.Load() }
+func (id *IdentityStore) Current() Identity { return *id.current.Load() }
 
 // ErrDatabase means that the database's fingerprint could not be computed.
 var ErrDatabase = errors.New("disk: the database's state cannot be read")

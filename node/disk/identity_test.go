@@ -58,7 +58,7 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	log, random := slog.New(slog.DiscardHandler), rand.NewChaCha8([32]byte{1})
-	boot := func() (*Keeper, Stop, error) { return Boot(fs, "/d", "/d/db", random, log) }
+	boot := func() (*IdentityStore, Stop, error) { return Boot(fs, "/d", "/d/db", random, log) }
 	for range 2 { // the reserve file must be recreated
 		full = false
 		id, _, err := boot()

@@ -12,10 +12,10 @@ import (
 // reservedFDs is the number of file descriptors held in reserve.
 const reservedFDs = 16
 
-// Spared is a file system with a reserve of file descriptors. If connections exhaust the process's
+// ReservedFDFS is a file system with a reserve of file descriptors. If connections exhaust the process's
 // limit, it releases reserved descriptors, because failing to open a log is fatal for the database.
 // It must be closed.
-type Spared struct {
+type ReservedFDFS struct {
 	FS
 	dir string
 	mu  struct {
@@ -25,16 +25,16 @@ type Spared struct {
 	}
 }
 
-// NewSpared wraps fs. It reserves descriptors by opening dir, which must not be removed.
-func NewSpared(fs FS, dir string) *Spared {
-	s := &Spared{FS: fs, dir: dir}
+// NewReservedFDFS wraps fs. It reserves descriptors by opening dir, which must not be removed.
+func NewReservedFDFS(fs FS, dir string) *ReservedFDFS {
+	s := &ReservedFDFS{FS: fs, dir: dir}
 	for s.reserveOne() {
 	}
 	return s
 }
 
 // reserveOne reserves a descriptor. It returns false if the reserve is full or none is available.
-func (s *Spared) reserveOne() bool {
+func (s *ReservedFDFS) reserveOne() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.mu.files) == reservedFDs || s.mu.closed {
@@ -49,7 +49,7 @@ func (s *Spared) reserveOne() bool {
 }
 
 // releaseOne closes a reserved descriptor, or returns false if there is none.
-func (s *Spared) releaseOne() bool {
+func (s *ReservedFDFS) releaseOne() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := len(s.mu.files) - 1
@@ -62,7 +62,7 @@ func (s *Spared) releaseOne() bool {
 }
 
 // Close releases the reserve. The file system remains usable.
-func (s *Spared) Close() {
+func (s *ReservedFDFS) Close() {
 	s.mu.Lock()
 	s.mu.closed = true
 	s.mu.Unlock()
@@ -77,7 +77,7 @@ func TooManyFiles(err error) bool {
 
 // openWithReserve calls open, releasing reserved descriptors as needed. It loops because another
 // goroutine may take a released descriptor first.
-func openWithReserve[T any](s *Spared, open func() (T, error)) (T, error) {
+func openWithReserve[T any](s *ReservedFDFS, open func() (T, error)) (T, error) {
 	for {
 		f, err := open()
 		if err == nil {
@@ -90,27 +90,27 @@ func openWithReserve[T any](s *Spared, open func() (T, error)) (T, error) {
 }
 
 // Create implements FS.
-func (s *Spared) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (s *ReservedFDFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	return openWithReserve(s, func() (vfs.File, error) { return s.FS.Create(name, c) })
 }
 
 // Open implements FS.
-func (s *Spared) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+func (s *ReservedFDFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return openWithReserve(s, func() (vfs.File, error) { return s.FS.Open(name, opts...) })
 }
 
 // OpenReadWrite implements FS.
-func (s *Spared) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+func (s *ReservedFDFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	return openWithReserve(s, func() (vfs.File, error) { return s.FS.OpenReadWrite(name, c, opts...) })
 }
 
 // OpenDir implements FS.
-func (s *Spared) OpenDir(name string) (vfs.File, error) {
+func (s *ReservedFDFS) OpenDir(name string) (vfs.File, error) {
 	return openWithReserve(s, func() (vfs.File, error) { return s.FS.OpenDir(name) })
 }
 
 // ReuseForWrite implements FS.
-func (s *Spared) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (s *ReservedFDFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := s.FS.ReuseForWrite(from, to, c)
 	if TooManyFiles(err) { // the rename succeeded and the open failed
 		return s.OpenReadWrite(to, c)
@@ -119,9 +119,9 @@ func (s *Spared) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.Fi
 }
 
 // List implements FS.
-func (s *Spared) List(dir string) ([]string, error) {
+func (s *ReservedFDFS) List(dir string) ([]string, error) {
 	return openWithReserve(s, func() ([]string, error) { return s.FS.List(dir) })
 }
 
 // Unwrap implements FS.
-func (s *Spared) Unwrap() vfs.FS { return s.FS }
+func (s *ReservedFDFS) Unwrap() vfs.FS { return s.FS }

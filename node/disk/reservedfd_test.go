@@ -59,7 +59,7 @@ func TestReservedFDs(t *testing.T) {
 	if err := under.MkdirAll("/d", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := NewSpared(under, "/d")
+	s := NewReservedFDFS(under, "/d")
 	if under.left != files-reservedFDs {
 		t.Fatalf("%d files are left", under.left)
 	}

@@ -24,10 +24,10 @@ func detectRestore(fsys FS, dir string, hasDatabase bool) (bool, error) {
 }
 
 // Restored reports whether this boot found an unacknowledged restore.
-func (id *Keeper) Restored() bool { return id.restored }
+func (id *IdentityStore) Restored() bool { return id.restored }
 
 // AcknowledgeRestore makes later boots ordinary ones.
-func (id *Keeper) AcknowledgeRestore() error {
+func (id *IdentityStore) AcknowledgeRestore() error {
 	if err := id.fs.Remove(id.fs.PathJoin(id.dir, restoredName)); err != nil {
 		return err
 	}
