@@ -24,7 +24,7 @@ const (
 )
 
 // readAttributes copies the TTL and the metadata from the request's headers to r.
-func (c *call) readAttributes(r *coordinator.WriteRequest) error {
+func (c *request) readAttributes(r *coordinator.WriteRequest) error {
 	var meta map[string]string
 	for header, value := range c.header.All() {
 		switch n := len(headerMetaPrefix); {

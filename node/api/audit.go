@@ -9,7 +9,7 @@ import (
 const maxAuditBytes = 1024
 
 // isAudited reports whether the request asks for an administrative change, even without a valid token.
-func (c *call) isAudited() bool {
+func (c *request) isAudited() bool {
 	e := c.endpoint
 	if e == nil && c.resource != nil {
 		e, _ = c.resource.endpoint(string(c.header.Method()))
@@ -18,7 +18,7 @@ func (c *call) isAudited() bool {
 }
 
 // auditAttrs describes what an administrative request asked for. Modules and samples are left out.
-func (c *call) auditAttrs() []slog.Attr {
+func (c *request) auditAttrs() []slog.Attr {
 	attrs := []slog.Attr{slog.Bool("audit", true)}
 	add := func(key string, value []byte) {
 		if len(value) > 0 {

@@ -46,32 +46,32 @@ func (s *Server) backupRoutes() []resource {
 	}
 }
 
-func (s *Server) backupCatalog(c *call) error {
+func (s *Server) backupCatalog(c *request) error {
 	catalog, err := s.o.Backups.Catalog(c.context)
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, catalog)
+	return c.respondJSON(fasthttp.StatusOK, catalog)
 }
 
-func (s *Server) completeBackup(c *call) error {
+func (s *Server) completeBackup(c *request) error {
 	var completion backupapi.Completion
 	if err := c.decode(&completion); err != nil {
 		return err
 	}
-	return c.nothing(s.o.Backups.Complete(c.context, completion))
+	return c.noContent(s.o.Backups.Complete(c.context, completion))
 }
 
-func (s *Server) backupModule(c *call) error {
+func (s *Server) backupModule(c *request) error {
 	sha256, _ := c.query.get("sha256")
 	module, err := s.o.Backups.Module(c.context, c.keyspace, sha256)
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, module)
+	return c.respondJSON(fasthttp.StatusOK, module)
 }
 
-func (s *Server) backupRead(c *call) error {
+func (s *Server) backupRead(c *request) error {
 	m, err := peerwire.Decode(peerwire.KindBackupRead, c.body)
 	if err != nil {
 		return badRequest("%v", err)
@@ -85,7 +85,7 @@ func (s *Server) backupRead(c *call) error {
 	return nil
 }
 
-func (s *Server) restoreStep(c *call) error {
+func (s *Server) restoreStep(c *request) error {
 	var req backupapi.RestoreRequest
 	if err := c.decode(&req); err != nil {
 		return err
@@ -94,14 +94,14 @@ func (s *Server) restoreStep(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, status)
+	return c.respondJSON(fasthttp.StatusOK, status)
 }
 
-func (s *Server) restoreObjects(c *call) error {
+func (s *Server) restoreObjects(c *request) error {
 	m, err := peerwire.Decode(peerwire.KindObjectsPut, c.body)
 	if err != nil {
 		return badRequest("%v", err)
 	}
 	id, _ := c.query.get("id")
-	return c.nothing(s.o.Backups.Load(c.context, c.keyspace, id, m.(*peerwire.ObjectsPut)))
+	return c.noContent(s.o.Backups.Load(c.context, c.keyspace, id, m.(*peerwire.ObjectsPut)))
 }

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// What browsers are told, and what is believed of them. Pages that were stored as values have the same origin as the web
-// console and must not act in its name; pages of other sites must not change anything.
+// Browser security headers. HTML stored as a value shares its origin with the web console and must
+// not gain the console's privileges. Pages on other sites must not be able to write.
 const (
-	// valuePolicy gives a value that is opened as a document an origin of its own, and runs no script in it.
+	// valuePolicy gives a value opened as a document a unique origin, and disables its scripts.
 	valuePolicy = "sandbox"
 
-	// Without nosniff a browser takes a value, or JSON that contains one, for whatever its bytes look like.
+	// nosniff stops browsers from guessing the content type from stored bytes.
 	headerSniff = "X-Content-Type-Options"
 	noSniff     = "nosniff"
 
@@ -21,9 +21,10 @@ const (
 	headerOrigin    = "Origin"
 )
 
-// checkOrigin refuses a change that a browser requests for a page of another origin. A form, or a POST of text/plain, needs no
-// permission of the server, and nothing else would stop it where there are no tokens. Programs send neither header.
-func (c *call) checkOrigin() error {
+// checkOrigin rejects cross-origin writes from browsers. Forms and text/plain POSTs need no
+// preflight, so this is the only CSRF protection on a cluster without tokens. Other clients send
+// neither Sec-Fetch-Site nor Origin.
+func (c *request) checkOrigin() error {
 	if c.header.IsGet() || c.header.IsHead() || c.hasListedOrigin() {
 		return nil
 	}
@@ -42,7 +43,7 @@ func (c *call) checkOrigin() error {
 
 // checkHost protects a node without tokens from DNS rebinding, where a web site points its own name
 // at the node's address. IP addresses and names without a dot cannot be registered, so they pass.
-func (c *call) checkHost(path string) error {
+func (c *request) checkHost(path string) error {
 	if len(c.s.o.Hosts) == 0 || c.s.requiresToken() || path == "/healthz" || path == "/readyz" {
 		return nil
 	}

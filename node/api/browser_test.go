@@ -10,8 +10,8 @@ import (
 	"dynamo/node/config"
 )
 
-// TestStoredPagesCannotActAsTheConsole: whatever a GET of a value gives runs no script, and nothing is sniffed.
-func TestStoredPagesCannotActAsTheConsole(t *testing.T) {
+// Responses with stored values disable scripts and content sniffing.
+func TestStoredHTMLIsSandboxed(t *testing.T) {
 	h := start(t)
 	page := "<script>fetch('/v1/cluster/remove',{method:'POST'})</script>"
 	put := h.do(t, "PUT", "/v1/kv/ks/page", page, "Content-Type: text/html").want(t, 204)
@@ -55,8 +55,8 @@ func TestStoredPagesCannotActAsTheConsole(t *testing.T) {
 	}
 }
 
-// TestNothingIsSniffed looks at answers of each kind; do itself checks all others.
-func TestNothingIsSniffed(t *testing.T) {
+// This test covers each kind of response. testServer.do checks the header in all other tests.
+func TestNoSniffHeader(t *testing.T) {
 	h := start(t)
 	h.do(t, "GET", "/v1/kv/ks?values=true", "").want(t, 200)
 	h.do(t, "POST", "/v1/kv/ks", `{"op":"get","key":"<script>"}`).want(t, 200)
@@ -70,8 +70,8 @@ func TestNothingIsSniffed(t *testing.T) {
 	}
 }
 
-// TestPagesOfOtherOriginsChangeNothing sends what a browser sends for a form or a simple fetch.
-func TestPagesOfOtherOriginsChangeNothing(t *testing.T) {
+// The requests are those that a browser sends for a form or a simple fetch.
+func TestCrossOriginWritesAreRejected(t *testing.T) {
 	change := []struct{ method, target, body string }{
 		{"POST", "/v1/cluster/remove", `{"id":"n2"}`},
 		{"POST", "/v1/kv/ks", `{"op":"put","key":"k","value_base64":"aGk="}`},
@@ -102,7 +102,7 @@ func TestPagesOfOtherOriginsChangeNothing(t *testing.T) {
 			}
 		}
 	}
-	// A token does not make it the cluster's own page: a proxy may add one to every request.
+	// A token does not exempt the request, because a proxy may add one to every request.
 	guarded := start(t, func(o *Options) { o.Tokens = []config.Token{{Name: "ops", Token: "secret", Role: config.RoleAdmin}} })
 	guarded.do(t, "PUT", "/v1/kv/ks/k", "v", "Authorization: Bearer secret", "Sec-Fetch-Site: cross-site").problem(t, 403, "forbidden")
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// wire is one raw connection: nothing between the test and the server's parser.
+// wire is a raw connection to the server, without an HTTP client.
 type wire struct {
 	t testing.TB
 	net.Conn
@@ -73,8 +73,8 @@ func (w *wire) ended() {
 	}
 }
 
-// do sends one request with the raw target as it is. Headers are "Name: value" lines.
-func (h *house) do(t testing.TB, method, target, body string, headers ...string) answer {
+// do sends one request without escaping its target. Headers are "Name: value" lines.
+func (h *testServer) do(t testing.TB, method, target, body string, headers ...string) answer {
 	t.Helper()
 	w := dial(t, h.addr)
 	var b strings.Builder
@@ -105,7 +105,7 @@ func (a answer) want(t testing.TB, status int) answer {
 	return a
 }
 
-// problem fails unless the answer is this problem.
+// problem checks that the response is a problem document with the given status and code.
 func (a answer) problem(t testing.TB, status int, code string) map[string]any {
 	t.Helper()
 	a.want(t, status)

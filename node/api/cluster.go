@@ -10,18 +10,17 @@ import (
 	"dynamo/node/schema"
 )
 
-// Cluster shows members and ring as this node sees them.
+// Cluster provides this node's view of the members and the ring.
 type Cluster interface {
 	Info() schema.ClusterInfo
 	Ring() schema.RingInfo
 	Locate(keyspace string, key []byte) (schema.Location, error)
-	// Health asks the members themselves.
+	// Health queries every member.
 	Health(ctx context.Context) schema.ClusterHealth
-	// Census counts what the members hold of each keyspace, by name; nil if that is not known.
+	// Census returns cluster-wide counts by keyspace name, or nil if they are unavailable.
 	Census(ctx context.Context) map[string]schema.KeyspaceCounts
 }
 
-// clusterRoutes are those that tell of the cluster.
 func (s *Server) clusterRoutes() []resource {
 	return []resource{
 		{pattern: "/v1/cluster", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: s.showCluster}}},
@@ -31,30 +30,30 @@ func (s *Server) clusterRoutes() []resource {
 }
 
 // showCluster is GET /v1/cluster.
-func (s *Server) showCluster(c *call) error {
-	return c.answerJSON(fasthttp.StatusOK, s.o.Cluster.Info())
+func (s *Server) showCluster(c *request) error {
+	return c.respondJSON(fasthttp.StatusOK, s.o.Cluster.Info())
 }
 
-// showHealth is GET /v1/cluster/health. Of keyspaces it names those that the token may see.
-func (s *Server) showHealth(c *call) error {
+// showHealth is GET /v1/cluster/health. It omits keyspaces that the token does not cover.
+func (s *Server) showHealth(c *request) error {
 	h := s.o.Cluster.Health(c.context)
 	for _, n := range h.Nodes {
 		if n.HealthReport != nil {
-			n.Quarantined = slices.DeleteFunc(n.Quarantined, func(keyspace string) bool { return !c.grant.sees(keyspace) })
+			n.Quarantined = slices.DeleteFunc(n.Quarantined, func(keyspace string) bool { return !c.grant.covers(keyspace) })
 		}
 	}
-	return c.answerJSON(fasthttp.StatusOK, h)
+	return c.respondJSON(fasthttp.StatusOK, h)
 }
 
-// showRing is GET /v1/cluster/ring: of all partitions, or of one key.
-func (s *Server) showRing(c *call) error {
+// showRing is GET /v1/cluster/ring. It returns the replicas of all partitions or of one key.
+func (s *Server) showRing(c *request) error {
 	keyspace, hasKeyspace := c.query.get("keyspace")
 	key, hasKey := c.query.get("key")
 	switch {
 	case !hasKeyspace && !hasKey:
-		return c.answerJSON(fasthttp.StatusOK, s.o.Cluster.Ring())
+		return c.respondJSON(fasthttp.StatusOK, s.o.Cluster.Ring())
 	case !hasKeyspace || !hasKey:
-		return badRequest("keyspace and key go together")
+		return badRequest("keyspace and key must be given together")
 	}
 	if err := checkKey([]byte(key), s.o.Limits.MaxKeyBytes); err != nil {
 		return err
@@ -66,5 +65,5 @@ func (s *Server) showRing(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, l)
+	return c.respondJSON(fasthttp.StatusOK, l)
 }

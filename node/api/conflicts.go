@@ -9,7 +9,6 @@ import (
 	"dynamo/node/schema"
 )
 
-// conflictRoutes are those that tell how siblings came about.
 func (s *Server) conflictRoutes() []resource {
 	return []resource{
 		{pattern: "/v1/explain/{keyspace}/{key}", endpoints: []endpoint{{method: get, role: config.RoleRead, params: []string{"key", "timeout"}, handle: s.explain}}},
@@ -20,7 +19,7 @@ func (s *Server) conflictRoutes() []resource {
 }
 
 // listConflicts is GET /v1/conflicts/{keyspace}.
-func (s *Server) listConflicts(c *call) error {
+func (s *Server) listConflicts(c *request) error {
 	r := coordinator.ConflictRequest{Keyspace: c.keyspace}
 	var err error
 	if r.Limit, err = c.query.number("limit", defaultListKeys, 1, maxListKeys); err != nil {
@@ -31,7 +30,7 @@ func (s *Server) listConflicts(c *call) error {
 	}
 	after, _ := c.query.get("after")
 	if r.After = httptext.DecodeCursor(after); len(r.After) > s.o.Limits.MaxKeyBytes {
-		return badKey("after has %d bytes, more than a key's %d", len(r.After), s.o.Limits.MaxKeyBytes)
+		return badKey("after has %d bytes; the limit is %d (max_key_bytes)", len(r.After), s.o.Limits.MaxKeyBytes)
 	}
 	page, err := s.o.KV.Conflicts(c.context, r)
 	if err != nil {
@@ -40,7 +39,7 @@ func (s *Server) listConflicts(c *call) error {
 	out := schema.ConflictList{Conflicts: make([]schema.ListedConflict, len(page.Entries)), Unheard: page.Unheard}
 	now := s.o.Now()
 	for i, e := range page.Entries {
-		l := schema.ListedConflict{ListedKey: listed(e.Key), Count: e.Count, Why: e.Why, Detail: e.Detail, Merged: e.Merged}
+		l := schema.ListedConflict{ListedKey: listedKey(e.Key), Count: e.Count, Why: e.Why, Detail: e.Detail, Merged: e.Merged}
 		if !e.Since.IsZero() {
 			l.Since, l.AgeSeconds = &e.Since, max(0, now.Sub(e.Since).Seconds())
 		}
@@ -50,11 +49,11 @@ func (s *Server) listConflicts(c *call) error {
 		cursor := httptext.EncodeCursor(page.Next)
 		out.Next = &cursor
 	}
-	return c.answerJSON(fasthttp.StatusOK, out)
+	return c.respondJSON(fasthttp.StatusOK, out)
 }
 
 // explain is GET /v1/explain/{keyspace}/{key}.
-func (s *Server) explain(c *call) error {
+func (s *Server) explain(c *request) error {
 	e, err := s.o.KV.Explain(c.context, c.keyspace, c.key)
 	if err != nil {
 		return err
@@ -64,5 +63,5 @@ func (s *Server) explain(c *call) error {
 	if e.Changes != nil && c.grant.allows(config.RoleAdmin, c.keyspace) != nil {
 		e.Changes, e.ChangesHidden = nil, true
 	}
-	return c.answerJSON(fasthttp.StatusOK, e)
+	return c.respondJSON(fasthttp.StatusOK, e)
 }

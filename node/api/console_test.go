@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// wantConsoleHeaders are those that the page relies on.
+// wantConsoleHeaders checks the headers that the console relies on.
 func wantConsoleHeaders(t *testing.T, a answer) {
 	t.Helper()
 	for name, want := range map[string]string{

@@ -15,18 +15,18 @@ const (
 )
 
 // hasListedOrigin reports whether the request comes from a page in Options.CORSOrigins.
-func (c *call) hasListedOrigin() bool {
+func (c *request) hasListedOrigin() bool {
 	origins := c.s.o.CORSOrigins
 	return len(origins) > 0 && slices.Contains(origins, string(c.header.Peek(headerOrigin)))
 }
 
 // isPreflight reports whether the request is a CORS preflight, which never has a token.
-func (c *call) isPreflight() bool {
+func (c *request) isPreflight() bool {
 	return c.header.IsOptions() && len(c.header.Peek("Access-Control-Request-Method")) > 0 && c.hasListedOrigin()
 }
 
 // corsHeaders must run after all other response headers are set.
-func (c *call) corsHeaders() {
+func (c *request) corsHeaders() {
 	if len(c.s.o.CORSOrigins) == 0 {
 		return
 	}

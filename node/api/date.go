@@ -42,7 +42,7 @@ func (s *Server) resetResponse(r *fasthttp.Response, now time.Time) {
 
 // httpDate formats the time of a write for Last-Modified. It is capped at the response's Date,
 // because the node that took the write may have a faster clock.
-func (c *call) httpDate(ms uint64) string {
+func (c *request) httpDate(ms uint64) string {
 	t := timeOf(ms)
 	if t.After(c.date) {
 		t = c.date

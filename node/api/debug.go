@@ -7,15 +7,15 @@ import (
 	"dynamo/node/schema"
 )
 
-// Faults is for tests: it injects network faults and shows what a node holds.
+// Faults lets tests inject network partitions and inspect a node's replicas.
 type Faults interface {
-	// Cut lets nothing go to or come from nodes until Cut(nil).
+	// Cut blocks all traffic to and from nodes. Cut(nil) restores it.
 	Cut(nodes []string) error
-	// Partitions returns what this node holds of the partitions that it is a primary of.
+	// Partitions summarizes the partitions for which this node is a primary.
 	Partitions() []schema.PartitionCopy
 }
 
-// debugRoutes inject faults: only test clusters have them.
+// debugRoutes returns no routes unless fault injection is enabled.
 func (s *Server) debugRoutes() []resource {
 	if s.o.Faults == nil {
 		return nil
@@ -27,7 +27,7 @@ func (s *Server) debugRoutes() []resource {
 }
 
 // cut is PUT /v1/debug/cut: fault injection for tests.
-func (s *Server) cut(c *call) error {
+func (s *Server) cut(c *request) error {
 	var body struct {
 		Nodes *[]string `json:"nodes"`
 	}
@@ -35,12 +35,12 @@ func (s *Server) cut(c *call) error {
 		return err
 	}
 	if body.Nodes == nil {
-		return badRequest(`cut wants {"nodes":[…]}; an empty list heals`)
+		return badRequest(`cut requires {"nodes":[…]}; an empty list restores all traffic`)
 	}
-	return c.nothing(s.o.Faults.Cut(*body.Nodes))
+	return c.noContent(s.o.Faults.Cut(*body.Nodes))
 }
 
-// partitions is GET /v1/debug/partitions: two primaries of equal sums hold the same, to the byte.
-func (s *Server) partitions(c *call) error {
-	return c.answerJSON(fasthttp.StatusOK, map[string]any{"partitions": s.o.Faults.Partitions()})
+// partitions is GET /v1/debug/partitions. Primaries with equal sums hold identical data.
+func (s *Server) partitions(c *request) error {
+	return c.respondJSON(fasthttp.StatusOK, map[string]any{"partitions": s.o.Faults.Partitions()})
 }

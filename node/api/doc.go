@@ -1,5 +1,9 @@
-// Package api is a node's HTTP door: it parses requests, checks who may do what, asks the coordinator
-// and writes what it answers. docs/api.md is its reference. Keys are taken from the raw request target,
-// for a normalised path would make one key of two; bodies are counted while they arrive, so that one
-// byte too many is refused and not stored.
+// Package api implements a node's HTTP API, which docs/api.md documents. It parses and authorizes
+// requests, calls the coordinator and writes the responses.
+//
+// [Serve] starts a [Server]. Start reading at handle.go, which has the steps that all requests
+// share, and at routes.go. Each route is declared in the file of its handler.
+//
+// Keys come from the raw request target, because path normalization would map distinct keys to the
+// same one. Size limits are enforced while a body is read.
 package api

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestRoutesInDocs looks for every route in docs/api.md, and for every route of that page among those that there are.
+// docs/api.md must list exactly the routes that exist.
 func TestRoutesInDocs(t *testing.T) {
 	page, err := os.ReadFile("../../docs/api.md")
 	if err != nil {

@@ -85,9 +85,9 @@ func (w *eventWriter) finish(reason error) {
 }
 
 func changeEvent(e *feed.Event) *schema.ChangeEvent {
-	out := &schema.ChangeEvent{ListedKey: listed(e.Key), ETag: e.ETag, Deleted: e.Siblings == 0, Siblings: e.Siblings}
+	out := &schema.ChangeEvent{ListedKey: listedKey(e.Key), ETag: e.ETag, Deleted: e.Siblings == 0, Siblings: e.Siblings}
 	if e.State != nil {
-		a := show(e.State.Response)
+		a := answerOf(e.State.Response)
 		a.Context = e.State.NewToken()
 		out.Answer, out.SiblingValues = &a, a.Siblings
 	}

@@ -22,7 +22,6 @@ type Keyspaces interface {
 	Trash
 }
 
-// keyspaceRoutes are those of keyspaces.
 func (s *Server) keyspaceRoutes() []resource {
 	return []resource{
 		{pattern: "/v1/keyspaces", endpoints: []endpoint{
@@ -36,30 +35,30 @@ func (s *Server) keyspaceRoutes() []resource {
 	}
 }
 
-// listKeyspaces is GET /v1/keyspaces: those that the token may see.
-func (s *Server) listKeyspaces(c *call) error {
+// listKeyspaces is GET /v1/keyspaces. It omits keyspaces that the token does not cover.
+func (s *Server) listKeyspaces(c *request) error {
 	if done, err := c.checkExistence(true); done {
 		return err
 	}
-	all := slices.DeleteFunc(slices.Clone(s.o.Keyspaces.Keyspaces()), func(k schema.KeyspaceInfo) bool { return !c.grant.sees(k.Name) })
-	shown, err := c.counted(all)
+	all := slices.DeleteFunc(slices.Clone(s.o.Keyspaces.Keyspaces()), func(k schema.KeyspaceInfo) bool { return !c.grant.covers(k.Name) })
+	shown, err := c.withStats(all)
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, struct {
-		Keyspaces []countedKeyspace `json:"keyspaces"`
+	return c.respondJSON(fasthttp.StatusOK, struct {
+		Keyspaces []keyspaceWithStats `json:"keyspaces"`
 	}{shown})
 }
 
-// countedKeyspace is a keyspace, with stats=true and what it holds.
-type countedKeyspace struct {
+// keyspaceWithStats describes a keyspace. Stats is only set for ?stats=true.
+type keyspaceWithStats struct {
 	schema.KeyspaceInfo
 	Stats *schema.KeyspaceCounts `json:"stats,omitempty"`
 }
 
-// counted adds the statistics if the query asks for them. They are left out where no member can tell.
-func (c *call) counted(all []schema.KeyspaceInfo) ([]countedKeyspace, error) {
-	out := make([]countedKeyspace, len(all))
+// withStats adds statistics if the query requests them and a member can provide them.
+func (c *request) withStats(all []schema.KeyspaceInfo) ([]keyspaceWithStats, error) {
+	out := make([]keyspaceWithStats, len(all))
 	for i, k := range all {
 		out[i].KeyspaceInfo = k
 	}
@@ -76,7 +75,7 @@ func (c *call) counted(all []schema.KeyspaceInfo) ([]countedKeyspace, error) {
 }
 
 // showKeyspace is GET /v1/keyspaces/{keyspace}.
-func (s *Server) showKeyspace(c *call) error {
+func (s *Server) showKeyspace(c *request) error {
 	info, err := s.o.Keyspaces.Keyspace(c.keyspace)
 	if err != nil {
 		return err
@@ -84,15 +83,15 @@ func (s *Server) showKeyspace(c *call) error {
 	if done, err := c.checkExistence(true); done {
 		return err
 	}
-	shown, err := c.counted([]schema.KeyspaceInfo{info})
+	shown, err := c.withStats([]schema.KeyspaceInfo{info})
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, shown[0])
+	return c.respondJSON(fasthttp.StatusOK, shown[0])
 }
 
 // putKeyspace is PUT /v1/keyspaces/{keyspace}. No body means defaults, or no change.
-func (s *Server) putKeyspace(c *call) error {
+func (s *Server) putKeyspace(c *request) error {
 	_, unknown := s.o.Keyspaces.Keyspace(c.keyspace)
 	if done, err := c.checkExistence(unknown == nil); done {
 		return err
@@ -116,9 +115,9 @@ func (s *Server) putKeyspace(c *call) error {
 	}
 	if created {
 		c.set("Location", "/v1/keyspaces/"+c.keyspace)
-		return c.answerJSON(fasthttp.StatusCreated, info)
+		return c.respondJSON(fasthttp.StatusCreated, info)
 	}
-	return c.answerJSON(fasthttp.StatusOK, info)
+	return c.respondJSON(fasthttp.StatusOK, info)
 }
 
 // keyspaceQuorum is the r or w in a request body: a number or "local".
@@ -138,7 +137,7 @@ func (q *keyspaceQuorum) UnmarshalJSON(b []byte) error {
 }
 
 // dropKeyspace is DELETE /v1/keyspaces/{keyspace}.
-func (s *Server) dropKeyspace(c *call) error {
+func (s *Server) dropKeyspace(c *request) error {
 	purge, err := c.query.boolean("purge", false)
 	if err != nil {
 		return err
@@ -158,14 +157,14 @@ func (s *Server) dropKeyspace(c *call) error {
 		return err
 	}
 	if purge {
-		return c.nothing(s.o.Keyspaces.PurgeKeyspace(c.context, c.keyspace, generation))
+		return c.noContent(s.o.Keyspaces.PurgeKeyspace(c.context, c.keyspace, generation))
 	}
-	return c.nothing(s.o.Keyspaces.DropKeyspace(c.context, c.keyspace))
+	return c.noContent(s.o.Keyspaces.DropKeyspace(c.context, c.keyspace))
 }
 
 // checkExistence evaluates If-Match and If-None-Match (RFC 9110, section 13.2.2). Keyspaces have no
 // ETag, so only "*" can match. If done is true, the request ends with err or with 304.
-func (c *call) checkExistence(exists bool) (done bool, err error) {
+func (c *request) checkExistence(exists bool) (done bool, err error) {
 	var detail string
 	switch ifMatch := len(c.header.PeekAll("If-Match")) > 0; {
 	case ifMatch && !exists:
@@ -183,8 +182,8 @@ func (c *call) checkExistence(exists bool) (done bool, err error) {
 	return true, &problem.Error{Code: problem.PreconditionFailed, Detail: detail}
 }
 
-// nothing answers 204 unless there is an error.
-func (c *call) nothing(err error) error {
+// noContent responds with 204 if err is nil. It returns err.
+func (c *request) noContent(err error) error {
 	if err == nil {
 		c.ctx.Response.SetStatusCode(fasthttp.StatusNoContent)
 	}

@@ -63,7 +63,7 @@ func TestKeyspaceStats(t *testing.T) {
 	h := start(t)
 	const stats = `"stats":{"keys":3,"bytes":20,"conflicts":1}`
 	for path, want := range map[string]int{
-		"/v1/keyspaces": 0, "/v1/keyspaces?stats=false": 0, "/v1/keyspaces?stats=true": 1, // nobody knows of the other keyspace
+		"/v1/keyspaces": 0, "/v1/keyspaces?stats=false": 0, "/v1/keyspaces?stats=true": 1, // the other keyspace has no statistics
 		"/v1/keyspaces/ks": 0, "/v1/keyspaces/ks?stats=true": 1, "/v1/keyspaces/other?stats=true": 0,
 	} {
 		if a := h.do(t, "GET", path, "").want(t, 200); strings.Count(string(a.body), stats) != want || strings.Count(string(a.body), "stats") != want {
@@ -289,7 +289,7 @@ func TestTokens(t *testing.T) {
 	if a := start(t).do(t, "GET", "/v1/whoami", "").want(t, 200); !strings.Contains(string(a.body), `"name":"","role":"admin"`) {
 		t.Errorf("without tokens everybody is %s", a.body)
 	}
-	// A stranger's body is not waited for.
+	// The server does not wait for the body of an unauthenticated request.
 	w := dial(t, h.addr)
 	w.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 15000\r\n\r\n").read("PUT").problem(t, 401, "unauthorized")
 	w.ended()

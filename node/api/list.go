@@ -17,7 +17,7 @@ const (
 	maxPageBytes = 4 << 20
 )
 
-func listed(key []byte) schema.ListedKey {
+func listedKey(key []byte) schema.ListedKey {
 	if utf8.Valid(key) {
 		s := string(key)
 		return schema.ListedKey{Key: &s}
@@ -28,14 +28,14 @@ func listed(key []byte) schema.ListedKey {
 func describeKey(e coordinator.ListEntry) schema.ListedMeta {
 	v := e.Answer.Newest()
 	return schema.ListedMeta{
-		ListedKey: listed(e.Key), Size: e.Size, ContentType: shownType(v.ContentType), Time: timeOf(v.TimeMs),
-		Count: count(*e.Answer), Merged: e.Answer.Merged, Inexact: e.Answer.Inexact,
+		ListedKey: listedKey(e.Key), Size: e.Size, ContentType: safeContentType(v.ContentType), Time: timeOf(v.TimeMs),
+		Count: siblingCount(*e.Answer), Merged: e.Answer.Merged, Inexact: e.Answer.Inexact,
 		Expires: deadlineOf(e.Answer.ExpiresMs), Meta: metadataOf(v),
 	}
 }
 
 // listKeys is GET /v1/kv/{keyspace}.
-func (s *Server) listKeys(c *call) error {
+func (s *Server) listKeys(c *request) error {
 	r, err := c.listRequest()
 	if err != nil {
 		return err
@@ -51,9 +51,9 @@ func (s *Server) listKeys(c *call) error {
 			out.Keys = append(out.Keys, describeKey(e))
 			continue
 		}
-		k := listed(e.Key)
+		k := listedKey(e.Key)
 		if e.Answer != nil {
-			v := show(*e.Answer)
+			v := answerOf(*e.Answer)
 			k.Answer = &v
 			c.private = c.private || e.Answer.Private
 			size += sizeOf(v)
@@ -68,10 +68,10 @@ func (s *Server) listKeys(c *call) error {
 		cursor := httptext.EncodeCursor(next)
 		out.Next = &cursor
 	}
-	return c.answerJSON(fasthttp.StatusOK, out)
+	return c.respondJSON(fasthttp.StatusOK, out)
 }
 
-func (c *call) listRequest() (coordinator.ListRequest, error) {
+func (c *request) listRequest() (coordinator.ListRequest, error) {
 	o, err := c.options()
 	if err != nil {
 		return coordinator.ListRequest{}, err
@@ -94,7 +94,7 @@ func (c *call) listRequest() (coordinator.ListRequest, error) {
 	r.Prefix, r.After = []byte(prefix), httptext.DecodeCursor(after)
 	for name, key := range map[string][]byte{"prefix": r.Prefix, "after": r.After} {
 		if len(key) > c.s.o.Limits.MaxKeyBytes {
-			return r, badKey("%s has %d bytes, more than a key's %d", name, len(key), c.s.o.Limits.MaxKeyBytes)
+			return r, badKey("%s has %d bytes; the limit is %d (max_key_bytes)", name, len(key), c.s.o.Limits.MaxKeyBytes)
 		}
 	}
 	return r, nil

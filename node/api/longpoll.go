@@ -16,7 +16,7 @@ const (
 )
 
 // readOrWait reads a key. With ?wait=, it waits until the key differs from the client's copy.
-func (c *call) readOrWait(r coordinator.ReadRequest) (coordinator.Response, error) {
+func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, error) {
 	text, ok := c.query.get("wait")
 	if !ok {
 		return c.s.o.KV.Get(c.context, r)
@@ -50,7 +50,7 @@ func (c *call) readOrWait(r coordinator.ReadRequest) (coordinator.Response, erro
 
 // longPoll is the state of a GET with ?wait=.
 type longPoll struct {
-	c         *call
+	c         *request
 	request   coordinator.ReadRequest
 	etags     string
 	authorize func() error
@@ -66,7 +66,7 @@ func (p *longPoll) check() (done bool, again time.Duration) {
 	p.response, p.err = p.read()
 	switch {
 	case p.err != nil:
-		p.done, again = !p.started || !failure(p.err, false).Retryable, waitRetryInterval
+		p.done, again = !p.started || !asProblem(p.err, false).Retryable, waitRetryInterval
 	case p.etags == "":
 		p.done = p.response.Found()
 	default:

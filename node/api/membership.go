@@ -12,33 +12,32 @@ import (
 	"dynamo/node/schema"
 )
 
-// newcomer is a node as its line in a cluster file describes it, in JSON.
-type newcomer struct {
+// nodeSpec is the JSON form of a node's entry in the cluster file.
+type nodeSpec struct {
 	ID     string `json:"id"`
 	Zone   string `json:"zone"`
 	Weight *int   `json:"weight"`
 	HTTP   string `json:"http"`
 	Peer   string `json:"peer"`
 	Gossip string `json:"gossip"`
-	// Data is where the node keeps its data, Listen where it listens if that is elsewhere. Nobody else needs to know.
+	// Data and Listen only concern the node itself. They are accepted and ignored.
 	Data   json.RawMessage `json:"data"`
 	Listen json.RawMessage `json:"listen"`
 }
 
-// Membership changes who the members of the cluster are.
+// Membership adds, removes and replaces members of the cluster.
 type Membership interface {
 	Change(ctx context.Context, cmd cluster.Command) (schema.MembershipPlan, error)
 	Transfers() schema.Transfers
 }
 
-// memberRoutes are those that change the members of the cluster.
 func (s *Server) memberRoutes() []resource {
 	rows := []resource{
 		{pattern: "/v1/cluster/transfers", endpoints: []endpoint{{method: get, role: config.RoleRead, wait: waitLong, handle: s.showTransfers}}},
 	}
 	for _, change := range []struct {
 		verb   cluster.Verb
-		handle func(*call, cluster.Verb) error
+		handle func(*request, cluster.Verb) error
 	}{
 		{cluster.VerbJoin, s.joinNode},
 		{cluster.VerbLeave, s.changeMember},
@@ -48,14 +47,14 @@ func (s *Server) memberRoutes() []resource {
 	} {
 		rows = append(rows, resource{pattern: "/v1/cluster/" + string(change.verb), endpoints: []endpoint{{
 			method: post, role: config.RoleAdmin, params: []string{"timeout", "preview", "accept_data_loss", "discard_data"}, body: bodyJSON, wait: waitLong,
-			isWrite: true, isChange: true, handle: func(c *call) error { return change.handle(c, change.verb) },
+			isWrite: true, isChange: true, handle: func(c *request) error { return change.handle(c, change.verb) },
 		}}})
 	}
 	return rows
 }
 
-// member checks what was said of a node. Zone and weight stay empty where they are absent.
-func (n *newcomer) member() (cluster.Member, error) {
+// member validates n and converts it. An omitted zone or weight stays zero.
+func (n *nodeSpec) member() (cluster.Member, error) {
 	node := config.Node{ID: n.ID, Zone: cmp.Or(n.Zone, config.DefaultZone), Weight: 1, HTTP: n.HTTP, Peer: n.Peer, Gossip: n.Gossip}
 	if n.Weight != nil {
 		node.Weight = *n.Weight
@@ -71,15 +70,15 @@ func (n *newcomer) member() (cluster.Member, error) {
 }
 
 // joinNode is POST /v1/cluster/join.
-func (s *Server) joinNode(c *call, verb cluster.Verb) error {
+func (s *Server) joinNode(c *request, verb cluster.Verb) error {
 	var body struct {
-		Node *newcomer `json:"node"`
+		Node *nodeSpec `json:"node"`
 	}
 	if err := c.decode(&body); err != nil {
 		return err
 	}
 	if body.Node == nil {
-		return badRequest(`join wants {"node":{"id":…,"zone":…,"http":…,"peer":…,"gossip":…}}`)
+		return badRequest(`join requires {"node":{"id":…,"zone":…,"http":…,"peer":…,"gossip":…}}`)
 	}
 	m, err := body.Node.member()
 	if err != nil {
@@ -89,16 +88,16 @@ func (s *Server) joinNode(c *call, verb cluster.Verb) error {
 }
 
 // replaceNode is POST /v1/cluster/replace.
-func (s *Server) replaceNode(c *call, verb cluster.Verb) error {
+func (s *Server) replaceNode(c *request, verb cluster.Verb) error {
 	var body struct {
 		Old  string    `json:"old"`
-		Node *newcomer `json:"node"`
+		Node *nodeSpec `json:"node"`
 	}
 	if err := c.decode(&body); err != nil {
 		return err
 	}
 	if body.Old == "" || body.Node == nil {
-		return badRequest(`replace wants {"old":ID,"node":{"id":…,"zone":…,"http":…,"peer":…,"gossip":…}}`)
+		return badRequest(`replace requires {"old":ID,"node":{"id":…,"zone":…,"http":…,"peer":…,"gossip":…}}`)
 	}
 	if err := checkNodeID("old", body.Old); err != nil {
 		return err
@@ -108,14 +107,14 @@ func (s *Server) replaceNode(c *call, verb cluster.Verb) error {
 		return err
 	}
 	if m.ID == body.Old {
-		return badRequest("node %s cannot replace itself; with an empty data directory it is filled again without a change of the membership", m.ID)
+		return badRequest("node %s cannot replace itself; to replace only its disk, start it with an empty data directory", m.ID)
 	}
 	m.Replaces = body.Old
 	return s.runCommand(c, verb, m)
 }
 
 // changeMember is POST /v1/cluster/leave, remove and cancel.
-func (s *Server) changeMember(c *call, verb cluster.Verb) error {
+func (s *Server) changeMember(c *request, verb cluster.Verb) error {
 	id, err := c.nodeID(string(verb))
 	if err != nil {
 		return err
@@ -123,8 +122,8 @@ func (s *Server) changeMember(c *call, verb cluster.Verb) error {
 	return s.runCommand(c, verb, cluster.Member{ID: id})
 }
 
-// nodeID reads the body of the calls that name a member.
-func (c *call) nodeID(verb string) (string, error) {
+// nodeID parses a request body that names a member.
+func (c *request) nodeID(verb string) (string, error) {
 	var body struct {
 		ID string `json:"id"`
 	}
@@ -132,7 +131,7 @@ func (c *call) nodeID(verb string) (string, error) {
 		return "", err
 	}
 	if body.ID == "" {
-		return "", badRequest(`%s wants {"id":ID}`, verb)
+		return "", badRequest(`%s requires {"id":ID}`, verb)
 	}
 	return body.ID, checkNodeID("id", body.ID)
 }
@@ -145,7 +144,7 @@ func checkNodeID(field, id string) error {
 }
 
 // runCommand runs a membership command and answers with its plan: 202, or 200 for a preview.
-func (s *Server) runCommand(c *call, verb cluster.Verb, node cluster.Member) error {
+func (s *Server) runCommand(c *request, verb cluster.Verb, node cluster.Member) error {
 	preview, err := c.query.boolean("preview", false)
 	if err != nil {
 		return err
@@ -163,12 +162,12 @@ func (s *Server) runCommand(c *call, verb cluster.Verb, node cluster.Member) err
 		return err
 	}
 	if preview {
-		return c.answerJSON(fasthttp.StatusOK, p)
+		return c.respondJSON(fasthttp.StatusOK, p)
 	}
-	return c.answerJSON(fasthttp.StatusAccepted, p)
+	return c.respondJSON(fasthttp.StatusAccepted, p)
 }
 
 // showTransfers is GET /v1/cluster/transfers.
-func (s *Server) showTransfers(c *call) error {
-	return c.answerJSON(fasthttp.StatusOK, s.o.Membership.Transfers())
+func (s *Server) showTransfers(c *request) error {
+	return c.respondJSON(fasthttp.StatusOK, s.o.Membership.Transfers())
 }

@@ -45,16 +45,16 @@ func TestMembershipOverHTTP(t *testing.T) {
 	h.do(t, "POST", "/v1/cluster/transfers", "").problem(t, 405, "method_not_allowed")
 }
 
-func TestMembershipRefusesNonsense(t *testing.T) {
+func TestMembershipRejectsInvalidRequests(t *testing.T) {
 	h := start(t)
 	without := func(old, replacement string) string {
 		return `{"node":` + strings.Replace(lineOfN4, old, replacement, 1) + `}`
 	}
 	for _, c := range []struct{ target, body, detail string }{
-		{"join", ``, "there is nothing"},
-		{"join", `null`, `join wants {"node":`},
-		{"join", `{}`, `join wants {"node":`},
-		{"join", `{"node":null}`, `join wants {"node":`},
+		{"join", ``, "the input is empty"},
+		{"join", `null`, `join requires {"node":`},
+		{"join", `{}`, `join requires {"node":`},
+		{"join", `{"node":null}`, `join requires {"node":`},
 		{"join", lineOfN4, `unknown field "id"`},
 		{"join", `{"node":[]}`, "cannot unmarshal"},
 		{"join", without(`"id":"n4",`, ``), `node.id: "" is not allowed`},
@@ -69,14 +69,14 @@ func TestMembershipRefusesNonsense(t *testing.T) {
 		{"join", without(`"gossip":"127.0.0.1:7304",`, ``), "node.gossip: the address is missing"},
 		{"join?preview=perhaps", `{"node":` + lineOfN4 + `}`, "neither true nor false"},
 		{"join?dry=true", `{"node":` + lineOfN4 + `}`, "dry"},
-		{"replace", `{"node":` + lineOfN4 + `}`, "replace wants"},
-		{"replace", `{"old":"n1"}`, "replace wants"},
+		{"replace", `{"node":` + lineOfN4 + `}`, "replace requires"},
+		{"replace", `{"old":"n1"}`, "replace requires"},
 		{"replace", `{"old":"n4","node":` + lineOfN4 + `}`, "cannot replace itself"},
 		{"replace", `{"old":"?","node":` + lineOfN4 + `}`, `old: "?" is not a node ID`},
-		{"leave", `{}`, `leave wants {"id":ID}`},
+		{"leave", `{}`, `leave requires {"id":ID}`},
 		{"leave", `{"id":"n1\n"}`, "is not a node ID"},
 		{"leave", `{"node":"n1"}`, `unknown field "node"`},
-		{"remove", `{"id":""}`, `remove wants {"id":ID}`},
+		{"remove", `{"id":""}`, `remove requires {"id":ID}`},
 	} {
 		p := h.do(t, "POST", "/v1/cluster/"+c.target, c.body).problem(t, 400, "bad_request")
 		if detail, _ := p["detail"].(string); !strings.Contains(detail, c.detail) {

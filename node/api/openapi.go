@@ -10,7 +10,7 @@ import (
 
 func (s *Server) openAPIRoutes() []resource {
 	build := sync.OnceValues(func() ([]byte, error) { return describeRoutes(s.table()) })
-	handle := func(c *call) error {
+	handle := func(c *request) error {
 		document, err := build()
 		if err != nil {
 			return fmt.Errorf("build the OpenAPI document: %w", err)

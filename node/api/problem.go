@@ -17,7 +17,7 @@ import (
 // retryAfterSeconds is the Retry-After header of temporary refusals.
 const retryAfterSeconds = "1"
 
-// statusError is a failure whose status is not that of its code.
+// statusError overrides the HTTP status of an error code.
 type statusError struct {
 	status int
 	cause  problem.Error
@@ -26,10 +26,10 @@ type statusError struct {
 // Error implements error.
 func (e *statusError) Error() string { return e.cause.Error() }
 
-// Unwrap gives the failure without its status.
+// Unwrap returns the underlying *problem.Error.
 func (e *statusError) Unwrap() error { return &e.cause }
 
-// statusOf is the HTTP status of a code, 500 for one that is not in the table.
+// statusOf returns the HTTP status for a code, or 500 if the code is unknown.
 func statusOf(c problem.Code) int {
 	switch c {
 	case problem.BadRequest, problem.BadContext, problem.BadKey:
@@ -60,15 +60,15 @@ func statusOf(c problem.Code) int {
 	return fasthttp.StatusInternalServerError
 }
 
-// describe turns an error into what the client is told and what the log keeps. A write that failed
-// without a word on it may be stored.
+// describe converts err to a problem document and logs server errors. A write that failed with an
+// unclassified error is reported as maybe stored.
 func (s *Server) describe(err error, id string, isWrite bool) schema.Problem {
 	p := schema.Problem{Type: "about:blank", RequestID: id}
 	var e problem.Error
 	if se, ok := errors.AsType[*statusError](err); ok {
 		e, p.Status = se.cause, se.status
 	} else {
-		e = failure(err, isWrite)
+		e = asProblem(err, isWrite)
 		if e.Code == problem.KeyspaceUnknown {
 			if why := s.o.Ready(); why != nil { // the node may not have its cluster's metadata
 				e = problem.Error{Code: problem.NotReady, Detail: why.Error(), Retryable: true}
@@ -94,8 +94,8 @@ func (s *Server) describe(err error, id string, isWrite bool) schema.Problem {
 	return p
 }
 
-// failure is the coordinator's error in err, or what stands for another one.
-func failure(err error, isWrite bool) problem.Error {
+// asProblem returns the problem.Error in err, or the closest equivalent.
+func asProblem(err error, isWrite bool) problem.Error {
 	if e, ok := errors.AsType[*problem.Error](err); ok {
 		return *e
 	}
@@ -111,8 +111,8 @@ func failure(err error, isWrite bool) problem.Error {
 	return problem.Error{Code: problem.Internal, MaybeStored: isWrite, Err: err}
 }
 
-// answerProblem puts a problem into a response. Headers that were set before it stay.
-func answerProblem(r *fasthttp.Response, p schema.Problem) {
+// writeProblem writes p to the response, keeping the headers that are already set.
+func writeProblem(r *fasthttp.Response, p schema.Problem) {
 	r.SetStatusCode(p.Status)
 	r.Header.SetContentType("application/problem+json")
 	switch problem.Code(p.Code) {
@@ -130,7 +130,7 @@ func problemBytes(p schema.Problem) []byte {
 	return b
 }
 
-// encodeJSON ends in a newline and leaves '<', '>' and '&' as they are.
+// encodeJSON encodes v with a trailing newline and without HTML escaping.
 func encodeJSON(v any) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
@@ -141,7 +141,7 @@ func encodeJSON(v any) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// logger shows fasthttp's own lines at debug level: what it has to say is about clients.
+// logger logs fasthttp's messages at debug level, because they concern client errors.
 type logger struct{ log *slog.Logger }
 
 // Printf implements fasthttp.Logger.

@@ -26,7 +26,6 @@ type Resolvers interface {
 	Check(ctx context.Context, keyspace, candidate string, samples [][]byte) (schema.ResolverCheck, error)
 }
 
-// resolverRoutes are those of the resolver of a keyspace.
 func (s *Server) resolverRoutes() []resource {
 	return []resource{
 		{pattern: "/v1/keyspaces/{keyspace}/resolver", endpoints: []endpoint{
@@ -53,7 +52,7 @@ func (s *Server) resolverRoutes() []resource {
 }
 
 // showResolver is GET /v1/keyspaces/{keyspace}/resolver: its state, or the module itself.
-func (s *Server) showResolver(c *call) error {
+func (s *Server) showResolver(c *request) error {
 	c.ctx.Response.Header.Set("Vary", "Accept")
 	if !httptext.Prefers(c.list("Accept"), mediaWASM, mediaJSON) {
 		st, err := s.o.Resolvers.Status(c.keyspace)
@@ -63,7 +62,7 @@ func (s *Server) showResolver(c *call) error {
 		if st.History == nil {
 			st.History = []schema.ResolverVersion{}
 		}
-		return c.answerJSON(fasthttp.StatusOK, st)
+		return c.respondJSON(fasthttp.StatusOK, st)
 	}
 	module, err := s.o.Resolvers.Module(c.context, c.keyspace)
 	if err != nil {
@@ -75,10 +74,10 @@ func (s *Server) showResolver(c *call) error {
 }
 
 // putResolver is PUT /v1/keyspaces/{keyspace}/resolver.
-func (s *Server) putResolver(c *call) error {
+func (s *Server) putResolver(c *request) error {
 	u := schema.Upload{Module: c.body, Measure: true}
 	var err error
-	if u.Check, err = c.query.word("check", schema.CheckStrict, schema.CheckSamples, schema.CheckWarn, schema.CheckOff); err != nil {
+	if u.Check, err = c.query.oneOf("check", schema.CheckStrict, schema.CheckSamples, schema.CheckWarn, schema.CheckOff); err != nil {
 		return err
 	}
 	if u.Retry, err = c.query.boolean("retry", false); err != nil {
@@ -98,7 +97,7 @@ func (s *Server) putResolver(c *call) error {
 		return badRequest("builtin= names no module")
 	case isBuiltin:
 	case len(c.body) == 0:
-		return badRequest("the body is to be the module, or the query is to say builtin=NAME")
+		return badRequest("send a module as the body, or specify builtin=NAME")
 	case httptext.IsMultipart(contentType):
 		parts, err := httptext.ModuleParts(contentType, c.body, maxCheckSamples)
 		if err != nil {
@@ -115,16 +114,16 @@ func (s *Server) putResolver(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, up)
+	return c.respondJSON(fasthttp.StatusOK, up)
 }
 
 // removeResolver is DELETE /v1/keyspaces/{keyspace}/resolver.
-func (s *Server) removeResolver(c *call) error {
-	return c.nothing(s.o.Resolvers.Remove(c.context, c.keyspace))
+func (s *Server) removeResolver(c *request) error {
+	return c.noContent(s.o.Resolvers.Remove(c.context, c.keyspace))
 }
 
 // rollbackResolver is POST /v1/keyspaces/{keyspace}/resolver/rollback.
-func (s *Server) rollbackResolver(c *call) error {
+func (s *Server) rollbackResolver(c *request) error {
 	var body struct {
 		Version *int `json:"version"`
 	}
@@ -132,29 +131,29 @@ func (s *Server) rollbackResolver(c *call) error {
 		return err
 	}
 	if body.Version == nil {
-		return badRequest(`rollback wants {"version":n}`)
+		return badRequest(`rollback requires {"version":n}`)
 	}
 	v, err := s.o.Resolvers.Rollback(c.context, c.keyspace, *body.Version)
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, v)
+	return c.respondJSON(fasthttp.StatusOK, v)
 }
 
 // releaseResolver is POST /v1/keyspaces/{keyspace}/resolver/release.
-func (s *Server) releaseResolver(c *call) error {
+func (s *Server) releaseResolver(c *request) error {
 	res, err := s.o.Resolvers.Release(c.context, c.keyspace)
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, res)
+	return c.respondJSON(fasthttp.StatusOK, res)
 }
 
 // maxTrySiblings bounds a trial merge, which holds all its siblings in memory at once.
 const maxTrySiblings = 128
 
 // tryResolver is POST /v1/keyspaces/{keyspace}/resolver/try.
-func (s *Server) tryResolver(c *call) error {
+func (s *Server) tryResolver(c *request) error {
 	var body schema.TryRequest
 	if err := c.decode(&body); err != nil {
 		return err
@@ -167,14 +166,15 @@ func (s *Server) tryResolver(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, res)
+	return c.respondJSON(fasthttp.StatusOK, res)
 }
 
-// maxCheckSamples bounds the samples of a law check: it tests what time allows, and more values do not find more.
+// maxCheckSamples limits the samples of a law check. The check has a time limit, so more samples
+// would not find more violations.
 const maxCheckSamples = 256
 
 // checkResolver is POST /v1/keyspaces/{keyspace}/resolver/check.
-func (s *Server) checkResolver(c *call) error {
+func (s *Server) checkResolver(c *request) error {
 	var body struct {
 		Samples *[][]byte `json:"samples_base64"`
 	}
@@ -182,7 +182,7 @@ func (s *Server) checkResolver(c *call) error {
 		return err
 	}
 	if body.Samples == nil {
-		return badRequest(`check wants {"samples_base64":[…]}; an empty list takes the samples of the module and values of the keyspace alone`)
+		return badRequest(`check requires {"samples_base64":[…]}; with an empty list, only the module's samples and stored values are used`)
 	}
 	if n := len(*body.Samples); n > maxCheckSamples {
 		return badRequest("a law check takes at most %d samples, not %d", maxCheckSamples, n)
@@ -192,5 +192,5 @@ func (s *Server) checkResolver(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, res)
+	return c.respondJSON(fasthttp.StatusOK, res)
 }

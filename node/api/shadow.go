@@ -7,12 +7,12 @@ import (
 	"dynamo/node/schema"
 )
 
-// candidate is the body of the calls that name an uploaded version.
+// candidate is a request body that names an uploaded resolver version.
 type candidate struct {
 	SHA256 string `json:"sha256"`
 }
 
-// shadowRoutes are those of versions that are tested before they are active.
+// shadowRoutes returns the routes for testing a resolver version before it is activated.
 func (s *Server) shadowRoutes() []resource {
 	return []resource{
 		{pattern: "/v1/keyspaces/{keyspace}/resolver/shadow", endpoints: []endpoint{
@@ -30,7 +30,7 @@ func (s *Server) shadowRoutes() []resource {
 }
 
 // startShadow is POST /v1/keyspaces/{keyspace}/resolver/shadow.
-func (s *Server) startShadow(c *call) error {
+func (s *Server) startShadow(c *request) error {
 	var body candidate
 	if err := c.decode(&body); err != nil {
 		return err
@@ -39,32 +39,33 @@ func (s *Server) startShadow(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, res)
+	return c.respondJSON(fasthttp.StatusOK, res)
 }
 
 // showShadow is GET /v1/keyspaces/{keyspace}/resolver/shadow.
-func (s *Server) showShadow(c *call) error {
+func (s *Server) showShadow(c *request) error {
 	res, err := s.o.Resolvers.ShadowStatus(c.context, c.keyspace)
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, res)
+	return c.respondJSON(fasthttp.StatusOK, res)
 }
 
 // stopShadow is DELETE /v1/keyspaces/{keyspace}/resolver/shadow.
-func (s *Server) stopShadow(c *call) error {
-	return c.nothing(s.o.Resolvers.StopShadow(c.context, c.keyspace))
+func (s *Server) stopShadow(c *request) error {
+	return c.noContent(s.o.Resolvers.StopShadow(c.context, c.keyspace))
 }
 
-// promoteResolver is POST /v1/keyspaces/{keyspace}/resolver/promote. Without a body it is the shadow's candidate.
-func (s *Server) promoteResolver(c *call) error {
+// promoteResolver is POST /v1/keyspaces/{keyspace}/resolver/promote. Without a body, it promotes
+// the version that runs in shadow mode.
+func (s *Server) promoteResolver(c *request) error {
 	var body candidate
 	if len(c.body) > 0 {
 		if err := c.decode(&body); err != nil {
 			return err
 		}
 	}
-	check, err := c.query.word("check", schema.CheckStrict, schema.CheckSamples, schema.CheckWarn, schema.CheckOff)
+	check, err := c.query.oneOf("check", schema.CheckStrict, schema.CheckSamples, schema.CheckWarn, schema.CheckOff)
 	if err != nil {
 		return err
 	}
@@ -72,5 +73,5 @@ func (s *Server) promoteResolver(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, up)
+	return c.respondJSON(fasthttp.StatusOK, up)
 }

@@ -21,12 +21,12 @@ const (
 	mediaNDJSON    = "application/x-ndjson"
 )
 
-// answerSiblings shows a conflict: 300, as multipart or as JSON.
-func (c *call) answerSiblings(a coordinator.Response) error {
+// respondSiblings responds with 300 and the siblings, as multipart or JSON.
+func (c *request) respondSiblings(a coordinator.Response) error {
 	r := &c.ctx.Response
 	r.SetStatusCode(fasthttp.StatusMultipleChoices)
 	if httptext.Prefers(c.list("Accept"), mediaJSON, mediaMultipart) {
-		return c.answerJSON(fasthttp.StatusMultipleChoices, schema.Siblings{
+		return c.respondJSON(fasthttp.StatusMultipleChoices, schema.Siblings{
 			Context: a.Token, Siblings: siblingsOf(a), ResolverError: a.ResolverError, ResolverMessage: a.ResolverMessage,
 		})
 	}
@@ -54,8 +54,7 @@ func (c *call) answerSiblings(a coordinator.Response) error {
 	return nil
 }
 
-// answerJSON answers with v as JSON.
-func (c *call) answerJSON(status int, v any) error {
+func (c *request) respondJSON(status int, v any) error {
 	b, err := encodeJSON(v)
 	if err != nil {
 		return fmt.Errorf("answer: %w", err)

@@ -46,7 +46,7 @@ func splitTarget(target []byte) (path, query string, err error) {
 	return path, query, nil
 }
 
-// parseKey decodes a key as it stands in a path. A literal slash is a byte of the key like any other.
+// parseKey decodes a key from a path. Slashes are part of the key.
 func parseKey(raw string, maxBytes int) ([]byte, error) {
 	key, err := httptext.Unescape(raw, false)
 	if err != nil {
@@ -57,7 +57,7 @@ func parseKey(raw string, maxBytes int) ([]byte, error) {
 
 func checkKey(key []byte, maxBytes int) error {
 	if n := len(key); n == 0 || n > maxBytes {
-		return badKey("a key has 1 to %d bytes, this one %d", maxBytes, n)
+		return badKey("a key must have 1 to %d bytes, not %d", maxBytes, n)
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func isKeyspaceName(s string) bool {
 	return len(s) > 0 && len(s) <= maxKeyspaceName
 }
 
-// query are the decoded parameters of a request.
+// query holds the decoded parameters of a request.
 type query []param
 
 type param struct{ name, value string }
@@ -87,8 +87,8 @@ func (q query) get(name string) (string, bool) {
 	return q[i].value, true
 }
 
-// parseQuery decodes a query. A parameter that is not in known, or that is given twice, is an error: a
-// misspelt quorum must not silently be the default one.
+// parseQuery decodes a query string. It rejects unknown and repeated parameters, so that a typo
+// does not silently select the default quorum.
 func parseQuery(raw string, known []string) (query, error) {
 	var q query
 	for piece := range strings.SplitSeq(raw, "&") {

@@ -31,14 +31,14 @@ func (s *Server) trashRoutes() []resource {
 }
 
 // listTrash is GET /v1/trash. It lists the keyspaces that the token may see.
-func (s *Server) listTrash(c *call) error {
+func (s *Server) listTrash(c *request) error {
 	trash := s.o.Keyspaces.Trash()
-	trash.Keyspaces = slices.DeleteFunc(trash.Keyspaces, func(k schema.TrashedKeyspace) bool { return !c.grant.sees(k.Name) })
-	return c.answerJSON(fasthttp.StatusOK, trash)
+	trash.Keyspaces = slices.DeleteFunc(trash.Keyspaces, func(k schema.TrashedKeyspace) bool { return !c.grant.covers(k.Name) })
+	return c.respondJSON(fasthttp.StatusOK, trash)
 }
 
 // undeleteKeyspace is POST /v1/keyspaces/{keyspace}/undelete.
-func (s *Server) undeleteKeyspace(c *call) error {
+func (s *Server) undeleteKeyspace(c *request) error {
 	generation, err := c.query.generation()
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func (s *Server) undeleteKeyspace(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.answerJSON(fasthttp.StatusOK, info)
+	return c.respondJSON(fasthttp.StatusOK, info)
 }
 
 func (q query) generation() (uint64, error) {

@@ -41,7 +41,7 @@ func operationLimit(media string, maxValueBytes int) int {
 }
 
 // makeOperation turns r, whose Value is the body of a request or batch line, into an operation.
-func (c *call) makeOperation(r *coordinator.WriteRequest) error {
+func (c *request) makeOperation(r *coordinator.WriteRequest) error {
 	ks, err := c.s.o.Keyspaces.Keyspace(r.Keyspace)
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func decodeChange(body []byte, maxValueBytes int) (base *causal.Value, value cau
 	if err := checkContentType("content_type", doc.ContentType); err != nil {
 		return nil, value, err
 	}
-	value = causal.Value{Bytes: *doc.Value, ContentType: shownType(doc.ContentType)}
+	value = causal.Value{Bytes: *doc.Value, ContentType: safeContentType(doc.ContentType)}
 	base = &causal.Value{Deleted: true}
 	if doc.Base != nil {
 		base = &causal.Value{Bytes: *doc.Base, ContentType: value.ContentType}
@@ -93,7 +93,7 @@ func decodeChange(body []byte, maxValueBytes int) (base *causal.Value, value cau
 }
 
 // idempotencyKey returns the Idempotency-Key header without quotes, or "" if there is none.
-func (c *call) idempotencyKey() (string, error) {
+func (c *request) idempotencyKey() (string, error) {
 	lines := c.header.PeekAll(headerIdempotencyKey)
 	if len(lines) == 0 {
 		return "", nil

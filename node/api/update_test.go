@@ -35,7 +35,7 @@ func (r recordingKV) List(context.Context, coordinator.ListRequest) (coordinator
 	return coordinator.ListPage{Entries: []coordinator.ListEntry{{Key: []byte("k"), Answer: &r.answer}}}, nil
 }
 
-func startRecording(t *testing.T, a coordinator.Response) (*house, chan coordinator.WriteRequest) {
+func startRecording(t *testing.T, a coordinator.Response) (*testServer, chan coordinator.WriteRequest) {
 	kv := recordingKV{answer: a, writes: make(chan coordinator.WriteRequest, 100)}
 	return start(t, func(o *Options) { o.KV = kv }), kv.writes
 }
@@ -223,7 +223,7 @@ func FuzzDecodeChange(f *testing.F) {
 	f.Add([]byte("null"))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		base, value, err := decodeChange(body, 8)
-		if err == nil && (len(base.Bytes) > 8 || len(value.Bytes) > 8 || value.ContentType != shownType(value.ContentType)) {
+		if err == nil && (len(base.Bytes) > 8 || len(value.Bytes) > 8 || value.ContentType != safeContentType(value.ContentType)) {
 			t.Errorf("accepted %v, %v", base, value)
 		}
 	})

@@ -10,21 +10,21 @@ import (
 	"dynamo/node/schema"
 )
 
-// What a value has beside its bytes, in both directions: another attribute is a line in each of these functions that shows it, and in
-// package schema.
+// This file converts values and their attributes to and from HTTP and JSON. A new attribute must be
+// added both here and in package schema.
 
-// defaultContentType stands for the one that a client did not send.
+// defaultContentType is used if the client sent no Content-Type.
 const defaultContentType = "application/octet-stream"
 
-// shownType is a stored content type as it may stand in a header.
-func shownType(s string) string {
+// safeContentType returns s, or the default type if s is empty or invalid in a header.
+func safeContentType(s string) string {
 	if s == "" || !httptext.IsContentType(s) {
 		return defaultContentType
 	}
 	return s
 }
 
-// bytesOf is never nil, so that an empty value is an empty string in JSON and not null.
+// bytesOf never returns nil, so that an empty value is "" in JSON instead of null.
 func bytesOf(v causal.Value) []byte {
 	if v.Bytes == nil {
 		return []byte{}
@@ -37,7 +37,7 @@ func siblingsOf(a coordinator.Response) []schema.Sibling {
 	for i, v := range a.Siblings {
 		out[i] = schema.Sibling{
 			Value:       bytesOf(v),
-			ContentType: shownType(v.ContentType),
+			ContentType: safeContentType(v.ContentType),
 			Time:        timeOf(v.TimeMs),
 			Deleted:     v.Deleted,
 			Dots:        a.DotsOf(i),
@@ -48,29 +48,29 @@ func siblingsOf(a coordinator.Response) []schema.Sibling {
 	return out
 }
 
-// maxTimeMs is the last millisecond that HTTP dates and RFC 3339 can write, in the year 9999.
+// maxTimeMs is the end of the year 9999, the limit of HTTP dates and RFC 3339.
 const maxTimeMs = 253402300799999
 
 func timeOf(ms uint64) time.Time { return time.UnixMilli(int64(min(ms, maxTimeMs))).UTC() }
 
-func show(a coordinator.Response) schema.Answer {
+func answerOf(a coordinator.Response) schema.Answer {
 	s := schema.Answer{Context: a.Token, Inexact: a.Inexact, Expires: deadlineOf(a.ExpiresMs)}
 	if !a.Found() {
 		return s
 	}
-	s.ETag, s.Count, s.Merged = a.ETag, count(a), a.Merged
+	s.ETag, s.Count, s.Merged = a.ETag, siblingCount(a), a.Merged
 	s.ResolverError, s.ResolverMessage = a.ResolverError, a.ResolverMessage
 	if len(a.Siblings) > 0 {
 		s.Siblings = siblingsOf(a)
 		return s
 	}
 	b, t := bytesOf(*a.Value), timeOf(a.Value.TimeMs)
-	s.Value, s.Time, s.ContentType = &b, &t, shownType(a.Value.ContentType)
+	s.Value, s.Time, s.ContentType = &b, &t, safeContentType(a.Value.ContentType)
 	s.Meta = metadataOf(*a.Value)
 	return s
 }
 
-// sizeOf is about what s takes in JSON, in bytes.
+// sizeOf estimates the size of s in JSON, in bytes.
 func sizeOf(s schema.Answer) int {
 	n := 512 + metadataSize(s.Meta)
 	if s.Value != nil {
@@ -83,7 +83,7 @@ func sizeOf(s schema.Answer) int {
 }
 
 // value returns the body of a write with its content type.
-func (c *call) value() (causal.Value, error) {
+func (c *request) value() (causal.Value, error) {
 	v := causal.Value{Bytes: c.body, ContentType: string(c.header.ContentType())}
 	if v.ContentType == "" {
 		v.ContentType = defaultContentType
@@ -98,19 +98,19 @@ func checkContentType(field, contentType string) error {
 	return nil
 }
 
-// answerValue shows a lone value.
-func (c *call) answerValue(v *causal.Value) {
+// respondValue responds with a single value.
+func (c *request) respondValue(v *causal.Value) {
 	r := &c.ctx.Response
-	r.Header.SetContentType(shownType(v.ContentType))
+	r.Header.SetContentType(safeContentType(v.ContentType))
 	r.SetBodyRaw(v.Bytes)
-	// For HEAD of an empty value, which would go without.
+	// Otherwise HEAD of an empty value would have no Content-Length.
 	r.Header.SetContentLength(len(v.Bytes))
 }
 
-// partHeader is that of a sibling in a multipart answer.
-func (c *call) partHeader(v causal.Value) textproto.MIMEHeader {
+// partHeader returns the header for a sibling in a multipart response.
+func (c *request) partHeader(v causal.Value) textproto.MIMEHeader {
 	h := textproto.MIMEHeader{}
-	h.Set("Content-Type", shownType(v.ContentType))
+	h.Set("Content-Type", safeContentType(v.ContentType))
 	h.Set("Last-Modified", c.httpDate(v.TimeMs))
 	if v.Deleted {
 		h.Set(headerDeleted, "true")
@@ -119,7 +119,7 @@ func (c *call) partHeader(v causal.Value) textproto.MIMEHeader {
 	return h
 }
 
-// lineValue is that of a line of a batch.
+// lineValue returns the value of a batch line.
 func lineValue(l schema.BatchLine) causal.Value {
-	return causal.Value{Bytes: *l.Value, ContentType: shownType(l.ContentType)}
+	return causal.Value{Bytes: *l.Value, ContentType: safeContentType(l.ContentType)}
 }

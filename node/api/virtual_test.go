@@ -9,7 +9,7 @@ import (
 )
 
 // onVirtualTime runs test against a server on virtual time. connect opens an in-memory connection.
-func onVirtualTime(t *testing.T, change func(*Options), test func(t *testing.T, h *house, connect func() *wire)) {
+func onVirtualTime(t *testing.T, change func(*Options), test func(t *testing.T, h *testServer, connect func() *wire)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // fasthttp's worker pool exits after a sleep

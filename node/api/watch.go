@@ -27,7 +27,7 @@ func (s *Server) watchRoutes() []resource {
 
 // admitWatcher counts a stream or a long poll against max_watchers, until releaseWatcher. The request
 // gives up its slot, because it will mostly wait.
-func (c *call) admitWatcher() error {
+func (c *request) admitWatcher() error {
 	s := c.s
 	if s.o.Feed == nil {
 		return &problem.Error{Code: problem.Conflict, Detail: "this server was started without support for watches"}
@@ -39,19 +39,19 @@ func (c *call) admitWatcher() error {
 		return &problem.Error{Code: problem.Overloaded, Detail: detail, Retryable: true}
 	}
 	c.gate().Leave()
-	c.isHeld = false
+	c.hasSlot = false
 	return nil
 }
 
 func (s *Server) releaseWatcher() { s.watchers.Add(-1) }
 
 // reauthorizer returns a function that fails once a reload has revoked the request's access.
-func (c *call) reauthorizer() func() error {
+func (c *request) reauthorizer() func() error {
 	s, keyspace, header := c.s, c.keyspace, string(c.header.Peek("Authorization"))
-	var checked *guard
+	var checked *authenticator
 	var err error
 	return func() error {
-		if current := s.guard.Load(); current != checked {
+		if current := s.authenticator.Load(); current != checked {
 			checked = current
 			var g *grant
 			if g, err = current.authenticate(header); err == nil {
@@ -63,7 +63,7 @@ func (c *call) reauthorizer() func() error {
 }
 
 // watch is GET /v1/watch/{keyspace}.
-func (s *Server) watch(c *call) error {
+func (s *Server) watch(c *request) error {
 	r, err := c.watchRequest()
 	if err != nil {
 		return err
@@ -100,10 +100,10 @@ func (s *Server) watch(c *call) error {
 	return nil
 }
 
-func (c *call) watchRequest() (r feed.Request, err error) {
+func (c *request) watchRequest() (r feed.Request, err error) {
 	prefix, _ := c.query.get("prefix")
 	if limit := c.s.o.Limits.MaxKeyBytes; len(prefix) > limit {
-		return r, badKey("prefix has %d bytes, more than a key's %d", len(prefix), limit)
+		return r, badKey("prefix has %d bytes; the limit is %d (max_key_bytes)", len(prefix), limit)
 	}
 	// A browser reconnects with the original URL, so its header is newer than the parameter.
 	since, _ := c.query.get("since")
@@ -116,7 +116,7 @@ func (c *call) watchRequest() (r feed.Request, err error) {
 }
 
 // runStream writes the response of a watch. It runs in its own goroutine, after the handler.
-func (c *call) runStream(stream *feed.Stream, w *eventWriter) {
+func (c *request) runStream(stream *feed.Stream, w *eventWriter) {
 	s := c.s
 	defer func() {
 		if v := recover(); v != nil {

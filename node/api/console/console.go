@@ -1,5 +1,5 @@
-// Package console holds the web console: plain HTML, CSS and ES modules, embedded in the binary and compressed when first asked
-// for. Package api serves them. There is no build step: what lies in files is what browsers get.
+// Package console embeds the web console, which package api serves. It consists of plain HTML, CSS
+// and ES modules in the directory files, without a build step. Start with [Files].
 package console
 
 import (
@@ -18,8 +18,8 @@ import (
 //go:embed files
 var files embed.FS
 
-// Policy is the Content-Security-Policy of the page: nothing comes from elsewhere, and Trusted Types turn any use of innerHTML
-// into an error, so that stored text is never parsed as HTML.
+// Policy is the console's Content-Security-Policy. It forbids external resources. Trusted Types
+// make any use of innerHTML an error, so stored text is never parsed as HTML.
 const Policy = "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // index is served at the root.
@@ -27,15 +27,15 @@ const index = "index.html"
 
 // File is one file of the console, ready to be sent.
 type File struct {
-	// Path is where it is served: "/" is the page itself.
+	// Path is the URL path. The index page has "/".
 	Path        string
 	ContentType string
 	Plain       Body
-	// Gzip compresses the file once: most processes never send it.
+	// Gzip compresses the file on first use, because most processes never serve it.
 	Gzip func() (Body, error)
 }
 
-// Body is a file in one encoding. ETag names these very bytes, so that no cache takes one encoding for the other.
+// Body is a file in one encoding. Each encoding has its own ETag, so caches cannot confuse them.
 type Body struct {
 	Bytes []byte
 	ETag  string
@@ -77,7 +77,7 @@ func load(name string) (File, error) {
 	return f, err
 }
 
-// contentType does not ask package mime, whose answers depend on the machine.
+// contentType avoids package mime, whose results depend on the machine.
 func contentType(name string) string {
 	switch path.Ext(name) {
 	case ".html":

@@ -1,4 +1,5 @@
-// Package door is the listener of the HTTP port. It limits and tracks connections, and terminates TLS.
+// Package door implements the listener of the HTTP port. A [Door] limits and tracks connections,
+// and terminates TLS.
 package door
 
 import (
@@ -16,16 +17,15 @@ import (
 )
 
 const (
-	// lingerTime and lingerBytes bound how long a connection that is closed with the request unread goes
-	// on reading: closed at once, the kernel would reset it and the client might never see the answer.
+	// lingerTime and lingerBytes limit how much of an unread request Close discards. Closing
+	// immediately would reset the connection, and the client might lose the response.
 	lingerTime  = time.Second
 	lingerBytes = 64 << 20
 	// MaxRefusing is the number of refused connections that may linger at a time.
 	MaxRefusing = 64
 	// refuseTimeout bounds the TLS handshake of a refused connection.
 	refuseTimeout = 3 * time.Second
-	// acceptPauseMin and acceptPauseMax are the waits after a failed accept, such as for want of file
-	// descriptors.
+	// acceptPauseMin and acceptPauseMax bound the backoff after a failed accept.
 	acceptPauseMin = 5 * time.Millisecond
 	acceptPauseMax = time.Second
 )
@@ -53,22 +53,22 @@ type Options struct {
 	Logger           *slog.Logger
 }
 
-// Door is a listener with a limit of connections. It knows every connection until it is closed, so
-// that whoever shuts it can wait for them.
+// Door is a listener with a connection limit. It tracks open connections, so that shutdown can wait
+// for them.
 type Door struct {
 	net.Listener
 	o Options
-	// stop is closed, and left is how the listener was closed, once leave is done.
-	stop  chan struct{}
-	leave sync.Once
-	left  error
+	// Leave closes stop and stores the result of Listener.Close in closeErr.
+	stop      chan struct{}
+	closeOnce sync.Once
+	closeErr  error
 
-	// refusing bounds and wg counts the goroutines that say no.
+	// refusing limits and wg tracks the goroutines that reject connections.
 	refusing chan struct{}
 	wg       sync.WaitGroup
 
-	// mu guards the open connections. Once closed is set none is added; empty is closed when it is set and
-	// the last one has gone.
+	// mu guards the open connections. None are added after closed is set, and empty is then closed
+	// when the last connection ends.
 	mu struct {
 		sync.Mutex
 		conns  map[*conn]struct{}
@@ -79,7 +79,7 @@ type Door struct {
 	}
 }
 
-// New returns a Door in front of a listener.
+// New returns a Door that wraps l.
 func New(l net.Listener, o Options) *Door {
 	d := &Door{Listener: l, o: o, stop: make(chan struct{}), refusing: make(chan struct{}, MaxRefusing)}
 	d.mu.conns = make(map[*conn]struct{})
@@ -87,8 +87,8 @@ func New(l net.Listener, o Options) *Door {
 	return d
 }
 
-// Accept implements net.Listener. It returns an error only when the door is shut: the server would stop
-// for good at the first one, and running out of file descriptors is no reason to.
+// Accept implements net.Listener. It fails only after the listener is closed. Other errors, such as
+// running out of file descriptors, are retried because they would stop the HTTP server.
 func (d *Door) Accept() (net.Conn, error) {
 	pause := acceptPauseMin
 	for {
@@ -100,10 +100,10 @@ func (d *Door) Accept() (net.Conn, error) {
 				return in, nil
 			}
 			continue
-		case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) || d.IsLeft():
+		case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) || d.Draining():
 			return nil, net.ErrClosed
 		}
-		d.o.Logger.Warn("connections cannot be accepted", "err", err)
+		d.o.Logger.Warn("failed to accept connection", "err", err)
 		t := time.NewTimer(pause)
 		select {
 		case <-t.C:
@@ -115,7 +115,7 @@ func (d *Door) Accept() (net.Conn, error) {
 	}
 }
 
-// admit takes a connection in, or refuses it and returns nil.
+// admit registers a connection, or rejects it and returns nil.
 func (d *Door) admit(nc net.Conn) *conn {
 	c := &conn{Conn: nc, door: d, opened: d.o.Now()}
 	d.mu.Lock()
@@ -128,7 +128,7 @@ func (d *Door) admit(nc net.Conn) *conn {
 	d.mu.Unlock()
 	switch {
 	case shut:
-		_ = nc.Close() // nobody is served any more, and nothing was sent
+		_ = nc.Close() // shutting down; nothing was sent
 		return nil
 	case full:
 		d.refuse(c)
@@ -144,14 +144,14 @@ func (d *Door) refuse(c *conn) {
 	case d.refusing <- struct{}{}:
 		d.wg.Go(func() {
 			defer func() { <-d.refusing }()
-			d.sayNo(c, true)
+			d.writeRefusal(c, true)
 		})
 	default:
-		d.sayNo(c, false)
+		d.writeRefusal(c, false)
 	}
 }
 
-func (d *Door) sayNo(c *conn, mayWait bool) {
+func (d *Door) writeRefusal(c *conn, mayWait bool) {
 	defer c.Close()
 	c.linger.Store(mayWait)
 	if d.o.TLS != nil {
@@ -165,22 +165,23 @@ func (d *Door) sayNo(c *conn, mayWait bool) {
 			return
 		}
 	}
-	// The answer fits the empty buffer of a new connection, so this does not wait for the client.
+	// The response fits in the send buffer of a new connection, so Write does not block.
 	if _, err := c.Write(d.o.Response(ErrLimit)); err != nil {
 		d.o.Logger.Debug("refused connection", "err", err)
 	}
 }
 
-// Leave closes the listener. The connections can still be used, and whoever answers on one should say that it ends.
+// Leave closes the listener and starts draining. Open connections remain usable, but their
+// responses should have "Connection: close".
 func (d *Door) Leave() error {
-	d.leave.Do(func() {
+	d.closeOnce.Do(func() {
 		close(d.stop)
-		d.left = d.Listener.Close()
+		d.closeErr = d.Listener.Close()
 	})
-	return d.left
+	return d.closeErr
 }
 
-// Shut is Leave, and closes every connection that waits for a request; those at work go on.
+// Shut calls Leave and closes all idle connections. Requests in progress continue.
 func (d *Door) Shut() error {
 	err := d.Leave()
 	d.mu.Lock()
@@ -191,7 +192,7 @@ func (d *Door) Shut() error {
 	d.mu.closed = true
 	for c := range d.mu.conns {
 		if !c.active.Load() {
-			_ = c.Conn.Close() // its worker sees the end and gives the connection back
+			_ = c.Conn.Close() // its worker gets a read error and releases the connection
 		}
 	}
 	if len(d.mu.conns) == 0 {
@@ -203,8 +204,8 @@ func (d *Door) Shut() error {
 // Close implements net.Listener.
 func (d *Door) Close() error { return d.Shut() }
 
-// IsLeft reports whether nobody is let in any more.
-func (d *Door) IsLeft() bool {
+// Draining reports whether the Door has stopped accepting connections.
+func (d *Door) Draining() bool {
 	select {
 	case <-d.stop:
 		return true
@@ -213,19 +214,24 @@ func (d *Door) IsLeft() bool {
 	}
 }
 
-// Abort cuts off every connection that is still open.
+// IsLeft is the former name of Draining.
+//
+// Deprecated: Use [Door.Draining].
+func (d *Door) IsLeft() bool { return d.Draining() }
+
+// Abort closes all open connections, including those with a request in progress.
 func (d *Door) Abort() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for c := range d.mu.conns {
-		_ = c.Conn.Close() // whoever works on it finds out
+		_ = c.Conn.Close() // its worker gets an I/O error
 	}
 }
 
-// Empty is closed once the door is shut and the last connection has gone.
+// Empty returns a channel that is closed after Shut, once no connections remain.
 func (d *Door) Empty() <-chan struct{} { return d.mu.empty }
 
-// Wait waits for those who say no.
+// Wait waits for the goroutines that reject connections.
 func (d *Door) Wait() { d.wg.Wait() }
 
 func (d *Door) forget(c *conn) {
@@ -241,7 +247,7 @@ func (d *Door) forget(c *conn) {
 	}
 }
 
-// Count is how many connections are open.
+// Count returns the number of open connections.
 func (d *Door) Count() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -266,11 +272,11 @@ type conn struct {
 
 	// active is set while a request is read or answered.
 	active atomic.Bool
-	// linger lets Close read on for a moment.
+	// linger makes Close discard pending input first.
 	linger  atomic.Bool
 	closed  atomic.Bool
 	onClose atomic.Pointer[func()]
-	// ended is set once the client has closed its side and all it sent was read.
+	// ended is set when Read reaches EOF.
 	ended atomic.Bool
 }
 
@@ -294,20 +300,21 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// SetActive says whether a request of the connection is being read or answered: then Shut leaves it alone.
+// SetActive records whether the connection has a request in progress. Shut skips active
+// connections.
 func SetActive(nc net.Conn, active bool) {
 	if c, ok := nc.(*conn); ok {
 		c.active.Store(active)
 	}
 }
 
-// HasEnded reports whether the client's side of the connection was read to its end.
+// HasEnded reports whether a read of the connection has reached EOF.
 func HasEnded(nc net.Conn) bool {
 	c, ok := nc.(*conn)
 	return ok && c.ended.Load()
 }
 
-// LingerOn makes the connection read on for a moment when it is closed.
+// LingerOn makes Close discard pending input for up to lingerTime.
 func LingerOn(nc net.Conn) {
 	if c, ok := nc.(*conn); ok {
 		c.linger.Store(true)

@@ -6,13 +6,13 @@ import (
 	"unicode/utf8"
 )
 
-// HeaderText makes a header's value of any text, in at most so many bytes: it stays readable where it is ASCII, and the
-// rest is percent-encoded as in a URL, so that clients get it back. Text that is cut ends in "...".
-func HeaderText(s string, most int) string {
+// HeaderText encodes s as a header value of at most maxBytes. Printable ASCII stays readable and
+// the rest is percent-encoded. Truncated text ends in "...".
+func HeaderText(s string, maxBytes int) string {
 	s = strings.Join(strings.Fields(strings.ToValidUTF8(s, "\ufffd")), " ")
 	const cut = "..."
 	var b strings.Builder
-	end := 0 // of what leaves room for cut
+	end := 0 // length of the longest prefix that leaves room for cut
 	for _, r := range s {
 		if r >= ' ' && r < 0x7f && r != '%' {
 			b.WriteRune(r)
@@ -21,10 +21,10 @@ func HeaderText(s string, most int) string {
 				fmt.Fprintf(&b, "%%%02X", c)
 			}
 		}
-		if b.Len() > most {
+		if b.Len() > maxBytes {
 			return b.String()[:end] + cut
 		}
-		if b.Len() <= most-len(cut) {
+		if b.Len() <= maxBytes-len(cut) {
 			end = b.Len()
 		}
 	}

@@ -1,5 +1,5 @@
-// Package httptext reads and writes the small texts of HTTP: media types, entity tags, percent-encoding,
-// cursors. It is pure, and total on any bytes.
+// Package httptext parses and formats media types, entity tags, percent-encoding, cursors and
+// multipart uploads. Its functions have no side effects and are safe for arbitrary input.
 package httptext
 
 import (
@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// Prefers reports whether an Accept header ranks media type a above b (RFC 9110, section 12.5.1). A tie
-// goes to the one that is named more exactly, and then to b, the default.
+// Prefers reports whether an Accept header ranks media type a above b (RFC 9110, section 12.5.1).
+// The more specific match breaks a tie. Otherwise b, the default, wins.
 func Prefers(accept, a, b string) bool {
 	qa, sa := quality(accept, a)
 	qb, sb := quality(accept, b)
@@ -22,14 +22,14 @@ func Prefers(accept, a, b string) bool {
 	return qa > 0 && sa > sb
 }
 
-// quality is the weight of a media type in an Accept header, and how exactly the header names it: 2 the
-// type itself, 1 type/*, 0 anything.
-func quality(accept, media string) (q float64, exactness int) {
+// quality returns the weight of a media type in an Accept header, and the specificity of the match:
+// 2 for the exact type, 1 for type/* and 0 for */*.
+func quality(accept, media string) (q float64, specificity int) {
 	if strings.TrimSpace(accept) == "" {
 		return 1, 0
 	}
 	kind, _, _ := strings.Cut(media, "/")
-	exactness = -1
+	specificity = -1
 	for item := range strings.SplitSeq(accept, ",") {
 		name, params, _ := strings.Cut(item, ";")
 		n := -1
@@ -41,11 +41,11 @@ func quality(accept, media string) (q float64, exactness int) {
 		case "*/*":
 			n = 0
 		}
-		if n > exactness {
-			q, exactness = weight(params), n
+		if n > specificity {
+			q, specificity = weight(params), n
 		}
 	}
-	return q, exactness
+	return q, specificity
 }
 
 func weight(params string) float64 {
@@ -77,7 +77,7 @@ func MatchesETag(header, etag string) bool {
 		rest = strings.TrimLeft(rest, " \t,")
 		tag := strings.TrimPrefix(rest, "W/")
 		if !strings.HasPrefix(tag, `"`) {
-			// Not an entity tag: pass over it.
+			// Skip an item that is not an entity tag.
 			_, rest, _ = strings.Cut(rest, ",")
 			continue
 		}
@@ -98,11 +98,11 @@ func IsETag(s string) bool {
 	return len(s) >= 2 && s[0] == '"' && strings.IndexByte(s[1:], '"') == len(s)-2
 }
 
-// MaxContentTypeBytes bounds a content type; it goes into every answer's headers.
+// MaxContentTypeBytes limits a stored content type, which every read returns in a header.
 const MaxContentTypeBytes = 255
 
-// IsContentType reports whether s may stand in a header: printable ASCII, not too long. Line ends in it
-// would be headers of the client's or the resolver's making.
+// IsContentType reports whether s is printable ASCII of at most MaxContentTypeBytes. This prevents
+// header injection by clients and resolvers.
 func IsContentType(s string) bool {
 	return len(s) <= MaxContentTypeBytes && IsPrintable(s)
 }
@@ -117,17 +117,17 @@ func IsPrintable(s string) bool {
 	return true
 }
 
-// MediaType is a Content-Type without its parameters, in lower case.
+// MediaType returns a Content-Type without its parameters, in lower case.
 func MediaType(contentType string) string {
 	name, _, _ := strings.Cut(contentType, ";")
 	return strings.ToLower(strings.TrimSpace(name))
 }
 
-// base64Prefix marks a cursor that is no UTF-8 and so no JSON string.
+// base64Prefix marks a base64 cursor. JSON strings cannot carry invalid UTF-8.
 const base64Prefix = "base64:"
 
-// EncodeCursor writes a key as the string to go on after: itself, but in base64 if it is no UTF-8 or
-// could be taken for that.
+// EncodeCursor returns the pagination cursor for a key: the key itself, or its base64 form if the
+// key is invalid UTF-8 or starts with base64Prefix.
 func EncodeCursor(key []byte) string {
 	if isPlainCursor(key) {
 		return string(key)
@@ -135,7 +135,7 @@ func EncodeCursor(key []byte) string {
 	return base64Prefix + base64.StdEncoding.EncodeToString(key)
 }
 
-// DecodeCursor reads what EncodeCursor wrote; anything else is a key as it stands.
+// DecodeCursor reverses EncodeCursor. It treats any other string as a literal key.
 func DecodeCursor(s string) []byte {
 	rest, ok := strings.CutPrefix(s, base64Prefix)
 	if !ok {
@@ -152,8 +152,8 @@ func isPlainCursor(key []byte) bool {
 	return utf8.Valid(key) && !strings.HasPrefix(string(key), base64Prefix)
 }
 
-// Unescape decodes percent-encoding strictly and once. Where isQuery is set, '+' stands for a space, as
-// forms have it; in a path it is itself.
+// Unescape strictly decodes one level of percent-encoding. '+' means a space only if isQuery is
+// set.
 func Unescape(s string, isQuery bool) ([]byte, error) {
 	out := make([]byte, 0, len(s))
 	for i := 0; i < len(s); i++ {
@@ -167,7 +167,7 @@ func Unescape(s string, isQuery bool) ([]byte, error) {
 			hi, okHi := unhex(s[i+1])
 			lo, okLo := unhex(s[i+2])
 			if !okHi || !okLo {
-				return nil, fmt.Errorf("%q is no percent-encoded byte", s[i:i+3])
+				return nil, fmt.Errorf("%q is not a percent-encoded byte", s[i:i+3])
 			}
 			out = append(out, hi<<4|lo)
 			i += 2
@@ -190,7 +190,7 @@ func unhex(c byte) (byte, bool) {
 	return 0, false
 }
 
-// ParseDate reads a date in any of the three forms that HTTP has (RFC 9110, section 5.6.7).
+// ParseDate parses any of the three HTTP date formats (RFC 9110, section 5.6.7).
 func ParseDate(s string) (time.Time, error) {
 	for _, layout := range []string{"Mon, 02 Jan 2006 15:04:05 GMT", time.RFC850, time.ANSIC} {
 		if t, err := time.Parse(layout, s); err == nil {

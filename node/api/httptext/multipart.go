@@ -10,16 +10,16 @@ import (
 	"strings"
 )
 
-// IsMultipart reports whether a Content-Type says multipart/form-data or multipart/mixed.
+// IsMultipart reports whether a Content-Type is multipart/form-data or multipart/mixed.
 func IsMultipart(contentType string) bool {
 	m := MediaType(contentType)
 	return m == "multipart/form-data" || m == "multipart/mixed"
 }
 
-// Parts are those of an upload. They are copies.
+// Parts holds the parts of a resolver upload. They do not alias the request body.
 type Parts struct {
 	Module, Config []byte
-	// Media is the type of Module as its part says.
+	// Media is the declared media type of Module.
 	Media string
 	// Samples are values for the law check, in their order.
 	Samples [][]byte
@@ -33,8 +33,8 @@ type Part struct {
 	ContentType string
 }
 
-// ModuleParts takes a multipart body apart: the part "module", the part "config" if there is one, and up to so many
-// parts each of "sample" and "operation".
+// ModuleParts parses a multipart upload: one part "module", an optional part "config", and up to
+// maxSamples parts each of "sample" and "operation".
 func ModuleParts(contentType string, body []byte, maxSamples int) (Parts, error) {
 	_, params, err := mime.ParseMediaType(contentType)
 	if err != nil {
@@ -70,7 +70,7 @@ func ModuleParts(contentType string, body []byte, maxSamples int) (Parts, error)
 		case name == "operation":
 			out.Operations = append(out.Operations, Part{content, p.Header.Get("Content-Type")})
 		default:
-			return Parts{}, fmt.Errorf("a part named %q: one part is to be module, another may be config, any others sample or operation", name)
+			return Parts{}, fmt.Errorf("a part named %q: expected one part module, at most one config, and otherwise sample or operation", name)
 		}
 	}
 	if len(out.Module) == 0 {
@@ -79,7 +79,7 @@ func ModuleParts(contentType string, body []byte, maxSamples int) (Parts, error)
 	return out, nil
 }
 
-// nameOf is the name in a Content-Disposition of any kind.
+// nameOf returns the name parameter of a Content-Disposition of any type.
 func nameOf(disposition string) string {
 	_, params, err := mime.ParseMediaType(disposition)
 	if err != nil {

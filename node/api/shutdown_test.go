@@ -13,9 +13,10 @@ import (
 	"time"
 )
 
-// keeper is a client that uses a connection until it is told not to, as load balancers do. It returns how many answers it got, and an
-// error if the connection was closed on it. first is told of the first answer.
-func keeper(addr string, pause time.Duration, first func()) (answers int, err error) {
+// keepAliveClient reuses a connection until it gets "Connection: close", like a load balancer. It
+// returns the number of responses, and an error if the connection closed unannounced. It calls
+// first after the first response.
+func keepAliveClient(addr string, pause time.Duration, first func()) (answers int, err error) {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		return 0, err
@@ -44,8 +45,8 @@ func keeper(addr string, pause time.Duration, first func()) (answers int, err er
 	}
 }
 
-// TestCloseTellsClients: a connection that is in use ends with an answer that says so, never with a request that nobody answers.
-func TestCloseTellsClients(t *testing.T) {
+// At shutdown, a busy connection ends with "Connection: close", never with an unanswered request.
+func TestCloseSendsConnectionClose(t *testing.T) {
 	h := start(t, func(o *Options) { o.Farewell = time.Hour })
 	var wg sync.WaitGroup
 	errs := make(chan error, 20)
@@ -53,7 +54,7 @@ func TestCloseTellsClients(t *testing.T) {
 	for i := range cap(errs) {
 		serving.Add(1)
 		wg.Go(func() {
-			answers, err := keeper(h.addr, time.Duration(1+i)*time.Millisecond, serving.Done)
+			answers, err := keepAliveClient(h.addr, time.Duration(1+i)*time.Millisecond, serving.Done)
 			if err != nil {
 				err = fmt.Errorf("connection %d, after %d answers: %w", i, answers, err)
 			}
@@ -78,11 +79,11 @@ func TestCloseTellsClients(t *testing.T) {
 	}
 }
 
-// TestCloseWaitsForNobodyIdle: a connection that nobody uses does not hold up the end, and one that is used hears of it.
-func TestCloseWaitsForNobodyIdle(t *testing.T) {
+// An idle connection does not block shutdown, and a busy one is told to close.
+func TestCloseWithIdleConnection(t *testing.T) {
 	const farewell, ready = 300 * time.Millisecond, "GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n"
 	configure := func(o *Options) { o.Farewell = farewell }
-	onVirtualTime(t, configure, func(t *testing.T, h *house, connect func() *wire) {
+	onVirtualTime(t, configure, func(t *testing.T, h *testServer, connect func() *wire) {
 		idle, used := connect(), connect()
 		idle.send(ready).read("GET").want(t, 200)
 		used.send(ready).read("GET").want(t, 200)
@@ -90,7 +91,7 @@ func TestCloseWaitsForNobodyIdle(t *testing.T) {
 		go func() { closed <- h.Close(t.Context()) }()
 		synctest.Wait()
 		if a := used.send(ready).read("GET"); !a.Close {
-			t.Error("the last answer does not say that it is")
+			t.Error("the last response lacks Connection: close")
 		} else {
 			a.problem(t, 503, "not_ready")
 		}

@@ -10,8 +10,8 @@ import (
 	"dynamo/node/problem"
 )
 
-// operationRoutes are those for load balancers and monitoring.
-func (s *Server) operationRoutes() []resource {
+// monitoringRoutes returns the routes for load balancers and monitoring.
+func (s *Server) monitoringRoutes() []resource {
 	return []resource{
 		{pattern: "/healthz", endpoints: []endpoint{{method: get, open: true, handle: s.health}}},
 		{pattern: "/readyz", endpoints: []endpoint{{method: get, open: true, params: []string{"quorum"}, handle: s.readiness}}},
@@ -19,13 +19,14 @@ func (s *Server) operationRoutes() []resource {
 	}
 }
 
-// health is GET /healthz: the process lives.
-func (s *Server) health(c *call) error { return c.text("text/plain; charset=utf-8", []byte("ok\n")) }
+// health is GET /healthz, the liveness check.
+func (s *Server) health(c *request) error { return c.text("text/plain; charset=utf-8", []byte("ok\n")) }
 
 var errStopping = errors.New("the node is stopping")
 
-// readiness is GET /readyz: the node can coordinate. With quorum=true it also reaches enough others for reads and writes.
-func (s *Server) readiness(c *call) error {
+// readiness is GET /readyz. It succeeds if the node can coordinate requests. With quorum=true,
+// enough nodes for reads and writes must also be reachable.
+func (s *Server) readiness(c *request) error {
 	quorum, err := c.query.boolean("quorum", false)
 	if err != nil {
 		return err
@@ -33,7 +34,7 @@ func (s *Server) readiness(c *call) error {
 	if err = s.o.Ready(); err == nil && quorum {
 		err = s.o.Quorum()
 	}
-	if s.door.IsLeft() {
+	if s.door.Draining() {
 		err = errStopping
 	}
 	if err != nil {
@@ -43,13 +44,13 @@ func (s *Server) readiness(c *call) error {
 }
 
 // showMetrics is GET /metrics. A collector that fails is logged and left out.
-func (s *Server) showMetrics(c *call) error {
+func (s *Server) showMetrics(c *request) error {
 	if s.o.Metrics == nil {
-		return &problem.Error{Code: problem.NotFound, Detail: "this node shows no metrics"}
+		return &problem.Error{Code: problem.NotFound, Detail: "metrics are disabled on this node"}
 	}
 	families, err := s.o.Metrics.Gather()
 	if err != nil {
-		s.log.Warn("some metrics could not be gathered", "err", err)
+		s.log.Warn("failed to gather some metrics", "err", err)
 		if len(families) == 0 {
 			return fmt.Errorf("metrics: %w", err)
 		}
@@ -65,7 +66,7 @@ func (s *Server) showMetrics(c *call) error {
 	return c.text(string(format), b.Bytes())
 }
 
-func (c *call) text(contentType string, body []byte) error {
+func (c *request) text(contentType string, body []byte) error {
 	c.ctx.Response.Header.SetContentType(contentType)
 	c.ctx.Response.SetBodyRaw(body)
 	return nil

@@ -33,7 +33,7 @@ func TestKeysStayDistinct(t *testing.T) {
 			t.Errorf("%q is not stored under %q", target, key)
 		}
 	}
-	// The same key in its two spellings.
+	// Two encodings of the same key.
 	h.do(t, "GET", "/v1/kv/ks/a%2Fb", "").want(t, 200)
 	h.do(t, "GET", "http://elsewhere/v1/kv/ks/a/b", "").want(t, 200)
 	for _, bad := range []string{"", "%", "%4", "a%zz", "%%30", strings.Repeat("a", 1025), strings.Repeat("%61", 1025)} {
@@ -64,7 +64,7 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-// Requests whose end can be read in two ways, or not at all, are refused and end the connection.
+// Ambiguous or invalid framing is rejected and closes the connection.
 func TestFraming(t *testing.T) {
 	h := start(t)
 	for name, c := range map[string]struct {
@@ -128,7 +128,7 @@ func TestFraming(t *testing.T) {
 	w.read("GET").problem(t, 400, "bad_request")
 }
 
-func TestBodyOnARequestWithoutOne(t *testing.T) {
+func TestUnexpectedBody(t *testing.T) {
 	h := start(t)
 	for _, body := range []string{"Content-Length: 30\r\n\r\nGET /healthz HTTP/1.1\r\nHost: x\r\n", "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"} {
 		w := dial(t, h.addr)
@@ -160,7 +160,7 @@ func TestChunkedValue(t *testing.T) {
 	}
 }
 
-// A chunked body that never ends is cut off at the limit, not at its end.
+// An endless chunked body is rejected when it reaches the limit.
 func TestEndlessBody(t *testing.T) {
 	h := start(t)
 	w := dial(t, h.addr)
@@ -173,7 +173,7 @@ func TestEndlessBody(t *testing.T) {
 	w.ended()
 }
 
-// The refusal of a body that is too large arrives although the client sends it all.
+// The client receives the 413 even if it sends the whole body first.
 func TestTooLargeBodyIsAnswered(t *testing.T) {
 	h := start(t)
 	w := dial(t, h.addr)
@@ -251,7 +251,7 @@ func TestSlowClients(t *testing.T) {
 		"no last chunk":     "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			onVirtualTime(t, configure, func(t *testing.T, _ *house, connect func() *wire) {
+			onVirtualTime(t, configure, func(t *testing.T, _ *testServer, connect func() *wire) {
 				w := connect()
 				w.send("%s", raw)
 				w.read("PUT").problem(t, 408, "bad_request")
@@ -259,7 +259,7 @@ func TestSlowClients(t *testing.T) {
 			})
 		})
 	}
-	onVirtualTime(t, configure, func(t *testing.T, h *house, connect func() *wire) {
+	onVirtualTime(t, configure, func(t *testing.T, h *testServer, connect func() *wire) {
 		w := connect()
 		for range 2 { // a client that pauses between requests is not slow
 			w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -271,11 +271,11 @@ func TestSlowClients(t *testing.T) {
 
 func TestIdleConnections(t *testing.T) {
 	configure := func(o *Options) { o.Limits.IdleTimeout = time.Second }
-	onVirtualTime(t, configure, func(t *testing.T, _ *house, connect func() *wire) {
+	onVirtualTime(t, configure, func(t *testing.T, _ *testServer, connect func() *wire) {
 		w := connect()
 		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
 		w.read("GET").want(t, 200)
-		w.ended() // without a word
+		w.ended() // without a response
 	})
 }
 
@@ -304,7 +304,7 @@ func TestRequestIDs(t *testing.T) {
 	}
 }
 
-func TestMarkerIsNotForClients(t *testing.T) {
+func TestClientCannotSetRefusedHeader(t *testing.T) {
 	h := start(t)
 	h.do(t, "PUT", "/v1/kv/ks/k", "v", headerRefused+": 1").want(t, 204)
 }
@@ -323,7 +323,7 @@ func TestTooManyConnections(t *testing.T) {
 	}
 	out.ended()
 	in[0].Close()
-	// Its place becomes free as soon as the server has noticed.
+	// The slot is freed once the server notices the close.
 	for deadline := time.Now().Add(time.Minute); ; {
 		w := dial(t, h.addr)
 		if w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").read("GET").StatusCode == 200 {
@@ -358,12 +358,12 @@ func TestTooManyRequests(t *testing.T) {
 	h.do(t, "GET", "/v1/kv/ks/k", "").want(t, 404)
 }
 
-func inWork(g *admission.Gate) int {
+func runningRequests(g *admission.Gate) int {
 	work, _ := g.Load()
 	return work
 }
 
-// TestBodiesAreBounded: what the bodies of all requests take together is bounded, and given back.
+// The total memory of request bodies is limited, and is released afterwards.
 func TestBodiesAreBounded(t *testing.T) {
 	h := start(t, func(o *Options) { o.Limits.MaxValueBytes, o.Limits.MaxInflightBytes = 20_000, 30_000 })
 	entered, leave := make(chan struct{}), make(chan struct{})
@@ -431,7 +431,7 @@ func TestCloseDrains(t *testing.T) {
 	idle.ended()
 	close(leave)
 	if a := w.read("PUT").want(t, 204); !a.Close {
-		t.Error("the last answer does not say that the connection ends")
+		t.Error("the last response lacks Connection: close")
 	}
 	if err := <-closed; err != nil {
 		t.Fatal(err)
@@ -441,7 +441,7 @@ func TestCloseDrains(t *testing.T) {
 	}
 }
 
-func TestCloseCutsOff(t *testing.T) {
+func TestCloseAbortsRequests(t *testing.T) {
 	h := start(t)
 	entered := make(chan struct{})
 	h.kv.setBefore(func(ctx context.Context, _ []byte) error {
@@ -460,7 +460,7 @@ func TestCloseCutsOff(t *testing.T) {
 	if _, err := io.ReadAll(w.r); err != nil {
 		t.Logf("cut off with %v", err)
 	}
-	if inWork(h.gate) != 0 {
+	if runningRequests(h.gate) != 0 {
 		t.Error("a request is still at work")
 	}
 }
