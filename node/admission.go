@@ -83,7 +83,8 @@ func (n *Node) runAdmission(*jobs.Job) {
 	}
 }
 
-// outside reports whether the node takes no part in its cluster. The metadata asks from the start.
+// outside reports whether the node is excluded from its cluster. cluster.State may call it before
+// Open has finished.
 func (n *Node) outside() bool { return !n.connected.Load() || n.admission.Refusal() != nil }
 
 // admitHello runs the checks of the handshake that every release understands.

@@ -12,7 +12,7 @@ func (n *Node) openBackup() error {
 		State:      n.state,
 		Store:      n.store,
 		Transport:  n.transport,
-		Flights:    n.flights,
+		Flights:    n.inflight,
 		Format:     n.format,
 		Keyspaces:  n.Keyspaces(),
 		Resolvers:  n.resolvers,

@@ -13,41 +13,42 @@ import (
 const (
 	// probeTimeout bounds the wait for the other members' clocks.
 	probeTimeout = time.Second
-	// peerMaxBackoff and peerSilence let a node that returns be found within a second: the first bounds the
-	// pause between two attempts to connect, the second how long a connection is kept that says nothing
-	// (behind a healed cut TCP itself would wait for twice as long as the cut has lasted).
-	peerMaxBackoff = 400 * time.Millisecond
-	peerSilence    = 3 * time.Second
-	// peerInflightBytes bounds the memory of the messages on one connection, on each of its ends.
+	// peerMaxBackoff limits the pause between connection attempts, so that a returning node is
+	// found within a second. peerSilenceTimeout closes an unresponsive connection: after a network
+	// partition heals, TCP's own backoff could take twice as long as the partition lasted.
+	peerMaxBackoff     = 400 * time.Millisecond
+	peerSilenceTimeout = 3 * time.Second
+	// peerInflightBytes limits the memory for messages at each end of a connection.
 	peerInflightBytes = 64 << 20
 	// placementInterval is the pause between checks whether a joining node has partitions.
 	placementInterval = 250 * time.Millisecond
-	// restartedFor is how long a node that was killed leaves writes to steadier ones, where it would crowd contexts.
-	restartedFor = time.Hour
-	// handoffEvery is the pause between two looks at the hints.
-	handoffEvery = 500 * time.Millisecond
-	// repairQueue bounds the replicas that wait for read repair.
+	// recentRestartPeriod is how long after a crash a node forwards writes that would add its new
+	// actor to an already large context.
+	recentRestartPeriod = time.Hour
+	// handoffInterval is the pause between attempts to deliver hints.
+	handoffInterval = 500 * time.Millisecond
+	// repairQueue is the capacity of the read repair queue.
 	repairQueue = 1024
-	// dropEvery is the pause between two looks for data of purged keyspaces.
-	dropEvery = 30 * time.Second
-	// repairMost and repairLeast bound what background work moves, in bytes per second.
-	repairMost  = 128 << 20
-	repairLeast = 256 << 10
-	// moveEvery is the pause between two steps of a change of the membership.
-	moveEvery = 500 * time.Millisecond
-	// rememberEvery is the pause between two questions whether all members can keep ancestors, while a keyspace waits for that.
-	rememberEvery = 2 * time.Second
-	// sweepEvery is the pause between two looks for modules that nobody needs.
-	sweepEvery = time.Hour
-	// sureTimeout bounds how long readiness waits for the comparison with peers, sureEvery is the pause between
-	// two looks.
-	sureTimeout = 2 * time.Second
-	sureEvery   = 20 * time.Millisecond
-	// mergePatience bounds how long a read waits for a module that this node has not compiled yet.
-	mergePatience = 500 * time.Millisecond
+	// dropInterval is the pause between checks for data of purged keyspaces.
+	dropInterval = 30 * time.Second
+	// maxRepairRate and minRepairRate bound background transfers, in bytes per second.
+	maxRepairRate = 128 << 20
+	minRepairRate = 256 << 10
+	// moveInterval is the pause between the steps of a membership change.
+	moveInterval = 500 * time.Millisecond
+	// ancestorsRetryInterval is the pause between checks whether all members support ancestors,
+	// while a keyspace is waiting to enable them.
+	ancestorsRetryInterval = 2 * time.Second
+	// moduleGCInterval is the pause between removals of unused resolver modules.
+	moduleGCInterval = time.Hour
+	// recoveryTimeout limits how long recovery delays readiness.
+	recoveryTimeout      = 2 * time.Second
+	recoveryPollInterval = 20 * time.Millisecond
+	// moduleLoadTimeout limits how long a read waits for a module to be compiled.
+	moduleLoadTimeout = 500 * time.Millisecond
 )
 
-// becomeReady does what must happen before this node mints dots.
+// becomeReady runs the startup steps that must finish before this node issues dots.
 func (n *Node) becomeReady() {
 	select {
 	case <-n.admission.Joined():
@@ -60,7 +61,7 @@ func (n *Node) becomeReady() {
 	n.jobs.Start("trash", n.maintainTrash)
 	n.resolvers.BindFirst(n.ctx, n.o.Cluster.BirthKeyspaces())
 	n.resolvers.LoadActive(n.ctx, true)
-	n.awaitSure()
+	n.awaitRecovery()
 	n.awaitClocks()
 	for n.admission.CheckServing() != nil && n.ctx.Err() == nil {
 		jobs.Pause(n.ctx, placementInterval)
@@ -71,13 +72,13 @@ func (n *Node) becomeReady() {
 	}
 }
 
-// awaitSure gives a node that was stopped uncleanly, or has an empty disk, the time to compare itself with
-// its peers: until then its answers do not count, and with all nodes in that state no read succeeds.
-func (n *Node) awaitSure() {
+// awaitRecovery gives anti-entropy time to run after an unclean shutdown or on an empty disk. Until
+// it has run, this node does not count toward R, so reads fail if all nodes are recovering.
+func (n *Node) awaitRecovery() {
 	began := n.o.Now()
-	t := time.NewTicker(sureEvery)
+	t := time.NewTicker(recoveryPollInterval)
 	defer t.Stop()
-	for n.repairer.Unsure() && n.o.Now().Sub(began) < sureTimeout {
+	for n.repairer.Unsure() && n.o.Now().Sub(began) < recoveryTimeout {
 		select {
 		case <-n.ctx.Done():
 			return
@@ -86,9 +87,10 @@ func (n *Node) awaitSure() {
 	}
 }
 
-// restarted reports whether this node was started lately, after an unclean shutdown. The first start of a disk comes after none.
+// restarted reports whether this node recently started after an unclean shutdown. The first start
+// on a new disk does not count.
 func (n *Node) restarted() bool {
-	return n.store.Identity().Incarnation > 1 && !n.store.CleanBoot() && n.o.Now().Sub(n.opened) < restartedFor
+	return n.store.Identity().Incarnation > 1 && !n.store.CleanBoot() && n.o.Now().Sub(n.opened) < recentRestartPeriod
 }
 
 func (n *Node) isReady() bool {
@@ -100,13 +102,13 @@ func (n *Node) isReady() bool {
 	}
 }
 
-// readiness is what /readyz answers.
+// readiness returns the error that /readyz reports, or nil.
 func (n *Node) readiness() error {
-	if err := n.barred(); err != nil {
+	if err := n.checkServing(); err != nil {
 		return err
 	}
-	if n.shut != "" {
-		return errors.New("other machines cannot reach this node: " + n.shut)
+	if n.unreachableReason != "" {
+		return errors.New("other machines cannot reach this node: " + n.unreachableReason)
 	}
 	if !n.isReady() {
 		if err := n.resolvers.BindError(); err != nil {
@@ -117,7 +119,8 @@ func (n *Node) readiness() error {
 	return nil
 }
 
-// quorum says why reads or writes would not find their quorum now, nil if they would. With sloppy quorums any nodes of the ring will do.
+// quorum returns an error if too few nodes are reachable for the R or W of some keyspace. Quorums
+// are sloppy, so every node in the ring counts.
 func (n *Node) quorum() error {
 	v, reached, placed := n.state.View(), 0, 0
 	for _, m := range v.Members {
@@ -149,17 +152,17 @@ func (n *Node) metadataChanged(v *cluster.View) {
 	}
 }
 
-// followMetadata does on this disk what the cluster's metadata says: data of purged keyspaces goes,
-// modules are fetched and compiled.
+// followMetadata applies metadata changes locally. It deletes the data of purged keyspaces, and
+// fetches and compiles resolver modules.
 func (n *Node) followMetadata(j *jobs.Job) {
-	again := time.NewTicker(dropEvery)
-	defer again.Stop()
-	sweep := time.NewTicker(sweepEvery)
-	defer sweep.Stop()
+	drop := time.NewTicker(dropInterval)
+	defer drop.Stop()
+	moduleGC := time.NewTicker(moduleGCInterval)
+	defer moduleGC.Stop()
 	shadows, warned := make(map[string][32]byte), make(map[string]bool)
 	n.resolvers.FollowShadows(shadows, false)
-	remember := time.NewTimer(0)
-	defer remember.Stop()
+	ancestors := time.NewTimer(0)
+	defer ancestors.Stop()
 	for {
 		for _, w := range n.warnings(n.state.View()) {
 			if !warned[w] {
@@ -179,18 +182,18 @@ func (n *Node) followMetadata(j *jobs.Job) {
 			n.dropKeyspaces()
 			n.resolvers.FollowShadows(shadows, false)
 			n.resolvers.LoadActive(n.ctx, false)
-			remember.Reset(0)
-		case <-remember.C:
-			// That not all members can keep ancestors yet is said where it is asked for.
+			ancestors.Reset(0)
+		case <-ancestors.C:
+			// The request that enabled ancestors reports this error to the user.
 			if err := n.Keyspaces().Remember(n.ctx); err != nil {
 				n.log.Debug("ancestors are not kept yet", "err", err)
-				remember.Reset(rememberEvery)
+				ancestors.Reset(ancestorsRetryInterval)
 			}
-		case <-again.C:
+		case <-drop.C:
 			n.dropKeyspaces()
 			n.resolvers.PreloadActive()
 			n.resolvers.FollowShadows(shadows, true)
-		case <-sweep.C:
+		case <-moduleGC.C:
 			if err := n.resolvers.Sweep(n.ctx, n.laws.Forget); err != nil {
 				n.log.Error("failed to remove unused resolver modules", "err", err)
 			}
@@ -198,8 +201,8 @@ func (n *Node) followMetadata(j *jobs.Job) {
 	}
 }
 
-// dropKeyspaces removes the data of purged keyspaces, and what a write that was on its way left behind
-// the last time.
+// dropKeyspaces deletes the data of purged keyspaces, including writes that were in flight during
+// the previous call.
 func (n *Node) dropKeyspaces() {
 	if err := n.store.DropKeyspaces(n.state.View().PurgedIDs()); err != nil {
 		n.log.Error("failed to remove the data of deleted keyspaces", "err", err)

@@ -13,9 +13,9 @@ import (
 	"dynamo/node/wire"
 )
 
-// reportCensus answers another member, or this one, that counts the keys of the cluster.
+// reportCensus handles a Census message by returning this node's key counts.
 func (n *Node) reportCensus() (wire.Message, error) {
-	counts, _, err := n.counter.Count(present(n.state.View()))
+	counts, _, err := n.counter.Count(keyspaceExists(n.state.View()))
 	if err != nil {
 		return nil, fmt.Errorf("count keys: %w", err)
 	}
@@ -23,8 +23,8 @@ func (n *Node) reportCensus() (wire.Message, error) {
 	return &wire.CensusReply{Report: b}, err
 }
 
-// present leaves out what a disk still holds of dropped keyspaces.
-func present(v *cluster.View) func(keyspace uint64) bool {
+// keyspaceExists returns a filter that excludes dropped keyspaces.
+func keyspaceExists(v *cluster.View) func(keyspace uint64) bool {
 	return func(keyspace uint64) bool {
 		_, ok := v.KeyspaceByID(keyspace)
 		return ok
@@ -46,21 +46,22 @@ func (c clusterInfo) Census(ctx context.Context) map[string]schema.KeyspaceCount
 	for _, ks := range v.Keyspaces() {
 		sum := sums[ks.ID()]
 		if ks.Conflict == config.PolicyLWW {
-			sum.Conflicts = 0 // the newest version stands alone, though others may be stored
+			sum.Conflicts = 0 // only the newest version is visible, though others may be stored
 		}
 		out[ks.Name] = sum
 	}
 	return out
 }
 
-// conflicts shows the keys with siblings in those partitions of which this node is the first owner that can be reached: so the
-// sum over all nodes counts each key once. Until all was counted after a start, there is nothing to show.
+// conflicts exports the number of keys with siblings. Only the first reachable owner of a partition
+// counts it, so the sum over all nodes includes each key once. Nothing is exported until the
+// initial count is complete.
 func (c collector) conflicts(m sink) {
 	if !c.n.isReady() {
 		return
 	}
 	v := c.n.state.View()
-	counts, complete := c.n.counter.Conflicts(present(v))
+	counts, complete := c.n.counter.Conflicts(keyspaceExists(v))
 	if !complete {
 		return
 	}

@@ -14,33 +14,34 @@ import (
 )
 
 const (
-	// clockEvery is the pause between two looks at the clocks of the other members, clockRetry as long as most of them have not answered.
-	clockEvery = 5 * time.Second
-	clockRetry = 250 * time.Millisecond
-	// clockPatience bounds how long requests wait for these answers after a start.
-	clockPatience = 2 * time.Second
-	// clockTolerance is how wrong a clock may be before anybody is told.
+	// clockInterval is the pause between readings of the other members' clocks. clockRetryInterval
+	// applies until a majority has replied.
+	clockInterval      = 5 * time.Second
+	clockRetryInterval = 250 * time.Millisecond
+	// clockStartupTimeout limits how long the first reading delays serving.
+	clockStartupTimeout = 2 * time.Second
+	// clockTolerance is the clock offset that triggers a warning.
 	clockTolerance = time.Minute
 )
 
-// watchClocks asks the other members for their time for as long as the node runs.
+// watchClocks polls the other members' clocks until the node stops.
 func (n *Node) watchClocks() {
-	patience, cancel := context.WithTimeout(n.ctx, clockPatience)
+	startup, cancel := context.WithTimeout(n.ctx, clockStartupTimeout)
 	defer cancel()
-	for patience.Err() == nil && !n.readClocks() {
-		jobs.Pause(n.ctx, clockRetry)
+	for startup.Err() == nil && !n.readClocks() {
+		jobs.Pause(n.ctx, clockRetryInterval)
 	}
 	close(n.clocksRead)
 	for n.ctx.Err() == nil {
 		if n.readClocks() {
-			jobs.Pause(n.ctx, clockEvery)
+			jobs.Pause(n.ctx, clockInterval)
 		} else {
-			jobs.Pause(n.ctx, clockRetry)
+			jobs.Pause(n.ctx, clockRetryInterval)
 		}
 	}
 }
 
-// awaitClocks returns once the node knows what most clocks show, or cannot find out soon.
+// awaitClocks waits until a majority of clocks has been read, or that has timed out.
 func (n *Node) awaitClocks() {
 	select {
 	case <-n.clocksRead:
@@ -48,9 +49,10 @@ func (n *Node) awaitClocks() {
 	}
 }
 
-// barred says why this node takes no requests, nil if it does. Contexts that it gave out before it knows what most clocks show, with a
-// wrong clock of its own, would have expired for the others.
-func (n *Node) barred() error {
+// checkServing returns an error if this node must not accept requests. It must read the other
+// clocks first: if its own clock is wrong, it could issue contexts that other nodes consider
+// expired.
+func (n *Node) checkServing() error {
 	if err := n.admission.CheckServing(); err != nil {
 		return err
 	}
@@ -62,7 +64,7 @@ func (n *Node) barred() error {
 	}
 }
 
-// readClocks asks the other members for their time, and reports whether most members have answered.
+// readClocks reads the other members' clocks, and reports whether a majority replied.
 func (n *Node) readClocks() bool {
 	ctx, cancel := context.WithTimeout(n.ctx, probeTimeout)
 	defer cancel()
@@ -74,7 +76,7 @@ func (n *Node) readClocks() bool {
 	}
 	answered := 0
 	for _, r := range peer.Broadcast[*wire.ClockReply](ctx, peer.TransportFunc(n.readClock), others, &wire.Clock{}) {
-		// A release that does not know the message has answered, too.
+		// An older release that does not support the message counts as a reply.
 		if r.Err == nil || peer.Unsupported(r.Err) {
 			answered++
 		}
@@ -96,8 +98,8 @@ func (n *Node) readClock(ctx context.Context, id string, m wire.Message) (wire.M
 	return reply, err
 }
 
-// wrongClocks warns of members whose clocks are not as those of most others.
-func (n *Node) wrongClocks() []string {
+// clockWarnings describes clock jumps, and members whose clocks differ from the majority.
+func (n *Node) clockWarnings() []string {
 	var out []string
 	if n.clock.Jumped() {
 		out = append(out, "the cluster's time has jumped forward: node "+n.o.ID+" keeps expired values for an hour; if the clocks are wrong, correct them now")
@@ -111,7 +113,7 @@ func (n *Node) wrongClocks() []string {
 		if off < clockTolerance {
 			continue
 		}
-		// Whole hours or minutes, so that it stays one warning.
+		// Round the offset, so that the text is stable and is logged only once.
 		text := fmt.Sprintf("%d minutes", off/time.Minute)
 		if off >= 2*time.Hour {
 			text = fmt.Sprintf("%d hours", off.Round(time.Hour)/time.Hour)

@@ -24,7 +24,7 @@ import (
 	"dynamo/tests/ports"
 )
 
-// openAlone starts the only node of a cluster on a file system, without an HTTP door.
+// openAlone starts a single-node cluster on fs, without an HTTP server.
 func openAlone(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error)) *node.Node {
 	t.Helper()
 	return openListening(t, fs, log, fatal, func(string) (net.Listener, error) { return nil, nil })
@@ -56,8 +56,8 @@ func openListening(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error),
 	return n
 }
 
-// A log that answers with EIO stops the node: it says so once, acknowledges nothing from then on, ends in
-// time, and after the restart everything is there that it acknowledged before.
+// EIO from the write-ahead log stops the node. It reports the error once, acknowledges no further
+// writes and closes promptly. All acknowledged writes survive the restart.
 func TestLogErrorStopsTheNode(t *testing.T) {
 	var broken atomic.Bool
 	mem := vfs.NewCrashableMem()

@@ -13,7 +13,7 @@ import (
 // faults implements fault injection.
 type faults struct{ n *Node }
 
-// Cut stops all traffic with the nodes named, until it is called again.
+// Cut blocks all traffic to and from the given nodes. It replaces the previous list.
 func (f faults) Cut(nodes []string) error {
 	for _, id := range nodes {
 		if _, ok := f.n.state.View().Member(id); !ok {
@@ -34,7 +34,7 @@ func (f faults) Cut(nodes []string) error {
 	return nil
 }
 
-// Partitions returns what this node holds of the partitions that it is a primary of.
+// Partitions summarizes the partitions for which this node is a primary.
 func (f faults) Partitions() []schema.PartitionCopy {
 	out := []schema.PartitionCopy{}
 	v := f.n.state.View()
@@ -52,5 +52,5 @@ func (f faults) Partitions() []schema.PartitionCopy {
 	return out
 }
 
-// Partitions is what a GET of /v1/debug/partitions shows, for programs that run a node inside of them.
+// Partitions returns the same data as GET /v1/debug/partitions.
 func (n *Node) Partitions() []schema.PartitionCopy { return faults{n}.Partitions() }

@@ -6,7 +6,7 @@ import (
 	"dynamo/node/cluster"
 )
 
-// realGossip has no network to talk over: a program that runs nodes here brings a Gossip of its own.
+// realGossip returns a stub, because WASI has no network. The caller must set Options.Gossip.
 func realGossip(cluster.GossipOptions) cluster.Gossip { return noGossip{} }
 
 type noGossip struct{}

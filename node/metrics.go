@@ -11,18 +11,18 @@ import (
 	"dynamo/node/repair"
 )
 
-// newRegistry returns the node's metrics; each registry is the node's own, so that several nodes can
-// live in one process.
+// newRegistry returns the node's metrics. Each node has its own registry, so that several nodes can
+// run in one process.
 func newRegistry(n *Node) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collector{n})
 	return r
 }
 
-// collector reads the parts' own counters at each scrape.
+// collector reads the counters of the node's components on each scrape.
 type collector struct{ n *Node }
 
-// Describe implements prometheus.Collector: the metrics are what Collect sends.
+// Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, ch) }
 
 // Collect implements prometheus.Collector.
@@ -47,7 +47,7 @@ func (s sink) counter(name, help string, v uint64, labels ...string) {
 	s.send(prometheus.CounterValue, name, help, float64(v), labels)
 }
 
-// seconds is a counter of time.
+// seconds exports a duration as a counter.
 func (s sink) seconds(name, help string, d time.Duration) {
 	s.send(prometheus.CounterValue, name, help, d.Seconds(), nil)
 }
@@ -68,11 +68,11 @@ func (s sink) send(t prometheus.ValueType, name, help string, v float64, labels 
 func (c collector) store(m sink) {
 	st := c.n.store.Stats()
 	m.gauge("store_keys", "Keys this node holds, tombstones included.", float64(st.Keys))
-	m.gauge("store_disk_bytes", "What the database takes on the disk.", float64(st.DiskBytes))
+	m.gauge("store_disk_bytes", "Size of the database on disk.", float64(st.DiskBytes))
 	m.counter("store_reads_total", "Records read.", st.Reads)
 	m.counter("store_updates_total", "Records changed.", st.Updates)
 	m.counter("store_unchanged_total", "Updates that changed nothing.", st.Unchanged)
-	m.counter("store_syncs_total", "Waits for the log to be on the disk; many share one fsync.", st.Syncs)
+	m.counter("store_syncs_total", "Waits for a write-ahead log sync; many share one fsync.", st.Syncs)
 	m.counter("store_corrupt_total", "Reads of corrupt records or files.", st.Corrupt)
 	m.counter("store_background_errors_total", "Flushes and compactions that failed.", st.BackgroundErrors)
 	m.counter("store_disk_slow_total", "Disk operations of over 5 s.", st.DiskSlow)
@@ -81,15 +81,15 @@ func (c collector) store(m sink) {
 	if c.n.store.Stalled() != nil {
 		stalled = 1
 	}
-	m.gauge("store_stalled", "Whether this node takes no writes because its disk does not keep up.", stalled)
+	m.gauge("store_stalled", "Whether this node rejects writes because of a write stall.", stalled)
 	m.gauge("store_read_amplification", "Tables that a read of the database may have to look into.", float64(st.ReadAmplification))
-	m.gauge("store_compaction_debt_bytes", "What compactions still have to rewrite.", float64(st.DebtBytes))
-	m.gauge("store_unflushed_bytes", "Memory of writes that are in no table yet.", float64(st.MemTableBytes))
+	m.gauge("store_compaction_debt_bytes", "Bytes that compactions still have to rewrite.", float64(st.DebtBytes))
+	m.gauge("store_unflushed_bytes", "Memory used by unflushed writes.", float64(st.MemTableBytes))
 	m.gauge("store_journal_bytes", "Size of the journal that a restart after a crash would replay.", float64(st.WALBytes))
 	m.counter("store_checkpoints_total", "Times that the journal was moved into tables.", st.Checkpoints)
 	m.counter("store_cache_hits_total", "Blocks of the database that were found in memory.", uint64(st.CacheHits))
 	m.counter("store_cache_misses_total", "Blocks of the database that were read from files.", uint64(st.CacheMisses))
-	m.gauge("store_hot_bytes", "Memory of copies that are kept ready for use.", float64(st.HotBytes))
+	m.gauge("store_hot_bytes", "Size of the record cache.", float64(st.HotBytes))
 }
 
 func (c collector) certificates(m sink) {
@@ -114,17 +114,17 @@ func (c collector) versionLog(m sink) {
 	}
 }
 
-// disk shows what the guard of the disk's space and the mender of corrupt records do.
+// disk exports the metrics for disk space and corruption repair.
 func (c collector) disk(m sink) {
 	if sp := c.n.store.Space(); sp.Guarded {
 		full := 0.0
 		if sp.Full {
 			full = 1
 		}
-		m.gauge("disk_free_bytes", "Free space of the disk, less what is promised: unflushed writes, and the ballast if it is gone.", float64(sp.Free))
+		m.gauge("disk_free_bytes", "Free disk space, minus reserves for unflushed writes and a released ballast file.", float64(sp.Free))
 		m.gauge("disk_watermark_bytes", "Free space below which this node takes no writes.", float64(sp.Watermark))
-		m.gauge("disk_ballast_bytes", "Size of the ballast file, 0 if it was given up.", float64(sp.Ballast))
-		m.gauge("disk_full", "Whether this node takes no writes because its disk is full.", full)
+		m.gauge("disk_ballast_bytes", "Size of the ballast file, 0 if it was released.", float64(sp.Ballast))
+		m.gauge("disk_full", "Whether this node rejects writes because its disk is full.", full)
 		m.counter("disk_full_refused_total", "Writes of clients and of other nodes that a full disk refused.", sp.Refused)
 	}
 	st := c.n.mender.Stats()
@@ -133,8 +133,8 @@ func (c collector) disk(m sink) {
 	m.counter("corrupt_records_total", corruptHelp, st.Mended, "outcome", "refilled")
 	m.counter("corrupt_records_total", corruptHelp, st.Discarded, "outcome", "discarded")
 	m.counter("corrupt_records_total", corruptHelp, st.Dropped, "outcome", "dropped")
-	m.counter("corrupt_refill_failures_total", "Attempts to refill a corrupt record that failed and will be repeated.", st.Failed)
-	m.gauge("corrupt_pending", "Corrupt records that wait to be refilled.", float64(st.Pending))
+	m.counter("corrupt_refill_failures_total", "Failed repairs of corrupt records, which are retried.", st.Failed)
+	m.gauge("corrupt_pending", "Corrupt records queued for repair.", float64(st.Pending))
 }
 
 func (c collector) peers(m sink) {
@@ -142,7 +142,7 @@ func (c collector) peers(m sink) {
 	m.counter("peer_calls_total", "Calls of this node to others.", st.Calls)
 	m.counter("peer_call_failures_total", "Calls of this node that failed.", st.Failures)
 	m.counter("peer_requests_total", "Requests of other nodes.", st.Requests)
-	m.counter("peer_overloaded_total", "Requests of other nodes that were turned away.", st.Overloaded)
+	m.counter("peer_overloaded_total", "Peer requests rejected because of overload.", st.Overloaded)
 	m.counter("peer_bytes_total", "Bytes of frames.", st.BytesIn, "direction", "in")
 	m.counter("peer_bytes_total", "Bytes of frames.", st.BytesOut, "direction", "out")
 	m.gauge("peer_connections", "Connections open.", float64(st.ConnectionsIn), "direction", "in")
@@ -150,7 +150,7 @@ func (c collector) peers(m sink) {
 	m.counter("peer_refused_total", "Handshakes that ended in a refusal.", st.Refused)
 }
 
-// jobs shows what the node does by itself.
+// jobs exports the state of the background jobs.
 func (c collector) jobs(m sink) {
 	for _, states := range []map[string]jobs.State{c.n.jobs.States(), c.n.repairer.Stats().Jobs, c.n.mover.Jobs()} {
 		for name, state := range states {
@@ -158,7 +158,7 @@ func (c collector) jobs(m sink) {
 			if state == jobs.Busy {
 				busy = 1
 			}
-			m.gauge("worker_busy", "Whether a background worker has work in hand.", busy, "worker", name)
+			m.gauge("worker_busy", "Whether a background worker is busy.", busy, "worker", name)
 		}
 	}
 }
@@ -171,15 +171,15 @@ func (c collector) repair(m sink) {
 	m.counter("hints_delivered_total", "Hints handed back to their primary.", st.Delivered, "outcome", "done")
 	m.counter("hints_delivered_total", "Hints handed back to their primary.", st.DeliveryFailed, "outcome", "failed")
 	c.exchanges(m, st)
-	const left = "Hints that were let go without their primary, by reason."
+	const left = "Hints removed without delivery to their primary, by reason."
 	m.counter("hints_dropped_total", left, st.Expired, "reason", "age")
 	m.counter("hints_dropped_total", left, st.Redirected, "reason", "member_removed")
 	m.counter("hints_dropped_total", left, st.DroppedKeyspace, "reason", "keyspace_dropped")
 	for node, h := range c.n.store.HintStats() {
-		m.gauge("hints", "Hints kept for a primary that is away.", float64(h.Count), "for", node)
-		m.gauge("hint_bytes", "Bytes of the hints kept for a primary that is away.", float64(h.Bytes), "for", node)
+		m.gauge("hints", "Hints kept for an unreachable primary.", float64(h.Count), "for", node)
+		m.gauge("hint_bytes", "Bytes of the hints kept for an unreachable primary.", float64(h.Bytes), "for", node)
 		if !h.Oldest.IsZero() {
-			m.gauge("hint_oldest_seconds", "Age of the oldest hint for a primary that is away.", c.n.o.Now().Sub(h.Oldest).Seconds(), "for", node)
+			m.gauge("hint_oldest_seconds", "Age of the oldest hint for an unreachable primary.", c.n.o.Now().Sub(h.Oldest).Seconds(), "for", node)
 		}
 	}
 }
@@ -193,15 +193,15 @@ func (c collector) exchanges(m sink, st repair.Stats) {
 	m.counter("exchange_keys_total", "Keys that anti-entropy found different on two replicas.", e.Keys)
 	m.counter("exchange_objects_total", "Objects moved by anti-entropy.", e.Sent, "direction", "out")
 	m.counter("exchange_objects_total", "Objects moved by anti-entropy.", e.Received, "direction", "in")
-	m.counter("exchange_failures_total", "Exchanges that broke off.", e.Failed)
+	m.counter("exchange_failures_total", "Failed anti-entropy exchanges.", e.Failed)
 	if !e.Clean.IsZero() {
 		m.gauge("exchange_clean_timestamp_seconds", "When all trees were last compared with all other replicas.", float64(e.Clean.UnixMilli())/1e3)
 	}
-	m.gauge("repair_rate_bytes", "What background work may move now, per second.", st.Rate)
-	m.gauge("repair_foreground_p99_seconds", "Latency of clients' requests when that rate was set.", st.P99.Seconds())
+	m.gauge("repair_rate_bytes", "Current rate limit of background transfers, in bytes per second.", st.Rate)
+	m.gauge("repair_foreground_p99_seconds", "Client request latency when the repair rate was last set.", st.P99.Seconds())
 	s := st.Settled
 	m.counter("settle_rounds_total", "Settle rounds (garbage collection) begun.", s.Rounds)
-	m.counter("settle_aborted_total", "Settle rounds put off, as when a member is away.", s.Aborted)
+	m.counter("settle_aborted_total", "Settle rounds postponed, for example because a member is down.", s.Aborted)
 	m.counter("settle_keys_total", "Keys cleaned up by settle rounds (garbage collection).", s.Reaped, "what", "tombstone")
 	m.counter("settle_keys_total", "Keys cleaned up by settle rounds (garbage collection).", s.Collapsed, "what", "siblings")
 	m.counter("settle_keys_total", "Keys cleaned up by settle rounds (garbage collection).", s.Pruned, "what", "context")
@@ -215,11 +215,11 @@ func (c collector) exchanges(m sink, st repair.Stats) {
 func (c collector) resolvers(m sink) {
 	t := c.n.merger.Totals()
 	for path, v := range t.Paths {
-		m.counter("settle_total", "Calls that merged siblings, or answered from an earlier merge, by the path that asked.", v, "path", path)
+		m.counter("settle_total", "Calls that merged siblings, or answered from an earlier merge, by caller.", v, "path", path)
 	}
 	m.counter("merge_calls_total", "Calls of resolver modules.", t.Calls)
 	for path, v := range t.PathFailures {
-		m.counter("merge_failures_total", "Calls of resolver modules that failed, by the path that asked.", v, "path", path)
+		m.counter("merge_failures_total", "Calls of resolver modules that failed, by caller.", v, "path", path)
 	}
 	for code, v := range t.FailuresByErrCode {
 		m.counter("merge_failures_by_code_total", "Calls of resolver modules that failed, by reason.", v, "code", code)
@@ -249,7 +249,7 @@ func (c collector) resolvers(m sink) {
 			m.gauge("resolver_quarantined", "Whether this node does not call the active resolver because it failed too often.", v, "keyspace", ks.Name)
 		}
 	}
-	m.gauge("view_cache_bytes", "Memory of memoised merges.", float64(t.ViewBytes))
+	m.gauge("view_cache_bytes", "Size of the cache of merge results.", float64(t.ViewBytes))
 }
 
 func (c collector) members(m sink) {
@@ -262,7 +262,7 @@ func (c collector) members(m sink) {
 		m.gauge("member_reachable", "Whether a member can be reached from this node.", up, "member", mem.ID)
 		m.gauge("member_partitions", "Partitions whose token a member holds.", float64(v.Ring.Tokens(mem.ID)), "member", mem.ID)
 	}
-	m.gauge("clock_offset_seconds", "By how much this node's clock is ahead of that of most members.", c.n.clock.Ahead()[c.n.o.ID].Seconds())
+	m.gauge("clock_offset_seconds", "Offset of this node's clock from the majority; positive means ahead.", c.n.clock.Ahead()[c.n.o.ID].Seconds())
 	m.gauge("metadata_version", "Version of the cluster metadata.", float64(v.Version))
 	ready := 0.0
 	if c.n.readiness() == nil {

@@ -5,14 +5,14 @@ import (
 	"fmt"
 )
 
-// metaVerdict and a hash in hex is the name under which the disk remembers how the trial of a module went: a
-// version byte, and the verdict; nothing if it is to be forgotten.
+// The result of a module's trial compilation is stored under metaVerdict plus a hash in hex. The
+// value is a version byte followed by the verdict. An empty value means no verdict.
 const (
 	metaVerdict    = "module-verdict/"
 	verdictVersion = 1
 )
 
-// metaStore is the part of the disk that keeps small values by name.
+// metaStore stores small named values on disk.
 type metaStore interface {
 	Meta(name string) ([]byte, bool, error)
 	PutMeta(name string, value []byte) error
@@ -21,8 +21,8 @@ type metaStore interface {
 // verdicts implements resolver.Verdicts on this node's disk.
 type verdicts struct{ store metaStore }
 
-// metaQuarantine and a keyspace is the name under which the disk remembers which version of its resolver is in
-// quarantine on this node; nothing for none.
+// The quarantined resolver version is stored under metaQuarantine plus the keyspace name. An empty
+// value means no quarantine.
 const metaQuarantine = "quarantine/"
 
 // quarantines implements conflict.Keeper on this node's disk.
@@ -52,7 +52,7 @@ func (v verdicts) Get(key [32]byte) (verdict string, ok bool, err error) {
 	return string(b[1:]), true, nil
 }
 
-// Put remembers a verdict, or forgets it if it is empty.
+// Put stores a verdict. An empty verdict deletes the stored one.
 func (v verdicts) Put(key [32]byte, verdict string) error {
 	name := metaVerdict + hex.EncodeToString(key[:])
 	if verdict == "" {

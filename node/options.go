@@ -1,5 +1,9 @@
-// Package node wires one node of a cluster together: disk, metadata, peers, resolvers, coordinator,
-// background repair and the HTTP door. It is the only place where the parts meet.
+// Package node assembles one node of a cluster from its components: the store, cluster metadata,
+// peer transport, resolvers, coordinator, background repair and HTTP API.
+//
+// To embed a node in a program, call [Open] with [Options] and wait for [Node.Ready]. Start reading
+// at node.go, which opens the components in order. boot.go has the steps to readiness, and
+// handle.go dispatches the messages of other nodes.
 package node
 
 import (
@@ -27,39 +31,41 @@ type Options struct {
 	// ID is this node's id in the cluster file.
 	ID     string
 	Logger *slog.Logger
-	// FaultInjection opens /v1/debug, where tests cut this node off from others.
+	// FaultInjection enables /v1/debug, with which tests create network partitions.
 	FaultInjection bool
 	// MemoryBytes is the memory available to this process, or 0 if unknown. The block cache and the record
 	// cache each get 1/64 of it, up to 64 MiB. A memtable gets 1/32, up to 32 MiB.
 	MemoryBytes int64
-	// Files is how many files this process may hold open: the database and the connections of clients share them [any number].
+	// Files is the file descriptor limit, which the database and client connections share. 0 means
+	// unlimited.
 	Files int
-	// ResetUnusable moves a database that cannot be used aside, below the data directory, and starts with an
-	// empty one under a new identity. Without it Open fails.
+	// ResetUnusable moves an unusable database to a subdirectory of the data directory, and starts
+	// with an empty database and a new identity. Otherwise Open fails on such a database.
 	ResetUnusable bool
 	// MaxFormat is the highest storage format that this node accepts, 2 or 3; 0 means the latest. With 2,
 	// the cluster cannot activate format 3, so a downgrade to release 0.2 stays possible.
 	MaxFormat int
-	// Fatal is told once of a failure after which the node must not go on (a disk that does not sync).
-	// The caller closes the node and ends the process, or opens the node again after [ErrRestart].
+	// Fatal is called once after an unrecoverable error, such as a failed fsync. The caller must
+	// close the node, and then exit or, after [ErrRestart], open the node again.
 	Fatal func(error)
-	// CompileCommand is a program and its arguments that calls resolver.TrialMain: a module new to this node is
-	// compiled there first, within limits. Empty: in this process alone.
+	// CompileCommand is the command line of a program that calls resolver.TrialMain. New modules
+	// are first compiled there, under resource limits. If it is empty, they are only compiled
+	// in-process.
 	CompileCommand []string
-	// Builtins are the ready-made resolver modules by name.
+	// Builtins looks up a built-in resolver module by name.
 	Builtins func(name string) ([]byte, bool)
-	// JavaScript returns the module that runs scripts; nil: there is none.
+	// JavaScript returns the JavaScript engine module. If it is nil, scripts are not supported.
 	JavaScript func() ([]byte, error)
-	// LawRounds bounds a law check [as many as laws.Check takes]. On virtual time that does not pass while
-	// modules run, it is the only bound.
+	// LawRounds limits the rounds of a law check; 0 means the default of laws.Check. It is the only
+	// limit under virtual time, which does not advance while modules run.
 	LawRounds int
-	// BuiltinNames lists them for who asks for another.
+	// BuiltinNames lists the built-in modules for error messages.
 	BuiltinNames []string
 	Seams
 }
 
-// Seams are how the world reaches a node. Zero fields take the real thing; tests and simulations put
-// their own in.
+// Seams holds the dependencies that tests and simulations inject. A zero field selects the real
+// implementation.
 type Seams struct {
 	// Now is this node's wall clock. It stamps values and tokens; deadlines run on the runtime's timers.
 	Now func() time.Time
@@ -67,17 +73,18 @@ type Seams struct {
 	Rand io.Reader
 	// FS holds the data directory.
 	FS store.FS
-	// ModuleCache is a directory of compiled resolver modules, for tests; empty: none.
+	// ModuleCache overrides the directory of compiled resolver modules. The default is below the
+	// data directory, or no cache if FS is set.
 	ModuleCache string
-	// Engine runs resolver modules [this process].
+	// Engine runs resolver modules. By default they run in this process.
 	Engine resolver.Engine
 	// Lookup returns the addresses of a host name.
 	Lookup func(ctx context.Context, host string) ([]string, error)
-	// Listen opens the HTTP listener; if it returns none, the node has no HTTP door.
+	// Listen opens the HTTP listener. If it returns nil, the node does not serve HTTP.
 	Listen func(address string) (net.Listener, error)
 	// Transport connects this node to its peers.
 	Transport func(peer.Options) (Transport, error)
-	// Gossip tells who is reachable.
+	// Gossip creates the component that reports which members are reachable.
 	Gossip func(cluster.GossipOptions) cluster.Gossip
 }
 
@@ -88,7 +95,7 @@ type Transport interface {
 	Close() error
 }
 
-// blocker is what takes part in fault injection.
+// blocker is a transport or gossip that supports fault injection.
 type blocker interface{ Block(nodes []string) }
 
 func (o Options) withDefaults() (Options, error) {
@@ -112,7 +119,7 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.Lookup == nil {
 		o.Lookup = net.DefaultResolver.LookupHost
-		if o.Transport != nil || o.Gossip != nil || o.Listen != nil { // names of another network mean nothing to the system's resolver
+		if o.Transport != nil || o.Gossip != nil || o.Listen != nil { // DNS cannot resolve the names of an injected network
 			o.Lookup = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
 		}
 	}

@@ -20,7 +20,8 @@ import (
 	"dynamo/node/problem"
 )
 
-// TestStalledDisk: a node whose disk takes no tables rejects writes in time and says so, while everything else goes on.
+// If the disk cannot write tables, the node rejects writes promptly, reports the stall and keeps
+// serving other requests.
 func TestStalledDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: fills the memtables")

@@ -11,12 +11,13 @@ import (
 	"dynamo/node/config"
 )
 
-// resolveEvery is the pause between two attempts to look this node's own host name up.
-const resolveEvery = 500 * time.Millisecond
+// dnsRetryInterval is the pause between attempts to resolve this node's host name.
+const dnsRetryInterval = 500 * time.Millisecond
 
-// awaitNames returns once the host names that this node listens on can be looked up. A container often starts before its name is in the DNS.
-func (n *Node) awaitNames(ctx context.Context) error {
-	rare := cluster.NewLimiter(n.o.Now, cluster.WarnEvery)
+// awaitDNS waits until the host names that this node listens on resolve. A container often starts
+// before its DNS record exists.
+func (n *Node) awaitDNS(ctx context.Context) error {
+	logLimit := cluster.NewLimiter(n.o.Now, cluster.WarnEvery)
 	listen := n.self.Listening()
 	for _, address := range []string{listen.HTTP, listen.Peer, listen.Gossip} {
 		host, isName := hostName(address)
@@ -28,25 +29,26 @@ func (n *Node) awaitNames(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return fmt.Errorf("the host name %s of this node: %w", host, err)
 			}
-			if rare.Allow(host) {
+			if logLimit.Allow(host) {
 				n.log.Warn("waiting for DNS: the host name of this node does not resolve yet", "host", host, "err", err)
 			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(resolveEvery):
+			case <-time.After(dnsRetryInterval):
 			}
 		}
 	}
-	n.shut = n.onlyHere(ctx)
-	if n.shut != "" {
-		n.log.Error("other machines cannot reach this node", "reason", n.shut)
+	n.unreachableReason = n.diagnoseLoopback(ctx)
+	if n.unreachableReason != "" {
+		n.log.Error("other machines cannot reach this node", "reason", n.unreachableReason)
 	}
 	return nil
 }
 
-// onlyHere says why nobody but this machine reaches this node although others are elsewhere, "" if that is not so. Debian and Ubuntu list
-// the machine's own name as 127.0.1.1 in /etc/hosts, so a node that listens on its name is alone there.
-func (n *Node) onlyHere(ctx context.Context) string {
+// diagnoseLoopback returns an explanation if this node's host name resolves to loopback while other
+// nodes are remote, and "" otherwise. This is common on Debian and Ubuntu, where /etc/hosts maps
+// the machine's name to 127.0.1.1.
+func (n *Node) diagnoseLoopback(ctx context.Context) string {
 	host, isName := hostName(n.self.Listening().Peer)
 	if !isName {
 		return ""
@@ -56,7 +58,7 @@ func (n *Node) onlyHere(ctx context.Context) string {
 		return ""
 	}
 	for _, other := range n.o.Cluster.Nodes {
-		if ip, elsewhere := n.elsewhere(ctx, other); elsewhere {
+		if ip, remote := n.remoteAddress(ctx, other); remote {
 			return fmt.Sprintf("%s is %s on this machine, and node %s is at %s: correct /etc/hosts, or set listen.peer and listen.gossip in the cluster file",
 				host, own, other.ID, ip)
 		}
@@ -64,8 +66,8 @@ func (n *Node) onlyHere(ctx context.Context) string {
 	return ""
 }
 
-// elsewhere reports whether a node is at an address that is not of this machine alone.
-func (n *Node) elsewhere(ctx context.Context, other config.Node) (ip string, yes bool) {
+// remoteAddress returns another node's IP address, and whether it is not a loopback address.
+func (n *Node) remoteAddress(ctx context.Context, other config.Node) (ip string, remote bool) {
 	if other.ID == n.o.ID {
 		return "", false
 	}

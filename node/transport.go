@@ -12,7 +12,7 @@ import (
 	"dynamo/node/wire"
 )
 
-// hello is how this node introduces itself.
+// hello returns this node's handshake message.
 func (n *Node) hello() peer.Hello {
 	id := n.store.Identity()
 	return peer.Hello{
@@ -50,7 +50,7 @@ func (g *observedTransport) observe(node string, err error) error {
 		err = &problem.Error{Code: problem.NotReady, Detail: e.Detail, Retryable: true}
 	}
 	if least, ok := replica.Fenced(err); ok {
-		g.n.flights.Raise(least)
+		g.n.inflight.Raise(least)
 	}
 	return err
 }

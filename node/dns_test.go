@@ -12,7 +12,7 @@ import (
 	"dynamo/node/config"
 )
 
-func TestOwnNames(t *testing.T) {
+func TestAwaitDNS(t *testing.T) {
 	unknown := errors.New("no such host")
 	hosts := map[string][]string{"n1.db": {"10.0.0.1"}, "debian": {"127.0.1.1"}, "n2.db": {"10.0.0.2"}, "near": {"127.0.0.2", "::1"}}
 	for name, c := range map[string]struct {
@@ -40,16 +40,16 @@ func TestOwnNames(t *testing.T) {
 				n.o.Now = time.Now
 				n.o.Lookup = func(_ context.Context, host string) ([]string, error) {
 					calls++
-					if ips := hosts[host]; ips != nil && calls > 1 { // the first time no name is there yet
+					if ips := hosts[host]; ips != nil && calls > 1 { // the first lookup always fails
 						return ips, nil
 					}
 					return nil, unknown
 				}
-				if err := n.awaitNames(t.Context()); err != nil {
+				if err := n.awaitDNS(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				if !strings.Contains(n.shut, c.want) || (n.shut == "") != (c.want == "") {
-					t.Errorf("%q, want %q", n.shut, c.want)
+				if !strings.Contains(n.unreachableReason, c.want) || (n.unreachableReason == "") != (c.want == "") {
+					t.Errorf("%q, want %q", n.unreachableReason, c.want)
 				}
 			})
 		})
@@ -58,7 +58,7 @@ func TestOwnNames(t *testing.T) {
 	cancel()
 	n := &Node{log: slog.New(slog.DiscardHandler), self: config.Node{HTTP: "not.yet:1", Peer: "a:2", Gossip: "a:3"}}
 	n.o.Now, n.o.Lookup = time.Now, func(context.Context, string) ([]string, error) { return nil, unknown }
-	if err := n.awaitNames(ctx); !errors.Is(err, unknown) {
+	if err := n.awaitDNS(ctx); !errors.Is(err, unknown) {
 		t.Errorf("a node that is stopped while it waits: %v", err)
 	}
 }

@@ -3,23 +3,24 @@ package node
 import "dynamo/node/config"
 
 const (
-	// mostTables is how many files of the database are held open at most.
-	mostTables = 1000
-	// otherFiles is what else may be open: logs, the ports, connections of nodes, and those that are being refused.
+	// maxOpenTables limits the open table files of the database.
+	maxOpenTables = 1000
+	// otherFiles is the reserve for logs, listeners, peer connections and rejected connections.
 	otherFiles = 450
 )
 
-// shareFiles splits what this process may open between the tables of the database and the connections of clients, which would otherwise
-// take files from the disk. 0 files: nobody knows how many there are.
+// shareFiles divides the file descriptor limit between tables and client connections, so that
+// clients cannot starve the database. files is 0 if the limit is unknown.
 func shareFiles(files, connections int) (tables, clients int) {
 	if files <= 0 {
-		return mostTables, connections
+		return maxOpenTables, connections
 	}
-	tables = min(mostTables, files/4)
+	tables = min(maxOpenTables, files/4)
 	return tables, max(1, min(connections, files-tables-min(otherFiles, files/4)))
 }
 
-// fitFiles returns the limits of the cluster file as far as this process can open files for them.
+// fitFiles returns the configured limits, with max_connections lowered to fit the file descriptor
+// limit.
 func (n *Node) fitFiles() config.Limits {
 	l := n.o.Cluster.Limits
 	_, clients := shareFiles(n.o.Files, l.MaxConnections)
