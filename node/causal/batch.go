@@ -65,7 +65,7 @@ func (o Object) PutBatch(b Batch, own Actor) (Object, []Version) {
 	}
 	next.Versions[len(next.Versions)-1].Operations = operations.trimmed() // the last draft
 	slices.SortFunc(next.Versions, compareLabels)
-	return next.remembering(o, Object{Versions: minted}), minted
+	return next.withPastFrom(o, Object{Versions: minted}), minted
 }
 
 // assignDots replaces the placeholders in s by the dots of own that follow offset.

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The second half of the model: clean-ups, the schedule and the judge.
+// This file has the model's garbage collection, scheduler and checker. See world_test.go.
 
 func (w *world) collapseAt(p place) {
 	if o := w.at(p).object; len(o.Versions) > 1 {
@@ -15,7 +15,7 @@ func (w *world) collapseAt(p place) {
 	}
 }
 
-// reap drops a tombstone that is all a replica holds, without asking anybody.
+// reap drops a replica's lone tombstone without coordination.
 func (w *world) reap(p place) {
 	if o := w.at(p).object; len(o.Versions) == 1 && o.Versions[0].Deleted {
 		w.log("reap locally at %v", p)
@@ -23,7 +23,7 @@ func (w *world) reap(p place) {
 	}
 }
 
-// quiet reports whether all primaries hold the same, and nothing is on its way or kept as a hint.
+// quiet reports whether all primaries are equal, with no messages in flight and no hints.
 func (w *world) quiet() bool {
 	if len(w.flying) > 0 {
 		return false
@@ -42,7 +42,7 @@ func (w *world) quiet() bool {
 	return true
 }
 
-// settle is the one gate for clean-ups: a quiet key, durable, older than every token.
+// settle garbage collects a key that is quiet, durable and older than every token.
 func (w *world) settle() {
 	if !w.quiet() {
 		return
@@ -79,7 +79,7 @@ func (w *world) settle() {
 	}
 }
 
-// prune drops closed actors, those that can mint no more, from the context if no version needs them.
+// prune drops the actors that cannot write again and that no version references.
 func (w *world) prune(o Object) Object {
 	pruned := o.Prune(w.open(o))
 	for _, wr := range w.writes {
@@ -88,7 +88,7 @@ func (w *world) prune(o Object) Object {
 	return pruned
 }
 
-// open returns the actors of o's context that can still mint.
+// open returns the actors of o's context that can still write.
 func (w *world) open(o Object) []Actor {
 	var out []Actor
 	for i := range w.nodes {
@@ -101,15 +101,16 @@ func (w *world) open(o Object) []Actor {
 	return out
 }
 
-// sighting is when an actor was first seen to be spent, and how much it had written.
+// sighting records when an actor was first found spent, and its counter at that time.
 type sighting struct {
 	at      int
 	counter uint64
 }
 
-// pruneSpent is the clean-up of a key that is not quiet. An actor is spent if it can write no more and nothing that it wrote stands
-// anywhere. That all primaries say so is not enough, for a message may still bring what it wrote. So they have to say it twice, with the same
-// counter, and what was on its way at the first time must be over by the second. Tokens may be of any age.
+// pruneSpent garbage collects a key that is not quiet. An actor is spent if it cannot write again
+// and has no live version anywhere. A message in flight may still deliver one of its writes, so all
+// primaries must report it spent twice, with the same counter, and all messages from before the
+// first report must have ended by the second. Tokens may be of any age.
 func (w *world) pruneSpent() {
 	o := w.at(place{0, 0}).object
 	for i := range w.nodes {
@@ -132,7 +133,7 @@ func (w *world) pruneSpent() {
 	pruned := o.Prune(w.open(o))
 	for _, s := range o.Context {
 		if pruned.Context.Counter(s.Actor) > 0 {
-			delete(w.spent, s.Actor) // it may write again, or something that it wrote stands
+			delete(w.spent, s.Actor) // it may write again, or it has a live version
 			continue
 		}
 		before, ok := w.spent[s.Actor]
@@ -153,7 +154,7 @@ func (w *world) pruneSpent() {
 		wr.settled = wr.settled || (o.Context.Contains(wr.dot) && !pruned.Context.Contains(wr.dot))
 	}
 	for i := range primaries {
-		if w.rng.IntN(4) > 0 { // another may have moved on, and keeps them
+		if w.rng.IntN(4) > 0 { // a replica that has changed since then keeps them
 			w.store(place{i, i}, pruned)
 			w.sync(i)
 		}
@@ -167,7 +168,7 @@ func (w *world) client() holder {
 	return w.clients[w.rng.IntN(len(w.clients))]
 }
 
-// step does one random thing.
+// step performs one random action.
 func (w *world) step() {
 	i, j := w.rng.IntN(primaries), w.rng.IntN(primaries)
 	switch n := w.rng.IntN(100); {
@@ -200,7 +201,7 @@ func (w *world) step() {
 	}
 }
 
-// handOff sends a hint home.
+// handOff sends a hint to its primary.
 func (w *world) handOff(i, pos int) {
 	p := place{i, pos}
 	if o := w.at(p).object; !o.IsZero() {
@@ -208,7 +209,7 @@ func (w *world) handOff(i, pos int) {
 	}
 }
 
-// compare hands the hints off and makes the primaries equal, as anti-entropy does, whatever else is on its way.
+// compare delivers hints and runs anti-entropy, regardless of messages in flight.
 func (w *world) compare() {
 	for i := primaries; i < nodes && !w.rules.spentWithHints; i++ {
 		for pos := range primaries {
@@ -222,7 +223,7 @@ func (w *world) compare() {
 	w.equalise()
 }
 
-// equalise compares the primaries, enough for all to have all.
+// equalise joins the primaries until they are equal.
 func (w *world) equalise() {
 	for _, pair := range [][2]int{{0, 1}, {0, 2}, {1, 0}, {2, 0}} {
 		to, from := pair[0], pair[1]
@@ -248,7 +249,7 @@ func (w *world) exchangeAll() {
 	}
 }
 
-// verdict is what the judge objects to: kind of violation -> the first case of it.
+// verdict maps each kind of violation to its first occurrence.
 type verdict map[string]string
 
 // play runs a whole schedule.
@@ -274,13 +275,13 @@ func play(seed uint64, r rules, verbose bool) (verdict, *world) {
 	return v, w
 }
 
-// explain plays a seed again and writes down what happened.
+// explain replays a seed and returns its trace.
 func explain(seed uint64, r rules) string {
 	v, w := play(seed, r, true)
 	return fmt.Sprintf("seed %d: %v\n%s", seed, v, strings.Join(w.trace, "\n"))
 }
 
-// maxMinted is how many merges of a quiet system may mint a dot before it counts as a storm.
+// maxMinted is the number of new dots from merges above which a quiet system counts as looping.
 const maxMinted = 20
 
 // brokenLaw names a law of join that the replicas' objects break.
@@ -299,7 +300,8 @@ func (w *world) brokenLaw() string {
 	return ""
 }
 
-// countCopies objects to an acknowledged write that is not on W disks, but for a wiped one.
+// countCopies reports an acknowledged write that is on fewer than W disks, allowing for a wiped
+// disk.
 func (w *world) countCopies() {
 	least := 2
 	if w.wiped {
@@ -331,7 +333,7 @@ func (w *world) judge(v verdict) {
 		}
 	}
 	there := contents(final)
-	var replaced, bound ids // by a write that is known to all; the same where it was bound to
+	var replaced, bound ids // superseded by a write that all replicas know; bound is the subset that had to be
 	for _, wr := range w.writes {
 		known := wr.settled || final.Context.Contains(wr.dot)
 		if known {
@@ -343,7 +345,7 @@ func (w *world) judge(v verdict) {
 	}
 	for _, wr := range w.writes {
 		switch {
-		case w.rules.lastWins: // the loser of two concurrent writes goes, which is the policy
+		case w.rules.lastWins: // lww drops the loser of two concurrent writes
 		case wr.acked && !wr.settled && !there.has(wr.id) && !replaced.has(wr.id):
 			v["lost"] = fmt.Sprintf("write %d was acknowledged; there are %v", wr.id, there.list())
 		case there.has(wr.id) && bound.has(wr.id):

@@ -39,7 +39,7 @@ func TestGoldenObject(t *testing.T) {
 	}
 }
 
-// checkDecode: whatever decodes is canonical.
+// checkDecode checks that any input that decodes is canonical.
 func checkDecode(t interface{ Fatalf(string, ...any) }, b []byte) {
 	o, err := DecodeObject(b)
 	if err != nil {
@@ -54,7 +54,7 @@ func checkDecode(t interface{ Fatalf(string, ...any) }, b []byte) {
 }
 
 func TestDecodeDamaged(t *testing.T) {
-	for _, o := range []Object{golden(), remembering()} {
+	for _, o := range []Object{golden(), goldenV2()} {
 		enc := AppendObject(nil, o)
 		for i := range enc {
 			checkDecode(t, enc[:i])
@@ -70,7 +70,7 @@ func TestDecodeDamaged(t *testing.T) {
 
 func FuzzDecodeObject(f *testing.F) {
 	f.Add(AppendObject(nil, golden()))
-	f.Add(AppendObject(nil, remembering()))
+	f.Add(AppendObject(nil, goldenV2()))
 	f.Add(AppendObject(nil, goldenV3()))
 	f.Add(AppendObject(nil, Object{}))
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0x0f})
@@ -108,8 +108,7 @@ func objects() *rapid.Generator[Object] {
 	})
 }
 
-// TestRoundTrip: what is encoded decodes to the same, field by field, and damage never passes for
-// another encoding of it.
+// Objects survive a round trip, and damaged bytes never decode to the same object.
 func TestRoundTrip(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -139,7 +138,7 @@ func sameVersion(v, w Version) bool {
 	return v.Value.Compare(w.Value) == 0 && v.Label.Compare(w.Label) == 0 && v.Live.Compare(w.Live) == 0 && v.Resolver == w.Resolver
 }
 
-// TestDecodeRefuses: each of these says something that no replica can hold, or says it in a second way.
+// Each input is an impossible state or a non-canonical encoding.
 func TestDecodeRefuses(t *testing.T) {
 	a, b := Actor{NodeID{1}, 1, 1}, Actor{NodeID{2}, 1, 1}
 	version := func(label, live Dots) Version { return Version{Label: label, Live: live} }

@@ -1,21 +1,18 @@
-// Package causal is the kernel of the store: what a replica holds for a key, and the two operations
-// that change it, [Object.Put] and [Object.Join].
+// Package causal defines the state that a replica stores for a key, and the two operations that
+// change it, [Object.Put] and [Object.Join]. Start reading at object.go.
 //
-// An [Object] is a version vector ([Context]) and a set of sibling [Version]s. Every client write is
-// named by one [Dot] for ever; a version carries the set of dots it stands for (its label) and the
-// subset of them that nothing has superseded yet (live). This is the dotted version vector of
-// Preguiça, Baquero et al. ("Dotted Version Vectors", 2012), widened so that a merged value can stand
-// for several writes without a new dot.
+// An [Object] is a version vector ([Context]) and a set of sibling [Version]s. A [Dot] identifies
+// one client write. Each version has a label, the set of dots that it represents, and a live set,
+// the dots of the label that have not been superseded. This extends the dotted version vectors of
+// Preguiça, Baquero et al. ("Dotted Version Vectors", 2012) so that a merged value can represent
+// several writes without a new dot.
 //
-// Two axioms carry everything here:
+// Correctness depends on two invariants:
+//   - A dot is never reused for another value. Package store ensures this through the identity,
+//     incarnation and sequence of actors.
+//   - A replica whose context contains a dot has seen all earlier dots of that actor for the key,
+//     live or superseded. Replicas ensure this by always sending whole objects.
 //
-//  1. A dot names one value for ever.
-//  2. Whoever claims a dot in a context holds, or has seen superseded, every earlier dot of that
-//     actor for this key.
-//
-// The first is kept by the owners of actors (package store: identity, incarnation, sequence), the
-// second by always sending whole objects, never a new version alone.
-//
-// All values are immutable: every operation returns a new value and shares the byte slices of its
-// inputs. Nothing here locks, reads a clock or draws a random number.
+// Values are immutable: operations return new values that share byte slices with their inputs. They
+// use no locks, clocks or randomness.
 package causal

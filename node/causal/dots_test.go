@@ -155,7 +155,7 @@ func TestStrings(t *testing.T) {
 	}
 }
 
-// TestCanonicalDots: one set, one form.
+// Each set of dots has exactly one representation.
 func TestCanonicalDots(t *testing.T) {
 	a, b := Actor{NodeID{1}, 1, 1}, Actor{NodeID{2}, 1, 1}
 	for _, c := range []struct {

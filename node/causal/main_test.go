@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Tests play millions of short histories, whose garbage is not worth collecting as often as a node does.
+// The tests run millions of short histories, so less frequent garbage collection speeds them up.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	os.Exit(m.Run())

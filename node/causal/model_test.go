@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// schedules plays seeds from first on and fails on the first verdict that allowed does not hold. It
+// schedules runs n seeds starting at first, and fails on any violation that is not in allowed. It
 // returns the number of acknowledged writes.
 func schedules(t *testing.T, first, n uint64, r rules, allowed ...string) (acked int) {
 	t.Helper()
@@ -26,8 +26,8 @@ func schedules(t *testing.T, first, n uint64, r rules, allowed ...string) (acked
 	return acked
 }
 
-// TestRandomSchedules: with all rules on, nothing is lost, nothing comes back, nothing diverges, no dot
-// names two writes and join keeps its laws.
+// With all rules enabled, no write is lost or resurrected, replicas converge, dots are unique and
+// the join laws hold.
 func TestRandomSchedules(t *testing.T) {
 	for _, first := range []uint64{0, 1 << 32} {
 		t.Run(fmt.Sprintf("seeds from %d", first), func(t *testing.T) {
@@ -42,26 +42,26 @@ func TestRandomSchedules(t *testing.T) {
 	}
 }
 
-// TestUnlawfulResolver: with collapses at any time by resolvers that do not even agree, replicas
-// converge and nothing is lost; removed content may come back, which is the price of the cap.
+// If resolvers that disagree collapse at any time, replicas still converge and lose nothing.
+// Removed content may reappear, which is the cost of the sibling limit.
 func TestUnlawfulResolver(t *testing.T) {
 	t.Parallel()
 	schedules(t, 0, uint64(scale(2_000)), rules{collapseAnywhere: true, unlawful: true}, "back")
 }
 
-// TestLastWriteWins: under policy lww replicas converge to one version, whatever each dropped early.
+// Under lww, replicas converge to one version, regardless of which versions each dropped early.
 func TestLastWriteWins(t *testing.T) {
 	t.Parallel()
 	schedules(t, 0, uint64(scale(2_000)), rules{lastWins: true})
 }
 
-// TestCutTokens: tokens that leave out old actors lose nothing, and nothing comes back.
-func TestCutTokens(t *testing.T) {
+// Tokens that omit old actors neither lose nor resurrect writes.
+func TestTruncatedTokens(t *testing.T) {
 	t.Parallel()
 	schedules(t, 0, uint64(scale(5_000)), rules{cutTokens: 30})
 }
 
-// TestSwitchedOffRules takes one rule away at a time. The judge must object, and say what is wrong.
+// Disabling any one rule must make the checker report the expected violation.
 func TestSwitchedOffRules(t *testing.T) {
 	const seeds = 10_000
 	for name, c := range map[string]struct {
@@ -155,8 +155,8 @@ func winnerPerDot(local, other Object) Object {
 	return out
 }
 
-// vectorOnly is Put with a version vector for every sibling and no dots: a second blind write through
-// one actor descends from the first in the vector's eyes.
+// vectorOnly is Put with a version vector per sibling and no dots. A second blind write through the
+// same actor then wrongly supersedes the first.
 func vectorOnly(o Object, seen Basis, own Actor, v Value) (Object, Dot) {
 	if n := o.Context.Counter(own); n > 0 {
 		seen.Context = seen.Context.With(Dot{own, n})

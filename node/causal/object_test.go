@@ -46,7 +46,7 @@ func wider(o Object) string {
 	return ""
 }
 
-// TestJoinOfCollapsed: which of two forms of the same writes stays.
+// TestJoinOfCollapsed checks which of two representations of the same writes Join keeps.
 func TestJoinOfCollapsed(t *testing.T) {
 	raw := siblings(1, 2)
 	collapse := func(bytes string, epoch uint64, sha byte) Object {
@@ -72,7 +72,8 @@ func TestJoinOfCollapsed(t *testing.T) {
 		}
 	}
 
-	// Labels that overlap, neither part of the other: both stay, for each stands for a write of its own.
+	// If labels overlap and neither is a subset, both stay, because each has a write that the other
+	// lacks.
 	a := mustCollapse(t, raw, "12", 1)
 	b := mustCollapse(t, siblings(2, 2), "23", 1)
 	if j := a.Join(b); len(j.Versions) != 2 || !j.Equal(b.Join(a)) {

@@ -47,7 +47,7 @@ func TestToken(t *testing.T) {
 	}
 }
 
-// TestTokenDamaged: no bit of a token can be flipped and no end cut off.
+// Every bit flip and truncation of a token is rejected.
 func TestTokenDamaged(t *testing.T) {
 	k := NewTokenKey("c", "secret")
 	now := time.UnixMilli(1_700_000_000_000)
@@ -84,7 +84,7 @@ func TestTokenDamaged(t *testing.T) {
 	refused("broken into lines", tok[:11]+"\n"+tok[11:]+"\r\n")
 }
 
-// TestTokenRoundTrip: whatever basis is sealed comes back, and a sealed body that is not canonical does not.
+// Every basis survives a round trip. A correctly signed but non-canonical body is rejected.
 func TestTokenRoundTrip(t *testing.T) {
 	t.Parallel()
 	k := NewTokenKey("c", "")
@@ -115,7 +115,7 @@ func FuzzTokenOpen(f *testing.F) {
 	f.Add("")
 	f.Fuzz(func(t *testing.T, s string) {
 		if _, err := k.Open(s, "ks", []byte("key"), time.UnixMilli(1), time.Hour); err == nil && s != k.Seal("ks", []byte("key"), Basis{Context: golden().Context}, time.UnixMilli(1)) {
-			t.Fatalf("a token that was never sealed is taken: %q", s)
+			t.Fatalf("a forged token was accepted: %q", s)
 		}
 	})
 }

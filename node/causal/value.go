@@ -7,13 +7,14 @@ import (
 	"slices"
 )
 
-// Value is what a client writes, or what a merge yields. It travels whole: from the API to the coordinator, to other nodes and to the
-// disks. Another attribute is a field here, and a line in each function of this file.
+// Value is the content of a write or the result of a merge. It is passed intact from the API to the
+// coordinator, the replicas and the store. A new field must be handled in each function of this
+// file.
 type Value struct {
 	Bytes       []byte
 	ContentType string
-	// TimeMs is the coordinator's clock at the write, in milliseconds since 1970. It orders nothing
-	// but policy lww and what a resolver makes of it.
+	// TimeMs is the coordinator's time of the write, in Unix milliseconds. It does not affect
+	// causality; only lww and resolvers order values by it.
 	TimeMs uint64
 	// Deleted marks a tombstone. Its Bytes are empty.
 	Deleted bool
@@ -32,7 +33,8 @@ func compareFields(a, b Field) int {
 	return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Value, b.Value))
 }
 
-// Compare orders values by bytes, then their other fields. Of two versions of one label all nodes keep the same one by it.
+// Compare orders values by Bytes and then by their other fields. It is the deterministic tie-break
+// between versions with the same label.
 func (v Value) Compare(w Value) int {
 	return cmp.Or(
 		bytes.Compare(v.Bytes, w.Bytes),
@@ -55,7 +57,7 @@ func compareBools(a, b bool) int {
 	return -1
 }
 
-// Alike reports whether readers see no difference but the time and the deadline.
+// Alike reports whether v and w are equal except for their time and deadline.
 func (v *Value) Alike(w *Value) bool {
 	return v.SameContent(w) && slices.Equal(v.Metadata, w.Metadata)
 }
@@ -68,12 +70,13 @@ func (v *Value) SameContent(w *Value) bool {
 // HasAttributes reports whether the value has a deadline or metadata, which need format 3.
 func (v *Value) HasAttributes() bool { return v.attributeFlags() != 0 }
 
-// Merged is what a merge has made of siblings, of which v is the newest: the rest of it is v's. An empty type is v's, too.
+// Merged returns a merge result with the given bytes, where v is the newest sibling. It inherits
+// v's time and metadata, and its content type if contentType is empty.
 func (v Value) Merged(b []byte, contentType string) Value {
 	return Value{Bytes: b, ContentType: cmp.Or(contentType, v.ContentType), TimeMs: v.TimeMs, Metadata: v.Metadata}
 }
 
-// Tombstone is a delete in the place of v.
+// Tombstone returns a tombstone with the time of v.
 func (v Value) Tombstone() Value { return Value{TimeMs: v.TimeMs, Deleted: true} }
 
 // AppendValue appends the fields that all formats have. Deletion is a flag of the enclosing structure:
@@ -85,7 +88,7 @@ func AppendValue(dst []byte, v *Value) []byte {
 	return appendBytes(dst, v.Bytes)
 }
 
-// DecodeValue reads what AppendValue wrote from the front of b, and returns the rest.
+// DecodeValue reverses AppendValue and returns the rest of b.
 func DecodeValue(b []byte) (Value, []byte, error) {
 	d := decoder{b: b}
 	v := d.value()
@@ -96,13 +99,13 @@ func (d *decoder) value() Value {
 	return Value{TimeMs: d.uvarint(), ContentType: string(d.take(d.uvarint())), Bytes: d.take(d.uvarint())}
 }
 
-// appendPastValue appends what v has in the place of another one, above it.
+// appendPastValue appends v as a delta from above.
 func appendPastValue(dst []byte, v, above *Value) []byte {
 	dst = binary.AppendUvarint(dst, v.TimeMs)
 	if v.ContentType != above.ContentType {
 		dst = appendBytes(dst, v.ContentType)
 	}
-	prefix, suffix := common(above.Bytes, v.Bytes)
+	prefix, suffix := commonAffixes(above.Bytes, v.Bytes)
 	dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(prefix)), uint64(suffix))
 	return appendBytes(dst, v.Bytes[prefix:len(v.Bytes)-suffix])
 }

@@ -51,10 +51,10 @@ func (s *Merger) callable(ctx context.Context, p Policy) (*resolver.Module, *Fai
 	if p.Module == ([32]byte{}) {
 		return nil, &Failure{CodeNoResolver, "the keyspace has no active resolver"}
 	}
-	if q := s.wards.held(p); q != nil {
+	if q := s.breakers.quarantine(p); q != nil {
 		return nil, &Failure{CodeQuarantined, "the resolver is in quarantine on this node: " + q.Reason}
 	}
-	m, err := s.modules.soon(ctx, p.Module)
+	m, err := s.modules.getWithTimeout(ctx, p.Module)
 	if err != nil {
 		return nil, &Failure{codeOf(err), err.Error()}
 	}
@@ -88,7 +88,7 @@ func (s *Merger) Resolver(ctx context.Context, p Policy, key []byte, o causal.Ob
 func (s *Merger) pairwise(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, res *Result) replay.Resolver {
 	merge := func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
 		in := siblings{[]causal.Version{a, b}, base}
-		v := s.view(ctx, path, p, m, key, in)
+		v := s.cachedMerge(ctx, path, p, m, key, in)
 		res.Fuel, res.Duration = res.Fuel+v.fuel, res.Duration+v.duration
 		switch path {
 		case PathRead, PathWrite:

@@ -13,8 +13,8 @@ import (
 	"dynamo/resolver"
 )
 
-// remembered writes one value over another one with what its writer had seen.
-func remembered(o causal.Object, by byte, seen causal.Basis, value string) causal.Object {
+// putWithHistory writes a value and records seen as its history.
+func putWithHistory(o causal.Object, by byte, seen causal.Basis, value string) causal.Object {
 	o, _ = o.PutRemembered(seen, actor(by), causal.Value{Bytes: []byte(value), TimeMs: uint64(by)})
 	return o
 }
@@ -26,13 +26,13 @@ func (unreachableLog) Summaries(causal.Dots) []causal.Summary { return nil }
 func (unreachableLog) Versions(causal.Dots) []causal.Version  { return nil }
 func (unreachableLog) Incomplete() bool                       { return true }
 
-// TestMergeByAncestors: a module that counts what it is given gets two siblings at a time, and what both of their writers had seen.
+// With ancestors, the module receives two siblings at a time and their common ancestor.
 func TestMergeByAncestors(t *testing.T) {
 	f := newFixtureOf(t, counting(), resolver.DefaultLimits())
 	p := f.policy(config.PolicyResolver)
 	f.o.History = func(context.Context, string, []byte) replay.Log { return unreachableLog{} }
-	o := remembered(causal.Object{}, 1, causal.Basis{}, "o")
-	x, y, z := remembered(o, 1, o.Basis(), "x"), remembered(o, 2, o.Basis(), "y"), remembered(o, 3, o.Basis(), "z")
+	o := putWithHistory(causal.Object{}, 1, causal.Basis{}, "o")
+	x, y, z := putWithHistory(o, 1, o.Basis(), "x"), putWithHistory(o, 2, o.Basis(), "y"), putWithHistory(o, 3, o.Basis(), "z")
 	away := x.Join(y)
 	away.Past = nil
 	plain := written("a", "b", "c")
@@ -43,8 +43,8 @@ func TestMergeByAncestors(t *testing.T) {
 	}{
 		"two":                       {x.Join(y), "3", causal.LackNone},
 		"three, two at a time":      {x.Join(y).Join(z), "3", causal.LackNone},
-		"equal changes are two":     {x.Join(remembered(o, 2, o.Basis(), "y")), "3", causal.LackNone},
-		"nothing was there before":  {remembered(remembered(causal.Object{}, 1, causal.Basis{}, "a"), 2, causal.Basis{}, "b"), "2", causal.LackNone},
+		"equal changes are two":     {x.Join(putWithHistory(o, 2, o.Basis(), "y")), "3", causal.LackNone},
+		"nothing was there before":  {putWithHistory(putWithHistory(causal.Object{}, 1, causal.Basis{}, "a"), 2, causal.Basis{}, "b"), "2", causal.LackNone},
 		"an ancestor is not here":   {away, "2", causal.LackAway},
 		"from before, all in a row": {plain, "3", causal.LackNone},
 	} {
@@ -76,19 +76,19 @@ func TestMergeByAncestors(t *testing.T) {
 	}
 }
 
-// TestFailureWithAncestors: the siblings stay.
+// A failed merge keeps the siblings.
 func TestFailureWithAncestors(t *testing.T) {
 	f := newFixtureOf(t, trap(), resolver.DefaultLimits())
-	o := remembered(causal.Object{}, 1, causal.Basis{}, "o")
-	both := remembered(o, 1, o.Basis(), "x").Join(remembered(o, 2, o.Basis(), "y"))
+	o := putWithHistory(causal.Object{}, 1, causal.Basis{}, "o")
+	both := putWithHistory(o, 1, o.Basis(), "x").Join(putWithHistory(o, 2, o.Basis(), "y"))
 	res := f.Merge(t.Context(), PathRead, f.policy(config.PolicyResolver), []byte("k"), both)
 	if res.Kind != Conflict || res.Code != string(resolver.CodeTrap) || len(res.Siblings) != 2 || len(res.Dots) != 2 {
 		t.Errorf("%+v", res)
 	}
 }
 
-// BenchmarkAncestors merges two carts of 200 bytes that were made of the same one, each time as another key, and tells how large the object is:
-// with what both writers had seen, and without.
+// BenchmarkAncestors merges two 200-byte carts with a common ancestor, under a new key each time.
+// It reports the object size with and without ancestors.
 func BenchmarkAncestors(b *testing.B) {
 	cart := func(changed, quantity int) string {
 		var items []string
@@ -105,7 +105,7 @@ func BenchmarkAncestors(b *testing.B) {
 		o, _ = o.Put(o.Context, actor(by), causal.Value{Bytes: []byte(value), TimeMs: uint64(by)})
 		return o
 	}
-	for name, write := range map[string]func(causal.Object, byte, causal.Basis, string) causal.Object{"with": remembered, "without": plain} {
+	for name, write := range map[string]func(causal.Object, byte, causal.Basis, string) causal.Object{"with": putWithHistory, "without": plain} {
 		o := write(causal.Object{}, 1, causal.Basis{}, cart(-1, 0))
 		o = write(o, 1, o.Basis(), cart(3, 5)).Join(write(o, 2, o.Basis(), cart(7, 2)))
 		b.Run(name, func(b *testing.B) {

@@ -22,10 +22,11 @@ func endless() []byte { return assembled(0x03, 0x40, 0x0c, 0, 0x0b, 0x42, 0) }
 
 func trap() []byte { return assembled(0x00) }
 
-// deleting is a merge that deletes whatever it gets; it does not ask to see deletes.
+// deleting returns a module that always returns a delete, but does not request tombstones.
 func deleting() []byte { return assembled(0x41, 0, 0x41, 1, 0x36, 2, 0, 0x42, 12) }
 
-// counting is a merge that gives the number of its siblings: of the key k in carts, that stands at byte 22 of the request.
+// counting returns a module that returns its sibling count, which is at byte 22 of a request for
+// the key k in carts.
 func counting() []byte {
 	return assembled(0x41, 8, 0x41, 1, 0x36, 2, 0, 0x41, 12, 0x41, 0, 0x2d, 0, 16+22, 0x41, '0', 0x6a, 0x3a, 0, 0, 0x42, 13)
 }

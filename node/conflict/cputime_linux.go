@@ -8,7 +8,7 @@ import (
 // rusageThread is RUSAGE_THREAD of getrusage(2), which package syscall does not name.
 const rusageThread = 1
 
-// threadTime returns the processor time that the calling thread has had; ok is false if that is not known.
+// threadTime returns the CPU time of the calling thread, if it is available.
 func threadTime() (d time.Duration, ok bool) {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(rusageThread, &u); err != nil {

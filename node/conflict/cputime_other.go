@@ -4,5 +4,5 @@ package conflict
 
 import "time"
 
-// threadTime is not known here.
+// threadTime is not supported on this platform.
 func threadTime() (d time.Duration, ok bool) { return 0, false }

@@ -1,11 +1,11 @@
-// Package conflict decides what stands for a key that holds several siblings: the keyspace's policy,
-// the resolver behind it, the memoised view, and the collapse that bounds growth.
+// Package conflict computes the value of a key that has siblings. A [Merger] applies a keyspace's
+// [Policy], runs its resolver, caches the results, quarantines failing resolvers, and collapses
+// siblings to limit their number. Start reading at [Merger.Merge].
 //
-// Siblings are the truth and the merged value is a view: replicas keep and exchange siblings, and what
-// a resolver makes of them is an answer to one read. So nodes that run different resolver versions
-// disagree in answers at most, for as long as an activation takes, and never in state. Busy keys in
-// keyspaces with ancestors are the exception: their writes are merged when they are stored, through
-// [Merger.Resolver] and package replay.
+// Replicas store and exchange siblings; the merged value is derived on read. While a new resolver
+// version is being activated, nodes may return different values, but their stored state does not
+// diverge. Busy keys in keyspaces with ancestors are the exception: their writes are merged when
+// they are stored, through [Merger.Resolver] and package replay.
 package conflict
 
 import (
@@ -23,8 +23,8 @@ import (
 	"dynamo/resolver"
 )
 
-// Path says who asks for a merge; every path has a counter, so that one which bypasses the resolver
-// shows.
+// Path identifies the caller of a merge. Each path has a counter, which reveals a caller that
+// bypasses the resolver.
 type Path int
 
 // The paths into Merge.
@@ -45,14 +45,14 @@ func (p Path) String() string {
 	return [...]string{"read", "collapse", "try", "explain", "conflicts", "shadow", "write", "update"}[p]
 }
 
-// counts reports whether merges for this path can put a resolver into quarantine. Those for an operator do not: looking at a
-// page would undo a release.
-func (p Path) counts() bool { return p == PathRead || p == PathCollapse || p == PathWrite }
+// canQuarantine reports whether failures on this path count toward a quarantine. Diagnostic paths
+// do not, or viewing a console page could undo a release.
+func (p Path) canQuarantine() bool { return p == PathRead || p == PathCollapse || p == PathWrite }
 
-// Kind is what Merge came to.
+// Kind is the kind of a Result.
 type Kind int
 
-// What a key's versions amount to.
+// The kinds of results.
 const (
 	// Absent: there are no versions.
 	Absent Kind = iota
@@ -64,7 +64,7 @@ const (
 	Conflict
 )
 
-// Why a conflict was not merged, beside the resolver's own codes.
+// Reasons for an unmerged conflict, in addition to the codes of package resolver.
 const (
 	CodeNoResolver = "no_resolver"
 	CodePending    = "pending"
@@ -72,7 +72,7 @@ const (
 	CodeHistoryMissing = "history_missing"
 )
 
-// Policy is what Merge needs to know of a keyspace. Take it from one View for a whole request.
+// Policy holds the keyspace settings that Merge needs. A request must take it from a single View.
 type Policy struct {
 	Keyspace      string
 	Conflict      config.Policy
@@ -82,31 +82,32 @@ type Policy struct {
 	Epoch  uint64
 	// Builtin is the name of the active resolver if it is a built-in one.
 	Builtin string
-	// Lawful says that the active version passed the law check: only then siblings may be collapsed.
+	// Lawful reports that the active version passed the law check, which a collapse requires.
 	Lawful bool
-	// Outcome is what the last law check of the active version came to, for people.
+	// Outcome is the result of the active version's last law check, for messages.
 	Outcome string
-	// Releases is how often the active version was released from quarantine.
+	// Releases is the number of times that the active version was released from quarantine.
 	Releases uint64
-	// Quiet says that all replicas hold the same and nothing is on its way: an ancestor that is missing now will never arrive.
+	// Quiet reports that all replicas are equal and no write is in flight, so a missing ancestor
+	// will never arrive.
 	Quiet bool
-	// Remembers says that versions are written with what their writers had seen.
+	// Remembers reports that the keyspace keeps ancestors.
 	Remembers bool
 }
 
-// Result is what stands for a key.
+// Result is the state of a key as a read returns it.
 type Result struct {
 	Kind  Kind
 	Value causal.Value
 	// Siblings in canonical order, if Kind is Conflict.
 	Siblings []causal.Value
-	// Dots are those of each sibling, in the same order.
+	// Dots holds the label of each sibling, in the same order.
 	Dots []causal.Dots
 	// Count is the number of siblings behind the answer.
 	Count int
 	// Merged names the resolver (hex) if Value is a merge of Count siblings.
 	Merged string
-	// Lack says why a merge had to do without the ancestor of what it merged.
+	// Lack is the reason why an ancestor was missing, if one was.
 	Lack causal.Lack
 	// Inexact is the reason why the merge is not exact, if there is one.
 	Inexact string
@@ -133,37 +134,37 @@ type Options struct {
 	Fetch func(ctx context.Context, sha [32]byte) ([]byte, error)
 	// History returns the logged versions of a key. If it is nil, merges use only the object.
 	History func(ctx context.Context, keyspace string, key []byte) replay.Log
-	// ViewBytes bounds the memory of memoised views; too small a cache merges at every read.
+	// ViewBytes is the capacity of the merge cache.
 	ViewBytes int
 	Logger    *slog.Logger
 	Now       func() time.Time
-	// Patience bounds how long a read waits for a module that is still being fetched or compiled; 0: as long as its
-	// deadline lets it.
+	// Patience limits how long a read waits for a module to be fetched and compiled. With 0, it
+	// waits until its deadline.
 	Patience time.Duration
-	// Timeout is the wall-clock guard of a merge; 0: no merge that ran into it is held against its module.
+	// Timeout is the wall-clock limit of a merge. With 0, timeouts never count toward a quarantine.
 	Timeout time.Duration
-	// ThreadTime is the processor time of the calling thread; nil: as the system tells it.
+	// ThreadTime returns the CPU time of the calling thread. The default asks the operating system.
 	ThreadTime func() (d time.Duration, ok bool)
-	// Keeper keeps quarantines over restarts; nil: nobody does.
+	// Keeper persists quarantines across restarts. It may be nil.
 	Keeper Keeper
 }
 
-// Merger turns siblings into answers. It is safe for concurrent use.
+// Merger merges siblings. It is safe for concurrent use.
 type Merger struct {
-	o       Options
-	modules *modules
-	views   *views
-	wards   *wards
-	shadows shadows
-	stats   stats
+	o        Options
+	modules  *modules
+	cache    *mergeCache
+	breakers *breakers
+	shadows  shadows
+	stats    stats
 }
 
-// New returns a Merger; Close it.
+// New returns a Merger. The caller must close it.
 func New(o Options) *Merger {
 	if o.ThreadTime == nil {
 		o.ThreadTime = threadTime
 	}
-	return &Merger{o: o, modules: newModules(o), views: newViews(o.ViewBytes, o.Now), wards: newWards(o)}
+	return &Merger{o: o, modules: newModules(o), cache: newMergeCache(o.ViewBytes, o.Now), breakers: newBreakers(o)}
 }
 
 // Close releases all modules and waits for compilations that are under way.
@@ -172,14 +173,14 @@ func (s *Merger) Close(ctx context.Context) error {
 	return s.modules.close(ctx)
 }
 
-// siblings are what one merge is made of: versions in canonical order, and what they have in common.
+// siblings is the input of one merge: versions in canonical order and their ancestor.
 type siblings struct {
 	versions []causal.Version
 	ancestor causal.Ancestor
 }
 
-// Merge is the one way from siblings to a value, for every path. It never changes anything.
-// It ignores expiry markers but reads no clock; see [Policy.Visible].
+// Merge resolves the siblings of o under policy p, without modifying o. All paths use it. It
+// ignores expiry markers but reads no clock; see [Policy.Visible].
 func (s *Merger) Merge(ctx context.Context, path Path, p Policy, key []byte, o causal.Object) Result {
 	s.stats.paths[path].Add(1)
 	if len(o.Versions) == 0 {
@@ -206,11 +207,11 @@ func (s *Merger) Merge(ctx context.Context, path Path, p Policy, key []byte, o c
 		res.Value = res.Value.WithAttributesOf(values...) // the merge cache ignores them
 		return res
 	}
-	return plain(distinct(values, true))
+	return unmerged(distinct(values, true))
 }
 
-// plain answers without a resolver.
-func plain(vs []causal.Version) Result {
+// unmerged returns vs as a Result without calling a resolver.
+func unmerged(vs []causal.Version) Result {
 	if len(vs) == 1 {
 		return Result{Kind: Single, Value: vs[0].Value, Count: 1}
 	}
@@ -231,15 +232,15 @@ func (s *Merger) resolve(ctx context.Context, path Path, p Policy, key []byte, o
 		res = s.byAncestors(ctx, path, p, m, key, o)
 	case byAncestors && failure.Code != CodeNoResolver:
 		res = Result{Kind: Conflict, Code: failure.Code, Detail: failure.Detail}
-	// Without the module nobody knows whether it would prefer a concurrent delete to the value.
+	// A value with a concurrent delete needs the module, which might prefer the delete.
 	case len(in) == 1 && (failure == nil || len(values) == len(all) && failure.Code != CodeQuarantined):
-		return plain(in)
+		return unmerged(in)
 	case failure != nil:
-		res = plain(distinct(values, true))
+		res = unmerged(distinct(values, true))
 		res.Code, res.Detail = failure.Code, failure.Detail
 		return res
 	default:
-		res = outcome(p, s.view(ctx, path, p, m, key, siblings{versions: in}), in)
+		res = outcome(p, s.cachedMerge(ctx, path, p, m, key, siblings{versions: in}), in)
 	}
 	if res.Code != "" {
 		// With ancestors, equal values may be different changes, and a delete is a change too.
@@ -252,13 +253,13 @@ func (s *Merger) resolve(ctx context.Context, path Path, p Policy, key []byte, o
 	return res
 }
 
-// view is one merge, kept or made.
-func (s *Merger) view(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, in siblings) view {
-	return s.views.get(ctx, viewKey(p, key, in), func() view { return s.watched(ctx, path, p, m, key, in) })
+// cachedMerge returns the cached result of a merge, or runs the merge.
+func (s *Merger) cachedMerge(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, in siblings) mergeResult {
+	return s.cache.get(ctx, mergeKey(p, key, in), func() mergeResult { return s.mergeWithBreaker(ctx, path, p, m, key, in) })
 }
 
-// Try merges given values in the order given, through the same door as every read. It stores nothing
-// and keeps no view; err says that the module cannot be had.
+// Try merges the values in the given order, as a read would, but bypasses the cache and stores
+// nothing. It returns an error if the module cannot be loaded.
 func (s *Merger) Try(ctx context.Context, p Policy, key []byte, ancestor causal.Ancestor, in []causal.Value) (Result, error) {
 	s.stats.paths[PathTry].Add(1)
 	m, err := s.modules.get(ctx, p.Module)
@@ -285,8 +286,9 @@ func takesDeletes(m *resolver.Module, ancestor causal.Ancestor) bool {
 	return m.WantsDeleted() || ancestor.Value != nil && m.MergesDeletes()
 }
 
-// outcome turns a merge into what stands for the key; on failure the siblings stay.
-func outcome(p Policy, v view, in []causal.Version) Result {
+// outcome converts the result of a module call to a Result, which keeps the siblings if the call
+// failed.
+func outcome(p Policy, v mergeResult, in []causal.Version) Result {
 	res := Result{Kind: Conflict, Siblings: valuesOf(in), Dots: dotsOf(in), Count: len(in), Code: v.code, Detail: v.detail, Fuel: v.fuel, Duration: v.duration}
 	if v.code != "" {
 		return res
@@ -299,28 +301,29 @@ func outcome(p Policy, v view, in []causal.Version) Result {
 	return res
 }
 
-// watched is merge, and on the paths that count, what came of it speaks for or against the version. That a merge ran
-// out of wall-clock time counts only if its thread had the processor for most of that time: on a machine with too much
-// to do good modules are slow, too. It takes a first such merge for the time to be measured.
-func (s *Merger) watched(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, in siblings) view {
-	if !path.counts() {
+// mergeWithBreaker calls merge and, if the path can quarantine, reports the result to the breaker.
+// A timeout only counts as a failure if the merge used the CPU for most of that time, because
+// correct modules are also slow on an overloaded machine. The first timeout enables that
+// measurement.
+func (s *Merger) mergeWithBreaker(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, in siblings) mergeResult {
+	if !path.canQuarantine() {
 		return s.merge(ctx, path, p, m, key, in)
 	}
 	size := sizeOf(in.versions)
-	if s.wards.rests(p, key, size) {
-		return view{code: string(resolver.CodeFuel), detail: "earlier siblings of the key exhausted the fuel, and these are no smaller: they are merged later", transient: true}
+	if s.breakers.inFuelBackoff(p, key, size) {
+		return mergeResult{code: string(resolver.CodeFuel), detail: "earlier siblings of the key exhausted the fuel, and these are no smaller: they are merged later", transient: true}
 	}
-	v, burnt := s.timed(p, func() view { return s.merge(ctx, path, p, m, key, in) })
-	s.wards.spend(p, key, size, v)
+	v, cpuBound := s.timed(p, func() mergeResult { return s.merge(ctx, path, p, m, key, in) })
+	s.breakers.updateFuelBackoff(p, key, size, v)
 	if v.code == "" {
-		s.wards.remember(p, key, in)
+		s.breakers.addKnownGood(p, key, in)
 	}
-	s.wards.report(p, key, v, burnt, func() verdict { return s.hear(ctx, p, m, in) })
+	s.breakers.report(p, key, v, cpuBound, func() verdict { return s.retestKnownGood(ctx, p, m, in) })
 	return v
 }
 
-// merge runs the module once.
-func (s *Merger) merge(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, in siblings) view {
+// merge runs the module once, updates the statistics and logs a failure.
+func (s *Merger) merge(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, in siblings) mergeResult {
 	v := s.run(ctx, p, m, key, in)
 	s.stats.merged(p.Module, resolver.Outcome{Duration: v.duration, Fuel: v.fuel}, v.code)
 	if v.code != "" {
@@ -331,29 +334,29 @@ func (s *Merger) merge(ctx context.Context, path Path, p Policy, m *resolver.Mod
 	return v
 }
 
-// run calls the module and counts nothing.
-func (s *Merger) run(ctx context.Context, p Policy, m *resolver.Module, key []byte, in siblings) view {
+// run calls the module without updating the statistics.
+func (s *Merger) run(ctx context.Context, p Policy, m *resolver.Module, key []byte, in siblings) mergeResult {
 	resp, out, err := m.Merge(ctx, request(p.Keyspace, key, in), p.MaxValueBytes)
-	v := view{fuel: out.Fuel, duration: out.Duration}
+	v := mergeResult{fuel: out.Fuel, duration: out.Duration}
 	if err == nil && resp.Status == resolver.StatusKeep {
 		err = &resolver.Error{Code: "keep", Message: "the resolver keeps the siblings"}
 	}
 	if err != nil {
 		v.code, v.detail = codeOf(err), err.Error()
-		// A merge that its caller gave up says nothing of the module.
+		// A cancelled merge is not the module's fault.
 		v.transient = ctx.Err() != nil
 		return v
 	}
 	if resp.Status == resolver.StatusSelect && in.ancestor.Value != nil {
 		resp.Index-- // the ancestor comes first, and cannot be selected
 	}
-	v.value = answer(resp, in.versions)
+	v.value = responseValue(resp, in.versions)
 	v.value.ExpiresMs, v.value.Metadata = 0, nil // not part of the cache key
 	return v
 }
 
-// answer makes a value of a response that resolver has validated.
-func answer(resp resolver.Response, in []causal.Version) causal.Value {
+// responseValue converts a validated response to a value.
+func responseValue(resp resolver.Response, in []causal.Version) causal.Value {
 	newest := slices.MaxFunc(in, func(a, b causal.Version) int { return cmp.Compare(a.TimeMs, b.TimeMs) })
 	switch resp.Status {
 	case resolver.StatusSelect:
@@ -364,7 +367,7 @@ func answer(resp resolver.Response, in []causal.Version) causal.Value {
 	return newest.Merged(resp.Payload, resp.ContentType)
 }
 
-// SiblingOf is a value as a module sees it.
+// SiblingOf converts a value to the form that a module receives.
 func SiblingOf(v causal.Value) resolver.Sibling {
 	return resolver.Sibling{Value: v.Bytes, ContentType: v.ContentType, TimeMs: v.TimeMs, Deleted: v.Deleted}
 }
@@ -383,8 +386,8 @@ func request(keyspace string, key []byte, in siblings) resolver.Request {
 	return r
 }
 
-// Ordered returns values in canonical order: the order in which a module sees them and a client is
-// shown them, the same on every node for the same set. With them come the dots of each.
+// Ordered returns the values and labels of vs in canonical order. Modules and clients see siblings
+// in this order, which is the same on every node.
 func Ordered(vs []causal.Version) ([]causal.Value, []causal.Dots) {
 	vs = canonical(vs)
 	return valuesOf(vs), dotsOf(vs)
@@ -405,8 +408,9 @@ func withoutTombstones(vs []causal.Version) []causal.Version {
 	return slices.DeleteFunc(slices.Clone(vs), func(v causal.Version) bool { return v.Deleted })
 }
 
-// distinct drops byte-equal duplicates, keeping the first with the largest time and all dots of its equals. With
-// sameTime only those of one instant go: one client's write that two coordinators took.
+// distinct combines versions with equal content into the first of them, which gets their latest
+// time and all their dots. With sameTime, their times must match too, as when two coordinators
+// stored the same write.
 func distinct(vs []causal.Version, sameTime bool) []causal.Version {
 	out := make([]causal.Version, 0, len(vs))
 	for _, v := range vs {

@@ -26,7 +26,7 @@ type fixture struct {
 	sha     [32]byte
 	fetches int
 	now     time.Time
-	// more are modules beside the active one; while hold is open they cannot be had.
+	// more holds additional modules. Fetching them blocks until hold is closed.
 	more map[[32]byte][]byte
 	hold chan struct{}
 }
@@ -109,7 +109,7 @@ const (
 	both   = `{"items":{"apple":2,"pear":1}}`
 )
 
-func TestSettle(t *testing.T) {
+func TestMerge(t *testing.T) {
 	f := newFixture(t)
 	siblings, lww, res := f.policy(config.PolicySiblings), f.policy(config.PolicyLWW), f.policy(config.PolicyResolver)
 	unbound := res
@@ -158,7 +158,7 @@ func TestSettle(t *testing.T) {
 	}
 }
 
-// TestEqualSiblingsShareTheirDots: one client's write that two coordinators took is shown once, for both versions.
+// A write that two coordinators stored is returned once, with the dots of both versions.
 func TestEqualSiblingsShareTheirDots(t *testing.T) {
 	f := newFixture(t)
 	o := written(apples, apples, pears)
@@ -172,7 +172,7 @@ func TestEqualSiblingsShareTheirDots(t *testing.T) {
 	}
 }
 
-func TestViewIsMadeOncePerSiblings(t *testing.T) {
+func TestMergeIsCached(t *testing.T) {
 	f := newFixture(t)
 	o := written(apples, pears)
 	var wg sync.WaitGroup
@@ -198,13 +198,13 @@ func TestViewIsMadeOncePerSiblings(t *testing.T) {
 	}
 }
 
-func TestFailedMergeIsForgottenAfterAWhile(t *testing.T) {
+func TestCachedFailureExpires(t *testing.T) {
 	f := newFixture(t)
 	o := written(apples, "no cart")
 	for _, step := range []struct {
 		after time.Duration
 		calls uint64
-	}{{0, 1}, {failureLife, 1}, {time.Millisecond, 2}} {
+	}{{0, 1}, {minFailureTTL, 1}, {time.Millisecond, 2}} {
 		f.now = f.now.Add(step.after)
 		f.Merge(t.Context(), PathRead, f.policy(config.PolicyResolver), []byte("k"), o)
 		if got := f.Module(f.sha); got.Calls != step.calls || got.Failures != step.calls || got.Errors["guest_error"] != step.calls {
@@ -213,21 +213,21 @@ func TestFailedMergeIsForgottenAfterAWhile(t *testing.T) {
 	}
 }
 
-func TestViewsAreBounded(t *testing.T) {
-	v := newViews(10*viewOverhead, time.Now)
+func TestMergeCacheIsBounded(t *testing.T) {
+	v := newMergeCache(10*entryOverhead, time.Now)
 	for i := range 100 {
-		id := viewID{byte(i)}
-		v.get(t.Context(), id, func() view { return view{value: causal.Value{Bytes: make([]byte, 100)}} })
-		if v.bytes() > 10*viewOverhead {
+		id := mergeID{byte(i)}
+		v.get(t.Context(), id, func() mergeResult { return mergeResult{value: causal.Value{Bytes: make([]byte, 100)}} })
+		if v.bytes() > 10*entryOverhead {
 			t.Fatalf("%d bytes kept", v.bytes())
 		}
 	}
 	if len(v.mu.byID) != v.mu.order.Len() || v.mu.order.Len() == 0 {
 		t.Fatalf("%d by id, %d in order", len(v.mu.byID), v.mu.order.Len())
 	}
-	v.get(t.Context(), viewID{200}, func() view { return view{value: causal.Value{Bytes: make([]byte, 20*viewOverhead)}} })
-	if _, ok := v.kept(viewID{200}); ok {
-		t.Fatal("a view larger than the cache was kept")
+	v.get(t.Context(), mergeID{200}, func() mergeResult { return mergeResult{value: causal.Value{Bytes: make([]byte, 20*entryOverhead)}} })
+	if _, ok := v.lookupLocked(mergeID{200}); ok {
+		t.Fatal("a result larger than the cache was kept")
 	}
 }
 
@@ -257,9 +257,9 @@ func TestCollapse(t *testing.T) {
 	}
 }
 
-// TestCollapseKeepsWhatReadersGet: siblings are replaced only by what means the same to every later read. Where the module
-// could not be asked, or a later merge may come to something else, they stay.
-func TestCollapseKeepsWhatReadersGet(t *testing.T) {
+// A collapse must not change any later read. Siblings stay if the module could not be called, or if
+// a later merge could give a different result.
+func TestCollapsePreservesReadResults(t *testing.T) {
 	lww, err := os.ReadFile("../../plugins/wasm/lww.wasm")
 	if err != nil {
 		t.Fatal(err)
@@ -269,7 +269,7 @@ func TestCollapseKeepsWhatReadersGet(t *testing.T) {
 		module []byte
 		why    func(f *fixture, p *Policy)
 		object causal.Object
-		kind   Kind // what a read comes to
+		kind   Kind // expected result of a read
 		want   string
 		ok     bool
 	}{
@@ -277,7 +277,7 @@ func TestCollapseKeepsWhatReadersGet(t *testing.T) {
 		{"a delete, by a module that sees deletes", lww, nil, written(apples, pears, ""), Deleted, "", true},
 		{"a value beside an older delete", lww, nil, written("", apples), Single, apples, true},
 		{"a delete, by a module that does not see deletes", deleting(), nil, written(apples, pears), Deleted, "", false},
-		{"a value and a delete while the module is in quarantine", lww, func(f *fixture, p *Policy) { trip(f.wards, *p) }, written(apples, ""), Single, "", false},
+		{"a value and a delete while the module is in quarantine", lww, func(f *fixture, p *Policy) { trip(f.breakers, *p) }, written(apples, ""), Single, "", false},
 		{"a value and a delete while the module is out of reach", lww, func(_ *fixture, p *Policy) { p.Module = [32]byte{1} }, written(apples, ""), Single, "", false},
 		{"another result beside its own siblings", counting(), nil, written("a", "b", "c"), Single, "", false},
 	} {
@@ -314,7 +314,7 @@ func TestTry(t *testing.T) {
 	}
 }
 
-func TestModulesFetchAgainAfterAWhile(t *testing.T) {
+func TestModuleFetchIsRetried(t *testing.T) {
 	f := newFixture(t)
 	load := func() error { _, err := f.Load(t.Context(), [32]byte{1}); return err }
 	first, again := load(), load()

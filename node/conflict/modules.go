@@ -11,16 +11,15 @@ import (
 	"dynamo/resolver"
 )
 
-// refetchAfter is how long a module that could not be had is left alone, restartAfter one whose start ran out of
-// wall-clock time: that says as much of the machine as of the module, but the next attempt may cost as much.
+// refetchAfter is the retry delay for a module that could not be fetched. restartAfter is the delay
+// after its initialization timed out: the machine may have been busy, but a retry is expensive.
 const (
 	refetchAfter = time.Second
 	restartAfter = 10 * time.Second
 )
 
-// modules holds the compiled modules of this node by hash. Compilation belongs to the registry, not to
-// the request that needs it first: the request waits no longer than its own deadline, the compilation
-// goes on for the next one.
+// modules caches this node's compiled modules by hash. Compilation runs in the background, and
+// continues after the request that started it has timed out.
 type modules struct {
 	o    Options
 	ctx  context.Context
@@ -64,8 +63,9 @@ func (m *modules) get(ctx context.Context, sha [32]byte) (*resolver.Module, erro
 	}
 }
 
-// soon is get for a read, whose client would rather have the siblings than wait for a compiler.
-func (m *modules) soon(ctx context.Context, sha [32]byte) (*resolver.Module, error) {
+// getWithTimeout is get with the timeout Options.Patience. A read returns siblings instead of
+// waiting for a long compilation.
+func (m *modules) getWithTimeout(ctx context.Context, sha [32]byte) (*resolver.Module, error) {
 	if module := m.compiled(sha); module != nil {
 		return module, nil
 	}
@@ -83,7 +83,7 @@ func (m *modules) start(sha [32]byte) (*loaded, error) {
 	if m.mu.closed {
 		return nil, errClosed
 	}
-	if l, ok := m.mu.byID[sha]; ok && !m.stale(l) {
+	if l, ok := m.mu.byID[sha]; ok && !m.retryDue(l) {
 		return l, nil
 	}
 	l := &loaded{done: make(chan struct{})}
@@ -100,9 +100,9 @@ func (m *modules) start(sha [32]byte) (*loaded, error) {
 	return l, nil
 }
 
-// stale reports whether l failed for want of the bytes, of a process to compile in, or of time, long enough ago to
-// try again. A module that does not compile stays failed until retry.
-func (m *modules) stale(l *loaded) bool {
+// retryDue reports whether l failed with a temporary error and its retry delay has passed. A
+// compile error persists until retry is called.
+func (m *modules) retryDue(l *loaded) bool {
 	select {
 	case <-l.done:
 	default:
@@ -118,7 +118,7 @@ func (m *modules) stale(l *loaded) bool {
 	return false
 }
 
-// retry forgets that a module failed.
+// retry clears the recorded failure of a module.
 func (m *modules) retry(sha [32]byte) error {
 	if err := m.o.Runtime.Retry(sha); err != nil {
 		return fmt.Errorf("retry module %s: %w", hex.EncodeToString(sha[:8]), err)
@@ -145,7 +145,8 @@ func (m *modules) load(sha [32]byte) (*resolver.Module, error) {
 	return m.o.Runtime.Load(m.ctx, module, config)
 }
 
-// Parts returns the module of a version, and its configuration if it has one. fetch verifies what it returns.
+// Parts returns the module of a resolver version and its optional configuration. fetch must verify
+// the hashes.
 func Parts(ctx context.Context, fetch func(context.Context, [32]byte) ([]byte, error), id [32]byte) (module, config []byte, err error) {
 	get := func(sha [32]byte) []byte {
 		if err != nil {
@@ -198,8 +199,7 @@ func (m *modules) close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Forget frees a module that is not to be used any more. Merges that are under way are waited for; one that begins
-// later compiles it anew.
+// Forget unloads a module after its running merges have finished. A later merge compiles it again.
 func (s *Merger) Forget(ctx context.Context, sha [32]byte) error { return s.modules.forget(ctx, sha) }
 
 func (m *modules) forget(ctx context.Context, sha [32]byte) error {
@@ -210,7 +210,7 @@ func (m *modules) forget(ctx context.Context, sha [32]byte) error {
 		case <-l.done:
 			delete(m.mu.byID, sha)
 		default:
-			ok = false // somebody wants it right now
+			ok = false // still being compiled for a caller
 		}
 	}
 	m.mu.Unlock()
@@ -220,19 +220,18 @@ func (m *modules) forget(ctx context.Context, sha [32]byte) error {
 	return l.module.Close(ctx)
 }
 
-// Check says whether a module is a resolver; errors are those of resolver.Check.
+// Check validates that a module is a resolver. It returns the errors of resolver.Check.
 func (s *Merger) Check(module []byte) error {
 	_, err := s.o.Runtime.Check(module)
 	return err
 }
 
-// Load compiles a module ahead of its first use and reports whether it can be used. It is what an
-// upload and a boot call.
+// Load compiles a module ahead of its first use, during an upload or at startup.
 func (s *Merger) Load(ctx context.Context, sha [32]byte) (*resolver.Module, error) {
 	return s.modules.get(ctx, sha)
 }
 
-// Retry forgets that a module failed to compile, here and on disk, so that it is tried once more.
+// Retry clears a module's compile failure in memory and on disk, so that it is compiled again.
 func (s *Merger) Retry(sha [32]byte) error { return s.modules.retry(sha) }
 
 // Preload starts compiling without waiting.

@@ -14,7 +14,7 @@ import (
 	"dynamo/resolver"
 )
 
-// verdicts is a resolver.Verdicts in memory that says the same of everything.
+// verdicts is an in-memory resolver.Verdicts with one verdict for all modules.
 type verdicts struct {
 	mu struct {
 		sync.Mutex
@@ -35,8 +35,8 @@ func (v *verdicts) Put(_ [32]byte, verdict string) error {
 	return nil
 }
 
-// TestRetry: a module that failed its trial is left alone, and tried again when it is uploaded anew; that there is no
-// process to try it in is no fault of its own.
+// A module that failed its trial compilation is only retried after a new upload. A missing compiler
+// process does not count against the module.
 func TestRetry(t *testing.T) {
 	module, err := os.ReadFile("../../plugins/wasm/cart.wasm")
 	if err != nil {
@@ -96,8 +96,7 @@ func slowStart() []byte {
 	)
 }
 
-// TestSlowStartIsTriedAgain: a module that had no time to start is started anew later, unlike one that cannot be
-// compiled.
+// A module whose initialization timed out is retried later, unlike one that fails to compile.
 func TestSlowStartIsTriedAgain(t *testing.T) {
 	f := newFixtureOf(t, trap(), resolver.Limits{
 		MemoryBytes: 1 << 20, ModuleBytes: 1 << 20, OutputBytes: 1 << 20, Timeout: 10 * time.Millisecond, CallDepth: 100, Fuel: 1 << 40,

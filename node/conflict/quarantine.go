@@ -15,39 +15,42 @@ import (
 	"dynamo/resolver"
 )
 
-// CodeQuarantined is why siblings are not merged by a version that failed too often on this node.
+// CodeQuarantined means that the resolver was not called because it failed too often on this node.
 const CodeQuarantined = "quarantined"
 
-// A version has failed too often when failuresInRow merges in a row failed, each of another key, or when over half of
-// the last merges did, of which there are quarantineLeast to quarantineWindow, each of another key, or when costlyInRow
-// in a row burnt all their time. One poisoned key cannot bring it about, however often it is read and written. The version
-// is quarantined if it then fails on what it is known to merge, too: see [Merger.hear].
+// A resolver version is retested (see [Merger.retestKnownGood]), and quarantined if that fails too,
+// after any of:
+//   - failuresInRow consecutive failures
+//   - costlyInRow consecutive merges that exhausted their time or fuel
+//   - failures in over half of the last quarantineWindow merges, given at least minWindow merges
+//
+// Each key counts once, so a single bad key cannot cause a quarantine.
 const (
 	failuresInRow    = 20
 	costlyInRow      = 5
-	quarantineLeast  = 50
+	minWindow        = 50
 	quarantineWindow = 100
 )
 
-// Keeper keeps the quarantine of a keyspace over restarts. It may be called by several goroutines.
+// Keeper persists the quarantine of each keyspace. It must be safe for concurrent use.
 type Keeper interface {
 	LoadQuarantine(keyspace string) ([]byte, bool, error)
-	// SaveQuarantine returns when b is durable; empty: none.
+	// SaveQuarantine returns once b is durable. An empty b clears the quarantine.
 	SaveQuarantine(keyspace string, b []byte) error
 }
 
-// Quarantine says why a version is not called any more on this node.
+// Quarantine records why this node has stopped calling a resolver version.
 type Quarantine struct {
 	SHA256 [32]byte
 	Epoch  uint64
 	Since  time.Time
-	// Reason is for people; Code is the last failure's.
+	// Reason is a human-readable explanation. Code is the code of the last failure.
 	Reason, Code string
-	// Releases is how many releases had been heard of when it began: a later one ends it.
+	// Releases is Policy.Releases at the start of the quarantine. A higher value ends it.
 	Releases uint64
 }
 
-// quarantineV1 opens the stored form: this byte, and JSON.
+// quarantineV1 is the first byte of a stored quarantine. JSON follows.
 const quarantineV1 = 1
 
 type storedQuarantine struct {
@@ -56,7 +59,7 @@ type storedQuarantine struct {
 	SinceMs int64  `json:"since_ms"`
 	Reason  string `json:"reason"`
 	Code    string `json:"code"`
-	// Releases came later.
+	// Releases is absent from older records.
 	Releases uint64 `json:"releases,omitempty"`
 }
 
@@ -82,55 +85,56 @@ func decodeQuarantine(b []byte) (Quarantine, error) {
 	return Quarantine{SHA256: [32]byte(sha), Epoch: s.Epoch, Since: time.UnixMilli(s.SinceMs).UTC(), Reason: s.Reason, Code: s.Code, Releases: s.Releases}, nil
 }
 
-// ward watches the version that merges for a keyspace.
-type ward struct {
+// breaker is the circuit breaker for the active resolver version of a keyspace.
+type breaker struct {
 	module [32]byte
 	epoch  uint64
-	// row are the keys of the failures since the last success, costly those of which burnt all their time, window the
-	// latest keys of all.
-	row    []uint64
-	costly []uint64
-	window []outcomeOf
-	// lately are the latest conflicts that it merged; hearing says that it is being tried on them.
-	lately  []Conflicted
-	hearing bool
-	// spent are the keys that exhausted the fuel, by hash.
-	spent map[uint64]spent
-	// suspect says that a merge ran out of time: from then on the processor's time is measured.
-	suspect bool
-	// held is set while the version is in quarantine.
-	held *Quarantine
+	// failedKeys holds the keys that failed since the last success, and costly those among them
+	// that exhausted their time or fuel. window holds the outcomes of the most recent keys.
+	failedKeys []uint64
+	costly     []uint64
+	window     []keyOutcome
+	// knownGood holds recent successful merges. retesting is true while they are being rerun.
+	knownGood []Conflicted
+	retesting bool
+	// fuelBackoff holds the keys that exhausted the fuel, by hash.
+	fuelBackoff map[uint64]fuelBackoff
+	// timedOut is set by the first timeout, and enables the measurement of CPU time.
+	timedOut bool
+	// quarantine is nil unless the version is quarantined.
+	quarantine *Quarantine
 }
 
-type outcomeOf struct {
+type keyOutcome struct {
 	key    uint64
 	failed bool
 }
 
-// wards decide which versions are called. It is safe for concurrent use.
-type wards struct {
+// breakers holds the breaker of each keyspace. It is safe for concurrent use.
+type breakers struct {
 	keeper Keeper
 	now    func() time.Time
 	log    *slog.Logger
 	seed   maphash.Seed
-	// saving orders writes to the keeper: what was decided last is on the disk last.
+	// saving serializes writes to the keeper, so that the latest state is written last.
 	saving sync.Mutex
-	// mu guards byKeyspace. Invariant: a ward is of the greatest epoch that was seen of its keyspace, and what the
-	// keeper held of that version was loaded before the ward came to be.
+	// mu guards byKeyspace. Each breaker belongs to the highest epoch seen for its keyspace, and
+	// was initialized from the stored quarantine of that version.
 	mu struct {
 		sync.Mutex
-		byKeyspace map[string]*ward
+		byKeyspace map[string]*breaker
 	}
 }
 
-func newWards(o Options) *wards {
-	w := &wards{keeper: o.Keeper, now: o.Now, log: o.Logger, seed: maphash.MakeSeed()}
-	w.mu.byKeyspace = make(map[string]*ward)
+func newBreakers(o Options) *breakers {
+	w := &breakers{keeper: o.Keeper, now: o.Now, log: o.Logger, seed: maphash.MakeSeed()}
+	w.mu.byKeyspace = make(map[string]*breaker)
 	return w
 }
 
-// of returns the ward of p's version under w.mu; nil if p is out of date or names no version.
-func (w *wards) of(p Policy) *ward {
+// getLocked returns the breaker for p's version, or nil if p is stale or has no resolver. w.mu must
+// be held.
+func (w *breakers) getLocked(p Policy) *breaker {
 	now := w.mu.byKeyspace[p.Keyspace]
 	if now != nil && now.module == p.Module && now.epoch == p.Epoch {
 		return now
@@ -138,15 +142,15 @@ func (w *wards) of(p Policy) *ward {
 	if p.Module == ([32]byte{}) || p.Keyspace == "" || now != nil && p.Epoch < now.epoch {
 		return nil
 	}
-	next := &ward{module: p.Module, epoch: p.Epoch}
+	next := &breaker{module: p.Module, epoch: p.Epoch}
 	if q := w.load(p.Keyspace); q != nil && q.SHA256 == p.Module && q.Epoch == p.Epoch {
-		next.held = q
+		next.quarantine = q
 	}
 	w.mu.byKeyspace[p.Keyspace] = next
 	return next
 }
 
-func (w *wards) load(keyspace string) *Quarantine {
+func (w *breakers) load(keyspace string) *Quarantine {
 	if w.keeper == nil {
 		return nil
 	}
@@ -165,16 +169,16 @@ func (w *wards) load(keyspace string) *Quarantine {
 	return &q
 }
 
-// held returns the quarantine of p's version, nil if it may be called. A release that this node heard of since it
-// began ends it.
-func (w *wards) held(p Policy) *Quarantine {
+// quarantine returns the quarantine of p's version, or nil. It ends a quarantine that p shows to
+// have been released.
+func (w *breakers) quarantine(p Policy) *Quarantine {
 	w.mu.Lock()
-	d := w.of(p)
-	if d == nil || d.held == nil {
+	d := w.getLocked(p)
+	if d == nil || d.quarantine == nil {
 		w.mu.Unlock()
 		return nil
 	}
-	q := d.held
+	q := d.quarantine
 	w.mu.Unlock()
 	if q.Releases >= p.Releases {
 		return q
@@ -185,54 +189,55 @@ func (w *wards) held(p Policy) *Quarantine {
 	return nil
 }
 
-// suspects reports whether the processor's time of p's merges is to be measured.
-func (w *wards) suspects(p Policy) bool {
+// hasTimedOut reports whether a merge by p's version has timed out.
+func (w *breakers) hasTimedOut(p Policy) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	d := w.of(p)
-	return d != nil && d.suspect
+	d := w.getLocked(p)
+	return d != nil && d.timedOut
 }
 
-// verdict is what a merge says of its module.
+// verdict classifies a merge for the breaker.
 type verdict int
 
 const (
-	// innocent: it says nothing, as when the caller gave up, or when the module refused its input, which is what
-	// it has to do with values that are not its own.
-	innocent verdict = iota
+	// neutral does not count: the caller cancelled, or the module rejected its input, as it must
+	// for values of the wrong format.
+	neutral verdict = iota
 	good
 	bad
-	// slow: it ran out of wall-clock time, and whether that is the module's doing or the machine's is not known.
+	// slow is a timeout that either the module or the machine may have caused.
 	slow
 )
 
-// judge reads a merge's code. burnt says that a merge which ran out of time had the processor for itself.
-func judge(code string, burnt bool) verdict {
+// classify returns the verdict for a merge's error code. See Merger.timed for cpuBound.
+func classify(code string, cpuBound bool) verdict {
 	switch resolver.Code(code) {
 	case "":
 		return good
 	case resolver.CodeTimeout:
-		if burnt {
+		if cpuBound {
 			return bad
 		}
 		return slow
 	case resolver.CodeGuestError, resolver.CodeKeep, resolver.CodeCanceled, resolver.CodeClosed, resolver.CodeUnavailable, CodePending:
-		return innocent
+		return neutral
 	}
 	return bad
 }
 
-// report takes a merge's outcome. If it was one failure too many, hear decides what becomes of the version.
-func (w *wards) report(p Policy, key []byte, v view, burnt bool, hear func() verdict) {
-	verdict := judge(v.code, burnt)
-	if verdict == innocent {
+// report records the outcome of a merge. If that crosses a failure threshold, retest decides
+// whether the version is quarantined.
+func (w *breakers) report(p Policy, key []byte, v mergeResult, cpuBound bool, retest func() verdict) {
+	verdict := classify(v.code, cpuBound)
+	if verdict == neutral {
 		return
 	}
 	q := w.count(p, maphash.Bytes(w.seed, key), v, verdict)
 	if q == nil {
 		return
 	}
-	switch w.conclude(p, q, hear()) {
+	switch w.finishRetest(p, q, retest()) {
 	case good:
 		w.log.Warn("resolver fails on some keys and merges others: the siblings of those keys are kept",
 			"keyspace", p.Keyspace, "resolver", hex.EncodeToString(p.Module[:8]), "epoch", p.Epoch, "reason", q.Reason)
@@ -245,60 +250,62 @@ func (w *wards) report(p Policy, key []byte, v view, burnt bool, hear func() ver
 	}
 }
 
-// conclude ends a hearing, and returns its verdict unless another version has become active meanwhile.
-func (w *wards) conclude(p Policy, q *Quarantine, heard verdict) verdict {
+// finishRetest applies and returns the verdict of a retest. It returns neutral if another version
+// has been activated in the meantime.
+func (w *breakers) finishRetest(p Policy, q *Quarantine, result verdict) verdict {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	d := w.of(p)
-	if d == nil || !d.hearing {
-		return innocent
+	d := w.getLocked(p)
+	if d == nil || !d.retesting {
+		return neutral
 	}
-	d.hearing = false
-	switch heard {
+	d.retesting = false
+	switch result {
 	case good:
-		d.row, d.costly, d.window = nil, nil, nil
+		d.failedKeys, d.costly, d.window = nil, nil, nil
 	case bad:
-		d.held = q
+		d.quarantine = q
 	}
-	return heard
+	return result
 }
 
-// count returns the quarantine that this merge may begin: a hearing is to follow.
-func (w *wards) count(p Policy, key uint64, v view, verdict verdict) *Quarantine {
+// count updates the failure counts. If they cross a threshold, it returns a proposed quarantine,
+// and the caller must run a retest.
+func (w *breakers) count(p Policy, key uint64, v mergeResult, verdict verdict) *Quarantine {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	d := w.of(p)
+	d := w.getLocked(p)
 	switch {
-	case d == nil || d.held != nil || d.hearing:
+	case d == nil || d.quarantine != nil || d.retesting:
 		return nil
 	case verdict == slow:
-		d.suspect = true
+		d.timedOut = true
 		return nil
 	case verdict == good:
-		d.row, d.costly = d.row[:0], d.costly[:0]
-	case !slices.Contains(d.row, key):
-		d.row = append(d.row, key)
+		d.failedKeys, d.costly = d.failedKeys[:0], d.costly[:0]
+	case !slices.Contains(d.failedKeys, key):
+		d.failedKeys = append(d.failedKeys, key)
 	}
 	if (v.code == string(resolver.CodeTimeout) || v.code == string(resolver.CodeFuel)) && !slices.Contains(d.costly, key) {
 		d.costly = append(d.costly, key)
 	}
-	d.window = slices.DeleteFunc(d.window, func(o outcomeOf) bool { return o.key == key })
-	if d.window = append(d.window, outcomeOf{key, verdict == bad}); len(d.window) > quarantineWindow {
+	d.window = slices.DeleteFunc(d.window, func(o keyOutcome) bool { return o.key == key })
+	if d.window = append(d.window, keyOutcome{key, verdict == bad}); len(d.window) > quarantineWindow {
 		d.window = d.window[1:]
 	}
-	reason := d.tooMany()
+	reason := d.tripReason()
 	if reason == "" {
 		return nil
 	}
-	d.hearing = true
+	d.retesting = true
 	return &Quarantine{
 		SHA256: p.Module, Epoch: p.Epoch, Since: w.now().UTC(), Code: v.code, Releases: p.Releases,
 		Reason: reason + "; the last: " + strings.ToValidUTF8(v.detail[:min(len(v.detail), 500)], ""),
 	}
 }
 
-// tooMany says why the version has failed too often; empty if it has not.
-func (d *ward) tooMany() string {
+// tripReason describes the failure threshold that was crossed, or returns "".
+func (d *breaker) tripReason() string {
 	failed := 0
 	for _, o := range d.window {
 		if o.failed {
@@ -307,17 +314,17 @@ func (d *ward) tooMany() string {
 	}
 	switch {
 	case len(d.costly) >= costlyInRow:
-		return fmt.Sprintf("%d merges in a row burnt all the time there is, each of another key", len(d.costly))
-	case len(d.row) >= failuresInRow:
-		return fmt.Sprintf("%d merges in a row failed, each of another key", len(d.row))
-	case len(d.window) >= quarantineLeast && failed*2 > len(d.window):
-		return fmt.Sprintf("%d of the last %d merges failed, each of another key", failed, len(d.window))
+		return fmt.Sprintf("%d merges in a row exhausted their time or fuel, each on a different key", len(d.costly))
+	case len(d.failedKeys) >= failuresInRow:
+		return fmt.Sprintf("%d merges in a row failed, each on a different key", len(d.failedKeys))
+	case len(d.window) >= minWindow && failed*2 > len(d.window):
+		return fmt.Sprintf("%d of the last %d merges failed, each on a different key", failed, len(d.window))
 	}
 	return ""
 }
 
-// save writes what is decided now of a keyspace.
-func (w *wards) save(keyspace string) error {
+// save persists the current quarantine state of a keyspace.
+func (w *breakers) save(keyspace string) error {
 	if w.keeper == nil {
 		return nil
 	}
@@ -326,7 +333,7 @@ func (w *wards) save(keyspace string) error {
 	w.mu.Lock()
 	var q *Quarantine
 	if d := w.mu.byKeyspace[keyspace]; d != nil {
-		q = d.held
+		q = d.quarantine
 	}
 	w.mu.Unlock()
 	var b []byte
@@ -339,13 +346,13 @@ func (w *wards) save(keyspace string) error {
 	return w.keeper.SaveQuarantine(keyspace, b)
 }
 
-// release lets p's version be called again, with a clean record.
-func (w *wards) release(p Policy) (was bool, err error) {
+// release ends the quarantine of p's version and resets its failure counts.
+func (w *breakers) release(p Policy) (was bool, err error) {
 	w.mu.Lock()
-	d := w.of(p)
-	if d != nil && d.held != nil {
+	d := w.getLocked(p)
+	if d != nil && d.quarantine != nil {
 		was = true
-		*d = ward{module: d.module, epoch: d.epoch, lately: d.lately}
+		*d = breaker{module: d.module, epoch: d.epoch, knownGood: d.knownGood}
 	}
 	w.mu.Unlock()
 	if !was {
@@ -358,26 +365,26 @@ func (w *wards) release(p Policy) (was bool, err error) {
 	return true, nil
 }
 
-// Quarantined returns why this node does not call the version that p names, nil if it does.
-func (s *Merger) Quarantined(p Policy) *Quarantine { return s.wards.held(p) }
+// Quarantined returns the quarantine of p's version on this node, or nil.
+func (s *Merger) Quarantined(p Policy) *Quarantine { return s.breakers.quarantine(p) }
 
-// Release ends the quarantine of p's version on this node; was reports whether there was one. With an error the
-// version is called again, but may be in quarantine after a restart.
-func (s *Merger) Release(p Policy) (was bool, err error) { return s.wards.release(p) }
+// Release ends the quarantine of p's version on this node, and reports whether there was one. After
+// an error the version is released, but the quarantine may return after a restart.
+func (s *Merger) Release(p Policy) (was bool, err error) { return s.breakers.release(p) }
 
-// Condemn puts a version into quarantine for a reason that merges did not show.
+// Condemn quarantines p's version regardless of its failure counts.
 func (s *Merger) Condemn(p Policy, code, reason string) error {
-	return s.wards.condemn(p, code, reason)
+	return s.breakers.condemn(p, code, reason)
 }
 
-func (w *wards) condemn(p Policy, code, reason string) error {
+func (w *breakers) condemn(p Policy, code, reason string) error {
 	w.mu.Lock()
-	d := w.of(p)
-	if d == nil || d.held != nil {
+	d := w.getLocked(p)
+	if d == nil || d.quarantine != nil {
 		w.mu.Unlock()
 		return nil
 	}
-	d.held = &Quarantine{SHA256: p.Module, Epoch: p.Epoch, Since: w.now().UTC(), Code: code, Reason: reason, Releases: p.Releases}
+	d.quarantine = &Quarantine{SHA256: p.Module, Epoch: p.Epoch, Since: w.now().UTC(), Code: code, Reason: reason, Releases: p.Releases}
 	w.mu.Unlock()
 	return w.save(p.Keyspace)
 }

@@ -31,20 +31,20 @@ func (k *memoryKeeper) SaveQuarantine(keyspace string, b []byte) error {
 	return k.err
 }
 
-func newTestWards(k *memoryKeeper) *wards {
-	return newWards(Options{Keeper: k, Now: func() time.Time { return time.UnixMilli(1_700_000_000_000) }, Logger: slog.New(slog.DiscardHandler)})
+func newTestBreakers(k *memoryKeeper) *breakers {
+	return newBreakers(Options{Keeper: k, Now: func() time.Time { return time.UnixMilli(1_700_000_000_000) }, Logger: slog.New(slog.DiscardHandler)})
 }
 
-// nothingElse is the hearing of a version that is not known to merge anything.
-func nothingElse() verdict { return bad }
+// failingRetest is the retest of a version without any successful merge.
+func failingRetest() verdict { return bad }
 
 func TestQuarantineRules(t *testing.T) {
 	p := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 3}
 	type run struct {
-		n     int
-		code  string
-		same  bool // the same key each time
-		burnt bool
+		n        int
+		code     string
+		same     bool // the same key each time
+		cpuBound bool
 	}
 	for _, c := range []struct {
 		name string
@@ -64,53 +64,53 @@ func TestQuarantineRules(t *testing.T) {
 		{"refusals do not hide failures", []run{{n: 10, code: "trap"}, {n: 50, code: "guest_error"}, {n: 10, code: "trap"}}, true},
 		{"callers gave up", []run{{n: 300, code: "canceled"}, {n: 300, code: "pending"}}, false},
 		{"the machine is overloaded", []run{{n: 300, code: "timeout"}}, false},
-		{"4 burnt all their time", []run{{n: 4, code: "timeout", burnt: true}}, false},
-		{"5 burnt all their time", []run{{n: 5, code: "timeout", burnt: true}}, true},
-		{"one key burns all its time", []run{{n: 50, code: "timeout", burnt: true, same: true}}, false},
+		{"4 CPU-bound timeouts", []run{{n: 4, code: "timeout", cpuBound: true}}, false},
+		{"5 CPU-bound timeouts", []run{{n: 5, code: "timeout", cpuBound: true}}, true},
+		{"one key burns all its time", []run{{n: 50, code: "timeout", cpuBound: true, same: true}}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w, key := newTestWards(&memoryKeeper{kept: map[string][]byte{}}), 0
+			w, key := newTestBreakers(&memoryKeeper{kept: map[string][]byte{}}), 0
 			for _, r := range c.runs {
 				for range r.n {
 					if !r.same {
 						key++
 					}
-					w.report(p, fmt.Append(nil, key), view{code: r.code, detail: "why"}, r.burnt, nothingElse)
+					w.report(p, fmt.Append(nil, key), mergeResult{code: r.code, detail: "why"}, r.cpuBound, failingRetest)
 				}
 			}
-			if got := w.held(p) != nil; got != c.want {
+			if got := w.quarantine(p) != nil; got != c.want {
 				t.Fatalf("quarantined: %v", got)
 			}
 		})
 	}
 }
 
-func trip(w *wards, p Policy) {
+func trip(w *breakers, p Policy) {
 	for i := range failuresInRow {
-		w.report(p, []byte{byte(i)}, view{code: "trap", detail: strings.Repeat("ä", 400)}, false, nothingElse)
+		w.report(p, []byte{byte(i)}, mergeResult{code: "trap", detail: strings.Repeat("ä", 400)}, false, failingRetest)
 	}
 }
 
 func TestQuarantineLastsUntilReleased(t *testing.T) {
 	k := &memoryKeeper{kept: map[string][]byte{}}
 	p := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 3}
-	w := newTestWards(k)
+	w := newTestBreakers(k)
 	trip(w, p)
-	q := w.held(p)
+	q := w.quarantine(p)
 	if q == nil || q.Code != "trap" || q.Epoch != 3 || !strings.Contains(q.Reason, "20 merges in a row") {
 		t.Fatalf("%+v", q)
 	}
-	w = newTestWards(k) // a restart
-	if again := w.held(p); again == nil || *again != *q {
+	w = newTestBreakers(k) // a restart
+	if again := w.quarantine(p); again == nil || *again != *q {
 		t.Fatalf("after a restart %+v, before %+v", again, q)
 	}
-	if was, err := w.release(p); !was || err != nil || w.held(p) != nil {
+	if was, err := w.release(p); !was || err != nil || w.quarantine(p) != nil {
 		t.Fatalf("%v, %v", was, err)
 	}
 	if was, err := w.release(p); was || err != nil {
 		t.Fatalf("released twice: %v, %v", was, err)
 	}
-	if w = newTestWards(k); w.held(p) != nil {
+	if w = newTestBreakers(k); w.quarantine(p) != nil {
 		t.Fatal("back after a restart")
 	}
 	trip(w, p)
@@ -119,55 +119,55 @@ func TestQuarantineLastsUntilReleased(t *testing.T) {
 	}
 }
 
-// TestLaterReleaseEndsQuarantine: a node that was away when somebody released the version hears of it later, however
-// often it restarts until then; a release from before the quarantine does not end it.
+// A node that was down during a release applies it later, even after restarts. A release from
+// before the quarantine does not end it.
 func TestLaterReleaseEndsQuarantine(t *testing.T) {
 	k := &memoryKeeper{kept: map[string][]byte{}}
 	p := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 3, Releases: 2}
-	w := newTestWards(k)
+	w := newTestBreakers(k)
 	trip(w, p)
-	w = newTestWards(k)
-	if q := w.held(p); q == nil || q.Releases != 2 {
+	w = newTestBreakers(k)
+	if q := w.quarantine(p); q == nil || q.Releases != 2 {
 		t.Fatalf("%+v", q)
 	}
 	stale := p
 	stale.Releases = 1
-	if w.held(stale) == nil {
+	if w.quarantine(stale) == nil {
 		t.Fatal("an earlier release ends it")
 	}
 	p.Releases = 3
-	if w.held(p) != nil {
+	if w.quarantine(p) != nil {
 		t.Fatal("a later release does not end it")
 	}
-	if w = newTestWards(k); w.held(p) != nil || w.held(stale) != nil {
+	if w = newTestBreakers(k); w.quarantine(p) != nil || w.quarantine(stale) != nil {
 		t.Fatal("back after a restart")
 	}
 	trip(w, p)
-	if w.held(p) == nil {
+	if w.quarantine(p) == nil {
 		t.Fatal("a released version cannot be quarantined again")
 	}
-	if err := w.condemn(p, "resolver_unlawful", "again"); err != nil || w.held(p).Releases != 3 {
-		t.Fatalf("%v, %+v", err, w.held(p))
+	if err := w.condemn(p, "resolver_unlawful", "again"); err != nil || w.quarantine(p).Releases != 3 {
+		t.Fatalf("%v, %+v", err, w.quarantine(p))
 	}
 }
 
-func TestQuarantineIsOfOneVersion(t *testing.T) {
+func TestQuarantineIsPerVersion(t *testing.T) {
 	k := &memoryKeeper{kept: map[string][]byte{}}
-	w := newTestWards(k)
+	w := newTestBreakers(k)
 	old := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 3}
 	trip(w, old)
 	next := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 4}
-	if w.held(Policy{Keyspace: "other", Module: [32]byte{1}, Epoch: 3}) != nil {
+	if w.quarantine(Policy{Keyspace: "other", Module: [32]byte{1}, Epoch: 3}) != nil {
 		t.Error("another keyspace")
 	}
-	if w.held(next) != nil {
+	if w.quarantine(next) != nil {
 		t.Error("the same module, activated anew")
 	}
 	trip(w, old) // requests that began before the activation
-	if w.held(next) != nil {
+	if w.quarantine(next) != nil {
 		t.Error("late failures of the old version count against the new one")
 	}
-	if w = newTestWards(k); w.held(next) != nil {
+	if w = newTestBreakers(k); w.quarantine(next) != nil {
 		t.Error("the old version's quarantine is the new one's after a restart")
 	}
 }
@@ -191,7 +191,7 @@ func TestStoredQuarantine(t *testing.T) {
 		}
 	}
 	k := &memoryKeeper{kept: map[string][]byte{"carts": []byte("junk")}}
-	if newTestWards(k).held(Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 1}) != nil {
+	if newTestBreakers(k).quarantine(Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 1}) != nil {
 		t.Error("junk on the disk is a quarantine")
 	}
 }
@@ -214,7 +214,7 @@ func FuzzStoredQuarantine(f *testing.F) {
 	})
 }
 
-// TestQuarantinedVersionIsNotCalled: readers get the siblings, those of views that were made before, too.
+// Readers get the siblings, even if a merge result is cached.
 func TestQuarantinedVersionIsNotCalled(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
@@ -222,7 +222,7 @@ func TestQuarantinedVersionIsNotCalled(t *testing.T) {
 	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), o); res.Kind != Single {
 		t.Fatalf("%+v", res)
 	}
-	trip(f.wards, p)
+	trip(f.breakers, p)
 	calls := f.Module(f.sha).Calls
 	for _, key := range []string{"k", "l"} {
 		res := f.Merge(t.Context(), PathRead, p, []byte(key), o)
@@ -250,7 +250,7 @@ func TestQuarantinedVersionIsNotCalled(t *testing.T) {
 	}
 }
 
-// TestTrapsLeadToQuarantine goes the whole way, through a module that traps.
+// This is an end-to-end test with a module that traps.
 func TestTrapsLeadToQuarantine(t *testing.T) {
 	f := newFixtureOf(t, trap(), resolver.DefaultLimits())
 	p := f.policy(config.PolicyResolver)
@@ -268,8 +268,8 @@ func TestTrapsLeadToQuarantine(t *testing.T) {
 	}
 }
 
-// TestOnlyClientsCount: pages of the console and `dynamo explain` merge values, too. They must not undo a release.
-func TestOnlyClientsCount(t *testing.T) {
+// Merges for the console and `dynamo explain` must not undo a release.
+func TestDiagnosticMergesDoNotQuarantine(t *testing.T) {
 	for path, want := range map[Path]bool{PathRead: true, PathCollapse: true, PathExplain: false, PathConflicts: false} {
 		t.Run(path.String(), func(t *testing.T) {
 			f := newFixtureOf(t, trap(), resolver.DefaultLimits())
@@ -286,8 +286,8 @@ func TestOnlyClientsCount(t *testing.T) {
 	}
 }
 
-// TestKeysThatFailDoNotStopTheOthers: five large documents exhaust the fuel. That is known of them now, and says nothing of
-// a version that goes on merging what it merged before, or the samples that it carries.
+// Five large documents exhaust the fuel. The resolver is not quarantined, because it still merges
+// its known-good conflicts or its samples.
 func TestKeysThatFailDoNotStopTheOthers(t *testing.T) {
 	cart, err := os.ReadFile("../../plugins/wasm/cart.wasm")
 	if err != nil {
@@ -322,9 +322,9 @@ func TestKeysThatFailDoNotStopTheOthers(t *testing.T) {
 	}
 }
 
-// TestHotKeyDoesNotBurnAllFuelAtEachWrite: every write makes siblings that were never merged before. Those of a key that
-// exhausted the fuel are tried again more and more seldom, unless they have become smaller.
-func TestHotKeyDoesNotBurnAllFuelAtEachWrite(t *testing.T) {
+// Every write creates a new set of siblings. A key that exhausted the fuel is retried with backoff,
+// unless its siblings have shrunk.
+func TestFuelBackoff(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Fuel = 100_000
 	f := newFixtureOf(t, endless(), limits)
@@ -339,7 +339,7 @@ func TestHotKeyDoesNotBurnAllFuelAtEachWrite(t *testing.T) {
 	for _, step := range []struct {
 		after time.Duration
 		calls uint64
-	}{{0, 1}, {time.Second, 1}, {failureLife, 2}, {failureLife, 2}, {failureLife + time.Second, 3}} {
+	}{{0, 1}, {time.Second, 1}, {minFailureTTL, 2}, {minFailureTTL, 2}, {minFailureTTL + time.Second, 3}} {
 		f.now = f.now.Add(step.after)
 		for range 3 {
 			values = append(values, fmt.Sprint("v", len(values)))
@@ -354,7 +354,7 @@ func TestHotKeyDoesNotBurnAllFuelAtEachWrite(t *testing.T) {
 	}
 }
 
-// TestTimeoutsCountByProcessorTime: the thread's own time tells a slow module from a slow machine.
+// Thread CPU time distinguishes a slow module from a slow machine.
 func TestTimeoutsCountByProcessorTime(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -388,7 +388,7 @@ func TestTimeoutsCountByProcessorTime(t *testing.T) {
 	}
 }
 
-// TestCondemnedVersionIsNotCalled: a law that live values break is reason enough, however well merges go.
+// A law violation on live values quarantines a version even if its merges succeed.
 func TestCondemnedVersionIsNotCalled(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)

@@ -16,36 +16,36 @@ import (
 	"dynamo/resolver"
 )
 
-// Bounds on shadows: what does not fit is dropped and counted.
+// Limits of shadow mode. Conflicts that exceed them are dropped and counted.
 const (
-	// maxShadows is how many keyspaces have one at a time; each has a goroutine of its own.
+	// maxShadows limits the keyspaces that run a shadow. Each uses a goroutine.
 	maxShadows = 16
 	// shadowQueue and shadowBytes bound the conflicts that wait for a candidate.
 	shadowQueue = 64
 	shadowBytes = 16 << 20
-	// shadowSeen is how many conflicts a shadow remembers, so as not to count one at each read.
+	// shadowSeen is the number of conflicts remembered so that repeated reads count once.
 	shadowSeen = 4096
-	// shadowExamples and exampleBytes bound what is kept of differences.
+	// shadowExamples and exampleBytes limit the examples in a report.
 	shadowExamples = 10
 	exampleBytes   = 1 << 10
 )
 
-// ErrTooManyShadows refuses a shadow beyond what a node takes.
+// ErrTooManyShadows is returned by StartShadow if the node runs the maximum number of shadows.
 var ErrTooManyShadows = errors.New("conflict: too many shadows on this node")
 
-// shadow runs a candidate on copies of live conflicts, without effect.
+// shadow runs a candidate resolver on live conflicts without affecting responses.
 type shadow struct {
 	candidate [32]byte
 	jobs      chan shadowJob
 	stop      context.CancelFunc
 	wg        sync.WaitGroup
-	// mu guards the report, and the conflicts seen. Invariant: waiting is the sum of the sizes of the jobs in the
-	// queue and in hand; seen has the ids in order.
+	// waiting is the total size of queued and running jobs. order lists the keys of seen, oldest
+	// first.
 	mu struct {
 		sync.Mutex
 		report  schema.ShadowReport
-		seen    map[viewID]bool
-		order   []viewID
+		seen    map[mergeID]bool
+		order   []mergeID
 		waiting int
 	}
 }
@@ -58,7 +58,7 @@ type shadowJob struct {
 	size   int
 }
 
-// shadows are those of a node, by keyspace.
+// shadows holds a node's shadows by keyspace.
 type shadows struct {
 	// mu guards byKeyspace. Invariant: each shadow in it has its goroutine running; none is added once closed.
 	mu struct {
@@ -68,8 +68,8 @@ type shadows struct {
 	}
 }
 
-// StartShadow runs a candidate beside the active version of a keyspace from now on, in the place of the one that
-// ran before, if any. The same candidate goes on.
+// StartShadow starts running a candidate alongside a keyspace's active resolver. It replaces any
+// other candidate, and does nothing if this one is already running.
 func (s *Merger) StartShadow(keyspace string, candidate [32]byte) error {
 	s.shadows.mu.Lock()
 	defer s.shadows.mu.Unlock()
@@ -86,7 +86,7 @@ func (s *Merger) StartShadow(keyspace string, candidate [32]byte) error {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	h := &shadow{candidate: candidate, jobs: make(chan shadowJob, shadowQueue), stop: cancel}
-	h.mu.seen = make(map[viewID]bool)
+	h.mu.seen = make(map[mergeID]bool)
 	h.mu.report = schema.ShadowReport{SHA256: hex.EncodeToString(candidate[:]), Since: s.o.Now().UTC(), Errors: make(map[string]uint64)}
 	h.wg.Go(func() { s.runShadow(ctx, h) })
 	if s.shadows.mu.byKeyspace == nil {
@@ -96,7 +96,7 @@ func (s *Merger) StartShadow(keyspace string, candidate [32]byte) error {
 	return nil
 }
 
-// StopShadow ends it and reports whether there was one.
+// StopShadow stops the shadow of a keyspace, and reports whether there was one.
 func (s *Merger) StopShadow(keyspace string) bool {
 	s.shadows.mu.Lock()
 	defer s.shadows.mu.Unlock()
@@ -109,7 +109,7 @@ func (s *Merger) StopShadow(keyspace string) bool {
 	return true
 }
 
-// PruneShadows ends the shadows of keyspaces that are not to be kept.
+// PruneShadows stops the shadows of keyspaces for which keep returns false.
 func (s *Merger) PruneShadows(keep func(keyspace string) bool) {
 	s.shadows.mu.RLock()
 	all := slices.Collect(maps.Keys(s.shadows.mu.byKeyspace))
@@ -121,7 +121,7 @@ func (s *Merger) PruneShadows(keep func(keyspace string) bool) {
 	}
 }
 
-// Shadow reports how the candidate of a keyspace does, false if there is none.
+// Shadow returns the report of a keyspace's shadow, or false if there is none.
 func (s *Merger) Shadow(keyspace string) (schema.ShadowReport, bool) {
 	s.shadows.mu.RLock()
 	h := s.shadows.mu.byKeyspace[keyspace]
@@ -153,7 +153,8 @@ func (h *shadow) close() {
 	h.wg.Wait()
 }
 
-// offer gives a conflict and what stands for it to the keyspace's shadow, if there is one. It never waits.
+// offer queues a conflict and the active resolver's result for the keyspace's shadow, if any. It
+// never blocks.
 func (s *Merger) offer(p Policy, key []byte, in siblings, active Result) {
 	s.shadows.mu.RLock()
 	h := s.shadows.mu.byKeyspace[p.Keyspace]
@@ -165,7 +166,7 @@ func (s *Merger) offer(p Policy, key []byte, in siblings, active Result) {
 	for _, v := range in.versions {
 		size += len(v.Bytes)
 	}
-	id := viewKey(Policy{Keyspace: p.Keyspace, Module: h.candidate, MaxValueBytes: p.MaxValueBytes}, key, in)
+	id := mergeKey(Policy{Keyspace: p.Keyspace, Module: h.candidate, MaxValueBytes: p.MaxValueBytes}, key, in)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.mu.seen[id] {
@@ -201,15 +202,15 @@ func (s *Merger) runShadow(ctx context.Context, h *shadow) {
 	}
 }
 
-// shadowMerge is what a read would answer if the candidate were active; called is false if it was not called.
+// shadowMerge counts a shadow merge and calls dryRun.
 func (s *Merger) shadowMerge(ctx context.Context, candidate [32]byte, j shadowJob) (res Result, called bool) {
 	s.stats.paths[PathShadow].Add(1)
-	return s.asIf(ctx, candidate, j.policy, j.key, j.in)
+	return s.dryRun(ctx, candidate, j.policy, j.key, j.in)
 }
 
-// asIf is what a read would answer if a module were active, whatever it merged before; called is false if it was not
-// called. It counts nothing.
-func (s *Merger) asIf(ctx context.Context, module [32]byte, p Policy, key []byte, all siblings) (res Result, called bool) {
+// dryRun returns the result that a read would have if module were active. It bypasses the cache and
+// the statistics. called is false if no merge was needed.
+func (s *Merger) dryRun(ctx context.Context, module [32]byte, p Policy, key []byte, all siblings) (res Result, called bool) {
 	p.Conflict, p.Module = config.PolicyResolver, module
 	m, err := s.modules.get(ctx, module)
 	if err != nil {
@@ -223,12 +224,12 @@ func (s *Merger) asIf(ctx context.Context, module [32]byte, p Policy, key []byte
 		in = distinct(in, false)
 	}
 	if len(in) == 1 && !in[0].Deleted {
-		return plain(in), false
+		return unmerged(in), false
 	}
 	return outcome(p, s.run(ctx, p, m, key, siblings{in, all.ancestor}), in), true
 }
 
-// count takes the candidate's result into the report.
+// count adds the candidate's result to the report.
 func (h *shadow) count(j shadowJob, got Result, called bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -255,12 +256,12 @@ func (h *shadow) count(j shadowJob, got Result, called bool) {
 	default:
 		r.Different++
 	}
-	if r.Examples = append(r.Examples, schema.ShadowExample{Key: j.key, Siblings: len(j.in.versions), Active: shown(j.active), Candidate: shown(got)}); len(r.Examples) > shadowExamples {
+	if r.Examples = append(r.Examples, schema.ShadowExample{Key: j.key, Siblings: len(j.in.versions), Active: shadowResult(j.active), Candidate: shadowResult(got)}); len(r.Examples) > shadowExamples {
 		r.Examples = slices.Clone(r.Examples[1:])
 	}
 }
 
-func shown(res Result) schema.ShadowResult {
+func shadowResult(res Result) schema.ShadowResult {
 	switch {
 	case res.Code != "":
 		return schema.ShadowResult{Status: "error", Error: res.Code, Detail: res.Detail[:min(len(res.Detail), exampleBytes)]}

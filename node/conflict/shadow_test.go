@@ -11,7 +11,7 @@ import (
 	"dynamo/resolver"
 )
 
-// report waits until the shadow has dealt with so many conflicts.
+// report waits until the shadow has processed the given number of conflicts.
 func report(t *testing.T, f *fixture, conflicts uint64) schema.ShadowReport {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
@@ -30,7 +30,7 @@ func report(t *testing.T, f *fixture, conflicts uint64) schema.ShadowReport {
 	return schema.ShadowReport{}
 }
 
-// TestShadow runs a module that traps, and then the active one itself, beside the active one.
+// The candidates are a module that traps, and then the active module itself.
 func TestShadow(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
@@ -39,7 +39,7 @@ func TestShadow(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 15 {
-		for range 3 { // the same conflict is looked at once
+		for range 3 { // the same conflict counts once
 			if res := f.Merge(t.Context(), PathRead, p, fmt.Append(nil, i), written(apples, pears)); string(res.Value.Bytes) != both {
 				t.Fatalf("%+v", res)
 			}
@@ -75,12 +75,12 @@ func TestShadow(t *testing.T) {
 	}
 }
 
-// TestShadowOfAQuarantinedVersion: a repair can be tried on the very conflicts that the active version fails.
+// A fixed resolver can be tested on the conflicts that the active version fails on.
 func TestShadowOfAQuarantinedVersion(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
 	p.Module = f.add(trap())
-	trip(f.wards, p)
+	trip(f.breakers, p)
 	if err := f.StartShadow("carts", f.sha); err != nil {
 		t.Fatal(err)
 	}
@@ -92,8 +92,8 @@ func TestShadowOfAQuarantinedVersion(t *testing.T) {
 	}
 }
 
-// TestShadowDropsWhatDoesNotFit: a slow candidate costs readers nothing.
-func TestShadowDropsWhatDoesNotFit(t *testing.T) {
+// A slow candidate does not delay readers.
+func TestShadowQueueOverflow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixtureOf(t, trap(), resolver.DefaultLimits())
 		release := make(chan struct{})

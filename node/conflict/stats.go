@@ -10,13 +10,13 @@ import (
 	"dynamo/resolver"
 )
 
-// stats count what this node merged.
+// stats counts the merges on this node.
 type stats struct {
 	paths [paths]atomic.Uint64
-	// failures are the calls of modules that failed, by the path that asked.
+	// failures counts failed module calls by path.
 	failures  [paths]atomic.Uint64
 	collapsed atomic.Uint64
-	// lacks count the objects that were merged by ancestors, by the reason why one was missing.
+	// lacks counts merges with ancestors by the reason for a missing ancestor.
 	lacks [causal.Lacks]atomic.Uint64
 	// mu guards byModule.
 	mu struct {
@@ -25,14 +25,14 @@ type stats struct {
 	}
 }
 
-// ModuleStats are one resolver version's merges on this node since it started.
+// ModuleStats counts one resolver version's merges since this node started.
 type ModuleStats struct {
 	Calls, Failures uint64
 	// Errors counts failures by reason code.
 	Errors map[string]uint64
 	// Total and Max are merge times.
 	Total, Max time.Duration
-	// Fuel and MaxFuel are what they used.
+	// Fuel and MaxFuel are the total and the maximum fuel used.
 	Fuel, MaxFuel uint64
 }
 
@@ -58,14 +58,14 @@ func (s *stats) merged(sha [32]byte, out resolver.Outcome, code string) {
 	}
 }
 
-// Quarantines returns the versions that this node does not call, by keyspace.
+// Quarantines returns this node's quarantines by keyspace.
 func (s *Merger) Quarantines() map[string]Quarantine {
-	s.wards.mu.Lock()
-	defer s.wards.mu.Unlock()
+	s.breakers.mu.Lock()
+	defer s.breakers.mu.Unlock()
 	out := make(map[string]Quarantine)
-	for keyspace, d := range s.wards.mu.byKeyspace {
-		if d.held != nil {
-			out[keyspace] = *d.held
+	for keyspace, d := range s.breakers.mu.byKeyspace {
+		if d.quarantine != nil {
+			out[keyspace] = *d.quarantine
 		}
 	}
 	return out
@@ -88,21 +88,21 @@ func (s *Merger) Module(sha [32]byte) ModuleStats {
 // Totals are the counters of all resolver versions together.
 type Totals struct {
 	Paths map[string]uint64
-	// PathFailures are the Failures by the path that asked.
+	// PathFailures breaks Failures down by path.
 	PathFailures    map[string]uint64
 	Calls, Failures uint64
 	Collapsed       uint64
-	// Lacks count the reads of siblings with ancestors by the reason why one was missing, "none" for those that had all.
+	// Lacks counts merges with ancestors by the reason for a missing ancestor, or "none".
 	Lacks             map[string]uint64
 	ViewBytes         int
 	MergeTime         time.Duration
 	FailuresByErrCode map[string]uint64
 }
 
-// Totals returns what the metrics show.
+// Totals returns the counters for metrics.
 func (s *Merger) Totals() Totals {
 	t := Totals{
-		Paths: make(map[string]uint64), PathFailures: make(map[string]uint64), Collapsed: s.stats.collapsed.Load(), ViewBytes: s.views.bytes(),
+		Paths: make(map[string]uint64), PathFailures: make(map[string]uint64), Collapsed: s.stats.collapsed.Load(), ViewBytes: s.cache.bytes(),
 		FailuresByErrCode: make(map[string]uint64), Lacks: make(map[string]uint64),
 	}
 	for l := range causal.Lacks {

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// TestSpentActorThatHadWrittenMore is why an actor must have the same counter when it is found spent for the second time. The schedules of
-// the model meet this once in 50,000.
-func TestSpentActorThatHadWrittenMore(t *testing.T) {
+// This test shows why an actor must have the same counter both times that it is found spent. The
+// model hits this case in about one of 50,000 schedules.
+func TestPruneActorWithLateWrite(t *testing.T) {
 	lost, own := Actor{NodeID{1}, 1, 1}, Actor{NodeID{2}, 1, 1}
 	text := func(s string) Value { return Value{Bytes: []byte(s)} }
 	first, _ := Object{}.Put(nil, lost, text("1"))
-	late, _ := first.Put(nil, lost, text("2")) // on its way while the disk of lost goes back to first
+	late, _ := first.Put(nil, lost, text("2")) // in flight while the actor's disk is rolled back to first
 	all, _ := first.Put(first.Context, own, text("3"))
-	// Here all primaries hold the same, and nothing of lost stands. Then the late write arrives at one of them, which sends it on and takes a
-	// write over it before the others compare themselves with it.
+	// All primaries are equal, and lost has no live version. The late write then reaches one of
+	// them, which forwards it and overwrites it before anti-entropy runs.
 	arrived := all.Join(late)
 	all, _ = arrived.Put(arrived.Context, own, text("4"))
 	if o := all.Join(arrived); len(o.Versions) != 1 || string(o.Versions[0].Bytes) != "4" {
@@ -25,9 +25,9 @@ func TestSpentActorThatHadWrittenMore(t *testing.T) {
 	}
 }
 
-// TestTokenOfManyLives: of a key with a thousand actors, a client gets a token that is short, covers what it was shown, and names the
-// latest lives of each disk.
-func TestTokenOfManyLives(t *testing.T) {
+// For a key with a thousand actors, the token is short, covers the returned versions and keeps the
+// newest actors of each disk.
+func TestTokenWithManyIncarnations(t *testing.T) {
 	var o Object
 	old := Actor{NodeID{3}, 1, 1}
 	o, _ = o.Put(nil, old, Value{Bytes: []byte("a sibling from the first life of the third disk")})

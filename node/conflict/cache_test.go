@@ -10,9 +10,8 @@ import (
 	"dynamo/resolver"
 )
 
-// TestFailuresAreTriedAgainMoreAndMoreSeldom: equal siblings fail in the same way as a rule. Running out of wall-clock time
-// is no verdict, and tried again after a moment.
-func TestFailuresAreTriedAgainMoreAndMoreSeldom(t *testing.T) {
+// Failures are retried with exponential backoff. Timeouts are retried sooner.
+func TestFailureBackoff(t *testing.T) {
 	for _, c := range []struct {
 		code resolver.Code
 		want []time.Duration // between the calls of the first 40 s, read at every 100 ms
@@ -22,12 +21,12 @@ func TestFailuresAreTriedAgainMoreAndMoreSeldom(t *testing.T) {
 		{resolver.CodeTrap, []time.Duration{5100, 10100, 20100}},
 	} {
 		now := time.UnixMilli(1)
-		s := newViews(1<<20, func() time.Time { return now })
+		s := newMergeCache(1<<20, func() time.Time { return now })
 		var calls []time.Time
 		for range 400 {
-			v := s.get(context.Background(), viewID{}, func() view {
+			v := s.get(context.Background(), mergeID{}, func() mergeResult {
 				calls = append(calls, now)
-				return view{code: string(c.code)}
+				return mergeResult{code: string(c.code)}
 			})
 			if v.code != string(c.code) {
 				t.Fatalf("%+v", v)
@@ -46,17 +45,16 @@ func TestFailuresAreTriedAgainMoreAndMoreSeldom(t *testing.T) {
 	}
 }
 
-// TestTimeoutsBeforeASuccessAreForgotten: a merge that once ran out of time is a view like any other when it has
-// succeeded.
+// A merge that succeeds after a timeout is cached normally.
 func TestTimeoutsBeforeASuccessAreForgotten(t *testing.T) {
 	now := time.UnixMilli(1)
-	s := newViews(1<<20, func() time.Time { return now })
+	s := newMergeCache(1<<20, func() time.Time { return now })
 	codes := []string{"timeout", "timeout", "", "never asked"}
 	calls := 0
 	for range 200 {
-		s.get(context.Background(), viewID{}, func() view {
+		s.get(context.Background(), mergeID{}, func() mergeResult {
 			calls++
-			return view{code: codes[calls-1]}
+			return mergeResult{code: codes[calls-1]}
 		})
 		now = now.Add(100 * time.Millisecond)
 	}
@@ -65,14 +63,14 @@ func TestTimeoutsBeforeASuccessAreForgotten(t *testing.T) {
 	}
 }
 
-// TestTimeoutIsNoVerdict goes the whole way: a merge for which the machine had no time is merged at the next attempt,
-// and its module is not in quarantine, however many keys that befell.
-func TestTimeoutIsNoVerdict(t *testing.T) {
+// A merge that timed out on a busy machine is retried, and does not cause a quarantine however many
+// keys are affected.
+func TestTimeoutDoesNotQuarantine(t *testing.T) {
 	f := newFixtureOf(t, endless(), resolver.Limits{
 		MemoryBytes: 1 << 20, ModuleBytes: 1 << 20, OutputBytes: 1 << 20, Timeout: 10 * time.Millisecond, CallDepth: 100, Fuel: 1 << 40,
 	})
 	f.o.Timeout = 10 * time.Millisecond
-	f.o.ThreadTime = func() (time.Duration, bool) { return 0, true } // the thread never had the processor
+	f.o.ThreadTime = func() (time.Duration, bool) { return 0, true } // the thread got no CPU time
 	p := f.policy(config.PolicyResolver)
 	for i := range failuresInRow + 5 {
 		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, written(apples, pears)); res.Code != string(resolver.CodeTimeout) || len(res.Siblings) != 2 {
@@ -80,7 +78,7 @@ func TestTimeoutIsNoVerdict(t *testing.T) {
 		}
 	}
 	if f.Quarantined(p) != nil {
-		t.Fatal("quarantined for what the machine did")
+		t.Fatal("quarantined because the machine was busy")
 	}
 	calls := f.Module(f.sha).Calls
 	read := func() { f.Merge(t.Context(), PathRead, p, []byte{0}, written(apples, pears)) }
@@ -88,7 +86,7 @@ func TestTimeoutIsNoVerdict(t *testing.T) {
 	if got := f.Module(f.sha).Calls; got != calls {
 		t.Errorf("%d calls at once", got-calls)
 	}
-	f.now = f.now.Add(timeoutLife + time.Millisecond)
+	f.now = f.now.Add(minTimeoutTTL + time.Millisecond)
 	read()
 	if got := f.Module(f.sha).Calls; got != calls+1 {
 		t.Errorf("%d calls a moment later", got-calls)
@@ -98,7 +96,7 @@ func TestTimeoutIsNoVerdict(t *testing.T) {
 	}
 }
 
-// TestExhaustedFuelLeadsToQuarantine: fuel is counted alike everywhere, so it is held against the module at once.
+// Fuel is deterministic, so exhausting it counts against the module immediately.
 func TestExhaustedFuelLeadsToQuarantine(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Fuel = 100_000
@@ -120,12 +118,12 @@ func TestExhaustedFuelLeadsToQuarantine(t *testing.T) {
 
 func TestPanicDoesNotBlockLaterMerges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cache := newViews(1<<20, time.Now)
+		cache := newMergeCache(1<<20, time.Now)
 		func() {
 			defer func() { _ = recover() }()
-			cache.get(t.Context(), viewID{1}, func() view { panic("bug") })
+			cache.get(t.Context(), mergeID{1}, func() mergeResult { panic("bug") })
 		}()
-		if v := cache.get(t.Context(), viewID{1}, func() view { return view{fuel: 7} }); v.fuel != 7 {
+		if v := cache.get(t.Context(), mergeID{1}, func() mergeResult { return mergeResult{fuel: 7} }); v.fuel != 7 {
 			t.Errorf("got %+v, want the result of a new merge", v)
 		}
 	})

@@ -5,12 +5,15 @@ import (
 	"slices"
 )
 
-// A disk that is stopped uncleanly writes on as a new actor, so a key that is written through many crashes has seen many actors that
-// write no more. This file keeps their number from being a burden before the settle round removes them.
+// A node writes as a new actor after each unclean shutdown, so repeated crashes fill a key's
+// context with inactive actors. This file limits the size of context tokens until garbage
+// collection removes those actors.
 
-// Within returns b with at most limit bytes of context: it leaves out the oldest actors of each disk, but none with a dot of keep, which are
-// the versions that the client was shown. Its holder then claims less than it has seen, which loses nothing: a replica that still holds a
-// value which such an actor wrote keeps it beside the next write, until it joins any replica that has seen it superseded.
+// Within shortens the context of b to limit bytes by dropping the oldest actors of each disk. It
+// never drops an actor with a dot in keep, the versions that the client was shown.
+//
+// Claiming fewer dots loses no data. A replica that still has a dropped actor's value keeps it as a
+// sibling of the next write, until it joins with a replica where the value is superseded.
 func (b Basis) Within(limit int, keep Dots) Basis {
 	excess := -limit
 	size := make([]int, len(b.Context))
@@ -21,7 +24,7 @@ func (b Basis) Within(limit int, keep Dots) Basis {
 	if excess <= 0 {
 		return b
 	}
-	// later says how many actors of the same disk came after each.
+	// later[i] is the number of newer actors on the same disk.
 	later, order := make([]int, len(b.Context)), make([]int, 0, len(b.Context))
 	for i := len(b.Context) - 1; i >= 0; i-- {
 		if i+1 < len(b.Context) && b.Context[i].Actor.Node == b.Context[i+1].Actor.Node {
