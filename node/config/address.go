@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// checkAddress says what is wrong with a host:port that a node shall listen on and others shall dial.
+// checkAddress validates a host:port that a node listens on and other nodes dial.
 func checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -32,8 +32,8 @@ func checkAddress(address string) error {
 	return nil
 }
 
-// isHostName reports whether host is a DNS name (RFC 1123; with the underscores that container networks use). A name
-// whose last label is a number is not: it is an IP address gone wrong.
+// isHostName reports whether host is a DNS name (RFC 1123, plus the underscores that container
+// networks use). It rejects a numeric last label, which indicates a malformed IP address.
 func isHostName(host string) bool {
 	if len(host) > 253 {
 		return false
@@ -57,8 +57,8 @@ func isAlphanumeric(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
 }
 
-// CanonicalAddress writes equal addresses equally, so that a clash of "localhost:1" and "127.0.0.1:1" is seen in the
-// file and not when the second listener fails.
+// CanonicalAddress normalizes an address, so that validation detects duplicates such as
+// "localhost:1" and "127.0.0.1:1" before a listener fails.
 func CanonicalAddress(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {

@@ -1,14 +1,12 @@
-// Package config turns a cluster file into checked values.
+// Package config parses and validates cluster files. Start with [Load], which returns a [Cluster].
+// The package also defines a cluster's defaults and [Limits], and parses merge [Rules].
 //
-// One YAML file describes the whole cluster and every node is started from the same file, so a mistake in it is a
-// mistake everywhere at once. The package therefore refuses whatever it does not fully understand - unknown keys,
-// wrong types, values out of range, YAML features that hide what a file says - and reports every mistake of a file in
-// one go, each with file, line, column, the path of the key and, where there is one, a suggestion.
+// All nodes start from the same YAML file, so an error in it affects the whole cluster. Parsing is
+// therefore strict: it rejects unknown keys, wrong types, values out of range, and YAML features
+// such as anchors and tags. Errors are reported together, each with its position, its key and, if
+// possible, a suggestion.
 //
-// It is also the one place of the defaults and of the limits of a cluster (see Limits).
-//
-// All values are plain data: nothing here keeps state, and everything is safe for concurrent use as long as nobody
-// writes to the values.
+// All types are plain data and are safe for concurrent reads.
 package config
 
 import (
@@ -21,22 +19,22 @@ import (
 
 // The bounds and defaults of a cluster file that are not Limits.
 const (
-	// DefaultPartitions is the number of partitions of a cluster whose file does not say otherwise.
+	// DefaultPartitions is the default number of partitions.
 	DefaultPartitions = 256
 	// MinPartitions and MaxPartitions bound the number of partitions, which is a power of two.
 	MinPartitions = 16
 	MaxPartitions = 65536
-	// DefaultN is the number of replicas of a key where the cluster has that many nodes.
+	// DefaultN is the default number of replicas, if the cluster has enough nodes.
 	DefaultN = 3
-	// DefaultZone is the zone of a node whose file does not name one.
+	// DefaultZone is the zone of a node that specifies none.
 	DefaultZone = "default"
-	// DefaultKeyspace is the name of the keyspace that exists in every cluster from its birth.
+	// DefaultKeyspace is the keyspace that every cluster creates at bootstrap.
 	DefaultKeyspace = "default"
 	// BuiltinPrefix marks a resolver that is shipped with the binary: "builtin:NAME".
 	BuiltinPrefix = "builtin:"
 )
 
-// Role says what the holder of a token may do; each role includes the ones below it.
+// Role is the permission level of a token. Each role includes the lower ones.
 type Role string
 
 // The roles, from the most to the least powerful.
@@ -46,34 +44,35 @@ const (
 	RoleRead  Role = "read"  // read values
 )
 
-// Policy says what a keyspace does with siblings (versions of which none has seen the other).
+// Policy selects how a keyspace handles siblings (concurrent versions).
 type Policy string
 
 // The conflict policies.
 const (
 	PolicySiblings Policy = "siblings" // readers get all of them
-	PolicyLWW      Policy = "lww"      // the last writer, by its clock, wins
+	PolicyLWW      Policy = "lww"      // the write with the latest timestamp wins
 	PolicyResolver Policy = "resolver" // a WebAssembly module merges them
 )
 
-// Durability says what a replica has done with a write when it acknowledges it.
+// Durability selects how durable a write is when a replica acknowledges it.
 type Durability string
 
-// The durabilities.
+// The durability levels.
 const (
 	DurabilitySync     Durability = "sync"     // synced to disk
-	DurabilityBuffered Durability = "buffered" // in memory and in the buffers of the write-ahead log; lost with the process
+	DurabilityBuffered Durability = "buffered" // may be lost if the process crashes
 )
 
-// Cluster is one checked cluster file.
+// Cluster is a validated cluster file.
 type Cluster struct {
 	// Name of the cluster; nodes of clusters with other names are refused.
 	Name string
-	// Partitions is the number of equal slices of the hash ring, a power of two. It is fixed at the birth of the cluster.
+	// Partitions is the number of equal slices of the hash ring, a power of two. It is fixed at
+	// bootstrap.
 	Partitions int
 	// Replication holds the defaults for new keyspaces.
 	Replication Replication
-	// Secret is shared by all nodes and proves to a node that the other one belongs to the cluster; empty = none.
+	// Secret is the shared secret with which nodes authenticate each other. It may be empty.
 	Secret string
 	// OtherSecrets are accepted like Secret, but never used to sign or encrypt.
 	OtherSecrets []string
@@ -89,7 +88,7 @@ type Cluster struct {
 	ID string
 	// Insecure lets a node listen beyond loopback without secret and tokens; see CheckExposure.
 	Insecure bool
-	// Tokens authenticate clients; none = everybody may do everything.
+	// Tokens authenticate clients. Without tokens, every request is allowed.
 	Tokens []Token
 	// Nodes in the order of the file, at least one.
 	Nodes []Node
@@ -99,14 +98,14 @@ type Cluster struct {
 	Limits Limits
 }
 
-// Replication is how many nodes hold a key (N), and how many of them must answer a read (R) and a write (W).
+// Replication holds the number of replicas (N), the read quorum (R) and the write quorum (W).
 type Replication struct{ N, R, W int }
 
-// Majority returns the replication with n replicas in which any read quorum meets any write quorum.
+// Majority returns n replicas with majority quorums, so that reads and writes overlap.
 func Majority(n int) Replication { return Replication{N: n, R: n/2 + 1, W: n/2 + 1} }
 
-// WithN returns the defaults for a keyspace with n replicas: r itself if that is what it describes, and majorities
-// otherwise, because quorums chosen for one N mean something else for another.
+// WithN returns the defaults for a keyspace with n replicas: r if n equals r.N, and otherwise
+// majorities, because quorums chosen for one N do not carry over to another.
 func (r Replication) WithN(n int) Replication {
 	if n == r.N {
 		return r
@@ -114,18 +113,18 @@ func (r Replication) WithN(n int) Replication {
 	return Majority(n)
 }
 
-// Token lets a client in.
+// Token is a client credential.
 type Token struct {
-	// Name is what logs and metrics call the holder; it is no secret.
+	// Name identifies the token in logs and metrics. It is not secret.
 	Name string
-	// Token is what the client sends as "Authorization: Bearer ...".
+	// Token is the value that the client sends in "Authorization: Bearer ...".
 	Token string
 	// OtherTokens are accepted like Token.
 	OtherTokens []string
 	// File is the path from which Cluster.ReadSecrets reads Token and OtherTokens, or empty.
 	File string
 	Role Role
-	// Keyspaces are the only ones that the token opens; none = all.
+	// Keyspaces restricts the token to these keyspaces. Empty means all.
 	Keyspaces []string
 }
 
@@ -135,22 +134,23 @@ type Node struct {
 	Zone string
 	// Weight is the node's share of the partitions relative to the other nodes, 1 to 1000.
 	Weight int
-	// HTTP serves clients, Peer the other nodes, Gossip is both a TCP and a UDP address; all are host:port, as others dial them.
+	// HTTP, Peer and Gossip are the advertised host:port addresses for clients, other nodes and
+	// gossip. Gossip uses both TCP and UDP.
 	HTTP, Peer, Gossip string
-	// Listen are the addresses that the node itself listens on, where they are others; see Listening.
+	// Listen holds the bind addresses, if they differ from the advertised ones; see Listening.
 	Listen Addresses
 	// Data is the absolute path of the node's directory, on the node's own machine.
 	Data string
 }
 
-// Addresses are those of one node, host:port.
+// Addresses holds the host:port addresses of a node.
 type Addresses struct{ HTTP, Peer, Gossip string }
 
-// Keyspace is a named set of keys that are stored and merged alike.
+// Keyspace is a named set of keys with common replication and conflict settings.
 type Keyspace struct {
 	Name    string
 	N, R, W int
-	// Conflict is what happens to siblings.
+	// Conflict is the policy for siblings.
 	Conflict Policy
 	// Resolver is the absolute path of a module or "builtin:NAME"; set if and only if Conflict is PolicyResolver.
 	Resolver   string
@@ -181,7 +181,7 @@ const (
 // under dataDir.
 func Builtin(dataDir string) *Cluster {
 	if abs, err := filepath.Abs(dataDir); err == nil {
-		dataDir = abs // without a working directory the relative path is as good as it gets
+		dataDir = abs // otherwise keep the relative path
 	}
 	c := &Cluster{
 		Name:        "local",
@@ -211,8 +211,8 @@ func (c *Cluster) Node(id string) (Node, bool) {
 	return c.Nodes[i], true
 }
 
-// NewKeyspace returns the keyspace of that name with every setting at the cluster's default: conflict siblings, or lww
-// for DefaultKeyspace, so that a first write and read work without knowing about siblings.
+// NewKeyspace returns a keyspace with the cluster's defaults. The conflict policy is siblings,
+// except that DefaultKeyspace uses lww, so that new users need not handle siblings.
 func (c *Cluster) NewKeyspace(name string) Keyspace {
 	r := c.Replication
 	if n := min(r.N, len(c.Nodes)); n > 0 {
@@ -228,8 +228,8 @@ func (c *Cluster) NewKeyspace(name string) Keyspace {
 	return k
 }
 
-// BirthKeyspaces returns the keyspaces that a new cluster starts with: those of the file, and DefaultKeyspace in front
-// of them if the file does not list it.
+// BirthKeyspaces returns the keyspaces to create at bootstrap: those in the file, preceded by
+// DefaultKeyspace if the file does not list it.
 func (c *Cluster) BirthKeyspaces() []Keyspace {
 	if slices.ContainsFunc(c.Keyspaces, func(k Keyspace) bool { return k.Name == DefaultKeyspace }) {
 		return slices.Clone(c.Keyspaces)
@@ -240,9 +240,9 @@ func (c *Cluster) BirthKeyspaces() []Keyspace {
 // ErrExposed is wrapped by the error of CheckExposure.
 var ErrExposed = errors.New("the node could be reached from other machines without authentication")
 
-// CheckExposure refuses a node that would listen beyond loopback while the cluster lacks the secret or the tokens,
-// unless the cluster says that it is insecure. Host names other than localhost count as reachable: what they resolve
-// to is not known before the node listens, and may change. The error wraps ErrExposed.
+// CheckExposure returns an error that wraps ErrExposed if n listens beyond loopback and the cluster
+// lacks a secret or tokens, unless Insecure is set. Host names other than localhost count as
+// exposed, because their addresses are not yet known and may change.
 func (c *Cluster) CheckExposure(n Node) error {
 	var missing string
 	switch {
@@ -257,7 +257,7 @@ func (c *Cluster) CheckExposure(n Node) error {
 	}
 	for _, a := range n.Listening().named() {
 		if !IsLoopback(a.address) {
-			return fmt.Errorf("node %s: %s: %s is not a loopback address and the cluster has %s: %w; set secret and tokens, or say insecure: true",
+			return fmt.Errorf("node %s: %s: %s is not a loopback address and the cluster has %s: %w; set secret and tokens, or set insecure: true",
 				n.ID, a.key, a.address, missing, ErrExposed)
 		}
 	}

@@ -137,7 +137,7 @@ func TestBuiltin(t *testing.T) {
 	}
 }
 
-// One file describes many machines: paths and "all interfaces" are each machine's own.
+// Nodes on different machines may use the same paths and wildcard addresses.
 func TestMachines(t *testing.T) {
 	c, err := Parse([]byte(`
 cluster: shop
@@ -202,7 +202,7 @@ func TestDefaultsFollowTheNumberOfNodes(t *testing.T) {
 	}
 }
 
-func TestReplicationFillsWhatIsMissing(t *testing.T) {
+func TestReplicationDefaults(t *testing.T) {
 	for text, want := range map[string]Replication{
 		"{}":                 {3, 2, 2},
 		"{n: 5}":             {5, 3, 3},
@@ -358,11 +358,11 @@ func TestValidateKeyspace(t *testing.T) {
 		"n: 0 replicas are too few, at least 1 is needed":                                     func(k *Keyspace) { k.N = 0 },
 		"r: 4 is out of the range 1 to n = 3":                                                 func(k *Keyspace) { k.R = 4 },
 		"w: 0 is out of the range 1 to n = 3":                                                 func(k *Keyspace) { k.W = 0 },
-		`conflict: "" is none of siblings, lww or resolver`:                                   func(k *Keyspace) { k.Conflict = "" },
-		`durability: "x" is none of sync or buffered`:                                         func(k *Keyspace) { k.Durability = "x" },
+		`conflict: "" must be one of siblings, lww or resolver`:                               func(k *Keyspace) { k.Conflict = "" },
+		`durability: "x" must be one of sync or buffered`:                                     func(k *Keyspace) { k.Durability = "x" },
 		"resolver: conflict: resolver needs a resolver, a module file or builtin:NAME":        func(k *Keyspace) { k.Conflict = PolicyResolver },
 		"resolver: a resolver is used with conflict: resolver only, and here conflict is lww": func(k *Keyspace) { k.Resolver = "x" },
-		"resolver: no name of a ready-made resolver after builtin:":                           func(k *Keyspace) { k.Conflict, k.Resolver = PolicyResolver, "builtin:" },
+		"resolver: expected the name of a built-in resolver after builtin:":                   func(k *Keyspace) { k.Conflict, k.Resolver = PolicyResolver, "builtin:" },
 		"max_value_bytes: 16777217 is out of the range 1 to 16777216 (16MiB)":                 func(k *Keyspace) { k.MaxValueBytes = 16<<20 + 1 },
 	} {
 		k := good
@@ -417,7 +417,7 @@ func TestLoadErrors(t *testing.T) {
 	}
 }
 
-// Any cluster comes back from its file as it was.
+// Any cluster survives being rendered and parsed.
 func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := drawCluster(t)
@@ -551,7 +551,7 @@ func render(c *Cluster) []byte {
 	return []byte(b.String())
 }
 
-// fileOf is a good file with that many nodes and some more lines.
+// fileOf returns a valid file with the given number of nodes and additional lines.
 func fileOf(nodes int, more string) []byte {
 	var b strings.Builder
 	b.WriteString("cluster: c\nnodes:\n")

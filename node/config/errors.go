@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// Error is one mistake in a cluster file. It never shows a secret, a token or the text that a variable
-// holds (numbers aside).
+// Error is one error in a cluster file. It never contains a secret, a token, or the value of an
+// environment variable other than a number.
 type Error struct {
-	File         string // as it was given in Options; may be empty
-	Line, Column int    // both from 1
-	Key          string // path of the key, e.g. "nodes[1].http"; empty where the mistake belongs to no key
+	File         string // from Options; may be empty
+	Line, Column int    // 1-based
+	Key          string // path of the key, e.g. "nodes[1].http"; may be empty
 	Message      string
-	Suggestion   string // how to put it right; may be empty
+	Suggestion   string // how to fix the error; may be empty
 }
 
 // Error returns "file:line:column: key: message (suggestion)" without the parts that are empty.
@@ -36,14 +36,14 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// maxErrors bounds what is reported of one file: more than this many lines help nobody.
+// maxErrors limits the errors reported for one file.
 const maxErrors = 20
 
-// report collects the mistakes of one file.
+// report collects the errors of one file.
 type report struct {
 	file  string
 	errs  []*Error // the first maxErrors
-	count int      // of all
+	count int      // including the omitted errors
 }
 
 func (r *report) add(e *Error) {
@@ -54,7 +54,7 @@ func (r *report) add(e *Error) {
 	}
 }
 
-// err joins the mistakes in the order of the file, and says how many are left out.
+// err joins the errors in file order, followed by the number of omitted errors.
 func (r *report) err() error {
 	if r.count == 0 {
 		return nil
@@ -76,7 +76,7 @@ func (r *report) err() error {
 	return errors.Join(joined...)
 }
 
-// quote shows a piece of the file in a message, shortened: a file may hold a megabyte of anything.
+// quote truncates and quotes text from the file for an error message.
 func quote(s string) string {
 	const longest = 80
 	if r := []rune(s[:min(len(s), 4*longest)]); len(r) > longest || len(s) > 4*longest {
@@ -94,8 +94,8 @@ func list(words []string) string {
 	return strings.Join(words[:last], ", ") + " or " + words[last]
 }
 
-// suggest says which of the known words was probably meant, or lists them all. It also returns the probable word, or
-// "" if none is near.
+// suggest proposes the known word closest to word, and also returns it as probable. If none is
+// close, the suggestion lists all known words and probable is "".
 func suggest(word string, known []string) (suggestion, probable string) {
 	if probable = nearest(word, known); probable != "" {
 		return fmt.Sprintf("did you mean %q?", probable), probable
@@ -103,10 +103,10 @@ func suggest(word string, known []string) (suggestion, probable string) {
 	return "expected " + list(known), ""
 }
 
-// nearest returns the known word with the smallest edit distance to word, if it is small enough for a slip of the
-// finger: a third of the letters, case and "-" for "_" aside.
+// nearest returns the known word with the smallest edit distance to word, if at most a third of its
+// letters differ. It ignores case and treats "-" as "_".
 func nearest(word string, known []string) string {
-	const longest = 64 // longer words resemble none of ours, and the distance costs their product
+	const longest = 64 // longer words cannot match, and distance is quadratic
 	if len(word) > longest {
 		return ""
 	}

@@ -53,7 +53,7 @@ func TestBadFiles(t *testing.T) {
 	}
 }
 
-// Mistakes that take one line, each in a file that is good otherwise.
+// Each case adds a one-line error to a valid file.
 func TestOneMistake(t *testing.T) {
 	for _, test := range []struct{ file, want string }{
 		{"", "f:1:1: the file is empty"},
@@ -64,8 +64,8 @@ func TestOneMistake(t *testing.T) {
 		{"ä: 1\nb: \x01", "f:2:4: control character U+0001"},
 		{"a: 1\n\tb: 2", "f:2:1: a tab in the indentation (indent with spaces)"},
 		{"cluster: x\nnodes:\n\t- {id: n1}", "f:3:1: a tab in the indentation (indent with spaces)"},
-		{"a: @b", "f:1:1: not valid YAML here or in what begins here: found character that cannot start any token (indent with spaces, not tabs, and quote values that begin with @, ` or %)"},
-		{"a: [1\nb: 2\n", "f:2:1: not valid YAML here or in what begins here: did not find expected ',' or ']'"},
+		{"a: @b", "f:1:1: not valid YAML at or after this position: found character that cannot start any token (indent with spaces, not tabs, and quote values that begin with @, ` or %)"},
+		{"a: [1\nb: 2\n", "f:2:1: not valid YAML at or after this position: did not find expected ',' or ']'"},
 		{"cluster: *name\n", "f:1:10: aliases are not allowed (write the value out, or quote it if it begins with *)"},
 		{"a: &x {b: 1}\nc: *x\nd:\n  <<: *x\n", "f:1:4: anchors are not allowed (remove it, or quote the value if it begins with &)\n" +
 			"f:2:4: aliases are not allowed (write the value out, or quote it if it begins with *)\n" +
@@ -85,7 +85,7 @@ func TestOneMistake(t *testing.T) {
 		{string(fileOf(1, "insecure: yes")), `f:4:11: insecure: expected true or false, got a string`},
 		{string(fileOf(1, "secret:")), `f:4:8: secret: expected a string, got nothing (give it a value or remove the key)`},
 		{string(fileOf(1, "secret: 12345")), `f:4:9: secret: expected a string, got an integer (put it in quotes)`},
-		{string(fileOf(1, "tokens: []")), `f:4:9: tokens: the list of tokens is empty (remove the key to let everybody in on loopback)`},
+		{string(fileOf(1, "tokens: []")), `f:4:9: tokens: the list of tokens is empty (remove the key to disable authentication on loopback)`},
 		{string(fileOf(1, "replication: {n: 3}")), `f:4:18: replication.n: 3 replicas need as many nodes, and there are 1`},
 		{string(fileOf(1, "limits: {settle_after: 5}")), `f:4:24: limits.settle_after: expected a duration with its unit, got an integer (write 5s for seconds)`},
 		{string(fileOf(1, "limits: {context_lifetime: 48h}")), `f:4:28: limits.context_lifetime: settle_after: 25h0m0s is shorter than context_lifetime + max_timeout = 48h0m30s: deleted values could come back (set limits.settle_after as well)`},
@@ -173,9 +173,9 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// Files made to be slow are refused, or read, in a time that a person does not notice.
+// Pathological files are parsed or rejected quickly.
 func TestHostileFiles(t *testing.T) {
-	const room = maxFileBytes / 4 // enough to tell, and quick under the race detector
+	const room = maxFileBytes / 4 // large enough to expose quadratic time, yet fast with -race
 	for name, data := range map[string]string{
 		"lists":        strings.Repeat("[", room),
 		"mappings":     strings.Repeat("{a: ", room/4),
@@ -198,7 +198,7 @@ func TestHostileFiles(t *testing.T) {
 		} else if len(err.Error()) > 20_000 {
 			t.Errorf("%s: a message of %d bytes", name, len(err.Error()))
 		}
-		// Far above what these take, and far below what anything quadratic does.
+		// The limit is far above the expected time and far below quadratic time.
 		checkCPU(name)
 	}
 }
@@ -231,7 +231,7 @@ func FuzzParse(f *testing.F) {
 			}
 			return
 		}
-		// What is accepted keeps all rules, and means the same when it is written out in full.
+		// An accepted file is valid and survives a round trip.
 		if err := c.Limits.Check(); err != nil {
 			t.Fatal(err)
 		}

@@ -12,28 +12,29 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// decoder turns nodes into values and reports what does not fit.
+// decoder converts YAML nodes to values and collects errors.
 type decoder struct {
 	report
 	dir    string // absolute; relative paths of the file start here
 	lookup func(string) (string, bool)
 }
 
-// fail reports a mistake at a node.
+// fail reports an error at a node.
 func (d *decoder) fail(n *yaml.Node, key, suggestion, format string, args ...any) {
 	d.add(&Error{Line: n.Line, Column: n.Column, Key: key, Message: fmt.Sprintf(format, args...), Suggestion: suggestion})
 }
 
-// fields are the values of one mapping by their keys.
+// fields holds the values of a mapping by key.
 type fields struct {
 	d      *decoder
 	node   *yaml.Node
 	path   string
 	value  map[string]*yaml.Node
-	broken map[string]bool // keys with a mistake already, so that rules about several keys keep quiet about them
+	broken map[string]bool // keys that already have an error; suppresses follow-up errors
 }
 
-// mapping reads the keys of a mapping; none if n is something else. Every key must be one of known.
+// mapping reads a mapping whose keys must all be in known. If n is not a mapping, it reports an
+// error and returns no fields.
 func (d *decoder) mapping(n *yaml.Node, path string, known, required []string) *fields {
 	f := &fields{d: d, node: n, path: path, value: map[string]*yaml.Node{}, broken: map[string]bool{}}
 	if n.Kind != yaml.MappingNode {
@@ -55,7 +56,7 @@ func (d *decoder) mapping(n *yaml.Node, path string, known, required []string) *
 			f.value[name.Value] = value
 		default:
 			if len(d.errs) == maxErrors {
-				d.count++ // a file of nothing but unknown keys would take seconds to explain
+				d.count++ // suggestions for a huge number of keys would take seconds
 				continue
 			}
 			suggestion, probable := suggest(name.Value, known)
@@ -64,7 +65,7 @@ func (d *decoder) mapping(n *yaml.Node, path string, known, required []string) *
 		}
 	}
 	for _, key := range required {
-		if f.value[key] == nil && !meant[key] { // a misspelt key is not missing as well
+		if f.value[key] == nil && !meant[key] { // do not also report a misspelled key as missing
 			d.fail(n, path, "", "missing required key %q", key)
 			f.broken[key] = true
 		}
@@ -77,7 +78,7 @@ func (d *decoder) mapping(n *yaml.Node, path string, known, required []string) *
 	return f
 }
 
-// list reads the items of a list; none if the key is absent or something else.
+// list returns the items of a list, or nil if the key is absent or not a list.
 func (f *fields) list(key string) []*yaml.Node {
 	n := f.value[key]
 	if n == nil {
@@ -94,10 +95,10 @@ func (f *fields) list(key string) []*yaml.Node {
 	return n.Content
 }
 
-// item is the path of one item of a list.
+// item returns the path of a list item.
 func (f *fields) item(key string, i int) string { return fmt.Sprintf("%s[%d]", f.key(key), i) }
 
-// key is the path of a key of f.
+// key returns the full path of a key of f.
 func (f *fields) key(name string) string {
 	if f.path == "" {
 		return shorten(name)
@@ -105,7 +106,7 @@ func (f *fields) key(name string) string {
 	return f.path + "." + shorten(name)
 }
 
-// fail reports a mistake in the value of a key, at the mapping if it is absent.
+// fail reports an error at the value of a key, or at the mapping if the key is absent.
 func (f *fields) fail(key, suggestion, format string, args ...any) {
 	n := f.value[key]
 	if n == nil {
@@ -115,11 +116,11 @@ func (f *fields) fail(key, suggestion, format string, args ...any) {
 	f.d.fail(n, f.key(key), suggestion, format, args...)
 }
 
-// raw shows the value of a key as the file has it, without the values of variables.
+// raw returns the quoted value of a key, without expanding variables.
 func (f *fields) raw(key string) string { return quote(f.value[key].Value) }
 
-// scalar returns the text of a value, which must have the type of that tag ("!!str" ...) unless it holds a variable.
-// It returns false if the key is absent or wrong.
+// scalar returns the text of a value, or false if it is absent or invalid. The value must have the
+// given YAML tag, such as "!!str", unless it contains a variable.
 func (f *fields) scalar(key, tag, expected string) (string, bool) {
 	n := f.value[key]
 	if n == nil {
@@ -149,7 +150,7 @@ func (f *fields) scalar(key, tag, expected string) (string, bool) {
 	return text, true
 }
 
-// expand replaces ${NAME} by the variable's value and $$ by $. What a variable holds is not expanded again.
+// expand replaces ${NAME} with the variable's value and $$ with $. It is not recursive.
 func (f *fields) expand(key string, n *yaml.Node) (text string, isExpanded, ok bool) {
 	const literal = `write $$ for a literal "$"`
 	rest := n.Value
@@ -196,13 +197,14 @@ func isVariable(s string) bool {
 	return isWord(s, 255, func(c byte) bool { return isAlphanumeric(c) || c == '_' }) && (s[0] < '0' || s[0] > '9')
 }
 
-// shorten cuts what is shown without quotes.
+// shorten is quote without the quotation marks.
 func shorten(s string) string {
 	q := quote(s)
 	return q[1 : len(q)-1]
 }
 
-// text returns a string that passes check, which says what is wrong otherwise. An absent key gives fallback.
+// text returns a string value, or fallback if it is absent or invalid. check returns an error
+// message, or "" for a valid value.
 func (f *fields) text(key, fallback string, check func(string) (wrong string)) string {
 	s, ok := f.scalar(key, "!!str", "a string")
 	if !ok {
@@ -229,7 +231,7 @@ func (f *fields) texts(key string, check func(string) (wrong string)) []string {
 // has reports whether a key is present, or already has an error such as a misspelling.
 func (f *fields) has(key string) bool { return f.value[key] != nil || f.broken[key] }
 
-// word returns a string that isAllowed accepts; rule describes which those are.
+// word returns a string that isAllowed accepts. rule describes the valid strings in errors.
 func (f *fields) word(key, fallback, rule string, isAllowed func(string) bool) string {
 	return f.text(key, fallback, func(s string) string {
 		if isAllowed(s) {
@@ -239,7 +241,7 @@ func (f *fields) word(key, fallback, rule string, isAllowed func(string) bool) s
 	})
 }
 
-// enum returns one of a few words, or "" after a mistake.
+// enum returns one of the known words, or "" after an error.
 func (f *fields) enum(key, fallback string, known []string) string {
 	s, ok := f.scalar(key, "!!str", list(known))
 	switch {
@@ -279,8 +281,8 @@ func (f *fields) integer(key string, fallback int) int {
 	return int(v)
 }
 
-// parseInt reads a decimal integer with perhaps a sign and underscores. Leading zeros, which some read as octal, and
-// other bases are refused.
+// parseInt parses a decimal integer with an optional minus sign and underscores. It rejects other
+// bases, and leading zeros, which some parsers treat as octal.
 func parseInt(s string) (int64, bool) {
 	digits := strings.TrimPrefix(s, "-")
 	if digits == "" || digits[0] < '0' || digits[0] > '9' || (digits[0] == '0' && len(digits) > 1) {
@@ -326,7 +328,7 @@ func (f *fields) duration(key string, fallback int64) int64 {
 	return int64(v)
 }
 
-// file returns a path as the file has it.
+// file returns a path, which may be relative.
 func (f *fields) file(key string) string {
 	return f.text(key, "", func(s string) string {
 		switch {
@@ -341,7 +343,7 @@ func (f *fields) file(key string) string {
 	})
 }
 
-// absolute makes a path of the file absolute; "" stays "".
+// absolute resolves a non-empty path against the directory of the cluster file.
 func (d *decoder) absolute(path string) string {
 	switch {
 	case path == "":

@@ -18,7 +18,7 @@ func FormatQuorum(replicas int, local bool) string {
 	return strconv.Itoa(replicas)
 }
 
-// FieldError is one setting that breaks a rule. Field is its key in YAML and JSON.
+// FieldError describes an invalid setting. Field is its key in YAML and JSON.
 type FieldError struct {
 	Field   string
 	Message string
@@ -27,9 +27,9 @@ type FieldError struct {
 // Error returns "field: message".
 func (e *FieldError) Error() string { return e.Field + ": " + e.Message }
 
-// ValidateKeyspace checks a complete keyspace (defaults filled in), whether it comes from a file or from a client, for
-// a cluster of that many nodes. The error is the *FieldError of the first setting that is wrong. Whether the resolver
-// can be found is not checked.
+// ValidateKeyspace validates a keyspace, with its defaults filled in, for a cluster with the given
+// number of nodes. It returns a *FieldError for the first invalid setting. It does not check that
+// the resolver exists.
 func ValidateKeyspace(k Keyspace, nodes int, l Limits) error {
 	if wrong := checkKeyspace(k, nodes, l); len(wrong) > 0 {
 		return wrong[0]
@@ -37,7 +37,7 @@ func ValidateKeyspace(k Keyspace, nodes int, l Limits) error {
 	return nil
 }
 
-// checkKeyspace returns everything that is wrong with a keyspace.
+// checkKeyspace returns all errors in a keyspace.
 func checkKeyspace(k Keyspace, nodes int, l Limits) []*FieldError {
 	var wrong []*FieldError
 	fail := func(field, format string, args ...any) {
@@ -48,7 +48,7 @@ func checkKeyspace(k Keyspace, nodes int, l Limits) []*FieldError {
 	}
 	wrong = append(wrong, checkReplication(Replication{N: k.N, R: k.R, W: k.W}, nodes)...)
 	if all := policies(); !slices.Contains(all, string(k.Conflict)) {
-		fail("conflict", "%s is none of %s", quote(string(k.Conflict)), list(all))
+		fail("conflict", "%s must be one of %s", quote(string(k.Conflict)), list(all))
 	}
 	builtin, isBuiltin := strings.CutPrefix(k.Resolver, BuiltinPrefix)
 	switch {
@@ -57,10 +57,10 @@ func checkKeyspace(k Keyspace, nodes int, l Limits) []*FieldError {
 	case k.Conflict != PolicyResolver && k.Resolver != "":
 		fail("resolver", "a resolver is used with conflict: resolver only, and here conflict is %s", k.Conflict)
 	case isBuiltin && !IsKeyspaceName(builtin):
-		fail("resolver", "no name of a ready-made resolver after %s", BuiltinPrefix)
+		fail("resolver", "expected the name of a built-in resolver after %s", BuiltinPrefix)
 	}
 	if all := durabilities(); !slices.Contains(all, string(k.Durability)) {
-		fail("durability", "%s is none of %s", quote(string(k.Durability)), list(all))
+		fail("durability", "%s must be one of %s", quote(string(k.Durability)), list(all))
 	}
 	switch {
 	case k.MaxValueBytes < 1 || k.MaxValueBytes > HardMaxValueBytes:
@@ -72,7 +72,7 @@ func checkKeyspace(k Keyspace, nodes int, l Limits) []*FieldError {
 	return wrong
 }
 
-// checkReplication returns everything that is wrong with N, R and W in a cluster of that many nodes.
+// checkReplication returns all errors in N, R and W for the given number of nodes.
 func checkReplication(r Replication, nodes int) []*FieldError {
 	var wrong []*FieldError
 	switch {

@@ -10,8 +10,8 @@ import (
 // maxWeight bounds the weight of a node.
 const maxWeight = 1000
 
-// ValidateNode checks a node that a client describes by the rules of the cluster file. Data is not looked at: where a node keeps
-// its data is its own affair. The error is the *FieldError of the first setting that is wrong.
+// ValidateNode validates a node by the rules of the cluster file, and returns a *FieldError for the
+// first invalid setting. It ignores Data, which only concerns the node itself.
 func ValidateNode(n Node) error {
 	for _, name := range []struct{ field, value string }{{"id", n.ID}, {"zone", n.Zone}} {
 		if !IsName(name.value) {
@@ -70,8 +70,8 @@ func (n Node) Hosts() []string {
 	return hosts
 }
 
-// Dialable returns n with addresses that others can dial. "All interfaces" (0.0.0.0 or ::) is where a node listens and not where it is:
-// its host is that of another address of the same node.
+// Dialable returns n with addresses that other nodes can dial. It moves a wildcard address (0.0.0.0
+// or ::) to Listen, and advertises the host of another of n's addresses instead.
 func (n Node) Dialable() Node {
 	public := ""
 	for _, a := range []string{n.Peer, n.Gossip, n.HTTP} {
@@ -97,7 +97,7 @@ func isWildcard(host string) bool {
 	return err == nil && ip.IsUnspecified()
 }
 
-// machine names the machine of a node, as far as its addresses tell.
+// machine identifies a node's machine by the host of its peer address.
 func (n Node) machine() string {
 	host, _, err := net.SplitHostPort(CanonicalAddress(n.Peer))
 	if err != nil {

@@ -13,21 +13,21 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// Options say where a cluster file comes from.
+// Options configure Parse.
 type Options struct {
 	// File is the file's name in messages; relative paths in the file start at its directory.
 	File string
-	// Lookup returns the value of the variable in ${NAME} and whether it is set, as os.LookupEnv does; nil = none is.
+	// Lookup resolves ${NAME}, like os.LookupEnv. If it is nil, no variable is set.
 	Lookup func(string) (string, bool)
 }
 
-// Load reads and checks the cluster file at path. Its error is one of reading the file, or that of Parse.
+// Load reads the cluster file at path and calls Parse.
 func Load(path string, lookup func(string) (string, bool)) (*Cluster, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("cluster file: %w", err)
 	}
-	// One byte more than allowed, for Parse to refuse: the rest of a huge file is never read.
+	// Read one byte beyond the limit, so that Parse rejects an oversized file.
 	data, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
 	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, fmt.Errorf("cluster file: %w", err)
@@ -35,9 +35,9 @@ func Load(path string, lookup func(string) (string, bool)) (*Cluster, error) {
 	return Parse(data, Options{File: path, Lookup: lookup})
 }
 
-// Parse checks a cluster file and fills in the defaults. It accepts any bytes; the error joins one *Error for each
-// mistake, in the order of the file and up to 20 of them, and then the cluster is nil. It touches no file: whether
-// data directories and modules exist is found out by who uses them.
+// Parse validates a cluster file and fills in the defaults. It is safe for arbitrary input. On
+// failure it returns up to 20 joined *Error values, in file order. It does not check that data
+// directories or modules exist.
 func Parse(data []byte, o Options) (*Cluster, error) {
 	dir, err := filepath.Abs(filepath.Dir(o.File))
 	if err != nil {
@@ -83,7 +83,7 @@ func (d *decoder) cluster(root *yaml.Node) *Cluster {
 	d.nodes(f, c)
 	nodes := len(c.Nodes)
 	if f.broken["nodes"] || nodes == 0 {
-		nodes = math.MaxInt // already reported; do not blame N for it
+		nodes = math.MaxInt // already reported; avoid a follow-up error for N
 	}
 	d.replication(f, c, nodes)
 	d.limits(f, c)
@@ -91,7 +91,7 @@ func (d *decoder) cluster(root *yaml.Node) *Cluster {
 	return c
 }
 
-// nearestPowerOfTwo returns the number of partitions that is the nearest to p.
+// nearestPowerOfTwo returns the valid partition count closest to p.
 func nearestPowerOfTwo(p int) int {
 	best := MinPartitions
 	p = min(max(p, 0), 2*MaxPartitions) // keeps the differences from overflowing
@@ -105,7 +105,7 @@ func nearestPowerOfTwo(p int) int {
 
 func abs(v int) int { return max(v, -v) }
 
-// maxSecretBytes bounds secrets and tokens, which travel with each message and request.
+// maxSecretBytes limits the length of secrets and tokens.
 const maxSecretBytes = 1024
 
 func checkSecret(s string) string {
@@ -118,7 +118,7 @@ func checkSecret(s string) string {
 	return ""
 }
 
-// checkToken accepts what an Authorization header can carry after "Bearer ".
+// checkToken validates that s can follow "Bearer " in an Authorization header.
 func checkToken(s string) string {
 	switch {
 	case s == "":
@@ -131,7 +131,8 @@ func checkToken(s string) string {
 	return ""
 }
 
-// unique reports a value that another key of the same kind has already. Empty values have been reported before.
+// unique reports an error if value is already in seen. It skips empty values, which already have an
+// error.
 func (f *fields) unique(seen map[string]string, value, key, what string) {
 	if value == "" {
 		return
@@ -147,7 +148,7 @@ func (d *decoder) tokens(top *fields, c *Cluster) {
 	names, values := map[string]string{}, map[string]string{}
 	items := top.list("tokens")
 	if top.value["tokens"] != nil && len(items) == 0 && !top.broken["tokens"] {
-		top.fail("tokens", "remove the key to let everybody in on loopback", "the list of tokens is empty")
+		top.fail("tokens", "remove the key to disable authentication on loopback", "the list of tokens is empty")
 	}
 	for i, n := range items {
 		f := d.mapping(n, top.item("tokens", i), []string{"name", "token", "token_file", "role", "keyspaces"}, []string{"name", "role"})
@@ -158,7 +159,7 @@ func (d *decoder) tokens(top *fields, c *Cluster) {
 			Name: f.word("name", "", nameRule, IsName),
 			Role: Role(f.enum("role", "", roles())),
 		}
-		f.unique(names, t.Name, "name", "token name "+f.shown("name"))
+		f.unique(names, t.Name, "name", "token name "+f.rawOrEmpty("name"))
 		t.Token, t.OtherTokens, t.File = f.secrets("token", checkToken)
 		for _, value := range t.Values() {
 			f.unique(values, value, "token", "token value")
@@ -168,11 +169,12 @@ func (d *decoder) tokens(top *fields, c *Cluster) {
 	}
 }
 
-// tokenKeyspaces reads the names of the keyspaces of a token. They need not be in the file: most are made later.
+// tokenKeyspaces reads the keyspaces of a token. They need not be in the file, because most
+// keyspaces are created later.
 func (d *decoder) tokenKeyspaces(f *fields) []string {
 	items := f.list("keyspaces")
 	if f.value["keyspaces"] != nil && len(items) == 0 && !f.broken["keyspaces"] {
-		f.fail("keyspaces", "remove the key to open all keyspaces", "the list of keyspaces is empty")
+		f.fail("keyspaces", "remove the key to allow all keyspaces", "the list of keyspaces is empty")
 	}
 	var names []string
 	seen := map[string]string{}
@@ -210,20 +212,20 @@ func (d *decoder) nodes(top *fields, c *Cluster) {
 		if wrong := checkWeight(n.Weight); wrong != "" {
 			f.fail("weight", "", "%s", wrong)
 		}
-		f.unique(ids, n.ID, "id", "node id "+f.shown("id"))
+		f.unique(ids, n.ID, "id", "node id "+f.rawOrEmpty("id"))
 		for _, a := range n.addresses() {
 			if a.address != "" {
-				f.unique(addresses, CanonicalAddress(a.address), a.key, "address "+f.shown(a.key))
+				f.unique(addresses, CanonicalAddress(a.address), a.key, "address "+f.rawOrEmpty(a.key))
 			}
 		}
 		if n.Data != "" {
-			f.unique(dirs, n.machine()+" "+n.Data, "data", "data directory "+f.shown("data"))
+			f.unique(dirs, n.machine()+" "+n.Data, "data", "data directory "+f.rawOrEmpty("data"))
 		}
 		c.Nodes = append(c.Nodes, n)
 	}
 }
 
-// listen reads where a node listens, if others dial it elsewhere.
+// listen reads the optional bind addresses of a node.
 func (d *decoder) listen(node *fields) Addresses {
 	n := node.value["listen"]
 	if n == nil {
@@ -239,8 +241,8 @@ func (d *decoder) listen(node *fields) Addresses {
 	return Addresses{read("http"), read("peer"), read("gossip")}
 }
 
-// shown is raw for keys that may be absent.
-func (f *fields) shown(key string) string {
+// rawOrEmpty is like raw, but returns "" for an absent key.
+func (f *fields) rawOrEmpty(key string) string {
 	if f.value[key] == nil {
 		return ""
 	}
@@ -256,8 +258,8 @@ func (f *fields) address(key string) string {
 	})
 }
 
-// replication reads the defaults of keyspaces. Without n a small cluster gets as many replicas as it has nodes, and
-// without r and w majorities of n.
+// replication reads the defaults for keyspaces. n defaults to DefaultN or the number of nodes,
+// whichever is smaller. r and w default to majorities.
 func (d *decoder) replication(top *fields, c *Cluster, nodes int) {
 	c.Replication = Majority(min(DefaultN, nodes))
 	n := top.value["replication"]
@@ -266,8 +268,8 @@ func (d *decoder) replication(top *fields, c *Cluster, nodes int) {
 	}
 	f := d.mapping(n, "replication", []string{"n", "r", "w"}, nil)
 	r := f.quorums(c.Replication)
-	if f.adopt(checkReplication(r, nodes)); len(f.broken) == 0 {
-		c.Replication = r // keyspaces inherit no mistake, which would be reported again with each of them
+	if f.addErrors(checkReplication(r, nodes)); len(f.broken) == 0 {
+		c.Replication = r // only if valid, or every keyspace would repeat the error
 	}
 }
 
@@ -288,8 +290,8 @@ func (f *fields) takeLocal(key string) bool {
 	return true
 }
 
-// adopt reports what a rule found wrong, unless that follows from a mistake that has been reported.
-func (f *fields) adopt(wrong []*FieldError) {
+// addErrors reports validation errors, except those caused by an error that was already reported.
+func (f *fields) addErrors(wrong []*FieldError) {
 	reported := maps.Clone(f.broken)
 	for _, e := range wrong {
 		switch {
@@ -329,8 +331,8 @@ func (d *decoder) keyspaces(top *fields, c *Cluster, nodes int) {
 		k.Ancestors, k.AutoAncestors = f.boolean("ancestors"), f.value["ancestors"] == nil
 		k.KeepStaleWrites = f.enum("stale_writes", StaleWritesRefuse, []string{StaleWritesRefuse, StaleWritesKeep}) == StaleWritesKeep
 		k.TTL = f.ttl("ttl")
-		f.adopt(checkKeyspace(k, nodes, c.Limits))
-		f.unique(names, name, "name", "keyspace "+f.shown("name"))
+		f.addErrors(checkKeyspace(k, nodes, c.Limits))
+		f.unique(names, name, "name", "keyspace "+f.rawOrEmpty("name"))
 		c.Keyspaces = append(c.Keyspaces, k)
 	}
 }
@@ -358,7 +360,7 @@ func (d *decoder) limits(top *fields, c *Cluster) {
 			v = f.duration(row.key, v)
 		}
 		if err := row.check(v); err != nil {
-			f.adopt([]*FieldError{err})
+			f.addErrors([]*FieldError{err})
 			continue
 		}
 		row.set(v)
@@ -366,8 +368,8 @@ func (d *decoder) limits(top *fields, c *Cluster) {
 	d.relations(f, c.Limits)
 }
 
-// relations reports limits that are at odds with each other, at one that the file gives: the default of the other
-// cannot be wrong.
+// relations reports conflicting limits. It attaches each error to a key that is set in the file,
+// not to a default.
 func (d *decoder) relations(f *fields, l Limits) {
 	for _, r := range l.relations() {
 		key, isKnown := r.Field, !f.broken[r.Field]

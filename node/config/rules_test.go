@@ -48,7 +48,7 @@ func utf16LE(s string) string {
 	return out.String()
 }
 
-// TestRulesMessages: each names the line and the cause.
+// Each message names the line and the cause.
 func TestRulesMessages(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                               "r.yaml:1:1: the file is empty",

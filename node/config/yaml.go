@@ -15,11 +15,11 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// maxFileBytes bounds a cluster file; a thousand nodes take a tenth of it.
+// maxFileBytes limits the size of a cluster file. A thousand nodes need about a tenth of it.
 const maxFileBytes = 1 << 20
 
-// readYAML returns the root of the one YAML document in data, made of plain mappings, lists and scalars only, or nil
-// after having reported why not.
+// readYAML returns the root of the single YAML document in data, which may only contain plain
+// mappings, lists and scalars. Otherwise it reports an error and returns nil.
 func readYAML(data []byte, r *report) *yaml.Node {
 	if len(data) > maxFileBytes {
 		r.add(&Error{Line: 1, Column: 1, Message: fmt.Sprintf("the file is larger than %s", formatSize(maxFileBytes))})
@@ -62,19 +62,20 @@ func readYAML(data []byte, r *report) *yaml.Node {
 	return root.Content[0]
 }
 
-// The braces of ${NAME} while YAML is parsed: within {...} and [...] braces would end a value that has no quotes. The
-// characters are of a private use area and as many as they stand for, so that columns stay right; checkText refuses them in a file.
+// These private-use characters replace the braces of ${NAME} during parsing, because a brace would
+// end an unquoted value inside {...} or [...]. The replacement preserves column numbers. checkText
+// rejects files that contain them.
 const (
 	maskedOpen  = '\uE000'
 	maskedClose = '\uE001'
 )
 
-// maskVariables hides the braces of what looks like a variable.
+// maskVariables masks the braces of each ${...}.
 func maskVariables(data []byte) []byte {
 	return regexp.MustCompile(`\$\{([^{}\s"']*)\}`).ReplaceAll(data, []byte("$$"+string(maskedOpen)+"${1}"+string(maskedClose)))
 }
 
-// unmask shows the braces again.
+// unmask restores masked braces.
 func unmask(s string) string {
 	return strings.NewReplacer(string(maskedOpen), "{", string(maskedClose), "}").Replace(s)
 }
@@ -88,8 +89,8 @@ func unmaskVariables(n *yaml.Node) {
 	}
 }
 
-// decodeNode is d.Decode without its panics: the parser of the yaml package reports some malformed inputs that way,
-// and a file must not be able to stop the process.
+// decodeNode calls d.Decode and converts a panic into an error. The yaml package panics on some
+// malformed inputs.
 func decodeNode(d *yaml.Decoder, n *yaml.Node) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -122,8 +123,8 @@ func toUTF8(data []byte) ([]byte, *Error) {
 	return []byte(string(utf16.Decode(units))), nil
 }
 
-// checkText refuses what is no text, because the YAML parser would do so without a position. It accepts the printable
-// characters of YAML 1.2, section 5.1.
+// checkText rejects characters that are not printable in YAML 1.2 (section 5.1). The parser would
+// reject them too, but without a position.
 func checkText(data []byte) *Error {
 	line, column := 1, 1
 	for i := 0; i < len(data); {
@@ -154,7 +155,7 @@ func isPrintable(c rune) bool {
 	return true
 }
 
-// syntaxError gives an error of the yaml package a position as exact as it tells.
+// syntaxError converts an error of the yaml package, with the best available position.
 func syntaxError(data []byte, err error) *Error {
 	e := &Error{Line: 1, Column: 1}
 	message := strings.TrimPrefix(err.Error(), "yaml: ")
@@ -164,7 +165,7 @@ func syntaxError(data []byte, err error) *Error {
 			e.Line = line
 		}
 		if strings.HasPrefix(message, "did not find expected") {
-			e.Line++ // errors of the grammar, unlike those of the scanner, count from 0
+			e.Line++ // parser errors count lines from 0, scanner errors from 1
 		}
 	}
 	if line := indentedByTab(data, e.Line); line > 0 {
@@ -180,7 +181,7 @@ func syntaxError(data []byte, err error) *Error {
 		e.Message, e.Suggestion = "aliases are not allowed", "write the value out, or quote it if it begins with *"
 		return e
 	}
-	e.Message = "not valid YAML here or in what begins here: " + shorten(unmask(message))
+	e.Message = "not valid YAML at or after this position: " + shorten(unmask(message))
 	switch {
 	case strings.Contains(message, "tab character"):
 		e.Suggestion = "indent with spaces, not tabs"
@@ -192,7 +193,7 @@ func syntaxError(data []byte, err error) *Error {
 	return e
 }
 
-// indentedByTab returns the line, at most one away from the one where an error was found, that is indented by a tab; 0 if there is none.
+// indentedByTab returns the number of a tab-indented line at or next to line, or 0.
 func indentedByTab(data []byte, line int) int {
 	lines := strings.Split(string(data), "\n")
 	for _, n := range []int{line, line + 1, line - 1} {
@@ -207,7 +208,7 @@ func indentedByTab(data []byte, line int) int {
 	return 0
 }
 
-// checkPlain refuses what makes a file mean something else than it shows: anchors, aliases, merge keys and tags.
+// checkPlain rejects anchors, aliases, merge keys and tags, which obscure the meaning of a file.
 func checkPlain(n *yaml.Node, r *report) {
 	fail := func(what, suggestion string) {
 		r.add(&Error{Line: n.Line, Column: n.Column, Message: what + " are not allowed", Suggestion: suggestion})
@@ -215,7 +216,7 @@ func checkPlain(n *yaml.Node, r *report) {
 	switch {
 	case n.Kind == yaml.AliasNode:
 		fail("aliases", "write the value out, or quote it if it begins with *")
-		return // what it stands for is checked where it is
+		return // its target is checked at the anchor
 	case n.Anchor != "":
 		fail("anchors", "remove it, or quote the value if it begins with &")
 	case n.Style&yaml.TaggedStyle != 0:
@@ -228,7 +229,7 @@ func checkPlain(n *yaml.Node, r *report) {
 	}
 }
 
-// describe names the type of a value for people.
+// describe returns the type of a value for error messages.
 func describe(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
