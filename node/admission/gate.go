@@ -1,6 +1,6 @@
-// Package admission bounds what a node takes on: so many requests at work, so many that wait for a short
-// time, so many bytes. Whatever is beyond is turned away at once, so that under overload the latency of
-// what is taken, and the memory, stay what they are.
+// Package admission implements admission control for requests. A [Gate] limits the running and
+// queued requests, and a [Budget] limits their memory. Excess requests are rejected immediately,
+// which keeps latency and memory bounded under overload.
 package admission
 
 import (
@@ -10,43 +10,44 @@ import (
 	"time"
 )
 
-// Reasons to be turned away. Nothing of the request was done.
+// Errors of Gate.Enter. The request has not been started.
 var (
-	// ErrFull says that as many requests wait as may.
-	ErrFull = errors.New("admission: too many requests are at work and waiting")
-	// ErrLate says that the request waited for as long as it may.
-	ErrLate = errors.New("admission: no place became free in time")
+	// ErrFull means that the queue is full.
+	ErrFull = errors.New("admission: the queue is full")
+	// ErrLate means that the request timed out in the queue.
+	ErrLate = errors.New("admission: timed out waiting for a slot")
 )
 
 // Options of a Gate.
 type Options struct {
-	// Work is how many may be at work at a time, Queue how many more may wait. Work is at least 1.
+	// Work is the number of slots for running requests, at least 1. Queue is the maximum number of
+	// waiting requests.
 	Work, Queue int
-	// Patience is how long one waits at most; what waits for longer is better sent elsewhere by its client.
+	// Patience is the queue timeout, after which the client should try another node.
 	Patience time.Duration
 }
 
-// Gate admits requests in the order of their coming. It is safe for concurrent use.
+// Gate admits requests in arrival order. It is safe for concurrent use.
 type Gate struct {
 	o       Options
-	places  chan struct{}
+	slots   chan struct{}
 	waiting atomic.Int64
 }
 
-// New returns a Gate with all places free.
+// New returns a Gate with all slots free.
 func New(o Options) *Gate {
 	o.Work = max(1, o.Work)
-	return &Gate{o: o, places: make(chan struct{}, o.Work)}
+	return &Gate{o: o, slots: make(chan struct{}, o.Work)}
 }
 
-// Enter takes a place; the caller gives it back by Leave. It waits while all are taken, for no longer than
-// Patience and ctx allow: ErrLate in both cases. With the queue full it does not wait: ErrFull.
+// Enter acquires a slot, which the caller must release with Leave. It returns ErrFull immediately
+// if the queue is full, and ErrLate if Patience elapses or ctx ends first.
 func (g *Gate) Enter(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ErrLate
 	}
 	select {
-	case g.places <- struct{}{}:
+	case g.slots <- struct{}{}:
 		return nil
 	default:
 	}
@@ -54,34 +55,34 @@ func (g *Gate) Enter(ctx context.Context) error {
 	if g.waiting.Add(1) > int64(g.o.Queue) {
 		return ErrFull
 	}
-	late := time.NewTimer(g.o.Patience)
-	defer late.Stop()
+	timeout := time.NewTimer(g.o.Patience)
+	defer timeout.Stop()
 	select {
-	case g.places <- struct{}{}:
+	case g.slots <- struct{}{}:
 		if ctx.Err() != nil {
 			g.Leave()
 			return ErrLate
 		}
 		return nil
-	case <-late.C:
+	case <-timeout.C:
 		return ErrLate
 	case <-ctx.Done():
 		return ErrLate
 	}
 }
 
-// Leave gives a place back.
-func (g *Gate) Leave() { <-g.places }
+// Leave releases a slot.
+func (g *Gate) Leave() { <-g.slots }
 
-// Full reports whether Enter would now turn a request away without a wait.
+// Full reports whether Enter would return ErrFull.
 func (g *Gate) Full() bool {
-	return len(g.places) == cap(g.places) && g.waiting.Load() >= int64(g.o.Queue)
+	return len(g.slots) == cap(g.slots) && g.waiting.Load() >= int64(g.o.Queue)
 }
 
-// Load returns how many are at work and how many wait.
-func (g *Gate) Load() (work, waiting int) { return len(g.places), int(g.waiting.Load()) }
+// Load returns the number of running and of waiting requests.
+func (g *Gate) Load() (work, waiting int) { return len(g.slots), int(g.waiting.Load()) }
 
-// Budget bounds bytes. It is safe for concurrent use.
+// Budget limits a total number of bytes. It is safe for concurrent use.
 type Budget struct {
 	limit int64
 	taken atomic.Int64
@@ -90,7 +91,7 @@ type Budget struct {
 // NewBudget returns a Budget of limit bytes.
 func NewBudget(limit int64) *Budget { return &Budget{limit: limit} }
 
-// Take takes n bytes, or none and reports false.
+// Take reserves n bytes, and reports whether they were available.
 func (b *Budget) Take(n int64) bool {
 	for {
 		have := b.taken.Load()
@@ -103,8 +104,8 @@ func (b *Budget) Take(n int64) bool {
 	}
 }
 
-// Give gives n bytes back.
+// Give releases n bytes.
 func (b *Budget) Give(n int64) { b.taken.Add(-n) }
 
-// Taken returns the bytes taken.
+// Taken returns the number of reserved bytes.
 func (b *Budget) Taken() int64 { return b.taken.Load() }

@@ -9,15 +9,14 @@ import (
 	"time"
 )
 
-// TestOverload: ten times what the gate can serve. What is served waits for no longer than the patience, the
-// work at a time stays bounded, and the gate serves as much as it can.
+// At ten times its capacity, the gate keeps queue time and concurrency bounded at full throughput.
 func TestOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Options{Work: 10, Queue: 50, Patience: 100 * time.Millisecond})
 		var mu sync.Mutex
-		served, full, late, most := 0, 0, 0, 0
+		served, full, timeout, most := 0, 0, 0, 0
 		var wg sync.WaitGroup
-		// 10 places of 10 ms are 1000 a second; 10,000 a second come.
+		// 10 slots at 10 ms each serve 1000 requests per second. 10,000 per second arrive.
 		for range 10_000 {
 			wg.Go(func() {
 				start := time.Now()
@@ -30,7 +29,7 @@ func TestOverload(t *testing.T) {
 				case errors.Is(err, ErrFull):
 					full++
 				case errors.Is(err, ErrLate):
-					late++
+					timeout++
 				}
 				work, _ := g.Load()
 				most = max(most, work)
@@ -47,7 +46,7 @@ func TestOverload(t *testing.T) {
 		}
 		wg.Wait()
 		if served < 950 || most > 10 || full == 0 {
-			t.Errorf("served %d, turned away %d, late %d, at most %d at work", served, full, late, most)
+			t.Errorf("served %d, turned away %d, late %d, at most %d at work", served, full, timeout, most)
 		}
 		if work, waiting := g.Load(); work != 0 || waiting != 0 {
 			t.Errorf("%d at work and %d waiting at the end", work, waiting)
@@ -55,7 +54,7 @@ func TestOverload(t *testing.T) {
 	})
 }
 
-// TestDeadlineInTheQueue: what waited past its deadline is not executed.
+// A request whose deadline passes in the queue is not executed.
 func TestDeadlineInTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Options{Work: 1, Queue: 2, Patience: time.Second})
@@ -73,7 +72,7 @@ func TestDeadlineInTheQueue(t *testing.T) {
 		}
 		g.Leave()
 		if err := g.Enter(ctx); !errors.Is(err, ErrLate) {
-			t.Errorf("a free place for a request past its deadline: %v", err)
+			t.Errorf("a free slot for a request past its deadline: %v", err)
 		}
 		if err := g.Enter(t.Context()); err != nil {
 			t.Error(err)

@@ -1,4 +1,5 @@
-// Package problem is what a request can fail with, from the disk of a node to the client: stable codes, and the one error that bears them.
+// Package problem defines [Error], the error type of requests from the store up to the client, and
+// its stable [Code] values.
 package problem
 
 import (
@@ -39,11 +40,12 @@ const (
 
 // The codes that only nodes see.
 const (
-	// Timeout says that the handler of a request gave up at its caller's deadline.
+	// Timeout means that a handler reached its caller's deadline.
 	Timeout Code = "timeout"
-	// Fenced refuses an object that may have been on its way since before a settle round.
+	// Fenced rejects an object that may have been in flight since before a garbage collection
+	// round.
 	Fenced Code = "fenced"
-	// NotMember refuses the messages of a node that is no member any more; connections outlive a membership.
+	// NotMember rejects a message from a former member whose connection is still open.
 	NotMember Code = "not_a_member"
 )
 
@@ -51,16 +53,18 @@ const (
 // the Go client uses it to tell a wrong endpoint from a missing key, with nodes of any release.
 const UnknownPathDetail = "there is nothing at this path"
 
-// Error is a refused or failed request. It is the same for the node that reports it, those that it passes on its way, and the client.
+// Error describes a rejected or failed request. It is passed through intermediate nodes to the
+// client.
 type Error struct {
-	// Code is for programs, Detail for people.
+	// Code is machine-readable, and Detail human-readable.
 	Code   Code
 	Detail string
-	// Retryable says that the same request may succeed later.
+	// Retryable reports that the same request may succeed later.
 	Retryable bool
-	// MaybeStored says that the write may have reached some replicas all the same.
+	// MaybeStored reports that the write may have reached some replicas despite the error.
 	MaybeStored bool
-	// Local says that the transport of the caller refused, and the other node was not asked: this tells nothing about that node.
+	// Local reports that the caller's transport rejected the request without sending it, so the
+	// error implies nothing about the other node.
 	Local bool
 	// Check is the law check that a resolver did not pass, nil for other errors.
 	Check *schema.ResolverCheck

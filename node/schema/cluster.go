@@ -2,22 +2,25 @@ package schema
 
 import "time"
 
-// MembershipPlan says what a change of the membership moves (POST /v1/cluster/join, leave, remove, replace, cancel).
+// MembershipPlan describes the data transfers of a membership change (POST /v1/cluster/join, leave,
+// remove, replace, cancel).
 type MembershipPlan struct {
-	// Change is join, leave, remove, replace, cancel, or update for a member that gets another zone or weight; Node is the member that it is about.
+	// Change is join, leave, remove, replace, cancel, or update for a new zone or weight. Node is
+	// the affected member.
 	Change string `json:"change"`
 	Node   string `json:"node"`
-	// Replaces is the member whose place Node takes, ReplacesStatus its status then: removed if it cannot be reached, leaving
-	// if it is to hand over what it holds.
+	// Replaces is the member that Node replaces. ReplacesStatus is its new status: removed if it is
+	// unreachable, or leaving if it transfers its data.
 	Replaces       string `json:"replaces,omitempty"`
 	ReplacesStatus string `json:"replaces_status,omitempty"`
-	// Status is the member's after the change was taken on, or would be.
+	// Status is the status of Node once the change is accepted.
 	Status string `json:"status"`
-	// Partitions counts the replicas of partitions that go to a new holder, Keys and Bytes are about what is in them.
+	// Partitions counts the partition replicas that get a new owner. Keys and Bytes estimate their
+	// contents.
 	Partitions int    `json:"partitions"`
 	Keys       uint64 `json:"keys"`
 	Bytes      uint64 `json:"bytes"`
-	// Moves are the same by giver and taker.
+	// Moves breaks the totals down by source and destination.
 	Moves []MembershipMove `json:"moves"`
 	// Copies has an entry for each keyspace that loses replicas because a member is removed at once.
 	Copies []CopiesLeft `json:"copies,omitempty"`
@@ -25,7 +28,7 @@ type MembershipPlan struct {
 	SetsAside bool `json:"sets_aside,omitempty"`
 	// Cancelled maps each member whose change is cancelled to its new status.
 	Cancelled map[string]string `json:"cancelled,omitempty"`
-	// Preview says that nothing was changed.
+	// Preview reports that the plan was not applied.
 	Preview bool `json:"preview,omitempty"`
 }
 
@@ -42,7 +45,7 @@ type CopiesLeft struct {
 	WritesAtRisk bool `json:"writes_at_risk,omitempty"`
 }
 
-// MembershipMove sums up the partitions that one member takes over from another.
+// MembershipMove summarizes the partitions that move from one member to another.
 type MembershipMove struct {
 	From       string `json:"from"`
 	To         string `json:"to"`
@@ -53,13 +56,15 @@ type MembershipMove struct {
 
 // Transfers is the answer of GET /v1/cluster/transfers.
 type Transfers struct {
-	// Moving says that copies are on their way; Waiting are members that join or leave, and keyspaces whose N changes.
+	// Moving reports that data is being transferred. Waiting lists joining and leaving members, and
+	// keyspaces whose N is changing.
 	Moving    bool         `json:"moving"`
 	Transfers []Transfer   `json:"transfers"`
 	Waiting   []WaitReason `json:"waiting"`
 }
 
-// Transfer is what one member takes over from another. Keys and bytes are estimates: writes go on.
+// Transfer is the progress of a data transfer between two members. The counts are estimates,
+// because writes continue.
 type Transfer struct {
 	From       string `json:"from"`
 	To         string `json:"to"`
@@ -69,23 +74,23 @@ type Transfer struct {
 	KeysTotal  uint64 `json:"keys_total"`
 	Bytes      uint64 `json:"bytes"`
 	BytesTotal uint64 `json:"bytes_total"`
-	// Rate is in bytes per second since the move began; ETA is in seconds, absent if it cannot be told.
+	// Rate is the average in bytes per second. ETA is in seconds, or nil if it is unknown.
 	Rate uint64   `json:"rate"`
 	ETA  *float64 `json:"eta_seconds,omitempty"`
 }
 
-// WaitReason says what a member waits for, or a keyspace.
+// WaitReason explains why the change of a member or keyspace has not finished.
 type WaitReason struct {
 	Node string `json:"node"`
-	// Keyspace is there, and Node empty, if this is about a change of N. Status is moving then.
+	// Keyspace is set instead of Node for a change of N. Status is then moving.
 	Keyspace string `json:"keyspace,omitempty"`
 	Status   string `json:"status"`
 	For      string `json:"for"`
-	// Now is what all changes wait for at the moment, such as a member that is away.
+	// Now is the current obstacle to all changes, such as a member that is down.
 	Now string `json:"now,omitempty"`
 	// Since is when the change was decided, nil if that is not known.
 	Since *time.Time `json:"since,omitempty"`
-	// Blocked says that nothing goes on until somebody does what Now says.
+	// Blocked reports that an operator must take the action in Now.
 	Blocked bool `json:"blocked"`
 }
 
@@ -101,7 +106,7 @@ type MemberInfo struct {
 	Reachable  bool   `json:"reachable"`
 	Partitions int    `json:"partitions"`
 	Replicas   int    `json:"replicas"`
-	// Hints are what the answering node keeps for this member.
+	// Hints counts the hints that the responding node holds for this member.
 	Hints HintInfo `json:"hints"`
 }
 
@@ -122,11 +127,11 @@ type ClusterInfo struct {
 	Members    []MemberInfo `json:"members"`
 	// ID is the value for the setting cluster_id. Releases before 0.3 have none.
 	ID string `json:"id,omitempty"`
-	// Moving says that partitions are on their way to new owners.
+	// Moving reports that partitions are being transferred to new owners.
 	Moving bool `json:"moving"`
 	// Format is absent in the answers of releases before 0.3.
 	Format FormatInfo `json:"format,omitzero"`
-	// Warnings are what an administrator should change, for people.
+	// Warnings describe problems that need an administrator's attention.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -147,7 +152,7 @@ type RingInfo struct {
 	Primaries  [][]string `json:"primaries"`
 }
 
-// Location says where one key lives.
+// Location is the position of a key in the ring.
 type Location struct {
 	Hash           string   `json:"hash"`
 	Partition      uint32   `json:"partition"`
@@ -155,12 +160,12 @@ type Location struct {
 	N              int      `json:"n"`
 }
 
-// PartitionCopy is what one primary holds of a keyspace in a partition.
+// PartitionCopy summarizes one primary's data for a keyspace and partition.
 type PartitionCopy struct {
 	Partition uint32 `json:"partition"`
 	Keyspace  string `json:"keyspace"`
 	Count     uint64 `json:"count"`
-	// Sum is the digest of all keys and objects, in hex; sound is false while it is made anew.
+	// Sum is the digest of all keys and objects, in hex. Sound is false while it is being rebuilt.
 	Sum   string `json:"sum"`
 	Sound bool   `json:"sound"`
 }

@@ -2,18 +2,18 @@ package schema
 
 import "time"
 
-// Explanation is the answer of GET /v1/explain: what every primary, and every fallback with a hint,
-// really holds.
+// Explanation is the response to GET /v1/explain. It shows a key's stored state on every primary
+// and on every fallback node with a hint.
 type Explanation struct {
 	Keyspace string `json:"keyspace"`
-	// Key is the key if it is UTF-8, else KeyBase64 is.
+	// Key is set if the key is valid UTF-8, and KeyBase64 otherwise.
 	Key            string           `json:"key,omitempty"`
 	KeyBase64      []byte           `json:"key_base64,omitempty"`
 	Hash           string           `json:"hash"`
 	Partition      uint32           `json:"partition"`
 	PreferenceList []string         `json:"preference_list"`
 	Replicas       []ExplainReplica `json:"replicas"`
-	// Actors are the nodes behind the actors in the contexts, as far as they are known.
+	// Actors maps the actors in the contexts to their nodes, where known.
 	Actors map[string]string `json:"actors"`
 	Result ExplainResult     `json:"result"`
 	// Changes is nil in keyspaces without ancestors, and if ChangesHidden is set.
@@ -22,7 +22,7 @@ type Explanation struct {
 	ChangesHidden bool `json:"changes_hidden,omitempty"`
 }
 
-// ExplainReplica is one copy.
+// ExplainReplica is the state of a key on one node.
 type ExplainReplica struct {
 	Node      string            `json:"node"`
 	Role      string            `json:"role"`
@@ -35,7 +35,7 @@ type ExplainReplica struct {
 	Past []ExplainVersion `json:"past,omitempty"`
 }
 
-// ExplainVersion is one sibling of a copy.
+// ExplainVersion is one version on a replica.
 type ExplainVersion struct {
 	Dots []string `json:"dots"`
 	Live []string `json:"live"`
@@ -55,7 +55,7 @@ type ExplainVersion struct {
 	Expired bool `json:"expired,omitempty"`
 }
 
-// ExplainResult is what a read of all reachable copies would answer.
+// ExplainResult is the result that a read of all reachable replicas would have.
 type ExplainResult struct {
 	// Status is the HTTP status of a GET.
 	Status   int           `json:"status"`
@@ -63,14 +63,14 @@ type ExplainResult struct {
 	Merge    *ExplainMerge `json:"merge,omitempty"`
 }
 
-// ExplainMerge is how the siblings merge.
+// ExplainMerge describes the merge of the siblings.
 type ExplainMerge struct {
 	Resolver string  `json:"resolver"`
 	Outcome  string  `json:"outcome"`
 	Fuel     uint64  `json:"fuel"`
 	Micros   float64 `json:"micros"`
-	// WithoutAncestor is why siblings of a keyspace with ancestors were merged without one, if they were: untraced, forgotten,
-	// away or costly.
+	// WithoutAncestor is the reason for a missing ancestor, if any: untraced, forgotten, away or
+	// costly.
 	WithoutAncestor string `json:"without_ancestor,omitempty"`
 	// Inexact is no-context, concurrent-delete or legacy if the merge is not exact.
 	Inexact string `json:"inexact,omitempty"`

@@ -5,39 +5,39 @@ type ClusterHealth struct {
 	Nodes []NodeHealth `json:"nodes"`
 }
 
-// NodeHealth is the report of one member, or why there is none.
+// NodeHealth is the report of one member, or the error from requesting it.
 type NodeHealth struct {
 	ID string `json:"id"`
-	// Reachable says that the member answered, if only that it has no report.
+	// Reachable reports that the member responded, possibly with an error.
 	Reachable bool   `json:"reachable"`
 	Error     string `json:"error,omitempty"`
 	*HealthReport
 }
 
-// HealthReport is what a member says about itself. Members of other releases read it, so fields may be added but keep their
-// meaning. Counters begin at 0 when the node starts: rates are for the reader to work out, at its own pace.
+// HealthReport is a member's report on itself. Other releases read it, so fields may be added but
+// must keep their meaning. Counters reset when the node starts; readers compute rates from them.
 type HealthReport struct {
 	Ready bool `json:"ready"`
 	// Reason is why the node is not ready.
 	Reason string      `json:"reason,omitempty"`
 	Disk   DiskHealth  `json:"disk"`
 	Hints  []HintsKept `json:"hints"`
-	// Quarantined are the keyspaces whose resolver this node does not call.
+	// Quarantined lists the keyspaces whose resolver is quarantined on this node.
 	Quarantined []string      `json:"quarantined"`
 	Requests    RequestCounts `json:"requests"`
 	Merges      MergeCounts   `json:"merges"`
-	// ClockSeconds is by how much the node's clock is ahead of that of most members, or behind if it is negative.
+	// ClockSeconds is the offset of the node's clock from the majority. Positive means ahead.
 	ClockSeconds float64 `json:"clock_seconds"`
-	// Remembers says that the member can read objects that know ancestors.
+	// Remembers reports that the member can read objects with ancestors.
 	Remembers bool `json:"remembers"`
 }
 
 // DiskHealth is the state of the disk and of the database on it.
 type DiskHealth struct {
 	DataBytes uint64 `json:"data_bytes"`
-	// DiskSpace is nil where the file system does not tell.
+	// DiskSpace is nil if the file system does not report it.
 	*DiskSpace
-	// Stalled is why the node takes no writes although there is space: the disk does not keep up. Empty if it takes them.
+	// Stalled is the reason for a write stall, or empty if there is none.
 	Stalled string `json:"stalled,omitempty"`
 	// CorruptReads counts reads of corrupt records or files, CorruptPending the records that are still to be restored.
 	CorruptReads   uint64 `json:"corrupt_reads"`
@@ -63,13 +63,14 @@ type HintsKept struct {
 type RequestCounts struct {
 	Reads  uint64 `json:"reads"`
 	Writes uint64 `json:"writes"`
-	// Errors are those of both that were answered with 5xx.
+	// Errors counts the reads and writes with a 5xx status.
 	Errors uint64 `json:"errors"`
-	// Seconds is a histogram of latencies as Prometheus has it: by upper bound, each with all that is below.
+	// Seconds is a cumulative latency histogram, keyed by upper bound as in Prometheus.
 	Seconds map[string]uint64 `json:"seconds"`
 }
 
-// MergeCounts counts the calls of resolvers. Trials do not concern clients, but are among the calls and failures.
+// MergeCounts counts resolver calls. Calls and Failures include trial merges, which do not affect
+// clients.
 type MergeCounts struct {
 	Calls    uint64 `json:"calls"`
 	Failures uint64 `json:"failures"`

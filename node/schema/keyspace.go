@@ -21,7 +21,7 @@ type KeyspaceInfo struct {
 	LocalW bool `json:"local_w,omitempty"`
 	// Warning describes a risk of the options. Only the response to a change has it.
 	Warning string `json:"warning,omitempty"`
-	// Moving says that N has changed, and that copies are on their way to their new owners.
+	// Moving reports that data is being transferred after a change of N.
 	Moving bool `json:"moving,omitempty"`
 	// InRestore reports an unfinished restore from a backup. The keyspace answers 503 meanwhile.
 	InRestore bool `json:"in_restore,omitempty"`
@@ -29,7 +29,7 @@ type KeyspaceInfo struct {
 	LastBackup time.Time `json:"last_backup,omitzero"`
 }
 
-// KeyspaceChange creates or updates a keyspace; nil fields keep what is there, or take the default.
+// KeyspaceChange creates or updates a keyspace. A nil field keeps its current value or its default.
 type KeyspaceChange struct {
 	N             *int    `json:"n"`
 	R             *int    `json:"r"`
@@ -48,24 +48,24 @@ type KeyspaceChange struct {
 	TTL *TTL `json:"ttl,omitempty"`
 }
 
-// KeyspaceCounts are those of a keyspace, or of a part of it.
+// KeyspaceCounts holds the statistics of a keyspace or a part of it.
 type KeyspaceCounts struct {
-	// Keys are those with a value.
+	// Keys counts the keys that have a value.
 	Keys uint64 `json:"keys"`
-	// Bytes is about what their values take, siblings included, in one copy.
+	// Bytes estimates the size of their values in one replica, including siblings.
 	Bytes uint64 `json:"bytes"`
-	// Conflicts are the keys with several versions.
+	// Conflicts counts the keys with siblings.
 	Conflicts uint64 `json:"conflicts"`
 }
 
-// Add takes in the counts of another part.
+// Add adds o to c.
 func (c *KeyspaceCounts) Add(o KeyspaceCounts) {
 	c.Keys += o.Keys
 	c.Bytes += o.Bytes
 	c.Conflicts += o.Conflicts
 }
 
-// Most takes the greater of each figure.
+// Most sets each field of c to the maximum of c and o.
 func (c *KeyspaceCounts) Most(o KeyspaceCounts) {
 	c.Keys, c.Bytes, c.Conflicts = max(c.Keys, o.Keys), max(c.Bytes, o.Bytes), max(c.Conflicts, o.Conflicts)
 }

@@ -1,12 +1,12 @@
 package schema
 
-// Problem is an error answer (RFC 9457).
+// Problem is an error response (RFC 9457).
 type Problem struct {
 	Type   string `json:"type"`
 	Status int    `json:"status"`
 	Title  string `json:"title"`
 	Detail string `json:"detail"`
-	// Code is one of those of package problem.
+	// Code is an error code from package problem.
 	Code        string `json:"code"`
 	Retryable   *bool  `json:"retryable,omitempty"`
 	MaybeStored *bool  `json:"maybe_stored,omitempty"`

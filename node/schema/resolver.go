@@ -9,37 +9,41 @@ import (
 // Check modes of an upload.
 const (
 	CheckStrict = "strict"
-	// CheckSamples is strict, and says that the values which the check invents do not occur.
+	// CheckSamples is like CheckStrict, but ignores violations on generated values.
 	CheckSamples = "samples"
 	CheckWarn    = "warn"
 	CheckOff     = "off"
 )
 
-// Upload is a version to be: a module, or the name of one that comes with the binary.
+// Upload is a new resolver version: a module or the name of a built-in resolver.
 type Upload struct {
 	Module []byte
-	// Media is the type of Module if that is no WebAssembly: application/yaml or application/json for merge rules, text/javascript for a script.
+	// Media is the type of Module if it is not WebAssembly: application/yaml or application/json
+	// for merge rules, text/javascript for a script.
 	Media string
-	// Config goes to the module's dynamo_configure_v1 and is part of the version's identity; empty: none.
+	// Config, if not empty, is passed to dynamo_configure_v1 and is part of the version's identity.
 	Config  []byte
 	Builtin string
-	// Samples are values for the law check, beside those of the module and of the keyspace. They are not kept.
+	// Samples are values for the law check, in addition to those from the module and the keyspace.
+	// They are not stored.
 	Samples [][]byte
 	// Operations are sample operations for the law check, in addition to those of the module.
 	Operations []SampleOperation
 	// Check is CheckStrict, CheckSamples, CheckWarn or CheckOff.
 	Check string
-	// Retry has a module tried again that failed to compile within limits.
+	// Retry recompiles a module that previously exceeded the compilation limits.
 	Retry bool
 	// Inactive stores a candidate and leaves the active version as it is.
 	Inactive bool
-	// Measure finds out up to which size values merge; it takes a few seconds of a processor at the most.
+	// Measure determines the largest value size that merges. It takes up to a few seconds of CPU
+	// time.
 	Measure bool
-	// Alone does not ask the other members: they find out by themselves, and answer siblings until then.
+	// Alone skips the distribution to other members. They fetch the module later, and return
+	// siblings until then.
 	Alone bool
 }
 
-// ResolverUpload answers an upload; Version is 0 if the module was not activated.
+// ResolverUpload is the response to an upload. Version is 0 if the module was not activated.
 type ResolverUpload struct {
 	SHA256  string `json:"sha256"`
 	Version int    `json:"version"`
@@ -52,50 +56,52 @@ type ResolverUpload struct {
 	// The reason is empty for a candidate.
 	Ancestors       bool   `json:"ancestors"`
 	AncestorsReason string `json:"ancestors_reason,omitempty"`
-	// Fits says how large values may be; nil if that is not known.
+	// Fits is the measured size limit for values, or nil if it is unknown.
 	Fits *ResolverFits `json:"fits,omitempty"`
-	// Warnings say what is probably not meant about a module that is taken all the same.
+	// Warnings describe likely mistakes in a module that was accepted.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// ResolverFits is up to which size two values were merged within the limits, on samples or stored values that were made
-// longer: at most max_value_bytes.
+// ResolverFits is the largest size, up to max_value_bytes, at which two values merged within the
+// resolver limits. It is measured on enlarged samples or stored values.
 type ResolverFits struct {
 	// Bytes of each value; 0 if even 8 KiB were too large.
 	Bytes int `json:"bytes"`
-	// Limit is the code of the merge that failed, of values twice as large; empty if none did.
+	// Limit is the error code for values of twice that size, or empty if no merge failed.
 	Limit string `json:"limit,omitempty"`
 }
 
-// The outcomes of a law check; "off" stands for a version that is not to be tested.
+// Outcomes of a law check. A version that is exempt from the check has the outcome "off".
 const (
 	OutcomeLawful       = "lawful"
 	OutcomeInconclusive = "inconclusive"
 	OutcomeUntested     = "untested"
 )
 
-// ResolverCheck says how the laws were tested; Outcome is lawful, unlawful, inconclusive or untested.
+// ResolverCheck is the result of a law check. Outcome is lawful, unlawful, inconclusive or
+// untested.
 type ResolverCheck struct {
 	Outcome string `json:"outcome"`
 	Detail  string `json:"detail,omitempty"`
-	// Tested and Failed count equations that were tested, and that the module refused or failed.
+	// Tested counts the tested equations, and Failed those on which the module returned an error.
 	Tested int `json:"tested,omitempty"`
 	Failed int `json:"failed,omitempty"`
-	// Evidence is how many of the tested ones were kept with their inputs and outputs.
+	// Evidence counts the tested equations whose inputs and outputs were recorded.
 	Evidence int `json:"evidence,omitempty"`
 	// ThreeWay means that the laws for merges with an ancestor were tested and hold.
 	ThreeWay bool `json:"three_way,omitempty"`
-	// Of an unlawful module, the law, the equation and what its two sides came to: nil is a delete.
+	// Law, Equation, Inputs and Outputs form the counterexample for an unlawful module. Outputs
+	// holds both sides of the equation, with nil for a delete.
 	Law      string   `json:"law,omitempty"`
 	Equation string   `json:"equation,omitempty"`
 	Inputs   [][]byte `json:"inputs_base64,omitempty"`
 	Outputs  [][]byte `json:"outputs_base64,omitempty"`
 	// OutputTypes are the content types of the outputs, if they differ.
 	OutputTypes []string `json:"output_types,omitempty"`
-	// Loss says how data would be lost.
+	// Loss describes how data would be lost.
 	Loss string `json:"loss,omitempty"`
-	// Question is what only the author of the module knows: no law is broken on values that somebody wrote, but the one
-	// above is on invented ones.
+	// Question is set if Law is only violated on generated values. It asks the module's author
+	// whether such values can occur.
 	Question string `json:"question,omitempty"`
 	// OperationsUntested is set if all merge laws were tested, but the update function was not.
 	OperationsUntested bool `json:"operations_untested,omitempty"`
@@ -103,7 +109,7 @@ type ResolverCheck struct {
 	AlwaysFails string `json:"always_fails,omitempty"`
 }
 
-// Answered is the check of an author who says that the invented values cannot occur.
+// Answered returns the result under the assumption that the generated values cannot occur.
 func (c ResolverCheck) Answered() ResolverCheck {
 	if c.Question == "" {
 		return c
@@ -119,7 +125,8 @@ func (c ResolverCheck) Answered() ResolverCheck {
 	return out
 }
 
-// Sound says that all merge laws were tested, and that no value that somebody wrote breaks one. Such a version may collapse siblings.
+// Sound reports whether all merge laws were tested and hold on samples and stored values. Such a
+// version may collapse siblings.
 func (c ResolverCheck) Sound() bool {
 	return c.Outcome == OutcomeLawful || c.Question != "" || c.OperationsUntested
 }
@@ -149,23 +156,24 @@ type ResolverVersion struct {
 	Builtin string    `json:"builtin,omitempty"`
 	Time    time.Time `json:"time"`
 	Active  bool      `json:"active"`
-	// Check has the outcome of the last law check, on whatever node: "off" if there is to be none, nil if it is not known.
-	// Only a lawful version collapses siblings.
+	// Check is the last law check on any node, or nil if it is unknown. Its outcome is "off" if
+	// checks are disabled. Only a lawful version collapses siblings.
 	Check *ResolverCheck `json:"check,omitempty"`
-	// Calls, Failures and Errors are this module's on this node since it started.
+	// Calls, Failures and Errors count this module's merges since the responding node started.
 	Calls    uint64            `json:"calls"`
 	Failures uint64            `json:"failures"`
 	Errors   map[string]uint64 `json:"errors,omitempty"`
 }
 
-// ResolverQuarantine says why a node does not call the active version any more.
+// ResolverQuarantine describes why a node has stopped calling the active version.
 type ResolverQuarantine struct {
 	Since  time.Time `json:"since"`
 	Code   string    `json:"code"`
 	Reason string    `json:"reason"`
 }
 
-// ResolverRelease says which nodes let a version out of quarantine, and which could not be told.
+// ResolverRelease lists the nodes that released a version from quarantine, and the unreachable
+// nodes.
 type ResolverRelease struct {
 	Released []string `json:"released"`
 	Unheard  []string `json:"unheard,omitempty"`
@@ -177,32 +185,32 @@ type ResolverStatus struct {
 	History []ResolverVersion `json:"history"`
 	// Candidates are the modules that are stored and not active, the latest upload first.
 	Candidates []ResolverCandidate `json:"candidates"`
-	// Shadow is the candidate that runs beside the active version.
+	// Shadow is the candidate that runs in shadow mode.
 	Shadow   string            `json:"shadow,omitempty"`
 	Calls    uint64            `json:"calls"`
 	Failures uint64            `json:"failures"`
 	Errors   map[string]uint64 `json:"errors,omitempty"`
 	// Micros are the latencies of merges on this node.
 	Micros ResolverLatency `json:"latency_micros"`
-	// Fuel is what they used.
+	// Fuel is the fuel used by merges on this node.
 	Fuel ResolverFuel `json:"fuel"`
-	// Paths counts merges by the path that asked (read, collapse, try).
+	// Paths counts merges by caller (read, collapse, try).
 	Paths map[string]uint64 `json:"paths,omitempty"`
-	// Loaded says whether this node has the active module compiled.
+	// Loaded reports whether this node has compiled the active module.
 	Loaded bool `json:"loaded"`
 	// Quarantine is set while this node does not call the active version.
 	Quarantine *ResolverQuarantine `json:"quarantine,omitempty"`
-	// Certificate is what the last law check of the active version on this node found, with evidence.
+	// Certificate is the result and evidence of this node's last law check of the active version.
 	Certificate json.RawMessage `json:"certificate,omitempty"`
 }
 
-// ResolverLatency are microseconds.
+// ResolverLatency is the latency of a merge in microseconds.
 type ResolverLatency struct {
 	Mean float64 `json:"mean"`
 	Max  float64 `json:"max"`
 }
 
-// ResolverFuel are units of about one instruction, of one merge.
+// ResolverFuel is the fuel used per merge. One unit is about one instruction.
 type ResolverFuel struct {
 	Mean float64 `json:"mean"`
 	Max  uint64  `json:"max"`
@@ -220,11 +228,11 @@ type TrySibling struct {
 type TryRequest struct {
 	Key      string       `json:"key"`
 	Siblings []TrySibling `json:"siblings"`
-	// Ancestor is what the writers of the siblings had seen; nil: it is not known.
+	// Ancestor is the common ancestor of the siblings, or nil if it is unknown.
 	Ancestor *TrySibling `json:"ancestor"`
 }
 
-// TryResult is what the merge gave.
+// TryResult is the result of a trial merge.
 type TryResult struct {
 	Status      string  `json:"status"`
 	Value       []byte  `json:"value_base64,omitempty"`

@@ -2,19 +2,20 @@ package schema
 
 import "time"
 
-// ShadowStart says which members run a candidate now, and which could not be told.
+// ShadowStart lists the members that now run a candidate, and the unreachable members.
 type ShadowStart struct {
 	SHA256  string   `json:"sha256"`
 	Nodes   []string `json:"nodes"`
 	Unheard []string `json:"unheard,omitempty"`
 }
 
-// ShadowStatus is how a candidate does beside the active version: the sums, and the report of each member.
+// ShadowStatus compares a candidate with the active version. It has totals and each member's
+// report.
 type ShadowStatus struct {
 	Calls     uint64 `json:"calls"`
 	Equal     uint64 `json:"equal"`
 	Different uint64 `json:"different"`
-	// EqualShare is Equal's among all that both versions merged, 0 if there are none.
+	// EqualShare is Equal / (Equal + Different), or 0 if both are 0.
 	EqualShare     float64                 `json:"equal_share"`
 	Failures       uint64                  `json:"failures"`
 	ActiveFailures uint64                  `json:"active_failures"`
@@ -25,7 +26,7 @@ type ShadowStatus struct {
 	Unheard        []string                `json:"unheard,omitempty"`
 }
 
-// Add takes a member's report into the sums.
+// Add adds a member's report to the totals.
 func (s *ShadowStatus) Add(r ShadowReport) {
 	micros := s.MeanMicros*float64(s.Calls) + r.Micros
 	s.Calls += r.Calls
@@ -43,22 +44,23 @@ func (s *ShadowStatus) Add(r ShadowReport) {
 	}
 }
 
-// ShadowReport is how a candidate did beside the active version, on the conflicts that this node met.
+// ShadowReport compares a candidate with the active version on one node's conflicts.
 type ShadowReport struct {
 	SHA256 string    `json:"sha256"`
 	Since  time.Time `json:"since"`
-	// Calls are the conflicts that the candidate merged or failed to merge.
+	// Calls counts the candidate's merges, including failed ones.
 	Calls uint64 `json:"calls"`
-	// Equal and Different count those that both versions merged, ActiveFailures those that only the candidate did.
+	// Equal and Different count the conflicts that both versions merged. ActiveFailures counts
+	// those that only the candidate merged.
 	Equal          uint64 `json:"equal"`
 	Different      uint64 `json:"different"`
 	ActiveFailures uint64 `json:"active_failures"`
-	// Failures are the candidate's, Errors counts them by reason code.
+	// Failures counts the candidate's failures. Errors breaks them down by code.
 	Failures uint64            `json:"failures"`
 	Errors   map[string]uint64 `json:"errors,omitempty"`
-	// Dropped are conflicts that found the queue full.
+	// Dropped counts the conflicts that were skipped because the queue was full.
 	Dropped uint64 `json:"dropped"`
-	// Fuel is the sum of all calls, Micros the sum of their times, MaxMicros the longest.
+	// Fuel and Micros are totals over all calls. MaxMicros is the longest call.
 	Fuel      uint64  `json:"fuel"`
 	Micros    float64 `json:"micros"`
 	MaxMicros float64 `json:"max_micros"`
@@ -66,7 +68,7 @@ type ShadowReport struct {
 	Examples []ShadowExample `json:"examples,omitempty"`
 }
 
-// ShadowExample is a conflict that two versions did not merge alike.
+// ShadowExample is a conflict for which the two versions had different results.
 type ShadowExample struct {
 	Key       []byte       `json:"key_base64"`
 	Siblings  int          `json:"siblings"`
@@ -74,7 +76,7 @@ type ShadowExample struct {
 	Candidate ShadowResult `json:"candidate"`
 }
 
-// ShadowResult is what one version made of a conflict; Value is cut at 1 KiB.
+// ShadowResult is one version's result for a conflict. Value is truncated to 1 KiB.
 type ShadowResult struct {
 	Status      string `json:"status"` // value, deleted or error
 	Value       []byte `json:"value_base64,omitempty"`

@@ -8,14 +8,14 @@ type Sibling struct {
 	ContentType string    `json:"content_type"`
 	Time        time.Time `json:"time"`
 	Deleted     bool      `json:"deleted"`
-	// Dots name the versions that it stands for, as explain has them.
+	// Dots identifies the writes that the sibling represents, in the format of explain.
 	Dots []string `json:"dots"`
 	// Expires is the deadline, or zero for none.
 	Expires time.Time         `json:"expires,omitzero"`
 	Meta    map[string]string `json:"meta,omitempty"`
 }
 
-// Siblings is the answer to a read that meets a conflict.
+// Siblings is the response to a read of a key with an unresolved conflict.
 type Siblings struct {
 	Context         string    `json:"context"`
 	Siblings        []Sibling `json:"siblings"`
@@ -23,14 +23,14 @@ type Siblings struct {
 	ResolverMessage string    `json:"resolver_message,omitempty"`
 }
 
-// Answer is what a read gives, as listings and batches have it: one value, or siblings.
+// Answer is the state of a key in a listing or batch: one value, or siblings.
 type Answer struct {
 	Context     string     `json:"context,omitempty"`
 	ETag        string     `json:"etag,omitempty"`
 	Value       *[]byte    `json:"value_base64,omitempty"`
 	ContentType string     `json:"content_type,omitempty"`
 	Time        *time.Time `json:"time,omitempty"`
-	// Count is how many siblings stand behind the value.
+	// Count is the number of siblings before merging.
 	Count           int       `json:"sibling_count,omitempty"`
 	Merged          string    `json:"merged,omitempty"`
 	Siblings        []Sibling `json:"siblings,omitempty"`
@@ -50,7 +50,8 @@ type ListedKey struct {
 	*Answer
 }
 
-// ListedMeta is one key of a listing with meta=true: what a GET gives, without the value. Of siblings, it describes the newest.
+// ListedMeta is one key of a listing with meta=true. It describes the value, or the newest sibling,
+// without its bytes.
 type ListedMeta struct {
 	ListedKey
 	Size        int       `json:"size"`
@@ -64,7 +65,7 @@ type ListedMeta struct {
 	Meta    map[string]string `json:"meta,omitempty"`
 }
 
-// KeyList is one page of a listing: of ListedKey, or of ListedMeta with meta=true.
+// KeyList is one page of a listing. Keys holds ListedKey values, or ListedMeta with meta=true.
 type KeyList struct {
 	Keys []any   `json:"keys"`
 	Next *string `json:"next"`
@@ -85,7 +86,7 @@ type ListedConflict struct {
 type ConflictList struct {
 	Conflicts []ListedConflict `json:"conflicts"`
 	Next      *string          `json:"next"`
-	// Unheard are members that did not answer: conflicts that only they know of are missing.
+	// Unheard lists the members that did not respond. Conflicts stored only on them are missing.
 	Unheard []string `json:"unheard,omitempty"`
 }
 
@@ -114,7 +115,7 @@ type Change struct {
 	ContentType string  `json:"content_type,omitempty"`
 }
 
-// BatchResult is what one operation of a batch came to.
+// BatchResult is the result of one operation of a batch.
 type BatchResult struct {
 	Status int `json:"status"`
 	Answer
