@@ -327,8 +327,11 @@ func (id *IdentityStore) MarkFormat3() error {
 // directory still locked.
 func (id *IdentityStore) Mark(fs FS, db string, stop Stop) error {
 	state, exists, err := fingerprint(fs, db)
-	if err != nil || !exists {
-		return fmt.Errorf("disk: taking the fingerprint of %s (database exists: %t): %w", db, exists, err)
+	if err == nil && !exists {
+		err = errors.New("the database does not exist")
+	}
+	if err != nil {
+		return fmt.Errorf("disk: taking the fingerprint of %s: %w", db, err)
 	}
 	id.mu.Lock()
 	defer id.mu.Unlock()
