@@ -11,7 +11,7 @@ import (
 	"dynamo/resolver"
 )
 
-// TestUnknownBuiltin: who misspells a name is told the names.
+// The error for a misspelled name lists the valid names.
 func TestUnknownBuiltin(t *testing.T) {
 	for want, names := range map[string][]string{"there are none": nil, "there are cart, max": {"cart", "max"}} {
 		r := New(Settings{Builtins: func(string) ([]byte, bool) { return nil, false }, BuiltinNames: names})
@@ -23,8 +23,8 @@ func TestUnknownBuiltin(t *testing.T) {
 	}
 }
 
-// TestUntriedModuleIsNotInvalid: whoever gives up waiting, or asks a node that stops, learns nothing about his module.
-func TestUntriedModuleIsNotInvalid(t *testing.T) {
+// A canceled upload or a stopping node must not report the module as invalid.
+func TestTransientErrorIsNotInvalid(t *testing.T) {
 	for code, want := range map[resolver.Code]problem.Code{
 		resolver.CodeCanceled: problem.NotReady, resolver.CodeClosed: problem.NotReady,
 		resolver.CodeUnavailable: problem.NotReady, resolver.CodeTooComplex: problem.ResolverInvalid,

@@ -11,15 +11,17 @@ import (
 	"dynamo/node/schema"
 )
 
-// noteBytes bounds the values, and noteDetail the text, that the metadata keep of a candidate's check: every node has them in memory.
+// Limits on the values and the detail text of a candidate's check result. The result is part of the
+// cluster metadata, which every node keeps in memory.
 const (
-	noteBytes  = 2 << 10
-	noteDetail = 1 << 10
+	maxCheckValueBytes  = 2 << 10
+	maxCheckDetailBytes = 1 << 10
 )
 
-// nominate has the cluster remember an upload. The candidate can be used without that, so a failure is no reason to refuse it.
-func (r *Resolvers) nominate(ctx context.Context, keyspace string, id [32]byte, up schema.ResolverUpload) {
-	check, err := json.Marshal(noteOf(up.Check))
+// recordCandidate lists an upload in the cluster metadata. Errors are only logged, because the
+// candidate is usable without the entry.
+func (r *Resolvers) recordCandidate(ctx context.Context, keyspace string, id [32]byte, up schema.ResolverUpload) {
+	check, err := json.Marshal(truncateCheck(up.Check))
 	if err == nil {
 		err = r.s.Bindings.Nominate(ctx, keyspace, cluster.Candidate{SHA256: id, Size: up.Size, Check: check})
 	}
@@ -28,9 +30,10 @@ func (r *Resolvers) nominate(ctx context.Context, keyspace string, id [32]byte, 
 	}
 }
 
-// recheck has the cluster remember why a candidate was not activated: the check of its upload may have had no values to test.
-func (r *Resolvers) recheck(ctx context.Context, keyspace string, id [32]byte, found schema.ResolverCheck) {
-	check, err := json.Marshal(noteOf(found))
+// updateCandidateCheck records why a candidate was not activated. The check at upload time may have
+// had no values to test.
+func (r *Resolvers) updateCandidateCheck(ctx context.Context, keyspace string, id [32]byte, found schema.ResolverCheck) {
+	check, err := json.Marshal(truncateCheck(found))
 	if err == nil {
 		err = r.s.Bindings.Recheck(ctx, keyspace, id, check)
 	}
@@ -39,19 +42,19 @@ func (r *Resolvers) recheck(ctx context.Context, keyspace string, id [32]byte, f
 	}
 }
 
-// noteOf leaves out what is too large for the metadata.
-func noteOf(c schema.ResolverCheck) schema.ResolverCheck {
+// truncateCheck drops the parts of c that are too large for the metadata.
+func truncateCheck(c schema.ResolverCheck) schema.ResolverCheck {
 	size := 0
 	for _, values := range [][][]byte{c.Inputs, c.Outputs} {
 		for _, v := range values {
 			size += len(v)
 		}
 	}
-	if size > noteBytes {
+	if size > maxCheckValueBytes {
 		c.Inputs, c.Outputs = nil, nil
 	}
-	if len(c.Detail) > noteDetail {
-		c.Detail = strings.ToValidUTF8(c.Detail[:noteDetail], "") + "…"
+	if len(c.Detail) > maxCheckDetailBytes {
+		c.Detail = strings.ToValidUTF8(c.Detail[:maxCheckDetailBytes], "") + "…"
 	}
 	return c
 }
@@ -61,8 +64,8 @@ func (r *Resolvers) candidates(v *cluster.View, keyspace string) []schema.Resolv
 	out := []schema.ResolverCandidate{}
 	for _, c := range v.Candidates(keyspace) {
 		at := time.UnixMilli(int64(c.Time)).UTC()
-		if r.s.Now().Sub(at) >= CandidateLife { // younger ones are not removed
-			if here, err := r.shelf.has(c.SHA256); err != nil || !here {
+		if r.s.Now().Sub(at) >= CandidateLife { // newer candidates are never removed
+			if here, err := r.moduleGC.has(c.SHA256); err != nil || !here {
 				continue
 			}
 		}

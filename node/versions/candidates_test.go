@@ -14,7 +14,7 @@ import (
 	"dynamo/resolver"
 )
 
-// TestCandidatesAreListed: what was uploaded and not activated, with what its check found, for as long as it is stored.
+// Inactive uploads are listed with their check results for as long as they are stored.
 func TestCandidatesAreListed(t *testing.T) {
 	f := newFixture(t)
 	f.s.Certificate = func([32]byte) json.RawMessage { return nil }
@@ -37,7 +37,7 @@ func TestCandidatesAreListed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found.Inputs[0], found.Detail = make([]byte, noteBytes), strings.Repeat("ü", noteDetail)
+	found.Inputs[0], found.Detail = make([]byte, maxCheckValueBytes), strings.Repeat("ü", maxCheckDetailBytes)
 	if _, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selecting(2), Check: schema.CheckWarn, Inactive: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestCandidatesAreListed(t *testing.T) {
 	}
 	delete(checks, up.SHA256)
 	for _, c := range checks {
-		if c.Inputs != nil || len(c.Detail) > noteDetail+3 || c.Law != "commutative" {
+		if c.Inputs != nil || len(c.Detail) > maxCheckDetailBytes+3 || c.Law != "commutative" {
 			t.Errorf("a large counterexample: %d inputs, detail of %d bytes, law %q", len(c.Inputs), len(c.Detail), c.Law)
 		}
 	}
@@ -78,7 +78,7 @@ func TestCandidatesAreListed(t *testing.T) {
 	}
 }
 
-// TestRefusedCandidateShowsWhy: the values that prove it may have been written after the upload.
+// The values that reveal a violation may have been written after the upload.
 func TestRefusedCandidateShowsWhy(t *testing.T) {
 	f := newFixture(t)
 	found := schema.ResolverCheck{Outcome: "untested"}

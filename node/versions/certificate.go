@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	// metaCertificate and a version's hash in hex is the name under which the disk keeps what the last law
-	// check of it found: a version byte, and JSON.
+	// metaCertificate, followed by a version's hash in hex, is the metadata key of its last law
+	// check result. The value is a version byte followed by JSON.
 	metaCertificate    = "law-certificate/"
 	certificateVersion = 1
-	// maxCertificateBytes bounds the evidence that is kept.
+	// maxCertificateBytes limits the stored evidence.
 	maxCertificateBytes = 256 << 10
 )
 
-// certificate is what a law check found, with evidence.
+// certificate is the stored result of a law check.
 type certificate struct {
 	Time time.Time `json:"time"`
-	// Live says that the values were those of conflicts at the time, not samples.
+	// Live is true if the inputs came from real conflicts rather than samples.
 	Live      bool            `json:"live"`
 	Outcome   laws.Outcome    `json:"outcome"`
 	Tested    int             `json:"tested"`
@@ -30,8 +30,8 @@ type certificate struct {
 	Violation *laws.Violation `json:"violation,omitempty"`
 }
 
-// certify keeps what a check found on this node's disk.
-func (l *Laws) certify(id [32]byte, r laws.Report, live bool) {
+// storeCertificate writes the result of a check to the local disk.
+func (l *Laws) storeCertificate(id [32]byte, r laws.Report, live bool) {
 	c := certificate{
 		Time: l.s.Now().UTC(), Live: live, Outcome: r.Outcome, Tested: r.Tested, Failed: r.Failed, Laws: r.Laws,
 		Evidence: r.Evidence, Violation: r.Violation,
@@ -49,7 +49,7 @@ func (l *Laws) certify(id [32]byte, r laws.Report, live bool) {
 	}
 }
 
-// Certificate returns what the last check on this node found of a version, as JSON; nil for nothing.
+// Certificate returns this node's last check result for a version as JSON, or nil.
 func (l *Laws) Certificate(id [32]byte) json.RawMessage {
 	b, ok, err := l.s.Disk.Meta(metaCertificate + hex.EncodeToString(id[:]))
 	if err != nil {
@@ -61,7 +61,7 @@ func (l *Laws) Certificate(id [32]byte) json.RawMessage {
 	return b[1:]
 }
 
-// Forget removes what checks found of a version that is gone.
+// Forget clears the certificate of a removed version.
 func (l *Laws) Forget(id [32]byte) error {
 	name := metaCertificate + hex.EncodeToString(id[:])
 	b, ok, err := l.s.Disk.Meta(name)

@@ -12,7 +12,7 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// TestCertificateKeepsEvidence: what a check found is there later, cut to its bound.
+// The evidence of a check is stored, truncated to its size limit.
 func TestCertificateKeepsEvidence(t *testing.T) {
 	s, err := store.Open(store.Options{Dir: t.TempDir(), Rand: rand.Reader, Now: time.Now})
 	if err != nil {
@@ -36,7 +36,7 @@ func TestCertificateKeepsEvidence(t *testing.T) {
 	for range 16 {
 		evidence = append(evidence, laws.Equation{Law: "commutative", Inputs: [][]byte{big}, Outputs: [2][]byte{big, big}})
 	}
-	l.certify(id, laws.Report{Outcome: laws.Lawful, Tested: 16, Evidence: evidence}, true)
+	l.storeCertificate(id, laws.Report{Outcome: laws.Lawful, Tested: 16, Evidence: evidence}, true)
 	var got certificate
 	if err := json.Unmarshal(l.Certificate(id), &got); err != nil {
 		t.Fatal(err)

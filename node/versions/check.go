@@ -14,8 +14,8 @@ import (
 	"dynamo/resolver"
 )
 
-// laws runs the law check. One that was cut short says nothing, and is an error.
-func (r *Resolvers) laws(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) (schema.ResolverCheck, error) {
+// runLawCheck runs the law check. It returns an error if shutdown interrupted the check.
+func (r *Resolvers) runLawCheck(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) (schema.ResolverCheck, error) {
 	check := r.s.Laws(ctx, ks, m, module, more)
 	if m.Closed() {
 		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true}
@@ -23,8 +23,8 @@ func (r *Resolvers) laws(ctx context.Context, ks cluster.Keyspace, m *resolver.M
 	return check, nil
 }
 
-// Check runs the law check of the active version again, or that of another one that was uploaded (candidate, its SHA-256 in
-// hex), with more samples. It changes nothing about the versions.
+// Check reruns the law check with additional samples. It tests the active version, or the uploaded
+// version whose hex SHA-256 is candidate. It changes no binding.
 func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, samples [][]byte) (schema.ResolverCheck, error) {
 	v := r.s.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
@@ -45,13 +45,13 @@ func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, sampl
 		if id, err = parseSHA256("candidate", candidate); err != nil {
 			return schema.ResolverCheck{}, err
 		}
-		r.want(id)
+		r.markUsed(id)
 	}
 	if id == ([32]byte{}) {
 		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotFound, Detail: "the keyspace has no resolver"}
 	}
 	module, _, err := conflict.Parts(ctx, r.Fetch, id)
-	if errors.Is(err, errNowhere) {
+	if errors.Is(err, errModuleNotFound) {
 		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotFound, Detail: err.Error(), Err: err}
 	}
 	if err != nil {
@@ -61,11 +61,11 @@ func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, sampl
 	if err != nil {
 		return schema.ResolverCheck{}, resolverError(err)
 	}
-	return r.laws(ctx, ks, m, module, Samples{Values: samples})
+	return r.runLawCheck(ctx, ks, m, module, Samples{Values: samples})
 }
 
-// regression says on which conflict of the keyspace a version fails that the active one merges; empty if on none that this
-// node knows. A module that traps on everything breaks no law.
+// regression describes a local conflict that the active version merges and version id fails on, or
+// returns "". The law check misses this, because a module that always traps breaks no law.
 func (r *Resolvers) regression(ctx context.Context, ks cluster.Keyspace, id [32]byte) string {
 	v := r.s.Catalog.View()
 	worse, ok := r.s.Merger.Regression(ctx, replica.PolicyOf(v, ks), id, r.s.Conflicts(v, ks))

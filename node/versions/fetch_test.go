@@ -13,9 +13,9 @@ import (
 	"dynamo/node/wire"
 )
 
-// A member that keeps silent does not keep a module from the node for ever: the next one is asked. The fetch of a bound
-// resolver has no deadline, and readers see siblings until it ends.
-func TestFetchPassesOverTheSilent(t *testing.T) {
+// A fetch moves on if a member does not respond. The fetch of a bound resolver has no deadline, and
+// readers see siblings until it finishes.
+func TestFetchSkipsUnresponsiveMember(t *testing.T) {
 	f := newFixture(t)
 	module := selecting(0)
 	f.others.answers["n2"] = func(ctx context.Context, _ wire.Message) (wire.Message, error) {
@@ -34,9 +34,9 @@ func TestFetchPassesOverTheSilent(t *testing.T) {
 	})
 }
 
-// All nodes of a new cluster start at one time, and one of them binds the resolver first. The others hear of that before they reach it;
-// they are not ready without the module, as their readers would see siblings.
-func TestBootAsksAgainForTheActiveModule(t *testing.T) {
+// During bootstrap, a node may learn of a binding before it can reach the node that has the module.
+// It must retry before it becomes ready, or its readers would see siblings.
+func TestStartupRetriesFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		module := selecting(0)

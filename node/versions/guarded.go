@@ -9,14 +9,14 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// Guarded replaces siblings by their merge only if no law is broken on these very siblings: a check tests what there
-// was at its time, and what is replaced is gone from all disks.
+// Guarded is a Merger that collapses siblings only after verifying the merge laws on them. Earlier
+// checks covered other values, and a collapse cannot be undone.
 type Guarded struct {
 	*conflict.Merger
 	Laws *Laws
 }
 
-// Collapse is that of the Merger. A version that breaks a law is not called any more.
+// Collapse calls Merger.Collapse and discards the result unless Verify succeeds.
 func (c Guarded) Collapse(ctx context.Context, p conflict.Policy, key []byte, o causal.Object) (causal.Object, bool) {
 	to, ok := c.Merger.Collapse(ctx, p, key, o)
 	if !ok || !c.Verify(ctx, p, key, o.WithoutMarkers().Versions) {
@@ -42,7 +42,7 @@ func (c Guarded) Verify(ctx context.Context, p conflict.Policy, key []byte, vers
 	}
 	broken, err := laws.Agree(ctx, merge, siblings, m.WantsDeleted())
 	if broken != nil {
-		c.Laws.condemn(p, laws.Report{Outcome: laws.Unlawful, Violation: broken})
+		c.Laws.quarantine(p, laws.Report{Outcome: laws.Unlawful, Violation: broken})
 	}
 	return broken == nil && err == nil
 }

@@ -16,7 +16,7 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// Disk is the part of a node's disk that law checks read values from, and keep certificates on.
+// Disk is the storage from which law checks read values and to which they write certificates.
 type Disk interface {
 	Meta(name string) ([]byte, bool, error)
 	PutMeta(name string, b []byte) error
@@ -26,14 +26,14 @@ type Disk interface {
 	Scan(p ring.Partition, keyspace uint64, prefix, after []byte, fn func(key []byte, r store.Record) bool) error
 }
 
-// LawSettings wire Laws. All fields but Rounds are required.
+// LawSettings configures Laws. All fields except Rounds are required.
 type LawSettings struct {
 	Disk   Disk
 	Merger *conflict.Merger
 	View   func() *cluster.View
-	// Ready is false while the node starts: a check is short then.
+	// Ready returns false during startup, when checks get a shorter time budget.
 	Ready func() bool
-	// Rounds bounds a check by its length instead of by time; 0 does not.
+	// Rounds, if positive, limits a check by its number of rounds instead of by time.
 	Rounds int
 	// Draw returns a random number below n.
 	Draw   func(n uint64) uint64
@@ -41,15 +41,15 @@ type LawSettings struct {
 	Logger *slog.Logger
 }
 
-// Laws tests resolvers on what this node holds.
+// Laws checks the merge laws of resolvers, using the data on this node.
 type Laws struct{ s LawSettings }
 
-// NewLaws returns the law checks of a node.
+// NewLaws returns a law checker for a node.
 func NewLaws(s LawSettings) *Laws { return &Laws{s} }
 
-// birthBudget bounds the check of a resolver that the cluster file names: the node is not ready before that, and all
-// nodes do it.
-const birthBudget = 2 * time.Second
+// startupBudget limits the check of a resolver from the cluster file. Every node runs that check
+// before it becomes ready.
+const startupBudget = 2 * time.Second
 
 // minThreeWayTests is the number of tests after which a short check may conclude that a resolver
 // does not use ancestors.
@@ -64,17 +64,18 @@ type Samples struct {
 	Operations []schema.SampleOperation
 }
 
-// Check tests a resolver on the conflicts that this node holds of the keyspace, key by key and as they are, then
-// on the samples that it carries together with more of them and values of the keyspace, and on mutations of those.
+// Check tests a resolver in two steps. It first tests the unmodified siblings of local conflicts,
+// key by key. It then tests the module's samples, those in more, stored values of the keyspace, and
+// mutations of all these.
 func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) schema.ResolverCheck {
 	samples, err := laws.SamplesOf(module, m)
 	if err != nil {
 		return schema.ResolverCheck{Outcome: string(laws.Untested), Detail: err.Error()}
 	}
 	samples = append(samples, more.Values...)
-	o := laws.Options{Budget: laws.DefaultBudget - watchBudget, ContentTypes: make([]string, len(samples))}
+	o := laws.Options{Budget: laws.DefaultBudget - monitorBudget, ContentTypes: make([]string, len(samples))}
 	if !l.s.Ready() {
-		o.Budget = birthBudget
+		o.Budget = startupBudget
 	}
 	o.Rounds = l.s.Rounds
 	for _, op := range more.Operations {
@@ -88,16 +89,16 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	}
 	// The speed of the machine must not decide whether a keyspace of the cluster file gets ancestors.
 	undecided := r.Outcome != laws.Unlawful && !r.ThreeWay() && r.Laws[laws.OneSided] < minThreeWayTests
-	if undecided && o.Budget == birthBudget && ks.AutoAncestors && !m.IgnoresAncestor() {
+	if undecided && o.Budget == startupBudget && ks.AutoAncestors && !m.IgnoresAncestor() {
 		o.Budget = laws.DefaultBudget
 		r = laws.CheckModule(ctx, m, ks.Name, nil, ks.MaxValueBytes, samples, o)
 	}
-	l.certify(m.SHA256(), r, false)
-	return lawAnswer(r)
+	l.storeCertificate(m.SHA256(), r, false)
+	return checkResult(r)
 }
 
-// lawAnswer is what an upload says of a check.
-func lawAnswer(r laws.Report) schema.ResolverCheck {
+// checkResult converts a report to its API representation.
+func checkResult(r laws.Report) schema.ResolverCheck {
 	out := schema.ResolverCheck{Outcome: string(r.Outcome), Tested: r.Tested, Failed: r.Failed, Evidence: len(r.Evidence), ThreeWay: r.ThreeWay()}
 	out.AlwaysFails = r.AlwaysFails()
 	if v := cmp.Or(r.Violation, r.Question); v != nil {
@@ -138,7 +139,7 @@ func (l *Laws) liveValues(ks cluster.Keyspace) (out [][]byte, types []string) {
 			return len(out) < liveSamples
 		})
 		if err != nil {
-			l.s.Logger.Warn("values for the law check cannot be read", "keyspace", ks.Name, "err", err)
+			l.s.Logger.Warn("failed to read values for the law check", "keyspace", ks.Name, "err", err)
 		}
 		if len(out) >= liveSamples {
 			return out[:liveSamples], types[:liveSamples]

@@ -9,8 +9,8 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// TestLawAnswer: the JSON of an upload, which clients read.
-func TestLawAnswer(t *testing.T) {
+// Clients depend on this JSON in the response to an upload.
+func TestCheckResult(t *testing.T) {
 	last := func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		return resolver.Response{Payload: in[len(in)-1].Value}, nil
 	}
@@ -33,7 +33,7 @@ func TestLawAnswer(t *testing.T) {
 		`{"outcome":"untested","detail":"nothing was tested: the resolver refused or failed all 3 tests on 2 samples (first error: no)","failed":3}`: {Outcome: laws.Untested, Failed: 3, Samples: 2, Refusal: "no"},
 		`{"outcome":"untested","detail":"the check needs two different values, as samples or stored in the keyspace"}`:                               laws.Check(t.Context(), last, samples[:1], laws.Options{}),
 	} {
-		b, err := json.Marshal(lawAnswer(r))
+		b, err := json.Marshal(checkResult(r))
 		if err != nil || string(b) != want {
 			t.Errorf("%s, %v, want %s", b, err, want)
 		}

@@ -12,13 +12,13 @@ import (
 func TestUntestedOperationsAllowCollapse(t *testing.T) {
 	for _, question := range []*laws.Violation{nil, {Invented: true}} {
 		r := laws.Report{Outcome: laws.Inconclusive, Missed: []string{laws.InTurn}, Question: question}
-		for _, c := range []schema.ResolverCheck{lawAnswer(r), lawAnswer(r).Answered()} {
+		for _, c := range []schema.ResolverCheck{checkResult(r), checkResult(r).Answered()} {
 			if c.Outcome != schema.OutcomeInconclusive || !c.OperationsUntested || !c.Sound() {
 				t.Errorf("got %+v", c)
 			}
 		}
 		r.Missed = append(r.Missed, laws.Associative)
-		if c := lawAnswer(r); c.Sound() {
+		if c := checkResult(r); c.Sound() {
 			t.Errorf("sound with an untested merge law: %+v", c)
 		}
 	}

@@ -13,11 +13,11 @@ import (
 // and keeps the verdict in b, because the samples of the original law check are not available.
 func (r *Resolvers) Restore(ctx context.Context, b cluster.Binding, module, config []byte) error {
 	b.SHA256, b.Size = resolver.Identity(module, config), len(module)
-	m, err := r.take(ctx, b.SHA256, module, config, true)
+	m, err := r.storeAndCompile(ctx, b.SHA256, module, config, true)
 	if err != nil {
 		return resolverError(err)
 	}
-	if err := r.spread(ctx, &wire.ModulePut{Module: module, Config: config}); err != nil {
+	if err := r.distribute(ctx, &wire.ModulePut{Module: module, Config: config}); err != nil {
 		return err
 	}
 	b.ABI = string(m.Info().ABI)

@@ -13,16 +13,16 @@ import (
 	"dynamo/node/schema"
 )
 
-// RetestEvery is how often a node looks for versions to test again. One that could not pass although there were values to test
-// it on is left alone for twice as long each time, up to retestMost: a check takes seconds of a processor.
+// RetestEvery is the interval at which a node looks for versions to retest. If a check had values
+// to test and still did not pass, the delay doubles up to maxRetestDelay, because a check takes
+// seconds of CPU time.
 const (
-	RetestEvery = 10 * time.Second
-	retestMost  = time.Hour
+	RetestEvery    = 10 * time.Second
+	maxRetestDelay = time.Hour
 )
 
-// retests are the versions that could not pass the law check again.
-type retests struct {
-	// mu guards byKeyspace.
+// retestSchedule tracks the retest backoff of each keyspace.
+type retestSchedule struct {
 	mu struct {
 		sync.Mutex
 		byKeyspace map[string]retest
@@ -35,14 +35,14 @@ type retest struct {
 	next  time.Time
 }
 
-func (t *retests) due(b cluster.Binding, now time.Time) bool {
+func (t *retestSchedule) due(b cluster.Binding, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r, ok := t.mu.byKeyspace[b.Keyspace]
 	return !ok || r.epoch != b.Epoch || !now.Before(r.next)
 }
 
-func (t *retests) putOff(b cluster.Binding, now time.Time) {
+func (t *retestSchedule) postpone(b cluster.Binding, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.mu.byKeyspace == nil {
@@ -52,28 +52,29 @@ func (t *retests) putOff(b cluster.Binding, now time.Time) {
 	if r.epoch != b.Epoch {
 		r = retest{epoch: b.Epoch, pause: RetestEvery}
 	}
-	r.pause = backoff.Policy{Min: RetestEvery, Max: retestMost}.Next(r.pause)
+	r.pause = backoff.Policy{Min: RetestEvery, Max: maxRetestDelay}.Next(r.pause)
 	r.next = now.Add(r.pause)
 	t.mu.byKeyspace[b.Keyspace] = r
 }
 
-// Retest tests the active version of a keyspace again if no law check could say anything of it: a resolver mostly comes before
-// the data, and only a lawful one may collapse siblings. What comes of it is the version's from then on, on all nodes. One that
-// breaks a law goes on merging for readers, and is never tested again.
+// Retest repeats the law check of a keyspace's active version if it has no verdict yet. A resolver
+// is usually uploaded before there is data to test it on, and only a lawful one may collapse
+// siblings. The outcome is recorded for the whole cluster. A version that breaks a law still merges
+// for reads and is not retested.
 func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	v := r.s.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	b, bound := v.Active(keyspace)
-	if !ok || !bound || !open(b) || replica.PolicyOf(v, ks).Module != b.SHA256 || !r.s.Merger.Loaded(b.SHA256) || !r.retests.due(b, r.s.Now()) {
+	if !ok || !bound || !needsVerdict(b) || replica.PolicyOf(v, ks).Module != b.SHA256 || !r.s.Merger.Loaded(b.SHA256) || !r.retestSchedule.due(b, r.s.Now()) {
 		return
 	}
 	check, err := r.Check(ctx, keyspace, "", nil)
 	if err != nil {
-		r.s.Logger.Debug("resolver not tested again", "keyspace", keyspace, "err", err)
+		r.s.Logger.Debug("failed to retest the resolver", "keyspace", keyspace, "err", err)
 		return
 	}
 	if check.Tested+check.Failed > 0 {
-		r.retests.putOff(b, r.s.Now())
+		r.retestSchedule.postpone(b, r.s.Now())
 	}
 	if !check.Sound() && (check.Outcome == b.Outcome || check.Outcome == schema.OutcomeUntested) {
 		return
@@ -89,7 +90,7 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 		"check", check.Outcome, "detail", check.Detail)
 }
 
-// open reports whether nothing is known yet of a version that speaks for or against it.
-func open(b cluster.Binding) bool {
+// needsVerdict reports whether a version is still untested or inconclusive.
+func needsVerdict(b cluster.Binding) bool {
 	return !b.Lawful && (b.Outcome == "" || b.Outcome == schema.OutcomeUntested || b.Outcome == schema.OutcomeInconclusive)
 }

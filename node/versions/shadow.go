@@ -13,7 +13,7 @@ import (
 	"dynamo/node/wire"
 )
 
-// parseSHA256 reads what names a version.
+// parseSHA256 parses a version's hash. name is the parameter name for the error message.
 func parseSHA256(name, s string) ([32]byte, error) {
 	sha, err := hex.DecodeString(s)
 	if err != nil || len(sha) != 32 {
@@ -22,23 +22,23 @@ func parseSHA256(name, s string) ([32]byte, error) {
 	return [32]byte(sha), nil
 }
 
-// Shadow runs an uploaded candidate beside the active version, on every member that can be reached. The others begin
-// when they hear of it from the metadata, and a member that restarts begins anew.
+// Shadow runs an uploaded candidate alongside the active version on every reachable member. Other
+// members start it when they receive the metadata. A restart resets a member's report.
 func (r *Resolvers) Shadow(ctx context.Context, keyspace, candidate string) (schema.ShadowStart, error) {
 	id, err := r.candidate(keyspace, candidate)
 	if err != nil {
 		return schema.ShadowStart{}, err
 	}
-	if err := r.ready(ctx, id); err != nil {
+	if err := r.prepareVersion(ctx, id); err != nil {
 		return schema.ShadowStart{}, err
 	}
 	if err := r.s.Bindings.Shadow(ctx, keyspace, id); err != nil {
 		return schema.ShadowStart{}, coordinator.MetadataError(err)
 	}
 	out := schema.ShadowStart{SHA256: candidate, Nodes: []string{}}
-	for _, a := range r.everywhere(ctx, &wire.ResolverAct{Act: wire.ActShadow, Keyspace: keyspace, SHA256: id}) {
+	for _, a := range r.broadcastAction(ctx, &wire.ResolverAct{Act: wire.ActShadow, Keyspace: keyspace, SHA256: id}) {
 		if a.Err != nil {
-			r.s.Logger.Warn("a member does not run the candidate", "keyspace", keyspace, "member", a.Node, "err", a.Err)
+			r.s.Logger.Warn("failed to start the shadow resolver on a member", "keyspace", keyspace, "member", a.Node, "err", a.Err)
 			out.Unheard = append(out.Unheard, a.Node)
 			continue
 		}
@@ -60,7 +60,7 @@ func (r *Resolvers) ShadowStatus(ctx context.Context, keyspace string) (schema.S
 		return schema.ShadowStatus{}, coordinator.UnknownKeyspace(keyspace)
 	}
 	out := schema.ShadowStatus{Nodes: map[string]schema.ShadowReport{}}
-	for _, a := range r.everywhere(ctx, &wire.ResolverAct{Act: wire.ActShadowReport, Keyspace: keyspace}) {
+	for _, a := range r.broadcastAction(ctx, &wire.ResolverAct{Act: wire.ActShadowReport, Keyspace: keyspace}) {
 		var report schema.ShadowReport
 		if a.Err == nil && a.Reply.Done {
 			a.Err = json.Unmarshal(a.Reply.Report, &report)
@@ -79,7 +79,8 @@ func (r *Resolvers) ShadowStatus(ctx context.Context, keyspace string) (schema.S
 	return out, nil
 }
 
-// StopShadow ends it on all members that can be reached; the others hear of it from the metadata.
+// StopShadow stops the shadow on all reachable members. Other members stop it when they receive the
+// metadata.
 func (r *Resolvers) StopShadow(ctx context.Context, keyspace string) error {
 	if _, ok := r.s.Catalog.View().Keyspace(keyspace); !ok {
 		return coordinator.UnknownKeyspace(keyspace)
@@ -87,16 +88,16 @@ func (r *Resolvers) StopShadow(ctx context.Context, keyspace string) error {
 	if err := r.s.Bindings.Shadow(ctx, keyspace, [32]byte{}); err != nil {
 		return coordinator.MetadataError(err)
 	}
-	for _, a := range r.everywhere(ctx, &wire.ResolverAct{Act: wire.ActShadowStop, Keyspace: keyspace}) {
+	for _, a := range r.broadcastAction(ctx, &wire.ResolverAct{Act: wire.ActShadowStop, Keyspace: keyspace}) {
 		if a.Err != nil {
-			r.s.Logger.Warn("a member was not told to stop the candidate", "keyspace", keyspace, "member", a.Node, "err", a.Err)
+			r.s.Logger.Warn("failed to stop the shadow resolver on a member", "keyspace", keyspace, "member", a.Node, "err", a.Err)
 		}
 	}
 	return nil
 }
 
-// Promote activates an uploaded candidate, by an empty name the one that runs as a shadow, like an upload of it, and
-// ends the shadow.
+// Promote activates an uploaded candidate as Upload would, and stops the shadow. An empty candidate
+// selects the current shadow.
 func (r *Resolvers) Promote(ctx context.Context, keyspace, candidate, check string) (schema.ResolverUpload, error) {
 	if candidate == "" {
 		st, err := r.ShadowStatus(ctx, keyspace)
@@ -105,7 +106,7 @@ func (r *Resolvers) Promote(ctx context.Context, keyspace, candidate, check stri
 		}
 		for _, report := range st.Nodes {
 			if candidate != "" && candidate != report.SHA256 {
-				return schema.ResolverUpload{}, &problem.Error{Code: problem.Conflict, Detail: "the members run different candidates; say which one"}
+				return schema.ResolverUpload{}, &problem.Error{Code: problem.Conflict, Detail: "the members run different candidates; specify one by its SHA-256"}
 			}
 			candidate = report.SHA256
 		}
@@ -123,7 +124,7 @@ func (r *Resolvers) Promote(ctx context.Context, keyspace, candidate, check stri
 		return up, err
 	}
 	if err := r.StopShadow(ctx, keyspace); err != nil {
-		return up, fmt.Errorf("promoted, but the shadow goes on: %w", err)
+		return up, fmt.Errorf("promoted, but failed to stop the shadow: %w", err)
 	}
 	return up, nil
 }

@@ -16,17 +16,17 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// The languages of resolvers other than WebAssembly, by the media types of their texts.
+// Media types of resolvers that are uploaded as source text instead of WebAssembly.
 const (
 	MediaYAML       = "application/yaml"
 	MediaJSON       = "application/json"
 	MediaJavaScript = "text/javascript"
 )
 
-// rulesModule is the ready-made resolver that runs merge rules, its configuration.
+// rulesModule is the built-in resolver that takes merge rules as its configuration.
 const rulesModule = "json-merge"
 
-// MediaOf returns the media type of a resolver in a file of that name, "" for WebAssembly.
+// MediaOf returns the media type for a resolver's file name, or "" for WebAssembly.
 func MediaOf(file string) string {
 	switch strings.ToLower(filepath.Ext(file)) {
 	case ".yaml", ".yml":
@@ -39,16 +39,17 @@ func MediaOf(file string) string {
 	return ""
 }
 
-// Engines are the modules that run resolvers of other languages, which are their configurations.
+// Engines provides the modules that interpret merge rules and scripts. The source text becomes the
+// module's configuration.
 type Engines struct {
-	// Builtins are the ready-made resolvers by name.
+	// Builtins looks up a built-in resolver by name.
 	Builtins func(name string) ([]byte, bool)
-	// JavaScript returns the module that runs scripts; nil: there is none.
+	// JavaScript returns the JavaScript engine. If it is nil, scripts are unsupported.
 	JavaScript func() ([]byte, error)
 }
 
-// Translate returns the module and the configuration that a resolver of a media type stands for. WebAssembly stays as it is, and
-// keeps the configuration. file is for messages.
+// Translate converts a resolver of the given media type to a module and its configuration.
+// WebAssembly and its configuration are returned unchanged. file is used in error messages.
 func (e Engines) Translate(media, file string, text, configuration []byte) (module, _ []byte, err error) {
 	switch {
 	case isRules(media):
@@ -86,12 +87,12 @@ func (e Engines) rules() ([]byte, error) {
 
 func (e Engines) javascript() ([]byte, error) {
 	if e.JavaScript == nil {
-		return nil, errors.New("this binary runs no JavaScript")
+		return nil, errors.New("this binary does not support JavaScript")
 	}
 	return e.JavaScript()
 }
 
-// translate does so with an upload.
+// translate applies Engines.Translate to an upload in place.
 func (r *Resolvers) translate(u *schema.Upload) (err error) {
 	e := Engines{r.s.Builtins, r.s.JavaScript}
 	if u.Module, u.Config, err = e.Translate(u.Media, "rules", u.Module, u.Config); err != nil {
@@ -120,11 +121,11 @@ func Rejection(media string, r laws.Report) string {
 	if r.Outcome == laws.Unlawful {
 		return "the resolver breaks a merge law: " + r.Violation.String()
 	}
-	return scriptFailure(media, lawAnswer(r))
+	return scriptFailure(media, checkResult(r))
 }
 
-// unproven rejects a script that always fails, and warns about one that had nothing to merge.
-func unproven(u schema.Upload, check schema.ResolverCheck) (warning string, err error) {
+// checkScript rejects a script that always fails, and warns about one that had nothing to merge.
+func checkScript(u schema.Upload, check schema.ResolverCheck) (warning string, err error) {
 	switch failure := scriptFailure(u.Media, check); {
 	case !isScript(u.Media) || u.Check == schema.CheckOff:
 		return "", nil
@@ -137,8 +138,8 @@ func unproven(u schema.Upload, check schema.ResolverCheck) (warning string, err 
 	}
 }
 
-// advised tells who sent a text without saying what it is.
-func advised(err error, module []byte) error {
+// withContentTypeHint extends err if source text was uploaded as WebAssembly.
+func withContentTypeHint(err error, module []byte) error {
 	e, ok := errors.AsType[*problem.Error](err)
 	if !ok || resolver.CodeOf(e.Err) != resolver.CodeMalformed || bytes.HasPrefix(module, []byte("\x00asm")) || !utf8.Valid(module) {
 		return err

@@ -32,17 +32,17 @@ func TestTranslate(t *testing.T) {
 	}
 }
 
-func TestAdvised(t *testing.T) {
+func TestContentTypeHint(t *testing.T) {
 	for text, want := range map[string]bool{"a: max": true, "\x00asm\x02\x00\x00\x00": false, "\xff": false} {
 		_, err := resolver.Check([]byte(text), resolver.DefaultLimits())
-		if err = advised(resolverError(err), []byte(text)); err == nil || strings.Contains(err.Error(), "application/yaml") != want {
+		if err = withContentTypeHint(resolverError(err), []byte(text)); err == nil || strings.Contains(err.Error(), "application/yaml") != want {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 }
 
-// TestUnproven: a script that merges nothing is not activated in silence.
-func TestUnproven(t *testing.T) {
+// A script that has merged nothing causes a warning or an error.
+func TestCheckScript(t *testing.T) {
 	untested := schema.ResolverCheck{Outcome: schema.OutcomeUntested, Detail: "not a cart"}
 	failed := untested
 	failed.Failed = 3
@@ -59,7 +59,7 @@ func TestUnproven(t *testing.T) {
 		{MediaJavaScript, schema.CheckStrict, schema.ResolverCheck{Outcome: "lawful"}, "", ""},
 		{"", schema.CheckStrict, failed, "", ""},
 	} {
-		warning, err := unproven(schema.Upload{Media: c.media, Check: c.mode}, c.check)
+		warning, err := checkScript(schema.Upload{Media: c.media, Check: c.mode}, c.check)
 		if (c.warning == "") != (warning == "") || !strings.Contains(warning, c.warning) || (c.refusal == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), c.refusal) {
 			t.Errorf("%+v: %q, %v", c, warning, err)
 		}

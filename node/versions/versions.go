@@ -1,4 +1,9 @@
-// Package versions is the life of resolver versions: upload, activation, quarantine, and going back.
+// Package versions manages the lifecycle of resolver versions: upload, law checks, distribution to
+// the members, activation, shadowing, rollback and garbage collection.
+//
+// [Resolvers] implements the administrative operations. [Laws] checks the merge laws on samples and
+// on local data, and [Guarded] checks them before siblings are collapsed. Start reading at
+// [Resolvers.Upload].
 package versions
 
 import (
@@ -26,7 +31,7 @@ import (
 	"dynamo/resolver"
 )
 
-// Bindings are the resolver versions in the cluster's metadata.
+// Bindings updates the resolver versions in the cluster metadata.
 type Bindings interface {
 	Bind(ctx context.Context, b cluster.Binding) (cluster.Binding, error)
 	BindWithAncestors(ctx context.Context, b cluster.Binding) (cluster.Binding, error)
@@ -39,13 +44,13 @@ type Bindings interface {
 	Certify(ctx context.Context, b cluster.Binding) error
 }
 
-// ModuleStore keeps modules by hash on this disk.
+// ModuleStore stores modules locally by hash.
 type ModuleStore interface {
 	PutModule(sha [32]byte, b []byte) error
 	Module(sha [32]byte) ([]byte, bool, error)
 }
 
-// Settings wire Resolvers. All fields but BuiltinNames and JavaScript are required.
+// Settings configures Resolvers. All fields except BuiltinNames and JavaScript are required.
 type Settings struct {
 	Self      string
 	Catalog   coordinator.Catalog
@@ -56,17 +61,17 @@ type Settings struct {
 	Merger    *conflict.Merger
 	Limits    config.Limits
 	Builtins  func(name string) ([]byte, bool)
-	// JavaScript returns the module that runs scripts; nil: there is none.
+	// JavaScript returns the JavaScript engine. If it is nil, scripts are unsupported.
 	JavaScript func() ([]byte, error)
-	// BuiltinNames lists what Builtins knows; unlike the other fields it may be empty.
+	// BuiltinNames lists the names that Builtins accepts.
 	BuiltinNames []string
-	// Laws tests a module on its samples, on more of them, and on values of the keyspace.
+	// Laws tests a module on its own samples, those in more, and values of the keyspace.
 	Laws func(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) schema.ResolverCheck
 	// Conflicts returns a few keys of a keyspace that have siblings on this node.
 	Conflicts func(v *cluster.View, ks cluster.Keyspace) []conflict.Conflicted
 	// Values returns a sample of the values of a keyspace on this node.
 	Values func(ks cluster.Keyspace) [][]byte
-	// Certificate returns what the last law check of a version found, as JSON; nil for nothing.
+	// Certificate returns the last law check result of a version as JSON, or nil.
 	Certificate func(id [32]byte) json.RawMessage
 	// CheckFormat returns a *problem.Error if storage format 3 is not available.
 	CheckFormat func() error
@@ -78,16 +83,18 @@ type Settings struct {
 type Resolvers struct {
 	ignored atomic.Pointer[[]ignoredResolver]
 
-	s       Settings
-	shelf   shelf
-	retests retests
-	bindErr atomic.Pointer[error] // see BindError
+	s              Settings
+	moduleGC       moduleGC
+	retestSchedule retestSchedule
+	bindErr        atomic.Pointer[error] // see BindError
 }
 
-// New returns the administration of resolvers.
-func New(s Settings) *Resolvers { return &Resolvers{s: s, shelf: shelf{disk: s.Modules, now: s.Now}} }
+// New returns the resolver manager of a node.
+func New(s Settings) *Resolvers {
+	return &Resolvers{s: s, moduleGC: moduleGC{disk: s.Modules, now: s.Now}}
+}
 
-// builtin fills in a module that comes with the binary.
+// builtin sets u.Module if u names a built-in resolver.
 func (r *Resolvers) builtin(u *schema.Upload) error {
 	if u.Builtin == "" {
 		return nil
@@ -103,9 +110,9 @@ func (r *Resolvers) builtin(u *schema.Upload) error {
 	return &problem.Error{Code: problem.ResolverInvalid, Detail: fmt.Sprintf("there is no builtin resolver %q: %s", u.Builtin, known)}
 }
 
-// Upload checks a module, has it stored and compiled by every member that can be reached, and activates it. A
-// member that cannot compile it is a refusal; one that cannot be reached fetches and compiles it later, and shows
-// siblings until then.
+// Upload checks a module, distributes it to all reachable members and activates it. The upload
+// fails if a member cannot compile it. An unreachable member fetches and compiles it later, and
+// returns siblings until then.
 func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload) (schema.ResolverUpload, error) {
 	ks, ok := r.s.Catalog.View().Keyspace(keyspace)
 	if !ok {
@@ -118,16 +125,16 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		return schema.ResolverUpload{}, err
 	}
 	id := resolver.Identity(u.Module, u.Config)
-	m, err := r.take(ctx, id, u.Module, u.Config, u.Retry)
+	m, err := r.storeAndCompile(ctx, id, u.Module, u.Config, u.Retry)
 	if err != nil {
-		return schema.ResolverUpload{}, advised(resolverError(err), u.Module)
+		return schema.ResolverUpload{}, withContentTypeHint(resolverError(err), u.Module)
 	}
 	up := schema.ResolverUpload{
 		SHA256: hex.EncodeToString(id[:]), ABI: string(m.Info().ABI), Size: len(u.Module), ConfigSize: len(u.Config),
 		Check: schema.ResolverCheck{Outcome: schema.OutcomeUntested, Detail: "check=off"}, Warnings: m.Info().Warnings,
 	}
 	if u.Check != schema.CheckOff {
-		if up.Check, err = r.laws(ctx, ks, m, u.Module, Samples{Values: u.Samples, Operations: u.Operations}); err != nil {
+		if up.Check, err = r.runLawCheck(ctx, ks, m, u.Module, Samples{Values: u.Samples, Operations: u.Operations}); err != nil {
 			return schema.ResolverUpload{}, err
 		}
 	}
@@ -135,10 +142,10 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		up.Check = up.Check.Answered()
 	}
 	if up.Check.Outcome == "unlawful" && u.Check != schema.CheckWarn {
-		r.recheck(ctx, keyspace, id, up.Check)
+		r.updateCandidateCheck(ctx, keyspace, id, up.Check)
 		return schema.ResolverUpload{}, &problem.Error{Code: problem.ResolverUnlawful, Detail: up.Check.Detail, Check: &up.Check}
 	}
-	warning, err := unproven(u, up.Check)
+	warning, err := checkScript(u, up.Check)
 	if err != nil {
 		return schema.ResolverUpload{}, err
 	}
@@ -149,7 +156,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		up.Warnings = append(slices.Clone(up.Warnings), RuleWarnings(u.Config, slices.Concat(u.Samples, r.s.Values(ks)))...)
 	}
 	if u.Measure {
-		up.Fits = r.fits(ctx, ks, m, u)
+		up.Fits = r.probeMaxSize(ctx, ks, m, u)
 	}
 	if !u.Inactive && u.Check != schema.CheckOff {
 		worse := r.regression(ctx, ks, id)
@@ -162,17 +169,17 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		}
 	}
 	if !u.Alone {
-		if err := r.spread(ctx, &wire.ModulePut{Module: u.Module, Config: u.Config}); err != nil {
+		if err := r.distribute(ctx, &wire.ModulePut{Module: u.Module, Config: u.Config}); err != nil {
 			return schema.ResolverUpload{}, err
 		}
 	}
 	if u.Inactive {
-		r.nominate(ctx, keyspace, id, up)
+		r.recordCandidate(ctx, keyspace, id, up)
 		return up, nil
 	}
 	outcome := up.Check.Outcome
 	if u.Check == schema.CheckOff {
-		outcome = schema.CheckOff // it is not to be tested later, either
+		outcome = schema.CheckOff // also disables retesting
 	}
 	b := cluster.Binding{
 		Keyspace: keyspace, Generation: ks.Generation, SHA256: id, Builtin: u.Builtin, Size: len(u.Module),
@@ -181,7 +188,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 	if err := r.bind(ctx, b, m, &up); err != nil {
 		return schema.ResolverUpload{}, err
 	}
-	if err := r.policy(ctx, keyspace, config.PolicyResolver); err != nil {
+	if err := r.setPolicy(ctx, keyspace, config.PolicyResolver); err != nil {
 		return schema.ResolverUpload{}, err
 	}
 	r.s.Logger.Info("resolver activated", "keyspace", keyspace, "version", up.Version, "sha256", up.SHA256, "check", up.Check.Outcome,
@@ -189,7 +196,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 	return up, nil
 }
 
-// ResolverLimits are the limits of one merge as the cluster file sets them.
+// ResolverLimits converts the limits of the cluster file to the limits of a merge.
 func ResolverLimits(l config.Limits) resolver.Limits {
 	return resolver.Limits{
 		MemoryBytes: uint64(l.ResolverMemoryBytes), ModuleBytes: l.ResolverModuleBytes, OutputBytes: l.MaxValueBytes,
@@ -197,24 +204,24 @@ func ResolverLimits(l config.Limits) resolver.Limits {
 	}
 }
 
-// resolverError is what the client is told of a module that could not be loaded.
+// resolverError converts a load error to a client error.
 func resolverError(err error) error {
 	switch re, ok := errors.AsType[*resolver.Error](err); {
 	case !ok:
 		return coordinator.AsError(err)
-	case untried(re.Code):
+	case isTransient(re.Code):
 		return &problem.Error{Code: problem.NotReady, Detail: re.Error(), Retryable: true, Err: err}
 	default:
 		return &problem.Error{Code: problem.ResolverInvalid, Detail: re.Error(), Err: err}
 	}
 }
 
-// untried reports whether a failure says nothing about the module: it was not compiled to the end.
-func untried(code resolver.Code) bool {
+// isTransient reports whether compilation stopped for a reason unrelated to the module.
+func isTransient(code resolver.Code) bool {
 	return code == resolver.CodeUnavailable || code == resolver.CodeCanceled || code == resolver.CodeClosed
 }
 
-func (r *Resolvers) policy(ctx context.Context, keyspace string, p config.Policy) error {
+func (r *Resolvers) setPolicy(ctx context.Context, keyspace string, p config.Policy) error {
 	ks, ok := r.s.Catalog.View().Keyspace(keyspace)
 	if !ok {
 		return coordinator.UnknownKeyspace(keyspace)
@@ -227,7 +234,7 @@ func (r *Resolvers) policy(ctx context.Context, keyspace string, p config.Policy
 	return coordinator.MetadataError(err)
 }
 
-// Status shows the resolver of a keyspace, its history and what this node has merged with it.
+// Status returns a keyspace's resolver, its history and this node's merge statistics.
 func (r *Resolvers) Status(keyspace string) (schema.ResolverStatus, error) {
 	v := r.s.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
@@ -291,15 +298,15 @@ func (r *Resolvers) Module(ctx context.Context, keyspace string) ([]byte, error)
 	return module, err
 }
 
-// errNowhere says that all members answered, and none has the module.
-var errNowhere = errors.New("no member has it")
+// errModuleNotFound means that all members responded and none has the module.
+var errModuleNotFound = errors.New("no member has it")
 
-// fetchTimeout bounds how long one member may take to hand over a module: the next may have it, too, and whoever fetches a
-// resolver that is bound already has no deadline of its own.
+// fetchTimeout limits a fetch from one member, so that the next member can be tried. Callers that
+// fetch an already bound resolver have no deadline of their own.
 const fetchTimeout = 10 * time.Second
 
-// Fetch returns a module from this disk or, verified by its hash, from any node that has it; then it
-// is kept here too.
+// Fetch returns a module from the local disk. If it is missing, Fetch downloads it from another
+// member, verifies its hash and stores it.
 func (r *Resolvers) Fetch(ctx context.Context, sha [32]byte) ([]byte, error) {
 	b, ok, err := r.s.Modules.Module(sha)
 	if ok {
@@ -325,45 +332,45 @@ func (r *Resolvers) Fetch(ctx context.Context, sha [32]byte) ([]byte, error) {
 		return got.Module, r.s.Modules.PutModule(sha, got.Module)
 	}
 	if len(errs) == 0 {
-		return nil, fmt.Errorf("module %s: %w", hex.EncodeToString(sha[:8]), errNowhere)
+		return nil, fmt.Errorf("module %s: %w", hex.EncodeToString(sha[:8]), errModuleNotFound)
 	}
 	return nil, fmt.Errorf("no node that can be reached has module %s: %w", hex.EncodeToString(sha[:8]), errors.Join(errs...))
 }
 
-// fetchFrom asks one node, and not for ever: a message may be lost, and whoever waits for the module waits for it.
+// fetchFrom requests a module from one node. The timeout guards against lost messages.
 func (r *Resolvers) fetchFrom(ctx context.Context, node string, sha [32]byte) (wire.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	return r.s.Transport.Call(ctx, node, &wire.ModuleGet{SHA256: sha})
 }
 
-// Serve answers other nodes about modules. handled is false for other messages.
+// Serve handles module and resolver messages from peers. handled is false for other messages.
 func (r *Resolvers) Serve(ctx context.Context, m wire.Message) (reply wire.Message, handled bool, err error) {
 	switch m := m.(type) {
 	case *wire.ResolverAct:
-		reply, err := r.act(m)
+		reply, err := r.applyAction(m)
 		return reply, true, err
 	case *wire.ModuleGet:
-		r.want(m.SHA256)
+		r.markUsed(m.SHA256)
 		b, ok, err := r.s.Modules.Module(m.SHA256)
 		return &wire.ModuleReply{Found: ok, Module: b}, true, err
 	case *wire.ModulePut:
-		if _, err := r.take(ctx, resolver.Identity(m.Module, m.Config), m.Module, m.Config, true); err != nil {
-			return nil, true, moduleRefusal(err)
+		if _, err := r.storeAndCompile(ctx, resolver.Identity(m.Module, m.Config), m.Module, m.Config, true); err != nil {
+			return nil, true, modulePutError(err)
 		}
 		return &wire.Ack{}, true, nil
 	}
 	return nil, false, nil
 }
 
-// Rollback activates an earlier version again, under a new epoch, once it is compiled as by Upload.
+// Rollback distributes an earlier version as Upload does, and reactivates it under a new epoch.
 func (r *Resolvers) Rollback(ctx context.Context, keyspace string, version int) (schema.ResolverVersion, error) {
 	v := r.s.Catalog.View()
 	if _, ok := v.Keyspace(keyspace); !ok {
 		return schema.ResolverVersion{}, coordinator.UnknownKeyspace(keyspace)
 	}
 	if history := v.Bindings(keyspace); version >= 1 && version <= len(history) {
-		if err := r.ready(ctx, history[version-1].SHA256); err != nil {
+		if err := r.prepareVersion(ctx, history[version-1].SHA256); err != nil {
 			return schema.ResolverVersion{}, err
 		}
 	}
@@ -373,7 +380,7 @@ func (r *Resolvers) Rollback(ctx context.Context, keyspace string, version int) 
 		}
 		return schema.ResolverVersion{}, coordinator.MetadataError(err)
 	}
-	if err := r.policy(ctx, keyspace, config.PolicyResolver); err != nil {
+	if err := r.setPolicy(ctx, keyspace, config.PolicyResolver); err != nil {
 		return schema.ResolverVersion{}, err
 	}
 	b, _ := r.s.Catalog.View().Active(keyspace)
@@ -382,7 +389,7 @@ func (r *Resolvers) Rollback(ctx context.Context, keyspace string, version int) 
 	return rv, nil
 }
 
-// Remove goes back to policy siblings; the history stays.
+// Remove unbinds the resolver and sets the conflict policy to siblings. The history is kept.
 func (r *Resolvers) Remove(ctx context.Context, keyspace string) error {
 	if _, ok := r.s.Catalog.View().Keyspace(keyspace); !ok {
 		return coordinator.UnknownKeyspace(keyspace)
@@ -390,11 +397,11 @@ func (r *Resolvers) Remove(ctx context.Context, keyspace string) error {
 	if err := r.s.Bindings.Unbind(ctx, keyspace); err != nil {
 		return coordinator.MetadataError(err)
 	}
-	return r.policy(ctx, keyspace, config.PolicySiblings)
+	return r.setPolicy(ctx, keyspace, config.PolicySiblings)
 }
 
-// Try merges given values with the active module, or with another one that was uploaded (candidate,
-// its SHA-256 in hex). It stores nothing.
+// Try merges the given values without storing anything. It uses the active version, or the uploaded
+// version whose hex SHA-256 is candidate.
 func (r *Resolvers) Try(ctx context.Context, keyspace, candidate string, req schema.TryRequest) (schema.TryResult, error) {
 	v := r.s.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
@@ -407,7 +414,7 @@ func (r *Resolvers) Try(ctx context.Context, keyspace, candidate string, req sch
 		if p.Module, err = parseSHA256("candidate", candidate); err != nil {
 			return schema.TryResult{}, err
 		}
-		r.want(p.Module)
+		r.markUsed(p.Module)
 	}
 	if p.Module == ([32]byte{}) {
 		return schema.TryResult{}, &problem.Error{Code: problem.NotFound, Detail: "the keyspace has no resolver"}
@@ -418,7 +425,7 @@ func (r *Resolvers) Try(ctx context.Context, keyspace, candidate string, req sch
 	}
 	var ancestor causal.Ancestor
 	if a := req.Ancestor; a != nil {
-		ancestor.Known = true // a deleted one says that there was nothing
+		ancestor.Known = true // a deleted ancestor means that the key had no value
 		if !a.Deleted {
 			ancestor.Value = &causal.Value{Bytes: a.Value, ContentType: a.ContentType, TimeMs: a.TimeMs}
 		}

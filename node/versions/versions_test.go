@@ -29,8 +29,8 @@ type blobs struct {
 	mu   sync.Mutex
 	byID map[[32]byte][]byte
 	meta map[string][]byte
-	// sick is what reading answers.
-	sick error
+	// readErr is returned by reads.
+	readErr error
 }
 
 func (b *blobs) PutModule(sha [32]byte, content []byte) error {
@@ -76,14 +76,14 @@ func (b *blobs) PutMeta(name string, value []byte) error {
 func (b *blobs) Module(sha [32]byte) ([]byte, bool, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.sick != nil {
-		return nil, false, b.sick
+	if b.readErr != nil {
+		return nil, false, b.readErr
 	}
 	content, ok := b.byID[sha]
 	return content, ok, nil
 }
 
-// others are the members beside n1: what they answer, and what they were sent.
+// others fakes the members other than n1 and records their requests.
 type others struct {
 	mu      sync.Mutex
 	answers map[string]func(ctx context.Context, m wire.Message) (wire.Message, error)
@@ -196,8 +196,8 @@ func (f *fixture) upload(t *testing.T, module []byte) error {
 	return err
 }
 
-// TestCheckOfAClosedModuleIsNone: a node that stops while it checks a module has not checked it.
-func TestCheckOfAClosedModuleIsNone(t *testing.T) {
+// A check that shutdown interrupts has no result.
+func TestCheckOfClosedModuleFails(t *testing.T) {
 	f := newFixture(t)
 	f.s.Laws = func(ctx context.Context, _ cluster.Keyspace, m *resolver.Module, _ []byte, _ Samples) schema.ResolverCheck {
 		if err := m.Close(ctx); err != nil {
@@ -211,8 +211,8 @@ func TestCheckOfAClosedModuleIsNone(t *testing.T) {
 	}
 }
 
-// TestActivationWaitsForEveryMember: what a member cannot compile is not activated anywhere; one that is away, or
-// starting, does not hold the others up.
+// A module is not activated if a member cannot compile it. Members that are down or starting do not
+// block activation.
 func TestActivationWaitsForEveryMember(t *testing.T) {
 	says := func(err error) func(context.Context, wire.Message) (wire.Message, error) {
 		return func(context.Context, wire.Message) (wire.Message, error) { return nil, err }
@@ -257,7 +257,7 @@ func TestActivationWaitsForEveryMember(t *testing.T) {
 	}
 }
 
-// TestRollbackWaitsToo: going back is an activation like any other.
+// A rollback distributes the module as an upload does.
 func TestRollbackWaitsToo(t *testing.T) {
 	f := newFixture(t)
 	for i := range byte(2) {
@@ -281,8 +281,8 @@ func TestRollbackWaitsToo(t *testing.T) {
 	}
 }
 
-// TestServeTellsWhetherItCompiles is the other side of an upload.
-func TestServeTellsWhetherItCompiles(t *testing.T) {
+// TestServeModulePut is the other side of an upload.
+func TestServeModulePut(t *testing.T) {
 	f := newFixture(t)
 	if reply, handled, err := f.Serve(t.Context(), &wire.ModulePut{Module: selecting(0)}); err != nil || !handled || reply.Kind() != wire.KindAck {
 		t.Fatalf("%v, %v", reply, err)
@@ -303,8 +303,8 @@ func TestUnreadableModule(t *testing.T) {
 	f := newFixture(t)
 	module := []byte("a module")
 	sha := sha256.Sum256(module)
-	f.blobs.sick = errors.New("corrupt")
-	if _, err := f.Fetch(t.Context(), sha); !errors.Is(err, f.blobs.sick) {
+	f.blobs.readErr = errors.New("corrupt")
+	if _, err := f.Fetch(t.Context(), sha); !errors.Is(err, f.blobs.readErr) {
 		t.Errorf("with no other copy: %v", err)
 	}
 	f.others.answers["n3"] = func(context.Context, wire.Message) (wire.Message, error) {

@@ -16,19 +16,20 @@ import (
 )
 
 const (
-	// fitsFrom is the first size tried, each further one twice as large; fitsBudget ends the search.
-	fitsFrom   = 8 << 10
-	fitsBudget = 4 * time.Second
+	// The size probe starts at probeStartBytes and doubles the size, for at most probeTimeout.
+	probeStartBytes = 8 << 10
+	probeTimeout    = 4 * time.Second
 )
 
-// fits finds out up to which size two values merge within the limits: samples, or values of the keyspace, are made larger
-// until a merge fails. nil if there is no value to begin with, or if the module refuses larger ones.
-func (r *Resolvers) fits(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, u schema.Upload) *schema.ResolverFits {
-	ctx, cancel := context.WithTimeout(ctx, fitsBudget)
+// probeMaxSize finds the largest size at which two values merge within the limits, by enlarging
+// samples or stored values until a merge fails. It returns nil if there is no value to enlarge or
+// the module rejects the enlarged values.
+func (r *Resolvers) probeMaxSize(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, u schema.Upload) *schema.ResolverFits {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	values, err := laws.SamplesOf(u.Module, m)
 	if err != nil {
-		return nil // the law check says so
+		return nil // the law check reports this error
 	}
 	values = append(slices.Clone(u.Samples), values...)
 	for _, c := range r.s.Conflicts(r.s.Catalog.View(), ks) {
@@ -46,10 +47,10 @@ func (r *Resolvers) fits(ctx context.Context, ks cluster.Keyspace, m *resolver.M
 }
 
 func measure(ctx context.Context, m *resolver.Module, ks cluster.Keyspace, value []byte) (out *schema.ResolverFits) {
-	for size := min(fitsFrom, ks.MaxValueBytes); ; size = min(2*size, ks.MaxValueBytes) {
+	for size := min(probeStartBytes, ks.MaxValueBytes); ; size = min(2*size, ks.MaxValueBytes) {
 		req := resolver.Request{Keyspace: ks.Name, Key: []byte("size")}
 		for i, salt := range []string{"a", "b"} {
-			b := grown(value, size, salt)
+			b := enlargeJSON(value, size, salt)
 			if b == nil {
 				return out
 			}
@@ -65,7 +66,7 @@ func measure(ctx context.Context, m *resolver.Module, ks cluster.Keyspace, value
 			}
 			out.Limit = string(code)
 			return out
-		default: // refused, or out of time
+		default: // rejected by the module, or the probe timed out
 			return out
 		}
 		if size == ks.MaxValueBytes {
@@ -74,34 +75,35 @@ func measure(ctx context.Context, m *resolver.Module, ks cluster.Keyspace, value
 	}
 }
 
-// grown returns a JSON value with its largest list, or else its innermost object, made longer until it has nearly size bytes.
-// The new members are like the present ones, with other texts and numbers. nil if there is nothing that could be longer.
-func grown(value []byte, size int, salt string) []byte {
+// enlargeJSON grows a JSON value to almost size bytes by extending its largest array, or else its
+// innermost object. New members are copies of existing ones with different strings and numbers. It
+// returns nil if the value has no container to extend.
+func enlargeJSON(value []byte, size int, salt string) []byte {
 	d := json.NewDecoder(bytes.NewReader(value))
 	d.UseNumber()
 	var root any
 	if d.Decode(&root) != nil || d.More() {
 		return nil
 	}
-	var g growth
+	var g growthTarget
 	g.find(root, 0, func(v any) { root = v })
-	forms := formsOf(g.old)
-	if forms == nil {
+	templates := memberTemplates(g.old)
+	if templates == nil {
 		return nil
 	}
 	old := encoded(g.old)
 	longer, end := make([]byte, 0, size), old[len(old)-1]
 	longer = append(longer, old[:len(old)-1]...)
-	most := size - len(value) + len(old) - 1
+	limit := size - len(value) + len(old) - 1
 	for i := 0; ; i++ {
 		before := len(longer)
-		longer = forms[i%len(forms)].append(append(longer, ','), salt, i)
-		if len(longer) > most {
+		longer = templates[i%len(templates)].append(append(longer, ','), salt, i)
+		if len(longer) > limit {
 			longer = append(longer[:before], end)
 			break
 		}
 	}
-	// Where it belongs is where the whole value differs with another digit in its place.
+	// Find the container's offset by encoding the document with two different digits in its place.
 	g.set(json.Number("0"))
 	whole := encoded(root)
 	g.set(json.Number("1"))
@@ -112,25 +114,26 @@ func grown(value []byte, size int, salt string) []byte {
 	return slices.Concat(whole[:at], longer, whole[at+1:])
 }
 
-// form is the JSON of a value with gaps, one between each two parts, for other texts and numbers.
-type form struct {
+// jsonTemplate is an encoded JSON value with a gap between consecutive parts.
+type jsonTemplate struct {
 	parts [][]byte
-	texts []bool // whether the gap is at the end of a text; otherwise it is a number
+	texts []bool // per gap: true for a string suffix, false for a number
 }
 
-// formsOf returns the form of each member of a list or an object, nil of anything else.
-func formsOf(container any) []form {
-	var out []form
+// memberTemplates returns a template for each member of an array or object, or nil for other
+// values.
+func memberTemplates(container any) []jsonTemplate {
+	var out []jsonTemplate
 	switch t := container.(type) {
 	case []any:
 		for _, v := range t {
-			f := form{parts: [][]byte{nil}}
+			f := jsonTemplate{parts: [][]byte{nil}}
 			f.add(v)
 			out = append(out, f)
 		}
 	case map[string]any:
 		for _, k := range slices.Sorted(maps.Keys(t)) {
-			f := form{parts: [][]byte{nil}}
+			f := jsonTemplate{parts: [][]byte{nil}}
 			f.add(k)
 			f.write(":")
 			f.add(t[k])
@@ -140,7 +143,7 @@ func formsOf(container any) []form {
 	return out
 }
 
-func (f *form) add(v any) {
+func (f *jsonTemplate) add(v any) {
 	switch t := v.(type) {
 	case string:
 		b := encoded(t)
@@ -169,23 +172,24 @@ func (f *form) add(v any) {
 	}
 }
 
-func (f *form) comma(i int) {
+func (f *jsonTemplate) comma(i int) {
 	if i > 0 {
 		f.write(",")
 	}
 }
 
-func (f *form) write(s string) {
+func (f *jsonTemplate) write(s string) {
 	last := len(f.parts) - 1
 	f.parts[last] = append(f.parts[last], s...)
 }
 
-func (f *form) gap(text bool) {
+func (f *jsonTemplate) gap(text bool) {
 	f.parts, f.texts = append(f.parts, nil), append(f.texts, text)
 }
 
-// append adds the value to dst whose texts end with salt and n, and whose numbers are n.
-func (f *form) append(dst []byte, salt string, n int) []byte {
+// append appends the filled-in template to dst. Strings get salt and n as a suffix, and numbers
+// become n.
+func (f *jsonTemplate) append(dst []byte, salt string, n int) []byte {
 	dst = append(dst, f.parts[0]...)
 	for i, text := range f.texts {
 		if text {
@@ -201,16 +205,16 @@ func encoded(v any) []byte {
 	return b
 }
 
-// growth is the container that is to be longer: old, which set replaces.
-type growth struct {
+// growthTarget is the container to extend. old is its value, and set replaces it in the document.
+type growthTarget struct {
 	old  any
 	set  func(any)
 	rank int
 }
 
-// find prefers lists to objects, then the larger list and the inner object: the members of a list, or of a map, are alike,
-// those of a record are not.
-func (g *growth) find(v any, depth int, set func(any)) {
+// find selects the largest array, or else the innermost object. These are the most likely to be
+// collections of similar members rather than records.
+func (g *growthTarget) find(v any, depth int, set func(any)) {
 	rank := 0
 	switch t := v.(type) {
 	case []any:
@@ -226,6 +230,6 @@ func (g *growth) find(v any, depth int, set func(any)) {
 		}
 	}
 	if rank > g.rank {
-		*g = growth{v, set, rank}
+		*g = growthTarget{v, set, rank}
 	}
 }

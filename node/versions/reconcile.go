@@ -23,12 +23,12 @@ const (
 	bindRetry = time.Second
 	// loadTimeout bounds how long readiness waits for the active resolvers to be compiled.
 	loadTimeout = 2 * time.Second
-	// loadRetry is the pause after a module could not be had.
+	// loadRetry is the delay after a failed attempt to fetch a module.
 	loadRetry = 100 * time.Millisecond
 )
 
-// BindFirst binds the resolvers that the cluster file names to keyspaces which never had one.
-// Every node does it and all come to the same binding.
+// BindFirst binds the resolvers in the cluster file to keyspaces that have never had one. Every
+// node calls it, and all arrive at the same binding.
 func (r *Resolvers) BindFirst(ctx context.Context, keyspaces []config.Keyspace) {
 	defer r.bindErr.Store(nil)
 	for _, ks := range keyspaces {
@@ -37,7 +37,7 @@ func (r *Resolvers) BindFirst(ctx context.Context, keyspaces []config.Keyspace) 
 			if err == nil {
 				break
 			}
-			r.s.Logger.Error("the keyspace's resolver cannot be bound", "keyspace", ks.Name, "resolver", ks.Resolver, "err", err)
+			r.s.Logger.Error("failed to bind the keyspace's resolver", "keyspace", ks.Name, "resolver", ks.Resolver, "err", err)
 			if e, ok := errors.AsType[*problem.Error](err); !ok || !e.Retryable {
 				break
 			}
@@ -134,10 +134,10 @@ func (r *Resolvers) IgnoredSettings() (out []string) {
 	return out
 }
 
-// LoadActive compiles the active modules, so that the first conflict does not wait for it, and recalls which of
-// them are in quarantine. A node that boots asks for a module that nobody could give once more, for some time: where all nodes start at one
-// time, the one that has it may not have been reached yet.
-func (r *Resolvers) LoadActive(ctx context.Context, boots bool) {
+// LoadActive compiles the active modules so that the first conflict does not have to, and loads
+// their quarantine state. If booting is true, it retries failed fetches until loadTimeout: when all
+// nodes start together, the node that has the module may not be reachable yet.
+func (r *Resolvers) LoadActive(ctx context.Context, booting bool) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	v := r.s.Catalog.View()
@@ -150,7 +150,7 @@ func (r *Resolvers) LoadActive(ctx context.Context, boots bool) {
 			}
 			wg.Go(func() {
 				_, err := r.s.Merger.Load(ctx, b.SHA256)
-				for boots && err != nil && resolver.CodeOf(err) == "" && jobs.Pause(ctx, loadRetry) {
+				for booting && err != nil && resolver.CodeOf(err) == "" && jobs.Pause(ctx, loadRetry) {
 					_, err = r.s.Merger.Load(ctx, b.SHA256)
 				}
 				if err != nil {
@@ -162,7 +162,7 @@ func (r *Resolvers) LoadActive(ctx context.Context, boots bool) {
 	wg.Wait()
 }
 
-// PreloadActive starts to fetch and compile the active modules that could not be had before.
+// PreloadActive fetches and compiles missing active modules in the background.
 func (r *Resolvers) PreloadActive() {
 	v := r.s.Catalog.View()
 	for _, ks := range v.Keyspaces() {
@@ -180,15 +180,16 @@ func (r *Resolvers) preloadTrashed(v *cluster.View) {
 		if t.Resolver == [32]byte{} {
 			continue
 		}
-		if stored, _ := r.shelf.has(t.Resolver); !stored { // an unreadable module is fetched again
+		if stored, _ := r.moduleGC.has(t.Resolver); !stored { // an unreadable module is fetched again
 			r.s.Merger.Preload(t.Resolver)
 		}
 	}
 }
 
-// FollowShadows runs the candidates that the metadata names beside the active versions. Those of following were there
-// the last time, and what has not changed since then is left alone: a peer may have told of a change which the
-// metadata here does not have yet. With prune, others than those that the metadata names are ended.
+// FollowShadows starts and stops shadows to match the cluster metadata. following holds the shadows
+// seen by the previous call and is updated in place. Unchanged entries are skipped, because a peer
+// may have announced a change that the local metadata lacks. If prune is true, all shadows that are
+// not in the metadata are stopped.
 func (r *Resolvers) FollowShadows(following map[string][32]byte, prune bool) {
 	v := r.s.Catalog.View()
 	now := make(map[string][32]byte)
@@ -214,8 +215,8 @@ func (r *Resolvers) FollowShadows(following map[string][32]byte, prune bool) {
 			continue
 		}
 		if err := r.s.Merger.StartShadow(keyspace, candidate); err != nil {
-			r.s.Logger.Warn("a candidate does not run beside the active resolver", "keyspace", keyspace, "err", err)
-			continue // and again later
+			r.s.Logger.Warn("failed to start the shadow resolver", "keyspace", keyspace, "err", err)
+			continue // the next call retries
 		}
 		following[keyspace] = candidate
 	}

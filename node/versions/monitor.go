@@ -19,19 +19,19 @@ import (
 )
 
 const (
-	// watchEvery is the pause between two checks on live conflicts, watchBudget how long one takes, watchKeys how
-	// many conflicted keys it takes values from.
-	watchEvery  = time.Minute
-	watchBudget = 500 * time.Millisecond
-	watchKeys   = 8
-	// watchRounds bounds the check of one conflict; there are not many ways to mix its values.
-	watchRounds = 16
+	// Every monitorInterval, up to monitorKeys conflicts per keyspace are checked within
+	// monitorBudget.
+	monitorInterval = time.Minute
+	monitorBudget   = 500 * time.Millisecond
+	monitorKeys     = 8
+	// monitorRounds limits the check of one conflict, whose values have few combinations.
+	monitorRounds = 16
 )
 
-// Watch goes on checking active resolvers on the conflicts that there are: samples are what the author
-// thought of. It returns when the context ends.
+// Watch periodically checks the active resolvers on real conflicts, because samples cover only the
+// cases that the author thought of. It returns when ctx is done.
 func (r *Resolvers) Watch(ctx context.Context, l *Laws, j *jobs.Job) {
-	t, again := time.NewTicker(watchEvery), time.NewTicker(RetestEvery)
+	t, again := time.NewTicker(monitorInterval), time.NewTicker(RetestEvery)
 	defer t.Stop()
 	defer again.Stop()
 	for {
@@ -47,43 +47,43 @@ func (r *Resolvers) Watch(ctx context.Context, l *Laws, j *jobs.Job) {
 			continue
 		case <-t.C:
 		}
-		j.Work(func() { l.watchAll(ctx) })
+		j.Work(func() { l.monitorAll(ctx) })
 	}
 }
 
-func (l *Laws) watchAll(ctx context.Context) {
+func (l *Laws) monitorAll(ctx context.Context) {
 	v := l.s.View()
 	for _, ks := range v.Keyspaces() {
 		if p := replica.PolicyOf(v, ks); p.Lawful && l.s.Merger.Quarantined(p) == nil {
-			l.watchLaw(ctx, v, ks)
+			l.monitorKeyspace(ctx, v, ks)
 		}
 	}
 }
 
-// watchLaw checks the active version of a keyspace on live siblings. One that breaks a law there is not
-// called any more: the siblings are kept.
-func (l *Laws) watchLaw(ctx context.Context, v *cluster.View, ks cluster.Keyspace) {
+// monitorKeyspace checks the active version on local conflicts and quarantines it if it breaks a
+// law.
+func (l *Laws) monitorKeyspace(ctx context.Context, v *cluster.View, ks cluster.Keyspace) {
 	p := replica.PolicyOf(v, ks)
 	conflicts := l.liveConflicts(v, ks)
 	if len(conflicts) == 0 || !l.s.Merger.Loaded(p.Module) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*watchBudget)
+	ctx, cancel := context.WithTimeout(ctx, 2*monitorBudget)
 	defer cancel()
 	m, err := l.s.Merger.Load(ctx, p.Module)
 	if err != nil {
-		return // merges say so louder
+		return // merges report this error
 	}
 	if r := l.checkConflicts(ctx, ks, m, conflicts); r.Outcome == laws.Unlawful {
-		l.condemn(p, r)
+		l.quarantine(p, r)
 	}
 }
 
-// checkConflicts tests a module on the siblings of each key as they are, until it breaks a law.
+// checkConflicts tests a module on each key's unmodified siblings and stops at the first violation.
 func (l *Laws) checkConflicts(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, conflicts []conflicted) laws.Report {
 	out := laws.Report{Outcome: laws.Untested}
 	for _, c := range conflicts {
-		o := laws.Options{Budget: watchBudget / watchKeys, Rounds: watchRounds, Seed: l.s.Draw(1 << 63), Verbatim: true, Quick: true, ContentTypes: c.types}
+		o := laws.Options{Budget: monitorBudget / monitorKeys, Rounds: monitorRounds, Seed: l.s.Draw(1 << 63), Verbatim: true, Quick: true, ContentTypes: c.types}
 		if l.s.Rounds > 0 {
 			o.Rounds = l.s.Rounds
 		}
@@ -95,11 +95,11 @@ func (l *Laws) checkConflicts(ctx context.Context, ks cluster.Keyspace, m *resol
 	return out
 }
 
-// condemn ends the use of a version that broke a law on values of the keyspace, and keeps the evidence.
-func (l *Laws) condemn(p conflict.Policy, r laws.Report) {
+// quarantine disables a version that broke a law on stored values, and saves the evidence.
+func (l *Laws) quarantine(p conflict.Policy, r laws.Report) {
 	l.s.Logger.Error("a resolver breaks a law on values of the keyspace", "keyspace", p.Keyspace,
 		"resolver", hex.EncodeToString(p.Module[:8]), "violation", r.Violation.String())
-	l.certify(p.Module, r, true)
+	l.storeCertificate(p.Module, r, true)
 	if err := l.s.Merger.Condemn(p, string(problem.ResolverUnlawful), fmt.Sprintf("it broke the law %q on values of the keyspace", r.Violation.Law)); err != nil {
 		l.s.Logger.Error("failed to persist resolver quarantine", "keyspace", p.Keyspace, "err", err)
 	}
@@ -128,12 +128,12 @@ func (l *Laws) liveConflicts(v *cluster.View, ks cluster.Keyspace) (out []confli
 	return out
 }
 
-// Conflicts returns a few keys with siblings that this node holds, from a random partition on.
+// Conflicts returns a few local keys that have siblings, starting at a random partition.
 func (l *Laws) Conflicts(v *cluster.View, ks cluster.Keyspace) []conflict.Conflicted {
 	var keys []store.Ref
 	q := v.Ring.Q()
 	from := int(l.s.Draw(uint64(q)))
-	for i := 0; i < q && len(keys) < watchKeys; i++ {
+	for i := 0; i < q && len(keys) < monitorKeys; i++ {
 		id := store.TreeID{Partition: ring.Partition((from + i) % q), Keyspace: ks.ID()}
 		if root, _ := l.s.Disk.TreeRoot(id); root.IsZero() {
 			continue
@@ -142,15 +142,15 @@ func (l *Laws) Conflicts(v *cluster.View, ks cluster.Keyspace) []conflict.Confli
 			if e.Flags&store.EntrySiblings != 0 {
 				keys = append(keys, store.Ref{Partition: id.Partition, Keyspace: id.Keyspace, Key: e.Key})
 			}
-			return len(keys) < watchKeys
+			return len(keys) < monitorKeys
 		})
 		if err != nil {
-			return nil // told and repaired elsewhere
+			return nil // storage errors are reported and repaired elsewhere
 		}
 	}
 	var out []conflict.Conflicted
 	for _, ref := range keys {
-		if rec, err := l.s.Disk.Get(ref); err == nil { // else as above
+		if rec, err := l.s.Disk.Get(ref); err == nil { // errors are ignored, as above
 			out = append(out, conflict.Conflicted{Key: ref.Key, Versions: rec.Object.WithoutMarkers().Versions})
 		}
 	}

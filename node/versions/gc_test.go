@@ -16,7 +16,7 @@ import (
 
 const hour = time.Hour
 
-// sweep has the sweep come after a while, and returns how many modules are left.
+// sweep advances the clock, runs a sweep and returns the number of remaining modules.
 func (f *fixture) sweep(t *testing.T, after time.Duration) int {
 	t.Helper()
 	f.late += after
@@ -40,8 +40,8 @@ func (f *fixture) candidate(t *testing.T, module []byte) string {
 	return up.SHA256
 }
 
-// TestSweepKeepsWhatIsNeeded: the active version, the history, and the candidate that runs as a shadow stay for as
-// long as they are that; a candidate for a week from when it was wanted last.
+// The active version, the history and the shadow are kept. A candidate is kept for a week after its
+// last use.
 func TestSweepKeepsWhatIsNeeded(t *testing.T) {
 	f := newFixture(t)
 	for i := range byte(2) {
@@ -94,7 +94,7 @@ func TestSweepKeepsWhatIsNeeded(t *testing.T) {
 	if n := f.sweep(t, CandidateLife); n != 2 || f.has(selecting(3)) || !f.has(selecting(0)) || !f.has(selecting(1)) {
 		t.Fatalf("%d left", n)
 	}
-	// What was removed can come again, and back to what is kept one can always go.
+	// A removed module can be uploaded again, and a rollback to a kept one works.
 	f.candidate(t, selecting(2))
 	if _, err := f.Rollback(t.Context(), "notes", 1); err != nil {
 		t.Fatal(err)
@@ -115,8 +115,8 @@ func TestSweepKeepsWhatIsNeeded(t *testing.T) {
 	}
 }
 
-// TestSweepKeepsPartsTogether: a version with a configuration is three things on the disk, which go together; the
-// module alone may be needed by another version.
+// A version's manifest, module and configuration are removed together, unless another version
+// shares the module.
 func TestSweepKeepsPartsTogether(t *testing.T) {
 	f := newFixture(t)
 	module, config := selecting(1), []byte("A1")
@@ -151,8 +151,8 @@ func TestSweepKeepsPartsTogether(t *testing.T) {
 	}
 }
 
-// TestHistoryIsKeptSoFar: of a long history the latest modules can be gone back to; an older one is said to be gone.
-func TestHistoryIsKeptSoFar(t *testing.T) {
+// A rollback works for recent versions, and reports older ones as missing.
+func TestHistoryRetention(t *testing.T) {
 	f := newFixture(t)
 	for i := range byte(keptVersions + 2) {
 		if err := f.upload(t, selecting(i)); err != nil {
@@ -176,7 +176,7 @@ func TestHistoryIsKeptSoFar(t *testing.T) {
 }
 
 func TestUnusedGolden(t *testing.T) {
-	b, err := unused{"ab": 1700000000000}.append(nil)
+	b, err := unusedModules{"ab": 1700000000000}.append(nil)
 	if err != nil || string(b) != "\x01"+`{"ab":1700000000000}` {
 		t.Fatalf("%q, %v", b, err)
 	}
@@ -184,7 +184,7 @@ func TestUnusedGolden(t *testing.T) {
 		t.Fatalf("%v, %v", got, err)
 	}
 	for _, bad := range []string{"\x02{}", "\x01", "\x01[]", "\x01null"} {
-		if _, err := decodeUnused([]byte(bad)); !errors.Is(err, errUnused) {
+		if _, err := decodeUnused([]byte(bad)); !errors.Is(err, errMalformedUnused) {
 			t.Errorf("%q: %v", bad, err)
 		}
 	}

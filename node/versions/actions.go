@@ -16,15 +16,15 @@ import (
 	"dynamo/node/wire"
 )
 
-// actTimeout bounds how long a person's word about a resolver waits for a member.
-const actTimeout = 3 * time.Second
+// actionTimeout limits how long an operator's action waits for each member.
+const actionTimeout = 3 * time.Second
 
-// act does on this node what somebody asked any node to have done on all.
-func (r *Resolvers) act(m *wire.ResolverAct) (*wire.ResolverActReply, error) {
+// applyAction performs a cluster-wide resolver action on this node.
+func (r *Resolvers) applyAction(m *wire.ResolverAct) (*wire.ResolverActReply, error) {
 	v := r.s.Catalog.View()
 	ks, ok := v.Keyspace(m.Keyspace)
 	if !ok {
-		return nil, &problem.Error{Code: problem.KeyspaceUnknown, Detail: "there is no such keyspace here", Retryable: true}
+		return nil, &problem.Error{Code: problem.KeyspaceUnknown, Detail: "the keyspace does not exist on this node", Retryable: true}
 	}
 	switch m.Act {
 	case wire.ActRelease:
@@ -49,25 +49,25 @@ func (r *Resolvers) act(m *wire.ResolverAct) (*wire.ResolverActReply, error) {
 		b, err := json.Marshal(report)
 		return &wire.ResolverActReply{Done: true, Report: b}, err
 	}
-	return nil, &problem.Error{Code: problem.BadRequest, Detail: "not something that can be done about a resolver"}
+	return nil, &problem.Error{Code: problem.BadRequest, Detail: "unknown resolver action"}
 }
 
-// everywhere has all members do something about a resolver, side by side, this node included. The answers are in
-// the order of the members.
-func (r *Resolvers) everywhere(ctx context.Context, m *wire.ResolverAct) []peer.Result[*wire.ResolverActReply] {
-	ctx, cancel := context.WithTimeout(ctx, actTimeout)
+// broadcastAction runs an action concurrently on all members, including this node. The results are
+// in member order.
+func (r *Resolvers) broadcastAction(ctx context.Context, m *wire.ResolverAct) []peer.Result[*wire.ResolverActReply] {
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 	send := peer.TransportFunc(func(ctx context.Context, member string, _ wire.Message) (wire.Message, error) {
 		if member == r.s.Self {
-			return r.act(m)
+			return r.applyAction(m)
 		}
 		return r.s.Transport.Call(ctx, member, m)
 	})
 	return peer.Broadcast[*wire.ResolverActReply](ctx, send, cluster.IDs(r.s.Catalog.View().Members), m)
 }
 
-// Release lets the active version be called again by all nodes that have it in quarantine. A node that cannot be
-// told keeps it there until it hears of the release from the metadata.
+// Release lifts the quarantine of the active version on all nodes. An unreachable node lifts it
+// when it receives the updated metadata.
 func (r *Resolvers) Release(ctx context.Context, keyspace string) (schema.ResolverRelease, error) {
 	v := r.s.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
@@ -79,17 +79,17 @@ func (r *Resolvers) Release(ctx context.Context, keyspace string) (schema.Resolv
 		return schema.ResolverRelease{}, &problem.Error{Code: problem.NotFound, Detail: "the keyspace has no resolver"}
 	}
 	out := schema.ResolverRelease{Released: []string{}}
-	for _, a := range r.everywhere(ctx, &wire.ResolverAct{Act: wire.ActRelease, Keyspace: keyspace, SHA256: p.Module}) {
+	for _, a := range r.broadcastAction(ctx, &wire.ResolverAct{Act: wire.ActRelease, Keyspace: keyspace, SHA256: p.Module}) {
 		switch {
 		case a.Err != nil:
-			r.s.Logger.Warn("a member was not told to release the resolver", "keyspace", keyspace, "member", a.Node, "err", a.Err)
+			r.s.Logger.Warn("failed to release the resolver on a member", "keyspace", keyspace, "member", a.Node, "err", a.Err)
 			out.Unheard = append(out.Unheard, a.Node)
 		case a.Reply.Done:
 			out.Released = append(out.Released, a.Node)
 		}
 	}
 	slices.Sort(out.Released)
-	// Last, so that the members above could say whether they had it in quarantine.
+	// Update the metadata last, so that the members could report whether they had a quarantine.
 	if err := r.s.Bindings.Release(ctx, keyspace); err != nil {
 		return out, coordinator.MetadataError(err)
 	}

@@ -1,0 +1,123 @@
+package versions
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/conflict"
+	"dynamo/node/peer"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+	"dynamo/resolver"
+)
+
+// distributeTimeout bounds how long an upload waits for the other members to compile a module.
+const distributeTimeout = 20 * time.Second
+
+// storeAndCompile stores a version locally and loads it into the Merger. If retry is true, an
+// earlier compilation failure is forgotten first.
+func (r *Resolvers) storeAndCompile(ctx context.Context, id [32]byte, module, config []byte, retry bool) (*resolver.Module, error) {
+	if err := r.s.Merger.Check(module); err != nil {
+		return nil, err
+	}
+	blobs := [][]byte{module}
+	if len(config) > 0 {
+		if len(config) > r.s.Limits.ResolverModuleBytes {
+			return nil, &resolver.Error{Code: resolver.CodeTooLarge, Message: fmt.Sprintf("configuration of %d bytes, limit %d", len(config), r.s.Limits.ResolverModuleBytes)}
+		}
+		blobs = append(blobs, config, resolver.Manifest(module, config))
+	}
+	for _, b := range blobs {
+		sha := sha256.Sum256(b)
+		r.markUsed(sha) // before storing it, so that a concurrent sweep keeps it
+		if err := r.s.Modules.PutModule(sha, b); err != nil {
+			return nil, fmt.Errorf("store module: %w", err)
+		}
+	}
+	if retry {
+		// Failed trials are keyed by the module's hash, without the configuration.
+		for _, sha := range [][32]byte{sha256.Sum256(module), id} {
+			if err := r.s.Merger.Retry(sha); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return r.s.Merger.Load(ctx, id)
+}
+
+// modulePutError converts a load error to the response for the peer that sent the module.
+func modulePutError(err error) error {
+	switch code := resolver.CodeOf(err); {
+	case code == "":
+		return err
+	case isTransient(code):
+		return &problem.Error{Code: problem.Overloaded, Detail: err.Error(), Retryable: true}
+	}
+	return &problem.Error{Code: problem.ResolverInvalid, Detail: err.Error()}
+}
+
+// distribute makes all reachable members store and compile a module concurrently. It fails if any
+// of them rejects the module or does not finish, because that member would return siblings where
+// the others merge. Members that are unreachable or starting fetch the module later.
+func (r *Resolvers) distribute(ctx context.Context, m *wire.ModulePut) error {
+	ctx, cancel := context.WithTimeout(ctx, distributeTimeout)
+	defer cancel()
+	members := slices.DeleteFunc(cluster.IDs(r.s.Catalog.View().Members), func(id string) bool {
+		return id == r.s.Self || !r.s.Members.Reachable(id)
+	})
+	var cause *problem.Error
+	var details []string
+	for _, res := range peer.Broadcast[*wire.Ack](ctx, r.s.Transport, members, m) {
+		if res.Err == nil {
+			continue
+		}
+		e, ok := errors.AsType[*problem.Error](r.distributeError(res.Node, res.Err))
+		if !ok {
+			continue
+		}
+		details = append(details, fmt.Sprintf("node %s: %s", res.Node, e.Detail))
+		if cause == nil || e.Code == problem.ResolverInvalid {
+			cause = e
+		}
+	}
+	if cause == nil {
+		return nil
+	}
+	slices.Sort(details)
+	return &problem.Error{Code: cause.Code, Retryable: cause.Retryable, Detail: "nothing was activated: " + strings.Join(details, "; ")}
+}
+
+// prepareVersion compiles a previously uploaded version on this node and all reachable members.
+func (r *Resolvers) prepareVersion(ctx context.Context, id [32]byte) error {
+	module, config, err := conflict.Parts(ctx, r.Fetch, id)
+	if errors.Is(err, errModuleNotFound) {
+		return &problem.Error{Code: problem.NotFound, Detail: err.Error(), Err: err}
+	}
+	if err != nil {
+		return &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
+	}
+	if _, err := r.storeAndCompile(ctx, id, module, config, true); err != nil {
+		return resolverError(err)
+	}
+	return r.distribute(ctx, &wire.ModulePut{Module: module, Config: config})
+}
+
+// distributeError classifies a member's failure to compile a module. It returns nil if the member
+// is unavailable and will fetch the module later.
+func (r *Resolvers) distributeError(member string, err error) error {
+	e, responded := errors.AsType[*problem.Error](err)
+	switch {
+	case responded && e.Code == problem.ResolverInvalid:
+		return &problem.Error{Code: problem.ResolverInvalid, Detail: e.Detail, Err: err}
+	case responded && e.Code == problem.NotReady, !responded && !r.s.Members.Reachable(member), errors.Is(err, peer.ErrUnreachable):
+		r.s.Logger.Warn("failed to send a resolver module; the member will fetch it later", "member", member, "err", err)
+		return nil
+	}
+	return &problem.Error{Code: problem.NotReady, Detail: "has not compiled the module yet: " + err.Error(), Retryable: true, Err: err}
+}
