@@ -2,8 +2,7 @@ package fuel
 
 import "slices"
 
-// nodeKind says why an instruction is a node: because control can leave the
-// straight line there, or because the rewriter changes it.
+// nodeKind classifies the instructions that affect control flow or must be rewritten.
 type nodeKind uint8
 
 const (
@@ -20,44 +19,45 @@ const (
 	nodeCall
 	nodeCallIndirect
 	nodeRefFunc
-	nodeBulk // works on as many bytes or entries as its operand says
+	nodeBulk // its operand is a number of bytes or table entries
 	nodeNaN  // its result needs the canonical NaN
 	nodeRem  // a remainder: see rem.go
 )
 
 // Properties of a node that opens a block.
 const (
-	flagBranched = 1 << iota // a branch leads to its end
-	flagTable                // a br_table leads to it, which for all but a loop means its end
-	flagThenLeft             // of an if without else: no way leads from the arm to the end
-	flagLong                 // a call or the like after which the fuel is looked at; result of charges
-	flagQuiet                // a loop without calls
-	flagDispatch             // a loop whose charges stand where its br_table leads
+	flagBranched  = 1 << iota // a branch targets its end
+	flagTable                 // a br_table targets it
+	flagThenExits             // an if without else whose arm never reaches the end
+	flagLong                  // a call or bulk operation followed by a fuel check; set by charges
+	flagNoCalls               // a loop without calls
+	flagDispatch              // a loop that is charged at the targets of its br_table
 )
 
-// node is an instruction of interest. Node 0 stands for the function's
-// beginning and its last node for the function's end.
+// node is an instruction that the rewriter tracks. The first and last nodes of a function represent
+// its entry and its end.
 type node struct {
 	kind    nodeKind
 	aux     uint8 // type of a NaN, opcode of bulk work or of a remainder
 	flags   uint8
 	at, end int32 // the instruction is module[at:end]
-	run     int32 // price of the plain instructions since the node before
-	// a and b are, for what opens a block: the nodes of end and else (0: none);
-	// for else, end and branches: the node that opens the block; for br_table:
-	// its targets[a:b]; for calls and ref.func: the function.
-	a, b   int32
-	height int32 // of the operand stack, or above
-	charge int32 // fuel to take right after it; result of charges
-	extra  int32 // fuel to take at the end of the block, for the way to the br_table that leads there
-	dist   int32 // used by charges
-	other  int32 // used by charges
-	seen   int64 // calls before it
-	level  int32 // of its label in the rewritten code
+	run     int32 // price of the plain instructions since the previous node
+	// The meaning of a and b depends on kind:
+	//   - block, loop, if: the end node and the else node (0 if there is none)
+	//   - else, end, br, br_if: a is the node that opens the block
+	//   - br_table: the targets are flow.targets[a:b]
+	//   - call, ref.func: a is the function index
+	a, b        int32
+	height      int32 // upper bound on the operand stack height
+	charge      int32 // fuel to deduct after the instruction; set by charges
+	extra       int32 // charge at the block's end for the path to a br_table that targets it
+	endPrice    int32 // price from the block's end to the next charge
+	elsePrice   int32 // price from the else arm to the next charge
+	callsBefore int64 // number of calls before this node
+	level       int32 // nesting level of its label in the rewritten code
 }
 
-// flow is what the walk over a function leaves: its nodes, and what is needed
-// to charge and rewrite it.
+// flow is the control flow analysis of one function.
 type flow struct {
 	cost
 	nodes        []node
@@ -67,7 +67,7 @@ type flow struct {
 	branches     int // targets of br_table
 	instructions int64
 	changed      []int32 // for each local, the number of nodes before the last change
-	mentions     int64   // calls so far
+	callCount    int64   // calls so far
 	calls        bool    // may call a function with a body
 	hosts        bool    // calls imports
 	loops        bool
@@ -83,13 +83,13 @@ func (f *flow) reset(types []Signature) {
 	}
 }
 
-// change notes that a local changes: its new value may need a place, and so may, once for each block that is open, the one that
-// it has where ways meet.
-func (f *flow) change(local int) {
-	f.places++
+// setLocal accounts for an assignment to a local. The new value may need a spill slot, and so may
+// the merged value at each enclosing block.
+func (f *flow) setLocal(local int) {
+	f.spillSlots++
 	before := f.changed[local]
 	for i := len(f.open) - 1; i > 0 && f.open[i] >= before; i-- {
-		f.places++
+		f.spillSlots++
 	}
 	f.changed[local] = int32(len(f.nodes))
 }
@@ -101,7 +101,7 @@ func (f *flow) add(n node) *node {
 	return &f.nodes[len(f.nodes)-1]
 }
 
-// code reads the code section for the first time.
+// code makes the first pass over the code section.
 func (m *module) code() {
 	if size := m.c.end - m.c.pos; size > maxCodeBytes {
 		m.c.fail(CodeTooComplex, "code of %d bytes, limit %d", size, maxCodeBytes)
@@ -136,8 +136,8 @@ func (m *module) body() {
 	m.c.end = outer
 }
 
-// localEntries reads the run-length encoded locals: the five bytes of a run
-// can stand for 2^32 - 1 of them. Parameters are locals too.
+// localEntries reads the run-length encoded locals, where a few bytes can declare 2^32 - 1 of them.
+// Parameters count as locals.
 func (m *module) localEntries(b *body, typ uint32) {
 	params, _ := m.types[typ].split()
 	total := int64(len(params))
@@ -160,8 +160,7 @@ func (m *module) localEntries(b *body, typ uint32) {
 	}
 }
 
-// walk reads the instructions of a function, which has to end with its body,
-// and leaves its nodes in m.flow.
+// walk reads the instructions of a function into m.flow. They must fill the body exactly.
 func (m *module) walk(b body) {
 	f := &m.flow
 	f.reset(m.types)
@@ -184,8 +183,8 @@ func (m *module) walk(b body) {
 // instruction reads one instruction.
 func (m *module) instruction(f *flow, b body) {
 	at := m.c.pos
-	if f.instructions++; f.instructions%keepEvery == 0 {
-		f.keep()
+	if f.instructions++; f.instructions%spillInterval == 0 {
+		f.countSpills()
 	}
 	switch op := m.c.byte(); op {
 	case opBlock, opLoop, opIf, opElse, opEnd:
@@ -193,13 +192,13 @@ func (m *module) instruction(f *flow, b body) {
 	case opBr, opBrIf, opBrTable, opReturn, opUnreachable:
 		m.jump(f, op, at)
 	case opCall, opCallIndirect, opRefFunc:
-		m.mention(f, op, at)
+		m.functionUse(f, op, at)
 	case opMemoryGrow:
 		m.c.zero()
 		m.bulk(f, op, at)
 	case opLocalSet, opLocalTee:
 		if l := m.c.index("local", int(b.locals)); m.c.err == nil {
-			f.change(int(l))
+			f.setLocal(int(l))
 		}
 		f.push(stackEffect(op))
 		f.run += price(op)
@@ -223,7 +222,7 @@ func (m *module) instruction(f *flow, b body) {
 		}
 	}
 	if len(f.nodes) > maxNodes {
-		m.c.fail(CodeTooComplex, "more than %d branches, calls and the like", maxNodes)
+		m.c.fail(CodeTooComplex, "more than %d branches, calls and other instrumented instructions", maxNodes)
 	}
 	m.checkCost(f)
 }
@@ -241,7 +240,7 @@ func (m *module) checkCost(f *flow) {
 	}
 }
 
-// structure reads the rest of an instruction that opens, parts or closes a block.
+// structure reads the rest of a block, loop, if, else or end instruction.
 func (m *module) structure(f *flow, op byte, at int) {
 	switch op {
 	case opBlock, opLoop, opIf:
@@ -254,7 +253,7 @@ func (m *module) structure(f *flow, op byte, at int) {
 		}
 		f.nodes[top].b = int32(len(f.nodes))
 		f.add(node{kind: nodeElse, a: top, at: int32(at), end: int32(m.c.pos)})
-		f.other()
+		f.enterElse()
 		f.dead = false
 	case opEnd:
 		top := f.open[len(f.open)-1]
@@ -262,10 +261,10 @@ func (m *module) structure(f *flow, op byte, at int) {
 		n := &f.nodes[top]
 		n.a = int32(len(f.nodes))
 		if n.kind == nodeIf && n.b == 0 && f.dead && n.flags&flagBranched == 0 {
-			n.flags |= flagThenLeft
+			n.flags |= flagThenExits
 		}
-		if n.kind == nodeLoop && n.seen == f.mentions {
-			n.flags |= flagQuiet
+		if n.kind == nodeLoop && n.callsBefore == f.callCount {
+			n.flags |= flagNoCalls
 			f.temps[slotFuel] = true
 		}
 		f.add(node{kind: nodeEnd, a: top, at: int32(at), end: int32(m.c.pos)})
@@ -296,10 +295,10 @@ func (m *module) opening(f *flow, op byte, at int) {
 		weight = weightBranch
 	}
 	f.open = append(f.open, int32(len(f.nodes)))
-	f.add(n).seen = f.mentions
+	f.add(n).callsBefore = f.callCount
 	f.cost.open(t)
 	frame := f.bases[len(f.bases)-1]
-	f.places += frame.params + frame.results
+	f.spillSlots += frame.params + frame.results
 	f.at(weight)
 }
 
@@ -314,7 +313,7 @@ func (m *module) label(f *flow) int32 {
 	return target
 }
 
-// jump reads the rest of an instruction that leaves the straight line.
+// jump reads the rest of a branch, return or unreachable instruction.
 func (m *module) jump(f *flow, op byte, at int) {
 	n := node{at: int32(at)}
 	switch op {
@@ -368,11 +367,11 @@ func (m *module) branchTable(f *flow, n *node) {
 	}
 }
 
-// straight says that control goes on after the node, whatever happens, and that the node costs nothing by itself.
+// straight reports whether the node always falls through and has no price of its own.
 func (n *node) straight() bool { return n.kind == nodeBlock || n.kind == nodeRem }
 
-// dispatch looks whether the way from a loop's head to a br_table is straight.
-// Then the places where the table leads pay for it, and the head does not.
+// dispatch detects a loop whose head leads directly to a br_table, and moves the head's charge to
+// the table's targets.
 func (f *flow) dispatch(table *node) {
 	units := f.run
 	i := len(f.nodes) - 1
@@ -401,11 +400,11 @@ func (f *flow) dispatch(table *node) {
 	}
 }
 
-// mention reads the rest of an instruction that names a function or calls one.
-func (m *module) mention(f *flow, op byte, at int) {
+// functionUse reads the rest of a call, call_indirect or ref.func instruction.
+func (m *module) functionUse(f *flow, op byte, at int) {
 	n := node{at: int32(at)}
 	if op != opRefFunc {
-		f.mentions++
+		f.callCount++
 	}
 	switch op {
 	case opRefFunc:
@@ -419,14 +418,14 @@ func (m *module) mention(f *flow, op byte, at int) {
 		}
 		f.calls = f.calls || int(n.a) >= m.imported
 		f.hosts = f.hosts || int(n.a) < m.imported
-		f.across()
+		f.countCall()
 		f.results(int64(m.functions[n.a]))
 	case opCallIndirect:
 		n.kind = nodeCallIndirect
 		t := m.c.index("type", len(m.types))
 		m.c.index("table", len(m.tables))
 		f.calls = true
-		f.across()
+		f.countCall()
 		f.push(-1)
 		f.results(int64(t))
 	}
@@ -434,28 +433,27 @@ func (m *module) mention(f *flow, op byte, at int) {
 	f.add(n)
 }
 
-// results are what a call leaves on the stack in place of its arguments.
+// results replaces a call's arguments with its results on the operand stack.
 func (f *flow) results(t int64) {
 	params, results := f.arity(t)
 	f.push(-params)
-	f.old = min(f.old, f.height)
-	f.keep()
+	f.spilledHeight = min(f.spilledHeight, f.height)
+	f.countSpills()
 	f.push(results)
-	f.places += params + results // those for which there is no register
+	f.spillSlots += params + results // they may not fit in registers
 }
 
-// bulk notes an instruction that works on as many bytes or entries as the
-// operand on top of the stack says: code is its number on the 0xFC page, or
-// opMemoryGrow.
+// bulk records an instruction whose top operand is a size. code is its opcode after the 0xFC
+// prefix, or opMemoryGrow.
 func (m *module) bulk(f *flow, code byte, at int) {
 	f.bulks = true
-	m.long = m.long || splits(code)
+	m.needsChunking = m.needsChunking || splits(code)
 	f.temps[nanSlot(I32)] = true
 	f.at(weightBulk)
 	f.add(node{kind: nodeBulk, aux: code, at: int32(at), end: int32(m.c.pos)})
 }
 
-// instructionFC reads the rest of an instruction of the 0xFC page.
+// instructionFC reads the rest of an instruction with the 0xFC prefix.
 func (m *module) instructionFC(f *flow, at int) {
 	op := m.c.byte()
 	f.run++
@@ -486,7 +484,7 @@ func (m *module) instructionFC(f *flow, at int) {
 		m.c.unsupported(wideArithmetic, "opcode 0xfc %#x", op)
 		return
 	default:
-		m.c.fail(CodeUnsupported, "opcode 0xfc %#x is not one of WebAssembly 2.0", op)
+		m.c.fail(CodeUnsupported, "opcode 0xfc %#x is not part of WebAssembly 2.0", op)
 		return
 	}
 	switch op {
@@ -497,9 +495,8 @@ func (m *module) instructionFC(f *flow, at int) {
 	f.push(stackEffectFC(uint32(op)))
 }
 
-// readFD reads an opcode of the 0xFD page. It is a LEB128 number, but
-// compilers read one byte and take what follows for a nop: only the shortest
-// encoding means the same to all.
+// readFD reads an opcode after the 0xFD prefix. It is LEB128-encoded, but some compilers read one
+// byte and treat the next as a nop, so only the shortest encoding is unambiguous.
 func (c *cursor) readFD() uint32 {
 	op := uint32(c.byte())
 	c.vectors = true
@@ -516,7 +513,7 @@ func (c *cursor) readFD() uint32 {
 	return op
 }
 
-// instructionFD reads the rest of an instruction of the 0xFD page.
+// instructionFD reads the rest of an instruction with the 0xFD prefix.
 func (m *module) instructionFD(f *flow, at int) {
 	op := m.c.readFD()
 	m.immediate(immediateOfFD(op), "0xfd", op, body{})
@@ -531,15 +528,15 @@ func (m *module) instructionFD(f *flow, at int) {
 	}
 }
 
-// nextIgnoresNaNBits looks at the next instruction, which takes what is on top
-// of the stack.
+// nextIgnoresNaNBits reports whether the next instruction consumes the top of the stack and treats
+// all NaNs alike.
 func (m *module) nextIgnoresNaNBits() bool {
 	rest := m.c.b[m.c.pos:m.c.end]
 	return len(rest) > 0 && ignoresNaNBits(rest[0]) || len(rest) > 1 && rest[0] == opPrefixFC && rest[1] <= 7
 }
 
-// nextReadsLanes does the same for vectors: the next instruction has to see
-// the same lanes, or the bits of a NaN could be taken for a number.
+// nextReadsLanes is nextIgnoresNaNBits for vectors. The next instruction must use the same lane
+// shape, or it could interpret the bits of a NaN as a number.
 func (m *module) nextReadsLanes(l lanes) bool {
 	rest := m.c.b[m.c.pos:m.c.end]
 	if len(rest) < 2 || rest[0] != opPrefixFD {
@@ -559,7 +556,7 @@ func (m *module) nextReadsLanes(l lanes) bool {
 	}
 }
 
-// immediate reads what follows an opcode.
+// immediate reads the immediate operands of an opcode.
 func (m *module) immediate(imm immediate, page string, op uint32, b body) {
 	switch imm {
 	case immLocal:
@@ -595,8 +592,8 @@ func (m *module) immediate(imm immediate, page string, op uint32, b body) {
 		m.c.refType()
 	case immUnknown:
 		if page == "" {
-			m.c.opcode(byte(op))
+			m.c.failOpcode(byte(op))
 		}
-		m.c.fail(CodeUnsupported, "opcode %s %#x is not one of WebAssembly 2.0", page, op)
+		m.c.fail(CodeUnsupported, "opcode %s %#x is not part of WebAssembly 2.0", page, op)
 	}
 }

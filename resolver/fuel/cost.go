@@ -1,16 +1,14 @@
 package fuel
 
-// The compiler's time for one function grows with the square of the number of
-// basic blocks and with the number of values that live across them. Both were
-// measured on wazero v1.12.0 with functions made to be slow:
+// The time to compile a function grows with the square of the number of basic blocks, and with the
+// number of values that are live across them. Measurements of worst cases on wazero v1.12.0:
 //
 //	8000 x `if end` 0.9 s, 8000 x `i32.const br_if` 0.6 s, 2500 x memory.fill 0.6 s
-//	1000 locals alive across 2000 loops with a call 6 s, 100 locals 0.3 s
-//	5000 locals alive across 5000 calls 5 s
+//	1000 locals live across 2000 loops with a call 6 s, 100 locals 0.3 s
+//	5000 locals live across 5000 calls 5 s
 //
-// so that a function of weight w takes, with the values that are alive at each
-// block (times its weight) and at each call added up, about w*w + 700*alive nanoseconds at worst. Code that a
-// compiler emits takes far less, since most of its values do not live long.
+// A function therefore takes at most about weight*weight + 700*alive nanoseconds, with the fields
+// of cost. Real code takes far less, because most of its values are short-lived.
 const (
 	weightBlock  = 2
 	weightBranch = 4
@@ -18,26 +16,27 @@ const (
 	aliveNs      = 700
 )
 
-// cost adds up what the walk over one function finds.
+// cost estimates the compile time and frame size of one function.
 type cost struct {
 	types  []Signature
-	locals int64 // with the mutable globals, which a call makes the compiler load again
+	locals int64 // includes mutable globals, which are reloaded after each call
 	weight int64
-	alive  int64 // values at every block, times its weight, and at every call
-	height int64 // of the operand stack, or above
+	alive  int64 // sum of the live values at each block (times its weight) and each call
+	height int64 // upper bound on the operand stack height
 	bases  []frame
-	// places counts values that may need a place in the function's frame: see keep. old is how many values at the bottom of
-	// the operand stack are among them.
-	places, old int64
+	// spillSlots counts the values that may be spilled to the frame; see countSpills. spilledHeight
+	// is the number of values at the bottom of the operand stack that are already counted.
+	spillSlots, spilledHeight int64
 }
 
-// keep counts the values that are on the operand stack and were not at the last call. The compiler gives a place in the frame
-// to each value, for ever, that it takes out of its register while it is needed: around a call, at the end of a block, and
-// when registers are scarce. Then it takes the value that is needed last, so it never takes one that is gone within keepEvery
-// instructions.
-func (c *cost) keep() {
-	c.places += max(c.height-c.old, 0)
-	c.old = c.height
+// countSpills counts the values pushed since its last call that are still on the operand stack.
+//
+// The compiler allocates a permanent frame slot for each live value that it evicts from a register:
+// around calls, at the end of a block, and under register pressure. Under pressure it evicts the
+// value that is needed last, so never one that is consumed within spillInterval instructions.
+func (c *cost) countSpills() {
+	c.spillSlots += max(c.height-c.spilledHeight, 0)
+	c.spilledHeight = c.height
 }
 
 // frame is a block that is open.
@@ -52,10 +51,10 @@ func (c *cost) at(weight int64) {
 	c.alive += weight * (c.locals + c.height)
 }
 
-// across counts a call, around which the values alive must be kept in memory.
-func (c *cost) across() { c.alive += c.locals + c.height }
+// countCall accounts for a call, which spills all live values.
+func (c *cost) countCall() { c.alive += c.locals + c.height }
 
-// ns estimates the worst time to compile what was seen so far.
+// ns estimates the worst-case compile time of the instructions read so far.
 func (c *cost) ns() int64 { return c.weight*c.weight + aliveNs*c.alive }
 
 // arity counts the parameters and results of a function type.
@@ -79,8 +78,8 @@ func (c *cost) open(blockType int64) {
 	c.bases = append(c.bases, f)
 }
 
-// other begins the second arm of an if.
-func (c *cost) other() {
+// enterElse begins the else arm of an if.
+func (c *cost) enterElse() {
 	if n := len(c.bases); n > 0 {
 		c.height = c.bases[n-1].base + c.bases[n-1].params
 	}
@@ -94,7 +93,7 @@ func (c *cost) close() {
 	}
 }
 
-// leave follows an instruction after which the code is unreachable.
+// leave resets the stack height after an unconditional jump.
 func (c *cost) leave() {
 	c.height = 0
 	if n := len(c.bases); n > 0 {
@@ -104,11 +103,11 @@ func (c *cost) leave() {
 
 func (c *cost) push(n int64) {
 	c.height = max(c.height+n, 0)
-	c.old = min(c.old, max(c.height-1, 0)) // the top may be a result
+	c.spilledHeight = min(c.spilledHeight, max(c.height-1, 0)) // the top may be a result
 }
 
-// stackEffect is how much higher the operand stack is after a one-byte opcode
-// that is neither control nor call.
+// stackEffect returns the change in stack height for a one-byte opcode other than control flow and
+// calls.
 func stackEffect(op byte) int64 {
 	switch {
 	case op == 0x20, op == opGlobalGet, op == 0x3f, op >= opI32Const && op <= opF64Const, op == opRefNull, op == opRefFunc:
@@ -126,7 +125,7 @@ func stackEffect(op byte) int64 {
 	}
 }
 
-// stackEffectFC is the same for the 0xFC page.
+// stackEffectFC is stackEffect for opcodes with the 0xFC prefix.
 func stackEffectFC(op uint32) int64 {
 	switch {
 	case op == 8, op == 10, op == 11, op == 12, op == 14, op == 17:
@@ -140,9 +139,8 @@ func stackEffectFC(op uint32) int64 {
 	}
 }
 
-// stackEffectFD is the same for vectors, where operations of two or three
-// operands beyond the bitwise ones count as if they had one: more than the truth
-// is safe here.
+// stackEffectFD is stackEffect for vector opcodes. Most arithmetic is treated as unary, because
+// overestimating the height is safe.
 func stackEffectFD(op uint32) int64 {
 	switch {
 	case op == opV128Const:

@@ -5,11 +5,10 @@ import (
 	"unicode/utf8"
 )
 
-// cursor reads a WebAssembly binary from left to right and never beyond end.
-// After the first error it stays where it is, all it returns is zero, and err
-// tells what was wrong.
+// cursor reads a WebAssembly binary up to end. Errors are sticky: after the first one, reads return
+// zero and do not advance.
 type cursor struct {
-	vectors  bool // there are values of 16 bytes
+	vectors  bool // the module uses v128 values
 	b        []byte
 	pos      int
 	end      int
@@ -64,13 +63,13 @@ func (c *cursor) u32() uint32 {
 	return 0
 }
 
-// signed reads a signed LEB128 number of at most so many bits.
+// signed reads a signed LEB128 number of the given bit width.
 func (c *cursor) signed(bits int) int64 {
 	var v int64
 	for shift := 0; shift < bits; shift += 7 {
 		b := c.byte()
 		if left := bits - shift; left < 7 {
-			// The bits beyond have to repeat the sign.
+			// The unused bits must be a sign extension.
 			if sign := int8(b<<1) >> left; b >= 0x80 || sign != 0 && sign != -1 {
 				break
 			}
@@ -94,7 +93,7 @@ func (c *cursor) zero() {
 	}
 }
 
-// index reads the index of something of which there are so many.
+// index reads an index that must be less than total.
 func (c *cursor) index(what string, total int) uint32 {
 	i := c.u32()
 	if c.err == nil && int64(i) >= int64(total) {
@@ -151,7 +150,7 @@ func (c *cursor) valueType() ValueType {
 	t := ValueType(c.byte())
 	c.vectors = c.vectors || t == V128
 	if c.err == nil && !t.known() {
-		c.typeByte("value type", byte(t))
+		c.failType("value type", byte(t))
 	}
 	return t
 }
@@ -159,25 +158,24 @@ func (c *cursor) valueType() ValueType {
 func (c *cursor) refType() ValueType {
 	t := ValueType(c.byte())
 	if c.err == nil && !t.reference() {
-		c.typeByte("reference type", byte(t))
+		c.failType("reference type", byte(t))
 	}
 	return t
 }
 
-// bounds reads the limits of a memory or table; without a maximum, most is
-// 2^32 - 1.
-func (c *cursor) bounds() (least, most uint32) {
+// bounds reads the limits of a memory or table. The default maximum is 2^32 - 1.
+func (c *cursor) bounds() (minSize, maxSize uint32) {
 	flag := c.byte()
-	if c.err == nil && flag > boundsMost {
-		c.limitsFlag(flag)
+	if c.err == nil && flag > boundsHasMax {
+		c.failLimits(flag)
 		return 0, 0
 	}
-	least, most = c.u32(), 1<<32-1
-	if flag == boundsMost {
-		most = c.u32()
+	minSize, maxSize = c.u32(), 1<<32-1
+	if flag == boundsHasMax {
+		maxSize = c.u32()
 	}
-	if c.err == nil && least > most {
-		c.fail(CodeMalformed, "minimum %d above maximum %d", least, most)
+	if c.err == nil && minSize > maxSize {
+		c.fail(CodeMalformed, "minimum %d above maximum %d", minSize, maxSize)
 	}
-	return least, most
+	return minSize, maxSize
 }

@@ -1,61 +1,56 @@
-// Package fuel makes WebAssembly modules of strangers fit to be run: it parses
-// a core module (WebAssembly 2.0 without threads and tail calls), refuses what
-// could hurt a compiler, and rewrites it so that a run is bounded,
-// deterministic and can be taken back. It imports nothing but the standard
-// library and runs nothing.
+// Package fuel instruments untrusted WebAssembly modules. It parses a core module (WebAssembly 2.0
+// without threads and tail calls), rejects input that could overload a compiler, and rewrites the
+// code so that execution is bounded, deterministic and reversible. It uses only the standard
+// library and runs no code.
+//
+// Start reading at [Rewrite]. The host uses a [Meter] to supply fuel at run time.
 //
 // # Fuel
 //
-// The rewritten module counts in a global, exported as GlobalFuel. Charges
-// stand where a function is entered, at the head of a loop, and where a br_table
-// leads; every cycle in the control flow or among calls passes one of them. A
-// charge pays in advance for the longest way to the next charges. Where two
-// ways part whose lengths differ by more than a threshold, the longer one pays
-// the difference at its beginning. So fuel is an upper bound of the
-// instructions executed, a function of module and input alone, and execution
-// stops at the same instruction for the same fuel, however it is cut into
-// slices. Instructions that work on many bytes pay by their operand before
-// they run. Small functions that neither loop nor call are paid for by their
-// callers.
+// The rewritten module keeps its remaining fuel in the exported global GlobalFuel. Fuel is charged
+// at function entries, loop heads and br_table targets, so every cycle in the control flow or call
+// graph passes a charge. Each charge prepays the longest path to the next one. If the paths after a
+// branch differ by more than a threshold, the longer one pays the difference when it is taken. Bulk
+// instructions prepay according to their size operand. Callers pay for small functions that contain
+// no loops or calls.
 //
-// At the head of each loop, at the end of each function that is not small and
-// after long work in between, the module looks whether GlobalFuel is below
-// zero. If so it calls an imported function (ImportModule, ImportYield), and the
-// host gives more or panics; Meter does the sums. The host may look at its
-// clock there: the engine needs no other means of interruption.
+// The fuel used is thus an upper bound on the instructions executed, and depends only on the module
+// and its input. A given limit stops execution at the same instruction for any slice size.
 //
-// # Depth
+// The module checks GlobalFuel at each loop head, at the end of each function that is not small,
+// and during long stretches of work. If it is negative, the module calls the import ImportYield,
+// where the host adds fuel or panics. The host can also check its deadline there, so the engine
+// needs no other interruption mechanism.
 //
-// Functions that call take from GlobalDepth on entry and give back on leaving,
-// 1 and more for a large frame. Below zero they trap with unreachable; the
-// host sees GlobalDepth below zero. The count does not depend on the machine,
-// as a stack measured in bytes does.
+// # Call depth
+//
+// A function that makes calls decrements GlobalDepth on entry, by more than 1 if its frame is
+// large, and restores it on return. If it becomes negative, the function traps with unreachable,
+// and the host can tell the cause from the global. Unlike a stack limit in bytes, this is
+// machine-independent.
 //
 // # NaN
 //
-// The bits of a NaN that arithmetic makes depend on the machine. Each such
-// result is replaced by the positive quiet NaN, unless the next instruction
-// takes it from the top of the stack and looks only at whether it is NaN: then
-// no bits can be seen, and the result of that instruction is replaced in turn.
-// By induction all floats in locals, globals, memory and on the stack, where
-// their bits can be seen, have the same bits on every machine.
+// The bits of a NaN produced by arithmetic depend on the CPU. Each such result is replaced with the
+// positive quiet NaN, unless the next instruction consumes it and treats all NaNs alike. In that
+// case the rule applies to that instruction's result. By induction, every observable float has the
+// same bits on all machines.
 //
 // # Remainders
 //
-// The engine's machine code for remainders is wrong on arm64 where registers are scarce, so that two nodes may
-// merge differently without an error. They are computed by a division, on all machines alike: see rem.go.
+// wazero miscompiles remainders on arm64 under register pressure, which could make nodes silently
+// disagree. They are replaced with a division on all platforms; see rem.go.
 //
 // # State
 //
-// Every mutable global is exported, so that memory and globals can be saved
-// and restored. Info.Restorable says whether that is all a run can change.
+// All mutable globals are exported, so that the host can save and restore them with the memory.
+// Info.Restorable reports whether that covers all mutable state.
 //
-// # Why the rewriting is sound
+// # Soundness
 //
-// All indices are checked against the original module before an index space
-// is extended, functions get one import more, and everything else is appended
-// at the end of its space. What is inserted into code has no parameters and
-// results, or takes and leaves the operand that the instruction beside it
-// takes or leaves. So the result is valid exactly if the module was; the
-// compiler still has to check its types.
+// All indexes are validated against the original module before any index space is extended. Defined
+// functions shift by one for the new import; all other additions go at the end of their index
+// space. Inserted code either has no stack effect, or passes through the operand or result of the
+// adjacent instruction. The rewritten module is therefore valid if and only if the original is. The
+// compiler must still type-check it.
 package fuel

@@ -13,7 +13,7 @@ const (
 	slotDivisor32
 	slotDividend64
 	slotDivisor64
-	slotFuel  // GlobalFuel inside of quiet loops
+	slotFuel  // copy of GlobalFuel in loops without calls
 	slotDepth // GlobalDepth on entry
 	slots
 )
@@ -32,17 +32,17 @@ func nanSlot(t ValueType) int {
 
 // writer writes the code of one function.
 type writer struct {
-	m     *module
-	out   []byte
-	fuel  uint64 // index of the global, as depth
-	depth uint64
-	yield uint64 // index of the function
-	fill  uint64 // index of the function that does most of a long memory.fill, as copy
-	copy  uint64
-	temps [slots]uint64 // indices of the temporaries
-	level int32         // blocks that are open
-	held  bool          // the body is in a block of its own
-	quiet int32         // node that ends the outermost loop without calls around here, or 0
+	m           *module
+	out         []byte
+	fuel        uint64 // fuel and depth are global indexes
+	depth       uint64
+	yield       uint64 // index of the function
+	fill        uint64 // fill and copy are the indexes of the helpers in split.go
+	copy        uint64
+	temps       [slots]uint64 // indices of the temporaries
+	level       int32         // blocks that are open
+	wrapped     bool          // the body is wrapped in an extra block
+	leafLoopEnd int32         // end node of the outermost enclosing loop without calls, or 0
 }
 
 func (w *writer) op(op ...byte) { w.out = append(w.out, op...) }
@@ -64,20 +64,18 @@ func appendSigned(b []byte, n int64) []byte {
 	return append(b, byte(n)&0x7f)
 }
 
-// fuelLeft writes code that pushes the value of GlobalFuel. Inside of a quiet
-// loop that is in a local, since to load what was just stored takes longer than
-// a small loop.
+// fuelLeft emits code that pushes GlobalFuel. Loops without calls read it from a local, because
+// reloading the global after each store would dominate a small loop.
 func (w *writer) fuelLeft() {
-	if w.quiet > 0 {
+	if w.leafLoopEnd > 0 {
 		w.opIndex(opLocalGet, w.temps[slotFuel])
 	} else {
 		w.opIndex(opGlobalGet, w.fuel)
 	}
 }
 
-// take writes code that takes so many units of fuel, or what is on the stack
-// as an i64 if units is 0.
-func (w *writer) take(units int64) {
+// charge emits code that deducts units of fuel. If units is 0, it pops the amount as an i64.
+func (w *writer) charge(units int64) {
 	if units == 0 {
 		w.opIndex(opLocalSet, w.temps[slotI64])
 		w.fuelLeft()
@@ -87,7 +85,7 @@ func (w *writer) take(units int64) {
 		w.constI64(units)
 	}
 	w.op(opI64Sub)
-	if w.quiet > 0 {
+	if w.leafLoopEnd > 0 {
 		w.opIndex(opLocalTee, w.temps[slotFuel])
 	}
 	w.opIndex(opGlobalSet, w.fuel)
@@ -100,7 +98,7 @@ func (w *writer) check() {
 	w.constI64(0)
 	w.op(opI64LtS, opIf, blockEmpty)
 	w.opIndex(opCall, w.yield)
-	if w.quiet > 0 {
+	if w.leafLoopEnd > 0 {
 		w.loadFuel()
 	}
 	w.op(opEnd)
@@ -112,16 +110,16 @@ func (w *writer) loadFuel() {
 	w.opIndex(opLocalSet, w.temps[slotFuel])
 }
 
-// frame is the most stack that a call of the function in m.flow may take.
+// frame returns an upper bound on the frame size of the function in m.flow, in bytes.
 func (m *module) frame(b body) int64 {
-	places := int64(b.locals) + m.mutables + m.flow.places
+	spillSlots := int64(b.locals) + m.mutables + m.flow.spillSlots
 	if m.c.vectors {
-		return 16 * places
+		return 16 * spillSlots
 	}
-	return 8 * places
+	return 8 * spillSlots
 }
 
-// enter writes what a function that counts the depth does first.
+// enter emits the prologue that decrements and checks the call depth.
 func (w *writer) enter(levels int64) {
 	w.opIndex(opGlobalGet, w.depth)
 	w.opIndex(opLocalTee, w.temps[slotDepth])
@@ -134,7 +132,7 @@ func (w *writer) enter(levels int64) {
 	w.m.info.Counted++
 }
 
-// leave writes what it does last.
+// leave emits the epilogue that restores the call depth.
 func (w *writer) leave() {
 	w.opIndex(opLocalGet, w.temps[slotDepth])
 	w.opIndex(opGlobalSet, w.depth)
@@ -174,18 +172,18 @@ func (w *writer) canonical(aux uint8) {
 	w.op(pick...)
 }
 
-// size charges for the operand of bulk work, which is on top of the stack.
+// size emits the charge for a bulk instruction, whose size is on top of the stack.
 func (w *writer) size(code uint8) {
 	t := w.temps[slotI32]
 	w.opIndex(opLocalTee, t)
 	if splits(code) {
-		w.pieces(code, t)
+		w.leadingChunks(code, t)
 	}
 	w.opIndex(opLocalGet, t)
 	w.op(opI64ExtendI32U)
 	switch code {
 	case opMemoryGrow:
-		// More pages than there can be are refused at once: they cost nothing.
+		// Growing by more than the maximum fails immediately, so it is free.
 		w.constI64(pageShift)
 		w.op(opI64Shl)
 		w.constI64(0)
@@ -196,7 +194,7 @@ func (w *writer) size(code uint8) {
 		w.constI64(bytesShift)
 		w.op(opI64ShrU)
 	default:
-		// More entries than a table can have trap, or are refused.
+		// A size above the table limit traps or fails, so it is free.
 		w.constI64(entryShift)
 		w.op(opI64Shl)
 		w.constI64(0)
@@ -204,32 +202,31 @@ func (w *writer) size(code uint8) {
 		w.constI32(maxTableEntries / maxTables)
 		w.op(opI32LeU, opSelect)
 	}
-	w.take(0)
+	w.charge(0)
 	w.check()
 }
 
-// function writes the body of the function in m.flow, without its size.
+// function emits the body of the function in m.flow, without its size prefix.
 //
-// The body of a function that is not small is held by a block, so that all ways
-// out lead to one place. There is the look at the fuel: at the beginning, the
-// parameters would have to be saved around the call of the host. A descent
-// without any way out is bounded by the depth.
+// Unless the function is small, its body is wrapped in a block so that all exits reach one fuel
+// check. A check on entry would have to save the parameters around the host call. Recursion that
+// never returns is stopped by the depth limit.
 func (w *writer) function(b body, typ uint32, entry int64, small bool) {
 	f := &w.m.flow
 	_, results := w.m.types[typ].split()
 	w.locals(f, b)
-	w.level, w.quiet, w.held = 0, 0, !small
+	w.level, w.leafLoopEnd, w.wrapped = 0, 0, !small
 	if f.calls {
 		frame := w.m.frame(b)
 		w.m.info.FrameBytes = max(w.m.info.FrameBytes, frame)
 		w.enter(1 + frame/int64(stackBytes/w.m.options.Depth))
 	}
-	if w.held {
+	if w.wrapped {
 		w.level = 1
 		w.op(opBlock)
 		w.op(w.m.blockType(results)...)
 		if entry > 0 && !small {
-			w.take(entry)
+			w.charge(entry)
 		}
 	}
 	f.nodes[0].level = w.level
@@ -241,27 +238,27 @@ func (w *writer) function(b body, typ uint32, entry int64, small bool) {
 		if i < len(f.nodes)-1 {
 			w.node(n)
 		}
-		if int32(i) == w.quiet {
-			w.quiet = 0
+		if int32(i) == w.leafLoopEnd {
+			w.leafLoopEnd = 0
 		}
 	}
-	if w.held {
+	if w.wrapped {
 		w.op(opEnd)
 	}
 	if f.calls {
 		w.leave()
 	}
-	if w.held {
+	if w.wrapped {
 		w.check()
 	}
 	w.op(opEnd)
 }
 
-// node writes one instruction of interest and its charge.
+// node emits a node's instruction and its charge.
 func (w *writer) node(n *node) {
 	w.rewrite(n, w.m.c.b[n.at:n.end])
 	if n.charge > 0 {
-		w.take(int64(n.charge))
+		w.charge(int64(n.charge))
 	}
 	if n.flags&flagLong != 0 {
 		w.check()
@@ -279,7 +276,7 @@ func (w *writer) rewrite(n *node, text []byte) {
 	case nodeEnd:
 		w.op(opEnd)
 		w.level--
-		if f.nodes[n.a].flags&flagQuiet != 0 {
+		if f.nodes[n.a].flags&flagNoCalls != 0 {
 			w.op(opEnd)
 			w.level--
 		}
@@ -291,7 +288,7 @@ func (w *writer) rewrite(n *node, text []byte) {
 			w.out = binary.AppendUvarint(w.out, w.label(t))
 		}
 	case nodeReturn:
-		if w.held {
+		if w.wrapped {
 			w.opIndex(opBr, w.label(0))
 		} else {
 			w.op(text...)
@@ -316,22 +313,21 @@ func (w *writer) opened(n *node) {
 	n.level = w.level
 }
 
-// label is the number of the label of a node's block, seen from here.
+// label returns the relative branch depth of the block that opener starts.
 func (w *writer) label(opener int32) uint64 { return uint64(w.level - w.m.flow.nodes[opener].level) }
 
-// loop writes the head of a loop. The compiler saves all registers around a
-// call, even one that is hardly ever made. So a loop without calls becomes two:
-// the outer one looks at the fuel, the inner one only leads there when that is
-// below zero.
+// loop emits a loop head. The compiler spills all registers around a call, even a rare one, so a
+// loop without calls becomes two nested loops. The outer one calls the host, and the inner one
+// branches to it only when the fuel is negative.
 func (w *writer) loop(n *node, text []byte) {
-	if n.flags&flagQuiet == 0 {
+	if n.flags&flagNoCalls == 0 {
 		w.op(text...)
 		w.opened(n)
 		w.check()
 		return
 	}
-	if w.quiet == 0 {
-		w.quiet = n.a
+	if w.leafLoopEnd == 0 {
+		w.leafLoopEnd = n.a
 		w.loadFuel()
 	}
 	w.op(text...)

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Code says why a module was refused. The values are stable.
+// Code identifies why a module was rejected. The values are stable.
 type Code string
 
 // Codes of a refused module.
@@ -18,17 +18,17 @@ const (
 	CodeMemory      Code = "memory"      // starts with more memory than Options.MemoryPages
 )
 
-// Error is a refused module and where it went wrong.
+// Error describes why a module was rejected, and the location of the problem.
 type Error struct {
 	Code     Code
 	Section  string // name of the section, or ""
-	Function int    // number of the function whose body was read, or -1
-	Name     string // of that function, if the module tells it
+	Function int    // index of the function being read, or -1
+	Name     string // name of that function, if known
 	Offset   int    // in bytes from the beginning of the module
 	Message  string
 }
 
-// Error tells a person what is wrong and where.
+// Error returns the code, message and location.
 func (e *Error) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s", e.Code, e.Message)

@@ -2,8 +2,8 @@ package fuel
 
 import "fmt"
 
-// feature is an extension of WebAssembly that compilers use and nodes do not run. People know the flags of their
-// compiler and not the opcodes that it emits, so a refusal names both the feature and how to do without it.
+// feature is an unsupported WebAssembly extension. Users know their compiler's flags rather than
+// opcodes, so errors name the feature and the flags that disable it.
 type feature int
 
 const (
@@ -20,8 +20,8 @@ const (
 	dynamicLinking
 )
 
-// words say what the feature is, and how to build a module without it.
-func (f feature) words() (what, instead string) {
+// describe returns an error message for the feature and advice on building without it.
+func (f feature) describe() (what, instead string) {
 	switch f {
 	case exceptions:
 		return "WebAssembly exceptions are not supported",
@@ -51,19 +51,19 @@ func (f feature) words() (what, instead string) {
 	}
 }
 
-// componentAdvice is for what Rust makes for wasm32-wasip2, and jco.
+// componentAdvice applies to the output of jco and of Rust's wasm32-wasip2 target.
 const componentAdvice = "this is a component (component model), and nodes run core modules; " +
 	"build for wasm32-wasip1 instead of wasm32-wasip2, without `wasm-tools component new` or jco"
 
-// notModule refuses a file by its first bytes.
+// notModule rejects a file with the wrong header.
 func (c *cursor) notModule(advice string) {
 	c.pos = 0
 	c.fail(CodeMalformed, "not a WebAssembly binary module of version 1%s", advice)
 }
 
-// unsupported refuses a feature, which detail has shown.
+// unsupported rejects a feature. detail names the construct that uses it.
 func (c *cursor) unsupported(f feature, detail string, args ...any) {
-	what, instead := f.words()
+	what, instead := f.describe()
 	c.fail(CodeUnsupported, "%s (%s): %s", what, fmt.Sprintf(detail, args...), instead)
 }
 
@@ -82,7 +82,7 @@ func featureOf(op byte) (feature, bool) {
 	return 0, false
 }
 
-// featureOfType returns the feature that a byte in the place of a value type, or of a type's form, belongs to.
+// featureOfType returns the feature that a value type or type form belongs to.
 func featureOfType(t byte) (feature, bool) {
 	switch t {
 	case 0x69, 0x74: // exnref, nullexnref
@@ -93,17 +93,17 @@ func featureOfType(t byte) (feature, bool) {
 	return 0, false
 }
 
-// opcode refuses an unknown opcode.
-func (c *cursor) opcode(op byte) {
+// failOpcode rejects an unknown opcode.
+func (c *cursor) failOpcode(op byte) {
 	if f, known := featureOf(op); known {
 		c.unsupported(f, "opcode %#x", op)
 		return
 	}
-	c.fail(CodeUnsupported, "opcode %#x is not one of WebAssembly 2.0", op)
+	c.fail(CodeUnsupported, "opcode %#x is not part of WebAssembly 2.0", op)
 }
 
-// typeByte refuses a byte in the place of a type.
-func (c *cursor) typeByte(what string, t byte) {
+// failType rejects an unknown type.
+func (c *cursor) failType(what string, t byte) {
 	if f, known := featureOfType(t); known {
 		c.unsupported(f, "%s %#x", what, t)
 		return
@@ -111,17 +111,17 @@ func (c *cursor) typeByte(what string, t byte) {
 	c.fail(CodeUnsupported, "%s %#x", what, t)
 }
 
-// bounds64 and its like are the bits of the limits of a memory or table.
+// Flag bits in the limits of a memory or table.
 const (
-	boundsMost   = 1
+	boundsHasMax = 1
 	boundsShared = 2
 	bounds64     = 4
 )
 
-// limitsFlag refuses limits that are not those of WebAssembly 2.0.
-func (c *cursor) limitsFlag(flag byte) {
+// failLimits rejects limit flags that are not part of WebAssembly 2.0.
+func (c *cursor) failLimits(flag byte) {
 	switch {
-	case flag&^(boundsMost|boundsShared|bounds64) != 0:
+	case flag&^(boundsHasMax|boundsShared|bounds64) != 0:
 		c.fail(CodeUnsupported, "limits of kind %#x, such as custom page sizes", flag)
 	case flag&boundsShared != 0:
 		c.unsupported(threads, "shared memory")

@@ -7,7 +7,7 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// TestRefusalsNameTheFeature: somebody who knows a compiler has to find its flag in the message.
+// The error must name the compiler flag that disables the feature.
 func TestRefusalsNameTheFeature(t *testing.T) {
 	code := func(b ...byte) []byte { return one("", "", nil, b).build() }
 	for name, c := range map[string]struct {
@@ -49,7 +49,7 @@ func TestOtherFilesAreNamed(t *testing.T) {
 	}
 }
 
-// TestTooComplexNamesTheFunction, although its name stands behind the code.
+// The name is found even though the name section follows the code.
 func TestTooComplexNamesTheFunction(t *testing.T) {
 	blocks := repeat(60_000, seq(i32(0), ops(0x04, 0x40, 0x0b)))
 	module := one("", "", nil, nil).with(fn{code: blocks}).build()

@@ -13,8 +13,8 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// crowd writes functions in which registers are scarce: many locals of one type, and expressions that use them.
-type crowd struct {
+// spillGen writes functions in which registers are scarce: many locals of one type, and expressions that use them.
+type spillGen struct {
 	*rand.Rand
 	locals int
 	calls  bool
@@ -22,16 +22,16 @@ type crowd struct {
 	budget int
 }
 
-// crowdGlobals is how many globals they use, which the compiler loads again after each call.
-const crowdGlobals = 6
+// spillGlobals is how many globals they use, which the compiler loads again after each call.
+const spillGlobals = 6
 
-func (c *crowd) put(code ...[]byte) {
+func (c *spillGen) put(code ...[]byte) {
 	c.code = append(c.code, seq(code...)...)
 	c.budget--
 }
 
 // value leaves an i64 on the stack.
-func (c *crowd) value(depth int) {
+func (c *spillGen) value(depth int) {
 	if depth == 0 || c.budget < 0 {
 		c.put(get(c.IntN(c.locals)))
 		return
@@ -54,7 +54,7 @@ func (c *crowd) value(depth int) {
 		c.value(depth - 1)
 		c.put(tee(c.IntN(c.locals)))
 	case 4:
-		c.put(globalGet(c.IntN(crowdGlobals)))
+		c.put(globalGet(c.IntN(spillGlobals)))
 	default:
 		c.value(depth - 1)
 		c.value(c.IntN(depth))
@@ -62,7 +62,7 @@ func (c *crowd) value(depth int) {
 	}
 }
 
-func (c *crowd) statements(depth int) {
+func (c *spillGen) statements(depth int) {
 	for range 2 + c.IntN(8) {
 		if c.budget < 0 {
 			return
@@ -93,7 +93,7 @@ func (c *crowd) statements(depth int) {
 			}
 		case what == 9:
 			c.value(2)
-			c.put(globalSet(c.IntN(crowdGlobals)))
+			c.put(globalSet(c.IntN(spillGlobals)))
 		case what == 10:
 			c.value(2)
 			c.put(ops(0xa7))
@@ -135,7 +135,7 @@ func frameBytes(t *testing.T, module []byte) (most int64) {
 	return most
 }
 
-// TestFrames holds the estimate of a function's frame, by which calls are limited, against the machine code.
+// TestFrames compares the estimated frame sizes with those in the machine code.
 func TestFrames(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("NOT COMPARED: the machine code is read on amd64 only, which has the fewest registers")
@@ -143,14 +143,14 @@ func TestFrames(t *testing.T) {
 	t.Parallel()
 	least := 1e9
 	for seed := range uint64(60) {
-		c := crowd{Rand: rand.New(rand.NewPCG(seed, 7)), budget: 100 << (seed % 7), calls: seed%3 > 0}
+		c := spillGen{Rand: rand.New(rand.NewPCG(seed, 7)), budget: 100 << (seed % 7), calls: seed%3 > 0}
 		c.locals = 2 + c.IntN(60)
 		for c.budget > 0 {
 			c.statements(4)
 		}
 		c.put(get(0), call(0), ops(0x1a)) // a function that calls none does not count
 		a := one("I", "I", seq(leb(1), leb(uint64(c.locals-1)), ops(0x7e)), seq(c.code, get(0)))
-		a.globals = slices.Repeat([][]byte{global('I', 1, i64(7))}, crowdGlobals)
+		a.globals = slices.Repeat([][]byte{global('I', 1, i64(7))}, spillGlobals)
 		res := mustRewrite(t, a.build(), fuel.Options{})
 		frame := frameBytes(t, res.Module)
 		if frame > 200 {

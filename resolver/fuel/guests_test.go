@@ -109,9 +109,7 @@ func TestClang(t *testing.T) {
 	}
 }
 
-// TestStopsAtTheSameInstruction runs with every kind of budget: it ends with
-// the same memory and the same globals however the fuel is sliced, and with
-// enough fuel at the result.
+// For any budget, the final memory and globals must not depend on the slice size.
 func TestStopsAtTheSameInstruction(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, false, "")

@@ -33,7 +33,7 @@ func newMachine(t testing.TB, interruptible bool, dir string) machine {
 	t.Helper()
 	ctx := context.Background()
 	config := wazero.NewRuntimeConfigCompiler()
-	if raced && dir != "" {
+	if raceEnabled && dir != "" {
 		// To compile a large guest takes a minute under the race detector.
 		config = wazero.NewRuntimeConfigInterpreter()
 	}

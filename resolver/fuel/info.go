@@ -77,7 +77,7 @@ func (s Signature) String() string {
 	return list(params) + " -> " + list(results)
 }
 
-// Kind is a kind of things that can be exported.
+// Kind is the kind of an export.
 type Kind byte
 
 // Kinds of exports.
@@ -95,7 +95,7 @@ type Import struct {
 	Type         Signature
 }
 
-// Export is what the module exported before it was rewritten.
+// Export is an export of the original module.
 type Export struct {
 	Name  string
 	Kind  Kind
@@ -124,7 +124,7 @@ type Memory struct {
 	Least, Most uint32
 }
 
-// Info is what Rewrite learned about a module.
+// Info describes a rewritten module.
 type Info struct {
 	Imports []Import // without ImportYield
 	Exports []Export // in the module's order
@@ -134,17 +134,17 @@ type Info struct {
 	Names   Names
 	Start   bool // has a start function, which runs when it is instantiated
 
-	// Restorable says that putting back memory and Globals undoes all that a
-	// run has done: no instruction changes tables or drops segments, and all
-	// mutable globals hold numbers of up to 64 bits.
+	// Restorable is true if restoring the memory and Globals undoes a run completely. That requires
+	// that no instruction modifies tables or drops segments, and that all mutable globals are
+	// numbers of at most 64 bits.
 	Restorable bool
 
 	Functions int   // with bodies
-	Charges   int   // places where fuel is taken
-	Checks    int   // places where the host is called if there is none left
+	Charges   int   // inserted fuel charges
+	Checks    int   // inserted fuel checks
 	Counted   int   // functions that count the depth
 	NaNs      int   // operations whose NaNs are made canonical
 	CompileNs int64 // estimated worst time to compile the rewritten module
-	// FrameBytes is the most stack that one of the functions that count the depth may take for a call.
+	// FrameBytes is an upper bound on the frame size of the functions that count the depth.
 	FrameBytes int64
 }

@@ -2,12 +2,11 @@ package fuel
 
 import "errors"
 
-// ErrExhausted is a run that wants more fuel than it has.
+// ErrExhausted is returned when a run exceeds its fuel limit.
 var ErrExhausted = errors.New("out of fuel")
 
-// Meter hands the fuel of one run out in slices. It is plain arithmetic: the
-// host reads GlobalFuel, asks the Meter, and writes GlobalFuel. The zero
-// Meter has no fuel. Not safe for concurrent use.
+// Meter grants the fuel of one run in slices. The host reads GlobalFuel, passes it to the Meter and
+// writes the result back. The zero Meter has no fuel. A Meter is not safe for concurrent use.
 type Meter struct {
 	limit   uint64
 	slice   uint64
@@ -17,10 +16,9 @@ type Meter struct {
 // maxUnits bounds fuel so that sums cannot overflow: no charge is larger than 2^48.
 const maxUnits = 1 << 62
 
-// NewMeter returns a Meter of so many units. The module calls ImportYield at
-// least each time that it has used slice units, however much it took at once;
-// 0 means DefaultSlice. The slice changes neither what a run uses nor where it
-// ends.
+// NewMeter returns a Meter with limit units of fuel. The module calls ImportYield whenever it has
+// used up a slice; 0 selects DefaultSlice. The slice size affects neither the fuel used nor the
+// point at which a run stops.
 func NewMeter(limit, slice uint64) *Meter {
 	if slice == 0 {
 		slice = DefaultSlice
@@ -28,25 +26,23 @@ func NewMeter(limit, slice uint64) *Meter {
 	return &Meter{limit: min(limit, maxUnits), slice: min(slice, maxUnits)}
 }
 
-// DefaultSlice is less than a millisecond of computing, and two or three of filling memory that was never used.
+// DefaultSlice lasts under 1 ms of computation, or 2 to 3 ms of filling untouched memory.
 const DefaultSlice = 1 << 19
 
-// First grants two slices in advance and returns the value for GlobalFuel, so that a short run need not call
-// ImportYield at all: what follows may be that it goes on on another processor, whose cache knows nothing of it.
+// First returns the initial value of GlobalFuel. It grants two slices so that short runs never
+// yield, because yielding may move the goroutine to a CPU with a cold cache.
 func (m *Meter) First() int64 {
 	more := min(m.limit-m.granted, 2*m.slice)
 	m.granted += more
 	return int64(more)
 }
 
-// Yield is called with the value of GlobalFuel when the module calls
-// ImportYield, and returns its new value: the module goes on if err is nil,
-// else it must not, and err is ErrExhausted. In both cases GlobalFuel is to be
-// set to the new value, so that Used is right.
+// Yield handles a call to ImportYield. It takes the value of GlobalFuel and returns the new one.
+// After ErrExhausted the host must stop the module. It must store the new value in either case, so
+// that Used is correct.
 //
-// Between two looks at the fuel a module may overdraw it a little. Call Yield
-// once more when a call has returned: then it has succeeded exactly if Used is
-// within the limit.
+// A module can slightly overdraw its fuel between checks. Call Yield again after the module
+// returns, so that a run succeeds only if it stayed within the limit.
 func (m *Meter) Yield(global int64) (int64, error) {
 	for global < 0 {
 		left := m.limit - m.granted
@@ -60,8 +56,7 @@ func (m *Meter) Yield(global int64) (int64, error) {
 	return global, nil
 }
 
-// Charge takes units for work that the host does for the module, given the
-// value of GlobalFuel, and returns its new value, as Yield does.
+// Charge deducts units for work done by the host, and then behaves like Yield.
 func (m *Meter) Charge(global int64, units uint64) (int64, error) {
 	return m.Yield(global - int64(min(units, maxUnits/2)))
 }

@@ -13,15 +13,14 @@ type section struct {
 	start, end int
 }
 
-// patch replaces module[start:end], a function index, by that of the function
-// in the rewritten module.
+// patch replaces the function index at module[start:end] with its rewritten value.
 type patch struct {
 	start, end int
 	function   uint32
 }
 
-// body is the code of one function: the runs of locals begin at start, after
-// their count, the instructions at code.
+// body locates one function. The local declarations (after their count) begin at start, and the
+// instructions at code.
 type body struct {
 	start, code, end int
 	runs             int // of locals
@@ -30,8 +29,8 @@ type body struct {
 
 // table is the declaration of a table.
 type table struct {
-	refType     ValueType
-	least, most uint32
+	refType          ValueType
+	minSize, maxSize uint32
 }
 
 // global is the declaration of a global.
@@ -40,35 +39,35 @@ type global struct {
 	mutable bool
 }
 
-// module is what was read of a module.
+// module is a parsed module.
 type module struct {
 	c        cursor
 	options  Options
 	info     Info
 	sections []section // all but custom ones
 
-	types     []Signature
-	newTypes  []Signature // the last ones of types, which the rewriting adds
-	functions []uint32    // types of all functions, the imported ones first
-	imported  int         // number of imported functions
-	tables    []table
-	memories  int
-	globals   []global
-	exports   map[string]struct{}
-	patches   []patch // outside of code, ascending
-	bodies    []body
-	dataCount int  // announced before the code, or -1
-	dataSeen  int  // segments
-	elements  int  // segments
-	dirty     bool // changes tables or segments
-	long      bool // has instructions that are done in pieces
+	types         []Signature
+	newTypes      []Signature // the suffix of types that the rewriter added
+	functions     []uint32    // types of all functions, the imported ones first
+	imported      int         // number of imported functions
+	tables        []table
+	memories      int
+	globals       []global
+	exports       map[string]struct{}
+	patches       []patch // outside of code, ascending
+	bodies        []body
+	dataCount     int  // announced before the code, or -1
+	dataSeen      int  // segments
+	elements      int  // segments
+	dirty         bool // changes tables or segments
+	needsChunking bool // uses memory.fill or memory.copy; see split.go
 
 	locals    int64   // in all functions
-	units     []int64 // for each body: what its callers pay for it, or 0
+	units     []int64 // per body: the price that callers pay for a small function, or 0
 	mutables  int64   // number of mutable globals
 	compileNs int64
 
-	typeIndices map[Signature]uint32 // the first of each
+	typeIndices map[Signature]uint32 // first index of each signature
 	flow        flow                 // of the function being read
 }
 
@@ -112,7 +111,7 @@ const header = "\x00asm\x01\x00\x00\x00"
 // componentHeader begins a component: its version, and layer 1.
 const componentHeader = "\x00asm\x0d\x00\x01\x00"
 
-// parse reads a module and checks all that the rewriting depends on.
+// parse reads a module and validates everything that the rewriter relies on.
 func parse(b []byte, o Options) (*module, error) {
 	m := &module{options: o, exports: map[string]struct{}{}, typeIndices: map[Signature]uint32{}, dataCount: -1}
 	m.c = cursor{b: b, pos: len(header), end: len(b), function: -1}
@@ -127,12 +126,12 @@ func parse(b []byte, o Options) (*module, error) {
 		m.checkWhole()
 	}
 	if m.c.err != nil {
-		return nil, named(b, m.c.err)
+		return nil, withFunctionName(b, m.c.err)
 	}
 	return m, nil
 }
 
-// header refuses what is not a core module.
+// header rejects input that is not a core module.
 func (m *module) header() {
 	b := m.c.b
 	switch text := bytes.TrimSpace(b[:min(len(b), 1000)]); {
@@ -147,8 +146,7 @@ func (m *module) header() {
 	}
 }
 
-// section reads one section and makes sure that it is in its place and that
-// its content has exactly its size.
+// section reads one section and validates its order and size.
 func (m *module) section() {
 	m.c.section, m.c.function = "", -1
 	id, size := m.c.byte(), m.c.u32()
@@ -231,7 +229,7 @@ func (m *module) content(id byte) {
 
 func (m *module) functionType() {
 	if form := m.c.byte(); m.c.err == nil && form != 0x60 {
-		m.c.typeByte("type form", form)
+		m.c.failType("type form", form)
 	}
 	var params, results []ValueType
 	m.c.each("parameters", maxParams, func() { params = append(params, m.c.valueType()) })
@@ -246,10 +244,10 @@ func (m *module) functionType() {
 func (m *module) importEntry() {
 	from, name := m.c.name(), m.c.name()
 	if kind := m.c.byte(); m.c.err == nil && kind != byte(KindFunction) {
-		m.importOf(kind, from, name)
+		m.rejectImport(kind, from, name)
 	}
 	if m.c.err == nil && from == ImportModule {
-		m.c.fail(CodeReserved, "%q.%q: module name is the host's own", from, name)
+		m.c.fail(CodeReserved, "%q.%q: the module name is reserved for the host", from, name)
 	}
 	m.function()
 	if m.c.err == nil {
@@ -257,8 +255,8 @@ func (m *module) importEntry() {
 	}
 }
 
-// importOf refuses an import that is no function.
-func (m *module) importOf(kind byte, from, name string) {
+// rejectImport rejects an import that is not a function.
+func (m *module) rejectImport(kind byte, from, name string) {
 	f := dynamicLinking
 	switch kind {
 	case byte(KindMemory):
@@ -278,27 +276,27 @@ func (m *module) typeOf(function uint32) Signature { return m.types[m.functions[
 
 func (m *module) table() {
 	t := table{refType: m.c.refType()}
-	t.least, t.most = m.c.bounds()
-	const most = maxTableEntries / maxTables
-	if t.least > most {
-		m.c.fail(CodeTooComplex, "table of %d entries, limit %d", t.least, most)
+	t.minSize, t.maxSize = m.c.bounds()
+	const maxSize = maxTableEntries / maxTables
+	if t.minSize > maxSize {
+		m.c.fail(CodeTooComplex, "table of %d entries, limit %d", t.minSize, maxSize)
 	}
-	t.most = min(t.most, most)
+	t.maxSize = min(t.maxSize, maxSize)
 	m.tables = append(m.tables, t)
 }
 
 func (m *module) memory() {
-	least, most := m.c.bounds()
+	minSize, maxSize := m.c.bounds()
 	if m.memories++; m.memories > 1 {
 		m.c.unsupported(severalMemories, "%d memories", m.memories)
 	}
-	if least > m.options.MemoryPages {
-		m.c.fail(CodeMemory, "memory of %d pages, limit %d", least, m.options.MemoryPages)
+	if minSize > m.options.MemoryPages {
+		m.c.fail(CodeMemory, "memory of %d pages, limit %d", minSize, m.options.MemoryPages)
 	}
-	if most != 1<<32-1 && most > 65536 {
-		m.c.fail(CodeMalformed, "memory of up to %d pages", most)
+	if maxSize != 1<<32-1 && maxSize > 65536 {
+		m.c.fail(CodeMalformed, "memory of up to %d pages", maxSize)
 	}
-	m.info.Memory = Memory{true, least, min(most, m.options.MemoryPages)}
+	m.info.Memory = Memory{true, minSize, min(maxSize, m.options.MemoryPages)}
 }
 
 func (m *module) global() {
@@ -317,7 +315,7 @@ func (m *module) global() {
 	m.globals = append(m.globals, g)
 }
 
-// functionIndex reads a function index outside of code and notes that it changes.
+// functionIndex reads a function index outside the code section and records a patch for it.
 func (m *module) functionIndex() uint32 {
 	start := m.c.pos
 	f := m.c.index("function", len(m.functions))
@@ -350,7 +348,7 @@ func (m *module) constant() {
 		}
 		m.c.skip(16)
 	default:
-		m.c.opcode(op)
+		m.c.failOpcode(op)
 	}
 	if end := m.c.byte(); m.c.err == nil && end != opEnd {
 		m.c.unsupported(extendedConstants, "several instructions")
@@ -379,7 +377,7 @@ func (m *module) exportEntry() {
 		m.c.fail(CodeUnsupported, "export of kind %#x", byte(e.Kind))
 	}
 	if _, twice := m.exports[e.Name]; twice {
-		m.c.fail(CodeMalformed, "export %q is there twice", e.Name)
+		m.c.fail(CodeMalformed, "duplicate export %q", e.Name)
 	}
 	if strings.HasPrefix(e.Name, ReservedPrefix) {
 		m.c.fail(CodeReserved, "export %q begins with %q, which belongs to the host", e.Name, ReservedPrefix)
@@ -398,8 +396,8 @@ func (m *module) start() {
 	}
 }
 
-// elementSegments reads the element section, which fills tables. All segments
-// together have a limit, since each entry is 8 bytes of the host.
+// elementSegments reads the element section. The total number of entries is limited, because each
+// takes 8 bytes of host memory.
 func (m *module) elementSegments() {
 	total := 0
 	m.c.each("element segments", maxElemSegments, func() {
@@ -450,7 +448,7 @@ func (m *module) data() {
 	m.c.skip(m.c.u32())
 }
 
-// checkWhole looks at what only shows when all sections are known.
+// checkWhole validates consistency across sections and completes m.info.
 func (m *module) checkWhole() {
 	m.c.section = ""
 	if len(m.bodies) != len(m.functions)-m.imported {

@@ -6,17 +6,17 @@ import (
 	"unicode"
 )
 
-// Names are the functions' names that a compiler has left in a module (custom section "name"). They are for people:
-// nothing checks that they are true. The zero value knows none.
+// Names holds the function names from a module's "name" section. They are unverified and used only
+// in messages. The zero value has no names.
 type Names struct {
 	list     []byte // pairs of a function's index and its name, as in the section
 	imported int    // functions that the original imports
 }
 
 const (
-	// maxNamesBytes bounds what is kept for a module as long as it is loaded. Go writes some 300 KB.
+	// maxNamesBytes limits the names kept in memory per module. Go emits about 300 KB.
 	maxNamesBytes = 2 << 20
-	// maxShownBytes is how much of one name is shown: those of C++ templates go on for pages.
+	// maxShownBytes limits a name in messages. C++ template names can be very long.
 	maxShownBytes = 80
 	functionNames = 1 // subsection of the section "name"
 )
@@ -34,8 +34,9 @@ func namesIn(section []byte) []byte {
 	return nil
 }
 
-// named adds the name of the function that an error is about. The names may stand behind the place that could not be read.
-func named(module []byte, err *Error) *Error {
+// withFunctionName sets err.Name. It rescans the module, because the name section may follow the
+// position of the error.
+func withFunctionName(module []byte, err *Error) *Error {
 	if err.Function < 0 {
 		return err
 	}
@@ -65,7 +66,7 @@ func (n Names) original(function int) string {
 			return ""
 		}
 		if int64(index) == int64(function) {
-			return shown(n.list[start:c.pos])
+			return displayName(n.list[start:c.pos])
 		}
 	}
 	return ""
@@ -79,8 +80,8 @@ func (n Names) Of(function int) string {
 	return n.original(function)
 }
 
-// shown makes one short word of what a module calls a function.
-func shown(name []byte) string {
+// displayName truncates a name and replaces unprintable characters.
+func displayName(name []byte) string {
 	text := strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return '?'

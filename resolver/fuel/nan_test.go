@@ -39,9 +39,8 @@ func strange32() []uint32 {
 func isNaN64(b uint64) bool { return b&^(1<<63) > 0x7ff0000000000000 }
 func isNaN32(b uint32) bool { return b&^(1<<31) > 0x7f800000 }
 
-// TestNaNsAreCanonical runs every operation of floats on strange operands,
-// before and after: what is no NaN stays as it is, NaNs of arithmetic become
-// the canonical one, and operations on bits keep theirs.
+// Rewriting must canonicalize NaNs from arithmetic, and leave other values and bitwise operations
+// unchanged.
 func TestNaNsAreCanonical(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, false, "")

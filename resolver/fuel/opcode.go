@@ -1,11 +1,10 @@
 package fuel
 
-// immediate is what follows an opcode in the binary format (WebAssembly 2.0,
-// section 5.4).
+// immediate is the kind of an opcode's immediate operands (WebAssembly 2.0, section 5.4).
 type immediate uint8
 
 const (
-	immUnknown  immediate = iota // no instruction of WebAssembly 2.0, or one read elsewhere
+	immUnknown  immediate = iota // not in WebAssembly 2.0, or decoded elsewhere
 	immNone                      // nothing
 	immLocal                     // index of a local
 	immGlobal                    // index of a global
@@ -23,7 +22,7 @@ const (
 	immHeapType                  // a reference type
 )
 
-// Opcodes treated by name.
+// One-byte opcodes and prefixes.
 const (
 	opUnreachable   = 0x00
 	opBlock         = 0x02
@@ -71,7 +70,7 @@ const (
 // blockEmpty is the type of a block without parameters and results.
 const blockEmpty = 0x40
 
-// Opcodes of the 0xFD page.
+// Opcodes with the 0xFD prefix.
 const (
 	opV128Const     = 0x0c
 	opF32x4Eq       = 0x41
@@ -112,7 +111,7 @@ func immediateOf(op byte) immediate {
 	}
 }
 
-// immediateOfFD returns what follows an opcode of the 0xFD page.
+// immediateOfFD returns what follows an opcode with the 0xFD prefix.
 func immediateOfFD(op uint32) immediate {
 	switch {
 	case op <= 11, op == 92, op == 93:
@@ -130,7 +129,7 @@ func immediateOfFD(op uint32) immediate {
 	}
 }
 
-// Opcodes of the 0xFC page.
+// Opcodes with the 0xFC prefix.
 const (
 	fcMemoryInit = 8
 	fcDataDrop   = 9
@@ -157,9 +156,8 @@ func makesNaN(op byte) ValueType {
 	return 0
 }
 
-// ignoresNaNBits says of a one-byte opcode that it takes a float from the top
-// of the stack and gives the same for every NaN, up to NaNs that makesNaN
-// knows of.
+// ignoresNaNBits reports whether a one-byte opcode pops a float and gives the same result for every
+// NaN, apart from NaN results that makesNaN covers.
 func ignoresNaNBits(op byte) bool {
 	switch {
 	case op >= 0x5b && op <= 0x66: // comparisons
@@ -170,7 +168,7 @@ func ignoresNaNBits(op byte) bool {
 	return makesNaN(op) != 0
 }
 
-// lanes are the shapes of vectors of floats, or 0.
+// lanes is the number of floats in a vector, or 0.
 type lanes byte
 
 const (
@@ -178,7 +176,7 @@ const (
 	lanesF64 lanes = 2
 )
 
-// makesNaNFD is makesNaN for the 0xFD page. pmin and pmax hand an operand on.
+// makesNaNFD is makesNaN for vector opcodes. pmin and pmax return an operand unchanged.
 func makesNaNFD(op uint32) lanes {
 	switch {
 	case op >= 0x67 && op <= 0x6a, op == 0xe3, op >= 0xe4 && op <= 0xe9, op == 0x5e:

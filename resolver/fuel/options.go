@@ -2,38 +2,37 @@ package fuel
 
 import "math"
 
-// Names that the rewritten module has in common with its host.
+// Names shared by the rewritten module and its host.
 const (
-	// ImportModule and ImportYield name the function without parameters and
-	// results that is called when GlobalFuel is below zero, and between pieces of long work.
+	// ImportModule and ImportYield name a host function without parameters or results. The module
+	// calls it when GlobalFuel is negative, and between chunks of a bulk operation.
 	ImportModule = "dynamo_host"
 	ImportYield  = "yield"
-	// ReservedPrefix begins the names of all exports added. A module that
-	// exports such a name is refused.
+	// ReservedPrefix is the prefix of all added exports. Modules must not use it.
 	ReservedPrefix = "dynamo."
-	// GlobalFuel is a mutable i64: the fuel left of the slice. It starts at 0,
-	// and is to be set to 0 again before a run with a new Meter.
+	// GlobalFuel is a mutable i64 with the fuel left in the current slice. It starts at 0 and must
+	// be reset before a run with a new Meter.
 	GlobalFuel = ReservedPrefix + "fuel"
-	// GlobalDepth is a mutable i32: how much deeper calls may go. It starts at
-	// Options.Depth. After a trap it has to be set again.
+	// GlobalDepth is a mutable i32 with the remaining call depth. It starts at Options.Depth and
+	// must be reset after a trap.
 	GlobalDepth = ReservedPrefix + "depth"
-	// globalPrefix and the index make the name of a mutable global of the module's own.
+	// globalPrefix, followed by the index, is the export name of a module's own mutable global.
 	globalPrefix = ReservedPrefix + "global."
 )
 
-// Version is that of prices and limits. Nodes of another version may count another fuel for the same run. Inserted code
-// that changes neither leaves it alone.
+// Version identifies the prices and limits. Nodes with different versions may count different fuel
+// for the same run. Changes to inserted code that affect neither do not need a new version.
 const Version = 2
 
 // Options of Rewrite. The zero value of a field means its default.
 type Options struct {
 	// ModuleBytes is the largest module; default 16 MiB.
 	ModuleBytes int
-	// MemoryPages is the most memory in pages of 64 KiB; default 1024. A module
-	// that starts with more is refused, memory.grow beyond it fails.
+	// MemoryPages is the maximum memory in 64 KiB pages; default 1024. A module with a larger
+	// initial memory is rejected, and memory.grow fails beyond it.
 	MemoryPages uint32
-	// Depth is the deepest nesting of calls; default 1000, at most 4000. All frames take 40 MB of stack at worst: large ones
-	// count several times.
+	// Depth is the maximum call depth; default 1000, at most 4000. Large frames count as several
+	// levels, which limits the stack to 40 MB.
 	Depth int
 }
 
@@ -47,15 +46,14 @@ func (o Options) withDefaults() Options {
 	if o.Depth <= 0 {
 		o.Depth = 1000
 	}
-	o.MemoryPages = min(o.MemoryPages, 65535) // so that no piece of work ends at the last address: see split.go
+	o.MemoryPages = min(o.MemoryPages, 65535) // keeps chunk addresses from wrapping; see split.go
 	o.Depth = min(o.Depth, maxDepth)
 	return o
 }
 
-// What a module may declare. Decoders and compilers trust such numbers:
-// without bounds, a few bytes ask for gigabytes, and some shapes of code for
-// minutes. Large real guests (Go with encoding/json, Rust without
-// optimisation) stay well below them.
+// Limits on a module's declarations. Decoders and compilers trust these counts, so a few bytes
+// could demand gigabytes of memory or minutes of compilation. Large real guests (Go with
+// encoding/json, unoptimized Rust) stay well below the limits.
 const (
 	maxTypes         = 10_000
 	maxParams        = 64 // of parameters, and of results, of a function type
@@ -91,22 +89,24 @@ const (
 	priceIndirect = 8
 	priceHost     = 100 // call of an imported function
 	priceDivide   = 8
-	priceBulk     = 40   // memory.fill and its like, without its size
-	priceGrow     = 1000 // memory.grow, without its size
-	bytesShift    = 4    // memory.fill and its like: 16 bytes for a unit
-	pageShift     = 12   // memory.grow: 4096 units for a page
-	entryShift    = 1    // table.fill and its like: 2 units for an entry
+	priceBulk     = 40   // base price of a bulk instruction
+	priceGrow     = 1000 // base price of memory.grow
+	bytesShift    = 4    // bulk memory: 1 unit per 16 bytes
+	pageShift     = 12   // memory.grow: 4096 units per page
+	entryShift    = 1    // bulk table: 2 units per entry
 )
 
 // Thresholds of the charges.
 const (
-	// splitUnits is how much longer one way has to be than the other to pay for itself.
+	// splitUnits is the price difference above which the longer path of a branch gets its own
+	// charge.
 	splitUnits = 32
-	// smallUnits is the longest way through a function that its callers pay for.
+	// smallUnits is the maximum price of a small function, which its callers pay for.
 	smallUnits = 24
-	// keepEvery is how many instructions a value may be needed for without a place in the frame: see keep.
-	keepEvery = 8
-	// stackBytes is how much stack all frames take together at worst, at any depth. A frame counts as a level for each share of it,
-	// and as one more.
+	// spillInterval is the number of instructions for which a value can be live without being
+	// spilled; see countSpills.
+	spillInterval = 8
+	// stackBytes bounds the total size of all frames. A frame counts as one level, plus one for
+	// every stackBytes/Options.Depth bytes.
 	stackBytes = 40 << 20
 )

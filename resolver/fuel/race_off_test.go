@@ -2,4 +2,4 @@
 
 package fuel_test
 
-const raced = false
+const raceEnabled = false

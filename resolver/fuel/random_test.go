@@ -7,10 +7,9 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// author writes random functions that always end. Of each it writes two: one
-// that counts, before each instruction, its price in global 0, and one that
-// does not. The count is the judge of the fuel.
-type author struct {
+// programGen generates random terminating functions, each in two variants. One adds the price of
+// every instruction to global 0, as the reference for the fuel count.
+type programGen struct {
 	*rand.Rand
 	plain, counted []byte
 	depth          int
@@ -27,7 +26,7 @@ const (
 )
 
 // put writes an instruction that costs so much.
-func (a *author) put(price int64, code ...[]byte) {
+func (a *programGen) put(price int64, code ...[]byte) {
 	if price > 0 {
 		a.counted = append(a.counted, seq(globalGet(0), i64(price), ops(0x7c), globalSet(0))...)
 	}
@@ -38,7 +37,7 @@ func (a *author) put(price int64, code ...[]byte) {
 }
 
 // step changes the state: x = x*1664525 + k.
-func (a *author) step() {
+func (a *programGen) step() {
 	a.put(1, get(localState))
 	a.put(1, i32(1664525))
 	a.put(1, ops(0x6c))
@@ -48,7 +47,7 @@ func (a *author) step() {
 }
 
 // store makes the state visible in memory.
-func (a *author) store() {
+func (a *programGen) store() {
 	a.put(1, get(localState))
 	a.put(1, i32(0xfff8))
 	a.put(1, ops(0x71))
@@ -57,7 +56,7 @@ func (a *author) store() {
 }
 
 // bits pushes a few bits of the state.
-func (a *author) bits(mask int64) {
+func (a *programGen) bits(mask int64) {
 	a.put(1, get(localState))
 	a.put(1, i32(int64(a.IntN(24)+4)))
 	a.put(1, ops(0x76))
@@ -66,7 +65,7 @@ func (a *author) bits(mask int64) {
 }
 
 // body writes a few statements. Label 0 is a block that they may leave.
-func (a *author) body() {
+func (a *programGen) body() {
 	for range 1 + a.IntN(5) {
 		if a.budget < 0 || a.depth > 12 {
 			break
@@ -115,7 +114,7 @@ func (a *author) body() {
 	}
 }
 
-func (a *author) nested(open []byte, price int64, otherwise func()) {
+func (a *programGen) nested(open []byte, price int64, otherwise func()) {
 	a.put(price, open)
 	a.depth++
 	a.block(a.body)
@@ -128,14 +127,14 @@ func (a *author) nested(open []byte, price int64, otherwise func()) {
 }
 
 // block runs f between the bounds of a block of its own, so that label 0 is no loop.
-func (a *author) block(f func()) {
+func (a *programGen) block(f func()) {
 	a.put(0, ops(0x02, 0x40))
 	f()
 	a.put(0, ops(0x0b))
 }
 
 // loop runs its body up to four times.
-func (a *author) loop() {
+func (a *programGen) loop() {
 	if a.loops >= maxLoops {
 		return
 	}
@@ -159,7 +158,7 @@ func (a *author) loop() {
 }
 
 // table is a switch whose arms fall through or leave.
-func (a *author) table() {
+func (a *programGen) table() {
 	a.put(0, ops(0x02, 0x40, 0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
 	a.bits(3)
 	a.put(2, ops(0x0e), vec(leb(0), leb(2), leb(1)), leb(0))
@@ -178,7 +177,7 @@ func (a *author) table() {
 
 // machine is a loop that goes from state to state, as Go's compiler writes
 // functions: all jumps go through one br_table at the head.
-func (a *author) machine() {
+func (a *programGen) machine() {
 	if a.loops >= maxLoops {
 		return
 	}
@@ -216,7 +215,7 @@ func program(r *rand.Rand) (plain, counted asm) {
 	plain, counted = one("i", "i", nil, nil), one("i", "i", nil, nil)
 	plain.f, counted.f = nil, nil
 	for i := range functions {
-		a := author{Rand: r, budget: 300}
+		a := programGen{Rand: r, budget: 300}
 		for j := i + 1; j < functions; j++ {
 			a.callees = append(a.callees, j)
 		}

@@ -1,9 +1,9 @@
 package fuel
 
-// wazero v1.12.0 compiles rem wrongly for arm64: the quotient is in the result's register when the check of the
-// divisor begins a new basic block, and a value that is loaded again there may overwrite it. Division has its result
-// in one piece, and is right. So a rem b becomes a - a/b*b, on every machine, to have one code to test. The price stays that of
-// rem: fuel does not tell which release counted it.
+// wazero v1.12.0 miscompiles rem on arm64. The quotient is in the result register when the divisor
+// check starts a new basic block, where a reloaded value may overwrite it. Division is not
+// affected. The rewriter therefore replaces a rem b with a - a/b*b, on all platforms so that there
+// is only one path to test. The price is still that of rem, so all releases count the same fuel.
 
 // Opcodes of integer division; the 64-bit ones follow in the same order.
 const (
@@ -25,7 +25,7 @@ func isRem(op byte) bool {
 	return op == opI32RemS || op == opI32RemU || op == opI64RemS || op == opI64RemU
 }
 
-// rem notes a remainder.
+// rem records a remainder instruction.
 func (f *flow) rem(op byte, at, end int) {
 	dividend, divisor := slotDividend32, slotDivisor32
 	if op >= opI64RemS {
@@ -35,8 +35,9 @@ func (f *flow) rem(op byte, at, end int) {
 	f.add(node{kind: nodeRem, aux: op, at: int32(at), end: int32(end)})
 }
 
-// rem writes code in place of a remainder. A divisor of 0 traps in the division, as it does in rem. With -1 the
-// remainder is 0, where the division of the least number would trap: 1 takes its place and gives the same.
+// rem emits the replacement for a remainder. A zero divisor traps in the division, as it would in
+// rem. A signed divisor of -1 is replaced with 1: the remainder is 0 for both, but dividing the
+// minimum integer by -1 would trap.
 func (w *writer) rem(op byte) {
 	a, b := w.temps[slotDividend32], w.temps[slotDivisor32]
 	constant, equal, divide, multiply, subtract := w.constI32, byte(opI32Eq), byte(opI32DivU), byte(opI32Mul), byte(opI32Sub)

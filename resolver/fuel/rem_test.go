@@ -57,7 +57,7 @@ func firstLine(err error) string {
 	return line
 }
 
-// TestRemaindersBeforeTable has one between a loop's head and its br_table: that way stays as cheap as any straight one.
+// A remainder between a loop head and its br_table must not add a charge.
 func TestRemaindersBeforeTable(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, false, "")

@@ -12,12 +12,10 @@ type Result struct {
 	Info   Info
 }
 
-// Rewrite parses a module, refuses it with an *Error if it is malformed or
-// could hurt a compiler, and rewrites it as the package's comment says. It
-// accepts any bytes and takes time and memory in proportion to their number.
-// The result is a function of the module and the options, and shares no memory
-// with the module. Whether the code is well typed is left to the compiler: the
-// rewritten module is exactly if the original is.
+// Rewrite instruments a module as described in the package documentation. It returns an *Error if
+// the module is malformed or could overload a compiler. It is safe on arbitrary input and takes
+// linear time and memory. The result is deterministic and does not alias module. Type checking is
+// left to the compiler.
 func Rewrite(module []byte, o Options) (Result, error) {
 	m, err := parse(module, o.withDefaults())
 	if err != nil {
@@ -26,7 +24,7 @@ func Rewrite(module []byte, o Options) (Result, error) {
 	yield := m.typeIndex(SignatureOf(nil, nil))
 	code := m.rewriteCode() // before the types, to which it may add
 	if m.c.err != nil {
-		return Result{}, named(module, m.c.err)
+		return Result{}, withFunctionName(module, m.c.err)
 	}
 	out := make([]byte, 0, len(code)+len(module)/2)
 	out = append(out, header...)
@@ -83,7 +81,7 @@ func (m *module) rewriteSection(id byte, s section) []byte {
 	return m.c.b[s.start:s.end]
 }
 
-// entries returns where the elements of a section that is a vector begin.
+// entries returns the offset of a section's first element, after the count.
 func (m *module) entries(s section) int {
 	i := s.start
 	for i < s.end && m.c.b[i] >= 0x80 {
@@ -107,7 +105,7 @@ func (m *module) patched(start, end int) []byte {
 	return append(out, m.c.b[start:end]...)
 }
 
-// shifted is the index of a function in the rewritten module, where one more is imported.
+// shifted returns a function's index in the rewritten module, which has one more import.
 func (m *module) shifted(function uint32) uint32 {
 	if int(function) >= m.imported {
 		return function + 1
@@ -166,7 +164,7 @@ func (m *module) rewriteImports(s section, yield uint32) []byte {
 
 // rewriteFunctions adds the functions of split.go, if need be.
 func (m *module) rewriteFunctions(s section) []byte {
-	if !m.long {
+	if !m.needsChunking {
 		return m.c.b[s.start:s.end]
 	}
 	out := binary.AppendUvarint(nil, uint64(len(m.bodies)+splitFunctions))
@@ -184,8 +182,8 @@ func (m *module) rewriteTables() []byte {
 	out := binary.AppendUvarint(nil, uint64(len(m.tables)))
 	for _, t := range m.tables {
 		out = append(out, byte(t.refType), 1)
-		out = binary.AppendUvarint(out, uint64(t.least))
-		out = binary.AppendUvarint(out, uint64(t.most))
+		out = binary.AppendUvarint(out, uint64(t.minSize))
+		out = binary.AppendUvarint(out, uint64(t.maxSize))
 	}
 	return out
 }
@@ -222,8 +220,8 @@ func (m *module) rewriteExports(s section) []byte {
 	return out
 }
 
-// rewriteCode reads all bodies a second time, now that the price of every call
-// is known, and writes them anew.
+// rewriteCode makes the second pass over the bodies, when all call prices are known, and emits
+// them.
 func (m *module) rewriteCode() []byte {
 	if len(m.bodies) == 0 {
 		return nil
@@ -231,7 +229,7 @@ func (m *module) rewriteCode() []byte {
 	m.c.section = sectionName(sectionCode)
 	w := writer{m: m, fuel: uint64(len(m.globals)), depth: uint64(len(m.globals)) + 1, yield: uint64(m.imported)}
 	count := len(m.bodies)
-	if m.long {
+	if m.needsChunking {
 		w.fill, w.copy = uint64(len(m.functions))+1, uint64(len(m.functions))+2
 		count += splitFunctions
 		m.typeIndex(threeToThree())
@@ -242,7 +240,7 @@ func (m *module) rewriteCode() []byte {
 		m.walk(b)
 		entry := m.flow.charges(m.units, m.imported, true)
 		small := m.units[i] > 0
-		m.weigh(small)
+		m.addCheckCost(small)
 		if m.c.err != nil {
 			return nil
 		}
@@ -254,23 +252,23 @@ func (m *module) rewriteCode() []byte {
 			return nil
 		}
 	}
-	if m.long {
+	if m.needsChunking {
 		out = append(append(out, w.splitFill()...), w.splitCopy()...)
 	}
 	return out
 }
 
-// weigh adds what the checks cost the compiler: a branch and a call each.
-func (m *module) weigh(small bool) {
+// addCheckCost adds the compile cost of the inserted fuel checks: one branch and one call each.
+func (m *module) addCheckCost(small bool) {
 	f := &m.flow
 	for i := range f.nodes {
 		if n := &f.nodes[i]; n.kind == nodeLoop || n.kind == nodeBulk || n.flags&flagLong != 0 || i == 0 && !small {
 			f.height = int64(n.height)
 			f.at(weightBranch)
-			f.across()
+			f.countCall()
 			if n.kind == nodeBulk && splits(n.aux) {
 				f.at(weightBranch)
-				f.across()
+				f.countCall()
 			}
 		}
 	}
@@ -280,5 +278,5 @@ func (m *module) weigh(small bool) {
 	}
 }
 
-// name of the export of a mutable global.
+// globalName returns the export name of a mutable global.
 func globalName(index int) string { return globalPrefix + strconv.Itoa(index) }

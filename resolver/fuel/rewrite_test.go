@@ -119,7 +119,7 @@ func TestRefusals(t *testing.T) {
 		"unknown label":    {one("", "", nil, ops(0x0c, 1)).build(), fuel.CodeMalformed, "unknown label 1"},
 		"unknown type":     {one("", "", nil, ops(0x02, 5, 0x0b)).build(), fuel.CodeMalformed, "type of block"},
 		"reserved export":  {asm{memory: pages1, exports: []exp{{"dynamo.fuel", 2, 0}}}.build(), fuel.CodeReserved, "dynamo.fuel"},
-		"reserved import":  {asm{imports: []imp{{"dynamo_host", "yield", "", ""}}}.build(), fuel.CodeReserved, "host's own"},
+		"reserved import":  {asm{imports: []imp{{"dynamo_host", "yield", "", ""}}}.build(), fuel.CodeReserved, "reserved for the host"},
 		"export of none":   {asm{exports: []exp{{"f", 0, 0}}}.build(), fuel.CodeMalformed, "unknown function"},
 		"imported memory":  {seq([]byte(header), sec(2, vec(seq(str("a"), str("b"), ops(2, 0, 1))))), fuel.CodeUnsupported, "only functions"},
 		"no end":           {one("", "", nil, ops(0x02, 0x40)).build(), fuel.CodeMalformed, "unexpected end"},
@@ -204,8 +204,7 @@ func TestMeter(t *testing.T) {
 	}
 }
 
-// FuzzRewrite: any bytes, no panic, memory and output in proportion; and the
-// rewritten module is valid exactly if the original is.
+// FuzzRewrite checks that Rewrite never panics, uses linear memory, and preserves validity.
 func FuzzRewrite(f *testing.F) {
 	for _, a := range attacks() {
 		if b := a.build(); len(b) < 10_000 {

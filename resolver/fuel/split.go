@@ -2,20 +2,22 @@ package fuel
 
 import "encoding/binary"
 
-// Compiled code cannot be interrupted, and one instruction may fill all of the memory. So memory.fill and
-// memory.copy of more than pieceBytes are done in pieces, by two functions that are added to a module: each piece is
-// paid for by itself, and the host is called before it, with fuel left or not. They leave the last piece to the instruction.
+// Compiled code cannot be interrupted, and one instruction can fill the whole memory. A memory.fill
+// or memory.copy of more than chunkBytes therefore calls an added helper function, which charges
+// fuel and yields before each chunk. The original instruction handles the last chunk.
 //
-// Where the whole would have trapped, one of the pieces does: memory ends before the last address, so the piece
-// with the first address beyond it traps. Then some of it is written already, but after a trap nobody looks at the memory.
+// An out-of-bounds operation still traps: memory ends below the top of the address space, so some
+// chunk contains the first invalid address. Earlier chunks have been written by then, but the
+// memory is discarded after a trap.
 
-// pieceBytes is a multiple of what a unit of fuel pays for.
-const pieceBytes = 1 << 20
+// chunkBytes must be a multiple of the bytes per unit of fuel.
+const chunkBytes = 1 << 20
 
 // splitFunctions is how many functions are added.
 const splitFunctions = 2
 
-// splits reports whether an instruction on bytes is done in pieces. memory.init is no longer than the module.
+// splits reports whether a bulk instruction runs in chunks. memory.init does not, because the
+// module's size bounds it.
 func splits(code uint8) bool { return code == fcMemoryFill || code == fcMemoryCopy }
 
 func threeToThree() Signature {
@@ -23,11 +25,11 @@ func threeToThree() Signature {
 	return SignatureOf(three, three)
 }
 
-// pieces writes code that does all but the last piece of the work whose operands are on the stack, the size in local
-// t too, and leaves the operands for the rest.
-func (w *writer) pieces(code uint8, t uint64) {
+// leadingChunks emits code that processes all chunks but the last, and leaves the operands of the
+// last on the stack. It expects the operands on the stack, and the size also in local t.
+func (w *writer) leadingChunks(code uint8, t uint64) {
 	w.opIndex(opLocalGet, t)
-	w.constI32(pieceBytes)
+	w.constI32(chunkBytes)
 	w.op(opI32GtU, opIf)
 	w.out = appendSigned(w.out, int64(w.m.typeIndex(threeToThree())))
 	function := w.fill
@@ -36,27 +38,28 @@ func (w *writer) pieces(code uint8, t uint64) {
 	}
 	w.opIndex(opCall, function)
 	w.opIndex(opLocalTee, t)
-	if w.quiet > 0 {
+	if w.leafLoopEnd > 0 {
 		w.loadFuel()
 	}
 	w.op(opEnd)
 }
 
-// Parameters of the functions: to is the address to write to, from that to read from or the byte to write.
+// Parameters of the helpers: destination, source address or fill byte, and size.
 const (
 	paramTo = iota
 	paramFrom
 	paramSize
 )
 
-// splitFill returns the function for memory.fill, with its size.
+// splitFill returns the size-prefixed body of the memory.fill helper.
 func (w *writer) splitFill() []byte {
 	return w.splitBody(func() {
 		w.forward(false, opPrefixFC, fcMemoryFill, 0)
 	})
 }
 
-// splitCopy returns the function for memory.copy: from the end, if the beginning of what is read would be overwritten.
+// splitCopy returns the memory.copy helper. It copies backward if the destination follows the
+// source.
 func (w *writer) splitCopy() []byte {
 	return w.splitBody(func() {
 		w.opIndex(opLocalGet, paramTo)
@@ -70,7 +73,7 @@ func (w *writer) splitCopy() []byte {
 }
 
 func (w *writer) splitBody(work func()) []byte {
-	w.out, w.quiet = append(w.out[:0], 0), 0 // no locals
+	w.out, w.leafLoopEnd = append(w.out[:0], 0), 0 // no locals
 	work()
 	for p := uint64(paramTo); p <= paramSize; p++ {
 		w.opIndex(opLocalGet, p)
@@ -79,12 +82,12 @@ func (w *writer) splitBody(work func()) []byte {
 	return append(binary.AppendUvarint(nil, uint64(len(w.out))), w.out...)
 }
 
-// forward writes a loop that does piece after piece and advances the addresses.
+// forward emits a loop over the chunks in ascending order.
 func (w *writer) forward(reads bool, instruction ...byte) {
-	w.piece(func() {
+	w.chunkLoop(func() {
 		w.opIndex(opLocalGet, paramTo)
 		w.opIndex(opLocalGet, paramFrom)
-		w.constI32(pieceBytes)
+		w.constI32(chunkBytes)
 		w.op(instruction...)
 		w.step(paramTo, opI32Add)
 		if reads {
@@ -94,37 +97,37 @@ func (w *writer) forward(reads bool, instruction ...byte) {
 	})
 }
 
-// backward writes one that does the last piece first.
+// backward emits a loop over the chunks in descending order.
 func (w *writer) backward(instruction ...byte) {
-	w.piece(func() {
+	w.chunkLoop(func() {
 		w.step(paramSize, opI32Sub)
 		for p := uint64(paramTo); p <= paramFrom; p++ {
 			w.opIndex(opLocalGet, p)
 			w.opIndex(opLocalGet, paramSize)
 			w.op(opI32Add)
 		}
-		w.constI32(pieceBytes)
+		w.constI32(chunkBytes)
 		w.op(instruction...)
 	})
 }
 
-// piece writes a loop that ends when no more than a piece is left.
-func (w *writer) piece(work func()) {
+// chunkLoop emits a loop that runs until at most one chunk is left.
+func (w *writer) chunkLoop(work func()) {
 	w.op(opLoop, blockEmpty)
-	w.take(pieceBytes >> bytesShift)
+	w.charge(chunkBytes >> bytesShift)
 	w.opIndex(opCall, w.yield)
 	work()
 	w.opIndex(opLocalGet, paramSize)
-	w.constI32(pieceBytes)
+	w.constI32(chunkBytes)
 	w.op(opI32GtU)
 	w.opIndex(opBrIf, 0)
 	w.op(opEnd)
 }
 
-// step moves a parameter by a piece.
+// step emits code that adjusts a parameter by chunkBytes.
 func (w *writer) step(param uint64, op byte) {
 	w.opIndex(opLocalGet, param)
-	w.constI32(pieceBytes)
+	w.constI32(chunkBytes)
 	w.op(op)
 	w.opIndex(opLocalSet, param)
 }

@@ -27,8 +27,8 @@ func long(pages uint64) asm {
 	return a
 }
 
-// TestLongWorkIsDoneInPieces, which have the effect of the whole, whichever way they overlap.
-func TestLongWorkIsDoneInPieces(t *testing.T) {
+// Chunked operations must have the same effect as whole ones, for any overlap.
+func TestBulkChunks(t *testing.T) {
 	const pages, size = 80, 80 << 16
 	m := newMachine(t, false, "")
 	r := m.mustInstantiate(m.compile(mustRewrite(t, long(pages).build(), fuel.Options{}).Module), plenty, 0)
@@ -79,8 +79,8 @@ func TestLongWorkIsDoneInPieces(t *testing.T) {
 	}
 }
 
-// TestLongWorkTraps where the whole would.
-func TestLongWorkTraps(t *testing.T) {
+// A chunked operation must trap whenever the whole one would.
+func TestBulkChunksTrap(t *testing.T) {
 	const pages, size = 48, 48 << 16
 	const piece, end = 1 << 20, 1 << 32
 	m := newMachine(t, false, "")

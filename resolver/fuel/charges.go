@@ -1,19 +1,19 @@
 package fuel
 
-// charges decides where a function takes fuel, and how much: it goes through
-// the nodes from last to first and knows, at each place, the price of the
-// longest way from there to the next charges, or to the function's end. Blocks
-// end after their branches, so that this is known where they lead; loops,
-// which end before, are charged at their head.
+// charges places the fuel charges of a function and returns the charge on entry.
 //
-// units are the prices of small functions, by body. It returns what the
-// function takes on entry. If not split, no way pays for being longer.
+// It visits the nodes in reverse and tracks the price of the longest path to the next charge or the
+// function's end. The targets of forward branches have already been visited, and backward branches
+// reach a loop head, which is charged.
+//
+// units holds the prices of small functions by body. If split is false, the longer path of a branch
+// never gets its own charge.
 func (f *flow) charges(units []int64, imported int, split bool) int64 {
 	at := int64(0) // price from here to the next charges
 	for i := len(f.nodes) - 1; i >= 0; i-- {
 		n := &f.nodes[i]
 		n.charge = 0
-		at = f.arrive(n, at, split)
+		at = f.priceBefore(n, at, split)
 		switch n.kind {
 		case nodeCall:
 			at += callPrice(int(n.a), units, imported)
@@ -30,8 +30,8 @@ func (f *flow) charges(units []int64, imported int, split bool) int64 {
 	return at
 }
 
-// longUnits is about how far a function goes without a look at the fuel, as
-// long as it does something other than computing with numbers.
+// longUnits is the approximate maximum price between fuel checks in code with calls or bulk
+// instructions.
 const longUnits = 1 << 16
 
 func callPrice(function int, units []int64, imported int) int64 {
@@ -41,8 +41,9 @@ func callPrice(function int, units []int64, imported int) int64 {
 	return priceCall + units[function-imported]
 }
 
-// arrive turns the price after a node into the one before it, and sets its charge.
-func (f *flow) arrive(n *node, after int64, split bool) int64 {
+// priceBefore returns the price before a node, given the price after it, and sets the node's
+// charge.
+func (f *flow) priceBefore(n *node, after int64, split bool) int64 {
 	switch n.kind {
 	case nodeLoop:
 		if n.flags&flagDispatch == 0 {
@@ -50,23 +51,23 @@ func (f *flow) arrive(n *node, after int64, split bool) int64 {
 		}
 		return 0
 	case nodeEnd:
-		return f.arriveEnd(n, after)
+		return f.priceBeforeEnd(n, after)
 	case nodeElse:
-		f.nodes[n.a].other = int32(after)
-		return f.leads(n.a)
+		f.nodes[n.a].elsePrice = int32(after)
+		return f.targetPrice(n.a)
 	case nodeIf:
-		return f.arriveIf(n, after, split)
+		return f.priceBeforeIf(n, after, split)
 	case nodeBranch:
-		return f.leads(n.a)
+		return f.targetPrice(n.a)
 	case nodeBranchIf:
-		taken := f.leads(n.a)
+		taken := f.targetPrice(n.a)
 		if split && after > taken+splitUnits {
 			n.charge = int32(after - taken)
 			return taken
 		}
 		return max(taken, after)
 	case nodeBranchTable, nodeReturn, nodeUnreachable:
-		// Where a table leads is charged, or is the function's end.
+		// The target is charged, or is the function's end.
 		return 0
 	case nodeCall, nodeCallIndirect, nodeBulk:
 		if after > longUnits {
@@ -77,47 +78,47 @@ func (f *flow) arrive(n *node, after int64, split bool) int64 {
 	return after
 }
 
-// leads is the price from where a branch to the block of a node leads.
-func (f *flow) leads(opener int32) int64 {
+// targetPrice returns the price at the target of a branch to opener's block.
+func (f *flow) targetPrice(opener int32) int64 {
 	if n := &f.nodes[opener]; n.kind != nodeLoop {
-		return int64(n.dist)
+		return int64(n.endPrice)
 	}
 	return 0
 }
 
-func (f *flow) arriveEnd(n *node, after int64) int64 {
+func (f *flow) priceBeforeEnd(n *node, after int64) int64 {
 	opener := &f.nodes[n.a]
 	if n.a == 0 {
-		opener.dist = 0
+		opener.endPrice = 0
 		return 0
 	}
 	if opener.kind != nodeLoop && opener.flags&flagTable != 0 {
 		n.charge = int32(after) + opener.extra
 		after = 0
 	}
-	opener.dist = int32(after)
+	opener.endPrice = int32(after)
 	return after
 }
 
-// arriveIf compares the arms of an if.
-func (f *flow) arriveIf(n *node, then int64, split bool) int64 {
-	otherwise := int64(n.dist)
-	where := n.a // where the way without the first arm can be charged
+// priceBeforeIf is priceBefore for an if.
+func (f *flow) priceBeforeIf(n *node, then int64, split bool) int64 {
+	otherwise := int64(n.endPrice)
+	where := n.a // the node at which the else path can be charged
 	if n.b != 0 {
-		otherwise, where = int64(n.other), n.b
+		otherwise, where = int64(n.elsePrice), n.b
 	}
 	switch {
 	case split && then > otherwise+splitUnits:
 		n.charge = int32(then - otherwise)
 		return otherwise
-	case split && otherwise > then+splitUnits && (n.b != 0 || n.flags&flagThenLeft != 0):
+	case split && otherwise > then+splitUnits && (n.b != 0 || n.flags&flagThenExits != 0):
 		f.nodes[where].charge += int32(otherwise - then)
 		return then
 	}
 	return max(then, otherwise)
 }
 
-// smallUnits is what the callers of the function in m.flow pay for it, or 0.
+// smallUnits returns the price of the function in m.flow if it is small, or else 0.
 func (m *module) smallUnits() int64 {
 	f := &m.flow
 	if m.c.err != nil || f.calls || f.hosts || f.loops || f.bulks || len(f.targets) > 0 {
