@@ -7,12 +7,12 @@ import (
 	"dynamo/resolver"
 )
 
-// Agree tests siblings that are about to be replaced by their merge: it has to be the same backwards, and to keep what all of
-// them have in common. It returns the law that is broken, if one is. An error says that a merge failed, so that nothing
-// is known.
+// Agree checks siblings that are about to be replaced by their merge. The result must be the same
+// in reverse order, and must keep the data that all siblings share. Agree returns the violation, if
+// any. An error means that a merge failed and the check is inconclusive.
 func Agree(ctx context.Context, merge Merge, siblings []resolver.Sibling, deletes bool) (*Violation, error) {
-	c := &checker{ctx: ctx, searching: ctx, merge: merge, o: Options{Deletes: deletes}, done: make(map[string]merged)}
-	t := finding{}
+	c := &checker{ctx: ctx, searchCtx: ctx, merge: merge, o: Options{Deletes: deletes}, done: make(map[string]merged)}
+	t := testCase{}
 	for _, s := range siblings {
 		v := value{bytes: s.Value, ctype: s.ContentType, timeMs: s.TimeMs, deleted: s.Deleted}
 		if (deletes || !v.deleted) && !slices.ContainsFunc(t.inputs, v.equal) {
@@ -35,15 +35,15 @@ func Agree(ctx context.Context, merge Merge, siblings []resolver.Sibling, delete
 	if !t.l.equal(t.r) {
 		return t.violation(), nil
 	}
-	if broken := c.common(t.inputs, t.r); broken != nil {
+	if broken := c.checkShared(t.inputs, t.r); broken != nil {
 		return broken.violation(), nil
 	}
 	return nil, ctx.Err()
 }
 
-// common tests that what all of the inputs have at the same place is in the merged value, too.
-func (c *checker) common(inputs []value, out value) *finding {
-	if broken := c.harmed(inputs, out); broken != nil || out.deleted {
+// checkShared checks that out contains the data that all inputs have at the same path.
+func (c *checker) checkShared(inputs []value, out value) *testCase {
+	if broken := c.checkDamage(inputs, out); broken != nil || out.deleted {
 		return broken
 	}
 	merged := contentsOf(out.bytes)
@@ -60,15 +60,15 @@ func (c *checker) common(inputs []value, out value) *finding {
 			shared = in
 		}
 		for at, values := range shared {
-			for meaning := range values {
-				if in[at][meaning] == nil {
-					delete(values, meaning)
+			for k := range values {
+				if in[at][k] == nil {
+					delete(values, k)
 				}
 			}
 		}
 	}
 	for _, d := range changes(shared, merged) {
-		if broken, err := c.kept(inputs[0], d.was); err == nil && broken != nil {
+		if broken, err := c.testPreserved(inputs[0], d.was); err == nil && broken != nil {
 			return broken
 		}
 	}

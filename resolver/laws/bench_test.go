@@ -8,7 +8,7 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// BenchmarkCheck is what an upload of the ready-made resolver of carts waits for.
+// BenchmarkCheck measures the law check of the built-in cart resolver.
 func BenchmarkCheck(b *testing.B) {
 	module, err := os.ReadFile("../../plugins/wasm/cart.wasm")
 	if err != nil {

@@ -124,13 +124,13 @@ func (c *checker) checkCalls() *Violation {
 		_, _ = c.run(&b, []value{a, b})
 		twin, none := a, value{deleted: true}
 		twin.timeMs++
-		for _, t := range []finding{
+		for _, t := range []testCase{
 			{equation: equation{ba, ab}, inputs: []value{a, b}, ancestor: &none},
 			{equation: equation{ba, ab}, inputs: []value{a, twin}, ancestor: &none},
 			{equation: equation{ba, ab}, inputs: []value{a, twin}, ancestor: &b},
 		} {
-			if broken := c.judge(t, c.test); broken != nil {
-				return c.shrunk(*broken).violation()
+			if broken := c.checkEquation(t, c.test); broken != nil {
+				return c.shrink(*broken).violation()
 			}
 		}
 	}

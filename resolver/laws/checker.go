@@ -13,15 +13,15 @@ import (
 	"dynamo/resolver"
 )
 
-// value is what a merge takes and gives.
+// value is an input or output of a merge.
 type value struct {
 	bytes   []byte
-	ctype   string // the content type, empty of a delete
+	ctype   string // content type; empty for a delete
 	timeMs  uint64
-	deleted bool // bytes are nil then, and otherwise not
+	deleted bool // true if and only if bytes is nil
 }
 
-// equal is what the two sides of an equation have to be: of one content type, too.
+// equal reports whether v and w have the same bytes and content type.
 func (v value) equal(w value) bool { return v.sameBytes(w) && v.ctype == w.ctype }
 
 func (v value) sameBytes(w value) bool {
@@ -30,36 +30,38 @@ func (v value) sameBytes(w value) bool {
 
 type checker struct {
 	ctx context.Context
-	// searching ends before ctx does: what is left is for the counterexample.
-	searching context.Context
-	merge     Merge
-	o         Options
-	rng       *rand.Rand
-	pool      []value
-	samples   int // the first ones of the pool
-	plain     int // rounds on the samples in turn
-	real      int // rounds on values that were written, or merged of such; then come invented ones
-	// The merges of this round, since the laws have many in common; nil if none are to be kept.
+	// searchCtx expires before ctx, which leaves time to shrink a counterexample.
+	searchCtx    context.Context
+	merge        Merge
+	o            Options
+	rng          *rand.Rand
+	pool         []value
+	samples      int // the samples are pool[:samples]
+	sampleRounds int // number of rounds that use the samples in order
+	realRounds   int // number of rounds on samples and their merges, before invented values
+	// done caches the current round's merges, which many equations share. nil disables the cache.
 	done map[string]merged
-	// Merges of the first rounds, which are repeated in later ones: a module must not remember.
-	early         []finding
+	// early holds merges from the first rounds. Later rounds repeat them to detect hidden state.
+	early         []testCase
 	evidenceBytes int
 	report        Report
-	// merges are all that were made, spent those that used up their fuel or their time.
-	merges, spent int
+	// merges counts all merges, and exhausted those that ran out of fuel or time.
+	merges, exhausted int
 	// inventing is set during the rounds on invented values.
 	inventing bool
 	// maxListLength limits invented lists once longer ones were too costly; 0 means no limit.
 	maxListLength int
 }
 
-// hopeless says that by round n each sample was merged, and every merge has used up its fuel or its time. What is invented would do the
-// same, and take as long.
-func (c *checker) hopeless(n int) bool { return n >= c.plain && c.merges > 0 && c.spent == c.merges }
+// alwaysExhausted reports whether all samples have been merged by round n and every merge ran out
+// of fuel or time. Invented values would fail just as slowly.
+func (c *checker) alwaysExhausted(n int) bool {
+	return n >= c.sampleRounds && c.merges > 0 && c.exhausted == c.merges
+}
 
 // timedOut reports whether the search budget is used up, and if so marks the report incomplete.
 func (c *checker) timedOut() bool {
-	c.report.cutShort = c.searching.Err() != nil
+	c.report.cutShort = c.searchCtx.Err() != nil
 	return c.report.cutShort
 }
 
@@ -68,22 +70,24 @@ type merged struct {
 	err   error
 }
 
-// finding is an equation on inputs, and what its sides came to.
-type finding struct {
+// testCase is an equation, its inputs, and the results l and r of its two sides.
+type testCase struct {
 	equation
-	inputs     []value
-	ancestor   *value
-	l, r       value
-	unrepeated bool // one merge gave two outputs
-	// oneSided says that it is no equation but the law of this name: l is the only input merged with the ancestor, r the input.
+	inputs           []value
+	ancestor         *value
+	l, r             value
+	nondeterministic bool // one merge gave two outputs
+	// oneSided selects the law OneSided instead of the equation. l is the single input merged with
+	// the ancestor, and r is that input.
 	oneSided bool
-	// change is what a merge did to input number changed, if that is what is wrong: l is the merged value, r the input.
+	// change is set if a merge altered data of inputs[changed]. l is the merged value, r that
+	// input.
 	change  *change
 	changed int
 }
 
-// law is that of the equation, unless a merge changed what it should have kept.
-func (t finding) law() string {
+// law returns the name of the law that t tests.
+func (t testCase) law() string {
 	switch {
 	case t.change != nil:
 		return Preserving
@@ -93,21 +97,22 @@ func (t finding) law() string {
 	return t.equation.law()
 }
 
-// laws are the equations that the inputs have to keep. With an ancestor the store merges two values once, so that nothing else is
-// asked: sums of what both sides changed keep no law of merges of merges.
-func (t finding) laws() []equation {
+// laws returns the equations that must hold for the inputs. With an ancestor only commutativity
+// applies: the store merges two values once, and a resolver that sums both sides' changes is
+// neither associative nor idempotent.
+func (t testCase) laws() []equation {
 	if t.ancestor != nil {
 		return commutations(len(t.inputs))
 	}
 	return equations(len(t.inputs))
 }
 
-// errUnasked says that the store would not ask the module to merge these inputs.
-var errUnasked = errors.New("laws: a delete, which the module is never shown")
+// errDeleteUnsupported marks inputs that the store would never pass to the module.
+var errDeleteUnsupported = errors.New("laws: the module does not accept deletes")
 
-// asked are the values that the store would show the module: of several deletes the newest. A module that is
-// never shown deletes cannot be asked about one at all.
-func (c *checker) asked(values []value, threeWay bool) ([]value, error) {
+// visibleInputs returns the values that the store would pass to the module, with only the newest
+// delete. It fails if there is a delete and the module does not accept deletes.
+func (c *checker) visibleInputs(values []value, threeWay bool) ([]value, error) {
 	var out []value
 	at := -1
 	for _, v := range values {
@@ -115,7 +120,7 @@ func (c *checker) asked(values []value, threeWay bool) ([]value, error) {
 		case !v.deleted:
 			out = append(out, v)
 		case !c.o.Deletes && (!threeWay || !c.o.mergesDeletes()):
-			return nil, errUnasked
+			return nil, errDeleteUnsupported
 		case at < 0:
 			at = len(out)
 			out = append(out, v)
@@ -126,15 +131,15 @@ func (c *checker) asked(values []value, threeWay bool) ([]value, error) {
 	return out, nil
 }
 
-// run merges values in the order given. As in the store, the result is as new as the newest of them, or as
-// the one that was selected. A deleted ancestor means that the key had no value.
+// run merges values in the given order. As in the store, the result has the timestamp of the newest
+// or the selected value. A deleted ancestor means that the key had no value.
 func (c *checker) run(ancestor *value, values []value) (value, error) {
-	values, err := c.asked(values, ancestor != nil)
+	values, err := c.visibleInputs(values, ancestor != nil)
 	if err != nil {
 		return value{}, err
 	}
 	if len(values) == 1 && values[0].deleted {
-		return values[0], nil // deletes alone are a delete, without a call
+		return values[0], nil // the store merges deletes without calling the module
 	}
 	var in []resolver.Sibling
 	merge := c.merge
@@ -152,7 +157,7 @@ func (c *checker) run(ancestor *value, values []value) (value, error) {
 	c.recordCall(kindOf(ancestor, values), err)
 	c.merges++
 	if code := resolver.CodeOf(err); code == resolver.CodeFuel || code == resolver.CodeTimeout {
-		c.spent++
+		c.exhausted++
 	}
 	switch {
 	case err != nil:
@@ -178,8 +183,8 @@ func newestContentType(values []value) string {
 	return newest.ctype
 }
 
-// once is run, once for equal values in a round.
-func (c *checker) once(ancestor *value, values []value) (value, error) {
+// runCached is run with the round's cache.
+func (c *checker) runCached(ancestor *value, values []value) (value, error) {
 	if c.done == nil {
 		return c.run(ancestor, values)
 	}
@@ -192,7 +197,7 @@ func (c *checker) once(ancestor *value, values []value) (value, error) {
 	return m.value, m.err
 }
 
-// key is another string for other values.
+// key returns a unique cache key for values.
 func key(values []value) string {
 	var b []byte
 	for _, v := range values {
@@ -218,12 +223,12 @@ func (c *checker) eval(e expr, inputs []value, ancestor *value) (value, error) {
 		}
 		values[i] = v
 	}
-	return c.once(ancestor, values)
+	return c.runCached(ancestor, values)
 }
 
-// test works out both sides, the right one first: it is the merge of all inputs, which the equations of a round have in common, so a module
-// that fails on it is not asked for the left ones.
-func (c *checker) test(t *finding) (err error) {
+// test evaluates both sides. The right side comes first, because it is the merge of all inputs and
+// shared by the round's equations. If it fails, the left sides are skipped.
+func (c *checker) test(t *testCase) (err error) {
 	if t.oneSided {
 		return c.testOneSided(t)
 	}
@@ -234,9 +239,9 @@ func (c *checker) test(t *finding) (err error) {
 	return err
 }
 
-// testOneSided merges an input with the ancestor itself, which must give the input again, if in the module's spelling, or what
-// comes of the two without an ancestor.
-func (c *checker) testOneSided(t *finding) (err error) {
+// testOneSided merges an input with the unchanged ancestor. The result must be the input, possibly
+// normalized by the module, or the merge of the two without an ancestor.
+func (c *checker) testOneSided(t *testCase) (err error) {
 	a, o := t.inputs[0], *t.ancestor
 	if t.l, err = c.run(&o, []value{a, o}); err != nil {
 		return err
@@ -254,18 +259,18 @@ func (c *checker) testOneSided(t *finding) (err error) {
 		}
 		err = cmp.Or(err, failed)
 	}
-	return err // of a merge that might have given the same
+	return err // a failed merge might have matched
 }
 
-// judgeOneSided tests that on each input and counts it.
-func (c *checker) judgeOneSided(inputs []value, ancestor *value) *finding {
+// checkOneSided runs testOneSided on each input and counts the tests.
+func (c *checker) checkOneSided(inputs []value, ancestor *value) *testCase {
 	for _, v := range inputs {
-		t := finding{inputs: []value{v}, ancestor: ancestor, oneSided: true}
-		if c.searching.Err() != nil || !t.sound() {
+		t := testCase{inputs: []value{v}, ancestor: ancestor, oneSided: true}
+		if c.searchCtx.Err() != nil || !t.valid() {
 			continue
 		}
 		if err := c.test(&t); err != nil {
-			c.miss(err)
+			c.countSkipped(err)
 			continue
 		}
 		c.count(t)
@@ -273,8 +278,8 @@ func (c *checker) judgeOneSided(inputs []value, ancestor *value) *finding {
 			// A nondeterministic merge fails this test too. Report the actual cause.
 			c.done = nil
 			ab := f(leaf(0), leaf(1))
-			random := finding{equation: equation{ab, ab}, inputs: []value{v, *ancestor}, ancestor: ancestor, unrepeated: true}
-			if c.unsteady(&random, repeats) {
+			random := testCase{equation: equation{ab, ab}, inputs: []value{v, *ancestor}, ancestor: ancestor, nondeterministic: true}
+			if c.resultVaries(&random, repeats) {
 				return &random
 			}
 			return &again
@@ -283,20 +288,22 @@ func (c *checker) judgeOneSided(inputs []value, ancestor *value) *finding {
 	return nil
 }
 
-// sizes are the numbers of siblings of the rounds, in turn. Most faults show with two or three.
+// size returns the number of siblings for round n. Most bugs appear with two or three.
 func size(n int) int { return []int{3, 2, 3, 4, 3, 3, 4, 3, 5}[n%9] }
 
-// round takes some values, in the first rounds the samples and what was merged of them, in later ones invented values that the module
-// accepts, and tests every law on them. Of eight rounds two have an ancestor, two a delete if the module wants it, three siblings of
-// one time, since clients do write in the same millisecond, and one siblings of different content types.
-func (c *checker) round(n int) *finding {
+// round tests every law on one set of values. Early rounds use the samples and their merges, and
+// later rounds use invented values that the module accepts.
+//
+// Of every eight rounds, two have an ancestor, two have a delete if the module accepts deletes,
+// three have equal timestamps, and one has mixed content types.
+func (c *checker) round(n int) *testCase {
 	c.done = make(map[string]merged)
-	t := finding{}
-	if n < c.real {
+	t := testCase{}
+	if n < c.realRounds {
 		t.inputs = c.inputs(n)
 	} else {
-		var broken *finding
-		i, all := n-c.real, inventions()
+		var broken *testCase
+		i, all := n-c.realRounds, generators()
 		if t.inputs, broken = all[i%len(all)](c, i); broken != nil {
 			return broken
 		}
@@ -314,23 +321,23 @@ func (c *checker) round(n int) *finding {
 	}
 	if n%4 == 3 || n%8 == 6 {
 		for i := range t.inputs {
-			t.inputs[i].timeMs = 1 // no value's own, so that the shrinker can tell
+			t.inputs[i].timeMs = 1 // not derived from the bytes, so that the shrinker keeps it
 		}
-		t = t.unmixed() // the newest has no content type to give
+		t = t.withOneContentType() // with equal times, the default content type would be ambiguous
 	}
-	if n%8 == 4 && n >= c.real {
+	if n%8 == 4 && n >= c.realRounds {
 		for i := range t.inputs {
 			t.inputs[i].ctype = fmt.Sprintf("application/x-%d", i)
 		}
 	}
 	for _, q := range t.laws() {
 		t.equation = q
-		if broken := c.judge(t, c.test); broken != nil {
+		if broken := c.checkEquation(t, c.test); broken != nil {
 			return broken
 		}
 	}
 	if t.ancestor != nil {
-		if broken := c.judgeOneSided(t.inputs, t.ancestor); broken != nil {
+		if broken := c.checkOneSided(t.inputs, t.ancestor); broken != nil {
 			return broken
 		}
 	}
@@ -342,22 +349,22 @@ func (c *checker) round(n int) *finding {
 	if err == nil {
 		if len(c.early) < maxEarly {
 			c.early = append(c.early, t)
-			c.learn(t.l)
+			c.addToPool(t.l)
 		}
-		if broken := c.judge(t, c.repeat); broken != nil {
+		if broken := c.checkEquation(t, c.repeat); broken != nil {
 			return broken
 		}
-		if broken := c.harmed(t.inputs, t.l); broken != nil && t.ancestor == nil {
+		if broken := c.checkDamage(t.inputs, t.l); broken != nil && t.ancestor == nil {
 			return broken
 		}
 	}
 	if len(c.early) > 0 {
-		if broken := c.judge(c.early[n/2%len(c.early)], c.repeat); broken != nil {
+		if broken := c.checkEquation(c.early[n/2%len(c.early)], c.repeat); broken != nil {
 			return broken
 		}
 	}
-	for i := max(0, 2*n-4); i < min(2*n-2, c.samples) && n < c.real; i++ { // once earlier merges were repeated
-		if broken := c.judgeKept(c.pool[i], nil); broken != nil {
+	for i := max(0, 2*n-4); i < min(2*n-2, c.samples) && n < c.realRounds; i++ { // after the first repeated merges
+		if broken := c.checkPreserved(c.pool[i], nil); broken != nil {
 			return broken
 		}
 	}
@@ -367,25 +374,25 @@ func (c *checker) round(n int) *finding {
 // maxEarly bounds the merges that are repeated.
 const maxEarly = 8
 
-// repeat works out the right side of an equation whose left one was worked out before.
-func (c *checker) repeat(t *finding) (err error) {
+// repeat evaluates the right side of an equation whose left side is already known.
+func (c *checker) repeat(t *testCase) (err error) {
 	t.r, err = c.eval(t.right, t.inputs, t.ancestor)
 	return err
 }
 
-// judge tests one equation and counts it. A broken one is tested anew before it is returned.
-func (c *checker) judge(t finding, test func(*finding) error) *finding {
-	if c.searching.Err() != nil {
+// checkEquation tests one equation and counts it. A failure is confirmed before it is returned.
+func (c *checker) checkEquation(t testCase, test func(*testCase) error) *testCase {
+	if c.searchCtx.Err() != nil {
 		return nil
 	}
 	if err := test(&t); err != nil {
-		c.miss(err)
+		c.countSkipped(err)
 		return nil
 	}
 	if !t.l.equal(t.r) {
-		broken, err := c.again(t)
+		broken, err := c.confirm(t)
 		if err != nil {
-			c.miss(err)
+			c.countSkipped(err)
 			return nil
 		}
 		c.count(broken)
@@ -395,9 +402,9 @@ func (c *checker) judge(t finding, test func(*finding) error) *finding {
 	return nil
 }
 
-// miss counts an equation that was not tested to the end.
-func (c *checker) miss(err error) {
-	if errors.Is(err, errUnasked) {
+// countSkipped counts an equation that could not be evaluated.
+func (c *checker) countSkipped(err error) {
+	if errors.Is(err, errDeleteUnsupported) {
 		c.report.Unasked++
 		return
 	}
@@ -406,7 +413,7 @@ func (c *checker) miss(err error) {
 	}
 }
 
-func (c *checker) count(t finding) {
+func (c *checker) count(t testCase) {
 	c.report.Tested++
 	if t.ancestor != nil {
 		c.report.Ancestors++
@@ -419,15 +426,15 @@ func (c *checker) count(t finding) {
 	c.collect(law, t)
 }
 
-// reruns is how often a broken law is tested anew, if there is time. Once is needed; more tell what is random from
-// what is wrong always.
+// reruns is the number of times that a failure is repeated, time permitting. One rerun confirms it,
+// and the others distinguish nondeterminism from a consistent bug.
 const reruns = 32
 
-// again tests a broken law anew and tells which one it is that is broken: sides that are not what they
-// were prove that the module is not deterministic, and nothing of any other law.
-func (c *checker) again(t finding) (finding, error) {
+// confirm reruns a failed equation. If either side changes, the failure is attributed to
+// nondeterminism instead of the equation's law.
+func (c *checker) confirm(t testCase) (testCase, error) {
 	if t.equation.law() == Deterministic {
-		t.unrepeated = true
+		t.nondeterministic = true
 		return t, nil
 	}
 	c.done = nil
@@ -441,22 +448,23 @@ func (c *checker) again(t finding) (finding, error) {
 		}
 		switch {
 		case !next.l.equal(t.l):
-			t.equation, t.r, t.unrepeated = equation{t.left, t.left}, next.l, true
+			t.equation, t.r, t.nondeterministic = equation{t.left, t.left}, next.l, true
 			return t, nil
 		case !next.r.equal(t.r):
-			t.equation, t.l, t.r, t.unrepeated = equation{t.right, t.right}, t.r, next.r, true
+			t.equation, t.l, t.r, t.nondeterministic = equation{t.right, t.right}, t.r, next.r, true
 			return t, nil
 		}
 	}
 	return t, nil
 }
 
-// inputs takes the siblings of a round: in the first rounds the samples in turn, then any of the pool. No two are equal.
+// inputs selects distinct siblings for round n: first the samples in order, later random values
+// from the pool.
 func (c *checker) inputs(n int) []value {
 	var out []value
 	for i := range size(n) {
 		var v value
-		if n < c.plain {
+		if n < c.sampleRounds {
 			v = c.pool[(n+i)%c.samples]
 		} else {
 			v = c.pool[c.rng.IntN(len(c.pool))]
@@ -465,7 +473,7 @@ func (c *checker) inputs(n int) []value {
 			out = append(out, v)
 		}
 	}
-	// Two samples alone do not make a triple, but with what came of them they may.
+	// With only two samples, a merge result can serve as the third input.
 	for _, v := range c.pool {
 		if len(out) < min(size(n), 3) && !slices.ContainsFunc(out, v.sameBytes) {
 			out = append(out, v)
@@ -474,29 +482,29 @@ func (c *checker) inputs(n int) []value {
 	return out
 }
 
-// learn adds a value that the module gave or takes to the pool, as a client would write it back.
-func (c *checker) learn(v value) {
+// addToPool adds a value that the module produced or accepted, as if a client had written it.
+func (c *checker) addToPool(v value) {
 	if len(c.pool) >= maxSamples || v.deleted || slices.ContainsFunc(c.pool, v.sameBytes) {
 		return
 	}
-	w := written(v.bytes)
+	w := newValue(v.bytes)
 	if c.o.Verbatim {
 		w.ctype = v.ctype
 	}
 	c.pool = append(c.pool, w)
 }
 
-// mutated changes a value a little until the module accepts it beside the value it was made of; the value
-// itself if it never does. What is accepted joins the pool.
+// mutated returns a mutation of v that the module can merge with v, and adds it to the pool. It
+// returns v if it finds none.
 func (c *checker) mutated(v value) value {
 	const tries = 6
 	for range tries {
-		m := v.rewritten(c.mutate(v.bytes))
+		m := v.withBytes(c.mutate(v.bytes))
 		if m.sameBytes(v) || len(m.bytes) > maxSampleBytes {
 			continue
 		}
 		if _, err := c.run(nil, []value{m, v}); err == nil {
-			c.learn(m)
+			c.addToPool(m)
 			return m
 		}
 	}

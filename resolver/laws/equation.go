@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// expr is one side of an equation: an input, or a merge of sides.
+// expr is an input or a merge of expressions.
 type expr struct {
-	leaf int    // which input, if args is nil
-	args []expr // what is merged, two or more
+	leaf int    // index of the input, if args is nil
+	args []expr // two or more operands of a merge
 }
 
 func leaf(i int) expr { return expr{leaf: i} }
@@ -27,8 +27,8 @@ func (e expr) String() string {
 	return "f(" + strings.Join(parts, ",") + ")"
 }
 
-// rename gives the inputs other numbers; those below 0 are dropped. A merge of one thing is that thing, and one
-// of inputs alone does not take the same one twice, as the store removes duplicates.
+// rename maps input i to to[i], and drops it if that is negative. Like the store, it removes
+// duplicate inputs from a merge. A merge with one remaining operand becomes that operand.
 func (e expr) rename(to []int) (expr, bool) {
 	if e.args == nil {
 		return leaf(to[e.leaf]), to[e.leaf] >= 0
@@ -66,10 +66,10 @@ func (e expr) merges() int {
 	return n
 }
 
-// equation is two sides that ought to have equal bytes.
+// equation is a pair of expressions that must evaluate to the same bytes.
 type equation struct{ left, right expr }
 
-// law tells which law an equation states. Two equal sides state that a merge can be repeated.
+// law returns the law that q expresses. Identical sides express determinism.
 func (q equation) law() string {
 	right := q.right.String()
 	switch {
@@ -89,13 +89,13 @@ func flat(e expr) bool {
 
 func (q equation) String() string { return q.left.String() + " = " + q.right.String() }
 
-// Sets of siblings of up to allOrders are tested in every order, and such of up to allSplits in every split.
+// Up to allOrders siblings are tested in every order, and up to allSplits in every partition.
 const (
 	allOrders = 4
 	allSplits = 5
 )
 
-// leaves are k inputs.
+// leaves returns the expressions for k inputs.
 func leaves(k int) []expr {
 	all := make([]expr, k)
 	for i := range all {
@@ -120,8 +120,8 @@ func commutations(k int) (out []equation) {
 	return out
 }
 
-// equations are the laws on k inputs. The first one that fails gives the violation its name, more or less: a module that
-// falls for an order is not blamed for anything else.
+// equations returns the equations for k inputs. The first failure names the violation, so
+// commutativity comes first: an order-dependent merge would fail the others too.
 func equations(k int) []equation {
 	all := leaves(k)
 	whole := f(all...)
@@ -155,7 +155,7 @@ func equations(k int) []equation {
 	return out
 }
 
-// orders are the orders of k inputs but for the first one.
+// orders returns all permutations of k inputs except the identity.
 func orders(k int) [][]expr {
 	out := [][]expr{{}}
 	for i := range k {
@@ -170,7 +170,7 @@ func orders(k int) [][]expr {
 	return out[1:]
 }
 
-// splits are the ways to part k inputs into blocks, but for one block and for blocks of one.
+// splits returns all partitions of k inputs except the two trivial ones.
 func splits(k int) [][][]expr {
 	out := [][][]expr{{}}
 	for i := range k {

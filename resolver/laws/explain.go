@@ -12,7 +12,7 @@ import (
 // maxEvidenceBytes bounds the values in the evidence of a report.
 const maxEvidenceBytes = 64 << 10
 
-// Equation is one that was tested. Its inputs are named a, b, c and so on, and f is the merge.
+// Equation is a tested equation. Its inputs are named a, b, c and so on, and f is the merge.
 type Equation struct {
 	Law string `json:"law"`
 	// Text is the equation, such as "f(f(a,b),c) = f(a,b,c)".
@@ -24,10 +24,10 @@ type Equation struct {
 	Ancestor []byte `json:"ancestor_base64,omitzero"`
 	// New means that the inputs were merged as the first writes of a key.
 	New bool `json:"new,omitempty"`
+	// Outputs are the results of the two sides; nil is a deletion.
 	// Outputs are what the two sides came to; nil is a deletion.
 	Outputs [2][]byte `json:"outputs_base64"`
-	// InputTypes are the content types of the inputs, empty if they have the same one; OutputTypes those of the
-	// outputs, empty if they do.
+	// InputTypes and OutputTypes are the content types. Each is empty if its types are all equal.
 	InputTypes  []string `json:"input_types,omitempty"`
 	OutputTypes []string `json:"output_types,omitempty"`
 	// Operations are named p and q. For the law InTurn, Inputs are their results on Ancestor, which
@@ -37,17 +37,17 @@ type Equation struct {
 	OtherOrder []byte `json:"other_order_base64,omitzero"`
 }
 
-// Violation is a law that does not hold, with a counterexample that was seen twice. If it is that of
-// determinism, the two outputs are those of one merge of the inputs.
+// Violation is a broken law with a reproduced counterexample. For Deterministic, the outputs are
+// two results of the same merge.
 type Violation struct {
 	Equation
-	// Loss says in a sentence how data would be lost.
+	// Loss explains how the violation would lose data.
 	Loss string `json:"loss"`
-	// Invented says that nobody wrote these inputs: the check made them up from samples.
+	// Invented is true if the check generated the inputs from samples.
 	Invented bool `json:"invented,omitempty"`
 }
 
-func (t finding) equationOf(law string) Equation {
+func (t testCase) equationOf(law string) Equation {
 	text := t.equation.String()
 	if t.oneSided {
 		text = "f(a,ancestor) = a"
@@ -70,7 +70,7 @@ func (t finding) equationOf(law string) Equation {
 	return e
 }
 
-// input and output show a person one of them, with its content type if that is not the same for all.
+// input formats an input, with its content type if the types differ.
 func (e Equation) input(i int) string {
 	return typed(excerpt(e.Inputs[i], "a delete"), e.InputTypes, i)
 }
@@ -86,16 +86,16 @@ func typed(text string, types []string, i int) string {
 	return text
 }
 
-func (t finding) violation() *Violation {
+func (t testCase) violation() *Violation {
 	if t.change != nil {
 		return t.loss()
 	}
 	law := t.law()
 	switch {
-	case t.unrepeated:
+	case t.nondeterministic:
 		law = Deterministic
 	case t.oneSided:
-	case t.isCanonical():
+	case t.differsOnlyInEncoding():
 		law = Canonical
 	}
 	v := &Violation{Equation: t.equationOf(law)}
@@ -103,7 +103,7 @@ func (t finding) violation() *Violation {
 	if t.oneSided {
 		return v
 	}
-	if law == Deterministic && t.isCanonical() {
+	if law == Deterministic && t.differsOnlyInEncoding() {
 		v.Loss += " Both results mean the same, so the resolver probably writes a map in random order."
 	}
 	if d := difference(v.Outputs[0], v.Outputs[1]); d != "" {
@@ -112,8 +112,8 @@ func (t finding) violation() *Violation {
 	return v
 }
 
-// loss is the violation of a merge that changed what all siblings agree on.
-func (t finding) loss() *Violation {
+// loss returns the violation of the law Preserving.
+func (t testCase) loss() *Violation {
 	v := &Violation{Equation: t.equationOf(Preserving)}
 	v.Text = "f(a,a) keeps a"
 	if len(t.inputs) > 1 {
@@ -123,13 +123,14 @@ func (t finding) loss() *Violation {
 	return v
 }
 
-// tied says that no input is older than another. The shrinker leaves it so only where that matters.
+// tied reports whether all inputs have the same timestamp. The shrinker keeps a tie only if it
+// matters.
 func (e Equation) tied() bool {
 	return len(e.TimesMs) > 1 && slices.Min(e.TimesMs) == slices.Max(e.TimesMs)
 }
 
-// collect keeps an equation as evidence while there is room, a share for every law.
-func (c *checker) collect(law string, t finding) {
+// collect adds an equation to the evidence, up to a quota per law.
+func (c *checker) collect(law string, t testCase) {
 	limit := c.o.Evidence
 	if len(c.o.Operations) > 0 {
 		limit -= min(raceEvidence, limit/4) // operations are tested last
@@ -168,7 +169,7 @@ func loss(law string) string {
 	return "Merging the siblings in steps gives a different result than merging them at once, so nodes disagree and the next write loses data. The result must depend only on the values, not on how they are grouped."
 }
 
-// String tells a person in a line what is wrong.
+// String describes the violation in one line.
 func (v Violation) String() string {
 	if v.isRace() {
 		return InTurn + ": starting from " + v.raceSummary()
@@ -195,7 +196,7 @@ func (v Violation) String() string {
 	return b.String()
 }
 
-// Explain tells a person the same in several lines, and how data would be lost.
+// Explain describes the violation in several lines, including how data would be lost.
 func (v Violation) Explain() string {
 	if v.isRace() {
 		return v.explainRace()
@@ -230,14 +231,14 @@ func (v Violation) Explain() string {
 	return b.String()
 }
 
-// excerpt quotes a value, unless it is JSON that can be read as it is.
+// excerpt truncates and quotes a value. Short, printable JSON objects and arrays are not quoted.
 func excerpt(b []byte, absent string) string {
-	const most = 240
+	const maxBytes = 240
 	if b == nil {
 		return absent
 	}
-	if len(b) > most {
-		return fmt.Sprintf("%q... (%d bytes)", b[:most], len(b))
+	if len(b) > maxBytes {
+		return fmt.Sprintf("%q... (%d bytes)", b[:maxBytes], len(b))
 	}
 	if t, err := parseTree(b); err == nil && (t.kind == '{' || t.kind == '[') && printable(string(b)) {
 		return string(b)
@@ -249,7 +250,7 @@ func printable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) })
 }
 
-// short is a part of a JSON value, which needs no quotes of ours.
+// short formats a JSON fragment, without quotes if it is short and printable.
 func short(text string) string {
 	if len(text) <= 60 && printable(text) {
 		return text
@@ -257,7 +258,7 @@ func short(text string) string {
 	return excerpt([]byte(text), "")
 }
 
-// difference names one place where two JSON values differ, in a part of a sentence.
+// difference returns a clause that describes one difference between two JSON values, or "".
 func difference(a, b []byte) string {
 	x, err := parseTree(a)
 	if err != nil {
@@ -289,17 +290,17 @@ func difference(a, b []byte) string {
 	return ""
 }
 
-// leaves maps where something stands to what it is.
+// leaves adds the path and encoding of each leaf to out.
 func (t *tree) leaves(at string, out map[string]string) {
-	if len(t.kids) == 0 {
+	if len(t.children) == 0 {
 		out[at] = string(t.append(nil))
 		return
 	}
-	for i, kid := range t.kids {
+	for i, child := range t.children {
 		name := strconv.Itoa(i)
 		if t.kind == '{' {
 			name = t.fields[i]
 		}
-		kid.leaves(strings.TrimPrefix(at+"."+name, "."), out)
+		child.leaves(strings.TrimPrefix(at+"."+name, "."), out)
 	}
 }

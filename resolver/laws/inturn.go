@@ -68,7 +68,7 @@ func (c *checker) apply(v value, s step) (value, error) {
 func (c *checker) withCreatedValues(values []value) []value {
 	values = slices.Clone(values)
 	for i, op := range c.o.Operations {
-		if c.searching.Err() != nil {
+		if c.searchCtx.Err() != nil {
 			break
 		}
 		v, err := c.apply(value{deleted: true}, step{op, fmt.Sprintf("check-%d/1", i), operationTimeMs})
@@ -112,7 +112,7 @@ func (c *checker) checkOperations() *Violation {
 			continue
 		}
 		if err != nil {
-			c.miss(err)
+			c.countSkipped(err)
 			continue
 		}
 		if v := c.repeatUpdate(r.base, r.p, r.a); v != nil {
@@ -182,14 +182,14 @@ func (c *checker) repeatUpdate(v value, s step, first value) *Violation {
 // be reproduced.
 func (c *checker) confirmRace(r race) *Violation {
 	// A nondeterministic update fails races too, but needs different advice.
-	for i := 0; i < reruns && c.searching.Err() == nil; i++ {
+	for i := 0; i < reruns && c.searchCtx.Err() == nil; i++ {
 		if v := cmp.Or(c.repeatUpdate(r.base, r.p, r.a), c.repeatUpdate(r.base, r.q, r.b),
 			c.repeatUpdate(r.a, r.q, r.pq), c.repeatUpdate(r.b, r.p, r.qp)); v != nil {
 			return v
 		}
 	}
 	if holds, err := c.runRace(&r); holds || err != nil {
-		c.miss(cmp.Or(err, errors.New("a failed merge of two operations could not be reproduced")))
+		c.countSkipped(cmp.Or(err, errors.New("a failed merge of two operations could not be reproduced")))
 		return nil
 	}
 	c.report.Tested++
@@ -217,7 +217,7 @@ func (c *checker) shrinkRace(r race) race {
 			if tests > maxShrinkTests || c.ctx.Err() != nil {
 				return r
 			}
-			if progress = len(b) < len(r.base.bytes) && try(r.base.rewritten(b)); progress {
+			if progress = len(b) < len(r.base.bytes) && try(r.base.withBytes(b)); progress {
 				break
 			}
 		}
@@ -237,7 +237,7 @@ func matchesByField(merged, x, y value) bool {
 		if err != nil {
 			return false
 		}
-		trees[i] = t.normal()
+		trees[i] = t.normalize()
 	}
 	return fieldMatches(trees[0], trees[1], trees[2])
 }
@@ -250,7 +250,7 @@ func fieldMatches(merged, x, y *tree) bool {
 	}
 	if n := merged.entries(); n > 0 && n == x.entries() && n == y.entries() {
 		for i := range n {
-			if !fieldMatches(merged.kids[i], x.kids[i], y.kids[i]) {
+			if !fieldMatches(merged.children[i], x.children[i], y.children[i]) {
 				return false
 			}
 		}
@@ -278,15 +278,15 @@ func equalTrees(a, b *tree) bool {
 		return a == b
 	}
 	return a.kind == b.kind && a.text == b.text && slices.Equal(a.fields, b.fields) &&
-		slices.EqualFunc(a.kids, b.kids, equalTrees)
+		slices.EqualFunc(a.children, b.children, equalTrees)
 }
 
 // entries returns the length of an array of objects, or 0 for any other value.
 func (t *tree) entries() int {
-	if t == nil || t.kind != '[' || slices.ContainsFunc(t.kids, func(e *tree) bool { return e.kind != '{' }) {
+	if t == nil || t.kind != '[' || slices.ContainsFunc(t.children, func(e *tree) bool { return e.kind != '{' }) {
 		return 0
 	}
-	return len(t.kids)
+	return len(t.children)
 }
 
 // members returns the fields of an object by name, or nil if t is not an object.
@@ -296,7 +296,7 @@ func (t *tree) members() map[string]*tree {
 	}
 	out := make(map[string]*tree, len(t.fields))
 	for i, name := range t.fields {
-		out[name] = t.kids[i]
+		out[name] = t.children[i]
 	}
 	return out
 }

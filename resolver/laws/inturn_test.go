@@ -183,7 +183,7 @@ func TestNondeterministicUpdate(t *testing.T) {
 }
 
 func TestMatchesByField(t *testing.T) {
-	x, y := written([]byte(`{"n":{"a":1,"b":2},"l":[1,2],"x":1}`)), written([]byte(`{"n":{"a":3,"b":4},"l":[3,4]}`))
+	x, y := newValue([]byte(`{"n":{"a":1,"b":2},"l":[1,2],"x":1}`)), newValue([]byte(`{"n":{"a":3,"b":4},"l":[3,4]}`))
 	for merged, want := range map[string]bool{
 		`{"n":{"a":1,"b":4},"l":[1,2]}`:        true,
 		`{"n":{"a":1,"b":4},"l":[1,4]}`:        false,
@@ -192,7 +192,7 @@ func TestMatchesByField(t *testing.T) {
 		`{"n":{"a":1,"b":4},"l":[1,2],"y":{}}`: false,
 		`not JSON`:                             false,
 	} {
-		if got := matchesByField(written([]byte(merged)), x, y); got != want {
+		if got := matchesByField(newValue([]byte(merged)), x, y); got != want {
 			t.Errorf("%s: got %t", merged, got)
 		}
 	}

@@ -12,23 +12,23 @@ import (
 	"unicode/utf8"
 )
 
-// Bounds on JSON values that are taken apart; others are bytes.
+// Values beyond these limits are treated as opaque bytes rather than JSON.
 const (
 	maxJSONBytes = 64 << 10
 	maxJSONDepth = 64
 )
 
-var errJSON = errors.New("laws: no JSON that can be taken apart")
+var errJSON = errors.New("laws: invalid or oversized JSON")
 
-// tree is a JSON value that remembers the order of its fields, and fields that come twice.
+// tree is a parsed JSON value that preserves field order and duplicate fields.
 type tree struct {
-	kind   byte // '{', '[', '"', '0' for a number, or 'v' for true, false and null
-	text   string
-	fields []string // of an object, one for each child
-	kids   []*tree
+	kind     byte // '{', '[', '"', '0' for a number, or 'v' for true, false and null
+	text     string
+	fields   []string // of an object, one for each child
+	children []*tree
 }
 
-// parseTree takes JSON apart. It is total.
+// parseTree parses JSON of up to maxJSONBytes. It is safe on arbitrary input.
 func parseTree(b []byte) (*tree, error) {
 	if len(b) > maxJSONBytes {
 		return nil, errJSON
@@ -36,8 +36,8 @@ func parseTree(b []byte) (*tree, error) {
 	return parseLarge(b)
 }
 
-// parseLarge is parseTree of JSON of any size. Text stays as it is, also where it is not UTF-8; half a surrogate pair
-// (\ud83d alone) is kept in the three bytes that UTF-8 would have for it.
+// parseLarge is parseTree without the size limit. It preserves invalid UTF-8, and stores a lone
+// surrogate such as \ud83d in its three-byte WTF-8 encoding.
 func parseLarge(b []byte) (*tree, error) {
 	if !json.Valid(b) {
 		return nil, errJSON
@@ -46,7 +46,7 @@ func parseLarge(b []byte) (*tree, error) {
 	return r.value(0)
 }
 
-// reader takes valid JSON off the front of its rest.
+// reader parses JSON that is known to be valid.
 type reader struct{ rest []byte }
 
 // next is the first byte after white space, commas and colons.
@@ -61,7 +61,7 @@ func (r *reader) value(depth int) (*tree, error) {
 	}
 	switch ch := r.next(); ch {
 	case '{', '[':
-		return r.inside(ch, depth)
+		return r.container(ch, depth)
 	case '"':
 		return &tree{kind: '"', text: r.text()}, nil
 	case 't', 'f', 'n':
@@ -70,23 +70,23 @@ func (r *reader) value(depth int) (*tree, error) {
 	return &tree{kind: '0', text: r.word()}, nil
 }
 
-func (r *reader) inside(kind byte, depth int) (*tree, error) {
+func (r *reader) container(kind byte, depth int) (*tree, error) {
 	t := &tree{kind: kind}
-	for r.rest = r.rest[1:]; r.next() != kind+2; { // ']' and '}' follow two after their opening
+	for r.rest = r.rest[1:]; r.next() != kind+2; { // in ASCII, '['+2 is ']' and '{'+2 is '}'
 		if kind == '{' {
 			t.fields = append(t.fields, r.text())
 		}
-		kid, err := r.value(depth + 1)
+		child, err := r.value(depth + 1)
 		if err != nil {
 			return nil, err
 		}
-		t.kids = append(t.kids, kid)
+		t.children = append(t.children, child)
 	}
 	r.rest = r.rest[1:]
 	return t, nil
 }
 
-// word is a number, or true, false or null.
+// word reads a number, true, false or null.
 func (r *reader) word() string {
 	n := bytes.IndexAny(r.rest, " \t\r\n,:]}")
 	if n < 0 {
@@ -141,16 +141,16 @@ func (t *tree) append(b []byte) []byte {
 	switch t.kind {
 	case '{', '[':
 		b = append(b, t.kind)
-		for i, kid := range t.kids {
+		for i, child := range t.children {
 			if i > 0 {
 				b = append(b, ',')
 			}
 			if t.kind == '{' {
 				b = append(appendString(b, t.fields[i]), ':')
 			}
-			b = kid.append(b)
+			b = child.append(b)
 		}
-		return append(b, t.kind+2) // ']' and '}' follow two after their opening
+		return append(b, t.kind+2) // in ASCII, '['+2 is ']' and '{'+2 is '}'
 	case '"':
 		return appendString(b, t.text)
 	}
@@ -169,7 +169,7 @@ func appendString(b []byte, s string) []byte {
 			} else {
 				b = fmt.Appendf(b, `\u%04x`, ch)
 			}
-		case halfPair(s[i:]) && !(s[i+1] < 0xb0 && halfPair(s[i+3:])): // two escapes could be a pair
+		case startsWithSurrogate(s[i:]) && !(s[i+1] < 0xb0 && startsWithSurrogate(s[i+3:])): // two escapes could be a pair
 			b = fmt.Appendf(b, `\ud%03x`, int(s[i+1]&0x3f)<<6|int(s[i+2]&0x3f))
 			i += 2
 		default:
@@ -179,30 +179,30 @@ func appendString(b []byte, s string) []byte {
 	return append(b, '"')
 }
 
-// halfPair says that a text begins with half a surrogate pair, as parseLarge keeps it.
-func halfPair(s string) bool {
+// startsWithSurrogate reports whether s begins with a lone surrogate as stored by parseLarge.
+func startsWithSurrogate(s string) bool {
 	return len(s) > 2 && s[0] == 0xed && s[1]&0xe0 == 0xa0 && s[2]&0xc0 == 0x80
 }
 
 func (t *tree) clone() *tree {
 	c := &tree{kind: t.kind, text: t.text, fields: slices.Clone(t.fields)}
-	for _, kid := range t.kids {
-		c.kids = append(c.kids, kid.clone())
+	for _, child := range t.children {
+		c.children = append(c.children, child.clone())
 	}
 	return c
 }
 
-// nodes are the tree and all that is below it.
+// nodes returns t and its descendants in preorder.
 func (t *tree) nodes() []*tree {
 	out := []*tree{t}
-	for _, kid := range t.kids {
-		out = append(out, kid.nodes()...)
+	for _, child := range t.children {
+		out = append(out, child.nodes()...)
 	}
 	return out
 }
 
-// place is where the n-th of the nodes stands, as contents name it.
-func (t *tree) place(n int) string {
+// pathOf returns the path of nodes()[n], in the form that contents uses.
+func (t *tree) pathOf(n int) string {
 	var places []string
 	var walk func(t *tree, at string)
 	walk = func(t *tree, at string) {
@@ -210,11 +210,11 @@ func (t *tree) place(n int) string {
 		if t.kind == '[' {
 			at += "[]"
 		}
-		for i, kid := range t.kids {
+		for i, child := range t.children {
 			if t.kind == '{' {
-				walk(kid, strings.TrimPrefix(at+"."+t.fields[i], "."))
+				walk(child, strings.TrimPrefix(at+"."+t.fields[i], "."))
 			} else {
-				walk(kid, at)
+				walk(child, at)
 			}
 		}
 	}
@@ -223,14 +223,14 @@ func (t *tree) place(n int) string {
 }
 
 func (t *tree) drop(i int) {
-	t.kids = slices.Delete(t.kids, i, i+1)
+	t.children = slices.Delete(t.children, i, i+1)
 	if t.kind == '{' {
 		t.fields = slices.Delete(t.fields, i, i+1)
 	}
 }
 
-// sameJSON says whether two texts are the same JSON: whatever the spaces, the order of fields and the spelling of
-// strings and numbers.
+// sameJSON reports whether a and b are equal JSON values, ignoring whitespace, field order and the
+// encoding of strings and numbers.
 func sameJSON(a, b []byte) bool {
 	x, err := parseTree(a)
 	if err != nil {
@@ -240,24 +240,24 @@ func sameJSON(a, b []byte) bool {
 	if err != nil {
 		return false
 	}
-	return bytes.Equal(x.normal().append(nil), y.normal().append(nil))
+	return bytes.Equal(x.normalize().append(nil), y.normalize().append(nil))
 }
 
-// normal sorts the fields and spells numbers in one way.
-func (t *tree) normal() *tree {
-	for _, kid := range t.kids {
-		kid.normal()
+// normalize sorts fields and normalizes numbers in place, and returns t.
+func (t *tree) normalize() *tree {
+	for _, child := range t.children {
+		child.normalize()
 	}
 	if t.kind == '{' {
-		order := make([]int, len(t.kids))
+		order := make([]int, len(t.children))
 		for i := range order {
 			order[i] = i
 		}
 		slices.SortStableFunc(order, func(i, j int) int { return bytes.Compare([]byte(t.fields[i]), []byte(t.fields[j])) })
-		fields, kids := t.fields, t.kids
-		t.fields, t.kids = nil, nil
+		fields, children := t.fields, t.children
+		t.fields, t.children = nil, nil
 		for _, i := range order {
-			t.fields, t.kids = append(t.fields, fields[i]), append(t.kids, kids[i])
+			t.fields, t.children = append(t.fields, fields[i]), append(t.children, children[i])
 		}
 	}
 	if t.kind == '0' {
@@ -266,14 +266,14 @@ func (t *tree) normal() *tree {
 	return t
 }
 
-// decimal spells a JSON number in one way, with all of its digits: 1, 1.0 and 10e-1 are 1e0.
+// decimal normalizes a JSON number without losing digits: 1, 1.0 and 10e-1 all become 1e0.
 func decimal(text string) string {
 	digits, exponent, scaled := strings.Cut(strings.ToLower(text), "e")
 	scale := 0
 	if scaled {
 		var err error
 		if scale, err = strconv.Atoi(exponent); err != nil {
-			return text // beyond any number that is written out
+			return text // the exponent is out of range
 		}
 	}
 	digits, minus := strings.CutPrefix(digits, "-")

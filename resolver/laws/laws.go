@@ -1,10 +1,12 @@
-// Package laws tests whether a resolver is fit to merge siblings: deterministic, commutative,
-// associative, idempotent and canonical, in bytes. It also tests that an update function agrees with
-// the merge. It is a test on samples and mutations of them, not a proof.
+// Package laws tests that a resolver's merge is deterministic, commutative, associative, idempotent
+// and canonical, comparing results byte for byte. It also tests that an update function agrees with
+// the merge. This is a property test on samples and their mutations, not a proof.
 //
-// It has three outcomes and leans towards saying nothing: what a module refuses, or fails on, is
-// inconclusive and never a violation; a violation is reproduced before it is reported; and a check that
-// tested nothing says so.
+// The check avoids false alarms. An input that the module rejects or fails on is never a violation,
+// a violation is reproduced before it is reported, and a check that tested nothing is [Untested].
+//
+// Start reading at [Check], which returns a [Report]. [CheckModule] applies it to a compiled
+// module.
 package laws
 
 import (
@@ -21,18 +23,18 @@ import (
 	"dynamo/resolver"
 )
 
-// Outcome is what a check came to.
+// Outcome is the verdict of a check.
 type Outcome string
 
 // The outcomes.
 const (
 	Lawful   Outcome = "lawful"
 	Unlawful Outcome = "unlawful"
-	// Inconclusive: no law was seen broken, but at least one could not be tested even once, because the
-	// module refused, failed on or deleted what it needs, or the time was over.
+	// Inconclusive means that no violation was found, but some law was never tested: the check
+	// timed out, or the module rejected, failed on or deleted the necessary inputs.
 	Inconclusive Outcome = "inconclusive"
-	// Untested: nothing at all was tested, as there were fewer than two different samples, or the module refused,
-	// failed on or deleted everything.
+	// Untested means that there were fewer than two distinct samples, or that the module rejected,
+	// failed on or deleted all inputs.
 	Untested Outcome = "untested"
 )
 
@@ -44,11 +46,12 @@ const (
 	Idempotent    = "idempotent"
 	// Canonical is broken by outputs that are equal as JSON but not in bytes.
 	Canonical = "canonical"
-	// Preserving is broken by a merge that changes what all siblings agree on: a number that it rounds, a field that
-	// it does not know.
+	// Preserving is broken by a merge that changes data that all siblings share, for example by
+	// rounding a number or dropping an unknown field.
 	Preserving = "preserving"
-	// OneSided is broken by a merge with an ancestor that undoes what one side alone has changed. A module that makes
-	// the same without the ancestor keeps it: the store calls it for siblings that both have changed.
+	// OneSided is broken by a merge with an ancestor that undoes a change made by only one side. A
+	// module that gives the same result without the ancestor passes, because the store calls it
+	// only if both sides changed.
 	OneSided = "one-sided"
 	// InTurn requires that merging the results of two concurrent operations gives the same value
 	// as running one after the other, in either order.
@@ -78,19 +81,21 @@ const (
 
 // Options bound a check. Zero fields take the default in brackets.
 type Options struct {
-	// Budget is how long the check may take [15 s]. It is for slow modules on busy machines: a check that ends by time is
-	// inconclusive, so that the outcome hangs on neither. A quarter of it is kept for making a counterexample small.
+	// Budget limits the duration of the check [15 s]. A check that times out is inconclusive, so
+	// that a slow module or busy machine cannot cause a wrong verdict. A quarter of the budget is
+	// reserved for shrinking a counterexample.
 	Budget time.Duration
 	// Seed chooses the combinations [1].
 	Seed uint64
-	// Rounds is how many sets of siblings are tested [60]: in half of the rounds samples, then invented values.
+	// Rounds is the number of sibling sets to test [60]. The first half uses samples, and the
+	// second half invented values.
 	Rounds int
-	// Verbatim leaves invented values out: nobody says that a client would write others than were observed.
+	// Verbatim disables invented values, which clients might never write.
 	Verbatim bool
 	// ContentTypes are those of the samples, in their order. A sample without one is application/json if it is JSON,
 	// else application/octet-stream.
 	ContentTypes []string
-	// Deletes says that the module wants to see concurrent deletes, so they are among the inputs.
+	// Deletes adds concurrent deletes to the inputs, for modules that accept them.
 	Deletes bool
 	// Features are those of the module. CheckModule sets them, as well as Update and MergeNew.
 	Features resolver.Features
@@ -103,7 +108,8 @@ type Options struct {
 	// Quick skips the tests of operations, of first writes, of deletes in three-way merges, and for
 	// Report.ThreeWay and Report.AlwaysFails.
 	Quick bool
-	// Evidence bounds the equations that the report lists [32]; the values in them have 64 KiB at the most.
+	// Evidence limits the number of equations in the report [32]. Their values total at most 64
+	// KiB.
 	Evidence int
 	// Progress, if not nil, is called after each round, by the goroutine of the check.
 	Progress func(Progress)
@@ -112,42 +118,43 @@ type Options struct {
 	lastFuel *uint64
 }
 
-// Progress is how far a check has come.
+// Progress describes a running check.
 type Progress struct {
-	// Round is the number of rounds done, of Rounds at the most; time may end it earlier.
+	// Round is the number of completed rounds out of Rounds. A timeout may end the check earlier.
 	Round, Rounds int
 	// Tested and Failed are those of the Report.
 	Tested, Failed int
-	// Shrinking says that a law is broken, and the counterexample is being made small.
+	// Shrinking is true while a counterexample is being minimized.
 	Shrinking bool
 }
 
 // Report is the result of a check.
 type Report struct {
 	Outcome Outcome
-	// Tested counts equations that were tested to the end, Failed those that the module refused or failed.
+	// Tested counts evaluated equations. Failed counts those that the module rejected or failed on.
 	Tested, Failed int
-	// Unasked counts those that need a delete, such as one that the module made of other inputs, as an input of a module
-	// that does not want to see deletes. The store would not ask it; they are neither tested nor failed.
+	// Unasked counts equations that were skipped because an input or intermediate result is a
+	// delete and the module does not accept deletes. They count as neither tested nor failed.
 	Unasked int
-	// Refusal is what the module, or the time, had against the first of the failed ones.
+	// Refusal is the error of the first failed equation.
 	Refusal string
-	// Samples is how many different values there were.
+	// Samples is the number of distinct samples.
 	Samples int
-	// Missed are the laws that no equation tested, of an inconclusive check.
+	// Missed lists the laws that an inconclusive check never tested.
 	Missed []string
-	// Laws counts the tested ones by law. An equation that holds proves its outputs canonical, too.
+	// Laws counts the tested equations by law. Every equation also tests Canonical.
 	Laws map[string]int
-	// Deletes and Ancestors count those with a delete among the inputs, and with an ancestor.
+	// Deletes and Ancestors count the tested equations with a delete and with an ancestor.
 	Deletes, Ancestors int
-	// Evidence are some of the tested equations, of every law the first ones.
+	// Evidence holds the first few tested equations of each law.
 	Evidence  []Equation
 	Violation *Violation
-	// Question is a law that the module breaks on invented values alone. Its author knows whether such values can occur.
+	// Question is a violation found only on invented values. The module's author must decide
+	// whether such values can occur.
 	Question *Violation
-	// rounds are those that were to be done, done those that were before the time was over.
+	// rounds and done count the planned and completed rounds.
 	rounds, done int
-	// wantsDeletes says that merges with a delete had to be tested, too.
+	// wantsDeletes is set if merges with a delete must be tested.
 	wantsDeletes bool
 	// hasUpdate is set if the law InTurn applies, hasOperations if there were samples for it.
 	hasUpdate, hasOperations bool
@@ -160,9 +167,9 @@ type Report struct {
 	callsChecked bool
 }
 
-// Check tests the laws on samples, of which the first 256 different ones count. It returns early only
-// when ctx ends, and bounds merges by handing them a ctx; a merge that does not heed it is waited for.
-// Equal arguments test equal merges, as far as the time allows. Samples and reports are not copied.
+// Check tests the laws on the first 256 distinct samples. It limits merges only through their
+// context, and waits for a merge that ignores it. The same arguments produce the same tests, time
+// permitting. Samples and reports are not copied.
 func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report {
 	o = o.withDefaults()
 	if o.MergeNew == nil {
@@ -170,11 +177,11 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Budget)
 	defer cancel()
-	searching, enough := context.WithTimeout(ctx, o.Budget/4*3)
-	defer enough()
+	searchCtx, cancelSearch := context.WithTimeout(ctx, o.Budget/4*3)
+	defer cancelSearch()
 	c := &checker{
-		ctx: ctx, searching: searching, merge: merge, o: o, rng: rand.New(rand.NewPCG(max(o.Seed, 1), 0)),
-		pool: distinct(samples, o.ContentTypes), real: (o.Rounds + 1) / 2,
+		ctx: ctx, searchCtx: searchCtx, merge: merge, o: o, rng: rand.New(rand.NewPCG(max(o.Seed, 1), 0)),
+		pool: distinct(samples, o.ContentTypes), realRounds: (o.Rounds + 1) / 2,
 	}
 	if len(c.pool) < 2 {
 		c.pool = c.withCreatedValues(c.pool)
@@ -182,28 +189,28 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	if c.samples = len(c.pool); c.samples < 2 {
 		return Report{Outcome: Untested, Samples: c.samples}
 	}
-	c.plain = min(2*c.samples, c.real)
+	c.sampleRounds = min(2*c.samples, c.realRounds)
 	threeWayDeletes := o.mergesDeletes() && !o.ignoresAncestor() && !o.Quick
 	c.report = Report{
 		Laws: make(map[string]int), Samples: c.samples, wantsDeletes: o.Deletes || threeWayDeletes,
 		hasUpdate: o.Update != nil, hasOperations: len(o.Operations) > 0,
 	}
 	if o.Verbatim {
-		c.real = o.Rounds
+		c.realRounds = o.Rounds
 	}
-	var broken *finding
-	for n := 0; n < o.Rounds && searching.Err() == nil && broken == nil && !c.hopeless(n); n++ {
-		c.inventing = n >= c.real
+	var broken *testCase
+	for n := 0; n < o.Rounds && searchCtx.Err() == nil && broken == nil && !c.alwaysExhausted(n); n++ {
+		c.inventing = n >= c.realRounds
 		broken = c.round(n)
 		c.progress(n+1, broken != nil)
 		switch {
-		case broken == nil && !o.Verbatim: // observed values are tested again and again
+		case broken == nil && !o.Verbatim: // observed values are retested periodically
 			c.report.done++
-		case broken != nil && n >= c.real:
-			c.report.Question = c.shrunk(*broken).violation()
+		case broken != nil && n >= c.realRounds:
+			c.report.Question = c.shrink(*broken).violation()
 			c.report.Question.Invented = true
 		case broken != nil:
-			c.report.Violation = c.shrunk(*broken).violation()
+			c.report.Violation = c.shrink(*broken).violation()
 		}
 	}
 	if !o.Verbatim && broken == nil {
@@ -227,11 +234,11 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	if c.report.Violation != nil {
 		c.report.Question = nil
 	}
-	c.report.judge()
+	c.report.setOutcome()
 	return c.report
 }
 
-// And is the report of both checks of one module: what either has tested counts, and what either has broken.
+// And combines the reports of two checks of the same module.
 func (r Report) And(s Report) Report {
 	r.Tested, r.Failed, r.Unasked = r.Tested+s.Tested, r.Failed+s.Failed, r.Unasked+s.Unasked
 	r.Samples, r.Deletes, r.Ancestors = r.Samples+s.Samples, r.Deletes+s.Deletes, r.Ancestors+s.Ancestors
@@ -254,7 +261,7 @@ func (r Report) And(s Report) Report {
 		}
 	}
 	r.Laws, r.Missed = counts, nil
-	r.judge()
+	r.setOutcome()
 	return r
 }
 
@@ -263,8 +270,8 @@ func (r Report) OnlyOperationsUntested() bool {
 	return len(r.Missed) == 1 && (r.Missed[0] == InTurn || r.Missed[0] == missedOperations)
 }
 
-// CheckModule is Check of a compiled module, on behalf of a key of a keyspace whose values have at most
-// maxValueBytes. Without a key the module is told that it is "law-check".
+// CheckModule runs Check on a compiled module. keyspace, key and maxValueBytes are passed to each
+// merge. key defaults to "law-check".
 func CheckModule(ctx context.Context, m *resolver.Module, keyspace string, key []byte, maxValueBytes int, samples [][]byte, o Options) Report {
 	o.Deletes, o.Features = m.WantsDeleted(), m.Description().Features
 	if len(key) == 0 {
@@ -322,8 +329,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// judge sets the outcome by what was counted.
-func (r *Report) judge() {
+// setOutcome derives Outcome and Missed from the counters.
+func (r *Report) setOutcome() {
 	if r.Violation != nil {
 		r.Outcome = Unlawful
 		return
@@ -336,7 +343,7 @@ func (r *Report) judge() {
 		}
 	}
 	if len(missed) == len(laws) {
-		// The rest may hold of values that the module cannot read: it need not look into what one side alone has changed.
+		// The other laws prove nothing: a one-sided merge can succeed without parsing the values.
 		r.Outcome = Untested
 		return
 	}
@@ -364,7 +371,7 @@ func (r *Report) judge() {
 	}
 }
 
-// Summary tells a person in a line how far the test went.
+// Summary describes the coverage of the check in one line.
 func (r Report) Summary() string {
 	var b strings.Builder
 	switch {
@@ -410,7 +417,7 @@ func distinct(in [][]byte, types []string) []value {
 	for i, b := range in {
 		if !seen[string(b)] && len(out) < maxSamples {
 			seen[string(b)] = true
-			v := written(b)
+			v := newValue(b)
 			if i < len(types) && types[i] != "" {
 				v.ctype = types[i]
 			}
@@ -420,9 +427,9 @@ func distinct(in [][]byte, types []string) []value {
 	return out
 }
 
-// written is a value as a client would have written it. Its time depends on its bytes alone, so that a
-// resolver which goes by time is judged fairly.
-func written(b []byte) value {
+// newValue returns b as a client would write it. The timestamp is derived from the bytes, so that a
+// time-based resolver always sees the same time for the same value.
+func newValue(b []byte) value {
 	h := fnv.New32a()
 	_, _ = h.Write(b) // never fails
 	ctype := "application/octet-stream"
@@ -432,9 +439,9 @@ func written(b []byte) value {
 	return value{bytes: append([]byte{}, b...), ctype: ctype, timeMs: 1 + uint64(h.Sum32())}
 }
 
-// rewritten is written, under the content type of v.
-func (v value) rewritten(b []byte) value {
-	w := written(b)
+// withBytes is newValue with the content type of v.
+func (v value) withBytes(b []byte) value {
+	w := newValue(b)
 	w.ctype = v.ctype
 	return w
 }

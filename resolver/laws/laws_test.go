@@ -236,7 +236,7 @@ func newest(status resolver.Status) Merge {
 	}
 }
 
-// wantDifference takes a counterexample at its word.
+// wantDifference replays a counterexample and checks that its sides differ.
 func wantDifference(t *testing.T, merge Merge, v *Violation) {
 	t.Helper()
 	left, right := v.Outputs[0], v.Outputs[1]
@@ -258,7 +258,7 @@ func wantDifference(t *testing.T, merge Merge, v *Violation) {
 	}
 }
 
-// work takes the first expression of a text at its word, and returns what follows.
+// work evaluates the first expression in text and returns the remaining text.
 func work(t *testing.T, merge Merge, v *Violation, text string) (resolver.Sibling, string) {
 	t.Helper()
 	if text[0] != 'f' || len(text) == 1 || text[1] != '(' {
@@ -290,7 +290,7 @@ func work(t *testing.T, merge Merge, v *Violation, text string) (resolver.Siblin
 	return out, text[1:]
 }
 
-// TestNothingTestedIsUntested: a check of which nothing came does not look like one that was merely cut short.
+// A check that tested nothing must be distinguishable from one that timed out.
 func TestNothingTestedIsUntested(t *testing.T) {
 	samples := lists("a,b", "b,c", "d")
 	refuses := merger(func([][]string) ([]string, error) { return nil, errors.New("no") })
@@ -336,9 +336,8 @@ func TestAnd(t *testing.T) {
 	}
 }
 
-// TestDeletionsOnTheWay: a module may delete. The store leaves a delete out that stands beside values, unless the
-// module wants to see it; so no equation with one is held against it.
-func TestDeletionsOnTheWay(t *testing.T) {
+// Equations with an intermediate delete are skipped for a module that does not accept deletes.
+func TestIntermediateDeletes(t *testing.T) {
 	samples := lists("a,b", "b,c", "c,d", "a,b,c")
 	common := func(in []resolver.Sibling) (out []string) {
 		out = strings.Split(string(in[0].Value), ",")
@@ -477,8 +476,8 @@ func TestCheckIsCheap(t *testing.T) {
 	}
 }
 
-// TestCheckOfWhatUsesUpItsLimits: nobody waits for hundreds of merges of which each takes as long as it may.
-func TestCheckOfWhatUsesUpItsLimits(t *testing.T) {
+// The check stops early if every merge runs out of fuel or time.
+func TestCheckStopsOnExhaustion(t *testing.T) {
 	for _, code := range []resolver.Code{resolver.CodeFuel, resolver.CodeTimeout} {
 		n := 0
 		r := Check(t.Context(), func(context.Context, []resolver.Sibling) (resolver.Response, error) {

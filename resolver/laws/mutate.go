@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// mutate changes a value a little: JSON mostly as JSON, so that a module which parses it has a chance to accept it.
+// mutate makes a small random change. JSON usually stays valid, so that the module may accept it.
 func (c *checker) mutate(b []byte) []byte {
 	if t, err := parseTree(b); err == nil && c.rng.IntN(8) > 0 {
 		c.mutateTree(t)
@@ -21,7 +21,7 @@ func (c *checker) mutateTree(t *tree) {
 	n := nodes[c.rng.IntN(len(nodes))]
 	switch n.kind {
 	case '{', '[':
-		c.mutateInside(n)
+		c.mutateContainer(n)
 	case '"':
 		n.text = c.mutateText(n.text)
 	case '0':
@@ -31,31 +31,32 @@ func (c *checker) mutateTree(t *tree) {
 	}
 }
 
-// mutateInside drops, adds, repeats or moves what is in an object or an array. What it adds is like something in it.
-func (c *checker) mutateInside(n *tree) {
-	if len(n.kids) == 0 {
+// mutateContainer removes, duplicates or swaps members of an object or array, or adds a mutated
+// copy.
+func (c *checker) mutateContainer(n *tree) {
+	if len(n.children) == 0 {
 		return
 	}
-	i := c.rng.IntN(len(n.kids))
+	i := c.rng.IntN(len(n.children))
 	switch c.rng.IntN(4) {
 	case 0:
 		n.drop(i)
-	case 1: // the same once more
-		n.kids = append(n.kids, n.kids[i].clone())
+	case 1: // duplicate
+		n.children = append(n.children, n.children[i].clone())
 		if n.kind == '{' {
 			n.fields = append(n.fields, n.fields[i])
 		}
-	case 2: // another one like it
-		kid := n.kids[i].clone()
+	case 2: // mutated copy
+		child := n.children[i].clone()
 		if n.kind == '{' {
 			n.fields = append(n.fields, c.mutateText(n.fields[i]))
 		} else {
-			c.mutateTree(kid)
+			c.mutateTree(child)
 		}
-		n.kids = append(n.kids, kid)
+		n.children = append(n.children, child)
 	default:
-		j := c.rng.IntN(len(n.kids))
-		n.kids[i], n.kids[j] = n.kids[j], n.kids[i]
+		j := c.rng.IntN(len(n.children))
+		n.children[i], n.children[j] = n.children[j], n.children[i]
 		if n.kind == '{' {
 			n.fields[i], n.fields[j] = n.fields[j], n.fields[i]
 		}

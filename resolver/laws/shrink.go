@@ -12,17 +12,17 @@ import (
 // Bounds on the search for a small counterexample.
 const (
 	maxShrinkTests = 2_000
-	// repeats is how often a merge is repeated to see whether it is always the same: Go, for one, starts at one of eight
-	// places of a small map.
+	// repeats is the number of times that a merge is repeated to detect nondeterminism. Go, for
+	// example, starts iterating a small map at one of eight positions.
 	repeats = 64
-	// patience is the same for the first merge that is looked at.
-	patience = 256
+	// initialRepeats replaces repeats while the nondeterministic merge is being isolated.
+	initialRepeats = 256
 )
 
-// shrunk makes a counterexample small: fewer siblings, no ancestor, no equal times, one content type, fewer merges, then shorter and plainer values, as
-// long as the module accepts them and breaks the same kind of law. It stops when the time is over; what comes
-// out was seen to be broken twice.
-func (c *checker) shrunk(t finding) finding {
+// shrink minimizes a counterexample while it still breaks the same kind of law. In order, it
+// prefers fewer siblings, no ancestor, distinct timestamps, one content type, fewer merges, and
+// shorter and simpler values. It stops at its timeout. The result has failed at least twice.
+func (c *checker) shrink(t testCase) testCase {
 	ctx := c.ctx
 	defer func() { c.ctx = ctx }()
 	var cancel context.CancelFunc
@@ -34,12 +34,14 @@ func (c *checker) shrunk(t finding) finding {
 	}
 	test := c.unequal
 	found := t
-	if t.unrepeated {
-		test = func(q *finding) bool { return c.unsteady(q, repeats) }
-		found = c.culprit(t)
+	if t.nondeterministic {
+		test = func(q *testCase) bool { return c.resultVaries(q, repeats) }
+		found = c.isolateNondeterminism(t)
 	}
-	canonical := t.isCanonical()
-	broken := func(q *finding) bool { return q.sound() && test(q) && (t.unrepeated || q.isCanonical() == canonical) }
+	canonical := t.differsOnlyInEncoding()
+	broken := func(q *testCase) bool {
+		return q.valid() && test(q) && (t.nondeterministic || q.differsOnlyInEncoding() == canonical)
+	}
 	tests := 0
 	for again := true; again; {
 		again = false
@@ -56,9 +58,9 @@ func (c *checker) shrunk(t finding) finding {
 			}
 		}
 	}
-	// The last word: it is still so, or else what was seen first is reported.
-	if t.unrepeated {
-		return found // two outputs of one merge are all the proof there can be
+	// Confirm the result, or else fall back to the original counterexample.
+	if t.nondeterministic {
+		return found // two different outputs are sufficient proof
 	}
 	if !broken(&found) {
 		return t
@@ -66,16 +68,16 @@ func (c *checker) shrunk(t finding) finding {
 	if t.oneSided {
 		return found
 	}
-	if last, err := c.again(found); err == nil && last.unrepeated {
-		return c.shrunk(last)
+	if last, err := c.confirm(found); err == nil && last.nondeterministic {
+		return c.shrink(last)
 	}
 	return found
 }
 
-func (c *checker) unequal(t *finding) bool { return c.test(t) == nil && !t.l.equal(t.r) }
+func (c *checker) unequal(t *testCase) bool { return c.test(t) == nil && !t.l.equal(t.r) }
 
-// unsteady repeats a merge until it gives something else.
-func (c *checker) unsteady(t *finding, repeats int) bool {
+// resultVaries repeats a merge and reports whether its result changed.
+func (c *checker) resultVaries(t *testCase, repeats int) bool {
 	first, err := c.eval(t.left, t.inputs, t.ancestor)
 	if err != nil {
 		return false
@@ -93,14 +95,15 @@ func (c *checker) unsteady(t *finding, repeats int) bool {
 	return false
 }
 
-// culprit finds, in merges of merges, the one merge that is not steady; t itself if none shows to be.
-func (c *checker) culprit(t finding) finding {
-	var search func(e expr) (value, *finding)
-	search = func(e expr) (value, *finding) {
+// isolateNondeterminism finds the single nondeterministic merge in a nested expression. It returns
+// t if it finds none.
+func (c *checker) isolateNondeterminism(t testCase) testCase {
+	var search func(e expr) (value, *testCase)
+	search = func(e expr) (value, *testCase) {
 		if e.args == nil {
 			return t.inputs[e.leaf], nil
 		}
-		one := finding{ancestor: t.ancestor, unrepeated: true}
+		one := testCase{ancestor: t.ancestor, nondeterministic: true}
 		var args []expr
 		for i, a := range e.args {
 			v, found := search(a)
@@ -110,7 +113,7 @@ func (c *checker) culprit(t finding) finding {
 			one.inputs, args = append(one.inputs, v), append(args, leaf(i))
 		}
 		one.equation = equation{f(args...), f(args...)}
-		if one.sound() && c.unsteady(&one, patience) {
+		if one.valid() && c.resultVaries(&one, initialRepeats) {
 			return value{}, &one
 		}
 		v, err := c.run(t.ancestor, one.inputs)
@@ -125,18 +128,18 @@ func (c *checker) culprit(t finding) finding {
 	return t
 }
 
-// isCanonical says that the sides differ in the spelling only.
-func (t finding) isCanonical() bool {
+// differsOnlyInEncoding reports whether the results are equal as JSON but not as bytes.
+func (t testCase) differsOnlyInEncoding() bool {
 	return !t.l.deleted && !t.r.deleted && !bytes.Equal(t.l.bytes, t.r.bytes) && sameJSON(t.l.bytes, t.r.bytes)
 }
 
-// sound says that the store could come to ask this, and that the answers ought to be equal: merges on both sides, of
-// different inputs.
-func (t finding) sound() bool {
+// valid reports whether the store could make these calls and their results must be equal: both
+// sides are merges, and the inputs are distinct.
+func (t testCase) valid() bool {
 	if t.oneSided {
 		return t.ancestor != nil && !t.inputs[0].deleted && !t.inputs[0].sameBytes(*t.ancestor)
 	}
-	if t.left.args == nil || t.right.args == nil || !t.unrepeated && t.law() == Deterministic {
+	if t.left.args == nil || t.right.args == nil || !t.nondeterministic && t.law() == Deterministic {
 		return false
 	}
 	for i, v := range t.inputs {
@@ -147,29 +150,29 @@ func (t finding) sound() bool {
 	return true
 }
 
-// tied says that all inputs were written in the same millisecond.
-func (t finding) tied() bool {
+// tied reports whether all inputs have the same timestamp.
+func (t testCase) tied() bool {
 	return !slices.ContainsFunc(t.inputs, func(v value) bool { return v.timeMs != t.inputs[0].timeMs })
 }
 
-// untied gives the inputs times of their own.
-func (t finding) untied() finding {
+// withDistinctTimes gives each input its own timestamp.
+func (t testCase) withDistinctTimes() testCase {
 	t.inputs = slices.Clone(t.inputs)
 	for i, v := range t.inputs {
 		if t.inputs[i].timeMs = uint64(i + 1); !v.deleted {
-			t.inputs[i].timeMs = written(v.bytes).timeMs
+			t.inputs[i].timeMs = newValue(v.bytes).timeMs
 		}
 	}
 	return t
 }
 
-// mixed says that the inputs are of different content types.
-func (t finding) mixed() bool {
+// mixed reports whether the inputs have different content types.
+func (t testCase) mixed() bool {
 	return slices.ContainsFunc(t.inputs, func(v value) bool { return !v.deleted && v.ctype != t.contentType() })
 }
 
-// contentType is that of the first value among the inputs.
-func (t finding) contentType() string {
+// contentType returns the content type of the first input that is not a delete.
+func (t testCase) contentType() string {
 	for _, v := range t.inputs {
 		if !v.deleted {
 			return v.ctype
@@ -178,8 +181,8 @@ func (t finding) contentType() string {
 	return ""
 }
 
-// unmixed gives the inputs one content type.
-func (t finding) unmixed() finding {
+// withOneContentType gives the inputs one content type.
+func (t testCase) withOneContentType() testCase {
 	ctype := t.contentType()
 	t.inputs = slices.Clone(t.inputs)
 	for i, v := range t.inputs {
@@ -190,22 +193,22 @@ func (t finding) unmixed() finding {
 	return t
 }
 
-// respelled is v with other bytes. Its time is that of the bytes only if v's was.
-func (v value) respelled(b []byte) value {
-	w := v.rewritten(b)
-	if v.timeMs != written(v.bytes).timeMs {
+// shrunkTo is withBytes, but keeps a timestamp that was not derived from v's bytes.
+func (v value) shrunkTo(b []byte) value {
+	w := v.withBytes(b)
+	if v.timeMs != newValue(v.bytes).timeMs {
 		w.timeMs = v.timeMs
 	}
 	return w
 }
 
-// extent is how large a counterexample is, what counts most first.
-type extent []int
+// caseSize is the size of a counterexample, compared lexicographically.
+type caseSize []int
 
-func (s extent) compare(o extent) int { return slices.CompareFunc(s, o, cmp.Compare[int]) }
+func (s caseSize) compare(o caseSize) int { return slices.CompareFunc(s, o, cmp.Compare[int]) }
 
-func (t finding) size() extent {
-	s := extent{len(t.inputs), 0, 0, 0, t.left.merges() + t.right.merges(), 0, 0}
+func (t testCase) size() caseSize {
+	s := caseSize{len(t.inputs), 0, 0, 0, t.left.merges() + t.right.merges(), 0, 0}
 	all := t.inputs
 	if t.ancestor != nil {
 		s[1] = 1
@@ -226,10 +229,10 @@ func (t finding) size() extent {
 	return s
 }
 
-// smaller are findings to try in place of this one, the boldest first. It is an iter.Seq, as there can be many.
-func (t finding) smaller(yield func(finding) bool) {
+// smaller is an iter.Seq of candidates to replace t, with the largest reductions first.
+func (t testCase) smaller(yield func(testCase) bool) {
 	for i := range t.inputs {
-		for as := -1; as < len(t.inputs); as++ { // without it, or another one in its place
+		for as := -1; as < len(t.inputs); as++ { // drop it, or substitute another input
 			if q, ok := t.without(i, as); ok && !yield(q) {
 				return
 			}
@@ -240,10 +243,10 @@ func (t finding) smaller(yield func(finding) bool) {
 			return
 		}
 	}
-	if t.tied() && !yield(t.untied()) || t.mixed() && !yield(t.unmixed()) {
+	if t.tied() && !yield(t.withDistinctTimes()) || t.mixed() && !yield(t.withOneContentType()) {
 		return
 	}
-	if !t.unrepeated && !t.oneSided {
+	if !t.nondeterministic && !t.oneSided {
 		for _, eq := range t.laws() {
 			q := t
 			if q.equation = eq; !yield(q) {
@@ -255,7 +258,7 @@ func (t finding) smaller(yield func(finding) bool) {
 		for b := range smallerBytes(v) {
 			q := t
 			q.inputs = slices.Clone(t.inputs)
-			if q.inputs[i] = v.respelled(b); !yield(q) {
+			if q.inputs[i] = v.shrunkTo(b); !yield(q) {
 				return
 			}
 		}
@@ -265,14 +268,14 @@ func (t finding) smaller(yield func(finding) bool) {
 	}
 	for b := range smallerBytes(*t.ancestor) {
 		q := t
-		if q.ancestor = new(written(b)); !yield(q) {
+		if q.ancestor = new(newValue(b)); !yield(q) {
 			return
 		}
 	}
 }
 
-// without takes input i out of the equation, and puts another one in its place if as is one.
-func (t finding) without(i, as int) (finding, bool) {
+// without removes input i from the equation. If as is not negative, that input replaces it.
+func (t testCase) without(i, as int) (testCase, bool) {
 	if i == as || len(t.inputs) < 3 {
 		return t, false
 	}
@@ -294,7 +297,7 @@ func (t finding) without(i, as int) (finding, bool) {
 	return q, ok && ok2
 }
 
-// smallerBytes are shorter and plainer spellings: of JSON other JSON, of bytes other bytes.
+// smallerBytes yields shorter or simpler variants of v. JSON stays valid.
 func smallerBytes(v value) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if v.deleted {
@@ -348,18 +351,18 @@ func smallerTrees(t *tree, yield func([]byte) bool) {
 	}
 }
 
-// simpler are changes that make a node simpler, to be done to a copy of it.
+// simpler yields functions that each simplify a copy of n.
 func simpler(n *tree) iter.Seq[func(*tree)] {
 	return func(yield func(func(*tree)) bool) {
-		kids := len(n.kids)
-		half := min(len(n.fields), kids/2)
+		children := len(n.children)
+		half := min(len(n.fields), children/2)
 		// Halves first.
-		if kids > 3 && (!yield(func(n *tree) { n.kids, n.fields = n.kids[:kids/2], n.fields[:half] }) ||
-			!yield(func(n *tree) { n.kids, n.fields = n.kids[kids/2:], n.fields[half:] })) {
+		if children > 3 && (!yield(func(n *tree) { n.children, n.fields = n.children[:children/2], n.fields[:half] }) ||
+			!yield(func(n *tree) { n.children, n.fields = n.children[children/2:], n.fields[half:] })) {
 			return
 		}
-		for j := range min(kids, maxShrinkNodes) {
-			if !yield(func(n *tree) { n.drop(j) }) || !yield(func(n *tree) { *n = *n.kids[j] }) {
+		for j := range min(children, maxShrinkNodes) {
+			if !yield(func(n *tree) { n.drop(j) }) || !yield(func(n *tree) { *n = *n.children[j] }) {
 				return
 			}
 		}

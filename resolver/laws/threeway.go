@@ -48,9 +48,9 @@ func (c *checker) checkThreeWayDeletes() *Violation {
 		// The delete is older than the value, as old, and newer, in rotation.
 		deleted := value{deleted: true, timeMs: v.timeMs - 1 + uint64(n%3)}
 		for _, q := range []equation{{ba, ab}, {ab, ab}} {
-			t := finding{equation: q, inputs: []value{v, deleted}, ancestor: &ancestor}
-			if broken := c.judge(t, c.test); broken != nil {
-				return c.shrunk(*broken).violation()
+			t := testCase{equation: q, inputs: []value{v, deleted}, ancestor: &ancestor}
+			if broken := c.checkEquation(t, c.test); broken != nil {
+				return c.shrink(*broken).violation()
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func (c *checker) checkThreeWayDeletes() *Violation {
 // result may be an emptied value, and a sample may be empty already, so the law is broken only if
 // every sample survives.
 func (c *checker) checkOneSidedDelete() *Violation {
-	var longest finding
+	var longest testCase
 	for _, v := range c.pool[:c.samples] {
 		deleted := value{deleted: true, timeMs: v.timeMs + 1}
 		got, err := c.run(&v, []value{deleted, v})
@@ -72,7 +72,7 @@ func (c *checker) checkOneSidedDelete() *Violation {
 			return nil
 		}
 		if len(got.bytes) >= len(longest.l.bytes) {
-			longest = finding{oneSided: true, inputs: []value{deleted}, ancestor: &v, l: got, r: deleted}
+			longest = testCase{oneSided: true, inputs: []value{deleted}, ancestor: &v, l: got, r: deleted}
 		}
 	}
 	return longest.violation()

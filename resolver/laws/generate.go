@@ -10,21 +10,21 @@ import (
 	"unicode/utf8"
 )
 
-// invention makes siblings that nobody wrote, as people's data vary; fewer than two if the module accepts none. Or it
-// finds a violation by itself.
-type invention func(c *checker, n int) ([]value, *finding)
+// generator invents siblings that imitate the variation in real data. It returns fewer than two if
+// the module accepts none. It may also return a counterexample directly.
+type generator func(c *checker, n int) ([]value, *testCase)
 
-// inventions are what the rounds after the real ones take, in turn.
-func inventions() []invention {
-	return []invention{
-		(*checker).numbers, varied(otherCase), (*checker).long, varied(plain), (*checker).anything,
-		varied(otherSpaces), varied(otherSpelling), (*checker).anything, varied(otherCase),
-		(*checker).long, varied(plain), (*checker).anything, (*checker).texts, (*checker).anything,
+// generators returns the generators that the later rounds cycle through.
+func generators() []generator {
+	return []generator{
+		(*checker).numbers, varied(otherCase), (*checker).longLists, varied(plain), (*checker).randomInputs,
+		varied(otherSpaces), varied(otherSpelling), (*checker).randomInputs, varied(otherCase),
+		(*checker).longLists, varied(plain), (*checker).randomInputs, (*checker).texts, (*checker).randomInputs,
 	}
 }
 
-// anything takes values of the pool, of which some are mutated.
-func (c *checker) anything(n int) ([]value, *finding) {
+// randomInputs picks values from the pool and mutates some of them.
+func (c *checker) randomInputs(n int) ([]value, *testCase) {
 	var out []value
 	for i := range min(size(n), 3) {
 		v := c.pool[c.rng.IntN(len(c.pool))]
@@ -38,13 +38,13 @@ func (c *checker) anything(n int) ([]value, *finding) {
 	return out, nil
 }
 
-// varied takes a value beside one in which some texts or numbers are written differently.
-func varied(edit func(c *checker, t *tree) bool) invention {
-	return func(c *checker, n int) ([]value, *finding) {
+// varied returns a generator that pairs a sample with an edited copy.
+func varied(edit func(c *checker, t *tree) bool) generator {
+	return func(c *checker, n int) ([]value, *testCase) {
 		v := c.pool[n%c.samples]
 		const tries = 8
 		for try := range tries {
-			w := v.rewritten(c.edited(v.bytes, try, edit))
+			w := v.withBytes(c.edited(v.bytes, try, edit))
 			if w.sameBytes(v) {
 				continue
 			}
@@ -57,11 +57,12 @@ func varied(edit func(c *checker, t *tree) bool) invention {
 			}
 			return out, nil
 		}
-		return c.anything(n)
+		return c.randomInputs(n)
 	}
 }
 
-// edited changes about half of the texts and numbers in a value, and in later tries one of them, names of fields included.
+// edited applies edit to about half of the strings and numbers in b, or to only one in later tries.
+// Odd tries include field names.
 func (c *checker) edited(b []byte, try int, edit func(*checker, *tree) bool) []byte {
 	t, err := parseTree(b)
 	if err != nil {
@@ -90,7 +91,8 @@ func (c *checker) edited(b []byte, try int, edit func(*checker, *tree) bool) []b
 	return t.append(nil)
 }
 
-// otherCase writes a text's first letter, or all of it, in the other case; in a value that is no JSON any one letter.
+// otherCase changes the case of a string's first letter or of the whole string. In a non-JSON value
+// it changes a random letter.
 func otherCase(c *checker, t *tree) bool {
 	if t.kind == '0' {
 		return false
@@ -118,7 +120,7 @@ func otherCase(c *checker, t *tree) bool {
 	return !same
 }
 
-// plain makes a number 0, or 7 so that some are equal, and a text empty.
+// plain empties a string, or sets a number to 0 or 7 to provoke ties.
 func plain(c *checker, t *tree) bool {
 	number := []string{"0", "7"}[c.rng.IntN(2)]
 	switch {
@@ -132,7 +134,7 @@ func plain(c *checker, t *tree) bool {
 	return true
 }
 
-// otherSpaces adds a space at the end, at the start, or where there is one.
+// otherSpaces adds a space at the start, at the end or next to existing whitespace.
 func otherSpaces(c *checker, t *tree) bool {
 	if t.kind == '0' {
 		return false
@@ -171,8 +173,8 @@ func otherSpelling(c *checker, t *tree) bool {
 // the merge about ten times, and a slow script would otherwise use up the time of the check.
 const maxLongListFuel = 150_000_000
 
-// long makes two lists, of a list or a map in a value, that are longer than people try by hand, and have a part in common.
-func (c *checker) long(n int) ([]value, *finding) {
+// longLists generates two values with overlapping lists or maps, longer than typical samples.
+func (c *checker) longLists(n int) ([]value, *testCase) {
 	size := []int{150, 700}[n%2]
 	const tries = 6
 	for try := range tries {
@@ -181,7 +183,7 @@ func (c *checker) long(n int) ([]value, *finding) {
 		}
 		v := c.pool[(n+try)%c.samples]
 		at := c.rng.IntN(1 << 16)
-		a, b := v.rewritten(longer(v.bytes, at, 0, size, try%2 == 1)), v.rewritten(longer(v.bytes, at, size*2/3, size, try%2 == 1))
+		a, b := v.withBytes(longer(v.bytes, at, 0, size, try%2 == 1)), v.withBytes(longer(v.bytes, at, size*2/3, size, try%2 == 1))
 		if a.sameBytes(b) {
 			continue
 		}
@@ -192,10 +194,10 @@ func (c *checker) long(n int) ([]value, *finding) {
 			return []value{a, b}, nil
 		}
 	}
-	return c.anything(n)
+	return c.randomInputs(n)
 }
 
-// longer fills one list or map of a value with elements like those that it has, numbered from one number on.
+// longer fills one list or map in b with size copies of its elements, numbered starting at from.
 func longer(b []byte, at, from, size int, ties bool) []byte {
 	t, err := parseTree(b)
 	if err != nil {
@@ -203,7 +205,7 @@ func longer(b []byte, at, from, size int, ties bool) []byte {
 	}
 	var lists []*tree
 	for _, n := range t.nodes() {
-		if n.kind == '[' && len(n.kids) > 0 || n.kind == '{' && len(n.kids) > 0 && n != t {
+		if n.kind == '[' && len(n.children) > 0 || n.kind == '{' && len(n.children) > 0 && n != t {
 			lists = append(lists, n)
 		}
 	}
@@ -211,28 +213,28 @@ func longer(b []byte, at, from, size int, ties bool) []byte {
 		return b
 	}
 	list := lists[at%len(lists)]
-	kids, fields := list.kids, list.fields
-	list.kids, list.fields = nil, nil
+	children, fields := list.children, list.fields
+	list.children, list.fields = nil, nil
 	for i := from; i < from+size; i++ {
-		kid := kids[i%len(kids)].clone()
-		for _, n := range kid.nodes() {
+		child := children[i%len(children)].clone()
+		for _, n := range child.nodes() {
 			switch {
 			case n.kind == '"':
 				n.text += strconv.Itoa(i)
-			case n.kind == '0' && (ties && n != kid):
+			case n.kind == '0' && (ties && n != child):
 				n.text = strconv.Itoa(i % 7)
 			case n.kind == '0':
 				n.text = strconv.Itoa(i + 1)
 			}
 		}
-		if list.kids = append(list.kids, kid); list.kind == '{' {
+		if list.children = append(list.children, child); list.kind == '{' {
 			list.fields = append(list.fields, fields[i%len(fields)]+strconv.Itoa(i))
 		}
 	}
 	return t.append(nil)
 }
 
-// longerText repeats what stands between line ends, or else commas, with numbers.
+// longerText is longer for text that is separated by newlines or commas.
 func longerText(b []byte, from, size int) []byte {
 	separator := []byte("\n")
 	if !bytes.Contains(b, separator) {
@@ -250,35 +252,36 @@ func longerText(b []byte, from, size int) []byte {
 	return bytes.Join(out, separator)
 }
 
-// maxPlaces bounds the places of a value at which numbers and texts are tried.
-const maxPlaces = 8
+// maxPaths limits the paths of a value at which substituteScalars tries replacements.
+const maxPaths = 8
 
 // numbers tries integers that a floating-point or a 32-bit variable cannot hold.
-func (c *checker) numbers(n int) ([]value, *finding) {
-	return c.exact(n, '0', func(string) []string { return []string{"9007199254740993", "4294967301"} })
+func (c *checker) numbers(n int) ([]value, *testCase) {
+	return c.substituteScalars(n, '0', func(string) []string { return []string{"9007199254740993", "4294967301"} })
 }
 
-// texts tries what is not Unicode, half a surrogate pair, and a long text.
-func (c *checker) texts(n int) ([]value, *finding) {
-	return c.exact(n, '"', func(s string) []string {
+// texts tries invalid UTF-8, a lone surrogate and a long string.
+func (c *checker) texts(n int) ([]value, *testCase) {
+	return c.substituteScalars(n, '"', func(s string) []string {
 		return []string{s + "\xe9", s + "\xed\xa0\xbd", strings.Repeat(s+" ", 1+600/(1+len(s))) + s}
 	})
 }
 
-// exact puts others in the place of a value's numbers or texts, and tests that a merge leaves them as they are.
-func (c *checker) exact(n int, kind byte, others func(string) []string) ([]value, *finding) {
+// substituteScalars replaces a sample's numbers or strings, and tests that a merge preserves the
+// replacements.
+func (c *checker) substituteScalars(n int, kind byte, others func(string) []string) ([]value, *testCase) {
 	v := c.pool[n%c.samples]
 	t, err := parseTree(v.bytes)
 	if err != nil {
 		if kind == '"' && len(v.bytes) > 0 {
-			return nil, c.latin(v.rewritten(slices.Concat(v.bytes[:1], []byte("\xe9"), v.bytes[1:])))
+			return nil, c.checkInvalidUTF8(v.withBytes(slices.Concat(v.bytes[:1], []byte("\xe9"), v.bytes[1:])))
 		}
 		return nil, nil
 	}
 	seen := make(map[string]bool)
 	for i, node := range t.nodes() {
-		at := t.place(i)
-		if node.kind != kind || seen[at] || len(seen) >= maxPlaces {
+		at := t.pathOf(i)
+		if node.kind != kind || seen[at] || len(seen) >= maxPaths {
 			continue
 		}
 		seen[at] = true
@@ -286,11 +289,11 @@ func (c *checker) exact(n int, kind byte, others func(string) []string) ([]value
 			w := t.clone()
 			leaf := w.nodes()[i]
 			leaf.text = text
-			with := v.rewritten(w.append(nil))
-			if broken := c.judgeKept(with, leaf); broken != nil {
+			with := v.withBytes(w.append(nil))
+			if broken := c.checkPreserved(with, leaf); broken != nil {
 				return nil, broken
 			}
-			if broken := c.undamaged([]value{with, v}); broken != nil {
+			if broken := c.mergeAndCheckDamage([]value{with, v}); broken != nil {
 				return nil, broken
 			}
 		}
@@ -298,11 +301,11 @@ func (c *checker) exact(n int, kind byte, others func(string) []string) ([]value
 	return nil, nil
 }
 
-// latin tests that a text which is not UTF-8 is not made into one that is, by a merge with itself.
-func (c *checker) latin(v value) *finding {
+// checkInvalidUTF8 tests that merging a value with itself does not replace invalid UTF-8.
+func (c *checker) checkInvalidUTF8(v value) *testCase {
 	out, err := c.run(nil, []value{v, v})
 	if err != nil || out.deleted || len(out.bytes) == 0 || !utf8.Valid(out.bytes) {
 		return nil
 	}
-	return &finding{inputs: []value{v}, l: out, r: v, change: &change{"", scalar(v.bytes), scalar(out.bytes)}}
+	return &testCase{inputs: []value{v}, l: out, r: v, change: &change{"", scalar(v.bytes), scalar(out.bytes)}}
 }

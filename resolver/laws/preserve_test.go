@@ -68,7 +68,7 @@ func fields(in []document, _ uint64) any {
 	return out
 }
 
-// TestDamage: what all siblings agree on has to stay, and the report names its place.
+// A merge must preserve shared data, and the report names the damaged path.
 func TestDamage(t *testing.T) {
 	type todo struct {
 		ID    string `json:"id"`
@@ -155,7 +155,7 @@ func TestDamageOnInventedValues(t *testing.T) {
 	}
 }
 
-// TestSensibleChanges: merges may change what follows from other fields, and drop what was removed.
+// A merge may change derived fields and drop removed items.
 func TestSensibleChanges(t *testing.T) {
 	number := func(v any) int64 {
 		n, _ := v.(json.Number)
@@ -269,8 +269,8 @@ func TestAgree(t *testing.T) {
 	}
 }
 
-// TestTheVerdictIsNotThatOfTheClock: a check that could not do all of its rounds says so.
-func TestTheVerdictIsNotThatOfTheClock(t *testing.T) {
+// A check that times out reports its missed rounds.
+func TestTimeoutIsInconclusive(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	n := 0
 	slow := merger(union)
@@ -288,7 +288,7 @@ func TestTheVerdictIsNotThatOfTheClock(t *testing.T) {
 	}
 }
 
-// TestEverydayMistakes: samples as an author has them do not show these; values that vary as people's data do.
+// These bugs appear only on invented variations of the samples.
 func TestEverydayMistakes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: runs many law checks")

@@ -84,18 +84,18 @@ func stocks() [][]byte {
 	return lists(`{"apples":3,"pears":1}`, `{"pears":5,"figs":2,"nuts":7}`, `{"dates":12}`, `{"apples":8,"figs":40,"kiwis":6}`)
 }
 
-// animal is an unlawful resolver, and the laws that it may be caught at.
-type animal struct {
+// unlawfulResolver is a faulty resolver and the laws that it may be reported to break.
+type unlawfulResolver struct {
 	name  string
 	merge func(rng *rand.Rand) Merge
 	laws  []string
 }
 
-func zoo() []animal {
+func zoo() []unlawfulResolver {
 	still := func(f func(in []stock) any) func(*rand.Rand) Merge {
 		return func(*rand.Rand) Merge { return shop(f) }
 	}
-	return append([]animal{
+	return append([]unlawfulResolver{
 		{"the last one wins", still(func(in []stock) any { return in[len(in)-1] }), []string{Commutative}},
 		{"keeps the first", still(func(in []stock) any {
 			return fold(in, func(a, _ int64) int64 { return a })
@@ -143,11 +143,11 @@ func zoo() []animal {
 			}
 			return list(s, keys, "")
 		}), []string{Deterministic}},
-	}, unsteady()...)
+	}, resultVaries()...)
 }
 
-func unsteady() []animal {
-	return []animal{
+func resultVaries() []unlawfulResolver {
+	return []unlawfulResolver{
 		{"cap at three, ties in map order", func(rng *rand.Rand) Merge {
 			return shop(func(in []stock) any {
 				s := fold(in, larger)
@@ -197,8 +197,8 @@ func unsteady() []animal {
 	}
 }
 
-// TestZoo: every unlawful resolver is caught, for what it does, with a small counterexample that holds.
-func TestZoo(t *testing.T) {
+// Each unlawful resolver must be reported for the right law, with a small, valid counterexample.
+func TestUnlawfulResolvers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: runs many law checks")
 	}
@@ -225,7 +225,7 @@ func TestZoo(t *testing.T) {
 	}
 }
 
-func wantSmall(t *testing.T, a animal, v *Violation) {
+func wantSmall(t *testing.T, a unlawfulResolver, v *Violation) {
 	t.Helper()
 	bytes := len(v.Ancestor)
 	for _, in := range v.Inputs {
@@ -240,7 +240,7 @@ func wantSmall(t *testing.T, a animal, v *Violation) {
 	}
 }
 
-// TestLawfulIsNeverFlagged, whatever the seed.
+// A lawful resolver must pass for every seed.
 func TestLawfulIsNeverFlagged(t *testing.T) {
 	t.Parallel()
 	set := func(_ context.Context, siblings []resolver.Sibling) (resolver.Response, error) {
@@ -425,7 +425,7 @@ func TestTimesAreMentionedWhereTheyMatter(t *testing.T) {
 	}
 }
 
-// TestThreeStates: a cap that any two samples pass breaks with three of them, which it takes all of.
+// This size cap is lawful on any two samples, so the counterexample needs all three.
 func TestThreeStates(t *testing.T) {
 	capped := shop(func(in []stock) any {
 		s := fold(in, larger)
@@ -437,7 +437,7 @@ func TestThreeStates(t *testing.T) {
 	}
 }
 
-// TestHugeValuesAreShrunkInTime: a search that has no end must not outlast the budget, nor hold all it might try.
+// Shrinking must respect the time budget and generate its candidates lazily.
 func TestHugeValuesAreShrunkInTime(t *testing.T) {
 	first := func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		return resolver.Response{Payload: in[0].Value}, nil
@@ -458,7 +458,7 @@ func TestHugeValuesAreShrunkInTime(t *testing.T) {
 	}
 }
 
-// TestEvidence: it can be sent on, has every law, and is bounded.
+// The evidence is serializable, covers every law and is bounded.
 func TestEvidence(t *testing.T) {
 	union := shop(func(in []stock) any { return fold(in, larger) })
 	var last Progress
@@ -527,14 +527,14 @@ func FuzzTree(f *testing.F) {
 			return resolver.Response{Payload: out}, nil
 		}
 		same := &checker{ctx: t.Context(), merge: spelled}
-		if broken, _ := same.kept(written(b), nil); broken != nil {
+		if broken, _ := same.testPreserved(newValue(b), nil); broken != nil {
 			t.Fatalf("%q and %q: %v", b, out, broken.change)
 		}
-		if _, d := damage([]value{written(b)}, written(out)); d != nil {
+		if _, d := damage([]value{newValue(b)}, newValue(out)); d != nil {
 			t.Fatalf("%q and %q: %v", b, out, d)
 		}
 		n := 0
-		for s := range smallerBytes(written(b)) {
+		for s := range smallerBytes(newValue(b)) {
 			if !json.Valid(s) {
 				t.Fatalf("%q is no JSON", s)
 			}
@@ -545,7 +545,7 @@ func FuzzTree(f *testing.F) {
 	})
 }
 
-// TestAncestorsOfSums: what adds up the changes of both sides keeps only some laws, and is asked for no more.
+// A three-way sum must be tested only against the three-way laws.
 func TestAncestorsOfSums(t *testing.T) {
 	t.Parallel()
 	read := func(s resolver.Sibling) (n int) {

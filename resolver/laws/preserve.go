@@ -12,12 +12,12 @@ import (
 	"unicode/utf8"
 )
 
-// contents maps each place of a JSON value to the texts, numbers and truth values that stand there. The elements of an array have
-// one place, such as todos[].id, as merges reorder them. What is empty, 0 or false is left out: programs write
-// nothing in its place, and read the same.
+// contents maps each path of a JSON value to its scalars, keyed by normalKey. All elements of an
+// array share a path, such as todos[].id, because merges may reorder them. Zero values are left
+// out, because encoders often omit them.
 type contents map[string]map[string]*tree
 
-// contentsOf are those of a JSON object or array; nil for anything else, of which only its own module knows what is in it.
+// contentsOf returns the contents of a JSON object or array, or nil for any other value.
 func contentsOf(b []byte) contents {
 	t, err := parseLarge(b)
 	if err != nil || t.kind != '{' && t.kind != '[' {
@@ -36,13 +36,13 @@ func (t *tree) fill(at string, c contents) {
 		if c[at] == nil {
 			c[at] = make(map[string]*tree)
 		}
-		c[at][t.meaning()] = t
+		c[at][t.normalKey()] = t
 	}
-	for i, kid := range t.kids {
+	for i, child := range t.children {
 		if t.kind == '{' {
-			kid.fill(strings.TrimPrefix(at+"."+t.fields[i], "."), c)
+			child.fill(strings.TrimPrefix(at+"."+t.fields[i], "."), c)
 		} else {
-			kid.fill(at, c)
+			child.fill(at, c)
 		}
 	}
 }
@@ -51,9 +51,9 @@ func (t *tree) blank() bool {
 	return t.text == "" || t.kind == 'v' && t.text != "true" || t.kind == '0' && decimal(t.text) == "0"
 }
 
-// meaning is equal for spellings of the same: numbers of equal value, times of one moment, and texts that differ in
-// letter case or spaces only, since a merge may put them right.
-func (t *tree) meaning() string {
+// normalKey returns the same key for equivalent scalars: equal numbers, equal instants, and strings
+// that differ only in case or whitespace. A merge is allowed to normalize these.
+func (t *tree) normalKey() string {
 	if t.kind == '0' {
 		return "0" + decimal(t.text)
 	}
@@ -61,15 +61,15 @@ func (t *tree) meaning() string {
 		return "t" + moment.UTC().Format(time.RFC3339Nano)
 	}
 	if !utf8.ValidString(t.text) {
-		return string(t.kind) + t.text // folding would replace what is not UTF-8
+		return string(t.kind) + t.text // case folding would replace invalid UTF-8
 	}
 	return string(t.kind) + strings.ToLower(strings.Join(strings.Fields(t.text), " "))
 }
 
-// change is something that was in a value and is not in what a merge made of it.
+// change is a scalar that a merge altered or dropped.
 type change struct {
 	at string
-	// was is what stood there, is what stands there now, nil if the place is gone.
+	// was and is are the values before and after the merge. is is nil if the path was dropped.
 	was, is *tree
 }
 
@@ -82,12 +82,12 @@ func (d change) String() string {
 	case d.is == nil:
 		return fmt.Sprintf("%s was %s and is gone", at, d.was.show())
 	case d.at == "" && len(d.was.text) > 60:
-		return "the text is another one"
+		return "the text has changed"
 	}
 	return fmt.Sprintf("%s was %s and is %s", at, d.was.show(), d.is.show())
 }
 
-// show is short; it shows what is not UTF-8.
+// show formats t briefly, escaping invalid UTF-8.
 func (t *tree) show() string {
 	if text := t.append(nil); !utf8.Valid(text) && len(text) <= 60 {
 		return strconv.Quote(t.text)
@@ -95,7 +95,7 @@ func (t *tree) show() string {
 	return short(string(t.append(nil)))
 }
 
-// advice says what to do about a change.
+// advice explains how to fix the resolver.
 func (d change) advice() string {
 	switch {
 	case d.is == nil:
@@ -108,7 +108,7 @@ func (d change) advice() string {
 	return "Have the module copy it as it is; where it has to follow from other fields, compute it from those alone."
 }
 
-// rounded says that a number went through a floating-point variable.
+// rounded reports whether the change matches a conversion to floating point.
 func (d change) rounded() bool {
 	for _, bits := range []int{64, 32} {
 		if x, err := strconv.ParseFloat(d.was.text, bits); err == nil && decimal(strconv.FormatFloat(x, 'g', -1, bits)) == decimal(d.is.text) {
@@ -118,34 +118,34 @@ func (d change) rounded() bool {
 	return false
 }
 
-// damaged says that a text has a replacement character that was not there.
+// damaged reports whether the merge introduced a Unicode replacement character.
 func (d change) damaged() bool {
 	return strings.Contains(d.is.text, "\uFFFD") && !strings.Contains(d.was.text, "\uFFFD")
 }
 
-// changes are the differences of what came of a merge of values, in order of their places: all that stands at a place where
-// something new stands now, and all of a place that is gone. Elements that are merely missing are none: merges drop
-// doubles, and what was removed.
+// changes returns the scalars of in that out replaced or whose path it dropped, sorted by path.
+// Elements that are merely missing do not count, because merges drop duplicates and removed items.
 func changes(in, out contents) []change {
 	var list []change
 	for _, at := range slices.Sorted(maps.Keys(in)) {
 		var fresh *tree
-		for _, meaning := range slices.Sorted(maps.Keys(out[at])) {
-			if in[at][meaning] == nil {
-				fresh = out[at][meaning]
+		for _, k := range slices.Sorted(maps.Keys(out[at])) {
+			if in[at][k] == nil {
+				fresh = out[at][k]
 			}
 		}
-		for _, meaning := range slices.Sorted(maps.Keys(in[at])) {
-			if out[at][meaning] == nil && (fresh != nil || len(out[at]) == 0) {
-				list = append(list, change{at, in[at][meaning], fresh})
+		for _, k := range slices.Sorted(maps.Keys(in[at])) {
+			if out[at][k] == nil && (fresh != nil || len(out[at]) == 0) {
+				list = append(list, change{at, in[at][k], fresh})
 			}
 		}
 	}
 	return list
 }
 
-// alone merges a value with itself: the same JSON with one more space, as a module may return at once what is equal in bytes.
-func (c *checker) alone(v value) (value, error) {
+// selfMerge merges a value with itself. One copy gets an extra space, because a module may return
+// early for identical bytes.
+func (c *checker) selfMerge(v value) (value, error) {
 	w := v
 	w.bytes = slices.Concat(v.bytes[:1], []byte(" "), v.bytes[1:])
 	out, err := c.run(nil, []value{v, w})
@@ -155,17 +155,17 @@ func (c *checker) alone(v value) (value, error) {
 	return out, err
 }
 
-// kept tests that a value which is merged with itself says the same as before, since that is what all siblings agree on. Fields
-// that follow from others, such as a sum or what a mark of removal hides, are the module's to change: a change counts
-// only if it is the same whatever stands beside it.
+// testPreserved tests that merging a value with itself preserves its data. The module may change
+// derived fields, such as a total or an item hidden by a tombstone, so a change counts only if it
+// is independent of the other fields.
 //
-// Of a value that was invented only one text or number is looked at, since the rest need not agree.
-func (c *checker) kept(v value, only *tree) (*finding, error) {
+// If only is set, other scalars are ignored: the rest of an invented value may be inconsistent.
+func (c *checker) testPreserved(v value, only *tree) (*testCase, error) {
 	in := contentsOf(v.bytes)
 	if in == nil {
 		return nil, errJSON
 	}
-	out, err := c.alone(v)
+	out, err := c.selfMerge(v)
 	if err != nil || out.deleted {
 		return nil, err
 	}
@@ -174,25 +174,25 @@ func (c *checker) kept(v value, only *tree) (*finding, error) {
 		return nil, errJSON
 	}
 	for _, d := range changes(in, merged) {
-		if only != nil && d.was.meaning() != only.meaning() {
+		if only != nil && d.was.normalKey() != only.normalKey() {
 			continue
 		}
-		if c.stands(v, d) {
-			return c.reduced(finding{inputs: []value{v}, l: out, r: v, change: &d}), nil
+		if c.isIndependent(v, d) {
+			return c.shrinkChange(testCase{inputs: []value{v}, l: out, r: v, change: &d}), nil
 		}
 	}
 	return nil, nil
 }
 
-// judgeKept tests that and counts it.
-func (c *checker) judgeKept(v value, only *tree) *finding {
-	if c.searching.Err() != nil {
+// checkPreserved runs testPreserved and counts the test.
+func (c *checker) checkPreserved(v value, only *tree) *testCase {
+	if c.searchCtx.Err() != nil {
 		return nil
 	}
-	broken, err := c.kept(v, only)
+	broken, err := c.testPreserved(v, only)
 	if err != nil {
 		if only == nil && !errors.Is(err, errJSON) {
-			c.miss(err) // what was invented may be refused
+			c.countSkipped(err) // the module may reject invented values
 		}
 		return nil
 	}
@@ -201,36 +201,36 @@ func (c *checker) judgeKept(v value, only *tree) *finding {
 	return broken
 }
 
-// undamaged tests a merge of values for what no merge does on purpose.
-func (c *checker) undamaged(inputs []value) *finding {
+// mergeAndCheckDamage merges the inputs and calls checkDamage.
+func (c *checker) mergeAndCheckDamage(inputs []value) *testCase {
 	out, err := c.run(nil, inputs)
 	if err != nil {
 		return nil
 	}
-	return c.harmed(inputs, out)
+	return c.checkDamage(inputs, out)
 }
 
-// harmed is undamaged of a merge that was made.
-func (c *checker) harmed(inputs []value, out value) *finding {
+// checkDamage returns a counterexample if out has a rounded number or corrupted text.
+func (c *checker) checkDamage(inputs []value, out value) *testCase {
 	i, d := damage(inputs, out)
 	if d == nil {
 		return nil
 	}
-	if alone, err := c.kept(inputs[i], d.was); err == nil && alone != nil {
-		return alone // which is simpler
+	if simple, err := c.testPreserved(inputs[i], d.was); err == nil && simple != nil {
+		return simple // the simpler counterexample
 	}
 	args := make([]expr, len(inputs))
 	for j := range args {
 		args[j] = leaf(j)
 	}
-	return &finding{equation: equation{f(args...), leaf(i)}, inputs: inputs, l: out, r: inputs[i], change: d, changed: i}
+	return &testCase{equation: equation{f(args...), leaf(i)}, inputs: inputs, l: out, r: inputs[i], change: d, changed: i}
 }
 
-// maxProbes bounds the merges that tell whether a change follows from other fields.
+// maxProbes limits the merges of isIndependent.
 const maxProbes = 48
 
-// stands says that a change is the same whatever stands beside it, and whenever the value was written.
-func (c *checker) stands(v value, d change) bool {
+// isIndependent reports whether a change occurs regardless of the other fields and the timestamp.
+func (c *checker) isIndependent(v value, d change) bool {
 	later := v
 	later.timeMs++
 	if _, same, accepted := c.changed(later, d); accepted && !same {
@@ -253,9 +253,9 @@ func (c *checker) stands(v value, d change) bool {
 	return c.ctx.Err() == nil
 }
 
-// changed merges a value with itself, and says whether that changes it in the same way.
+// changed merges a value with itself and reports whether change d occurs again.
 func (c *checker) changed(v value, d change) (out value, same, accepted bool) {
-	out, err := c.alone(v)
+	out, err := c.selfMerge(v)
 	if err != nil {
 		return out, false, false
 	}
@@ -264,16 +264,16 @@ func (c *checker) changed(v value, d change) (out value, same, accepted bool) {
 	}
 	now := contentsOf(out.bytes)[d.at]
 	switch {
-	case now[d.was.meaning()] != nil:
+	case now[d.was.normalKey()] != nil:
 		return out, false, true
 	case d.is == nil:
 		return out, len(now) == 0, true
 	}
-	return out, now[d.is.meaning()] != nil, true
+	return out, now[d.is.normalKey()] != nil, true
 }
 
-// reduced takes out of the only input what the change does not need.
-func (c *checker) reduced(f finding) *finding {
+// shrinkChange removes the parts of the single input that are not needed to reproduce the change.
+func (c *checker) shrinkChange(f testCase) *testCase {
 	for again := true; again; {
 		again = false
 		t, err := parseLarge(f.inputs[0].bytes)
@@ -295,23 +295,23 @@ func (c *checker) reduced(f finding) *finding {
 	return &f
 }
 
-// without are the trees that have less beside what was changed: none of its neighbours, half of them, all but one. It begins
-// with those that stand nearest.
+// without yields copies of t with fewer neighbors of the changed scalar. It removes all of them,
+// then halves, down to single ones, starting at the innermost level.
 func (t *tree) without(d change) func(yield func(*tree) bool) {
 	return func(yield func(*tree) bool) {
 		path := t.find("", d)
 		for depth, stays := range slices.Backward(path) {
-			kids := len(t.at(path[:depth]).kids)
-			for size := kids; size > 0; size /= 2 {
-				for from := 0; from < kids; from += size {
+			children := len(t.at(path[:depth]).children)
+			for size := children; size > 0; size /= 2 {
+				for from := 0; from < children; from += size {
 					less := t.clone()
 					node := less.at(path[:depth])
-					for i := min(from+size, kids) - 1; i >= from; i-- {
+					for i := min(from+size, children) - 1; i >= from; i-- {
 						if i != stays {
 							node.drop(i)
 						}
 					}
-					if len(node.kids) < kids && !yield(less) {
+					if len(node.children) < children && !yield(less) {
 						return
 					}
 				}
@@ -320,35 +320,36 @@ func (t *tree) without(d change) func(yield func(*tree) bool) {
 	}
 }
 
-// at is the node to which a path leads.
+// at returns the node at a path of child indexes.
 func (t *tree) at(path []int) *tree {
 	for _, i := range path {
-		t = t.kids[i]
+		t = t.children[i]
 	}
 	return t
 }
 
-// find is the way to what was changed: at each depth the number of the child.
+// find returns the path of child indexes to the changed scalar.
 func (t *tree) find(at string, d change) []int {
 	if t.kind == '[' {
 		at += "[]"
 	}
-	for i, kid := range t.kids {
+	for i, child := range t.children {
 		below := at
 		if t.kind == '{' {
 			below = strings.TrimPrefix(at+"."+t.fields[i], ".")
 		}
-		if len(kid.kids) == 0 && below == d.at && kid.meaning() == d.was.meaning() {
+		if len(child.children) == 0 && below == d.at && child.normalKey() == d.was.normalKey() {
 			return []int{i}
 		}
-		if path := kid.find(below, d); path != nil {
+		if path := child.find(below, d); path != nil {
 			return append([]int{i}, path...)
 		}
 	}
 	return nil
 }
 
-// damage finds a number that was rounded, or text that was replaced, in a merge of any values: no merge does that on purpose.
+// damage finds a rounded number or corrupted text in a merge result, which is never intended. It
+// returns the index of the affected input and the change.
 func damage(inputs []value, out value) (int, *change) {
 	if out.deleted {
 		return 0, nil
@@ -361,7 +362,7 @@ func damage(inputs []value, out value) (int, *change) {
 	for i, v := range inputs {
 		if read[i] = contentsOf(v.bytes); read[i] == nil && !v.deleted {
 			t := scalar(v.bytes)
-			read[i] = contents{"": {t.meaning(): t}}
+			read[i] = contents{"": {t.normalKey(): t}}
 		}
 		for at, values := range read[i] {
 			if all[at] == nil {
@@ -373,12 +374,12 @@ func damage(inputs []value, out value) (int, *change) {
 	for i, in := range read {
 		for _, at := range slices.Sorted(maps.Keys(in)) {
 			for _, is := range merged[at] {
-				if all[at][is.meaning()] != nil {
+				if all[at][is.normalKey()] != nil {
 					continue
 				}
-				for _, meaning := range slices.Sorted(maps.Keys(in[at])) {
-					d := change{at, in[at][meaning], is}
-					if merged[at][meaning] == nil && (d.was.kind == '0' && is.kind == '0' && d.rounded() ||
+				for _, k := range slices.Sorted(maps.Keys(in[at])) {
+					d := change{at, in[at][k], is}
+					if merged[at][k] == nil && (d.was.kind == '0' && is.kind == '0' && d.rounded() ||
 						d.was.kind == '"' && is.kind == '"' && !utf8.ValidString(d.was.text) && d.damaged()) {
 						return i, &d
 					}
@@ -389,7 +390,7 @@ func damage(inputs []value, out value) (int, *change) {
 	return 0, nil
 }
 
-// scalar is a value that is no JSON object or array: a number, or text.
+// scalar parses a value other than a JSON object or array. Invalid JSON becomes a string.
 func scalar(b []byte) *tree {
 	if t, err := parseTree(b); err == nil {
 		return t
