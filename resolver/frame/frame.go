@@ -1,5 +1,6 @@
-// Package frame holds what the host and a module say to each other: the request, the response, and
-// their two encodings, binary frames for the function form and JSON for the command form.
+// Package frame encodes the messages between the host and a resolver module: [Request],
+// [UpdateRequest] and [Response]. The function form uses binary frames (frame.go and update.go),
+// and the command form uses JSON (json.go).
 package frame
 
 import (
@@ -16,9 +17,9 @@ const requestMagic = 0x314d5944
 // Flags of the request and of a sibling. Unknown flags are ignored.
 const (
 	flagRequestAncestor = 1 << 0
-	// flagThreeWay comes with an ancestor that may change the result. Nodes of the first release sent ancestors in law checks
-	// alone, which asked for all laws; a merge of three ways cannot keep them, and does without the ancestor there.
-	// Where it comes without one, there was no value before.
+	// flagThreeWay marks a request whose ancestor may affect the result. Without an ancestor, it
+	// means that the key had no value. Release 0.1 sent ancestors without this flag, and only in
+	// checks of the two-way laws. A three-way resolver must ignore those ancestors to pass.
 	flagThreeWay = 1 << 1
 	flagDeleted  = 1 << 0
 	flagAncestor = 1 << 1
@@ -47,52 +48,50 @@ type Sibling struct {
 	Ancestor bool
 }
 
-// Request is one merge: siblings in canonical order, the ancestor, if any, first.
+// Request is the input of a merge: the optional ancestor, then the siblings in canonical order.
 type Request struct {
 	Keyspace string
 	Key      []byte
 	Siblings []Sibling
-	// New says that there is no ancestor because there was no value before: not that it is not known.
+	// New is true if the key had no previous value, as opposed to an unknown ancestor.
 	New bool
 }
 
-// Status is what a module decided.
+// Status is the kind of a Response.
 type Status uint32
 
 // The statuses of the function form.
 const (
 	StatusValue   Status = 0 // the payload is the merged value
-	StatusDeleted Status = 1 // the key is to be deleted
-	StatusKeep    Status = 2 // the siblings are to be kept
-	StatusError   Status = 3 // the payload is a message for people
-	StatusSelect  Status = 4 // one of the siblings is taken as it is
+	StatusDeleted Status = 1 // delete the key
+	StatusKeep    Status = 2 // keep the siblings
+	StatusError   Status = 3 // the payload is an error message
+	StatusSelect  Status = 4 // the result is one of the siblings, unchanged
 )
 
-// Response is a module's answer.
+// Response is the result that a module returns.
 type Response struct {
 	Status Status
-	// ContentType belongs to a StatusValue. Empty in a frame means that of the
-	// newest sibling, which Merge fills in.
+	// ContentType applies to StatusValue. If it is empty, Merge uses the newest sibling's.
 	ContentType string
 	// Payload is the value of a StatusValue or the message of a StatusError.
 	Payload []byte
-	// Index, of a StatusSelect, counts the siblings of the request, its
-	// ancestor included.
+	// Index applies to StatusSelect. It indexes Request.Siblings, including the ancestor.
 	Index int
 }
 
 // Errors of the decoders.
 var (
-	// ErrMalformed is text that breaks the format.
+	// ErrMalformed reports an invalid encoding.
 	ErrMalformed = errors.New("malformed")
-	// ErrOversize is a value larger than allowed.
+	// ErrOversize reports a value that exceeds the size limit.
 	ErrOversize = errors.New("too large")
 )
 
-// MaxMessageBytes bounds what is kept of a module's message.
+// MaxMessageBytes is the length at which a module's error message is truncated.
 const MaxMessageBytes = 1 << 10
 
-// ResponseBytes is the most that a response frame with a value of valueBytes can have.
+// ResponseBytes returns the maximum size of a response frame with a value of valueBytes.
 func ResponseBytes(valueBytes int) int { return 12 + maxContentTypeBytes + valueBytes }
 
 // AppendRequest appends the frame of r to dst. A field of 4 GiB or more cannot
@@ -145,8 +144,7 @@ func appendBytes[T ~string | ~[]byte](dst []byte, b T) []byte {
 	return append(binary.LittleEndian.AppendUint32(dst, uint32(len(b))), b...)
 }
 
-// fields takes little-endian fields off the front of a frame. After the first
-// one that is not there, all are zero and bad is set.
+// fields decodes little-endian fields. After a short read, bad is set and all reads return zero.
 type fields struct {
 	rest []byte
 	bad  bool
@@ -186,8 +184,8 @@ func (f *fields) record() (Sibling, uint32) {
 	return s, flags
 }
 
-// DecodeRequest reads a request frame, for guests written in Go and for tests.
-// It accepts any bytes, uses memory in proportion to them, and copies out of b.
+// DecodeRequest decodes a request frame, for Go guests and tests. It is safe on arbitrary input and
+// uses linear memory. The result does not alias b.
 func DecodeRequest(b []byte) (Request, error) {
 	f := &fields{rest: b}
 	if f.u32() != requestMagic {
@@ -226,15 +224,14 @@ func AppendResponse(dst []byte, r Response) []byte {
 	return appendBytes(dst, r.Payload)
 }
 
-// DecodeResponse reads the response to a request of that many siblings
-// (ancestor included) and copies out of b. Errors are ErrOversize for a value
-// above maxBytes and ErrMalformed for anything else.
+// DecodeResponse decodes the response to a request with the given number of siblings, including the
+// ancestor. The result does not alias b. It returns ErrOversize for a value above maxBytes, and
+// ErrMalformed for any other problem.
 func DecodeResponse(b []byte, siblings, maxBytes int) (Response, error) {
 	return decodeResponse(b, nil, siblings, maxBytes)
 }
 
-// DecodeAnswer is DecodeResponse for the host, which has the siblings: a content type that one of them has is not
-// copied.
+// DecodeAnswer is like DecodeResponse, but avoids allocating a content type that a sibling has.
 func DecodeAnswer(b []byte, siblings []Sibling, maxBytes int) (Response, error) {
 	return decodeResponse(b, siblings, len(siblings), maxBytes)
 }
@@ -274,7 +271,7 @@ func decodeResponse(b []byte, known []Sibling, siblings, maxBytes int) (Response
 	return r, nil
 }
 
-// contentTypeOf is b as a string, that of a sibling if one is equal.
+// contentTypeOf converts b to a string, reusing an equal content type of a sibling.
 func contentTypeOf(b []byte, siblings []Sibling) string {
 	for i := range siblings {
 		if siblings[i].ContentType == string(b) {
@@ -284,8 +281,7 @@ func contentTypeOf(b []byte, siblings []Sibling) string {
 	return string(b)
 }
 
-// validContentType keeps control characters, line ends above all, out of the
-// header that the content type becomes.
+// validContentType reports whether s is safe in an HTTP header: short and printable ASCII.
 func validContentType(s string) bool {
 	if len(s) > maxContentTypeBytes {
 		return false

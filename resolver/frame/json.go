@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// JSONResponseBytes is the most that a JSON response with a value of valueBytes can have. What is
-// beyond the value leaves room for a long message and for white space.
+// JSONResponseBytes returns the maximum size of a JSON response with a value of valueBytes. It
+// allows extra space for a long message and whitespace.
 func JSONResponseBytes(valueBytes int) int {
 	return base64.StdEncoding.EncodedLen(valueBytes) + 64<<10
 }
@@ -50,7 +50,7 @@ func appendSibling(dst []byte, s Sibling) []byte {
 	return append(dst, '}')
 }
 
-// appendString appends s in quotes; what is not UTF-8 becomes U+FFFD.
+// appendString appends s as a JSON string. Invalid UTF-8 becomes U+FFFD.
 func appendString(dst []byte, s string) []byte {
 	if isPlain(s) {
 		return append(append(append(dst, '"'), s...), '"')
@@ -62,7 +62,7 @@ func appendString(dst []byte, s string) []byte {
 	return append(dst, b...)
 }
 
-// isPlain is whether all characters mean themselves to encoding/json.
+// isPlain reports whether s is ASCII that encoding/json would not escape.
 func isPlain(s string) bool {
 	for i := range len(s) {
 		switch c := s[i]; {
@@ -73,7 +73,7 @@ func isPlain(s string) bool {
 	return true
 }
 
-// statusOf names the statuses of the command form.
+// statusOf parses a status of the command form.
 func statusOf(name string) (Status, bool) {
 	switch name {
 	case "value":
@@ -88,15 +88,15 @@ func statusOf(name string) (Status, bool) {
 	return 0, false
 }
 
-// DecodeJSONResponse reads the response of the command form: one JSON object of the four known fields,
-// each at most once, of strings (null counts as absent), with white space around it and nothing else. A
-// value must be given with status "value". Errors are as with DecodeResponse.
+// DecodeJSONResponse decodes a command-form response, which must be exactly one JSON object. Each
+// of the four known fields may appear once, as a string or null (absent). Status "value" requires a
+// value. The errors are those of DecodeResponse.
 func DecodeJSONResponse(b []byte, maxBytes int) (Response, error) {
 	return DecodeJSONAnswer(b, nil, maxBytes)
 }
 
-// DecodeJSONAnswer is DecodeJSONResponse for the host, which has the siblings: a content type that one of them has is
-// not copied.
+// DecodeJSONAnswer is like DecodeJSONResponse, but avoids allocating a content type that a sibling
+// has.
 func DecodeJSONAnswer(b []byte, siblings []Sibling, maxBytes int) (Response, error) {
 	if len(b) > JSONResponseBytes(maxBytes) {
 		return Response{}, fmt.Errorf("%w: response of %d bytes", ErrOversize, len(b))
@@ -105,7 +105,7 @@ func DecodeJSONAnswer(b []byte, siblings []Sibling, maxBytes int) (Response, err
 	if err != nil {
 		return Response{}, err
 	}
-	if !f[fieldStatus].there {
+	if !f[fieldStatus].present {
 		return Response{}, fmt.Errorf("%w: no status", ErrMalformed)
 	}
 	r, ok := Response{}, false
@@ -117,7 +117,7 @@ func DecodeJSONAnswer(b []byte, siblings []Sibling, maxBytes int) (Response, err
 	}
 	switch r.Status {
 	case StatusValue:
-		if !f[fieldValue].there {
+		if !f[fieldValue].present {
 			return Response{}, fmt.Errorf("%w: status value without value_base64", ErrMalformed)
 		}
 		if r.Payload, err = decodeValue(f[fieldValue].text, maxBytes); err != nil {
@@ -169,14 +169,14 @@ func fieldOf(name []byte) int {
 	return -1
 }
 
-// field is the decoded text of one of them, which may lie in the response.
+// field is a decoded response field. text may alias the response.
 type field struct {
-	text        []byte
-	seen, there bool // there: and not null
+	text          []byte
+	seen, present bool // present means seen and not null
 }
 
-// stringFields reads an object whose known fields are strings. The package encoding/json alone would take
-// names in any case, the last of several, and anything after the end.
+// stringFields decodes an object of known string fields. encoding/json is too lenient: it accepts
+// names in any case, duplicate fields and trailing data.
 func stringFields(b []byte) (fields [fieldCount]field, err error) {
 	if !utf8.Valid(b) {
 		return fields, fmt.Errorf("%w: not UTF-8", ErrMalformed)
@@ -195,10 +195,10 @@ func stringFields(b []byte) (fields [fieldCount]field, err error) {
 		case i < 0:
 			return fields, fmt.Errorf("%w: unknown field %.40q", ErrMalformed, name)
 		case fields[i].seen:
-			return fields, fmt.Errorf("%w: field %s is there twice", ErrMalformed, name)
+			return fields, fmt.Errorf("%w: field %s appears twice", ErrMalformed, name)
 		}
 		fields[i].seen = true
-		if fields[i].text, fields[i].there = t.takeString(); !fields[i].there && !t.takeNull() {
+		if fields[i].text, fields[i].present = t.takeString(); !fields[i].present && !t.takeNull() {
 			return fields, fmt.Errorf("%w: field %s is not a string", ErrMalformed, name)
 		}
 		if more = t.take(','); !more && !t.take('}') {
@@ -206,12 +206,12 @@ func stringFields(b []byte) (fields [fieldCount]field, err error) {
 		}
 	}
 	if t.skipSpace(); len(t) > 0 {
-		return fields, fmt.Errorf("%w: something follows the object", ErrMalformed)
+		return fields, fmt.Errorf("%w: unexpected data after the object", ErrMalformed)
 	}
 	return fields, nil
 }
 
-// jsonText is what is left of a text.
+// jsonText is the unread part of the input.
 type jsonText []byte
 
 func (t *jsonText) skipSpace() {
@@ -225,7 +225,7 @@ func (t *jsonText) skipSpace() {
 	}
 }
 
-// take takes c if it comes next.
+// take consumes c if it is the next token.
 func (t *jsonText) take(c byte) bool {
 	t.skipSpace()
 	if len(*t) == 0 || (*t)[0] != c {
@@ -242,7 +242,7 @@ func (t *jsonText) takeNull() bool {
 	return ok
 }
 
-// takeString takes a string if there is one, and decodes it. Without an escape it lies in the text.
+// takeString consumes and decodes a string. The result aliases the input if it has no escapes.
 func (t *jsonText) takeString() ([]byte, bool) {
 	t.skipSpace()
 	b := *t

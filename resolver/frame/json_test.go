@@ -91,7 +91,7 @@ func FuzzDecodeJSONResponse(f *testing.F) {
 		} else if fieldsErr == nil {
 			for _, name := range []string{"status", "value_base64", "content_type", "message"} {
 				i := fieldOf([]byte(name))
-				if w, there := want[name]; there != fields[i].there || w != string(fields[i].text) {
+				if w, there := want[name]; there != fields[i].present || w != string(fields[i].text) {
 					t.Fatalf("%q: %s is %q, want %q", b, name, fields[i].text, w)
 				}
 			}
@@ -114,7 +114,7 @@ func FuzzDecodeJSONResponse(f *testing.F) {
 	})
 }
 
-// slowFields is stringFields with the decoder of the standard library, and its judge.
+// slowFields is a reference implementation of stringFields that uses encoding/json.
 func slowFields(b []byte) (map[string]string, error) {
 	if !utf8.Valid(b) {
 		return nil, fmt.Errorf("%w: not UTF-8", ErrMalformed)
@@ -137,7 +137,7 @@ func slowFields(b []byte) (map[string]string, error) {
 			return nil, fmt.Errorf("%w: unknown field %.40q", ErrMalformed, name)
 		}
 		if seen[name] {
-			return nil, fmt.Errorf("%w: field %s is there twice", ErrMalformed, name)
+			return nil, fmt.Errorf("%w: field %s appears twice", ErrMalformed, name)
 		}
 		seen[name] = true
 		t, err = d.Token()
@@ -156,7 +156,7 @@ func slowFields(b []byte) (map[string]string, error) {
 		return nil, fmt.Errorf("%w: not JSON", ErrMalformed)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w: something follows the object", ErrMalformed)
+		return nil, fmt.Errorf("%w: unexpected data after the object", ErrMalformed)
 	}
 	return fields, nil
 }
