@@ -13,36 +13,36 @@ import (
 
 const noReserve = syscall.MAP_NORESERVE
 
-// reserve returns zeros, of which the machine gives memory to those pages only that are written; nil if it cannot. They
-// are not the garbage collector's: release them.
+// reserve returns a zeroed anonymous mapping whose pages are allocated on first write, or nil on
+// failure. The caller must release it.
 func reserve(size uint64) []byte {
 	b, err := syscall.Mmap(-1, 0, int(size), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON|noReserve)
 	if err != nil {
 		return nil
 	}
-	const noHugePage = 15              // MADV_NOHUGEPAGE: the first byte of a small memory would take 2 MiB, where huge pages are the rule
-	_ = syscall.Madvise(b, noHugePage) // fails where there are none
+	const noHugePage = 15              // MADV_NOHUGEPAGE, or even a small memory could take 2 MiB
+	_ = syscall.Madvise(b, noHugePage) // fails if the kernel has no huge pages
 	return b
 }
 
-// release gives back what reserve returned, and what was mapped over it.
-func release(b []byte) { _ = syscall.Munmap(b) } // fails for what is no mapping, which this is
+// release unmaps the result of reserve, including any image mapped over it.
+func release(b []byte) { _ = syscall.Munmap(b) } // cannot fail for a valid mapping
 
-// discard gives the memory of whole pages back, which then are what they were when they were mapped.
+// discard frees whole pages, which revert to their originally mapped contents.
 func discard(b []byte) error {
 	return os.NewSyscallError("madvise", syscall.Madvise(b, syscall.MADV_DONTNEED))
 }
 
-// image is a snapshot as a file without a name, which all homes map, and the snapshot itself reads.
+// image is a snapshot in an anonymous file. It backs the Snapshot and every cowRegion.
 type image struct {
 	fd    int
 	bytes []byte
 }
 
-// newImage puts a snapshot into a file of so many bytes, and makes sure that the kernel's answers make sense.
+// newImage writes runs to a new file of the given size and verifies that page tracking works.
 func newImage(runs []run, size int) (_ *image, err error) {
 	if page := os.Getpagesize(); size < 2*page || size%page != 0 || page%pageBytes != 0 {
-		return nil, errNoHome
+		return nil, errNoPageTracking
 	}
 	fd, err := newFile()
 	if err != nil {
@@ -106,7 +106,7 @@ func (i *image) write(r run) error {
 	return nil
 }
 
-// probe writes one page of a mapping, reads another, and wants to be told.
+// probe writes one page and reads another, and checks that only the first is reported as written.
 func (i *image) probe(size int) (err error) {
 	b, err := syscall.Mmap(i.fd, 0, size, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_PRIVATE|noReserve)
 	if err != nil {
@@ -119,15 +119,16 @@ func (i *image) probe(size int) (err error) {
 	}
 	defer func() { err = errors.Join(err, m.close()) }()
 	b[0] = b[len(b)-1] ^ 1
-	told := false
-	err = m.written(b, func(from, to int) { told = from == 0 && to == os.Getpagesize() })
-	if err == nil && !told {
-		err = errNoHome
+	reported := false
+	err = m.written(b, func(from, to int) { reported = from == 0 && to == os.Getpagesize() })
+	if err == nil && !reported {
+		err = errNoPageTracking
 	}
 	return err
 }
 
-// mapOver makes of the beginning of a mapping a private mapping of the image. After an error it is not known what is there.
+// mapOver replaces b with a private mapping of the image. After an error, the state of b is
+// undefined.
 func (i *image) mapOver(b []byte) error {
 	_, _, errno := syscall.Syscall6(syscall.SYS_MMAP, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)),
 		syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_FIXED|noReserve, uintptr(i.fd), 0)
@@ -137,13 +138,13 @@ func (i *image) mapOver(b []byte) error {
 	return nil
 }
 
-// close leaves the homes alone.
+// close releases the image. Existing private mappings stay valid.
 func (i *image) close() error {
 	return errors.Join(os.NewSyscallError("munmap", syscall.Munmap(i.bytes)), os.NewSyscallError("close", syscall.Close(i.fd)))
 }
 
-// pagemap tells which pages of a mapping are copies. Each home has one of its own: all processors would write to what
-// the kernel counts the users of a shared one with.
+// pagemap reports which pages of a mapping have been copied. Each cowRegion opens its own, because
+// CPUs would contend on the reference count of a shared file.
 type pagemap struct {
 	fd      int
 	entries []byte
@@ -159,15 +160,15 @@ func openPagemap() (*pagemap, error) {
 
 func (m *pagemap) close() error { return os.NewSyscallError("close", syscall.Close(m.fd)) }
 
-// Of an entry of the pagemap, see Documentation/admin-guide/mm/pagemap.rst.
+// The format of a pagemap entry; see Documentation/admin-guide/mm/pagemap.rst in Linux.
 const (
-	entryBytes = 8
-	entryFile  = 1 << 61 // a page of the file
-	entrySwap  = 1 << 62
-	entryThere = 1 << 63
+	entryBytes   = 8
+	entryFile    = 1 << 61 // a page of the file
+	entrySwap    = 1 << 62
+	entryPresent = 1 << 63
 )
 
-// written calls each with the pieces of b, which is the beginning of a mapping, that are no longer pages of the image.
+// written calls each for every range of copied pages in b, which must start a mapping.
 func (m *pagemap) written(b []byte, each func(from, to int)) error {
 	page := os.Getpagesize()
 	n := (len(b) + page - 1) / page
@@ -178,12 +179,12 @@ func (m *pagemap) written(b []byte, each func(from, to int)) error {
 	first := int64(uintptr(unsafe.Pointer(unsafe.SliceData(b)))) / int64(page)
 	got, err := syscall.Pread(m.fd, list, first*entryBytes)
 	if err != nil || got != len(list) {
-		return errors.Join(errNoHome, err)
+		return errors.Join(errNoPageTracking, err)
 	}
 	from := -1
 	for p := range n {
 		e := binary.LittleEndian.Uint64(list[p*entryBytes:])
-		switch copied := e&(entrySwap|entryThere) != 0 && e&entryFile == 0; {
+		switch copied := e&(entrySwap|entryPresent) != 0 && e&entryFile == 0; {
 		case copied && from < 0:
 			from = p * page
 		case !copied && from >= 0:

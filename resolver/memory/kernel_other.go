@@ -2,30 +2,30 @@
 
 package memory
 
-// Elsewhere all memory is the garbage collector's: what Linear needs is Linux's own.
+// On other platforms, Linear uses the Go heap.
 func reserve(uint64) []byte { return nil }
 
 func release([]byte) {}
 
-func discard([]byte) error { return errNoHome }
+func discard([]byte) error { return errNoPageTracking }
 
 // CheckPageTracking returns nil, because page tracking is not expected to work on this platform.
 func CheckPageTracking() error { return nil }
 
-// image is what there is on Linux only.
+// image is implemented only on Linux.
 type image struct{ bytes []byte }
 
-func newImage([]run, int) (*image, error) { return nil, errNoHome }
+func newImage([]run, int) (*image, error) { return nil, errNoPageTracking }
 
-func (*image) mapOver([]byte) error { return errNoHome }
+func (*image) mapOver([]byte) error { return errNoPageTracking }
 
 func (*image) close() error { return nil }
 
-// pagemap is what there is on Linux only.
+// pagemap is implemented only on Linux.
 type pagemap struct{}
 
-func openPagemap() (*pagemap, error) { return nil, errNoHome }
+func openPagemap() (*pagemap, error) { return nil, errNoPageTracking }
 
 func (*pagemap) close() error { return nil }
 
-func (*pagemap) written([]byte, func(from, to int)) error { return errNoHome }
+func (*pagemap) written([]byte, func(from, to int)) error { return errNoPageTracking }

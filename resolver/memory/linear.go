@@ -3,37 +3,36 @@ package memory
 // wasmPageBytes is the unit in which memories grow.
 const wasmPageBytes = 64 << 10
 
-// MaxSpareBytes is how much memory a Linear keeps beyond its first size for the next time that it grows. More than
-// that is given back.
+// MaxSpareBytes is the memory beyond its initial size that a Linear keeps for future growth.
 const MaxSpareBytes = 4 << 20
 
-// Linear is the linear memory of one instance. It is what wazero calls a LinearMemory, and for the
-// goroutine that runs the instance. Free it.
+// Linear is the linear memory of one instance and implements wazero's LinearMemory. It is not safe
+// for concurrent use, and the caller must Free it.
 //
-// It lies in one of three places:
-//   - in a mapping as large as the memory may become. So it need not be copied to grow, takes no more than was written,
-//     and goes when it is freed: buffers of 64 MiB that wait for the garbage collector add up.
-//   - in such a mapping that begins with a home, from the first Restore on. What lies beyond the home is given back
-//     by each Restore.
-//   - on the heap, and copied to grow, where the kernel gives no mapping.
+// It is backed by one of the following:
+//   - An anonymous mapping of the maximum size. It grows without copying, uses only the pages
+//     written, and is freed immediately instead of waiting for the garbage collector.
+//   - After the first Restore, the same mapping with a cowRegion at its start. Each Restore
+//     discards the pages beyond that region.
+//   - The Go heap, if mmap is unavailable. Growing then copies the memory.
 //
-// The engine can only grow a memory. But it takes what Reallocate returns for the memory, whatever it
-// asked for; so resize lets it ask for a page more and hands out less.
+// The engine cannot shrink a memory, but it adopts any slice that Reallocate returns. resize
+// therefore asks it to grow by one page and returns a shorter slice.
 type Linear struct {
-	// buf is all there is. What lies beyond high is zero.
+	// buf is the backing storage. It is zero beyond high.
 	buf []byte
-	// mapped says that buf is a mapping of most bytes. What lies beyond touched was never written, or was discarded.
+	// mapped is true if buf is a mapping of maxBytes. Pages beyond touched are not allocated.
 	mapped  bool
 	touched uint64
-	// home is the first part of buf; nil before the first Restore, and if there is none.
-	home *home
-	// onHeap and homeless say that the kernel gave no mapping or no home, and is not asked again.
-	onHeap, homeless bool
+	// cow covers the start of buf. It is nil before the first Restore or without page tracking.
+	cow *cowRegion
+	// onHeap and untracked record that mmap or page tracking failed. Neither is retried.
+	onHeap, untracked bool
 	// high is the largest size that the engine had since the last Restore.
 	high uint64
-	// most is the largest size that the module may have, in bytes.
-	most uint64
-	// resizeTo is what the next Reallocate hands out in place of what it is asked for, if resizing.
+	// maxBytes is the memory limit of the module.
+	maxBytes uint64
+	// While resizing is set, Reallocate returns resizeTo bytes instead of the requested size.
 	resizeTo uint64
 	resizing bool
 }
@@ -46,15 +45,15 @@ type Engine interface {
 	Grow(pages uint32) (previous uint32, ok bool)
 }
 
-// NewLinear returns a memory of at most so many bytes.
-func NewLinear(mostBytes uint64) *Linear { return &Linear{most: mostBytes} }
+// NewLinear returns a memory that can grow to maxBytes.
+func NewLinear(maxBytes uint64) *Linear { return &Linear{maxBytes: maxBytes} }
 
-// Reallocate returns the memory at another size, which the engine asks for, or nil if that is too large.
+// Reallocate resizes the memory for the engine. It returns nil if size exceeds the limit.
 func (l *Linear) Reallocate(size uint64) []byte {
 	if l.resizing {
 		size = l.resizeTo
 	}
-	if size > l.most {
+	if size > l.maxBytes {
 		return nil
 	}
 	if size > uint64(len(l.buf)) {
@@ -65,60 +64,60 @@ func (l *Linear) Reallocate(size uint64) []byte {
 	return l.buf[:size:size]
 }
 
-// enlarge brings buf to a size at least.
+// enlarge grows buf to at least size bytes.
 func (l *Linear) enlarge(size uint64) {
 	if !l.onHeap {
-		l.buf = reserve(l.most)
+		l.buf = reserve(l.maxBytes)
 		l.mapped = l.buf != nil
 		l.onHeap = !l.mapped
 	}
 	if l.onHeap {
-		// By half of it more, so that a module which grows page by page is not copied each time.
-		grown := make([]byte, max(size, min(l.most, uint64(len(l.buf))/2*3)))
+		// Grow by half to amortize the copying.
+		grown := make([]byte, max(size, min(l.maxBytes, uint64(len(l.buf))/2*3)))
 		copy(grown, l.buf)
 		l.buf = grown
 	}
 }
 
-// Free gives the memory back. What Reallocate returned must not be used any more.
+// Free releases the memory and invalidates the slices that Reallocate returned.
 func (l *Linear) Free() {
-	if l.home != nil {
-		_ = l.home.free() // which fails for what is not open
+	if l.cow != nil {
+		_ = l.cow.free() // fails only if already closed
 	}
 	if l.mapped {
 		release(l.buf)
 	}
-	l.buf, l.home, l.mapped = nil, nil, false
+	l.buf, l.cow, l.mapped = nil, nil, false
 }
 
-// Bytes is how much memory is held.
+// Bytes returns the amount of memory held.
 func (l *Linear) Bytes() int {
 	switch {
-	case l.home != nil:
-		return l.home.held() + max(int(l.high)-len(l.home.bytes), 0)
+	case l.cow != nil:
+		return l.cow.held() + max(int(l.high)-len(l.cow.bytes), 0)
 	case l.mapped:
 		return int(l.touched)
 	}
 	return len(l.buf)
 }
 
-// Take copies what the engine has, unless that is more than so many bytes, not counting pages of zeros: then it
-// returns nil. Close the Snapshot.
-func (l *Linear) Take(e Engine, most int) *Snapshot {
+// Take returns a snapshot of the memory, or nil if its non-zero pages exceed maxBytes. The caller
+// must close the Snapshot.
+func (l *Linear) Take(e Engine, maxBytes int) *Snapshot {
 	b := l.buf[:e.Size()]
-	used := extent(b)
-	if used.bytes() > most {
+	used := nonZeroPages(b)
+	if used.bytes() > maxBytes {
 		return nil
 	}
-	return take(b, used, int(min(l.most, uint64(len(b))+MaxSpareBytes)))
+	return newSnapshot(b, used, int(min(l.maxBytes, uint64(len(b))+MaxSpareBytes)))
 }
 
-// Restore makes the memory what it was when s was taken, in size and content, and reports whether that was possible:
-// a memory at its declared maximum does not shrink, and what cannot be restored is to be freed. All calls are to be
-// with the same s.
+// Restore resets the memory's size and contents to s and reports whether it succeeded. It fails,
+// for example, if the memory has grown to its declared maximum. The caller must then free it. All
+// calls must pass the same snapshot.
 func (l *Linear) Restore(e Engine, s *Snapshot) bool {
-	if l.mapped && l.home == nil && !l.homeless {
-		if !l.moveIn(s) {
+	if l.mapped && l.cow == nil && !l.untracked {
+		if !l.firstRestore(s) {
 			return false
 		}
 	} else if !l.clean(e, s) {
@@ -131,19 +130,19 @@ func (l *Linear) Restore(e Engine, s *Snapshot) bool {
 	return true
 }
 
-// moveIn makes a mapping what s was for the first time, whatever it is now: with a home, if there is one.
-func (l *Linear) moveIn(s *Snapshot) bool {
-	h, err := newHome(s, l.buf)
+// firstRestore resets a mapping to s, and sets up page tracking if possible.
+func (l *Linear) firstRestore(s *Snapshot) bool {
+	h, err := newCOWRegion(s, l.buf)
 	if err != nil {
-		// What lies there now is not known. Others may, by now: it is never released.
+		// The address range may have been unmapped and reused, so it must never be released.
 		l.buf, l.mapped = nil, false
 		return false
 	}
 	from := 0
-	if l.home = h; h != nil {
+	if l.cow = h; h != nil {
 		from = len(h.bytes)
 	} else {
-		l.homeless = true
+		l.untracked = true
 	}
 	if !l.discard(from) {
 		return false
@@ -155,9 +154,9 @@ func (l *Linear) moveIn(s *Snapshot) bool {
 	return true
 }
 
-// clean makes all of the memory what s was.
+// clean resets the memory's contents to s.
 func (l *Linear) clean(e Engine, s *Snapshot) bool {
-	if h := l.home; h != nil {
+	if h := l.cow; h != nil {
 		return h.restore(min(int(l.high), len(h.bytes))) == nil && l.discard(len(h.bytes))
 	}
 	switch {
@@ -174,7 +173,7 @@ func (l *Linear) clean(e Engine, s *Snapshot) bool {
 	return true
 }
 
-// discard gives what a mapping has beyond a size back, which makes zeros of it.
+// discard frees and thereby zeroes the pages of the mapping from the given offset.
 func (l *Linear) discard(from int) bool {
 	if int(l.touched) > from {
 		if discard(l.buf[from:l.touched]) != nil {

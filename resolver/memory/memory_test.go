@@ -35,7 +35,7 @@ func TestRestore(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		memory := memories(t)
 		want := bytes.Clone(memory)
-		s := take(memory, extent(memory), 0)
+		s := newSnapshot(memory, nonZeroPages(memory), 0)
 		if s.Size() != len(want) || s.Bytes() > len(want) {
 			t.Fatalf("size %d, kept %d of %d bytes", s.Size(), s.Bytes(), len(want))
 		}
@@ -53,16 +53,16 @@ func TestRestore(t *testing.T) {
 
 // engine does with a Linear what wazero does.
 type engine struct {
-	l    *Linear
-	most uint32 // pages
-	b    []byte
+	l        *Linear
+	maxPages uint32 // pages
+	b        []byte
 }
 
 func (e *engine) Size() uint32 { return uint32(len(e.b)) }
 
 func (e *engine) Grow(pages uint32) (uint32, bool) {
 	before := e.Size() / wasmPageBytes
-	if before+pages > e.most {
+	if before+pages > e.maxPages {
 		return 0, false
 	}
 	b := e.l.Reallocate(uint64(before+pages) * wasmPageBytes)
@@ -76,10 +76,10 @@ func (e *engine) Grow(pages uint32) (uint32, bool) {
 func TestLinear(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		least := rapid.Uint32Range(0, 3).Draw(t, "least")
-		most := least + rapid.Uint32Range(1, 100).Draw(t, "more")
-		e := &engine{l: NewLinear(uint64(most) * wasmPageBytes), most: most}
-		// As where the kernel gives no mappings, or does not tell.
-		e.l.onHeap, e.l.homeless = rapid.Bool().Draw(t, "heap"), rapid.Bool().Draw(t, "homeless")
+		maxPages := least + rapid.Uint32Range(1, 100).Draw(t, "more")
+		e := &engine{l: NewLinear(uint64(maxPages) * wasmPageBytes), maxPages: maxPages}
+		// Simulate kernels without mmap or page tracking.
+		e.l.onHeap, e.l.untracked = rapid.Bool().Draw(t, "heap"), rapid.Bool().Draw(t, "untracked")
 		e.b = e.l.Reallocate(uint64(least) * wasmPageBytes)
 		scribble(t, e.b)
 		want := bytes.Clone(e.b)
@@ -93,9 +93,9 @@ func TestLinear(t *testing.T) {
 				}
 				scribble(t, e.b)
 			}
-			full := e.Size() == most*wasmPageBytes
+			full := e.Size() == maxPages*wasmPageBytes
 			if e.l.Restore(e, s) == full {
-				t.Fatalf("restored %v at %d of %d pages", !full, e.Size()/wasmPageBytes, most)
+				t.Fatalf("restored %v at %d of %d pages", !full, e.Size()/wasmPageBytes, maxPages)
 			}
 			if full {
 				return
@@ -126,11 +126,11 @@ func done(t fataler, s *Snapshot, memories ...*Linear) {
 // TestRestoreNew: a memory of another size and content becomes what the other was when the snapshot was taken.
 func TestRestoreNew(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		const most = 40
-		one, other := &engine{l: NewLinear(wasmPageBytes * most), most: most}, &engine{l: NewLinear(wasmPageBytes * most), most: most}
+		const maxPages = 40
+		one, other := &engine{l: NewLinear(wasmPageBytes * maxPages), maxPages: maxPages}, &engine{l: NewLinear(wasmPageBytes * maxPages), maxPages: maxPages}
 		for _, e := range []*engine{one, other} {
-			e.l.onHeap, e.l.homeless = rapid.Bool().Draw(t, "heap"), rapid.Bool().Draw(t, "homeless")
-			e.b = e.l.Reallocate(wasmPageBytes * rapid.Uint64Range(0, most-1).Draw(t, "pages"))
+			e.l.onHeap, e.l.untracked = rapid.Bool().Draw(t, "heap"), rapid.Bool().Draw(t, "untracked")
+			e.b = e.l.Reallocate(wasmPageBytes * rapid.Uint64Range(0, maxPages-1).Draw(t, "pages"))
 			scribble(t, e.b)
 		}
 		want := bytes.Clone(one.b)
@@ -147,7 +147,7 @@ func TestRestoreNew(t *testing.T) {
 
 // TestTakeIsBounded counts what is not zero only.
 func TestTakeIsBounded(t *testing.T) {
-	e := &engine{l: NewLinear(wasmPageBytes * 40), most: 40}
+	e := &engine{l: NewLinear(wasmPageBytes * 40), maxPages: 40}
 	e.b = e.l.Reallocate(wasmPageBytes * 40)
 	e.b[0], e.b[wasmPageBytes] = 1, 1
 	if e.l.Take(e, 2*pageBytes-1) != nil {
@@ -163,17 +163,17 @@ func TestTakeIsBounded(t *testing.T) {
 func TestZeroPagesAreNotKept(t *testing.T) {
 	b := make([]byte, 100*pageBytes)
 	b[7*pageBytes+5], b[8*pageBytes] = 1, 1
-	s := take(b, extent(b), 0)
+	s := newSnapshot(b, nonZeroPages(b), 0)
 	if s.Bytes() != 2*pageBytes || len(s.runs) != 1 {
 		t.Errorf("kept %d bytes in %d runs", s.Bytes(), len(s.runs))
 	}
 }
 
-// BenchmarkHome is BenchmarkRestore where the kernel tells which pages were written.
-func BenchmarkHome(b *testing.B) {
+// BenchmarkTrackedRestore is BenchmarkRestore with page tracking.
+func BenchmarkTrackedRestore(b *testing.B) {
 	for _, size := range []int{64 << 10, 1 << 20, 4 << 20} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {
-			e, s, _ := homely(b, size)
+			e, s, _ := restoredMemory(b, size)
 			b.SetBytes(int64(size))
 			for b.Loop() {
 				e.b[100]++
@@ -191,7 +191,7 @@ func BenchmarkRestore(b *testing.B) {
 			for i := range size / 2 {
 				memory[i] = byte(i)
 			}
-			s := take(memory, extent(memory), 0)
+			s := newSnapshot(memory, nonZeroPages(memory), 0)
 			b.SetBytes(int64(size))
 			for b.Loop() {
 				memory[100]++
@@ -202,10 +202,10 @@ func BenchmarkRestore(b *testing.B) {
 	}
 }
 
-// homely is a memory of so many bytes, half of them not zero, that has been restored once.
-func homely(t testing.TB, size int) (*engine, *Snapshot, []byte) {
+// restoredMemory returns a half-filled memory of size bytes that has been restored once.
+func restoredMemory(t testing.TB, size int) (*engine, *Snapshot, []byte) {
 	t.Helper()
-	e := &engine{l: NewLinear(64 << 20), most: 1024}
+	e := &engine{l: NewLinear(64 << 20), maxPages: 1024}
 	e.b = e.l.Reallocate(uint64(size))
 	for i := range size / 2 {
 		e.b[i] = byte(i*7 + 1)
@@ -219,15 +219,15 @@ func homely(t testing.TB, size int) (*engine, *Snapshot, []byte) {
 	return e, s, want
 }
 
-// TestHome demands that the kernel is asked where it can tell, that written pages alone count as held, and that what
-// one merge wrote is not held for ever.
-func TestHome(t *testing.T) {
+// Page tracking is used if available, only written pages count as held, and they are eventually
+// freed.
+func TestPageTracking(t *testing.T) {
 	const size = 40 * wasmPageBytes
-	e, s, want := homely(t, size)
-	if _, err := os.Stat("/proc/self/pagemap"); (err == nil) != (e.l.home != nil) && runtime.GOOS == "linux" {
-		t.Fatalf("at home: %v, pagemap: %v", (e.l.home != nil), err)
+	e, s, want := restoredMemory(t, size)
+	if _, err := os.Stat("/proc/self/pagemap"); (err == nil) != (e.l.cow != nil) && runtime.GOOS == "linux" {
+		t.Fatalf("at home: %v, pagemap: %v", (e.l.cow != nil), err)
 	}
-	if e.l.home == nil {
+	if e.l.cow == nil {
 		return
 	}
 	write := func(pages int) {
@@ -247,7 +247,7 @@ func TestHome(t *testing.T) {
 	if write(100); e.l.Bytes() < 100*pageBytes {
 		t.Fatalf("%d bytes held", e.l.Bytes())
 	}
-	for range 2 * maxIdle {
+	for range 2 * maxUnchanged {
 		write(1)
 	}
 	if e.l.Bytes() > 5*page {
@@ -255,10 +255,10 @@ func TestHome(t *testing.T) {
 	}
 }
 
-// TestBeyondHome grows beyond the home, stays where it is, and gives what it took there back.
-func TestBeyondHome(t *testing.T) {
+// Memory that grows beyond the tracked region does not move, and Restore frees the excess.
+func TestGrowthBeyondTrackedRegion(t *testing.T) {
 	const size = 2 * wasmPageBytes
-	e, s, want := homely(t, size)
+	e, s, want := restoredMemory(t, size)
 	for range 3 {
 		e.b[7]++
 		at := &e.b[0]
@@ -285,8 +285,8 @@ func TestBeyondHome(t *testing.T) {
 
 // TestInstancesShareNothing restores two memories to one snapshot.
 func TestInstancesShareNothing(t *testing.T) {
-	e, s, want := homely(t, wasmPageBytes)
-	other := &engine{l: NewLinear(64 << 20), most: 1024}
+	e, s, want := restoredMemory(t, wasmPageBytes)
+	other := &engine{l: NewLinear(64 << 20), maxPages: 1024}
 	other.b = other.l.Reallocate(wasmPageBytes)
 	defer other.l.Free()
 	if !other.l.Restore(other, s) {

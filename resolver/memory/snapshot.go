@@ -1,9 +1,9 @@
-// Package memory is the linear memory of a module's instance, which can be put back to what it was. It knows bytes
-// and, on Linux, the kernel, but no engine.
+// Package memory implements WebAssembly linear memory ([Linear]) that can be reset to a [Snapshot].
+// It does not depend on an engine. Start reading at [Linear.Restore].
 //
-// Few pages change in a merge, so comparing each with the snapshot and copying those that differ runs
-// at memory speed. Where the kernel tells which pages were ever written, only those are compared: see home. Dropping
-// written pages after each merge would be slower: every first write to a page is a fault.
+// A merge changes few pages, so a restore compares pages with the snapshot and copies those that
+// differ. On Linux it compares only pages that have been written; see cowRegion. Discarding those
+// pages after each merge would be slower, because the next write to each would fault.
 package memory
 
 import (
@@ -20,24 +20,24 @@ const pageBytes = 4 << 10
 // concurrent use. Close it.
 type Snapshot struct {
 	size  int
-	runs  []run  // in ascending order, none next to another, of whole pages but for the last
+	runs  []run  // sorted and non-adjacent; only the last may end within a page
 	zeros []byte // a page
-	// image holds the runs, and is what homes map; nil where the kernel gives none, and the runs are on the heap.
+	// image backs the runs. It is nil without page tracking, and the runs are then on the heap.
 	image *image
 	// broken is set once the image could not be mapped.
 	broken atomic.Bool
 }
 
-// run is bytes at an address that is a multiple of pageBytes.
+// run is a range of non-zero pages at an address that is a multiple of pageBytes.
 type run struct {
 	at    int
 	bytes []byte
 }
 
-// pages says where a memory is not zero.
+// pages is a list of address ranges.
 type pages []struct{ at, end int }
 
-// bytes is how many bytes these pages have.
+// bytes returns the total size of the ranges.
 func (p pages) bytes() int {
 	n := 0
 	for _, r := range p {
@@ -46,8 +46,8 @@ func (p pages) bytes() int {
 	return n
 }
 
-// extent looks where a memory is not zero.
-func extent(memory []byte) pages {
+// nonZeroPages returns the ranges of pages that are not all zero.
+func nonZeroPages(memory []byte) pages {
 	var out pages
 	var zeros [pageBytes]byte
 	for at := 0; at < len(memory); at += pageBytes {
@@ -64,13 +64,13 @@ func extent(memory []byte) pages {
 	return out
 }
 
-// take copies a memory of which it is known where it is not zero. Homes are to have so many bytes.
-func take(memory []byte, used pages, homeBytes int) *Snapshot {
+// newSnapshot copies the used ranges of memory. imageBytes is the size of each cowRegion.
+func newSnapshot(memory []byte, used pages, imageBytes int) *Snapshot {
 	s := &Snapshot{size: len(memory), zeros: make([]byte, pageBytes)}
 	for _, r := range used {
 		s.runs = append(s.runs, run{r.at, memory[r.at:r.end]})
 	}
-	if i, err := newImage(s.runs, homeBytes); err == nil {
+	if i, err := newImage(s.runs, imageBytes); err == nil {
 		s.image = i
 	}
 	for i, r := range s.runs {
@@ -83,10 +83,10 @@ func take(memory []byte, used pages, homeBytes int) *Snapshot {
 	return s
 }
 
-// Size is how many bytes the memory had.
+// Size returns the size of the original memory in bytes.
 func (s *Snapshot) Size() int { return s.size }
 
-// Bytes is how many bytes the snapshot keeps.
+// Bytes returns the number of bytes that the snapshot stores.
 func (s *Snapshot) Bytes() int {
 	n := 0
 	for _, r := range s.runs {
@@ -95,13 +95,13 @@ func (s *Snapshot) Bytes() int {
 	return n
 }
 
-// Close gives back what the kernel keeps for the snapshot. No Linear is restored to it any more.
+// Close releases the snapshot's kernel resources. It must not be passed to Restore afterwards.
 func (s *Snapshot) Close() error {
 	i := s.image
 	if s.image = nil; i == nil {
 		return nil
 	}
-	s.runs = nil // which are its pieces
+	s.runs = nil // they alias the image
 	return i.close()
 }
 
@@ -125,8 +125,8 @@ func (s *Snapshot) restoreRange(memory []byte, from, to int) (changed int) {
 	return changed
 }
 
-// restore makes memory, which must have at least Size bytes, equal to the one that was copied; what it
-// has beyond is set to zero. It writes only pages that differ.
+// restore resets memory, which must have at least Size bytes, to the snapshot and zeroes the rest.
+// It writes only pages that differ.
 func (s *Snapshot) restore(memory []byte) {
 	at := 0
 	for _, r := range s.runs {
@@ -137,7 +137,7 @@ func (s *Snapshot) restore(memory []byte) {
 	zero(memory[at:])
 }
 
-// write does so with a memory that is all zero.
+// write is restore for memory that is known to be zero.
 func (s *Snapshot) write(memory []byte) {
 	for _, r := range s.runs {
 		copy(memory[r.at:], r.bytes)
@@ -154,8 +154,7 @@ func restoreRun(memory, want []byte) {
 	}
 }
 
-// zero sets memory to zero and writes only pages that are not, so that those which were never touched
-// stay without a frame of the machine's memory.
+// zero clears memory. It skips pages that are already zero, so that they stay unallocated.
 func zero(memory []byte) {
 	var zeros [pageBytes]byte
 	for len(memory) > 0 {
