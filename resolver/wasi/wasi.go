@@ -1,6 +1,8 @@
-// Package wasi is the outside as a module sees it: the part of wasi_snapshot_preview1 that makes sense
-// without files, environment, network, or clock and randomness of its own. It is pure: what a World
-// answers is a function of what it was made of and of the calls before.
+// Package wasi implements a deterministic subset of wasi_snapshot_preview1, without files,
+// environment variables, network, real time or real randomness.
+//
+// [Functions] lists the host functions. They operate on a [World], and their results depend only on
+// its [Options] and on earlier calls.
 package wasi
 
 import (
@@ -25,21 +27,22 @@ const (
 )
 
 const (
-	// MaxLogBytes is how much of a module's words is kept for the log.
+	// MaxLogBytes limits the log output of one run.
 	MaxLogBytes = 4 << 10
 	// maxVectors bounds the buffers of one read or write and the
 	// subscriptions of one poll, as IOV_MAX does.
 	maxVectors = 1024
-	// clockTick is the time, in ns, that each look at the monotonic clock
-	// takes: a guest that waits for time to pass must not wait for ever.
+	// clockTick is the number of nanoseconds by which each read advances the monotonic clock, so
+	// that a busy-waiting guest terminates.
 	clockTick = 1000
-	// maxKeptBytes is how large a buffer may be that Reset keeps.
+	// maxKeptBytes is the largest buffer that Reset keeps.
 	maxKeptBytes = 64 << 10
-	// exitOutput is the exit code of a module that printed more than it may.
+	// exitOutput is the exit code of a module that exceeded MaxStdout.
 	exitOutput = 125
 )
 
-// Memory is the linear memory of the module that calls. Each method reports whether the bytes lie in it.
+// Memory is the calling module's linear memory. Each method reports whether the access is in
+// bounds.
 type Memory interface {
 	Read(at, n uint32) ([]byte, bool)
 	Write(at uint32, b []byte) bool
@@ -47,36 +50,36 @@ type Memory interface {
 	WriteUint64Le(at uint32, v uint64) bool
 }
 
-// Options are what a World is made of.
+// Options configures a World.
 type Options struct {
-	// WallMs is where the wall clock stands, in ms since 1970.
+	// WallMs is the fixed wall clock time in Unix milliseconds.
 	WallMs uint64
-	// MonotonicNs is where the monotonic clock starts, in ns; 0 means its first tick.
+	// MonotonicNs is the initial value of the monotonic clock, at least one tick.
 	MonotonicNs uint64
-	// Seed is what random bytes are derived from; it is not copied.
+	// Seed determines the random bytes. It is not copied.
 	Seed []byte
-	// Stdin is what standard input gives; it is not copied.
+	// Stdin is the content of standard input. It is not copied.
 	Stdin []byte
-	// Program is the program's name, its only argument; empty: there are no arguments.
+	// Program is argv[0], the only argument. If it is empty, there are no arguments.
 	Program string
-	// MaxStdout is how many bytes standard output keeps. With 0 they go to the log instead.
+	// MaxStdout limits standard output in bytes. If it is 0, the output goes to the log.
 	MaxStdout int
 }
 
-// World is all that an instance sees of the outside during one run. It is for one goroutine.
+// World is the WASI state of an instance during one run. It is not safe for concurrent use.
 type World struct {
 	wallNs      uint64
 	monotonicNs uint64
 	seed        []byte
 	random      *rand.ChaCha8 // nil until it is first needed
-	seeded      bool          // random is from seed
-	stdin       []byte        // what is left of it
+	seeded      bool          // random has been seeded for this run
+	stdin       []byte        // unread input
 	stdout      []byte
 	program     string
 	maxStdout   int
 	overflowed  bool
 	log         []byte
-	list        []byte // the vectors of the call that runs
+	list        []byte // iovecs of the current call
 }
 
 // New returns a World.
@@ -86,7 +89,7 @@ func New(o Options) *World {
 	return w
 }
 
-// Reset makes a World what New would return, and uses its memory again: what Stdout and Log returned is gone.
+// Reset reinitializes w and reuses its buffers. It invalidates the results of Stdout and Log.
 func (w *World) Reset(o Options) {
 	const msNs = 1_000_000
 	*w = World{
@@ -99,16 +102,16 @@ func (w *World) Reset(o Options) {
 	}
 }
 
-// Bytes is how much memory is held for the next Reset.
+// Bytes returns the capacity of the reusable buffers.
 func (w *World) Bytes() int { return cap(w.stdout) + cap(w.log) + cap(w.list) }
 
-// MonotonicNs returns where the monotonic clock stands.
+// MonotonicNs returns the value of the monotonic clock.
 func (w *World) MonotonicNs() uint64 { return w.monotonicNs }
 
-// Stdout returns what was printed; overflowed says that it is not all, and that the module was stopped.
+// Stdout returns the standard output. overflowed is true if the module was stopped at MaxStdout.
 func (w *World) Stdout() (out []byte, overflowed bool) { return w.stdout, w.overflowed }
 
-// Log returns the first MaxLogBytes of what the module said.
+// Log returns the first MaxLogBytes of the module's log output.
 func (w *World) Log() []byte { return w.log }
 
 // Say adds text to the log.
@@ -116,7 +119,7 @@ func (w *World) Say(p []byte) {
 	w.log = append(w.log, p[:min(len(p), MaxLogBytes-len(w.log))]...)
 }
 
-// print takes what goes to standard output and reports whether there was room.
+// print appends p to standard output and reports whether it fit.
 func (w *World) print(p []byte) bool {
 	if w.maxStdout == 0 {
 		w.Say(p)
@@ -130,38 +133,38 @@ func (w *World) print(p []byte) bool {
 	return true
 }
 
-// Stop ends the module: it asked for it, or printed too much.
+// Stop terminates a module that exited or exceeded MaxStdout.
 type Stop struct{ ExitCode uint32 }
 
-// call is one function: args are its parameters, memory is the caller's. It returns a WASI error
-// number, or what ends the module.
+// call implements a function. It returns a WASI error number, or a Stop to terminate the module.
 type call func(w *World, memory Memory, args []uint64) (uint32, *Stop)
 
-// Function is one of the functions.
+// Function is a WASI host function.
 type Function struct {
 	// Params are its parameters: i = i32, I = i64.
 	Params string
-	// Returns says that the result is an i32, the error number; otherwise there is none.
+	// Returns is true if the function returns an i32 error number, and false if it has no result.
 	Returns bool
 	call    call
-	// Work counts the bytes that a call works on, at most, from the same arguments. It is nil where they are few.
+	// Work returns an upper bound on the bytes that a call processes. nil means negligible.
 	Work func(memory Memory, args []uint64) uint64
 }
 
-// Call runs the function in a world. i32 parameters must have no upper half. A Stop ends the module.
+// Call runs the function. The upper 32 bits of i32 arguments must be zero. If stop is not nil, the
+// caller must terminate the module.
 func (f Function) Call(w *World, memory Memory, args []uint64) (errno uint32, stop *Stop) {
 	return f.call(w, memory, args)
 }
 
-// Functions returns all functions by name. The engine's own WASI serves files and sockets, which no
-// resolver may have, and some of its calls run for long without looking at the time limit.
+// Functions returns all functions by name. They replace wazero's WASI, which offers files and
+// sockets, and has long-running calls that do not check the timeout.
 func Functions() map[string]Function {
 	plain := func(f func(*World, Memory, []uint64) uint32) call {
 		return func(w *World, memory Memory, args []uint64) (uint32, *Stop) { return f(w, memory, args), nil }
 	}
 	badFD := func(*World, Memory, []uint64) uint32 { return wasiBadFD }
 	succeed := func(*World, Memory, []uint64) uint32 { return wasiSuccess }
-	// stream answers for the standard streams, which are character devices; there are no other descriptors.
+	// stream returns errno for the standard streams, which are the only descriptors.
 	stream := func(errno uint32) call {
 		return plain(func(_ *World, _ Memory, args []uint64) uint32 {
 			if !isStream(args[0]) {
@@ -221,8 +224,7 @@ func Functions() map[string]Function {
 	}
 }
 
-// SizeOfSecond is the Work of a function whose arguments are an address and a number of bytes. Those that do
-// not lie in memory are no work.
+// SizeOfSecond implements Work for arguments (address, length). An out-of-bounds range counts as 0.
 func SizeOfSecond(memory Memory, args []uint64) uint64 {
 	b, _ := memory.Read(uint32(args[0]), uint32(args[1]))
 	return uint64(len(b))
@@ -245,10 +247,10 @@ func sizeOfVectors(memory Memory, args []uint64) uint64 {
 	return size
 }
 
-// sizeOfPoll is that of the subscriptions, and of copying them.
+// sizeOfPoll estimates the work of reading and copying the subscriptions.
 func sizeOfPoll(_ Memory, args []uint64) uint64 { return min(args[2], maxVectors) * 100 }
 
-// putU32 and its like write little-endian numbers, or report a bad address.
+// putU32 writes a little-endian number, or returns wasiFault for an invalid address.
 func putU32(memory Memory, at uint64, v uint32) uint32 {
 	if !memory.WriteUint32Le(uint32(at), v) {
 		return wasiFault
@@ -280,7 +282,7 @@ func arguments(w *World, memory Memory, args []uint64) uint32 {
 	return putU32(memory, args[0], uint32(args[1]))
 }
 
-// emptyList answers that there is no environment.
+// emptyList reports an empty environment or argument list.
 func emptyList(_ *World, memory Memory, args []uint64) uint32 {
 	return max(putU32(memory, args[0], 0), putU32(memory, args[1], 0))
 }
@@ -288,7 +290,7 @@ func emptyList(_ *World, memory Memory, args []uint64) uint32 {
 const (
 	clockRealtime  = 0
 	clockMonotonic = 1
-	clockProcess   = 2 // processor time, which C's clock() asks for: the monotonic one stands in
+	clockProcess   = 2 // CPU time for C's clock(); served by the monotonic clock
 	clockThread    = 3
 )
 
@@ -314,7 +316,7 @@ func clockTime(w *World, memory Memory, args []uint64) uint32 {
 	return wasiInvalid
 }
 
-// sleep lets the monotonic clock jump: nobody waits.
+// sleep advances the monotonic clock without waiting.
 func (w *World) sleep(ns uint64) {
 	w.monotonicNs = min(w.monotonicNs+min(ns, math.MaxInt64), math.MaxInt64)
 }
@@ -362,7 +364,7 @@ func fdStat(_ *World, memory Memory, args []uint64) uint32 {
 	return wasiSuccess
 }
 
-// fdFileStat is what os.Stdin.Stat and fstat ask, by which programs tell a terminal from a file.
+// fdFileStat backs fstat and os.Stdin.Stat, which programs use to detect a terminal.
 func fdFileStat(_ *World, memory Memory, args []uint64) uint32 {
 	if !isStream(args[0]) {
 		return wasiBadFD
@@ -376,7 +378,7 @@ func fdFileStat(_ *World, memory Memory, args []uint64) uint32 {
 	return wasiSuccess
 }
 
-// vectors returns the addresses and lengths that a read or write is about.
+// vectors returns a copy of the iovecs of a read or write.
 func (w *World) vectors(memory Memory, args []uint64) ([]byte, uint32) {
 	if args[2] > maxVectors {
 		return nil, wasiInvalid
@@ -389,7 +391,7 @@ func (w *World) vectors(memory Memory, args []uint64) ([]byte, uint32) {
 	return w.list, wasiSuccess
 }
 
-// fdRead reads from standard input, as much as there is room for.
+// fdRead reads from standard input.
 func fdRead(w *World, memory Memory, args []uint64) uint32 {
 	if args[0] != 0 {
 		return wasiBadFD
@@ -411,7 +413,7 @@ func fdRead(w *World, memory Memory, args []uint64) uint32 {
 	return putU32(memory, args[3], taken)
 }
 
-// write takes what a module prints: standard output is its answer, if it has the command form, the rest
+// write implements fd_write. In the command form, standard output is the response. All other output
 // goes to the log.
 func write(w *World, memory Memory, args []uint64) (uint32, *Stop) {
 	if args[0] != 1 && args[0] != 2 {

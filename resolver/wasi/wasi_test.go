@@ -87,8 +87,8 @@ func TestStandardOutputHasALimit(t *testing.T) {
 	}
 }
 
-// TestStandardStreamsAreDevices asks what runtimes and programs ask when they start: of 0 to 2 they hear of a character
-// device, of 3, where they look for directories, that it is not there.
+// Runtimes probe descriptors at startup. 0 to 2 must be character devices, and 3, the first
+// preopened directory, must not exist.
 func TestStandardStreamsAreDevices(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -135,7 +135,7 @@ func TestArgumentsAreTheProgramsName(t *testing.T) {
 	}
 }
 
-// FuzzFunctions calls any function with any arguments: it answers, and the same in an equal world.
+// FuzzFunctions checks that every function returns deterministically for any arguments.
 func FuzzFunctions(f *testing.F) {
 	names := slices.Sorted(maps.Keys(Functions()))
 	for i := range names {
@@ -163,7 +163,7 @@ func FuzzFunctions(f *testing.F) {
 	})
 }
 
-// TestRandomNumbersAreAStream: several calls give what one does, so that a long one may be cut.
+// Several short reads must equal one long read, so that the host can split a call into chunks.
 func TestRandomNumbersAreAStream(t *testing.T) {
 	random := Functions()["random_get"]
 	whole, pieces := make(ram, 3<<10), make(ram, 3<<10)
