@@ -4,13 +4,13 @@ package guest
 
 import "unsafe"
 
-// alloc makes room for a request of size bytes and says where.
+// alloc allocates a request buffer of size bytes and returns its address.
 //
 //go:wasmexport dynamo_alloc
 func alloc(size uint32) uint32 { return address(module.alloc(size)) }
 
-// resolveV1 merges the request that now lies in that room. The result is the address of the answer in the
-// upper half and its length in the lower.
+// resolveV1 merges the request in the buffer from alloc. It returns the address of the response
+// in the upper 32 bits and its length in the lower.
 //
 //go:wasmexport dynamo_resolve_v1
 func resolveV1(_, size uint32) uint64 {

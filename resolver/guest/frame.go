@@ -35,8 +35,8 @@ var (
 	errNoResult   = errors.New("the resolver returned neither a result nor an error")
 )
 
-// reader takes fields off the front of a frame: little-endian integers, and bytes after their length. Once
-// a field is not there, all are zero and bad is set.
+// reader decodes the little-endian integers and length-prefixed byte strings of a frame. After a
+// short read, bad is set and all reads return zero.
 type reader struct {
 	rest []byte
 	bad  bool
@@ -102,7 +102,7 @@ func decodeRequest(frame []byte) (Request, error) {
 			return Request{}, errFrame
 		case threeWay:
 			r.Ancestor, r.ahead = &s, 1
-		default: // a node of the first release tests the laws for merges without one
+		default: // release 0.1 sends an ancestor while testing the two-way laws; ignore it
 			r.ahead = 1
 		}
 	}
@@ -131,7 +131,7 @@ func appendResult(dst []byte, r Request, result Result) []byte {
 	return appendError(dst, errNoResult)
 }
 
-// appendError appends the frame that says why these siblings cannot be merged.
+// appendError appends an error response.
 func appendError(dst []byte, err error) []byte {
 	return appendResponse(dst, statusError, "", []byte(err.Error()))
 }

@@ -31,7 +31,7 @@ package guest
 
 // Sibling is one of the concurrent versions of a key.
 type Sibling struct {
-	// Value belongs to the merge: it may be changed, and be part of the result.
+	// Value may be modified by the merge and used in its result.
 	Value       []byte
 	ContentType string
 	// TimeMs is when the version was written, in ms since 1970, by the writer's clock.
@@ -45,19 +45,19 @@ type Sibling struct {
 type Request struct {
 	Keyspace string
 	Key      []byte
-	// Ancestor is the value that the writers of both siblings had seen, or nil where the store does not know
-	// it. A resolver must do without it, too.
+	// Ancestor is the value that the writers of both siblings had read, or nil if it is unknown. A
+	// resolver must handle both cases.
 	Ancestor *Sibling
-	// New says that there is no ancestor because there was no value before, not that it is not known.
+	// New is true if the key had no previous value, as opposed to an unknown ancestor.
 	New bool
 	// Siblings are in canonical order, the same on every node, at least two when the store calls.
 	Siblings []Sibling
-	// ahead is how many siblings of the frame come before Siblings.
+	// ahead is the number of frame records that precede Siblings.
 	ahead int
 }
 
-// Result is what a merge decided: a call of Value, Deleted, Keep or Select. The zero Result is none, and
-// becomes an error.
+// Result is created by Value, Deleted, Keep or Select. Returning the zero Result is an
+// error.
 type Result struct {
 	kind        kind
 	contentType string
@@ -65,7 +65,7 @@ type Result struct {
 	index       int
 }
 
-// kind is a Result's, not the number in the frame.
+// kind is the kind of a Result. It differs from the status in the frame.
 type kind int
 
 const (
@@ -75,7 +75,7 @@ const (
 	kindSelect
 )
 
-// Value is a merged value. An empty content type means that of the newest sibling.
+// Value returns a merged value. The content type defaults to the newest sibling's.
 func Value(contentType string, value []byte) Result {
 	return Result{kind: kindValue, contentType: contentType, payload: value}
 }
@@ -86,16 +86,16 @@ func Deleted() Result { return Result{kind: kindDeleted} }
 // Keep leaves the siblings as they are: readers get all of them. In an update it means unchanged.
 func Keep() Result { return Result{kind: kindKeep} }
 
-// Select takes siblings[i] as it is. An i that is no index of the request's siblings becomes an error.
+// Select returns siblings[i] unchanged. An index out of range is reported as an error.
 func Select(i int) Result { return Result{kind: kindSelect, index: i} }
 
-// Registered is what Resolver and RequestResolver return, so that they can be called where variables are
-// declared. It means nothing.
+// Registered is a placeholder result that lets Resolver and RequestResolver be called in a
+// variable declaration.
 type Registered struct{}
 
-// Resolver makes merge the module's resolver. Call it once, as the value of a package-level variable: in a
-// module of this kind main is never called. An error of merge makes the store keep the siblings and tell
-// the reader why; so does a panic.
+// Resolver registers the module's merge function. Call it once, in the initializer of a
+// package-level variable, because main never runs. If merge returns an error or panics, the store
+// keeps the siblings and reports the reason to the reader.
 func Resolver(merge func(siblings []Sibling) (Result, error)) Registered {
 	return RequestResolver(func(r Request) (Result, error) { return merge(r.Siblings) })
 }
@@ -106,23 +106,23 @@ func RequestResolver(merge func(Request) (Result, error)) Registered {
 	return Registered{}
 }
 
-// module is what the exported functions share. The store calls one at a time.
+// module is shared by the exported functions, which the store calls one at a time.
 var module state
 
 type state struct {
 	merge func(Request) (Result, error)
-	// The store writes the request into memory of ours and reads the answer from there: held here, the
-	// garbage collector leaves them alone.
+	// The store accesses these buffers by address. The references here keep them from being garbage
+	// collected.
 	request, answer []byte
 }
 
-// alloc makes room for a request.
+// alloc allocates the request buffer.
 func (s *state) alloc(size uint32) []byte {
 	s.request = make([]byte, max(size, 1))
 	return s.request
 }
 
-// resolve answers the request that now lies in the first size bytes of that room.
+// resolve handles the request in the first size bytes of the request buffer.
 func (s *state) resolve(size uint32) []byte {
 	if uint64(size) > uint64(len(s.request)) {
 		s.answer = appendError(nil, errFrame)
@@ -132,9 +132,9 @@ func (s *state) resolve(size uint32) []byte {
 	return s.answer
 }
 
-// Answer decodes the frame of a request, calls merge and returns the frame of the response. It accepts any
-// bytes. The store's calls end here; tests of a merge can begin here. It takes merge's values from frame
-// without copying.
+// Answer decodes a request frame, calls merge and returns the response frame. It handles the
+// store's calls and can be used in tests. It is safe on any input. The values passed to merge
+// alias frame.
 func Answer(frame []byte, merge func(Request) (Result, error)) []byte {
 	r, err := decodeRequest(frame)
 	if err != nil {

@@ -101,7 +101,7 @@ func TestHost(t *testing.T) {
 	}
 }
 
-// TestModule goes the way of the exported functions.
+// TestModule follows the call sequence of the exported functions.
 func TestModule(t *testing.T) {
 	old := module
 	defer func() { module = old }()
@@ -135,7 +135,7 @@ func TestModule(t *testing.T) {
 	}
 }
 
-// TestFirstRelease: its nodes send an ancestor in law checks alone, and ask for laws that no merge of three ways keeps.
+// Release 0.1 sends an ancestor only in checks of the two-way laws, so it must be ignored.
 func TestFirstRelease(t *testing.T) {
 	b := frame.AppendRequest(nil, sample(true))
 	b[4] = 1 // the flags
@@ -158,7 +158,7 @@ func TestAncestorComesFirst(t *testing.T) {
 	}
 }
 
-// FuzzDecodeRequest has the host's own decoder for a judge: what that one accepts means the same here.
+// FuzzDecodeRequest compares the decoder with the host's.
 func FuzzDecodeRequest(f *testing.F) {
 	f.Add(frame.AppendRequest(nil, sample(true)))
 	f.Add(frame.AppendRequest(nil, frame.Request{New: true}))

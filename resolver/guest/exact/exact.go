@@ -1,5 +1,5 @@
-// Package exact reads JSON documents in resolvers written in Go, of the function form and of the command form, so that
-// a merge does not change what it only passes on.
+// Package exact decodes JSON losslessly for Go resolvers of either form, so that a merge does not
+// alter the data that it passes through.
 package exact
 
 import (
@@ -12,9 +12,9 @@ import (
 	"unicode/utf8"
 )
 
-// Decode reads a sibling's JSON into v without loss, or returns an error, with which the merge refuses the siblings. Numbers for
-// which v names no type become json.Number and keep all of their digits. Errors are, beside those of encoding/json: a field
-// that v has no place for, text that is not UTF-8, half a surrogate pair, and anything after the value.
+// Decode decodes a sibling's JSON into v without loss, or returns an error that the merge should return.
+// Untyped numbers become json.Number and keep all their digits. In addition to the errors of encoding/json,
+// Decode rejects unknown fields, invalid UTF-8, lone surrogates and any data after the value.
 func Decode(value []byte, v any) error {
 	if !utf8.Valid(value) || halfPair(value) {
 		return errors.New("decode JSON: text that is not valid Unicode")
@@ -31,7 +31,7 @@ func Decode(value []byte, v any) error {
 	return nil
 }
 
-// halfPair finds an escaped surrogate without the other one, such as \ud83d alone.
+// halfPair reports whether b contains an escaped lone surrogate, such as \ud83d.
 func halfPair(b []byte) bool {
 	high := false
 	for i := 0; i < len(b); i++ {

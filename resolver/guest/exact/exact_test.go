@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestDecode: what comes back as JSON is what went in, or it is refused.
+// A value either round-trips unchanged or is rejected.
 func TestDecode(t *testing.T) {
 	for value, want := range map[string]string{
 		`{"id":175928847299117063,"x":1.50}`: `{"id":175928847299117063,"x":1.50}`,
