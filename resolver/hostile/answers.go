@@ -6,14 +6,14 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// Pointers are attacks by what dynamo_alloc gives, and where results are said to lie.
+// Pointers returns modules that give the host unusual request or response addresses.
 func Pointers() []Attack {
-	allocs := func(code []byte) parts {
+	allocs := func(code []byte) moduleSpec {
 		p := runs(nil)
 		p.bodies[alloc].code = code
 		return p
 	}
-	result := func(at, n uint32) parts {
+	result := func(at, n uint32) moduleSpec {
 		p := runs(nil)
 		p.bodies[resolve].code = i64(int64(uint64(at)<<32 | uint64(n)))
 		return p
@@ -24,7 +24,7 @@ func Pointers() []Attack {
 		fails("dynamo_alloc gives the smallest number", "invalid_output", allocs(i32(-1<<31))),
 		fails("dynamo_alloc gives the last byte", "invalid_output", allocs(i32(page-1))),
 		fails("dynamo_alloc gives the end of the memory", "invalid_output", allocs(i32(page))),
-		// The request begins with its magic number, which is no status.
+		// The request overwrites the response, and its magic number is not a valid status.
 		fails("dynamo_alloc gives the place of the answer", "invalid_output", allocs(i32(answerAt))),
 		merges("dynamo_alloc gives 0", allocs(i32(0)).heapless()),
 		fails("result beyond the end", "invalid_output", result(page-4, 22)),
@@ -35,15 +35,15 @@ func Pointers() []Attack {
 	}
 }
 
-// heapless moves the answer to where a request at 0 does not reach.
-func (p parts) heapless() parts {
+// heapless moves the response so that a request at address 0 does not overwrite it.
+func (p moduleSpec) heapless() moduleSpec {
 	raw := frame.AppendResponse(nil, frame.Response{Payload: []byte("merged")})
 	p.data = [][]byte{active(32<<10, raw)}
 	p.bodies[resolve].code = i64(32<<10<<32 | int64(len(raw)))
 	return p
 }
 
-// Answers are attacks by what an answer holds.
+// Answers returns modules with invalid or unusual responses.
 func Answers() []Attack {
 	u32 := func(n ...uint32) []byte {
 		var b []byte
@@ -53,10 +53,10 @@ func Answers() []Attack {
 		return b
 	}
 	whole := frame.AppendResponse(nil, frame.Response{ContentType: "text/plain", Payload: []byte("merged")})
-	raw := func(b []byte) parts { return answersRaw(b, nil) }
-	large := answersRaw(u32(0, 0, 20*mib), nil).withPages(largest)
+	raw := func(b []byte) moduleSpec { return answersRaw(b, nil) }
+	large := answersRaw(u32(0, 0, 20*mib), nil).withPages(defaultMaxPages)
 	large.bodies[resolve].code = i64(answerAt<<32 | (20*mib + 12))
-	huge := answersRaw(u32(0, 0, 60*mib), nil).withPages(largest)
+	huge := answersRaw(u32(0, 0, 60*mib), nil).withPages(defaultMaxPages)
 	huge.bodies[resolve].code = i64(answerAt<<32 | (60*mib + 12))
 	return []Attack{
 		fails("message that is not UTF-8", "guest_error", answers(frame.Response{Status: frame.StatusError, Payload: []byte("no\xff\xfe\r\nX-Injected: 1\x00")}, nil)),
@@ -78,23 +78,25 @@ func Answers() []Attack {
 	}
 }
 
-// States are attacks on repeatability: what they answer depends on what they keep, on addresses, on clocks and on
-// random numbers. An answer is 8 bytes.
+// States returns modules that test determinism. Their 8-byte results depend on retained state,
+// addresses, clocks or random numbers.
 func States() []Attack {
-	// The frame is in place, but for the payload at answerAt+12.
+	// The response frame is prefilled, except for the payload.
 	const payload = answerAt + 12
 	store := func(value []byte) []byte { return cat(i32(payload), value, ops(0x37, 3, 0)) }
-	number := func(code ...[]byte) parts { return answers(frame.Response{Payload: make([]byte, 8)}, cat(code...)) }
+	number := func(code ...[]byte) moduleSpec {
+		return answers(frame.Response{Payload: make([]byte, 8)}, cat(code...))
+	}
 	long := ops(0xad) // i64.extend_i32_u
 	load := func(at int64) []byte { return cat(i32(at), ops(0x28, 2, 0)) }
 	inMemory := number(i32(512), load(512), i32(1), ops(0x6a, 0x36, 2, 0), store(cat(load(512), long)))
 	inGlobal := number(ops(0x23, 0), i64(1), ops(0x7c, 0x24, 0), store(ops(0x23, 0)))
 	inGlobal.globals = [][]byte{cat(ops(0x7e, 1), i64(0), ops(opEnd))}
 	// table.grow by one: the size is the count.
-	inTable := number(ops(0xd0, funcRef), i32(1), ops(0xfc, 15, 0, opDrop), store(cat(ops(0xfc, 16, 0), long))).tabled(1)
+	inTable := number(ops(0xd0, funcRef), i32(1), ops(0xfc, 15, 0, opDrop), store(cat(ops(0xfc, 16, 0), long))).withTable(1)
 	inSize := number(i32(1), ops(0x40, 0, opDrop), store(cat(ops(0x3f, 0), long)))
-	// An entry of the table is set at the first call: whether it is null tells.
-	inEntry := number(store(cat(i32(0), ops(0x25, 0, 0xd1), long)), i32(0), ops(0xd2, resolve), ops(0x26, 0)).tabled(1)
+	// The first call sets a table entry. The result is whether the entry was null.
+	inEntry := number(store(cat(i32(0), ops(0x25, 0, 0xd1), long)), i32(0), ops(0xd2, resolve), ops(0x26, 0)).withTable(1)
 	// The segment is dropped at the first call, and cannot be read at the second.
 	inSegment := number(i32(payload), i32(0), i32(8), ops(0xfc, 8, 1, 0), ops(0xfc, 9, 1))
 	inSegment.data = append(inSegment.data, cat(ops(1), text("12345678")))
@@ -102,7 +104,7 @@ func States() []Attack {
 	address := number(store(cat(get(0), long)))
 	address.globals = [][]byte{cat(ops(0x7f, 1), i32(heapAt), ops(opEnd))}
 	address.bodies[alloc].code = cat(ops(0x23, 0), i32(64), ops(0x6a, 0x24, 0), ops(0x23, 0))
-	asks := func(f function, args []byte) parts { return number(args, call(0), ops(opDrop)).importing(f) }
+	asks := func(f function, args []byte) moduleSpec { return number(args, call(0), ops(opDrop)).importing(f) }
 	clock, random := wasi("clock_time_get", "iIi"), wasi("random_get", "ii")
 	stack := number(store(cat(ops(0x23, 0))))
 	stack.globals = [][]byte{cat(ops(0x7e, 1), i64(0), ops(opEnd))}
@@ -124,7 +126,7 @@ func States() []Attack {
 	}
 }
 
-// Traps end in the engine.
+// Traps returns modules that trap.
 func Traps() []Attack {
 	trap := func(name string, code []byte) Attack { return fails(name, "trap", runs(code)) }
 	drop := ops(opDrop)
@@ -132,7 +134,7 @@ func Traps() []Attack {
 	start.start = extra
 	data := runs(nil)
 	data.data = append(data.data, active(64<<10, []byte("x")))
-	elements := runs(nil).tabled(1, alloc, resolve)
+	elements := runs(nil).withTable(1, alloc, resolve)
 	initial := runs(cat(i32(0), i32(0), i32(1000), ops(0xfc, 8, 0, 0)))
 	initial.passive = true
 	return []Attack{
@@ -144,10 +146,10 @@ func Traps() []Attack {
 		trap("load with an offset of 4 GiB", cat(i32(-1), ops(0x28, 2), unsigned(1<<32-1), drop)),
 		trap("store beyond the end", cat(i32(64<<10-3), i32(1), ops(0x36, 2, 0))),
 		fails("memory.init beyond the segment", "trap", initial),
-		fails("call_indirect of another type", "trap", runs(indirect(0, extra), function{}).tabled(1, resolve)),
-		fails("call_indirect of a null", "trap", runs(indirect(0, extra), function{}).tabled(1)),
-		fails("call_indirect beyond the table", "trap", runs(indirect(7, extra), function{}).tabled(1, extra)),
-		fails("table.get beyond the end", "trap", runs(cat(i32(9), ops(0x25, 0), drop)).tabled(1)),
+		fails("call_indirect of another type", "trap", runs(indirect(0, extra), function{}).withTable(1, resolve)),
+		fails("call_indirect of a null", "trap", runs(indirect(0, extra), function{}).withTable(1)),
+		fails("call_indirect beyond the table", "trap", runs(indirect(7, extra), function{}).withTable(1, extra)),
+		fails("table.get beyond the end", "trap", runs(cat(i32(9), ops(0x25, 0), drop)).withTable(1)),
 		fails("start function that traps", "trap", start),
 		fails("_initialize that traps", "trap", runs(nil).exporting("_initialize", function{code: ops(0)})),
 		fails("data beyond the memory", "trap", data),

@@ -9,8 +9,8 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// parts are a module in the making. Functions are numbered: imports, then bodies in their order.
-type parts struct {
+// moduleSpec describes a module to assemble. Imports are numbered first, then bodies.
+type moduleSpec struct {
 	imports  []function // name is "module.name"
 	bodies   []function
 	exports  []export
@@ -20,7 +20,7 @@ type parts struct {
 	start    int // number of a function, or 0
 	elements [][]byte
 	data     [][]byte
-	passive  bool // there are passive data segments: their number is announced
+	passive  bool // emit a data count section for passive segments
 }
 
 // function is the declaration of a function: i = i32, I = i64, v = v128.
@@ -69,11 +69,11 @@ func typeOf(f function) []byte {
 
 const header = "\x00asm\x01\x00\x00\x00"
 
-// ownTypes is how many functions have a type of their own, with their own number; the rest share them.
+// The first ownTypes functions each get a type with the same index. The rest share those types.
 const ownTypes = 1000
 
 // build encodes the module.
-func (p parts) build() []byte {
+func (p moduleSpec) build() []byte {
 	var types, imports, functions, exports, bodies [][]byte
 	for i, f := range p.imports {
 		from, name, _ := strings.Cut(f.name, ".")
@@ -169,7 +169,7 @@ func entries(functions ...int) []byte {
 	return cat(ops(0), i32(0), ops(opEnd), list(numbers...))
 }
 
-// answerAt is where the answers of modules lie; heapAt, where they take requests.
+// Addresses of the response and the request.
 const (
 	answerAt = 16
 	heapAt   = 1024
@@ -182,15 +182,15 @@ const (
 	extra   = 2
 )
 
-// answers is a module that runs code, which leaves nothing on the stack, and then answers with r. More functions
-// follow from number extra on, if it has no imports.
-func answers(r frame.Response, code []byte, more ...function) parts {
+// answers returns a module that runs code, which must leave the stack empty, and responds with r.
+// Without imports, the functions in more start at index extra.
+func answers(r frame.Response, code []byte, more ...function) moduleSpec {
 	raw := frame.AppendResponse(nil, r)
 	return answersRaw(raw, code, more...)
 }
 
-func answersRaw(raw, code []byte, more ...function) parts {
-	p := parts{pages: 1, data: [][]byte{active(answerAt, raw)}}
+func answersRaw(raw, code []byte, more ...function) moduleSpec {
+	p := moduleSpec{pages: 1, data: [][]byte{active(answerAt, raw)}}
 	p.bodies = append([]function{
 		{params: "i", results: "i", code: i32(heapAt)},
 		{params: "ii", results: "I", code: cat(code, i64(answerAt<<32|int64(len(raw))))},
@@ -200,12 +200,12 @@ func answersRaw(raw, code []byte, more ...function) parts {
 }
 
 // runs is a module that answers "merged" after its code.
-func runs(code []byte, more ...function) parts {
+func runs(code []byte, more ...function) moduleSpec {
 	return answers(frame.Response{Payload: []byte("merged")}, code, more...)
 }
 
 // importing gives a module imports, which its code calls by number from 0 on.
-func (p parts) importing(names ...function) parts {
+func (p moduleSpec) importing(names ...function) moduleSpec {
 	p.imports = names
 	for i := range p.exports {
 		if p.exports[i].kind == kindFunc {
@@ -219,20 +219,20 @@ func wasi(name, params string) function {
 	return function{name: "wasi_snapshot_preview1." + name, params: params, results: "i"}
 }
 
-func (p parts) withPages(n uint64) parts {
+func (p moduleSpec) withPages(n uint64) moduleSpec {
 	p.pages = n
 	return p
 }
 
 // exporting adds an exported function to a module without imports.
-func (p parts) exporting(name string, f function) parts {
+func (p moduleSpec) exporting(name string, f function) moduleSpec {
 	p.bodies = append(p.bodies, f)
 	p.exports = append(p.exports, export{name, kindFunc, len(p.bodies) - 1})
 	return p
 }
 
-// tabled gives a module a table of so many entries.
-func (p parts) tabled(n uint64, functions ...int) parts {
+// withTable adds a table of n entries.
+func (p moduleSpec) withTable(n uint64, functions ...int) moduleSpec {
 	p.tables = append(p.tables, cat(ops(funcRef, 0), unsigned(n)))
 	if len(functions) > 0 {
 		p.elements = append(p.elements, entries(functions...))

@@ -1,40 +1,41 @@
-// Package hostile makes modules that attack whoever runs them: by time, stack, memory, size, shape, addresses,
-// answers and the host's functions. It is for tests of all floors, and runs nothing.
+// Package hostile builds misbehaving modules for tests of the resolver sandbox. They cover the
+// limits on time, stack, memory and size, as well as invalid addresses, responses and host calls.
+// [Attacks] lists all of them. The package runs no modules itself.
 package hostile
 
 import "slices"
 
-// Attack is a module and what is to come of it within the default limits.
+// Attack is a module and its expected outcome under the default limits.
 type Attack struct {
 	Name   string
 	Module []byte
 	// Config is given to the module, if any.
 	Config []byte
-	// Refused is the code with which the module, or its configuration, is refused; empty: it is not.
+	// Refused is the expected error code from loading, or empty if the module loads.
 	Refused string
-	// Fails is the code with which merges fail; empty: there is an answer, and always the same one.
+	// Fails is the expected error code of a merge, or empty if merges succeed deterministically.
 	Fails string
-	// Clock says that, with fuel without end, the time limit ends it.
+	// Clock is true if the module hits the timeout when its fuel is unlimited.
 	Clock bool
 }
 
-// Attacks returns all, each with a name of its own.
+// Attacks returns all cases. Their names are unique.
 func Attacks() []Attack {
 	return slices.Concat(Times(), Stacks(), Memories(), HostCalls(), Pointers(), Answers(), States(), Traps(), Shapes())
 }
 
-// over is an attack that uses up its fuel, or its time.
-func over(name string, p parts) Attack {
+// exhausts returns a case that runs out of fuel or time.
+func exhausts(name string, p moduleSpec) Attack {
 	return Attack{Name: name, Module: p.build(), Fails: "fuel", Clock: true}
 }
 
-func fails(name, code string, p parts) Attack {
+func fails(name, code string, p moduleSpec) Attack {
 	return Attack{Name: name, Module: p.build(), Fails: code}
 }
 
 // merges is an attack that has no effect.
-func merges(name string, p parts) Attack { return fails(name, "", p) }
+func merges(name string, p moduleSpec) Attack { return fails(name, "", p) }
 
-func refused(name, code string, p parts) Attack {
+func refused(name, code string, p moduleSpec) Attack {
 	return Attack{Name: name, Module: p.build(), Refused: code}
 }

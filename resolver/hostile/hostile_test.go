@@ -7,7 +7,7 @@ import (
 	"dynamo/resolver/hostile"
 )
 
-// TestAttacks: each is there once, and is the same each time.
+// The cases must be unique and deterministic.
 func TestAttacks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: builds every hostile module")
