@@ -8,17 +8,17 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// What a merge is asked and what it answers: see package frame.
+// Request and response types, defined in package frame.
 type (
-	// Request is one merge: siblings in canonical order, the ancestor, if any, first.
+	// Request is the input of a merge: the optional ancestor, then the siblings in canonical order.
 	Request = frame.Request
 	// UpdateRequest asks a module to apply one operation to a value.
 	UpdateRequest = frame.UpdateRequest
 	// Sibling is one of the concurrent versions of a key.
 	Sibling = frame.Sibling
-	// Response is a module's answer.
+	// Response is the result that a module returns.
 	Response = frame.Response
-	// Status is what a module decided.
+	// Status is the kind of a Response.
 	Status = frame.Status
 )
 
@@ -31,11 +31,11 @@ const (
 	StatusSelect  = frame.StatusSelect
 )
 
-// identityTag opens what is hashed for a module with a configuration, so that it is no module's hash.
+// identityTag prefixes a manifest, so that its hash cannot equal the hash of a module.
 const identityTag = "dynamo.resolver.config.v1\x00"
 
-// Identity names a version of a resolver: the SHA-256 of the module, or, if there is a configuration, of
-// the tag "dynamo.resolver.config.v1" with a zero byte, the module's SHA-256 and the configuration's.
+// Identity returns the hash that identifies a resolver version: the SHA-256 of the module, or of
+// its Manifest if there is a configuration.
 func Identity(module, config []byte) [32]byte {
 	if len(config) == 0 {
 		return sha256.Sum256(module)
@@ -43,14 +43,14 @@ func Identity(module, config []byte) [32]byte {
 	return sha256.Sum256(Manifest(module, config))
 }
 
-// Manifest is what is hashed for the Identity of a module with a configuration: whoever has it, and checked its
-// hash, knows the hashes of both.
+// Manifest returns "dynamo.resolver.config.v1", a zero byte, the SHA-256 of the module and the
+// SHA-256 of the configuration. A node uses it to fetch and verify both parts of a version.
 func Manifest(module, config []byte) []byte {
 	m, c := sha256.Sum256(module), sha256.Sum256(config)
 	return slices.Concat([]byte(identityTag), m[:], c[:])
 }
 
-// ParseManifest returns the hashes that a manifest names; ok is false if b is none.
+// ParseManifest returns the hashes in a manifest. ok is false if b is not a manifest.
 func ParseManifest(b []byte) (module, config [32]byte, ok bool) {
 	rest, ok := bytes.CutPrefix(b, []byte(identityTag))
 	if !ok || len(rest) != len(module)+len(config) {

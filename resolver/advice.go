@@ -6,17 +6,17 @@ import (
 	"dynamo/resolver/wasi"
 )
 
-// envModule is where compilers import from what they expect their own host to have.
+// envModule is the default import module of most compilers.
 const envModule = "env"
 
-// importAdvice says what leaves an import in a module that the host does not have, and how to do without it.
+// importAdvice explains where an unsupported import comes from and how to avoid it.
 func importAdvice(module, name string) string {
 	switch {
 	case module == envModule && name == "seed":
 		return "AssemblyScript's Math.random needs a seed of the host, and a merge must be a function of its siblings: " +
 			"do without it, or give it a constant one with --use seed=FILE/FUNCTION and FILE.ts among the sources"
 	case module == envModule && (name == "trace" || strings.HasPrefix(name, "console.") || strings.HasPrefix(name, "Date.")):
-		return "the browser's functions of AssemblyScript are not there: build without them, or with --use " + name + "=FILE/FUNCTION"
+		return "AssemblyScript's browser functions are not available: build without them, or with --use " + name + "=FILE/FUNCTION"
 	case module == envModule && (strings.HasPrefix(name, "__cxa_") || strings.HasPrefix(name, "invoke_") || strings.HasPrefix(name, "_Unwind_")):
 		return "it belongs to C++ exceptions: build with -fno-exceptions"
 	case module == envModule && strings.Contains(name, "setjmp"), module == envModule && strings.Contains(name, "longjmp"):
@@ -36,8 +36,9 @@ func importAdvice(module, name string) string {
 	return ""
 }
 
-// startAdvice is for a module of the function form whose compiler made a program of it: its globals are set up in
-// _start, which also runs main and ends the program, destructors included. So the host cannot run it for merges that follow.
+// startAdvice is the warning for a function-form module that was built as a program. Its _start
+// initializes the globals, but also runs main and the destructors, so the host cannot call it
+// before a merge.
 const startAdvice = "the module exports _start and no _initialize: in the function form _start is not run, and globals that it sets up stay unset; " +
 	"build a library: -mexec-model=reactor (C, C++, Zig), -sSTANDALONE_WASM --no-entry (Emscripten), -buildmode=c-shared (Go, TinyGo), " +
 	"--crate-type=cdylib (Rust), --exportStart _initialize (AssemblyScript)"

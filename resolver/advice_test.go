@@ -27,8 +27,8 @@ func mergeError(t *testing.T, module []byte) error {
 	return err
 }
 
-// TestStartIsNotRun: compilers put the setting up of globals into _start unless they are told to build a library. The module
-// is taken, since many have no such globals, with a warning, and a trap repeats it.
+// Compilers initialize globals in _start unless they build a library. Many modules have no such
+// globals, so the module loads with a warning, which is repeated in trap errors.
 func TestStartIsNotRun(t *testing.T) {
 	a := resolverModule(mergedFrame, trapOp, fn{})
 	a.exports = append(a.exports, exp{exportStart, 0, 2})

@@ -8,8 +8,7 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// TestAllocations counts what the host allocates for a merge in an instance that is there: the value, which is the
-// caller's, and nothing else.
+// A merge on a pooled instance allocates only the returned value.
 func TestAllocations(t *testing.T) {
 	value := frame.AppendResponse(nil, Response{ContentType: "text/a", Payload: []byte("merged")})
 	printed := `{"status":"value","value_base64":"bWVyZ2Vk","content_type":"text/a"}`

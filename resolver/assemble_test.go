@@ -5,9 +5,8 @@ import (
 	"slices"
 )
 
-// asm assembles modules by hand: what no toolchain would emit is what the
-// gate is for. Functions get the numbers imports..., then 0, 1, 2, ... in
-// the order of f.
+// asm assembles modules, including invalid ones that no toolchain emits. Imports are numbered
+// first, then the functions in f.
 type asm struct {
 	imports   []imp
 	f         []fn

@@ -144,7 +144,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-func TestAncestorIsNoChoice(t *testing.T) {
+func TestAncestorCannotBeSelected(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	m := mustCompile(t, r, resolverModule(frame.AppendResponse(nil, Response{Status: StatusSelect}), nil).build())
 	req := twoSiblings()
@@ -226,7 +226,7 @@ func heapBytes() uint64 {
 	return m.HeapAlloc
 }
 
-func TestCallerGivesUp(t *testing.T) {
+func TestCancellation(t *testing.T) {
 	l := testLimits()
 	l.Fuel = math.MaxInt64
 	r := newRuntime(t, l)

@@ -17,16 +17,17 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// The file of one module's machine code:
+// A cache file holds the machine code of one module:
 //
-//	u8 version, 32 bytes SHA-256 of what follows, u16 length of name, name, code
+//	u8 version, 32 bytes SHA-256 of the rest, u16 length of name, name, code
 //
-// where name is the engine's for the file, below its directory; it tells engine version and processor.
+// name is the file's path within wazero's cache directory. It encodes the wazero version and the
+// CPU.
 const (
-	// cacheVersion is to be raised when the engine is configured otherwise, too: its own name for the
-	// code does not say how.
+	// cacheVersion must also be increased when the engine's configuration changes, because wazero's
+	// file name does not cover it.
 	cacheVersion = 2
-	// engineVersion is the engine's in go.mod. In the binaries of go test, the engine does not know it.
+	// engineVersion is the wazero version in go.mod. wazero cannot determine it in test binaries.
 	engineVersion = "v1.12.0"
 	cacheSuffix   = ".code"
 	cacheHeader   = 1 + sha256.Size
@@ -36,18 +37,19 @@ const (
 
 var errCacheEntry = errors.New("cache file is damaged")
 
-// codeCache keeps machine code in a directory, which processes may share: files are complete from the
-// moment they have their name. The engine has a cache too, but believes most of what it reads there,
-// lengths and entry points among it, so that one flipped bit ends the process. It only gets to see a
-// directory of its own, with a file in it whose checksum was right.
+// codeCache stores machine code in a directory. Files appear atomically, so processes can share it.
 //
-// The checksum is against accidents. Whoever may write to the directory may run code in the process.
+// wazero's own cache trusts the lengths and entry points that it reads, so a flipped bit can crash
+// the process. wazero therefore sees only a private staging directory with one verified file.
+//
+// The checksum detects accidental corruption only. Write access to the directory allows running
+// code in this process.
 type codeCache struct {
 	dir   string
 	limit int64 // bytes in dir
 }
 
-// entryName is the file for a module as it is compiled: code is the rewritten one, with its depth of calls.
+// entryName returns the cache file name for rewritten code, which includes the call depth limit.
 func entryName(code []byte, pages uint32) string {
 	h := sha256.New()
 	h.Write(append([]byte{cacheVersion, fuel.Version, byte(len(engineVersion))}, engineVersion...))
@@ -56,23 +58,23 @@ func entryName(code []byte, pages uint32) string {
 	return hex.EncodeToString(h.Sum(nil)) + cacheSuffix
 }
 
-// stage is the directory that the engine sees while it compiles one module.
-type stage struct {
+// stagingDir is the directory that the engine sees while it compiles one module.
+type stagingDir struct {
 	dir    string
-	loaded fs.FileInfo // of the file that was put there, nil if none
+	loaded fs.FileInfo // the file copied from the cache, or nil
 }
 
-// open makes a stage, with the code of the entry if there is any. A damaged entry counts as none.
-// Remove the stage.
-func (c codeCache) open(entry string) (*stage, error) {
+// open creates a staging directory and copies the entry into it, unless the entry is missing or
+// corrupt. The caller must remove the directory.
+func (c codeCache) open(entry string) (*stagingDir, error) {
 	dir, err := os.MkdirTemp("", "dynamo-stage-")
 	if err != nil {
-		return nil, fmt.Errorf("stage of the code cache: %w", err)
+		return nil, fmt.Errorf("stage cached code: %w", err)
 	}
-	s := &stage{dir: dir}
+	s := &stagingDir{dir: dir}
 	name, code, err := readEntry(filepath.Join(c.dir, entry))
 	if err != nil {
-		return s, nil // it is compiled, and the entry replaced
+		return s, nil // the module is recompiled and the entry replaced
 	}
 	path := filepath.Join(dir, filepath.FromSlash(name))
 	err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, code, 0o600))
@@ -80,12 +82,12 @@ func (c codeCache) open(entry string) (*stage, error) {
 		s.loaded, err = os.Stat(path)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("stage of the code cache: %w", err), s.remove())
+		return nil, errors.Join(fmt.Errorf("stage cached code: %w", err), s.remove())
 	}
 	return s, nil
 }
 
-// has reports whether there is a sound entry.
+// has reports whether a valid entry exists.
 func (c codeCache) has(entry string) bool {
 	if c.dir == "" {
 		return false
@@ -94,10 +96,10 @@ func (c codeCache) has(entry string) bool {
 	return err == nil
 }
 
-func (s *stage) remove() error { return os.RemoveAll(s.dir) }
+func (s *stagingDir) remove() error { return os.RemoveAll(s.dir) }
 
-// made returns the file that the engine has added to the stage; without one, name is empty.
-func (s *stage) made() (name string, code []byte, err error) {
+// newFile returns the file that the engine wrote to the directory. name is empty if there is none.
+func (s *stagingDir) newFile() (name string, code []byte, err error) {
 	err = filepath.WalkDir(s.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
@@ -116,9 +118,9 @@ func (s *stage) made() (name string, code []byte, err error) {
 	return name, code, err
 }
 
-// save keeps what the engine has made in the stage for the next time.
-func (c codeCache) save(entry string, s *stage) error {
-	name, code, err := s.made()
+// save copies newly compiled code from the staging directory to the cache.
+func (c codeCache) save(entry string, s *stagingDir) error {
+	name, code, err := s.newFile()
 	if err != nil || name == "" || len(code) > maxEntryBytes {
 		return err
 	}
@@ -139,16 +141,16 @@ func (c codeCache) save(entry string, s *stage) error {
 	return c.prune(entry)
 }
 
-// drop deletes an entry that the engine was given and did not take.
-func (c codeCache) drop(entry string, s *stage) error {
+// drop deletes an entry that the engine failed to load.
+func (c codeCache) drop(entry string, s *stagingDir) error {
 	if s.loaded == nil {
 		return nil
 	}
 	return os.Remove(filepath.Join(c.dir, entry))
 }
 
-// prune deletes the oldest files until the rest fits, but never keep. What a process left behind that
-// died while it wrote goes the same way.
+// prune deletes the oldest files other than keep until the cache fits its limit. This includes
+// temporary files left by a crashed process.
 func (c codeCache) prune(keep string) error {
 	entries, err := os.ReadDir(c.dir)
 	if err != nil {
@@ -159,7 +161,7 @@ func (c codeCache) prune(keep string) error {
 	for _, e := range entries {
 		info, err := e.Info()
 		if err != nil || !isEntry(e.Name()) || !info.Mode().IsRegular() {
-			continue // gone, or not ours
+			continue // already deleted, or not a cache file
 		}
 		total += info.Size()
 		files = append(files, info)
@@ -182,7 +184,7 @@ func (c codeCache) prune(keep string) error {
 	return nil
 }
 
-// isEntry tells files of the cache, finished or not, from others.
+// isEntry reports whether name is a complete or temporary cache file.
 func isEntry(name string) bool {
 	sum, rest, ok := strings.Cut(name, cacheSuffix)
 	_, err := hex.DecodeString(sum)
@@ -211,8 +213,7 @@ func appendEntry(dst []byte, name string, code []byte) []byte {
 	return append(append(append(dst, cacheVersion), sum[:]...), body...)
 }
 
-// decodeEntry reads a cache file; code lies in b. It accepts any bytes. The name stays inside of the
-// directory that it is used in.
+// decodeEntry decodes an untrusted cache file. code aliases b, and name is a local path.
 func decodeEntry(b []byte) (name string, code []byte, err error) {
 	if len(b) < cacheHeader+2 || b[0] != cacheVersion {
 		return "", nil, errCacheEntry

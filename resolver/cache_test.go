@@ -76,8 +76,8 @@ func mustWrite(t *testing.T, path string, b []byte) {
 	}
 }
 
-// TestCachedCodeIsRun puts the code of a module that traps in the place of one that answers: the answer
-// is gone, so it was not compiled again.
+// TestCachedCodeIsRun replaces a cache entry with code that traps. The trap proves that the module
+// was not recompiled.
 func TestCachedCodeIsRun(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "when", "needed")
 	wantAnswer(t, dir, saying("one"), "one")

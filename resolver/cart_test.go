@@ -95,13 +95,13 @@ func BenchmarkMerge(b *testing.B) {
 	}
 }
 
-// BenchmarkReset is what putting an instance back costs.
+// BenchmarkReset measures restoring an instance to its initial state.
 func BenchmarkReset(b *testing.B) {
 	r := newCachedRuntime(b, DefaultLimits(), sharedCache())
 	for name, module := range map[string][]byte{"nothing": resolverModule(frame.AppendResponse(nil, Response{}), nil).build(), "cart": cartModule(b)} {
 		b.Run(name, func(b *testing.B) {
 			m := mustCompile(b, r, module)
-			in, _, err := m.fresh(b.Context())
+			in, _, err := m.getInstance(b.Context())
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -79,7 +79,7 @@ func TestCommands(t *testing.T) {
 // to see it.
 func TestCommandReadsTheRequest(t *testing.T) {
 	var out bytes.Buffer
-	var now time.Time // far on at each look, or equal messages would be counted and not logged
+	var now time.Time // advances on each call, so that repeated messages are not sampled
 	r, err := New(Options{Limits: testLimits(), Logger: slog.New(slog.NewTextHandler(&out, nil)), Now: func() time.Time {
 		now = now.Add(time.Hour)
 		return now
@@ -125,8 +125,8 @@ func goCommand(t testing.TB) []byte {
 	return b
 }
 
-// TestLongCommand runs a program as anybody would write it, which remembers in a global how often it ran, draws
-// random numbers, looks at the clock and at what there might be outside.
+// TestLongCommand runs an ordinary Go program that uses a global counter, random numbers, the clock
+// and its environment.
 func TestLongCommand(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")

@@ -1,24 +1,31 @@
-// Package resolver runs semantic reconciliation: it calls an application's
-// WebAssembly module on the concurrent versions of a key and returns the merged
-// one (Dynamo paper, section 4.4).
+// Package resolver merges the concurrent versions of a key by calling an application's WebAssembly
+// module (semantic reconciliation in section 4.4 of the Dynamo paper). It knows nothing about
+// keyspace policies or replication.
 //
-// A module is untrusted. Package fuel walks its binary before the compiler sees
-// it and makes it count its fuel and the depth of its calls; this package checks
-// the interface. Load compiles it, new ones in a child process first (Trial), and
-// each Merge runs on the module's first state, with bounded fuel, depth, memory
-// and time and without files, environment, network, or any clock and randomness
-// but those derived from the request. So a merge is a function of its request,
-// failures for want of fuel or depth included, and a failed one leaves nothing
-// behind. Only the time limit depends on the machine; it is to be far above what
-// the fuel lasts. All nodes run compiled code: New fails where there is no compiler.
+// A [Runtime] compiles modules, and a [Module] runs merges and updates. Start reading at
+// [Runtime.Load] and [Module.Merge].
 //
-// The first state is made once: it is what _initialize and dynamo_configure_v1
-// leave, in a world that depends on the module alone. Instances are kept and
-// put back to it after each merge, which takes microseconds where a new one
-// takes milliseconds. On Linux each module has a file descriptor, of its first memory, and so has each instance,
-// of /proc/self/pagemap. What can change in an instance is its memory and its
-// mutable globals; a module that changes tables as well, or uses segments up, or whose
-// first state is large, gets a new instance each time, as does one whose merge failed.
+// # Sandbox
 //
-// The package knows nothing of keyspaces' policies, replicas or versions.
+// Modules are untrusted. Package fuel validates a binary before the compiler sees it, and
+// instruments it to count fuel and call depth. This package checks the ABI, and compiles a new
+// module in a child process first (see [Trial]). Each merge starts from the module's initial state,
+// with limits on fuel, call depth, memory and time. It has no files, environment or network, and
+// its clock and random numbers are derived from the request.
+//
+// The result, including running out of fuel or stack, therefore depends only on the request, and a
+// failed merge has no side effects. Only the timeout depends on the machine; it should be far
+// longer than the fuel lasts. All nodes run compiled code, so [New] fails on platforms without a
+// compiler.
+//
+// # Instance reuse
+//
+// The initial state is a snapshot of the memory and mutable globals after _initialize and
+// dynamo_configure_v1, which run in an environment that depends only on the module. Instances are
+// pooled and reset to the snapshot after each merge. That takes microseconds, whereas a new
+// instance takes milliseconds. An instance is discarded if its merge failed, if the module modifies
+// tables or drops segments, or if the initial state is too large.
+//
+// On Linux, each module holds a file descriptor for its snapshot, and each instance holds one for
+// /proc/self/pagemap.
 package resolver

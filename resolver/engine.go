@@ -2,20 +2,20 @@ package resolver
 
 import "context"
 
-// Engine runs modules in the place of the one in this process. A cluster that is simulated in WebAssembly has no machine
-// code of its own, and would interpret.
+// Engine is an external replacement for the built-in WebAssembly engine. The simulator, which
+// itself runs as WebAssembly, uses one to avoid interpreting modules.
 type Engine interface {
-	// Check is as that of this package.
+	// Check implements the package-level Check.
 	Check(l Limits, module []byte) (Info, error)
-	// Load is as that of Runtime, and says what Check does of the module.
+	// Load implements Runtime.Load and also returns the module's Info.
 	Load(ctx context.Context, l Limits, module, config []byte) (Merger, Info, error)
 }
 
-// Merger is a module in another Engine. It is safe for concurrent use.
+// Merger is a module loaded by an Engine. It is safe for concurrent use.
 type Merger interface {
-	// Merge is as that of Module.
+	// Merge implements Module.Merge.
 	Merge(ctx context.Context, req Request, maxOutputBytes int) (Response, Outcome, error)
-	// Close frees it.
+	// Close frees the module.
 	Close(ctx context.Context) error
 }
 

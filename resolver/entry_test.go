@@ -7,8 +7,8 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// TestStacks demands that the engine's stacks are kept for the next merge, but not those that deep calls have made
-// large, and that they count as memory. It fails when another version of the engine keeps them elsewhere.
+// The engine's stacks are reused and count as idle memory, unless they have grown large. This test
+// fails if a wazero upgrade moves the stack field.
 func TestStacks(t *testing.T) {
 	deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
 	// One level of calls for each byte of the request.

@@ -8,8 +8,8 @@ import (
 	"dynamo/resolver/wasi"
 )
 
-// Functions that ordinary compilers import from "env" unless they are told otherwise, and that any host can have: neither
-// tells the module anything.
+// Common compilers import these functions from "env" by default. They are safe to provide, because
+// they return no information to the module.
 const (
 	// growthNotice is called by Emscripten's allocator when the memory has grown.
 	growthNotice = "emscripten_notify_memory_growth"
@@ -17,7 +17,7 @@ const (
 	abort = "abort"
 	// exitAborted is the exit code of a process that aborted.
 	exitAborted = 134
-	// maxScriptBytes is how much of a text of AssemblyScript is shown.
+	// maxScriptBytes limits the length of a logged AssemblyScript string.
 	maxScriptBytes = 1000
 )
 
@@ -29,8 +29,8 @@ func abortScript(w *wasi.World, memory wasi.Memory, args []uint64) (uint32, *was
 	return 0, &wasi.Stop{ExitCode: exitAborted}
 }
 
-// scriptText reads a string of AssemblyScript: UTF-16 at its address, and its length in bytes before that. A bad address is
-// an empty string.
+// scriptText reads an AssemblyScript string: UTF-16 data at the address, preceded by its length in
+// bytes. It returns "" for an invalid address.
 func scriptText(memory wasi.Memory, at uint64) string {
 	if at < 4 {
 		return ""

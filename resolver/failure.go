@@ -12,8 +12,8 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// failure gives the code for err, which a call into a module returned.
-func failure(t *turn, what string, err error) *Error {
+// callError converts the error of a call into a module to an *Error.
+func callError(t *invocation, what string, err error) *Error {
 	if known, ok := errors.AsType[*Error](err); ok {
 		return known
 	}
@@ -21,34 +21,34 @@ func failure(t *turn, what string, err error) *Error {
 	exit, exited := errors.AsType[*sys.ExitError](err)
 	switch {
 	case errors.Is(err, fuel.ErrExhausted):
-		return &Error{Code: CodeFuel, Message: what + t.where(err), Err: fuel.ErrExhausted}
+		return &Error{Code: CodeFuel, Message: what + t.stackTrace(err), Err: fuel.ErrExhausted}
 	case exited && t.Err() != nil:
-		return ended(t, what)
+		return interruptError(t, what)
 	case exited:
-		return failf(CodeExit, "%s: exit code %d%s%s", what, exit.ExitCode(), t.lastWords(), t.warned())
+		return failf(CodeExit, "%s: exit code %d%s%s", what, exit.ExitCode(), t.exitMessage(), t.warningSuffix())
 	case strings.Contains(text, "(recovered by wazero)"):
 		return failf(CodeInternal, "%s: %s", what, text)
 	case strings.HasSuffix(text, "stack overflow"):
-		return failf(CodeStack, "%s: stack overflow%s", what, t.where(err))
+		return failf(CodeStack, "%s: stack overflow%s", what, t.stackTrace(err))
 	}
 	text = strings.TrimPrefix(text, "wasm error: ")
-	return failf(CodeTrap, "%s: %s%s%s%s", what, guestText([]byte(text)), t.where(err), t.lastWords(), t.warned())
+	return failf(CodeTrap, "%s: %s%s%s%s", what, guestText([]byte(text)), t.stackTrace(err), t.exitMessage(), t.warningSuffix())
 }
 
-// warned repeats what was said of the module when it was checked.
-func (t *turn) warned() string {
+// warningSuffix formats the module's load warnings for an error message.
+func (t *invocation) warningSuffix() string {
 	if len(t.warnings) == 0 {
 		return ""
 	}
 	return "; " + strings.Join(t.warnings, "; ")
 }
 
-// maxFrames is how many functions of a stack are named.
+// maxFrames limits the number of functions in a stack trace.
 const maxFrames = 8
 
-// where names the functions that ran when the engine gave up, the innermost first, as far as the module has names for
-// them. The engine knows only numbers: the names are left out of what it compiles.
-func (t *turn) where(err error) string {
+// stackTrace formats the named functions on the stack of err, innermost first. The engine reports
+// only indexes, because the name section is stripped before compilation.
+func (t *invocation) stackTrace(err error) string {
 	_, trace, _ := strings.Cut(err.Error(), "\nwasm stack trace:\n")
 	var names []string
 	for line := range strings.Lines(trace) {
@@ -77,12 +77,12 @@ func (t *turn) where(err error) string {
 	return " in " + names[0] + ", called by " + strings.Join(names[1:], ", ")
 }
 
-// maxWordsBytes is how much of a module's last words an error repeats.
-const maxWordsBytes = 300
+// maxExitMessageBytes limits the module output quoted in an error.
+const maxExitMessageBytes = 300
 
-// lastWords are what the module printed about its end: the message of a panic, or else its last line. All that it
-// printed is in the log.
-func (t *turn) lastWords() string {
+// exitMessage returns the module's panic message, or else the last line that it printed. The full
+// output is logged.
+func (t *invocation) exitMessage() string {
 	text := strings.TrimSpace(guestText(t.world.Log()))
 	if text == "" {
 		return ""
@@ -97,8 +97,8 @@ func (t *turn) lastWords() string {
 	if strings.HasSuffix(words, ":") && from+1 < len(lines) { // Rust has the message on a line of its own
 		words += " " + strings.TrimSpace(lines[from+1])
 	}
-	if len(words) > maxWordsBytes {
-		words = strings.ToValidUTF8(words[:maxWordsBytes], "") + "..."
+	if len(words) > maxExitMessageBytes {
+		words = strings.ToValidUTF8(words[:maxExitMessageBytes], "") + "..."
 	}
 	return ": " + words
 }

@@ -91,7 +91,7 @@ func (m *Module) query(ctx context.Context, in *instance, monotonicNs uint64) er
 		in.begin(ctx, m.runtime.limits, wasi.Options{Seed: m.id[:], MonotonicNs: monotonicNs})
 		result, err := in.run(&entry{name: name}, 0, 0)
 		if err != nil {
-			return failure(&in.turn, name, err)
+			return callError(&in.invocation, name, err)
 		}
 		if name == exportFeatures {
 			m.description.Features = Features(result)

@@ -7,7 +7,7 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// TestFuelIsAFunctionOfTheRequest, in new instances and in used ones, after failures too, and so is where it ends.
+// Fuel use and exhaustion are the same in new and reused instances, and after failures.
 func TestFuelIsAFunctionOfTheRequest(t *testing.T) {
 	deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
 	// One level of calls for each byte of the request.
@@ -51,8 +51,7 @@ func TestFuelIsAFunctionOfTheRequest(t *testing.T) {
 	}
 }
 
-// TestFuelGrowsWithTheRequest: a large value has more than a small one, on every node the same, and what it may cost is
-// bounded.
+// The fuel limit grows deterministically with the request size, up to a maximum.
 func TestFuelGrowsWithTheRequest(t *testing.T) {
 	l := DefaultLimits()
 	for _, c := range []struct {
@@ -77,7 +76,7 @@ func TestFuelGrowsWithTheRequest(t *testing.T) {
 	}
 }
 
-// TestHostWorkIsPaidFor by its size.
+// Host calls are charged by the number of bytes processed.
 func TestHostWorkIsPaidFor(t *testing.T) {
 	fuelOf := func(bytes int64) uint64 {
 		deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
@@ -96,8 +95,8 @@ func TestHostWorkIsPaidFor(t *testing.T) {
 	}
 }
 
-// TestOtherInstrumentationIsAnotherEntry: what was compiled, or failed to, counts only for the code as it is rewritten now.
-func TestOtherInstrumentationIsAnotherEntry(t *testing.T) {
+// Cached code and trial results apply only to identically rewritten code.
+func TestCacheKeyCoversInstrumentation(t *testing.T) {
 	old := appendEntry(nil, "a/b", []byte("code"))
 	old[0]--
 	if _, _, err := decodeEntry(old); err == nil {

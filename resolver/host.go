@@ -44,8 +44,8 @@ func hostSignature(name string) (fuel.Signature, bool) {
 	return sig(f.params, ""), known
 }
 
-// installHost puts those of the host's functions into a runtime that a module imports: all would take a fifth of the time in which a module is
-// loaded from the cache.
+// installHost registers only the host functions that a module imports. Registering all of them
+// would take a fifth of the time needed to load a cached module.
 func installHost(ctx context.Context, r wazero.Runtime, imports []string) error {
 	if _, err := r.NewHostModuleBuilder(fuel.ImportModule).NewFunctionBuilder().
 		WithGoModuleFunction(api.GoModuleFunc(yield), nil, nil).Export(fuel.ImportYield).Instantiate(ctx); err != nil {
@@ -87,47 +87,47 @@ func valueTypes(params string) []api.ValueType {
 	return types
 }
 
-// hostFunction is a function of the host as the engine calls it.
+// hostFunction is a function that modules can import.
 type hostFunction struct {
 	params string // i = i32, I = i64
 	call   func(w *wasi.World, memory wasi.Memory, args []uint64) (uint32, *wasi.Stop)
-	// work counts the bytes that a call works on, at most; nil: few.
+	// work returns an upper bound on the bytes that a call processes. nil means negligible.
 	work func(memory wasi.Memory, args []uint64) uint64
-	// divisible says that the work on so many bytes at an address can be done in pieces, one after the other: random
-	// numbers are a stream.
+	// divisible is true if a call on (address, length) can be split into consecutive chunks, as for
+	// the stream of random bytes.
 	divisible bool
 }
 
-// yield is what modules call when their slice of fuel is used up, and between the pieces of long work. The engine
-// turns a panic into the error of the call into the module.
+// yield is called by a module when its fuel slice is used up, and between chunks of a bulk
+// operation. The engine converts a panic to an error of the call into the module.
 func yield(ctx context.Context, m api.Module, _ []uint64) {
-	// The engine's code cannot be preempted: this is where others get the processor, timers among them.
+	// Compiled code cannot be preempted, so let other goroutines and timers run here.
 	runtime.Gosched()
-	t := turnOf(ctx)
-	t.counts(m)
-	pay(t, 0)
+	t := invocationOf(ctx)
+	t.bindFuel(m)
+	mustCharge(t, 0)
 }
 
-// pay looks at the time limit, and takes fuel for work of the host.
-func pay(t *turn, units uint64) {
+// mustCharge charges fuel for host work. It panics if the call is canceled or out of time or fuel.
+func mustCharge(t *invocation, units uint64) {
 	if t.Err() != nil {
 		panic(sys.NewExitError(sys.ExitCodeDeadlineExceeded))
 	}
-	if err := t.take(units); err != nil {
+	if err := t.charge(units); err != nil {
 		panic(err)
 	}
 }
 
-// bytesPerUnit is how much work in the host a unit of fuel pays for. Random bytes, which are the most
-// expensive, take about half a nanosecond each.
+// bytesPerUnit is the number of bytes that the host processes per unit of fuel. Random bytes are
+// the most expensive, at about 0.5 ns each.
 const bytesPerUnit = 2
 
-// Call implements api.GoModuleFunction. Every call looks at the time limit,
-// since a module can spend nearly all of its time here, and pays for its work in
-// advance. The engine turns a panic into the error of the call into the module.
+// Call implements api.GoModuleFunction. It charges fuel in advance and checks the timeout, because
+// a module can spend nearly all its time in host functions. The engine converts a panic to an error
+// of the call into the module.
 func (f hostFunction) Call(ctx context.Context, m api.Module, stack []uint64) {
-	t := turnOf(ctx)
-	t.counts(m)
+	t := invocationOf(ctx)
+	t.bindFuel(m)
 	for i, p := range f.params {
 		if p == 'i' { // the engine leaves the upper half of an i32 undefined
 			stack[i] = uint64(uint32(stack[i]))
@@ -139,27 +139,27 @@ func (f hostFunction) Call(ctx context.Context, m api.Module, stack []uint64) {
 		work = f.work(m.Memory(), args)
 	}
 	if f.divisible {
-		for ; work > pieceBytes; work -= pieceBytes {
-			f.part(t, m, []uint64{args[0], pieceBytes}, pieceBytes)
-			args[0], args[1] = args[0]+pieceBytes, args[1]-pieceBytes
+		for ; work > chunkBytes; work -= chunkBytes {
+			f.callChunk(t, m, []uint64{args[0], chunkBytes}, chunkBytes)
+			args[0], args[1] = args[0]+chunkBytes, args[1]-chunkBytes
 		}
 	}
-	errno := f.part(t, m, args, work)
+	errno := f.callChunk(t, m, args, work)
 	if len(stack) > 0 {
 		stack[0] = uint64(errno)
 	}
 }
 
-// pieceBytes is a multiple of bytesPerUnit, and takes less than a millisecond.
-const pieceBytes = 1 << 20
+// chunkBytes is a multiple of bytesPerUnit, and takes less than a millisecond.
+const chunkBytes = 1 << 20
 
-// part pays and does the work.
-func (f hostFunction) part(t *turn, m api.Module, args []uint64, work uint64) (errno uint32) {
+// callChunk charges fuel for one chunk and processes it.
+func (f hostFunction) callChunk(t *invocation, m api.Module, args []uint64, work uint64) (errno uint32) {
 	units := work / bytesPerUnit
-	if int64(t.fuel.Get()) < int64(units) { // a slice is over, and the module will not see it
+	if int64(t.fuel.Get()) < int64(units) { // the slice ends here, so the module will not call yield
 		runtime.Gosched()
 	}
-	pay(t, units)
+	mustCharge(t, units)
 	errno, stop := f.call(&t.world, m.Memory(), args)
 	if stop != nil {
 		panic(sys.NewExitError(stop.ExitCode))
@@ -167,7 +167,7 @@ func (f hostFunction) part(t *turn, m api.Module, args []uint64, work uint64) (e
 	return errno
 }
 
-// logText is dynamo.log(ptr, len). A bad address says nothing.
+// logText implements dynamo.log(ptr, len). It ignores an invalid address.
 func logText(w *wasi.World, memory wasi.Memory, args []uint64) (uint32, *wasi.Stop) {
 	if text, ok := memory.Read(uint32(args[0]), uint32(args[1])); ok {
 		w.Say(text)

@@ -22,9 +22,9 @@ const (
 	// pastLimit is the CPU time that an attack may use beyond its timeout, in the best of bestOf runs.
 	pastLimit = 5 * time.Millisecond
 	bestOf    = 20
-	// mostMemory is for a stack of up to 64 MiB and the half as large one that it is copied from, beside the memory of the module and what the
-	// collector has not given back of the merge before.
-	mostMemory = 128 << 20
+	// maxPeakBytes allows for a 64 MiB stack, the 32 MiB stack that it is copied from, the module's
+	// memory, and garbage from the previous merge.
+	maxPeakBytes = 128 << 20
 )
 
 func goodModule(t *testing.T, r *Runtime) *Module {
@@ -46,8 +46,8 @@ func stillMerges(t *testing.T, good *Module) {
 	}
 }
 
-// TestHostileModules: each is refused, or fails as it should, or has no effect; it takes its share of memory at most, and the
-// next merge is as good as ever. In the end nothing is left.
+// Each module must have its expected outcome, stay within the memory limit, leave later merges
+// unaffected and leak nothing.
 func TestHostileModules(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: runs every hostile module to its limit")
@@ -57,7 +57,7 @@ func TestHostileModules(t *testing.T) {
 	r, other := newRuntime(t, l), newRuntime(t, l)
 	good := goodModule(t, r)
 	stillMerges(t, good)
-	for _, a := range hostile.States()[:1] { // what the first use of an engine takes for ever
+	for _, a := range hostile.States()[:1] { // warm up the engine's one-time allocations
 		mergeTwice(t, other, a)
 	}
 	mappings, goroutines, reserved := executableMappings(t), runtime.NumGoroutine(), reservedBytes(t)
@@ -75,8 +75,8 @@ func TestHostileModules(t *testing.T) {
 				mergeAndCompare(t, m, other, a)
 			}
 			n := peak()
-			if t.Logf("%d MB of memory", n>>20); n > mostMemory {
-				t.Errorf("%d MB of memory, limit %d", n>>20, mostMemory>>20)
+			if t.Logf("%d MB of memory", n>>20); n > maxPeakBytes {
+				t.Errorf("%d MB of memory, limit %d", n>>20, maxPeakBytes>>20)
 			}
 			stillMerges(t, good)
 		})
@@ -131,8 +131,8 @@ func mergeTwice(t *testing.T, r *Runtime, a hostile.Attack) (Response, uint64) {
 	return got, cost.Fuel
 }
 
-// TestHostileModulesMeetTheClock: with fuel without end, those which would go on meet the time limit.
-func TestHostileModulesMeetTheClock(t *testing.T) {
+// With unlimited fuel, endless modules must hit the timeout.
+func TestHostileModulesTimeOut(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: runs every hostile module to its limit")
 	}
@@ -194,7 +194,7 @@ func TestHostileRecursion(t *testing.T) {
 			t.Errorf("%s: got %v", a.Name, err)
 		}
 		n := peak()
-		if t.Logf("%s: %d MB", a.Name, n>>20); n > mostMemory {
+		if t.Logf("%s: %d MB", a.Name, n>>20); n > maxPeakBytes {
 			t.Errorf("%s: the stack took %d MB", a.Name, n>>20)
 		}
 		if err := m.Close(t.Context()); err != nil {

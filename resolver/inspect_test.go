@@ -118,8 +118,7 @@ func TestCheckAccepts(t *testing.T) {
 	}
 }
 
-// TestAcceptedCompilesSoon takes functions that are as bad as Check lets
-// through.
+// TestAcceptedCompilesSoon compiles the worst functions that Check accepts.
 func TestAcceptedCompilesSoon(t *testing.T) {
 	part := 1
 	if underRace || testing.Short() {
@@ -173,8 +172,8 @@ func TestIllTypedIsRefusedByTheCompiler(t *testing.T) {
 	}
 }
 
-// TestEveryOpcodeIsReadAsTheEngineReadsIt: an instruction whose end is seen
-// elsewhere would get code inserted into its middle.
+// If the rewriter and the engine disagreed on an instruction's length, code could be inserted in
+// the middle of it.
 func TestEveryOpcodeIsReadAsTheEngineReadsIt(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	for _, c := range [][]byte{

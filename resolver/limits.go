@@ -8,45 +8,45 @@ import (
 
 const (
 	pageBytes = 64 << 10
-	// maxCallDepth is what package fuel allows.
+	// maxCallDepth is the limit of package fuel.
 	maxCallDepth = 4000
 )
 
 // Limits bound one module and one merge. Use DefaultLimits and change fields.
 type Limits struct {
-	// MemoryBytes is the most linear memory of an instance, rounded down to
-	// 64 KiB. Under 4 MiB Go guests do not start.
+	// MemoryBytes is the maximum linear memory of an instance, rounded down to 64 KiB. Go guests
+	// need at least 4 MiB.
 	MemoryBytes uint64
 	// ModuleBytes is the largest module. A Go guest takes 2 to 4 MB.
 	ModuleBytes int
 	// OutputBytes is the largest merged value, whatever the caller of Merge allows.
 	OutputBytes int
-	// Timeout is the wall-clock guard of a merge. When it is too short, a busy
-	// machine fails merges which another would do.
+	// Timeout limits the wall-clock time of a merge. If it is too short, a busy node fails merges
+	// that succeed on other nodes.
 	Timeout time.Duration
 	// CallDepth is the deepest nesting of calls, at most 4000. A very large frame counts several times.
 	CallDepth int
-	// Fuel is the most fuel of a merge of small siblings, in units of about one instruction: see package fuel. Larger
-	// requests have more, see FuelOf. It is counted alike on all machines, and Timeout is to stay above the time that
-	// it lasts.
+	// Fuel is the base fuel limit of a merge, in units of about one instruction (see package fuel).
+	// Larger requests get more; see FuelOf. Fuel use is the same on all machines. Timeout should be
+	// longer than the fuel lasts.
 	Fuel uint64
 }
 
-// A merge has fuelPerByte of Limits.Fuel more for each byte of its request, up to fuelBytes of them: 5000 units a byte
-// by default, which is what encoding/json in a Go guest takes. Beyond 190 KB the fuel stays at 20 times Limits.Fuel, so
-// that a module which burns all of it is done within a second.
+// Each of the first fuelBytes bytes of a request adds Limits.Fuel/fuelDivisor to the fuel limit.
+// The default is 5000 units per byte, the cost of encoding/json in a Go guest. Above 190 KB the
+// limit stays at 20 times Limits.Fuel, so that a runaway module stops within a second.
 const (
-	fuelPerByte = 10_000 // the part of Limits.Fuel
-	fuelBytes   = 19 * fuelPerByte
+	fuelDivisor = 10_000
+	fuelBytes   = 19 * fuelDivisor
 )
 
-// FuelOf returns the most fuel of a merge whose request frame has so many bytes. It depends on nothing else, so
-// all nodes give up on the same requests.
+// FuelOf returns the fuel limit for a request frame of the given size. It depends on nothing else,
+// so the same requests run out of fuel on all nodes.
 func (l Limits) FuelOf(requestBytes int) uint64 {
 	if l.Fuel > 1<<56 {
-		return l.Fuel // no end in sight, and the sum could overflow
+		return l.Fuel // effectively unlimited, and the sum could overflow
 	}
-	return l.Fuel + l.Fuel/fuelPerByte*uint64(min(requestBytes, fuelBytes))
+	return l.Fuel + l.Fuel/fuelDivisor*uint64(min(requestBytes, fuelBytes))
 }
 
 // interpreterByteWeight is how many times each byte counts for a module with FeatureInterpreter.
@@ -67,7 +67,7 @@ func (l Limits) forConfigure() Limits {
 	return l
 }
 
-// DefaultLimits returns what suits merges of values up to a few MiB.
+// DefaultLimits returns limits suitable for values of up to a few MiB.
 func DefaultLimits() Limits {
 	return Limits{
 		MemoryBytes: 64 << 20,

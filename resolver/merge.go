@@ -13,22 +13,21 @@ import (
 	"dynamo/resolver/wasi"
 )
 
-// Merge calls the module in its first state: what earlier merges did is gone.
-// A nil error means a response of
-// StatusValue (content type filled in), StatusDeleted, or StatusSelect of a
-// sibling that is not the ancestor. Otherwise the siblings are to be kept and
-// the error is an *Error; for CodeGuestError and CodeKeep the response is set
-// too. A value has at most maxOutputBytes bytes, and no more than the limit of
-// the runtime, which alone counts when maxOutputBytes is 0 or less.
+// Merge runs the module's merge function, starting from its initial state.
 //
-// The time limit starts when a turn is free; ctx counts from the beginning.
+// With a nil error the status is StatusValue (content type filled in), StatusDeleted, or
+// StatusSelect of a sibling other than the ancestor. Otherwise the error is an *Error and the
+// caller must keep the siblings. For CodeGuestError and CodeKeep the response is also set.
+//
+// The result is limited by Limits.OutputBytes, and by maxOutputBytes if that is positive.
+// Limits.Timeout excludes the wait for an execution slot; ctx includes it.
 func (m *Module) Merge(ctx context.Context, req Request, maxOutputBytes int) (Response, Outcome, error) {
 	if err := m.acquire(ctx); err != nil {
 		return Response{}, Outcome{}, err
 	}
 	defer m.release()
-	if m.away != nil {
-		return m.away.Merge(ctx, req, maxOutputBytes)
+	if m.external != nil {
+		return m.external.Merge(ctx, req, maxOutputBytes)
 	}
 	c := call{keyspace: req.Keyspace, size: frame.RequestSize(req), wallMs: newestMs(req.Siblings), siblings: req.Siblings}
 	resp, outcome, err := m.invoke(ctx, c, maxOutputBytes, func(dst []byte) []byte {
@@ -44,7 +43,7 @@ func (m *Module) Merge(ctx context.Context, req Request, maxOutputBytes int) (Re
 	return resp, outcome, err
 }
 
-// acquire waits for a turn and keeps the module open until release is called.
+// acquire waits for an execution slot and keeps the module open until release is called.
 func (m *Module) acquire(ctx context.Context) error {
 	if err := m.runtime.wait(ctx); err != nil {
 		return err
@@ -59,7 +58,7 @@ func (m *Module) acquire(ctx context.Context) error {
 
 func (m *Module) release() {
 	m.mu.RUnlock()
-	<-m.runtime.turns
+	<-m.runtime.slots
 }
 
 // call describes a merge or an update.
@@ -87,34 +86,34 @@ func (m *Module) invoke(ctx context.Context, c call, maxOutputBytes int, encode 
 	return resp, outcome, err
 }
 
-// wait waits for a turn.
+// wait acquires an execution slot.
 func (r *Runtime) wait(ctx context.Context) error {
 	select {
-	case r.turns <- struct{}{}:
+	case r.slots <- struct{}{}:
 		return nil
-	default: // there is none, or there are others who want one
+	default: // all slots are in use
 	}
 	select {
-	case r.turns <- struct{}{}:
+	case r.slots <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return &Error{Code: CodeCanceled, Message: "waiting for a turn", Err: ctx.Err()}
+		return &Error{Code: CodeCanceled, Message: "waiting for an execution slot", Err: ctx.Err()}
 	}
 }
 
-// run brings up an instance, calls it and puts it away again.
+// run executes a call on an instance from the pool.
 func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte) []byte) (_ Response, cost Outcome, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = failf(CodeInternal, "the engine panicked: %v", p)
 		}
 	}()
-	in, monotonicNs, err := m.fresh(ctx)
+	in, monotonicNs, err := m.getInstance(ctx)
 	if err != nil {
 		return Response{}, Outcome{}, err
 	}
-	sound := false
-	defer func() { m.reuse(ctx, in, sound) }()
+	reusable := false
+	defer func() { m.putInstance(ctx, in, reusable) }()
 	in.frame = encode(in.frame[:0])
 	o := wasi.Options{WallMs: c.wallMs, MonotonicNs: monotonicNs, Seed: in.frame}
 	if m.info.ABI == ABICommand {
@@ -128,15 +127,15 @@ func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte)
 	}
 	l.Fuel = l.FuelOf(weight * c.size)
 	in.begin(ctx, l, o)
-	if in.turn.Err() != nil { // a short merge does not look
-		sound = true
-		return Response{}, Outcome{}, ended(&in.turn, "start")
+	if in.invocation.Err() != nil { // a short merge would never check
+		reusable = true
+		return Response{}, Outcome{}, interruptError(&in.invocation, "start")
 	}
 	var resp Response
 	var answer error
 	if m.info.ABI == ABICommand {
 		if err = in.command(); err == nil {
-			out, _ := in.turn.world.Stdout()
+			out, _ := in.invocation.world.Stdout()
 			resp, answer = frame.DecodeJSONAnswer(out, c.siblings, limit)
 		}
 	} else {
@@ -149,20 +148,20 @@ func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte)
 			resp, answer = frame.DecodeAnswer(out, c.siblings, limit)
 		}
 	}
-	sound = err == nil
-	cost = Outcome{Fuel: in.turn.meter.Used(int64(in.turn.fuel.Get())), MemoryBytes: uint64(in.pages.Size())}
-	m.say(c.keyspace, &in.turn.world)
+	reusable = err == nil
+	cost = Outcome{Fuel: in.invocation.meter.Used(int64(in.invocation.fuel.Get())), MemoryBytes: uint64(in.pages.Size())}
+	m.logOutput(c.keyspace, &in.invocation.world)
 	if err == nil && answer != nil {
 		err = outputError(answer)
 	}
 	return resp, cost, err
 }
 
-// programName is the only argument of the command form: programs take the first one for granted, Go's flag.Parse among
-// them. The function form has none, and its fuel would hang on it: Go's heap begins with the arguments.
+// programName is argv[0] in the command form, which code such as Go's flag.Parse requires. The
+// function form gets no arguments: they would shift Go's heap and change the fuel use.
 const programName = "resolver"
 
-// newestMs is where the wall clock stands.
+// newestMs returns the latest sibling timestamp, which serves as the module's wall clock.
 func newestMs(siblings []Sibling) uint64 {
 	var newest uint64
 	for _, s := range siblings {
@@ -171,21 +170,21 @@ func newestMs(siblings []Sibling) uint64 {
 	return newest
 }
 
-// function hands the frame over and returns the response, which lies in the
-// instance's memory: copy it before the instance is used again.
+// function calls a function-form export. The response aliases the instance's memory and must be
+// copied before the instance is reused.
 func (in *instance) function(export *entry, request []byte, limit int) ([]byte, error) {
-	at, err := in.give(request)
+	at, err := in.copyIn(request)
 	if err != nil {
 		return nil, err
 	}
 	answer, err := in.run(export, at, uint64(len(request)))
 	if err != nil {
-		return nil, failure(&in.turn, export.name, err)
+		return nil, callError(&in.invocation, export.name, err)
 	}
 	from, n := uint32(answer>>32), uint32(answer)
-	// A message may be longer than a value: it is cut, not refused.
-	if most := frame.ResponseBytes(max(limit, 64<<10)); uint64(n) > uint64(most) {
-		return nil, failf(CodeOversize, "response of %d bytes, limit %d", n, most)
+	// An error message may exceed the value limit. It is truncated later.
+	if maxBytes := frame.ResponseBytes(max(limit, 64<<10)); uint64(n) > uint64(maxBytes) {
+		return nil, failf(CodeOversize, "response of %d bytes, limit %d", n, maxBytes)
 	}
 	out, ok := in.pages.Read(from, n)
 	if !ok {
@@ -194,22 +193,22 @@ func (in *instance) function(export *entry, request []byte, limit int) ([]byte, 
 	return out, nil
 }
 
-// command runs the program from its beginning to its end.
+// command runs a command-form module to completion.
 func (in *instance) command() error {
 	_, err := in.run(&in.main, 0, 0)
-	if _, overflowed := in.turn.world.Stdout(); overflowed {
-		return failf(CodeOversize, "the program printed more than the largest value takes")
+	if _, overflowed := in.invocation.world.Stdout(); overflowed {
+		return failf(CodeOversize, "the program's output exceeds the value size limit")
 	}
-	if exit, ok := errors.AsType[*sys.ExitError](err); ok && exit.ExitCode() == 0 && in.turn.Err() == nil {
+	if exit, ok := errors.AsType[*sys.ExitError](err); ok && exit.ExitCode() == 0 && in.invocation.Err() == nil {
 		return nil
 	}
 	if err != nil {
-		return failure(&in.turn, exportStart, err)
+		return callError(&in.invocation, exportStart, err)
 	}
 	return nil
 }
 
-// outputError gives the code for an answer that cannot be decoded.
+// outputError converts a response decoding error to an *Error.
 func outputError(err error) *Error {
 	if errors.Is(err, frame.ErrOversize) {
 		return &Error{Code: CodeOversize, Err: err}
@@ -217,21 +216,20 @@ func outputError(err error) *Error {
 	return &Error{Code: CodeInvalidOutput, Err: err}
 }
 
-// say logs what the module said, and how often, if it repeats itself.
-func (m *Module) say(keyspace string, w *wasi.World) {
-	said := w.Log()
-	if len(said) == 0 {
+// logOutput logs the module's output, sampling repeated messages.
+func (m *Module) logOutput(keyspace string, w *wasi.World) {
+	output := w.Log()
+	if len(output) == 0 {
 		return
 	}
-	text := strings.ToValidUTF8(string(said), "\ufffd")
-	if n := m.speech.count(text, m.runtime.now()); n > 0 {
+	text := strings.ToValidUTF8(string(output), "\ufffd")
+	if n := m.logSampler.count(text, m.runtime.now()); n > 0 {
 		m.runtime.log.Info("resolver says", slog.String("module", fmt.Sprintf("%x", m.id[:8])),
 			slog.String("keyspace", keyspace), slog.String("text", text), slog.Int("count", n))
 	}
 }
 
-// complete turns an answer without a result into an error and fills in what the
-// module left to the host.
+// complete converts a response without a result to an error, and fills in the default content type.
 func complete(resp Response, req Request) (Response, error) {
 	switch resp.Status {
 	case StatusError:
@@ -250,8 +248,8 @@ func complete(resp Response, req Request) (Response, error) {
 	return resp, nil
 }
 
-// newestContentType is that of the sibling with the largest time, of equal ones
-// the last. Ancestor and deletes do not count.
+// newestContentType returns the content type of the newest sibling, ignoring the ancestor and
+// deletes. The last one wins a tie.
 func newestContentType(siblings []Sibling) string {
 	var newest Sibling
 	for _, s := range siblings {

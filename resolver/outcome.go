@@ -10,8 +10,8 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// Code says why a module was refused or a merge failed. The values are stable:
-// metrics, conflict lists and quarantine go by them.
+// Code identifies why a module was rejected or a merge failed. The values are stable, because
+// metrics, conflict lists and quarantine use them.
 type Code string
 
 // Codes of a refused module.
@@ -22,30 +22,30 @@ const (
 	CodeUnsupported   Code = "unsupported"    // threads, several memories, or the like
 	CodeReserved      Code = "reserved"       // exports a name that belongs to the host
 	CodeMissingExport Code = "missing_export" // an export of the ABI is absent or of another type
-	CodeUnknownImport Code = "unknown_import" // an import that the host does not give
+	CodeUnknownImport Code = "unknown_import" // an import that the host does not provide
 	CodeCompile       Code = "compile"        // refused by the compiler, or not compiled within limits
 	CodeConfig        Code = "config"         // the module refused its configuration
-	CodeUnavailable   Code = "unavailable"    // the host cannot compile it now; it is no fault of the module
+	CodeUnavailable   Code = "unavailable"    // the host cannot compile now; the module is not at fault
 )
 
 // Codes of a failed merge. CodeMemory may also refuse a module.
 const (
 	CodeTrap          Code = "trap"           // unreachable, out of bounds, division by zero, ...
 	CodeStack         Code = "stack"          // calls went deeper than Limits.CallDepth
-	CodeFuel          Code = "fuel"           // needs more fuel than Limits.FuelOf gives
-	CodeExit          Code = "exit"           // the module ended itself
+	CodeFuel          Code = "fuel"           // exceeded Limits.FuelOf
+	CodeExit          Code = "exit"           // the module exited
 	CodeTimeout       Code = "timeout"        // ran longer than Limits.Timeout
-	CodeCanceled      Code = "canceled"       // the caller gave up
+	CodeCanceled      Code = "canceled"       // the caller's context is done
 	CodeMemory        Code = "memory"         // needs more than Limits.MemoryBytes
 	CodeOversize      Code = "oversize"       // the result is larger than allowed
-	CodeInvalidOutput Code = "invalid_output" // an address or a frame makes no sense
+	CodeInvalidOutput Code = "invalid_output" // invalid address or malformed frame
 	CodeGuestError    Code = "guest_error"    // the module answered StatusError
 	CodeKeep          Code = "keep"           // the module answered StatusKeep
 	CodeClosed        Code = "closed"         // the module or the runtime was closed
 	CodeInternal      Code = "internal"       // a bug in the host
 )
 
-// Error is a refused module or a merge without a result.
+// Error reports a rejected module or a merge without a result.
 type Error struct {
 	Code    Code
 	Message string
@@ -79,25 +79,25 @@ func failf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// Outcome is what a merge cost, whether it succeeded or not.
+// Outcome is the resource usage of a successful or failed merge.
 type Outcome struct {
-	Duration time.Duration // from the start of the instance to the answer, without waiting for a turn; 0 without Options.Now
-	// Fuel is what the merge used, all that Limits.FuelOf gives if that was not enough. It is the same on all machines, and
-	// without what the module did before its first merge.
+	Duration time.Duration // excludes the wait for a slot; 0 without Options.Now
+	// Fuel is the fuel used, or the limit if it ran out. It excludes module initialization and is
+	// the same on all machines.
 	Fuel uint64
 	// MemoryBytes is the size of the linear memory at the end.
 	MemoryBytes uint64
 }
 
-// ended gives the code for a turn that is over.
-func ended(t *turn, what string) *Error {
-	if t.late {
-		return failf(CodeTimeout, "%s: the time limit of %v is over", what, t.limit)
+// interruptError returns the error for an invocation that timed out or was canceled.
+func interruptError(t *invocation, what string) *Error {
+	if t.timedOut {
+		return failf(CodeTimeout, "%s: time limit of %v exceeded", what, t.limit)
 	}
 	return &Error{Code: CodeCanceled, Message: what, Err: context.Cause(t.caller)}
 }
 
-// guestText makes printable text of what a module said.
+// guestText truncates text from a module and makes it valid UTF-8.
 func guestText(b []byte) string {
 	return strings.ToValidUTF8(string(b[:min(len(b), frame.MaxMessageBytes)]), "\ufffd")
 }

@@ -7,15 +7,17 @@ import (
 	"time"
 )
 
-// pool keeps instances in their module's first state for the next merge. It is safe for concurrent use.
+// pool holds idle instances in their module's initial state. It is safe for concurrent use.
 type pool struct {
-	perModule int
-	maxBytes  uint64
-	rest      time.Duration // how long an instance is kept at least, and at most twice as long
+	perModule     int
+	maxBytes      uint64
+	sweepInterval time.Duration // idle instances are closed after one to two intervals
 
-	// Invariants: modules are all with idle instances, and some that had one; count and bytes are the sums over
-	// these. A timer runs if any is idle, unless closed. All merges come by here twice: the lock is held for some
-	// ten nanoseconds, since waiting for it costs more than a merge.
+	// modules includes every module with idle instances, and count and bytes are their totals. The
+	// timer is set whenever an instance is idle and the pool is open.
+	//
+	// Every merge takes mu twice, and blocking on it costs more than a merge, so it must be held
+	// for only tens of nanoseconds.
 	mu struct {
 		sync.Mutex
 		modules map[*Module]*idle
@@ -25,40 +27,40 @@ type pool struct {
 		timer   *time.Timer
 		closed  bool
 	}
-	sweeping sync.WaitGroup // a timer that runs or was set
+	sweeping sync.WaitGroup // counts a pending or running sweep
 }
 
-// idle are the idle instances of one module.
+// idle holds the idle instances of one module.
 type idle struct {
-	list []*instance // the one used last at the end; the pool's lock guards it
-	// here has instances that were used last on the same processor, whose cache has their memory: fetching it from
-	// another one's takes longer than a short merge. They may be in use again, or closed.
-	here sync.Pool
+	list []*instance // most recently used last; guarded by pool.mu
+	// cpuLocal suggests an instance that last ran on this CPU. Moving its memory between CPU caches
+	// takes longer than a short merge. The suggested instance may be in use or closed.
+	cpuLocal sync.Pool
 }
 
-func newPool(perModule int, maxBytes uint64, rest time.Duration) *pool {
-	p := &pool{perModule: perModule, maxBytes: maxBytes, rest: rest}
+func newPool(perModule int, maxBytes uint64, sweepInterval time.Duration) *pool {
+	p := &pool{perModule: perModule, maxBytes: maxBytes, sweepInterval: sweepInterval}
 	p.mu.modules = make(map[*Module]*idle)
 	return p
 }
 
 // take returns an idle instance of the module, nil if there is none.
 func (p *pool) take(m *Module) *instance {
-	here, _ := m.idle.here.Get().(*instance)
+	cpuLocal, _ := m.idle.cpuLocal.Get().(*instance)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := len(m.idle.list) - 1
 	if i < 0 {
 		return nil
 	}
-	if at := slices.Index(m.idle.list, here); at >= 0 {
+	if at := slices.Index(m.idle.list, cpuLocal); at >= 0 {
 		i = at
 	}
-	return p.forget(&m.idle, i)
+	return p.remove(&m.idle, i)
 }
 
-// forget takes the i-th instance of a module out. Callers hold mu.
-func (p *pool) forget(from *idle, i int) *instance {
+// remove removes and returns the i-th instance of a module. p.mu must be held.
+func (p *pool) remove(from *idle, i int) *instance {
 	in := from.list[i]
 	p.mu.count--
 	p.mu.bytes -= in.size
@@ -66,8 +68,8 @@ func (p *pool) forget(from *idle, i int) *instance {
 	return in
 }
 
-// put keeps an instance, and closes those that were idle for the longest if there is no room. It
-// reports false if the instance is to be closed itself.
+// put adds an instance, evicting the oldest ones if necessary. If it returns false, the caller must
+// close the instance.
 func (p *pool) put(m *Module, in *instance) bool {
 	in.size = in.bytes()
 	p.mu.Lock()
@@ -87,16 +89,16 @@ func (p *pool) put(m *Module, in *instance) bool {
 	p.mu.count++
 	p.mu.bytes += in.size
 	if p.mu.timer == nil {
-		p.arm()
+		p.scheduleSweep()
 	}
 	p.mu.Unlock()
-	m.idle.here.Put(in)
+	m.idle.cpuLocal.Put(in)
 	closeAll(out)
 	return true
 }
 
-// evict takes out one of the instances that rest since the earliest sweep. Callers hold mu, and have made
-// sure that there is one.
+// evict removes one of the longest-idle instances. p.mu must be held and the pool must not be
+// empty.
 func (p *pool) evict() *instance {
 	var from *idle
 	for _, of := range p.mu.modules {
@@ -104,31 +106,31 @@ func (p *pool) evict() *instance {
 			from = of
 		}
 	}
-	return p.forget(from, 0)
+	return p.remove(from, 0)
 }
 
-// arm sees to it that a sweep comes. Callers hold mu.
-func (p *pool) arm() {
+// scheduleSweep sets the timer if necessary. p.mu must be held.
+func (p *pool) scheduleSweep() {
 	if p.mu.timer == nil && p.mu.count > 0 && !p.mu.closed {
 		p.sweeping.Add(1)
-		p.mu.timer = time.AfterFunc(p.rest, p.sweep)
+		p.mu.timer = time.AfterFunc(p.sweepInterval, p.sweep)
 	}
 }
 
-// sweep closes what has been idle since before the last sweep.
+// sweep closes the instances that have been idle since before the previous sweep.
 func (p *pool) sweep() {
 	defer p.sweeping.Done()
 	p.mu.Lock()
 	p.mu.timer = nil
 	var out []*instance
 	for _, of := range p.mu.modules {
-		// The list is in the order of use: what is too old is at its front.
+		// The oldest instances are at the front.
 		for len(of.list) > 0 && of.list[0].sweep < p.mu.sweeps {
-			out = append(out, p.forget(of, 0))
+			out = append(out, p.remove(of, 0))
 		}
 	}
 	p.mu.sweeps++
-	p.arm()
+	p.scheduleSweep()
 	p.mu.Unlock()
 	closeAll(out)
 }
@@ -138,14 +140,14 @@ func (p *pool) drop(m *Module) {
 	p.mu.Lock()
 	var out []*instance
 	for len(m.idle.list) > 0 {
-		out = append(out, p.forget(&m.idle, 0))
+		out = append(out, p.remove(&m.idle, 0))
 	}
 	delete(p.mu.modules, m)
 	p.mu.Unlock()
 	closeAll(out)
 }
 
-// close ends the sweeping. Instances go with their modules.
+// close stops the sweeps. Instances are closed with their modules.
 func (p *pool) close() {
 	p.mu.Lock()
 	p.mu.closed = true

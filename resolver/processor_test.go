@@ -16,8 +16,8 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// processorSeeds is how many random modules are compared. Of the remainders as the engine compiles them for arm64, one
-// in fifteen such modules sees a wrong one.
+// processorSeeds is the number of random modules. About one in fifteen triggers wazero's remainder
+// bug on arm64.
 const processorSeeds = 150
 
 var arm64Flag = flag.Bool("arm64", false, "cross-compile the tests and compare merges under qemu-aarch64")

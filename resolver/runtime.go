@@ -19,30 +19,29 @@ import (
 type Options struct {
 	// Limits of modules and merges; the zero value means DefaultLimits.
 	Limits Limits
-	// Logger gets what modules print; default slog.Default.
+	// Logger receives the output of modules; default slog.Default.
 	Logger *slog.Logger
 	// Now is the clock that Outcome.Duration is measured with. Without it,
 	// durations are 0. Modules never see it.
 	Now func() time.Time
-	// Parallel is the number of merges that run at once, the others wait;
-	// default GOMAXPROCS. Each may take Limits.MemoryBytes, and some 8 KiB
-	// for each level of Limits.CallDepth, at worst.
+	// Parallel is the maximum number of concurrent merges; default GOMAXPROCS. Each may use up to
+	// Limits.MemoryBytes, plus about 8 KiB per level of Limits.CallDepth.
 	Parallel int
-	// CacheDir is a directory of machine code, so that the next process need not compile the same module
-	// again; empty: none. Processes may share it. It is made when first needed, holds at most 512 MiB (the
-	// oldest goes), and never fails a compilation: code that is damaged, or cannot be read or written, is
-	// compiled. Whoever may write to it may run code in this process.
+	// CacheDir, if set, caches machine code across restarts. It is created on demand and can be
+	// shared between processes. The oldest entries are evicted above 512 MiB. After a cache error,
+	// the module is compiled without the cache. Write access to the directory allows running code
+	// in this process.
 	CacheDir string
-	// IdleBytes bounds the memory of all instances that wait for the next merge; default 256 MiB. When it
-	// is too small, merges pay for new instances.
+	// IdleBytes limits the total memory of idle instances; default 256 MiB. If it is too small,
+	// merges must create new instances.
 	IdleBytes uint64
-	// IdleTime is how long such an instance is kept, give or take a factor of two; default one minute.
+	// IdleTime is how long an idle instance is kept, within a factor of two; default one minute.
 	IdleTime time.Duration
-	// Trial says how a module is compiled for the first time; nil: in this process, at once.
+	// Trial, if set, moves the first compilation of each module to a child process.
 	Trial *Trial
-	// Verdicts remembers how trials went; nil: each module is tried again by each Runtime.
+	// Verdicts persists the results of trials. If it is nil, each Runtime repeats them.
 	Verdicts Verdicts
-	// Engine compiles and runs the modules; nil: this process.
+	// Engine, if set, replaces the built-in engine.
 	Engine Engine
 }
 
@@ -51,24 +50,24 @@ type Runtime struct {
 	limits   Limits
 	log      *slog.Logger
 	now      func() time.Time
-	cache    codeCache // without a directory: none
+	cache    codeCache // disabled if dir is empty
 	pool     *pool
 	trial    *Trial
 	verdicts Verdicts
-	engine   Engine // nil: this process
+	engine   Engine // nil for the built-in engine
 
-	turns     chan struct{} // as many tokens as merges run
-	compiling chan struct{} // a token while a module is compiled: one at a time bounds the memory
+	slots     chan struct{} // semaphore for running merges
+	compiling chan struct{} // allows one compilation at a time, to bound memory
 
 	mu struct {
 		sync.Mutex
 		closed bool
-		// Not yet closed. Empty once closed is set.
+		// modules holds the open modules. It is empty once closed is set.
 		modules map[*Module]struct{}
 	}
 }
 
-// New returns a Runtime. Close it.
+// New returns a Runtime, which the caller must close.
 func New(o Options) (*Runtime, error) {
 	if o.Limits == (Limits{}) {
 		o.Limits = DefaultLimits()
@@ -106,14 +105,14 @@ func New(o Options) (*Runtime, error) {
 		trial:     o.Trial,
 		verdicts:  o.Verdicts,
 		engine:    o.Engine,
-		turns:     make(chan struct{}, o.Parallel),
+		slots:     make(chan struct{}, o.Parallel),
 		compiling: make(chan struct{}, 1),
 	}
 	r.mu.modules = map[*Module]struct{}{}
 	return r, nil
 }
 
-// Close waits for running merges and frees all modules; both then answer
+// Close waits for running merges and frees all modules. Later loads and merges fail with
 // CodeClosed.
 func (r *Runtime) Close(ctx context.Context) error {
 	r.mu.Lock()
@@ -128,7 +127,7 @@ func (r *Runtime) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Check is Check under the limits of the runtime.
+// Check calls the package-level Check with the runtime's limits.
 func (r *Runtime) Check(module []byte) (Info, error) {
 	if r.engine != nil {
 		return r.engine.Check(r.limits, module)
@@ -136,9 +135,11 @@ func (r *Runtime) Check(module []byte) (Info, error) {
 	return Check(module, r.limits)
 }
 
-// Load checks and compiles a module. With a configuration, the module is also started and given it, so that
-// one it refuses is known at once. Errors have a Code. ctx ends the waiting for a turn and for the trial; the
-// compiler itself heeds no deadline: Check keeps its time within bounds. Close the Module.
+// Load checks and compiles a module. If there is a configuration, Load also starts the module to
+// validate it. Errors have a Code. The caller must close the Module.
+//
+// ctx cancels the wait for the compiler and the trial. Compilation in this process cannot be
+// canceled, but the limits of Check bound its duration.
 func (r *Runtime) Load(ctx context.Context, module, config []byte) (*Module, error) {
 	m := &Module{runtime: r, id: Identity(module, config), config: bytes.Clone(config)}
 	if err := m.load(ctx, module); err != nil {
@@ -161,8 +162,8 @@ func (r *Runtime) Load(ctx context.Context, module, config []byte) (*Module, err
 func (m *Module) load(ctx context.Context, module []byte) (err error) {
 	r := m.runtime
 	if r.engine != nil {
-		m.away, m.info, err = r.engine.Load(ctx, r.limits, module, m.config)
-		if updater, ok := m.away.(Updater); ok && err == nil {
+		m.external, m.info, err = r.engine.Load(ctx, r.limits, module, m.config)
+		if updater, ok := m.external.(Updater); ok && err == nil {
 			m.description = updater.Description()
 		}
 		return err
@@ -187,25 +188,25 @@ func (m *Module) load(ctx context.Context, module []byte) (err error) {
 	return m.describe(ctx, module)
 }
 
-// start brings up the first instance.
+// start creates the first instance and queries the module's description.
 func (m *Module) start(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = failf(CodeInternal, "the engine panicked: %v", p)
 		}
 	}()
-	in, monotonicNs, err := m.fresh(ctx)
+	in, monotonicNs, err := m.getInstance(ctx)
 	if err == nil {
 		err = m.query(ctx, in, monotonicNs)
-		m.reuse(ctx, in, err == nil)
+		m.putInstance(ctx, in, err == nil)
 	}
 	return err
 }
 
-// Idle counts the instances that wait for merges, and their memory in bytes.
+// Idle returns the number of idle instances and their memory in bytes.
 func (r *Runtime) Idle() (instances int, bytes uint64) { return r.pool.stats() }
 
-// compile compiles the code or takes it from the cache. Only compiling itself can fail.
+// compile compiles the code or loads it from the cache. Cache errors are only logged.
 func (m *Module) compile(ctx context.Context, cache codeCache) error {
 	code := m.code
 	if cache.dir == "" {
@@ -214,19 +215,19 @@ func (m *Module) compile(ctx context.Context, cache codeCache) error {
 	entry := entryName(code, m.runtime.limits.pages())
 	cacheErr := m.compileCached(ctx, code, cache, entry)
 	if m.compiled == nil {
-		// Whether the code or the cache is to blame, compiling without it tells.
+		// The cache may have caused the failure, so retry without it.
 		if err := m.compileIn(ctx, code, ""); err != nil {
 			return err
 		}
 	}
 	if cacheErr != nil {
-		m.runtime.log.Warn("machine code is not cached", slog.String("dir", cache.dir), slog.Any("err", cacheErr))
+		m.runtime.log.Warn("failed to cache machine code", slog.String("dir", cache.dir), slog.Any("err", cacheErr))
 	}
 	return nil
 }
 
-// compileCached compiles with the cache. It sets m.compiled if that went well, even when it returns an
-// error of the cache.
+// compileCached compiles with the cache. It sets m.compiled if compilation succeeded, even when it
+// returns a cache error.
 func (m *Module) compileCached(ctx context.Context, code []byte, cache codeCache, entry string) error {
 	s, err := cache.open(entry)
 	if err != nil {
@@ -256,14 +257,14 @@ func engineConfig() (wazero.RuntimeConfig, error) {
 	case "wasm":
 		return wazero.NewRuntimeConfigInterpreter(), nil
 	}
-	return nil, errors.New("resolver: modules are compiled for amd64 and arm64 only, and " + runtime.GOARCH + " would run them otherwise")
+	return nil, errors.New("resolver: modules are compiled for amd64 and arm64 only, and " + runtime.GOARCH + " is not supported")
 }
 
-// compileIn gives the module an engine of its own: what an engine keeps for ever, such as function types,
-// goes with the module. The engine looks for machine code below dir, and puts it there, unless dir is "".
+// compileIn compiles the module in its own engine, so that data that an engine never frees, such as
+// function types, is released with the module. dir is the engine's cache directory, or "".
 func (m *Module) compileIn(ctx context.Context, code []byte, dir string) (err error) {
-	// The engine's decoder and compiler have panicked on input before. They run
-	// on this goroutine alone, else a panic could not be caught.
+	// The engine's decoder and compiler have panicked on some inputs. They must run on this
+	// goroutine so that the panic can be recovered.
 	defer func() {
 		if p := recover(); p != nil {
 			err = failf(CodeCompile, "the compiler panicked: %v", p)
@@ -275,7 +276,7 @@ func (m *Module) compileIn(ctx context.Context, code []byte, dir string) (err er
 	}
 	config = config.WithCoreFeatures(api.CoreFeaturesV2).
 		WithMemoryLimitPages(m.runtime.limits.pages()).
-		WithCloseOnContextDone(false). // yield does, at less cost
+		WithCloseOnContextDone(false). // yield checks the context more cheaply
 		WithDebugInfoEnabled(false)
 	if dir != "" {
 		if m.cache, err = wazero.NewCompilationCacheWithDir(dir); err != nil {

@@ -20,12 +20,12 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// Trial is how a module is compiled for the first time: in a child process with limits. The gate
-// keeps out what is known to hurt the compiler; the trial is for what is not known. A node that
-// compiled such a module itself would die of it, and again at each boot.
+// Trial configures the first compilation of a module, which runs in a child process with resource
+// limits. Check rejects inputs known to overload the compiler, and the trial catches unknown ones.
+// Without it, such a module would crash the node on every start.
 type Trial struct {
-	// Command starts the child: a program and its arguments which call TrialMain with standard input and
-	// output. The child gets no environment but what the Go runtime needs.
+	// Command is the child's program and arguments. The program must call TrialMain with its
+	// standard input and output. Its environment holds only settings for the Go runtime.
 	Command []string
 	// MemoryBytes limits the child's data segment; default 1.5 GiB. A Go guest of 3 MB takes about a tenth.
 	// It applies on Linux only.
@@ -50,16 +50,16 @@ func (t Trial) withDefaults() Trial {
 	return t
 }
 
-// Verdicts is a durable memory of trials. Its methods are called from several goroutines.
+// Verdicts stores the results of trials durably. It must be safe for concurrent use.
 type Verdicts interface {
-	// Get returns what was put last, false if that is nothing or empty.
+	// Get returns the stored verdict. ok is false if it is missing or empty.
 	Get(key [32]byte) (verdict string, ok bool, err error)
-	// Put remembers a verdict; an empty one is forgotten.
+	// Put stores a verdict. An empty verdict deletes the entry.
 	Put(key [32]byte, verdict string) error
 }
 
-// verdictPassed is kept under the hash of the code as it is compiled, by which engine and for how much memory; why
-// a module failed, under its own SHA-256 together with what it was tried with: see failedKey.
+// verdictPassed is stored under a hash of the rewritten code, the engine version and the memory
+// limit. The reason for a failure is stored under failedKey.
 const verdictPassed = "passed"
 
 // Retry forgets that a module, named by its SHA-256, failed its trial, so that the next Load tries it again.
@@ -70,7 +70,8 @@ func (r *Runtime) Retry(sha [32]byte) error {
 	return r.verdicts.Put(r.failedKey(sha), "")
 }
 
-// failedKey is where a failed trial is remembered. A module that is rewritten or compiled otherwise is tried again.
+// failedKey returns the key of a failed trial. It covers the rewriter version, the engine version
+// and the limits, so that the module is retried when any of them changes.
 func (r *Runtime) failedKey(sha [32]byte) [32]byte {
 	// Verdicts under v1 (releases 0.1 and 0.2) may stem from a child that was killed from outside.
 	b := append([]byte("dynamo.trial.v2\x00"), cacheVersion, fuel.Version)
@@ -80,14 +81,14 @@ func (r *Runtime) failedKey(sha [32]byte) [32]byte {
 	return sha256.Sum256(append(b, sha[:]...))
 }
 
-// verdict returns what is known of a trial, "" if nothing is.
+// verdict returns the stored result of a trial, or "".
 func (r *Runtime) verdict(key [32]byte) (string, error) {
 	if r.verdicts == nil {
 		return "", nil
 	}
 	v, ok, err := r.verdicts.Get(key)
 	if err != nil {
-		return "", &Error{Code: CodeUnavailable, Message: "what trials said is not known", Err: err}
+		return "", &Error{Code: CodeUnavailable, Message: "failed to read the result of a trial compilation", Err: err}
 	}
 	if !ok {
 		return "", nil
@@ -95,18 +96,18 @@ func (r *Runtime) verdict(key [32]byte) (string, error) {
 	return v, nil
 }
 
-// remember keeps a verdict. Without it, there is one more trial some day.
-func (r *Runtime) remember(key [32]byte, verdict string) {
+// storeVerdict stores the result of a trial. An error only causes the trial to be repeated.
+func (r *Runtime) storeVerdict(key [32]byte, verdict string) {
 	if r.verdicts == nil {
 		return
 	}
 	if err := r.verdicts.Put(key, verdict); err != nil {
-		r.log.Error("the outcome of a trial is not remembered", slog.String("verdict", verdict), slog.Any("err", err))
+		r.log.Error("failed to store the result of a trial compilation", slog.String("verdict", verdict), slog.Any("err", err))
 	}
 }
 
-// compileOnTrial compiles a module. If it is for the first time, a child does it and hands over the machine
-// code.
+// compileOnTrial compiles a module. The first compilation runs in a child process, which passes the
+// machine code back through the cache.
 func (m *Module) compileOnTrial(ctx context.Context, module []byte) error {
 	r := m.runtime
 	entry := entryName(m.code, r.limits.pages())
@@ -130,27 +131,27 @@ func (m *Module) compileOnTrial(ctx context.Context, module []byte) error {
 	cache := r.cache
 	if cache.dir == "" {
 		if cache.dir, err = os.MkdirTemp("", "dynamo-trial-"); err != nil {
-			return &Error{Code: CodeUnavailable, Message: "no directory to compile in", Err: err}
+			return &Error{Code: CodeUnavailable, Message: "failed to create a directory for compilation", Err: err}
 		}
 		defer func() {
 			if err := os.RemoveAll(cache.dir); err != nil {
-				r.log.Warn("what a trial left cannot be removed", slog.Any("err", err))
+				r.log.Warn("failed to remove the directory of a trial compilation", slog.Any("err", err))
 			}
 		}()
 	}
 	if err := r.trial.run(ctx, module, r.limits, cache.dir); err != nil {
 		if CodeOf(err) == CodeCompile {
-			r.remember(r.failedKey(m.info.SHA256), reasonOf(err))
+			r.storeVerdict(r.failedKey(m.info.SHA256), reasonOf(err))
 		}
 		return err
 	}
-	r.remember(passed, verdictPassed)
+	r.storeVerdict(passed, verdictPassed)
 	return m.compile(ctx, cache)
 }
 
-// What parent and child say to each other: the parent a header of JSON, its length before it as a
-// big-endian u32, then the module up to the end; the child trialReady when the limits are in force, and
-// then one object of JSON. A child that dies before it is ready says nothing about the module.
+// The trial protocol. The parent sends a big-endian u32 length, a JSON header of that length, and
+// then the module until EOF. The child sends trialReady once its limits are set, and then one JSON
+// object. If the child dies before trialReady, the module is not at fault.
 type (
 	trialRequest struct {
 		Version     int    `json:"version"`
@@ -159,9 +160,9 @@ type (
 		Limits      Limits `json:"limits"`
 		CacheDir    string `json:"cache_dir"`
 	}
-	trialAnswer struct {
+	trialResponse struct {
 		Version int    `json:"version"`
-		Code    Code   `json:"code"` // empty: it was compiled
+		Code    Code   `json:"code"` // empty on success
 		Message string `json:"message"`
 	}
 )
@@ -169,7 +170,7 @@ type (
 const (
 	trialVersion = 1
 	trialReady   = "ready\n"
-	// maxTrialBytes bounds the header, and the child's answer and complaints.
+	// maxTrialBytes limits the header and the child's standard output and standard error.
 	maxTrialBytes = 64 << 10
 )
 
@@ -189,18 +190,18 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 	timed, cancel := context.WithTimeout(ctx, t.Wall)
 	defer cancel()
 	cmd := exec.CommandContext(timed, t.Command[0], t.Command[1:]...)
-	out, complaints := &capped{left: maxTrialBytes}, &capped{left: maxTrialBytes}
+	out, stderr := &cappedBuffer{left: maxTrialBytes}, &cappedBuffer{left: maxTrialBytes}
 	cmd.Stdin = io.MultiReader(bytes.NewReader(binary.BigEndian.AppendUint32(nil, uint32(len(header)))), bytes.NewReader(header), bytes.NewReader(module))
-	cmd.Stdout, cmd.Stderr = out, complaints
+	cmd.Stdout, cmd.Stderr = out, stderr
 	cmd.Env = []string{"TMPDIR=" + os.TempDir(), "GOMAXPROCS=2", "GOTRACEBACK=none", "GOMEMLIMIT=" + strconv.FormatUint(memoryBytes/4*3, 10)}
 	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil && ctx.Err() == nil {
-		return &Error{Code: CodeUnavailable, Message: "no child process to compile in", Err: err}
+		return &Error{Code: CodeUnavailable, Message: "failed to start the compiler process", Err: err}
 	}
 	err = cmd.Wait() // fails if it did not start
 	reply, ready := bytes.CutPrefix(out.b, []byte(trialReady))
-	complaint, _, _ := strings.Cut(string(complaints.b), "\n")
-	complaint = guestText([]byte(complaint))
+	firstLine, _, _ := strings.Cut(string(stderr.b), "\n")
+	firstLine = guestText([]byte(firstLine))
 	restricted := memoryBytes < t.MemoryBytes || cpuSeconds < wantSeconds
 	switch {
 	case ctx.Err() != nil:
@@ -208,15 +209,15 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 	case err != nil && timed.Err() != nil:
 		return failf(CodeUnavailable, "not compiled within %v: the machine may be overloaded", t.Wall)
 	case !ready:
-		return &Error{Code: CodeUnavailable, Message: "the child process did not start: " + complaint, Err: err}
+		return &Error{Code: CodeUnavailable, Message: "the child process did not start: " + firstLine, Err: err}
 	case err != nil && restricted:
-		return failf(CodeUnavailable, "the compiler process died under the node's resource limits (ulimit -d, ulimit -t): %v %s", err, complaint)
-	case err != nil && !causedByModule(cmd.ProcessState.ExitCode(), complaint):
-		return failf(CodeUnavailable, "the compiler process was interrupted, possibly for lack of memory: %v %s", err, complaint)
+		return failf(CodeUnavailable, "the compiler process died under the node's resource limits (ulimit -d, ulimit -t): %v %s", err, firstLine)
+	case err != nil && !causedByModule(cmd.ProcessState.ExitCode(), firstLine):
+		return failf(CodeUnavailable, "the compiler process was interrupted, possibly for lack of memory: %v %s", err, firstLine)
 	case err != nil:
-		return failf(CodeCompile, "the process that compiled it died: %v %s", err, complaint)
+		return failf(CodeCompile, "the process that compiled it died: %v %s", err, firstLine)
 	}
-	var answer trialAnswer
+	var answer trialResponse
 	if err := json.Unmarshal(reply, &answer); err != nil || answer.Version != trialVersion {
 		return failf(CodeUnavailable, "the child process gave no answer: %.100q", reply)
 	}
@@ -241,27 +242,27 @@ func causedByModule(exitCode int, stderr string) bool {
 	return exitCode > 1
 }
 
-// reasonOf is what err says after its code, which goes another way.
+// reasonOf returns the text of err without its code prefix.
 func reasonOf(err error) string {
 	return strings.TrimPrefix(err.Error(), "resolver: "+string(CodeOf(err))+": ")
 }
 
-// capped keeps the first bytes of what is written.
-type capped struct {
+// cappedBuffer keeps the first bytes written to it and discards the rest.
+type cappedBuffer struct {
 	b    []byte
 	left int
 }
 
-// Write implements io.Writer and takes everything.
-func (c *capped) Write(p []byte) (int, error) {
+// Write implements io.Writer. It never fails.
+func (c *cappedBuffer) Write(p []byte) (int, error) {
 	n := min(len(p), c.left)
 	c.b, c.left = append(c.b, p[:n]...), c.left-n
 	return len(p), nil
 }
 
-// TrialMain is the child: it reads a module from in, compiles it within the limits given there, which it puts upon the
-// whole process, and writes to out how it went. The process must do nothing else. With a cache
-// directory, the machine code stays there for the parent.
+// TrialMain is the entry point of the child process. It reads a request from in, compiles the
+// module and writes the result to out. The request's limits apply to the whole process, which must
+// do nothing else. The machine code is left in the request's cache directory, if any.
 func TrialMain(ctx context.Context, in io.Reader, out io.Writer) error {
 	var size [4]byte
 	if _, err := io.ReadFull(in, size[:]); err != nil {
@@ -294,7 +295,7 @@ func TrialMain(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("trial: module: %w", err)
 	}
-	answer := trialAnswer{Version: trialVersion}
+	answer := trialResponse{Version: trialVersion}
 	if err := compileOnce(ctx, module, req); err != nil {
 		answer.Code, answer.Message = CodeOf(err), reasonOf(err)
 		if ctx.Err() != nil {

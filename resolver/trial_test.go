@@ -93,7 +93,7 @@ func trialRuntime(t *testing.T, trial Trial, failed Verdicts, dir string) *Runti
 }
 
 func TestTrialPasses(t *testing.T) {
-	dir, module := t.TempDir(), hoarder(false).build()
+	dir, module := t.TempDir(), statefulModule(false).build()
 	for _, dir := range []string{"", dir} {
 		failed := &failures{}
 		m := mustCompile(t, trialRuntime(t, Trial{Command: child(t)}, failed, dir), module)
@@ -106,7 +106,7 @@ func TestTrialPasses(t *testing.T) {
 		// After a restart, no child is needed.
 		mustCompile(t, trialRuntime(t, Trial{Command: []string{"/nonexistent"}}, failed, ""), module)
 	}
-	// Nor where the machine code is.
+	// Nor is one needed if the machine code is cached.
 	mustCompile(t, trialRuntime(t, Trial{Command: []string{"/nonexistent"}}, &failures{}, dir), module)
 }
 
@@ -152,9 +152,9 @@ func TestTrialFails(t *testing.T) {
 	}
 }
 
-// TestTrialThatIsNotTheModulesFault remembers nothing.
+// A failure that the module did not cause is not stored.
 func TestTrialThatIsNotTheModulesFault(t *testing.T) {
-	module := hoarder(false).build()
+	module := statefulModule(false).build()
 	failed := &failures{}
 	for name, command := range map[string][]string{
 		"no program":      {"/nonexistent"},

@@ -22,7 +22,7 @@ func (m *Module) Update(ctx context.Context, req UpdateRequest, maxOutputBytes i
 		return Response{}, Outcome{}, err
 	}
 	defer m.release()
-	if updater, ok := m.away.(Updater); ok {
+	if updater, ok := m.external.(Updater); ok {
 		return updater.Update(ctx, req, maxOutputBytes)
 	}
 	resp, outcome, err := m.invoke(ctx, call{

@@ -17,8 +17,8 @@ import (
 	"dynamo/resolver/memory"
 )
 
-// What a hoarder is told to do by the first byte of its key. It changes its state in these ways and
-// answers with all of it.
+// The first byte of the key selects which state statefulModule changes. It responds with all its
+// state.
 const (
 	hoardGlobal = 1 << iota
 	hoardMemory
@@ -28,9 +28,9 @@ const (
 	hoardError
 )
 
-// hoarder hides state wherever a module can: in globals of all number types, in memory, in memory it grows, and, if
+// statefulModule hides state wherever a module can: in globals of all number types, in memory, in memory it grows, and, if
 // tables is set, in a table. Its key tells which.
-func hoarder(tables bool) asm {
+func statefulModule(tables bool) asm {
 	const (
 		cell   = 512                      // counts in memory
 		answer = 64                       // payload, at 12 after the frame's beginning
@@ -94,12 +94,11 @@ func mergeKey(m *Module, key byte) merged {
 	return merged{resp, CodeOf(err), outcome.MemoryBytes}
 }
 
-// TestHistoryIsForgotten merges any sequence on instances that are used again and finds what new instances
-// give, byte for byte.
-func TestHistoryIsForgotten(t *testing.T) {
+// Reused instances must give the same results as new ones for any sequence of merges.
+func TestReusedInstancesAreReset(t *testing.T) {
 	for _, tables := range []bool{false, true} {
 		r := newRuntime(t, testLimits())
-		again, fresh := mustCompile(t, r, hoarder(tables).build()), mustCompile(t, r, hoarder(tables).build())
+		again, fresh := mustCompile(t, r, statefulModule(tables).build()), mustCompile(t, r, statefulModule(tables).build())
 		if again.restorable == tables {
 			t.Fatalf("tables %v: restorable %v", tables, again.restorable)
 		}
@@ -124,8 +123,8 @@ func TestHistoryIsForgotten(t *testing.T) {
 	}
 }
 
-// TestWhatCannotBeRestored: such a module gets an instance of its own for each merge.
-func TestWhatCannotBeRestored(t *testing.T) {
+// TestUnrestorableModules: such a module gets an instance of its own for each merge.
+func TestUnrestorableModules(t *testing.T) {
 	null := ops(opRefNull, 0x70)
 	three := slices.Concat(i32(0), i32(0), i32(0))
 	for name, c := range map[string]struct {
@@ -173,7 +172,7 @@ func TestWhatCannotBeRestored(t *testing.T) {
 
 func TestConcurrentHistories(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	m := mustCompile(t, r, hoarder(false).build())
+	m := mustCompile(t, r, statefulModule(false).build())
 	want := map[byte]merged{}
 	for key := range byte(64) {
 		want[key] = mergeKey(m, key)
@@ -192,11 +191,10 @@ func TestConcurrentHistories(t *testing.T) {
 	wg.Wait()
 }
 
-// TestGivingUpSpoilsNothing lets callers go at any moment: the engine then closes the instance, and it must not be
-// one that another merge has taken over.
-func TestGivingUpSpoilsNothing(t *testing.T) {
+// Canceling a merge at any moment must not close an instance that another merge has taken over.
+func TestCancellationIsIsolated(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	m := mustCompile(t, r, hoarder(false).build())
+	m := mustCompile(t, r, statefulModule(false).build())
 	want := mergeKey(m, hoardGlobal)
 	var wg sync.WaitGroup
 	for range 4 {
@@ -254,7 +252,7 @@ func TestGrownMemoryIsGivenBack(t *testing.T) {
 
 func TestIdleInstancesAreBounded(t *testing.T) {
 	one := newRuntime(t, testLimits())
-	mergeKey(mustCompile(t, one, hoarder(false).build()), 0)
+	mergeKey(mustCompile(t, one, statefulModule(false).build()), 0)
 	_, size := one.Idle()
 	if size < instanceBytes {
 		t.Fatalf("an instance counts %d bytes", size)
@@ -265,7 +263,7 @@ func TestIdleInstancesAreBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 6 {
-		m := mustCompile(t, r, hoarder(false).build())
+		m := mustCompile(t, r, statefulModule(false).build())
 		mergeKey(m, 0)
 		if n, b := r.Idle(); n != min(i+1, 3) || b > most {
 			t.Errorf("after %d modules: %d idle, %d bytes", i+1, n, b)
@@ -279,7 +277,7 @@ func TestIdleInstancesAreBounded(t *testing.T) {
 	}
 }
 
-func TestIdleInstancesGoInTime(t *testing.T) {
+func TestIdleInstancesExpire(t *testing.T) {
 	r, err := New(Options{Limits: testLimits(), IdleTime: 5 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
@@ -289,7 +287,7 @@ func TestIdleInstancesGoInTime(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	m := mustCompile(t, r, hoarder(false).build())
+	m := mustCompile(t, r, statefulModule(false).build())
 	for range 2 {
 		want := mergeKey(m, hoardMemory)
 		waitFor(t, "no idle instance", func() bool { n, _ := r.Idle(); return n == 0 })
@@ -313,7 +311,7 @@ func TestSwapsLeakNothing(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	swap := func(n int) {
 		for i := range n {
-			a := hoarder(i%2 == 0)
+			a := statefulModule(i%2 == 0)
 			a.exports = append(a.exports, exp{"version", 0, 0})
 			m := mustCompile(t, r, a.build())
 			mergeKey(m, hoardGrow)
@@ -337,7 +335,7 @@ func TestClosedModuleOfARunningMerge(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	var wg sync.WaitGroup
 	for range 10 {
-		m := mustCompile(t, r, hoarder(false).build())
+		m := mustCompile(t, r, statefulModule(false).build())
 		for range 4 {
 			wg.Go(func() {
 				for range 20 {
@@ -395,7 +393,7 @@ func TestConfiguration(t *testing.T) {
 		want   Code
 	}{
 		{module, "\x00\x00\x00\x00", CodeConfig},
-		{hoarder(false).build(), "abcd", CodeMissingExport},
+		{statefulModule(false).build(), "abcd", CodeMissingExport},
 		{printing("{}").build(), "abcd", CodeMissingExport},
 		{module, string(make([]byte, 17<<20)), CodeTooLarge},
 		{module, string(make([]byte, 1<<20)), CodeInvalidOutput}, // the module gives no room for it

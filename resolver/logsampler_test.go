@@ -12,7 +12,7 @@ import (
 
 func TestRepeatedMessagesAreCounted(t *testing.T) {
 	now := time.UnixMilli(1)
-	var s speech
+	var s logSampler
 	logged := func(n int, text func(i int) string) (out []int) {
 		for i := range n {
 			if c := s.count(text(i), now); c > 0 {
@@ -28,10 +28,10 @@ func TestRepeatedMessagesAreCounted(t *testing.T) {
 	if got := logged(9, func(i int) string { return fmt.Sprint("index ", i, " out of range") }); !slices.Equal(got, []int{1}) {
 		t.Errorf("other numbers: logged at %v", got)
 	}
-	if got := logged(1000, func(i int) string { return strings.Repeat("x", i%200+1) }); len(got) > 2*speechTexts+4 {
+	if got := logged(1000, func(i int) string { return strings.Repeat("x", i%200+1) }); len(got) > 2*samplerMessages+4 {
 		t.Errorf("many messages: logged %d", len(got))
 	}
-	now = now.Add(speechLife)
+	now = now.Add(samplerWindow)
 	if got := logged(2, same); !slices.Equal(got, []int{1}) {
 		t.Errorf("a minute later: logged at %v", got)
 	}
