@@ -11,9 +11,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestCartIsTheExample: the plugin and examples/cart-merge agree in every byte. Under the race detector,
+// TestCartMatchesExample: the plugin and examples/cart-merge agree in every byte. Under the race detector,
 // compiling the example alone takes 20 s.
-func TestCartIsTheExample(t *testing.T) {
+func TestCartMatchesExample(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
 	}

@@ -17,7 +17,7 @@ import (
 
 const mib = 1 << 20
 
-// hostile are values that ask for much: memory, stack, time. Each has about size bytes.
+// hostile returns values of about size bytes that need much memory, stack or time.
 func hostile(size int) map[string]string {
 	var keys, same, descending strings.Builder
 	for i := range size / 16 {
@@ -58,8 +58,8 @@ func hostile(size int) map[string]string {
 	}
 }
 
-// TestHostileValues end as a refusal by the module or in JSON. They have more fuel than a merge by default, so that all
-// of the code is reached; TestDefaultFuel tests that.
+// Each value must be rejected by the module or merge to valid JSON. The fuel limit is raised so
+// that all code is reached; TestDefaultFuel covers the default.
 func TestHostileValues(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour
@@ -122,7 +122,7 @@ func TestDefaultFuel(t *testing.T) {
 	}
 }
 
-// TestOutOfMemory: what does not fit is refused by the module, not trapped.
+// A module that runs out of memory must return an error instead of trapping.
 func TestOutOfMemory(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Fuel, limits.Timeout = 1<<40, time.Hour
@@ -140,7 +140,7 @@ func TestOutOfMemory(t *testing.T) {
 	}
 }
 
-// FuzzMerge holds the plugins against encoding/json: what they accept is JSON, what they answer is canonical.
+// FuzzMerge uses encoding/json to check that plugins accept only JSON and return canonical JSON.
 func FuzzMerge(f *testing.F) {
 	names := plugins.Names()
 	for i, name := range names {

@@ -123,9 +123,9 @@ func TestLawsOnRandomStates(t *testing.T) {
 	}
 }
 
-// TestLiveSiblingsSpeakForThem: the checks that nodes make on stored siblings, which are anything that a plugin accepts, find
-// nothing: neither now and then, nor before siblings are collapsed.
-func TestLiveSiblingsSpeakForThem(t *testing.T) {
+// Neither the periodic check nor the check before a collapse may find a violation on values that a
+// plugin accepts.
+func TestLiveSiblingsPassLawChecks(t *testing.T) {
 	r := newRuntime(t)
 	for _, name := range plugins.Names() {
 		m := load(t, r, name)

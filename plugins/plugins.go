@@ -1,5 +1,6 @@
-// Package plugins holds the ready-made resolvers, named builtin:NAME in a cluster file: WebAssembly modules that were
-// compiled from the C sources beside it (make plugins) and are part of the binary. README.md describes each.
+// Package plugins embeds the built-in resolvers, which a cluster file names as builtin:NAME. They
+// are WebAssembly modules that "make plugins" compiles from the C sources in src and lib. README.md
+// describes each of them.
 package plugins
 
 import (
@@ -16,7 +17,7 @@ const (
 	ext = ".wasm"
 )
 
-// Module returns a copy of a module, and whether there is one of this name.
+// Module returns a copy of the named module and reports whether it exists.
 func Module(name string) ([]byte, bool) {
 	b, err := modules.ReadFile(dir + "/" + name + ext)
 	return b, err == nil
@@ -26,7 +27,7 @@ func Module(name string) ([]byte, bool) {
 func Names() []string {
 	entries, err := modules.ReadDir(dir)
 	if err != nil {
-		panic(fmt.Sprintf("plugins: the binary was built without modules: %v", err)) // go:embed refuses to
+		panic(fmt.Sprintf("plugins: the binary was built without modules: %v", err)) // unreachable: go:embed requires a match
 	}
 	names := make([]string, len(entries))
 	for i, e := range entries {

@@ -115,7 +115,7 @@ func TestModules(t *testing.T) {
 	}
 }
 
-// TestLawful is what an upload does.
+// TestLawful runs the same law check as an upload.
 func TestLawful(t *testing.T) {
 	r := newRuntime(t)
 	for _, name := range plugins.Names() {
@@ -187,7 +187,7 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-// TestMessages: who reads one finds the fault.
+// Error messages must identify the problem.
 func TestMessages(t *testing.T) {
 	r := newRuntime(t)
 	for _, c := range []struct{ name, value, want string }{
@@ -230,7 +230,7 @@ func TestLastWriteWins(t *testing.T) {
 	}
 }
 
-// TestAncestors: what both sides have removed stays so, and an ancestor that is of no use is as good as none.
+// Removals are preserved, and an invalid ancestor is ignored.
 func TestAncestors(t *testing.T) {
 	r := newRuntime(t)
 	for name, in := range map[string][4]string{

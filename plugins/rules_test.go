@@ -154,7 +154,7 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// FuzzRules: no rules and no values stop the module in its middle.
+// FuzzRules checks that no rules or values make the module trap.
 func FuzzRules(f *testing.F) {
 	f.Add([]byte(`{"items.*":"sum","*":"set"}`), []byte(`{"items":{"a":1}}`), []byte(`{"items":{"a":2},"b":["x"]}`), []byte(`{"items":{}}`))
 	f.Add([]byte(`{"a":"sum"}`), []byte(`{"a":{"b":1}}`), []byte(nothing), []byte(`{"a":{"b":2}}`))
@@ -173,7 +173,7 @@ func FuzzRules(f *testing.F) {
 			}
 			return
 		}
-		defer m.Close(t.Context()) //nolint:errcheck // the runtime says so, too
+		defer m.Close(t.Context()) //nolint:errcheck // the runtime reports it too
 		got, err := mergeFrom(m, string(o), string(a), string(b))
 		if err != nil && !refused(err) {
 			t.Fatal(err)
@@ -194,7 +194,7 @@ func randomRules(t *rapid.T, more ...string) map[string]string {
 	return rules
 }
 
-// TestRulesAreLawful, whatever they are: on the samples that the module makes for them, and on random documents.
+// Any rules must be lawful, both on their generated samples and on random documents.
 func TestRulesAreLawful(t *testing.T) {
 	r := cachedRuntime(t)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -221,7 +221,7 @@ func TestRulesAreLawful(t *testing.T) {
 	})
 }
 
-// TestRulesModel compares the module with the rules written down as simply as can be.
+// TestRulesModel compares the module with a simple Go model of the rules.
 func TestRulesModel(t *testing.T) {
 	r := cachedRuntime(t)
 	compared, refusals := 0, 0
@@ -298,7 +298,8 @@ type ruleModel map[string]string
 
 var errMisfit = errors.New("the rule is for other values")
 
-// at is the rule of the longest path that leads to a place or above it; of equally long ones of that with a name further left.
+// at returns the rule of the longest path that matches place or a parent. On a tie, the path with
+// the leftmost literal name wins.
 func (m ruleModel) at(place []string) string {
 	best, rule := []string{}, "changed"
 	for path, r := range m {

@@ -1,5 +1,6 @@
-// Package js holds the JavaScript engine: a resolver module that runs a script, its configuration. It is QuickJS-NG from an npm package,
-// linked with engine.c; prelude.js says what a script sees. "make js" builds it, and a program that is compiled without has none.
+// Package js embeds the JavaScript engine, a resolver module that runs the script passed as its
+// configuration. The engine is QuickJS-NG from an npm package, linked with engine.c. prelude.js
+// defines the script's environment. Run "make js" before compiling to include the engine.
 package js
 
 import (
@@ -14,7 +15,7 @@ import (
 //go:embed all:module
 var built embed.FS
 
-// ErrMissing is what a binary says that was built without the engine.
+// ErrMissing is returned by Engine if the binary was built without the engine.
 var ErrMissing = errors.New("this binary was built without the JavaScript engine: install Node.js and npm, then run make build")
 
 // Engine returns a copy of the module.

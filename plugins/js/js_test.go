@@ -145,8 +145,8 @@ func TestMerges(t *testing.T) {
 	}
 }
 
-// TestSlips are found when a script is loaded, with their place.
-func TestSlips(t *testing.T) {
+// Mistakes in a script are reported at load time, with their location.
+func TestLoadErrors(t *testing.T) {
 	r := newRuntime(t)
 	for script, want := range map[string]string{
 		"export function merge(a) {\n  const = 1\n}": "merge.js:2:9: SyntaxError",

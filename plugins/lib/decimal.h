@@ -4,14 +4,14 @@
 
 #include "json.h"
 
-// MAX_SPAN bounds the places from the first digit of one number to the last one of another that is added to it.
+// MAX_SPAN limits the number of decimal places that two addends span together.
 #define MAX_SPAN (4 * MAX_DIGITS)
 
 static const struct node zero = {.kind = NUMBER};
 
-// digit is that of 10^place.
+// digit returns the coefficient of 10^place.
 static u32 digit(const struct node *n, i32 place) {
-  u32 i = (u32)(n->exp - 1 - place); // beyond both ends it is large
+  u32 i = (u32)(n->exp - 1 - place); // at least n->len if place is out of range
   return i < n->len ? n->text[i] - '0' : 0;
 }
 
@@ -34,7 +34,7 @@ static struct node *add(const struct node *a, const struct node *b, i32 sign) {
     fail("numbers are too far apart to be added");
     return NULL;
   }
-  // What is taken away has to be the smaller one.
+  // Always subtract the smaller magnitude.
   int minus = a->negative != negative;
   int swap = minus && (a->exp != b->exp ? a->exp < b->exp : compare(a->text, a->len, b->text, b->len) < 0);
   const struct node *more = swap ? b : a, *less = swap ? a : b;
@@ -58,7 +58,7 @@ static struct node *add(const struct node *a, const struct node *b, i32 sign) {
   return sum;
 }
 
-// sum_changes returns what came of the number o when two sides have made a and b of it: o + (a - o) + (b - o).
+// sum_changes applies both sides' changes to the ancestor o: o + (a - o) + (b - o).
 static struct node *sum_changes(const struct node *o, const struct node *a, const struct node *b) {
   struct node *sum = add(a, b, 1);
   if (sum) sum = add(sum, o, -1);

@@ -1,4 +1,4 @@
-// json.h: JSON in, sorted lists of keys, canonical JSON out.
+// json.h parses JSON into trees with sorted keys, and writes canonical JSON.
 #ifndef JSON_H
 #define JSON_H
 
@@ -42,8 +42,7 @@ static struct node *merge_lists(struct node *a, struct node *b) {
   return head;
 }
 
-// sort is a stable merge sort by key. It takes the runs that are sorted already as they are: lists that were
-// merged before cost one pass.
+// sort is a stable natural merge sort by key. An already sorted list takes one pass.
 static struct node *sort(struct node *list) {
   struct node *bins[32]; // bins[i] holds 2^i runs
   u32 used = 0;
@@ -80,8 +79,8 @@ static i32 compare_numbers(const struct node *a, const struct node *b) {
   return compare(a->text, a->len, b->text, b->len) * sa;
 }
 
-// is_count tells whether a number is an integer from 0 to 2^53-1, however it is spelled: what every reader of JSON holds
-// exactly.
+// is_count reports whether a number is an integer from 0 to 2^53-1, the range that all JSON parsers
+// represent exactly.
 static int is_count(const struct node *n) {
   static const u8 most[] = "9007199254740991";
   if (n->kind != NUMBER || n->negative || n->exp < (i32)n->len) return 0;
@@ -143,7 +142,8 @@ static struct node *read_number(struct reader *r, int is_member) {
     while (is_digit(r)) r->at++;
     to = r->at;
   }
-  // The digits, without zeros in front, are digits..to; the point stands exp places after their beginning.
+  // The significant digits are digits..to, and the decimal point follows the first exp of
+  // them.
   i64 exp = to - digits;
   if (skip(r, '.')) {
     if (!is_digit(r)) return bad(r, "a digit is missing");
@@ -210,7 +210,7 @@ static u8 *put_rune(u8 *to, u32 c) {
   return to;
 }
 
-// read_escape decodes what follows a backslash, to where there is always room: an escape is longer than its text.
+// read_escape decodes an escape in place. The result is always shorter than the escape.
 static u8 *read_escape(struct reader *r, u8 *to) {
   u8 c = r->at < r->end ? *r->at++ : 0;
   switch (c) {

@@ -1,4 +1,4 @@
-// memory.h: one heap, one place for what went wrong, and texts as ranges of bytes.
+// memory.h provides the heap, the error state and functions on byte strings.
 #ifndef MEMORY_H
 #define MEMORY_H
 
@@ -9,13 +9,13 @@ typedef unsigned long long u64;
 typedef long long i64;
 
 #define NULL ((void *)0)
-#define NOINLINE __attribute__((noinline)) // what runs seldom is not worth its size twice
+#define NOINLINE __attribute__((noinline)) // keeps rarely used code from being duplicated
 #define EXPORT(name) __attribute__((export_name(name), used))
 
-// --- Memory: one heap that only grows, empty again at each request but for a configuration. ---
+// --- A bump allocator. Each request resets it, keeping only the configuration. ---
 
 #define PAGE 65536u
-#define SLACK 8u // load may read this far beyond what it is asked for
+#define SLACK 8u // load may read this many bytes past the end
 
 extern u8 __heap_base;
 
@@ -33,12 +33,12 @@ static void fail(const char *why) {
   }
 }
 
-// grow makes room for n bytes that are not free.
+// grow extends the heap so that n bytes are free.
 static NOINLINE int grow(u32 n) {
   u32 at = (u32)top;
   u32 missing = n - (limit - at);
   u32 pages = missing / PAGE + (missing % PAGE != 0);
-  // At least a quarter more, so that a growing output does not ask for each page.
+  // Grow by at least a quarter to amortize the calls.
   u32 more = limit / PAGE / 4;
   if (more > pages && __builtin_wasm_memory_grow(0, more) != (u32)-1) {
     limit += more * PAGE;
@@ -69,8 +69,7 @@ static void *alloc(u32 n) {
 
 static void copy(u8 *to, const u8 *from, u32 n) { __builtin_memcpy(to, from, n); }
 
-// The store may stop a module at each turn of a loop, which takes far longer than the turn: texts are gone through
-// in words of 8 bytes.
+// Each loop iteration pays for a fuel check, so strings are processed 8 bytes at a time.
 
 static u64 load(const u8 *p) {
   u64 word;
@@ -78,7 +77,7 @@ static u64 load(const u8 *p) {
   return word;
 }
 
-// compare orders bytes; of two of which one begins with the other, the longer is greater.
+// compare orders byte strings lexicographically.
 static i32 compare(const u8 *a, u32 an, const u8 *b, u32 bn) {
   u32 n = an < bn ? an : bn;
   while (n >= 8) {
@@ -96,7 +95,7 @@ static i32 compare(const u8 *a, u32 an, const u8 *b, u32 bn) {
   return an < bn ? -1 : an > bn;
 }
 
-#define EACH 0x0101010101010101ull // times a byte: a word of it
+#define EACH 0x0101010101010101ull // multiplying a byte by EACH repeats it in a word
 #define HIGH 0x8080808080808080ull
 
 // marks sets the high bits of the bytes of a word that a JSON string must escape. Only the lowest mark is exact. (Warren,

@@ -1,8 +1,8 @@
-// plugin.h is all that a ready-made resolver needs beside its rule: memory, the frames of the resolver ABI,
-// JSON in and canonical JSON out. A plugin includes it once, defines merge() and is complete.
+// plugin.h is the runtime of the built-in resolvers: memory, ABI frames and JSON. A plugin includes
+// it once and defines merge().
 //
-// Nothing here traps. Whatever goes wrong calls fail(), of which the first message counts; everybody then returns
-// early, and the answer is an error (status 3), upon which the store keeps the siblings as they are.
+// This code never traps. Errors call fail(), which keeps the first message, and callers return
+// early. The response is then an error (status 3), and the store keeps the siblings.
 #ifndef PLUGIN_H
 #define PLUGIN_H
 
@@ -61,7 +61,7 @@ static u8 *take_bytes(struct frame *f, u32 *len) {
 
 #define JSON "application/json"
 
-// text_length is that of a text that ends with a zero byte.
+// text_length is strlen.
 static NOINLINE u32 text_length(const char *text) {
   u32 n = 0;
   while (text[n]) n++;
@@ -104,7 +104,7 @@ static u64 respond(const struct node *value) {
   return end(response);
 }
 
-// failure is the answer when something is wrong. It always has room: it takes the place of the request.
+// failure returns the error response. It overwrites the request, so it cannot run out of memory.
 static u64 failure(u8 *request) {
   const char *why = wrong;
   wrong = NULL;
@@ -127,11 +127,12 @@ static u64 failure(u8 *request) {
   return end(at);
 }
 
-// merge is the plugin's rule: it answers n siblings, n > 0, with begin(), puts and end(), or calls fail(). Deletes are among them
-// if the plugin wants them.
+// merge is defined by the plugin. It merges n > 0 siblings, including deletes if the plugin accepts
+// them, and either writes a response between begin() and end() or calls fail().
 static u64 merge(struct sibling *siblings, u32 n);
 
-// ancestor is what the writers of both siblings had seen, or NULL: if newborn, there was nothing, else it is not known.
+// ancestor is the common ancestor, or NULL. NULL means that the key had no value if newborn is set,
+// and otherwise that the ancestor is unknown.
 static struct sibling *ancestor;
 static int newborn;
 
@@ -186,7 +187,7 @@ EXPORT("dynamo_resolve_v1") u64 dynamo_resolve_v1(u8 *request, u32 size) {
   return wrong ? failure(request) : response;
 }
 
-// --- What most plugins do. ---
+// --- Helpers for plugins. ---
 
 // parse reads the value of a sibling, which must be of one kind or ANY; what names it in a message.
 static NOINLINE struct node *parse(struct sibling *s, enum kind kind, const char *what) {
@@ -204,19 +205,19 @@ static NOINLINE struct node *parse(struct sibling *s, enum kind kind, const char
   return n;
 }
 
-// refuse blames the value of a sibling as a whole.
+// refuse fails with an error about a sibling's whole value.
 static NOINLINE struct node *refuse(struct sibling *s, const char *why) {
   struct reader r = {s->value, s->value, s->value, 0, (i32)s->index};
   return bad(&r, why);
 }
 
-// same_value says that a sibling is the ancestor, unchanged.
+// same_value reports whether a sibling equals the ancestor.
 static int same_value(const struct sibling *s) {
   if (s->flags & DELETED) return 0;
   return compare(s->value, s->len, ancestor->value, ancestor->len) == 0 && compare(s->type, s->type_len, ancestor->type, ancestor->type_len) == 0;
 }
 
-// take_other answers with the one of two siblings that was changed, as it is, if the other one was not; else 0.
+// take_other responds with the changed sibling if only one of the two changed, or else returns 0.
 static u64 take_other(struct sibling *s, u32 n) {
   if (!ancestor || n != 2 || (!same_value(&s[0]) && !same_value(&s[1]))) return 0;
   const struct sibling *changed = &s[same_value(&s[0])];
@@ -226,7 +227,7 @@ static u64 take_other(struct sibling *s, u32 n) {
   return end(response);
 }
 
-// parse_ancestor is parse of the ancestor. One that cannot be used is none: the siblings are merged without it.
+// parse_ancestor parses the ancestor. An invalid ancestor is treated as unknown.
 static struct node *parse_ancestor(enum kind kind) {
   if (!ancestor) return NULL;
   struct node *n = parse(ancestor, kind, "");
@@ -246,7 +247,7 @@ static struct node *new_key(u8 *text, u32 len) {
 // KEY initializes the key of a member with a string literal.
 #define KEY(literal) .key = (u8 *)(literal), .key_len = sizeof(literal) - 1
 
-// append adds a list to the end of another, of which tail is the end, and returns the new end.
+// append links list at tail and returns the new tail.
 static struct node **append(struct node **tail, struct node *list) {
   *tail = list;
   while (*tail) tail = &(*tail)->next;

@@ -1,6 +1,5 @@
-// Command seal finishes compiled plugins: it puts their samples into the modules, on which the store tests the merge
-// laws, and with -sums records the SHA-256 of all sources and modules, so that a source which was changed and not
-// compiled shows on machines without the compiler too.
+// Command seal embeds the law check samples in compiled plugins. With -sums it also records the
+// SHA-256 of all sources and modules, so that stale modules can be detected without a C compiler.
 //
 //	seal [-sums] PLUGINS MODULES
 package main
@@ -19,7 +18,7 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// sumsFile lists what sums returns, in the directory of the plugins.
+// sumsFile is the name of the checksum file in the plugins directory.
 const sumsFile = "SHA256SUMS"
 
 func main() {

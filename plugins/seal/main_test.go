@@ -8,8 +8,8 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// TestModulesAreOfTheirSources: whoever changes a source, a sample or a module runs make plugins.
-func TestModulesAreOfTheirSources(t *testing.T) {
+// If this test fails, run "make plugins".
+func TestChecksumsAreCurrent(t *testing.T) {
 	want, err := os.ReadFile("../" + sumsFile)
 	if err != nil {
 		t.Fatal(err)

@@ -1,12 +1,12 @@
-// cart: {"items":{SKU:quantity}}, each SKU with its largest quantity. It is the rule of examples/cart-merge;
-// README.md names the SKUs that the two spell differently. With the common ancestor, what both sides have changed of a
-// quantity is added up, and what one side has taken out stays out.
+// cart merges {"items":{SKU:quantity}}. With an ancestor, it adds up both sides' changes to a
+// quantity and keeps removals. Without one, it keeps the largest quantity of each SKU. It matches
+// examples/cart-merge, except for the encoding of some SKUs; see README.md.
 #include "../lib/fields.h"
 #include "../lib/update.h"
 
 #define SHAPE "not a cart, {\"items\":{SKU:quantity}}"
 
-// items returns the member of a cart that has them, NULL if it is none.
+// items returns the "items" member, or NULL if the value is not a cart.
 static struct node *items(struct sibling *s, struct node *cart) {
   if (!cart) return NULL;
   struct node *m = member(cart, "items");

@@ -1,6 +1,6 @@
-// json-union: objects are merged field by field, at every depth, and the arrays in them are sets: the result holds each element of
-// any of them once, sorted by the bytes of its canonical text. Elements are merged with nothing. Where anything else meets,
-// the greater value stands, as in json-merge.
+// json-union merges objects field by field, at every depth, and treats arrays as sets. A merged
+// array is the union of the elements, sorted by canonical text; the elements themselves are not
+// merged. Of any other two values it keeps the greater, as json-merge does.
 #define ROOT OBJECT
 #define WHAT "not an object"
 #define RULE LISTS

@@ -1,5 +1,5 @@
-// lww: the last write wins, deletes included. The sibling with the largest time is taken as it is; of equally new
-// ones a value beats a delete, then the greater bytes win, then the greater content type.
+// lww selects the newest sibling, which may be a delete. On a tie, a value beats a delete, then the
+// greater bytes win, then the greater content type.
 #include "../lib/plugin.h"
 
 // Its presence asks the store for concurrent deletes; it is never called.

@@ -1,8 +1,8 @@
-// or-set: {"adds":{element:[tag]},"removes":[tag]}, a set from which elements can be removed and to which they can be
-// added again. Each add invents a tag, a remove names the tags it has seen: an add that the remover had not seen stays.
-// Tags that were removed disappear from adds, and elements without a tag too: what is in the set are the keys of adds.
-// (Shapiro et al., "A comprehensive study of Convergent and Commutative Replicated Data Types", 2011, specification 15,
-// with the removed tags kept in one list.)
+// or-set is an observed-remove set: {"adds":{element:[tag]},"removes":[tag]}. Each add creates a
+// tag and a remove lists the tags that it has seen, so a concurrent add survives. Removed tags and
+// elements without tags are dropped, so the keys of adds are the members of the set. (Shapiro et
+// al., "A comprehensive study of Convergent and Commutative Replicated Data Types", 2011,
+// specification 15, with the removed tags kept in one list.)
 #include "../lib/update.h"
 
 IGNORES_ANCESTOR
