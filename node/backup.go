@@ -19,6 +19,7 @@ func (n *Node) openBackup() error {
 		Merger:     n.merger,
 		Throttle:   n.repairer.Throttle(),
 		Recovering: n.Unsure,
+		Unfetched:  n.repairer.Unfetched,
 		Ready:      n.readiness,
 		ReclaimMs:  n.clock.ReclaimMs,
 		ClusterNow: n.clock.Now,

@@ -218,7 +218,7 @@ func (r *quorumRead) hasObject(hash causal.Hash) bool {
 
 func (r *quorumRead) useBare() bool { return !r.differ && !r.bare.IsZero() }
 
-var errRecovering = errors.New("recovering after an unclean shutdown; its answer does not count toward the quorum yet")
+var errRecovering = errors.New("recovering after an unclean shutdown or with a new disk; its answer does not count toward the quorum yet")
 
 // countReplies acknowledges the replies whose objects are here, and requests the missing objects.
 func (r *quorumRead) countReplies() {

@@ -109,13 +109,14 @@ func (c *Coordinator) placements(p plan) []placement {
 }
 
 // checkCoverage reports whether R replicas of every owner set have replied. If not, it returns a
-// partition that lacks replies, and the counts.
+// partition that lacks replies, and the counts. As in a read, a recovering replica does not count:
+// it may have lost keys that no other reply lists.
 func checkCoverage(all []placement, answered map[string]*memberKeys) (partition ring.Partition, need, have int, ok bool) {
 	for _, at := range all {
 		for _, set := range at.sets {
 			n := 0
 			for _, id := range set.nodes {
-				if answered[id] != nil {
+				if a := answered[id]; a != nil && !a.recovering {
 					n++
 				}
 			}
@@ -159,6 +160,9 @@ func (c *Coordinator) scanKeys(ctx context.Context, p plan, s scanRequest) (scan
 			if a.err != nil {
 				failures = append(failures, quorum.Failure{Node: a.node, Err: a.err})
 				continue
+			}
+			if a.recovering {
+				failures = append(failures, quorum.Failure{Node: a.node, Err: errRecovering})
 			}
 			answered[a.node] = a
 			_, _, _, covered = checkCoverage(all, answered)

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dynamo/node/causal"
@@ -58,6 +59,15 @@ func (s *Service) checkComplete(m *wire.BackupRead) error {
 		return fail(problem.NotReady, "recovering after an unclean shutdown or with a new disk")
 	case !sound:
 		return fail(problem.NotReady, "rebuilding its hash tree")
+	}
+	// Recovery stops waiting for unreachable members, but one of them may have the only other copy
+	// of a write that this node's previous disk acknowledged.
+	if v.ChangedDisk(s.Self) && uint64(m.Partition) < uint64(v.Ring.Q()) {
+		for _, id := range s.Unfetched() {
+			if slices.Contains(v.Owners(m.Partition, ks), id) {
+				return fail(problem.NotReady, "its new disk has not been filled from node %s yet", id)
+			}
+		}
 	}
 	return nil
 }

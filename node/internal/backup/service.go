@@ -49,6 +49,8 @@ type Service struct {
 	Throttle  *repair.Throttle
 	// Recovering reports whether this node may lack writes that it has acknowledged.
 	Recovering func() bool
+	// Unfetched lists the members whose data this node has not fetched since it started empty.
+	Unfetched func() []string
 	// Ready returns an error while this node cannot coordinate requests.
 	Ready      func() error
 	ClusterNow func() time.Time

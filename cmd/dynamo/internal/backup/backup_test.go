@@ -18,6 +18,7 @@ import (
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/internal/storage"
 	"dynamo/node/causal"
+	"dynamo/node/coordinator"
 	"dynamo/node/ring"
 	"dynamo/node/sim"
 	"dynamo/node/wire"
@@ -351,5 +352,53 @@ func TestBackupNeedsOldOwnersDuringMove(t *testing.T) {
 		other.CreateKeyspace("ks", "lww") // the restore changes its N
 		other.restore(RestoreOptions{})
 		other.Expect("ks", want)
+	})
+}
+
+// hideWrite stores a key on n2 and n3, then stops n3 and gives n2 an empty disk. The running nodes
+// form a majority that lacks the key.
+func (f *fixture) hideWrite() {
+	ctx := f.t.Context()
+	f.Set("ks", "old", "value")
+	time.Sleep(10 * time.Second)
+	f.Must(f.Stop(ctx, "n1"))
+	r, err := http.NewRequestWithContext(ctx, "PUT", "http://n3/v1/kv/ks/new", strings.NewReader("value"))
+	f.Must(err)
+	resp, err := f.RoundTrip(r)
+	f.Must(err)
+	f.Must(resp.Body.Close())
+	if resp.StatusCode != http.StatusNoContent {
+		f.t.Fatalf("PUT: status %d", resp.StatusCode)
+	}
+	f.Must(f.Stop(ctx, "n3"))
+	f.Must(f.Stop(ctx, "n2"))
+	f.Wipe("n2")
+	f.Must(f.Start(ctx, "n1"))
+	f.Must(f.Boot(ctx, "n2"))
+}
+
+func TestListingDoesNotCountRecoveringReplica(t *testing.T) {
+	withFixture(t, "lww", func(t *testing.T, f *fixture) {
+		f.hideWrite()
+		time.Sleep(3 * time.Second)
+		_, err := f.Node("n1").Requests().List(t.Context(), coordinator.ListRequest{Keyspace: "ks", Limit: 100})
+		f.expectError(err, "n2: recovering")
+	})
+}
+
+func TestBackupDoesNotCountUnfilledDisk(t *testing.T) {
+	withFixture(t, "lww", func(t *testing.T, f *fixture) {
+		f.hideWrite()
+		time.Sleep(2 * time.Minute) // recovery times out
+		_, err := f.job().Backup(t.Context(), Options{})
+		f.expectError(err, "has not been filled from node n3")
+
+		f.Must(f.Start(t.Context(), "n3"))
+		time.Sleep(time.Minute)
+		f.Must(f.Stop(t.Context(), "n3"))
+		point := f.backup().Manifest.ID
+		f.Must(f.Start(t.Context(), "n3"))
+		time.Sleep(time.Minute)
+		f.expectPoint(point, f.Dump("ks"))
 	})
 }
