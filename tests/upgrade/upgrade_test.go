@@ -92,7 +92,8 @@ func testUnderLoad(t *testing.T, current, previous string) {
 	checks["activated"]()
 	for _, n := range c.Nodes {
 		for line := range strings.Lines(n.Output()) {
-			if strings.Contains(line, "level=ERROR") || strings.Contains(line, "cannot be read") || strings.Contains(line, "malformed") {
+			if strings.Contains(line, "level=ERROR") || strings.Contains(line, "cannot be read") ||
+				strings.Contains(line, "failed to read") || strings.Contains(line, "malformed") {
 				t.Errorf("%s logged: %s", n.ID, line)
 			}
 		}
