@@ -6,17 +6,17 @@ import (
 	"slices"
 )
 
-// nobody owns an orphan: a token whose owner left, or none had yet.
-const nobody = int32(-1)
+// noMember is the owner of an orphan: a token that is unassigned or whose owner has left.
+const noMember = int32(-1)
 
-// assignment is who owns which token while the history is folded. Members are
-// indices into the sorted record.
+// assignment tracks token ownership while the membership history is replayed. Members are indices
+// into the sorted record.
 type assignment struct {
 	record []Member
 	zone   []int32 // per member: number of its zone
 	live   []bool  // per member
 	count  []int   // per member: tokens held, or to be held at the end of the step
-	own    []int32 // per partition: who holds its token
+	own    []int32 // per partition: owner of its token
 	steps  uint64
 	search search
 }
@@ -27,7 +27,7 @@ func newAssignment(q int, record []Member) *assignment {
 		zone:   make([]int32, len(record)),
 		live:   make([]bool, len(record)),
 		count:  make([]int, len(record)),
-		own:    slices.Repeat([]int32{nobody}, q),
+		own:    slices.Repeat([]int32{noMember}, q),
 	}
 	zones := make(map[string]int32)
 	for i, m := range record {
@@ -42,8 +42,8 @@ func newAssignment(q int, record []Member) *assignment {
 	return a
 }
 
-// apply folds one step of the history. First it works out how many tokens each
-// member holds, then which.
+// apply applies one step of the history. It first computes each member's token count and then
+// places the tokens.
 func (a *assignment) apply(s step) error {
 	a.steps++
 	rnd := splitmix(a.steps)
@@ -64,41 +64,41 @@ func (a *assignment) apply(s step) error {
 	give := make([]int, len(a.record)) // tokens each member cedes to the newcomer
 	loads := a.loads(members)
 	for range a.orphans() {
-		i := loads.least()
+		i := loads.leastLoaded()
 		a.count[i]++
 		take[i]++
 	}
-	newcomer := nobody
+	newcomer := noMember
 	if len(s.joined) == 1 {
 		newcomer = int32(s.joined[0])
 		a.shed(loads, newcomer, take)
-		a.ask(loads, newcomer, give)
+		a.planSteals(loads, newcomer, give)
 	}
 	from := slices.Clone(a.own)
 	orphans := a.orphanPositions()
 	a.fill(orphans, take, &rnd)
-	if newcomer != nobody {
+	if newcomer != noMember {
 		a.steal(newcomer, give, &rnd)
 	}
 	a.search.improve(a, members, from, orphans, newcomer, &rnd)
 	return nil
 }
 
-// leave takes one member out; its tokens are orphans, or its replacement's.
+// leave removes a member. Its tokens go to its replacement, if any, or become orphans.
 func (a *assignment) leave(s step) {
-	heir := nobody
+	replacement := noMember
 	if len(s.joined) == 1 {
-		heir = int32(s.joined[0])
-		a.count[heir] = a.count[s.left]
+		replacement = int32(s.joined[0])
+		a.count[replacement] = a.count[s.left]
 	}
 	a.live[s.left] = false
 	a.count[s.left] = 0
 	for p, o := range a.own {
 		if o == int32(s.left) {
-			a.own[p] = heir
+			a.own[p] = replacement
 		}
 	}
-	a.search.rename(int32(s.left), heir)
+	a.search.rename(int32(s.left), replacement)
 }
 
 func (a *assignment) members() []int32 {
@@ -122,19 +122,19 @@ func (a *assignment) orphans() int {
 func (a *assignment) orphanPositions() []int32 {
 	var orphans []int32
 	for p, o := range a.own {
-		if o == nobody {
+		if o == noMember {
 			orphans = append(orphans, int32(p))
 		}
 	}
 	return orphans
 }
 
-// loads compares members by their excess: tokens held less tokens due by weight,
-// in units of 1/total tokens. It fits: 2^16 tokens, weights of 2^16 in sum 2^32.
+// loads compares members by their excess: tokens held minus their share by weight, in units of
+// 1/total tokens. With 2^16 tokens and a total weight of 2^32, this fits in an int64.
 type loads struct {
 	a       *assignment
 	members []int32
-	total   int64 // of all weights
+	total   int64 // sum of all weights
 }
 
 func (a *assignment) loads(members []int32) loads {
@@ -149,9 +149,9 @@ func (l loads) excess(i int32) int64 {
 	return int64(l.a.count[i])*l.total - int64(len(l.a.own))*int64(l.a.record[i].Weight)
 }
 
-// least is the member that is due a token most: one that has none, else the one
-// of the lowest excess; of equals the first in the record.
-func (l loads) least() int32 {
+// leastLoaded returns the member that gets the next token: a member without tokens, or else the one
+// with the lowest excess. Ties go to the first in the record.
+func (l loads) leastLoaded() int32 {
 	return slices.MinFunc(l.members, func(x, y int32) int {
 		if (l.a.count[x] == 0) != (l.a.count[y] == 0) {
 			return cmp.Compare(min(l.a.count[x], 1), min(l.a.count[y], 1))
@@ -160,24 +160,24 @@ func (l loads) least() int32 {
 	})
 }
 
-// most is the member other than the newcomer that can best spare a token, or
-// nobody: the last token of a member stays.
-func (l loads) most(newcomer int32) int32 {
-	best := nobody
+// mostLoaded returns the member with the highest excess, or noMember. It skips the newcomer and
+// members with only one token.
+func (l loads) mostLoaded(newcomer int32) int32 {
+	best := noMember
 	for _, i := range l.members {
-		if i != newcomer && l.a.count[i] > 1 && (best == nobody || l.excess(i) > l.excess(best)) {
+		if i != newcomer && l.a.count[i] > 1 && (best == noMember || l.excess(i) > l.excess(best)) {
 			best = i
 		}
 	}
 	return best
 }
 
-// shed makes orphans of what a replacement inherited beyond its share, evenly
-// spread over its tokens.
+// shed orphans the tokens that a replacement inherited beyond its share, choosing them at even
+// intervals.
 func (a *assignment) shed(l loads, newcomer int32, take []int) {
 	held, shed := a.count[newcomer], 0
 	for a.count[newcomer] > 1 {
-		i := l.least()
+		i := l.leastLoaded()
 		if i == newcomer || l.excess(newcomer)-l.excess(i) <= l.total {
 			break
 		}
@@ -195,18 +195,18 @@ func (a *assignment) shed(l loads, newcomer int32, take []int) {
 			continue
 		}
 		if (seen+1)*shed/held > seen*shed/held {
-			a.own[p] = nobody
+			a.own[p] = noMember
 		}
 		seen++
 	}
 }
 
-// ask works out how many tokens the newcomer takes from whom: one after the other
-// from the most overloaded, as long as that brings the two nearer to each other.
-func (a *assignment) ask(l loads, newcomer int32, give []int) {
+// planSteals computes how many tokens the newcomer takes from each member. It takes one at a time
+// from the most loaded member, for as long as that narrows the gap between the two.
+func (a *assignment) planSteals(l loads, newcomer int32, give []int) {
 	for {
-		i := l.most(newcomer)
-		if i == nobody {
+		i := l.mostLoaded(newcomer)
+		if i == noMember {
 			return
 		}
 		if a.count[newcomer] > 0 && l.excess(i)-l.excess(newcomer) <= l.total {
@@ -218,8 +218,8 @@ func (a *assignment) ask(l loads, newcomer int32, give []int) {
 	}
 }
 
-// steal chooses the newcomer's tokens: evenly spaced about the ring with some
-// jitter, each the nearest whose owner still has to give.
+// steal chooses the newcomer's tokens. For evenly spaced, jittered positions on the ring, it takes
+// the nearest token whose owner still has tokens to give.
 func (a *assignment) steal(newcomer int32, give []int, rnd *splitmix) {
 	left, q := 0, len(a.own)
 	for _, n := range give {
@@ -243,13 +243,12 @@ func (a *assignment) steal(newcomer int32, give []int, rnd *splitmix) {
 	}
 }
 
-// lookahead is how many candidates fill weighs for a token.
+// lookahead is the number of candidates that fill considers for a token.
 const lookahead = 64
 
-// fill hands the orphans out: take[i] of them to each member i. Each member's are
-// evenly spaced with jitter, so that rows of members follow each other in ever
-// different order, and out of the next candidates the first is chosen that has no
-// neighbour of its own or of its zone.
+// fill assigns take[i] orphans to each member i. A member's tokens are evenly spaced, with jitter
+// so that the order of members varies around the ring. Each token goes to the first upcoming
+// candidate with the lowest conflict score.
 func (a *assignment) fill(orphans []int32, take []int, rnd *splitmix) {
 	type turn struct {
 		time   uint64
@@ -265,12 +264,12 @@ func (a *assignment) fill(orphans []int32, take []int, rnd *splitmix) {
 		return cmp.Or(cmp.Compare(x.time, y.time), cmp.Compare(x.member, y.member))
 	})
 	for _, p := range orphans {
-		best, least := 0, 1<<30
+		best, minConflicts := 0, 1<<30
 		for c := range min(lookahead, len(turns)) {
-			if conflicts := a.conflicts(int(p), turns[c].member); conflicts < least {
-				best, least = c, conflicts
+			if conflicts := a.conflicts(int(p), turns[c].member); conflicts < minConflicts {
+				best, minConflicts = c, conflicts
 			}
-			if least == 0 {
+			if minConflicts == 0 {
 				break
 			}
 		}
@@ -280,14 +279,14 @@ func (a *assignment) fill(orphans []int32, take []int, rnd *splitmix) {
 	}
 }
 
-// conflicts weighs the neighbours of p that are of the member (8) or of its zone
-// (1), the nearer the more.
+// conflicts scores the neighbours of p that belong to member (8) or to its zone (1). Nearer
+// neighbours count more.
 func (a *assignment) conflicts(p int, member int32) int {
 	found, q := 0, len(a.own)
 	for d := 1; d < depth; d++ {
 		for _, o := range [2]int32{a.own[(p+d)&(q-1)], a.own[(p-d+q)&(q-1)]} {
 			switch {
-			case o == nobody:
+			case o == noMember:
 			case o == member:
 				found += 8 * (depth - d)
 			case a.zone[o] == a.zone[member]:
@@ -298,8 +297,8 @@ func (a *assignment) conflicts(p int, member int32) int {
 	return found
 }
 
-// splitmix is the generator SplitMix64 (Steele, Lea and Flood, 2014). It is
-// spelled out here because its numbers decide where data lives.
+// splitmix is the SplitMix64 generator (Steele, Lea and Flood, 2014). It is implemented here
+// because its output determines data placement and must never change.
 type splitmix uint64
 
 func (s *splitmix) next() uint64 {
@@ -310,5 +309,5 @@ func (s *splitmix) next() uint64 {
 	return z ^ z>>31
 }
 
-// below is a number from 0 to n-1, n < 2^32.
+// below returns a number in [0, n). n must be less than 2^32.
 func (s *splitmix) below(n int) int { return int(s.next() >> 32 * uint64(n) >> 32) }

@@ -1,6 +1,6 @@
-// Package ring decides where keys live: it hashes a key to one of Q equal
-// partitions, gives each partition's token to a member, and orders all members
-// for each partition into its preference list.
+// Package ring maps keys to nodes. It hashes a key to one of Q equal partitions, assigns each
+// partition's token to a member, and computes a preference list for each partition. Start reading
+// at [New] and [Ring.PreferenceList].
 //
 // The scheme is strategy 3 of the Dynamo paper (section 6.2): Q partitions of
 // equal size, Q/S tokens to each of S nodes, here in proportion to their
@@ -9,7 +9,7 @@
 // the record agree on every preference list. The record is folded event by event,
 // and each event moves as few tokens as it can.
 //
-// Everything here is integer arithmetic over values, without clock, randomness
-// or I/O; the same record gives the same ring on every machine. To change the
-// function is to move data, and a golden test says so.
+// The package uses only integer arithmetic, without clocks, external randomness or I/O, so a record
+// gives the same ring on every machine. Changing the algorithm would move data in existing
+// clusters; a golden test guards against that.
 package ring

@@ -6,13 +6,13 @@ import (
 	"math/bits"
 )
 
-// hashBuffer holds a length byte, a keyspace of up to 255 bytes and a key of up
-// to 1 KiB, which is hashed without leaving the stack.
+// hashBuffer is the size of Hash's stack buffer: a length byte, a keyspace name of up to 255 bytes
+// and a key of up to 1 KiB.
 const hashBuffer = 1 + 255 + 1024
 
-// Hash is the place of a key on the 64-bit ring: the first 8 bytes, big-endian,
-// of SHA-256 over one byte len(keyspace), keyspace and key. The length byte keeps
-// ("ab", "c") and ("a", "bc") apart; it holds for keyspaces of up to 255 bytes.
+// Hash returns the position of a key on the 64-bit ring: the first 8 bytes, big-endian, of SHA-256
+// over the byte len(keyspace), keyspace and key. The length byte distinguishes ("ab", "c") from
+// ("a", "bc") for keyspace names of up to 255 bytes.
 //
 // It does not allocate for keys of up to 1 KiB.
 func Hash(keyspace string, key []byte) uint64 {

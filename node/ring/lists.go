@@ -1,18 +1,17 @@
 package ring
 
-// preferenceLists computes the lists of all partitions: for each, where it begins
-// in the names. Equal lists share their place.
+// preferenceLists computes the preference lists of all partitions. list[p] is the offset of p's
+// list in names. Equal lists are stored once.
 //
-// The rounds of the walk have a closed form. Sort the nodes by where the walk
-// first meets them and number those of each zone 0, 1, ...: round r takes the
-// nodes numbered r, in the order met. And the order met from p is the order met
-// from p+1 with the owner of p moved to the front. So one pass backwards over the
-// ring, in time proportional to Q and the number of members, gives all lists.
+// The rounds of the walk have a closed form. Sort the nodes by first visit and number them 0, 1,
+// ... within each zone: round r takes the nodes numbered r, in visit order. The visit order from p
+// is the visit order from p+1 with the owner of p moved to the front. One backward pass over the
+// ring therefore gives all lists in O(Q * members) time.
 func preferenceLists(own []int32, record []Member, zone []int32, live int) (list []uint32, names []string) {
-	order := firstMet(own, len(record), live)
+	order := visitOrder(own, len(record), live)
 	list = make([]uint32, len(own))
-	known := make(map[string]uint32) // lists met before, as bytes
-	var members []int32              // all lists, one after the other
+	known := make(map[string]uint32) // offset by encoded list
+	var members []int32              // all lists, concatenated
 	ranks := newRanking(len(record), live)
 	key := make([]byte, 0, 4*live)
 	for p := len(own) - 1; p >= 0; p-- {
@@ -37,13 +36,13 @@ func preferenceLists(own []int32, record []Member, zone []int32, live int) (list
 	return list, names
 }
 
-// firstMet is the order in which a walk from the first partition meets the owners.
-func firstMet(own []int32, members, live int) []int32 {
+// visitOrder returns the owners in the order in which a walk from partition 0 first visits them.
+func visitOrder(own []int32, members, live int) []int32 {
 	order := make([]int32, 0, live)
-	met := make([]bool, members)
+	visited := make([]bool, members)
 	for _, o := range own {
-		if !met[o] {
-			met[o] = true
+		if !visited[o] {
+			visited[o] = true
 			order = append(order, o)
 		}
 	}
@@ -61,7 +60,7 @@ func moveToFront(order []int32, o int32) {
 	}
 }
 
-// ranking sorts nodes by their number within their zone, stably, by counting.
+// ranking is a stable counting sort of nodes by their number within their zone.
 type ranking struct {
 	inZone []int32 // per zone: nodes met so far
 	rank   []int32 // per position in the order

@@ -2,26 +2,24 @@ package ring
 
 import "slices"
 
-// Move is one replica of a partition that goes to a new holder.
+// Move is the transfer of one replica of a partition to another member.
 type Move struct {
 	Partition Partition
-	// From is the member that gives its replica up for this one. Where none is
-	// left to do so, because there were fewer replicas, it is the owner by
-	// the old ring, as the one to copy from; whether that one keeps its own
-	// replica, the new ring says.
+	// From is the member whose replica To takes over. If there is none because the number of
+	// replicas grows, From is the partition's owner in the old ring and only serves as the source.
+	// The new ring determines whether it keeps its replica.
 	From string
 	To   string
 }
 
-// Plan is what has to be copied between two rings, in order of partitions.
+// Plan lists the transfers between two rings, ordered by partition.
 type Plan struct {
 	Moves []Move
 }
 
-// Diff plans the way from one ring to another with n replicas of each partition before, and m after:
-// one move for each member that is among the first m of a partition in the new
-// ring and was not in the old. A replica that is given up without a successor is no
-// move. It panics when the rings differ in Q, which is fixed at the birth of a cluster.
+// Diff returns the transfers from the old ring with n replicas per partition to the new ring with
+// m: one move for each member that becomes a primary of a partition. Dropping a replica is not a
+// move. Diff panics if the rings differ in Q, which is fixed at bootstrap.
 func Diff(old, new *Ring, n, m int) Plan {
 	if old.Q() != new.Q() {
 		panic("ring: Diff of rings with different Q")
@@ -29,18 +27,18 @@ func Diff(old, new *Ring, n, m int) Plan {
 	var plan Plan
 	for p := range Partition(old.Q()) {
 		before, after := first(old.PreferenceList(p), n), first(new.PreferenceList(p), m)
-		givers := 0 // before[:givers] are dealt with
+		source := 0 // index of the next candidate in before
 		for _, to := range after {
 			if slices.Contains(before, to) {
 				continue
 			}
-			for givers < len(before) && slices.Contains(after, before[givers]) {
-				givers++
+			for source < len(before) && slices.Contains(after, before[source]) {
+				source++
 			}
 			from := old.Owner(p)
-			if givers < len(before) {
-				from = before[givers]
-				givers++
+			if source < len(before) {
+				from = before[source]
+				source++
 			}
 			plan.Moves = append(plan.Moves, Move{Partition: p, From: from, To: to})
 		}

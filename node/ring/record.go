@@ -18,48 +18,45 @@ const (
 // Errors of [New]. Callers branch on them with errors.Is; the message names the
 // member and the reason.
 var (
-	// ErrPartitions says that Q is not a power of two from MinPartitions to MaxPartitions.
+	// ErrPartitions means that Q is not a power of two from MinPartitions to MaxPartitions.
 	ErrPartitions = errors.New("ring: bad number of partitions")
-	// ErrNoMembers says that nobody in the record is a member any more.
+	// ErrNoMembers means that the record has no current member.
 	ErrNoMembers = errors.New("ring: no live members")
-	// ErrTooManyMembers says that at some point there were more members than tokens.
+	// ErrTooManyMembers means that at some point there were more members than tokens.
 	ErrTooManyMembers = errors.New("ring: more members than partitions")
-	// ErrMember says that one entry of the record cannot be.
+	// ErrMember means that an entry of the record is invalid.
 	ErrMember = errors.New("ring: bad member")
 )
 
-// Member is one entry of the membership record. Orders (Joined, Left) are
-// positions in the history of the cluster, shared by joins and leaves; they need
-// not be consecutive.
+// Member is one entry of the membership record. Joined and Left are sequence numbers in the
+// cluster's history. Joins and leaves share one sequence, which may have gaps.
 //
-// Events of equal order happen in order of ID, with one exception: a leave and a
-// join of equal order are a replacement, in which the newcomer takes over the
-// tokens of the one who left (the first leaver in order of ID is replaced by the
-// first newcomer, and so on).
+// Events with the same number are applied in ID order, except that a leave and a join with the same
+// number form a replacement: the new member takes over the old member's tokens. Several such leaves
+// and joins are paired in ID order.
 type Member struct {
-	// ID is the member's name, never empty. A name may come back after it left,
-	// as a further entry.
+	// ID is the member's name and is never empty. A member that rejoins gets another entry.
 	ID string
 	// Zone is the failure domain. Members without a zone share the zone "".
 	Zone string
 	// Weight is the share of tokens relative to other members, 1 to MaxWeight.
 	Weight int
-	// Joined is the order of the join, at least 1. All entries of the lowest order
-	// in the record are the birth of the cluster.
+	// Joined is the sequence number of the join, at least 1. The entries with the lowest number are
+	// the cluster's initial members.
 	Joined uint64
-	// Left is 0 for a member, otherwise the order of its departure, greater than
-	// Joined. Who departed stays in the record.
+	// Left is 0 for a current member. Otherwise it is the sequence number of the leave, which is
+	// greater than Joined. Former members stay in the record.
 	Left uint64
 }
 
-// step is one event of the history: birth (several join), a join, a leave, or a
-// replacement (one leaves, one joins). Members are indices into the sorted record.
+// step is one event of the history: the bootstrap (several joins), a join, a leave, or a
+// replacement (a leave and a join). Members are indices into the sorted record.
 type step struct {
-	left   int // -1: nobody leaves
+	left   int // -1 if no member leaves
 	joined []int
 }
 
-// sorted returns the record in its canonical order, checked.
+// sorted validates the record and returns a copy in canonical order.
 func sorted(q int, members []Member) ([]Member, error) {
 	if q < MinPartitions || q > MaxPartitions || q&(q-1) != 0 {
 		return nil, fmt.Errorf("%w: %d is not a power of two from %d to %d", ErrPartitions, q, MinPartitions, MaxPartitions)
@@ -102,7 +99,7 @@ func check(m Member) error {
 	return nil
 }
 
-// history cuts a sorted record into its steps.
+// history splits a sorted record into steps.
 func history(record []Member) []step {
 	type event struct {
 		order  uint64

@@ -10,24 +10,22 @@ type Partition uint32
 // history. It is immutable, and safe for concurrent use.
 type Ring struct {
 	shift  int
-	tokens map[string]int // of the live members
-	// The preference list of p is names[list[p]:][:len(tokens)]. Equal lists are
-	// held once: three nodes have six, whatever Q.
+	tokens map[string]int // token count by live member
+	// The preference list of p is names[list[p]:][:len(tokens)]. Equal lists are stored once, so
+	// three nodes need at most six lists for any Q.
 	list  []uint32
 	names []string
 }
 
-// New computes the ring of q partitions from the membership record, whatever the
-// order of the slice. The errors are ErrPartitions, ErrNoMembers,
-// ErrTooManyMembers and ErrMember.
+// New computes the ring of q partitions from the membership record, which may be in any order. The
+// errors are ErrPartitions, ErrNoMembers, ErrTooManyMembers and ErrMember.
 //
 // Every member gets at least one token and otherwise its share by weight. A join
 // takes the fewest tokens that balance needs, from the most overloaded members; a
 // leave hands the leaver's tokens to the least loaded; no other token moves.
 //
-// The time grows with q and with the number of events in the record: up to some
-// 15 ms for each event with 30 members and q = 4096. The memory is at most 16 bytes for each pair of
-// partition and live member.
+// The running time grows with q and the number of events: up to about 15 ms per event with 30
+// members and q = 4096. The ring uses at most 16 bytes per partition and live member.
 func New(q int, members []Member) (*Ring, error) {
 	record, err := sorted(q, members)
 	if err != nil {
@@ -59,7 +57,7 @@ func (r *Ring) Partition(hash uint64) Partition { return Partition(hash >> r.shi
 // list. p must be less than Q.
 func (r *Ring) Owner(p Partition) string { return r.names[r.list[p]] }
 
-// Tokens is the number of tokens that a member holds; 0 for others.
+// Tokens returns the number of tokens that id holds, or 0 if it is not a member.
 func (r *Ring) Tokens(id string) int { return r.tokens[id] }
 
 // PreferenceList returns all members in the order in which they are asked for
@@ -67,10 +65,9 @@ func (r *Ring) Tokens(id string) int { return r.tokens[id] }
 // fallbacks. p must be less than Q. The slice is shared and must not be modified;
 // the call does not allocate.
 //
-// The order is the walk clockwise from p over the token owners, each node once, in
-// rounds: a round takes at most one node of each zone, and the next begins when no
-// zone is left for this one. So the first N span as many zones as N nodes can
-// (Dynamo paper, sections 4.3 and 4.6).
+// The list comes from a clockwise walk over the token owners, starting at p. The walk proceeds in
+// rounds, each of which takes one unlisted node from every zone that still has one. The first N
+// nodes therefore span as many zones as possible (Dynamo paper, sections 4.3 and 4.6).
 func (r *Ring) PreferenceList(p Partition) []string {
 	from, to := int(r.list[p]), int(r.list[p])+len(r.tokens)
 	return r.names[from:to:to]

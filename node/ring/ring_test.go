@@ -172,7 +172,7 @@ func TestPreferenceLists(t *testing.T) {
 			}
 		}
 		if r.Tokens("stranger") != 0 || r.Replicas("stranger", 3) != 0 || r.Replicas(record[0].ID, 0) != 0 {
-			t.Fatal("a stranger, or nobody of none, has partitions")
+			t.Fatal("Replicas is not 0 for a non-member or for n = 0")
 		}
 	})
 }

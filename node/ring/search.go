@@ -3,19 +3,19 @@ package ring
 import "slices"
 
 const (
-	// depth is how many places of the preference lists are balanced: replication
-	// 2 and 3. With more replicas the balance follows, less exactly.
+	// depth is the number of leading preference list positions that are balanced. It covers N = 2
+	// and 3; larger N are balanced only approximately.
 	depth = 3
-	// maxWalk ends walks to a rare zone; beyond, the search is blind. It bounds
-	// time, not the lists.
+	// maxWalk limits how far the search walks to find a rare zone. It bounds the search time and
+	// does not truncate the final preference lists.
 	maxWalk = 64
-	// The search ends after budget steps of walks, or after so many trials in vain:
-	// idle, or fewer where there are few possible swaps.
-	budget = 1 << 19
-	idle   = 1 << 11
-	// unit is the cost of one replica out of balance; pairCost that of a pair of
-	// first and second that is too frequent, longCost that of a longer walk
-	// (neighbours of one owner or zone), moveCost that of a replica moved.
+	// The search ends after budget walk steps, or after maxFailedSwaps consecutive attempts without
+	// improvement (fewer if few swaps are possible).
+	budget         = 1 << 19
+	maxFailedSwaps = 1 << 11
+	// unit is the cost of an imbalance of one replica. pairCost penalizes frequent pairs of first
+	// and second node, longCost longer walks (adjacent tokens of one owner or zone), and moveCost
+	// each moved replica.
 	unit     = 1 << 10
 	pairCost = unit
 	longCost = unit / 2
@@ -24,28 +24,27 @@ const (
 	maxPairs = 256
 )
 
-// search improves the placement of tokens by swaps that change neither the number
-// of tokens of any member nor the number of tokens that the step moves: local
-// search, taking what makes the whole better.
+// search is a greedy local search that improves token placement. Its swaps change neither a
+// member's token count nor the number of tokens that the step moves.
 //
-// What is good: replica counts in proportion to weights (the sum of squares over
-// weights is least when they are, and it finds the nearest possible where zones
-// forbid proportion), many different seconds for each first (they take over when
-// it is away), short walks, and few replicas moved.
+// The cost function favours replica counts proportional to weights, short walks, few moved
+// replicas, and many different second nodes for each first node, since they take its load when it
+// is down. Imbalance is the sum of count^2/weight, which is minimal for proportional counts and
+// gives the closest fit where zones rule those out.
 type search struct {
-	// Per partition: the first depth of its list (nobody beyond), where its walk
-	// ended, and the list before the step.
+	// Per partition: the first depth entries of its list (padded with noMember), the distance at
+	// which its walk ended, and the entries before the step.
 	top  [][depth]int32
 	end  []int32
 	base [][depth]int32
 
-	need     [depth]int // nodes that the top has of each round
-	limit    int        // of a walk
+	need     [depth]int // per round: number of nodes it contributes to top
+	limit    int        // maximum walk length
 	replicas [depth][]int64
-	price    []int64 // per member: unit over its relative weight
-	pairs    []int64 // first and second, by slot; empty when there are too many
-	slot     []int32 // per member: its place among the live
-	lives    int32
+	price    []int64 // per member: unit divided by its relative weight
+	pairs    []int64 // counts of (first, second) by slot; nil above maxPairs members
+	slot     []int32 // per member: index among the live members
+	numLive  int32
 	work     int
 
 	generation uint64
@@ -78,14 +77,14 @@ func newSearch(q, members int) search {
 	return s
 }
 
-func empty() [depth]int32 { return [depth]int32{nobody, nobody, nobody} }
+func empty() [depth]int32 { return [depth]int32{noMember, noMember, noMember} }
 
-// rename makes an heir the holder of all replicas of one who left.
-func (s *search) rename(left, heir int32) {
+// rename reassigns the replicas of a departed member to its replacement.
+func (s *search) rename(left, replacement int32) {
 	for p := range s.top {
 		for n, i := range s.top[p] {
 			if i == left {
-				s.top[p][n] = heir
+				s.top[p][n] = replacement
 			}
 		}
 	}
@@ -102,7 +101,7 @@ func (s *search) improve(a *assignment, members, from, orphans []int32, newcomer
 	byOwner := make([][]int32, len(a.record)) // positions by owner before the step
 	if len(stolen) > 0 {
 		for p, o := range from {
-			if o != nobody {
+			if o != noMember {
 				byOwner[o] = append(byOwner[o], int32(p))
 			}
 		}
@@ -111,12 +110,12 @@ func (s *search) improve(a *assignment, members, from, orphans []int32, newcomer
 	for _, p := range stolen {
 		swaps += len(byOwner[from[p]]) - 1
 	}
-	for vain := 0; vain < min(idle, 2*swaps) && s.work < budget; vain++ {
+	for failed := 0; failed < min(maxFailedSwaps, 2*swaps) && s.work < budget; failed++ {
 		pick := rnd.below(len(stolen) + len(orphans))
 		if pick >= len(stolen) {
 			i, j := orphans[pick-len(stolen)], orphans[rnd.below(len(orphans))]
 			if a.own[i] != a.own[j] && s.try(a, i, j) {
-				vain = 0
+				failed = 0
 			}
 			continue
 		}
@@ -124,7 +123,7 @@ func (s *search) improve(a *assignment, members, from, orphans []int32, newcomer
 		kept := byOwner[from[i]]
 		j := kept[rnd.below(len(kept))]
 		if a.own[j] != newcomer && s.try(a, i, j) {
-			stolen[pick], vain = j, 0
+			stolen[pick], failed = j, 0
 		}
 	}
 }
@@ -133,7 +132,7 @@ func (s *search) improve(a *assignment, members, from, orphans []int32, newcomer
 func (s *search) stolen(a *assignment, from []int32, newcomer int32) []int32 {
 	var stolen []int32
 	for p, o := range a.own {
-		if o == newcomer && from[p] != newcomer && from[p] != nobody {
+		if o == newcomer && from[p] != newcomer && from[p] != noMember {
 			stolen = append(stolen, int32(p))
 		}
 	}
@@ -162,7 +161,7 @@ func (s *search) begin(a *assignment, members []int32) {
 	for n := range s.replicas {
 		clear(s.replicas[n])
 	}
-	s.lives, s.pairs = int32(len(members)), nil
+	s.numLive, s.pairs = int32(len(members)), nil
 	if len(members) <= maxPairs {
 		s.pairs = make([]int64, len(members)*len(members))
 	}
@@ -212,32 +211,32 @@ func (s *search) walk(a *assignment, p int32) {
 	s.top[p], s.end[p] = top, d
 }
 
-// add counts the top of p in (1) or out (-1), and returns what that costs.
+// add adds top[p] to the counts (sign 1) or removes it (-1), and returns the change in cost.
 func (s *search) add(p int32, sign int64) int64 {
 	cost := sign * longCost * int64(s.end[p])
-	if first, second := s.top[p][0], s.top[p][1]; second != nobody && s.pairs != nil {
-		n := &s.pairs[s.slot[first]*s.lives+s.slot[second]]
+	if first, second := s.top[p][0], s.top[p][1]; second != noMember && s.pairs != nil {
+		n := &s.pairs[s.slot[first]*s.numLive+s.slot[second]]
 		cost += pairCost * (2*sign**n + 1)
 		*n += sign
 	}
 	for place, i := range s.top[p] {
-		if i == nobody {
+		if i == noMember {
 			continue
 		}
 		for n := max(1, place); n < depth; n++ { // n+1 replicas
 			cost += s.price[i] * (2*sign*s.replicas[n][i] + 1)
 			s.replicas[n][i] += sign
 		}
-		if base := s.base[p]; base[0] != nobody && !slices.Contains(base[:], i) {
+		if base := s.base[p]; base[0] != noMember && !slices.Contains(base[:], i) {
 			cost += sign * moveCost
 		}
 	}
 	return cost
 }
 
-// try swaps the owners of two tokens and takes that back unless it is better. Only
-// walks that pass one of the two are affected; they begin in a row before it, for
-// a walk never ends before one that begins earlier.
+// try swaps the owners of two tokens and reverts the swap unless it lowers the cost. Only walks
+// that pass either token are affected. They start in a contiguous range before the token, because a
+// walk never ends before one that starts earlier.
 func (s *search) try(a *assignment, i, j int32) bool {
 	s.undo = s.undo[:0]
 	s.generation++
