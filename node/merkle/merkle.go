@@ -1,10 +1,10 @@
-// Package merkle is the hash tree by which two replicas find what differs between their copies of a
-// partition without sending them (Dynamo paper, section 4.7).
+// Package merkle implements the hash tree that two replicas compare to find the differing keys of a
+// partition without transferring the data (Dynamo paper, section 4.7).
 //
-// A tree has three levels of fixed shape: the root, 64 branches, and 64 leaves below each. A key hangs
-// under the leaf that its hash says, so that both sides put it in the same place whatever else they
-// hold. A digest is a sum over the keys below it: a change subtracts the old and adds the new, at a
-// cost that does not depend on how many keys there are, and in any order.
+// A [Tree] has a fixed shape: a root, 64 branches, and 64 leaves per branch. A key's hash selects
+// its leaf, so replicas agree on its position regardless of their other keys. A [Digest] is a sum
+// over the keys of a subtree. An update subtracts the old item and adds the new one, so updates
+// commute and take constant time.
 package merkle
 
 import (
@@ -15,7 +15,7 @@ import (
 	"dynamo/node/causal"
 )
 
-// The shape of every tree. It is part of the protocol: both sides must have the same.
+// The shape of a tree is part of the protocol and must be the same on all nodes.
 const (
 	// Branches is the number of children of the root, Leaves that of a branch.
 	Branches = 64
@@ -27,8 +27,8 @@ const (
 // Position is the number of a leaf, below [Positions].
 type Position uint16
 
-// PositionOf returns the leaf of a key. It must not agree with the hash that chooses the partition,
-// or all keys of a partition would share a few leaves.
+// PositionOf returns the leaf of a key. Its hash must be independent of the partitioning hash, or
+// all keys of a partition would share a few leaves.
 func PositionOf(key []byte) Position {
 	const (
 		offset = 14695981039346656037
@@ -51,15 +51,15 @@ func (p Position) Branch() int { return int(p) / Leaves }
 // DigestBytes is the size of an encoded digest.
 const DigestBytes = 16 + 8
 
-// Digest sums up the keys below one place of a tree: how many there are, and the exclusive or of their
-// items. The zero value is no keys. Two equal digests mean equal keys with equal objects, but for a
-// chance of 2^-128, or somebody who writes values to that end into his own keyspace.
+// Digest summarizes the keys of a subtree as their count and the XOR of their items. The zero value
+// is the empty set. Equal digests imply equal keys and objects, with an accidental collision
+// probability of 2^-128. A writer can construct collisions within its own keyspace.
 type Digest struct {
 	Sum   [16]byte
 	Count uint64
 }
 
-// Item is the digest of one key with the object of the given hash; no key for the zero hash.
+// Item returns the digest of one key and its object hash. A zero hash gives the empty digest.
 func Item(key []byte, object causal.Hash) Digest {
 	if object == (causal.Hash{}) {
 		return Digest{}
@@ -72,7 +72,7 @@ func Item(key []byte, object causal.Hash) Digest {
 	return Digest{Sum: [16]byte(sum[:16]), Count: 1}
 }
 
-// Add returns the digest of the keys of both, which have none in common.
+// Add returns the digest of the union of two disjoint key sets.
 func (d Digest) Add(e Digest) Digest { return d.mix(e, d.Count+e.Count) }
 
 // Sub returns the digest of the keys of d without those of e.
@@ -95,10 +95,10 @@ func (d Digest) AppendTo(dst []byte) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, d.Sum[:]...), d.Count)
 }
 
-// ErrDigest says that bytes are no digest.
+// ErrDigest means that an encoded digest has the wrong length.
 var ErrDigest = errors.New("merkle: a digest has 24 bytes")
 
-// DecodeDigest is the inverse of AppendTo, for any bytes.
+// DecodeDigest is the inverse of AppendTo. It is safe on untrusted input.
 func DecodeDigest(b []byte) (Digest, error) {
 	if len(b) != DigestBytes {
 		return Digest{}, ErrDigest
@@ -106,8 +106,8 @@ func DecodeDigest(b []byte) (Digest, error) {
 	return Digest{Sum: [16]byte(b[:16]), Count: binary.BigEndian.Uint64(b[16:])}, nil
 }
 
-// Tree is the upper two levels of a tree; leaves are computed from the keys when they are asked for.
-// The zero value has no keys. It is a plain value without locks.
+// Tree holds the root and branch digests; leaves are computed from the keys on demand. The zero
+// value is an empty tree. It is not safe for concurrent use.
 type Tree struct {
 	root     Digest
 	branches [Branches]Digest
@@ -125,7 +125,7 @@ func (t *Tree) SetBranch(b int, d Digest) {
 	t.branches[b] = d
 }
 
-// Differ returns the places at which two lists of digests differ.
+// Differ returns the indices at which a and b differ. Missing entries count as empty.
 func Differ(a, b []Digest) []int {
 	var out []int
 	for i := range max(len(a), len(b)) {

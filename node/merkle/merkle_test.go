@@ -25,7 +25,7 @@ func drawHash(t *rapid.T) causal.Hash {
 	return causal.Hash{byte(rapid.IntRange(0, 3).Draw(t, "hash")), 1}
 }
 
-func TestIncrementalTreeIsTheRebuiltOne(t *testing.T) {
+func TestIncrementalTreeMatchesRebuild(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		keys := make(map[string]causal.Hash)
 		var tree Tree
@@ -74,7 +74,7 @@ func TestTreesOfDifferentKeysDiffer(t *testing.T) {
 	})
 }
 
-func TestSwappedObjectsShow(t *testing.T) {
+func TestSwappedObjectsChangeDigest(t *testing.T) {
 	x, y := causal.Hash{1}, causal.Hash{2}
 	a := Item([]byte("k"), x).Add(Item([]byte("l"), y))
 	b := Item([]byte("k"), y).Add(Item([]byte("l"), x))
