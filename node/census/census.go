@@ -1,4 +1,5 @@
-// Package census counts the keys of keyspaces: what a node holds, and what that comes to in the whole cluster.
+// Package census counts the keys of each keyspace. A [Counter] counts them on one node, and
+// [Collect] combines the members' counts into cluster totals.
 package census
 
 import (
@@ -13,15 +14,15 @@ import (
 )
 
 const (
-	// budget bounds how long one call of Count reads. What is left is counted by the next one.
+	// budget limits the time that Count spends reading. The next call counts the remainder.
 	budget = 300 * time.Millisecond
-	// samples is how many keys of each partition are read to tell what one takes.
+	// samples is the number of keys read per partition to estimate the average value size.
 	samples = 4
 	// recountInterval is how often Run looks for trees with unknown counts.
 	recountInterval = 10 * time.Second
 )
 
-// Store has the copies of this node, their hash trees and their index.
+// Store provides the node's local replicas, their hash trees and their index.
 type Store interface {
 	Trees() []store.TreeID
 	TreeRoot(id store.TreeID) (root merkle.Digest, sound bool)
@@ -151,7 +152,7 @@ func (c *Counter) refresh(id store.TreeID) error {
 	return err
 }
 
-// size is what the values of these keys take.
+// size returns the total size of the values of keys.
 func (c *Counter) size(id store.TreeID, keys [][]byte) (sum uint64, err error) {
 	for _, key := range keys {
 		r, err := c.store.Get(store.Ref{Partition: id.Partition, Keyspace: id.Keyspace, Key: key})

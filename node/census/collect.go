@@ -15,19 +15,19 @@ import (
 // collectTimeout bounds how long Collect waits for a member.
 const collectTimeout = time.Second
 
-// Report is what a node holds, by keyspace and partition. Members of other releases read it, so fields may be added but keep their
-// meaning.
+// Report holds a node's counts by keyspace and partition. Other releases read it, so fields may be
+// added but must not change their meaning.
 type Report struct {
 	Keyspaces map[uint64][]Part `json:"keyspaces"`
 }
 
-// Part is what a node holds of a keyspace in one partition.
+// Part holds a node's counts for one partition of a keyspace.
 type Part struct {
 	Partition ring.Partition `json:"partition"`
 	schema.KeyspaceCounts
 }
 
-// ReportOf is what a node tells the others of its counts.
+// ReportOf converts local counts to a Report, omitting empty trees.
 func ReportOf(counts map[store.TreeID]schema.KeyspaceCounts) Report {
 	r := Report{Keyspaces: make(map[uint64][]Part)}
 	for id, c := range counts {
@@ -38,9 +38,9 @@ func ReportOf(counts map[store.TreeID]schema.KeyspaceCounts) Report {
 	return r
 }
 
-// Collect asks these members what they hold, all at once, and sums it up by keyspace. Of the copies of a partition it takes
-// the greatest figures, so a member that does not answer is missed only where it holds the only copy. ok is false if none
-// answered.
+// Collect requests the members' reports concurrently and sums them by keyspace. It takes the
+// maximum over the replicas of each partition, so a partition is missing only if none of its
+// replicas responds. ok is false if no member responded.
 func Collect(ctx context.Context, t peer.Transport, members []string) (sums map[uint64]schema.KeyspaceCounts, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
