@@ -1,5 +1,6 @@
-// Package clock tells the time of the cluster, which is that of most of its nodes. Whatever one node writes down for others to judge
-// by time, such as the age of a context token, goes by it: a node whose own clock is wrong is outvoted, and agrees with the others.
+// Package clock provides cluster time, the median of the members' clocks. Times that one node
+// records and another evaluates, such as the issue time of a context token, use a [Clock], so that
+// a node with a wrong clock still agrees with the others. [Local] measures ages on a single node.
 package clock
 
 import (
@@ -9,7 +10,7 @@ import (
 	"time"
 )
 
-// Clock knows what the clocks of the other members show. It is safe for concurrent use.
+// Clock computes cluster time from readings of the members' clocks. It is safe for concurrent use.
 type Clock struct {
 	own    func() time.Time
 	agreed atomic.Pointer[agreement]
@@ -20,13 +21,13 @@ type Clock struct {
 	}
 }
 
-// reading is what a clock showed when this node's own one showed at. From then on both go at the same pace: at has a monotonic
-// reading, so it does not matter if somebody sets this node's clock meanwhile.
+// reading records that a clock read shown at local time at. It is extrapolated with the monotonic
+// clock, so steps of the local wall clock do not affect it.
 type reading struct{ shown, at time.Time }
 
 func (r reading) when(own time.Time) time.Time { return r.shown.Add(own.Sub(r.at)) }
 
-// agreement is the time of the cluster.
+// agreement is the cluster time as computed by one call of Agree.
 type agreement struct {
 	reading
 	// spread is the distance to the two middle clocks if the number of clocks is even, otherwise 0.
@@ -43,14 +44,14 @@ type agreement struct {
 // It is well above the error of reading another clock over the network.
 const maxSkew = 2 * time.Second
 
-// New returns a Clock that goes by this node's own clock until it has heard of others.
+// New returns a Clock that follows the local clock own until it has readings from other members.
 func New(own func() time.Time) *Clock {
 	c := &Clock{own: own}
 	c.mu.others = make(map[string]reading)
 	return c
 }
 
-// Now is the time of the cluster.
+// Now returns the cluster time.
 func (c *Clock) Now() time.Time {
 	own := c.own()
 	if r := c.agreed.Load(); r != nil {
@@ -76,8 +77,8 @@ func (c *Clock) Confirmed() bool {
 	return a != nil && a.confirmed
 }
 
-// Heard takes note of what the clock of a member shows. The member was asked when this node's own clock showed asked, and has just
-// answered: it looked at its clock about half-way.
+// Heard records a member's clock reading, which was requested at local time asked and has just
+// arrived. It assumes that the member read its clock halfway through the round trip.
 func (c *Clock) Heard(member string, shown, asked time.Time) {
 	at := asked.Add(c.own().Sub(asked) / 2)
 	c.mu.Lock()
@@ -85,13 +86,14 @@ func (c *Clock) Heard(member string, shown, asked time.Time) {
 	c.mu.others[member] = reading{shown, at}
 }
 
-// Agree works out the time of the cluster anew: the median of this node's clock and those of the other members, as far as they were
-// heard. A member that cannot be reached any more still counts, or a network partition could make a wrong clock the only one.
+// Agree recomputes cluster time as the median of the local clock and the latest readings from
+// others. Unreachable members still count; otherwise a network partition could leave a node with
+// only its own wrong clock.
 func (c *Clock) Agree(self string, others []string) {
 	own := c.own()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	shown := map[string]time.Time{self: own.Round(0)} // without the monotonic reading, which is no time of day
+	shown := map[string]time.Time{self: own.Round(0)} // Round drops the monotonic reading
 	for id, r := range c.mu.others {
 		if !slices.Contains(others, id) {
 			delete(c.mu.others, id)
@@ -113,8 +115,8 @@ func (c *Clock) Agree(self string, others []string) {
 	c.agreed.Store(a)
 }
 
-// median is between the two in the middle if the number is even: of two clocks that differ nobody can tell which is wrong, but both nodes
-// come to the same time.
+// median returns the median time. For an even count it returns the midpoint of the two middle
+// clocks: there is no way to tell which is wrong, but all nodes get the same result.
 func median(shown map[string]time.Time) (mid time.Time, spread time.Duration) {
 	all := make([]time.Time, 0, len(shown))
 	for _, t := range shown {
@@ -126,8 +128,8 @@ func median(shown map[string]time.Time) (mid time.Time, spread time.Duration) {
 	return low.Add(spread), spread
 }
 
-// Ahead returns by how much the clock of each member, this node included, is ahead of the cluster's time; it was negative for one that is
-// behind.
+// Ahead returns each member's offset from cluster time, including this node's. The offset is
+// negative for a clock that is behind.
 func (c *Clock) Ahead() map[string]time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
