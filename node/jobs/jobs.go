@@ -1,4 +1,5 @@
-// Package jobs runs what a node does by itself, without a request. Each job has a name, and metrics show whether it has work in hand.
+// Package jobs runs a node's background jobs. A [Group] starts named jobs and reports their states
+// for metrics.
 package jobs
 
 import (
@@ -18,10 +19,10 @@ const (
 	Done
 )
 
-// String is for people.
+// String implements fmt.Stringer.
 func (s State) String() string { return [...]string{"idle", "busy", "done"}[s] }
 
-// Group are jobs that one owner ends and waits for. The zero value is empty.
+// Group is a set of jobs that one owner stops and waits for. The zero value is ready to use.
 type Group struct {
 	wg sync.WaitGroup
 	mu struct {
@@ -30,13 +31,14 @@ type Group struct {
 	}
 }
 
-// Job is one of them.
+// Job is the handle through which a background job reports its state.
 type Job struct {
 	name  string
 	state atomic.Int32
 }
 
-// Start runs a job. It must return once its owner wants it to, by a context for example, and not be started after Wait.
+// Start calls run in a new goroutine. The owner must be able to stop run, for example through a
+// context. Start must not be called after Wait.
 func (g *Group) Start(name string, run func(*Job)) {
 	j := &Job{name: name}
 	g.mu.Lock()
@@ -48,7 +50,7 @@ func (g *Group) Start(name string, run func(*Job)) {
 	})
 }
 
-// Wait returns when all jobs have.
+// Wait blocks until all jobs have returned.
 func (g *Group) Wait() { g.wg.Wait() }
 
 // States returns the state of each job by its name.
@@ -62,17 +64,17 @@ func (g *Group) States() map[string]State {
 	return out
 }
 
-// Is notes what the job does from now on.
+// Is sets the job's state.
 func (j *Job) Is(s State) { j.state.Store(int32(s)) }
 
-// Work does a piece of work, and the job is busy meanwhile.
+// Work marks the job as busy while it calls f.
 func (j *Job) Work(f func()) {
 	j.Is(Busy)
 	defer j.Is(Idle)
 	f()
 }
 
-// Pause waits for d, and reports whether it has passed before ctx ended.
+// Pause sleeps for d. It returns false if ctx is done first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
