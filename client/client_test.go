@@ -297,7 +297,7 @@ func TestListCarriesEveryKey(t *testing.T) {
 }
 
 // What did not arrive goes to the next endpoint, reads and writes alike.
-func TestNextEndpointTakesWhatDidNotArrive(t *testing.T) {
+func TestUnsentRequestFailsOver(t *testing.T) {
 	var taken atomic.Int32
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		taken.Add(1)

@@ -20,14 +20,14 @@ type eventReader struct{ lines *bufio.Scanner }
 
 func newEventReader(r io.Reader) eventReader {
 	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, maxAnswerBytes)
+	lines.Buffer(nil, maxResponseBytes)
 	return eventReader{lines}
 }
 
 // next returns the next complete event. One that is cut off by the end of the stream is discarded.
 func (r eventReader) next() (serverEvent, error) {
 	var e serverEvent
-	for len(e.data) <= maxAnswerBytes && r.lines.Scan() {
+	for len(e.data) <= maxResponseBytes && r.lines.Scan() {
 		line := r.lines.Bytes()
 		if len(line) == 0 {
 			if e.data != nil {
@@ -46,8 +46,8 @@ func (r eventReader) next() (serverEvent, error) {
 			e.data = append(append(e.data, value...), '\n')
 		}
 	}
-	if len(e.data) > maxAnswerBytes || errors.Is(r.lines.Err(), bufio.ErrTooLong) {
-		return serverEvent{}, fmt.Errorf("%w: an event is larger than %d bytes", errBadStream, maxAnswerBytes)
+	if len(e.data) > maxResponseBytes || errors.Is(r.lines.Err(), bufio.ErrTooLong) {
+		return serverEvent{}, fmt.Errorf("%w: an event is larger than %d bytes", errBadStream, maxResponseBytes)
 	}
 	return serverEvent{}, cmp.Or(r.lines.Err(), io.EOF)
 }
