@@ -9,26 +9,26 @@ import (
 // clock is the clock of one node.
 type clock struct {
 	base func() time.Time
-	// born is when base's monotonic reading was zero.
-	born time.Time
-	mu   struct {
+	// epoch is the time at which base's monotonic reading was zero.
+	epoch time.Time
+	mu    struct {
 		sync.Mutex
 		set    time.Time
 		offset time.Duration
 		drift  float64
-		// gained is how much it went wrong by drift before set.
+		// gained is the drift accumulated before the last adjustment.
 		gained time.Duration
 	}
 }
 
-func newClock(base func() time.Time) *clock { return &clock{base: base, born: base()} }
+func newClock(base func() time.Time) *clock { return &clock{base: base, epoch: base()} }
 
 func (k *clock) now() time.Time {
 	t := k.base()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	drifted := k.drifted(t)
-	return reading(t.Add(k.mu.offset+drifted), t.Sub(k.born)+k.mu.gained+drifted)
+	return reading(t.Add(k.mu.offset+drifted), t.Sub(k.epoch)+k.mu.gained+drifted)
 }
 
 func (k *clock) drifted(t time.Time) time.Duration {
@@ -45,16 +45,16 @@ func (k *clock) jump(offset time.Duration, drift float64) {
 	}
 }
 
-// SetClock puts the wall clock of a node off by offset at once, and by drift seconds a second from then on. What a running
-// node measures by its clock drifts, too, but does not jump, as the monotonic clock does not when somebody sets the time.
-// Timers run on as they did. Zeros put it right, and the same again changes nothing.
+// SetClock offsets a node's wall clock and makes it drift by drift seconds per second. The
+// monotonic clock drifts too but does not jump, and timers are unaffected. Zero values correct the
+// clock. SetClock is idempotent.
 func (c *Cluster) SetClock(id string, offset time.Duration, drift float64) {
 	c.clocks[id].jump(offset, drift)
 }
 
-// reading is what time.Now would return with these readings of the system's two clocks. Package time has no function for
-// that: it keeps seconds since 1885 and nanoseconds in the first word of a Time with a monotonic reading, which the first bit
-// says, and that reading in the second. TestReading fails should that change.
+// reading builds a time.Time from a wall and a monotonic reading. Package time has no API for this,
+// so it relies on the struct layout: the first word holds a flag bit, seconds since 1885 and
+// nanoseconds, and the second word the monotonic reading. TestReading detects layout changes.
 func reading(wall time.Time, monotonic time.Duration) time.Time {
 	const marked, nanoBits = 1 << 63, 30
 	since := wall.Unix() - time.Date(1885, 1, 1, 0, 0, 0, 0, time.UTC).Unix()

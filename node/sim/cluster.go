@@ -1,7 +1,7 @@
-// Package sim runs whole clusters of real nodes in one process: on virtual time when it is called in a
-// bubble of testing/synctest, over a memory network with faults, on a file system that loses what was
-// not synced. The nodes are those of package node, down to the bytes on the disk; what is replaced
-// comes in through node.Seams.
+// Package sim runs clusters of real nodes in one process. A [Cluster] injects an in-memory network
+// with faults and a file system that loses unsynced writes in a crash. Inside a testing/synctest
+// bubble it runs on virtual time. Everything else, including the storage format, is the production
+// code of package node.
 package sim
 
 import (
@@ -29,9 +29,9 @@ import (
 
 // Options describe a simulated cluster. Config, Logger and Now are required.
 type Options struct {
-	// Config is the cluster file; its addresses are names only.
+	// Config is the cluster file. Its addresses only serve as names.
 	Config *config.Cluster
-	// Spare are nodes of Config that the others do not know at the birth of the cluster: they may join it later.
+	// Spare lists nodes of Config that are not initial members and may join later.
 	Spare []string
 	// Configure, if set, returns the node ID and the cluster file with which a machine boots. The
 	// nodes of Config are then machines, and methods of Cluster take their names.
@@ -43,38 +43,39 @@ type Options struct {
 	Now func() time.Time
 	// ModuleCache is a directory for compiled modules, shared with other simulations.
 	ModuleCache string
-	// Builtins are the ready-made resolver modules by name [none].
+	// Builtins looks up a built-in resolver module. By default there are none.
 	Builtins func(name string) ([]byte, bool)
-	// Engine runs the resolver modules [this process].
+	// Engine runs resolver modules. By default they run in this process.
 	Engine resolver.Engine
-	// LawRounds bounds the law checks of the nodes [as in node.Options].
+	// LawRounds is node.Options.LawRounds.
 	LawRounds int
 	// MemoryBytes is node.Options.MemoryBytes. A small value makes checkpoints of the store frequent.
 	MemoryBytes int64
 	// MaxFormat is node.Options.MaxFormat by node. It is read each time a node boots.
 	MaxFormat map[string]int
-	// PauseNetworkOnly lets the disk of a paused node go on: where a log is changed by another one under a lock, the others
-	// that wait for that lock keep the virtual time of testing/synctest from passing.
+	// PauseNetworkOnly keeps a paused node's disk running. The store rotates its WAL under a mutex,
+	// and goroutines blocked on a mutex stop the virtual time of testing/synctest.
 	PauseNetworkOnly bool
-	// Fatal is told of a failure after which a node must not go on; it must not block [a line in the log].
+	// Fatal is called when a node has a fatal error. It must not block. The default logs the error.
 	Fatal func(id string, err error)
-	// Way is how far nodes are from each other, see [peer.NetworkOptions].
+	// Way returns the latency between two nodes; see [peer.NetworkOptions].
 	Way func(from, to string) time.Duration
-	// OnMessage is told of each message that arrives, see [peer.NetworkOptions].
+	// OnMessage is called for each delivered message; see [peer.NetworkOptions].
 	OnMessage func(from, to string, m, request wire.Message)
-	// Rand takes the place of a node's source of randomness, which it is given [that stays].
+	// Rand, if set, wraps or replaces a node's source of randomness r.
 	Rand func(id string, r io.Reader) io.Reader
 }
 
-// Cluster is a simulated cluster. It belongs to one goroutine, but for Node and RoundTrip; the nodes run on their own.
+// Cluster is a simulated cluster. Only Node and RoundTrip are safe for concurrent use. The nodes
+// run in their own goroutines.
 type Cluster struct {
 	o       Options
 	rng     *rand.ChaCha8
 	Network *peer.Network
-	air     *air
+	gossip  *fakeGossip
 	disks   map[string]*drive
 	clocks  map[string]*clock
-	// mu guards the nodes that run, so that clients may look one up at any time.
+	// mu guards the running nodes, which clients look up concurrently.
 	mu struct {
 		sync.RWMutex
 		nodes   map[string]*node.Node
@@ -98,7 +99,7 @@ func New(o Options) *Cluster {
 	}
 	rng := rand.NewChaCha8(seed)
 	c := &Cluster{
-		o: o, rng: rng, air: newAir(),
+		o: o, rng: rng, gossip: newFakeGossip(),
 		Network: peer.NewNetwork(peer.NetworkOptions{Rand: fork(rng), Logger: o.Logger, Now: o.Now, Way: o.Way, OnMessage: o.OnMessage}),
 		disks:   make(map[string]*drive), clocks: make(map[string]*clock),
 	}
@@ -109,7 +110,8 @@ func New(o Options) *Cluster {
 	return c
 }
 
-// fork draws an independent source, so that parts do not disturb each other's sequence.
+// fork derives an independent random source, so that components do not affect each other's
+// sequence.
 func fork(r *rand.ChaCha8) io.Reader {
 	var seed [32]byte
 	_, _ = r.Read(seed[:]) // never fails
@@ -129,7 +131,7 @@ func (c *Cluster) Start(ctx context.Context, id string) error {
 	}
 }
 
-// Boot boots a node from its disk and does not wait until it is ready: it may never be, alone.
+// Boot starts a node from its disk without waiting for readiness, which may require other nodes.
 func (c *Cluster) Boot(ctx context.Context, id string) error { return c.boot(ctx, id, false) }
 
 func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, error) {
@@ -138,7 +140,8 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 	}
 	c.disks[id] = c.disks[id].alive()
 	disk := c.disks[id]
-	// The process would be gone, but one that is still booting says so itself, and closes what it has opened.
+	// A fatal error would end a real process. During boot, however, the node returns the error and
+	// closes its files.
 	var booted, dies atomic.Bool
 	fatal := func(err error) {
 		if !errors.Is(err, node.ErrRestart) { // its disk is healthy and can be closed
@@ -175,7 +178,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 			Transport: func(p peer.Options) (node.Transport, error) {
 				return c.Network.Listen(p), nil
 			},
-			Gossip: func(cluster.GossipOptions) cluster.Gossip { return c.air.station(id) },
+			Gossip: func(cluster.GossipOptions) cluster.Gossip { return c.gossip.gossipEndpoint(id) },
 		},
 	})
 	if err != nil {
@@ -190,20 +193,20 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 	return n, nil
 }
 
-// Member describes a node as it is to join.
+// Member returns the membership entry with which a node joins.
 func (c *Cluster) Member(id string) cluster.Member {
 	i := slices.IndexFunc(c.o.Config.Nodes, func(n config.Node) bool { return n.ID == id })
 	return cluster.NewMember(c.o.Config.Nodes[i])
 }
 
-// file is the cluster file that a node is started with: a spare one is added to that of the others.
+// file returns a node's cluster file: the initial members, plus the node itself if it is a spare.
 func (c *Cluster) file(id string) *config.Cluster {
 	f := *c.o.Config
 	f.Nodes = slices.DeleteFunc(slices.Clone(f.Nodes), func(n config.Node) bool { return n.ID != id && slices.Contains(c.o.Spare, n.ID) })
 	return &f
 }
 
-// StartAll boots every node that is down, but for spare ones, and waits until all are ready.
+// StartAll boots every stopped node except spares and waits until all are ready.
 func (c *Cluster) StartAll(ctx context.Context) error {
 	all := slices.DeleteFunc(slices.Clone(c.o.Config.Nodes), func(n config.Node) bool { return slices.Contains(c.o.Spare, n.ID) })
 	for _, n := range all {
@@ -230,19 +233,20 @@ func (c *Cluster) Node(id string) *node.Node {
 	return c.mu.nodes[id]
 }
 
-// Crash takes the power from a node: of what it had not synced, the given percentage survives, in
-// pieces. Start boots it again. A pause ends with it.
+// Crash simulates a power loss in which a random unsyncedPercent of the node's unsynced data
+// survives. It also ends a pause. Use Start to restart the node.
 func (c *Cluster) Crash(ctx context.Context, id string, unsyncedPercent int) error {
 	before := c.disks[id]
 	c.Network.Kill(id) // before the disk is as it will be: what it acknowledges from now on is not there
-	after := before.replaced(before.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: c.dice()}))
+	after := before.replaced(before.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: c.newRand()}))
 	err := c.stop(ctx, id)
 	before.die()
 	c.disks[id] = after
 	return err
 }
 
-// Stop shuts a node down in good order. If it fails, that is a power loss: a database that failed keeps its lock.
+// Stop shuts a node down gracefully. A failed shutdown is treated as a power loss, because a failed
+// database keeps its file lock.
 func (c *Cluster) Stop(ctx context.Context, id string) error {
 	err := c.stop(ctx, id)
 	if err != nil {
@@ -251,7 +255,8 @@ func (c *Cluster) Stop(ctx context.Context, id string) error {
 	return err
 }
 
-// abandon leaves the disk of a node to a database that cannot be closed, and gives the node what its power loss would.
+// abandon gives a node a crash copy of its disk, and leaves the original to a database that cannot
+// be closed.
 func (c *Cluster) abandon(id string) {
 	before := c.disks[id]
 	c.disks[id] = before.replaced(before.CrashClone(vfs.CrashCloneCfg{}))
@@ -288,15 +293,15 @@ func (c *Cluster) Backup(id string) *vfs.MemFS {
 	return c.disks[id].CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 0})
 }
 
-// Restore puts a copy made by Backup in the place of a node's disk.
+// Restore replaces a node's disk with a copy made by Backup.
 func (c *Cluster) Restore(id string, backup *vfs.MemFS) {
 	c.disks[id] = c.disks[id].replaced(backup)
 }
 
-// Link is a way through the network, in one direction.
+// Link is one direction of a network connection.
 type Link struct{ From, To string }
 
-// Cut parts the network, on top of what is cut already: nodes of different groups do not hear each other.
+// Cut partitions the network between the groups, in addition to existing partitions.
 func (c *Cluster) Cut(groups ...[]string) {
 	for i, g := range groups {
 		for _, h := range groups[i+1:] {
@@ -309,18 +314,18 @@ func (c *Cluster) Cut(groups ...[]string) {
 	}
 }
 
-// CutLinks swallows all that goes these ways, on top of what is cut already.
+// CutLinks drops all messages on these links, in addition to existing partitions.
 func (c *Cluster) CutLinks(links ...Link) {
 	for _, l := range links {
 		c.Network.CutOneWay(l.From, l.To)
 	}
-	c.air.cut(links)
+	c.gossip.cut(links)
 }
 
-// Heal undoes all cuts.
+// Heal removes all network partitions.
 func (c *Cluster) Heal() {
 	c.Network.Heal()
-	c.air.heal()
+	c.gossip.heal()
 }
 
 // Close stops all nodes.
@@ -333,7 +338,7 @@ func (c *Cluster) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Config returns a cluster file of n nodes in zones of their own names, for simulations.
+// Config returns a cluster file with n nodes, each in a zone named after it.
 func Config(n, partitions int, keyspaces ...config.Keyspace) *config.Cluster {
 	c := &config.Cluster{
 		Name: "sim", Partitions: partitions, Replication: config.Majority(min(3, n)), Limits: config.DefaultLimits(), Insecure: true,
@@ -348,7 +353,7 @@ func Config(n, partitions int, keyspaces ...config.Keyspace) *config.Cluster {
 	return c
 }
 
-// lockedReader lets several goroutines of one node draw.
+// lockedReader makes a random source safe for concurrent use.
 type lockedReader struct {
 	mu sync.Mutex
 	r  io.Reader
@@ -361,26 +366,26 @@ func (l *lockedReader) Read(p []byte) (int, error) {
 	return l.r.Read(p)
 }
 
-// air is a failure detector without packets: every node hears every other that runs and is not cut off,
-// with the delay that gossip would have.
-type air struct {
-	// mu guards stations and cuts. Invariant: stations holds those that are started and not closed.
+// fakeGossip is a failure detector that sends no packets. It reports every running, connected node
+// as reachable, after a delay similar to that of real gossip.
+type fakeGossip struct {
+	// mu guards endpoints and cuts. endpoints holds only those that are started and not closed.
 	mu struct {
 		sync.Mutex
-		stations map[string]*station
-		cuts     map[Link]bool
-		paused   map[string]bool
+		endpoints map[string]*gossipEndpoint
+		cuts      map[Link]bool
+		paused    map[string]bool
 	}
 }
 
-func newAir() *air {
-	a := &air{}
-	a.mu.stations, a.mu.cuts = make(map[string]*station), make(map[Link]bool)
+func newFakeGossip() *fakeGossip {
+	a := &fakeGossip{}
+	a.mu.endpoints, a.mu.cuts = make(map[string]*gossipEndpoint), make(map[Link]bool)
 	a.mu.paused = make(map[string]bool)
 	return a
 }
 
-func (a *air) cut(links []Link) {
+func (a *fakeGossip) cut(links []Link) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, l := range links {
@@ -388,73 +393,74 @@ func (a *air) cut(links []Link) {
 	}
 }
 
-func (a *air) pause(id string, paused bool) {
+func (a *fakeGossip) pause(id string, paused bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.paused[id] = paused
 }
 
-func (a *air) heal() {
+func (a *fakeGossip) heal() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	clear(a.mu.cuts)
 }
 
-// hears reports whether to hears from, which a failure detector that probes does only if both ways are open; a.mu is
-// held.
-func (a *air) hears(from, to string) bool {
-	return a.mu.stations[from] != nil && !a.mu.cuts[Link{from, to}] && !a.mu.cuts[Link{to, from}] && !a.mu.paused[from] && !a.mu.paused[to]
+// reachable reports whether to considers from alive. Like a real probe, it requires both directions
+// to work. a.mu must be held.
+func (a *fakeGossip) reachable(from, to string) bool {
+	return a.mu.endpoints[from] != nil && !a.mu.cuts[Link{from, to}] && !a.mu.cuts[Link{to, from}] && !a.mu.paused[from] && !a.mu.paused[to]
 }
 
-func (a *air) station(id string) *station {
-	return &station{air: a, id: id, heard: make(map[string]bool), stop: make(chan struct{})}
+func (a *fakeGossip) gossipEndpoint(id string) *gossipEndpoint {
+	return &gossipEndpoint{gossip: a, id: id, heard: make(map[string]bool), stop: make(chan struct{})}
 }
 
-// station is one node's end of the air.
-type station struct {
-	air    *air
+// gossipEndpoint implements cluster.Gossip for one node.
+type gossipEndpoint struct {
+	gossip *fakeGossip
 	id     string
 	events cluster.Events
 	heard  map[string]bool
 	stop   chan struct{}
 	wg     sync.WaitGroup
-	digest [32]byte // guarded by air.mu
+	digest [32]byte // guarded by gossip.mu
 }
 
-// hearEvery is how often a station listens; an odd number of nanoseconds keeps it off other timers.
-const hearEvery = 500*time.Millisecond + 7
+// probeInterval is how often an endpoint checks reachability. The extra nanoseconds keep it from
+// firing together with other timers.
+const probeInterval = 500*time.Millisecond + 7
 
 // Start implements cluster.Gossip.
-func (s *station) Start(e cluster.Events) error {
+func (s *gossipEndpoint) Start(e cluster.Events) error {
 	s.events = e
-	s.air.mu.Lock()
-	s.air.mu.stations[s.id] = s
-	s.air.mu.Unlock()
+	s.gossip.mu.Lock()
+	s.gossip.mu.endpoints[s.id] = s
+	s.gossip.mu.Unlock()
 	s.wg.Go(s.listen)
 	return nil
 }
 
 // SetDigest implements cluster.Gossip.
-func (s *station) SetDigest(d [32]byte) {
-	s.air.mu.Lock()
-	defer s.air.mu.Unlock()
+func (s *gossipEndpoint) SetDigest(d [32]byte) {
+	s.gossip.mu.Lock()
+	defer s.gossip.mu.Unlock()
 	s.digest = d
 }
 
 // Close implements cluster.Gossip.
-func (s *station) Close() error {
-	s.air.mu.Lock()
-	if s.air.mu.stations[s.id] == s {
-		delete(s.air.mu.stations, s.id)
+func (s *gossipEndpoint) Close() error {
+	s.gossip.mu.Lock()
+	if s.gossip.mu.endpoints[s.id] == s {
+		delete(s.gossip.mu.endpoints, s.id)
 	}
-	s.air.mu.Unlock()
+	s.gossip.mu.Unlock()
 	close(s.stop)
 	s.wg.Wait()
 	return nil
 }
 
-func (s *station) listen() {
-	t := time.NewTicker(hearEvery)
+func (s *gossipEndpoint) listen() {
+	t := time.NewTicker(probeInterval)
 	defer t.Stop()
 	for {
 		select {
@@ -466,16 +472,16 @@ func (s *station) listen() {
 	}
 }
 
-// round reports what changed since the last one.
-func (s *station) round() {
-	s.air.mu.Lock()
+// round reports the changes since the previous round.
+func (s *gossipEndpoint) round() {
+	s.gossip.mu.Lock()
 	now := make(map[string][32]byte)
-	for id, other := range s.air.mu.stations {
-		if id != s.id && s.air.hears(id, s.id) {
+	for id, other := range s.gossip.mu.endpoints {
+		if id != s.id && s.gossip.reachable(id, s.id) {
 			now[id] = other.digest
 		}
 	}
-	s.air.mu.Unlock()
+	s.gossip.mu.Unlock()
 	for id, d := range now {
 		if !s.heard[id] {
 			s.heard[id] = true

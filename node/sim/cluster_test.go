@@ -212,9 +212,9 @@ func TestDeleteLeavesConcurrentWrite(t *testing.T) {
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestFallbacksStandIn: with all primaries of a key down, a write succeeds through fallbacks, is read
+// TestFallbacksAcceptWrites: with all primaries of a key down, a write succeeds through fallbacks, is read
 // through them, and goes home when the primaries return.
-func TestFallbacksStandIn(t *testing.T) {
+func TestFallbacksAcceptWrites(t *testing.T) {
 	inBubble(t, 6, 9, func(t *testing.T, ctx context.Context, c *Cluster) {
 		loc, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
 		if err != nil {

@@ -75,9 +75,9 @@ func others(c *Cluster, id string) (out []string) {
 	return out
 }
 
-// TestBusyKeyForgetsFormerLives: all nodes are killed again and again, so that the context of a key fills all the same. Then they stay up, the
+// TestBusyKeyPrunesOldIncarnations: all nodes are killed again and again, so that the context of a key fills all the same. Then they stay up, the
 // key is written every second, and what the former lives left there goes.
-func TestBusyKeyForgetsFormerLives(t *testing.T) {
+func TestBusyKeyPrunesOldIncarnations(t *testing.T) {
 	inTunedBubble(t, 3, 22, settling, func(t *testing.T, ctx context.Context, c *Cluster) {
 		token := ""
 		for i := range 12 {

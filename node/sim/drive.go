@@ -13,13 +13,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ErrDisk is what a drive answers while it fails.
+// ErrDisk is the I/O error that a failing drive returns.
 var ErrDisk = errors.New("sim: input/output error")
 
 // DiskFault is how a drive fails.
 type DiskFault int
 
-// The ways.
+// The kinds of disk fault.
 const (
 	// Healthy is a drive that does not fail.
 	Healthy DiskFault = iota
@@ -31,11 +31,12 @@ const (
 	NoSpace
 )
 
-// drive is the file system of one node: memory, with faults. It is safe for concurrent use.
+// drive is a node's in-memory file system with fault injection. It is safe for concurrent use.
 type drive struct {
 	*vfs.MemFS
-	// mu guards the faults. held is there while the drive stands still, and is closed in the end; reserved is
-	// what files that are preallocated take of free; shot is the disk as it was shotIn operations after snapshotAfter.
+	// mu guards the fault state. held is non-nil while the drive is stalled, and is closed to
+	// resume it. reserved is the part of free that preallocated files use. shot is the snapshot
+	// taken shotIn operations after snapshotAfter.
 	mu struct {
 		sync.Mutex
 		held     chan struct{}
@@ -66,8 +67,8 @@ func (d *drive) replaced(m *vfs.MemFS) *drive {
 	return next
 }
 
-// hold makes syncs and writes of logs wait. Other files do not: the store may hold locks meanwhile, and a goroutine
-// that waits for a lock keeps virtual time from passing.
+// hold blocks WAL writes and syncs. Other files are not blocked, because the store may hold a mutex
+// while it uses them, and a goroutine blocked on a mutex stops virtual time.
 func (d *drive) hold() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -85,8 +86,8 @@ func (d *drive) release() {
 	}
 }
 
-// die keeps a database from going on that nobody can close, because its log failed: its process would be gone. Tables are
-// made without locks.
+// die simulates process exit for a database that cannot be closed after a WAL failure. It blocks
+// table creation, during which the database holds no locks.
 func (d *drive) die() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -96,7 +97,7 @@ func (d *drive) die() {
 	}
 }
 
-// revive ends what die began, and reports whether it had.
+// revive undoes die and reports whether the drive was dead.
 func (d *drive) revive() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -108,7 +109,7 @@ func (d *drive) revive() bool {
 	return true
 }
 
-// alive returns the drive, or one of the same content if it died with its process.
+// alive returns d, or a new drive with the same content if d is dead.
 func (d *drive) alive() *drive {
 	d.mu.Lock()
 	dead := d.mu.dead != nil
@@ -127,7 +128,7 @@ func (d *drive) setFault(f DiskFault) {
 	}
 }
 
-// snapshotAfter keeps what a crash would leave after so many more writes and syncs.
+// snapshotAfter schedules a crash snapshot after the given number of writes and syncs.
 func (d *drive) snapshotAfter(operations int, clone func() *vfs.MemFS) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -152,10 +153,10 @@ func (d *drive) tick() {
 	}
 }
 
-// failurePause is how long the making of a table takes that fails.
+// failurePause is the duration of a failing table creation.
 const failurePause = 10 * time.Millisecond
 
-// failing says what an operation answers, nil if nothing is wrong.
+// failing returns the error to inject into an operation, or nil.
 func (d *drive) failing(path string, kind DiskFault) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -172,14 +173,14 @@ func (d *drive) failing(path string, kind DiskFault) error {
 	return nil
 }
 
-// faults is how often the drive failed.
+// faults returns the number of injected errors.
 func (d *drive) faults() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.hits
 }
 
-// await waits while the drive stands still.
+// await blocks while the drive is stalled.
 func (d *drive) await(path string) {
 	d.mu.Lock()
 	held := d.mu.held
@@ -189,10 +190,10 @@ func (d *drive) await(path string) {
 	}
 }
 
-// diskBytes is the size of a drive that has one.
+// diskBytes is the capacity of a drive after setFree.
 const diskBytes = 1 << 30
 
-// setFree gives the drive a size and says how much is left of it.
+// setFree limits the drive's capacity and sets its free space.
 func (d *drive) setFree(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -347,7 +348,7 @@ func (f *driveFile) ReadAt(b []byte, at int64) (int, error) {
 	return f.File.ReadAt(b, at)
 }
 
-// Preallocate takes the room for files whose purpose that is, without the memory.
+// Preallocate accounts for the space of reserve files without allocating memory.
 func (f *driveFile) Preallocate(offset, n int64) error {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
@@ -357,7 +358,7 @@ func (f *driveFile) Preallocate(offset, n int64) error {
 	return nil
 }
 
-// flip turns bits round in the files of a directory whose names end so, one in each, and returns how many.
+// flip flips one bit in each file in dir with the given suffix and returns the number of files.
 func (d *drive) flip(dir, suffix string, r *rand.Rand) (int, error) {
 	names, err := d.List(dir)
 	if err != nil {

@@ -10,28 +10,28 @@ import (
 	"dynamo/node/peer"
 )
 
-// Pause makes nodes stand still until Resume: what they send and are sent is held, not lost, and so are the writes
-// of their logs. Their programs run on meanwhile, cut off from the world.
+// Pause delays the nodes' incoming and outgoing messages and their WAL writes until Resume. Their
+// goroutines keep running.
 func (c *Cluster) Pause(ids ...string) {
 	for _, id := range ids {
 		c.Network.Hold(id)
-		c.air.pause(id, true)
+		c.gossip.pause(id, true)
 		if !c.o.PauseNetworkOnly {
 			c.disks[id].hold()
 		}
 	}
 }
 
-// Resume lets nodes go on; all that was held is delivered.
+// Resume ends a pause and delivers the delayed messages.
 func (c *Cluster) Resume(ids ...string) {
 	for _, id := range ids {
 		c.disks[id].release()
-		c.air.pause(id, false)
+		c.gossip.pause(id, false)
 		c.Network.Release(id)
 	}
 }
 
-// Slow gives all that nodes send and are sent faults of its own, until Fair.
+// Slow applies f to all messages to and from the nodes until Fair is called.
 func (c *Cluster) Slow(f peer.Faults, ids ...string) {
 	for _, id := range ids {
 		for _, n := range c.o.Config.Nodes {
@@ -49,29 +49,30 @@ func (c *Cluster) Fair() { c.Network.ClearLinks() }
 // FailDisk makes the disk of a node fail until it is made Healthy.
 func (c *Cluster) FailDisk(id string, f DiskFault) { c.disks[id].setFault(f) }
 
-// DiskFailures is how often the disk of a node failed since it was put there.
+// DiskFailures returns the number of errors injected into a node's current disk.
 func (c *Cluster) DiskFailures(id string) int { return c.disks[id].faults() }
 
-// SetFree makes the disk of a node one of 1 GiB, and says how many bytes of it are left. A node looks for free space
-// only if its disk has a size when it boots.
+// SetFree gives a node's disk a capacity of 1 GiB and sets its free space. A node monitors free
+// space only if SetFree was called before it booted.
 func (c *Cluster) SetFree(id string, bytes int64) { c.disks[id].setFree(bytes) }
 
-// Flip turns one bit round in each database file of a node whose name ends so; the node is down. It returns how many.
+// Flip flips one bit in each of a stopped node's database files with the given suffix. It returns
+// the number of files.
 func (c *Cluster) Flip(id, suffix string) (int, error) {
-	return c.disks[id].flip("/"+id+"/db", suffix, c.dice())
+	return c.disks[id].flip("/"+id+"/db", suffix, c.newRand())
 }
 
-// dice draws an independent source.
-func (c *Cluster) dice() *rand.Rand {
+// newRand derives an independent random source.
+func (c *Cluster) newRand() *rand.Rand {
 	var seed [32]byte
 	_, _ = c.rng.Read(seed[:]) // never fails
 	return rand.New(rand.NewChaCha8(seed))
 }
 
-// Disk is what a node's disk holds.
+// Disk is the content of a node's disk.
 type Disk = vfs.MemFS
 
-// Snapshot copies the disk of a node that runs, as its power loss would leave it now.
+// Snapshot returns a running node's disk as it would be after a power loss.
 func (c *Cluster) Snapshot(id string) *vfs.MemFS {
 	return c.disks[id].CrashClone(vfs.CrashCloneCfg{})
 }
@@ -79,12 +80,13 @@ func (c *Cluster) Snapshot(id string) *vfs.MemFS {
 // CopyDisk returns an independent copy of a snapshot.
 func CopyDisk(d *Disk) *Disk { return d.CrashClone(vfs.CrashCloneCfg{}) }
 
-// CrashInBoot boots a node that is down and takes its power after so many writes and syncs of its disk, or when the
-// boot is over. Of what was not synced the given percentage survives: with 1 to 99 a new MANIFEST may be lost and the file
-// that names it not, which file systems that keep directories in order do not do. Nobody hears of the boot. It reports whether the boot was still going on.
+// CrashInBoot boots a stopped node in isolation and crashes it after the given number of disk
+// writes and syncs, or at the end of the boot. It reports whether the boot was interrupted.
+// unsyncedPercent of the unsynced data survives. With 1 to 99, a new MANIFEST may be lost while its
+// marker file survives, which cannot happen on file systems that order directory updates.
 func (c *Cluster) CrashInBoot(ctx context.Context, id string, operations, unsyncedPercent int) (bool, error) {
 	d := c.disks[id]
-	cfg := vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: c.dice()}
+	cfg := vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: c.newRand()}
 	d.snapshotAfter(operations, func() *vfs.MemFS { return d.CrashClone(cfg) })
 	c.Network.Hold(id)
 	defer c.Network.Release(id)
@@ -102,7 +104,7 @@ func (c *Cluster) CrashInBoot(ctx context.Context, id string, operations, unsync
 	return shot != nil, err
 }
 
-// BootReset is Boot with an empty database in the place of one that cannot be used.
+// BootReset is like Boot, but replaces an unusable database with an empty one.
 func (c *Cluster) BootReset(ctx context.Context, id string) error { return c.boot(ctx, id, true) }
 
 func (c *Cluster) boot(ctx context.Context, id string, reset bool) error {

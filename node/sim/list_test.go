@@ -90,8 +90,8 @@ func TestListPassesDeletedKeys(t *testing.T) {
 	}, keyspace("jobs", config.PolicyLWW))
 }
 
-// TestListWithoutOne: one member that is silent, or lacks what was written meanwhile, neither delays a listing nor shows in it.
-func TestListWithoutOne(t *testing.T) {
+// TestListWithOneNodeDown: one member that is silent, or lacks what was written meanwhile, neither delays a listing nor shows in it.
+func TestListWithOneNodeDown(t *testing.T) {
 	inBubble(t, 3, 46, func(t *testing.T, ctx context.Context, c *Cluster) {
 		tokens := make(map[string]string)
 		for _, key := range []string{"a", "b", "c", "d"} {

@@ -199,9 +199,9 @@ func bootKnowingAll(t *testing.T, ctx context.Context, c *Cluster, ids ...string
 	c.o.Spare = spares
 }
 
-// TestFileThatNamesMore: new nodes are started from a file that names all of them. Until an administrator lets them in they are
+// TestClusterFileWithExtraNodes: new nodes are started from a file that names all of them. Until an administrator lets them in they are
 // nobody, whatever they make of their file together, and what it says of others never gets into the cluster.
-func TestFileThatNamesMore(t *testing.T) {
+func TestClusterFileWithExtraNodes(t *testing.T) {
 	withSpares(t, 3, 3, 33, func(t *testing.T, ctx context.Context, c *Cluster) {
 		boot := func(ids ...string) {
 			t.Helper()
@@ -338,9 +338,9 @@ func replaceOthers(t *testing.T, ctx context.Context, c *Cluster) map[string]str
 	return want
 }
 
-// TestRemovedWhileItStoodStill: a node that does not know yet that it was removed tells its clients to ask another one, in words
+// TestRemovedWhilePaused: a node that does not know yet that it was removed tells its clients to ask another one, in words
 // that they know.
-func TestRemovedWhileItStoodStill(t *testing.T) {
+func TestRemovedWhilePaused(t *testing.T) {
 	withSpares(t, 4, 0, 35, func(t *testing.T, ctx context.Context, c *Cluster) {
 		fill(t, ctx, c, "n4", 0, 20)
 		c.Pause("n4")

@@ -1,4 +1,4 @@
-// Package admin is the administrator of simulated clusters who changes resolvers while everything goes on.
+// Package admin simulates an administrator who changes resolvers while a cluster is under load.
 package admin
 
 import (

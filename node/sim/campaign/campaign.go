@@ -1,4 +1,4 @@
-// Package campaign runs many seeds of the simulator and tells what came of them.
+// Package campaign runs the simulator with many seeds and summarizes the results.
 package campaign
 
 import (

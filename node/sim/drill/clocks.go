@@ -33,7 +33,7 @@ func skewedWritersLeaveAWinner(s *stage, ctx context.Context) error {
 	s.c.SetClock(at[0], time.Second, 0)
 	s.c.SetClock(at[3], -time.Second, 0)
 	s.c.Cut(at[:1], at[1:3], at[3:])
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	token, err := s.write(ctx, call{via: at[0], keyspace: latest, key: key, value: "x"})
@@ -48,7 +48,7 @@ func skewedWritersLeaveAWinner(s *stage, ctx context.Context) error {
 	}
 	s.c.Heal()
 	s.c.Cut(at[:2], at[2:])
-	err = s.until(ctx, patience, "each pair picks a winner", func() bool {
+	err = s.until(ctx, convergeTimeout, "each pair picks a winner", func() bool {
 		return s.holds(at[1], key, "x") && s.holds(at[3], key, "y")
 	})
 	if err != nil {
@@ -121,7 +121,7 @@ func allClocksWereAhead(s *stage, ctx context.Context) error {
 		for _, id := range at {
 			s.c.SetClock(id, offset, 0)
 		}
-		return s.wait(ctx, 4*heard)
+		return s.wait(ctx, 4*detectionDelay)
 	}
 	write := func(offset time.Duration) error {
 		req := coordinator.WriteRequest{Keyspace: latest, Key: []byte(key), Value: causal.Value{Bytes: []byte("v")}}
@@ -143,7 +143,7 @@ func allClocksWereAhead(s *stage, ctx context.Context) error {
 		func() error { return write(tenYears) },
 		func() error { return setClocks(0) },
 		func() error { return s.expectLastWriteWins(ctx, key, at) },
-		func() error { return s.wait(ctx, heard) },
+		func() error { return s.wait(ctx, detectionDelay) },
 		func() error { return write(0) },
 		func() error { return s.expectLastWriteWins(ctx, key, at) },
 	)
@@ -153,7 +153,7 @@ func allClocksWereAhead(s *stage, ctx context.Context) error {
 func (s *stage) expectLastWriteWins(ctx context.Context, key string, at []string) error {
 	s.c.Cut(at[:2], at[2:])
 	for i, value := range []string{"early", "early again", "late"} {
-		if err := s.wait(ctx, heard); err != nil {
+		if err := s.wait(ctx, detectionDelay); err != nil {
 			return err
 		}
 		if _, err := s.write(ctx, call{via: at[i], keyspace: latest, key: key, value: value}); err != nil {

@@ -82,7 +82,7 @@ func copiesChange(s *stage, ctx context.Context) error {
 			}
 		}
 		for i, via := range at[1:] {
-			if err := s.until(ctx, patience, fmt.Sprint("N is ", n), func() bool { return s.resized(via, n) }); err != nil {
+			if err := s.until(ctx, convergeTimeout, fmt.Sprint("N is ", n), func() bool { return s.resized(via, n) }); err != nil {
 				return err
 			}
 			if n == 5 && !s.shows(ctx, via, beside[3+i], "still") {

@@ -179,7 +179,7 @@ func tablesAreLost(s *stage, ctx context.Context) error {
 	); err != nil {
 		return err
 	}
-	err := s.until(ctx, patience, "the two nodes serve other keys", func() bool {
+	err := s.until(ctx, convergeTimeout, "the two nodes serve other keys", func() bool {
 		_, _, err := s.read(ctx, call{via: s.ids[0], keyspace: notes, key: "absent"})
 		return err == nil
 	})

@@ -37,7 +37,7 @@ func cutZonesSeeWrites(s *stage, ctx context.Context) error {
 		zones[i%3] = append(zones[i%3], id)
 	}
 	s.c.Cut(zones[0], zones[1])
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	return s.seesAll(ctx, append(zones[0], zones[1]...), 24)

@@ -1,5 +1,6 @@
-// Package drill plays situations that a storm meets too seldom, one after the other on a small simulated cluster: each
-// is made for one promise, and asks for it in the end. A seed decides which keys and so which nodes play which part.
+// Package drill runs scripted scenarios that random chaos tests rarely reach. Each [Drill] checks
+// one guarantee on a small simulated cluster. A seed selects the keys, and thereby the role of each
+// node. [All] lists the drills.
 package drill
 
 import (
@@ -19,9 +20,9 @@ import (
 	"dynamo/node/store"
 )
 
-// Drill is one situation.
+// Drill is one scenario test.
 type Drill struct {
-	// Name says what happens, Promise what must hold all the same.
+	// Name describes the scenario, and Promise the guarantee that it checks.
 	Name, Promise string
 	nodes         int
 	play          func(*stage, context.Context) error
@@ -82,13 +83,13 @@ func Find(name string) (Drill, bool) {
 	return Drill{}, false
 }
 
-// Options describe one play.
+// Options configure one run of a drill.
 type Options struct {
 	Seed        uint64
 	Logger      *slog.Logger
 	Now         func() time.Time
 	ModuleCache string
-	// Builtins are the ready-made resolver modules by name.
+	// Builtins looks up a built-in resolver module.
 	Builtins func(name string) ([]byte, bool)
 	// Changes and Clients, if set, override the size of a scenario.
 	Changes, Clients int
@@ -104,14 +105,14 @@ const (
 
 	contextLifetime = 12 * time.Second
 	settleAfter     = 18 * time.Second
-	// heard is after how long every node knows who is up and who can be heard.
-	heard = 3 * time.Second
-	// patience is how long replicas may take to become equal.
-	patience = 3 * time.Minute
+	// detectionDelay is the time until every node has noticed a change in reachability.
+	detectionDelay = 3 * time.Second
+	// convergeTimeout limits the wait for replicas to converge.
+	convergeTimeout = 3 * time.Minute
 )
 
-// Run plays the drill on a cluster of its own, and says how its promise was broken, if it was. An error says that
-// the drill could not be played to its end, which is no better.
+// Run executes the drill on a new cluster and returns the violations. An error means that the drill
+// could not finish, which also counts as a failure.
 func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) {
 	keyspace := func(name string, d config.Durability) config.Keyspace {
 		return config.Keyspace{Name: name, N: 3, R: 2, W: 2, Conflict: config.PolicySiblings, Durability: d, MaxValueBytes: 1 << 16}
@@ -151,7 +152,7 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 	return s.broken, err
 }
 
-// stage is where a drill is played.
+// stage holds the cluster and state of a running drill.
 type stage struct {
 	o      Options
 	c      *sim.Cluster
@@ -164,7 +165,7 @@ func (s *stage) breaks(format string, args ...any) {
 	s.broken = append(s.broken, fmt.Sprintf(format, args...))
 }
 
-// cast draws a key and returns the nodes in the order of its preference list: its primaries and then the fallbacks.
+// cast picks a key and returns it with its preference list: primaries, then fallbacks.
 func (s *stage) cast(keyspace string, number int) (key string, nodes []string, err error) {
 	key = fmt.Sprintf("k%d-%d", s.o.Seed, number)
 	at, err := s.c.Node(s.ids[0]).Requests().Locate(keyspace, []byte(key))
@@ -234,7 +235,7 @@ func (s *stage) read(ctx context.Context, q call) (values []string, token string
 	return values, a.Token, nil
 }
 
-// expect asks, once all is well, that a key has these values and no others.
+// expect checks that a key has exactly the wanted values after the cluster has recovered.
 func (s *stage) expect(ctx context.Context, keyspace, key string, want ...string) error {
 	if err := s.recover(ctx); err != nil {
 		return err
@@ -252,14 +253,14 @@ func (s *stage) expect(ctx context.Context, keyspace, key string, want ...string
 	return nil
 }
 
-// recover ends all that is wrong and waits until the replicas are equal, without hints.
+// recover clears all faults and waits until the replicas are equal and no hints remain.
 func (s *stage) recover(ctx context.Context) error {
 	s.c.Heal()
 	s.c.Fair()
 	if err := s.boot(ctx, s.ids...); err != nil {
 		return err
 	}
-	return s.until(ctx, patience, "the replicas become equal", func() bool {
+	return s.until(ctx, convergeTimeout, "the replicas become equal", func() bool {
 		type tree struct {
 			partition uint32
 			keyspace  string
@@ -304,7 +305,7 @@ func (s *stage) wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// boot boots those that are down and waits until they take requests.
+// boot starts the given nodes if they are down and waits until they accept requests.
 func (s *stage) boot(ctx context.Context, ids ...string) error {
 	for _, id := range ids {
 		if s.c.Node(id) == nil {
@@ -316,8 +317,8 @@ func (s *stage) boot(ctx context.Context, ids ...string) error {
 	for _, id := range ids {
 		select {
 		case <-s.c.Node(id).Ready():
-		case <-time.After(patience):
-			return fmt.Errorf("drill: %s is not ready after %v", id, patience)
+		case <-time.After(convergeTimeout):
+			return fmt.Errorf("drill: %s is not ready after %v", id, convergeTimeout)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -325,7 +326,8 @@ func (s *stage) boot(ctx context.Context, ids ...string) error {
 	return nil
 }
 
-// powerCut takes the power from nodes in one moment: all that was not synced is gone. It comes back with boot.
+// powerCut crashes the nodes simultaneously, discarding all unsynced data. Use boot to restart
+// them.
 func (s *stage) powerCut(ctx context.Context, ids ...string) error {
 	left := map[string]*sim.Disk{}
 	for _, id := range ids {
@@ -340,7 +342,7 @@ func (s *stage) powerCut(ctx context.Context, ids ...string) error {
 	return nil
 }
 
-// holds says whether a node's own copies or hints show a value.
+// holds reports whether a node stores a value in a replica or a hint.
 func (s *stage) holds(id, key, value string) bool {
 	found := false
 	look := func(r store.Record) {
@@ -358,9 +360,9 @@ func (s *stage) holds(id, key, value string) bool {
 	return found
 }
 
-// slow makes messages between two nodes late.
-func (s *stage) slow(a, b string, least, most time.Duration, twice float64) {
-	f := peer.Faults{MinDelay: least, MaxDelay: most, Duplicate: twice}
+// slow delays messages between two nodes.
+func (s *stage) slow(a, b string, minDelay, maxDelay time.Duration, duplicateRate float64) {
+	f := peer.Faults{MinDelay: minDelay, MaxDelay: maxDelay, Duplicate: duplicateRate}
 	s.c.Network.SetLink(a, b, f)
 	s.c.Network.SetLink(b, a, f)
 }

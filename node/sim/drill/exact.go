@@ -116,7 +116,7 @@ func (c *counter) check(err error) {
 func (c *counter) split() {
 	c.c.Cut(c.nodes[:1], c.nodes[1:])
 	c.query = "?r=1&w=1"
-	c.check(c.wait(c.ctx, heard))
+	c.check(c.wait(c.ctx, detectionDelay))
 }
 
 func (c *counter) heal() {

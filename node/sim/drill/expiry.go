@@ -125,7 +125,7 @@ func lateLoserStaysHidden(s *stage, ctx context.Context) error {
 	if _, err := s.write(ctx, call{via: at[0], keyspace: latest, key: key, value: "loser"}); err != nil {
 		return err
 	}
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	q := call{via: at[1], keyspace: latest, key: key, value: "winner"}
@@ -137,7 +137,7 @@ func lateLoserStaysHidden(s *stage, ctx context.Context) error {
 	}
 	s.c.Heal()
 	q.R = coordinator.QuorumAll
-	if err := s.until(ctx, patience, "all replicas answer", func() bool { return s.expectAfter(ctx, 0, q) == nil }); err != nil {
+	if err := s.until(ctx, convergeTimeout, "all replicas answer", func() bool { return s.expectAfter(ctx, 0, q) == nil }); err != nil {
 		return err
 	}
 	return s.expect(ctx, latest, key)
@@ -239,7 +239,7 @@ func cartRestartsAfterExpiry(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.c.Cut(s.ids[:1], s.ids[1:])
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	q.R, q.W = 1, 1

@@ -40,7 +40,7 @@ func (s *stage) seedKey(ctx context.Context) (key string, at []string, err error
 	}
 	all := coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}
 	_, err = s.write(ctx, call{via: at[0], keyspace: notes, key: key, value: "v", Options: all})
-	return key, at, errors.Join(err, s.wait(ctx, heard))
+	return key, at, errors.Join(err, s.wait(ctx, detectionDelay))
 }
 
 func (s *stage) stop(ctx context.Context, ids ...string) (err error) {
@@ -72,7 +72,7 @@ func (s *stage) awaitMembers(ctx context.Context) error {
 		}
 		return m.Status != string(cluster.Removed)
 	}
-	return s.until(ctx, patience, fmt.Sprint("the members are ", s.ids), func() bool {
+	return s.until(ctx, convergeTimeout, fmt.Sprint("the members are ", s.ids), func() bool {
 		info := s.c.Node(s.ids[0]).Cluster().Info()
 		return !info.Moving && !slices.ContainsFunc(info.Members, unfinished)
 	})
@@ -120,7 +120,7 @@ func removeLastCopy(s *stage, ctx context.Context) error {
 		}
 		s.leave(id)
 	}
-	if err := s.wait(ctx, 2*heard); err != nil {
+	if err := s.wait(ctx, 2*detectionDelay); err != nil {
 		return err
 	}
 	if !s.refusesRemoval(ctx, at[3], at[2], "--accept-data-loss") {
@@ -150,7 +150,7 @@ func removeBesideNewDisks(s *stage, ctx context.Context) error {
 		return nil
 	}
 	// After the new disks were filled, the same command succeeds.
-	if err := errors.Join(s.recover(ctx), s.wait(ctx, 4*heard), s.stop(ctx, at[2])); err != nil {
+	if err := errors.Join(s.recover(ctx), s.wait(ctx, 4*detectionDelay), s.stop(ctx, at[2])); err != nil {
 		return err
 	}
 	if _, err := s.c.Node(at[3]).Membership().Remove(ctx, at[2], false); err != nil {
@@ -180,14 +180,14 @@ func cancelReplace(s *stage, ctx context.Context) error {
 	if _, err := admin.Join(ctx, successor, at[0], false); err != nil {
 		return err
 	}
-	if err := s.until(ctx, patience, "the transfer starts", func() bool { return s.holds(spare, key, "v") }); err != nil {
+	if err := s.until(ctx, convergeTimeout, "the transfer starts", func() bool { return s.holds(spare, key, "v") }); err != nil {
 		return err
 	}
 	if err := s.boot(ctx, spare); err != nil {
 		return err
 	}
 	s.c.Cut([]string{spare}, at)
-	if err := s.wait(ctx, 2*heard); err != nil {
+	if err := s.wait(ctx, 2*detectionDelay); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: spare, keyspace: notes, key: key, value: "w", Options: coordinator.Options{W: 1}}); err != nil {

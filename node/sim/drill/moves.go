@@ -130,7 +130,7 @@ func removedDiskReturns(s *stage, ctx context.Context) error {
 	if _, err := s.c.Node(at[0]).Membership().Remove(ctx, at[2], false); err != nil {
 		return err
 	}
-	if err := s.until(ctx, patience, "the copies of a removed node are made up", func() bool { return !s.c.Node(at[0]).Cluster().Info().Moving }); err != nil {
+	if err := s.until(ctx, convergeTimeout, "the copies of a removed node are made up", func() bool { return !s.c.Node(at[0]).Cluster().Info().Moving }); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: at[0], keyspace: notes, key: key, token: token}); err != nil {

@@ -22,7 +22,7 @@ func hintHoldersLosePower(s *stage, ctx context.Context) error {
 	if err := s.powerCut(ctx, at[1], at[2]); err != nil {
 		return err
 	}
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: at[0], keyspace: notes, key: key, value: "v"}); err != nil {
@@ -45,7 +45,7 @@ func hintGrowsOnItsWay(s *stage, ctx context.Context) error {
 	if err := s.powerCut(ctx, at[1], at[2]); err != nil {
 		return err
 	}
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: at[0], keyspace: notes, key: key, value: "v1"}); err != nil {
@@ -73,7 +73,7 @@ func hintGrowsOnItsWay(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.c.Wipe(at[0])
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	return s.expect(ctx, notes, key, "v1", "v2")
@@ -100,13 +100,13 @@ func wipedDiskWrites(s *stage, ctx context.Context) error {
 // there in the end.
 func (s *stage) writeApart(ctx context.Context, keyspace, key string, at []string, values ...string) error {
 	s.c.Cut([]string{at[0], at[3], at[4]}, at[1:3])
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	if err := s.boot(ctx, at[0]); err != nil {
 		return err
 	}
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: at[0], keyspace: keyspace, key: key, value: values[len(values)-1]}); err != nil {
@@ -157,7 +157,7 @@ func writeIsHandedOn(s *stage, ctx context.Context) error {
 		if _, err := s.write(ctx, call{via: at[1], keyspace: notes, key: key, token: token}); err != nil {
 			return err
 		}
-		if err := s.wait(ctx, heard); err != nil { // the slow one may still be asked
+		if err := s.wait(ctx, detectionDelay); err != nil { // the slow one may still be asked
 			return err
 		}
 		s.c.Fair()
@@ -271,7 +271,7 @@ func contextIsKept(s *stage, ctx context.Context) error {
 	if _, err := s.write(ctx, call{via: at[1], keyspace: notes, key: key, value: "v2", token: token}); err != nil {
 		return err
 	}
-	if err := s.wait(ctx, contextLifetime-heard); err != nil {
+	if err := s.wait(ctx, contextLifetime-detectionDelay); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: at[0], keyspace: notes, key: key, value: "v3"}); err != nil {
@@ -297,7 +297,7 @@ func deleteWhileOneIsAway(s *stage, ctx context.Context) error {
 	if err := s.c.Stop(ctx, at[2]); err != nil {
 		return err
 	}
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: at[0], keyspace: notes, key: key, token: token}); err != nil {
@@ -328,7 +328,7 @@ func dropWhileOneIsAway(s *stage, ctx context.Context) error {
 	if err := s.c.Node(at).DropKeyspace(ctx, notes); err != nil {
 		return err
 	}
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	if err := s.recover(ctx); err != nil {

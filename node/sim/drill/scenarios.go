@@ -87,7 +87,7 @@ func longPartition(i, j int) func(*busyKey, context.Context) error {
 // that they know nothing about, so that side starts with an operation.
 func (b *busyKey) isolateFallbacks(ctx context.Context) error {
 	b.isolate(3, 4)
-	if err := b.wait(ctx, heard); err != nil {
+	if err := b.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	b.workload.CheckOperation(ctx, b.nodes[3])
@@ -174,7 +174,7 @@ func (b *busyKey) changeMembers(ctx context.Context) error {
 		if err := b.advance(ctx, 25); err != nil {
 			return err
 		}
-		return b.until(ctx, patience, "the transfers end", func() bool { return !admin.Cluster().Info().Moving })
+		return b.until(ctx, convergeTimeout, "the transfers end", func() bool { return !admin.Cluster().Info().Moving })
 	}
 	if err := b.c.Boot(ctx, spareNode); err != nil {
 		return err

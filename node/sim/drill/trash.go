@@ -79,7 +79,7 @@ func trashFollowsMembers(s *stage, ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.until(ctx, patience, "the owners leave", func() bool { return s.gone(at[3], at[:3]...) }); err != nil {
+	if err := s.until(ctx, convergeTimeout, "the owners leave", func() bool { return s.gone(at[3], at[:3]...) }); err != nil {
 		return err
 	}
 	if err := s.undelete(ctx, at[3], notes, 0); err != nil {
@@ -98,7 +98,7 @@ func trashKeepsHints(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.c.Cut(at[:3], at[3:])
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: at[3], keyspace: notes, key: key, value: "v"}); err != nil {
@@ -108,7 +108,7 @@ func trashKeepsHints(s *stage, ctx context.Context) error {
 		func() error { return s.c.Node(at[3]).DropKeyspace(ctx, notes) },
 		func() error { return s.c.Node(at[0]).DropKeyspace(ctx, notes) },
 		func() error { return s.recover(ctx) },
-		func() error { return s.wait(ctx, heard) },
+		func() error { return s.wait(ctx, detectionDelay) },
 		func() error { return s.undelete(ctx, at[1], notes, 0) },
 		func() error { return s.expect(ctx, notes, key, "v") },
 	)
@@ -163,13 +163,13 @@ func undeleteAfterIsolatedPurge(s *stage, ctx context.Context) error {
 	}
 	s.c.Cut(at[:1], at[1:2], at[2:])
 	s.c.SetFree(at[0], 10<<20)
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	s.c.SetFree(at[0], ampleBytes)
 	s.expectUndeleteRefused(ctx, at[1], notes, "too few members")
 	s.c.Heal()
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	s.expectUndeleteRefused(ctx, at[1], notes, at[0]+" was short of disk space")
@@ -190,7 +190,7 @@ func undeleteAfterLostDisks(s *stage, ctx context.Context) error {
 	}
 	s.c.Wipe(at[0])
 	s.leave(at[1])
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	if _, err := s.c.Node(at[2]).Membership().Remove(ctx, at[1], false); err != nil {
@@ -199,7 +199,7 @@ func undeleteAfterLostDisks(s *stage, ctx context.Context) error {
 	if err := s.recover(ctx); err != nil {
 		return err
 	}
-	if err := s.until(ctx, patience, "the new disk is repaired", func() bool { return s.holds(at[0], key, "v") }); err != nil {
+	if err := s.until(ctx, convergeTimeout, "the new disk is repaired", func() bool { return s.holds(at[0], key, "v") }); err != nil {
 		return err
 	}
 	s.expectUndeleteRefused(ctx, at[2], notes, "may be incomplete")
@@ -230,7 +230,7 @@ func trashCountsRunningTime(s *stage, ctx context.Context) error {
 	if err := inOrder(
 		func() error { return s.wait(ctx, 2*shortRetention) },
 		func() error { return s.recover(ctx) },
-		func() error { return s.wait(ctx, heard) },
+		func() error { return s.wait(ctx, detectionDelay) },
 		func() error { return s.undelete(ctx, at[1], notes, 0) },
 		func() error { return s.wait(ctx, shortRetention/2) },
 	); err != nil {
@@ -255,11 +255,11 @@ func undeleteWithoutOneNode(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.shows(ctx, at[2], key, "v")
-	if err := s.until(ctx, patience, "the isolated node purges", func() bool { return s.c.Node(at[0]).Keys() == 0 }); err != nil {
+	if err := s.until(ctx, convergeTimeout, "the isolated node purges", func() bool { return s.c.Node(at[0]).Keys() == 0 }); err != nil {
 		return err
 	}
 	s.c.Heal()
-	return s.until(ctx, patience, "the node is refilled", func() bool {
+	return s.until(ctx, convergeTimeout, "the node is refilled", func() bool {
 		got, _, err := s.read(ctx, call{via: at[0], keyspace: notes, key: key, Options: coordinator.Options{R: 1}})
 		if err == nil && len(got) == 0 {
 			s.breaks("%s answers from its purged replica", at[0])
@@ -286,7 +286,7 @@ func undeleteIsInterrupted(s *stage, ctx context.Context) error {
 	var undeleteErr error
 	var wg sync.WaitGroup
 	wg.Go(func() { undeleteErr = s.undelete(ctx, at[0], notes, 0) })
-	err = s.until(ctx, patience, "the undelete begins", restoring)
+	err = s.until(ctx, convergeTimeout, "the undelete begins", restoring)
 	s.c.Cut(at[:2], at[2:])
 	if wg.Wait(); err != nil {
 		return err
@@ -301,9 +301,9 @@ func undeleteIsInterrupted(s *stage, ctx context.Context) error {
 	s.c.Heal()
 	return inOrder(
 		func() error {
-			return s.until(ctx, patience, "the undelete finishes", func() bool { return !restoring() })
+			return s.until(ctx, convergeTimeout, "the undelete finishes", func() bool { return !restoring() })
 		},
-		func() error { return s.wait(ctx, 2*heard) },
+		func() error { return s.wait(ctx, 2*detectionDelay) },
 		func() error { return s.expect(ctx, notes, key, "v") },
 	)
 }
@@ -314,7 +314,7 @@ func dropMissesCreation(s *stage, ctx context.Context) error {
 	const name = "twice"
 	dropper, writer := s.c.Node(s.ids[0]).Keyspaces(), s.c.Node(s.ids[2]).Keyspaces()
 	s.c.Cut(s.ids[:2], s.ids[2:])
-	if err := s.wait(ctx, heard); err != nil {
+	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	for _, k := range []*coordinator.Keyspaces{dropper, writer} {

@@ -49,7 +49,7 @@ func repairedKeyIsReported(w *watcher) {
 	w.put(w.at[0], "v", coordinator.QuorumAll)
 	w.check(w.powerCut(w.ctx, w.at[0]))
 	w.c.Wipe(w.at[0])
-	w.pause(heard)
+	w.pause(detectionDelay)
 	w.connect(w.at[2])
 	w.expectShown("v")
 	w.disconnect()
@@ -76,16 +76,16 @@ func expiryEmitsDelete(w *watcher) {
 		w.breaks("a long poll on a value with a TTL of %v got %d after %v", ttl, resp.StatusCode, waited)
 	}
 	w.expectShown("v")
-	w.pause(heard)
+	w.pause(detectionDelay)
 }
 
 // lateHintIsReported starts a watch after a write that only fallbacks hold.
 func lateHintIsReported(w *watcher) {
 	w.c.Cut(w.at[:3], w.at[3:])
-	w.pause(heard)
+	w.pause(detectionDelay)
 	w.put(w.at[3], "v", 0)
 	w.connect(w.at[0])
-	w.pause(heard)
+	w.pause(detectionDelay)
 	w.expectShown()
 }
 
@@ -138,7 +138,7 @@ func reportersCopyIsShown(w *watcher) {
 	w.connect(w.at[4])
 	w.slow(w.at[2], w.at[4], 20*time.Millisecond, 20*time.Millisecond, 0)
 	w.isolate(w.at[2], w.at[4])
-	w.pause(heard)
+	w.pause(detectionDelay)
 	_, err := w.write(w.ctx, call{via: w.at[2], keyspace: notes, key: w.key, value: "v", Options: coordinator.Options{W: 1, PrimariesOnly: true}})
 	w.check(err)
 	w.pause(200 * time.Millisecond)
@@ -152,7 +152,7 @@ func heartbeatNeverOvertakesEvents(w *watcher) {
 	w.put(w.at[0], "v", coordinator.QuorumAll)
 	for _, primary := range w.at[:3] {
 		w.isolate(w.at[4], w.at[3], primary)
-		w.pause(heard)
+		w.pause(detectionDelay)
 	}
 	w.pause(16 * time.Second)
 	w.expectShown()
@@ -178,7 +178,7 @@ func writeDuringSnapshot(w *watcher) {
 func startWithNodeDown(w *watcher) {
 	w.put(w.at[0], "v", coordinator.QuorumAll)
 	w.check(w.stop(w.ctx, w.at[2]))
-	w.pause(heard)
+	w.pause(detectionDelay)
 	w.takeCursor(w.at[0])
 	w.heal()
 }
@@ -212,9 +212,9 @@ func (w *watcher) decommission(via string, ids ...string) {
 		_, err := w.c.Node(via).Membership().Leave(w.ctx, id, false)
 		w.check(err)
 	}
-	w.check(w.until(w.ctx, patience, "the members leave", func() bool { return w.gone(via, ids...) }))
+	w.check(w.until(w.ctx, convergeTimeout, "the members leave", func() bool { return w.gone(via, ids...) }))
 	w.leave(ids...)
-	w.pause(heard)
+	w.pause(detectionDelay)
 }
 
 func recreatedKeyspaceResets(w *watcher) {
@@ -243,7 +243,7 @@ func reapedDeleteResets(w *watcher) {
 	_, w.token, err = w.read(w.ctx, call{via: w.at[0], keyspace: notes, key: w.key})
 	w.check(err)
 	w.put(w.at[0], "", 0)
-	w.check(w.until(w.ctx, patience, "the tombstone is collected", func() bool { return w.c.Node(w.at[0]).Keys() == 0 }))
+	w.check(w.until(w.ctx, convergeTimeout, "the tombstone is collected", func() bool { return w.c.Node(w.at[0]).Keys() == 0 }))
 	w.connect(w.at[1])
 	w.expectReset()
 }
@@ -253,7 +253,7 @@ func reapedDeleteResets(w *watcher) {
 func watchWithoutPrimaries(w *watcher) {
 	w.connect(w.at[4])
 	w.c.Cut(w.at[:3], w.at[3:])
-	w.pause(heard)
+	w.pause(detectionDelay)
 	if _, err := w.c.Node(w.at[4]).Feed().Open(w.ctx, feed.Request{Keyspace: notes}); err == nil {
 		w.breaks("a watch started while N members were unreachable")
 	}
@@ -274,9 +274,9 @@ func writeDuringSubscribeWakesPoll(w *watcher) {
 			written = true
 		}
 		// Earlier calls follow the replies of other members.
-		return w.o.Now().Sub(began) >= 200*time.Millisecond, heard
+		return w.o.Now().Sub(began) >= 200*time.Millisecond, detectionDelay
 	}))
-	if w.o.Now().Sub(began) >= heard {
+	if w.o.Now().Sub(began) >= detectionDelay {
 		w.breaks("the long poll was not woken")
 	}
 	w.connect(w.at[1])

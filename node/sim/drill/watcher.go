@@ -57,7 +57,7 @@ func (w *watcher) pause(d time.Duration) { w.check(w.wait(w.ctx, d)) }
 
 func (w *watcher) heal() {
 	w.check(w.recover(w.ctx))
-	w.pause(2 * heard)
+	w.pause(2 * detectionDelay)
 }
 
 func (w *watcher) record(e *feed.Event) {
@@ -126,5 +126,5 @@ func (w *watcher) isolate(id string, except ...string) {
 	}
 	w.c.Heal()
 	w.c.CutLinks(links...)
-	w.pause(heard)
+	w.pause(detectionDelay)
 }

@@ -1,5 +1,6 @@
-// Package history judges what clients saw of keys: which values must be there in the end, and which may be. The same
-// rules serve simulated clusters and real processes.
+// Package history checks the final values of a key against the operations that clients performed.
+// [Judge] computes which values are required and which are allowed. Both simulations and tests with
+// real processes use it.
 package history
 
 import (
@@ -10,23 +11,23 @@ import (
 	"time"
 )
 
-// Outcome is what a client knows of its write.
+// Outcome is the result of a write as seen by the client.
 type Outcome int
 
 // The outcomes.
 const (
 	// Acked: W replicas have it on disk.
 	Acked Outcome = iota
-	// Unknown: it may be on some replicas and may turn up.
+	// Unknown: the write may be on some replicas and may become visible.
 	Unknown
-	// Refused: the answer, or the lack of a connection, says that it is nowhere.
+	// Refused: the response or a failure to connect proves that nothing was stored.
 	Refused
 )
 
 // String implements fmt.Stringer.
 func (o Outcome) String() string { return [...]string{"acknowledged", "unknown", "refused"}[o] }
 
-// Kind is what a client asked for.
+// Kind is the type of an operation.
 type Kind string
 
 // The kinds.
@@ -36,32 +37,32 @@ const (
 	Delete Kind = "delete"
 )
 
-// Operation is one call of a client. A history lists those of a key in the order in which its clients were answered.
+// Operation is one client call. A history lists a key's operations in order of completion.
 type Operation struct {
-	// At is when it began, since the start of the run.
+	// At is the start time, relative to the start of the run.
 	At, Took     time.Duration
 	Client, Node string
 	Kind         Kind
 	Outcome      Outcome
-	// Answer is the status or error, for people.
+	// Answer is the status or error, for display.
 	Answer string
 	// Values are what a Get saw, or what a Put wrote: one value, or the one new element of a set, or the numbers of a
 	// counter.
 	Values []string
-	// Covers are the values that stood in the reading whose context a Put or Delete was made with.
+	// Covers lists the values returned by the read whose context this Put or Delete used.
 	Covers []string
-	// Follows is the value whose write answered with the context. A node that does not have it yet, and cannot get
-	// it in time, leaves it beside what follows it.
+	// Follows is the value whose write returned the context. If the coordinator lacks that value
+	// and cannot fetch it in time, it remains as a sibling.
 	Follows string
-	// Seen is when the context was asked for, since the start of the run.
+	// Seen is the time at which the context was requested, relative to the start of the run.
 	Seen time.Duration
 	// Guarded writes have a precondition, which may fail.
 	Guarded bool
-	// Context is some letters of the token, for people.
+	// Context is an abbreviation of the token, for display.
 	Context string
 }
 
-// String is a line of a story; the time stands first.
+// String formats the operation as a log line that starts with its time.
 func (o Operation) String() string {
 	s := fmt.Sprintf("%8.3fs +%5.0fms %-4s %-6s via %s: %s %s", o.At.Seconds(), o.Took.Seconds()*1000, o.Client, o.Kind, o.Node, o.Outcome, o.Answer)
 	if len(o.Values) > 0 {
@@ -86,41 +87,41 @@ func shorten(values []string) []string {
 	return append(slices.Clone(values[:12]), fmt.Sprintf("and %d more", len(values)-12))
 }
 
-// Rule is how the values of a key come together.
+// Rule describes how a key's concurrent values are merged.
 type Rule int
 
 // The rules.
 const (
 	// Union: an element that was put stays; Put.Values is the one new element.
 	Union Rule = iota
-	// Siblings: values are unique, and concurrent ones stand side by side.
+	// Siblings: values are unique, and all concurrent values are kept.
 	Siblings
 	// Newest: the newest write wins, and the key has one writer.
 	Newest
 	// Observed: an element that was put stays until a delete covers it, and never comes back then: elements are unique.
 	Observed
-	// Counter: values are made by Count; of each name the greatest number stays.
+	// Counter: values are encoded by Count, and the maximum for each name is kept.
 	Counter
-	// Any values may be there.
+	// Any: all values are allowed.
 	Any
-	// Written: any value that was written may be there, and one must if one was acknowledged. It is for clocks that are
-	// wrong.
+	// Written: any written value is allowed, and the key must have a value if a write was
+	// acknowledged. It applies to runs with clock skew.
 	Written
 )
 
-// Verdict is what a history allows a key to be in the end.
+// Verdict describes the final states of a key that its history permits.
 type Verdict struct {
-	// Required values must be there: acknowledged, and nothing that may be stored had seen them.
+	// Required values were acknowledged and not superseded by any possibly stored write.
 	Required []string
-	// Allowed values may be there: maybe stored, and nothing that surely is stored had seen them.
+	// Allowed values were possibly stored and not superseded by any definitely stored write.
 	Allowed []string
 }
 
-// Gone says that nothing may be left of the key.
+// Gone reports whether the key must have no value.
 func (v Verdict) Gone() bool { return len(v.Allowed) == 0 }
 
-// Judge compares what is there of a key in the end with its history. That a value was seen proves that its write took
-// place, whatever its client was told, and so that what it covered is superseded.
+// Judge checks a key's final values against its history. Reading a value proves that its write took
+// effect and superseded the values it covered, regardless of the response to that write.
 func Judge(rule Rule, history []Operation, final []string) (Verdict, []string) {
 	var v Verdict
 	switch rule {
@@ -199,8 +200,8 @@ func union(history []Operation) Verdict {
 	return out
 }
 
-// newest allows the last acknowledged value, or one of unknown outcome, which may have waited in a stopped node and
-// got its time later.
+// newest allows the last acknowledged value and any value with an unknown outcome, which may have
+// been delayed in a paused node and timestamped later.
 func newest(history []Operation, final []string) Verdict {
 	var out Verdict
 	last := ""
@@ -249,7 +250,7 @@ func observed(history []Operation) Verdict {
 	return out
 }
 
-// Count is the number of a name in a counter, as a value.
+// Count encodes one entry of a counter as a value.
 func Count(name string, n int) string { return name + "=" + strconv.Itoa(n) }
 
 // counter requires the greatest acknowledged number of each name, or a greater one that may be stored.
@@ -297,7 +298,7 @@ func counter(history []Operation, final []string) Verdict {
 	return out
 }
 
-// violations compares what is there with what must and may be.
+// violations compares the final values with the required and allowed ones.
 func (v Verdict) violations(history []Operation, final []string) []string {
 	var out []string
 	for _, r := range v.Required {
@@ -313,10 +314,10 @@ func (v Verdict) violations(history []Operation, final []string) []string {
 	return out
 }
 
-// handedOn is after how long a node that holds no copy gives a write to another primary, because the first is
-// silent. If the first carries it out all the same, there are two versions of one write, and who read only one of them
-// has superseded only that.
-const handedOn = 250 * time.Millisecond
+// forwardHedgeDelay is how long a non-replica waits for a primary before it forwards a write to
+// another one. If both apply it, the write has two versions, and a client that read only one
+// supersedes only that one.
+const forwardHedgeDelay = 250 * time.Millisecond
 
 func whyNot(history []Operation, value string) string {
 	for _, o := range history {
@@ -324,7 +325,7 @@ func whyNot(history []Operation, value string) string {
 			switch {
 			case o.Outcome == Refused:
 				return "its write was refused"
-			case o.Took >= handedOn:
+			case o.Took >= forwardHedgeDelay:
 				return MintedTwice
 			}
 			return "it came back after what superseded it, or is older than an acknowledged write"
@@ -333,10 +334,10 @@ func whyNot(history []Operation, value string) string {
 	return "nobody wrote it"
 }
 
-// MintedTwice is said of a value that came back, if it may be because two nodes made its write.
+// MintedTwice is the finding for a resurrected value that two coordinators may have written.
 const MintedTwice = "it came back; its write took so long that a second node may have been asked to make it, too"
 
-// phantoms are values that a client read though nobody wrote them, or though their write was refused.
+// phantoms reports values that were read although they were never written or were refused.
 func phantoms(history []Operation) []string {
 	written := map[string]bool{}
 	for _, o := range history {

@@ -2,11 +2,12 @@ package history
 
 import "strings"
 
-// The promises that more than one kind of check asks for, in the words of violations.
+// The guarantees that several checkers share, as they are named in violations.
 const (
-	// NotLost: what W replicas have acknowledged stays until something that saw it supersedes it.
+	// NotLost: a write acknowledged by W replicas remains until a causally later write supersedes
+	// it.
 	NotLost = "acknowledged writes are not lost"
-	// StaysAway: what was superseded or deleted does not show again.
+	// StaysAway: superseded and deleted values do not reappear.
 	StaysAway = "what a context covered does not come back"
 	// Strict: with R + W > N and primaries alone, a read sees what was acknowledged before it began.
 	Strict = "strict reads see strict writes"
@@ -18,11 +19,11 @@ const (
 	Collected = "what may be forgotten is forgotten"
 	// Expires: a value is shown until its deadline and dropped after it, and no other value is affected.
 	Expires = "values expire at their deadlines"
-	// DropsAll: of a keyspace that was dropped nothing is left.
+	// DropsAll: a dropped keyspace leaves no data behind.
 	DropsAll = "what is dropped is gone"
 )
 
-// Promise names what a finding of Judge breaks.
+// Promise returns the guarantee that a finding of Judge violates.
 func Promise(finding string) string {
 	switch {
 	case strings.HasPrefix(finding, "acknowledged"):

@@ -1,7 +1,7 @@
-// Package host runs the simulator as a WebAssembly module on a machine of its own making: its clock moves only when
-// every goroutine waits, its randomness comes from the seed, and nothing else of the world is there. The Go runtime inside
-// is single-threaded and draws its scheduling from that randomness, so that a seed gives one schedule of all
-// goroutines, every time and on every machine.
+// Package host runs the simulator as a WebAssembly module in a deterministic environment. The clock
+// advances only when all goroutines are blocked, randomness comes from the seed, and there is no
+// other outside input. The guest's Go runtime is single-threaded and schedules goroutines with that
+// randomness, so a seed gives the same schedule on every machine.
 package host
 
 import (

@@ -1,6 +1,6 @@
-// Package merger lets a simulated cluster merge outside of its own WebAssembly machine: the modules of its users run as
-// machine code in the process that runs the simulator, as they do in a real node, and not in an interpreter within. What a
-// merge gives depends on nothing but the module and its input, so a run stays the same every time.
+// Package merger forwards a simulated cluster's merges from the WebAssembly guest to the host
+// process. Resolver modules then run as native code, as in a real node, instead of in a nested
+// interpreter. A merge depends only on the module and its input, so runs stay deterministic.
 package merger
 
 import (

@@ -1,5 +1,5 @@
-// Package mutants checks the simulator: it holds deliberately broken variants of the node, of which the simulator has
-// to catch every one. A checker that has never been seen to fail proves nothing.
+// Package mutants implements mutation tests for the simulator. It defines deliberately broken
+// variants of the node, all of which the simulator must detect.
 //
 // The sources of the node have no hooks for this. Overlay writes changed copies of them and a file for the -overlay flag
 // of the go command; all variants are then in one binary, and package mutant says which of them is on.

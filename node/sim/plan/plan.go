@@ -1,4 +1,5 @@
-// Package plan decides before a run what goes wrong in it, and looks for the smallest plan that is still broken.
+// Package plan generates the fault schedule of a simulation ([Draw]) and shrinks a failing [Plan]
+// to a smaller one that still fails.
 package plan
 
 import (
@@ -10,75 +11,76 @@ import (
 	"time"
 )
 
-// Kind is what goes wrong.
+// Kind is the type of a fault.
 type Kind string
 
-// The kinds. What begins at At ends at At+For.
+// The kinds of fault. A fault lasts from At to At+For.
 const (
-	// Cut parts Nodes from all others.
+	// Cut partitions Nodes from all other nodes.
 	Cut Kind = "cut"
 	// ZoneCut is Cut of all nodes of a zone.
 	ZoneCut Kind = "zone-cut"
-	// OneWay swallows all that Nodes send, not what they are sent.
+	// OneWay drops the outgoing messages of Nodes but delivers incoming ones.
 	OneWay Kind = "one-way"
-	// Kill takes the power from a node: of what was not synced Percent survives, in pieces.
+	// Kill simulates a power loss in which a random Percent of the unsynced data survives.
 	Kill Kind = "kill"
 	// ZoneKill is Kill of all nodes of a zone, Blackout of all nodes.
 	ZoneKill Kind = "zone-kill"
 	Blackout Kind = "blackout"
-	// Restart stops a node in good order.
+	// Restart shuts a node down gracefully and starts it again.
 	Restart Kind = "restart"
-	// Bounce takes the power from a node and gives it back, several times within a second.
+	// Bounce crashes and restarts a node several times within a second.
 	Bounce Kind = "bounce"
-	// BootKill takes the power from a node, and again while it boots, after Percent writes and syncs of its disk.
+	// BootKill crashes a node, and crashes it again during boot after Percent disk writes and
+	// syncs.
 	BootKill Kind = "boot-kill"
-	// Pause makes nodes stand still: what they send, are sent and log is held, and delivered in the end.
+	// Pause delays the messages and WAL writes of Nodes until the fault ends.
 	Pause Kind = "pause"
-	// Weather makes the whole network slow and bad: messages are late by Percent milliseconds at the most, one of 20 is lost, one
-	// of 20 arrives twice.
+	// Weather degrades the whole network: messages are delayed by up to Percent milliseconds, 5%
+	// are lost and 5% are duplicated.
 	Weather Kind = "weather"
-	// Slow makes messages to and from Nodes late by Percent milliseconds at the least and twice that at the most.
+	// Slow delays messages to and from Nodes by Percent to 2*Percent milliseconds.
 	Slow Kind = "slow"
-	// Reorder makes every third message to and from Nodes late by ten times Percent milliseconds.
+	// Reorder delays every third message to and from Nodes by 10*Percent milliseconds.
 	Reorder Kind = "reorder"
-	// ClockJump puts the wall clocks of Nodes off by Offset, and makes them drift by Percent percent from then on. When it
-	// ends, they jump back.
+	// ClockJump shifts the wall clocks of Nodes by Offset and makes them drift by Percent percent.
+	// They jump back when the fault ends.
 	ClockJump Kind = "clock-jump"
 	// Clock is ClockJump with a restart of Nodes after both jumps.
 	Clock Kind = "clock"
-	// SyncError makes syncs of the log of a node fail, until it stops and is booted again; of what was not synced Percent
-	// survives.
+	// SyncError fails a node's WAL syncs until it restarts. Percent of the unsynced data survives.
 	SyncError Kind = "sync-error"
 	// ReadError makes reads of tables fail.
 	ReadError Kind = "read-error"
-	// DiskFull leaves nothing of a disk to write to but the reserve that a node keeps.
+	// DiskFull fills a disk except for the node's reserve.
 	DiskFull Kind = "disk-full"
-	// NoSpace leaves nothing at all: writes fail, and the node does not boot before the end.
+	// NoSpace fills a disk completely: writes fail, and the node cannot boot until the fault ends.
 	NoSpace Kind = "no-space"
-	// Wipe kills a node and gives it an empty disk. Everything is whole before, as it is for the next ones, which lose a
-	// copy, too.
+	// Wipe kills a node and gives it an empty disk. This and the next three kinds lose a replica,
+	// so the cluster is fully repaired first.
 	Wipe Kind = "wipe"
-	// FlipTables turns a bit round in each table of a node, FlipLogs in each log.
+	// FlipTables flips one bit in each of a node's tables, and FlipLogs in each WAL file.
 	FlipTables Kind = "flip-tables"
 	FlipLogs   Kind = "flip-logs"
-	// OldDisk kills a node and gives it the disk that it had at half of At.
+	// OldDisk kills a node and restores the disk that it had at At/2.
 	OldDisk Kind = "old-disk"
-	// Upgrade binds another version of a resolver, of the same meaning, by one of the ways that there are for that.
+	// Upgrade binds an equivalent version of a resolver, using one of the rollout methods.
 	Upgrade Kind = "upgrade"
-	// Failing binds a version that fails for some values: it traps, or burns all its fuel. A sound one takes its place when
-	// that ends.
+	// Failing binds a resolver version that traps or runs out of fuel for some values. A correct
+	// version replaces it when the fault ends.
 	Failing Kind = "failing-resolver"
-	// Unlawful tries to bind a version whose results depend on the order of siblings, and then binds it against the advice
-	// of the law check. A sound one takes its place when that ends.
+	// Unlawful tries to bind a version whose result depends on sibling order, and then overrides
+	// the law check. A correct version replaces it when the fault ends.
 	Unlawful Kind = "unlawful-resolver"
-	// Late keeps a minority of the nodes from being there at all before At: they boot then, for the first time. Only the
-	// first one of a plan counts.
+	// Late delays the first boot of a minority of the nodes until At. Only the first Late fault of
+	// a plan takes effect.
 	Late Kind = "late"
-	// Away stops a node in good order for so long that others may forget what was deleted, if they are not to wait for it.
+	// Away shuts a node down for so long that the others would collect tombstones if they did not
+	// wait for it.
 	Away Kind = "away"
-	// Join brings a new node into the cluster, Leave has a member hand over what it holds and go, and Replace has a new
-	// node take the place of a member. With an odd Percent that one was lost with its disk, as it always was for Remove, which takes
-	// it out. Everything is whole before a disk is lost.
+	// Join adds a node, Leave decommissions a member, Replace replaces a member with a new node,
+	// and Remove removes a member that was lost with its disk. If Percent is odd, a replaced member
+	// is lost too. The cluster is fully repaired before a disk is lost.
 	Join    Kind = "join"
 	Leave   Kind = "leave"
 	Replace Kind = "replace"
@@ -89,18 +91,18 @@ const (
 	Reweigh Kind = "reweigh"
 )
 
-// Fault is one thing that goes wrong.
+// Fault is one scheduled fault.
 type Fault struct {
 	Kind    Kind
 	At, For time.Duration
-	// Nodes are hit.
+	// Nodes are the affected nodes.
 	Nodes   []string `json:",omitempty"`
 	Percent int      `json:",omitempty"`
-	// Offset is what a clock jumps by.
+	// Offset is the size of a clock jump.
 	Offset time.Duration `json:",omitempty"`
 }
 
-// String is a line of a schedule.
+// String formats the fault as a line of a schedule.
 func (f Fault) String() string {
 	s := fmt.Sprintf("%8.3fs for %6.3fs %s", f.At.Seconds(), f.For.Seconds(), f.Kind)
 	if len(f.Nodes) > 0 {
@@ -115,15 +117,15 @@ func (f Fault) String() string {
 	return s
 }
 
-// Plan is all that is decided before a run begins. A run of the same plan with the same seed is the same run; one
-// of a part of the plan is another one.
+// Plan holds the parameters and faults of a run. The same plan and seed reproduce a run; a subset
+// of the faults gives a different execution.
 type Plan struct {
 	Seed  uint64
 	Nodes int
-	// Length is how long clients and faults go on; after that everything is healed and compared.
+	// Length is the duration of the workload and faults. The cluster is then healed and checked.
 	Length  time.Duration
 	Clients int
-	// Pause is the longest that a client waits between two calls.
+	// Pause is the maximum delay between two calls of a client.
 	Pause time.Duration
 	// Keys is how many keys of each kind there are.
 	Keys   int
@@ -135,7 +137,7 @@ func (p Plan) Has(kinds ...Kind) bool {
 	return slices.ContainsFunc(p.Faults, func(f Fault) bool { return slices.Contains(kinds, f.Kind) })
 }
 
-// Spares counts the nodes that are no members at the beginning and may become some.
+// Spares returns the number of nodes that may join during the run.
 func (p Plan) Spares() int {
 	n := 0
 	for _, f := range p.Faults {
@@ -146,17 +148,18 @@ func (p Plan) Spares() int {
 	return n
 }
 
-// StaysOpen reports whether a store may be left that cannot be closed, because its log failed: pebble's goroutines stay,
-// as they do until the process ends.
+// StaysOpen reports whether a WAL failure may leave a store that cannot be closed. Its pebble
+// goroutines then remain until the process exits.
 func (p Plan) StaysOpen() bool {
 	return p.Has(SyncError, ReadError, NoSpace, FlipTables, FlipLogs, BootKill)
 }
 
-// Skewed reports whether clocks go wrong, so that the newest value may be another than the last that was written.
+// Skewed reports whether the plan has clock faults, so that the last write may not have the highest
+// timestamp.
 func (p Plan) Skewed() bool { return p.Has(Clock, ClockJump) }
 
-// Outvoted reports whether the clocks of most nodes are right all the time, and known to the others, so that no context expires early. A
-// node that cannot reach the others when it boots has nothing but its own clock.
+// Outvoted reports whether a majority of the clocks is always correct and known to the other nodes,
+// so that no context expires early. A node that boots in isolation has only its own clock.
 func (p Plan) Outvoted() bool {
 	apart := []Kind{Cut, ZoneCut, OneWay, Pause, Weather, Slow, Reorder}
 	if p.Has(apart...) && slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind != ClockJump && !slices.Contains(apart, f.Kind) }) {
@@ -178,7 +181,8 @@ func (p Plan) Outvoted() bool {
 	return len(wrong) == 0 || 2*len(wrong) < p.Nodes-len(away)
 }
 
-// Skew bounds how far clocks go apart, and jump: so much earlier or later a node may take a time to be past.
+// Skew returns an upper bound on clock differences and jumps, and thus on how early or late a node
+// may consider a deadline reached.
 func (p Plan) Skew() time.Duration {
 	var most, least time.Duration
 	drift := 0
@@ -191,12 +195,13 @@ func (p Plan) Skew() time.Duration {
 	return most - least + 2*(most-least+time.Minute)*time.Duration(drift)/100
 }
 
-// Draw makes the plan of a seed. Nodes 0 draws their number, too.
+// Draw generates the plan for a seed. If nodes is 0, it also chooses the cluster size.
 func Draw(seed uint64, nodes int, length time.Duration) Plan {
 	return DrawOf(seed, nodes, length, nil)
 }
 
-// DrawOf is Draw with faults of some kinds only, if any are given; one that is given twice is twice as frequent.
+// DrawOf is like Draw, but uses only the given kinds, if any. Listing a kind twice doubles its
+// frequency.
 func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	r := rand.New(rand.NewPCG(seed, 0x706c616e))
 	if nodes == 0 {
@@ -228,7 +233,7 @@ func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	return p
 }
 
-// spareClocks leaves most clocks right: the wrong ones are those of the last nodes.
+// spareClocks confines clock faults to the last nodes, so that a majority stays correct.
 func (p Plan) spareClocks() {
 	for i, f := range p.Faults {
 		if f.Kind == Clock || f.Kind == ClockJump {
@@ -245,7 +250,7 @@ func between(r *rand.Rand, a, b time.Duration) time.Duration {
 	return a + time.Duration(r.Int64N(int64(b-a)))
 }
 
-// Kinds lists the kinds, some of them twice.
+// Kinds lists the kinds of fault. The more frequent ones appear twice.
 func Kinds() []Kind {
 	return []Kind{
 		Cut, Cut, OneWay, Kill, Kill, Kill, Restart, Weather, Wipe, Pause, Pause, Slow, Reorder, Clock, ClockJump, SyncError, ReadError, DiskFull,
@@ -254,7 +259,7 @@ func Kinds() []Kind {
 	}
 }
 
-// Draw decides whom a fault hits and how hard.
+// Draw chooses the fault's nodes and severity.
 func (f *Fault) Draw(r *rand.Rand, nodes int) {
 	hit := 1
 	switch f.Kind {

@@ -1,5 +1,5 @@
-// Package rigged makes resolver modules of other ones for simulations: further versions of the same meaning, and versions
-// that fail or break the laws.
+// Package rigged derives variants of resolver modules for simulations: equivalent versions,
+// versions that fail, and versions that violate the merge laws.
 package rigged
 
 import (

@@ -1,5 +1,6 @@
-// Package storm breaks simulated clusters: clients work while a nemesis plays a plan of faults, and afterwards every
-// promise of the store is checked. One seed determines a run.
+// Package storm runs chaos tests on simulated clusters. Clients issue requests while a nemesis
+// injects the faults of a plan, and the store's guarantees are checked afterwards. A seed
+// determines the run. Start reading at [Run].
 package storm
 
 import (
@@ -26,19 +27,19 @@ import (
 	"dynamo/resolver"
 )
 
-// Request is what a run is asked for; it determines all of it.
+// Request holds the inputs that determine a run.
 type Request struct {
 	Plan plan.Plan
-	// Resolver is a user's module, to be tried in a keyspace of its own; empty: none.
+	// Resolver is an optional user module, which is tested in a separate keyspace.
 	Resolver []byte `json:",omitempty"`
 	// ResolverConfig is its configuration, such as a script or merge rules.
 	ResolverConfig []byte `json:",omitempty"`
 }
 
-// ErrRequest says that there can be no run of what was asked for.
+// ErrRequest means that a Request is invalid.
 var ErrRequest = errors.New("storm")
 
-// ExitRequest is the status that the simulator's process ends with on ErrRequest.
+// ExitRequest is the simulator's exit status for ErrRequest.
 const ExitRequest = 3
 
 // Options describe a run.
@@ -46,33 +47,33 @@ type Options struct {
 	Request
 	Logger *slog.Logger
 	Now    func() time.Time
-	// Builtins are the ready-made resolver modules by name.
+	// Builtins looks up a built-in resolver module.
 	Builtins    func(name string) ([]byte, bool)
 	ModuleCache string
-	// Engine runs the resolver modules [this process].
+	// Engine runs resolver modules. By default they run in this process.
 	Engine resolver.Engine
-	// Line, if not nil, is told each line of the run's log.
+	// Line, if set, is called with each line of the run's log.
 	Line func(line string)
 }
 
-// Violation is a broken promise.
+// Violation describes a violated guarantee.
 type Violation struct {
-	// Promise is the short name of what was promised.
+	// Promise is the short name of the guarantee.
 	Promise string
-	// Key is keyspace/key, empty if it is about none.
+	// Key is keyspace/key, or empty if the violation does not concern one key.
 	Key    string `json:",omitempty"`
 	Detail string
-	// Story is all that is known of the key, line by line.
+	// Story is the key's history, as lines of text.
 	Story []string `json:",omitempty"`
 }
 
-// Counts say how much was done and checked.
+// Counts holds the statistics of a workload.
 type Counts struct {
-	// Keys were used, and read Reads times.
+	// Keys counts the keys used, and Reads the read requests.
 	Keys, Reads int
 	// Acked, Unknown and Refused count writes.
 	Acked, Unknown, Refused int
-	// Verified counts the values that had to be there, and were looked for.
+	// Verified counts the required values that were checked.
 	Verified int
 }
 
@@ -80,36 +81,37 @@ func (c Counts) plus(d Counts) Counts {
 	return Counts{c.Keys + d.Keys, c.Reads + d.Reads, c.Acked + d.Acked, c.Unknown + d.Unknown, c.Refused + d.Refused, c.Verified + d.Verified}
 }
 
-// Watched says what was looked at while a run went on, and what was left after it.
+// Watched holds statistics of the invariant checks during a run and the leak checks after it.
 type Watched struct {
 	watch.Stats
-	// Settled says that the run went on until all was forgotten that may be; Goroutines and HeapBytes are what was left
-	// after the cluster was closed, beyond what there was before.
+	// Settled is nonzero if the run waited for garbage collection to finish. Goroutines and
+	// HeapBytes are the growth from before the run until after the cluster was closed.
 	Settled, Goroutines int
 	HeapBytes           int64
 }
 
-// Report is what came of a run.
+// Report is the result of a run.
 type Report struct {
 	Plan plan.Plan
 	// Simulated is how long the run took on the cluster's clock.
 	Simulated time.Duration
-	// Counts are those of all workloads together.
+	// Counts are the totals over all workloads.
 	Counts
 	// Workloads are counted by keyspace.
 	Workloads map[string]Counts
 	// Watched is what the watcher saw of the nodes' disks.
 	Watched Watched
-	// Faults counts what was done, by kind.
+	// Faults counts the injected faults by kind.
 	Faults map[plan.Kind]int
 	// SetAside counts databases that were unusable after damage.
 	SetAside   int
 	Violations []Violation
-	// Digest is a hash of everything that clients and nemesis saw and when: equal runs have equal ones.
+	// Digest hashes all client and nemesis events with their times. Identical runs have equal
+	// digests.
 	Digest string
 }
 
-// run is one run. It belongs to the goroutine of Run, but for book and gate.
+// run is the state of one run. Except for book and gate, it is owned by the goroutine of Run.
 type run struct {
 	o     Options
 	plan  plan.Plan
@@ -134,8 +136,8 @@ type run struct {
 	// dropped belongs to the administrator until the clients have ended.
 	dropped   drop
 	resolvers binder
-	// gate has a token for each client: one is taken for each call, and whoever takes all holds the clients. It is a
-	// channel because a goroutine that waits for a lock keeps virtual time from passing.
+	// gate is a semaphore with one token per client. Each call takes a token, so taking all of them
+	// pauses the clients. It is a channel because blocking on a mutex stops virtual time.
 	gate   chan struct{}
 	report Report
 	log    struct {
@@ -143,20 +145,20 @@ type run struct {
 		digest hash.Hash
 		steps  []string
 	}
-	// fatal are nodes that must not go on.
+	// fatal receives the IDs of nodes that had a fatal error.
 	fatal chan string
-	// deaths counts them.
+	// deaths counts fatal errors.
 	deaths  atomic.Int64
 	nemesis nemesis
 	members members
 	present atomic.Pointer[[]string]
-	// cluster is the file of all nodes.
+	// cluster is the cluster file that lists all nodes.
 	cluster *config.Cluster
 }
 
 func (r *run) since() time.Duration { return r.o.Now().Sub(r.began) }
 
-// note keeps what happened, with its time.
+// note logs an event with its time.
 func (r *run) note(format string, args ...any) {
 	line := fmt.Sprintf("%8.3fs ", r.since().Seconds()) + fmt.Sprintf(format, args...)
 	r.log.Lock()
@@ -183,7 +185,7 @@ func (r *run) violation(promise, key, format string, args ...any) {
 	}
 }
 
-// maxViolations bounds a report: what is broken breaks many keys.
+// maxViolations limits the size of a report, because one bug usually affects many keys.
 const maxViolations = 100
 
 const (
@@ -192,7 +194,7 @@ const (
 	settleAfter     = 18 * time.Second
 	// clockSlack is how far the clocks of nodes may be apart.
 	clockSlack = 2 * time.Second
-	// maxSiblings and maxRefusal are low, so that runs get there.
+	// maxSiblings and siblingRefusal are low so that runs reach them.
 	maxSiblings, siblingRefusal = 8, 24
 )
 
@@ -245,10 +247,10 @@ func (r *run) config() *config.Cluster {
 	return c
 }
 
-// lawRounds is enough to find out that a module works; whether it is lawful is for other tests.
+// lawRounds is enough to check that a module runs. Other tests check the merge laws.
 const lawRounds = 1
 
-// Run plays a plan and checks the promises.
+// Run executes a plan and checks the store's guarantees.
 func Run(ctx context.Context, o Options) (Report, error) {
 	r := &run{o: o, plan: o.Plan, began: o.Now(), book: newBook(), report: Report{Plan: o.Plan, Faults: map[plan.Kind]int{}, Workloads: map[string]Counts{}}, fatal: make(chan string, 64)}
 	before := use()
@@ -327,16 +329,17 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	return r.report, err
 }
 
-// overdue is how much longer than its plan a run may take; healing, settling and closing have limits of their own.
+// overdue is how far a run may exceed its planned length. Healing, garbage collection and shutdown
+// have their own timeouts.
 const overdue = 20 * time.Minute
 
-// stuck ends a run that waits for what never happens, and shows where.
+// stuck aborts a hung run with a goroutine dump.
 func stuck() {
 	stacks := make([]byte, 1<<20)
 	panic(fmt.Sprintf("the run does not end\n%s", stacks[:runtime.Stack(stacks, true)]))
 }
 
-// hold waits until no client has a call under way, and lets none begin until release.
+// hold waits for the clients' calls in progress and blocks new ones until release.
 func (r *run) hold() {
 	for range cap(r.gate) {
 		<-r.gate

@@ -1,5 +1,5 @@
-// Package watch looks at what all nodes of a simulated cluster hold, again and again, and asks what must be true of it at every
-// moment.
+// Package watch periodically inspects the stores of a simulated cluster and checks invariants that
+// must hold at all times.
 package watch
 
 import (

@@ -1,5 +1,5 @@
-// Package mutant is the switch of the broken variants of the node. Only sources that package mutants has changed
-// import it: the real node knows nothing of it.
+// Package mutant selects the active mutation. Only sources rewritten by package mutants import it;
+// production builds do not.
 package mutant
 
 import "sync/atomic"

@@ -46,10 +46,10 @@ func (c *Cluster) startWith(ctx context.Context, id string, other func(*config.C
 	return c.Start(ctx, id)
 }
 
-// TestBirthResolverThatAMemberLacks: the resolver of the cluster file is active from birth on. A member that does not
+// TestBootstrapResolverMissingOnMember: the resolver of the cluster file is active from birth on. A member that does not
 // find the file gets the module from the others; one that cannot compile it keeps the siblings, and merges like
 // the others as soon as it can.
-func TestBirthResolverThatAMemberLacks(t *testing.T) {
+func TestBootstrapResolverMissingOnMember(t *testing.T) {
 	inBirthBubble(t, 4, 51, func(t *testing.T, ctx context.Context, c *Cluster) {
 		start := func(id string, other func(*config.Cluster)) {
 			t.Helper()
@@ -146,9 +146,9 @@ func TestLateMemberFetchesBeforeItMerges(t *testing.T) {
 	}, keyspace("carts", config.PolicySiblings))
 }
 
-// TestVersionsApartBecomeEqual: on two sides of a cut two versions are active, and both collapse siblings on their disks.
+// TestDivergedVersionsConverge: on two sides of a cut two versions are active, and both collapse siblings on their disks.
 // After the heal the greater epoch rules, and all replicas hold and show the same bytes.
-func TestVersionsApartBecomeEqual(t *testing.T) {
+func TestDivergedVersionsConverge(t *testing.T) {
 	few := func(l *config.Limits) { l.MaxSiblings = 3 }
 	inLawBubble(t, 3, 53, few, func(t *testing.T, ctx context.Context, c *Cluster) {
 		v2, err := os.ReadFile("../../plugins/wasm/lww.wasm")
