@@ -1,5 +1,6 @@
-// Package chaos plays with real processes: five nodes, clients that write, and a nemesis that kills, stops, wipes and
-// cuts nodes off by a plan that a seed gives. In the end every acknowledged write must be on every replica.
+// Package chaos tests clusters of real processes. Clients write to five nodes while a nemesis
+// kills, pauses, wipes and partitions them according to a seeded plan. At the end, every
+// acknowledged write must be on every replica.
 package chaos
 
 import (
