@@ -32,7 +32,8 @@ func Scenarios() []Drill {
 		{name: "operations", clients: 16, mix: full},
 		{name: "deletes", clients: 4, mix: deletes},
 		{name: "failovers", clients: 16, mix: full, faults: (*busyKey).failovers, maxFailed: 4, maxConflicts: 4},
-		{name: "failovers-keep", clients: 8, mix: full, keyspace: keep, faults: (*busyKey).failovers, maxFailed: 5, maxConflicts: 20},
+		// With keep, one failover can start a long series of 300s, as the resolutions conflict in turn.
+		{name: "failovers-keep", clients: 8, mix: full, keyspace: keep, faults: (*busyKey).failovers, maxFailed: 25, maxConflicts: 95},
 		{name: "competing-queues", clients: 16, mix: puts, faults: (*busyKey).cutPrimaries, maxFailed: 4, maxConflicts: 4},
 		{name: "partition", clients: 16, mix: puts, faults: split, maxFailed: 4, maxConflicts: 4},
 		{name: "partition-operations", clients: 16, mix: operations, faults: split, maxFailed: 4, maxConflicts: 4},
