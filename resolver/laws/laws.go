@@ -64,7 +64,7 @@ const missedOperations = InTurn + " (the module has an update function but no sa
 const jsonType = "application/json"
 
 // CanOccur is the question to the author of a module that breaks a law on invented siblings alone.
-const CanOccur = "Can siblings like these occur? If so, fix the resolver; if not, repeat with check=samples"
+const CanOccur = "Can siblings like these occur? If so, mend the module; if not, repeat with check=samples"
 
 // Merge runs the module on siblings, from its initial state. The ancestor, if any, comes first.
 type Merge func(ctx context.Context, siblings []resolver.Sibling) (resolver.Response, error)
