@@ -115,14 +115,14 @@ func describe(r coordinator.Response) string {
 	if !r.Found() {
 		return "nothing"
 	}
-	text := r.ETag + r.ResolverError
+	text := []byte(r.ETag + r.ResolverError)
 	if r.Value != nil {
-		text += fmt.Sprintf(" %q", r.Value.Bytes)
+		text = fmt.Appendf(text, " %q", r.Value.Bytes)
 	}
 	for _, v := range r.Siblings {
-		text += fmt.Sprintf(" %q", v.Bytes)
+		text = fmt.Appendf(text, " %q", v.Bytes)
 	}
-	return text
+	return string(text)
 }
 
 // Compare reads every key that is in the mirror or in a listing through n.
