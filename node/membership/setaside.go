@@ -16,6 +16,12 @@ func (m *Mover) planSetAside(ctx context.Context, v *cluster.View, cmd *cluster.
 	if cmd.Verb != cluster.VerbJoin && cmd.Verb != cluster.VerbReplace {
 		return nil, nil, nil
 	}
+	was, isMember := v.Member(n.ID)
+	if isMember && config.CanonicalAddress(was.Peer) != config.CanonicalAddress(n.Peer) && m.Reaches(ctx, n.ID) {
+		return nil, nil, fmt.Errorf("node %s is already a member and is already running at %s: "+
+			"to move it, stop that process and repeat this command on another member; otherwise stop the new process or give it another ID: %w",
+			n.ID, was.Peer, cluster.ErrConflict)
+	}
 	db, refused := m.o.RefusedDatabase(n.ID)
 	if !refused || db.Address != config.CanonicalAddress(n.Peer) || m.Reaches(ctx, n.ID) {
 		return nil, nil, nil
@@ -24,7 +30,7 @@ func (m *Mover) planSetAside(ctx context.Context, v *cluster.View, cmd *cluster.
 		return nil, nil, fmt.Errorf("node %s has the data directory of another cluster: start it with the right or an empty directory, "+
 			"or set its database aside with --discard-data (?discard_data=true): %w", n.ID, cluster.ErrConflict)
 	}
-	if was, ok := v.Member(n.ID); ok {
+	if isMember {
 		// A member announces new addresses itself once it is admitted.
 		n.HTTP, n.Peer, n.Gossip = was.HTTP, was.Peer, was.Gossip
 	}

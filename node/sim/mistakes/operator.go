@@ -87,7 +87,7 @@ func (o *operator) followMessages() bool {
 			Verb: cluster.VerbJoin, Node: cluster.NewMember(m.config()), DiscardData: strings.Contains(o.seen[m], "--discard-data"),
 		})
 		o.logf("join via %s: %v; because %s", via.name, err, o.seen[m])
-		if delete(o.seen, m); err == nil {
+		if delete(o.seen, m); err == nil || o.stopClone(err.Error()) {
 			return true
 		}
 		lacksCopies = lacksCopies || strings.Contains(err.Error(), "restore the whole cluster")
@@ -124,12 +124,10 @@ func (o *operator) adminNode() *machine {
 func (o *operator) fixMachine(m *machine) bool {
 	message := o.seen[m]
 	owner := regexp.MustCompile(`data directory of node (\w+)`).FindStringSubmatch(message)
-	other := regexp.MustCompile(`already running at (x\d+)`).FindStringSubmatch(message)
 	switch {
 	case m.isCopy():
 		o.takeOut(m)
-	case other != nil && o.c.Node(other[1]) != nil:
-		o.takeOut(o.machine(other[1]))
+	case o.stopClone(message):
 	case owner != nil && strings.Contains(o.seen[o.machine(owner[1])], "data directory of node"):
 		o.swap(m, o.machine(owner[1]))
 		o.start(m)
@@ -139,6 +137,16 @@ func (o *operator) fixMachine(m *machine) bool {
 	}
 	o.logf("fixed by hand: %s: %s", m.name, message)
 	clear(o.seen)
+	return true
+}
+
+// stopClone stops the running clone that a message names, and reports whether there was one.
+func (o *operator) stopClone(message string) bool {
+	clone := regexp.MustCompile(`already running at (x\d+)`).FindStringSubmatch(message)
+	if clone == nil || o.c.Node(clone[1]) == nil {
+		return false
+	}
+	o.takeOut(o.machine(clone[1]))
 	return true
 }
 

@@ -45,6 +45,8 @@ func Scripts() map[string]Plan {
 		"left-and-joined": {Nodes: 4, Unattended: true, Steps: []Step{
 			do(Leave, "n4"), do(Start), expect("was removed", "n4"), do(Join, "n4"), do(Restart, "n4"), ready("n4"),
 		}},
+		"clone-took-over": attended(Step{Kind: Snapshot}, Step{Kind: CopyOver, Machines: []string{"n2", "n1"}}, do(Clone, "n1"),
+			expect("directory of node n2", "n1"), ready("x1")),
 		"last-copies": {Nodes: 4, Steps: []Step{
 			do(Collect), do(Rollback, "n1", "n2", "n3"), do(Join, "n1"), expect("older than garbage collection", "n1"),
 		}},
