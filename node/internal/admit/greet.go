@@ -118,6 +118,11 @@ func (c *Controller) decide(ours *credentials, k *contact, generation uint64) (c
 	if k.verdict.Code == duplicate {
 		c.mu.local.DuplicateOf = k.verdict.Detail
 	}
+	if k.verdict.Code == setAside {
+		// Record the command here, because noteContact may drop or replace the contact.
+		c.mu.local.SetAside = true
+		c.wakeUp()
+	}
 	c.evaluate()
 	c.noteApplicant(k.credentials, theirs)
 
@@ -144,7 +149,7 @@ func (c *Controller) noteContact(k *contact, theirs verdict) {
 	old := c.mu.contacts[k.Node]
 	if !k.dialled {
 		sameProcess := old != nil && old.Process == k.Process
-		if theirs.needsOperator() && old != nil && !sameProcess {
+		if theirs.needsOperator() && old != nil && old.Address != k.Address {
 			return // it may be a copy, and must not hide the real member
 		}
 		if !k.Empty && !theirs.needsOperator() && !k.verdict.needsOperator() {

@@ -140,7 +140,6 @@ func (c *Controller) connect(ctx context.Context) {
 // act takes the step that follows from the verdicts on this node.
 func (c *Controller) act(ctx context.Context, mayFound bool) error {
 	c.mu.Lock()
-	c.mu.local.SetAside = c.findContact(setAside) != nil
 	restart, empty, surveying := c.mu.local.SetAside, c.mu.empty, c.mu.surveying
 	quarantined, legacy := c.mu.quarantine.needsOperator(), c.mu.legacy
 	yield, outdated := c.findContact(startOver) != nil, c.findContact(renew) != nil

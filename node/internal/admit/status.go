@@ -69,7 +69,7 @@ func (c *Controller) evaluate() {
 		err = errors.New(q.ownMessage(c.o.Self))
 	case c.mu.legacy.rejection != "":
 		err = fmt.Errorf(`this node is not a member of the cluster: add it with "dynamo cluster join"; rejected by its peers: %s`, c.mu.legacy.rejection)
-	case c.mu.surveying, c.mu.empty, c.findContact(renew, startOver, setAside) != nil:
+	case c.mu.surveying, c.mu.empty, c.mu.local.SetAside, c.findContact(renew, startOver) != nil:
 		err = errStarting
 	}
 	c.refusal.Store(&err)

@@ -47,6 +47,13 @@ func Scripts() map[string]Plan {
 		}},
 		"clone-took-over": attended(Step{Kind: Snapshot}, Step{Kind: CopyOver, Machines: []string{"n2", "n1"}}, do(Clone, "n1"),
 			expect("directory of node n2", "n1"), ready("x1")),
+		"join-via-clone": {Nodes: 5, Steps: []Step{
+			do(Restore, "n1", "n2"), do(Clone, "n1"), expect("another cluster", "n1", "n2"), ready("x1"),
+		}},
+		"restore-of-replaced-node": {Nodes: 5, Steps: []Step{
+			do(Replace, "n4"), do(Start), expect("was removed", "n4"), do(Restore, "n1", "n2", "n3", "n4"),
+			expect("another cluster", "n5"),
+		}},
 		"last-copies": {Nodes: 4, Steps: []Step{
 			do(Collect), do(Rollback, "n1", "n2", "n3"), do(Join, "n1"), expect("older than garbage collection", "n1"),
 		}},
