@@ -97,7 +97,7 @@ func (c *Controller) Warnings() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.quarantine.needsOperator() {
-		return []string{c.mu.quarantine.message(c.o.Self)}
+		return []string{c.mu.quarantine.message(c.o.Self) + c.outageAdvice()}
 	}
 	var out []string
 	for _, node := range slices.Sorted(maps.Keys(c.mu.applicants)) {

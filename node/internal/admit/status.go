@@ -66,13 +66,25 @@ func (c *Controller) evaluate() {
 	var err error
 	switch {
 	case q.needsOperator():
-		err = errors.New(q.ownMessage(c.o.Self))
+		err = errors.New(q.ownMessage(c.o.Self) + c.outageAdvice())
 	case c.mu.legacy.rejection != "":
 		err = fmt.Errorf(`this node is not a member of the cluster: add it with "dynamo cluster join"; rejected by its peers: %s`, c.mu.legacy.rejection)
 	case c.mu.surveying, c.mu.empty, c.mu.local.SetAside, c.findContact(renew, startOver) != nil:
 		err = errStarting
 	}
 	c.refusal.Store(&err)
+}
+
+// outageAdvice returns a suffix for the quarantine message if no member is left to run the join
+// command that the message suggests. c.mu must be held.
+func (c *Controller) outageAdvice() string {
+	wrongDisk := slices.Contains([]code{wrongNode, earlierLife, stale, unverified}, c.mu.quarantine.Code)
+	mayServe := func(k *contact) bool { return !k.Quarantine.needsOperator() }
+	if !wrongDisk || !c.metAll() || slices.ContainsFunc(c.sortedContacts(), mayServe) {
+		return ""
+	}
+	return "; all members are quarantined, so none can run that command yet: " +
+		"first start a member with its latest data directory, which may be on another node"
 }
 
 func (c *Controller) findQuarantine() verdict {

@@ -128,7 +128,8 @@ func (o *operator) fixMachine(m *machine) bool {
 	case m.isCopy():
 		o.takeOut(m)
 	case o.stopClone(message):
-	case owner != nil && strings.Contains(o.seen[o.machine(owner[1])], "data directory of node"):
+	case owner != nil && strings.Contains(o.seen[o.machine(owner[1])], "data directory of node"),
+		owner != nil && strings.Contains(message, "all members are quarantined"):
 		o.swap(m, o.machine(owner[1]))
 		o.start(m)
 		o.start(o.machine(owner[1]))

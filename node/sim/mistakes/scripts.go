@@ -54,6 +54,10 @@ func Scripts() map[string]Plan {
 			do(Replace, "n4"), do(Start), expect("was removed", "n4"), do(Restore, "n1", "n2", "n3", "n4"),
 			expect("another cluster", "n5"),
 		}},
+		"all-quarantined": attended(do(Collect), do(CopyOver, "n3", "n2"), do(Rollback, "n1", "n3"),
+			expect("all members are quarantined", "n1", "n2", "n3")),
+		"all-quarantined-or-empty": attended(do(Collect), do(Rollback, "n2"), do(CopyOver, "n3", "n1"), do(Wipe, "n3"),
+			expect("all members are quarantined", "n1", "n2")),
 		"last-copies": {Nodes: 4, Steps: []Step{
 			do(Collect), do(Rollback, "n1", "n2", "n3"), do(Join, "n1"), expect("older than garbage collection", "n1"),
 		}},
