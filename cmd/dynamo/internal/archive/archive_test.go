@@ -123,7 +123,8 @@ func (m *memory) prune(r Retention) error {
 func TestVerifyFindsEveryDamagedByte(t *testing.T) {
 	m := newMemory(t)
 	first, second := m.add("ks", false), m.add("ks", false)
-	for name, data := range m.files {
+	// Verify adds a marker file, which is not part of the backup.
+	for name, data := range maps.Clone(m.files) {
 		for i := 0; i < len(data) && strings.Contains(name, second.ID); i++ {
 			data[i] ^= 1
 			if usable, damaged := m.verify(); damaged != 1 || !slices.Equal(usable, []string{first.ID}) {
