@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 	"dynamo/node/config"
 	"dynamo/node/jobs"
 )

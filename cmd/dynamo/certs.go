@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 	"dynamo/node/config"
 )
 

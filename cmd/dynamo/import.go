@@ -14,7 +14,7 @@ import (
 	"dynamo/cmd/dynamo/internal/bulk"
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/internal/retry"
-	"dynamo/internal/textfile"
+	"dynamo/cmd/dynamo/textfile"
 )
 
 // retryingRemote holds the connection flags of commands that transfer many keys.

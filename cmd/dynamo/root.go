@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 )
 
 // defaultEndpoint is the first node of the built-in cluster.

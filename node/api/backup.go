@@ -5,8 +5,8 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"dynamo/internal/backupapi"
 	"dynamo/node/config"
+	"dynamo/node/schema"
 	peerwire "dynamo/node/wire"
 )
 
@@ -16,11 +16,11 @@ const maxBackupBytes = 80 << 20
 
 // Backups serves the commands backup and restore. Package node/internal/backup describes the methods.
 type Backups interface {
-	Catalog(ctx context.Context) (backupapi.Catalog, error)
-	Module(ctx context.Context, keyspace, sha256 string) (backupapi.Module, error)
+	Catalog(ctx context.Context) (schema.BackupCatalog, error)
+	Module(ctx context.Context, keyspace, sha256 string) (schema.BackupModule, error)
 	Read(ctx context.Context, keyspace string, m *peerwire.BackupRead) (*peerwire.BackupPage, error)
-	Complete(ctx context.Context, c backupapi.Completion) error
-	Restore(ctx context.Context, keyspace string, req backupapi.RestoreRequest) (backupapi.RestoreStatus, error)
+	Complete(ctx context.Context, c schema.BackupCompletion) error
+	Restore(ctx context.Context, keyspace string, req schema.RestoreRequest) (schema.RestoreStatus, error)
 	Load(ctx context.Context, keyspace, restoreID string, m *peerwire.ObjectsPut) error
 }
 
@@ -55,7 +55,7 @@ func (s *Server) backupCatalog(c *request) error {
 }
 
 func (s *Server) completeBackup(c *request) error {
-	var completion backupapi.Completion
+	var completion schema.BackupCompletion
 	if err := c.decode(&completion); err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (s *Server) backupRead(c *request) error {
 }
 
 func (s *Server) restoreStep(c *request) error {
-	var req backupapi.RestoreRequest
+	var req schema.RestoreRequest
 	if err := c.decode(&req); err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 	"dynamo/node/config"
 	"dynamo/tests/memnet"
 	"dynamo/tests/testcerts"

@@ -7,7 +7,7 @@ import (
 	"io"
 	"syscall"
 
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"dynamo/client"
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 	"dynamo/tests/testcluster"
 )
 

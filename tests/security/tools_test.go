@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 	"dynamo/tests/testcluster"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 )
 
 // Lifetime is how long node certificates are valid.

@@ -25,7 +25,7 @@ import (
 	"testing"
 
 	"dynamo/client"
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 )
 
 // Config describes a cluster. It has up to three replicas with majority quorums.

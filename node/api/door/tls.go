@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"dynamo/internal/certs"
+	"dynamo/node/certs"
 )
 
 // Errors for a client that uses the wrong protocol.

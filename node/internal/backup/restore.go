@@ -9,7 +9,6 @@ import (
 	"maps"
 	"slices"
 
-	"dynamo/internal/backupapi"
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/coordinator"
@@ -26,7 +25,7 @@ const maxRestoreIDBytes = 200
 //
 // Objects keep their dots, so they may only be stored in a keyspace without any object. A tombstone
 // would hide a restored value, and a pruned context would let a superseded one come back.
-func (s *Service) Restore(ctx context.Context, keyspace string, req backupapi.RestoreRequest) (status backupapi.RestoreStatus, err error) {
+func (s *Service) Restore(ctx context.Context, keyspace string, req schema.RestoreRequest) (status schema.RestoreStatus, err error) {
 	if req.ID == "" || len(req.ID) > maxRestoreIDBytes {
 		return status, fail(problem.BadRequest, "the restore id must have 1 to %d bytes", maxRestoreIDBytes)
 	}
@@ -35,26 +34,26 @@ func (s *Service) Restore(ctx context.Context, keyspace string, req backupapi.Re
 	}
 	r := restore{s: s, req: req, view: s.State.View()}
 	if r.ks, r.exists = r.view.Keyspace(keyspace); !r.exists {
-		if req.Step != backupapi.StepCheck && req.Step != backupapi.StepBegin {
+		if req.Step != schema.RestoreCheck && req.Step != schema.RestoreBegin {
 			return status, coordinator.UnknownKeyspace(keyspace)
 		}
 		r.ks = cluster.Keyspace{Name: keyspace, Generation: r.view.NextGeneration(keyspace)}
 	}
 	r.record, r.status.KeyspaceID = r.view.Restore(r.ks), r.ks.ID()
 	switch req.Step {
-	case backupapi.StepCheck:
+	case schema.RestoreCheck:
 		err = r.check(ctx)
-	case backupapi.StepBegin:
+	case schema.RestoreBegin:
 		err = r.begin(ctx)
-	case backupapi.StepProgress:
+	case schema.RestoreProgress:
 		if r.record == r.phase(cluster.RestoreLoading) {
 			err = s.State.SetRestoreProgress(ctx, r.ks, cluster.RestoreProgress{ID: req.ID, NextPartition: req.NextPartition})
 		}
-	case backupapi.StepFinish:
+	case schema.RestoreFinish:
 		err = s.State.SetRestore(ctx, r.ks, r.phase(cluster.RestoreLoading), r.phase(cluster.RestoreFinished))
-	case backupapi.StepBeginWrites:
+	case schema.RestoreBeginWrites:
 		err = r.beginWrites(ctx)
-	case backupapi.StepFinishWrites:
+	case schema.RestoreFinishWrites:
 		err = s.State.SetRestoreProgress(ctx, r.ks, cluster.RestoreProgress{})
 	default:
 		err = fail(problem.BadRequest, "unknown restore step %.40q", req.Step)
@@ -65,13 +64,13 @@ func (s *Service) Restore(ctx context.Context, keyspace string, req backupapi.Re
 // restore is one call of Restore.
 type restore struct {
 	s    *Service
-	req  backupapi.RestoreRequest
+	req  schema.RestoreRequest
 	view *cluster.View
 	// ks has only its name and generation if the keyspace does not exist.
 	ks     cluster.Keyspace
 	exists bool
 	record cluster.Restore
-	status backupapi.RestoreStatus
+	status schema.RestoreStatus
 }
 
 func (r *restore) phase(p cluster.RestorePhase) cluster.Restore {
@@ -96,7 +95,7 @@ func (r *restore) check(ctx context.Context) error {
 	case r.record.Phase == cluster.RestoreChecking:
 		// A node stopped in begin before it could reopen the keyspace.
 		return cmp.Or(r.s.State.SetRestore(ctx, r.ks, r.record, cluster.Restore{}), err)
-	case r.record == r.phase(cluster.RestoreFinished) && r.req.Step == backupapi.StepCheck:
+	case r.record == r.phase(cluster.RestoreFinished) && r.req.Step == schema.RestoreCheck:
 		r.status.Finished = true
 		return nil
 	}

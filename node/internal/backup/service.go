@@ -13,7 +13,6 @@ import (
 	"slices"
 	"time"
 
-	"dynamo/internal/backupapi"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
@@ -25,6 +24,7 @@ import (
 	"dynamo/node/repair"
 	"dynamo/node/replica"
 	"dynamo/node/ring"
+	"dynamo/node/schema"
 	"dynamo/node/store"
 )
 
@@ -96,8 +96,8 @@ func memberIDs(v *cluster.View) []string {
 }
 
 // Catalog describes the cluster and its keyspaces.
-func (s *Service) Catalog(ctx context.Context) (backupapi.Catalog, error) {
-	c := backupapi.Catalog{Protocol: backupapi.Protocol, Cluster: s.File.Name, Time: s.ClusterNow().UTC()}
+func (s *Service) Catalog(ctx context.Context) (schema.BackupCatalog, error) {
+	c := schema.BackupCatalog{Protocol: schema.BackupProtocol, Cluster: s.File.Name, Time: s.ClusterNow().UTC()}
 	if err := s.refresh(ctx); err != nil {
 		return c, err
 	}
@@ -124,11 +124,11 @@ func (s *Service) Catalog(ctx context.Context) (backupapi.Catalog, error) {
 	return c, nil
 }
 
-func (s *Service) describe(v *cluster.View, ks cluster.Keyspace) (backupapi.Keyspace, error) {
-	k := backupapi.Keyspace{Name: ks.Name, ID: ks.ID(), AutoAncestors: ks.AutoAncestors, Keys: s.estimateKeys(v, ks)}
+func (s *Service) describe(v *cluster.View, ks cluster.Keyspace) (schema.BackupKeyspace, error) {
+	k := schema.BackupKeyspace{Name: ks.Name, ID: ks.ID(), AutoAncestors: ks.AutoAncestors, Keys: s.estimateKeys(v, ks)}
 	if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
 		l := s.File.Limits
-		k.Resolver = &backupapi.Resolver{
+		k.Resolver = &schema.BackupResolver{
 			SHA256: hex.EncodeToString(b.SHA256[:]), Builtin: b.Builtin, Lawful: b.Lawful, Outcome: b.Outcome,
 			Fuel: uint64(l.ResolverFuel), MemoryBytes: uint64(l.ResolverMemoryBytes), CallDepth: l.ResolverCallDepth,
 		}
@@ -153,7 +153,7 @@ func (s *Service) estimateKeys(v *cluster.View, ks cluster.Keyspace) uint64 {
 }
 
 // Module returns a version of a keyspace's resolver.
-func (s *Service) Module(ctx context.Context, keyspace, sha256 string) (m backupapi.Module, err error) {
+func (s *Service) Module(ctx context.Context, keyspace, sha256 string) (m schema.BackupModule, err error) {
 	for _, b := range s.State.View().Bindings(keyspace) {
 		if hex.EncodeToString(b.SHA256[:]) == sha256 {
 			if m.Code, m.Config, err = conflict.Parts(ctx, s.Resolvers.Fetch, b.SHA256); err != nil {
@@ -166,6 +166,6 @@ func (s *Service) Module(ctx context.Context, keyspace, sha256 string) (m backup
 }
 
 // Complete records the time of a complete backup.
-func (s *Service) Complete(ctx context.Context, c backupapi.Completion) error {
+func (s *Service) Complete(ctx context.Context, c schema.BackupCompletion) error {
 	return coordinator.MetadataError(s.State.RecordBackup(ctx, c.KeyspaceIDs, c.Time))
 }

@@ -14,8 +14,8 @@ import (
 
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/internal/storage"
-	"dynamo/internal/backupapi"
 	"dynamo/node/causal"
+	"dynamo/node/schema"
 )
 
 // memory is a Storage that fails after a number of changes, and the test's clock.
@@ -81,7 +81,7 @@ func object(value string) []byte {
 func (m *memory) begin(keyspace string, full bool) *Writer {
 	m.now = m.now.Add(time.Hour)
 	ctx := m.t.Context()
-	w, err := m.open().Begin(ctx, backupapi.Catalog{Partitions: 2, Time: m.now, Keyspaces: []backupapi.Keyspace{{Name: keyspace}}}, full, m.t.Logf)
+	w, err := m.open().Begin(ctx, schema.BackupCatalog{Partitions: 2, Time: m.now, Keyspaces: []schema.BackupKeyspace{{Name: keyspace}}}, full, m.t.Logf)
 	m.must(err)
 	l := w.NewLayer(TreeID{keyspace, 0})
 	m.must(errors.Join(l.Set(ctx, []byte(m.now.String()), object("v"), causal.Hash{}), l.Commit(ctx)))

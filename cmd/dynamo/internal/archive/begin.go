@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"dynamo/internal/backupapi"
+	"dynamo/node/schema"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 // It also takes over the packs of an unfinished run. They count as further layers that the caller
 // compares with the cluster, so the point is as recent as any other. The two runs write to
 // different directories, so it does no harm if the first is still running.
-func (a *Archive) Begin(ctx context.Context, c backupapi.Catalog, full bool, warn func(string, ...any)) (*Writer, error) {
+func (a *Archive) Begin(ctx context.Context, c schema.BackupCatalog, full bool, warn func(string, ...any)) (*Writer, error) {
 	id := a.nextID(c.Time)
 	fresh := Manifest{
 		Format: formatVersion, ID: id, Chain: id, Cluster: c.Cluster, Partitions: c.Partitions,

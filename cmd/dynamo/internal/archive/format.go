@@ -31,8 +31,8 @@ import (
 	"fmt"
 	"time"
 
-	"dynamo/internal/backupapi"
 	"dynamo/node/merkle"
+	"dynamo/node/schema"
 	"dynamo/node/wire"
 )
 
@@ -67,13 +67,13 @@ type Manifest struct {
 	// Chain is the id of the chain's first run.
 	Chain string `json:"chain"`
 	// Resumes is the id of the unfinished run whose packs this one has taken over.
-	Resumes    string               `json:"resumes,omitempty"`
-	Cluster    string               `json:"cluster"`
-	Partitions int                  `json:"partitions"`
-	Time       time.Time            `json:"time"`
-	Partial    bool                 `json:"partial,omitempty"`
-	Keyspaces  []backupapi.Keyspace `json:"keyspaces"`
-	Packs      []Pack               `json:"packs"`
+	Resumes    string                  `json:"resumes,omitempty"`
+	Cluster    string                  `json:"cluster"`
+	Partitions int                     `json:"partitions"`
+	Time       time.Time               `json:"time"`
+	Partial    bool                    `json:"partial,omitempty"`
+	Keyspaces  []schema.BackupKeyspace `json:"keyspaces"`
+	Packs      []Pack                  `json:"packs"`
 }
 
 // Bytes returns the size of the packs that the point adds.
@@ -104,7 +104,7 @@ type Block struct {
 // packContents lists what a pack completes. A layer may begin in earlier packs.
 type packContents struct {
 	Layers []layer `json:"layers,omitempty"`
-	// Modules has a backupapi.Module for each resolver hash.
+	// Modules has a schema.BackupModule for each resolver hash.
 	Modules map[string]Block `json:"modules,omitempty"`
 }
 

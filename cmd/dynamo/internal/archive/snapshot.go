@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
-	"dynamo/internal/backupapi"
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
+	"dynamo/node/schema"
 )
 
 // maxKeysInMemory is the number of keys above which a tree is processed in several passes.
@@ -81,14 +81,14 @@ func (s *Snapshot) Root(id TreeID) merkle.Digest {
 func (s *Snapshot) HasModule(sha256 string) bool { return s.modules[sha256] != Block{} }
 
 // Module returns the resolver of a keyspace, or nil if it has none.
-func (s *Snapshot) Module(ctx context.Context, k backupapi.Keyspace) (*backupapi.Module, error) {
+func (s *Snapshot) Module(ctx context.Context, k schema.BackupKeyspace) (*schema.BackupModule, error) {
 	if k.Resolver == nil {
 		return nil, nil
 	}
 	if !s.HasModule(k.Resolver.SHA256) {
 		return nil, damaged("keyspace "+k.Name, "the resolver is missing")
 	}
-	m := new(backupapi.Module)
+	m := new(schema.BackupModule)
 	return m, s.archive.readJSON(ctx, s.modules[k.Resolver.SHA256], m)
 }
 

@@ -13,9 +13,9 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"dynamo/internal/backupapi"
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
+	"dynamo/node/schema"
 )
 
 const (
@@ -124,7 +124,7 @@ func (w *Writer) flushLocked(ctx context.Context) {
 }
 
 // AddModule stores a resolver.
-func (w *Writer) AddModule(ctx context.Context, sha256 string, m backupapi.Module) error {
+func (w *Writer) AddModule(ctx context.Context, sha256 string, m schema.BackupModule) error {
 	block, err := w.addJSON(ctx, m)
 	if err != nil {
 		return err

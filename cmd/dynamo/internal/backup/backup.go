@@ -16,8 +16,8 @@ import (
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/internal/retry"
-	"dynamo/internal/backupapi"
 	"dynamo/node/problem"
+	"dynamo/node/schema"
 )
 
 // workers is the number of partitions that are copied at a time.
@@ -92,9 +92,9 @@ func (j Job) Backup(ctx context.Context, o Options) (Summary, error) {
 	return Summary{Manifest: m, Changed: r.changed.Load(), Hints: catalog.Hints}, nil
 }
 
-func (j Job) catalog(ctx context.Context) (c backupapi.Catalog, err error) {
+func (j Job) catalog(ctx context.Context) (c schema.BackupCatalog, err error) {
 	err = j.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("backup")}, nil, &c)
-	if hasCode(err, problem.NotFound) || err == nil && c.Protocol != backupapi.Protocol {
+	if hasCode(err, problem.NotFound) || err == nil && c.Protocol != schema.BackupProtocol {
 		return c, errors.New("the endpoint does not support this version of backup and restore; use the same release for the nodes and the command")
 	}
 	return c, err
@@ -105,30 +105,30 @@ func hasCode(err error, code problem.Code) bool {
 	return ok && e.Code == string(code)
 }
 
-func hasKeyspace(all []backupapi.Keyspace, name string) bool {
-	return slices.ContainsFunc(all, func(k backupapi.Keyspace) bool { return k.Name == name })
+func hasKeyspace(all []schema.BackupKeyspace, name string) bool {
+	return slices.ContainsFunc(all, func(k schema.BackupKeyspace) bool { return k.Name == name })
 }
 
 // selectKeyspaces returns the named keyspaces, or all if there are no names.
-func selectKeyspaces(all []backupapi.Keyspace, names []string) ([]backupapi.Keyspace, error) {
+func selectKeyspaces(all []schema.BackupKeyspace, names []string) ([]schema.BackupKeyspace, error) {
 	for _, name := range names {
 		if !hasKeyspace(all, name) {
 			return nil, fmt.Errorf("there is no keyspace %q", name)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(k backupapi.Keyspace) bool {
+	return slices.DeleteFunc(slices.Clone(all), func(k schema.BackupKeyspace) bool {
 		return len(names) > 0 && !slices.Contains(names, k.Name)
 	}), nil
 }
 
-func (r *backupRun) copyModules(ctx context.Context, keyspaces []backupapi.Keyspace) error {
+func (r *backupRun) copyModules(ctx context.Context, keyspaces []schema.BackupKeyspace) error {
 	copied := make(map[string]bool)
 	for _, k := range keyspaces {
 		if k.Resolver == nil || copied[k.Resolver.SHA256] || r.writer.Base.HasModule(k.Resolver.SHA256) {
 			continue
 		}
 		sha := k.Resolver.SHA256
-		var module backupapi.Module
+		var module schema.BackupModule
 		req := client.Request{Method: "GET", Path: client.Path("backup", k.Name, "resolver"), Query: url.Values{"sha256": {sha}}}
 		if err := r.Client.JSON(ctx, req, nil, &module); err != nil {
 			return fmt.Errorf("resolver of keyspace %s: %w", k.Name, err)
@@ -142,12 +142,12 @@ func (r *backupRun) copyModules(ctx context.Context, keyspaces []backupapi.Keysp
 }
 
 // partitionWork estimates the work for one partition of a keyspace, in keys.
-func partitionWork(k backupapi.Keyspace, partitions int) int64 {
+func partitionWork(k schema.BackupKeyspace, partitions int) int64 {
 	const requestCost = 50
 	return int64(k.Keys)/int64(partitions) + requestCost
 }
 
-func (r *backupRun) copyKeyspaces(ctx context.Context, c backupapi.Catalog) error {
+func (r *backupRun) copyKeyspaces(ctx context.Context, c schema.BackupCatalog) error {
 	var total int64
 	for _, k := range c.Keyspaces {
 		total += partitionWork(k, c.Partitions) * int64(c.Partitions)
@@ -186,7 +186,7 @@ func forEachPartition(ctx context.Context, first, end int, f func(context.Contex
 }
 
 func (j Job) recordCompletion(ctx context.Context, m *archive.Manifest) error {
-	c := backupapi.Completion{Time: m.Time}
+	c := schema.BackupCompletion{Time: m.Time}
 	for _, k := range m.Keyspaces {
 		c.KeyspaceIDs = append(c.KeyspaceIDs, k.ID)
 	}

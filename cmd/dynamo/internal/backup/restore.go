@@ -13,9 +13,9 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
-	"dynamo/internal/backupapi"
 	"dynamo/node/causal"
 	"dynamo/node/ring"
+	"dynamo/node/schema"
 )
 
 // RestoreOptions configure a restore.
@@ -135,7 +135,7 @@ func (j Job) warnAbout(point *archive.Point, o RestoreOptions) {
 
 // selectSources returns the keyspaces to restore. With --key or --prefix, it leaves out those
 // without a matching key.
-func (r *restoreRun) selectSources(ctx context.Context, m *archive.Manifest) (sources []backupapi.Keyspace, err error) {
+func (r *restoreRun) selectSources(ctx context.Context, m *archive.Manifest) (sources []schema.BackupKeyspace, err error) {
 	keyspaces, err := selectKeyspaces(m.Keyspaces, r.o.Keyspaces)
 	if err != nil {
 		return nil, err
@@ -173,7 +173,7 @@ func (r *restoreRun) filter() func([]byte) bool {
 }
 
 // partitionRange returns the partitions of the backup that can hold selected keys.
-func (r *restoreRun) partitionRange(k backupapi.Keyspace) (first, end int) {
+func (r *restoreRun) partitionRange(k schema.BackupKeyspace) (first, end int) {
 	if r.o.Key == "" {
 		return 0, r.partitions
 	}
@@ -182,21 +182,21 @@ func (r *restoreRun) partitionRange(k backupapi.Keyspace) (first, end int) {
 }
 
 // work estimates the work for the selected partitions of a keyspace, starting at next.
-func (r *restoreRun) work(k backupapi.Keyspace, next int) int64 {
+func (r *restoreRun) work(k schema.BackupKeyspace, next int) int64 {
 	first, end := r.partitionRange(k)
 	return int64(end-max(first, next)) * partitionWork(k, r.partitions)
 }
 
 // readPartition calls visit with batches of the selected objects.
-func (r *restoreRun) readPartition(ctx context.Context, k backupapi.Keyspace, p int, visit func([]archive.Entry) error) error {
+func (r *restoreRun) readPartition(ctx context.Context, k schema.BackupKeyspace, p int, visit func([]archive.Entry) error) error {
 	defer r.Meter.Add(0, partitionWork(k, r.partitions))
 	return r.snapshot.Objects(ctx, archive.TreeID{Keyspace: k.Name, Partition: p}, r.filter(), visit)
 }
 
-func (r *restoreRun) target(k backupapi.Keyspace) string { return cmp.Or(r.o.As, k.Name) }
+func (r *restoreRun) target(k schema.BackupKeyspace) string { return cmp.Or(r.o.As, k.Name) }
 
 // restoreID is equal for runs that restore the same keys, which may resume each other.
-func (r *restoreRun) restoreID(k backupapi.Keyspace) string {
+func (r *restoreRun) restoreID(k schema.BackupKeyspace) string {
 	id := r.summary.Point + "/" + k.Name
 	if r.filter() != nil {
 		id += fmt.Sprintf("/%.8x", sha256.Sum256(fmt.Appendf(nil, "%q %q", r.o.Key, r.o.Prefix)))
@@ -207,8 +207,8 @@ func (r *restoreRun) restoreID(k backupapi.Keyspace) string {
 	return id
 }
 
-func (r *restoreRun) step(ctx context.Context, k backupapi.Keyspace, req backupapi.RestoreRequest) (status backupapi.RestoreStatus, err error) {
-	if req.ID = r.restoreID(k); req.Step == backupapi.StepBegin {
+func (r *restoreRun) step(ctx context.Context, k schema.BackupKeyspace, req schema.RestoreRequest) (status schema.RestoreStatus, err error) {
+	if req.ID = r.restoreID(k); req.Step == schema.RestoreBegin {
 		req.Keyspace = &k
 		if req.Module, err = r.snapshot.Module(ctx, k); err != nil {
 			return status, err

@@ -12,7 +12,7 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
-	"dynamo/internal/backupapi"
+	"dynamo/node/schema"
 	"dynamo/node/wire"
 )
 
@@ -22,16 +22,16 @@ const progressInterval = 2 * time.Second
 // restoreExactly checks all keyspaces before it changes one, and closes all before it loads one.
 // An interrupted run therefore always leaves a closed keyspace, by which the next run knows to skip
 // the finished ones instead of refusing them as not empty.
-func (r *restoreRun) restoreExactly(ctx context.Context, keyspaces []backupapi.Keyspace) (err error) {
-	statuses := make([]backupapi.RestoreStatus, len(keyspaces))
+func (r *restoreRun) restoreExactly(ctx context.Context, keyspaces []schema.BackupKeyspace) (err error) {
+	statuses := make([]schema.RestoreStatus, len(keyspaces))
 	for i, k := range keyspaces {
-		if statuses[i], err = r.step(ctx, k, backupapi.RestoreRequest{Step: backupapi.StepCheck}); err != nil {
+		if statuses[i], err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreCheck}); err != nil {
 			return err
 		}
 	}
-	if slices.ContainsFunc(statuses, func(s backupapi.RestoreStatus) bool { return s.InProgress }) {
+	if slices.ContainsFunc(statuses, func(s schema.RestoreStatus) bool { return s.InProgress }) {
 		r.Meter.Printf("resuming the restore of point %s", r.summary.Point)
-	} else if i := slices.IndexFunc(statuses, func(s backupapi.RestoreStatus) bool { return s.Finished }); i >= 0 {
+	} else if i := slices.IndexFunc(statuses, func(s schema.RestoreStatus) bool { return s.Finished }); i >= 0 {
 		return fmt.Errorf("keyspace %s is not empty: it has already been restored from this point; use --missing, --replace or --as", r.target(keyspaces[i]))
 	}
 
@@ -41,7 +41,7 @@ func (r *restoreRun) restoreExactly(ctx context.Context, keyspaces []backupapi.K
 			r.Meter.Printf("skipping keyspace %s, which an earlier run has restored", r.target(k))
 			continue
 		}
-		if statuses[i], err = r.step(ctx, k, backupapi.RestoreRequest{Step: backupapi.StepBegin}); err != nil {
+		if statuses[i], err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreBegin}); err != nil {
 			return fmt.Errorf("keyspace %s: %w", r.target(k), err)
 		}
 		total += r.work(k, statuses[i].NextPartition)
@@ -58,7 +58,7 @@ func (r *restoreRun) restoreExactly(ctx context.Context, keyspaces []backupapi.K
 	return nil
 }
 
-func (r *restoreRun) load(ctx context.Context, k backupapi.Keyspace, status backupapi.RestoreStatus) error {
+func (r *restoreRun) load(ctx context.Context, k schema.BackupKeyspace, status schema.RestoreStatus) error {
 	first, end := r.partitionRange(k)
 	first = max(first, status.NextPartition)
 	mark := watermark{next: first, done: make(map[int]bool), reported: time.Now()}
@@ -77,14 +77,14 @@ func (r *restoreRun) load(ctx context.Context, k backupapi.Keyspace, status back
 			return err
 		}
 		if next, due := mark.finish(p); due {
-			_, err = r.step(ctx, k, backupapi.RestoreRequest{Step: backupapi.StepProgress, NextPartition: next})
+			_, err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreProgress, NextPartition: next})
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if _, err := r.step(ctx, k, backupapi.RestoreRequest{Step: backupapi.StepFinish}); err != nil {
+	if _, err := r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreFinish}); err != nil {
 		return err
 	}
 	r.summary.Keyspaces = append(r.summary.Keyspaces, RestoredKeyspace{r.target(k), bulk.Counts{Written: written.Load()}})

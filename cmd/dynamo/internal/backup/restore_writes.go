@@ -7,7 +7,7 @@ import (
 
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
-	"dynamo/internal/backupapi"
+	"dynamo/node/schema"
 )
 
 // clockTolerance allows for the difference between the cluster's time and that of a write.
@@ -15,7 +15,7 @@ const clockTolerance = time.Second
 
 // restoreByWrites stores the backup's values as new versions. Its objects cannot be joined with live
 // data: a later tombstone would hide them, but only until it is garbage collected.
-func (r *restoreRun) restoreByWrites(ctx context.Context, keyspaces []backupapi.Keyspace, catalog backupapi.Catalog) error {
+func (r *restoreRun) restoreByWrites(ctx context.Context, keyspaces []schema.BackupKeyspace, catalog schema.BackupCatalog) error {
 	var total int64
 	for _, k := range keyspaces {
 		total += r.work(k, 0)
@@ -23,8 +23,8 @@ func (r *restoreRun) restoreByWrites(ctx context.Context, keyspaces []backupapi.
 			continue
 		}
 		// An exact restore of no keys creates the keyspace with its options and resolver.
-		for _, step := range []backupapi.Step{backupapi.StepBegin, backupapi.StepFinish} {
-			if _, err := r.step(ctx, k, backupapi.RestoreRequest{Step: step}); err != nil {
+		for _, step := range []schema.RestoreStep{schema.RestoreBegin, schema.RestoreFinish} {
+			if _, err := r.step(ctx, k, schema.RestoreRequest{Step: step}); err != nil {
 				return fmt.Errorf("create keyspace %s: %w", r.target(k), err)
 			}
 		}
@@ -38,7 +38,7 @@ func (r *restoreRun) restoreByWrites(ctx context.Context, keyspaces []backupapi.
 	return nil
 }
 
-func (r *restoreRun) writeKeyspace(ctx context.Context, k backupapi.Keyspace, now time.Time) error {
+func (r *restoreRun) writeKeyspace(ctx context.Context, k schema.BackupKeyspace, now time.Time) error {
 	module, err := r.snapshot.Module(ctx, k)
 	if err != nil {
 		return err
@@ -52,7 +52,7 @@ func (r *restoreRun) writeKeyspace(ctx context.Context, k backupapi.Keyspace, no
 	if err != nil {
 		return err
 	}
-	status, err := r.step(ctx, k, backupapi.RestoreRequest{Step: backupapi.StepBeginWrites})
+	status, err := r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreBeginWrites})
 	if err != nil {
 		return err
 	}
@@ -84,6 +84,6 @@ func (r *restoreRun) writeKeyspace(ctx context.Context, k backupapi.Keyspace, no
 		r.Meter.Warnf("keyspace %s: the selected keys are deleted or have expired in this restore point; --at selects an earlier one", k.Name)
 	}
 	r.summary.Keyspaces = append(r.summary.Keyspaces, RestoredKeyspace{r.target(k), w.Counts()})
-	_, err = r.step(ctx, k, backupapi.RestoreRequest{Step: backupapi.StepFinishWrites})
+	_, err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreFinishWrites})
 	return err
 }

@@ -8,10 +8,10 @@ import (
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
-	"dynamo/internal/backupapi"
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
 	"dynamo/node/ring"
+	"dynamo/node/schema"
 	"dynamo/node/wire"
 )
 
@@ -29,7 +29,7 @@ type treeCopy struct {
 	layer  *archive.LayerWriter
 }
 
-func (r *backupRun) copyTree(ctx context.Context, k backupapi.Keyspace, partition int) (err error) {
+func (r *backupRun) copyTree(ctx context.Context, k schema.BackupKeyspace, partition int) (err error) {
 	id := archive.TreeID{Keyspace: k.Name, Partition: partition}
 	t := treeCopy{r, id, wire.Tree{Partition: ring.Partition(partition), KeyspaceID: k.ID}, r.writer.NewLayer(id)}
 	if r.writer.Base.Root(id).IsZero() {

@@ -12,7 +12,6 @@ import (
 
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
-	"dynamo/internal/backupapi"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
@@ -34,7 +33,7 @@ type valueReader struct {
 	ttl     *time.Duration
 }
 
-func newValueReader(ctx context.Context, k backupapi.Keyspace, module *backupapi.Module, now time.Time, ttl *time.Duration) (_ *valueReader, err error) {
+func newValueReader(ctx context.Context, k schema.BackupKeyspace, module *schema.BackupModule, now time.Time, ttl *time.Duration) (_ *valueReader, err error) {
 	var info schema.KeyspaceInfo
 	if err := json.Unmarshal(k.Options, &info); err != nil {
 		return nil, fmt.Errorf("decode the options: %w", err)

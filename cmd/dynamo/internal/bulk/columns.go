@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/internal/textfile"
+	"dynamo/cmd/dynamo/textfile"
 )
 
 // maxExactDigits is the number of integer digits that survive in JSON parsers that use float64.

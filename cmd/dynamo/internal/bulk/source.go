@@ -11,7 +11,7 @@ import (
 	"golang.org/x/text/encoding"
 
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/internal/textfile"
+	"dynamo/cmd/dynamo/textfile"
 )
 
 // keySeparator joins the parts of a key that comes from several columns.

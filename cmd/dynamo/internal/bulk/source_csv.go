@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/internal/textfile"
+	"dynamo/cmd/dynamo/textfile"
 )
 
 // csvSource turns the rows of a table into records.

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/internal/textfile"
+	"dynamo/cmd/dynamo/textfile"
 )
 
 // parse returns the records of a file as "key=value" and all messages.

@@ -1,4 +1,7 @@
 // Package certs issues, loads and verifies the TLS certificates of a cluster.
+//
+// The node and the dynamo command both import it, so it cannot be internal to either. It is not a
+// supported API.
 package certs
 
 import (

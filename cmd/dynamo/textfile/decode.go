@@ -1,6 +1,9 @@
 // Package textfile reads text and CSV files as editors and spreadsheets save them. It detects
 // compression, encoding, delimiter and header. It reports each assumption that could be wrong, and
 // rejects ambiguous input with its line and column.
+//
+// It is not an internal package only because examples/cart-merge imports it. It is not a supported
+// API.
 package textfile
 
 import (

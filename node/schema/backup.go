@@ -1,0 +1,106 @@
+package schema
+
+import (
+	"encoding/json"
+	"time"
+)
+
+// BackupProtocol is the version of the backup routes. They exchange the JSON documents of this
+// file, and objects as messages of package wire.
+const BackupProtocol = 1
+
+// BackupCatalog describes a cluster at the start of a backup or restore.
+type BackupCatalog struct {
+	Protocol   int    `json:"protocol"`
+	Cluster    string `json:"cluster"`
+	Partitions int    `json:"partitions"`
+	// Time is the median of the members' clocks.
+	Time      time.Time        `json:"time"`
+	Keyspaces []BackupKeyspace `json:"keyspaces"`
+	// Hints counts the hints on reachable members.
+	Hints int64 `json:"hints"`
+	// Restoring names the keyspaces with an unfinished restore. They are not in Keyspaces.
+	Restoring []string `json:"restoring"`
+}
+
+// BackupKeyspace is the definition of a keyspace. It is also stored in manifests, so its fields and
+// those of BackupResolver must keep their meaning.
+type BackupKeyspace struct {
+	Name string `json:"name"`
+	ID   uint64 `json:"id,string"`
+	// Options is a KeyspaceInfo. It stays encoded, so that a backup also keeps options that
+	// the command does not know.
+	Options       json.RawMessage `json:"options"`
+	AutoAncestors bool            `json:"auto_ancestors,omitempty"`
+	Resolver      *BackupResolver `json:"resolver,omitempty"`
+	// Keys includes tombstones. In a BackupCatalog it is an estimate.
+	Keys uint64 `json:"keys"`
+}
+
+// BackupResolver is the active resolver of a keyspace, with the limits under which it runs.
+type BackupResolver struct {
+	SHA256      string `json:"sha256"`
+	Builtin     string `json:"builtin,omitempty"`
+	Lawful      bool   `json:"lawful"`
+	Outcome     string `json:"outcome"`
+	Fuel        uint64 `json:"fuel"`
+	MemoryBytes uint64 `json:"memory_bytes"`
+	CallDepth   int    `json:"call_depth"`
+}
+
+// BackupModule is the code and configuration of a resolver.
+type BackupModule struct {
+	Code   []byte `json:"code"`
+	Config []byte `json:"config,omitempty"`
+}
+
+// BackupCompletion reports a complete restore point.
+type BackupCompletion struct {
+	// Time is that of the point's BackupCatalog.
+	Time        time.Time `json:"time"`
+	KeyspaceIDs []uint64  `json:"keyspace_ids"`
+}
+
+// RestoreStep is a step of a restore. All steps are idempotent.
+type RestoreStep string
+
+// The steps of an exact restore, and of a restore by ordinary writes.
+const (
+	// RestoreCheck fails if RestoreBegin would. It changes nothing.
+	RestoreCheck RestoreStep = "check"
+	// RestoreBegin creates or claims an empty keyspace and closes it to clients.
+	RestoreBegin RestoreStep = "begin"
+	// RestoreProgress records RestoreRequest.NextPartition.
+	RestoreProgress RestoreStep = "progress"
+	// RestoreFinish opens the keyspace to clients.
+	RestoreFinish RestoreStep = "finish"
+
+	// RestoreBeginWrites and RestoreFinishWrites only record that a run is in progress.
+	RestoreBeginWrites  RestoreStep = "begin-writes"
+	RestoreFinishWrites RestoreStep = "finish-writes"
+)
+
+// RestoreRequest runs a step of a restore.
+type RestoreRequest struct {
+	Step RestoreStep `json:"step"`
+	// ID identifies the restore point and the selection of keys.
+	ID string `json:"id"`
+	// Keyspace and Module are for RestoreBegin.
+	Keyspace      *BackupKeyspace `json:"keyspace,omitempty"`
+	Module        *BackupModule   `json:"module,omitempty"`
+	NextPartition int             `json:"next_partition,omitempty"`
+}
+
+// RestoreStatus is the response to a RestoreRequest.
+type RestoreStatus struct {
+	KeyspaceID uint64 `json:"keyspace_id,string"`
+	// InProgress reports that this restore has begun and not finished.
+	InProgress bool `json:"in_progress"`
+	// Finished reports that the keyspace is not empty, and that this restore has filled it.
+	Finished bool `json:"finished"`
+	// NextPartition is the first partition of the backup that may still be missing.
+	NextPartition int `json:"next_partition"`
+	// InterruptedRun is the start of an unfinished run of the same restore by writes.
+	InterruptedRun time.Time `json:"interrupted_run,omitzero"`
+	Warning        string    `json:"warning,omitempty"`
+}
