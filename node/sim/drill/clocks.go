@@ -96,18 +96,25 @@ func slowClockOverwrites(s *stage, ctx context.Context) error {
 }
 
 // clockWasYearsAhead writes a key through a node whose clock is far ahead. After the clock has been
-// corrected, the last of several concurrent writes must win.
+// corrected, the last of several concurrent writes must win. An offset of an hour is tested too,
+// because later writes cannot recognize such a timestamp as wrong.
 func clockWasYearsAhead(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(latest, 0)
-	if err != nil {
-		return err
+	for i, offset := range []time.Duration{tenYears, time.Hour} {
+		key, at, err := s.cast(latest, i)
+		if err != nil {
+			return err
+		}
+		s.c.SetClock(at[0], offset, 0)
+		first := call{via: at[0], keyspace: latest, key: key, value: "first", Options: coordinator.Options{W: coordinator.QuorumAll}}
+		if _, err := s.write(ctx, first); err != nil {
+			return err
+		}
+		s.c.SetClock(at[0], 0, 0)
+		if err := s.expectLastWriteWins(ctx, key, at); err != nil {
+			return err
+		}
 	}
-	s.c.SetClock(at[0], tenYears, 0)
-	if _, err := s.write(ctx, call{via: at[0], keyspace: latest, key: key, value: "first", Options: coordinator.Options{W: coordinator.QuorumAll}}); err != nil {
-		return err
-	}
-	s.c.SetClock(at[0], 0, 0)
-	return s.expectLastWriteWins(ctx, key, at)
+	return nil
 }
 
 // allClocksWereAhead stores a timestamp far in the future. After the clocks have been corrected, the
