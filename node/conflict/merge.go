@@ -261,7 +261,6 @@ func (s *Merger) cachedMerge(ctx context.Context, path Path, p Policy, m *resolv
 // Try merges the values in the given order, as a read would, but bypasses the cache and stores
 // nothing. It returns an error if the module cannot be loaded.
 func (s *Merger) Try(ctx context.Context, p Policy, key []byte, ancestor causal.Ancestor, in []causal.Value) (Result, error) {
-	s.stats.paths[PathTry].Add(1)
 	m, err := s.modules.get(ctx, p.Module)
 	if err != nil {
 		return Result{}, err
@@ -278,6 +277,7 @@ func (s *Merger) Try(ctx context.Context, p Policy, key []byte, ancestor causal.
 	if len(vs) < 2 {
 		return s.Merge(ctx, PathTry, Policy{Conflict: config.PolicySiblings}, key, causal.Object{Versions: vs}), nil
 	}
+	s.stats.paths[PathTry].Add(1)
 	return outcome(p, s.merge(ctx, PathTry, p, m, key, siblings{vs, ancestor}), vs), nil
 }
 

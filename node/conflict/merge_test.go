@@ -301,6 +301,14 @@ func TestCollapsePreservesReadResults(t *testing.T) {
 	}
 }
 
+func TestTryCountsOnce(t *testing.T) {
+	f := newFixture(t)
+	_, err := f.Try(t.Context(), f.policy(config.PolicyResolver), []byte("k"), causal.Ancestor{}, []causal.Value{{Bytes: []byte(apples)}})
+	if got := f.Totals().Paths[PathTry.String()]; err != nil || got != 1 {
+		t.Errorf("got %d merges and error %v, want 1 merge", got, err)
+	}
+}
+
 func TestTry(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
