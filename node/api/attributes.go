@@ -36,6 +36,8 @@ func (c *request) readAttributes(r *coordinator.WriteRequest) error {
 				meta = make(map[string]string)
 			}
 			meta[name] = text
+		case bytes.EqualFold(header, []byte(headerExpires)):
+			return badRequest("%s is a response header; set the lifetime with %s", headerExpires, headerTTL)
 		case !bytes.EqualFold(header, []byte(headerTTL)):
 		case r.TTL != nil:
 			return badRequest("%s is given more than once", headerTTL)

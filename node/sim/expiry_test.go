@@ -215,6 +215,7 @@ func TestInvalidAttributeHeaders(t *testing.T) {
 		for cause, header := range map[string]http.Header{
 			`X-Dynamo-TTL: "-1"`: {"x-dynamo-ttl": {"-1"}},
 			`X-Dynamo-TTL: ""`:   {"X-Dynamo-TTL": {""}},
+			"a response header":  {"X-Dynamo-Expires": {"Wed, 02 Jan 2030 15:04:05 GMT"}},
 			"more than once":     {"X-Dynamo-TTL": {"1", "2"}},
 			"the limit is 2048":  {"X-Dynamo-Meta-A": {largest["a"]}, "X-Dynamo-Meta-B": {""}},
 			"header name":        {"X-Dynamo-Meta-": {"v"}},
