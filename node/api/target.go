@@ -62,18 +62,6 @@ func checkKey(key []byte, maxBytes int) error {
 	return nil
 }
 
-// isKeyspaceName reports whether s matches [a-z][a-z0-9_-]{0,62}.
-func isKeyspaceName(s string) bool {
-	for i := range len(s) {
-		c := s[i]
-		letter := 'a' <= c && c <= 'z'
-		if !letter && (i == 0 || !('0' <= c && c <= '9' || c == '_' || c == '-')) {
-			return false
-		}
-	}
-	return len(s) > 0 && len(s) <= maxKeyspaceName
-}
-
 // query holds the decoded parameters of a request.
 type query []param
 
