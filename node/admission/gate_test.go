@@ -14,7 +14,7 @@ func TestOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Options{Work: 10, Queue: 50, Patience: 100 * time.Millisecond})
 		var mu sync.Mutex
-		served, full, timeout, most := 0, 0, 0, 0
+		served, full, timeout, maxRunning := 0, 0, 0, 0
 		var wg sync.WaitGroup
 		// 10 slots at 10 ms each serve 1000 requests per second. 10,000 per second arrive.
 		for range 10_000 {
@@ -32,7 +32,7 @@ func TestOverload(t *testing.T) {
 					timeout++
 				}
 				work, _ := g.Load()
-				most = max(most, work)
+				maxRunning = max(maxRunning, work)
 				mu.Unlock()
 				if waited > 100*time.Millisecond {
 					t.Errorf("waited %v", waited)
@@ -45,11 +45,11 @@ func TestOverload(t *testing.T) {
 			<-time.After(100 * time.Microsecond)
 		}
 		wg.Wait()
-		if served < 950 || most > 10 || full == 0 {
-			t.Errorf("served %d, turned away %d, late %d, at most %d at work", served, full, timeout, most)
+		if served < 950 || maxRunning > 10 || full == 0 {
+			t.Errorf("served %d, rejected %d, late %d, concurrency %d; want at least 950 served, some rejected, concurrency at most 10", served, full, timeout, maxRunning)
 		}
 		if work, waiting := g.Load(); work != 0 || waiting != 0 {
-			t.Errorf("%d at work and %d waiting at the end", work, waiting)
+			t.Errorf("%d running and %d waiting at the end; want 0, 0", work, waiting)
 		}
 	})
 }
@@ -65,14 +65,14 @@ func TestDeadlineInTheQueue(t *testing.T) {
 		defer cancel()
 		start := time.Now()
 		if err := g.Enter(ctx); !errors.Is(err, ErrLate) || time.Since(start) != 50*time.Millisecond {
-			t.Errorf("%v after %v", err, time.Since(start))
+			t.Errorf("%v after %v; want ErrLate, %v", err, time.Since(start), 50*time.Millisecond)
 		}
 		if err := g.Enter(t.Context()); !errors.Is(err, ErrLate) {
-			t.Errorf("patience: %v", err)
+			t.Errorf("queue timeout: got %v, want ErrLate", err)
 		}
 		g.Leave()
 		if err := g.Enter(ctx); !errors.Is(err, ErrLate) {
-			t.Errorf("a free slot for a request past its deadline: %v", err)
+			t.Errorf("a free slot for a request past its deadline: got %v, want ErrLate", err)
 		}
 		if err := g.Enter(t.Context()); err != nil {
 			t.Error(err)
@@ -90,7 +90,7 @@ func TestNoQueue(t *testing.T) {
 	}
 	g.Leave()
 	if g.Full() {
-		t.Error("full after the last one has left")
+		t.Error("the gate is full after the last request left")
 	}
 }
 
@@ -115,6 +115,6 @@ func TestBudget(t *testing.T) {
 	}
 	wg.Wait()
 	if b.Taken() != 0 {
-		t.Errorf("%d left", b.Taken())
+		t.Errorf("%d left, want 0", b.Taken())
 	}
 }
