@@ -91,7 +91,7 @@ func TestCrossOriginWritesAreRejected(t *testing.T) {
 		h.do(t, "GET", "/v1/kv/ks", "", "Sec-Fetch-Site: "+site).want(t, 200) // a link
 	}
 	if last := h.admin.last(); last != "" {
-		t.Errorf("done all the same: %s", last)
+		t.Errorf("a rejected request was executed: %s", last)
 	}
 	h.do(t, "GET", "/v1/kv/ks/k", "").want(t, 404)
 	h.do(t, "GET", "/v1/keyspaces/other", "").want(t, 200)

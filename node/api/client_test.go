@@ -13,32 +13,32 @@ import (
 	"time"
 )
 
-// wire is a raw connection to the server, without an HTTP client.
-type wire struct {
+// rawConn is a raw connection to the server, without an HTTP client.
+type rawConn struct {
 	t testing.TB
 	net.Conn
 	r *bufio.Reader
 }
 
-func dial(t testing.TB, addr string) *wire {
+func dial(t testing.TB, addr string) *rawConn {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newWire(t, c)
+	return newRawConn(t, c)
 }
 
-func newWire(t testing.TB, c net.Conn) *wire {
+func newRawConn(t testing.TB, c net.Conn) *rawConn {
 	t.Helper()
 	t.Cleanup(func() { c.Close() })
 	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	return &wire{t, c, bufio.NewReader(c)}
+	return &rawConn{t, c, bufio.NewReader(c)}
 }
 
-func (w *wire) send(format string, args ...any) *wire {
+func (w *rawConn) send(format string, args ...any) *rawConn {
 	w.t.Helper()
 	if _, err := fmt.Fprintf(w.Conn, format, args...); err != nil {
 		w.t.Fatalf("send: %v", err)
@@ -46,35 +46,35 @@ func (w *wire) send(format string, args ...any) *wire {
 	return w
 }
 
-type answer struct {
+type testResponse struct {
 	*http.Response
 	body []byte
 }
 
-// read reads one answer to a request of this method.
-func (w *wire) read(method string) answer {
+// read reads the response to a request with the given method.
+func (w *rawConn) read(method string) testResponse {
 	w.t.Helper()
 	resp, err := http.ReadResponse(w.r, &http.Request{Method: method})
 	if err != nil {
-		w.t.Fatalf("read answer: %v", err)
+		w.t.Fatalf("read response: %v", err)
 	}
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		w.t.Fatalf("read body: %v", err)
 	}
-	return answer{resp, body}
+	return testResponse{resp, body}
 }
 
-// ended fails unless the server closes the connection without another answer.
-func (w *wire) ended() {
+// wantClosed checks that the server closes the connection without sending more data.
+func (w *rawConn) wantClosed() {
 	w.t.Helper()
 	if b, err := io.ReadAll(w.r); err != nil || len(b) > 0 {
-		w.t.Errorf("the connection goes on: %q, %v", b, err)
+		w.t.Errorf("got %q, %v; want a closed connection", b, err)
 	}
 }
 
 // do sends one request without escaping its target. Headers are "Name: value" lines.
-func (h *testServer) do(t testing.TB, method, target, body string, headers ...string) answer {
+func (h *testServer) do(t testing.TB, method, target, body string, headers ...string) testResponse {
 	t.Helper()
 	w := dial(t, h.addr)
 	var b strings.Builder
@@ -97,7 +97,7 @@ func (h *testServer) do(t testing.TB, method, target, body string, headers ...st
 	return a
 }
 
-func (a answer) want(t testing.TB, status int) answer {
+func (a testResponse) want(t testing.TB, status int) testResponse {
 	t.Helper()
 	if a.StatusCode != status {
 		t.Fatalf("status %d, want %d: %s", a.StatusCode, status, a.body)
@@ -106,11 +106,11 @@ func (a answer) want(t testing.TB, status int) answer {
 }
 
 // problem checks that the response is a problem document with the given status and code.
-func (a answer) problem(t testing.TB, status int, code string) map[string]any {
+func (a testResponse) problem(t testing.TB, status int, code string) map[string]any {
 	t.Helper()
 	a.want(t, status)
 	if ct := a.Header.Get("Content-Type"); ct != "application/problem+json" {
-		t.Errorf("content type %q", ct)
+		t.Errorf("content type %q, want %q", ct, "application/problem+json")
 	}
 	m := map[string]any{}
 	if err := json.Unmarshal(a.body, &m); err != nil {
@@ -125,7 +125,7 @@ func (a answer) problem(t testing.TB, status int, code string) map[string]any {
 	return m
 }
 
-func (a answer) json(t testing.TB, into any) {
+func (a testResponse) json(t testing.TB, into any) {
 	t.Helper()
 	d := json.NewDecoder(bytes.NewReader(a.body))
 	d.DisallowUnknownFields()

@@ -9,7 +9,7 @@ import (
 )
 
 // wantConsoleHeaders checks the headers that the console relies on.
-func wantConsoleHeaders(t *testing.T, a answer) {
+func wantConsoleHeaders(t *testing.T, a testResponse) {
 	t.Helper()
 	for name, want := range map[string]string{
 		"Content-Security-Policy": "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
@@ -32,7 +32,7 @@ func TestConsole(t *testing.T) {
 		plain := h.do(t, "GET", path, "").want(t, 200)
 		wantConsoleHeaders(t, plain)
 		if got := plain.Header.Get("Content-Type"); got != want {
-			t.Errorf("%s: content type %s", path, got)
+			t.Errorf("%s: content type %s, want %s", path, got, want)
 		}
 		packed := h.do(t, "GET", path, "", "Accept-Encoding: br, gzip").want(t, 200)
 		r, err := gzip.NewReader(bytes.NewReader(packed.body))
@@ -40,7 +40,7 @@ func TestConsole(t *testing.T) {
 			t.Fatal(path, err)
 		}
 		if b, err := io.ReadAll(r); err != nil || !bytes.Equal(b, plain.body) || packed.Header.Get("Content-Encoding") != "gzip" {
-			t.Errorf("%s: compressed, it is another file: %v, %v", path, err, packed.Header)
+			t.Errorf("%s: decompressed content differs: %v, %v", path, err, packed.Header)
 		}
 		refused := h.do(t, "GET", path, "", "Accept-Encoding: gzip;q=0").want(t, 200)
 		if !bytes.Equal(refused.body, plain.body) {
@@ -64,9 +64,9 @@ func TestConsole(t *testing.T) {
 	post := h.do(t, "POST", "/", "")
 	post.problem(t, 405, "method_not_allowed")
 	if got := post.Header.Get("Allow"); got != "GET, HEAD" {
-		t.Errorf("Allow: %s", got)
+		t.Errorf("Allow: got %s, want %s", got, "GET, HEAD")
 	}
 	if a := h.do(t, "GET", "/metrics", "").want(t, 200); !strings.Contains(string(a.body), `method="HEAD",route="/",status="200"} 4`) {
-		t.Error("the files of the console are not one route in the metrics")
+		t.Error("console files do not share one route label in the metrics")
 	}
 }

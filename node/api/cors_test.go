@@ -8,7 +8,7 @@ import (
 func TestCORS(t *testing.T) {
 	const origin, token = "https://app.test", "Authorization: Bearer ops-secret"
 	h := start(t, withAdminToken, func(o *Options) { o.CORSOrigins = []string{origin} })
-	expect := func(a answer, header, want string) {
+	expect := func(a testResponse, header, want string) {
 		t.Helper()
 		if !strings.Contains(a.Header.Get(header), want) || a.Header.Get("Access-Control-Allow-Origin") != origin {
 			t.Errorf("want the origin, and %q in %s: %v", want, header, a.Header)
@@ -25,7 +25,7 @@ func TestCORS(t *testing.T) {
 	for method, status := range map[string]int{"OPTIONS": 403, "PUT": 403, "GET": 200} {
 		a := h.do(t, method, "/v1/kv/ks/k", "", "Origin: https://app.test.other.test", preflight, token).want(t, status)
 		if got := a.Header.Get("Access-Control-Allow-Origin"); got != "" {
-			t.Errorf("%s from an unlisted origin allows %q", method, got)
+			t.Errorf("%s from an unlisted origin allows %q, want %q", method, got, "")
 		}
 	}
 }

@@ -33,6 +33,6 @@ func TestRoutesInDocs(t *testing.T) {
 	}
 	delete(documented, "GET /") // the web console
 	for route := range documented {
-		t.Errorf("docs/api.md has %s, and there is no such route", route)
+		t.Errorf("docs/api.md lists the unknown route %s", route)
 	}
 }

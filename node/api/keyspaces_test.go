@@ -16,12 +16,12 @@ func TestKeyspacesOverHTTP(t *testing.T) {
 	var list struct{ Keyspaces []schema.KeyspaceInfo }
 	h.do(t, "GET", "/v1/keyspaces", "").want(t, 200).json(t, &list)
 	if len(list.Keyspaces) != 2 || list.Keyspaces[0].Name != "ks" {
-		t.Errorf("%+v", list)
+		t.Errorf("unexpected result: %+v", list)
 	}
 	var info schema.KeyspaceInfo
 	a := h.do(t, "PUT", "/v1/keyspaces/new", `{"w":1}`, "Content-Type: application/json").want(t, 201)
 	if a.json(t, &info); info.Name != "new" || info.W != 1 || a.Header.Get("Location") != "/v1/keyspaces/new" {
-		t.Errorf("%s %v", a.body, a.Header)
+		t.Errorf("unexpected result: %s %v", a.body, a.Header)
 	}
 	h.do(t, "PUT", "/v1/keyspaces/new", "").want(t, 200)
 	h.do(t, "GET", "/v1/keyspaces/new", "").want(t, 200).json(t, &info)
@@ -53,7 +53,7 @@ func TestKeyspacePreconditions(t *testing.T) {
 	}
 	var info schema.KeyspaceInfo
 	if h.do(t, "GET", path, "", `If-None-Match: "no"`).want(t, 200).json(t, &info); info.W != 1 {
-		t.Errorf("a refused request changed w to %d", info.W)
+		t.Errorf("a refused request changed w to %d, want 1", info.W)
 	}
 	h.do(t, "PUT", path, `{"w":2}`, "If-Match: *").want(t, 200)
 	h.do(t, "DELETE", path, "", "If-Match: *").want(t, 204)
@@ -105,7 +105,7 @@ func TestResolversOverHTTP(t *testing.T) {
 		}
 	}
 	if slices.Contains(h.admin.calls, `retry "m"`) {
-		t.Error("retried without being asked to")
+		t.Error("the upload was retried without retry=true")
 	}
 	h.do(t, "PUT", base+"?retry=true", "m").want(t, 200)
 	if !slices.Contains(h.admin.calls, `retry "m"`) || h.admin.last() != `upload ks "m" strict` {
@@ -121,13 +121,13 @@ func TestResolversOverHTTP(t *testing.T) {
 	h.do(t, "PUT", base+"?retry=perhaps", "m").problem(t, 400, "bad_request")
 	a := h.do(t, "GET", base, "", "Accept: application/wasm").want(t, 200)
 	if string(a.body) != "\x00asm" || a.Header.Get("Content-Type") != "application/wasm" {
-		t.Errorf("%q %v", a.body, a.Header)
+		t.Errorf("unexpected result: %q %v", a.body, a.Header)
 	}
 	if p := h.do(t, "PUT", base, "bad").problem(t, 422, "resolver_invalid"); p["check"] != nil {
-		t.Errorf("no check was made: %v", p)
+		t.Errorf("got %v, want no check result", p)
 	}
 	if p := h.do(t, "PUT", base, "unlawful").problem(t, 422, "resolver_unlawful"); fmt.Sprint(p["check"]) != "map[inputs_base64:[YQ==] law:commutative outcome:unlawful]" {
-		t.Errorf("%v", p["check"])
+		t.Errorf("unexpected result: %v", p["check"])
 	}
 	many := `{"samples_base64":[""` + strings.Repeat(`,""`, maxCheckSamples) + `]}`
 	for _, body := range []string{"", "{}", `{"samples_base64":null}`, `{"samples_base64":["?"]}`, `{"samples_base64":[1]}`, `{"samples":[]}`, many} {
@@ -153,29 +153,29 @@ func TestClusterOverHTTP(t *testing.T) {
 	var at schema.Location
 	h.do(t, "GET", "/v1/cluster/ring?keyspace=ks&key=a%2Fb%00", "").want(t, 200).json(t, &at)
 	if info.Name != "demo" || ring.N != 3 || len(at.PreferenceList) != 1 || h.admin.last() != `locate ks "a/b\x00"` {
-		t.Errorf("%+v %+v %+v %s", info, ring, at, h.admin.last())
+		t.Errorf("unexpected result: %+v %+v %+v %s", info, ring, at, h.admin.last())
 	}
 	h.do(t, "GET", "/v1/cluster/ring?key=k", "").problem(t, 400, "bad_request")
 	h.do(t, "GET", "/v1/cluster/ring?keyspace=ks&key=", "").problem(t, 400, "bad_key")
 	var e schema.Explanation
 	h.do(t, "GET", "/v1/explain/ks/a%2F/b", "").want(t, 200).json(t, &e)
 	if e.Key != "a//b" || e.Keyspace != "ks" {
-		t.Errorf("%+v", e)
+		t.Errorf("unexpected result: %+v", e)
 	}
 	h.do(t, "PUT", "/v1/debug/cut", `{"nodes":["n2"]}`).want(t, 204)
 	h.do(t, "PUT", "/v1/debug/cut", `{"nodes":[]}`).want(t, 204)
 	if f := h.o.Faults.(*fakeAdmin); f.last() != "cut []" {
-		t.Errorf("%v", f.calls)
+		t.Errorf("unexpected result: %v", f.calls)
 	}
 	h.do(t, "PUT", "/v1/debug/cut", `{}`).problem(t, 400, "bad_request")
 }
 
-func TestOperations(t *testing.T) {
+func TestHealthAndMetrics(t *testing.T) {
 	ready := errors.New("the ring is not known yet")
 	h := start(t, func(o *Options) { o.Ready = func() error { return ready } })
 	h.do(t, "GET", "/healthz", "").want(t, 200)
 	if m := h.do(t, "GET", "/readyz", "").problem(t, 503, "not_ready"); m["detail"] != ready.Error() {
-		t.Errorf("%v", m)
+		t.Errorf("unexpected result: %v", m)
 	}
 	ready = nil
 	h.do(t, "GET", "/readyz", "").want(t, 200)
@@ -193,7 +193,7 @@ func TestOperations(t *testing.T) {
 		}
 	}
 	if !strings.HasPrefix(a.Header.Get("Content-Type"), "text/plain; version=0.0.4") {
-		t.Errorf("%v", a.Header)
+		t.Errorf("unexpected result: %v", a.Header)
 	}
 }
 
@@ -225,7 +225,7 @@ func TestTokens(t *testing.T) {
 		a := h.do(t, "GET", "/v1/kv/ks/k", "", "Authorization: "+bad)
 		a.problem(t, 401, "unauthorized")
 		if a.Header.Get("WWW-Authenticate") != `Bearer realm="dynamo"` {
-			t.Errorf("%v", a.Header)
+			t.Errorf("unexpected result: %v", a.Header)
 		}
 	}
 	h.do(t, "GET", "/v1/no/such/route", "").problem(t, 401, "unauthorized")
@@ -283,16 +283,16 @@ func TestTokens(t *testing.T) {
 		"eye": `{"name":"eye","role":"read","keyspaces":null}`, "shop": `{"name":"shop","role":"write","keyspaces":["ks"]}`,
 	} {
 		if a := h.do(t, "GET", "/v1/whoami", "", "Authorization: Bearer "+token+"-secret").want(t, 200); strings.TrimSpace(string(a.body)) != want {
-			t.Errorf("%s is %s", token, a.body)
+			t.Errorf("whoami as %s: got %s, want %s", token, a.body, want)
 		}
 	}
 	if a := start(t).do(t, "GET", "/v1/whoami", "").want(t, 200); !strings.Contains(string(a.body), `"name":"","role":"admin"`) {
-		t.Errorf("without tokens everybody is %s", a.body)
+		t.Errorf("whoami without tokens: got %s, want an unnamed admin", a.body)
 	}
 	// The server does not wait for the body of an unauthenticated request.
 	w := dial(t, h.addr)
 	w.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 15000\r\n\r\n").read("PUT").problem(t, 401, "unauthorized")
-	w.ended()
+	w.wantClosed()
 	if strings.Contains(h.log.String(), "-secret") {
 		t.Error("a token is in the log")
 	}

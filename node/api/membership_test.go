@@ -7,7 +7,7 @@ import (
 	"dynamo/node/schema"
 )
 
-const lineOfN4 = `{"id":"n4","zone":"b","weight":2,"http":"127.0.0.1:7104","peer":"127.0.0.1:7204","gossip":"127.0.0.1:7304","data":"../data/n4"}`
+const n4JSON = `{"id":"n4","zone":"b","weight":2,"http":"127.0.0.1:7104","peer":"127.0.0.1:7204","gossip":"127.0.0.1:7304","data":"../data/n4"}`
 
 func TestMembershipOverHTTP(t *testing.T) {
 	h := start(t)
@@ -17,7 +17,7 @@ func TestMembershipOverHTTP(t *testing.T) {
 		status       int
 		called       string
 	}{
-		{"join", `{"node":` + lineOfN4 + `}`, 202, `join n4 b 2 127.0.0.1:7104 127.0.0.1:7204 127.0.0.1:7304 for "" false`},
+		{"join", `{"node":` + n4JSON + `}`, 202, `join n4 b 2 127.0.0.1:7104 127.0.0.1:7204 127.0.0.1:7304 for "" false`},
 		{"join?preview=true", `{"node":` + brief + `}`, 200, `join n4  0 127.0.0.1:7104 127.0.0.1:7204 127.0.0.1:7304 for "" true`},
 		{"join?preview=false&timeout=5s", `{"node":` + brief + `}`, 202, `join n4  0 127.0.0.1:7104 127.0.0.1:7204 127.0.0.1:7304 for "" false`},
 		{"replace", `{"old":"n1","node":` + brief + `}`, 202, `join n4  0 127.0.0.1:7104 127.0.0.1:7204 127.0.0.1:7304 for "n1" false`},
@@ -36,7 +36,7 @@ func TestMembershipOverHTTP(t *testing.T) {
 	var moving schema.Transfers
 	h.do(t, "GET", "/v1/cluster/transfers", "").want(t, 200).json(t, &moving)
 	if !moving.Moving || len(moving.Transfers) != 1 {
-		t.Errorf("%+v", moving)
+		t.Errorf("unexpected result: %+v", moving)
 	}
 	for _, verb := range []string{"leave", "remove"} {
 		h.do(t, "POST", "/v1/cluster/"+verb, `{"id":"n9"}`).problem(t, 404, "not_found")
@@ -48,14 +48,14 @@ func TestMembershipOverHTTP(t *testing.T) {
 func TestMembershipRejectsInvalidRequests(t *testing.T) {
 	h := start(t)
 	without := func(old, replacement string) string {
-		return `{"node":` + strings.Replace(lineOfN4, old, replacement, 1) + `}`
+		return `{"node":` + strings.Replace(n4JSON, old, replacement, 1) + `}`
 	}
 	for _, c := range []struct{ target, body, detail string }{
 		{"join", ``, "the input is empty"},
 		{"join", `null`, `join requires {"node":`},
 		{"join", `{}`, `join requires {"node":`},
 		{"join", `{"node":null}`, `join requires {"node":`},
-		{"join", lineOfN4, `unknown field "id"`},
+		{"join", n4JSON, `unknown field "id"`},
 		{"join", `{"node":[]}`, "cannot unmarshal"},
 		{"join", without(`"id":"n4",`, ``), `node.id: "" is not allowed`},
 		{"join", without(`"n4"`, `"n 4"`), `node.id: "n 4" is not allowed`},
@@ -67,12 +67,12 @@ func TestMembershipRejectsInvalidRequests(t *testing.T) {
 		{"join", without(`127.0.0.1:7104`, `7104`), `node.http: "7104" is not host:port`},
 		{"join", without(`7204`, `7104`), "node.peer:"},
 		{"join", without(`"gossip":"127.0.0.1:7304",`, ``), "node.gossip: the address is missing"},
-		{"join?preview=perhaps", `{"node":` + lineOfN4 + `}`, "neither true nor false"},
-		{"join?dry=true", `{"node":` + lineOfN4 + `}`, "dry"},
-		{"replace", `{"node":` + lineOfN4 + `}`, "replace requires"},
+		{"join?preview=perhaps", `{"node":` + n4JSON + `}`, "neither true nor false"},
+		{"join?dry=true", `{"node":` + n4JSON + `}`, "dry"},
+		{"replace", `{"node":` + n4JSON + `}`, "replace requires"},
 		{"replace", `{"old":"n1"}`, "replace requires"},
-		{"replace", `{"old":"n4","node":` + lineOfN4 + `}`, "cannot replace itself"},
-		{"replace", `{"old":"?","node":` + lineOfN4 + `}`, `old: "?" is not a node ID`},
+		{"replace", `{"old":"n4","node":` + n4JSON + `}`, "cannot replace itself"},
+		{"replace", `{"old":"?","node":` + n4JSON + `}`, `old: "?" is not a node ID`},
 		{"leave", `{}`, `leave requires {"id":ID}`},
 		{"leave", `{"id":"n1\n"}`, "is not a node ID"},
 		{"leave", `{"node":"n1"}`, `unknown field "node"`},
@@ -84,6 +84,6 @@ func TestMembershipRejectsInvalidRequests(t *testing.T) {
 		}
 	}
 	if len(h.admin.calls) > 0 {
-		t.Errorf("nonsense led to %q", h.admin.calls)
+		t.Errorf("invalid requests were executed: %q", h.admin.calls)
 	}
 }

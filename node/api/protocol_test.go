@@ -58,7 +58,7 @@ func TestRoutes(t *testing.T) {
 			a := h.do(t, method, target, "")
 			a.problem(t, 405, "method_not_allowed")
 			if a.Header.Get("Allow") != allow {
-				t.Errorf("%s: Allow %q", target, a.Header.Get("Allow"))
+				t.Errorf("%s: Allow %q, want %q", target, a.Header.Get("Allow"), allow)
 			}
 		}
 	}
@@ -111,7 +111,7 @@ func TestFraming(t *testing.T) {
 			if a.Header.Get("X-Dynamo-Node") != "n1" || a.Header.Get("X-Request-Id") == "" || !a.Close {
 				t.Errorf("headers %v", a.Header)
 			}
-			w.ended()
+			w.wantClosed()
 		})
 	}
 	if len(h.kv.objects) != 0 {
@@ -135,14 +135,14 @@ func TestUnexpectedBody(t *testing.T) {
 		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n%s", body)
 		w.read("GET").want(t, 200)
 		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
-		w.ended()
+		w.wantClosed()
 	}
 }
 
 func TestChunkedValue(t *testing.T) {
 	h := start(t)
 	w := dial(t, h.addr)
-	put := func(chunks ...string) answer {
+	put := func(chunks ...string) testResponse {
 		w.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
 		for _, c := range chunks {
 			w.send("%x\r\n%s\r\n", len(c), c)
@@ -154,9 +154,9 @@ func TestChunkedValue(t *testing.T) {
 	put().want(t, 204)
 	put(strings.Repeat("x", 15_000), strings.Repeat("y", 5000)).want(t, 204)
 	put(strings.Repeat("x", 15_000), strings.Repeat("y", 5001)).problem(t, 413, "too_large")
-	w.ended()
+	w.wantClosed()
 	if n := len(h.kv.objects["ks/k"].Versions); n != 3 {
-		t.Errorf("%d versions stored", n)
+		t.Errorf("%d versions stored, want 3", n)
 	}
 }
 
@@ -170,7 +170,7 @@ func TestEndlessBody(t *testing.T) {
 		w.send("%s", chunk)
 	}
 	w.read("PUT").problem(t, 413, "too_large")
-	w.ended()
+	w.wantClosed()
 }
 
 // The client receives the 413 even if it sends the whole body first.
@@ -180,10 +180,10 @@ func TestTooLargeBodyIsAnswered(t *testing.T) {
 	w.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 8000000\r\n\r\n")
 	w.send("%s", strings.Repeat("x", 8_000_000))
 	w.read("PUT").problem(t, 413, "too_large")
-	w.ended()
+	w.wantClosed()
 	h.do(t, "PUT", "/v1/kv/ks/k", strings.Repeat("x", 20_000)).want(t, 204)
 	if a := h.do(t, "GET", "/v1/kv/ks/k", ""); len(a.body) != 20_000 {
-		t.Errorf("%d bytes came back", len(a.body))
+		t.Errorf("got %d bytes, want 20000", len(a.body))
 	}
 }
 
@@ -192,10 +192,10 @@ func TestExpectContinue(t *testing.T) {
 	w := dial(t, h.addr)
 	w.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 3\r\n\r\n")
 	if line, err := w.r.ReadString('\n'); err != nil || !strings.HasPrefix(line, "HTTP/1.1 100") {
-		t.Fatalf("%q, %v", line, err)
+		t.Fatalf("unexpected result: %q, %v", line, err)
 	}
 	if line, err := w.r.ReadString('\n'); err != nil || line != "\r\n" {
-		t.Fatalf("%q, %v", line, err)
+		t.Fatalf("got %q, %v; want %q, nil", line, err, "\r\n")
 	}
 	w.send("abc").read("PUT").want(t, 204)
 	for target, code := range map[string]string{"/v1/kv/ks/k": "too_large", "/v1/kv/nowhere/k": "keyspace_unknown", "/v1/kv/ks/%": "bad_key"} {
@@ -206,7 +206,7 @@ func TestExpectContinue(t *testing.T) {
 		if a.StatusCode < 400 {
 			t.Errorf("%s: %d", target, a.StatusCode)
 		}
-		w.ended()
+		w.wantClosed()
 	}
 }
 
@@ -219,7 +219,7 @@ func TestTruncatedBody(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.read("PUT").problem(t, 400, "bad_request")
-		w.ended()
+		w.wantClosed()
 	}
 	if len(h.kv.objects) != 0 {
 		t.Error("a truncated value was stored")
@@ -236,7 +236,7 @@ func TestHeaderLimit(t *testing.T) {
 		w := dial(t, h.addr)
 		w.send("%s", raw)
 		w.read("GET").problem(t, 431, "too_large")
-		w.ended()
+		w.wantClosed()
 	}
 	h.do(t, "GET", "/v1/kv/ks/k", "", "X-A: "+strings.Repeat("a", 15_000)).want(t, 404)
 }
@@ -251,15 +251,15 @@ func TestSlowClients(t *testing.T) {
 		"no last chunk":     "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			onVirtualTime(t, configure, func(t *testing.T, _ *testServer, connect func() *wire) {
+			onVirtualTime(t, configure, func(t *testing.T, _ *testServer, connect func() *rawConn) {
 				w := connect()
 				w.send("%s", raw)
 				w.read("PUT").problem(t, 408, "bad_request")
-				w.ended()
+				w.wantClosed()
 			})
 		})
 	}
-	onVirtualTime(t, configure, func(t *testing.T, h *testServer, connect func() *wire) {
+	onVirtualTime(t, configure, func(t *testing.T, h *testServer, connect func() *rawConn) {
 		w := connect()
 		for range 2 { // a client that pauses between requests is not slow
 			w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -271,11 +271,11 @@ func TestSlowClients(t *testing.T) {
 
 func TestIdleConnections(t *testing.T) {
 	configure := func(o *Options) { o.Limits.IdleTimeout = time.Second }
-	onVirtualTime(t, configure, func(t *testing.T, _ *testServer, connect func() *wire) {
+	onVirtualTime(t, configure, func(t *testing.T, _ *testServer, connect func() *rawConn) {
 		w := connect()
 		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
 		w.read("GET").want(t, 200)
-		w.ended() // without a response
+		w.wantClosed() // without a response
 	})
 }
 
@@ -288,7 +288,7 @@ func TestPipelining(t *testing.T) {
 		"GET /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\n\r\n")
 	w.read("PUT").want(t, 204)
 	if a := w.read("GET").want(t, 200); string(a.body) != "v1" || a.Header.Get("X-Request-Id") != "second" {
-		t.Errorf("%q %v", a.body, a.Header)
+		t.Errorf("unexpected result: %q %v", a.body, a.Header)
 	}
 	w.read("PUT").want(t, 204)
 	w.read("GET").want(t, 300)
@@ -311,7 +311,7 @@ func TestClientCannotSetRefusedHeader(t *testing.T) {
 
 func TestTooManyConnections(t *testing.T) {
 	h := start(t, func(o *Options) { o.Limits.MaxConnections = 2 })
-	in := []*wire{dial(t, h.addr), dial(t, h.addr)}
+	in := []*rawConn{dial(t, h.addr), dial(t, h.addr)}
 	for _, w := range in {
 		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").read("GET").want(t, 200)
 	}
@@ -319,9 +319,9 @@ func TestTooManyConnections(t *testing.T) {
 	a := out.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").read("GET")
 	a.problem(t, 503, "overloaded")
 	if a.Header.Get("Retry-After") == "" || a.Header.Get("X-Dynamo-Node") != "n1" {
-		t.Errorf("%v", a.Header)
+		t.Errorf("unexpected result: %v", a.Header)
 	}
-	out.ended()
+	out.wantClosed()
 	in[0].Close()
 	// The slot is freed once the server notices the close.
 	for deadline := time.Now().Add(time.Minute); ; {
@@ -330,17 +330,17 @@ func TestTooManyConnections(t *testing.T) {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatal("the place is not given back")
+			t.Fatal("the connection slot was not released")
 		}
 	}
 }
 
 func TestTooManyRequests(t *testing.T) {
 	h := start(t, func(o *Options) { o.Limits.MaxInflightRequests = 1 })
-	entered, leave := make(chan struct{}), make(chan struct{})
+	entered, release := make(chan struct{}), make(chan struct{})
 	h.kv.setBefore(func(context.Context, []byte) error {
 		entered <- struct{}{}
-		<-leave
+		<-release
 		return nil
 	})
 	w := dial(t, h.addr)
@@ -348,11 +348,11 @@ func TestTooManyRequests(t *testing.T) {
 	<-entered
 	a := h.do(t, "GET", "/v1/kv/ks/k", "")
 	if m := a.problem(t, 503, "overloaded"); m["retryable"] != true || a.Header.Get("Retry-After") == "" {
-		t.Errorf("%v", m)
+		t.Errorf("unexpected result: %v", m)
 	}
 	h.do(t, "GET", "/healthz", "").want(t, 200)
 	h.do(t, "GET", "/metrics", "").want(t, 200)
-	close(leave)
+	close(release)
 	w.read("GET").want(t, 404)
 	h.kv.setBefore(nil)
 	h.do(t, "GET", "/v1/kv/ks/k", "").want(t, 404)
@@ -366,10 +366,10 @@ func runningRequests(g *admission.Gate) int {
 // The total memory of request bodies is limited, and is released afterwards.
 func TestBodiesAreBounded(t *testing.T) {
 	h := start(t, func(o *Options) { o.Limits.MaxValueBytes, o.Limits.MaxInflightBytes = 20_000, 30_000 })
-	entered, leave := make(chan struct{}), make(chan struct{})
+	entered, release := make(chan struct{}), make(chan struct{})
 	h.kv.setBefore(func(context.Context, []byte) error {
 		entered <- struct{}{}
-		<-leave
+		<-release
 		return nil
 	})
 	body := strings.Repeat("x", 18_000)
@@ -378,14 +378,14 @@ func TestBodiesAreBounded(t *testing.T) {
 	<-entered
 	a := h.do(t, "PUT", "/v1/kv/ks/l", body)
 	if m := a.problem(t, 503, "overloaded"); m["maybe_stored"] != false || a.Header.Get("Retry-After") == "" {
-		t.Errorf("%v", m)
+		t.Errorf("unexpected result: %v", m)
 	}
-	close(leave)
+	close(release)
 	w.read("PUT").want(t, 204)
 	h.kv.setBefore(nil)
 	h.do(t, "PUT", "/v1/kv/ks/l", body).want(t, 204)
 	if n := h.bodies.Taken(); n != 0 {
-		t.Errorf("%d bytes are still taken", n)
+		t.Errorf("got %d bytes still reserved, want 0", n)
 	}
 }
 
@@ -414,10 +414,10 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 
 func TestCloseDrains(t *testing.T) {
 	h := start(t)
-	entered, leave := make(chan struct{}), make(chan struct{})
+	entered, release := make(chan struct{}), make(chan struct{})
 	h.kv.setBefore(func(context.Context, []byte) error {
 		entered <- struct{}{}
-		<-leave
+		<-release
 		return nil
 	})
 	fresh, idle := dial(t, h.addr), dial(t, h.addr)
@@ -427,9 +427,9 @@ func TestCloseDrains(t *testing.T) {
 	<-entered
 	closed := make(chan error)
 	go func() { closed <- h.Close(context.Background()) }()
-	fresh.ended()
-	idle.ended()
-	close(leave)
+	fresh.wantClosed()
+	idle.wantClosed()
+	close(release)
 	if a := w.read("PUT").want(t, 204); !a.Close {
 		t.Error("the last response lacks Connection: close")
 	}
@@ -455,17 +455,17 @@ func TestCloseAbortsRequests(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	if err := h.Close(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want context.DeadlineExceeded", err)
 	}
 	if _, err := io.ReadAll(w.r); err != nil {
-		t.Logf("cut off with %v", err)
+		t.Logf("connection aborted: %v", err)
 	}
 	if runningRequests(h.gate) != 0 {
-		t.Error("a request is still at work")
+		t.Error("a request is still running")
 	}
 }
 
-func TestCloseAtOnce(t *testing.T) {
+func TestCloseRightAfterStart(t *testing.T) {
 	for range 20 {
 		h := start(t)
 		if err := h.Close(context.Background()); err != nil {
@@ -476,7 +476,7 @@ func TestCloseAtOnce(t *testing.T) {
 
 func TestServeRefusesBadOptions(t *testing.T) {
 	if _, err := Serve(Options{}); err == nil {
-		t.Error("no options are taken")
+		t.Error("Serve accepted empty options")
 	}
 }
 
@@ -504,6 +504,6 @@ func TestReadUpTo(t *testing.T) {
 
 func TestStatusOfUnknownCode(t *testing.T) {
 	if statusOf(problem.Code("new")) != 500 {
-		t.Error("an unknown code is no 500")
+		t.Error("an unknown code does not map to status 500")
 	}
 }

@@ -16,7 +16,7 @@ import (
 // keepAliveClient reuses a connection until it gets "Connection: close", like a load balancer. It
 // returns the number of responses, and an error if the connection closed unannounced. It calls
 // first after the first response.
-func keepAliveClient(addr string, pause time.Duration, first func()) (answers int, err error) {
+func keepAliveClient(addr string, pause time.Duration, first func()) (responses int, err error) {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		return 0, err
@@ -27,20 +27,20 @@ func keepAliveClient(addr string, pause time.Duration, first func()) (answers in
 	defer tick.Stop()
 	for ; ; <-tick.C {
 		if _, err := fmt.Fprint(c, "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
-			return answers, err
+			return responses, err
 		}
 		resp, err := http.ReadResponse(r, nil)
 		if err != nil {
-			return answers, err
+			return responses, err
 		}
 		if _, err := io.Copy(io.Discard, resp.Body); err != nil {
-			return answers, err
+			return responses, err
 		}
-		if answers++; answers == 1 {
+		if responses++; responses == 1 {
 			first()
 		}
 		if resp.Close {
-			return answers, nil
+			return responses, nil
 		}
 	}
 }
@@ -54,9 +54,9 @@ func TestCloseSendsConnectionClose(t *testing.T) {
 	for i := range cap(errs) {
 		serving.Add(1)
 		wg.Go(func() {
-			answers, err := keepAliveClient(h.addr, time.Duration(1+i)*time.Millisecond, serving.Done)
+			responses, err := keepAliveClient(h.addr, time.Duration(1+i)*time.Millisecond, serving.Done)
 			if err != nil {
-				err = fmt.Errorf("connection %d, after %d answers: %w", i, answers, err)
+				err = fmt.Errorf("connection %d, after %d responses: %w", i, responses, err)
 			}
 			errs <- err
 		})
@@ -81,9 +81,9 @@ func TestCloseSendsConnectionClose(t *testing.T) {
 
 // An idle connection does not block shutdown, and a busy one is told to close.
 func TestCloseWithIdleConnection(t *testing.T) {
-	const farewell, ready = 300 * time.Millisecond, "GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n"
-	configure := func(o *Options) { o.Farewell = farewell }
-	onVirtualTime(t, configure, func(t *testing.T, h *testServer, connect func() *wire) {
+	const drainTime, ready = 300 * time.Millisecond, "GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n"
+	configure := func(o *Options) { o.Farewell = drainTime }
+	onVirtualTime(t, configure, func(t *testing.T, h *testServer, connect func() *rawConn) {
 		idle, used := connect(), connect()
 		idle.send(ready).read("GET").want(t, 200)
 		used.send(ready).read("GET").want(t, 200)
@@ -98,10 +98,10 @@ func TestCloseWithIdleConnection(t *testing.T) {
 		if err := <-closed; err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(began); took < farewell || took > 2*farewell {
+		if took := time.Since(began); took < drainTime || took > 2*drainTime {
 			t.Errorf("closed after %v", took)
 		}
-		idle.ended()
-		used.ended()
+		idle.wantClosed()
+		used.wantClosed()
 	})
 }

@@ -19,13 +19,13 @@ import (
 
 const healthRequest = "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
 
-func dialTLS(t *testing.T, addr string, ca *testcerts.CA) (*wire, *tls.Conn) {
+func dialTLS(t *testing.T, addr string, ca *testcerts.CA) (*rawConn, *tls.Conn) {
 	t.Helper()
 	c, err := tls.Dial("tcp", addr, ca.ClientConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newWire(t, c), c
+	return newRawConn(t, c), c
 }
 
 func withAdminToken(o *Options) {
@@ -89,7 +89,7 @@ func TestTLSHandshakeTimeout(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		_, err = io.ReadAll(newWire(t, c).send("\x16\x03").r)
+		_, err = io.ReadAll(newRawConn(t, c).send("\x16\x03").r)
 		if took := time.Since(began); err != nil || took != h.o.Limits.ClientTimeout {
 			t.Errorf("closed after %v with %v, want client_timeout", took, err)
 		}
@@ -108,7 +108,7 @@ func TestUnauthenticatedConnections(t *testing.T) {
 		o.Now = func() time.Time { return time.Unix(3600*hours.Load(), 0) }
 	})
 	const withToken = "GET /v1/whoami HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer ops-secret\r\n\r\n"
-	connect := func(request string, status int) *wire {
+	connect := func(request string, status int) *rawConn {
 		t.Helper()
 		w, _ := dialTLS(t, h.addr, ca)
 		w.send("%s", request).read("GET").want(t, status)

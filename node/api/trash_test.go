@@ -13,12 +13,12 @@ func (f *fakeAdmin) Trash() schema.Trash {
 }
 
 func (f *fakeAdmin) PurgeKeyspace(_ context.Context, name string, generation uint64) error {
-	f.note("purge %s %d", name, generation)
+	f.recordCall("purge %s %d", name, generation)
 	return nil
 }
 
 func (f *fakeAdmin) UndeleteKeyspace(_ context.Context, name string, generation uint64, acceptLoss bool) (schema.KeyspaceInfo, error) {
-	f.note("undelete %s %d %t", name, generation, acceptLoss)
+	f.recordCall("undelete %s %d %t", name, generation, acceptLoss)
 	return schema.KeyspaceInfo{Name: name}, nil
 }
 

@@ -14,29 +14,29 @@ import (
 	"dynamo/node/schema"
 )
 
-// recordingKV records writes and gives the same answer to every request.
+// recordingKV records writes and returns the same response to every request.
 type recordingKV struct {
 	KV
-	answer coordinator.Response
-	writes chan coordinator.WriteRequest
+	response coordinator.Response
+	writes   chan coordinator.WriteRequest
 }
 
 func (r recordingKV) Get(context.Context, coordinator.ReadRequest) (coordinator.Response, error) {
-	return r.answer, nil
+	return r.response, nil
 }
 
 func (r recordingKV) Write(_ context.Context, w coordinator.WriteRequest) (coordinator.Response, error) {
 	w.RequestID = ""
 	r.writes <- w
-	return r.answer, nil
+	return r.response, nil
 }
 
 func (r recordingKV) List(context.Context, coordinator.ListRequest) (coordinator.ListPage, error) {
-	return coordinator.ListPage{Entries: []coordinator.ListEntry{{Key: []byte("k"), Answer: &r.answer}}}, nil
+	return coordinator.ListPage{Entries: []coordinator.ListEntry{{Key: []byte("k"), Answer: &r.response}}}, nil
 }
 
 func startRecording(t *testing.T, a coordinator.Response) (*testServer, chan coordinator.WriteRequest) {
-	kv := recordingKV{answer: a, writes: make(chan coordinator.WriteRequest, 100)}
+	kv := recordingKV{response: a, writes: make(chan coordinator.WriteRequest, 100)}
 	return start(t, func(o *Options) { o.KV = kv }), kv.writes
 }
 
@@ -130,7 +130,7 @@ func TestOperationRefusals(t *testing.T) {
 		return &problem.Error{Code: problem.Code(key), Detail: "refused"}
 	})
 	if got := h.do(t, "POST", "/v1/kv/ks/method_not_allowed", "{}").want(t, 405).Header.Get("Allow"); got != "GET, HEAD, PUT, DELETE" {
-		t.Errorf("Allow: %s", got)
+		t.Errorf("Allow: got %s, want %s", got, "GET, HEAD, PUT, DELETE")
 	}
 	if p := h.do(t, "POST", "/v1/kv/ks/history_unreachable", "{}").problem(t, 503, "history_unreachable"); p["maybe_stored"] != false {
 		t.Errorf("problem %v", p)
@@ -157,7 +157,7 @@ func TestIdempotencyKey(t *testing.T) {
 			}
 			a.want(t, 204)
 			if got := (<-writes).IdempotencyKey; got != want {
-				t.Errorf("%s with %s: key %q", method, header, got)
+				t.Errorf("%s with %s: key %q, want %q", method, header, got, want)
 			}
 		}
 	}
@@ -172,9 +172,9 @@ func TestIdempotencyKey(t *testing.T) {
 	}
 }
 
-func TestInexactAndPrivateAnswers(t *testing.T) {
+func TestInexactAndPrivateResponses(t *testing.T) {
 	h, _ := startRecording(t, coordinator.Response{Token: "own", Private: true, Inexact: "legacy", ETag: `"e"`, Value: &causal.Value{}})
-	check := func(a answer, cacheControl string) {
+	check := func(a testResponse, cacheControl string) {
 		t.Helper()
 		if g := a.Header.Get; g("X-Dynamo-Context") != "own" || g("X-Dynamo-Inexact") != "legacy" || g("Cache-Control") != cacheControl {
 			t.Errorf("%s: %v", a.Status, a.Header)

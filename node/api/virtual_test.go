@@ -9,18 +9,18 @@ import (
 )
 
 // onVirtualTime runs test against a server on virtual time. connect opens an in-memory connection.
-func onVirtualTime(t *testing.T, change func(*Options), test func(t *testing.T, h *testServer, connect func() *wire)) {
+func onVirtualTime(t *testing.T, change func(*Options), test func(t *testing.T, h *testServer, connect func() *rawConn)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // fasthttp's worker pool exits after a sleep
 		var network memnet.Network
 		h := startOn(t, network.Listen(), change)
-		test(t, h, func() *wire {
+		test(t, h, func() *rawConn {
 			c, err := network.DialContext(t.Context(), "tcp", h.addr)
 			if err != nil {
 				t.Fatal(err)
 			}
-			return newWire(t, c)
+			return newRawConn(t, c)
 		})
 	})
 }

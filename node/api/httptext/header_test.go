@@ -25,11 +25,11 @@ func TestHeaderText(t *testing.T) {
 
 func FuzzHeaderText(f *testing.F) {
 	f.Add("50% für \xff\r\n", 10)
-	f.Fuzz(func(t *testing.T, s string, most int) {
-		most = 3 + most&0xff
-		got := HeaderText(s, most)
-		if len(got) > most || !IsPrintable(got) && got != "" {
-			t.Fatalf("%q", got)
+	f.Fuzz(func(t *testing.T, s string, limit int) {
+		limit = 3 + limit&0xff
+		got := HeaderText(s, limit)
+		if len(got) > limit || !IsPrintable(got) && got != "" {
+			t.Fatalf("got %q, want printable text of at most %d bytes", got, limit)
 		}
 		if _, err := url.PathUnescape(got); err != nil {
 			t.Fatal(err)

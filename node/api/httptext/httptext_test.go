@@ -29,7 +29,7 @@ func TestPrefers(t *testing.T) {
 		"text/html,application/json;q=0.1,*/*;q=0.05": true,
 	} {
 		if got := Prefers(accept, jsonType, mixedType); got != want {
-			t.Errorf("%q: %v", accept, got)
+			t.Errorf("%q: got %v, want %v", accept, got, want)
 		}
 	}
 }
@@ -40,11 +40,11 @@ func TestMatchesETag(t *testing.T) {
 		`"b""a"`: true, `a`: false, `a, "a"`: true, `"a`: false, `,,"a"`: true, `"x,"a"`: false,
 	} {
 		if got := MatchesETag(header, `"a"`); got != want {
-			t.Errorf("%q: %v", header, got)
+			t.Errorf("%q: got %v, want %v", header, got, want)
 		}
 	}
 	if MatchesETag("*", "") {
-		t.Error("nothing matches")
+		t.Error("* matched a missing ETag")
 	}
 }
 
@@ -57,7 +57,7 @@ func FuzzHeaders(f *testing.F) {
 			t.Fatalf("%q matches", s)
 		}
 		if Prefers(s, jsonType, mixedType) && Prefers(s, mixedType, jsonType) {
-			t.Fatalf("%q Prefers both", s)
+			t.Fatalf("%q: each type is preferred over the other", s)
 		}
 		if IsETag(s) && !MatchesETag(s, s) {
 			t.Fatalf("%q does not match itself", s)
@@ -69,7 +69,7 @@ func TestCursor(t *testing.T) {
 	for _, key := range []string{"a", "é", "\xff\x00", "base64:", "base64:/wA=", "base64:YQ==", "\x00"} {
 		c := EncodeCursor([]byte(key))
 		if got := string(DecodeCursor(c)); got != key {
-			t.Errorf("%q became %q by way of %q", key, got, c)
+			t.Errorf("%q decoded as %q from cursor %q", key, got, c)
 		}
 	}
 	for _, typed := range []string{"base64:hello", "base64:YQ==", "base64"} {
