@@ -2,7 +2,7 @@ package causal
 
 import "testing"
 
-// siblings returns an object with a blind write of each of n actors, values of 100 bytes.
+// siblings returns an object with one blind 100-byte write from each of n actors.
 func siblings(first, n int) Object {
 	var o Object
 	for i := range n {

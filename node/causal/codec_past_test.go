@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-const rememberedHex = "0202aa000000000000000000000000000000010102bb00000000000000000000000000000001010102" +
+const goldenV2Hex = "0202aa000000000000000000000000000000010102bb00000000000000000000000000000001010102" +
 	"0c010002000200077b2270223a337d020000010c010101000300077b2270223a357d01010001012c01000100010501013201000007"
 
 // goldenV2 returns an object with two siblings and their ancestors.
@@ -21,8 +21,8 @@ func goldenV2() Object {
 
 // TestGoldenObjectV2 checks the bytes of format 2, and those of an object after Forget.
 func TestGoldenObjectV2(t *testing.T) {
-	if got := hex.EncodeToString(AppendObject(nil, goldenV2())); got != rememberedHex {
-		t.Errorf("the encoding of version 2 changed:\ngot  %s\nwant %s", got, rememberedHex)
+	if got := hex.EncodeToString(AppendObject(nil, goldenV2())); got != goldenV2Hex {
+		t.Errorf("the encoding of version 2 changed:\ngot  %s\nwant %s", got, goldenV2Hex)
 	}
 	o, _ := Object{}.PutRemembered(Basis{}, Actor{NodeID{1}, 1, 1}, Value{Bytes: []byte("x")})
 	plain, _ := Object{}.Put(nil, Actor{NodeID{1}, 1, 1}, Value{Bytes: []byte("x")})

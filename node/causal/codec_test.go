@@ -35,7 +35,7 @@ func TestGoldenObject(t *testing.T) {
 	}
 	o, err := DecodeObject(enc)
 	if err != nil || !bytes.Equal(AppendObject(nil, o), enc) {
-		t.Fatalf("%+v, %v", o, err)
+		t.Fatalf("unexpected result: %+v, %v", o, err)
 	}
 }
 
@@ -44,7 +44,7 @@ func checkDecode(t interface{ Fatalf(string, ...any) }, b []byte) {
 	o, err := DecodeObject(b)
 	if err != nil {
 		if !errors.Is(err, ErrCorrupt) {
-			t.Fatalf("error of another kind: %v", err)
+			t.Fatalf("got %v, want ErrCorrupt", err)
 		}
 		return
 	}
@@ -122,7 +122,7 @@ func TestRoundTrip(t *testing.T) {
 			t.Fatalf("encoded %+v, decoded %+v", o, p)
 		}
 		if HashOf(enc) != p.Hash() && !o.IsZero() {
-			t.Fatal("the hash is not that of the encoding")
+			t.Fatal("Hash differs from the hash of the encoding")
 		}
 		d := bytes.Clone(enc)
 		d[rapid.IntRange(0, len(d)-1).Draw(t, "at")] = rapid.Byte().Draw(t, "byte")
@@ -139,44 +139,44 @@ func sameVersion(v, w Version) bool {
 }
 
 // Each input is an impossible state or a non-canonical encoding.
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRejectsInvalidObjects(t *testing.T) {
 	a, b := Actor{NodeID{1}, 1, 1}, Actor{NodeID{2}, 1, 1}
 	version := func(label, live Dots) Version { return Version{Label: label, Live: live} }
 	one := DotsOf(Dot{a, 1})
 	for name, o := range map[string]Object{
-		"actors out of order":   {Context: Context{{b, 1}, {a, 1}}},
-		"an actor twice":        {Context: Context{{a, 1}, {a, 2}}},
-		"a counter of zero":     {Context: Context{{a, 0}}},
-		"a counter too large":   {Context: Context{{a, maxCounter + 1}}},
-		"a dot nobody has seen": {Context: Context{{a, 1}}, Versions: []Version{version(DotsOf(Dot{a, 2}), DotsOf(Dot{a, 2}))}},
-		"no label":              {Context: Context{{a, 1}}, Versions: []Version{version(nil, nil)}},
-		"nothing live":          {Context: Context{{a, 1}}, Versions: []Version{version(one, nil)}},
-		"live beyond the label": {Context: Context{{a, 2}}, Versions: []Version{version(one, DotsOf(Dot{a, 2}))}},
-		"adjacent ranges":       {Context: Context{{a, 2}}, Versions: []Version{version(Dots{{a, 1, 1}, {a, 2, 2}}, one)}},
-		"one label twice":       {Context: Context{{a, 1}}, Versions: []Version{version(one, one), version(one, one)}},
-		"labels out of order":   {Context: Context{{a, 2}}, Versions: []Version{version(DotsOf(Dot{a, 2}), DotsOf(Dot{a, 2})), version(one, one)}},
+		"actors out of order":       {Context: Context{{b, 1}, {a, 1}}},
+		"an actor twice":            {Context: Context{{a, 1}, {a, 2}}},
+		"a counter of zero":         {Context: Context{{a, 0}}},
+		"a counter too large":       {Context: Context{{a, maxCounter + 1}}},
+		"a dot outside the context": {Context: Context{{a, 1}}, Versions: []Version{version(DotsOf(Dot{a, 2}), DotsOf(Dot{a, 2}))}},
+		"no label":                  {Context: Context{{a, 1}}, Versions: []Version{version(nil, nil)}},
+		"nothing live":              {Context: Context{{a, 1}}, Versions: []Version{version(one, nil)}},
+		"live beyond the label":     {Context: Context{{a, 2}}, Versions: []Version{version(one, DotsOf(Dot{a, 2}))}},
+		"adjacent ranges":           {Context: Context{{a, 2}}, Versions: []Version{version(Dots{{a, 1, 1}, {a, 2, 2}}, one)}},
+		"one label twice":           {Context: Context{{a, 1}}, Versions: []Version{version(one, one), version(one, one)}},
+		"labels out of order":       {Context: Context{{a, 2}}, Versions: []Version{version(DotsOf(Dot{a, 2}), DotsOf(Dot{a, 2})), version(one, one)}},
 	} {
 		if p, err := DecodeObject(AppendObject(nil, o)); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("%s: decoded %+v, %v", name, p, err)
+			t.Errorf("%s: decoded %+v, %v, want ErrCorrupt", name, p, err)
 		}
 	}
 	resolved := AppendObject(nil, Object{Context: Context{{a, 1}}, Versions: []Version{{Label: one, Live: one, Resolver: Provenance{Epoch: 1}}}})
 	copy(resolved[len(resolved)-33:], make([]byte, 33))
 	for name, b := range map[string][]byte{
-		"a resolver that is none": resolved,
-		"nothing":                 {},
-		"another version":         {3, 0, 0},
-		"a past of nothing":       {2, 0, 0, 0},
-		"a varint of two ways":    {1, 0x80, 0, 0},
+		"a zero resolver":    resolved,
+		"nothing":            {},
+		"another version":    {3, 0, 0},
+		"an empty past":      {2, 0, 0, 0},
+		"an overlong varint": {1, 0x80, 0, 0},
 		"an incarnation beyond 32 bits": append(append([]byte{1, 1}, make([]byte, 16)...),
 			0x80, 0x80, 0x80, 0x80, 0x10, 1, 1, 0),
 	} {
 		if p, err := DecodeObject(b); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("%s: decoded %+v, %v", name, p, err)
+			t.Errorf("%s: decoded %+v, %v, want ErrCorrupt", name, p, err)
 		}
 	}
 	if _, _, err := DecodeActor(make([]byte, 17)); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("half an actor: %v", err)
+		t.Errorf("truncated actor: got %v, want ErrCorrupt", err)
 	}
 	if got, rest, err := DecodeActor(AppendActor(nil, b)); err != nil || got != b || len(rest) != 0 {
 		t.Errorf("actor: %v, %v, %v", got, rest, err)

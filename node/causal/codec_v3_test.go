@@ -96,7 +96,7 @@ func checkLogEntry(t *testing.T, entry []byte) {
 	v, err := DecodeLogEntry(entry)
 	if err != nil {
 		if !errors.Is(err, ErrCorrupt) {
-			t.Fatalf("unexpected error: %v", err)
+			t.Fatalf("unexpected error: got %v, want ErrCorrupt", err)
 		}
 		return
 	}

@@ -54,7 +54,7 @@ func TestDotsAgainstSets(t *testing.T) {
 				}
 			}
 			if uint64(len(got)) != op.got.Count() {
-				t.Fatalf("%s: count", name)
+				t.Fatalf("%s: Count differs from the number of dots", name)
 			}
 		}
 		subset := true
@@ -62,7 +62,7 @@ func TestDotsAgainstSets(t *testing.T) {
 			subset = subset && sy[d]
 		}
 		if x.SubsetOf(y) != subset {
-			t.Fatalf("%v part of %v: %v", x, y, !subset)
+			t.Fatalf("%v.SubsetOf(%v) = %v", x, y, !subset)
 		}
 	})
 }

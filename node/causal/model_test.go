@@ -11,7 +11,7 @@ import (
 func schedules(t *testing.T, first, n uint64, r rules, allowed ...string) (acked int) {
 	t.Helper()
 	for seed := first; seed < first+n; seed++ {
-		v, w := play(seed, r, false)
+		v, w := runSchedule(seed, r, false)
 		for kind := range v {
 			if !slices.Contains(allowed, kind) {
 				t.Fatal(explain(seed, r))
@@ -36,7 +36,7 @@ func TestRandomSchedules(t *testing.T) {
 			acked := schedules(t, first, n, rules{})
 			t.Logf("%d schedules, %d acknowledged writes", n, acked)
 			if acked < 4*int(n) {
-				t.Fatalf("only %d acknowledged writes: the schedules test little", acked)
+				t.Fatalf("got %d acknowledged writes, too few for a meaningful test", acked)
 			}
 		})
 	}
@@ -62,18 +62,18 @@ func TestTruncatedTokens(t *testing.T) {
 }
 
 // Disabling any one rule must make the checker report the expected violation.
-func TestSwitchedOffRules(t *testing.T) {
+func TestDisabledRulesAreDetected(t *testing.T) {
 	const seeds = 10_000
 	for name, c := range map[string]struct {
 		rules rules
 		want  []string
 	}{
 		"siblings replaced by their merge at any time":           {rules{collapseAnywhere: true}, []string{"back"}},
-		"settle round younger than the tokens":                   {rules{settleWithoutAge: true}, []string{"back"}},
+		"settle round before tokens expire":                      {rules{settleWithoutAge: true}, []string{"back"}},
 		"settle round that does not ask for hints":               {rules{settleWithHints: true}, []string{"back"}},
 		"a merged value without its dots":                        {rules{collapseAnywhere: true, collapse: collapseToOneDot}, []string{"lost", "back"}},
-		"of one label the local copy stays":                      {rules{collapseAnywhere: true, unlawful: true, join: localWins}, []string{"diverged", "back", "laws"}},
-		"overlapping labels share their dots out":                {rules{collapseAnywhere: true, unlawful: true, join: winnerPerDot}, []string{"back", "laws"}},
+		"the local version wins for equal labels":                {rules{collapseAnywhere: true, unlawful: true, join: localWins}, []string{"diverged", "back", "laws"}},
+		"overlapping labels split their dots":                    {rules{collapseAnywhere: true, unlawful: true, join: winnerPerDot}, []string{"back", "laws"}},
 		"a fresh dot at every merger":                            {rules{dotAtEveryMerger: true}, []string{"storm", "back"}},
 		"a fresh dot by the reader":                              {rules{dotAtReader: true}, []string{"back"}},
 		"version vectors without dots":                           {rules{put: vectorOnly}, []string{"lost"}},
@@ -82,20 +82,20 @@ func TestSwitchedOffRules(t *testing.T) {
 		"a rolled-back disk keeps its incarnation":               {rules{sameIncarnation: true}, []string{"reused", "lost"}},
 		"a tombstone reaped by one replica, and the actor stays": {rules{reapLocally: true, sameActor: true}, []string{"reused", "lost"}},
 		"a delivered hint or settled tombstone keeps its actor":  {rules{sameActor: true}, []string{"reused", "lost"}},
-		"a delivered hint goes though it has grown":              {rules{dropGrownHint: true}, []string{"copies"}},
+		"a delivered hint is deleted although it changed":        {rules{dropGrownHint: true}, []string{"copies"}},
 		"the new version sent alone":                             {rules{entryAlone: true}, []string{"lost"}},
 		"spent actors pruned at first sight":                     {rules{spentAtOnce: true}, []string{"back"}},
-		"spent actors pruned with older messages on their way":   {rules{spentUnfenced: true}, []string{"back"}},
-		"spent actors pruned with hints about":                   {rules{spentWithHints: true}, []string{"back"}},
-		"tokens cut without regard to what was shown":            {rules{cutTokens: 30, cutAnything: true}, []string{"back"}},
+		"spent actors pruned with older messages in flight":      {rules{spentUnfenced: true}, []string{"back"}},
+		"spent actors pruned while hints exist":                  {rules{spentWithHints: true}, []string{"back"}},
+		"truncated tokens omit returned versions":                {rules{cutTokens: 30, cutAnything: true}, []string{"back"}},
 		"acknowledged before it is durable":                      {rules{ackUnsynced: true}, []string{"copies", "lost"}},
-		"a write's token claims all that stands there":           {rules{tokenClaimsAll: true}, []string{"lost"}},
+		"a write's token claims the whole context":               {rules{tokenClaimsAll: true}, []string{"lost"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			found := map[string]uint64{}
 			for seed := range uint64(seeds) {
-				v, _ := play(seed, c.rules, false)
+				v, _ := runSchedule(seed, c.rules, false)
 				for kind := range v {
 					if _, ok := found[kind]; !ok {
 						found[kind] = seed
@@ -106,13 +106,13 @@ func TestSwitchedOffRules(t *testing.T) {
 					return
 				}
 			}
-			t.Fatalf("the judge found %v in %d schedules, want all of %v", found, seeds, c.want)
+			t.Fatalf("the checker found %v in %d schedules, want all of %v", found, seeds, c.want)
 		})
 	}
 }
 
-// collapseToOneDot lets the merged value stand for one of its dots, as reconcile in a dotted version
-// vector set does.
+// collapseToOneDot labels the merged value with only one of its dots, like reconcile in a dotted
+// version vector set.
 func collapseToOneDot(o Object, v Value) Object {
 	d, ok := o.Live().Min()
 	if !ok {
@@ -121,7 +121,7 @@ func collapseToOneDot(o Object, v Value) Object {
 	return Object{Context: o.Context, Versions: []Version{{Value: v, Label: DotsOf(d), Live: DotsOf(d)}}}
 }
 
-// localWins is Join, but of two versions of one label it keeps the local one.
+// localWins is like Join, but keeps the local version when labels are equal.
 func localWins(local, other Object) Object {
 	j := local.Join(other)
 	j.Versions = slices.Clone(j.Versions)
@@ -135,8 +135,8 @@ func localWins(local, other Object) Object {
 	return j
 }
 
-// winnerPerDot is Join, but versions with overlapping labels share the dots out: each dot goes to the
-// strongest version, and labels shrink.
+// winnerPerDot is like Join, but gives each dot of overlapping labels to the strongest version and
+// shrinks the other labels.
 func winnerPerDot(local, other Object) Object {
 	ll, ol := local.Live(), other.Live()
 	live := ll.Intersect(ol).Union(ll.Unseen(other.Context)).Union(ol.Unseen(local.Context))

@@ -14,10 +14,10 @@ func TestLastKeepsTheLargest(t *testing.T) {
 	}
 	last := o.Last()
 	if len(last.Versions) != 1 || string(last.Versions[0].Bytes) != "c" || !last.Context.Equal(o.Context) {
-		t.Fatalf("%+v", last)
+		t.Fatalf("unexpected result: %+v", last)
 	}
 	if j := last.Join(o); !j.Equal(last) {
-		t.Fatal("what was dropped comes back")
+		t.Fatal("a join restored dropped versions")
 	}
 }
 
@@ -34,12 +34,12 @@ func TestCollapseIsBounded(t *testing.T) {
 	}
 }
 
-// wider names two versions of an object of which one's label is part of the other's.
-func wider(o Object) string {
+// findNestedLabels describes a label of o that is a subset of another, or returns "".
+func findNestedLabels(o Object) string {
 	for i, v := range o.Versions {
 		for j, w := range o.Versions {
 			if i != j && v.Label.SubsetOf(w.Label) {
-				return fmt.Sprintf("%v is part of %v", v.Label, w.Label)
+				return fmt.Sprintf("%v is a subset of %v", v.Label, w.Label)
 			}
 		}
 	}
@@ -58,12 +58,12 @@ func TestJoinOfCollapsed(t *testing.T) {
 	}
 	third := siblings(3, 1)
 	for name, c := range map[string]struct{ weak, strong Object }{
-		"collapsed beats raw":                        {raw, collapse("m", 1, 1)},
-		"higher epoch beats larger bytes":            {collapse("z", 1, 9), collapse("a", 2, 1)},
-		"within an epoch the larger module":          {collapse("z", 1, 1), collapse("a", 1, 2)},
-		"within a module the larger bytes":           {collapse("a", 1, 1), collapse("b", 1, 1)},
-		"wider label beats the higher epoch":         {collapse("z", 9, 9), mustCollapse(t, raw.Join(third), "a", 1)},
-		"what is superseded in one, is in the other": {raw, superseded(raw)},
+		"collapsed beats raw":                {raw, collapse("m", 1, 1)},
+		"higher epoch beats larger bytes":    {collapse("z", 1, 9), collapse("a", 2, 1)},
+		"within an epoch the larger module":  {collapse("z", 1, 1), collapse("a", 1, 2)},
+		"within a module the larger bytes":   {collapse("a", 1, 1), collapse("b", 1, 1)},
+		"wider label beats the higher epoch": {collapse("z", 9, 9), mustCollapse(t, raw.Join(third), "a", 1)},
+		"a superseding write wins":           {raw, superseded(raw)},
 	} {
 		for _, j := range []Object{c.weak.Join(c.strong), c.strong.Join(c.weak)} {
 			if !j.Equal(c.strong) {
@@ -120,10 +120,10 @@ func TestValueOrder(t *testing.T) {
 func TestZeroObject(t *testing.T) {
 	var o Object
 	if !o.IsZero() || o.Hash() != (Hash{}) || !o.Live().Empty() || o.ValueBytes() != 0 || !(Basis{}).IsZero() || !(Basis{}).Covers(o) {
-		t.Error("the zero object is a key never written")
+		t.Error("the zero object does not behave like an unwritten key")
 	}
 	gone := superseded(siblings(1, 2))
 	if gone.IsZero() || gone.Hash() == (Hash{}) || gone.ValueBytes() != 0 || siblings(1, 2).ValueBytes() != 200 {
-		t.Error("a tombstone is an object")
+		t.Error("a tombstone counts as the zero object, or ValueBytes is wrong")
 	}
 }

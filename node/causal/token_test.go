@@ -19,11 +19,11 @@ func TestToken(t *testing.T) {
 	tok := k.Seal("ks", []byte("key"), seen, now)
 	got, err := k.Open(tok, "ks", []byte("key"), now.Add(time.Hour), time.Hour)
 	if err != nil || !got.Context.Equal(seen.Context) || got.Dots.Compare(seen.Dots) != 0 {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("unexpected result: %+v, %v", got, err)
 	}
 	const want = "AQAAAYvP5WgA7S0PAzl7bJUBAQAAAAAAAAAAAAAAAAAAAAEBAwEBAAAAAAAAAAAAAAAAAAAAAQEFAB1HhxJkd-loRNmEA0E2IT0"
 	if tok != want {
-		t.Errorf("the token of version 1 changed: %s", tok)
+		t.Errorf("the token of version 1 changed: got %s, want %s", tok, want)
 	}
 	for name, c := range map[string]struct {
 		token, ks, key string
@@ -37,8 +37,8 @@ func TestToken(t *testing.T) {
 		"another secret":   {tok, "ks", "key", now, NewTokenKey("c", "guess"), ErrTokenForged},
 		"another cluster":  {tok, "ks", "key", now, NewTokenKey("d", "secret"), ErrTokenForged},
 		"truncated":        {tok[:len(tok)-4], "ks", "key", now, k, ErrTokenForged},
-		"nearly nothing":   {tok[:10], "ks", "key", now, k, ErrTokenMalformed},
-		"no base64":        {"!" + tok, "ks", "key", now, k, ErrTokenMalformed},
+		"too short":        {tok[:10], "ks", "key", now, k, ErrTokenMalformed},
+		"not base64":       {"!" + tok, "ks", "key", now, k, ErrTokenMalformed},
 		"too long":         {string(bytes.Repeat([]byte("A"), MaxTokenBytes+1)), "ks", "key", now, k, ErrTokenMalformed},
 	} {
 		if _, err := c.key2.Open(c.token, c.ks, []byte(c.key), c.at, time.Hour); !errors.Is(err, c.err) {
@@ -104,7 +104,7 @@ func TestTokenRoundTrip(t *testing.T) {
 		"a dot of zero":   {Dots: Dots{{a, 0, 0}}},
 	} {
 		if _, err := k.Open(k.Seal("ks", nil, seen, time.UnixMilli(5)), "ks", nil, time.UnixMilli(5), 0); !errors.Is(err, ErrTokenMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrTokenMalformed", name, err)
 		}
 	}
 }
@@ -133,6 +133,6 @@ func TestTokenSecretRotation(t *testing.T) {
 	}
 	k.SetSecrets("new")
 	if _, err := k.Open(token, "ks", []byte("key"), now, time.Hour); !errors.Is(err, ErrTokenForged) {
-		t.Errorf("token of a removed secret: %v", err)
+		t.Errorf("token of a removed secret: got %v, want ErrTokenForged", err)
 	}
 }

@@ -60,7 +60,7 @@ func TestMalformedTokenV2(t *testing.T) {
 		"huge counter":   {Kind: TokenDetached, Written: Dot{writer(1), math.MaxUint64}},
 	} {
 		if _, err := k.OpenToken(k.SealToken("ks", nil, token, now), "ks", nil, now, time.Hour); !errors.Is(err, ErrTokenMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrTokenMalformed", name, err)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func TestGoldenWriteIDs(t *testing.T) {
 	}
 }
 
-// FuzzTokenV2 starts behind the MAC, which FuzzTokenOpen cannot get past.
+// FuzzTokenV2 bypasses the MAC check, which FuzzTokenOpen cannot get past.
 func FuzzTokenV2(f *testing.F) {
 	for kind := TokenVersion; kind <= TokenOperation; kind++ {
 		f.Add(appendExactToken(nil, new(sampleToken(kind))))

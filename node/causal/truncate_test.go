@@ -18,10 +18,10 @@ func TestPruneActorWithLateWrite(t *testing.T) {
 	arrived := all.Join(late)
 	all, _ = arrived.Put(arrived.Context, own, text("4"))
 	if o := all.Join(arrived); len(o.Versions) != 1 || string(o.Versions[0].Bytes) != "4" {
-		t.Errorf("with its actor the late write is known: %+v", o)
+		t.Errorf("without pruning: got %+v, want only the value 4", o)
 	}
 	if o := all.Prune([]Actor{own}).Join(arrived); len(o.Versions) != 2 {
-		t.Errorf("without its actor the late write should be back: %+v", o)
+		t.Errorf("after pruning: got %+v, want the late write resurrected", o)
 	}
 }
 
@@ -30,13 +30,13 @@ func TestPruneActorWithLateWrite(t *testing.T) {
 func TestTokenWithManyIncarnations(t *testing.T) {
 	var o Object
 	old := Actor{NodeID{3}, 1, 1}
-	o, _ = o.Put(nil, old, Value{Bytes: []byte("a sibling from the first life of the third disk")})
-	for life := range uint32(1000) {
-		own := Actor{NodeID{byte(1 + life%3)}, 2 + life/3, 7}
+	o, _ = o.Put(nil, old, Value{Bytes: []byte("a sibling from the first incarnation of the third disk")})
+	for incarnation := range uint32(1000) {
+		own := Actor{NodeID{byte(1 + incarnation%3)}, 2 + incarnation/3, 7}
 		o, _ = o.Put(without(o.Context, old), own, Value{Bytes: []byte("v")})
 	}
 	if len(o.Context) != 1001 || len(o.Versions) != 2 {
-		t.Fatalf("%d actors, %d versions", len(o.Context), len(o.Versions))
+		t.Fatalf("%d actors, %d versions; want 1001, 2", len(o.Context), len(o.Versions))
 	}
 	const limit = 3000
 	b := Basis{Context: o.Context}.Within(limit, o.Live())
@@ -44,15 +44,15 @@ func TestTokenWithManyIncarnations(t *testing.T) {
 		t.Errorf("%d bytes of context", n)
 	}
 	if !b.Covers(o) || !o.Context.Covers(b.Context) {
-		t.Errorf("%+v does not cover what was shown, or claims more", b)
+		t.Errorf("%+v must cover the returned versions and claim no more than the context", b)
 	}
 	newest := map[NodeID]uint32{}
 	for _, s := range o.Context {
 		newest[s.Actor.Node] = max(newest[s.Actor.Node], s.Actor.Incarnation)
 	}
-	for node, life := range newest {
-		if b.Context.Counter(Actor{node, life, 7}) == 0 {
-			t.Errorf("the latest life of %v is missing", node)
+	for node, incarnation := range newest {
+		if b.Context.Counter(Actor{node, incarnation, 7}) == 0 {
+			t.Errorf("the latest incarnation of %v is missing", node)
 		}
 	}
 	k := NewTokenKey("c", "")
@@ -61,7 +61,7 @@ func TestTokenWithManyIncarnations(t *testing.T) {
 		t.Errorf("%d bytes: %v", len(token), err)
 	}
 	if same := (Basis{Context: o.Context[:9]}).Within(limit, nil); len(same.Context) != 9 {
-		t.Errorf("a short context was cut to %d", len(same.Context))
+		t.Errorf("a short context was cut to %d, want 9", len(same.Context))
 	}
 }
 

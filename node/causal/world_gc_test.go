@@ -25,7 +25,7 @@ func (w *world) reap(p place) {
 
 // quiet reports whether all primaries are equal, with no messages in flight and no hints.
 func (w *world) quiet() bool {
-	if len(w.flying) > 0 {
+	if len(w.inFlight) > 0 {
 		return false
 	}
 	for i := range w.nodes {
@@ -101,8 +101,8 @@ func (w *world) open(o Object) []Actor {
 	return out
 }
 
-// sighting records when an actor was first found spent, and its counter at that time.
-type sighting struct {
+// spentObservation records when an actor was first found spent, and its counter at that time.
+type spentObservation struct {
 	at      int
 	counter uint64
 }
@@ -127,8 +127,8 @@ func (w *world) pruneSpent() {
 		w.sync(i)
 	}
 	oldest := w.now + 1
-	for _, m := range w.flying {
-		oldest = min(oldest, m.born)
+	for _, m := range w.inFlight {
+		oldest = min(oldest, m.sentAt)
 	}
 	pruned := o.Prune(w.open(o))
 	for _, s := range o.Context {
@@ -138,7 +138,7 @@ func (w *world) pruneSpent() {
 		}
 		before, ok := w.spent[s.Actor]
 		if !ok || before.counter < s.Counter {
-			before = sighting{w.now, s.Counter}
+			before = spentObservation{w.now, s.Counter}
 			w.spent[s.Actor] = before
 			ok = w.rules.spentAtOnce
 		}
@@ -161,9 +161,9 @@ func (w *world) pruneSpent() {
 	}
 }
 
-func (w *world) client() holder {
+func (w *world) client() modelClient {
 	if len(w.clients) == 0 || w.rng.IntN(4) == 0 {
-		return holder{}
+		return modelClient{}
 	}
 	return w.clients[w.rng.IntN(len(w.clients))]
 }
@@ -174,10 +174,10 @@ func (w *world) step() {
 	switch n := w.rng.IntN(100); {
 	case n < 16:
 		p, c := w.anyPlace(i), w.client()
-		w.learn(p, c)
+		w.fetchMissingDots(p, c)
 		w.write(p, c, w.rng.IntN(3) == 0)
-	case n < 44 && len(w.flying) > 0:
-		w.deliver(w.rng.IntN(len(w.flying)))
+	case n < 44 && len(w.inFlight) > 0:
+		w.deliver(w.rng.IntN(len(w.inFlight)))
 	case n < 62:
 		w.sync(w.rng.IntN(nodes))
 	case n < 76 && i != j:
@@ -231,8 +231,7 @@ func (w *world) equalise() {
 	}
 }
 
-// exchangeAll hands the hints off, lets everything arrive and compares all primaries, a bounded number
-// of times.
+// exchangeAll delivers hints and a bounded number of messages, and then joins all primaries.
 func (w *world) exchangeAll() {
 	for i := primaries; i < nodes && !w.rules.settleWithHints; i++ {
 		for pos := range primaries {
@@ -240,7 +239,7 @@ func (w *world) exchangeAll() {
 		}
 		w.sync(i)
 	}
-	for n := 0; len(w.flying) > 0 && n < 2*maxFlying; n++ {
+	for n := 0; len(w.inFlight) > 0 && n < 2*maxInFlight; n++ {
 		w.deliver(0)
 	}
 	w.equalise()
@@ -249,11 +248,11 @@ func (w *world) exchangeAll() {
 	}
 }
 
-// verdict maps each kind of violation to its first occurrence.
-type verdict map[string]string
+// violations maps each kind of violation to its first occurrence.
+type violations map[string]string
 
-// play runs a whole schedule.
-func play(seed uint64, r rules, verbose bool) (verdict, *world) {
+// runSchedule runs a whole schedule.
+func runSchedule(seed uint64, r rules, verbose bool) (violations, *world) {
 	w := newWorld(seed, r)
 	w.verbose = verbose
 	for range 30 + w.rng.IntN(60) {
@@ -271,13 +270,13 @@ func play(seed uint64, r rules, verbose bool) (verdict, *world) {
 	if w.minted > maxMinted {
 		v["storm"] = fmt.Sprintf("%d merges minted a dot after the last client was gone", w.minted)
 	}
-	w.judge(v)
+	w.checkFinalState(v)
 	return v, w
 }
 
 // explain replays a seed and returns its trace.
 func explain(seed uint64, r rules) string {
-	v, w := play(seed, r, true)
+	v, w := runSchedule(seed, r, true)
 	return fmt.Sprintf("seed %d: %v\n%s", seed, v, strings.Join(w.trace, "\n"))
 }
 
@@ -303,9 +302,9 @@ func (w *world) brokenLaw() string {
 // countCopies reports an acknowledged write that is on fewer than W disks, allowing for a wiped
 // disk.
 func (w *world) countCopies() {
-	least := 2
+	minCopies := 2
 	if w.wiped {
-		least--
+		minCopies--
 	}
 	for _, wr := range w.writes {
 		if !wr.acked || wr.settled {
@@ -317,23 +316,23 @@ func (w *world) countCopies() {
 				copies++
 			}
 		}
-		if copies < least {
+		if copies < minCopies {
 			w.found["copies"] = fmt.Sprintf("write %d was acknowledged and is on %d disks", wr.id, copies)
 			return
 		}
 	}
 }
 
-func (w *world) judge(v verdict) {
+func (w *world) checkFinalState(v violations) {
 	final := w.at(place{0, 0}).object
 	for i := range primaries {
-		if o := w.at(place{i, i}).object; !w.equal(o, final) || len(w.flying) > 0 {
-			v["diverged"] = fmt.Sprintf("%d messages in flight\n%+v\n%+v", len(w.flying), final, o)
+		if o := w.at(place{i, i}).object; !w.equal(o, final) || len(w.inFlight) > 0 {
+			v["diverged"] = fmt.Sprintf("%d messages in flight\n%+v\n%+v", len(w.inFlight), final, o)
 			break
 		}
 	}
-	there := contents(final)
-	var replaced, bound ids // superseded by a write that all replicas know; bound is the subset that had to be
+	present := contents(final)
+	var replaced, bound ids // superseded by a write that all replicas know; bound must be gone
 	for _, wr := range w.writes {
 		known := wr.settled || final.Context.Contains(wr.dot)
 		if known {
@@ -346,12 +345,12 @@ func (w *world) judge(v verdict) {
 	for _, wr := range w.writes {
 		switch {
 		case w.rules.lastWins: // lww drops the loser of two concurrent writes
-		case wr.acked && !wr.settled && !there.has(wr.id) && !replaced.has(wr.id):
-			v["lost"] = fmt.Sprintf("write %d was acknowledged; there are %v", wr.id, there.list())
-		case there.has(wr.id) && bound.has(wr.id):
-			v["back"] = fmt.Sprintf("write %d was replaced, and is there", wr.id)
-		case there.has(wr.id) && wr.settled && !final.Context.Contains(wr.dot):
-			v["back"] = fmt.Sprintf("write %d was reaped, and is there", wr.id)
+		case wr.acked && !wr.settled && !present.has(wr.id) && !replaced.has(wr.id):
+			v["lost"] = fmt.Sprintf("write %d was acknowledged, but only %v are present", wr.id, present.list())
+		case present.has(wr.id) && bound.has(wr.id):
+			v["back"] = fmt.Sprintf("write %d was replaced but is still present", wr.id)
+		case present.has(wr.id) && wr.settled && !final.Context.Contains(wr.dot):
+			v["back"] = fmt.Sprintf("write %d was reaped but is still present", wr.id)
 		}
 	}
 	if w.rules.lastWins && len(final.Versions) > 1 {
