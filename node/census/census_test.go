@@ -13,14 +13,14 @@ import (
 	"dynamo/node/store"
 )
 
-// spy is a store that counts how often its index is read, and can fail.
-type spy struct {
+// countingStore counts index scans and can make them fail.
+type countingStore struct {
 	*store.Store
 	scans int
 	err   error
 }
 
-func (s *spy) Entries(id store.TreeID, from, to merkle.Position, after []byte, fn func(store.Entry) bool) error {
+func (s *countingStore) Entries(id store.TreeID, from, to merkle.Position, after []byte, fn func(store.Entry) bool) error {
 	s.scans++
 	return errors.Join(s.err, s.Store.Entries(id, from, to, after, fn))
 }
@@ -35,7 +35,7 @@ func TestCount(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	s, now := &spy{Store: disk}, time.Unix(0, 0)
+	s, now := &countingStore{Store: disk}, time.Unix(0, 0)
 	c := New(s, func() time.Time { return now })
 	n := uint64(0)
 	put := func(keyspace uint64, key string, versions ...string) {
@@ -83,10 +83,10 @@ func TestCount(t *testing.T) {
 	}
 	s.err = nil
 	c.now = func() time.Time { now = now.Add(time.Second); return now }
-	want(schema.KeyspaceCounts{Keys: 102, Bytes: 408, Conflicts: 1}, false, 0) // no time
+	want(schema.KeyspaceCounts{Keys: 102, Bytes: 408, Conflicts: 1}, false, 0) // the time budget is used up
 	c.now = func() time.Time { return now }
 	got, _, err := c.Count(func(uint64) bool { return true })
 	if sum := got[store.TreeID{Keyspace: 1}]; err != nil || sum.Keys != 102 || sum.Conflicts != 1 || sum.Bytes < 300 || sum.Bytes > 500 || len(got) != 2 {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("unexpected result: %+v, %v", got, err)
 	}
 }
