@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// machine has a clock that can be set. The monotonic reading comes from the machine that runs the test, and is not set with it.
-type machine struct{ off time.Duration }
+// skewedClock is the system clock shifted by an offset.
+type skewedClock struct{ off time.Duration }
 
-func (m *machine) now() time.Time { return time.Now().Add(m.off) }
+func (m *skewedClock) now() time.Time { return time.Now().Add(m.off) }
 
 func near(a, b time.Time) bool { return a.Sub(b).Abs() < 10*time.Second }
 
-// wall is a time as it is sent: without a monotonic reading.
+// wall returns the shifted time without a monotonic reading, as a peer would send it.
 func wall(off time.Duration) time.Time { return time.UnixMilli(time.Now().Add(off).UnixMilli()) }
 
 const days = 24 * time.Hour
@@ -23,16 +23,16 @@ func TestMajorityOutvotesAWrongClock(t *testing.T) {
 		others []time.Duration
 		want   time.Duration
 	}{
-		"alone":                   {-2 * days, nil, -2 * days},
-		"own clock behind":        {-2 * days, []time.Duration{0, 0}, 0},
-		"own clock ahead":         {900 * days, []time.Duration{0, 0}, 0},
-		"another clock behind":    {0, []time.Duration{-2 * days, 0}, 0},
-		"two of five are wrong":   {3 * days, []time.Duration{-2 * days, 0, 0, 0}, 0},
-		"one of four is wrong":    {0, []time.Duration{0, -2 * days, 0}, 0},
-		"two that do not agree":   {0, []time.Duration{-2 * days}, -1 * days},
-		"the same from the other": {-2 * days, []time.Duration{0}, -1 * days},
+		"alone":                 {-2 * days, nil, -2 * days},
+		"own clock behind":      {-2 * days, []time.Duration{0, 0}, 0},
+		"own clock ahead":       {900 * days, []time.Duration{0, 0}, 0},
+		"another clock behind":  {0, []time.Duration{-2 * days, 0}, 0},
+		"two of five are wrong": {3 * days, []time.Duration{-2 * days, 0, 0, 0}, 0},
+		"one of four is wrong":  {0, []time.Duration{0, -2 * days, 0}, 0},
+		"two that do not agree": {0, []time.Duration{-2 * days}, -1 * days},
+		"two, own clock behind": {-2 * days, []time.Duration{0}, -1 * days},
 	} {
-		m := &machine{c.own}
+		m := &skewedClock{c.own}
 		k := New(m.now)
 		var ids []string
 		for i, off := range c.others {
@@ -49,9 +49,9 @@ func TestMajorityOutvotesAWrongClock(t *testing.T) {
 	}
 }
 
-// TestRemovedMemberDoesNotCount: a member that cannot be reached counts on, one that was removed does not.
+// An unreachable member's clock still counts, but a removed member's does not.
 func TestRemovedMemberDoesNotCount(t *testing.T) {
-	m := &machine{-2 * days}
+	m := &skewedClock{-2 * days}
 	k := New(m.now)
 	k.Heard("a", wall(0), m.now())
 	k.Heard("b", wall(0), m.now())
@@ -59,11 +59,11 @@ func TestRemovedMemberDoesNotCount(t *testing.T) {
 		k.Agree("self", []string{"a", "b"})
 	}
 	if !near(k.Now(), wall(0)) {
-		t.Errorf("%v with two others", k.Now())
+		t.Errorf("with two peers: got %v, want their time", k.Now())
 	}
 	k.Agree("self", nil)
 	if !near(k.Now(), wall(-2*days)) {
-		t.Errorf("%v alone", k.Now())
+		t.Errorf("without peers: got %v, want the local time", k.Now())
 	}
 }
 
@@ -90,7 +90,7 @@ func TestTimestamp(t *testing.T) {
 			t.Errorf("%s: Confirmed is not %t", name, want)
 		}
 		if got := c.Timestamp().Sub(own); got != tt.want {
-			t.Errorf("%s: timestamp is %v from the own clock, want %v", name, got, tt.want)
+			t.Errorf("%s: timestamp is %v from the local clock, want %v", name, got, tt.want)
 		}
 	}
 }
