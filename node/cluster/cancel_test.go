@@ -19,18 +19,18 @@ func mustDecide(t *testing.T, s *State, decisions ...Decision) {
 
 func mustPlace(t *testing.T, s *State) {
 	t.Helper()
-	if placed, err := s.Place(t.Context(), everybody); !placed || err != nil {
-		t.Fatalf("placed %t: %v", placed, err)
+	if placed, err := s.Place(t.Context(), allNodes); !placed || err != nil {
+		t.Fatalf("placed %t: %v; want true, nil", placed, err)
 	}
 }
 
 func TestCancelRestoresPlacement(t *testing.T) {
-	successor, n2 := newcomer(5), NewMember(file(4).Nodes[1])
+	successor, n2 := joiningMember(5), NewMember(clusterFile(4).Nodes[1])
 	heavy := n2
 	successor.Replaces, heavy.Weight = "n2", 3
 	for name, c := range map[string]struct{ change, cancel Decision }{
-		"join":               {Join(newcomer(5), false), Cancel("n5", false)},
-		"join, node lost":    {Join(newcomer(5), false), Cancel("n5", true)},
+		"join":               {Join(joiningMember(5), false), Cancel("n5", false)},
+		"join, node lost":    {Join(joiningMember(5), false), Cancel("n5", true)},
 		"leave":              {Leave("n2"), Cancel("n2", false)},
 		"leave, by join":     {Leave("n2"), Join(n2, false)},
 		"replace, old node":  {Join(successor, false), Cancel("n2", false)},
@@ -40,7 +40,7 @@ func TestCancelRestoresPlacement(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, started := range []bool{false, true} {
-				s := alone(t, file(4), &disk{})
+				s := openIsolated(t, clusterFile(4), &disk{})
 				before := s.View().Ring
 				mustDecide(t, s, c.change)
 				if started {
@@ -68,7 +68,7 @@ func TestCancelRestoresPlacement(t *testing.T) {
 }
 
 func TestCancelDuringFinish(t *testing.T) {
-	s := alone(t, file(4), &disk{})
+	s := openIsolated(t, clusterFile(4), &disk{})
 	mustDecide(t, s, Leave("n2"))
 	mustPlace(t, s)
 	drained := func(id string) bool {
@@ -85,7 +85,7 @@ func TestCancelDuringFinish(t *testing.T) {
 }
 
 func TestRemovalOutranksConcurrentCancel(t *testing.T) {
-	a, b := aloneAs(t, file(4), "n1"), aloneAs(t, file(4), "n3")
+	a, b := openIsolatedAs(t, clusterFile(4), "n1"), openIsolatedAs(t, clusterFile(4), "n3")
 	mustDecide(t, a, Remove("n2"))
 	mustDecide(t, b, Leave("n2"), Cancel("n2", false))
 	if _, _, err := b.Sync(a.View().Digest, a.View().encoded); err != nil {
@@ -97,8 +97,8 @@ func TestRemovalOutranksConcurrentCancel(t *testing.T) {
 }
 
 func TestReusedIDKeepsFirstRing(t *testing.T) {
-	s := alone(t, file(4), &disk{})
-	before, heavy := s.View().Ring, NewMember(file(4).Nodes[1])
+	s := openIsolated(t, clusterFile(4), &disk{})
+	before, heavy := s.View().Ring, NewMember(clusterFile(4).Nodes[1])
 	heavy.Weight = 3
 	mustDecide(t, s, Remove("n2"), Join(heavy, false))
 	if moves := ring.Diff(before, s.View().Previous(), 1, 1).Moves; len(moves) > 0 {

@@ -10,7 +10,7 @@ import (
 // Candidates uploaded concurrently to two nodes are both kept until activation or a keyspace drop.
 func TestCandidates(t *testing.T) {
 	t.Parallel()
-	s, peer := alone(t, file(3), &disk{}), alone(t, file(3), &disk{})
+	s, peer := openIsolated(t, clusterFile(3), &disk{}), openIsolated(t, clusterFile(3), &disk{})
 	peer.o.Self = "n2"
 	ctx := t.Context()
 	nominate := func(to *State, candidates ...byte) {
@@ -44,7 +44,7 @@ func TestCandidates(t *testing.T) {
 		}
 	}
 	if err := s.Nominate(ctx, "carts", Candidate{}); !errors.Is(err, ErrUnknown) {
-		t.Errorf("unknown keyspace: %v", err)
+		t.Errorf("unknown keyspace: got %v, want ErrUnknown", err)
 	}
 	if _, err := s.PutKeyspace(ctx, keyspace("carts")); err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestCandidates(t *testing.T) {
 	if err := s.Unbind(ctx, "carts"); err != nil {
 		t.Fatal(err)
 	}
-	want(1, 3) // the other one is in the history
+	want(1, 3) // candidate 2 is now in the binding history
 	for i := range byte(2 * maxCandidates) {
 		nominate(s, 100+i)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func arriving(i int) Member {
+func loopbackMember(i int) Member {
 	a := func(port int) string { return fmt.Sprintf("127.0.0.1:%d", 20000+10*i+port) }
 	return Member{ID: fmt.Sprintf("n%d", i), Zone: "z", Weight: 1, HTTP: a(1), Peer: a(2), Gossip: a(3)}
 }
@@ -21,23 +21,23 @@ func decide(t *testing.T, s *State, d Decision) {
 
 func TestInvalidDecisions(t *testing.T) {
 	t.Parallel()
-	s := alone(t, file(3), &disk{})
+	s := openIsolated(t, clusterFile(3), &disk{})
 	n2, _ := s.View().Member("n2")
 	with := func(m Member, f func(*Member)) Member { f(&m); return m }
-	decide(t, s, Join(arriving(4), false))
+	decide(t, s, Join(loopbackMember(4), false))
 	for _, c := range []struct {
 		d      Decision
 		is     error
 		detail string
 	}{
 		{Join(n2, false), nil, ""},
-		{Join(arriving(4), false), nil, ""},
-		{Join(with(arriving(4), func(m *Member) { m.Peer = strings.Replace(m.Peer, "127.0.0.1", "localhost", 1) }), false), nil, ""},
-		{Join(with(arriving(4), func(m *Member) { m.HTTP = "127.0.0.1:9" }), false), ErrConflict, "already a member, with http"},
-		{Join(with(arriving(5), func(m *Member) { m.HTTP = n2.Gossip }), false), ErrConflict, "belongs to node n2"},
-		{Join(with(arriving(5), func(m *Member) { m.HTTP = strings.Replace(n2.Gossip, "127.0.0.1", "LOCALHOST", 1) }), false), ErrConflict, "belongs to node n2"},
-		{Join(with(arriving(5), func(m *Member) { m.Weight = 0 }), false), ErrInvalid, "weight"},
-		{Join(with(arriving(5), func(m *Member) { m.Replaces = "n9" }), false), ErrConflict, "is not a member"},
+		{Join(loopbackMember(4), false), nil, ""},
+		{Join(with(loopbackMember(4), func(m *Member) { m.Peer = strings.Replace(m.Peer, "127.0.0.1", "localhost", 1) }), false), nil, ""},
+		{Join(with(loopbackMember(4), func(m *Member) { m.HTTP = "127.0.0.1:9" }), false), ErrConflict, "already a member, with http"},
+		{Join(with(loopbackMember(5), func(m *Member) { m.HTTP = n2.Gossip }), false), ErrConflict, "belongs to node n2"},
+		{Join(with(loopbackMember(5), func(m *Member) { m.HTTP = strings.Replace(n2.Gossip, "127.0.0.1", "LOCALHOST", 1) }), false), ErrConflict, "belongs to node n2"},
+		{Join(with(loopbackMember(5), func(m *Member) { m.Weight = 0 }), false), ErrInvalid, "weight"},
+		{Join(with(loopbackMember(5), func(m *Member) { m.Replaces = "n9" }), false), ErrConflict, "is not a member"},
 		{Join(with(n2, func(m *Member) { m.Replaces = "n1" }), false), ErrConflict, "cannot replace node n1"},
 		{Leave("n9"), ErrUnknown, "n9"},
 		{Remove("n9"), ErrUnknown, "n9"},
@@ -50,7 +50,7 @@ func TestInvalidDecisions(t *testing.T) {
 	}
 	decide(t, s, Leave("n1"))
 	if _, err := s.Decide(t.Context(), Leave("n2")); !errors.Is(err, ErrConflict) {
-		t.Errorf("two nodes for three copies: %v", err)
+		t.Errorf("leaving two nodes for N = 3: got %v, want ErrConflict", err)
 	}
 }
 
@@ -58,20 +58,20 @@ func TestInvalidDecisions(t *testing.T) {
 func TestLeaveWaitsForJoin(t *testing.T) {
 	t.Parallel()
 	for name, gone := range map[string]Decision{"leave": Leave("n1"), "remove": Remove("n1")} {
-		s := alone(t, file(3), &disk{})
+		s := openIsolated(t, clusterFile(3), &disk{})
 		runs, boot := false, uint64(0)
-		heard := func(id string) bool {
+		isRunning := func(id string) bool {
 			boot++ // it is admitted before it can answer
 			return s.Admit(Identity{Node: id, Disk: [16]byte{4}, Boot: boot}) == nil && runs
 		}
-		decide(t, s, Join(arriving(4), false))
+		decide(t, s, Join(loopbackMember(4), false))
 		decide(t, s, gone)
-		if placed, err := s.Place(t.Context(), heard); placed || err != nil || !s.View().Short() {
-			t.Fatalf("%s: two nodes hold three copies: %v", name, err)
+		if placed, err := s.Place(t.Context(), isRunning); placed || err != nil || !s.View().Short() {
+			t.Fatalf("%s: partitions were placed on fewer than N nodes: %v", name, err)
 		}
 		runs = true
-		if placed, err := s.Place(t.Context(), heard); !placed || err != nil {
-			t.Fatalf("%s: %v, %v", name, placed, err)
+		if placed, err := s.Place(t.Context(), isRunning); !placed || err != nil {
+			t.Fatalf("%s: got %v, %v; want true, nil", name, placed, err)
 		}
 		if v := s.View(); v.Short() || v.Ring.Tokens("n1") > 0 || v.Ring.Tokens("n4") == 0 {
 			t.Fatalf("%s: n1 has %d partitions, n4 %d", name, v.Ring.Tokens("n1"), v.Ring.Tokens("n4"))

@@ -13,7 +13,7 @@ import (
 // A change is visible on all reachable nodes when the call returns.
 func TestChangeIsBroadcast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, f := newHub(), file(3)
+		h, f := newHub(), clusterFile(3)
 		var states []*State
 		for i := range 3 {
 			states = append(states, h.open(t, fmt.Sprintf("n%d", i+1), f, &disk{}, &logs{}))
@@ -24,11 +24,11 @@ func TestChangeIsBroadcast(t *testing.T) {
 		}
 		for _, s := range states[1:] {
 			if _, ok := s.View().Keyspace("carts"); !ok {
-				t.Errorf("%s does not have it", s.o.Self)
+				t.Errorf("%s does not have the keyspace", s.o.Self)
 			}
 		}
 		if d := time.Since(start); d > 0 {
-			t.Errorf("it took %v", d)
+			t.Errorf("the broadcast took %v, want 0", d)
 		}
 		for _, s := range states {
 			_ = s.Close()
@@ -39,7 +39,7 @@ func TestChangeIsBroadcast(t *testing.T) {
 // After a network partition, changes propagate in both directions.
 func TestPartitionedNodeCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, f := newHub(), file(3)
+		h, f := newHub(), clusterFile(3)
 		var disks [3]disk
 		var states [3]*State
 		for i := range 3 {
@@ -104,7 +104,7 @@ func TestPartitionedNodeCatchesUp(t *testing.T) {
 // Only a differing digest from a known member triggers an exchange.
 func TestGossipedDigestLeadsToExchange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, f := newHub(), file(2)
+		h, f := newHub(), clusterFile(2)
 		a, b := h.open(t, "n1", f, &disk{}, &logs{}), h.open(t, "n2", f, &disk{}, &logs{})
 		h.setUnreachable("n2", true)
 		if _, err := a.PutKeyspace(t.Context(), Keyspace{Name: "x", N: 1, R: 1, W: 1, MaxValueBytes: 1}); err != nil {
@@ -133,7 +133,7 @@ func TestGossipedDigestLeadsToExchange(t *testing.T) {
 func TestReachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHub()
-		o := h.options("n1", file(3), &disk{}, &logs{})
+		o := h.options("n1", clusterFile(3), &disk{}, &logs{})
 		s, err := Open(o)
 		if err != nil {
 			t.Fatal(err)
@@ -156,17 +156,17 @@ func TestReachable(t *testing.T) {
 		advanceTime(minSilence)
 		s.Observe("n2", ErrSilent)
 		s.Observe("n2", context.DeadlineExceeded)
-		is(true, "not in a row, and a deadline says nothing")
+		is(true, "one timeout and an expired request deadline")
 		s.Observe("n2", ErrSilent)
-		is(false, "two silences")
+		is(false, "two consecutive timeouts")
 		s.Observe("n2", nil)
 		s.Observe("n2", ErrSilent)
 		s.Observe("n2", ErrSilent)
-		is(true, "some wait, but it answers others")
-		s.Observe("n2", fmt.Errorf("wrapped: %w", errCut))
+		is(true, "timeouts right after a response")
+		s.Observe("n2", fmt.Errorf("wrapped: %w", errPartitioned))
 		is(false, "no connection")
 		advanceTime(suspicionWithoutProbe)
-		is(true, "after a rest")
+		is(true, "after the suspicion expires")
 		s.Observe("n2", nil)
 		is(true, "an answer")
 		advanceTime(2 * responseTrustPeriod)
@@ -174,12 +174,12 @@ func TestReachable(t *testing.T) {
 		is(false, "down")
 		s.Observe("n2", nil)
 		is(true, "down, but it has answered")
-		s.Observe("n2", errCut)
+		s.Observe("n2", errPartitioned)
 		is(false, "down, and the last request failed")
 		s.Observe("n2", nil)
 		advanceTime(responseTrustPeriod)
 		is(false, "down, and the answer is old")
-		s.Observe("n2", errCut)
+		s.Observe("n2", errPartitioned)
 		e.Up("n2")
 		is(true, "without probes, up clears failures")
 		if !s.Reachable("n3") {
@@ -193,7 +193,7 @@ func TestReachable(t *testing.T) {
 func TestProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHub()
-		o := h.options("n1", file(3), &disk{}, &logs{})
+		o := h.options("n1", clusterFile(3), &disk{}, &logs{})
 		var mu sync.Mutex
 		probes, back, hangs := 0, false, false
 		o.Probe = func(ctx context.Context, node string) error {
@@ -202,7 +202,7 @@ func TestProbes(t *testing.T) {
 			up, wait := back, hangs
 			mu.Unlock()
 			if node != "n2" {
-				t.Errorf("probe of %s", node)
+				t.Errorf("probe of %s, want %s", node, "n2")
 			}
 			if wait {
 				<-ctx.Done()
@@ -210,7 +210,7 @@ func TestProbes(t *testing.T) {
 			if up {
 				return nil
 			}
-			return errCut
+			return errPartitioned
 		}
 		s, err := Open(o)
 		if err != nil {
@@ -224,10 +224,10 @@ func TestProbes(t *testing.T) {
 			return probes
 		}
 		e := o.Gossip.(*fakeGossip).events
-		s.Observe("n2", errCut)
+		s.Observe("n2", errPartitioned)
 		advanceTime(10 * time.Second)
 		if n := set(false, false); n < 20 || n > 40 {
-			t.Errorf("%d probes in 10 s", n)
+			t.Errorf("got %d probes in 10s, want 20 to 40", n)
 		}
 		e.Up("n2")
 		if s.Reachable("n2") {
@@ -236,7 +236,7 @@ func TestProbes(t *testing.T) {
 		before := set(false, true)
 		advanceTime(10 * time.Second)
 		if n := set(true, false) - before; n < 8 || n > 13 {
-			t.Errorf("%d probes that hang in 10 s", n)
+			t.Errorf("got %d hanging probes in 10s, want 8 to 13", n)
 		}
 		advanceTime(probeBaseTimeout + 2*maxProbeBackoff)
 		if !s.Reachable("n2") {
@@ -259,8 +259,8 @@ func TestProbes(t *testing.T) {
 func TestUnresponsiveMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHub()
-		o := h.options("n1", file(3), &disk{}, &logs{})
-		o.Exchange = silent
+		o := h.options("n1", clusterFile(3), &disk{}, &logs{})
+		o.Exchange = unresponsiveExchange
 		s, err := Open(o)
 		if err != nil {
 			t.Fatal(err)
@@ -270,11 +270,11 @@ func TestUnresponsiveMember(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d := time.Since(start); d != exchangeTimeout {
-			t.Errorf("waited %v", d)
+			t.Errorf("waited %v, want %v", d, exchangeTimeout)
 		}
 		start = time.Now()
 		if err := errors.Join(s.Close(), s.Close()); err != nil || time.Since(start) != 0 {
-			t.Errorf("Close: %v after %v", err, time.Since(start))
+			t.Errorf("Close: %v after %v; want nil, 0", err, time.Since(start))
 		}
 	})
 }
@@ -282,7 +282,7 @@ func TestUnresponsiveMember(t *testing.T) {
 // Concurrent changes converge without loss, even while a node restarts.
 func TestConcurrentChangesConverge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, f := newHub(), file(3)
+		h, f := newHub(), clusterFile(3)
 		var disks [3]disk
 		var states [3]*State
 		var wg sync.WaitGroup

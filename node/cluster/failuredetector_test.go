@@ -10,7 +10,7 @@ import (
 func TestMinRTT(t *testing.T) {
 	var w minRTT
 	if w.shortest() != 0 {
-		t.Errorf("%v without any answer", w.shortest())
+		t.Errorf("without samples: got %v, want 0", w.shortest())
 	}
 	now := time.Unix(1000, 0)
 	for _, step := range []struct {
@@ -42,9 +42,9 @@ func TestProbeTimeout(t *testing.T) {
 	}
 	h.recordProbe("n2", nil)
 	if got := h.probeTimeout("n2"); got != probeBaseTimeout {
-		t.Errorf("%v after an answer", got)
+		t.Errorf("%v after an answer, want %v", got, probeBaseTimeout)
 	}
 	if h.recordRTT("n2", 600*time.Millisecond); h.probeTimeout("n2") != 1700*time.Millisecond {
-		t.Errorf("%v for a member that is 600 ms away", h.probeTimeout("n2"))
+		t.Errorf("with an RTT of 600ms: got %v, want 1.7s", h.probeTimeout("n2"))
 	}
 }

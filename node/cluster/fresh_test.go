@@ -13,7 +13,7 @@ func TestFreshNode(t *testing.T) {
 	hub := newHub()
 	open := func() *State {
 		t.Helper()
-		o := hub.options("n2", file(4), d, l) // n4 is not known to the others
+		o := hub.options("n2", clusterFile(4), d, l) // n4 is not known to the others
 		o.Outside = func() bool { return outside }
 		s, err := Open(o)
 		if err != nil {
@@ -28,7 +28,7 @@ func TestFreshNode(t *testing.T) {
 			t.Fatalf("%d members, want %d", got, want)
 		}
 	}
-	old := alone(t, file(3), &disk{})
+	old := openIsolated(t, clusterFile(3), &disk{})
 	if _, err := old.PutKeyspace(t.Context(), keyspace("later")); err != nil {
 		t.Fatal(err)
 	}
@@ -39,10 +39,10 @@ func TestFreshNode(t *testing.T) {
 		t.Fatalf("fresh node shared its metadata: %d bytes, %v", len(state), err)
 	}
 	if _, err := s.PutKeyspace(t.Context(), keyspace("early")); !errors.Is(err, ErrApart) {
-		t.Fatalf("change on a fresh node: %v", err)
+		t.Fatalf("change on a fresh node: got %v, want ErrApart", err)
 	}
 	if _, _, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || !s.Fresh() {
-		t.Fatalf("it adopted a cluster that admission has not chosen: %v", err)
+		t.Fatalf("the node adopted a cluster that admission has not chosen: %v", err)
 	}
 	s.Expect([16]byte{1})
 	if _, found, _ := d.load(); found {
@@ -72,7 +72,7 @@ func TestFreshNode(t *testing.T) {
 	}
 	before := s.View().Digest
 	if after, _, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || after != before {
-		t.Fatalf("it merged the metadata of another cluster: %v", err)
+		t.Fatalf("the node merged the metadata of another cluster: %v", err)
 	}
 	if err := errors.Join(s.Reset(), s.Close()); err != nil || !open().Fresh() {
 		t.Fatalf("the reset did not survive a restart: %v", err)
@@ -90,7 +90,7 @@ func claim(t *testing.T, s *State, disk byte) {
 func TestFoundersAgreeOnClusterID(t *testing.T) {
 	t.Parallel()
 	l := &logs{}
-	a, b := newHub().open(t, "n1", file(3), &disk{}, l), aloneAs(t, file(3), "n2")
+	a, b := newHub().open(t, "n1", clusterFile(3), &disk{}, l), openIsolatedAs(t, clusterFile(3), "n2")
 	claim(t, a, 1)
 	claim(t, b, 2)
 	earlier := a.View().ClusterID()

@@ -14,8 +14,8 @@ import (
 	"dynamo/node/config"
 )
 
-// file is a cluster of n nodes n1, n2, ... with 16 partitions.
-func file(n int) *config.Cluster {
+// clusterFile returns a configuration with n nodes (n1, n2, ...) and 16 partitions.
+func clusterFile(n int) *config.Cluster {
 	c := &config.Cluster{
 		Name: "demo", Partitions: 16, Replication: config.Majority(min(n, 3)), Limits: config.DefaultLimits(),
 	}
@@ -113,22 +113,22 @@ func (g *fakeGossip) Start(e Events) error { g.hub.add(g, e); return nil }
 func (g *fakeGossip) Close() error         { g.hub.remove(g); return nil }
 func (g *fakeGossip) SetDigest(d [32]byte) { g.hub.gossipDigest(g, d) }
 
-var errCut = errors.New("cut")
+var errPartitioned = errors.New("cut")
 
 // hub is a network of States in memory.
 type hub struct {
 	mu struct {
 		sync.Mutex
-		gossips map[string]*fakeGossip
-		states  map[string]*State
-		away    map[string]bool
-		calls   int
+		gossips     map[string]*fakeGossip
+		states      map[string]*State
+		unreachable map[string]bool
+		calls       int
 	}
 }
 
 func newHub() *hub {
 	h := &hub{}
-	h.mu.gossips, h.mu.states, h.mu.away = make(map[string]*fakeGossip), make(map[string]*State), make(map[string]bool)
+	h.mu.gossips, h.mu.states, h.mu.unreachable = make(map[string]*fakeGossip), make(map[string]*State), make(map[string]bool)
 	return h
 }
 
@@ -151,7 +151,7 @@ func (h *hub) gossipDigest(from *fakeGossip, d [32]byte) {
 	from.set = append(from.set, d)
 	var to []Events
 	for id, g := range h.mu.gossips {
-		if id != from.id && !h.mu.away[id] && !h.mu.away[from.id] {
+		if id != from.id && !h.mu.unreachable[id] && !h.mu.unreachable[from.id] {
 			to = append(to, g.events)
 		}
 	}
@@ -161,27 +161,27 @@ func (h *hub) gossipDigest(from *fakeGossip, d [32]byte) {
 	}
 }
 
-func (h *hub) setUnreachable(id string, away bool) {
+func (h *hub) setUnreachable(id string, unreachable bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.mu.away[id] = away
+	h.mu.unreachable[id] = unreachable
 }
 
 // exchange is the Exchange of node from.
 func (h *hub) exchange(from string) func(context.Context, string, [32]byte, []byte) ([32]byte, []byte, error) {
 	return func(_ context.Context, node string, digest [32]byte, state []byte) ([32]byte, []byte, error) {
 		h.mu.Lock()
-		s, cut := h.mu.states[node], h.mu.away[node] || h.mu.away[from]
+		s, cut := h.mu.states[node], h.mu.unreachable[node] || h.mu.unreachable[from]
 		h.mu.calls++
 		h.mu.Unlock()
 		if s == nil || cut {
-			return [32]byte{}, nil, errCut
+			return [32]byte{}, nil, errPartitioned
 		}
 		return s.Sync(digest, state)
 	}
 }
 
-// open starts node id on that disk.
+// open starts node id on disk d.
 func (h *hub) open(t *testing.T, id string, f *config.Cluster, d *disk, l *logs) *State {
 	t.Helper()
 	s, err := Open(h.options(id, f, d, l))
@@ -202,14 +202,14 @@ func (h *hub) options(id string, f *config.Cluster, d *disk, l *logs) Options {
 	}
 }
 
-// alone opens node n1 of f without peers.
-func alone(t *testing.T, f *config.Cluster, d *disk) *State {
+// openIsolated opens node n1 of f without peers.
+func openIsolated(t *testing.T, f *config.Cluster, d *disk) *State {
 	t.Helper()
 	return open(t, f, "n1", d)
 }
 
-// aloneAs is alone for another node.
-func aloneAs(t *testing.T, f *config.Cluster, id string) *State {
+// openIsolatedAs is like openIsolated, but opens node id on an empty disk.
+func openIsolatedAs(t *testing.T, f *config.Cluster, id string) *State {
 	t.Helper()
 	return open(t, f, id, &disk{})
 }
@@ -231,8 +231,8 @@ func keyspace(name string) Keyspace {
 	}
 }
 
-// silent is an Exchange that never responds.
-func silent(ctx context.Context, _ string, _ [32]byte, _ []byte) ([32]byte, []byte, error) {
+// unresponsiveExchange is an Exchange that never responds.
+func unresponsiveExchange(ctx context.Context, _ string, _ [32]byte, _ []byte) ([32]byte, []byte, error) {
 	<-ctx.Done()
 	return [32]byte{}, nil, ctx.Err()
 }
@@ -240,5 +240,5 @@ func silent(ctx context.Context, _ string, _ [32]byte, _ []byte) ([32]byte, []by
 // advanceTime lets virtual time pass.
 func advanceTime(d time.Duration) { <-time.After(d) }
 
-// contextOf returns a context for helpers without a *testing.T.
-func contextOf() context.Context { return context.Background() }
+// backgroundContext returns a context for helpers without a *testing.T.
+func backgroundContext() context.Context { return context.Background() }

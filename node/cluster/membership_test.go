@@ -12,28 +12,28 @@ import (
 	"dynamo/node/ring"
 )
 
-// newcomer is a node that the file does not have.
-func newcomer(i int) Member {
+// joiningMember returns a member that is not in the cluster file.
+func joiningMember(i int) Member {
 	return Member{
 		ID: fmt.Sprintf("n%d", i), Zone: "z", Weight: 1,
 		HTTP: fmt.Sprintf("127.0.0.1:%d", 8100+i), Peer: fmt.Sprintf("127.0.0.1:%d", 8200+i), Gossip: fmt.Sprintf("127.0.0.1:%d", 8300+i),
 	}
 }
 
-func everybody(string) bool { return true }
-func nobody(string) bool    { return false }
+func allNodes(string) bool { return true }
+func noNodes(string) bool  { return false }
 
 // run performs all remaining membership steps as if every transfer had succeeded.
 func run(t interface{ Fatal(...any) }, s *State) {
-	ctx := contextOf()
+	ctx := backgroundContext()
 	for range 10 {
 		moving := s.View().Moving()
-		placed, err := s.Place(ctx, everybody)
+		placed, err := s.Place(ctx, allNodes)
 		if err == nil {
 			err = s.Retire(ctx, s.View().Rings())
 		}
 		if err == nil {
-			err = s.Finish(ctx, everybody)
+			err = s.Finish(ctx, allNodes)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -42,7 +42,7 @@ func run(t interface{ Fatal(...any) }, s *State) {
 			return
 		}
 	}
-	t.Fatal("the steps do not end")
+	t.Fatal("the membership change did not finish in 10 rounds")
 }
 
 func describe(v *View) string {
@@ -54,21 +54,21 @@ func describe(v *View) string {
 }
 
 func TestDecisions(t *testing.T) {
-	other, elsewhere, taken := newcomer(4), newcomer(4), newcomer(5)
+	other, elsewhere, taken := joiningMember(4), joiningMember(4), joiningMember(5)
 	other.Weight, elsewhere.Peer, taken.Peer = 2, "127.0.0.1:9", "127.0.0.1:7201"
-	heir := newcomer(4)
-	heir.Replaces = "n2"
-	sameAddress := heir
-	sameAddress.Peer = file(3).Nodes[1].Peer
+	replacement := joiningMember(4)
+	replacement.Replaces = "n2"
+	sameAddress := replacement
+	sameAddress.Peer = clusterFile(3).Nodes[1].Peer
 	for name, c := range map[string]struct {
 		nodes int
 		do    []Decision
 		err   error
 		want  string
 	}{
-		"join":                       {3, []Decision{Join(newcomer(4), false), Join(newcomer(4), false)}, nil, "n1=up n2=up n3=up n4=up"},
-		"join with another weight":   {3, []Decision{Join(newcomer(4), false), Join(other, false)}, nil, "n1=up n2=up n3=up n4=up"},
-		"join as another":            {3, []Decision{Join(newcomer(4), false), Join(elsewhere, false)}, ErrConflict, ""},
+		"join":                       {3, []Decision{Join(joiningMember(4), false), Join(joiningMember(4), false)}, nil, "n1=up n2=up n3=up n4=up"},
+		"join with another weight":   {3, []Decision{Join(joiningMember(4), false), Join(other, false)}, nil, "n1=up n2=up n3=up n4=up"},
+		"join with another address":  {3, []Decision{Join(joiningMember(4), false), Join(elsewhere, false)}, ErrConflict, ""},
 		"join at a member's address": {3, []Decision{Join(taken, false)}, ErrConflict, ""},
 		"join without a zone":        {3, []Decision{Join(Member{ID: "n9", Weight: 1}, false)}, ErrInvalid, ""},
 		"leave":                      {4, []Decision{Leave("n2"), Leave("n2")}, nil, "n1=up n3=up n4=up n2=removed"},
@@ -76,18 +76,18 @@ func TestDecisions(t *testing.T) {
 		"leave again":                {5, []Decision{Leave("n2"), Leave("n3"), Leave("n4")}, ErrConflict, ""},
 		"leave of a non-member":      {3, []Decision{Leave("n7")}, ErrUnknown, ""},
 		"remove":                     {4, []Decision{Remove("n4"), Leave("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
-		"replace":                    {3, []Decision{Join(heir, false), Join(heir, false)}, nil, "n1=up n3=up n4=up n2=removed"},
-		"replace, lost after all":    {3, []Decision{Join(heir, false), Join(heir, true)}, nil, "n1=up n3=up n4=up n2=removed"},
+		"replace":                    {3, []Decision{Join(replacement, false), Join(replacement, false)}, nil, "n1=up n3=up n4=up n2=removed"},
+		"replace, lost after all":    {3, []Decision{Join(replacement, false), Join(replacement, true)}, nil, "n1=up n3=up n4=up n2=removed"},
 		"address of a lost node":     {3, []Decision{Join(sameAddress, true)}, nil, "n1=up n3=up n4=up n2=removed"},
 		"address of a running node":  {3, []Decision{Join(sameAddress, false)}, ErrConflict, ""},
-		"replace given up":           {3, []Decision{Join(heir, false), Remove("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
+		"replace abandoned":          {3, []Decision{Join(replacement, false), Remove("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
 		"cancel a removal":           {4, []Decision{Remove("n4"), Cancel("n4", false)}, ErrConflict, ""},
 		"cancel nothing":             {3, []Decision{Cancel("n2", false)}, ErrConflict, ""},
 		"cancel an unknown node":     {3, []Decision{Cancel("n7", false)}, ErrUnknown, ""},
-		"remove a joining node":      {3, []Decision{Join(newcomer(4), false), Remove("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
+		"remove a joining node":      {3, []Decision{Join(joiningMember(4), false), Remove("n4")}, nil, "n1=up n2=up n3=up n4=removed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := alone(t, file(c.nodes), &disk{})
+			s := openIsolated(t, clusterFile(c.nodes), &disk{})
 			if _, err := s.PutKeyspace(t.Context(), keyspace("notes")); err != nil {
 				t.Fatal(err)
 			}
@@ -96,11 +96,11 @@ func TestDecisions(t *testing.T) {
 				before := s.View().Digest
 				preview, failed := s.Preview(d)
 				if s.View().Digest != before {
-					t.Fatal("a preview changes something")
+					t.Fatal("Preview changed the metadata")
 				}
 				var v *View
 				if v, err = s.Decide(t.Context(), d); (err == nil) != (failed == nil) || err == nil && describe(v) != describe(preview) {
-					t.Fatalf("%v, but the preview says %v", err, failed)
+					t.Fatalf("Decide (error %v) differs from Preview (error %v)", err, failed)
 				}
 			}
 			if !errors.Is(err, c.err) {
@@ -115,7 +115,7 @@ func TestDecisions(t *testing.T) {
 			}
 			for _, d := range c.do[len(c.do)-1:] { // repeat the decision after it has completed
 				if _, err := s.Decide(t.Context(), d); err != nil {
-					t.Fatalf("the same again: %v", err)
+					t.Fatalf("repeated decision: %v", err)
 				}
 			}
 		})
@@ -124,23 +124,23 @@ func TestDecisions(t *testing.T) {
 
 // A successor receives exactly the replaced node's partitions, and only once it is running.
 func TestReplacementMovesNothingElse(t *testing.T) {
-	s := alone(t, file(5), &disk{})
+	s := openIsolated(t, clusterFile(5), &disk{})
 	before := s.View().Ring
-	heir := newcomer(6)
-	heir.Replaces, heir.Zone = "n2", "b"
-	if _, err := s.Decide(t.Context(), Join(heir, false)); err != nil {
+	replacement := joiningMember(6)
+	replacement.Replaces, replacement.Zone = "n2", "b"
+	if _, err := s.Decide(t.Context(), Join(replacement, false)); err != nil {
 		t.Fatal(err)
 	}
-	if placed, err := s.Place(t.Context(), nobody); placed || err != nil {
-		t.Fatalf("placed %t without the successor: %v", placed, err)
+	if placed, err := s.Place(t.Context(), noNodes); placed || err != nil {
+		t.Fatalf("placed %t without the successor: %v; want false, nil", placed, err)
 	}
-	if placed, err := s.Place(t.Context(), everybody); !placed || err != nil {
-		t.Fatalf("placed %t: %v", placed, err)
+	if placed, err := s.Place(t.Context(), allNodes); !placed || err != nil {
+		t.Fatalf("placed %t: %v; want true, nil", placed, err)
 	}
 	v := s.View()
 	for _, m := range ring.Diff(before, v.Ring, 3, 3).Moves {
 		if m.From != "n2" || m.To != "n6" {
-			t.Errorf("%+v", m)
+			t.Errorf("got move %+v, want only moves from n2 to n6", m)
 		}
 	}
 	for p := range ring.Partition(v.Ring.Q()) {
@@ -150,7 +150,7 @@ func TestReplacementMovesNothingElse(t *testing.T) {
 			t.Fatalf("partition %d: owners %v, quorums of %v", p, owners, sets)
 		}
 		if list, _ := v.PreferenceList(p, keyspace("notes")); len(list) != 6 {
-			t.Fatalf("partition %d: only %v can be asked", p, list)
+			t.Fatalf("partition %d: got preference list %v, want 6 nodes", p, list)
 		}
 	}
 }
@@ -160,12 +160,12 @@ func TestReplacementMovesNothingElse(t *testing.T) {
 func TestRingsConverge(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		const n = 3
-		f := file(5)
+		f := clusterFile(5)
 		states := make([]*State, n)
 		for i := range states {
-			states[i] = aloneAs(t, f, f.Nodes[i].ID)
+			states[i] = openIsolatedAs(t, f, f.Nodes[i].ID)
 		}
-		meet := func(a, b *State) {
+		syncTo := func(a, b *State) {
 			v := a.View()
 			if _, _, err := b.Sync(v.Digest, v.encoded); err != nil {
 				r.Fatal(err)
@@ -175,11 +175,11 @@ func TestRingsConverge(t *testing.T) {
 			s := states[rapid.IntRange(0, n-1).Draw(r, "at")]
 			number := s.View().newest().number
 			id := rapid.IntRange(1, 8).Draw(r, "node")
-			ctx := contextOf()
+			ctx := backgroundContext()
 			var err error
 			switch rapid.IntRange(0, 9).Draw(r, "what") {
 			case 0:
-				_, err = s.Decide(ctx, Join(newcomer(max(id, 6)), false))
+				_, err = s.Decide(ctx, Join(joiningMember(max(id, 6)), false))
 			case 7:
 				m, known := s.View().Member(fmt.Sprint("n", id))
 				m.Weight, m.Replaces = rapid.IntRange(1, 5).Draw(r, "weight"), ""
@@ -189,7 +189,7 @@ func TestRingsConverge(t *testing.T) {
 			case 8:
 				_, err = s.Decide(ctx, Cancel(fmt.Sprint("n", id), rapid.Bool().Draw(r, "lost")))
 			case 9:
-				m := newcomer(rapid.IntRange(6, 8).Draw(r, "successor"))
+				m := joiningMember(rapid.IntRange(6, 8).Draw(r, "successor"))
 				m.Replaces = fmt.Sprint("n", min(id, 5))
 				_, err = s.Decide(ctx, Join(m, rapid.Bool().Draw(r, "lost")))
 			case 1:
@@ -197,13 +197,13 @@ func TestRingsConverge(t *testing.T) {
 			case 2:
 				_, err = s.Decide(ctx, Remove(fmt.Sprint("n", id)))
 			case 3:
-				_, err = s.Place(ctx, everybody)
+				_, err = s.Place(ctx, allNodes)
 			case 4:
 				err = s.Retire(ctx, s.View().Rings())
 			case 5:
-				err = s.Finish(ctx, everybody)
+				err = s.Finish(ctx, allNodes)
 			case 6:
-				meet(s, states[rapid.IntRange(0, n-1).Draw(r, "with")])
+				syncTo(s, states[rapid.IntRange(0, n-1).Draw(r, "with")])
 			}
 			if err != nil && !errors.Is(err, ErrConflict) && !errors.Is(err, ErrUnknown) {
 				r.Fatal(err)
@@ -214,7 +214,7 @@ func TestRingsConverge(t *testing.T) {
 		}
 		for range n {
 			for i := range states {
-				meet(states[i], states[(i+1)%n])
+				syncTo(states[i], states[(i+1)%n])
 			}
 		}
 		for _, s := range states[1:] {
@@ -243,8 +243,8 @@ func TestRingsConverge(t *testing.T) {
 // A new weight or zone moves as few partitions as possible and leaves the active bootstrap ring
 // unchanged. Repeating the change on another node is a no-op.
 func TestWeightChanges(t *testing.T) {
-	f := file(4)
-	s := alone(t, f, &disk{})
+	f := clusterFile(4)
+	s := openIsolated(t, f, &disk{})
 	before := s.View()
 	heavy := NewMember(f.Nodes[1])
 	heavy.Weight = 3
@@ -255,21 +255,21 @@ func TestWeightChanges(t *testing.T) {
 	if m, _ := v.Member("n2"); m.Weight != 3 || !v.Misplaced(m) || v.Ring.Tokens("n2") != before.Ring.Tokens("n2") {
 		t.Fatalf("decided: %+v, %d partitions", m, v.Ring.Tokens("n2"))
 	}
-	if placed, err := s.Place(t.Context(), everybody); !placed || err != nil {
-		t.Fatalf("placed %t: %v", placed, err)
+	if placed, err := s.Place(t.Context(), allNodes); !placed || err != nil {
+		t.Fatalf("placed %t: %v; want true, nil", placed, err)
 	}
 	v = s.View()
 	for _, m := range ring.Diff(v.Previous(), v.Ring, 1, 1).Moves {
 		if m.To != "n2" {
-			t.Errorf("%+v", m)
+			t.Errorf("got move %+v, want only moves to n2", m)
 		}
 	}
 	if got := v.Ring.Tokens("n2"); got != 8 { // 3 of 6 shares of 16
-		t.Errorf("%d partitions", got)
+		t.Errorf("got %d partitions, want 8", got)
 	}
 	for p := range ring.Partition(v.Ring.Q()) {
 		if v.Previous().Owner(p) != before.Ring.Owner(p) {
-			t.Fatalf("partition %d had another owner before", p)
+			t.Fatalf("the owner of partition %d changed in the previous ring", p)
 		}
 	}
 	run(t, s)
@@ -291,13 +291,13 @@ func TestWeightChanges(t *testing.T) {
 	}
 	run(t, s)
 	if m, _ := s.View().Member("n2"); m.Zone != "b" || m.Weight != 1 {
-		t.Errorf("a new life begins with %+v", m)
+		t.Errorf("after rejoining: got %+v, want zone b and weight 1", m)
 	}
 }
 
 // A removed node can rejoin with an empty disk, but never with its old one.
 func TestRemovedDiskIsRejected(t *testing.T) {
-	s := alone(t, file(4), &disk{})
+	s := openIsolated(t, clusterFile(4), &disk{})
 	old, fresh := Identity{Node: "n4", Disk: [16]byte{4}, Boot: 7}, Identity{Node: "n4", Disk: [16]byte{5}, Boot: 1}
 	if err := s.Admit(old); err != nil {
 		t.Fatal(err)
@@ -306,15 +306,15 @@ func TestRemovedDiskIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.Admit(old); !errors.Is(err, ErrNotMember) {
-		t.Fatalf("a node that was removed: %v", err)
+		t.Fatalf("a node that was removed: got %v, want ErrNotMember", err)
 	}
-	again := NewMember(file(4).Nodes[3])
+	again := NewMember(clusterFile(4).Nodes[3])
 	if _, err := s.Decide(t.Context(), Join(again, false)); err != nil {
 		t.Fatal(err)
 	}
 	old.Boot++
 	if err := s.Admit(old); !errors.Is(err, ErrNotMember) || !strings.Contains(err.Error(), "empty data directory") {
-		t.Fatalf("its old disk: %v", err)
+		t.Fatalf("Admit with the old disk: got %v, want ErrNotMember with advice", err)
 	}
 	if err := s.Admit(fresh); err != nil {
 		t.Fatal(err)

@@ -49,7 +49,7 @@ func TestJoinIsASemilattice(t *testing.T) {
 			t.Fatal("not idempotent")
 		}
 		if _, grown := a.join(b); grown == equal(join(a, b), a) {
-			t.Fatal("grown is wrong")
+			t.Fatal("join misreports whether the records changed")
 		}
 		if !equal(a, before) {
 			t.Fatal("join changed its receiver")
@@ -109,12 +109,12 @@ func TestDocumentRoundTrip(t *testing.T) {
 		}
 		got, err := decode(b)
 		if err != nil || got.cluster != d.cluster || got.partitions != d.partitions || !equal(got.records, d.records) {
-			t.Fatalf("%v %+v", err, got)
+			t.Fatalf("unexpected result: %v %+v", err, got)
 		}
 		at := rapid.IntRange(0, len(b)-1).Draw(t, "at")
 		b[at] ^= byte(rapid.IntRange(1, 255).Draw(t, "flip"))
 		if _, err := decode(b); !errors.Is(err, ErrFormat) {
-			t.Fatalf("a flipped byte was not seen: %v", err)
+			t.Fatalf("a flipped byte was not detected: got %v, want ErrFormat", err)
 		}
 	})
 }
@@ -156,7 +156,7 @@ func TestBounds(t *testing.T) {
 		"body": {"k": {version: 1, body: make([]byte, maxBodyBytes+1)}}, "version": {"k": {version: maxVersion + 1}},
 	} {
 		if _, _, err := (document{"demo", 16, rs}).encode(); !errors.Is(err, ErrTooLarge) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrTooLarge", name, err)
 		}
 	}
 	if _, err := decode(make([]byte, maxStateBytes+1)); !errors.Is(err, ErrFormat) {
@@ -171,11 +171,11 @@ func seal(b []byte) []byte {
 }
 
 func FuzzDecode(f *testing.F) {
-	born, err := bootstrapRecords(file(3))
+	initial, err := bootstrapRecords(clusterFile(3))
 	if err != nil {
 		f.Fatal(err)
 	}
-	for _, rs := range []records{nil, born, {"future/x": {version: 9, writer: "n", body: []byte("z")}}} {
+	for _, rs := range []records{nil, initial, {"future/x": {version: 9, writer: "n", body: []byte("z")}}} {
 		b, _, err := document{"demo", 16, rs}.encode()
 		if err != nil {
 			f.Fatal(err)
@@ -213,7 +213,7 @@ func FuzzBodies(f *testing.F) {
 	f.Add("binding/k/1/00000000000000000001-00", []byte(`{"keyspace":"k","generation":1,"epoch":1,"sha256":"00"}`))
 	f.Add("identity/00", []byte(`{"disk":"00","boot":1}`))
 	f.Fuzz(func(t *testing.T, key string, body []byte) {
-		rs, err := bootstrapRecords(file(1))
+		rs, err := bootstrapRecords(clusterFile(1))
 		if err != nil {
 			t.Fatal(err)
 		}

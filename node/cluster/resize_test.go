@@ -14,7 +14,7 @@ import (
 	"dynamo/node/ring"
 )
 
-// resized is the keyspace notes with another N.
+// resized returns the keyspace "notes" with N = n and majority quorums.
 func resized(n int) Keyspace {
 	k := keyspace("notes")
 	k.N, k.R, k.W = n, n/2+1, n/2+1
@@ -23,7 +23,7 @@ func resized(n int) Keyspace {
 
 // Both values of N are active, each with its own R and W, until the old one is retired.
 func TestResize(t *testing.T) {
-	s := alone(t, file(5), &disk{})
+	s := openIsolated(t, clusterFile(5), &disk{})
 	if _, err := s.PutKeyspace(t.Context(), resized(1)); err != nil {
 		t.Fatal(err)
 	}
@@ -44,12 +44,12 @@ func TestResize(t *testing.T) {
 			t.Fatalf("partition %d: owners %v, quorums of %v", p, v.Owners(p, k), sets)
 		}
 		if other, _ := v.Keyspace(config.DefaultKeyspace); v.Quorums(p, other) != nil || len(v.Owners(p, other)) != 3 {
-			t.Fatalf("another keyspace moves, too")
+			t.Fatalf("the resize affected another keyspace")
 		}
 	}
 	k.R, k.W = 1, 3
 	if v, err = s.PutKeyspace(t.Context(), k); err != nil || v.Quorums(0, v.present[1])[1].Copies != (Copies{3, 1, 3}) {
-		t.Fatalf("other quorums meanwhile: %v, %v", v.present, err)
+		t.Fatalf("changing R and W during a resize: %v, %v", v.present, err)
 	}
 	changing := v.Rings()
 	if err := s.Retire(t.Context(), before.Rings()); err != nil || !s.View().Moving() {
@@ -63,13 +63,13 @@ func TestResize(t *testing.T) {
 		t.Fatalf("in the end %+v", k)
 	}
 	if r := v.Rings(); r == changing || r == before.Rings() {
-		t.Fatalf("%q names another state as well", r)
+		t.Fatalf("Rings() = %q is the same as in an earlier state", r)
 	}
 }
 
 // Releases that cannot change N must use the value whose owners have all data.
 func TestOldReleasesUseOriginalN(t *testing.T) {
-	s := alone(t, file(5), &disk{})
+	s := openIsolated(t, clusterFile(5), &disk{})
 	for _, put := range []func() (*View, error){
 		func() (*View, error) { return s.PutKeyspace(t.Context(), resized(1)) },
 		func() (*View, error) { return s.ResizeKeyspace(t.Context(), resized(3)) },
@@ -83,12 +83,12 @@ func TestOldReleasesUseOriginalN(t *testing.T) {
 		}
 		var old struct{ N, R, W int }
 		if err := json.Unmarshal(v.doc.records[keyspaceKey("notes")].body, &old); err != nil || old.N != 1 || old.W != 1 {
-			t.Fatalf("%+v, %v", old, err)
+			t.Fatalf("unexpected result: %+v, %v", old, err)
 		}
 	}
 	v := s.View()
 	if k, _ := v.Keyspace("notes"); fmt.Sprint(k.Numbers) != "[{1 1 1} {5 3 3} {3 2 2}]" || k.N != 3 {
-		t.Fatalf("%+v", k)
+		t.Fatalf("unexpected result: %+v", k)
 	}
 	if err := s.Retire(t.Context(), v.Rings()); err != nil {
 		t.Fatal(err)
@@ -116,7 +116,7 @@ func TestKeyspaceRecords(t *testing.T) {
 			got = fmt.Sprint(k.copies(), k.Numbers)
 			again, err := json.Marshal(k.body())
 			if err != nil || string(again) != head+body {
-				t.Errorf("written again: %s, %v", again, err)
+				t.Errorf("round trip: got %s, %v", again, err)
 			}
 		}
 		if got != want {
@@ -130,12 +130,12 @@ func TestKeyspaceRecords(t *testing.T) {
 func TestResizesConverge(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		const n = 3
-		f := file(5)
+		f := clusterFile(5)
 		states := make([]*State, n)
 		for i := range states {
-			states[i] = aloneAs(t, f, f.Nodes[i].ID)
+			states[i] = openIsolatedAs(t, f, f.Nodes[i].ID)
 		}
-		meet := func(a, b *State) {
+		syncTo := func(a, b *State) {
 			v := a.View()
 			if _, _, err := b.Sync(v.Digest, v.encoded); err != nil {
 				r.Fatal(err)
@@ -149,7 +149,7 @@ func TestResizesConverge(t *testing.T) {
 					return
 				}
 			}
-			if err := s.Retire(contextOf(), s.View().Rings()); err != nil {
+			if err := s.Retire(backgroundContext(), s.View().Rings()); err != nil {
 				r.Fatal(err)
 			}
 		}
@@ -161,24 +161,24 @@ func TestResizesConverge(t *testing.T) {
 				k := known(s)
 				k.N = rapid.IntRange(1, 5).Draw(r, "n")
 				k.R, k.W = k.N/2+1, k.N/2+1
-				_, err = s.ResizeKeyspace(contextOf(), k)
+				_, err = s.ResizeKeyspace(backgroundContext(), k)
 			case 1:
 				k := known(s)
 				k.MaxValueBytes = rapid.IntRange(1, 3).Draw(r, "bytes")
-				if _, err = s.PutKeyspace(contextOf(), k); errors.Is(err, ErrImmutable) {
+				if _, err = s.PutKeyspace(backgroundContext(), k); errors.Is(err, ErrImmutable) {
 					r.Fatal("N changed by itself")
 				}
 			case 2:
 				for i := range states {
-					meet(states[i], s)
+					syncTo(states[i], s)
 				}
 				for i := range states {
-					meet(s, states[i])
+					syncTo(s, states[i])
 				}
 			case 3:
 				retire(s)
 			case 4:
-				meet(s, states[rapid.IntRange(0, n-1).Draw(r, "with")])
+				syncTo(s, states[rapid.IntRange(0, n-1).Draw(r, "with")])
 			}
 			if err != nil {
 				r.Fatal(err)
@@ -188,19 +188,19 @@ func TestResizesConverge(t *testing.T) {
 					if !slices.ContainsFunc(known(a).activeCopies(), func(x Copies) bool {
 						return slices.ContainsFunc(known(b).activeCopies(), func(y Copies) bool { return x.N == y.N })
 					}) {
-						r.Fatalf("nothing in common: %v and %v", known(a), known(b))
+						r.Fatalf("no common active N: %v and %v", known(a), known(b))
 					}
 				}
 			}
 		}
 		for range n {
 			for i := range states {
-				meet(states[i], states[(i+1)%n])
+				syncTo(states[i], states[(i+1)%n])
 			}
 		}
 		retire(states[0])
 		for _, s := range states {
-			meet(states[0], s)
+			syncTo(states[0], s)
 			if k := known(s); k.Resizing() || k.N != known(states[0]).N {
 				r.Fatalf("in the end %+v", k)
 			}

@@ -21,11 +21,11 @@ const golden = "7407ba13c280b3e230054e2aeb80dea04c9dc614bbb7b4c1ea159ad00c3b8d1e
 
 func TestBootstrapIsDeterministic(t *testing.T) {
 	t.Parallel()
-	h, f := newHub(), file(3)
+	h, f := newHub(), clusterFile(3)
 	var disks [3]disk
 	for i, id := range []string{"n1", "n2", "n3"} {
 		s := h.open(t, id, f, &disks[i], &logs{})
-		// Older releases lack this record, and take it over without reading it.
+		// Older releases do not create this record, and store it without decoding it.
 		d := s.View().doc
 		d.records = maps.Clone(d.records)
 		delete(d.records, autoAncestorsKey(config.DefaultKeyspace))
@@ -37,22 +37,22 @@ func TestBootstrapIsDeterministic(t *testing.T) {
 	if !bytes.Equal(disks[0].mu.b, disks[1].mu.b) || !bytes.Equal(disks[0].mu.b, disks[2].mu.b) || len(disks[0].mu.b) == 0 {
 		t.Error("disks differ")
 	}
-	v := alone(t, f, &disks[0]).View()
+	v := openIsolated(t, f, &disks[0]).View()
 	if len(v.Members) != 3 || v.Ring.Q() != 16 || v.Version != 3 {
-		t.Errorf("%d members, Q %d, version %d", len(v.Members), v.Ring.Q(), v.Version)
+		t.Errorf("%d members, Q %d, version %d; want 3, 16, 3", len(v.Members), v.Ring.Q(), v.Version)
 	}
 	if k, ok := v.Keyspace(config.DefaultKeyspace); !ok || k.Generation != 1 || k.N != 3 || k.Conflict != config.PolicyLWW {
-		t.Errorf("%+v", k)
+		t.Errorf("unexpected result: %+v", k)
 	}
 	if m, ok := v.Member("n2"); !ok || m.Status != Up || m.Peer != "127.0.0.1:7202" || m.Joined != 1 {
-		t.Errorf("%+v", m)
+		t.Errorf("unexpected result: %+v", m)
 	}
 }
 
 func TestKeyspaceID(t *testing.T) {
 	t.Parallel()
 	if got := KeyspaceID("carts", 1); got != 0xe209e63de9b84096 {
-		t.Errorf("%#x", got)
+		t.Errorf("got %#x, want 0xe209e63de9b84096", got)
 	}
 	if KeyspaceID("carts", 1) == KeyspaceID("carts", 2) || (Keyspace{Name: "carts", Generation: 2}).ID() != KeyspaceID("carts", 2) {
 		t.Error("generations share an id")
@@ -62,7 +62,7 @@ func TestKeyspaceID(t *testing.T) {
 func TestMetadataSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	var d disk
-	s := alone(t, file(3), &d)
+	s := openIsolated(t, clusterFile(3), &d)
 	if _, err := s.PutKeyspace(t.Context(), keyspace("carts")); err != nil {
 		t.Fatal(err)
 	}
@@ -78,25 +78,25 @@ func TestMetadataSurvivesRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := s.PutKeyspace(t.Context(), keyspace("late")); !errors.Is(err, ErrClosed) {
-		t.Errorf("after Close: %v", err)
+		t.Errorf("after Close: got %v, want ErrClosed", err)
 	}
-	v := alone(t, file(3), &d).View()
+	v := openIsolated(t, clusterFile(3), &d).View()
 	if v.Digest != want.Digest {
-		t.Error("another digest after a restart")
+		t.Error("the digest changed after a restart")
 	}
 	if b, ok := v.Active("carts"); !ok || b != bound || b.Version != 1 || b.Epoch != 1 || b.Time == 0 {
 		t.Errorf("%+v, want %+v", b, bound)
 	}
-	if err := alone(t, file(3), &d).Admit(Identity{Node: "n2", Disk: [16]byte{2}, Boot: 2}); !errors.Is(err, ErrStaleIdentity) {
-		t.Errorf("the boot seen was forgotten: %v", err)
+	if err := openIsolated(t, clusterFile(3), &d).Admit(Identity{Node: "n2", Disk: [16]byte{2}, Boot: 2}); !errors.Is(err, ErrStaleIdentity) {
+		t.Errorf("Admit with an older boot after a restart: got %v, want ErrStaleIdentity", err)
 	}
 }
 
 func TestForeignDiskIsRefused(t *testing.T) {
 	t.Parallel()
 	var d disk
-	alone(t, file(3), &d)
-	other, wide := file(3), file(3)
+	openIsolated(t, clusterFile(3), &d)
+	other, wide := clusterFile(3), clusterFile(3)
 	other.Name, wide.Partitions = "shop", 32
 	open := func(f *config.Cluster, load func() ([]byte, bool, error)) error {
 		_, err := Open(Options{Self: "n1", File: f, Load: load, Save: d.save, Now: time.Now, Logger: (&logs{}).logger()})
@@ -109,13 +109,13 @@ func TestForeignDiskIsRefused(t *testing.T) {
 	}
 	damaged := bytes.Clone(d.mu.b)
 	damaged[20] ^= 1
-	if err := open(file(3), func() ([]byte, bool, error) { return damaged, true, nil }); !errors.Is(err, ErrFormat) {
+	if err := open(clusterFile(3), func() ([]byte, bool, error) { return damaged, true, nil }); !errors.Is(err, ErrFormat) {
 		t.Error(err)
 	}
-	if err := open(file(3), func() ([]byte, bool, error) { return nil, false, errCut }); !errors.Is(err, errCut) {
+	if err := open(clusterFile(3), func() ([]byte, bool, error) { return nil, false, errPartitioned }); !errors.Is(err, errPartitioned) {
 		t.Error(err)
 	}
-	_, err := Open(Options{Self: "n9", File: file(3), Load: d.load, Save: d.save, Now: time.Now, Logger: (&logs{}).logger()})
+	_, err := Open(Options{Self: "n9", File: clusterFile(3), Load: d.load, Save: d.save, Now: time.Now, Logger: (&logs{}).logger()})
 	if !errors.Is(err, ErrNotMember) {
 		t.Error(err)
 	}
@@ -124,12 +124,12 @@ func TestForeignDiskIsRefused(t *testing.T) {
 func TestFileChangedAfterBootstrap(t *testing.T) {
 	t.Parallel()
 	h, d, l := newHub(), &disk{}, &logs{}
-	s := h.open(t, "n1", file(3), d, l)
+	s := h.open(t, "n1", clusterFile(3), d, l)
 	ring := s.View().Ring
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	f := file(4)
+	f := clusterFile(4)
 	f.Nodes[0].HTTP, f.Nodes[0].Weight, f.Nodes[1].Zone = "127.0.0.1:9999", 5, "z"
 	f.Keyspaces = []config.Keyspace{f.NewKeyspace("new")}
 	f.Nodes = slices.Delete(f.Nodes, 2, 3)
@@ -137,17 +137,17 @@ func TestFileChangedAfterBootstrap(t *testing.T) {
 	claim(t, s, 1)
 	v := s.View()
 	if m, _ := v.Member("n1"); m.HTTP != "127.0.0.1:9999" || m.Weight != 1 {
-		t.Errorf("own addresses, and nothing else, follow the file: %+v", m)
+		t.Errorf("got %+v, want the new address and the old weight", m)
 	}
 	if r := v.doc.records["member/n1"]; r.version != 2 || r.writer != "n1" {
-		t.Errorf("version %d by %q", r.version, r.writer)
+		t.Errorf("version %d by %q; want 2, %q", r.version, r.writer, "n1")
 	}
 	if len(v.Members) != 3 || v.Ring.Tokens("n1") != ring.Tokens("n1") {
 		t.Error("the file changed the members")
 	}
 	for _, want := range []string{"n4 is not a member", "member n3 is not in the file", "n1: weight is 1, not 5", "n2: zone is b, not z", "keyspace new was never created"} {
 		if l.count(want, "through the API") != 1 {
-			t.Errorf("no line says %q:\n%s", want, l)
+			t.Errorf("want exactly one log line with %q:\n%s", want, l)
 		}
 	}
 	// The record changed while the node was down. The node restores only its own addresses.
@@ -162,13 +162,13 @@ func TestFileChangedAfterBootstrap(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m, _ := s.View().Member("n1"); m.HTTP != "127.0.0.1:9999" || m.Zone != "q" {
-		t.Errorf("%+v", m)
+		t.Errorf("unexpected result: %+v", m)
 	}
 }
 
 func TestKeyspaceLifecycle(t *testing.T) {
 	t.Parallel()
-	ctx, s := t.Context(), alone(t, file(3), &disk{})
+	ctx, s := t.Context(), openIsolated(t, clusterFile(3), &disk{})
 	v, err := s.PutKeyspace(ctx, keyspace("carts"))
 	if err != nil {
 		t.Fatal(err)
@@ -176,7 +176,7 @@ func TestKeyspaceLifecycle(t *testing.T) {
 	ring := v.Ring
 	k, ok := v.Keyspace("carts")
 	if !ok || k.Generation != 1 || len(v.Keyspaces()) != 2 || v.DroppedIDs() != nil {
-		t.Fatalf("%+v", k)
+		t.Fatalf("unexpected result: %+v", k)
 	}
 	again, err := s.PutKeyspace(ctx, k)
 	if err != nil || again.Digest != v.Digest {
@@ -190,11 +190,11 @@ func TestKeyspaceLifecycle(t *testing.T) {
 	bad.N = 2
 	bad.W, bad.R = 1, 1
 	if _, err := s.PutKeyspace(ctx, bad); !errors.Is(err, ErrImmutable) {
-		t.Errorf("N changed: %v", err)
+		t.Errorf("N changed: got %v, want ErrImmutable", err)
 	}
 	for _, bad := range []Keyspace{keyspace("Bad"), {Name: "x", N: 1, R: 2, W: 1, MaxValueBytes: 1}, {Name: "x"}} {
 		if _, err := s.PutKeyspace(ctx, bad); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%+v: %v", bad, err)
+			t.Errorf("%+v: got %v, want ErrInvalid", bad, err)
 		}
 	}
 	if _, err := s.Bind(ctx, Binding{Keyspace: "carts", SHA256: [32]byte{1}}); err != nil {
@@ -204,7 +204,7 @@ func TestKeyspaceLifecycle(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := s.View().Keyspace("carts"); ok || !slices.Equal(s.View().DroppedIDs(), []uint64{KeyspaceID("carts", 1)}) {
-		t.Error("it is still there")
+		t.Error("the keyspace was not dropped")
 	}
 	if err := s.DropKeyspace(ctx, "carts"); !errors.Is(err, ErrUnknown) {
 		t.Error(err)
@@ -213,7 +213,7 @@ func TestKeyspaceLifecycle(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := s.PutKeyspace(ctx, k); !errors.Is(err, ErrUnknown) {
-		t.Errorf("an update brought a dropped keyspace back: %v", err)
+		t.Errorf("an update brought a dropped keyspace back: got %v, want ErrUnknown", err)
 	}
 	k = keyspace("carts")
 	k.N = 2
@@ -221,7 +221,7 @@ func TestKeyspaceLifecycle(t *testing.T) {
 		t.Fatal(err)
 	}
 	if k, _ := v.Keyspace("carts"); k.Generation != 2 || k.N != 2 {
-		t.Errorf("%+v", k)
+		t.Errorf("unexpected result: %+v", k)
 	}
 	if _, ok := v.Active("carts"); ok || len(v.Bindings("carts")) != 0 {
 		t.Error("the new generation has the resolver of the old one")
@@ -230,13 +230,13 @@ func TestKeyspaceLifecycle(t *testing.T) {
 		t.Error(v.DroppedIDs())
 	}
 	if v.Ring != ring {
-		t.Error("the ring was built again though no member changed")
+		t.Error("the ring was rebuilt although no member changed")
 	}
 }
 
 func TestResolverHistory(t *testing.T) {
 	t.Parallel()
-	ctx, s := t.Context(), alone(t, file(3), &disk{})
+	ctx, s := t.Context(), openIsolated(t, clusterFile(3), &disk{})
 	if _, err := s.PutKeyspace(ctx, keyspace("carts")); err != nil {
 		t.Fatal(err)
 	}
@@ -272,7 +272,7 @@ func TestResolverHistory(t *testing.T) {
 	}
 	for _, version := range []int{0, 5, -1} {
 		if err := s.Activate(ctx, "carts", version); !errors.Is(err, ErrUnknown) {
-			t.Errorf("version %d: %v", version, err)
+			t.Errorf("version %d: got %v, want ErrUnknown", version, err)
 		}
 	}
 	if err := s.Unbind(ctx, "carts"); err != nil {
@@ -293,7 +293,7 @@ func TestResolverHistory(t *testing.T) {
 // A shadow resolver belongs to one keyspace generation and propagates to all members.
 func TestShadow(t *testing.T) {
 	t.Parallel()
-	s, peer := alone(t, file(3), &disk{}), alone(t, file(3), &disk{})
+	s, peer := openIsolated(t, clusterFile(3), &disk{}), openIsolated(t, clusterFile(3), &disk{})
 	shadow := func(candidate byte) {
 		t.Helper()
 		if err := s.Shadow(t.Context(), "carts", [32]byte{candidate}); err != nil {
@@ -309,7 +309,7 @@ func TestShadow(t *testing.T) {
 		}
 	}
 	if err := s.Shadow(t.Context(), "carts", [32]byte{1}); !errors.Is(err, ErrUnknown) {
-		t.Errorf("unknown keyspace: %v", err)
+		t.Errorf("unknown keyspace: got %v, want ErrUnknown", err)
 	}
 	if _, err := s.PutKeyspace(t.Context(), keyspace("carts")); err != nil {
 		t.Fatal(err)
@@ -332,16 +332,16 @@ func TestShadow(t *testing.T) {
 	}
 	const golden = `{"keyspace":"carts","generation":1,"sha256":"0300000000000000000000000000000000000000000000000000000000000000"}`
 	if got := string(s.View().doc.records["shadow/carts"].body); got != golden {
-		t.Errorf("on disk %s", got)
+		t.Errorf("on disk %s, want %s", got, golden)
 	}
 }
 
 // Quarantine releases are counted per binding and propagate to all members.
 func TestRelease(t *testing.T) {
 	t.Parallel()
-	s, peer := alone(t, file(3), &disk{}), alone(t, file(3), &disk{})
+	s, peer := openIsolated(t, clusterFile(3), &disk{}), openIsolated(t, clusterFile(3), &disk{})
 	if err := s.Release(t.Context(), "default"); !errors.Is(err, ErrUnknown) {
-		t.Errorf("no active binding: %v", err)
+		t.Errorf("no active binding: got %v, want ErrUnknown", err)
 	}
 	for sha := range byte(2) {
 		if _, err := s.Bind(t.Context(), Binding{Keyspace: "default", SHA256: [32]byte{sha}}); err != nil {
@@ -361,7 +361,7 @@ func TestRelease(t *testing.T) {
 	}
 	const golden = `{"keyspace":"default","generation":1,"epoch":2,"sha256":"0100000000000000000000000000000000000000000000000000000000000000","count":3}`
 	if got := string(s.View().doc.records["release/default"].body); got != golden {
-		t.Errorf("on disk %s", got)
+		t.Errorf("on disk %s, want %s", got, golden)
 	}
 }
 
@@ -369,7 +369,7 @@ func TestRelease(t *testing.T) {
 // Outcome, so their verdict comes from Lawful.
 func TestLaterLawCheckChangesNoVersion(t *testing.T) {
 	t.Parallel()
-	ctx, s := t.Context(), alone(t, file(3), &disk{})
+	ctx, s := t.Context(), openIsolated(t, clusterFile(3), &disk{})
 	b, err := s.Bind(ctx, Binding{Keyspace: "default", SHA256: [32]byte{1}, Outcome: "untested"})
 	if err != nil {
 		t.Fatal(err)
@@ -395,20 +395,20 @@ func TestLaterLawCheckChangesNoVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := certify(b, true, "lawful"); !errors.Is(err, ErrUnknown) {
-		t.Errorf("another version is active: %v", err)
+		t.Errorf("another version is active: got %v, want ErrUnknown", err)
 	}
 	var c decodedRecords
 	old := Binding{Keyspace: "default", Generation: 1, Epoch: 7, SHA256: [32]byte{3}, Lawful: true}
 	c.read(bindingKey(old), []byte(`{"keyspace":"default","generation":1,"epoch":7,"sha256":"03`+strings.Repeat("00", 31)+`","size":0,"abi":"","time_ms":0,"lawful":true}`))
 	if len(c.bindings) != 1 || c.bindings[0] != old || old.Verdict() != "lawful" {
-		t.Errorf("%+v", c)
+		t.Errorf("unexpected result: %+v", c)
 	}
 }
 
 // Concurrent bindings both stay in the history, with the same version numbers on all nodes.
 func TestConcurrentBindings(t *testing.T) {
 	t.Parallel()
-	a, b := alone(t, file(3), &disk{}), alone(t, file(3), &disk{})
+	a, b := openIsolated(t, clusterFile(3), &disk{}), openIsolated(t, clusterFile(3), &disk{})
 	for i, s := range []*State{a, b} {
 		if _, err := s.Bind(t.Context(), Binding{Keyspace: "default", SHA256: [32]byte{byte(9 - i)}}); err != nil {
 			t.Fatal(err)
@@ -423,22 +423,22 @@ func TestConcurrentBindings(t *testing.T) {
 	}
 	history := a.View().Bindings("default")
 	if len(history) != 2 || history[0].SHA256[0] != 8 || history[1].Version != 2 || history[1].Epoch != 1 {
-		t.Errorf("%+v", history)
+		t.Errorf("unexpected result: %+v", history)
 	}
 	if x, ok := a.View().Active("default"); !ok || x.Version == 0 {
 		t.Error("nothing is active")
 	}
 	bound, err := a.Bind(t.Context(), Binding{Keyspace: "default", SHA256: [32]byte{1}})
 	if err != nil || bound.Epoch != 2 || bound.Version != 3 {
-		t.Errorf("%+v %v", bound, err)
+		t.Errorf("unexpected result: %+v %v", bound, err)
 	}
 }
 
 // Records of a newer version are kept, passed on and saved.
-func TestUnknownRecordsStay(t *testing.T) {
+func TestUnknownRecordsArePreserved(t *testing.T) {
 	t.Parallel()
 	l, d, h := &logs{}, &disk{}, newHub()
-	s := h.open(t, "n1", file(3), d, l)
+	s := h.open(t, "n1", clusterFile(3), d, l)
 	rs := maps.Clone(s.View().doc.records)
 	rs["future/thing"] = record{version: 4, writer: "n2", body: []byte("?")}
 	rs["keyspace/odd"] = record{version: 4, writer: "n2", body: []byte("?")}
@@ -450,7 +450,7 @@ func TestUnknownRecordsStay(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(d.mu.b, state) || len(s.View().Keyspaces()) != 1 {
-		t.Error("not saved as they came")
+		t.Error("unknown records were not saved unchanged")
 	}
 	if l.count("cannot be read by this version", "keyspace/odd") != 1 {
 		t.Error(l)
@@ -460,16 +460,16 @@ func TestUnknownRecordsStay(t *testing.T) {
 func TestSyncRejectsInvalidMetadata(t *testing.T) {
 	t.Parallel()
 	d := &disk{}
-	s := alone(t, file(3), d)
+	s := openIsolated(t, clusterFile(3), d)
 	before, saves := s.View(), d.mu.saves
-	nobody := make(records)
+	invalid := make(records)
 	for key, r := range before.doc.records {
 		if m := (Member{}); json.Unmarshal(r.body, &m) == nil && strings.HasPrefix(key, "member/") {
 			m.Weight = -1
 			r.body, _ = json.Marshal(m)
 			r.version = 7
 		}
-		nobody[key] = r
+		invalid[key] = r
 	}
 	for name, c := range map[string]struct {
 		d    document
@@ -477,7 +477,7 @@ func TestSyncRejectsInvalidMetadata(t *testing.T) {
 	}{
 		"another cluster": {document{"shop", 16, before.doc.records}, ErrForeign},
 		"another Q":       {document{"demo", 32, before.doc.records}, ErrForeign},
-		"invalid ring":    {document{"demo", 16, nobody}, nil},
+		"invalid ring":    {document{"demo", 16, invalid}, nil},
 	} {
 		state, digest, err := c.d.encode()
 		if err != nil {
@@ -494,7 +494,7 @@ func TestSyncRejectsInvalidMetadata(t *testing.T) {
 		t.Error("rejected metadata was applied")
 	}
 	if digest, state, err := s.Sync([32]byte{1}, nil); err != nil || digest != before.Digest || !bytes.Equal(state, before.encoded) {
-		t.Error("a comparison is answered with the metadata", err)
+		t.Error("Sync with a different digest did not return the metadata:", err)
 	}
 }
 
@@ -502,13 +502,13 @@ func TestSyncRejectsInvalidMetadata(t *testing.T) {
 func TestChangeIsDurableBeforePublished(t *testing.T) {
 	t.Parallel()
 	h, d := newHub(), &disk{}
-	o := h.options("n1", file(3), d, &logs{})
+	o := h.options("n1", clusterFile(3), d, &logs{})
 	g := o.Gossip.(*fakeGossip)
 	changes := 0
 	o.OnChange = func(v *View) {
 		changes++
 		if b, _, _ := d.load(); !bytes.Equal(b, v.encoded) {
-			t.Error("shown before it was saved")
+			t.Error("OnChange ran before the change was saved")
 		}
 	}
 	s, err := Open(o)
@@ -516,24 +516,24 @@ func TestChangeIsDurableBeforePublished(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
-	before, told := s.View(), len(g.set)
-	d.failWith(errCut)
-	if _, err := s.PutKeyspace(context.Background(), keyspace("carts")); !errors.Is(err, errCut) {
+	before, announced := s.View(), len(g.set)
+	d.failWith(errPartitioned)
+	if _, err := s.PutKeyspace(context.Background(), keyspace("carts")); !errors.Is(err, errPartitioned) {
 		t.Error(err)
 	}
-	if s.View() != before || len(g.set) != told || changes != 0 {
+	if s.View() != before || len(g.set) != announced || changes != 0 {
 		t.Error("a change that was not saved is visible")
 	}
 	d.failWith(nil)
 	v, err := s.PutKeyspace(t.Context(), keyspace("carts"))
-	if err != nil || len(g.set) != told+1 || g.set[told] != v.Digest || changes != 1 {
+	if err != nil || len(g.set) != announced+1 || g.set[announced] != v.Digest || changes != 1 {
 		t.Error(err, changes)
 	}
 }
 
 func TestAdmit(t *testing.T) {
 	t.Parallel()
-	s := alone(t, file(3), &disk{})
+	s := openIsolated(t, clusterFile(3), &disk{})
 	uuid, other := [16]byte{1}, [16]byte{2}
 	a, b := [16]byte{0xa}, [16]byte{0xb}
 	for _, c := range []struct {
@@ -557,7 +557,7 @@ func TestAdmit(t *testing.T) {
 		}
 	}
 	// A boot that another node has seen counts here too.
-	peer := alone(t, file(3), new(disk))
+	peer := openIsolated(t, clusterFile(3), new(disk))
 	if err := peer.Admit(Identity{Node: "n3", Disk: [16]byte{3}, Boot: 8}); err != nil {
 		t.Fatal(err)
 	}
@@ -571,9 +571,9 @@ func TestAdmit(t *testing.T) {
 
 func TestBootstrapMismatch(t *testing.T) {
 	t.Parallel()
-	l, h, f := &logs{}, newHub(), file(3)
+	l, h, f := &logs{}, newHub(), clusterFile(3)
 	f.Nodes[1].Weight = 2
-	a, b := h.open(t, "n1", file(3), &disk{}, l), alone(t, f, &disk{})
+	a, b := h.open(t, "n1", clusterFile(3), &disk{}, l), openIsolated(t, f, &disk{})
 	if _, _, err := a.Sync(b.View().Digest, b.View().encoded); err != nil {
 		t.Fatal(err)
 	}

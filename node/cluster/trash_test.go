@@ -20,7 +20,7 @@ type trashPair struct {
 
 // newTrashPair returns a cluster with generation 1 of the keyspace "x" in the trash.
 func newTrashPair(t *testing.T) *trashPair {
-	p := &trashPair{T: t, a: aloneAs(t, file(2), "n1"), b: aloneAs(t, file(2), "n2")}
+	p := &trashPair{T: t, a: openIsolatedAs(t, clusterFile(2), "n1"), b: openIsolatedAs(t, clusterFile(2), "n2")}
 	p.a.o.Exchange = func(_ context.Context, _ string, digest [32]byte, state []byte) ([32]byte, []byte, error) {
 		if p.intercept != nil {
 			if err := p.intercept(); err != nil {
@@ -141,7 +141,7 @@ func TestInterruptedUndeleteBlocksPurges(t *testing.T) {
 		p.want(p.a.PurgeKeyspace(t.Context(), "x", 0), ErrConflict)
 		p.want(p.create(p.a), ErrConflict)
 		if purged, err := p.a.Evict(t.Context(), p.a.View().Trash()[0], "in a test"); purged || err != nil {
-			t.Fatalf("Evict = %t, %v", purged, err)
+			t.Fatalf("Evict = %t, %v; want false, nil", purged, err)
 		}
 		p.must(p.a.FinishUndeletes(t.Context()))
 		p.wantGenerations(1)
@@ -151,7 +151,7 @@ func TestInterruptedUndeleteBlocksPurges(t *testing.T) {
 func TestOldSnapshotCannotPurgeUndeletedKeyspace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTrashPair(t)
-		snapshot := aloneAs(t, file(2), "n2")
+		snapshot := openIsolatedAs(t, clusterFile(2), "n2")
 		p.must(snapshot.joinEncoded(p.b.View().encoded))
 		p.must(p.undelete(0))
 		p.must(snapshot.PurgeKeyspace(t.Context(), "x", 0))
@@ -174,7 +174,7 @@ func TestConcurrentUpdateDoesNotRevivePurgedKeyspace(t *testing.T) {
 }
 
 func TestTrashRecordFormat(t *testing.T) {
-	s := alone(t, file(2), &disk{})
+	s := openIsolated(t, clusterFile(2), &disk{})
 	const body = `{"name":"x","generation":2,"sequence":1,"dropped_ms":1000,"options":` +
 		`{"name":"x","generation":2,"n":2,"r":1,"w":2,"conflict":"lww","durability":"sync","max_value_bytes":9}}`
 	r := record{version: 13, writer: "n2", body: []byte(body)}
@@ -207,7 +207,7 @@ func TestPurgeMissesConcurrentCreation(t *testing.T) {
 		p.exchange()
 		p.wantGenerations(0, 1, 2)
 		if purged, err := p.a.Evict(t.Context(), p.a.View().Held()[0], "in a test"); purged || err != nil {
-			t.Fatalf("Evict = %t, %v", purged, err)
+			t.Fatalf("Evict = %t, %v; want false, nil", purged, err)
 		}
 		p.must(p.a.PurgeKeyspace(t.Context(), "x", 2))
 		p.exchange()
