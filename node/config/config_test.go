@@ -58,7 +58,7 @@ func TestLocalFile(t *testing.T) {
 	}
 }
 
-// The commented lines of the shipped file must be right once they are uncommented.
+// The commented-out settings of the shipped file must be valid when enabled.
 func TestLocalFileWithAuthentication(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join("..", "..", "configs", "local.yaml"))
 	if err != nil {
@@ -81,7 +81,7 @@ func TestLocalFileWithAuthentication(t *testing.T) {
 	}
 }
 
-// The file in full, as the documentation shows it.
+// This is the complete example from the documentation.
 func TestWholeFile(t *testing.T) {
 	c, err := Parse([]byte(`cluster: demo                 # required; nodes of other clusters are refused
 partitions: 256
@@ -94,7 +94,7 @@ nodes:
   - {id: n1, zone: a, weight: 1, http: 127.0.0.1:7101, peer: 127.0.0.1:7201, gossip: 127.0.0.1:7301, data: ../data/n1}
   - {id: n2, zone: b, http: 127.0.0.1:7102, peer: 127.0.0.1:7202, gossip: 127.0.0.1:7302, data: ../data/n2}
   - {id: n3, zone: c, http: 127.0.0.1:7103, peer: 127.0.0.1:7203, gossip: 127.0.0.1:7303, data: ../data/n3}
-keyspaces:                    # created at birth if absent; later changes go through the API
+keyspaces:                    # created at bootstrap if absent; later changes go through the API
   - name: carts
     conflict: resolver
     resolver: ../examples/cart-merge/cart.wasm      # a file, or builtin:NAME
@@ -138,7 +138,7 @@ func TestBuiltin(t *testing.T) {
 }
 
 // Nodes on different machines may use the same paths and wildcard addresses.
-func TestMachines(t *testing.T) {
+func TestNodesOnDifferentMachines(t *testing.T) {
 	c, err := Parse([]byte(`
 cluster: shop
 insecure: true
@@ -157,7 +157,7 @@ nodes:
 	} {
 		n := c.Nodes[i]
 		if got := (Addresses{n.HTTP, n.Peer, n.Gossip}); got != want.dial || n.Listening() != want.listen {
-			t.Errorf("%s: dialled at %v, listens on %v", n.ID, got, n.Listening())
+			t.Errorf("%s: dialled at %v, listens on %v; want %v, %v", n.ID, got, n.Listening(), want.dial, want.listen)
 		}
 	}
 }
@@ -175,7 +175,7 @@ func TestFilesInUTF16(t *testing.T) {
 				t.Errorf("%v with mark %q: %v", order, mark, err)
 			}
 			if _, err := Parse(append(data, 0), Options{File: "f"}); err == nil || !strings.Contains(err.Error(), "UTF-16") {
-				t.Errorf("half a character: %v", err)
+				t.Errorf("odd number of bytes: got %v, want a UTF-16 error", err)
 			}
 		}
 	}
@@ -188,7 +188,7 @@ func TestDefaultsFollowTheNumberOfNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.Replication != want {
-			t.Errorf("%d nodes: got %+v", nodes, c.Replication)
+			t.Errorf("%d nodes: got %+v, want %+v", nodes, c.Replication, want)
 		}
 		got := c.BirthKeyspaces()
 		wants := []Keyspace{
@@ -274,7 +274,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// The table must have every field of Limits, under the name that the field has in Go.
+// The table must have a row for every field of Limits, with a matching name.
 func TestLimitsTableIsComplete(t *testing.T) {
 	var l Limits
 	table := l.table()
@@ -403,10 +403,10 @@ func TestValidateNode(t *testing.T) {
 func TestLoadErrors(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := Load(filepath.Join(dir, "none.yaml"), nil); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want os.ErrNotExist", err)
 	}
 	if _, err := Load(dir, nil); err == nil {
-		t.Error("read a directory")
+		t.Error("Load accepted a directory")
 	}
 	path := filepath.Join(dir, "big.yaml")
 	if err := os.WriteFile(path, []byte(strings.Repeat("#\n", 1<<20)), 0o600); err != nil {
@@ -496,7 +496,7 @@ func drawCluster(t *rapid.T) *Cluster {
 	return c
 }
 
-// render writes a cluster as a file, every value spelled out.
+// render formats c as a cluster file without relying on defaults.
 func render(c *Cluster) []byte {
 	var b strings.Builder
 	p := func(format string, args ...any) { fmt.Fprintf(&b, format, args...) }

@@ -15,7 +15,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the expected errors in testdata")
 
-// Each bad file of testdata has its expected errors beside it.
+// Each file in testdata/bad has its expected errors in an .errors file.
 func TestBadFiles(t *testing.T) {
 	paths, err := filepath.Glob(filepath.Join("testdata", "bad", "*.yaml"))
 	if err != nil || len(paths) == 0 {
@@ -34,7 +34,7 @@ func TestBadFiles(t *testing.T) {
 				t.Fatalf("accepted: %+v", c)
 			}
 			if strings.Contains(err.Error(), "topsecret") {
-				t.Errorf("shows a secret: %v", err)
+				t.Errorf("the error reveals a secret: %v", err)
 			}
 			golden := strings.TrimSuffix(path, ".yaml") + ".errors"
 			if *rewrite {
@@ -221,12 +221,12 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			joined, ok := err.(interface{ Unwrap() []error })
 			if !ok || c != nil {
-				t.Fatalf("%v, %v", c, err)
+				t.Fatalf("unexpected result: %v, %v", c, err)
 			}
 			for _, err := range joined.Unwrap() {
 				var e *Error
 				if !errors.As(err, &e) || e.Line < 1 || e.Column < 1 || e.Message == "" {
-					t.Fatalf("%#v", err)
+					t.Fatalf("unexpected error: %#v", err)
 				}
 			}
 			return

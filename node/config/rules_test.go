@@ -105,7 +105,7 @@ func FuzzRules(f *testing.F) {
 			return
 		}
 		if again, err := Rules("", got); err != nil || string(again) != string(got) {
-			t.Fatalf("%q gives %s, and that %s, %v", text, got, again, err)
+			t.Fatalf("%q normalizes to %s, which normalizes to %s, %v", text, got, again, err)
 		}
 	})
 }
