@@ -19,7 +19,7 @@ func putWithHistory(o causal.Object, by byte, seen causal.Basis, value string) c
 	return o
 }
 
-// unreachableLog is the log of a node that reaches no other.
+// unreachableLog is the version log of a node that cannot reach its peers.
 type unreachableLog struct{}
 
 func (unreachableLog) Summaries(causal.Dots) []causal.Summary { return nil }
@@ -28,25 +28,25 @@ func (unreachableLog) Incomplete() bool                       { return true }
 
 // With ancestors, the module receives two siblings at a time and their common ancestor.
 func TestMergeByAncestors(t *testing.T) {
-	f := newFixtureOf(t, counting(), resolver.DefaultLimits())
+	f := newFixtureOf(t, countingModule(), resolver.DefaultLimits())
 	p := f.policy(config.PolicyResolver)
 	f.o.History = func(context.Context, string, []byte) replay.Log { return unreachableLog{} }
 	o := putWithHistory(causal.Object{}, 1, causal.Basis{}, "o")
 	x, y, z := putWithHistory(o, 1, o.Basis(), "x"), putWithHistory(o, 2, o.Basis(), "y"), putWithHistory(o, 3, o.Basis(), "z")
-	away := x.Join(y)
-	away.Past = nil
-	plain := written("a", "b", "c")
+	noAncestor := x.Join(y)
+	noAncestor.Past = nil
+	plain := blindWrites("a", "b", "c")
 	for name, c := range map[string]struct {
 		o     causal.Object
 		value string
 		lack  causal.Lack
 	}{
-		"two":                       {x.Join(y), "3", causal.LackNone},
-		"three, two at a time":      {x.Join(y).Join(z), "3", causal.LackNone},
-		"equal changes are two":     {x.Join(putWithHistory(o, 2, o.Basis(), "y")), "3", causal.LackNone},
-		"nothing was there before":  {putWithHistory(putWithHistory(causal.Object{}, 1, causal.Basis{}, "a"), 2, causal.Basis{}, "b"), "2", causal.LackNone},
-		"an ancestor is not here":   {away, "2", causal.LackAway},
-		"from before, all in a row": {plain, "3", causal.LackNone},
+		"two":                              {x.Join(y), "3", causal.LackNone},
+		"three, two at a time":             {x.Join(y).Join(z), "3", causal.LackNone},
+		"equal changes stay separate":      {x.Join(putWithHistory(o, 2, o.Basis(), "y")), "3", causal.LackNone},
+		"no common ancestor":               {putWithHistory(putWithHistory(causal.Object{}, 1, causal.Basis{}, "a"), 2, causal.Basis{}, "b"), "2", causal.LackNone},
+		"ancestor unreachable":             {noAncestor, "2", causal.LackAway},
+		"no histories, merged in one call": {plain, "3", causal.LackNone},
 	} {
 		res := f.Merge(t.Context(), PathRead, p, []byte("k"), c.o)
 		if res.Kind != Single || string(res.Value.Bytes) != c.value || res.Lack != c.lack || res.Count != len(c.o.Versions) {
@@ -58,32 +58,32 @@ func TestMergeByAncestors(t *testing.T) {
 	}
 	before := f.Module(f.sha).Calls
 	if f.Merge(t.Context(), PathRead, p, []byte("k"), x.Join(y).Join(z)); f.Module(f.sha).Calls != before {
-		t.Error("a view was made twice")
+		t.Error("the merge result was not cached")
 	}
 	if c, ok := f.Collapse(t.Context(), p, []byte("k"), x.Join(y)); !ok || len(c.Versions) != 1 || string(c.Versions[0].Bytes) != "3" {
 		t.Errorf("not collapsed: %+v", c)
 	}
-	if c, ok := f.Collapse(t.Context(), p, []byte("k"), away); ok {
+	if c, ok := f.Collapse(t.Context(), p, []byte("k"), noAncestor); ok {
 		t.Errorf("collapsed though the ancestor may arrive: %+v", c)
 	}
 	p.Quiet = true
-	if c, ok := f.Collapse(t.Context(), p, []byte("k"), away); !ok || len(c.Versions) != 1 || string(c.Versions[0].Bytes) != "2" {
+	if c, ok := f.Collapse(t.Context(), p, []byte("k"), noAncestor); !ok || len(c.Versions) != 1 || string(c.Versions[0].Bytes) != "2" {
 		t.Errorf("not collapsed though nothing can arrive: %+v", c)
 	}
 	shown, err := f.Try(t.Context(), p, []byte("k"), causal.Ancestor{Value: &o.Versions[0].Value, Known: true}, []causal.Value{x.Versions[0].Value, x.Versions[0].Value})
 	if err != nil || string(shown.Value.Bytes) != "3" {
-		t.Errorf("%+v, %v", shown, err)
+		t.Errorf("unexpected result: %+v, %v", shown, err)
 	}
 }
 
 // A failed merge keeps the siblings.
 func TestFailureWithAncestors(t *testing.T) {
-	f := newFixtureOf(t, trap(), resolver.DefaultLimits())
+	f := newFixtureOf(t, trappingModule(), resolver.DefaultLimits())
 	o := putWithHistory(causal.Object{}, 1, causal.Basis{}, "o")
 	both := putWithHistory(o, 1, o.Basis(), "x").Join(putWithHistory(o, 2, o.Basis(), "y"))
 	res := f.Merge(t.Context(), PathRead, f.policy(config.PolicyResolver), []byte("k"), both)
 	if res.Kind != Conflict || res.Code != string(resolver.CodeTrap) || len(res.Siblings) != 2 || len(res.Dots) != 2 {
-		t.Errorf("%+v", res)
+		t.Errorf("unexpected result: %+v", res)
 	}
 }
 
@@ -113,7 +113,7 @@ func BenchmarkAncestors(b *testing.B) {
 			p := f.policy(config.PolicyResolver)
 			for i := 0; b.Loop(); i++ {
 				if res := f.Merge(b.Context(), PathRead, p, strconv.AppendInt(nil, int64(i), 10), o); res.Kind != Single {
-					b.Fatalf("%+v", res)
+					b.Fatalf("unexpected result: %+v", res)
 				}
 			}
 			b.ReportMetric(float64(len(causal.AppendObject(nil, o))), "bytes")

@@ -14,7 +14,7 @@ import (
 func TestFailureBackoff(t *testing.T) {
 	for _, c := range []struct {
 		code resolver.Code
-		want []time.Duration // between the calls of the first 40 s, read at every 100 ms
+		want []time.Duration // gaps between merges when reading every 100 ms for 40 s
 	}{
 		{resolver.CodeTimeout, []time.Duration{600, 1100, 2100, 4100, 5100, 5100, 5100, 5100, 5100, 5100}},
 		{resolver.CodeFuel, []time.Duration{5100, 10100, 20100}},
@@ -29,7 +29,7 @@ func TestFailureBackoff(t *testing.T) {
 				return mergeResult{code: string(c.code)}
 			})
 			if v.code != string(c.code) {
-				t.Fatalf("%+v", v)
+				t.Fatalf("unexpected result: %+v", v)
 			}
 			now = now.Add(100 * time.Millisecond)
 		}
@@ -59,40 +59,40 @@ func TestTimeoutsBeforeASuccessAreForgotten(t *testing.T) {
 		now = now.Add(100 * time.Millisecond)
 	}
 	if calls != 3 {
-		t.Fatalf("%d calls", calls)
+		t.Fatalf("%d calls, want 3", calls)
 	}
 }
 
 // A merge that timed out on a busy machine is retried, and does not cause a quarantine however many
 // keys are affected.
 func TestTimeoutDoesNotQuarantine(t *testing.T) {
-	f := newFixtureOf(t, endless(), resolver.Limits{
+	f := newFixtureOf(t, loopingModule(), resolver.Limits{
 		MemoryBytes: 1 << 20, ModuleBytes: 1 << 20, OutputBytes: 1 << 20, Timeout: 10 * time.Millisecond, CallDepth: 100, Fuel: 1 << 40,
 	})
 	f.o.Timeout = 10 * time.Millisecond
 	f.o.ThreadTime = func() (time.Duration, bool) { return 0, true } // the thread got no CPU time
 	p := f.policy(config.PolicyResolver)
 	for i := range failuresInRow + 5 {
-		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, written(apples, pears)); res.Code != string(resolver.CodeTimeout) || len(res.Siblings) != 2 {
-			t.Fatalf("%+v", res)
+		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(resolver.CodeTimeout) || len(res.Siblings) != 2 {
+			t.Fatalf("unexpected result: %+v", res)
 		}
 	}
 	if f.Quarantined(p) != nil {
 		t.Fatal("quarantined because the machine was busy")
 	}
 	calls := f.Module(f.sha).Calls
-	read := func() { f.Merge(t.Context(), PathRead, p, []byte{0}, written(apples, pears)) }
+	read := func() { f.Merge(t.Context(), PathRead, p, []byte{0}, blindWrites(apples, pears)) }
 	read()
 	if got := f.Module(f.sha).Calls; got != calls {
-		t.Errorf("%d calls at once", got-calls)
+		t.Errorf("got %d calls before the backoff ended, want 0", got-calls)
 	}
 	f.now = f.now.Add(minTimeoutTTL + time.Millisecond)
 	read()
 	if got := f.Module(f.sha).Calls; got != calls+1 {
-		t.Errorf("%d calls a moment later", got-calls)
+		t.Errorf("got %d calls after the backoff, want 1", got-calls)
 	}
 	if st := f.Module(f.sha); st.Errors[string(resolver.CodeTimeout)] != st.Failures {
-		t.Errorf("%+v", st)
+		t.Errorf("unexpected result: %+v", st)
 	}
 }
 
@@ -100,19 +100,19 @@ func TestTimeoutDoesNotQuarantine(t *testing.T) {
 func TestExhaustedFuelLeadsToQuarantine(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Fuel = 100_000
-	f := newFixtureOf(t, endless(), limits)
+	f := newFixtureOf(t, loopingModule(), limits)
 	p := f.policy(config.PolicyResolver)
 	for i := range costlyInRow + 2 {
 		want := string(resolver.CodeFuel)
 		if i >= costlyInRow {
 			want = CodeQuarantined
 		}
-		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, written(apples, pears)); res.Code != want || len(res.Siblings) != 2 {
+		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != want || len(res.Siblings) != 2 {
 			t.Fatalf("conflict %d: %+v", i, res)
 		}
 	}
 	if q := f.Quarantined(p); q == nil || q.Code != string(resolver.CodeFuel) {
-		t.Fatalf("%+v", q)
+		t.Fatalf("unexpected result: %+v", q)
 	}
 }
 

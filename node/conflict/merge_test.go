@@ -31,7 +31,7 @@ type fixture struct {
 	hold chan struct{}
 }
 
-// add makes another module known.
+// add makes another module fetchable.
 func (f *fixture) add(module []byte) [32]byte {
 	sha := sha256.Sum256(module)
 	f.more[sha] = module
@@ -73,7 +73,7 @@ func newFixtureOf(t testing.TB, module []byte, limits resolver.Limits) *fixture 
 			}
 			f.fetches++
 			if sha != f.sha {
-				return nil, errors.New("nobody has it")
+				return nil, errors.New("module not found")
 			}
 			return f.module, nil
 		},
@@ -94,8 +94,8 @@ func actor(n byte) causal.Actor {
 	return causal.Actor{Node: causal.NodeID{n}, Incarnation: 1, Seq: 1}
 }
 
-// written returns an object with one blind write per value; an empty value is a delete.
-func written(values ...string) causal.Object {
+// blindWrites returns an object with one blind write per value; an empty value is a delete.
+func blindWrites(values ...string) causal.Object {
 	var o causal.Object
 	for i, v := range values {
 		o, _ = o.Put(nil, actor(byte(i+1)), causal.Value{Bytes: []byte(v), TimeMs: uint64(i + 1), Deleted: v == "", ContentType: "application/json"})
@@ -126,19 +126,19 @@ func TestMerge(t *testing.T) {
 		code   string
 	}{
 		{"nothing", res, causal.Object{}, Absent, "", 0, ""},
-		{"one value", res, written(apples), Single, apples, 1, ""},
-		{"only tombstones", siblings, written("", ""), Deleted, "", 2, ""},
-		{"a value beside a concurrent delete wins", siblings, written(apples, ""), Single, apples, 1, ""},
-		{"a value beside a concurrent delete wins without a call", res, written("", apples), Single, apples, 1, ""},
-		{"siblings stay", siblings, written(apples, pears), Conflict, "", 2, ""},
-		{"equal bytes of two instants stay siblings without a resolver", siblings, written(apples, apples), Conflict, "", 2, ""},
-		{"equal bytes need no merge", res, written(apples, apples), Single, apples, 1, ""},
-		{"the last writer wins", lww, written(apples, pears), Single, pears, 1, ""},
-		{"merged", res, written(apples, pears), Single, both, 2, ""},
-		{"merged beside a delete", res, written(apples, "", pears), Single, both, 2, ""},
-		{"refused by the module", res, written(apples, "no cart"), Conflict, "", 2, "guest_error"},
-		{"no resolver bound", unbound, written(apples, pears), Conflict, "", 2, CodeNoResolver},
-		{"module out of reach", gone, written(apples, pears), Conflict, "", 2, CodePending},
+		{"one value", res, blindWrites(apples), Single, apples, 1, ""},
+		{"only tombstones", siblings, blindWrites("", ""), Deleted, "", 2, ""},
+		{"a value beside a concurrent delete wins", siblings, blindWrites(apples, ""), Single, apples, 1, ""},
+		{"a value beside a concurrent delete wins without a call", res, blindWrites("", apples), Single, apples, 1, ""},
+		{"siblings stay", siblings, blindWrites(apples, pears), Conflict, "", 2, ""},
+		{"equal bytes with different times stay siblings without a resolver", siblings, blindWrites(apples, apples), Conflict, "", 2, ""},
+		{"equal bytes need no merge", res, blindWrites(apples, apples), Single, apples, 1, ""},
+		{"the last writer wins", lww, blindWrites(apples, pears), Single, pears, 1, ""},
+		{"merged", res, blindWrites(apples, pears), Single, both, 2, ""},
+		{"merged beside a delete", res, blindWrites(apples, "", pears), Single, both, 2, ""},
+		{"refused by the module", res, blindWrites(apples, "no cart"), Conflict, "", 2, "guest_error"},
+		{"no resolver bound", unbound, blindWrites(apples, pears), Conflict, "", 2, CodeNoResolver},
+		{"module out of reach", gone, blindWrites(apples, pears), Conflict, "", 2, CodePending},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			res := f.Merge(t.Context(), PathRead, c.policy, []byte("k"), c.object)
@@ -161,7 +161,7 @@ func TestMerge(t *testing.T) {
 // A write that two coordinators stored is returned once, with the dots of both versions.
 func TestEqualSiblingsShareTheirDots(t *testing.T) {
 	f := newFixture(t)
-	o := written(apples, apples, pears)
+	o := blindWrites(apples, apples, pears)
 	o.Versions[1].TimeMs = o.Versions[0].TimeMs
 	res := f.Merge(t.Context(), PathRead, f.policy(config.PolicySiblings), []byte("k"), o)
 	if len(res.Siblings) != 2 || string(res.Siblings[0].Bytes) != apples {
@@ -174,7 +174,7 @@ func TestEqualSiblingsShareTheirDots(t *testing.T) {
 
 func TestMergeIsCached(t *testing.T) {
 	f := newFixture(t)
-	o := written(apples, pears)
+	o := blindWrites(apples, pears)
 	var wg sync.WaitGroup
 	for range 16 {
 		wg.Go(func() {
@@ -187,20 +187,20 @@ func TestMergeIsCached(t *testing.T) {
 	}
 	wg.Wait()
 	if calls := f.Module(f.sha).Calls; calls != 1 {
-		t.Fatalf("%d merges of one conflict", calls)
+		t.Fatalf("%d merges of one conflict, want 1", calls)
 	}
 	if got := f.Totals().Paths["read"]; got != 16 {
-		t.Fatalf("path read counted %d", got)
+		t.Fatalf("path read counted %d, want 16", got)
 	}
 	f.Merge(t.Context(), PathRead, f.policy(config.PolicyResolver), []byte("another key"), o)
 	if calls := f.Module(f.sha).Calls; calls != 2 {
-		t.Fatalf("%d merges: a view must not be shared between keys", calls)
+		t.Fatalf("got %d merges, want 2: keys must not share a cached result", calls)
 	}
 }
 
 func TestCachedFailureExpires(t *testing.T) {
 	f := newFixture(t)
-	o := written(apples, "no cart")
+	o := blindWrites(apples, "no cart")
 	for _, step := range []struct {
 		after time.Duration
 		calls uint64
@@ -234,7 +234,7 @@ func TestMergeCacheIsBounded(t *testing.T) {
 func TestCollapse(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
-	o := written(apples, pears)
+	o := blindWrites(apples, pears)
 	c, ok := f.Collapse(t.Context(), p, []byte("k"), o)
 	if !ok || len(c.Versions) != 1 || string(c.Versions[0].Bytes) != both {
 		t.Fatalf("collapse: %v %+v", ok, c)
@@ -243,14 +243,14 @@ func TestCollapse(t *testing.T) {
 		t.Fatalf("label %v resolver %+v", v.Label, v.Resolver)
 	}
 	if j := c.Join(o); !j.Equal(c) {
-		t.Fatal("the raw siblings come back beside the collapsed version")
+		t.Fatal("a join restored the collapsed siblings")
 	}
 	unlawful := p
 	unlawful.Lawful = false
 	for name, c := range map[string]struct {
 		p Policy
 		o causal.Object
-	}{"unchecked resolver": {unlawful, o}, "failed merge": {p, written(apples, "no cart")}, "one version": {p, written(apples)}} {
+	}{"unchecked resolver": {unlawful, o}, "failed merge": {p, blindWrites(apples, "no cart")}, "one version": {p, blindWrites(apples)}} {
 		if got, ok := f.Collapse(t.Context(), c.p, []byte("k"), c.o); ok || !got.Equal(c.o) {
 			t.Errorf("%s: collapsed", name)
 		}
@@ -267,25 +267,25 @@ func TestCollapsePreservesReadResults(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		module []byte
-		why    func(f *fixture, p *Policy)
+		setup  func(f *fixture, p *Policy)
 		object causal.Object
 		kind   Kind // expected result of a read
 		want   string
 		ok     bool
 	}{
-		{"a value", lww, nil, written(apples, pears), Single, pears, true},
-		{"a delete, by a module that sees deletes", lww, nil, written(apples, pears, ""), Deleted, "", true},
-		{"a value beside an older delete", lww, nil, written("", apples), Single, apples, true},
-		{"a delete, by a module that does not see deletes", deleting(), nil, written(apples, pears), Deleted, "", false},
-		{"a value and a delete while the module is in quarantine", lww, func(f *fixture, p *Policy) { trip(f.breakers, *p) }, written(apples, ""), Single, "", false},
-		{"a value and a delete while the module is out of reach", lww, func(_ *fixture, p *Policy) { p.Module = [32]byte{1} }, written(apples, ""), Single, "", false},
-		{"another result beside its own siblings", counting(), nil, written("a", "b", "c"), Single, "", false},
+		{"a value", lww, nil, blindWrites(apples, pears), Single, pears, true},
+		{"a delete, by a module that sees deletes", lww, nil, blindWrites(apples, pears, ""), Deleted, "", true},
+		{"a value beside an older delete", lww, nil, blindWrites("", apples), Single, apples, true},
+		{"a delete, by a module that does not see deletes", deletingModule(), nil, blindWrites(apples, pears), Deleted, "", false},
+		{"a value and a delete while the module is in quarantine", lww, func(f *fixture, p *Policy) { trip(f.breakers, *p) }, blindWrites(apples, ""), Single, "", false},
+		{"a value and a delete while the module is out of reach", lww, func(_ *fixture, p *Policy) { p.Module = [32]byte{1} }, blindWrites(apples, ""), Single, "", false},
+		{"result changes when merged with its inputs", countingModule(), nil, blindWrites("a", "b", "c"), Single, "", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFixtureOf(t, c.module, resolver.DefaultLimits())
 			p := f.policy(config.PolicyResolver)
-			if c.why != nil {
-				c.why(f, &p)
+			if c.setup != nil {
+				c.setup(f, &p)
 			}
 			if res := f.Merge(t.Context(), PathRead, p, []byte("k"), c.object); res.Kind != c.kind {
 				t.Fatalf("a read gives %+v", res)
@@ -295,7 +295,7 @@ func TestCollapsePreservesReadResults(t *testing.T) {
 				t.Fatalf("collapsed: %v, %+v", ok, got)
 			}
 			if ok && (len(got.Versions) != 1 || string(got.Versions[0].Bytes) != c.want || got.Versions[0].Deleted != (c.kind == Deleted)) {
-				t.Fatalf("%+v", got)
+				t.Fatalf("unexpected result: %+v", got)
 			}
 		})
 	}
@@ -314,11 +314,11 @@ func TestTry(t *testing.T) {
 	p := f.policy(config.PolicyResolver)
 	res, err := f.Try(t.Context(), p, []byte("k"), causal.Ancestor{}, []causal.Value{{Bytes: []byte(apples)}, {Bytes: []byte(pears)}})
 	if err != nil || string(res.Value.Bytes) != both || res.Merged == "" {
-		t.Fatalf("%+v, %v", res, err)
+		t.Fatalf("unexpected result: %+v, %v", res, err)
 	}
 	p.Module = [32]byte{9}
 	if _, err := f.Try(t.Context(), p, nil, causal.Ancestor{}, nil); err == nil {
-		t.Fatal("a module that nobody has was tried")
+		t.Fatal("Try succeeded with a missing module")
 	}
 }
 
@@ -338,7 +338,7 @@ func TestModuleFetchIsRetried(t *testing.T) {
 func TestFailuresAreCountedByPath(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
-	f.Merge(t.Context(), PathRead, p, []byte("k"), written(apples, "no cart"))
+	f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples, "no cart"))
 	for range 2 {
 		if _, err := f.Try(t.Context(), p, []byte("k"), causal.Ancestor{}, []causal.Value{{Bytes: []byte("no")}, {Bytes: []byte("cart")}}); err != nil {
 			t.Fatal(err)
@@ -346,12 +346,12 @@ func TestFailuresAreCountedByPath(t *testing.T) {
 	}
 	got := f.Totals()
 	if got.PathFailures["read"] != 1 || got.PathFailures["try"] != 2 || got.Failures != 3 || len(got.PathFailures) != len(got.Paths) {
-		t.Errorf("%+v", got)
+		t.Errorf("unexpected result: %+v", got)
 	}
 }
 
 func TestCanonicalOrder(t *testing.T) {
-	o := written("a", "b", "c")
+	o := blindWrites("a", "b", "c")
 	want := fmt.Sprint(Ordered(o.Versions))
 	vs := slices.Clone(o.Versions)
 	slices.Reverse(vs)
@@ -359,6 +359,6 @@ func TestCanonicalOrder(t *testing.T) {
 		t.Fatalf("%s, want %s", got, want)
 	}
 	if values, _ := Ordered(o.Versions); !bytes.Equal(values[0].Bytes, []byte("a")) {
-		t.Fatal("not by smallest dot")
+		t.Fatal("siblings are not ordered by their smallest dot")
 	}
 }

@@ -73,16 +73,16 @@ func TestRetry(t *testing.T) {
 	}
 	want("after retry", resolver.CodeUnavailable)
 	if verdict, ok, _ := known.Get(sha); ok {
-		t.Errorf("remembered %q", verdict)
+		t.Errorf("got stored verdict %q, want none", verdict)
 	}
-	known.mu.verdict = "too slow" // seen only if it is loaded once more
+	known.mu.verdict = "too slow" // takes effect only when the module is reloaded
 	want("at once", resolver.CodeUnavailable)
 	now = now.Add(refetchAfter + time.Millisecond)
 	want("somewhat later", resolver.CodeCompile)
 }
 
-// slowStart is a module whose configuration never ends.
-func slowStart() []byte {
+// slowStartModule returns a module whose configure function never returns.
+func slowStartModule() []byte {
 	section := func(id byte, content []byte) []byte { return slices.Concat([]byte{id, byte(len(content))}, content) }
 	export := func(name string, kind, index byte) []byte {
 		return slices.Concat([]byte{byte(len(name))}, []byte(name), []byte{kind, index})
@@ -97,17 +97,17 @@ func slowStart() []byte {
 }
 
 // A module whose initialization timed out is retried later, unlike one that fails to compile.
-func TestSlowStartIsTriedAgain(t *testing.T) {
-	f := newFixtureOf(t, trap(), resolver.Limits{
+func TestSlowStartIsRetried(t *testing.T) {
+	f := newFixtureOf(t, trappingModule(), resolver.Limits{
 		MemoryBytes: 1 << 20, ModuleBytes: 1 << 20, OutputBytes: 1 << 20, Timeout: 10 * time.Millisecond, CallDepth: 100, Fuel: 1 << 40,
 	})
-	f.add(slowStart())
+	f.add(slowStartModule())
 	f.add([]byte("config"))
-	id := f.add(resolver.Manifest(slowStart(), []byte("config")))
+	id := f.add(resolver.Manifest(slowStartModule(), []byte("config")))
 	load := func() *loaded {
 		t.Helper()
 		if _, err := f.Load(t.Context(), id); resolver.CodeOf(err) != resolver.CodeTimeout {
-			t.Fatalf("%v", err)
+			t.Fatalf("unexpected error: %v", err)
 		}
 		f.modules.mu.Lock()
 		defer f.modules.mu.Unlock()
@@ -116,10 +116,10 @@ func TestSlowStartIsTriedAgain(t *testing.T) {
 	first := load()
 	f.now = f.now.Add(restartAfter)
 	if load() != first {
-		t.Error("tried again at once")
+		t.Error("the load was retried before restartAfter had passed")
 	}
 	f.now = f.now.Add(time.Millisecond)
 	if load() == first {
-		t.Error("not tried again")
+		t.Error("the load was not retried")
 	}
 }

@@ -15,23 +15,23 @@ import (
 	"dynamo/resolver"
 )
 
-// memoryKeeper is a Keeper that outlives its mergers.
-type memoryKeeper struct {
+// memQuarantineStore keeps quarantines in memory across simulated restarts.
+type memQuarantineStore struct {
 	kept map[string][]byte
 	err  error
 }
 
-func (k *memoryKeeper) LoadQuarantine(keyspace string) ([]byte, bool, error) {
+func (k *memQuarantineStore) LoadQuarantine(keyspace string) ([]byte, bool, error) {
 	b, ok := k.kept[keyspace]
 	return b, ok, k.err
 }
 
-func (k *memoryKeeper) SaveQuarantine(keyspace string, b []byte) error {
+func (k *memQuarantineStore) SaveQuarantine(keyspace string, b []byte) error {
 	k.kept[keyspace] = b
 	return k.err
 }
 
-func newTestBreakers(k *memoryKeeper) *breakers {
+func newTestBreakers(k *memQuarantineStore) *breakers {
 	return newBreakers(Options{Keeper: k, Now: func() time.Time { return time.UnixMilli(1_700_000_000_000) }, Logger: slog.New(slog.DiscardHandler)})
 }
 
@@ -66,10 +66,10 @@ func TestQuarantineRules(t *testing.T) {
 		{"the machine is overloaded", []run{{n: 300, code: "timeout"}}, false},
 		{"4 CPU-bound timeouts", []run{{n: 4, code: "timeout", cpuBound: true}}, false},
 		{"5 CPU-bound timeouts", []run{{n: 5, code: "timeout", cpuBound: true}}, true},
-		{"one key burns all its time", []run{{n: 50, code: "timeout", cpuBound: true, same: true}}, false},
+		{"CPU-bound timeouts of one key", []run{{n: 50, code: "timeout", cpuBound: true, same: true}}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w, key := newTestBreakers(&memoryKeeper{kept: map[string][]byte{}}), 0
+			w, key := newTestBreakers(&memQuarantineStore{kept: map[string][]byte{}}), 0
 			for _, r := range c.runs {
 				for range r.n {
 					if !r.same {
@@ -79,7 +79,7 @@ func TestQuarantineRules(t *testing.T) {
 				}
 			}
 			if got := w.quarantine(p) != nil; got != c.want {
-				t.Fatalf("quarantined: %v", got)
+				t.Fatalf("quarantined: got %v, want %v", got, c.want)
 			}
 		})
 	}
@@ -92,26 +92,26 @@ func trip(w *breakers, p Policy) {
 }
 
 func TestQuarantineLastsUntilReleased(t *testing.T) {
-	k := &memoryKeeper{kept: map[string][]byte{}}
+	k := &memQuarantineStore{kept: map[string][]byte{}}
 	p := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 3}
 	w := newTestBreakers(k)
 	trip(w, p)
 	q := w.quarantine(p)
 	if q == nil || q.Code != "trap" || q.Epoch != 3 || !strings.Contains(q.Reason, "20 merges in a row") {
-		t.Fatalf("%+v", q)
+		t.Fatalf("unexpected result: %+v", q)
 	}
 	w = newTestBreakers(k) // a restart
 	if again := w.quarantine(p); again == nil || *again != *q {
 		t.Fatalf("after a restart %+v, before %+v", again, q)
 	}
 	if was, err := w.release(p); !was || err != nil || w.quarantine(p) != nil {
-		t.Fatalf("%v, %v", was, err)
+		t.Fatalf("unexpected result: %v, %v", was, err)
 	}
 	if was, err := w.release(p); was || err != nil {
-		t.Fatalf("released twice: %v, %v", was, err)
+		t.Fatalf("released twice: got %v, %v; want false, nil", was, err)
 	}
 	if w = newTestBreakers(k); w.quarantine(p) != nil {
-		t.Fatal("back after a restart")
+		t.Fatal("the quarantine returned after a restart")
 	}
 	trip(w, p)
 	if was, err := w.release(p); !was || err != nil {
@@ -122,53 +122,53 @@ func TestQuarantineLastsUntilReleased(t *testing.T) {
 // A node that was down during a release applies it later, even after restarts. A release from
 // before the quarantine does not end it.
 func TestLaterReleaseEndsQuarantine(t *testing.T) {
-	k := &memoryKeeper{kept: map[string][]byte{}}
+	k := &memQuarantineStore{kept: map[string][]byte{}}
 	p := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 3, Releases: 2}
 	w := newTestBreakers(k)
 	trip(w, p)
 	w = newTestBreakers(k)
 	if q := w.quarantine(p); q == nil || q.Releases != 2 {
-		t.Fatalf("%+v", q)
+		t.Fatalf("unexpected result: %+v", q)
 	}
 	stale := p
 	stale.Releases = 1
 	if w.quarantine(stale) == nil {
-		t.Fatal("an earlier release ends it")
+		t.Fatal("an earlier release ended the quarantine")
 	}
 	p.Releases = 3
 	if w.quarantine(p) != nil {
-		t.Fatal("a later release does not end it")
+		t.Fatal("a later release did not end the quarantine")
 	}
 	if w = newTestBreakers(k); w.quarantine(p) != nil || w.quarantine(stale) != nil {
-		t.Fatal("back after a restart")
+		t.Fatal("the quarantine returned after a restart")
 	}
 	trip(w, p)
 	if w.quarantine(p) == nil {
 		t.Fatal("a released version cannot be quarantined again")
 	}
 	if err := w.condemn(p, "resolver_unlawful", "again"); err != nil || w.quarantine(p).Releases != 3 {
-		t.Fatalf("%v, %+v", err, w.quarantine(p))
+		t.Fatalf("unexpected result: %v, %+v", err, w.quarantine(p))
 	}
 }
 
 func TestQuarantineIsPerVersion(t *testing.T) {
-	k := &memoryKeeper{kept: map[string][]byte{}}
+	k := &memQuarantineStore{kept: map[string][]byte{}}
 	w := newTestBreakers(k)
 	old := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 3}
 	trip(w, old)
 	next := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 4}
 	if w.quarantine(Policy{Keyspace: "other", Module: [32]byte{1}, Epoch: 3}) != nil {
-		t.Error("another keyspace")
+		t.Error("the quarantine applies to another keyspace")
 	}
 	if w.quarantine(next) != nil {
-		t.Error("the same module, activated anew")
+		t.Error("the quarantine applies to a new activation of the module")
 	}
 	trip(w, old) // requests that began before the activation
 	if w.quarantine(next) != nil {
 		t.Error("late failures of the old version count against the new one")
 	}
 	if w = newTestBreakers(k); w.quarantine(next) != nil {
-		t.Error("the old version's quarantine is the new one's after a restart")
+		t.Error("the new version inherited the quarantine after a restart")
 	}
 }
 
@@ -180,19 +180,19 @@ func TestStoredQuarantine(t *testing.T) {
 	}
 	const want = "\x01" + `{"sha256":"cc00000000000000000000000000000000000000000000000000000000000000","epoch":3,"since_ms":1700000000123,"reason":"why","code":"trap"}`
 	if string(b) != want {
-		t.Fatalf("%s", b)
+		t.Fatalf("unexpected result: %s", b)
 	}
 	if got, err := decodeQuarantine(b); err != nil || got != q {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("got %+v, %v; want %+v, nil", got, err, q)
 	}
 	for _, bad := range []string{"", "\x02{}", "\x01", "\x01{}", "\x01[]", "\x01" + `{"sha256":"cc"}`} {
 		if _, err := decodeQuarantine([]byte(bad)); !errors.Is(err, errStoredQuarantine) {
-			t.Errorf("%q: %v", bad, err)
+			t.Errorf("%q: got %v, want errStoredQuarantine", bad, err)
 		}
 	}
-	k := &memoryKeeper{kept: map[string][]byte{"carts": []byte("junk")}}
+	k := &memQuarantineStore{kept: map[string][]byte{"carts": []byte("junk")}}
 	if newTestBreakers(k).quarantine(Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 1}) != nil {
-		t.Error("junk on the disk is a quarantine")
+		t.Error("a malformed record caused a quarantine")
 	}
 }
 
@@ -218,32 +218,32 @@ func FuzzStoredQuarantine(f *testing.F) {
 func TestQuarantinedVersionIsNotCalled(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
-	o := written(apples, pears)
+	o := blindWrites(apples, pears)
 	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), o); res.Kind != Single {
-		t.Fatalf("%+v", res)
+		t.Fatalf("unexpected result: %+v", res)
 	}
 	trip(f.breakers, p)
 	calls := f.Module(f.sha).Calls
 	for _, key := range []string{"k", "l"} {
 		res := f.Merge(t.Context(), PathRead, p, []byte(key), o)
 		if res.Kind != Conflict || res.Code != CodeQuarantined || len(res.Siblings) != 2 || !strings.Contains(res.Detail, "in a row") {
-			t.Fatalf("%+v", res)
+			t.Fatalf("unexpected result: %+v", res)
 		}
 	}
 	if _, ok := f.Collapse(t.Context(), p, []byte("k"), o); ok {
 		t.Error("a quarantined version collapsed an object")
 	}
-	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), written(apples)); res.Kind != Single || res.Code != "" {
+	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples)); res.Kind != Single || res.Code != "" {
 		t.Errorf("one value: %+v", res)
 	}
 	if got := f.Module(f.sha).Calls; got != calls {
 		t.Fatalf("%d calls in quarantine", got-calls)
 	}
 	if q := f.Quarantines(); len(q) != 1 || q["carts"].SHA256 != f.sha {
-		t.Errorf("%+v", q)
+		t.Errorf("unexpected result: %+v", q)
 	}
 	if was, err := f.Release(p); !was || err != nil {
-		t.Fatalf("%v, %v", was, err)
+		t.Fatalf("got %v, %v; want true, nil", was, err)
 	}
 	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), o); res.Kind != Single || f.Quarantined(p) != nil {
 		t.Fatalf("after the release: %+v", res)
@@ -252,19 +252,19 @@ func TestQuarantinedVersionIsNotCalled(t *testing.T) {
 
 // This is an end-to-end test with a module that traps.
 func TestTrapsLeadToQuarantine(t *testing.T) {
-	f := newFixtureOf(t, trap(), resolver.DefaultLimits())
+	f := newFixtureOf(t, trappingModule(), resolver.DefaultLimits())
 	p := f.policy(config.PolicyResolver)
 	for i := range failuresInRow + 5 {
 		want := string(resolver.CodeTrap)
 		if i >= failuresInRow {
 			want = CodeQuarantined
 		}
-		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, written(apples, pears)); res.Code != want || len(res.Siblings) != 2 {
+		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != want || len(res.Siblings) != 2 {
 			t.Fatalf("conflict %d: %+v", i, res)
 		}
 	}
 	if got := f.Module(f.sha); got.Calls != failuresInRow || got.Failures != failuresInRow {
-		t.Fatalf("%+v", got)
+		t.Fatalf("unexpected result: %+v", got)
 	}
 }
 
@@ -272,15 +272,15 @@ func TestTrapsLeadToQuarantine(t *testing.T) {
 func TestDiagnosticMergesDoNotQuarantine(t *testing.T) {
 	for path, want := range map[Path]bool{PathRead: true, PathCollapse: true, PathExplain: false, PathConflicts: false} {
 		t.Run(path.String(), func(t *testing.T) {
-			f := newFixtureOf(t, trap(), resolver.DefaultLimits())
+			f := newFixtureOf(t, trappingModule(), resolver.DefaultLimits())
 			p := f.policy(config.PolicyResolver)
 			for i := range failuresInRow {
-				if res := f.Merge(t.Context(), path, p, []byte{byte(i)}, written(apples, pears)); res.Code != string(resolver.CodeTrap) {
+				if res := f.Merge(t.Context(), path, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(resolver.CodeTrap) {
 					t.Fatalf("conflict %d: %+v", i, res)
 				}
 			}
 			if got := f.Quarantined(p) != nil; got != want {
-				t.Fatalf("quarantined: %v", got)
+				t.Fatalf("quarantined: got %v, want %v", got, want)
 			}
 		})
 	}
@@ -288,7 +288,7 @@ func TestDiagnosticMergesDoNotQuarantine(t *testing.T) {
 
 // Five large documents exhaust the fuel. The resolver is not quarantined, because it still merges
 // its known-good conflicts or its samples.
-func TestKeysThatFailDoNotStopTheOthers(t *testing.T) {
+func TestFailingKeysDoNotQuarantineWorkingResolver(t *testing.T) {
 	cart, err := os.ReadFile("../../plugins/wasm/cart.wasm")
 	if err != nil {
 		t.Fatal(err)
@@ -299,7 +299,7 @@ func TestKeysThatFailDoNotStopTheOthers(t *testing.T) {
 			items[i] = fmt.Sprintf(`"%c%d":1`, n, i)
 		}
 		cart := `{"items":{` + strings.Join(items, ",") + `}}`
-		return written(cart, pears)
+		return blindWrites(cart, pears)
 	}
 	for _, before := range []int{0, 3} {
 		t.Run(fmt.Sprint(before, " merged before"), func(t *testing.T) {
@@ -308,14 +308,14 @@ func TestKeysThatFailDoNotStopTheOthers(t *testing.T) {
 			f := newFixtureOf(t, cart, limits)
 			p := f.policy(config.PolicyResolver)
 			for i := range before {
-				f.Merge(t.Context(), PathRead, p, []byte{'s', byte(i)}, written(apples, pears))
+				f.Merge(t.Context(), PathRead, p, []byte{'s', byte(i)}, blindWrites(apples, pears))
 			}
 			for i := range byte(3 * costlyInRow) {
 				if res := f.Merge(t.Context(), PathRead, p, []byte{i}, large('a'+i)); res.Code != string(resolver.CodeFuel) {
 					t.Fatalf("large cart %d: %+v", i, res)
 				}
 			}
-			if res := f.Merge(t.Context(), PathRead, p, []byte("small"), written(apples, pears)); string(res.Value.Bytes) != both {
+			if res := f.Merge(t.Context(), PathRead, p, []byte("small"), blindWrites(apples, pears)); string(res.Value.Bytes) != both {
 				t.Fatalf("small cart: %+v", res)
 			}
 		})
@@ -327,12 +327,12 @@ func TestKeysThatFailDoNotStopTheOthers(t *testing.T) {
 func TestFuelBackoff(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Fuel = 100_000
-	f := newFixtureOf(t, endless(), limits)
+	f := newFixtureOf(t, loopingModule(), limits)
 	p := f.policy(config.PolicyResolver)
 	read := func(o causal.Object) {
 		t.Helper()
 		if res := f.Merge(t.Context(), PathRead, p, []byte("hot"), o); res.Code != string(resolver.CodeFuel) || res.Kind != Conflict {
-			t.Fatalf("%+v", res)
+			t.Fatalf("unexpected result: %+v", res)
 		}
 	}
 	values := []string{"a", "b"}
@@ -343,19 +343,19 @@ func TestFuelBackoff(t *testing.T) {
 		f.now = f.now.Add(step.after)
 		for range 3 {
 			values = append(values, fmt.Sprint("v", len(values)))
-			read(written(values...))
+			read(blindWrites(values...))
 		}
 		if got := f.Module(f.sha).Calls; got != step.calls {
 			t.Fatalf("%v later: %d calls, want %d", step.after, got, step.calls)
 		}
 	}
-	if read(written("a", "c")); f.Module(f.sha).Calls != 4 {
+	if read(blindWrites("a", "c")); f.Module(f.sha).Calls != 4 {
 		t.Error("smaller siblings are not tried")
 	}
 }
 
 // Thread CPU time distinguishes a slow module from a slow machine.
-func TestTimeoutsCountByProcessorTime(t *testing.T) {
+func TestTimeoutsCountByCPUTime(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		cpu  time.Duration // of each merge
@@ -363,7 +363,7 @@ func TestTimeoutsCountByProcessorTime(t *testing.T) {
 		want bool
 	}{{"busy", time.Second, true, true}, {"starved", 100 * time.Millisecond, true, false}, {"unknown", time.Second, false, false}} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newFixtureOf(t, endless(), resolver.Limits{
+			f := newFixtureOf(t, loopingModule(), resolver.Limits{
 				MemoryBytes: 1 << 20, ModuleBytes: 1 << 20, OutputBytes: 1 << 20, Timeout: 10 * time.Millisecond, CallDepth: 100, Fuel: 1 << 40,
 			})
 			var used time.Duration
@@ -377,19 +377,19 @@ func TestTimeoutsCountByProcessorTime(t *testing.T) {
 				if f.Quarantined(p) != nil {
 					t.Fatalf("quarantined after %d", i)
 				}
-				if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, written(apples, pears)); res.Code != string(resolver.CodeTimeout) {
-					t.Fatalf("%+v", res)
+				if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(resolver.CodeTimeout) {
+					t.Fatalf("unexpected result: %+v", res)
 				}
 			}
 			if got := f.Quarantined(p) != nil; got != c.want {
-				t.Fatalf("quarantined: %v", got)
+				t.Fatalf("quarantined: got %v, want %v", got, c.want)
 			}
 		})
 	}
 }
 
 // A law violation on live values quarantines a version even if its merges succeed.
-func TestCondemnedVersionIsNotCalled(t *testing.T) {
+func TestUnlawfulVersionIsQuarantined(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
 	for range 2 { // the second time changes nothing
@@ -397,13 +397,13 @@ func TestCondemnedVersionIsNotCalled(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), written(apples, pears)); res.Code != CodeQuarantined || !strings.Contains(res.Detail, "broke a law") {
-		t.Fatalf("%+v", res)
+	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples, pears)); res.Code != CodeQuarantined || !strings.Contains(res.Detail, "broke a law") {
+		t.Fatalf("unexpected result: %+v", res)
 	}
 	if was, err := f.Release(p); !was || err != nil {
-		t.Fatalf("%v, %v", was, err)
+		t.Fatalf("got %v, %v; want true, nil", was, err)
 	}
-	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), written(apples, pears)); res.Kind != Single {
+	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples, pears)); res.Kind != Single {
 		t.Fatalf("after the release: %+v", res)
 	}
 }
