@@ -21,42 +21,42 @@ func TestBatchWriteQuorum(t *testing.T) {
 	const ms, keys = time.Millisecond, 40
 	failed := fmt.Errorf("%w: input/output error", store.ErrFailed)
 	for name, c := range map[string]struct {
-		w            int
-		own          error
-		answers      map[string]fakeReply
-		odd, alive   string
-		buffered     bool
-		from, within time.Duration
-		fails        bool
-		// sent is how many objects n3 and the fallback n4 were sent.
-		sent, stood int
+		w                int
+		localErr         error
+		answers          map[string]fakeReply
+		rejectKey, alive string
+		buffered         bool
+		earliest, latest time.Duration
+		fails            bool
+		// The expected numbers of objects sent to n3 and to the fallback n4.
+		sent, sentToFallback int
 	}{
-		"all well": {w: 2, answers: map[string]fakeReply{"n2": {after: 9 * ms}, "n3": {after: 20 * ms}}, from: 9 * ms, within: 9 * ms, sent: keys},
-		"one cannot take one key, which alone is sent elsewhere": {
-			w: 3, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}}, odd: "7",
-			from: 3 * ms, within: 99 * ms, sent: 40 + 40 + 20 + 10 + 5 + 3, stood: 1,
+		"all healthy": {w: 2, answers: map[string]fakeReply{"n2": {after: 9 * ms}, "n3": {after: 20 * ms}}, earliest: 9 * ms, latest: 9 * ms, sent: keys},
+		"only the rejected key goes to the fallback": {
+			w: 3, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}}, rejectKey: "7",
+			earliest: 3 * ms, latest: 99 * ms, sent: 40 + 40 + 20 + 10 + 5 + 3, sentToFallback: 1,
 		},
-		"one takes nothing": {
+		"one replica rejects all keys": {
 			w: 3, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: ms, err: &problem.Error{Code: "disk_full"}}, "n4": {after: ms}},
-			from: 5 * ms, within: 9 * ms, sent: keys, stood: keys,
+			earliest: 5 * ms, latest: 9 * ms, sent: keys, sentToFallback: keys,
 		},
-		"one is silent": {w: 2, answers: map[string]fakeReply{"n2": {after: ms}, "n4": {after: ms}}, from: 5 * ms, within: 5 * ms, sent: keys, stood: keys},
-		"one is silent, and three are wanted": {
-			w: 3, answers: map[string]fakeReply{"n2": {after: ms}, "n4": {after: ms}}, from: time.Second, within: 2 * time.Second, sent: keys, stood: keys,
+		"one replica is unresponsive": {w: 2, answers: map[string]fakeReply{"n2": {after: ms}, "n4": {after: ms}}, earliest: 5 * ms, latest: 5 * ms, sent: keys, sentToFallback: keys},
+		"one replica is unresponsive, W=3": {
+			w: 3, answers: map[string]fakeReply{"n2": {after: ms}, "n4": {after: ms}}, earliest: time.Second, latest: 2 * time.Second, sent: keys, sentToFallback: keys,
 		},
-		"in memory": {w: 3, buffered: true, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: ms}}, from: 5 * ms, within: 5 * ms, sent: keys},
-		"in memory, with one of a release that knows nothing of it": {
-			w: 3, buffered: true, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: ms}}, odd: "release", from: 5 * ms, within: 5 * ms, sent: 2 * keys,
+		"buffered": {w: 3, buffered: true, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: ms}}, earliest: 5 * ms, latest: 5 * ms, sent: keys},
+		"buffered, with an older replica": {
+			w: 3, buffered: true, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: ms}}, rejectKey: "release", earliest: 5 * ms, latest: 5 * ms, sent: 2 * keys,
 		},
-		"one is slow, and not asked again": {
-			w: 3, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 3 * time.Second}}, alive: "n3", from: 3 * time.Second, within: 3 * time.Second, sent: keys,
+		"a slow replica is not retried": {
+			w: 3, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 3 * time.Second}}, alive: "n3", earliest: 3 * time.Second, latest: 3 * time.Second, sent: keys,
 		},
-		"two are silent": {w: 3, answers: map[string]fakeReply{"n2": {after: ms}}, from: 4 * time.Second, within: 4 * time.Second, fails: true, sent: keys, stood: keys},
-		"the local sync fails, and the fallback is silent": {w: 3, own: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: ms}}, from: 4 * time.Second, within: 4 * time.Second, fails: true, sent: keys, stood: keys},
+		"two nodes are unresponsive":                             {w: 3, answers: map[string]fakeReply{"n2": {after: ms}}, earliest: 4 * time.Second, latest: 4 * time.Second, fails: true, sent: keys, sentToFallback: keys},
+		"the local sync fails, and the fallback is unresponsive": {w: 3, localErr: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: ms}}, earliest: 4 * time.Second, latest: 4 * time.Second, fails: true, sent: keys, sentToFallback: keys},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &fakeCluster{answers: c.answers, odd: c.odd, alive: c.alive}
+				s := &fakeCluster{answers: c.answers, rejectKey: c.rejectKey, alive: c.alive}
 				co := s.coordinator()
 				ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 				defer cancel()
@@ -70,7 +70,7 @@ func TestBatchWriteQuorum(t *testing.T) {
 					o, _ := causal.Object{}.Put(nil, causal.Actor{Seq: uint64(i) + 1}, causal.Value{Bytes: p.target.Key})
 					w := co.newWrite(ctx, &p, sender)
 					w.expectLocalSync("")
-					time.AfterFunc(5*ms, func() { w.onLocalSync(c.own) })
+					time.AfterFunc(5*ms, func() { w.onLocalSync(c.localErr) })
 					w.start(0, wire.Apply{Target: p.target, Object: causal.AppendObject(nil, o), Buffered: c.buffered})
 					writes = append(writes, w)
 				}
@@ -80,8 +80,8 @@ func TestBatchWriteQuorum(t *testing.T) {
 				for _, w := range writes {
 					errs = append(errs, w.wait())
 				}
-				if took := time.Since(began); took < c.from || took > c.within {
-					t.Errorf("answered after %v, want %v to %v", took, c.from, c.within)
+				if took := time.Since(began); took < c.earliest || took > c.latest {
+					t.Errorf("answered after %v, want %v to %v", took, c.earliest, c.latest)
 				}
 				if slices.ContainsFunc(errs, func(err error) bool { return (err != nil) != c.fails }) {
 					t.Errorf("errors %v, want some: %t", errs, c.fails)
@@ -96,11 +96,11 @@ func TestBatchWriteQuorum(t *testing.T) {
 				s.wg.Wait()
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				if c.buffered != (s.kept["n2"] > 0) || s.kept["n2"] > 1 || s.kept["n3"] != s.kept["n2"] {
-					t.Errorf("%v messages asked for memory only", s.kept)
+				if c.buffered != (s.bufferedPuts["n2"] > 0) || s.bufferedPuts["n2"] > 1 || s.bufferedPuts["n3"] != s.bufferedPuts["n2"] {
+					t.Errorf("unexpected counts of buffered messages: %v", s.bufferedPuts)
 				}
-				if len(s.applied["n2"]) < keys || len(s.applied["n3"]) != c.sent || len(s.applied["n4"]) != c.stood {
-					t.Errorf("%d, %d and %d objects were sent, want %d and %d to n3 and n4", len(s.applied["n2"]), len(s.applied["n3"]), len(s.applied["n4"]), c.sent, c.stood)
+				if len(s.applied["n2"]) < keys || len(s.applied["n3"]) != c.sent || len(s.applied["n4"]) != c.sentToFallback {
+					t.Errorf("%d, %d and %d objects were sent, want %d and %d to n3 and n4", len(s.applied["n2"]), len(s.applied["n3"]), len(s.applied["n4"]), c.sent, c.sentToFallback)
 				}
 			})
 		})

@@ -7,53 +7,53 @@ import (
 	"dynamo/node/problem"
 )
 
-// A forwarded write is minted by one node, whoever asks in whatever order.
-func TestClaimIsGivenOnce(t *testing.T) {
+// Only one node may apply a forwarded write, regardless of the order of claims.
+func TestClaimIsGrantedOnce(t *testing.T) {
 	var c claims
 	c.init(time.Unix(1, 0))
 	id := c.begin()
 	if c.holder(id) != "" || !c.take(id, "n1") || c.take(id, "n2") || c.take(id, "n1") || c.holder(id) != "n1" {
-		t.Fatal("the claim was not given to the first, once")
+		t.Fatal("the claim must be granted once, to the first node")
 	}
 	c.release(id, "n2")
 	if c.take(id, "n2") {
-		t.Fatal("somebody else released the claim")
+		t.Fatal("a node that does not hold the claim released it")
 	}
-	c.release(id, "n1") // it had no room
+	c.release(id, "n1") // as if its disk were full
 	if c.bar(id, "n3") || c.take(id, "n3") {
-		t.Fatal("a node that can no longer be heard took the claim")
+		t.Fatal("an excluded node took the claim")
 	}
 	if !c.take(id, "n2") || !c.bar(id, "n2") {
-		t.Fatal("a node that was lost after its claim may have stored something")
+		t.Fatal("excluding the claim holder must report that it may have stored the write")
 	}
 	c.end(id)
 	if c.take(id, "n4") {
-		t.Fatal("a claim was given after the client was answered")
+		t.Fatal("a claim was granted after the request ended")
 	}
 	if next := c.begin(); next == id || !c.take(next, "n4") {
 		t.Fatal("the next claim is not free")
 	}
 }
 
-// Nodes that are given up do not mint when they find their way back, be the claim free again; unless they were first.
-func TestClaimsAreGivenUp(t *testing.T) {
+// An abandoned node cannot take the claim later, even if it is free. A node that already holds the
+// claim cannot be abandoned.
+func TestAbandonedNodesCannotClaim(t *testing.T) {
 	var c claims
 	c.init(time.Unix(1, 0))
 	id := c.begin()
 	if !c.giveUp(id, []string{"n1", "n2"}) || !c.take(id, "n3") {
-		t.Fatal("no other node may mint")
+		t.Fatal("another node could not take the claim")
 	}
 	c.release(id, "n3")
 	if c.take(id, "n1") || c.take(id, "n2") {
-		t.Fatal("a node that was given up took the claim")
+		t.Fatal("an abandoned node took the claim")
 	}
 	if late := c.begin(); !c.take(late, "n1") || c.giveUp(late, []string{"n1", "n2"}) {
-		t.Fatal("a node that may have minted was given up")
+		t.Fatal("the claim holder was abandoned")
 	}
 }
 
-// What an earlier life of the process forwarded is no claim of this one.
-func TestClaimsOfAnEarlierLife(t *testing.T) {
+func TestClaimsDoNotSurviveRestart(t *testing.T) {
 	var before, after claims
 	before.init(time.Unix(1, 0))
 	after.init(time.Unix(2, 0))
@@ -62,7 +62,7 @@ func TestClaimsOfAnEarlierLife(t *testing.T) {
 		after.begin()
 	}
 	if after.take(old, "n1") {
-		t.Fatal("a claim of an earlier life was given")
+		t.Fatal("a claim from before the restart was granted")
 	}
 }
 
@@ -78,12 +78,12 @@ func TestOnlyClaimHolderDecidesResult(t *testing.T) {
 		t.Fatal("the claim is not free")
 	}
 	if err := f.handleError("n2", failed); err != nil {
-		t.Fatalf("n2 answers for n1: %v", err)
+		t.Fatalf("error from n2 while n1 holds the claim: got %v, want it ignored", err)
 	}
 	if c.claims.release(id, "n1"); c.claims.take(id, "n2") {
-		t.Fatal("a node that has answered may still mint")
+		t.Fatal("a node took the claim after it had responded")
 	}
 	if err := f.handleError("n3", failed); err == nil {
-		t.Fatal("nobody holds the claim, and an answer is passed over")
+		t.Fatal("an error was ignored although no node holds the claim")
 	}
 }

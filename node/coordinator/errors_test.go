@@ -42,9 +42,9 @@ func TestFailedDisk(t *testing.T) {
 	err := AsError(fmt.Errorf("%w: sync of the write-ahead log: input/output error", store.ErrFailed))
 	e, ok := errors.AsType[*problem.Error](err)
 	if !ok || e.Code != problem.NotReady || !e.Retryable || !e.MaybeStored || !errors.Is(err, store.ErrFailed) {
-		t.Errorf("%+v", e)
+		t.Errorf("unexpected result: %+v", e)
 	}
 	if refusalCode(err) != "" {
-		t.Error("another node is asked in its place as if nothing had been done")
+		t.Error("a failed sync counts as a refusal, so the write would be retried elsewhere")
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"dynamo/node/schema"
 )
 
-// TestQuorumsFollowN: R and W that had their defaults are those of the new N, others stay or have to be set as well.
+// When N changes, a default R or W follows it. An explicit one is kept, and must be changed too if
+// it exceeds the new N.
 func TestQuorumsFollowN(t *testing.T) {
 	file := &config.Cluster{Name: "demo", Partitions: 16, Replication: config.Replication{N: 1, R: 1, W: 1}, Limits: config.DefaultLimits()}
 	for i := range 5 {
@@ -51,7 +52,7 @@ func TestQuorumsFollowN(t *testing.T) {
 		if e, ok := errors.AsType[*problem.Error](err); ok {
 			got = fmt.Sprint(e.Code, ": ", e.Detail)
 		} else if err != nil || !info.Moving {
-			t.Errorf("%+v, %v", info, err)
+			t.Errorf("unexpected result: %+v, %v", info, err)
 		}
 		if !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s, want %s", got, c.want)

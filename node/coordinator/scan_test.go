@@ -11,13 +11,13 @@ import (
 	"dynamo/node/wire"
 )
 
-func TestJudge(t *testing.T) {
+func TestClassifyScannedKey(t *testing.T) {
 	const a, b = 1, 2
 	before, after := []string{"n1", "n2", "n3"}, []string{"n2", "n3", "n4"}
 	one, any, two := []ownerSet{{before, 2, 2}}, []ownerSet{{before, 1, 2}}, []ownerSet{{before, 2, 2}, {after, 2, 2}}
 	for name, c := range map[string]struct {
 		sets []ownerSet
-		// has is what each member that has answered holds: 0 is nothing.
+		// has maps each responding member to the hash of its object, or 0 for none.
 		has                  map[string]byte
 		siblings, recovering string
 		want                 keyStatus
@@ -57,13 +57,13 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// earlier is a member of a release that keeps no lists of keys.
-type earlier struct {
+// legacyMember runs a release without key lists.
+type legacyMember struct {
 	*fakeCluster
 	asked []int
 }
 
-func (e *earlier) Call(_ context.Context, _ string, m wire.Message) (wire.Message, error) {
+func (e *legacyMember) Call(_ context.Context, _ string, m wire.Message) (wire.Message, error) {
 	l, ok := m.(*wire.List)
 	if !ok {
 		return nil, &problem.Error{Code: problem.BadRequest, Detail: "no request that this node knows"}
@@ -85,11 +85,11 @@ func TestKeysOfEarlierReleases(t *testing.T) {
 	s := &fakeCluster{}
 	c := s.coordinator()
 	defer c.Close()
-	e := &earlier{fakeCluster: s}
+	e := &legacyMember{fakeCluster: s}
 	c.s.Transport = e
 	got := c.keysOf(t.Context(), "n2", &wire.Keys{Limit: 2})
 	want := []wire.ListedKey{{Key: []byte("alive")}, {Key: []byte("both"), Siblings: true}}
 	if got.err != nil || fmt.Sprint(got.keys) != fmt.Sprint(want) || string(got.end) != "deleted" || !slices.Equal(e.asked, []int{minLegacyListLimit}) {
-		t.Errorf("%+v after questions for %d keys, want %+v up to the deleted one", got, e.asked, want)
+		t.Errorf("got %+v with list limits %d, want %+v ending at the deleted key", got, e.asked, want)
 	}
 }

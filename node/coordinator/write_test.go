@@ -24,22 +24,23 @@ import (
 // fakeCluster simulates the peers and the local replica of the coordinator n1.
 type fakeCluster struct {
 	Local
-	// The local sync ends after ownAfter, with the error own.
-	ownAfter time.Duration
-	own      error
+	// The local sync returns localErr after localDelay.
+	localDelay time.Duration
+	localErr   error
 	// answers has the reply of each peer. Peers without an entry never reply.
 	answers map[string]fakeReply
-	// n3 rejects every message with the key odd. With "release", it rejects buffered ObjectsPut.
-	odd string
+	// n3 rejects messages that contain rejectKey. If it is "release", n3 rejects buffered
+	// ObjectsPut instead, like an older release.
+	rejectKey string
 	// alive is a node that stays reachable however slow its writes are.
 	alive string
 	mu    sync.Mutex
-	// applied has the values sent to each peer, and silent counts its strikes.
-	applied map[string][]string
-	silent  map[string]int
-	// kept counts the buffered ObjectsPut messages.
-	kept map[string]int
-	wg   sync.WaitGroup
+	// applied has the values sent to each peer, and timeouts counts its ErrSilent reports.
+	applied  map[string][]string
+	timeouts map[string]int
+	// bufferedPuts counts the buffered ObjectsPut messages.
+	bufferedPuts map[string]int
+	wg           sync.WaitGroup
 }
 
 type fakeReply struct {
@@ -51,7 +52,7 @@ func (s *fakeCluster) View() *cluster.View { return nil }
 func (s *fakeCluster) Reachable(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return id == s.alive || s.silent[id] < 2
+	return id == s.alive || s.timeouts[id] < 2
 }
 func (s *fakeCluster) Distance(string) time.Duration { return 0 }
 func (s *fakeCluster) Farness(string) int            { return 0 }
@@ -59,15 +60,15 @@ func (s *fakeCluster) Observe(id string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if errors.Is(err, cluster.ErrSilent) {
-		s.silent[id]++
+		s.timeouts[id]++
 	}
 }
 
 func (s *fakeCluster) Write(_ context.Context, w []replica.Write, done func(error)) []replica.Result {
-	if s.ownAfter == 0 {
-		done(s.own)
+	if s.localDelay == 0 {
+		done(s.localErr)
 	} else {
-		s.wg.Go(func() { time.Sleep(s.ownAfter); done(s.own) })
+		s.wg.Go(func() { time.Sleep(s.localDelay); done(s.localErr) })
 	}
 	o, _ := causal.Object{}.Put(nil, causal.Actor{Seq: 1}, w[0].Value)
 	return []replica.Result{{Written: replica.Written{Object: o}}}
@@ -82,15 +83,15 @@ func (s *fakeCluster) Call(ctx context.Context, node string, m wire.Message) (wi
 	case *wire.ObjectsPut:
 		if m.Buffered {
 			s.mu.Lock()
-			s.kept[node]++
+			s.bufferedPuts[node]++
 			s.mu.Unlock()
-			if node == "n3" && s.odd == "release" {
+			if node == "n3" && s.rejectKey == "release" {
 				how.err = &problem.Error{Code: problem.BadRequest}
 			}
 		}
 		for _, e := range m.Entries {
 			sent = append(sent, e.Object)
-			if node == "n3" && string(e.Key) == s.odd {
+			if node == "n3" && string(e.Key) == s.rejectKey {
 				how.err = &problem.Error{Code: "internal"}
 			}
 		}
@@ -120,7 +121,7 @@ func (s *fakeCluster) coordinator() *Coordinator { return s.coordinatorOver(s) }
 
 func (s *fakeCluster) coordinatorOver(t Transport) *Coordinator {
 	sender, _ := peer.SenderFor(t) // synctest waits for its goroutines
-	s.applied, s.silent, s.kept = map[string][]string{}, map[string]int{}, map[string]int{}
+	s.applied, s.timeouts, s.bufferedPuts = map[string][]string{}, map[string]int{}, map[string]int{}
 	return New(Settings{
 		Expiry: clock.New(time.Now),
 		Self:   "n1", Members: s, Transport: t, Sender: sender, Local: s, Flights: replica.NewInflightTracker(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
@@ -134,53 +135,53 @@ func TestWriteQuorum(t *testing.T) {
 	const ms = time.Millisecond
 	failed := fmt.Errorf("%w: input/output error", store.ErrFailed)
 	for name, c := range map[string]struct {
-		w        int
-		owners   int // 3 if it is 0
-		strict   bool
-		ownAfter time.Duration
-		own      error
-		answers  map[string]fakeReply
-		deadline time.Duration
-		// The write must return between from and within.
-		from, within time.Duration
-		fails        bool
+		w          int
+		owners     int // defaults to 3
+		strict     bool
+		localDelay time.Duration
+		localErr   error
+		answers    map[string]fakeReply
+		deadline   time.Duration
+		// The write must return between earliest and latest.
+		earliest, latest time.Duration
+		fails            bool
 	}{
-		"all well": {w: 2, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 9 * ms}}, from: 5 * ms, within: 5 * ms},
-		"the others are faster than the own disk": {
-			w: 2, ownAfter: time.Hour, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}}, from: 2 * ms, within: 2 * ms,
+		"all healthy": {w: 2, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 9 * ms}}, earliest: 5 * ms, latest: 5 * ms},
+		"the others are faster than the local disk": {
+			w: 2, localDelay: time.Hour, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}}, earliest: 2 * ms, latest: 2 * ms,
 		},
-		"the own sync fails at once": {
-			w: 2, own: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}}, from: 2 * ms, within: 4 * ms,
+		"the local sync fails at once": {
+			w: 2, localErr: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}}, earliest: 2 * ms, latest: 4 * ms,
 		},
-		"the own sync fails when others have acknowledged": {
-			w: 2, ownAfter: 50 * ms, own: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}}, from: 2 * ms, within: 2 * ms,
+		"the local sync fails when others have acknowledged": {
+			w: 2, localDelay: 50 * ms, localErr: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}}, earliest: 2 * ms, latest: 2 * ms,
 		},
-		"the own sync fails, and all three are wanted": {
-			w: 3, strict: true, ownAfter: 5 * ms, own: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}},
-			from: 5 * ms, within: 10 * ms, fails: true,
+		"the local sync fails, W=3": {
+			w: 3, strict: true, localDelay: 5 * ms, localErr: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}},
+			earliest: 5 * ms, latest: 10 * ms, fails: true,
 		},
-		"a fallback stands in for the own disk": {
-			w: 3, ownAfter: 5 * ms, own: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}}, from: 5 * ms, within: 10 * ms,
+		"a fallback replaces the local disk": {
+			w: 3, localDelay: 5 * ms, localErr: failed, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 2 * ms}, "n4": {after: ms}}, earliest: 5 * ms, latest: 10 * ms,
 		},
 		"one acknowledges twice": {
-			w: 3, strict: true, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: 260 * ms}}, deadline: 2 * time.Second, from: 2 * time.Second, within: 2 * time.Second, fails: true,
+			w: 3, strict: true, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: 260 * ms}}, deadline: 2 * time.Second, earliest: 2 * time.Second, latest: 2 * time.Second, fails: true,
 		},
-		"a fallback stands in for a silent one": {
-			w: 3, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n4": {after: ms}}, from: baseHedgeDelay, within: baseHedgeDelay * 3 / 2,
+		"a fallback replaces an unresponsive replica": {
+			w: 3, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n4": {after: ms}}, earliest: baseHedgeDelay, latest: baseHedgeDelay * 3 / 2,
 		},
 		"an answer long after the usual deadline": {
-			w: 3, strict: true, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 9 * time.Second}}, deadline: 20 * time.Second,
-			from: 9 * time.Second, within: 9 * time.Second,
+			w: 3, strict: true, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 9 * time.Second}}, deadline: 20 * time.Second,
+			earliest: 9 * time.Second, latest: 9 * time.Second,
 		},
 		"an answer after the deadline": {
-			w: 2, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: 150 * ms}}, deadline: 100 * ms, from: 100 * ms, within: 100 * ms, fails: true,
+			w: 2, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: 150 * ms}}, deadline: 100 * ms, earliest: 100 * ms, latest: 100 * ms, fails: true,
 		},
-		"fewer nodes are left than are wanted": {w: 3, owners: 2, ownAfter: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}}, from: ms, within: 5 * ms, fails: true},
-		"no answer by the deadline":            {w: 2, ownAfter: 5 * ms, deadline: 600 * ms, from: 600 * ms, within: 600 * ms, fails: true},
+		"fewer nodes than W":        {w: 3, owners: 2, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}}, earliest: ms, latest: 5 * ms, fails: true},
+		"no answer by the deadline": {w: 2, localDelay: 5 * ms, deadline: 600 * ms, earliest: 600 * ms, latest: 600 * ms, fails: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &fakeCluster{ownAfter: c.ownAfter, own: c.own, answers: c.answers}
+				s := &fakeCluster{localDelay: c.localDelay, localErr: c.localErr, answers: c.answers}
 				co := s.coordinator()
 				if c.deadline == 0 {
 					c.deadline = 5 * time.Second
@@ -194,8 +195,8 @@ func TestWriteQuorum(t *testing.T) {
 				w := replica.Write{Value: causal.Value{Bytes: []byte("v")}}
 				began := time.Now()
 				_, _, err := co.store(ctx, &p, w)
-				if took := time.Since(began); (err != nil) != c.fails || took < c.from || took > c.within {
-					t.Errorf("%v after %v, want an answer from %v to %v, an error: %t", err, took, c.from, c.within, c.fails)
+				if took := time.Since(began); (err != nil) != c.fails || took < c.earliest || took > c.latest {
+					t.Errorf("got %v after %v, want a result after %v to %v, error: %t", err, took, c.earliest, c.latest, c.fails)
 				}
 				if e, ok := errors.AsType[*problem.Error](err); c.fails && (!ok || !e.MaybeStored) {
 					t.Errorf("%#v does not say that the write may be stored", err)
@@ -207,12 +208,12 @@ func TestWriteQuorum(t *testing.T) {
 				for node, values := range s.applied {
 					for _, v := range values {
 						if v != "v" {
-							t.Errorf("%s was sent %q", node, v)
+							t.Errorf("%s was sent %q, want %q", node, v, "v")
 						}
 					}
 				}
-				if n3, there := c.answers["n3"]; c.owners == 0 && (!there || n3.after > baseHedgeDelay) && c.deadline > baseHedgeDelay && s.silent["n3"] == 0 {
-					t.Error("nobody noted that n3 is silent")
+				if n3, responds := c.answers["n3"]; c.owners == 0 && (!responds || n3.after > baseHedgeDelay) && c.deadline > baseHedgeDelay && s.timeouts["n3"] == 0 {
+					t.Error("n3 was not reported as unresponsive")
 				}
 			})
 		})
