@@ -75,6 +75,6 @@ func TestFullDisk(t *testing.T) {
 	}
 	full = false
 	if _, stop, err := boot(); err != nil || stop != Clean {
-		t.Errorf("stop %v, %v", stop, err)
+		t.Errorf("stop %v, %v; want %v, nil", stop, err, Clean)
 	}
 }

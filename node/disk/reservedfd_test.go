@@ -93,7 +93,7 @@ func TestReservedFDs(t *testing.T) {
 	if _, err := s.OpenDir("/d"); !TooManyFiles(err) {
 		t.Errorf("without a reserve: %v", err)
 	}
-	under.left = connections // they are closed
+	under.left = connections // the connections are closed
 	for range reservedFDs {
 		f, err := s.Open("/d/a")
 		if err != nil || f.Close() != nil {
@@ -101,7 +101,7 @@ func TestReservedFDs(t *testing.T) {
 		}
 	}
 	if under.left != connections-reservedFDs {
-		t.Errorf("the reserve has %d files again", connections-under.left)
+		t.Errorf("got %d reserved files, want %d", connections-under.left, reservedFDs)
 	}
 	if s.Close(); under.left != connections {
 		t.Errorf("%d files of the reserve are left open", connections-under.left)
