@@ -13,7 +13,7 @@ func FuzzDecodeDigest(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if id, d, ok := decodeDigest(b); ok && !bytes.Equal(encodeDigest(id, d), b) {
-			t.Fatalf("%x", b)
+			t.Fatalf("unexpected result: %x", b)
 		}
 	})
 }

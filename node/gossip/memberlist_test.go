@@ -113,7 +113,7 @@ func TestMemberlistSeesCrashAndReturn(t *testing.T) {
 		return a.isUp("n2") && a.isUp("n3") && b.isUp("n1") && b.isUp("n3") && c.isUp("n1") && c.isUp("n2")
 	})
 	a.SetDigest([32]byte{42})
-	eventually(t, "the digest gets around", func() bool { return b.digestOf("n1")[0] == 42 && c.digestOf("n1")[0] == 42 })
+	eventually(t, "the digest propagates", func() bool { return b.digestOf("n1")[0] == 42 && c.digestOf("n1")[0] == 42 })
 	start := time.Now()
 	c.crash()
 	eventually(t, "the crash is seen", func() bool { return !a.isUp("n3") && !b.isUp("n3") })
@@ -129,7 +129,7 @@ func TestMemberlistSeesCrashAndReturn(t *testing.T) {
 	}
 }
 
-// A node that shuts down tells the others, who need no failure detection to notice.
+// A node announces its shutdown, so peers notice it without failure detection.
 func TestMemberlistAnnouncesLeave(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t, 2)
@@ -158,7 +158,7 @@ func TestMemberlistBlock(t *testing.T) {
 	eventually(t, "n1 is cut off", func() bool {
 		return !a.isUp("n2") && !a.isUp("n3") && !b.isUp("n1") && !c.isUp("n1")
 	})
-	t.Logf("cut seen after %v", time.Since(start))
+	t.Logf("partition detected after %v", time.Since(start))
 	eventually(t, "n2 and n3 still reach each other", func() bool { return b.isUp("n3") && c.isUp("n2") })
 	start = time.Now()
 	a.Block(nil)
@@ -171,7 +171,7 @@ func TestMemberlistRejectsForeignNodes(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(*cluster.GossipOptions)
-		// lines of which either side must show one
+		// want has the substrings of the expected log line.
 		want []string
 	}{
 		"another cluster": {func(o *cluster.GossipOptions) { o.Cluster = "shop" }, []string{"gossip of another cluster is refused", "cluster=shop"}},
@@ -200,11 +200,11 @@ func TestMemberlistRejectsForeignNodes(t *testing.T) {
 						t.Error("foreign node was accepted")
 					}
 					if strings.Contains(name, "secret") {
-						eventually(t, "the other side says so too", func() bool { return b.logs.count("level=ERROR", "secret") > 0 })
+						eventually(t, "the foreign node logs the error too", func() bool { return b.logs.count("level=ERROR", "secret") > 0 })
 					}
 				}()
 			}
-			eventually(t, "it is refused", func() bool { return a.logs.count(c.want...) > 0 })
+			eventually(t, "the rejection is logged", func() bool { return a.logs.count(c.want...) > 0 })
 			if got := a.logs.count(c.want...); got != 1 {
 				t.Errorf("%d lines:\n%s", got, &a.logs)
 			}
@@ -239,8 +239,8 @@ func TestMemberlistRefusesPackets(t *testing.T) {
 			for range 20 {
 				send(c.label)
 			}
-			send(c.next) // packets of one socket come in order: once this one is seen, the others were
-			eventually(t, "it is refused", func() bool { return a.logs.count(c.lineOfNext, u.LocalAddr().String()) > 0 })
+			send(c.next) // packets arrive in order, so this one is logged last
+			eventually(t, "the rejection is logged", func() bool { return a.logs.count(c.lineOfNext, u.LocalAddr().String()) > 0 })
 			if got := a.logs.count(c.line, u.LocalAddr().String()); got != 1 {
 				t.Errorf("%d lines:\n%s", got, &a.logs)
 			}
@@ -257,7 +257,7 @@ func TestMemberlistPortInUse(t *testing.T) {
 		Logger: slog.New(slog.DiscardHandler), Now: time.Now,
 	})
 	if err := m.Start(cluster.Events{}); err == nil {
-		t.Error("two nodes on one port")
+		t.Error("Start succeeded on a port that is in use")
 	}
 	if err := m.Close(); err != nil {
 		t.Error(err)
