@@ -10,13 +10,13 @@ import (
 
 func TestStates(t *testing.T) {
 	var g Group
-	work, stop, working, rested := make(chan struct{}), make(chan struct{}), make(chan struct{}), make(chan struct{})
+	work, stop, working, finished := make(chan struct{}), make(chan struct{}), make(chan struct{}), make(chan struct{})
 	g.Start("one", func(j *Job) {
 		j.Work(func() {
 			close(working)
 			<-work
 		})
-		close(rested)
+		close(finished)
 		<-stop
 	})
 	g.Start("two", func(*Job) { <-stop })
@@ -29,7 +29,7 @@ func TestStates(t *testing.T) {
 	<-working
 	want(Busy, Idle)
 	close(work)
-	<-rested
+	<-finished
 	want(Idle, Idle)
 	close(stop)
 	g.Wait()
@@ -41,7 +41,7 @@ func TestPauseEndsWithItsContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if !Pause(ctx, time.Second/2) || Pause(ctx, time.Second) {
-			t.Error("the first pause ends before the context, the second after it")
+			t.Error("Pause must report true before the deadline and false after it")
 		}
 	})
 }
