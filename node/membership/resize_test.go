@@ -59,7 +59,7 @@ func TestResizeRequiresUpgradedMembers(t *testing.T) {
 			}
 			if old == "" {
 				if k, _ = v.Keyspace(config.DefaultKeyspace); err != nil || k.N != 3 || k.Resizing() {
-					t.Errorf("%+v, %v", k, err)
+					t.Errorf("unexpected result: %+v, %v", k, err)
 				}
 			}
 			m.Close()
