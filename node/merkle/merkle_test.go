@@ -12,8 +12,8 @@ import (
 	"dynamo/node/causal"
 )
 
-// rebuilt is the judge: the digests of all branches, computed from scratch.
-func rebuilt(keys map[string]causal.Hash) (t Tree) {
+// buildTree is the reference implementation. It computes all digests from scratch.
+func buildTree(keys map[string]causal.Hash) (t Tree) {
 	for k, h := range keys {
 		b := PositionOf([]byte(k)).Branch()
 		t.SetBranch(b, t.Branch(b).Add(Item([]byte(k), h)))
@@ -41,11 +41,11 @@ func TestIncrementalTreeMatchesRebuild(t *testing.T) {
 				delete(keys, k)
 			}
 		}
-		if want := rebuilt(keys); tree != want {
+		if want := buildTree(keys); tree != want {
 			t.Fatalf("incremental %v, rebuilt %v", tree.Root(), want.Root())
 		}
 		if tree.Root().Count != uint64(len(keys)) {
-			t.Fatalf("counts %d keys, there are %d", tree.Root().Count, len(keys))
+			t.Fatalf("got count %d, want %d", tree.Root().Count, len(keys))
 		}
 	})
 }
@@ -60,7 +60,7 @@ func TestTreesOfDifferentKeysDiffer(t *testing.T) {
 			return m
 		})
 		a, b := gen.Draw(t, "a"), gen.Draw(t, "b")
-		ta, tb := rebuilt(a), rebuilt(b)
+		ta, tb := buildTree(a), buildTree(b)
 		if maps.Equal(a, b) != (ta == tb) {
 			t.Fatalf("equal keys: %t, equal trees: %t", maps.Equal(a, b), ta == tb)
 		}
@@ -79,7 +79,7 @@ func TestSwappedObjectsChangeDigest(t *testing.T) {
 	a := Item([]byte("k"), x).Add(Item([]byte("l"), y))
 	b := Item([]byte("k"), y).Add(Item([]byte("l"), x))
 	if a == b {
-		t.Fatal("two keys that swapped their objects have one digest")
+		t.Fatal("swapping the objects of two keys did not change the digest")
 	}
 }
 
@@ -89,18 +89,18 @@ func TestKeysSpreadOverLeaves(t *testing.T) {
 	for i := range keys {
 		n[PositionOf(fmt.Appendf(nil, "user:%08d", i))]++
 	}
-	if most := slices.Max(n[:]); most > 110 {
-		t.Fatalf("a leaf holds %d keys where 64 are expected", most)
+	if largest := slices.Max(n[:]); largest > 110 {
+		t.Fatalf("the largest leaf has %d keys, want about 64", largest)
 	}
-	if least := slices.Min(n[:]); least < 28 {
-		t.Fatalf("a leaf holds %d keys where 64 are expected", least)
+	if smallest := slices.Min(n[:]); smallest < 28 {
+		t.Fatalf("the smallest leaf has %d keys, want about 64", smallest)
 	}
 }
 
-// The place and the item of a key are part of the protocol between nodes and of the format on disk.
+// A key's position and digest are part of the peer protocol and the on-disk format.
 func TestGolden(t *testing.T) {
 	if p := PositionOf([]byte("cart:7")); p != 2171 {
-		t.Errorf("position %d", p)
+		t.Errorf("position %d, want 2171", p)
 	}
 	b := Item([]byte("cart:7"), causal.Hash{1, 2, 3}).AppendTo(nil)
 	if got := hex.EncodeToString(b); got != "074b88abb2d228724fa049614cf9b2400000000000000001" {
