@@ -60,8 +60,8 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// answers returns a handler that acknowledges wire.Apply and replies to wire.Read with object.
-func answers(object []byte) handlerFunc {
+// benchHandler returns a handler that acknowledges wire.Apply and replies to wire.Read with object.
+func benchHandler(object []byte) handlerFunc {
 	return func(_ context.Context, _ string, m wire.Message) (wire.Message, error) {
 		if m.Kind() == wire.KindApply {
 			return &wire.Ack{}, nil
@@ -76,8 +76,8 @@ func benchMessages() (object []byte, requests []wire.Message) {
 	return object, []wire.Message{&wire.Apply{Target: target, Object: object}, &wire.Read{Target: target, WantObject: true}}
 }
 
-// BenchmarkTransport compares this protocol with the same messages as binary bodies of fasthttp, both
-// over loopback with a deadline on every call, 64 callers at a time.
+// BenchmarkTransport compares the peer protocol with fasthttp carrying the same messages. Both run
+// over loopback with 64 concurrent callers and a deadline on every call.
 func BenchmarkTransport(b *testing.B) {
 	object, requests := benchMessages()
 	for _, m := range requests {
@@ -89,7 +89,7 @@ func BenchmarkTransport(b *testing.B) {
 func benchOwn(b *testing.B, object []byte, m wire.Message) {
 	f := &tcpFabric{}
 	listen := func(id string) *TCP {
-		n, err := Listen(f.options(spec{id: id, handler: answers(object)}))
+		n, err := Listen(f.options(nodeSpec{id: id, handler: benchHandler(object)}))
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -111,7 +111,7 @@ func benchFastHTTP(b *testing.B, object []byte, m wire.Message) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	handler := answers(object)
+	handler := benchHandler(object)
 	server := &fasthttp.Server{
 		NoDefaultServerHeader: true, NoDefaultDate: true, NoDefaultContentType: true,
 		Handler: func(rc *fasthttp.RequestCtx) {

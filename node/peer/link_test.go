@@ -14,20 +14,20 @@ func TestDialTimeout(t *testing.T) {
 		}
 	}
 	if l.connected(600 * time.Millisecond); l.dialTimeout() != 1100*time.Millisecond {
-		t.Errorf("%v for a node that is 600 ms away", l.dialTimeout())
+		t.Errorf("with a latency of 600ms: got %v, want 1.1s", l.dialTimeout())
 	}
 }
 
 // A restarted node forwards writes at once, and the primary must be able to call it back.
 func TestIncomingConnectionEndsBackoff(t *testing.T) {
 	f := &tcpFabric{}
-	o := f.options(spec{id: "n1", handler: echo})
+	o := f.options(nodeSpec{id: "n1", handler: echo})
 	o.MinBackoff, o.MaxBackoff = time.Hour, time.Hour
 	n1 := f.listen(t, o)
 	if _, err := n1.Call(t.Context(), "n2", read("k")); err == nil {
 		t.Fatal("n2 answered before it started")
 	}
-	n2 := f.start(t, spec{id: "n2", handler: echo})
+	n2 := f.start(t, nodeSpec{id: "n2", handler: echo})
 	if _, err := n2.Call(t.Context(), "n1", read("k")); err != nil {
 		t.Fatal(err)
 	}

@@ -23,8 +23,8 @@ func seeded(seed uint64) *rand.ChaCha8 {
 	return rand.NewChaCha8(b)
 }
 
-// trace runs three nodes under virtual time, 16 callers each, with loss and duplicates, and returns
-// what happened when.
+// trace runs three nodes with 16 callers each on virtual time, with message loss and duplication.
+// It returns a timestamped line for each delivery.
 func trace(t *testing.T, seed uint64) []string {
 	var mu sync.Mutex
 	var lines []string
@@ -38,7 +38,7 @@ func trace(t *testing.T, seed uint64) []string {
 		var nodes []*Endpoint
 		for i := range 3 {
 			id := fmt.Sprint("n", i+1)
-			nodes = append(nodes, n.Attach(spec{id: id}.hello, handlerFunc(func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
+			nodes = append(nodes, n.Attach(nodeSpec{id: id}.hello, handlerFunc(func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
 				at := time.Since(start)
 				line := fmt.Sprintf("%v %s %s %s", at, from, id, m.(*wire.Read).Key)
 				mu.Lock()
@@ -74,7 +74,7 @@ func trace(t *testing.T, seed uint64) []string {
 			}
 		}
 		if len(n.mu.taken) != 0 || len(n.mu.sessions) != 0 {
-			t.Errorf("%d instants, %d sessions left", len(n.mu.taken), len(n.mu.sessions))
+			t.Errorf("%d instants, %d sessions left; want 0, 0", len(n.mu.taken), len(n.mu.sessions))
 		}
 	})
 	return lines
@@ -87,11 +87,11 @@ func TestMemoryNetworkIsDeterministic(t *testing.T) {
 	}
 	for range 5 {
 		if got := trace(t, 1); !slices.Equal(got, want) {
-			t.Fatalf("the same seed gives another run:\n%s\n\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+			t.Fatalf("the same seed gave different traces:\n%s\n\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 	}
 	if slices.Equal(trace(t, 2), want) {
-		t.Error("another seed gives the same run")
+		t.Error("different seeds gave the same trace")
 	}
 }
 
@@ -103,8 +103,8 @@ func TestMemoryFaults(t *testing.T) {
 			handled <- string(m.(*wire.Read).Key)
 			return echo(ctx, from, m)
 		})
-		n1 := n.Attach(spec{id: "n1"}.hello, handler, nil)
-		n2 := n.Attach(spec{id: "n2"}.hello, handler, nil)
+		n1 := n.Attach(nodeSpec{id: "n1"}.hello, handler, nil)
+		n2 := n.Attach(nodeSpec{id: "n2"}.hello, handler, nil)
 		defer n1.Close()
 		defer n2.Close()
 
@@ -113,7 +113,7 @@ func TestMemoryFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(start); took < 100*time.Microsecond || took > 2*time.Millisecond {
-			t.Errorf("a round trip of %v", took)
+			t.Errorf("got a round trip of %v, want 100µs to 2ms", took)
 		}
 		<-handled
 
@@ -122,12 +122,12 @@ func TestMemoryFaults(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		if _, err := n1.Call(ctx, "n2", read("lost")); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != time.Hour {
-			t.Errorf("a lost request: %v after %v", err, time.Since(start))
+			t.Errorf("a lost request: %v after %v; want context.DeadlineExceeded, %v", err, time.Since(start), time.Hour)
 		}
 		ctx, cancel = context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		if _, err := n2.Call(ctx, "n1", read("lost on the way back")); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a lost reply: %v", err)
+			t.Errorf("a lost reply: got %v, want context.DeadlineExceeded", err)
 		}
 
 		n.SetLink("n1", "n2", Faults{MaxDelay: time.Millisecond, Duplicate: 1})
@@ -137,7 +137,7 @@ func TestMemoryFaults(t *testing.T) {
 		}
 		for range 2 {
 			if got := <-handled; got != "twice" {
-				t.Errorf("handled %s", got)
+				t.Errorf("handled %s, want %s", got, "twice")
 			}
 		}
 
@@ -146,14 +146,14 @@ func TestMemoryFaults(t *testing.T) {
 		start = time.Now()
 		_, err := n1.Call(t.Context(), "n2", read("no way back"))
 		if u, ok := errors.AsType[*UnreachableError](err); !ok || !u.MaybeSent || time.Since(start) < 6*time.Second {
-			t.Errorf("the reply of a one-way cut: %v after %v", err, time.Since(start))
+			t.Errorf("reply across a one-way partition: %v after %v", err, time.Since(start))
 		}
 		if got := <-handled; got != "no way back" {
-			t.Errorf("handled %s", got)
+			t.Errorf("handled %s, want %s", got, "no way back")
 		}
 		_, err = n2.Call(t.Context(), "n1", read("no way there"))
 		if u, ok := errors.AsType[*UnreachableError](err); !ok || u.MaybeSent {
-			t.Errorf("the request of a one-way cut: %v", err)
+			t.Errorf("request across a one-way partition: %v", err)
 		}
 		n.Heal()
 		if _, err := n2.Call(t.Context(), "n1", read("healed")); err != nil || <-handled != "healed" {
@@ -161,7 +161,7 @@ func TestMemoryFaults(t *testing.T) {
 		}
 		n.CutGroups([][]string{{"n1"}, {"n2", "n3"}})
 		if _, err := n1.Call(t.Context(), "n2", read("groups")); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("between groups: %v", err)
+			t.Errorf("between groups: got %v, want ErrUnreachable", err)
 		}
 	})
 }
@@ -172,7 +172,7 @@ func TestMemoryStaleClone(t *testing.T) {
 		n := NewNetwork(NetworkOptions{})
 		var mu sync.Mutex
 		newest := uint64(0)
-		n1 := n.Attach(spec{id: "n1"}.hello, handlerFunc(echo), func(h Hello) error {
+		n1 := n.Attach(nodeSpec{id: "n1"}.hello, handlerFunc(echo), func(h Hello) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if h.Boot < newest {
@@ -183,7 +183,7 @@ func TestMemoryStaleClone(t *testing.T) {
 		})
 		defer n1.Close()
 		attach := func(boot uint64) *Endpoint {
-			h := spec{id: "n2"}.hello()
+			h := nodeSpec{id: "n2"}.hello()
 			h.Boot = boot
 			return n.Attach(func() Hello { return h }, handlerFunc(echo), nil)
 		}
@@ -196,13 +196,13 @@ func TestMemoryStaleClone(t *testing.T) {
 		}
 		_, err := old.Call(t.Context(), "n1", read("k"))
 		if r, ok := errors.AsType[*Refused](err); !ok || !r.Stale || !r.ByPeer {
-			t.Errorf("the old copy gets %v", err)
+			t.Errorf("replaced endpoint: got %v, want a stale refusal", err)
 		}
 		if err := old.Close(); err != nil {
 			t.Error(err)
 		}
 		if _, err := n1.Call(t.Context(), "n2", read("k")); err != nil {
-			t.Errorf("the new one is gone with the old: %v", err)
+			t.Errorf("closing the replaced endpoint detached the new one: %v", err)
 		}
 	})
 }

@@ -23,7 +23,7 @@ func TestPauseDetector(t *testing.T) {
 	now = now.Add(minPause - time.Millisecond)
 	is(false, time.Millisecond, "a busy machine")
 	now = now.Add(5 * time.Second)
-	is(true, 2*time.Second, "out of the socket after a pause")
+	is(true, 2*time.Second, "request read right after a pause")
 	is(false, 6*time.Second, "more time left than the pause took")
 	is(false, 0, "no deadline")
 	now = now.Add(resumeWindow)

@@ -14,14 +14,14 @@ import (
 )
 
 // replyCounter counts the calls of OnReply.
-type replyCounter struct{ answers atomic.Int32 }
+type replyCounter struct{ replies atomic.Int32 }
 
-func (e *replyCounter) OnReply(string, wire.Message, error) { e.answers.Add(1) }
+func (e *replyCounter) OnReply(string, wire.Message, error) { e.replies.Add(1) }
 
 // The handler runs exactly once if trySend reports true, and never otherwise, even if the
 // connection breaks while its queue is full.
-func TestStartedCallIsAnsweredOnce(t *testing.T) {
-	n1 := (&tcpFabric{}).listen(t, (&tcpFabric{}).options(spec{id: "n1", handler: echo}))
+func TestReplyHandlerRunsOnce(t *testing.T) {
+	n1 := (&tcpFabric{}).listen(t, (&tcpFabric{}).options(nodeSpec{id: "n1", handler: echo}))
 	c := newClientConn(&framedConn{t: n1, node: "n2", out: make(chan *[]byte)}) // the queue is never drained
 	end := make(chan struct{})
 	var breaking sync.WaitGroup
@@ -40,31 +40,31 @@ func TestStartedCallIsAnsweredOnce(t *testing.T) {
 			c.mu.Unlock()
 		}
 	})
-	both := 0
+	started := 0
 	for range 200_000 {
 		e := &replyCounter{}
 		_, ok := c.trySend(read("k"), time.Second, e)
 		if ok {
-			both++
-			for e.answers.Load() == 0 { // wait for the other goroutine
+			started++
+			for e.replies.Load() == 0 { // wait for the other goroutine
 				runtime.Gosched()
 			}
 		}
-		if n := e.answers.Load(); n > 1 || n == 1 && !ok {
+		if n := e.replies.Load(); n > 1 || n == 1 && !ok {
 			t.Fatalf("started: %t, answered %d times", ok, n)
 		}
 	}
 	close(end)
 	breaking.Wait()
-	if owed := c.pendingBytes.Load(); owed != 0 {
-		t.Errorf("%d bytes are still owed", owed)
+	if pending := c.pendingBytes.Load(); pending != 0 {
+		t.Errorf("got %d pending bytes, want 0", pending)
 	}
-	t.Logf("%d calls met the end of their connection", both)
+	t.Logf("%d calls raced with the connection failure", started)
 }
 
 // A caller under load may compute its timeout after the deadline has passed.
 func TestSendEncodesAnyTimeout(t *testing.T) {
-	n1 := (&tcpFabric{}).listen(t, (&tcpFabric{}).options(spec{id: "n1", handler: echo}))
+	n1 := (&tcpFabric{}).listen(t, (&tcpFabric{}).options(nodeSpec{id: "n1", handler: echo}))
 	c := newClientConn(&framedConn{t: n1, node: "n2", out: make(chan *[]byte, 1)})
 	for timeout, want := range map[time.Duration]time.Duration{
 		math.MinInt64: time.Millisecond,
@@ -109,13 +109,13 @@ func (d stuckDisk) HandleThen(_ string, kind wire.Kind, payload []byte, answer f
 // A write that waits for the disk does not block other requests from the same peer.
 func TestStalledWriteDoesNotBlockConnection(t *testing.T) {
 	f := &tcpFabric{}
-	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
+	n1 := f.listen(t, f.options(nodeSpec{id: "n1", handler: echo}))
 	free := make(chan struct{})
-	o := f.options(spec{id: "n2", handler: echo})
+	o := f.options(nodeSpec{id: "n2", handler: echo})
 	o.Handler = stuckDisk{echo, free}
 	f.listen(t, o)
 	write := func(key string) error {
-		_, err := n1.Call(within(t, time.Minute), "n2", &wire.Apply{Target: wire.Target{Keyspace: "ks", Key: []byte(key)}, Generation: 1})
+		_, err := n1.Call(timeoutContext(t, time.Minute), "n2", &wire.Apply{Target: wire.Target{Keyspace: "ks", Key: []byte(key)}, Generation: 1})
 		return err
 	}
 	stuck := make(chan error, 1)

@@ -91,14 +91,14 @@ func (f *tcpFabric) route(node, addr string) {
 	f.addrs[node] = addr
 }
 
-func TestHalfOpenConnectionIsFound(t *testing.T) {
+func TestHalfOpenConnectionIsDetected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &tcpFabric{pipes: new(memnet.Network)}
-		o := f.options(spec{id: "n1", handler: echo})
+		o := f.options(nodeSpec{id: "n1", handler: echo})
 		o.SilenceTimeout = 120 * time.Millisecond
 		n1 := f.listen(t, o)
 		slow := make(chan struct{})
-		n2 := f.listen(t, f.options(spec{id: "n2", handler: func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
+		n2 := f.listen(t, f.options(nodeSpec{id: "n2", handler: func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
 			if string(m.(*wire.Read).Key) == "slow" {
 				<-slow
 			}
@@ -117,12 +117,12 @@ func TestHalfOpenConnectionIsFound(t *testing.T) {
 		eventually(t, "pings are answered", func() bool { return n1.Stats().BytesIn > before+3*(lengthBytes+replyHeadBytes) })
 		close(slow)
 		if err := <-done; err != nil {
-			t.Fatalf("a slow answer over a good connection: %v", err)
+			t.Fatalf("slow handler on a healthy connection: %v", err)
 		}
 
 		r.frozen.Store(true)
-		if _, err := n1.Call(within(t, 20*time.Millisecond), "n2", read("k")); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a short deadline: %v", err)
+		if _, err := n1.Call(timeoutContext(t, 20*time.Millisecond), "n2", read("k")); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a short deadline: got %v, want context.DeadlineExceeded", err)
 		}
 		_, err := n1.Call(t.Context(), "n2", read("k"))
 		if u, ok := errors.AsType[*UnreachableError](err); !ok || !u.MaybeSent || !errors.Is(err, errSilent) {
@@ -136,12 +136,12 @@ func TestHalfOpenConnectionIsFound(t *testing.T) {
 	})
 }
 
-func TestStalledReaderIsCutOff(t *testing.T) {
+func TestStalledReaderIsDisconnected(t *testing.T) {
 	f := &tcpFabric{}
-	o := f.options(spec{id: "n1", handler: echo})
+	o := f.options(nodeSpec{id: "n1", handler: echo})
 	o.StallTimeout = 100 * time.Millisecond
 	n1 := f.listen(t, o)
-	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
+	n2 := f.listen(t, f.options(nodeSpec{id: "n2", handler: echo}))
 	// The peer completes the handshake and then stops reading.
 	l := f.newListener(t)
 	defer l.Close()
@@ -158,19 +158,19 @@ func TestStalledReaderIsCutOff(t *testing.T) {
 		accepted <- nc
 	}()
 	f.route("n2", l.Addr().String())
-	_, err := n1.Call(within(t, time.Minute), "n2", &wire.ModulePut{Module: make([]byte, 32<<20)})
+	_, err := n1.Call(timeoutContext(t, time.Minute), "n2", &wire.ModulePut{Module: make([]byte, 32<<20)})
 	if !errors.Is(err, errStalled) {
-		t.Errorf("to a node that reads nothing: %v", err)
+		t.Errorf("to a node that reads nothing: got %v, want errStalled", err)
 	}
 	(<-accepted).Close()
 }
 
 func TestCallersShareADialAndBackOff(t *testing.T) {
 	f := &tcpFabric{}
-	o := f.options(spec{id: "n1", handler: echo})
+	o := f.options(nodeSpec{id: "n1", handler: echo})
 	o.MinBackoff, o.MaxBackoff = time.Hour, time.Hour
 	n1 := f.listen(t, o)
-	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
+	n2 := f.listen(t, f.options(nodeSpec{id: "n2", handler: echo}))
 	r := f.startRelay(t, n2.Addr().String())
 	f.route("n2", r.l.Addr().String())
 	var wg sync.WaitGroup
@@ -198,11 +198,12 @@ func TestCallersShareADialAndBackOff(t *testing.T) {
 		}
 	}
 	if s := n1.Stats(); s.Dials != 3 || s.DialFailures != 1 {
-		t.Errorf("5 calls in the pause after a failed dial: %+v", s)
+		t.Errorf("after 5 calls during dial backoff: got %+v, want 3 dials and 1 failure", s)
 	}
 }
 
-// handshakeLogs starts two nodes, lets the first call the second three times and returns what they log.
+// handshakeLogs starts two nodes, makes three failing calls from the first to the second, and
+// returns both logs and the last error.
 func handshakeLogs(t *testing.T, f *tcpFabric, caller, called Options, to string) (first, second *logLines, err error) {
 	t.Helper()
 	first, second = &logLines{}, &logLines{}
@@ -210,17 +211,17 @@ func handshakeLogs(t *testing.T, f *tcpFabric, caller, called Options, to string
 	n1, n2 := f.listen(t, caller), f.listen(t, called)
 	f.route(to, n2.Addr().String())
 	for range 3 {
-		_, err = n1.Call(within(t, time.Minute), to, read("k"))
+		_, err = n1.Call(timeoutContext(t, time.Minute), to, read("k"))
 		if !errors.Is(err, ErrUnreachable) {
-			t.Errorf("call: %v", err)
+			t.Errorf("call: got %v, want ErrUnreachable", err)
 		}
 		dials := n1.Stats().Dials
 		eventually(t, "the next dial", func() bool {
-			_, callErr := n1.Call(within(t, time.Minute), to, read("k"))
+			_, callErr := n1.Call(timeoutContext(t, time.Minute), to, read("k"))
 			return callErr != nil && n1.Stats().Dials > dials
 		})
 	}
-	eventually(t, "both count it", func() bool { return n1.Stats().Refused > 0 && n2.Stats().Refused > 0 })
+	eventually(t, "both nodes count the refusal", func() bool { return n1.Stats().Refused > 0 && n2.Stats().Refused > 0 })
 	return first, second, err
 }
 
@@ -231,7 +232,7 @@ func TestRefusalsAreLoggedOnceOnBothSides(t *testing.T) {
 		first, second string
 	}{
 		"cluster": {
-			func(caller, _ *Options) { caller.Hello = spec{id: "n1", cluster: "x"}.hello },
+			func(caller, _ *Options) { caller.Hello = nodeSpec{id: "n1", cluster: "x"}.hello },
 			"n2",
 			`it belongs to cluster \"demo\", this node to \"x\"`, `it belongs to cluster \"x\", this node to \"demo\"`,
 		},
@@ -248,24 +249,24 @@ func TestRefusalsAreLoggedOnceOnBothSides(t *testing.T) {
 			"n9", `refused by peer n9 (127.0.0.1`, `node \"n9\" was looked for at the address of node \"n2\"`,
 		},
 		"own name": {
-			func(caller, _ *Options) { caller.Hello = spec{id: "n2"}.hello },
+			func(caller, _ *Options) { caller.Hello = nodeSpec{id: "n2"}.hello },
 			"n9", `both nodes call themselves \"n2\"`, `both nodes call themselves \"n2\"`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := &tcpFabric{}
-			caller, called := f.options(spec{id: "n1", handler: echo}), f.options(spec{id: "n2", handler: echo})
+			caller, called := f.options(nodeSpec{id: "n1", handler: echo}), f.options(nodeSpec{id: "n2", handler: echo})
 			c.change(&caller, &called)
 			first, second, err := handshakeLogs(t, f, caller, called, c.to)
 			if first.count(c.first) != 1 || first.count("refused") != 1 {
-				t.Errorf("the caller logs %q", first.lines)
+				t.Errorf("unexpected caller log: %q", first.lines)
 			}
 			if second.count(c.second) != 1 || second.count("refused") != 1 {
-				t.Errorf("the called logs %q", second.lines)
+				t.Errorf("unexpected acceptor log: %q", second.lines)
 			}
 			if r, ok := errors.AsType[*Refused](err); !ok || r.Stale || r.Node != c.to {
-				t.Errorf("the caller gets %v", err)
+				t.Errorf("got %v, want a refusal that is not marked stale", err)
 			}
 		})
 	}
@@ -273,25 +274,25 @@ func TestRefusalsAreLoggedOnceOnBothSides(t *testing.T) {
 
 func TestAcceptorLearnsThatItIsStale(t *testing.T) {
 	f := &tcpFabric{}
-	told := make(chan *Refused, 1)
-	o := f.options(spec{id: "n2", handler: echo})
-	o.OnRefused = func(r *Refused) { told <- r }
+	refusals := make(chan *Refused, 1)
+	o := f.options(nodeSpec{id: "n2", handler: echo})
+	o.OnRefused = func(r *Refused) { refusals <- r }
 	f.listen(t, o)
-	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo, admit: func(Hello) error { return staleError{} }}))
-	_, err := n1.Call(within(t, time.Minute), "n2", read("k"))
+	n1 := f.listen(t, f.options(nodeSpec{id: "n1", handler: echo, admit: func(Hello) error { return staleError{} }}))
+	_, err := n1.Call(timeoutContext(t, time.Minute), "n2", read("k"))
 	if r, ok := errors.AsType[*Refused](err); !ok || r.Stale || r.ByPeer {
-		t.Errorf("the dialler, who is not stale, gets %v", err)
+		t.Errorf("dialler: got %v, want a local refusal that is not marked stale", err)
 	}
-	if r := <-told; !r.Stale || !r.ByPeer || r.Node != "n1" {
-		t.Errorf("the acceptor is told %+v", r)
+	if r := <-refusals; !r.Stale || !r.ByPeer || r.Node != "n1" {
+		t.Errorf("acceptor: got %+v, want a stale refusal from n1", r)
 	}
 }
 
 // A peer without the secret cannot make a node abandon its identity, and never reaches Admit.
-func TestStaleNeedsTheSecret(t *testing.T) {
+func TestStaleRefusalRequiresSecret(t *testing.T) {
 	f := &tcpFabric{}
-	o := f.options(spec{id: "n2", handler: echo, admit: func(Hello) error {
-		t.Error("an impostor got as far as Admit")
+	o := f.options(nodeSpec{id: "n2", handler: echo, admit: func(Hello) error {
+		t.Error("Admit was called although the secrets differ")
 		return nil
 	}})
 	o.Secret = "guess"
@@ -313,23 +314,23 @@ func TestStaleNeedsTheSecret(t *testing.T) {
 		}
 		h.refuse("acceptor", &refusal{remote: "you are stale", stale: true})
 	}()
-	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
+	n1 := f.listen(t, f.options(nodeSpec{id: "n1", handler: echo}))
 	f.route("n2", l.Addr().String())
-	_, err = n1.Call(within(t, time.Minute), "n2", read("k"))
+	_, err = n1.Call(timeoutContext(t, time.Minute), "n2", read("k"))
 	if r, ok := errors.AsType[*Refused](err); !ok || r.Stale || !strings.Contains(r.Reason, "you are stale") {
 		t.Errorf("got %v", err)
 	}
-	// The other way: n1 must not run its handlers for the impostor.
-	if _, err := impostor.Call(within(t, time.Minute), "n1", read("k")); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("the impostor got through: %v", err)
+	// In the other direction, n1 must not run its handlers for the impostor.
+	if _, err := impostor.Call(timeoutContext(t, time.Minute), "n1", read("k")); !errors.Is(err, ErrUnreachable) {
+		t.Errorf("the impostor got through: got %v, want ErrUnreachable", err)
 	}
 }
 
 // Reflected and replayed proofs are rejected.
 func TestProofsCannotBeReflected(t *testing.T) {
 	f := &tcpFabric{}
-	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
-	hello := appendHello(nil, spec{id: "n2"}.hello())
+	n1 := f.listen(t, f.options(nodeSpec{id: "n1", handler: echo}))
+	hello := appendHello(nil, nodeSpec{id: "n2"}.hello())
 	nc := dialRaw(t, n1)
 	h := n1.newHandshake(nc)
 	opening := append(make([]byte, nonceBytes), wire.AppendBytes(wire.AppendBytes(nil, "n1"), hello)...)
@@ -352,7 +353,7 @@ func TestProofsCannotBeReflected(t *testing.T) {
 func TestOtherProtocolVersionIsRefusedWithAReason(t *testing.T) {
 	f := &tcpFabric{}
 	log := &logLines{}
-	o := f.options(spec{id: "n1", handler: echo})
+	o := f.options(nodeSpec{id: "n1", handler: echo})
 	o.Logger = log.logger()
 	n1 := f.listen(t, o)
 	nc := dialRaw(t, n1)
@@ -362,7 +363,7 @@ func TestOtherProtocolVersionIsRefusedWithAReason(t *testing.T) {
 	h := n1.newHandshake(nc)
 	_, err := h.read(recordWelcome, "acceptor")
 	if r, ok := errors.AsType[*Refused](err); !ok || !strings.Contains(r.Reason, "version 1 of the peer protocol, this node version 9") {
-		t.Errorf("told: %v", err)
+		t.Errorf("got %v, want a refusal that names both versions", err)
 	}
 	eventually(t, "logged", func() bool { return log.count("version 9 of the peer protocol, this node version 1") == 1 })
 }
@@ -371,10 +372,10 @@ func TestGarbageLeavesTheNodeHealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &tcpFabric{pipes: new(memnet.Network)}
 		log := &logLines{}
-		o := f.options(spec{id: "n1", handler: echo})
+		o := f.options(nodeSpec{id: "n1", handler: echo})
 		o.Logger, o.HandshakeTimeout = log.logger(), 100*time.Millisecond
 		n1 := f.listen(t, o)
-		n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
+		n2 := f.listen(t, f.options(nodeSpec{id: "n2", handler: echo}))
 		for _, garbage := range [][]byte{
 			[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
 			bytes.Repeat([]byte{0xff}, 1<<20),
@@ -385,18 +386,18 @@ func TestGarbageLeavesTheNodeHealthy(t *testing.T) {
 			{},
 		} {
 			nc := dialRaw(t, n1)
-			// The node may hang up while bytes are still under way.
+			// The node may close the connection during the write.
 			_, _ = nc.Write(garbage)
 			if _, err := io.Copy(io.Discard, nc); err != nil {
 				t.Errorf("%.10q: %v", garbage, err)
 			}
 			nc.Close()
 		}
-		if _, err := n2.Call(within(t, time.Minute), "n1", read("k")); err != nil {
+		if _, err := n2.Call(timeoutContext(t, time.Minute), "n1", read("k")); err != nil {
 			t.Fatalf("after garbage: %v", err)
 		}
 		if log.count("handshake") != 1 {
-			t.Errorf("garbage is logged once a minute: %q", log.lines)
+			t.Errorf("got log lines %q, want one about the handshake", log.lines)
 		}
 		eventually(t, "no connection is left over", func() bool {
 			n1.mu.Lock()
@@ -416,7 +417,7 @@ func dialAuthenticated(t *testing.T, as, to *TCP) *handshake {
 	return h
 }
 
-func TestLyingLengthAllocatesLittle(t *testing.T) {
+func TestFalseFrameLengthAllocatesLittle(t *testing.T) {
 	var head [18]byte
 	binary.BigEndian.PutUint32(head[:], 80<<20)
 	head[4], head[5] = protocolVersion, byte(wire.KindModulePut)
@@ -424,15 +425,15 @@ func TestLyingLengthAllocatesLittle(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	r := bufio.NewReaderSize(io.MultiReader(bytes.NewReader(head[:]), strings.NewReader("few bytes")), 4096)
 	if _, err := readFrame(r, true, 80<<20); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("a frame cut short: %v", err)
+		t.Errorf("truncated frame: got %v, want io.ErrUnexpectedEOF", err)
 	}
 	runtime.ReadMemStats(&after)
 	if got := after.TotalAlloc - before.TotalAlloc; got > 4<<20 {
 		t.Errorf("80 MiB announced, 9 bytes sent, %d allocated", got)
 	}
 	f := &tcpFabric{}
-	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
-	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
+	n1 := f.listen(t, f.options(nodeSpec{id: "n1", handler: echo}))
+	n2 := f.listen(t, f.options(nodeSpec{id: "n2", handler: echo}))
 	for _, length := range []uint32{0, 13, 80<<20 + 1, 1<<32 - 1} {
 		h := dialAuthenticated(t, n2, n1)
 		binary.BigEndian.PutUint32(head[:], length)
@@ -440,18 +441,18 @@ func TestLyingLengthAllocatesLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := h.r.ReadByte(); err == nil {
-			t.Errorf("length %d: the connection lives on", length)
+			t.Errorf("length %d: the connection is still open", length)
 		}
 	}
-	if _, err := n2.Call(within(t, time.Minute), "n1", read("k")); err != nil {
+	if _, err := n2.Call(timeoutContext(t, time.Minute), "n1", read("k")); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestMalformedAndUnknownRequestsAreAnswered(t *testing.T) {
 	f := &tcpFabric{}
-	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo}))
-	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
+	n1 := f.listen(t, f.options(nodeSpec{id: "n1", handler: echo}))
+	n2 := f.listen(t, f.options(nodeSpec{id: "n2", handler: echo}))
 	h := dialAuthenticated(t, n2, n1)
 	for i, request := range []frame{{kind: wire.KindRead, payload: []byte("\xff")}, {kind: 200}, {kind: wire.KindPing}} {
 		b := []byte{0, 0, 0, byte(requestHeadBytes + len(request.payload)), protocolVersion, byte(request.kind)}
@@ -473,22 +474,22 @@ func TestMalformedAndUnknownRequestsAreAnswered(t *testing.T) {
 
 func TestTooLargeMessages(t *testing.T) {
 	f := &tcpFabric{}
-	small := f.options(spec{id: "n1", handler: echo})
+	small := f.options(nodeSpec{id: "n1", handler: echo})
 	small.MaxFrameBytes = 64 << 10
 	n1 := f.listen(t, small)
 	large := small
-	large.Hello = spec{id: "n2"}.hello
+	large.Hello = nodeSpec{id: "n2"}.hello
 	large.Handler = handlerFunc(func(context.Context, string, wire.Message) (wire.Message, error) {
 		return &wire.ReadReply{Object: make([]byte, 65<<10)}, nil
 	})
 	f.listen(t, large)
 	for what, m := range map[string]wire.Message{"request": &wire.Apply{Object: make([]byte, 65<<10)}, "reply": read("k")} {
-		_, err := n1.Call(within(t, time.Minute), "n2", m)
+		_, err := n1.Call(timeoutContext(t, time.Minute), "n2", m)
 		if pe, ok := errors.AsType[*problem.Error](err); !ok || pe.Code != problem.TooLarge {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if _, err := n1.Call(within(t, time.Minute), "n2", &wire.Ping{}); err != nil {
+	if _, err := n1.Call(timeoutContext(t, time.Minute), "n2", &wire.Ping{}); err != nil {
 		t.Error(err)
 	}
 }
@@ -496,23 +497,23 @@ func TestTooLargeMessages(t *testing.T) {
 func TestInflightBytesAreBounded(t *testing.T) {
 	f := &tcpFabric{}
 	entered, release := make(chan struct{}, 1), make(chan struct{})
-	o := f.options(spec{id: "n1", handler: func(context.Context, string, wire.Message) (wire.Message, error) {
+	o := f.options(nodeSpec{id: "n1", handler: func(context.Context, string, wire.Message) (wire.Message, error) {
 		entered <- struct{}{}
 		<-release
 		return &wire.Ack{}, nil
 	}})
 	o.MaxInflightBytes = 1 << 10
 	f.listen(t, o)
-	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo}))
+	n2 := f.listen(t, f.options(nodeSpec{id: "n2", handler: echo}))
 	done := make(chan error, 1)
 	go func() {
 		_, err := n2.Call(t.Context(), "n1", &wire.Apply{Object: make([]byte, 4<<10)})
 		done <- err
 	}()
 	await(t, entered, done)
-	_, err := n2.Call(within(t, time.Minute), "n1", &wire.Apply{Object: make([]byte, 10)})
+	_, err := n2.Call(timeoutContext(t, time.Minute), "n1", &wire.Apply{Object: make([]byte, 10)})
 	if pe, ok := errors.AsType[*problem.Error](err); !ok || pe.Code != problem.Overloaded {
-		t.Errorf("beyond the bound: %v", err)
+		t.Errorf("over the limit: got %v, want overloaded", err)
 	}
 	close(release)
 	if err := <-done; err != nil {
@@ -522,27 +523,27 @@ func TestInflightBytesAreBounded(t *testing.T) {
 
 func TestBlockedNodeGetsNoAnswer(t *testing.T) {
 	f := &tcpFabric{}
-	n1 := f.listen(t, f.options(spec{id: "n1", handler: echo, dialTimeout: 200 * time.Millisecond}))
-	n2 := f.listen(t, f.options(spec{id: "n2", handler: echo, dialTimeout: 200 * time.Millisecond}))
+	n1 := f.listen(t, f.options(nodeSpec{id: "n1", handler: echo, dialTimeout: 200 * time.Millisecond}))
+	n2 := f.listen(t, f.options(nodeSpec{id: "n2", handler: echo, dialTimeout: 200 * time.Millisecond}))
 	eventually(t, "connected", func() bool {
-		_, err := n1.Call(within(t, time.Minute), "n2", read("k"))
+		_, err := n1.Call(timeoutContext(t, time.Minute), "n2", read("k"))
 		return err == nil
 	})
-	// One side alone is enough.
+	// Blocking on one side is enough.
 	n2.Block([]string{"n1"})
 	eventually(t, "the connection is dropped", func() bool { return n1.Stats().ConnectionsOut == 0 && n2.Stats().ConnectionsIn == 0 })
 	for _, c := range []struct {
 		n  *TCP
 		to string
 	}{{n1, "n2"}, {n2, "n1"}} {
-		_, err := c.n.Call(within(t, time.Minute), c.to, read("k"))
+		_, err := c.n.Call(timeoutContext(t, time.Minute), c.to, read("k"))
 		if _, refused := errors.AsType[*Refused](err); refused || !errors.Is(err, ErrUnreachable) {
 			t.Errorf("to %s: %v", c.to, err)
 		}
 	}
 	n2.Block(nil)
 	eventually(t, "healed", func() bool {
-		_, err := n1.Call(within(t, time.Minute), "n2", read("k"))
+		_, err := n1.Call(timeoutContext(t, time.Minute), "n2", read("k"))
 		return err == nil
 	})
 }
@@ -551,13 +552,13 @@ func TestCloseLeavesNoGoroutine(t *testing.T) {
 	before := runtime.NumGoroutine()
 	f := &tcpFabric{}
 	nodes := []*TCP{
-		f.listen(t, f.options(spec{id: "n1", handler: echo})),
-		f.listen(t, f.options(spec{id: "n2", handler: echo})),
+		f.listen(t, f.options(nodeSpec{id: "n1", handler: echo})),
+		f.listen(t, f.options(nodeSpec{id: "n2", handler: echo})),
 	}
 	for _, to := range []string{"n1", "n2", "n3"} {
 		for _, n := range nodes {
 			// n3 does not exist.
-			if _, err := n.Call(within(t, time.Minute), to, read("k")); (err == nil) == (to == "n3") {
+			if _, err := n.Call(timeoutContext(t, time.Minute), to, read("k")); (err == nil) == (to == "n3") {
 				t.Errorf("to %s: %v", to, err)
 			}
 		}
@@ -574,7 +575,7 @@ func TestCloseLeavesNoGoroutine(t *testing.T) {
 
 func TestOptionsAreChecked(t *testing.T) {
 	f := &tcpFabric{}
-	good := f.options(spec{id: "n1", handler: echo})
+	good := f.options(nodeSpec{id: "n1", handler: echo})
 	for name, change := range map[string]func(*Options){
 		"hello":    func(o *Options) { o.Hello = nil },
 		"address":  func(o *Options) { o.Address = nil },
@@ -597,11 +598,11 @@ func TestLogLimiterIsBounded(t *testing.T) {
 	now := time.Unix(0, 0)
 	q := logLimiter{now: func() time.Time { return now }}
 	if !q.allow("a") || q.allow("a") || !q.allow("b") {
-		t.Error("one line per remote")
+		t.Error("want exactly one line allowed per remote")
 	}
 	now = now.Add(logInterval)
 	if !q.allow("a") {
-		t.Error("again after a minute")
+		t.Error("a line was suppressed after logInterval")
 	}
 	for i := range 3 * maxLoggedRemotes {
 		q.allow(string(binary.BigEndian.AppendUint32(nil, uint32(i))))
@@ -611,7 +612,7 @@ func TestLogLimiterIsBounded(t *testing.T) {
 	}
 }
 
-// fakeConn lets a handshake read given bytes.
+// fakeConn reads from a Reader and discards writes.
 type fakeConn struct {
 	net.Conn
 	io.Reader
@@ -622,7 +623,7 @@ func (c fakeConn) Write(p []byte) (int, error) { return len(p), nil }
 
 // Without a valid proof, any input fails the handshake before Admit is called.
 func FuzzHandshake(f *testing.F) {
-	hello := appendHello(nil, spec{id: "n2"}.hello())
+	hello := appendHello(nil, nodeSpec{id: "n2"}.hello())
 	opening := append(make([]byte, nonceBytes), wire.AppendBytes(wire.AppendBytes(nil, "n1"), hello)...)
 	record := binary.BigEndian.AppendUint32(nil, uint32(2+len(opening)))
 	record = append(append(record, protocolVersion, recordHello), opening...)
@@ -637,7 +638,7 @@ func FuzzHandshake(f *testing.F) {
 		m := &meteredConn{Conn: fakeConn{Reader: bytes.NewReader(in)}}
 		m.stream = m.Conn
 		h := &handshake{
-			conn: m, r: bufio.NewReader(m), keys: [][]byte{handshakeKey("secret")}, self: spec{id: "n1"}.hello(),
+			conn: m, r: bufio.NewReader(m), keys: [][]byte{handshakeKey("secret")}, self: nodeSpec{id: "n1"}.hello(),
 			admit:   func(Hello) error { panic("admitted without a proof") },
 			blocked: func(string) bool { return false },
 		}

@@ -28,7 +28,7 @@ func TestTLSModes(t *testing.T) {
 		t.Run(tc.caller+" to "+tc.called, func(t *testing.T) {
 			f := &tcpFabric{}
 			listen := func(id, mode string) *TCP {
-				o := f.options(spec{id: id, handler: echo})
+				o := f.options(nodeSpec{id: id, handler: echo})
 				if mode != "off" {
 					o.TLS, o.AllowPlaintext = ca.Source(id), mode == "accept"
 				}
@@ -64,7 +64,7 @@ func TestTLSFailuresAreLoggedOnBothSides(t *testing.T) {
 				now := time.Now()
 				clock := func() time.Time { return now }
 				ca, f := testcerts.New(t, clock), &tcpFabric{}
-				o1, o2 := f.options(spec{id: "n1", handler: echo}), f.options(spec{id: "n2", handler: echo})
+				o1, o2 := f.options(nodeSpec{id: "n1", handler: echo}), f.options(nodeSpec{id: "n2", handler: echo})
 				o2.TLS = ca.Source("n2")
 				// A certificate error must not cause a fallback to plaintext.
 				o1.AllowPlaintext, o2.AllowPlaintext = true, true
@@ -105,7 +105,7 @@ func TestTLSFailuresAreLoggedOnBothSides(t *testing.T) {
 
 func TestTLSRequiresClientCertificate(t *testing.T) {
 	ca, f := testcerts.New(t, time.Now), &tcpFabric{}
-	o := f.options(spec{id: "n1", handler: echo})
+	o := f.options(nodeSpec{id: "n1", handler: echo})
 	o.TLS = ca.Source("n1")
 	c, err := tls.Dial("tcp", f.listen(t, o).Addr().String(), ca.ClientConfig())
 	if err != nil {
@@ -119,7 +119,7 @@ func TestTLSRequiresClientCertificate(t *testing.T) {
 
 func TestProofDependsOnTLSSession(t *testing.T) {
 	ca, f := testcerts.New(t, time.Now), &tcpFabric{}
-	o := f.options(spec{id: "n1", handler: echo})
+	o := f.options(nodeSpec{id: "n1", handler: echo})
 	o.TLS = ca.Source("n1")
 	n1 := f.listen(t, o)
 	var proofs [2][]byte
@@ -141,7 +141,7 @@ func TestSecretRotation(t *testing.T) {
 	for i, caller := range steps {
 		for j, called := range steps {
 			f := &tcpFabric{}
-			n1, n2 := f.listen(t, f.options(spec{id: "n1", handler: echo})), f.listen(t, f.options(spec{id: "n2", handler: echo}))
+			n1, n2 := f.listen(t, f.options(nodeSpec{id: "n1", handler: echo})), f.listen(t, f.options(nodeSpec{id: "n2", handler: echo}))
 			n1.SetSecrets(caller[0], caller[1:]...)
 			n2.SetSecrets(called[0], called[1:]...)
 			if _, err := n1.Call(t.Context(), "n2", read("k")); (err == nil) != (max(i-j, j-i) <= 1) {

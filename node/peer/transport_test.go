@@ -50,8 +50,8 @@ func echo(_ context.Context, from string, m wire.Message) (wire.Message, error) 
 	return nil, fmt.Errorf("unexpected %s", m.Kind())
 }
 
-// spec is a node that a test starts.
-type spec struct {
+// nodeSpec configures a test node.
+type nodeSpec struct {
 	id          string
 	cluster     string
 	partitions  int
@@ -62,7 +62,7 @@ type spec struct {
 	dialTimeout time.Duration
 }
 
-func (s spec) hello() Hello {
+func (s nodeSpec) hello() Hello {
 	h := Hello{Cluster: "demo", Partitions: 256, Node: s.id, Disk: causal.NodeID{s.id[len(s.id)-1]}, Boot: 1}
 	if s.cluster != "" {
 		h.Cluster = s.cluster
@@ -81,7 +81,7 @@ type testNode interface {
 
 // fabric abstracts the network so that the conformance tests run on every transport.
 type fabric interface {
-	start(t *testing.T, s spec) testNode
+	start(t *testing.T, s nodeSpec) testNode
 	// stop closes a node and leaves its address without a listener.
 	stop(t *testing.T, n testNode)
 	cut(a, b string)
@@ -92,7 +92,7 @@ type memoryFabric struct {
 	n *Network
 }
 
-func (f *memoryFabric) start(t *testing.T, s spec) testNode {
+func (f *memoryFabric) start(t *testing.T, s nodeSpec) testNode {
 	if f.n == nil {
 		f.n = NewNetwork(NetworkOptions{UnreachableAfter: 100 * time.Millisecond, SilenceTimeout: time.Second, MaxInflight: s.maxInflight})
 	}
@@ -146,7 +146,7 @@ func (f *tcpFabric) address(node string) (string, bool) {
 	return a, ok
 }
 
-func (f *tcpFabric) options(s spec) Options {
+func (f *tcpFabric) options(s nodeSpec) Options {
 	setDefault(&s.dialTimeout, time.Minute)
 	return Options{
 		Addr: "127.0.0.1:0", Hello: s.hello, Secret: "open sesame", Address: f.address, Handler: s.handler, Admit: s.admit,
@@ -155,7 +155,7 @@ func (f *tcpFabric) options(s spec) Options {
 	}
 }
 
-func (f *tcpFabric) start(t *testing.T, s spec) testNode { return f.listen(t, f.options(s)) }
+func (f *tcpFabric) start(t *testing.T, s nodeSpec) testNode { return f.listen(t, f.options(s)) }
 
 func (f *tcpFabric) listen(t *testing.T, o Options) *TCP {
 	t.Helper()
@@ -220,7 +220,7 @@ func eventually(t *testing.T, what string, cond func() bool) {
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
@@ -229,7 +229,7 @@ func read(key string) *wire.Read {
 	return &wire.Read{Target: wire.Target{Keyspace: "ks", Key: []byte(key)}}
 }
 
-func within(t *testing.T, d time.Duration) context.Context {
+func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
@@ -265,9 +265,9 @@ func TestConformance(t *testing.T) {
 }
 
 func conformEcho(t *testing.T, f fabric) {
-	n1 := f.start(t, spec{id: "n1", handler: echo})
-	n2 := f.start(t, spec{id: "n2", handler: echo})
-	ctx := within(t, time.Minute)
+	n1 := f.start(t, nodeSpec{id: "n1", handler: echo})
+	n2 := f.start(t, nodeSpec{id: "n2", handler: echo})
+	ctx := timeoutContext(t, time.Minute)
 	digest := [32]byte{5}
 	for _, c := range []struct{ request, want wire.Message }{
 		{&wire.Ping{}, &wire.Ack{}},
@@ -299,9 +299,9 @@ func conformEcho(t *testing.T, f fabric) {
 }
 
 func conformConcurrency(t *testing.T, f fabric) {
-	n1 := f.start(t, spec{id: "n1", handler: echo})
-	f.start(t, spec{id: "n2", handler: echo})
-	ctx := within(t, time.Minute)
+	n1 := f.start(t, nodeSpec{id: "n1", handler: echo})
+	f.start(t, nodeSpec{id: "n2", handler: echo})
+	ctx := timeoutContext(t, time.Minute)
 	var wg sync.WaitGroup
 	for caller := range 64 {
 		wg.Go(func() {
@@ -331,25 +331,25 @@ func conformDeadline(t *testing.T, f fabric) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	n1 := f.start(t, spec{id: "n1", handler: handler})
-	f.start(t, spec{id: "n2", handler: handler})
+	n1 := f.start(t, nodeSpec{id: "n1", handler: handler})
+	f.start(t, nodeSpec{id: "n2", handler: handler})
 	// Connect first, so that dialling does not use up the deadline.
-	if _, err := n1.Call(within(t, time.Minute), "n2", &wire.Ping{}); err != nil {
+	if _, err := n1.Call(timeoutContext(t, time.Minute), "n2", &wire.Ping{}); err != nil {
 		t.Fatal(err)
 	}
 	for _, to := range []string{"n1", "n2"} {
-		_, err := n1.Call(within(t, 500*time.Millisecond), to, read("k"))
+		_, err := n1.Call(timeoutContext(t, 500*time.Millisecond), to, read("k"))
 		var pe *problem.Error
 		if !errors.Is(err, context.DeadlineExceeded) && !(errors.As(err, &pe) && pe.Code == problem.Timeout) {
 			t.Errorf("to %s: %v", to, err)
 		}
 		if left := <-entered; left <= 0 || left > 501*time.Millisecond {
-			t.Errorf("to %s: the handler had %v", to, left)
+			t.Errorf("to %s: the handler's deadline was %v away, want at most 500ms", to, left)
 		}
 		over, cancel := context.WithTimeout(t.Context(), -1)
 		defer cancel()
 		if _, err := n1.Call(over, to, read("k")); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("to %s after the deadline: %v", to, err)
+			t.Errorf("to %s after the deadline: got %v, want context.DeadlineExceeded", to, err)
 		}
 	}
 }
@@ -363,8 +363,8 @@ func conformCancellation(t *testing.T, f fabric) {
 		}
 		return echo(ctx, from, m)
 	}
-	n1 := f.start(t, spec{id: "n1", handler: handler})
-	f.start(t, spec{id: "n2", handler: handler})
+	n1 := f.start(t, nodeSpec{id: "n1", handler: handler})
+	f.start(t, nodeSpec{id: "n2", handler: handler})
 	for _, to := range []string{"n1", "n2"} {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
@@ -375,7 +375,7 @@ func conformCancellation(t *testing.T, f fabric) {
 		inHandler := await(t, entered, done)
 		cancel()
 		if err := <-done; !errors.Is(err, context.Canceled) {
-			t.Errorf("to %s: %v", to, err)
+			t.Errorf("to %s: got %v, want context.Canceled", to, err)
 		}
 		if inHandler.Err() != nil {
 			t.Errorf("to %s: the handler was interrupted: %v", to, inHandler.Err())
@@ -384,7 +384,7 @@ func conformCancellation(t *testing.T, f fabric) {
 		release <- struct{}{}
 		for i := range 20 {
 			key := fmt.Sprint("next", i)
-			reply, err := n1.Call(within(t, time.Minute), to, read(key))
+			reply, err := n1.Call(timeoutContext(t, time.Minute), to, read(key))
 			if err != nil || string(reply.(*wire.ReadReply).Object) != "n1 "+key {
 				t.Fatalf("to %s: the call after a cancelled one: %+v, %v", to, reply, err)
 			}
@@ -407,13 +407,13 @@ func conformFailures(t *testing.T, f fabric) {
 		}
 		return &wire.Ack{}, nil
 	}
-	n1 := f.start(t, spec{id: "n1", handler: handler})
-	f.start(t, spec{id: "n2", handler: handler})
+	n1 := f.start(t, nodeSpec{id: "n1", handler: handler})
+	f.start(t, nodeSpec{id: "n2", handler: handler})
 	for _, to := range []string{"n1", "n2"} {
 		for key, code := range map[string]problem.Code{
 			"typed": "conflict", "plain": problem.Internal, "panic": problem.Internal, "nothing": problem.Internal, "other kind": problem.Internal,
 		} {
-			reply, err := n1.Call(within(t, time.Minute), to, read(key))
+			reply, err := n1.Call(timeoutContext(t, time.Minute), to, read(key))
 			got, ok := errors.AsType[*problem.Error](err)
 			if !ok || got.Code != code || reply != nil {
 				t.Errorf("to %s, %s: %v, %v", to, key, reply, err)
@@ -431,8 +431,8 @@ func conformFailures(t *testing.T, f fabric) {
 		}
 	}
 	// A reply sent as a request is rejected before it reaches the handler.
-	if _, err := n1.Call(within(t, time.Minute), "n2", &wire.Ack{}); err == nil || !strings.Contains(err.Error(), string(problem.BadRequest)) {
-		t.Errorf("an answer sent as a request: %v", err)
+	if _, err := n1.Call(timeoutContext(t, time.Minute), "n2", &wire.Ack{}); err == nil || !strings.Contains(err.Error(), string(problem.BadRequest)) {
+		t.Errorf("reply sent as a request: got %v, want bad_request", err)
 	}
 }
 
@@ -445,8 +445,8 @@ func conformOverload(t *testing.T, f fabric) {
 		<-release
 		return echo(ctx, from, m)
 	}
-	n1 := f.start(t, spec{id: "n1", handler: handler, maxInflight: limit})
-	f.start(t, spec{id: "n2", handler: handler, maxInflight: limit})
+	n1 := f.start(t, nodeSpec{id: "n1", handler: handler, maxInflight: limit})
+	f.start(t, nodeSpec{id: "n2", handler: handler, maxInflight: limit})
 	for _, to := range []string{"n1", "n2"} {
 		running.Store(0)
 		errs := make(chan error, limit)
@@ -457,17 +457,17 @@ func conformOverload(t *testing.T, f fabric) {
 			}()
 		}
 		eventually(t, "all are running", func() bool { return running.Load() == limit })
-		_, err := n1.Call(within(t, time.Minute), to, read("k"))
+		_, err := n1.Call(timeoutContext(t, time.Minute), to, read("k"))
 		pe, ok := errors.AsType[*problem.Error](err)
 		if !ok || pe.Code != problem.Overloaded || !pe.Retryable || pe.MaybeStored {
-			t.Errorf("to %s beyond the bound: %v", to, err)
+			t.Errorf("to %s over the limit: got %v, want a retryable overloaded error", to, err)
 		}
 		for range limit {
 			release <- struct{}{}
 		}
 		for range limit {
 			if err := <-errs; err != nil {
-				t.Errorf("to %s within the bound: %v", to, err)
+				t.Errorf("to %s within the limit: %v", to, err)
 			}
 		}
 	}
@@ -485,9 +485,9 @@ func conformClose(t *testing.T, f fabric) {
 		ended.Add(1)
 		return nil, ctx.Err()
 	}
-	n1 := f.start(t, spec{id: "n1", handler: handler})
-	n2 := f.start(t, spec{id: "n2", handler: handler})
-	n3 := f.start(t, spec{id: "n3", handler: handler})
+	n1 := f.start(t, nodeSpec{id: "n1", handler: handler})
+	n2 := f.start(t, nodeSpec{id: "n2", handler: handler})
+	n3 := f.start(t, nodeSpec{id: "n3", handler: handler})
 	errs := make(chan error, 3)
 	call := func(n testNode, to string) {
 		go func() {
@@ -503,7 +503,7 @@ func conformClose(t *testing.T, f fabric) {
 		t.Error(err)
 	}
 	if got := ended.Load(); got != 2 {
-		t.Errorf("Close did not wait for its handlers: %d of 2 ended", got)
+		t.Errorf("got %d handlers finished when Close returned, want 2", got)
 	}
 	for range 3 {
 		err := <-errs
@@ -514,7 +514,7 @@ func conformClose(t *testing.T, f fabric) {
 	}
 	for _, to := range []string{"n2", "n3"} {
 		if _, err := n2.Call(t.Context(), to, read("k")); !errors.Is(err, ErrUnreachable) || !errors.Is(err, ErrClosed) {
-			t.Errorf("a call to %s after Close: %v", to, err)
+			t.Errorf("a call to %s after Close: got %v, want ErrUnreachable and ErrClosed", to, err)
 		}
 	}
 	if err := n2.Close(); err != nil {
@@ -526,12 +526,12 @@ func conformClose(t *testing.T, f fabric) {
 }
 
 func conformUnreachable(t *testing.T, f fabric) {
-	n1 := f.start(t, spec{id: "n1", handler: echo})
-	n2 := f.start(t, spec{id: "n2", handler: echo})
+	n1 := f.start(t, nodeSpec{id: "n1", handler: echo})
+	n2 := f.start(t, nodeSpec{id: "n2", handler: echo})
 	f.stop(t, n2)
 	for _, to := range []string{"n2", "nobody"} {
 		for range 2 {
-			_, err := n1.Call(within(t, time.Minute), to, read("k"))
+			_, err := n1.Call(timeoutContext(t, time.Minute), to, read("k"))
 			u, ok := errors.AsType[*UnreachableError](err)
 			if !ok || !errors.Is(err, ErrUnreachable) || u.MaybeSent || u.Node != to {
 				t.Errorf("%s: %v", to, err)
@@ -562,22 +562,22 @@ func conformRefusals(t *testing.T, f fabric) {
 		t.Error("a refused node was served")
 		return &wire.Ack{}, nil
 	}
-	f.start(t, spec{id: "n1", handler: handled, admit: admit})
+	f.start(t, nodeSpec{id: "n1", handler: handled, admit: admit})
 	for _, c := range []struct {
-		s      spec
+		s      nodeSpec
 		reason string
 		stale  bool
 	}{
-		{spec{id: "n3", cluster: "other"}, `it belongs to cluster "demo", this node to "other"`, false},
-		{spec{id: "n4", partitions: 64}, "its ring has 256 partitions, this node's has 64", false},
-		{spec{id: "n5"}, "old copy", true},
-		{spec{id: "n6"}, "never heard of it", false},
-		{spec{id: "n7", admit: func(Hello) error { return errors.New("not with you") }}, "not with you", false},
+		{nodeSpec{id: "n3", cluster: "other"}, `it belongs to cluster "demo", this node to "other"`, false},
+		{nodeSpec{id: "n4", partitions: 64}, "its ring has 256 partitions, this node's has 64", false},
+		{nodeSpec{id: "n5"}, "old copy", true},
+		{nodeSpec{id: "n6"}, "never heard of it", false},
+		{nodeSpec{id: "n7", admit: func(Hello) error { return errors.New("not with you") }}, "not with you", false},
 	} {
 		c.s.handler = handled
 		n := f.start(t, c.s)
 		for range 2 {
-			_, err := n.Call(within(t, time.Minute), "n1", read("k"))
+			_, err := n.Call(timeoutContext(t, time.Minute), "n1", read("k"))
 			r, ok := errors.AsType[*Refused](err)
 			if !ok || !errors.Is(err, ErrUnreachable) || !strings.Contains(r.Reason, c.reason) || r.Stale != c.stale || r.Node != "n1" || r.ByPeer != (c.s.id != "n7") {
 				t.Errorf("%s: %v (%+v)", c.s.id, err, r)
@@ -590,18 +590,18 @@ func conformRefusals(t *testing.T, f fabric) {
 }
 
 func conformRestart(t *testing.T, f fabric) {
-	n1 := f.start(t, spec{id: "n1", handler: echo})
-	n2 := f.start(t, spec{id: "n2", handler: echo})
-	ctx := within(t, time.Minute)
+	n1 := f.start(t, nodeSpec{id: "n1", handler: echo})
+	n2 := f.start(t, nodeSpec{id: "n2", handler: echo})
+	ctx := timeoutContext(t, time.Minute)
 	for range 3 {
 		if _, err := n1.Call(ctx, "n2", read("k")); err != nil {
 			t.Fatal(err)
 		}
 		f.stop(t, n2)
 		if _, err := n1.Call(ctx, "n2", read("k")); !errors.Is(err, ErrUnreachable) {
-			t.Fatalf("while it is away: %v", err)
+			t.Fatalf("call to a stopped node: got %v, want ErrUnreachable", err)
 		}
-		n2 = f.start(t, spec{id: "n2", handler: echo})
+		n2 = f.start(t, nodeSpec{id: "n2", handler: echo})
 		eventually(t, "the restarted node answers", func() bool {
 			_, err := n1.Call(ctx, "n2", read("k"))
 			return err == nil
@@ -622,12 +622,12 @@ func conformCut(t *testing.T, f fabric) {
 		}
 		return echo(ctx, from, m)
 	}
-	n1 := f.start(t, spec{id: "n1", handler: handler, dialTimeout: 200 * time.Millisecond})
-	n2 := f.start(t, spec{id: "n2", handler: handler, dialTimeout: 200 * time.Millisecond})
-	n3 := f.start(t, spec{id: "n3", handler: handler, dialTimeout: 200 * time.Millisecond})
+	n1 := f.start(t, nodeSpec{id: "n1", handler: handler, dialTimeout: 200 * time.Millisecond})
+	n2 := f.start(t, nodeSpec{id: "n2", handler: handler, dialTimeout: 200 * time.Millisecond})
+	n3 := f.start(t, nodeSpec{id: "n3", handler: handler, dialTimeout: 200 * time.Millisecond})
 	for from, to := range map[testNode]string{n1: "n2", n2: "n1", n3: "n2"} {
 		eventually(t, "connected", func() bool {
-			_, err := from.Call(within(t, time.Minute), to, &wire.Ping{})
+			_, err := from.Call(timeoutContext(t, time.Minute), to, &wire.Ping{})
 			return err == nil
 		})
 	}
@@ -640,35 +640,35 @@ func conformCut(t *testing.T, f fabric) {
 	f.cut("n1", "n2")
 	close(release)
 	if err := <-pending; !errors.Is(err, ErrUnreachable) {
-		t.Errorf("a call under way at the cut: %v", err)
+		t.Errorf("call in flight when the partition began: got %v, want ErrUnreachable", err)
 	}
 	for range 2 {
-		if _, err := n1.Call(within(t, time.Minute), "n2", read("k")); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("across the cut: %v", err)
+		if _, err := n1.Call(timeoutContext(t, time.Minute), "n2", read("k")); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("n1 to n2 across the partition: got %v, want ErrUnreachable", err)
 		}
-		if _, err := n2.Call(within(t, time.Minute), "n1", read("k")); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("back across the cut: %v", err)
+		if _, err := n2.Call(timeoutContext(t, time.Minute), "n1", read("k")); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("n2 to n1 across the partition: got %v, want ErrUnreachable", err)
 		}
 	}
-	if _, err := n1.Call(within(t, 10*time.Microsecond), "n2", read("k")); err == nil {
-		t.Error("across the cut with a short deadline: no error")
+	if _, err := n1.Call(timeoutContext(t, 10*time.Microsecond), "n2", read("k")); err == nil {
+		t.Error("across the partition with a short deadline: no error")
 	}
-	eventually(t, "beside the cut", func() bool {
-		_, err := n1.Call(within(t, time.Minute), "n3", read("k"))
+	eventually(t, "call on an unaffected link", func() bool {
+		_, err := n1.Call(timeoutContext(t, time.Minute), "n3", read("k"))
 		return err == nil
 	})
-	if _, err := n3.Call(within(t, time.Minute), "n2", read("k")); err != nil {
-		t.Errorf("beside the cut: %v", err)
+	if _, err := n3.Call(timeoutContext(t, time.Minute), "n2", read("k")); err != nil {
+		t.Errorf("call on an unaffected link: %v", err)
 	}
 	f.heal()
 	eventually(t, "both ways work again", func() bool {
-		_, err1 := n1.Call(within(t, time.Minute), "n2", read("k"))
-		_, err2 := n2.Call(within(t, time.Minute), "n1", read("k"))
+		_, err1 := n1.Call(timeoutContext(t, time.Minute), "n2", read("k"))
+		_, err2 := n2.Call(timeoutContext(t, time.Minute), "n1", read("k"))
 		return err1 == nil && err2 == nil
 	})
 }
 
-// logLines collects what is logged.
+// logLines captures log output.
 type logLines struct {
 	mu    sync.Mutex
 	lines []string
