@@ -6,8 +6,8 @@ import (
 	"dynamo/node/causal"
 )
 
-// TestFlagsOfWhatIsRemembered: what an object keeps for merges to come is found again, so that a settle round can drop it.
-func TestFlagsOfWhatIsRemembered(t *testing.T) {
+// The flags mark objects that keep ancestors, so that garbage collection can find them.
+func TestFlagsOfObjectsWithAncestors(t *testing.T) {
 	put := func(o causal.Object, by byte, s string) causal.Object {
 		o, _ = o.PutRemembered(o.Basis(), causal.Actor{Node: causal.NodeID{by}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte(s)})
 		return o
@@ -19,11 +19,11 @@ func TestFlagsOfWhatIsRemembered(t *testing.T) {
 		o    causal.Object
 		want EntryFlags
 	}{
-		"a first write":   {first, EntryTraced},
-		"a second one":    {second, EntryPast},
-		"forgotten":       {second.Forget(), 0},
-		"siblings":        {both, EntrySiblings},
-		"nothing of them": {both.Forget(), EntrySiblings},
+		"a first write":              {first, EntryTraced},
+		"a second one":               {second, EntryPast},
+		"forgotten":                  {second.Forget(), 0},
+		"siblings":                   {both, EntrySiblings},
+		"siblings without ancestors": {both.Forget(), EntrySiblings},
 	} {
 		if got := FlagsOf(c.o); got != c.want {
 			t.Errorf("%s: flags %b, want %b", name, got, c.want)
