@@ -31,7 +31,7 @@ func TestScrubSchedule(t *testing.T) {
 		t.Errorf("after a long pause %d partitions are due, want %d", n, q)
 	}
 	if due := partitionsToScrub(began, began.Add(-scrubPeriod), q, 0); len(due) != 0 {
-		t.Errorf("with a clock that was set back %d partitions are due", len(due))
+		t.Errorf("with a clock that was set back %d partitions are due, want 0", len(due))
 	}
 }
 

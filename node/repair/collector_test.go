@@ -108,9 +108,9 @@ func newCollector(t *testing.T, keys, stuck int) (*Repairer, *fakeGarbage) {
 
 func TestPassPacing(t *testing.T) {
 	for _, tt := range []struct {
-		name        string
-		keys, stuck int
-		least, most time.Duration
+		name             string
+		keys, stuck      int
+		minTime, maxTime time.Duration
 	}{
 		{"small backlog is throttled", 8 * throttledKeys, 0, 8 * time.Second, 11 * time.Second},
 		{"large backlog outruns the throttle", 400 * throttledKeys, 0, 10 * time.Second, 30 * time.Second},
@@ -121,8 +121,8 @@ func TestPassPacing(t *testing.T) {
 				r, g := newCollector(t, tt.keys, tt.stuck)
 				began := time.Now()
 				r.collect(cursor{})
-				if took := time.Since(began); took < tt.least || took > tt.most {
-					t.Errorf("the pass took %v, want %v to %v", took, tt.least, tt.most)
+				if took := time.Since(began); took < tt.minTime || took > tt.maxTime {
+					t.Errorf("the pass took %v, want %v to %v", took, tt.minTime, tt.maxTime)
 				}
 				if got := r.settled.get().Backlog; len(g.reaped) != tt.keys-tt.stuck || got != (Backlog{Tombstones: tt.stuck}) {
 					t.Errorf("collected %d of %d keys, backlog %+v; want %d left", len(g.reaped), tt.keys, got, tt.stuck)

@@ -85,19 +85,19 @@ func TestForEachParallel(t *testing.T) {
 	for i := range items {
 		items[i] = i
 	}
-	var now, most, sum atomic.Int64
+	var running, peak, sum atomic.Int64
 	err := forEachParallel(7, items, func(i int) error {
-		for n := now.Add(1); ; {
-			if was := most.Load(); n <= was || most.CompareAndSwap(was, n) {
+		for n := running.Add(1); ; {
+			if was := peak.Load(); n <= was || peak.CompareAndSwap(was, n) {
 				break
 			}
 		}
 		sum.Add(int64(i))
-		now.Add(-1)
+		running.Add(-1)
 		return nil
 	})
-	if err != nil || sum.Load() != 99*50 || most.Load() > 7 {
-		t.Fatalf("%v, sum %d, %d at a time", err, sum.Load(), most.Load())
+	if err != nil || sum.Load() != 99*50 || peak.Load() > 7 {
+		t.Fatalf("%v, sum %d, %d at a time", err, sum.Load(), peak.Load())
 	}
 	failed := errors.New("failed")
 	calls := 0

@@ -20,48 +20,48 @@ import (
 	"dynamo/node/wire"
 )
 
-// network is a Transport that handles Apply messages with a callback.
-type network struct {
-	mu     sync.Mutex
-	got    map[string][]string
-	flight map[string]int
-	most   map[string]int
-	answer func(ctx context.Context, node, key string) error
+// handoffTransport is a Transport that handles Apply messages with a callback.
+type handoffTransport struct {
+	mu          sync.Mutex
+	got         map[string][]string
+	inFlight    map[string]int
+	maxInFlight map[string]int
+	answer      func(ctx context.Context, node, key string) error
 }
 
-func (n *network) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+func (n *handoffTransport) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
 	key := string(m.(*wire.Apply).Key)
 	n.mu.Lock()
-	n.flight[node]++
-	n.most[node] = max(n.most[node], n.flight[node])
+	n.inFlight[node]++
+	n.maxInFlight[node] = max(n.maxInFlight[node], n.inFlight[node])
 	n.mu.Unlock()
 	err := n.answer(ctx, node, key)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.flight[node]--
+	n.inFlight[node]--
 	if err == nil {
 		n.got[node] = append(n.got[node], key)
 	}
 	return &wire.Ack{}, err
 }
 
-func (n *network) received(node string) []string {
+func (n *handoffTransport) received(node string) []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.got[node])
 }
 
 // fakeMembers has the members a, b and c. Keyspace 1 is named k, and keyspace 2 was dropped.
-type fakeMembers struct{ away, gone map[string]bool }
+type fakeMembers struct{ down, removed map[string]bool }
 
-func (p *fakeMembers) Reachable(node string) bool                { return !p.away[node] }
-func (p *fakeMembers) Placed(node string) bool                   { return !p.gone[node] }
+func (p *fakeMembers) Reachable(node string) bool                { return !p.down[node] }
+func (p *fakeMembers) Placed(node string) bool                   { return !p.removed[node] }
 func (p *fakeMembers) Primaries(string, uint64, []byte) []string { return []string{"a", "b", "c"} }
 func (p *fakeMembers) KeyspaceName(id uint64) (string, bool)     { return "k", id == 1 }
 func (p *fakeMembers) KeyspaceDropped(id uint64) bool            { return id == 2 }
 
 type handoffTest struct {
-	*network
+	*handoffTransport
 	store *store.Store
 	o     Options
 }
@@ -72,9 +72,9 @@ func newHandoffTest(t *testing.T, answer func(ctx context.Context, node, key str
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &handoffTest{network: &network{got: map[string][]string{}, flight: map[string]int{}, most: map[string]int{}, answer: answer}, store: s}
+	w := &handoffTest{handoffTransport: &handoffTransport{got: map[string][]string{}, inFlight: map[string]int{}, maxInFlight: map[string]int{}, answer: answer}, store: s}
 	w.o = Options{
-		Self: "self", Transport: w.network, Hints: s, Flights: replica.NewInflightTracker(1), Now: time.Now, HintMaxAge: time.Hour,
+		Self: "self", Transport: w.handoffTransport, Hints: s, Flights: replica.NewInflightTracker(1), Now: time.Now, HintMaxAge: time.Hour,
 		Members:      &fakeMembers{},
 		Local:        func(context.Context, wire.Target, causal.Object) error { return nil },
 		Throttle:     ThrottleOptions{Most: 1e9, Least: 1e9, Every: time.Second, Now: time.Now},
@@ -96,7 +96,7 @@ func (w *handoffTest) addHint(t *testing.T, node string, keyspace uint64, key, v
 	}
 }
 
-// run works for a while of virtual time.
+// run runs hinted handoff for d of virtual time.
 func (w *handoffTest) run(d time.Duration) Stats {
 	r := newRepairer(w.o)
 	r.jobs.Start("handoff", r.runHandoff)
@@ -128,11 +128,11 @@ func TestHandoffOrderAndWindow(t *testing.T) {
 				t.Fatal(err)
 			}
 			if at := 1999 - n; at-i > maxWindow || i-at > maxWindow {
-				t.Fatalf("hint %d came as number %d", at, i)
+				t.Fatalf("hint %d was delivered at position %d", at, i)
 			}
 		}
-		if len(got) != 600 || w.most["a"] != maxWindow || len(w.store.HintStats()) != 0 {
-			t.Fatalf("%d delivered, %d at once, left %v", len(got), w.most["a"], w.store.HintStats())
+		if len(got) != 600 || w.maxInFlight["a"] != maxWindow || len(w.store.HintStats()) != 0 {
+			t.Fatalf("%d delivered, %d at once, left %v", len(got), w.maxInFlight["a"], w.store.HintStats())
 		}
 	})
 }
@@ -152,8 +152,8 @@ func TestUnresponsivePrimaryDoesNotBlockHandoff(t *testing.T) {
 			w.addHint(t, "b", 1, fmt.Sprint(i), "v")
 		}
 		w.run(time.Second)
-		if len(w.received("b")) != 50 || w.store.HintStats()["a"].Count != 50 || w.most["a"] != 1 {
-			t.Fatalf("b got %d, left %v, %d at once to the silent one", len(w.received("b")), w.store.HintStats(), w.most["a"])
+		if len(w.received("b")) != 50 || w.store.HintStats()["a"].Count != 50 || w.maxInFlight["a"] != 1 {
+			t.Fatalf("b got %d, left %v, %d concurrent calls to the unresponsive node", len(w.received("b")), w.store.HintStats(), w.maxInFlight["a"])
 		}
 	})
 }
@@ -203,18 +203,18 @@ func TestExpiredAndRedirectedHints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newHandoffTest(t, func(_ context.Context, node, _ string) error { return nil })
 		defer w.end(t)
-		away := map[string]bool{"a": true, "b": true, "c": true}
-		w.o.Members = &fakeMembers{away: away, gone: map[string]bool{"gone": true}}
+		down := map[string]bool{"a": true, "b": true, "c": true}
+		w.o.Members = &fakeMembers{down: down, removed: map[string]bool{"gone": true}}
 		w.addHint(t, "a", 1, "old", "v")
 		w.addHint(t, "b", 2, "dropped", "v")
 		w.o.HintMaxAge = time.Minute
 		w.run(2 * time.Minute)
 		if w.store.HintStats()["a"].Count != 1 {
-			t.Fatal("an old hint was dropped though nobody else has it")
+			t.Fatal("an expired hint was dropped although no other node has its data")
 		}
 		w.addHint(t, "a", 1, "young", "v")
 		w.addHint(t, "gone", 1, "moved", "v")
-		away["b"], away["c"] = false, false
+		down["b"], down["c"] = false, false
 		w.run(20 * time.Second)
 		if got := w.received("b"); !slices.Contains(got, "old") || slices.Contains(got, "young") {
 			t.Errorf("b got %v", got)
@@ -223,7 +223,7 @@ func TestExpiredAndRedirectedHints(t *testing.T) {
 		if left["a"].Count != 1 || left["b"].Count != 0 || left["gone"].Count != 1 {
 			t.Errorf("left %v", left)
 		}
-		away["a"] = false
+		down["a"] = false
 		w.run(20 * time.Second)
 		if left := w.store.HintStats(); len(left) != 0 {
 			t.Errorf("left %v", left)

@@ -113,20 +113,20 @@ func TestMenderJoinsReplicas(t *testing.T) {
 		}
 		synctest.Wait()
 		if st := m.Stats(); st.Pending != 1 || st.Failed != 1 || len(o.replaced)+len(o.discarded) != 0 {
-			t.Fatalf("%+v", st)
+			t.Fatalf("unexpected result: %+v", st)
 		}
 		o.set(map[string]causal.Object{"n2": written(2)}) // n3 is reachable but fails, and may have newer data
 		time.Sleep(1100 * time.Millisecond)
 		synctest.Wait()
 		if st := m.Stats(); st.Pending != 1 || len(o.replaced) != 0 {
-			t.Fatalf("%+v", st)
+			t.Fatalf("unexpected result: %+v", st)
 		}
 		o.set(map[string]causal.Object{"n2": written(2), "n3": {}, "n4": written(4)})
 		time.Sleep(time.Second)
 		synctest.Wait()
 		want := written(2).Join(written(4))
 		if st := m.Stats(); st.Pending != 0 || st.Mended != 1 || o.replaced[ref.String()].Hash() != want.Hash() {
-			t.Errorf("%+v, %v", st, o.replaced)
+			t.Errorf("unexpected result: %+v, %v", st, o.replaced)
 		}
 	})
 }
@@ -140,13 +140,13 @@ func TestMenderWaitsForUnreachableReplicas(t *testing.T) {
 		m.Corrupt(store.Ref{Keyspace: 1, Key: []byte("k")})
 		synctest.Wait()
 		if st := m.Stats(); st.Pending != 1 || len(o.discarded) != 0 {
-			t.Errorf("%+v", st)
+			t.Errorf("unexpected result: %+v", st)
 		}
 		o.set(map[string]causal.Object{"n2": {}, "n3": {}, "n4": {}})
 		time.Sleep(1100 * time.Millisecond)
 		synctest.Wait()
 		if st := m.Stats(); st.Pending != 0 || st.Discarded != 1 || len(o.replaced) != 0 {
-			t.Errorf("with nobody left who has it: %+v", st)
+			t.Errorf("when no replica has the key: got %+v, want it discarded", st)
 		}
 	})
 }
@@ -161,14 +161,14 @@ func TestMenderDiscardsHintsAndIsBounded(t *testing.T) {
 		m.Corrupt(store.Ref{Keyspace: 9, Key: []byte("of a dropped keyspace")})
 		synctest.Wait()
 		if st := m.Stats(); st.Discarded != 2 || st.Pending != 0 || o.mu.calls != 0 {
-			t.Errorf("%+v", st)
+			t.Errorf("unexpected result: %+v", st)
 		}
 		for i := range 5 {
 			m.Corrupt(store.Ref{Keyspace: 1, Key: fmt.Append(nil, i)})
 			synctest.Wait()
 		}
 		if st := m.Stats(); st.Pending != 2 || st.Dropped != 3 {
-			t.Errorf("%+v", st)
+			t.Errorf("unexpected result: %+v", st)
 		}
 	})
 }
@@ -183,7 +183,7 @@ func TestMenderRepairsTheTrash(t *testing.T) {
 		m.Corrupt(ref)
 		synctest.Wait()
 		if want := written(2).Join(written(3)); o.replaced[ref.String()].Hash() != want.Hash() {
-			t.Errorf("%+v, %v", m.Stats(), o.replaced)
+			t.Errorf("unexpected result: %+v, %v", m.Stats(), o.replaced)
 		}
 	})
 }

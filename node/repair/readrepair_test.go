@@ -15,25 +15,25 @@ import (
 	"dynamo/node/wire"
 )
 
-// calls counts messages by node; those to a hanging node wait for their deadline.
-type calls struct {
+// recordingTransport records messages by node. Calls to the node hangs block until their deadline.
+type recordingTransport struct {
 	mu      sync.Mutex
 	applies map[string][]*wire.Apply
 	open    map[string]int
-	most    map[string]int
+	maxOpen map[string]int
 	hangs   string
 }
 
-func newCalls() *calls {
-	return &calls{applies: map[string][]*wire.Apply{}, open: map[string]int{}, most: map[string]int{}}
+func newRecordingTransport() *recordingTransport {
+	return &recordingTransport{applies: map[string][]*wire.Apply{}, open: map[string]int{}, maxOpen: map[string]int{}}
 }
 
 // Call implements Transport.
-func (c *calls) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+func (c *recordingTransport) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
 	c.mu.Lock()
 	c.applies[node] = append(c.applies[node], m.(*wire.Apply))
 	c.open[node]++
-	c.most[node] = max(c.most[node], c.open[node])
+	c.maxOpen[node] = max(c.maxOpen[node], c.open[node])
 	c.mu.Unlock()
 	defer func() {
 		c.mu.Lock()
@@ -52,7 +52,7 @@ func (c *calls) Call(ctx context.Context, node string, m wire.Message) (wire.Mes
 	}
 }
 
-func (c *calls) sent(node string) []*wire.Apply {
+func (c *recordingTransport) sent(node string) []*wire.Apply {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.applies[node]
@@ -61,15 +61,15 @@ func (c *calls) sent(node string) []*wire.Apply {
 func advanceTime(d time.Duration) { <-time.After(d) }
 func key(s string) wire.Target    { return wire.Target{Keyspace: "notes", KeyspaceID: 7, Key: []byte(s)} }
 
-func seen(t *testing.T, writer byte, value string) causal.Object {
+func objectBy(t *testing.T, writer byte, value string) causal.Object {
 	t.Helper()
 	o, _ := causal.Object{}.PutOver(causal.Basis{}, causal.Actor{Node: causal.NodeID{writer}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte(value)})
 	return o
 }
 
-func start(c *calls, limit int) *Repairer {
+func startReadRepair(c *recordingTransport, limit int) *Repairer {
 	r := newRepairer(Options{
-		Self: "n1", Transport: c, Flights: replica.NewInflightTracker(1), Members: &fakeMembers{away: map[string]bool{"away": true}},
+		Self: "n1", Transport: c, Flights: replica.NewInflightTracker(1), Members: &fakeMembers{down: map[string]bool{"away": true}},
 		CallTimeout: 2 * time.Second, QueueLength: limit, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Throttle: ThrottleOptions{Most: 1e9, Least: 1e9, Every: time.Second, Now: time.Now},
 	})
@@ -80,10 +80,10 @@ func start(c *calls, limit int) *Repairer {
 // Repairs of one key within repairDelay are coalesced into one message.
 func TestRepairsOfAKeyAreJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCalls()
-		r := start(c, 100)
+		c := newRecordingTransport()
+		r := startReadRepair(c, 100)
 		defer r.Close()
-		a, b := seen(t, 1, "a"), seen(t, 2, "b")
+		a, b := objectBy(t, 1, "a"), objectBy(t, 2, "b")
 		for range 500 {
 			r.Stale("n2", key("k"), a, 0)
 			r.Stale("n2", key("k"), b, 0)
@@ -92,7 +92,7 @@ func TestRepairsOfAKeyAreJoined(t *testing.T) {
 		}
 		advanceTime(time.Second)
 		if n2, n3 := c.sent("n2"), c.sent("n3"); len(n2) != 2 || len(n3) != 1 {
-			t.Fatalf("%d messages to n2, %d to n3", len(n2), len(n3))
+			t.Fatalf("%d messages to n2, %d to n3; want 2, 1", len(n2), len(n3))
 		}
 		for _, m := range c.sent("n2") {
 			o, err := causal.DecodeObject(m.Object)
@@ -104,7 +104,7 @@ func TestRepairsOfAKeyAreJoined(t *testing.T) {
 			}
 		}
 		if st := r.Stats(); st.Repaired != 3 || st.Dropped != 0 || st.Jobs["read_repair"] != jobs.Idle {
-			t.Errorf("%+v", st)
+			t.Errorf("unexpected result: %+v", st)
 		}
 	})
 }
@@ -112,27 +112,27 @@ func TestRepairsOfAKeyAreJoined(t *testing.T) {
 // An unresponsive node uses at most repairsPerNode slots and half of the queue.
 func TestSlowNodeDoesNotBlockRepairs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCalls()
+		c := newRecordingTransport()
 		c.hangs = "n2"
-		r := start(c, 100)
+		r := startReadRepair(c, 100)
 		defer r.Close()
 		for i := range 200 {
-			r.Stale("n2", key(fmt.Sprint(i)), seen(t, 1, "a"), 0)
+			r.Stale("n2", key(fmt.Sprint(i)), objectBy(t, 1, "a"), 0)
 		}
 		if st := r.Stats(); st.Dropped != 150 {
-			t.Errorf("%d of 200 dropped by a queue of 100", st.Dropped)
+			t.Errorf("%d of 200 dropped by a queue of 100, want 150", st.Dropped)
 		}
 		for i := range 40 {
-			r.Stale("n3", key(fmt.Sprint(i)), seen(t, 1, "a"), 0)
+			r.Stale("n3", key(fmt.Sprint(i)), objectBy(t, 1, "a"), 0)
 		}
 		advanceTime(time.Second)
 		if n := len(c.sent("n3")); n != 40 {
-			t.Errorf("%d of 40 repairs of n3 beside a node that hangs", n)
+			t.Errorf("got %d repairs of n3 while n2 hangs, want 40", n)
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.most["n2"] != repairsPerNode {
-			t.Errorf("%d messages at once to n2", c.most["n2"])
+		if c.maxOpen["n2"] != repairsPerNode {
+			t.Errorf("%d messages at once to n2, want %d", c.maxOpen["n2"], repairsPerNode)
 		}
 	})
 }
@@ -140,10 +140,10 @@ func TestSlowNodeDoesNotBlockRepairs(t *testing.T) {
 // An unreachable node is left to hinted handoff and later reads.
 func TestReadRepairSkipsUnreachableNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCalls()
-		r := start(c, 100)
+		c := newRecordingTransport()
+		r := startReadRepair(c, 100)
 		defer r.Close()
-		r.Stale("away", key("k"), seen(t, 1, "a"), 0)
+		r.Stale("away", key("k"), objectBy(t, 1, "a"), 0)
 		advanceTime(time.Second)
 		if st := r.Stats(); len(c.sent("away")) != 0 || st.RepairFailed != 1 {
 			t.Errorf("%d messages, %+v", len(c.sent("away")), st)
@@ -151,10 +151,10 @@ func TestReadRepairSkipsUnreachableNode(t *testing.T) {
 	})
 }
 
-// TestQueueBytesAreBounded counts memory, not only keys.
+// The queue is limited by bytes as well as by keys.
 func TestQueueBytesAreBounded(t *testing.T) {
 	q := newRepairQueue(1000, time.Now)
-	o := seen(t, 1, string(make([]byte, 10<<20)))
+	o := objectBy(t, 1, string(make([]byte, 10<<20)))
 	n := 0
 	for i := range 10 {
 		if _, ok := q.add("n2", key(fmt.Sprint(i)), o, 1); ok {
@@ -169,16 +169,16 @@ func TestQueueBytesAreBounded(t *testing.T) {
 // Garbage collection and membership changes need barriers to finish while repairs overlap.
 func TestSteadyRepairsDoNotBlockBarriers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCalls()
+		c := newRecordingTransport()
 		c.hangs = "n2"
-		r := start(c, 1000)
+		r := startReadRepair(c, 1000)
 		defer r.Close()
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		wg.Go(func() {
 			for i := range 1500 {
 				read := r.o.Flights.Begin()
-				r.Stale("n2", key(fmt.Sprint(i)), seen(t, 1, "a"), read)
+				r.Stale("n2", key(fmt.Sprint(i)), objectBy(t, 1, "a"), read)
 				r.o.Flights.End(read)
 				advanceTime(10 * time.Millisecond)
 			}

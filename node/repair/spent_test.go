@@ -11,7 +11,7 @@ import (
 
 // TestSpentActorsArePruned follows a frequently written key through hourly settle rounds.
 func TestSpentActorsArePruned(t *testing.T) {
-	life := func(n uint32) causal.Actor {
+	incarnation := func(n uint32) causal.Actor {
 		return causal.Actor{Node: causal.NodeID{1}, Incarnation: n, Seq: 1}
 	}
 	s, now, o := make(spentTracker), time.Unix(0, 0), causal.Object{}
@@ -28,30 +28,30 @@ func TestSpentActorsArePruned(t *testing.T) {
 			t.Errorf("after %v %s keeps %v, want %v", now.Sub(time.Unix(0, 0)), key, got, want)
 		}
 	}
-	write(life(1), nil)
-	write(life(2), nil) // a sibling that stays live
-	write(life(3), o.Context.Join(nil)[:1])
-	write(life(4), causal.Context{{Actor: life(3), Counter: 1}})
+	write(incarnation(1), nil)
+	write(incarnation(2), nil) // a sibling that stays live
+	write(incarnation(3), o.Context.Join(nil)[:1])
+	write(incarnation(4), causal.Context{{Actor: incarnation(3), Counter: 1}})
 	// Actors 1 and 3 have no live version, 2 has one, and 4 is still writing.
 	for range 25 {
-		round("k", life(4), 1, 2, 3, 4)
+		round("k", incarnation(4), 1, 2, 3, 4)
 		now = now.Add(time.Hour)
-		write(life(4), causal.Context{{Actor: life(4), Counter: o.Context.Counter(life(4))}})
+		write(incarnation(4), causal.Context{{Actor: incarnation(4), Counter: o.Context.Counter(incarnation(4))}})
 	}
-	round("k", life(4), 2, 4)
-	round("other", life(4), 1, 2, 3, 4)
+	round("k", incarnation(4), 2, 4)
+	round("other", incarnation(4), 1, 2, 3, 4)
 	// A delayed write of actor 1 arrives and is superseded.
-	o.Context = o.Context.With(causal.Dot{Actor: life(1), Counter: 2})
-	round("k", life(4), 1, 2, 4)
+	o.Context = o.Context.With(causal.Dot{Actor: incarnation(1), Counter: 2})
+	round("k", incarnation(4), 1, 2, 4)
 	now = now.Add(time.Hour)
 	s.forget(now, 30*time.Minute)
 	if len(s) > 0 {
-		t.Errorf("%d keys are remembered", len(s))
+		t.Errorf("got %d tracked keys, want 0", len(s))
 	}
 	for i := range maxBusyKeys + 1 {
 		s.prune(fmt.Sprint(i), o, nil, now, time.Hour)
 	}
 	if len(s) != maxBusyKeys {
-		t.Errorf("%d keys are remembered, want %d", len(s), maxBusyKeys)
+		t.Errorf("got %d tracked keys, want %d", len(s), maxBusyKeys)
 	}
 }

@@ -11,17 +11,17 @@ type loadModel struct {
 	t        *Throttle
 	now      time.Time
 	requests int
-	// alone is the latency without background work. Each MB/s of background work adds slowed.
-	alone, slowed time.Duration
-	// wants is the unthrottled background throughput.
-	wants float64
+	// Each MB/s of background work adds latencyPerMB to baseLatency.
+	baseLatency, latencyPerMB time.Duration
+	// demand is the unthrottled background throughput.
+	demand float64
 }
 
 // second simulates one second and returns the background bytes and the request latency.
 func (b *loadModel) second() (moved float64, took time.Duration) {
 	rate, _ := b.t.Rate()
-	moved = min(rate, b.wants)
-	took = b.alone + time.Duration(moved/1e6*float64(b.slowed))
+	moved = min(rate, b.demand)
+	took = b.baseLatency + time.Duration(moved/1e6*float64(b.latencyPerMB))
 	for range b.requests {
 		b.t.Observe(took)
 	}
@@ -31,7 +31,7 @@ func (b *loadModel) second() (moved float64, took time.Duration) {
 }
 
 func newLoadModel() *loadModel {
-	b := &loadModel{now: time.Unix(1, 0), requests: 1000, alone: 10 * time.Millisecond, slowed: time.Millisecond}
+	b := &loadModel{now: time.Unix(1, 0), requests: 1000, baseLatency: 10 * time.Millisecond, latencyPerMB: time.Millisecond}
 	b.t = NewThrottle(ThrottleOptions{Most: 100e6, Least: 0.25e6, Every: time.Second, Now: func() time.Time { return b.now }})
 	return b
 }
@@ -42,9 +42,9 @@ func TestThrottleUnderLoad(t *testing.T) {
 	for range 5 {
 		b.second()
 	}
-	b.wants = 1e9
-	for _, alone := range []time.Duration{10 * time.Millisecond, 40 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond} {
-		b.alone = alone
+	b.demand = 1e9
+	for _, baseLatency := range []time.Duration{10 * time.Millisecond, 40 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond} {
+		b.baseLatency = baseLatency
 		for range 60 {
 			b.second()
 		}
@@ -54,12 +54,12 @@ func TestThrottleUnderLoad(t *testing.T) {
 			m, d := b.second()
 			moved, took = moved+m/60, took+d/60
 		}
-		t.Logf("%v alone, %v beside %.1f MB/s", alone, took, moved/1e6)
-		if least := b.slowed / 4; took > (alone+least)*6/5 { // Least is always moved
-			t.Errorf("requests of %v take %v beside background work", alone, took)
+		t.Logf("base latency %v, %v with %.1f MB/s of background work", baseLatency, took, moved/1e6)
+		if minOverhead := b.latencyPerMB / 4; took > (baseLatency+minOverhead)*6/5 { // the minimum rate always applies
+			t.Errorf("base latency %v: got %v with background work, want at most 20%% more", baseLatency, took)
 		}
-		if fair := alone.Seconds() * 1e3 / 20; moved < fair*1e6 {
-			t.Errorf("requests of %v leave the background %.2f MB/s, want %.2f at least", alone, moved/1e6, fair)
+		if fair := baseLatency.Seconds() * 1e3 / 20; moved < fair*1e6 {
+			t.Errorf("base latency %v: got %.2f MB/s of background work, want at least %.2f", baseLatency, moved/1e6, fair)
 		}
 	}
 }
@@ -67,23 +67,23 @@ func TestThrottleUnderLoad(t *testing.T) {
 // An idle node runs background work at the maximum rate, both before and after a period of load.
 func TestThrottleIdle(t *testing.T) {
 	b := newLoadModel()
-	b.wants, b.requests = 1e9, 3
+	b.demand, b.requests = 1e9, 3
 	if moved, _ := b.second(); moved != 100e6 {
-		t.Fatalf("%v bytes a second without clients", moved)
+		t.Fatalf("idle: got %v B/s, want 100e6", moved)
 	}
 	b.requests = 1000
 	for range 10 {
 		b.second()
 	}
 	if moved, _ := b.second(); moved > 5e6 {
-		t.Fatalf("%v bytes a second beside clients that each megabyte slows by a tenth", moved)
+		t.Fatalf("under load: got %v B/s, want at most 5e6", moved)
 	}
 	b.requests = 3
 	for range 10 {
 		b.second()
 	}
 	if moved, _ := b.second(); moved != 100e6 {
-		t.Fatalf("%v bytes a second after the clients have left", moved)
+		t.Fatalf("after the load ended: got %v B/s, want 100e6", moved)
 	}
 }
 
@@ -128,9 +128,9 @@ func TestThrottleSlowLink(t *testing.T) {
 	}
 	b.t.Rate()          // adjusts for the last idle second
 	b.t.mu.rate = 100e6 // the link was quicker before
-	b.wants = 4e6
+	b.demand = 4e6
 	b.second()
 	if rate, _ := b.t.Rate(); rate != 2e6 {
-		t.Errorf("%v bytes a second are left of 4000000", rate)
+		t.Errorf("got %v B/s, want 2e6", rate)
 	}
 }
