@@ -30,7 +30,7 @@ func TestConflictsPages(t *testing.T) {
 		m, handled, err := f.Handle(t.Context(), "n2", l)
 		r, ok := m.(*wire.ListReply)
 		if err != nil || !handled || !ok || len(r.Entries) > l.Limit {
-			t.Fatalf("%+v, %v", m, err)
+			t.Fatalf("unexpected result: %+v, %v", m, err)
 		}
 		for _, e := range r.Entries {
 			got = append(got, string(e.Key))
@@ -45,6 +45,6 @@ func TestConflictsPages(t *testing.T) {
 	}
 	l.After, l.Prefix, l.Limit = nil, []byte("k1"), -1
 	if r, err := f.Conflicts(t.Context(), l); err != nil || len(r.Entries) != 1 || !r.More || string(r.Entries[0].Key) != "k11" {
-		t.Fatalf("%+v, %v", r, err)
+		t.Fatalf("unexpected result: %+v, %v", r, err)
 	}
 }

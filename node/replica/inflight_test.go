@@ -13,7 +13,7 @@ import (
 	"dynamo/node/wire"
 )
 
-func TestBarrierWaitsForOlderFlights(t *testing.T) {
+func TestBarrierWaitsForOlderOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewInflightTracker(100)
 		old := f.Begin()
@@ -26,32 +26,32 @@ func TestBarrierWaitsForOlderFlights(t *testing.T) {
 			done <- g
 		}()
 		synctest.Wait()
-		young := f.Begin()
-		heir := f.Extend(0) // of whoever is oldest
+		newer := f.Begin()
+		extended := f.Extend(0) // joins the oldest active generation
 		f.End(old)
 		synctest.Wait()
 		select {
 		case <-done:
-			t.Fatal("the barrier did not wait for what an old flight left behind")
+			t.Fatal("the barrier did not wait for the extension of an older operation")
 		default:
 		}
-		f.End(heir)
-		if g := <-done; g != young || young <= old || heir != old {
-			t.Fatalf("generations: old %d, heir %d, young %d, barrier %d", old, heir, young, g)
+		f.End(extended)
+		if g := <-done; g != newer || newer <= old || extended != old {
+			t.Fatalf("generations: old %d, extended %d, newer %d, barrier %d", old, extended, newer, g)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := f.Barrier(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("a barrier over an endless flight: %v", err)
+			t.Fatalf("Barrier with an unfinished operation: got %v, want context.DeadlineExceeded", err)
 		}
-		f.End(young)
+		f.End(newer)
 		if _, err := f.Barrier(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	})
 }
 
-// An object that was on its way since before a settle round does not arrive any more.
+// An object that was sent before a garbage collection fence is rejected.
 func TestFenceRefusesOldObjects(t *testing.T) {
 	f := newFixture(t)
 	o, _ := causal.Object{}.Put(nil, causal.Actor{Node: causal.NodeID{9}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte("old")})
@@ -71,11 +71,11 @@ func TestFenceRefusesOldObjects(t *testing.T) {
 		t.Fatalf("hinted partitions: %v", r.Hinted)
 	}
 	if e, ok := errors.AsType[*problem.Error](apply("n2", 99)); !ok || e.Code != problem.Fenced {
-		t.Fatal("an object of a generation that has ended was taken")
+		t.Fatal("an object from a fenced generation was accepted")
 	}
 	hint.Key = []byte("h2")
 	if _, _, err := f.Handle(t.Context(), "n2", hint); err == nil {
-		t.Fatal("a hint of a generation that has ended was taken")
+		t.Fatal("a hint from a fenced generation was accepted")
 	}
 	for _, ok := range []error{apply("n2", 100), apply("n3", 1)} {
 		if ok != nil {
@@ -84,18 +84,18 @@ func TestFenceRefusesOldObjects(t *testing.T) {
 	}
 }
 
-func TestFencedTellsWhatWouldPass(t *testing.T) {
+func TestFencedReturnsMinGeneration(t *testing.T) {
 	var r Replica
 	r.fence.raise("n1", 41)
 	if minimum, ok := Fenced(fmt.Errorf("asking n2: %w", r.checkFence("n1", 40))); !ok || minimum != 41 {
-		t.Errorf("%d, %t", minimum, ok)
+		t.Errorf("got %d, %t; want 41, true", minimum, ok)
 	}
 	for _, err := range []error{
 		nil, r.checkFence("n1", 41), errors.New("fenced, the least is 5"), &problem.Error{Code: problem.Fenced}, &problem.Error{Code: problem.Fenced, Detail: minGenerationPrefix + "-1"},
 		&problem.Error{Code: problem.Fenced, Detail: minGenerationPrefix + "18446744073709551615"}, &problem.Error{Code: "other", Detail: minGenerationPrefix + "5"},
 	} {
 		if minimum, ok := Fenced(err); ok {
-			t.Errorf("%v: %d", err, minimum)
+			t.Errorf("Fenced(%v) = %d, true; want false", err, minimum)
 		}
 	}
 }

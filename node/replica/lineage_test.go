@@ -9,8 +9,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// TestPasts writes over one version on both sides of a partition, joins them, and adds a blind write.
-func TestPasts(t *testing.T) {
+// TestLineage writes over one version on both sides of a partition, joins them, and adds a blind write.
+func TestLineage(t *testing.T) {
 	f := newFixture(t)
 	write := func(seen causal.Basis, v string) Written {
 		t.Helper()
@@ -31,13 +31,13 @@ func TestPasts(t *testing.T) {
 	got := map[string][]string{}
 	o, err := f.Read(f.target("notes", "k"), false)
 	if err != nil || len(o.Versions) != 3 {
-		t.Fatalf("%+v, %v", o, err)
+		t.Fatalf("unexpected result: %+v, %v", o, err)
 	}
 	for _, v := range o.Versions {
 		dot, _ := v.Label.Min()
 		past, known := f.lineage.get(dot)
 		if !known {
-			t.Errorf("the past of %s is not known", v.Bytes)
+			t.Errorf("the lineage of %s is unknown", v.Bytes)
 		}
 		got[string(v.Bytes)] = Runs(past)
 	}
@@ -46,11 +46,11 @@ func TestPasts(t *testing.T) {
 	}
 	m, err := f.servePasts(&wire.Pasts{Target: f.target("notes", "k")})
 	if err != nil || len(m.(*wire.PastsReply).Report) < 30 {
-		t.Errorf("%s, %v", m, err)
+		t.Errorf("unexpected result: %s, %v", m, err)
 	}
 }
 
-func TestPastsForgetTheOldest(t *testing.T) {
+func TestLineageCacheEvictsOldest(t *testing.T) {
 	var p lineageCache
 	dot := func(n int) causal.Dot { return causal.Dot{Actor: causal.Actor{Seq: 1}, Counter: uint64(n)} }
 	for n := 1; n <= 2*lineageCacheSize+10; n++ {
@@ -58,7 +58,7 @@ func TestPastsForgetTheOldest(t *testing.T) {
 		p.add(dot(n), causal.DotsOf(dot(n+2)))
 	}
 	if len(p.mu.by) != lineageCacheSize || len(p.mu.ring) != lineageCacheSize {
-		t.Errorf("%d siblings are remembered, %d counted", len(p.mu.by), len(p.mu.ring))
+		t.Errorf("got %d map entries and %d ring entries, want lineageCacheSize", len(p.mu.by), len(p.mu.ring))
 	}
 	for n, want := range map[int]bool{lineageCacheSize + 10: false, lineageCacheSize + 11: true, 2*lineageCacheSize + 10: true} {
 		if past, known := p.get(dot(n)); known != want || known && !past.Contains(dot(n+2)) {
@@ -67,7 +67,7 @@ func TestPastsForgetTheOldest(t *testing.T) {
 	}
 }
 
-func TestCollapsedVersionHasNoPastOfItsOwn(t *testing.T) {
+func TestCollapsedVersionHasNoLineage(t *testing.T) {
 	var p lineageCache
 	one, d := causal.Object{}.Put(nil, causal.Actor{Seq: 1}, causal.Value{})
 	two, _ := one.Put(nil, causal.Actor{Seq: 2}, causal.Value{})
@@ -79,9 +79,9 @@ func TestCollapsedVersionHasNoPastOfItsOwn(t *testing.T) {
 		p.addObject(o)
 	}
 	if past, known := p.get(d); known {
-		t.Errorf("%v", past)
+		t.Errorf("got lineage %v, want none", past)
 	}
 	if p.addObject(one); len(p.mu.by) != 1 {
-		t.Errorf("%v", p.mu.by)
+		t.Errorf("got %v, want one entry", p.mu.by)
 	}
 }

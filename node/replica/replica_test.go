@@ -106,26 +106,26 @@ func TestBlindWritesStayAndContextsReplace(t *testing.T) {
 	}
 	second, err := f.put(t, "notes", siblings(), causal.Basis{}, "b")
 	if err != nil || len(second.Object.Versions) != 2 {
-		t.Fatalf("%+v, %v", second, err)
+		t.Fatalf("unexpected result: %+v, %v", second, err)
 	}
 	if len(first.Seen.Dots) != 0 || len(second.Seen.Dots) != 1 {
 		t.Fatalf("the second writer's token must name its own dot alone: %+v, %+v", first.Seen, second.Seen)
 	}
 	third, err := f.put(t, "notes", siblings(), second.Seen, "c")
 	if err != nil || len(third.Object.Versions) != 2 || string(third.Object.Versions[0].Bytes) != "a" {
-		t.Fatalf("%+v, %v", third, err)
+		t.Fatalf("unexpected result: %+v, %v", third, err)
 	}
 	last, err := f.put(t, "notes", siblings(), causal.Basis{Context: third.Object.Context}, "d")
 	if err != nil || len(last.Object.Versions) != 1 {
-		t.Fatalf("%+v, %v", last, err)
+		t.Fatalf("unexpected result: %+v, %v", last, err)
 	}
 	o, err := f.Read(f.target("notes", "k"), false)
 	if err != nil || !o.Equal(last.Object) {
-		t.Fatalf("%+v, %v", o, err)
+		t.Fatalf("unexpected result: %+v, %v", o, err)
 	}
 }
 
-// TestActors: one actor for one object on one disk, a new one whenever the object began anew.
+// Each record has its own actor, and gets a new one when it is recreated.
 func TestActors(t *testing.T) {
 	f := newFixture(t)
 	one, err := f.put(t, "notes", siblings(), causal.Basis{}, "a")
@@ -138,11 +138,11 @@ func TestActors(t *testing.T) {
 	}
 	hint, err := f.writeOne(t.Context(), Write{Target: f.target("notes", "k"), Policy: siblings(), HintFor: "n2", Value: causal.Value{Bytes: []byte("h")}})
 	if err != nil || hint.Object.Context[0].Actor == one.Object.Context[0].Actor {
-		t.Fatalf("the hint shares the own copy's actor: %v, %v", hint.Object.Context, err)
+		t.Fatalf("the hint shares the replica's actor: %v, %v", hint.Object.Context, err)
 	}
 	copies, err := f.Inspect(f.target("notes", "k"))
 	if err != nil || len(copies) != 2 || copies[1].HintFor != "n2" {
-		t.Fatalf("%+v, %v", copies, err)
+		t.Fatalf("unexpected result: %+v, %v", copies, err)
 	}
 	all, err := f.Read(f.target("notes", "k"), true)
 	if err != nil || len(all.Versions) != 3 {
@@ -153,16 +153,16 @@ func TestActors(t *testing.T) {
 	}
 	again, err := f.writeOne(t.Context(), Write{Target: f.target("notes", "k"), Policy: siblings(), HintFor: "n2", Value: causal.Value{Bytes: []byte("h")}})
 	if err != nil || again.Object.Context[0].Actor == hint.Object.Context[0].Actor {
-		t.Fatal("a delivered hint's actor mints again: its dots could name two writes")
+		t.Fatal("the actor of a delivered hint was reused, which could duplicate dots")
 	}
 }
 
-func TestLWWDoesNotPileUp(t *testing.T) {
+func TestLWWKeepsOneVersion(t *testing.T) {
 	f := newFixture(t)
 	for i := range 5 {
 		w, err := f.put(t, "last", conflict.Policy{Conflict: config.PolicyLWW, MaxValueBytes: 100}, causal.Basis{}, fmt.Sprint(i))
 		if err != nil || len(w.Object.Versions) != 1 {
-			t.Fatalf("%+v, %v", w, err)
+			t.Fatalf("unexpected result: %+v, %v", w, err)
 		}
 	}
 	foreign, _ := causal.Object{}.Put(nil, causal.Actor{Node: causal.NodeID{9}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte("later"), TimeMs: 99})
@@ -171,13 +171,14 @@ func TestLWWDoesNotPileUp(t *testing.T) {
 	}
 	o, err := f.Read(f.target("last", "k"), false)
 	if err != nil || len(o.Versions) != 1 || string(o.Versions[0].Bytes) != "later" || len(o.Context) != 2 {
-		t.Fatalf("%+v, %v", o, err)
+		t.Fatalf("unexpected result: %+v, %v", o, err)
 	}
 }
 
-// A write of a slow clock is later than what it supersedes all the same: else what that had won over would win over the write
-// on a third replica, and a join of the two would have nothing.
-func TestLWWIsNotBeforeWhatItSupersedes(t *testing.T) {
+// Even with a slow clock, a write must be timestamped after the version that it supersedes.
+// Otherwise an older version could beat it on another replica, and the join of both replicas would
+// have no version left.
+func TestLWWTimestampFollowsSupersededVersion(t *testing.T) {
 	f := newFixture(t)
 	at := func(node byte, ms uint64) causal.Object {
 		o, _ := causal.Object{}.Put(nil, causal.Actor{Node: causal.NodeID{node}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte{node}, TimeMs: ms})
@@ -193,11 +194,11 @@ func TestLWWIsNotBeforeWhatItSupersedes(t *testing.T) {
 	}
 	here, there := late.Join(early).Last().Join(w.Object).Last(), early.Join(w.Object).Last()
 	if o := here.Join(there).Last(); len(o.Versions) != 1 || string(o.Versions[0].Bytes) != "slow" {
-		t.Errorf("%+v is left of %+v and %+v", o, here, there)
+		t.Errorf("got %+v from joining %+v and %+v, want the last write", o, here, there)
 	}
 }
 
-func TestCapAndRefusal(t *testing.T) {
+func TestSiblingLimits(t *testing.T) {
 	f := newFixture(t)
 	lawful := conflict.Policy{Conflict: config.PolicyResolver, MaxValueBytes: 1000, Lawful: true, Epoch: 1}
 	limit := config.DefaultLimits().MaxSiblings
@@ -218,7 +219,7 @@ func TestCapAndRefusal(t *testing.T) {
 		}
 	}
 	if len(held) != 3*limit || f.merger.calls == 0 {
-		t.Fatalf("%d values of %d are there after %d collapses", len(held), 3*limit, f.merger.calls)
+		t.Fatalf("got %d values, want %d, after %d collapses", len(held), 3*limit, f.merger.calls)
 	}
 	refused := 0
 	for range config.DefaultLimits().SiblingRefusal + 5 {
@@ -229,7 +230,7 @@ func TestCapAndRefusal(t *testing.T) {
 		}
 	}
 	if refused == 0 {
-		t.Fatal("siblings without end")
+		t.Fatal("no write was refused at the sibling limit")
 	}
 	o, err = f.Read(f.target("notes", "k"), false)
 	if err != nil {
@@ -240,7 +241,7 @@ func TestCapAndRefusal(t *testing.T) {
 	}
 }
 
-// TestConcurrentBlindWrites: no write is lost and no dot given twice, whoever writes beside whom.
+// Concurrent writes are all kept and get distinct dots.
 func TestConcurrentBlindWrites(t *testing.T) {
 	f := newFixture(t)
 	var wg sync.WaitGroup
@@ -268,13 +269,13 @@ func TestDroppedKeyspace(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := f.Read(target, true); !errors.Is(err, ErrDropped) {
-		t.Errorf("read: %v", err)
+		t.Errorf("read: got %v, want ErrDropped", err)
 	}
 	if _, err := f.List(&wire.List{KeyspaceID: target.KeyspaceID, Limit: 1}); !errors.Is(err, ErrDropped) {
-		t.Errorf("list: %v", err)
+		t.Errorf("list: got %v, want ErrDropped", err)
 	}
 	if _, err := f.Keys(t.Context(), &wire.Keys{KeyspaceID: target.KeyspaceID, Limit: 1}); !errors.Is(err, ErrDropped) {
-		t.Errorf("keys: %v", err)
+		t.Errorf("keys: got %v, want ErrDropped", err)
 	}
 	if _, err := f.writeOne(t.Context(), Write{Target: target, Policy: siblings()}); !errors.Is(err, ErrDropped) {
 		t.Fatal(err)
@@ -312,7 +313,7 @@ func TestListIsInByteOrderAndPages(t *testing.T) {
 		}
 	}
 	if !slices.Equal(got, want) {
-		t.Fatalf("got %v", got)
+		t.Fatalf("List: got %v, want %v", got, want)
 	}
 	got = nil
 	for k := (wire.Keys{Keyspace: l.Keyspace, KeyspaceID: l.KeyspaceID, Limit: 7}); ; {
@@ -323,7 +324,7 @@ func TestListIsInByteOrderAndPages(t *testing.T) {
 		for _, e := range page.Keys {
 			k.After = e.Key
 			if got = append(got, string(e.Key)); e.Siblings || e.Hash == (causal.Hash{}) {
-				t.Errorf("%+v", e)
+				t.Errorf("unexpected result: %+v", e)
 			}
 		}
 		if !page.More {
@@ -331,11 +332,11 @@ func TestListIsInByteOrderAndPages(t *testing.T) {
 		}
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("keys alone: %v", got)
+		t.Errorf("Keys: got %v, want %v", got, want)
 	}
 }
 
-// TestBareReads: who only shows a lone version is not sent what it replaced, but the hash of the whole.
+// A bare read of a single version omits its ancestors, but returns the hash of the whole object.
 func TestBareReads(t *testing.T) {
 	f := newFixture(t)
 	policy, seen := siblings(), causal.Basis{}
@@ -359,7 +360,7 @@ func TestBareReads(t *testing.T) {
 		}
 		fast, ok := f.ReadQuick(m.AppendTo(nil), nil)
 		if !ok || !slices.Equal(fast, slow.AppendTo(nil)) {
-			t.Errorf("bare %t: answered %x at once and %x otherwise", bare, fast, slow.AppendTo(nil))
+			t.Errorf("bare %t: ReadQuick gave %x, serveRead gave %x", bare, fast, slow.AppendTo(nil))
 		}
 		reply := slow
 		o, err := causal.DecodeObject(reply.Object)
@@ -370,7 +371,7 @@ func TestBareReads(t *testing.T) {
 			t.Errorf("bare %t: hash %x, %+v", bare, reply.Hash, o)
 		}
 		if !o.Basis().Context.Equal(whole.Basis().Context) {
-			t.Errorf("bare %t: a token of it would claim %v", bare, o.Basis())
+			t.Errorf("bare %t: basis %v differs from that of the whole object", bare, o.Basis())
 		}
 	}
 }
