@@ -13,7 +13,7 @@ func TestDiff(t *testing.T) {
 		q := drawQ(t)
 		record, last := drawHistory(t)
 		order := uint64(rapid.IntRange(1, int(last)).Draw(t, "order"))
-		old, new := mustNew(t, q, at(record, order)), mustNew(t, q, record)
+		old, new := mustNew(t, q, membersAt(record, order)), mustNew(t, q, record)
 		n := rapid.IntRange(0, 5).Draw(t, "n")
 		m := n
 		if n > 0 && rapid.Bool().Draw(t, "resized") {
@@ -50,7 +50,7 @@ func TestDiff(t *testing.T) {
 			if len(moves[p]) != missing(after, before) || missing(after, holders) != 0 {
 				t.Fatalf("%d: moves %v: before %v, after %v", p, moves[p], before, after)
 			}
-			// Who gives up and has a successor is named.
+			// Every member that loses a replica is the source of a move.
 			if len(before) == len(after) && missing(holders, after) != 0 {
 				t.Fatalf("%d: moves %v leave %v, want %v", p, moves[p], holders, after)
 			}
@@ -68,7 +68,7 @@ func set(r *Ring, p Partition, n int) map[string]bool {
 	return ids
 }
 
-// missing is how many of a are not in b.
+// missing counts the elements of a that are not in b.
 func missing(a, b map[string]bool) int {
 	n := 0
 	for id := range a {
@@ -85,5 +85,5 @@ func TestDiffOfDifferentQPanics(t *testing.T) {
 			t.Error("no panic")
 		}
 	}()
-	Diff(mustNew(t, 16, fleet(3, 1, 3)), mustNew(t, 32, fleet(3, 1, 3)), 3, 3)
+	Diff(mustNew(t, 16, testMembers(3, 1, 3)), mustNew(t, 32, testMembers(3, 1, 3)), 3, 3)
 }

@@ -28,7 +28,7 @@ func TestHash(t *testing.T) {
 		}
 	}
 	if Hash("ab", []byte("c")) == Hash("a", []byte("bc")) {
-		t.Error("the border between keyspace and key is not hashed")
+		t.Error("the boundary between keyspace and key is not hashed")
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		keyspace := rapid.StringN(0, 60, 255).Draw(t, "keyspace")
@@ -43,7 +43,7 @@ func TestHash(t *testing.T) {
 
 func TestPartitionIsTheTopOfTheHash(t *testing.T) {
 	for _, q := range []int{MinPartitions, 256, MaxPartitions} {
-		r := mustNew(t, q, fleet(3, 3, 3))
+		r := mustNew(t, q, testMembers(3, 3, 3))
 		if r.Q() != q {
 			t.Errorf("Q() = %d, want %d", r.Q(), q)
 		}
@@ -58,7 +58,7 @@ func TestPartitionIsTheTopOfTheHash(t *testing.T) {
 	}
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsInvalidInput(t *testing.T) {
 	ok := Member{ID: "a", Weight: 1, Joined: 1}
 	with := func(change func(*Member)) []Member {
 		m := ok
@@ -70,24 +70,24 @@ func TestNewRefuses(t *testing.T) {
 		record []Member
 		want   error
 	}{
-		"Q zero":             {0, []Member{ok}, ErrPartitions},
-		"Q negative":         {-16, []Member{ok}, ErrPartitions},
-		"Q too small":        {8, []Member{ok}, ErrPartitions},
-		"Q too large":        {1 << 17, []Member{ok}, ErrPartitions},
-		"Q no power of two":  {100, []Member{ok}, ErrPartitions},
-		"nobody":             {16, nil, ErrNoMembers},
-		"all left":           {16, []Member{{ID: "a", Weight: 1, Joined: 1, Left: 2}}, ErrNoMembers},
-		"more than tokens":   {16, fleet(17, 1, 17), ErrTooManyMembers},
-		"once more":          {16, fleet(17, 1, 3), ErrTooManyMembers},
-		"no ID":              {16, with(func(m *Member) { m.ID = "" }), ErrMember},
-		"no weight":          {16, with(func(m *Member) { m.Weight = 0 }), ErrMember},
-		"negative weight":    {16, with(func(m *Member) { m.Weight = -1 }), ErrMember},
-		"too heavy":          {16, with(func(m *Member) { m.Weight = MaxWeight + 1 }), ErrMember},
-		"never joined":       {16, with(func(m *Member) { m.Joined = 0 }), ErrMember},
-		"left before joined": {16, with(func(m *Member) { m.Joined, m.Left = 5, 4 }), ErrMember},
-		"left as it joined":  {16, with(func(m *Member) { m.Joined, m.Left = 5, 5 }), ErrMember},
-		"twice":              {16, []Member{ok, ok}, ErrMember},
-		"twice at a time":    {16, []Member{{ID: "a", Weight: 1, Joined: 1, Left: 5}, {ID: "a", Weight: 1, Joined: 4}}, ErrMember},
+		"Q zero":               {0, []Member{ok}, ErrPartitions},
+		"Q negative":           {-16, []Member{ok}, ErrPartitions},
+		"Q too small":          {8, []Member{ok}, ErrPartitions},
+		"Q too large":          {1 << 17, []Member{ok}, ErrPartitions},
+		"Q not a power of two": {100, []Member{ok}, ErrPartitions},
+		"no members":           {16, nil, ErrNoMembers},
+		"all left":             {16, []Member{{ID: "a", Weight: 1, Joined: 1, Left: 2}}, ErrNoMembers},
+		"too many founders":    {16, testMembers(17, 1, 17), ErrTooManyMembers},
+		"too many joins":       {16, testMembers(17, 1, 3), ErrTooManyMembers},
+		"no ID":                {16, with(func(m *Member) { m.ID = "" }), ErrMember},
+		"no weight":            {16, with(func(m *Member) { m.Weight = 0 }), ErrMember},
+		"negative weight":      {16, with(func(m *Member) { m.Weight = -1 }), ErrMember},
+		"too heavy":            {16, with(func(m *Member) { m.Weight = MaxWeight + 1 }), ErrMember},
+		"never joined":         {16, with(func(m *Member) { m.Joined = 0 }), ErrMember},
+		"left before joined":   {16, with(func(m *Member) { m.Joined, m.Left = 5, 4 }), ErrMember},
+		"left as it joined":    {16, with(func(m *Member) { m.Joined, m.Left = 5, 5 }), ErrMember},
+		"twice":                {16, []Member{ok, ok}, ErrMember},
+		"overlapping entries":  {16, []Member{{ID: "a", Weight: 1, Joined: 1, Left: 5}, {ID: "a", Weight: 1, Joined: 4}}, ErrMember},
 	} {
 		if r, err := New(c.q, c.record); !errors.Is(err, c.want) || r != nil {
 			t.Errorf("%s: got %v, %v, want %v", name, r, err, c.want)
@@ -95,14 +95,14 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-func TestOrderOfTheSliceDoesNotMatter(t *testing.T) {
+func TestMemberOrderDoesNotMatter(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		q := drawQ(t)
 		record, _ := drawHistory(t)
 		shuffled := rapid.Permutation(record).Draw(t, "shuffled")
 		given := slices.Clone(shuffled)
-		if text(mustNew(t, q, record)) != text(mustNew(t, q, shuffled)) {
+		if formatRing(mustNew(t, q, record)) != formatRing(mustNew(t, q, shuffled)) {
 			t.Fatal("the ring depends on the order of the members")
 		}
 		if !slices.Equal(given, shuffled) {
@@ -111,8 +111,8 @@ func TestOrderOfTheSliceDoesNotMatter(t *testing.T) {
 	})
 }
 
-// walk is the definition of the preference list, literally: the judge.
-func walk(owners []string, zone map[string]string, p int) []string {
+// referencePreferenceList implements the definition of the preference list directly.
+func referencePreferenceList(owners []string, zone map[string]string, p int) []string {
 	var list []string
 	for len(list) < len(zone) {
 		used := make(map[string]bool) // zones of this round
@@ -144,7 +144,7 @@ func TestPreferenceLists(t *testing.T) {
 		owners := tokenOwners(r)
 		for p := range owners {
 			list := r.PreferenceList(Partition(p))
-			if want := walk(owners, zone, p); !slices.Equal(list, want) {
+			if want := referencePreferenceList(owners, zone, p); !slices.Equal(list, want) {
 				t.Fatalf("list of %d is %v, want %v", p, list, want)
 			}
 			first := make(map[string]bool)
@@ -177,23 +177,23 @@ func TestPreferenceLists(t *testing.T) {
 	})
 }
 
-func TestPreferenceListCannotGrowIntoTheNext(t *testing.T) {
-	r := mustNew(t, 16, fleet(4, 2, 4))
-	before := text(r)
+func TestAppendToPreferenceListIsSafe(t *testing.T) {
+	r := mustNew(t, 16, testMembers(4, 2, 4))
+	before := formatRing(r)
 	_ = append(r.PreferenceList(3), "intruder")
-	if text(r) != before {
+	if formatRing(r) != before {
 		t.Fatal("append to a list changed another")
 	}
 }
 
 func TestDepartedMembersReturn(t *testing.T) {
-	record := fleet(4, 2, 4)
+	record := testMembers(4, 2, 4)
 	record[1].Left = 5
 	record = append(record, Member{ID: record[1].ID, Zone: "elsewhere", Weight: 1, Joined: 6})
 	if r := mustNew(t, 64, record); r.Tokens(record[1].ID) != 16 {
 		t.Errorf("returned with %d tokens, want 16", r.Tokens(record[1].ID))
 	}
-	// Everybody leaves, then others come.
+	// All members leave before new ones join.
 	record = []Member{
 		{ID: "a", Weight: 1, Joined: 1, Left: 2}, {ID: "b", Weight: 1, Joined: 4}, {ID: "c", Weight: 3, Joined: 7},
 	}
@@ -202,8 +202,8 @@ func TestDepartedMembersReturn(t *testing.T) {
 	}
 }
 
-// text is all of a ring: the owners in a row, and each preference list.
-func text(r *Ring) string {
+// formatRing prints the preference list of every partition.
+func formatRing(r *Ring) string {
 	var b strings.Builder
 	for p := range Partition(r.Q()) {
 		fmt.Fprintln(&b, p, strings.Join(r.PreferenceList(p), " "))
@@ -231,7 +231,7 @@ func TestGolden(t *testing.T) {
 		{6, "n4 n4 n5 n1 n4 n4 n2 n1 n2 n4 n5 n5 n4 n2 n4 n1", "n4 n2 n1 n5"},
 		{7, "n4 n4 n6 n1 n4 n4 n2 n1 n2 n4 n6 n6 n4 n2 n4 n1", "n4 n2 n1 n6"},
 	} {
-		r := mustNew(t, 16, at(record, c.order))
+		r := mustNew(t, 16, membersAt(record, c.order))
 		if got := strings.Join(tokenOwners(r), " "); got != c.owners {
 			t.Errorf("after %d: owners\n%s, want\n%s", c.order, got, c.owners)
 		}
@@ -240,24 +240,24 @@ func TestGolden(t *testing.T) {
 		}
 	}
 	for _, c := range []struct {
-		q, n, zones, birth int
-		want               string
+		q, n, zones, founders int
+		want                  string
 	}{
 		{256, 3, 3, 3, "be7a2a154f87f6e6"},
 		{256, 10, 1, 10, "2b26948f9e232e67"},
 		{1024, 30, 3, 24, "5d588ce6b7df73dc"},
 	} {
-		record := fleet(c.n, c.zones, c.birth)
+		record := testMembers(c.n, c.zones, c.founders)
 		record[1].Left = 100
 		record[2].Weight = 3
-		if got := fmt.Sprintf("%x", sha256.Sum256([]byte(text(mustNew(t, c.q, record))))); got[:16] != c.want {
-			t.Errorf("%+v: got %s", c, got[:16])
+		if got := fmt.Sprintf("%x", sha256.Sum256([]byte(formatRing(mustNew(t, c.q, record))))); got[:16] != c.want {
+			t.Errorf("%+v: got %s, want %s", c, got[:16], c.want)
 		}
 	}
 }
 
 func TestNoAllocation(t *testing.T) {
-	r := mustNew(t, 256, fleet(5, 3, 5))
+	r := mustNew(t, 256, testMembers(5, 3, 5))
 	key := bytes.Repeat([]byte{7}, 1024)
 	total := 0
 	if n := testing.AllocsPerRun(100, func() {
@@ -295,10 +295,10 @@ func BenchmarkPreferenceList(b *testing.B) {
 }
 
 func BenchmarkNew(b *testing.B) {
-	for _, c := range []struct{ q, birth int }{{256, 30}, {4096, 30}, {4096, 1}, {65536, 30}} {
-		b.Run(fmt.Sprintf("Q=%d/joins=%d", c.q, 30-c.birth), func(b *testing.B) {
+	for _, c := range []struct{ q, founders int }{{256, 30}, {4096, 30}, {4096, 1}, {65536, 30}} {
+		b.Run(fmt.Sprintf("Q=%d/joins=%d", c.q, 30-c.founders), func(b *testing.B) {
 			b.ReportAllocs()
-			record := fleet(30, 3, c.birth)
+			record := testMembers(30, 3, c.founders)
 			for b.Loop() {
 				if _, err := New(c.q, record); err != nil {
 					b.Fatal(err)

@@ -17,14 +17,14 @@ func mustNew(t rapid.TB, q int, record []Member) *Ring {
 	return r
 }
 
-// fleet is a record of n members of weight 1 in so many zones, of which the first
-// birth founded the cluster and the others joined one by one.
-func fleet(n, zones, birth int) []Member {
+// testMembers returns n members of weight 1, spread over zones. The first founders of them
+// bootstrap the cluster, and the others join one by one.
+func testMembers(n, zones, founders int) []Member {
 	var record []Member
 	for i := range n {
 		record = append(record, Member{
 			ID: fmt.Sprintf("n%02d", i), Zone: fmt.Sprintf("z%d", i%zones), Weight: 1,
-			Joined: uint64(max(1, i-birth+2)),
+			Joined: uint64(max(1, i-founders+2)),
 		})
 	}
 	return record
@@ -34,8 +34,8 @@ func live(record []Member) []Member {
 	return slices.DeleteFunc(slices.Clone(record), func(m Member) bool { return m.Left != 0 })
 }
 
-// at is the record as it was after the events up to an order.
-func at(record []Member, order uint64) []Member {
+// membersAt returns the membership record after the events up to order.
+func membersAt(record []Member, order uint64) []Member {
 	var past []Member
 	for _, m := range record {
 		if m.Joined > order {
@@ -49,9 +49,8 @@ func at(record []Member, order uint64) []Member {
 	return past
 }
 
-// drawHistory draws a record that could have come about, of up to 5 events after
-// the birth, and its last order. Each event has an order of its own, except that
-// a replacement is a leave and a join of one order.
+// drawHistory draws a valid membership record with up to 5 events after bootstrap, and returns it
+// with its last order. The leave and the join of a replacement share one order.
 func drawHistory(t *rapid.T) ([]Member, uint64) {
 	var record []Member
 	zones := rapid.IntRange(1, 4).Draw(t, "zones")
@@ -71,7 +70,7 @@ func drawHistory(t *rapid.T) ([]Member, uint64) {
 		}
 		record[rapid.SampledFrom(candidates).Draw(t, "leaver")].Left = order
 	}
-	for range rapid.IntRange(1, 6).Draw(t, "birth") {
+	for range rapid.IntRange(1, 6).Draw(t, "founders") {
 		join(1)
 	}
 	last := uint64(1)
@@ -100,18 +99,18 @@ func tokenOwners(r *Ring) []string {
 	return owners
 }
 
-// meanToMax is mean/max of what the members have.
+// meanToMax returns the ratio of the mean to the maximum of a quantity over the live members.
 func meanToMax(record []Member, of func(id string) int) float64 {
-	sum, most, n := 0, 0, 0
+	sum, largest, n := 0, 0, 0
 	for _, m := range live(record) {
-		sum, most, n = sum+of(m.ID), max(most, of(m.ID)), n+1
+		sum, largest, n = sum+of(m.ID), max(largest, of(m.ID)), n+1
 	}
-	return float64(sum) / float64(n) / float64(most)
+	return float64(sum) / float64(n) / float64(largest)
 }
 
 func benchmarkRing(b *testing.B) *Ring {
 	b.Helper()
-	r, err := New(4096, fleet(30, 3, 30))
+	r, err := New(4096, testMembers(30, 3, 30))
 	if err != nil {
 		b.Fatal(err)
 	}
