@@ -22,30 +22,30 @@ import (
 func TestCallbacksWhenTheJournalFails(t *testing.T) {
 	for _, after := range []time.Duration{0, 3 * syncTime, 7*syncTime + 1} {
 		synctest.Test(t, func(t *testing.T) {
-			var failing, swift atomic.Bool
+			var failing, noDelay atomic.Bool
 			mem := vfs.NewCrashableMem()
 			o := testOptions(slowLog(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if isLogSync(op) && failing.Load() {
 					return syscall.EIO
 				}
 				return nil
-			})), &swift), 1)
+			})), &noDelay), 1)
 			o.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
 			s, err := Open(o)
 			must(t, err)
-			type told struct {
-				times atomic.Int32
+			type callbackResult struct {
+				calls atomic.Int32
 				err   error
 			}
-			var began [8][]*told
+			var started [8][]*callbackResult
 			var wg sync.WaitGroup
-			for i := range began {
+			for i := range started {
 				wg.Go(func() {
 					for n := 0; ; n++ {
-						w := &told{}
+						w := &callbackResult{}
 						err := applyOne(context.Background(), s, own(0, 1, fmt.Sprint(i, "-", n)), Sync, write("v"), func(err error) {
 							w.err = err
-							w.times.Add(1)
+							w.calls.Add(1)
 						})
 						if err != nil {
 							if !errors.Is(err, ErrFailed) {
@@ -53,7 +53,7 @@ func TestCallbacksWhenTheJournalFails(t *testing.T) {
 							}
 							return
 						}
-						began[i] = append(began[i], w)
+						started[i] = append(started[i], w)
 						time.Sleep(syncTime / 3)
 					}
 				})
@@ -63,19 +63,19 @@ func TestCallbacksWhenTheJournalFails(t *testing.T) {
 			wg.Wait()
 			time.Sleep(time.Minute)
 			crashed := mem.CrashClone(vfs.CrashCloneCfg{})
-			swift.Store(true)
+			noDelay.Store(true)
 			next := mustOpen(t, testOptions(crashed, 2))
 			durable := 0
-			for i, all := range began {
+			for i, all := range started {
 				for n, w := range all {
-					if got := w.times.Load(); got != 1 {
-						t.Fatalf("write %d-%d heard %d times", i, n, got)
+					if got := w.calls.Load(); got != 1 {
+						t.Fatalf("write %d-%d: got %d callbacks, want 1", i, n, got)
 					}
 					if w.err == nil {
 						durable++
 						wantValue(t, next, own(0, 1, fmt.Sprint(i, "-", n)), "v")
 					} else if !errors.Is(w.err, ErrFailed) {
-						t.Errorf("write %d-%d: %v", i, n, w.err)
+						t.Errorf("write %d-%d: got %v, want ErrFailed", i, n, w.err)
 					}
 				}
 			}
@@ -90,16 +90,16 @@ func TestCallbacksWhenTheJournalFails(t *testing.T) {
 
 func TestCloseRunsAllCallbacks(t *testing.T) {
 	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
-	var heard atomic.Int32
+	var callbacks atomic.Int32
 	for i := range 500 {
-		err := applyOne(context.Background(), s, own(0, 1, numbered(i)), Sync, write("v"), func(err error) {
+		err := applyOne(context.Background(), s, own(0, 1, numberedKey(i)), Sync, write("v"), func(err error) {
 			must(t, err)
-			heard.Add(1)
+			callbacks.Add(1)
 		})
 		must(t, err)
 	}
 	mustClose(t, s)
-	if n := heard.Load(); n != 500 {
-		t.Errorf("%d of 500 heard", n)
+	if n := callbacks.Load(); n != 500 {
+		t.Errorf("got %d callbacks, want 500", n)
 	}
 }

@@ -23,21 +23,21 @@ func TestCountKeysDuringWrites(t *testing.T) {
 		})), 1)
 		s, id := mustOpen(t, o), TreeID{Keyspace: 1}
 		for i := range 1000 {
-			mustUpdate(t, s, own(0, 1, numbered(i)), Buffered, write("v"))
+			mustUpdate(t, s, own(0, 1, numberedKey(i)), Buffered, write("v"))
 		}
 		mustClose(t, s)
 		s = mustOpen(t, o)
 		if _, known := s.KeyCounts(id); known {
 			t.Fatal("the counts are known without a scan")
 		}
-		a, b := own(0, 1, numbered(1)), own(0, 1, numbered(2))
+		a, b := own(0, 1, numberedKey(1)), own(0, 1, numberedKey(2))
 		mustUpdate(t, s, a, Buffered, sibling("s"))
 		mustUpdate(t, s, b, Buffered, sibling("s"))
 		synctest.Wait()
 		onRead.Store(new(func() { mustUpdate(t, s, b, Buffered, remove) }))
 		must(t, s.CountKeys(id))
 		if got, known := s.KeyCounts(id); !known || got != (KeyCounts{Live: 999, Conflicts: 1}) {
-			t.Errorf("%+v, known %t", got, known)
+			t.Errorf("got %+v, known %t; want 999 live keys and 1 conflict", got, known)
 		}
 	})
 }

@@ -47,7 +47,7 @@ func largestTable(t *testing.T, fs FS) string {
 	return paths[len(paths)-1]
 }
 
-func layeredRef(i int) Ref { return own(ring.Partition(i%3), 1, numbered(i)) }
+func layeredRef(i int) Ref { return own(ring.Partition(i%3), 1, numberedKey(i)) }
 
 // layeredDisk returns a disk whose newer tables overwrite a quarter of the keys and remove another
 // quarter, and the current value of each key.
@@ -67,7 +67,7 @@ func layeredDisk(t *testing.T) (FS, []string) {
 				mustUpdate(t, s, layeredRef(i), Buffered, func(Record) (Record, error) { return Record{}, nil })
 			}
 		}
-		mustUpdate(t, s, hintFor("n2", 0, 1, numbered(layer)), Buffered, write("hint"))
+		mustUpdate(t, s, hintFor("n2", 0, 1, numberedKey(layer)), Buffered, write("hint"))
 		must(t, s.PutMeta("cluster", fmt.Append(nil, layer)))
 		if layer == 0 {
 			mustClose(t, s)
@@ -101,7 +101,7 @@ func repairAndVerify(t *testing.T, fs FS, values []string) (damaged int) {
 	for !s.KeysListed() {
 		time.Sleep(time.Second)
 	}
-	mustAgree(t, s)
+	mustVerify(t, s)
 	must(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
 	return damaged
 }
@@ -159,7 +159,7 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 		}
 	}
 	if !errors.Is(fatal, ErrNeedsRepair) {
-		t.Fatalf("fatal error: %v", fatal)
+		t.Fatalf("fatal error: got %v, want ErrNeedsRepair", fatal)
 	}
 
 	s = mustOpen(t, testOptions(fs.CrashClone(vfs.CrashCloneCfg{}), 3))
@@ -172,12 +172,12 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 	}
 	for _, ref := range check.Damaged {
 		if _, err := s.Update(t.Context(), ref, Sync, write("early")); !errors.Is(err, record.ErrDamaged) {
-			t.Errorf("write of a damaged key: %v", err)
+			t.Errorf("write of a damaged key: got %v, want record.ErrDamaged", err)
 		}
 		_, err := s.MarkLost(ref)
 		must(t, err)
 		if _, err := s.Get(ref); !errors.Is(err, record.ErrLost) {
-			t.Errorf("read of a lost key: %v", err)
+			t.Errorf("read of a lost key: got %v, want record.ErrLost", err)
 		}
 		mustUpdate(t, s, ref, Sync, write("new"))
 		if marked, err := s.MarkLost(ref); marked || err != nil {
@@ -185,5 +185,5 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 		}
 		wantValue(t, s, ref, "new")
 	}
-	mustAgree(t, s)
+	mustVerify(t, s)
 }

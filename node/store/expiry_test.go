@@ -11,7 +11,7 @@ import (
 func expiringAt(deadlineMs uint64) updateFunc {
 	return func(r Record) (Record, error) {
 		v := causal.Value{Bytes: []byte("session"), ExpiresMs: deadlineMs}
-		r.Object, _ = r.Object.PutRemembered(r.Object.Basis(), someActor(1), v)
+		r.Object, _ = r.Object.PutRemembered(r.Object.Basis(), testActor(1), v)
 		return r, nil
 	}
 }
@@ -40,9 +40,9 @@ func TestSweep(t *testing.T) {
 	defer func() { mustClose(t, s) }()
 	w := s.newSweeper(nil)
 	for i := range 4 * each {
-		mustUpdate(t, s, own(1, 1, numbered(i)), Buffered, expiringAt(uint64(i%4*10)))
+		mustUpdate(t, s, own(1, 1, numberedKey(i)), Buffered, expiringAt(uint64(i%4*10)))
 	}
-	mustUpdate(t, s, own(1, 1, numbered(1)), Buffered, expiringAt(20))
+	mustUpdate(t, s, own(1, 1, numberedKey(1)), Buffered, expiringAt(20))
 	sweepAt(t, w, 0, 0)
 	sweepAt(t, w, 9, 0)
 	sweepAt(t, w, 10, each-1)
@@ -51,11 +51,11 @@ func TestSweep(t *testing.T) {
 	mustClose(t, s)
 	s = openFormat3(t, fs)
 	sweepAt(t, s.newSweeper(nil), 30, each)
-	wantValue(t, s, own(1, 1, numbered(0)), "session")
-	wantValue(t, s, own(1, 1, numbered(3)), "")
+	wantValue(t, s, own(1, 1, numberedKey(0)), "session")
+	wantValue(t, s, own(1, 1, numberedKey(3)), "")
 	root, _ := s.TreeRoot(TreeID{Partition: 1, Keyspace: 1})
 	if root.Count != 4*each {
-		t.Errorf("the tree has %d keys; markers must stay", root.Count)
+		t.Errorf("got %d keys in the tree, want %d including the markers", root.Count, 4*each)
 	}
 	if left := s.expiry.trees(); len(left) > 0 {
 		t.Errorf("%v is still scheduled", left)

@@ -14,11 +14,11 @@ import (
 	"dynamo/node/disk"
 )
 
-// TestDatabaseFormat: who raises the format has read why it must not be the newest one. The release before this one reads up to 24.
+// The previous release reads pebble formats up to 24. See databaseFormat before raising it.
 func TestDatabaseFormat(t *testing.T) {
 	const previousReads = 24
 	if databaseFormat > previousReads {
-		t.Errorf("databases get format %d, and the release before this one reads up to %d: nobody could go back to it", databaseFormat, previousReads)
+		t.Errorf("got database format %d, want at most %d so that a downgrade is possible", databaseFormat, previousReads)
 	}
 	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
 	if got := s.db.FormatMajorVersion(); got != databaseFormat {
@@ -26,8 +26,9 @@ func TestDatabaseFormat(t *testing.T) {
 	}
 }
 
-// TestOtherFormats: data that only another release can read is neither opened nor moved aside, and nobody is told to delete it.
-func TestOtherFormats(t *testing.T) {
+// A database in an unsupported format is neither opened nor moved aside, and the error does not
+// advise deleting it.
+func TestUnsupportedDatabaseFormats(t *testing.T) {
 	for version, want := range map[string]string{"999": "newer release", "003": "too old"} {
 		o := testOptions(vfs.NewMem(), 1)
 		s := mustOpen(t, o)
@@ -52,7 +53,7 @@ func TestOtherFormats(t *testing.T) {
 		move(was)
 		s = mustOpen(t, o)
 		if !s.CleanBoot() {
-			t.Errorf("format %s: the attempt has changed something", version)
+			t.Errorf("format %s: the failed Open modified the directory", version)
 		}
 		wantValue(t, s, own(0, 1, "k"), "v")
 	}
@@ -61,7 +62,7 @@ func TestOtherFormats(t *testing.T) {
 	}
 }
 
-// TestNewerIdentity: the identity of a newer release is not taken for a corrupt one.
+// An identity file from a newer release is not treated as corrupt.
 func TestNewerIdentity(t *testing.T) {
 	o := testOptions(vfs.NewMem(), 1)
 	mustClose(t, mustOpen(t, o))
@@ -70,22 +71,22 @@ func TestNewerIdentity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newer := sealedAgain(append([]byte{3}, b[1:]...))
+	newer := withNewChecksum(append([]byte{3}, b[1:]...))
 	if err := disk.ReplaceFile(o.FS, testDir, disk.IdentityName, newer); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "newer release") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error that mentions a newer release", err)
 	}
 	if err := disk.ReplaceFile(o.FS, testDir, disk.IdentityName, b); err != nil {
 		t.Fatal(err)
 	}
 	if s := mustOpen(t, o); !s.CleanBoot() {
-		t.Error("the attempt has changed something")
+		t.Error("the failed Open modified the directory")
 	}
 }
 
-func sealedAgain(b []byte) []byte {
+func withNewChecksum(b []byte) []byte {
 	n := len(b) - 4
 	return binary.BigEndian.AppendUint32(b[:n:n], crc32.Checksum(b[:n], crc32.MakeTable(crc32.Castagnoli)))
 }

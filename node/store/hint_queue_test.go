@@ -25,20 +25,20 @@ func TestQueueIsOldestFirstAndSurvivesACrash(t *testing.T) {
 	}
 	c := mustUpdate(t, s, hintFor("n2", 0, 1, "c"), Sync, write("grown"))
 	if got := queueOf(t, s, "n2"); got != "cab" {
-		t.Errorf("order %q", got)
+		t.Errorf("order %q, want %q", got, "cab")
 	}
 	after := mustOpen(t, testOptions(fs.CrashClone(vfs.CrashCloneCfg{}), 2))
 	mustUpdate(t, after, hintFor("n2", 0, 1, "0"), Sync, write("v"))
 	if got := queueOf(t, after, "n2"); got != "cab0" {
-		t.Errorf("order after a crash %q", got)
+		t.Errorf("order after a crash %q, want %q", got, "cab0")
 	}
 	n, err := s.DeleteHints([]HintContent{{hintFor("n2", 0, 1, "c"), c.Object.Hash()}, {hintFor("n2", 0, 1, "a"), c.Object.Hash()}})
 	if n != 1 || err != nil {
-		t.Errorf("deleted %d, %v", n, err)
+		t.Errorf("deleted %d, %v; want 1, nil", n, err)
 	}
 	again := mustOpen(t, testOptions(fs.CrashClone(vfs.CrashCloneCfg{}), 3))
 	if got := queueOf(t, again, "n2"); got != "ab" {
-		t.Errorf("after a deletion and a crash %q", got)
+		t.Errorf("after a deletion and a crash %q, want %q", got, "ab")
 	}
 }
 
@@ -46,7 +46,7 @@ func TestManyDeletionsShareASync(t *testing.T) {
 	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
 	var all []HintContent
 	for i := range 100 {
-		ref := hintFor("n2", 0, 1, numbered(i))
+		ref := hintFor("n2", 0, 1, numberedKey(i))
 		all = append(all, HintContent{ref, mustUpdate(t, s, ref, Buffered, write("v")).Object.Hash()})
 	}
 	was := s.Stats().Syncs
@@ -54,11 +54,11 @@ func TestManyDeletionsShareASync(t *testing.T) {
 		t.Fatal(n, err)
 	}
 	if got := s.Stats().Syncs - was; got != 1 || len(s.HintStats()) != 0 {
-		t.Errorf("%d syncs, left %v", got, s.HintStats())
+		t.Errorf("got %d syncs and remaining hints %v, want 1 sync and no hints", got, s.HintStats())
 	}
 }
 
-func TestHintsOfEarlierReleasesGetAPlace(t *testing.T) {
+func TestHintsOfEarlierReleasesAreQueued(t *testing.T) {
 	fs := vfs.NewMem()
 	s := mustOpen(t, testOptions(fs, 1))
 	for _, k := range []string{"b", "a"} {
@@ -79,11 +79,11 @@ func TestHintMaxBytes(t *testing.T) {
 	s := mustOpen(t, o)
 	mustUpdate(t, s, hintFor("n2", 0, 1, "a"), Sync, write("v"))
 	if _, err := s.Update(t.Context(), hintFor("n3", 0, 1, "b"), Sync, write(string(make([]byte, 200)))); !errors.Is(err, ErrHintsFull) {
-		t.Errorf("over the limit: %v", err)
+		t.Errorf("over the limit: got %v, want ErrHintsFull", err)
 	}
 	mustUpdate(t, s, own(0, 1, "b"), Sync, write(string(make([]byte, 200))))
 	if st := s.HintStats(); len(st) != 1 {
-		t.Errorf("%v", st)
+		t.Errorf("got hint stats %v, want one node", st)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestQueueGolden(t *testing.T) {
 	k := record.QueueKey("n2", 5)
 	v := record.QueueEntry(k, record.QueuePosition{Seq: 5, FirstMs: 9}, mustKey(t, hintFor("n2", 3, 9, "c")))
 	if got := fmt.Sprintf("%x", k); got != "71026e320000000000000005" {
-		t.Errorf("key %s", got)
+		t.Errorf("key %s, want %s", got, "71026e320000000000000005")
 	}
 	if got := fmt.Sprintf("%x", v[:len(v)-record.ChecksumBytes]); got != "01"+"0000000000000009"+"68026e32"+"00000003"+"0000000000000009"+"63" {
 		t.Errorf("entry %s", got)

@@ -14,7 +14,7 @@ import (
 )
 
 func dotRange(from, to uint64) causal.Dots {
-	return causal.Dots{{Actor: someActor(1), From: from, To: to}}
+	return causal.Dots{{Actor: testActor(1), From: from, To: to}}
 }
 
 // loggedVersion returns a version of format 2 with 1000 incompressible bytes.
@@ -40,7 +40,7 @@ func logRange(t testing.TB, s *Store, keyspace, from, to uint64) {
 	})
 }
 
-// readHistory returns those of the dots that the log has, and checks their order and content.
+// readHistory returns the subset of dots that is in the log, and checks order and content.
 func readHistory(t *testing.T, s *Store, keyspace uint64, dots causal.Dots) causal.Dots {
 	t.Helper()
 	var found []causal.Dot
@@ -103,7 +103,7 @@ func TestHistoryIsAsDurableAsTheUpdate(t *testing.T) {
 		for i, step := range []struct {
 			fn   updateFunc
 			want string
-		}{{same, ""}, {write("v"), "v"}, {same, "v"}, {remove, ""}} {
+		}{{noChange, ""}, {write("v"), "v"}, {noChange, "v"}, {remove, ""}} {
 			n := uint64(i + 1)
 			must(t, update(s, func(r Record) (Record, error) {
 				if r.Evicted != nil {
@@ -146,7 +146,7 @@ func TestFormat3IsAdoptedBeforeItIsWritten(t *testing.T) {
 		refusal, calls = nil, 0
 		must(t, errors.Join(update(s, inRecord), update(s, inLog)))
 		if calls != 1 {
-			t.Errorf("adopted %d times", calls)
+			t.Errorf("adopted %d times, want 1", calls)
 		}
 	})
 }
@@ -160,8 +160,8 @@ func TestHistoryReadsRanges(t *testing.T) {
 	checkHistoryBytes(t, s)
 	wantHistory(t, s, 2, dotRange(101, 200))
 	logRange(t, s, 1, 90, 95) // a second time
-	putRaw(t, s, record.AppendHistoryKey(nil, 1, causal.Dot{Actor: someActor(1), Counter: 250}), []byte("damaged"))
-	asked := dotRange(3, 3).Union(dotRange(90, 260)).Union(causal.Dots{{Actor: someActor(2), From: 1, To: 9}})
+	putRaw(t, s, record.AppendHistoryKey(nil, 1, causal.Dot{Actor: testActor(1), Counter: 250}), []byte("damaged"))
+	asked := dotRange(3, 3).Union(dotRange(90, 260)).Union(causal.Dots{{Actor: testActor(2), From: 1, To: 9}})
 	want := dotRange(3, 3).Union(dotRange(90, 100)).Union(dotRange(201, 249)).Union(dotRange(251, 260))
 	if got := readHistory(t, s, 1, asked); got.Compare(want) != 0 {
 		t.Errorf("found %v", []causal.Range(got))
@@ -169,17 +169,17 @@ func TestHistoryReadsRanges(t *testing.T) {
 	calls := 0
 	must(t, s.History(1, asked, func(causal.Dot, []byte) bool { calls++; return false }))
 	if calls != 1 {
-		t.Errorf("%d calls of a callback that returns false", calls)
+		t.Errorf("%d calls of a callback that returns false, want 1", calls)
 	}
 }
 
-func TestHistoryTakesDeliveredHints(t *testing.T) {
+func TestHistoryLogsDeliveredHints(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := mustOpen(t, testOptions(fs, 1))
 	versions := withEvicted(Record{}, 1, 2).Evicted
 	versions[1].Live = versions[1].Label
 	o := causal.Object{Context: versions[1].History.Seen.Context, Versions: versions[1:], Past: versions[:1]}
-	o, _ = o.Put(nil, someActor(1), causal.Value{}) // a sibling without a history
+	o, _ = o.Put(nil, testActor(1), causal.Value{}) // a sibling without a history
 	ref := hintFor("n2", 0, 1, "k")
 	mustUpdate(t, s, ref, Sync, func(Record) (Record, error) { return Record{Object: o}, nil })
 	if ok, err := deleteOneHint(s, ref, o.Hash()); !ok || err != nil {

@@ -53,7 +53,7 @@ func TestHistoryExpires(t *testing.T) {
 		wantHistory(t, s, 1, dotRange(601, 610))
 		checkHistoryBytes(t, s)
 		if age := s.HistoryStats().OldestAge; age != 31*time.Minute {
-			t.Errorf("the oldest entry is %s old", age)
+			t.Errorf("the oldest entry is %s old, want %s", age, 31*time.Minute)
 		}
 		advance(30 * time.Minute)
 		wantHistory(t, s, 1, nil)
@@ -102,7 +102,7 @@ func TestHistoryTrimsOldestFirstAcrossKeyspaces(t *testing.T) {
 	})
 }
 
-// The job does not run here, as if it never got the processor.
+// The limit must hold even if the trimming job is starved, so the test does not start it.
 func TestHistoryLimitHoldsUnderLoad(t *testing.T) {
 	const writers, batchBytes = 4, 10 << 10
 	o := testOptions(vfs.NewMem(), 1)
@@ -114,7 +114,7 @@ func TestHistoryLimitHoldsUnderLoad(t *testing.T) {
 		wg.Go(func() {
 			for range 100 {
 				n := next.Add(8)
-				_, err := s.Update(t.Context(), own(0, 1, numbered(w)), Buffered, func(r Record) (Record, error) {
+				_, err := s.Update(t.Context(), own(0, 1, numberedKey(w)), Buffered, func(r Record) (Record, error) {
 					return withEvicted(r, n-7, n), nil
 				})
 				if size := s.HistoryStats().Bytes; err != nil || size > o.HistoryBytes+2*writers*batchBytes {
@@ -182,7 +182,7 @@ func (d *tableDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func openWithLargeHistory(t *testing.T) (*Store, *tableDisk) {
 	disk := &tableDisk{MemFS: vfs.NewMem()}
 	disk.capacity.Store(diskTotal)
-	s := mustOpen(t, guarded(disk, 1))
+	s := mustOpen(t, optionsWithSpaceLimits(disk, 1))
 	startTrimming(t, s)
 	for n := uint64(100); n <= 4000; n += 100 {
 		logRange(t, s, 1, n-99, n)
@@ -199,7 +199,7 @@ func openWithLargeHistory(t *testing.T) (*Store, *tableDisk) {
 func TestHistoryShrinksWithFreeSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, disk := openWithLargeHistory(t)
-		disk.capacity.Store(diskMark + 6*mib)
+		disk.capacity.Store(diskWatermark + 6*mib)
 		advance(time.Minute)
 		if stats := s.HistoryStats(); stats.Bytes > 3*mib || stats.Bytes < 2*mib || stats.Trimmed["disk_space"] == 0 {
 			t.Errorf("with 6 MiB available: %+v", stats)
@@ -210,7 +210,7 @@ func TestHistoryShrinksWithFreeSpace(t *testing.T) {
 func TestHistoryYieldsToWritesOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, disk := openWithLargeHistory(t)
-		disk.capacity.Store(diskMark + mib)
+		disk.capacity.Store(diskWatermark + mib)
 		for range 50 {
 			advance(spaceCheckInterval / 5)
 			must(t, s.Room(1000))

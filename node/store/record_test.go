@@ -62,23 +62,23 @@ func TestRecordRoundTrip(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedBitIsNoticed(t *testing.T) {
+func TestRecordCorruptionIsDetected(t *testing.T) {
 	key := mustKey(t, own(1, 2, "k"))
 	raw := record.Append(nil, key, goldenRecord())
 	for i := range len(raw) * 8 {
 		bad := bytes.Clone(raw)
 		bad[i/8] ^= 1 << (i % 8)
 		if _, err := record.Decode(key, bad); err == nil {
-			t.Fatalf("bit %d flipped unnoticed", i)
+			t.Fatalf("flipping bit %d was not detected", i)
 		}
 	}
 	for n := range raw {
 		if _, err := record.Decode(key, raw[:n]); err == nil {
-			t.Fatalf("cut to %d bytes unnoticed", n)
+			t.Fatalf("truncation to %d bytes was not detected", n)
 		}
 	}
 	if _, err := record.Decode(mustKey(t, own(1, 2, "l")), raw); !errors.Is(err, record.ErrChecksum) {
-		t.Errorf("record in another's place: %v", err)
+		t.Errorf("record under another key: got %v, want ErrChecksum", err)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestRefKeys(t *testing.T) {
 		}
 	}
 	if _, err := hintFor(string(make([]byte, 256)), 0, 0, "k").Encode(); err == nil {
-		t.Error("node id of 256 bytes taken")
+		t.Error("a node ID of 256 bytes was accepted")
 	}
 }
 
@@ -108,7 +108,7 @@ func FuzzDecodeRecord(f *testing.F) {
 	f.Add(record.Append(nil, key, Record{Object: goldenRecord().Object}))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// As found, and with a right record.Checksum, so that what is behind it is reached.
+		// Also try the input with a valid checksum, to reach the rest of the decoder.
 		sealed := b
 		if len(b) >= record.ChecksumBytes {
 			sum := record.Checksum(key, b[:len(b)-record.ChecksumBytes])
@@ -116,10 +116,10 @@ func FuzzDecodeRecord(f *testing.F) {
 		}
 		for _, b := range [][]byte{b, sealed} {
 			if r, err := record.Decode(key, b); err == nil && !bytes.Equal(record.Append(nil, key, r), b) {
-				t.Errorf("%x decodes to what encodes otherwise", b)
+				t.Errorf("record %x does not round-trip", b)
 			}
 			if v, err := record.DecodeBlob(key, b); err == nil && !bytes.Equal(record.AppendBlob(nil, key, v), b) {
-				t.Errorf("%x decodes to a blob that encodes otherwise", b)
+				t.Errorf("blob %x does not round-trip", b)
 			}
 		}
 	})

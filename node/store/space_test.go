@@ -18,15 +18,15 @@ const (
 	mib       = 1 << 20
 	diskTotal = 1 << 30
 	// 5 % of the disk, which is less than 1 GiB.
-	diskMark = diskTotal / 100 * 5
+	diskWatermark = diskTotal / 100 * 5
 )
 
-// setFree makes a memory file system say how much is left of it.
+// setFree sets the free space that fs reports.
 func setFree(fs *vfs.MemFS, free uint64) {
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: diskTotal, UsedBytes: diskTotal - free})
 }
 
-func guarded(fs FS, seed byte) Options {
+func optionsWithSpaceLimits(fs FS, seed byte) Options {
 	o := testOptions(fs, seed)
 	o.Space = SpaceLimits{MinFreeBytes: 1 << 30, MinFreePercent: 5}
 	return o
@@ -46,7 +46,7 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := vfs.NewMem()
 		setFree(disk, 500*mib)
-		s := mustOpen(t, guarded(disk, 1))
+		s := mustOpen(t, optionsWithSpaceLimits(disk, 1))
 		synctest.Wait()
 		must(t, s.Room(1000))
 		if got := ballastBytes(t, disk); got != diskTotal/ballastShare || s.Space().Ballast != got {
@@ -55,75 +55,75 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 		hint := hintFor("n2", 0, 1, "h")
 		r := mustUpdate(t, s, hint, Sync, write("v"))
 
-		setFree(disk, diskMark-mib)
+		setFree(disk, diskWatermark-mib)
 		time.Sleep(spaceCheckInterval)
 		synctest.Wait()
 		if err := s.Room(1); !errors.Is(err, ErrDiskFull) {
-			t.Fatalf("below the watermark: %v", err)
+			t.Fatalf("below the watermark: got %v, want ErrDiskFull", err)
 		}
-		if st := s.Space(); !st.Full || st.Refused != 1 || st.Watermark != diskMark || st.Ballast == 0 {
-			t.Errorf("%+v", st)
+		if st := s.Space(); !st.Full || st.Refused != 1 || st.Watermark != diskWatermark || st.Ballast == 0 {
+			t.Errorf("unexpected result: %+v", st)
 		}
-		// What frees space works on.
+		// Operations that free space still succeed.
 		if ok, err := deleteOneHint(s, hint, r.Object.Hash()); !ok || err != nil {
-			t.Errorf("delete hint: %t, %v", ok, err)
+			t.Errorf("delete hint: got %t, %v; want true, nil", ok, err)
 		}
 
-		setFree(disk, diskMark/criticalShare-mib)
+		setFree(disk, diskWatermark/criticalShare-mib)
 		time.Sleep(spaceCheckInterval)
 		synctest.Wait()
 		if got := ballastBytes(t, disk); got != 0 || s.Space().Ballast != 0 {
 			t.Errorf("ballast of %d bytes on a disk that is critically low", got)
 		}
 
-		// Space that only the missing ballast makes is none.
-		setFree(disk, diskMark+mib)
+		// Space freed by removing the ballast does not count.
+		setFree(disk, diskWatermark+mib)
 		time.Sleep(5 * spaceCheckInterval)
 		synctest.Wait()
 		if err := s.Room(1); !errors.Is(err, ErrDiskFull) {
-			t.Errorf("without the ballast's space: %v", err)
+			t.Errorf("without the ballast's space: got %v, want ErrDiskFull", err)
 		}
 
-		setFree(disk, diskMark+20*mib)
+		setFree(disk, diskWatermark+20*mib)
 		start := time.Now()
 		for s.Room(1) != nil && time.Since(start) < 10*time.Second {
 			time.Sleep(100 * time.Millisecond)
 		}
 		synctest.Wait()
 		if took := time.Since(start); took > 2*time.Second {
-			t.Errorf("took writes again after %v", took)
+			t.Errorf("writes resumed after %v, want at most 2s", took)
 		}
 		if ballastBytes(t, disk) == 0 {
-			t.Error("the ballast was not made again")
+			t.Error("the ballast was not recreated")
 		}
 	})
 }
 
-// Writes count what they take, so that they cannot run through the margin between two looks.
-func TestWritesDoNotOutrunTheGuard(t *testing.T) {
+// Writes count against the free space, so they cannot use up the margin between two checks.
+func TestWritesCountAgainstFreeSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := mustOpen(t, guarded(smallDisk{vfs.NewMem(), diskMark + 4*mib}, 1)) // no room for a ballast
+		s := mustOpen(t, optionsWithSpaceLimits(smallDisk{vfs.NewMem(), diskWatermark + 4*mib}, 1)) // no room for a ballast
 		synctest.Wait()
 		noise := make([]byte, 64<<10)
 		_, _ = seeded(1).Read(noise)
 		value := string(noise)
 		n := 0
-		for ; n < 1000 && s.Room(len(value)) == nil; n++ { // virtual time stands still: no tick comes
-			mustUpdate(t, s, own(0, 1, numbered(n)), Sync, write(value))
+		for ; n < 1000 && s.Room(len(value)) == nil; n++ { // virtual time does not advance, so no periodic check runs
+			mustUpdate(t, s, own(0, 1, numberedKey(n)), Sync, write(value))
 		}
 		if taken := n * len(value); taken < mib || taken > 4*mib {
-			t.Errorf("took %d KiB with 4 MiB above the watermark", taken>>10)
+			t.Errorf("accepted %d KiB with 4 MiB above the watermark", taken>>10)
 		}
 		if err := s.Room(diskTotal); !errors.Is(err, ErrDiskFull) {
-			t.Errorf("a write larger than the disk: %v", err)
+			t.Errorf("a write larger than the disk: got %v, want ErrDiskFull", err)
 		}
 	})
 }
 
-func TestGuardIsOffWithoutLimitsOrFigures(t *testing.T) {
+func TestSpaceCheckIsOffWithoutLimitsOrUsage(t *testing.T) {
 	for name, o := range map[string]Options{
-		"no figures": guarded(vfs.NewMem(), 1),
-		"no limits":  testOptions(vfs.NewMem(), 1),
+		"no disk usage": optionsWithSpaceLimits(vfs.NewMem(), 1),
+		"no limits":     testOptions(vfs.NewMem(), 1),
 	} {
 		s := mustOpen(t, o)
 		if err := s.Room(1 << 40); err != nil || s.Space().Guarded {
@@ -135,29 +135,29 @@ func TestGuardIsOffWithoutLimitsOrFigures(t *testing.T) {
 func TestCriticallyLowDiskOpensAndCloses(t *testing.T) {
 	disk := vfs.NewMem()
 	setFree(disk, 500*mib)
-	s := mustOpen(t, guarded(disk, 1))
+	s := mustOpen(t, optionsWithSpaceLimits(disk, 1))
 	mustUpdate(t, s, own(0, 1, "k"), Sync, write("v"))
 	mustClose(t, s)
 	if ballastBytes(t, disk) == 0 {
-		t.Fatal("no ballast: this test shows nothing")
+		t.Fatal("test setup: no ballast was created")
 	}
 	setFree(disk, mib)
-	s = mustOpen(t, guarded(disk, 2))
+	s = mustOpen(t, optionsWithSpaceLimits(disk, 2))
 	if ballastBytes(t, disk) != 0 {
 		t.Error("the ballast was kept")
 	}
 	if err := s.Room(1); !errors.Is(err, ErrDiskFull) {
-		t.Errorf("right after the boot: %v", err)
+		t.Errorf("right after the boot: got %v, want ErrDiskFull", err)
 	}
 	wantValue(t, s, own(0, 1, "k"), "v")
 	mustClose(t, s)
-	s = mustOpen(t, guarded(disk, 3))
+	s = mustOpen(t, optionsWithSpaceLimits(disk, 3))
 	if !s.CleanBoot() {
 		t.Error("the stop was not clean")
 	}
 }
 
-// On a real disk the ballast takes real blocks.
+// The ballast must not be a sparse file.
 func TestBallastIsAllocated(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpen(t, Options{Dir: dir, Rand: seeded(1), Now: time.Now, CacheBytes: mib, Space: SpaceLimits{MinFreeBytes: 8 * mib, MinFreePercent: 50}})
@@ -179,7 +179,7 @@ func TestBallastIsAllocated(t *testing.T) {
 	}
 	must(t, s.Room(1000))
 	if fmt.Sprint(s.Space().Refused) != "0" {
-		t.Errorf("%+v", s.Space())
+		t.Errorf("unexpected result: %+v", s.Space())
 	}
 }
 
@@ -202,7 +202,7 @@ func (d smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 func TestJournalDoesNotFillASmallDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := mustOpen(t, guarded(smallDisk{vfs.NewMem(), diskMark + 4*mib}, 1))
+		s := mustOpen(t, optionsWithSpaceLimits(smallDisk{vfs.NewMem(), diskWatermark + 4*mib}, 1))
 		value := strings.Repeat("x", 64<<10)
 		for range 200 {
 			must(t, s.Room(len(value)))

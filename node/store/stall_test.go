@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// slowTables is a disk on which tables cannot be written for a while; log and everything else are fast.
+// slowTables blocks the creation of tables until free is closed. Other files are unaffected.
 type slowTables struct {
 	vfs.FS
 	free chan struct{}
@@ -24,7 +24,7 @@ func (f slowTables) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 	return f.FS.Create(name, c)
 }
 
-// TestWriteStall: while memtables cannot be flushed, writes end at their deadline or before, and everything else goes on.
+// While memtables cannot be flushed, writes return by their deadline and reads continue.
 func TestWriteStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const deadline = 200 * time.Millisecond
@@ -37,7 +37,7 @@ func TestWriteStall(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), within)
 			defer cancel()
 			began := time.Now()
-			_, err := s.Update(ctx, own(0, 1, numbered(n)), Sync, write(value))
+			_, err := s.Update(ctx, own(0, 1, numberedKey(n)), Sync, write(value))
 			return time.Since(began), err
 		}
 		n := 0
@@ -45,7 +45,7 @@ func TestWriteStall(t *testing.T) {
 			if took, err := put(n, deadline); err != nil && !errors.Is(err, ErrStalled) || took > deadline {
 				t.Fatalf("write %d: %v after %v", n, err, took)
 			}
-			if synctest.Wait(); s.stallError() == nil { // a new memtable may not have counted yet
+			if synctest.Wait(); s.stallError() == nil { // a new memtable may not have been counted yet
 				time.Sleep(pressureInterval)
 				synctest.Wait()
 			}
@@ -54,20 +54,20 @@ func TestWriteStall(t *testing.T) {
 			t.Errorf("%d values were written before the stall", n)
 		}
 		if s.Stalled() != nil {
-			t.Error("a stall that has just begun keeps others from asking this node")
+			t.Error("Stalled reported a stall before stallAfter")
 		}
 		if took, err := put(n, deadline); !errors.Is(err, ErrStalled) || took != deadline {
 			t.Errorf("%v after %v, want a stall after %v", err, took, deadline)
 		}
-		if took, err := put(n, time.Hour); !errors.Is(err, ErrStalled) || took != stallAfter-deadline { // others may take it then
+		if took, err := put(n, time.Hour); !errors.Is(err, ErrStalled) || took != stallAfter-deadline { // fails early so that another node can take the write
 			t.Errorf("%v after %v, want a stall after %v", err, took, stallAfter-deadline)
 		}
 		time.Sleep(time.Millisecond)
 		if err := s.Stalled(); !errors.Is(err, ErrStalled) {
-			t.Errorf("stalled: %v", err)
+			t.Errorf("stalled: got %v, want ErrStalled", err)
 		}
 		if err := applyOne(t.Context(), s, own(0, 1, "then"), Sync, write("v"), func(error) { t.Error("acknowledged") }); !errors.Is(err, ErrStalled) {
-			t.Errorf("a write that nobody waits for: %v", err)
+			t.Errorf("asynchronous write: got %v, want ErrStalled", err)
 		}
 		if errs := applyMany(t.Context(), s, []Ref{own(0, 1, "many")}, func(int, Record) (Record, error) { return withValue(Record{}, "v"), nil }); !errors.Is(errs[0], ErrStalled) {
 			t.Errorf("many writes: %v", errs)
@@ -75,7 +75,7 @@ func TestWriteStall(t *testing.T) {
 		if st := s.Stats(); st.WriteStalls != 1 || st.Keys != int64(n) {
 			t.Errorf("%d stalls, %d keys, want 1 and %d", st.WriteStalls, st.Keys, n)
 		}
-		wantValue(t, s, own(0, 1, numbered(0)), value)
+		wantValue(t, s, own(0, 1, numberedKey(0)), value)
 		close(fs.free)
 		synctest.Wait()
 		if took, err := put(n, deadline); err != nil || took > pressureInterval || s.Stalled() != nil {

@@ -50,10 +50,10 @@ func TestScanFindsChangesAcrossRestarts(t *testing.T) {
 		}
 		for range 40 {
 			i := rng.IntN(300)
-			mustUpdate(t, s, own(ring.Partition(i%2), 1, numbered(i)), Buffered, write(fmt.Sprint(round)))
+			mustUpdate(t, s, own(ring.Partition(i%2), 1, numberedKey(i)), Buffered, write(fmt.Sprint(round)))
 			mustUpdate(t, s, own(0, 2, "other keyspace"), Buffered, write(fmt.Sprint(round)))
 			for _, keys := range want {
-				keys[numbered(i)] = true
+				keys[numberedKey(i)] = true
 			}
 		}
 		if s.Format3() != (round > 0) {

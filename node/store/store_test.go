@@ -24,7 +24,7 @@ func TestUpdate(t *testing.T) {
 		t.Fatalf("a key never written: %v, %v", r, err)
 	}
 	got := mustUpdate(t, s, ref, Sync, write("a"))
-	if got.Own != someActor(7) {
+	if got.Own != testActor(7) {
 		t.Errorf("own = %v", got.Own)
 	}
 	wantValue(t, s, ref, "a")
@@ -40,7 +40,7 @@ func TestUpdate(t *testing.T) {
 	if got, err := s.Get(own(3, 9, "car")); err != nil || !got.Object.IsZero() {
 		t.Errorf("a prefix of the key: %v, %v", got, err)
 	}
-	// An own without an object is nothing.
+	// A record with an actor but no object is removed.
 	if r := mustUpdate(t, s, ref, Sync, func(r Record) (Record, error) { return Record{Own: r.Own}, nil }); !r.Own.IsZero() {
 		t.Errorf("removed, but own = %v", r.Own)
 	}
@@ -70,28 +70,28 @@ func TestUnchangedWritesNothing(t *testing.T) {
 	mustUpdate(t, s, ref, Sync, write("a"))
 	before := s.Stats()
 	for range 10 {
-		mustUpdate(t, s, ref, Sync, same)
-		mustUpdate(t, s, own(0, 1, "absent"), Sync, same)
+		mustUpdate(t, s, ref, Sync, noChange)
+		mustUpdate(t, s, own(0, 1, "absent"), Sync, noChange)
 	}
 	after := s.Stats()
 	if after.Unchanged-before.Unchanged != 20 || after.Updates != before.Updates || after.WALBytes != before.WALBytes || after.Syncs != before.Syncs {
 		t.Errorf("before %+v\nafter %+v", before, after)
 	}
-	// Own alone is a change, too.
-	mustUpdate(t, s, ref, Sync, func(r Record) (Record, error) { r.Own = someActor(9); return r, nil })
-	if r, err := s.Get(ref); err != nil || r.Own != someActor(9) {
+	// Changing only Own counts as a change.
+	mustUpdate(t, s, ref, Sync, func(r Record) (Record, error) { r.Own = testActor(9); return r, nil })
+	if r, err := s.Get(ref); err != nil || r.Own != testActor(9) {
 		t.Errorf("own = %v, %v", r.Own, err)
 	}
 }
 
-func TestEndedContext(t *testing.T) {
+func TestUpdateWithCanceledContext(t *testing.T) {
 	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	called := false
 	_, err := s.Update(ctx, own(0, 1, "k"), Sync, func(r Record) (Record, error) { called = true; return r, nil })
 	if !errors.Is(err, context.Canceled) || called {
-		t.Errorf("%v, called %t", err, called)
+		t.Errorf("%v, called %t; want context.Canceled, false", err, called)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestIncrementsAreNotLost(t *testing.T) {
 	for w := range writers {
 		wg.Go(func() {
 			for i := range each {
-				ref := own(0, 1, numbered(i%keys))
+				ref := own(0, 1, numberedKey(i%keys))
 				d := Durability((w + i) % 2)
 				_, err := s.Update(t.Context(), ref, d, func(r Record) (Record, error) {
 					n := 0
@@ -120,7 +120,7 @@ func TestIncrementsAreNotLost(t *testing.T) {
 	wg.Wait()
 	total := 0
 	for i := range keys {
-		n, _ := strconv.Atoi(valueOf(t, s, own(0, 1, numbered(i))))
+		n, _ := strconv.Atoi(valueOf(t, s, own(0, 1, numberedKey(i))))
 		total += n
 	}
 	if total != writers*each {
@@ -133,7 +133,7 @@ func TestIncrementsAreNotLost(t *testing.T) {
 
 func TestLargeRecord(t *testing.T) {
 	t.Parallel()
-	// More than half a memtable goes another way through pebble, which forgets the batch's contents.
+	// Pebble handles a batch larger than half a memtable separately and clears its contents.
 	fs := vfs.NewMem()
 	o := testOptions(fs, 1)
 	o.MemTableBytes = 4 << 20
@@ -141,7 +141,7 @@ func TestLargeRecord(t *testing.T) {
 	ref := own(0, 1, "k")
 	big := string(bytes.Repeat([]byte("0123456789abcdef"), o.MemTableBytes/16*5/8))
 	mustUpdate(t, s, ref, Sync, write(big))
-	mustUpdate(t, s, ref, Sync, same)
+	mustUpdate(t, s, ref, Sync, noChange)
 	mustClose(t, s)
 	s = mustOpen(t, o)
 	wantValue(t, s, ref, big)
@@ -152,7 +152,7 @@ func TestScan(t *testing.T) {
 	for _, k := range []string{"a", "b", "ba", "bb", "bb\xff", "c", "\xff"} {
 		mustUpdate(t, s, own(2, 5, k), Buffered, write("v-"+k))
 	}
-	// Neighbours on all sides.
+	// Adjacent partitions, keyspaces and hints must not appear.
 	for _, r := range []Ref{own(1, 5, "b"), own(3, 5, "b"), own(2, 4, "\xff\xff"), own(2, 6, ""), hintFor("n2", 2, 5, "b")} {
 		mustUpdate(t, s, r, Buffered, write("other"))
 	}
@@ -200,7 +200,7 @@ func TestScanAfterTheEmptyKey(t *testing.T) {
 	}{{nil, 1}, {[]byte{}, 0}} {
 		n := 0
 		if err := s.Scan(0, 1, nil, c.after, func([]byte, Record) bool { n++; return true }); err != nil || n != c.want {
-			t.Errorf("after %v: %d, %v", c.after, n, err)
+			t.Errorf("after %v: got %d, %v; want %d, nil", c.after, n, err, c.want)
 		}
 	}
 }
@@ -237,26 +237,26 @@ func TestHints(t *testing.T) {
 		return got
 	}
 	if got := collect("n2"); !slices.Equal(got, []string{"n2/a=for n2"}) {
-		t.Errorf("%q", got)
+		t.Errorf("got hints %q, want only the one for n2", got)
 	}
 	if got := collect(""); len(got) != 3 {
-		t.Errorf("%q", got)
+		t.Errorf("got hints %q, want 3", got)
 	}
 
-	// A hint that grew meanwhile stays.
+	// A hint that changed after it was read is not deleted.
 	grown := mustUpdate(t, s, a, Sync, write("more for n2"))
 	if ok, err := deleteOneHint(s, a, ra.Object.Hash()); ok || err != nil {
-		t.Errorf("deleted a hint that grew: %t, %v", ok, err)
+		t.Errorf("deleting a changed hint: got %t, %v; want false, nil", ok, err)
 	}
 	collect("n2")
 	if ok, err := deleteOneHint(s, a, grown.Object.Hash()); !ok || err != nil {
-		t.Errorf("delete: %t, %v", ok, err)
+		t.Errorf("delete: got %t, %v; want true, nil", ok, err)
 	}
 	if ok, err := deleteOneHint(s, a, grown.Object.Hash()); ok || err != nil {
-		t.Errorf("delete twice: %t, %v", ok, err)
+		t.Errorf("delete twice: got %t, %v; want false, nil", ok, err)
 	}
 	if _, err := deleteOneHint(s, own(1, 5, "a"), causal.Hash{}); err == nil {
-		t.Error("DeleteHint took an own copy")
+		t.Error("DeleteHints accepted a ref that is not a hint")
 	}
 	wantValue(t, s, own(1, 5, "a"), "mine")
 	if _, ok := s.HintStats()["n2"]; ok {
@@ -279,7 +279,7 @@ func TestDropKeyspace(t *testing.T) {
 	s := mustOpen(t, testOptions(fs, 1))
 	for p := range 4 {
 		for _, ks := range []uint64{7, 1<<64 - 1} {
-			mustUpdate(t, s, own(1, ks, numbered(p)), Buffered, write("v"))
+			mustUpdate(t, s, own(1, ks, numberedKey(p)), Buffered, write("v"))
 			mustUpdate(t, s, hintFor("n"+strconv.Itoa(p), 1, ks, "h"), Buffered, write("v"))
 		}
 	}
@@ -289,19 +289,19 @@ func TestDropKeyspace(t *testing.T) {
 	check := func(s *Store) {
 		t.Helper()
 		for p := range 4 {
-			wantValue(t, s, own(1, 7, numbered(p)), "v")
-			wantValue(t, s, own(1, 1<<64-1, numbered(p)), "")
+			wantValue(t, s, own(1, 7, numberedKey(p)), "v")
+			wantValue(t, s, own(1, 1<<64-1, numberedKey(p)), "")
 			wantValue(t, s, hintFor("n"+strconv.Itoa(p), 1, 7, "h"), "v")
 			wantValue(t, s, hintFor("n"+strconv.Itoa(p), 1, 1<<64-1, "h"), "")
 		}
 		if st := s.Stats(); st.Keys != 4 || st.Hints != 4 {
-			t.Errorf("keys %d, hints %d", st.Keys, st.Hints)
+			t.Errorf("keys %d, hints %d; want 4, 4", st.Keys, st.Hints)
 		}
 	}
 	check(s)
 	crashed := mustOpen(t, testOptions(fs.CrashClone(vfs.CrashCloneCfg{}), 1))
 	for p := range 4 {
-		wantValue(t, crashed, own(1, 1<<64-1, numbered(p)), "")
+		wantValue(t, crashed, own(1, 1<<64-1, numberedKey(p)), "")
 		wantValue(t, crashed, hintFor("n"+strconv.Itoa(p), 1, 1<<64-1, "h"), "")
 	}
 	wal := s.Stats().WALBytes
@@ -315,7 +315,7 @@ func TestMetaAndModules(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := mustOpen(t, testOptions(fs, 1))
 	if _, ok, err := s.Meta("x"); ok || err != nil {
-		t.Errorf("missing meta: %t, %v", ok, err)
+		t.Errorf("missing meta: got %t, %v; want false, nil", ok, err)
 	}
 	for _, v := range []string{"", "one", "two"} {
 		if err := s.PutMeta("members", []byte(v)); err != nil {
@@ -336,7 +336,7 @@ func TestMetaAndModules(t *testing.T) {
 	}
 	slices.SortFunc(want, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
 	if err := s.PutModule(want[0], []byte("not it")); err == nil {
-		t.Error("module under another's hash taken")
+		t.Error("PutModule accepted a wrong hash")
 	}
 	s = mustOpen(t, testOptions(fs.CrashClone(vfs.CrashCloneCfg{}), 1))
 	if got, err := s.Modules(); err != nil || !slices.Equal(got, want) {
@@ -348,9 +348,9 @@ func TestMetaAndModules(t *testing.T) {
 		}
 	}
 	if _, ok, err := s.Module([32]byte{1}); ok || err != nil {
-		t.Errorf("missing module: %t, %v", ok, err)
+		t.Errorf("missing module: got %t, %v; want false, nil", ok, err)
 	}
-	for range 2 { // the second time it is not there
+	for range 2 { // deleting a missing module succeeds
 		if err := s.DeleteModule(want[1]); err != nil {
 			t.Fatal(err)
 		}
@@ -370,7 +370,7 @@ func TestCorruptRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	putRaw(t, s, mustKey(t, bad), raw) // sound bytes in the wrong place
+	putRaw(t, s, mustKey(t, bad), raw) // a valid record under the wrong key
 
 	isCorrupt := func(what string, err error) {
 		t.Helper()
@@ -389,16 +389,16 @@ func TestCorruptRecords(t *testing.T) {
 	seen := 0
 	isCorrupt("scan", s.Scan(0, 1, nil, nil, func([]byte, Record) bool { seen++; return true }))
 	if seen != 1 {
-		t.Errorf("scan showed %d, want the sound one", seen)
+		t.Errorf("Scan returned %d records, want only the intact one", seen)
 	}
 	if got := s.Stats().Corrupt; got != 3 {
-		t.Errorf("counted %d, want 3", got)
+		t.Errorf("got %d corrupt reads, want 3", got)
 	}
 	if ok, err := s.DiscardCorrupt(good); ok || err != nil {
-		t.Errorf("discarded a sound record: %t, %v", ok, err)
+		t.Errorf("DiscardCorrupt of an intact record: got %t, %v; want false, nil", ok, err)
 	}
 	if ok, err := s.DiscardCorrupt(bad); !ok || err != nil {
-		t.Errorf("discard: %t, %v", ok, err)
+		t.Errorf("discard: got %t, %v; want true, nil", ok, err)
 	}
 	wantValue(t, s, bad, "")
 	mustUpdate(t, s, bad, Sync, write("again"))
@@ -412,7 +412,7 @@ func TestCorruptRecords(t *testing.T) {
 
 	putRaw(t, s, metaKey("m"), []byte("garbage"))
 	if _, ok, err := s.Meta("m"); ok || !errors.Is(err, ErrCorrupt) {
-		t.Errorf("meta: %t, %v", ok, err)
+		t.Errorf("meta: got %t, %v; want false, ErrCorrupt", ok, err)
 	}
 	key := moduleKey([32]byte{1})
 	putRaw(t, s, key, record.AppendBlob(nil, key, []byte("another module")))
@@ -430,7 +430,7 @@ func TestClosed(t *testing.T) {
 	for range 4 {
 		wg.Go(func() {
 			for i := 0; ; i++ {
-				_, err := s.Update(t.Context(), own(0, 1, numbered(i%50)), Durability(i%2), write("v"))
+				_, err := s.Update(t.Context(), own(0, 1, numberedKey(i%50)), Durability(i%2), write("v"))
 				if errors.Is(err, ErrClosed) {
 					return
 				}
@@ -452,7 +452,7 @@ func TestClosed(t *testing.T) {
 	wg.Wait()
 	for name, f := range map[string]func() error{
 		"Get":            func() error { _, err := s.Get(own(0, 1, "k")); return err },
-		"Update":         func() error { _, err := s.Update(t.Context(), own(0, 1, "k"), Sync, same); return err },
+		"Update":         func() error { _, err := s.Update(t.Context(), own(0, 1, "k"), Sync, noChange); return err },
 		"Scan":           func() error { return s.Scan(0, 1, nil, nil, func([]byte, Record) bool { return true }) },
 		"ScanHints":      func() error { return s.ScanHints("", func(Hint) bool { return true }) },
 		"DeleteHint":     func() error { _, err := deleteOneHint(s, hintFor("n", 0, 1, "k"), causal.Hash{}); return err },
@@ -468,7 +468,7 @@ func TestClosed(t *testing.T) {
 		"RenewIdentity":  s.RenewIdentity,
 	} {
 		if err := f(); !errors.Is(err, ErrClosed) {
-			t.Errorf("%s after Close: %v", name, err)
+			t.Errorf("%s after Close: got %v, want ErrClosed", name, err)
 		}
 	}
 	_ = s.Stats()

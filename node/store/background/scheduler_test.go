@@ -8,47 +8,47 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// database is what a scheduler sees of one.
-type database struct {
+// fakeDB implements the part of a pebble database that a scheduler uses.
+type fakeDB struct {
 	mu struct {
 		sync.Mutex
 		allowed, waiting int
-		begun            chan pebble.CompactionGrantHandle
+		started          chan pebble.CompactionGrantHandle
 	}
 }
 
-func (d *database) GetAllowedWithoutPermission() int {
+func (d *fakeDB) GetAllowedWithoutPermission() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.allowed
 }
 
-func (d *database) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
+func (d *fakeDB) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.waiting > 0, pebble.WaitingCompaction{}
 }
 
-func (d *database) Schedule(h pebble.CompactionGrantHandle) bool {
+func (d *fakeDB) Schedule(h pebble.CompactionGrantHandle) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.waiting == 0 {
 		return false
 	}
 	d.mu.waiting--
-	d.mu.begun <- h
+	d.mu.started <- h
 	return true
 }
 
-func (d *database) set(allowed, waiting int) {
+func (d *fakeDB) set(allowed, waiting int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.allowed, d.mu.waiting = allowed, waiting
 }
 
-func scheduler(failed func() error) (*Scheduler, *database) {
-	d := &database{}
-	d.mu.begun = make(chan pebble.CompactionGrantHandle, 9)
+func newTestScheduler(failed func() error) (*Scheduler, *fakeDB) {
+	d := &fakeDB{}
+	d.mu.started = make(chan pebble.CompactionGrantHandle, 9)
 	s := NewScheduler(failed)
 	s.Register(1, d)
 	return s, d
@@ -56,49 +56,49 @@ func scheduler(failed func() error) (*Scheduler, *database) {
 
 func healthy() error { return nil }
 
-func (d *database) wantBegun(t *testing.T, n int) {
+func (d *fakeDB) wantStarted(t *testing.T, n int) {
 	t.Helper()
-	if len(d.mu.begun) != n {
-		t.Errorf("%d compactions that waited have begun, want %d", len(d.mu.begun), n)
+	if len(d.mu.started) != n {
+		t.Errorf("got %d queued compactions started, want %d", len(d.mu.started), n)
 	}
 }
 
-func TestWaitingCompactionsBegin(t *testing.T) {
-	s, d := scheduler(healthy)
+func TestWaitingCompactionsStart(t *testing.T) {
+	s, d := newTestScheduler(healthy)
 	d.set(1, 0)
 	ok, handle := s.TrySchedule()
 	if !ok {
-		t.Fatal("the first may not run")
+		t.Fatal("the first compaction was not scheduled")
 	}
 	if ok, _ := s.TrySchedule(); ok {
-		t.Fatal("two run where one may")
+		t.Fatal("a second compaction was scheduled with a limit of 1")
 	}
 	d.set(1, 3)
 	s.UpdateGetAllowedWithoutPermission()
 	s.grants.Wait()
-	d.wantBegun(t, 0)
+	d.wantStarted(t, 0)
 	handle.Done()
-	d.wantBegun(t, 1)
+	d.wantStarted(t, 1)
 	d.set(2, 2)
 	s.UpdateGetAllowedWithoutPermission()
 	s.grants.Wait()
-	d.wantBegun(t, 2)
-	(<-d.mu.begun).Done()
-	d.wantBegun(t, 2) // the one that ended made room for the last
+	d.wantStarted(t, 2)
+	(<-d.mu.started).Done()
+	d.wantStarted(t, 2) // the finished compaction freed a slot for the last one
 	s.Unregister()
 	d.set(9, 9)
 	if ok, _ := s.TrySchedule(); ok {
-		t.Error("a compaction may begin when the database is closed")
+		t.Error("a compaction was scheduled after Unregister")
 	}
-	(<-d.mu.begun).Done()
+	(<-d.mu.started).Done()
 	s.UpdateGetAllowedWithoutPermission()
 	s.grants.Wait()
-	d.wantBegun(t, 1)
+	d.wantStarted(t, 1)
 }
 
-func TestNoneBeginsAfterFailure(t *testing.T) {
+func TestNoCompactionStartsAfterFailure(t *testing.T) {
 	var err error
-	s, d := scheduler(func() error { return err })
+	s, d := newTestScheduler(func() error { return err })
 	d.set(1, 0)
 	_, handle := s.TrySchedule()
 	err = errors.New("bad table")
@@ -106,8 +106,8 @@ func TestNoneBeginsAfterFailure(t *testing.T) {
 	handle.Done()
 	s.UpdateGetAllowedWithoutPermission()
 	s.grants.Wait()
-	d.wantBegun(t, 0)
+	d.wantStarted(t, 0)
 	if ok, _ := s.TrySchedule(); ok {
-		t.Error("a compaction may begin after the failure")
+		t.Error("a compaction was scheduled after the failure")
 	}
 }

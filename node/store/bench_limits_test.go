@@ -24,7 +24,7 @@ import (
 	"dynamo/node/ring"
 )
 
-// countingFS counts what reaches the disk.
+// countingFS counts syncs and written bytes.
 type countingFS struct {
 	vfs.FS
 	syncs, bytes atomic.Int64
@@ -71,8 +71,8 @@ func cpuTime() time.Duration {
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }
 
-// writersOf runs b.N writes from so many goroutines, and reports what one costs.
-func writersOf(b *testing.B, fs *countingFS, writers int, write func(writer, i int) error) {
+// runWriters spreads b.N writes over the given number of goroutines and reports the cost per write.
+func runWriters(b *testing.B, fs *countingFS, writers int, write func(writer, i int) error) {
 	took := make([][]time.Duration, writers)
 	b.ResetTimer()
 	syncs, bytes, cpu := fs.syncs.Load(), fs.bytes.Load(), cpuTime()
@@ -105,12 +105,12 @@ func writersOf(b *testing.B, fs *countingFS, writers int, write func(writer, i i
 // partitionOf spreads keys over 64 partitions.
 func partitionOf(key []byte) ring.Partition { return ring.Partition(crc32.ChecksumIEEE(key) % 64) }
 
-// BenchmarkLimits is a synced write of 1 KiB beside what it cannot be cheaper than. Run it with a fixed count, as
-// -benchtime 50000x, and with -count: the disk of a shared machine changes by the minute.
+// BenchmarkLimits compares a synced 1 KiB write with its lower bounds, fdatasync and plain pebble.
+// Use a fixed iteration count (-benchtime 50000x) and -count, since shared disks vary in speed.
 func BenchmarkLimits(b *testing.B) {
 	noise := make([]byte, 1<<20)
 	_, _ = seeded(9).Read(noise)
-	fresh := func() []byte { // nothing that could be compressed
+	fresh := func() []byte { // incompressible
 		at := rand.IntN(len(noise) - 1024)
 		return noise[at : at+1024]
 	}
@@ -123,7 +123,7 @@ func BenchmarkLimits(b *testing.B) {
 		}
 		defer f.Close()
 		fs := &countingFS{}
-		writersOf(b, fs, 1, func(int, int) error {
+		runWriters(b, fs, 1, func(int, int) error {
 			fs.syncs.Add(1)
 			n, err := f.Write(fresh())
 			fs.bytes.Add(int64(n))
@@ -142,7 +142,7 @@ func BenchmarkLimits(b *testing.B) {
 					b.Fatal(err)
 				}
 				defer db.Close()
-				writersOf(b, fs, writers, func(_, i int) error {
+				runWriters(b, fs, writers, func(_, i int) error {
 					k := key()
 					id := TreeID{Partition: partitionOf(k), Keyspace: 1}
 					batch := db.NewBatchWithSize(1400)
@@ -162,7 +162,7 @@ func BenchmarkLimits(b *testing.B) {
 		b.Run(fmt.Sprintf("update/writers=%d", writers), func(b *testing.B) {
 			fs := &countingFS{FS: vfs.Default}
 			s := mustOpen(b, Options{Dir: b.TempDir(), FS: fs, Rand: seeded(1), Now: time.Now})
-			writersOf(b, fs, writers, func(int, int) error {
+			runWriters(b, fs, writers, func(int, int) error {
 				k := key()
 				_, err := s.Update(b.Context(), own(partitionOf(k), 1, string(k)), Sync, write(string(fresh())))
 				return err
