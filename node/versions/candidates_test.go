@@ -33,19 +33,19 @@ func TestCandidatesAreListed(t *testing.T) {
 	if st := status(); st.Candidates == nil || len(st.Candidates) > 0 || st.Shadow != "" {
 		t.Fatalf("at first: %+v", st)
 	}
-	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selecting(1), Check: schema.CheckWarn, Inactive: true})
+	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(1), Check: schema.CheckWarn, Inactive: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	found.Inputs[0], found.Detail = make([]byte, maxCheckValueBytes), strings.Repeat("ü", maxCheckDetailBytes)
-	if _, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selecting(2), Check: schema.CheckWarn, Inactive: true}); err != nil {
+	if _, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(2), Check: schema.CheckWarn, Inactive: true}); err != nil {
 		t.Fatal(err)
 	}
 	checks := make(map[string]schema.ResolverCheck)
 	for _, c := range status().Candidates {
 		var check schema.ResolverCheck
-		if err := json.Unmarshal(c.Check, &check); err != nil || c.Size != len(selecting(1)) || c.Time.IsZero() {
-			t.Errorf("%+v, %v", c, err)
+		if err := json.Unmarshal(c.Check, &check); err != nil || c.Size != len(selectingModule(1)) || c.Time.IsZero() {
+			t.Errorf("unexpected result: %+v, %v", c, err)
 		}
 		checks[c.SHA256] = check
 	}
@@ -70,7 +70,7 @@ func TestCandidatesAreListed(t *testing.T) {
 	if st := status(); len(st.Candidates) != 1 || st.Candidates[0].SHA256 != up.SHA256 {
 		t.Errorf("after a week: %+v", st.Candidates)
 	}
-	if err := f.upload(t, selecting(1)); err != nil {
+	if err := f.upload(t, selectingModule(1)); err != nil {
 		t.Fatal(err)
 	}
 	if st := status(); len(st.Candidates) > 0 || st.Active == nil {
@@ -79,13 +79,13 @@ func TestCandidatesAreListed(t *testing.T) {
 }
 
 // The values that reveal a violation may have been written after the upload.
-func TestRefusedCandidateShowsWhy(t *testing.T) {
+func TestRefusedCandidateRecordsViolation(t *testing.T) {
 	f := newFixture(t)
 	found := schema.ResolverCheck{Outcome: "untested"}
 	f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
 		return found
 	}
-	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selecting(1), Check: schema.CheckStrict, Inactive: true})
+	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(1), Check: schema.CheckStrict, Inactive: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,10 +95,10 @@ func TestRefusedCandidateShowsWhy(t *testing.T) {
 	}
 	st, err := f.Status("notes")
 	if err != nil || len(st.Candidates) != 1 || st.Active != nil {
-		t.Fatalf("%+v, %v", st, err)
+		t.Fatalf("unexpected result: %+v, %v", st, err)
 	}
 	var check schema.ResolverCheck
 	if err := json.Unmarshal(st.Candidates[0].Check, &check); err != nil || check.Outcome != "unlawful" || check.Law != "commutative" || len(check.Inputs) != 2 {
-		t.Errorf("the list says %+v, %v", check, err)
+		t.Errorf("got listed check %+v, %v; want the violation", check, err)
 	}
 }

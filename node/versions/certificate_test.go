@@ -26,7 +26,7 @@ func TestCertificateKeepsEvidence(t *testing.T) {
 	l := NewLaws(LawSettings{Disk: s, Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
 	id := [32]byte{1}
 	if c := l.Certificate(id); c != nil {
-		t.Fatalf("a certificate out of nothing: %s", c)
+		t.Fatalf("got certificate %s before any check, want none", c)
 	}
 	if err := l.Forget(id); err != nil {
 		t.Fatal(err)
@@ -46,7 +46,7 @@ func TestCertificateKeepsEvidence(t *testing.T) {
 	}
 	for range 2 {
 		if err := l.Forget(id); err != nil || l.Certificate(id) != nil {
-			t.Fatalf("still there: %v", err)
+			t.Fatalf("Forget did not remove the certificate: %v", err)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 // readers see siblings until it finishes.
 func TestFetchSkipsUnresponsiveMember(t *testing.T) {
 	f := newFixture(t)
-	module := selecting(0)
+	module := selectingModule(0)
 	f.others.answers["n2"] = func(ctx context.Context, _ wire.Message) (wire.Message, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
@@ -39,7 +39,7 @@ func TestFetchSkipsUnresponsiveMember(t *testing.T) {
 func TestStartupRetriesFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		module := selecting(0)
+		module := selectingModule(0)
 		sha := sha256.Sum256(module)
 		if err := f.upload(t, module); err != nil {
 			t.Fatal(err)
@@ -55,7 +55,7 @@ func TestStartupRetriesFetch(t *testing.T) {
 			return &wire.ModuleReply{Found: true, Module: module}, nil
 		}
 		if f.LoadActive(t.Context(), false); f.s.Merger.Loaded(sha) {
-			t.Fatal("the module was had at once")
+			t.Fatal("test setup: the first fetch succeeded")
 		}
 		if f.LoadActive(t.Context(), true); !f.s.Merger.Loaded(sha) {
 			t.Errorf("the node boots without the module; n2 was asked %d times", asked)

@@ -19,7 +19,7 @@ const hour = time.Hour
 // sweep advances the clock, runs a sweep and returns the number of remaining modules.
 func (f *fixture) sweep(t *testing.T, after time.Duration) int {
 	t.Helper()
-	f.late += after
+	f.clockOffset += after
 	if err := f.Sweep(t.Context(), func([32]byte) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
@@ -42,29 +42,29 @@ func (f *fixture) candidate(t *testing.T, module []byte) string {
 
 // The active version, the history and the shadow are kept. A candidate is kept for a week after its
 // last use.
-func TestSweepKeepsWhatIsNeeded(t *testing.T) {
+func TestSweepKeepsModulesInUse(t *testing.T) {
 	f := newFixture(t)
 	for i := range byte(2) {
-		if err := f.upload(t, selecting(i)); err != nil {
+		if err := f.upload(t, selectingModule(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	f.candidate(t, selecting(2))
-	shadow := f.candidate(t, selecting(3))
-	if err := f.state.Shadow(t.Context(), "notes", sha256.Sum256(selecting(3))); err != nil {
+	f.candidate(t, selectingModule(2))
+	shadow := f.candidate(t, selectingModule(3))
+	if err := f.state.Shadow(t.Context(), "notes", sha256.Sum256(selectingModule(3))); err != nil {
 		t.Fatal(err)
 	}
 	if n := f.sweep(t, 0); n != 4 {
-		t.Fatalf("%d left", n)
+		t.Fatalf("got %d modules, want 4", n)
 	}
-	if n := f.sweep(t, CandidateLife-hour); n != 4 || !f.has(selecting(2)) {
-		t.Fatalf("%d left before the week is over", n)
+	if n := f.sweep(t, CandidateLife-hour); n != 4 || !f.has(selectingModule(2)) {
+		t.Fatalf("before CandidateLife: got %d modules, want 4", n)
 	}
-	if n := f.sweep(t, hour); n != 3 || f.has(selecting(2)) {
-		t.Fatalf("%d left after a week", n)
+	if n := f.sweep(t, hour); n != 3 || f.has(selectingModule(2)) {
+		t.Fatalf("after CandidateLife: got %d modules, want 3", n)
 	}
-	if f.s.Merger.Loaded(sha256.Sum256(selecting(2))) {
-		t.Error("still in memory")
+	if f.s.Merger.Loaded(sha256.Sum256(selectingModule(2))) {
+		t.Error("the removed module is still loaded")
 	}
 	// A shadow that ends is a candidate again.
 	if err := f.state.Shadow(t.Context(), "notes", [32]byte{}); err != nil {
@@ -76,9 +76,9 @@ func TestSweepKeepsWhatIsNeeded(t *testing.T) {
 			_, err := f.Try(t.Context(), "notes", shadow, schema.TryRequest{Key: "k", Siblings: []schema.TrySibling{{Value: []byte("a")}, {Value: []byte("b")}, {Value: []byte("c")}, {Value: []byte("d")}}})
 			return err
 		},
-		"uploaded again": func() error { f.candidate(t, selecting(3)); return nil },
+		"uploaded again": func() error { f.candidate(t, selectingModule(3)); return nil },
 		"fetched by peers": func() error {
-			_, _, err := f.Serve(t.Context(), &wire.ModuleGet{SHA256: sha256.Sum256(selecting(3))})
+			_, _, err := f.Serve(t.Context(), &wire.ModuleGet{SHA256: sha256.Sum256(selectingModule(3))})
 			return err
 		},
 	} {
@@ -86,16 +86,16 @@ func TestSweepKeepsWhatIsNeeded(t *testing.T) {
 		if err := want(); err != nil {
 			t.Fatal(err)
 		}
-		if f.sweep(t, CandidateLife-hour); !f.has(selecting(3)) {
+		if f.sweep(t, CandidateLife-hour); !f.has(selectingModule(3)) {
 			t.Fatalf("removed though it was %s", name)
 		}
-		f.candidate(t, selecting(3))
+		f.candidate(t, selectingModule(3))
 	}
-	if n := f.sweep(t, CandidateLife); n != 2 || f.has(selecting(3)) || !f.has(selecting(0)) || !f.has(selecting(1)) {
-		t.Fatalf("%d left", n)
+	if n := f.sweep(t, CandidateLife); n != 2 || f.has(selectingModule(3)) || !f.has(selectingModule(0)) || !f.has(selectingModule(1)) {
+		t.Fatalf("got %d modules, want only the 2 in the history", n)
 	}
 	// A removed module can be uploaded again, and a rollback to a kept one works.
-	f.candidate(t, selecting(2))
+	f.candidate(t, selectingModule(2))
 	if _, err := f.Rollback(t.Context(), "notes", 1); err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func TestSweepKeepsWhatIsNeeded(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.sweep(t, 0)
-	if f.sweep(t, CandidateLife); !f.has(selecting(0)) || !f.has(selecting(1)) {
+	if f.sweep(t, CandidateLife); !f.has(selectingModule(0)) || !f.has(selectingModule(1)) {
 		t.Fatal("a module of a keyspace in the trash was removed")
 	}
 	if err := f.state.PurgeKeyspace(t.Context(), "notes", 0); err != nil {
@@ -111,7 +111,7 @@ func TestSweepKeepsWhatIsNeeded(t *testing.T) {
 	}
 	f.sweep(t, 0)
 	if n := f.sweep(t, CandidateLife); n != 0 {
-		t.Fatalf("%d left of a dropped keyspace", n)
+		t.Fatalf("after the purge: got %d modules, want 0", n)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestSweepKeepsWhatIsNeeded(t *testing.T) {
 // shares the module.
 func TestSweepKeepsPartsTogether(t *testing.T) {
 	f := newFixture(t)
-	module, config := selecting(1), []byte("A1")
+	module, config := selectingModule(1), []byte("A1")
 	manifest := resolver.Manifest(module, config)
 	for _, b := range [][]byte{module, config, manifest} {
 		if err := f.blobs.PutModule(sha256.Sum256(b), b); err != nil {
@@ -131,23 +131,23 @@ func TestSweepKeepsPartsTogether(t *testing.T) {
 	}
 	for range 3 {
 		if n := f.sweep(t, 10*CandidateLife); n != 3 {
-			t.Fatalf("%d left of what is needed", n)
+			t.Fatalf("while in use: got %d parts, want 3", n)
 		}
 	}
 	if err := f.state.Shadow(t.Context(), "notes", [32]byte{}); err != nil {
 		t.Fatal(err)
 	}
 	if n := f.sweep(t, hour); n != 3 {
-		t.Fatalf("%d left at once", n)
+		t.Fatalf("an hour after the shadow ended: got %d parts, want 3", n)
 	}
 	if n := f.sweep(t, CandidateLife-hour); n != 3 {
-		t.Fatalf("%d left before the week is over", n)
+		t.Fatalf("before CandidateLife: got %d parts, want 3", n)
 	}
 	if err := f.upload(t, module); err != nil {
 		t.Fatal(err)
 	}
 	if n := f.sweep(t, 2*hour); n != 1 || !f.has(module) {
-		t.Fatalf("%d left", n)
+		t.Fatalf("got %d parts, want only the shared module", n)
 	}
 }
 
@@ -155,13 +155,13 @@ func TestSweepKeepsPartsTogether(t *testing.T) {
 func TestHistoryRetention(t *testing.T) {
 	f := newFixture(t)
 	for i := range byte(keptVersions + 2) {
-		if err := f.upload(t, selecting(i)); err != nil {
+		if err := f.upload(t, selectingModule(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	f.sweep(t, 0)
-	if n := f.sweep(t, CandidateLife); n != keptVersions || f.has(selecting(1)) || !f.has(selecting(2)) {
-		t.Fatalf("%d left", n)
+	if n := f.sweep(t, CandidateLife); n != keptVersions || f.has(selectingModule(1)) || !f.has(selectingModule(2)) {
+		t.Fatalf("got %d modules, want the newest %d", n, keptVersions)
 	}
 	if _, err := f.Rollback(t.Context(), "notes", 3); err != nil {
 		t.Fatal(err)
@@ -171,21 +171,21 @@ func TestHistoryRetention(t *testing.T) {
 	_, err := f.Rollback(t.Context(), "notes", 1)
 	e, ok := errors.AsType[*problem.Error](err)
 	if !ok || e.Code != problem.NotFound || !strings.Contains(e.Detail, "no member has it") {
-		t.Fatalf("%v", err)
+		t.Fatalf("unexpected error: %v", err)
 	}
 }
 
 func TestUnusedGolden(t *testing.T) {
 	b, err := unusedModules{"ab": 1700000000000}.append(nil)
 	if err != nil || string(b) != "\x01"+`{"ab":1700000000000}` {
-		t.Fatalf("%q, %v", b, err)
+		t.Fatalf("unexpected result: %q, %v", b, err)
 	}
 	if got, err := decodeUnused(b); err != nil || got["ab"] != 1700000000000 {
-		t.Fatalf("%v, %v", got, err)
+		t.Fatalf("unexpected result: %v, %v", got, err)
 	}
 	for _, bad := range []string{"\x02{}", "\x01", "\x01[]", "\x01null"} {
 		if _, err := decodeUnused([]byte(bad)); !errors.Is(err, errMalformedUnused) {
-			t.Errorf("%q: %v", bad, err)
+			t.Errorf("%q: got %v, want errMalformedUnused", bad, err)
 		}
 	}
 }

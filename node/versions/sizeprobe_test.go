@@ -28,7 +28,7 @@ func TestEnlargeJSON(t *testing.T) {
 	}
 }
 
-func BenchmarkGrown(b *testing.B) {
+func BenchmarkEnlargeJSON(b *testing.B) {
 	value := []byte(`{"todos":[{"id":"x","n":1,"done":true}],"owner":"ann"}`)
 	b.SetBytes(1 << 20)
 	for b.Loop() {

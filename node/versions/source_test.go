@@ -24,7 +24,7 @@ func TestTranslate(t *testing.T) {
 		}
 	}
 	if _, _, err := (Engines{Builtins: builtins}).Translate(MediaYAML, "r.yaml", []byte("a: max"), []byte("c")); err == nil {
-		t.Error("rules with a configuration")
+		t.Error("rules with a separate configuration were accepted")
 	}
 	none := func(string) ([]byte, bool) { return nil, false }
 	if _, _, err := (Engines{Builtins: none}).Translate(MediaYAML, "r.yaml", []byte("a: max"), nil); err == nil || !strings.Contains(err.Error(), "without builtin:json-merge") {

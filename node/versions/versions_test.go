@@ -37,7 +37,7 @@ func (b *blobs) PutModule(sha [32]byte, content []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if sha256.Sum256(content) != sha {
-		return errors.New("not what it is called")
+		return errors.New("hash mismatch")
 	}
 	b.byID[sha] = content
 	return nil
@@ -87,7 +87,7 @@ func (b *blobs) Module(sha [32]byte) ([]byte, bool, error) {
 type others struct {
 	mu      sync.Mutex
 	answers map[string]func(ctx context.Context, m wire.Message) (wire.Message, error)
-	away    []string
+	down    []string
 	sent    []string
 }
 
@@ -105,7 +105,7 @@ func (o *others) Call(ctx context.Context, node string, m wire.Message) (wire.Me
 func (o *others) Reachable(id string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return !slices.Contains(o.away, id)
+	return !slices.Contains(o.down, id)
 }
 
 type members struct {
@@ -122,8 +122,8 @@ type fixture struct {
 	others *others
 	state  *cluster.State
 	blobs  *blobs
-	// late is how far the clock of the sweep is ahead.
-	late time.Duration
+	// clockOffset is added to the clock of Resolvers.
+	clockOffset time.Duration
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -161,7 +161,7 @@ func newFixture(t *testing.T) *fixture {
 	f.Resolvers = New(Settings{
 		Self: file.Nodes[0].ID, Catalog: state, Bindings: state, Members: members{state, f.others}, Transport: f.others, Modules: f.blobs,
 		Merger: merger, Limits: config.DefaultLimits(), Builtins: func(string) ([]byte, bool) { return nil, false }, Logger: log,
-		Now:         func() time.Time { return time.Now().Add(f.late) },
+		Now:         func() time.Time { return time.Now().Add(f.clockOffset) },
 		CheckFormat: func() error { return nil },
 	})
 	t.Cleanup(func() {
@@ -172,8 +172,8 @@ func newFixture(t *testing.T) *fixture {
 	return f
 }
 
-// selecting returns a module whose every merge takes the sibling of the given index.
-func selecting(index byte) []byte {
+// selectingModule returns a module whose every merge takes the sibling of the given index.
+func selectingModule(index byte) []byte {
 	section := func(id byte, content []byte) []byte { return slices.Concat([]byte{id, byte(len(content))}, content) }
 	export := func(name string, kind, index byte) []byte {
 		return slices.Concat([]byte{byte(len(name))}, []byte(name), []byte{kind, index})
@@ -205,45 +205,45 @@ func TestCheckOfClosedModuleFails(t *testing.T) {
 		}
 		return schema.ResolverCheck{Outcome: "untested"}
 	}
-	_, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selecting(1), Check: schema.CheckStrict, Inactive: true, Alone: true})
+	_, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(1), Check: schema.CheckStrict, Inactive: true, Alone: true})
 	if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.NotReady || !e.Retryable {
-		t.Errorf("%v", err)
+		t.Errorf("unexpected error: %v", err)
 	}
 }
 
 // A module is not activated if a member cannot compile it. Members that are down or starting do not
 // block activation.
 func TestActivationWaitsForEveryMember(t *testing.T) {
-	says := func(err error) func(context.Context, wire.Message) (wire.Message, error) {
+	failWith := func(err error) func(context.Context, wire.Message) (wire.Message, error) {
 		return func(context.Context, wire.Message) (wire.Message, error) { return nil, err }
 	}
 	for _, c := range []struct {
 		name   string
 		answer func(context.Context, wire.Message) (wire.Message, error)
-		away   bool
+		down   bool
 		code   problem.Code
 		detail string
 	}{
 		{"all compiled it", nil, false, "", ""},
-		{"cannot compile it", says(&problem.Error{Code: "resolver_invalid", Detail: "no such instruction"}), false, problem.ResolverInvalid, "node n3: no such instruction"},
-		{"has no process to compile it in", says(&problem.Error{Code: "overloaded", Detail: "busy", Retryable: true}), false, problem.NotReady, "node n3"},
-		{"says nothing in time", says(context.DeadlineExceeded), false, problem.NotReady, "node n3"},
-		{"is starting", says(&problem.Error{Code: "not_ready", Retryable: true}), false, "", ""},
-		{"cannot be reached", says(&peer.UnreachableError{Node: "n3"}), false, "", ""},
-		{"is away", says(errors.New("must not be asked")), true, "", ""},
+		{"cannot compile it", failWith(&problem.Error{Code: "resolver_invalid", Detail: "no such instruction"}), false, problem.ResolverInvalid, "node n3: no such instruction"},
+		{"has no process to compile it in", failWith(&problem.Error{Code: "overloaded", Detail: "busy", Retryable: true}), false, problem.NotReady, "node n3"},
+		{"times out", failWith(context.DeadlineExceeded), false, problem.NotReady, "node n3"},
+		{"is starting", failWith(&problem.Error{Code: "not_ready", Retryable: true}), false, "", ""},
+		{"cannot be reached", failWith(&peer.UnreachableError{Node: "n3"}), false, "", ""},
+		{"is down", failWith(errors.New("must not be asked")), true, "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFixture(t)
 			f.others.answers["n3"] = c.answer
-			if c.away {
-				f.others.away = []string{"n3"}
+			if c.down {
+				f.others.down = []string{"n3"}
 			}
-			err := f.upload(t, selecting(1))
+			err := f.upload(t, selectingModule(1))
 			e, _ := errors.AsType[*problem.Error](err)
 			_, active := f.state.View().Active("notes")
 			if c.code == "" {
 				if err != nil || !active {
-					t.Fatalf("%v, active %v", err, active)
+					t.Fatalf("%v, active %v; want nil, true", err, active)
 				}
 				return
 			}
@@ -251,17 +251,17 @@ func TestActivationWaitsForEveryMember(t *testing.T) {
 				t.Fatalf("%v, active %v", err, active)
 			}
 			if ks, _ := f.state.View().Keyspace("notes"); ks.Conflict != config.PolicySiblings {
-				t.Fatalf("policy %s", ks.Conflict)
+				t.Fatalf("policy %s, want %s", ks.Conflict, config.PolicySiblings)
 			}
 		})
 	}
 }
 
 // A rollback distributes the module as an upload does.
-func TestRollbackWaitsToo(t *testing.T) {
+func TestRollbackWaitsForEveryMember(t *testing.T) {
 	f := newFixture(t)
 	for i := range byte(2) {
-		if err := f.upload(t, selecting(i)); err != nil {
+		if err := f.upload(t, selectingModule(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -269,36 +269,36 @@ func TestRollbackWaitsToo(t *testing.T) {
 		return nil, &problem.Error{Code: "resolver_invalid", Detail: "lost it"}
 	}
 	if _, err := f.Rollback(t.Context(), "notes", 1); err == nil || !strings.Contains(err.Error(), "lost it") {
-		t.Fatalf("%v", err)
+		t.Fatalf("unexpected error: %v", err)
 	}
 	delete(f.others.answers, "n2")
 	v, err := f.Rollback(t.Context(), "notes", 1)
 	if err != nil || v.Version != 3 || !v.Active {
-		t.Fatalf("%+v, %v", v, err)
+		t.Fatalf("unexpected result: %+v, %v", v, err)
 	}
 	if _, err := f.Rollback(t.Context(), "notes", 9); err == nil {
-		t.Fatal("back to a version that never was")
+		t.Fatal("Rollback to an unknown version succeeded")
 	}
 }
 
-// TestServeModulePut is the other side of an upload.
+// TestServeModulePut covers the receiving side of an upload.
 func TestServeModulePut(t *testing.T) {
 	f := newFixture(t)
-	if reply, handled, err := f.Serve(t.Context(), &wire.ModulePut{Module: selecting(0)}); err != nil || !handled || reply.Kind() != wire.KindAck {
-		t.Fatalf("%v, %v", reply, err)
+	if reply, handled, err := f.Serve(t.Context(), &wire.ModulePut{Module: selectingModule(0)}); err != nil || !handled || reply.Kind() != wire.KindAck {
+		t.Fatalf("unexpected result: %v, %v", reply, err)
 	}
-	if !f.s.Merger.Loaded(sha256.Sum256(selecting(0))) {
-		t.Fatal("acknowledged and not compiled")
+	if !f.s.Merger.Loaded(sha256.Sum256(selectingModule(0))) {
+		t.Fatal("the module was acknowledged before it was compiled")
 	}
-	for _, bad := range []*wire.ModulePut{{Module: []byte("junk")}, {Module: selecting(0), Config: []byte("no configure export")}} {
+	for _, bad := range []*wire.ModulePut{{Module: []byte("junk")}, {Module: selectingModule(0), Config: []byte("no configure export")}} {
 		_, _, err := f.Serve(t.Context(), bad)
 		if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.ResolverInvalid {
-			t.Errorf("%v", err)
+			t.Errorf("unexpected error: %v", err)
 		}
 	}
 }
 
-// TestUnreadableModule: a copy that this disk cannot read is replaced by another member's.
+// A module that cannot be read locally is fetched from another member.
 func TestUnreadableModule(t *testing.T) {
 	f := newFixture(t)
 	module := []byte("a module")
@@ -311,7 +311,7 @@ func TestUnreadableModule(t *testing.T) {
 		return &wire.ModuleReply{Found: true, Module: module}, nil
 	}
 	if got, err := f.Fetch(t.Context(), sha); err != nil || string(got) != "a module" || f.blobs.byID[sha] == nil {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("unexpected result: %q, %v", got, err)
 	}
 }
 
@@ -326,10 +326,10 @@ func TestOnlyCheckWarnActivatesARegression(t *testing.T) {
 				{Value: causal.Value{Bytes: []byte("a")}}, {Value: causal.Value{Bytes: []byte("b")}},
 			}}}
 		}
-		if err := f.upload(t, selecting(0)); err != nil {
+		if err := f.upload(t, selectingModule(0)); err != nil {
 			t.Fatal(err)
 		}
-		up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selecting(9), Check: check})
+		up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(9), Check: check})
 		if (err != nil) != refused || !strings.Contains(fmt.Sprint(err, up.Warnings), "fails on conflicts") {
 			t.Errorf("check=%s: error %v, warnings %q", check, err, up.Warnings)
 		}
