@@ -9,14 +9,15 @@ import (
 	"dynamo/node/coordinator"
 )
 
-// TestRemovedItemStaysRemoved: on one side of a partition a client takes the apples out of a cart, on the other one adds bread.
+// During a partition, one client removes the apples from a cart and another adds bread. The removal
+// survives the merge only if the keyspace keeps ancestors.
 func TestRemovedItemStaysRemoved(t *testing.T) {
-	remembers := keyspace("carts", config.PolicyResolver)
-	remembers.Ancestors = true
-	forgets := keyspace("old", config.PolicyResolver)
+	withAncestors := keyspace("carts", config.PolicyResolver)
+	withAncestors.Ancestors = true
+	withoutAncestors := keyspace("old", config.PolicyResolver)
 	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
 		one := coordinator.Options{R: 1, W: 1}
-		time.Sleep(5 * time.Second) // until all members have said that they can
+		time.Sleep(5 * time.Second) // until all members have announced support for ancestors
 		for ks, want := range map[string]string{"carts": `{"items":{"bread":1,"milk":1}}`, "old": `{"items":{"apples":2,"bread":1,"milk":1}}`} {
 			first := put(t, ctx, c, "n1", ks, "alice", `{"items":{"apples":2,"milk":1}}`, "", coordinator.Options{W: coordinator.QuorumAll})
 			c.Cut([]string{"n2"}, []string{"n1", "n3"})
@@ -26,7 +27,7 @@ func TestRemovedItemStaysRemoved(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			for _, id := range []string{"n1", "n2", "n3"} {
 				if a := get(t, ctx, c, id, ks, "alice", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != want || a.Count != 2 {
-					t.Errorf("%s via %s: %+v, want %s", ks, id, a, want)
+					t.Errorf("%s via %s: got %+v, want %s", ks, id, a, want)
 				}
 			}
 			e, err := c.Node("n1").Requests().Explain(ctx, ks, []byte("alice"))
@@ -37,5 +38,5 @@ func TestRemovedItemStaysRemoved(t *testing.T) {
 				t.Errorf("explain shows %d past versions of %s", past, ks)
 			}
 		}
-	}, remembers, forgets)
+	}, withAncestors, withoutAncestors)
 }

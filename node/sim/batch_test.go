@@ -29,7 +29,7 @@ func withCluster(t *testing.T, o Options, f func(t *testing.T, c *Cluster)) {
 		if err := c.StartAll(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(10 * time.Second) // new disks count for reads after their first comparison
+		time.Sleep(10 * time.Second) // a new disk counts toward R only after its first anti-entropy pass
 		f(t, c)
 	})
 }
@@ -62,12 +62,12 @@ func TestBatchSendsFewMessagesPerNode(t *testing.T) {
 			t.Helper()
 			for i, r := range results {
 				if r.Alone || r.Err != nil || r.Answer.Token == "" || r.Answer.Found() != found || found && string(r.Answer.Value.Bytes) != fmt.Sprint("k", i) {
-					t.Fatalf("%s k%d: %+v", name, i, r)
+					t.Fatalf("%s k%d: unexpected result %+v", name, i, r)
 				}
 			}
 			time.Sleep(10 * time.Millisecond) // for the third replicas
 			if n := messages.Swap(0); n > perNode*nodes {
-				t.Errorf("%s: %d messages for %d nodes", name, n, nodes)
+				t.Errorf("%s: got %d messages for %d nodes, want at most %d per node", name, n, nodes, perNode)
 			}
 		}
 		puts, gets := batchOf(keys, false)
@@ -96,14 +96,14 @@ func TestBatchWritesEachKeyOnce(t *testing.T) {
 			}
 		}
 		if alone == 0 {
-			t.Error("no write was meant for the paused node")
+			t.Error("no write was routed to the paused node")
 		}
 		c.Network.Release("n4")
 		time.Sleep(5 * time.Second)
 		for _, w := range puts {
 			e, err := c.Node("n1").Requests().Explain(t.Context(), "notes", w.Key)
 			if err != nil || len(e.Actors) != 1 || len(e.Replicas[0].Versions) != 1 {
-				t.Errorf("%s: %+v, %v; want one version", w.Key, e, err)
+				t.Errorf("%s: got %+v, %v; want one version", w.Key, e, err)
 			}
 		}
 	})

@@ -17,8 +17,8 @@ import (
 	"dynamo/node/schema"
 )
 
-// inBirthBubble runs f with a cluster on virtual time of which no node has been started.
-func inBirthBubble(t *testing.T, n int, seed uint64, f func(t *testing.T, ctx context.Context, c *Cluster), ks ...config.Keyspace) {
+// withUnstartedCluster runs f on virtual time, with a cluster whose nodes have not been started.
+func withUnstartedCluster(t *testing.T, n int, seed uint64, f func(t *testing.T, ctx context.Context, c *Cluster), ks ...config.Keyspace) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -35,25 +35,24 @@ func inBirthBubble(t *testing.T, n int, seed uint64, f func(t *testing.T, ctx co
 	})
 }
 
-// startWith boots a node whose file is not quite that of the others.
-func (c *Cluster) startWith(ctx context.Context, id string, other func(*config.Cluster)) error {
-	was := c.o.Config
-	defer func() { c.o.Config = was }()
-	file := *was
-	file.Keyspaces = slices.Clone(was.Keyspaces)
-	other(&file)
+// startWith starts a node with its own copy of the cluster file, modified by edit.
+func (c *Cluster) startWith(ctx context.Context, id string, edit func(*config.Cluster)) error {
+	original := c.o.Config
+	defer func() { c.o.Config = original }()
+	file := *original
+	file.Keyspaces = slices.Clone(original.Keyspaces)
+	edit(&file)
 	c.o.Config = &file
 	return c.Start(ctx, id)
 }
 
-// TestBootstrapResolverMissingOnMember: the resolver of the cluster file is active from birth on. A member that does not
-// find the file gets the module from the others; one that cannot compile it keeps the siblings, and merges like
-// the others as soon as it can.
+// The resolver in the cluster file is active from bootstrap. A member that lacks the module file
+// fetches it from its peers. A member that cannot compile the module returns siblings until it can.
 func TestBootstrapResolverMissingOnMember(t *testing.T) {
-	inBirthBubble(t, 4, 51, func(t *testing.T, ctx context.Context, c *Cluster) {
-		start := func(id string, other func(*config.Cluster)) {
+	withUnstartedCluster(t, 4, 51, func(t *testing.T, ctx context.Context, c *Cluster) {
+		start := func(id string, edit func(*config.Cluster)) {
 			t.Helper()
-			if err := c.startWith(ctx, id, other); err != nil {
+			if err := c.startWith(ctx, id, edit); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -65,7 +64,7 @@ func TestBootstrapResolverMissingOnMember(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		put(t, ctx, c, "n1", "carts", "k", apples, "", coordinator.Options{W: coordinator.QuorumAll})
 		put(t, ctx, c, "n3", "carts", "k", pears, "", coordinator.Options{W: coordinator.QuorumAll})
-		merges := func(id string) {
+		waitForMerge := func(id string) {
 			t.Helper()
 			within(t, time.Minute, id+" does not merge", func() bool {
 				a := get(t, ctx, c, id, "carts", "k", coordinator.Options{})
@@ -73,11 +72,11 @@ func TestBootstrapResolverMissingOnMember(t *testing.T) {
 			})
 		}
 		for _, id := range []string{"n1", "n2", "n4"} {
-			merges(id)
+			waitForMerge(id)
 		}
-		for range 3 { // it does not change its mind
+		for range 3 { // the result is stable over time
 			if a := get(t, ctx, c, "n3", "carts", "k", coordinator.Options{}); a.Value != nil || len(a.Siblings) != 2 || a.ResolverError != "too_large" {
-				t.Fatalf("n3 answers %+v", a)
+				t.Fatalf("read via n3: got %+v, want 2 siblings and too_large", a)
 			}
 			time.Sleep(20 * time.Second)
 		}
@@ -85,28 +84,28 @@ func TestBootstrapResolverMissingOnMember(t *testing.T) {
 		for _, id := range []string{"n1", "n2", "n3", "n4"} {
 			st, err := c.Node(id).Resolvers().Status("carts")
 			if err != nil || st.Active == nil || st.Active.Version != 1 || st.Loaded != (id != "n3") || active != "" && active != st.Active.SHA256 {
-				t.Fatalf("%s: %+v, %v", id, st, err)
+				t.Fatalf("%s: got %+v, %v; want the same version 1 on all nodes, loaded except on n3", id, st, err)
 			}
 			active = st.Active.SHA256
 		}
-		equal(t, c)
+		waitConverged(t, c)
 		if err := c.Stop(ctx, "n3"); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.Start(ctx, "n3"); err != nil {
 			t.Fatal(err)
 		}
-		merges("n3")
-		equal(t, c)
+		waitForMerge("n3")
+		waitConverged(t, c)
 	}, keyspace("carts", config.PolicyResolver))
 }
 
-// TestLateMemberFetchesBeforeItMerges: a member that was away while the version changed shows siblings until it has the
-// new one, and never what the old one makes of them, once it has heard of the change.
-func TestLateMemberFetchesBeforeItMerges(t *testing.T) {
+// A member is down while the resolver version changes. Once it learns of the change, it returns
+// siblings until it has loaded the new version, and never merges with the old one.
+func TestRestartedMemberDoesNotUseOldResolver(t *testing.T) {
 	inBubble(t, 3, 52, func(t *testing.T, ctx context.Context, c *Cluster) {
 		off := schema.CheckOff
-		if _, err := c.Node("n1").Resolvers().Upload(ctx, "carts", schema.Upload{Module: selecting(0), Check: off}); err != nil {
+		if _, err := c.Node("n1").Resolvers().Upload(ctx, "carts", schema.Upload{Module: selectModule(0), Check: off}); err != nil {
 			t.Fatal(err)
 		}
 		for _, id := range []string{"n1", "n2"} {
@@ -114,43 +113,43 @@ func TestLateMemberFetchesBeforeItMerges(t *testing.T) {
 		}
 		first := get(t, ctx, c, "n3", "carts", "k", coordinator.Options{})
 		if first.Value == nil || first.Merged == "" {
-			t.Fatalf("%+v", first)
+			t.Fatalf("got %+v, want a merged value", first)
 		}
 		if err := c.Stop(ctx, "n3"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
-		up, err := c.Node("n1").Resolvers().Upload(ctx, "carts", schema.Upload{Module: selecting(1), Check: off})
+		up, err := c.Node("n1").Resolvers().Upload(ctx, "carts", schema.Upload{Module: selectModule(1), Check: off})
 		if err != nil || up.Version != 2 {
-			t.Fatalf("%+v, %v", up, err)
+			t.Fatalf("Upload = %+v, %v; want version 2", up, err)
 		}
 		if err := c.Start(ctx, "n3"); err != nil {
 			t.Fatal(err)
 		}
-		heard := false
-		within(t, time.Minute, "n3 does not merge by the new version", func() bool {
+		knowsVersion2 := false
+		within(t, time.Minute, "n3 does not merge with the new version", func() bool {
 			st, err := c.Node("n3").Resolvers().Status("carts")
 			if err != nil {
 				t.Fatal(err)
 			}
-			heard = heard || st.Active.SHA256 == up.SHA256
+			knowsVersion2 = knowsVersion2 || st.Active.SHA256 == up.SHA256
 			a := get(t, ctx, c, "n3", "carts", "k", coordinator.Options{})
 			switch {
 			case a.Merged == up.SHA256:
 				return string(a.Value.Bytes) != string(first.Value.Bytes)
-			case heard && (a.Merged != "" || a.ResolverError != conflict.CodePending):
-				t.Fatalf("n3 has heard of version 2 and answers %+v", a)
+			case knowsVersion2 && (a.Merged != "" || a.ResolverError != conflict.CodePending):
+				t.Fatalf("n3 knows of version 2: got %+v, want no merge while it is pending", a)
 			}
 			return false
 		})
 	}, keyspace("carts", config.PolicySiblings))
 }
 
-// TestDivergedVersionsConverge: on two sides of a cut two versions are active, and both collapse siblings on their disks.
-// After the heal the greater epoch rules, and all replicas hold and show the same bytes.
+// The two sides of a partition have different active resolver versions, and both collapse siblings
+// on disk. After the partition heals, the higher epoch wins and all replicas converge.
 func TestDivergedVersionsConverge(t *testing.T) {
-	few := func(l *config.Limits) { l.MaxSiblings = 3 }
-	inLawBubble(t, 3, 53, few, func(t *testing.T, ctx context.Context, c *Cluster) {
+	fewSiblings := func(l *config.Limits) { l.MaxSiblings = 3 }
+	inLawBubble(t, 3, 53, fewSiblings, func(t *testing.T, ctx context.Context, c *Cluster) {
 		v2, err := os.ReadFile("../../plugins/wasm/lww.wasm")
 		if err != nil {
 			t.Fatal(err)
@@ -166,7 +165,7 @@ func TestDivergedVersionsConverge(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		up, err := c.Node("n2").Resolvers().Upload(ctx, "carts", schema.Upload{Module: v2, Check: schema.CheckStrict})
 		if err != nil || up.Version != 2 || up.Check.Outcome != "lawful" {
-			t.Fatalf("%+v, %v", up, err)
+			t.Fatalf("Upload = %+v, %v; want a lawful version 2", up, err)
 		}
 		for i := range 6 {
 			for _, key := range keys {
@@ -178,19 +177,19 @@ func TestDivergedVersionsConverge(t *testing.T) {
 		merged := func(id, key string) string {
 			t.Helper()
 			a := get(t, ctx, c, id, "carts", key, one)
-			if a.Value == nil || a.Count > 4 { // of 8 writes that had seen nothing
-				t.Fatalf("%s shows no value of %s: %+v", id, key, a)
+			if a.Value == nil || a.Count > 4 { // out of 8 blind writes
+				t.Fatalf("%s, key %s: got %+v, want a value merged from at most 4 siblings", id, key, a)
 			}
 			return string(a.Value.Bytes)
 		}
 		for _, key := range keys {
 			left, right := merged("n1", key), merged("n2", key)
 			if left != `{"items":{"before":2,"left0":1,"left1":1,"left2":1,"left3":1,"left4":1,"left5":1}}` || right != cart("right5", 1) {
-				t.Fatalf("%s while they are apart: %s and %s", key, left, right)
+				t.Fatalf("%s during the partition: got %s and %s, want the union and the last write", key, left, right)
 			}
 		}
 		c.Heal()
-		equal(t, c)
+		waitConverged(t, c)
 		within(t, time.Minute, "the members show different values", func() bool {
 			for _, key := range keys {
 				for _, id := range []string{"n1", "n2", "n3"} {
@@ -203,9 +202,9 @@ func TestDivergedVersionsConverge(t *testing.T) {
 		})
 		for _, id := range []string{"n1", "n2", "n3"} {
 			if st, err := c.Node(id).Resolvers().Status("carts"); err != nil || st.Active.SHA256 != up.SHA256 {
-				t.Fatalf("%s: %+v, %v", id, st, err)
+				t.Fatalf("%s: got %+v, %v; want version 2 active", id, st, err)
 			}
 		}
-		equal(t, c)
+		waitConverged(t, c)
 	}, keyspace("carts", config.PolicyResolver))
 }

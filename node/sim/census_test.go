@@ -12,7 +12,7 @@ import (
 	"dynamo/node/schema"
 )
 
-// TestCensus: every node knows what the cluster holds, also while one that has copies is down.
+// Every node reports the cluster-wide key counts, even while a replica is down.
 func TestCensus(t *testing.T) {
 	inBubble(t, 4, 44, func(t *testing.T, ctx context.Context, c *Cluster) {
 		all := coordinator.Options{W: coordinator.QuorumAll}
@@ -20,7 +20,7 @@ func TestCensus(t *testing.T) {
 			t.Helper()
 			for _, id := range via {
 				if got := c.Node(id).Cluster().Census(ctx)[name]; got != counts {
-					t.Errorf("%s via %s: %+v, want %+v", name, id, got, counts)
+					t.Errorf("%s via %s: got %+v, want %+v", name, id, got, counts)
 				}
 			}
 		}
@@ -38,7 +38,7 @@ func TestCensus(t *testing.T) {
 		put(t, ctx, c, "n3", "last", "k2", "67890", "", all)
 		want("notes", schema.KeyspaceCounts{Keys: 29, Bytes: 150, Conflicts: 1}, "n1", "n2", "n3", "n4")
 		if got := c.Node("n1").Cluster().Census(ctx)["last"]; got.Keys != 30 || got.Conflicts != 0 {
-			t.Errorf("the last writer wins: %+v", got)
+			t.Errorf("lww keyspace: got %+v, want 30 keys and no conflicts", got)
 		}
 		if err := c.Stop(ctx, "n3"); err != nil {
 			t.Fatal(err)

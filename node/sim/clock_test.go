@@ -11,14 +11,14 @@ import (
 	"dynamo/node/problem"
 )
 
-// TestWrongClock: the clock of one node is two days behind. What a client reads through it, it can write through any other, and the other
-// way round; a context still expires; and everybody says which clock is wrong.
+// One node's clock is two days behind. Contexts remain valid between that node and the others in
+// both directions, they still expire, and every node reports which clock is wrong.
 func TestWrongClockIsOutvoted(t *testing.T) {
 	short := func(l *config.Limits) { l.ContextLifetime, l.SettleAfter = 10*time.Minute, 20*time.Minute }
 	inTunedBubble(t, 3, 77, short, func(t *testing.T, ctx context.Context, c *Cluster) {
 		ids := []string{"n1", "n2", "n3"}
 		value := "v"
-		both := func(when string) {
+		checkAllPairs := func(when string) {
 			t.Helper()
 			for _, from := range ids {
 				for _, to := range ids {
@@ -36,19 +36,19 @@ func TestWrongClockIsOutvoted(t *testing.T) {
 			}
 		}
 		put(t, ctx, c, "n1", "notes", "k", value, "", coordinator.Options{W: coordinator.QuorumAll})
-		both("all clocks are right")
+		checkAllPairs("all clocks are right")
 		if w := c.Node("n1").Cluster().Info().Warnings; len(w) > 0 {
-			t.Errorf("warnings while all clocks are right: %q", w)
+			t.Errorf("got warnings %q with correct clocks, want none", w)
 		}
 		c.SetClock("n2", -48*time.Hour, 0)
-		both("right after a clock was set back")
+		checkAllPairs("right after a clock was set back")
 		time.Sleep(time.Minute)
-		both("later")
+		checkAllPairs("later")
 		old := get(t, ctx, c, "n2", "notes", "k", coordinator.Options{}).Token
 		for _, id := range ids {
 			w := strings.Join(c.Node(id).Cluster().Info().Warnings, "; ")
 			if !strings.Contains(w, "clock of node n2 is 48 hours behind") || strings.Contains(w, "n1") || strings.Contains(w, "n3") {
-				t.Errorf("%s warns %q", id, w)
+				t.Errorf("%s: got warnings %q, want one about the clock of n2 only", id, w)
 			}
 		}
 		for _, n := range c.Node("n3").Cluster().Health(ctx).Nodes {
@@ -66,14 +66,14 @@ func TestWrongClockIsOutvoted(t *testing.T) {
 		if err := c.Start(ctx, "n2"); err != nil {
 			t.Fatal(err)
 		}
-		both("after a restart with the wrong clock")
+		checkAllPairs("after a restart with the wrong clock")
 		time.Sleep(11 * time.Minute)
 		for _, id := range ids {
 			if _, err := write(ctx, c, id, "notes", "k", "late", old, coordinator.Options{}); !isCode(err, problem.BadContext) {
-				t.Errorf("an old context via %s: %v", id, err)
+				t.Errorf("expired context via %s: got %v, want bad_context", id, err)
 			}
 		}
 		c.SetClock("n2", 0, 0)
-		both("right after the clock was corrected")
+		checkAllPairs("right after the clock was corrected")
 	}, keyspace("notes", config.PolicySiblings))
 }

@@ -24,25 +24,26 @@ const (
 	both   = `{"items":{"apple":2,"pear":1}}`
 )
 
-// inBubble runs f with a cluster of n nodes on virtual time. They find out that a resolver works, and not whether it is lawful.
+// inBubble runs f with a cluster of n nodes on virtual time. Law checks run a single round, which
+// shows that a resolver works but not that it is lawful.
 func inBubble(t *testing.T, n int, seed uint64, f func(t *testing.T, ctx context.Context, c *Cluster), ks ...config.Keyspace) {
 	t.Helper()
 	inTunedBubble(t, n, seed, func(*config.Limits) {}, f, ks...)
 }
 
-// inTunedBubble is inBubble with other limits.
+// inTunedBubble is like inBubble, but lets tune change the limits.
 func inTunedBubble(t *testing.T, n int, seed uint64, tune func(*config.Limits), f func(t *testing.T, ctx context.Context, c *Cluster), ks ...config.Keyspace) {
 	t.Helper()
-	inBubbleOf(t, n, seed, 1, tune, f, ks...)
+	runInBubble(t, n, seed, 1, tune, f, ks...)
 }
 
-// inLawBubble is inTunedBubble with law checks of full length.
+// inLawBubble is like inTunedBubble, but runs full law checks.
 func inLawBubble(t *testing.T, n int, seed uint64, tune func(*config.Limits), f func(t *testing.T, ctx context.Context, c *Cluster), ks ...config.Keyspace) {
 	t.Helper()
-	inBubbleOf(t, n, seed, 0, tune, f, ks...)
+	runInBubble(t, n, seed, 0, tune, f, ks...)
 }
 
-func inBubbleOf(t *testing.T, n int, seed uint64, lawRounds int, tune func(*config.Limits), f func(t *testing.T, ctx context.Context, c *Cluster), ks ...config.Keyspace) {
+func runInBubble(t *testing.T, n int, seed uint64, lawRounds int, tune func(*config.Limits), f func(t *testing.T, ctx context.Context, c *Cluster), ks ...config.Keyspace) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -103,22 +104,22 @@ func get(t *testing.T, ctx context.Context, c *Cluster, id, ks, key string, o co
 	return a
 }
 
-// TestCutAndMerge is the main job: two sides of a cut write one cart, and after the heal every node
-// answers with one merged cart, which the next write replaces.
-func TestCutAndMerge(t *testing.T) {
+// Both sides of a partition write the same cart. After the partition heals, every node returns the
+// merged cart, and the next write replaces it.
+func TestMergeAfterPartition(t *testing.T) {
 	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
 		one := coordinator.Options{R: 1, W: 1}
 		c.Cut([]string{"n1"}, []string{"n2", "n3"})
 		put(t, ctx, c, "n1", "carts", "alice", apples, "", one)
 		put(t, ctx, c, "n2", "carts", "alice", pears, "", coordinator.Options{})
 		if a := get(t, ctx, c, "n1", "carts", "alice", one); string(a.Value.Bytes) != apples {
-			t.Fatalf("n1 answers %q across the cut", a.Value.Bytes)
+			t.Fatalf("n1 during the partition: got %q, want %q", a.Value.Bytes, apples)
 		}
 		if a := get(t, ctx, c, "n3", "carts", "alice", coordinator.Options{}); string(a.Value.Bytes) != pears {
-			t.Fatalf("n3 answers %q across the cut", a.Value.Bytes)
+			t.Fatalf("n3 during the partition: got %q, want %q", a.Value.Bytes, pears)
 		}
 		if _, err := write(ctx, c, "n1", "carts", "alice", apples, "", coordinator.Options{}); !isCode(err, problem.QuorumUnmet) {
-			t.Fatalf("W=2 on the smaller side: %v", err)
+			t.Fatalf("W=2 on the minority side: got %v, want quorum_unmet", err)
 		}
 		c.Heal()
 		time.Sleep(5 * time.Second)
@@ -130,7 +131,7 @@ func TestCutAndMerge(t *testing.T) {
 			}
 			a := get(t, ctx, c, id, "carts", "alice", o)
 			if a.Value == nil || string(a.Value.Bytes) != both || a.Merged == "" || a.Count < 2 {
-				t.Fatalf("%s answers %+v", id, a)
+				t.Fatalf("%s: got %+v, want the merged cart", id, a)
 			}
 			token = a.Token
 			time.Sleep(time.Second)
@@ -138,7 +139,7 @@ func TestCutAndMerge(t *testing.T) {
 		put(t, ctx, c, "n3", "carts", "alice", apples, token, coordinator.Options{})
 		for _, id := range []string{"n1", "n2", "n3"} {
 			if a := get(t, ctx, c, id, "carts", "alice", coordinator.Options{}); a.Count != 1 || string(a.Value.Bytes) != apples {
-				t.Fatalf("%s answers %+v after the write that saw both", id, a)
+				t.Fatalf("%s: got %+v, want only the write that replaced both siblings", id, a)
 			}
 		}
 	}, keyspace("carts", config.PolicyResolver))
@@ -149,8 +150,8 @@ func isCode(err error, code problem.Code) bool {
 	return ok && e.Code == code
 }
 
-// TestAcknowledgedWritesSurviveACrashOfAll takes the power from all nodes at once.
-func TestAcknowledgedWritesSurviveACrashOfAll(t *testing.T) {
+// All nodes lose power at the same time.
+func TestAcknowledgedWritesSurviveClusterCrash(t *testing.T) {
 	for _, percent := range []int{0, 50, 100} {
 		t.Run(fmt.Sprintf("%d%% of unsynced data survives", percent), func(t *testing.T) {
 			inBubble(t, 3, uint64(percent)+2, func(t *testing.T, ctx context.Context, c *Cluster) {
@@ -160,7 +161,7 @@ func TestAcknowledgedWritesSurviveACrashOfAll(t *testing.T) {
 				}
 				for _, id := range ids {
 					if err := c.Crash(ctx, id, percent); err != nil {
-						t.Log("close after the power is gone:", err)
+						t.Log("close after power loss:", err)
 					}
 				}
 				if err := c.StartAll(ctx); err != nil {
@@ -169,7 +170,7 @@ func TestAcknowledgedWritesSurviveACrashOfAll(t *testing.T) {
 				for i := range 30 {
 					a := get(t, ctx, c, ids[(i+1)%3], "notes", fmt.Sprint("k", i), coordinator.Options{})
 					if a.Value == nil || string(a.Value.Bytes) != fmt.Sprint("v", i) {
-						t.Fatalf("k%d: %+v", i, a)
+						t.Fatalf("k%d: got %+v, want v%d", i, a, i)
 					}
 				}
 			}, keyspace("notes", config.PolicySiblings))
@@ -177,8 +178,8 @@ func TestAcknowledgedWritesSurviveACrashOfAll(t *testing.T) {
 	}
 }
 
-// TestWriteTokenDoesNotClaimUnseenSiblings: two blind writes through one node are two dots of one
-// actor. The second writer has not seen the first value, so its next write must leave it.
+// Two blind writes through one node get two dots of the same actor. The second writer has not seen
+// the first value, so its next write must not replace that value.
 func TestWriteTokenDoesNotClaimUnseenSiblings(t *testing.T) {
 	inBubble(t, 3, 7, func(t *testing.T, ctx context.Context, c *Cluster) {
 		put(t, ctx, c, "n1", "notes", "k", "first", "", coordinator.Options{})
@@ -191,29 +192,29 @@ func TestWriteTokenDoesNotClaimUnseenSiblings(t *testing.T) {
 		}
 		slices.Sort(got)
 		if fmt.Sprint(got) != "[first second, edited]" {
-			t.Fatalf("siblings %q", got)
+			t.Fatalf("got siblings %q, want the first value and the edited second one", got)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestDeleteLeavesConcurrentWrite: a delete takes away what its context has seen and no more.
+// A delete removes only the versions that its context covers.
 func TestDeleteLeavesConcurrentWrite(t *testing.T) {
 	inBubble(t, 3, 8, func(t *testing.T, ctx context.Context, c *Cluster) {
 		token := put(t, ctx, c, "n1", "notes", "k", "old", "", coordinator.Options{})
 		put(t, ctx, c, "n2", "notes", "k", "new", "", coordinator.Options{})
 		put(t, ctx, c, "n3", "notes", "k", "", token, coordinator.Options{})
 		if a := get(t, ctx, c, "n1", "notes", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != "new" {
-			t.Fatalf("%+v", a)
+			t.Fatalf("got %+v, want the concurrent write", a)
 		}
 		put(t, ctx, c, "n1", "notes", "k", "", "", coordinator.Options{})
 		if a := get(t, ctx, c, "n2", "notes", "k", coordinator.Options{}); a.Found() || a.Token == "" {
-			t.Fatalf("after a delete without a context: %+v", a)
+			t.Fatalf("after a delete without a context: got %+v, want no value and a context", a)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestFallbacksAcceptWrites: with all primaries of a key down, a write succeeds through fallbacks, is read
-// through them, and goes home when the primaries return.
+// With all primaries of a key down, fallbacks serve writes and reads. They hand the value off when
+// the primaries return.
 func TestFallbacksAcceptWrites(t *testing.T) {
 	inBubble(t, 6, 9, func(t *testing.T, ctx context.Context, c *Cluster) {
 		loc, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
@@ -228,10 +229,10 @@ func TestFallbacksAcceptWrites(t *testing.T) {
 		}
 		put(t, ctx, c, fallbacks[0], "notes", "k", "v", "", coordinator.Options{})
 		if a := get(t, ctx, c, fallbacks[1], "notes", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != "v" {
-			t.Fatalf("through fallbacks: %+v", a)
+			t.Fatalf("read through fallbacks: got %+v, want v", a)
 		}
 		if _, err := write(ctx, c, fallbacks[0], "notes", "k", "w", "", coordinator.Options{PrimariesOnly: true}); !isCode(err, problem.QuorumUnmet) {
-			t.Fatalf("sloppy=false with no primary: %v", err)
+			t.Fatalf("sloppy=false with no primary: got %v, want quorum_unmet", err)
 		}
 		if err := c.StartAll(ctx); err != nil {
 			t.Fatal(err)
@@ -243,7 +244,7 @@ func TestFallbacksAcceptWrites(t *testing.T) {
 			}
 		}
 		if a := get(t, ctx, c, primaries[2], "notes", "k", coordinator.Options{R: 2}); !a.Found() {
-			t.Fatalf("hints did not go home: %+v", a)
+			t.Fatalf("after hinted handoff: got %+v, want a value", a)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }

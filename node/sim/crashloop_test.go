@@ -13,8 +13,8 @@ import (
 	"dynamo/node/store"
 )
 
-// seen returns the longest context that a node holds of any key of a keyspace.
-func seen(c *Cluster, id, ks string) (longest causal.Context) {
+// longestContext returns the longest causal context in the first keyspace of a node's store.
+func longestContext(c *Cluster, id string) (longest causal.Context) {
 	for p := range 16 {
 		_ = c.Node(id).Disk().Scan(ring.Partition(p), c.Node(id).Disk().Trees()[0].Keyspace, nil, nil, func(_ []byte, r store.Record) bool {
 			if len(r.Object.Context) > len(longest) {
@@ -26,47 +26,47 @@ func seen(c *Cluster, id, ks string) (longest causal.Context) {
 	return longest
 }
 
-// TestCrashLoop: a node is killed again and again while a key is written, through itself and through one that is no primary. The key's context
-// does not grow with every crash.
+// A primary crashes repeatedly while a key is written through it and through a non-primary. The
+// key's context must not gain an actor with every crash.
 func TestCrashLoop(t *testing.T) {
 	inBubble(t, 5, 21, func(t *testing.T, ctx context.Context, c *Cluster) {
 		l, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		loop, other := l.PreferenceList[0], l.PreferenceList[4]
+		crashing, other := l.PreferenceList[0], l.PreferenceList[4]
 		value := ""
 		for i := range 30 {
-			via := []string{loop, other}[i%2]
+			via := []string{crashing, other}[i%2]
 			value = fmt.Sprint("v", i)
 			read := get(t, ctx, c, via, "notes", "k", coordinator.Options{})
 			put(t, ctx, c, via, "notes", "k", value, read.Token, coordinator.Options{})
-			put(t, ctx, c, loop, "notes", "k", "blind", "", coordinator.Options{})
+			put(t, ctx, c, crashing, "notes", "k", "blind", "", coordinator.Options{})
 			last := get(t, ctx, c, via, "notes", "k", coordinator.Options{})
-			put(t, ctx, c, loop, "notes", "k", value, last.Token, coordinator.Options{})
-			if err := c.Crash(ctx, loop, 50); err != nil {
+			put(t, ctx, c, crashing, "notes", "k", value, last.Token, coordinator.Options{})
+			if err := c.Crash(ctx, crashing, 50); err != nil {
 				t.Fatal(err)
 			}
-			if err := c.Start(ctx, loop); err != nil {
+			if err := c.Start(ctx, crashing); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if n := len(seen(c, loop, "notes")); n > 5 {
-			t.Errorf("after 30 crashes the context has %d actors", n)
+		if n := len(longestContext(c, crashing)); n > 5 {
+			t.Errorf("after 30 crashes: got %d actors in the context, want at most 5", n)
 		}
-		// With nobody else there it writes all the same.
-		c.Cut([]string{loop}, others(c, loop))
+		// The node still accepts writes when it is isolated.
+		c.Cut([]string{crashing}, otherNodes(c, crashing))
 		time.Sleep(5 * time.Second)
-		put(t, ctx, c, loop, "notes", "k", "alone", get(t, ctx, c, loop, "notes", "k", coordinator.Options{R: 1}).Token, coordinator.Options{W: 1})
+		put(t, ctx, c, crashing, "notes", "k", "alone", get(t, ctx, c, crashing, "notes", "k", coordinator.Options{R: 1}).Token, coordinator.Options{W: 1})
 		c.Heal()
 		time.Sleep(10 * time.Second)
 		if a := get(t, ctx, c, other, "notes", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != "alone" {
-			t.Errorf("%+v", a)
+			t.Errorf("got %+v, want the isolated node's write", a)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-func others(c *Cluster, id string) (out []string) {
+func otherNodes(c *Cluster, id string) (out []string) {
 	for _, n := range c.o.Config.Nodes {
 		if n.ID != id {
 			out = append(out, n.ID)
@@ -75,10 +75,10 @@ func others(c *Cluster, id string) (out []string) {
 	return out
 }
 
-// TestBusyKeyPrunesOldIncarnations: all nodes are killed again and again, so that the context of a key fills all the same. Then they stay up, the
-// key is written every second, and what the former lives left there goes.
+// Repeated crashes of all nodes do grow a key's context. Once the nodes stay up, the actors of old
+// incarnations are pruned, even though the key is written every second.
 func TestBusyKeyPrunesOldIncarnations(t *testing.T) {
-	inTunedBubble(t, 3, 22, settling, func(t *testing.T, ctx context.Context, c *Cluster) {
+	inTunedBubble(t, 3, 22, fastGC, func(t *testing.T, ctx context.Context, c *Cluster) {
 		token := ""
 		for i := range 12 {
 			for _, id := range []string{"n1", "n2", "n3"} {
@@ -93,20 +93,20 @@ func TestBusyKeyPrunesOldIncarnations(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		before := len(seen(c, "n1", "notes"))
+		before := len(longestContext(c, "n1"))
 		if before < 12 {
-			t.Fatalf("the context has %d actors after all these crashes: the test tests nothing", before)
+			t.Fatalf("setup: got %d actors in the context, want at least 12", before)
 		}
-		within(t, 10*time.Minute, "the context is as long as before", func() bool {
+		within(t, 10*time.Minute, "the context has not been pruned", func() bool {
 			token = put(t, ctx, c, "n2", "notes", "k", time.Now().String(), get(t, ctx, c, "n3", "notes", "k", coordinator.Options{}).Token, coordinator.Options{})
-			return len(seen(c, "n1", "notes")) <= 8 && len(seen(c, "n2", "notes")) <= 8 && len(seen(c, "n3", "notes")) <= 8
+			return len(longestContext(c, "n1")) <= 8 && len(longestContext(c, "n2")) <= 8 && len(longestContext(c, "n3")) <= 8
 		})
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestLongFormerLives: a key that has seen more actors than a header has room for can be read and written with its context.
-func TestLongFormerLives(t *testing.T) {
-	if underRace || testing.Short() {
+// A key whose context has more actors than fit in a header can still be read and updated.
+func TestContextWithManyIncarnations(t *testing.T) {
+	if raceEnabled || testing.Short() {
 		t.Skip("too slow for short mode and the race detector")
 	}
 	inBubble(t, 3, 23, func(t *testing.T, ctx context.Context, c *Cluster) {
@@ -123,13 +123,13 @@ func TestLongFormerLives(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := len(seen(c, "n1", "notes")); n < 150 {
-			t.Fatalf("the context has %d actors after all these crashes: the test tests nothing", n)
+		if n := len(longestContext(c, "n1")); n < 150 {
+			t.Fatalf("setup: got %d actors in the context, want at least 150", n)
 		}
 		for i := range 9 {
 			a := get(t, ctx, c, ids[i%3], "notes", "k", coordinator.Options{})
 			if a.Value == nil || len(a.Token) > 4200 {
-				t.Fatalf("%d siblings, and a context of %d bytes", len(a.Siblings), len(a.Token))
+				t.Fatalf("got %d siblings and a %d-byte context, want one value and at most 4200 bytes", len(a.Siblings), len(a.Token))
 			}
 			put(t, ctx, c, ids[(i+1)%3], "notes", "k", fmt.Sprint(i), a.Token, coordinator.Options{})
 		}

@@ -14,9 +14,9 @@ import (
 	"dynamo/node/peer"
 )
 
-// far runs f with a cluster in three zones, and one more node that may join it, on virtual time. Messages between zones are on their way
-// for 40 ms once f has called apart.
-func far(t *testing.T, f func(t *testing.T, ctx context.Context, c *Cluster, apart func())) {
+// withDistantZones runs f on virtual time, with six nodes in three zones and one spare. After f
+// calls addLatency, messages between zones take 40 ms.
+func withDistantZones(t *testing.T, f func(t *testing.T, ctx context.Context, c *Cluster, addLatency func())) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
@@ -44,8 +44,8 @@ func far(t *testing.T, f func(t *testing.T, ctx context.Context, c *Cluster, apa
 	})
 }
 
-// fillFast writes keys, many at a time, as a client beside the nodes would.
-func fillFast(t *testing.T, ctx context.Context, c *Cluster, n int) {
+// writeKeysConcurrently writes n keys from 16 concurrent clients.
+func writeKeysConcurrently(t *testing.T, ctx context.Context, c *Cluster, n int) {
 	t.Helper()
 	var wg sync.WaitGroup
 	for w := range 16 {
@@ -61,47 +61,47 @@ func fillFast(t *testing.T, ctx context.Context, c *Cluster, n int) {
 	wg.Wait()
 }
 
-// TestLongRefillFromAfar: a disk that was lost gets its copies back over links on which a message takes 40 ms.
-func TestLongRefillFromAfar(t *testing.T) {
-	if underRace || testing.Short() {
+// A wiped node restores its replicas quickly over links with 40 ms of latency.
+func TestRefillWithHighLatency(t *testing.T) {
+	if raceEnabled || testing.Short() {
 		t.Skip("too slow for short mode and the race detector")
 	}
 	const keys, bound = 4000, 5 * time.Second
-	far(t, func(t *testing.T, ctx context.Context, c *Cluster, apart func()) {
-		fillFast(t, ctx, c, keys)
+	withDistantZones(t, func(t *testing.T, ctx context.Context, c *Cluster, addLatency func()) {
+		writeKeysConcurrently(t, ctx, c, keys)
 		time.Sleep(time.Minute)
 		before := c.Node("n2").Keys()
 		if err := c.Stop(ctx, "n2"); err != nil {
 			t.Fatal(err)
 		}
 		c.Wipe("n2")
-		apart()
+		addLatency()
 		if err := c.Boot(ctx, "n2"); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
 		for c.Node("n2").Keys() < before {
 			if time.Since(began) > 5*time.Minute {
-				t.Fatalf("after %v the disk has %d copies of %d", time.Since(began), c.Node("n2").Keys(), before)
+				t.Fatalf("after %v: got %d keys, want %d", time.Since(began), c.Node("n2").Keys(), before)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		t.Logf("%d copies in %v", before, time.Since(began))
 		if took := time.Since(began); took > bound {
-			t.Fatalf("%d copies came back in %v, and should in %v", before, took, bound)
+			t.Fatalf("restoring %d keys took %v, want at most %v", before, took, bound)
 		}
 	})
 }
 
-// TestLongJoinFromAfar: a node that has waited for it is a full member soon after it was let in, though clients go on writing.
-func TestLongJoinFromAfar(t *testing.T) {
-	if underRace || testing.Short() {
+// A running spare becomes a full member soon after the join command, despite ongoing writes.
+func TestJoinWithHighLatency(t *testing.T) {
+	if raceEnabled || testing.Short() {
 		t.Skip("too slow for short mode and the race detector")
 	}
 	const keys, bound = 4000, 15 * time.Second
-	far(t, func(t *testing.T, ctx context.Context, c *Cluster, apart func()) {
-		fillFast(t, ctx, c, keys)
-		apart()
+	withDistantZones(t, func(t *testing.T, ctx context.Context, c *Cluster, addLatency func()) {
+		writeKeysConcurrently(t, ctx, c, keys)
+		addLatency()
 		if err := c.Boot(ctx, "n7"); err != nil {
 			t.Fatal(err)
 		}
@@ -123,21 +123,21 @@ func TestLongJoinFromAfar(t *testing.T) {
 					case <-time.After(20 * time.Millisecond):
 					}
 					if _, err := write(ctx, c, fmt.Sprint("n", 1+i%6), "notes", fmt.Sprint("k", i%keys), "w", "", coordinator.Options{}); err != nil {
-						t.Errorf("a write while the node joins: %v", err)
+						t.Errorf("write during the join: %v", err)
 						return
 					}
 				}
 			})
 		}
-		for statuses(c, "n1")["n7"] != "up" {
+		for memberStatuses(c, "n1")["n7"] != "up" {
 			if time.Since(began) > 5*time.Minute {
-				t.Fatalf("after %v it waits for %+v", time.Since(began), c.Node("n1").Membership().Transfers().Waiting)
+				t.Fatalf("after %v the join is still waiting for %+v", time.Since(began), c.Node("n1").Membership().Transfers().Waiting)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		t.Logf("up after %v with %d copies", time.Since(began), c.Node("n7").Keys())
 		if took := time.Since(began); took > bound {
-			t.Fatalf("the node is up after %v, and should be after %v", took, bound)
+			t.Fatalf("the join took %v, want at most %v", took, bound)
 		}
 	})
 }

@@ -112,7 +112,7 @@ func TestValuesExpire(t *testing.T) {
 			u.wantBody("GET", "/v1/explain/ks/"+u.key, "", `"expired":true`, `"status":404`)
 			_, err := u.Put(u.t.Context(), "ks", u.key, nil, client.CallOptions{IfMatch: old.ETag})
 			if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != http.StatusPreconditionFailed {
-				u.t.Errorf("If-Match on an expired value: %v", err)
+				u.t.Errorf("If-Match on an expired value: got %v, want 412", err)
 			}
 
 			r := u.put(cartOf(1), client.CallOptions{IfNoneMatch: true})
@@ -223,7 +223,7 @@ func TestInvalidAttributeHeaders(t *testing.T) {
 		} {
 			_, err := u.Do(u.t.Context(), client.Request{Method: "PUT", Path: client.Path("kv", "ks", u.key), Header: header})
 			if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != http.StatusBadRequest || !strings.Contains(e.Detail, cause) {
-				u.t.Errorf("%s: %v", cause, err)
+				u.t.Errorf("%s: got %v, want 400 with that cause", cause, err)
 			}
 		}
 		u.put("v", client.CallOptions{Meta: &largest})
@@ -237,7 +237,7 @@ func TestMixedClusterRefusesTTL(t *testing.T) {
 		c.run(3, "n1", "n2")
 		req := coordinator.WriteRequest{TTL: new(time.Hour)}
 		if err := send(t.Context(), c.Cluster, "n1", req); !isCode(err, problem.Conflict) || !strings.Contains(err.Error(), "n3") {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want a conflict that names n3", err)
 		}
 		c.must(send(t.Context(), c.Cluster, "n1", coordinator.WriteRequest{TTL: new(time.Duration(0))}))
 		c.run(3, "n3")

@@ -33,11 +33,11 @@ func TestExplainWithPausedMember(t *testing.T) {
 		defer c.Resume("n3")
 		e := explainCart(t, ctx, c)
 		if e.Result.Status != 200 || e.Result.Merge.Outcome != "merged" {
-			t.Errorf("status %d, merge %+v", e.Result.Status, e.Result.Merge)
+			t.Errorf("got status %d and merge %+v, want 200 and merged", e.Result.Status, e.Result.Merge)
 		}
 		for _, r := range e.Replicas {
 			if r.Reachable != (r.Node != "n3") {
-				t.Errorf("%s: reachable is %v", r.Node, r.Reachable)
+				t.Errorf("%s: got reachable=%v, want only n3 unreachable", r.Node, r.Reachable)
 			}
 		}
 	}, keyspace("carts", config.PolicyResolver))
@@ -65,19 +65,19 @@ func TestExplainShowsChanges(t *testing.T) {
 		overlap(`"mug":1,"tea":5`)
 		steps := overlap(`"tea":5`, `"mug":1,"tea":6`).Changes.Steps
 		if len(steps) != 1 {
-			t.Fatalf("steps of a fork: %+v", steps)
+			t.Fatalf("fork: got steps %+v, want one", steps)
 		}
 		s := steps[0]
 		sides := []string{fmt.Sprint(s.Sides[0].Diff), fmt.Sprint(s.Sides[1].Diff)}
 		slices.Sort(sides)
 		got := fmt.Sprintf("%s %s %s", s.Base.Preview, sides, s.Result.Preview)
 		if got != `{"items":{"mug":1,"tea":5}} [[{items.mug 1 }] [{items.tea 5 6}]] {"items":{"tea":6}}` || len(s.Base.Dots) != 1 {
-			t.Errorf("fork: %s, base %v", got, s.Base.Dots)
+			t.Errorf("fork: unexpected step %s with base %v", got, s.Base.Dots)
 		}
 
 		e := overlap(`"tea":7`, `"tea":8`)
 		if v := e.Replicas[0].Versions; len(v) != 1 || v[0].Kind != "checkpoint" {
-			t.Errorf("versions of a busy key: %+v", v)
+			t.Errorf("busy key: got versions %+v, want one checkpoint", v)
 		}
 		var writes []string
 		for _, w := range e.Changes.Writes {
@@ -85,7 +85,7 @@ func TestExplainShowsChanges(t *testing.T) {
 		}
 		want := []string{"[{items.tea 6 8}]", "[{items.tea 6 7}]", "[{items.tea 5 6}]", "[{items.mug 1 }]", "[{items.mug  1} {items.tea  5}]"}
 		if !slices.Equal(writes, want) {
-			t.Errorf("writes %q, want %q", writes, want)
+			t.Errorf("got writes %q, want %q", writes, want)
 		}
 	}, carts)
 }
@@ -100,12 +100,12 @@ func TestExplainGivesReasons(t *testing.T) {
 		}
 		e := explainCart(t, ctx, c)
 		if m := e.Result.Merge; m.Inexact != "no-context" || m.Detail == "" || e.Changes.Steps[0].Base != nil {
-			t.Errorf("writes without a context: %+v, %+v", m, e.Changes)
+			t.Errorf("blind writes: got %+v, %+v; want no-context and no base", m, e.Changes)
 		}
 		put(t, ctx, c, "n1", "carts", "ann", "not a cart", "", coordinator.Options{})
 		e = explainCart(t, ctx, c)
 		if m, s := e.Result.Merge, e.Changes.Steps; m.Outcome != "guest_error" || m.Detail == "" || len(s) == 0 || s[len(s)-1].Result != nil {
-			t.Errorf("an invalid cart: %+v, %+v", m, s)
+			t.Errorf("invalid cart: got %+v, %+v; want guest_error and no result", m, s)
 		}
 	}, carts)
 }

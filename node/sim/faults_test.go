@@ -15,11 +15,11 @@ import (
 	"dynamo/node/schema"
 )
 
-// seeds is how many random runs there are; `make soak` asks for more.
-var seeds = flag.Uint64("seeds", 12, "random runs of TestRandomFaults")
+// seeds can be raised for a longer run.
+var seeds = flag.Uint64("seeds", 12, "number of random runs of TestRandomFaults")
 
-// history is what the checker knows of a run: which writes were acknowledged, and which were observed
-// and replaced by a later one, acknowledged or not.
+// history records which writes were acknowledged, and which were read and then overwritten. The
+// overwrite counts even if it was not acknowledged.
 type history struct {
 	acked    map[string][]string
 	replaced map[string]bool
@@ -37,12 +37,12 @@ type faultRun struct {
 	log []string
 }
 
-func (f *faultRun) note(format string, args ...any) {
+func (f *faultRun) logf(format string, args ...any) {
 	f.log = append(f.log, fmt.Sprintf(format, args...))
 }
 
-// up is a random node that runs.
-func (f *faultRun) up() string {
+// randomNode returns a random running node.
+func (f *faultRun) randomNode() string {
 	for {
 		if id := f.ids[f.rng.IntN(len(f.ids))]; f.c.Node(id) != nil {
 			return id
@@ -50,9 +50,9 @@ func (f *faultRun) up() string {
 	}
 }
 
-// write puts a new value, half of the time over what a read has shown.
+// write stores a new value. Half of the writes use the context of a preceding read.
 func (f *faultRun) write() {
-	id, key := f.up(), fmt.Sprint("k", f.rng.IntN(4))
+	id, key := f.randomNode(), fmt.Sprint("k", f.rng.IntN(4))
 	f.next++
 	value := fmt.Sprint("v", f.next)
 	token := ""
@@ -63,11 +63,11 @@ func (f *faultRun) write() {
 		cancel()
 		if err == nil {
 			token = a.Token
-			seen = shown(a)
+			seen = responseValues(a)
 		}
 	}
 	_, err := write(f.ctx, f.c, id, "notes", key, value, token, coordinator.Options{})
-	f.note("write %s=%s via %s over %v: %v", key, value, id, seen, err)
+	f.logf("write %s=%s via %s over %v: %v", key, value, id, seen, err)
 	for _, v := range seen {
 		f.replaced[v] = true
 	}
@@ -76,7 +76,7 @@ func (f *faultRun) write() {
 	}
 }
 
-func shown(a coordinator.Response) []string {
+func responseValues(a coordinator.Response) []string {
 	if a.Value != nil {
 		return []string{string(a.Value.Bytes)}
 	}
@@ -87,35 +87,35 @@ func shown(a coordinator.Response) []string {
 	return out
 }
 
-// fault does one bad thing, or ends one.
+// fault injects or heals one random fault.
 func (f *faultRun) fault() {
 	switch f.rng.IntN(4) {
 	case 0:
 		k := 1 + f.rng.IntN(len(f.ids)-1)
 		order := slices.Clone(f.ids)
 		f.rng.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
-		f.note("cut %v | %v", order[:k], order[k:])
+		f.logf("cut %v | %v", order[:k], order[k:])
 		f.c.Cut(order[:k], order[k:])
 	case 1:
-		f.note("heal")
+		f.logf("heal")
 		f.c.Heal()
 	case 2:
-		id := f.up()
-		f.note("crash %s", id)
+		id := f.randomNode()
+		f.logf("crash %s", id)
 		if err := f.c.Crash(f.ctx, id, f.rng.IntN(101)); err != nil {
-			f.note("close after the power is gone: %v", err)
+			f.logf("close after power loss: %v", err)
 		}
 		if err := f.c.Start(f.ctx, id); err != nil {
 			f.t.Fatal(err)
 		}
 	case 3:
 		faults := peer.Faults{MinDelay: 50 * time.Microsecond, MaxDelay: time.Duration(1+f.rng.IntN(100)) * time.Millisecond, Loss: 0.05 * float64(f.rng.IntN(3)), Duplicate: 0.05 * float64(f.rng.IntN(3))}
-		f.note("network %+v", faults)
+		f.logf("network %+v", faults)
 		f.c.Network.SetFaults(faults)
 	}
 }
 
-// check brings the cluster to rest and compares every replica with the history.
+// check heals the cluster, waits for it to converge and compares every replica with the history.
 func (f *faultRun) check() {
 	f.c.Heal()
 	f.c.Network.SetFaults(peer.Faults{MinDelay: 50 * time.Microsecond, MaxDelay: time.Millisecond})
@@ -127,10 +127,10 @@ func (f *faultRun) check() {
 			time.Sleep(5 * time.Second)
 		}
 		a := get(f.t, f.ctx, f.c, f.ids[1], "notes", key, coordinator.Options{})
-		there := shown(a)
+		got := responseValues(a)
 		for _, v := range f.acked[key] {
-			if !slices.Contains(there, v) && !f.replaced[v] {
-				f.t.Errorf("%s: %s was acknowledged and is gone; there are %v", key, v, there)
+			if !slices.Contains(got, v) && !f.replaced[v] {
+				f.t.Errorf("%s: acknowledged write %s was lost; got %v", key, v, got)
 			}
 		}
 		e, err := f.c.Node(f.ids[0]).Requests().Explain(f.ctx, "notes", []byte(key))
@@ -141,7 +141,7 @@ func (f *faultRun) check() {
 	}
 }
 
-// compare asks that the primaries hold the same.
+// compare checks that all primaries store the same versions and that no hints remain.
 func (f *faultRun) compare(key string, e schema.Explanation) {
 	for _, r := range e.Replicas {
 		if r.HintFor != "" {
@@ -154,9 +154,9 @@ func (f *faultRun) compare(key string, e schema.Explanation) {
 	}
 }
 
-// TestRandomFaults plays random writes, cuts, crashes that lose what was not synced, and a network that
-// delays, loses and doubles. Afterwards every acknowledged write is there or was replaced by one that
-// had seen it, and all replicas are equal.
+// TestRandomFaults mixes random writes with partitions, crashes that lose unsynced data, and
+// delayed, lost or duplicated messages. At the end, all replicas must be equal, and every
+// acknowledged write must be present or replaced by a write that had read it.
 func TestRandomFaults(t *testing.T) {
 	for seed := range *seeds {
 		nodes := 3 + int(seed%3)
@@ -179,7 +179,7 @@ func TestRandomFaults(t *testing.T) {
 				}
 				t.Logf("%d of 80 writes acknowledged", acked)
 				if acked == 0 {
-					t.Error("nothing was acknowledged: the run tests nothing")
+					t.Error("got no acknowledged writes, want at least one")
 				}
 				if t.Failed() {
 					for _, l := range f.log {
@@ -191,9 +191,9 @@ func TestRandomFaults(t *testing.T) {
 	}
 }
 
-// TestOldCopyTakesANewIdentity: a node that comes back from a copy of its disk made earlier must not mint
-// under the identity that it has used since.
-func TestOldCopyTakesANewIdentity(t *testing.T) {
+// A node restored from a disk snapshot must not issue dots under the identity that it used after the
+// snapshot was taken.
+func TestRestoredSnapshotGetsNewIdentity(t *testing.T) {
 	inBubble(t, 3, 42, func(t *testing.T, ctx context.Context, c *Cluster) {
 		if err := c.Stop(ctx, "n1"); err != nil {
 			t.Fatal(err)
@@ -214,22 +214,22 @@ func TestOldCopyTakesANewIdentity(t *testing.T) {
 		time.Sleep(time.Second)
 		put(t, ctx, c, "n1", "notes", "k", "after the restore", "", coordinator.Options{})
 		time.Sleep(time.Second)
-		got := shown(get(t, ctx, c, "n2", "notes", "k", coordinator.Options{R: coordinator.QuorumAll}))
+		got := responseValues(get(t, ctx, c, "n2", "notes", "k", coordinator.Options{R: coordinator.QuorumAll}))
 		slices.Sort(got)
 		if fmt.Sprint(got) != "[after the backup after the restore]" {
-			t.Fatalf("siblings %q", got)
+			t.Fatalf("got siblings %q, want both writes", got)
 		}
 		time.Sleep(time.Second)
 		e, err := c.Node("n2").Requests().Explain(ctx, "notes", []byte("k"))
 		if err != nil || len(e.Replicas[0].Context) != 2 {
-			t.Fatalf("the restored disk minted with its old actor: %+v, %v", e.Replicas[0].Context, err)
+			t.Fatalf("got context %+v, %v; want a second actor for the restored disk", e.Replicas[0].Context, err)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// A write that is forwarded to a slow primary, and then to the next, is carried out once: whoever deletes
-// what it was told of has deleted it.
-func TestForwardedWriteIsMintedOnce(t *testing.T) {
+// A write that is forwarded to a slow primary and then to the next one is applied only once.
+// Otherwise a delete with the write's context would miss the duplicate.
+func TestForwardedWriteIsAppliedOnce(t *testing.T) {
 	for seed := range uint64(6) {
 		inBubble(t, 5, 100+seed, func(t *testing.T, ctx context.Context, c *Cluster) {
 			const first, proxy = "n2", "n5"
@@ -249,13 +249,13 @@ func TestForwardedWriteIsMintedOnce(t *testing.T) {
 				keys = append(keys, key)
 				token := put(t, ctx, c, proxy, "notes", key, "v", "", coordinator.Options{})
 				put(t, ctx, c, at.PreferenceList[1], "notes", key, "", token, coordinator.Options{})
-				time.Sleep(3 * time.Second) // for the slow one to be asked again
+				time.Sleep(3 * time.Second) // until the slow primary is tried again
 			}
 			c.Heal()
-			equal(t, c)
+			waitConverged(t, c)
 			for _, key := range keys {
 				if a := get(t, ctx, c, "n1", "notes", key, coordinator.Options{R: 3}); a.Found() {
-					t.Errorf("seed %d: %s is back after its delete: %+v", seed, key, a)
+					t.Errorf("seed %d: %s reappeared after its delete: %+v", seed, key, a)
 				}
 			}
 		}, keyspace("notes", config.PolicySiblings))

@@ -70,7 +70,7 @@ func (c formatCluster) wantFormat(active, available int, ids ...string) {
 	c.t.Helper()
 	for _, id := range ids {
 		if got := c.Node(id).Cluster().Info().Format; got.Active != active || got.Available != available {
-			c.t.Errorf("%s: format %+v, want %d active and %d available", id, got, active, available)
+			c.t.Errorf("%s: got format %+v, want %d active and %d available", id, got, active, available)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestNewClusterNeedsNoOtherMemberForAncestors(t *testing.T) {
 		for _, id := range []string{"n1", "n2", "n3"} {
 			c.run(3, id)
 			if f := c.Node(id).Cluster().Info().Format; f.Available != 3 {
-				t.Errorf("%s: format %+v", id, f)
+				t.Errorf("%s: got format %+v, want 3 available", id, f)
 			}
 			for _, ks := range []string{"explicit", "auto"} {
 				one := coordinator.Options{R: 1, W: 1}
@@ -99,7 +99,7 @@ func TestNewClusterNeedsNoOtherMemberForAncestors(t *testing.T) {
 		for _, id := range []string{"n1", "n2", "n3"} {
 			for _, ks := range []string{"explicit", "auto"} {
 				if a := get(t, t.Context(), c.Cluster, id, ks, id, coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != `{"items":{"milk":1,"tea":1}}` {
-					t.Errorf("%s via %s: %+v", ks, id, a.Value)
+					t.Errorf("%s via %s: got %+v, want milk and tea", ks, id, a.Value)
 				}
 			}
 		}
@@ -118,7 +118,7 @@ func TestEmptyNodeDoesNotUndoKeyspaceChange(t *testing.T) {
 		c.Heal()
 		time.Sleep(10 * time.Second)
 		if ks, err := c.Node("n3").Keyspaces().Keyspace("carts"); err != nil || ks.Ancestors {
-			t.Errorf("%+v, %v", ks, err)
+			t.Errorf("got %+v, %v; want ancestors off", ks, err)
 		}
 	}, carts)
 }
@@ -128,12 +128,12 @@ func TestFormatActivation(t *testing.T) {
 		c.run(3, "n1", "n2", "n3")
 		c.wantFormat(2, 3, "n1", "n2", "n3")
 
-		// A member's latest boot counts, also while the member is down.
+		// A member's latest boot counts, even while the member is down.
 		c.run(2, "n3")
 		c.wantFormat(2, 2, "n1", "n2", "n3")
 		c.must(c.Stop(t.Context(), "n3"))
 		if err := c.activate("n1"); !isCode(err, problem.Conflict) || !strings.Contains(err.Error(), "n3 runs with --max-format 2") {
-			t.Fatalf("activation: %v", err)
+			t.Fatalf("activation: got %v, want a conflict that names n3", err)
 		}
 
 		// A replaced disk no longer counts, unless it returns.
@@ -154,7 +154,7 @@ func TestFormatActivation(t *testing.T) {
 		c.must(c.Crash(t.Context(), "n1", 0))
 		c.o.MaxFormat["n1"] = 2
 		if err := c.Boot(t.Context(), "n1"); err == nil || !strings.Contains(err.Error(), "start it without that flag") {
-			t.Fatalf("start of an activated node with format 2: %v", err)
+			t.Fatalf("start with format 2 after activation: got %v, want an error about the flag", err)
 		}
 		c.Heal()
 		c.run(3, "n1", "n3")
@@ -176,7 +176,7 @@ func TestNodeDowngradedDuringActivationStopsServing(t *testing.T) {
 		put(t, t.Context(), c.Cluster, "n2", "default", "k", "v", "", coordinator.Options{})
 		_, err := write(t.Context(), c.Cluster, "n3", "default", "k", "v", "", coordinator.Options{W: 1})
 		if !isCode(err, problem.NotReady) || !strings.Contains(err.Error(), "storage format 3") {
-			t.Errorf("write through n3: %v", err)
+			t.Errorf("write via n3: got %v, want not_ready because of format 3", err)
 		}
 		c.run(3, "n3")
 		c.wantFormat(3, 3, "n3")
@@ -223,11 +223,11 @@ func TestFirstResolverSwitchesAncestorsOn(t *testing.T) {
 				c.must(err)
 			}
 			if up.Ancestors != test.want || !strings.Contains(up.AncestorsReason, test.reason) {
-				t.Errorf("%+v: ancestors %t: %s", test, up.Ancestors, up.AncestorsReason)
+				t.Errorf("%+v: got ancestors=%t with reason %q", test, up.Ancestors, up.AncestorsReason)
 			}
 			for _, id := range []string{"n1", "n2", "n3"} {
 				if ks, err := c.Node(id).Keyspaces().Keyspace(name); err != nil || ks.Ancestors != test.want || ks.Resolver != up.SHA256 {
-					t.Errorf("%+v: on %s: %+v, %v", test, id, ks, err)
+					t.Errorf("%+v: unexpected keyspace on %s: %+v, %v", test, id, ks, err)
 				}
 			}
 		}
@@ -241,12 +241,12 @@ func TestTrashNeedsFormat3(t *testing.T) {
 		ctx, keyspaces := t.Context(), c.Node("n1").Keyspaces()
 		c.must(keyspaces.DropKeyspace(ctx, "a"))
 		if trash := keyspaces.Trash(); trash.Disabled == "" || len(trash.Keyspaces) != 0 {
-			t.Errorf("with a member on format 2: %+v", trash)
+			t.Errorf("with a member on format 2: got %+v, want a disabled, empty trash", trash)
 		}
 
 		c.run(3, "n3")
 		if _, err := keyspaces.UndeleteKeyspace(ctx, "a", 0, false); !isCode(err, problem.KeyspaceUnknown) {
-			t.Errorf("undelete after a permanent drop: %v", err)
+			t.Errorf("undelete after a permanent drop: got %v, want keyspace_unknown", err)
 		}
 		c.must(keyspaces.PurgeKeyspace(ctx, "b", 0))
 		c.wantFormat(2, 3, "n1")

@@ -30,16 +30,17 @@ func cartModule(t *testing.T) []byte {
 	return b
 }
 
-// selecting returns a module whose every merge takes the sibling of the given index.
-func selecting(index byte) []byte {
-	return resolving([]byte{4, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, index, 0, 0, 0}, 0x42, 16)
+// selectModule returns a module that always selects the sibling at index.
+func selectModule(index byte) []byte {
+	return moduleWithMerge([]byte{4, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, index, 0, 0, 0}, 0x42, 16)
 }
 
-// endlessModule is a module whose merges use up all their fuel.
-func endlessModule() []byte { return resolving(nil, 0x03, 0x40, 0x0c, 0, 0x0b, 0x42, 16) }
+// endlessModule returns a module that always runs out of fuel.
+func endlessModule() []byte { return moduleWithMerge(nil, 0x03, 0x40, 0x0c, 0, 0x0b, 0x42, 16) }
 
-// resolving returns a module whose merge is the given code, with a response at address 0.
-func resolving(response []byte, code ...byte) []byte {
+// moduleWithMerge returns a module with code as the body of its merge function and response at
+// address 0.
+func moduleWithMerge(response []byte, code ...byte) []byte {
 	section := func(id byte, content []byte) []byte { return slices.Concat([]byte{id, byte(len(content))}, content) }
 	export := func(name string, kind, index byte) []byte {
 		return slices.Concat([]byte{byte(len(name))}, []byte(name), []byte{kind, index})
@@ -49,55 +50,56 @@ func resolving(response []byte, code ...byte) []byte {
 		section(3, []byte{2, 0, 1}),
 		section(5, []byte{1, 0, 1}),
 		section(7, slices.Concat([]byte{3}, export("memory", 2, 0), export("dynamo_alloc", 0, 0), export("dynamo_resolve_v1", 0, 1))),
-		// alloc gives 64.
+		// dynamo_alloc returns 64.
 		section(10, slices.Concat([]byte{2, 5, 0, 0x41, 0xc0, 0, 0x0b, byte(len(code) + 2), 0}, code, []byte{0x0b})),
 		section(11, slices.Concat([]byte{1, 0, 0x41, 0, 0x0b, byte(len(response))}, response)),
 	)
 }
 
-// TestUploadIsCheckedOnLiveConflicts: the siblings that a keyspace holds are what an upload is tested on, among
-// however many values that the module refuses; without any there is nothing that speaks for it.
+// An upload is checked against the siblings stored in the keyspace, even among many values that the
+// module rejects. Without usable values, the outcome is "untested".
 func TestUploadIsCheckedOnLiveConflicts(t *testing.T) {
 	inLawBubble(t, 3, 41, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
 		all := coordinator.Options{W: coordinator.QuorumAll}
-		check := func(module []byte, how string) (schema.ResolverCheck, error) {
+		check := func(module []byte, mode string) (schema.ResolverCheck, error) {
 			t.Helper()
-			up, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: module, Check: how, Inactive: true})
+			up, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: module, Check: mode, Inactive: true})
 			return up.Check, err
 		}
 		if got, err := check(cartModule(t), schema.CheckStrict); err != nil || got.Outcome != "untested" || !strings.Contains(got.Detail, "needs two different values") {
-			t.Fatalf("an empty keyspace: %+v, %v", got, err)
+			t.Fatalf("empty keyspace: got %+v, %v; want untested", got, err)
 		}
 		for i := range 70 {
 			put(t, ctx, c, "n1", "notes", fmt.Sprint("junk", i), fmt.Sprint("no cart ", i), "", all)
 		}
 		got, err := check(cartModule(t), schema.CheckStrict)
 		if err != nil || got.Outcome != "untested" || got.Failed == 0 || !strings.Contains(got.Detail, "refused or failed all") {
-			t.Fatalf("nothing but refused values: %+v, %v", got, err)
+			t.Fatalf("only rejected values: got %+v, %v; want untested", got, err)
 		}
 		for _, v := range []string{apples, pears, `{"items":{"apple":5,"fig":1}}`} {
 			put(t, ctx, c, "n2", "notes", "cart", v, "", all)
 		}
 		if got, err = check(cartModule(t), schema.CheckStrict); err != nil || got.Outcome != "lawful" || got.Evidence == 0 {
-			t.Fatalf("with a conflict of carts: %+v, %v", got, err)
+			t.Fatalf("conflicting carts: got %+v, %v; want lawful", got, err)
 		}
-		if _, err = check(selecting(1), schema.CheckStrict); !isCode(err, problem.ResolverUnlawful) || !strings.Contains(err.Error(), laws.Commutative) {
-			t.Fatalf("takes the last one: %v", err)
+		if _, err = check(selectModule(1), schema.CheckStrict); !isCode(err, problem.ResolverUnlawful) || !strings.Contains(err.Error(), laws.Commutative) {
+			t.Fatalf("order-dependent module: got %v, want a commutativity violation", err)
 		}
 		if e := err.(*problem.Error); e.Check == nil || e.Check.Law != laws.Commutative || len(e.Check.Inputs) < 2 {
-			t.Errorf("the counterexample is text only: %+v", e.Check)
+			t.Errorf("got %+v, want a structured counterexample", e.Check)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestCheckWithSamples: an upload to an empty keyspace is tested on nothing, until somebody gives samples. Any node can do it.
+// An upload to an empty keyspace stays untested until samples are provided. Any node can run that
+// check.
 func TestCheckWithSamples(t *testing.T) {
 	inLawBubble(t, 3, 42, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
 		upload := func(module []byte, inactive bool) string {
 			t.Helper()
 			up, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: module, Check: schema.CheckWarn, Inactive: inactive})
 			if err != nil || up.Check.Outcome != "untested" {
-				t.Fatalf("%+v, %v", up, err)
+				t.Fatalf("Upload = %+v, %v; want untested", up, err)
 			}
 			return up.SHA256
 		}
@@ -105,24 +107,24 @@ func TestCheckWithSamples(t *testing.T) {
 		samples := [][]byte{[]byte(apples), []byte(pears), []byte(`{"items":{"apple":5,"fig":1}}`)}
 		up, err := n2.Upload(ctx, "notes", schema.Upload{Module: cartModule(t), Check: schema.CheckStrict, Samples: samples, Inactive: true})
 		if err != nil || up.Check.Outcome != "lawful" {
-			t.Errorf("an upload with samples: %+v, %v", up, err)
+			t.Errorf("upload with samples: got %+v, %v; want lawful", up, err)
 		}
 		if _, err := n2.Check(ctx, "notes", "", samples); !isCode(err, problem.NotFound) {
-			t.Errorf("without a resolver: %v", err)
+			t.Errorf("without a resolver: got %v, want not_found", err)
 		}
-		cart, last := upload(cartModule(t), true), upload(selecting(1), true)
+		cart, last := upload(cartModule(t), true), upload(selectModule(1), true)
 		if got, err := n2.Check(ctx, "notes", cart, samples); err != nil || got.Outcome != "lawful" || got.Tested == 0 {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("with samples: got %+v, %v; want lawful", got, err)
 		}
 		if got, err := n2.Check(ctx, "notes", cart, nil); err != nil || got.Outcome != "untested" {
-			t.Errorf("without samples: %+v, %v", got, err)
+			t.Errorf("without samples: got %+v, %v; want untested", got, err)
 		}
 		if got, err := n2.Check(ctx, "notes", last, samples); err != nil || got.Outcome != "unlawful" || len(got.Inputs) < 2 {
-			t.Errorf("takes the last one: %+v, %v", got, err)
+			t.Errorf("order-dependent module: got %+v, %v; want unlawful", got, err)
 		}
 		upload(cartModule(t), false)
 		if got, err := n2.Check(ctx, "notes", "", samples); err != nil || got.Outcome != "lawful" {
-			t.Errorf("the active version: %+v, %v", got, err)
+			t.Errorf("active version: got %+v, %v; want lawful", got, err)
 		}
 		for _, bad := range []struct {
 			keyspace, candidate string
@@ -135,15 +137,15 @@ func TestCheckWithSamples(t *testing.T) {
 			{"notes", cart, [][]byte{make([]byte, 2<<20)}, problem.TooLarge},
 		} {
 			if _, err := n2.Check(ctx, bad.keyspace, bad.candidate, bad.samples); !isCode(err, bad.code) {
-				t.Errorf("%s %s: %v, want %s", bad.keyspace, bad.candidate, err, bad.code)
+				t.Errorf("%s %s: got %v, want %s", bad.keyspace, bad.candidate, err, bad.code)
 			}
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// greatest is a module that selects the sibling with the greatest first byte, and of equal ones the first that it meets:
-// lawful unless two texts begin with the same letter.
-func greatest(t *testing.T) []byte {
+// maxFirstByteModule returns a module that selects the sibling with the greatest first byte. The
+// first sibling wins a tie, so the module is lawful only for values with distinct first bytes.
+func maxFirstByteModule(t *testing.T) []byte {
 	t.Helper()
 	b, err := hex.DecodeString("0061736d01000000010c0260017f017f60027f7f017e03030200010405017001010105030100020608017f0141d088040b072d03066d656d6f727902" +
 		"000c64796e616d6f5f616c6c6f6300001164796e616d6f5f7265736f6c76655f763100010aa5010208004190888080000b990101047f024020002802" +
@@ -156,41 +158,41 @@ func greatest(t *testing.T) []byte {
 	return b
 }
 
-// TestInventedValuesAreAQuestion: a version that only invented values speak against is activated, and collapses siblings as
-// long as the laws hold on them.
-func TestInventedValuesAreAQuestion(t *testing.T) {
-	few := func(l *config.Limits) { l.MaxSiblings = 3 }
-	inLawBubble(t, 3, 43, few, func(t *testing.T, ctx context.Context, c *Cluster) {
+// A version that breaks a law only on generated values is activated. It collapses siblings as long
+// as the laws hold for those siblings.
+func TestViolationOnGeneratedValuesIsInconclusive(t *testing.T) {
+	fewSiblings := func(l *config.Limits) { l.MaxSiblings = 3 }
+	inLawBubble(t, 3, 43, fewSiblings, func(t *testing.T, ctx context.Context, c *Cluster) {
 		all := coordinator.Options{W: coordinator.QuorumAll}
 		upload := func(check string, samples ...string) (schema.ResolverUpload, error) {
-			u := schema.Upload{Module: greatest(t), Check: check}
+			u := schema.Upload{Module: maxFirstByteModule(t), Check: check}
 			for _, s := range samples {
 				u.Samples = append(u.Samples, []byte(s))
 			}
 			return c.Node("n1").Resolvers().Upload(ctx, "notes", u)
 		}
 		if up, err := upload(schema.CheckSamples, "ann", "bob", "bea"); !isCode(err, problem.ResolverUnlawful) {
-			t.Fatalf("broken on samples: %+v, %v", up, err)
+			t.Fatalf("violation on the samples: got %+v, %v; want resolver_unlawful", up, err)
 		}
 		up, err := upload(schema.CheckSamples, "ann", "bob", "cid")
 		if err != nil || up.Check.Outcome != "lawful" || up.Check.Question != "" || up.Check.Law != "" {
-			t.Fatalf("the author answered: %+v, %v", up, err)
+			t.Fatalf("check of the samples only: got %+v, %v; want lawful", up, err)
 		}
 		up, err = upload(schema.CheckStrict, "ann", "bob", "cid")
 		if err != nil || up.Version != 1 || up.Check.Outcome != "inconclusive" || up.Check.Question == "" || up.Check.Law != laws.Commutative {
-			t.Fatalf("a question: %+v, %v", up, err)
+			t.Fatalf("strict check: got %+v, %v; want inconclusive", up, err)
 		}
 		for _, v := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} {
 			put(t, ctx, c, "n1", "notes", "letters", v, "", all)
 		}
 		if a := get(t, ctx, c, "n2", "notes", "letters", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != "h" || a.Count > 3 {
-			t.Errorf("lawful siblings are not collapsed: %+v", a)
+			t.Errorf("got %+v, want h from at most 3 siblings", a)
 		}
 		for i := range 8 {
 			put(t, ctx, c, "n1", "notes", "same", fmt.Sprint("x", i), "", all)
 		}
 		if a := get(t, ctx, c, "n1", "notes", "same", coordinator.Options{}); len(a.Siblings) != 8 || a.ResolverError != conflict.CodeQuarantined {
-			t.Errorf("siblings were replaced by a merge that breaks a law on them: %+v", a)
+			t.Errorf("merge that breaks a law: got %+v, want 8 siblings and a quarantine", a)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }

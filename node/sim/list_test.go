@@ -12,9 +12,9 @@ import (
 	"dynamo/node/peer"
 )
 
-// TestLongListMeta: a listing tells the sizes of values without the values, and ends early where they are large.
-func TestLongListMeta(t *testing.T) {
-	if underRace || testing.Short() {
+// A metadata listing returns sizes without values. Its pages end early if the values are large.
+func TestListMetaWithLargeValues(t *testing.T) {
+	if raceEnabled || testing.Short() {
 		t.Skip("too slow for short mode and the race detector")
 	}
 	inBubble(t, 3, 43, func(t *testing.T, ctx context.Context, c *Cluster) {
@@ -36,7 +36,7 @@ func TestLongListMeta(t *testing.T) {
 					want, siblings = len("newer"), 2
 				}
 				if string(e.Key) != fmt.Sprintf("k%02d", seen) || e.Size != want || len(e.Answer.Siblings) != siblings || len(e.Answer.Newest().Bytes) > 0 {
-					t.Fatalf("%s: %d bytes, %d siblings; want %d", e.Key, e.Size, len(e.Answer.Siblings), want)
+					t.Fatalf("%s: got %d bytes and %d siblings, want %d and %d", e.Key, e.Size, len(e.Answer.Siblings), want, siblings)
 				}
 				seen++
 			}
@@ -45,13 +45,13 @@ func TestLongListMeta(t *testing.T) {
 			}
 		}
 		if seen != keys || pages < 1 {
-			t.Errorf("%d keys on %d pages", seen, pages+1)
+			t.Errorf("got %d keys on %d pages, want %d on at least 2", seen, pages+1, keys)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestListEnd: the last page says that it is the last one, also if it is full.
-func TestListEnd(t *testing.T) {
+// The last page has no cursor, even if it is full.
+func TestListLastPage(t *testing.T) {
 	inBubble(t, 3, 44, func(t *testing.T, ctx context.Context, c *Cluster) {
 		for _, key := range []string{"a", "b", "c", "d"} {
 			put(t, ctx, c, "n1", "notes", key, "x", "", coordinator.Options{W: coordinator.QuorumAll})
@@ -60,15 +60,15 @@ func TestListEnd(t *testing.T) {
 		for _, want := range []string{"b", ""} {
 			page, err := c.Node("n2").Requests().List(ctx, coordinator.ListRequest{Keyspace: "notes", After: after, Limit: 2})
 			if err != nil || len(page.Entries) != 2 || string(page.Next) != want {
-				t.Fatalf("the page after %q has %d keys and is followed by %q, want %q; %v", after, len(page.Entries), page.Next, want, err)
+				t.Fatalf("page after %q: got %d keys and cursor %q, want 2 and %q; error %v", after, len(page.Entries), page.Next, want, err)
 			}
 			after = page.Next
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestListPassesDeletedKeys: a page costs what is on it, however many keys before it were deleted.
-func TestListPassesDeletedKeys(t *testing.T) {
+// Deleted keys before a page add no round trips to the listing.
+func TestListSkipsDeletedKeys(t *testing.T) {
 	inBubble(t, 3, 45, func(t *testing.T, ctx context.Context, c *Cluster) {
 		const deleted = 400
 		for i := range deleted {
@@ -84,13 +84,13 @@ func TestListPassesDeletedKeys(t *testing.T) {
 			began := time.Now()
 			page, err := c.Node("n1").Requests().List(ctx, coordinator.ListRequest{Keyspace: "jobs", Limit: limit})
 			if took := time.Since(began); err != nil || len(page.Entries) != 1 || string(page.Entries[0].Key) != "next" || page.Next != nil || took > 30*time.Millisecond {
-				t.Errorf("limit %d: %d keys, followed by %q, after %v; %v", limit, len(page.Entries), page.Next, took, err)
+				t.Errorf("limit %d: got %d keys and cursor %q after %v, error %v; want only the live key within 30ms", limit, len(page.Entries), page.Next, took, err)
 			}
 		}
 	}, keyspace("jobs", config.PolicyLWW))
 }
 
-// TestListWithOneNodeDown: one member that is silent, or lacks what was written meanwhile, neither delays a listing nor shows in it.
+// One unresponsive or stale member neither delays a listing nor changes its result.
 func TestListWithOneNodeDown(t *testing.T) {
 	inBubble(t, 3, 46, func(t *testing.T, ctx context.Context, c *Cluster) {
 		tokens := make(map[string]string)
@@ -105,11 +105,11 @@ func TestListWithOneNodeDown(t *testing.T) {
 					page, err := c.Node(id).Requests().List(ctx, coordinator.ListRequest{Keyspace: "notes", Limit: 9, Values: values, Options: options})
 					for _, e := range page.Entries {
 						if got += string(e.Key); values && string(e.Answer.Value.Bytes) != "x" {
-							t.Errorf("%s: %s has the value %q", when, e.Key, e.Answer.Value.Bytes)
+							t.Errorf("%s: key %s: got %q, want x", when, e.Key, e.Answer.Value.Bytes)
 						}
 					}
 					if took := time.Since(began); err != nil || got != keys || page.Next != nil || took > 100*time.Millisecond {
-						t.Errorf("%s, via %s: %q, followed by %q, after %v, %v; want %q", when, id, got, page.Next, took, err, keys)
+						t.Errorf("%s, via %s: got %q and cursor %q after %v, error %v; want %q within 100ms", when, id, got, page.Next, took, err, keys)
 					}
 				}
 			}
@@ -117,9 +117,9 @@ func TestListWithOneNodeDown(t *testing.T) {
 		c.Pause("n3")
 		put(t, ctx, c, "n1", "notes", "b", "", tokens["b"], coordinator.Options{})
 		put(t, ctx, c, "n2", "notes", "e", "x", "", coordinator.Options{})
-		want("n3 stands still", "acde", coordinator.Options{})
+		want("n3 paused", "acde", coordinator.Options{})
 		c.Resume("n3")
-		want("n3 is back", "acde", coordinator.Options{})
-		want("n3 is back, and all are asked", "acde", coordinator.Options{R: coordinator.QuorumAll})
+		want("n3 resumed", "acde", coordinator.Options{})
+		want("n3 resumed, r=all", "acde", coordinator.Options{R: coordinator.QuorumAll})
 	}, keyspace("notes", config.PolicySiblings))
 }

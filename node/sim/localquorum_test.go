@@ -52,7 +52,7 @@ func expectQuorum(t *testing.T, c *Cluster, request, want string) string {
 		t.Fatalf("%s: got %s, want %s: %s, %v", request, got, want, body, err)
 	}
 	if took := time.Since(start); scope == "local" && took >= zoneRTT/2 {
-		t.Errorf("%s took %v", request, took)
+		t.Errorf("%s took %v, want less than %v", request, took, zoneRTT/2)
 	}
 	return string(body)
 }

@@ -15,14 +15,15 @@ import (
 	"dynamo/node/problem"
 )
 
-// withSpares runs f with a cluster of n nodes, and as many more that may join it, on virtual time.
+// withSpares runs f on virtual time, with n members and the given number of spare nodes that can
+// join later.
 func withSpares(t *testing.T, n, spares int, seed uint64, f func(t *testing.T, ctx context.Context, c *Cluster), ks ...config.Keyspace) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		o := Options{Config: Config(n+spares, 16, ks...), Seed: seed, Logger: slog.New(slog.DiscardHandler), Now: time.Now}
-		settling(&o.Config.Limits)
+		fastGC(&o.Config.Limits)
 		for i := range spares {
 			o.Spare = append(o.Spare, o.Config.Nodes[n+i].ID)
 		}
@@ -39,8 +40,8 @@ func withSpares(t *testing.T, n, spares int, seed uint64, f func(t *testing.T, c
 	})
 }
 
-// statuses are the members as a node knows them.
-func statuses(c *Cluster, via string) map[string]string {
+// memberStatuses returns the status of each member as seen by the node via.
+func memberStatuses(c *Cluster, via string) map[string]string {
 	out := map[string]string{}
 	for _, m := range c.Node(via).Cluster().Info().Members {
 		out[m.ID] = m.Status
@@ -48,127 +49,127 @@ func statuses(c *Cluster, via string) map[string]string {
 	return out
 }
 
-// await waits until the members have these statuses for all nodes that run and are members, and nothing moves.
-func await(t *testing.T, c *Cluster, want map[string]string) {
+// waitForStatuses waits until every running member that should be up reports the wanted statuses and
+// no transfer is in progress.
+func waitForStatuses(t *testing.T, c *Cluster, want map[string]string) {
 	t.Helper()
-	why := ""
+	mismatch := ""
 	for range 600 {
-		why = ""
+		mismatch = ""
 		for id, status := range want {
 			n := c.Node(id)
 			if n == nil || status != "up" {
 				continue
 			}
-			if got := statuses(c, id); fmt.Sprint(got) != fmt.Sprint(want) || n.Membership().Transfers().Moving {
-				why = fmt.Sprintf("%s knows %v, %+v", id, got, n.Membership().Transfers())
+			if got := memberStatuses(c, id); fmt.Sprint(got) != fmt.Sprint(want) || n.Membership().Transfers().Moving {
+				mismatch = fmt.Sprintf("%s reports %v, %+v", id, got, n.Membership().Transfers())
 			}
 		}
-		if why == "" {
+		if mismatch == "" {
 			return
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	t.Fatalf("not after a minute: %s", why)
+	t.Fatalf("after a minute, %s; want %v", mismatch, want)
 }
 
-func fill(t *testing.T, ctx context.Context, c *Cluster, via string, from, to int) {
+func writeKeys(t *testing.T, ctx context.Context, c *Cluster, via string, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
 		put(t, ctx, c, via, "notes", fmt.Sprint("k", i), fmt.Sprint("v", i), "", coordinator.Options{PrimariesOnly: true})
 	}
 }
 
-func verify(t *testing.T, ctx context.Context, c *Cluster, via string, n int) {
+func verifyKeys(t *testing.T, ctx context.Context, c *Cluster, via string, n int) {
 	t.Helper()
 	for i := range n {
 		a := get(t, ctx, c, via, "notes", fmt.Sprint("k", i), coordinator.Options{PrimariesOnly: true})
 		if a.Value == nil || string(a.Value.Bytes) != fmt.Sprint("v", i) {
-			t.Fatalf("k%d via %s: %+v", i, via, a)
+			t.Fatalf("k%d via %s: got %+v, want v%d", i, via, a, i)
 		}
 	}
 }
 
-// TestJoinAndLeave: a node takes its share over while others write, and another one hands over all it has.
+// One node joins and another leaves while clients keep writing.
 func TestJoinAndLeave(t *testing.T) {
 	withSpares(t, 3, 1, 31, func(t *testing.T, ctx context.Context, c *Cluster) {
-		fill(t, ctx, c, "n1", 0, 200)
+		writeKeys(t, ctx, c, "n1", 0, 200)
 		if err := c.Boot(ctx, "n4"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
 		if _, err := write(ctx, c, "n4", "notes", "k", "v", "", coordinator.Options{R: 1, W: 1}); !isCode(err, problem.NotReady) {
-			t.Fatalf("a node that is no member takes a write: %v", err)
+			t.Fatalf("write via a non-member: got %v, want not_ready", err)
 		}
 		p, err := c.Node("n2").Membership().Join(ctx, c.Member("n4"), "", false)
 		if err != nil || p.Partitions == 0 || p.Keys == 0 || p.Bytes == 0 {
-			t.Fatalf("%+v, %v", p, err)
+			t.Fatalf("Join = %+v, %v; want a plan that moves data", p, err)
 		}
-		fill(t, ctx, c, "n3", 200, 300)
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
+		writeKeys(t, ctx, c, "n3", 200, 300)
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
 		<-c.Node("n4").Ready()
 		for _, id := range []string{"n1", "n4"} {
-			verify(t, ctx, c, id, 300)
+			verifyKeys(t, ctx, c, id, 300)
 		}
 		if again, err := c.Node("n1").Membership().Join(ctx, c.Member("n4"), "", false); err != nil || again.Partitions != 0 {
-			t.Fatalf("the same again: %+v, %v", again, err)
+			t.Fatalf("repeated Join = %+v, %v; want an empty plan", again, err)
 		}
-		equal(t, c)
+		waitConverged(t, c)
 		time.Sleep(20 * time.Second)
 		if n1, n4 := c.Node("n1").Keys(), c.Node("n4").Keys(); n1+n4 != 300 || n4 == 0 { // they share a zone
-			t.Fatalf("n1 holds %d copies, n4 %d", n1, n4)
+			t.Fatalf("got %d keys on n1 and %d on n4, want 300 split between them", n1, n4)
 		}
 		if _, err := c.Node("n4").Membership().Leave(ctx, "n1", false); err != nil {
 			t.Fatal(err)
 		}
-		fill(t, ctx, c, "n2", 300, 350)
-		await(t, c, map[string]string{"n1": "removed", "n2": "up", "n3": "up", "n4": "up"})
+		writeKeys(t, ctx, c, "n2", 300, 350)
+		waitForStatuses(t, c, map[string]string{"n1": "removed", "n2": "up", "n3": "up", "n4": "up"})
 		if n := c.Node("n1").Keys(); n != 0 {
-			t.Fatalf("the node that left keeps %d copies", n)
+			t.Fatalf("got %d keys on the node that left, want 0", n)
 		}
 		if _, err := write(ctx, c, "n1", "notes", "k", "v", "", coordinator.Options{R: 1, W: 1}); !isCode(err, problem.NotReady) {
-			t.Fatalf("a node that has left takes a write: %v", err)
+			t.Fatalf("write via the node that left: got %v, want not_ready", err)
 		}
-		verify(t, ctx, c, "n4", 350)
+		verifyKeys(t, ctx, c, "n4", 350)
 		if _, err := c.Node("n2").Membership().Leave(ctx, "n3", false); !isCode(err, problem.Conflict) {
-			t.Fatalf("two nodes for three copies: %v", err)
+			t.Fatalf("shrinking below N nodes: got %v, want conflict", err)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestReplaceLostNode: another node takes the place of one that is gone for good, and the old one, should it come back, is
-// no member.
+// A spare replaces a permanently lost node. If the old node returns, it is no longer a member.
 func TestReplaceLostNode(t *testing.T) {
 	withSpares(t, 3, 1, 32, func(t *testing.T, ctx context.Context, c *Cluster) {
-		fill(t, ctx, c, "n1", 0, 100)
+		writeKeys(t, ctx, c, "n1", 0, 100)
 		if err := c.Crash(ctx, "n3", 0); err != nil {
 			t.Log(err)
 		}
 		if err := c.Boot(ctx, "n4"); err != nil {
 			t.Fatal(err)
 		}
-		// At once, before anybody has missed it.
+		// Plan the replacement before the failure detector notices the crash.
 		if p, err := c.Node("n1").Membership().Join(ctx, c.Member("n4"), "n3", true); err != nil || p.ReplacesStatus != "removed" {
-			t.Fatalf("%+v, %v", p, err)
+			t.Fatalf("Join = %+v, %v; want a plan that removes n3", p, err)
 		}
 		time.Sleep(5 * time.Second)
 		if _, err := c.Node("n1").Membership().Remove(ctx, "n3", false); !isCode(err, problem.Conflict) {
-			t.Fatalf("two nodes for three copies: %v", err)
+			t.Fatalf("shrinking below N nodes: got %v, want conflict", err)
 		}
 		if _, err := c.Node("n1").Membership().Join(ctx, c.Member("n4"), "n3", false); err != nil {
 			t.Fatal(err)
 		}
-		fill(t, ctx, c, "n2", 100, 150)
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "removed", "n4": "up"})
-		verify(t, ctx, c, "n4", 150)
+		writeKeys(t, ctx, c, "n2", 100, 150)
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "removed", "n4": "up"})
+		verifyKeys(t, ctx, c, "n4", 150)
 		if n := c.Node("n4").Keys(); n != 150 {
-			t.Fatalf("the new node holds %d copies of 150", n)
+			t.Fatalf("got %d keys on the new node, want 150", n)
 		}
 		if err := c.Boot(ctx, "n3"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
 		if _, err := write(ctx, c, "n3", "notes", "k", "v", "", coordinator.Options{R: 1, W: 1}); !isCode(err, problem.NotReady) {
-			t.Fatalf("the node that was removed takes a write: %v", err)
+			t.Fatalf("write via the removed node: got %v, want not_ready", err)
 		}
 		// With an empty disk it may join again.
 		if err := c.Stop(ctx, "n3"); err != nil {
@@ -181,13 +182,13 @@ func TestReplaceLostNode(t *testing.T) {
 		if _, err := c.Node("n4").Membership().Join(ctx, c.Member("n3"), "", false); err != nil {
 			t.Fatal(err)
 		}
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
-		verify(t, ctx, c, "n3", 150)
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
+		verifyKeys(t, ctx, c, "n3", 150)
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// bootKnowingAll boots nodes from a file that names all spares as well.
-func bootKnowingAll(t *testing.T, ctx context.Context, c *Cluster, ids ...string) {
+// bootWithSparesListed boots nodes from a cluster file that also lists all spares.
+func bootWithSparesListed(t *testing.T, ctx context.Context, c *Cluster, ids ...string) {
 	t.Helper()
 	spares := c.o.Spare
 	c.o.Spare = nil
@@ -199,64 +200,65 @@ func bootKnowingAll(t *testing.T, ctx context.Context, c *Cluster, ids ...string
 	c.o.Spare = spares
 }
 
-// TestClusterFileWithExtraNodes: new nodes are started from a file that names all of them. Until an administrator lets them in they are
-// nobody, whatever they make of their file together, and what it says of others never gets into the cluster.
+// New nodes start from a cluster file that lists all of them. They must not serve requests before an
+// administrator adds them, even if they agree with each other. The file's extra entries must never
+// reach the cluster metadata.
 func TestClusterFileWithExtraNodes(t *testing.T) {
 	withSpares(t, 3, 3, 33, func(t *testing.T, ctx context.Context, c *Cluster) {
 		boot := func(ids ...string) {
 			t.Helper()
-			bootKnowingAll(t, ctx, c, ids...)
+			bootWithSparesListed(t, ctx, c, ids...)
 		}
 		one := coordinator.Options{R: 1, W: 1}
-		apart := func(ids ...string) {
+		wantNotServing := func(ids ...string) {
 			t.Helper()
 			for range 20 {
 				time.Sleep(300 * time.Millisecond)
 				for _, id := range ids {
 					if _, err := write(ctx, c, id, "notes", "k", "lost", "", one); !isCode(err, problem.NotReady) {
-						t.Fatalf("%s, which is no member, takes a write: %v", id, err)
+						t.Fatalf("write via non-member %s: got %v, want not_ready", id, err)
 					}
 				}
 			}
 		}
-		fill(t, ctx, c, "n1", 0, 50)
+		writeKeys(t, ctx, c, "n1", 0, 50)
 		boot("n4", "n5")
-		apart("n4", "n5")
-		for _, id := range []string{"n1", "n4"} { // everybody at once, the new nodes first
+		wantNotServing("n4", "n5")
+		for _, id := range []string{"n1", "n4"} { // restart a member and a new node together
 			if err := c.Stop(ctx, id); err != nil {
 				t.Fatal(err)
 			}
 		}
 		boot("n4", "n1", "n6")
-		apart("n4", "n5", "n6")
+		wantNotServing("n4", "n5", "n6")
 		if _, err := c.Node("n1").Membership().Join(ctx, c.Member("n4"), "", false); err != nil {
 			t.Fatal(err)
 		}
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
-		// A member that lost its disk begins again from the longer file.
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
+		// A wiped member restarts from the extended file.
 		if err := c.Stop(ctx, "n2"); err != nil {
 			t.Fatal(err)
 		}
 		c.Wipe("n2")
 		boot("n2")
 		time.Sleep(10 * time.Second)
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
-		apart("n5", "n6")
-		verify(t, ctx, c, "n2", 50)
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
+		wantNotServing("n5", "n6")
+		verifyKeys(t, ctx, c, "n2", 50)
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestNewNodeAlone: a new node finds nobody to ask and believes its file. When the members return they do not know it, and what
-// it made of the file does not get among them when it is let in.
-func TestNewNodeAlone(t *testing.T) {
+// A new node that reaches no peer bootstraps from its cluster file. The members reject it when they
+// return, and its metadata does not leak into the cluster when it joins.
+func TestNewNodeStartsWhileMembersAreDown(t *testing.T) {
 	withSpares(t, 3, 2, 34, func(t *testing.T, ctx context.Context, c *Cluster) {
-		fill(t, ctx, c, "n1", 0, 50)
+		writeKeys(t, ctx, c, "n1", 0, 50)
 		for _, id := range []string{"n1", "n2", "n3"} {
 			if err := c.Stop(ctx, id); err != nil {
 				t.Fatal(err)
 			}
 		}
-		bootKnowingAll(t, ctx, c, "n4")
+		bootWithSparesListed(t, ctx, c, "n4")
 		<-c.Node("n4").Ready()
 		for _, id := range []string{"n1", "n2", "n3"} {
 			if err := c.Boot(ctx, id); err != nil {
@@ -265,22 +267,22 @@ func TestNewNodeAlone(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if _, err := write(ctx, c, "n4", "notes", "k", "v", "", coordinator.Options{R: 1, W: 1}); !isCode(err, problem.NotReady) {
-			t.Fatalf("a node that is no member takes a write: %v", err)
+			t.Fatalf("write via a non-member: got %v, want not_ready", err)
 		}
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up"})
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up"})
 		if _, err := c.Node("n1").Membership().Join(ctx, c.Member("n4"), "", false); err != nil {
 			t.Fatal(err)
 		}
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
-		verify(t, ctx, c, "n4", 50)
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
+		verifyKeys(t, ctx, c, "n4", 50)
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestNewDiskAndOldFile: the last of the first members loses its disk, and its file names nobody else who is still there. It hears
-// of the cluster from those that took their places, and does not put them out of it.
-func TestNewDiskAndOldFile(t *testing.T) {
+// The last original member is wiped, and its cluster file lists none of the current peers. It must
+// learn the membership from them instead of evicting them.
+func TestWipedNodeWithOutdatedClusterFile(t *testing.T) {
 	withSpares(t, 3, 2, 36, func(t *testing.T, ctx context.Context, c *Cluster) {
-		fill(t, ctx, c, "n1", 0, 50)
+		writeKeys(t, ctx, c, "n1", 0, 50)
 		want := replaceOthers(t, ctx, c)
 		if err := c.Stop(ctx, "n1"); err != nil {
 			t.Fatal(err)
@@ -289,18 +291,18 @@ func TestNewDiskAndOldFile(t *testing.T) {
 		if err := c.Start(ctx, "n1"); err != nil {
 			t.Fatal(err)
 		}
-		await(t, c, want)
+		waitForStatuses(t, c, want)
 		for _, id := range []string{"n4", "n5", "n1"} {
-			verify(t, ctx, c, id, 50)
+			verifyKeys(t, ctx, c, id, 50)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestOldDiskAndOldMembers: a node goes back to a disk from before all the others were replaced, and takes them for strangers. They
-// serve on: one word against another does not put a member out.
-func TestOldDiskAndOldMembers(t *testing.T) {
+// A node is restored from a snapshot that predates all current peers, so it rejects them as
+// non-members. They keep serving, because one node's rejection does not evict a member.
+func TestSnapshotWithOutdatedMembership(t *testing.T) {
 	withSpares(t, 3, 2, 37, func(t *testing.T, ctx context.Context, c *Cluster) {
-		fill(t, ctx, c, "n1", 0, 50)
+		writeKeys(t, ctx, c, "n1", 0, 50)
 		backup := c.Snapshot("n1")
 		replaceOthers(t, ctx, c)
 		if err := c.Crash(ctx, "n1", 0); err != nil {
@@ -312,13 +314,13 @@ func TestOldDiskAndOldMembers(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		for _, id := range []string{"n4", "n5"} {
-			verify(t, ctx, c, id, 50)
-			fill(t, ctx, c, id, 50, 60)
+			verifyKeys(t, ctx, c, id, 50)
+			writeKeys(t, ctx, c, id, 50, 60)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// replaceOthers puts n4 and n5 in the place of n2 and n3, and returns what all are then.
+// replaceOthers replaces n2 and n3 with n4 and n5, and returns the resulting member statuses.
 func replaceOthers(t *testing.T, ctx context.Context, c *Cluster) map[string]string {
 	t.Helper()
 	want := map[string]string{"n1": "up", "n2": "up", "n3": "up"}
@@ -330,7 +332,7 @@ func replaceOthers(t *testing.T, ctx context.Context, c *Cluster) map[string]str
 			t.Fatal(err)
 		}
 		want[id], want[old] = "up", "removed"
-		await(t, c, want)
+		waitForStatuses(t, c, want)
 		if err := c.Stop(ctx, old); err != nil {
 			t.Fatal(err)
 		}
@@ -338,68 +340,67 @@ func replaceOthers(t *testing.T, ctx context.Context, c *Cluster) map[string]str
 	return want
 }
 
-// TestRemovedWhilePaused: a node that does not know yet that it was removed tells its clients to ask another one, in words
-// that they know.
+// A node that has not yet learned of its removal returns errors that make clients try another node.
 func TestRemovedWhilePaused(t *testing.T) {
 	withSpares(t, 4, 0, 35, func(t *testing.T, ctx context.Context, c *Cluster) {
-		fill(t, ctx, c, "n4", 0, 20)
+		writeKeys(t, ctx, c, "n4", 0, 20)
 		c.Pause("n4")
 		if _, err := c.Node("n1").Membership().Remove(ctx, "n4", false); err != nil {
 			t.Fatal(err)
 		}
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "removed"})
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "removed"})
 		c.Resume("n4")
 		var wg sync.WaitGroup
-		for i := range 40 { // at once, before it has heard
+		for i := range 40 { // concurrently, before n4 learns of its removal
 			wg.Go(func() {
 				_, err := write(ctx, c, "n4", "notes", fmt.Sprint("k", i), "v", "", coordinator.Options{})
 				if err != nil && !isCode(err, problem.NotReady) && !isCode(err, problem.QuorumUnmet) {
-					t.Errorf("write %d: %v", i, err)
+					t.Errorf("write %d: got %v, want success, not_ready or quorum_unmet", i, err)
 				}
 			})
 		}
 		wg.Wait()
 		if _, err := write(ctx, c, "n4", "notes", "k", "v", "", coordinator.Options{}); !isCode(err, problem.NotReady) {
-			t.Fatalf("a node that was removed takes a write: %v", err)
+			t.Fatalf("write via the removed node: got %v, want not_ready", err)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestBlockedChanges: a change says since when it waits, and whether somebody has to do something about it.
+// A pending membership change reports how long it has waited and whether it needs an operator.
 func TestBlockedChanges(t *testing.T) {
 	withSpares(t, 3, 1, 32, func(t *testing.T, ctx context.Context, c *Cluster) {
-		waits := func(node string, blocked bool, now string) {
+		wantWaiting := func(node string, blocked bool, reason string) {
 			t.Helper()
 			for _, via := range []string{"n1", "n2"} {
 				w := c.Node(via).Membership().Transfers().Waiting
-				if len(w) != 1 || w[0].Node != node || w[0].Blocked != blocked || !strings.Contains(w[0].Now, now) {
-					t.Errorf("%s: %+v, want %s blocked=%v by %q", via, w, node, blocked, now)
+				if len(w) != 1 || w[0].Node != node || w[0].Blocked != blocked || !strings.Contains(w[0].Now, reason) {
+					t.Errorf("%s: got %+v, want %s with blocked=%v and reason %q", via, w, node, blocked, reason)
 				}
 				if len(w) == 1 && (w[0].Since == nil || time.Since(*w[0].Since) < 4*time.Second || time.Since(*w[0].Since) > 20*time.Second) {
-					t.Errorf("%s: since %v, now it is %v", via, w[0].Since, time.Now())
+					t.Errorf("%s: waiting since %v, want 4s to 20s before %v", via, w[0].Since, time.Now())
 				}
 			}
 		}
-		fill(t, ctx, c, "n1", 0, 20)
+		writeKeys(t, ctx, c, "n1", 0, 20)
 		if _, err := c.Node("n2").Membership().Join(ctx, c.Member("n4"), "", false); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
-		waits("n4", true, "n4 cannot be reached: start it")
+		wantWaiting("n4", true, "n4 cannot be reached: start it")
 		c.Cut([]string{"n3"}, []string{"n1", "n2"})
 		time.Sleep(5 * time.Second)
-		waits("n4", true, "n3 cannot be reached: bring it back, or remove or replace it; n4 cannot be reached: start it")
+		wantWaiting("n4", true, "n3 cannot be reached: bring it back, or remove or replace it; n4 cannot be reached: start it")
 		c.Heal()
 		if err := c.Boot(ctx, "n4"); err != nil {
 			t.Fatal(err)
 		}
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
 		if _, err := c.Node("n1").Membership().Leave(ctx, "n4", false); err != nil {
 			t.Fatal(err)
 		}
 		if w := c.Node("n1").Membership().Transfers().Waiting; len(w) != 1 || w[0].Blocked || time.Since(*w[0].Since) > time.Second {
-			t.Errorf("nobody has to do anything: %+v", w)
+			t.Errorf("got %+v, want one new change that is not blocked", w)
 		}
-		await(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "removed"})
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "removed"})
 	}, keyspace("notes", config.PolicySiblings))
 }

@@ -12,11 +12,12 @@ import (
 	"dynamo/node/schema"
 )
 
-// TestCostlyModuleIsReleasedEverywhere: a module that burns all its fuel is in quarantine after five keys, on each node by
-// itself, over restarts; a release on any node ends that on all, and on a member that is away when it is back.
-func TestCostlyModuleIsReleasedEverywhere(t *testing.T) {
-	little := func(l *config.Limits) { l.ResolverFuel = 100_000 }
-	inTunedBubble(t, 4, 61, little, func(t *testing.T, ctx context.Context, c *Cluster) {
+// Each node independently quarantines a module that runs out of fuel on five keys, and the
+// quarantine survives restarts. A release through any node applies to all members, including those
+// that are down at the time.
+func TestQuarantineReleaseReachesAllNodes(t *testing.T) {
+	lowFuel := func(l *config.Limits) { l.ResolverFuel = 100_000 }
+	inTunedBubble(t, 4, 61, lowFuel, func(t *testing.T, ctx context.Context, c *Cluster) {
 		if _, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: endlessModule(), Check: schema.CheckOff}); err != nil {
 			t.Fatal(err)
 		}
@@ -26,46 +27,46 @@ func TestCostlyModuleIsReleasedEverywhere(t *testing.T) {
 				put(t, ctx, c, id, "notes", fmt.Sprint("k", i), "by "+id, "", coordinator.Options{W: coordinator.QuorumAll})
 			}
 		}
-		why := func(id string, key int) string {
+		resolverError := func(id string, key int) string {
 			t.Helper()
 			a := get(t, ctx, c, id, "notes", fmt.Sprint("k", key), coordinator.Options{})
 			if len(a.Siblings) != 2 {
-				t.Fatalf("%s answers %+v", id, a)
+				t.Fatalf("%s: got %+v, want 2 siblings", id, a)
 			}
 			return a.ResolverError
 		}
-		burn := func(id string) {
+		triggerQuarantine := func(id string) {
 			t.Helper()
 			for i := range 5 {
-				if got := why(id, i); got != "fuel" {
-					t.Fatalf("%s, conflict %d: %s", id, i, got)
+				if got := resolverError(id, i); got != "fuel" {
+					t.Fatalf("%s, conflict %d: got %q, want fuel", id, i, got)
 				}
 			}
-			if got := why(id, 5); got != conflict.CodeQuarantined {
-				t.Fatalf("%s after 5 merges that burnt all: %s", id, got)
+			if got := resolverError(id, 5); got != conflict.CodeQuarantined {
+				t.Fatalf("%s after running out of fuel 5 times: got %q, want quarantined", id, got)
 			}
 		}
-		burn("n1")
-		burn("n2")
-		if got := why("n3", 6); got != "fuel" {
-			t.Fatalf("n3 saw one: %s", got)
+		triggerQuarantine("n1")
+		triggerQuarantine("n2")
+		if got := resolverError("n3", 6); got != "fuel" {
+			t.Fatalf("first conflict on n3: got %q, want fuel", got)
 		}
-		// Looking at all of the keys is no use of the resolver.
+		// Failed merges during listings do not count toward a quarantine.
 		if page, err := c.Node("n3").Requests().List(ctx, coordinator.ListRequest{Keyspace: "notes", Limit: 8, Meta: true}); err != nil || len(page.Entries) != 8 || page.Entries[0].Answer.ResolverError != "fuel" {
-			t.Fatalf("%+v, %v", page, err)
+			t.Fatalf("List = %+v, %v; want 8 entries with fuel errors", page, err)
 		}
-		time.Sleep(10 * time.Second) // for the failures to be forgotten
+		time.Sleep(10 * time.Second) // until the cached failures expire
 		if page, err := c.Node("n3").Requests().Conflicts(ctx, coordinator.ConflictRequest{Keyspace: "notes", Limit: 8}); err != nil || len(page.Entries) != 8 || page.Entries[0].Why != "fuel" {
-			t.Fatalf("%+v, %v", page, err)
+			t.Fatalf("Conflicts = %+v, %v; want 8 entries with fuel errors", page, err)
 		}
 		time.Sleep(10 * time.Second)
-		if got := why("n3", 7); got != "fuel" {
-			t.Fatalf("n3 after a look at the keys: %s", got)
+		if got := resolverError("n3", 7); got != "fuel" {
+			t.Fatalf("n3 after the listings: got %q, want fuel", got)
 		}
 		for _, id := range []string{"n1", "n2"} {
 			st, err := c.Node(id).Resolvers().Status("notes")
 			if err != nil || st.Quarantine == nil || st.Quarantine.Code != "fuel" || st.Errors["fuel"] != 5 {
-				t.Fatalf("%s: %+v, %v", id, st, err)
+				t.Fatalf("%s: got %+v, %v; want a quarantine after 5 fuel errors", id, st, err)
 			}
 			if err := c.Stop(ctx, id); err != nil {
 				t.Fatal(err)
@@ -76,8 +77,8 @@ func TestCostlyModuleIsReleasedEverywhere(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		for _, id := range []string{"n1", "n2"} {
-			if got := why(id, 7); got != conflict.CodeQuarantined {
-				t.Fatalf("%s after a restart: %s", id, got)
+			if got := resolverError(id, 7); got != conflict.CodeQuarantined {
+				t.Fatalf("%s after a restart: got %q, want quarantined", id, got)
 			}
 		}
 		if err := c.Stop(ctx, "n2"); err != nil {
@@ -86,27 +87,27 @@ func TestCostlyModuleIsReleasedEverywhere(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		res, err := c.Node("n4").Resolvers().Release(ctx, "notes")
 		if err != nil || fmt.Sprint(res.Released) != "[n1]" || fmt.Sprint(res.Unheard) != "[n2]" {
-			t.Fatalf("%+v, %v", res, err)
+			t.Fatalf("Release = %+v, %v; want n1 released and n2 unreachable", res, err)
 		}
-		if got := why("n1", 7); got != "fuel" {
-			t.Fatalf("n1 after the release: %s", got)
+		if got := resolverError("n1", 7); got != "fuel" {
+			t.Fatalf("n1 after the release: got %q, want fuel", got)
 		}
 		if err := c.Start(ctx, "n2"); err != nil {
 			t.Fatal(err)
 		}
-		within(t, time.Minute, "n2 does not hear of the release", func() bool {
+		within(t, time.Minute, "n2 has not applied the release", func() bool {
 			st, err := c.Node("n2").Resolvers().Status("notes")
 			return err == nil && st.Quarantine == nil
 		})
-		burn("n2") // it calls it again, and is not let off what comes after it
+		triggerQuarantine("n2") // the release does not cover later failures
 		for _, id := range []string{"n1", "n2"} {
 			if st, err := c.Node(id).Resolvers().Status("notes"); err != nil || (st.Quarantine != nil) != (id == "n2") {
-				t.Fatalf("%s: %+v, %v", id, st, err)
+				t.Fatalf("%s: got %+v, %v; want a quarantine on n2 only", id, st, err)
 			}
 		}
 		time.Sleep(5 * time.Minute)
-		if got := why("n2", 7); got != conflict.CodeQuarantined {
-			t.Fatalf("the old release ended a new quarantine: %s", got)
+		if got := resolverError("n2", 7); got != conflict.CodeQuarantined {
+			t.Fatalf("got %q, want the new quarantine to outlast the old release", got)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }

@@ -2,4 +2,4 @@
 
 package sim
 
-const underRace = false
+const raceEnabled = false

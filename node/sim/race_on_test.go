@@ -2,5 +2,5 @@
 
 package sim
 
-// underRace skips what takes minutes with the race detector; make runs it without.
-const underRace = true
+// raceEnabled is used to skip tests that take minutes under the race detector.
+const raceEnabled = true

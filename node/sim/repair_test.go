@@ -12,40 +12,40 @@ import (
 	"dynamo/node/schema"
 )
 
-// equal waits until all primaries of every partition hold the same, without a read, and returns how many
-// copies a node holds at most. It fails after a minute of virtual time.
-func equal(t *testing.T, c *Cluster) (copies uint64) {
+// waitConverged waits up to a minute of virtual time until the primaries of every partition are
+// equal. It triggers no read repair. It returns the highest key count of any node.
+func waitConverged(t *testing.T, c *Cluster) (copies uint64) {
 	t.Helper()
 	type tree struct {
 		partition uint32
 		keyspace  string
 	}
-	why := ""
+	mismatch := ""
 	for range 120 {
-		why, copies = "", 0
+		mismatch, copies = "", 0
 		first := make(map[tree]string)
 		for _, n := range c.o.Config.Nodes {
 			mine := uint64(0)
 			for _, p := range c.Node(n.ID).Partitions() {
 				id, sum := tree{p.Partition, p.Keyspace}, fmt.Sprint(p.Sum, p.Count)
 				if was, ok := first[id]; ok && was != sum || !p.Sound {
-					why = fmt.Sprintf("%v: %s holds %s, another %s, sound %t", id, n.ID, sum, was, p.Sound)
+					mismatch = fmt.Sprintf("%v: %s holds %s, another %s, sound %t", id, n.ID, sum, was, p.Sound)
 				}
 				first[id] = sum
 				mine += p.Count
 			}
 			copies = max(copies, mine)
 		}
-		if why == "" {
+		if mismatch == "" {
 			return copies
 		}
 		time.Sleep(500 * time.Millisecond)
 	}
-	t.Fatalf("the replicas do not become equal: %s", why)
+	t.Fatalf("replicas did not converge: %s", mismatch)
 	return 0
 }
 
-func TestReplicasBecomeEqualWithoutReads(t *testing.T) {
+func TestReplicasConvergeWithoutReads(t *testing.T) {
 	inBubble(t, 3, 11, func(t *testing.T, ctx context.Context, c *Cluster) {
 		one := coordinator.Options{R: 1, W: 1}
 		c.Cut([]string{"n1"}, []string{"n2", "n3"})
@@ -56,12 +56,12 @@ func TestReplicasBecomeEqualWithoutReads(t *testing.T) {
 			put(t, ctx, c, "n1", "default", fmt.Sprint("d", i%7), fmt.Sprint(i), "", one)
 		}
 		c.Heal()
-		if n := equal(t, c); n != 47 {
-			t.Fatalf("%d copies of 47 keys", n)
+		if n := waitConverged(t, c); n != 47 {
+			t.Fatalf("got %d keys, want 47", n)
 		}
 		for _, id := range []string{"n1", "n2", "n3"} {
 			if a := get(t, ctx, c, id, "notes", "a3", one); len(a.Siblings) != 3 {
-				t.Fatalf("%s shows %+v", id, a)
+				t.Fatalf("%s: got %+v, want 3 siblings", id, a)
 			}
 		}
 	}, keyspace("notes", config.PolicySiblings))
@@ -72,7 +72,7 @@ func TestWipedNodeIsRefilled(t *testing.T) {
 		for i := range 300 {
 			put(t, ctx, c, "n1", "notes", fmt.Sprint(i), "v", "", coordinator.Options{})
 		}
-		before := equal(t, c)
+		before := waitConverged(t, c)
 		if err := c.Stop(ctx, "n2"); err != nil {
 			t.Fatal(err)
 		}
@@ -80,18 +80,18 @@ func TestWipedNodeIsRefilled(t *testing.T) {
 		if err := c.Start(ctx, "n2"); err != nil {
 			t.Fatal(err)
 		}
-		if after := equal(t, c); after != before || before < 150 {
-			t.Fatalf("%d copies before, %d after", before, after)
+		if after := waitConverged(t, c); after != before || before < 150 {
+			t.Fatalf("got %d keys before the wipe and %d after, want equal counts of at least 150", before, after)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// settling makes tombstones go within seconds.
-func settling(l *config.Limits) {
+// fastGC sets limits under which tombstones are collected after 30 seconds.
+func fastGC(l *config.Limits) {
 	l.ContextLifetime, l.MaxTimeout, l.RequestTimeout, l.SettleAfter = 20*time.Second, 5*time.Second, 2*time.Second, 30*time.Second
 }
 
-func copiesOf(c *Cluster, keyspace string) (n uint64) {
+func countCopies(c *Cluster, keyspace string) (n uint64) {
 	for _, cfg := range c.o.Config.Nodes {
 		if c.Node(cfg.ID) == nil {
 			continue
@@ -105,7 +105,8 @@ func copiesOf(c *Cluster, keyspace string) (n uint64) {
 	return n
 }
 
-func within(t *testing.T, limit time.Duration, what string, f func() bool) {
+// within polls f every second, and fails the test with the given message after limit.
+func within(t *testing.T, limit time.Duration, message string, f func() bool) {
 	t.Helper()
 	for range int(limit / time.Second) {
 		if f() {
@@ -113,63 +114,63 @@ func within(t *testing.T, limit time.Duration, what string, f func() bool) {
 		}
 		time.Sleep(time.Second)
 	}
-	t.Fatalf("after %v: %s", limit, what)
+	t.Fatalf("after %v: %s", limit, message)
 }
 
-// A deleted key is forgotten by all, but only while everybody is there to agree: a replica that was away
-// for longer than any timer cannot bring the value back.
+// A tombstone is collected only while all replicas are up, so a replica cannot resurrect the value
+// however long it was down.
 func TestDeletesStayDeleted(t *testing.T) {
-	inTunedBubble(t, 5, 13, settling, func(t *testing.T, ctx context.Context, c *Cluster) {
+	inTunedBubble(t, 5, 13, fastGC, func(t *testing.T, ctx context.Context, c *Cluster) {
 		primaries := c.Node("n1").Requests()
 		at, err := primaries.Locate("notes", []byte("k"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		away, here := at.PreferenceList[2], at.PreferenceList[0]
-		put(t, ctx, c, here, "notes", "k", "v", "", coordinator.Options{W: 3})
-		put(t, ctx, c, here, "notes", "stays", "v", "", coordinator.Options{W: 3})
-		if err := c.Stop(ctx, away); err != nil {
+		down, via := at.PreferenceList[2], at.PreferenceList[0]
+		put(t, ctx, c, via, "notes", "k", "v", "", coordinator.Options{W: 3})
+		put(t, ctx, c, via, "notes", "stays", "v", "", coordinator.Options{W: 3})
+		if err := c.Stop(ctx, down); err != nil {
 			t.Fatal(err)
 		}
-		put(t, ctx, c, here, "notes", "k", "", "", coordinator.Options{})
+		put(t, ctx, c, via, "notes", "k", "", "", coordinator.Options{})
 		time.Sleep(10 * time.Minute)
-		if n := copiesOf(c, "notes"); n < 4 {
-			t.Fatalf("%d copies are left while %s is away: the tombstone was reaped too early", n, away)
+		if n := countCopies(c, "notes"); n < 4 {
+			t.Fatalf("got %d copies while %s is down, want at least 4: the tombstone was collected too early", n, down)
 		}
-		if err := c.Start(ctx, away); err != nil {
+		if err := c.Start(ctx, down); err != nil {
 			t.Fatal(err)
 		}
-		equal(t, c)
-		if a := get(t, ctx, c, away, "notes", "k", coordinator.Options{R: 1}); a.Found() {
+		waitConverged(t, c)
+		if a := get(t, ctx, c, down, "notes", "k", coordinator.Options{R: 1}); a.Found() {
 			t.Fatalf("the deleted value is back: %+v", a)
 		}
-		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return copiesOf(c, "notes") == 3 })
-		// Nothing is left of the key, and it can be written anew.
+		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return countCopies(c, "notes") == 3 })
+		// No trace of the key remains, and it can be written again.
 		for _, n := range c.o.Config.Nodes {
 			if a := get(t, ctx, c, n.ID, "notes", "k", coordinator.Options{R: 3}); a.Token != "" {
-				t.Fatalf("%s remembers %+v", n.ID, a)
+				t.Fatalf("%s: got %+v, want no context", n.ID, a)
 			}
 		}
-		put(t, ctx, c, away, "notes", "k", "again", "", coordinator.Options{})
-		if a := get(t, ctx, c, here, "notes", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != "again" {
-			t.Fatalf("after a new write: %+v", a)
+		put(t, ctx, c, down, "notes", "k", "again", "", coordinator.Options{})
+		if a := get(t, ctx, c, via, "notes", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != "again" {
+			t.Fatalf("got %+v, want the new value", a)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
 func TestSiblingsOfALawfulResolverAreCollapsed(t *testing.T) {
-	inTunedBubble(t, 3, 14, settling, func(t *testing.T, ctx context.Context, c *Cluster) {
+	inTunedBubble(t, 3, 14, fastGC, func(t *testing.T, ctx context.Context, c *Cluster) {
 		put(t, ctx, c, "n1", "carts", "alice", apples, "", coordinator.Options{W: 3})
 		put(t, ctx, c, "n2", "carts", "alice", pears, "", coordinator.Options{W: 3})
 		within(t, 5*time.Minute, "there are still two siblings", func() bool {
 			a := get(t, ctx, c, "n3", "carts", "alice", coordinator.Options{R: 3})
 			return a.Count == 1 && a.Value != nil && string(a.Value.Bytes) == both
 		})
-		equal(t, c)
+		waitConverged(t, c)
 	}, keyspace("carts", config.PolicyResolver))
 }
 
-func TestDroppedKeyspaceIsGoneFromNodesThatWereAway(t *testing.T) {
+func TestPurgeReachesNodeThatWasDown(t *testing.T) {
 	inBubble(t, 3, 15, func(t *testing.T, ctx context.Context, c *Cluster) {
 		for i := range 50 {
 			put(t, ctx, c, "n1", "notes", fmt.Sprint(i), "v", "", coordinator.Options{W: 3})
@@ -180,7 +181,7 @@ func TestDroppedKeyspaceIsGoneFromNodesThatWereAway(t *testing.T) {
 		if err := c.Node("n1").Keyspaces().PurgeKeyspace(ctx, "notes", 0); err != nil {
 			t.Fatal(err)
 		}
-		holds := func() (n uint64) {
+		totalKeys := func() (n uint64) {
 			for _, cfg := range c.o.Config.Nodes {
 				if c.Node(cfg.ID) != nil {
 					n += c.Node(cfg.ID).Keys()
@@ -188,17 +189,17 @@ func TestDroppedKeyspaceIsGoneFromNodesThatWereAway(t *testing.T) {
 			}
 			return n
 		}
-		within(t, time.Minute, "the data is still there", func() bool { return holds() == 0 })
+		within(t, time.Minute, "the data is still there", func() bool { return totalKeys() == 0 })
 		if err := c.Start(ctx, "n3"); err != nil {
 			t.Fatal(err)
 		}
 		within(t, time.Minute, "the data is still on n3", func() bool {
-			return holds() == 0 && !slices.ContainsFunc(c.Node("n3").Partitions(), func(p schema.PartitionCopy) bool { return p.Keyspace == "notes" })
+			return totalKeys() == 0 && !slices.ContainsFunc(c.Node("n3").Partitions(), func(p schema.PartitionCopy) bool { return p.Keyspace == "notes" })
 		})
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestOneHintForEachWrite: a write that one primary does not answer leaves one hint for it, not one on each fallback.
+// A write that misses one primary leaves a single hint, not one on each fallback.
 func TestOneHintForEachWrite(t *testing.T) {
 	inBubble(t, 7, 61, func(t *testing.T, ctx context.Context, c *Cluster) {
 		loc, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
@@ -217,7 +218,7 @@ func TestOneHintForEachWrite(t *testing.T) {
 				}
 			}
 			if hints > 1 {
-				t.Fatalf("write %d left %d hints", i, hints)
+				t.Fatalf("write %d left %d hints, want at most 1", i, hints)
 			}
 			c.Resume(silent)
 			time.Sleep(10 * time.Second)

@@ -29,26 +29,26 @@ import (
 	"dynamo/node/wire"
 )
 
-var rewrite = flag.Bool("rewrite", false, "TestTranscripts writes its files anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate the golden files of TestTranscripts")
 
-// scene is what clients and administrators do, told by the messages that it takes.
-type scene struct {
+// scenario is a sequence of client and administrator actions whose peer messages are recorded.
+type scenario struct {
 	name, key string
 	nodes     int
-	play      func(*stage)
-	// with changes the cluster before it is there [nothing].
-	with func(*Options)
+	play      func(*recorder)
+	// configure, if not nil, changes the options before the cluster is created.
+	configure func(*Options)
 }
 
-// TestTranscripts compares what nodes say to each other with testdata/transcripts. After a change of the protocol, -rewrite
-// writes these files anew, and their diff shows the change.
+// TestTranscripts compares the messages between nodes with testdata/transcripts. After a protocol
+// change, regenerate the files with -rewrite and review their diff.
 func TestTranscripts(t *testing.T) {
-	for _, s := range []scene{
+	for _, s := range []scenario{
 		{"put-and-get", "grace", 5, putAndGet, nil},
 		{"hinted-handoff", "grace", 5, hintedHandoff, nil},
 		{"read-repair", "judy", 3, readRepair, nil},
 		{"anti-entropy", "judy", 3, antiEntropy, nil},
-		{"garbage-collection", "judy", 3, garbageCollection, func(o *Options) { settling(&o.Config.Limits) }},
+		{"garbage-collection", "judy", 3, garbageCollection, func(o *Options) { fastGC(&o.Config.Limits) }},
 		{"join", "judy", 4, join, func(o *Options) { o.Spare = []string{"n4"} }},
 		{"resolver", "judy", 3, uploadAndMerge, nil},
 	} {
@@ -56,16 +56,16 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-func (s scene) run(t *testing.T) {
+func (s scenario) run(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
-	p := &stage{t: t, ctx: ctx, known: make(map[causal.Hash]string), begun: make(map[string]uint64)}
+	p := &recorder{t: t, ctx: ctx, known: make(map[causal.Hash]string), begun: make(map[string]uint64)}
 	o := Options{
 		Config: Config(s.nodes, 16, keyspace("notes", config.PolicySiblings)), Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
-		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), OnMessage: p.arrived, Rand: loaded,
+		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), OnMessage: p.onMessage, Rand: newFixedRand,
 	}
-	if s.with != nil {
-		s.with(&o)
+	if s.configure != nil {
+		s.configure(&o)
 	}
 	p.c = New(o)
 	defer func() {
@@ -73,63 +73,66 @@ func (s scene) run(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	p.steady()
+	p.setFixedDelays()
 	if err := p.c.StartAll(ctx); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(begin)
-	p.tell()
+	time.Sleep(startDelay)
+	p.flush()
 	p.text.Reset()
-	p.introduce(s.key)
+	p.writeHeader(s.key)
 	s.play(p)
-	p.tell()
+	p.flush()
 	p.compare(filepath.Join("testdata", "transcripts", s.name+".txt"))
 }
 
 const (
-	// pauses is what nodes draw for the pauses of their background work. With it they compare all that they hold 7.4 s after their start,
-	// and again every 7.3 s.
-	pauses = 4800 * time.Millisecond
-	// begin is when a scene begins: right after such a comparison, so that repairs do not wait for the next one.
-	begin = 7 * time.Second
-	// sweep is how long a scene waits for the next one.
-	sweep = 4 * time.Second
-	// rest is the time that an action has to come to its end.
-	rest = time.Second
-	// instant is the greatest common divisor of all delays. The network has no two messages arrive in the same nanosecond, and leaves to
-	// chance which of them is the later one.
-	instant = 10 * time.Microsecond
+	// fixedJitter replaces the random number from which nodes derive their background delays. With
+	// this value, anti-entropy runs 7.4 s after startup and then every 7.3 s.
+	fixedJitter = 4800 * time.Millisecond
+	// startDelay makes a scenario start right after an anti-entropy pass, so that repairs do not
+	// wait for the next one.
+	startDelay = 7 * time.Second
+	// antiEntropyWait is how long a scenario waits for the next pass.
+	antiEntropyWait = 4 * time.Second
+	// stepDuration is the time allowed for a step's messages to arrive.
+	stepDuration = time.Second
+	// timeResolution is the greatest common divisor of all delays. Arrival times are rounded to it,
+	// because the network separates simultaneous messages by nanoseconds, in random order.
+	timeResolution = 10 * time.Microsecond
 )
 
-// stage is where a scene is played, and where its transcript is written.
-type stage struct {
+// recorder runs a scenario and writes its transcript.
+type recorder struct {
 	t    *testing.T
 	ctx  context.Context
 	c    *Cluster
 	text strings.Builder
-	// known are the objects that were seen, by their hashes.
+	// known maps the hashes of the objects seen so far to their descriptions.
 	known map[causal.Hash]string
-	// begun is how many comparisons each node had begun when a change of the members waited for the first one after that.
+	// begun is the number of anti-entropy passes that each node had started at the barrier of a
+	// membership change. The change waits for the next pass.
 	begun map[string]uint64
-	// mu.heard is what has arrived since the last action.
+	// mu.received holds the messages of the current step.
 	mu struct {
 		sync.Mutex
-		heard []message
+		received []message
 	}
 }
 
-// message is one that has arrived, or what a client was answered.
+// message is a delivered peer message or a response to a client.
 type message struct {
-	at          time.Time
-	from, to    string
-	m, request  wire.Message
-	toTheClient string
-	// idle says that it is of no interest.
-	idle bool
+	at             time.Time
+	from, to       string
+	m, request     wire.Message
+	clientResponse string
+	// hidden excludes the message from the transcript.
+	hidden bool
 }
 
-// steady gives each link a delay of its own that is always the same. What is sent at one instant so arrives in the same order every time.
-func (p *stage) steady() {
+// setFixedDelays gives each link a distinct, constant delay, so that messages sent at the same time
+// always arrive in the same order.
+func (p *recorder) setFixedDelays() {
 	for i, from := range p.c.o.Config.Nodes {
 		for j, to := range p.c.o.Config.Nodes {
 			d := time.Millisecond + time.Duration(100*i+10*j)*time.Microsecond
@@ -138,42 +141,45 @@ func (p *stage) steady() {
 	}
 }
 
-// loadedDice always show the same number: the goroutines of a node throw them in any order.
-type loadedDice struct {
-	fair  io.Reader
-	shows uint64
+// fixedRand returns the same number for every 8-byte read, because a node's goroutines read in no
+// particular order.
+type fixedRand struct {
+	random io.Reader
+	value  uint64
 }
 
-// loaded is Options.Rand. Nodes draw their pauses with 8 bytes, and names, which must differ, with more.
-func loaded(id string, fair io.Reader) io.Reader {
+// newFixedRand is used as Options.Rand. Nodes read 8 bytes for jitter, and more for identifiers,
+// which must remain unique.
+func newFixedRand(id string, random io.Reader) io.Reader {
 	number := time.Duration(id[1] - '0')
-	return loadedDice{fair, uint64(pauses + number*20*time.Millisecond + number)} // so that they also draw different ones of a few things
+	return fixedRand{random, uint64(fixedJitter + number*20*time.Millisecond + number)} // adding number also varies choices among a few items
 }
 
 // Read implements io.Reader.
-func (d loadedDice) Read(b []byte) (int, error) {
+func (d fixedRand) Read(b []byte) (int, error) {
 	if len(b) != 8 {
-		return d.fair.Read(b)
+		return d.random.Read(b)
 	}
-	binary.LittleEndian.PutUint64(b, d.shows)
+	binary.LittleEndian.PutUint64(b, d.value)
 	return len(b), nil
 }
 
-func (p *stage) arrived(from, to string, m, request wire.Message) {
+func (p *recorder) onMessage(from, to string, m, request wire.Message) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.heard = append(p.mu.heard, message{at: time.Now(), from: from, to: to, m: m, request: request})
+	p.mu.received = append(p.mu.received, message{at: time.Now(), from: from, to: to, m: m, request: request})
 }
 
-// answered notes what a client was answered, right after the message that was waited for.
-func (p *stage) answered(format string, args ...any) {
+// recordResponse records a response to the client, right after the message that completed the
+// request.
+func (p *recorder) recordResponse(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.heard = append(p.mu.heard, message{at: time.Now().Add(instant), toTheClient: fmt.Sprintf(format, args...)})
+	p.mu.received = append(p.mu.received, message{at: time.Now().Add(timeResolution), clientResponse: fmt.Sprintf(format, args...)})
 }
 
-// introduce begins the transcript with who is who.
-func (p *stage) introduce(key string) {
+// writeHeader starts the transcript with the key's primaries and fallbacks.
+func (p *recorder) writeHeader(key string) {
 	at, err := p.c.Node("n1").Requests().Locate("notes", []byte(key))
 	if err != nil {
 		p.t.Fatal(err)
@@ -185,23 +191,23 @@ func (p *stage) introduce(key string) {
 	fmt.Fprintln(&p.text)
 }
 
-// act begins a paragraph.
-func (p *stage) act(format string, args ...any) {
-	p.tell()
+// step ends the previous step and starts a new paragraph.
+func (p *recorder) step(format string, args ...any) {
+	p.flush()
 	fmt.Fprintf(&p.text, "\n"+format+"\n", args...)
 }
 
-// tell ends an action: it writes what has arrived since it began, in the order of time, and within an instant in that of the text.
-func (p *stage) tell() {
-	time.Sleep(rest)
+// flush ends a step and writes its messages, sorted by arrival time and then by text.
+func (p *recorder) flush() {
+	time.Sleep(stepDuration)
 	p.mu.Lock()
-	all := p.mu.heard
-	p.mu.heard = nil
+	all := p.mu.received
+	p.mu.received = nil
 	p.mu.Unlock()
 	for i, m := range all {
-		p.learn(m)
-		if m.request != nil && p.uneventful(m) {
-			dismiss(all[:i+1])
+		p.observe(m)
+		if m.request != nil && p.isNoise(m) {
+			hideExchange(all[:i+1])
 		}
 	}
 	type line struct {
@@ -209,25 +215,25 @@ func (p *stage) tell() {
 		text string
 	}
 	var lines []line
-	var metadata time.Time // when they were last exchanged: many messages at a time, of which one line tells
+	var metadata time.Time // time of the last metadata message; a burst gets one line
 	for _, m := range all {
 		text := ""
 		switch metaSync, ok := m.m.(*wire.MetaSync); {
 		case m.m == nil:
-			text = "= " + m.toTheClient
-		case m.idle, p.advancesEpoch(m.m):
+			text = "= " + m.clientResponse
+		case m.hidden, p.advancesEpoch(m.m):
 		case ok && len(metaSync.State) > 0:
-			if m.at.Sub(metadata) > rest/4 {
+			if m.at.Sub(metadata) > stepDuration/4 {
 				text = "... all nodes exchange the metadata of the cluster"
 			}
 			metadata = m.at
 		default:
-			if text = p.words(m.m, m.request); text != "" {
+			if text = p.describe(m.m, m.request); text != "" {
 				text = fmt.Sprintf("%s -> %s  %s", m.from, m.to, text)
 			}
 		}
 		if text != "" {
-			lines = append(lines, line{m.at.Round(instant), text})
+			lines = append(lines, line{m.at.Round(timeResolution), text})
 		}
 	}
 	slices.SortFunc(lines, func(a, b line) int { return cmp.Or(a.at.Compare(b.at), cmp.Compare(a.text, b.text)) })
@@ -238,25 +244,25 @@ func (p *stage) tell() {
 
 // advancesEpoch reports whether m belongs to a garbage collection epoch. With a short settle_after,
 // these begin every few seconds.
-func (p *stage) advancesEpoch(m wire.Message) bool {
+func (p *recorder) advancesEpoch(m wire.Message) bool {
 	kinds := []wire.Kind{wire.KindMetaSync, wire.KindMoveState, wire.KindMoveStateReply}
 	return p.c.o.Config.Limits.SettleAfter < time.Hour && slices.Contains(kinds, m.Kind())
 }
 
-// dismiss marks the last message, a reply, and its request.
-func dismiss(all []message) {
+// hideExchange hides the last message, which is a reply, and its request.
+func hideExchange(all []message) {
 	reply := &all[len(all)-1]
-	reply.idle = true
+	reply.hidden = true
 	for i, m := range slices.Backward(all) {
 		if m.from == reply.to && m.to == reply.from && reflect.DeepEqual(m.m, reply.request) {
-			all[i].idle = true
+			all[i].hidden = true
 			return
 		}
 	}
 }
 
-// compare holds the transcript against the file.
-func (p *stage) compare(file string) {
+// compare checks the transcript against the golden file.
+func (p *recorder) compare(file string) {
 	got := p.text.String()
 	if *rewrite {
 		if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
@@ -268,17 +274,17 @@ func (p *stage) compare(file string) {
 		p.t.Fatal(err)
 	}
 	if got != string(want) {
-		p.t.Errorf("the nodes say something else than in %s; if they should, run this test with -rewrite. They say:\n%s", file, got)
+		p.t.Errorf("transcript differs from %s; run with -rewrite if that is intended. Got:\n%s", file, got)
 	}
 }
 
-// learn notes what later messages are told by.
-func (p *stage) learn(heard message) {
+// observe records the state that is needed to describe later messages.
+func (p *recorder) observe(received message) {
 	var all []wire.ListEntry
-	switch m := heard.m.(type) {
+	switch m := received.m.(type) {
 	case *wire.MoveStateReply:
-		if heard.request.(*wire.MoveState).Barrier {
-			p.begun[heard.from] = m.Begun
+		if received.request.(*wire.MoveState).Barrier {
+			p.begun[received.from] = m.Begun
 		}
 	case *wire.Apply:
 		all = []wire.ListEntry{{Object: m.Object}}
@@ -298,29 +304,29 @@ func (p *stage) learn(heard message) {
 	}
 }
 
-// uneventful says that a reply, and with it the question, is of no interest.
-func (p *stage) uneventful(reply message) bool {
+// isNoise reports whether a reply and its request should be left out of the transcript.
+func (p *recorder) isNoise(reply message) bool {
 	switch m := reply.m.(type) {
 	case *wire.TreeCompareReply:
 		return !slices.Contains(m.Verdicts, wire.TreeDiffers)
 	case *wire.ReadReply:
 		return reply.request.(*wire.Read).Keyspace == "" // a probe
-	case *wire.MoveStateReply: // to be asked again
+	case *wire.MoveStateReply: // a poll that will be repeated
 		begun, waits := p.begun[reply.from]
 		return waits && m.Whole <= begun && !reply.request.(*wire.MoveState).Barrier
 	}
 	return false
 }
 
-// words is what a message says, "" if that is of no interest.
-func (p *stage) words(m, request wire.Message) string {
+// describe returns the transcript text for a message, or "" to leave it out.
+func (p *recorder) describe(m, request wire.Message) string {
 	switch m := m.(type) {
 	case *wire.Ping, *wire.Clock, *wire.ClockReply, *wire.Health, *wire.HealthReply, *wire.MetaSync, *wire.MetaSyncReply:
 		return ""
 	case *wire.Failure:
 		return "no: " + string(m.Why.Code)
 	case *wire.Ack:
-		return acknowledged(request)
+		return describeAck(request)
 	case *wire.Read:
 		switch {
 		case m.Keyspace == "":
@@ -332,27 +338,27 @@ func (p *stage) words(m, request wire.Message) string {
 		}
 		return fmt.Sprintf("what is %s?", m.Key)
 	case *wire.ReadReply:
-		said := "the hash of " + p.hash(m.Hash)
+		text := "the hash of " + p.hash(m.Hash)
 		switch {
 		case m.Hash == causal.Hash{}:
-			said = "nothing"
+			text = "nothing"
 		case len(m.Object) > 0:
-			said = p.object(m.Object)
+			text = p.object(m.Object)
 		case m.Hash == request.(*wire.Read).Known:
-			said = "the same"
+			text = "the same"
 		}
 		if m.Unsure {
-			said += ", but I may have lost something"
+			text += ", but I may have lost something"
 		}
-		return said
+		return text
 	case *wire.Apply:
-		said := fmt.Sprintf("keep %s = %s", m.Key, p.object(m.Object))
+		text := fmt.Sprintf("keep %s = %s", m.Key, p.object(m.Object))
 		if m.HintFor != "" {
-			said += " for " + m.HintFor
+			text += " for " + m.HintFor
 		}
-		return said
+		return text
 	case *wire.Write:
-		return fmt.Sprintf("write %s = %s", m.Key, value(m.Value))
+		return fmt.Sprintf("write %s = %s", m.Key, formatValue(m.Value))
 	case *wire.WriteReply:
 		return "done, it is " + p.object(m.Object)
 	case *wire.Claim:
@@ -360,12 +366,12 @@ func (p *stage) words(m, request wire.Message) string {
 	case *wire.ModulePut:
 		return "store and compile this resolver"
 	case *wire.MoveState, *wire.MoveStateReply:
-		return p.moving(m, request)
+		return p.describeMembership(m, request)
 	}
-	return p.repairing(m, request)
+	return p.describeRepair(m, request)
 }
 
-func acknowledged(request wire.Message) string {
+func describeAck(request wire.Message) string {
 	switch request.(type) {
 	case *wire.Ping:
 		return ""
@@ -377,8 +383,8 @@ func acknowledged(request wire.Message) string {
 	return "on disk"
 }
 
-// moving is words for messages about a change of the members.
-func (p *stage) moving(m, request wire.Message) string {
+// describeMembership describes the messages of a membership change.
+func (p *recorder) describeMembership(m, request wire.Message) string {
 	switch m := m.(type) {
 	case *wire.MoveState:
 		switch {
@@ -406,8 +412,8 @@ func (p *stage) moving(m, request wire.Message) string {
 	return ""
 }
 
-// repairing is words for anti-entropy and garbage collection.
-func (p *stage) repairing(m, request wire.Message) string {
+// describeRepair describes anti-entropy and garbage collection messages.
+func (p *recorder) describeRepair(m, request wire.Message) string {
 	switch m := m.(type) {
 	case *wire.TreeCompare:
 		var all []string
@@ -444,7 +450,7 @@ func (p *stage) repairing(m, request wire.Message) string {
 		for _, k := range m.Keys {
 			all = append(all, fmt.Sprintf("%s with the hash of %s", k.Key, p.hash(k.Hash)))
 		}
-		return some(all)
+		return summarize(all)
 	case *wire.ObjectsGet:
 		return "show me " + string(bytes.Join(m.Keys, []byte(", ")))
 	case *wire.ObjectsReply:
@@ -463,7 +469,7 @@ func (p *stage) repairing(m, request wire.Message) string {
 		for _, partition := range m.Hinted {
 			all = append(all, fmt.Sprint(partition))
 		}
-		return some(all)
+		return summarize(all)
 	case *wire.SettleCheck:
 		return fmt.Sprintf("what is %s, and since when?", bytes.Join(m.Keys, []byte(", ")))
 	case *wire.SettleCheckReply:
@@ -471,7 +477,7 @@ func (p *stage) repairing(m, request wire.Message) string {
 		for _, c := range m.Copies {
 			all = append(all, fmt.Sprintf("%s for %v", p.hash(c.Hash), (time.Duration(c.QuietMs)*time.Millisecond).Round(time.Second)))
 		}
-		return some(all)
+		return summarize(all)
 	case *wire.SettleApply:
 		var all []string
 		for _, i := range m.Items {
@@ -481,23 +487,23 @@ func (p *stage) repairing(m, request wire.Message) string {
 			}
 			all = append(all, fmt.Sprintf("%s = %s, if it is still %s", i.Key, now, p.hash(i.Agreed)))
 		}
-		return "make " + some(all)
+		return "make " + summarize(all)
 	case *wire.SettleBarrierReply, *wire.SettleApplyReply:
 		return "done"
 	}
 	return m.Kind().String()
 }
 
-func (p *stage) entries(all []wire.ListEntry) string {
+func (p *recorder) entries(all []wire.ListEntry) string {
 	var out []string
 	for _, e := range all {
 		out = append(out, fmt.Sprintf("%s = %s", e.Key, p.object(e.Object)))
 	}
-	return some(out)
+	return summarize(out)
 }
 
-// some names a few things, and counts many.
-func some(all []string) string {
+// summarize joins a short list and abbreviates a long one.
+func summarize(all []string) string {
 	switch {
 	case len(all) == 0:
 		return "none"
@@ -507,27 +513,27 @@ func some(all []string) string {
 	return strings.Join(all, ", ")
 }
 
-func (p *stage) hash(h causal.Hash) string {
+func (p *recorder) hash(h causal.Hash) string {
 	if text := p.known[h]; text != "" {
 		return text
 	}
 	return "something else"
 }
 
-func (p *stage) object(b []byte) string {
+func (p *recorder) object(b []byte) string {
 	o, err := causal.DecodeObject(b)
 	if err != nil {
 		p.t.Error(err)
 	}
 	var values []string
 	for _, v := range o.Versions {
-		values = append(values, value(v.Value))
+		values = append(values, formatValue(v.Value))
 	}
-	slices.Sort(values) // versions are in the order of the actors' names, which are drawn
+	slices.Sort(values) // versions are ordered by actor ID, which is random
 	return strings.Join(values, " and ")
 }
 
-func value(v causal.Value) string {
+func formatValue(v causal.Value) string {
 	if v.Deleted {
 		return "a tombstone"
 	}
@@ -537,107 +543,107 @@ func value(v causal.Value) string {
 	return strconv.Quote(string(v.Bytes))
 }
 
-func (p *stage) put(via, key, value, token string, o coordinator.Options) string {
+func (p *recorder) put(via, key, value, token string, o coordinator.Options) string {
 	p.t.Helper()
 	token = put(p.t, p.ctx, p.c, via, "notes", key, value, token, o)
-	p.answered("done")
+	p.recordResponse("done")
 	return token
 }
 
-func (p *stage) get(via, key string, o coordinator.Options) string {
+func (p *recorder) get(via, key string, o coordinator.Options) string {
 	p.t.Helper()
 	a := get(p.t, p.ctx, p.c, via, "notes", key, o)
 	var values []string
 	for _, v := range a.Siblings {
-		values = append(values, value(v))
+		values = append(values, formatValue(v))
 	}
 	if a.Value != nil {
-		values = append(values, value(*a.Value))
+		values = append(values, formatValue(*a.Value))
 	}
 	slices.Sort(values)
-	p.answered("%s", cmp.Or(strings.Join(values, " and "), "nothing"))
+	p.recordResponse("%s", cmp.Or(strings.Join(values, " and "), "nothing"))
 	return a.Token
 }
 
-func putAndGet(p *stage) {
-	p.act(`put grace "apples" via n1, a primary`)
+func putAndGet(p *recorder) {
+	p.step(`put grace "apples" via n1, a primary`)
 	p.put("n1", "grace", "apples", "", coordinator.Options{})
-	p.act(`put grace "pears" via n4, which holds no copy, without having read`)
+	p.step(`put grace "pears" via n4, which holds no copy, without having read`)
 	p.put("n4", "grace", "pears", "", coordinator.Options{})
-	p.act("get grace via n2")
+	p.step("get grace via n2")
 	token := p.get("n2", "grace", coordinator.Options{})
-	p.act(`put grace "both" via n2 with the context of that read`)
+	p.step(`put grace "both" via n2 with the context of that read`)
 	p.put("n2", "grace", "both", token, coordinator.Options{})
-	p.act("get grace via n5, which holds no copy")
+	p.step("get grace via n5, which holds no copy")
 	p.get("n5", "grace", coordinator.Options{})
 }
 
-func hintedHandoff(p *stage) {
-	p.act("n3 stops")
+func hintedHandoff(p *recorder) {
+	p.step("n3 stops")
 	if err := p.c.Stop(p.ctx, "n3"); err != nil {
 		p.t.Fatal(err)
 	}
 	time.Sleep(2 * time.Second)
-	p.act(`put grace "apples" via n1`)
+	p.step(`put grace "apples" via n1`)
 	p.put("n1", "grace", "apples", "", coordinator.Options{})
-	p.act("get grace via n5")
+	p.step("get grace via n5")
 	p.get("n5", "grace", coordinator.Options{})
-	p.act("n3 is back")
+	p.step("n3 is back")
 	if err := p.c.Start(p.ctx, "n3"); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-func readRepair(p *stage) {
-	p.act(`put judy "apples" via n1, while what n1 sends to n3 is lost`)
-	token := p.lose("apples", "")
-	p.act("get judy via n1, with r=3")
+func readRepair(p *recorder) {
+	p.step(`put judy "apples" via n1, while what n1 sends to n3 is lost`)
+	token := p.putSkippingN3("apples", "")
+	p.step("get judy via n1, with r=3")
 	p.get("n1", "judy", coordinator.Options{R: 3})
-	p.act(`put judy "pears" via n1 with the context of the first put, while what n1 sends to n3 is lost`)
-	p.lose("pears", token)
-	p.act("get judy via n3")
+	p.step(`put judy "pears" via n1 with the context of the first put, while what n1 sends to n3 is lost`)
+	p.putSkippingN3("pears", token)
+	p.step("get judy via n3")
 	p.get("n3", "judy", coordinator.Options{})
-	p.act("get judy via n3, with r=1: its own copy is repaired")
+	p.step("get judy via n3, with r=1: its own copy is repaired")
 	p.get("n3", "judy", coordinator.Options{R: 1})
 }
 
-// lose writes a value that n3 does not get.
-func (p *stage) lose(value, token string) string {
+// putSkippingN3 writes a value while all messages from n1 to n3 are dropped.
+func (p *recorder) putSkippingN3(value, token string) string {
 	p.c.Network.SetLink("n1", "n3", peer.Faults{MinDelay: time.Millisecond, MaxDelay: time.Millisecond, Loss: 1})
 	token = p.put("n1", "judy", value, token, coordinator.Options{})
-	p.steady()
+	p.setFixedDelays()
 	return token
 }
 
-// omit ends an action without its messages.
-func (p *stage) omit(instead string) {
-	time.Sleep(rest)
+// omit ends a step and writes a summary instead of its messages.
+func (p *recorder) omit(summary string) {
+	time.Sleep(stepDuration)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.heard = nil
-	fmt.Fprintf(&p.text, "  ... %s\n", instead)
+	p.mu.received = nil
+	fmt.Fprintf(&p.text, "  ... %s\n", summary)
 }
 
-func antiEntropy(p *stage) {
-	p.act(`put zoe "plums" via n1`)
+func antiEntropy(p *recorder) {
+	p.step(`put zoe "plums" via n1`)
 	p.put("n1", "zoe", "plums", "", coordinator.Options{})
-	p.act(`put judy "apples" via n1, while what n1 sends to n3 is lost`)
-	p.lose("apples", "")
-	p.act("n1 compares what it holds with the others")
-	time.Sleep(sweep)
-	p.act("put 200 more keys of the same partition via n1")
-	for _, key := range p.neighbours("judy", 200) {
+	p.step(`put judy "apples" via n1, while what n1 sends to n3 is lost`)
+	p.putSkippingN3("apples", "")
+	p.step("n1 compares what it holds with the others")
+	time.Sleep(antiEntropyWait)
+	p.step("put 200 more keys of the same partition via n1")
+	for _, key := range p.keysInPartition("judy", 200) {
 		p.put("n1", key, "figs", "", coordinator.Options{})
 	}
 	p.omit("as above for each of them")
-	p.act(`put judy "pears" via n1, while what n1 sends to n3 is lost`)
-	p.lose("pears", "")
-	p.act("n1 compares what it holds with the others")
-	time.Sleep(sweep)
+	p.step(`put judy "pears" via n1, while what n1 sends to n3 is lost`)
+	p.putSkippingN3("pears", "")
+	p.step("n1 compares what it holds with the others")
+	time.Sleep(antiEntropyWait)
 }
 
-// neighbours returns keys of the same partition.
-func (p *stage) neighbours(key string, n int) (keys []string) {
+// keysInPartition returns n keys in the same partition as key.
+func (p *recorder) keysInPartition(key string, n int) (keys []string) {
 	locate := func(key string) uint32 {
 		at, err := p.c.Node("n1").Requests().Locate("notes", []byte(key))
 		if err != nil {
@@ -653,44 +659,44 @@ func (p *stage) neighbours(key string, n int) (keys []string) {
 	return keys
 }
 
-func garbageCollection(p *stage) {
-	p.act(`put judy "apples" via n1`)
+func garbageCollection(p *recorder) {
+	p.step(`put judy "apples" via n1`)
 	p.put("n1", "judy", "apples", "", coordinator.Options{})
-	p.act("delete judy via n1, without a context")
+	p.step("delete judy via n1, without a context")
 	p.put("n1", "judy", "", "", coordinator.Options{})
-	p.act("n1 finds a tombstone that is older than settle_after, 30 s")
+	p.step("n1 finds a tombstone that is older than settle_after, 30 s")
 	time.Sleep(time.Minute)
-	p.act("get judy via n2")
+	p.step("get judy via n2")
 	p.get("n2", "judy", coordinator.Options{})
 }
 
-func join(p *stage) {
-	p.act(`put judy "apples" and grace "plums" via n1`)
+func join(p *recorder) {
+	p.step(`put judy "apples" and grace "plums" via n1`)
 	p.put("n1", "judy", "apples", "", coordinator.Options{})
 	p.put("n1", "grace", "plums", "", coordinator.Options{})
 	p.omit("n2 and n3 keep them, too")
-	p.act("n4 starts, and is no member")
+	p.step("n4 starts, and is no member")
 	if err := p.c.Boot(p.ctx, "n4"); err != nil {
 		p.t.Fatal(err)
 	}
-	p.act("an administrator has n4 join via n2")
+	p.step("an administrator has n4 join via n2")
 	if _, err := p.c.Node("n2").Membership().Join(p.ctx, p.c.Member("n4"), "", false); err != nil {
 		p.t.Fatal(err)
 	}
 	time.Sleep(20 * time.Second)
 }
 
-func uploadAndMerge(p *stage) {
-	p.act("put judy %s via n1", apples)
+func uploadAndMerge(p *recorder) {
+	p.step("put judy %s via n1", apples)
 	p.put("n1", "judy", apples, "", coordinator.Options{})
-	p.act("put judy %s via n2, without having read", pears)
+	p.step("put judy %s via n2, without having read", pears)
 	p.put("n2", "judy", pears, "", coordinator.Options{})
-	p.act("upload a resolver of carts via n1")
+	p.step("upload a resolver of carts via n1")
 	if _, err := p.c.Node("n1").Resolvers().Upload(p.ctx, "notes", schema.Upload{Module: cartModule(p.t), Check: schema.CheckStrict}); err != nil {
 		p.t.Fatal(err)
 	}
-	p.act("get judy via n3, which merges them")
+	p.step("get judy via n3, which merges them")
 	token := p.get("n3", "judy", coordinator.Options{})
-	p.act("put judy %s via n3 with the context of that read", both)
+	p.step("put judy %s via n3 with the context of that read", both)
 	p.put("n3", "judy", both, token, coordinator.Options{})
 }

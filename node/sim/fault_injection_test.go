@@ -23,8 +23,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// TestPausedNodeDeliversLate: a write to all waits for a node that stands still and is acknowledged once it goes on; that
-// node's log grows no further meanwhile.
+// A write with W=all waits for a paused node and succeeds once that node resumes. The paused node
+// acknowledges no writes of its own.
 func TestPausedNodeDeliversLate(t *testing.T) {
 	inBubble(t, 3, 41, func(t *testing.T, ctx context.Context, c *Cluster) {
 		put(t, ctx, c, "n1", "notes", "k", "before", "", coordinator.Options{W: coordinator.QuorumAll})
@@ -40,20 +40,20 @@ func TestPausedNodeDeliversLate(t *testing.T) {
 		})
 		time.Sleep(400 * time.Millisecond)
 		if _, err := write(ctx, c, "n2", "notes", "other", "v", "", coordinator.Options{}); err == nil {
-			t.Error("a node that stands still acknowledged a write")
+			t.Error("a paused node acknowledged a write")
 		}
 		c.Resume("n2")
 		wg.Wait()
 		if took := time.Since(began); err != nil || took < 400*time.Millisecond {
-			t.Errorf("%v after %v", err, took)
+			t.Errorf("got %v after %v, want success after at least 400ms", err, took)
 		}
-		eventually(t, 10*time.Second, "n2 takes part again", func() error {
+		eventually(t, 10*time.Second, "n2 accepts writes again", func() error {
 			_, err := write(ctx, c, "n2", "notes", "other", "v", "", coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true})
 			return err
 		})
 		c.Pause("n3")
 		if err := c.Crash(ctx, "n3", 50); err != nil {
-			t.Fatal("the power goes while a node stands still:", err)
+			t.Fatal("crash of a paused node:", err)
 		}
 		if err := c.Start(ctx, "n3"); err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestPausedNodeDeliversLate(t *testing.T) {
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestSlowLink: what a slow node is sent is late, and nothing else.
+// A slow link delays only the requests that depend on it.
 func TestSlowLink(t *testing.T) {
 	inBubble(t, 3, 42, func(t *testing.T, ctx context.Context, c *Cluster) {
 		took := func(id string) time.Duration {
@@ -71,29 +71,29 @@ func TestSlowLink(t *testing.T) {
 		}
 		c.Slow(peer.Faults{MinDelay: 150 * time.Millisecond, MaxDelay: 160 * time.Millisecond}, "n3")
 		if fast, slow := took("n1"), took("n3"); fast > 20*time.Millisecond || slow < 300*time.Millisecond {
-			t.Errorf("%v beside the slow node, %v through it", fast, slow)
+			t.Errorf("writes took %v via n1 and %v via the slow n3, want at most 20ms and at least 300ms", fast, slow)
 		}
 		c.Fair()
 		if d := took("n3"); d > 20*time.Millisecond {
-			t.Errorf("%v in the end", d)
+			t.Errorf("write took %v after the link recovered, want at most 20ms", d)
 		}
 	}, keyspace("notes", config.PolicyLWW))
 }
 
-// answers handles what a network brings.
-type answers func(from string) (wire.Message, error)
+// handlerFunc adapts a function to peer.Handler.
+type handlerFunc func(from string) (wire.Message, error)
 
 // Handle implements peer.Handler.
-func (f answers) Handle(_ context.Context, from string, _ wire.Message) (wire.Message, error) {
+func (f handlerFunc) Handle(_ context.Context, from string, _ wire.Message) (wire.Message, error) {
 	return f(from)
 }
 
-// TestReorder: messages overtake others that were sent long before.
+// Messages can overtake others that were sent much earlier.
 func TestReorder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := peer.NewNetwork(peer.NetworkOptions{})
 		n.SetLink("a", "b", peer.Faults{Late: 0.5, LateBy: 300 * time.Millisecond})
-		ack := answers(func(string) (wire.Message, error) { return &wire.Ack{}, nil })
+		ack := handlerFunc(func(string) (wire.Message, error) { return &wire.Ack{}, nil })
 		a := n.Attach(func() peer.Hello { return peer.Hello{Cluster: "c", Node: "a"} }, ack, nil)
 		b := n.Attach(func() peer.Hello { return peer.Hello{Cluster: "c", Node: "b"} }, ack, nil)
 		var wg sync.WaitGroup
@@ -114,7 +114,7 @@ func TestReorder(t *testing.T) {
 		}
 		wg.Wait()
 		if len(order) != 20 || slices.IsSorted(order) {
-			t.Errorf("answered in the order %v", order)
+			t.Errorf("got replies %v, want 20 out of order", order)
 		}
 		if err := errors.Join(a.Close(), b.Close()); err != nil {
 			t.Error(err)
@@ -122,8 +122,8 @@ func TestReorder(t *testing.T) {
 	})
 }
 
-// TestNewestByWrongClock: if the skew is too small to be corrected, the earlier write can win.
-func TestNewestByWrongClock(t *testing.T) {
+// If the skew is too small to be corrected, the earlier write can win.
+func TestLWWWithSmallClockSkew(t *testing.T) {
 	inBubble(t, 3, 44, func(t *testing.T, ctx context.Context, c *Cluster) {
 		c.SetClock("n1", 1800*time.Millisecond, 0)
 		c.Cut([]string{"n1"}, []string{"n2", "n3"})
@@ -133,36 +133,36 @@ func TestNewestByWrongClock(t *testing.T) {
 		c.Heal()
 		time.Sleep(5 * time.Second)
 		if a := get(t, ctx, c, "n3", "notes", "k", coordinator.Options{R: coordinator.QuorumAll}); a.Value == nil || string(a.Value.Bytes) != "early" {
-			t.Errorf("%+v", a)
+			t.Errorf("got %+v, want the earlier write", a)
 		}
 		c.SetClock("n1", 0, 0.1)
 		time.Sleep(10 * time.Second)
 		if off := time.Until(c.clocks["n1"].now().Round(0)); off < 900*time.Millisecond || off > 1100*time.Millisecond {
-			t.Errorf("off by %v after ten seconds", off)
+			t.Errorf("clock drifted by %v in 10s, want about 1s", off)
 		}
 	}, keyspace("notes", config.PolicyLWW))
 }
 
-// TestReading: when the wall clock is set, the monotonic one goes on.
+// Setting the wall clock does not affect the monotonic clock.
 func TestReading(t *testing.T) {
 	real := time.Now().Round(0)
 	before := reading(real, time.Second)
 	for _, d := range []time.Duration{0, 1, -time.Second, time.Hour + 999999999, -5 * time.Minute} {
 		got := reading(real.Add(d), 3*time.Second)
 		if got.Round(0) != real.Add(d) || got.Sub(before) != 2*time.Second || got.Add(time.Minute).Sub(before) != 62*time.Second {
-			t.Errorf("%v by %v: %v", real, d, got)
+			t.Errorf("%v shifted by %v: got %v, want only the wall clock shifted", real, d, got)
 		}
 	}
 }
 
-// TestClockSetBackIsNotFencedOff: a node that comes back with an earlier clock is taken for older than itself by settle
-// rounds, until it hears so.
+// After a restart with an earlier clock, a node's writes appear to predate the garbage collection
+// fence. The node must recover once its peers report that.
 func TestClockSetBackIsNotFencedOff(t *testing.T) {
-	inTunedBubble(t, 3, 46, settling, func(t *testing.T, ctx context.Context, c *Cluster) {
+	inTunedBubble(t, 3, 46, fastGC, func(t *testing.T, ctx context.Context, c *Cluster) {
 		all := coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}
 		put(t, ctx, c, "n1", "notes", "k", "v", "", all)
 		put(t, ctx, c, "n1", "notes", "k", "", "", all)
-		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return copiesOf(c, "notes") == 0 })
+		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return countCopies(c, "notes") == 0 })
 		if err := c.Stop(ctx, "n1"); err != nil {
 			t.Fatal(err)
 		}
@@ -170,15 +170,16 @@ func TestClockSetBackIsNotFencedOff(t *testing.T) {
 		if err := c.Start(ctx, "n1"); err != nil {
 			t.Fatal(err)
 		}
-		within(t, 10*time.Second, "the others refuse what it writes", func() bool {
+		within(t, 10*time.Second, "peers still reject the writes of n1", func() bool {
 			_, err := write(ctx, c, "n1", "notes", "k", "w", "", all)
 			return err == nil
 		})
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestLogFails: a node whose log does not sync stops loudly, acknowledges nothing, and boots again.
-func TestLogFails(t *testing.T) {
+// If the write-ahead log fails, the store reports a fatal error and does not acknowledge the write.
+// It can be reopened once the disk has recovered.
+func TestWALFailure(t *testing.T) {
 	for _, f := range []DiskFault{FailSync, NoSpace} {
 		t.Run(fmt.Sprint(f), func(t *testing.T) {
 			d := newDrive(vfs.NewCrashableMem())
@@ -192,7 +193,7 @@ func TestLogFails(t *testing.T) {
 			}
 			d.setFault(f)
 			if err := s.PutMeta("name", []byte("value")); !errors.Is(err, store.ErrFailed) || d.faults() == 0 {
-				t.Errorf("%v after %d failures", err, d.faults())
+				t.Errorf("got %v after %d injected faults, want ErrFailed after at least one", err, d.faults())
 			}
 			if err := s.Close(); !errors.Is(err, store.ErrFailed) {
 				t.Error(err)
@@ -200,7 +201,7 @@ func TestLogFails(t *testing.T) {
 			<-fatal
 			d = d.replaced(d.CrashClone(vfs.CrashCloneCfg{}))
 			if _, err := open(); f == NoSpace && err == nil {
-				t.Error("it boots without space")
+				t.Error("Open succeeded on a full disk")
 			}
 			d = d.replaced(d.CrashClone(vfs.CrashCloneCfg{}))
 			d.setFault(Healthy)
@@ -214,7 +215,8 @@ func TestLogFails(t *testing.T) {
 	}
 }
 
-// TestStopWithHealthyDatabase: the disk of a node that had to stop is kept from its database, but not from closing it.
+// After a fatal error, the simulated drive is cut off from the node's database. Closing the database
+// must still succeed.
 func TestStopWithHealthyDatabase(t *testing.T) {
 	inBubble(t, 3, 43, func(t *testing.T, ctx context.Context, c *Cluster) {
 		put(t, ctx, c, "n1", "notes", "k", "v", "", coordinator.Options{})
@@ -231,8 +233,7 @@ func TestStopWithHealthyDatabase(t *testing.T) {
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestRecoveringStateSurvivesRestart: a node that lost its disk and had no time to compare itself with the others does not pass for one
-// that knows what there is because it was stopped in good order.
+// A wiped node that has not finished anti-entropy is still recovering after a graceful restart.
 func TestRecoveringStateSurvivesRestart(t *testing.T) {
 	inBubble(t, 3, 47, func(t *testing.T, ctx context.Context, c *Cluster) {
 		put(t, ctx, c, "n2", "notes", "k", "v", "", coordinator.Options{})
@@ -248,7 +249,7 @@ func TestRecoveringStateSurvivesRestart(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := c.Node("n1").Disk().CleanBoot(); got != clean {
-				t.Errorf("clean boot: %t", got)
+				t.Errorf("CleanBoot() = %t, want %t", got, clean)
 			}
 		}
 		stop()
@@ -259,24 +260,24 @@ func TestRecoveringStateSurvivesRestart(t *testing.T) {
 		stop()
 		c.Heal()
 		start(c.Start, false)
-		within(t, time.Minute, "it is not sure", func() bool { return !c.Node("n1").Unsure() })
+		within(t, time.Minute, "n1 is still recovering", func() bool { return !c.Node("n1").Unsure() })
 		stop()
 		start(c.Start, true)
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// TestCrashInBoot: wherever the power goes while a node boots, the next boot finds what was acknowledged.
+// Acknowledged writes survive a power loss at any point during startup.
 func TestCrashInBoot(t *testing.T) {
 	inBubble(t, 3, 45, func(t *testing.T, ctx context.Context, c *Cluster) {
 		put(t, ctx, c, "n1", "notes", "k", "v", "", coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true})
-		during := 0
+		bootCrashes := 0
 		for operations := range 24 {
 			if err := c.Crash(ctx, "n2", 50); err != nil {
 				t.Fatal(err)
 			}
 			early, err := c.CrashInBoot(ctx, "n2", operations, 100*(operations%2))
 			if early {
-				during++
+				bootCrashes++
 			} else if err != nil {
 				t.Fatal(err)
 			}
@@ -284,17 +285,17 @@ func TestCrashInBoot(t *testing.T) {
 				t.Fatalf("after %d operations: %v", operations, err)
 			}
 			if keys := c.Node("n2").Keys(); keys != 1 {
-				t.Fatalf("after %d operations: %d keys", operations, keys)
+				t.Fatalf("crash after %d operations: got %d keys, want 1", operations, keys)
 			}
 		}
-		if during < 10 {
-			t.Errorf("the power went %d times during the boot", during)
+		if bootCrashes < 10 {
+			t.Errorf("got %d crashes during startup, want at least 10", bootCrashes)
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
 
-// sums says what a node holds.
-func sums(n *node.Node) string {
+// partitionSums formats the key count and checksum of each partition of a node.
+func partitionSums(n *node.Node) string {
 	var b strings.Builder
 	for _, p := range n.Partitions() {
 		fmt.Fprintf(&b, "%d: %d %.8s %t, ", p.Partition, p.Count, fmt.Sprint(p.Sum), p.Sound)
@@ -302,19 +303,19 @@ func sums(n *node.Node) string {
 	return b.String()
 }
 
-// TestFlippedBits: a database that damage makes unusable is not opened, but set aside when the operator says so; the node
-// is refilled under a new identity.
+// A node refuses to open a database that corruption has made unusable. At the operator's request, it
+// moves the database aside and restores its replicas under a new identity.
 func TestFlippedBits(t *testing.T) {
 	inBubble(t, 3, 46, func(t *testing.T, ctx context.Context, c *Cluster) {
-		aside := 0
+		resets := 0
 		hasTables := false // a new database gets its first table when it is reopened
 		stopped := make(chan error, 10)
 		c.o.Fatal = func(_ string, err error) { stopped <- err }
 		boot := func() {
-			time.Sleep(time.Second) // what is set aside has the time in seconds in its name
+			time.Sleep(time.Second) // the name of a discarded database has a timestamp in seconds
 			err := c.Boot(ctx, "n2")
 			if hasTables = err == nil; errors.Is(err, store.ErrUnusable) {
-				aside++
+				resets++
 				err = c.BootReset(ctx, "n2")
 			}
 			if err != nil {
@@ -327,28 +328,28 @@ func TestFlippedBits(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n, err := c.Flip("n2", ".sst"); err != nil || n == 0 && hasTables {
-				t.Fatalf("%d bits, %v", n, err)
+				t.Fatalf("Flip = %d, %v; want at least one flipped bit", n, err)
 			}
 			boot()
-			eventually(t, 2*time.Minute, "n2 holds all again", func() error {
+			eventually(t, 2*time.Minute, "n2 restores its replicas", func() error {
 				select {
 				case err := <-stopped:
-					t.Log("n2 had to stop:", err)
+					t.Log("fatal error on n2:", err)
 					if err := c.Crash(ctx, "n2", 0); err != nil {
-						t.Log("and closes with:", err)
+						t.Log("close after the fatal error:", err)
 					}
 					boot()
 				default:
 				}
-				mine, theirs := sums(c.Node("n2")), sums(c.Node("n1"))
+				mine, theirs := partitionSums(c.Node("n2")), partitionSums(c.Node("n1"))
 				if mine != theirs {
-					return fmt.Errorf("%s, n1 has %s", mine, theirs)
+					return fmt.Errorf("n2 has %s, n1 has %s", mine, theirs)
 				}
 				return c.Node("n2").Readiness()
 			})
 		}
-		if aside == 0 {
-			t.Error("no bit mattered")
+		if resets == 0 {
+			t.Error("no flipped bit made the database unusable")
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }

@@ -13,18 +13,18 @@ import (
 	"dynamo/node/schema"
 )
 
-// TestVersionIsTestedAgainOnceThereIsData: a resolver mostly comes before the data. It becomes lawful when there are values to
-// test it on, on all nodes and without a new version, and from then on a key that is written without a context does not end
-// at too many siblings. One that breaks a law is known to do so.
-func TestVersionIsTestedAgainOnceThereIsData(t *testing.T) {
-	few := func(l *config.Limits) { l.MaxSiblings, l.SiblingRefusal = 4, 12 }
-	inLawBubble(t, 3, 44, few, func(t *testing.T, ctx context.Context, c *Cluster) {
+// A resolver is usually uploaded before there is data to check it on. Once values exist, all nodes
+// mark the same version lawful or unlawful. With a lawful version, blind writes no longer hit the
+// sibling limit.
+func TestResolverIsRecheckedOnceDataExists(t *testing.T) {
+	fewSiblings := func(l *config.Limits) { l.MaxSiblings, l.SiblingRefusal = 4, 12 }
+	inLawBubble(t, 3, 44, fewSiblings, func(t *testing.T, ctx context.Context, c *Cluster) {
 		all := coordinator.Options{W: coordinator.QuorumAll}
 		outcome := func(id, keyspace string) string {
 			t.Helper()
 			st, err := c.Node(id).Resolvers().Status(keyspace)
 			if err != nil || st.Active == nil || st.Active.Version != 1 || st.Active.Check == nil {
-				t.Fatalf("%+v, %v", st, err)
+				t.Fatalf("Status = %+v, %v; want version 1 with a check result", st, err)
 			}
 			return st.Active.Check.Outcome
 		}
@@ -36,21 +36,21 @@ func TestVersionIsTestedAgainOnceThereIsData(t *testing.T) {
 			}
 			return nil
 		}
-		for keyspace, module := range map[string][]byte{"notes": cartModule(t), "last": selecting(1), "off": cartModule(t)} {
-			how := schema.CheckStrict
+		for keyspace, module := range map[string][]byte{"notes": cartModule(t), "last": selectModule(1), "off": cartModule(t)} {
+			mode := schema.CheckStrict
 			if keyspace == "off" {
-				how = schema.CheckOff
+				mode = schema.CheckOff
 			}
-			if _, err := c.Node("n1").Resolvers().Upload(ctx, keyspace, schema.Upload{Module: module, Check: how}); err != nil {
+			if _, err := c.Node("n1").Resolvers().Upload(ctx, keyspace, schema.Upload{Module: module, Check: mode}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(5 * time.Minute)
 		if got := outcome("n2", "notes"); got != "untested" {
-			t.Fatalf("without data: %s", got)
+			t.Fatalf("without data: got %s, want untested", got)
 		}
 		if err := fill("notes"); !isCode(err, problem.TooManySiblings) || !strings.Contains(err.Error(), "the law check of the resolver is untested") {
-			t.Fatalf("before the test: %v", err)
+			t.Fatalf("before the recheck: got %v, want too_many_siblings because the resolver is untested", err)
 		}
 		for _, keyspace := range []string{"last", "off"} {
 			for _, v := range []string{apples, pears, both} {
@@ -63,7 +63,7 @@ func TestVersionIsTestedAgainOnceThereIsData(t *testing.T) {
 			})
 		}
 		if err := fill("notes"); err != nil {
-			t.Fatalf("after the test: %v", err)
+			t.Fatalf("after the recheck: %v", err)
 		}
 	}, keyspace("notes", config.PolicySiblings), keyspace("last", config.PolicySiblings), keyspace("off", config.PolicySiblings))
 }

@@ -37,14 +37,14 @@ func TestIfMatchAcceptsETagOfSiblings(t *testing.T) {
 			put(t, ctx, c, "n2", "ks", "k", second, "", writeAll())
 			a, err := c.Node("n1").Requests().Get(ctx, coordinator.ReadRequest{Keyspace: "ks", Key: []byte("k"), Raw: raw})
 			if err != nil || len(a.Siblings) != 2 {
-				t.Fatalf("got %+v, %v", a, err)
+				t.Fatalf("got %+v, %v; want 2 siblings", a, err)
 			}
 			req := coordinator.WriteRequest{Token: a.Token, IfMatch: a.ETag, Value: causal.Value{Bytes: []byte(`{"items":{}}`)}}
 			if err := send(ctx, c, "n3", req); err != nil {
 				t.Errorf("current ETag: %v", err)
 			}
 			if err := send(ctx, c, "n3", req); !isCode(err, problem.PreconditionFailed) {
-				t.Errorf("outdated ETag: %v", err)
+				t.Errorf("outdated ETag: got %v, want precondition_failed", err)
 			}
 		}, builtinKeyspace("cart", false))
 	}
@@ -60,16 +60,16 @@ func TestKeyThatMergesToDeletedIsAbsent(t *testing.T) {
 				t.Fatal(err)
 			}
 			if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.Found() || !a.Deleted {
-				t.Errorf("%s: read gives %+v", name, a)
+				t.Errorf("%s: read: got %+v, want deleted", name, a)
 			}
 			if page, err := c.Node("n3").Requests().List(ctx, coordinator.ListRequest{Keyspace: "ks", Limit: 10}); err != nil || len(page.Entries) != 0 {
-				t.Errorf("%s: listing gives %+v, %v", name, page, err)
+				t.Errorf("%s: listing: got %+v, %v; want no keys", name, page, err)
 			}
 			if err := send(ctx, c, "n3", coordinator.WriteRequest{IfMatch: "*"}); !isCode(err, problem.PreconditionFailed) {
-				t.Errorf("%s: If-Match gives %v", name, err)
+				t.Errorf("%s: If-Match: got %v, want precondition_failed", name, err)
 			}
 			if err := send(ctx, c, "n3", coordinator.WriteRequest{IfNoneMatch: true}); err != nil {
-				t.Errorf("%s: If-None-Match gives %v", name, err)
+				t.Errorf("%s: If-None-Match: %v", name, err)
 			}
 		}, builtinKeyspace(name, ancestors))
 	}
@@ -110,7 +110,7 @@ func TestCounterOperationsAcrossPartition(t *testing.T) {
 			c.Heal()
 			time.Sleep(10 * time.Second)
 			if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.ResolverError != tc.failure || (a.Value == nil) != (tc.failure != "") {
-				t.Errorf("%s: got %+v", name, a)
+				t.Errorf("%s: got %+v, want resolver error %q", name, a, tc.failure)
 			}
 		}, builtinKeyspace("pn-counter", true))
 	}
@@ -131,7 +131,7 @@ func TestUnreadForkGetsCheckpoint(t *testing.T) {
 		c.Heal()
 		time.Sleep(3 * time.Minute) // the logs are empty by now
 		if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != `{"items":{"tea":101}}` {
-			t.Errorf("got %+v", a)
+			t.Errorf("got %+v, want 101 teas", a)
 		}
 	}, builtinKeyspace("cart", true))
 }

@@ -10,9 +10,9 @@ import (
 	"dynamo/node/coordinator"
 )
 
-// TestSilentNodeIsAvoided: a node that gossip hears and requests do not. No write fails, after a second none
-// is slow, and after its return the node takes part again within a second.
-func TestSilentNodeIsAvoided(t *testing.T) {
+// A node responds to gossip but not to requests. No write fails, latency returns to normal after
+// about a second, and the node is used again within a second of its recovery.
+func TestUnresponsiveNodeIsAvoided(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inBubble(t, 5, seed, func(t *testing.T, ctx context.Context, c *Cluster) {
@@ -36,7 +36,7 @@ func TestSilentNodeIsAvoided(t *testing.T) {
 				cut := time.Now()
 				for i := 0; time.Since(cut) < 4*time.Second; i++ {
 					if took := round(i); took > 50*time.Millisecond && time.Since(cut) > 1500*time.Millisecond {
-						t.Errorf("%v after the cut a put and a get take %v", time.Since(cut), took)
+						t.Errorf("%v into the partition, a put and a get took %v, want at most 50ms", time.Since(cut), took)
 					}
 					time.Sleep(5 * time.Millisecond)
 				}
@@ -44,26 +44,26 @@ func TestSilentNodeIsAvoided(t *testing.T) {
 				time.Sleep(time.Second)
 				for i := range 40 {
 					if took := round(i); took > 50*time.Millisecond {
-						t.Errorf("after the heal a put and a get take %v", took)
+						t.Errorf("after healing, a put and a get took %v, want at most 50ms", took)
 					}
 				}
 				if a := get(t, ctx, c, others[0], "notes", "k1", coordinator.Options{R: coordinator.QuorumAll, PrimariesOnly: true}); !a.Found() {
-					t.Error("not all primaries take part again")
+					t.Error("a read from all primaries found no value after healing")
 				}
 			}, keyspace("notes", config.PolicyLWW))
 		})
 	}
 }
 
-// TestFirstRequestAfterTheLastAnswer: a node answers, and falls silent at once. The next write does not wait for it until its deadline,
-// though no other request notices the silence.
-func TestFirstRequestAfterTheLastAnswer(t *testing.T) {
+// A node stops responding right after a reply. The next write must not wait for it until the
+// deadline, even though no earlier request has detected the failure.
+func TestFirstWriteAfterNodeStopsResponding(t *testing.T) {
 	inBubble(t, 5, 9, func(t *testing.T, ctx context.Context, c *Cluster) {
 		l, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Of the primaries one is down, and one falls silent: W needs a fallback.
+		// With one primary down and one paused, reaching W requires a fallback.
 		at := l.PreferenceList
 		if err := c.Stop(ctx, at[1]); err != nil {
 			t.Fatal(err)
@@ -75,7 +75,7 @@ func TestFirstRequestAfterTheLastAnswer(t *testing.T) {
 		start := time.Now()
 		put(t, ctx, c, at[0], "notes", "k", "w", "", coordinator.Options{})
 		if took := time.Since(start); took > time.Second {
-			t.Errorf("the write takes %v", took)
+			t.Errorf("the write took %v, want at most 1s", took)
 		}
 		c.Resume(at[2])
 	}, keyspace("notes", config.PolicyLWW))
