@@ -143,8 +143,8 @@ func (b *backups) take(ctx context.Context) error {
 	return err
 }
 
-// check restores some points of the storm into a smaller cluster. It then compares a last increment
-// with all keys of the storm's other clients.
+// check restores some of the backups taken during the storm into a smaller cluster. It then restores
+// a final incremental backup and compares the other clients' keyspaces with the originals.
 func (b *backups) check(ctx context.Context) {
 	t, during := b.run.t, len(b.points)
 	must := func(args ...string) []byte {
@@ -181,12 +181,12 @@ func (b *backups) check(ctx context.Context) {
 func (b *backups) checkPoint(ctx context.Context, c *client.Client, keyspace string, p restorePoint) {
 	for key, before := range p.before {
 		after := p.after[key]
-		least, most := before.acked, after.sent
+		lower, upper := before.acked, after.sent
 		if after.deleteSent {
-			least = 0
+			lower = 0
 		}
 		if before.deleteAcked {
-			most -= before.acked // increments with an unknown outcome can survive the delete
+			upper -= before.acked // increments with an unknown outcome can survive the delete
 		}
 		var value struct{ N int }
 		v, err := c.Get(ctx, keyspace, fmt.Sprint(key), client.CallOptions{})
@@ -196,8 +196,8 @@ func (b *backups) checkPoint(ctx context.Context, c *client.Client, keyspace str
 		if v.Found {
 			err = json.Unmarshal(v.Bytes, &value)
 		}
-		if err != nil || value.N < least || value.N > most {
-			b.run.t.Errorf("point %s, counter %d: %q (%d siblings, error %v), want %d to %d", p.ID, key, v.Bytes, len(v.Siblings), err, least, most)
+		if err != nil || value.N < lower || value.N > upper {
+			b.run.t.Errorf("point %s, counter %d: got %q (%d siblings, error %v), want %d to %d", p.ID, key, v.Bytes, len(v.Siblings), err, lower, upper)
 		}
 	}
 }

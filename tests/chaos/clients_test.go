@@ -16,52 +16,53 @@ import (
 
 const (
 	setClients, plainClients, newestClients = 6, 6, 1
-	// pace is the least time between two operations of a client.
-	pace = 20 * time.Millisecond
-	// setElements is about the size at which a set is left alone and the next one begun; setsAtOnce are written to.
-	setElements, setsAtOnce = 120, 8
-	// plainKeys are the keys of one writer that it works on, plainOperations on each.
+	// operationInterval is the minimum time between two operations of a client.
+	operationInterval = 20 * time.Millisecond
+	// Clients write to activeSets sets at a time, and move on from a set once it has about
+	// setElements elements.
+	setElements, activeSets = 120, 8
+	// A plainWriter works on plainKeys keys at a time, with plainOperations operations on each.
 	plainKeys, plainOperations = 12, 12
 )
 
-// book holds the histories of all keys.
-type book struct {
+// operationLog records the operations on all keys.
+type operationLog struct {
 	mu struct {
 		sync.Mutex
 		keys map[keyName][]history.Operation
-		// wrong are answers that no node may ever give.
-		wrong []string
-		// elements are the put ones, by set.
+		// invalid lists responses that no fault can justify.
+		invalid []string
+		// elements counts the puts to each set.
 		elements map[string]int
 	}
 }
 
-func newBook() *book {
-	b := &book{}
+func newOperationLog() *operationLog {
+	b := &operationLog{}
 	b.mu.keys, b.mu.elements = map[keyName][]history.Operation{}, map[string]int{}
 	return b
 }
 
-func (b *book) add(k keyName, o history.Operation, wrong string) {
+func (b *operationLog) add(k keyName, o history.Operation, invalid string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.keys[k] = append(b.mu.keys[k], o)
-	if wrong != "" {
-		b.mu.wrong = append(b.mu.wrong, fmt.Sprintf("%s/%s: %s: %s", k.keyspace, k.key, o, wrong))
+	if invalid != "" {
+		b.mu.invalid = append(b.mu.invalid, fmt.Sprintf("%s/%s: %s: %s", k.keyspace, k.key, o, invalid))
 	}
 	if k.keyspace == sets && o.Kind == history.Put {
 		b.mu.elements[k.key]++
 	}
 }
 
-// full says that a set has enough elements.
-func (b *book) full(set string) bool {
+// full reports whether a set has reached its target size.
+func (b *operationLog) full(set string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.elements[set] >= setElements
 }
 
-func (b *book) names() []keyName {
+func (b *operationLog) names() []keyName {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var out []keyName
@@ -84,7 +85,7 @@ func compare(a, b string) int {
 	return 1
 }
 
-func (b *book) history(k keyName) []history.Operation {
+func (b *operationLog) history(k keyName) []history.Operation {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.mu.keys[k])
@@ -98,9 +99,9 @@ type user struct {
 	seq int
 }
 
-// work calls turn again and again until the storm is over.
-func (u *user) work(ctx context.Context, turn func(context.Context)) {
-	tick := time.NewTicker(pace)
+// work calls step repeatedly until ctx is done.
+func (u *user) work(ctx context.Context, step func(context.Context)) {
+	tick := time.NewTicker(operationInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -109,12 +110,13 @@ func (u *user) work(ctx context.Context, turn func(context.Context)) {
 		case <-tick.C:
 		}
 		u.run.gate.RLock()
-		turn(ctx)
+		step(ctx)
 		u.run.gate.RUnlock()
 	}
 }
 
-// call makes one call via a random node and writes it down. The storm's end does not cut it off: it has a limit.
+// call sends one request to a random node and records it. The request has its own timeout and is not
+// cancelled when the storm ends.
 func (u *user) call(k keyName, o history.Operation, f func(context.Context, *client.Client) (context string, values []string, err error)) history.Operation {
 	s := u.run.c.servers[u.r.IntN(len(u.run.c.servers))]
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
@@ -128,14 +130,15 @@ func (u *user) call(k keyName, o history.Operation, f func(context.Context, *cli
 	if o.Kind == history.Get {
 		o.Values = values
 	}
-	var wrong string
-	o.Outcome, o.Answer, wrong = classify(err)
-	u.run.book.add(k, o, wrong)
+	var invalid string
+	o.Outcome, o.Answer, invalid = classify(err)
+	u.run.operationLog.add(k, o, invalid)
 	return o
 }
 
-// classify reads an answer. wrong says why a node must not give it, whatever happens.
-func classify(err error) (o history.Outcome, answer, wrong string) {
+// classify maps a request's error to an outcome. invalid is set if no fault can justify the
+// response.
+func classify(err error) (o history.Outcome, answer, invalid string) {
 	if err == nil {
 		return history.Acked, "ok", ""
 	}
@@ -148,12 +151,12 @@ func classify(err error) (o history.Outcome, answer, wrong string) {
 		case e.Status == 409 && e.Code == "too_many_siblings":
 		case e.Status == 503 && e.Code != "":
 		default:
-			wrong = "an answer that nothing excuses"
+			invalid = "unexpected error response"
 		}
 		if e.MaybeStored {
-			return history.Unknown, answer, wrong
+			return history.Unknown, answer, invalid
 		}
-		return history.Refused, answer, wrong
+		return history.Refused, answer, invalid
 	}
 	if e, ok := errors.AsType[*net.OpError](err); ok && e.Op == "dial" {
 		return history.Refused, "no connection", ""
@@ -170,7 +173,7 @@ func (u *user) get(k keyName) (values []string, token string, ok bool) {
 	return o.Values, token, o.Outcome == history.Acked
 }
 
-// valuesOf are the values behind an answer, or the elements of a set.
+// valuesOf returns the live values in a response, or their elements if the values are sets.
 func valuesOf(keyspace string, v client.Value) []string {
 	var raw [][]byte
 	if v.Found && len(v.Siblings) == 0 {
@@ -193,19 +196,20 @@ func valuesOf(keyspace string, v client.Value) []string {
 	return slices.Compact(out)
 }
 
-// put writes body, which brings value, with the context of a reading that saw covers.
-func (u *user) put(k keyName, value string, body []byte, covers []string, token string) (answered string, o history.Operation) {
-	return u.follow(k, value, body, covers, token, "")
+// put writes body and records it as a write of value. token is the context of a read that returned
+// the values in covers.
+func (u *user) put(k keyName, value string, body []byte, covers []string, token string) (newToken string, o history.Operation) {
+	return u.putAfter(k, value, body, covers, token, "")
 }
 
-// follow is put with a context that may be the answer of another write.
-func (u *user) follow(k keyName, value string, body []byte, covers []string, token, follows string) (answered string, o history.Operation) {
+// putAfter is like put, but token may come from the response to the write of the value follows.
+func (u *user) putAfter(k keyName, value string, body []byte, covers []string, token, follows string) (newToken string, o history.Operation) {
 	o = u.call(k, history.Operation{Kind: history.Put, Values: []string{value}, Covers: covers, Follows: follows}, func(ctx context.Context, c *client.Client) (string, []string, error) {
 		var err error
-		answered, err = c.Put(ctx, k.keyspace, k.key, body, client.CallOptions{Context: token, ContentType: "text/plain"})
+		newToken, err = c.Put(ctx, k.keyspace, k.key, body, client.CallOptions{Context: token, ContentType: "text/plain"})
 		return token, nil, err
 	})
-	return answered, o
+	return newToken, o
 }
 
 func (u *user) del(k keyName, covers []string, token string) history.Operation {
@@ -215,19 +219,19 @@ func (u *user) del(k keyName, covers []string, token string) history.Operation {
 	})
 }
 
-// unique is a value that nobody else writes, of the size of an element.
+// unique returns a globally unique value of elementBytes bytes.
 func (u *user) unique() string {
 	u.seq++
 	return fmt.Sprintf("%s%06d", u.id, u.seq)
 }
 
-// addElement adds to one of the sets: read, add, write; now and then without the reading.
+// addElement adds an element to a random set by read-modify-write, or occasionally by a blind write.
 func (u *user) addElement(context.Context) {
-	slot := u.r.IntN(setsAtOnce)
+	slot := u.r.IntN(activeSets)
 	k := keyName{sets, ""}
 	for generation := 0; ; generation++ {
 		k.key = fmt.Sprintf("set-%d-%d", slot, generation)
-		if !u.run.book.full(k.key) {
+		if !u.run.operationLog.full(k.key) {
 			break
 		}
 	}
@@ -241,23 +245,24 @@ func (u *user) addElement(context.Context) {
 	}
 }
 
-// plainWriter is the only one that writes its keys, so that what each write had seen is known.
+// plainWriter is the only writer of its keys, so the checker knows which values each write covers.
 type plainWriter struct {
 	*user
-	turns map[int]int
-	// deletes whose outcome is unknown, by key: repeated as they were until it is known.
-	open map[keyName]func() history.Operation
+	steps map[int]int
+	// pendingDeletes holds deletes with an unknown outcome. Each is retried unchanged until its
+	// outcome is known.
+	pendingDeletes map[keyName]func() history.Operation
 }
 
-func (w *plainWriter) turn(context.Context) {
+func (w *plainWriter) step(context.Context) {
 	slot := w.r.IntN(plainKeys)
-	k := keyName{plain, fmt.Sprintf("%s-%d-%d", w.id, slot, w.turns[slot]/plainOperations)}
-	w.turns[slot]++
-	if again := w.open[k]; again != nil {
-		if again().Outcome == history.Unknown {
+	k := keyName{plain, fmt.Sprintf("%s-%d-%d", w.id, slot, w.steps[slot]/plainOperations)}
+	w.steps[slot]++
+	if retry := w.pendingDeletes[k]; retry != nil {
+		if retry().Outcome == history.Unknown {
 			return
 		}
-		delete(w.open, k)
+		delete(w.pendingDeletes, k)
 	}
 	if w.r.IntN(8) == 0 {
 		v := w.unique()
@@ -268,23 +273,24 @@ func (w *plainWriter) turn(context.Context) {
 	if !ok {
 		return
 	}
-	last := w.turns[slot]%plainOperations == 0 // leave most keys deleted
+	last := w.steps[slot]%plainOperations == 0 // leave most keys deleted
 	if len(values) > 0 && (w.r.IntN(3) == 0 || last && w.r.IntN(4) > 0) {
 		if w.del(k, values, token).Outcome == history.Unknown {
-			w.open[k] = func() history.Operation { return w.del(k, values, token) }
+			w.pendingDeletes[k] = func() history.Operation { return w.del(k, values, token) }
 		}
 		return
 	}
 	v := w.unique()
-	answered, o := w.put(k, v, []byte(v), values, token)
+	newToken, o := w.put(k, v, []byte(v), values, token)
 	if slot%4 == 0 && o.Outcome == history.Acked && w.r.IntN(4) == 0 {
-		// The context of the answer covers the write and what it covered. Not for all keys: the check is weaker then.
+		// The context of a write's response covers that write and everything it replaced. Only some
+		// keys use it, because it weakens the check.
 		next := w.unique()
-		w.follow(k, next, []byte(next), values, answered, v)
+		w.putAfter(k, next, []byte(next), values, newToken, v)
 	}
 }
 
-// overwrite writes keys of the keyspace where the newest write wins.
+// overwrite reads or writes a key in the last-write-wins keyspace.
 func (u *user) overwrite(context.Context) {
 	k := keyName{newest, fmt.Sprintf("%s-%d", u.id, u.r.IntN(20))}
 	if u.r.IntN(3) == 0 {
@@ -295,21 +301,21 @@ func (u *user) overwrite(context.Context) {
 	u.put(k, v, []byte(v), nil, "")
 }
 
-// users are all clients of a storm.
-func (r *run) users(ctx context.Context, wg *sync.WaitGroup) {
+// startClients starts the clients of a storm.
+func (r *run) startClients(ctx context.Context, wg *sync.WaitGroup) {
 	id := 0
-	add := func(n int, letter string, turn func(*user) func(context.Context)) {
+	add := func(n int, letter string, step func(*user) func(context.Context)) {
 		for i := range n {
 			id++
 			u := &user{run: r, id: fmt.Sprintf("%s%d", letter, i+1), r: rand.New(rand.NewPCG(r.seed, uint64(id)))}
-			f := turn(u)
+			f := step(u)
 			wg.Go(func() { u.work(ctx, f) })
 		}
 	}
 	add(setClients, "s", func(u *user) func(context.Context) { return u.addElement })
 	add(plainClients, "p", func(u *user) func(context.Context) {
-		w := &plainWriter{user: u, turns: map[int]int{}, open: map[keyName]func() history.Operation{}}
-		return w.turn
+		w := &plainWriter{user: u, steps: map[int]int{}, pendingDeletes: map[keyName]func() history.Operation{}}
+		return w.step
 	})
 	add(newestClients, "l", func(u *user) func(context.Context) { return u.overwrite })
 }

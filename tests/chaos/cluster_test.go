@@ -23,7 +23,7 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// The keyspaces: sets are united by a resolver, plain shows siblings, in newest the last write wins.
+// Keyspace names. sets has a union resolver, plain returns siblings and newest is last-write-wins.
 const (
 	sets   = "sets"
 	plain  = "plain"
@@ -76,7 +76,7 @@ type cluster struct {
 
 	mu struct {
 		sync.Mutex
-		slowest time.Duration // of all starts until ready
+		slowestStart time.Duration // longest time from start to readiness
 	}
 }
 
@@ -135,7 +135,7 @@ func (c *cluster) start(ctx context.Context, s *server) error {
 	if err := s.WaitLive(ctx); err != nil {
 		return err
 	}
-	if err := c.network.restore(ctx, s); err != nil {
+	if err := c.network.reapplyCuts(ctx, s); err != nil {
 		return err
 	}
 	if err := s.WaitReady(ctx); err != nil {
@@ -143,12 +143,12 @@ func (c *cluster) start(ctx context.Context, s *server) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.slowest = max(c.mu.slowest, time.Since(began))
+	c.mu.slowestStart = max(c.mu.slowestStart, time.Since(began))
 	return nil
 }
 
-// plain asks for a path outside the API proper.
-func (s *server) plain(ctx context.Context, path string) (string, error) {
+// getText returns the response body for a path outside /v1.
+func (s *server) getText(ctx context.Context, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
 	defer cancel()
 	r, err := s.client.Do(ctx, client.Request{Method: http.MethodGet, Path: path})
@@ -168,7 +168,7 @@ func (c *cluster) resume(s *server) error {
 	return s.Signal(syscall.SIGCONT)
 }
 
-// startAll starts what is not running.
+// startAll starts the nodes that are not running.
 func (c *cluster) startAll(ctx context.Context) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(c.servers))
@@ -186,9 +186,9 @@ func (c *cluster) close() {
 	c.network.close()
 }
 
-// metrics adds up the samples of a metric, by server. Labels are given as they are written, or none.
-func (s *server) metrics(ctx context.Context, name, label string) (float64, error) {
-	body, err := s.plain(ctx, "/metrics")
+// sumMetric sums the samples of a metric. If label is not empty, only lines that contain it count.
+func (s *server) sumMetric(ctx context.Context, name, label string) (float64, error) {
+	body, err := s.getText(ctx, "/metrics")
 	if err != nil {
 		return 0, err
 	}
@@ -208,21 +208,21 @@ func (s *server) metrics(ctx context.Context, name, label string) (float64, erro
 	return sum, nil
 }
 
-// drained says that nobody keeps hints.
-func (c *cluster) drained(ctx context.Context) error {
+// checkNoHints returns an error if any node still stores hints.
+func (c *cluster) checkNoHints(ctx context.Context) error {
 	for _, s := range c.servers {
-		n, err := s.metrics(ctx, "dynamo_hints", "")
+		n, err := s.sumMetric(ctx, "dynamo_hints", "")
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.ID, err)
 		}
 		if n > 0 {
-			return fmt.Errorf("%s keeps %.0f hints", s.ID, n)
+			return fmt.Errorf("%s has %.0f hints, want 0", s.ID, n)
 		}
 	}
 	return nil
 }
 
-// explanation is what the tests need of GET /v1/explain.
+// explanation is the part of the response to GET /v1/explain that the tests use.
 type explanation struct {
 	Replicas []struct {
 		Node, Role string
@@ -253,16 +253,16 @@ func (c *cluster) explain(ctx context.Context, keyspace, key string) (explanatio
 	return e, json.Unmarshal(r.Body, &e)
 }
 
-// equal says that all primaries hold the same versions under the same context.
+// equal returns an error unless all primaries store the same versions and context.
 func (e explanation) equal() error {
 	var first string
 	primaries := 0
 	for _, r := range e.Replicas {
 		if r.Role != "primary" {
-			return fmt.Errorf("%s stands in as %s", r.Node, r.Role)
+			return fmt.Errorf("%s has role %s, want primary", r.Node, r.Role)
 		}
 		if !r.Reachable {
-			return fmt.Errorf("%s is out of reach", r.Node)
+			return fmt.Errorf("%s is unreachable", r.Node)
 		}
 		b, err := json.Marshal([]any{r.Context, r.Versions})
 		if err != nil {
@@ -277,7 +277,7 @@ func (e explanation) equal() error {
 		}
 	}
 	if primaries != replication {
-		return fmt.Errorf("%d primaries answered", primaries)
+		return fmt.Errorf("got %d primaries, want %d", primaries, replication)
 	}
 	return nil
 }
@@ -295,8 +295,8 @@ func (e explanation) primaries() []string {
 // keyName is a key in its keyspace.
 type keyName struct{ keyspace, key string }
 
-// replicasEqual says that all copies of everything are byte-equal: by the sums that the nodes keep for each partition,
-// or, of nodes without such sums, key by key.
+// replicasEqual returns an error unless all replicas are identical. It compares partition checksums,
+// or individual keys if the nodes do not expose checksums.
 func (c *cluster) replicasEqual(ctx context.Context, keys []keyName) error {
 	err := c.sumsEqual(ctx)
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != http.StatusNotFound {
@@ -314,13 +314,13 @@ func (c *cluster) replicasEqual(ctx context.Context, keys []keyName) error {
 	})
 }
 
-// partitionSum is one node's own copies of one partition.
+// partitionSum summarizes one node's replica of a partition.
 type partitionSum struct {
 	Keyspace  string
 	Partition int
 	Count     int
 	Sum       string
-	// Sound is false while the node cannot vouch for the sum.
+	// Sound is false while the checksum may be inaccurate.
 	Sound bool
 }
 
@@ -376,7 +376,8 @@ func compareSums[K comparable](held map[K]map[string]partitionSum) error {
 	return nil
 }
 
-// parallel calls f for everything, a few at a time, and returns the first error.
+// parallel calls f for each item on a few goroutines. If any call fails, it returns one of the
+// errors.
 func parallel[T any](items []T, f func(T) error) error {
 	const workers = 8
 	var wg sync.WaitGroup

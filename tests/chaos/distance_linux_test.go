@@ -20,13 +20,14 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// distances are the round trips between three data centres, in ms: from the first to the second, and from either to the third.
+// distances holds the round-trip times between three data centres in milliseconds: near between a
+// and b, and third between either of them and c.
 type distances struct{ near, third int }
 
 func (d distances) String() string { return fmt.Sprintf("%d and %d ms", d.near, d.third) }
 
-// way is half of a round trip.
-func (d distances) way(from, to string) time.Duration {
+// delay returns the one-way delay between two zones.
+func (d distances) delay(from, to string) time.Duration {
 	trip := d.third
 	if from != "c" && to != "c" {
 		trip = d.near
@@ -34,19 +35,20 @@ func (d distances) way(from, to string) time.Duration {
 	return time.Duration(trip) * time.Millisecond / 2
 }
 
-// limit is the least that a quorum of two zones takes from a zone: one round trip to the nearest other one.
-func (d distances) limit(zone string) time.Duration {
+// minLatency returns the lower bound on the latency of a two-zone quorum: the round trip to the
+// nearest other zone.
+func (d distances) minLatency(zone string) time.Duration {
 	if zone == "c" {
 		return time.Duration(d.third) * time.Millisecond
 	}
 	return time.Duration(d.near) * time.Millisecond
 }
 
-// satellite is further away than nodes wait for one that they have never heard.
+// satellite exceeds the initial timeout for a peer whose round-trip time is not known yet.
 var satellite = distances{600, 600}
 
-// TestDistances measures a cluster in three data centres, with -chaos.distances. Otherwise it is short, and asks only that everything
-// works.
+// TestDistances runs a cluster across three data centres. With -chaos.distances it is a benchmark;
+// otherwise it is a short functional test.
 func TestDistances(t *testing.T) {
 	t.Parallel()
 	all, short := []distances{{40, 80}, {150, 300}}, !*distanceFlag
@@ -57,10 +59,10 @@ func TestDistances(t *testing.T) {
 	binary := binaryToTest(t)
 	for _, d := range all {
 		t.Run(d.String(), func(t *testing.T) {
-			// Two nodes in each zone, and one more in the first that is no member yet.
-			network, err := newFar([]string{"a", "a", "b", "b", "c", "c", "a"}, d.way)
+			// Two nodes per zone, plus a spare in zone a.
+			network, err := newWAN([]string{"a", "a", "b", "b", "c", "c", "a"}, d.delay)
 			if err != nil {
-				t.Skipf("SKIPPED: no network of data centres here: %v", err)
+				t.Skipf("SKIPPED: cannot set up the emulated WAN: %v", err)
 			}
 			c := &cluster{network: network}
 			defer network.close()
@@ -72,37 +74,38 @@ func TestDistances(t *testing.T) {
 			c.WriteFile(members...)
 			c.Start(members...)
 			c.WaitReady(members...)
-			m := &meter{scenario{t: t, c: c, keys: 50_000}, network, d, short}
-			m.must(testcluster.Poll(t.Context(), testcluster.Timeout, m.sure))
-			m.requests("quorum")
-			m.requests("local")
-			m.localReads()
-			m.fresh("all healthy")
+			m := &wanBenchmark{scenario{t: t, c: c, keys: 50_000}, network, d, short}
+			m.must(testcluster.Poll(t.Context(), testcluster.Timeout, m.checkRecovered))
+			m.measureLatency("quorum")
+			m.measureLatency("local")
+			m.checkLocalReads()
+			m.checkCrossZoneReads("all healthy")
 			if d != satellite {
-				m.apart()
+				m.partitionZones()
 			}
 			if d == all[0] {
-				m.transfers(spare)
+				m.measureTransfers(spare)
 			}
 		})
 	}
 }
 
-// meter measures one cluster.
-type meter struct {
+// wanBenchmark measures one cluster.
+type wanBenchmark struct {
 	scenario
-	network  *far
+	network  *wan
 	distance distances
 	short    bool
 }
 
-// at returns a node of a zone.
-func (m *meter) at(zone string) *server { return m.c.servers[2*strings.Index("abc", zone)] }
+// nodeIn returns the first node of a zone.
+func (m *wanBenchmark) nodeIn(zone string) *server { return m.c.servers[2*strings.Index("abc", zone)] }
 
-// sure says whether every node has found out that its new disk lacks nothing: until then its answers to reads do not count.
-func (m *meter) sure(ctx context.Context) error {
-	return parallel([]int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, func(i int) error { // keys of all nodes
-		_, err := m.at("a").client.Get(ctx, newest, fmt.Sprint("sure", i), client.CallOptions{R: "all"})
+// checkRecovered returns an error while any node is still verifying its new disk. Until that is
+// done, the node's replies do not count toward R.
+func (m *wanBenchmark) checkRecovered(ctx context.Context) error {
+	return parallel([]int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, func(i int) error { // enough keys to reach all nodes
+		_, err := m.nodeIn("a").client.Get(ctx, newest, fmt.Sprint("sure", i), client.CallOptions{R: "all"})
 		if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusNotFound {
 			return nil
 		}
@@ -110,13 +113,14 @@ func (m *meter) sure(ctx context.Context) error {
 	})
 }
 
-// requests has one client in each zone send 20 requests a second to a node there, and compares what they take with the limit.
-func (m *meter) requests(quorum string) {
+// measureLatency sends 20 requests per second to one node in each zone, and logs the latencies
+// relative to their lower bound.
+func (m *wanBenchmark) measureLatency(quorum string) {
 	length := 8 * time.Second
 	if m.short {
 		length = time.Second
 	}
-	before := m.hints()
+	before := m.totalHints()
 	writes := 0
 	for _, op := range []string{http.MethodPut, http.MethodGet} {
 		var wg sync.WaitGroup
@@ -124,7 +128,7 @@ func (m *meter) requests(quorum string) {
 		var mu sync.Mutex
 		for _, zone := range []string{"a", "b", "c"} {
 			wg.Go(func() {
-				all := m.client(zone, op, quorum, length)
+				all := m.runClient(zone, op, quorum, length)
 				mu.Lock()
 				defer mu.Unlock()
 				took[zone] = all
@@ -132,43 +136,43 @@ func (m *meter) requests(quorum string) {
 		}
 		wg.Wait()
 		for _, zone := range []string{"a", "b", "c"} {
-			all, limit := took[zone], m.distance.limit(zone)
+			all, limit := took[zone], m.distance.minLatency(zone)
 			slices.Sort(all)
 			if len(all) == 0 {
-				m.t.Fatalf("no %s from zone %s was answered", op, zone)
+				m.t.Fatalf("no %s from zone %s succeeded", op, zone)
 			}
-			m.t.Logf("%s (%s) from zone %s: median %.2f of the limit, 90th percentile %.2f, 99th %.2f (%d requests, limit %v)", op, quorum, zone,
+			m.t.Logf("%s (%s) from zone %s: median %.2f times the lower bound, p90 %.2f, p99 %.2f (%d requests, lower bound %v)", op, quorum, zone,
 				ratio(all, 50, limit), ratio(all, 90, limit), ratio(all, 99, limit), len(all), limit)
 			if op == http.MethodPut {
 				writes += len(all)
 			}
 		}
 	}
-	m.t.Logf("hints a write: %.2f", (m.hints()-before)/float64(writes))
+	m.t.Logf("hints per write: %.2f", (m.totalHints()-before)/float64(writes))
 }
 
 func ratio(sorted []time.Duration, percent int, limit time.Duration) float64 {
 	return float64(sorted[len(sorted)*percent/100]) / float64(limit)
 }
 
-// client returns how long each request took. None may fail.
-func (m *meter) client(zone, op, quorum string, length time.Duration) (took []time.Duration) {
-	const each = 50 * time.Millisecond
+// runClient returns the latency of each request. Any failed request fails the test.
+func (m *wanBenchmark) runClient(zone, op, quorum string, length time.Duration) (took []time.Duration) {
+	const interval = 50 * time.Millisecond
 	rng := rand.New(rand.NewPCG(uint64(zone[0]), uint64(op[0])))
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	tick := time.NewTicker(each)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	for range int(length / each) {
+	for range int(length / interval) {
 		<-tick.C
 		key := fmt.Sprint("check", rng.IntN(200))
 		wg.Go(func() {
 			began := time.Now()
 			var err error
 			if op == http.MethodPut {
-				_, err = m.at(zone).client.Put(m.t.Context(), newest, key, make([]byte, 100), client.CallOptions{W: quorum})
+				_, err = m.nodeIn(zone).client.Put(m.t.Context(), newest, key, make([]byte, 100), client.CallOptions{W: quorum})
 			} else {
-				_, err = m.at(zone).client.Get(m.t.Context(), newest, key, client.CallOptions{R: quorum})
+				_, err = m.nodeIn(zone).client.Get(m.t.Context(), newest, key, client.CallOptions{R: quorum})
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -183,20 +187,20 @@ func (m *meter) client(zone, op, quorum string, length time.Duration) (took []ti
 	return took
 }
 
-// hints counts those that were ever taken.
-func (m *meter) hints() (sum float64) {
+// totalHints returns the number of pending and delivered hints.
+func (m *wanBenchmark) totalHints() (sum float64) {
 	for _, s := range m.c.servers {
-		kept, err := s.metrics(m.t.Context(), "dynamo_hints", "")
+		kept, err := s.sumMetric(m.t.Context(), "dynamo_hints", "")
 		m.must(err)
-		delivered, err := s.metrics(m.t.Context(), "dynamo_hints_delivered_total", `outcome="done"`)
+		delivered, err := s.sumMetric(m.t.Context(), "dynamo_hints_delivered_total", `outcome="done"`)
 		m.must(err)
 		sum += kept + delivered
 	}
 	return sum
 }
 
-// fresh counts acknowledged writes that the next read in another zone misses.
-func (m *meter) fresh(when string) {
+// checkCrossZoneReads checks that an acknowledged write is visible to the next read in another zone.
+func (m *wanBenchmark) checkCrossZoneReads(when string) {
 	writes, zones := 340, []string{"a", "b", "c"}
 	if when != "all healthy" {
 		writes, zones = 60, []string{"a", "b"}
@@ -210,10 +214,10 @@ func (m *meter) fresh(when string) {
 		for i := range writes / 8 {
 			key := fmt.Sprintf("fresh-%s-%d-%d", when, i, rand.Uint64())
 			from, to := zones[i%len(zones)], zones[(i+1)%len(zones)]
-			if _, err := m.at(from).client.Put(m.t.Context(), plain, key, []byte("v"), client.CallOptions{}); err != nil {
+			if _, err := m.nodeIn(from).client.Put(m.t.Context(), plain, key, []byte("v"), client.CallOptions{}); err != nil {
 				return fmt.Errorf("%s: write via zone %s: %w", when, from, err)
 			}
-			v, err := m.at(to).client.Get(m.t.Context(), plain, key, client.CallOptions{})
+			v, err := m.nodeIn(to).client.Get(m.t.Context(), plain, key, client.CallOptions{})
 			e, known := errors.AsType[*client.Error](err)
 			mu.Lock()
 			switch {
@@ -227,14 +231,15 @@ func (m *meter) fresh(when string) {
 		}
 		return nil
 	}))
-	m.t.Logf("%s: of %d acknowledged writes the next read elsewhere misses %d, and %d reads fail", when, writes/8*8, missed, refused)
+	m.t.Logf("%s: %d acknowledged writes; in another zone, %d reads were stale and %d failed", when, writes/8*8, missed, refused)
 	if missed+refused > 0 {
-		m.t.Errorf("%s: reads miss writes", when)
+		m.t.Errorf("%s: got stale or failed reads, want none", when)
 	}
 }
 
-// localReads checks that a local read sees a local write through the other node of the same zone.
-func (m *meter) localReads() {
+// checkLocalReads checks that a local read sees a local write through the other node of the same
+// zone.
+func (m *wanBenchmark) checkLocalReads() {
 	const writes = 60
 	local := 0
 	for i := range writes {
@@ -255,36 +260,37 @@ func (m *meter) localReads() {
 	}
 }
 
-// apart cuts zones a and b from each other. The third one sees both.
-func (m *meter) apart() {
+// partitionZones disconnects zones a and b from each other. Zone c still reaches both.
+func (m *wanBenchmark) partitionZones() {
 	for _, a := range m.c.servers[:2] {
 		for _, b := range m.c.servers[2:4] {
 			m.must(errors.Join(m.network.cut(m.t.Context(), a, b), m.network.cut(m.t.Context(), b, a)))
 		}
 	}
-	m.fresh("zones a and b are cut from each other")
+	m.checkCrossZoneReads("zones a and b are cut from each other")
 	m.must(m.network.heal(m.t.Context()))
 }
 
-// transfers loses a disk, and compares its repair with what a connection carries. Then it adds a node.
-func (m *meter) transfers(spare *server) {
+// measureTransfers wipes a node and compares its repair rate with the bandwidth of one connection.
+// It then adds a node.
+func (m *wanBenchmark) measureTransfers(spare *server) {
 	ctx := m.t.Context()
 	if m.short {
 		m.keys = 200
 	}
 	m.write(ctx)
-	m.equal(ctx, time.Now(), time.Minute, "after the load")
+	m.waitConverged(ctx, time.Now(), time.Minute, "after the load")
 	if !m.short {
-		m.t.Logf("one connection between the first two zones carries %.1f MB a second", m.carries())
+		m.t.Logf("bandwidth of one connection between zones a and b: %.1f MB/s", m.measureBandwidth())
 	}
 	lost := m.c.servers[1]
 	lost.Kill()
 	m.must(os.RemoveAll(lost.DataDir))
 	sent, began := m.network.sent.Load(), time.Now()
 	m.must(m.c.start(ctx, lost))
-	m.equal(ctx, began, filledWithin, "after the loss of a disk")
+	m.waitConverged(ctx, began, refillLimit, "after the loss of a disk")
 	took := time.Since(began).Seconds()
-	m.t.Logf("its %d keys came at %.0f a second, %.1f MB a second between the zones", m.keys/2, float64(m.keys)/2/took, float64(m.network.sent.Load()-sent)/took/1e6)
+	m.t.Logf("restored %d keys at %.0f keys/s, with %.1f MB/s between zones", m.keys/2, float64(m.keys)/2/took, float64(m.network.sent.Load()-sent)/took/1e6)
 
 	m.c.servers = append(m.c.servers, spare)
 	m.c.WriteFile()
@@ -295,19 +301,19 @@ func (m *meter) transfers(spare *server) {
 	if out, err := join.CombinedOutput(); err != nil {
 		m.t.Fatalf("join: %v\n%s", err, out)
 	}
-	m.t.Logf("a node joined %d keys after %.1f s", m.keys, time.Since(began).Seconds())
+	m.t.Logf("joining a cluster with %d keys took %.1f s", m.keys, time.Since(began).Seconds())
 	m.must(spare.WaitReady(ctx))
 }
 
-// pipe names, in the environment, the end of a connection that this test's binary plays on a host: the address to listen at or to
-// send to.
-const pipe = "DYNAMO_CHAOS_PIPE"
+// helperEnv is the environment variable that sets the role of TestBandwidthHelperProcess: "listen
+// ADDRESS" or "send ADDRESS".
+const helperEnv = "DYNAMO_CHAOS_PIPE"
 
-// carries returns what one TCP connection between two zones carries, in MB a second.
-func (m *meter) carries() float64 {
+// measureBandwidth returns the throughput of one TCP connection between two zones, in MB/s.
+func (m *wanBenchmark) measureBandwidth() float64 {
 	address := m.network.host(2) + ":9000"
-	listen, send := m.network.command(m.c.servers[2], os.Args[0], "-test.run=^TestPipe$"), m.network.command(m.c.servers[0], os.Args[0], "-test.run=^TestPipe$", "-test.v")
-	listen.Env, send.Env = append(os.Environ(), pipe+"=listen "+address), append(os.Environ(), pipe+"=send "+address)
+	listen, send := m.network.command(m.c.servers[2], os.Args[0], "-test.run=^TestBandwidthHelperProcess$"), m.network.command(m.c.servers[0], os.Args[0], "-test.run=^TestBandwidthHelperProcess$", "-test.v")
+	listen.Env, send.Env = append(os.Environ(), helperEnv+"=listen "+address), append(os.Environ(), helperEnv+"=send "+address)
 	m.must(listen.Start())
 	out, err := send.CombinedOutput()
 	_ = listen.Process.Kill()
@@ -316,7 +322,7 @@ func (m *meter) carries() float64 {
 		m.t.Fatalf("%v\n%s", err, out)
 	}
 	for line := range strings.Lines(string(out)) {
-		if rate, ok := strings.CutPrefix(strings.TrimSpace(line), "carries "); ok {
+		if rate, ok := strings.CutPrefix(strings.TrimSpace(line), "bandwidth "); ok {
 			v, err := strconv.ParseFloat(rate, 64)
 			m.must(err)
 			return v
@@ -326,9 +332,10 @@ func (m *meter) carries() float64 {
 	return 0
 }
 
-// TestPipe is one end of the connection that carries measures.
-func TestPipe(t *testing.T) {
-	role, address, ok := strings.Cut(os.Getenv(pipe), " ")
+// TestBandwidthHelperProcess is not a real test. measureBandwidth runs it as each end of a
+// connection.
+func TestBandwidthHelperProcess(t *testing.T) {
+	role, address, ok := strings.Cut(os.Getenv(helperEnv), " ")
 	if !ok {
 		return
 	}
@@ -360,5 +367,5 @@ func TestPipe(t *testing.T) {
 		}
 		sent += n
 	}
-	fmt.Printf("carries %.1f\n", float64(sent)/time.Since(began).Seconds()/1e6)
+	fmt.Printf("bandwidth %.1f\n", float64(sent)/time.Since(began).Seconds()/1e6)
 }

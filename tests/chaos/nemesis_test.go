@@ -11,21 +11,22 @@ import (
 	"time"
 )
 
-// The faults.
+// Fault kinds.
 const (
 	faultKill    = "kill"    // kill -9, and a restart later
 	faultPause   = "pause"   // SIGSTOP, SIGCONT
 	faultRestart = "restart" // SIGTERM, and a restart later
 	faultWipe    = "wipe"    // kill -9, data removed, and a restart later
-	faultCut     = "cut"     // two groups
-	faultOneWay  = "one-way" // one node is not heard by some, but hears them
+	faultCut     = "cut"     // network partition into two groups
+	faultOneWay  = "one-way" // packets from one node to some others are dropped
 )
 
 // fault is one entry of a plan.
 type fault struct {
 	kind     string
-	from, to time.Duration // of the storm
-	// nodes are hit, or are the smaller side of a cut; others is its other side.
+	from, to time.Duration // relative to the start of the storm
+	// nodes are the affected nodes. For a partition, they are the smaller side and others is the
+	// opposite side.
 	nodes, others []string
 }
 
@@ -37,11 +38,11 @@ func (f fault) String() string {
 	return s
 }
 
-// wipeEvery is how far wipes are apart at least: everything must be whole again in between.
-const wipeEvery = 15 * time.Second
+// wipeInterval is the minimum time between wipes. The replicas must converge in between.
+const wipeInterval = 15 * time.Second
 
-// plan draws the faults of a storm: up to two nodes are away at a time and one cut is up, except that nothing else
-// is wrong when a node is wiped.
+// plan generates the faults of a storm. At most two nodes are down and one partition is active at a
+// time. A wipe never overlaps another fault.
 func plan(r *rand.Rand, length time.Duration, ids []string, oneWay bool) []fault {
 	kinds := []string{faultKill, faultKill, faultPause, faultPause, faultRestart, faultCut, faultCut, faultCut}
 	if oneWay {
@@ -49,8 +50,8 @@ func plan(r *rand.Rand, length time.Duration, ids []string, oneWay bool) []fault
 	}
 	between := func(a, b time.Duration) time.Duration { return a + time.Duration(r.Int64N(int64(b-a))) }
 	var out []fault
-	calm := time.Duration(0) // when the last fault ends
-	lastWipe := -wipeEvery + 4*time.Second
+	lastEnd := time.Duration(0) // when the last fault ends
+	lastWipe := -wipeInterval + 4*time.Second
 	busy := func(t time.Duration, match func(fault) bool) int {
 		n := 0
 		for _, f := range out {
@@ -64,13 +65,13 @@ func plan(r *rand.Rand, length time.Duration, ids []string, oneWay bool) []fault
 		if t >= length {
 			return out
 		}
-		if t-lastWipe >= wipeEvery {
-			t = max(t, calm+500*time.Millisecond)
+		if t-lastWipe >= wipeInterval {
+			t = max(t, lastEnd+500*time.Millisecond)
 			f := fault{kind: faultWipe, from: t, to: t + between(300*time.Millisecond, 3*time.Second), nodes: []string{ids[r.IntN(len(ids))]}}
 			if f.to >= length {
 				continue
 			}
-			out, lastWipe, calm, t = append(out, f), f.from, f.to, f.to
+			out, lastWipe, lastEnd, t = append(out, f), f.from, f.to, f.to
 			continue
 		}
 		f := fault{kind: kinds[r.IntN(len(kinds))], from: t, to: t + between(500*time.Millisecond, 6*time.Second)}
@@ -98,39 +99,40 @@ func plan(r *rand.Rand, length time.Duration, ids []string, oneWay bool) []fault
 		}
 		slices.Sort(f.nodes)
 		slices.Sort(f.others)
-		out, calm = append(out, f), max(calm, f.to)
+		out, lastEnd = append(out, f), max(lastEnd, f.to)
 	}
 }
 
-// nemesis breaks things by a plan. It alone touches processes and network while the storm lasts.
+// nemesis injects the faults of a plan. Nothing else controls the processes or the network during a
+// storm.
 type nemesis struct {
 	run    *run
 	c      *cluster
 	counts map[string]int
-	steps  []string      // what it did, when
-	wiped  bool          // since everything was whole
-	held   time.Duration // how long clients waited for everything to become whole
+	steps  []string      // timestamped log
+	wiped  bool          // a node was wiped since the replicas last converged
+	held   time.Duration // total time that clients were paused for convergence
 }
 
-func (n *nemesis) note(format string, args ...any) {
+func (n *nemesis) logf(format string, args ...any) {
 	n.steps = append(n.steps, fmt.Sprintf("%8.3fs nemesis %s", n.run.since().Seconds(), fmt.Sprintf(format, args...)))
 }
 
-type moment struct {
+type event struct {
 	at    time.Duration
 	begin bool
 	fault fault
 }
 
-// play carries a plan out. A step that takes long delays those behind it.
+// play executes a plan. A slow step delays all later ones.
 func (n *nemesis) play(ctx context.Context, faults []fault, length time.Duration) error {
-	var moments []moment
+	var events []event
 	for _, f := range faults {
-		moments = append(moments, moment{f.from, true, f}, moment{f.to, false, f})
+		events = append(events, event{f.from, true, f}, event{f.to, false, f})
 	}
-	slices.SortStableFunc(moments, func(a, b moment) int { return int(a.at - b.at) })
+	slices.SortStableFunc(events, func(a, b event) int { return int(a.at - b.at) })
 	delay := n.run.since()
-	for _, m := range moments {
+	for _, m := range events {
 		select {
 		case <-time.After(m.at + delay - n.run.since()):
 		case <-ctx.Done():
@@ -142,7 +144,7 @@ func (n *nemesis) play(ctx context.Context, faults []fault, length time.Duration
 			f = n.end
 		}
 		if err := f(ctx, m.fault); err != nil {
-			n.note("%s failed: %v", m.fault, err)
+			n.logf("%s failed: %v", m.fault, err)
 			return fmt.Errorf("%s: %w", m.fault, err)
 		}
 		delay += n.run.since() - planned
@@ -157,12 +159,12 @@ func (n *nemesis) play(ctx context.Context, faults []fault, length time.Duration
 
 func (n *nemesis) begin(ctx context.Context, f fault) error {
 	if f.kind == faultWipe && n.wiped {
-		if err := n.becomeWhole(ctx); err != nil {
+		if err := n.pauseUntilConverged(ctx); err != nil {
 			return err
 		}
 	}
 	n.counts[f.kind]++
-	n.note("%s", f)
+	n.logf("%s", f)
 	s := n.c.server(f.nodes[0])
 	switch f.kind {
 	case faultKill:
@@ -195,7 +197,7 @@ func (n *nemesis) begin(ctx context.Context, f fault) error {
 
 func (n *nemesis) end(ctx context.Context, f fault) error {
 	s := n.c.server(f.nodes[0])
-	defer n.note("over: %s", f)
+	defer n.logf("ended: %s", f)
 	switch f.kind {
 	case faultCut, faultOneWay:
 		return n.c.network.heal(ctx)
@@ -203,24 +205,24 @@ func (n *nemesis) end(ctx context.Context, f fault) error {
 		if err := n.c.resume(s); err != nil {
 			return err
 		}
-		return n.c.network.restore(ctx, s)
+		return n.c.network.reapplyCuts(ctx, s)
 	}
 	return n.c.start(ctx, s)
 }
 
-// becomeWhole holds the clients until every copy of everything is there again. Only then may another disk be
-// destroyed: a write at W=2 survives the loss of one.
-func (n *nemesis) becomeWhole(ctx context.Context) error {
+// pauseUntilConverged pauses the clients until all replicas have converged. This must precede the
+// next wipe, because a write with W=2 survives the loss of only one disk.
+func (n *nemesis) pauseUntilConverged(ctx context.Context) error {
 	n.run.gate.Lock()
 	defer n.run.gate.Unlock()
 	defer n.run.orders.Pause()()
 	began := n.run.since()
-	if err := n.run.whole(ctx); err != nil {
+	if err := n.run.waitConverged(ctx); err != nil {
 		return err
 	}
 	n.wiped = false
 	took := n.run.since() - began
 	n.held += took
-	n.note("everything is whole again, after %.1f s without clients", took.Seconds())
+	n.logf("replicas converged; clients were paused for %.1f s", took.Seconds())
 	return nil
 }

@@ -16,23 +16,24 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// network is where the nodes live and how it breaks. It is used by one goroutine at a time.
+// network connects the nodes and injects partitions. It is not safe for concurrent use.
 type network interface {
-	// addresses are HTTP, peer and gossip of each node.
+	// addresses returns the HTTP, peer and gossip address of each node.
 	addresses() [][3]string
 	zone(i int) string
 	command(s *server, name string, args ...string) *exec.Cmd
-	// cut loses everything that goes from one node to another, in this direction only if oneWay says that it can.
+	// cut drops all traffic from one node to another. Unless oneWay is true, it also drops the
+	// reverse direction.
 	cut(ctx context.Context, from, to *server) error
-	// restore breaks again for a node that has started anew what is broken for it.
-	restore(ctx context.Context, s *server) error
+	// reapplyCuts applies the current partitions to a node that was restarted or resumed.
+	reapplyCuts(ctx context.Context, s *server) error
 	heal(ctx context.Context) error
-	// oneWay says whether a cut can be of one direction.
+	// oneWay reports whether the network supports one-way partitions.
 	oneWay() bool
 	close()
 }
 
-// newNetwork takes network namespaces if it is to, and loopback with the nodes' own fault injection otherwise.
+// newNetwork returns the network selected by -chaos.network.
 func newNetwork(t testing.TB, c *cluster, n int) network {
 	t.Helper()
 	if *networkFlag != "loopback" {
@@ -43,7 +44,7 @@ func newNetwork(t testing.TB, c *cluster, n int) network {
 		if *networkFlag == "netns" {
 			t.Fatal(err)
 		}
-		t.Logf("no network namespaces here, so the nodes cut themselves off: %v", err)
+		t.Logf("network namespaces are unavailable, falling back to loopback: %v", err)
 	}
 	l := &loopback{c: c, cuts: map[string][]string{}}
 	for a := range slices.Chunk(ports.Free(t, 3*n), 3) {
@@ -52,11 +53,11 @@ func newNetwork(t testing.TB, c *cluster, n int) network {
 	return l
 }
 
-// loopback cuts by PUT /v1/debug/cut.
+// loopback injects partitions with PUT /v1/debug/cut.
 type loopback struct {
 	c       *cluster
 	address [][3]string
-	cuts    map[string][]string // by the node that ignores the others
+	cuts    map[string][]string // node ID to the peers that it ignores
 }
 
 func (l *loopback) addresses() [][3]string { return l.address }
@@ -70,12 +71,12 @@ func (l *loopback) command(_ *server, name string, args ...string) *exec.Cmd {
 
 func (l *loopback) cut(ctx context.Context, from, to *server) error {
 	l.cuts[from.ID] = append(l.cuts[from.ID], to.ID)
-	return l.restore(ctx, from)
+	return l.reapplyCuts(ctx, from)
 }
 
-func (l *loopback) restore(ctx context.Context, s *server) error {
+func (l *loopback) reapplyCuts(ctx context.Context, s *server) error {
 	if !s.Running() || s.paused {
-		return nil // it will be told when it is back
+		return nil // applied when the node restarts or resumes
 	}
 	nodes := l.cuts[s.ID]
 	if nodes == nil {
@@ -97,22 +98,22 @@ func (l *loopback) restore(ctx context.Context, s *server) error {
 func (l *loopback) heal(ctx context.Context) error {
 	clear(l.cuts)
 	for _, s := range l.c.servers {
-		if err := l.restore(ctx, s); err != nil {
+		if err := l.reapplyCuts(ctx, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// namespaces gives each node a network namespace of its own, all on one bridge. A cut makes a node send to an address
-// of the link layer that nobody has: packets vanish in one direction, and nobody is told.
+// namespaces gives each node its own network namespace on a shared bridge. To cut a link, it maps
+// the peer to an unused MAC address, which silently drops packets in one direction.
 type namespaces struct {
 	prefix, bridge string
 	n              int
 	cuts           [][2]string // namespace, address
 }
 
-const nobody = "02:00:00:00:00:01"
+const unusedMAC = "02:00:00:00:00:01"
 
 func newNamespaces(n int) (*namespaces, error) {
 	pid := os.Getpid()
@@ -135,8 +136,8 @@ func (ns *namespaces) host(i int) string {
 	return fmt.Sprintf("10.213.%d.%d", os.Getpid()%250, i+1)
 }
 
-// outside is the end of a node's link that hangs on the bridge.
-func (ns *namespaces) outside(i int) string { return fmt.Sprintf("dy%dx%d", os.Getpid(), i+1) }
+// hostLink returns the name of the bridge's end of a node's veth pair.
+func (ns *namespaces) hostLink(i int) string { return fmt.Sprintf("dy%dx%d", os.Getpid(), i+1) }
 
 func (ns *namespaces) name(i int) string { return fmt.Sprintf("%s%d", ns.prefix, i+1) }
 
@@ -147,14 +148,14 @@ func (ns *namespaces) setUp() error {
 		{"link", "set", ns.bridge, "up"},
 	}
 	for i := range ns.n {
-		outside, inside := ns.outside(i), "eth0"
+		hostLink, nodeLink := ns.hostLink(i), "eth0"
 		name := ns.name(i)
 		steps = append(
 			steps, []string{"netns", "add", name},
-			[]string{"link", "add", outside, "type", "veth", "peer", "name", inside, "netns", name},
-			[]string{"link", "set", outside, "master", ns.bridge, "up"},
-			[]string{"-n", name, "addr", "add", ns.host(i) + "/24", "dev", inside},
-			[]string{"-n", name, "link", "set", inside, "up"},
+			[]string{"link", "add", hostLink, "type", "veth", "peer", "name", nodeLink, "netns", name},
+			[]string{"link", "set", hostLink, "master", ns.bridge, "up"},
+			[]string{"-n", name, "addr", "add", ns.host(i) + "/24", "dev", nodeLink},
+			[]string{"-n", name, "link", "set", nodeLink, "up"},
 			[]string{"-n", name, "link", "set", "lo", "up"},
 		)
 	}
@@ -190,10 +191,10 @@ func (ns *namespaces) cut(_ context.Context, from, to *server) error {
 		return nil
 	}
 	ns.cuts = append(ns.cuts, c)
-	return ip("-n", c[0], "neigh", "replace", c[1], "lladdr", nobody, "dev", "eth0", "nud", "permanent")
+	return ip("-n", c[0], "neigh", "replace", c[1], "lladdr", unusedMAC, "dev", "eth0", "nud", "permanent")
 }
 
-func (ns *namespaces) restore(context.Context, *server) error { return nil }
+func (ns *namespaces) reapplyCuts(context.Context, *server) error { return nil }
 
 func (ns *namespaces) heal(context.Context) error {
 	for _, c := range ns.cuts {
@@ -209,7 +210,7 @@ func (ns *namespaces) oneWay() bool { return true }
 
 func (ns *namespaces) close() {
 	for i := range ns.n {
-		_ = ip("link", "del", ns.outside(i)) // at once; that of the namespace takes its time
+		_ = ip("link", "del", ns.hostLink(i)) // deleting the namespace removes the link only asynchronously
 		_ = ip("netns", "del", ns.name(i))
 	}
 	_ = ip("link", "del", ns.bridge)

@@ -18,13 +18,13 @@ import (
 const (
 	scenarioValueBytes = 1024
 	scenarioClients    = 48
-	// equalWithin bounds how long nodes that were away need until all copies are equal; filledWithin the same for a
-	// node that lost its disk.
-	equalWithin  = 30 * time.Second
-	filledWithin = 60 * time.Second
+	// catchUpLimit bounds the time to convergence after nodes were down, and refillLimit after a
+	// node lost its disk.
+	catchUpLimit = 30 * time.Second
+	refillLimit  = 60 * time.Second
 )
 
-// TestScenarios are the long ones, with -chaos.scenarios. Otherwise they are played with few keys.
+// TestScenarios measures recovery from outages. It uses few keys unless -chaos.scenarios is set.
 func TestScenarios(t *testing.T) {
 	t.Parallel()
 	keys := 500
@@ -34,12 +34,12 @@ func TestScenarios(t *testing.T) {
 	binary := binaryToTest(t)
 	t.Logf("%d keys", keys)
 	for name, play := range map[string]func(*scenario){
-		"two nodes are away while others write": (*scenario).twoAway,
-		"a node loses its disk":                 (*scenario).oneWiped,
+		"two nodes are down during writes": (*scenario).twoNodesDown,
+		"a node loses its disk":            (*scenario).oneNodeWiped,
 	} {
 		t.Run(name, func(t *testing.T) {
 			if !*scenarioFlag {
-				t.Parallel() // with few keys the machine is not the limit
+				t.Parallel() // the small runs do not saturate the machine
 			}
 			dir, err := os.MkdirTemp("", "dynamo-scenario-")
 			if err != nil {
@@ -79,7 +79,7 @@ func (s *scenario) must(err error) {
 
 func (s *scenario) key(i int) string { return fmt.Sprintf("key-%07d", i) }
 
-// value is the same for a key whenever it is asked, and does not compress.
+// value returns a deterministic, incompressible value for key i.
 func (s *scenario) value(i int) []byte {
 	r := rand.New(rand.NewPCG(1, uint64(i)))
 	var b []byte
@@ -89,7 +89,7 @@ func (s *scenario) value(i int) []byte {
 	return b
 }
 
-// write writes all keys once at W=2 from many clients, and no write may fail.
+// write writes each key once with W=2 from concurrent clients. Any error fails the test.
 func (s *scenario) write(ctx context.Context) {
 	s.t.Helper()
 	var endpoints []string
@@ -119,7 +119,7 @@ func (s *scenario) write(ctx context.Context) {
 	}
 	wg.Wait()
 	took := time.Since(began)
-	s.t.Logf("%d writes of %d bytes at W=2 by %d clients in %.1f s (%.0f a second), %d failed", s.keys, scenarioValueBytes, scenarioClients,
+	s.t.Logf("%d writes of %d bytes at W=2 by %d clients in %.1f s (%.0f/s), %d failed", s.keys, scenarioValueBytes, scenarioClients,
 		took.Seconds(), float64(s.keys)/took.Seconds(), len(failed.errs))
 	for i, err := range failed.errs {
 		if i < 5 {
@@ -136,27 +136,27 @@ func (s *scenario) names() []keyName {
 	return out
 }
 
-// equal waits until all copies are equal, and complete. No client reads meanwhile.
-func (s *scenario) equal(ctx context.Context, since time.Time, limit time.Duration, what string) {
+// waitConverged waits until all replicas are equal and no hints remain. It triggers no read repair.
+func (s *scenario) waitConverged(ctx context.Context, since time.Time, limit time.Duration, what string) {
 	s.t.Helper()
-	// A node that is behind is given time to say by how much.
+	// Wait past the limit, so that a failure can report the actual time.
 	err := testcluster.Poll(ctx, 5*limit, func(ctx context.Context) error {
 		if err := s.c.replicasEqual(ctx, s.names()); err != nil {
 			return err
 		}
-		return s.c.drained(ctx)
+		return s.c.checkNoHints(ctx)
 	})
 	took := time.Since(since)
 	if err != nil {
-		s.t.Fatalf("%s: the replicas do not become equal: %v", what, err)
+		s.t.Fatalf("%s: replicas did not converge: %v", what, err)
 	}
 	s.t.Logf("%s: all replicas are equal after %.1f s", what, took.Seconds())
 	if measuring() && took > limit {
-		s.t.Errorf("%s: all replicas are equal after %v only, more than %v", what, took, limit)
+		s.t.Errorf("%s: convergence took %v, want at most %v", what, took, limit)
 	}
 }
 
-// verify reads a sample of the keys from each of their replicas alone.
+// verify reads a sample of the keys through each of their primaries with R=1.
 func (s *scenario) verify(ctx context.Context) {
 	s.t.Helper()
 	var sample []int
@@ -177,37 +177,37 @@ func (s *scenario) verify(ctx context.Context) {
 				return fmt.Errorf("%s via %s: %w", s.key(i), id, err)
 			}
 			if !bytes.Equal(v.Bytes, s.value(i)) {
-				return fmt.Errorf("%s via %s: %d bytes of another value, %d siblings", s.key(i), id, len(v.Bytes), len(v.Siblings))
+				return fmt.Errorf("%s via %s: got a wrong value (%d bytes, %d siblings)", s.key(i), id, len(v.Bytes), len(v.Siblings))
 			}
 		}
 		return nil
 	}))
 }
 
-func (s *scenario) twoAway() {
+func (s *scenario) twoNodesDown() {
 	ctx := s.t.Context()
-	away := []*server{s.c.servers[1], s.c.servers[3]}
-	for _, n := range away {
+	down := []*server{s.c.servers[1], s.c.servers[3]}
+	for _, n := range down {
 		n.Kill()
 	}
 	s.write(ctx)
 	began := time.Now()
 	s.must(s.c.startAll(ctx))
 	s.t.Logf("both nodes are ready after %.1f s", time.Since(began).Seconds())
-	s.equal(ctx, began, equalWithin, "after the return of two nodes")
+	s.waitConverged(ctx, began, catchUpLimit, "after the return of two nodes")
 	s.verify(ctx)
 }
 
-func (s *scenario) oneWiped() {
+func (s *scenario) oneNodeWiped() {
 	ctx := s.t.Context()
 	s.write(ctx)
-	s.equal(ctx, time.Now(), equalWithin, "after the load")
+	s.waitConverged(ctx, time.Now(), catchUpLimit, "after the load")
 	lost := s.c.servers[2]
 	lost.Kill()
 	s.must(os.RemoveAll(lost.DataDir))
 	began := time.Now()
 	s.must(s.c.start(ctx, lost))
 	s.t.Logf("the node is ready after %.1f s", time.Since(began).Seconds())
-	s.equal(ctx, began, filledWithin, "after the loss of a disk")
+	s.waitConverged(ctx, began, refillLimit, "after the loss of a disk")
 	s.verify(ctx)
 }

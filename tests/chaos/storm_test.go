@@ -24,41 +24,41 @@ import (
 
 var (
 	seedFlag     = flag.Uint64("chaos.seed", 1, "the first seed")
-	runsFlag     = flag.Int("chaos.runs", 1, "how many storms, each with the next seed")
-	secondsFlag  = flag.Int("chaos.seconds", 6, "how long a storm lasts")
+	runsFlag     = flag.Int("chaos.runs", 1, "number of storms, with consecutive seeds")
+	secondsFlag  = flag.Int("chaos.seconds", 6, "duration of each storm in seconds")
 	raceFlag     = flag.Bool("chaos.race", false, "build the nodes with the race detector")
 	tlsFlag      = flag.Bool("chaos.tls", false, "use TLS between nodes and for clients")
-	networkFlag  = flag.String("chaos.network", "loopback", "loopback: nodes cut themselves off; netns: network namespaces; auto: these if they work here")
-	binaryFlag   = flag.String("chaos.binary", "", "a binary to test instead of one built now")
-	scenarioFlag = flag.Bool("chaos.scenarios", false, "play the scenarios with all keys")
+	networkFlag  = flag.String("chaos.network", "loopback", "how to inject partitions: loopback (debug API), netns (network namespaces) or auto (netns if available)")
+	binaryFlag   = flag.String("chaos.binary", "", "binary to test; built from source if empty")
+	scenarioFlag = flag.Bool("chaos.scenarios", false, "run the scenarios at full size")
 	distanceFlag = flag.Bool("chaos.distances", false, "measure clusters in data centres that are far apart")
-	keysFlag     = flag.Int("chaos.keys", 100_000, "how many keys that is")
+	keysFlag     = flag.Int("chaos.keys", 100_000, "number of keys for -chaos.scenarios")
 )
 
-// readsHelp makes reads of all replicas part of becoming whole.
-const readsHelp = false
+// useReadRepair makes waitConverged read every key with R=all.
+const useReadRepair = false
 
 // run is one storm.
 type run struct {
-	t       testing.TB
-	c       *cluster
-	seed    uint64
-	began   time.Time
-	book    *book
-	n       *nemesis
-	orders  orders
-	backups *backups
-	// gate is held by clients during an operation, and by who wants them to pause.
+	t            testing.TB
+	c            *cluster
+	seed         uint64
+	began        time.Time
+	operationLog *operationLog
+	n            *nemesis
+	orders       orders
+	backups      *backups
+	// gate is read-locked by clients during an operation. The nemesis locks it to pause them.
 	gate sync.RWMutex
 
 	// equalDeadline bounds the wait for late hints while keys are checked.
 	equalDeadline time.Time
 
-	violated []string
-	// quiet is how long it took until everything was whole after the storm.
-	quiet               time.Duration
-	elements, verified  int
-	gone, strict, twins int
+	violations []string
+	// convergenceTime is how long the replicas took to converge after the storm.
+	convergenceTime          time.Duration
+	elements, verified       int
+	gone, strict, duplicated int
 }
 
 func (r *run) since() time.Duration { return time.Since(r.began) }
@@ -80,7 +80,7 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 	}
 	defer func() {
 		if t.Failed() {
-			t.Logf("data and logs of the nodes are in %s; again with -chaos.seed %d -chaos.seconds %d", dir, seed, int(length.Seconds()))
+			t.Logf("data and logs of the nodes are in %s; reproduce with -chaos.seed %d -chaos.seconds %d", dir, seed, int(length.Seconds()))
 			return
 		}
 		if err := os.RemoveAll(dir); err != nil {
@@ -91,14 +91,14 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 	defer c.close()
 	c.DefaultTimeouts = true // requests that time out are part of the test
 	c.WriteFile()
-	r := &run{t: t, c: c, seed: seed, began: time.Now(), book: newBook()}
+	r := &run{t: t, c: c, seed: seed, began: time.Now(), operationLog: newOperationLog()}
 	r.n = &nemesis{run: r, c: c, counts: map[string]int{}}
 	if err := c.startAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	r.prepareOrders()
 	r.backups = newBackups(r)
-	r.weather(t.Context(), length)
+	r.runFaults(t.Context(), length)
 	r.check(t.Context())
 	r.orders.finish(t)
 	r.backups.check(t.Context())
@@ -106,11 +106,11 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 }
 
 func (r *run) violation(format string, args ...any) {
-	r.violated = append(r.violated, fmt.Sprintf(format, args...))
+	r.violations = append(r.violations, fmt.Sprintf(format, args...))
 }
 
-// weather is the storm: clients and nemesis, and then the sun.
-func (r *run) weather(ctx context.Context, length time.Duration) {
+// runFaults runs the clients and the nemesis, then heals all faults.
+func (r *run) runFaults(ctx context.Context, length time.Duration) {
 	var ids []string
 	for _, s := range r.c.servers {
 		ids = append(ids, s.ID)
@@ -118,15 +118,15 @@ func (r *run) weather(ctx context.Context, length time.Duration) {
 	faults := plan(rand.New(rand.NewPCG(r.seed, 0)), length, ids, r.c.network.oneWay())
 	working, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	r.users(working, &wg)
+	r.startClients(working, &wg)
 	wg.Go(func() { r.orders.Run(working) })
 	r.backups.start(working, &wg)
 	if err := r.n.play(ctx, faults, length); err != nil {
-		r.violation("the nemesis was stopped: %v", err)
+		r.violation("the nemesis failed: %v", err)
 	}
 	stop()
 	wg.Wait()
-	r.n.note("the clients are done")
+	r.n.logf("the clients are done")
 	if err := r.c.network.heal(ctx); err != nil {
 		r.violation("heal: %v", err)
 	}
@@ -140,17 +140,17 @@ func (r *run) weather(ctx context.Context, length time.Duration) {
 	if err := r.c.startAll(ctx); err != nil {
 		r.violation("start all: %v", err)
 	}
-	r.n.note("all is healed")
+	r.n.logf("all faults are healed")
 }
 
-// whole waits until all replicas are equal and no hint is left.
-func (r *run) whole(ctx context.Context) error {
-	keys := append(r.book.names(), keyName{oracle.Keyspace, oracle.Key})
+// waitConverged waits until all replicas are equal and no hints remain.
+func (r *run) waitConverged(ctx context.Context) error {
+	keys := append(r.operationLog.names(), keyName{oracle.Keyspace, oracle.Key})
 	return testcluster.Poll(ctx, testcluster.Timeout, func(ctx context.Context) error {
-		if err := r.c.drained(ctx); err != nil {
+		if err := r.c.checkNoHints(ctx); err != nil {
 			return err
 		}
-		if readsHelp {
+		if useReadRepair {
 			if err := r.readAll(ctx, keys); err != nil {
 				return err
 			}
@@ -169,25 +169,25 @@ func (r *run) readAll(ctx context.Context, keys []keyName) error {
 	})
 }
 
-// check compares the end with the histories.
+// check compares the final state with the recorded histories.
 func (r *run) check(ctx context.Context) {
 	began := time.Now()
-	if err := r.whole(ctx); err != nil {
-		r.violation("the replicas do not become equal: %v", err)
+	if err := r.waitConverged(ctx); err != nil {
+		r.violation("replicas did not converge: %v", err)
 	}
-	r.quiet = time.Since(began)
+	r.convergenceTime = time.Since(began)
 	r.equalDeadline = time.Now().Add(testcluster.Timeout)
 	for _, s := range r.c.servers {
 		r.checkServer(ctx, s)
 	}
-	for _, w := range r.book.mu.wrong {
+	for _, w := range r.operationLog.mu.invalid {
 		r.violation("%s", w)
 	}
 	var lock sync.Mutex
-	err := parallel(r.book.names(), func(k keyName) error {
+	err := parallel(r.operationLog.names(), func(k keyName) error {
 		found := r.checkKey(ctx, k)
 		if len(found.violations) > 0 {
-			found.violations = append(found.violations, r.story(ctx, k))
+			found.violations = append(found.violations, r.describeKey(ctx, k))
 		}
 		lock.Lock()
 		defer lock.Unlock()
@@ -195,7 +195,7 @@ func (r *run) check(ctx context.Context) {
 			r.violation("%s/%s: %s", k.keyspace, k.key, strings.Join(found.violations, "\n"))
 		}
 		if strings.Contains(strings.Join(found.violations, " "), history.MintedTwice) {
-			r.twins++
+			r.duplicated++
 		}
 		r.verified++
 		switch {
@@ -216,7 +216,7 @@ func (r *run) check(ctx context.Context) {
 
 func (r *run) checkServer(ctx context.Context, s *server) {
 	for name, label := range map[string]string{"dynamo_http_requests_total": `status="500"`, "dynamo_store_corrupt_total": ""} {
-		n, err := s.metrics(ctx, name, label)
+		n, err := s.sumMetric(ctx, name, label)
 		if err != nil {
 			r.violation("%s: %v", s.ID, err)
 		}
@@ -230,14 +230,14 @@ func (r *run) checkServer(ctx context.Context, s *server) {
 				r.violation("log of %s: %s", s.ID, line)
 			}
 		}
-		// A node that was stopped in a merge has used up its time, or the request's, when it goes on.
+		// A merge may time out or be cancelled if its node was paused.
 		if strings.Contains(line, "resolver failed") && !strings.Contains(line, "code=timeout") && !strings.Contains(line, "code=canceled") {
 			r.violation("log of %s: %s", s.ID, line)
 		}
 	}
 }
 
-type finding struct {
+type keyResult struct {
 	violations   []string
 	required     int
 	gone, strict bool
@@ -247,22 +247,22 @@ func rules(keyspace string) history.Rule {
 	return map[string]history.Rule{sets: history.Union, plain: history.Siblings, newest: history.Newest}[keyspace]
 }
 
-// checkKey looks at a key through each of its replicas alone, and at a quorum.
-func (r *run) checkKey(ctx context.Context, k keyName) finding {
+// checkKey checks a key with a quorum read, and with R=1 through each primary.
+func (r *run) checkKey(ctx context.Context, k keyName) keyResult {
 	e, err := r.c.explain(ctx, k.keyspace, k.key)
-	// A message that was on its way when the network came back may leave a hint behind for a moment.
+	// A message that was in flight when the network healed may briefly leave a hint.
 	for err == nil && e.equal() != nil && time.Now().Before(r.equalDeadline) {
 		<-time.After(100 * time.Millisecond)
 		e, err = r.c.explain(ctx, k.keyspace, k.key)
 	}
 	if err != nil {
-		return finding{violations: []string{fmt.Sprintf("explain: %v", err)}}
+		return keyResult{violations: []string{fmt.Sprintf("explain: %v", err)}}
 	}
-	var f finding
+	var f keyResult
 	if err := e.equal(); err != nil {
 		f.violations = append(f.violations, fmt.Sprintf("replicas differ: %v", err))
 	}
-	operations := r.book.history(k)
+	operations := r.operationLog.history(k)
 	type view struct{ node, quorum string }
 	views := []view{{r.c.servers[len(operations)%len(r.c.servers)].ID, "2"}}
 	for _, id := range e.primaries() {
@@ -276,8 +276,8 @@ func (r *run) checkKey(ctx context.Context, k keyName) finding {
 			f.violations = append(f.violations, fmt.Sprintf("read via %s at r=%s: %v", v.node, v.quorum, err))
 			continue
 		}
-		verdict, wrong := history.Judge(rules(k.keyspace), operations, valuesOf(k.keyspace, got))
-		for _, w := range wrong {
+		verdict, invalid := history.Judge(rules(k.keyspace), operations, valuesOf(k.keyspace, got))
+		for _, w := range invalid {
 			f.violations = append(f.violations, fmt.Sprintf("%s at r=%s: %s", v.node, v.quorum, w))
 		}
 		f.required, f.gone = len(verdict.Required), verdict.Gone()
@@ -286,9 +286,9 @@ func (r *run) checkKey(ctx context.Context, k keyName) finding {
 	return f
 }
 
-// story tells all that is known of a key.
-func (r *run) story(ctx context.Context, k keyName) string {
-	lines := strings.Split(strings.TrimSpace(history.Render(r.book.history(k))), "\n")
+// describeKey returns a key's history interleaved with the faults, followed by its explain output.
+func (r *run) describeKey(ctx context.Context, k keyName) string {
+	lines := strings.Split(strings.TrimSpace(history.Render(r.operationLog.history(k))), "\n")
 	lines = append(lines, r.n.steps...)
 	slices.SortStableFunc(lines, func(a, b string) int { return compareTime(a, b) })
 	out := "\n" + strings.Join(lines, "\n")
@@ -299,7 +299,7 @@ func (r *run) story(ctx context.Context, k keyName) string {
 	return out + "\nexplain: " + string(e.raw) + "\n"
 }
 
-// compareTime orders lines by the time at their beginning.
+// compareTime orders lines by their leading timestamp.
 func compareTime(a, b string) int {
 	var x, y float64
 	if _, err := fmt.Sscanf(a, "%fs", &x); err != nil {
@@ -317,13 +317,13 @@ func compareTime(a, b string) int {
 	return 0
 }
 
-// report prints the summary of a run, and what is wrong.
+// report logs a summary of the run and reports its violations.
 func (r *run) report(file string) {
 	r.t.Helper()
 	var writes, reads int
 	var by [3]int
-	for _, k := range r.book.names() {
-		for _, o := range r.book.history(k) {
+	for _, k := range r.operationLog.names() {
+		for _, o := range r.operationLog.history(k) {
 			if o.Kind == history.Get {
 				reads++
 				continue
@@ -337,23 +337,23 @@ func (r *run) report(file string) {
 		faults = append(faults, fmt.Sprintf("%s %d", kind, n))
 	}
 	slices.Sort(faults)
-	r.t.Logf("seed %d: %d reads, %d writes (%d acknowledged, %d unknown, %d refused); faults: %s; %d keys: %d elements verified, %d keys gone for good, %d of certain fate; slowest start %.1f s, clients held for %.1f s between wipes, whole after %.1f s; %d violations (%d of keys with a write that was perhaps made twice)",
+	r.t.Logf("seed %d: %d reads, %d writes (%d acknowledged, %d unknown, %d refused); faults: %s; %d keys: %d elements verified, %d keys deleted, %d with only one valid outcome; slowest start %.1f s, clients paused for %.1f s between wipes, converged after %.1f s; %d violations (%d on keys with a possibly duplicated write)",
 		r.seed, reads, writes, by[history.Acked], by[history.Unknown], by[history.Refused], strings.Join(faults, ", "), r.verified, r.elements, r.gone, r.strict,
-		r.c.mu.slowest.Seconds(), r.n.held.Seconds(), r.quiet.Seconds(), len(r.violated), r.twins)
-	if len(r.violated) == 0 {
+		r.c.mu.slowestStart.Seconds(), r.n.held.Seconds(), r.convergenceTime.Seconds(), len(r.violations), r.duplicated)
+	if len(r.violations) == 0 {
 		return
 	}
-	text := strings.Join(append(r.violated, r.n.steps...), "\n")
+	text := strings.Join(append(r.violations, r.n.steps...), "\n")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		r.t.Error(err)
 	}
-	for i, v := range r.violated {
+	for i, v := range r.violations {
 		if i == 3 {
-			r.t.Errorf("and %d more, see %s", len(r.violated)-i, file)
+			r.t.Errorf("and %d more, see %s", len(r.violations)-i, file)
 			break
 		}
 		if len(v) > 6000 {
-			v = v[:6000] + "… (all of it in " + file + ")"
+			v = v[:6000] + "… (full text in " + file + ")"
 		}
 		r.t.Errorf("%s", v)
 	}

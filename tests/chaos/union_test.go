@@ -10,8 +10,8 @@ import (
 	"dynamo/resolver"
 )
 
-// elementBytes is the size of every element of a set: a set is its elements side by side, in ascending order of
-// their bytes read as a little-endian number. The union module can be a few dozen instructions then.
+// elementBytes is the size of a set element. A set is the concatenation of its elements, sorted as
+// little-endian integers. This keeps the union module to a few dozen instructions.
 const elementBytes = 8
 
 func elementsOf(set []byte) []string {
@@ -53,25 +53,26 @@ const (
 	responseHeader              = 12
 )
 
-// unionModule assembles a resolver that unions sets: it folds the siblings into one of two buffers, back and forth.
+// unionModule assembles a resolver that computes the union of sets. It merges one sibling at a time,
+// alternating between two buffers.
 func unionModule() []byte {
 	var (
 		get   = func(v byte) []byte { return []byte{0x20, v} }
 		set   = func(v byte) []byte { return []byte{0x21, v} }
 		num   = func(n int64) []byte { return append([]byte{0x41}, sleb(n)...) }
 		num64 = func(n int64) []byte { return append([]byte{0x42}, sleb(n)...) }
-		load  = []byte{0x28, 0, 0} // i32, no alignment promised
+		load  = []byte{0x28, 0, 0} // unaligned i32.load
 		cat   = func(parts ...[]byte) []byte { return slices.Concat(parts...) }
 	)
 	const add, sub, shl, ltu, eq64, ltu64, sel, eqz = 0x6a, 0x6b, 0x74, 0x49, 0x51, 0x54, 0x1b, 0x45
 	op := func(o ...byte) []byte { return o }
-	// skip moves p behind a length and its bytes.
+	// skip advances p past a length-prefixed field.
 	skip := cat(get(vP), get(vP), load, op(add), num(4), op(add), set(vP))
-	// next takes the number at a cursor, or the largest one at the end.
+	// next loads the element at a cursor, or the maximum uint64 at the end of the input.
 	next := func(cursor, end, into byte) []byte {
 		return cat(get(cursor), op(0x29, 0, 0), num64(-1), get(cursor), get(end), op(ltu, sel), set(into))
 	}
-	// step moves a cursor if its number was taken.
+	// step advances a cursor if its element was consumed.
 	step := func(cursor, from byte) []byte {
 		return cat(get(cursor), get(from), get(vM), op(eq64), num(3), op(shl, add), set(cursor))
 	}
@@ -128,7 +129,7 @@ func unionModule() []byte {
 
 func uleb(n int) []byte { return binary.AppendUvarint(nil, uint64(n)) }
 
-// sleb is the signed encoding.
+// sleb encodes n as signed LEB128.
 func sleb(n int64) []byte {
 	var b []byte
 	for n < -64 || n > 63 {

@@ -14,30 +14,31 @@ import (
 	"unsafe"
 )
 
-// far is a network of data centres: each node has a network namespace, and every packet between two of them waits for as long as it would
-// travel. The packets go through this process, so the kernel needs no module for delays. Clients are beside every node.
-type far struct {
+// wan emulates a network of data centres. Each node has its own network namespace. This process
+// forwards and delays the packets between them, so no netem kernel module is needed. Client traffic
+// is not delayed.
+type wan struct {
 	zones []string
-	// way is how long a packet takes from one zone to another.
-	way   func(from, to string) time.Duration
-	ports []*os.File // of the hosts, and last of the clients
+	// delay returns the one-way delay between two zones.
+	delay func(from, to string) time.Duration
+	ports []*os.File // one TUN device per node, then one for the clients
 	cuts  atomic.Pointer[map[[2]int]bool]
 	wg    sync.WaitGroup
 	// sent counts the bytes that went from one zone to another.
 	sent atomic.Int64
 }
 
-// passing is a packet on its way.
-type passing struct {
+// delayedPacket is a packet in flight.
+type delayedPacket struct {
 	due    time.Time
 	packet []byte
 }
 
-// beside is how long a packet takes between two nodes of one zone.
-const beside = 500 * time.Microsecond
+// intraZoneDelay is the one-way delay between two nodes of the same zone.
+const intraZoneDelay = 500 * time.Microsecond
 
-func newFar(zones []string, way func(from, to string) time.Duration) (*far, error) {
-	f := &far{zones: zones, way: way}
+func newWAN(zones []string, delay func(from, to string) time.Duration) (*wan, error) {
+	f := &wan{zones: zones, delay: delay}
 	f.cuts.Store(&map[[2]int]bool{})
 	if err := f.setUp(); err != nil {
 		f.close()
@@ -47,12 +48,12 @@ func newFar(zones []string, way func(from, to string) time.Duration) (*far, erro
 	return f, nil
 }
 
-func (f *far) name(i int) string { return fmt.Sprintf("dyf%d-%d", os.Getpid(), i+1) }
-func (f *far) host(i int) string { return fmt.Sprintf("10.214.%d.%d", os.Getpid()%250, i+1) }
+func (f *wan) name(i int) string { return fmt.Sprintf("dyf%d-%d", os.Getpid(), i+1) }
+func (f *wan) host(i int) string { return fmt.Sprintf("10.214.%d.%d", os.Getpid()%250, i+1) }
 
-func (f *far) setUp() error {
+func (f *wan) setUp() error {
 	for i := range len(f.zones) + 1 {
-		port, err := openPort(f.name(i))
+		port, err := openTUN(f.name(i))
 		if err != nil {
 			return err
 		}
@@ -77,8 +78,8 @@ func (f *far) setUp() error {
 	return nil
 }
 
-// openPort makes a network interface whose packets are read and written here.
-func openPort(name string) (*os.File, error) {
+// openTUN creates a TUN interface and returns the file for reading and writing its packets.
+func openTUN(name string) (*os.File, error) {
 	const attach = 0x400454ca // TUNSETIFF
 	fd, err := syscall.Open("/dev/net/tun", syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 	if err != nil {
@@ -97,19 +98,19 @@ func openPort(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// forward takes packets from each port to the one that they are for.
-func (f *far) forward() {
+// forward starts the goroutines that move packets between ports.
+func (f *wan) forward() {
 	for from, port := range f.ports {
-		lines := make([]chan passing, len(f.ports))
+		queues := make([]chan delayedPacket, len(f.ports))
 		for to := range f.ports {
 			if to != from {
-				lines[to] = make(chan passing, 1<<14)
-				f.wg.Go(func() { f.deliver(lines[to], f.ports[to]) })
+				queues[to] = make(chan delayedPacket, 1<<14)
+				f.wg.Go(func() { f.deliver(queues[to], f.ports[to]) })
 			}
 		}
 		f.wg.Go(func() {
 			defer func() {
-				for _, l := range lines {
+				for _, l := range queues {
 					if l != nil {
 						close(l)
 					}
@@ -121,49 +122,50 @@ func (f *far) forward() {
 				if err != nil {
 					return
 				}
-				f.route(from, buf[:n], lines)
+				f.route(from, buf[:n], queues)
 			}
 		})
 	}
 }
 
-// route puts an IPv4 packet on its line. One that is for nobody, or beyond a cut, is lost, as is one that finds its line full.
-func (f *far) route(from int, packet []byte, lines []chan passing) {
+// route queues an IPv4 packet for its destination. It drops the packet if the destination is unknown
+// or partitioned away, or if the queue is full.
+func (f *wan) route(from int, packet []byte, queues []chan delayedPacket) {
 	if len(packet) < 20 || packet[0]>>4 != 4 {
 		return
 	}
 	to := int(packet[19]) - 1
-	if to < 0 || to >= len(lines) || lines[to] == nil || (*f.cuts.Load())[[2]int{from, to}] {
+	if to < 0 || to >= len(queues) || queues[to] == nil || (*f.cuts.Load())[[2]int{from, to}] {
 		return
 	}
 	due := time.Now()
 	if clients := len(f.zones); from != clients && to != clients {
 		if f.zones[from] == f.zones[to] {
-			due = due.Add(beside)
+			due = due.Add(intraZoneDelay)
 		} else {
-			due = due.Add(f.way(f.zones[from], f.zones[to]))
+			due = due.Add(f.delay(f.zones[from], f.zones[to]))
 			f.sent.Add(int64(len(packet)))
 		}
 	}
 	select {
-	case lines[to] <- passing{due, slices.Clone(packet)}:
+	case queues[to] <- delayedPacket{due, slices.Clone(packet)}:
 	default:
 	}
 }
 
-func (f *far) deliver(line <-chan passing, to *os.File) {
+func (f *wan) deliver(queue <-chan delayedPacket, to *os.File) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for p := range line {
+	for p := range queue {
 		if wait := time.Until(p.due); wait > 0 {
 			timer.Reset(wait)
 			<-timer.C
 		}
-		_, _ = to.Write(p.packet) // an interface that is gone loses it
+		_, _ = to.Write(p.packet) // dropped if the interface is closed
 	}
 }
 
-func (f *far) addresses() [][3]string {
+func (f *wan) addresses() [][3]string {
 	var out [][3]string
 	for i := range f.zones {
 		out = append(out, [3]string{f.host(i) + ":7101", f.host(i) + ":7201", f.host(i) + ":7301"})
@@ -171,17 +173,17 @@ func (f *far) addresses() [][3]string {
 	return out
 }
 
-func (f *far) zone(i int) string { return f.zones[i] }
+func (f *wan) zone(i int) string { return f.zones[i] }
 
-func (f *far) index(s *server) int {
+func (f *wan) index(s *server) int {
 	return slices.IndexFunc(f.addresses(), func(a [3]string) bool { return a[0] == s.HTTP })
 }
 
-func (f *far) command(s *server, name string, args ...string) *exec.Cmd {
+func (f *wan) command(s *server, name string, args ...string) *exec.Cmd {
 	return exec.Command("ip", append([]string{"netns", "exec", f.name(f.index(s)), name}, args...)...)
 }
 
-func (f *far) cut(_ context.Context, from, to *server) error {
+func (f *wan) cut(_ context.Context, from, to *server) error {
 	cuts := map[[2]int]bool{{f.index(from), f.index(to)}: true}
 	for c := range *f.cuts.Load() {
 		cuts[c] = true
@@ -190,16 +192,16 @@ func (f *far) cut(_ context.Context, from, to *server) error {
 	return nil
 }
 
-func (f *far) restore(context.Context, *server) error { return nil }
+func (f *wan) reapplyCuts(context.Context, *server) error { return nil }
 
-func (f *far) heal(context.Context) error {
+func (f *wan) heal(context.Context) error {
 	f.cuts.Store(&map[[2]int]bool{})
 	return nil
 }
 
-func (f *far) oneWay() bool { return true }
+func (f *wan) oneWay() bool { return true }
 
-func (f *far) close() {
+func (f *wan) close() {
 	var errs []error
 	for _, p := range f.ports {
 		errs = append(errs, p.Close())
@@ -208,5 +210,5 @@ func (f *far) close() {
 	for i := range f.zones {
 		errs = append(errs, ip("netns", "del", f.name(i)))
 	}
-	_ = errors.Join(errs...) // what was never made cannot be removed
+	_ = errors.Join(errs...) // errors are expected after an incomplete setup
 }
