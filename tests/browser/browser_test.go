@@ -25,7 +25,7 @@ func startBrowser(t testing.TB, path string) context.Context {
 		chromedp.Flag("disable-gpu", true), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("hide-scrollbars", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
 	if os.Geteuid() == 0 {
-		options = append(options, chromedp.NoSandbox) // Chromium does not start as root with it
+		options = append(options, chromedp.NoSandbox) // Chromium refuses to run its sandbox as root
 	}
 	allocator, stop := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(stop)
@@ -37,21 +37,21 @@ func startBrowser(t testing.TB, path string) context.Context {
 	return ctx
 }
 
-// complaints collects what no page of the console may do: errors in the browser's console, violations of the
-// Content-Security-Policy, and requests to other hosts.
-type complaints struct {
+// browserErrors collects events that fail a test: errors in the browser console,
+// Content-Security-Policy violations and requests to other hosts.
+type browserErrors struct {
 	mu    sync.Mutex
 	found []string
 }
 
-func (c *complaints) add(format string, args ...any) {
+func (c *browserErrors) add(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.found = append(c.found, fmt.Sprintf(format, args...))
 }
 
 // listen is called with every event of a tab.
-func (c *complaints) listen(event any) {
+func (c *browserErrors) listen(event any) {
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
 		text := e.ExceptionDetails.Text
@@ -67,7 +67,7 @@ func (c *complaints) listen(event any) {
 			c.add("console.%s: %s %s", e.Type, a.Description, a.Value)
 		}
 	case *log.EventEntryAdded:
-		// The browser also logs each response of 400 and above, and each request without a response: the console shows those.
+		// Ignore failed requests and error statuses, which the web console handles itself.
 		if e.Entry.Source != log.EntrySourceNetwork && (e.Entry.Level == log.EntryLevelError || e.Entry.Level == log.EntryLevelWarning) {
 			c.add("%s: %s", e.Entry.Source, e.Entry.Text)
 		}
@@ -79,8 +79,8 @@ func (c *complaints) listen(event any) {
 	}
 }
 
-// take returns the complaints so far and forgets them.
-func (c *complaints) take() string {
+// take returns the collected errors and clears them.
+func (c *browserErrors) take() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all := strings.Join(c.found, "\n")

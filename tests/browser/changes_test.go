@@ -8,9 +8,9 @@ import (
 	"dynamo/node/schema"
 )
 
-// overlap writes each value from a read of its own. All reads come before the first write.
-// Writes wait for all replicas, so that the next coordinator sees the overlap.
-func (c *cluster) overlap(t *testing.T, keyspace, key string, values ...string) {
+// writeConcurrent writes the values concurrently: each gets its own read, and all reads precede the
+// first write. Writes wait for all replicas, so that the next coordinator sees the overlap.
+func (c *cluster) writeConcurrent(t *testing.T, keyspace, key string, values ...string) {
 	t.Helper()
 	var contexts []string
 	for range values {
@@ -23,47 +23,47 @@ func (c *cluster) overlap(t *testing.T, keyspace, key string, values ...string) 
 
 // testChanges opens a key after a fork, and follows it until it has a checkpoint.
 func (s *suite) testChanges(t *testing.T) {
-	s.keyspace(t, "orders", `{"conflict":"siblings","ancestors":true}`)
-	s.resolver(t, "orders", "json-union") // testResolver counts the calls of json-merge
-	s.overlap(t, "orders", "o1", `{"gift":true,"id":9007199254740993}`)
-	s.overlap(t, "orders", "o1", `{"id":9007199254740993,"note":"<img src=x>"}`, `{"gift":true,"id":9007199254740995}`)
+	s.createKeyspace(t, "orders", `{"conflict":"siblings","ancestors":true}`)
+	s.activateResolver(t, "orders", "json-union") // testResolver counts the calls of json-merge
+	s.writeConcurrent(t, "orders", "o1", `{"gift":true,"id":9007199254740993}`)
+	s.writeConcurrent(t, "orders", "o1", `{"id":9007199254740993,"note":"<img src=x>"}`, `{"gift":true,"id":9007199254740995}`)
 	p := open(t, s.browser, s.page("key", "orders", "o1"))
-	p.shows(`Base D1: {"gift":true,"id":9007199254740993}`, `Change in D2 gift: removed true note: added "<img src=x>"`,
+	p.waitForText(`Base D1: {"gift":true,"id":9007199254740993}`, `Change in D2 gift: removed true note: added "<img src=x>"`,
 		"Change in D3 id: 9007199254740993 → 9007199254740995")
-	p.hides("earlier write")
-	p.looks("merge")
+	p.waitForNoText("earlier write")
+	p.checkLayout("merge")
 
-	s.overlap(t, "orders", "o1", `{"id":9007199254740995}`, `{"id":1,"note":"<img src=x>"}`)
-	p.refreshes("checkpoint", "Latest writes", `note: removed "<img src=x>"`, "id: 9007199254740995 → 1")
-	p.looks("latest writes")
+	s.writeConcurrent(t, "orders", "o1", `{"id":9007199254740995}`, `{"id":1,"note":"<img src=x>"}`)
+	p.refreshUntil("checkpoint", "Latest writes", `note: removed "<img src=x>"`, "id: 9007199254740995 → 1")
+	p.checkLayout("latest writes")
 
 	for _, value := range []string{`{"a":1}`, `{"b":1}`} {
 		s.put(t, "orders", "o2", value, client.CallOptions{ContentType: "application/json"})
 	}
 	p.visit(s.page("key", "orders", "o2"))
-	p.shows("Inexact merge (no-context)", "There is no base")
+	p.waitForText("Inexact merge (no-context)", "There is no base")
 }
 
-// testStale resolves a conflict that another client resolves first.
-func (s *suite) testStale(t *testing.T) {
-	s.keyspace(t, "stale", `{"conflict":"siblings","ancestors":true}`)
-	s.resolver(t, "stale", "cart")
-	s.overlap(t, "stale", "ann", `{"items":{"tea":1}}`, "not a cart")
+// testStaleWrite resolves a conflict that another client resolves first.
+func (s *suite) testStaleWrite(t *testing.T) {
+	s.createKeyspace(t, "stale", `{"conflict":"siblings","ancestors":true}`)
+	s.activateResolver(t, "stale", "cart")
+	s.writeConcurrent(t, "stale", "ann", `{"items":{"tea":1}}`, "not a cart")
 	p := open(t, s.browser, s.page("key", "stale", "ann"))
-	p.shows("Not merged (guest_error)", "The merge failed")
+	p.waitForText("Not merged (guest_error)", "The merge failed")
 	p.click(button("Merge by hand"))
 	p.fill(newValue(), `{"items":{"jam":1}}`)
-	s.overlap(t, "stale", "ann", `{"items":{"tea":2}}`)
+	s.writeConcurrent(t, "stale", "ann", `{"items":{"tea":2}}`)
 	p.click(save())
-	p.shows("Not saved", `"jam": 1`, `"tea": 2`)
+	p.waitForText("Not saved", `"jam": 1`, `"tea": 2`)
 
 	const both = `{"items":{"jam":1,"tea":2}}`
 	p.click(edit())
 	p.fill(newValue(), both)
 	p.click(save())
-	p.hides("Not saved")
+	p.waitForNoText("Not saved")
 	if v := s.get(t, "stale", "ann"); string(v.Bytes) != both {
-		t.Errorf("clients get %+v", v)
+		t.Errorf("got %+v, want %s", v, both)
 	}
 }
 
@@ -75,20 +75,20 @@ func (s *suite) testExactKeyspace(t *testing.T) {
 	p.click(button("Create"))
 	p.click(button("Settings of exact"))
 	p.click(save())
-	p.shows("Settings saved")
-	s.resolver(t, "exact", "cart")
+	p.waitForText("Settings saved")
+	s.activateResolver(t, "exact", "cart")
 	var k schema.KeyspaceInfo
 	err := s.client.JSON(t.Context(), client.Request{Method: http.MethodGet, Path: client.Path("keyspaces", "exact")}, &k)
 	if err != nil || !k.Ancestors || k.StaleWrites != "keep" {
-		t.Fatalf("keyspace %+v, %v", k, err)
+		t.Fatalf("got keyspace %+v, %v; want ancestors and stale_writes=keep", k, err)
 	}
 
 	p.visit(s.page("key", "exact", "ann"))
-	p.shows("No replica stores this key")
+	p.waitForText("No replica stores this key")
 	p.click(button("Write a value"))
 	p.fill(newValue(), `{"items":{"tea":1}}`)
-	s.overlap(t, "exact", "ann", `{"items":{"tea":1}}`)
-	p.refreshes("Saving merges both changes")
+	s.writeConcurrent(t, "exact", "ann", `{"items":{"tea":1}}`)
+	p.refreshUntil("Saving merges both changes")
 	p.click(save())
-	p.shows("Base: no value", `"tea": 2`)
+	p.waitForText("Base: no value", `"tea": 2`)
 }

@@ -52,8 +52,8 @@ func (c *cluster) get(t testing.TB, keyspace, key string) client.Value {
 	return v
 }
 
-// keyspace creates a keyspace with options in JSON.
-func (c *cluster) keyspace(t testing.TB, name, options string) {
+// createKeyspace creates a keyspace from JSON options.
+func (c *cluster) createKeyspace(t testing.TB, name, options string) {
 	t.Helper()
 	r := client.Request{Method: http.MethodPut, Path: client.Path("keyspaces", name), Body: []byte(options)}
 	if err := c.client.JSON(t.Context(), r, nil); err != nil {
@@ -61,8 +61,8 @@ func (c *cluster) keyspace(t testing.TB, name, options string) {
 	}
 }
 
-// resolver activates a resolver that comes with dynamo.
-func (c *cluster) resolver(t testing.TB, keyspace, name string) {
+// activateResolver activates a built-in resolver.
+func (c *cluster) activateResolver(t testing.TB, keyspace, name string) {
 	t.Helper()
 	r := client.Request{Method: http.MethodPut, Path: client.Path("keyspaces", keyspace, "resolver"), Query: map[string][]string{"builtin": {name}}}
 	if err := c.client.JSON(t.Context(), r, nil); err != nil {

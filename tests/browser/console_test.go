@@ -1,5 +1,5 @@
-// Package browser tests the web console as its users see it: real nodes, a real browser, and elements found by role and label.
-// run.sh runs it with a browser of this machine.
+// Package browser tests the web console with real nodes and a real browser. Elements are located by
+// role and label. Run the tests with run.sh, which finds a browser. Start reading at TestConsole.
 package browser
 
 import (
@@ -17,7 +17,7 @@ import (
 
 // Test flags.
 var (
-	chromiumFlag = flag.String("chromium", "", "the browser; without it, nothing is tested")
+	chromiumFlag = flag.String("chromium", "", "path of the browser; the tests are skipped if empty")
 	dynamoFlag   = flag.String("dynamo", "../../bin/dynamo", "the binary to test")
 )
 
@@ -37,7 +37,8 @@ func binaryToTest(t *testing.T) string {
 	return binary
 }
 
-// suite is what the tests of the console share: starting a cluster and a browser for each would take most of their time.
+// suite shares one cluster and one browser among the console tests, because starting them takes
+// longer than most tests.
 type suite struct {
 	*cluster
 	browser context.Context
@@ -51,7 +52,7 @@ func TestConsole(t *testing.T) {
 	t.Run("Edit", s.testEdit)
 	t.Run("Tabs", s.testTabs)
 	t.Run("Changes", s.testChanges)
-	t.Run("Stale", s.testStale)
+	t.Run("StaleWrite", s.testStaleWrite)
 	t.Run("ExactKeyspace", s.testExactKeyspace)
 	t.Run("Expiry", s.testExpiry)
 	t.Run("Trash", s.testTrash)
@@ -61,16 +62,16 @@ func TestConsole(t *testing.T) {
 	t.Run("Pages", s.testPages)
 	t.Run("Keyboard", s.testKeyboard)
 	t.Run("Resolver", s.testResolver)
-	t.Run("Many", s.testMany)
-	t.Run("Failure", s.testFailure)
+	t.Run("LargeKeyspace", s.testLargeKeyspace)
+	t.Run("NodeFailure", s.testNodeFailure)
 	t.Run("Join", s.testJoin)
-	t.Run("Unreadable", s.testUnreadable)
-	t.Run("Blocked", s.testBlocked)
+	t.Run("UnreadableKey", s.testUnreadableKey)
+	t.Run("BlockedChange", s.testBlockedChange)
 	t.Run("DataLoss", s.testDataLoss)
 	t.Run("Token", s.testToken)
 }
 
-// page is the address of a page of the console on the first node.
+// page returns the URL of a console page on the first node.
 func (s *suite) page(path ...string) string {
 	return s.Nodes[0].URL() + "/#/" + strings.Join(path, "/")
 }
@@ -85,54 +86,56 @@ func (s *suite) testConflict(t *testing.T) {
 	p.click(moreOf("Ben", "tea"))
 	p.click(moreOf("Ben", "bread"))
 	p.click(saveCart("Ann"))
-	p.shows("The other client still has the old cart")
+	p.waitForText("The other client still has the old cart")
 	p.click(saveCart("Ben"))
-	p.shows("2 siblings", "answers 300 Multiple Choices")
+	p.waitForText("2 siblings", "answers 300 Multiple Choices")
 	if v := s.get(t, "console-tour", "cart"); len(v.Siblings) != 2 {
-		t.Errorf("clients get %d siblings: %+v", len(v.Siblings), v)
+		t.Errorf("got %d siblings, want 2: %+v", len(v.Siblings), v)
 	}
 
 	p.click(mergeCarts())
-	p.shows(`{ "items": { "bread": 1, "mug": 1, "tea": 3 } }`, "answers 200 OK", "items.tea: 1 → 3")
+	p.waitForText(`{ "items": { "bread": 1, "mug": 1, "tea": 3 } }`, "answers 200 OK", "items.tea: 1 → 3")
 	const merged = `{"items":{"bread":1,"mug":1,"tea":3}}`
 	if v := s.get(t, "console-tour", "cart"); string(v.Bytes) != merged || v.Count != 2 || v.Merged == "" {
-		t.Errorf("clients get %s of %d siblings, merged by %q", v.Bytes, v.Count, v.Merged)
+		t.Errorf("got %s from %d siblings, merged by %q; want %s from 2", v.Bytes, v.Count, v.Merged, merged)
 	}
 	p.click(writeMerged())
-	p.shows("Writing it replaced the siblings")
+	p.waitForText("Writing it replaced the siblings")
 	if v := s.get(t, "console-tour", "cart"); string(v.Bytes) != merged || v.Count != 1 {
-		t.Errorf("clients get %s of %d siblings after the merged cart was written", v.Bytes, v.Count)
+		t.Errorf("after writing the merged cart: got %s from %d versions, want %s from 1", v.Bytes, v.Count, merged)
 	}
 	p.click(deleteTour())
-	p.shows("Keyspace console-tour deleted")
+	p.waitForText("Keyspace console-tour deleted")
 }
 
-// testEdit writes a value that a client changes while the editor is open. Both writes must stay.
+// testEdit saves a value that another client changed while the editor was open. Both writes must
+// survive.
 func (s *suite) testEdit(t *testing.T) {
-	s.keyspace(t, "notes", `{"conflict":"siblings"}`)
+	s.createKeyspace(t, "notes", `{"conflict":"siblings"}`)
 	text := client.CallOptions{ContentType: "text/plain"}
 	text.Context = s.put(t, "notes", "plan", "draft", text)
 	p := open(t, s.browser, s.page("key", "notes", "plan"))
-	p.shows("draft")
+	p.waitForText("draft")
 	p.click(edit())
 	p.fill(newValue(), "from the browser")
 	s.put(t, "notes", "plan", "from a client", text)
-	p.refreshes("The key has changed since you opened the editor")
+	p.refreshUntil("The key has changed since you opened the editor")
 	p.click(save())
-	p.shows("A concurrent write is kept as a sibling", "2 siblings", "from the browser", "from a client")
+	p.waitForText("A concurrent write is kept as a sibling", "2 siblings", "from the browser", "from a client")
 	v := s.get(t, "notes", "plan")
 	var all []string
 	for _, sibling := range v.Siblings {
 		all = append(all, string(sibling.Value))
 	}
 	if got := fmt.Sprintf("%q", all); got != `["from a client" "from the browser"]` && got != `["from the browser" "from a client"]` {
-		t.Errorf("clients get %s", got)
+		t.Errorf("got siblings %s, want both writes", got)
 	}
 }
 
-// testTabs edits a key in two tabs. The second one to save is told of the first, and both values stay.
+// testTabs edits a key in two tabs. The second tab warns about the first one's write, and both
+// values survive.
 func (s *suite) testTabs(t *testing.T) {
-	s.keyspace(t, "tabs", `{"conflict":"siblings"}`)
+	s.createKeyspace(t, "tabs", `{"conflict":"siblings"}`)
 	s.put(t, "tabs", "plan", "draft", client.CallOptions{ContentType: "text/plain"})
 	first, second := open(t, s.browser, s.page("key", "tabs", "plan")), open(t, s.browser, s.page("key", "tabs", "plan"))
 	for _, p := range []*tab{first, second} {
@@ -140,10 +143,10 @@ func (s *suite) testTabs(t *testing.T) {
 	}
 	first.fill(newValue(), "from the first tab")
 	first.click(save())
-	first.shows("Saved.", "one version", "from the first tab")
+	first.waitForText("Saved.", "one version", "from the first tab")
 	second.fill(newValue(), "from the second tab")
-	second.refreshes("The key has changed since you opened the editor. Saving creates a sibling.")
+	second.refreshUntil("The key has changed since you opened the editor. Saving creates a sibling.")
 	second.click(save())
-	second.shows("A concurrent write is kept as a sibling", "2 siblings", "from the first tab", "from the second tab")
-	first.refreshes("2 siblings", "from the second tab")
+	second.waitForText("A concurrent write is kept as a sibling", "2 siblings", "from the first tab", "from the second tab")
+	first.refreshUntil("2 siblings", "from the second tab")
 }

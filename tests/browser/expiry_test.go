@@ -11,12 +11,12 @@ func (s *suite) testExpiry(t *testing.T) {
 	p.fill(field("Name"), "expiring")
 	p.fill(field("Time to live"), "48h")
 	p.click(button("Create"))
-	p.shows("Keyspace expiring created")
-	s.overlap(t, "expiring", "ann", "1")
+	p.waitForText("Keyspace expiring created")
+	s.writeConcurrent(t, "expiring", "ann", "1")
 	wantTTL := func(ttl time.Duration, owner string) {
 		t.Helper()
 		if v := s.get(t, "expiring", "ann"); time.Until(v.Expires).Round(time.Hour) != ttl || v.Meta["owner"] != owner {
-			t.Errorf("clients get %+v", v)
+			t.Errorf("got %+v, want TTL %v and owner %q", v, ttl, owner)
 		}
 	}
 	wantTTL(48*time.Hour, "")
@@ -27,15 +27,15 @@ func (s *suite) testExpiry(t *testing.T) {
 	p.fill(field("Time to live"), "5h")
 	p.fill(field("Metadata"), "Owner: "+owner)
 	p.click(save())
-	p.shows("Expires", "owner: "+owner)
+	p.waitForText("Expires", "owner: "+owner)
 	p.click(edit())
 	p.fill(newValue(), "31337")
 	p.click(save())
-	p.shows("Expires", "31337")
+	p.waitForText("Expires", "31337")
 	wantTTL(5*time.Hour, owner)
 
 	p.click(edit())
 	p.fill(field("Time to live"), "1ms")
 	p.click(save())
-	p.refreshes("The value has reached its deadline")
+	p.refreshUntil("The value has reached its deadline")
 }

@@ -72,37 +72,37 @@ func (s *suite) batch(t *testing.T, keyspace string, first int) error {
 	return nil
 }
 
-// testMany browses and searches a large keyspace.
-func (s *suite) testMany(t *testing.T) {
-	s.keyspace(t, "many", `{"n":1,"durability":"buffered"}`) // one copy, as writing is what takes the time
+// testLargeKeyspace browses and searches a large keyspace.
+func (s *suite) testLargeKeyspace(t *testing.T) {
+	s.createKeyspace(t, "many", `{"n":1,"durability":"buffered"}`) // one replica, because loading dominates the test's time
 	s.load(t, "many")
 	p := open(t, s.browser, s.page("keyspaces"))
 	p.click(link("many"))
-	p.shows("k000000", "k000049", "50 keys")
+	p.waitForText("k000000", "k000049", "50 keys")
 	p.click(nextPage())
-	p.shows("k000050", "k000099")
+	p.waitForText("k000050", "k000099")
 	p.fill(prefix(), "k0999")
 	p.click(search())
-	p.shows("k099900", "k099949", "with the prefix “k0999”")
-	p.hides("k000050")
+	p.waitForText("k099900", "k099949", "with the prefix “k0999”")
+	p.waitForNoText("k000050")
 	p.click(nextPage())
-	p.shows("k099950", "k099999", "last page")
+	p.waitForText("k099950", "k099999", "last page")
 
 	// The console fetched only the pages that it showed. Refreshes repeat a URL and count once.
 	const fetched = `() => {
 		const lists = performance.getEntriesByType('resource').filter(e => e.name.includes('/v1/kv/many'));
 		return [...new Map(lists.map(e => [e.name, e.decodedBodySize])).values()].reduce((a, b) => a + b, 0);
 	}`
-	if size, err := run[int](p, fetched); err != nil || size == 0 || size > manyKeys {
+	if size, err := evalJS[int](p, fetched); err != nil || size == 0 || size > manyKeys {
 		t.Errorf("fetched %d bytes for four pages, want less than one byte per stored key: %v", size, err)
 	}
 	p.visit(s.page("keys/many?after=k050000"))
-	p.shows("k050001", "more on the next page")
+	p.waitForText("k050001", "more on the next page")
 }
 
-// testMarkup stores keys and values that a careless page would run, or could not show.
+// testMarkup checks that HTML, control characters and invalid UTF-8 in keys and values are escaped.
 func (s *suite) testMarkup(t *testing.T) {
-	s.keyspace(t, "odd", `{"conflict":"siblings"}`)
+	s.createKeyspace(t, "odd", `{"conflict":"siblings"}`)
 	p := open(t, s.browser, s.page())
 	const attack = `<img src=x onerror="window.ran=1">`
 	const script = `</script><script>window.ran=1</script>`
@@ -117,33 +117,34 @@ func (s *suite) testMarkup(t *testing.T) {
 		s.put(t, "odd", c.key, c.value, html)
 		p.visit(s.page("keys", "odd"))
 		p.click(link(c.shownKey))
-		p.shows("one version", c.shownKey, c.shownValue)
+		p.waitForText("one version", c.shownKey, c.shownValue)
 		s.put(t, "odd", c.key, attack, html) // a sibling
-		p.refreshes("2 siblings", attack)
-		foreign, err := run[int](p, `() => window.ran ?? document.querySelectorAll('main img, main script, main iframe, [onclick], [onerror]').length`)
-		if err != nil || foreign != 0 {
-			t.Errorf("key %q became part of the page: %d, %v", c.key, foreign, err)
+		p.refreshUntil("2 siblings", attack)
+		injected, err := evalJS[int](p, `() => window.ran ?? document.querySelectorAll('main img, main script, main iframe, [onclick], [onerror]').length`)
+		if err != nil || injected != 0 {
+			t.Errorf("key %q: got %d injected elements, error %v; want none", c.key, injected, err)
 		}
 	}
 }
 
-// testStoredPage opens a stored HTML page at its own address. It has the origin of the console, so its script must not run.
+// testStoredPage opens a stored HTML value by its API URL. The page shares the console's origin, so
+// its scripts must not run.
 func (s *suite) testStoredPage(t *testing.T) {
 	const page = `<!doctype html><title>stored</title><p id=text>A stored page.</p>
 <script>document.title = 'ran'; fetch('/v1/kv/default/written-by-script', {method: 'PUT', body: 'x'})</script>
 <img src="data:," onerror="document.title = 'ran'">`
 	s.put(t, "default", "page.html", page, client.CallOptions{ContentType: "text/html"})
 	p := open(t, s.browser, s.Nodes[0].URL()+"/v1/kv/default/page.html")
-	p.shows("A stored page.")
-	title, err := run[string](p, `() => document.title`)
+	p.waitForText("A stored page.")
+	title, err := evalJS[string](p, `() => document.title`)
 	if err != nil || title != "stored" {
-		t.Errorf("the title is %q, %v: a stored script ran", title, err)
+		t.Errorf("got title %q, %v; want it unchanged by the stored scripts", title, err)
 	}
 	if v := s.get(t, "default", "written-by-script"); v.Found {
 		t.Error("a stored script wrote a value")
 	}
-	// The browser says why, once for each script.
-	if blocked := p.complaints.take(); !strings.Contains(blocked, "sandbox") {
-		t.Errorf("the browser did not block a script: %q", blocked)
+	// The browser logs an error for each blocked script.
+	if blocked := p.browserErrors.take(); !strings.Contains(blocked, "sandbox") {
+		t.Errorf("got browser errors %q, want a sandbox violation", blocked)
 	}
 }

@@ -11,27 +11,28 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// testFailure kills a node while the overview is open, then the node that serves the console.
-func (s *suite) testFailure(t *testing.T) {
+// testNodeFailure kills a node while the overview is open, then the node that serves the console.
+func (s *suite) testNodeFailure(t *testing.T) {
 	own, other := s.Nodes[0], s.Nodes[1]
 	p := open(t, s.browser, s.page())
-	p.shows("Cluster healthy")
+	p.waitForText("Cluster healthy")
 	other.Kill()
-	p.shows(other.ID+" is unreachable", "Reads and writes continue", "dynamo serve -f cluster.yaml --node "+other.ID)
+	p.waitForText(other.ID+" is unreachable", "Reads and writes continue", "dynamo serve -f cluster.yaml --node "+other.ID)
 	restart(t, other)
-	p.refreshes("Cluster healthy")
+	p.refreshUntil("Cluster healthy")
 
 	own.Kill()
-	p.shows(own.ID+" is unreachable. Showing data from", "Open the console on "+other.ID)
+	p.waitForText(own.ID+" is unreachable. Showing data from", "Open the console on "+other.ID)
 	if p.count(link(other.ID)) == 0 {
 		t.Errorf("no link to the console of %s", other.ID)
 	}
 	restart(t, own)
-	p.refreshes("Cluster healthy")
-	p.hides("is unreachable")
+	p.refreshUntil("Cluster healthy")
+	p.waitForNoText("is unreachable")
 }
 
-// testJoin adds a fourth node, as the page says: a line in the cluster file, a process, the plan, its confirmation.
+// testJoin follows the console's instructions for adding a node: extend the cluster file, start the
+// process, review the plan and confirm it.
 func (s *suite) testJoin(t *testing.T) {
 	n := testcluster.Nodes(t, 4)[3]
 	s.Add(n)
@@ -45,70 +46,72 @@ func (s *suite) testJoin(t *testing.T) {
 	p.fill(field("Peer address"), n.Peer)
 	p.fill(field("Gossip address"), n.Gossip)
 	p.click(showPlan())
-	p.shows("replicas of partitions move", "n1 → n4")
+	p.waitForText("replicas of partitions move", "n1 → n4")
 	if members := s.members(t); len(members) != 3 {
-		t.Errorf("the plan alone changed the members to %v", members)
+		t.Errorf("after showing the plan: got members %v, want the original 3", members)
 	}
 	p.click(addNode(n.ID))
-	p.shows("Started: n4 is joining")
+	p.waitForText("Started: n4 is joining")
 	s.WaitReady(n.ID)
 	p.visit(s.page())
-	p.shows("4 nodes up in 4 zones. All replicas are reachable.")
+	p.waitForText("4 nodes up in 4 zones. All replicas are reachable.")
 	if members := s.members(t); !slices.Equal(members, []string{"n1", "n2", "n3", "n4"}) {
-		t.Errorf("the members are %v", members)
+		t.Errorf("got members %v, want n1 to n4", members)
 	}
 }
 
-// testBlocked removes a node while another one is down. The page says what the change waits for, and leads there.
-func (s *suite) testBlocked(t *testing.T) {
+// testBlockedChange decommissions a node while another one is down. The console must name the node
+// that blocks the change and link to it.
+func (s *suite) testBlockedChange(t *testing.T) {
 	if len(s.Nodes) == 3 {
-		t.Skip("three nodes are needed for all replicas: run Join, too")
+		t.Skip("needs the fourth node that the Join subtest adds")
 	}
 	down, leaving := s.Nodes[1], s.Nodes[2]
 	down.Kill()
 	p := open(t, s.browser, s.page())
-	p.refreshes(down.ID + " is unreachable")
+	p.refreshUntil(down.ID + " is unreachable")
 	p.visit(s.page("members", leaving.ID))
 	p.click(decommission())
 	p.click(decommissionNode(leaving.ID))
-	p.shows("Started: " + leaving.ID + " is leaving")
+	p.waitForText("Started: " + leaving.ID + " is leaving")
 	p.visit(s.page())
-	p.refreshes(leaving.ID+": leaving is blocked", "Clients are not affected")
-	p.looks("blocked change")
-	p.size(1280, 900, 1)
+	p.refreshUntil(leaving.ID+": leaving is blocked", "Clients are not affected")
+	p.checkLayout("blocked change")
+	p.setViewport(1280, 900, 1)
 	p.click(replaceOrRemove(down.ID))
-	p.shows("Take this node out of the cluster", "unreachable")
+	p.waitForText("Take this node out of the cluster", "unreachable")
 	p.click(button("Remove…"))
-	p.shows("nodes would be left")
+	p.waitForText("nodes would be left")
 
 	p.visit(s.page("members", leaving.ID))
 	p.click(button("Cancel the change…"))
 	p.click(button("Cancel the change of " + leaving.ID))
-	p.shows("Started: " + leaving.ID + " is up")
+	p.waitForText("Started: " + leaving.ID + " is up")
 	p.visit(s.page("members", down.ID))
 	p.click(button("Remove…"))
-	p.shows("Keyspace default: at least 2 of 3 copies left")
+	p.waitForText("Keyspace default: at least 2 of 3 copies left")
 }
 
-// testUnreadable leaves a key with too few replicas. Its page shows what the one that is left knows, beside the error.
-func (s *suite) testUnreadable(t *testing.T) {
+// testUnreadableKey kills too many replicas for a read quorum. The key's page must show the error
+// and the state of the replicas.
+func (s *suite) testUnreadableKey(t *testing.T) {
 	s.put(t, "default", "kept", "still here", client.CallOptions{ContentType: "text/plain", W: "all"})
 	p := open(t, s.browser, s.page("key", "default", "kept"))
-	p.shows("one version", "still here")
+	p.waitForText("one version", "still here")
 	others := s.Nodes[1:]
 	for _, n := range others {
 		n.Kill()
 	}
-	p.refreshes("not readable", "Clients get an error", "The read needs 2 replicas", "Replicas", "unreachable", "problem")
-	p.looks("key that cannot be read")
+	p.refreshUntil("not readable", "Clients get an error", "The read needs 2 replicas", "Replicas", "unreachable", "problem")
+	p.checkLayout("key that cannot be read")
 	p.visit(s.page("keys", "default"))
-	p.shows("The listing of partition 0 needs 2 replicas", "Try again")
+	p.waitForText("The listing of partition 0 needs 2 replicas", "Try again")
 	p.visit(s.page("key", "default", "kept"))
-	p.shows("not readable")
+	p.waitForText("not readable")
 	for _, n := range others {
 		s.Start(n.ID)
 	}
-	p.refreshes("one version", "still here")
+	p.refreshUntil("one version", "still here")
 }
 
 func (s *suite) members(t *testing.T) []string {
@@ -128,7 +131,7 @@ func (s *suite) members(t *testing.T) []string {
 	return ids
 }
 
-// testToken signs in with a token that may only read.
+// testToken signs in with a read-only token.
 func (s *suite) testToken(t *testing.T) {
 	const tokens = `tokens:
   - {name: look, token: look-look-look-look-look-look-look, role: read}
@@ -142,33 +145,33 @@ func (s *suite) testToken(t *testing.T) {
 	c.put(t, "default", "greeting", "hello", client.CallOptions{ContentType: "text/plain"})
 
 	p := open(t, s.browser, c.Nodes[0].URL()+"/#/key/default/greeting")
-	p.shows("This cluster requires a token")
+	p.waitForText("This cluster requires a token")
 	p.press(kb.Escape)
-	p.hides("This cluster requires a token")
+	p.waitForNoText("This cluster requires a token")
 	p.click(askToken())
-	p.shows("The role of the token decides")
+	p.waitForText("The role of the token decides")
 	p.press(kb.Escape)
-	p.hides("The role of the token decides")
-	p.hasFocus(askToken())
-	p.click(button("Try again")) // asks again, unlike the refresh
-	p.shows("This cluster requires a token")
+	p.waitForNoText("The role of the token decides")
+	p.waitForFocus(askToken())
+	p.click(button("Try again")) // reopens the dialog, which an automatic refresh does not
+	p.waitForText("This cluster requires a token")
 	p.fill(token(), "look-look")
 	p.click(setToken())
-	p.shows("Unknown token")
+	p.waitForText("Unknown token")
 	p.fill(token(), "look-look-look-look-look-look-look")
 	p.click(setToken())
-	p.shows("look: read", "hello")
+	p.waitForText("look: read", "hello")
 	for _, e := range []element{edit(), button("Delete")} {
 		if p.count(e) > 0 {
-			t.Errorf("a token that may only read gets the button %q", e.name)
+			t.Errorf("button %q is shown for a read-only token", e.name)
 		}
 	}
 	p.visit(c.Nodes[0].URL() + "/#/start")
-	p.shows("This requires a token with the role admin")
+	p.waitForText("This requires a token with the role admin")
 
-	// The page hides what the node refuses anyway.
+	// The node enforces the role, independently of the hidden buttons.
 	const write = `async () => (await fetch('/v1/kv/default/greeting', {method: 'PUT', body: 'changed', headers: {Authorization: 'Bearer ' + sessionStorage.getItem('token')}})).status`
-	if status, err := run[int](p, write); err != nil || status != http.StatusForbidden {
-		t.Errorf("a write with this token: %d, %v", status, err)
+	if status, err := evalJS[int](p, write); err != nil || status != http.StatusForbidden {
+		t.Errorf("write with a read-only token: got %d, %v; want 403", status, err)
 	}
 }

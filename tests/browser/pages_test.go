@@ -11,21 +11,21 @@ import (
 	"dynamo/client"
 )
 
-// testPages looks at every page in both colour schemes, and at the width of a phone.
+// testPages checks the layout of every page.
 func (s *suite) testPages(t *testing.T) {
-	s.keyspace(t, "carts", `{"conflict":"siblings"}`)
-	s.resolver(t, "carts", "cart")
-	s.keyspace(t, "drafts", `{"conflict":"siblings"}`)
-	typed := client.CallOptions{ContentType: "application/json"}
+	s.createKeyspace(t, "carts", `{"conflict":"siblings"}`)
+	s.activateResolver(t, "carts", "cart")
+	s.createKeyspace(t, "drafts", `{"conflict":"siblings"}`)
+	asJSON := client.CallOptions{ContentType: "application/json"}
 	long := strings.Repeat("a-long-key-without-spaces/", 10)
 	for _, value := range []string{`{"items":{"tea":1,"mug":1}}`, `{"items":{"tea":2,"bread":1}}`} {
 		for _, keyspace := range []string{"carts", "drafts"} {
-			s.put(t, keyspace, "ann", value, typed)
-			s.put(t, keyspace, long, value, typed)
+			s.put(t, keyspace, "ann", value, asJSON)
+			s.put(t, keyspace, long, value, asJSON)
 		}
 	}
 
-	// What a page shows once all of its data is there.
+	// The texts that each page shows once it has loaded.
 	pages := map[string][]string{
 		"":                   {"Cluster healthy", "replicas reachable"},
 		"keyspaces":          {"New keyspace", "drafts"},
@@ -43,8 +43,8 @@ func (s *suite) testPages(t *testing.T) {
 		"start":              {"Create a cart"},
 	}
 	p := open(t, s.browser, s.page())
-	p.shows("Cluster healthy")
-	linked, err := run[[]string](p, `() => [...document.querySelectorAll('nav a')].map((a) => a.hash.slice(2))`)
+	p.waitForText("Cluster healthy")
+	linked, err := evalJS[[]string](p, `() => [...document.querySelectorAll('nav a')].map((a) => a.hash.slice(2))`)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,38 +54,39 @@ func (s *suite) testPages(t *testing.T) {
 		}
 	}
 	for page, texts := range pages {
-		p.size(1280, 900, 1)
+		p.setViewport(1280, 900, 1)
 		p.visit(s.page(page))
-		p.shows(texts...)
-		p.looks(page)
-		if found := p.complaints.take(); found != "" {
-			t.Errorf("page %q: complaints of the browser:\n%s", page, found)
+		p.waitForText(texts...)
+		p.checkLayout(page)
+		if found := p.browserErrors.take(); found != "" {
+			t.Errorf("page %q: browser errors:\n%s", page, found)
 		}
 	}
 
-	// Parts that a click opens.
-	p.size(1280, 900, 1)
+	// Dialogs and forms that open on a click.
+	p.setViewport(1280, 900, 1)
 	p.click(askToken())
-	p.looks("token dialog")
+	p.checkLayout("token dialog")
 	p.press(kb.Escape)
 	p.visit(s.page("key/drafts/ann"))
 	p.click(button("Merge by hand"))
-	p.looks("editor")
-	p.size(1280, 900, 1)
+	p.checkLayout("editor")
+	p.setViewport(1280, 900, 1)
 	p.visit(s.page("keyspaces"))
 	p.click(button("Settings of drafts"))
-	p.looks("settings")
+	p.checkLayout("settings")
 }
 
-// looks checks what the tab shows in both colour schemes, from the width of a phone to that of a laptop.
-func (p *tab) looks(name string) {
+// checkLayout checks the current page for overflow, overlap and low contrast, in both colour schemes
+// and at widths from phone to laptop.
+func (p *tab) checkLayout(name string) {
 	p.t.Helper()
 	for _, scheme := range []string{"light", "dark"} {
-		p.scheme(scheme)
+		p.setColourScheme(scheme)
 		for _, width := range []int64{1280, 1001, 768, 380} { // 1001 is the narrowest with two columns
-			p.size(width, 3000, 1)
-			for _, check := range []string{overflow, overlap, contrast} {
-				found, err := run[[]string](p, check)
+			p.setViewport(width, 3000, 1)
+			for _, check := range []string{overflowJS, overlapJS, contrastJS} {
+				found, err := evalJS[[]string](p, check)
 				if err != nil {
 					p.t.Fatal(err)
 				}
@@ -99,27 +100,27 @@ func (p *tab) looks(name string) {
 
 // testKeyboard uses the console without a mouse.
 func (s *suite) testKeyboard(t *testing.T) {
-	s.keyspace(t, "keyboard", `{"conflict":"siblings"}`)
-	s.keyspace(t, "keyboard2", `{"conflict":"siblings"}`)
+	s.createKeyspace(t, "keyboard", `{"conflict":"siblings"}`)
+	s.createKeyspace(t, "keyboard2", `{"conflict":"siblings"}`)
 	s.put(t, "keyboard", "ann", `{"items":{"tea":1}}`, client.CallOptions{ContentType: "application/json"})
 	p := open(t, s.browser, s.page("keys", "keyboard"))
-	p.shows("1 key")
+	p.waitForText("1 key")
 
-	// Tab reaches all controls in their order, and shows where it is.
+	// The Tab key reaches every control, and the focus is always visible.
 	for page, text := range map[string]string{
 		"": "replicas reachable", "keyspaces": "New keyspace", "keys/keyboard": "1 key", "key/keyboard/ann": "Replicas", "resolvers/keyboard": "No conflicts",
 		"members": "Show the plan", "members/n2": "Decommission", "start": "Create a cart",
 	} {
 		p.visit(s.page(page))
-		p.shows(text)
-		controls, err := run[int](p, `() => { document.activeElement.blur(); return [...document.querySelectorAll('a, button, input, select, textarea, summary')].filter((e) => e.checkVisibility() && !e.disabled).length; }`)
+		p.waitForText(text)
+		controls, err := evalJS[int](p, `() => { document.activeElement.blur(); return [...document.querySelectorAll('a, button, input, select, textarea, summary')].filter((e) => e.checkVisibility() && !e.disabled).length; }`)
 		if err != nil {
 			t.Fatal(err)
 		}
 		seen := make(map[string]bool)
 		for range 3 * controls {
 			p.press(kb.Tab)
-			at, err := run[string](p, focused)
+			at, err := evalJS[string](p, focusJS)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -138,29 +139,30 @@ func (s *suite) testKeyboard(t *testing.T) {
 
 	// The link at the top skips the navigation and stays on the page.
 	p.visit(s.page("keys", "keyboard"))
-	p.shows("1 key")
+	p.waitForText("1 key")
 	p.apply(link("Skip to content"), `function() { this.focus(); return ''; }`)
 	p.press(kb.Enter)
-	p.shows("1 key")
+	p.waitForText("1 key")
 	p.press(kb.Tab)
-	p.hasFocus(element{"combobox", "Keyspace"})
+	p.waitForFocus(element{"combobox", "Keyspace"})
 
-	// Another keyspace is another page, whose list gets the focus.
+	// Selecting another keyspace loads a new page, and the selector keeps the focus.
 	p.press(kb.ArrowDown)
-	p.shows("keyboard2 is empty")
-	p.hasFocus(element{"combobox", "Keyspace"})
+	p.waitForText("keyboard2 is empty")
+	p.waitForFocus(element{"combobox", "Keyspace"})
 
-	// The ring is redrawn when a node is chosen.
+	// Selecting a node redraws the ring without losing the focus.
 	p.visit(s.page())
 	n1 := button("n1 in zone z1: show its partitions")
 	p.apply(n1, `function() { this.focus(); return ''; }`)
 	p.press(kb.Enter)
-	p.shows("n1 stores")
-	p.hasFocus(n1)
+	p.waitForText("n1 stores")
+	p.waitForFocus(n1)
 }
 
-// focused describes the element with the focus by its place in the page, and whether a user sees it.
-const focused = `() => {
+// focusJS describes the focused element by its position in the document, and reports whether the
+// focus is invisible.
+const focusJS = `() => {
 	const e = document.activeElement, box = e.closest('.drop') ?? e, style = getComputedStyle(box);
 	const place = [...document.querySelectorAll('*')].indexOf(e) + ' ' + e.cloneNode(false).outerHTML?.slice(0, 120);
 	const r = box.getBoundingClientRect();
@@ -168,8 +170,9 @@ const focused = `() => {
 	return e === document.body || (isIn && (style.outlineStyle !== 'none' || box !== e)) ? place : 'invisible focus: ' + place;
 }`
 
-// overflow lists the elements that make the page wider than the window, and the controls that leave their panel or the navigation.
-const overflow = `() => {
+// overflowJS lists elements that are wider than the window, and controls that overflow their panel
+// or the navigation bar.
+const overflowJS = `() => {
 	const width = document.documentElement.clientWidth, nav = document.querySelector('nav');
 	if (nav.scrollWidth > nav.clientWidth) return ['the navigation is cut off'];
 	const leaves = (e) => e.checkVisibility() && e.getBoundingClientRect().right > (e.closest('.panel, dialog')?.getBoundingClientRect().right ?? width) - 8;
@@ -180,8 +183,9 @@ const overflow = `() => {
 	return out.slice(-3).map((e) => 'wider than the window: ' + e.outerHTML.slice(0, 160));
 }`
 
-// overlap lists texts and fields that cover each other. Messages cover the page for some seconds.
-const overlap = `() => {
+// overlapJS lists texts and fields that overlap. It ignores notifications, which cover the page
+// temporarily.
+const overlapJS = `() => {
 	const root = document.querySelector('dialog[open]') ?? document.body; // a dialog covers the page
 	const boxes = [];
 	const add = ({left, top, right, bottom}, e) => { // the part that is not cut off
@@ -211,8 +215,9 @@ const overlap = `() => {
 	return found.slice(0, 5);
 }`
 
-// contrast lists the texts with a contrast below 4.5:1 to what lies behind them (WCAG 2.2, 1.4.3). Disabled controls are exempt there.
-const contrast = `() => {
+// contrastJS lists texts whose contrast with their background is below 4.5:1 (WCAG 2.2, 1.4.3). The
+// standard exempts disabled controls.
+const contrastJS = `() => {
 	const context = new OffscreenCanvas(1, 1).getContext('2d', {willReadFrequently: true});
 	const parse = (colour) => { // any CSS colour as red, green, blue and alpha from 0 to 1
 		context.clearRect(0, 0, 1, 1);

@@ -29,6 +29,6 @@ document.body.append(r.status + ' from ' + r.headers.get('X-Dynamo-Node'));
 	c.put(t, "default", "greeting", "hello through the proxy", client.CallOptions{ContentType: "text/plain"})
 
 	browser := startBrowser(t, *chromiumFlag)
-	open(t, browser, site.URL+"/tools/db/#/key/default/greeting").shows("hello through the proxy")
-	open(t, browser, site.URL+"/app").shows("204 from n1")
+	open(t, browser, site.URL+"/tools/db/#/key/default/greeting").waitForText("hello through the proxy")
+	open(t, browser, site.URL+"/app").waitForText("204 from n1")
 }

@@ -1,6 +1,8 @@
 #!/bin/sh
-# Tests the web console in a browser: run.sh [FLAG…], with the flags of `go test`. Takes Chromium or Chrome from PATH or from CHROME.
-# Where there is none, it installs Debian's package if it can.
+# Usage: run.sh [GO TEST FLAG...]
+#
+# Tests the web console with the browser in $CHROME, or with Chromium or Chrome from PATH.
+# If none is found, it tries to install Debian's chromium package.
 set -eu
 cd "$(dirname "$0")"
 GO=${GO:-go}

@@ -12,7 +12,8 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// TestScreenshots brings a cluster into the states that the docs show. With -screenshots, it writes their pictures.
+// TestScreenshots reproduces the cluster states shown in the docs. With -screenshots, it also writes
+// the images.
 func TestScreenshots(t *testing.T) {
 	binary := binaryToTest(t)
 	s := &suite{browser: startBrowser(t, *chromiumFlag)}
@@ -21,38 +22,38 @@ func TestScreenshots(t *testing.T) {
 		nodes[i].Zone = zone
 	}
 	s.cluster = startCluster(t, binary, nodes, "")
-	s.keyspace(t, "carts", `{"conflict":"siblings"}`)
-	s.resolver(t, "carts", "cart")
-	s.keyspace(t, "sessions", `{"conflict":"lww","durability":"buffered"}`)
-	s.visitors(t, "sessions")
+	s.createKeyspace(t, "carts", `{"conflict":"siblings"}`)
+	s.activateResolver(t, "carts", "cart")
+	s.createKeyspace(t, "sessions", `{"conflict":"lww","durability":"buffered"}`)
+	s.startTraffic(t, "sessions")
 
-	// The overview draws the requests since it was opened.
+	// Open the overview first, because its charts start when the page loads.
 	overview := open(t, s.browser, s.page())
-	t.Run("Merge", s.pictureMerge)
-	t.Run("Resolver", s.pictureResolver)
-	overview.size(1280, 1400, 2)
-	overview.shows("Cluster healthy", "5 nodes up in 3 zones")
+	t.Run("Merge", s.screenshotMerge)
+	t.Run("Resolver", s.screenshotResolver)
+	overview.setViewport(1280, 1400, 2)
+	overview.waitForText("Cluster healthy", "5 nodes up in 3 zones")
 	if *screenshotsFlag != "" {
-		overview.fullCharts()
+		overview.waitForFullCharts()
 	}
-	overview.picture("overview", wholePage, 24)
+	overview.screenshot("overview", wholePage, 24)
 
 	s.Nodes[3].Kill()
-	overview.refreshes("n4 is unreachable", "Reads and writes continue", "hold")
+	overview.refreshUntil("n4 is unreachable", "Reads and writes continue", "hold")
 	if *screenshotsFlag != "" {
-		overview.hides("a few seconds", "under a second")
+		overview.waitForNoText("a few seconds", "under a second")
 	}
-	overview.picture("incident", wholePage, 24)
-	overview.scheme("dark")
-	overview.size(390, 1400, 2)
-	overview.picture("phone", ".top, .verdict, .rates", 14)
+	overview.screenshot("incident", wholePage, 24)
+	overview.setColourScheme("dark")
+	overview.setViewport(390, 1400, 2)
+	overview.screenshot("phone", ".top, .verdict, .rates", 14)
 }
 
-// fullCharts waits until the charts of the overview have a value for each place.
-func (p *tab) fullCharts() {
+// waitForFullCharts waits until the lines of the overview's charts span their full width.
+func (p *tab) waitForFullCharts() {
 	p.t.Helper()
 	testcluster.Eventually(p.t, "full charts", func() error {
-		first, err := run[string](p, `() => document.querySelector('.line path').getAttribute('d').split(',')[0]`)
+		first, err := evalJS[string](p, `() => document.querySelector('.line path').getAttribute('d').split(',')[0]`)
 		if err == nil && first != "M0.0" {
 			err = fmt.Errorf("the first line begins at %s", first)
 		}
@@ -60,11 +61,11 @@ func (p *tab) fullCharts() {
 	})
 }
 
-// wholePage selects what the page shows, without the empty space below.
+// wholePage selects the page content, without the empty space below it.
 const wholePage = ".top, main > * > *"
 
-// visitors reads and writes values at a steady rate until the test ends.
-func (s *suite) visitors(t *testing.T, keyspace string) {
+// startTraffic reads and writes values at a steady rate until the test ends.
+func (s *suite) startTraffic(t *testing.T, keyspace string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
 	t.Cleanup(func() {
@@ -87,32 +88,32 @@ func (s *suite) visitors(t *testing.T, keyspace string) {
 	})
 }
 
-// pictureMerge writes a cart and two concurrent changes.
-func (s *suite) pictureMerge(t *testing.T) {
+// screenshotMerge writes a cart and two concurrent changes.
+func (s *suite) screenshotMerge(t *testing.T) {
 	p := open(t, s.browser, s.page("key", "carts", "ann"))
-	p.size(1280, 1400, 2)
-	p.shows("No versions")
-	s.overlap(t, "carts", "ann", `{"items":{"tea":1}}`)
-	p.refreshes("one version", "tea:1")
-	s.overlap(t, "carts", "ann", `{"items":{"tea":1,"mug":1}}`, `{"items":{"tea":2,"bread":1}}`)
-	p.refreshes("2 siblings, merged", "tea:2, bread:1", "items.tea: 1 → 2")
+	p.setViewport(1280, 1400, 2)
+	p.waitForText("No versions")
+	s.writeConcurrent(t, "carts", "ann", `{"items":{"tea":1}}`)
+	p.refreshUntil("one version", "tea:1")
+	s.writeConcurrent(t, "carts", "ann", `{"items":{"tea":1,"mug":1}}`, `{"items":{"tea":2,"bread":1}}`)
+	p.refreshUntil("2 siblings, merged", "tea:2, bread:1", "items.tea: 1 → 2")
 	for _, scheme := range []string{"light", "dark"} {
-		p.scheme(scheme)
-		p.picture("merge-"+scheme, ".versions", 11)
+		p.setColourScheme(scheme)
+		p.screenshot("merge-"+scheme, ".versions", 11)
 	}
-	p.scheme("light")
-	p.picture("key", wholePage, 24)
+	p.setColourScheme("light")
+	p.screenshot("key", wholePage, 24)
 }
 
-// pictureResolver uploads a module that breaks a merge law.
-func (s *suite) pictureResolver(t *testing.T) {
+// screenshotResolver uploads a module that breaks a merge law.
+func (s *suite) screenshotResolver(t *testing.T) {
 	module, err := filepath.Abs("testdata/sum.wasm")
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := open(t, s.browser, s.page("resolvers", "carts"))
-	p.size(1280, 2400, 2)
+	p.setViewport(1280, 2400, 2)
 	p.upload(newModule(), module)
-	p.shows("Broken law: idempotent", "Activate anyway")
-	p.picture("resolver", ".panel:has(mark)", 8)
+	p.waitForText("Broken law: idempotent", "Activate anyway")
+	p.screenshot("resolver", ".panel:has(mark)", 8)
 }

@@ -30,9 +30,9 @@ func TestShoppingList(t *testing.T) {
 	bothShow := func(want string) {
 		t.Helper()
 		for _, p := range []*tab{ann, bob} {
-			p.shows("Up to date")
+			p.waitForText("Up to date")
 			testcluster.Eventually(t, "the list "+want, func() error {
-				got, err := run[string](p, `() => [...document.querySelectorAll('li label')]
+				got, err := evalJS[string](p, `() => [...document.querySelectorAll('li label')]
 					.map((label) => label.textContent.trim() + (label.control.checked ? ' (bought)' : '')).sort().join(', ')`)
 				if err == nil && got != want {
 					return fmt.Errorf("got %s", got)
@@ -50,16 +50,16 @@ func TestShoppingList(t *testing.T) {
 	bob.click(element{"button", "Remove eggs"})
 	bob.click(element{"checkbox", "1 bread"})
 	bob.click(element{"checkbox", "1 jam"})
-	bob.shows("Retrying, 5 unsent", "2 milk")
+	bob.waitForText("Retrying, 5 unsent", "2 milk")
 	add(ann, "<b>tea", "rice")
 	ann.click(element{"button", "More milk"})
 	ann.click(element{"button", "Remove jam"})
-	ann.shows("Up to date", "2 milk", "1 eggs")
+	ann.waitForText("Up to date", "2 milk", "1 eggs")
 	setDisconnected(bob, false)
 	bothShow("1 bread (bought), 1 rice, 2 <b>tea, 3 milk")
 
 	// An edit whose responses are lost is sent again after a reload, and counts once.
-	if _, err := run[bool](bob, `() => {
+	if _, err := evalJS[bool](bob, `() => {
 		const send = fetch;
 		window.fetch = (...args) => send(...args).then(() => Promise.reject(new TypeError('lost')));
 		return true;
@@ -67,11 +67,11 @@ func TestShoppingList(t *testing.T) {
 		t.Fatal(err)
 	}
 	add(bob, "milk")
-	ann.shows("4 milk")
+	ann.waitForText("4 milk")
 	bob.click(element{"checkbox", "Work offline"})
 	add(bob, "milk")
 	bob.visit(url + "/?reload")
-	bob.shows("Offline, 2 unsent")
+	bob.waitForText("Offline, 2 unsent")
 	bob.click(element{"checkbox", "Work offline"})
 	bothShow("1 bread (bought), 1 rice, 2 <b>tea, 5 milk")
 }

@@ -8,7 +8,7 @@ import (
 
 // testTrash deletes a keyspace, undeletes it, and then deletes and purges it.
 func (s *suite) testTrash(t *testing.T) {
-	s.keyspace(t, "oops", `{"conflict":"siblings"}`)
+	s.createKeyspace(t, "oops", `{"conflict":"siblings"}`)
 	s.put(t, "oops", "k", "still here", client.CallOptions{ContentType: "text/plain"})
 	p := open(t, s.browser, s.page("keyspaces"))
 	drop := func() {
@@ -18,14 +18,14 @@ func (s *suite) testTrash(t *testing.T) {
 	}
 	drop()
 	p.click(button("Undelete oops, generation 1"))
-	p.shows("Keyspace oops restored")
+	p.waitForText("Keyspace oops restored")
 	p.visit(s.page("keys", "oops"))
-	p.shows("still here")
+	p.waitForText("still here")
 
 	p.visit(s.page("keyspaces"))
 	drop()
 	p.click(button("Purge"))
 	p.click(button("Purge oops permanently?"))
-	p.shows("Keyspace oops purged")
-	p.hides("Undelete")
+	p.waitForText("Keyspace oops purged")
+	p.waitForNoText("Undelete")
 }

@@ -8,12 +8,12 @@ import (
 
 // testWatch checks that EventSource resumes after a restart, and that the key page follows changes.
 func (s *suite) testWatch(t *testing.T) {
-	s.keyspace(t, "live", `{"conflict":"lww"}`)
+	s.createKeyspace(t, "live", `{"conflict":"lww"}`)
 	put := func(key, value string) { s.put(t, "live", key, value, client.CallOptions{ContentType: "text/plain"}) }
 	put("a", "first")
 	p := open(t, s.browser, s.page("keyspaces"))
 	script := func(function string) {
-		if _, err := run[bool](p, function); err != nil {
+		if _, err := evalJS[bool](p, function); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -23,13 +23,13 @@ func (s *suite) testWatch(t *testing.T) {
 		source.addEventListener('change', (e) => document.body.append('[' + atob(JSON.parse(e.data).value_base64) + ']'));
 		return true;
 	}`)
-	p.shows("[first][ready]")
+	p.waitForText("[first][ready]")
 	s.Stop("n1")
 	if _, err := s.Client("n2").Put(t.Context(), "live", "b", []byte("missed"), client.CallOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	restart(t, s.Node("n1"))
-	p.shows("[ready][ready]", "[missed]")
+	p.waitForText("[ready][ready]", "[missed]")
 
 	// Without long timers the page cannot poll, so only events update it.
 	script(`() => {
@@ -41,6 +41,6 @@ func (s *suite) testWatch(t *testing.T) {
 	}`)
 	for _, value := range []string{"value 1", "value 2", "value 3", "value 4"} {
 		put("a", value)
-		p.shows(value)
+		p.waitForText(value)
 	}
 }

@@ -21,32 +21,32 @@ import (
 
 // tab is a browser tab with its own session storage.
 type tab struct {
-	t          testing.TB
-	ctx        context.Context
-	complaints complaints
+	t             testing.TB
+	ctx           context.Context
+	browserErrors browserErrors
 }
 
-// element is found as a user finds it, or a screen reader: by its role and its accessible name.
+// element identifies a page element by role and accessible name, as a screen reader does.
 type element struct{ role, name string }
 
-var errNone = errors.New("there is none")
+var errNoElement = errors.New("no such element")
 
-// open shows a page of the console. When the test ends, the tab must be free of complaints.
+// open loads url in a new tab. Browser errors in the tab fail the test when it ends.
 func open(t testing.TB, browser context.Context, url string) *tab {
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	t.Cleanup(cancel)
 	p := &tab{t: t, ctx: ctx}
-	if err := chromedp.Listen(ctx, p.complaints.listen); err != nil {
+	if err := chromedp.Listen(ctx, p.browserErrors.listen); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := chromedp.Call(ctx, network.Enable, network.EnableParams{}); err != nil {
 		t.Fatal(err)
 	}
-	p.size(1280, 900, 1)
+	p.setViewport(1280, 900, 1)
 	t.Cleanup(func() {
-		if found := p.complaints.take(); found != "" {
-			t.Errorf("complaints of the browser:\n%s", found)
+		if found := p.browserErrors.take(); found != "" {
+			t.Errorf("browser errors:\n%s", found)
 		}
 		if t.Failed() {
 			t.Logf("the page when the test ended:\n%s", p.text())
@@ -56,7 +56,7 @@ func open(t testing.TB, browser context.Context, url string) *tab {
 	return p
 }
 
-// visit goes to another address. Within the console, it does not load the page again.
+// visit navigates to url. Navigation within the console does not reload the page.
 func (p *tab) visit(url string) {
 	p.t.Helper()
 	p.do(chromedp.Navigate(url))
@@ -71,14 +71,14 @@ func (p *tab) do(steps ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// size sets the size of the page, and how many pixels of the screen each of its pixels has.
-func (p *tab) size(width, height int64, scale float64) {
+// setViewport sets the viewport size and the device pixel ratio.
+func (p *tab) setViewport(width, height int64, scale float64) {
 	p.t.Helper()
 	p.do(chromedp.EmulateViewport(width, height, chromedp.EmulateScale(scale)))
 }
 
-// scheme sets the colour scheme, light or dark.
-func (p *tab) scheme(name string) {
+// setColourScheme sets the colour scheme to light or dark.
+func (p *tab) setColourScheme(name string) {
 	p.t.Helper()
 	media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: name}}}
 	if _, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, media); err != nil {
@@ -86,8 +86,8 @@ func (p *tab) scheme(name string) {
 	}
 }
 
-// run calls a JavaScript function with arguments and returns its result.
-func run[T any](p *tab, function string, args ...any) (T, error) {
+// evalJS calls a JavaScript function in the page and returns its result.
+func evalJS[T any](p *tab, function string, args ...any) (T, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, testcluster.Timeout)
 	defer cancel()
 	list, err := json.Marshal(append([]any{}, args...))
@@ -98,17 +98,17 @@ func run[T any](p *tab, function string, args ...any) (T, error) {
 	return chromedp.Run(ctx, chromedp.Evaluate[T](fmt.Sprintf("(%s)(...%s)", function, list), chromedp.EvalAwaitPromise))
 }
 
-// text returns what the page shows, with single spaces.
+// text returns the visible text of the page, with whitespace collapsed.
 func (p *tab) text() string {
-	text, err := run[string](p, `() => document.body?.innerText ?? ''`)
+	text, err := evalJS[string](p, `() => document.body?.innerText ?? ''`)
 	if err != nil {
 		return err.Error()
 	}
 	return strings.Join(strings.Fields(text), " ")
 }
 
-// shows waits until the page has all of the texts.
-func (p *tab) shows(texts ...string) {
+// waitForText waits until the page contains all of the texts.
+func (p *tab) waitForText(texts ...string) {
 	p.t.Helper()
 	for _, text := range texts {
 		testcluster.Eventually(p.t, fmt.Sprintf("the text %q", text), func() error {
@@ -120,30 +120,30 @@ func (p *tab) shows(texts ...string) {
 	}
 }
 
-// refreshes is shows for a user who leaves the tab and returns until the texts are there: the console then refreshes at once, and
-// not seconds later.
-func (p *tab) refreshes(texts ...string) {
+// refreshUntil is like waitForText, but simulates switching back to the tab. That makes the console
+// refresh immediately instead of at its next poll.
+func (p *tab) refreshUntil(texts ...string) {
 	p.t.Helper()
-	const returnEvery = 10 // looks at the page
-	left := 0
+	const refreshInterval = 10 // polls
+	polls := 0
 	for _, text := range texts {
 		testcluster.Eventually(p.t, fmt.Sprintf("the text %q after a refresh", text), func() error {
 			if strings.Contains(p.text(), text) {
 				return nil
 			}
-			if left%returnEvery == 0 {
-				if _, err := run[bool](p, `() => document.dispatchEvent(new Event('visibilitychange'))`); err != nil {
+			if polls%refreshInterval == 0 {
+				if _, err := evalJS[bool](p, `() => document.dispatchEvent(new Event('visibilitychange'))`); err != nil {
 					return err
 				}
 			}
-			left++
+			polls++
 			return errors.New("the page does not show it")
 		})
 	}
 }
 
-// hides waits until the page has none of the texts.
-func (p *tab) hides(texts ...string) {
+// waitForNoText waits until the page contains none of the texts.
+func (p *tab) waitForNoText(texts ...string) {
 	p.t.Helper()
 	for _, text := range texts {
 		testcluster.Eventually(p.t, fmt.Sprintf("%q to disappear", text), func() error {
@@ -155,17 +155,18 @@ func (p *tab) hides(texts ...string) {
 	}
 }
 
-// count returns how many elements of this kind the page has now.
+// count returns the current number of elements that match e.
 func (p *tab) count(e element) int {
 	p.t.Helper()
 	found, err := p.query(p.ctx, e)
-	if err != nil && !errors.Is(err, errNone) {
+	if err != nil && !errors.Is(err, errNoElement) {
 		p.t.Fatal(err)
 	}
 	return len(found)
 }
 
-// query returns the elements with a role and a name, as references to use with apply. An error names those that have only the role.
+// query returns references to the elements that match e. If there are none, the error lists the
+// names of the elements with the same role.
 func (p *tab) query(ctx context.Context, e element) ([]runtime.RemoteObjectID, error) {
 	body, err := chromedp.Call(ctx, runtime.Evaluate, runtime.EvaluateParams{Expression: "document"})
 	if err != nil {
@@ -185,7 +186,7 @@ func (p *tab) query(ctx context.Context, e element) ([]runtime.RemoteObjectID, e
 		if err := json.Unmarshal(n.Name.Value, &name); err != nil {
 			return nil, err
 		}
-		// Chromium keeps the space between the text of a label and its field. Screen readers do not say it.
+		// Chromium keeps the space between a label's text and its field.
 		if name = strings.TrimSpace(name); name != e.name {
 			others = append(others, name)
 			continue
@@ -197,13 +198,13 @@ func (p *tab) query(ctx context.Context, e element) ([]runtime.RemoteObjectID, e
 		found = append(found, object.Object.ObjectID)
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("%w, only %q", errNone, others)
+		return nil, fmt.Errorf("%w; other names with this role: %q", errNoElement, others)
 	}
 	return found, nil
 }
 
-// apply waits for the first element with a role and a name, and calls a function with it as `this` until that returns an empty
-// text. A text is the reason to try again.
+// apply calls a JavaScript function with the first element that matches e as `this`. It retries
+// until the element exists and the function returns "". Any other result is the failure reason.
 func (p *tab) apply(e element, function string, args ...any) {
 	p.t.Helper()
 	testcluster.Eventually(p.t, fmt.Sprintf("%s %q", e.role, e.name), func() error {
@@ -222,7 +223,7 @@ func (p *tab) apply(e element, function string, args ...any) {
 	})
 }
 
-// click presses the mouse on an element. It waits until a user could do the same: the element is enabled, and nothing covers it.
+// click waits until an element is enabled and not covered, then clicks it with the mouse.
 func (p *tab) click(e element) {
 	p.t.Helper()
 	const place = `function() {
@@ -238,21 +239,21 @@ func (p *tab) click(e element) {
 	}`
 	testcluster.Eventually(p.t, fmt.Sprintf("a click on %s %q", e.role, e.name), func() error {
 		p.apply(e, place)
-		at, err := run[[]float64](p, `() => window.place`)
+		at, err := evalJS[[]float64](p, `() => window.place`)
 		if err != nil {
 			return err
 		}
 		p.do(chromedp.MouseClickXY(at[0], at[1]))
-		// The page may have moved the element in the meantime, or put an equal one in its place.
-		pressed, err := run[bool](p, `() => window.pressed`)
+		// The page may have moved or re-rendered the element in the meantime.
+		pressed, err := evalJS[bool](p, `() => window.pressed`)
 		if err == nil && !pressed {
-			err = errors.New("something else was there")
+			err = errors.New("the click hit another element")
 		}
 		return err
 	})
 }
 
-// fill replaces the text of a field as a user does who selects all and types.
+// fill selects the contents of a field and types text over them.
 func (p *tab) fill(e element, text string) {
 	p.t.Helper()
 	p.apply(e, `function() { this.focus(); this.select(); return document.activeElement === this ? '' : 'it has no focus'; }`)
@@ -271,19 +272,19 @@ func (p *tab) choose(e element, value string) {
 	}`, value)
 }
 
-// hasFocus waits until an element has the focus.
-func (p *tab) hasFocus(e element) {
+// waitForFocus waits until an element has the focus.
+func (p *tab) waitForFocus(e element) {
 	p.t.Helper()
 	p.apply(e, `function() { return this === document.activeElement ? '' : 'the focus is on ' + document.activeElement?.outerHTML.slice(0, 200); }`)
 }
 
-// press presses a key, such as kb.Escape, where the focus is.
+// press sends a key, such as kb.Escape, to the focused element.
 func (p *tab) press(key string) {
 	p.t.Helper()
 	p.do(chromedp.KeyEvent(key))
 }
 
-// upload chooses a file of this machine in a file field.
+// upload selects a local file in a file input.
 func (p *tab) upload(e element, path string) {
 	p.t.Helper()
 	testcluster.Eventually(p.t, fmt.Sprintf("%s %q", e.role, e.name), func() error {

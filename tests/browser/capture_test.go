@@ -14,10 +14,10 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-var screenshotsFlag = flag.String("screenshots", "", "directory to write the screenshots of the docs to; without it, none are written")
+var screenshotsFlag = flag.String("screenshots", "", "output directory for the screenshots of the docs; none are written if empty")
 
-// picture takes a screenshot of the part of the page that holds all elements of a CSS selector, and a margin around it.
-func (p *tab) picture(name, selector string, margin float64) {
+// screenshot captures the bounding box of all elements that match a CSS selector, plus a margin.
+func (p *tab) screenshot(name, selector string, margin float64) {
 	p.t.Helper()
 	const around = `(selector, margin) => {
 		const boxes = [...document.querySelectorAll(selector)].map((e) => e.getBoundingClientRect());
@@ -26,10 +26,10 @@ func (p *tab) picture(name, selector string, margin float64) {
 		const y = Math.max(0, Math.floor(Math.min(...boxes.map((b) => b.top)) - margin));
 		const right = Math.min(innerWidth, Math.floor(Math.max(...boxes.map((b) => b.right)) + margin));
 		const bottom = Math.floor(Math.max(...boxes.map((b) => b.bottom)) + margin);
-		if (bottom > innerHeight) throw new Error('the window is too low for ' + selector);
+		if (bottom > innerHeight) throw new Error('the window is not tall enough for ' + selector);
 		return {x, y, width: right - x, height: bottom - y, scale: 1};
 	}`
-	clip, err := run[page.Viewport](p, around, selector, margin)
+	clip, err := evalJS[page.Viewport](p, around, selector, margin)
 	if err != nil {
 		p.t.Fatal(err)
 	}
