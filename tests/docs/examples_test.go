@@ -6,15 +6,15 @@ import (
 	"testing"
 )
 
-// example is a command of the README, with the lines that are printed there below it.
+// example is a command from the documentation and its expected output.
 type example struct {
 	command string
 	output  []string
 }
 
-// examplesOf finds the lines that begin with "$ " in the code blocks of a page. Commands that are joined by && are examples of their
-// own; the output belongs to the last.
-func examplesOf(page string) []example {
+// parseExamples returns the commands in a page's code blocks, which start with "$ ". Commands joined
+// by && become separate examples, and the output belongs to the last one.
+func parseExamples(page string) []example {
 	var out []example
 	code := false
 	for line := range strings.Lines(page) {
@@ -24,7 +24,7 @@ func examplesOf(page string) []example {
 		case strings.HasPrefix(line, "```"):
 			code = !code
 			if code {
-				out = append(out, example{}) // what comes before the first command of a block is no output
+				out = append(out, example{}) // absorbs lines before the block's first command
 			}
 		case !code:
 		case isCommand:
@@ -45,49 +45,49 @@ func examplesOf(page string) []example {
 	return kept
 }
 
-// changing are the parts of an output that differ from run to run. Numbers are among them: sizes, times and hashes.
-var changing = regexp.MustCompile(`(Mon|Tue|Wed|Thu|Fri|Sat|Sun), .* GMT` + // a date
+// variableOutput matches output that varies between runs, including all numbers.
+var variableOutput = regexp.MustCompile(`(Mon|Tue|Wed|Thu|Fri|Sat|Sun), .* GMT` + // a date
 	`|[0-9A-Za-z_-]{20,}` + // a context
 	`|[0-9a-f]{8,}` + // a hash
 	`|[0-9A-Za-z_]*[0-9][0-9A-Za-z_]*` +
 	`|(/[\w. -]+)+/dynamo-data`)
 
-// shape is a line without its changing parts, and with one space where there are several.
-func shape(line string) string {
-	return strings.Join(strings.Fields(changing.ReplaceAllString(line, "#")), " ")
+// normalizeLine masks the variable parts of a line and collapses whitespace.
+func normalizeLine(line string) string {
+	return strings.Join(strings.Fields(variableOutput.ReplaceAllString(line, "#")), " ")
 }
 
-// missing returns the first line of the README's output that the real one lacks, in any order: siblings are sorted by random
-// identities. "..." stands for lines that are left out.
-func (e example) missing(real string) (string, bool) {
+// missing returns the first expected line that is not in the actual output. It ignores order,
+// because siblings are sorted by random actor IDs. "..." stands for omitted lines.
+func (e example) missing(actual string) (string, bool) {
 	have := make(map[string]int)
-	for line := range strings.Lines(real) {
-		have[shape(line)]++
+	for line := range strings.Lines(actual) {
+		have[normalizeLine(line)]++
 	}
 	for _, line := range e.output {
 		if line == "..." || strings.TrimSpace(line) == "" {
 			continue
 		}
-		if have[shape(line)]--; have[shape(line)] < 0 {
+		if have[normalizeLine(line)]--; have[normalizeLine(line)] < 0 {
 			return line, true
 		}
 	}
 	return "", false
 }
 
-func TestExamples(t *testing.T) {
+func TestParseExamples(t *testing.T) {
 	page := "Text\n$ not this\n```\nmake demo   # nor this\n```\n```console\n$ make x && run y\nNODE   URL\nn1     http://127.0.0.1:7101\n...\n$ curl z\nworld\n```\n"
-	got := examplesOf(page)
+	got := parseExamples(page)
 	if len(got) != 3 || got[0].command != "make x" || got[1].command != "run y" || len(got[1].output) != 3 || got[2].command != "curl z" {
-		t.Fatalf("got %q", got)
+		t.Fatalf("got %q, want the commands make x, run y (3 lines of output) and curl z", got)
 	}
 	if line, lacks := got[1].missing("NODE URL\nn7  http://127.0.0.1:9\nmore\n"); lacks {
-		t.Errorf("another port is not the same line: %q", line)
+		t.Errorf("line %q did not match output with a different port", line)
 	}
 	if line, lacks := got[2].missing("word\n"); !lacks || line != "world" {
-		t.Errorf("a wrong value passes: %q", line)
+		t.Errorf("got missing line %q, want world", line)
 	}
 	if _, lacks := (example{output: []string{"a", "a"}}).missing("a\n"); !lacks {
-		t.Error("a line that must come twice may come once")
+		t.Error("one line of output matched two expected lines")
 	}
 }

@@ -16,21 +16,22 @@ import (
 	"time"
 )
 
-// machine is a directory with a clone of the repository and an empty home, and an environment that names nothing else of this machine
-// but its tools and its way to the module proxy.
+// machine imitates a fresh machine with a clone of the repository and an empty home directory. Its
+// environment inherits only the host's tools and its registry and proxy settings.
 type machine struct {
 	shell
 	home string
 }
 
-// passedOn are the variables of the terminal, and of the way to the outside.
-var passedOn = []string{
+// inheritedEnv lists the terminal and network variables that are copied from the host.
+var inheritedEnv = []string{
 	"TERM", "LANG", "TMPDIR", "USER", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR",
 	"NODE_EXTRA_CA_CERTS",
 }
 
-// asked are settings of the Go command that say from where modules and toolchains come. They may stand in a file of the home directory.
-var asked = []string{"GOPROXY", "GOSUMDB", "GOPRIVATE", "GONOPROXY", "GONOSUMDB", "GOINSECURE", "GOTOOLCHAIN"}
+// inheritedGoEnv lists the Go settings for downloading modules and toolchains. They are read with
+// "go env", because they may be set in a file in the real home directory.
+var inheritedGoEnv = []string{"GOPROXY", "GOSUMDB", "GOPRIVATE", "GONOPROXY", "GONOSUMDB", "GOINSECURE", "GOTOOLCHAIN"}
 
 func newMachine(t *testing.T) *machine {
 	t.Helper()
@@ -40,22 +41,22 @@ func newMachine(t *testing.T) *machine {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { remove(t, dir) })
-	// A test that is interrupted, or is out of time, ends its processes and removes its files, too.
+	t.Cleanup(func() { forceRemoveAll(t, dir) })
+	// Clean up processes and files even if the test is interrupted or times out.
 	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
 	t.Cleanup(stop)
 	if end, limited := t.Deadline(); limited {
 		ctx, stop = context.WithDeadline(ctx, end.Add(-time.Minute))
 		t.Cleanup(stop)
 	}
-	// A space in the path, and files for their owner only: both are somebody's machine.
-	m := &machine{shell: shell{t: t, ctx: ctx, page: "README.md, typed on a new machine,", dir: filepath.Join(dir, "a clone")}, home: filepath.Join(dir, "home")}
-	for _, name := range passedOn {
+	// The space in the path and the strict umask are deliberate: both occur on users' machines.
+	m := &machine{shell: shell{t: t, ctx: ctx, page: "README.md (fresh clone)", dir: filepath.Join(dir, "a clone")}, home: filepath.Join(dir, "home")}
+	for _, name := range inheritedEnv {
 		if v, set := os.LookupEnv(name); set {
 			m.env = append(m.env, name+"="+v)
 		}
 	}
-	for _, name := range asked {
+	for _, name := range inheritedGoEnv {
 		m.env = append(m.env, name+"="+goEnv(t, name))
 	}
 	if registry, err := exec.Command("npm", "config", "get", "registry").Output(); err == nil {
@@ -65,7 +66,7 @@ func newMachine(t *testing.T) *machine {
 	if err := os.Mkdir(m.home, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	// What a server refuses is then a failure of the command.
+	// Make curl fail on HTTP errors.
 	if err := os.WriteFile(filepath.Join(m.home, ".curlrc"), []byte("silent\nshow-error\nfail\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -82,8 +83,8 @@ func goEnv(t *testing.T, name string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// remove also removes the module cache, whose directories are read-only.
-func remove(t *testing.T, dir string) {
+// forceRemoveAll removes dir, including the read-only directories of the module cache.
+func forceRemoveAll(t *testing.T, dir string) {
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() {
 			err = os.Chmod(path, 0o700)
@@ -91,12 +92,12 @@ func remove(t *testing.T, dir string) {
 		return err
 	})
 	if err := errors.Join(err, os.RemoveAll(dir)); err != nil {
-		t.Errorf("remove the new machine: %v", err)
+		t.Errorf("remove the temporary directory: %v", err)
 	}
 }
 
-// copySource clones the last commit, and takes over what was changed since in files that git knows. A source archive has no commits: there
-// it takes all files that .gitignore does not name.
+// copySource clones HEAD and applies uncommitted changes to tracked files. In a source archive
+// without git history, it copies all files that are not ignored.
 func (m *machine) copySource() {
 	m.t.Helper()
 	here, err := filepath.Abs("../..")
@@ -122,40 +123,40 @@ func (m *machine) copySource() {
 	git("clone", "--quiet", "--depth", "1", "file://"+here, m.dir)
 	git("-C", here, "diff", "--binary", "--output="+patch, "HEAD")
 	if info, err := os.Stat(patch); err == nil && info.Size() > 0 {
-		m.t.Log("with the changes that are not committed yet")
+		m.t.Log("including uncommitted changes")
 		git("-C", m.dir, "apply", patch)
 	}
 }
 
-// enterNetwork gives the following commands a loopback of their own, since the README uses fixed ports. Where that is not allowed, the
-// ports must be free.
+// enterNetwork runs later commands in a new network namespace, because the README uses fixed ports.
+// If namespaces are unavailable, it checks that those ports are free.
 func (m *machine) enterNetwork() {
 	m.t.Helper()
 	name := fmt.Sprintf("dynfresh%d", os.Getpid())
-	failed := ip("netns", "add", name)
-	if failed == nil {
+	netnsErr := ip("netns", "add", name)
+	if netnsErr == nil {
 		m.t.Cleanup(func() {
 			if err := ip("netns", "del", name); err != nil {
 				m.t.Error(err)
 			}
 		})
-		failed = ip("-n", name, "link", "set", "lo", "up")
+		netnsErr = ip("-n", name, "link", "set", "lo", "up")
 	}
-	if failed == nil {
-		m.inside = []string{"ip", "netns", "exec", name}
+	if netnsErr == nil {
+		m.netnsPrefix = []string{"ip", "netns", "exec", name}
 		return
 	}
 	for _, port := range []int{7101, 7102, 7103, 7201, 7202, 7203, 7301, 7302, 7303} {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 		if err != nil {
-			m.t.Fatalf("the README's cluster needs the ports 7101-7303, and port %d cannot be used: %v. Stop what listens there, or run this test as root, "+
-				"so that it gets a network of its own (%v)", port, err, failed)
+			m.t.Fatalf("the README's cluster needs the ports 7101-7303, and port %d cannot be used: %v. Free the port, or run this test as root, "+
+				"so that it gets its own network namespace (%v)", port, err, netnsErr)
 		}
 		if err := l.Close(); err != nil {
 			m.t.Fatal(err)
 		}
 	}
-	m.t.Logf("on the ports of this machine: %v", failed)
+	m.t.Logf("using the host network: %v", netnsErr)
 }
 
 func ip(args ...string) error {

@@ -12,7 +12,8 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// TestOtherModules builds the Go programs of the documentation outside of this module, as their readers do, and runs them against a node.
+// TestOtherModules builds the documentation's Go programs in separate modules, as a reader would,
+// and runs them against a node.
 func TestOtherModules(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
@@ -27,7 +28,7 @@ func TestOtherModules(t *testing.T) {
 
 	for _, imported := range []string{"dynamo/client", "dynamo/resolver/guest"} {
 		t.Run(filepath.Base(imported), func(t *testing.T) {
-			page, program, examples := programOf(t, filepath.Join(root, "docs"), imported)
+			page, program, examples := findProgram(t, filepath.Join(root, "docs"), imported)
 			s := &shell{t: t, ctx: t.Context(), page: page, dir: t.TempDir()}
 			s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+node.URL(), "PATH="+dir+":"+os.Getenv("PATH"))
 			if err := os.WriteFile(filepath.Join(s.dir, "main.go"), []byte(program), 0o600); err != nil {
@@ -47,7 +48,7 @@ func TestOtherModules(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		guide, _, _ := strings.Cut(string(text), "\n## Any language\n") // which was run above
+		guide, _, _ := strings.Cut(string(text), "\n## Any language\n") // that section ran above
 		if _, err := js.Engine(); err != nil {
 			t.Logf("SKIPPED the part about JavaScript: %v", err)
 			guide, _, _ = strings.Cut(guide, "\n## JavaScript\n")
@@ -58,9 +59,9 @@ func TestOtherModules(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		examples := examplesOf(guide)
+		examples := parseExamples(guide)
 		if len(files) == 0 || len(examples) < 5 {
-			t.Fatalf("%d files and %d commands", len(files), len(examples))
+			t.Fatalf("got %d files and %d commands, want at least 1 and 5", len(files), len(examples))
 		}
 		for _, e := range examples {
 			s.run(e, 5*time.Minute)
@@ -69,8 +70,9 @@ func TestOtherModules(t *testing.T) {
 	interrupt()
 }
 
-// programOf finds the Go program that uses a package, and the commands in the next code block.
-func programOf(t *testing.T, dir, imported string) (page, program string, examples []example) {
+// findProgram returns the documented Go program that imports a package, and the commands in the next
+// code block.
+func findProgram(t *testing.T, dir, imported string) (page, program string, examples []example) {
 	t.Helper()
 	pages, err := filepath.Glob(filepath.Join(dir, "*.md"))
 	if err != nil {
@@ -92,7 +94,7 @@ func programOf(t *testing.T, dir, imported string) (page, program string, exampl
 			}
 			if _, commands, found := strings.Cut(rest, "\n```"); found {
 				commands, _, _ = strings.Cut(commands, "\n```\n")
-				examples = examplesOf("```" + commands)
+				examples = parseExamples("```" + commands)
 			}
 			if len(examples) == 0 {
 				t.Fatalf("%s: no commands below the program that uses %s", page, imported)

@@ -26,8 +26,8 @@ func read(t *testing.T, name string) string {
 	return string(b)
 }
 
-// walk calls f for all files with that ending, but those of builds and of clusters.
-func walk(t *testing.T, ending string, f func(name string)) {
+// walk calls f for each file with the given suffix. It skips build output and data directories.
+func walk(t *testing.T, suffix string, f func(name string)) {
 	t.Helper()
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		name, relErr := filepath.Rel(root, path)
@@ -36,7 +36,7 @@ func walk(t *testing.T, ending string, f func(name string)) {
 			return fmt.Errorf("%s: %w", path, err)
 		case d.IsDir() && slices.Contains([]string{".git", "bin", "dist", "data", "dynamo-data", "node_modules"}, d.Name()):
 			return filepath.SkipDir
-		case strings.HasSuffix(name, ending):
+		case strings.HasSuffix(name, suffix):
 			f(filepath.ToSlash(name))
 		}
 		return nil
@@ -54,7 +54,7 @@ var (
 	notAnchor = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
-// anchors are the headings of a page as links name them.
+// anchors returns the link anchors of a page's headings.
 func anchors(page string) map[string]bool {
 	out := make(map[string]bool)
 	for _, h := range heading.FindAllStringSubmatch(codeBlock.ReplaceAllString(page, ""), -1) {
@@ -64,12 +64,12 @@ func anchors(page string) map[string]bool {
 	return out
 }
 
-// broken returns the links of a page that lead nowhere.
-func broken(t *testing.T, name, page string) (wrong []string) {
+// brokenLinks returns the links of a page whose targets do not exist.
+func brokenLinks(t *testing.T, name, page string) (wrong []string) {
 	t.Helper()
 	for _, m := range target.FindAllStringSubmatch(codeBlock.ReplaceAllString(page, ""), -1) {
 		to := m[1] + m[2]
-		if strings.Contains(to, ":") { // another site
+		if strings.Contains(to, ":") { // external link
 			continue
 		}
 		file, anchor, _ := strings.Cut(to, "#")
@@ -88,20 +88,21 @@ func TestLinks(t *testing.T) {
 	pages := 0
 	walk(t, ".md", func(name string) {
 		pages++
-		for _, target := range broken(t, name, read(t, name)) {
+		for _, target := range brokenLinks(t, name, read(t, name)) {
 			t.Errorf("%s links to %s, which does not exist", name, target)
 		}
 	})
 	if pages < 20 {
-		t.Errorf("only %d pages found", pages)
+		t.Errorf("found %d pages, want at least 20", pages)
 	}
 	page := "# A `b`: c\n[x](#a-b-c) [x](#a) [x](README.md) [x](none.md)\n"
-	if !anchors(page)["a-b-c"] || !slices.Equal(broken(t, "README.md", page), []string{"#a-b-c", "#a", "none.md"}) { // README.md has no such headings
-		t.Errorf("of %q %q are broken", page, broken(t, "README.md", page))
+	if !anchors(page)["a-b-c"] || !slices.Equal(brokenLinks(t, "README.md", page), []string{"#a-b-c", "#a", "none.md"}) { // README.md has no such headings
+		t.Errorf("page %q: got broken links %q, want all except README.md", page, brokenLinks(t, "README.md", page))
 	}
 }
 
-// TestLimitsInDocs reads the table of docs/configuration.md as a cluster file would be read, and compares it with the limits that there are.
+// TestLimitsInDocs compares the table of limits in docs/configuration.md with the actual defaults
+// and ranges. It parses each documented default as part of a cluster file.
 func TestLimitsInDocs(t *testing.T) {
 	rows := make(map[string][]string)
 	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\| (\\S+) \\| (\\S+) to (\\S+) \\|").FindAllStringSubmatch(read(t, "docs/configuration.md"), -1) {
@@ -114,7 +115,7 @@ func TestLimitsInDocs(t *testing.T) {
 		reflect.ValueOf(&wrong).Elem().Field(i).SetInt(-1)
 		m := outOfRange.FindStringSubmatch(fmt.Sprint(wrong.Check()))
 		if m == nil {
-			t.Fatalf("the range of limit %d is not known: %v", i, wrong.Check())
+			t.Fatalf("limit %d: got %v, want an error that states the range", i, wrong.Check())
 		}
 		row := rows[m[1]]
 		delete(rows, m[1])
@@ -123,19 +124,19 @@ func TestLimitsInDocs(t *testing.T) {
 			continue
 		}
 		value := reflect.ValueOf(defaults).Field(i)
-		if got := parsed(t, m[1], row[0]); !got.IsValid() || got.Int() != value.Int() {
+		if got := parseLimit(t, m[1], row[0]); !got.IsValid() || got.Int() != value.Int() {
 			t.Errorf("docs/configuration.md: the default of %s is %v, not %s", m[1], value, row[0])
 		}
-		if normal(row[1]) != normal(m[2]) || normal(row[2]) != normal(m[3]) {
+		if trimZeroUnits(row[1]) != trimZeroUnits(m[2]) || trimZeroUnits(row[2]) != trimZeroUnits(m[3]) {
 			t.Errorf("docs/configuration.md: the range of %s is %s to %s", m[1], m[2], m[3])
 		}
 	}
 	for key := range rows {
-		t.Errorf("docs/configuration.md has the limit %s, and there is none", key)
+		t.Errorf("docs/configuration.md lists the unknown limit %s", key)
 	}
 }
 
-// TestKeysInDocs looks for the keys that a cluster file may have.
+// TestKeysInDocs checks that every key of the cluster file is documented.
 func TestKeysInDocs(t *testing.T) {
 	page, keys := read(t, "docs/configuration.md"), 0
 	for _, known := range regexp.MustCompile(`d\.mapping\([^{}]*\[\]string\{([^}]*)\}`).FindAllStringSubmatch(read(t, "node/config/parse.go"), -1) {
@@ -147,12 +148,12 @@ func TestKeysInDocs(t *testing.T) {
 		}
 	}
 	if keys < 25 {
-		t.Errorf("only %d keys found", keys)
+		t.Errorf("found %d keys, want at least 25", keys)
 	}
 }
 
-// parsed is a limit as a cluster file gives it.
-func parsed(t *testing.T, key, value string) reflect.Value {
+// parseLimit parses the value of a limit as part of a cluster file.
+func parseLimit(t *testing.T, key, value string) reflect.Value {
 	t.Helper()
 	file := "cluster: c\nnodes: [{id: n, http: 'localhost:1', peer: 'localhost:2', gossip: 'localhost:3', data: d}]\nlimits: {" + key + ": " + value + "}\n"
 	c, err := config.Parse([]byte(file), config.Options{File: "cluster.yaml"})
@@ -163,11 +164,11 @@ func parsed(t *testing.T, key, value string) reflect.Value {
 	return reflect.ValueOf(c.Limits).FieldByNameFunc(func(name string) bool { return strings.EqualFold(name, strings.ReplaceAll(key, "_", "")) })
 }
 
-// normal writes a duration without the units that are zero.
-func normal(s string) string { return strings.TrimSuffix(strings.TrimSuffix(s, "0s"), "0m") }
+// trimZeroUnits removes a trailing "0s" and "0m" from a duration.
+func trimZeroUnits(s string) string { return strings.TrimSuffix(strings.TrimSuffix(s, "0s"), "0m") }
 
-// metrics are the names in the sources of what nodes expose.
-func metrics(t *testing.T) []string {
+// metricNames returns the names of the metrics defined in the node's source code.
+func metricNames(t *testing.T) []string {
 	t.Helper()
 	names := make(map[string]bool)
 	walk(t, ".go", func(name string) {
@@ -182,9 +183,9 @@ func metrics(t *testing.T) []string {
 }
 
 func TestMetricsInDocs(t *testing.T) {
-	exposed := metrics(t)
+	exposed := metricNames(t)
 	if len(exposed) < 50 {
-		t.Fatalf("only %d metrics found", len(exposed))
+		t.Fatalf("found %d metrics, want at least 50", len(exposed))
 	}
 	named := regexp.MustCompile(`\bdynamo_\w+`)
 	_, reference, _ := strings.Cut(read(t, "docs/monitoring.md"), "## Metrics reference")
@@ -203,14 +204,15 @@ func TestMetricsInDocs(t *testing.T) {
 	}
 }
 
-// TestAlerts compares configs/alerts.yaml with the metrics and the pages that it names.
+// TestAlerts checks that each alert in configs/alerts.yaml is documented, and that its metrics and
+// runbook exist.
 func TestAlerts(t *testing.T) {
 	rules, page := read(t, "configs/alerts.yaml"), read(t, "docs/monitoring.md")
 	alerts := regexp.MustCompile(`(?m)- alert: (\w+)\n +expr: (.*)\n(?: +.*\n)*? +runbook: (\S+)$`).FindAllStringSubmatch(rules, -1)
 	if len(alerts) == 0 || len(alerts) != strings.Count(rules, "alert:") {
-		t.Fatalf("%d of the alerts in configs/alerts.yaml have an expression and a runbook", len(alerts))
+		t.Fatalf("configs/alerts.yaml: %d alerts have an expression and a runbook, want all", len(alerts))
 	}
-	exposed := metrics(t)
+	exposed := metricNames(t)
 	for _, a := range alerts {
 		for _, name := range regexp.MustCompile(`\bdynamo_\w+`).FindAllString(a[2], -1) {
 			if !slices.Contains(exposed, name) {
@@ -220,13 +222,14 @@ func TestAlerts(t *testing.T) {
 		if !strings.Contains(page, "| `"+a[1]+"` |") {
 			t.Errorf("docs/monitoring.md lacks the alert %s", a[1])
 		}
-		if wrong := broken(t, "README.md", "[x]("+a[3]+")"); wrong != nil {
+		if wrong := brokenLinks(t, "README.md", "[x]("+a[3]+")"); wrong != nil {
 			t.Errorf("%s: the runbook does not exist: %s", a[1], a[3])
 		}
 	}
 }
 
-// TestMessagesInDocs looks in the sources for the messages that docs/troubleshooting.md explains.
+// TestMessagesInDocs checks that the messages quoted in docs/troubleshooting.md occur in the source
+// code.
 func TestMessagesInDocs(t *testing.T) {
 	var sources strings.Builder
 	walk(t, ".go", func(name string) {
@@ -243,11 +246,11 @@ func TestMessagesInDocs(t *testing.T) {
 			}
 			messages++
 			if !strings.Contains(texts, m[1]) {
-				t.Errorf("docs/troubleshooting.md explains %q, which no node says", m[1])
+				t.Errorf("docs/troubleshooting.md quotes %q, which is not in the source code", m[1])
 			}
 		}
 	}
 	if messages < 20 {
-		t.Errorf("only %d messages found", messages)
+		t.Errorf("found %d messages, want at least 20", messages)
 	}
 }

@@ -1,4 +1,5 @@
-// Package docs runs the examples of the documentation as a reader types them.
+// Package docs runs the examples in the documentation, and checks its links and reference tables
+// against the source code.
 package docs
 
 import (
@@ -13,11 +14,11 @@ import (
 
 var freshFlag = flag.Bool("fresh", false, "clone the repository and run the commands of the README there; takes minutes")
 
-// TestReadme runs the commands of README.md in their order, and compares what they print. It does so on a machine that has never seen the
-// project: a new clone, no modules, no build cache, an empty home directory. Nothing that another build left behind can help there.
+// TestReadme runs the commands of README.md in order and checks their output. It uses a fresh clone,
+// empty caches and an empty home directory, so that it cannot depend on earlier builds.
 func TestReadme(t *testing.T) {
 	if !*freshFlag {
-		t.Skip("only with -fresh")
+		t.Skip("requires -fresh")
 	}
 	m := newMachine(t)
 	readme, err := os.ReadFile(filepath.Join(m.dir, "README.md"))
@@ -26,16 +27,16 @@ func TestReadme(t *testing.T) {
 	}
 	for _, needed := range []string{"make run", "make demo", "make test", "make build"} {
 		if !strings.Contains(string(readme), needed) {
-			t.Errorf("README.md does not name the command %q any more", needed)
+			t.Errorf("README.md does not mention %q", needed)
 		}
 	}
-	typed := examplesOf(string(readme))
-	if len(typed) < 5 {
-		t.Fatalf("README.md has only %d examples that begin with $: %q", len(typed), typed)
+	examples := parseExamples(string(readme))
+	if len(examples) < 5 {
+		t.Fatalf("README.md has %d examples, want at least 5: %q", len(examples), examples)
 	}
 	if _, err := exec.LookPath("curl"); err != nil {
-		t.Logf("only one PUT and one GET, with the binary: %v", err)
-		typed = []example{
+		t.Logf("curl is unavailable, running only one put and one get with the CLI: %v", err)
+		examples = []example{
 			{command: "dynamo kv put default hello world"},
 			{command: "dynamo kv get default hello --endpoint http://127.0.0.1:7103", output: []string{"world"}},
 		}
@@ -59,7 +60,7 @@ func TestReadme(t *testing.T) {
 	// The cluster runs in one terminal, and the other commands are typed in a second one.
 	m.enterNetwork()
 	interrupt := m.start(example{command: "make run", output: []string{"Ctrl-C stops all nodes."}})
-	for _, e := range typed {
+	for _, e := range examples {
 		m.run(e, time.Minute)
 	}
 	interrupt()

@@ -22,12 +22,13 @@ type shell struct {
 	page string
 	dir  string
 	env  []string
-	// inside is the command that runs another one in a network namespace; empty for this machine's own network.
-	inside []string
+	// netnsPrefix is the command prefix that enters a network namespace. It is empty for the host
+	// network.
+	netnsPrefix []string
 }
 
 func (s *shell) command(ctx context.Context, line string) *exec.Cmd {
-	args := append(slices.Clip(s.inside), "sh", "-c", line)
+	args := append(slices.Clip(s.netnsPrefix), "sh", "-c", line)
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir, cmd.Env = s.dir, s.env
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -36,7 +37,7 @@ func (s *shell) command(ctx context.Context, line string) *exec.Cmd {
 	return cmd
 }
 
-// run fails the test unless the command ends well and prints what the page shows.
+// run fails the test unless the command succeeds and prints the documented output.
 func (s *shell) run(e example, limit time.Duration) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, limit)
@@ -50,22 +51,22 @@ func (s *shell) run(e example, limit time.Duration) {
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("stopped after %v: %w", took.Round(time.Second), context.Cause(ctx))
 	}
-	s.judge(e, err, out.String()+"\n"+errs.String())
+	s.checkResult(e, err, out.String()+"\n"+errs.String())
 	s.t.Logf("%6.1f s  %6.1f s CPU  %s", took.Seconds(), (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds(), e.command)
 }
 
-func (s *shell) judge(e example, err error, output string) {
+func (s *shell) checkResult(e example, err error, output string) {
 	s.t.Helper()
 	if err != nil {
-		s.t.Fatalf("a command of %s fails: %s\n%v\n%s", s.page, e.command, err, output)
+		s.t.Fatalf("%s: command failed: %s\n%v\n%s", s.page, e.command, err, output)
 	}
 	if line, lacks := e.missing(output); lacks {
-		s.t.Fatalf("a command of %s does not print what is shown there: %s\nmissing: %s\nprinted:\n%s", s.page, e.command, line, output)
+		s.t.Fatalf("%s: unexpected output of %s\nwant line: %s\ngot:\n%s", s.page, e.command, line, output)
 	}
 }
 
-// start runs a foreground command and waits until it has printed what the page shows. The returned
-// function presses Ctrl-C and requires a successful exit.
+// start runs a foreground command and waits for its documented output. The returned function sends
+// Ctrl-C and requires a successful exit.
 func (s *shell) start(e example) (interrupt func()) {
 	s.t.Helper()
 	// Without exec, the shell itself would be terminated by the interrupt.
@@ -76,7 +77,7 @@ func (s *shell) start(e example) (interrupt func()) {
 		}
 		return nil
 	})
-	s.judge(e, err, p.Output())
+	s.checkResult(e, err, p.Output())
 	return func() {
 		s.t.Helper()
 		if err := syscall.Kill(-p.Pid(), syscall.SIGINT); err != nil {
@@ -89,6 +90,6 @@ func (s *shell) start(e example) (interrupt func()) {
 				err = nil
 			}
 		}
-		s.judge(example{command: e.command + ", then Ctrl-C"}, err, p.Output())
+		s.checkResult(example{command: e.command + ", then Ctrl-C"}, err, p.Output())
 	}
 }
