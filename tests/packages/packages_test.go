@@ -1,5 +1,5 @@
-// Package packages installs what "make package" builds, away from the checkout, and does the main job with it: a cluster of three
-// nodes, a value written here and read there, and a conflict that a resolver merges. Run it with "make packages-test".
+// Package packages installs the output of "make package" outside the checkout and smoke-tests it: it
+// starts three nodes, replicates a value and merges a conflict. Run it with "make packages-test".
 package packages
 
 import (
@@ -20,11 +20,11 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-var enabled = flag.Bool("packages", false, "build the packages of this machine, and test them")
+var enabled = flag.Bool("packages", false, "build and test the packages for this platform")
 
 func TestPackages(t *testing.T) {
 	if !*enabled {
-		t.Skip("it builds packages first: make packages-test")
+		t.Skip("requires -packages; run make packages-test")
 	}
 	checkout, err := filepath.Abs("../..")
 	if err != nil {
@@ -35,16 +35,16 @@ func TestPackages(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("package: %v\n%s", err, out)
 	}
-	t.Run("archive", func(t *testing.T) { testArchive(t, only(t, dist, "*.tar.gz")) })
-	t.Run("debian", func(t *testing.T) { testDebian(t, only(t, dist, "*.deb"), checkout) })
+	t.Run("archive", func(t *testing.T) { testArchive(t, globOne(t, dist, "*.tar.gz")) })
+	t.Run("debian", func(t *testing.T) { testDebian(t, globOne(t, dist, "*.deb"), checkout) })
 }
 
-// only returns the one file of a pattern, or "" if there is none.
-func only(t *testing.T, dir, pattern string) string {
+// globOne returns the single file that matches pattern, or "" if there is none.
+func globOne(t *testing.T, dir, pattern string) string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(dir, pattern))
 	if err != nil || len(found) > 1 {
-		t.Fatalf("%s: %v %v", pattern, found, err)
+		t.Fatalf("%s: got %v, %v; want at most one file", pattern, found, err)
 	}
 	if len(found) == 0 {
 		return ""
@@ -62,17 +62,17 @@ func testArchive(t *testing.T, archive string) {
 		"share/fish/vendor_completions.d/dynamo.fish", "share/doc/dynamo/README.md", "share/doc/dynamo/cluster.example.yaml", "share/doc/dynamo/LICENCES.txt",
 	} {
 		if s, err := os.Stat(filepath.Join(dir, name)); err != nil || s.Size() == 0 {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s is missing or empty: %v", name, err)
 		}
 	}
 	c := newCluster(t, "data")
 	binary := filepath.Join(dir, "bin", "dynamo")
-	c.play(exec.Command(binary, "up", "-f", c.File), func(int) string { return binary })
+	c.smokeTest(exec.Command(binary, "up", "-f", c.File), func(int) string { return binary })
 }
 
 func testDebian(t *testing.T, deb, checkout string) {
-	if missing := whyNoDebian(deb); missing != "" {
-		t.Skip("SKIPPED: the Debian package is not installed: " + missing)
+	if missing := debianSkipReason(deb); missing != "" {
+		t.Skip("SKIPPED: cannot install the Debian package: " + missing)
 	}
 	work := t.TempDir()
 	c := newCluster(t, "/var/lib/dynamo")
@@ -80,18 +80,18 @@ func testDebian(t *testing.T, deb, checkout string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	life := exec.Command("unshare", "--mount", "sh", script, work, deb, checkout, c.File)
-	life.Dir = "/"
-	c.play(life, func(pid int) string { return fmt.Sprintf("/proc/%d/cwd%s/root/usr/bin/dynamo", pid, work) })
+	lifecycle := exec.Command("unshare", "--mount", "sh", script, work, deb, checkout, c.File)
+	lifecycle.Dir = "/"
+	c.smokeTest(lifecycle, func(pid int) string { return fmt.Sprintf("/proc/%d/cwd%s/root/usr/bin/dynamo", pid, work) })
 }
 
-// whyNoDebian says what this machine lacks to install the package in a root of its own.
-func whyNoDebian(deb string) string {
+// debianSkipReason returns why the package cannot be installed in a chroot, or "" if it can.
+func debianSkipReason(deb string) string {
 	switch {
 	case deb == "":
 		return "this is not Linux"
 	case os.Geteuid() != 0:
-		return "only root can mount a root for it"
+		return "mounting the chroot requires root"
 	}
 	for _, name := range []string{"dpkg", "adduser", "unshare", "setpriv", "chroot"} {
 		if _, err := exec.LookPath(name); err != nil {
@@ -120,9 +120,9 @@ func newCluster(t *testing.T, data string) *cluster {
 	return &cluster{testcluster.New(t, testcluster.Config{Nodes: nodes, YAML: keyspaces}), t}
 }
 
-// play starts the cluster with cmd, writes and reads values, and stops it. binary returns the path
-// of the installed program, given the process ID of cmd.
-func (c *cluster) play(cmd *exec.Cmd, binary func(pid int) string) {
+// smokeTest starts the cluster with cmd, writes and reads values, and stops it. binary returns the
+// path of the installed program, given the process ID of cmd.
+func (c *cluster) smokeTest(cmd *exec.Cmd, binary func(pid int) string) {
 	t := c.t
 	up := testcluster.StartProcess(t, cmd)
 	err := up.Poll(t.Context(), func(context.Context) error {
@@ -161,6 +161,6 @@ func (c *cluster) put(id, keyspace, key, value string) {
 func (c *cluster) expect(id, keyspace, key, want string) {
 	c.t.Helper()
 	if v := c.GetMerged(id, keyspace, key); string(v.Bytes) != want {
-		c.t.Errorf("get %s/%s: %q, want %s", keyspace, key, v.Bytes, want)
+		c.t.Errorf("get %s/%s: got %q, want %q", keyspace, key, v.Bytes, want)
 	}
 }

@@ -1,4 +1,5 @@
-// Package ports finds loopback ports for the tests that start servers in other processes, or start one again.
+// Package ports reserves loopback ports for tests that run servers in other processes or restart
+// them.
 package ports
 
 import (
@@ -11,30 +12,31 @@ import (
 )
 
 const (
-	// first to last are tried. They lie below the ports that systems give to outgoing connections: a port of those may be
-	// taken between its choice and its use by a connection of any process, also of the cluster that is being started.
+	// The range from first to last is below the ephemeral ports. An outgoing connection of any
+	// process could take an ephemeral port before the server binds it.
 	first, last = 10000, 32000
-	// block is how many ports go together; the first of them is held for as long as the test runs, so that tests of
-	// other processes look elsewhere.
-	block = 32
+	// Ports are reserved in blocks. A test listens on the first port of a block until it ends, so
+	// that other processes skip the block.
+	blockSize = 32
 )
 
-// Free returns n addresses that nobody listens on, TCP or UDP, and that no other test gets from Free before this one is over.
+// Free returns n addresses that are unused for both TCP and UDP. They are not returned to any other
+// test until t ends.
 func Free(t testing.TB, n int) []string {
 	t.Helper()
 	var out []string
-	const blocks = (last - first) / block
+	const blocks = (last - first) / blockSize
 	for i := range blocks {
 		if len(out) >= n {
 			return out[:n]
 		}
-		base := first + block*((os.Getpid()+i)%blocks)
+		base := first + blockSize*((os.Getpid()+i)%blocks)
 		claim, err := net.Listen("tcp", address(base))
 		if err != nil {
 			continue
 		}
 		t.Cleanup(func() { _ = claim.Close() })
-		for port := base + 1; port < base+block; port++ {
+		for port := base + 1; port < base+blockSize; port++ {
 			if isFree(address(port)) {
 				out = append(out, address(port))
 			}

@@ -11,9 +11,9 @@ func TestFree(t *testing.T) {
 		for _, a := range Free(t, 40) {
 			l, err := net.Listen("tcp", a)
 			if err != nil || seen[a] {
-				t.Fatalf("%s is given twice: %v; in use: %v", a, seen[a], err)
+				t.Fatalf("%s: got duplicate=%v and listen error %v, want a unique free port", a, seen[a], err)
 			}
-			defer l.Close() //nolint:errcheck // over with the test
+			defer l.Close() //nolint:errcheck // test cleanup
 			seen[a] = true
 		}
 	}

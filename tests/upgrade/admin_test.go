@@ -43,7 +43,7 @@ func testAdministration(t *testing.T, current, previous string) {
 		var trash schema.Trash
 		c.must(call("n1", "GET", "trash", "", &trash))
 		if len(trash.Keyspaces) > 0 || !strings.Contains(trash.Disabled, "older release") {
-			t.Errorf("trash after a drop via %s: %+v", via, trash)
+			t.Errorf("after a drop via %s: got %+v, want a disabled, empty trash", via, trash)
 		}
 		c.wantRefusal(call("n1", "POST", "keyspaces/stock/undelete", "", nil), 404, "not in the trash")
 	}
@@ -70,7 +70,7 @@ func testAdministration(t *testing.T, current, previous string) {
 	var plan schema.MembershipPlan
 	c.must(call("n1", "POST", "cluster/remove", `{"id":"n4"}`, &plan))
 	if len(plan.Copies) != 1 || plan.Copies[0].Left != 2 {
-		t.Errorf("copies left: %+v", plan.Copies)
+		t.Errorf("got %+v, want one keyspace with 2 copies left", plan.Copies)
 	}
 	for i := range keys {
 		_, err := read(t.Context(), c.Client("n3"), "default", fmt.Sprint(i), i+1)

@@ -210,7 +210,7 @@ func (c *cluster) wantLockedOut(id, binary string) {
 	n.Binary = binary
 	c.must(n.Start("--reset-unusable-data"))
 	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "was written by a newer release") {
-		c.t.Fatalf("the old binary on activated data: %v", err)
+		c.t.Fatalf("old binary on activated data: got %v, want an error about a newer release", err)
 	}
 	saved := n.DataDir + ".saved"
 	c.must(os.Rename(n.DataDir, saved))
@@ -377,7 +377,7 @@ func TestDowngradeAfterAKill(t *testing.T) {
 	n.Binary = previous
 	c.must(n.Start("--reset-unusable-data"))
 	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "was written by a newer release (format 1001") {
-		t.Fatalf("the old binary on a journal: %v", err)
+		t.Fatalf("old binary on a journal: got %v, want an error about a newer release", err)
 	}
 
 	startAndIncrement(current, "--max-format", "2")

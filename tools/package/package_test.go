@@ -24,14 +24,14 @@ func TestDebianVersionsAreInOrder(t *testing.T) {
 		debianVersion("1.2.1", "x", at),
 	}
 	if want := "0~20260131120000.3f0c1ab 0~20260131120001.1234567 1.2.0~20260131120000.b 1.2.0~20260131120001.a.dirty 1.2.0~rc1 1.2.0 1.2.0+5.g3f0c1ab 1.2.0+10.g3f0c1ab.dirty 1.2.1"; strings.Join(ordered, " ") != want {
-		t.Errorf("%v, want %s", ordered, want)
+		t.Errorf("got %v, want %s", ordered, want)
 	}
 	if _, err := exec.LookPath("dpkg"); err != nil {
 		t.Skip("SKIPPED: no dpkg here to compare versions")
 	}
 	for i, v := range ordered[1:] {
 		if err := exec.Command("dpkg", "--compare-versions", ordered[i], "lt", v).Run(); err != nil {
-			t.Errorf("dpkg takes %s for no earlier version than %s", ordered[i], v)
+			t.Errorf("dpkg does not sort %s before %s", ordered[i], v)
 		}
 	}
 }
@@ -53,7 +53,7 @@ func TestLicences(t *testing.T) {
 		write(name)
 	}
 	if texts, err := s.texts(); err == nil || !strings.Contains(err.Error(), s.name) {
-		t.Errorf("a module without a licence passes: %v, %v", texts, err)
+		t.Errorf("module without a licence: got %v, %v; want an error that names it", texts, err)
 	}
 	write("LICENSE.txt")
 	texts, err := s.texts()
@@ -65,11 +65,12 @@ func TestLicences(t *testing.T) {
 		names = append(names, text.path)
 	}
 	if got := strings.Join(names, " "); got != "LICENSE.txt NOTICE a/LICENSE" {
-		t.Errorf("found %s", got)
+		t.Errorf("got %s, want LICENSE.txt NOTICE a/LICENSE", got)
 	}
 }
 
-// TestReproduciblePackages packs the same files twice, from different directories and at different times.
+// TestReproduciblePackages packs the same files twice, into different directories and at different
+// times.
 func TestReproduciblePackages(t *testing.T) {
 	files := []file{{"bin/dynamo", 0o755, []byte("binary")}, {"share/man/man1/dynamo.1", 0o644, []byte("page")}, {"share/doc/dynamo/LICENCES.txt", 0o644, []byte("text")}}
 	var archives, debs [2][]byte
@@ -86,7 +87,7 @@ func TestReproduciblePackages(t *testing.T) {
 		if debs[i], err = os.ReadFile(filepath.Join(r.out, name)); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(1100 * time.Millisecond) // formats have whole seconds
+		<-time.After(1100 * time.Millisecond) // archive timestamps have a resolution of one second
 	}
 	if !bytes.Equal(archives[0], archives[1]) {
 		t.Error("two archives of the same files differ")

@@ -1,6 +1,8 @@
 #!/bin/sh
-# Plays the life of a Debian package in a copy of this system that only this process and its children see, and that is gone
-# with them: debian.sh DIR PACKAGE CHECKOUT CLUSTER. Runs as root in a mount namespace of its own; what it writes goes to memory.
+# Usage: debian.sh DIR PACKAGE CHECKOUT CLUSTER
+#
+# Installs, runs, upgrades, removes and purges the Debian package in an in-memory overlay of the
+# root file system. Run it as root in a private mount namespace, which discards the overlay on exit.
 set -eu
 work=$1 package=$2 checkout=$3 cluster=$4
 mount -t tmpfs -o size=3g tmpfs "$work"
@@ -9,7 +11,7 @@ mount -t overlay overlay -o "lowerdir=/,upperdir=$work/changes,workdir=$work/tem
 cp "$package" "$work/root/var/cache/dynamo.deb"
 cp "$cluster" "$work/root/var/cache/cluster.yaml"
 mkdir -p "$work/root$checkout"
-mount -t tmpfs tmpfs "$work/root$checkout" # the package has to do without the sources
+mount -t tmpfs tmpfs "$work/root$checkout" # hide the sources from the package
 mount -t proc proc "$work/root/proc"
 mount --rbind /dev "$work/root/dev"
 inside() { chroot "$work/root" "$@"; }
@@ -30,7 +32,7 @@ fi
 chroot "$work/root" setpriv --reuid dynamo --regid dynamo --clear-groups sh -c 'cd /var/lib/dynamo && exec dynamo up -f /etc/dynamo/cluster.yaml' &
 nodes=$!
 trap 'kill "$nodes"' TERM
-wait "$nodes" || wait "$nodes" # the first one ends with the signal
+wait "$nodes" || wait "$nodes" # the signal interrupts the first wait
 trap - TERM
 
 [ -d "$work/root/var/lib/dynamo/n1" ]

@@ -30,7 +30,7 @@ func TestMedian(t *testing.T) {
 	}
 }
 
-// A machine that becomes ten times slower in the second round changes the medians of both stores, but not their ratio.
+// A tenfold slowdown of the machine in one round affects both stores, but not their ratio.
 func TestRatiosCompareWithinARound(t *testing.T) {
 	base := []figures{{opsPerSecond: 1000}, {opsPerSecond: 100}, {opsPerSecond: 2000}}
 	half := []figures{{opsPerSecond: 500}, {opsPerSecond: 50}, {opsPerSecond: 1000}}
@@ -79,7 +79,7 @@ func TestPercentile(t *testing.T) {
 	}
 }
 
-func TestLatenciesOfNoRequest(t *testing.T) {
+func TestLatenciesWithoutRequests(t *testing.T) {
 	f := figures{}
 	f.latencies(nil, readP50, readP99, readP999)
 	f.divide(writeTail, 1, 0)

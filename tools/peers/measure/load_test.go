@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// fakeConn takes a while for each request.
+// fakeConn answers each request with err after a delay.
 type fakeConn struct {
 	latency func() time.Duration
 	err     error
@@ -31,7 +31,7 @@ func TestClosedLoopWaitsForAnswers(t *testing.T) {
 		c := fakeConn{latency: steady(10 * time.Millisecond)}
 		got := closedLoop(t.Context(), []conn{c, c, c}, time.Second, write)
 		if got.ops() != 300 || got.perSecond() != 300 {
-			t.Errorf("%d requests, %v a second, want 300", got.ops(), got.perSecond())
+			t.Errorf("got %d requests at %v/s, want 300 at 300/s", got.ops(), got.perSecond())
 		}
 	})
 }
@@ -51,7 +51,7 @@ func TestOpenLoopKeepsTheRate(t *testing.T) {
 		c := fakeConn{latency: steady(10 * time.Millisecond)}
 		got := openLoop(t.Context(), []conn{c, c, c, c}, 200, time.Second, write)
 		if got.ops() != 200 {
-			t.Errorf("%d requests, want 200", got.ops())
+			t.Errorf("got %d requests, want 200", got.ops())
 		}
 		f := figures{}
 		f.latencies(got.writes, writeP50, writeP99, writeP999)

@@ -67,12 +67,12 @@ func TestPortsAreFreeAndDifferent(t *testing.T) {
 	}
 	l, err := net.Listen("tcp", first[0])
 	if err != nil {
-		t.Skip("taken meanwhile: ", err)
+		t.Skip("port was taken concurrently: ", err)
 	}
 	defer func() { _ = l.Close() }()
 	all, err := p.take(20)
 	if err != nil {
-		t.Skip("no 20 free ports: ", err)
+		t.Skip("fewer than 20 free ports: ", err)
 	}
 	slices.Sort(all)
 	if len(slices.Compact(all)) != 20 || slices.Contains(all, first[0]) {

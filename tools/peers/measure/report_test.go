@@ -30,6 +30,6 @@ NO STORE  ops/s  ratio   p99  ops/s in round 1      2
 bare      20000  10.00     -             10000  30000
 `
 	if got := "\n" + b.String(); got != want {
-		t.Errorf("table is%swant%s", got, want)
+		t.Errorf("got table%swant%s", got, want)
 	}
 }
