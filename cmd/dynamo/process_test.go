@@ -311,7 +311,7 @@ func TestForeignNodesAreRejected(t *testing.T) {
 
 // TestPausedNode stops one of five nodes behind its open sockets, as a debugger or a stuck machine does.
 // No request to the others fails, and the node takes part again after its return.
-// TestSilentNodeIsAvoided in node/sim checks the latency on virtual time.
+// TestUnresponsiveNodeIsAvoided in node/sim checks the latency on virtual time.
 func TestPausedNode(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 5)
