@@ -9,7 +9,6 @@ import (
 	"dynamo/node/internal/admit"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
-	"dynamo/node/store"
 	"dynamo/node/wire"
 )
 
@@ -19,36 +18,6 @@ var ErrRestart = admit.ErrRestart
 
 // directoryCheckInterval is the pause between checks that the data directory is still in place.
 const directoryCheckInterval = time.Second
-
-// Readiness returns the error that /readyz reports, or nil if the node can coordinate requests.
-func (n *Node) Readiness() error { return n.readiness() }
-
-// GCEpochs returns the garbage collection epoch of this node's disk, and the oldest epoch that
-// the node accepts from a snapshot.
-func (n *Node) GCEpochs() (current, oldest uint64) {
-	v := n.state.View()
-	return v.Epoch(), v.Horizon()
-}
-
-// openDatabase opens the store. If the last run ended with ErrRestart, it starts an empty one.
-func (n *Node) openDatabase() (*store.Store, error) {
-	o := n.storeOptions()
-	s, err := store.Open(o)
-	if err != nil {
-		return nil, err
-	}
-	setAside, err := admit.MustSetAside(s)
-	if err == nil && (!setAside || s.Restored()) {
-		return s, nil
-	}
-	if err := errors.Join(err, s.Close()); err != nil {
-		return nil, err
-	}
-	if err := store.SetAside(o, "db.refused-"+n.o.Now().UTC().Format("20060102T150405.000Z")); err != nil {
-		return nil, err
-	}
-	return store.Open(o)
-}
 
 func (n *Node) openAdmission() error {
 	c, err := admit.Open(admit.Options{

@@ -24,8 +24,8 @@ import (
 	"dynamo/tests/ports"
 )
 
-// openAlone starts a single-node cluster on fs, without an HTTP server.
-func openAlone(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error)) *node.Node {
+// openSingleNode starts a single-node cluster on fs, without an HTTP server.
+func openSingleNode(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error)) *node.Node {
 	t.Helper()
 	return openListening(t, fs, log, fatal, func(string) (net.Listener, error) { return nil, nil })
 }
@@ -69,7 +69,7 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 	}))
 	var log lockedBuffer
 	fatal := make(chan error, 9)
-	n := openAlone(t, fs, slog.New(slog.NewTextHandler(&log, nil)), func(err error) { fatal <- err })
+	n := openSingleNode(t, fs, slog.New(slog.NewTextHandler(&log, nil)), func(err error) { fatal <- err })
 	put := func(key string) error {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -97,19 +97,19 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 			t.Errorf("fatal: %v", err)
 		}
 	case <-time.After(time.Minute):
-		t.Fatal("the node does not say that it must stop")
+		t.Fatal("Options.Fatal was not called")
 	}
 	if !strings.Contains(log.String(), "the disk failed: the node must stop") {
-		t.Errorf("the log says nothing: %s", log.String())
+		t.Errorf("the failure is missing in the log: %s", log.String())
 	}
 	closed := make(chan error, 1)
 	go func() { closed <- n.Close(t.Context()) }()
 	select {
 	case <-closed:
 	case <-time.After(time.Minute):
-		t.Fatal("the node does not end")
+		t.Fatal("Close did not return")
 	}
-	after := openAlone(t, mem.CrashClone(vfs.CrashCloneCfg{}), slog.New(slog.DiscardHandler), func(err error) { t.Error(err) })
+	after := openSingleNode(t, mem.CrashClone(vfs.CrashCloneCfg{}), slog.New(slog.DiscardHandler), func(err error) { t.Error(err) })
 	for _, key := range acked {
 		a, err := after.Requests().Get(t.Context(), coordinator.ReadRequest{Keyspace: "notes", Key: []byte(key)})
 		if err != nil || a.Value == nil || string(a.Value.Bytes) != "v" {

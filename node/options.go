@@ -3,7 +3,8 @@
 //
 // To embed a node in a program, call [Open] with [Options] and wait for [Node.Ready]. Start reading
 // at node.go, which opens the components in order. boot.go has the steps to readiness, and
-// handle.go dispatches the messages of other nodes.
+// handle.go dispatches the messages of other nodes. Most other files connect the components of
+// one area; the work itself is done in their packages.
 package node
 
 import (
@@ -94,9 +95,6 @@ type Transport interface {
 	Stats() peer.Stats
 	Close() error
 }
-
-// blocker is a transport or gossip that supports fault injection.
-type blocker interface{ Block(nodes []string) }
 
 func (o Options) withDefaults() (Options, error) {
 	if o.Cluster == nil || o.Logger == nil {

@@ -33,11 +33,11 @@ func TestStalledDisk(t *testing.T) {
 		}
 		return nil
 	}))
-	door, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := openListening(t, fs, slog.New(slog.DiscardHandler), func(err error) { t.Error(err) }, func(string) (net.Listener, error) { return door, nil })
+	n := openListening(t, fs, slog.New(slog.DiscardHandler), func(err error) { t.Error(err) }, func(string) (net.Listener, error) { return listener, nil })
 	release := sync.OnceFunc(func() { close(free) })
 	defer func() {
 		release()
@@ -53,7 +53,7 @@ func TestStalledDisk(t *testing.T) {
 	}
 	get := func(path string) string {
 		client := http.Client{Timeout: time.Minute}
-		resp, err := client.Get("http://" + door.Addr().String() + path)
+		resp, err := client.Get("http://" + listener.Addr().String() + path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func TestStalledDisk(t *testing.T) {
 		err = put()
 	}
 	if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.NotReady || e.MaybeStored || !strings.Contains(e.Detail, "write stall") {
-		t.Errorf("a write ends with %v", err)
+		t.Errorf("write failed with %v, want a write stall", err)
 	}
 	for path, want := range map[string]string{
 		"/metrics": "dynamo_store_stalled 1", "/v1/cluster": "does not keep up", "/v1/cluster/health": `"stalled":"write stall`, "/readyz": "", "/v1/kv/notes": `"k"`,

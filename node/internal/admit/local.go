@@ -30,12 +30,6 @@ type localState struct {
 	SetAside bool `json:"set_aside,omitempty"`
 }
 
-// MustSetAside reports whether the last run ended with [ErrRestart].
-func MustSetAside(s MetaStore) (bool, error) {
-	l, err := loadLocal(s)
-	return l.SetAside, err
-}
-
 func loadLocal(s MetaStore) (localState, error) {
 	l := localState{Distrusted: make(map[string]string)}
 	b, found, err := s.Meta(localName)

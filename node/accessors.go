@@ -1,0 +1,99 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"dynamo/node/api"
+	"dynamo/node/cluster"
+	"dynamo/node/coordinator"
+	"dynamo/node/internal/feed"
+	"dynamo/node/internal/format"
+	"dynamo/node/membership"
+	"dynamo/node/merkle"
+	"dynamo/node/ring"
+	"dynamo/node/schema"
+	"dynamo/node/store"
+	"dynamo/node/versions"
+)
+
+// Requests returns the node's coordinator, which reads and writes keys.
+func (n *Node) Requests() *coordinator.Coordinator { return n.coordinator }
+
+// Resolvers returns the service that administers resolvers.
+func (n *Node) Resolvers() *versions.Resolvers { return n.resolvers }
+
+// Keyspaces returns the service that administers keyspaces.
+func (n *Node) Keyspaces() *coordinator.Keyspaces {
+	return coordinator.NewKeyspaces(catalog{n.state, n.mover}, n.o.Cluster, format.Checker{Gate: n.format, Transport: n.transport})
+}
+
+// catalog adds changes of N, which transfer data, to the cluster metadata.
+type catalog struct {
+	*cluster.State
+	mover *membership.Mover
+}
+
+// ResizeKeyspace implements coordinator.Catalog.
+func (c catalog) ResizeKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error) {
+	return c.mover.Resize(ctx, k)
+}
+
+// DropKeyspace moves a keyspace to the trash.
+func (n *Node) DropKeyspace(ctx context.Context, name string) error {
+	return n.Keyspaces().DropKeyspace(ctx, name)
+}
+
+// Cluster returns this node's view of the cluster.
+func (n *Node) Cluster() api.Cluster { return n.status }
+
+// Membership returns the service that adds, removes and replaces members.
+func (n *Node) Membership() *membership.Mover { return n.mover }
+
+// Backups returns the service behind the backup routes, for programs that serve the API themselves.
+func (n *Node) Backups() api.Backups { return n.backup }
+
+// Feed returns the value for api.Options.Feed, for programs that run their own HTTP server for a node.
+func (n *Node) Feed() *feed.Feed { return n.feed }
+
+// Keys returns the number of keys on this node, including tombstones.
+func (n *Node) Keys() uint64 { return uint64(n.store.Stats().Keys) }
+
+// Hints returns the number of hints that this node holds for other nodes.
+func (n *Node) Hints() int64 { return n.store.Stats().Hints }
+
+// Unsure reports whether the node is recovering: it may have lost writes in a crash, and its reads
+// do not count toward R until anti-entropy has run.
+func (n *Node) Unsure() bool { return n.repairer.Unsure() }
+
+// Misplaced reports whether id names a partition of a stored keyspace that this node does not own.
+func (n *Node) Misplaced(id store.TreeID) bool {
+	v := n.state.View()
+	ks, ok := v.StoredByID(id.Keyspace)
+	return ok && !slices.Contains(v.Owners(id.Partition, ks), n.o.ID)
+}
+
+// GCEpochs returns the garbage collection epoch of this node's disk, and the oldest epoch that
+// the node accepts from a snapshot.
+func (n *Node) GCEpochs() (current, oldest uint64) {
+	v := n.state.View()
+	return v.Epoch(), v.Horizon()
+}
+
+// Partitions returns the same data as GET /v1/debug/partitions.
+func (n *Node) Partitions() []schema.PartitionCopy { return n.faultInjector().Partitions() }
+
+// Disk returns a read-only view of the node's store.
+func (n *Node) Disk() Disk { return n.store }
+
+// Disk is a read-only view of a node's store. It is valid until the node is closed.
+type Disk interface {
+	Identity() store.Identity
+	// CleanBoot reports whether the disk is known to be unchanged since a graceful shutdown.
+	CleanBoot() bool
+	Trees() []store.TreeID
+	TreeRoot(id store.TreeID) (root merkle.Digest, sound bool)
+	Scan(p ring.Partition, keyspace uint64, prefix, after []byte, fn func(key []byte, r store.Record) bool) error
+	ScanHints(forNode string, fn func(store.Hint) bool) error
+	HintStats() map[string]store.HintStat
+}

@@ -1,0 +1,122 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/internal/clockpoll"
+	"dynamo/node/internal/format"
+	"dynamo/node/internal/reconcile"
+	"dynamo/node/jobs"
+	"dynamo/node/membership"
+)
+
+// metaCluster is the store's key for the cluster metadata.
+const metaCluster = "cluster"
+
+// moveInterval is the pause between the steps of a membership change.
+const moveInterval = 500 * time.Millisecond
+
+func (n *Node) openCluster() error {
+	c := n.o.Cluster
+	n.gossip = n.o.Gossip(cluster.GossipOptions{
+		Self:         n.o.ID,
+		Bind:         n.self.Listening().Gossip,
+		Advertise:    n.self.Gossip,
+		Cluster:      c.Name,
+		Partitions:   c.Partitions,
+		Secret:       c.Secret,
+		OtherSecrets: c.OtherSecrets,
+		Seeds:        n.gossipSeeds,
+		Logger:       n.log,
+		Now:          n.o.Now,
+	})
+	s, err := cluster.Open(cluster.Options{
+		Self:       n.o.ID,
+		File:       c,
+		Gossip:     n.gossip,
+		Exchange:   n.exchange,
+		Probe:      n.probe,
+		Outside:    n.outside,
+		ClusterNow: n.clock.Now,
+		Now:        n.o.Now,
+		Rand:       n.o.Rand,
+		Logger:     n.log,
+		Load:       func() ([]byte, bool, error) { return n.store.Meta(metaCluster) },
+		Save:       func(b []byte) error { return n.store.PutMeta(metaCluster, b) },
+		OnChange:   n.metadataChanged,
+		OnUnpurge:  n.onUnpurge,
+	})
+	if err != nil {
+		return err
+	}
+	n.state = s
+	n.onClose(func(context.Context) error { return s.Close() })
+	return nil
+}
+
+// metadataChanged wakes the reconciler and the format gate; it never blocks.
+func (n *Node) metadataChanged(v *cluster.View) {
+	if n.connected.Load() {
+		n.admission.MetadataChanged(v)
+	}
+	for _, wake := range []chan struct{}{n.changed, n.formatChanged} {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (n *Node) openFormat() (err error) {
+	n.format, err = format.Open(format.Options{
+		Self:     n.o.ID,
+		Max:      n.o.MaxFormat,
+		Disk:     n.store,
+		Metadata: n.state,
+		Changed:  n.formatChanged,
+		Logger:   n.log,
+	})
+	return err
+}
+
+func (n *Node) openMembership() error {
+	n.mover = membership.Start(membership.Options{
+		Self:            n.o.ID,
+		State:           n.state,
+		Transport:       n.transport,
+		Every:           moveInterval,
+		RefusedDatabase: n.admission.RefusedDatabase,
+		CallTimeout:     n.o.Cluster.Limits.RequestTimeout,
+		Logger:          n.log,
+	})
+	n.onClose(func(context.Context) error { n.mover.Close(); return nil })
+	return nil
+}
+
+func (n *Node) openReconciler() error {
+	n.reconciler = &reconcile.Reconciler{
+		View:            n.state.View,
+		Changed:         n.changed,
+		Store:           n.store,
+		Resolvers:       n.resolvers,
+		OnModuleRemoved: n.laws.Forget,
+		StartTransfers:  n.repairer.Hurry,
+		EnableAncestors: n.Keyspaces().Remember,
+		Warnings:        n.status.Warnings,
+		Logger:          n.log,
+	}
+	return nil
+}
+
+func (n *Node) pollClocks(*jobs.Job) {
+	clockpoll.Poller{
+		Self:      n.o.ID,
+		Clock:     n.clock,
+		View:      n.state.View,
+		Transport: n.transport,
+		Now:       n.o.Now,
+		Logger:    n.log,
+	}.Run(n.ctx, n.clocksRead)
+}

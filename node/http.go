@@ -1,0 +1,109 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"dynamo/node/api"
+	"dynamo/node/cluster"
+	"dynamo/node/config"
+	"dynamo/node/internal/budget"
+	"dynamo/node/internal/faults"
+	"dynamo/node/internal/metrics"
+	"dynamo/node/membership"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+)
+
+// drainTimeout is how long shutdown keeps idle client connections open, so that clients do not send
+// requests on closed connections.
+const drainTimeout = time.Second
+
+func (n *Node) openHTTP() error {
+	l, err := n.o.Listen(n.self.Listening().HTTP)
+	if err != nil {
+		return fmt.Errorf("http: %w", err)
+	}
+	if l == nil {
+		return nil
+	}
+	reg := metrics.NewRegistry(n.metricSources())
+	o := api.Options{
+		Node:       n.o.ID,
+		Listener:   l,
+		KV:         n.coordinator,
+		Feed:       n.feed,
+		Keyspaces:  n.Keyspaces(),
+		Resolvers:  n.resolvers,
+		Backups:    n.backup,
+		Cluster:    n.status,
+		Membership: memberAPI{n.mover, n},
+		Limits:     budget.FitMemory(budget.FitFiles(n.o.Cluster.Limits, n.o.Files, n.log), n.o.MemoryBytes),
+		Tokens:     n.o.Cluster.Tokens,
+		Ready:      n.Readiness,
+		Quorum:     n.status.CheckQuorum,
+		Metrics:    reg,
+		Registerer: reg,
+		Now:        n.o.Now,
+		Rand:       n.o.Rand,
+		Logger:     n.log,
+		Farewell:   drainTimeout,
+
+		TLS:            n.tls.HTTP,
+		AllowPlaintext: n.o.Cluster.TLS.HTTP == config.TLSAccept,
+		CORSOrigins:    n.o.Cluster.CORSOrigins,
+	}
+	if config.IsLoopback(n.self.Listening().HTTP) {
+		o.Hosts = append(n.self.Hosts(), n.o.Cluster.AllowedHosts...)
+	}
+	if n.o.FaultInjection {
+		n.log.Warn("fault injection is on: anybody with the admin role can cut this node off")
+		o.Faults = n.faultInjector()
+	}
+	s, err := api.Serve(o)
+	if err != nil {
+		return errors.Join(fmt.Errorf("http: %w", err), l.Close())
+	}
+	n.api = s
+	n.onClose(s.Close)
+	return nil
+}
+
+func (n *Node) faultInjector() faults.Injector {
+	return faults.Injector{
+		Self:     n.o.ID,
+		View:     n.state.View,
+		TreeRoot: n.store.TreeRoot,
+		Networks: []any{n.network, n.gossip},
+		Logger:   n.log,
+	}
+}
+
+// memberAPI implements api.Membership. It accepts changes only while this node is a member. A
+// non-member's metadata is stale, or comes from a cluster file that the cluster has never seen.
+type memberAPI struct {
+	*membership.Mover
+	n *Node
+}
+
+func (m memberAPI) check() error {
+	_, known := m.n.state.View().Member(m.n.o.ID)
+	if known && m.n.isReady() && !m.n.state.Apart() {
+		return nil
+	}
+	detail := "ask another node"
+	if why := m.n.Readiness(); why != nil {
+		detail += ": " + why.Error()
+	}
+	return &problem.Error{Code: problem.NotReady, Detail: detail, Retryable: true}
+}
+
+// Change implements api.Membership.
+func (m memberAPI) Change(ctx context.Context, cmd cluster.Command) (schema.MembershipPlan, error) {
+	if err := m.check(); err != nil {
+		return schema.MembershipPlan{}, err
+	}
+	return m.Mover.Change(ctx, cmd)
+}

@@ -1,0 +1,41 @@
+package budget
+
+import "dynamo/node/config"
+
+// minInflightBytes leaves room for the largest batch request.
+const minInflightBytes = 32 << 20
+
+// FitMemory lowers the default of max_inflight_bytes to a quarter of the node's memory, if that is
+// known. Any other configured value is kept.
+func FitMemory(l config.Limits, memoryBytes int64) config.Limits {
+	if memoryBytes > 0 && l.MaxInflightBytes == config.DefaultLimits().MaxInflightBytes {
+		l.MaxInflightBytes = min(l.MaxInflightBytes, max(memoryBytes/4, minInflightBytes, int64(l.MaxValueBytes)))
+	}
+	return l
+}
+
+// MemTableBytes returns the size of the store's memtables. Writes stall when memtables, dirty records
+// and journal buffers reach about ten times that size, which is a third of the node's memory at most.
+func MemTableBytes(memoryBytes int64) int {
+	const minBytes, maxBytes = 16 << 10, 32 << 20
+	if memoryBytes <= 0 {
+		return maxBytes
+	}
+	return int(min(max(memoryBytes/32, minBytes), maxBytes))
+}
+
+const (
+	// minCacheBytes and maxCacheBytes bound each cache of the store.
+	minCacheBytes = 4 << 20
+	maxCacheBytes = 64 << 20
+	// Each cache gets 1/cacheDivisor of the memory.
+	cacheDivisor = 64
+)
+
+// CacheBytes returns the size of each cache of the store.
+func CacheBytes(memory int64) int64 {
+	if memory <= 0 {
+		return maxCacheBytes
+	}
+	return min(max(memory/cacheDivisor, minCacheBytes), maxCacheBytes)
+}

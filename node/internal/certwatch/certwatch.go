@@ -1,0 +1,141 @@
+// Package certwatch applies a node's TLS settings. [Start] selects the certificate of each port,
+// reloads it when its files change, and warns about unencrypted traffic.
+package certwatch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"dynamo/node/certs"
+	"dynamo/node/config"
+	"dynamo/node/jobs"
+)
+
+// pollInterval is how often the certificate files are checked for changes.
+const pollInterval = time.Second
+
+// Options configure Start. All fields are required.
+type Options struct {
+	File *config.Cluster
+	Self config.Node
+	// Jobs runs one job for each certificate.
+	Jobs   *jobs.Group
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Watcher holds the certificates of a node. Its fields do not change after Start.
+type Watcher struct {
+	// Peer and HTTP are nil for a port without TLS.
+	Peer, HTTP   *certs.Source
+	Certificates []*Certificate
+
+	o Options
+}
+
+// Certificate is a set of files that is reloaded when they change.
+type Certificate struct {
+	*certs.Source
+	// Name is "node" or "http", for logs and metrics.
+	Name    string
+	failing atomic.Bool
+}
+
+// Failing reports whether the current files are unusable.
+func (c *Certificate) Failing() bool { return c.failing.Load() }
+
+// Start loads the configured certificates and reloads them until ctx is done. The caller must
+// cancel ctx and wait for o.Jobs, even after an error.
+func Start(ctx context.Context, o Options) (*Watcher, error) {
+	w := &Watcher{o: o}
+	w.warnAboutPlaintext()
+	if err := w.loadAll(ctx); err != nil {
+		return nil, err
+	}
+	return w, nil
+}
+
+func (w *Watcher) loadAll(ctx context.Context) error {
+	t := w.o.File.TLS.ForNode(w.o.Self.ID)
+	if t == (config.TLS{}) {
+		return nil
+	}
+	source, err := w.load(ctx, "node", certs.Options{CA: t.CA, Cert: t.Cert, Key: t.Key, Node: w.o.Self.ID, Address: w.o.Self.Peer})
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf(`%w; "dynamo certs" creates certificates`, err)
+	} else if err != nil {
+		return err
+	}
+	if t.Peers != config.TLSOff {
+		w.Peer = source
+	}
+	switch {
+	case t.HTTP == config.TLSOff:
+	case t.HTTPCert == "":
+		w.HTTP = source
+	default:
+		w.HTTP, err = w.load(ctx, "http", certs.Options{Cert: t.HTTPCert, Key: t.HTTPKey})
+	}
+	return err
+}
+
+func (w *Watcher) load(ctx context.Context, name string, o certs.Options) (*certs.Source, error) {
+	o.Now = w.o.Now
+	source, err := certs.Load(o)
+	if err != nil {
+		return nil, fmt.Errorf("tls: %w", err)
+	}
+	c := &Certificate{Source: source, Name: name}
+	w.Certificates = append(w.Certificates, c)
+	w.o.Logger.Info("TLS certificate loaded", "certificate", name, "file", o.Cert, "expires", c.Expiry())
+	w.o.Jobs.Start(name+"-certificate", func(*jobs.Job) { w.watch(ctx, c) })
+	return source, nil
+}
+
+// watch reloads c until ctx is done. It logs each problem once.
+func (w *Watcher) watch(ctx context.Context, c *Certificate) {
+	var lastError string
+	var wasExpired bool
+	for jobs.Pause(ctx, pollInterval) {
+		changed, err := c.Reload()
+		c.failing.Store(err != nil)
+		if changed {
+			w.o.Logger.Info("TLS certificate reloaded", "certificate", c.Name, "expires", c.Expiry())
+		}
+		if err == nil {
+			lastError = ""
+		} else if err.Error() != lastError {
+			lastError = err.Error()
+			w.o.Logger.Warn("failed to reload TLS certificate; the previous one stays in use", "certificate", c.Name, "err", err)
+		}
+		expired := w.o.Now().After(c.Expiry())
+		if expired && !wasExpired {
+			w.o.Logger.Error("TLS certificate expired; new connections fail", "certificate", c.Name, "expired", c.Expiry())
+		}
+		wasExpired = expired
+	}
+}
+
+// warnAboutPlaintext logs which unencrypted traffic can leave this machine.
+func (w *Watcher) warnAboutPlaintext() {
+	c, listen := w.o.File, w.o.Self.Listening()
+	var traffic []string
+	if c.TLS.HTTP != config.TLSRequire && !config.IsLoopback(listen.HTTP) {
+		traffic = append(traffic, "tokens and values of clients (tls.http)")
+	}
+	if c.TLS.Peers != config.TLSRequire && !config.IsLoopback(listen.Peer) {
+		traffic = append(traffic, "values between nodes (tls.peers)")
+	}
+	if !c.HasSecret() && !config.IsLoopback(listen.Gossip) {
+		traffic = append(traffic, "gossip (secret)")
+	}
+	if len(traffic) > 0 {
+		w.o.Logger.Warn("traffic without TLS travels in the clear", "unencrypted", strings.Join(traffic, ", "))
+	}
+}

@@ -1,0 +1,89 @@
+// Package clockpoll reads the other members' clocks, from which package clock computes the
+// cluster's time. Start reading at [Poller.Run].
+package clockpoll
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"dynamo/node/clock"
+	"dynamo/node/cluster"
+	"dynamo/node/jobs"
+	"dynamo/node/peer"
+	"dynamo/node/wire"
+)
+
+const (
+	// pollInterval is the pause between readings of the other members' clocks. retryInterval
+	// applies until a majority has replied.
+	pollInterval  = 5 * time.Second
+	retryInterval = 250 * time.Millisecond
+	// startupTimeout limits how long the first reading delays serving.
+	startupTimeout = 2 * time.Second
+	// readTimeout bounds one reading.
+	readTimeout = time.Second
+)
+
+// Poller keeps Clock up to date. All fields are required.
+type Poller struct {
+	Self      string
+	Clock     *clock.Clock
+	View      func() *cluster.View
+	Transport peer.Transport
+	// Now is this node's wall clock.
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Run polls until ctx is done. It closes initialized once a majority has replied, or after
+// startupTimeout.
+func (p Poller) Run(ctx context.Context, initialized chan<- struct{}) {
+	startup, cancel := context.WithTimeout(ctx, startupTimeout)
+	defer cancel()
+	for startup.Err() == nil && !p.readClocks(ctx) {
+		jobs.Pause(ctx, retryInterval)
+	}
+	close(initialized)
+	for ctx.Err() == nil {
+		if p.readClocks(ctx) {
+			jobs.Pause(ctx, pollInterval)
+		} else {
+			jobs.Pause(ctx, retryInterval)
+		}
+	}
+}
+
+// readClocks reads the other members' clocks, and reports whether a majority replied.
+func (p Poller) readClocks(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	var others []string
+	for _, m := range p.View().Members {
+		if m.ID != p.Self {
+			others = append(others, m.ID)
+		}
+	}
+	answered := 0
+	for _, r := range peer.Broadcast[*wire.ClockReply](ctx, peer.TransportFunc(p.readClock), others, &wire.Clock{}) {
+		// An older release that does not support the message counts as a reply.
+		if r.Err == nil || peer.Unsupported(r.Err) {
+			answered++
+		}
+	}
+	jumped := p.Clock.Jumped()
+	if p.Clock.Agree(p.Self, others); !jumped && p.Clock.Jumped() {
+		p.Logger.Warn("cluster time jumped forward: expired values are kept for an hour", "now", p.Clock.Now())
+	}
+	return 2*(answered+1) > len(others)+1
+}
+
+// readClock records a member's time at the moment when its reply arrives.
+func (p Poller) readClock(ctx context.Context, id string, m wire.Message) (wire.Message, error) {
+	asked := p.Now()
+	reply, err := peer.Call[*wire.ClockReply](ctx, p.Transport, id, m)
+	if err == nil {
+		p.Clock.Heard(id, time.UnixMilli(int64(reply.UnixMs)), asked)
+	}
+	return reply, err
+}

@@ -1,0 +1,40 @@
+package format
+
+import (
+	"context"
+	"fmt"
+
+	"dynamo/node/health"
+	"dynamo/node/peer"
+)
+
+// Checker adds to a Gate the check that must query other members. It implements coordinator.Formats.
+type Checker struct {
+	*Gate
+	Transport peer.Transport
+}
+
+// CheckAncestors asks the members that announce no format, because release 0.2 can read objects with
+// ancestors and release 0.1 cannot.
+func (c Checker) CheckAncestors(ctx context.Context) error {
+	if c.Available() {
+		return nil
+	}
+	v := c.o.Metadata.View()
+	var ids []string
+	for _, m := range v.Members {
+		if announced, known := v.MaxFormat(m.ID); known && announced == 0 {
+			ids = append(ids, m.ID)
+		}
+	}
+	for _, m := range health.Collect(ctx, c.Transport, ids).Nodes {
+		switch {
+		case m.HealthReport != nil && m.Remembers:
+		case m.Reachable:
+			return fmt.Errorf("node %s runs an older release: upgrade it first", m.ID)
+		default:
+			return fmt.Errorf("node %s does not answer: %s", m.ID, m.Error)
+		}
+	}
+	return nil
+}

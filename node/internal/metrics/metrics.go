@@ -1,0 +1,129 @@
+// Package metrics exports the statistics of a node's components to Prometheus. Start reading at
+// [NewRegistry]. Package api adds the metrics of HTTP requests to that registry.
+package metrics
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"dynamo/node/census"
+	"dynamo/node/cluster"
+	"dynamo/node/conflict"
+	"dynamo/node/coordinator"
+	"dynamo/node/internal/certwatch"
+	"dynamo/node/jobs"
+	"dynamo/node/peer"
+	"dynamo/node/repair"
+	"dynamo/node/store"
+)
+
+// Sources are the components that a scrape reads. All fields but Certificates are required.
+type Sources struct {
+	Self         string
+	Store        Store
+	Members      Members
+	Merger       Merger
+	Census       *census.Counter
+	Certificates []*certwatch.Certificate
+
+	PeerStats       func() peer.Stats
+	RepairStats     func() repair.Stats
+	CorruptionStats func() repair.MenderStats
+	MergeStats      func() coordinator.MergeStats
+	// Jobs returns the states of each group of background jobs.
+	Jobs func() []map[string]jobs.State
+	// ClockOffsets returns how far each member's clock is ahead of the cluster's time.
+	ClockOffsets func() map[string]time.Duration
+	// Started reports whether startup has finished.
+	Started func() bool
+	// Readiness returns the error that /readyz reports, or nil.
+	Readiness func() error
+	Now       func() time.Time
+}
+
+// Store provides the statistics of the local database.
+type Store interface {
+	Stats() store.Stats
+	HintStats() map[string]store.HintStat
+	HistoryStats() store.HistoryStats
+	Space() store.SpaceStats
+	ExpiredKeys() uint64
+	Stalled() error
+}
+
+// Members is the node's view of the cluster.
+type Members interface {
+	View() *cluster.View
+	Reachable(id string) bool
+}
+
+// Merger provides the statistics and states of resolvers.
+type Merger interface {
+	Totals() conflict.Totals
+	Loaded(module [32]byte) bool
+	Quarantined(conflict.Policy) *conflict.Quarantine
+	Quarantines() map[string]conflict.Quarantine
+}
+
+// NewRegistry returns the node's metrics. Each node has its own registry, so that several nodes can
+// run in one process.
+func NewRegistry(s Sources) *prometheus.Registry {
+	r := prometheus.NewRegistry()
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collector{&s})
+	return r
+}
+
+// collector reads the counters of the node's components on each scrape.
+type collector struct{ *Sources }
+
+// Describe implements prometheus.Collector.
+func (c collector) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, ch) }
+
+// Collect implements prometheus.Collector.
+func (c collector) Collect(ch chan<- prometheus.Metric) {
+	m := sink(ch)
+	c.store(m)
+	c.versionLog(m)
+	c.disk(m)
+	c.peers(m)
+	c.certificates(m)
+	c.jobs(m)
+	c.repair(m)
+	c.resolvers(m)
+	c.members(m)
+	c.backups(m)
+	c.conflicts(m)
+}
+
+type sink chan<- prometheus.Metric
+
+func (s sink) counter(name, help string, v uint64, labels ...string) {
+	s.send(prometheus.CounterValue, name, help, float64(v), labels)
+}
+
+// seconds exports a duration as a counter.
+func (s sink) seconds(name, help string, d time.Duration) {
+	s.send(prometheus.CounterValue, name, help, d.Seconds(), nil)
+}
+
+func (s sink) gauge(name, help string, v float64, labels ...string) {
+	s.send(prometheus.GaugeValue, name, help, v, labels)
+}
+
+// send takes labels as name, value, name, value.
+func (s sink) send(t prometheus.ValueType, name, help string, v float64, labels []string) {
+	l := prometheus.Labels{}
+	for i := 0; i+1 < len(labels); i += 2 {
+		l[labels[i]] = labels[i+1]
+	}
+	s <- prometheus.MustNewConstMetric(prometheus.NewDesc("dynamo_"+name, help, nil, l), t, v)
+}
+
+func boolValue(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,67 @@
+// Package modulemeta persists a node's local state about resolver modules: the [Verdicts] of trial
+// compilations, and [Quarantines].
+package modulemeta
+
+import (
+	"encoding/hex"
+	"fmt"
+)
+
+// Store keeps small named values on disk.
+type Store interface {
+	Meta(name string) ([]byte, bool, error)
+	PutMeta(name string, value []byte) error
+}
+
+// The quarantined resolver version is stored under metaQuarantine plus the keyspace name. An empty
+// value means no quarantine.
+const metaQuarantine = "quarantine/"
+
+// Quarantines implements conflict.Keeper on this node's disk.
+type Quarantines struct{ Store Store }
+
+// LoadQuarantine implements conflict.Keeper.
+func (q Quarantines) LoadQuarantine(keyspace string) ([]byte, bool, error) {
+	return q.Store.Meta(metaQuarantine + keyspace)
+}
+
+// SaveQuarantine implements conflict.Keeper.
+func (q Quarantines) SaveQuarantine(keyspace string, b []byte) error {
+	return q.Store.PutMeta(metaQuarantine+keyspace, b)
+}
+
+// The result of a module's trial compilation is stored under metaVerdict plus a hash in hex. The
+// value is a version byte followed by the verdict. An empty value means no verdict.
+const (
+	metaVerdict    = "module-verdict/"
+	verdictVersion = 1
+)
+
+// Verdicts implements resolver.Verdicts on this node's disk.
+type Verdicts struct{ Store Store }
+
+// Get returns a verdict.
+func (v Verdicts) Get(key [32]byte) (verdict string, ok bool, err error) {
+	b, ok, err := v.Store.Meta(metaVerdict + hex.EncodeToString(key[:]))
+	switch {
+	case err != nil:
+		return "", false, fmt.Errorf("verdict on a module: %w", err)
+	case !ok || len(b) == 0:
+		return "", false, nil
+	case b[0] != verdictVersion:
+		return "", false, fmt.Errorf("verdict on a module: version %d, want %d", b[0], verdictVersion)
+	}
+	return string(b[1:]), true, nil
+}
+
+// Put stores a verdict. An empty verdict deletes the stored one.
+func (v Verdicts) Put(key [32]byte, verdict string) error {
+	name := metaVerdict + hex.EncodeToString(key[:])
+	if verdict == "" {
+		if _, ok, err := v.Get(key); err == nil && !ok {
+			return nil
+		}
+		return v.Store.PutMeta(name, []byte{})
+	}
+	return v.Store.PutMeta(name, append([]byte{verdictVersion}, verdict...))
+}

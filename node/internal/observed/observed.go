@@ -1,0 +1,72 @@
+// Package observed wraps the peer transport to inspect every reply. A reply can reveal that this
+// node is no longer a member, that its generation is fenced, or that its disk is an old copy whose
+// dots may already be in use. See [Transport].
+package observed
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"dynamo/node/peer"
+	"dynamo/node/problem"
+	"dynamo/node/replica"
+	"dynamo/node/wire"
+)
+
+// Transport implements peer.Transport and peer.Sender. All fields are required.
+type Transport struct {
+	Self string
+	// Caller and Sender are the underlying transport.
+	Caller peer.Transport
+	Sender peer.Sender
+	// OnRoundTrip receives the duration of each Call that another node answered.
+	OnRoundTrip func(node string, took time.Duration)
+	// OnError receives the error of each failed Call or Send.
+	OnError func(node string, err error)
+	// OnFenced receives the lowest generation that a peer accepts, after it has rejected an older one.
+	OnFenced func(generation uint64)
+	Now      func() time.Time
+}
+
+// Call implements peer.Transport.
+func (t *Transport) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+	began := t.Now()
+	reply, err := t.Caller.Call(ctx, node, m)
+	if e, answered := errors.AsType[*problem.Error](err); node != t.Self && (err == nil || answered && !e.Local) {
+		t.OnRoundTrip(node, t.Now().Sub(began))
+	}
+	return reply, t.observe(node, err)
+}
+
+// observe inspects the result of a call and returns the error for the caller.
+func (t *Transport) observe(node string, err error) error {
+	if err == nil {
+		return nil
+	}
+	t.OnError(node, err)
+	if e, ok := errors.AsType[*problem.Error](err); ok && e.Code == problem.NotMember {
+		// The peer rejects this node as a non-member. not_ready makes the client try another node.
+		err = &problem.Error{Code: problem.NotReady, Detail: e.Detail, Retryable: true}
+	}
+	if generation, ok := replica.Fenced(err); ok {
+		t.OnFenced(generation)
+	}
+	return err
+}
+
+// Send implements peer.Sender.
+func (t *Transport) Send(node string, m wire.Message, timeout time.Duration, h peer.ReplyHandler) peer.PendingCall {
+	return t.Sender.Send(node, m, timeout, &observedCall{t, h})
+}
+
+// observedCall inspects the result of a Send before it reaches the handler.
+type observedCall struct {
+	transport *Transport
+	handler   peer.ReplyHandler
+}
+
+// OnReply implements peer.ReplyHandler.
+func (c *observedCall) OnReply(node string, m wire.Message, err error) {
+	c.handler.OnReply(node, m, c.transport.observe(node, err))
+}

@@ -1,0 +1,54 @@
+package reload
+
+import (
+	"fmt"
+	"slices"
+
+	"dynamo/node/config"
+)
+
+// warnIgnoredSettings logs the settings of a reloaded cluster file that are not in effect, and keeps
+// them for the cluster status.
+func (r *Reloader) warnIgnoredSettings(c *config.Cluster) {
+	const restart, fixed = "needs a restart", "is fixed at bootstrap; restore it before the next restart"
+	running := r.o.File
+	self, _ := c.Node(r.o.Self.ID)
+	var ignored []string
+	for _, s := range []struct {
+		name, reason string
+		changed      bool
+	}{
+		{"cluster", fixed, c.Name != running.Name},
+		{"partitions", fixed, c.Partitions != running.Partitions},
+		{"replication", restart, c.Replication != running.Replication},
+		{"limits", restart, c.Limits != running.Limits},
+		{"cluster_id", restart, c.ID != running.ID},
+		{"secret", restart, c.HasSecret() != running.HasSecret()},
+		{"tls", restart, c.TLS != running.TLS},
+		{"cors_origins", restart, !slices.Equal(c.CORSOrigins, running.CORSOrigins)},
+		{"allowed_hosts", restart, !slices.Equal(c.AllowedHosts, running.AllowedHosts)},
+		{"listen", restart, self.Listen != r.o.Self.Listen},
+		{"data", restart, self.Data != r.o.Self.Data},
+	} {
+		if s.changed {
+			r.o.Logger.Warn("changed setting in the cluster file is ignored", "setting", s.name, "reason", s.reason)
+			ignored = append(ignored, s.name+" "+s.reason)
+		}
+	}
+	r.ignored.Store(&ignored)
+	r.o.Metadata.WarnDifferences(c)
+	r.o.Resolvers.WarnDifferences(c.Keyspaces)
+}
+
+// IgnoredSettings returns a warning for each setting that was not in effect when the node last read
+// its cluster file, and still is not.
+func (r *Reloader) IgnoredSettings() []string {
+	out := slices.Concat(r.o.Metadata.IgnoredSettings(), r.o.Resolvers.IgnoredSettings())
+	if more := r.ignored.Load(); more != nil {
+		out = append(out, *more...)
+	}
+	for i, text := range out {
+		out[i] = fmt.Sprintf("ignored setting in the cluster file of %s: %s", r.o.Self.ID, text)
+	}
+	return out
+}

@@ -1,0 +1,104 @@
+// Package reload applies a changed cluster file to a running node, and reports the settings that
+// are not in effect. Start reading at [Reloader.Apply].
+package reload
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"dynamo/node/config"
+)
+
+// Options configure a Reloader. All fields are required.
+type Options struct {
+	// File and Self are the configuration with which the node started.
+	File       *config.Cluster
+	Self       config.Node
+	SetSecrets func(secret string, others []string) error
+	SetTokens  func([]config.Token)
+	// Metadata and Resolvers compare the file with the settings that are changed through the API.
+	Metadata interface {
+		WarnDifferences(*config.Cluster)
+		IgnoredSettings() []string
+	}
+	Resolvers interface {
+		WarnDifferences([]config.Keyspace)
+		IgnoredSettings() []string
+	}
+	Logger *slog.Logger
+}
+
+// Reloader applies changes of the cluster file. It is safe for concurrent use.
+type Reloader struct {
+	o Options
+	// mu serializes calls of Apply.
+	mu struct {
+		sync.Mutex
+		applied *config.Cluster
+	}
+	// ignored describes the changed settings that the last call of Apply skipped.
+	ignored atomic.Pointer[[]string]
+}
+
+// New returns a Reloader.
+func New(o Options) *Reloader {
+	r := &Reloader{o: o}
+	r.mu.applied = o.File
+	return r
+}
+
+// Apply applies the secrets and tokens of c, and reads their files again. Other settings need a
+// restart. If c is rejected, nothing changes.
+func (r *Reloader) Apply(c *config.Cluster) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, ok := c.Node(r.o.Self.ID); !ok {
+		return fmt.Errorf("the cluster file has no node %q", r.o.Self.ID)
+	}
+	// The listeners keep the addresses from startup, whatever c says.
+	if err := c.CheckExposure(r.o.Self); err != nil {
+		return err
+	}
+	c, err := c.ReadSecrets()
+	if err != nil {
+		return err
+	}
+	previous := r.mu.applied
+	secretChanged := c.HasSecret() && r.o.File.HasSecret() &&
+		(c.Secret != previous.Secret || !slices.Equal(c.OtherSecrets, previous.OtherSecrets))
+	if secretChanged {
+		if err := r.o.SetSecrets(c.Secret, c.OtherSecrets); err != nil {
+			return err
+		}
+	}
+	r.o.SetTokens(c.Tokens)
+	r.mu.applied = c
+	added, changed, removed := diffTokens(previous.Tokens, c.Tokens)
+	r.o.Logger.Info("cluster file reloaded: settings other than secrets and tokens need a restart", "tokens", len(c.Tokens),
+		"tokens_added", added, "tokens_changed", changed, "tokens_removed", removed, "secret_changed", secretChanged)
+	r.warnIgnoredSettings(c)
+	return nil
+}
+
+// diffTokens returns the names of the tokens that differ.
+func diffTokens(before, after []config.Token) (added, changed, removed []string) {
+	find := func(tokens []config.Token, name string) int {
+		return slices.IndexFunc(tokens, func(t config.Token) bool { return t.Name == name })
+	}
+	for _, t := range after {
+		if i := find(before, t.Name); i < 0 {
+			added = append(added, t.Name)
+		} else if old := before[i]; old.Role != t.Role || !slices.Equal(old.Values(), t.Values()) || !slices.Equal(old.Keyspaces, t.Keyspaces) {
+			changed = append(changed, t.Name)
+		}
+	}
+	for _, t := range before {
+		if find(after, t.Name) < 0 {
+			removed = append(removed, t.Name)
+		}
+	}
+	return added, changed, removed
+}

@@ -1,0 +1,80 @@
+package status
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"dynamo/node/conflict"
+	"dynamo/node/health"
+	"dynamo/node/schema"
+	"dynamo/node/wire"
+)
+
+// Health implements api.Cluster.
+func (s *Reporter) Health(ctx context.Context) schema.ClusterHealth {
+	var ids []string
+	for _, m := range s.Members.View().Members {
+		ids = append(ids, m.ID)
+	}
+	return health.Collect(ctx, s.Transport, ids)
+}
+
+// ServeHealth handles a Health message by returning this node's report.
+func (s *Reporter) ServeHealth() (wire.Message, error) {
+	b, err := json.Marshal(s.healthReport())
+	return &wire.HealthReply{Report: b}, err
+}
+
+func (s *Reporter) healthReport() schema.HealthReport {
+	st, merges := s.Store.Stats(), s.Merger.Totals()
+	r := schema.HealthReport{
+		Ready:       true,
+		Remembers:   true,
+		Disk:        schema.DiskHealth{DataBytes: uint64(st.DiskBytes), CorruptReads: st.Corrupt, CorruptPending: s.CorruptionStats().Pending},
+		Hints:       []schema.HintsKept{},
+		Quarantined: slices.AppendSeq([]string{}, maps.Keys(s.Merger.Quarantines())),
+		Merges:      schema.MergeCounts{Calls: merges.Calls, Failures: merges.Failures, Trials: merges.Paths[conflict.PathTry.String()]},
+	}
+	r.ClockSeconds = s.Clock.Ahead()[s.Self].Seconds()
+	slices.Sort(r.Quarantined)
+	if err := s.Readiness(); err != nil {
+		r.Ready, r.Reason = false, err.Error()
+	}
+	r.Disk.Stalled = s.stallReason()
+	if sp := s.Store.Space(); sp.Guarded {
+		r.Disk.DiskSpace = &schema.DiskSpace{FreeBytes: sp.Free, WatermarkBytes: sp.Watermark, Full: sp.Full}
+	}
+	hints := s.Store.HintStats()
+	for _, id := range slices.Sorted(maps.Keys(hints)) {
+		h := s.hintInfo(hints[id])
+		r.Hints = append(r.Hints, schema.HintsKept{For: id, Count: h.Count, Bytes: h.Bytes, OldestSeconds: h.OldestSeconds})
+	}
+	var err error
+	if r.Requests, err = s.RequestCounts(); err != nil {
+		s.Logger.Warn("failed to read request metrics", "err", err)
+	}
+	return r
+}
+
+// CheckQuorum returns an error if too few nodes are reachable for the R or W of some keyspace.
+// Quorums are sloppy, so every node in the ring counts.
+func (s *Reporter) CheckQuorum() error {
+	v, reached, placed := s.Members.View(), 0, 0
+	for _, m := range v.Members {
+		if v.Placed(m.ID) {
+			placed++
+			if s.Members.Reachable(m.ID) {
+				reached++
+			}
+		}
+	}
+	for _, ks := range v.Keyspaces() {
+		if need := max(ks.R, ks.W); reached < need {
+			return fmt.Errorf("this node reaches %d of %d nodes, itself included; keyspace %s needs %d", reached, placed, ks.Name, need)
+		}
+	}
+	return nil
+}

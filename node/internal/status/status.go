@@ -1,0 +1,68 @@
+// Package status describes a node and its cluster to operators. A [Reporter] builds the documents
+// of the cluster routes (info.go), health reports (health.go) and warnings (warnings.go).
+package status
+
+import (
+	"log/slog"
+	"time"
+
+	"dynamo/node/clock"
+	"dynamo/node/cluster"
+	"dynamo/node/config"
+	"dynamo/node/conflict"
+	"dynamo/node/peer"
+	"dynamo/node/repair"
+	"dynamo/node/schema"
+	"dynamo/node/store"
+)
+
+// Reporter implements api.Cluster. It has no state of its own. All fields but UnreachableReason are
+// required.
+type Reporter struct {
+	Self      string
+	File      *config.Cluster
+	Members   Members
+	Store     Store
+	Merger    Merger
+	Locator   Locator
+	Transport peer.Transport
+	Clock     *clock.Clock
+	// UnreachableReason explains why other machines cannot reach this node.
+	UnreachableReason string
+
+	// Readiness returns the error that /readyz reports, or nil.
+	Readiness         func() error
+	Format            func() schema.FormatInfo
+	CorruptionStats   func() repair.MenderStats
+	RequestCounts     func() (schema.RequestCounts, error)
+	AdmissionWarnings func() []string
+	IgnoredSettings   func() []string
+	Now               func() time.Time
+	Logger            *slog.Logger
+}
+
+// Members is the node's view of the cluster.
+type Members interface {
+	View() *cluster.View
+	Reachable(id string) bool
+}
+
+// Store provides the condition of the local database.
+type Store interface {
+	Stats() store.Stats
+	HintStats() map[string]store.HintStat
+	Space() store.SpaceStats
+	Stalled() error
+	Repaired() bool
+}
+
+// Merger provides the statistics and states of resolvers.
+type Merger interface {
+	Totals() conflict.Totals
+	Quarantines() map[string]conflict.Quarantine
+}
+
+// Locator finds the replicas of a key.
+type Locator interface {
+	Locate(keyspace string, key []byte) (schema.Location, error)
+}

@@ -1,0 +1,97 @@
+package status
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/config"
+	"dynamo/node/store"
+)
+
+// clockTolerance is the clock offset that triggers a warning.
+const clockTolerance = time.Minute
+
+// Warnings returns the non-fatal problems that need an administrator's attention.
+func (s *Reporter) Warnings(v *cluster.View) []string {
+	var out []string
+	if s.UnreachableReason != "" {
+		out = append(out, "other machines cannot reach node "+s.Self+": "+s.UnreachableReason)
+	}
+	if why := s.stallReason(); why != "" {
+		out = append(out, "the disk of node "+s.Self+" does not keep up, other nodes take its writes: "+why)
+	}
+	out = append(out, s.damageWarnings()...)
+	out = append(out, s.clockWarnings()...)
+	for _, t := range v.Held() {
+		out = append(out, fmt.Sprintf("keyspace %s was created and deleted concurrently, and is held in the trash: purge it, or run \"dynamo keyspace undelete %[1]s --generation %d\"", t.Name, t.Generation))
+	}
+	nodes := 0
+	for _, m := range v.Members {
+		if v.Placed(m.ID) {
+			nodes++
+		}
+	}
+	for _, ks := range v.Keyspaces() {
+		if ks.N == 1 && nodes > 1 {
+			out = append(out, fmt.Sprintf("keyspace %s has one copy of each value (n=1) on %d nodes: a disk failure loses data; add replicas with \"dynamo keyspace update %s --n %d\"",
+				ks.Name, nodes, ks.Name, min(nodes, config.DefaultN)))
+		}
+		if warning := v.LocalWriteWarning(ks); warning != "" {
+			out = append(out, warning)
+		}
+		// Any node can serve as a fallback, so only the number of nodes matters.
+		if nodes > 1 && max(ks.R, ks.W) >= nodes {
+			out = append(out, fmt.Sprintf("keyspace %s needs all %d nodes (r=%d, w=%d): requests fail while one is down; add a node, or accept weaker guarantees with \"dynamo keyspace update %s --r %d --w %d\"",
+				ks.Name, nodes, ks.R, ks.W, ks.Name, min(ks.R, nodes-1), min(ks.W, nodes-1)))
+		}
+	}
+	return out
+}
+
+// stallReason returns the reason for the current write stall, or "" if there is none.
+func (s *Reporter) stallReason() string {
+	if stall, ok := errors.AsType[*store.StallError](s.Store.Stalled()); ok {
+		return stall.Reason
+	}
+	return ""
+}
+
+// damageWarnings describe the repair of damaged tables since the node started.
+func (s *Reporter) damageWarnings() (out []string) {
+	if s.Store.Repaired() {
+		out = append(out, fmt.Sprintf("node %s has repaired damaged tables: check or replace its disk", s.Self))
+	}
+	if lost := s.CorruptionStats().Lost; lost > 0 {
+		out = append(out, fmt.Sprintf("node %s found %d keys of which no intact copy is left: its log names them; reads fail until they are written again", s.Self, lost))
+	}
+	return out
+}
+
+// clockWarnings describes clock jumps, and members whose clocks differ from the majority.
+func (s *Reporter) clockWarnings() []string {
+	var out []string
+	if s.Clock.Jumped() {
+		out = append(out, "the cluster's time has jumped forward: node "+s.Self+" keeps expired values for an hour; if the clocks are wrong, correct them now")
+	}
+	ahead := s.Clock.Ahead()
+	for _, id := range slices.Sorted(maps.Keys(ahead)) {
+		off, where := ahead[id], "ahead of"
+		if off < 0 {
+			off, where = -off, "behind"
+		}
+		if off < clockTolerance {
+			continue
+		}
+		// Round the offset, so that the text is stable and is logged only once.
+		text := fmt.Sprintf("%d minutes", off/time.Minute)
+		if off >= 2*time.Hour {
+			text = fmt.Sprintf("%d hours", off.Round(time.Hour)/time.Hour)
+		}
+		out = append(out, fmt.Sprintf("the clock of node %s is %s %s those of the other nodes: correct it, and synchronize it with NTP", id, text, where))
+	}
+	return out
+}

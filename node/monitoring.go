@@ -1,0 +1,60 @@
+package node
+
+import (
+	"dynamo/node/internal/metrics"
+	"dynamo/node/internal/status"
+	"dynamo/node/jobs"
+	"dynamo/node/schema"
+)
+
+func (n *Node) openStatus() error {
+	n.status = &status.Reporter{
+		Self:              n.o.ID,
+		File:              n.o.Cluster,
+		Members:           n.state,
+		Store:             n.store,
+		Merger:            n.merger,
+		Locator:           n.coordinator,
+		Transport:         n.transport,
+		Clock:             n.clock,
+		UnreachableReason: n.unreachableReason,
+		Readiness:         n.Readiness,
+		Format:            n.format.Info,
+		CorruptionStats:   n.mender.Stats,
+		RequestCounts:     n.requestCounts,
+		AdmissionWarnings: n.admission.Warnings,
+		IgnoredSettings:   n.reloader.IgnoredSettings,
+		Now:               n.o.Now,
+		Logger:            n.log,
+	}
+	return nil
+}
+
+func (n *Node) requestCounts() (schema.RequestCounts, error) {
+	if n.api == nil {
+		return schema.RequestCounts{}, nil
+	}
+	return metrics.CountRequests(n.api.Answered())
+}
+
+func (n *Node) metricSources() metrics.Sources {
+	return metrics.Sources{
+		Self:            n.o.ID,
+		Store:           n.store,
+		Members:         n.state,
+		Merger:          n.merger,
+		Census:          n.counter,
+		Certificates:    n.tls.Certificates,
+		PeerStats:       n.network.Stats,
+		RepairStats:     n.repairer.Stats,
+		CorruptionStats: n.mender.Stats,
+		MergeStats:      n.coordinator.MergeStats,
+		ClockOffsets:    n.clock.Ahead,
+		Started:         n.isReady,
+		Readiness:       n.Readiness,
+		Now:             n.o.Now,
+		Jobs: func() []map[string]jobs.State {
+			return []map[string]jobs.State{n.jobs.States(), n.repairer.Stats().Jobs, n.mover.Jobs()}
+		},
+	}
+}

@@ -1,0 +1,116 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/repair"
+	"dynamo/node/ring"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+const (
+	// handoffInterval is the pause between attempts to deliver hints.
+	handoffInterval = 500 * time.Millisecond
+	// repairQueue is the capacity of the read repair queue.
+	repairQueue = 1024
+	// maxRepairRate and minRepairRate bound background transfers, in bytes per second.
+	maxRepairRate = 128 << 20
+	minRepairRate = 256 << 10
+	// corruptRetryInterval is the pause before a failed repair of a corrupt record is retried.
+	corruptRetryInterval = 2 * time.Second
+	// maxPendingCorrupt limits the corrupt records that are queued for repair.
+	maxPendingCorrupt = 4096
+)
+
+// openMender starts the repair of corrupt records.
+func (n *Node) openMender() error {
+	n.mender = repair.StartMender(repair.MenderOptions{
+		Self:      n.o.ID,
+		Transport: n.transport,
+		Members:   n.state,
+		Flights:   n.inflight,
+		Replicas: func(p ring.Partition, keyspace uint64) (primaries, fallbacks []string) {
+			return repair.ReplicasOf(n.state.View(), p, keyspace)
+		},
+		Restore: n.store.RestoreCorrupt,
+		Replace: func(ctx context.Context, ref store.Ref, o causal.Object) (bool, error) {
+			return n.store.ReplaceCorrupt(ctx, ref, repair.Replacement(n.state.View(), ref.Keyspace, o))
+		},
+		Discard:     n.store.DiscardCorrupt,
+		MarkLost:    n.store.MarkLost,
+		RetryEvery:  corruptRetryInterval,
+		CallTimeout: n.o.Cluster.Limits.RequestTimeout,
+		Pending:     maxPendingCorrupt,
+		Logger:      n.log,
+	})
+	n.onClose(func(context.Context) error {
+		if n.mender.Close(); n.mender.Stats().Pending > 0 {
+			n.store.KeepRecovering() // the next start finds the records again
+		}
+		return nil
+	})
+	return nil
+}
+
+// onCorrupt queues an unreadable record for repair. Records found during startup are skipped,
+// because a later read finds them again.
+func (n *Node) onCorrupt(ref store.Ref) {
+	if n.serving.Load() {
+		n.mender.Corrupt(ref)
+	}
+}
+
+func (n *Node) openRepairer() error {
+	n.repairer = repair.Start(repair.Options{
+		Self:        n.o.ID,
+		Process:     n.nonce,
+		Transport:   n.transport,
+		Hints:       n.store,
+		Flights:     n.inflight,
+		Members:     n.state,
+		Trees:       n.store,
+		Copies:      n.replica,
+		OnDamaged:   n.mender.Damaged,
+		Checker:     n.store,
+		Merger:      n.guardedMerger(),
+		View:        n.state.View,
+		Unclean:     !n.store.CleanBoot(),
+		SettleAfter: n.o.Cluster.Limits.SettleAfter,
+		Now:         n.o.Now,
+		Age:         n.localClock.Age,
+		Draw:        n.draw,
+		Throttle:    repair.ThrottleOptions{Most: maxRepairRate, Least: minRepairRate, Every: time.Second, Now: n.o.Now},
+		HintMaxAge:  n.o.Cluster.Limits.HintMaxAge,
+		Local: func(ctx context.Context, t wire.Target, o causal.Object) error {
+			return n.replica.Apply(ctx, t, o, "", store.Sync)
+		},
+		Checkpoint: func(ctx context.Context, keyspace string, key []byte) {
+			if n.serving.Load() {
+				n.coordinator.Checkpoint(ctx, keyspace, key)
+			}
+		},
+		RaiseHorizon: n.state.RaiseHorizon,
+		Keys:         n.replica.Keys,
+		HandoffEvery: handoffInterval,
+		CallTimeout:  n.o.Cluster.Limits.RequestTimeout,
+		QueueLength:  repairQueue,
+		Logger:       n.log,
+	})
+	n.onClose(func(context.Context) error {
+		if n.repairer.Close(); n.repairer.Unsure() {
+			n.store.KeepRecovering()
+		}
+		return nil
+	})
+	return nil
+}
+
+// onUnpurge keeps this node out of read quorums until it has fetched the keyspace that it had purged.
+func (n *Node) onUnpurge() {
+	if n.unpurged.Store(true); n.serving.Load() {
+		n.repairer.Recover()
+	}
+}

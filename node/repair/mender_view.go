@@ -1,0 +1,32 @@
+package repair
+
+import (
+	"dynamo/node/causal"
+	"dynamo/node/cluster"
+	"dynamo/node/config"
+	"dynamo/node/ring"
+)
+
+// ReplicasOf splits the preference list of a partition, for MenderOptions.Replicas.
+func ReplicasOf(v *cluster.View, p ring.Partition, keyspace uint64) (primaries, fallbacks []string) {
+	if int(p) >= v.Ring.Q() {
+		return nil, nil
+	}
+	ks, ok := v.StoredByID(keyspace)
+	if !ok {
+		ks.N = v.Ring.Q() // the keyspace was purged, so any node may hold a replica
+	}
+	list, owners := v.PreferenceList(p, ks)
+	return list[:owners], list[owners:]
+}
+
+// Replacement returns the object that MenderOptions.Replace must store: o, reduced to its last
+// version in a last-write-wins keyspace.
+func Replacement(v *cluster.View, keyspace uint64, o causal.Object) causal.Object {
+	for _, ks := range v.Stored() {
+		if ks.ID() == keyspace && ks.Conflict == config.PolicyLWW {
+			return o.Last()
+		}
+	}
+	return o
+}

@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/internal/backup"
+	"dynamo/node/internal/feed"
+	"dynamo/node/replica"
+)
+
+// recentRestartPeriod is how long after a crash a node forwards writes that would add its new
+// actor to an already large context.
+const recentRestartPeriod = time.Hour
+
+func (n *Node) openReplica() error {
+	n.replica = replica.New(replica.Options{
+		Self:    n.o.ID,
+		Store:   n.store,
+		Trees:   n.store,
+		Flights: n.inflight,
+		Merger:  n.guardedMerger(),
+		View:    n.state.View,
+		Limits:  n.o.Cluster.Limits,
+		Age:     n.localClock.Age,
+		Clock:   n.clock,
+		Logger:  n.log,
+		Room:    n.checkWritable,
+		Unsure:  func() bool { return n.repairer.Unsure() },
+	})
+	return nil
+}
+
+func (n *Node) openCoordinator() error {
+	n.coordinator = coordinator.New(coordinator.Settings{
+		Self:       n.o.ID,
+		Disk:       func() causal.NodeID { return n.store.Identity().Node },
+		Members:    n.state,
+		Transport:  n.transport,
+		Sender:     n.transport,
+		Local:      n.replica,
+		Format:     n.format,
+		Merger:     n.merger,
+		Flights:    n.inflight,
+		Tokens:     n.contextKey,
+		Limits:     n.o.Cluster.Limits,
+		Stale:      n.repairer.Stale,
+		Foreground: n.repairer.Foreground,
+		Barred:     n.checkServing,
+		Restarted:  n.restarted,
+		Now:        n.o.Now,
+		ClusterNow: n.clock.Now,
+		Timestamp:  n.clock.Timestamp,
+		Expiry:     n.clock,
+		Verify:     n.guardedMerger().Verify,
+		Draw:       n.draw,
+		Logger:     n.log,
+
+		ClockConfirmed: n.clock.Confirmed,
+	})
+	n.onClose(func(context.Context) error { n.coordinator.Close(); return nil })
+	return nil
+}
+
+// restarted reports whether this node recently started after an unclean shutdown. The first start
+// on a new disk does not count.
+func (n *Node) restarted() bool {
+	return n.store.Identity().Incarnation > 1 && !n.store.CleanBoot() && n.o.Now().Sub(n.opened) < recentRestartPeriod
+}
+
+func (n *Node) openBackup() error {
+	n.backup = &backup.Service{
+		Self:       n.o.ID,
+		File:       n.o.Cluster,
+		State:      n.state,
+		Store:      n.store,
+		Transport:  n.transport,
+		Flights:    n.inflight,
+		Format:     n.format,
+		Keyspaces:  n.Keyspaces(),
+		Resolvers:  n.resolvers,
+		Merger:     n.merger,
+		Throttle:   n.repairer.Throttle(),
+		Recovering: n.Unsure,
+		Unfetched:  n.repairer.Unfetched,
+		Ready:      n.Readiness,
+		ReclaimMs:  n.clock.ReclaimMs,
+		ClusterNow: n.clock.Now,
+	}
+	return nil
+}
+
+func (n *Node) openFeed() error {
+	n.feed = feed.New(feed.Options{
+		Reader:    n.coordinator,
+		Members:   n.state,
+		Transport: n.transport,
+		Activate:  n.format.Activate,
+		Limits:    n.o.Cluster.Limits,
+		Now:       n.clock.Now,
+		Logger:    n.log,
+	})
+	n.onClose(func(context.Context) error { n.feed.Close(); return nil })
+	return nil
+}

@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"dynamo/node/conflict"
+	"dynamo/node/internal/modulemeta"
+	"dynamo/node/internal/replay"
+	"dynamo/node/versions"
+	"dynamo/resolver"
+)
+
+// moduleLoadTimeout limits how long a read waits for a module to be compiled.
+const moduleLoadTimeout = 500 * time.Millisecond
+
+func (n *Node) openMerger() error {
+	o := resolver.Options{
+		Limits:   versions.ResolverLimits(n.o.Cluster.Limits),
+		Logger:   n.log,
+		Now:      n.o.Now,
+		CacheDir: n.moduleCache(),
+		Verdicts: modulemeta.Verdicts{Store: n.store},
+		Engine:   n.o.Engine,
+	}
+	if len(n.o.CompileCommand) > 0 {
+		o.Trial = &resolver.Trial{Command: n.o.CompileCommand}
+	}
+	rt, err := resolver.New(o)
+	if err != nil {
+		return fmt.Errorf("resolver runtime: %w", err)
+	}
+	n.onClose(rt.Close)
+	n.merger = conflict.New(conflict.Options{
+		Keeper:    modulemeta.Quarantines{Store: n.store},
+		Patience:  moduleLoadTimeout,
+		Timeout:   n.o.Cluster.Limits.ResolverTimeout,
+		Runtime:   rt,
+		ViewBytes: int(n.o.Cluster.Limits.ViewCacheBytes),
+		Logger:    n.log,
+		Now:       n.o.Now,
+		Fetch:     func(ctx context.Context, sha [32]byte) ([]byte, error) { return n.resolvers.Fetch(ctx, sha) },
+		History: func(ctx context.Context, keyspace string, key []byte) replay.Log {
+			if !n.serving.Load() {
+				return nil
+			}
+			return n.coordinator.History(ctx, keyspace, key)
+		},
+	})
+	n.onClose(n.merger.Close)
+	return nil
+}
+
+// moduleCache returns the directory of compiled modules, which avoids recompilation after a
+// restart. Its machine code is trusted, because write access to it implies write access to the
+// database.
+func (n *Node) moduleCache() string {
+	if n.o.ModuleCache != "" || n.o.FS != nil {
+		return n.o.ModuleCache
+	}
+	return filepath.Join(n.self.Data, "compiled")
+}
+
+func (n *Node) openLaws() error {
+	n.laws = versions.NewLaws(versions.LawSettings{
+		Disk:   n.store,
+		Merger: n.merger,
+		View:   n.state.View,
+		Ready:  n.isReady,
+		Rounds: n.o.LawRounds,
+		Draw:   n.draw,
+		Now:    n.o.Now,
+		Logger: n.log,
+	})
+	return nil
+}
+
+// guardedMerger returns the merger that checks the merge laws before it collapses siblings.
+func (n *Node) guardedMerger() versions.Guarded {
+	return versions.Guarded{Merger: n.merger, Laws: n.laws}
+}
+
+func (n *Node) openResolvers() error {
+	n.resolvers = versions.New(versions.Settings{
+		Self:         n.o.ID,
+		Catalog:      n.state,
+		Bindings:     n.state,
+		Members:      n.state,
+		Transport:    n.transport,
+		Modules:      n.store,
+		Merger:       n.merger,
+		Limits:       n.o.Cluster.Limits,
+		Builtins:     n.o.Builtins,
+		JavaScript:   n.o.JavaScript,
+		BuiltinNames: n.o.BuiltinNames,
+		Laws:         n.laws.Check,
+		Certificate:  n.laws.Certificate,
+		CheckFormat:  n.format.Check,
+		Logger:       n.log,
+		Now:          n.o.Now,
+		Conflicts:    n.laws.Conflicts,
+		Values:       n.laws.Values,
+	})
+	return nil
+}
