@@ -62,6 +62,10 @@ func TestFreshNode(t *testing.T) {
 		t.Fatalf("rejected node shared its metadata: %d bytes, %v", len(state), err)
 	}
 
+	if l.count("cluster bootstrapped") != 0 {
+		t.Errorf("a node that adopted the metadata logged a bootstrap:\n%s", l)
+	}
+
 	d, outside = &disk{}, false
 	s = open()
 	if err := s.Trust(); err != nil || s.Fresh() {
@@ -69,6 +73,9 @@ func TestFreshNode(t *testing.T) {
 	}
 	if _, found, _ := d.load(); !found {
 		t.Fatal("Trust did not save the metadata")
+	}
+	if got := l.count("cluster bootstrapped"); got != 1 {
+		t.Errorf("the bootstrap was logged %d times, want 1", got)
 	}
 	before := s.View().Digest
 	if after, _, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || after != before {

@@ -207,12 +207,16 @@ func (s *State) load() error {
 	}
 	s.view.Store(v)
 	s.warnUnreadable(v, nil)
-	if !found {
-		s.log.Info("cluster bootstrapped from its file", "cluster", d.cluster, "partitions", d.partitions, "members", len(v.Members))
-		return nil
+	if found {
+		s.WarnDifferences(s.o.File)
+	} else if !s.fresh.Load() { // a fresh node may still adopt the metadata of an existing cluster
+		s.logBootstrap()
 	}
-	s.WarnDifferences(s.o.File)
 	return nil
+}
+
+func (s *State) logBootstrap() {
+	s.log.Info("cluster bootstrapped from its file", "cluster", s.o.File.Name, "partitions", s.o.File.Partitions, "members", len(s.View().Members))
 }
 
 // save persists v unless the node is fresh.
@@ -238,6 +242,7 @@ func (s *State) Trust() error {
 		return err
 	}
 	s.fresh.Store(false)
+	s.logBootstrap()
 	s.scheduleSync(s.reachablePeers()...)
 	return nil
 }
