@@ -5,11 +5,13 @@ package faults
 import (
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 
 	"dynamo/node/cluster"
 	"dynamo/node/merkle"
+	"dynamo/node/problem"
 	"dynamo/node/ring"
 	"dynamo/node/schema"
 	"dynamo/node/store"
@@ -32,7 +34,7 @@ type blocker interface{ Block(nodes []string) }
 func (f Injector) Cut(nodes []string) error {
 	for _, id := range nodes {
 		if _, ok := f.View().Member(id); !ok {
-			return errors.New("there is no member " + id)
+			return &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("node %q is not a member of the cluster", id)}
 		}
 	}
 	done := false
