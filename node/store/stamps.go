@@ -97,3 +97,9 @@ func (s *stamps) end(stamp record.Stamp) {
 		s.log.Load().End(stamp)
 	}
 }
+
+func (s *stamps) close() {
+	if l := s.log.Load(); l != nil {
+		l.Close()
+	}
+}

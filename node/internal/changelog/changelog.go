@@ -68,6 +68,16 @@ func New(index Index, firstEpoch, epoch uint64) *Log {
 	return l
 }
 
+// Close releases the buffers. Their timers would keep the index in memory.
+func (l *Log) Close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, b := range l.mu.buffers {
+		b.expiry.Stop()
+	}
+	clear(l.mu.buffers)
+}
+
 // Begin stamps a change and keeps key. Call End once the change is visible or has failed.
 func (l *Log) Begin(tree record.TreeID, branch int, key []byte, hash causal.Hash) record.Stamp {
 	l.mu.Lock()
