@@ -14,8 +14,8 @@ func alloc(size uint32) uint32 { return address(module.alloc(size)) }
 //
 //go:wasmexport dynamo_resolve_v1
 func resolveV1(_, size uint32) uint64 {
-	answer := module.resolve(size)
-	return uint64(address(answer))<<32 | uint64(len(answer))
+	response := module.resolve(size)
+	return uint64(address(response))<<32 | uint64(len(response))
 }
 
 func address(b []byte) uint32 { return uint32(uintptr(unsafe.Pointer(unsafe.SliceData(b)))) }

@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// requestMagic opens a request: the letters "DYM1", lowest byte first.
+// requestMagic starts a request. It is "DYM1" in little-endian order.
 const requestMagic = 0x314d5944
 
-// Flags of a request, and of a sibling. Others are ignored.
+// Request and sibling flags. Unknown flags are ignored.
 const (
 	flagThreeWay = 1 << 1
 	flagDeleted  = 1 << 0
@@ -20,7 +20,7 @@ const (
 // siblingMinBytes is the size of a sibling with empty content type and value.
 const siblingMinBytes = 4 + 8 + 4 + 4
 
-// The first word of a response.
+// Response statuses.
 const (
 	statusValue   = 0
 	statusDeleted = 1
@@ -36,15 +36,15 @@ var (
 )
 
 // reader decodes the little-endian integers and length-prefixed byte strings of a frame. After a
-// short read, bad is set and all reads return zero.
+// short read, truncated is set and all reads return zero.
 type reader struct {
-	rest []byte
-	bad  bool
+	rest      []byte
+	truncated bool
 }
 
 func (r *reader) take(n uint64) []byte {
-	if r.bad || uint64(len(r.rest)) < n {
-		r.bad = true
+	if r.truncated || uint64(len(r.rest)) < n {
+		r.truncated = true
 		return nil
 	}
 	taken := r.rest[:n:n]
@@ -79,8 +79,8 @@ func (r *reader) record() (Sibling, uint32) {
 //	request = u32 magic, u32 flags, bytes keyspace, bytes key, u32 count, count * sibling
 //	sibling = u32 flags, u64 time in ms, bytes content type, bytes value
 //
-// and takes the ancestor, which can only come first, out of the siblings. It uses memory in proportion to
-// frame and refers to it.
+// and separates the ancestor, which must come first, from the siblings. The result aliases frame,
+// and its size is proportional to that of frame.
 func decodeRequest(frame []byte) (Request, error) {
 	f := &reader{rest: frame}
 	if f.u32() != requestMagic {
@@ -101,12 +101,12 @@ func decodeRequest(frame []byte) (Request, error) {
 		case i > 0:
 			return Request{}, errFrame
 		case threeWay:
-			r.Ancestor, r.ahead = &s, 1
+			r.Ancestor, r.siblingOffset = &s, 1
 		default: // release 0.1 sends an ancestor while testing the two-way laws; ignore it
-			r.ahead = 1
+			r.siblingOffset = 1
 		}
 	}
-	if f.bad || len(f.rest) != 0 {
+	if f.truncated || len(f.rest) != 0 {
 		return Request{}, errFrame
 	}
 	r.New = threeWay && r.Ancestor == nil
@@ -126,7 +126,7 @@ func appendResult(dst []byte, r Request, result Result) []byte {
 		if result.index < 0 || result.index >= len(r.Siblings) {
 			return appendError(dst, fmt.Errorf("sibling %d selected of %d", result.index, len(r.Siblings)))
 		}
-		return appendResponse(dst, statusSelect, "", binary.LittleEndian.AppendUint32(nil, uint32(result.index+r.ahead)))
+		return appendResponse(dst, statusSelect, "", binary.LittleEndian.AppendUint32(nil, uint32(result.index+r.siblingOffset)))
 	}
 	return appendError(dst, errNoResult)
 }

@@ -1,5 +1,5 @@
-// Package guest is for resolvers written in Go: a function that merges the siblings of a key becomes a
-// WebAssembly module that the store runs. It needs nothing but the standard library.
+// Package guest turns a Go function that merges the siblings of a key into a WebAssembly resolver.
+// It depends only on the standard library.
 //
 //	package main
 //
@@ -18,13 +18,13 @@
 //
 //	GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -ldflags=-s -o my.wasm .
 //
-// Every merge begins in the state that the module had once its variables were initialised: what a merge
-// leaves in them is gone. What packages prepare when they are first used, such as encoding/json for each type, is
-// best used once there, or every merge prepares it:
+// Every merge starts from the module's state after package initialization, so changes to variables
+// do not persist. Lazy initialization, such as the per-type cache of encoding/json, is repeated by
+// every merge unless you trigger it in a variable initializer:
 //
 //	var _, _ = merge(example)
 //
-// The function has to be deterministic, so beware of the order of Go's maps.
+// The function must be deterministic. In particular, it must not depend on map iteration order.
 //
 // Package features adds operations and deletes in three-way merges.
 package guest
@@ -52,8 +52,8 @@ type Request struct {
 	New bool
 	// Siblings are in canonical order, the same on every node, at least two when the store calls.
 	Siblings []Sibling
-	// ahead is the number of frame records that precede Siblings.
-	ahead int
+	// siblingOffset is the number of frame records that precede Siblings.
+	siblingOffset int
 }
 
 // Result is created by Value, Deleted, Keep or Select. Returning the zero Result is an
@@ -113,7 +113,7 @@ type state struct {
 	merge func(Request) (Result, error)
 	// The store accesses these buffers by address. The references here keep them from being garbage
 	// collected.
-	request, answer []byte
+	request, response []byte
 }
 
 // alloc allocates the request buffer.
@@ -125,11 +125,11 @@ func (s *state) alloc(size uint32) []byte {
 // resolve handles the request in the first size bytes of the request buffer.
 func (s *state) resolve(size uint32) []byte {
 	if uint64(size) > uint64(len(s.request)) {
-		s.answer = appendError(nil, errFrame)
+		s.response = appendError(nil, errFrame)
 	} else {
-		s.answer = Answer(s.request[:size:size], s.merge)
+		s.response = Answer(s.request[:size:size], s.merge)
 	}
-	return s.answer
+	return s.response
 }
 
 // Answer decodes a request frame, calls merge and returns the response frame. It handles the

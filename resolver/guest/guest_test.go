@@ -13,8 +13,7 @@ import (
 
 const maxBytes = 1 << 20
 
-// sample is what the host would send.
-func sample(ancestor bool) frame.Request {
+func sampleRequest(ancestor bool) frame.Request {
 	r := frame.Request{Keyspace: "carts", Key: []byte("k\x00"), Siblings: []frame.Sibling{
 		{Value: []byte("a"), ContentType: "text/plain", TimeMs: 2},
 		{TimeMs: 3, Deleted: true},
@@ -39,7 +38,7 @@ func TestRequestGolden(t *testing.T) {
 	want := Request{
 		Keyspace: "carts", Key: []byte("k\x00"),
 		Ancestor: &Sibling{Value: []byte("old"), ContentType: "text/html", TimeMs: 1},
-		Siblings: []Sibling{{Value: []byte("a"), ContentType: "text/plain", TimeMs: 2}, {Value: []byte{}, TimeMs: 3, Deleted: true}}, ahead: 1,
+		Siblings: []Sibling{{Value: []byte("a"), ContentType: "text/plain", TimeMs: 2}, {Value: []byte{}, TimeMs: 3, Deleted: true}}, siblingOffset: 1,
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("got %+v, %v", got, err)
@@ -50,7 +49,7 @@ func TestRequestGolden(t *testing.T) {
 		}
 	}
 	if _, err := decodeRequest(append(b, 0)); err == nil {
-		t.Fatal("a byte too many was accepted")
+		t.Fatal("a trailing byte was accepted")
 	}
 }
 
@@ -61,39 +60,38 @@ func TestResponseGolden(t *testing.T) {
 		"02000000" + "00000000" + "00000000":                   Keep(),
 		"04000000" + "00000000" + "04000000" + "02000000":      Select(1),
 	} {
-		got := Answer(frame.AppendRequest(nil, sample(true)), func(Request) (Result, error) { return result, nil })
+		got := Answer(frame.AppendRequest(nil, sampleRequest(true)), func(Request) (Result, error) { return result, nil })
 		if hex.EncodeToString(got) != golden {
 			t.Errorf("%+v: got %x, want %s", result, got, golden)
 		}
 	}
 }
 
-// TestHost runs every kind of answer past the decoder of the host.
-func TestHost(t *testing.T) {
+func TestHostDecodesResponses(t *testing.T) {
 	boom := errors.New("boom")
 	for name, c := range map[string]struct {
 		result Result
 		err    error
 		want   frame.Response
 	}{
-		"value":       {Value("text/plain", []byte("v")), nil, frame.Response{Status: frame.StatusValue, ContentType: "text/plain", Payload: []byte("v")}},
-		"empty value": {Value("", nil), nil, frame.Response{Status: frame.StatusValue, Payload: []byte{}}},
-		"deleted":     {Deleted(), nil, frame.Response{Status: frame.StatusDeleted}},
-		"keep":        {Keep(), nil, frame.Response{Status: frame.StatusKeep}},
-		"select":      {Select(1), nil, frame.Response{Status: frame.StatusSelect, Index: 1}},
-		"error":       {Keep(), boom, frame.Response{Status: frame.StatusError, Payload: []byte("boom")}},
-		"above":       {Select(2), nil, frame.Response{Status: frame.StatusError, Payload: []byte("sibling 2 selected of 2")}},
-		"below":       {Select(-1), nil, frame.Response{Status: frame.StatusError, Payload: []byte("sibling -1 selected of 2")}},
-		"none":        {Result{}, nil, frame.Response{Status: frame.StatusError, Payload: []byte(errNoResult.Error())}},
+		"value":           {Value("text/plain", []byte("v")), nil, frame.Response{Status: frame.StatusValue, ContentType: "text/plain", Payload: []byte("v")}},
+		"empty value":     {Value("", nil), nil, frame.Response{Status: frame.StatusValue, Payload: []byte{}}},
+		"deleted":         {Deleted(), nil, frame.Response{Status: frame.StatusDeleted}},
+		"keep":            {Keep(), nil, frame.Response{Status: frame.StatusKeep}},
+		"select":          {Select(1), nil, frame.Response{Status: frame.StatusSelect, Index: 1}},
+		"error":           {Keep(), boom, frame.Response{Status: frame.StatusError, Payload: []byte("boom")}},
+		"index too large": {Select(2), nil, frame.Response{Status: frame.StatusError, Payload: []byte("sibling 2 selected of 2")}},
+		"negative index":  {Select(-1), nil, frame.Response{Status: frame.StatusError, Payload: []byte("sibling -1 selected of 2")}},
+		"zero result":     {Result{}, nil, frame.Response{Status: frame.StatusError, Payload: []byte(errNoResult.Error())}},
 	} {
 		for _, ancestor := range []bool{false, true} {
 			want := c.want
 			if ancestor && want.Status == frame.StatusSelect {
 				want.Index++
 			}
-			req := sample(ancestor)
-			answer := Answer(frame.AppendRequest(nil, req), func(Request) (Result, error) { return c.result, c.err })
-			got, err := frame.DecodeResponse(answer, len(req.Siblings), maxBytes)
+			req := sampleRequest(ancestor)
+			response := Answer(frame.AppendRequest(nil, req), func(Request) (Result, error) { return c.result, c.err })
+			got, err := frame.DecodeResponse(response, len(req.Siblings), maxBytes)
 			if err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("%s, ancestor %t: got %+v, %v", name, ancestor, got, err)
 			}
@@ -106,7 +104,7 @@ func TestModule(t *testing.T) {
 	old := module
 	defer func() { module = old }()
 	call := func() string {
-		b := frame.AppendRequest(nil, sample(true))
+		b := frame.AppendRequest(nil, sampleRequest(true))
 		copy(module.alloc(uint32(len(b))), b)
 		got, err := frame.DecodeResponse(module.resolve(uint32(len(b))), 3, maxBytes)
 		if err != nil {
@@ -131,51 +129,51 @@ func TestModule(t *testing.T) {
 	module.alloc(0)
 	got, err := frame.DecodeResponse(module.resolve(100), 2, maxBytes)
 	if err != nil || got.Status != frame.StatusError {
-		t.Errorf("a request larger than its room: %+v, %v", got, err)
+		t.Errorf("request larger than its buffer: got %+v, %v; want an error response", got, err)
 	}
 }
 
 // Release 0.1 sends an ancestor only in checks of the two-way laws, so it must be ignored.
-func TestFirstRelease(t *testing.T) {
-	b := frame.AppendRequest(nil, sample(true))
+func TestAncestorIgnoredWithoutThreeWayFlag(t *testing.T) {
+	b := frame.AppendRequest(nil, sampleRequest(true))
 	b[4] = 1 // the flags
-	answer := Answer(b, func(r Request) (Result, error) {
+	response := Answer(b, func(r Request) (Result, error) {
 		if r.Ancestor != nil || string(r.Siblings[0].Value) != "a" {
 			t.Errorf("got %+v", r)
 		}
 		return Select(0), nil
 	})
-	if got, err := frame.DecodeResponse(answer, 3, maxBytes); err != nil || got.Index != 1 {
+	if got, err := frame.DecodeResponse(response, 3, maxBytes); err != nil || got.Index != 1 {
 		t.Errorf("selected %+v, %v", got, err)
 	}
 }
 
 func TestAncestorComesFirst(t *testing.T) {
-	req := sample(true)
+	req := sampleRequest(true)
 	slices.Reverse(req.Siblings)
 	if _, err := decodeRequest(frame.AppendRequest(nil, req)); !errors.Is(err, errFrame) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want %v", err, errFrame)
 	}
 }
 
 // FuzzDecodeRequest compares the decoder with the host's.
 func FuzzDecodeRequest(f *testing.F) {
-	f.Add(frame.AppendRequest(nil, sample(true)))
+	f.Add(frame.AppendRequest(nil, sampleRequest(true)))
 	f.Add(frame.AppendRequest(nil, frame.Request{New: true}))
-	f.Add(frame.AppendRequest(nil, sample(false)))
+	f.Add(frame.AppendRequest(nil, sampleRequest(false)))
 	f.Add([]byte("DYM1"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := decodeRequest(b)
 		want, wantErr := frame.DecodeRequest(b)
 		if wantErr != nil {
-			return // it also demands that the flag of the request fits
+			return // the host is stricter: it also validates the request flags
 		}
 		if err != nil {
 			t.Fatalf("refused: %v", err)
 		}
 		back := frame.Request{Keyspace: got.Keyspace, Key: slices.Clone(got.Key), New: got.New}
 		if got.Ancestor == nil {
-			want.Siblings = want.Siblings[got.ahead:]
+			want.Siblings = want.Siblings[got.siblingOffset:]
 		}
 		if a := got.Ancestor; a != nil {
 			back.Siblings = append(back.Siblings, frame.Sibling{
@@ -193,9 +191,9 @@ func FuzzDecodeRequest(f *testing.F) {
 	})
 }
 
-// FuzzAnswer demands an answer that the host understands, whatever the request.
+// FuzzAnswer checks that the host can decode the response to any request.
 func FuzzAnswer(f *testing.F) {
-	f.Add(frame.AppendRequest(nil, sample(true)), 1, "text/plain")
+	f.Add(frame.AppendRequest(nil, sampleRequest(true)), 1, "text/plain")
 	f.Add([]byte("DYM1"), -1, "")
 	f.Fuzz(func(t *testing.T, b []byte, index int, text string) {
 		contentType := strings.Map(func(r rune) rune {
@@ -206,7 +204,7 @@ func FuzzAnswer(f *testing.F) {
 		}, text[:min(len(text), 255)])
 		count := 0
 		merge := func(r Request) (Result, error) {
-			count = len(r.Siblings) + r.ahead
+			count = len(r.Siblings) + r.siblingOffset
 			switch {
 			case index%3 == 0:
 				return Value(contentType, []byte(text)), nil

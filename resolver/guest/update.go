@@ -52,7 +52,7 @@ func decodeUpdate(frame []byte) (UpdateRequest, error) {
 	value, _ := f.record()
 	op, opFlags := f.record()
 	id, idFlags := f.record()
-	if f.bad || len(f.rest) != 0 || count != 3 || opFlags&flagOperation == 0 || idFlags&flagOperationID == 0 {
+	if f.truncated || len(f.rest) != 0 || count != 3 || opFlags&flagOperation == 0 || idFlags&flagOperationID == 0 {
 		return UpdateRequest{}, errFrame
 	}
 	return UpdateRequest{

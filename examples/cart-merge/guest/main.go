@@ -1,7 +1,7 @@
 //go:build wasip1
 
-// Cart-merge is a resolver: a WebAssembly module that the store calls when a key has several concurrent
-// versions. This file is all that ties it to the store; package cart is the merge itself. Build with
+// This is the cart resolver, a WebAssembly module that the store calls when a key has concurrent
+// versions. This file connects the merge in package cart to the store. Build it with
 //
 //	GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -o cart.wasm ./guest
 package main
@@ -77,5 +77,5 @@ func update(r guest.UpdateRequest) (guest.Result, error) {
 	return guest.Value("", after), err
 }
 
-// main is not called in a module of this kind, but Go wants one.
+// main is required by the compiler, but never runs in a c-shared module.
 func main() {}

@@ -9,8 +9,8 @@ import (
 	"dynamo/examples/cart-merge/cart"
 )
 
-// main, outside of WebAssembly, merges carts in files, so that the rules can be
-// tried without a store: go run ./examples/cart-merge/guest a.json b.json
+// In a native build, main merges carts from files, so that the merge can be tried without a store:
+// go run ./examples/cart-merge/guest a.json b.json
 func main() {
 	if err := mergeFiles(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "cart-merge:", err)

@@ -16,7 +16,7 @@ import (
 // Untyped numbers become json.Number and keep all their digits. In addition to the errors of encoding/json,
 // Decode rejects unknown fields, invalid UTF-8, lone surrogates and any data after the value.
 func Decode(value []byte, v any) error {
-	if !utf8.Valid(value) || halfPair(value) {
+	if !utf8.Valid(value) || hasLoneSurrogate(value) {
 		return errors.New("decode JSON: text that is not valid Unicode")
 	}
 	d := json.NewDecoder(bytes.NewReader(value))
@@ -31,8 +31,8 @@ func Decode(value []byte, v any) error {
 	return nil
 }
 
-// halfPair reports whether b contains an escaped lone surrogate, such as \ud83d.
-func halfPair(b []byte) bool {
+// hasLoneSurrogate reports whether b contains an escaped lone surrogate, such as \ud83d.
+func hasLoneSurrogate(b []byte) bool {
 	high := false
 	for i := 0; i < len(b); i++ {
 		unit := uint64(0)

@@ -29,9 +29,9 @@ func TestDecode(t *testing.T) {
 		ID uint64 `json:"id"`
 	}
 	if err := Decode([]byte(`{"id":175928847299117063}`), &known); err != nil || known.ID != 175928847299117063 {
-		t.Errorf("%+v, %v", known, err)
+		t.Errorf("got %+v, %v", known, err)
 	}
 	if err := Decode([]byte(`{"id":1,"owner":"ann"}`), &known); err == nil {
-		t.Error("a field was dropped")
+		t.Error("Decode accepted an unknown field")
 	}
 }

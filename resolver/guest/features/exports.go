@@ -14,7 +14,7 @@ func operationsV1() uint64 { return pack(module.operations) }
 //
 //go:wasmexport dynamo_update_v1
 func updateV1(request *byte, size uint32) uint64 {
-	return pack(module.answer(unsafe.Slice(request, size)))
+	return pack(module.handleUpdate(unsafe.Slice(request, size)))
 }
 
 // pack returns the address of b in the upper 32 bits and its length in the lower.

@@ -57,7 +57,7 @@ type state struct {
 	response   []byte // kept alive until the store has read it
 }
 
-func (s *state) answer(request []byte) []byte {
+func (s *state) handleUpdate(request []byte) []byte {
 	s.response = guest.AnswerUpdate(request, s.update)
 	return s.response
 }

@@ -29,7 +29,7 @@ func TestUpdateAndOperations(t *testing.T) {
 	if want := "\x03\x00\x00\x00a/b\x02\x00\x00\x00+1"; string(module.operations) != want {
 		t.Errorf("operations %q, want %q", module.operations, want)
 	}
-	b := module.answer(frame.AppendUpdate(nil, frame.UpdateRequest{Operation: []byte("+1")}))
+	b := module.handleUpdate(frame.AppendUpdate(nil, frame.UpdateRequest{Operation: []byte("+1")}))
 	if got, err := frame.DecodeResponse(b, 1, 10); err != nil || string(got.Payload) != "+1" {
 		t.Errorf("got %+v, %v", got, err)
 	}
