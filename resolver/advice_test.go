@@ -12,13 +12,13 @@ import (
 
 var mergedFrame = frame.AppendResponse(nil, Response{Payload: []byte("merged")})
 
-// withNames appends the section in which compilers leave the functions' names.
+// withNames appends a name section with the given function names.
 func withNames(module []byte, names ...string) []byte {
 	var pairs [][]byte
 	for i, name := range names {
 		pairs = append(pairs, slices.Concat(leb(uint64(i)), str(name)))
 	}
-	return append(module, sec(0, slices.Concat(str("name"), sec(0, str("module")), sec(1, vec(pairs...))))...)
+	return append(module, wasmSection(0, slices.Concat(str("name"), wasmSection(0, str("module")), wasmSection(1, vec(pairs...))))...)
 }
 
 func mergeError(t *testing.T, module []byte) error {
@@ -30,16 +30,16 @@ func mergeError(t *testing.T, module []byte) error {
 // Compilers initialize globals in _start unless they build a library. Many modules have no such
 // globals, so the module loads with a warning, which is repeated in trap errors.
 func TestStartIsNotRun(t *testing.T) {
-	a := resolverModule(mergedFrame, trapOp, fn{})
-	a.exports = append(a.exports, exp{exportStart, 0, 2})
+	a := resolverModule(mergedFrame, trapOp, funcDef{})
+	a.exports = append(a.exports, exportDef{exportStart, 0, 2})
 	info, err := Check(a.build(), testLimits())
 	if err != nil || len(info.Warnings) != 1 || !strings.Contains(info.Warnings[0], "-mexec-model=reactor") {
-		t.Errorf("%+v, %v", info, err)
+		t.Errorf("got %+v, %v", info, err)
 	}
 	if err := mergeError(t, a.build()); CodeOf(err) != CodeTrap || !strings.Contains(err.Error(), "-buildmode=c-shared") {
 		t.Errorf("got %v", err)
 	}
-	a.exports = append(a.exports, exp{exportInitialize, 0, 2})
+	a.exports = append(a.exports, exportDef{exportInitialize, 0, 2})
 	if info, err := Check(a.build(), testLimits()); err != nil || len(info.Warnings) != 0 {
 		t.Errorf("with %s: %+v, %v", exportInitialize, info, err)
 	}
@@ -52,25 +52,25 @@ func TestUnknownImportsHaveAdvice(t *testing.T) {
 	} {
 		module, function, _ := strings.Cut(name, ".")
 		a := resolverModule(mergedFrame, nil)
-		a.imports = []imp{{module, function, "", ""}}
+		a.imports = []importDef{{module, function, "", ""}}
 		if _, err := Check(a.build(), testLimits()); CodeOf(err) != CodeUnknownImport || !strings.Contains(err.Error(), word) {
 			t.Errorf("%s: got %v, want %q", name, err, word)
 		}
 	}
 }
 
-// TestMemoryGrowthNotice is what Emscripten imports with -sALLOW_MEMORY_GROWTH.
-func TestMemoryGrowthNotice(t *testing.T) {
-	a := resolverModule(mergedFrame, slices.Concat(i32(0), call0(0), i64(16<<32|int64(len(mergedFrame)))))
-	a.imports = []imp{{"env", "emscripten_notify_memory_growth", "i", ""}}
-	a.exports = []exp{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
+// Emscripten imports this function when building with -sALLOW_MEMORY_GROWTH.
+func TestEmscriptenMemoryGrowthImport(t *testing.T) {
+	a := resolverModule(mergedFrame, slices.Concat(i32(0), callOp(0), i64(16<<32|int64(len(mergedFrame)))))
+	a.imports = []importDef{{"env", "emscripten_notify_memory_growth", "i", ""}}
+	a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
 	if err := mergeError(t, a.build()); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestAbortOfAssemblyScript is what it compiles a failed assertion to.
-func TestAbortOfAssemblyScript(t *testing.T) {
+// AssemblyScript compiles a failed assertion to a call of env.abort.
+func TestAssemblyScriptAbort(t *testing.T) {
 	text := func(s string) []byte {
 		var b []byte
 		for _, u := range utf16.Encode([]rune(s)) {
@@ -79,23 +79,23 @@ func TestAbortOfAssemblyScript(t *testing.T) {
 		return append(binary.LittleEndian.AppendUint32(nil, uint32(len(b))), b...)
 	}
 	message := text("kein Wagen: ü")
-	a := resolverModule(append(message, text("cart.ts")...), slices.Concat(i32(20), i32(int64(20+len(message))), i32(12), i32(5), call0(0), trapOp))
-	a.imports = []imp{{"env", "abort", "iiii", ""}}
-	a.exports = []exp{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
+	a := resolverModule(append(message, text("cart.ts")...), slices.Concat(i32(20), i32(int64(20+len(message))), i32(12), i32(5), callOp(0), trapOp))
+	a.imports = []importDef{{"env", "abort", "iiii", ""}}
+	a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
 	if err := mergeError(t, a.build()); CodeOf(err) != CodeExit || !strings.Contains(err.Error(), "abort: kein Wagen: ü in cart.ts(12:5)") {
 		t.Errorf("got %v", err)
 	}
-	a.f[1].code = slices.Concat(i32(-1), i32(2), i32(12), i32(5), call0(0), trapOp)
+	a.f[1].code = slices.Concat(i32(-1), i32(2), i32(12), i32(5), callOp(0), trapOp)
 	if err := mergeError(t, a.build()); CodeOf(err) != CodeExit {
-		t.Errorf("wild addresses: %v", err)
+		t.Errorf("out-of-bounds addresses: got %v, want %v", err, CodeExit)
 	}
 }
 
-// TestTrapsNameFunctions: an import shifts the numbers, as the rewriting does.
+// Function names must be correct even though imports and the rewriter shift function indexes.
 func TestTrapsNameFunctions(t *testing.T) {
-	a := resolverModule(mergedFrame, slices.Concat(call0(3), i64(0)), fn{code: call0(4)}, fn{code: trapOp})
-	a.imports = []imp{{hostModule, "log", "ii", ""}}
-	a.exports = []exp{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
+	a := resolverModule(mergedFrame, slices.Concat(callOp(3), i64(0)), funcDef{code: callOp(4)}, funcDef{code: trapOp})
+	a.imports = []importDef{{hostModule, "log", "ii", ""}}
+	a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
 	long := strings.Repeat("x", 1000) + "\n"
 	for _, c := range []struct{ names, want []string }{
 		{[]string{"log", "dynamo_alloc", "dynamo_resolve_v1", "merge", "parse\x1b[2J"}, []string{": unreachable in parse?[2J, called by merge, dynamo_resolve_v1"}},
@@ -109,7 +109,7 @@ func TestTrapsNameFunctions(t *testing.T) {
 			}
 		}
 	}
-	a.f[3].code = call0(3) // the two call each other for ever
+	a.f[3].code = callOp(3) // infinite mutual recursion
 	if err := mergeError(t, withNames(a.build(), "log", "alloc", "resolve", "even", "odd")); CodeOf(err) != CodeStack || !strings.Contains(err.Error(), "even, odd, even") || !strings.HasSuffix(err.Error(), "...") {
 		t.Errorf("got %v", err)
 	}

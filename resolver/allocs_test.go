@@ -15,13 +15,13 @@ func TestAllocations(t *testing.T) {
 	req := twoSiblings()
 	r := newRuntime(t, testLimits())
 	for name, c := range map[string]struct {
-		module []byte
-		most   float64
+		module    []byte
+		maxAllocs float64
 	}{
 		"delete":  {resolverModule(frame.AppendResponse(nil, Response{Status: StatusDeleted}), nil).build(), 0},
 		"select":  {resolverModule(frame.AppendResponse(nil, Response{Status: StatusSelect, Index: 1}), nil).build(), 0},
 		"value":   {resolverModule(value, nil).build(), 1},
-		"command": {printing(printed).build(), 1},
+		"command": {printingModule(printed).build(), 1},
 	} {
 		m := mustCompile(t, r, c.module)
 		merge := func() {
@@ -29,8 +29,8 @@ func TestAllocations(t *testing.T) {
 				t.Fatalf("%s: %v", name, err)
 			}
 		}
-		if n := testing.AllocsPerRun(200, merge); n > c.most {
-			t.Errorf("%s: %v allocations, want %v", name, n, c.most)
+		if n := testing.AllocsPerRun(200, merge); n > c.maxAllocs {
+			t.Errorf("%s: %v allocations, want %v", name, n, c.maxAllocs)
 		}
 	}
 }

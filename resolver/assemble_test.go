@@ -8,9 +8,9 @@ import (
 // asm assembles modules, including invalid ones that no toolchain emits. Imports are numbered
 // first, then the functions in f.
 type asm struct {
-	imports   []imp
-	f         []fn
-	exports   []exp
+	imports   []importDef
+	f         []funcDef
+	exports   []exportDef
 	memory    []byte // limits, default 1 page without a maximum
 	tables    [][]byte
 	globals   []byte // encoded, with count
@@ -20,18 +20,18 @@ type asm struct {
 	start     int    // function number, or 0
 }
 
-type imp struct {
+type importDef struct {
 	module, name    string
 	params, results string
 }
 
-type fn struct {
+type funcDef struct {
 	params, results string
 	locals          []byte // encoded, default none
-	code            []byte // without the last end
+	code            []byte // without the final end opcode
 }
 
-type exp struct {
+type exportDef struct {
 	name  string
 	kind  byte
 	index int
@@ -39,7 +39,7 @@ type exp struct {
 
 func leb(n uint64) []byte { return binary.AppendUvarint(nil, n) }
 
-// sleb is the signed encoding.
+// sleb encodes n as signed LEB128.
 func sleb(n int64) []byte {
 	var b []byte
 	for n < -64 || n > 63 {
@@ -55,7 +55,7 @@ func vec(items ...[]byte) []byte {
 
 func str(s string) []byte { return append(leb(uint64(len(s))), s...) }
 
-func sec(id byte, content []byte) []byte {
+func wasmSection(id byte, content []byte) []byte {
 	return slices.Concat([]byte{id}, leb(uint64(len(content))), content)
 }
 
@@ -93,27 +93,27 @@ func (a asm) build() []byte {
 	if memory == nil {
 		memory = []byte{0, 1}
 	}
-	m := slices.Concat([]byte("\x00asm\x01\x00\x00\x00"), sec(1, vec(types...)), sec(2, vec(imports...)), sec(3, vec(functions...)))
+	m := slices.Concat([]byte("\x00asm\x01\x00\x00\x00"), wasmSection(1, vec(types...)), wasmSection(2, vec(imports...)), wasmSection(3, vec(functions...)))
 	if len(a.tables) > 0 {
-		m = append(m, sec(4, vec(a.tables...))...)
+		m = append(m, wasmSection(4, vec(a.tables...))...)
 	}
-	m = append(m, sec(5, vec(memory))...)
+	m = append(m, wasmSection(5, vec(memory))...)
 	if a.globals != nil {
-		m = append(m, sec(6, a.globals)...)
+		m = append(m, wasmSection(6, a.globals)...)
 	}
-	m = append(m, sec(7, vec(exports...))...)
+	m = append(m, wasmSection(7, vec(exports...))...)
 	if a.start != 0 {
-		m = append(m, sec(8, leb(uint64(a.start)))...)
+		m = append(m, wasmSection(8, leb(uint64(a.start)))...)
 	}
 	if a.elements != nil {
-		m = append(m, sec(9, a.elements)...)
+		m = append(m, wasmSection(9, a.elements)...)
 	}
 	if a.dataCount != nil {
-		m = append(m, sec(12, a.dataCount)...)
+		m = append(m, wasmSection(12, a.dataCount)...)
 	}
-	m = append(m, sec(10, vec(bodies...))...)
+	m = append(m, wasmSection(10, vec(bodies...))...)
 	if a.data != nil {
-		m = append(m, sec(11, a.data)...)
+		m = append(m, wasmSection(11, a.data)...)
 	}
 	return m
 }
@@ -139,39 +139,39 @@ const (
 	opRefFunc      = 0xd2
 	opPrefixFC     = 0xfc
 	opPrefixFD     = 0xfd
-	opV128Const    = 12 // on the 0xFD page
+	opV128Const    = 12 // after the prefix 0xFD
 )
 
 // Instructions.
 func i32(n int64) []byte   { return append([]byte{opI32Const}, sleb(n)...) }
 func i64(n int64) []byte   { return append([]byte{opI64Const}, sleb(n)...) }
-func call0(f int) []byte   { return append([]byte{opCall}, leb(uint64(f))...) }
+func callOp(f int) []byte  { return append([]byte{opCall}, leb(uint64(f))...) }
 func ops(b ...byte) []byte { return b }
 
 var (
-	trapOp  = ops(opUnreachable)
-	forever = ops(opLoop, 0x40, 0x0c, 0, opEnd) // loop br 0 end
+	trapOp       = ops(opUnreachable)
+	infiniteLoop = ops(opLoop, 0x40, 0x0c, 0, opEnd) // loop br 0 end
 )
 
-// heap is where the modules of resolverModule let the request be written.
-const heap = 1024
+// requestAddr is the address that dynamo_alloc returns in a resolverModule.
+const requestAddr = 1024
 
-// resolverModule is a module of the function form that answers with the bytes
-// given, which lie at address 16, by the code given or else by returning them.
-// Its function 0 is dynamo_alloc, 1 dynamo_resolve_v1; more may follow.
-func resolverModule(answer, code []byte, more ...fn) asm {
+// resolverModule returns a function-form module that stores response at address 16. Function 0 is
+// dynamo_alloc. Function 1 is dynamo_resolve_v1, which runs code, or returns response if code is
+// nil. The functions in more follow.
+func resolverModule(response, code []byte, more ...funcDef) asm {
 	if code == nil {
-		code = i64(16<<32 | int64(len(answer)))
+		code = i64(16<<32 | int64(len(response)))
 	}
 	a := asm{
-		f: append([]fn{
-			{params: "i", results: "i", code: i32(heap)},
+		f: append([]funcDef{
+			{params: "i", results: "i", code: i32(requestAddr)},
 			{params: "ii", results: "I", code: code},
 		}, more...),
-		exports: []exp{{"memory", 2, 0}, {"dynamo_alloc", 0, 0}, {"dynamo_resolve_v1", 0, 1}},
+		exports: []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 0}, {"dynamo_resolve_v1", 0, 1}},
 	}
-	if answer != nil {
-		a.data = vec(slices.Concat([]byte{0}, i32(16), []byte{opEnd}, str(string(answer))))
+	if response != nil {
+		a.data = vec(slices.Concat([]byte{0}, i32(16), []byte{opEnd}, str(string(response))))
 	}
 	return a
 }

@@ -17,19 +17,19 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// saying is a module that always answers with the text. Two of equal length differ in data alone, not in
-// machine code.
-func saying(text string) []byte {
+// constantModule returns a module whose merge always returns text. Modules with texts of equal
+// length have the same machine code.
+func constantModule(text string) []byte {
 	return resolverModule(frame.AppendResponse(nil, Response{Payload: []byte(text)}), nil).build()
 }
 
-// failing has the same shape as saying, but traps.
-func failing() []byte {
+// trappingModule has the same layout as constantModule, but traps.
+func trappingModule() []byte {
 	return resolverModule(frame.AppendResponse(nil, Response{Payload: []byte("one")}), trapOp).build()
 }
 
-// answerOf compiles the module in a runtime of its own and runs it.
-func answerOf(t *testing.T, dir string, module []byte) (string, error) {
+// loadAndMerge loads module in a new runtime with the cache directory dir, and runs one merge.
+func loadAndMerge(t *testing.T, dir string, module []byte) (string, error) {
 	t.Helper()
 	r := newCachedRuntime(t, testLimits(), dir)
 	m, err := r.Load(t.Context(), module, nil)
@@ -43,15 +43,15 @@ func answerOf(t *testing.T, dir string, module []byte) (string, error) {
 	return string(resp.Payload), err
 }
 
-func wantAnswer(t *testing.T, dir string, module []byte, want string) {
+func checkMergeResult(t *testing.T, dir string, module []byte, want string) {
 	t.Helper()
-	if got, err := answerOf(t, dir, module); err != nil || got != want {
+	if got, err := loadAndMerge(t, dir, module); err != nil || got != want {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }
 
-// entryOf is the cache file of a module.
-func entryOf(t *testing.T, dir string, module []byte) string {
+// cacheEntryPath returns the path of a module's cache file.
+func cacheEntryPath(t *testing.T, dir string, module []byte) string {
 	t.Helper()
 	p, err := inspect(module, DefaultLimits())
 	if err != nil {
@@ -80,91 +80,91 @@ func mustWrite(t *testing.T, path string, b []byte) {
 // was not recompiled.
 func TestCachedCodeIsRun(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "when", "needed")
-	wantAnswer(t, dir, saying("one"), "one")
-	if _, err := answerOf(t, dir, failing()); CodeOf(err) != CodeTrap {
-		t.Fatalf("got %v", err)
+	checkMergeResult(t, dir, constantModule("one"), "one")
+	if _, err := loadAndMerge(t, dir, trappingModule()); CodeOf(err) != CodeTrap {
+		t.Fatalf("got %v, want %v", err, CodeTrap)
 	}
-	name, _, err := decodeEntry(mustRead(t, entryOf(t, dir, saying("one"))))
+	name, _, err := decodeEntry(mustRead(t, cacheEntryPath(t, dir, constantModule("one"))))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, code, err := decodeEntry(mustRead(t, entryOf(t, dir, failing())))
+	_, code, err := decodeEntry(mustRead(t, cacheEntryPath(t, dir, trappingModule())))
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, entryOf(t, dir, saying("one")), appendEntry(nil, name, code))
-	if got, err := answerOf(t, dir, saying("one")); CodeOf(err) != CodeTrap {
+	mustWrite(t, cacheEntryPath(t, dir, constantModule("one")), appendEntry(nil, name, code))
+	if got, err := loadAndMerge(t, dir, constantModule("one")); CodeOf(err) != CodeTrap {
 		t.Errorf("got %q, %v", got, err)
 	}
 	l := testLimits()
 	l.MemoryBytes /= 2
-	m := mustCompile(t, newCachedRuntime(t, l, dir), saying("one"))
+	m := mustCompile(t, newCachedRuntime(t, l, dir), constantModule("one"))
 	if _, _, err := m.Merge(t.Context(), twoSiblings(), 100); err != nil {
-		t.Errorf("code made for other limits was used: %v", err)
+		t.Errorf("used code that was cached for different limits: %v", err)
 	}
 }
 
-func TestDamagedCache(t *testing.T) {
-	stages := t.TempDir()
-	t.Setenv("TMPDIR", stages)
+func TestCorruptCache(t *testing.T) {
+	tmpDir := t.TempDir()
+	t.Setenv("TMPDIR", tmpDir)
 	dir := t.TempDir()
-	module := saying("one")
-	wantAnswer(t, dir, module, "one")
-	path := entryOf(t, dir, module)
-	sound := mustRead(t, path)
-	name, code, err := decodeEntry(sound)
+	module := constantModule("one")
+	checkMergeResult(t, dir, module, "one")
+	path := cacheEntryPath(t, dir, module)
+	intact := mustRead(t, path)
+	name, code, err := decodeEntry(intact)
 	if err != nil {
 		t.Fatal(err)
 	}
 	damaged := map[string][]byte{
-		"empty": {}, "long": append(slices.Clone(sound), 0),
-		"code that the engine refuses":   appendEntry(nil, name, []byte("WAZEVO")),
-		"code of an older engine":        appendEntry(nil, name, append([]byte("WAZEVO\x01v"), make([]byte, 40)...)),
-		"a name that nobody looks for":   appendEntry(nil, "other", code),
-		"a name outside":                 appendEntry(nil, "../../escaped", code),
-		"a name that cannot be a file":   appendEntry(nil, "a\x00b", code),
-		"a name that is the directory's": appendEntry(nil, filepath.Dir(name), code),
+		"empty": {}, "long": append(slices.Clone(intact), 0),
+		"invalid code":                 appendEntry(nil, name, []byte("WAZEVO")),
+		"code of an older engine":      appendEntry(nil, name, append([]byte("WAZEVO\x01v"), make([]byte, 40)...)),
+		"wrong name":                   appendEntry(nil, "other", code),
+		"name outside the directory":   appendEntry(nil, "../../escaped", code),
+		"invalid file name":            appendEntry(nil, "a\x00b", code),
+		"name of the parent directory": appendEntry(nil, filepath.Dir(name), code),
 	}
-	for i := 0; i < len(sound); i += 1 + len(sound)/23 {
-		damaged["cut at "+strconv.Itoa(i)] = sound[:i]
-		flipped := slices.Clone(sound)
+	for i := 0; i < len(intact); i += 1 + len(intact)/23 {
+		damaged["truncated at "+strconv.Itoa(i)] = intact[:i]
+		flipped := slices.Clone(intact)
 		flipped[i] ^= 1 << (i % 8)
 		damaged["flipped at "+strconv.Itoa(i)] = flipped
 	}
 	for what, b := range damaged {
 		t.Run(what, func(t *testing.T) {
 			mustWrite(t, path, b)
-			wantAnswer(t, dir, module, "one")
-			wantAnswer(t, dir, module, "one") // what the engine refused is gone now
-			if !strings.Contains(what, "cannot be") && !strings.Contains(what, "directory's") && !bytes.Equal(mustRead(t, path), sound) {
+			checkMergeResult(t, dir, module, "one")
+			checkMergeResult(t, dir, module, "one") // the first load removed any entry that the engine rejected
+			if !strings.Contains(what, "invalid file name") && !strings.Contains(what, "parent directory") && !bytes.Equal(mustRead(t, path), intact) {
 				t.Error("the entry was not replaced")
 			}
 		})
 	}
-	if left, err := os.ReadDir(stages); err != nil || len(left) > 0 {
-		t.Errorf("left over: %v, %v", left, err)
+	if left, err := os.ReadDir(tmpDir); err != nil || len(left) > 0 {
+		t.Errorf("leftover temporary files: %v, %v", left, err)
 	}
 }
 
-func TestCacheThatCannotBeUsed(t *testing.T) {
+func TestUnusableCacheDir(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	mustWrite(t, file, nil)
-	wantAnswer(t, file, saying("one"), "one")
-	wantAnswer(t, filepath.Join(file, "below"), saying("one"), "one")
-	wantAnswer(t, "/proc/self/none", saying("one"), "one")
+	checkMergeResult(t, file, constantModule("one"), "one")
+	checkMergeResult(t, filepath.Join(file, "below"), constantModule("one"), "one")
+	checkMergeResult(t, "/proc/self/none", constantModule("one"), "one")
 	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(entryOf(t, dir, saying("one")), "in the way"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(cacheEntryPath(t, dir, constantModule("one")), "in the way"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	wantAnswer(t, dir, saying("one"), "one")
+	checkMergeResult(t, dir, constantModule("one"), "one")
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {
-		t.Errorf("%v, %v", files, err)
+		t.Errorf("cache directory has %v, %v; want 1 entry", files, err)
 	}
 	t.Setenv("TMPDIR", file)
-	wantAnswer(t, dir, saying("two"), "two")
+	checkMergeResult(t, dir, constantModule("two"), "two")
 }
 
-// TestSharedCache: processes that compile the same at once do not harm each other.
+// Runtimes that share a cache directory can compile the same module concurrently.
 func TestSharedCache(t *testing.T) {
 	dir := t.TempDir()
 	var wg sync.WaitGroup
@@ -176,13 +176,13 @@ func TestSharedCache(t *testing.T) {
 				return
 			}
 			for _, text := range []string{"one", "two"} {
-				m, err := r.Load(t.Context(), saying(text), nil)
+				m, err := r.Load(t.Context(), constantModule(text), nil)
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				if resp, _, err := m.Merge(t.Context(), twoSiblings(), 100); err != nil || string(resp.Payload) != text {
-					t.Errorf("%q, %v", resp.Payload, err)
+					t.Errorf("got %q, %v", resp.Payload, err)
 				}
 			}
 			if err := r.Close(context.Background()); err != nil {
@@ -192,7 +192,7 @@ func TestSharedCache(t *testing.T) {
 	}
 	wg.Wait()
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 2 {
-		t.Errorf("%v, %v", files, err)
+		t.Errorf("cache directory has %v, %v; want 2 entries", files, err)
 	}
 }
 
@@ -217,10 +217,10 @@ func TestCacheIsBounded(t *testing.T) {
 	}
 }
 
-// TestEngineVersion: code of another engine must not be taken for this one's.
+// engineVersion must match go.mod, so that code cached by another wazero version is not used.
 func TestEngineVersion(t *testing.T) {
 	if want := "github.com/tetratelabs/wazero " + engineVersion + "\n"; !bytes.Contains(mustRead(t, "../go.mod"), []byte(want)) {
-		t.Errorf("go.mod does not contain %q: adapt engineVersion", want)
+		t.Errorf("go.mod does not contain %q: update engineVersion", want)
 	}
 }
 
@@ -231,7 +231,7 @@ func TestCacheFileGolden(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, golden)
 	}
 	if name, code, err := decodeEntry(b); err != nil || name != "a/b" || string(code) != "code" {
-		t.Errorf("%q, %q, %v", name, code, err)
+		t.Errorf("got %q, %q, %v", name, code, err)
 	}
 }
 
@@ -245,7 +245,7 @@ func FuzzCacheFile(f *testing.F) {
 			if !errors.Is(err, errCacheEntry) {
 				t.Fatal(err)
 			}
-			// With a right checksum, too.
+			// Also try the input in an entry with a valid checksum.
 			name, code, err = decodeEntry(appendEntry(nil, string(b[:min(len(b), 9)]), b))
 		}
 		if err == nil && (!filepath.IsLocal(name) || len(code) > len(b)) {

@@ -21,10 +21,10 @@ func cartModule(t testing.TB) []byte {
 	return b
 }
 
-// sharedCache is where all tests keep the cart module's machine code: it takes seconds to make.
-func sharedCache() string { return filepath.Join(os.TempDir(), "dynamo-test-modules") }
+// sharedCacheDir caches the cart module's machine code across tests. Compiling it takes seconds.
+func sharedCacheDir() string { return filepath.Join(os.TempDir(), "dynamo-test-modules") }
 
-func carts(values ...string) Request {
+func cartRequest(values ...string) Request {
 	r := Request{Keyspace: "carts", Key: []byte("alice")}
 	for i, v := range values {
 		r.Siblings = append(r.Siblings, Sibling{Value: []byte(v), ContentType: "application/json", TimeMs: uint64(1_700_000_000_000 + i)})
@@ -32,19 +32,18 @@ func carts(values ...string) Request {
 	return r
 }
 
-// TestToolchainGuest runs what a real toolchain made: a Go guest with runtime,
-// garbage collector, JSON and reflection.
-func TestToolchainGuest(t *testing.T) {
+// TestGoGuest runs a compiled Go module that uses the garbage collector, JSON and reflection.
+func TestGoGuest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
 	}
 	t.Parallel()
-	r := newCachedRuntime(t, testLimits(), sharedCache())
+	r := newCachedRuntime(t, testLimits(), sharedCacheDir())
 	m := mustCompile(t, r, cartModule(t))
 	if m.Info().ABI != ABIFunction || m.WantsDeleted() {
 		t.Errorf("info %+v", m.Info())
 	}
-	got, outcome, err := m.Merge(t.Context(), carts(`{"items":{"pear":1,"apple":2}}`, `{"items":{"apple":3,"fig":1}}`), 1<<20)
+	got, outcome, err := m.Merge(t.Context(), cartRequest(`{"items":{"pear":1,"apple":2}}`, `{"items":{"apple":3,"fig":1}}`), 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,9 +53,9 @@ func TestToolchainGuest(t *testing.T) {
 	if outcome.Duration <= 0 || outcome.MemoryBytes == 0 {
 		t.Errorf("outcome %+v", outcome)
 	}
-	_, _, err = m.Merge(t.Context(), carts(`{"items":{}}`, `{"items":{"a":-1}}`), 1<<20)
+	_, _, err = m.Merge(t.Context(), cartRequest(`{"items":{}}`, `{"items":{"a":-1}}`), 1<<20)
 	if CodeOf(err) != CodeGuestError || !strings.Contains(err.Error(), "quantity") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want a guest error about the quantity", err)
 	}
 }
 
@@ -68,17 +67,17 @@ func benchmarkCart(seed int) string {
 	return `{"items":{` + b.String()[1:] + `}}`
 }
 
-// BenchmarkMerge compares instances that are used again with new ones for each merge.
+// BenchmarkMerge compares reusing an instance with creating one for each merge.
 func BenchmarkMerge(b *testing.B) {
-	r := newCachedRuntime(b, DefaultLimits(), sharedCache())
+	r := newCachedRuntime(b, DefaultLimits(), sharedCacheDir())
 	for _, c := range []struct {
 		name   string
 		module []byte
 		req    Request
 	}{
 		{"nothing", resolverModule(frame.AppendResponse(nil, Response{}), nil).build(), twoSiblings()},
-		{"cart", cartModule(b), carts(benchmarkCart(0), benchmarkCart(31))},
-		{"gocommand", goCommand(b), carts("pear\napple", "fig\napple")},
+		{"cart", cartModule(b), cartRequest(benchmarkCart(0), benchmarkCart(31))},
+		{"gocommand", goCommand(b), cartRequest("pear\napple", "fig\napple")},
 	} {
 		for _, instance := range []string{"reset", "new"} {
 			b.Run(c.name+"/"+instance, func(b *testing.B) {
@@ -97,7 +96,7 @@ func BenchmarkMerge(b *testing.B) {
 
 // BenchmarkReset measures restoring an instance to its initial state.
 func BenchmarkReset(b *testing.B) {
-	r := newCachedRuntime(b, DefaultLimits(), sharedCache())
+	r := newCachedRuntime(b, DefaultLimits(), sharedCacheDir())
 	for name, module := range map[string][]byte{"nothing": resolverModule(frame.AppendResponse(nil, Response{}), nil).build(), "cart": cartModule(b)} {
 		b.Run(name, func(b *testing.B) {
 			m := mustCompile(b, r, module)
@@ -112,14 +111,14 @@ func BenchmarkReset(b *testing.B) {
 					memory.WriteByte(at, 7)
 				}
 				if !in.restore(s) {
-					b.Fatal("not restored")
+					b.Fatal("restore failed")
 				}
 			}
 		})
 	}
 }
 
-// BenchmarkNative is the same work without WebAssembly.
+// BenchmarkNative runs the cart merge without WebAssembly.
 func BenchmarkNative(b *testing.B) {
 	values := [][]byte{[]byte(benchmarkCart(0)), []byte(benchmarkCart(31))}
 	type cart struct {

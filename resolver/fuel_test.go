@@ -8,12 +8,12 @@ import (
 )
 
 // Fuel use and exhaustion are the same in new and reused instances, and after failures.
-func TestFuelIsAFunctionOfTheRequest(t *testing.T) {
+func TestFuelIsDeterministic(t *testing.T) {
 	deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
-	// One level of calls for each byte of the request.
-	deep := slices.Concat(ops(0x20, 1), call0(2), i64(16<<32|int64(len(deleted))))
-	down := slices.Concat(ops(0x20, 0, opIf, 0x40, 0x20, 0), i32(1), ops(0x6b), call0(2), ops(opEnd))
-	module := resolverModule(deleted, deep, fn{params: "i", code: down}).build()
+	// Recurse once for each byte of the request.
+	deep := slices.Concat(ops(0x20, 1), callOp(2), i64(16<<32|int64(len(deleted))))
+	down := slices.Concat(ops(0x20, 0, opIf, 0x40, 0x20, 0), i32(1), ops(0x6b), callOp(2), ops(opEnd))
+	module := resolverModule(deleted, deep, funcDef{params: "i", code: down}).build()
 	l := testLimits()
 	m := mustCompile(t, newRuntime(t, l), module)
 	short, long := twoSiblings(), twoSiblings()
@@ -28,44 +28,44 @@ func TestFuelIsAFunctionOfTheRequest(t *testing.T) {
 	}
 	first, more := used(m, short), used(m, long)
 	if first == 0 || more <= first {
-		t.Fatalf("fuel %d and %d", first, more)
+		t.Fatalf("fuel = %d for the short request and %d for the long one, want 0 < short < long", first, more)
 	}
 	tooDeep := twoSiblings()
 	tooDeep.Siblings[0].Value = make([]byte, 2000)
 	for range 3 {
 		if _, _, err := m.Merge(t.Context(), tooDeep, 100); CodeOf(err) != CodeStack {
-			t.Fatalf("got %v", err)
+			t.Fatalf("got %v, want %v", err, CodeStack)
 		}
 		if a, b := used(m, short), used(m, long); a != first || b != more {
-			t.Errorf("fuel %d and %d, before %d and %d", a, b, first, more)
+			t.Errorf("fuel = %d and %d, want %d and %d", a, b, first, more)
 		}
 	}
 	l.Fuel = more
 	if got := used(mustCompile(t, newRuntime(t, l), module), long); got != more {
-		t.Errorf("fuel %d with just enough, %d with plenty", got, more)
+		t.Errorf("fuel at the exact limit = %d, want %d", got, more)
 	}
 	l.Fuel = more - 1
 	_, out, err := mustCompile(t, newRuntime(t, l), module).Merge(t.Context(), long, 100)
 	if CodeOf(err) != CodeFuel || out.Fuel != l.Fuel {
-		t.Errorf("with one unit too little: used %d of %d, %v", out.Fuel, l.Fuel, err)
+		t.Errorf("limit one unit too low: used %d of %d, %v", out.Fuel, l.Fuel, err)
 	}
 }
 
 // The fuel limit grows deterministically with the request size, up to a maximum.
-func TestFuelGrowsWithTheRequest(t *testing.T) {
+func TestFuelLimitGrowsWithRequestSize(t *testing.T) {
 	l := DefaultLimits()
 	for _, c := range []struct {
 		bytes int
 		want  uint64
 	}{{0, 50_000_000}, {100, 50_500_000}, {30_000, 200_000_000}, {190_000, 1_000_000_000}, {32 << 20, 1_000_000_000}} {
 		if got := l.FuelOf(c.bytes); got != c.want {
-			t.Errorf("%d bytes: %d, want %d", c.bytes, got, c.want)
+			t.Errorf("FuelOf(%d) = %d, want %d", c.bytes, got, c.want)
 		}
 	}
-	// A module that never ends uses all that its request has, on the way through a merge too.
+	// An infinite loop uses exactly the limit for its request.
 	l = testLimits()
 	l.Fuel = 100_000
-	m := mustCompile(t, newRuntime(t, l), resolverModule(nil, slices.Concat(forever, i64(0))).build())
+	m := mustCompile(t, newRuntime(t, l), resolverModule(nil, slices.Concat(infiniteLoop, i64(0))).build())
 	for _, size := range []int{1, 5000} {
 		req := twoSiblings()
 		req.Siblings[0].Value = make([]byte, size)
@@ -77,13 +77,13 @@ func TestFuelGrowsWithTheRequest(t *testing.T) {
 }
 
 // Host calls are charged by the number of bytes processed.
-func TestHostWorkIsPaidFor(t *testing.T) {
+func TestHostCallsUseFuel(t *testing.T) {
 	fuelOf := func(bytes int64) uint64 {
 		deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
 		a := resolverModule(deleted, nil)
-		a.imports = []imp{{"wasi_snapshot_preview1", "random_get", "ii", "i"}}
-		a.exports = []exp{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
-		a.f[1].code = slices.Concat(i32(4096), i32(bytes), call0(0), ops(0x1a), i64(16<<32|int64(len(deleted))))
+		a.imports = []importDef{{"wasi_snapshot_preview1", "random_get", "ii", "i"}}
+		a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
+		a.f[1].code = slices.Concat(i32(4096), i32(bytes), callOp(0), ops(0x1a), i64(16<<32|int64(len(deleted))))
 		_, out, err := mustCompile(t, newRuntime(t, testLimits()), a.build()).Merge(t.Context(), twoSiblings(), 100)
 		if err != nil {
 			t.Fatal(err)
@@ -91,7 +91,7 @@ func TestHostWorkIsPaidFor(t *testing.T) {
 		return out.Fuel
 	}
 	if few, many := fuelOf(0), fuelOf(50_000); many-few != 50_000/bytesPerUnit {
-		t.Errorf("fuel %d for nothing, %d for 50000 bytes", few, many)
+		t.Errorf("fuel = %d for 0 bytes and %d for 50000 bytes", few, many)
 	}
 }
 
@@ -100,9 +100,9 @@ func TestCacheKeyCoversInstrumentation(t *testing.T) {
 	old := appendEntry(nil, "a/b", []byte("code"))
 	old[0]--
 	if _, _, err := decodeEntry(old); err == nil {
-		t.Error("an entry of an engine that is configured otherwise is used")
+		t.Error("decodeEntry accepted an entry with an older version")
 	}
-	module := resolverModule(nil, slices.Concat(call0(2), i64(0)), fn{code: call0(2)}).build()
+	module := resolverModule(nil, slices.Concat(callOp(2), i64(0)), funcDef{code: callOp(2)}).build()
 	names, failed := map[string]bool{}, map[[32]byte]bool{}
 	for _, change := range []func(*Limits){func(*Limits) {}, func(l *Limits) { l.CallDepth = 7 }, func(l *Limits) { l.MemoryBytes /= 2 }} {
 		l := DefaultLimits()
@@ -115,6 +115,6 @@ func TestCacheKeyCoversInstrumentation(t *testing.T) {
 		failed[newRuntime(t, l).failedKey(p.info.SHA256)] = true
 	}
 	if len(names) != 3 || len(failed) != 3 {
-		t.Errorf("three sets of limits give %d entries and %d verdicts", len(names), len(failed))
+		t.Errorf("got %d cache keys and %d verdict keys, want 3 of each", len(names), len(failed))
 	}
 }

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// pastLimit is the CPU time that an attack may use beyond its timeout, in the best of bestOf runs.
-	pastLimit = 5 * time.Millisecond
-	bestOf    = 20
+	// maxOverrun is the CPU time that an attack may use beyond its timeout, in the best of bestOf runs.
+	maxOverrun = 5 * time.Millisecond
+	bestOf     = 20
 	// maxPeakBytes allows for a 64 MiB stack, the 32 MiB stack that it is copied from, the module's
 	// memory, and garbage from the previous merge.
 	maxPeakBytes = 128 << 20
@@ -32,7 +32,7 @@ func goodModule(t *testing.T, r *Runtime) *Module {
 	return mustCompile(t, r, resolverModule(frame.AppendResponse(nil, Response{Payload: []byte("ok")}), nil).build())
 }
 
-func stillMerges(t *testing.T, good *Module) {
+func checkStillMerges(t *testing.T, good *Module) {
 	t.Helper()
 	var got Response
 	var err error
@@ -42,7 +42,7 @@ func stillMerges(t *testing.T, good *Module) {
 		return CodeOf(err) != CodeTimeout
 	})
 	if err != nil || string(got.Payload) != "ok" {
-		t.Errorf("afterwards a good module gives %+v, %v", got, err)
+		t.Errorf("well-behaved module returned %+v, %v; want ok", got, err)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestHostileModules(t *testing.T) {
 	l.Fuel = 10_000_000
 	r, other := newRuntime(t, l), newRuntime(t, l)
 	good := goodModule(t, r)
-	stillMerges(t, good)
+	checkStillMerges(t, good)
 	for _, a := range hostile.States()[:1] { // warm up the engine's one-time allocations
 		mergeTwice(t, other, a)
 	}
@@ -71,27 +71,27 @@ func TestHostileModules(t *testing.T) {
 			}
 			checkCPU("Load")
 			if m != nil {
-				peak = watchMemory(t) // nodes compile in a child: only the merges count
+				peak = watchMemory(t) // nodes compile in a child process, so measure only the merges
 				mergeAndCompare(t, m, other, a)
 			}
 			n := peak()
 			if t.Logf("%d MB of memory", n>>20); n > maxPeakBytes {
 				t.Errorf("%d MB of memory, limit %d", n>>20, maxPeakBytes>>20)
 			}
-			stillMerges(t, good)
+			checkStillMerges(t, good)
 		})
 	}
 	debug.FreeOSMemory()
 	if n := executableMappings(t); n > mappings {
-		t.Errorf("pieces of machine code: %d, then %d", mappings, n)
+		t.Errorf("executable mappings grew from %d to %d", mappings, n)
 	}
-	if n := reservedBytes(t); n > reserved+1<<30 { // each of a hundred had three memories of up to 64 MiB
-		t.Errorf("address space: %d MB, then %d", reserved>>20, n>>20)
+	if n := reservedBytes(t); n > reserved+1<<30 { // about 100 modules each had three memories of up to 64 MiB
+		t.Errorf("address space grew from %d MB to %d MB", reserved>>20, n>>20)
 	}
 	waitFor(t, "no leaked goroutines", func() bool { return runtime.NumGoroutine() <= goroutines })
 }
 
-// mergeAndCompare merges with a module twice, in two runtimes: all must answer the same.
+// mergeAndCompare checks that results and fuel are the same across merges and across runtimes.
 func mergeAndCompare(t *testing.T, m *Module, other *Runtime, a hostile.Attack) {
 	t.Helper()
 	checkCPU := cputime.Limit(t, 5*time.Second)
@@ -109,7 +109,7 @@ func mergeAndCompare(t *testing.T, m *Module, other *Runtime, a hostile.Attack) 
 	}
 	if a.Fails == "" {
 		if got, fuel := mergeTwice(t, other, a); !bytes.Equal(got.Payload, first.Payload) || fuel != outcome.Fuel {
-			t.Errorf("%q for %d units here, %q for %d there", first.Payload, outcome.Fuel, got.Payload, fuel)
+			t.Errorf("first runtime: %q with %d fuel; second runtime: %q with %d fuel", first.Payload, outcome.Fuel, got.Payload, fuel)
 		}
 	}
 }
@@ -140,8 +140,8 @@ func TestHostileModulesTimeOut(t *testing.T) {
 	l.Timeout, l.Fuel = 15*time.Millisecond, math.MaxInt64
 	r := newRuntime(t, l)
 	good := goodModule(t, r)
-	limit := l.Timeout + cputime.Scale(t, pastLimit)
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // what is measured is not the collector
+	limit := l.Timeout + cputime.Scale(t, maxOverrun)
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // keep garbage collection out of the measurement
 	for _, a := range hostile.Attacks() {
 		if !a.Clock {
 			continue
@@ -150,7 +150,7 @@ func TestHostileModulesTimeOut(t *testing.T) {
 			m, err := r.Load(t.Context(), a.Module, a.Config)
 			if a.Config != nil {
 				if CodeOf(err) != CodeTimeout {
-					t.Errorf("got %v", err)
+					t.Errorf("got %v, want %v", err, CodeTimeout)
 				}
 				return
 			}
@@ -162,24 +162,24 @@ func TestHostileModulesTimeOut(t *testing.T) {
 				used := cputime.Start(t)
 				_, _, err := m.Merge(t.Context(), twoSiblings(), 100)
 				if best = min(best, used()); CodeOf(err) != CodeTimeout {
-					t.Fatalf("got %v", err)
+					t.Fatalf("got %v, want %v", err, CodeTimeout)
 				}
 				if best <= limit {
 					break
 				}
 			}
-			if t.Logf("at best %v", best); best > limit {
-				t.Errorf("%v, limit %v", best, limit)
+			if t.Logf("fastest run: %v", best); best > limit {
+				t.Errorf("fastest run took %v, want at most %v", best, limit)
 			}
 			if err := m.Close(t.Context()); err != nil {
 				t.Error(err)
 			}
-			stillMerges(t, good)
+			checkStillMerges(t, good)
 		})
 	}
 }
 
-// TestHostileRecursion: at the deepest limit too, the stack is bounded.
+// The stack size must be bounded even at the maximum call depth.
 func TestHostileRecursion(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: runs every hostile module to its limit")

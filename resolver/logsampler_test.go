@@ -26,7 +26,7 @@ func TestRepeatedMessagesAreCounted(t *testing.T) {
 		t.Errorf("one message 480 times: logged at %v", got)
 	}
 	if got := logged(9, func(i int) string { return fmt.Sprint("index ", i, " out of range") }); !slices.Equal(got, []int{1}) {
-		t.Errorf("other numbers: logged at %v", got)
+		t.Errorf("messages that differ only in numbers: logged at %v", got)
 	}
 	if got := logged(1000, func(i int) string { return strings.Repeat("x", i%200+1) }); len(got) > 2*samplerMessages+4 {
 		t.Errorf("many messages: logged %d", len(got))
@@ -37,12 +37,11 @@ func TestRepeatedMessagesAreCounted(t *testing.T) {
 	}
 }
 
-// TestModuleThatPanicsDoesNotFillTheLog goes through merges.
-func TestModuleThatPanicsDoesNotFillTheLog(t *testing.T) {
+func TestMergeLogIsSampled(t *testing.T) {
 	var log bytes.Buffer
-	a := resolverModule(nil, slices.Concat(i32(16), i32(5), call0(0), ops(0x00)))
-	a.imports = []imp{{"dynamo", "log", "ii", ""}}
-	a.exports = []exp{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
+	a := resolverModule(nil, slices.Concat(i32(16), i32(5), callOp(0), ops(0x00)))
+	a.imports = []importDef{{"dynamo", "log", "ii", ""}}
+	a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
 	r := newRuntime(t, testLimits())
 	r.log = slog.New(slog.NewTextHandler(&log, nil))
 	m := mustCompile(t, r, a.build())

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestMain is also the child process of a trial.
+// TestMain also serves as the child process for trial compilations.
 func TestMain(m *testing.M) {
 	if len(os.Args) >= 2 && os.Args[1] == "trial" {
 		if err := TrialMain(context.Background(), childInput(), os.Stdout); err != nil {

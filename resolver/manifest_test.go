@@ -13,11 +13,11 @@ func TestManifest(t *testing.T) {
 	}
 	m, c, ok := ParseManifest(b)
 	if !ok || m != sha256.Sum256(module) || c != sha256.Sum256(config) {
-		t.Errorf("%x %x %v", m, c, ok)
+		t.Errorf("ParseManifest = %x, %x, %v", m, c, ok)
 	}
 	for _, bad := range [][]byte{nil, b[:len(b)-1], append(b, 0), b[1:], []byte("\x00asm\x01\x00\x00\x00")} {
 		if _, _, ok := ParseManifest(bad); ok {
-			t.Errorf("%q is taken for a manifest", bad)
+			t.Errorf("ParseManifest(%q) succeeded, want failure", bad)
 		}
 	}
 }
@@ -28,7 +28,7 @@ func FuzzManifest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, c, ok := ParseManifest(b)
 		if ok && string(b) != identityTag+string(m[:])+string(c[:]) {
-			t.Fatalf("%q", b)
+			t.Fatalf("ParseManifest(%q) does not round-trip", b)
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// executableMappings counts the pieces of machine code in memory that belong to no file.
+// executableMappings counts the anonymous executable mappings of the process.
 func executableMappings(t *testing.T) int {
 	t.Helper()
 	b, err := os.ReadFile("/proc/self/maps")
@@ -26,13 +26,13 @@ func executableMappings(t *testing.T) int {
 	return n
 }
 
-// watchMemory returns a function that tells how much more memory the process took, at most, since now.
+// watchMemory returns a function that reports the peak growth in resident memory since this call.
 func watchMemory(t *testing.T) func() int {
 	t.Helper()
 	debug.FreeOSMemory()
-	switch err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0o600); { // the peak is now
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission): // a kernel, or a container, without
-		t.Log("how much memory this takes is not known:", err)
+	switch err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0o600); { // resets VmHWM
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission): // unsupported by the kernel or container
+		t.Log("cannot measure peak memory:", err)
 		return func() int { return 0 }
 	case err != nil:
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func statusKB(t *testing.T, what string) int {
 	return n
 }
 
-// reservedBytes is the process's address space.
+// reservedBytes returns the size of the process's address space.
 func reservedBytes(t *testing.T) int {
 	t.Helper()
 	return statusKB(t, "VmSize") << 10

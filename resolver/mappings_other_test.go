@@ -4,11 +4,11 @@ package resolver
 
 import "testing"
 
-// executableMappings cannot be counted here.
+// executableMappings is implemented only on Linux.
 func executableMappings(*testing.T) int { return 0 }
 
-// watchMemory returns a function that tells how much more memory the process took, where that is known.
+// watchMemory is implemented only on Linux.
 func watchMemory(*testing.T) func() int { return func() int { return 0 } }
 
-// reservedBytes cannot be counted here.
+// reservedBytes is implemented only on Linux.
 func reservedBytes(*testing.T) int { return 0 }

@@ -2,4 +2,4 @@
 
 package resolver
 
-const underRace = false
+const raceEnabled = false

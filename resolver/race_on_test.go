@@ -2,6 +2,5 @@
 
 package resolver
 
-// underRace makes shapes for the compiler smaller: the race detector makes it
-// about six times slower.
-const underRace = true
+// raceEnabled lets tests use smaller modules. The race detector slows compilation about sixfold.
+const raceEnabled = true

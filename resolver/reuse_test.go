@@ -20,39 +20,39 @@ import (
 // The first byte of the key selects which state statefulModule changes. It responds with all its
 // state.
 const (
-	hoardGlobal = 1 << iota
-	hoardMemory
-	hoardGrow
-	hoardTable
-	hoardTrap
-	hoardError
+	changeGlobal = 1 << iota
+	changeMemory
+	growMemory
+	changeTable
+	endWithTrap
+	endWithError
 )
 
-// statefulModule hides state wherever a module can: in globals of all number types, in memory, in memory it grows, and, if
-// tables is set, in a table. Its key tells which.
+// statefulModule keeps state in integer and float globals, in memory, in grown memory and, if
+// tables is set, in a table.
 func statefulModule(tables bool) asm {
 	const (
-		cell   = 512                      // counts in memory
-		answer = 64                       // payload, at 12 after the frame's beginning
-		key    = heap + 4 + 4 + 4 + 2 + 4 // after magic, flags, "ks" and a length
-		size   = 5 * 4
+		cell    = 512                             // address of the counter in memory
+		payload = 64                              // address of the payload, 12 bytes into the response
+		key     = requestAddr + 4 + 4 + 4 + 2 + 4 // after magic, flags, "ks" and a length
+		size    = 5 * 4
 	)
-	wanted := func(bit int64, then ...[]byte) []byte {
+	ifKeyHas := func(bit int64, then ...[]byte) []byte {
 		return slices.Concat(i32(key), ops(0x2d, 0, 0), i32(bit), ops(0x71, opIf, 0x40), slices.Concat(then...), ops(opEnd))
 	}
 	put := func(at int64, value ...byte) []byte {
-		return slices.Concat(i32(answer+at), value, ops(0x36, 2, 0))
+		return slices.Concat(i32(payload+at), value, ops(0x36, 2, 0))
 	}
 	last := slices.Concat(ops(0x3f, 0), i32(16), ops(0x74), i32(1), ops(0x6b)) // memory.size << 16 - 1
 	code := slices.Concat(
-		wanted(hoardGlobal,
+		ifKeyHas(changeGlobal,
 			ops(opGlobalGet, 0), i32(1), ops(0x6a, 0x24, 0),
 			ops(opGlobalGet, 1), i64(1), ops(0x7c, 0x24, 1),
 			ops(opGlobalGet, 2, opGlobalGet, 2, 0xa0, 0x24, 2)),
-		wanted(hoardMemory, i32(cell), i32(cell), ops(0x28, 2, 0), i32(1), ops(0x6a, 0x36, 2, 0)),
-		wanted(hoardGrow,
+		ifKeyHas(changeMemory, i32(cell), i32(cell), ops(0x28, 2, 0), i32(1), ops(0x6a, 0x36, 2, 0)),
+		ifKeyHas(growMemory,
 			i32(3), ops(opMemoryGrow, 0, 0x1a),
-			// The grown byte counts too: it is seen if it was not zero.
+			// Increment the last byte, to detect grown memory that was not zeroed.
 			last, last, ops(0x2d, 0, 0), i32(1), ops(0x6a, 0x3a, 0, 0)),
 		put(0, opGlobalGet, 0),
 		put(4, slices.Concat(ops(opGlobalGet, 1, 0xa7), ops(opGlobalGet, 2, 0xaa, 0x6a))...),
@@ -61,13 +61,13 @@ func statefulModule(tables bool) asm {
 	)
 	if tables {
 		code = slices.Concat(code,
-			wanted(hoardTable, i32(0), ops(opRefFunc, 0, 0x26, 0)), // table.set
-			put(16, slices.Concat(i32(0), ops(0x25, 0, 0xd1))...))  // table.get, ref.is_null
+			ifKeyHas(changeTable, i32(0), ops(opRefFunc, 0, 0x26, 0)), // table.set
+			put(16, slices.Concat(i32(0), ops(0x25, 0, 0xd1))...))     // table.get, ref.is_null
 	}
 	code = slices.Concat(code,
-		wanted(hoardTrap, trapOp),
-		wanted(hoardError, i32(answer-12), i32(int64(StatusError)), ops(0x36, 2, 0)),
-		i64((answer-12)<<32|(12+size)))
+		ifKeyHas(endWithTrap, trapOp),
+		ifKeyHas(endWithError, i32(payload-12), i32(int64(StatusError)), ops(0x36, 2, 0)),
+		i64((payload-12)<<32|(12+size)))
 	a := resolverModule(nil, code)
 	a.globals = vec(
 		slices.Concat(ops(0x7f, 1), i32(5), ops(opEnd)), slices.Concat(ops(0x7e, 1), i64(1<<40), ops(opEnd)),
@@ -77,53 +77,53 @@ func statefulModule(tables bool) asm {
 		a.elements = vec(slices.Concat(ops(3, 0), vec(leb(0))))
 	}
 	head := binary.LittleEndian.AppendUint32(make([]byte, 8), size)
-	a.data = vec(slices.Concat([]byte{0}, i32(answer-12), []byte{opEnd}, str(string(head))))
+	a.data = vec(slices.Concat([]byte{0}, i32(payload-12), []byte{opEnd}, str(string(head))))
 	return a
 }
 
-type merged struct {
+type mergeResult struct {
 	resp   Response
 	code   Code
 	memory uint64
 }
 
-func mergeKey(m *Module, key byte) merged {
+func mergeKey(m *Module, key byte) mergeResult {
 	req := twoSiblings()
 	req.Key = []byte{key}
 	resp, outcome, err := m.Merge(context.Background(), req, 100)
-	return merged{resp, CodeOf(err), outcome.MemoryBytes}
+	return mergeResult{resp, CodeOf(err), outcome.MemoryBytes}
 }
 
 // Reused instances must give the same results as new ones for any sequence of merges.
 func TestReusedInstancesAreReset(t *testing.T) {
 	for _, tables := range []bool{false, true} {
 		r := newRuntime(t, testLimits())
-		again, fresh := mustCompile(t, r, statefulModule(tables).build()), mustCompile(t, r, statefulModule(tables).build())
-		if again.restorable == tables {
-			t.Fatalf("tables %v: restorable %v", tables, again.restorable)
+		reused, fresh := mustCompile(t, r, statefulModule(tables).build()), mustCompile(t, r, statefulModule(tables).build())
+		if reused.restorable == tables {
+			t.Fatalf("tables %v: restorable %v", tables, reused.restorable)
 		}
-		fresh.restorable = false // every merge boots an instance of its own
+		fresh.restorable = false // use a new instance for every merge
 		distinct := map[string]bool{}
 		rapid.Check(t, func(t *rapid.T) {
 			for _, key := range rapid.SliceOfN(rapid.ByteRange(0, 63), 1, 20).Draw(t, "keys") {
-				got, want := mergeKey(again, key), mergeKey(fresh, key)
+				got, want := mergeKey(reused, key), mergeKey(fresh, key)
 				if !reflect.DeepEqual(got, want) {
 					t.Fatalf("key %b: got %+v, want %+v", key, got, want)
 				}
 				distinct[string(want.resp.Payload)] = true
 			}
 		})
-		if least := map[bool]int{false: 8, true: 16}[tables]; len(distinct) < least {
-			t.Errorf("tables %v: only %d different answers: the guest hides nothing", tables, len(distinct))
+		if minDistinct := map[bool]int{false: 8, true: 16}[tables]; len(distinct) < minDistinct {
+			t.Errorf("tables %v: only %d distinct responses: the module does not change enough state", tables, len(distinct))
 		}
-		mergeKey(again, 0) // the last one may have trapped
+		mergeKey(reused, 0) // the last one may have trapped
 		if n, _ := r.Idle(); (n == 0) != tables {
 			t.Errorf("tables %v: %d idle instances", tables, n)
 		}
 	}
 }
 
-// TestUnrestorableModules: such a module gets an instance of its own for each merge.
+// A module whose state cannot be restored gets a new instance for each merge.
 func TestUnrestorableModules(t *testing.T) {
 	null := ops(opRefNull, 0x70)
 	three := slices.Concat(i32(0), i32(0), i32(0))
@@ -165,15 +165,15 @@ func TestUnrestorableModules(t *testing.T) {
 		a := resolverModule(frame.AppendResponse(nil, Response{}), nil)
 		a.globals = vec(global)
 		if m := mustCompile(t, newRuntime(t, testLimits()), a.build()); m.restorable || mergeKey(m, 0).code != "" {
-			t.Errorf("a global %s is restorable", name)
+			t.Errorf("module with a mutable %s global is restorable or fails to merge", name)
 		}
 	}
 }
 
-func TestConcurrentHistories(t *testing.T) {
+func TestConcurrentInstanceReuse(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	m := mustCompile(t, r, statefulModule(false).build())
-	want := map[byte]merged{}
+	want := map[byte]mergeResult{}
 	for key := range byte(64) {
 		want[key] = mergeKey(m, key)
 	}
@@ -195,19 +195,19 @@ func TestConcurrentHistories(t *testing.T) {
 func TestCancellationIsIsolated(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	m := mustCompile(t, r, statefulModule(false).build())
-	want := mergeKey(m, hoardGlobal)
+	want := mergeKey(m, changeGlobal)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
 			for i := range 200 {
 				ctx, cancel := context.WithTimeout(context.Background(), time.Duration(i%40)*time.Microsecond)
 				req := twoSiblings()
-				req.Key = []byte{hoardMemory}
+				req.Key = []byte{changeMemory}
 				if _, _, err := m.Merge(ctx, req, 100); err != nil && CodeOf(err) != CodeCanceled {
 					t.Error(err)
 				}
 				cancel()
-				if got := mergeKey(m, hoardGlobal); !reflect.DeepEqual(got, want) {
+				if got := mergeKey(m, changeGlobal); !reflect.DeepEqual(got, want) {
 					t.Errorf("got %+v, want %+v", got, want)
 				}
 			}
@@ -216,20 +216,20 @@ func TestCancellationIsIsolated(t *testing.T) {
 	wg.Wait()
 }
 
-func TestGrownMemoryIsGivenBack(t *testing.T) {
+func TestGrownMemoryIsReleased(t *testing.T) {
 	grow := func(pages int64) asm {
 		return resolverModule(frame.AppendResponse(nil, Response{Status: StatusDeleted}),
 			slices.Concat(i32(pages), ops(opMemoryGrow, 0, 0x1a), i64(16<<32|12)))
 	}
 	r := newRuntime(t, testLimits())
 	for _, c := range []struct {
-		name string
-		a    asm
-		idle int
-		most uint64
+		name     string
+		a        asm
+		idle     int
+		maxBytes uint64
 	}{
-		{"a little", grow(2), 1, memory.MaxSpareBytes},
-		{"much", grow(500), 1, 2 * pageBytes},
+		{"small growth", grow(2), 1, memory.MaxSpareBytes},
+		{"large growth", grow(500), 1, 2 * pageBytes},
 		{"to the limit", grow(1023), 0, 0},
 	} {
 		m := mustCompile(t, r, c.a.build())
@@ -238,7 +238,7 @@ func TestGrownMemoryIsGivenBack(t *testing.T) {
 				t.Fatalf("%s: %+v, %v", c.name, o, err)
 			}
 		}
-		if n, b := r.Idle(); n != c.idle || b > c.most {
+		if n, b := r.Idle(); n != c.idle || b > c.maxBytes {
 			t.Errorf("%s: %d instances of %d bytes", c.name, n, b)
 		}
 		if err := m.Close(t.Context()); err != nil {
@@ -255,17 +255,17 @@ func TestIdleInstancesAreBounded(t *testing.T) {
 	mergeKey(mustCompile(t, one, statefulModule(false).build()), 0)
 	_, size := one.Idle()
 	if size < instanceBytes {
-		t.Fatalf("an instance counts %d bytes", size)
+		t.Fatalf("instance size = %d, want at least %d", size, instanceBytes)
 	}
-	most := 3*size + size/2
-	r, err := New(Options{Limits: testLimits(), IdleBytes: most, IdleTime: time.Hour})
+	maxBytes := 3*size + size/2
+	r, err := New(Options{Limits: testLimits(), IdleBytes: maxBytes, IdleTime: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 6 {
 		m := mustCompile(t, r, statefulModule(false).build())
 		mergeKey(m, 0)
-		if n, b := r.Idle(); n != min(i+1, 3) || b > most {
+		if n, b := r.Idle(); n != min(i+1, 3) || b > maxBytes {
 			t.Errorf("after %d modules: %d idle, %d bytes", i+1, n, b)
 		}
 	}
@@ -289,33 +289,33 @@ func TestIdleInstancesExpire(t *testing.T) {
 	}()
 	m := mustCompile(t, r, statefulModule(false).build())
 	for range 2 {
-		want := mergeKey(m, hoardMemory)
+		want := mergeKey(m, changeMemory)
 		waitFor(t, "no idle instance", func() bool { n, _ := r.Idle(); return n == 0 })
-		if got := mergeKey(m, hoardMemory); !reflect.DeepEqual(got, want) {
+		if got := mergeKey(m, changeMemory); !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
 }
 
-func waitFor(t *testing.T, what string, met func() bool) {
+func waitFor(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !met(); runtime.Gosched() {
+	for deadline := time.Now().Add(time.Minute); !cond(); runtime.Gosched() {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within a minute", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
 
-// TestSwapsLeakNothing loads, uses and closes many versions, as keyspaces do that change their resolver.
-func TestSwapsLeakNothing(t *testing.T) {
+// Loading, using and closing many resolver versions must not leak.
+func TestReplacingModulesDoesNotLeak(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	swap := func(n int) {
 		for i := range n {
 			a := statefulModule(i%2 == 0)
-			a.exports = append(a.exports, exp{"version", 0, 0})
+			a.exports = append(a.exports, exportDef{"version", 0, 0})
 			m := mustCompile(t, r, a.build())
-			mergeKey(m, hoardGrow)
-			mergeKey(m, hoardTrap)
+			mergeKey(m, growMemory)
+			mergeKey(m, endWithTrap)
 			mergeKey(m, 0)
 			if err := m.Close(t.Context()); err != nil {
 				t.Fatal(err)
@@ -325,13 +325,13 @@ func TestSwapsLeakNothing(t *testing.T) {
 	swap(10)
 	heap0, goroutines, mappings := heapBytes(), runtime.NumGoroutine(), executableMappings(t)
 	swap(100)
-	// The engine gives machine code back when the garbage collector has found it, which heapBytes runs.
-	waitFor(t, "heap, goroutines and pieces of machine code are as before", func() bool {
+	// The engine unmaps machine code after a garbage collection, which heapBytes triggers.
+	waitFor(t, "heap, goroutines and executable mappings to be released", func() bool {
 		return heapBytes() < heap0+1<<20 && runtime.NumGoroutine() <= goroutines && executableMappings(t) <= mappings+2
 	})
 }
 
-func TestClosedModuleOfARunningMerge(t *testing.T) {
+func TestCloseDuringMerge(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	var wg sync.WaitGroup
 	for range 10 {
@@ -340,7 +340,7 @@ func TestClosedModuleOfARunningMerge(t *testing.T) {
 			wg.Go(func() {
 				for range 20 {
 					if got := mergeKey(m, 0); got.code != "" && got.code != CodeClosed {
-						t.Errorf("%+v", got)
+						t.Errorf("got %+v", got)
 					}
 				}
 			})
@@ -351,19 +351,20 @@ func TestClosedModuleOfARunningMerge(t *testing.T) {
 	}
 	wg.Wait()
 	if n, b := r.Idle(); n != 0 || b != 0 {
-		t.Errorf("%d instances of %d bytes", n, b)
+		t.Errorf("%d idle instances of %d bytes, want none", n, b)
 	}
 }
 
-// configurable answers with the first four bytes of its configuration, which it refuses if they are zero, after
-// counting in them how often it was configured.
-func configurable() asm {
+// configurableModule responds with the first four bytes of its configuration, and rejects a
+// configuration in which they are zero. It adds them to the response, so configuring an instance
+// twice changes the result.
+func configurableModule() asm {
 	const at = 52
 	a := resolverModule(nil, i64(at<<32|(12+4)),
-		fn{params: "ii", results: "i", code: slices.Concat(
+		funcDef{params: "ii", results: "i", code: slices.Concat(
 			i32(at+12), i32(at+12), ops(0x28, 2, 0, 0x20, 0, 0x28, 2, 0, 0x6a, 0x36, 2, 0),
 			ops(0x20, 0, 0x28, 2, 0, 0x45))})
-	a.exports = append(a.exports, exp{exportConfigure, 0, 2})
+	a.exports = append(a.exports, exportDef{exportConfigure, 0, 2})
 	head := binary.LittleEndian.AppendUint32(make([]byte, 8), 4)
 	a.data = vec(slices.Concat([]byte{0}, i32(at), []byte{opEnd}, str(string(head))))
 	return a
@@ -371,14 +372,14 @@ func configurable() asm {
 
 func TestConfiguration(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	module := configurable().build()
+	module := configurableModule().build()
 	for _, config := range []string{"abcd", "wxyz", ""} {
 		m, err := r.Load(t.Context(), module, []byte(config))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if m.SHA256() != Identity(module, []byte(config)) {
-			t.Error("another identity")
+			t.Error("SHA256() differs from Identity(module, config)")
 		}
 		want := append([]byte(config), make([]byte, 4-len(config))...)
 		for range 3 {
@@ -394,9 +395,9 @@ func TestConfiguration(t *testing.T) {
 	}{
 		{module, "\x00\x00\x00\x00", CodeConfig},
 		{statefulModule(false).build(), "abcd", CodeMissingExport},
-		{printing("{}").build(), "abcd", CodeMissingExport},
+		{printingModule("{}").build(), "abcd", CodeMissingExport},
 		{module, string(make([]byte, 17<<20)), CodeTooLarge},
-		{module, string(make([]byte, 1<<20)), CodeInvalidOutput}, // the module gives no room for it
+		{module, string(make([]byte, 1<<20)), CodeInvalidOutput}, // does not fit in the module's memory
 	} {
 		if _, err := r.Load(t.Context(), c.module, []byte(c.config)); CodeOf(err) != c.want {
 			t.Errorf("got %v, want %s", err, c.want)

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// failures is a Verdicts in memory.
-type failures struct {
+// memVerdicts implements Verdicts in memory.
+type memVerdicts struct {
 	mu struct {
 		sync.Mutex
 		reasons map[[32]byte]string
@@ -23,14 +23,14 @@ type failures struct {
 	}
 }
 
-func (f *failures) Get(sha [32]byte) (string, bool, error) {
+func (f *memVerdicts) Get(sha [32]byte) (string, bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	reason, ok := f.mu.reasons[sha]
 	return reason, ok, f.mu.err
 }
 
-func (f *failures) Put(sha [32]byte, reason string) error {
+func (f *memVerdicts) Put(sha [32]byte, reason string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.reasons == nil {
@@ -42,7 +42,7 @@ func (f *failures) Put(sha [32]byte, reason string) error {
 	return nil
 }
 
-func (f *failures) known() int {
+func (f *memVerdicts) numFailed() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n := 0
@@ -54,8 +54,8 @@ func (f *failures) known() int {
 	return n
 }
 
-// child is this test binary: see TestMain.
-func child(t *testing.T) []string {
+// childCommand returns the command that runs this test binary as a trial process. See TestMain.
+func childCommand(t *testing.T) []string {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
@@ -78,9 +78,9 @@ type emptyReader struct{}
 
 func (emptyReader) Read([]byte) (int, error) { return 0, nil }
 
-func trialRuntime(t *testing.T, trial Trial, failed Verdicts, dir string) *Runtime {
+func trialRuntime(t *testing.T, trial Trial, verdicts Verdicts, dir string) *Runtime {
 	t.Helper()
-	r, err := New(Options{Limits: testLimits(), Trial: &trial, Verdicts: failed, CacheDir: dir})
+	r, err := New(Options{Limits: testLimits(), Trial: &trial, Verdicts: verdicts, CacheDir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,27 +95,27 @@ func trialRuntime(t *testing.T, trial Trial, failed Verdicts, dir string) *Runti
 func TestTrialPasses(t *testing.T) {
 	dir, module := t.TempDir(), statefulModule(false).build()
 	for _, dir := range []string{"", dir} {
-		failed := &failures{}
-		m := mustCompile(t, trialRuntime(t, Trial{Command: child(t)}, failed, dir), module)
+		verdicts := &memVerdicts{}
+		m := mustCompile(t, trialRuntime(t, Trial{Command: childCommand(t)}, verdicts, dir), module)
 		if got := mergeKey(m, 0); got.code != "" {
-			t.Errorf("%+v", got)
+			t.Errorf("got %+v", got)
 		}
-		if failed.known() != 0 {
-			t.Error("a module that passed is remembered as failed")
+		if verdicts.numFailed() != 0 {
+			t.Error("a module that passed was recorded as failed")
 		}
 		// After a restart, no child is needed.
-		mustCompile(t, trialRuntime(t, Trial{Command: []string{"/nonexistent"}}, failed, ""), module)
+		mustCompile(t, trialRuntime(t, Trial{Command: []string{"/nonexistent"}}, verdicts, ""), module)
 	}
 	// Nor is one needed if the machine code is cached.
-	mustCompile(t, trialRuntime(t, Trial{Command: []string{"/nonexistent"}}, &failures{}, dir), module)
+	mustCompile(t, trialRuntime(t, Trial{Command: []string{"/nonexistent"}}, &memVerdicts{}, dir), module)
 }
 
-// heavy is within the limits of Check, but takes the compiler seconds: each `i32.const br_if` begins a basic
+// slowToCompileModule passes Check but takes seconds to compile, because each br_if starts a basic
 // block.
-func heavy() []byte {
+func slowToCompileModule() []byte {
 	a := resolverModule(nil, nil)
 	for range 5 {
-		a.f = append(a.f, fn{code: bytes.Repeat(append(i32(0), opBrIf, 0), 8000)})
+		a.f = append(a.f, funcDef{code: bytes.Repeat(append(i32(0), opBrIf, 0), 8000)})
 	}
 	return a.build()
 }
@@ -124,72 +124,72 @@ func TestTrialFails(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("memory is limited on Linux only")
 	}
-	module := heavy()
+	module := slowToCompileModule()
 	for _, c := range []struct {
-		name  string
-		trial Trial
-		says  string
+		name    string
+		trial   Trial
+		wantErr string
 	}{
 		// The limit is reached either in the Go runtime, which dies, or where machine code is mapped.
-		{"memory", Trial{Command: child(t), MemoryBytes: 80 << 20}, "died|cannot allocate memory"},
-		{"processor time", Trial{Command: append(child(t), "spin"), CPU: time.Second}, "CPU time limit exceeded"},
+		{"memory", Trial{Command: childCommand(t), MemoryBytes: 80 << 20}, "died|cannot allocate memory"},
+		{"CPU time", Trial{Command: append(childCommand(t), "spin"), CPU: time.Second}, "CPU time limit exceeded"},
 	} {
-		failed := &failures{}
-		r := trialRuntime(t, c.trial, failed, "")
+		verdicts := &memVerdicts{}
+		r := trialRuntime(t, c.trial, verdicts, "")
 		_, err := r.Load(t.Context(), module, nil)
-		if CodeOf(err) != CodeCompile || !regexp.MustCompile(c.says).MatchString(err.Error()) || failed.known() != 1 {
-			t.Fatalf("%s: got %v, %d remembered", c.name, err, failed.known())
+		if CodeOf(err) != CodeCompile || !regexp.MustCompile(c.wantErr).MatchString(err.Error()) || verdicts.numFailed() != 1 {
+			t.Fatalf("%s: got %v, %d failures recorded", c.name, err, verdicts.numFailed())
 		}
 		t.Logf("%s: %v", c.name, err)
 		// After a restart, no child is started for it.
-		again := trialRuntime(t, Trial{Command: []string{"/nonexistent"}}, failed, "")
+		again := trialRuntime(t, Trial{Command: []string{"/nonexistent"}}, verdicts, "")
 		if _, err := again.Load(t.Context(), module, nil); CodeOf(err) != CodeCompile || !strings.Contains(err.Error(), "failed before") {
 			t.Errorf("%s: got %v", c.name, err)
 		}
-		if err := again.Retry(Identity(module, nil)); err != nil || failed.known() != 0 {
-			t.Errorf("%s: %v, %d remembered", c.name, err, failed.known())
+		if err := again.Retry(Identity(module, nil)); err != nil || verdicts.numFailed() != 0 {
+			t.Errorf("%s: %v, %d failures recorded", c.name, err, verdicts.numFailed())
 		}
 	}
 }
 
 // A failure that the module did not cause is not stored.
-func TestTrialThatIsNotTheModulesFault(t *testing.T) {
+func TestTrialEnvironmentFailures(t *testing.T) {
 	module := statefulModule(false).build()
-	failed := &failures{}
+	verdicts := &memVerdicts{}
 	for name, command := range map[string][]string{
-		"no program":      {"/nonexistent"},
-		"another program": {child(t)[0], "-test.run=^$"},
-		"one that dies":   {child(t)[0], "-test.nonsense"},
+		"missing program": {"/nonexistent"},
+		"wrong program":   {childCommand(t)[0], "-test.run=^$"},
+		"exit at startup": {childCommand(t)[0], "-test.nonsense"},
 		"killed":          {"sh", "-c", "echo ready; kill -KILL $$"},
 		"terminated":      {"sh", "-c", "echo ready; kill -TERM $$"},
 		"quit":            {"sh", "-c", "echo ready; echo SIGQUIT: quit >&2; exit 2"},
 	} {
-		if _, err := trialRuntime(t, Trial{Command: command}, failed, "").Load(t.Context(), module, nil); CodeOf(err) != CodeUnavailable {
-			t.Errorf("%s: got %v", name, err)
+		if _, err := trialRuntime(t, Trial{Command: command}, verdicts, "").Load(t.Context(), module, nil); CodeOf(err) != CodeUnavailable {
+			t.Errorf("%s: got %v, want %v", name, err, CodeUnavailable)
 		}
 	}
 	stalled := Trial{Command: []string{"sh", "-c", "echo ready; kill -STOP $$"}, Wall: 200 * time.Millisecond}
-	if _, err := trialRuntime(t, stalled, failed, "").Load(t.Context(), module, nil); CodeOf(err) != CodeUnavailable {
-		t.Errorf("stalled: got %v", err)
+	if _, err := trialRuntime(t, stalled, verdicts, "").Load(t.Context(), module, nil); CodeOf(err) != CodeUnavailable {
+		t.Errorf("stalled: got %v, want %v", err, CodeUnavailable)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	r := trialRuntime(t, Trial{Command: child(t)}, failed, "")
+	r := trialRuntime(t, Trial{Command: childCommand(t)}, verdicts, "")
 	if _, err := r.Load(ctx, module, nil); CodeOf(err) != CodeCanceled {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want %v", err, CodeCanceled)
 	}
-	failed.mu.err = errors.New("the disk is gone")
+	verdicts.mu.err = errors.New("injected disk error")
 	if _, err := r.Load(t.Context(), module, nil); CodeOf(err) != CodeUnavailable {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want %v", err, CodeUnavailable)
 	}
-	if failed.known() != 0 {
-		t.Error("remembered as failed")
+	if verdicts.numFailed() != 0 {
+		t.Error("the module was recorded as failed")
 	}
 }
 
-func TestTrialRefusesNonsense(t *testing.T) {
+func TestTrialRejectsMalformedInput(t *testing.T) {
 	for name, in := range map[string]string{
-		"nothing": "", "half a length": "\x00\x00", "huge header": "\xff\xff\xff\xff", "no header": "\x00\x00\x00\x02",
+		"empty": "", "truncated length": "\x00\x00", "huge header": "\xff\xff\xff\xff", "no header": "\x00\x00\x00\x02",
 		"not JSON": "\x00\x00\x00\x02ab", "other version": "\x00\x00\x00\x0d" + `{"version":2}`,
 	} {
 		var out bytes.Buffer

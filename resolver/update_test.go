@@ -8,8 +8,8 @@ import (
 )
 
 // withExport adds an exported function to a module without imports.
-func (a asm) withExport(name string, f fn) asm {
-	a.exports = append(a.exports, exp{name, 0, len(a.f)})
+func (a asm) withExport(name string, f funcDef) asm {
+	a.exports = append(a.exports, exportDef{name, 0, len(a.f)})
 	a.f = append(a.f, f)
 	return a
 }
@@ -18,7 +18,7 @@ func (a asm) withExport(name string, f fn) asm {
 func updateModule(resp Response, code ...byte) asm {
 	b := frame.AppendResponse(nil, resp)
 	code = append(code, i64(16<<32|int64(len(b)))...)
-	return resolverModule(b, trapOp).withExport(exportUpdate, fn{params: "ii", results: "I", code: code})
+	return resolverModule(b, trapOp).withExport(exportUpdate, funcDef{params: "ii", results: "I", code: code})
 }
 
 func TestUpdate(t *testing.T) {
@@ -45,7 +45,7 @@ func TestUpdate(t *testing.T) {
 		"select":         {module: updateModule(Response{Status: StatusSelect}), code: CodeInvalidOutput},
 		"too large":      {module: updateModule(Response{Payload: make([]byte, 11)}), code: CodeOversize},
 		"trap":           {module: updateModule(Response{}, trapOp...), code: CodeTrap},
-		"endless":        {module: updateModule(Response{}, forever...), code: CodeFuel},
+		"endless":        {module: updateModule(Response{}, infiniteLoop...), code: CodeFuel},
 		"no export":      {module: resolverModule(nil, trapOp), code: CodeMissingExport},
 	} {
 		m := mustCompile(t, r, c.module.build())
@@ -68,7 +68,9 @@ func TestFeatures(t *testing.T) {
 	limits.Timeout = time.Hour
 	r := newCachedRuntime(t, limits, "")
 	plain := func() asm { return resolverModule(nil, trapOp) }
-	declare := func(a asm, bits int64) asm { return a.withExport(exportFeatures, fn{results: "i", code: i32(bits)}) }
+	declare := func(a asm, bits int64) asm {
+		return a.withExport(exportFeatures, funcDef{results: "i", code: i32(bits)})
+	}
 	for name, c := range map[string]struct {
 		module                   asm
 		update, deletes, ignores bool
@@ -78,9 +80,9 @@ func TestFeatures(t *testing.T) {
 		"update disabled":           {module: declare(updateModule(Response{}), 0)},
 		"update bit without export": {module: declare(plain(), 1)},
 		"deletes bit":               {module: declare(plain(), 2), deletes: true},
-		"deletes export":            {module: plain().withExport(exportWantsDeleted, fn{}), deletes: true},
+		"deletes export":            {module: plain().withExport(exportWantsDeleted, funcDef{}), deletes: true},
 		"ancestor bit":              {module: declare(plain(), 4), ignores: true},
-		"ancestor export":           {module: plain().withExport(exportIgnoresAncestor, fn{}), ignores: true},
+		"ancestor export":           {module: plain().withExport(exportIgnoresAncestor, funcDef{}), ignores: true},
 		"unknown bits":              {module: declare(updateModule(Response{}), -1), update: true, deletes: true, ignores: true},
 	} {
 		m := mustCompile(t, r, c.module.build())
@@ -89,9 +91,9 @@ func TestFeatures(t *testing.T) {
 		}
 	}
 	for code, a := range map[Code]asm{
-		CodeTrap:          plain().withExport(exportFeatures, fn{results: "i", code: trapOp}),
-		CodeInvalidOutput: plain().withExport(exportOperations, fn{results: "I", code: i64(-1)}),
-		CodeMissingExport: plain().withExport(exportUpdate, fn{}),
+		CodeTrap:          plain().withExport(exportFeatures, funcDef{results: "i", code: trapOp}),
+		CodeInvalidOutput: plain().withExport(exportOperations, funcDef{results: "I", code: i64(-1)}),
+		CodeMissingExport: plain().withExport(exportUpdate, funcDef{}),
 	} {
 		if _, err := r.Load(t.Context(), a.build(), nil); CodeOf(err) != code {
 			t.Errorf("got %v, want %s", err, code)

@@ -30,11 +30,11 @@ func TestRequestGolden(t *testing.T) {
 		t.Fatalf("got  %s\nwant %s", got, golden)
 	}
 	if len(b) != RequestSize(sampleRequest()) {
-		t.Fatalf("RequestSize says %d, frame has %d", RequestSize(sampleRequest()), len(b))
+		t.Fatalf("RequestSize = %d, want %d", RequestSize(sampleRequest()), len(b))
 	}
-	back, err := DecodeRequest(b)
-	if err != nil || !reflect.DeepEqual(back.Siblings[1], sampleRequest().Siblings[1]) {
-		t.Fatalf("decoded %+v, %v", back, err)
+	decoded, err := DecodeRequest(b)
+	if err != nil || !reflect.DeepEqual(decoded.Siblings[1], sampleRequest().Siblings[1]) {
+		t.Fatalf("decoded %+v, %v", decoded, err)
 	}
 	for n := range b {
 		if _, err := DecodeRequest(b[:n]); err == nil {
@@ -67,19 +67,19 @@ func TestResponseGolden(t *testing.T) {
 	}
 }
 
-func TestResponseRefused(t *testing.T) {
+func TestInvalidResponses(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	for name, c := range map[string]struct {
 		frame []byte
 		want  error
 	}{
-		"unknown status":     {AppendResponse(nil, Response{Status: 5}), ErrMalformed},
-		"index":              {AppendResponse(nil, Response{Status: StatusSelect, Index: 2}), ErrMalformed},
-		"index of one byte":  {AppendResponse(nil, Response{Status: 0, Payload: []byte("1")})[:12], ErrMalformed},
-		"too long":           {AppendResponse(nil, Response{Payload: []byte("12345678901")}), ErrOversize},
-		"header injection":   {AppendResponse(nil, Response{ContentType: "a\r\nSet-Cookie: b"}), ErrMalformed},
-		"long content type":  {AppendResponse(nil, Response{ContentType: long}), ErrMalformed},
-		"something after it": {append(AppendResponse(nil, Response{}), 0), ErrMalformed},
+		"unknown status":    {AppendResponse(nil, Response{Status: 5}), ErrMalformed},
+		"index":             {AppendResponse(nil, Response{Status: StatusSelect, Index: 2}), ErrMalformed},
+		"index of one byte": {AppendResponse(nil, Response{Status: 0, Payload: []byte("1")})[:12], ErrMalformed},
+		"too long":          {AppendResponse(nil, Response{Payload: []byte("12345678901")}), ErrOversize},
+		"header injection":  {AppendResponse(nil, Response{ContentType: "a\r\nSet-Cookie: b"}), ErrMalformed},
+		"long content type": {AppendResponse(nil, Response{ContentType: long}), ErrMalformed},
+		"trailing data":     {append(AppendResponse(nil, Response{}), 0), ErrMalformed},
 	} {
 		if _, err := DecodeResponse(c.frame, 2, 10); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)

@@ -23,9 +23,9 @@ func TestJSONRequestGolden(t *testing.T) {
 	r := sampleRequest()
 	r.Keyspace, r.Siblings = "a\"\n\xff<", r.Siblings[1:]
 	b := AppendJSONRequest(nil, r)
-	var back map[string]any
-	if err := json.Unmarshal(b, &back); err != nil || back["keyspace"] != "a\"\n\ufffd<" || back["ancestor"] != nil {
-		t.Errorf("%s became %v, %v", b, back, err)
+	var decoded map[string]any
+	if err := json.Unmarshal(b, &decoded); err != nil || decoded["keyspace"] != "a\"\n\ufffd<" || decoded["ancestor"] != nil {
+		t.Errorf("%s became %v, %v", b, decoded, err)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestJSONResponses(t *testing.T) {
 	}
 }
 
-func TestJSONResponsesRefused(t *testing.T) {
+func TestInvalidJSONResponses(t *testing.T) {
 	for text, want := range map[string]error{
 		``:                                       ErrMalformed,
 		`null`:                                   ErrMalformed,
@@ -86,12 +86,12 @@ func FuzzDecodeJSONResponse(f *testing.F) {
 	f.Add([]byte("{\"status\" : \"k\\u0065ep\\\"\" ,\n\"message\":\"\u2028\\/\"}"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		fields, fieldsErr := stringFields(b)
-		if want, wantErr := slowFields(b); (fieldsErr != nil) != (wantErr != nil) {
+		if want, wantErr := referenceFields(b); (fieldsErr != nil) != (wantErr != nil) {
 			t.Fatalf("%q: %v, want %v", b, fieldsErr, wantErr)
 		} else if fieldsErr == nil {
 			for _, name := range []string{"status", "value_base64", "content_type", "message"} {
 				i := fieldOf([]byte(name))
-				if w, there := want[name]; there != fields[i].present || w != string(fields[i].text) {
+				if w, present := want[name]; present != fields[i].present || w != string(fields[i].text) {
 					t.Fatalf("%q: %s is %q, want %q", b, name, fields[i].text, w)
 				}
 			}
@@ -106,7 +106,7 @@ func FuzzDecodeJSONResponse(f *testing.F) {
 		if len(r.Payload) > MaxMessageBytes || r.Status == StatusValue && len(r.Payload) > 100 || !validContentType(r.ContentType) {
 			t.Fatalf("accepted %+v", r)
 		}
-		// What was accepted is JSON to the standard decoder too.
+		// encoding/json must accept the input too.
 		var any map[string]any
 		if err := json.Unmarshal(b, &any); err != nil {
 			t.Fatalf("%q: %v", b, err)
@@ -114,8 +114,8 @@ func FuzzDecodeJSONResponse(f *testing.F) {
 	})
 }
 
-// slowFields is a reference implementation of stringFields that uses encoding/json.
-func slowFields(b []byte) (map[string]string, error) {
+// referenceFields is a reference implementation of stringFields that uses encoding/json.
+func referenceFields(b []byte) (map[string]string, error) {
 	if !utf8.Valid(b) {
 		return nil, fmt.Errorf("%w: not UTF-8", ErrMalformed)
 	}

@@ -8,29 +8,29 @@ import (
 // asm assembles modules, including invalid ones that no toolchain emits. Imports are numbered
 // first, then the functions in f.
 type asm struct {
-	imports   []imp
-	f         []fn
-	exports   []exp
-	memory    []byte // limits; none: no memory
+	imports   []importDef
+	f         []funcDef
+	exports   []exportDef
+	memory    []byte // limits, or nil for no memory
 	tables    [][]byte
 	globals   [][]byte
-	start     int // function number, or -1 and 0: none
+	start     int // index of the start function, if positive
 	elements  [][]byte
-	dataCount int // 0: no such section
+	dataCount int // 0 omits the section
 	data      [][]byte
 	custom    []byte // name and content
 	types     [][]byte
 }
 
-type imp struct{ module, name, params, results string }
+type importDef struct{ module, name, params, results string }
 
-type fn struct {
+type funcDef struct {
 	params, results string
 	locals          []byte // encoded, default none
-	code            []byte // without the last end
+	code            []byte // without the final end opcode
 }
 
-type exp struct {
+type exportDef struct {
 	name  string
 	kind  byte
 	index int
@@ -38,7 +38,7 @@ type exp struct {
 
 func leb(n uint64) []byte { return binary.AppendUvarint(nil, n) }
 
-// sleb is the signed encoding.
+// sleb encodes n as signed LEB128.
 func sleb(n int64) []byte {
 	var b []byte
 	for n < -64 || n > 63 {
@@ -54,7 +54,7 @@ func vec(items ...[]byte) []byte {
 
 func str(s string) []byte { return append(leb(uint64(len(s))), s...) }
 
-func sec(id byte, content []byte) []byte {
+func wasmSection(id byte, content []byte) []byte {
 	return slices.Concat([]byte{id}, leb(uint64(len(content))), content)
 }
 
@@ -98,11 +98,11 @@ func (a asm) build() []byte {
 	m := []byte(header)
 	add := func(id byte, items [][]byte) {
 		if len(items) > 0 {
-			m = append(m, sec(id, vec(items...))...)
+			m = append(m, wasmSection(id, vec(items...))...)
 		}
 	}
 	if a.custom != nil {
-		m = append(m, sec(0, a.custom)...)
+		m = append(m, wasmSection(0, a.custom)...)
 	}
 	add(1, types)
 	add(2, imports)
@@ -114,11 +114,11 @@ func (a asm) build() []byte {
 	add(6, a.globals)
 	add(7, exports)
 	if a.start > 0 {
-		m = append(m, sec(8, leb(uint64(a.start)))...)
+		m = append(m, wasmSection(8, leb(uint64(a.start)))...)
 	}
 	add(9, a.elements)
 	if a.dataCount > 0 {
-		m = append(m, sec(12, leb(uint64(a.dataCount)))...)
+		m = append(m, wasmSection(12, leb(uint64(a.dataCount)))...)
 	}
 	add(10, bodies)
 	add(11, a.data)
@@ -141,26 +141,26 @@ func block(body ...[]byte) []byte   { return seq(ops(0x02, 0x40), seq(body...), 
 func loop(body ...[]byte) []byte    { return seq(ops(0x03, 0x40), seq(body...), ops(0x0b)) }
 func repeat(n int, b []byte) []byte { return slices.Concat(slices.Repeat([][]byte{b}, n)...) }
 
-// global is a mutable one unless its name says otherwise.
+// global encodes a global of type t. mutable is 0 or 1.
 func global(t rune, mutable byte, init []byte) []byte {
 	return seq(ops(valtype(t), mutable), init, ops(0x0b))
 }
 
 var (
-	pages1  = []byte{0, 1}
-	forever = loop(ops(0x0c, 0))
+	onePage      = []byte{0, 1}
+	infiniteLoop = loop(ops(0x0c, 0))
 )
 
-// one is a module with one function, exported as "f", and a memory.
-func one(params, results string, locals, code []byte) asm {
+// singleFunc returns a module with a memory and one function, exported as "f".
+func singleFunc(params, results string, locals, code []byte) asm {
 	return asm{
-		f:      []fn{{params, results, locals, code}},
-		memory: pages1, exports: []exp{{"f", 0, 0}, {"memory", 2, 0}},
+		f:      []funcDef{{params, results, locals, code}},
+		memory: onePage, exports: []exportDef{{"f", 0, 0}, {"memory", 2, 0}},
 	}
 }
 
 // with adds functions.
-func (a asm) with(more ...fn) asm {
+func (a asm) with(more ...funcDef) asm {
 	a.f = append(a.f, more...)
 	return a
 }

@@ -18,7 +18,7 @@ func cart(seed, items int) string {
 	return `{"items":{` + b.String()[1:] + `}}`
 }
 
-func carts(values ...string) []byte {
+func cartRequest(values ...string) []byte {
 	r := frame.Request{Keyspace: "carts", Key: []byte("alice")}
 	for i, v := range values {
 		r.Siblings = append(r.Siblings, frame.Sibling{Value: []byte(v), ContentType: "application/json", TimeMs: uint64(1_700_000_000_000 + i)})
@@ -26,7 +26,7 @@ func carts(values ...string) []byte {
 	return frame.AppendRequest(nil, r)
 }
 
-const plenty = 1 << 40
+const ampleFuel = 1 << 40
 
 func TestCart(t *testing.T) {
 	if testing.Short() {
@@ -38,11 +38,11 @@ func TestCart(t *testing.T) {
 	t.Logf("%d -> %d bytes, charges %d, checks %d, counted %d of %d, NaNs %d, compile %.1f s, restorable %v",
 		len(module), len(res.Module), res.Info.Charges, res.Info.Checks, res.Info.Counted, res.Info.Functions, res.Info.NaNs,
 		float64(res.Info.CompileNs)/1e9, res.Info.Restorable)
-	m := newMachine(t, false, sharedCache())
+	m := newTestHost(t, false, sharedCacheDir())
 	before, after := m.compile(module), m.compile(res.Module)
 	for _, n := range []int{1, 40} {
-		frame := carts(cart(0, n), cart(31, n))
-		a, b := m.mustInstantiate(before, 0, 0), m.mustInstantiate(after, plenty, 0)
+		frame := cartRequest(cart(0, n), cart(31, n))
+		a, b := m.mustInstantiate(before, 0, 0), m.mustInstantiate(after, ampleFuel, 0)
 		wantOut, err := a.merge(frame)
 		if err != nil {
 			t.Fatal(err)
@@ -65,21 +65,21 @@ func BenchmarkCart(b *testing.B) {
 	module := cartModule(b)
 	res := mustRewrite(b, module, fuel.Options{})
 	for _, items := range []int{12, 100} {
-		frame := carts(cart(0, items), cart(31, items))
+		frame := cartRequest(cart(0, items), cart(31, items))
 		for _, c := range []struct {
 			name          string
 			module        []byte
 			interruptible bool
 		}{{"plain", module, false}, {"interruptible", module, true}, {"rewritten", res.Module, false}} {
-			m := newMachine(b, c.interruptible, sharedCache())
+			m := newTestHost(b, c.interruptible, sharedCacheDir())
 			compiled := m.compile(c.module)
 			b.Run(fmt.Sprintf("merge/items=%d/%s", items, c.name), func(b *testing.B) {
-				run := m.mustInstantiate(compiled, plenty, 0)
-				if _, err := run.merge(frame); err != nil {
+				inst := m.mustInstantiate(compiled, ampleFuel, 0)
+				if _, err := inst.merge(frame); err != nil {
 					b.Fatal(err)
 				}
 				for b.Loop() {
-					if _, err := run.again(frame); err != nil {
+					if _, err := inst.mergeInitialized(frame); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -87,14 +87,14 @@ func BenchmarkCart(b *testing.B) {
 			if items == 12 {
 				b.Run("fresh/"+c.name, func(b *testing.B) {
 					for b.Loop() {
-						run, err := m.instantiate(compiled, plenty, 0)
+						inst, err := m.instantiate(compiled, ampleFuel, 0)
 						if err != nil {
 							b.Fatal(err)
 						}
-						if _, err := run.merge(frame); err != nil {
+						if _, err := inst.merge(frame); err != nil {
 							b.Fatal(err)
 						}
-						_ = run.Close(b.Context())
+						_ = inst.Close(b.Context())
 					}
 				})
 			}

@@ -8,29 +8,29 @@ import (
 )
 
 // The error must name the compiler flag that disables the feature.
-func TestRefusalsNameTheFeature(t *testing.T) {
-	code := func(b ...byte) []byte { return one("", "", nil, b).build() }
+func TestUnsupportedFeatureErrors(t *testing.T) {
+	code := func(b ...byte) []byte { return singleFunc("", "", nil, b).build() }
 	for name, c := range map[string]struct {
 		module []byte
 		words  string
 	}{
-		"tags":               {seq([]byte(header), sec(13, vec(ops(0, 0)))), "exceptions|-fno-exceptions"},
+		"tags":               {seq([]byte(header), wasmSection(13, vec(ops(0, 0)))), "exceptions|-fno-exceptions"},
 		"try":                {code(0x06, 0x40, 0x0b), "exceptions|-fno-exceptions"},
 		"try_table":          {code(0x1f, 0x40, 0, 0x0b), "exceptions|-fno-exceptions"},
 		"atomics":            {code(0xfe, 3, 0), "threads and atomics|-pthread"},
 		"shared memory":      {asm{memory: ops(3, 1, 1)}.build(), "threads|-pthread"},
 		"memory64":           {asm{memory: ops(4, 1)}.build(), "memory64|wasm32"},
-		"two memories":       {seq([]byte(header), sec(5, vec(pages1, pages1))), "multi-memory"},
+		"two memories":       {seq([]byte(header), wasmSection(5, vec(onePage, onePage))), "multi-memory"},
 		"tail call":          {code(0x12, 0), "tail calls|-mno-tail-call"},
 		"indirect tail call": {code(0x13, 0, 0), "tail calls|-mno-tail-call"},
-		"struct type":        {seq([]byte(header), sec(1, vec(ops(0x5f, 0)))), "garbage collection|linear memory"},
-		"recursive types":    {seq([]byte(header), sec(1, vec(ops(0x4e, 0)))), "garbage collection"},
+		"struct type":        {seq([]byte(header), wasmSection(1, vec(ops(0x5f, 0)))), "garbage collection|linear memory"},
+		"recursive types":    {seq([]byte(header), wasmSection(1, vec(ops(0x4e, 0)))), "garbage collection"},
 		"struct.new":         {code(0xfb, 0, 0), "garbage collection"},
 		"relaxed SIMD":       {code(0xfd, 0x85, 2), "relaxed SIMD|-mno-relaxed-simd"},
 		"wide arithmetic":    {code(0xfc, 19), "wide arithmetic"},
 		"extended constant":  {asm{globals: [][]byte{global('i', 0, seq(i32(1), i32(2), ops(0x6a)))}}.build(), "-mno-extended-const"},
-		"imported memory":    {seq([]byte(header), sec(2, vec(seq(str("env"), str("memory"), ops(2, 0, 1))))), "--import-memory"},
-		"imported table":     {seq([]byte(header), sec(2, vec(seq(str("env"), str("table"), ops(1, 0x70, 0, 1))))), "-fPIC"},
+		"imported memory":    {seq([]byte(header), wasmSection(2, vec(seq(str("env"), str("memory"), ops(2, 0, 1))))), "--import-memory"},
+		"imported table":     {seq([]byte(header), wasmSection(2, vec(seq(str("env"), str("table"), ops(1, 0x70, 0, 1))))), "-fPIC"},
 	} {
 		_, err := fuel.Rewrite(c.module, fuel.Options{})
 		for word := range strings.SplitSeq(c.words, "|") {
@@ -41,7 +41,7 @@ func TestRefusalsNameTheFeature(t *testing.T) {
 	}
 }
 
-func TestOtherFilesAreNamed(t *testing.T) {
+func TestOtherFileFormatErrors(t *testing.T) {
 	for file, word := range map[string]string{"\x00asm\x0d\x00\x01\x00": "component model", "\n(module)": "wat2wasm", ";; text": "wat2wasm", "\x7fELF": "not a WebAssembly binary module"} {
 		if _, err := fuel.Rewrite([]byte(file), fuel.Options{}); err == nil || !strings.HasPrefix(err.Error(), "malformed: ") || !strings.Contains(err.Error(), word) {
 			t.Errorf("%q: got %v, want %q", file, err, word)
@@ -52,9 +52,9 @@ func TestOtherFilesAreNamed(t *testing.T) {
 // The name is found even though the name section follows the code.
 func TestTooComplexNamesTheFunction(t *testing.T) {
 	blocks := repeat(60_000, seq(i32(0), ops(0x04, 0x40, 0x0b)))
-	module := one("", "", nil, nil).with(fn{code: blocks}).build()
-	names := seq(str("name"), sec(1, vec(seq(leb(0), str("main")), seq(leb(1), str("parse")))))
-	_, err := fuel.Rewrite(append(module, sec(0, names)...), fuel.Options{})
+	module := singleFunc("", "", nil, nil).with(funcDef{code: blocks}).build()
+	names := seq(str("name"), wasmSection(1, vec(seq(leb(0), str("main")), seq(leb(1), str("parse")))))
+	_, err := fuel.Rewrite(append(module, wasmSection(0, names)...), fuel.Options{})
 	for _, want := range []string{"too_complex: ", "build with optimisation", `function 1 "parse"`} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)

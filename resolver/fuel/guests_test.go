@@ -15,21 +15,21 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-type job struct {
+type workload struct {
 	name string
 	arg  uint64
 }
 
-func scriptJobs() []job {
-	return []job{{"nbody", 500}, {"words", 500}, {"sieve", 5000}, {"fib", 15}, {"vectors", 500}, {"tight", 1000}}
+func assemblyScriptWorkloads() []workload {
+	return []workload{{"nbody", 500}, {"words", 500}, {"sieve", 5000}, {"fib", 15}, {"vectors", 500}, {"tight", 1000}}
 }
 
-func script(t testing.TB) []byte {
+func assemblyScriptModule(t testing.TB) []byte {
 	t.Helper()
-	return guest(t, "assemblyscript.wasm")
+	return readTestdata(t, "assemblyscript.wasm")
 }
 
-func guest(t testing.TB, name string) []byte {
+func readTestdata(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("testdata", name))
 	if err != nil {
@@ -38,17 +38,17 @@ func guest(t testing.TB, name string) []byte {
 	return b
 }
 
-// pair is a module before and after.
-func pair(t testing.TB, m machine, module []byte) (before, after func(units, slice uint64) run) {
+// compileBoth returns functions that instantiate the original and the rewritten module.
+func compileBoth(t testing.TB, m testHost, module []byte) (before, after func(units, slice uint64) instance) {
 	t.Helper()
 	res := mustRewrite(t, module, fuel.Options{})
 	plain, rewritten := m.compile(module), m.compile(res.Module)
-	return func(units, slice uint64) run { return m.mustInstantiate(plain, units, slice) },
-		func(units, slice uint64) run { return m.mustInstantiate(rewritten, units, slice) }
+	return func(units, slice uint64) instance { return m.mustInstantiate(plain, units, slice) },
+		func(units, slice uint64) instance { return m.mustInstantiate(rewritten, units, slice) }
 }
 
-// same calls both and compares results and memories.
-func same(t *testing.T, a, b run, name string, args ...uint64) {
+// checkSameResult calls a function on both instances and compares their results and memories.
+func checkSameResult(t *testing.T, a, b instance, name string, args ...uint64) {
 	t.Helper()
 	want, wantErr := a.call(name, args...)
 	got, gotErr := b.call(name, args...)
@@ -63,19 +63,18 @@ func same(t *testing.T, a, b run, name string, args ...uint64) {
 	}
 }
 
-// TestScript runs a guest without a garbage-collected runtime of its own in
-// the host's way: many functions of one instance, floats and vectors.
-func TestScript(t *testing.T) {
+// TestAssemblyScript calls several functions on one instance, including float and vector code.
+func TestAssemblyScript(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
-	before, after := pair(t, m, script(t))
-	a, b := before(0, 0), after(plenty, 1000)
+	m := newTestHost(t, false, "")
+	before, after := compileBoth(t, m, assemblyScriptModule(t))
+	a, b := before(0, 0), after(ampleFuel, 1000)
 	single := map[string]uint64{}
 	for range 2 {
-		for _, j := range scriptJobs() {
+		for _, j := range assemblyScriptWorkloads() {
 			start := b.used()
-			same(t, a, b, j.name, j.arg)
-			fresh := after(plenty, 0)
+			checkSameResult(t, a, b, j.name, j.arg)
+			fresh := after(ampleFuel, 0)
 			if _, err := fresh.call(j.name, j.arg); err != nil {
 				t.Fatal(err)
 			}
@@ -84,26 +83,26 @@ func TestScript(t *testing.T) {
 			}
 			single[j.name] = fresh.used()
 			if b.used() <= start {
-				t.Errorf("%s took nothing", j.name)
+				t.Errorf("%s used no fuel", j.name)
 			}
 		}
 	}
 }
 
-// TestClang runs what LLVM makes.
+// TestClang runs a module compiled by LLVM.
 func TestClang(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
-	before, after := pair(t, m, guest(t, "clang.wasm"))
-	a, b, c := before(0, 0), after(plenty, 0), after(plenty, 333)
+	m := newTestHost(t, false, "")
+	before, after := compileBoth(t, m, readTestdata(t, "clang.wasm"))
+	a, b, c := before(0, 0), after(ampleFuel, 0), after(ampleFuel, 333)
 	for _, n := range []uint64{1, 10, 300, 1, 3000} {
 		for _, name := range []string{"interp", "sort", "dbl", "structs", "acker"} {
-			same(t, a, b, name, n)
+			checkSameResult(t, a, b, name, n)
 			if _, err := c.call(name, n); err != nil {
 				t.Fatal(err)
 			}
 			if b.used() != c.used() || b.state() != c.state() {
-				t.Errorf("after %s(%d): %d and %d units, or other states", name, n, b.used(), c.used())
+				t.Errorf("after %s(%d): fuel (%d and %d) or memory depends on the slice size", name, n, b.used(), c.used())
 			}
 		}
 	}
@@ -112,16 +111,16 @@ func TestClang(t *testing.T) {
 // For any budget, the final memory and globals must not depend on the slice size.
 func TestStopsAtTheSameInstruction(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
-	res := mustRewrite(t, script(t), fuel.Options{})
+	m := newTestHost(t, false, "")
+	res := mustRewrite(t, assemblyScriptModule(t), fuel.Options{})
 	compiled := m.compile(res.Module)
-	for _, j := range []job{{"words", 60}, {"nbody", 20}, {"fib", 8}} {
-		full := m.mustInstantiate(compiled, plenty, 0)
+	for _, j := range []workload{{"words", 60}, {"nbody", 20}, {"fib", 8}} {
+		full := m.mustInstantiate(compiled, ampleFuel, 0)
 		want, err := full.call(j.name, j.arg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		started := m.mustInstantiate(compiled, plenty, 0).used()
+		started := m.mustInstantiate(compiled, ampleFuel, 0).used()
 		total := full.used() - started
 		seen := map[[32]byte]bool{}
 		for i := range uint64(41) {
@@ -144,28 +143,27 @@ func TestStopsAtTheSameInstruction(t *testing.T) {
 					now = append(now, r.ExportedGlobal(g.Name).Get())
 				}
 				if k > 0 && (r.state() != state || !slices.Equal(now, globals)) {
-					t.Fatalf("%s with %d units: another state with slices of %d", j.name, units, slice)
+					t.Fatalf("%s with %d units: state differs with slices of %d", j.name, units, slice)
 				}
 				state, globals = r.state(), now
 			}
 			seen[state] = true
 		}
 		if j.name == "words" && len(seen) < 10 {
-			t.Errorf("only %d different ends", len(seen))
+			t.Errorf("got %d distinct final states, want at least 10", len(seen))
 		}
 	}
 }
 
-// TestRestore puts memory and globals back: the same call takes the same fuel
-// and leaves the same state, again and again.
+// After memory and globals are restored, a call must use the same fuel and leave the same state.
 func TestRestore(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
-	res := mustRewrite(t, script(t), fuel.Options{})
+	m := newTestHost(t, false, "")
+	res := mustRewrite(t, assemblyScriptModule(t), fuel.Options{})
 	if !res.Info.Restorable || len(res.Info.Globals) == 0 {
 		t.Fatalf("restorable %v, globals %v", res.Info.Restorable, res.Info.Globals)
 	}
-	r := m.mustInstantiate(m.compile(res.Module), plenty, 0)
+	r := m.mustInstantiate(m.compile(res.Module), ampleFuel, 0)
 	mem, _ := r.Memory().Read(0, r.Memory().Size())
 	mem = bytes.Clone(mem)
 	globals := map[string]uint64{}
@@ -173,14 +171,14 @@ func TestRestore(t *testing.T) {
 		globals[g.Name] = r.ExportedGlobal(g.Name).Get()
 	}
 	took, end := uint64(0), [32]byte{}
-	for i, between := range append(scriptJobs(), scriptJobs()...) {
+	for i, between := range append(assemblyScriptWorkloads(), assemblyScriptWorkloads()...) {
 		start := r.used()
 		if _, err := r.call("words", 300); err != nil {
 			t.Fatal(err)
 		}
 		now := r.state()
 		if used := r.used() - start; i > 0 && (used != took || now != end) {
-			t.Errorf("after %s: %d units, not %d, or another state", between.name, used, took)
+			t.Errorf("after %s: fuel (%d, want %d) or memory differs", between.name, used, took)
 		}
 		took, end = r.used()-start, now
 		if _, err := r.call(between.name, between.arg); err != nil {
@@ -194,7 +192,7 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// TestGoProgram builds a Go program and runs it both ways.
+// TestGoProgram compares a Go program before and after rewriting.
 func TestGoProgram(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -210,46 +208,46 @@ func TestGoProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := newMachine(t, false, sharedCache())
-	before, after := pair(t, m, module)
-	a, b, c := before(0, 0), after(plenty, 0), after(plenty, 12345)
-	for _, r := range []run{a, b, c} {
+	m := newTestHost(t, false, sharedCacheDir())
+	before, after := compileBoth(t, m, module)
+	a, b, c := before(0, 0), after(ampleFuel, 0), after(ampleFuel, 12345)
+	for _, r := range []instance{a, b, c} {
 		if _, err := r.call("_initialize"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, name := range []string{"floats", "maps", "recurse", "maps", "panics", "floats"} {
-		same(t, a, b, name, 200)
+		checkSameResult(t, a, b, name, 200)
 		if _, err := c.call(name, 200); err != nil {
 			t.Fatal(err)
 		}
 		if b.used() != c.used() || b.state() != c.state() {
-			t.Errorf("after %s: %d and %d units, or other states", name, b.used(), c.used())
+			t.Errorf("after %s: fuel (%d and %d) or memory depends on the slice size", name, b.used(), c.used())
 		}
 	}
 }
 
 func BenchmarkClang(b *testing.B) {
 	for _, name := range []string{"interp", "sort", "dbl", "structs", "acker"} {
-		compare(b, guest(b, "clang.wasm"), job{name, 4000})
+		benchmarkWorkload(b, readTestdata(b, "clang.wasm"), workload{name, 4000})
 	}
 }
 
 func BenchmarkScript(b *testing.B) {
-	for _, j := range []job{{"nbody", 50_000}, {"words", 20_000}, {"sieve", 1_000_000}, {"fib", 27}, {"vectors", 1_000_000}, {"tight", 10_000_000}} {
-		compare(b, script(b), j)
+	for _, j := range []workload{{"nbody", 50_000}, {"words", 20_000}, {"sieve", 1_000_000}, {"fib", 27}, {"vectors", 1_000_000}, {"tight", 10_000_000}} {
+		benchmarkWorkload(b, assemblyScriptModule(b), j)
 	}
 }
 
-// compare runs a job as it is, in the engine's interruptible mode, and rewritten.
-func compare(b *testing.B, module []byte, j job) {
+// benchmarkWorkload runs a workload unmodified, in wazero's interruptible mode, and rewritten.
+func benchmarkWorkload(b *testing.B, module []byte, j workload) {
 	for _, c := range []string{"plain", "interruptible", "rewritten"} {
 		b.Run(fmt.Sprintf("%s/%s", j.name, c), func(b *testing.B) {
 			code := module
 			if c == "rewritten" {
 				code = mustRewrite(b, module, fuel.Options{}).Module
 			}
-			m := newMachine(b, c == "interruptible", "")
+			m := newTestHost(b, c == "interruptible", "")
 			compiled := m.compile(code)
 			r := m.mustInstantiate(compiled, 1<<60, 0)
 			for b.Loop() {

@@ -18,23 +18,23 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// machine is a wazero runtime with WASI and the host's side of the fuel.
-type machine struct {
+// testHost is a wazero runtime with WASI and the host function for fuel metering.
+type testHost struct {
 	t testing.TB
 	r wazero.Runtime
 }
 
 type meterKey struct{}
 
-var errDeep = errors.New("too deep")
+var errTooDeep = errors.New("too deep")
 
-// newMachine keeps machine code in dir, unless that is "".
-func newMachine(t testing.TB, interruptible bool, dir string) machine {
+// newTestHost returns a host that caches machine code in dir, unless dir is empty.
+func newTestHost(t testing.TB, interruptible bool, dir string) testHost {
 	t.Helper()
 	ctx := context.Background()
 	config := wazero.NewRuntimeConfigCompiler()
 	if raceEnabled && dir != "" {
-		// To compile a large guest takes a minute under the race detector.
+		// Compiling a large guest takes a minute under the race detector.
 		config = wazero.NewRuntimeConfigInterpreter()
 	}
 	config = config.WithCoreFeatures(api.CoreFeaturesV2).
@@ -67,10 +67,10 @@ func newMachine(t testing.TB, interruptible bool, dir string) machine {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return machine{t, r}
+	return testHost{t, r}
 }
 
-// yield is what the host does for ImportYield.
+// yield implements the host function ImportYield.
 func yield(ctx context.Context, m api.Module, _ []uint64) {
 	if err := ctx.Err(); err != nil {
 		panic(err)
@@ -83,7 +83,7 @@ func yield(ctx context.Context, m api.Module, _ []uint64) {
 	}
 }
 
-func (m machine) compile(module []byte) wazero.CompiledModule {
+func (m testHost) compile(module []byte) wazero.CompiledModule {
 	m.t.Helper()
 	c, err := m.tryCompile(module)
 	if err != nil {
@@ -93,7 +93,7 @@ func (m machine) compile(module []byte) wazero.CompiledModule {
 }
 
 // tryCompile turns a panic of the compiler into an error.
-func (m machine) tryCompile(module []byte) (c wazero.CompiledModule, err error) {
+func (m testHost) tryCompile(module []byte) (c wazero.CompiledModule, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("compiler: %v", p)
@@ -107,22 +107,22 @@ func moduleConfig() wazero.ModuleConfig {
 		WithRandSource(rand.NewChaCha8([32]byte{1}))
 }
 
-// run is an instance with its fuel.
-type run struct {
+// instance is a module instance with its fuel meter.
+type instance struct {
 	api.Module
 	ctx   context.Context
 	meter *fuel.Meter
 }
 
 // instantiate starts a module, rewritten or not.
-func (m machine) instantiate(c wazero.CompiledModule, units, slice uint64) (run, error) {
+func (m testHost) instantiate(c wazero.CompiledModule, units, slice uint64) (instance, error) {
 	meter := fuel.NewMeter(units, slice)
 	ctx := context.WithValue(context.Background(), meterKey{}, meter)
 	inst, err := m.r.InstantiateModule(ctx, c, moduleConfig())
-	return run{inst, ctx, meter}, err
+	return instance{inst, ctx, meter}, err
 }
 
-func (m machine) mustInstantiate(c wazero.CompiledModule, units, slice uint64) run {
+func (m testHost) mustInstantiate(c wazero.CompiledModule, units, slice uint64) instance {
 	m.t.Helper()
 	r, err := m.instantiate(c, units, slice)
 	if err != nil {
@@ -132,28 +132,28 @@ func (m machine) mustInstantiate(c wazero.CompiledModule, units, slice uint64) r
 	return r
 }
 
-func (r run) call(name string, args ...uint64) ([]uint64, error) {
+func (r instance) call(name string, args ...uint64) ([]uint64, error) {
 	out, err := r.ExportedFunction(name).Call(r.ctx, args...)
 	if g := r.ExportedGlobal(fuel.GlobalFuel); g != nil && err == nil {
 		var next int64
 		next, err = r.meter.Yield(int64(g.Get()))
 		g.(api.MutableGlobal).Set(uint64(next))
 	}
-	if err != nil && r.deep() {
-		err = fmt.Errorf("%w: %w", errDeep, err)
+	if err != nil && r.depthExceeded() {
+		err = fmt.Errorf("%w: %w", errTooDeep, err)
 	}
 	return out, err
 }
 
-func (r run) deep() bool {
+func (r instance) depthExceeded() bool {
 	g := r.ExportedGlobal(fuel.GlobalDepth)
 	return g != nil && int32(g.Get()) < 0
 }
 
-func (r run) used() uint64 { return r.meter.Used(int64(r.ExportedGlobal(fuel.GlobalFuel).Get())) }
+func (r instance) used() uint64 { return r.meter.Used(int64(r.ExportedGlobal(fuel.GlobalFuel).Get())) }
 
-// state is a hash of the memory.
-func (r run) state() [32]byte {
+// state returns a hash of the memory.
+func (r instance) state() [32]byte {
 	mem := r.Memory()
 	if mem == nil {
 		return [32]byte{}
@@ -162,18 +162,18 @@ func (r run) state() [32]byte {
 	return sha256.Sum256(b)
 }
 
-// merge speaks the function form: every field of the frame as in resolver.AppendRequest.
-func (r run) merge(frame []byte) ([]byte, error) {
+// merge initializes a function-form module and calls it with a request frame.
+func (r instance) merge(frame []byte) ([]byte, error) {
 	if r.ExportedFunction("_initialize") != nil {
 		if _, err := r.call("_initialize"); err != nil {
 			return nil, err
 		}
 	}
-	return r.again(frame)
+	return r.mergeInitialized(frame)
 }
 
-// again merges with an instance that has merged before.
-func (r run) again(frame []byte) ([]byte, error) {
+// mergeInitialized is like merge for an instance that is already initialized.
+func (r instance) mergeInitialized(frame []byte) ([]byte, error) {
 	at, err := r.call("dynamo_alloc", uint64(len(frame)))
 	if err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func (r run) again(frame []byte) ([]byte, error) {
 	}
 	b, ok := r.Memory().Read(uint32(out[0]>>32), uint32(out[0]))
 	if !ok {
-		return nil, errors.New("bad answer")
+		return nil, errors.New("response is out of bounds")
 	}
 	return bytes.Clone(b), nil
 }
@@ -201,8 +201,8 @@ func cartModule(t testing.TB) []byte {
 	return b
 }
 
-// sharedCache keeps the machine code of large guests: it takes seconds to make.
-func sharedCache() string { return filepath.Join(os.TempDir(), "dynamo-test-fuel") }
+// sharedCacheDir caches the machine code of large guests, which take seconds to compile.
+func sharedCacheDir() string { return filepath.Join(os.TempDir(), "dynamo-test-fuel") }
 
 func mustRewrite(t testing.TB, module []byte, o fuel.Options) fuel.Result {
 	t.Helper()

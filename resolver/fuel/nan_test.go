@@ -20,16 +20,15 @@ func v128(lo, hi uint64) []byte {
 	return binary.LittleEndian.AppendUint64(b, hi)
 }
 
-// strange are operands that give NaNs of all kinds, among them signalling and
-// negative ones and ones with a payload.
-func strange64() []uint64 {
+// edgeCases64 returns operands that produce all kinds of NaNs: signalling, negative and with a payload.
+func edgeCases64() []uint64 {
 	return []uint64{
 		0, 1 << 63, math.Float64bits(1.5), math.Float64bits(-1), math.Float64bits(math.Inf(1)), math.Float64bits(math.Inf(-1)),
 		canonical64, canonical64 | 1<<63, 0x7ff0000000000001, 0xfff8000000001234, 0xfff4000000000000, 1, math.Float64bits(1e300),
 	}
 }
 
-func strange32() []uint32 {
+func edgeCases32() []uint32 {
 	return []uint32{
 		0, 1 << 31, math.Float32bits(1.5), math.Float32bits(-1), 0x7f800000, 0xff800000,
 		canonical32, canonical32 | 1<<31, 0x7f800001, 0xffc01234, 0xffa00000, 1, 0x7f000000,
@@ -43,7 +42,7 @@ func isNaN32(b uint32) bool { return b&^(1<<31) > 0x7f800000 }
 // unchanged.
 func TestNaNsAreCanonical(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
+	m := newTestHost(t, false, "")
 	for op := byte(0x8b); op <= 0xa6; op++ {
 		double := op >= 0x99
 		first := byte(0x8b)
@@ -61,19 +60,19 @@ func TestNaNsAreCanonical(t *testing.T) {
 			params, code = typ+typ, seq(get(0), get(1))
 		}
 		result := map[string]string{"f": "i", "F": "I"}[typ]
-		before, after := pair(t, m, one(params, result, nil, seq(code, ops(op, back))).build())
-		compareFloats(t, fmt.Sprintf("%#x", op), before(0, 0), after(plenty, 0), double, binaryOp, bitsOnly)
+		before, after := compileBoth(t, m, singleFunc(params, result, nil, seq(code, ops(op, back))).build())
+		compareFloats(t, fmt.Sprintf("%#x", op), before(0, 0), after(ampleFuel, 0), double, binaryOp, bitsOnly)
 	}
 }
 
-func compareFloats(t *testing.T, name string, a, b run, double, binaryOp, bitsOnly bool) {
+func compareFloats(t *testing.T, name string, a, b instance, double, binaryOp, bitsOnly bool) {
 	t.Helper()
 	var operands []uint64
-	for _, x := range strange32() {
+	for _, x := range edgeCases32() {
 		operands = append(operands, uint64(x))
 	}
 	if double {
-		operands = strange64()
+		operands = edgeCases64()
 	}
 	for _, x := range operands {
 		for _, y := range operands {
@@ -105,14 +104,14 @@ func compareFloats(t *testing.T, name string, a, b run, double, binaryOp, bitsOn
 	}
 }
 
-// TestConversionsOfNaN covers demotion and promotion.
-func TestConversionsOfNaN(t *testing.T) {
+// TestNaNConversions covers demotion and promotion.
+func TestNaNConversions(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
-	_, demote := pair(t, m, one("F", "i", nil, seq(get(0), ops(0xb6, 0xbc))).build())
-	_, promote := pair(t, m, one("f", "I", nil, seq(get(0), ops(0xbb, 0xbd))).build())
-	d, p := demote(plenty, 0), promote(plenty, 0)
-	for _, x := range strange64() {
+	m := newTestHost(t, false, "")
+	_, demote := compileBoth(t, m, singleFunc("F", "i", nil, seq(get(0), ops(0xb6, 0xbc))).build())
+	_, promote := compileBoth(t, m, singleFunc("f", "I", nil, seq(get(0), ops(0xbb, 0xbd))).build())
+	d, p := demote(ampleFuel, 0), promote(ampleFuel, 0)
+	for _, x := range edgeCases64() {
 		got, err := d.call("f", x)
 		if err != nil {
 			t.Fatal(err)
@@ -125,7 +124,7 @@ func TestConversionsOfNaN(t *testing.T) {
 			t.Errorf("demote(%x) = %x, want %x", x, got[0], want)
 		}
 	}
-	for _, x := range strange32() {
+	for _, x := range edgeCases32() {
 		got, err := p.call("f", uint64(x))
 		if err != nil {
 			t.Fatal(err)
@@ -140,10 +139,10 @@ func TestConversionsOfNaN(t *testing.T) {
 	}
 }
 
-// TestVectorNaNs does the same for vectors.
+// TestVectorNaNs is TestNaNsAreCanonical for vector instructions.
 func TestVectorNaNs(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
+	m := newTestHost(t, false, "")
 	unary32, binary32 := []byte{0x67, 0x68, 0x69, 0x6a, 0xe3}, []byte{0xe4, 0xe5, 0xe6, 0xe7, 0xe8, 0xe9}
 	unary64, binary64 := []byte{0x74, 0x75, 0x7a, 0x94, 0xef}, []byte{0xf0, 0xf1, 0xf2, 0xf3, 0xf4, 0xf5}
 	for _, op := range slices.Concat(unary32, binary32, unary64, binary64) {
@@ -164,16 +163,15 @@ func TestVectorNaNs(t *testing.T) {
 		if op >= 0x80 {
 			code = append(code, 1)
 		}
-		before, after := pair(t, m, one(params, result, nil, seq(code, lane)).build())
-		compareFloats(t, fmt.Sprintf("0xfd %#x", op), before(0, 0), after(plenty, 0), double, true, false)
+		before, after := compileBoth(t, m, singleFunc(params, result, nil, seq(code, lane)).build())
+		compareFloats(t, fmt.Sprintf("0xfd %#x", op), before(0, 0), after(ampleFuel, 0), double, true, false)
 	}
 }
 
-// TestNaNsInChains covers results that are not replaced because the next
-// instruction does not see their bits, and such that look alike.
+// Canonicalization may be skipped only if the next instruction cannot observe the NaN's bits.
 func TestNaNsInChains(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
+	m := newTestHost(t, false, "")
 	zero, inf := f64bits(0), f64bits(math.Float64bits(math.Inf(1)))
 	nan := seq(inf, zero, ops(0xa2)) // f64.mul
 	nan32 := seq(f32bits(0x7f800000), f32bits(0), ops(0x94))
@@ -195,15 +193,15 @@ func TestNaNsInChains(t *testing.T) {
 		"other lanes": {
 			seq(vnan, v128(0, 0), ops(0xfd, 0xe4, 1, 0xfd, 0x1d, 0)),
 			0x7fc0000000000000, 2,
-		}, // f32x4.add takes the upper half of a double for a NaN of its own
+		}, // f32x4.add reads the upper half of an f64 NaN as an f32 NaN
 		"same lanes": {seq(v128(0, 0), vnan, ops(0xfd, 0xf0, 1, 0xfd, 0x1d, 0)), canonical64, 1},
 	} {
-		module := one("", "I", seq(leb(1), leb(1), ops(0x7c)), c.code).build()
+		module := singleFunc("", "I", seq(leb(1), leb(1), ops(0x7c)), c.code).build()
 		if res := mustRewrite(t, module, options()); res.Info.NaNs != c.nans {
-			t.Errorf("%s: %d replaced, want %d", name, res.Info.NaNs, c.nans)
+			t.Errorf("%s: %d canonicalizations, want %d", name, res.Info.NaNs, c.nans)
 		}
-		_, after := pair(t, m, module)
-		r := after(plenty, 0)
+		_, after := compileBoth(t, m, module)
+		r := after(ampleFuel, 0)
 		got, err := r.call("f")
 		if err != nil {
 			t.Fatal(name, err)

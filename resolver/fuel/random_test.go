@@ -25,10 +25,10 @@ const (
 	maxLoops      = 3
 )
 
-// put writes an instruction that costs so much.
-func (a *programGen) put(price int64, code ...[]byte) {
-	if price > 0 {
-		a.counted = append(a.counted, seq(globalGet(0), i64(price), ops(0x7c), globalSet(0))...)
+// emit appends an instruction with the given fuel cost.
+func (a *programGen) emit(cost int64, code ...[]byte) {
+	if cost > 0 {
+		a.counted = append(a.counted, seq(globalGet(0), i64(cost), ops(0x7c), globalSet(0))...)
 	}
 	for _, c := range code {
 		a.plain, a.counted = append(a.plain, c...), append(a.counted, c...)
@@ -38,33 +38,33 @@ func (a *programGen) put(price int64, code ...[]byte) {
 
 // step changes the state: x = x*1664525 + k.
 func (a *programGen) step() {
-	a.put(1, get(localState))
-	a.put(1, i32(1664525))
-	a.put(1, ops(0x6c))
-	a.put(1, i32(int64(a.IntN(1000))))
-	a.put(1, ops(0x6a))
-	a.put(1, set(localState))
+	a.emit(1, get(localState))
+	a.emit(1, i32(1664525))
+	a.emit(1, ops(0x6c))
+	a.emit(1, i32(int64(a.IntN(1000))))
+	a.emit(1, ops(0x6a))
+	a.emit(1, set(localState))
 }
 
 // store makes the state visible in memory.
 func (a *programGen) store() {
-	a.put(1, get(localState))
-	a.put(1, i32(0xfff8))
-	a.put(1, ops(0x71))
-	a.put(1, get(localState))
-	a.put(1, ops(0x36, 2, 0))
+	a.emit(1, get(localState))
+	a.emit(1, i32(0xfff8))
+	a.emit(1, ops(0x71))
+	a.emit(1, get(localState))
+	a.emit(1, ops(0x36, 2, 0))
 }
 
 // bits pushes a few bits of the state.
 func (a *programGen) bits(mask int64) {
-	a.put(1, get(localState))
-	a.put(1, i32(int64(a.IntN(24)+4)))
-	a.put(1, ops(0x76))
-	a.put(1, i32(mask))
-	a.put(1, ops(0x71))
+	a.emit(1, get(localState))
+	a.emit(1, i32(int64(a.IntN(24)+4)))
+	a.emit(1, ops(0x76))
+	a.emit(1, i32(mask))
+	a.emit(1, ops(0x71))
 }
 
-// body writes a few statements. Label 0 is a block that they may leave.
+// body emits a few statements. Label 0 must be a block that they can branch out of.
 func (a *programGen) body() {
 	for range 1 + a.IntN(5) {
 		if a.budget < 0 || a.depth > 12 {
@@ -92,45 +92,45 @@ func (a *programGen) body() {
 		case 8:
 			a.table()
 		case 9:
-			a.machine()
-		case 10: // leave
+			a.stateMachine()
+		case 10: // branch out of the block
 			a.bits(3)
-			a.put(1, ops(0x0d, 0))
+			a.emit(1, ops(0x0d, 0))
 		case 11:
 			a.bits(7)
-			a.put(1, ops(0x45)) // i32.eqz
-			a.put(1, ops(0x04, 0x40))
+			a.emit(1, ops(0x45)) // i32.eqz
+			a.emit(1, ops(0x04, 0x40))
 			a.step()
-			a.put(1, get(localState))
-			a.put(1, ops(0x0f))
-			a.put(0, ops(0x0b))
+			a.emit(1, get(localState))
+			a.emit(1, ops(0x0f))
+			a.emit(0, ops(0x0b))
 		case 12:
 			if len(a.callees) > 0 && a.loops == 0 {
-				a.put(1, get(localState))
-				a.put(4, call(a.callees[a.IntN(len(a.callees))]))
-				a.put(1, set(localState))
+				a.emit(1, get(localState))
+				a.emit(4, call(a.callees[a.IntN(len(a.callees))]))
+				a.emit(1, set(localState))
 			}
 		}
 	}
 }
 
-func (a *programGen) nested(open []byte, price int64, otherwise func()) {
-	a.put(price, open)
+func (a *programGen) nested(open []byte, cost int64, otherwise func()) {
+	a.emit(cost, open)
 	a.depth++
 	a.block(a.body)
 	if otherwise != nil {
-		a.put(0, ops(0x05))
+		a.emit(0, ops(0x05))
 		a.block(otherwise)
 	}
 	a.depth--
-	a.put(0, ops(0x0b))
+	a.emit(0, ops(0x0b))
 }
 
-// block runs f between the bounds of a block of its own, so that label 0 is no loop.
+// block wraps the code that f emits in a block, so that label 0 is not a loop.
 func (a *programGen) block(f func()) {
-	a.put(0, ops(0x02, 0x40))
+	a.emit(0, ops(0x02, 0x40))
 	f()
-	a.put(0, ops(0x0b))
+	a.emit(0, ops(0x0b))
 }
 
 // loop runs its body up to four times.
@@ -141,78 +141,78 @@ func (a *programGen) loop() {
 	counter := localCounters + a.loops
 	a.loops++
 	a.bits(3)
-	a.put(1, set(counter))
-	a.put(0, ops(0x03, 0x40))
+	a.emit(1, set(counter))
+	a.emit(0, ops(0x03, 0x40))
 	a.depth++
 	a.block(a.body)
-	a.put(1, get(counter))
-	a.put(1, i32(-1))
-	a.put(1, ops(0x6a))
-	a.put(1, tee(counter))
-	a.put(1, i32(0))
-	a.put(1, ops(0x4a)) // gt_s
-	a.put(1, ops(0x0d, 0))
+	a.emit(1, get(counter))
+	a.emit(1, i32(-1))
+	a.emit(1, ops(0x6a))
+	a.emit(1, tee(counter))
+	a.emit(1, i32(0))
+	a.emit(1, ops(0x4a)) // gt_s
+	a.emit(1, ops(0x0d, 0))
 	a.depth--
-	a.put(0, ops(0x0b))
+	a.emit(0, ops(0x0b))
 	a.loops--
 }
 
-// table is a switch whose arms fall through or leave.
+// table emits a switch whose cases fall through or break.
 func (a *programGen) table() {
-	a.put(0, ops(0x02, 0x40, 0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
+	a.emit(0, ops(0x02, 0x40, 0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
 	a.bits(3)
-	a.put(2, ops(0x0e), vec(leb(0), leb(2), leb(1)), leb(0))
-	a.put(0, ops(0x0b))
+	a.emit(2, ops(0x0e), vec(leb(0), leb(2), leb(1)), leb(0))
+	a.emit(0, ops(0x0b))
 	a.depth += 4
 	for range 3 {
 		a.block(a.body)
 		if a.IntN(2) == 0 {
 			a.bits(1)
-			a.put(1, ops(0x0d, 0))
+			a.emit(1, ops(0x0d, 0))
 		}
-		a.put(0, ops(0x0b))
+		a.emit(0, ops(0x0b))
 	}
 	a.depth -= 4
 }
 
-// machine is a loop that goes from state to state, as Go's compiler writes
-// functions: all jumps go through one br_table at the head.
-func (a *programGen) machine() {
+// stateMachine emits a dispatch loop like those of the Go compiler: all jumps go through one
+// br_table at the loop head.
+func (a *programGen) stateMachine() {
 	if a.loops >= maxLoops {
 		return
 	}
 	counter := localCounters + a.loops
 	a.loops++
-	a.put(1, i32(0))
-	a.put(1, set(counter))
-	a.put(0, ops(0x02, 0x40, 0x03, 0x40, 0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
-	a.put(1, get(counter))
-	a.put(2, ops(0x0e), vec(leb(0), leb(1)), leb(2))
-	a.put(0, ops(0x0b))
+	a.emit(1, i32(0))
+	a.emit(1, set(counter))
+	a.emit(0, ops(0x02, 0x40, 0x03, 0x40, 0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
+	a.emit(1, get(counter))
+	a.emit(2, ops(0x0e), vec(leb(0), leb(1)), leb(2))
+	a.emit(0, ops(0x0b))
 	a.depth += 5
 	for i := range 3 {
 		a.block(a.body)
 		if i == 2 {
-			a.put(1, ops(0x0c, 1)) // leave
+			a.emit(1, ops(0x0c, 1)) // exit the loop
 			break
 		}
 		a.bits(1)
-		a.put(1, ops(0x04, 0x40)) // jump ahead by way of the head
-		a.put(1, i32(int64(i+1)))
-		a.put(1, set(counter))
-		a.put(1, ops(0x0c), leb(uint64(3-i)))
-		a.put(0, ops(0x0b))
-		a.put(0, ops(0x0b))
+		a.emit(1, ops(0x04, 0x40)) // jump forward through the loop head
+		a.emit(1, i32(int64(i+1)))
+		a.emit(1, set(counter))
+		a.emit(1, ops(0x0c), leb(uint64(3-i)))
+		a.emit(0, ops(0x0b))
+		a.emit(0, ops(0x0b))
 	}
 	a.depth -= 5
-	a.put(0, ops(0x0b, 0x0b))
+	a.emit(0, ops(0x0b, 0x0b))
 	a.loops--
 }
 
-// program is a module with functions that call later ones.
-func program(r *rand.Rand) (plain, counted asm) {
+// randomProgram returns a module in which functions call only later functions.
+func randomProgram(r *rand.Rand) (plain, counted asm) {
 	const functions = 4
-	plain, counted = one("i", "i", nil, nil), one("i", "i", nil, nil)
+	plain, counted = singleFunc("i", "i", nil, nil), singleFunc("i", "i", nil, nil)
 	plain.f, counted.f = nil, nil
 	for i := range functions {
 		a := programGen{Rand: r, budget: 300}
@@ -223,30 +223,29 @@ func program(r *rand.Rand) (plain, counted asm) {
 			a.block(a.body)
 			a.step()
 		}
-		a.put(1, get(localState))
+		a.emit(1, get(localState))
 		locals := seq(leb(1), leb(maxLoops), ops(0x7f))
-		plain.f = append(plain.f, fn{"i", "i", locals, a.plain})
-		counted.f = append(counted.f, fn{"i", "i", locals, a.counted})
+		plain.f = append(plain.f, funcDef{"i", "i", locals, a.plain})
+		counted.f = append(counted.f, funcDef{"i", "i", locals, a.counted})
 	}
 	zero := [][]byte{global('I', 1, i64(0))}
 	plain.globals, counted.globals = zero, zero
-	counted.exports = append(counted.exports, exp{"count", 3, 0})
+	counted.exports = append(counted.exports, exportDef{"count", 3, 0})
 	return plain, counted
 }
 
-// TestFuelCoversWhatIsExecuted compares the fuel of random programs with a
-// count of every single instruction: never less, and not much more.
-func TestFuelCoversWhatIsExecuted(t *testing.T) {
+// The fuel used by random programs must be at least their exact instruction cost, and not much more.
+func TestFuelMatchesInstructionCount(t *testing.T) {
 	t.Parallel()
 	var counts, units uint64
 	for seed := range uint64(30) {
-		plain, counted := program(rand.New(rand.NewPCG(seed, 1)))
-		m := newMachine(t, false, "")
+		plain, counted := randomProgram(rand.New(rand.NewPCG(seed, 1)))
+		m := newTestHost(t, false, "")
 		res := mustRewrite(t, plain.build(), fuel.Options{})
 		before, after := m.compile(counted.build()), m.compile(res.Module)
 		for arg := range uint64(6) {
-			a, b := m.mustInstantiate(before, 0, 0), m.mustInstantiate(after, plenty, 0)
-			same(t, a, b, "f", arg*0x9e3779b9%(1<<32))
+			a, b := m.mustInstantiate(before, 0, 0), m.mustInstantiate(after, ampleFuel, 0)
+			checkSameResult(t, a, b, "f", arg*0x9e3779b9%(1<<32))
 			count := a.ExportedGlobal("count").Get()
 			if b.used() < count {
 				t.Errorf("seed %d: %d units for %d instructions", seed, b.used(), count)

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-// TestRemainders compares the code in place of a remainder with the engine's own, traps included, and the fuel with that of
-// a division, which costs the same.
+// A rewritten remainder must give the same results and traps as the original instruction, and use
+// as much fuel as a division.
 func TestRemainders(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
+	m := newTestHost(t, false, "")
 	operands := []uint64{0, 1, 2, 3, 7, 10, 1000, math.MaxInt32, 1 << 31, math.MaxUint32, math.MaxUint32 - 6, math.MaxInt64, 1 << 63, 1<<63 + 1, math.MaxUint64, math.MaxUint64 - 9}
 	for op := byte(0x6f); op <= 0x82; op++ {
 		typ, division := "i", op-2
@@ -22,9 +22,9 @@ func TestRemainders(t *testing.T) {
 		default:
 			continue
 		}
-		before, after := pair(t, m, one(typ+typ, typ, nil, seq(get(0), get(1), ops(op))).build())
-		_, divides := pair(t, m, one(typ+typ, typ, nil, seq(get(0), get(1), ops(division))).build())
-		a, b, d := before(0, 0), after(plenty, 0), divides(plenty, 0)
+		before, after := compileBoth(t, m, singleFunc(typ+typ, typ, nil, seq(get(0), get(1), ops(op))).build())
+		_, divides := compileBoth(t, m, singleFunc(typ+typ, typ, nil, seq(get(0), get(1), ops(division))).build())
+		a, b, d := before(0, 0), after(ampleFuel, 0), divides(ampleFuel, 0)
 		for _, x := range operands {
 			for _, y := range operands {
 				if typ == "i" {
@@ -48,7 +48,7 @@ func TestRemainders(t *testing.T) {
 	}
 }
 
-// firstLine is an error without its stack trace.
+// firstLine returns an error's message without its stack trace.
 func firstLine(err error) string {
 	if err == nil {
 		return ""
@@ -60,13 +60,13 @@ func firstLine(err error) string {
 // A remainder between a loop head and its br_table must not add a charge.
 func TestRemaindersBeforeTable(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, false, "")
+	m := newTestHost(t, false, "")
 	code := func(op byte) []byte {
 		return seq(loop(block(block(get(0), i32(7), ops(op), i32(0), ops(0x71, 0x0e, 1, 0, 1))), get(0), i32(1), ops(0x6b), tee(0), ops(0x0d, 0)), get(0))
 	}
 	fuelOf := func(op byte) uint64 {
-		_, after := pair(t, m, one("i", "i", nil, code(op)).build())
-		r := after(plenty, 0)
+		_, after := compileBoth(t, m, singleFunc("i", "i", nil, code(op)).build())
+		r := after(ampleFuel, 0)
 		if _, err := r.call("f", 1000); err != nil {
 			t.Fatal(err)
 		}

@@ -14,14 +14,14 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// everyIndex uses each kind of index that the rewriting shifts or must keep.
-func everyIndex() asm {
+// allIndexKinds returns a module with every kind of index that the rewriter must shift or preserve.
+func allIndexKinds() asm {
 	a := asm{
-		imports: []imp{{"dynamo", "log", "ii", ""}},
-		memory:  pages1,
+		imports: []importDef{{"dynamo", "log", "ii", ""}},
+		memory:  onePage,
 		tables:  [][]byte{{0x70, 0, 4}},
 		globals: [][]byte{global('i', 1, i32(7)), global('I', 0, i64(1)), global('r', 0, ops(0xd2, 2)), global('F', 1, f64bits(0))},
-		exports: []exp{{"f", 0, 1}, {"memory", 2, 0}, {"log", 0, 0}, {"kept", 3, 0}, {"t", 1, 0}},
+		exports: []exportDef{{"f", 0, 1}, {"memory", 2, 0}, {"log", 0, 0}, {"kept", 3, 0}, {"t", 1, 0}},
 		start:   3,
 		elements: [][]byte{
 			seq(ops(0), i32(0), ops(0x0b), vec(leb(1), leb(2))),
@@ -32,19 +32,19 @@ func everyIndex() asm {
 		custom:    seq(str("dynamo.samples"), []byte("abc")),
 	}
 	return a.with(
-		fn{"i", "ii", nil, seq(i32(0), i32(4), call(0), get(0), i32(1), ops(0x11, 1, 0), ops(0x0f))},
-		fn{"i", "ii", nil, seq(ops(0xd2, 2, 0x1a), get(0), globalGet(0))},
-		fn{"", "", nil, seq(i32(9), globalSet(0))},
+		funcDef{"i", "ii", nil, seq(i32(0), i32(4), call(0), get(0), i32(1), ops(0x11, 1, 0), ops(0x0f))},
+		funcDef{"i", "ii", nil, seq(ops(0xd2, 2, 0x1a), get(0), globalGet(0))},
+		funcDef{"", "", nil, seq(i32(9), globalSet(0))},
 	)
 }
 
-func TestEveryIndexIsKept(t *testing.T) {
-	m := newMachine(t, false, "")
-	a := everyIndex()
+func TestRewritePreservesIndexes(t *testing.T) {
+	m := newTestHost(t, false, "")
+	a := allIndexKinds()
 	a.types = nil
 	a.f[0].code = seq(i32(0), i32(4), call(0), get(0), i32(1), ops(0x11, 2, 0), ops(0x0f))
 	res := mustRewrite(t, a.build(), fuel.Options{Depth: 77})
-	r := m.mustInstantiate(m.compile(res.Module), plenty, 0)
+	r := m.mustInstantiate(m.compile(res.Module), ampleFuel, 0)
 	got, err := r.call("f", 5)
 	if err != nil || got[0] != 5 || got[1] != 9 {
 		t.Fatalf("got %v, %v", got, err)
@@ -66,15 +66,14 @@ func TestEveryIndexIsKept(t *testing.T) {
 		t.Errorf("info %+v", info)
 	}
 	if d := r.ExportedGlobal(fuel.GlobalDepth).(api.MutableGlobal).Get(); d != 77 {
-		t.Errorf("depth %d after the call", d)
+		t.Errorf("depth after the call = %d, want 77", d)
 	}
 }
 
-// TestGolden pins what the rewriting writes: machine code in caches and fuel
-// in records depend on it.
+// TestGolden pins the rewriter's output. Cached machine code and recorded fuel depend on it.
 func TestGolden(t *testing.T) {
 	// (func (export "f") (param i32) (loop (br_if 0 (local.get 0)))) (memory 1)
-	a := one("i", "", nil, loop(get(0), ops(0x0d, 0)))
+	a := singleFunc("i", "", nil, loop(get(0), ops(0x0d, 0)))
 	want := header +
 		"\x01\x08\x02\x60\x01\x7f\x00\x60\x00\x00" + // types: f's and the host's
 		"\x02\x15\x01\x0bdynamo_host\x05yield\x00\x01" +
@@ -82,12 +81,12 @@ func TestGolden(t *testing.T) {
 		"\x05\x05\x01\x01\x01\x80\x08" + // memory with a maximum
 		"\x06\x0c\x02\x7e\x01\x42\x00\x0b\x7f\x01\x41\xe8\x07\x0b" + // fuel and depth
 		"\x07\x2b\x04\x01f\x00\x01\x06memory\x02\x00\x0bdynamo.fuel\x03\x00\x0cdynamo.depth\x03\x01" +
-		"\x0a\x3f\x01\x3d\x01\x01\x7e" + // one local more
+		"\x0a\x3f\x01\x3d\x01\x01\x7e" + // one extra local
 		"\x02\x40" + // block that holds the body
-		"\x23\x00\x21\x01" + // fuel to local
-		"\x03\x40\x20\x01\x42\x00\x53\x04\x40\x10\x00\x23\x00\x21\x01\x0b" + // outer loop looks at it
-		"\x03\x40\x20\x01\x42\x00\x53\x0d\x01" + // inner loop leads there
-		"\x20\x01\x42\x02\x7d\x22\x01\x24\x00" + // takes 2
+		"\x23\x00\x21\x01" + // copy the fuel to the local
+		"\x03\x40\x20\x01\x42\x00\x53\x04\x40\x10\x00\x23\x00\x21\x01\x0b" + // the outer loop yields if the fuel is negative
+		"\x03\x40\x20\x01\x42\x00\x53\x0d\x01" + // the inner loop branches to it in that case
+		"\x20\x01\x42\x02\x7d\x22\x01\x24\x00" + // charge 2 units
 		"\x20\x00\x0d\x00\x0b\x0b\x0b" +
 		"\x23\x00\x42\x00\x53\x04\x40\x10\x00\x0b\x0b"
 	res := mustRewrite(t, a.build(), fuel.Options{})
@@ -96,38 +95,38 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestRewriteErrors(t *testing.T) {
 	nested := bytes.Repeat(ops(0x02, 0x40), 5000)
 	for name, c := range map[string]struct {
 		module []byte
 		code   fuel.Code
 		text   string
 	}{
-		"nothing":          {nil, fuel.CodeMalformed, "binary module"},
-		"many locals":      {one("", "", seq(leb(1), leb(1<<32-1), ops(0x7f)), nil).build(), fuel.CodeTooComplex, "locals"},
-		"nesting":          {one("", "", nil, seq(nested, bytes.Repeat(ops(0x0b), 5000))).build(), fuel.CodeTooComplex, "nested deeper"},
-		"many blocks":      {one("", "", nil, bytes.Repeat(seq(i32(0), ops(0x04, 0x40, 0x0b)), 60_000)).build(), fuel.CodeTooComplex, "too many blocks"},
+		"empty":            {nil, fuel.CodeMalformed, "binary module"},
+		"many locals":      {singleFunc("", "", seq(leb(1), leb(1<<32-1), ops(0x7f)), nil).build(), fuel.CodeTooComplex, "locals"},
+		"nesting":          {singleFunc("", "", nil, seq(nested, bytes.Repeat(ops(0x0b), 5000))).build(), fuel.CodeTooComplex, "nested deeper"},
+		"many blocks":      {singleFunc("", "", nil, bytes.Repeat(seq(i32(0), ops(0x04, 0x40, 0x0b)), 60_000)).build(), fuel.CodeTooComplex, "too many blocks"},
 		"many NaNs":        {manyNaNs().build(), fuel.CodeTooComplex, "canonical NaNs"},
 		"large memory":     {asm{memory: seq(ops(0), leb(2000))}.build(), fuel.CodeMemory, "2000 pages"},
-		"two memories":     {seq([]byte(header), sec(5, vec(pages1, pages1))), fuel.CodeUnsupported, "several memories"},
+		"two memories":     {seq([]byte(header), wasmSection(5, vec(onePage, onePage))), fuel.CodeUnsupported, "several memories"},
 		"threads":          {asm{memory: ops(3, 1, 1)}.build(), fuel.CodeUnsupported, "shared"},
-		"tail call":        {one("", "", nil, ops(0x12, 0)).build(), fuel.CodeUnsupported, "0x12"},
-		"atomic":           {one("", "", nil, ops(0xfe, 3, 0)).build(), fuel.CodeUnsupported, "0xfe"},
-		"unknown function": {one("", "", nil, call(1)).build(), fuel.CodeMalformed, "unknown function 1"},
-		"unknown global":   {one("", "", nil, seq(globalGet(0), ops(0x1a))).build(), fuel.CodeMalformed, "unknown global 0"},
-		"unknown local":    {one("i", "", nil, seq(get(1), ops(0x1a))).build(), fuel.CodeMalformed, "unknown local 1"},
-		"unknown label":    {one("", "", nil, ops(0x0c, 1)).build(), fuel.CodeMalformed, "unknown label 1"},
-		"unknown type":     {one("", "", nil, ops(0x02, 5, 0x0b)).build(), fuel.CodeMalformed, "type of block"},
-		"reserved export":  {asm{memory: pages1, exports: []exp{{"dynamo.fuel", 2, 0}}}.build(), fuel.CodeReserved, "dynamo.fuel"},
-		"reserved import":  {asm{imports: []imp{{"dynamo_host", "yield", "", ""}}}.build(), fuel.CodeReserved, "reserved for the host"},
-		"export of none":   {asm{exports: []exp{{"f", 0, 0}}}.build(), fuel.CodeMalformed, "unknown function"},
-		"imported memory":  {seq([]byte(header), sec(2, vec(seq(str("a"), str("b"), ops(2, 0, 1))))), fuel.CodeUnsupported, "only functions"},
-		"no end":           {one("", "", nil, ops(0x02, 0x40)).build(), fuel.CodeMalformed, "unexpected end"},
-		"code after end":   {one("", "", nil, ops(0x0b, 0x01)).build(), fuel.CodeMalformed, "after the end"},
+		"tail call":        {singleFunc("", "", nil, ops(0x12, 0)).build(), fuel.CodeUnsupported, "0x12"},
+		"atomic":           {singleFunc("", "", nil, ops(0xfe, 3, 0)).build(), fuel.CodeUnsupported, "0xfe"},
+		"unknown function": {singleFunc("", "", nil, call(1)).build(), fuel.CodeMalformed, "unknown function 1"},
+		"unknown global":   {singleFunc("", "", nil, seq(globalGet(0), ops(0x1a))).build(), fuel.CodeMalformed, "unknown global 0"},
+		"unknown local":    {singleFunc("i", "", nil, seq(get(1), ops(0x1a))).build(), fuel.CodeMalformed, "unknown local 1"},
+		"unknown label":    {singleFunc("", "", nil, ops(0x0c, 1)).build(), fuel.CodeMalformed, "unknown label 1"},
+		"unknown type":     {singleFunc("", "", nil, ops(0x02, 5, 0x0b)).build(), fuel.CodeMalformed, "type of block"},
+		"reserved export":  {asm{memory: onePage, exports: []exportDef{{"dynamo.fuel", 2, 0}}}.build(), fuel.CodeReserved, "dynamo.fuel"},
+		"reserved import":  {asm{imports: []importDef{{"dynamo_host", "yield", "", ""}}}.build(), fuel.CodeReserved, "reserved for the host"},
+		"dangling export":  {asm{exports: []exportDef{{"f", 0, 0}}}.build(), fuel.CodeMalformed, "unknown function"},
+		"imported memory":  {seq([]byte(header), wasmSection(2, vec(seq(str("a"), str("b"), ops(2, 0, 1))))), fuel.CodeUnsupported, "only functions"},
+		"no end":           {singleFunc("", "", nil, ops(0x02, 0x40)).build(), fuel.CodeMalformed, "unexpected end"},
+		"code after end":   {singleFunc("", "", nil, ops(0x0b, 0x01)).build(), fuel.CodeMalformed, "after the end"},
 		// A compiler reads the first as i16x8.shl and 17 instructions, the second as a nop and another.
-		"long opcode":   {one("", "", nil, seq(ops(0xfd, 0x8c, 0), make([]byte, 16))).build(), fuel.CodeUnsupported, "unusual encoding"},
-		"longer opcode": {one("", "", nil, ops(0xfd, 0xe4, 0x81, 0)).build(), fuel.CodeUnsupported, "unusual encoding"},
-		"long number":   {one("", "", nil, ops(0x41, 0xff, 0xff, 0xff, 0xff, 0x4f, 0x1a)).build(), fuel.CodeMalformed, "32 bits"},
+		"long opcode":   {singleFunc("", "", nil, seq(ops(0xfd, 0x8c, 0), make([]byte, 16))).build(), fuel.CodeUnsupported, "unusual encoding"},
+		"longer opcode": {singleFunc("", "", nil, ops(0xfd, 0xe4, 0x81, 0)).build(), fuel.CodeUnsupported, "unusual encoding"},
+		"long number":   {singleFunc("", "", nil, ops(0x41, 0xff, 0xff, 0xff, 0xff, 0x4f, 0x1a)).build(), fuel.CodeMalformed, "32 bits"},
 	} {
 		_, err := fuel.Rewrite(c.module, fuel.Options{})
 		var e *fuel.Error
@@ -141,11 +140,11 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// manyNaNs grows by a factor of ten.
+// manyNaNs returns a module that NaN canonicalization would make ten times larger.
 func manyNaNs() asm {
-	a := one("", "", nil, nil)
+	a := singleFunc("", "", nil, nil)
 	for range 6 {
-		a.f = append(a.f, fn{code: seq(f64bits(0), bytes.Repeat(ops(0x9f, 0x9a), 150_000), ops(0x1a))})
+		a.f = append(a.f, funcDef{code: seq(f64bits(0), bytes.Repeat(ops(0x9f, 0x9a), 150_000), ops(0x1a))})
 	}
 	return a
 }
@@ -165,42 +164,42 @@ func TestRestorable(t *testing.T) {
 		"elem.drop":   {ops(0xfc, 13, 0), false},
 		"table.init":  {seq(i32(0), i32(0), i32(0), ops(0xfc, 12, 0, 0)), false},
 	} {
-		a := one("", "", nil, c.code)
+		a := singleFunc("", "", nil, c.code)
 		a.tables, a.elements = [][]byte{{0x70, 0, 1}}, [][]byte{seq(ops(1, 0), vec())}
 		a.dataCount, a.data = 1, [][]byte{seq(ops(1), str(""))}
 		res := mustRewrite(t, a.build(), fuel.Options{})
 		if res.Info.Restorable != c.want {
-			t.Errorf("%s: %v", name, res.Info.Restorable)
+			t.Errorf("%s: Restorable = %v, want %v", name, res.Info.Restorable, c.want)
 		}
 	}
-	a := one("", "", nil, nil)
+	a := singleFunc("", "", nil, nil)
 	a.globals = [][]byte{global('r', 1, ops(0xd0, 0x70))}
 	if mustRewrite(t, a.build(), fuel.Options{}).Info.Restorable {
-		t.Error("a reference cannot be restored")
+		t.Error("module with a mutable reference global is restorable")
 	}
 }
 
 func TestMeter(t *testing.T) {
 	if m := fuel.NewMeter(20, 30); m.First() != 20 || m.First() != 0 || m.Used(20) != 0 || m.Used(-3) != 20 {
-		t.Error("the first grant is not what there is")
+		t.Error("the first grant is not capped at the budget")
 	}
 	if m := fuel.NewMeter(100, 30); m.First() != 60 || m.First() != 40 {
 		t.Error("the first grant is not two slices")
 	}
 	early := fuel.NewMeter(100, 30)
 	if left, err := early.Charge(early.First(), 35); err != nil || left != 25 || early.Used(left) != 35 {
-		t.Errorf("after a slice in advance: %d, %v", left, err)
+		t.Errorf("Charge after First = %d, %v; want 25", left, err)
 	}
 	m := fuel.NewMeter(100, 30)
 	left, err := m.Yield(-5)
 	if err != nil || left != 25 || m.Used(left) != 5 {
-		t.Errorf("%d, %v, used %d", left, err, m.Used(left))
+		t.Errorf("Yield(-5) = %d, %v with %d used; want 25 with 5 used", left, err, m.Used(left))
 	}
 	if left, err = m.Charge(left, 90); err != nil || m.Used(left) != 95 {
-		t.Errorf("%d, %v, used %d", left, err, m.Used(left))
+		t.Errorf("Charge(90) = %d, %v with %d used; want 95 used", left, err, m.Used(left))
 	}
 	if left, err = m.Charge(left, 6); !errors.Is(err, fuel.ErrExhausted) || m.Used(left) != 100 {
-		t.Errorf("%d, %v, used %d", left, err, m.Used(left))
+		t.Errorf("Charge(6) = %d, %v with %d used; want ErrExhausted with 100 used", left, err, m.Used(left))
 	}
 }
 
@@ -212,14 +211,14 @@ func FuzzRewrite(f *testing.F) {
 		}
 	}
 	for seed := range uint64(4) {
-		plain, _ := program(rand.New(rand.NewPCG(seed, 2)))
+		plain, _ := randomProgram(rand.New(rand.NewPCG(seed, 2)))
 		f.Add(plain.build())
 	}
-	f.Add(everyIndex().build())
-	f.Add(guest(f, "clang.wasm"))
-	f.Add(script(f))
-	f.Add(one("I", "ii", seq(leb(1), leb(2), ops(0x7c)), seq(f64bits(1), ops(0x9f), set(1), i32(1), i32(2), ops(0x0f))).build())
-	f.Add(one("", "i", nil, seq(i32(1), ops(0x03, 0), ops(0x0b))).build())
+	f.Add(allIndexKinds().build())
+	f.Add(readTestdata(f, "clang.wasm"))
+	f.Add(assemblyScriptModule(f))
+	f.Add(singleFunc("I", "ii", seq(leb(1), leb(2), ops(0x7c)), seq(f64bits(1), ops(0x9f), set(1), i32(1), i32(2), ops(0x0f))).build())
+	f.Add(singleFunc("", "i", nil, seq(i32(1), ops(0x03, 0), ops(0x0b))).build())
 	f.Fuzz(func(t *testing.T, module []byte) {
 		o := fuel.Options{ModuleBytes: 64 << 10, MemoryPages: 16}
 		var before, after runtime.MemStats
@@ -227,7 +226,7 @@ func FuzzRewrite(f *testing.F) {
 		res, err := fuel.Rewrite(module, o)
 		runtime.ReadMemStats(&after)
 		if used := after.TotalAlloc - before.TotalAlloc; used > 4<<20+uint64(len(module))*2000 {
-			t.Errorf("%d bytes for a module of %d", used, len(module))
+			t.Errorf("allocated %d bytes for a module of %d bytes", used, len(module))
 		}
 		if err != nil {
 			if e, ok := errors.AsType[*fuel.Error](err); !ok || e.Offset > len(module) {
@@ -237,12 +236,12 @@ func FuzzRewrite(f *testing.F) {
 		}
 		again, err := fuel.Rewrite(module, o)
 		if err != nil || !bytes.Equal(again.Module, res.Module) {
-			t.Error("not deterministic")
+			t.Error("Rewrite is not deterministic")
 		}
 		if len(module) > 4<<10 || res.Info.CompileNs > 50e6 {
 			return
 		}
-		m := newMachine(t, false, "")
+		m := newTestHost(t, false, "")
 		_, want := m.tryCompile(module)
 		_, got := m.tryCompile(res.Module)
 		if (want == nil) != (got == nil) {

@@ -10,19 +10,20 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// long exports fill and copy, each alone and at the end of a loop without calls, in which fuel is kept in a local.
-func long(pages uint64) asm {
+// bulkModule exports memory.fill and memory.copy. It also exports a fill in a loop without calls,
+// where the fuel is kept in a local.
+func bulkModule(pages uint64) asm {
 	args := seq(get(0), get(1), get(2))
 	fill, copies := ops(0xfc, 11, 0), ops(0xfc, 10, 0, 0)
 	looped := func(work []byte) []byte {
 		return loop(args, work, get(3), i32(1), ops(0x6a), tee(3), i32(3), ops(0x49, 0x0d, 0))
 	}
-	a := asm{f: []fn{
+	a := asm{f: []funcDef{
 		{"iii", "", nil, seq(args, fill)},
 		{"iii", "", nil, seq(args, copies)},
 		{"iii", "", seq(leb(1), leb(1), ops(0x7f)), looped(fill)},
 	}}
-	a.exports = []exp{{"memory", 2, 0}, {"fill", 0, 0}, {"copy", 0, 1}, {"fill3", 0, 2}}
+	a.exports = []exportDef{{"memory", 2, 0}, {"fill", 0, 0}, {"copy", 0, 1}, {"fill3", 0, 2}}
 	a.memory = seq([]byte{0}, leb(pages))
 	return a
 }
@@ -30,16 +31,16 @@ func long(pages uint64) asm {
 // Chunked operations must have the same effect as whole ones, for any overlap.
 func TestBulkChunks(t *testing.T) {
 	const pages, size = 80, 80 << 16
-	m := newMachine(t, false, "")
-	r := m.mustInstantiate(m.compile(mustRewrite(t, long(pages).build(), fuel.Options{}).Module), plenty, 0)
+	m := newTestHost(t, false, "")
+	r := m.mustInstantiate(m.compile(mustRewrite(t, bulkModule(pages).build(), fuel.Options{}).Module), ampleFuel, 0)
 	rng := rand.New(rand.NewPCG(1, 2))
 	memory, _ := r.Memory().Read(0, size)
 	for i := range memory {
 		memory[i] = byte(rng.Uint32())
 	}
 	want := bytes.Clone(memory)
-	const piece = 1 << 20
-	sizes := []int{0, 1, piece - 1, piece, piece + 1, 2 * piece, 2*piece + 7, 3 * piece, 4*piece - 1}
+	const chunk = 1 << 20
+	sizes := []int{0, 1, chunk - 1, chunk, chunk + 1, 2 * chunk, 2*chunk + 7, 3 * chunk, 4*chunk - 1}
 	for i := range 60 {
 		n := sizes[i%len(sizes)]
 		if i >= 3*len(sizes) {
@@ -47,7 +48,7 @@ func TestBulkChunks(t *testing.T) {
 		}
 		to, from := rng.IntN(size-n+1), rng.IntN(size-n+1)
 		switch i % 4 {
-		case 1: // close by
+		case 1: // overlapping ranges
 			from = min(to+1, size-n)
 		case 2:
 			from = max(to-1, 0)
@@ -63,18 +64,18 @@ func TestBulkChunks(t *testing.T) {
 		if _, err := r.call(name, uint64(to), value, uint64(n)); err != nil {
 			t.Fatal(err)
 		}
-		if used, least := r.used()-before, uint64(n/16); used < least || used > least+100 {
+		if used, minFuel := r.used()-before, uint64(n/16); used < minFuel || used > minFuel+100 {
 			t.Errorf("%s of %d bytes used %d units", name, n, used)
 		}
 		if !bytes.Equal(memory, want) {
-			t.Fatalf("%s of %d bytes from %d to %d gives something else", name, n, from, to)
+			t.Fatalf("%s of %d bytes from %d to %d: wrong memory contents", name, n, from, to)
 		}
 	}
 	before := r.used()
-	if _, err := r.call("fill3", 0, 7, 2*piece); err != nil {
+	if _, err := r.call("fill3", 0, 7, 2*chunk); err != nil {
 		t.Fatal(err)
 	}
-	if used := r.used() - before; used < 3*2*piece/16 || used > 3*2*piece/16+200 {
+	if used := r.used() - before; used < 3*2*chunk/16 || used > 3*2*chunk/16+200 {
 		t.Errorf("three fills of 2 MiB used %d units", used)
 	}
 }
@@ -82,23 +83,23 @@ func TestBulkChunks(t *testing.T) {
 // A chunked operation must trap whenever the whole one would.
 func TestBulkChunksTrap(t *testing.T) {
 	const pages, size = 48, 48 << 16
-	const piece, end = 1 << 20, 1 << 32
-	m := newMachine(t, false, "")
-	c := m.compile(mustRewrite(t, long(pages).build(), fuel.Options{}).Module)
+	const chunk, end = 1 << 20, 1 << 32
+	m := newTestHost(t, false, "")
+	c := m.compile(mustRewrite(t, bulkModule(pages).build(), fuel.Options{}).Module)
 	for _, args := range [][3]uint64{
 		{0, 0, size + 1},
 		{1, 0, size},
 		{0, 1, size},
-		{size - piece, 0, piece + 1},
-		{0, size - piece, piece + 1},
-		{size + 1, 0, 2 * piece},
-		{0, size + 1, 2 * piece},
-		{end - piece, 0, 2 * piece},
-		{0, end - piece, 2 * piece},
-		{end - 2*piece, 0, 3 * piece},
-		{end - 1, 0, 2*piece + 1},
-		{end - piece, end - piece, 2 * piece},
-		{end - piece - 5, end - 2*piece, 3 * piece},
+		{size - chunk, 0, chunk + 1},
+		{0, size - chunk, chunk + 1},
+		{size + 1, 0, 2 * chunk},
+		{0, size + 1, 2 * chunk},
+		{end - chunk, 0, 2 * chunk},
+		{0, end - chunk, 2 * chunk},
+		{end - 2*chunk, 0, 3 * chunk},
+		{end - 1, 0, 2*chunk + 1},
+		{end - chunk, end - chunk, 2 * chunk},
+		{end - chunk - 5, end - 2*chunk, 3 * chunk},
 		{0, 0, end - 1},
 		{end - 1, end - 1, end - 1},
 		{size - 1, 0, end - 1},
@@ -108,7 +109,7 @@ func TestBulkChunksTrap(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprint(name, args), func(t *testing.T) {
-				r := m.mustInstantiate(c, plenty, 0)
+				r := m.mustInstantiate(c, ampleFuel, 0)
 				if _, err := r.call(name, args[0], args[1], args[2]); err == nil || !strings.Contains(err.Error(), "out of bounds") {
 					t.Errorf("got %v", err)
 				}

@@ -16,11 +16,11 @@ func TestAttacks(t *testing.T) {
 	again := hostile.Attacks()
 	for i, a := range hostile.Attacks() {
 		if names[a.Name] || len(a.Module) == 0 || a.Refused == "" && a.Clock && a.Fails != "fuel" {
-			t.Errorf("%q is there twice, or makes no sense", a.Name)
+			t.Errorf("case %q is a duplicate, empty or inconsistent", a.Name)
 		}
 		names[a.Name] = true
 		if !bytes.Equal(a.Module, again[i].Module) {
-			t.Errorf("%q is another module each time", a.Name)
+			t.Errorf("case %q is not deterministic", a.Name)
 		}
 	}
 }

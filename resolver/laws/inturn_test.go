@@ -243,10 +243,10 @@ func TestOperationsSection(t *testing.T) {
 	ops := []Operation{{Body: []byte("+1"), ContentType: "a/b"}}
 	module, err := WithOperations([]byte(emptyModule), ops)
 	if err != nil || string(module) != goldenOperations {
-		t.Fatalf("%q, %v", module, err)
+		t.Fatalf("got %q, %v", module, err)
 	}
 	if got, err := Operations(module); err != nil || !reflect.DeepEqual(got, ops) {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("got %q, %v", got, err)
 	}
 	if _, err := parseOperations([]byte("\x03\x00\x00\x00a/b")); !errors.Is(err, ErrSamples) {
 		t.Errorf("a content type without a body: %v", err)

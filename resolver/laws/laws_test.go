@@ -20,8 +20,8 @@ import (
 	"dynamo/resolver"
 )
 
-// merger makes a Merge of a function on comma-separated lists.
-func merger(f func(in [][]string) ([]string, error)) Merge {
+// listMerge adapts a function on comma-separated lists to a Merge.
+func listMerge(f func(in [][]string) ([]string, error)) Merge {
 	return func(_ context.Context, siblings []resolver.Sibling) (resolver.Response, error) {
 		in := make([][]string, len(siblings))
 		for i, s := range siblings {
@@ -47,7 +47,7 @@ func union(in [][]string) ([]string, error) {
 	return slices.Sorted(maps.Keys(set)), nil
 }
 
-func lists(s ...string) [][]byte {
+func samplesFrom(s ...string) [][]byte {
 	var out [][]byte
 	for _, v := range s {
 		out = append(out, []byte(v))
@@ -55,14 +55,14 @@ func lists(s ...string) [][]byte {
 	return out
 }
 
-// TestVerbatim: a union that merges sorted lists as they come is lawful for clients that sort theirs. It would
-// accept mutated ones, too, but is never shown any.
+// A union that assumes sorted lists is lawful if clients sort them. With Verbatim, it must never
+// get mutated lists.
 func TestVerbatim(t *testing.T) {
-	strange := 0
-	merge := merger(func(in [][]string) ([]string, error) {
+	mutated := 0
+	merge := listMerge(func(in [][]string) ([]string, error) {
 		for _, s := range slices.Concat(in...) {
 			if len(s) != 1 || s[0] < 'a' || s[0] > 'i' {
-				strange++
+				mutated++
 			}
 		}
 		out := in[0]
@@ -82,24 +82,24 @@ func TestVerbatim(t *testing.T) {
 		}
 		return out, nil
 	})
-	samples := lists("a,b,c,d,e", "b,c,f,g", "d,e,h", "a,e,f,i")
+	samples := samplesFrom("a,b,c,d,e", "b,c,f,g", "d,e,h", "a,e,f,i")
 	for seed := range uint64(8) {
 		if r := Check(t.Context(), merge, samples, Options{Budget: time.Minute, Seed: seed + 1, Verbatim: true}); r.Outcome != Lawful {
 			t.Fatalf("seed %d: %s: %v", seed+1, r.Outcome, r.Violation)
 		}
 	}
-	if strange > 0 {
-		t.Fatalf("%d items that nobody wrote", strange)
+	if mutated > 0 {
+		t.Fatalf("got %d mutated items with Verbatim, want 0", mutated)
 	}
-	if Check(t.Context(), merge, samples, Options{Budget: time.Minute}); strange == 0 {
-		t.Fatal("no mutations even when they are asked for")
+	if Check(t.Context(), merge, samples, Options{Budget: time.Minute}); mutated == 0 {
+		t.Fatal("got no mutated items without Verbatim")
 	}
 }
 
 func TestCheck(t *testing.T) {
 	calls := 0
 	rng := rand.New(rand.NewPCG(1, 1))
-	samples := lists("a,b", "b,c", "d", "a,e,f")
+	samples := samplesFrom("a,b", "b,c", "d", "a,e,f")
 	for _, c := range []struct {
 		name    string
 		merge   Merge
@@ -107,16 +107,16 @@ func TestCheck(t *testing.T) {
 		outcome Outcome
 		law     string
 	}{
-		{"set union", merger(union), samples, Lawful, ""},
-		{"maximum", merger(func(in [][]string) ([]string, error) { return slices.MaxFunc(in, slices.Compare[[]string]), nil }), samples, Lawful, ""},
-		{"the last one wins", merger(func(in [][]string) ([]string, error) { return in[len(in)-1], nil }), samples, Unlawful, "commutative"},
-		{"concatenation", merger(func(in [][]string) ([]string, error) { return slices.Concat(in...), nil }), samples, Unlawful, "commutative"},
-		{"sorted concatenation counts twice", merger(func(in [][]string) ([]string, error) {
+		{"set union", listMerge(union), samples, Lawful, ""},
+		{"maximum", listMerge(func(in [][]string) ([]string, error) { return slices.MaxFunc(in, slices.Compare[[]string]), nil }), samples, Lawful, ""},
+		{"the last one wins", listMerge(func(in [][]string) ([]string, error) { return in[len(in)-1], nil }), samples, Unlawful, "commutative"},
+		{"concatenation", listMerge(func(in [][]string) ([]string, error) { return slices.Concat(in...), nil }), samples, Unlawful, "commutative"},
+		{"sorted concatenation counts twice", listMerge(func(in [][]string) ([]string, error) {
 			out := slices.Concat(in...)
 			slices.Sort(out)
 			return out, nil
 		}), samples, Unlawful, "idempotent"},
-		{"a counter that is added up", merger(func(in [][]string) ([]string, error) {
+		{"summed counter", listMerge(func(in [][]string) ([]string, error) {
 			n := 0
 			for _, l := range in {
 				k, err := strconv.Atoi(l[0])
@@ -126,71 +126,71 @@ func TestCheck(t *testing.T) {
 				n += k
 			}
 			return []string{strconv.Itoa(n)}, nil
-		}), lists("1", "2", "3"), Unlawful, "idempotent"},
-		{"marks what it was given twice", merger(func(in [][]string) ([]string, error) {
+		}), samplesFrom("1", "2", "3"), Unlawful, "idempotent"},
+		{"marks duplicate inputs", listMerge(func(in [][]string) ([]string, error) {
 			out, err := union(in)
 			if slices.Equal(in[0], in[1]) {
 				out = append(out, "z")
 			}
 			return out, err
 		}), samples, Unlawful, Idempotent},
-		{"a map in its own order", merger(func(in [][]string) ([]string, error) {
+		{"order changes with each call", listMerge(func(in [][]string) ([]string, error) {
 			out, err := union(in)
 			calls++
 			k := calls % max(1, len(out))
 			return slices.Concat(out[k:], out[:k]), err
 		}), samples, Unlawful, Deterministic},
-		{"the largest three", merger(func(in [][]string) ([]string, error) {
+		{"the largest three", listMerge(func(in [][]string) ([]string, error) {
 			out, err := union(in)
 			return out[max(0, len(out)-3):], err
-		}), lists("a,b,c", "b,c,d", "a,d,e"), Lawful, ""}, // keeping the largest three is a lawful cap
-		{"a cap that only three states show", merger(func(in [][]string) ([]string, error) {
+		}), samplesFrom("a,b,c", "b,c,d", "a,d,e"), Lawful, ""}, // keeping the largest three is a lawful cap
+		{"cap that fails only on three siblings", listMerge(func(in [][]string) ([]string, error) {
 			out, err := union(in)
 			if len(out) > 3 {
 				out = out[1:] // one at a time
 			}
 			return out, err
-		}), lists("a,b", "c,d", "e,f"), Unlawful, "associative"},
-		{"a cap by arrival", merger(func(in [][]string) ([]string, error) {
+		}), samplesFrom("a,b", "c,d", "e,f"), Unlawful, "associative"},
+		{"a cap by arrival", listMerge(func(in [][]string) ([]string, error) {
 			out, err := union(in)
 			if len(out) > 4 {
 				out = append(out[:2], out[len(out)/2:]...)
 				out = out[:min(4, len(out))]
 			}
 			return out, err
-		}), lists("a,b,c", "d,e,f", "g,h,i", "b,h"), Unlawful, "idempotent"},
-		{"a map in random order", merger(func(in [][]string) ([]string, error) {
+		}), samplesFrom("a,b,c", "d,e,f", "g,h,i", "b,h"), Unlawful, "idempotent"},
+		{"a map in random order", listMerge(func(in [][]string) ([]string, error) {
 			out, err := union(in)
 			rng.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
 			return out, err
 		}), samples, Unlawful, Deterministic},
-		{"only merges of merges are random", merger(func(in [][]string) ([]string, error) {
+		{"only merges of merges are random", listMerge(func(in [][]string) ([]string, error) {
 			out, err := union(in)
 			if slices.ContainsFunc(in, func(l []string) bool { return len(l) > 2 }) {
 				rng.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
 			}
 			return out, err
-		}), lists("a,b", "c,d", "e,f"), Unlawful, Deterministic},
-		{"the newest wins", newest(resolver.StatusValue), samples, Lawful, ""},
-		{"the newest is selected", newest(resolver.StatusSelect), samples, Lawful, ""},
-		{"selects what is not there", answers(resolver.Response{Status: resolver.StatusSelect, Index: 7}), samples, Untested, ""},
-		{"keeps the siblings", answers(resolver.Response{Status: resolver.StatusKeep}), samples, Untested, ""},
-		{"deletes always", answers(resolver.Response{Status: resolver.StatusDeleted}), samples, Inconclusive, ""},
-		{"nothing, which is not a deletion", answers(resolver.Response{}), samples, Lawful, ""},
+		}), samplesFrom("a,b", "c,d", "e,f"), Unlawful, Deterministic},
+		{"the newest wins", newestWins(resolver.StatusValue), samples, Lawful, ""},
+		{"the newest is selected", newestWins(resolver.StatusSelect), samples, Lawful, ""},
+		{"selects out of range", constantMerge(resolver.Response{Status: resolver.StatusSelect, Index: 7}), samples, Untested, ""},
+		{"keeps the siblings", constantMerge(resolver.Response{Status: resolver.StatusKeep}), samples, Untested, ""},
+		{"always deletes", constantMerge(resolver.Response{Status: resolver.StatusDeleted}), samples, Inconclusive, ""},
+		{"empty value", constantMerge(resolver.Response{}), samples, Lawful, ""},
 		{"deletes by order", func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
 			if bytes.Compare(in[0].Value, in[1].Value) > 0 {
 				return resolver.Response{Status: resolver.StatusDeleted}, nil
 			}
 			return resolver.Response{}, nil
 		}, samples, Unlawful, "commutative"},
-		{"refuses what it has merged", merger(func(in [][]string) ([]string, error) {
+		{"rejects its own output", listMerge(func(in [][]string) ([]string, error) {
 			out, err := union(in)
 			if slices.ContainsFunc(in, func(l []string) bool { return slices.Contains(l, "seen") }) {
 				return nil, errors.New("no")
 			}
 			return append(out, "seen"), err
 		}), samples, Inconclusive, ""},
-		{"refuses mutations", merger(func(in [][]string) ([]string, error) {
+		{"refuses mutations", listMerge(func(in [][]string) ([]string, error) {
 			for _, l := range in {
 				for _, item := range l {
 					if !strings.Contains("abcdef", item) {
@@ -200,9 +200,9 @@ func TestCheck(t *testing.T) {
 			}
 			return union(in)
 		}), samples, Lawful, ""},
-		{"fails always", merger(func([][]string) ([]string, error) { return nil, errors.New("no") }), samples, Untested, ""},
-		{"one sample", merger(union), lists("a", "a"), Untested, ""},
-		{"no samples", merger(union), nil, Untested, ""},
+		{"always fails", listMerge(func([][]string) ([]string, error) { return nil, errors.New("no") }), samples, Untested, ""},
+		{"one sample", listMerge(union), samplesFrom("a", "a"), Untested, ""},
+		{"no samples", listMerge(union), nil, Untested, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := Check(t.Context(), c.merge, c.samples, Options{Budget: time.Minute})
@@ -210,21 +210,21 @@ func TestCheck(t *testing.T) {
 				t.Fatalf("%s, %v, violation %v, question %v", r.Outcome, r.Laws, r.Violation, r.Question)
 			}
 			if c.outcome == Unlawful && !strings.Contains(r.Violation.Law, c.law) {
-				t.Fatalf("broke %s, expected %s", r.Violation, c.law)
+				t.Fatalf("got violation %s, want %s", r.Violation, c.law)
 			}
 			if c.outcome == Unlawful {
-				wantDifference(t, c.merge, r.Violation)
+				checkCounterexample(t, c.merge, r.Violation)
 			}
 		})
 	}
 }
 
-func answers(r resolver.Response) Merge {
+func constantMerge(r resolver.Response) Merge {
 	return func(context.Context, []resolver.Sibling) (resolver.Response, error) { return r, nil }
 }
 
-// newest takes the sibling with the largest time, of equal ones the greater bytes.
-func newest(status resolver.Status) Merge {
+// newestWins picks the newest sibling and breaks ties by the greater bytes.
+func newestWins(status resolver.Status) Merge {
 	return func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		best := len(in) - 1
 		for i, s := range in {
@@ -236,30 +236,30 @@ func newest(status resolver.Status) Merge {
 	}
 }
 
-// wantDifference replays a counterexample and checks that its sides differ.
-func wantDifference(t *testing.T, merge Merge, v *Violation) {
+// checkCounterexample replays a counterexample and checks that its sides differ.
+func checkCounterexample(t *testing.T, merge Merge, v *Violation) {
 	t.Helper()
 	left, right := v.Outputs[0], v.Outputs[1]
 	if (left == nil) == (right == nil) && bytes.Equal(left, right) {
 		t.Fatalf("the counterexample shows no difference: %s", v)
 	}
 	if text := v.String(); !strings.Contains(text, v.Law) || !strings.Contains(text, excerpt(left, "")) || !strings.Contains(text, excerpt(v.Inputs[0], "")) {
-		t.Errorf("%s", text)
+		t.Errorf("description lacks the law, an input or an output: %s", text)
 	}
 	if v.Law == Deterministic {
-		return // the outputs are the proof, and will not come again
+		return // nondeterministic outputs cannot be reproduced
 	}
 	l, r, _ := strings.Cut(v.Text, " = ")
 	for text, want := range map[string][]byte{l: left, r: right} {
-		got, rest := work(t, merge, v, text)
+		got, rest := evalExpr(t, merge, v, text)
 		if rest != "" || got.Deleted != (want == nil) || !bytes.Equal(got.Value, want) {
-			t.Errorf("%s: anew, %s gives %q", v, text, got.Value)
+			t.Errorf("%s: replaying %s gave %q", v, text, got.Value)
 		}
 	}
 }
 
-// work evaluates the first expression in text and returns the remaining text.
-func work(t *testing.T, merge Merge, v *Violation, text string) (resolver.Sibling, string) {
+// evalExpr evaluates the first expression in text and returns the remaining text.
+func evalExpr(t *testing.T, merge Merge, v *Violation, text string) (resolver.Sibling, string) {
 	t.Helper()
 	if text[0] != 'f' || len(text) == 1 || text[1] != '(' {
 		i := text[0] - 'a'
@@ -273,7 +273,7 @@ func work(t *testing.T, merge Merge, v *Violation, text string) (resolver.Siblin
 	newest := uint64(0)
 	for text = text[1:]; text[0] != ')'; {
 		var s resolver.Sibling
-		s, text = work(t, merge, v, text[1:])
+		s, text = evalExpr(t, merge, v, text[1:])
 		in, newest = append(in, s), max(newest, s.TimeMs)
 	}
 	resp, err := merge(t.Context(), in)
@@ -292,17 +292,17 @@ func work(t *testing.T, merge Merge, v *Violation, text string) (resolver.Siblin
 
 // A check that tested nothing must be distinguishable from one that timed out.
 func TestNothingTestedIsUntested(t *testing.T) {
-	samples := lists("a,b", "b,c", "d")
-	refuses := merger(func([][]string) ([]string, error) { return nil, errors.New("no") })
+	samples := samplesFrom("a,b", "b,c", "d")
+	refuses := listMerge(func([][]string) ([]string, error) { return nil, errors.New("no") })
 	if r := Check(t.Context(), refuses, samples, Options{Budget: time.Minute}); r.Outcome != Untested || r.Tested != 0 || r.Failed == 0 || r.Samples != 3 {
-		t.Errorf("%+v", r)
+		t.Errorf("got %+v", r)
 	}
-	if r := Check(t.Context(), merger(union), samples[:1], Options{Budget: time.Minute}); r.Outcome != Untested || r.Failed != 0 || r.Samples != 1 {
-		t.Errorf("%+v", r)
+	if r := Check(t.Context(), listMerge(union), samples[:1], Options{Budget: time.Minute}); r.Outcome != Untested || r.Failed != 0 || r.Samples != 1 {
+		t.Errorf("got %+v", r)
 	}
 }
 
-// TestAnd: two checks of one module are one check, which passes if together they tested all laws.
+// A combined report is lawful if the two checks together tested all laws.
 func TestAnd(t *testing.T) {
 	part := func(of ...string) Report {
 		r := Report{Outcome: Inconclusive, Tested: len(of), Samples: 2, Laws: map[string]int{}, Missed: []string{"stale"}}
@@ -338,7 +338,7 @@ func TestAnd(t *testing.T) {
 
 // Equations with an intermediate delete are skipped for a module that does not accept deletes.
 func TestIntermediateDeletes(t *testing.T) {
-	samples := lists("a,b", "b,c", "c,d", "a,b,c")
+	samples := samplesFrom("a,b", "b,c", "c,d", "a,b,c")
 	common := func(in []resolver.Sibling) (out []string) {
 		out = strings.Split(string(in[0].Value), ",")
 		for _, s := range in[1:] {
@@ -368,25 +368,25 @@ func TestIntermediateDeletes(t *testing.T) {
 	}
 }
 
-// TestContentTypesAreCompared: the content type of a result counts like its bytes.
+// Results must agree in content type as well as in bytes.
 func TestContentTypesAreCompared(t *testing.T) {
 	typed := func(pick func(in []resolver.Sibling) string) Merge {
-		plain := merger(union)
+		plain := listMerge(union)
 		return func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 			r, err := plain(ctx, in)
 			r.ContentType = pick(in)
 			return r, err
 		}
 	}
-	samples := lists("a,b", "b,c", "d", "e,f")
+	samples := samplesFrom("a,b", "b,c", "d", "e,f")
 	for _, c := range []struct {
 		name    string
 		pick    func(in []resolver.Sibling) string
 		outcome Outcome
 	}{
-		{"its own", func([]resolver.Sibling) string { return "text/csv" }, Lawful},
-		{"that of the newest", func([]resolver.Sibling) string { return "" }, Lawful},
-		{"that of the first", func(in []resolver.Sibling) string { return in[0].ContentType }, Inconclusive},
+		{"constant", func([]resolver.Sibling) string { return "text/csv" }, Lawful},
+		{"newest sibling's", func([]resolver.Sibling) string { return "" }, Lawful},
+		{"first sibling's", func(in []resolver.Sibling) string { return in[0].ContentType }, Inconclusive},
 		{"by the number of siblings", func(in []resolver.Sibling) string { return fmt.Sprint("text/", len(in)) }, Unlawful},
 	} {
 		for seed := range uint64(4) {
@@ -406,32 +406,30 @@ func TestContentTypesAreCompared(t *testing.T) {
 			seen = append(seen, s.ContentType)
 		}
 		return resolver.Response{}, nil
-	}, lists("a", "{}"), Options{Budget: time.Minute, Verbatim: true, ContentTypes: []string{"text/x"}, Rounds: 2})
+	}, samplesFrom("a", "{}"), Options{Budget: time.Minute, Verbatim: true, ContentTypes: []string{"text/x"}, Rounds: 2})
 	if !slices.Contains(seen, "text/x") || !slices.Contains(seen, "application/json") {
 		t.Errorf("the module saw %q", seen)
 	}
 }
 
-// TestRareFailuresAreNoViolation: a merge may fail at one time and not at another.
-func TestRareFailuresAreNoViolation(t *testing.T) {
+func TestIntermittentFailuresAreNotViolations(t *testing.T) {
 	for seed := range uint64(40) {
 		rng := rand.New(rand.NewPCG(seed, 2))
-		m := merger(func(in [][]string) ([]string, error) {
+		m := listMerge(func(in [][]string) ([]string, error) {
 			if rng.IntN(4) == 0 {
-				return nil, errors.New("no time")
+				return nil, errors.New("timeout")
 			}
 			return union(in)
 		})
-		if r := Check(t.Context(), m, lists("a,b", "b,c", "d"), Options{Budget: time.Minute}); r.Outcome != Lawful || r.Failed == 0 {
+		if r := Check(t.Context(), m, samplesFrom("a,b", "b,c", "d"), Options{Budget: time.Minute}); r.Outcome != Lawful || r.Failed == 0 {
 			t.Errorf("seed %d: %s, %v, question %v", seed, r.Outcome, r.Violation, r.Question)
 		}
 	}
 }
 
-// TestRefusedInputsAreNoViolation: a module may refuse what it does not understand.
-func TestRefusedInputsAreNoViolation(t *testing.T) {
+func TestRejectedInputsAreNotViolations(t *testing.T) {
 	refusals := 0
-	picky := merger(func(in [][]string) ([]string, error) {
+	strict := listMerge(func(in [][]string) ([]string, error) {
 		for _, l := range in {
 			if slices.Contains(l, "d") {
 				refusals++
@@ -440,39 +438,39 @@ func TestRefusedInputsAreNoViolation(t *testing.T) {
 		}
 		return union(in)
 	})
-	r := Check(t.Context(), picky, lists("a,b", "b,c", "d"), Options{Budget: time.Minute})
+	r := Check(t.Context(), strict, samplesFrom("a,b", "b,c", "d"), Options{Budget: time.Minute})
 	if r.Outcome != Lawful || r.Failed == 0 || refusals == 0 {
 		t.Fatalf("%+v\n%v", r, r.Question)
 	}
 }
 
-func TestSameSeedSameCheck(t *testing.T) {
+func TestSeedDeterminesInputs(t *testing.T) {
 	trace := func(seed uint64) string {
 		var b strings.Builder
-		m := merger(union)
+		m := listMerge(union)
 		Check(t.Context(), func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 			for _, s := range in {
 				fmt.Fprintf(&b, "%q ", s.Value)
 			}
 			return m(ctx, in)
-		}, lists("a,b", "b,c", "d"), Options{Budget: time.Minute, Seed: seed, Rounds: 30})
+		}, samplesFrom("a,b", "b,c", "d"), Options{Budget: time.Minute, Seed: seed, Rounds: 30})
 		return b.String()
 	}
 	if first := trace(3); first != trace(3) || first == trace(4) {
-		t.Fatal("the seed does not decide what is tested")
+		t.Fatal("want equal inputs for equal seeds, and different inputs for different seeds")
 	}
 }
 
-// TestCheckIsCheap: a round of three siblings merges some twenty times, one of four some fifty times.
-func TestCheckIsCheap(t *testing.T) {
+// A round takes about 20 merges with three siblings, and about 50 with four.
+func TestMergeCountIsBounded(t *testing.T) {
 	n := 0
-	m := merger(union)
+	m := listMerge(union)
 	Check(t.Context(), func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		n++
 		return m(ctx, in)
-	}, lists("a,b", "b,c", "d,e"), Options{Rounds: 6, Budget: time.Minute})
+	}, samplesFrom("a,b", "b,c", "d,e"), Options{Rounds: 6, Budget: time.Minute})
 	if n > 220 {
-		t.Errorf("%d merges in 6 rounds", n)
+		t.Errorf("got %d merges in 6 rounds, want at most 220", n)
 	}
 }
 
@@ -483,14 +481,14 @@ func TestCheckStopsOnExhaustion(t *testing.T) {
 		r := Check(t.Context(), func(context.Context, []resolver.Sibling) (resolver.Response, error) {
 			n++
 			return resolver.Response{}, &resolver.Error{Code: code}
-		}, lists(`["a"]`, `["b"]`, `["c"]`, `["d"]`, `["e"]`), Options{Budget: time.Minute})
+		}, samplesFrom(`["a"]`, `["b"]`, `["c"]`, `["d"]`, `["e"]`), Options{Budget: time.Minute})
 		if r.Outcome != Untested || r.Failed == 0 || n < 10 || n > 30 {
 			t.Errorf("%s: %s after %d merges, %s", code, r.Outcome, n, r.Summary())
 		}
 	}
 }
 
-func TestCheckEndsWithItsContext(t *testing.T) {
+func TestCheckCancellation(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	n := 0
 	m := func(ctx context.Context, _ []resolver.Sibling) (resolver.Response, error) {
@@ -499,23 +497,23 @@ func TestCheckEndsWithItsContext(t *testing.T) {
 		}
 		return resolver.Response{}, ctx.Err()
 	}
-	if r := Check(ctx, m, lists("a", "b"), Options{Budget: time.Minute}); r.Outcome != Inconclusive || r.Tested == 0 || n > 7 {
+	if r := Check(ctx, m, samplesFrom("a", "b"), Options{Budget: time.Minute}); r.Outcome != Inconclusive || r.Tested == 0 || n > 7 {
 		t.Fatalf("%+v after %d merges", r, n)
 	}
 }
 
-func TestCheckEndsInTime(t *testing.T) {
+func TestCheckRespectsBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		slow := func(ctx context.Context, _ []resolver.Sibling) (resolver.Response, error) {
 			<-ctx.Done()
 			return resolver.Response{}, ctx.Err()
 		}
-		if r := Check(t.Context(), slow, lists("a", "b"), Options{Budget: 50 * time.Millisecond}); r.Outcome != Untested || r.Failed == 0 {
+		if r := Check(t.Context(), slow, samplesFrom("a", "b"), Options{Budget: 50 * time.Millisecond}); r.Outcome != Untested || r.Failed == 0 {
 			t.Fatalf("%+v\n%v", r, r.Question)
 		}
 		if d := time.Since(start); d > 50*time.Millisecond {
-			t.Fatalf("took %v", d)
+			t.Fatalf("Check took %v, want at most 50ms", d)
 		}
 	})
 }
@@ -537,13 +535,13 @@ func TestSamplesSection(t *testing.T) {
 		b := mustEmbed(t, module, samples...)
 		got, err := Samples(b)
 		if err != nil || len(got) != len(samples) || !slices.EqualFunc(got, samples, bytes.Equal) {
-			t.Fatalf("%q, %v", got, err)
+			t.Fatalf("got %q, %v", got, err)
 		}
-		// Others take their place, and sections that follow stay.
+		// New samples replace the old ones, and later sections are preserved.
 		more := append(slices.Clone(b), "\x00\x06\x05after"...)
 		got, err = Samples(mustEmbed(t, more, []byte("new")))
-		if err != nil || !slices.EqualFunc(got, lists("new"), bytes.Equal) {
-			t.Fatalf("%q, %v", got, err)
+		if err != nil || !slices.EqualFunc(got, samplesFrom("new"), bytes.Equal) {
+			t.Fatalf("got %q, %v", got, err)
 		}
 		want := mustEmbed(t, append(slices.Clone(module), "\x00\x06\x05after"...), []byte("new"))
 		if replaced := mustEmbed(t, more, []byte("new")); !bytes.Equal(replaced, want) {
@@ -551,7 +549,7 @@ func TestSamplesSection(t *testing.T) {
 		}
 	}
 	if got, err := Samples(module); err != nil || got != nil {
-		t.Fatalf("%q, %v", got, err)
+		t.Fatalf("got %q, %v", got, err)
 	}
 	damaged := mustEmbed(t, module, []byte("sample"))
 	for i := range damaged {
@@ -601,7 +599,7 @@ func FuzzSamples(f *testing.F) {
 	})
 }
 
-// TestCartModule: the example's module is lawful on the samples it carries, through the real runtime.
+// The example module must be lawful on its embedded samples in the real runtime.
 func TestCartModule(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
@@ -629,7 +627,7 @@ func TestCartModule(t *testing.T) {
 		return resp, err
 	}
 	if r := Check(t.Context(), merge, samples, Options{Budget: time.Minute, Rounds: 6}); r.Outcome != Lawful {
-		t.Fatalf("%+v %v", r, r.Violation)
+		t.Fatalf("got %+v %v", r, r.Violation)
 	}
 	if err := rt.Close(context.Background()); err != nil {
 		t.Fatal(err)

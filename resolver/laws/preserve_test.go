@@ -16,11 +16,12 @@ import (
 	"dynamo/resolver"
 )
 
-// document is a JSON object as programs hold it that do not know its fields.
+// document is a JSON object without a schema.
 type document = map[string]any
 
-// merges makes a Merge of a function on documents; exact ones keep the text of numbers.
-func merges(exact bool, f func(in []document, newest uint64) any) Merge {
+// documentMerge adapts a function on documents to a Merge. If exact is set, it preserves the text
+// of numbers and rejects invalid Unicode.
+func documentMerge(exact bool, f func(in []document, newest uint64) any) Merge {
 	return func(_ context.Context, siblings []resolver.Sibling) (resolver.Response, error) {
 		var in []document
 		newest := uint64(0)
@@ -36,31 +37,31 @@ func merges(exact bool, f func(in []document, newest uint64) any) Merge {
 			if exact {
 				d.UseNumber()
 			}
-			var one document
-			if err := d.Decode(&one); err != nil || one == nil || exact && bytes.Contains(s.Value, []byte(`\ud83d`)) {
-				return resolver.Response{}, fmt.Errorf("no document: %q, %w", s.Value, err)
+			var doc document
+			if err := d.Decode(&doc); err != nil || doc == nil || exact && bytes.Contains(s.Value, []byte(`\ud83d`)) {
+				return resolver.Response{}, fmt.Errorf("invalid document %q: %w", s.Value, err)
 			}
-			in = append(in, one)
+			in = append(in, doc)
 		}
 		b, err := json.Marshal(f(in, newest))
 		return resolver.Response{Payload: b}, err
 	}
 }
 
-func textOf(v any) string {
+func jsonText(v any) string {
 	b, _ := json.Marshal(v)
 	return string(b)
 }
 
-// fields merges documents field by field: the greater text, and objects in the same way.
-func fields(in []document, _ uint64) any {
+// mergeFields merges objects recursively. For other values, the greater JSON text wins.
+func mergeFields(in []document, _ uint64) any {
 	out := document{}
 	for _, d := range in {
 		for k, v := range d {
 			a, isMap := out[k].(document)
 			if b, ok := v.(document); ok && isMap {
-				out[k] = fields([]document{a, b}, 0)
-			} else if old, ok := out[k]; !ok || textOf(v) > textOf(old) {
+				out[k] = mergeFields([]document{a, b}, 0)
+			} else if old, ok := out[k]; !ok || jsonText(v) > jsonText(old) {
 				out[k] = v
 			}
 		}
@@ -69,12 +70,12 @@ func fields(in []document, _ uint64) any {
 }
 
 // A merge must preserve shared data, and the report names the damaged path.
-func TestDamage(t *testing.T) {
+func TestDataLossIsReported(t *testing.T) {
 	type todo struct {
 		ID    string `json:"id"`
 		Title string `json:"title,omitempty"`
 	}
-	known := func(_ context.Context, siblings []resolver.Sibling) (resolver.Response, error) {
+	knownFieldsOnly := func(_ context.Context, siblings []resolver.Sibling) (resolver.Response, error) {
 		all := map[string]todo{}
 		for _, s := range siblings {
 			var list struct {
@@ -96,8 +97,8 @@ func TestDamage(t *testing.T) {
 		b, err := json.Marshal(map[string]any{"todos": list})
 		return resolver.Response{Payload: b}, err
 	}
-	short := merges(true, func(in []document, _ uint64) any { // a buffer of fixed size
-		out := fields(in, 0).(document)
+	truncating := documentMerge(true, func(in []document, _ uint64) any { // simulates a fixed-size buffer
+		out := mergeFields(in, 0).(document)
 		if s, ok := out["name"].(string); ok {
 			out["name"] = s[:min(len(s), 20)]
 		}
@@ -107,41 +108,41 @@ func TestDamage(t *testing.T) {
 		name    string
 		merge   Merge
 		samples [][]byte
-		want    string // the place and what became of it
+		want    string // the path, with its old and new value
 	}{
 		{
-			"an id", merges(false, fields), lists(`{"owner":175928847299117063,"a":1}`, `{"owner":175928847299117063,"b":1}`),
+			"an id", documentMerge(false, mergeFields), samplesFrom(`{"owner":175928847299117063,"a":1}`, `{"owner":175928847299117063,"b":1}`),
 			"owner was 175928847299117063 and is 175928847299117060. The module reads numbers as floating point",
 		},
-		{"ids that the siblings do not share", merges(false, fields), lists(`{"a":{"id":9007199254740993}}`, `{"b":{"id":9007199254740995}}`), "a.id was 9007199254740993"},
-		{"an id in a list", merges(false, fields), lists(`{"l":[{"id":175928847299117063}]}`, `{"m":1}`), "l[].id was 175928847299117063"},
-		{"Latin-1", merges(false, fields), lists("{\"name\":\"Jos\xe9\",\"a\":1}", `{"b":1}`), `The module replaces what is not valid Unicode`},
-		{"half a surrogate pair", merges(false, fields), lists(`{"name":"cut \ud83d","a":1}`, `{"b":1}`), `name was "cut \ud83d" and is`},
-		{"an unknown field in a list", known, lists(`{"todos":[{"id":"a","title":"milk","due":"monday"}]}`, `{"todos":[{"id":"b"}]}`), `todos[].due was "monday" and is gone`},
-		{"an unknown field", known, lists(`{"todos":[{"id":"a"}],"owner":"ann"}`, `{"todos":[{"id":"b"}],"owner":"ann"}`), `owner was "ann" and is gone`},
-		{"a long text", short, lists(`{"name":"a name of more than twenty bytes"}`, `{"b":1}`), `name was "a name of more than twenty bytes" and is "a name of more than "`},
+		{"ids that the siblings do not share", documentMerge(false, mergeFields), samplesFrom(`{"a":{"id":9007199254740993}}`, `{"b":{"id":9007199254740995}}`), "a.id was 9007199254740993"},
+		{"an id in a list", documentMerge(false, mergeFields), samplesFrom(`{"l":[{"id":175928847299117063}]}`, `{"m":1}`), "l[].id was 175928847299117063"},
+		{"Latin-1", documentMerge(false, mergeFields), samplesFrom("{\"name\":\"Jos\xe9\",\"a\":1}", `{"b":1}`), `The module replaces what is not valid Unicode`},
+		{"lone surrogate", documentMerge(false, mergeFields), samplesFrom(`{"name":"cut \ud83d","a":1}`, `{"b":1}`), `name was "cut \ud83d" and is`},
+		{"an unknown field in a list", knownFieldsOnly, samplesFrom(`{"todos":[{"id":"a","title":"milk","due":"monday"}]}`, `{"todos":[{"id":"b"}]}`), `todos[].due was "monday" and is gone`},
+		{"an unknown field", knownFieldsOnly, samplesFrom(`{"todos":[{"id":"a"}],"owner":"ann"}`, `{"todos":[{"id":"b"}],"owner":"ann"}`), `owner was "ann" and is gone`},
+		{"a long text", truncating, samplesFrom(`{"name":"a name of more than twenty bytes"}`, `{"b":1}`), `name was "a name of more than twenty bytes" and is "a name of more than "`},
 	} {
 		r := Check(t.Context(), c.merge, c.samples, Options{Budget: time.Minute})
 		if r.Outcome != Unlawful || r.Violation.Law != Preserving || !strings.Contains(r.Violation.String(), c.want) || !strings.Contains(r.Violation.Explain(), c.want) {
 			t.Errorf("%s: %s, %v, want %q", c.name, r.Outcome, cmp.Or(r.Violation, r.Question), c.want)
 		}
 		if again := Check(t.Context(), c.merge, c.samples, Options{Budget: time.Minute, Verbatim: true}); again.Outcome != Unlawful {
-			t.Errorf("%s, on observed values alone: %s", c.name, again.Outcome)
+			t.Errorf("%s with Verbatim: got %s, want unlawful", c.name, again.Outcome)
 		}
 	}
 }
 
-// TestDamageOnInventedValues: samples with small numbers and plain text do not show it.
-func TestDamageOnInventedValues(t *testing.T) {
-	samples := lists(`{"id":1,"name":"ann"}`, `{"id":1,"mail":"x"}`, `{"id":2}`)
-	r := Check(t.Context(), merges(false, fields), samples, Options{Budget: time.Minute})
+// Samples with small numbers and ASCII text hide data loss that invented values expose.
+func TestDataLossOnInventedValues(t *testing.T) {
+	samples := samplesFrom(`{"id":1,"name":"ann"}`, `{"id":1,"mail":"x"}`, `{"id":2}`)
+	r := Check(t.Context(), documentMerge(false, mergeFields), samples, Options{Budget: time.Minute})
 	if r.Outcome != Inconclusive || r.Question == nil || r.Question.Law != Preserving || !r.Question.Invented || !strings.Contains(r.Summary(), CanOccur) {
 		t.Errorf("%s, %v: %s", r.Outcome, r.Violation, r.Summary())
 	}
-	if r := Check(t.Context(), merges(true, fields), samples, Options{Budget: time.Minute}); r.Outcome != Lawful {
-		t.Errorf("an exact one: %s, %v", r.Outcome, cmp.Or(r.Violation, r.Question))
+	if r := Check(t.Context(), documentMerge(true, mergeFields), samples, Options{Budget: time.Minute}); r.Outcome != Lawful {
+		t.Errorf("lossless merge: got %s, %v; want lawful", r.Outcome, cmp.Or(r.Violation, r.Question))
 	}
-	lenient := merger(func(in [][]string) ([]string, error) { // as strings of JavaScript are made of bytes
+	lenient := listMerge(func(in [][]string) ([]string, error) { // replaces invalid UTF-8, as JavaScript decoders do
 		for _, l := range in {
 			for i, s := range l {
 				l[i] = strings.ToValidUTF8(s, "?")
@@ -149,14 +150,14 @@ func TestDamageOnInventedValues(t *testing.T) {
 		}
 		return union(in)
 	})
-	r = Check(t.Context(), lenient, lists("ann,bob", "bob,cid", "dan"), Options{Budget: time.Minute})
+	r = Check(t.Context(), lenient, samplesFrom("ann,bob", "bob,cid", "dan"), Options{Budget: time.Minute})
 	if r.Question == nil || !strings.Contains(r.Question.String(), `the value was "a\xe9nn,bob" and is "a?nn,bob"`) {
-		t.Errorf("text that is no JSON: %s, %v", r.Outcome, r.Question)
+		t.Errorf("non-JSON text: got %s, %v", r.Outcome, r.Question)
 	}
 }
 
 // A merge may change derived fields and drop removed items.
-func TestSensibleChanges(t *testing.T) {
+func TestIntentionalChangesAreLawful(t *testing.T) {
 	number := func(v any) int64 {
 		n, _ := v.(json.Number)
 		x, _ := n.Float64()
@@ -168,7 +169,7 @@ func TestSensibleChanges(t *testing.T) {
 		samples [][]byte
 	}{
 		{"the sum of changes", func(in []document, _ uint64) any {
-			out := fields(in, 0).(document)
+			out := mergeFields(in, 0).(document)
 			sum := int64(0)
 			changes, _ := out["changes"].(document)
 			for _, v := range changes {
@@ -176,16 +177,16 @@ func TestSensibleChanges(t *testing.T) {
 			}
 			out["total"] = sum
 			return out
-		}, lists(`{"total":5,"changes":{"x":5}}`, `{"total":5,"changes":{"y":5}}`, `{"total":9,"changes":{"x":5,"z":1}}`)},
+		}, samplesFrom(`{"total":5,"changes":{"x":5}}`, `{"total":5,"changes":{"y":5}}`, `{"total":9,"changes":{"x":5,"z":1}}`)},
 		{"deletes win", func(in []document, _ uint64) any {
-			out := fields(in, 0).(document)
+			out := mergeFields(in, 0).(document)
 			if out["deleted"] == true {
 				maps.DeleteFunc(out, func(k string, _ any) bool { return k != "deleted" && k != "id" })
 			}
 			return out
-		}, lists(`{"id":"a","title":"milk"}`, `{"id":"a","title":"milk","deleted":true}`, `{"id":"a","title":"bread","note":"x"}`)},
+		}, samplesFrom(`{"id":"a","title":"milk"}`, `{"id":"a","title":"milk","deleted":true}`, `{"id":"a","title":"bread","note":"x"}`)},
 		{"the best three", func(in []document, _ uint64) any {
-			out := fields(in, 0).(document)
+			out := mergeFields(in, 0).(document)
 			names := slices.SortedFunc(maps.Keys(out), func(a, b string) int {
 				return cmp.Or(cmp.Compare(number(out[b]), number(out[a])), strings.Compare(a, b))
 			})
@@ -193,23 +194,23 @@ func TestSensibleChanges(t *testing.T) {
 				delete(out, name)
 			}
 			return out
-		}, lists(`{"ann":7,"bob":3,"cid":9,"dan":1,"eve":2}`, `{"ann":7,"dan":1}`, `{"fay":5}`)},
+		}, samplesFrom(`{"ann":7,"bob":3,"cid":9,"dan":1,"eve":2}`, `{"ann":7,"dan":1}`, `{"fay":5}`)},
 		{"the time of the newest", func(in []document, newest uint64) any {
-			out := fields(in, 0).(document)
+			out := mergeFields(in, 0).(document)
 			out["updated"] = newest
 			return out
-		}, lists(`{"updated":5,"a":1}`, `{"updated":5,"b":1}`, `{"updated":5,"c":1}`)},
-		{"spellings", func(in []document, _ uint64) any {
+		}, samplesFrom(`{"updated":5,"a":1}`, `{"updated":5,"b":1}`, `{"updated":5,"c":1}`)},
+		{"normalized strings", func(in []document, _ uint64) any {
 			for _, d := range in {
 				if s, ok := d["mail"].(string); ok {
 					d["mail"] = strings.ToLower(strings.TrimSpace(s))
 				}
 			}
-			return fields(in, 0)
-		}, lists(`{"mail":"Ann@example.org"}`, `{"mail":"ann@example.org "}`, `{"mail":"bob@example.org"}`)},
+			return mergeFields(in, 0)
+		}, samplesFrom(`{"mail":"Ann@example.org"}`, `{"mail":"ann@example.org "}`, `{"mail":"bob@example.org"}`)},
 	} {
 		for seed := range uint64(4) {
-			r := Check(t.Context(), merges(true, c.f), c.samples, Options{Budget: time.Minute, Seed: seed + 1, Verbatim: seed%2 == 1})
+			r := Check(t.Context(), documentMerge(true, c.f), c.samples, Options{Budget: time.Minute, Seed: seed + 1, Verbatim: seed%2 == 1})
 			if r.Outcome != Lawful || r.Laws[Preserving] == 0 {
 				t.Errorf("%s, seed %d: %s, %v, %v", c.name, seed, r.Outcome, r.Laws, cmp.Or(r.Violation, r.Question))
 			}
@@ -217,7 +218,7 @@ func TestSensibleChanges(t *testing.T) {
 	}
 }
 
-// TestAgree: siblings are tested before their merge takes their place.
+// Agree tests siblings before they are replaced by their merge.
 func TestAgree(t *testing.T) {
 	many := func(format string) (out []string) {
 		for i := range 16 {
@@ -228,8 +229,8 @@ func TestAgree(t *testing.T) {
 	last := func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		return resolver.Response{Payload: in[len(in)-1].Value}, nil
 	}
-	forgets := merges(true, func(in []document, _ uint64) any {
-		out := fields(in, 0).(document)
+	dropsOwner := documentMerge(true, func(in []document, _ uint64) any {
+		out := mergeFields(in, 0).(document)
 		delete(out, "owner")
 		return out
 	})
@@ -239,11 +240,11 @@ func TestAgree(t *testing.T) {
 		siblings []string
 		law      string
 	}{
-		{"a lawful one", merges(true, fields), many(`{"owner":175928847299117063,"f%d":1}`), ""},
-		{"one that rounds", merges(false, fields), many(`{"owner":175928847299117063,"f%d":1}`), Preserving},
-		{"one that rounds what they do not share", merges(false, fields), many(`{"f%d":175928847299117063}`), Preserving},
-		{"one that does not know a field", forgets, many(`{"owner":"ann","f%d":1}`), Preserving},
-		{"one that drops what they do not share", forgets, many(`{"owner":"ann%d"}`), ""},
+		{"lawful", documentMerge(true, mergeFields), many(`{"owner":175928847299117063,"f%d":1}`), ""},
+		{"rounds a shared number", documentMerge(false, mergeFields), many(`{"owner":175928847299117063,"f%d":1}`), Preserving},
+		{"rounds an unshared number", documentMerge(false, mergeFields), many(`{"f%d":175928847299117063}`), Preserving},
+		{"drops a shared field", dropsOwner, many(`{"owner":"ann","f%d":1}`), Preserving},
+		{"drops an unshared field", dropsOwner, many(`{"owner":"ann%d"}`), ""},
 		{"the last one wins", last, many(`%d`), Commutative},
 		{"equal values", last, []string{"a", "a"}, ""},
 	} {
@@ -257,7 +258,7 @@ func TestAgree(t *testing.T) {
 			t.Errorf("%s: %v, %v, want %q", c.name, broken, err, c.law)
 		}
 	}
-	refuses := merger(func(in [][]string) ([]string, error) {
+	refuses := listMerge(func(in [][]string) ([]string, error) {
 		if in[0][0] != "a" {
 			return nil, errors.New("no a")
 		}
@@ -265,7 +266,7 @@ func TestAgree(t *testing.T) {
 	})
 	siblings := []resolver.Sibling{{Value: []byte("a")}, {Value: []byte("b")}}
 	if broken, err := Agree(t.Context(), refuses, siblings, false); broken != nil || err == nil {
-		t.Errorf("a merge that fails: %v, %v", broken, err)
+		t.Errorf("failing merge: got %v, %v; want an error and no violation", broken, err)
 	}
 }
 
@@ -273,23 +274,23 @@ func TestAgree(t *testing.T) {
 func TestTimeoutIsInconclusive(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	n := 0
-	slow := merger(union)
+	slow := listMerge(union)
 	r := Check(ctx, func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		if n++; n == 600 {
 			cancel()
 		}
 		return slow(ctx, in)
-	}, lists("a,b", "b,c", "d"), Options{Budget: time.Minute})
+	}, samplesFrom("a,b", "b,c", "d"), Options{Budget: time.Minute})
 	if r.Outcome != Inconclusive || r.Question != nil || !strings.Contains(r.Summary(), "of 60 rounds, because the check timed out") {
 		t.Errorf("%s: %s", r.Outcome, r.Summary())
 	}
-	if whole := Check(t.Context(), slow, lists("a,b", "b,c", "d"), Options{Budget: time.Minute}); whole.Outcome != Lawful || whole.And(r).Outcome != Inconclusive {
-		t.Errorf("%s, and with the other %s", whole.Outcome, whole.And(r).Outcome)
+	if whole := Check(t.Context(), slow, samplesFrom("a,b", "b,c", "d"), Options{Budget: time.Minute}); whole.Outcome != Lawful || whole.And(r).Outcome != Inconclusive {
+		t.Errorf("got %s alone and %s combined, want lawful and inconclusive", whole.Outcome, whole.And(r).Outcome)
 	}
 }
 
 // These bugs appear only on invented variations of the samples.
-func TestEverydayMistakes(t *testing.T) {
+func TestCommonMistakes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: runs many law checks")
 	}
@@ -301,11 +302,11 @@ func TestEverydayMistakes(t *testing.T) {
 			}
 		}
 	}
-	first := func(most int) Merge {
-		return merges(true, func(in []document, _ uint64) any {
+	first := func(limit int) Merge {
+		return documentMerge(true, func(in []document, _ uint64) any {
 			all := map[string]any{}
 			elements(in, "events", func(v any) {
-				if s := textOf(v); all[s] == nil && len(all) < most {
+				if s := jsonText(v); all[s] == nil && len(all) < limit {
 					all[s] = v
 				}
 			})
@@ -317,7 +318,7 @@ func TestEverydayMistakes(t *testing.T) {
 		})
 	}
 	byKey := func(at string, key func(v any) string) Merge {
-		return merges(true, func(in []document, _ uint64) any {
+		return documentMerge(true, func(in []document, _ uint64) any {
 			all := map[string]any{}
 			elements(in, at, func(v any) { all[key(v)] = v })
 			out := []any{}
@@ -327,7 +328,7 @@ func TestEverydayMistakes(t *testing.T) {
 			return document{at: out}
 		})
 	}
-	best := merges(true, func(in []document, _ uint64) any {
+	best := documentMerge(true, func(in []document, _ uint64) any {
 		out := []any{}
 		score := func(v any) float64 {
 			d, _ := v.(document)
@@ -337,31 +338,31 @@ func TestEverydayMistakes(t *testing.T) {
 		}
 		seen := map[string]bool{}
 		elements(in, "scores", func(v any) {
-			if s := textOf(v); !seen[s] {
+			if s := jsonText(v); !seen[s] {
 				out, seen[s] = append(out, v), true
 			}
 		})
 		slices.SortStableFunc(out, func(a, b any) int { return cmp.Compare(score(b), score(a)) })
 		return document{"scores": out[:min(10, len(out))]}
 	})
-	mails := lists(`{"mails":["ann@example.org"]}`, `{"mails":["ann@example.org","sales@example.org"]}`, `{"mails":["bob@example.org"]}`)
-	events := lists(`{"events":[1,2,3]}`, `{"events":[3,4]}`, `{"events":[7]}`)
+	mails := samplesFrom(`{"mails":["ann@example.org"]}`, `{"mails":["ann@example.org","sales@example.org"]}`, `{"mails":["bob@example.org"]}`)
+	events := samplesFrom(`{"events":[1,2,3]}`, `{"events":[3,4]}`, `{"events":[7]}`)
 	for _, c := range []struct {
 		name    string
 		merge   Merge
 		samples [][]byte
 	}{
-		{"letter case", byKey("mails", func(v any) string { return strings.ToLower(textOf(v)) }), mails},
-		{"spaces", byKey("mails", func(v any) string { return strings.ReplaceAll(textOf(v), " ", "") }), mails},
+		{"letter case", byKey("mails", func(v any) string { return strings.ToLower(jsonText(v)) }), mails},
+		{"spaces", byKey("mails", func(v any) string { return strings.ReplaceAll(jsonText(v), " ", "") }), mails},
 		{"the first 10", first(10), events},
 		{"the first 100", first(100), events},
 		{"the first 500", first(500), events},
-		{"the times of appointments", byKey("at", func(v any) string {
+		{"time zones", byKey("at", func(v any) string {
 			s, _ := v.(string)
 			moment, _ := time.Parse(time.RFC3339, s)
 			return moment.UTC().String()
-		}), lists(`{"at":["2026-05-01T10:00:00Z"]}`, `{"at":["2026-05-02T10:00:00Z"]}`, `{"at":["2026-05-01T10:00:00Z","2026-05-03T10:00:00Z"]}`)},
-		{"equal scores", best, lists(`{"scores":[{"name":"ann","score":7}]}`, `{"scores":[{"name":"bob","score":9}]}`, `{"scores":[{"name":"cid","score":3}]}`)},
+		}), samplesFrom(`{"at":["2026-05-01T10:00:00Z"]}`, `{"at":["2026-05-02T10:00:00Z"]}`, `{"at":["2026-05-01T10:00:00Z","2026-05-03T10:00:00Z"]}`)},
+		{"equal scores", best, samplesFrom(`{"scores":[{"name":"ann","score":7}]}`, `{"scores":[{"name":"bob","score":9}]}`, `{"scores":[{"name":"cid","score":3}]}`)},
 	} {
 		for seed := range uint64(3) {
 			r := Check(t.Context(), c.merge, c.samples, Options{Budget: time.Minute, Seed: seed + 1})

@@ -18,11 +18,11 @@ import (
 	"dynamo/tests/cputime"
 )
 
-// stock is a JSON object of quantities, as shops keep them.
+// stock is a JSON object that maps items to quantities.
 type stock = map[string]int64
 
-// shop makes a Merge of a function on stocks. It is as strict as a resolver ought to be.
-func shop(f func(in []stock) any) Merge {
+// stockMerge adapts a function on stocks to a Merge that rejects invalid values.
+func stockMerge(f func(in []stock) any) Merge {
 	return func(_ context.Context, siblings []resolver.Sibling) (resolver.Response, error) {
 		var in []stock
 		for _, s := range siblings {
@@ -31,7 +31,7 @@ func shop(f func(in []stock) any) Merge {
 			}
 			var one stock
 			if err := json.Unmarshal(s.Value, &one); err != nil || one == nil {
-				return resolver.Response{}, fmt.Errorf("no stock: %q", s.Value)
+				return resolver.Response{}, fmt.Errorf("invalid stock %q", s.Value)
 			}
 			in = append(in, one)
 		}
@@ -62,8 +62,8 @@ func fold(in []stock, f func(a, b int64) int64) stock {
 
 func larger(a, b int64) int64 { return max(a, b) }
 
-// list writes a stock with its fields in the given order.
-func list(s stock, keys []string, space string) []byte {
+// encodeStock writes a stock with its fields in the given order.
+func encodeStock(s stock, keys []string, space string) []byte {
 	var parts []string
 	for _, k := range keys {
 		b, _ := json.Marshal(k)
@@ -72,7 +72,7 @@ func list(s stock, keys []string, space string) []byte {
 	return []byte("{" + strings.Join(parts, ","+space) + "}")
 }
 
-func cut(s stock, keep int, keys []string) stock {
+func trimStock(s stock, keep int, keys []string) stock {
 	for len(keys) > keep {
 		delete(s, keys[0])
 		keys = keys[1:]
@@ -80,8 +80,8 @@ func cut(s stock, keep int, keys []string) stock {
 	return s
 }
 
-func stocks() [][]byte {
-	return lists(`{"apples":3,"pears":1}`, `{"pears":5,"figs":2,"nuts":7}`, `{"dates":12}`, `{"apples":8,"figs":40,"kiwis":6}`)
+func stockSamples() [][]byte {
+	return samplesFrom(`{"apples":3,"pears":1}`, `{"pears":5,"figs":2,"nuts":7}`, `{"dates":12}`, `{"apples":8,"figs":40,"kiwis":6}`)
 }
 
 // unlawfulResolver is a faulty resolver and the laws that it may be reported to break.
@@ -91,39 +91,39 @@ type unlawfulResolver struct {
 	laws  []string
 }
 
-func zoo() []unlawfulResolver {
-	still := func(f func(in []stock) any) func(*rand.Rand) Merge {
-		return func(*rand.Rand) Merge { return shop(f) }
+func unlawfulResolvers() []unlawfulResolver {
+	stateless := func(f func(in []stock) any) func(*rand.Rand) Merge {
+		return func(*rand.Rand) Merge { return stockMerge(f) }
 	}
 	return append([]unlawfulResolver{
-		{"the last one wins", still(func(in []stock) any { return in[len(in)-1] }), []string{Commutative}},
-		{"keeps the first", still(func(in []stock) any {
+		{"the last one wins", stateless(func(in []stock) any { return in[len(in)-1] }), []string{Commutative}},
+		{"keeps the first", stateless(func(in []stock) any {
 			return fold(in, func(a, _ int64) int64 { return a })
 		}), []string{Commutative}},
-		{"sum", still(func(in []stock) any {
+		{"sum", stateless(func(in []stock) any {
 			return fold(in, func(a, b int64) int64 { return a + b })
 		}), []string{Idempotent}},
-		{"average", still(func(in []stock) any {
+		{"average", stateless(func(in []stock) any {
 			sum := fold(in, func(a, b int64) int64 { return a + b })
 			for k := range sum {
 				sum[k] /= int64(len(in))
 			}
 			return sum
 		}), []string{Idempotent, Associative}},
-		{"cap at four, the least one goes, one a merge", still(func(in []stock) any {
+		{"cap at four, dropping one field per merge", stateless(func(in []stock) any {
 			s := fold(in, larger)
-			return cut(s, max(4, len(s)-1), slices.Sorted(maps.Keys(s)))
+			return trimStock(s, max(4, len(s)-1), slices.Sorted(maps.Keys(s)))
 		}), []string{Associative, Idempotent}},
-		{"drops what is empty", still(func(in []stock) any {
+		{"drops zero quantities", stateless(func(in []stock) any {
 			s := fold(in, func(a, b int64) int64 { return min(a, b) })
 			maps.DeleteFunc(s, func(_ string, n int64) bool { return n == 0 })
 			return s
 		}), []string{Associative, Idempotent}},
-		{"spaces by chance of order", still(func(in []stock) any {
+		{"whitespace depends on the sibling count", stateless(func(in []stock) any {
 			s := fold(in, larger)
-			return list(s, slices.Sorted(maps.Keys(s)), strings.Repeat(" ", len(in)-1))
+			return encodeStock(s, slices.Sorted(maps.Keys(s)), strings.Repeat(" ", len(in)-1))
 		}), []string{Canonical}},
-		{"fields in order of arrival", still(func(in []stock) any {
+		{"fields in order of arrival", stateless(func(in []stock) any {
 			s := fold(in, larger)
 			var keys []string
 			for _, one := range in {
@@ -133,28 +133,28 @@ func zoo() []unlawfulResolver {
 					}
 				}
 			}
-			return list(s, keys, "")
+			return encodeStock(s, keys, "")
 		}), []string{Canonical}},
-		{"map order", still(func(in []stock) any {
+		{"map order", stateless(func(in []stock) any {
 			s := fold(in, larger)
 			var keys []string
-			for k := range s { // in no order, which is the point
+			for k := range s { // deliberately unordered
 				keys = append(keys, k)
 			}
-			return list(s, keys, "")
+			return encodeStock(s, keys, "")
 		}), []string{Deterministic}},
-	}, resultVaries()...)
+	}, irregularResolvers()...)
 }
 
-func resultVaries() []unlawfulResolver {
+func irregularResolvers() []unlawfulResolver {
 	return []unlawfulResolver{
 		{"cap at three, ties in map order", func(rng *rand.Rand) Merge {
-			return shop(func(in []stock) any {
+			return stockMerge(func(in []stock) any {
 				s := fold(in, larger)
 				order := slices.Sorted(maps.Keys(s))
-				rng.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] }) // as Go's maps do, but the same in each run
+				rng.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] }) // like map order, but reproducible
 				slices.SortStableFunc(order, func(a, b string) int { return int(s[a] - s[b]) })
-				return cut(s, 3, order)
+				return trimStock(s, 3, order)
 			})
 		}, []string{Deterministic}},
 		{"concatenation", func(*rand.Rand) Merge {
@@ -168,7 +168,7 @@ func resultVaries() []unlawfulResolver {
 		}, []string{Commutative}},
 		{"time", func(*rand.Rand) Merge {
 			clock := int64(0)
-			return shop(func(in []stock) any {
+			return stockMerge(func(in []stock) any {
 				s := fold(in, larger)
 				clock++
 				s["merged_at"] = clock / 5
@@ -177,16 +177,16 @@ func resultVaries() []unlawfulResolver {
 		}, []string{Deterministic}},
 		{"hidden state", func(*rand.Rand) Merge {
 			seen := stock{}
-			return shop(func(in []stock) any {
+			return stockMerge(func(in []stock) any {
 				seen = fold(append(in, seen), larger)
 				return seen
 			})
 		}, []string{Deterministic}},
 		{"random", func(rng *rand.Rand) Merge {
-			return shop(func(in []stock) any { return in[rng.IntN(len(in))] })
+			return stockMerge(func(in []stock) any { return in[rng.IntN(len(in))] })
 		}, []string{Deterministic}},
-		{"seldom random", func(rng *rand.Rand) Merge {
-			return shop(func(in []stock) any {
+		{"occasionally random", func(rng *rand.Rand) Merge {
+			return stockMerge(func(in []stock) any {
 				s := fold(in, larger)
 				if rng.IntN(20) == 0 {
 					delete(s, slices.Max(slices.Collect(maps.Keys(s))))
@@ -203,11 +203,11 @@ func TestUnlawfulResolvers(t *testing.T) {
 		t.Skip("skipped in short mode: runs many law checks")
 	}
 	t.Parallel()
-	for _, a := range zoo() {
+	for _, a := range unlawfulResolvers() {
 		t.Run(a.name, func(t *testing.T) {
 			for seed := range uint64(4) {
 				merge := a.merge(rand.New(rand.NewPCG(seed, 9)))
-				r := Check(t.Context(), merge, stocks(), Options{Seed: seed + 1, Budget: time.Minute})
+				r := Check(t.Context(), merge, stockSamples(), Options{Seed: seed + 1, Budget: time.Minute})
 				broken := cmp.Or(r.Violation, r.Question)
 				if r.Outcome == Lawful || broken == nil || !slices.Contains(a.laws, broken.Law) {
 					t.Fatalf("seed %d: %s, %v, violation %v, question %v", seed, r.Outcome, r.Laws, r.Violation, r.Question)
@@ -215,27 +215,27 @@ func TestUnlawfulResolvers(t *testing.T) {
 				if seed == 0 {
 					t.Log("\n" + broken.Explain())
 				}
-				if asked := slices.Contains([]string{"cap at three, ties in map order", "drops what is empty"}, a.name); asked != broken.Invented {
+				if wantInvented := slices.Contains([]string{"cap at three, ties in map order", "drops zero quantities"}, a.name); wantInvented != broken.Invented {
 					t.Errorf("seed %d: found on invented values: %t", seed, broken.Invented)
 				}
-				wantDifference(t, merge, broken)
-				wantSmall(t, a, broken)
+				checkCounterexample(t, merge, broken)
+				checkShrunk(t, a, broken)
 			}
 		})
 	}
 }
 
-func wantSmall(t *testing.T, a unlawfulResolver, v *Violation) {
+func checkShrunk(t *testing.T, a unlawfulResolver, v *Violation) {
 	t.Helper()
 	bytes := len(v.Ancestor)
 	for _, in := range v.Inputs {
 		bytes += len(in)
 	}
-	most := 60
+	maxBytes := 60
 	if a.name == "hidden state" {
-		most = 150 // it cannot be shown again, so it cannot be shrunk
+		maxBytes = 150 // the violation cannot be reproduced, so it cannot be shrunk
 	}
-	if len(v.Inputs) > 3 || bytes > most || v.Ancestor != nil && a.name != "hidden state" {
+	if len(v.Inputs) > 3 || bytes > maxBytes || v.Ancestor != nil && a.name != "hidden state" {
 		t.Errorf("%d siblings of %d bytes:\n%s", len(v.Inputs), bytes, v.Explain())
 	}
 }
@@ -280,13 +280,13 @@ func TestLawfulIsNeverFlagged(t *testing.T) {
 		deletes bool
 		seeds   uint64
 	}{
-		"set union":       {set, lists(`["a","b"]`, `["c"]`, `["b","d","e"]`, `[]`), false, 200},
-		"maximum":         {maximum, lists("3", "17", "40"), false, 200},
-		"maximum by key":  {shop(func(in []stock) any { return fold(in, larger) }), stocks(), false, 200},
-		"deletes win":     {deletesWin(shop(func(in []stock) any { return fold(in, larger) })), stocks(), true, 30},
-		"the newest wins": {newest(resolver.StatusSelect), stocks(), false, 200},
-		"two samples":     {set, lists(`["a"]`, `["b"]`), false, 30},
-		"three ways":      {threeWays, lists(`["a","b"]`, `["c"]`, `["b","d","e"]`, `["a","c"]`), false, 30},
+		"set union":       {set, samplesFrom(`["a","b"]`, `["c"]`, `["b","d","e"]`, `[]`), false, 200},
+		"maximum":         {maximum, samplesFrom("3", "17", "40"), false, 200},
+		"maximum by key":  {stockMerge(func(in []stock) any { return fold(in, larger) }), stockSamples(), false, 200},
+		"deletes win":     {deletesWin(stockMerge(func(in []stock) any { return fold(in, larger) })), stockSamples(), true, 30},
+		"the newest wins": {newestWins(resolver.StatusSelect), stockSamples(), false, 200},
+		"two samples":     {set, samplesFrom(`["a"]`, `["b"]`), false, 30},
+		"three-way set":   {threeWaySetMerge, samplesFrom(`["a","b"]`, `["c"]`, `["b","d","e"]`, `["a","c"]`), false, 30},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range c.seeds {
@@ -299,7 +299,7 @@ func TestLawfulIsNeverFlagged(t *testing.T) {
 	}
 }
 
-// deletesWin makes a merge answer a delete among the siblings with a deletion.
+// deletesWin wraps merge so that the result is a delete if any sibling is one.
 func deletesWin(merge Merge) Merge {
 	return func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		resp, err := merge(ctx, slices.DeleteFunc(slices.Clone(in), func(s resolver.Sibling) bool { return s.Deleted }))
@@ -310,8 +310,8 @@ func deletesWin(merge Merge) Merge {
 	}
 }
 
-// threeWays takes out of the union what the ancestor had and not all siblings still have.
-func threeWays(_ context.Context, siblings []resolver.Sibling) (resolver.Response, error) {
+// threeWaySetMerge returns the union, without the ancestor's items that any sibling removed.
+func threeWaySetMerge(_ context.Context, siblings []resolver.Sibling) (resolver.Response, error) {
 	count, had := map[string]int{}, map[string]bool{}
 	n := 0
 	for _, s := range siblings {
@@ -336,20 +336,20 @@ func threeWays(_ context.Context, siblings []resolver.Sibling) (resolver.Respons
 	return resolver.Response{Payload: b}, err
 }
 
-// TestDeletesAndAncestorsAreTested: faults that show with a delete or an ancestor only.
+// These bugs appear only with a delete or an ancestor.
 func TestDeletesAndAncestorsAreTested(t *testing.T) {
-	union := shop(func(in []stock) any { return fold(in, larger) })
-	byPlace := func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
+	union := stockMerge(func(in []stock) any { return fold(in, larger) })
+	positionDependent := func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		if in[0].Deleted {
 			return resolver.Response{Status: resolver.StatusDeleted}, nil
 		}
 		return union(t.Context(), slices.DeleteFunc(slices.Clone(in), func(s resolver.Sibling) bool { return s.Deleted }))
 	}
-	if r := Check(t.Context(), byPlace, stocks(), Options{Budget: time.Minute, Deletes: true}); r.Outcome != Unlawful || !slices.ContainsFunc(r.Violation.Inputs, func(b []byte) bool { return b == nil }) {
-		t.Errorf("%s, %v", r.Outcome, r.Violation)
+	if r := Check(t.Context(), positionDependent, stockSamples(), Options{Budget: time.Minute, Deletes: true}); r.Outcome != Unlawful || !slices.ContainsFunc(r.Violation.Inputs, func(b []byte) bool { return b == nil }) {
+		t.Errorf("got %s, %v", r.Outcome, r.Violation)
 	}
-	if r := Check(t.Context(), byPlace, stocks(), Options{Budget: time.Minute, Rounds: 20}); r.Outcome != Lawful || r.Deletes != 0 {
-		t.Errorf("the module does not want deletes: %s, %v", r.Outcome, r.Violation)
+	if r := Check(t.Context(), positionDependent, stockSamples(), Options{Budget: time.Minute, Rounds: 20}); r.Outcome != Lawful || r.Deletes != 0 {
+		t.Errorf("without Options.Deletes: got %s, %v; want lawful", r.Outcome, r.Violation)
 	}
 	refuses := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		if slices.ContainsFunc(in, func(s resolver.Sibling) bool { return s.Deleted }) {
@@ -357,8 +357,8 @@ func TestDeletesAndAncestorsAreTested(t *testing.T) {
 		}
 		return union(ctx, in)
 	}
-	if r := Check(t.Context(), refuses, stocks(), Options{Budget: time.Minute, Deletes: true, Rounds: 20}); r.Outcome != Inconclusive {
-		t.Errorf("%s, %v", r.Outcome, r.Violation)
+	if r := Check(t.Context(), refuses, stockSamples(), Options{Budget: time.Minute, Deletes: true, Rounds: 20}); r.Outcome != Inconclusive {
+		t.Errorf("got %s, %v", r.Outcome, r.Violation)
 	}
 	counter := func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		if !in[0].Ancestor {
@@ -366,13 +366,13 @@ func TestDeletesAndAncestorsAreTested(t *testing.T) {
 		}
 		return resolver.Response{Payload: bytes.Join([][]byte{in[1].Value, in[2].Value}, nil)}, nil
 	}
-	r := Check(t.Context(), counter, stocks(), Options{Budget: time.Minute})
+	r := Check(t.Context(), counter, stockSamples(), Options{Budget: time.Minute})
 	if r.Outcome != Unlawful || r.Violation.Ancestor == nil || !strings.Contains(r.Violation.Explain(), "ancestor = ") {
-		t.Errorf("%s, %v", r.Outcome, r.Violation)
+		t.Errorf("got %s, %v", r.Outcome, r.Violation)
 	}
 }
 
-// TestEqualTimes: the newest wins, but of two that are equally new the one that happens to come last, or first.
+// Last-write-wins is not commutative if it breaks ties by position.
 func TestEqualTimes(t *testing.T) {
 	t.Parallel()
 	for name, later := range map[string]func(a, b uint64) bool{
@@ -391,7 +391,7 @@ func TestEqualTimes(t *testing.T) {
 					}
 					return resolver.Response{Payload: best.Value}, nil
 				}
-				r := Check(t.Context(), merge, stocks(), Options{Seed: seed + 1, Rounds: rounds, Budget: time.Minute})
+				r := Check(t.Context(), merge, stockSamples(), Options{Seed: seed + 1, Rounds: rounds, Budget: time.Minute})
 				if r.Outcome != Unlawful || r.Violation.Law != Commutative || len(r.Violation.Inputs) != 2 {
 					t.Fatalf("%s, seed %d: %s, %v", name, seed, r.Outcome, r.Violation)
 				}
@@ -400,40 +400,41 @@ func TestEqualTimes(t *testing.T) {
 					t.Fatalf("%s, seed %d: %d bytes, times %v", name, seed, n, v.TimesMs)
 				}
 				if !strings.Contains(v.Explain(), "same millisecond") || !strings.Contains(v.String(), "same millisecond") {
-					t.Fatalf("the reader cannot see why:\n%s", v.Explain())
+					t.Fatalf("explanation does not mention the equal timestamps:\n%s", v.Explain())
 				}
 			}
 		}
 	}
 }
 
-// TestTimesAreMentionedWhereTheyMatter: sets of four are first tested with equal times, which this fault does not need.
-func TestTimesAreMentionedWhereTheyMatter(t *testing.T) {
+// Four siblings are first tested with equal timestamps. This bug does not depend on them, so the
+// explanation must not mention them.
+func TestExplanationOmitsIrrelevantTimes(t *testing.T) {
 	t.Parallel()
-	merge := shop(func(in []stock) any {
+	merge := stockMerge(func(in []stock) any {
 		s := fold(in, larger)
-		return cut(s, len(s)-max(0, len(in)-3), slices.Sorted(maps.Keys(s)))
+		return trimStock(s, len(s)-max(0, len(in)-3), slices.Sorted(maps.Keys(s)))
 	})
 	tied := false
 	seen := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		tied = tied || len(in) == 4 && in[0].TimeMs == in[3].TimeMs
 		return merge(ctx, in)
 	}
-	r := Check(t.Context(), seen, stocks(), Options{Budget: time.Minute})
+	r := Check(t.Context(), seen, stockSamples(), Options{Budget: time.Minute})
 	if r.Outcome != Unlawful || !tied || strings.Contains(r.Violation.Explain(), "millisecond") {
 		t.Fatalf("%s, tied %t, %v", r.Outcome, tied, r.Violation)
 	}
 }
 
 // This size cap is lawful on any two samples, so the counterexample needs all three.
-func TestThreeStates(t *testing.T) {
-	capped := shop(func(in []stock) any {
+func TestViolationNeedsThreeSiblings(t *testing.T) {
+	capped := stockMerge(func(in []stock) any {
 		s := fold(in, larger)
-		return cut(s, max(5, len(s)-1), slices.Sorted(maps.Keys(s)))
+		return trimStock(s, max(5, len(s)-1), slices.Sorted(maps.Keys(s)))
 	})
-	r := Check(t.Context(), capped, lists(`{"a":1,"b":1}`, `{"c":1,"d":1}`, `{"e":1,"f":1,"g":1}`), Options{Budget: time.Minute})
+	r := Check(t.Context(), capped, samplesFrom(`{"a":1,"b":1}`, `{"c":1,"d":1}`, `{"e":1,"f":1,"g":1}`), Options{Budget: time.Minute})
 	if r.Outcome != Unlawful || r.Violation.Law != Associative && r.Violation.Law != Idempotent || len(r.Violation.Inputs) > 3 {
-		t.Fatalf("%s, %v", r.Outcome, r.Violation)
+		t.Fatalf("got %s, %v", r.Outcome, r.Violation)
 	}
 }
 
@@ -453,21 +454,21 @@ func TestHugeValuesAreShrunkInTime(t *testing.T) {
 		}
 		checkCPU(name)
 		if n := len(r.Violation.Inputs[0]) + len(r.Violation.Inputs[1]); n > 10 {
-			t.Errorf("%s: %d bytes", name, n)
+			t.Errorf("%s: counterexample has %d bytes, want at most 10", name, n)
 		}
 	}
 }
 
 // The evidence is serializable, covers every law and is bounded.
 func TestEvidence(t *testing.T) {
-	union := shop(func(in []stock) any { return fold(in, larger) })
+	union := stockMerge(func(in []stock) any { return fold(in, larger) })
 	var last Progress
-	r := Check(t.Context(), union, stocks(), Options{Budget: time.Minute, Evidence: 20, Rounds: 30, Progress: func(p Progress) { last = p }})
+	r := Check(t.Context(), union, stockSamples(), Options{Budget: time.Minute, Evidence: 20, Rounds: 30, Progress: func(p Progress) { last = p }})
 	laws := map[string]bool{}
 	for _, e := range r.Evidence {
 		laws[e.Law] = true
 		if !bytes.Equal(e.Outputs[0], e.Outputs[1]) {
-			t.Errorf("%+v", e)
+			t.Errorf("evidence has unequal outputs: %+v", e)
 		}
 	}
 	if len(r.Evidence) > 20 || len(laws) != 5 || r.Tested < 500 {
@@ -495,13 +496,13 @@ func TestEquations(t *testing.T) {
 		}
 		for _, q := range equations(k) {
 			if q.law() == Deterministic || q.right.String() != equations(k)[0].right.String() {
-				t.Errorf("%s", q)
+				t.Errorf("unexpected equation %s", q)
 			}
 		}
 	}
 }
 
-// FuzzTree: taking JSON apart and putting it together again changes nothing but the spelling.
+// FuzzTree checks that parsing and re-encoding JSON preserves its value.
 func FuzzTree(f *testing.F) {
 	for _, s := range []string{`{"a":[1,2.50,"x",null],"a":{}}`, `[]`, `"\u0000<"`, `-0`, `1e400`, `[[[[]]]]`, ` { } `, `x`, `"\ud83d\ude00 \ud83d"`, "\"\xed\xaa0\"", "\"\xed\xa0\xbd\xed\xb8\x80\""} {
 		f.Add([]byte(s))
@@ -523,10 +524,10 @@ func FuzzTree(f *testing.F) {
 		if m := tree.clone(); !bytes.Equal(m.append(nil), out) {
 			t.Fatal("a clone differs")
 		}
-		spelled := func(context.Context, []resolver.Sibling) (resolver.Response, error) {
+		reencode := func(context.Context, []resolver.Sibling) (resolver.Response, error) {
 			return resolver.Response{Payload: out}, nil
 		}
-		same := &checker{ctx: t.Context(), merge: spelled}
+		same := &checker{ctx: t.Context(), merge: reencode}
 		if broken, _ := same.testPreserved(newValue(b), nil); broken != nil {
 			t.Fatalf("%q and %q: %v", b, out, broken.change)
 		}
@@ -536,7 +537,7 @@ func FuzzTree(f *testing.F) {
 		n := 0
 		for s := range smallerBytes(newValue(b)) {
 			if !json.Valid(s) {
-				t.Fatalf("%q is no JSON", s)
+				t.Fatalf("%q is not valid JSON", s)
 			}
 			if n++; n > 1000 {
 				break
@@ -546,7 +547,7 @@ func FuzzTree(f *testing.F) {
 }
 
 // A three-way sum must be tested only against the three-way laws.
-func TestAncestorsOfSums(t *testing.T) {
+func TestThreeWaySum(t *testing.T) {
 	t.Parallel()
 	read := func(s resolver.Sibling) (n int) {
 		_ = json.Unmarshal(s.Value, &n) // invented values count as 0
@@ -565,20 +566,20 @@ func TestAncestorsOfSums(t *testing.T) {
 		}
 		return resolver.Response{Payload: fmt.Append(nil, n)}, nil
 	}
-	forgets := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
+	returnsAncestor := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		if in[0].Ancestor {
 			return resolver.Response{Payload: in[0].Value}, nil
 		}
 		return sum(ctx, in)
 	}
-	samples := lists("1", "20", "300")
+	samples := samplesFrom("1", "20", "300")
 	r := Check(t.Context(), sum, samples, Options{Budget: time.Minute, Verbatim: true})
 	if r.Outcome != Lawful || r.Laws[OneSided] == 0 {
-		t.Errorf("%s, %v, %v", r.Outcome, r.Laws, r.Violation)
+		t.Errorf("got %s, %v, %v", r.Outcome, r.Laws, r.Violation)
 	}
-	r = Check(t.Context(), forgets, samples, Options{Budget: time.Minute, Verbatim: true})
+	r = Check(t.Context(), returnsAncestor, samples, Options{Budget: time.Minute, Verbatim: true})
 	if r.Outcome != Unlawful || r.Violation.Law != OneSided {
-		t.Fatalf("%s, %v", r.Outcome, r.Violation)
+		t.Fatalf("got %s, %v", r.Outcome, r.Violation)
 	}
 	if text := r.Violation.Explain(); !strings.Contains(text, "f(a,ancestor) = a") || len(r.Violation.Ancestor) != 1 || len(r.Violation.Inputs[0]) != 1 {
 		t.Error(text)

@@ -10,14 +10,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// memories are mostly zero, with some pages written, of a size that need not be whole pages.
-func memories(t *rapid.T) []byte {
+// drawMemory returns mostly zero memory whose size need not be a multiple of the page size.
+func drawMemory(t *rapid.T) []byte {
 	b := make([]byte, rapid.IntRange(0, 9*pageBytes).Draw(t, "size"))
-	scribble(t, b)
+	writeRandom(t, b)
 	return b
 }
 
-func scribble(t *rapid.T, b []byte) {
+func writeRandom(t *rapid.T, b []byte) {
 	if len(b) == 0 {
 		return
 	}
@@ -33,7 +33,7 @@ func scribble(t *rapid.T, b []byte) {
 
 func TestRestore(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		memory := memories(t)
+		memory := drawMemory(t)
 		want := bytes.Clone(memory)
 		s := newSnapshot(memory, nonZeroPages(memory), 0)
 		if s.Size() != len(want) || s.Bytes() > len(want) {
@@ -42,25 +42,25 @@ func TestRestore(t *testing.T) {
 		more := rapid.SampledFrom([]int{0, 1, 3 * pageBytes}).Draw(t, "more")
 		memory = append(memory, make([]byte, more)...)
 		for range 3 {
-			scribble(t, memory)
+			writeRandom(t, memory)
 			s.restore(memory)
 			if !bytes.Equal(memory[:len(want)], want) || !bytes.Equal(memory[len(want):], make([]byte, more)) {
-				t.Fatal("restored to something else")
+				t.Fatal("memory differs from the snapshot")
 			}
 		}
 	})
 }
 
-// engine does with a Linear what wazero does.
-type engine struct {
+// fakeEngine uses a Linear in the same way as wazero.
+type fakeEngine struct {
 	l        *Linear
-	maxPages uint32 // pages
+	maxPages uint32
 	b        []byte
 }
 
-func (e *engine) Size() uint32 { return uint32(len(e.b)) }
+func (e *fakeEngine) Size() uint32 { return uint32(len(e.b)) }
 
-func (e *engine) Grow(pages uint32) (uint32, bool) {
+func (e *fakeEngine) Grow(pages uint32) (uint32, bool) {
 	before := e.Size() / wasmPageBytes
 	if before+pages > e.maxPages {
 		return 0, false
@@ -75,23 +75,23 @@ func (e *engine) Grow(pages uint32) (uint32, bool) {
 
 func TestLinear(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		least := rapid.Uint32Range(0, 3).Draw(t, "least")
-		maxPages := least + rapid.Uint32Range(1, 100).Draw(t, "more")
-		e := &engine{l: NewLinear(uint64(maxPages) * wasmPageBytes), maxPages: maxPages}
+		minPages := rapid.Uint32Range(0, 3).Draw(t, "minPages")
+		maxPages := minPages + rapid.Uint32Range(1, 100).Draw(t, "more")
+		e := &fakeEngine{l: NewLinear(uint64(maxPages) * wasmPageBytes), maxPages: maxPages}
 		// Simulate kernels without mmap or page tracking.
 		e.l.onHeap, e.l.untracked = rapid.Bool().Draw(t, "heap"), rapid.Bool().Draw(t, "untracked")
-		e.b = e.l.Reallocate(uint64(least) * wasmPageBytes)
-		scribble(t, e.b)
+		e.b = e.l.Reallocate(uint64(minPages) * wasmPageBytes)
+		writeRandom(t, e.b)
 		want := bytes.Clone(e.b)
 		s := e.l.Take(e, 1<<30)
-		defer done(t, s, e.l)
+		defer freeAll(t, s, e.l)
 		for range 5 {
 			for range rapid.IntRange(0, 3).Draw(t, "growths") {
 				before := e.Size()
 				if e.Grow(rapid.Uint32Range(1, 50).Draw(t, "pages")); e.Size() > before && !bytes.Equal(e.b[before:], make([]byte, e.Size()-before)) {
 					t.Fatal("grown memory is not zero")
 				}
-				scribble(t, e.b)
+				writeRandom(t, e.b)
 			}
 			full := e.Size() == maxPages*wasmPageBytes
 			if e.l.Restore(e, s) == full {
@@ -101,19 +101,19 @@ func TestLinear(t *testing.T) {
 				return
 			}
 			if !bytes.Equal(e.b, want) || e.l.Bytes() > len(want)+MaxSpareBytes*3/2 {
-				t.Fatalf("restored to something else, or %d bytes held for %d", e.l.Bytes(), len(want))
+				t.Fatalf("memory differs from the snapshot, or holds %d bytes for a size of %d", e.l.Bytes(), len(want))
 			}
 		}
 	})
 }
 
-// fataler is testing.TB and rapid.T.
+// fataler is implemented by testing.TB and rapid.T.
 type fataler interface {
 	Helper()
 	Fatal(args ...any)
 }
 
-func done(t fataler, s *Snapshot, memories ...*Linear) {
+func freeAll(t fataler, s *Snapshot, memories ...*Linear) {
 	t.Helper()
 	for _, l := range memories {
 		l.Free()
@@ -123,41 +123,41 @@ func done(t fataler, s *Snapshot, memories ...*Linear) {
 	}
 }
 
-// TestRestoreNew: a memory of another size and content becomes what the other was when the snapshot was taken.
-func TestRestoreNew(t *testing.T) {
+// A snapshot can be restored into a memory with a different size and contents.
+func TestRestoreIntoOtherMemory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const maxPages = 40
-		one, other := &engine{l: NewLinear(wasmPageBytes * maxPages), maxPages: maxPages}, &engine{l: NewLinear(wasmPageBytes * maxPages), maxPages: maxPages}
-		for _, e := range []*engine{one, other} {
+		one, other := &fakeEngine{l: NewLinear(wasmPageBytes * maxPages), maxPages: maxPages}, &fakeEngine{l: NewLinear(wasmPageBytes * maxPages), maxPages: maxPages}
+		for _, e := range []*fakeEngine{one, other} {
 			e.l.onHeap, e.l.untracked = rapid.Bool().Draw(t, "heap"), rapid.Bool().Draw(t, "untracked")
 			e.b = e.l.Reallocate(wasmPageBytes * rapid.Uint64Range(0, maxPages-1).Draw(t, "pages"))
-			scribble(t, e.b)
+			writeRandom(t, e.b)
 		}
 		want := bytes.Clone(one.b)
 		s := one.l.Take(one, 1<<30)
-		defer done(t, s, one.l, other.l)
-		for _, e := range []*engine{other, one, other} {
+		defer freeAll(t, s, one.l, other.l)
+		for _, e := range []*fakeEngine{other, one, other} {
 			if !e.l.Restore(e, s) || !bytes.Equal(e.b, want) {
-				t.Fatal("restored to something else")
+				t.Fatal("memory differs from the snapshot")
 			}
-			scribble(t, e.b)
+			writeRandom(t, e.b)
 		}
 	})
 }
 
-// TestTakeIsBounded counts what is not zero only.
+// Only non-zero pages count toward the limit of Take.
 func TestTakeIsBounded(t *testing.T) {
-	e := &engine{l: NewLinear(wasmPageBytes * 40), maxPages: 40}
+	e := &fakeEngine{l: NewLinear(wasmPageBytes * 40), maxPages: 40}
 	e.b = e.l.Reallocate(wasmPageBytes * 40)
 	e.b[0], e.b[wasmPageBytes] = 1, 1
 	if e.l.Take(e, 2*pageBytes-1) != nil {
-		t.Error("more was taken than allowed")
+		t.Error("Take succeeded above its limit")
 	}
 	s := e.l.Take(e, 2*pageBytes)
 	if s == nil {
-		t.Fatal("not taken")
+		t.Fatal("Take failed within its limit")
 	}
-	done(t, s, e.l)
+	freeAll(t, s, e.l)
 }
 
 func TestZeroPagesAreNotKept(t *testing.T) {
@@ -203,18 +203,18 @@ func BenchmarkRestore(b *testing.B) {
 }
 
 // restoredMemory returns a half-filled memory of size bytes that has been restored once.
-func restoredMemory(t testing.TB, size int) (*engine, *Snapshot, []byte) {
+func restoredMemory(t testing.TB, size int) (*fakeEngine, *Snapshot, []byte) {
 	t.Helper()
-	e := &engine{l: NewLinear(64 << 20), maxPages: 1024}
+	e := &fakeEngine{l: NewLinear(64 << 20), maxPages: 1024}
 	e.b = e.l.Reallocate(uint64(size))
 	for i := range size / 2 {
 		e.b[i] = byte(i*7 + 1)
 	}
 	want := bytes.Clone(e.b)
 	s := e.l.Take(e, size)
-	t.Cleanup(func() { done(t, s, e.l) })
+	t.Cleanup(func() { freeAll(t, s, e.l) })
 	if !e.l.Restore(e, s) {
-		t.Fatal("not restored")
+		t.Fatal("restore failed")
 	}
 	return e, s, want
 }
@@ -225,7 +225,7 @@ func TestPageTracking(t *testing.T) {
 	const size = 40 * wasmPageBytes
 	e, s, want := restoredMemory(t, size)
 	if _, err := os.Stat("/proc/self/pagemap"); (err == nil) != (e.l.cow != nil) && runtime.GOOS == "linux" {
-		t.Fatalf("at home: %v, pagemap: %v", (e.l.cow != nil), err)
+		t.Fatalf("page tracking enabled = %v, but stat of pagemap returned %v", (e.l.cow != nil), err)
 	}
 	if e.l.cow == nil {
 		return
@@ -235,23 +235,23 @@ func TestPageTracking(t *testing.T) {
 			e.b[(i*size/pages+i)%size] ^= 0xff
 		}
 		if !e.l.Restore(e, s) || !bytes.Equal(e.b, want) {
-			t.Fatalf("restored to something else after %d pages were written", pages)
+			t.Fatalf("memory differs from the snapshot after %d pages were written", pages)
 		}
 	}
 	page := os.Getpagesize()
 	for range 3 {
 		if write(5); e.l.Bytes() == 0 || e.l.Bytes() > 5*page {
-			t.Fatalf("%d bytes held", e.l.Bytes())
+			t.Fatalf("Bytes() = %d, want 1 to 5 pages", e.l.Bytes())
 		}
 	}
 	if write(100); e.l.Bytes() < 100*pageBytes {
-		t.Fatalf("%d bytes held", e.l.Bytes())
+		t.Fatalf("Bytes() = %d, want at least 100 pages", e.l.Bytes())
 	}
 	for range 2 * maxUnchanged {
 		write(1)
 	}
 	if e.l.Bytes() > 5*page {
-		t.Errorf("%d bytes are held still", e.l.Bytes())
+		t.Errorf("Bytes() = %d, want at most 5 pages", e.l.Bytes())
 	}
 }
 
@@ -263,18 +263,18 @@ func TestGrowthBeyondTrackedRegion(t *testing.T) {
 		e.b[7]++
 		at := &e.b[0]
 		if _, ok := e.Grow((MaxSpareBytes + size) / wasmPageBytes); !ok {
-			t.Fatal("not grown")
+			t.Fatal("Grow failed")
 		}
 		if e.l.mapped && at != &e.b[0] || e.b[7] == want[7] {
-			t.Fatal("the grown memory is another")
+			t.Fatal("Grow moved the memory or lost a write")
 		}
 		clear(e.b[size:])
 		e.b[len(e.b)-1], e.b[size] = 1, 1
 		if !e.l.Restore(e, s) || !bytes.Equal(e.b, want) {
-			t.Fatal("restored to something else")
+			t.Fatal("memory differs from the snapshot")
 		}
 		if n := e.l.Bytes(); n > size+MaxSpareBytes {
-			t.Fatalf("%d bytes are held", n)
+			t.Fatalf("Bytes() = %d: Restore did not free the excess", n)
 		}
 		if before, ok := e.Grow(1); !ok || before != 2 || !bytes.Equal(e.b[size:], make([]byte, wasmPageBytes)) {
 			t.Fatal("grown memory is not zero")
@@ -283,17 +283,17 @@ func TestGrowthBeyondTrackedRegion(t *testing.T) {
 	}
 }
 
-// TestInstancesShareNothing restores two memories to one snapshot.
-func TestInstancesShareNothing(t *testing.T) {
+// TestRestoredMemoriesAreIsolated restores two memories to one snapshot.
+func TestRestoredMemoriesAreIsolated(t *testing.T) {
 	e, s, want := restoredMemory(t, wasmPageBytes)
-	other := &engine{l: NewLinear(64 << 20), maxPages: 1024}
+	other := &fakeEngine{l: NewLinear(64 << 20), maxPages: 1024}
 	other.b = other.l.Reallocate(wasmPageBytes)
 	defer other.l.Free()
 	if !other.l.Restore(other, s) {
-		t.Fatal("not restored")
+		t.Fatal("restore failed")
 	}
 	e.b[3]++
 	if !bytes.Equal(other.b, want) {
-		t.Error("what one writes the other sees")
+		t.Error("a write to one memory is visible in the other")
 	}
 }

@@ -1,4 +1,4 @@
-// Command command merges lists of lines, one program run for each merge.
+// This command-form resolver merges lists of lines. It runs once for each merge.
 package main
 
 import (
@@ -31,7 +31,7 @@ var runs int
 
 func main() {
 	runs++
-	flag.Parse() // as programs do that have no flags yet
+	flag.Parse() // must work even though there are no flags
 	if info, err := os.Stdin.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
 		panic(fmt.Sprint("standard input: ", info, err))
 	}

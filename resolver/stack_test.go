@@ -9,14 +9,14 @@ import (
 
 // The engine's stacks are reused and count as idle memory, unless they have grown large. This test
 // fails if a wazero upgrade moves the stack field.
-func TestStacks(t *testing.T) {
+func TestStackReuse(t *testing.T) {
 	deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
-	// One level of calls for each byte of the request.
-	deep := slices.Concat(ops(0x20, 1), call0(2), i64(16<<32|int64(len(deleted))))
-	down := slices.Concat(ops(0x20, 0, opIf, 0x40, 0x20, 0), i32(1), ops(0x6b), call0(2), ops(opEnd))
+	// Recurse once for each byte of the request.
+	deep := slices.Concat(ops(0x20, 1), callOp(2), i64(16<<32|int64(len(deleted))))
+	down := slices.Concat(ops(0x20, 0, opIf, 0x40, 0x20, 0), i32(1), ops(0x6b), callOp(2), ops(opEnd))
 	l := testLimits()
 	l.CallDepth = maxCallDepth
-	m := mustCompile(t, newRuntime(t, l), resolverModule(deleted, deep, fn{params: "i", code: down}).build())
+	m := mustCompile(t, newRuntime(t, l), resolverModule(deleted, deep, funcDef{params: "i", code: down}).build())
 	merge := func(bytes int) *instance {
 		t.Helper()
 		req := twoSiblings()
@@ -29,18 +29,18 @@ func TestStacks(t *testing.T) {
 	in := merge(1)
 	kept := in.main.call
 	if kept == nil || in.main.bytes() < 1<<10 || in.alloc.bytes() < 1<<10 {
-		t.Fatalf("stacks of %d and %d bytes", in.alloc.bytes(), in.main.bytes())
+		t.Fatalf("stacks have %d and %d bytes, want at least 1 KiB each", in.alloc.bytes(), in.main.bytes())
 	}
 	if in.bytes() < instanceBytes+uint64(in.main.bytes()+in.alloc.bytes()) {
-		t.Errorf("%d bytes do not count the stacks", in.bytes())
+		t.Errorf("instance size %d does not include the stacks", in.bytes())
 	}
 	if in = merge(200); in.main.call != kept || in.main.bytes() <= 10<<10 {
-		t.Errorf("the stack was not used again, or has not grown: %d bytes", in.main.bytes())
+		t.Errorf("stack was not reused or did not grow: %d bytes", in.main.bytes())
 	}
 	if in = merge(3500); in.main.call != nil || in.main.bytes() != 0 || in.alloc.call == nil {
-		t.Errorf("a stack of %d bytes is kept", in.main.bytes())
+		t.Errorf("oversized stack of %d bytes was not released", in.main.bytes())
 	}
 	if in = merge(1); in.main.call == nil || in.main.call == kept {
-		t.Error("there is no new stack")
+		t.Error("released stack was not replaced")
 	}
 }

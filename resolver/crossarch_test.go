@@ -22,14 +22,15 @@ const processorSeeds = 150
 
 var arm64Flag = flag.Bool("arm64", false, "cross-compile the tests and compare merges under qemu-aarch64")
 
-// TestOtherProcessor merges with random modules here and, under qemu, as a node on arm64 does: results and fuel must be equal.
+// TestOtherProcessor runs random modules natively and on arm64 under qemu. Results and fuel must be
+// equal.
 func TestOtherProcessor(t *testing.T) {
 	if !*arm64Flag {
 		t.Skip("needs a second compilation: run make arm64-check")
 	}
 	qemu, err := exec.LookPath("qemu-aarch64")
 	if err != nil {
-		t.Skip("NOT COMPARED with arm64: there is no qemu-aarch64 (Debian: qemu-user)")
+		t.Skip("NOT COMPARED with arm64: qemu-aarch64 is not installed (Debian: qemu-user)")
 	}
 	binary := filepath.Join(t.TempDir(), "resolver.test")
 	build := exec.Command("go", "test", "-c", "-o", binary, ".")
@@ -41,13 +42,13 @@ func TestOtherProcessor(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	there := digestsIn(string(out))
-	if len(there) != processorSeeds {
-		t.Fatalf("%d results: %s", len(there), out)
+	emulated := digestsIn(string(out))
+	if len(emulated) != processorSeeds {
+		t.Fatalf("%d results: %s", len(emulated), out)
 	}
-	for seed, here := range processorDigests(t) {
-		if there[seed] != here {
-			t.Errorf("seed %d: %s on this machine, %s on arm64", seed, here, there[seed])
+	for seed, native := range processorDigests(t) {
+		if emulated[seed] != native {
+			t.Errorf("seed %d: %s on this machine, %s on arm64", seed, native, emulated[seed])
 		}
 	}
 }
@@ -64,10 +65,10 @@ func digestsIn(out string) []string {
 	return digests
 }
 
-// TestProcessorDigests prints what the random modules come to on this processor.
+// TestProcessorDigests prints the results of the random modules on this architecture.
 func TestProcessorDigests(t *testing.T) {
 	if !testing.Verbose() {
-		t.Skip("it is for TestOtherProcessor")
+		t.Skip("helper for TestOtherProcessor")
 	}
 	for _, d := range processorDigests(t) {
 		fmt.Println(digestMark + d)
@@ -99,18 +100,20 @@ func processorDigests(t *testing.T) []string {
 	return digests
 }
 
-// arithmetic writes random expressions over more values than a processor has registers: that is where compilers err.
-type arithmetic struct {
+// exprGen generates random expressions with more live values than there are registers, to expose
+// register allocation bugs.
+type exprGen struct {
 	*rand.Rand
-	locals int // i32 ones after the two parameters, then as many i64 ones
+	locals int // number of i32 locals after the two parameters, and of i64 locals after those
 }
 
-// arithmeticModule mixes its request for a few rounds and answers with all that it has.
+// arithmeticModule returns a module that runs random arithmetic on its request and responds with
+// the values of its locals.
 func arithmeticModule(seed uint64) []byte {
-	a := arithmetic{rand.New(rand.NewPCG(seed, 1)), 12 + int(seed%14)}
-	const answerAt, roomBytes = 16, 400
+	a := exprGen{rand.New(rand.NewPCG(seed, 1)), 12 + int(seed%14)}
+	const responseAddr, payloadBytes = 16, 400
 	var code []byte
-	for i := range a.locals { // each local begins with four bytes of the request
+	for i := range a.locals { // initialize each local from four bytes of the request
 		code = append(code, slices.Concat(local(0x20, 0), ops(0x28, 2), leb(uint64(4*(i%30))), i32(int64(i*7919+1)), ops(0x6a), local(0x21, 2+i))...)
 		code = append(code, slices.Concat(local(0x20, 2+i), ops(0xad), i64(int64(i)*0x9e3779b97f4a7c1+3), ops(0x7e), local(0x21, 2+a.locals+i))...)
 	}
@@ -125,13 +128,13 @@ func arithmeticModule(seed uint64) []byte {
 		code = append(code, set...)
 	}
 	code = append(code, slices.Concat(local(0x20, counter), i32(1), ops(0x6b), local(0x22, counter), ops(opBrIf, 0, opEnd))...)
-	response := frame.AppendResponse(nil, Response{Payload: make([]byte, roomBytes)})
-	payloadAt := answerAt + len(response) - roomBytes
+	response := frame.AppendResponse(nil, Response{Payload: make([]byte, payloadBytes)})
+	payloadAddr := responseAddr + len(response) - payloadBytes
 	for i := range a.locals {
-		code = append(code, slices.Concat(i32(int64(payloadAt+12*i)), local(0x20, 2+i), ops(0x36, 0, 0))...)
-		code = append(code, slices.Concat(i32(int64(payloadAt+12*i+4)), local(0x20, 2+a.locals+i), ops(0x37, 0, 0))...)
+		code = append(code, slices.Concat(i32(int64(payloadAddr+12*i)), local(0x20, 2+i), ops(0x36, 0, 0))...)
+		code = append(code, slices.Concat(i32(int64(payloadAddr+12*i+4)), local(0x20, 2+a.locals+i), ops(0x37, 0, 0))...)
 	}
-	code = append(code, i64(answerAt<<32|int64(len(response)))...)
+	code = append(code, i64(responseAddr<<32|int64(len(response)))...)
 	m := resolverModule(response, code)
 	m.f[1].locals = vec(slices.Concat(leb(uint64(a.locals)), ops(0x7f)), slices.Concat(leb(uint64(a.locals)), ops(0x7e)), ops(1, 0x7f))
 	return m.build()
@@ -139,20 +142,21 @@ func arithmeticModule(seed uint64) []byte {
 
 func local(op byte, index int) []byte { return append([]byte{op}, leb(uint64(index))...) }
 
-// pick is a random local of 64 bits if wide, else of 32.
-func (a arithmetic) pick(wide bool) int {
+// pick returns the index of a random local: an i64 if wide is set, otherwise an i32.
+func (a exprGen) pick(wide bool) int {
 	if wide {
 		return 2 + a.locals + a.IntN(a.locals)
 	}
 	return 2 + a.IntN(a.locals)
 }
 
-// expression pushes a number: half of the operations are remainders, some of a signed number by -1.
-func (a arithmetic) expression(depth int, wide bool) []byte {
+// expression returns code that pushes a number. About half of the operations are remainders,
+// including signed remainders by -1.
+func (a exprGen) expression(depth int, wide bool) []byte {
 	if depth == 0 || a.IntN(5) == 0 {
 		return local(0x20, a.pick(wide))
 	}
-	if a.IntN(8) == 0 { // of the other width
+	if a.IntN(8) == 0 { // convert from the other width
 		if wide {
 			return append(a.expression(depth-1, false), 0xac+byte(a.IntN(2)))
 		}

@@ -60,15 +60,15 @@ func twoSiblings() Request {
 	}}
 }
 
-// loopingStart loops in the start section, before the host has called anything.
-func loopingStart() asm {
-	a := resolverModule(nil, trapOp, fn{code: forever})
+// loopingStartModule loops in the start section, before the host has called anything.
+func loopingStartModule() asm {
+	a := resolverModule(nil, trapOp, funcDef{code: infiniteLoop})
 	a.start = 2
 	return a
 }
 
-// memoryGrowth grows until it is refused, then answers status 1.
-func memoryGrowth() asm {
+// growingModule grows its memory until memory.grow fails, then returns StatusDeleted.
+func growingModule() asm {
 	grow := slices.Concat(i32(16), ops(opMemoryGrow, 0), i32(-1), ops(0x47, opBrIf, 0))
 	deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
 	return resolverModule(deleted, slices.Concat(ops(opLoop, 0x40), grow, ops(opEnd), i64(16<<32|int64(len(deleted)))))
@@ -78,7 +78,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	l := testLimits()
 	l.MemoryBytes = 8 << 20
 	r := newRuntime(t, l)
-	m := mustCompile(t, r, memoryGrowth().build())
+	m := mustCompile(t, r, growingModule().build())
 	got, outcome, err := m.Merge(t.Context(), twoSiblings(), 100)
 	if err != nil || got.Status != StatusDeleted {
 		t.Fatalf("got %+v, %v", got, err)
@@ -86,19 +86,19 @@ func TestMemoryIsBounded(t *testing.T) {
 	if outcome.MemoryBytes > l.MemoryBytes || outcome.MemoryBytes < l.MemoryBytes/2 {
 		t.Fatalf("grew to %d bytes, limit %d", outcome.MemoryBytes, l.MemoryBytes)
 	}
-	a := memoryGrowth()
+	a := growingModule()
 	a.memory = slices.Concat([]byte{0}, leb(200))
 	if _, err := r.Load(t.Context(), a.build(), nil); CodeOf(err) != CodeMemory {
-		t.Errorf("200 pages of 128: got %v", err)
+		t.Errorf("200 initial pages with a limit of 128: got %v, want %v", err, CodeMemory)
 	}
 	req := twoSiblings()
 	req.Siblings[0].Value = make([]byte, 9<<20)
 	if _, _, err := m.Merge(t.Context(), req, 100); CodeOf(err) != CodeMemory {
-		t.Errorf("request above memory: got %v", err)
+		t.Errorf("request larger than the memory limit: got %v, want %v", err, CodeMemory)
 	}
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	value := frame.AppendResponse(nil, Response{Payload: []byte("0123456789")})
 	alloc := func(at int64) asm {
 		a := resolverModule(value, nil)
@@ -106,7 +106,7 @@ func TestAnswers(t *testing.T) {
 		return a
 	}
 	result := func(at, n uint32) asm { return resolverModule(value, i64(int64(uint64(at)<<32|uint64(n)))) }
-	answer := func(r Response) asm { return resolverModule(frame.AppendResponse(nil, r), nil) }
+	responding := func(r Response) asm { return resolverModule(frame.AppendResponse(nil, r), nil) }
 	r := newRuntime(t, testLimits())
 	for _, c := range []struct {
 		name   string
@@ -114,19 +114,19 @@ func TestAnswers(t *testing.T) {
 		want   Code
 		resp   Response
 	}{
-		{"value", answer(Response{ContentType: "x/y", Payload: []byte("v")}), "", Response{ContentType: "x/y", Payload: []byte("v")}},
-		{"value of the newest type", answer(Response{Payload: []byte("v")}), "", Response{ContentType: "text/a", Payload: []byte("v")}},
-		{"empty value", answer(Response{}), "", Response{ContentType: "text/a", Payload: []byte{}}},
-		{"deleted", answer(Response{Status: StatusDeleted}), "", Response{Status: StatusDeleted}},
-		{"keep", answer(Response{Status: StatusKeep}), CodeKeep, Response{Status: StatusKeep}},
-		{"error", answer(Response{Status: StatusError, Payload: []byte("no")}), CodeGuestError, Response{Status: StatusError, Payload: []byte("no")}},
-		{"select", answer(Response{Status: StatusSelect, Index: 1}), "", Response{Status: StatusSelect, Index: 1}},
-		{"select beyond", answer(Response{Status: StatusSelect, Index: 2}), CodeInvalidOutput, Response{}},
-		{"unknown status", answer(Response{Status: 9}), CodeInvalidOutput, Response{}},
-		{"oversize", answer(Response{Payload: make([]byte, 101)}), CodeOversize, Response{}},
-		{"alloc gives 2^32-1", alloc(-1), CodeInvalidOutput, Response{}},
-		{"alloc gives the last byte", alloc(pageBytes - 1), CodeInvalidOutput, Response{}},
-		{"alloc gives the end", alloc(pageBytes), CodeInvalidOutput, Response{}},
+		{"value", responding(Response{ContentType: "x/y", Payload: []byte("v")}), "", Response{ContentType: "x/y", Payload: []byte("v")}},
+		{"default content type", responding(Response{Payload: []byte("v")}), "", Response{ContentType: "text/a", Payload: []byte("v")}},
+		{"empty value", responding(Response{}), "", Response{ContentType: "text/a", Payload: []byte{}}},
+		{"deleted", responding(Response{Status: StatusDeleted}), "", Response{Status: StatusDeleted}},
+		{"keep", responding(Response{Status: StatusKeep}), CodeKeep, Response{Status: StatusKeep}},
+		{"error", responding(Response{Status: StatusError, Payload: []byte("no")}), CodeGuestError, Response{Status: StatusError, Payload: []byte("no")}},
+		{"select", responding(Response{Status: StatusSelect, Index: 1}), "", Response{Status: StatusSelect, Index: 1}},
+		{"select out of range", responding(Response{Status: StatusSelect, Index: 2}), CodeInvalidOutput, Response{}},
+		{"unknown status", responding(Response{Status: 9}), CodeInvalidOutput, Response{}},
+		{"oversize", responding(Response{Payload: make([]byte, 101)}), CodeOversize, Response{}},
+		{"alloc returns 2^32-1", alloc(-1), CodeInvalidOutput, Response{}},
+		{"alloc returns the last byte", alloc(pageBytes - 1), CodeInvalidOutput, Response{}},
+		{"alloc returns the end of memory", alloc(pageBytes), CodeInvalidOutput, Response{}},
 		{"result beyond memory", result(pageBytes-4, 22), CodeInvalidOutput, Response{}},
 		{"result that wraps around", result(1<<32-4, 22), CodeInvalidOutput, Response{}},
 		{"result of 4 GiB", result(16, 1<<32-1), CodeOversize, Response{}},
@@ -150,13 +150,13 @@ func TestAncestorCannotBeSelected(t *testing.T) {
 	req := twoSiblings()
 	req.Siblings[0].Ancestor = true
 	if _, _, err := m.Merge(t.Context(), req, 100); CodeOf(err) != CodeInvalidOutput {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want %v", err, CodeInvalidOutput)
 	}
 }
 
-// counter answers with status n%2 at its n-th call, which it counts in a global
-// and in memory: anything but "value" means that state survived.
-func counter() asm {
+// counterModule counts its calls in a global and in memory, and derives its status from the counts.
+// Any status but StatusValue means that state survived a merge.
+func counterModule() asm {
 	count := slices.Concat(ops(opGlobalGet, 0), i32(1), ops(0x6a, 0x24, 0)) // global 0 += 1
 	store := slices.Concat(i32(16), ops(opGlobalGet, 0), i32(16), ops(0x28, 2, 0, 0x6a), i32(1), ops(0x6b, 0x36, 2, 0))
 	value := frame.AppendResponse(nil, Response{Payload: []byte("v")})
@@ -165,9 +165,9 @@ func counter() asm {
 	return a
 }
 
-func TestNothingSurvivesAMerge(t *testing.T) {
+func TestStateIsResetBetweenMerges(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	m := mustCompile(t, r, counter().build())
+	m := mustCompile(t, r, counterModule().build())
 	for range 3 {
 		if got, _, err := m.Merge(t.Context(), twoSiblings(), 100); err != nil || got.Status != StatusValue {
 			t.Fatalf("got %+v, %v", got, err)
@@ -177,7 +177,7 @@ func TestNothingSurvivesAMerge(t *testing.T) {
 
 func TestConcurrentMerges(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	m := mustCompile(t, r, counter().build())
+	m := mustCompile(t, r, counterModule().build())
 	var wg sync.WaitGroup
 	for range 16 {
 		wg.Go(func() {
@@ -191,14 +191,14 @@ func TestConcurrentMerges(t *testing.T) {
 	wg.Wait()
 }
 
-func TestFailuresLeaveNothing(t *testing.T) {
+func TestFailedMergesDoNotLeak(t *testing.T) {
 	l := testLimits()
 	l.Timeout = 5 * time.Millisecond
 	r := newRuntime(t, l)
 	bad := []*Module{
 		mustCompile(t, r, resolverModule(nil, trapOp).build()),
-		mustCompile(t, r, resolverModule(nil, slices.Concat(forever, i64(0))).build()),
-		mustCompile(t, r, loopingStart().build()),
+		mustCompile(t, r, resolverModule(nil, slices.Concat(infiniteLoop, i64(0))).build()),
+		mustCompile(t, r, loopingStartModule().build()),
 	}
 	rounds := func(n int) {
 		for i := range n {
@@ -230,7 +230,7 @@ func TestCancellation(t *testing.T) {
 	l := testLimits()
 	l.Fuel = math.MaxInt64
 	r := newRuntime(t, l)
-	m := mustCompile(t, r, resolverModule(nil, slices.Concat(forever, i64(0))).build())
+	m := mustCompile(t, r, resolverModule(nil, slices.Concat(infiniteLoop, i64(0))).build())
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	_, _, err := m.Merge(ctx, twoSiblings(), 100)
@@ -249,41 +249,41 @@ func TestClosed(t *testing.T) {
 		}
 	}
 	if _, _, err := one.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeClosed {
-		t.Errorf("closed module: got %v", err)
+		t.Errorf("closed module: got %v, want %v", err, CodeClosed)
 	}
 	if _, _, err := two.Merge(t.Context(), twoSiblings(), 100); err != nil {
-		t.Errorf("a second copy was closed too: %v", err)
+		t.Errorf("closing a module broke another with the same code: %v", err)
 	}
 	if err := r.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := two.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeClosed {
-		t.Errorf("closed runtime: got %v", err)
+		t.Errorf("closed runtime: got %v, want %v", err, CodeClosed)
 	}
 	if _, err := r.Load(t.Context(), module, nil); CodeOf(err) != CodeClosed {
-		t.Errorf("compile on a closed runtime: got %v", err)
+		t.Errorf("compile on a closed runtime: got %v, want %v", err, CodeClosed)
 	}
 }
 
-func TestLogIsShort(t *testing.T) {
+func TestLogIsTruncated(t *testing.T) {
 	var out bytes.Buffer
 	r, err := New(Options{Limits: testLimits(), Logger: slog.New(slog.NewTextHandler(&out, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
 	a := resolverModule(nil, nil)
-	a.imports = []imp{{"dynamo", "log", "ii", ""}}
-	a.exports = []exp{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
-	a.f[1].code = slices.Concat(i32(16), i32(60_000), call0(0), i32(-1), i32(9), call0(0), trapOp)
+	a.imports = []importDef{{"dynamo", "log", "ii", ""}}
+	a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
+	a.f[1].code = slices.Concat(i32(16), i32(60_000), callOp(0), i32(-1), i32(9), callOp(0), trapOp)
 	a.data = vec(slices.Concat([]byte{0}, i32(16), []byte{opEnd}, str(strings.Repeat("x", 9000))))
 	m := mustCompile(t, r, a.build())
 	if _, _, err := m.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeTrap {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want %v", err, CodeTrap)
 	}
 	if err := r.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if n := strings.Count(out.String(), "x"); n < wasi.MaxLogBytes-200 || n > wasi.MaxLogBytes+200 {
-		t.Errorf("%d bytes logged", n)
+		t.Errorf("logged %d bytes, want about %d", n, wasi.MaxLogBytes)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"dynamo/resolver/fuel"
 )
 
-// spillGen writes functions in which registers are scarce: many locals of one type, and expressions that use them.
+// spillGen generates functions with enough live locals to force register spills.
 type spillGen struct {
 	*rand.Rand
 	locals int
@@ -22,10 +22,10 @@ type spillGen struct {
 	budget int
 }
 
-// spillGlobals is how many globals they use, which the compiler loads again after each call.
+// spillGlobals is the number of globals in use. The compiler reloads them after each call.
 const spillGlobals = 6
 
-func (c *spillGen) put(code ...[]byte) {
+func (c *spillGen) emit(code ...[]byte) {
 	c.code = append(c.code, seq(code...)...)
 	c.budget--
 }
@@ -33,32 +33,32 @@ func (c *spillGen) put(code ...[]byte) {
 // value leaves an i64 on the stack.
 func (c *spillGen) value(depth int) {
 	if depth == 0 || c.budget < 0 {
-		c.put(get(c.IntN(c.locals)))
+		c.emit(get(c.IntN(c.locals)))
 		return
 	}
 	switch op := c.IntN(12); op {
 	case 0:
 		c.value(depth - 1)
-		c.put(ops(0xa7, 0x29, 3, 0)) // i32.wrap_i64, i64.load
+		c.emit(ops(0xa7, 0x29, 3, 0)) // i32.wrap_i64, i64.load
 	case 1:
 		c.value(depth - 1)
 		c.value(depth - 1)
 		c.value(depth - 1)
-		c.put(ops(0x50, 0x1b)) // i64.eqz, select
+		c.emit(ops(0x50, 0x1b)) // i64.eqz, select
 	case 2:
 		c.value(depth - 1)
 		if c.calls {
-			c.put(call(0))
+			c.emit(call(0))
 		}
 	case 3:
 		c.value(depth - 1)
-		c.put(tee(c.IntN(c.locals)))
+		c.emit(tee(c.IntN(c.locals)))
 	case 4:
-		c.put(globalGet(c.IntN(spillGlobals)))
+		c.emit(globalGet(c.IntN(spillGlobals)))
 	default:
 		c.value(depth - 1)
 		c.value(c.IntN(depth))
-		c.put(ops([]byte{0x7c, 0x7d, 0x7e, 0x80, 0x82, 0x86, 0x88, 0x89}[c.IntN(8)])) // with div, rem and shifts, which want registers of their own
+		c.emit(ops([]byte{0x7c, 0x7d, 0x7e, 0x80, 0x82, 0x86, 0x88, 0x89}[c.IntN(8)])) // div, rem and shifts need specific registers
 	}
 }
 
@@ -67,54 +67,54 @@ func (c *spillGen) statements(depth int) {
 		if c.budget < 0 {
 			return
 		}
-		switch what := c.IntN(12); {
-		case what < 6 || depth == 0:
+		switch choice := c.IntN(12); {
+		case choice < 6 || depth == 0:
 			c.value(1 + c.IntN(7))
-			c.put(set(c.IntN(c.locals)))
-		case what == 6:
+			c.emit(set(c.IntN(c.locals)))
+		case choice == 6:
 			c.value(2)
-			c.put(ops(0x50), ops(0x04, 0x40))
+			c.emit(ops(0x50), ops(0x04, 0x40))
 			c.statements(depth - 1)
-			c.put(ops(0x05))
+			c.emit(ops(0x05))
 			c.statements(depth - 1)
-			c.put(ops(0x0b))
-		case what == 7:
-			c.put(ops(0x03, 0x40))
+			c.emit(ops(0x0b))
+		case choice == 7:
+			c.emit(ops(0x03, 0x40))
 			c.statements(depth - 1)
 			c.value(2)
-			c.put(ops(0x50, 0x0d, 0, 0x0b))
-		case what == 8:
-			c.put(ops(0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
+			c.emit(ops(0x50, 0x0d, 0, 0x0b))
+		case choice == 8:
+			c.emit(ops(0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
 			c.value(2)
-			c.put(ops(0xa7, 0x0e), vec(leb(0), leb(1)), leb(2))
+			c.emit(ops(0xa7, 0x0e), vec(leb(0), leb(1)), leb(2))
 			for range 3 {
-				c.put(ops(0x0b))
+				c.emit(ops(0x0b))
 				c.statements(depth - 1)
 			}
-		case what == 9:
+		case choice == 9:
 			c.value(2)
-			c.put(globalSet(c.IntN(spillGlobals)))
-		case what == 10:
+			c.emit(globalSet(c.IntN(spillGlobals)))
+		case choice == 10:
 			c.value(2)
-			c.put(ops(0xa7))
+			c.emit(ops(0xa7))
 			c.value(4)
-			c.put(ops(0x37, 3, 0)) // i64.store
+			c.emit(ops(0x37, 3, 0)) // i64.store
 		default:
-			c.put(ops(0x02, 0x40))
+			c.emit(ops(0x02, 0x40))
 			c.statements(depth - 1)
 			c.value(1)
-			c.put(ops(0x50, 0x0d, 0))
+			c.emit(ops(0x50, 0x0d, 0))
 			c.statements(depth - 1)
-			c.put(ops(0x0b))
+			c.emit(ops(0x0b))
 		}
 	}
 }
 
-// frameBytes is the largest frame in the machine code of a module, as the compiler makes it for amd64.
-func frameBytes(t *testing.T, module []byte) (most int64) {
+// frameBytes returns the size of the largest stack frame in a module's amd64 machine code.
+func frameBytes(t *testing.T, module []byte) (largest int64) {
 	t.Helper()
 	dir := t.TempDir()
-	newMachine(t, false, dir).compile(module)
+	newTestHost(t, false, dir).compile(module)
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -123,7 +123,7 @@ func frameBytes(t *testing.T, module []byte) (most int64) {
 		for i := 0; i+7 <= len(code); i++ {
 			if slices.Equal(code[i:i+3], []byte{0x48, 0x81, 0xec}) { // sub rsp, size
 				if size := int64(binary.LittleEndian.Uint32(code[i+3:])); size < 1<<24 {
-					most = max(most, size)
+					largest = max(largest, size)
 				}
 			}
 		}
@@ -132,33 +132,33 @@ func frameBytes(t *testing.T, module []byte) (most int64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return most
+	return largest
 }
 
-// TestFrames compares the estimated frame sizes with those in the machine code.
-func TestFrames(t *testing.T) {
+// TestStackFrameEstimates compares the estimated frame sizes with those in the machine code.
+func TestStackFrameEstimates(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("NOT COMPARED: the machine code is read on amd64 only, which has the fewest registers")
 	}
 	t.Parallel()
-	least := 1e9
+	minRatio := 1e9
 	for seed := range uint64(60) {
 		c := spillGen{Rand: rand.New(rand.NewPCG(seed, 7)), budget: 100 << (seed % 7), calls: seed%3 > 0}
 		c.locals = 2 + c.IntN(60)
 		for c.budget > 0 {
 			c.statements(4)
 		}
-		c.put(get(0), call(0), ops(0x1a)) // a function that calls none does not count
-		a := one("I", "I", seq(leb(1), leb(uint64(c.locals-1)), ops(0x7e)), seq(c.code, get(0)))
+		c.emit(get(0), call(0), ops(0x1a)) // leaf functions are not counted
+		a := singleFunc("I", "I", seq(leb(1), leb(uint64(c.locals-1)), ops(0x7e)), seq(c.code, get(0)))
 		a.globals = slices.Repeat([][]byte{global('I', 1, i64(7))}, spillGlobals)
 		res := mustRewrite(t, a.build(), fuel.Options{})
 		frame := frameBytes(t, res.Module)
 		if frame > 200 {
-			least = min(least, float64(res.Info.FrameBytes)/float64(frame))
+			minRatio = min(minRatio, float64(res.Info.FrameBytes)/float64(frame))
 		}
 		if frame > res.Info.FrameBytes {
 			t.Errorf("seed %d: a frame takes %d bytes, the estimate is %d", seed, frame, res.Info.FrameBytes)
 		}
 	}
-	t.Logf("frames were estimated to be at least %.1f times as large as they are", least)
+	t.Logf("smallest ratio of estimated to actual frame size: %.1f", minRatio)
 }
