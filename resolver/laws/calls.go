@@ -78,11 +78,19 @@ func errorText(err error) string {
 	return strings.ToValidUTF8(text[:min(len(text), 300)], "")
 }
 
-// failingCalls returns the kinds of calls that failed on every input. Only checkCalls tries enough
-// inputs to tell.
+// persistentError returns the first error of a kind of call that failed on every input, or "". Only
+// checkCalls tries enough inputs to tell.
+func (r Report) persistentError(kind callKind) string {
+	if !r.callsChecked || r.calls[kind].succeeded {
+		return ""
+	}
+	return r.calls[kind].firstError
+}
+
+// failingCalls returns the kinds of calls that failed on every input.
 func (r Report) failingCalls() (kinds []callKind) {
 	for kind := range callKinds {
-		if r.callsChecked && r.calls[kind].alwaysFailed() {
+		if r.persistentError(kind) != "" {
 			kinds = append(kinds, kind)
 		}
 	}

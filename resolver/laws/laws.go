@@ -238,7 +238,8 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	return c.report
 }
 
-// And combines the reports of two checks of the same module.
+// And combines the reports of two checks of the same module. The outcome and the counts do not
+// depend on their order. If both have a counterexample or an error message, that of r is kept.
 func (r Report) And(s Report) Report {
 	r.Tested, r.Failed, r.Unasked = r.Tested+s.Tested, r.Failed+s.Failed, r.Unasked+s.Unasked
 	r.Samples, r.Deletes, r.Ancestors = r.Samples+s.Samples, r.Deletes+s.Deletes, r.Ancestors+s.Ancestors
@@ -247,10 +248,13 @@ func (r Report) And(s Report) Report {
 	r.hasUpdate, r.hasOperations = r.hasUpdate || s.hasUpdate, r.hasOperations || s.hasOperations
 	r.cutShort = r.cutShort || s.cutShort
 	r.changesKept, r.changesUndone = r.changesKept+s.changesKept, r.changesUndone+s.changesUndone
-	r.callsChecked = r.callsChecked || s.callsChecked
-	for kind, other := range s.calls {
-		r.calls[kind].succeeded = r.calls[kind].succeeded || other.succeeded
+	for kind := range callKinds {
+		r.calls[kind] = callResults{
+			succeeded:  r.calls[kind].succeeded || s.calls[kind].succeeded,
+			firstError: cmp.Or(r.persistentError(kind), s.persistentError(kind)),
+		}
 	}
+	r.callsChecked = r.callsChecked || s.callsChecked
 	r.rounds, r.done = r.rounds+s.rounds, r.done+s.done
 	r.Violation, r.Question = cmp.Or(r.Violation, s.Violation), cmp.Or(r.Question, s.Question)
 	r.Evidence = append(slices.Clone(r.Evidence), s.Evidence...)
