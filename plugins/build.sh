@@ -1,6 +1,6 @@
 #!/bin/sh
-# Compiles the ready-made resolvers into the directory OUT: build.sh OUT [CLANG]. With --version for OUT it prints the
-# versions of the compiler and its linker instead; the same versions give the same bytes.
+# Usage: build.sh OUT [CLANG]. Compiles the built-in resolvers into the directory OUT. If OUT is
+# --version, prints the compiler and linker versions instead. Equal versions give identical bytes.
 set -eu
 out=$1
 clang=${2:-clang}
@@ -12,8 +12,8 @@ fi
 cd "$(dirname "$0")"
 object=$(mktemp)
 trap 'rm -f "$object"' EXIT
-# Compiled and linked by two commands: clang runs wasm-opt, where binaryen is installed, when it links with -O. That one
-# refuses memory.copy, and would change the bytes.
+# Compile and link separately. When linking with -O, clang runs wasm-opt if it is installed, which
+# rejects memory.copy and would change the bytes.
 for source in src/*.c; do
 	name=$(basename "$source" .c)
 	"$clang" --target=wasm32 -std=c11 -Os -mbulk-memory -ffreestanding \

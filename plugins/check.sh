@@ -1,7 +1,7 @@
 #!/bin/sh
-# Compiles the ready-made resolvers anew and compares them with those in the tree: check.sh [CLANG]. Another compiler
-# than the one in COMPILER gives other bytes, so there is nothing to compare then; the test of package seal still
-# tells whether a source was changed since.
+# Usage: check.sh [CLANG]. Rebuilds the built-in resolvers and compares them with the committed
+# modules. The check is skipped unless the compiler matches COMPILER, because the bytes would
+# differ. The test in package seal still detects changed sources.
 set -eu
 clang=${1:-clang}
 cd "$(dirname "$0")"
@@ -14,7 +14,7 @@ fi
 out=$(mktemp -d)
 tools=$(mktemp -d)
 trap 'rm -rf "$out" "$tools"' EXIT
-# Where binaryen is installed, clang may run its wasm-opt, which refuses the modules. So must nobody here.
+# Fail if clang runs wasm-opt, which would break the build on machines that have binaryen.
 printf '#!/bin/sh\necho "wasm-opt was run" >&2\nexit 1\n' >"$tools/wasm-opt"
 chmod +x "$tools/wasm-opt"
 PATH="$tools:$PATH" ./build.sh "$out" "$clang"
@@ -22,4 +22,4 @@ PATH="$tools:$PATH" ./build.sh "$out" "$clang"
 diff -r "$out" wasm
 PATH="$tools:$PATH" js/host.sh "$out/host.wasm" "$clang"
 cmp "$out/host.wasm" js/host.wasm
-echo "plugins-check: the modules are those of their sources"
+echo "plugins-check: the modules match their sources"

@@ -21,17 +21,17 @@ func mergeInOrder(t rapid.TB, m *resolver.Module, o, a, b string) string {
 	older.TimeMs, newer.TimeMs = 1, 2
 	var results [2]string
 	for i, in := range [][]resolver.Sibling{{older, newer}, {newer, older}} {
-		if o != "" && o != nothing {
+		if o != "" && o != noValue {
 			in = append([]resolver.Sibling{{Value: []byte(o), Ancestor: true}}, in...)
 		}
-		resp, _, err := m.Merge(context.Background(), resolver.Request{Siblings: in, New: o == nothing}, 0)
+		resp, _, err := m.Merge(context.Background(), resolver.Request{Siblings: in, New: o == noValue}, 0)
 		switch results[i] = string(resp.Payload); {
 		case refused(err):
 			results[i] = "refused: " + results[i]
 		case err != nil:
 			t.Fatalf("merge(%s; %s, %s): %v", o, a, b, err)
 		case resp.Status == resolver.StatusDeleted:
-			results[i] = nothing
+			results[i] = noValue
 		}
 	}
 	if results[0] != results[1] {
@@ -44,11 +44,11 @@ func TestDocumentRules(t *testing.T) {
 	r := newRuntime(t)
 	for rules, cases := range map[string][]struct{ o, a, b, want string }{
 		orderRules: {
-			{nothing, `{"l":[{"id":7,"n":1,"p":5}]}`, `{"l":[{"id":7.0,"n":1,"p":5}]}`, `{"l":[{"id":7,"n":2,"p":5}]}`},
+			{noValue, `{"l":[{"id":7,"n":1,"p":5}]}`, `{"l":[{"id":7.0,"n":1,"p":5}]}`, `{"l":[{"id":7,"n":2,"p":5}]}`},
 			{`{"l":[{"id":7,"n":1,"p":5}]}`, `{"l":null}`, `{"l":[{"id":7,"n":3,"p":5}]}`, `{"l":[{"id":7,"n":2,"p":5}]}`},
 			{`{"l":[{"id":7,"n":1,"p":5}]}`, `{"l":[]}`, `{"l":[{"id":7,"n":1,"p":6}]}`, `{"l":[{"id":7,"n":0,"p":6}]}`},
-			{`{"l":[{"id":7,"n":3}]}`, nothing, `{"l":[{"id":7,"n":2}]}`, nothing},
-			{`{"l":[{"id":7}]}`, nothing, `{"l":[{"id":7},{"id":8}]}`, `{"l":[{"id":8}]}`},
+			{`{"l":[{"id":7,"n":3}]}`, noValue, `{"l":[{"id":7,"n":2}]}`, noValue},
+			{`{"l":[{"id":7}]}`, noValue, `{"l":[{"id":7},{"id":8}]}`, `{"l":[{"id":8}]}`},
 			{``, `{"l":[{"id":10}]}`, `{"l":[{"id":9}]}`, `{"l":[{"id":9},{"id":10}]}`},
 			{`{}`, `{"l":[{"id":1},{"id":1}]}`, `{"l":[]}`, `refused: l: two entries have the id "1"`},
 			{`{}`, `{"l":[{"sku":1}]}`, `{"l":[]}`, `refused: l: the rule needs objects with a string or a number in the field "id"`},
@@ -59,12 +59,12 @@ func TestDocumentRules(t *testing.T) {
 			{`{}`, `{"other":[{"id":1}]}`, `{"other":[{"id":2}]}`, `refused: other: this array needs the rule`},
 
 			{`{"to":{"a":1,"b":1}}`, `{"to":{"a":2,"b":1}}`, `{"to":{"a":1,"b":2}}`, `{"to":{"a":2,"b":1}}`},
-			{`{"to":{"a":1,"b":1}}`, nothing, `{"to":{"a":1,"b":2}}`, `{"to":{"a":1,"b":2}}`},
+			{`{"to":{"a":1,"b":1}}`, noValue, `{"to":{"a":1,"b":2}}`, `{"to":{"a":1,"b":2}}`},
 
 			{`{"state":"m"}`, `{"state":"z"}`, `{"state":"a"}`, `{"state":"a"}`},
 			{`{"state":"m"}`, `{"state":"a"}`, `{"state":"m","x":1}`, `{"state":"a","x":1}`},
 			{`{"state":"m"}`, `{"state":"z"}`, `{}`, `{}`},
-			{`{"state":"m"}`, `{"state":"z"}`, nothing, `{"state":"z"}`},
+			{`{"state":"m"}`, `{"state":"z"}`, noValue, `{"state":"z"}`},
 			{``, `{"state":"z","x":1}`, `{"state":null}`, `{"state":null,"x":1}`},
 			{``, `{"state":"z"}`, `{}`, `refused: state: without a common ancestor`},
 			{`{}`, `{"pos":{"a":1,"at":10}}`, `{"pos":{"a":2,"at":9}}`, `{"pos":{"a":1,"at":10}}`},
@@ -85,8 +85,8 @@ func TestDocumentRules(t *testing.T) {
 			{`{}`, `{"items":"none"}`, `{"items":{"tea":1}}`, `refused: items: there are rules for its fields`},
 			{`{"items":[1]}`, `{"items":[2]}`, `{"items":[3]}`, `refused: items: there are rules for its fields`},
 		},
-		`{"items":"sum"}`: {{nothing, `{"items":{"a":1,"b":1}}`, `{"items":{"a":1,"b":1}}`, `{"items":{"a":2,"b":2}}`}},
-		`"sum"`:           {{nothing, `{"a":1,"b":1}`, `{"a":1,"b":1}`, `{"a":2,"b":2}`}},
+		`{"items":"sum"}`: {{noValue, `{"items":{"a":1,"b":1}}`, `{"items":{"a":1,"b":1}}`, `{"items":{"a":2,"b":2}}`}},
+		`"sum"`:           {{noValue, `{"a":1,"b":1}`, `{"a":1,"b":1}`, `{"a":2,"b":2}`}},
 		`{"*":"changed","l.*.n":"sum","m":"changed"}`: {
 			{`{"l":[{"n":1}]}`, `{"l":[{"n":2}]}`, `{"l":[{"n":2}]}`, `refused: l: this array needs the rule`},
 			{`{}`, `{"m":[{"n":1}]}`, `{"m":[{"n":2}]}`, `{"m":[{"n":2}]}`},
@@ -110,9 +110,9 @@ func TestTimestampOrder(t *testing.T) {
 	m := loadAny(t, newRuntime(t), `"max"`)
 	layouts := []string{time.RFC3339Nano, "2006-01-02 15:04:05.000000 -0700", "2006-01-02t15:04:05,000-07:00"}
 	rapid.Check(t, func(t *rapid.T) {
-		d := draw{t}
+		d := jsonGen{t}
 		format := func(at time.Time) string {
-			return fmt.Sprintf("%q", at.In(time.FixedZone("", (d.upTo(96)-48)*900)).Format(d.of(layouts)))
+			return fmt.Sprintf("%q", at.In(time.FixedZone("", (d.upTo(96)-48)*900)).Format(d.oneOf(layouts)))
 		}
 		for month := range 12 {
 			early := time.Date(1900+d.upTo(200), time.Month(month), 1, 0, 0, 0, d.upTo(999)*1e6, time.UTC)

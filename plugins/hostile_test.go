@@ -17,8 +17,8 @@ import (
 
 const mib = 1 << 20
 
-// hostile returns values of about size bytes that need much memory, stack or time.
-func hostile(size int) map[string]string {
+// hostileValues returns values of about size bytes that need much memory, stack or time.
+func hostileValues(size int) map[string]string {
 	var keys, same, descending strings.Builder
 	for i := range size / 16 {
 		fmt.Fprintf(&keys, `"%06x":1,`, i*7919%(size/16))
@@ -32,8 +32,8 @@ func hostile(size int) map[string]string {
 	}
 	object := func(b *strings.Builder) string { return "{" + strings.TrimSuffix(b.String(), ",") + "}" }
 	return map[string]string{
-		"arrays that never end":     strings.Repeat("[", size),
-		"objects that never end":    strings.Repeat(`{"a":`, size/5),
+		"unterminated arrays":       strings.Repeat("[", size),
+		"unterminated objects":      strings.Repeat(`{"a":`, size/5),
 		"nested arrays":             strings.Repeat("[", size/2) + strings.Repeat("]", size/2),
 		"many arrays":               "[" + strings.Repeat("[],", size/3) + "[]]",
 		"many ones":                 "[" + strings.Repeat("1,", size/2) + "1]",
@@ -43,15 +43,15 @@ func hostile(size int) map[string]string {
 		"a number of zeros":         "0." + strings.Repeat("0", size),
 		"a huge exponent":           "1e" + strings.Repeat("9", size),
 		"many keys":                 object(&keys),
-		"one key again and again":   object(&same),
+		"duplicate keys":            object(&same),
 		"keys with a common prefix": object(&prefixes),
-		"a cart of many":            `{"items":` + object(&keys) + "}",
-		"a counter of many":         `{"p":` + object(&keys) + `,"n":` + object(&keys) + "}",
-		"a set of many":             `{"adds":` + strings.ReplaceAll(object(&keys), "1", `["1"]`) + "}",
-		"a string without an end":   `"` + strings.Repeat("a", size),
+		"a large cart":              `{"items":` + object(&keys) + "}",
+		"a large counter":           `{"p":` + object(&keys) + `,"n":` + object(&keys) + "}",
+		"a large set":               `{"adds":` + strings.ReplaceAll(object(&keys), "1", `["1"]`) + "}",
+		"an unterminated string":    `"` + strings.Repeat("a", size),
 		"a string of escapes":       `["` + strings.Repeat(`\u0001`, size/6) + `"]`,
 		"invalid UTF-8":             `["` + strings.Repeat("a", size) + "\xff\"]",
-		"cut UTF-8":                 "\"\xf0\x9f\x98",
+		"truncated UTF-8":           "\"\xf0\x9f\x98",
 		"spaces":                    strings.Repeat(" ", size),
 		"zero bytes":                strings.Repeat("\x00", size),
 		"binary":                    strings.Repeat("\xde\xad\xbe\xef", size/4),
@@ -69,11 +69,11 @@ func TestHostileValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close(t.Context()) //nolint:errcheck // the test is over
-	large, small := hostile(mib), hostile(mib/32)
+	large, small := hostileValues(mib), hostileValues(mib/32)
 	for _, name := range plugins.Names() {
 		m, valid := load(t, r, name), readVectors(t, name).Valid
 		values := small
-		if name == "set-union" { // all have one reader and one writer; it also sorts
+		if name == "set-union" { // the plugins share their parser and encoder, and this one also sorts
 			values = large
 		}
 		for what, value := range values {
@@ -82,14 +82,14 @@ func TestHostileValues(t *testing.T) {
 				t.Errorf("%s of %s: %v", name, what, err)
 			}
 			if err == nil && name != "lww" && !json.Valid([]byte(got)) {
-				t.Errorf("%s of %s is no JSON: %.80q", name, what, got)
+				t.Errorf("%s of %s is not valid JSON: %.80q", name, what, got)
 			}
 		}
 	}
 }
 
-// TestDefaultFuel: with the limits of a merge by default, values of the sizes that README.md names are merged, and hostile
-// ones of 1 MiB end in JSON, a refusal or without fuel.
+// With the default limits, values of the sizes in README.md must merge. Hostile values of 1 MiB
+// must give valid JSON, be refused or run out of fuel.
 func TestDefaultFuel(t *testing.T) {
 	r := newRuntime(t)
 	var low, high strings.Builder
@@ -98,7 +98,7 @@ func TestDefaultFuel(t *testing.T) {
 		fmt.Fprintf(&high, `"sku-%07d":%d,`, 2*i+1, i)
 	}
 	shape := map[string]string{"cart": `{"items":{%s}}`, "pn-counter": `{"p":{%s}}`, "json-merge": `{%s}`}
-	bad := hostile(mib)
+	bad := hostileValues(mib)
 	for _, name := range plugins.Names() {
 		m, valid := load(t, r, name), readVectors(t, name).Valid
 		if s := shape[name]; s != "" {
@@ -107,7 +107,7 @@ func TestDefaultFuel(t *testing.T) {
 				t.Errorf("%s of %d and %d bytes: %v", name, len(a), len(b), err)
 			}
 		}
-		if name != "json-merge" && name != "or-set" { // one reads every JSON object, the other has a reader of its own on top
+		if name != "json-merge" && name != "or-set" { // json-merge accepts any object, and or-set has extra parsing code
 			continue
 		}
 		for what, value := range bad {
@@ -116,7 +116,7 @@ func TestDefaultFuel(t *testing.T) {
 				t.Errorf("%s of %s: %v", name, what, err)
 			}
 			if err == nil && name != "lww" && !json.Valid([]byte(got)) {
-				t.Errorf("%s of %s is no JSON: %.80q", name, what, got)
+				t.Errorf("%s of %s is not valid JSON: %.80q", name, what, got)
 			}
 		}
 	}
@@ -170,34 +170,34 @@ func FuzzMerge(f *testing.F) {
 			return
 		}
 		if back, err := merge(m, string(b), string(a)); err != nil || back != got {
-			t.Fatalf("%s of %q and %q is %q, and the other way round %q, %v", name, a, b, got, back, err)
+			t.Fatalf("%s(%q, %q) = %q, but in reverse order %q, %v", name, a, b, got, back, err)
 		}
 		if again, err := merge(m, got, string(a)); err != nil || again != got {
-			t.Fatalf("%s of %q and %q is %q, and with the first once more %q, %v", name, a, b, got, again, err)
+			t.Fatalf("%s(%q, %q) = %q, but merging the first value again gives %q, %v", name, a, b, got, again, err)
 		}
 		if name == "lww" {
 			return
 		}
 		for _, in := range [][]byte{a, b, []byte(got)} {
 			if !json.Valid(in) || !utf8.Valid(in) {
-				t.Fatalf("%s takes or gives %q", name, in)
+				t.Fatalf("%s accepted or returned invalid JSON: %q", name, in)
 			}
 		}
-		checkMeaning(t, name, a, b, got)
+		checkAgainstReference(t, name, a, b, got)
 	})
 }
 
-// checkMeaning computes a few results in another way.
-func checkMeaning(t *testing.T, name string, a, b []byte, got string) {
+// checkAgainstReference verifies the results of max, min and set-union independently.
+func checkAgainstReference(t *testing.T, name string, a, b []byte, got string) {
 	t.Helper()
 	number := func(text []byte) *big.Rat {
 		r, ok := new(big.Rat).SetString(string(bytes.TrimSpace(text)))
 		if !ok {
-			t.Fatalf("%q is no number", text)
+			t.Fatalf("%q is not a number", text)
 		}
 		return r
 	}
-	small := func(text []byte) bool { return !bytes.ContainsAny(text, "eE") || len(text) < 7 } // big.Rat writes exponents out
+	small := func(text []byte) bool { return !bytes.ContainsAny(text, "eE") || len(text) < 7 } // big.Rat expands exponents
 	switch name {
 	case "max", "min":
 		if !small(a) || !small(b) || !small([]byte(got)) {

@@ -15,49 +15,49 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// Values collide often: few keys, few numbers, several spellings of the same.
+// Few keys and numbers, some with several encodings, make collisions likely.
 var (
 	keys    = []string{`"a"`, `"b"`, `"\u0061b"`, `"ab"`, `""`, `"é"`, `"\ud83d\ude00"`, `"\n"`}
 	numbers = []string{"0", "-0", "1", "1.0", "10e-1", "2", "10", "9", "-1", "-2.5", "0.25", "25e-2", "1e30", "9007199254740993", "9007199254740992", "1e-7"}
 	spaces  = []string{"", "", " ", "\n\t"}
 )
 
-// draw makes JSON texts.
-type draw struct{ *rapid.T }
+// jsonGen generates random JSON.
+type jsonGen struct{ *rapid.T }
 
-func (d draw) of(list []string) string { return rapid.SampledFrom(list).Draw(d.T, "of") }
-func (d draw) upTo(n int) int          { return rapid.IntRange(0, n).Draw(d.T, "n") }
-func (d draw) count() string           { return fmt.Sprint(d.upTo(12)) }
-func (d draw) array(most int, element func() string) string {
+func (d jsonGen) oneOf(list []string) string { return rapid.SampledFrom(list).Draw(d.T, "of") }
+func (d jsonGen) upTo(n int) int             { return rapid.IntRange(0, n).Draw(d.T, "n") }
+func (d jsonGen) count() string              { return fmt.Sprint(d.upTo(12)) }
+func (d jsonGen) array(maxLen int, element func() string) string {
 	var parts []string
-	for range d.upTo(most) {
-		parts = append(parts, d.of(spaces)+element())
+	for range d.upTo(maxLen) {
+		parts = append(parts, d.oneOf(spaces)+element())
 	}
-	return "[" + strings.Join(parts, ",") + d.of(spaces) + "]"
+	return "[" + strings.Join(parts, ",") + d.oneOf(spaces) + "]"
 }
 
-func (d draw) object(value func() string) string {
+func (d jsonGen) object(value func() string) string {
 	var parts []string
 	for _, k := range keys {
 		if k != `"ab"` && d.upTo(2) == 0 { // "ab" has two spellings
-			parts = append(parts, d.of(spaces)+k+d.of(spaces)+":"+value())
+			parts = append(parts, d.oneOf(spaces)+k+d.oneOf(spaces)+":"+value())
 		}
 	}
 	return "{" + strings.Join(rapid.Permutation(parts).Draw(d.T, "order"), ",") + "}"
 }
 
-func (d draw) value(depth int) string {
+func (d jsonGen) value(depth int) string {
 	kinds := 6
 	if depth == 0 {
 		kinds = 4
 	}
 	switch d.upTo(kinds - 1) {
 	case 0:
-		return d.of([]string{"null", "true", "false"})
+		return d.oneOf([]string{"null", "true", "false"})
 	case 1, 2:
-		return d.of(numbers)
+		return d.oneOf(numbers)
 	case 3:
-		return d.of(keys)
+		return d.oneOf(keys)
 	case 4:
 		return d.array(3, func() string { return d.value(depth - 1) })
 	default:
@@ -65,39 +65,39 @@ func (d draw) value(depth int) string {
 	}
 }
 
-// state is a random value that the plugin accepts.
-func (d draw) state(name string) string {
+// state returns a random value that the named plugin accepts.
+func (d jsonGen) state(name string) string {
 	tags := func() string { return d.array(3, func() string { return fmt.Sprintf(`"t%d"`, d.upTo(5)) }) }
-	return d.of(spaces) + map[string]func() string{
+	return d.oneOf(spaces) + map[string]func() string{
 		"lww":        func() string { return d.value(0) },
-		"max":        func() string { return d.of(numbers) },
-		"min":        func() string { return d.of(numbers) },
+		"max":        func() string { return d.oneOf(numbers) },
+		"min":        func() string { return d.oneOf(numbers) },
 		"set-union":  func() string { return d.array(4, func() string { return d.value(2) }) },
 		"cart":       func() string { return `{"items":` + d.object(d.count) + "}" },
 		"pn-counter": func() string { return `{"p":` + d.object(d.count) + `,"n":` + d.object(d.count) + "}" },
 		"or-set":     func() string { return `{"removes":` + tags() + `,"adds":` + d.object(tags) + "}" },
 		"json-merge": func() string { return d.object(func() string { return d.value(2) }) },
 		"json-union": func() string { return d.object(func() string { return d.value(2) }) },
-	}[name]() + d.of(spaces)
+	}[name]() + d.oneOf(spaces)
 }
 
-// TestLawsOnRandomStates merges the same states in random orders, groups and overlaps, always to the same bytes.
+// Merging the same states in any order, grouping and overlap must give the same bytes.
 func TestLawsOnRandomStates(t *testing.T) {
 	r := newRuntime(t)
 	for _, name := range plugins.Names() {
 		m := load(t, r, name)
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
-			d := draw{t}
-			states := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) string { return draw{t}.state(name) }), 2, 5).Draw(t, "states")
-			want := must(t, m, states...)
+			d := jsonGen{t}
+			states := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) string { return jsonGen{t}.state(name) }), 2, 5).Draw(t, "states")
+			want := mustMerge(t, m, states...)
 			for range 3 {
 				parts := rapid.Permutation(states).Draw(t, "order")
 				for len(parts) > 1 {
 					i := 2 + d.upTo(len(parts)-2)
-					merged := must(t, m, parts[:i]...)
+					merged := mustMerge(t, m, parts[:i]...)
 					keep := parts[i:]
 					if d.upTo(1) == 0 && len(keep) > 0 {
-						keep = append([]string{d.of(states)}, keep...) // an overlap; it does not end the loop, a last pair does
+						keep = append([]string{d.oneOf(states)}, keep...) // merge one state twice
 						if len(keep) >= len(parts) {
 							keep = keep[1:]
 						}
@@ -109,15 +109,15 @@ func TestLawsOnRandomStates(t *testing.T) {
 				}
 			}
 			for _, s := range states {
-				if again := must(t, m, want, s); again != want {
+				if again := mustMerge(t, m, want, s); again != want {
 					t.Fatalf("%s of %s and its part %s is %s", name, want, s, again)
 				}
 			}
-			if again := must(t, m, want, want); again != want {
+			if again := mustMerge(t, m, want, want); again != want {
 				t.Fatalf("%s of %s with itself is %s", name, want, again)
 			}
 			if !json.Valid([]byte(want)) {
-				t.Fatalf("%s: the result %q is no JSON", name, want)
+				t.Fatalf("%s: the result %q is not valid JSON", name, want)
 			}
 		}))
 	}
@@ -130,7 +130,7 @@ func TestLiveSiblingsPassLawChecks(t *testing.T) {
 	for _, name := range plugins.Names() {
 		m := load(t, r, name)
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
-			states := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) string { return draw{t}.state(name) }), 2, 5).Draw(t, "states")
+			states := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) string { return jsonGen{t}.state(name) }), 2, 5).Draw(t, "states")
 			var values [][]byte
 			var siblings []resolver.Sibling
 			for i, s := range states {
@@ -151,7 +151,7 @@ func TestLiveSiblingsPassLawChecks(t *testing.T) {
 	}
 }
 
-func must(t *rapid.T, m *resolver.Module, values ...string) string {
+func mustMerge(t *rapid.T, m *resolver.Module, values ...string) string {
 	if len(values) == 1 {
 		return values[0]
 	}

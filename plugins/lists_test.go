@@ -85,7 +85,7 @@ func TestListModel(t *testing.T) {
 		var carts [3][]lineItem
 		for i := range carts {
 			for _, id := range rapid.SliceOfDistinct(rapid.IntRange(0, 11), rapid.ID).Draw(t, "ids") {
-				carts[i] = append(carts[i], lineItem{fmt.Sprint(id), "tea", 4.99, 1 + draw{t}.upTo(3)})
+				carts[i] = append(carts[i], lineItem{fmt.Sprint(id), "tea", 4.99, 1 + jsonGen{t}.upTo(3)})
 			}
 		}
 		o, a, b := carts[0], carts[1], carts[2]
@@ -112,7 +112,7 @@ func TestListsAreLawful(t *testing.T) {
 			for range 4 {
 				var list []map[string]int
 				for _, id := range rapid.SliceOfDistinct(rapid.IntRange(9, 11), rapid.ID).Draw(rt, "ids") {
-					list = append(list, map[string]int{"id": id, "a": draw{rt}.upTo(2), "b": draw{rt}.upTo(2)})
+					list = append(list, map[string]int{"id": id, "a": jsonGen{rt}.upTo(2), "b": jsonGen{rt}.upTo(2)})
 				}
 				samples = append(samples, []byte(marshal(rt, list)))
 			}

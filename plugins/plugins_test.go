@@ -23,7 +23,7 @@ func load(t testing.TB, r *resolver.Runtime, name string) *resolver.Module {
 	t.Helper()
 	b, ok := plugins.Module(name)
 	if !ok {
-		t.Fatalf("there is no %s", name)
+		t.Fatalf("plugin %s not found", name)
 	}
 	m, err := r.Load(context.Background(), b, nil)
 	if err != nil {
@@ -48,7 +48,7 @@ func newRuntime(t testing.TB) *resolver.Runtime {
 	return r
 }
 
-// merge merges values of equal time.
+// merge merges values with equal timestamps.
 func merge(m *resolver.Module, values ...string) (string, error) {
 	req := resolver.Request{Keyspace: "ks", Key: []byte("key")}
 	for _, v := range values {
@@ -67,14 +67,13 @@ func merge(m *resolver.Module, values ...string) (string, error) {
 	return string(resp.Payload), nil
 }
 
-// refused tells whether the module itself refused the values, with a message.
+// refused reports whether err is an error message from the module itself.
 func refused(err error) bool {
 	re, ok := errors.AsType[*resolver.Error](err)
 	return ok && re.Code == resolver.CodeGuestError && re.Message != ""
 }
 
-// Editors write byte order marks, and programs spell whole numbers in many ways.
-func TestUsualForms(t *testing.T) {
+func TestByteOrderMarksAndNumberFormats(t *testing.T) {
 	r := newRuntime(t)
 	for _, c := range []struct{ name, a, b, want string }{
 		{"cart", "\ufeff" + `{"items":{"a":3.0}}`, `{"items":{"a":2,"b":10e-1}}`, `{"items":{"a":3,"b":1}}`},
@@ -96,7 +95,7 @@ func TestModules(t *testing.T) {
 	}
 	for _, name := range []string{"", ".", "nonesuch", "../wasm/lww", "lww.wasm", "LWW\x00"} {
 		if _, ok := plugins.Module(name); ok {
-			t.Errorf("there is a module %q", name)
+			t.Errorf("Module(%q) succeeded, want not found", name)
 		}
 	}
 	for _, name := range want {
@@ -135,13 +134,13 @@ func TestLawful(t *testing.T) {
 	}
 }
 
-// vectors are the merges in testdata/NAME.json. The values are texts, so that every byte shows.
+// vectors is the contents of testdata/NAME.json. Values are strings, to preserve their exact bytes.
 type vectors struct {
 	Merges []struct {
 		In   []string `json:"in"`
 		Want string   `json:"want"`
 	} `json:"merges"`
-	// Refused values fail a merge with Valid, and a pair of them fails too.
+	// Each Refused value must fail to merge, both with Valid and with itself.
 	Valid   string   `json:"valid"`
 	Refused []string `json:"refused"`
 }
@@ -169,9 +168,9 @@ func TestVectors(t *testing.T) {
 	for _, name := range plugins.Names() {
 		m, v := load(t, r, name), readVectors(t, name)
 		for _, c := range v.Merges {
-			back := slices.Clone(c.In)
-			slices.Reverse(back)
-			for _, in := range [][]string{c.In, back, append(slices.Clone(c.In), c.Want), {c.Want, c.Want}} {
+			reversed := slices.Clone(c.In)
+			slices.Reverse(reversed)
+			for _, in := range [][]string{c.In, reversed, append(slices.Clone(c.In), c.Want), {c.Want, c.Want}} {
 				if got, err := merge(m, in...); err != nil || got != c.Want {
 					t.Errorf("%s of %q is %q, %v, want %q", name, in, got, err, c.Want)
 				}
@@ -188,7 +187,7 @@ func TestVectors(t *testing.T) {
 }
 
 // Error messages must identify the problem.
-func TestMessages(t *testing.T) {
+func TestErrorMessages(t *testing.T) {
 	r := newRuntime(t)
 	for _, c := range []struct{ name, value, want string }{
 		{"max", "[1]", "sibling 1, byte 0: not a number"},
@@ -246,7 +245,7 @@ func TestAncestors(t *testing.T) {
 	}
 }
 
-// TestCartFromAncestor: quantities are sums of changes, not below 0.
+// With an ancestor, both sides' changes to a quantity are added, with a minimum of 0.
 func TestCartFromAncestor(t *testing.T) {
 	m := load(t, newRuntime(t), "cart")
 	for _, c := range [][4]string{
@@ -265,16 +264,16 @@ func TestCartFromAncestor(t *testing.T) {
 			}
 		}
 	}
-	if got, err := mergeFrom(m, nothing, `{"items":{"tea":1}}`, `{"items":{"tea":1,"milk":1}}`); err != nil || got != `{"items":{"milk":1,"tea":2}}` {
+	if got, err := mergeFrom(m, noValue, `{"items":{"tea":1}}`, `{"items":{"tea":1,"milk":1}}`); err != nil || got != `{"items":{"milk":1,"tea":2}}` {
 		t.Errorf("two first writes: %s, %v", got, err)
 	}
-	most := `{"items":{"tea":9007199254740991}}`
-	if _, err := mergeFrom(m, `{"items":{"tea":1}}`, most, `{"items":{"tea":2}}`); !refused(err) {
-		t.Errorf("too many: %v", err)
+	maxCart := `{"items":{"tea":9007199254740991}}`
+	if _, err := mergeFrom(m, `{"items":{"tea":1}}`, maxCart, `{"items":{"tea":2}}`); !refused(err) {
+		t.Errorf("quantity overflow: got %v, want a refusal", err)
 	}
 }
 
-// TestReadme: the examples of the table are true.
+// TestReadme checks the examples and module sizes in the table of README.md.
 func TestReadme(t *testing.T) {
 	r := newRuntime(t)
 	text, err := os.ReadFile("README.md")

@@ -22,14 +22,14 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// withRules compiles the module that runs merge rules.
-func withRules(t testing.TB, r *resolver.Runtime, rules string) (*resolver.Module, error) {
+// loadRules compiles the module that runs merge rules.
+func loadRules(t testing.TB, r *resolver.Runtime, rules string) (*resolver.Module, error) {
 	t.Helper()
 	b, _ := plugins.Module("json-merge")
 	return r.Load(t.Context(), b, []byte(rules))
 }
 
-// cachedRuntime keeps machine code, as the same module is loaded again and again.
+// cachedRuntime returns a runtime that caches machine code, for tests that load a module many times.
 func cachedRuntime(t testing.TB) *resolver.Runtime {
 	t.Helper()
 	limits := resolver.DefaultLimits()
@@ -46,11 +46,11 @@ func cachedRuntime(t testing.TB) *resolver.Runtime {
 	return r
 }
 
-// nothing stands for a missing value: a key that was never written, or a delete.
-const nothing = "nothing"
+// noValue stands for a missing value: a key that was never written, or a delete.
+const noValue = "nothing"
 
 func sibling(value string) resolver.Sibling {
-	if value == nothing {
+	if value == noValue {
 		return resolver.Sibling{Deleted: true}
 	}
 	return resolver.Sibling{Value: []byte(value), ContentType: "application/json"}
@@ -62,9 +62,9 @@ func mergeNew(m *resolver.Module, a, b string) (string, error) {
 	return string(resp.Payload), err
 }
 
-// mergeFrom merges two values that were made of another one.
+// mergeFrom merges a and b with their common ancestor o.
 func mergeFrom(m *resolver.Module, o, a, b string) (string, error) {
-	if o == nothing {
+	if o == noValue {
 		return mergeNew(m, a, b)
 	}
 	req := resolver.Request{Keyspace: "ks", Siblings: []resolver.Sibling{
@@ -72,7 +72,7 @@ func mergeFrom(m *resolver.Module, o, a, b string) (string, error) {
 	}}
 	resp, _, err := m.Merge(context.Background(), req, 0)
 	if resp.Status == resolver.StatusDeleted {
-		return nothing, err
+		return noValue, err
 	}
 	if err == nil && resp.Status == resolver.StatusSelect {
 		return string(req.Siblings[resp.Index].Value), nil
@@ -91,7 +91,7 @@ func TestRules(t *testing.T) {
 		{`{"items.*":"sum"}`, `{"items":{"tea":5}}`, `{"items":{}}`, `{"items":{"tea":3}}`, `{"items":{}}`},
 		{`{"items.*":"sum"}`, `{"items":{"tea":5}}`, `{"items":{"tea":0}}`, `{"items":{"tea":1}}`, `{"items":{"tea":-4}}`},
 		{`{"n":"sum"}`, `{"n":1e300}`, `{"n":1}`, `{"n":1e300}`, `{"n":1}`},
-		{`{"n":"sum"}`, nothing, `{"n":1}`, `{"n":2,"m":1}`, `{"m":1,"n":3}`},
+		{`{"n":"sum"}`, noValue, `{"n":1}`, `{"n":2,"m":1}`, `{"m":1,"n":3}`},
 		{`{"n":"sum"}`, `{}`, `{"n":999.5}`, `{"n":0.5}`, `{"n":1000}`},
 		{`{"tags":"set"}`, ``, `{"tags":["b","a"]}`, `{"tags":["c","a"]}`, `{"tags":["a","b","c"]}`},
 		{`{"tags":"set"}`, ``, `{"tags":["b","a"]}`, `{"n":1}`, `{"n":1,"tags":["b","a"]}`},
@@ -107,7 +107,7 @@ func TestRules(t *testing.T) {
 		{`"set"`, ``, `["b"]`, `["a"]`, `["a","b"]`},
 		{`"max"`, `7`, `7`, `3`, `3`},
 	} {
-		m, err := withRules(t, r, c.rules)
+		m, err := loadRules(t, r, c.rules)
 		if err != nil {
 			t.Fatalf("%s: %v", c.rules, err)
 		}
@@ -128,7 +128,7 @@ func TestRules(t *testing.T) {
 		{`"sum"`, `"x"`, `"y"`, "the value: the rule sum needs numbers"},
 		{`{"a":"sum"}`, `[]`, `{}`, "sibling 0, byte 0: not an object"},
 	} {
-		m, err := withRules(t, r, c.rules)
+		m, err := loadRules(t, r, c.rules)
 		if err != nil {
 			t.Fatalf("%s: %v", c.rules, err)
 		}
@@ -137,7 +137,7 @@ func TestRules(t *testing.T) {
 		}
 	}
 	deep := func(leaf string) string { return strings.Repeat(`{"a":`, 63) + leaf + strings.Repeat("}", 63) }
-	m, err := withRules(t, r, `{"*":"set","`+strings.Repeat("a.", 62)+`a":"set"}`)
+	m, err := loadRules(t, r, `{"*":"set","`+strings.Repeat("a.", 62)+`a":"set"}`)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +148,7 @@ func TestRules(t *testing.T) {
 		`{"a":"most"}`: "a rule must be changed,", `{"a":"max","A":"min"}`: "a path has two rules", `{"a..b":"max"}`: "a path has an empty name",
 		`{"a":`: "a value is missing", `[]`: "a rule must be",
 	} {
-		if _, err := withRules(t, r, rules); resolver.CodeOf(err) != resolver.CodeConfig || !strings.Contains(err.Error(), want) {
+		if _, err := loadRules(t, r, rules); resolver.CodeOf(err) != resolver.CodeConfig || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", rules, err, want)
 		}
 	}
@@ -157,7 +157,7 @@ func TestRules(t *testing.T) {
 // FuzzRules checks that no rules or values make the module trap.
 func FuzzRules(f *testing.F) {
 	f.Add([]byte(`{"items.*":"sum","*":"set"}`), []byte(`{"items":{"a":1}}`), []byte(`{"items":{"a":2},"b":["x"]}`), []byte(`{"items":{}}`))
-	f.Add([]byte(`{"a":"sum"}`), []byte(`{"a":{"b":1}}`), []byte(nothing), []byte(`{"a":{"b":2}}`))
+	f.Add([]byte(`{"a":"sum"}`), []byte(`{"a":{"b":1}}`), []byte(noValue), []byte(`{"a":{"b":2}}`))
 	f.Add([]byte(orderRules), []byte(`{"l":[{"id":1},{"id":2,"n":1}],"note":"a\nb\na\n"}`),
 		[]byte(`{"l":[{"id":2,"n":2},{"id":1}],"note":"b\na\n","pos":{"at":"2026-01-01"}}`), []byte(`{"l":[{"id":3}],"note":"a\nb\n","pos":{"at":"2026-01-01T00:00Z"}}`))
 	f.Add([]byte(`"max"`), []byte(`1`), []byte(`2`), []byte(`null`))
@@ -166,7 +166,7 @@ func FuzzRules(f *testing.F) {
 		if len(rules) == 0 {
 			return
 		}
-		m, err := withRules(t, r, string(rules))
+		m, err := loadRules(t, r, string(rules))
 		if err != nil {
 			if resolver.CodeOf(err) != resolver.CodeConfig {
 				t.Fatal(err)
@@ -178,13 +178,13 @@ func FuzzRules(f *testing.F) {
 		if err != nil && !refused(err) {
 			t.Fatal(err)
 		}
-		if back, err2 := mergeFrom(m, string(o), string(b), string(a)); err == nil && back != got || (err == nil) != (err2 == nil) {
-			t.Fatalf("%q, and the other way round %q, %v", got, back, err2)
+		if reversed, err2 := mergeFrom(m, string(o), string(b), string(a)); err == nil && reversed != got || (err == nil) != (err2 == nil) {
+			t.Fatalf("got %q, but in reverse order %q, %v", got, reversed, err2)
 		}
 	})
 }
 
-// randomRules are rules for the fields of the random states.
+// randomRules returns rules for the fields that jsonGen generates.
 func randomRules(t *rapid.T, more ...string) map[string]string {
 	paths := rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"*", "a", "b", "a.*", "*.a", "*.b", "b.*.a", "*.*.b", "é", "ab.b"}), 1, 5, rapid.ID).Draw(t, "paths")
 	rules := map[string]string{}
@@ -199,11 +199,11 @@ func TestRulesAreLawful(t *testing.T) {
 	r := cachedRuntime(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		rules := marshal(rt, randomRules(rt, "latest", "latest by a", "whole", "text"))
-		m, err := withRules(t, r, rules)
+		m, err := loadRules(t, r, rules)
 		if err != nil {
 			rt.Fatal(err)
 		}
-		defer m.Close(t.Context()) //nolint:errcheck // the runtime says so, too
+		defer m.Close(t.Context()) //nolint:errcheck // the runtime reports it too
 		samples, err := laws.SamplesOf(nil, m)
 		if err != nil || len(samples) < 5 {
 			rt.Fatal(samples, err)
@@ -212,7 +212,7 @@ func TestRulesAreLawful(t *testing.T) {
 			rt.Fatalf("%s on %s: %s %s", rules, samples, got.Outcome, got.Summary())
 		}
 		for range 3 {
-			samples = append(samples, []byte(draw{rt}.state("json-merge")))
+			samples = append(samples, []byte(jsonGen{rt}.state("json-merge")))
 		}
 		got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Budget: time.Hour, Rounds: 16, Seed: rapid.Uint64Min(1).Draw(rt, "seed")})
 		if got.Violation != nil || got.Question != nil {
@@ -227,41 +227,41 @@ func TestRulesModel(t *testing.T) {
 	compared, refusals := 0, 0
 	rapid.Check(t, func(rt *rapid.T) {
 		rules := ruleModel(randomRules(rt))
-		m, err := withRules(t, r, marshal(rt, rules))
+		m, err := loadRules(t, r, marshal(rt, rules))
 		if err != nil {
 			rt.Fatal(err)
 		}
-		defer m.Close(t.Context()) //nolint:errcheck // as above
+		defer m.Close(t.Context()) //nolint:errcheck // the runtime reports it too
 		for range 20 {
 			var texts []string
 			var docs []any
 			for range 3 {
-				text := draw{rt}.object(func() string { return draw{rt}.value(1) })
+				text := jsonGen{rt}.object(func() string { return jsonGen{rt}.value(1) })
 				texts, docs = append(texts, text), append(docs, canonical(unmarshal[any](rt, text)))
 			}
 			want, wantErr := rules.merge(nil, docs)
 			got, err := merge(m, texts...)
-			if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && meaning(rt, got) != meaning(rt, marshal(rt, want)) {
+			if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want)) {
 				rt.Fatalf("%v of %q: %s, %v, want %v, %v", rules, texts, got, err, want, wantErr)
 			}
-			want, wantErr = rules.between(nil, docs[0], docs[1], docs[2])
+			want, wantErr = rules.mergeThreeWay(nil, docs[0], docs[1], docs[2])
 			got, err = mergeFrom(m, " "+texts[0], texts[1], texts[2])
-			if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && meaning(rt, got) != meaning(rt, marshal(rt, want)) {
+			if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want)) {
 				rt.Fatalf("%v of %q: %s, %v, want %v, %v", rules, texts, got, err, want, wantErr)
 			}
 			if compared++; err != nil {
 				refusals++
 			}
-			want, wantErr = rules.between(nil, docs[0], docs[1], absent{})
-			got, err = mergeFrom(m, texts[0], texts[1], nothing)
+			want, wantErr = rules.mergeThreeWay(nil, docs[0], docs[1], absent{})
+			got, err = mergeFrom(m, texts[0], texts[1], noValue)
 			deleted := want == any(absent{})
-			if err != nil || wantErr != nil || deleted != (got == nothing) || !deleted && meaning(rt, got) != meaning(rt, marshal(rt, want)) {
+			if err != nil || wantErr != nil || deleted != (got == noValue) || !deleted && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want)) {
 				rt.Fatalf("%v of %q and a delete: %s, %v, want %v, %v", rules, texts[:2], got, err, want, wantErr)
 			}
 		}
 	})
 	if refusals > compared*3/4 {
-		t.Errorf("%d of %d merges were refused: the documents are one-sided", refusals, compared)
+		t.Errorf("%d of %d merges were refused, want at most three quarters", refusals, compared)
 	}
 }
 
@@ -272,8 +272,8 @@ func refusedShape(err error) bool {
 	return refused(err) && slices.ContainsFunc(reasons, func(r string) bool { return strings.Contains(err.Error(), r) })
 }
 
-// meaning is a text in which equal numbers have one spelling.
-func meaning(t *rapid.T, text string) string {
+// normalizeJSON re-encodes text so that equal numbers have equal representations.
+func normalizeJSON(t *rapid.T, text string) string {
 	var plain func(v any) any
 	plain = func(v any) any {
 		switch v := v.(type) {
@@ -293,22 +293,22 @@ func meaning(t *rapid.T, text string) string {
 	return marshal(t, plain(unmarshal[any](t, text)))
 }
 
-// ruleModel has rules by their paths.
+// ruleModel is a reference implementation of merge rules. It maps paths to rules.
 type ruleModel map[string]string
 
-var errMisfit = errors.New("the rule is for other values")
+var errWrongType = errors.New("the value has the wrong type for its rule")
 
-// at returns the rule of the longest path that matches place or a parent. On a tie, the path with
-// the leftmost literal name wins.
-func (m ruleModel) at(place []string) string {
+// ruleFor returns the rule of the longest path that matches field or a parent. On a tie, the path
+// with the leftmost literal name wins.
+func (m ruleModel) ruleFor(field []string) string {
 	best, rule := []string{}, "changed"
 	for path, r := range m {
 		names := strings.Split(path, ".")
-		fits := len(names) <= len(place)
+		fits := len(names) <= len(field)
 		for i := 0; fits && i < len(names); i++ {
-			fits = names[i] == "*" || strings.EqualFold(names[i], place[i])
+			fits = names[i] == "*" || strings.EqualFold(names[i], field[i])
 		}
-		named := func(a, b string) int { return cmp.Compare(boolean(a == "*"), boolean(b == "*")) }
+		named := func(a, b string) int { return cmp.Compare(boolToInt(a == "*"), boolToInt(b == "*")) }
 		if fits && (len(names) > len(best) || len(names) == len(best) && slices.CompareFunc(names, best, named) < 0) {
 			best, rule = names, r
 		}
@@ -316,16 +316,16 @@ func (m ruleModel) at(place []string) string {
 	return rule
 }
 
-func boolean(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// merge is that of values without an ancestor.
-func (m ruleModel) merge(place []string, values []any) (any, error) {
-	rule := m.at(place)
+// merge merges values without an ancestor.
+func (m ruleModel) merge(field []string, values []any) (any, error) {
+	rule := m.ruleFor(field)
 	values = slices.DeleteFunc(slices.Clone(values), func(v any) bool { return v == nil })
 	if len(values) == 0 {
 		return nil, nil
@@ -340,7 +340,7 @@ func (m ruleModel) merge(place []string, values []any) (any, error) {
 	for _, v := range values {
 		fits := isObject(v) || rule == "sum" && isNumber(v) || rule == "set" && isList(v) || (rule == "max" || rule == "min") && !isList(v)
 		if rule != "changed" && (!fits || reflect.TypeOf(v) != reflect.TypeOf(values[0])) {
-			return nil, errMisfit
+			return nil, errWrongType
 		}
 	}
 	best := slices.MaxFunc(values, order)
@@ -361,7 +361,7 @@ func (m ruleModel) merge(place []string, values []any) (any, error) {
 						}
 					}
 				}
-				merged, err := m.merge(append(slices.Clone(place), k), all)
+				merged, err := m.merge(append(slices.Clone(field), k), all)
 				if err != nil {
 					return nil, err
 				}
@@ -397,7 +397,7 @@ func listOf(elements map[string]bool) any {
 	return out
 }
 
-// absent stands for a field that is not there.
+// absent represents a missing field.
 type absent struct{}
 
 func number(v any) *big.Rat {
@@ -408,8 +408,8 @@ func number(v any) *big.Rat {
 	return n
 }
 
-// between merges what two writers have made of o.
-func (m ruleModel) between(place []string, o, a, b any) (any, error) {
+// mergeThreeWay merges a and b with their common ancestor o.
+func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 	same := func(a, b any) bool {
 		x, _ := json.Marshal(a)
 		y, _ := json.Marshal(b)
@@ -427,7 +427,7 @@ func (m ruleModel) between(place []string, o, a, b any) (any, error) {
 				}
 				return absent{}
 			}
-			v, err := m.between(append(slices.Clone(place), k), get(was), get(x), get(y))
+			v, err := m.mergeThreeWay(append(slices.Clone(field), k), get(was), get(x), get(y))
 			if err != nil {
 				return nil, err
 			}
@@ -441,7 +441,7 @@ func (m ruleModel) between(place []string, o, a, b any) (any, error) {
 		if v == any(absent{}) {
 			return v, nil
 		}
-		return m.merge(place, []any{v})
+		return m.merge(field, []any{v})
 	}
 	if same(a, o) {
 		return alone(b)
@@ -450,14 +450,14 @@ func (m ruleModel) between(place []string, o, a, b any) (any, error) {
 		return alone(a)
 	}
 	removed := a == any(absent{}) || b == any(absent{})
-	kind := func(v any, of func(any) bool) bool { return v == nil || v == any(absent{}) || of(v) }
+	kind := func(v any, is func(any) bool) bool { return v == nil || v == any(absent{}) || is(v) }
 	isNumber := func(v any) bool { _, ok := v.(json.Number); return ok }
 	isList := func(v any) bool { _, ok := v.([]any); return ok }
-	switch rule := m.at(place); {
+	switch rule := m.ruleFor(field); {
 	case a == nil && b == nil:
 		return nil, nil
 	case rule == "sum" && isNumber(a) && isNumber(b) && !kind(o, isNumber):
-		return nil, errMisfit
+		return nil, errWrongType
 	case rule == "sum" && kind(a, isNumber) && kind(b, isNumber):
 		both := new(big.Rat).Add(number(a), number(b))
 		sum := new(big.Rat).Sub(both, number(o))
@@ -485,13 +485,13 @@ func (m ruleModel) between(place []string, o, a, b any) (any, error) {
 		if !wasObject || !isObject && !alsoObject {
 			return alone(a)
 		}
-		rest, err := m.between(place, o, a, map[string]any{})
+		rest, err := m.mergeThreeWay(field, o, a, map[string]any{})
 		if fields, _ := rest.(map[string]any); len(fields) == 0 {
 			return absent{}, err
 		}
 		return rest, nil
 	}
-	return m.merge(place, []any{a, b})
+	return m.merge(field, []any{a, b})
 }
 
 func mapsUnion[V any](a, b map[string]V) map[string]V {

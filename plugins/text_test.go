@@ -104,7 +104,7 @@ func TestTextAgreesWithGit(t *testing.T) {
 					t.Errorf("merged = %v, by git = %v: merge(%q; %q, %q) = %q, want %q", ok, wantOK, o, in[0], in[1], got, want)
 				}
 			}
-			clean += boolean(wantOK)
+			clean += boolToInt(wantOK)
 		}
 		t.Logf("%d%% repeated lines: %d of %d merged without a conflict", repeatedPercent, clean, *textCases)
 		if clean < *textCases/5 || clean > *textCases*4/5 {

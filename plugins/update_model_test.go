@@ -42,9 +42,9 @@ func patched(target, patch any) any {
 func TestPatchModel(t *testing.T) {
 	m := load(t, newRuntime(t), "json-merge")
 	rapid.Check(t, func(t *rapid.T) {
-		value, patch := draw{t}.state("json-merge"), draw{t}.state("json-merge")
+		value, patch := jsonGen{t}.state("json-merge"), jsonGen{t}.state("json-merge")
 		want := marshal(t, patched(unmarshal[any](t, value), unmarshal[any](t, patch)))
-		if got := mustUpdate(t, m, value, "PATCH "+patch, "a"); meaning(t, got) != meaning(t, want) {
+		if got := mustUpdate(t, m, value, "PATCH "+patch, "a"); normalizeJSON(t, got) != normalizeJSON(t, want) {
 			t.Fatalf("%s on %s = %s, want %s", patch, value, got, want)
 		}
 	})
@@ -55,12 +55,12 @@ func TestPatchModel(t *testing.T) {
 func TestBusyKeyModel(t *testing.T) {
 	m := loadAny(t, newRuntime(t), shopRules)
 	rapid.Check(t, func(t *rapid.T) {
-		d := draw{t}
+		d := jsonGen{t}
 		history := []string{`{"first":0,"items":{},"last":0,"tags":[]}`}
 		items, tags, first, last := map[string]any{}, map[string]bool{}, 0, 0
 		for i := range 20 {
-			base, current := d.of(history), history[i]
-			sku, amount, seen := d.of([]string{"tea", "milk", "é"}), json.Number(d.of(numbers)), d.upTo(100)-50
+			base, current := d.oneOf(history), history[i]
+			sku, amount, seen := d.oneOf([]string{"tea", "milk", "é"}), json.Number(d.oneOf(numbers)), d.upTo(100)-50
 			removed := unmarshal[struct{ Tags []int }](t, base).Tags
 			removed = removed[:d.upTo(len(removed))]
 			op := fmt.Sprintf(`{"add":{"items.%s":%s},"insert":{"tags":[%d]},"remove":{"tags":%s},"see":{"first":%d,"last":%[5]d}}`,
@@ -75,7 +75,7 @@ func TestBusyKeyModel(t *testing.T) {
 			want := marshal(t, map[string]any{"items": items, "tags": listOf(tags), "first": first, "last": last})
 
 			got, err := mergeFrom(m, base, current, mustUpdate(t, m, base, op, "a"))
-			if err != nil || meaning(t, got) != meaning(t, want) {
+			if err != nil || normalizeJSON(t, got) != normalizeJSON(t, want) {
 				t.Fatalf("%s on %s, merged into %s = %s, %v; want %s", op, base, current, got, err, want)
 			}
 			history = append(history, got)
@@ -86,9 +86,9 @@ func TestBusyKeyModel(t *testing.T) {
 func TestCartOperationsModel(t *testing.T) {
 	m := load(t, newRuntime(t), "cart")
 	rapid.Check(t, func(t *rapid.T) {
-		d := draw{t}
+		d := jsonGen{t}
 		value := d.state("cart")
-		remove, add, take := d.array(3, func() string { return d.of(keys) }), d.object(d.count), d.object(d.count)
+		remove, add, take := d.array(3, func() string { return d.oneOf(keys) }), d.object(d.count), d.object(d.count)
 		items := unmarshal[struct{ Items map[string]int }](t, value).Items
 		for _, sku := range unmarshal[[]string](t, remove) {
 			delete(items, sku)
@@ -111,18 +111,18 @@ func TestCartOperationsModel(t *testing.T) {
 // runPartitioned gives each side of a partition one client and returns the merged result. Some
 // operations are retried on the other side; the partition then heals before the next one.
 func runPartitioned(t *rapid.T, m *resolver.Module, nextOperation func(client int) string) string {
-	d := draw{t}
+	d := jsonGen{t}
 	sides := [2]string{`{}`, `{}`}
 	for i := range 12 {
 		client := d.upTo(1)
 		op, id := nextOperation(client), fmt.Sprintf("c%d/%d", client, i)
 		sides[client] = mustUpdate(t, m, sides[client], op, id)
 		if d.upTo(3) == 0 {
-			healed := must(t, m, sides[client], mustUpdate(t, m, sides[1-client], op, id))
+			healed := mustMerge(t, m, sides[client], mustUpdate(t, m, sides[1-client], op, id))
 			sides = [2]string{healed, healed}
 		}
 	}
-	return must(t, m, sides[:]...)
+	return mustMerge(t, m, sides[:]...)
 }
 
 func TestCounterOperationsModel(t *testing.T) {
@@ -130,7 +130,7 @@ func TestCounterOperationsModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := 0
 		value := runPartitioned(t, m, func(int) string {
-			n := draw{t}.upTo(20) - 10
+			n := jsonGen{t}.upTo(20) - 10
 			want += n
 			return fmt.Sprintf(`{"add":%d}`, n)
 		})
@@ -146,7 +146,7 @@ func TestSetOperationsModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := map[string]bool{}
 		value := runPartitioned(t, m, func(client int) string {
-			element := func() string { return fmt.Sprint(client, draw{t}.upTo(3)) }
+			element := func() string { return fmt.Sprint(client, jsonGen{t}.upTo(3)) }
 			removed, a, b := element(), element(), element()
 			delete(want, removed)
 			want[a], want[b] = true, true

@@ -24,14 +24,14 @@ func loadAny(t testing.TB, r *resolver.Runtime, nameOrRules string) *resolver.Mo
 	if _, ok := plugins.Module(nameOrRules); ok {
 		return load(t, r, nameOrRules)
 	}
-	m, err := withRules(t, r, nameOrRules)
+	m, err := loadRules(t, r, nameOrRules)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return m
 }
 
-// update applies op to value, which may be nothing. An op that starts with "PATCH " is a merge
+// update applies op to value, which may be noValue. An op that starts with "PATCH " is a merge
 // patch; any other is sent with curl's default content type.
 func update(m *resolver.Module, value, op, id string) (string, error) {
 	req := resolver.UpdateRequest{Value: sibling(value), Operation: []byte(op), ContentType: "application/x-www-form-urlencoded", ID: id}
@@ -68,8 +68,8 @@ type updateCase struct{ value, op, want string }
 
 var updateCases = map[string][]updateCase{
 	shopRules: {
-		{nothing, `{"add":{"items.tea":1}}`, `{"items":{"tea":1}}`},
-		{nothing, `{"remove":{"tags":["a"]}}`, nothing},
+		{noValue, `{"add":{"items.tea":1}}`, `{"items":{"tea":1}}`},
+		{noValue, `{"remove":{"tags":["a"]}}`, noValue},
 		{`{"items":{"tea":0.1}}`, "\ufeff {\r\n\"add\": {\"items.tea\": 0.2}}\n", `{"items":{"tea":0.3}}`},
 		{`{"items":{"a":9007199254740992}}`, `{"add":{"items.a":1,"items":{"b":-2}}}`, `{"items":{"a":9007199254740993,"b":-2}}`},
 		{`{"items":null}`, `{"add":{"items.1\\.5l":1,"items.\\*":2}}`, `{"items":{"*":2,"1.5l":1}}`},
@@ -78,7 +78,7 @@ var updateCases = map[string][]updateCase{
 		{`{"id":9007199254740993,"note":"x","tags":["b","a"]}`, `PATCH {"name":"Ann","note":null}`, `{"id":9007199254740993,"name":"Ann","tags":["b","a"]}`},
 	},
 	orderRules: {
-		{nothing, `{"insert":{"l":[{"id":2},{"id":1}]}}`, `{"l":[{"id":2},{"id":1}]}`},
+		{noValue, `{"insert":{"l":[{"id":2},{"id":1}]}}`, `{"l":[{"id":2},{"id":1}]}`},
 		{`{"l":[{"id":2,"n":1,"p":5}]}`, `{"insert":{"l":[{"id":1},{"id":2,"n":2,"p":4}]}}`, `{"l":[{"id":2,"n":3,"p":4},{"id":1}]}`},
 		{`{"l":[{"id":"b"},{"id":2},{"id":1}]}`, `{"remove":{"l":["b",{"id":1},9]}}`, `{"l":[{"id":2}]}`},
 		{`{"l":[{"id":"b.c"},{"id":1}]}`, `{"add":{"l[\"b.c\"].n":1},"insert":{"l.1.tags":[0]}}`, `{"l":[{"id":"b.c","n":1},{"id":1,"tags":[0]}]}`},
@@ -86,28 +86,28 @@ var updateCases = map[string][]updateCase{
 		{`{"to":{"a":1,"b":1}}`, `PATCH {"to":{"a":2,"b":null},"state":"paid","note":"x"}`, `{"note":"x","state":"paid","to":{"a":2}}`},
 		{`{"at":"2026-03-01T12:00:00+02:00"}`, `{"see":{"at":"2026-03-01T11:00:00Z"}}`, `{"at":"2026-03-01T11:00:00Z"}`},
 	},
-	`"sum"`:     {{nothing, `{"add":-2}`, `-2`}, {`2.5`, `{"add":-2.5}`, `0`}, {`{"a":1}`, `{"add":{"a":1}}`, `{"a":2}`}},
+	`"sum"`:     {{noValue, `{"add":-2}`, `-2`}, {`2.5`, `{"add":-2.5}`, `0`}, {`{"a":1}`, `{"add":{"a":1}}`, `{"a":2}`}},
 	`"changed"`: {{`{"a":1}`, `PATCH [null]`, `[null]`}, {`1`, `PATCH null`, `null`}},
 	"json-merge": {
-		{nothing, `PATCH {"a":{"b":{"c":null}}}`, `{"a":{"b":{}}}`},
+		{noValue, `PATCH {"a":{"b":{"c":null}}}`, `{"a":{"b":{}}}`},
 		{`{"a":[1],"n":null}`, `PATCH {"a":{"x.y":[2,1]}}`, `{"a":{"x.y":[2,1]},"n":null}`},
 	},
 	"json-union": {{`{"a":{"l":[2]}}`, `{"insert":{"a.l":[1],"m":[{}]}}`, `{"a":{"l":[1,2]},"m":[{}]}`}, {`{"l":[]}`, `PATCH {"a":1}`, `{"a":1,"l":[]}`}},
-	"set-union":  {{nothing, `{"insert":["b","a"]}`, `["a","b"]`}, {`[1]`, `{"remove":[1.0,2]}`, `[]`}},
+	"set-union":  {{noValue, `{"insert":["b","a"]}`, `["a","b"]`}, {`[1]`, `{"remove":[1.0,2]}`, `[]`}},
 	"cart": {
-		{nothing, `{"add":{"1.5l":2}}`, `{"items":{"1.5l":2}}`},
-		{nothing, `{"take":{"tea":2}}`, nothing},
+		{noValue, `{"add":{"1.5l":2}}`, `{"items":{"1.5l":2}}`},
+		{noValue, `{"take":{"tea":2}}`, noValue},
 		{`{"items":{"a":10,"b":1,"c":5}}`, `{"take":{"a":10,"b":2,"c":1,"d":1}}`, `{"items":{"a":0,"b":0,"c":4}}`},
 		{`{"items":{"a":5,"b":1}}`, `{"remove":["b","a","z"],"add":{"a":1}}`, `{"items":{"a":1}}`},
 	},
-	"pn-counter": {{nothing, `{"add":-2}`, `{"n":{"web":2},"p":{}}`}, {`{"p":{"web":1,"x":1}}`, `{"add":2.0}`, `{"n":{},"p":{"web":3,"x":1}}`}},
+	"pn-counter": {{noValue, `{"add":-2}`, `{"n":{"web":2},"p":{}}`}, {`{"p":{"web":1,"x":1}}`, `{"add":2.0}`, `{"n":{},"p":{"web":3,"x":1}}`}},
 	"or-set": {
-		{nothing, `{"insert":["b","a"]}`, `{"adds":{"a":["web/7"],"b":["web/7#1"]},"removes":[]}`},
-		{nothing, `{"remove":["a"]}`, nothing},
+		{noValue, `{"insert":["b","a"]}`, `{"adds":{"a":["web/7"],"b":["web/7#1"]},"removes":[]}`},
+		{noValue, `{"remove":["a"]}`, noValue},
 		{`{"adds":{"a":["1","2"],"b":["3"]}}`, `{"remove":["a"]}`, `{"adds":{"b":["3"]},"removes":["1","2"]}`},
 		{`{"removes":["web/7"]}`, `{"insert":["a"]}`, `{"adds":{},"removes":["web/7"]}`}, // a late retry
 	},
-	"max": {{nothing, `{"see":-1}`, `-1`}, {`9007199254740992`, `{"see":9007199254740993}`, `9007199254740993`}, {`2`, `{"see":1}`, `2`}},
+	"max": {{noValue, `{"see":-1}`, `-1`}, {`9007199254740992`, `{"see":9007199254740993}`, `9007199254740993`}, {`2`, `{"see":1}`, `2`}},
 	"min": {{`2`, `{"see":1}`, `1`}, {`2`, `{"see":3}`, `2`}},
 }
 
@@ -159,15 +159,15 @@ func TestUpdateRefusals(t *testing.T) {
 		},
 		`"sum"`:      {{`1`, `{"add":1e1500}`, "more than 1000 digits"}, {`1`, `PATCH 2`, "the value has the rule sum"}},
 		"json-union": {{`{}`, `PATCH {"l":[1]}`, "l has the rule set"}, {`{"l":[1]}`, `PATCH {"l":null}`, "l has the rule set"}},
-		"set-union":  {{nothing, `{"insert":{"a":[1]}}`, "need an array"}, {nothing, `PATCH {"a":1}`, "has the rule set"}},
+		"set-union":  {{noValue, `{"insert":{"a":[1]}}`, "need an array"}, {noValue, `PATCH {"a":1}`, "has the rule set"}},
 		"cart": {
-			{nothing, `{"add":{"tea":-1}}`, `"tea": the quantity to add or take must be an integer`},
+			{noValue, `{"add":{"tea":-1}}`, `"tea": the quantity to add or take must be an integer`},
 			{`{"items":{"a":9007199254740991}}`, `{"add":{"a":1}}`, "more than 9007199254740991"},
-			{nothing, `PATCH {"add":{"a":1}}`, "does not support merge patches"},
+			{noValue, `PATCH {"add":{"a":1}}`, "does not support merge patches"},
 			{`{}`, `{"add":{"a":1}}`, "not a cart"},
 		},
-		"pn-counter": {{nothing, `{"add":0.5}`, "add needs an integer"}, {`{"p":{"web":9007199254740991}}`, `{"add":1}`, "more than"}},
-		"or-set":     {{nothing, `{"insert":[1]}`, "an array of strings"}},
+		"pn-counter": {{noValue, `{"add":0.5}`, "add needs an integer"}, {`{"p":{"web":9007199254740991}}`, `{"add":1}`, "more than"}},
+		"or-set":     {{noValue, `{"insert":[1]}`, "an array of strings"}},
 		"max":        {{`"x"`, `{"see":1}`, "not a number"}, {`1`, `{"see":"2"}`, "see needs a number"}},
 	} {
 		m := loadAny(t, r, name)
@@ -193,7 +193,7 @@ func TestSampleOperationsAreLawful(t *testing.T) {
 			if !m.HasUpdate() {
 				break
 			}
-			req := resolver.UpdateRequest{Value: sibling(nothing), Operation: op.Body, ContentType: op.ContentType, ID: "a"}
+			req := resolver.UpdateRequest{Value: sibling(noValue), Operation: op.Body, ContentType: op.ContentType, ID: "a"}
 			if _, _, err := m.Update(t.Context(), req, 0); err != nil && !strings.Contains(err.Error(), "no entry") {
 				t.Errorf("%s refuses its sample operation %s: %v", name, op.Body, err)
 			}
@@ -231,11 +231,11 @@ func TestCounterActor(t *testing.T) {
 	m := load(t, newRuntime(t), "pn-counter")
 	for id, actor := range map[string]string{"web7/18": "web7", "web7": "web7", "18": "18", "eu/web/1": "eu/web", "a/": "a/", `"é/1`: `"é`} {
 		want := fmt.Sprintf(`{"n":{},"p":{%q:1}}`, actor)
-		if got, err := update(m, nothing, `{"add":1}`, id); err != nil || got != want {
+		if got, err := update(m, noValue, `{"add":1}`, id); err != nil || got != want {
 			t.Errorf("id %q: %s, %v; want %s", id, got, err, want)
 		}
 	}
-	if got, err := update(m, nothing, `{"add":1}`, "\xff/1"); !refused(err) {
+	if got, err := update(m, noValue, `{"add":1}`, "\xff/1"); !refused(err) {
 		t.Errorf("an id that is not UTF-8: %q, %v", got, err)
 	}
 }
@@ -247,7 +247,7 @@ func checkUpdate(t *testing.T, m *resolver.Module, value, op string) (accepted b
 	if err != nil && !refused(err) {
 		t.Fatalf("%.80q on %.80q: %v", op, value, err)
 	}
-	if err != nil || got == nothing {
+	if err != nil || got == noValue {
 		return false
 	}
 	if again, err := merge(m, got, got); err != nil || again != got || !json.Valid([]byte(got)) {
@@ -258,12 +258,12 @@ func checkUpdate(t *testing.T, m *resolver.Module, value, op string) (accepted b
 
 func TestHostileOperations(t *testing.T) {
 	r := newRuntime(t)
-	bodies := hostile(24 << 10)
+	bodies := hostileValues(24 << 10)
 	for name := range updateCases {
 		m := loadAny(t, r, name)
 		for _, body := range bodies {
 			for _, form := range []string{`PATCH %s`, `{"add":%s}`, `{"insert":%s}`, `{"see":%s}`, `{"insert":{"tags":%s}}`, `{"insert":{"l":%s}}`} {
-				checkUpdate(t, m, nothing, fmt.Sprintf(form, body))
+				checkUpdate(t, m, noValue, fmt.Sprintf(form, body))
 			}
 		}
 	}
@@ -274,7 +274,7 @@ func TestUpdateDepthLimit(t *testing.T) {
 	m := load(t, newRuntime(t), "json-union")
 	for names, want := range map[int]bool{62: true, 63: false, 30000: false} {
 		op := `{"insert":{"` + strings.Repeat("a.", names-1) + `a":[[]]}}`
-		if got := checkUpdate(t, m, nothing, op); got != want {
+		if got := checkUpdate(t, m, noValue, op); got != want {
 			t.Errorf("a path of %d names: accepted = %v, want %v", names, got, want)
 		}
 	}

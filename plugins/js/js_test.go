@@ -49,7 +49,7 @@ func load(t testing.TB, r *resolver.Runtime, script string) (*resolver.Module, e
 	return r.Load(t.Context(), engine, []byte(script))
 }
 
-// merge merges values of a content type, from an ancestor if that is not "".
+// merge merges values of one content type. An empty ancestor means that there is none.
 func merge(t *testing.T, m *resolver.Module, contentType, ancestor string, values ...string) (string, error) {
 	t.Helper()
 	req := resolver.Request{Keyspace: "ks", Key: []byte("k")}

@@ -121,7 +121,7 @@ func TestLoadingHasItsOwnFuel(t *testing.T) {
 		t.Errorf("the same work in a merge: %v", err)
 	}
 	if _, err := load(t, r, fmt.Sprintf(script, 1<<30)); resolver.CodeOf(err) != resolver.CodeFuel {
-		t.Errorf("a load without an end: %v", err)
+		t.Errorf("long loop at load time: got %v, want out of fuel", err)
 	}
 }
 

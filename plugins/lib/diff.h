@@ -23,8 +23,8 @@ struct diff {
 // line_end returns the start of the line after the one at p.
 static u8 *line_end(u8 *p, u8 *end) {
   while (p < end) {
-    u64 word = load(p) ^ EACH * '\n';
-    u32 n = unmarked((word - EACH) & ~word & HIGH, (u32)(end - p));
+    u64 word = load_u64(p) ^ LOW_BITS * '\n';
+    u32 n = bytes_before_mark((word - LOW_BITS) & ~word & HIGH_BITS, (u32)(end - p));
     p += n;
     if (n < 8 && p < end) return p + 1;
   }
@@ -36,7 +36,7 @@ static NOINLINE void split_lines(struct lines *l, const struct node *string) {
   u32 n = 0;
   for (u8 *p = string->text; p < end; p = line_end(p, end)) n++;
   *l = (struct lines){(i32)n, alloc_array(n + 1, 4), alloc_array(n, 4), alloc_array(n + 2, 1), 0, alloc_array(n, 4)};
-  if (wrong) return;
+  if (error) return;
   l->changed++;
   l->start[0] = string->text;
   for (u32 i = 0; i < n; i++) l->start[i + 1] = line_end(l->start[i], end);
@@ -56,7 +56,7 @@ static NOINLINE void assign_ids(struct lines *l, u32 side, struct line_slot *tab
     u32 len = (u32)(l->start[i + 1] - text);
     u64 hash = len;
     for (u32 k = 0; k < len; k += 8) {
-      hash = (hash ^ (load(text + k) & (len - k < 8 ? (1ull << 8 * (len - k)) - 1 : ~0ull))) * 0x9e3779b97f4a7c15ull;
+      hash = (hash ^ (load_u64(text + k) & (len - k < 8 ? (1ull << 8 * (len - k)) - 1 : ~0ull))) * 0x9e3779b97f4a7c15ull;
       hash ^= hash >> 32;
     }
     u32 id = (u32)(hash * 0x9e3779b97f4a7c15ull >> 32) & mask;
@@ -168,10 +168,10 @@ static NOINLINE void diff_lines(struct diff *d, const struct node *before, const
   split_lines(old, before);
   split_lines(new, after);
   u32 total = (u32)(old->n + new->n), slots = 2;
-  while (!wrong && slots < total + total / 2) slots *= 2;
+  while (!error && slots < total + total / 2) slots *= 2;
   struct line_slot *table = alloc_array(slots, sizeof *table);
   i32 *diagonals = alloc_array(total + 1, 2 * sizeof *diagonals);
-  if (wrong) return;
+  if (error) return;
   d->forward = diagonals + new->n;
   d->backward = d->forward + total + 1;
   assign_ids(old, IN_OLD, table, slots - 1);

@@ -21,7 +21,7 @@ static u64 merge(struct sibling *s, u32 n) {
 static struct node *update(struct sibling *stored, const struct operation *op) {
   static const char *const verbs[] = {"see", NULL};
   if (!check_verbs(op, verbs, "{\"see\":number}")) return NULL;
-  struct node *seen = member(op->body, "see");
+  struct node *seen = find_member(op->body, "see");
   if (seen->kind != NUMBER) return fail("see needs a number"), NULL;
   return better(stored ? parse(stored, NUMBER, "not a number") : NULL, seen);
 }

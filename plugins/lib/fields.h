@@ -7,8 +7,9 @@
 #include "lists.h"
 #include "text.h"
 
-// visits_all makes resolve descend into fields that only one sibling has. set-union and json-union
-// need this to sort every array, and the rule latest to find fields that the newest sibling lacks.
+// visits_all makes merge_values descend into fields that only one sibling has. set-union and
+// json-union need this to sort every array, and the rule latest to find fields that the newest
+// sibling lacks.
 static int visits_all;
 
 // overwrites is set during an operation. Side b then wins wherever one value must be chosen.
@@ -76,7 +77,7 @@ static NOINLINE void check_new_records(const struct node *a, const struct node *
   struct node *others = b->child;
   for (const struct node *m = a->child; m; m = m->next) {
     if (!take_member(&others, m)) continue;
-    struct scope in = enter(s, m);
+    struct scope in = child_scope(s, m);
     if (in.rule != SUM || in.source) continue;
     shared++;
     numbers += m->kind == NUMBER;
@@ -87,19 +88,19 @@ static NOINLINE void check_new_records(const struct node *a, const struct node *
 
 // --- Without an ancestor. ---
 
-// united returns the elements of a list, once each and sorted by their canonical text.
-static struct node *united(struct node *list) {
+// sorted_set returns the distinct elements of a list, sorted by their canonical text.
+static struct node *sorted_set(struct node *list) {
   struct node *elements = NULL, **tail = &elements;
-  for (struct node *e = list; e && !wrong; e = e->next) {
-    struct node *c = new_node(SPELLED, 1);
+  for (struct node *e = list; e && !error; e = e->next) {
+    struct node *c = new_node(RAW, 1);
     if (!c) return NULL;
-    c->text = c->key = top;
+    c->text = c->key = heap_top;
     put_value(e);
-    c->len = c->key_len = (u32)(top - c->key);
+    c->len = c->key_len = (u32)(heap_top - c->key);
     *tail = c;
     tail = &c->next;
   }
-  return wrong ? NULL : distinct(sort(elements));
+  return error ? NULL : distinct(sort(elements));
 }
 
 // choose returns one of the values from first up to after, for the rules whole and latest.
@@ -111,13 +112,13 @@ static NOINLINE struct node *choose(struct node *first, const struct node *after
     i32 order = !best;
     if (s->rule == LATEST && s->by && !is_missing(v) && !is_missing(best)) {
       const struct node *x = by_field(v, s), *y = by_field(best, s);
-      if (wrong || !are_comparable(x, y)) return refuse_type(s);
+      if (error || !are_comparable(x, y)) return refuse_type(s);
       if (are_unordered_numbers(x, y)) return refuse_field(s, QUOTED_NUMBERS);
       order = compare_values(x, y);
     }
     if (!order) {
-      spell(v);
-      spell(best);
+      cache_text(v);
+      cache_text(best);
       order = compare_values(v, best);
     }
     if (order > 0) best = v;
@@ -127,44 +128,44 @@ static NOINLINE struct node *choose(struct node *first, const struct node *after
   return best ? best : refuse_field(s, "without a common ancestor, the rule latest needs this field in the newest write");
 }
 
-// resolve merges the values of one field, from first up to after, and consumes them. The result is
+// merge_values merges the values of one field in [first, after) and consumes them. The result is
 // undefined after a failure.
-static struct node *resolve(struct node *first, struct node *after, const struct scope *s) {
+static struct node *merge_values(struct node *first, struct node *after, const struct scope *s) {
   if (first->next == after && !visits_all) return first;
   if (is_indivisible(s)) return choose(first, after, s);
   struct node *best = NULL, *inside = NULL, **tail = &inside;
   int differ = !has_rules, in_newest = 0;
-  for (struct node *v = first; v != after && !wrong; v = v->next) {
+  for (struct node *v = first; v != after && !error; v = v->next) {
     if (v->kind == NUL) continue;
     in_newest |= has_rules && visits_all && v->is_newest;
-    if (v->kind == ARRAY && !is_set(s) && !is_list(s)) spell(v);
+    if (v->kind == ARRAY && !is_set(s) && !is_list(s)) cache_text(v);
     if (has_rules && best && !equal(v, best)) {
       differ = 1;
       check_types(v, best, s);
     }
     if (!best || compare_values(v, best) * (s->rule == MIN ? -1 : 1) > 0) best = v;
   }
-  if (!best || wrong) return first;
+  if (!best || error) return first;
   if (!differ && (!visits_all || in_newest)) return best;
-  if (is_list(s)) return best->kind == ARRAY ? join_lists(first, after, s) : best;
-  if (has_rules && s->rule == TEXT && best->kind == STRING) return join_texts(first, after, s);
+  if (is_list(s)) return best->kind == ARRAY ? union_lists(first, after, s) : best;
+  if (has_rules && s->rule == TEXT && best->kind == STRING) return union_texts(first, after, s);
   if (best->kind != OBJECT && !(best->kind == ARRAY && is_set(s) && differ)) return best;
   for (struct node *v = first; v != after; v = v->next)
     if (v->kind == best->kind) tail = append(tail, v->child);
-  best->child = best->kind == ARRAY ? united(inside) : join(sort(inside), s);
+  best->child = best->kind == ARRAY ? sorted_set(inside) : merge_members(sort(inside), s);
   return best;
 }
 
-// join merges a sorted list of members that may have names in common. It consumes the list.
-static struct node *join(struct node *members, const struct scope *s) {
-  for (struct node *first = members, *after; first && !wrong; first = after) {
+// merge_members merges the members with equal keys in a sorted list. It consumes the list.
+static struct node *merge_members(struct node *members, const struct scope *s) {
+  for (struct node *first = members, *after; first && !error; first = after) {
     after = first->next;
     while (after && compare_keys(first, after) == 0) after = after->next;
     if (first->next != after || visits_all) {
-      struct scope in = enter(s, first);
-      struct node *best = resolve(first, after, &in);
-      if (wrong) break;
-      if (best != first) become(first, best);
+      struct scope in = child_scope(s, first);
+      struct node *best = merge_values(first, after, &in);
+      if (error) break;
+      if (best != first) assign_value(first, best);
     }
     first->next = after;
   }
@@ -173,7 +174,7 @@ static struct node *join(struct node *members, const struct scope *s) {
 
 // --- With an ancestor. NULL stands for a missing field. ---
 
-static struct node *between_members(struct node *o, struct node *a, struct node *b, const struct scope *s);
+static struct node *merge_members_three_way(struct node *o, struct node *a, struct node *b, const struct scope *s);
 
 static struct node *merge_sum(const struct node *o, const struct node *a, const struct node *b, const struct scope *s) {
   if (has_rules && !is_kind(o, NUMBER) && !is_missing(a) && !is_missing(b)) return refuse_type(s);
@@ -188,8 +189,8 @@ static struct node *merge_sum(const struct node *o, const struct node *a, const 
 
 static struct node *merge_set(const struct node *o, const struct node *a, const struct node *b) {
   static const struct scope elements = {.rule = CHANGED};
-  struct node *was = united(o && o->kind == ARRAY ? o->child : NULL);
-  return new_array(between_members(was, united(a ? a->child : NULL), united(b ? b->child : NULL), &elements));
+  struct node *original = sorted_set(o && o->kind == ARRAY ? o->child : NULL);
+  return new_array(merge_members_three_way(original, sorted_set(a ? a->child : NULL), sorted_set(b ? b->child : NULL), &elements));
 }
 
 // merge_removal merges a changed value with the other side's removal of o.
@@ -198,25 +199,25 @@ static struct node *merge_removal(struct node *o, struct node *changed, const st
     int by_time = s->rule == LATEST && !s->by && s->member && !s->parent_removed;
     return by_time && !changed->is_newest ? NULL : changed;
   }
-  if (changed->kind != OBJECT || o->kind != OBJECT) return resolve(changed, changed->next, s);
+  if (changed->kind != OBJECT || o->kind != OBJECT) return merge_values(changed, changed->next, s);
   // Removing an object removes the fields that the writer saw in it, each by its own rule.
   struct scope removed = *s;
   removed.parent_removed = 1;
-  changed->child = between_members(o->child, changed->child, NULL, &removed);
+  changed->child = merge_members_three_way(o->child, changed->child, NULL, &removed);
   return changed->child ? changed : NULL;
 }
 
-// between merges two values that descend from o. It consumes both, and returns one of them, a new
-// member, or NULL if the field is removed.
-static struct node *between(struct node *o, struct node *a, struct node *b, const struct scope *s) {
+// merge_three_way merges two values that descend from o. It consumes both, and returns one of them,
+// a new member, or NULL if the field is removed.
+static struct node *merge_three_way(struct node *o, struct node *a, struct node *b, const struct scope *s) {
   if (a && b && a->kind == OBJECT && b->kind == OBJECT && !is_indivisible(s) && !is_list(s)) {
     if (o && o->kind != OBJECT) o = NULL;
     if (has_rules && !o && s->rule == SUM && !is_named(s)) check_new_records(a, b, s);
-    a->child = between_members(o ? o->child : NULL, a->child, b->child, s);
+    a->child = merge_members_three_way(o ? o->child : NULL, a->child, b->child, s);
     return a;
   }
-  if (equal(a, o)) return b ? resolve(b, b->next, s) : NULL;
-  if (equal(b, o)) return a ? resolve(a, a->next, s) : NULL;
+  if (equal(a, o)) return b ? merge_values(b, b->next, s) : NULL;
+  if (equal(b, o)) return a ? merge_values(a, a->next, s) : NULL;
   if (has_rules && a && b && a->kind == NUL && b->kind == NUL) return a;
   if ((s->rule == SUM || s->rule == QUANTITY) && is_kind(a, NUMBER) && is_kind(b, NUMBER)) return merge_sum(o, a, b, s);
   if ((is_set(s) || is_list(s)) && is_kind(a, ARRAY) && is_kind(b, ARRAY)) {
@@ -231,17 +232,17 @@ static struct node *between(struct node *o, struct node *a, struct node *b, cons
   }
   a->next = b;
   b->next = NULL;
-  return resolve(a, NULL, s);
+  return merge_values(a, NULL, s);
 }
 
-// between_members is between for sorted lists of members.
-static struct node *between_members(struct node *o, struct node *a, struct node *b, const struct scope *s) {
+// merge_members_three_way applies merge_three_way to each key of sorted lists of members.
+static struct node *merge_members_three_way(struct node *o, struct node *a, struct node *b, const struct scope *s) {
   struct node *merged = NULL, **tail = &merged;
-  while ((a || b) && !wrong) {
+  while ((a || b) && !error) {
     struct node *first = lesser_key(a, b);
-    struct node *was = take_member(&o, first), *left = take_member(&a, first), *right = take_member(&b, first);
-    struct scope in = enter(s, first);
-    struct node *m = wrong ? NULL : between(was, left, right, &in);
+    struct node *original = take_member(&o, first), *left = take_member(&a, first), *right = take_member(&b, first);
+    struct scope in = child_scope(s, first);
+    struct node *m = error ? NULL : merge_three_way(original, left, right, &in);
     if (!m) continue;
     m->key = first->key;
     m->key_len = first->key_len;

@@ -4,33 +4,34 @@
 
 #include "memory.h"
 
-// --- Values: a JSON tree. Strings and digits stay in the request, where they are decoded in place. ---
+// --- JSON trees. Strings and digits point into the request, where they are decoded in place. ---
 
-enum kind { NUL, FALSE, TRUE, NUMBER, STRING, ARRAY, OBJECT, SPELLED, ANY = SPELLED }; // SPELLED is a canonical text
+enum kind { NUL, FALSE, TRUE, NUMBER, STRING, ARRAY, OBJECT, RAW, ANY = RAW }; // RAW is already encoded
 
-// A number is ±0.DIGITS * 10^exp, digits without zeros at either end; zero has no digits. It is exact.
+// node is a JSON value. A number is exactly ±0.DIGITS * 10^exp, without leading or trailing zeros
+// in DIGITS. Zero has no digits.
 struct node {
-  struct node *next; // in its array or object
+  struct node *next; // the next element or member
   u8 kind, negative;
   u8 is_newest; // part of the newest sibling; set only for the rule latest
-  u32 len;      // of text
-  u8 *text;     // of a string, or the digits of a number
+  u32 len;      // length of text
+  u8 *text;     // the bytes of a string, or the digits of a number
   union {
-    struct node *child; // of an array or an object; an object's are sorted by key, each key once
+    struct node *child; // the first element or member; members are sorted by their unique keys
     i32 exp;
   };
-  // Members of objects only; elements of arrays are allocated without, unless a plugin needs a sort key.
+  // Allocated only for object members, and for array elements that need a sort key.
   u8 *key;
   u32 key_len;
 };
 
-#define MAX_DEPTH 64      // of arrays and objects within each other
+#define MAX_DEPTH 64      // nesting of arrays and objects
 #define MAX_DIGITS 1000   // significant digits of a number
-#define MAX_EXP 100000    // of a number in scientific notation, either way
+#define MAX_EXP 100000    // magnitude of the exponent in scientific notation
 
 static i32 compare_keys(const struct node *a, const struct node *b) { return compare(a->key, a->key_len, b->key, b->key_len); }
 
-static struct node *merge_lists(struct node *a, struct node *b) {
+static struct node *merge_sorted(struct node *a, struct node *b) {
   struct node *head = NULL, **tail = &head;
   while (a && b) {
     struct node **less = compare_keys(a, b) <= 0 ? &a : &b;
@@ -53,19 +54,19 @@ static struct node *sort(struct node *list) {
     last->next = NULL;
     u32 i = 0;
     for (; i < used && bins[i]; i++) {
-      run = merge_lists(bins[i], run);
+      run = merge_sorted(bins[i], run);
       bins[i] = NULL;
     }
     if (i == used) used++;
     bins[i] = run;
   }
   for (u32 i = 0; i < used; i++)
-    if (bins[i]) list = list ? merge_lists(bins[i], list) : bins[i];
+    if (bins[i]) list = list ? merge_sorted(bins[i], list) : bins[i];
   return list;
 }
 
-// member finds a key of a sorted object.
-static struct node *member(struct node *object, const char *key) {
+// find_member returns the member of object with the given key, or NULL.
+static struct node *find_member(struct node *object, const char *key) {
   for (struct node *m = object->child; m; m = m->next)
     if (equal_text(m->key, m->key_len, key)) return m;
   return NULL;
@@ -82,12 +83,12 @@ static i32 compare_numbers(const struct node *a, const struct node *b) {
 // is_count reports whether a number is an integer from 0 to 2^53-1, the range that all JSON parsers
 // represent exactly.
 static int is_count(const struct node *n) {
-  static const u8 most[] = "9007199254740991";
+  static const u8 max_count[] = "9007199254740991";
   if (n->kind != NUMBER || n->negative || n->exp < (i32)n->len) return 0;
-  return n->exp < 16 || (n->exp == 16 && compare(n->text, n->len, most, 16) <= 0);
+  return n->exp < 16 || (n->exp == 16 && compare(n->text, n->len, max_count, 16) <= 0);
 }
 
-// --- Reading JSON (RFC 8259, UTF-8), each key once. ---
+// --- Parsing (RFC 8259, UTF-8). Duplicate keys are rejected. ---
 
 struct reader {
   u8 *start, *at, *end;
@@ -95,11 +96,11 @@ struct reader {
   i32 sibling;
 };
 
-static NOINLINE struct node *bad(struct reader *r, const char *why) {
-  if (!wrong) {
-    wrong = why;
-    wrong_sibling = r->sibling;
-    wrong_byte = (u32)(r->at - r->start);
+static NOINLINE struct node *parse_error(struct reader *r, const char *reason) {
+  if (!error) {
+    error = reason;
+    error_sibling = r->sibling;
+    error_offset = (u32)(r->at - r->start);
   }
   return NULL;
 }
@@ -134,10 +135,10 @@ static struct node *read_number(struct reader *r, int is_member) {
   if (!n) return NULL;
   if (skip(r, '-')) n->negative = 1;
   u8 *digits = r->at, *to = r->at;
-  if (!is_digit(r)) return bad(r, "a digit is missing");
+  if (!is_digit(r)) return parse_error(r, "a digit is missing");
   if (*r->at == '0') {
     r->at++;
-    if (is_digit(r)) return bad(r, "a number begins with a needless 0");
+    if (is_digit(r)) return parse_error(r, "a number begins with a needless 0");
   } else {
     while (is_digit(r)) r->at++;
     to = r->at;
@@ -146,7 +147,7 @@ static struct node *read_number(struct reader *r, int is_member) {
   // them.
   i64 exp = to - digits;
   if (skip(r, '.')) {
-    if (!is_digit(r)) return bad(r, "a digit is missing");
+    if (!is_digit(r)) return parse_error(r, "a digit is missing");
     for (; is_digit(r); r->at++) {
       if (to == digits && *r->at == '0')
         exp--;
@@ -157,7 +158,7 @@ static struct node *read_number(struct reader *r, int is_member) {
   if (skip(r, 'e') || skip(r, 'E')) {
     int minus = skip(r, '-');
     if (!minus) skip(r, '+');
-    if (!is_digit(r)) return bad(r, "a digit is missing");
+    if (!is_digit(r)) return parse_error(r, "a digit is missing");
     i64 e = 0;
     for (; is_digit(r); r->at++)
       if (e < 1000000000) e = e * 10 + (*r->at - '0');
@@ -170,13 +171,13 @@ static struct node *read_number(struct reader *r, int is_member) {
     n->negative = 0;
     return n;
   }
-  if (n->len > MAX_DIGITS) return bad(r, "a number has more than 1000 digits");
-  if (exp - 1 > MAX_EXP || exp - 1 < -MAX_EXP) return bad(r, "a number is beyond 1e100000, or closer to 0 than 1e-100000");
+  if (n->len > MAX_DIGITS) return parse_error(r, "a number has more than 1000 digits");
+  if (exp - 1 > MAX_EXP || exp - 1 < -MAX_EXP) return parse_error(r, "a number is beyond 1e100000, or closer to 0 than 1e-100000");
   n->exp = (i32)exp;
   return n;
 }
 
-// hex4 reads four hexadecimal digits, -1 if there are none.
+// hex4 reads four hexadecimal digits. It returns -1 if they are missing or invalid.
 static i32 hex4(struct reader *r) {
   i32 v = 0;
   if (r->end - r->at < 4) return -1;
@@ -221,24 +222,24 @@ static u8 *read_escape(struct reader *r, u8 *to) {
   case 'r': *to++ = '\r'; return to;
   case 't': *to++ = '\t'; return to;
   case 'u': break;
-  default: bad(r, "an unknown escape"); return NULL;
+  default: parse_error(r, "an unknown escape"); return NULL;
   }
   i32 high = hex4(r);
   if (high < 0) {
-    bad(r, "an escape without four hexadecimal digits");
+    parse_error(r, "an escape without four hexadecimal digits");
     return NULL;
   }
   if (high < 0xd800 || high > 0xdfff) return put_rune(to, (u32)high);
   i32 low = -1;
   if (high < 0xdc00 && skip(r, '\\') && skip(r, 'u')) low = hex4(r);
   if (low < 0xdc00 || low > 0xdfff) {
-    bad(r, "half a surrogate pair");
+    parse_error(r, "half a surrogate pair");
     return NULL;
   }
   return put_rune(to, 0x10000 + ((u32)(high - 0xd800) << 10) + (u32)(low - 0xdc00));
 }
 
-// rune_length checks one multi-byte sequence of UTF-8 (RFC 3629) and returns its length, 0 if it is malformed.
+// rune_length returns the length of a multi-byte UTF-8 sequence (RFC 3629), or 0 if it is malformed.
 static u32 rune_length(const u8 *p, const u8 *end) {
   u32 n = *p >= 0xf0 ? 4 : *p >= 0xe0 ? 3 : 2;
   if (*p < 0xc2 || *p > 0xf4 || (u32)(end - p) < n) return 0;
@@ -249,13 +250,13 @@ static u32 rune_length(const u8 *p, const u8 *end) {
   return n;
 }
 
-// read_string decodes a string in place, its opening quote being consumed; its length goes to len.
+// read_string decodes a string in place and sets len. The caller has consumed the opening quote.
 static u8 *read_string(struct reader *r, u32 *len) {
   u8 *from = r->at, *to = r->at;
   while (r->at < r->end) {
     if (to == r->at) {
-      u64 word = load(to);
-      u32 n = unmarked(marks(word) | (word & HIGH), (u32)(r->end - to));
+      u64 word = load_u64(to);
+      u32 n = bytes_before_mark(escape_mask(word) | (word & HIGH_BITS), (u32)(r->end - to));
       to += n;
       r->at = to;
       if (n == 8 || to == r->end) continue;
@@ -267,7 +268,7 @@ static u8 *read_string(struct reader *r, u32 *len) {
       return from;
     }
     if (c < 0x20) {
-      bad(r, "a control character in a string");
+      parse_error(r, "a control character in a string");
       return NULL;
     }
     if (c == '\\') {
@@ -277,7 +278,7 @@ static u8 *read_string(struct reader *r, u32 *len) {
     }
     u32 n = 1;
     if (c >= 0x80 && !(n = rune_length(r->at, r->end))) {
-      bad(r, "not UTF-8");
+      parse_error(r, "not UTF-8");
       return NULL;
     }
     *to++ = *r->at++;
@@ -285,35 +286,35 @@ static u8 *read_string(struct reader *r, u32 *len) {
     if (n > 2) *to++ = *r->at++;
     if (n > 3) *to++ = *r->at++;
   }
-  bad(r, "a string without an end");
+  parse_error(r, "a string without an end");
   return NULL;
 }
 
 static struct node *read_word(struct reader *r, const char *word, enum kind kind, int is_member) {
   for (; *word; word++)
-    if (!skip(r, (u8)*word)) return bad(r, "a value is missing");
+    if (!skip(r, (u8)*word)) return parse_error(r, "a value is missing");
   return new_node(kind, is_member);
 }
 
 static struct node *read_value(struct reader *r, int is_member);
 
-// read_children reads the rest of an array or an object, up to and with its closing bracket.
+// read_children reads the rest of an array or object, including the closing bracket.
 static struct node *read_children(struct reader *r, struct node *n) {
   int object = n->kind == OBJECT;
   u8 close = object ? '}' : ']';
   struct node **tail = &n->child;
   skip_space(r);
   if (skip(r, close)) return n;
-  if (++r->depth > MAX_DEPTH) return bad(r, "arrays and objects are nested more than 64 deep");
+  if (++r->depth > MAX_DEPTH) return parse_error(r, "arrays and objects are nested more than 64 deep");
   for (;;) {
     u8 *key = NULL;
     u32 key_len = 0;
     if (object) {
       skip_space(r);
-      if (!skip(r, '"')) return bad(r, "a key is missing");
+      if (!skip(r, '"')) return parse_error(r, "a key is missing");
       if (!(key = read_string(r, &key_len))) return NULL;
       skip_space(r);
-      if (!skip(r, ':')) return bad(r, "a colon is missing");
+      if (!skip(r, ':')) return parse_error(r, "a colon is missing");
     }
     skip_space(r);
     struct node *c = read_value(r, object);
@@ -323,18 +324,18 @@ static struct node *read_children(struct reader *r, struct node *n) {
     tail = &c->next;
     skip_space(r);
     if (skip(r, close)) break;
-    if (!skip(r, ',')) return bad(r, "a comma or a closing bracket is missing");
+    if (!skip(r, ',')) return parse_error(r, "a comma or a closing bracket is missing");
   }
   r->depth--;
   if (!object) return n;
   n->child = sort(n->child);
   for (struct node *c = n->child; c->next; c = c->next)
-    if (compare_keys(c, c->next) == 0) return bad(r, "a key occurs twice in an object");
+    if (compare_keys(c, c->next) == 0) return parse_error(r, "a key occurs twice in an object");
   return n;
 }
 
 static struct node *read_value(struct reader *r, int is_member) {
-  if (r->at == r->end) return bad(r, "a value is missing");
+  if (r->at == r->end) return parse_error(r, "a value is missing");
   struct node *n;
   switch (*r->at) {
   case 'n': return read_word(r, "null", NUL, is_member);
@@ -353,16 +354,16 @@ static struct node *read_value(struct reader *r, int is_member) {
   }
 }
 
-// --- Writing: at the top of the heap. Allocate nothing between the beginning and the end of a text. ---
+// --- Encoding. Output is appended at heap_top, so do not allocate while writing it. ---
 
 static void put(u8 c) {
-  if (room(1)) *top++ = c;
+  if (reserve(1)) *heap_top++ = c;
 }
 
 static NOINLINE void put_bytes(const u8 *b, u32 n) {
-  if (!room(n)) return;
-  copy(top, b, n);
-  top += n;
+  if (!reserve(n)) return;
+  copy(heap_top, b, n);
+  heap_top += n;
 }
 
 #define put_text(literal) put_bytes((const u8 *)(literal), sizeof(literal) - 1)
@@ -370,9 +371,9 @@ static NOINLINE void put_bytes(const u8 *b, u32 n) {
 static void set_u32(u8 *at, u32 v) { __builtin_memcpy(at, &v, 4); } // WebAssembly is little-endian
 
 static NOINLINE void put_u32(u32 v) {
-  if (!room(4)) return;
-  set_u32(top, v);
-  top += 4;
+  if (!reserve(4)) return;
+  set_u32(heap_top, v);
+  heap_top += 4;
 }
 
 static NOINLINE void put_decimal(u32 v) {
@@ -389,7 +390,7 @@ static NOINLINE void put_string(const u8 *s, u32 n) {
   put('"');
   for (u32 i = 0; i < n; i++) {
     u32 from = i, k;
-    do i += k = unmarked(marks(load(s + i)), n - i);
+    do i += k = bytes_before_mark(escape_mask(load_u64(s + i)), n - i);
     while (k == 8);
     put_bytes(s + from, i - from);
     if (i == n) break;
@@ -415,7 +416,7 @@ static void put_zeros(i32 n) {
   while (n-- > 0) put('0');
 }
 
-// put_number spells a number as ECMAScript and RFC 8785 do, but with all of its digits.
+// put_number formats a number as ECMAScript and RFC 8785 do, but keeps all its digits.
 static void put_number(const struct node *n) {
   i32 digits = (i32)n->len;
   if (!digits) {
@@ -456,11 +457,11 @@ static void put_value(const struct node *n) {
   case TRUE: put_text("true"); return;
   case NUMBER: put_number(n); return;
   case STRING: put_string(n->text, n->len); return;
-  case SPELLED: put_bytes(n->text, n->len); return;
+  case RAW: put_bytes(n->text, n->len); return;
   }
   int object = n->kind == OBJECT;
   put(object ? '{' : '[');
-  for (const struct node *c = n->child; c && !wrong; c = c->next) {
+  for (const struct node *c = n->child; c && !error; c = c->next) {
     if (c != n->child) put(',');
     if (object) {
       put_string(c->key, c->key_len);

@@ -7,8 +7,8 @@
 #include "values.h"
 
 // Defined in fields.h.
-static struct node *join(struct node *members, const struct scope *s);
-static struct node *between(struct node *o, struct node *a, struct node *b, const struct scope *s);
+static struct node *merge_members(struct node *members, const struct scope *s);
+static struct node *merge_three_way(struct node *o, struct node *a, struct node *b, const struct scope *s);
 
 // time_order compares the write times of the sides a and b of a three-way merge.
 static i32 time_order;
@@ -17,7 +17,7 @@ struct entry {
   struct node node;    // a copy of the element, with its id as the key
   struct node *result; // the merged entry, or NULL if it is removed
   // The entries with the same id in the ancestor and on the other side, if any.
-  struct entry *was, *peer;
+  struct entry *original, *peer;
   struct entry *previous; // used by mark_unmoved
   int unmoved;
 };
@@ -30,9 +30,9 @@ struct list {
 
 // set_id sets the key of n to a string, or to the canonical text of a number.
 static void set_id(struct node *n, const struct node *id) {
-  n->key = id->kind == STRING ? id->text : top;
+  n->key = id->kind == STRING ? id->text : heap_top;
   if (id->kind == NUMBER) put_number(id);
-  n->key_len = id->kind == STRING ? id->len : (u32)(top - n->key);
+  n->key_len = id->kind == STRING ? id->len : (u32)(heap_top - n->key);
 }
 
 // index_list indexes an array by id. The list is empty for other values and after a failure.
@@ -44,16 +44,16 @@ static NOINLINE struct list index_list(const struct node *array, const struct sc
   struct node **tail = &l.sorted;
   for (const struct node *v = array->child; v; v = v->next, e++) {
     const struct node *id = by_field(v, s);
-    if (wrong) return none;
-    become(&e->node, v);
+    if (error) return none;
+    assign_value(&e->node, v);
     set_id(&e->node, id);
     *tail = e->result = &e->node;
     tail = &e->node.next;
   }
   l.sorted = sort(l.sorted);
-  for (const struct node *m = l.sorted; m && m->next && !wrong; m = m->next)
+  for (const struct node *m = l.sorted; m && m->next && !error; m = m->next)
     if (compare_keys(m, m->next) == 0) refuse_with(s, "two entries have the id ", m->key, m->key_len);
-  return wrong ? none : l;
+  return error ? none : l;
 }
 
 // take_entry returns the entry whose id is the key of name. Calls must be in ascending key order.
@@ -92,19 +92,19 @@ static i32 compare_ids(const struct list *a, const struct list *b) {
 
 // sort_numeric_ids reorders entries that are sorted by key, so that the id 9 comes before 10.
 static struct node *sort_numeric_ids(struct node *entries, const struct scope *s) {
-  for (struct node *e = entries; e && !wrong; e = e->next) {
+  for (struct node *e = entries; e && !error; e = e->next) {
     const struct node *id = by_field(e, s);
     if (!id || id->kind != NUMBER) continue;
-    e->key = top;
+    e->key = heap_top;
     put((u8)e->key_len); // the sort is stable, so the length is enough
     e->key_len = 1;
   }
-  return wrong ? NULL : sort(entries);
+  return error ? NULL : sort(entries);
 }
 
-// join_lists returns the union of lists. It keeps their order if they all have the same sequence
+// union_lists returns the union of lists. It keeps their order if they all have the same sequence
 // of ids, and otherwise sorts by id: an interleaving would depend on which lists met first.
-static NOINLINE struct node *join_lists(struct node *first, const struct node *after, const struct scope *s) {
+static NOINLINE struct node *union_lists(struct node *first, const struct node *after, const struct scope *s) {
   struct list model = {0};
   struct node *all = NULL, **tail = &all;
   int same_order = 1;
@@ -114,7 +114,7 @@ static NOINLINE struct node *join_lists(struct node *first, const struct node *a
     same_order &= !l.n || compare_ids(&model, &l) == 0;
     tail = append(tail, l.sorted);
   }
-  all = join(sort(all), s); // leaves each result in the first entry with that id
+  all = merge_members(sort(all), s); // leaves each result in the first entry with that id
   return same_order ? list_results(&model) : new_array(sort_numeric_ids(all, s));
 }
 
@@ -126,31 +126,31 @@ static int survives_removal(const struct node *o, struct node *v, const struct s
   if (!o || o->kind != v->kind) return 1;
   if (s->rule == SUM && v->kind == NUMBER) {
     const struct node *rest = sum_changes(o, v, &zero);
-    become(v, rest && v->len && rest->negative == v->negative ? rest : &zero);
+    assign_value(v, rest && v->len && rest->negative == v->negative ? rest : &zero);
     return v->len != 0;
   }
   if (v->kind != OBJECT || is_indivisible(s)) return !equal(o, v);
   int survives = 0;
   struct node *old = o->child;
-  for (struct node *m = v->child; m && !wrong; m = m->next) {
-    struct scope in = enter(s, m);
+  for (struct node *m = v->child; m && !error; m = m->next) {
+    struct scope in = child_scope(s, m);
     survives |= survives_removal(take_member(&old, m), m, &in);
   }
   return survives;
 }
 
-// merge_entries sets the result, was and peer of all entries of a and b.
+// merge_entries sets the fields result, original and peer of all entries of a and b.
 static void merge_entries(struct list *o, struct list *a, struct list *b, const struct scope *s) {
-  while ((a->sorted || b->sorted) && !wrong) {
+  while ((a->sorted || b->sorted) && !error) {
     struct node *first = lesser_key(a->sorted, b->sorted);
-    struct entry *was = take_entry(o, first), *x = take_entry(a, first), *y = take_entry(b, first);
-    struct scope in = enter(s, first);
+    struct entry *original = take_entry(o, first), *x = take_entry(a, first), *y = take_entry(b, first);
+    struct scope in = child_scope(s, first);
     if (x && y) {
-      x->result = y->result = between((struct node *)was, &x->node, &y->node, &in);
-      x->was = y->was = was;
+      x->result = y->result = merge_three_way((struct node *)original, &x->node, &y->node, &in);
+      x->original = y->original = original;
       x->peer = y;
       y->peer = x;
-    } else if (!survives_removal((struct node *)was, first, &in)) {
+    } else if (!survives_removal((struct node *)original, first, &in)) {
       (x ? x : y)->result = NULL;
     }
   }
@@ -162,11 +162,11 @@ static NOINLINE void mark_unmoved(const struct list *l) {
   u32 longest = 0;
   for (u32 i = 0; ends && i < l->n; i++) {
     struct entry *e = &l->at[i];
-    if (!e->was) continue;
+    if (!e->original) continue;
     u32 low = 0;
     for (u32 high = longest; low < high;) {
       u32 middle = (low + high) / 2;
-      if (ends[middle]->was < e->was)
+      if (ends[middle]->original < e->original)
         low = middle + 1;
       else
         high = middle;
@@ -181,7 +181,7 @@ static NOINLINE void mark_unmoved(const struct list *l) {
 static int is_anchor(const struct entry *e) { return e->unmoved && e->peer->unmoved; }
 
 // moved reports whether a side has moved an entry that the other side has too.
-static int moved(const struct entry *e) { return e->was && !e->unmoved; }
+static int moved(const struct entry *e) { return e->original && !e->unmoved; }
 
 // interleave orders the merged entries. Anchors, which neither side moved, keep their order. Every
 // other entry goes between the same anchors as on the side that added or moved it.
@@ -199,11 +199,11 @@ static struct node *interleave(const struct list *older, const struct list *newe
 
 // merge_list merges two arrays with their ancestor. A missing one counts as empty.
 static NOINLINE struct node *merge_list(const struct node *o, const struct node *a, const struct node *b, const struct scope *s) {
-  struct list was = index_list(o, s), left = index_list(a, s), right = index_list(b, s);
-  merge_entries(&was, &left, &right, s);
+  struct list original = index_list(o, s), left = index_list(a, s), right = index_list(b, s);
+  merge_entries(&original, &left, &right, s);
   mark_unmoved(&left);
   mark_unmoved(&right);
-  if (wrong) return NULL;
+  if (error) return NULL;
   i32 order = time_order ? time_order : compare_ids(&left, &right);
   return order <= 0 ? interleave(&left, &right) : interleave(&right, &left);
 }

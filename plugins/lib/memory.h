@@ -15,45 +15,46 @@ typedef long long i64;
 // --- A bump allocator. Each request resets it, keeping only the configuration. ---
 
 #define PAGE 65536u
-#define SLACK 8u // load may read this many bytes past the end
+#define SLACK 8u // load_u64 may read this many bytes past the end
 
 extern u8 __heap_base;
 
-static u8 *base = &__heap_base; // where requests begin
-static u8 *top;           // first free byte
-static u32 limit;         // end of the heap; SLACK bytes of memory follow
-static const char *wrong; // the first failure, or NULL
-static i32 wrong_sibling; // the sibling that is wrong, or -1
-static u32 wrong_byte;    // where in its value
+static u8 *heap_start = &__heap_base; // first byte after the configuration
+static u8 *heap_top;                  // first free byte
+static u32 heap_end;                  // end of the heap; SLACK bytes of memory follow
 
-static void fail(const char *why) {
-  if (!wrong) {
-    wrong = why;
-    wrong_sibling = -1;
+static const char *error; // the first failure, or NULL
+static i32 error_sibling; // index of the sibling that caused the error, or -1
+static u32 error_offset;  // byte offset of the error in that sibling's value
+
+static void fail(const char *reason) {
+  if (!error) {
+    error = reason;
+    error_sibling = -1;
   }
 }
 
 // grow extends the heap so that n bytes are free.
 static NOINLINE int grow(u32 n) {
-  u32 at = (u32)top;
-  u32 missing = n - (limit - at);
+  u32 at = (u32)heap_top;
+  u32 missing = n - (heap_end - at);
   u32 pages = missing / PAGE + (missing % PAGE != 0);
   // Grow by at least a quarter to amortize the calls.
-  u32 more = limit / PAGE / 4;
+  u32 more = heap_end / PAGE / 4;
   if (more > pages && __builtin_wasm_memory_grow(0, more) != (u32)-1) {
-    limit += more * PAGE;
+    heap_end += more * PAGE;
     return 1;
   }
   if (__builtin_wasm_memory_grow(0, pages) == (u32)-1) {
     fail("out of memory");
     return 0;
   }
-  limit += pages * PAGE;
+  heap_end += pages * PAGE;
   return 1;
 }
 
-// room makes sure that n bytes are free. It fails when the host gives no more memory.
-static int room(u32 n) { return limit - (u32)top >= n || grow(n); }
+// reserve ensures that n bytes are free. It fails if the memory cannot grow.
+static int reserve(u32 n) { return heap_end - (u32)heap_top >= n || grow(n); }
 
 // alloc returns n bytes, aligned to 4, or NULL after a failure.
 static void *alloc(u32 n) {
@@ -61,9 +62,9 @@ static void *alloc(u32 n) {
     fail("out of memory");
     return NULL;
   }
-  u32 at = ((u32)top + 3) & ~3u;
-  if (!room(at - (u32)top + n)) return NULL;
-  top = (u8 *)at + n;
+  u32 at = ((u32)heap_top + 3) & ~3u;
+  if (!reserve(at - (u32)heap_top + n)) return NULL;
+  heap_top = (u8 *)at + n;
   return (u8 *)at;
 }
 
@@ -71,7 +72,7 @@ static void copy(u8 *to, const u8 *from, u32 n) { __builtin_memcpy(to, from, n);
 
 // Each loop iteration pays for a fuel check, so strings are processed 8 bytes at a time.
 
-static u64 load(const u8 *p) {
+static u64 load_u64(const u8 *p) {
   u64 word;
   __builtin_memcpy(&word, p, 8);
   return word;
@@ -81,7 +82,7 @@ static u64 load(const u8 *p) {
 static i32 compare(const u8 *a, u32 an, const u8 *b, u32 bn) {
   u32 n = an < bn ? an : bn;
   while (n >= 8) {
-    u64 x = load(a), y = load(b);
+    u64 x = load_u64(a), y = load_u64(b);
     if (x != y) return __builtin_bswap64(x) < __builtin_bswap64(y) ? -1 : 1;
     a += 8;
     b += 8;
@@ -89,24 +90,24 @@ static i32 compare(const u8 *a, u32 an, const u8 *b, u32 bn) {
   }
   if (n) {
     u32 beyond = 64 - 8 * n;
-    u64 x = load(a) << beyond, y = load(b) << beyond;
+    u64 x = load_u64(a) << beyond, y = load_u64(b) << beyond;
     if (x != y) return __builtin_bswap64(x) < __builtin_bswap64(y) ? -1 : 1;
   }
   return an < bn ? -1 : an > bn;
 }
 
-#define EACH 0x0101010101010101ull // multiplying a byte by EACH repeats it in a word
-#define HIGH 0x8080808080808080ull
+#define LOW_BITS 0x0101010101010101ull // multiplying a byte by LOW_BITS repeats it in a word
+#define HIGH_BITS 0x8080808080808080ull
 
-// marks sets the high bits of the bytes of a word that a JSON string must escape. Only the lowest mark is exact. (Warren,
-// "Hacker's Delight", 2nd edition, section 6-1.)
-static u64 marks(u64 word) {
-  u64 quote = word ^ EACH * '"', slash = word ^ EACH * '\\';
-  return (((word - EACH * 0x20) & ~word) | ((quote - EACH) & ~quote) | ((slash - EACH) & ~slash)) & HIGH;
+// escape_mask marks the bytes of a word that a JSON string must escape, by setting their high bits.
+// Only the lowest mark is exact. (Warren, "Hacker's Delight", 2nd edition, section 6-1.)
+static u64 escape_mask(u64 word) {
+  u64 quote = word ^ LOW_BITS * '"', slash = word ^ LOW_BITS * '\\';
+  return (((word - LOW_BITS * 0x20) & ~word) | ((quote - LOW_BITS) & ~quote) | ((slash - LOW_BITS) & ~slash)) & HIGH_BITS;
 }
 
-// unmarked counts the bytes before the first mark, at most n.
-static u32 unmarked(u64 marks, u32 n) {
+// bytes_before_mark counts the bytes before the first mark, at most n.
+static u32 bytes_before_mark(u64 marks, u32 n) {
   u32 k = marks ? (u32)__builtin_ctzll(marks) / 8 : 8;
   return k < n ? k : n;
 }
@@ -120,8 +121,8 @@ static int equal_text(const u8 *a, u32 n, const char *text) {
 
 static u8 lower(u8 c) { return c >= 'A' && c <= 'Z' ? c + 32 : c; }
 
-// same_name compares names without regard to the case of ASCII letters.
-static int same_name(const u8 *a, u32 an, const u8 *b, u32 bn) {
+// equal_fold reports whether two strings are equal, ignoring the case of ASCII letters.
+static int equal_fold(const u8 *a, u32 an, const u8 *b, u32 bn) {
   if (an != bn) return 0;
   for (u32 i = 0; i < an; i++)
     if (lower(a[i]) != lower(b[i])) return 0;

@@ -35,7 +35,7 @@ static NOINLINE struct node *refuse_rule(const struct scope *s, enum rule rule, 
 
 // rule_for returns the rule that merges value. In json-union it depends on the value's kind.
 static enum rule rule_for(const struct scope *s, const struct node *value) {
-  if (s->rule != LISTS) return s->rule;
+  if (s->rule != UNION) return s->rule;
   return value->kind == ARRAY ? SET : CHANGED;
 }
 
@@ -73,9 +73,9 @@ static struct node *apply_set(enum verb verb, struct node *old, const struct nod
   if (is_missing(old) && (verb == REMOVE || !arg->child)) return old;
   struct node *set = is_missing(old) ? new_node(ARRAY, 1) : old;
   if (!set) return NULL;
-  set->child = united(set->child);
+  set->child = sorted_set(set->child);
   struct node **link = &set->child;
-  for (struct node *e = united(arg->child), *next; e; e = next) {
+  for (struct node *e = sorted_set(arg->child), *next; e; e = next) {
     next = e->next;
     struct node *found = seek(&link, e);
     set_member(link, e, found, verb == INSERT ? e : NULL);
@@ -106,7 +106,7 @@ static NOINLINE struct node *remove_entries(struct node *old, const struct node 
   for (const struct node *v = arg->child; v; v = v->next) {
     const struct node *id = v->kind == STRING || v->kind == NUMBER ? v : by_field(v, s);
     struct node *key = new_node(NUL, 1);
-    if (wrong) return NULL;
+    if (error) return NULL;
     set_id(key, id);
     tail = append(tail, key);
   }
@@ -135,14 +135,14 @@ static struct node *group_paths(struct node *members) {
     u8 *rest = m->key, *end = rest + m->key_len;
     struct name name = read_name(&rest, end);
     if (name.match == WILDCARD) fail("the path of an operation cannot contain *: name one field");
-    if (wrong) return NULL;
+    if (error) return NULL;
     m->key_len = name.len;
     if (!rest) continue;
     struct node *inner = clone(m);
     if (!inner) return NULL;
     inner->key = rest;
     inner->key_len = (u32)(end - rest);
-    become(m, &(struct node){.kind = OBJECT, .child = inner});
+    assign_value(m, &(struct node){.kind = OBJECT, .child = inner});
   }
   members = sort(members);
   for (struct node *m = members; m; m = m->next)
@@ -160,8 +160,8 @@ static struct node *apply(enum verb verb, struct node *old, struct node *arg, co
   if (arg->kind != OBJECT) return apply_to_field(verb, old, arg, s);
   if (is_list(s)) {
     struct list l = stored_list(old, s);
-    for (struct node *m = group_paths(arg->child); m && !wrong; m = m->next) {
-      struct scope in = enter(s, m);
+    for (struct node *m = group_paths(arg->child); m && !error; m = m->next) {
+      struct scope in = child_scope(s, m);
       struct entry *e = take_entry(&l, m);
       if (!e) return refuse_entry(s, m);
       e->result = apply(verb, &e->node, m, &in, depth + 1);
@@ -172,10 +172,10 @@ static struct node *apply(enum verb verb, struct node *old, struct node *arg, co
   struct node *object = is_missing(old) ? new_node(OBJECT, 1) : old;
   if (!object) return NULL;
   struct node **link = &object->child;
-  for (struct node *m = group_paths(arg->child); m && !wrong; m = m->next) {
-    struct scope in = enter(s, m);
+  for (struct node *m = group_paths(arg->child); m && !error; m = m->next) {
+    struct scope in = child_scope(s, m);
     struct node *found = seek(&link, m);
-    if (!wrong) set_member(link, m, found, apply(verb, found, m, &in, depth + 1));
+    if (!error) set_member(link, m, found, apply(verb, found, m, &in, depth + 1));
   }
   return object->child ? object : old;
 }
@@ -187,9 +187,9 @@ static void check_patchable(const struct node *value, const struct scope *s) {
   if (!is_patchable(rule_for(s, value))) refuse_rule(s, rule_for(s, value), "a patch");
   if (s->inner && has_objects(value)) refuse_field(s, NEEDS_LIST_RULE);
   if (value->kind != OBJECT) return;
-  for (const struct node *m = value->child; m && !wrong; m = m->next) {
-    struct scope in = enter(s, m);
-    if (!wrong) check_patchable(m, &in);
+  for (const struct node *m = value->child; m && !error; m = m->next) {
+    struct scope in = child_scope(s, m);
+    if (!error) check_patchable(m, &in);
   }
 }
 
@@ -198,17 +198,17 @@ static struct node *apply_patch(struct node *old, const struct node *patch, cons
 // patch_entries patches a list as if it were an object with the ids as keys.
 static NOINLINE struct node *patch_entries(struct node *old, const struct node *patch, const struct scope *s) {
   struct list l = stored_list(old, s);
-  for (const struct node *m = patch->child; m && !wrong; m = m->next) {
+  for (const struct node *m = patch->child; m && !error; m = m->next) {
     struct entry *e = take_entry(&l, m);
     if (m->kind == NUL) {
       if (e) e->result = NULL;
       continue;
     }
     if (!e) return refuse_entry(s, m);
-    struct scope in = enter(s, m);
+    struct scope in = child_scope(s, m);
     const struct node *id = by_field(&e->node, s);
     e->result = apply_patch(&e->node, m, &in);
-    if (!wrong && !equal(id, by_field(e->result, s))) return refuse_field(&in, ID_IS_FIXED);
+    if (!error && !equal(id, by_field(e->result, s))) return refuse_field(&in, ID_IS_FIXED);
   }
   return l.n ? list_results(&l) : old;
 }
@@ -217,7 +217,7 @@ static NOINLINE struct node *patch_entries(struct node *old, const struct node *
 // concurrent patches of different fields, the merge would keep only one.
 static void check_complete(const struct node *old, const struct node *patch, const struct scope *s) {
   struct node *patched = patch->child;
-  for (const struct node *m = old->child; m && !wrong; m = m->next)
+  for (const struct node *m = old->child; m && !error; m = m->next)
     if (!take_member(&patched, m)) refuse_with(s, "the object is merged in one piece, so the patch must also set ", m->key, m->key_len);
 }
 
@@ -234,10 +234,10 @@ static struct node *apply_patch(struct node *old, const struct node *patch, cons
   }
   if (is_indivisible(s)) check_complete(object, patch, s);
   struct node **link = &object->child;
-  for (const struct node *m = patch->child; m && !wrong; m = m->next) {
-    struct scope in = enter(s, m);
+  for (const struct node *m = patch->child; m && !error; m = m->next) {
+    struct scope in = child_scope(s, m);
     struct node *found = seek(&link, m);
-    if (!wrong) set_member(link, m, found, apply_patch(found, m, &in));
+    if (!error) set_member(link, m, found, apply_patch(found, m, &in));
   }
   return object;
 }
@@ -249,8 +249,8 @@ static struct node *apply_operation(struct node *value, enum kind kind, const st
     return apply_patch(value, op->body, s);
   }
   if (!check_verbs(op, verbs, kind == ARRAY ? "insert or remove" : "add, insert, remove, see, or " PATCH_USAGE)) return NULL;
-  for (enum verb verb = 0; verb < VERBS && !wrong; verb++) {
-    struct node *arg = member(op->body, verbs[verb]);
+  for (enum verb verb = 0; verb < VERBS && !error; verb++) {
+    struct node *arg = find_member(op->body, verbs[verb]);
     if (!arg) continue;
     if (kind == OBJECT && arg->kind != OBJECT) return fail("the operation must name its fields: {VERB:{PATH:argument}}"), NULL;
     value = kind == ARRAY ? apply_to_field(verb, value, arg, s) : apply(verb, value, arg, s, 0);

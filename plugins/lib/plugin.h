@@ -13,7 +13,7 @@
 
 #define MAGIC 0x314d5944u
 enum flag { DELETED = 1, ANCESTOR = 2, OPERATION = 4, OPERATION_ID = 8 };
-enum { THREE_WAY = 2 }; // of the request: the ancestor may be used
+enum { THREE_WAY = 2 }; // request flag: the ancestor may be used
 enum status { VALUE = 0, DELETE = 1, UNCHANGED = 2, ERROR = 3, SELECT = 4 };
 enum feature { HAS_UPDATE = 1, MERGES_DELETES = 2, FIELDWISE = 8 };
 
@@ -76,9 +76,10 @@ static void fail_with(const u8 *message) {
   fail((const char *)message);
 }
 
-// begin_typed writes a response header and returns its address. The payload follows, until end().
-static NOINLINE u8 *begin_typed(enum status status, const u8 *type, u32 type_len) {
-  u8 *at = top;
+// begin_typed_response writes a response header and returns its address. The caller then writes the
+// payload and calls end_response.
+static NOINLINE u8 *begin_typed_response(enum status status, const u8 *type, u32 type_len) {
+  u8 *at = heap_top;
   put_u32(status);
   put_u32(type_len);
   put_bytes(type, type_len);
@@ -86,70 +87,71 @@ static NOINLINE u8 *begin_typed(enum status status, const u8 *type, u32 type_len
   return at;
 }
 
-static u8 *begin(enum status status, const char *type) { return begin_typed(status, (const u8 *)type, text_length(type)); }
+static u8 *begin_response(enum status status, const char *type) { return begin_typed_response(status, (const u8 *)type, text_length(type)); }
 
-static NOINLINE u64 end(u8 *response) {
-  if (wrong) return 0;
-  u32 type_len = (u32)load(response + 4), head = 12 + type_len, size = (u32)(top - response);
+static NOINLINE u64 end_response(u8 *response) {
+  if (error) return 0;
+  u32 type_len = (u32)load_u64(response + 4), head = 12 + type_len, size = (u32)(heap_top - response);
   set_u32(response + head - 4, size - head);
   return (u64)(u32)response << 32 | size;
 }
 
 // respond returns a response with a JSON value, or with the status "deleted" if value is NULL.
 static u64 respond(const struct node *value) {
-  if (wrong) return 0;
-  if (!value) return end(begin(DELETE, ""));
-  u8 *response = begin(VALUE, JSON);
+  if (error) return 0;
+  if (!value) return end_response(begin_response(DELETE, ""));
+  u8 *response = begin_response(VALUE, JSON);
   put_value(value);
-  return end(response);
+  return end_response(response);
 }
 
-// failure returns the error response. It overwrites the request, so it cannot run out of memory.
-static u64 failure(u8 *request) {
-  const char *why = wrong;
-  wrong = NULL;
-  top = request;
-  u8 *at = begin(ERROR, "");
-  if (wrong_sibling >= 0) {
-    if (wrong_sibling == VALUE_INDEX) {
+// error_response returns the error as a response. It overwrites the request, so it cannot run out
+// of memory.
+static u64 error_response(u8 *request) {
+  const char *reason = error;
+  error = NULL;
+  heap_top = request;
+  u8 *at = begin_response(ERROR, "");
+  if (error_sibling >= 0) {
+    if (error_sibling == VALUE_INDEX) {
       put_text("stored value");
-    } else if (wrong_sibling == OPERATION_INDEX) {
+    } else if (error_sibling == OPERATION_INDEX) {
       put_text("operation");
     } else {
       put_text("sibling ");
-      put_decimal((u32)wrong_sibling);
+      put_decimal((u32)error_sibling);
     }
     put_text(", byte ");
-    put_decimal(wrong_byte);
+    put_decimal(error_offset);
     put_text(": ");
   }
-  put_cstring(why);
-  return end(at);
+  put_cstring(reason);
+  return end_response(at);
 }
 
 // merge is defined by the plugin. It merges n > 0 siblings, including deletes if the plugin accepts
-// them, and either writes a response between begin() and end() or calls fail().
+// them, and either returns the result of end_response() or calls fail().
 static u64 merge(struct sibling *siblings, u32 n);
 
-// ancestor is the common ancestor, or NULL. NULL means that the key had no value if newborn is set,
-// and otherwise that the ancestor is unknown.
+// ancestor is the common ancestor, or NULL. NULL means that the key had no value if is_new_key is
+// set, and otherwise that the ancestor is unknown.
 static struct sibling *ancestor;
-static int newborn;
+static int is_new_key;
 
-// start empties the heap.
-static void start(void) {
-  top = base;
-  limit = (u32)__builtin_wasm_memory_size(0) * PAGE - SLACK;
-  wrong = NULL;
+// reset_heap frees everything but the configuration, and clears the error.
+static void reset_heap(void) {
+  heap_top = heap_start;
+  heap_end = (u32)__builtin_wasm_memory_size(0) * PAGE - SLACK;
+  error = NULL;
 }
 
 EXPORT("dynamo_alloc") u8 *dynamo_alloc(u32 size) {
-  start();
+  reset_heap();
   u8 *at = alloc(size);
   return at ? at : (u8 *)-1; // an address where the host cannot write
 }
 
-// read_request sets ancestor and newborn, and returns the other records of a request.
+// read_request sets ancestor and is_new_key, and returns the other records of a request.
 static struct sibling *read_request(u8 *request, u32 size, u32 *records) {
   struct frame f = {request, request + size};
   u32 unused, n = 0;
@@ -158,11 +160,11 @@ static struct sibling *read_request(u8 *request, u32 size, u32 *records) {
   take_bytes(&f, &unused); // keyspace
   take_bytes(&f, &unused); // key
   u32 count = take_u32(&f);
-  if (count > size / 20) fail("malformed request frame"); // each takes 20 bytes at least
-  struct sibling *siblings = wrong ? NULL : alloc(count * sizeof(struct sibling));
+  if (count > size / 20) fail("malformed request frame"); // a record has at least 20 bytes
+  struct sibling *siblings = error ? NULL : alloc(count * sizeof(struct sibling));
   static struct sibling first;
   ancestor = NULL;
-  for (u32 i = 0; i < count && !wrong; i++) {
+  for (u32 i = 0; i < count && !error; i++) {
     struct sibling *s = &siblings[n];
     s->index = i;
     s->flags = take_u32(&f);
@@ -174,7 +176,7 @@ static struct sibling *read_request(u8 *request, u32 size, u32 *records) {
     else if (flags & THREE_WAY)
       first = *s, ancestor = &first;
   }
-  newborn = flags & THREE_WAY && !ancestor;
+  is_new_key = flags & THREE_WAY && !ancestor;
   if (f.at != f.end || !n) fail("malformed request frame");
   *records = n;
   return siblings;
@@ -183,14 +185,15 @@ static struct sibling *read_request(u8 *request, u32 size, u32 *records) {
 EXPORT("dynamo_resolve_v1") u64 dynamo_resolve_v1(u8 *request, u32 size) {
   u32 n;
   struct sibling *siblings = read_request(request, size, &n);
-  u64 response = wrong ? 0 : merge(siblings, n);
-  return wrong ? failure(request) : response;
+  u64 response = error ? 0 : merge(siblings, n);
+  return error ? error_response(request) : response;
 }
 
 // --- Helpers for plugins. ---
 
-// parse reads the value of a sibling, which must be of one kind or ANY; what names it in a message.
-static NOINLINE struct node *parse(struct sibling *s, enum kind kind, const char *what) {
+// parse parses a sibling's value. It fails with kind_error unless the value has the given kind, or
+// kind is ANY.
+static NOINLINE struct node *parse(struct sibling *s, enum kind kind, const char *kind_error) {
   struct reader r = {s->value, s->value, s->value + s->len, 0, (i32)s->index};
   if (s->len >= 3 && s->value[0] == 0xef && s->value[1] == 0xbb && s->value[2] == 0xbf) r.at += 3; // a byte order mark
   skip_space(&r);
@@ -198,40 +201,40 @@ static NOINLINE struct node *parse(struct sibling *s, enum kind kind, const char
   if (!n) return NULL;
   if (n->kind != kind && kind != ANY) {
     r.at = r.start;
-    return bad(&r, what);
+    return parse_error(&r, kind_error);
   }
   skip_space(&r);
-  if (r.at != r.end) return bad(&r, "something follows the value");
+  if (r.at != r.end) return parse_error(&r, "something follows the value");
   return n;
 }
 
 // refuse fails with an error about a sibling's whole value.
-static NOINLINE struct node *refuse(struct sibling *s, const char *why) {
+static NOINLINE struct node *refuse(struct sibling *s, const char *reason) {
   struct reader r = {s->value, s->value, s->value, 0, (i32)s->index};
-  return bad(&r, why);
+  return parse_error(&r, reason);
 }
 
-// same_value reports whether a sibling equals the ancestor.
-static int same_value(const struct sibling *s) {
+// equals_ancestor reports whether a sibling equals the ancestor.
+static int equals_ancestor(const struct sibling *s) {
   if (s->flags & DELETED) return 0;
   return compare(s->value, s->len, ancestor->value, ancestor->len) == 0 && compare(s->type, s->type_len, ancestor->type, ancestor->type_len) == 0;
 }
 
-// take_other responds with the changed sibling if only one of the two changed, or else returns 0.
-static u64 take_other(struct sibling *s, u32 n) {
-  if (!ancestor || n != 2 || (!same_value(&s[0]) && !same_value(&s[1]))) return 0;
-  const struct sibling *changed = &s[same_value(&s[0])];
+// select_changed responds with the changed sibling if only one of the two changed, or else returns 0.
+static u64 select_changed(struct sibling *s, u32 n) {
+  if (!ancestor || n != 2 || (!equals_ancestor(&s[0]) && !equals_ancestor(&s[1]))) return 0;
+  const struct sibling *changed = &s[equals_ancestor(&s[0])];
   if (changed->flags & DELETED) return respond(NULL);
-  u8 *response = begin(SELECT, "");
+  u8 *response = begin_response(SELECT, "");
   put_u32(changed->index);
-  return end(response);
+  return end_response(response);
 }
 
 // parse_ancestor parses the ancestor. An invalid ancestor is treated as unknown.
 static struct node *parse_ancestor(enum kind kind) {
   if (!ancestor) return NULL;
   struct node *n = parse(ancestor, kind, "");
-  if (!n && wrong_sibling >= 0) wrong = NULL;
+  if (!n && error_sibling >= 0) error = NULL;
   return n;
 }
 
@@ -254,7 +257,7 @@ static struct node **append(struct node **tail, struct node *list) {
   return tail;
 }
 
-// largest_counts merges sorted lists of counts, each key with its largest.
+// largest_counts sorts a list of counts and keeps the largest for each key.
 static struct node *largest_counts(struct node *list) {
   list = sort(list);
   for (struct node *n = list; n;) {

@@ -1,15 +1,15 @@
 // rules.h is a complete plugin. It merges values of the kind ROOT by the rule RULE, and refuses
-// other values with the message WHAT.
+// other values with the message ROOT_ERROR.
 #include "operations.h"
 
-static struct scope all = {.rule = RULE};
-static enum kind wanted = ROOT;
+static struct scope root_scope = {.rule = RULE};
+static enum kind root_kind = ROOT;
 static int uses_write_times; // some field has the rule latest, without "by"
 
-enum { SORTS_ARRAYS = RULE == LISTS || RULE == SET };
+enum { SORTS_ARRAYS = RULE == UNION || RULE == SET };
 
 // merges_plain_text reports whether the rules file is the single word "text".
-static int merges_plain_text(void) { return has_rules && all.rule == TEXT && !all.inner; }
+static int merges_plain_text(void) { return has_rules && root_scope.rule == TEXT && !root_scope.inner; }
 
 EXPORT("dynamo_features_v1") i32 dynamo_features_v1(void) {
   return MERGES_DELETES | (merges_plain_text() ? 0 : HAS_UPDATE | FIELDWISE);
@@ -17,7 +17,7 @@ EXPORT("dynamo_features_v1") i32 dynamo_features_v1(void) {
 
 static int has_json_type(const struct sibling *s) {
   for (u32 i = 0; i + 5 <= s->type_len && s->type[i] != ';'; i++)
-    if ((s->type[i] == '/' || s->type[i] == '+') && same_name(s->type + i + 1, 4, (const u8 *)"json", 4)) return 1;
+    if ((s->type[i] == '/' || s->type[i] == '+') && equal_fold(s->type + i + 1, 4, (const u8 *)"json", 4)) return 1;
   return 0;
 }
 
@@ -27,7 +27,7 @@ static void mark_newest(struct node *v, u8 is_newest) {
 }
 
 static u64 merge(struct sibling *s, u32 n) {
-  u64 response = take_other(s, n);
+  u64 response = select_changed(s, n);
   if (response) return response;
   int is_plain = merges_plain_text();
   u64 newest_ms = 0;
@@ -39,7 +39,7 @@ static u64 merge(struct sibling *s, u32 n) {
   struct node *first = NULL, **tail = &first;
   for (u32 i = 0; i < n; i++) {
     if (s[i].flags & DELETED) continue;
-    struct node *value = is_plain ? new_key(s[i].value, s[i].len) : parse(&s[i], wanted, WHAT);
+    struct node *value = is_plain ? new_key(s[i].value, s[i].len) : parse(&s[i], root_kind, ROOT_ERROR);
     if (!value) return 0;
     if (uses_write_times) mark_newest(value, s[i].time_ms == newest_ms);
     *tail = value;
@@ -48,30 +48,30 @@ static u64 merge(struct sibling *s, u32 n) {
   if (!first) return respond(NULL);
 
   struct node *o = NULL, *merged;
-  if (ancestor && n == 2) o = is_plain ? new_key(ancestor->value, ancestor->len) : parse_ancestor(wanted);
-  int three_way = o || (newborn && n == 2);
+  if (ancestor && n == 2) o = is_plain ? new_key(ancestor->value, ancestor->len) : parse_ancestor(root_kind);
+  int three_way = o || (is_new_key && n == 2);
   visits_all = SORTS_ARRAYS || (uses_write_times && !three_way);
   overwrites = 0;
   if (three_way) {
     struct node *second = first->next; // NULL for a delete, which merges like a removed field
     first->next = NULL;
     time_order = (s[0].time_ms > s[1].time_ms) - (s[0].time_ms < s[1].time_ms);
-    merged = between(o, first, second, &all);
+    merged = merge_three_way(o, first, second, &root_scope);
   } else {
-    merged = resolve(first, NULL, &all);
+    merged = merge_values(first, NULL, &root_scope);
   }
-  if (!is_plain || !merged || wrong) return respond(merged);
-  u8 *text = begin(VALUE, "");
+  if (!is_plain || !merged || error) return respond(merged);
+  u8 *text = begin_response(VALUE, "");
   put_bytes(merged->text, merged->len);
-  return end(text);
+  return end_response(text);
 }
 
 static struct node *update(struct sibling *stored, const struct operation *op) {
   visits_all = SORTS_ARRAYS;
   overwrites = 1;
   time_order = -1;
-  struct node *value = stored ? parse(stored, wanted, WHAT) : NULL;
-  if (!wrong) value = apply_operation(value, wanted, op, &all);
+  struct node *value = stored ? parse(stored, root_kind, ROOT_ERROR) : NULL;
+  if (!error) value = apply_operation(value, root_kind, op, &root_scope);
   // If merges sort all arrays, an operation must do so too, to give the same bytes.
-  return SORTS_ARRAYS && value && !wrong ? resolve(value, NULL, &all) : value;
+  return SORTS_ARRAYS && value && !error ? merge_values(value, NULL, &root_scope) : value;
 }

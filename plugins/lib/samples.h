@@ -7,7 +7,7 @@ enum { SAMPLES = 5, MAX_OPERATIONS = 32 };
 static const struct node sample_names[] = {{KEY("field 0")}, {KEY("field 1")}, {KEY("field 2")}};
 
 static struct node *sample_text(u32 variant) {
-  u8 *text = top;
+  u8 *text = heap_top;
   // Each variant adds a line in another position, so that any of them can be merged.
   for (u32 line = 0; line < SAMPLES; line++) {
     put_text("line ");
@@ -15,12 +15,12 @@ static struct node *sample_text(u32 variant) {
     put('\n');
     if (line < variant % SAMPLES) put_text("added\n");
   }
-  return new_key(text, (u32)(top - text));
+  return new_key(text, (u32)(heap_top - text));
 }
 
 static struct node *sample_leaf(enum rule rule, u32 variant) {
   if (rule == TEXT) return sample_text(variant);
-  u8 *text = top;
+  u8 *text = heap_top;
   if (rule == SET) {
     put_text("[\"a");
     put_decimal(variant);
@@ -30,7 +30,7 @@ static struct node *sample_leaf(enum rule rule, u32 variant) {
   } else {
     put_decimal((variant * 7 + 3) % 10);
   }
-  return clone(&(struct node){.kind = SPELLED, .text = text, .len = (u32)(top - text)});
+  return clone(&(struct node){.kind = RAW, .text = text, .len = (u32)(heap_top - text)});
 }
 
 // add_sample adds a value to an object or a list, and replaces any with the same key.
@@ -39,51 +39,51 @@ static void add_sample(struct node *parent, u8 *key, u32 len, struct node *value
   set_member(link, &name, old, value);
 }
 
-static int is_entry(const struct scope *s) { return s->above && is_list(s->above); }
+static int is_entry(const struct scope *s) { return s->parent && is_list(s->parent); }
 
 static int has_time_field(const struct scope *s) { return is_indivisible(s) && s->by && s->rule == LATEST; }
 
 // sample returns a value with the fields that the paths below p name. If is_wide, each * becomes
 // two fields. Only the first * of a path does, to keep samples small.
-static struct node *sample(const struct place *p, const struct scope *s, u32 variant, int is_wide) {
-  static const struct place any = {.name.match = WILDCARD};
-  const struct place *below = !p->below && is_list(s) ? &any : p->below;
-  if (!below && !is_entry(s) && !has_time_field(s)) return sample_leaf(s->rule, variant);
+static struct node *sample(const struct path_node *p, const struct scope *s, u32 variant, int is_wide) {
+  static const struct path_node any = {.name.match = WILDCARD};
+  const struct path_node *children = !p->children && is_list(s) ? &any : p->children;
+  if (!children && !is_entry(s) && !has_time_field(s)) return sample_leaf(s->rule, variant);
   struct node *v = new_node(is_list(s) ? ARRAY : OBJECT, 1);
-  for (const struct place *c = below; c; c = c->next) {
+  for (const struct path_node *c = children; c; c = c->next) {
     u32 is_any = c->name.match == WILDCARD;
-    for (u32 i = 0; i <= (is_any && is_wide) && !wrong; i++) {
+    for (u32 i = 0; i <= (is_any && is_wide) && !error; i++) {
       struct node name = {.key = c->name.text, .key_len = c->name.len};
       // Without an ancestor, the rule latest needs the same fields in all samples.
       if (is_any) name = sample_names[i ? 2 : uses_write_times ? 0 : variant % 2];
-      struct scope in = enter(s, &name);
+      struct scope in = child_scope(s, &name);
       if (in.rule != ID) add_sample(v, name.key, name.key_len, sample(c, &in, variant + i, is_wide && !is_any));
     }
   }
-  if (wrong) return NULL;
+  if (error) return NULL;
   if (has_time_field(s)) add_sample(v, s->by->text, s->by->len, sample_leaf(MAX, variant));
   if (is_entry(s)) {
     if (!v->child) add_sample(v, (u8 *)"value", 5, sample_leaf(s->rule, variant));
-    add_sample(v, s->above->by->text, s->above->by->len, new_key(s->member->key, s->member->key_len));
+    add_sample(v, s->parent->by->text, s->parent->by->len, new_key(s->member->key, s->member->key_len));
   }
   return v;
 }
 
 // The result has the format of the section dynamo.samples.
 EXPORT("dynamo_samples_v1") u64 dynamo_samples_v1(void) {
-  start();
+  reset_heap();
   if (!has_rules) return 0;
   struct node *samples[SAMPLES];
-  for (u32 i = 0; i < SAMPLES; i++) samples[i] = sample(all.at[0], &all, i, 1);
-  u8 *from = top;
-  for (u32 i = 0; i < SAMPLES && !wrong; i++) {
-    u8 *size = top;
+  for (u32 i = 0; i < SAMPLES; i++) samples[i] = sample(root_scope.at[0], &root_scope, i, 1);
+  u8 *from = heap_top;
+  for (u32 i = 0; i < SAMPLES && !error; i++) {
+    u8 *size = heap_top;
     put_u32(0);
-    if (merges_plain_text()) samples[i]->kind = SPELLED;
+    if (merges_plain_text()) samples[i]->kind = RAW;
     put_value(samples[i]);
-    if (!wrong) set_u32(size, (u32)(top - size) - 4);
+    if (!error) set_u32(size, (u32)(heap_top - size) - 4);
   }
-  return wrong ? 0 : (u64)(u32)from << 32 | (u32)(top - from);
+  return error ? 0 : (u64)(u32)from << 32 | (u32)(heap_top - from);
 }
 
 // --- Operations: two for each field of the samples. ---
@@ -108,23 +108,23 @@ static const struct sample_operation *sample_operations(const struct scope *s) {
 
 // put_path_name writes a field name as a path, in a JSON string.
 static void put_path_name(const u8 *name, u32 len) {
-  u8 *escaped = top;
+  u8 *escaped = heap_top;
   put_text("[\"");
   for (u32 i = 0; i < len; i++) {
     if (name[i] == '"' || name[i] == '\\') put('\\');
     put(name[i]);
   }
   put_text("\"]");
-  u8 *quoted = top;
+  u8 *quoted = heap_top;
   put_string(escaped, (u32)(quoted - escaped));
-  __builtin_memmove(escaped, quoted, (u32)(top - quoted));
-  top -= quoted - escaped;
+  __builtin_memmove(escaped, quoted, (u32)(heap_top - quoted));
+  heap_top -= quoted - escaped;
 }
 
 // open_objects writes {"name": for each name on the path to a field, and returns their number.
 static u32 open_objects(const struct scope *s, int is_patch) {
   if (!s->member) return 0;
-  u32 n = open_objects(s->above, is_patch);
+  u32 n = open_objects(s->parent, is_patch);
   put('{');
   if (is_patch)
     put_string(s->member->key, s->member->key_len);
@@ -138,7 +138,7 @@ static void put_operation(const struct sample_operation *op, const struct scope 
   const char *type = op->verb ? JSON : MERGE_PATCH;
   put_u32(text_length(type));
   put_cstring(type);
-  u8 *size = top;
+  u8 *size = heap_top;
   put_u32(0);
   if (op->verb) {
     put_text("{\"");
@@ -152,31 +152,31 @@ static void put_operation(const struct sample_operation *op, const struct scope 
     else
       put((u8)*c);
   while (open--) put('}');
-  if (!wrong) set_u32(size, (u32)(top - size) - 4);
+  if (!error) set_u32(size, (u32)(heap_top - size) - 4);
 }
 
 // collect_operations appends the encoded operations for p and the paths below it to list.
-static void collect_operations(const struct place *p, const struct scope *s, struct node **list, u32 *count) {
-  int has_operations = (!p->below || is_list(s)) && !is_entry(s) && s->rule != ID;
+static void collect_operations(const struct path_node *p, const struct scope *s, struct node **list, u32 *count) {
+  int has_operations = (!p->children || is_list(s)) && !is_entry(s) && s->rule != ID;
   for (u32 i = 0; has_operations && i < 2 && *count < MAX_OPERATIONS; i++) {
-    u8 *text = top;
+    u8 *text = heap_top;
     put_operation(&sample_operations(s)[i], s);
-    list[(*count)++] = new_key(text, (u32)(top - text));
+    list[(*count)++] = new_key(text, (u32)(heap_top - text));
   }
-  for (const struct place *c = p->below; c; c = c->next) {
+  for (const struct path_node *c = p->children; c; c = c->next) {
     struct node name = {.key = c->name.text, .key_len = c->name.len};
-    struct scope in = enter(s, c->name.match == WILDCARD ? &sample_names[0] : &name);
+    struct scope in = child_scope(s, c->name.match == WILDCARD ? &sample_names[0] : &name);
     collect_operations(c, &in, list, count);
   }
 }
 
 // Without rules the result is empty, and the host uses the section dynamo.operations.
 EXPORT("dynamo_operations_v1") u64 dynamo_operations_v1(void) {
-  start();
+  reset_heap();
   struct node *list[MAX_OPERATIONS];
   u32 count = 0;
-  if (has_rules) collect_operations(all.at[0], &all, list, &count);
-  u8 *from = top;
-  for (u32 i = 0; i < count && !wrong; i++) put_bytes(list[i]->text, list[i]->len);
-  return wrong ? 0 : (u64)(u32)from << 32 | (u32)(top - from);
+  if (has_rules) collect_operations(root_scope.at[0], &root_scope, list, &count);
+  u8 *from = heap_top;
+  for (u32 i = 0; i < count && !error; i++) put_bytes(list[i]->text, list[i]->len);
+  return error ? 0 : (u64)(u32)from << 32 | (u32)(heap_top - from);
 }

@@ -7,7 +7,7 @@
 enum rule {
   INHERITED,
   CHANGED, // the greater value, see compare_values
-  LISTS,   // like CHANGED, but arrays are sets
+  UNION,   // like CHANGED, but arrays are sets
   WHOLE,   // like CHANGED, but objects are not split into fields
   LATEST,  // like WHOLE, but the newer value
   // The remaining rules refuse values of the wrong type.
@@ -42,7 +42,7 @@ struct name {
 
 static int matches(const struct name *name, const u8 *key, u32 len) {
   if (name->match == EXACT) return compare(name->text, name->len, key, len) == 0;
-  return name->match == WILDCARD || same_name(name->text, name->len, key, len);
+  return name->match == WILDCARD || equal_fold(name->text, name->len, key, len);
 }
 
 static int starts_quoted_name(const u8 *p, const u8 *end) { return end - p >= 2 && p[0] == '[' && p[1] == '"'; }
@@ -65,9 +65,9 @@ static struct name read_name(u8 **path, const u8 *end) {
   return (struct name){text, (u32)(to - text), quoted ? EXACT : from - text == 1 && *text == '*' ? WILDCARD : IGNORE_CASE};
 }
 
-// place is a node in the tree of configured paths.
-struct place {
-  struct place *next, *below;
+// path_node is a node in the tree of configured paths.
+struct path_node {
+  struct path_node *next, *children;
   struct name name;
   enum rule rule;
   struct name by; // the FIELD of "list by FIELD" or "latest by FIELD"; its text is NULL otherwise
@@ -75,15 +75,15 @@ struct place {
 
 // scope is a position in the documents that are being merged.
 struct scope {
-  const struct scope *above;
+  const struct scope *parent;
   const struct node *member; // its key is the field's name; NULL for the whole value
   enum rule rule;
-  const struct name *by;      // see place; NULL if the rule has none
-  const struct place *source; // the place that sets rule, or NULL if the rule is inherited
-  const struct place *inner;  // a place that has rules for fields within this one, or NULL
-  int parent_removed;         // one side removed an enclosing object
+  const struct name *by;          // see path_node; NULL if the rule has none
+  const struct path_node *source; // the node that sets rule, or NULL if the rule is inherited
+  const struct path_node *inner;  // a node that has rules for fields within this one, or NULL
+  int parent_removed;             // one side removed an enclosing object
   u32 n;
-  struct place **at; // the places that match this position, most specific first
+  struct path_node **at; // the nodes that match this position, most specific first
 };
 
 // is_indivisible reports whether a merge must choose one side's value without looking into it.
@@ -91,37 +91,37 @@ static int is_indivisible(const struct scope *s) { return has_rules && (s->rule 
 
 static int is_list(const struct scope *s) { return has_rules && s->rule == LIST; }
 
-static int is_set(const struct scope *s) { return s->rule == SET || s->rule == LISTS; }
+static int is_set(const struct scope *s) { return s->rule == SET || s->rule == UNION; }
 
 // is_named reports whether the rule was given for this very field, not through * or a parent.
 static int is_named(const struct scope *s) { return s->source && s->source->name.match != WILDCARD; }
 
-// add_place applies a matching place to a scope, unless a more specific one has set the rule.
-static void add_place(struct scope *s, const struct place *p) {
+// apply_path_node applies a matching node to a scope, unless a more specific one has set the rule.
+static void apply_path_node(struct scope *s, const struct path_node *p) {
   if (s->source) return;
-  if (p->below && !s->inner) s->inner = p;
+  if (p->children && !s->inner) s->inner = p;
   if (!p->rule) return;
   s->source = p;
   s->rule = p->rule;
   s->by = p->by.text ? &p->by : NULL;
 }
 
-// enter returns the scope of a member of an object, or of an entry of a list.
-static struct scope enter(const struct scope *s, const struct node *member) {
+// child_scope returns the scope of a member of an object, or of an entry of a list.
+static struct scope child_scope(const struct scope *s, const struct node *member) {
   struct scope in = {s, member, is_list(s) ? CHANGED : s->rule, s->by, .parent_removed = s->parent_removed};
   if (!has_rules || is_indivisible(s)) return in;
-  if (s->above && is_list(s->above) && matches(s->above->by, member->key, member->key_len)) {
+  if (s->parent && is_list(s->parent) && matches(s->parent->by, member->key, member->key_len)) {
     in.rule = ID;
     return in;
   }
   for (u32 i = 0; i < s->n; i++)
-    for (struct place *p = s->at[i]->below; p; p = p->next) {
+    for (struct path_node *p = s->at[i]->children; p; p = p->next) {
       if (!matches(&p->name, member->key, member->key_len)) continue;
-      struct place **slot = alloc(sizeof *slot); // directly after the previous slot
+      struct path_node **slot = alloc(sizeof *slot); // directly after the previous slot
       if (!slot) return in;
       if (!in.n++) in.at = slot;
       *slot = p;
-      add_place(&in, p);
+      apply_path_node(&in, p);
     }
   return in;
 }
@@ -130,14 +130,14 @@ static struct scope enter(const struct scope *s, const struct node *member) {
 
 static void put_path(const struct scope *s) {
   if (!s->member) return;
-  put_path(s->above);
-  if (s->above->member) put('.');
+  put_path(s->parent);
+  if (s->parent->member) put('.');
   put_bytes(s->member->key, s->member->key_len);
 }
 
 // begin_message starts an error message with the path of a field.
 static u8 *begin_message(const struct scope *s) {
-  u8 *message = top;
+  u8 *message = heap_top;
   if (s->member)
     put_path(s);
   else

@@ -29,15 +29,15 @@ static NOINLINE struct node *merge_text(const struct node *o, const struct node 
   diff_lines(&left, o, a);
   diff_lines(&right, o, b);
   struct node *merged = new_node(STRING, 1);
-  if (wrong) return NULL;
-  merged->text = top;
+  if (error) return NULL;
+  merged->text = heap_top;
   const struct lines *old = &left.old;
   for (i32 from = 0, to = 0, i = 0, k = 0; from <= old->n; from = ++to) {
     while (left.old.changed[to] || right.old.changed[to]) to++;
-    struct node was = line_range(old, from, to), x = replacement(&left, from, to, &i), y = replacement(&right, from, to, &k);
-    if (equal(&x, &was)) {
+    struct node original = line_range(old, from, to), x = replacement(&left, from, to, &i), y = replacement(&right, from, to, &k);
+    if (equal(&x, &original)) {
       x = y;
-    } else if (!equal(&y, &was) && !equal(&x, &y)) {
+    } else if (!equal(&y, &original) && !equal(&x, &y)) {
       u8 *message = begin_message(s);
       put_text(": both sides edited the text at line ");
       put_decimal((u32)from + 1);
@@ -47,7 +47,7 @@ static NOINLINE struct node *merge_text(const struct node *o, const struct node 
     put_bytes(x.text, x.len);
     if (to < old->n) put_bytes(old->start[to], (u32)(old->start[to + 1] - old->start[to]));
   }
-  merged->len = (u32)(top - merged->text);
+  merged->len = (u32)(heap_top - merged->text);
   return merged;
 }
 
@@ -61,8 +61,8 @@ static int contains_lines(const struct node *whole, const struct node *part) {
   return want == part_end;
 }
 
-// join_texts merges strings and nulls without an ancestor. One string must contain the others.
-static NOINLINE struct node *join_texts(struct node *first, const struct node *after, const struct scope *s) {
+// union_texts merges strings and nulls without an ancestor. One string must contain the others.
+static NOINLINE struct node *union_texts(struct node *first, const struct node *after, const struct scope *s) {
   struct node *longest = first;
   for (struct node *v = first; v != after; v = v->next)
     if (longest->kind == NUL || v->len > longest->len) longest = v;

@@ -26,7 +26,7 @@ static int is_merge_patch(const struct sibling *s) {
   while (to < s->type + s->type_len && *to != ';') to++;
   while (from < to && is_blank(*from)) from++;
   while (from < to && is_blank(to[-1])) to--;
-  return same_name(from, (u32)(to - from), want, sizeof want - 1);
+  return equal_fold(from, (u32)(to - from), want, sizeof want - 1);
 }
 
 static int is_utf8(const u8 *p, u32 len) {
@@ -41,7 +41,7 @@ static int is_utf8(const u8 *p, u32 len) {
 // check_verbs fails unless op is an object with one or more of verbs, a NULL-terminated list, and
 // no other member. usage describes the valid operations in the error message.
 static int check_verbs(const struct operation *op, const char *const *verbs, const char *usage) {
-  u8 *message = top;
+  u8 *message = heap_top;
   if (op->is_patch) {
     put_text("this resolver does not support merge patches");
   } else if (op->body->kind != OBJECT || !op->body->child) {
@@ -102,26 +102,26 @@ static u64 run_update(struct sibling *value, struct sibling *body, const struct 
   if (!is_utf8(id->value, id->len)) fail("the operation id must be UTF-8");
   struct operation op = {parse(body, ANY, ""), is_merge_patch(body), id->value, id->len};
   u8 *original = alloc(value->len); // parsing overwrites the value
-  if (wrong) return 0;
+  if (error) return 0;
   copy(original, value->value, value->len);
 
   int exists = !(value->flags & DELETED);
   struct node *result = update(exists ? value : NULL, &op);
-  if (wrong) return 0;
-  if (!result) return end(begin(UNCHANGED, ""));
-  u8 *response = exists && value->type_len ? begin_typed(VALUE, value->type, value->type_len) : begin(VALUE, JSON);
-  u8 *payload = top;
+  if (error) return 0;
+  if (!result) return end_response(begin_response(UNCHANGED, ""));
+  u8 *response = exists && value->type_len ? begin_typed_response(VALUE, value->type, value->type_len) : begin_response(VALUE, JSON);
+  u8 *payload = heap_top;
   put_value(result);
-  if (compare(payload, (u32)(top - payload), original, value->len) == 0) response = begin(UNCHANGED, "");
-  return end(response);
+  if (compare(payload, (u32)(heap_top - payload), original, value->len) == 0) response = begin_response(UNCHANGED, "");
+  return end_response(response);
 }
 
 EXPORT("dynamo_update_v1") u64 dynamo_update_v1(u8 *request, u32 size) {
   u32 n;
   struct sibling *s = read_request(request, size, &n);
   if (n != 3 || !(s[1].flags & OPERATION) || !(s[2].flags & OPERATION_ID)) fail("malformed request frame");
-  u64 response = wrong ? 0 : run_update(&s[0], &s[1], &s[2]);
-  return wrong ? failure(request) : response;
+  u64 response = error ? 0 : run_update(&s[0], &s[1], &s[2]);
+  return error ? error_response(request) : response;
 }
 
 #endif

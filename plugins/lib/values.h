@@ -11,8 +11,8 @@ static int is_kind(const struct node *n, enum kind kind) { return is_missing(n) 
 
 static int is_container(const struct node *n) { return n->kind == ARRAY || n->kind == OBJECT; }
 
-// become gives a member the value of another.
-static void become(struct node *n, const struct node *value) {
+// assign_value copies a value into n, leaving its key and list position unchanged.
+static void assign_value(struct node *n, const struct node *value) {
   n->kind = value->kind;
   n->negative = value->negative;
   n->is_newest = value->is_newest;
@@ -24,21 +24,21 @@ static void become(struct node *n, const struct node *value) {
 // clone returns a shallow copy that can be a member of an object.
 static struct node *clone(const struct node *value) {
   struct node *n = new_node(NUL, 1);
-  if (n) become(n, value);
+  if (n) assign_value(n, value);
   return n;
 }
 
-// spell caches the canonical text of an array or an object, by which compare_values orders it.
-static void spell(struct node *n) {
+// cache_text stores the canonical text of an array or object for compare_values.
+static void cache_text(struct node *n) {
   if (!is_container(n) || n->text) return;
-  u8 *from = top;
+  u8 *from = heap_top;
   put_value(n);
   n->text = from;
-  n->len = (u32)(top - from);
+  n->len = (u32)(heap_top - from);
 }
 
 // compare_values orders values: null < false < true < numbers < strings < arrays < objects. Arrays
-// and objects tie unless they have been spelled.
+// and objects tie unless cache_text was called on them.
 static i32 compare_values(const struct node *a, const struct node *b) {
   if (a->kind != b->kind) return a->kind < b->kind ? -1 : 1;
   if (a->kind == NUMBER) return compare_numbers(a, b);

@@ -37,11 +37,11 @@ func TestRun(t *testing.T) {
 	}
 	modules := filepath.Join(dir, "wasm")
 	if run(dir, modules, true) == nil {
-		t.Error("no modules are no error")
+		t.Error("run succeeded without modules")
 	}
 	write("wasm/x.wasm", "\x00asm\x01\x00\x00\x00")
 	if run(dir, modules, true) == nil {
-		t.Error("missing samples are no error")
+		t.Error("run succeeded without samples")
 	}
 	write("samples/x.txt", "1\n2\n")
 	write("COMPILER", "c")
@@ -66,7 +66,7 @@ func TestRun(t *testing.T) {
 		write(name, "changed")
 		after, err := sums(dir)
 		if err != nil || string(after) == string(before) {
-			t.Errorf("a change of %s does not show: %v", name, err)
+			t.Errorf("changing %s did not change the checksums: %v", name, err)
 		}
 		before = after
 	}

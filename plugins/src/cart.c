@@ -4,13 +4,13 @@
 #include "../lib/fields.h"
 #include "../lib/update.h"
 
-#define SHAPE "not a cart, {\"items\":{SKU:quantity}}"
+#define NOT_A_CART "not a cart, {\"items\":{SKU:quantity}}"
 
-// items returns the "items" member, or NULL if the value is not a cart.
-static struct node *items(struct sibling *s, struct node *cart) {
+// cart_items returns the "items" member, or NULL if the value is not a cart.
+static struct node *cart_items(struct sibling *s, struct node *cart) {
   if (!cart) return NULL;
-  struct node *m = member(cart, "items");
-  if (!m || m->kind != OBJECT || m->next || m != cart->child) return refuse(s, SHAPE);
+  struct node *m = find_member(cart, "items");
+  if (!m || m->kind != OBJECT || m->next || m != cart->child) return refuse(s, NOT_A_CART);
   for (struct node *q = m->child; q; q = q->next)
     if (!is_count(q)) return refuse(s, "a quantity is no integer from 0 to 9007199254740991");
   return m;
@@ -29,20 +29,20 @@ static struct node *cart_of(struct node *quantities) {
 
 static u64 merge(struct sibling *s, u32 n) {
   static const struct scope quantities = {.rule = QUANTITY};
-  u64 response = take_other(s, n);
+  u64 response = select_changed(s, n);
   if (response) return response;
   struct node *all = NULL, **tail = &all;
-  struct node none = {.kind = OBJECT}, *o = newborn && n == 2 ? &none : NULL, *first = NULL, *last = NULL;
-  if (ancestor && n == 2 && (o = parse_ancestor(OBJECT)) && !(o = items(ancestor, o))) wrong = NULL;
+  struct node none = {.kind = OBJECT}, *o = is_new_key && n == 2 ? &none : NULL, *first = NULL, *last = NULL;
+  if (ancestor && n == 2 && (o = parse_ancestor(OBJECT)) && !(o = cart_items(ancestor, o))) error = NULL;
   u32 deleted = 0;
   for (u32 i = 0; i < n; i++) {
     deleted |= s[i].flags & DELETED;
-    last = s[i].flags & DELETED ? &none : items(&s[i], parse(&s[i], OBJECT, SHAPE));
+    last = s[i].flags & DELETED ? &none : cart_items(&s[i], parse(&s[i], OBJECT, NOT_A_CART));
     if (!last) return 0;
     if (!first) first = last;
     if (!o) tail = append(tail, last->child);
   }
-  all = o ? between_members(o->child, first->child, last->child, &quantities) : largest_counts(all);
+  all = o ? merge_members_three_way(o->child, first->child, last->child, &quantities) : largest_counts(all);
   return respond(deleted && !all ? NULL : cart_of(all));
 }
 
@@ -54,9 +54,9 @@ static void adjust(struct node **link, const struct node *amounts, i32 sign) {
     fail("add and take need an object, {SKU:quantity}");
     return;
   }
-  for (const struct node *m = amounts->child; m && !wrong; m = m->next) {
+  for (const struct node *m = amounts->child; m && !error; m = m->next) {
     if (!is_count(m)) {
-      u8 *message = top;
+      u8 *message = heap_top;
       put_string(m->key, m->key_len);
       put_text(": the quantity to add or take must be an integer from 0 to 9007199254740991");
       fail_with(message);
@@ -64,7 +64,7 @@ static void adjust(struct node **link, const struct node *amounts, i32 sign) {
     }
     struct node *old = seek(&link, m);
     if (!old && sign < 0) continue;
-    struct node *sum = add(old ? old : &zero, m, sign);
+    struct node *sum = add_numbers(old ? old : &zero, m, sign);
     if (sum && sum->negative) *sum = zero;
     set_member(link, m, old, sum);
   }
@@ -73,12 +73,12 @@ static void adjust(struct node **link, const struct node *amounts, i32 sign) {
 static struct node *update(struct sibling *stored, const struct operation *op) {
   static const char *const verbs[] = {"remove", "add", "take", NULL};
   if (!check_verbs(op, verbs, "{\"add\":{SKU:n}}, {\"take\":{SKU:n}} or {\"remove\":[SKU]}")) return NULL;
-  struct node *old = stored ? items(stored, parse(stored, OBJECT, SHAPE)) : NULL;
+  struct node *old = stored ? cart_items(stored, parse(stored, OBJECT, NOT_A_CART)) : NULL;
   struct node *all = old ? old->child : NULL, **link = &all;
-  struct node *remove = member(op->body, "remove");
+  struct node *remove = find_member(op->body, "remove");
   for (struct node *sku = remove ? string_keys(remove, "remove needs an array of SKUs") : NULL; sku; sku = sku->next)
     if (seek(&link, sku)) *link = (*link)->next;
-  adjust(&all, member(op->body, "add"), 1);
-  adjust(&all, member(op->body, "take"), -1);
+  adjust(&all, find_member(op->body, "add"), 1);
+  adjust(&all, find_member(op->body, "take"), -1);
   return stored || all ? cart_of(all) : NULL;
 }

@@ -4,7 +4,7 @@
 // Its configuration is a rules file in JSON: paths with their rules, such as
 // {"lines":"list by sku","lines.*.qty":"sum"}, or a single rule for the whole value.
 #define ROOT OBJECT
-#define WHAT "not an object"
+#define ROOT_ERROR "not an object"
 #define RULE CHANGED
 #include "../lib/rules.h"
 
@@ -12,11 +12,11 @@
 
 __attribute__((import_module("dynamo"), import_name("log"))) void host_log(const u8 *text, u32 size);
 
-static struct place root;
-static struct place *places[] = {&root};
+static struct path_node root;
+static struct path_node *root_nodes[] = {&root};
 
 // set_rule parses "RULE" or "RULE by FIELD" into p.
-static void set_rule(struct place *p, const struct node *n) {
+static void set_rule(struct path_node *p, const struct node *n) {
   if (p->rule) fail("a path has two rules");
   u32 len = 0;
   while (n->kind == STRING && len < n->len && n->text[len] != ' ') len++;
@@ -33,25 +33,25 @@ static void set_rule(struct place *p, const struct node *n) {
   uses_write_times |= p->rule == LATEST && !p->by.text;
 }
 
-// child finds or creates the place for a name. Children are kept in order of specificity.
-static struct place *child(struct place *parent, struct name name) {
-  struct place **link = &parent->below;
+// find_or_add_child returns the node for a name. Children are kept in order of specificity.
+static struct path_node *find_or_add_child(struct path_node *parent, struct name name) {
+  struct path_node **link = &parent->children;
   for (; *link && (*link)->name.match <= name.match; link = &(*link)->next)
     if ((*link)->name.match == name.match && matches(&(*link)->name, name.text, name.len)) return *link;
-  struct place *p = alloc(sizeof *p);
+  struct path_node *p = alloc(sizeof *p);
   if (!p) return NULL;
-  *p = (struct place){.next = *link, .name = name};
+  *p = (struct path_node){.next = *link, .name = name};
   return *link = p;
 }
 
-// add_rule adds a member of the configuration to the tree of places. The path $ is the root.
+// add_rule adds a member of the configuration to the path tree. The path $ is the root.
 static void add_rule(const struct node *n) {
-  struct place *at = &root;
+  struct path_node *at = &root;
   u8 *path = equal_text(n->key, n->key_len, "$") ? NULL : n->key;
   for (u32 depth = 0; path; depth++) {
     if (depth == MAX_DEPTH) fail("a path has more than 64 names");
-    at = child(at, read_name(&path, n->key + n->key_len));
-    if (wrong) return;
+    at = find_or_add_child(at, read_name(&path, n->key + n->key_len));
+    if (error) return;
   }
   set_rule(at, n);
 }
@@ -60,18 +60,18 @@ EXPORT("dynamo_configure_v1") i32 dynamo_configure_v1(u8 *text, u32 size) {
   struct sibling s = {.value = text, .len = size};
   struct node *rules = parse(&s, ANY, "");
   if (rules && rules->kind == OBJECT)
-    for (struct node *n = rules->child; n && !wrong; n = n->next) add_rule(n);
+    for (struct node *n = rules->child; n && !error; n = n->next) add_rule(n);
   else if (rules)
     set_rule(&root, rules);
-  if (wrong) {
-    host_log((const u8 *)wrong, text_length(wrong));
+  if (error) {
+    host_log((const u8 *)error, text_length(error));
     return 1;
   }
-  has_rules = root.rule || root.below;
-  if (root.rule) wanted = ANY;
-  all.n = 1;
-  all.at = places;
-  add_place(&all, &root);
-  base = top;
+  has_rules = root.rule || root.children;
+  if (root.rule) root_kind = ANY;
+  root_scope.n = 1;
+  root_scope.at = root_nodes;
+  apply_path_node(&root_scope, &root);
+  heap_start = heap_top;
   return 0;
 }

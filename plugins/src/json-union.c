@@ -2,6 +2,6 @@
 // array is the union of the elements, sorted by canonical text; the elements themselves are not
 // merged. Of any other two values it keeps the greater, as json-merge does.
 #define ROOT OBJECT
-#define WHAT "not an object"
-#define RULE LISTS
+#define ROOT_ERROR "not an object"
+#define RULE UNION
 #include "../lib/rules.h"

@@ -2,12 +2,12 @@
 // greater bytes win, then the greater content type.
 #include "../lib/plugin.h"
 
-// Its presence asks the store for concurrent deletes; it is never called.
+// This export asks the store to pass concurrent deletes. It is never called.
 EXPORT("dynamo_wants_deleted") void wants_deleted(void) {}
 
 IGNORES_ANCESTOR
 
-static int newer(struct sibling *a, struct sibling *b) {
+static int is_newer(struct sibling *a, struct sibling *b) {
   if (a->time_ms != b->time_ms) return a->time_ms > b->time_ms;
   if ((a->flags ^ b->flags) & DELETED) return b->flags & DELETED;
   i32 order = compare(a->value, a->len, b->value, b->len);
@@ -17,8 +17,8 @@ static int newer(struct sibling *a, struct sibling *b) {
 static u64 merge(struct sibling *s, u32 n) {
   struct sibling *last = s;
   for (u32 i = 1; i < n; i++)
-    if (newer(&s[i], last)) last = &s[i];
-  u8 *response = begin(SELECT, "");
+    if (is_newer(&s[i], last)) last = &s[i];
+  u8 *response = begin_response(SELECT, "");
   put_u32(last->index);
-  return end(response);
+  return end_response(response);
 }

@@ -1,3 +1,3 @@
-// max: the largest JSON number, compared exactly, as decimals.
+// max selects the largest JSON number. Numbers are compared exactly, as decimals.
 #define DIRECTION 1
 #include "../lib/extreme.h"

@@ -1,3 +1,3 @@
-// min: the smallest JSON number, compared exactly, as decimals.
+// min selects the smallest JSON number. Numbers are compared exactly, as decimals.
 #define DIRECTION (-1)
 #include "../lib/extreme.h"

@@ -10,8 +10,9 @@ IGNORES_ANCESTOR
 static struct node removes = {.kind = ARRAY, KEY("removes")}, adds = {.kind = OBJECT, KEY("adds"), .next = &removes};
 static struct node result = {.kind = OBJECT, .child = &adds};
 
-// tags appends to a list the strings of an array, each as its own sort key, and returns the new end, NULL if it fails.
-static struct node **tags(struct sibling *s, struct node *array, struct node **tail) {
+// append_tags appends the strings of an array to a list, each as its own sort key. It returns the
+// new tail, or NULL on failure.
+static struct node **append_tags(struct sibling *s, struct node *array, struct node **tail) {
   if (array->kind != ARRAY) {
     refuse(s, "tags are to be in an array");
     return NULL;
@@ -62,13 +63,13 @@ static int read_sets(struct sibling *s, u32 n) {
   for (u32 i = 0; i < n; i++) {
     struct node *set = parse(&s[i], OBJECT, "not a set, {\"adds\":{element:[tag]},\"removes\":[tag]}");
     if (!set) return 0;
-    struct node *a = member(set, "adds"), *r = member(set, "removes");
+    struct node *a = find_member(set, "adds"), *r = find_member(set, "removes");
     for (struct node *c = set->child; c; c = c->next)
       if (c != a && c != r) {
         refuse(&s[i], "a set has no other members than adds and removes");
         return 0;
       }
-    if (r && !(removes_tail = tags(&s[i], r, removes_tail))) return 0;
+    if (r && !(removes_tail = append_tags(&s[i], r, removes_tail))) return 0;
     if (!a) continue;
     if (a->kind != OBJECT) {
       refuse(&s[i], "adds is to be an object, {element:[tag]}");
@@ -76,7 +77,7 @@ static int read_sets(struct sibling *s, u32 n) {
     }
     for (struct node *e = a->child; e; e = e->next) {
       struct node *list = NULL;
-      if (!tags(&s[i], e, &list)) return 0;
+      if (!append_tags(&s[i], e, &list)) return 0;
       e->child = list;
     }
     adds_tail = append(adds_tail, a->child);
@@ -115,17 +116,17 @@ static u64 merge(struct sibling *s, u32 n) { return read_sets(s, n) ? respond(no
 // new_tag returns the tag of the i-th element that op inserts: ID, ID#1, ID#2 and so on. A retry
 // produces the same tags. Elements cannot share a tag, or removing one would remove them all.
 static struct node *new_tag(const struct operation *op, u32 i) {
-  u8 *text = top;
+  u8 *text = heap_top;
   put_bytes(op->id, op->id_len);
   if (i) {
     put('#');
     put_decimal(i);
   }
-  return new_key(text, (u32)(top - text));
+  return new_key(text, (u32)(heap_top - text));
 }
 
 static struct node *elements_of(const struct operation *op, const char *verb) {
-  struct node *arg = member(op->body, verb);
+  struct node *arg = find_member(op->body, verb);
   return arg ? string_keys(arg, "insert and remove need an array of strings") : NULL;
 }
 
@@ -146,6 +147,6 @@ static struct node *update(struct sibling *stored, const struct operation *op) {
     e->kind = ARRAY;
     e->child = new_tag(op, i++);
   }
-  adds.child = merge_lists(adds.child, inserted);
+  adds.child = merge_sorted(adds.child, inserted);
   return stored || inserted ? normalize() : NULL;
 }

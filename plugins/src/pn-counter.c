@@ -1,6 +1,7 @@
-// pn-counter: {"p":{actor:n},"n":{actor:n}}, a counter that goes both ways. Each actor counts its own increments in p
-// and decrements in n, which never shrink; the largest of each is kept. The counter reads sum(p) - sum(n). (Shapiro et
-// al., "A comprehensive study of Convergent and Commutative Replicated Data Types", 2011, specification 7.)
+// pn-counter is a counter with increments and decrements: {"p":{actor:n},"n":{actor:n}}. Each actor
+// counts its increments in p and its decrements in n. Counts only grow, so the merge keeps the
+// largest. The value is sum(p) - sum(n). (Shapiro et al., "A comprehensive study of Convergent and
+// Commutative Replicated Data Types", 2011, specification 7.)
 #include "../lib/decimal.h"
 #include "../lib/update.h"
 
@@ -9,8 +10,9 @@ IGNORES_ANCESTOR
 static struct node plus = {.kind = OBJECT, KEY("p")}, minus = {.kind = OBJECT, KEY("n"), .next = &plus};
 static struct node result = {.kind = OBJECT, .child = &minus};
 
-// collect appends the counts of one side, which may be missing, and returns the new end, NULL if it fails.
-static struct node **collect(struct sibling *s, struct node *side, struct node **tail) {
+// append_counts appends the counts of p or n, which may be missing. It returns the new tail, or
+// NULL on failure.
+static struct node **append_counts(struct sibling *s, struct node *side, struct node **tail) {
   if (!side) return tail;
   if (side->kind != OBJECT) {
     refuse(s, "p and n are to be objects, {actor:count}");
@@ -31,13 +33,13 @@ static int read_counters(struct sibling *s, u32 n) {
   for (u32 i = 0; i < n; i++) {
     struct node *counter = parse(&s[i], OBJECT, "not a counter, {\"p\":{actor:n},\"n\":{actor:n}}");
     if (!counter) return 0;
-    struct node *p = member(counter, "p"), *m = member(counter, "n");
+    struct node *p = find_member(counter, "p"), *m = find_member(counter, "n");
     for (struct node *c = counter->child; c; c = c->next)
       if (c != p && c != m) {
         refuse(&s[i], "a counter has no other members than p and n");
         return 0;
       }
-    if (!(plus_tail = collect(&s[i], p, plus_tail)) || !(minus_tail = collect(&s[i], m, minus_tail))) return 0;
+    if (!(plus_tail = append_counts(&s[i], p, plus_tail)) || !(minus_tail = append_counts(&s[i], m, minus_tail))) return 0;
   }
   plus.child = largest_counts(plus.child);
   minus.child = largest_counts(minus.child);
@@ -58,12 +60,12 @@ static u32 name_length(const u8 *id, u32 len) {
 static struct node *update(struct sibling *stored, const struct operation *op) {
   static const char *const verbs[] = {"add", NULL};
   if (!check_verbs(op, verbs, "{\"add\":integer}") || !read_counters(stored, stored != NULL)) return NULL;
-  struct node *amount = member(op->body, "add"), **link = amount->negative ? &minus.child : &plus.child;
+  struct node *amount = find_member(op->body, "add"), **link = amount->negative ? &minus.child : &plus.child;
   amount->negative = 0;
   if (!is_count(amount)) return fail("add needs an integer from -9007199254740991 to 9007199254740991"), NULL;
   if (!amount->len) return &result;
   struct node actor = {.key = op->id, .key_len = name_length(op->id, op->id_len)};
-  struct node *old = seek(&link, &actor), *sum = add(old ? old : &zero, amount, 1);
+  struct node *old = seek(&link, &actor), *sum = add_numbers(old ? old : &zero, amount, 1);
   if (sum && !is_count(sum)) fail("the count would be more than 9007199254740991");
   set_member(link, &actor, old, sum);
   return &result;

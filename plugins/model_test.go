@@ -15,20 +15,20 @@ import (
 	"dynamo/examples/cart-merge/cart"
 )
 
-// against compares a plugin with a model of it in Go, on random states.
-func against(t *testing.T, name string, model func(t *rapid.T, states []string) any) {
+// checkAgainstModel compares a plugin with a Go model on random states.
+func checkAgainstModel(t *testing.T, name string, model func(t *rapid.T, states []string) any) {
 	m := load(t, newRuntime(t), name)
 	rapid.Check(t, func(t *rapid.T) {
-		states := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) string { return draw{t}.state(name) }), 2, 4).Draw(t, "states")
+		states := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) string { return jsonGen{t}.state(name) }), 2, 4).Draw(t, "states")
 		want := marshal(t, model(t, states))
-		if got := must(t, m, states...); got != want {
+		if got := mustMerge(t, m, states...); got != want {
 			t.Fatalf("%s of %q is %s, want %s", name, states, got, want)
 		}
 	})
 }
 
 func marshal(t *rapid.T, v any) string {
-	b, err := json.Marshal(v) // sorts keys; the random states have nothing that it escapes otherwise
+	b, err := json.Marshal(v) // sorts keys, and escapes the generated strings as the plugins do
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,29 +47,29 @@ func unmarshal[T any](t *rapid.T, text string) T {
 
 type counts map[string]uint64
 
-func (c counts) raise(o counts) {
+func (c counts) mergeMax(o counts) {
 	for k, n := range o {
 		c[k] = max(c[k], n)
 	}
 }
 
-// TestCartModel is the rule of examples/cart-merge, with encoding/json as there.
+// TestCartModel compares the plugin with the maximum quantity of each SKU.
 func TestCartModel(t *testing.T) {
 	type cart struct {
 		Items counts `json:"items"`
 	}
-	against(t, "cart", func(t *rapid.T, states []string) any {
+	checkAgainstModel(t, "cart", func(t *rapid.T, states []string) any {
 		all := cart{counts{}}
 		for _, s := range states {
-			all.Items.raise(unmarshal[cart](t, s).Items)
+			all.Items.mergeMax(unmarshal[cart](t, s).Items)
 		}
 		return all
 	})
 }
 
-// TestCartOfTheExample: both implementations of the rule accept the same carts and give the same bytes, but for the
-// SKUs that README.md names.
-func TestCartOfTheExample(t *testing.T) {
+// The plugin and package cart must accept the same carts and give the same bytes, except for the
+// SKUs listed in README.md.
+func TestCartMatchesExamplePackage(t *testing.T) {
 	m := load(t, newRuntime(t), "cart")
 	same := func(a, b string) (got, want string, ok bool) {
 		got, err := merge(m, a, b)
@@ -78,7 +78,7 @@ func TestCartOfTheExample(t *testing.T) {
 	}
 	for _, sku := range []string{`\ufffd`, "\ufffd", `\u2028`, "\u2028", "\u2029"} {
 		if got, want, ok := same(`{"items":{"`+sku+`":1}}`, `{"items":{}}`); ok {
-			t.Errorf("SKU %s: both give %q and %q: correct README.md", sku, got, want)
+			t.Errorf("SKU %s: results %q and %q no longer differ: update README.md", sku, got, want)
 		}
 	}
 	skus := []string{``, `a`, `\u0061`, `\u0000`, `\u001f`, `\b\f\n\r\t`, `\"\\\/`, `<&>`, "\x7f", "\ufeff", "\ufffe", `\ud83d\ude00`, `\ud83d`, "\xff", "\x01"}
@@ -87,14 +87,14 @@ func TestCartOfTheExample(t *testing.T) {
 		for _, q := range quantities {
 			a := `{"items":{"` + sku + `":` + q + `}}`
 			if got, want, ok := same(a, `{"items":{"b":1}}`); !ok {
-				t.Errorf("%s: %q, the example's is %q", a, got, want)
+				t.Errorf("%s: got %q, want %q", a, got, want)
 			}
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		a, b := draw{t}.state("cart"), draw{t}.state("cart")
+		a, b := jsonGen{t}.state("cart"), jsonGen{t}.state("cart")
 		if got, want, ok := same(a, b); !ok {
-			t.Fatalf("%s and %s: %q, the example's is %q", a, b, got, want)
+			t.Fatalf("%s and %s: got %q, want %q", a, b, got, want)
 		}
 	})
 }
@@ -104,12 +104,12 @@ func TestCounterModel(t *testing.T) {
 		N counts `json:"n"`
 		P counts `json:"p"`
 	}
-	against(t, "pn-counter", func(t *rapid.T, states []string) any {
+	checkAgainstModel(t, "pn-counter", func(t *rapid.T, states []string) any {
 		all := counter{counts{}, counts{}}
 		for _, s := range states {
 			c := unmarshal[counter](t, s)
-			all.N.raise(c.N)
-			all.P.raise(c.P)
+			all.N.mergeMax(c.N)
+			all.P.mergeMax(c.P)
 		}
 		return all
 	})
@@ -120,7 +120,7 @@ func TestSetModel(t *testing.T) {
 		Adds    map[string][]string `json:"adds"`
 		Removes []string            `json:"removes"`
 	}
-	against(t, "or-set", func(t *rapid.T, states []string) any {
+	checkAgainstModel(t, "or-set", func(t *rapid.T, states []string) any {
 		all := set{map[string][]string{}, []string{}}
 		for _, s := range states {
 			o := unmarshal[set](t, s)
@@ -142,27 +142,27 @@ func TestSetModel(t *testing.T) {
 }
 
 func TestUnionModel(t *testing.T) {
-	against(t, "set-union", func(t *rapid.T, states []string) any {
+	checkAgainstModel(t, "set-union", func(t *rapid.T, states []string) any {
 		var all []any
 		for _, s := range states {
 			all = append(all, canonical(unmarshal[any](t, s)))
 		}
-		return unite(t, all)
+		return unionModel(t, all)
 	})
 }
 
 func TestJSONUnionModel(t *testing.T) {
-	against(t, "json-union", func(t *rapid.T, states []string) any {
+	checkAgainstModel(t, "json-union", func(t *rapid.T, states []string) any {
 		var all []any
 		for _, s := range states {
 			all = append(all, canonical(unmarshal[any](t, s)))
 		}
-		return unite(t, all)
+		return unionModel(t, all)
 	})
 }
 
-// unite merges objects key by key, arrays as sets, and anything else to the greatest.
-func unite(t *rapid.T, all []any) any {
+// unionModel merges objects by key and arrays as sets. For other values, the greatest wins.
+func unionModel(t *rapid.T, all []any) any {
 	best := slices.MaxFunc(all, func(a, b any) int { return compareValues(t, a, b) })
 	switch best.(type) {
 	case []any:
@@ -188,7 +188,7 @@ func unite(t *rapid.T, all []any) any {
 		}
 		out := map[string]any{}
 		for k, values := range members {
-			out[k] = unite(t, values)
+			out[k] = unionModel(t, values)
 		}
 		return out
 	}
@@ -196,7 +196,7 @@ func unite(t *rapid.T, all []any) any {
 }
 
 func TestJSONModel(t *testing.T) {
-	against(t, "json-merge", func(t *rapid.T, states []string) any {
+	checkAgainstModel(t, "json-merge", func(t *rapid.T, states []string) any {
 		all := map[string]any{}
 		for _, s := range states {
 			joinObjects(t, all, canonical(unmarshal[any](t, s)).(map[string]any))
@@ -205,8 +205,8 @@ func TestJSONModel(t *testing.T) {
 	})
 }
 
-// spelling is the canonical one of the numbers in the random states.
-func spelling(n json.Number) json.Number {
+// canonicalNumber returns the canonical form of a number that jsonGen generates.
+func canonicalNumber(n json.Number) json.Number {
 	if s, ok := map[json.Number]json.Number{"-0": "0", "1.0": "1", "10e-1": "1", "25e-2": "0.25", "1e30": "1e+30"}[n]; ok {
 		return s
 	}
@@ -216,7 +216,7 @@ func spelling(n json.Number) json.Number {
 func canonical(v any) any {
 	switch v := v.(type) {
 	case json.Number:
-		return spelling(v)
+		return canonicalNumber(v)
 	case []any:
 		for i := range v {
 			v[i] = canonical(v[i])
