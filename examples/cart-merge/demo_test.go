@@ -22,10 +22,10 @@ func parseConfig(t *testing.T, text, file string) *config.Cluster {
 	return c
 }
 
-// TestRewriteShipped rewrites the cluster files in the repository.
-func TestRewriteShipped(t *testing.T) {
+// TestRewriteShippedConfigs rewrites the cluster files in the repository.
+func TestRewriteShippedConfigs(t *testing.T) {
 	for _, name := range []string{"local.yaml", "five.yaml"} {
-		// The larger one has no default for its secrets.
+		// five.yaml has no defaults for its secrets.
 		for _, v := range []string{"DYNAMO_SECRET", "OPS_TOKEN", "SHOP_TOKEN"} {
 			t.Setenv(v, strings.Repeat(v, 4))
 		}
@@ -66,7 +66,7 @@ func readFile(t *testing.T, name string) []byte {
 }
 
 const nodeLines = `cluster: x
-# data: ../d/n1 stays in a comment? It may change there, nobody reads it.
+# data: ../d/n1 is in a comment, so rewriting it is harmless.
 nodes:
   - id: n1
     http: 127.0.0.1:1
@@ -74,7 +74,7 @@ nodes:
     gossip: 127.0.0.1:3
     data: `
 
-func TestRewriteSpellings(t *testing.T) {
+func TestRewriteDataPathSyntax(t *testing.T) {
 	t.Setenv("DEMO_DATA", "/srv/x")
 	for _, spelling := range []string{"d/n1", `"d/n 1"`, "'d/n1'", "/abs/n1", "${DEMO_DATA}/n1", "../d/n1 # where it is"} {
 		text := nodeLines + spelling + "\n"
@@ -119,7 +119,7 @@ func TestAdminToken(t *testing.T) {
 		}
 	}
 	if got, err := adminToken(&config.Cluster{Tokens: []config.Token{{Token: "a", Role: config.RoleRead}}}); err == nil {
-		t.Errorf("got %q", got)
+		t.Errorf("adminToken without an admin = %q, want an error", got)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestExplanation(t *testing.T) {
 		t.Error(err)
 	}
 	if err := e.check(1); err == nil || !transient(err) {
-		t.Errorf("two versions are not one: %v", err)
+		t.Errorf("check(1) with two versions = %v, want a transient error", err)
 	}
 	var out strings.Builder
 	e.print((&story{out: &out}).printf)
@@ -169,9 +169,9 @@ func TestExplanation(t *testing.T) {
 	}
 	e.Replicas[1].Reachable = false
 	if err := e.check(2); err == nil {
-		t.Error("a replica that cannot be reached went unnoticed")
+		t.Error("check succeeded with an unreachable replica")
 	}
 	if err := (explanation{}).check(0); err == nil {
-		t.Error("no replica at all went unnoticed")
+		t.Error("check succeeded without replicas")
 	}
 }

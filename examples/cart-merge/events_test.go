@@ -36,7 +36,7 @@ func TestParseEvents(t *testing.T) {
 	}
 }
 
-func TestParseEventsRefuses(t *testing.T) {
+func TestParseEventsErrors(t *testing.T) {
 	line := func(s string) string { return csvHeader + "\n2024,ann,1,apple,1\n" + s + "\n" }
 	for text, want := range map[string]string{
 		"":                            "line 1",
@@ -129,7 +129,7 @@ func TestAssignNodes(t *testing.T) {
 	}
 	for _, task := range assignNodes(events, 1, 7) {
 		if task.readVia != 0 || task.writeVia != 0 {
-			t.Fatal("there is one node only")
+			t.Fatal("a task was assigned to a node that does not exist")
 		}
 	}
 }

@@ -58,9 +58,9 @@ func (s *sumStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "invent":
 		s.cart["milk"] = 1
 	case "stale":
-		problem(w, 409, "stale_context", false)
+		writeProblem(w, 409, "stale_context", false)
 	case "timeout":
-		problem(w, 503, "quorum_unmet", true)
+		writeProblem(w, 503, "quorum_unmet", true)
 	}
 }
 
@@ -95,7 +95,7 @@ func TestExactReplay(t *testing.T) {
 			o := replayOptions{keyspace: "carts", exact: true, operations: tc.operations, clients: 1, retryTimeout: time.Second}
 			var out strings.Builder
 			err = newReplayer(o, []node{{"n1", c}}).run(t.Context(), []event{{"ann", "tea", 2}, {"ann", "tea", -7}}, &out, io.Discard)
-			if (err == nil) != tc.ok || field(t, out.String(), tc.line) != 1 || tc.ok && store.cart["tea"] != -4 {
+			if (err == nil) != tc.ok || reportValue(t, out.String(), tc.line) != 1 || tc.ok && store.cart["tea"] != -4 {
 				t.Errorf("%+v: cart %v, error %v\n%s", tc, store.cart, err, &out)
 			}
 		})
@@ -122,7 +122,7 @@ func TestReplayWithFaults(t *testing.T) {
 			err := run(t.Context(), []string{
 				"replay", mode, "--file", "sample.csv", "--faults", "--dynamo", binary, "--config", c.File, "--patience", "3m",
 			}, &out, io.Discard)
-			if report := out.String(); err != nil || strings.Count(report, "\nfault ") != 4 || field(t, report, "verified") == 0 {
+			if report := out.String(); err != nil || strings.Count(report, "\nfault ") != 4 || reportValue(t, report, "verified") == 0 {
 				t.Errorf("%v\n%s", err, report)
 			}
 		})

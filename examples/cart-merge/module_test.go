@@ -14,8 +14,8 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// build compiles the guest and embeds its samples as `make examples` does, and returns the module.
-func build(t *testing.T) []byte {
+// buildModule compiles the guest and embeds its samples as `make examples` does, and returns the module.
+func buildModule(t *testing.T) []byte {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "cart.wasm")
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-buildmode=c-shared", "-trimpath", "-buildvcs=false",
@@ -65,7 +65,7 @@ func TestModules(t *testing.T) {
 	}()
 	modules := map[string][]byte{"committed": read(t, "cart.wasm")}
 	// Equal bytes need not be run twice.
-	if built := build(t); !bytes.Equal(built, modules["committed"]) {
+	if built := buildModule(t); !bytes.Equal(built, modules["committed"]) {
 		modules["built"] = built
 	}
 	for name, code := range modules {

@@ -21,9 +21,9 @@ import (
 	"dynamo/tests/memnet"
 )
 
-// fake is an in-memory cart store with injectable faults. It merges a write with a stale context as
+// fakeStore is an in-memory cart store with injectable faults. It merges a write with a stale context as
 // the resolver would.
-type fake struct {
+type fakeStore struct {
 	// fault returns the fault to inject into a PUT. PUTs are numbered from 1.
 	fault func(put int) string
 	mu    struct {
@@ -36,9 +36,9 @@ type fake struct {
 	}
 }
 
-func newFake(t *testing.T, fault func(int) string) (*fake, []string) {
+func newFakeStore(t *testing.T, fault func(int) string) (*fakeStore, []string) {
 	t.Helper()
-	f := &fake{fault: fault}
+	f := &fakeStore{fault: fault}
 	f.mu.carts, f.mu.versions = make(map[string]cart), make(map[string]int)
 	var endpoints []string
 	for range 3 {
@@ -49,13 +49,13 @@ func newFake(t *testing.T, fault func(int) string) (*fake, []string) {
 	return f, endpoints
 }
 
-func problem(w http.ResponseWriter, status int, code string, maybeStored bool) {
+func writeProblem(w http.ResponseWriter, status int, code string, maybeStored bool) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
 	fmt.Fprintf(w, `{"status":%d,"code":%q,"retryable":%v,"maybe_stored":%v}`, status, code, status == 503, maybeStored)
 }
 
-func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key, isValue := strings.CutPrefix(r.URL.Path, "/v1/kv/carts/")
@@ -63,7 +63,7 @@ func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case isValue && r.Method == http.MethodGet:
 		c, ok := f.mu.carts[key]
 		if !ok {
-			problem(w, 404, "not_found", false)
+			writeProblem(w, 404, "not_found", false)
 			return
 		}
 		w.Header().Set("X-Dynamo-Context", strconv.Itoa(f.mu.versions[key]))
@@ -79,7 +79,7 @@ func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.mu.sha256 = "abc"
 		fmt.Fprint(w, `{"sha256":"abc","version":1}`)
 	case !f.mu.keyspace:
-		problem(w, 404, "keyspace_unknown", false)
+		writeProblem(w, 404, "keyspace_unknown", false)
 	case f.mu.sha256 == "":
 		fmt.Fprint(w, `{"active":null}`)
 	default:
@@ -87,11 +87,11 @@ func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (f *fake) put(w http.ResponseWriter, r *http.Request, key string) {
+func (f *fakeStore) put(w http.ResponseWriter, r *http.Request, key string) {
 	f.mu.puts++
 	fault := f.fault(f.mu.puts)
 	if fault == "refuse" {
-		problem(w, 503, "overloaded", false)
+		writeProblem(w, 503, "overloaded", false)
 		return
 	}
 	b, err := io.ReadAll(r.Body)
@@ -100,10 +100,10 @@ func (f *fake) put(w http.ResponseWriter, r *http.Request, key string) {
 		err = json.Unmarshal(b, &j)
 	}
 	if err != nil {
-		problem(w, 400, "bad_request", false)
+		writeProblem(w, 400, "bad_request", false)
 		return
 	}
-	if fault != "lose" && fault != "vanish" {
+	if fault != "lose" && fault != "lost-unacked" {
 		next := maps.Clone(j.Items)
 		if r.Header.Get("X-Dynamo-Context") != strconv.Itoa(f.mu.versions[key]) {
 			for sku, q := range f.mu.carts[key] {
@@ -113,8 +113,8 @@ func (f *fake) put(w http.ResponseWriter, r *http.Request, key string) {
 		f.mu.carts[key] = next
 		f.mu.versions[key]++
 	}
-	if fault == "unsure" || fault == "vanish" {
-		problem(w, 503, "quorum_unmet", true)
+	if fault == "stored-unacked" || fault == "lost-unacked" {
+		writeProblem(w, 503, "quorum_unmet", true)
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -131,8 +131,8 @@ func replaySample(t *testing.T, endpoints []string, retryTimeout time.Duration) 
 	return out.String(), err
 }
 
-// field returns the number in a line of the report.
-func field(t *testing.T, report, name string) int {
+// reportValue returns the number in a line of the report.
+func reportValue(t *testing.T, report, name string) int {
 	t.Helper()
 	for l := range strings.Lines(report) {
 		if rest, ok := strings.CutPrefix(l, name); ok {
@@ -152,31 +152,31 @@ func TestReplay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, endpoints := newFake(t, func(put int) string {
-		return map[int]string{0: "refuse", 3: "unsure", 6: "vanish"}[put%9]
+	_, endpoints := newFakeStore(t, func(put int) string {
+		return map[int]string{0: "refuse", 3: "stored-unacked", 6: "lost-unacked"}[put%9]
 	})
 	report, err := replaySample(t, endpoints, time.Minute)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, report)
 	}
-	if got := field(t, report, "acknowledged"); got != len(events) {
+	if got := reportValue(t, report, "acknowledged"); got != len(events) {
 		t.Errorf("%d of %d events were acknowledged", got, len(events))
 	}
 	for _, name := range []string{"retries", "conflicts seen", "merged carts"} {
-		if field(t, report, name) == 0 {
+		if reportValue(t, report, name) == 0 {
 			t.Errorf("no %s:\n%s", name, report)
 		}
 	}
-	if field(t, report, "missing")+field(t, report, "unknown")+field(t, report, "refused") != 0 {
+	if reportValue(t, report, "missing")+reportValue(t, report, "unknown")+reportValue(t, report, "refused") != 0 {
 		t.Errorf("got:\n%s", report)
 	}
 }
 
 // Quantities stay correct if the first attempt of each write is stored but not acknowledged.
 func TestRetryDoesNotAddTwice(t *testing.T) {
-	f, endpoints := newFake(t, func(put int) string {
+	f, endpoints := newFakeStore(t, func(put int) string {
 		if put%2 == 1 {
-			return "unsure"
+			return "stored-unacked"
 		}
 		return ""
 	})
@@ -191,17 +191,17 @@ func TestRetryDoesNotAddTwice(t *testing.T) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if got := f.mu.carts["ann"]["apple"]; got != 5 || f.mu.puts != 4 {
-		t.Errorf("%d apples after %d writes", got, f.mu.puts)
+		t.Errorf("got %d apples after %d writes, want 5 after 4", got, f.mu.puts)
 	}
 }
 
 // An unacknowledged write may be missing.
 func TestUnknownIsNotAcknowledged(t *testing.T) {
-	f, _ := newFake(t, func(put int) string {
+	f, _ := newFakeStore(t, func(put int) string {
 		if put == 1 {
 			return ""
 		}
-		return map[bool]string{false: "vanish", true: "refuse"}[put%2 == 0]
+		return map[bool]string{false: "lost-unacked", true: "refuse"}[put%2 == 0]
 	})
 	synctest.Test(t, func(t *testing.T) {
 		var network memnet.Network
@@ -227,7 +227,7 @@ func TestUnknownIsNotAcknowledged(t *testing.T) {
 
 // The replay detects a store that drops acknowledged writes.
 func TestReplayFindsLosses(t *testing.T) {
-	_, endpoints := newFake(t, func(put int) string {
+	_, endpoints := newFakeStore(t, func(put int) string {
 		if put%10 == 5 {
 			return "lose"
 		}
@@ -256,7 +256,7 @@ func TestReplayFindsLosses(t *testing.T) {
 }
 
 func TestReplayGivesUp(t *testing.T) {
-	_, endpoints := newFake(t, func(int) string { return "refuse" })
+	_, endpoints := newFakeStore(t, func(int) string { return "refuse" })
 	report, err := replaySample(t, endpoints, time.Millisecond)
 	if err == nil || !strings.Contains(err.Error(), "no write was acknowledged") || !strings.Contains(err.Error(), "early") {
 		t.Errorf("got %v\n%s", err, report)

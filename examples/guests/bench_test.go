@@ -18,18 +18,18 @@ import (
 	"dynamo/resolver"
 )
 
-// contender merges the two carts of the benchmark in one of the ways.
-type contender struct {
+// implementation is one way of merging the benchmark carts.
+type implementation struct {
 	name  string
 	merge func(context.Context) ([]byte, error)
-	// most is the largest ratio of its time to that of native-json which TestRatios lets pass; 0: any.
-	most float64
+	// targetRatio is the target for its time relative to native-json, or 0 if there is none.
+	targetRatio float64
 }
 
-// benchmarkCarts are two carts of about 200 bytes, which have 11 SKUs in common.
-func benchmarkCarts() [][]byte { return [][]byte{twelve(0), twelve(31)} }
+// benchmarkCarts returns two carts of about 200 bytes with 11 SKUs in common.
+func benchmarkCarts() [][]byte { return [][]byte{benchmarkCart(0), benchmarkCart(31)} }
 
-func twelve(seed int) []byte {
+func benchmarkCart(seed int) []byte {
 	var b strings.Builder
 	for i := range 12 {
 		fmt.Fprintf(&b, `,"sku-%07d":%d`, i*31+seed, i+seed)
@@ -37,7 +37,7 @@ func twelve(seed int) []byte {
 	return []byte(`{"items":{` + b.String()[1:] + `}}`)
 }
 
-// nativeJSON is what testdata/go-json does in a guest.
+// nativeJSON is the merge of testdata/go-json, without WebAssembly.
 func nativeJSON(values [][]byte) ([]byte, error) {
 	type cart struct {
 		Items map[string]uint64 `json:"items"`
@@ -55,9 +55,9 @@ func nativeJSON(values [][]byte) ([]byte, error) {
 	return json.Marshal(merged)
 }
 
-// contenders are all ways, native-json first. Each guest's price is the whole one: frame, fuel, time limit, the calls,
-// the answer, and putting the instance back.
-func contenders(t testing.TB) []contender {
+// implementations returns all implementations, with native-json first. A guest's merge includes all
+// overhead: encoding, fuel metering, the timeout, the calls, decoding and resetting the instance.
+func implementations(t testing.TB) []implementation {
 	t.Helper()
 	r, err := resolver.New(resolver.Options{Logger: slog.New(slog.DiscardHandler), CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
 	if err != nil {
@@ -85,7 +85,7 @@ func contenders(t testing.TB) []contender {
 	}
 	guest := func(code []byte) func(context.Context) ([]byte, error) { return configured(code, nil) }
 	gobuild := func(dir string) []byte {
-		return built(t, []string{"GOOS=wasip1", "GOARCH=wasm"}, "go", "build", "-trimpath", "-buildvcs=false", "-buildmode=c-shared", "-ldflags=-s -w -buildid=", "-o", "OUT", dir)
+		return buildModule(t, []string{"GOOS=wasip1", "GOARCH=wasm"}, "go", "build", "-trimpath", "-buildvcs=false", "-buildmode=c-shared", "-ldflags=-s -w -buildid=", "-o", "OUT", dir)
 	}
 	lww, ok := plugins.Module("lww")
 	if !ok {
@@ -95,7 +95,7 @@ func contenders(t testing.TB) []contender {
 	if !ok {
 		t.Fatal("no builtin:json-merge")
 	}
-	all := []contender{
+	all := []implementation{
 		{"native-json", func(context.Context) ([]byte, error) { return nativeJSON(carts) }, 0},
 		{"native-parser", func(context.Context) ([]byte, error) { return parse.Merge(carts) }, 0},
 		{"c", guest(read(t, "c/cart.wasm")), 0.45},
@@ -109,14 +109,14 @@ func contenders(t testing.TB) []contender {
 		{"select-newest", guest(lww), 0.13},
 	}
 	if engine, err := js.Engine(); err == nil {
-		all = append(all, contender{"javascript", configured(engine, read(t, "../scripts/cart.js")), 10})
+		all = append(all, implementation{"javascript", configured(engine, read(t, "../scripts/cart.js")), 10})
 	}
 	return all
 }
 
-// BenchmarkGuests merges two carts of 200 bytes each in all ways.
+// BenchmarkGuests merges two 200-byte carts with each implementation.
 func BenchmarkGuests(b *testing.B) {
-	all := contenders(b)
+	all := implementations(b)
 	for _, c := range all {
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()
@@ -132,13 +132,13 @@ func BenchmarkGuests(b *testing.B) {
 			continue
 		}
 		for _, n := range []int{1, 4} {
-			b.Run(fmt.Sprintf("parallel%d/%s", n, c.name), func(b *testing.B) { parallel(b, n, c.merge) })
+			b.Run(fmt.Sprintf("parallel%d/%s", n, c.name), func(b *testing.B) { benchmarkParallel(b, n, c.merge) })
 		}
 	}
 }
 
-// parallel shares b.N merges out to n goroutines.
-func parallel(b *testing.B, n int, merge func(context.Context) ([]byte, error)) {
+// benchmarkParallel distributes b.N merges over n goroutines.
+func benchmarkParallel(b *testing.B, n int, merge func(context.Context) ([]byte, error)) {
 	var left atomic.Int64
 	left.Store(int64(b.N))
 	var wg sync.WaitGroup

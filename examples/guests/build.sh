@@ -1,6 +1,6 @@
 #!/bin/sh
-# Rebuilds the cart merge in each language that this machine has a compiler for. The small modules are
-# committed, Go's go to bin/guests. What could not be built is named, and stays as it is.
+# Rebuilds the cart merge in each language whose compiler is installed, and reports the modules that
+# it skips. The small modules are committed; the Go modules are written to bin/guests.
 set -eu
 cd "$(dirname "$0")/../.."
 GO=${GO:-go}
@@ -8,14 +8,14 @@ here=examples/guests
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# finish MODULE FILE: with samples for the test of the laws, the module becomes FILE.
+# finish MODULE FILE embeds the samples for the law check in MODULE and copies it to FILE.
 finish() {
 	$GO run ./examples/cart-merge/embed "$1" examples/cart-merge/samples/*.json
 	cat "$1" >"$2" # keeps the mode
 	echo "$2: $(wc -c <"$2") bytes"
 }
 
-without() { echo "left as it is: $1" >&2; }
+skip() { echo "skipped: $1" >&2; }
 
 go_modules() {
 	mkdir -p bin/guests
@@ -30,10 +30,10 @@ go_modules() {
 c() {
 	clang=${CLANG:-clang}
 	if ! command -v "$clang" >/dev/null || ! command -v wasm-ld >/dev/null; then
-		without "c/cart.wasm and c-command/cart.wasm, they need clang and wasm-ld"
+		skip "c/cart.wasm and c-command/cart.wasm, they need clang and wasm-ld"
 		return
 	fi
-	for form in c c-command; do # linked without -O, with which clang runs binaryen's wasm-opt if it is there
+	for form in c c-command; do # link without -O, or clang runs wasm-opt if it is installed
 		"$clang" --target=wasm32 -std=c11 -O2 -ffreestanding -fno-builtin -Wall -Wextra -Werror -c -o "$work/c.o" $here/$form/cart.c
 		"$clang" --target=wasm32 -nostdlib -Wl,--no-entry -Wl,--strip-all -Wl,-z,stack-size=65536 -o "$work/c.wasm" "$work/c.o"
 		finish "$work/c.wasm" $here/$form/cart.wasm
@@ -49,12 +49,12 @@ rust() {
 		finish "$work/rust.wasm" $here/rust/cart.wasm
 		return
 	done
-	without "rust/cart.wasm, it needs rustc with the target wasm32-unknown-unknown"
+	skip "rust/cart.wasm, it needs rustc with the target wasm32-unknown-unknown"
 }
 
 assemblyscript() {
 	if ! (mkdir "$work/as" && cd "$work/as" && npm install --silent --no-fund --no-audit --prefix . assemblyscript@0.28.20) >/dev/null 2>&1; then
-		without "assemblyscript/cart.wasm, it needs npm and its registry"
+		skip "assemblyscript/cart.wasm, it needs npm and its registry"
 		return
 	fi
 	cp $here/assemblyscript/cart.ts "$work/as/"

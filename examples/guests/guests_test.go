@@ -1,4 +1,4 @@
-// Package guests_test demands one behaviour of the cart merge in all its languages.
+// Package guests_test checks that the cart merge behaves identically in every language.
 package guests_test
 
 import (
@@ -26,12 +26,12 @@ import (
 type vector struct {
 	Name     string   `json:"name"`
 	Siblings []string `json:"siblings"`
-	// Base64 are Siblings that are no text.
+	// Base64 holds siblings that are not valid text.
 	Base64 []string `json:"siblings_base64"`
-	// Ancestor is the cart that the siblings were made of. New says that there was none.
+	// Ancestor is the siblings' common ancestor. New is set if the key had no previous value.
 	Ancestor *string `json:"ancestor"`
 	New      bool    `json:"new"`
-	// Want is the merged value; without it the merge has to be refused.
+	// Want is the merged value, or nil if the merge must be refused.
 	Want *string `json:"want"`
 }
 
@@ -90,8 +90,8 @@ func read(t testing.TB, name string) []byte {
 	return b
 }
 
-// built is the module that a command makes when OUT among its words is the file to write.
-func built(t testing.TB, env []string, command ...string) []byte {
+// buildModule runs command, replacing the argument OUT with an output path, and returns that file.
+func buildModule(t testing.TB, env []string, command ...string) []byte {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "cart.wasm")
 	command[slices.Index(command, "OUT")] = out
@@ -103,20 +103,20 @@ func built(t testing.TB, env []string, command ...string) []byte {
 	return read(t, out)
 }
 
-// modules are the committed ones, and those that are built now: Go's are too large to commit.
-func modules(t testing.TB) map[string]*resolver.Module {
+// loadModules loads the committed modules and builds the Go ones, which are too large to commit.
+func loadModules(t testing.TB) map[string]*resolver.Module {
 	t.Helper()
 	wasip1 := []string{"GOOS=wasip1", "GOARCH=wasm"}
 	code := map[string][]byte{
 		"Rust":           read(t, "rust/cart.wasm"),
 		"C":              read(t, "c/cart.wasm"),
 		"AssemblyScript": read(t, "assemblyscript/cart.wasm"),
-		"Go":             built(t, wasip1, "go", "build", "-trimpath", "-buildvcs=false", "-buildmode=c-shared", "-ldflags=-s -w -buildid=", "-o", "OUT", "./go"),
-		"Go, own parser": built(t, wasip1, "go", "build", "-trimpath", "-buildvcs=false", "-buildmode=c-shared", "-ldflags=-s -w -buildid=", "-o", "OUT", "./go-parser"),
+		"Go":             buildModule(t, wasip1, "go", "build", "-trimpath", "-buildvcs=false", "-buildmode=c-shared", "-ldflags=-s -w -buildid=", "-o", "OUT", "./go"),
+		"Go, own parser": buildModule(t, wasip1, "go", "build", "-trimpath", "-buildvcs=false", "-buildmode=c-shared", "-ldflags=-s -w -buildid=", "-o", "OUT", "./go-parser"),
 		"C, as command":  read(t, "c-command/cart.wasm"),
-		"Go, as command": built(t, wasip1, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -buildid=", "-o", "OUT", "./command-go"),
+		"Go, as command": buildModule(t, wasip1, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -buildid=", "-o", "OUT", "./command-go"),
 	}
-	// A runtime compiles one module at a time, and Go's take long under the race detector: each has its own.
+	// Use one runtime per module to compile in parallel. Go modules are slow under the race detector.
 	out := map[string]*resolver.Module{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -156,14 +156,14 @@ func modules(t testing.TB) map[string]*resolver.Module {
 			want = resolver.ABICommand
 		}
 		if m.Info().ABI != want {
-			t.Errorf("%s is of the form %v", name, m.Info().ABI)
+			t.Errorf("%s: ABI = %v, want %v", name, m.Info().ABI, want)
 		}
 	}
 	return out
 }
 
-// demand runs one merge everywhere. Nil means that it has to be refused.
-func demand(t *testing.T, all map[string]*resolver.Module, name string, req resolver.Request, want []byte) {
+// checkMerge runs a merge on every module. If want is nil, they must all refuse it.
+func checkMerge(t *testing.T, all map[string]*resolver.Module, name string, req resolver.Request, want []byte) {
 	t.Helper()
 	for language, m := range all {
 		got, _, err := m.Merge(t.Context(), req, 1<<20)
@@ -184,17 +184,17 @@ func TestLanguages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
 	}
-	all := modules(t)
+	all := loadModules(t)
 	t.Run("vectors", func(t *testing.T) {
 		for _, v := range vectors(t) {
 			var want []byte
 			if v.Want != nil {
 				want = []byte(*v.Want)
 			}
-			demand(t, all, v.Name, v.request(t), want)
+			checkMerge(t, all, v.Name, v.request(t), want)
 		}
 	})
-	// The merge in Go, outside of WebAssembly, is the judge of inputs that nobody thought of.
+	// The native Go merge is the reference for random inputs.
 	t.Run("random", func(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 2))
 		refused := 0
@@ -202,27 +202,27 @@ func TestLanguages(t *testing.T) {
 		for i := range rounds {
 			values := [][]byte{randomCart(r), randomCart(r), randomCart(r)}[:2+r.IntN(2)]
 			if i%2 == 1 {
-				values[0] = damage(r, values[0])
+				values[0] = corrupt(r, values[0])
 			}
 			want, err := cart.Merge(values)
 			if err != nil {
 				refused++
 				want = nil
 			}
-			demand(t, all, fmt.Sprintf("%q", values), request(values), want)
+			checkMerge(t, all, fmt.Sprintf("%q", values), request(values), want)
 		}
 		if refused < rounds/10 || refused > rounds*9/10 {
-			t.Errorf("%d of %d were refused: the inputs are one-sided", refused, rounds)
+			t.Errorf("%d of %d merges were refused, want 10%% to 90%%", refused, rounds)
 		}
 	})
 	t.Run("random ancestors", func(t *testing.T) {
 		r := rand.New(rand.NewPCG(3, 4))
-		byChanges := 0
+		threeWay := 0
 		const rounds = 200
 		for i := range rounds {
 			before, values := smallCart(r), [][]byte{smallCart(r), smallCart(r)}
 			if i%4 == 3 {
-				before = damage(r, before)
+				before = corrupt(r, before)
 			}
 			req := request(values)
 			if req.New = i%4 == 2; req.New {
@@ -232,25 +232,25 @@ func TestLanguages(t *testing.T) {
 			}
 			want, err := cart.MergeFrom(before, values[0], values[1])
 			if err == nil {
-				byChanges++
+				threeWay++
 			} else if !errors.Is(err, cart.ErrAncestor) {
 				want = nil // a sum is too large
 			} else if want, err = cart.Merge(values); err != nil {
 				t.Fatal(err)
 			}
-			demand(t, all, fmt.Sprintf("%q, then %q", before, values), req, want)
+			checkMerge(t, all, fmt.Sprintf("%q, then %q", before, values), req, want)
 		}
-		if byChanges < rounds/2 || byChanges > rounds*9/10 {
-			t.Errorf("%d of %d were merged by their changes: the inputs are one-sided", byChanges, rounds)
+		if threeWay < rounds/2 || threeWay > rounds*9/10 {
+			t.Errorf("%d of %d merges were three-way, want 50%% to 90%%", threeWay, rounds)
 		}
 	})
 }
 
-// BenchmarkMerge merges two carts, in an instance that is there already, and in Go outside of WebAssembly.
+// BenchmarkMerge merges two carts natively and on a pooled instance of each module.
 func BenchmarkMerge(b *testing.B) {
-	all := modules(b)
+	all := loadModules(b)
 	for _, skus := range []int{2, 5000} {
-		carts := [][]byte{plainCart(skus, 0), plainCart(skus, 1)}
+		carts := [][]byte{canonicalCart(skus, 0), canonicalCart(skus, 1)}
 		req := request(carts)
 		b.Run(fmt.Sprintf("native/%d", skus), func(b *testing.B) {
 			for b.Loop() {
@@ -271,8 +271,8 @@ func BenchmarkMerge(b *testing.B) {
 	}
 }
 
-// plainCart is spelled as the merge spells it, 18 bytes a SKU. Carts of different seeds have no SKU in common.
-func plainCart(skus, seed int) []byte {
+// canonicalCart returns a cart with about 18 bytes per SKU. Seeds 0 and 1 have no SKU in common.
+func canonicalCart(skus, seed int) []byte {
 	var items []string
 	for i := range skus {
 		items = append(items, fmt.Sprintf(`"sku-%08d":%d`, 2*i+seed, i%97))
@@ -280,7 +280,7 @@ func plainCart(skus, seed int) []byte {
 	return []byte(`{"items":{` + strings.Join(items, ",") + `}}`)
 }
 
-// randomCart has SKUs of characters where spellings and orders differ.
+// randomCart returns a cart with characters that languages tend to escape or sort differently.
 func randomCart(r *rand.Rand) []byte {
 	letters := []string{
 		"a", "B", "é", "ß", "€", "😀", "\ue000", "\uffff", "\u2028", "\x7f", "/", " ", "<", `\"`, `\\`, `\/`, `\n`, `\b`, `\t`,
@@ -293,14 +293,14 @@ func randomCart(r *rand.Rand) []byte {
 			sku.WriteString(letters[r.IntN(len(letters))])
 		}
 		if r.IntN(3) > 0 {
-			fmt.Fprintf(&sku, "%d", i) // mostly no SKU twice
+			fmt.Fprintf(&sku, "%d", i) // makes duplicate SKUs rare
 		}
-		items = append(items, fmt.Sprintf(`"%s"%s:%s`, &sku, strings.Repeat(" ", r.IntN(2)), spelled(r, r.Uint64N(1<<53)>>r.IntN(54))))
+		items = append(items, fmt.Sprintf(`"%s"%s:%s`, &sku, strings.Repeat(" ", r.IntN(2)), formatNumber(r, r.Uint64N(1<<53)>>r.IntN(54))))
 	}
 	return []byte(`{"items":{` + strings.Join(items, ",") + `}}`)
 }
 
-// smallCart has few SKUs and quantities, so that carts have many in common.
+// smallCart draws from few SKUs and quantities, so that carts overlap.
 func smallCart(r *rand.Rand) []byte {
 	var items []string
 	for _, i := range r.Perm(6)[:r.IntN(7)] {
@@ -308,13 +308,13 @@ func smallCart(r *rand.Rand) []byte {
 		if r.IntN(16) == 0 {
 			n = 1<<53 - 1 - n
 		}
-		items = append(items, fmt.Sprintf(`"%s":%s`, []string{"a", "b", "é", `\u00e9t\u00e9`, "eight bytes", "eight byte"}[i], spelled(r, n)))
+		items = append(items, fmt.Sprintf(`"%s":%s`, []string{"a", "b", "é", `\u00e9t\u00e9`, "eight bytes", "eight byte"}[i], formatNumber(r, n)))
 	}
 	return []byte(`{"items":{` + strings.Join(items, ",") + `}}`)
 }
 
-// spelled is a number in one of JSON's spellings, half of the time in the usual one.
-func spelled(r *rand.Rand, n uint64) string {
+// formatNumber returns a random JSON representation of n, most often plain digits.
+func formatNumber(r *rand.Rand, n uint64) string {
 	digits := fmt.Sprint(n)
 	zeros := strings.Repeat("0", r.IntN(20))
 	switch r.IntN(10) {
@@ -333,8 +333,8 @@ func spelled(r *rand.Rand, n uint64) string {
 	return digits
 }
 
-// damage changes, drops or doubles a byte somewhere.
-func damage(r *rand.Rand, b []byte) []byte {
+// corrupt replaces, deletes or inserts one random byte.
+func corrupt(r *rand.Rand, b []byte) []byte {
 	i := r.IntN(len(b))
 	alphabet := "\"\\{}:,0129.-+eEu \n\x00\x80\xc3\xed\xff"
 	switch r.IntN(3) {

@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-var ratios = flag.Bool("ratios", false, "hold the price of merges against native Go, on a machine with nothing else to do")
+var ratios = flag.Bool("ratios", false, "compare merge times with native Go; needs an idle machine")
 
-func onlyMeasured(t *testing.T) {
+func skipUnlessMeasuring(t *testing.T) {
 	t.Helper()
 	if !*ratios {
-		t.Skip("it measures: make bench")
+		t.Skip("timing test: run make bench")
 	}
 }
 
-// tolerance is how far above its goal a ratio may be: a busy machine is no reason to fail, a price that has doubled is.
+// tolerance is the factor by which a ratio may exceed its target, to allow for a busy machine.
 const tolerance = 2
 
-// lap is the time of n merges, each.
-func lap(t *testing.T, c contender, n int) float64 {
+// timeMerges returns the mean duration of n merges in nanoseconds.
+func timeMerges(t *testing.T, c implementation, n int) float64 {
 	t.Helper()
 	start := time.Now()
 	for range n {
@@ -36,23 +36,23 @@ func lap(t *testing.T, c contender, n int) float64 {
 	return float64(time.Since(start)) / float64(n)
 }
 
-// TestRatios holds the price of a merge against that of native Go. Only the best of several laps counts, which are
-// taken in turns; as long as one is too slow, there are more of them.
+// TestRatios compares merge times with native Go, using the best of several interleaved rounds. It
+// runs extra rounds while any implementation misses its target.
 func TestRatios(t *testing.T) {
-	onlyMeasured(t)
-	all := contenders(t)
+	skipUnlessMeasuring(t)
+	all := implementations(t)
 	best := make([]float64, len(all))
-	laps := make([]int, len(all))
+	batchSizes := make([]int, len(all))
 	for i, c := range all {
-		lap(t, c, 3)
+		timeMerges(t, c, 3)
 		best[i] = math.Inf(1)
-		laps[i] = 1 + int(float64(2*time.Millisecond)/lap(t, c, 2))
+		batchSizes[i] = 1 + int(float64(2*time.Millisecond)/timeMerges(t, c, 2))
 	}
-	tooSlow := func(i int) bool { return all[i].most > 0 && best[i]/best[0] > tolerance*all[i].most }
+	tooSlow := func(i int) bool { return all[i].targetRatio > 0 && best[i]/best[0] > tolerance*all[i].targetRatio }
 	for round := range 60 {
 		again := round < 5
 		for i, c := range all {
-			best[i] = min(best[i], lap(t, c, laps[i]))
+			best[i] = min(best[i], timeMerges(t, c, batchSizes[i]))
 		}
 		for i := range all {
 			again = again || tooSlow(i)
@@ -62,19 +62,19 @@ func TestRatios(t *testing.T) {
 		}
 	}
 	for i, c := range all {
-		t.Logf("%-16s %8.2f us %8.3f of native-json, goal %v", c.name, best[i]/1e3, best[i]/best[0], c.most)
+		t.Logf("%-16s %8.2f us %8.3f of native-json, goal %v", c.name, best[i]/1e3, best[i]/best[0], c.targetRatio)
 		if tooSlow(i) {
-			t.Errorf("%s takes %.3f of what native Go takes, the goal is %v", c.name, best[i]/best[0], c.most)
+			t.Errorf("%s takes %.3f times as long as native Go, target %v", c.name, best[i]/best[0], c.targetRatio)
 		}
 	}
 }
 
-// TestParallelMerges wants half of what is usual from as many goroutines as there are processors, up to four.
+// TestParallelMerges requires half the usual speedup from one goroutine per CPU, up to four.
 func TestParallelMerges(t *testing.T) {
-	onlyMeasured(t)
+	skipUnlessMeasuring(t)
 	n := min(4, runtime.GOMAXPROCS(0))
-	var c contender
-	for _, one := range contenders(t) {
+	var c implementation
+	for _, one := range implementations(t) {
 		if one.name == "c" {
 			c = one
 		}
@@ -82,7 +82,7 @@ func TestParallelMerges(t *testing.T) {
 	const merges = 1000
 	one, many := math.Inf(1), math.Inf(1)
 	for round := 0; round < 60 && (round < 5 || one/many < 0.375*float64(n)); round++ {
-		one = min(one, lap(t, c, merges))
+		one = min(one, timeMerges(t, c, merges))
 		start := time.Now()
 		var wg sync.WaitGroup
 		for range n {
@@ -98,8 +98,8 @@ func TestParallelMerges(t *testing.T) {
 		wg.Wait()
 		many = min(many, float64(time.Since(start))/float64(n*merges))
 	}
-	t.Logf("%d goroutines merge %.2f times as much as one", n, one/many)
+	t.Logf("speedup with %d goroutines: %.2f", n, one/many)
 	if one/many < 0.375*float64(n) {
-		t.Errorf("%d goroutines merge only %.2f times as much as one", n, one/many)
+		t.Errorf("speedup with %d goroutines is only %.2f", n, one/many)
 	}
 }

@@ -58,9 +58,9 @@ func TestMergeFrom(t *testing.T) {
 			}
 		}
 	}
-	most := fmt.Sprintf(`{"items":{"apple":%d}}`, uint64(maxQuantity))
-	if got, err := MergeFrom([]byte(`{"items":{}}`), []byte(most), []byte(most)); err == nil {
-		t.Errorf("more than every reader can hold: %s", got)
+	maxCart := fmt.Sprintf(`{"items":{"apple":%d}}`, uint64(maxQuantity))
+	if got, err := MergeFrom([]byte(`{"items":{}}`), []byte(maxCart), []byte(maxCart)); err == nil {
+		t.Errorf("quantity overflow: got %s, want an error", got)
 	}
 }
 
@@ -110,8 +110,7 @@ func TestLaws(t *testing.T) {
 	}
 }
 
-// TestNothingAddedIsLost: every item of every cart is in the result.
-func TestNothingAddedIsLost(t *testing.T) {
+func TestMergeKeepsAllItems(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range 300 {
 		values := []string{randomCart(r), randomCart(r), randomCart(r)}
@@ -133,7 +132,7 @@ func TestNothingAddedIsLost(t *testing.T) {
 	}
 }
 
-// FuzzMerge: any bytes are refused or merged to a canonical cart.
+// FuzzMerge checks that any input is either rejected or merged into a canonical cart.
 func FuzzMerge(f *testing.F) {
 	f.Add([]byte(`{"items":{"a":1}}`), []byte(`{"items":{"b":2}}`))
 	f.Fuzz(func(t *testing.T, a, b []byte) {
@@ -143,7 +142,7 @@ func FuzzMerge(f *testing.F) {
 		}
 		c, err := parseCart(merged)
 		if err != nil {
-			t.Fatalf("the result %s is no cart: %v", merged, err)
+			t.Fatalf("the result %s is not a cart: %v", merged, err)
 		}
 		if again, err := c.encode(); err != nil || string(again) != string(merged) {
 			t.Fatalf("%s is not canonical: %s, %v", merged, again, err)

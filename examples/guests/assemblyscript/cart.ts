@@ -1,28 +1,29 @@
 /*
- * The cart merge as a module of the function form, in AssemblyScript:
+ * The cart merge as a function-form module in AssemblyScript. Build it with:
  *
  *   npx asc cart.ts --outFile cart.wasm -O3 --runtime stub --use abort=cart/stop
  *
- * A cart is {"items":{"SKU":quantity,...}}. Where the store knows the cart that two siblings were made of, the
- * merge adds up what both have changed, and what one has taken out stays out. Otherwise it has every SKU of any
- * cart with its largest quantity.
+ * A cart is {"items":{"SKU":quantity,...}}. If the common ancestor of two siblings is known, the
+ * merge adds up both sides' changes and preserves removals. Otherwise it keeps the largest quantity
+ * of each SKU.
  *
- * The result is in ascending order of the SKUs' UTF-8 bytes and without spaces: replicas compare bytes. What is
- * no cart is refused, and the store then keeps all versions.
+ * Replicas compare bytes, so the result has no whitespace and is sorted by the UTF-8 bytes of the
+ * SKUs. An invalid cart is rejected, and the store then keeps all siblings.
  *
- * AssemblyScript's strings are UTF-16, which orders some characters differently and cannot tell broken text,
- * so SKUs are kept as bytes. The runtime "stub" never frees memory: every merge begins with fresh memory.
+ * SKUs are kept as bytes, because AssemblyScript's UTF-16 strings sort some characters differently
+ * and hide invalid UTF-8. The "stub" runtime never frees memory; the store resets it for each
+ * merge.
  */
 
 const REQUEST_MAGIC: u32 = 0x314d5944;
-/** Of a request: the merge may depend on the ancestor, or on there being none. */
-const REQUEST_FLAG_CHANGES: u32 = 2;
+/** The merge may use the ancestor. If there is none, the key had no value. */
+const REQUEST_FLAG_THREE_WAY: u32 = 2;
 const SIBLING_FLAG_ANCESTOR: u32 = 2;
 const STATUS_VALUE: u32 = 0;
 const STATUS_ERROR: u32 = 3;
 const CONTENT_TYPE = "application/json";
 
-/** 2^53 - 1: every JSON reader holds it exactly. */
+/** 2^53 - 1, the largest integer that is safe in all JSON parsers. */
 const MAX_QUANTITY: i64 = 9007199254740991;
 /** The quantity of a SKU that a cart does not have. */
 const ABSENT: i64 = -1;
@@ -32,14 +33,14 @@ const BAD_TEXT = "a string is not proper text";
 const BAD_QUANTITY = "a quantity must be an integer from 0 to 9007199254740991";
 const BAD_FRAME = "malformed request frame";
 
-/** What the compiler calls where a program cannot go on. The store takes the trap for a failed merge. */
+/** The abort handler. The store treats the trap as a failed merge. */
 function stop(message: string | null, file: string | null, line: u32, column: u32): void {
   unreachable();
 }
 
 /* --- carts --- */
 
-/** One SKU of a cart. Its name is the bytes from at to end, decoded. */
+/** One item of a cart. Its decoded SKU is the bytes in [at, end). */
 class Item {
   constructor(public at: usize, public end: usize, public quantity: i64) {}
 }
@@ -60,15 +61,15 @@ function compareSKU(a: Item, b: Item): i32 {
 }
 
 /**
- * Where the characters end that mean themselves: ASCII without control characters, quotes and backslashes. It takes
- * eight at once: loops by the byte are what takes the time in a module that counts its steps.
+ * Skips ASCII characters other than control characters, quotes and backslashes. It reads eight
+ * bytes at a time, because each loop iteration pays for a fuel check.
  */
-function plain(s: usize, end: usize): usize {
-  const ones: u64 = 0x0101010101010101, tops: u64 = 0x8080808080808080;
+function skipPlain(s: usize, end: usize): usize {
+  const ones: u64 = 0x0101010101010101, highBits: u64 = 0x8080808080808080;
   for (; end - s >= 8; s += 8) {
     const v = load<u64>(s);
-    // A top bit for each byte that is not plain; beyond the first one there may be more.
-    const found = (v | (v - ones * 0x20) | ((v ^ (ones * 0x22)) - ones) | ((v ^ (ones * 0x5c)) - ones)) & tops;
+    // Set the high bit of each special byte. Only the lowest bit that is set is exact.
+    const found = (v | (v - ones * 0x20) | ((v ^ (ones * 0x22)) - ones) | ((v ^ (ones * 0x5c)) - ones)) & highBits;
     if (found != 0) return s + ((ctz<u64>(found) >> 3) as usize);
   }
   for (; s < end; s++) {
@@ -78,8 +79,8 @@ function plain(s: usize, end: usize): usize {
   return s;
 }
 
-/** Copies n bytes: memory.copy is worth its call for many. */
-function move(to: usize, from: usize, n: usize): void {
+/** Copies n bytes. memory.copy is faster only for long ranges. */
+function copyBytes(to: usize, from: usize, n: usize): void {
   if (n > 64) {
     memory.copy(to, from, n);
     return;
@@ -88,7 +89,7 @@ function move(to: usize, from: usize, n: usize): void {
   for (; n > 0; n--, to++, from++) store<u8>(to, load<u8>(from));
 }
 
-/** The length of the UTF-8 sequence at s, 0 if it is none. */
+/** Returns the length of the UTF-8 sequence at s, or 0 if it is invalid. */
 function runeSize(s: usize, end: usize): usize {
   const c = load<u8>(s);
   if (c < 0x80) return 1;
@@ -105,10 +106,10 @@ function runeSize(s: usize, end: usize): usize {
   return n;
 }
 
-/** Reads one cart, which lies from at to end. At the first fault why is set and the reading ends. */
+/** Parses the cart in [at, end). The first failure sets error and stops the parser. */
 class Parser {
-  why: string = "";
-  /** Where the last string lies, decoded. */
+  error: string = "";
+  /** The bounds of the last decoded string. */
   text: usize = 0;
   textEnd: usize = 0;
   /** The last number. */
@@ -118,12 +119,12 @@ class Parser {
 
   constructor(public at: usize, public end: usize) {}
 
-  refuse(why: string): bool {
-    if (this.why.length == 0) this.why = why;
+  refuse(error: string): bool {
+    if (this.error.length == 0) this.error = error;
     return false;
   }
 
-  /** The next character behind spaces, 0 at the end. */
+  /** Skips whitespace and returns the next character, or 0 at the end. */
   peek(): u8 {
     while (this.at < this.end) {
       const c = load<u8>(this.at);
@@ -170,7 +171,7 @@ class Parser {
     return true;
   }
 
-  /** Reads a quantity: digits alone first, which are the usual spelling. */
+  /** Reads a quantity, with a fast path for plain digits. */
   quantity(): bool {
     const first = this.peek(), start = this.at;
     const count = this.digits();
@@ -185,18 +186,18 @@ class Parser {
     return c == 0x2c || c == 0x7d;
   }
 
-  /** Reads a whole number in any spelling: 3.0, 0.3e1 and 30e-1 are 3, and -0 is 0. */
+  /** Reads an integer in any JSON notation: 3.0, 0.3e1 and 30e-1 are 3, and -0 is 0. */
   wholeNumber(): bool {
     const minus = this.skip(0x2d), first = this.at;
-    let places = this.digits(); // how many digits stand before the point, once the exponent has moved it
+    let places = this.digits(); // digits before the decimal point, adjusted by the exponent below
     if (places == 0 || (places > 1 && load<u8>(first) == 0x30)) return false;
     if (this.skip(0x2e) && this.digits() == 0) return false;
     const end = this.at;
     if (this.skip(0x65) || this.skip(0x45)) {
-      const down = this.skip(0x2d);
-      if (!down) this.skip(0x2b);
+      const negativeExponent = this.skip(0x2d);
+      if (!negativeExponent) this.skip(0x2b);
       if (this.digits() == 0) return false;
-      places += down ? -this.number : this.number;
+      places += negativeExponent ? -this.number : this.number;
     }
     let number: i64 = 0;
     for (let s = first; s < end; s++) {
@@ -211,7 +212,7 @@ class Parser {
     return number <= (minus ? 0 : MAX_QUANTITY);
   }
 
-  /** Reads a row of digits, and returns how many. Of a large number, this.number is only known to be large. */
+  /** Reads digits into this.number and returns their count. Values above MAX_QUANTITY are inexact. */
   digits(): i64 {
     const start = this.at;
     let number: i64 = 0;
@@ -224,17 +225,17 @@ class Parser {
     return this.at - start;
   }
 
-  /** Goes over c if it is the very next character. */
+  /** Consumes c if it is the next character. */
   skip(c: u8): bool {
-    const there = this.at < this.end && load<u8>(this.at) == c;
-    if (there) this.at++;
-    return there;
+    const matches = this.at < this.end && load<u8>(this.at) == c;
+    if (matches) this.at++;
+    return matches;
   }
 
-  /** Reads a string and decodes it where it lies: decoded text is never longer. */
+  /** Reads a string and decodes it in place. Decoding never makes it longer. */
   string(): bool {
     if (!this.expect(0x22)) return false;
-    let out = plain(this.at, this.end);
+    let out = skipPlain(this.at, this.end);
     this.text = this.at;
     this.at = out;
     while (true) {
@@ -256,8 +257,8 @@ class Parser {
     }
     this.at++;
     this.textEnd = out;
-    // U+FFFD is what decoders put where text was broken: two different SKUs could look the same.
-    for (let s = plain(this.text, out); s + 2 < out; s++) {
+    // Decoders replace invalid text with U+FFFD, which could make different SKUs equal.
+    for (let s = skipPlain(this.text, out); s + 2 < out; s++) {
       if (load<u8>(s) == 0xef && load<u8>(s + 1) == 0xbf && load<u8>(s + 2) == 0xbd) return this.refuse(BAD_TEXT);
     }
     return true;
@@ -319,8 +320,8 @@ function appendRune(out: usize, c: i32): usize {
 
 /* --- the merge --- */
 
-/** Every SKU of two carts, with its largest quantity. */
-function unite(a: Item[], b: Item[]): Item[] {
+/** Returns the union of two carts, with the larger quantity of each SKU. */
+function unionMax(a: Item[], b: Item[]): Item[] {
   const all: Item[] = [];
   let i = 0, j = 0;
   while (i < a.length && j < b.length) {
@@ -334,12 +335,12 @@ function unite(a: Item[], b: Item[]): Item[] {
   return all;
 }
 
-/** Merges two carts that were made of the same one. Null: a sum is too large. */
-function mergeChanges(before: Item[], a: Item[], b: Item[]): Item[] | null {
-  const merged: Item[] = [], all = unite(a, b);
-  const inBefore = new Lookup(before), inA = new Lookup(a), inB = new Lookup(b);
+/** Merges two carts with their common ancestor. Returns null if a sum is too large. */
+function mergeChanges(ancestor: Item[], a: Item[], b: Item[]): Item[] | null {
+  const merged: Item[] = [], all = unionMax(a, b);
+  const inAncestor = new Lookup(ancestor), inA = new Lookup(a), inB = new Lookup(b);
   for (let i = 0; i < all.length; i++) {
-    const quantity = changed(inBefore.quantity(all[i]), inA.quantity(all[i]), inB.quantity(all[i]));
+    const quantity = mergeQuantity(inAncestor.quantity(all[i]), inA.quantity(all[i]), inB.quantity(all[i]));
     if (quantity > MAX_QUANTITY) return null;
     if (quantity != ABSENT) merged.push(new Item(all[i].at, all[i].end, quantity));
   }
@@ -362,28 +363,28 @@ class Lookup {
   }
 }
 
-/** Takes the side that has changed a quantity. If both have, it adds their changes up, and stops at 0. */
-function changed(before: i64, a: i64, b: i64): i64 {
-  if (a == before) return b;
-  if (b == before) return a;
-  const sum = max<i64>(a, 0) + max<i64>(b, 0) - max<i64>(before, 0);
+/** Applies both sides' changes to a quantity, with a minimum of 0. */
+function mergeQuantity(ancestor: i64, a: i64, b: i64): i64 {
+  if (a == ancestor) return b;
+  if (b == ancestor) return a;
+  const sum = max<i64>(a, 0) + max<i64>(b, 0) - max<i64>(ancestor, 0);
   if (sum > 0) return sum;
   return a == ABSENT || b == ABSENT ? ABSENT : 0;
 }
 
-/* --- spelling --- */
+/* --- encoding --- */
 
-/** Bytes in a row, growing. */
+/** A growable byte buffer. */
 class Buffer {
   at: usize = 0;
   size: usize = 0;
-  room: usize = 0;
+  capacity: usize = 0;
 
-  /** Makes room for n bytes more and returns where they go. */
+  /** Extends the buffer by n bytes and returns their address. */
   grow(n: usize): usize {
-    if (this.size + n > this.room) {
-      this.room = max<usize>(2 * this.room, this.size + n);
-      const bigger = heap.alloc(this.room);
+    if (this.size + n > this.capacity) {
+      this.capacity = max<usize>(2 * this.capacity, this.size + n);
+      const bigger = heap.alloc(this.capacity);
       memory.copy(bigger, this.at, this.size);
       this.at = bigger;
     }
@@ -394,8 +395,8 @@ class Buffer {
 
   u8(v: u8): void { store<u8>(this.grow(1), v); }
   u32(v: u32): void { store<u32>(this.grow(4), v); }
-  bytes(from: usize, n: usize): void { move(this.grow(n), from, n); }
-  /** Text of ASCII alone. */
+  bytes(from: usize, n: usize): void { copyBytes(this.grow(n), from, n); }
+  /** Appends an ASCII string. */
   string(s: string): void {
     const n = s.length;
     let to = this.grow(n);
@@ -413,13 +414,13 @@ class Buffer {
 }
 
 /**
- * Spells a SKU as Go's encoding/json does: the short escapes, \u for other control characters and for U+2028
- * and U+2029 (line ends to old JavaScript), the rest as it is.
+ * Encodes a SKU as Go's encoding/json does. It uses the short escapes, and \u for other control
+ * characters and for U+2028 and U+2029, which end a line in older JavaScript.
  */
-function spellSKU(out: Buffer, item: Item): void {
+function serializeSKU(out: Buffer, item: Item): void {
   const digits = "0123456789abcdef";
   out.u8(0x22);
-  let s = plain(item.at, item.end);
+  let s = skipPlain(item.at, item.end);
   out.bytes(item.at, s - item.at);
   while (s < item.end) {
     const c = load<u8>(s), n = runeSize(s, item.end);
@@ -439,30 +440,30 @@ function spellSKU(out: Buffer, item: Item): void {
   out.u8(0x22);
 }
 
-function spell(out: Buffer, items: Item[]): void {
+function serializeCart(out: Buffer, items: Item[]): void {
   out.string('{"items":{');
   for (let i = 0; i < items.length; i++) {
     if (i > 0) out.u8(0x2c);
-    spellSKU(out, items[i]);
+    serializeSKU(out, items[i]);
     out.u8(0x3a);
     out.number(items[i].quantity);
   }
   out.string("}}");
 }
 
-/* --- frames: little-endian integers, and bytes after their length --- */
+/* --- frames: little-endian integers and length-prefixed byte strings --- */
 
 class Frame {
-  /** Something was not there; all that follows is empty. */
-  bad: bool = false;
-  /** The length of the last bytes. */
+  /** Set after a short read. All later reads return 0. */
+  truncated: bool = false;
+  /** The length of the last byte string read. */
   size: usize = 0;
 
   constructor(public at: usize, public end: usize) {}
 
   take(n: usize): usize {
-    if (this.bad || this.end - this.at < n) {
-      this.bad = true;
+    if (this.truncated || this.end - this.at < n) {
+      this.truncated = true;
       return 0;
     }
     const p = this.at;
@@ -472,7 +473,7 @@ class Frame {
 
   u32(): u32 {
     const p = this.take(4);
-    return this.bad ? 0 : load<u32>(p);
+    return this.truncated ? 0 : load<u32>(p);
   }
 
   bytes(): usize {
@@ -481,8 +482,8 @@ class Frame {
   }
 }
 
-/** answer = u32 status, bytes content type, bytes payload; returned as its address and length. */
-function answer(status: u32, contentType: string, payload: Buffer): u64 {
+/** Encodes u32 status, bytes content type, bytes payload. Returns the address and length. */
+function response(status: u32, contentType: string, payload: Buffer): u64 {
   const out = new Buffer();
   out.u32(status);
   out.u32(contentType.length);
@@ -495,12 +496,12 @@ function answer(status: u32, contentType: string, payload: Buffer): u64 {
 function fail(message: string): u64 {
   const text = new Buffer();
   text.string(message);
-  return answer(STATUS_ERROR, "", text);
+  return response(STATUS_ERROR, "", text);
 }
 
-/* --- what the store calls --- */
+/* --- exports --- */
 
-/** Room for a request of size bytes. */
+/** Allocates the request buffer. */
 export function dynamo_alloc(size: usize): usize {
   return heap.alloc(size);
 }
@@ -512,33 +513,33 @@ export function dynamo_alloc(size: usize): usize {
 export function dynamo_resolve_v1(request: usize, size: usize): u64 {
   const f = new Frame(request, request + size);
   if (f.u32() != REQUEST_MAGIC) return fail(BAD_FRAME);
-  const changes = (f.u32() & REQUEST_FLAG_CHANGES) != 0;
+  const threeWay = (f.u32() & REQUEST_FLAG_THREE_WAY) != 0;
   f.bytes(); // keyspace
   f.bytes(); // key
   const count = f.u32();
   const siblings: Item[][] = [];
-  let before: Item[] | null = changes ? [] : null; // without an ancestor, there was no cart
-  for (let i: u32 = 0; i < count && !f.bad; i++) {
+  let ancestor: Item[] | null = threeWay ? [] : null; // without an ancestor, there was no cart
+  for (let i: u32 = 0; i < count && !f.truncated; i++) {
     const flags = f.u32();
     f.take(8); // time
     f.bytes(); // content type
     const value = f.bytes();
-    if (f.bad) break;
-    const p = new Parser(value, value + f.size), good = p.cart();
-    if ((flags & SIBLING_FLAG_ANCESTOR) != 0) before = good && changes ? p.items : null;
-    else if (good) siblings.push(p.items);
-    else return fail(p.why);
+    if (f.truncated) break;
+    const p = new Parser(value, value + f.size), valid = p.cart();
+    if ((flags & SIBLING_FLAG_ANCESTOR) != 0) ancestor = valid && threeWay ? p.items : null;
+    else if (valid) siblings.push(p.items);
+    else return fail(p.error);
   }
-  if (f.bad || f.at != f.end) return fail(BAD_FRAME);
+  if (f.truncated || f.at != f.end) return fail(BAD_FRAME);
   let merged: Item[] = [];
-  if (before !== null && siblings.length == 2) {
-    const sums = mergeChanges(before, siblings[0], siblings[1]);
+  if (ancestor !== null && siblings.length == 2) {
+    const sums = mergeChanges(ancestor, siblings[0], siblings[1]);
     if (sums === null) return fail("the sum of a quantity is more than 9007199254740991");
     merged = sums;
   } else {
-    for (let i = 0; i < siblings.length; i++) merged = unite(merged, siblings[i]);
+    for (let i = 0; i < siblings.length; i++) merged = unionMax(merged, siblings[i]);
   }
   const out = new Buffer();
-  spell(out, merged);
-  return answer(STATUS_VALUE, CONTENT_TYPE, out);
+  serializeCart(out, merged);
+  return response(STATUS_VALUE, CONTENT_TYPE, out);
 }

@@ -1,29 +1,29 @@
 /*
- * The cart merge as a module of the function form, in C without a library:
+ * The cart merge as a function-form module in freestanding C. Build it with:
  *
  *   clang --target=wasm32 -std=c11 -O2 -ffreestanding -nostdlib -fno-builtin -Wall -Wextra -Werror \
  *     -Wl,--no-entry -Wl,--strip-all -Wl,-z,stack-size=65536 -o cart.wasm cart.c
  *
- * The carts themselves are in cart.h.
+ * cart.h parses, merges and encodes the carts.
  */
 #include "cart.h"
 
 enum { REQUEST_MAGIC = 0x314d5944 };
-enum { REQUEST_FLAG_CHANGES = 2 }; /* the merge may depend on the ancestor, or on there being none */
+enum { REQUEST_FLAG_THREE_WAY = 2 }; /* the ancestor may be used; without one, the key is new */
 enum { SIBLING_FLAG_ANCESTOR = 2 };
 enum { STATUS_VALUE = 0, STATUS_ERROR = 3 };
 
-/* --- frames: little-endian integers, and bytes after their length --- */
+/* --- frames: little-endian integers and length-prefixed byte strings --- */
 
 typedef struct {
 	uint8_t *at;
 	size_t left;
-	bool bad; /* something was not there; all that follows is empty */
+	bool truncated; /* set after a short read; all later reads fail */
 } reader;
 
 static uint8_t *take(reader *r, size_t n) {
-	if (r->bad || r->left < n) {
-		r->bad = true;
+	if (r->truncated || r->left < n) {
+		r->truncated = true;
 		return NULL;
 	}
 	uint8_t *p = r->at;
@@ -47,27 +47,27 @@ static uint8_t *put_u32(uint8_t *p, uint32_t v) {
 	return p + 4;
 }
 
-/* packed is what dynamo_resolve_v1 returns: address and length. */
-static uint64_t packed(const uint8_t *p, size_t n) { return (uint64_t)(uintptr_t)p << 32 | n; }
+/* pack combines an address and a length into the result of dynamo_resolve_v1. */
+static uint64_t pack(const uint8_t *p, size_t n) { return (uint64_t)(uintptr_t)p << 32 | n; }
 
 static uint64_t fail(const char *message) {
-	static uint8_t answer[256];
-	uint8_t *p = put_u32(answer, STATUS_ERROR);
+	static uint8_t response[256];
+	uint8_t *p = put_u32(response, STATUS_ERROR);
 	p = put_u32(p, 0); /* no content type */
 	p = put_u32(p, (uint32_t)length(message));
 	p = put_bytes(p, message, length(message));
-	return packed(answer, (size_t)(p - answer));
+	return pack(response, (size_t)(p - response));
 }
 
-/* --- what the store calls --- */
+/* --- exports --- */
 
-/* Room for a request of size bytes. */
+/* dynamo_alloc allocates the request buffer. */
 EXPORT("dynamo_alloc") void *dynamo_alloc(uint32_t size) { return allocate(size); }
 
 /*
- * request = u32 magic, u32 flags, bytes keyspace, bytes key, u32 count, count * sibling
- * sibling = u32 flags, u64 time, bytes content type, bytes value
- * answer  = u32 status, bytes content type, bytes value
+ * request  = u32 magic, u32 flags, bytes keyspace, bytes key, u32 count, count * sibling
+ * sibling  = u32 flags, u64 time, bytes content type, bytes value
+ * response = u32 status, bytes content type, bytes value
  */
 EXPORT("dynamo_resolve_v1") uint64_t dynamo_resolve_v1(uint8_t *request, uint32_t size) {
 	static const char content_type[] = "application/json";
@@ -76,34 +76,34 @@ EXPORT("dynamo_resolve_v1") uint64_t dynamo_resolve_v1(uint8_t *request, uint32_
 	size_t n;
 	if (take_u32(&r) != REQUEST_MAGIC)
 		return fail("malformed request frame");
-	s.known = take_u32(&r) & REQUEST_FLAG_CHANGES;
+	s.three_way = take_u32(&r) & REQUEST_FLAG_THREE_WAY;
 	take_bytes(&r, &n); /* keyspace */
 	take_bytes(&r, &n); /* key */
 	uint32_t count = take_u32(&r);
-	for (uint32_t i = 0; i < count && !r.bad; i++) {
+	for (uint32_t i = 0; i < count && !r.truncated; i++) {
 		uint32_t flags = take_u32(&r);
 		take(&r, 8); /* time */
 		take_bytes(&r, &n); /* content type */
 		uint8_t *value = take_bytes(&r, &n);
-		if (r.bad)
+		if (r.truncated)
 			break;
 		parser p = {value, value + n, NULL};
 		if (flags & SIBLING_FLAG_ANCESTOR)
-			s.known = s.known && parse_cart(&p, &s.before);
+			s.three_way = s.three_way && parse_cart(&p, &s.ancestor);
 		else if (!add_sibling(&s, &p))
-			return fail(p.why);
+			return fail(p.error);
 	}
-	if (r.bad || r.left)
+	if (r.truncated || r.left)
 		return fail("malformed request frame");
 	list l;
 	const char *error = merge(&s, &l);
 	if (error)
 		return fail(error);
-	uint8_t *answer = allocate(12 + sizeof content_type - 1 + spelled(&l));
-	uint8_t *p = put_u32(answer, STATUS_VALUE);
+	uint8_t *response = allocate(12 + sizeof content_type - 1 + max_encoded_size(&l));
+	uint8_t *p = put_u32(response, STATUS_VALUE);
 	p = put_u32(p, sizeof content_type - 1);
 	p = put_bytes(p, content_type, sizeof content_type - 1);
-	uint8_t *value = p + 4, *end = spell_cart(value, &l);
+	uint8_t *value = p + 4, *end = encode_cart(value, &l);
 	put_u32(p, (uint32_t)(end - value));
-	return packed(answer, (size_t)(end - answer));
+	return pack(response, (size_t)(end - response));
 }

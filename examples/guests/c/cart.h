@@ -1,12 +1,12 @@
 /*
- * Carts, for both forms of the module: cart.c has the function form, ../c-command/cart.c the command form.
+ * Cart code shared by the function form in cart.c and the command form in ../c-command/cart.c.
  *
- * A cart is {"items":{"SKU":quantity,...}}. Where the store knows the cart that two siblings were made of, the
- * merge adds up what both have changed, and what one has taken out stays out. Otherwise it has every SKU of any
- * cart with its largest quantity.
+ * A cart is {"items":{"SKU":quantity,...}}. If the common ancestor of two siblings is known, the
+ * merge adds up both sides' changes and preserves removals. Otherwise it keeps the largest quantity
+ * of each SKU.
  *
- * The result is in ascending order of the SKUs' bytes and without spaces: replicas compare bytes. What is no
- * cart is refused, and the store then keeps all versions.
+ * Replicas compare bytes, so the result has no whitespace and is sorted by the bytes of the SKUs.
+ * An invalid cart is rejected, and the store then keeps all siblings.
  */
 #include <stdbool.h>
 #include <stddef.h>
@@ -14,15 +14,15 @@
 
 #define EXPORT(name) __attribute__((export_name(name)))
 
-static const int64_t MAX_QUANTITY = 9007199254740991; /* 2^53 - 1: every JSON reader holds it exactly */
+static const int64_t MAX_QUANTITY = 9007199254740991; /* 2^53 - 1, exact in all JSON parsers */
 static const int64_t ABSENT = -1;                     /* the quantity of a SKU that a cart does not have */
 
-/* --- memory: everything behind __heap_base, handed out once; every merge begins with fresh memory --- */
+/* --- a bump allocator that starts at __heap_base; the store resets memory for each merge --- */
 
 extern unsigned char __heap_base;
 static uintptr_t heap;
 
-/* allocate ends the merge when the store grants no more memory. */
+/* allocate traps if the memory cannot grow. */
 static void *allocate(size_t size) {
 	if (heap == 0)
 		heap = ((uintptr_t)&__heap_base + 15) & ~(uintptr_t)15;
@@ -37,7 +37,7 @@ static void *allocate(size_t size) {
 
 /* --- bytes --- */
 
-/* load reads eight bytes at once: loops by the byte are what takes the time in a module that counts its steps. */
+/* load reads eight bytes. Byte loops are slow, because each iteration pays for a fuel check. */
 static uint64_t load(const uint8_t *p) {
 	uint64_t v;
 	__builtin_memcpy(&v, p, 8);
@@ -70,20 +70,20 @@ typedef struct {
 
 typedef struct {
 	item *items;
-	size_t count, room; /* room for so many */
-	bool mixed;         /* not in ascending order, or with an item twice */
-	size_t spelled;     /* what it takes in the answer, at most, without quantities */
+	size_t count, capacity;
+	bool unsorted;    /* out of order, or has a duplicate SKU */
+	size_t text_size; /* upper bound of the encoded size, excluding quantities */
 } list;
 
-/* parser reads one cart. The first fault sets why, and nothing moves any more. */
+/* parser reads one cart. The first failure sets error and stops the parser. */
 typedef struct {
 	uint8_t *at, *end;
-	const char *why;
+	const char *error;
 } parser;
 
-static bool refuse(parser *p, const char *why) {
-	if (!p->why)
-		p->why = why;
+static bool refuse(parser *p, const char *error) {
+	if (!p->error)
+		p->error = error;
 	return false;
 }
 
@@ -94,21 +94,21 @@ static void skip_space(parser *p) {
 
 static bool expect(parser *p, uint8_t c) {
 	skip_space(p);
-	if (p->why || p->at == p->end || *p->at != c)
+	if (p->error || p->at == p->end || *p->at != c)
 		return refuse(p, "not a cart: want {\"items\":{\"SKU\":quantity}}");
 	p->at++;
 	return true;
 }
 
-/* next is whether c comes next. */
-static bool next(parser *p, uint8_t c) {
+/* next_is skips whitespace and reports whether the next character is c. */
+static bool next_is(parser *p, uint8_t c) {
 	skip_space(p);
-	return !p->why && p->at < p->end && *p->at == c;
+	return !p->error && p->at < p->end && *p->at == c;
 }
 
-/* rune_size is the length of the UTF-8 sequence at s, 0 if it is none. */
+/* rune_size returns the length of the UTF-8 sequence at s, or 0 if it is invalid. */
 static size_t rune_size(const uint8_t *s, const uint8_t *end) {
-	uint8_t low = 0x80, high = 0xbf; /* of the second byte: no overlong forms, no surrogates, no more than U+10FFFF */
+	uint8_t low = 0x80, high = 0xbf; /* second byte: excludes overlong forms, surrogates and > U+10FFFF */
 	size_t n;
 	if (s[0] < 0x80)
 		return 1;
@@ -154,8 +154,8 @@ static bool hex4(parser *p, uint32_t *v) {
 	return true;
 }
 
-/* unicode_escape reads what follows \u and appends it as UTF-8, which is never longer than the escape. */
-static bool unicode_escape(parser *p, uint8_t **out) {
+/* parse_unicode_escape decodes the rest of a \u escape to UTF-8, which is never longer. */
+static bool parse_unicode_escape(parser *p, uint8_t **out) {
 	uint32_t c, low;
 	uint8_t *o = *out;
 	if (!hex4(p, &c))
@@ -189,29 +189,29 @@ static bool unicode_escape(parser *p, uint8_t **out) {
 	return true;
 }
 
-static bool escape(parser *p, uint8_t **out) {
-	static const char names[] = "\"\\/bfnrt", means[] = "\"\\/\b\f\n\r\t";
+static bool parse_escape(parser *p, uint8_t **out) {
+	static const char names[] = "\"\\/bfnrt", chars[] = "\"\\/\b\f\n\r\t";
 	p->at++; /* the backslash */
 	if (p->at == p->end)
 		return refuse(p, "an escape in a string is cut off");
 	uint8_t c = *p->at++;
 	if (c == 'u')
-		return unicode_escape(p, out);
+		return parse_unicode_escape(p, out);
 	for (size_t i = 0; names[i]; i++)
 		if (c == (uint8_t)names[i]) {
-			*(*out)++ = (uint8_t)means[i];
+			*(*out)++ = (uint8_t)chars[i];
 			return true;
 		}
 	return refuse(p, "an escape in a string is unknown");
 }
 
-/* plain goes over characters that mean themselves: ASCII without control characters, quotes and backslashes. */
-static const uint8_t *plain(const uint8_t *s, const uint8_t *end) {
-	const uint64_t ones = 0x0101010101010101, tops = 0x8080808080808080;
+/* skip_plain skips ASCII characters other than control characters, quotes and backslashes. */
+static const uint8_t *skip_plain(const uint8_t *s, const uint8_t *end) {
+	const uint64_t ones = 0x0101010101010101, high_bits = 0x8080808080808080;
 	while (end - s >= 8) {
 		uint64_t v = load(s), quotes = v ^ ones * '"', slashes = v ^ ones * '\\';
-		/* a top bit for each byte that is not plain; beyond the first one there may be more */
-		uint64_t found = (v | (v - ones * 0x20) | (quotes - ones) | (slashes - ones)) & tops;
+		/* Set the high bit of each special byte. Only the lowest bit that is set is exact. */
+		uint64_t found = (v | (v - ones * 0x20) | (quotes - ones) | (slashes - ones)) & high_bits;
 		if (found)
 			return s + (__builtin_ctzll(found) >> 3);
 		s += 8;
@@ -221,15 +221,15 @@ static const uint8_t *plain(const uint8_t *s, const uint8_t *end) {
 	return s;
 }
 
-/* string reads a string and decodes it where it lies: decoded text is never longer. */
-static bool string(parser *p, const uint8_t **text, uint32_t *size) {
+/* parse_string reads a string and decodes it in place. Decoding never makes it longer. */
+static bool parse_string(parser *p, const uint8_t **text, uint32_t *size) {
 	if (!expect(p, '"'))
 		return false;
 	uint8_t *out = p->at;
 	*text = out;
 	for (;;) {
 		uint8_t *from = p->at;
-		p->at = (uint8_t *)plain(from, p->end);
+		p->at = (uint8_t *)skip_plain(from, p->end);
 		if (out == from)
 			out = p->at;
 		else
@@ -239,7 +239,7 @@ static bool string(parser *p, const uint8_t **text, uint32_t *size) {
 		if (*p->at == '"')
 			break;
 		if (*p->at == '\\') {
-			if (!escape(p, &out))
+			if (!parse_escape(p, &out))
 				return false;
 			continue;
 		}
@@ -254,24 +254,26 @@ static bool string(parser *p, const uint8_t **text, uint32_t *size) {
 	return true;
 }
 
-/* broken is whether U+FFFD is in a string, which decoders put where text was broken: two different SKUs could look
- * the same. */
-static bool broken(const uint8_t *s, const uint8_t *end) {
-	for (s = plain(s, end); s < end; s = plain(s + 1, end))
+/*
+ * has_replacement_char reports whether a string contains U+FFFD. Decoders replace invalid text with
+ * it, which could make different SKUs equal.
+ */
+static bool has_replacement_char(const uint8_t *s, const uint8_t *end) {
+	for (s = skip_plain(s, end); s < end; s = skip_plain(s + 1, end))
 		if (end - s > 2 && s[0] == 0xef && s[1] == 0xbf && s[2] == 0xbd)
 			return true;
 	return false;
 }
 
-/* skip goes over c if it is the very next character. */
+/* skip consumes c if it is the next character. */
 static bool skip(parser *p, uint8_t c) {
-	bool there = p->at < p->end && *p->at == c;
-	p->at += there;
-	return there;
+	bool matches = p->at < p->end && *p->at == c;
+	p->at += matches;
+	return matches;
 }
 
-/* digits reads a row of digits, and returns how many. Of a large number, v is only known to be large. */
-static int64_t digits(parser *p, int64_t *v) {
+/* parse_digits reads digits into v and returns their count. Values above MAX_QUANTITY are inexact. */
+static int64_t parse_digits(parser *p, int64_t *v) {
 	const uint8_t *first = p->at;
 	for (*v = 0; p->at < p->end && *p->at >= '0' && *p->at <= '9'; p->at++)
 		if (*v <= MAX_QUANTITY)
@@ -279,22 +281,22 @@ static int64_t digits(parser *p, int64_t *v) {
 	return p->at - first;
 }
 
-/* whole_number reads a whole number in any spelling: 3.0, 0.3e1 and 30e-1 are 3, and -0 is 0. */
-static bool whole_number(parser *p, int64_t *q) {
+/* parse_integer accepts any JSON notation: 3.0, 0.3e1 and 30e-1 are 3, and -0 is 0. */
+static bool parse_integer(parser *p, int64_t *q) {
 	bool minus = skip(p, '-');
 	const uint8_t *first = p->at;
-	int64_t places = digits(p, q); /* how many digits stand before the point, once the exponent has moved it */
-	if (places == 0 || (places > 1 && *first == '0') || (skip(p, '.') && digits(p, q) == 0))
+	int64_t places = parse_digits(p, q); /* digits before the point, adjusted by the exponent below */
+	if (places == 0 || (places > 1 && *first == '0') || (skip(p, '.') && parse_digits(p, q) == 0))
 		return false;
 	const uint8_t *end = p->at;
 	if (skip(p, 'e') || skip(p, 'E')) {
 		int64_t exponent;
-		bool down = skip(p, '-');
-		if (!down)
+		bool negative_exponent = skip(p, '-');
+		if (!negative_exponent)
 			skip(p, '+');
-		if (digits(p, &exponent) == 0)
+		if (parse_digits(p, &exponent) == 0)
 			return false;
-		places += down ? -exponent : exponent;
+		places += negative_exponent ? -exponent : exponent;
 	}
 	*q = 0;
 	for (const uint8_t *s = first; s < end; s++) {
@@ -312,26 +314,26 @@ static bool whole_number(parser *p, int64_t *q) {
 	return *q <= (minus ? 0 : MAX_QUANTITY);
 }
 
-/* quantity tries digits alone first, which are the usual spelling. */
-static bool quantity(parser *p, int64_t *q) {
+/* parse_quantity reads a quantity, with a fast path for plain digits. */
+static bool parse_quantity(parser *p, int64_t *q) {
 	skip_space(p);
 	uint8_t *first = p->at;
-	int64_t n = digits(p, q);
-	if ((n == 1 || (n > 1 && *first != '0' && *q <= MAX_QUANTITY)) && (next(p, ',') || next(p, '}')))
+	int64_t n = parse_digits(p, q);
+	if ((n == 1 || (n > 1 && *first != '0' && *q <= MAX_QUANTITY)) && (next_is(p, ',') || next_is(p, '}')))
 		return true;
 	p->at = first;
-	return (whole_number(p, q) && (next(p, ',') || next(p, '}'))) ||
+	return (parse_integer(p, q) && (next_is(p, ',') || next_is(p, '}'))) ||
 	       refuse(p, "a quantity must be an integer from 0 to 9007199254740991");
 }
 
-/* add needs no copying to grow: nothing else is allocated meanwhile, so the new room follows the old. */
-static void add(list *l, item it) {
+/* append_item grows the list in place. Nothing else is allocated while a cart is parsed. */
+static void append_item(list *l, item it) {
 	enum { STEP = 64 };
-	if (l->count == l->room) {
+	if (l->count == l->capacity) {
 		item *more = allocate(STEP * sizeof(item));
 		if (!l->items)
 			l->items = more;
-		l->room += STEP;
+		l->capacity += STEP;
 	}
 	l->items[l->count++] = it;
 }
@@ -358,23 +360,23 @@ static bool parse_items(parser *p, list *l) {
 	uint32_t size;
 	if (p->end - p->at >= 3 && p->at[0] == 0xef && p->at[1] == 0xbb && p->at[2] == 0xbf)
 		p->at += 3; /* some editors write a byte order mark */
-	if (!expect(p, '{') || !string(p, &name, &size))
+	if (!expect(p, '{') || !parse_string(p, &name, &size))
 		return false;
 	if (!is_items(name, size))
 		return refuse(p, "not a cart: want items");
 	if (!expect(p, ':') || !expect(p, '{'))
 		return false;
-	bool more = !next(p, '}');
+	bool more = !next_is(p, '}');
 	while (more) {
 		item it;
-		if (!string(p, &it.sku, &it.size) || !expect(p, ':') || !quantity(p, &it.quantity))
+		if (!parse_string(p, &it.sku, &it.size) || !expect(p, ':') || !parse_quantity(p, &it.quantity))
 			return false;
-		if (broken(it.sku, it.sku + it.size))
+		if (has_replacement_char(it.sku, it.sku + it.size))
 			return refuse(p, "a string is not proper text");
 		if (l->count && compare_sku(&l->items[l->count - 1], &it) >= 0)
-			l->mixed = true;
-		add(l, it);
-		more = next(p, ',');
+			l->unsorted = true;
+		append_item(l, it);
+		more = next_is(p, ',');
 		if (more)
 			p->at++;
 	}
@@ -384,9 +386,9 @@ static bool parse_items(parser *p, list *l) {
 	return p->at == p->end || refuse(p, "something follows the cart");
 }
 
-/* --- sorting: a cart as this module spells it is sorted, so mostly there is nothing to do --- */
+/* --- sorting: rarely needed, because merged carts are already sorted --- */
 
-/* run_end is where the ascending run that begins at i ends. */
+/* run_end returns the end of the ascending run that starts at i. */
 static size_t run_end(const list *l, size_t i) {
 	if (i < l->count)
 		i++;
@@ -395,7 +397,7 @@ static size_t run_end(const list *l, size_t i) {
 	return i;
 }
 
-/* sort merges neighbouring runs until there is one. No input is slow, since each round halves their number. */
+/* sort is a natural merge sort, so it takes O(n log n) time for any input. */
 static void sort(list *l) {
 	item *to = allocate(l->count * sizeof(item));
 	while (run_end(l, 0) < l->count) {
@@ -413,12 +415,12 @@ static void sort(list *l) {
 	}
 }
 
-/* unite puts the SKUs of two carts into the first, each with its larger quantity. */
-static void unite(list *l, const list *with) {
-	item *to = allocate((l->count + with->count) * sizeof(item));
+/* union_max adds the SKUs of other to l, keeping the larger quantity of each. */
+static void union_max(list *l, const list *other) {
+	item *to = allocate((l->count + other->count) * sizeof(item));
 	size_t n = 0, a = 0, b = 0;
-	while (a < l->count && b < with->count) {
-		const item *x = &l->items[a], *y = &with->items[b];
+	while (a < l->count && b < other->count) {
+		const item *x = &l->items[a], *y = &other->items[b];
 		int c = compare_sku(x, y);
 		to[n++] = c < 0 || (c == 0 && x->quantity > y->quantity) ? *x : *y;
 		a += c <= 0;
@@ -426,21 +428,21 @@ static void unite(list *l, const list *with) {
 	}
 	while (a < l->count)
 		to[n++] = l->items[a++];
-	while (b < with->count)
-		to[n++] = with->items[b++];
+	while (b < other->count)
+		to[n++] = other->items[b++];
 	l->items = to;
-	l->count = l->room = n;
-	l->spelled += with->spelled;
+	l->count = l->capacity = n;
+	l->text_size += other->text_size;
 }
 
 /* parse_cart reads one cart and sorts it. */
 static bool parse_cart(parser *p, list *l) {
 	*l = (list){0};
-	/* A character takes up to twice its bytes. Quantities, which may become longer, are added in the end. */
-	l->spelled = 2 * (size_t)(p->end - p->at);
+	/* Escaping at most doubles the size. max_encoded_size adds space for quantities. */
+	l->text_size = 2 * (size_t)(p->end - p->at);
 	if (!parse_items(p, l))
 		return false;
-	if (l->mixed) {
+	if (l->unsorted) {
 		sort(l);
 		for (size_t i = 1; i < l->count; i++)
 			if (compare_sku(&l->items[i - 1], &l->items[i]) == 0)
@@ -454,17 +456,17 @@ static bool parse_cart(parser *p, list *l) {
 typedef struct {
 	size_t count;
 	list first, last;
-	list all;    /* united */
-	list before; /* the common ancestor: what they were made of */
-	bool known;  /* whether the store knows it; if there was no cart, before is empty */
+	list all;       /* the union of all siblings */
+	list ancestor;  /* empty if the key had no value */
+	bool three_way; /* whether ancestor is known */
 } siblings;
 
-/* add_sibling reads one more cart and unites it with the others. */
+/* add_sibling parses a cart and adds it to the union. */
 static bool add_sibling(siblings *s, parser *p) {
 	if (!parse_cart(p, &s->last))
 		return false;
 	if (s->count++ > 0)
-		unite(&s->all, &s->last);
+		union_max(&s->all, &s->last);
 	else
 		s->first = s->all = s->last;
 	return true;
@@ -480,13 +482,13 @@ static int64_t quantity_of(const item *sku, list *in) {
 	return in->count && c == 0 ? in->items->quantity : ABSENT;
 }
 
-/* changed takes the side that has changed a quantity. If both have, it adds their changes up, and stops at 0. */
-static int64_t changed(int64_t before, int64_t a, int64_t b) {
-	if (a == before)
+/* merge_quantity applies both sides' changes to a quantity, with a minimum of 0. */
+static int64_t merge_quantity(int64_t ancestor, int64_t a, int64_t b) {
+	if (a == ancestor)
 		return b;
-	if (b == before)
+	if (b == ancestor)
 		return a;
-	int64_t sum = (a > 0 ? a : 0) + (b > 0 ? b : 0) - (before > 0 ? before : 0);
+	int64_t sum = (a > 0 ? a : 0) + (b > 0 ? b : 0) - (ancestor > 0 ? ancestor : 0);
 	if (sum > 0)
 		return sum;
 	return a == ABSENT || b == ABSENT ? ABSENT : 0;
@@ -498,14 +500,14 @@ static int64_t changed(int64_t before, int64_t a, int64_t b) {
  */
 static const char *merge(const siblings *s, list *result) {
 	*result = s->all;
-	if (!s->known || s->count != 2)
+	if (!s->three_way || s->count != 2)
 		return NULL;
-	list before = s->before, a = s->first, b = s->last, merged = s->all;
+	list ancestor = s->ancestor, a = s->first, b = s->last, merged = s->all;
 	merged.items = allocate(s->all.count * sizeof(item));
 	merged.count = 0;
 	for (size_t i = 0; i < s->all.count; i++) {
 		item it = s->all.items[i];
-		it.quantity = changed(quantity_of(&it, &before), quantity_of(&it, &a), quantity_of(&it, &b));
+		it.quantity = merge_quantity(quantity_of(&it, &ancestor), quantity_of(&it, &a), quantity_of(&it, &b));
 		if (it.quantity > MAX_QUANTITY)
 			return "the sum of a quantity is more than 9007199254740991";
 		if (it.quantity != ABSENT)
@@ -515,17 +517,18 @@ static const char *merge(const siblings *s, list *result) {
 	return NULL;
 }
 
-/* --- spelling --- */
+/* --- encoding --- */
 
 /*
- * spell_rune writes one character of a string, of n bytes, as Go's encoding/json does: the short escapes, \u
- * for other control characters and for U+2028 and U+2029 (line ends to old JavaScript), the rest as it is.
+ * encode_rune encodes an n-byte character as Go's encoding/json does. It uses the short escapes,
+ * and \u for other control characters and for U+2028 and U+2029, which end a line in older
+ * JavaScript.
  */
-static uint8_t *spell_rune(uint8_t *out, const uint8_t *s, size_t n) {
-	static const char means[] = "\"\\\b\f\n\r\t", names[] = "\"\\bfnrt", digits[] = "0123456789abcdef";
+static uint8_t *encode_rune(uint8_t *out, const uint8_t *s, size_t n) {
+	static const char chars[] = "\"\\\b\f\n\r\t", names[] = "\"\\bfnrt", digits[] = "0123456789abcdef";
 	char text[6] = {'\\'};
-	for (size_t i = 0; means[i]; i++)
-		if (s[0] == (uint8_t)means[i]) {
+	for (size_t i = 0; chars[i]; i++)
+		if (s[0] == (uint8_t)chars[i]) {
 			text[1] = names[i];
 			return put_bytes(out, text, 2);
 		}
@@ -540,23 +543,23 @@ static uint8_t *spell_rune(uint8_t *out, const uint8_t *s, size_t n) {
 	return put_bytes(out, text, 6);
 }
 
-static uint8_t *spell_string(uint8_t *out, const uint8_t *s, const uint8_t *end) {
+static uint8_t *encode_string(uint8_t *out, const uint8_t *s, const uint8_t *end) {
 	*out++ = '"';
 	while (s < end) {
 		const uint8_t *from = s;
-		s = plain(s, end);
+		s = skip_plain(s, end);
 		out = put_bytes(out, from, (size_t)(s - from));
 		if (s == end)
 			break;
 		size_t size = rune_size(s, end);
-		out = spell_rune(out, s, size);
+		out = encode_rune(out, s, size);
 		s += size;
 	}
 	*out++ = '"';
 	return out;
 }
 
-static uint8_t *spell_number(uint8_t *out, int64_t v) {
+static uint8_t *encode_number(uint8_t *out, int64_t v) {
 	char text[20];
 	size_t n = sizeof text;
 	if (v < 10) {
@@ -569,18 +572,18 @@ static uint8_t *spell_number(uint8_t *out, int64_t v) {
 	return put_bytes(out, text + n, sizeof text - n);
 }
 
-/* spelled is the most that spell_cart writes. */
-static size_t spelled(const list *l) { return 16 + l->spelled + 16 * l->count; }
+/* max_encoded_size returns an upper bound of the number of bytes that encode_cart writes. */
+static size_t max_encoded_size(const list *l) { return 16 + l->text_size + 16 * l->count; }
 
-static uint8_t *spell_cart(uint8_t *out, const list *l) {
+static uint8_t *encode_cart(uint8_t *out, const list *l) {
 	out = put_bytes(out, "{\"items\":{", 10);
 	for (size_t i = 0; i < l->count; i++) {
 		const item *it = &l->items[i];
 		if (i > 0)
 			*out++ = ',';
-		out = spell_string(out, it->sku, it->sku + it->size);
+		out = encode_string(out, it->sku, it->sku + it->size);
 		*out++ = ':';
-		out = spell_number(out, it->quantity);
+		out = encode_number(out, it->quantity);
 	}
 	return put_bytes(out, "}}", 2);
 }

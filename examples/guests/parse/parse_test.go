@@ -7,7 +7,7 @@ import (
 	"dynamo/examples/cart-merge/cart"
 )
 
-// FuzzMerge has package cart for a judge.
+// FuzzMerge compares Merge with package cart.
 func FuzzMerge(f *testing.F) {
 	f.Add([]byte(`{"items":{"pear":1,"apple":2}}`), []byte(` { "items" : { "" : 0 , "\u00e9\ud83d\ude00\n\"" : 9007199254740991 } } `))
 	f.Add([]byte(`{"items":{"a":1,"\u0061":2}}`), []byte(`{"\u0069tems":{"\u2028 \u0000<":1}}`))
@@ -28,7 +28,7 @@ func FuzzMerge(f *testing.F) {
 	})
 }
 
-// FuzzMergeFrom has the same judge.
+// FuzzMergeFrom compares MergeFrom with package cart.
 func FuzzMergeFrom(f *testing.F) {
 	f.Add([]byte(`{"items":{"a":3,"b":1,"c":2}}`), []byte(`{"items":{"a":4,"c":1}}`), []byte(`{"items":{"a":6,"b":1,"d":1}}`))
 	f.Add([]byte(`{"items":{"a":5,"b":2,"c":2}}`), []byte(`{"items":{"a":1}}`), []byte(`{"items":{"a":2,"b":3,"c":1}}`))

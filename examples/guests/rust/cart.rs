@@ -1,24 +1,24 @@
-//! The cart merge as a module of the function form, in Rust with its standard library and no crates:
+//! The cart merge as a function-form module in Rust, using only the standard library. Build with:
 //!
 //!     rustc --edition=2021 --target=wasm32-unknown-unknown --crate-type=cdylib \
 //!       -C opt-level=3 -C lto -C panic=abort -C strip=symbols -o cart.wasm cart.rs
 //!
-//! A cart is {"items":{"SKU":quantity,...}}. Where the store knows the cart that two siblings were made of, the
-//! merge adds up what both have changed, and what one has taken out stays out. Otherwise it has every SKU of
-//! any cart with its largest quantity.
+//! A cart is {"items":{"SKU":quantity,...}}. If the common ancestor of two siblings is known, the
+//! merge adds up both sides' changes and preserves removals. Otherwise it keeps the largest
+//! quantity of each SKU.
 //!
-//! The result is in ascending order of the SKUs' bytes and without spaces: replicas compare bytes. What is no
-//! cart is refused, and the store then keeps all versions.
+//! Replicas compare bytes, so the result has no whitespace and is sorted by the bytes of the SKUs.
+//! An invalid cart is rejected, and the store then keeps all siblings.
 
 const REQUEST_MAGIC: u32 = 0x314d_5944;
-/// Of a request: the merge may depend on the ancestor, or on there being none.
-const REQUEST_FLAG_CHANGES: u32 = 2;
+/// The merge may use the ancestor. If there is none, the key had no value.
+const REQUEST_FLAG_THREE_WAY: u32 = 2;
 const SIBLING_FLAG_ANCESTOR: u32 = 2;
 const STATUS_VALUE: u32 = 0;
 const STATUS_ERROR: u32 = 3;
 const CONTENT_TYPE: &str = "application/json";
 
-/// 2^53 - 1: every JSON reader holds it exactly.
+/// 2^53 - 1, the largest integer that is safe in all JSON parsers.
 const MAX_QUANTITY: i64 = 9_007_199_254_740_991;
 
 const NOT_A_CART: &str = r#"not a cart: want {"items":{"SKU":quantity}}"#;
@@ -31,25 +31,25 @@ use std::cmp::Ordering;
 
 type Result<T> = std::result::Result<T, String>;
 
-/// One SKU of a cart. Carts are in ascending order of the SKUs, which Rust orders by their bytes.
+/// One item of a cart. Carts are sorted by the bytes of their SKUs.
 #[derive(Clone)]
 struct Item<'a> {
-    sku: Cow<'a, str>, // of the request, unless it was spelled with an escape
+    sku: Cow<'a, str>, // borrowed from the request if it is plain ASCII
     quantity: i64,
 }
 
-/// merge goes by what two siblings have changed if it can; or else each SKU has its largest quantity.
-fn merge<'a>(before: Option<&[Item<'a>]>, siblings: &[Vec<Item<'a>>]) -> Result<Vec<Item<'a>>> {
-    let all = siblings.iter().fold(Vec::new(), |all, cart| unite(&all, cart));
-    match (before, siblings) {
-        (Some(before), [a, b]) => merge_changes(before, a, b, &all)
+/// merge is three-way if the ancestor is known. Otherwise it keeps each SKU's largest quantity.
+fn merge<'a>(ancestor: Option<&[Item<'a>]>, siblings: &[Vec<Item<'a>>]) -> Result<Vec<Item<'a>>> {
+    let all = siblings.iter().fold(Vec::new(), |all, cart| union_max(&all, cart));
+    match (ancestor, siblings) {
+        (Some(ancestor), [a, b]) => merge_changes(ancestor, a, b, &all)
             .ok_or_else(|| "the sum of a quantity is more than 9007199254740991".into()),
         _ => Ok(all),
     }
 }
 
-/// unite keeps every SKU of two carts, with its largest quantity.
-fn unite<'a>(mut a: &[Item<'a>], mut b: &[Item<'a>]) -> Vec<Item<'a>> {
+/// union_max keeps every SKU of two carts, with its largest quantity.
+fn union_max<'a>(mut a: &[Item<'a>], mut b: &[Item<'a>]) -> Vec<Item<'a>> {
     let mut all = Vec::with_capacity(a.len() + b.len());
     while let ([x, rest_a @ ..], [y, rest_b @ ..]) = (a, b) {
         let order = x.sku.cmp(&y.sku);
@@ -67,17 +67,17 @@ fn unite<'a>(mut a: &[Item<'a>], mut b: &[Item<'a>]) -> Vec<Item<'a>> {
     all
 }
 
-/// merge_changes merges two carts that were made of the same one. None: a sum is too large.
+/// merge_changes merges two carts with their ancestor. It returns None if a sum is too large.
 fn merge_changes<'a>(
-    mut before: &[Item<'a>],
+    mut ancestor: &[Item<'a>],
     mut a: &[Item<'a>],
     mut b: &[Item<'a>],
     all: &[Item<'a>],
 ) -> Option<Vec<Item<'a>>> {
     let mut merged = Vec::with_capacity(all.len());
     for Item { sku, .. } in all {
-        let was = quantity_of(sku, &mut before);
-        let quantity = changed(was, quantity_of(sku, &mut a), quantity_of(sku, &mut b));
+        let original = quantity_of(sku, &mut ancestor);
+        let quantity = merge_quantity(original, quantity_of(sku, &mut a), quantity_of(sku, &mut b));
         match quantity {
             Some(quantity) if quantity > MAX_QUANTITY => return None,
             Some(quantity) => merged.push(Item { sku: sku.clone(), quantity }),
@@ -99,16 +99,16 @@ fn quantity_of(sku: &str, cart: &mut &[Item<'_>]) -> Option<i64> {
     None
 }
 
-/// changed takes the side that has changed a quantity. If both have, it adds their changes up, and stops at 0. None
-/// is that of a SKU that a cart does not have.
-fn changed(before: Option<i64>, a: Option<i64>, b: Option<i64>) -> Option<i64> {
-    if a == before {
+/// merge_quantity applies both sides' changes to a quantity, with a minimum of 0. None means that
+/// the cart does not contain the SKU.
+fn merge_quantity(ancestor: Option<i64>, a: Option<i64>, b: Option<i64>) -> Option<i64> {
+    if a == ancestor {
         return b;
     }
-    if b == before {
+    if b == ancestor {
         return a;
     }
-    let sum = a.unwrap_or(0) + b.unwrap_or(0) - before.unwrap_or(0);
+    let sum = a.unwrap_or(0) + b.unwrap_or(0) - ancestor.unwrap_or(0);
     if sum > 0 || a.is_some() && b.is_some() {
         return Some(sum.max(0));
     }
@@ -136,7 +136,7 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    /// peek is the next character behind spaces.
+    /// peek skips whitespace and returns the next character.
     fn peek(&mut self) -> Option<u8> {
         let bytes = self.text.as_bytes();
         while matches!(bytes.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
@@ -153,7 +153,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// cart returns the items in the order of the text.
+    /// cart returns the items in input order.
     fn cart(&mut self) -> Result<Vec<Item<'a>>> {
         let mut items = Vec::new();
         self.expect(b'{')?;
@@ -182,13 +182,13 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// quantity tries digits alone first, which are the usual spelling.
+    /// quantity reads a quantity, with a fast path for plain digits.
     fn quantity(&mut self) -> Result<i64> {
         self.peek();
         let rest = &self.text[self.at..];
         let (quantity, count) = self.digits();
-        let usual = count == 1 || count > 1 && quantity <= MAX_QUANTITY && !rest.starts_with('0');
-        if usual && matches!(self.peek(), Some(b',' | b'}')) {
+        let is_canonical = count == 1 || count > 1 && quantity <= MAX_QUANTITY && !rest.starts_with('0');
+        if is_canonical && matches!(self.peek(), Some(b',' | b'}')) {
             return Ok(quantity);
         }
         self.at = self.text.len() - rest.len();
@@ -198,11 +198,11 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// whole_number reads a whole number in any spelling: 3.0, 0.3e1 and 30e-1 are 3, and -0 is 0.
+    /// whole_number accepts any JSON notation: 3.0, 0.3e1 and 30e-1 are 3, and -0 is 0.
     fn whole_number(&mut self) -> Option<i64> {
         let minus = self.skip(b"-");
         let rest = &self.text[self.at..];
-        // How many digits stand before the point, once the exponent has moved it.
+        // The number of digits before the decimal point, adjusted by the exponent below.
         let (_, mut places) = self.digits();
         if places == 0 || places > 1 && rest.starts_with('0') {
             return None;
@@ -212,15 +212,15 @@ impl<'a> Parser<'a> {
         }
         let mantissa = &rest[..rest.len() - (self.text.len() - self.at)];
         if self.skip(b"eE") {
-            let down = self.skip(b"-");
-            if !down {
+            let negative_exponent = self.skip(b"-");
+            if !negative_exponent {
                 self.skip(b"+");
             }
             let (exponent, count) = self.digits();
             if count == 0 {
                 return None;
             }
-            places += if down { -exponent } else { exponent };
+            places += if negative_exponent { -exponent } else { exponent };
         }
         let mut quantity = 0;
         for c in mantissa.bytes().filter(|&c| c != b'.') {
@@ -238,12 +238,12 @@ impl<'a> Parser<'a> {
             quantity *= 10;
             places -= 1;
         }
-        let most = if minus { 0 } else { MAX_QUANTITY };
-        Some(quantity).filter(|&q| q <= most)
+        let max = if minus { 0 } else { MAX_QUANTITY };
+        Some(quantity).filter(|&q| q <= max)
     }
 
-    /// digits reads a row of digits, and returns how many there were, too. Of a number above MAX_QUANTITY, the value
-    /// is only known to be above it.
+    /// digits reads a run of digits and returns its value and length. A value above MAX_QUANTITY is
+    /// inexact, but stays above it.
     fn digits(&mut self) -> (i64, i64) {
         let (mut value, mut count) = (0, 0);
         for d in self.text[self.at..].bytes().take_while(u8::is_ascii_digit) {
@@ -256,17 +256,17 @@ impl<'a> Parser<'a> {
         (value, count)
     }
 
-    /// skip goes over the next character if it is one of these.
-    fn skip(&mut self, these: &[u8]) -> bool {
-        let there = matches!(self.text.as_bytes().get(self.at), Some(c) if these.contains(c));
-        self.at += usize::from(there);
-        there
+    /// skip consumes the next character if it is in the given set.
+    fn skip(&mut self, set: &[u8]) -> bool {
+        let found = matches!(self.text.as_bytes().get(self.at), Some(c) if set.contains(c));
+        self.at += usize::from(found);
+        found
     }
 
     fn string(&mut self) -> Result<Cow<'a, str>> {
         self.expect(b'"')?;
         let rest = &self.text[self.at..];
-        let n = plain(rest.as_bytes());
+        let n = plain_len(rest.as_bytes());
         let mut text = Cow::Borrowed(&rest[..n]);
         self.at += n;
         loop {
@@ -278,7 +278,7 @@ impl<'a> Parser<'a> {
                 c if c < ' ' => return Err("a control character in a string".into()),
                 c => text.to_mut().push(c),
             }
-            // It is what decoders put where text was broken: two different SKUs could look the same.
+            // Decoders replace invalid text with U+FFFD, which could make different SKUs equal.
             if text.ends_with('\u{fffd}') {
                 return Err(BAD_TEXT.into());
             }
@@ -326,18 +326,18 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// plain counts the characters at the front of s that mean themselves: ASCII without control characters, quotes and
-/// backslashes. It takes eight at once: loops by the byte are what takes the time in a module that counts its steps.
-fn plain(s: &[u8]) -> usize {
+/// plain_len counts the leading ASCII characters other than control characters, quotes and backslashes.
+/// It reads eight bytes at a time, because each loop iteration pays for a fuel check.
+fn plain_len(s: &[u8]) -> usize {
     const ONES: u64 = 0x0101_0101_0101_0101;
-    const TOPS: u64 = 0x8080_8080_8080_8080;
+    const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
     let mut n = 0;
     for chunk in s.chunks_exact(8) {
         let v = u64::from_le_bytes(chunk.try_into().unwrap());
         let zeros = |v: u64| v.wrapping_sub(ONES);
         let low = v.wrapping_sub(ONES * 0x20);
-        // A top bit for each byte that is not plain; beyond the first one there may be more.
-        let found = (v | low | zeros(v ^ (ONES * 0x22)) | zeros(v ^ (ONES * 0x5c))) & TOPS;
+        // Set the high bit of each special byte. Only the lowest bit that is set is exact.
+        let found = (v | low | zeros(v ^ (ONES * 0x22)) | zeros(v ^ (ONES * 0x5c))) & HIGH_BITS;
         if found != 0 {
             return n + (found.trailing_zeros() / 8) as usize;
         }
@@ -347,7 +347,7 @@ fn plain(s: &[u8]) -> usize {
     n + s[n..].iter().take_while(|c| is_plain(c)).count()
 }
 
-fn spell(items: &[Item<'_>]) -> String {
+fn encode_cart(items: &[Item<'_>]) -> String {
     let size: usize = items.iter().map(|i| i.sku.len() + 20).sum();
     let mut out = String::with_capacity(size + 16);
     out += r#"{"items":{"#;
@@ -355,25 +355,25 @@ fn spell(items: &[Item<'_>]) -> String {
         if i > 0 {
             out.push(',');
         }
-        spell_string(&mut out, &item.sku);
+        encode_string(&mut out, &item.sku);
         out.push(':');
-        spell_number(&mut out, item.quantity);
+        encode_number(&mut out, item.quantity);
     }
     out + "}}"
 }
 
-fn spell_number(out: &mut String, v: i64) {
+fn encode_number(out: &mut String, v: i64) {
     if v >= 10 {
-        spell_number(out, v / 10);
+        encode_number(out, v / 10);
     }
     out.push(char::from(b'0' + (v % 10) as u8));
 }
 
-/// spell_string spells as Go's encoding/json does: the short escapes, \u for other control characters and
-/// for U+2028 and U+2029 (line ends to old JavaScript), the rest as it is.
-fn spell_string(out: &mut String, text: &str) {
+/// encode_string encodes a string as Go's encoding/json does. It uses the short escapes, and \u for
+/// other control characters and for U+2028 and U+2029, which end a line in older JavaScript.
+fn encode_string(out: &mut String, text: &str) {
     out.push('"');
-    let n = plain(text.as_bytes());
+    let n = plain_len(text.as_bytes());
     *out += &text[..n];
     for c in text[n..].chars() {
         match c {
@@ -391,7 +391,7 @@ fn spell_string(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// Frame takes fields off the front of a request: little-endian integers, and bytes after their length.
+/// Frame decodes the little-endian integers and length-prefixed byte strings of a request.
 struct Frame<'a>(&'a [u8]);
 
 impl<'a> Frame<'a> {
@@ -424,10 +424,10 @@ fn resolve(request: &[u8]) -> Result<String> {
     if f.u32()? != REQUEST_MAGIC {
         return Err(BAD_FRAME.into());
     }
-    let changes = f.u32()? & REQUEST_FLAG_CHANGES != 0;
+    let three_way = f.u32()? & REQUEST_FLAG_THREE_WAY != 0;
     f.bytes()?; // keyspace
     f.bytes()?; // key
-    let mut before = Some(Vec::new()).filter(|_| changes); // without an ancestor, there was no cart
+    let mut ancestor = Some(Vec::new()).filter(|_| three_way); // without an ancestor, there was no cart
     let mut siblings = Vec::new();
     for _ in 0..f.u32()? {
         let flags = f.u32()?;
@@ -436,12 +436,12 @@ fn resolve(request: &[u8]) -> Result<String> {
         let value = f.bytes()?;
         if flags & SIBLING_FLAG_ANCESTOR == 0 {
             siblings.push(parse_cart(value)?);
-        } else if changes {
-            before = parse_cart(value).ok();
+        } else if three_way {
+            ancestor = parse_cart(value).ok();
         }
     }
     match f.0 {
-        [] => Ok(spell(&merge(before.as_deref(), &siblings)?)),
+        [] => Ok(encode_cart(&merge(ancestor.as_deref(), &siblings)?)),
         _ => Err(BAD_FRAME.into()),
     }
 }
@@ -457,22 +457,22 @@ fn response(status: u32, content_type: &str, payload: &str) -> Vec<u8> {
     out
 }
 
-/// dynamo_alloc makes room for a request. It is never freed: every merge begins with fresh memory.
+/// dynamo_alloc allocates the request buffer. It is never freed: each merge gets fresh memory.
 #[no_mangle]
 pub extern "C" fn dynamo_alloc(size: usize) -> *mut u8 {
     Box::leak(vec![0; size].into_boxed_slice()).as_mut_ptr()
 }
 
-/// dynamo_resolve_v1 returns the address of the answer in the upper half and its length in the lower.
+/// dynamo_resolve_v1 returns the response address in the upper 32 bits, its length in the lower.
 ///
 /// # Safety
-/// The request is what dynamo_alloc made room for.
+/// request must point to size bytes allocated by dynamo_alloc.
 #[no_mangle]
 pub unsafe extern "C" fn dynamo_resolve_v1(request: *const u8, size: usize) -> u64 {
-    let answer = match resolve(std::slice::from_raw_parts(request, size)) {
+    let frame = match resolve(std::slice::from_raw_parts(request, size)) {
         Ok(merged) => response(STATUS_VALUE, CONTENT_TYPE, &merged),
         Err(message) => response(STATUS_ERROR, "", &message),
     };
-    let answer = Box::leak(answer.into_boxed_slice());
-    (answer.as_ptr() as u64) << 32 | answer.len() as u64
+    let frame = Box::leak(frame.into_boxed_slice());
+    (frame.as_ptr() as u64) << 32 | frame.len() as u64
 }

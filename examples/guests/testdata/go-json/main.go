@@ -1,5 +1,5 @@
-// Command go-json is the cart merge with encoding/json and nothing else, for the benchmark: it takes what that
-// package takes, a SKU twice among it. The merge is the same code as the benchmark's native one.
+// Command go-json is the benchmark's native cart merge as a guest. It uses encoding/json without
+// further validation, so it accepts duplicate SKUs.
 package main
 
 import (
@@ -37,8 +37,8 @@ func merge(values [][]byte) ([]byte, error) {
 	return json.Marshal(merged)
 }
 
-// Packages prepare things when they are first used: in a guest, that would be in each merge. What is done here is part of
-// the first state.
+// Trigger lazy initialization here, so that it is part of the initial state and merges do not
+// repeat it.
 var _, _ = merge([][]byte{[]byte(`{"items":{"apple":1,"pear":2}}`)})
 
 func main() {}
