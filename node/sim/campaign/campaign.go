@@ -1,4 +1,5 @@
-// Package campaign runs the simulator with many seeds and summarizes the results.
+// Package campaign runs the simulator with many seeds and summarizes the results. [Run] implements
+// "dynamo sim".
 package campaign
 
 import (
@@ -19,35 +20,36 @@ import (
 	"dynamo/node/sim/storm"
 )
 
-// Options say what to run.
+// Options configure a campaign.
 type Options struct {
-	// Nodes is how many nodes each cluster has; 0 lets the seed choose.
+	// Nodes is the size of each cluster. If it is 0, the seed chooses.
 	Nodes int
-	// Seed is the first one, Seeds how many there are.
+	// Seed is the first of Seeds consecutive seeds.
 	Seed  uint64
 	Seeds int
-	// For, if not 0, is how long seeds are begun, on the clock of this machine.
+	// For, if not 0, is the real time after which no more seeds are started.
 	For time.Duration
-	// Length is how long clients and faults go on in each, on the simulated clock.
+	// Length is the simulated duration of each run's workload and faults.
 	Length time.Duration
 	// Trace prints what clients, faults and nodes did.
 	Trace bool
 	// Parallel is how many seeds run at the same time.
 	Parallel int
-	// Command is the command line of such a campaign without its seed, for who wants to see one again.
+	// Command is the command line that reproduces a run, without the --seed flag.
 	Command string
-	// Resolver is a user's module, to merge the values of one keyspace; empty: none.
+	// Resolver is an optional user module that merges the values of one keyspace.
 	Resolver []byte
 	// ResolverConfig is its configuration, such as a script or merge rules.
 	ResolverConfig []byte
-	// Progress, if not nil, is told after each seed how far it is; Clear before anything is printed.
+	// Progress is called with the totals after each seed. Clear is called before any output, to
+	// erase the progress line. Both are required.
 	Progress func(Summary)
 	Clear    func()
-	// Log is told what takes time.
+	// Log receives notices about slow steps, such as building the simulator.
 	Log io.Writer
 }
 
-// Summary is what came of all seeds; a campaign prints it as its last line, in JSON.
+// Summary holds the totals over all seeds. Run prints it as JSON on the last line.
 type Summary struct {
 	Seeds            int               `json:"seeds"`
 	SimulatedSeconds float64           `json:"simulated_seconds"`
@@ -59,7 +61,7 @@ type Summary struct {
 	FaultsByKind     map[plan.Kind]int `json:"faults_by_kind"`
 	Verified         int               `json:"verified"`
 	Violations       int               `json:"violations"`
-	// ViolatedSeeds are the first seeds that violated a promise.
+	// ViolatedSeeds lists the first 100 seeds that had a violation.
 	ViolatedSeeds []uint64 `json:"violated_seeds"`
 }
 
@@ -78,7 +80,7 @@ func (t *Summary) add(r storm.Report) {
 	}
 }
 
-// seedRun is one seed's run, under way or done.
+// seedRun is the run of one seed. Its results are valid once done is closed.
 type seedRun struct {
 	plan   plan.Plan
 	done   chan struct{}
@@ -87,15 +89,15 @@ type seedRun struct {
 	err    error
 }
 
-// run is one campaign.
-type run struct {
+// runner holds the state shared by the runs of a campaign.
+type runner struct {
 	o       Options
 	machine *host.Machine
 	out     io.Writer
 }
 
-// Run runs all seeds and prints what came of them: nothing in that depends on the machine or the time of day. The error
-// is about the simulator; violated promises are in the summary.
+// Run runs all seeds and prints the results, which do not depend on the machine or the time of day.
+// An error means that the simulator failed; violations are reported in the summary.
 func Run(ctx context.Context, o Options, out io.Writer) (Summary, error) {
 	total := Summary{FaultsByKind: map[plan.Kind]int{}, ViolatedSeeds: []uint64{}}
 	cache := host.CacheDir()
@@ -107,15 +109,15 @@ func Run(ctx context.Context, o Options, out io.Writer) (Summary, error) {
 	if err != nil {
 		return total, err
 	}
-	c := &run{o, machine, out}
+	c := &runner{o, machine, out}
 	ctx, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer func() {
 		stop()
 		wg.Wait()
-		_ = machine.Close(context.WithoutCancel(ctx)) // nobody needs it any more
+		_ = machine.Close(context.WithoutCancel(ctx)) // does not affect the results
 	}()
-	started := make(chan *seedRun, ahead*o.Parallel)
+	started := make(chan *seedRun, backlogPerWorker*o.Parallel)
 	wg.Go(func() {
 		defer close(started)
 		c.start(ctx, &wg, started)
@@ -143,23 +145,23 @@ func Run(ctx context.Context, o Options, out io.Writer) (Summary, error) {
 	return total, json.NewEncoder(out).Encode(total)
 }
 
-// ahead bounds how many runs a slow one may be overtaken by, for each that goes on at the same time. What is kept of one
-// that has ended is small.
-const ahead = 16
+// backlogPerWorker limits the finished runs that wait to be printed behind a slow one. A finished
+// run needs little memory.
+const backlogPerWorker = 16
 
-// start starts the runs in the order of their seeds, and so many at a time.
-func (c *run) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *seedRun) {
-	free := make(chan struct{}, c.o.Parallel)
-	var over <-chan time.Time
+// start starts the runs in seed order, at most Parallel at a time.
+func (c *runner) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *seedRun) {
+	slots := make(chan struct{}, c.o.Parallel)
+	var deadline <-chan time.Time
 	if c.o.For > 0 {
 		timer := time.NewTimer(c.o.For)
 		defer timer.Stop()
-		over = timer.C
+		deadline = timer.C
 	}
 	for i := range c.o.Seeds {
 		select {
-		case free <- struct{}{}:
-		case <-over:
+		case slots <- struct{}{}:
+		case <-deadline:
 			return
 		case <-ctx.Done():
 			return
@@ -167,11 +169,11 @@ func (c *run) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *see
 		r := &seedRun{plan: plan.Draw(c.o.Seed+uint64(i), c.o.Nodes, c.o.Length), done: make(chan struct{})}
 		wg.Go(func() {
 			defer close(r.done)
-			defer func() { <-free }()
+			defer func() { <-slots }()
 			var trace io.Writer
 			switch {
 			case c.o.Trace && c.o.Seeds == 1:
-				trace = c.out // which nobody else writes to before the end
+				trace = c.out // no other goroutine writes to it until the run ends
 			case c.o.Trace:
 				trace = &r.trace
 			}
@@ -185,81 +187,81 @@ func (c *run) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *see
 	}
 }
 
-// simulate makes one run. One that fails, as a node may panic or wait for ever, violates a promise, too.
-func (c *run) simulate(ctx context.Context, p plan.Plan, trace io.Writer) (storm.Report, error) {
+// simulate runs one plan. A panic or hang of the simulated cluster is reported as a violation.
+func (c *runner) simulate(ctx context.Context, p plan.Plan, trace io.Writer) (storm.Report, error) {
 	r, err := c.machine.Run(ctx, storm.Request{Plan: p, Resolver: c.o.Resolver, ResolverConfig: c.o.ResolverConfig}, trace)
 	if err == nil || ctx.Err() != nil || errors.Is(err, storm.ErrRequest) {
 		return r, err
 	}
-	return storm.Report{Plan: p, Violations: []storm.Violation{{Promise: "the run comes to an end", Detail: err.Error()}}}, nil
+	return storm.Report{Plan: p, Violations: []storm.Violation{{Promise: "the run finishes", Detail: err.Error()}}}, nil
 }
 
-// shownViolations is how many of each promise are printed.
-const shownViolations = 2
+// maxPrintedViolations limits the violations printed for each guarantee.
+const maxPrintedViolations = 2
 
-// print tells of one run. Nothing in it depends on the machine or the time of day.
-func (c *run) print(ctx context.Context, run *seedRun) {
+// print prints the report of one run. The output is deterministic.
+func (c *runner) print(ctx context.Context, run *seedRun) {
 	out := c.out
-	_, _ = run.trace.WriteTo(out) // as with all output of commands
+	_, _ = run.trace.WriteTo(out) // output errors are ignored, as in other commands
 	r := run.report
 	var faults []string
 	for _, kind := range slices.Sorted(maps.Keys(r.Faults)) {
 		faults = append(faults, fmt.Sprintf("%s %d", kind, r.Faults[kind]))
 	}
-	fmt.Fprintf(out, "seed %d: %d nodes, %d clients, %.1f s simulated\n  %d reads, %d writes acknowledged, %d unknown, %d refused; %d values verified\n  faults: %s\n  digest of the run: %s\n",
+	fmt.Fprintf(out, "seed %d: %d nodes, %d clients, %.1f s simulated\n  %d reads, %d writes acknowledged, %d unknown, %d refused; %d values verified\n  faults: %s\n  run digest: %s\n",
 		r.Plan.Seed, r.Plan.Nodes, r.Plan.Clients, r.Simulated.Seconds(), r.Reads, r.Acked, r.Unknown, r.Refused, r.Verified,
 		strings.Join(faults, ", "), r.Digest)
 	if len(r.Violations) == 0 {
 		return
 	}
 	v := r.Violations[0]
-	more := map[string]int{}
+	counts := map[string]int{}
 	for _, other := range r.Violations {
-		if more[other.Promise]++; more[other.Promise] <= shownViolations {
-			fmt.Fprintf(out, "  VIOLATED: %s: %s %s\n", other.Promise, other.Key, c.beginning(other.Detail))
+		if counts[other.Promise]++; counts[other.Promise] <= maxPrintedViolations {
+			fmt.Fprintf(out, "  VIOLATED: %s: %s %s\n", other.Promise, other.Key, c.truncate(other.Detail))
 		}
 	}
-	for _, promise := range slices.Sorted(maps.Keys(more)) {
-		if n := more[promise] - shownViolations; n > 0 {
-			fmt.Fprintf(out, "  and %d more of %q\n", n, promise)
+	for _, promise := range slices.Sorted(maps.Keys(counts)) {
+		if n := counts[promise] - maxPrintedViolations; n > 0 {
+			fmt.Fprintf(out, "  and %d more violations of %q\n", n, promise)
 		}
 	}
 	fmt.Fprintf(out, "\n  looking for the smallest plan that violates %q ...\n", v.Promise)
-	small := c.shrunk(ctx, r)
+	small := c.shrink(ctx, r)
 	fmt.Fprintf(out, "  %d nodes, %d clients, %.1f s, %d of %d faults:\n", small.Plan.Nodes, small.Plan.Clients, small.Plan.Length.Seconds(), len(small.Plan.Faults), len(r.Plan.Faults))
 	for _, f := range small.Plan.Faults {
 		fmt.Fprintf(out, "    %s\n", f)
 	}
 	for _, v := range small.Violations {
 		if len(v.Story) > 0 {
-			fmt.Fprintf(out, "\n  the history of %s: %s\n", v.Key, v.Detail)
+			fmt.Fprintf(out, "\n  history of %s: %s\n", v.Key, v.Detail)
 			for _, line := range v.Story {
 				fmt.Fprintf(out, "    %s\n", line)
 			}
 			break
 		}
 	}
-	fmt.Fprintf(out, "\n  again: %s --seed %d --trace\n", c.o.Command, r.Plan.Seed)
+	fmt.Fprintf(out, "\n  to reproduce: %s --seed %d --trace\n", c.o.Command, r.Plan.Seed)
 }
 
-// shownLines is how much is printed of a detail. That of a run that hangs is the stack of every goroutine, the one first that
-// plays the plan.
-const shownLines = 60
+// maxDetailLines limits the printed detail of a violation. For a hung run, the detail is a dump of
+// all goroutines.
+const maxDetailLines = 60
 
-// beginning is what is printed of a detail.
-func (c *run) beginning(detail string) string {
-	lines := strings.SplitAfterN(detail, "\n", shownLines+1)
-	if c.o.Trace || len(lines) <= shownLines {
+// truncate shortens detail to maxDetailLines unless tracing is on.
+func (c *runner) truncate(detail string) string {
+	lines := strings.SplitAfterN(detail, "\n", maxDetailLines+1)
+	if c.o.Trace || len(lines) <= maxDetailLines {
 		return detail
 	}
-	return strings.Join(lines[:shownLines], "") + fmt.Sprintf("  and %d more lines with --trace", 1+strings.Count(lines[shownLines], "\n"))
+	return strings.Join(lines[:maxDetailLines], "") + fmt.Sprintf("  and %d more lines with --trace", 1+strings.Count(lines[maxDetailLines], "\n"))
 }
 
-// shrinkTries bounds the runs that the search for a small plan may take.
-const shrinkTries = 60
+// maxShrinkRuns limits the runs spent on shrinking a plan.
+const maxShrinkRuns = 60
 
-// shrunk returns the run of the smallest plan found that violates the same promise first.
-func (c *run) shrunk(ctx context.Context, r storm.Report) storm.Report {
+// shrink returns the report of the smallest plan found that reproduces r's first violation.
+func (c *runner) shrink(ctx context.Context, r storm.Report) storm.Report {
 	best := r
 	plan.Shrink(r.Plan, func(p plan.Plan) bool {
 		got, err := c.simulate(ctx, p, nil)
@@ -273,6 +275,6 @@ func (c *run) shrunk(ctx context.Context, r storm.Report) storm.Report {
 			}
 		}
 		return false
-	}, shrinkTries)
+	}, maxShrinkRuns)
 	return best
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestBeginning(t *testing.T) {
+func TestTruncate(t *testing.T) {
 	long := strings.Repeat("line\n", 99) + "line"
 	for _, c := range []struct {
 		detail, want string
@@ -16,8 +16,8 @@ func TestBeginning(t *testing.T) {
 		{long, strings.Repeat("line\n", 60) + "  and 40 more lines with --trace", false},
 		{long, long, true},
 	} {
-		r := run{o: Options{Trace: c.trace}}
-		if got := r.beginning(c.detail); got != c.want {
+		r := runner{o: Options{Trace: c.trace}}
+		if got := r.truncate(c.detail); got != c.want {
 			t.Errorf("%q, want %q", got, c.want)
 		}
 	}
