@@ -4,5 +4,5 @@ package main
 
 import "dynamo/resolver"
 
-// engine is that of this process.
+// engine returns nil, so that a native build runs resolvers in its own process.
 func engine() resolver.Engine { return nil }

@@ -7,10 +7,11 @@ import (
 	"dynamo/resolver"
 )
 
-// engine is the one of the host.
+// engine returns an engine that runs resolvers in the host.
 func engine() resolver.Engine { return merger.Engine{Call: call} }
 
-// hostCall hands the bytes at p over and returns how long the answer is, which hostAnswer then puts to p.
+// hostCall sends the n bytes at p to the host and returns the length of the response. hostAnswer
+// then copies the response to p.
 //
 //go:wasmimport dynamo_simulator call
 func hostCall(p unsafe.Pointer, n uint32) uint32

@@ -1,7 +1,7 @@
-// The guest is the simulator as a WebAssembly module: one run of a plan per start. It reads a Request as JSON from
-// its standard input and prints a Report as the last line of its output; lines of the trace come before it. The host
-// gives it a virtual clock and a seeded source of randomness, from which the Go runtime draws as well: equal seeds
-// give equal schedules of all goroutines.
+// Command guest is the simulator, compiled to WebAssembly. It reads a storm.Request as JSON from
+// standard input, runs it, and prints the trace followed by a storm.Report on the last line. The
+// host provides a virtual clock and seeded randomness. The Go runtime uses both, so the seed also
+// determines the goroutine schedule.
 package main
 
 import (
@@ -38,7 +38,7 @@ func run() error {
 	if err := json.Unmarshal(b, &q); err != nil {
 		return fmt.Errorf("request: %w", err)
 	}
-	// Whether anybody reads the trace must not change the run, so it is always there.
+	// Always produce the trace, so that --trace does not change the schedule.
 	r, err := storm.Run(context.Background(), storm.Options{
 		Request:  q,
 		Logger:   slog.New(slog.NewTextHandler(os.Stdout, nil)),

@@ -2,11 +2,12 @@ package main
 
 import _ "unsafe" // for go:linkname
 
-// startingStackSize is the runtime's, in bytes. A runtime without it goes on as it is.
+// startingStackSize is the runtime's initial goroutine stack size in bytes. If a Go release removes
+// the variable, setting it has no effect.
 //
 //go:linkname startingStackSize runtime.startingStackSize
 var startingStackSize uint32
 
-// growStacks lets goroutines begin with the stack that most of them come to need: in WebAssembly a stack that grows is dear, and a message
-// of the simulated network takes several goroutines.
+// growStacks raises the initial stack size to one that suffices for most goroutines. Growing a
+// stack is expensive in WebAssembly, and each simulated message uses several goroutines.
 func growStacks() { startingStackSize = 16 << 10 }
