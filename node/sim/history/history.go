@@ -46,8 +46,8 @@ type Operation struct {
 	Outcome      Outcome
 	// Answer is the status or error, for display.
 	Answer string
-	// Values are what a Get saw, or what a Put wrote: one value, or the one new element of a set, or the numbers of a
-	// counter.
+	// Values are the values that a Get returned. For a Put they hold the written value, the new
+	// element of a set, or the entries of a counter.
 	Values []string
 	// Covers lists the values returned by the read whose context this Put or Delete used.
 	Covers []string
@@ -92,13 +92,14 @@ type Rule int
 
 // The rules.
 const (
-	// Union: an element that was put stays; Put.Values is the one new element.
+	// Union: elements are never removed. The Values of a Put hold its one new element.
 	Union Rule = iota
 	// Siblings: values are unique, and all concurrent values are kept.
 	Siblings
 	// Newest: the newest write wins, and the key has one writer.
 	Newest
-	// Observed: an element that was put stays until a delete covers it, and never comes back then: elements are unique.
+	// Observed: an element remains until a delete covers it. Elements are unique, so it never
+	// reappears.
 	Observed
 	// Counter: values are encoded by Count, and the maximum for each name is kept.
 	Counter
@@ -126,25 +127,25 @@ func Judge(rule Rule, history []Operation, final []string) (Verdict, []string) {
 	var v Verdict
 	switch rule {
 	case Union:
-		v = union(history)
+		v = unionVerdict(history)
 	case Siblings:
-		v = siblings(history, final)
+		v = siblingsVerdict(history, final)
 	case Newest:
-		v = newest(history, final)
+		v = newestVerdict(history, final)
 	case Observed:
-		v = observed(history)
+		v = observedVerdict(history)
 	case Counter:
-		v = counter(history, final)
+		v = counterVerdict(history, final)
 	case Any:
 		return v, nil
 	case Written:
-		v = union(history)
-		v.Required = newest(history, final).Required
+		v = unionVerdict(history)
+		v.Required = newestVerdict(history, final).Required
 	}
 	return v, append(v.violations(history, final), phantoms(history)...)
 }
 
-func siblings(history []Operation, final []string) Verdict {
+func siblingsVerdict(history []Operation, final []string) Verdict {
 	seen := map[string]bool{}
 	for _, v := range final {
 		seen[v] = true
@@ -186,7 +187,7 @@ func siblings(history []Operation, final []string) Verdict {
 	return out
 }
 
-func union(history []Operation) Verdict {
+func unionVerdict(history []Operation) Verdict {
 	var out Verdict
 	for _, o := range history {
 		if o.Kind != Put || o.Outcome == Refused {
@@ -200,9 +201,9 @@ func union(history []Operation) Verdict {
 	return out
 }
 
-// newest allows the last acknowledged value and any value with an unknown outcome, which may have
-// been delayed in a paused node and timestamped later.
-func newest(history []Operation, final []string) Verdict {
+// newestVerdict allows the last acknowledged value and any value with an unknown outcome, which may
+// have been delayed in a paused node and timestamped later.
+func newestVerdict(history []Operation, final []string) Verdict {
 	var out Verdict
 	last := ""
 	for _, o := range history {
@@ -223,7 +224,7 @@ func newest(history []Operation, final []string) Verdict {
 	return out
 }
 
-func observed(history []Operation) Verdict {
+func observedVerdict(history []Operation) Verdict {
 	surely, maybe := map[string]bool{}, map[string]bool{} // removed
 	for _, o := range history {
 		if o.Kind != Delete || o.Outcome == Refused {
@@ -253,8 +254,9 @@ func observed(history []Operation) Verdict {
 // Count encodes one entry of a counter as a value.
 func Count(name string, n int) string { return name + "=" + strconv.Itoa(n) }
 
-// counter requires the greatest acknowledged number of each name, or a greater one that may be stored.
-func counter(history []Operation, final []string) Verdict {
+// counterVerdict requires the greatest acknowledged number of each name, or a greater one that may
+// be stored.
+func counterVerdict(history []Operation, final []string) Verdict {
 	split := func(value string) (string, int) {
 		name, digits, _ := strings.Cut(value, "=")
 		n, err := strconv.Atoi(digits)
@@ -284,13 +286,13 @@ func counter(history []Operation, final []string) Verdict {
 			}
 		}
 	}
-	there := map[string]bool{}
+	present := map[string]bool{}
 	for _, v := range final {
 		name, _ := split(v)
-		there[name] = true
+		present[name] = true
 	}
 	for name, n := range acked {
-		if v := Count(name, n); n > 0 && (!there[name] || slices.Contains(final, v)) {
+		if v := Count(name, n); n > 0 && (!present[name] || slices.Contains(final, v)) {
 			out.Required = append(out.Required, v)
 		}
 	}
@@ -308,7 +310,7 @@ func (v Verdict) violations(history []Operation, final []string) []string {
 	}
 	for _, f := range final {
 		if !slices.Contains(v.Allowed, f) {
-			out = append(out, fmt.Sprintf("%q is there: %s", f, whyNot(history, f)))
+			out = append(out, fmt.Sprintf("%q is present: %s", f, whyDisallowed(history, f)))
 		}
 	}
 	return out
@@ -319,7 +321,7 @@ func (v Verdict) violations(history []Operation, final []string) []string {
 // supersedes only that one.
 const forwardHedgeDelay = 250 * time.Millisecond
 
-func whyNot(history []Operation, value string) string {
+func whyDisallowed(history []Operation, value string) string {
 	for _, o := range history {
 		if o.Kind == Put && slices.Contains(o.Values, value) {
 			switch {
@@ -328,14 +330,14 @@ func whyNot(history []Operation, value string) string {
 			case o.Took >= forwardHedgeDelay:
 				return MintedTwice
 			}
-			return "it came back after what superseded it, or is older than an acknowledged write"
+			return "it came back after being superseded, or is older than an acknowledged write"
 		}
 	}
-	return "nobody wrote it"
+	return "no client wrote it"
 }
 
 // MintedTwice is the finding for a resurrected value that two coordinators may have written.
-const MintedTwice = "it came back; its write took so long that a second node may have been asked to make it, too"
+const MintedTwice = "it came back; its write was slow and may have been forwarded to a second coordinator"
 
 // phantoms reports values that were read although they were never written or were refused.
 func phantoms(history []Operation) []string {
@@ -344,7 +346,7 @@ func phantoms(history []Operation) []string {
 		if o.Kind != Put {
 			continue
 		}
-		for _, v := range o.Values { // numbers of a counter may be written again
+		for _, v := range o.Values { // a counter entry may be written more than once
 			written[v] = written[v] || o.Outcome != Refused
 		}
 	}
@@ -355,15 +357,15 @@ func phantoms(history []Operation) []string {
 		}
 		for _, v := range o.Values {
 			if !written[v] {
-				written[v] = true // say it once
-				out = append(out, fmt.Sprintf("a client read %q: %s", v, whyNot(history, v)))
+				written[v] = true // report each value once
+				out = append(out, fmt.Sprintf("a client read %q: %s", v, whyDisallowed(history, v)))
 			}
 		}
 	}
 	return out
 }
 
-// Render writes a line for each operation.
+// Render formats a history with one line per operation.
 func Render(history []Operation) string {
 	var b strings.Builder
 	for _, o := range history {

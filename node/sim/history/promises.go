@@ -8,19 +8,20 @@ const (
 	// it.
 	NotLost = "acknowledged writes are not lost"
 	// StaysAway: superseded and deleted values do not reappear.
-	StaysAway = "what a context covered does not come back"
-	// Strict: with R + W > N and primaries alone, a read sees what was acknowledged before it began.
+	StaysAway = "superseded values do not reappear"
+	// Strict: with R + W > N and sloppy=false, a read sees all writes acknowledged before it began.
 	Strict = "strict reads see strict writes"
-	// Fresh: the same for all reads and writes while a quorum of primaries can be reached.
+	// Fresh: like Strict, but for all requests while a quorum of primaries is reachable.
 	Fresh = "reads see acknowledged writes while a quorum of primaries can be reached"
-	// Accepted: the context of a read or write is good for the next write, through any node.
+	// Accepted: the context of a read or write is valid for the next write, through any node.
 	Accepted = "contexts are accepted until they expire"
 	// Collected: a healthy cluster removes tombstones and other garbage soon after settle_after.
-	Collected = "what may be forgotten is forgotten"
-	// Expires: a value is shown until its deadline and dropped after it, and no other value is affected.
+	Collected = "garbage is collected"
+	// Expires: a value is shown until its deadline and dropped after it, and no other value is
+	// affected.
 	Expires = "values expire at their deadlines"
 	// DropsAll: a dropped keyspace leaves no data behind.
-	DropsAll = "what is dropped is gone"
+	DropsAll = "dropped keyspaces leave no data"
 )
 
 // Promise returns the guarantee that a finding of Judge violates.
@@ -31,5 +32,5 @@ func Promise(finding string) string {
 	case strings.Contains(finding, "came back"):
 		return StaysAway
 	}
-	return "reads show what was written"
+	return "reads return only written values"
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TestMissed: a read may show what was acknowledged before it, or what came later, and nothing less.
+// A read must return the last acknowledged value or a later one.
 func TestMissed(t *testing.T) {
 	put := func(v string, at time.Duration, is Outcome) Operation {
 		return Operation{Kind: Put, Values: []string{v}, At: at * time.Second, Took: time.Second, Outcome: is}
@@ -26,7 +26,7 @@ func TestMissed(t *testing.T) {
 		{10, []string{"c1-9"}, "c1-11"},
 	} {
 		if got := Missed(all, c.at*time.Second, c.values); got != c.want {
-			t.Errorf("a read of %q at %ds missed %q, not %q", c.values, c.at, got, c.want)
+			t.Errorf("a read of %q at %ds missed %q, want %q", c.values, c.at, got, c.want)
 		}
 	}
 }
