@@ -8,10 +8,11 @@ import (
 	"time"
 )
 
-// keptFiles is how many simulators and translations to machine code stay in the cache. One takes up to 160 MB.
-const keptFiles = 4
+// maxCachedFiles limits the simulator modules and machine code files in the cache. Each takes up to
+// 160 MB.
+const maxCachedFiles = 4
 
-// CacheDir is where modules and machine code are kept between runs; "" if there is no such place.
+// CacheDir returns the cache directory for modules and machine code, or "" if it is unavailable.
 func CacheDir() string {
 	dir, err := os.UserCacheDir()
 	if err != nil {
@@ -24,15 +25,15 @@ func CacheDir() string {
 	return dir
 }
 
-// prune removes what other builds of the simulator have left in the cache, but for the newest files. Whoever still needs one makes it anew.
+// prune removes all but the newest simulator files from the cache. They are rebuilt on demand.
 func prune(cacheDir string) {
 	type file struct {
-		path string
-		made time.Time
+		path     string
+		modified time.Time
 	}
 	var files []file
 	for _, pattern := range []string{"simulator-*.wasm", "wazero-*/*"} {
-		paths, _ := fs.Glob(os.DirFS(cacheDir), pattern) // fails for a bad pattern only
+		paths, _ := fs.Glob(os.DirFS(cacheDir), pattern) // the patterns are valid
 		for _, path := range paths {
 			path = filepath.Join(cacheDir, path)
 			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
@@ -40,8 +41,8 @@ func prune(cacheDir string) {
 			}
 		}
 	}
-	slices.SortFunc(files, func(a, b file) int { return b.made.Compare(a.made) })
-	for _, f := range files[min(keptFiles, len(files)):] {
-		_ = os.Remove(f.path) // another run may have been quicker
+	slices.SortFunc(files, func(a, b file) int { return b.modified.Compare(a.modified) })
+	for _, f := range files[min(maxCachedFiles, len(files)):] {
+		_ = os.Remove(f.path) // another process may have removed it
 	}
 }

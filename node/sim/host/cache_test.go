@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestPrune: the newest files stay, and so does what is not the simulator's.
+// prune keeps the newest files and unrelated files.
 func TestPrune(t *testing.T) {
 	dir := t.TempDir()
 	old := time.Now().Add(-time.Hour)
@@ -36,6 +36,6 @@ func TestPrune(t *testing.T) {
 		}
 	}
 	if want := []string{"notes.txt", "simulator-2.wasm", "b", "c", "d"}; !slices.Equal(left, want) {
-		t.Errorf("left: %q, not %q", left, want)
+		t.Errorf("remaining files are %q, want %q", left, want)
 	}
 }

@@ -1,7 +1,7 @@
 // Package host runs the simulator as a WebAssembly module in a deterministic environment. The clock
 // advances only when all goroutines are blocked, randomness comes from the seed, and there is no
 // other outside input. The guest's Go runtime is single-threaded and schedules goroutines with that
-// randomness, so a seed gives the same schedule on every machine.
+// randomness, so a seed gives the same schedule on every machine. Start reading at [Machine.Run].
 package host
 
 import (
@@ -26,16 +26,17 @@ import (
 	"dynamo/node/sim/storm"
 )
 
-// Machine holds the compiled simulator. It is safe for concurrent use; close it.
+// Machine holds the compiled simulator. It is safe for concurrent use and must be closed.
 type Machine struct {
 	runtime wazero.Runtime
 	cache   wazero.CompilationCache
 	module  wazero.CompiledModule
 	merges  *merger.Server
-	memory  memories
+	memory  memoryPool
 }
 
-// New compiles the simulator. Machine code is kept in cacheDir, unless that is "": compiling takes seconds.
+// New compiles the simulator. That takes seconds, so the machine code is cached in cacheDir unless
+// it is "".
 func New(ctx context.Context, module []byte, cacheDir string) (*Machine, error) {
 	m := &Machine{merges: merger.NewServer(slog.New(slog.DiscardHandler))}
 	config := wazero.NewRuntimeConfig()
@@ -63,7 +64,7 @@ func New(ctx context.Context, module []byte, cacheDir string) (*Machine, error) 
 	return m, nil
 }
 
-// Close frees the machine. No run may be under way.
+// Close frees the machine. No run may be in progress.
 func (m *Machine) Close(ctx context.Context) error {
 	err := errors.Join(m.runtime.Close(ctx), m.merges.Close(ctx))
 	if m.cache != nil {
@@ -72,32 +73,33 @@ func (m *Machine) Close(ctx context.Context) error {
 	return err
 }
 
-// epoch is when every simulation begins.
+// epoch is the start time of every simulation.
 const epoch = 1_893_456_000 // 2030-01-01 in Unix seconds
 
-// clock is the time of one run. It moves when every goroutine sleeps, and by a nanosecond at each look at it, so that
-// no two events happen at once. Work costs no time otherwise; but who looks at it again and again without ever sleeping
-// works very long, or in circles that only time can end, and so time must go on.
+// clock is the virtual clock of one run. It advances when all goroutines sleep, and by a nanosecond
+// on each read, so that no two events are simultaneous. Computation otherwise takes no time. A
+// guest that keeps reading the clock without sleeping may be spinning until a deadline, so the
+// clock then advances faster.
 type clock struct {
 	ctx context.Context
 	ns  int64
-	// looks counts those since everybody last slept.
-	looks int64
+	// reads counts the reads since the last sleep.
+	reads int64
 }
 
 const (
-	// busyLooks are so many looks without sleep as mean very long work; a boot takes a few thousand. After them each look
-	// takes busyLook.
-	busyLooks = 1 << 16
-	busyLook  = int64(20 * time.Microsecond)
+	// After busyThreshold reads without a sleep, each read takes busyStep. For comparison, a boot
+	// makes a few thousand reads.
+	busyThreshold = 1 << 16
+	busyStep      = int64(20 * time.Microsecond)
 )
 
-func (c *clock) look() int64 {
+func (c *clock) read() int64 {
 	c.ns++
-	if c.looks++; c.looks > busyLooks {
-		c.ns += busyLook
-		if c.looks%busyLooks == 0 {
-			c.mayGoOn()
+	if c.reads++; c.reads > busyThreshold {
+		c.ns += busyStep
+		if c.reads%busyThreshold == 0 {
+			c.abortIfCanceled()
 		}
 	}
 	return c.ns
@@ -106,20 +108,20 @@ func (c *clock) look() int64 {
 func (c *clock) sleep(ns int64) {
 	if ns > 0 {
 		c.ns += ns
-		c.looks = 0
+		c.reads = 0
 	}
-	c.mayGoOn()
+	c.abortIfCanceled()
 }
 
-// mayGoOn ends the run if nobody waits for it any more. Wazero hands the panic of a host function on as an error; its own
-// checks of the context would cost every loop of the guest.
-func (c *clock) mayGoOn() {
+// abortIfCanceled ends the run if its context is done. Wazero turns the panic of a host function
+// into an error. Its own context checks would slow down every loop in the guest.
+func (c *clock) abortIfCanceled() {
 	if err := c.ctx.Err(); err != nil {
 		panic(err)
 	}
 }
 
-// Run makes one run. Lines that the simulator prints on its way go to trace, which may be nil.
+// Run runs one simulation. The guest's log is written to trace, which may be nil.
 func (m *Machine) Run(ctx context.Context, q storm.Request, trace io.Writer) (storm.Report, error) {
 	in, err := json.Marshal(q)
 	if err != nil {
@@ -131,42 +133,42 @@ func (m *Machine) Run(ctx context.Context, q storm.Request, trace io.Writer) (st
 	c := clock{ctx: ctx}
 	var seed [32]byte
 	copy(seed[:], fmt.Sprintf("%032d", q.Plan.Seed))
-	var said bytes.Buffer
-	out := &lastLine{to: trace}
+	var stderr bytes.Buffer
+	out := &lastLineWriter{to: trace}
 	config := wazero.NewModuleConfig().WithName("").WithArgs("simulator").WithEnv("GOGC", "1000").WithEnv("GODEBUG", "adaptivestackstart=0").
-		WithStdin(bytes.NewReader(in)).WithStdout(out).WithStderr(&limited{b: &said}).
+		WithStdin(bytes.NewReader(in)).WithStdout(out).WithStderr(&limitedWriter{b: &stderr}).
 		WithRandSource(rand.NewChaCha8(seed)).
 		WithWalltime(func() (int64, int32) {
-			ns := c.look()
+			ns := c.read()
 			return epoch + ns/int64(time.Second), int32(ns % int64(time.Second))
 		}, sys.ClockResolution(1)).
-		WithNanotime(c.look, sys.ClockResolution(1)).
+		WithNanotime(c.read, sys.ClockResolution(1)).
 		WithNanosleep(c.sleep).
 		WithOsyield(func() {})
-	within := experimental.WithMemoryAllocator(context.WithValue(ctx, callsOf{}, &calls{}), &m.memory)
-	instance, err := m.runtime.InstantiateModule(within, m.module, config)
+	runCtx := experimental.WithMemoryAllocator(context.WithValue(ctx, callStateKey{}, &callState{}), &m.memory)
+	instance, err := m.runtime.InstantiateModule(runCtx, m.module, config)
 	if exit := (*sys.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == storm.ExitRequest {
-		return storm.Report{}, fmt.Errorf("%w%s", storm.ErrRequest, strings.TrimPrefix(strings.TrimSpace(said.String()), storm.ErrRequest.Error()))
+		return storm.Report{}, fmt.Errorf("%w%s", storm.ErrRequest, strings.TrimPrefix(strings.TrimSpace(stderr.String()), storm.ErrRequest.Error()))
 	}
 	if err != nil {
-		return storm.Report{}, fmt.Errorf("the simulator failed: %w\n%s", err, strings.TrimSpace(said.String()))
+		return storm.Report{}, fmt.Errorf("the simulator failed: %w\n%s", err, strings.TrimSpace(stderr.String()))
 	}
-	defer func() { _ = instance.Close(ctx) }() // it has ended
+	defer func() { _ = instance.Close(ctx) }() // the guest has already exited
 	var r storm.Report
 	if err := json.Unmarshal(out.line, &r); err != nil {
-		return storm.Report{}, fmt.Errorf("the simulator's report: %w", err)
+		return storm.Report{}, fmt.Errorf("decode the simulator's report: %w", err)
 	}
 	return r, nil
 }
 
-// lastLine passes all lines on but the last.
-type lastLine struct {
+// lastLineWriter forwards all lines except the last, which it retains.
+type lastLineWriter struct {
 	to   io.Writer
 	line []byte
 }
 
 // Write implements io.Writer.
-func (l *lastLine) Write(b []byte) (int, error) {
+func (l *lastLineWriter) Write(b []byte) (int, error) {
 	l.line = append(l.line, b...)
 	for {
 		i := bytes.IndexByte(l.line, '\n')
@@ -180,13 +182,13 @@ func (l *lastLine) Write(b []byte) (int, error) {
 	}
 }
 
-// limited keeps the beginning of what a failing guest says.
-type limited struct{ b *bytes.Buffer }
+// limitedWriter keeps the first MiB of the guest's standard error.
+type limitedWriter struct{ b *bytes.Buffer }
 
 // Write implements io.Writer.
-func (l *limited) Write(b []byte) (int, error) {
-	const most = 1 << 20
-	if room := most - l.b.Len(); room > 0 {
+func (l *limitedWriter) Write(b []byte) (int, error) {
+	const maxBytes = 1 << 20
+	if room := maxBytes - l.b.Len(); room > 0 {
 		l.b.Write(b[:min(len(b), room)])
 	}
 	return len(b), nil

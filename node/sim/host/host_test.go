@@ -13,9 +13,9 @@ import (
 	"dynamo/node/sim/storm"
 )
 
-var repeats = flag.Int("host.repeats", 6, "how often TestSameSeedSameRun makes the same run")
+var repeats = flag.Int("host.repeats", 6, "number of repetitions in TestSameSeedSameRun")
 
-func machine(t *testing.T) *Machine {
+func newTestMachine(t *testing.T) *Machine {
 	t.Helper()
 	if !Embedded() {
 		t.Skip("needs the compiled simulator: run make exact")
@@ -37,10 +37,10 @@ func machine(t *testing.T) *Machine {
 	return m
 }
 
-// TestSameSeedSameRun: a seed gives one run, to the nanosecond and the last line of every node's log, whatever else the
-// machine does; another seed gives another.
+// A seed reproduces a run exactly, including all times and logs, even while other runs are in
+// progress. A different seed gives a different run.
 func TestSameSeedSameRun(t *testing.T) {
-	m := machine(t)
+	m := newTestMachine(t)
 	run := func(seed uint64) (storm.Report, []byte) {
 		var trace bytes.Buffer
 		r, err := m.Run(t.Context(), storm.Request{Plan: plan.Draw(seed, 0, 4*time.Second)}, &trace)
@@ -68,14 +68,13 @@ func TestSameSeedSameRun(t *testing.T) {
 	}
 	wg.Wait()
 	if other, _ := run(8); other.Digest == first.Digest {
-		t.Error("two seeds give one run")
+		t.Error("different seeds gave the same digest")
 	}
 }
 
-// TestMemberLeavesWhileNodesStandStill: an administrator who asks a node that stands still gives up after a while, and asks
-// another one.
-func TestMemberLeavesWhileNodesStandStill(t *testing.T) {
-	m := machine(t)
+// A membership command that is sent to a paused node must time out and be retried.
+func TestLeaveWhileNodesArePaused(t *testing.T) {
+	m := newTestMachine(t)
 	p := plan.Draw(27, 7, 8*time.Second)
 	p.Faults = []plan.Fault{
 		{Kind: plan.Pause, At: time.Second, For: 4 * time.Second, Nodes: []string{"n1", "n4", "n5"}},
@@ -87,19 +86,18 @@ func TestMemberLeavesWhileNodesStandStill(t *testing.T) {
 	}
 }
 
-// TestFailureIsTold: what the simulator dies of reaches the caller.
-func TestFailureIsTold(t *testing.T) {
-	m := machine(t)
+func TestGuestFailureIsReturned(t *testing.T) {
+	m := newTestMachine(t)
 	empty := plan.Draw(7, 3, time.Second)
 	empty.Nodes = 0
 	if _, err := m.Run(t.Context(), storm.Request{Plan: empty}, nil); err == nil {
-		t.Fatal("a cluster without nodes runs")
+		t.Fatal("a plan without nodes returned no error")
 	}
 }
 
 func TestLastLine(t *testing.T) {
 	var out bytes.Buffer
-	l := &lastLine{to: &out}
+	l := &lastLineWriter{to: &out}
 	for _, s := range []string{"a\nb", "c\n", "d\n{", "}\n"} {
 		if _, err := l.Write([]byte(s)); err != nil {
 			t.Fatal(err)

@@ -6,10 +6,10 @@ import (
 	"github.com/tetratelabs/wazero/experimental"
 )
 
-// memories lends linear memories to runs. A memory that grows by being copied costs more than many runs do, and so does
-// one that the collector has to find and the kernel to hand out again.
-type memories struct {
-	// mu guards free, the memories that no run uses; they are all zero.
+// memoryPool reuses linear memories across runs. Growing a memory by copying, or having it garbage
+// collected and mapped again, costs more than many runs do.
+type memoryPool struct {
+	// mu guards free, the unused memories. They are zeroed.
 	mu struct {
 		sync.Mutex
 		free [][]byte
@@ -17,29 +17,29 @@ type memories struct {
 }
 
 // Allocate implements experimental.MemoryAllocator.
-func (m *memories) Allocate(_, _ uint64) experimental.LinearMemory {
+func (m *memoryPool) Allocate(_, _ uint64) experimental.LinearMemory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l := &lent{from: m}
+	l := &pooledMemory{pool: m}
 	if last := len(m.mu.free) - 1; last >= 0 {
 		l.bytes, m.mu.free = m.mu.free[last], m.mu.free[:last]
 	}
 	return l
 }
 
-// lent is the memory of one run. It belongs to that run.
-type lent struct {
-	from  *memories
+// pooledMemory is the linear memory of one run.
+type pooledMemory struct {
+	pool  *memoryPool
 	bytes []byte
 }
 
-// memoryStep is by how much a memory grows at least.
-const memoryStep = 256 << 20
+// minMemoryBytes is the initial capacity of a memory.
+const minMemoryBytes = 256 << 20
 
 // Reallocate implements experimental.LinearMemory.
-func (l *lent) Reallocate(size uint64) []byte {
+func (l *pooledMemory) Reallocate(size uint64) []byte {
 	if room := uint64(cap(l.bytes)); size > room {
-		larger := make([]byte, len(l.bytes), max(size, 2*room, memoryStep)) // which takes no memory before it is touched
+		larger := make([]byte, len(l.bytes), max(size, 2*room, minMemoryBytes)) // untouched pages use no physical memory
 		copy(larger, l.bytes)
 		l.bytes = larger
 	}
@@ -48,9 +48,9 @@ func (l *lent) Reallocate(size uint64) []byte {
 }
 
 // Free implements experimental.LinearMemory.
-func (l *lent) Free() {
+func (l *pooledMemory) Free() {
 	clear(l.bytes)
-	l.from.mu.Lock()
-	defer l.from.mu.Unlock()
-	l.from.mu.free = append(l.from.mu.free, l.bytes[:0])
+	l.pool.mu.Lock()
+	defer l.pool.mu.Unlock()
+	l.pool.mu.free = append(l.pool.mu.free, l.bytes[:0])
 }

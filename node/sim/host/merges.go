@@ -9,31 +9,32 @@ import (
 	"dynamo/node/sim/merger"
 )
 
-// callsOf is the key of a run's calls in its context.
-type callsOf struct{}
+// callStateKey is the context key of a run's callState.
+type callStateKey struct{}
 
-// calls is what one run asked for last, and was not given yet. It belongs to the run's goroutine.
-type calls struct{ answer []byte }
+// callState holds the response that the guest has not fetched yet. Only the run's goroutine uses
+// it.
+type callState struct{ response []byte }
 
-// installMerges gives simulators the functions of package merger. They panic on what no simulator does; wazero hands that
-// on as an error.
+// installMerges exports the host functions through which the guest calls s. They panic on invalid
+// arguments, which wazero turns into an error.
 func installMerges(base context.Context, r wazero.Runtime, s *merger.Server) error {
 	_, err := r.NewHostModuleBuilder("dynamo_simulator").
 		NewFunctionBuilder().WithFunc(func(ctx context.Context, m api.Module, p, n uint32) uint32 {
 		call, ok := m.Memory().Read(p, n)
 		if !ok {
-			panic("a call out of memory")
+			panic("call buffer is out of bounds")
 		}
-		c := ctx.Value(callsOf{}).(*calls)
-		c.answer = s.Answer(base, call) // a run's own context brings memories for simulators
-		return uint32(len(c.answer))
+		c := ctx.Value(callStateKey{}).(*callState)
+		c.response = s.Answer(base, call) // not ctx, whose memory allocator is only for simulators
+		return uint32(len(c.response))
 	}).Export("call").
 		NewFunctionBuilder().WithFunc(func(ctx context.Context, m api.Module, p, n uint32) {
-		c := ctx.Value(callsOf{}).(*calls)
-		if int(n) != len(c.answer) || !m.Memory().Write(p, c.answer) {
-			panic("an answer out of memory")
+		c := ctx.Value(callStateKey{}).(*callState)
+		if int(n) != len(c.response) || !m.Memory().Write(p, c.response) {
+			panic("response buffer is out of bounds or has the wrong size")
 		}
-		c.answer = nil
+		c.response = nil
 	}).Export("answer").
 		Instantiate(base)
 	return err

@@ -19,18 +19,18 @@ import (
 // Embedded reports whether this binary contains the simulator.
 func Embedded() bool { return built != "" }
 
-// maxSimulatorBytes bounds what the embedded simulator unpacks to.
+// maxSimulatorBytes limits the decompressed size of the embedded simulator.
 const maxSimulatorBytes = 512 << 20
 
-// Module returns the simulator: the one in this binary, or else, of a binary that plain `go build` made, one that is
-// built from the sources beside it and kept in cache, a directory; that takes a while, and log is told so.
+// Module returns the embedded simulator. If there is none, as after a plain "go build", it builds
+// one from the source tree, stores it in the directory cache, and prints a notice to log.
 func Module(ctx context.Context, cache string, log io.Writer) ([]byte, error) {
 	if !Embedded() {
 		return buildSimulator(ctx, cache, log)
 	}
 	z, err := gzip.NewReader(strings.NewReader(built))
 	if err != nil {
-		return nil, fmt.Errorf("the simulator in this binary: %w", err)
+		return nil, fmt.Errorf("decompress the embedded simulator: %w", err)
 	}
 	return io.ReadAll(io.LimitReader(z, maxSimulatorBytes))
 }
@@ -74,7 +74,7 @@ func buildSimulator(ctx context.Context, cache string, log io.Writer) ([]byte, e
 	return os.ReadFile(file)
 }
 
-// executableHash names this binary: another one needs another simulator.
+// executableHash returns a hash of this binary, which is the cache key of its simulator.
 func executableHash() (string, error) {
 	path, err := os.Executable()
 	if err != nil {
