@@ -1,6 +1,7 @@
-// Package merger forwards a simulated cluster's merges from the WebAssembly guest to the host
-// process. Resolver modules then run as native code, as in a real node, instead of in a nested
-// interpreter. A merge depends only on the module and its input, so runs stay deterministic.
+// Package merger forwards a simulated cluster's merges from an [Engine] in the WebAssembly guest to
+// a [Server] in the host process. Resolver modules then run as native code, as in a real node,
+// instead of in a nested interpreter. A merge depends only on the module and its input, so runs
+// stay deterministic.
 package merger
 
 import (
@@ -18,7 +19,7 @@ import (
 	"dynamo/resolver/frame"
 )
 
-// The calls: what each begins with.
+// The first byte of a call gives its type.
 const (
 	callCheck  = 'c'
 	callLoad   = 'l'
@@ -26,42 +27,44 @@ const (
 	callUpdate = 'u'
 )
 
-// patience is the time limit of a merge, which fuel ends long before: nobody waits on the virtual clock.
-const patience = time.Hour
+// mergeTimeout is so long that only fuel stops a merge. A real-time limit would not be
+// deterministic.
+const mergeTimeout = time.Hour
 
-// maxCallBytes bounds what a call and its answer may hold.
+// maxCallBytes limits the size of a call and of its response.
 const maxCallBytes = 64 << 20
 
-// Engine is the side of the cluster: it makes a call of each load and merge. It is safe for concurrent use if Call is.
+// Engine is the guest side. It encodes each load and merge as a call to the host. It is safe for
+// concurrent use if Call is.
 type Engine struct {
-	// Call hands a call over and returns the answer.
+	// Call sends a call to the host and returns the response.
 	Call func(call []byte) []byte
 }
 
 // Check implements resolver.Engine.
 func (e Engine) Check(l resolver.Limits, module []byte) (resolver.Info, error) {
-	m, err := e.ask(callCheck, l, module, nil)
+	m, err := e.sendModule(callCheck, l, module, nil)
 	return m.Info, err
 }
 
 // Load implements resolver.Engine.
 func (e Engine) Load(_ context.Context, l resolver.Limits, module, config []byte) (resolver.Merger, resolver.Info, error) {
-	m, err := e.ask(callLoad, l, module, config)
+	m, err := e.sendModule(callLoad, l, module, config)
 	if err != nil {
 		return nil, m.Info, err
 	}
-	return away{e, m}, m.Info, nil
+	return remoteModule{e, m}, m.Info, nil
 }
 
-// loaded is the server's response to a check or a load.
-type loaded struct {
+// loadResult is the server's response to a check or a load.
+type loadResult struct {
 	Number      uint64
 	Info        resolver.Info
 	Description resolver.Description
 }
 
-// ask makes a call about a module.
-func (e Engine) ask(kind byte, l resolver.Limits, module, config []byte) (loaded, error) {
+// sendModule sends a check or load call.
+func (e Engine) sendModule(kind byte, l resolver.Limits, module, config []byte) (loadResult, error) {
 	call := []byte{kind}
 	for _, n := range []uint64{l.MemoryBytes, uint64(l.ModuleBytes), uint64(l.OutputBytes), uint64(l.CallDepth), l.Fuel} {
 		call = binary.AppendUvarint(call, n)
@@ -69,77 +72,78 @@ func (e Engine) ask(kind byte, l resolver.Limits, module, config []byte) (loaded
 	call = appendBytes(appendBytes(call, module), config)
 	d := decoder{rest: e.Call(call)}
 	err := d.failure()
-	about := d.bytes()
-	var m loaded
-	if !d.end() || json.Unmarshal(about, &m) != nil {
-		return loaded{}, broken()
+	encoded := d.bytes()
+	var m loadResult
+	if !d.end() || json.Unmarshal(encoded, &m) != nil {
+		return loadResult{}, malformedResponse()
 	}
 	return m, err
 }
 
-// away is one module, by its number on the other side.
-type away struct {
+// remoteModule refers to a module that is loaded in the server.
+type remoteModule struct {
 	engine Engine
-	module loaded
+	module loadResult
 }
 
 // Description implements resolver.Updater.
-func (m away) Description() resolver.Description { return m.module.Description }
+func (m remoteModule) Description() resolver.Description { return m.module.Description }
 
-// Close implements resolver.Merger. The other side keeps modules until all simulations are over.
-func (away) Close(context.Context) error { return nil }
+// Close implements resolver.Merger. The server keeps modules until it is closed.
+func (remoteModule) Close(context.Context) error { return nil }
 
-// Merge implements resolver.Merger. Time does not pass meanwhile, so ctx cannot end.
-func (m away) Merge(_ context.Context, req resolver.Request, maxOutputBytes int) (resolver.Response, resolver.Outcome, error) {
+// Merge implements resolver.Merger. It takes no virtual time, so the context cannot expire.
+func (m remoteModule) Merge(_ context.Context, req resolver.Request, maxOutputBytes int) (resolver.Response, resolver.Outcome, error) {
 	return m.send(frame.AppendRequest(m.header(callMerge, maxOutputBytes), req))
 }
 
 // Update implements resolver.Updater.
-func (m away) Update(_ context.Context, req resolver.UpdateRequest, maxOutputBytes int) (resolver.Response, resolver.Outcome, error) {
+func (m remoteModule) Update(_ context.Context, req resolver.UpdateRequest, maxOutputBytes int) (resolver.Response, resolver.Outcome, error) {
 	return m.send(frame.AppendUpdate(m.header(callUpdate, maxOutputBytes), req))
 }
 
-func (m away) header(kind byte, maxOutputBytes int) []byte {
+func (m remoteModule) header(kind byte, maxOutputBytes int) []byte {
 	call := binary.AppendUvarint([]byte{kind}, m.module.Number)
 	return binary.AppendUvarint(call, uint64(max(maxOutputBytes, 0)))
 }
 
-func (m away) send(call []byte) (resolver.Response, resolver.Outcome, error) {
+func (m remoteModule) send(call []byte) (resolver.Response, resolver.Outcome, error) {
 	d := decoder{rest: m.engine.Call(call)}
 	err := d.failure()
 	r := resolver.Response{Status: resolver.Status(d.uint()), ContentType: string(d.bytes()), Payload: d.bytes(), Index: int(d.uint())}
 	o := resolver.Outcome{Fuel: d.uint(), MemoryBytes: d.uint()}
 	if !d.end() {
-		return resolver.Response{}, resolver.Outcome{}, broken()
+		return resolver.Response{}, resolver.Outcome{}, malformedResponse()
 	}
 	return r, o, err
 }
 
-func broken() error {
-	return &resolver.Error{Code: resolver.CodeInternal, Message: "the simulator's host gave a broken answer"}
+func malformedResponse() error {
+	return &resolver.Error{Code: resolver.CodeInternal, Message: "malformed response from the simulator's host"}
 }
 
-// Server is the side of the process around. It is safe for concurrent use; close it.
+// Server is the host side. It is safe for concurrent use and must be closed.
 type Server struct {
 	log *slog.Logger
-	// mu guards what is loaded: a module of the same limits once, for all clusters. A load holds it.
+	// mu guards the loaded modules and is held during a load. All clusters share one instance for
+	// each module and set of limits.
 	mu struct {
 		sync.Mutex
 		runtimes map[resolver.Limits]*resolver.Runtime
-		known    map[key]uint64
+		known    map[moduleKey]uint64
 		modules  []*resolver.Module
 	}
 }
 
-type key struct {
+type moduleKey struct {
 	limits resolver.Limits
 	id     [32]byte
 }
 
-// NewServer returns a server; log gets what modules print.
+// NewServer returns a server that sends the output of modules to log.
 func NewServer(log *slog.Logger) *Server {
 	s := &Server{log: log}
-	s.mu.runtimes, s.mu.known = map[resolver.Limits]*resolver.Runtime{}, map[key]uint64{}
+	s.mu.runtimes, s.mu.known = map[resolver.Limits]*resolver.Runtime{}, map[moduleKey]uint64{}
 	return s
 }
 
@@ -154,7 +158,7 @@ func (s *Server) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Answer answers a call, whatever is in it.
+// Answer executes a call and returns the response, or nil if the call is malformed.
 func (s *Server) Answer(ctx context.Context, call []byte) []byte {
 	if len(call) == 0 || len(call) > maxCallBytes {
 		return nil
@@ -163,7 +167,7 @@ func (s *Server) Answer(ctx context.Context, call []byte) []byte {
 	switch call[0] {
 	case callCheck, callLoad:
 		l := resolver.Limits{
-			MemoryBytes: d.uint(), ModuleBytes: int(d.uint()), OutputBytes: int(d.uint()), Timeout: patience,
+			MemoryBytes: d.uint(), ModuleBytes: int(d.uint()), OutputBytes: int(d.uint()), Timeout: mergeTimeout,
 			CallDepth: int(d.uint()), Fuel: d.uint(),
 		}
 		module, config := d.bytes(), d.bytes()
@@ -171,15 +175,15 @@ func (s *Server) Answer(ctx context.Context, call []byte) []byte {
 			return nil
 		}
 		m, err := s.load(ctx, l, module, config, call[0] == callCheck)
-		about, e := json.Marshal(m)
-		return appendBytes(appendFailure(nil, errors.Join(err, e)), about)
+		encoded, e := json.Marshal(m)
+		return appendBytes(appendFailure(nil, errors.Join(err, e)), encoded)
 	case callMerge:
-		m, limit := s.at(d.uint()), int(min(d.uint(), maxCallBytes))
+		m, limit := s.module(d.uint()), int(min(d.uint(), maxCallBytes))
 		if req, err := frame.DecodeRequest(d.rest); err == nil && m != nil {
 			return encodeResult(m.Merge(ctx, req, limit))
 		}
 	case callUpdate:
-		m, limit := s.at(d.uint()), int(min(d.uint(), maxCallBytes))
+		m, limit := s.module(d.uint()), int(min(d.uint(), maxCallBytes))
 		if req, err := frame.DecodeUpdate(d.rest); err == nil && m != nil {
 			return encodeResult(m.Update(ctx, req, limit))
 		}
@@ -193,7 +197,7 @@ func encodeResult(r resolver.Response, o resolver.Outcome, err error) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(out, o.Fuel), o.MemoryBytes)
 }
 
-func (s *Server) at(number uint64) *resolver.Module {
+func (s *Server) module(number uint64) *resolver.Module {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if number >= uint64(len(s.mu.modules)) {
@@ -202,35 +206,35 @@ func (s *Server) at(number uint64) *resolver.Module {
 	return s.mu.modules[number]
 }
 
-func (s *Server) load(ctx context.Context, l resolver.Limits, module, config []byte, checkOnly bool) (loaded, error) {
+func (s *Server) load(ctx context.Context, l resolver.Limits, module, config []byte, checkOnly bool) (loadResult, error) {
 	if checkOnly {
 		info, err := resolver.Check(module, l)
-		return loaded{Info: info}, err
+		return loadResult{Info: info}, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k := key{l, resolver.Identity(module, config)}
+	k := moduleKey{l, resolver.Identity(module, config)}
 	if n, ok := s.mu.known[k]; ok {
-		return loaded{n, s.mu.modules[n].Info(), s.mu.modules[n].Description()}, nil
+		return loadResult{n, s.mu.modules[n].Info(), s.mu.modules[n].Description()}, nil
 	}
 	r := s.mu.runtimes[l]
 	if r == nil {
 		var err error
 		if r, err = resolver.New(resolver.Options{Limits: l, Logger: s.log}); err != nil {
-			return loaded{}, &resolver.Error{Code: resolver.CodeInternal, Err: err}
+			return loadResult{}, &resolver.Error{Code: resolver.CodeInternal, Err: err}
 		}
 		s.mu.runtimes[l] = r
 	}
 	m, err := r.Load(ctx, module, config)
 	if err != nil {
-		return loaded{}, err
+		return loadResult{}, err
 	}
 	n := uint64(len(s.mu.modules))
 	s.mu.modules, s.mu.known[k] = append(s.mu.modules, m), n
-	return loaded{n, m.Info(), m.Description()}, nil
+	return loadResult{n, m.Info(), m.Description()}, nil
 }
 
-// appendFailure appends an error: a code, empty if there is none, and a text.
+// appendFailure appends the code and message of err. Both are empty if err is nil.
 func appendFailure(dst []byte, err error) []byte {
 	if err == nil {
 		return append(dst, 0, 0)
@@ -247,7 +251,8 @@ func appendBytes(dst, b []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
 }
 
-// decoder takes fields off the front. After the first one that is not there, all are zero and bad is set.
+// decoder consumes fields from a buffer. After a truncated field, bad is set and all reads return
+// zero values.
 type decoder struct {
 	rest []byte
 	bad  bool

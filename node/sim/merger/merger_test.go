@@ -11,7 +11,7 @@ import (
 	"dynamo/resolver"
 )
 
-func here(t testing.TB) (*Server, Engine) {
+func newTestServer(t testing.TB) (*Server, Engine) {
 	s := NewServer(slog.New(slog.DiscardHandler))
 	t.Cleanup(func() {
 		if err := s.Close(t.Context()); err != nil {
@@ -21,12 +21,12 @@ func here(t testing.TB) (*Server, Engine) {
 	return s, Engine{Call: func(call []byte) []byte { return s.Answer(t.Context(), call) }}
 }
 
-// A merge elsewhere is the merge here, in what it gives, what it costs and how it fails.
-func TestMergesAreTheSame(t *testing.T) {
-	_, engine := here(t)
+// A remote merge has the same result, fuel and errors as a local one.
+func TestRemoteMergeMatchesLocal(t *testing.T) {
+	_, engine := newTestServer(t)
 	sum, _ := plugins.Module("pn-counter")
 	runtimes := map[string]*resolver.Runtime{}
-	for name, o := range map[string]resolver.Options{"here": {}, "elsewhere": {Engine: engine}} {
+	for name, o := range map[string]resolver.Options{"local": {}, "remote": {Engine: engine}} {
 		o.Limits = resolver.DefaultLimits()
 		o.Limits.Timeout = time.Hour // only fuel stops a merge
 		r, err := resolver.New(o)
@@ -71,7 +71,7 @@ func TestMergesAreTheSame(t *testing.T) {
 			}
 			got[where] = a
 		}
-		if !reflect.DeepEqual(got["here"], got["elsewhere"]) || got["here"].Fuel == 0 {
+		if !reflect.DeepEqual(got["local"], got["remote"]) || got["local"].Fuel == 0 {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
@@ -85,11 +85,11 @@ func TestMergesAreTheSame(t *testing.T) {
 	}
 }
 
-func TestUpdatesAreTheSame(t *testing.T) {
-	_, engine := here(t)
+func TestRemoteUpdateMatchesLocal(t *testing.T) {
+	_, engine := newTestServer(t)
 	code, _ := plugins.Module("cart")
 	limits := resolver.DefaultLimits()
-	limits.Timeout = patience
+	limits.Timeout = mergeTimeout
 	var results [2][]any
 	for i, e := range []resolver.Engine{nil, engine} {
 		r, err := resolver.New(resolver.Options{Limits: limits, Engine: e})
@@ -115,14 +115,13 @@ func TestUpdatesAreTheSame(t *testing.T) {
 	}
 }
 
-// A host that answers nonsense gives errors.
-func TestBrokenAnswers(t *testing.T) {
+func TestMalformedResponses(t *testing.T) {
 	for _, answer := range [][]byte{nil, {0}, {0, 0}, {9}, {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}} {
 		e := Engine{Call: func([]byte) []byte { return answer }}
 		if _, _, err := e.Load(t.Context(), resolver.DefaultLimits(), nil, nil); resolver.CodeOf(err) != resolver.CodeInternal {
 			t.Errorf("load, answered %v: %v", answer, err)
 		}
-		if _, _, err := (away{e, loaded{}}).Merge(t.Context(), resolver.Request{}, 1); resolver.CodeOf(err) != resolver.CodeInternal {
+		if _, _, err := (remoteModule{e, loadResult{}}).Merge(t.Context(), resolver.Request{}, 1); resolver.CodeOf(err) != resolver.CodeInternal {
 			t.Errorf("merge, answered %v: %v", answer, err)
 		}
 	}
@@ -134,7 +133,7 @@ func TestBrokenAnswers(t *testing.T) {
 }
 
 func FuzzAnswer(f *testing.F) {
-	s, e := here(f)
+	s, e := newTestServer(f)
 	record := Engine{Call: func(call []byte) []byte {
 		f.Add(call)
 		return e.Call(call)
@@ -143,9 +142,9 @@ func FuzzAnswer(f *testing.F) {
 	if err == nil {
 		f.Fatalf("an empty module is loaded: %v", m)
 	}
-	_, _, err = (away{record, loaded{}}).Merge(f.Context(), resolver.Request{Siblings: []resolver.Sibling{{Value: []byte("a")}}}, 1)
+	_, _, err = (remoteModule{record, loadResult{}}).Merge(f.Context(), resolver.Request{Siblings: []resolver.Sibling{{Value: []byte("a")}}}, 1)
 	if err == nil {
-		f.Fatal("a merge with no module")
+		f.Fatal("a merge without a module succeeded")
 	}
 	f.Fuzz(func(t *testing.T, call []byte) { s.Answer(t.Context(), call) })
 }
