@@ -75,7 +75,7 @@ func Run(ctx context.Context, p Plan, o Options) Report {
 	if slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Kind == Foreign }) {
 		r.runForeignCluster()
 	}
-	r.found(mainCluster)
+	r.bootstrap(mainCluster)
 	r.snapshot(false)
 	for _, s := range p.Steps {
 		r.logf("%v", s)
@@ -92,8 +92,8 @@ func Run(ctx context.Context, p Plan, o Options) Report {
 	return r.Report
 }
 
-// found starts a new cluster and writes to it.
-func (r *run) found(cluster clusterTag) {
+// bootstrap starts a new cluster and writes to it.
+func (r *run) bootstrap(cluster clusterTag) {
 	founders := r.machines[:r.plan.Nodes]
 	for _, m := range founders {
 		m.disk = &disk{cluster: cluster}
@@ -108,9 +108,10 @@ func (r *run) found(cluster clusterTag) {
 	r.sleep(1500 * time.Millisecond)
 }
 
-// runForeignCluster leaves the disks of a cluster with the same file, which has purged a keyspace.
+// runForeignCluster produces the disks of another cluster that has the same cluster file and has
+// purged a keyspace.
 func (r *run) runForeignCluster() {
-	r.found(foreignCluster)
+	r.bootstrap(foreignCluster)
 	r.check(r.c.Node(name(0)).Keyspaces().PurgeKeyspace(r.ctx, orders, 0))
 	r.foreign = make(map[string]*image)
 	for _, m := range r.machines[:r.plan.Nodes] {
