@@ -8,7 +8,7 @@ func admission() []Mutant {
 		setAside = "node/membership/setaside.go"
 
 		isolated = "nothing crosses between clusters"
-		reported = "a node in doubt is quarantined and says why"
+		reported = "a suspect node is quarantined and reports the reason"
 		heals    = "a lost disk needs no operator"
 	)
 	return []Mutant{

@@ -30,27 +30,28 @@ import (
 )
 
 var (
-	only      = flag.String("mutants.only", "", "the names of the mutants to try, with commas between; all if empty")
-	seeds     = flag.Int("mutants.seeds", 256, "how many runs a mutant may survive")
-	first     = flag.Uint64("mutants.first", 1, "the first seed")
-	whole     = flag.Int("mutants.whole", 64, "how many runs of a node that is not broken must find nothing")
-	atime     = flag.Int("mutants.parallel", 2, "how many mutants are tried at one time")
-	situation = flag.String("mutants.drill", "", "the drill that the process of one mutant plays; storms if empty")
-	table     = flag.String("mutants.table", "", "a file for the table")
+	only         = flag.String("mutants.only", "", "comma-separated mutants to test; all if empty")
+	seeds        = flag.Int("mutants.seeds", 256, "how many runs a mutant may survive")
+	first        = flag.Uint64("mutants.first", 1, "the first seed")
+	baselineRuns = flag.Int("mutants.whole", 64, "number of runs that the unchanged node must pass")
+	parallel     = flag.Int("mutants.parallel", 2, "number of mutants to test in parallel")
+	drillName    = flag.String("mutants.drill", "", "drill that a child process runs; chaos tests if empty")
+	table        = flag.String("mutants.table", "", "file to write the results to, as a Markdown table")
 )
 
-// finding is what one mutant came to.
+// finding is the result of testing one mutant.
 type finding struct {
-	// Runs until it was caught, Seed of that run; 0 runs: it survived.
+	// Runs is the number of runs until the mutant was caught, or 0 if it survived. Seed is the seed
+	// of the last run.
 	Runs int
 	Seed uint64
-	// Promises that fell in that run.
+	// Promises are the guarantees that this run violated.
 	Promises []string
 	Detail   string
 }
 
-// perRun bounds the real time of a run: a mutant may hang the cluster.
-const perRun = time.Minute
+// runTimeout limits the real time of a run, because a mutant may hang the cluster.
+const runTimeout = time.Minute
 
 // length is the virtual time of a run's faults.
 func length(seed uint64) time.Duration { return time.Duration(15+seed%16) * time.Second }
@@ -58,18 +59,18 @@ func length(seed uint64) time.Duration { return time.Duration(15+seed%16) * time
 // TestMutants tries every mutant with seeds until the simulator catches it.
 func TestMutants(t *testing.T) {
 	if name, ok := os.LookupEnv(mutants.Variable); ok {
-		one(t, name)
+		runChild(t, name)
 		return
 	}
 	found := map[string]finding{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	places := make(chan struct{}, *atime)
+	slots := make(chan struct{}, *parallel)
 	try := func(name string, n int) {
-		places <- struct{}{}
+		slots <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-places }()
-			f := hunt(t.Context(), name, situationOf(name), n)
+			defer func() { <-slots }()
+			f := runInSubprocess(t.Context(), name, drillFor(name), n)
 			mu.Lock()
 			defer mu.Unlock()
 			found[name] = f
@@ -82,7 +83,7 @@ func TestMutants(t *testing.T) {
 	// A finding only counts if the unchanged node passes the same drill or storms.
 	checked := map[string]bool{}
 	for _, m := range selected {
-		name, runs := situationOf(m.Name), *whole
+		name, runs := drillFor(m.Name), *baselineRuns
 		if checked[name] {
 			continue
 		}
@@ -93,7 +94,7 @@ func TestMutants(t *testing.T) {
 		if slices.ContainsFunc(drill.Scenarios(), func(d drill.Drill) bool { return d.Name == name }) {
 			runs = min(runs, 2) // Each takes seconds.
 		}
-		if f := hunt(t.Context(), "", name, runs); f.Runs > 0 {
+		if f := runInSubprocess(t.Context(), "", name, runs); f.Runs > 0 {
 			t.Errorf("the unchanged node fails at seed %d of %q: %s: %s", f.Seed, name, strings.Join(f.Promises, ", "), f.Detail)
 		}
 	}
@@ -102,14 +103,14 @@ func TestMutants(t *testing.T) {
 	}
 	wg.Wait()
 	var b strings.Builder
-	fmt.Fprintln(&b, "| Mutant | Rule that it breaks | Promise that fell | Found by | Runs |\n|---|---|---|---|---|")
+	fmt.Fprintln(&b, "| Mutant | Rule that it breaks | Violated guarantee | Found by | Runs |\n|---|---|---|---|---|")
 	for _, m := range mutants.All() {
 		f, tried := found[m.Name]
 		if !tried {
 			continue
 		}
 		by := "storms"
-		if d := situationOf(m.Name); d != "" {
+		if d := drillFor(m.Name); d != "" {
 			by = "drill " + d
 		}
 		if f.Runs == 0 {
@@ -126,16 +127,16 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// situationOf returns the drill or script that catches a mutant, or "" if storms do.
-func situationOf(name string) string { return cmp.Or(mutants.Drills()[name], mutants.Scripts()[name]) }
+// drillFor returns the drill or script that catches a mutant, or "" if storms do.
+func drillFor(name string) string { return cmp.Or(mutants.Drills()[name], mutants.Scripts()[name]) }
 
-// hunt runs seeds in a process of their own, for a mutant may panic or hang.
-func hunt(ctx context.Context, name, situation string, n int) finding {
+// runInSubprocess tries up to n seeds in a child process, because a mutant may panic or hang.
+func runInSubprocess(ctx context.Context, name, drillName string, n int) finding {
 	for i := 0; i < n; {
 		seed := *first + uint64(i)
-		ctx, cancel := context.WithTimeout(ctx, time.Duration(n-i+1)*perRun)
+		ctx, cancel := context.WithTimeout(ctx, time.Duration(n-i+1)*runTimeout)
 		cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestMutants$", "-test.timeout=0",
-			fmt.Sprintf("-mutants.first=%d", seed), fmt.Sprintf("-mutants.seeds=%d", n-i), "-mutants.drill="+situation)
+			fmt.Sprintf("-mutants.first=%d", seed), fmt.Sprintf("-mutants.seeds=%d", n-i), "-mutants.drill="+drillName)
 		cmd.Env = append(os.Environ(), mutants.Variable+"="+name)
 		out, err := cmd.CombinedOutput()
 		cancel()
@@ -154,15 +155,15 @@ func hunt(ctx context.Context, name, situation string, n int) finding {
 			}
 		}
 		if err != nil {
-			return finding{Runs: i + runs, Seed: last, Promises: []string{"nodes do not crash or hang"}, Detail: reason(out)}
+			return finding{Runs: i + runs, Seed: last, Promises: []string{"nodes do not crash or hang"}, Detail: crashReason(out)}
 		}
 		i += max(runs, 1)
 	}
 	return finding{}
 }
 
-// reason is the line that says why a process died.
-func reason(out []byte) string {
+// crashReason extracts the cause of a crash from a process's output.
+func crashReason(out []byte) string {
 	for line := range strings.Lines(string(out)) {
 		if strings.HasPrefix(line, "panic:") || strings.HasPrefix(line, "fatal error:") || strings.Contains(line, "deadlock") {
 			return strings.TrimSpace(line)
@@ -171,15 +172,15 @@ func reason(out []byte) string {
 	return strings.TrimSpace(string(out[max(0, len(out)-200):]))
 }
 
-// one is the process of one mutant.
-func one(t *testing.T, name string) {
+// runChild is the body of the child process that tests one mutant.
+func runChild(t *testing.T, name string) {
 	mutant.Choose(name)
 	for i := range *seeds {
 		seed := *first + uint64(i)
 		fmt.Printf("seed %d\n", seed)
-		hangs := time.AfterFunc(perRun, func() { panic("a run hangs") })
-		f := run(t, seed, *situation)
-		hangs.Stop()
+		watchdog := time.AfterFunc(runTimeout, func() { panic("a run hangs") })
+		f := run(t, seed, *drillName)
+		watchdog.Stop()
 		if len(f.Promises) == 0 {
 			continue
 		}
@@ -194,9 +195,9 @@ func one(t *testing.T, name string) {
 }
 
 // run plays one drill, or a storm if none is named.
-func run(t *testing.T, seed uint64, situation string) (f finding) {
+func run(t *testing.T, seed uint64, drillName string) (f finding) {
 	modules := filepath.Join(os.TempDir(), "dynamo-test-modules")
-	if p, ok := mistakes.Scripts()[situation]; ok {
+	if p, ok := mistakes.Scripts()[drillName]; ok {
 		p.Seed = seed
 		synctest.Test(t, func(t *testing.T) {
 			r := mistakes.Run(t.Context(), p, mistakes.Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now})
@@ -206,7 +207,7 @@ func run(t *testing.T, seed uint64, situation string) (f finding) {
 		})
 		return f
 	}
-	if d, ok := drill.Find(situation); ok {
+	if d, ok := drill.Find(drillName); ok {
 		defer func() {
 			if r := recover(); r != nil && !(d.StaysOpen() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
 				panic(r)
@@ -215,7 +216,7 @@ func run(t *testing.T, seed uint64, situation string) (f finding) {
 		synctest.Test(t, func(t *testing.T) {
 			broken, err := d.Run(t.Context(), drill.Options{Seed: seed, Logger: slog.New(slog.DiscardHandler), Now: time.Now, ModuleCache: modules, Builtins: plugins.Module})
 			if err != nil {
-				f.Promises, f.Detail = []string{"a drill comes to its end"}, err.Error()
+				f.Promises, f.Detail = []string{"the drill finishes"}, err.Error()
 			}
 			if len(broken) > 0 {
 				f.Promises, f.Detail = []string{d.Promise}, broken[0]
@@ -224,9 +225,10 @@ func run(t *testing.T, seed uint64, situation string) (f finding) {
 		return f
 	}
 	p := plan.Draw(seed, 0, length(seed))
-	p.Pause, p.Keys = 150*time.Millisecond, 2+int(seed%8) // a crowd meets more in the same time
+	p.Pause, p.Keys = 150*time.Millisecond, 2+int(seed%8) // a higher load finds more bugs per run
 	defer func() {
-		// A store whose log failed cannot be closed: that its goroutines stay is no sign of a mutant.
+		// A store whose WAL failed cannot be closed, so its leaked goroutines do not indicate a
+		// mutant.
 		if r := recover(); r != nil && !(p.StaysOpen() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
 			panic(r)
 		}
@@ -237,11 +239,11 @@ func run(t *testing.T, seed uint64, situation string) (f finding) {
 			Builtins: plugins.Module, ModuleCache: modules,
 		})
 		if err != nil {
-			f.Promises, f.Detail = []string{"a run comes to its end"}, err.Error()
+			f.Promises, f.Detail = []string{"the run finishes"}, err.Error()
 		}
 		for _, v := range r.Violations {
 			if v.Promise == storm.NothingLeft {
-				continue // what a process holds that has had many runs, some of which left broken databases open, says nothing of a mutant
+				continue // earlier runs in this process may have left failed databases open
 			}
 			if !slices.Contains(f.Promises, v.Promise) {
 				f.Promises = append(f.Promises, v.Promise)

@@ -9,7 +9,7 @@ func damage() []Mutant {
 	return []Mutant{
 		guarded("damage-reads-as-absent", "a key of a damaged table gets no placeholder", lost,
 			before(recovery, "r.report.Damaged++", "return nil, nil")),
-		guarded("damage-keeps-older-value", "the value below a damaged table is taken for current", lost,
+		guarded("damage-keeps-older-value", "the value below a damaged table is treated as current", lost,
 			before(recovery, "entry, err := record.DecodeEntry(rawEntry)", "return true")),
 		guarded("damage-costs-the-table", "one bad block discards its whole table", lost,
 			before("node/internal/salvage/view.go", "f, err := fs.Open(path)", "return nil, errGap")),

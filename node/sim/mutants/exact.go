@@ -78,7 +78,7 @@ func exactMerges() []Mutant {
 	}
 }
 
-// enabled stands for the mutant's switch in the edits of guarded.
+// enabled is a placeholder in edits. guarded replaces it with the mutant's condition.
 const enabled = "$enabled"
 
 func guarded(name, rule, promise string, edits ...Edit) Mutant {

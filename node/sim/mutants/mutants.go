@@ -1,8 +1,9 @@
 // Package mutants implements mutation tests for the simulator. It defines deliberately broken
 // variants of the node, all of which the simulator must detect.
 //
-// The sources of the node have no hooks for this. Overlay writes changed copies of them and a file for the -overlay flag
-// of the go command; all variants are then in one binary, and package mutant says which of them is on.
+// The node's sources have no hooks for this. [Overlay] writes modified copies of them and a file
+// for the go command's -overlay flag. One binary then contains every [Mutant], and package mutant
+// selects the active one.
 package mutants
 
 import (
@@ -19,28 +20,27 @@ import (
 
 // Mutant is one broken variant.
 type Mutant struct {
-	// Name switches it on.
+	// Name selects the mutant at run time.
 	Name string
-	// Rule is what it breaks, Promise what should fall because of it.
+	// Rule describes the injected bug, and Promise the guarantee that it should violate.
 	Rule, Promise string
-	// Edits make it; each is guarded by mutant.On(Name).
+	// Edits are the source changes. Each is guarded by mutant.On(Name).
 	Edits []Edit
 }
 
-// Edit replaces text that is exactly once in a file of this module.
+// Edit replaces text that occurs exactly once in a file of this module.
 type Edit struct {
 	// File is relative to the root of the module.
 	File     string
 	Old, New string
 }
 
-// All returns the table.
+// All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), expiry(), writing(), quorums(), repairs(), disks(), unclean(), settling(), moving(), trash(), watches(), damage(), membershipCommands(), admission())
+	return slices.Concat(causality(), ancestry(), exactMerges(), expiry(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), admission())
 }
 
-// Drills says which drill finds a mutant that needs a situation that hardly ever comes up in a storm. The others are found
-// by storms.
+// Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
 func Drills() map[string]string {
 	return map[string]string{
 		"running-node-removed": "remove-running-node",
@@ -160,8 +160,9 @@ func Drills() map[string]string {
 	}
 }
 
-// chooser lets the guest choose by its environment; a test chooses by itself.
-func chooser() Edit {
+// guestEdit makes the guest select its mutant from the environment. Tests call mutant.Choose
+// directly.
+func guestEdit() Edit {
 	return Edit{
 		File: "node/sim/guest/main.go",
 		Old:  "func main() {\n",
@@ -169,10 +170,11 @@ func chooser() Edit {
 	}
 }
 
-// Variable is the environment variable that names the variant of a guest with all of them.
+// Variable is the environment variable that names the active mutant.
 const Variable = "DYNAMO_MUTANT"
 
-// Overlay writes changed copies of the sources under root to dir, and returns the file for go build -overlay.
+// Overlay writes changed copies of the sources under root to dir, and returns the file for go build
+// -overlay.
 func Overlay(root, dir string) (string, error) {
 	root, err := filepath.Abs(root)
 	if err != nil {
@@ -181,11 +183,11 @@ func Overlay(root, dir string) (string, error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return "", err
 	}
-	guest := chooser()
+	guest := guestEdit()
 	guest.New = strings.ReplaceAll(guest.New, "Variable", fmt.Sprintf("%q", Variable))
 	sources := map[string]string{}
 	var errs []error
-	for _, m := range append(All(), Mutant{Name: "the choice", Edits: []Edit{guest}}) {
+	for _, m := range append(All(), Mutant{Name: "guest selection", Edits: []Edit{guest}}) {
 		for _, e := range m.Edits {
 			if err := e.apply(root, sources); err != nil {
 				errs = append(errs, fmt.Errorf("mutant %s: %w", m.Name, err))
@@ -197,7 +199,7 @@ func Overlay(root, dir string) (string, error) {
 	}
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	for file, text := range sources {
-		text, err := imported(text)
+		text, err := addMutantImport(text)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", file, err)
 		}
@@ -215,8 +217,9 @@ func Overlay(root, dir string) (string, error) {
 	return out, os.WriteFile(out, b, 0o600)
 }
 
-// imported imports the switch, on the line of the package clause, if the text uses it.
-func imported(text string) (string, error) {
+// addMutantImport imports package mutant if text uses it. The import shares the line of the package
+// clause, to preserve line numbers.
+func addMutantImport(text string) (string, error) {
 	if !strings.Contains(text, "mutant.") {
 		return text, nil
 	}
@@ -229,7 +232,7 @@ func imported(text string) (string, error) {
 	return text[:at] + `; import "dynamo/node/sim/mutants/mutant"` + text[at:], nil
 }
 
-// apply makes one edit on what earlier edits have left of its file.
+// apply applies the edit to sources, on top of earlier edits to the same file.
 func (e Edit) apply(root string, sources map[string]string) error {
 	text, ok := sources[e.File]
 	if !ok {
@@ -240,7 +243,7 @@ func (e Edit) apply(root string, sources map[string]string) error {
 		text = string(b)
 	}
 	if n := strings.Count(text, e.Old); n != 1 {
-		return fmt.Errorf("%s holds %d times, not once:\n%s", e.File, n, e.Old)
+		return fmt.Errorf("%s contains this text %d times, want once:\n%s", e.File, n, e.Old)
 	}
 	sources[e.File] = strings.Replace(text, e.Old, e.New, 1)
 	return nil

@@ -22,7 +22,7 @@ import (
 
 const root = "../../.."
 
-// TestOverlay checks the types of all mutants: a row whose place has changed fails here, not a month later.
+// TestOverlay applies and type-checks all mutants, so that an outdated edit fails immediately.
 func TestOverlay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: type-checks all mutants")
@@ -35,8 +35,8 @@ func TestOverlay(t *testing.T) {
 	if b, err := os.ReadFile(file); err != nil || json.Unmarshal(b, &overlay) != nil {
 		t.Fatalf("%s: %v", b, err)
 	}
-	// The go command has compiled all packages as they are. Of other modules that is enough; those of this one come in the order of their
-	// imports, and the switch of the mutants before them.
+	// Other modules are imported from export data. This module's packages are checked from source
+	// in dependency order, starting with package mutant.
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-export", "-json=ImportPath,Dir,GoFiles,Export,Module", "./node/sim/mutants/mutant", "./node/...")
 	cmd.Dir, cmd.Stderr = root, t.Output()
 	out, err := cmd.Output()
@@ -44,7 +44,7 @@ func TestOverlay(t *testing.T) {
 		t.Fatal(err)
 	}
 	fset, exports, changed := token.NewFileSet(), map[string]string{}, 0
-	check := types.Config{Importer: &packages{
+	check := types.Config{Importer: &overlayImporter{
 		checked:  map[string]*types.Package{},
 		compiled: importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) }),
 	}}
@@ -77,32 +77,33 @@ func TestOverlay(t *testing.T) {
 		if err != nil {
 			t.Fatalf("the mutants do not compile: %v", err)
 		}
-		check.Importer.(*packages).checked[p.ImportPath] = checked
+		check.Importer.(*overlayImporter).checked[p.ImportPath] = checked
 	}
 	if changed != len(overlay.Replace) {
-		t.Errorf("%d files with mutants were checked, not %d", changed, len(overlay.Replace))
+		t.Errorf("%d files with mutants were checked, want %d", changed, len(overlay.Replace))
 	}
 }
 
-// packages are those of this module with the mutants, and all others as they are.
-type packages struct {
+// overlayImporter returns the mutated packages of this module, and all others from export data.
+type overlayImporter struct {
 	checked  map[string]*types.Package
 	compiled types.Importer
 }
 
-func (p *packages) Import(path string) (*types.Package, error) {
+func (p *overlayImporter) Import(path string) (*types.Package, error) {
 	if t := p.checked[path]; t != nil {
 		return t, nil
 	}
 	return p.compiled.Import(path)
 }
 
-// TestTable asks that every row is told apart and does something only when it is switched on.
+// TestTable checks that every mutant has a unique name and a guard, and that its drill or script
+// exists.
 func TestTable(t *testing.T) {
 	seen := map[string]bool{}
 	for _, m := range mutants.All() {
 		if seen[m.Name] {
-			t.Errorf("%s is there twice", m.Name)
+			t.Errorf("duplicate mutant %s", m.Name)
 		}
 		seen[m.Name] = true
 		guarded := false
@@ -113,12 +114,12 @@ func TestTable(t *testing.T) {
 			t.Errorf("%s: no guard, no rule or no promise", m.Name)
 		}
 	}
-	for name, situation := range mutants.Drills() {
+	for name, drillName := range mutants.Drills() {
 		if !seen[name] {
-			t.Errorf("%s is no mutant", name)
+			t.Errorf("unknown mutant %s", name)
 		}
-		if _, ok := drill.Find(situation); !ok {
-			t.Errorf("%s is no drill", situation)
+		if _, ok := drill.Find(drillName); !ok {
+			t.Errorf("unknown drill %s", drillName)
 		}
 	}
 	for name, script := range mutants.Scripts() {

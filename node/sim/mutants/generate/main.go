@@ -1,5 +1,5 @@
-// The generator writes the sources of all mutants to a directory and prints the name of the file for go build -overlay.
-// It runs at the root of the module.
+// Command generate writes the sources of all mutants to a directory and prints the name of the file
+// for go build -overlay. Run it at the root of the module.
 package main
 
 import (

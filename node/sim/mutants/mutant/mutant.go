@@ -4,19 +4,19 @@ package mutant
 
 import "sync/atomic"
 
-// chosen has the name of the variant, nil in a node that is whole, and the last number of Later.
+// chosen holds the name of the active mutant, if any, and the last result of Later.
 var chosen struct {
 	name  atomic.Pointer[string]
 	later atomic.Uint64
 }
 
-// Later returns numbers that grow by a million, for boots that must be later than those of a disk that was wiped.
+// Later returns a boot number higher than any that a wiped disk had. Each call adds a million.
 func Later() uint64 { return chosen.later.Add(1e6) }
 
-// Choose switches one variant on for the rest of the process; "" switches all off.
+// Choose activates a mutant for the whole process. The name "" deactivates all.
 func Choose(name string) { chosen.name.Store(&name) }
 
-// On reports whether the variant is switched on.
+// On reports whether the named mutant is active.
 func On(name string) bool {
 	p := chosen.name.Load()
 	return p != nil && *p == name
