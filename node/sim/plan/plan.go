@@ -85,9 +85,9 @@ const (
 	Leave   Kind = "leave"
 	Replace Kind = "replace"
 	Remove  Kind = "remove"
-	// Resize changes N of all keyspaces to 2 or 3, by Percent.
+	// Resize changes N of all keyspaces to 2 or 3, depending on Percent.
 	Resize Kind = "resize"
-	// Reweigh gives a member another weight, by Percent.
+	// Reweigh changes a member's weight to a value derived from Percent.
 	Reweigh Kind = "reweigh"
 )
 
@@ -127,7 +127,7 @@ type Plan struct {
 	Clients int
 	// Pause is the maximum delay between two calls of a client.
 	Pause time.Duration
-	// Keys is how many keys of each kind there are.
+	// Keys is the number of keys per workload.
 	Keys   int
 	Faults []Fault
 }
@@ -161,13 +161,13 @@ func (p Plan) Skewed() bool { return p.Has(Clock, ClockJump) }
 // Outvoted reports whether a majority of the clocks is always correct and known to the other nodes,
 // so that no context expires early. A node that boots in isolation has only its own clock.
 func (p Plan) Outvoted() bool {
-	apart := []Kind{Cut, ZoneCut, OneWay, Pause, Weather, Slow, Reorder}
-	if p.Has(apart...) && slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind != ClockJump && !slices.Contains(apart, f.Kind) }) {
+	networkFaults := []Kind{Cut, ZoneCut, OneWay, Pause, Weather, Slow, Reorder}
+	if p.Has(networkFaults...) && slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind != ClockJump && !slices.Contains(networkFaults, f.Kind) }) {
 		return !p.Skewed()
 	}
-	wrong, away := map[string]bool{}, map[string]bool{}
+	wrong, unreachable := map[string]bool{}, map[string]bool{}
 	for _, f := range p.Faults {
-		of := away // or may be, and then has no vote
+		of := unreachable // any other fault may make the node unreachable, so its clock has no vote
 		if f.Kind == Clock || f.Kind == ClockJump {
 			of = wrong
 		}
@@ -176,23 +176,23 @@ func (p Plan) Outvoted() bool {
 		}
 	}
 	for id := range wrong {
-		delete(away, id)
+		delete(unreachable, id)
 	}
-	return len(wrong) == 0 || 2*len(wrong) < p.Nodes-len(away)
+	return len(wrong) == 0 || 2*len(wrong) < p.Nodes-len(unreachable)
 }
 
 // Skew returns an upper bound on clock differences and jumps, and thus on how early or late a node
 // may consider a deadline reached.
 func (p Plan) Skew() time.Duration {
-	var most, least time.Duration
+	var maxOffset, minOffset time.Duration
 	drift := 0
 	for _, f := range p.Faults {
 		if f.Kind == Clock || f.Kind == ClockJump {
-			most, least = max(most, f.Offset), min(least, f.Offset)
+			maxOffset, minOffset = max(maxOffset, f.Offset), min(minOffset, f.Offset)
 			drift = max(drift, f.Percent, -f.Percent)
 		}
 	}
-	return most - least + 2*(most-least+time.Minute)*time.Duration(drift)/100
+	return maxOffset - minOffset + 2*(maxOffset-minOffset+time.Minute)*time.Duration(drift)/100
 }
 
 // Draw generates the plan for a seed. If nodes is 0, it also chooses the cluster size.
@@ -206,16 +206,16 @@ func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	r := rand.New(rand.NewPCG(seed, 0x706c616e))
 	if nodes == 0 {
 		nodes = 3 + r.IntN(5)
-		if r.IntN(8) == 0 { // large ones are dear
+		if r.IntN(8) == 0 { // large clusters are expensive
 			nodes = 8 + r.IntN(2)
 		}
 	}
 	p := Plan{Seed: seed, Nodes: nodes, Length: length, Clients: 3 + r.IntN(6), Keys: 2 + r.IntN(4), Pause: 900 * time.Millisecond}
-	if r.IntN(5) == 0 { // a crowd is dear to simulate
+	if r.IntN(5) == 0 { // high load is expensive
 		p.Pause, p.Keys = 150*time.Millisecond, 2+r.IntN(8)
 	}
 	kinds := Kinds()
-	if r.IntN(4) > 0 { // in most runs clocks are right, so that more can be asked of them
+	if r.IntN(4) > 0 { // most runs have correct clocks, which allows stricter checks
 		kinds = slices.DeleteFunc(kinds, func(k Kind) bool { return k == Clock || k == ClockJump })
 	}
 	if len(only) > 0 {
@@ -228,13 +228,13 @@ func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	}
 	slices.SortStableFunc(p.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
 	if r.IntN(2) == 0 {
-		p.spareClocks()
+		p.limitClockFaults()
 	}
 	return p
 }
 
-// spareClocks confines clock faults to the last nodes, so that a majority stays correct.
-func (p Plan) spareClocks() {
+// limitClockFaults confines clock faults to the last nodes, so that a majority stays correct.
+func (p Plan) limitClockFaults() {
 	for i, f := range p.Faults {
 		if f.Kind == Clock || f.Kind == ClockJump {
 			p.Faults[i].Nodes = nil
@@ -261,22 +261,22 @@ func Kinds() []Kind {
 
 // Draw chooses the fault's nodes and severity.
 func (f *Fault) Draw(r *rand.Rand, nodes int) {
-	hit := 1
+	count := 1
 	switch f.Kind {
 	case Cut, OneWay, Slow, Reorder, Pause:
-		hit = 1 + r.IntN(nodes/2)
+		count = 1 + r.IntN(nodes/2)
 	case Kill:
 		if r.IntN(4) == 0 {
-			hit = 1 + r.IntN(nodes)
+			count = 1 + r.IntN(nodes)
 		}
 	case Blackout:
-		hit = nodes
+		count = nodes
 	case Late:
-		hit = 1 + r.IntN(max(1, (nodes-1)/2))
+		count = 1 + r.IntN(max(1, (nodes-1)/2))
 	case Weather, Upgrade, Failing, Unlawful, Join, Resize:
-		hit = 0
+		count = 0
 	case Clock, ClockJump, DiskFull:
-		hit = 1 + r.IntN(nodes)
+		count = 1 + r.IntN(nodes)
 	}
 	f.Percent = r.IntN(101)
 	switch f.Kind {
@@ -292,12 +292,12 @@ func (f *Fault) Draw(r *rand.Rand, nodes int) {
 		f.Percent, f.For = 0, between(r, 19*time.Second, 26*time.Second)
 	}
 	if f.Kind == ZoneCut || f.Kind == ZoneKill {
-		for i := r.IntN(3); i < nodes; i += 3 { // as sim.Config deals out zones
+		for i := r.IntN(3); i < nodes; i += 3 { // sim.Config assigns zones round-robin
 			f.Nodes = append(f.Nodes, fmt.Sprint("n", i+1))
 		}
 		return
 	}
-	for _, i := range r.Perm(nodes)[:hit] {
+	for _, i := range r.Perm(nodes)[:count] {
 		f.Nodes = append(f.Nodes, fmt.Sprint("n", i+1))
 	}
 	slices.Sort(f.Nodes)

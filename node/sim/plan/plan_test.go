@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestEveryKindIsDrawn: a kind that is declared and that no plan has would break nothing.
+// Every declared Kind must be listed in Kinds, or it would never be injected.
 func TestEveryKindIsDrawn(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "plan.go", nil, 0)
 	if err != nil {
@@ -39,7 +39,7 @@ func TestEveryKindIsDrawn(t *testing.T) {
 	}
 }
 
-// TestOutvoted: a clock has no vote while its node is away, or gone.
+// The clock of an unreachable or removed node does not count toward the majority.
 func TestOutvoted(t *testing.T) {
 	jump, remove := Fault{Kind: ClockJump, Nodes: []string{"n4", "n5"}}, Fault{Kind: Remove, Nodes: []string{"n1"}}
 	for _, c := range []struct {

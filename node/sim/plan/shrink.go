@@ -2,15 +2,16 @@ package plan
 
 import "slices"
 
-// Shrink looks for a smaller plan that is still broken, by leaving faults out, half of them at first, and then clients
-// and time. It asks broken at most tries times, and always in the same order.
-func Shrink(p Plan, broken func(Plan) bool, tries int) Plan {
-	still := func(q Plan) bool {
+// Shrink searches for a smaller plan that still fails. It removes faults, in chunks of decreasing
+// size, then reduces the clients and the length. It calls fails at most tries times, in a
+// deterministic order.
+func Shrink(p Plan, fails func(Plan) bool, tries int) Plan {
+	try := func(q Plan) bool {
 		if tries <= 0 {
 			return false
 		}
 		tries--
-		if !broken(q) {
+		if !fails(q) {
 			return false
 		}
 		p = q
@@ -20,7 +21,7 @@ func Shrink(p Plan, broken func(Plan) bool, tries int) Plan {
 		for from := 0; from < len(p.Faults); {
 			q := p
 			q.Faults = slices.Delete(slices.Clone(p.Faults), from, min(from+size, len(p.Faults)))
-			if !still(q) {
+			if !try(q) {
 				from += size
 			}
 		}
@@ -28,20 +29,20 @@ func Shrink(p Plan, broken func(Plan) bool, tries int) Plan {
 	for p.Clients > 1 {
 		q := p
 		q.Clients--
-		if !still(q) {
+		if !try(q) {
 			break
 		}
 	}
-	for p.Length > minimalLength {
+	for p.Length > minLength {
 		q := p
-		q.Length = max(p.Length/2, minimalLength)
+		q.Length = max(p.Length/2, minLength)
 		q.Faults = slices.DeleteFunc(slices.Clone(p.Faults), func(f Fault) bool { return f.At >= q.Length })
-		if !still(q) {
+		if !try(q) {
 			break
 		}
 	}
 	return p
 }
 
-// minimalLength is the shortest run that Shrink tries.
-const minimalLength = 1e9 // 1 s in nanoseconds
+// minLength is the shortest run that Shrink tries.
+const minLength = 1e9 // 1 s in nanoseconds
