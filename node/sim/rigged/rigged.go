@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// The sections of a WebAssembly module that are looked at, and the opcodes that are written.
+// WebAssembly section IDs and opcodes.
 const (
 	customSection   = 0
 	typeSection     = 1
@@ -35,36 +35,37 @@ const (
 )
 
 const (
-	header = "\x00asm\x01\x00\x00\x00"
-	merge  = "dynamo_resolve_v1"
+	header      = "\x00asm\x01\x00\x00\x00"
+	mergeExport = "dynamo_resolve_v1"
 )
 
-// Version returns a module of another hash that does the same: it has a custom section more.
+// Version returns an equivalent module with a different hash, by appending a custom section.
 func Version(module []byte, n int) []byte {
-	return append(slices.Clone(module), encode(customSection, named("rigged", binary.AppendUvarint(nil, uint64(n))))...)
+	return append(slices.Clone(module), encodeSection(customSection, named("rigged", binary.AppendUvarint(nil, uint64(n))))...)
 }
 
-// Trapping returns the module with merges that trap where the length of the request is a multiple of every.
+// Trapping returns a module that traps if the length of a merge request is a multiple of every.
 func Trapping(module []byte, every byte) ([]byte, error) {
-	return guarded(module, every, opUnreachable)
+	return wrapMerge(module, every, opUnreachable)
 }
 
-// Burning is Trapping with merges that use up all their fuel.
+// Burning is like Trapping, but the module runs out of fuel instead.
 func Burning(module []byte, every byte) ([]byte, error) {
-	return guarded(module, every, opLoop, noResult, opBranch, 0, opEnd)
+	return wrapMerge(module, every, opLoop, noResult, opBranch, 0, opEnd)
 }
 
-// Taking returns a module whose every merge takes the sibling of the given index: a result that depends on their order.
+// Taking returns a module that always picks the sibling at index, so its result depends on sibling
+// order.
 func Taking(index byte) []byte {
 	response := []byte{4, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, index, 0, 0, 0}
 	return slices.Concat([]byte(header),
-		encode(typeSection, []byte{2, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e}),
-		encode(functionSection, []byte{2, 0, 1}),
-		encode(memorySection, []byte{1, 0, 1}),
-		encode(exportSection, slices.Concat([]byte{3}, named("memory", []byte{2, 0}), named("dynamo_alloc", []byte{0, 0}), named(merge, []byte{0, 1}))),
-		// The request goes to 64; the response lies at 0.
-		encode(codeSection, []byte{2, 5, 0, opI32Const, 0xc0, 0, opEnd, 4, 0, opI64Const, 16, opEnd}),
-		encode(dataSection, slices.Concat([]byte{1, 0, opI32Const, 0, opEnd, byte(len(response))}, response)),
+		encodeSection(typeSection, []byte{2, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e}),
+		encodeSection(functionSection, []byte{2, 0, 1}),
+		encodeSection(memorySection, []byte{1, 0, 1}),
+		encodeSection(exportSection, slices.Concat([]byte{3}, named("memory", []byte{2, 0}), named("dynamo_alloc", []byte{0, 0}), named(mergeExport, []byte{0, 1}))),
+		// The request is stored at address 64, and the response at address 0.
+		encodeSection(codeSection, []byte{2, 5, 0, opI32Const, 0xc0, 0, opEnd, 4, 0, opI64Const, 16, opEnd}),
+		encodeSection(dataSection, slices.Concat([]byte{1, 0, opI32Const, 0, opEnd, byte(len(response))}, response)),
 	)
 }
 
@@ -73,7 +74,7 @@ type section struct {
 	body []byte
 }
 
-func encode(id byte, body []byte) []byte {
+func encodeSection(id byte, body []byte) []byte {
 	return append(binary.AppendUvarint([]byte{id}, uint64(len(body))), body...)
 }
 
@@ -81,11 +82,11 @@ func named(name string, rest []byte) []byte {
 	return slices.Concat([]byte{byte(len(name))}, []byte(name), rest)
 }
 
-var errMalformed = errors.New("rigged: not a module that can be changed")
+var errMalformed = errors.New("rigged: malformed or unsupported module")
 
-// guarded puts a function before the module's merge, which does code where the length of the request is a multiple of every,
-// less than 64.
-func guarded(module []byte, every byte, code ...byte) ([]byte, error) {
+// wrapMerge wraps the module's merge function in one that first runs code if the request length is
+// a multiple of every. every must be less than 64.
+func wrapMerge(module []byte, every byte, code ...byte) ([]byte, error) {
 	sections, err := parse(module)
 	if err != nil {
 		return nil, err
@@ -99,7 +100,7 @@ func guarded(module []byte, every byte, code ...byte) ([]byte, error) {
 	for _, s := range sections {
 		r := reader{b: s.body}
 		switch s.id {
-		case functionSection: // before the exports
+		case functionSection: // precedes the export section
 			functions = r.uint()
 			all, kind := r.b, uint64(0)
 			for range inner + 1 {
@@ -111,7 +112,7 @@ func guarded(module []byte, every byte, code ...byte) ([]byte, error) {
 			s.body = binary.AppendUvarint(nil, n)
 			for i := uint64(0); i < n && !r.bad; i++ {
 				name, kind, index := string(r.take(r.uint())), r.take(1), r.uint()
-				if name == merge {
+				if name == mergeExport {
 					index = imports + functions
 				}
 				s.body = binary.AppendUvarint(append(s.body, named(name, kind)...), index)
@@ -125,7 +126,7 @@ func guarded(module []byte, every byte, code ...byte) ([]byte, error) {
 		if r.bad {
 			return nil, errMalformed
 		}
-		out = append(out, encode(s.id, s.body)...)
+		out = append(out, encodeSection(s.id, s.body)...)
 	}
 	return out, nil
 }
@@ -141,16 +142,16 @@ func findMerge(sections []section) (own, imports uint64, err error) {
 			r := reader{b: s.body}
 			n := r.uint()
 			for i := uint64(0); i < n && !r.bad; i++ {
-				if name, kind, index := string(r.take(r.uint())), r.take(1), r.uint(); name == merge && !r.bad && kind[0] == 0 && imports <= index && index < maxFunctions {
+				if name, kind, index := string(r.take(r.uint())), r.take(1), r.uint(); name == mergeExport && !r.bad && kind[0] == 0 && imports <= index && index < maxFunctions {
 					return index - imports, imports, nil
 				}
 			}
 		}
 	}
-	return 0, 0, fmt.Errorf("%w: it does not export %s", errMalformed, merge)
+	return 0, 0, fmt.Errorf("%w: it does not export %s", errMalformed, mergeExport)
 }
 
-// maxFunctions bounds what is looked at.
+// maxFunctions limits the function index that findMerge accepts.
 const maxFunctions = 1 << 16
 
 func parse(module []byte) (out []section, err error) {
@@ -168,7 +169,7 @@ func parse(module []byte) (out []section, err error) {
 	return out, nil
 }
 
-// reader takes a section apart. What it gives after something was bad is nothing.
+// reader decodes a section. After an error, bad is set and all reads return zero values.
 type reader struct {
 	b   []byte
 	bad bool

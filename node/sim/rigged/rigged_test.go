@@ -11,7 +11,7 @@ import (
 	"dynamo/resolver"
 )
 
-// TestRigged: what is rigged fails for some requests as it should, and does what it did for the others.
+// A rigged module fails for the selected requests and is unchanged for the others.
 func TestRigged(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
@@ -47,7 +47,7 @@ func TestRigged(t *testing.T) {
 			a, b := `["a"]`, fmt.Sprintf("[%q]", "bcdefghi"[:i+1])
 			want := merge(module, a, b)
 			if got := merge(Version(module, 1), a, b); got != want {
-				t.Errorf("another version: %s, not %s", got, want)
+				t.Errorf("another version: %s, want %s", got, want)
 			}
 			switch got := merge(trapping, a, b); got {
 			case string(resolver.CodeTrap):
@@ -57,7 +57,7 @@ func TestRigged(t *testing.T) {
 				}
 			case want:
 			default:
-				t.Errorf("%s, not %s", got, want)
+				t.Errorf("%s, want %s", got, want)
 			}
 		}
 		if failed != 4 {
@@ -69,7 +69,7 @@ func TestRigged(t *testing.T) {
 	}
 	for _, bad := range []string{"", header, "no module", header + "\x0a\xff"} {
 		if _, err := Trapping([]byte(bad), 2); err == nil {
-			t.Errorf("%q is rigged", bad)
+			t.Errorf("malformed module %q was accepted", bad)
 		}
 	}
 }
@@ -79,6 +79,6 @@ func FuzzRigged(f *testing.F) {
 	f.Add(module)
 	f.Add(Taking(1))
 	f.Fuzz(func(_ *testing.T, b []byte) {
-		_, _ = Trapping(b, 2) // need not be one
+		_, _ = Trapping(b, 2) // may fail, but must not panic
 	})
 }
