@@ -25,145 +25,146 @@ func (r *run) rule(keyspace string) history.Rule {
 	return r.workload(keyspace).rule
 }
 
-// check ends all faults and compares the end with the histories.
+// check ends all faults and checks the final state against the histories.
 func (r *run) check(ctx context.Context) error {
-	if err := r.awaitLeavers(ctx); err != nil {
+	if err := r.finishAwayFaults(ctx); err != nil {
 		return err
 	}
-	r.note("all faults end")
-	if err := r.becomeWhole(ctx); err != nil {
+	r.logf("all faults end")
+	if err := r.converge(ctx); err != nil {
 		return err
 	}
-	if err := r.mend(ctx); err != nil {
+	if err := r.fixResolvers(ctx); err != nil {
 		return err
 	}
 	if r.dropped.begun > 0 {
-		r.replace(ctx, rand.New(rand.NewPCG(r.plan.Seed, 1)), 0)
+		r.recreateFleeting(ctx, rand.New(rand.NewPCG(r.plan.Seed, 1)), 0)
 	}
-	// Requests of the clients may still be under way; none lasts longer.
-	if err := r.until(ctx, r.since()+r.limits.MaxTimeout+r.timeToExpire()); err != nil {
+	// Wait until requests in flight have timed out and values have expired.
+	if err := r.sleepUntil(ctx, r.elapsed()+r.limits.MaxTimeout+r.timeToExpire()); err != nil {
 		return err
 	}
-	if err := r.becomeWhole(ctx); err != nil {
+	if err := r.converge(ctx); err != nil {
 		return err
 	}
 	r.watcher.End()
 	r.watcher.Look()
 	if r.dropped.begun > 0 {
-		if why := r.watcher.Leftovers(fleeting); why != "" {
-			r.violation("what is dropped is gone", fleeting, "%s", why)
+		if reason := r.watcher.Leftovers(fleeting); reason != "" {
+			r.violation("dropped keyspaces leave no data", fleeting, "%s", reason)
 		}
 	}
 	r.checkMirror(ctx)
 	before := r.checkKeys(ctx)
-	if r.settles() {
-		if r.orders != nil && !r.orders.Verify(ctx, r.ids()) {
+	if r.checksGC() {
+		if r.orders != nil && !r.orders.Verify(ctx, r.memberIDs()) {
 			r.watcher.MarkUnmergeable(orders, oracle.Key)
 		}
-		if err := r.settle(ctx); err != nil {
+		if err := r.awaitGC(ctx); err != nil {
 			return err
 		}
 		after := r.checkKeys(ctx)
-		for _, k := range r.book.names() {
+		for _, k := range r.recorder.names() {
 			if before[k] != after[k] {
-				r.violation("settling changes no value", k.String(), "reads showed %s before and show %s", before[k].shown, after[k].shown)
+				r.violation("garbage collection changes no value", k.String(), "reads returned %s before and %s after", before[k].shown, after[k].shown)
 			}
 		}
 	}
-	if r.plan.Outvoted() { // else the time of the cluster may still be settling, and contexts expire at once
-		r.checkGuards(ctx)
+	if r.plan.Outvoted() { // otherwise the cluster time may be unstable and expire contexts at once
+		r.checkPreconditions(ctx)
 	}
 	if r.orders != nil {
-		r.orders.Finish(ctx, r.ids(), 500*time.Millisecond)
+		r.orders.Finish(ctx, r.memberIDs(), 500*time.Millisecond)
 	}
 	r.checkMirror(ctx)
-	r.stories(ctx)
+	r.attachTimelines(ctx)
 	return ctx.Err()
 }
 
-// view is what all reads of a key show.
-type view struct {
+// readResult is the result on which all final reads of a key must agree.
+type readResult struct {
 	shown string
 	found bool
 }
 
-// checkKeys looks at all keys; one that cannot be read is not among the views.
-func (r *run) checkKeys(ctx context.Context) map[name]view {
-	views := map[name]view{}
-	for _, k := range r.book.names() {
+// checkKeys checks all keys and returns the results of those that could be read.
+func (r *run) checkKeys(ctx context.Context) map[keyName]readResult {
+	results := map[keyName]readResult{}
+	for _, k := range r.recorder.names() {
 		v, err := r.checkKey(ctx, k)
 		if err != nil {
-			r.violation("reads succeed when nothing is wrong", k.String(), "%v", err)
+			r.violation("reads succeed on a healthy cluster", k.String(), "%v", err)
 			continue
 		}
-		views[k] = v
+		results[k] = v
 	}
-	r.checkLists(ctx, views)
+	r.checkLists(ctx, results)
 	r.checkSamples(ctx)
-	return views
+	return results
 }
 
-// maxStories bounds a report.
-const maxStories = 5
+// maxTimelines limits the key timelines in a report.
+const maxTimelines = 5
 
-// stories tells of the first keys that something is wrong with.
-func (r *run) stories(ctx context.Context) {
-	told := map[string]bool{}
+// attachTimelines adds a timeline to the first violation of each key, up to maxTimelines.
+func (r *run) attachTimelines(ctx context.Context) {
+	attached := map[string]bool{}
 	for i := range r.report.Violations {
 		v := &r.report.Violations[i]
-		if keyspace, key, ok := strings.Cut(v.Key, "/"); ok && !told[v.Key] && len(told) < maxStories {
-			told[v.Key] = true
-			v.Story = r.story(ctx, name{keyspace, key})
+		if keyspace, key, ok := strings.Cut(v.Key, "/"); ok && !attached[v.Key] && len(attached) < maxTimelines {
+			attached[v.Key] = true
+			v.Story = r.timeline(ctx, keyName{keyspace, key})
 		}
 	}
 }
 
-// checkKey looks at a key through each of its replicas alone, and at a quorum.
-func (r *run) checkKey(ctx context.Context, k name) (out view, err error) {
+// checkKey reads a key with the default quorum and through each replica with R=1, and checks the
+// results.
+func (r *run) checkKey(ctx context.Context, k keyName) (out readResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
-	ids := r.ids()
+	ids := r.memberIDs()
 	e, err := r.explain(ctx, k)
 	if err != nil {
 		return out, err
 	}
 	if slices.ContainsFunc(e.Replicas, func(c schema.ExplainReplica) bool { return content(c) != content(e.Replicas[0]) }) {
-		// A settle round reaches one after the other.
-		if err := r.until(ctx, r.since()+time.Second); err != nil {
+		// Garbage collection updates the replicas one at a time, so try again.
+		if err := r.sleepUntil(ctx, r.elapsed()+time.Second); err != nil {
 			return out, err
 		}
 		if e, err = r.explain(ctx, k); err != nil {
 			return out, err
 		}
 	}
-	r.compare(k, e)
-	operations := r.judged(k)
-	type way struct {
+	r.compareReplicas(k, e)
+	operations := r.effectiveHistory(k)
+	type readPath struct {
 		node string
 		r    coordinator.Quorum
 	}
-	ways := []way{{ids[len(operations)%len(ids)], 0}}
+	paths := []readPath{{ids[len(operations)%len(ids)], 0}}
 	for _, c := range e.Replicas {
 		if c.HintFor == "" {
-			ways = append(ways, way{c.Node, 1})
+			paths = append(paths, readPath{c.Node, 1})
 		}
 	}
 	if k.keyspace == user {
 		for _, id := range ids {
-			ways = append(ways, way{id, 0})
+			paths = append(paths, readPath{id, 0})
 		}
 	}
-	for i, v := range ways {
-		a, err := r.ask(ctx, k, v.node, v.r)
+	for i, v := range paths {
+		a, err := r.readVia(ctx, k, v.node, v.r)
 		if err != nil {
 			return out, err
 		}
-		now := view{shown(a), a.Found()}
+		now := readResult{fingerprint(a), a.Found()}
 		if i > 0 && out != now {
-			r.violation("all nodes show the same", k.String(), "%s shows %s, another showed %s", v.node, now.shown, out.shown)
+			r.violation("all nodes return the same value", k.String(), "%s shows %s, another showed %s", v.node, now.shown, out.shown)
 		}
 		out = now
-		final := r.read(k, a)
+		final := r.checkRead(k, a)
 		r.checkExpired(k, a)
 		unmerged := k.keyspace == baskets && a.ResolverError == "history_missing" && r.faulty.Load()
 		if unmerged {
@@ -179,7 +180,7 @@ func (r *run) checkKey(ctx context.Context, k name) (out view, err error) {
 		}
 		verdict, wrong := history.Judge(r.rule(k.keyspace), operations, final)
 		// A removed element is still visible in an unmerged sibling, or after a two-way merge.
-		mayReturn := unmerged || r.untraced
+		mayReturn := unmerged || r.ancestorsIncomplete
 		if k.keyspace != baskets {
 			mayReturn = r.watcher.Mixed(k.keyspace, k.key)
 		}
@@ -188,39 +189,40 @@ func (r *run) checkKey(ctx context.Context, k name) (out view, err error) {
 				r.violation(promise, k.String(), "%s: %s", v.node, w)
 			}
 		}
-		r.verified(k, len(verdict.Required))
+		r.addVerified(k, len(verdict.Required))
 	}
 	return out, nil
 }
 
-// explain asks every node what it holds. One that meets a bad block mends what was in it, for who asks again.
-func (r *run) explain(ctx context.Context, k name) (schema.Explanation, error) {
-	began := r.since()
+// explain returns the state of all replicas of a key. It retries after a corrupt block, whose
+// discovery triggers a repair.
+func (r *run) explain(ctx context.Context, k keyName) (schema.Explanation, error) {
+	began := r.elapsed()
 	for {
-		e, err := r.c.Node(r.ids()[0]).Requests().Explain(ctx, k.keyspace, []byte(k.key))
+		e, err := r.c.Node(r.memberIDs()[0]).Requests().Explain(ctx, k.keyspace, []byte(k.key))
 		bad := func(c schema.ExplainReplica) bool { return strings.Contains(c.Error, store.ErrCorrupt.Error()) }
-		if err != nil || !slices.ContainsFunc(e.Replicas, bad) || r.since()-began > mendPatience || !jobs.Pause(ctx, time.Second) {
+		if err != nil || !slices.ContainsFunc(e.Replicas, bad) || r.elapsed()-began > repairTimeout || !jobs.Pause(ctx, time.Second) {
 			return e, err
 		}
 	}
 }
 
-func (r *run) verified(k name, n int) {
+func (r *run) addVerified(k keyName, n int) {
 	w := r.report.Workloads[k.keyspace]
 	w.Verified += n
 	r.report.Workloads[k.keyspace] = w
 }
 
-// mendPatience is how long a node may take to mend a record in a table that is damaged.
-const mendPatience = 15 * time.Second
+// repairTimeout is how long a node may take to repair a record in a damaged table.
+const repairTimeout = 15 * time.Second
 
-// resolverPatience is how long a node may take to fetch a resolver that it does not have.
-const resolverPatience = 30 * time.Second
+// resolverFetchTimeout is how long a node may take to fetch a missing resolver.
+const resolverFetchTimeout = 30 * time.Second
 
-// ask reads a key through a node. One that was wiped fetches a resolver when a reader first needs it, and shows the siblings
-// to that one; it may not do so for long.
-func (r *run) ask(ctx context.Context, k name, id string, quorum coordinator.Quorum) (coordinator.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, resolverPatience)
+// readVia reads a key through a node. A wiped node fetches a resolver on first use and returns
+// siblings meanwhile, so readVia retries for up to resolverFetchTimeout.
+func (r *run) readVia(ctx context.Context, k keyName, id string, quorum coordinator.Quorum) (coordinator.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, resolverFetchTimeout)
 	defer cancel()
 	for {
 		a, err := r.c.Node(id).Requests().Get(ctx, coordinator.ReadRequest{
@@ -235,29 +237,29 @@ func (r *run) ask(ctx context.Context, k name, id string, quorum coordinator.Quo
 	}
 }
 
-// checkLists asks that listings show the keys that reads show. A listing is made in pages of a few keys.
-func (r *run) checkLists(ctx context.Context, views map[name]view) {
+// checkLists checks that listings contain exactly the keys that reads find. It uses small pages.
+func (r *run) checkLists(ctx context.Context, results map[keyName]readResult) {
 	for i, w := range r.workloads {
 		if w.keyspace == orders {
-			continue // Its keys are not in the book.
+			continue // Package oracle tracks its keys.
 		}
-		at := r.ids()[i%len(r.ids())]
+		at := r.memberIDs()[i%len(r.memberIDs())]
 		listed, err := r.list(ctx, at, w.keyspace)
 		if err != nil {
-			r.violation("reads succeed when nothing is wrong", w.keyspace, "a listing via %s: %v", at, err)
+			r.violation("reads succeed on a healthy cluster", w.keyspace, "a listing via %s: %v", at, err)
 			continue
 		}
-		for _, k := range r.book.names() {
+		for _, k := range r.recorder.names() {
 			if k.keyspace != w.keyspace {
 				continue
 			}
-			if v, ok := views[k]; ok && v.found != listed[k.key] {
-				r.violation("listings show what reads show", k.String(), "via %s: listed %t, found %t", at, listed[k.key], v.found)
+			if v, ok := results[k]; ok && v.found != listed[k.key] {
+				r.violation("listings agree with reads", k.String(), "via %s: listed %t, found %t", at, listed[k.key], v.found)
 			}
 			delete(listed, k.key)
 		}
 		for key := range listed {
-			r.violation("listings show what reads show", name{w.keyspace, key}.String(), "via %s: nobody wrote it", at)
+			r.violation("listings agree with reads", keyName{w.keyspace, key}.String(), "via %s: no client wrote it", at)
 		}
 	}
 }
@@ -282,13 +284,13 @@ func (r *run) list(ctx context.Context, id, keyspace string) (map[string]bool, e
 	}
 }
 
-// compare asks that the primaries hold the same, in bytes, and that equal dots stand for equal bytes.
-func (r *run) compare(k name, e schema.Explanation) {
+// compareReplicas checks that the primaries are identical and that equal dots have equal bytes.
+func (r *run) compareReplicas(k keyName, e schema.Explanation) {
 	versions := map[string]string{}
 	for i, c := range e.Replicas {
 		switch {
 		case c.Error != "":
-			r.violation("reads succeed when nothing is wrong", k.String(), "%s: %s", c.Node, c.Error)
+			r.violation("reads succeed on a healthy cluster", k.String(), "%s: %s", c.Node, c.Error)
 			continue
 		case c.HintFor != "":
 			r.violation("hints are delivered", k.String(), "%s still keeps a hint for %s", c.Node, c.HintFor)
@@ -315,10 +317,10 @@ func content(c schema.ExplainReplica) string {
 	return string(b)
 }
 
-// story tells all that is known of a key, with what went wrong meanwhile.
-func (r *run) story(ctx context.Context, k name) []string {
+// timeline returns a key's operations and replica states, interleaved with the faults.
+func (r *run) timeline(ctx context.Context, k keyName) []string {
 	lines := slices.Clone(r.log.steps)
-	for _, o := range r.book.history(k) {
+	for _, o := range r.recorder.history(k) {
 		lines = append(lines, o.String())
 	}
 	lines = append(lines, r.watcher.Of(k.keyspace, k.key)...)
@@ -328,7 +330,7 @@ func (r *run) story(ctx context.Context, k name) []string {
 		return append(lines, "explain: "+err.Error())
 	}
 	for _, c := range e.Replicas {
-		lines = append(lines, fmt.Sprintf("in the end %s %s holds %s", c.Role, c.Node, content(c)))
+		lines = append(lines, fmt.Sprintf("final state: %s %s holds %s", c.Role, c.Node, content(c)))
 	}
 	return lines
 }

@@ -8,35 +8,35 @@ import (
 	"dynamo/node/jobs"
 )
 
-// NothingLeft is the promise about what a process holds after its nodes are closed.
+// NothingLeft is the guarantee that closed nodes leak no goroutines or memory.
 const NothingLeft = "a closed node leaves nothing behind"
 
 const (
-	// goroutinesBeside may be left of libraries that keep some for the whole process.
-	goroutinesBeside = 0
-	// heapBeside is what caches of the process may have grown by, in bytes, with what was on the disks, which are memory.
-	heapBeside = 24 << 20
+	// maxExtraGoroutines is the allowance for process-wide goroutines of libraries.
+	maxExtraGoroutines = 0
+	// maxExtraHeapBytes is the allowance for process-wide caches and in-memory disks.
+	maxExtraHeapBytes = 24 << 20
 )
 
-// usage is what the process holds.
+// usage is the resource usage of the process.
 type usage struct {
 	goroutines int
 	heap       int64
 }
 
-func use() usage {
+func measureUsage() usage {
 	runtime.GC()
-	runtime.GC() // what was in a sync.Pool goes with the second
+	runtime.GC() // emptying a sync.Pool takes two cycles
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return usage{runtime.NumGoroutine(), int64(m.HeapAlloc)}
 }
 
-// leaks compares what the process holds after the cluster is closed with what it held before.
-func (r *run) leaks(ctx context.Context, before usage) {
-	r.c, r.watcher, r.book, r.orders = nil, nil, nil, nil
-	after := use()
-	for range 50 { // some end by themselves, soon
+// checkLeaks compares the usage after closing the cluster with the usage before the run.
+func (r *run) checkLeaks(ctx context.Context, before usage) {
+	r.c, r.watcher, r.recorder, r.orders = nil, nil, nil, nil
+	after := measureUsage()
+	for range 50 { // some goroutines exit shortly after Close
 		if after.goroutines <= before.goroutines {
 			break
 		}
@@ -44,15 +44,15 @@ func (r *run) leaks(ctx context.Context, before usage) {
 		after.goroutines = runtime.NumGoroutine()
 	}
 	w := &r.report.Watched
-	if r.deaths.Load() > 0 || r.report.SetAside > 0 {
-		return // a database that failed cannot be closed: its goroutines stay until the process ends, which is what a node does
+	if r.fatalCount.Load() > 0 || r.report.SetAside > 0 {
+		return // a failed database cannot be closed; a real node would exit
 	}
 	w.Goroutines, w.HeapBytes = after.goroutines-before.goroutines, after.heap-before.heap
-	if w.Goroutines > goroutinesBeside {
+	if w.Goroutines > maxExtraGoroutines {
 		stacks := make([]byte, 64<<10)
 		r.violation(NothingLeft, "", "%d goroutines:\n%s", w.Goroutines, stacks[:runtime.Stack(stacks, true)])
 	}
-	if w.HeapBytes > heapBeside {
+	if w.HeapBytes > maxExtraHeapBytes {
 		r.violation(NothingLeft, "", "%d bytes of heap", w.HeapBytes)
 	}
 }

@@ -16,27 +16,28 @@ import (
 	"dynamo/node/sim/plan"
 )
 
-// members are who takes part. They belong to the goroutine of Run, but for present.
+// members tracks the membership changes. It is owned by the goroutine of Run.
 type members struct {
-	// changes were begun, in their order.
-	changes []*change
-	// lost are nodes that are gone for good, with their disks; given up those that were taken for lost and are not.
-	lost, givenUp map[string]bool
-	// asked are the calls to nodes that nobody may wait for any more.
-	asked sync.WaitGroup
+	// changes lists the changes in the order in which they began.
+	changes []*memberChange
+	// lost holds the nodes that are permanently gone. presumedLost holds those that were
+	// unreachable when they were replaced, and thus removed without a transfer.
+	lost, presumedLost map[string]bool
+	// requests counts administrative calls, which may outlive their callers' timeouts.
+	requests sync.WaitGroup
 }
 
-// change is what an administrator does to the membership.
-type change struct {
+// memberChange is one membership command.
+type memberChange struct {
 	kind plan.Kind
-	// enters and leaves are the nodes that it is about, "" for none.
-	enters, leaves string
-	// decided: some node has taken it on, or has refused it.
+	// joining and leaving are node IDs. One of them may be empty.
+	joining, leaving string
+	// decided is set once a node has accepted or refused the command.
 	decided, refused bool
 }
 
-// spare is the node that a fault of the plan brings in, "" for none.
-func (r *run) spare(fault int) string {
+// spareFor returns the node that a fault adds to the cluster, or "".
+func (r *run) spareFor(fault int) string {
 	n := r.plan.Nodes
 	for i, f := range r.plan.Faults[:fault+1] {
 		if f.Kind == plan.Join || f.Kind == plan.Replace {
@@ -48,33 +49,34 @@ func (r *run) spare(fault int) string {
 	return ""
 }
 
-// everybody lists all nodes that run at any time. Anybody may ask.
-func (r *run) everybody() (out []string) {
+// plannedNodes lists the initial nodes and all spares. It is safe for concurrent use.
+func (r *run) plannedNodes() (out []string) {
 	for i := range r.plan.Nodes + r.plan.Spares() {
 		out = append(out, fmt.Sprint("n", i+1))
 	}
 	return out
 }
 
-// all lists the nodes that may run: those of the beginning, and those that have come since, but for lost ones.
-func (r *run) all() []string {
+// existingNodes lists the initial nodes and those added so far, except for lost ones.
+func (r *run) existingNodes() []string {
 	var out []string
 	for i := range r.plan.Nodes {
 		out = append(out, fmt.Sprint("n", i+1))
 	}
 	for _, c := range r.members.changes {
-		if c.enters != "" && !c.refused {
-			out = append(out, c.enters)
+		if c.joining != "" && !c.refused {
+			out = append(out, c.joining)
 		}
 	}
 	return slices.DeleteFunc(out, func(id string) bool { return r.members.lost[id] })
 }
 
-// ids lists those that are to be members in the end, as far as was decided. Anybody may ask.
-func (r *run) ids() []string { return *r.present.Load() }
+// memberIDs lists the members that remain after all accepted changes. It is safe for concurrent
+// use.
+func (r *run) memberIDs() []string { return *r.memberList.Load() }
 
-// settleMembers works out who is to be a member.
-func (r *run) settleMembers() {
+// updateMemberIDs recomputes the result of memberIDs.
+func (r *run) updateMemberIDs() {
 	var out []string
 	for i := range r.plan.Nodes {
 		out = append(out, fmt.Sprint("n", i+1))
@@ -83,115 +85,118 @@ func (r *run) settleMembers() {
 		if !c.decided || c.refused {
 			continue
 		}
-		if c.enters != "" {
-			out = append(out, c.enters)
+		if c.joining != "" {
+			out = append(out, c.joining)
 		}
-		out = slices.DeleteFunc(out, func(id string) bool { return id == c.leaves })
+		out = slices.DeleteFunc(out, func(id string) bool { return id == c.leaving })
 	}
-	r.present.Store(&out)
+	r.memberList.Store(&out)
 }
 
-// alter begins a change of the membership. It is offered to the cluster until some node takes it.
-func (r *run) alter(ctx context.Context, i int) error {
+// beginMemberChange starts the membership change of fault i. submitChanges retries it until a node
+// accepts or refuses it.
+func (r *run) beginMemberChange(ctx context.Context, i int) error {
 	f := r.plan.Faults[i]
-	c := &change{kind: f.Kind, enters: r.spare(i)}
+	c := &memberChange{kind: f.Kind, joining: r.spareFor(i)}
 	if len(f.Nodes) > 0 {
-		c.leaves = f.Nodes[0]
+		c.leaving = f.Nodes[0]
 	}
-	if c.leaves != "" && r.departs(c.leaves) {
-		r.note("%s is going already, or gone", c.leaves)
+	if c.leaving != "" && r.isLeaving(c.leaving) {
+		r.logf("skip fault: %s is already leaving or removed", c.leaving)
 		return nil
 	}
-	r.note("begin %s", f)
+	r.logf("begin %s", f)
 	r.report.Faults[f.Kind]++
 	r.members.changes = append(r.members.changes, c)
-	if c.enters != "" {
-		if err := r.bootOne(ctx, c.enters); err != nil {
+	if c.joining != "" {
+		if err := r.bootOne(ctx, c.joining); err != nil {
 			return err
 		}
 	}
-	r.decide(ctx)
+	r.submitChanges(ctx)
 	return nil
 }
 
-// departs reports whether a change that takes a member out has begun.
-func (r *run) departs(id string) bool {
-	return slices.ContainsFunc(r.members.changes, func(c *change) bool { return c.leaves == id && !c.refused })
+// isLeaving reports whether a change that removes the member has begun.
+func (r *run) isLeaving(id string) bool {
+	return slices.ContainsFunc(r.members.changes, func(c *memberChange) bool { return c.leaving == id && !c.refused })
 }
 
-// destroyed reports whether a fault takes the machine of a member away, for good.
-func destroyed(f plan.Fault) bool {
+// destroysNode reports whether a fault permanently destroys a member and its disk.
+func destroysNode(f plan.Fault) bool {
 	return f.Kind == plan.Remove || f.Kind == plan.Replace && f.Percent%2 == 1
 }
 
-// destroy takes a machine away; everything is whole before.
-func (r *run) destroy(ctx context.Context, i int) error {
+// destroyNode crashes a member permanently and removes or replaces it. The cluster must have
+// converged.
+func (r *run) destroyNode(ctx context.Context, i int) error {
 	id := r.plan.Faults[i].Nodes[0]
-	if !slices.Contains(r.ids(), id) || r.plan.Faults[i].Kind == plan.Remove && len(r.ids()) <= r.copies() {
-		r.note("%s stays: it is no member, or the last that can go", id)
+	if !slices.Contains(r.memberIDs(), id) || r.plan.Faults[i].Kind == plan.Remove && len(r.memberIDs()) <= r.replicationFactor() {
+		r.logf("skip fault: %s is not a member, or too few members would remain", id)
 		return nil
 	}
-	r.note("%s is gone for good", id)
+	r.logf("destroy %s and its disk", id)
 	if err := r.crash(ctx, 0, id); err != nil {
 		return err
 	}
 	r.members.lost[id] = true
-	return r.alter(ctx, i)
+	return r.beginMemberChange(ctx, i)
 }
 
-// copies is the N of all keyspaces.
-func (r *run) copies() int { return min(3, r.plan.Nodes) }
+// replicationFactor returns the initial N of all keyspaces.
+func (r *run) replicationFactor() int { return min(3, r.plan.Nodes) }
 
-// decisionPatience bounds one attempt to have a change taken on.
-const decisionPatience = 2 * time.Second
+// adminTimeout limits one attempt of an administrative command.
+const adminTimeout = 2 * time.Second
 
-// decide offers each change that nobody has taken on to some node. What was lost is removed outright, if it was taken for one
-// that leaves.
-func (r *run) decide(ctx context.Context) {
-	at := r.administrating()
+// submitChanges sends each undecided change to a ready node. It also removes lost members that the
+// cluster still considers to be leaving.
+func (r *run) submitChanges(ctx context.Context) {
+	at := r.anyReadyNode()
 	if at == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, decisionPatience)
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	for _, c := range r.members.changes {
-		if !c.decided && c.enters != "" && memberOf(at, c.enters).ID != "" {
-			r.note("%s of %s %s was taken on, and the answer did not come back", c.kind, c.enters, c.leaves)
+		if !c.decided && c.joining != "" && memberInfo(at, c.joining).ID != "" {
+			r.logf("%s of %s %s was accepted, but the response was lost", c.kind, c.joining, c.leaving)
 			c.decided = true
-			r.members.givenUp[c.leaves] = memberOf(at, c.leaves).Status == string(cluster.Removed)
+			r.members.presumedLost[c.leaving] = memberInfo(at, c.leaving).Status == string(cluster.Removed)
 		}
-		if c.decided || c.kind == plan.Replace && !r.members.lost[c.leaves] && !memberOf(at, c.leaves).Reachable {
-			continue // a member that cannot be reached would be taken for lost
+		if c.decided || c.kind == plan.Replace && !r.members.lost[c.leaving] && !memberInfo(at, c.leaving).Reachable {
+			continue // an unreachable member would be treated as lost
 		}
-		err := r.request(ctx, at, c)
+		err := r.submitChange(ctx, at, c)
 		e, answered := errors.AsType[*problem.Error](err)
 		// If no copy would be left, the operator retries when more nodes are up.
 		c.refused = answered && e.Code == problem.Conflict && !strings.Contains(e.Detail, "--accept-data-loss")
 		c.decided = err == nil || c.refused
-		r.note("%s of %s %s: %v", c.kind, c.enters, c.leaves, err)
-		if c.refused && (c.enters != "" || r.members.lost[c.leaves]) {
-			r.violation("a change of the membership comes to its end", "", "%s of %s %s: %v", c.kind, c.enters, c.leaves, err)
+		r.logf("%s of %s %s: %v", c.kind, c.joining, c.leaving, err)
+		if c.refused && (c.joining != "" || r.members.lost[c.leaving]) {
+			r.violation("membership changes finish", "", "%s of %s %s: %v", c.kind, c.joining, c.leaving, err)
 		}
 	}
 	for _, m := range at.Cluster().Info().Members {
 		if r.members.lost[m.ID] && m.Status == string(cluster.Leaving) {
-			_, err := r.within(ctx, func() (schema.MembershipPlan, error) { return at.Membership().Remove(ctx, m.ID, false) })
-			r.note("%s is removed: %v", m.ID, err)
+			_, err := r.callMembership(ctx, func() (schema.MembershipPlan, error) { return at.Membership().Remove(ctx, m.ID, false) })
+			r.logf("remove %s: %v", m.ID, err)
 		}
 	}
-	r.settleMembers()
+	r.updateMemberIDs()
 }
 
-// dismiss turns off the nodes that have left, now that everything is whole. They must hold nothing.
-func (r *run) dismiss(ctx context.Context) error {
-	for _, id := range r.all() {
-		if slices.Contains(r.ids(), id) {
+// stopFormerMembers checks that the nodes that have left hold no data, and stops them. The cluster
+// must have converged.
+func (r *run) stopFormerMembers(ctx context.Context) error {
+	for _, id := range r.existingNodes() {
+		if slices.Contains(r.memberIDs(), id) {
 			continue
 		}
-		if n := r.c.Node(id); n != nil && !r.members.givenUp[id] && n.Keys()+uint64(n.Hints()) > 0 {
-			r.violation("who leaves hands over all it has", "", "%s keeps %d copies and %d hints", id, n.Keys(), n.Hints())
+		if n := r.c.Node(id); n != nil && !r.members.presumedLost[id] && n.Keys()+uint64(n.Hints()) > 0 {
+			r.violation("a leaving node transfers all its data", "", "%s keeps %d copies and %d hints", id, n.Keys(), n.Hints())
 		}
-		r.note("%s is turned off", id)
+		r.logf("stop former member %s", id)
 		if err := r.stop(ctx, []string{id}); err != nil {
 			return err
 		}
@@ -200,9 +205,9 @@ func (r *run) dismiss(ctx context.Context) error {
 	return nil
 }
 
-// administrating returns a member that is ready.
-func (r *run) administrating() *node.Node {
-	for _, id := range r.ids() {
+// anyReadyNode returns a ready member, or nil.
+func (r *run) anyReadyNode() *node.Node {
+	for _, id := range r.memberIDs() {
 		if n := r.c.Node(id); n != nil && isReady(n) {
 			return n
 		}
@@ -210,8 +215,8 @@ func (r *run) administrating() *node.Node {
 	return nil
 }
 
-// memberOf is what a node says of another, zero if it does not know it.
-func memberOf(at *node.Node, id string) schema.MemberInfo {
+// memberInfo returns at's view of a member, or the zero value if the member is unknown.
+func memberInfo(at *node.Node, id string) schema.MemberInfo {
 	for _, m := range at.Cluster().Info().Members {
 		if m.ID == id {
 			return m
@@ -220,48 +225,50 @@ func memberOf(at *node.Node, id string) schema.MemberInfo {
 	return schema.MemberInfo{}
 }
 
-func (r *run) request(ctx context.Context, at *node.Node, c *change) error {
-	p, err := r.within(ctx, func() (schema.MembershipPlan, error) {
+func (r *run) submitChange(ctx context.Context, at *node.Node, c *memberChange) error {
+	p, err := r.callMembership(ctx, func() (schema.MembershipPlan, error) {
 		switch c.kind {
 		case plan.Leave:
-			return at.Membership().Leave(ctx, c.leaves, false)
+			return at.Membership().Leave(ctx, c.leaving, false)
 		case plan.Remove:
-			return at.Membership().Remove(ctx, c.leaves, false)
+			return at.Membership().Remove(ctx, c.leaving, false)
 		default:
-			return at.Membership().Join(ctx, r.c.Member(c.enters), c.leaves, false)
+			return at.Membership().Join(ctx, r.c.Member(c.joining), c.leaving, false)
 		}
 	})
-	if c.enters != "" {
-		// It did not answer just then.
-		r.members.givenUp[c.leaves] = p.ReplacesStatus == string(cluster.Removed)
+	if c.joining != "" {
+		// The replaced node is removed at once if it was unreachable at that moment.
+		r.members.presumedLost[c.leaving] = p.ReplacesStatus == string(cluster.Removed)
 	}
 	return err
 }
 
-// reweigh has a node that is ready give a member another weight. Whether that comes through does not matter: the metadata decide.
-func (r *run) reweigh(ctx context.Context, id string, weight int) {
-	at := r.administrating()
-	if at == nil || !slices.Contains(r.ids(), id) || r.departs(id) { // a join would cancel the leave
+// setWeight asks a ready node to change a member's weight. Failures are only logged, because the
+// checks follow the cluster metadata.
+func (r *run) setWeight(ctx context.Context, id string, weight int) {
+	at := r.anyReadyNode()
+	if at == nil || !slices.Contains(r.memberIDs(), id) || r.isLeaving(id) { // a join would cancel the leave
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, decisionPatience)
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	m := r.c.Member(id)
 	m.Weight = weight
-	_, err := r.within(ctx, func() (schema.MembershipPlan, error) { return at.Membership().Join(ctx, m, "", false) })
-	r.note("%s gets weight %d: %v", id, weight, err)
+	_, err := r.callMembership(ctx, func() (schema.MembershipPlan, error) { return at.Membership().Join(ctx, m, "", false) })
+	r.logf("set the weight of %s to %d: %v", id, weight, err)
 }
 
-// within waits for a node's answer no longer than ctx lasts, as a client does: a node that stands still keeps whoever calls its
-// functions for as long. Every change of the membership goes through it, and may give copies other owners: see Look of the watcher.
-func (r *run) within(ctx context.Context, f func() (schema.MembershipPlan, error)) (schema.MembershipPlan, error) {
+// callMembership runs f but stops waiting when ctx is done, because calls to a paused node block.
+// Every membership change must use it: the watcher has to scan before ownership changes; see
+// [watch.Watcher.Look].
+func (r *run) callMembership(ctx context.Context, f func() (schema.MembershipPlan, error)) (schema.MembershipPlan, error) {
 	r.watcher.Look()
 	type answer struct {
 		plan schema.MembershipPlan
 		err  error
 	}
 	answers := make(chan answer, 1)
-	r.members.asked.Go(func() {
+	r.members.requests.Go(func() {
 		p, err := f()
 		answers <- answer{p, err}
 	})
@@ -273,17 +280,17 @@ func (r *run) within(ctx context.Context, f func() (schema.MembershipPlan, error
 	}
 }
 
-// unsettledMembers says what changes of the membership have left to do.
-func (r *run) unsettledMembers() string {
+// pendingMemberChange describes an unfinished membership change, or returns "".
+func (r *run) pendingMemberChange() string {
 	for _, c := range r.members.changes {
 		if !c.decided {
-			return "nobody has taken on the " + string(c.kind) + " of " + c.enters + c.leaves
+			return "no node has accepted the " + string(c.kind) + " of " + c.joining + c.leaving
 		}
 	}
 	if len(r.members.changes) == 0 {
 		return ""
 	}
-	present := r.ids()
+	present := r.memberIDs()
 	for _, id := range present {
 		info := r.c.Node(id).Cluster().Info()
 		for _, m := range info.Members {
@@ -292,14 +299,14 @@ func (r *run) unsettledMembers() string {
 			}
 		}
 	}
-	for _, id := range r.all() {
+	for _, id := range r.existingNodes() {
 		n := r.c.Node(id)
-		if n == nil || r.members.givenUp[id] {
+		if n == nil || r.members.presumedLost[id] {
 			continue
 		}
 		for _, tree := range n.Disk().Trees() {
 			if root, _ := n.Disk().TreeRoot(tree); !root.IsZero() && n.Misplaced(tree) {
-				return fmt.Sprintf("%s holds %d copies that are for others to hold", id, root.Count)
+				return fmt.Sprintf("%s holds %d replicas that it does not own", id, root.Count)
 			}
 		}
 	}

@@ -29,7 +29,7 @@ func (r *run) startMirror(ctx context.Context) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for jobs.Pause(ctx, time.Duration(1+rng.IntN(800))*time.Millisecond) {
-			ids := r.ids()
+			ids := r.memberIDs()
 			connected, disconnect := context.WithTimeout(ctx, time.Duration(rng.IntN(6000))*time.Millisecond)
 			_ = r.mirror.Follow(connected, r.c.Node(ids[rng.IntN(len(ids))])) // every end leads to a reconnect
 			disconnect()
@@ -47,25 +47,25 @@ func (r *run) checkMirror(ctx context.Context) {
 	}
 	var differences []mirror.Difference
 	var err error
-	for deadline, attempt := r.since()+mirrorTimeout, 0; attempt < 3 || r.since() < deadline; attempt++ {
-		differences, err = r.mirror.Compare(ctx, r.c.Node(r.ids()[0]))
+	for deadline, attempt := r.elapsed()+mirrorTimeout, 0; attempt < 3 || r.elapsed() < deadline; attempt++ {
+		differences, err = r.mirror.Compare(ctx, r.c.Node(r.memberIDs()[0]))
 		differences = slices.DeleteFunc(differences, r.showsLostWrite)
 		if err == nil && len(differences) == 0 || !jobs.Pause(ctx, time.Second) {
 			break
 		}
 	}
-	r.note("the mirror of %s got %+v", r.mirror.Keyspace, r.mirror.Stats())
+	r.logf("the mirror of %s got %+v", r.mirror.Keyspace, r.mirror.Stats())
 	if err != nil {
-		r.violation("reads succeed when nothing is wrong", r.mirror.Keyspace, "%v", err)
+		r.violation("reads succeed on a healthy cluster", r.mirror.Keyspace, "%v", err)
 	}
 	for _, d := range differences {
 		r.violation(mirror.Promise, r.mirror.Keyspace+"/"+d.Key, "%s", d)
 	}
 }
 
-// showsLostWrite reports whether an event shows a write that no replica has seen since its coordinator
-// crashed. Like a read, an event can show a write before it is durable, and no event corrects that.
-// Had the write been acknowledged, checkKeys would report its loss.
+// showsLostWrite reports whether an event shows a write that no replica has seen since its
+// coordinator crashed. Like a read, an event can show a write before it is durable, and no event
+// corrects that. Had the write been acknowledged, checkKeys would report its loss.
 func (r *run) showsLostWrite(d mirror.Difference) bool {
 	key := causal.NewTokenKey(r.cluster.Name, r.cluster.Secret)
 	seen := func(token string) causal.Basis {
@@ -73,12 +73,12 @@ func (r *run) showsLostWrite(d mirror.Difference) bool {
 		return t.Seen
 	}
 	for _, dots := range seen(d.Event.Token).All().Unseen(seen(d.Read.Token).Context) {
-		running := slices.ContainsFunc(r.ids(), func(id string) bool {
+		running := slices.ContainsFunc(r.memberIDs(), func(id string) bool {
 			disk := r.c.Node(id).Disk().Identity()
 			return disk.Node == dots.Actor.Node && disk.Incarnation == dots.Actor.Incarnation
 		})
 		if !running {
-			r.note("the mirror shows a write that a crash has lost: %s", d)
+			r.logf("the mirror shows a write that a crash has lost: %s", d)
 			return true
 		}
 	}

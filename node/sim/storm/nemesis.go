@@ -14,73 +14,74 @@ import (
 	"dynamo/node/store"
 )
 
-// calm is the network when nothing is wrong.
-func calm() peer.Faults {
+// healthyNetwork returns the message delays of a network without faults.
+func healthyNetwork() peer.Faults {
 	return peer.Faults{MinDelay: 50 * time.Microsecond, MaxDelay: time.Millisecond}
 }
 
-// moment is when a fault begins or ends.
-type moment struct {
+// faultEvent is a scheduled action of a fault, such as its beginning or end.
+type faultEvent struct {
 	at    time.Duration
 	act   func(ctx context.Context, fault int) error
 	fault int
 }
 
-// nemesis is what the goroutine of Run remembers of the faults.
+// nemesis is the state of fault injection. It is owned by the goroutine of Run.
 type nemesis struct {
-	// active are the faults, by their number in the plan, that have begun and not ended.
+	// active holds the plan indexes of the faults in progress.
 	active map[int]bool
-	// backups are old disks, by the number of the fault that they are for.
+	// backups holds disk snapshots by the index of the fault that restores them.
 	backups map[int]backup
 	// damaged are nodes whose database may be unusable.
 	damaged map[string]bool
 }
 
-// arm prepares what must be there before nodes boot.
-func (r *run) arm() {
+// initNemesis must be called before the nodes boot.
+func (r *run) initNemesis() {
 	r.nemesis = nemesis{active: map[int]bool{}, backups: map[int]backup{}, damaged: map[string]bool{}}
 	if r.plan.Has(plan.DiskFull, plan.NoSpace) {
 		for _, n := range r.cluster.Nodes {
-			r.c.SetFree(n.ID, roomy)
+			r.c.SetFree(n.ID, ampleBytes)
 		}
 	}
 }
 
-// play breaks things by the plan until its length is over. All that is broken then is left as it is.
-func (r *run) play(ctx context.Context) error {
-	var moments []moment
+// injectFaults executes the plan for its length. Faults that are active at the end stay active.
+func (r *run) injectFaults(ctx context.Context) error {
+	var events []faultEvent
 	for i, f := range r.plan.Faults {
 		if f.Kind == plan.OldDisk {
-			moments = append(moments, moment{f.At / 2, r.copyDisk, i})
+			events = append(events, faultEvent{f.At / 2, r.copyDisk, i})
 		}
 		if f.Kind == plan.Late {
-			moments = append(moments, moment{f.At, r.end, i})
+			events = append(events, faultEvent{f.At, r.endFault, i})
 			continue
 		}
-		moments = append(moments, moment{f.At, r.begin, i}, moment{f.At + f.For, r.end, i})
+		events = append(events, faultEvent{f.At, r.beginFault, i}, faultEvent{f.At + f.For, r.endFault, i})
 	}
-	slices.SortStableFunc(moments, func(a, b moment) int { return cmp.Compare(a.at, b.at) })
-	for _, m := range moments {
+	slices.SortStableFunc(events, func(a, b faultEvent) int { return cmp.Compare(a.at, b.at) })
+	for _, m := range events {
 		if m.at >= r.plan.Length {
 			break
 		}
-		if err := r.until(ctx, m.at); err != nil {
+		if err := r.sleepUntil(ctx, m.at); err != nil {
 			return err
 		}
 		if err := m.act(ctx, m.fault); err != nil {
 			return fmt.Errorf("%v: %w", r.plan.Faults[m.fault], err)
 		}
 	}
-	return r.until(ctx, r.plan.Length)
+	return r.sleepUntil(ctx, r.plan.Length)
 }
 
-// until waits, and revives nodes that had to stop meanwhile.
-func (r *run) until(ctx context.Context, at time.Duration) error {
-	for r.since() < at {
+// sleepUntil waits until the given time of the run. Meanwhile it restarts nodes that have a fatal
+// error.
+func (r *run) sleepUntil(ctx context.Context, at time.Duration) error {
+	for r.elapsed() < at {
 		select {
-		case <-time.After(at - r.since()):
+		case <-time.After(at - r.elapsed()):
 		case id := <-r.fatal:
-			if err := r.revive(ctx, id); err != nil {
+			if err := r.restartFailed(ctx, id); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -90,23 +91,23 @@ func (r *run) until(ctx context.Context, at time.Duration) error {
 	return nil
 }
 
-// begin lets a fault happen.
-func (r *run) begin(ctx context.Context, i int) error {
+// beginFault injects fault i of the plan.
+func (r *run) beginFault(ctx context.Context, i int) error {
 	r.faulty.Store(true)
 	f := r.plan.Faults[i]
 	switch f.Kind {
 	case plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk:
-		return r.lose(ctx, f, i)
+		return r.loseReplica(ctx, f, i)
 	case plan.Join, plan.Leave, plan.Replace, plan.Remove:
-		if destroyed(f) {
-			return r.lose(ctx, f, i)
+		if destroysNode(f) {
+			return r.loseReplica(ctx, f, i)
 		}
-		return r.alter(ctx, i)
+		return r.beginMemberChange(ctx, i)
 	}
-	r.note("begin %s", f)
+	r.logf("begin %s", f)
 	r.report.Faults[f.Kind]++
 	r.nemesis.active[i] = true
-	r.apply()
+	r.applyFaults()
 	switch f.Kind {
 	case plan.Kill, plan.ZoneKill, plan.Blackout:
 		return r.crash(ctx, f.Percent, f.Nodes...)
@@ -120,28 +121,28 @@ func (r *run) begin(ctx context.Context, i int) error {
 	case plan.Bounce:
 		return r.bounce(ctx, f)
 	case plan.BootKill:
-		return r.killBoot(ctx, f)
+		return r.crashDuringBoot(ctx, f)
 	case plan.Upgrade, plan.Failing, plan.Unlawful:
-		r.rebind(i)
+		r.startResolverChange(i)
 	case plan.Resize:
 		r.resize(ctx, 2+f.Percent%2)
 	case plan.Reweigh:
-		r.reweigh(ctx, f.Nodes[0], 1+f.Percent%4)
+		r.setWeight(ctx, f.Nodes[0], 1+f.Percent%4)
 	}
 	return nil
 }
 
-// end ends a fault, unless that was done early or it could not begin.
-func (r *run) end(ctx context.Context, i int) error {
+// endFault ends fault i if it is active.
+func (r *run) endFault(ctx context.Context, i int) error {
 	if !r.nemesis.active[i] {
 		return nil
 	}
 	delete(r.nemesis.active, i)
 	f := r.plan.Faults[i]
-	r.note("end %s", f)
-	r.apply()
+	r.logf("end %s", f)
+	r.applyFaults()
 	if f.Kind == plan.Failing || f.Kind == plan.Unlawful {
-		r.mendLater(i)
+		r.startResolverFix(i)
 	}
 	if f.Kind == plan.Clock {
 		if err := r.stop(ctx, f.Nodes); err != nil {
@@ -151,11 +152,11 @@ func (r *run) end(ctx context.Context, i int) error {
 	return r.boot(ctx)
 }
 
-// stop stops nodes in good order.
+// stop shuts nodes down gracefully.
 func (r *run) stop(ctx context.Context, ids []string) error {
 	for _, id := range ids {
 		if err := r.c.Stop(ctx, id); errors.Is(err, store.ErrFailed) {
-			r.note("%s does not stop in good order: %v", id, err)
+			r.logf("failed to shut down %s gracefully: %v", id, err)
 		} else if err != nil {
 			return err
 		}
@@ -163,8 +164,8 @@ func (r *run) stop(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// hits reports whether an active fault of one of the kinds hits a node.
-func (r *run) hits(id string, kinds ...plan.Kind) bool {
+// hasFault reports whether an active fault of one of the kinds affects a node.
+func (r *run) hasFault(id string, kinds ...plan.Kind) bool {
 	for i := range r.nemesis.active {
 		if f := r.plan.Faults[i]; slices.Contains(kinds, f.Kind) && slices.Contains(f.Nodes, id) {
 			return true
@@ -173,28 +174,28 @@ func (r *run) hits(id string, kinds ...plan.Kind) bool {
 	return false
 }
 
-// apply makes network, clocks and disks as the active faults want them.
-func (r *run) apply() {
-	r.cut()
-	now := calm()
+// applyFaults configures the network, clocks and disks for the active faults.
+func (r *run) applyFaults() {
+	r.applyPartitions()
+	now := healthyNetwork()
 	r.c.Fair()
 	for i, f := range r.plan.Faults {
-		late := time.Duration(f.Percent) * time.Millisecond
+		delay := time.Duration(f.Percent) * time.Millisecond
 		switch {
 		case !r.nemesis.active[i]:
 		case f.Kind == plan.Weather:
-			now.MaxDelay, now.Loss, now.Duplicate = late, 0.05, 0.05
+			now.MaxDelay, now.Loss, now.Duplicate = delay, 0.05, 0.05
 		case f.Kind == plan.Slow:
-			r.c.Slow(peer.Faults{MinDelay: late, MaxDelay: 2 * late}, f.Nodes...)
+			r.c.Slow(peer.Faults{MinDelay: delay, MaxDelay: 2 * delay}, f.Nodes...)
 		case f.Kind == plan.Reorder:
-			tangled := calm()
-			tangled.Late, tangled.LateBy = 1/3., 10*late
-			r.c.Slow(tangled, f.Nodes...)
+			reordering := healthyNetwork()
+			reordering.Late, reordering.LateBy = 1/3., 10*delay
+			r.c.Slow(reordering, f.Nodes...)
 		}
 	}
 	r.c.Network.SetFaults(now)
-	for _, id := range r.all() {
-		if r.c.Node(id) != nil && r.hits(id, plan.Pause) { // one that is down could not be booted
+	for _, id := range r.existingNodes() {
+		if r.c.Node(id) != nil && r.hasFault(id, plan.Pause) { // a stopped node could not boot while paused
 			r.c.Pause(id)
 		} else {
 			r.c.Resume(id)
@@ -215,15 +216,15 @@ func (r *run) applyClock(id string) {
 	r.c.SetClock(id, offset, drift)
 }
 
-// cut makes the network as the active faults want it.
-func (r *run) cut() {
+// applyPartitions replaces the network partitions with those of the active faults.
+func (r *run) applyPartitions() {
 	r.c.Heal()
 	for i, f := range r.plan.Faults {
 		if !r.nemesis.active[i] || f.Kind != plan.Cut && f.Kind != plan.ZoneCut && f.Kind != plan.OneWay {
 			continue
 		}
 		for _, a := range f.Nodes {
-			for _, b := range r.all() {
+			for _, b := range r.existingNodes() {
 				if slices.Contains(f.Nodes, b) {
 					continue
 				}
@@ -236,39 +237,39 @@ func (r *run) cut() {
 	}
 }
 
-// patience is how long replicas may take to become equal once nothing is wrong any more.
-const patience = 3 * time.Minute
+// convergeTimeout is how long replicas may take to converge after all faults have ended.
+const convergeTimeout = 3 * time.Minute
 
-// becomeWhole ends all faults and waits until every primary holds the same and no hints are left.
-func (r *run) becomeWhole(ctx context.Context) error {
+// converge ends all faults and waits until the replicas are equal and no hints remain.
+func (r *run) converge(ctx context.Context) error {
 	clear(r.nemesis.active)
-	r.apply()
+	r.applyFaults()
 	if err := r.boot(ctx); err != nil {
 		return err
 	}
-	began, why := r.since(), ""
-	for r.since()-began < patience {
-		if err := r.until(ctx, r.since()+100*time.Millisecond); err != nil {
+	began, reason := r.elapsed(), ""
+	for r.elapsed()-began < convergeTimeout {
+		if err := r.sleepUntil(ctx, r.elapsed()+100*time.Millisecond); err != nil {
 			return err
 		}
-		r.decide(ctx)
-		if why = r.unequal(); why == "" {
-			r.note("whole after %v", r.since()-began)
-			return r.dismiss(ctx)
+		r.submitChanges(ctx)
+		if reason = r.divergence(); reason == "" {
+			r.logf("converged after %v", r.elapsed()-began)
+			return r.stopFormerMembers(ctx)
 		}
 	}
-	r.violation("replicas become equal", "", "not after %v without faults: %s", patience, why)
+	r.violation("replicas become equal", "", "not converged after %v without faults: %s", convergeTimeout, reason)
 	return nil
 }
 
-// unequal says what is not whole yet.
-func (r *run) unequal() string {
+// divergence returns a reason why the cluster has not converged, or "".
+func (r *run) divergence() string {
 	type tree struct {
 		partition uint32
 		keyspace  string
 	}
 	first, keyspaces := make(map[tree]string), ""
-	for _, id := range r.ids() {
+	for _, id := range r.memberIDs() {
 		n := r.c.Node(id)
 		if n == nil {
 			return id + " is down"
@@ -279,7 +280,7 @@ func (r *run) unequal() string {
 			return id + " is not ready"
 		}
 		if n.Unsure() {
-			return id + " is not sure of what it holds"
+			return id + " is still recovering"
 		}
 		if known := fmt.Sprint(n.Keyspaces().Keyspaces()); keyspaces == "" {
 			keyspaces = known
@@ -297,8 +298,8 @@ func (r *run) unequal() string {
 			first[at] = sum
 		}
 		if n.Cluster().Info().Moving || r.plan.Has(plan.Reweigh) && len(n.Membership().Transfers().Waiting) > 0 {
-			return fmt.Sprintf("%s: copies are moving: %+v", id, n.Membership().Transfers())
+			return fmt.Sprintf("%s: transfers are in progress: %+v", id, n.Membership().Transfers())
 		}
 	}
-	return r.unsettledMembers()
+	return r.pendingMemberChange()
 }

@@ -26,14 +26,14 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		Think: time.Duration(clients) * 200 * time.Millisecond, LateBy: settleAfter, RetryFor: settleAfter / 3,
 		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError),
 		Transport:    r.c,
-		Hosts:        func(int) []string { return r.ids() },
+		Hosts:        func(int) []string { return r.memberIDs() },
 		Healthy:      func() bool { return !r.faulty.Load() },
-		Elapsed:      r.since,
+		Elapsed:      r.elapsed,
 		Violation:    func(promise, detail string) { r.violation(promise, orders+"/"+oracle.Key, "%s", detail) },
 		Trace: func(line string) {
 			r.log.Lock()
 			defer r.log.Unlock()
-			r.write(orders + " " + line)
+			r.emitLocked(orders + " " + line)
 		},
 	}
 	if r.plan.Outvoted() {
@@ -45,8 +45,8 @@ func (r *run) prepareOrders(ctx context.Context) error {
 	}
 	r.orders = oracle.New(o)
 	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"refuse", "refuse", "keep"}[rng.IntN(3)])
-	r.note("%s has %d clients and the options %s", orders, clients, options)
-	return oracle.Setup(ctx, r.c, r.ids(), options)
+	r.logf("%s has %d clients and the options %s", orders, clients, options)
+	return oracle.Setup(ctx, r.c, r.memberIDs(), options)
 }
 
 // resolverConfig returns the configuration of the workload's resolver module.

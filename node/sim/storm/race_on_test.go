@@ -2,5 +2,5 @@
 
 package storm
 
-// underRace skips what takes minutes with the race detector; make runs it without.
+// underRace is used to skip tests that take minutes with the race detector.
 const underRace = true

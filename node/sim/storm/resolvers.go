@@ -15,28 +15,29 @@ import (
 	"dynamo/node/sim/rigged"
 )
 
-// binder is what is known of the administrators who change resolvers while the run goes on. It belongs to the goroutine
-// of Run; they work on their own until their context ends.
-type binder struct {
+// resolverChanges tracks the goroutines that change resolvers during a run. It is owned by the
+// goroutine of Run. The changes stop when ctx is done.
+type resolverChanges struct {
 	wg  *sync.WaitGroup
 	ctx context.Context
-	// broken are the keyspaces that had, or may have, a version that fails or breaks the laws.
+	// broken holds the keyspaces that may have had a failing or unlawful version.
 	broken map[string]bool
 }
 
-func newBinder(ctx context.Context, wg *sync.WaitGroup) binder {
-	return binder{wg: wg, ctx: ctx, broken: map[string]bool{}}
+func newResolverChanges(ctx context.Context, wg *sync.WaitGroup) resolverChanges {
+	return resolverChanges{wg: wg, ctx: ctx, broken: map[string]bool{}}
 }
 
-// mending numbers versions that end a fault, and those that end the run; the others have the number of their fault.
+// A resolver version is numbered by the index of its fault. These offsets distinguish the correct
+// versions that are uploaded when a fault ends and when the run ends.
 const (
-	mending = 100
-	ending  = 200
+	fixVersionOffset   = 100
+	finalVersionOffset = 200
 )
 
-// rebind has an administrator change a resolver, as a fault says.
-func (r *run) rebind(i int) {
-	f, a := r.plan.Faults[i], r.administrator(i)
+// startResolverChange applies resolver fault i in the background.
+func (r *run) startResolverChange(i int) {
+	f, a := r.plan.Faults[i], r.newAdmin(i)
 	r.resolvers.wg.Go(func() {
 		switch f.Kind {
 		case plan.Unlawful:
@@ -52,15 +53,15 @@ func (r *run) rebind(i int) {
 	}
 }
 
-// mendLater has an administrator bind a sound version again.
-func (r *run) mendLater(i int) {
-	a := r.administrator(i)
-	a.Number += mending
+// startResolverFix activates a correct version in the background, to end fault i.
+func (r *run) startResolverFix(i int) {
+	a := r.newAdmin(i)
+	a.Number += fixVersionOffset
 	r.resolvers.wg.Go(func() { a.Mend(r.resolvers.ctx) })
 }
 
-// administrator is the one who changes a resolver for a fault.
-func (r *run) administrator(i int) *admin.Admin {
+// newAdmin returns the administrator for resolver fault i.
+func (r *run) newAdmin(i int) *admin.Admin {
 	f := r.plan.Faults[i]
 	var of []workload
 	for _, w := range r.workloads {
@@ -72,10 +73,10 @@ func (r *run) administrator(i int) *admin.Admin {
 	module, _ := r.o.Builtins(w.resolver)
 	rng := rand.New(rand.NewPCG(r.plan.Seed, 0x72657300+uint64(i)))
 	return &admin.Admin{
-		Keyspace: w.keyspace, Module: module, Config: w.resolverConfig(), Number: i, Rand: rng, Note: r.note,
+		Keyspace: w.keyspace, Module: module, Config: w.resolverConfig(), Number: i, Rand: rng, Note: r.logf,
 		Violation: func(promise, detail string) { r.violation(promise, w.keyspace, "%s", detail) },
 		Node: func() *node.Node {
-			ids := r.ids()
+			ids := r.memberIDs()
 			if n := r.c.Node(ids[rng.IntN(len(ids))]); n != nil && isReady(n) {
 				return n
 			}
@@ -84,33 +85,34 @@ func (r *run) administrator(i int) *admin.Admin {
 	}
 }
 
-// mend binds sound versions where others were, now that nothing else is wrong, and waits until all nodes have them.
-func (r *run) mend(ctx context.Context) error {
+// fixResolvers activates a correct version in each broken keyspace and waits until all nodes use
+// it. All other faults must have ended.
+func (r *run) fixResolvers(ctx context.Context) error {
 	for i, w := range r.workloads {
 		if !r.resolvers.broken[w.keyspace] {
 			continue
 		}
 		module, _ := r.o.Builtins(w.resolver)
-		u := schema.Upload{Module: rigged.Version(module, ending+i), Config: w.resolverConfig(), Check: schema.CheckStrict}
-		up, err := r.c.Node(r.ids()[i%len(r.ids())]).Resolvers().Upload(ctx, w.keyspace, u)
-		r.note("%s gets a sound version in the end: %v", w.keyspace, err)
-		why := fmt.Sprint(err)
-		for until := r.since() + resolverPatience; err == nil && why != "" && r.since() < until; {
-			if err := r.until(ctx, r.since()+100*time.Millisecond); err != nil {
+		u := schema.Upload{Module: rigged.Version(module, finalVersionOffset+i), Config: w.resolverConfig(), Check: schema.CheckStrict}
+		up, err := r.c.Node(r.memberIDs()[i%len(r.memberIDs())]).Resolvers().Upload(ctx, w.keyspace, u)
+		r.logf("upload the final resolver of %s: %v", w.keyspace, err)
+		reason := fmt.Sprint(err)
+		for until := r.elapsed() + resolverFetchTimeout; err == nil && reason != "" && r.elapsed() < until; {
+			if err := r.sleepUntil(ctx, r.elapsed()+100*time.Millisecond); err != nil {
 				return err
 			}
-			why = r.unbound(w.keyspace, up.SHA256)
+			reason = r.pendingActivation(w.keyspace, up.SHA256)
 		}
-		if why != "" {
-			r.violation("a sound resolver takes over", w.keyspace, "%s", why)
+		if reason != "" {
+			r.violation("a correct resolver replaces a faulty one", w.keyspace, "%s", reason)
 		}
 	}
 	return nil
 }
 
-// unbound says which node does not merge by a version yet.
-func (r *run) unbound(keyspace, sha string) string {
-	for _, id := range r.ids() {
+// pendingActivation describes a node that does not use the version yet, or returns "".
+func (r *run) pendingActivation(keyspace, sha string) string {
+	for _, id := range r.memberIDs() {
 		n := r.c.Node(id)
 		if n == nil {
 			return id + " is down"
@@ -122,7 +124,7 @@ func (r *run) unbound(keyspace, sha string) string {
 		case st.Active == nil || st.Active.SHA256 != sha:
 			return fmt.Sprintf("%s has another active version: %+v", id, slices.Clone(st.History))
 		case !st.Loaded || st.Quarantine != nil:
-			return fmt.Sprintf("%s does not call it: loaded %t, %+v", id, st.Loaded, st.Quarantine)
+			return fmt.Sprintf("%s does not use the resolver: loaded %t, %+v", id, st.Loaded, st.Quarantine)
 		}
 	}
 	return ""

@@ -20,14 +20,14 @@ const maxSessionTTL, sweepInterval = 3 * time.Second, 5 * time.Second
 
 // timeToExpire returns how long after the last write the replicas may still drop values.
 func (r *run) timeToExpire() time.Duration {
-	if !r.has(sessions) {
+	if !r.hasKeyspace(sessions) {
 		return 0
 	}
 	return maxSessionTTL + sweepInterval
 }
 
-// drawsSessions reports whether a run has expiring values. Wrong clocks may delay an expiry beyond the
-// end of the run, so drills cover them instead.
+// drawsSessions reports whether a run has expiring values. Wrong clocks may delay an expiry beyond
+// the end of the run, so drills cover them instead.
 func drawsSessions(p plan.Plan) bool {
 	return rand.New(rand.NewPCG(p.Seed, 0x74746c)).IntN(2) == 0 && !p.Has(plan.Late) && !p.Skewed()
 }
@@ -45,7 +45,7 @@ func (c *client) expireInsteadOfDelete(w *coordinator.WriteRequest) {
 func isSession(v causal.Value) bool { return v.ExpiresMs != 0 }
 
 // checkExpired checks a read that was made after the last deadline.
-func (r *run) checkExpired(k name, a coordinator.Response) {
+func (r *run) checkExpired(k keyName, a coordinator.Response) {
 	if a.ExpiresMs != 0 || slices.ContainsFunc(a.Siblings, isSession) {
 		r.violation(history.Expires, k.String(), "a read shows a value after its deadline")
 	}

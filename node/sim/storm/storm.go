@@ -99,7 +99,7 @@ type Report struct {
 	Counts
 	// Workloads are counted by keyspace.
 	Workloads map[string]Counts
-	// Watched is what the watcher saw of the nodes' disks.
+	// Watched holds the statistics of the invariant and leak checks.
 	Watched Watched
 	// Faults counts the injected faults by kind.
 	Faults map[plan.Kind]int
@@ -111,31 +111,31 @@ type Report struct {
 	Digest string
 }
 
-// run is the state of one run. Except for book and gate, it is owned by the goroutine of Run.
+// run is the state of one run. Except for recorder and gate, it is owned by the goroutine of Run.
 type run struct {
-	o     Options
-	plan  plan.Plan
-	c     *sim.Cluster
-	began time.Time
-	book  *book
+	o        Options
+	plan     plan.Plan
+	c        *sim.Cluster
+	began    time.Time
+	recorder *recorder
 	// samples are values for the user's resolver.
 	samples [][]byte
-	// trialed is the fuel that trial merges have used.
-	trialed   uint64
-	workloads []workload
+	// trialFuelUsed is the fuel that trial merges have used.
+	trialFuelUsed uint64
+	workloads     []workload
 	// orders is nil unless the run has that keyspace.
 	orders *oracle.Workload
 	// mirror is nil unless the run watches a keyspace.
 	mirror *mirror.Mirror
 	// faulty is set when the first fault begins.
 	faulty atomic.Bool
-	// untraced says that not all nodes kept ancestors from the start.
-	untraced bool
-	limits   config.Limits
-	watcher  *watch.Watcher
-	// dropped belongs to the administrator until the clients have ended.
-	dropped   drop
-	resolvers binder
+	// ancestorsIncomplete is set if some node did not keep ancestors from the start.
+	ancestorsIncomplete bool
+	limits              config.Limits
+	watcher             *watch.Watcher
+	// dropped is owned by the goroutine of scheduleRecreate until the clients have stopped.
+	dropped   dropTimes
+	resolvers resolverChanges
 	// gate is a semaphore with one token per client. Each call takes a token, so taking all of them
 	// pauses the clients. It is a channel because blocking on a mutex stops virtual time.
 	gate   chan struct{}
@@ -147,29 +147,29 @@ type run struct {
 	}
 	// fatal receives the IDs of nodes that had a fatal error.
 	fatal chan string
-	// deaths counts fatal errors.
-	deaths  atomic.Int64
-	nemesis nemesis
-	members members
-	present atomic.Pointer[[]string]
+	// fatalCount counts fatal errors.
+	fatalCount atomic.Int64
+	nemesis    nemesis
+	members    members
+	memberList atomic.Pointer[[]string]
 	// cluster is the cluster file that lists all nodes.
 	cluster *config.Cluster
 }
 
-func (r *run) since() time.Duration { return r.o.Now().Sub(r.began) }
+func (r *run) elapsed() time.Duration { return r.o.Now().Sub(r.began) }
 
-// note logs an event with its time.
-func (r *run) note(format string, args ...any) {
-	line := fmt.Sprintf("%8.3fs ", r.since().Seconds()) + fmt.Sprintf(format, args...)
+// logf logs an event with its time.
+func (r *run) logf(format string, args ...any) {
+	line := fmt.Sprintf("%8.3fs ", r.elapsed().Seconds()) + fmt.Sprintf(format, args...)
 	r.log.Lock()
 	defer r.log.Unlock()
 	r.log.steps = append(r.log.steps, line)
-	r.write(line)
+	r.emitLocked(line)
 }
 
-// write adds a line to the digest; r.log is locked.
-func (r *run) write(line string) {
-	fmt.Fprintln(r.log.digest, r.since().Nanoseconds(), line)
+// emitLocked adds a line to the digest and the trace. r.log must be locked.
+func (r *run) emitLocked(line string) {
+	fmt.Fprintln(r.log.digest, r.elapsed().Nanoseconds(), line)
 	if r.o.Line != nil {
 		r.o.Line(line)
 	}
@@ -177,7 +177,7 @@ func (r *run) write(line string) {
 
 func (r *run) violation(promise, key, format string, args ...any) {
 	v := Violation{Promise: promise, Key: key, Detail: fmt.Sprintf(format, args...)}
-	r.note("VIOLATION of %s: %s %s", promise, key, v.Detail)
+	r.logf("VIOLATION of %s: %s %s", promise, key, v.Detail)
 	r.log.Lock()
 	defer r.log.Unlock()
 	if len(r.report.Violations) < maxViolations {
@@ -189,7 +189,7 @@ func (r *run) violation(promise, key, format string, args ...any) {
 const maxViolations = 100
 
 const (
-	maxValue        = 64 << 10
+	maxValueBytes   = 64 << 10
 	contextLifetime = 12 * time.Second
 	settleAfter     = 18 * time.Second
 	// clockSlack is how far the clocks of nodes may be apart.
@@ -200,9 +200,9 @@ const (
 
 func (r *run) newWatcher() *watch.Watcher {
 	o := watch.Options{
-		Nodes:        r.everybody,
+		Nodes:        r.plannedNodes,
 		Node:         func(id string) *node.Node { return r.c.Node(id) },
-		Since:        r.since,
+		Since:        r.elapsed,
 		Violation:    r.violation,
 		Most:         r.plan.Nodes + r.plan.Spares(),
 		Siblings:     siblingRefusal,
@@ -223,10 +223,10 @@ func (r *run) config() *config.Cluster {
 	var all []config.Keyspace
 	for _, w := range r.workloads {
 		if w.keyspace == fleeting || w.keyspace == orders {
-			continue // made by the administrator
+			continue // created by prepareKeyspaces
 		}
 		k := config.Keyspace{
-			Name: w.keyspace, N: r.copies(), R: 2, W: 2, Conflict: w.policy, Durability: config.DurabilitySync, MaxValueBytes: maxValue,
+			Name: w.keyspace, N: r.replicationFactor(), R: 2, W: 2, Conflict: w.policy, Durability: config.DurabilitySync, MaxValueBytes: maxValueBytes,
 		}
 		if w.keyspace == user && len(r.o.ResolverConfig) > 0 {
 			k.Conflict = config.PolicySiblings // until uploadUserResolver
@@ -237,7 +237,7 @@ func (r *run) config() *config.Cluster {
 		all = append(all, k)
 	}
 	c := sim.Config(r.plan.Nodes+r.plan.Spares(), 16, all...)
-	c.Replication = config.Majority(r.copies())
+	c.Replication = config.Majority(r.replicationFactor())
 	c.Limits.RequestTimeout, c.Limits.MaxTimeout = 2*time.Second, 5*time.Second
 	c.Limits.ContextLifetime, c.Limits.SettleAfter = contextLifetime, settleAfter
 	// The final checks begin MaxTimeout after the last drop, and expect an empty trash.
@@ -252,9 +252,9 @@ const lawRounds = 1
 
 // Run executes a plan and checks the store's guarantees.
 func Run(ctx context.Context, o Options) (Report, error) {
-	r := &run{o: o, plan: o.Plan, began: o.Now(), book: newBook(), report: Report{Plan: o.Plan, Faults: map[plan.Kind]int{}, Workloads: map[string]Counts{}}, fatal: make(chan string, 64)}
-	before := use()
-	defer time.AfterFunc(o.Plan.Length+overdue, stuck).Stop()
+	r := &run{o: o, plan: o.Plan, began: o.Now(), recorder: newRecorder(), report: Report{Plan: o.Plan, Faults: map[plan.Kind]int{}, Workloads: map[string]Counts{}}, fatal: make(chan string, 64)}
+	before := measureUsage()
+	defer time.AfterFunc(o.Plan.Length+hangTimeout, panicWithStacks).Stop()
 	r.log.digest = sha256.New()
 	r.workloads = r.drawWorkloads()
 	if len(o.Resolver) > 0 {
@@ -264,9 +264,9 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		}
 	}
 	r.gate = make(chan struct{}, o.Plan.Clients)
-	r.release()
-	r.members.lost, r.members.givenUp = map[string]bool{}, map[string]bool{}
-	r.settleMembers()
+	r.resumeClients()
+	r.members.lost, r.members.presumedLost = map[string]bool{}, map[string]bool{}
+	r.updateMemberIDs()
 	c := r.config()
 	r.cluster, r.limits = c, c.Limits
 	r.watcher = r.newWatcher()
@@ -283,89 +283,89 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		ModuleCache:      o.ModuleCache,
 		Engine:           o.Engine,
 		Builtins:         r.builtins,
-		Fatal:            r.died,
+		Fatal:            r.onFatal,
 		PauseNetworkOnly: runtime.GOARCH != "wasm",
 		LawRounds:        lawRounds,
 		MemoryBytes:      nodeMemory(o.Plan.Seed),
-		Way:              r.ways(),
+		Way:              r.drawLatencies(),
 	})
-	r.arm()
+	r.initNemesis()
 	if err := r.start(ctx); err != nil {
 		return r.report, errors.Join(err, r.c.Close(ctx))
 	}
 	if err := r.uploadUserResolver(ctx); err != nil {
 		return r.report, errors.Join(err, r.c.Close(ctx))
 	}
-	if err := r.prepare(ctx); err != nil {
+	if err := r.prepareKeyspaces(ctx); err != nil {
 		return r.report, errors.Join(err, r.c.Close(ctx))
 	}
 	r.began = o.Now()
-	r.note("%d nodes are up", o.Plan.Nodes)
+	r.logf("%d nodes are up", o.Plan.Nodes)
 	var wg sync.WaitGroup
 	working, stop := context.WithCancel(ctx)
 	r.watcher.Start(ctx)
-	r.resolvers = newBinder(working, &wg)
-	r.clients(working, &wg)
-	r.administer(working, &wg)
+	r.resolvers = newResolverChanges(working, &wg)
+	r.startClients(working, &wg)
+	r.scheduleRecreate(working, &wg)
 	stopMirror := r.startMirror(ctx)
-	err := r.play(ctx)
+	err := r.injectFaults(ctx)
 	stop()
-	r.c.Resume(r.all()...) // the administrator may wait for the disk of one that stands still
+	r.c.Resume(r.existingNodes()...) // an administrative call may be blocked on a paused disk
 	wg.Wait()
 	if err == nil {
 		err = r.check(ctx)
 	}
 	stopMirror()
 	r.watcher.End()
-	r.members.asked.Wait()
+	r.members.requests.Wait()
 	r.report.Watched.Stats = r.watcher.Stats
-	if closing := r.close(ctx); err == nil {
-		err = closing
+	if closeErr := r.close(ctx); err == nil {
+		err = closeErr
 	}
-	r.report.Simulated = r.since()
-	r.count()
-	r.leaks(ctx, before)
+	r.report.Simulated = r.elapsed()
+	r.countOperations()
+	r.checkLeaks(ctx, before)
 	r.report.Digest = hex.EncodeToString(r.log.digest.Sum(nil))
 	return r.report, err
 }
 
-// overdue is how far a run may exceed its planned length. Healing, garbage collection and shutdown
-// have their own timeouts.
-const overdue = 20 * time.Minute
+// hangTimeout is how far a run may exceed its planned length. Healing, garbage collection and
+// shutdown have their own timeouts.
+const hangTimeout = 20 * time.Minute
 
-// stuck aborts a hung run with a goroutine dump.
-func stuck() {
+// panicWithStacks aborts a hung run with a goroutine dump.
+func panicWithStacks() {
 	stacks := make([]byte, 1<<20)
-	panic(fmt.Sprintf("the run does not end\n%s", stacks[:runtime.Stack(stacks, true)]))
+	panic(fmt.Sprintf("the run timed out\n%s", stacks[:runtime.Stack(stacks, true)]))
 }
 
-// hold waits for the clients' calls in progress and blocks new ones until release.
-func (r *run) hold() {
+// pauseClients waits for the calls in progress and blocks new ones until resumeClients.
+func (r *run) pauseClients() {
 	for range cap(r.gate) {
 		<-r.gate
 	}
 }
 
-func (r *run) release() {
+func (r *run) resumeClients() {
 	for range cap(r.gate) {
 		r.gate <- struct{}{}
 	}
 }
 
-func (r *run) died(id string, err error) {
-	r.deaths.Add(1)
-	r.note("%s must stop: %v", id, err)
+func (r *run) onFatal(id string, err error) {
+	r.fatalCount.Add(1)
+	r.logf("fatal error on %s: %v", id, err)
 	select {
 	case r.fatal <- id:
-	default: // there are fewer nodes than room
+	default: // the buffer has room for all nodes
 	}
 }
 
-func (r *run) count() {
-	for _, k := range r.book.names() {
+func (r *run) countOperations() {
+	for _, k := range r.recorder.names() {
 		w := r.report.Workloads[k.keyspace]
 		w.Keys++
-		for _, o := range r.book.history(k) {
+		for _, o := range r.recorder.history(k) {
 			switch {
 			case o.Kind == history.Get:
 				w.Reads++

@@ -19,17 +19,17 @@ import (
 )
 
 var (
-	seeds = flag.Uint64("storm.seeds", 4, "how many plans are run")
-	first = flag.Uint64("storm.first", 1000, "the seed of the first")
-	lasts = flag.Duration("storm.length", 15*time.Second, "virtual time of each")
-	kind  = flag.String("storm.kind", "", "the kind of fault that TestLongKinds is to run")
-	only  = flag.String("storm.only", "", "the kinds of faults that TestStorm is to draw from, with commas between them")
-	busy  = flag.Bool("storm.busy", false, "skip the seeds of TestStorm that have no busy key")
-	trace = flag.Bool("storm.trace", false, "print every line of the runs' logs")
+	seeds  = flag.Uint64("storm.seeds", 4, "how many plans are run")
+	first  = flag.Uint64("storm.first", 1000, "seed of the first plan")
+	length = flag.Duration("storm.length", 15*time.Second, "virtual duration of each plan")
+	kind   = flag.String("storm.kind", "", "restrict TestLongKinds to this kind of fault")
+	only   = flag.String("storm.only", "", "restrict TestStorm to these comma-separated kinds of fault")
+	busy   = flag.Bool("storm.busy", false, "skip the seeds of TestStorm that have no busy key")
+	trace  = flag.Bool("storm.trace", false, "print every line of the runs' logs")
 )
 
-// TestStorm runs a few seeds on the machine's own scheduler, under the race detector where tests have it: the order of
-// what happens at one instant differs from run to run, the promises do not.
+// TestStorm runs a few seeds natively, which allows the race detector. The order of simultaneous
+// events differs between runs, but the guarantees must always hold.
 func TestStorm(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: simulates many cluster runs")
@@ -42,12 +42,12 @@ func TestStorm(t *testing.T) {
 	}
 	idle := 0
 	for seed := *first; seed < *first+*seeds; seed++ {
-		p := plan.DrawOf(seed, 0, *lasts, kinds)
+		p := plan.DrawOf(seed, 0, *length, kinds)
 		if *busy && !drawsOrders(p) {
 			continue
 		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			if r := bubble(t, p); r.Acked == 0 || r.Verified == 0 {
+			if r := checkPlan(t, p); r.Acked == 0 || r.Verified == 0 {
 				t.Log("nothing was acknowledged: the run tests nothing")
 				idle++
 			}
@@ -58,21 +58,21 @@ func TestStorm(t *testing.T) {
 	}
 }
 
-// onceAtMost happens once in the plans of TestLongKinds: there is no backup of a node that is down, and no member to spare after the
-// first is gone.
+// onceAtMost lists the faults that may happen only once in TestLongKinds. A stopped node has no
+// backup, and after one removal no further member can be spared.
 var onceAtMost = []plan.Kind{plan.Late, plan.OldDisk, plan.Remove}
 
 // TestLongKinds runs each kind of fault alone.
 func TestLongKinds(t *testing.T) {
 	if underRace || testing.Short() {
-		t.Skip("too slow for short mode and the race detector, which watches TestKindsInTurn")
+		t.Skip("too slow for short mode and the race detector; see TestKindsInTurn")
 	}
 	for i, k := range kinds() {
 		if *kind != "" && plan.Kind(*kind) != k {
 			continue
 		}
 		t.Run(string(k), func(t *testing.T) {
-			if report := bubble(t, faults(uint64(i), 8*time.Second, 5*time.Second, k, k)); report.Faults[k] == 0 || report.Faults[k] == 1 && !slices.Contains(onceAtMost, k) {
+			if report := checkPlan(t, planWith(uint64(i), 8*time.Second, 5*time.Second, k, k)); report.Faults[k] == 0 || report.Faults[k] == 1 && !slices.Contains(onceAtMost, k) {
 				t.Errorf("happened %d times", report.Faults[k])
 			}
 		})
@@ -92,7 +92,7 @@ func TestKindsInTurn(t *testing.T) {
 			some = append(some, all[i])
 		}
 		t.Run(fmt.Sprint(some), func(t *testing.T) {
-			for k, n := range bubble(t, faults(uint64(seed), 12*time.Second, 2*time.Second, some...)).Faults {
+			for k, n := range checkPlan(t, planWith(uint64(seed), 12*time.Second, 2*time.Second, some...)).Faults {
 				happened[k] += n
 			}
 		})
@@ -110,9 +110,9 @@ func kinds() []plan.Kind {
 	return slices.Compact(all)
 }
 
-// faults is a plan with those kinds, one after the other.
-func faults(seed uint64, lasts, every time.Duration, of ...plan.Kind) plan.Plan {
-	p := plan.Draw(seed, 4, lasts)
+// planWith returns a plan that injects the given kinds of fault in sequence.
+func planWith(seed uint64, length, every time.Duration, of ...plan.Kind) plan.Plan {
+	p := plan.Draw(seed, 4, length)
 	p.Faults = nil
 	r := rand.New(rand.NewPCG(*first, seed))
 	for i, k := range of {
@@ -123,17 +123,17 @@ func faults(seed uint64, lasts, every time.Duration, of ...plan.Kind) plan.Plan 
 	return p
 }
 
-// bubble runs a plan on virtual time, where no promise may be violated.
-func bubble(t *testing.T, p plan.Plan) Report {
-	r := storm(t, Request{Plan: p})
+// checkPlan runs a plan on virtual time and fails the test on any violation.
+func checkPlan(t *testing.T, p plan.Plan) Report {
+	r := runRequest(t, Request{Plan: p})
 	for _, v := range r.Violations {
 		t.Errorf("seed %d: %s: %s %s\n%s", p.Seed, v.Promise, v.Key, v.Detail, strings.Join(v.Story, "\n"))
 	}
 	return r
 }
 
-// storm runs a request on virtual time.
-func storm(t *testing.T, q Request) (out Report) {
+// runRequest runs a request on virtual time.
+func runRequest(t *testing.T, q Request) (out Report) {
 	p := q.Plan
 	defer func() {
 		if r := recover(); r != nil && !(p.StaysOpen() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
@@ -162,9 +162,9 @@ func storm(t *testing.T, q Request) (out Report) {
 	return out
 }
 
-// TestFormerLives: all nodes are killed again and again while clients write, and then stay up for long enough that busy keys forget the actors
-// which the former lives left in their contexts. Other faults go on.
-func TestLongFormerLives(t *testing.T) {
+// TestLongOldIncarnations crashes all nodes repeatedly under load. They then stay up, with other
+// faults, long enough for busy keys to prune the actors of old incarnations from their contexts.
+func TestLongOldIncarnations(t *testing.T) {
 	if underRace || testing.Short() {
 		t.Skip("too slow for short mode and the race detector")
 	}
@@ -176,6 +176,6 @@ func TestLongFormerLives(t *testing.T) {
 		}
 		slices.SortStableFunc(p.Faults, func(a, b plan.Fault) int { return cmp.Compare(a.At, b.At) })
 		p.Keys, p.Pause = 2, 300*time.Millisecond
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { bubble(t, p) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkPlan(t, p) })
 	}
 }

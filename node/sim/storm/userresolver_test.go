@@ -11,16 +11,16 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// echo is a resolver whose merge is the whole request: what it is asked for twice is in there twice.
+// echo returns a resolver whose result is the whole request, so it is not idempotent.
 func echo(t *testing.T) []byte {
 	section := func(id byte, content []byte) []byte { return slices.Concat([]byte{id, byte(len(content))}, content) }
 	export := func(name string, kind, index byte) []byte {
 		return slices.Concat([]byte{byte(len(name))}, []byte(name), []byte{kind, index})
 	}
 	merge := []byte{
-		0x41, 0x0c, 0x20, 1, 0x36, 2, 0, // the length of the payload, at 12: the request lies behind it
-		0x42, 0x80, 0x80, 0x80, 0x80, 0xc0, 0, // 4 << 32, where the response begins
-		0x20, 1, 0x41, 0x0c, 0x6a, 0xad, 0x84, // and how long it is
+		0x41, 0x0c, 0x20, 1, 0x36, 2, 0, // store the payload length at 12, just before the request
+		0x42, 0x80, 0x80, 0x80, 0x80, 0xc0, 0, // the response address: 4 << 32
+		0x20, 1, 0x41, 0x0c, 0x6a, 0xad, 0x84, // the response length
 	}
 	m, err := laws.WithSamples(slices.Concat([]byte("\x00asm\x01\x00\x00\x00"),
 		section(1, []byte{2, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e}),
@@ -35,7 +35,7 @@ func echo(t *testing.T) []byte {
 	return m
 }
 
-func TestUsersResolver(t *testing.T) {
+func TestUserResolver(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: simulates many cluster runs")
 	}
@@ -49,9 +49,9 @@ func TestUsersResolver(t *testing.T) {
 		"rules":    {lawful, `{"tags":"set"}`, ""},
 		"unlawful": {echo(t), "", "the resolver is lawful"},
 	} {
-		r := storm(t, Request{Plan: plan.Draw(7, 3, 10*time.Second), Resolver: c.module, ResolverConfig: []byte(c.config)})
+		r := runRequest(t, Request{Plan: plan.Draw(7, 3, 10*time.Second), Resolver: c.module, ResolverConfig: []byte(c.config)})
 		if w := r.Workloads[user]; w.Acked == 0 || w.Reads == 0 {
-			t.Errorf("%s: nobody used it: %+v", name, w)
+			t.Errorf("%s: no client used the resolver: %+v", name, w)
 		}
 		var all strings.Builder
 		for _, v := range r.Violations {
@@ -65,6 +65,6 @@ func TestUsersResolver(t *testing.T) {
 
 func TestResolverWithoutSamples(t *testing.T) {
 	if _, err := samplesOf([]byte("\x00asm\x01\x00\x00\x00")); err == nil {
-		t.Error("there is nothing to write")
+		t.Error("a module without samples was accepted")
 	}
 }

@@ -16,15 +16,16 @@ import (
 )
 
 const (
-	// maxSample is the size of the largest sample that is used, in bytes.
-	maxSample = 8 << 10
-	// lawTrials is how many triples of samples the laws are tried on in the end.
+	// maxSampleBytes is the size above which samples are ignored.
+	maxSampleBytes = 8 << 10
+	// lawTrials is the number of sample triples on which the merge laws are checked after a run.
 	lawTrials = 8
-	// trialFuel bounds what trial merges of one run may cost, in units of about an instruction.
-	trialFuel = 20_000_000
+	// maxTrialFuel limits the total fuel of a run's trial merges. One unit is about one
+	// instruction.
+	maxTrialFuel = 20_000_000
 )
 
-// samplesOf returns the values that a user's module brings along.
+// samplesOf returns the sample values embedded in a user's module.
 func samplesOf(module []byte) ([][]byte, error) {
 	all, err := laws.Samples(module)
 	if err != nil {
@@ -32,12 +33,12 @@ func samplesOf(module []byte) ([][]byte, error) {
 	}
 	var out [][]byte
 	for _, s := range all {
-		if len(s) <= maxSample {
+		if len(s) <= maxSampleBytes {
 			out = append(out, s)
 		}
 	}
 	if len(out) == 0 {
-		return nil, errors.New("the resolver brings no samples of values")
+		return nil, errors.New("the resolver has no sample values of at most 8 KiB; provide some with --samples")
 	}
 	return out[:min(len(out), 64)], nil
 }
@@ -49,15 +50,16 @@ func (r *run) uploadUserResolver(ctx context.Context) error {
 		return nil
 	}
 	u := schema.Upload{Module: r.o.Resolver, Config: r.o.ResolverConfig, Check: schema.CheckWarn}
-	if _, err := r.c.Node(r.ids()[0]).Resolvers().Upload(ctx, user, u); err != nil {
+	if _, err := r.c.Node(r.memberIDs()[0]).Resolvers().Upload(ctx, user, u); err != nil {
 		return fmt.Errorf("%w: upload the resolver: %w", ErrRequest, err)
 	}
 	return nil
 }
 
-// checkMerge asks that what a read shows of a user's key is what the module makes of the siblings, on another node and
-// in another order, and that the module keeps its laws on them. Nothing else is known of a module of strangers.
-func (r *run) checkMerge(ctx context.Context, k name, a coordinator.Response, via, other string) error {
+// checkMerge checks that a read equals the merge of the key's siblings, computed on another node
+// and in reverse order, and that the merge laws hold for them. Nothing more can be assumed about a
+// user's module.
+func (r *run) checkMerge(ctx context.Context, k keyName, a coordinator.Response, via, other string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	raw, err := r.c.Node(via).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: k.keyspace, Key: []byte(k.key), Raw: true})
@@ -75,11 +77,11 @@ func (r *run) checkMerge(ctx context.Context, k name, a coordinator.Response, vi
 	case err != nil:
 		return err
 	case failed != "" && a.Value != nil:
-		r.violation("an answer is what the resolver makes of the siblings", k.String(), "%s shows %.80q, but the module fails with %s", via, a.Value.Bytes, failed)
+		r.violation("reads return the resolver's merge of the siblings", k.String(), "%s shows %.80q, but the module fails with %s", via, a.Value.Bytes, failed)
 	case failed == "" && a.Value == nil:
 		r.violation("clients see no conflict that the resolver can merge", k.String(), "%s shows %d siblings for %q, but the module merges them", via, len(a.Siblings), a.ResolverError)
 	case failed == "" && !(bytes.Equal(want.Bytes, a.Value.Bytes) && want.ContentType == a.Value.ContentType):
-		r.violation("an answer is what the resolver makes of the siblings", k.String(), "%s shows %.80q, the module makes %.80q", via, a.Value.Bytes, want.Bytes)
+		r.violation("reads return the resolver's merge of the siblings", k.String(), "%s shows %.80q, but the module returns %.80q", via, a.Value.Bytes, want.Bytes)
 	}
 	return r.checkLaws(t, siblings[:min(3, len(siblings))])
 }
@@ -89,10 +91,11 @@ type trial struct {
 	*run
 	ctx context.Context
 	try func(ctx context.Context, keyspace, candidate string, q schema.TryRequest) (schema.TryResult, error)
-	key name
+	key keyName
 }
 
-// merge returns the merged value, which has the time of the newest, or why the module made none.
+// merge returns the merged value, with the newest timestamp of its inputs, or the module's error in
+// failed.
 func (t trial) merge(values ...causal.Value) (out causal.Value, failed string, err error) {
 	q := schema.TryRequest{Key: t.key.key}
 	for _, v := range values {
@@ -103,21 +106,21 @@ func (t trial) merge(values ...causal.Value) (out causal.Value, failed string, e
 	if err != nil {
 		return out, "", err
 	}
-	t.trialed += res.Fuel
+	t.trialFuelUsed += res.Fuel
 	out.Bytes, out.ContentType, out.Deleted = res.Value, res.ContentType, res.Status == "deleted"
 	return out, res.Error, nil
 }
 
-// checkLaws tries the laws on some values. Which siblings a node meets first, and which twice, is chance: if that made
-// a difference, equal histories would end in different values.
+// checkLaws checks the merge laws on v. Nodes receive siblings in any order, and some twice. If
+// that affected the result, equal histories would end in different values.
 func (r *run) checkLaws(t trial, v []causal.Value) error {
-	if len(v) < 2 || r.trialed > trialFuel {
+	if len(v) < 2 || r.trialFuelUsed > maxTrialFuel {
 		return nil
 	}
 	last := v[len(v)-1]
 	type term struct {
 		text string
-		of   [][]causal.Value // merged one by one, then together
+		of   [][]causal.Value // each group is merged, then the results
 	}
 	terms := []term{
 		{"f(a,b,c)", [][]causal.Value{{v[0]}, {v[1]}, {last}}},
@@ -138,7 +141,7 @@ func (r *run) checkLaws(t trial, v []causal.Value) error {
 				return err
 			}
 			if failed != "" {
-				return nil // it refuses these
+				return nil // the resolver rejects these values
 			}
 			parts = append(parts, one)
 		}
@@ -152,7 +155,7 @@ func (r *run) checkLaws(t trial, v []causal.Value) error {
 		if i == 0 {
 			first = got
 		} else if !bytes.Equal(got.Bytes, first.Bytes) || got.Deleted != first.Deleted {
-			r.violation("the resolver is lawful", t.key.String(), "different views of equal siblings: %s = %.80q, but f(a,b,c) = %.80q, of a = %.80q, b = %.80q, c = %.80q",
+			r.violation("the resolver is lawful", t.key.String(), "merges of the same siblings differ: %s = %.80q, but f(a,b,c) = %.80q, where a = %.80q, b = %.80q, c = %.80q",
 				e.text, got.Bytes, first.Bytes, v[0].Bytes, v[1].Bytes, last.Bytes)
 			return nil
 		}
@@ -160,21 +163,21 @@ func (r *run) checkLaws(t trial, v []causal.Value) error {
 	return nil
 }
 
-// checkSamples tries the laws on samples, whatever clients have written.
+// checkSamples checks the merge laws on random samples, independently of the clients' writes.
 func (r *run) checkSamples(ctx context.Context) {
-	if !r.has(user) {
+	if !r.hasKeyspace(user) {
 		return
 	}
 	rng := rand.New(rand.NewPCG(r.plan.Seed, 0x6c617773))
-	ids := r.ids()
+	ids := r.memberIDs()
 	for i := range lawTrials {
-		t := trial{r, ctx, r.c.Node(ids[rng.IntN(len(ids))]).Resolvers().Try, name{user, fmt.Sprint("samples-", i)}}
+		t := trial{r, ctx, r.c.Node(ids[rng.IntN(len(ids))]).Resolvers().Try, keyName{user, fmt.Sprint("samples-", i)}}
 		var v []causal.Value
 		for range 3 {
 			v = append(v, causal.Value{Bytes: r.samples[rng.IntN(len(r.samples))], ContentType: "application/json", TimeMs: 1 + rng.Uint64N(3)})
 		}
 		if err := r.checkLaws(t, v); err != nil {
-			r.violation("reads succeed when nothing is wrong", t.key.String(), "a trial merge: %v", err)
+			r.violation("reads succeed on a healthy cluster", t.key.String(), "a trial merge: %v", err)
 		}
 	}
 }

@@ -1,0 +1,38 @@
+package storm
+
+import (
+	"context"
+	"time"
+
+	"dynamo/node/sim/history"
+)
+
+// checksGC reports whether the run waits for garbage collection and checks its result.
+func (r *run) checksGC() bool { return r.plan.Seed%3 == 0 }
+
+// gcTimeout is how long garbage collection may take once all keys are old enough.
+const gcTimeout = 45 * time.Second
+
+// awaitGC waits until an idle, converged cluster has collected all garbage: tombstones, siblings
+// that a lawful resolver can merge, and inactive actors in contexts.
+func (r *run) awaitGC(ctx context.Context) error {
+	began, k, reason := r.elapsed(), "", ""
+	for r.elapsed()-began < settleAfter+gcTimeout+r.plan.Skew() {
+		if err := r.sleepUntil(ctx, r.elapsed()+time.Second); err != nil {
+			return err
+		}
+		r.watcher.Look()
+		if k, reason = r.watcher.Unsettled(); reason == "" {
+			r.logf("garbage collection finished after %v", r.elapsed()-began)
+			break
+		}
+	}
+	if reason != "" {
+		r.violation(history.Collected, k, "garbage remains after %v without writes: %s", r.elapsed()-began, reason)
+	}
+	if err := r.converge(ctx); err != nil {
+		return err
+	}
+	r.report.Watched.Settled++
+	return nil
+}
