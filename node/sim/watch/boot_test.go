@@ -14,9 +14,9 @@ import (
 	"dynamo/node/sim/watch"
 )
 
-// TestForgottenBeforeABoot forgets the last key of a tree between two looks, with a boot after it: then the disk does not
-// name the tree any more.
-func TestForgottenBeforeABoot(t *testing.T) {
+// Between two scans, the last key of a tree is collected and the node restarts. The store then no
+// longer lists the tree, but the watcher must notice that the key is gone.
+func TestKeyCollectedBeforeRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()

@@ -1,5 +1,6 @@
-// Package watch periodically inspects the stores of a simulated cluster and checks invariants that
-// must hold at all times.
+// Package watch periodically scans the stores of a simulated cluster and checks invariants that
+// must hold at all times. Start reading at [Watcher.Look]. The store's watch API is checked by
+// package mirror.
 package watch
 
 import (
@@ -22,71 +23,74 @@ import (
 )
 
 const (
-	// watchEvery is how often the disks of all nodes are looked at, on the cluster's clock.
-	watchEvery = 500 * time.Millisecond
-	// clockSlack is how far the clocks of nodes may be apart when nothing is wrong.
+	// scanInterval is the virtual time between scans.
+	scanInterval = 500 * time.Millisecond
+	// clockSlack is the maximum difference between clocks without faults.
 	clockSlack = 2 * time.Second
 )
 
-// Options say what a Watcher is to know. All fields are required.
+// Options configure a Watcher. All fields are required.
 type Options struct {
-	// Nodes lists the nodes that there may be, Node returns one if it runs.
+	// Nodes lists all possible node IDs. Node returns a running node, or nil.
 	Nodes func() []string
 	Node  func(id string) *node.Node
 	Since func() time.Duration
 	Now   func() time.Time
-	// Violation is told of broken promises; key may be empty.
+	// Violation is called for each violated guarantee. key may be empty.
 	Violation func(promise, key, format string, args ...any)
 	Keyspaces []Keyspace
-	// Most is how many nodes there are at the most, Siblings how many versions one of them lets in.
+	// Most is the maximum number of nodes, and Siblings the number of siblings that one node
+	// accepts.
 	Most, Siblings int
 	HintMaxBytes   int64
-	// SettleAfter is how long a key is quiet before anything is forgotten of it, Skew how far clocks may be apart.
+	// SettleAfter is how long a key must be idle before garbage collection. Skew is the maximum
+	// difference between clocks.
 	SettleAfter, Skew time.Duration
 }
 
-// Keyspace is what a Watcher knows of one.
+// Keyspace holds the properties of a keyspace that affect the invariants.
 type Keyspace struct {
 	Name string
-	// LWW: a replica may drop what is older at any time. Merged: a lawful resolver merges siblings for good in the end. Fleeting:
-	// it may be dropped.
+	// LWW means that a replica may drop older versions at any time. Merged means that a lawful
+	// resolver eventually collapses siblings. Fleeting means that the keyspace may be dropped.
 	LWW, Merged, Fleeting bool
 }
 
-// Stats say what was looked at.
+// Stats holds the statistics of a Watcher.
 type Stats struct {
-	// Looks at all nodes were taken, which met Objects that had changed since the last.
+	// Looks counts the scans, and Objects the changed objects that they checked.
 	Looks, Objects int
-	// Siblings and Context are the most versions and context entries of one object, Hints the most hints of one node.
+	// The maximum numbers of versions and context entries in one object, and of hints on one node.
 	Siblings, Context, Hints int
 }
 
-// A Watcher reads disks and sends nothing, so that it changes nothing. Looks follow each other; all else belongs to one goroutine at a time.
+// A Watcher reads the stores directly and sends no messages, so it does not affect the cluster.
+// Only Look is safe for concurrent use.
 type Watcher struct {
 	o Options
 	// Stats may be read once End has returned.
 	Stats Stats
 	wg    sync.WaitGroup
 	stop  context.CancelFunc
-	// looking holds one value during a look: who waits for it lets virtual time pass.
-	looking chan struct{}
-	seed    maphash.Seed
-	nodes   map[string]*watched
-	// values is what a dot stood for when it was first seen anywhere, collapsed the same for labels of several dots.
-	values    map[causal.Dot]written
+	// scanLock serializes scans. It is a channel because blocking on a mutex stops virtual time.
+	scanLock chan struct{}
+	seed     maphash.Seed
+	nodes    map[string]*nodeState
+	// values holds the first value seen for each dot, and collapsed for each label of several dots.
+	values    map[causal.Dot]dotValue
 	collapsed map[string]uint64
-	// mixed are the keys that had a version made of several, of which some were superseded and others were not.
+	// mixed holds the keys that had a collapsed version with only some of its dots superseded.
 	mixed map[keyID]bool
 	// unmergeable holds the names of keys whose siblings only a client can resolve.
 	unmergeable map[string]bool
-	// states are the live dots that a context of a key went with, by the bytes of the context.
+	// states maps a key and an encoded context to the hash of the live dots seen with it.
 	states map[keyID]map[string]uint64
-	// actors are the identities that disks have had so far.
+	// actors holds all disk identities seen so far.
 	actors map[store.Identity]bool
-	// past is all that was seen of keys, in order.
-	past map[keyID][]sighting
-	// names are keyspaces by their number on disk.
-	names map[uint64]Keyspace
+	// past holds the observations of each key, in order.
+	past map[keyID][]observation
+	// keyspaces is indexed by keyspace ID.
+	keyspaces map[uint64]Keyspace
 }
 
 // keyID is a key on disk.
@@ -95,57 +99,62 @@ type keyID struct {
 	key      string
 }
 
-// written is what a dot stands for.
-type written struct {
+// dotValue is the key and value hash that a dot identifies.
+type dotValue struct {
 	key keyID
 	sum uint64
 }
 
-// watched is what was seen of one node since it booted, and before if it is the same disk after a clean stop.
-type watched struct {
-	node  *node.Node
-	disk  store.Identity
-	roots map[store.TreeID]merkle.Digest
-	held  map[store.TreeID]map[string]*held
-	// misplaced are the trees whose copies were for others to hold when they were looked at last, or may still be given up: see foreign.
+// nodeState holds the observations of one node. It is kept across graceful restarts with the same
+// disk.
+type nodeState struct {
+	node     *node.Node
+	disk     store.Identity
+	roots    map[store.TreeID]merkle.Digest
+	replicas map[store.TreeID]map[string]*replicaState
+	// misplaced holds the trees that the node did not own at the last scan, or may still be
+	// deleting; see mayHaveReleased.
 	misplaced map[store.TreeID]bool
-	// looked is when a look at it was complete.
-	looked time.Duration
+	// lastScan is the time of the last complete scan.
+	lastScan time.Duration
 }
 
-// foreign says whether copies of a tree may have been given up, and taken again, since the last look: others ought to hold them now, or did then.
-// A node that is to hold them again goes on giving up those it has in hand, for which the members wait while partitions move.
-func (n *watched) foreign(tree store.TreeID, misplaced bool, moving func() bool) bool {
+// mayHaveReleased reports whether the node may have deleted a tree's replicas, and perhaps received
+// them again, since the last scan. That is possible if it does not own the tree now or did not
+// then. A node that regains ownership finishes the deletions in progress, which can last as long as
+// partitions move.
+func (n *nodeState) mayHaveReleased(tree store.TreeID, misplaced bool, moving func() bool) bool {
 	before := n.misplaced[tree]
 	n.misplaced[tree] = misplaced || before && moving()
 	return misplaced || before
 }
 
-// held is a copy as it was seen last.
-type held struct {
+// replicaState is the last observed state of a key on one node.
+type replicaState struct {
 	object causal.Object
 	own    causal.Actor
-	// changed is when it was surely as it was before: it may have changed right after that.
+	// changed is a lower bound on the time of the last change.
 	changed time.Duration
-	// seen has all dots that this node's copies of the key have seen, buried by a clean-up or not.
+	// seen holds all dots that this replica has seen, including garbage collected ones.
 	seen causal.Context
 	gone bool
-	// reaped are the dots of the tombstone that was forgotten last.
+	// reaped holds the dots of the last collected tombstone.
 	reaped causal.Dots
-	// spent are the actors of which nothing stands, with the time since when they have written nothing more.
-	spent map[causal.Actor]time.Duration
+	// idleSince holds, for each actor without a live version, the time since which it has not
+	// written.
+	idleSince map[causal.Actor]time.Duration
 }
 
-// sighting is a change of a copy or hint.
-type sighting struct {
+// observation is the state of a replica or hint at one time.
+type observation struct {
 	at            time.Duration
 	node, hintFor string
 	object        causal.Object
 }
 
-// String is a line of a story; the time stands first.
-func (s sighting) String() string {
-	out := fmt.Sprintf("%8.3fs %s is seen to hold", s.at.Seconds(), s.node)
+// String formats the observation as a log line that starts with its time.
+func (s observation) String() string {
+	out := fmt.Sprintf("%8.3fs %s holds", s.at.Seconds(), s.node)
 	if s.hintFor != "" {
 		out += " as a hint for " + s.hintFor
 	}
@@ -163,28 +172,28 @@ func (s sighting) String() string {
 	for _, c := range s.object.Context {
 		context = append(context, fmt.Sprintf("%s:%d", c.Actor, c.Counter))
 	}
-	return out + " having seen " + strings.Join(context, " ")
+	return out + " with context " + strings.Join(context, " ")
 }
 
-// generations is how often a keyspace may be created in a run.
+// generations is the number of keyspace generations that the watcher tracks.
 const generations = 3
 
-// New returns a Watcher that has seen nothing yet.
+// New returns a Watcher. Call Start or Look to scan.
 func New(o Options) *Watcher {
 	w := &Watcher{
-		o: o, looking: make(chan struct{}, 1), seed: maphash.MakeSeed(), nodes: map[string]*watched{}, values: map[causal.Dot]written{}, collapsed: map[string]uint64{},
-		states: map[keyID]map[string]uint64{}, past: map[keyID][]sighting{}, actors: map[store.Identity]bool{}, names: map[uint64]Keyspace{},
+		o: o, scanLock: make(chan struct{}, 1), seed: maphash.MakeSeed(), nodes: map[string]*nodeState{}, values: map[causal.Dot]dotValue{}, collapsed: map[string]uint64{},
+		states: map[keyID]map[string]uint64{}, past: map[keyID][]observation{}, actors: map[store.Identity]bool{}, keyspaces: map[uint64]Keyspace{},
 		mixed: map[keyID]bool{}, unmergeable: map[string]bool{},
 	}
 	for _, k := range o.Keyspaces {
 		for g := range uint64(generations) {
-			w.names[cluster.KeyspaceID(k.Name, g)] = k
+			w.keyspaces[cluster.KeyspaceID(k.Name, g)] = k
 		}
 	}
 	return w
 }
 
-// Start looks until End.
+// Start scans periodically until End is called.
 func (w *Watcher) Start(ctx context.Context) {
 	ctx, w.stop = context.WithCancel(ctx)
 	w.wg.Go(func() {
@@ -192,27 +201,27 @@ func (w *Watcher) Start(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(watchEvery):
+			case <-time.After(scanInterval):
 				w.Look()
 			}
 		}
 	})
 }
 
-// End waits until nobody looks any more.
+// End stops the periodic scans and waits for the one in progress.
 func (w *Watcher) End() {
 	w.stop()
 	w.wg.Wait()
 }
 
-// name is how violations call a key.
-func (w *Watcher) name(id keyID) string { return w.names[id.keyspace].Name + "/" + id.key }
+// name returns keyspace/key.
+func (w *Watcher) name(id keyID) string { return w.keyspaces[id.keyspace].Name + "/" + id.key }
 
-// Look takes one look at every node that runs. It is due before whatever changes who is to hold a copy: what a node gave up since the last
-// look, and takes again afterwards, would seem to be lost.
+// Look scans every running node once. Call it before any change of ownership. Otherwise a replica
+// that a node deleted since the last scan and then receives again would appear to have lost data.
 func (w *Watcher) Look() {
-	w.looking <- struct{}{}
-	defer func() { <-w.looking }()
+	w.scanLock <- struct{}{}
+	defer func() { <-w.scanLock }()
 	w.Stats.Looks++
 	for _, id := range w.o.Nodes() {
 		n := w.o.Node(id)
@@ -220,174 +229,174 @@ func (w *Watcher) Look() {
 			continue
 		}
 		d := n.Disk()
-		now := w.nodes[id]
+		state := w.nodes[id]
 		disk := store.Identity{Node: d.Identity().Node, Incarnation: d.Identity().Incarnation}
 		w.actors[disk] = true
-		if now == nil || now.node != n {
-			// After anything but a clean stop a node may have lost what was never acknowledged. A boot that was over before
-			// anybody looked has left another incarnation behind.
-			if now == nil || !d.CleanBoot() || now.disk != disk {
-				now = &watched{looked: -w.o.SettleAfter, roots: map[store.TreeID]merkle.Digest{}, held: map[store.TreeID]map[string]*held{}, misplaced: map[store.TreeID]bool{}}
+		if state == nil || state.node != n {
+			// After an unclean shutdown, a node may have lost unacknowledged writes, so start over.
+			// A changed incarnation reveals a crash between two scans.
+			if state == nil || !d.CleanBoot() || state.disk != disk {
+				state = &nodeState{lastScan: -w.o.SettleAfter, roots: map[store.TreeID]merkle.Digest{}, replicas: map[store.TreeID]map[string]*replicaState{}, misplaced: map[store.TreeID]bool{}}
 			}
-			now.node, now.disk = n, disk
-			w.nodes[id] = now
+			state.node, state.disk = n, disk
+			w.nodes[id] = state
 		}
-		w.lookAtCopies(id, now, d)
-		w.lookAtHints(id, d)
+		w.scanReplicas(id, state, d)
+		w.scanHints(id, d)
 	}
 }
 
-func (w *Watcher) lookAtCopies(id string, now *watched, d node.Disk) {
+func (w *Watcher) scanReplicas(id string, state *nodeState, d node.Disk) {
 	clean := true
 	defer func() {
 		if clean {
-			now.looked = w.o.Since()
+			state.lastScan = w.o.Since()
 		}
 	}()
 	trees := d.Trees()
-	for tree := range now.held {
+	for tree := range state.replicas {
 		if slices.Contains(trees, tree) {
 			continue
 		}
-		// The last copy went before the node booted.
-		if w.names[tree.Keyspace].Fleeting {
-			delete(now.held, tree) // dropped, maybe
-			delete(now.roots, tree)
+		// The tree's last key was removed before the node booted.
+		if w.keyspaces[tree.Keyspace].Fleeting {
+			delete(state.replicas, tree) // the keyspace may have been dropped
+			delete(state.roots, tree)
 			continue
 		}
 		trees = append(trees, tree)
 	}
 	for _, tree := range trees {
 		root, _ := d.TreeRoot(tree)
-		foreign := now.foreign(tree, now.node.Misplaced(tree), func() bool { return now.node.Cluster().Info().Moving })
-		if now.roots[tree] == root {
+		released := state.mayHaveReleased(tree, state.node.Misplaced(tree), func() bool { return state.node.Cluster().Info().Moving })
+		if state.roots[tree] == root {
 			continue
 		}
-		copies := now.held[tree]
+		copies := state.replicas[tree]
 		if copies == nil {
-			copies = map[string]*held{}
-			now.held[tree] = copies
+			copies = map[string]*replicaState{}
+			state.replicas[tree] = copies
 		}
-		there := map[string]bool{}
+		present := map[string]bool{}
 		err := d.Scan(tree.Partition, tree.Keyspace, nil, nil, func(key []byte, r store.Record) bool {
-			there[string(key)] = true
+			present[string(key)] = true
 			h := copies[string(key)]
-			if h == nil || foreign && !same(r.Object, h.object) {
-				h = &held{gone: true}
+			if h == nil || released && !sameObject(r.Object, h.object) {
+				h = &replicaState{gone: true}
 				copies[string(key)] = h
 			}
-			w.copy(id, keyID{tree.Keyspace, string(key)}, h, r, now.looked)
+			w.checkReplica(id, keyID{tree.Keyspace, string(key)}, h, r, state.lastScan)
 			return true
 		})
 		if err != nil {
 			clean = false
-			continue // the node is stopping, or says itself that something is corrupt
+			continue // the node is stopping, or has detected corruption itself
 		}
-		now.roots[tree] = root
+		state.roots[tree] = root
 		for key, h := range copies {
-			if !there[key] && !h.gone && foreign {
-				// It was handed over to new owners, and the disk knows nothing of the key any more.
-				w.keep(id, "", keyID{tree.Keyspace, key}, causal.Object{})
+			if !present[key] && !h.gone && released {
+				// The key was transferred to its new owners and deleted here.
+				w.observe(id, "", keyID{tree.Keyspace, key}, causal.Object{})
 				delete(copies, key)
 				continue
 			}
-			if !there[key] && !h.gone {
-				if h.gone = true; deleted(h.object) {
-					h.reaped = h.object.Live() // and is back if the round did not reach all
-					h.object = causal.Object{} // it was forgotten; anything else may be a copy that was corrupt
+			if !present[key] && !h.gone {
+				if h.gone = true; onlyTombstones(h.object) {
+					h.reaped = h.object.Live() // may return if garbage collection missed a replica
+					h.object = causal.Object{} // collected; a missing value, in contrast, may have been corrupt
 				}
-				h.changed = now.looked
-				w.keep(id, "", keyID{tree.Keyspace, key}, causal.Object{})
+				h.changed = state.lastScan
+				w.observe(id, "", keyID{tree.Keyspace, key}, causal.Object{})
 			}
 		}
 	}
 }
 
-// deleted says whether nothing but tombstones stands for the key.
-func deleted(o causal.Object) bool {
+// onlyTombstones reports whether o has no versions other than tombstones.
+func onlyTombstones(o causal.Object) bool {
 	return !slices.ContainsFunc(o.Versions, func(v causal.Version) bool { return !v.Deleted })
 }
 
-// keep remembers a sighting, without the values' bytes beyond their beginning.
-func (w *Watcher) keep(id, hintFor string, k keyID, o causal.Object) {
+// observe records an observation, with truncated values.
+func (w *Watcher) observe(id, hintFor string, k keyID, o causal.Object) {
 	small := causal.Object{Context: o.Context, Versions: slices.Clone(o.Versions)}
 	for i, v := range small.Versions {
 		small.Versions[i].Bytes = slices.Clone(v.Bytes[:min(len(v.Bytes), 24)])
 	}
-	w.past[k] = append(w.past[k], sighting{w.o.Since(), id, hintFor, small})
+	w.past[k] = append(w.past[k], observation{w.o.Since(), id, hintFor, small})
 }
 
-// copy compares an own copy with how it was seen before; looked is when that was, or earlier.
-func (w *Watcher) copy(id string, k keyID, h *held, r store.Record, looked time.Duration) {
+// checkReplica compares a replica with its previous state h, which was still current at lastScan.
+func (w *Watcher) checkReplica(id string, k keyID, h *replicaState, r store.Record, lastScan time.Duration) {
 	o := r.Object
-	if !h.gone && same(o, h.object) {
+	if !h.gone && sameObject(o, h.object) {
 		h.own = r.Own
 		return
 	}
-	w.object(id, k, o)
+	w.checkObject(id, k, o)
 	for _, v := range o.Versions {
-		// A dot that this disk has seen is live now only if it was live all along.
+		// A dot that was superseded on this disk must not become live again.
 		for _, d := range v.Live.List(maxDots) {
 			if h.seen.Contains(d) && !h.object.Live().Contains(d) && !(v.Deleted && h.reaped.Contains(d)) {
-				w.o.Violation("what was superseded does not come back", w.name(k), "%s holds %v again", id, d)
+				w.o.Violation("superseded dots do not reappear", w.name(k), "%s holds %v again", id, d)
 			}
 		}
 	}
-	quiet := w.long(w.o.Since() - h.changed)
+	quiet := w.oldEnoughForGC(w.o.Since() - h.changed)
 	for _, s := range h.object.Context {
 		switch n := o.Context.Counter(s.Actor); {
-		case n == 0 && (quiet || w.forgettable(h, s.Actor)): // forgotten by a settle round
+		case n == 0 && (quiet || w.canPrune(h, s.Actor)): // pruned by garbage collection
 		case n < s.Counter:
-			w.o.Violation("a context keeps what it has seen", w.name(k), "%s had seen %v:%d, and now :%d", id, s.Actor, s.Counter, n)
+			w.o.Violation("contexts do not lose dots", w.name(k), "%s had seen %v:%d, and now :%d", id, s.Actor, s.Counter, n)
 		}
 	}
 	if quiet {
-		h.reaped = h.reaped.Union(h.object.Markers()) // these too are back if a round did not reach all
+		h.reaped = h.reaped.Union(h.object.Markers()) // may also return if garbage collection missed a replica
 	}
-	h.spend(o, looked)
-	h.object, h.own, h.gone, h.changed, h.seen = o, r.Own, false, looked, h.seen.Join(o.Context)
-	w.keep(id, "", k, o)
+	h.updateIdleActors(o, lastScan)
+	h.object, h.own, h.gone, h.changed, h.seen = o, r.Own, false, lastScan, h.seen.Join(o.Context)
+	w.observe(id, "", k, o)
 }
 
-// long says whether settle rounds may forget what has been so for d.
-func (w *Watcher) long(d time.Duration) bool {
-	return d+w.o.Skew >= w.o.SettleAfter-2*watchEvery-clockSlack
+// oldEnoughForGC reports whether state that has been unchanged for d may be collected.
+func (w *Watcher) oldEnoughForGC(d time.Duration) bool {
+	return d+w.o.Skew >= w.o.SettleAfter-2*scanInterval-clockSlack
 }
 
-// forgettable says whether an actor of a key that is not quiet may be forgotten.
-func (w *Watcher) forgettable(h *held, a causal.Actor) bool {
-	since, ok := h.spent[a]
-	return ok && w.long(w.o.Since()-since)
+// canPrune reports whether an actor may be pruned from the context of a key that is still written.
+func (w *Watcher) canPrune(h *replicaState, a causal.Actor) bool {
+	since, ok := h.idleSince[a]
+	return ok && w.oldEnoughForGC(w.o.Since()-since)
 }
 
-// spend notes since when the actors of a key's context have written nothing more, with nothing left of it.
-func (h *held) spend(o causal.Object, looked time.Duration) {
-	if h.spent == nil {
-		h.spent = make(map[causal.Actor]time.Duration)
+// updateIdleActors updates idleSince for the actors in o's context.
+func (h *replicaState) updateIdleActors(o causal.Object, lastScan time.Duration) {
+	if h.idleSince == nil {
+		h.idleSince = make(map[causal.Actor]time.Duration)
 	}
-	standing := o.Prune(nil).Context
+	live := o.Prune(nil).Context
 	for _, s := range o.Context {
-		// One that was forgotten may be back with a token, or from a replica that had not forgotten it.
-		if _, ok := h.spent[s.Actor]; !ok || h.seen.Counter(s.Actor) < s.Counter {
-			h.spent[s.Actor] = looked
+		// A pruned actor can return through a token or another replica, which is not a new write.
+		if _, ok := h.idleSince[s.Actor]; !ok || h.seen.Counter(s.Actor) < s.Counter {
+			h.idleSince[s.Actor] = lastScan
 		}
-		if standing.Counter(s.Actor) > 0 {
-			delete(h.spent, s.Actor)
+		if live.Counter(s.Actor) > 0 {
+			delete(h.idleSince, s.Actor)
 		}
 	}
 }
 
-// maxDots bounds what is looked at of one version.
+// maxDots limits the dots checked per version.
 const maxDots = 256
 
-// same says whether two objects have seen the same and have the same versions.
-func same(a, b causal.Object) bool {
+// sameObject reports whether two objects have equal contexts and versions.
+func sameObject(a, b causal.Object) bool {
 	return a.Context.Equal(b.Context) && slices.EqualFunc(a.Versions, b.Versions, func(v, w causal.Version) bool {
 		return v.Label.Compare(w.Label) == 0 && v.Live.Compare(w.Live) == 0 && v.Resolver == w.Resolver && v.Expired == w.Expired
 	})
 }
 
-func (w *Watcher) lookAtHints(id string, d node.Disk) {
+func (w *Watcher) scanHints(id string, d node.Disk) {
 	var count, bytes int64
 	for _, h := range d.HintStats() {
 		count, bytes = count+h.Count, bytes+h.Bytes
@@ -400,33 +409,33 @@ func (w *Watcher) lookAtHints(id string, d node.Disk) {
 	if count == 0 || m.Looks%4 != 0 {
 		return
 	}
-	_ = d.ScanHints("", func(h store.Hint) bool { // an error says that the node is stopping
+	_ = d.ScanHints("", func(h store.Hint) bool { // fails if the node is stopping
 		k := keyID{h.Ref.Keyspace, string(h.Ref.Key)}
-		w.object(id, k, h.Record.Object)
-		w.keep(id, h.Ref.HintFor, k, h.Record.Object)
+		w.checkObject(id, k, h.Record.Object)
+		w.observe(id, h.Ref.HintFor, k, h.Record.Object)
 		return true
 	})
 }
 
-// object asks what is true of every object wherever it lies.
-func (w *Watcher) object(id string, k keyID, o causal.Object) {
+// checkObject checks the invariants that hold for both replicas and hints.
+func (w *Watcher) checkObject(id string, k keyID, o causal.Object) {
 	m := &w.Stats
 	m.Objects++
 	m.Siblings, m.Context = max(m.Siblings, len(o.Versions)), max(m.Context, len(o.Context))
 	at := w.name(k)
-	// Each of the nodes that were apart may have let in as many.
-	if most := w.o.Siblings * w.o.Most; len(o.Versions) > most {
-		w.o.Violation("siblings are bounded", at, "%s holds %d, more than %d", id, len(o.Versions), most)
+	// During a network partition, each node can accept siblings up to the limit.
+	if limit := w.o.Siblings * w.o.Most; len(o.Versions) > limit {
+		w.o.Violation("siblings are bounded", at, "%s holds %d, more than %d", id, len(o.Versions), limit)
 	}
-	// Each identity writes a key as itself, and a few times more in the place of others.
-	if most := 3 * max(len(w.actors), w.o.Most); len(o.Context) > most {
-		w.o.Violation("contexts are bounded", at, "%s holds one of %d actors, more than %d", id, len(o.Context), most)
+	// Each disk identity has one actor as a primary, and a few more as a fallback.
+	if limit := 3 * max(len(w.actors), w.o.Most); len(o.Context) > limit {
+		w.o.Violation("contexts are bounded", at, "%s holds a context with %d actors, more than %d", id, len(o.Context), limit)
 	}
 	for _, v := range o.Versions {
-		w.version(id, k, v)
+		w.checkVersion(id, k, v)
 	}
-	if w.names[k.keyspace].LWW {
-		return // a replica may drop what is older at any time
+	if w.keyspaces[k.keyspace].LWW {
+		return // a replica may drop older versions at any time
 	}
 	all := w.states[k]
 	if all == nil {
@@ -437,7 +446,7 @@ func (w *Watcher) object(id string, k keyID, o causal.Object) {
 	// Garbage collection drops expired siblings without changing the context.
 	live := maphash.Bytes(w.seed, dotBytes(o.Expire(math.MaxUint64).WithoutMarkers().Live()))
 	if was, ok := all[context]; ok && was != live {
-		w.o.Violation("equal contexts go with equal versions", at, "%s has seen what another had seen, but holds %v", id, o.Live())
+		w.o.Violation("equal contexts have equal versions", at, "%s holds %v, unlike an earlier object with the same context", id, o.Live())
 	}
 	all[context] = live
 }
@@ -451,8 +460,8 @@ func dotBytes(dots causal.Dots) (b []byte) {
 	return b
 }
 
-// version asks that a dot is never used again, by whomever, for anything else.
-func (w *Watcher) version(id string, k keyID, v causal.Version) {
+// checkVersion checks that a dot or label is never reused for another key or value.
+func (w *Watcher) checkVersion(id string, k keyID, v causal.Version) {
 	if v.Expired {
 		if early := time.UnixMilli(int64(v.ExpiresMs)).Sub(w.o.Now()); early > clockSlack/2 {
 			w.o.Violation(history.Expires, w.name(k), "%s has dropped %v %v before its deadline", id, v.Label, early)
@@ -468,23 +477,23 @@ func (w *Watcher) version(id string, k keyID, v causal.Version) {
 	if v.Label.Count() > 1 {
 		label := string(dotBytes(v.Label)) + string(v.Resolver.SHA256[:])
 		if was, ok := w.collapsed[label]; ok && was != sum {
-			w.o.Violation("equal labels stand for equal bytes", w.name(k), "%s holds other bytes of %v", id, v.Label)
+			w.o.Violation("equal labels stand for equal bytes", w.name(k), "%s holds different bytes for %v", id, v.Label)
 		}
 		w.collapsed[label] = sum
 		w.mixed[k] = w.mixed[k] || v.Live.Compare(v.Label) != 0
 		return
 	}
 	d, _ := v.Label.Min()
-	now := written{k, sum}
-	if was, ok := w.values[d]; ok && was != now {
+	state := dotValue{k, sum}
+	if was, ok := w.values[d]; ok && was != state {
 		w.o.Violation("a dot stands for one value", w.name(k), "%s holds %v as %.40q; it was first seen in %v with another hash", id, d, v.Bytes, w.name(was.key))
 		return
 	}
-	w.values[d] = now
+	w.values[d] = state
 }
 
-// Mixed reports whether a value that was made of several was seen to stay for the sake of some of them, though others were superseded. A
-// context that covers a part of it leaves it whole.
+// Mixed reports whether the key had a collapsed version with only some of its dots superseded. Such
+// a version is kept whole, so superseded values can remain visible.
 func (w *Watcher) Mixed(keyspace, key string) bool {
 	for g := range uint64(generations) {
 		if w.mixed[keyID{cluster.KeyspaceID(keyspace, g), key}] {
@@ -494,7 +503,7 @@ func (w *Watcher) Mixed(keyspace, key string) bool {
 	return false
 }
 
-// Of returns what was seen of a key, all generations of its keyspace together.
+// Of returns the observations of a key as log lines, across all generations of its keyspace.
 func (w *Watcher) Of(keyspace, key string) (out []string) {
 	for g := range uint64(generations) {
 		for _, s := range w.past[keyID{cluster.KeyspaceID(keyspace, g), key}] {

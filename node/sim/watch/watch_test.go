@@ -17,41 +17,41 @@ const (
 	siblings    = 24
 )
 
-// bench is a Watcher without a cluster, at a time of its own.
-type bench struct {
+// fixture is a Watcher with a manual clock and no cluster.
+type fixture struct {
 	*Watcher
-	now   time.Duration
-	wrong strings.Builder
-	// copies are what each node holds of one key.
-	copies map[string]*held
+	now        time.Duration
+	violations strings.Builder
+	// copies holds each node's replica of key.
+	copies map[string]*replicaState
 	key    keyID
 }
 
-func newBench(lww bool) *bench {
-	b := &bench{copies: map[string]*held{}, key: keyID{cluster.KeyspaceID("ks", 1), "k"}}
+func newFixture(lww bool) *fixture {
+	b := &fixture{copies: map[string]*replicaState{}, key: keyID{cluster.KeyspaceID("ks", 1), "k"}}
 	b.Watcher = New(Options{
 		Since: func() time.Duration { return b.now }, Most: 3, Siblings: siblings, SettleAfter: settleAfter, Keyspaces: []Keyspace{{Name: "ks", LWW: lww}},
 		Violation: func(promise, _, format string, args ...any) {
-			b.wrong.WriteString(promise + ": " + fmt.Sprintf(format, args...) + "\n")
+			b.violations.WriteString(promise + ": " + fmt.Sprintf(format, args...) + "\n")
 		},
 	})
 	return b
 }
 
-// sees has the watcher look at a copy of a node, some seconds later.
-func (b *bench) sees(node string, o causal.Object) {
-	looked := b.now
+// sees advances the clock by a second and shows the watcher a node's replica.
+func (b *fixture) sees(node string, o causal.Object) {
+	lastScan := b.now
 	b.now += time.Second
 	h := b.copies[node]
 	if h == nil {
-		h = &held{gone: true}
+		h = &replicaState{gone: true}
 		b.copies[node] = h
 	}
-	b.copy(node, b.key, h, record.Record{Object: o}, looked)
+	b.checkReplica(node, b.key, h, record.Record{Object: o}, lastScan)
 }
 
-// forgets is a copy that is gone.
-func (b *bench) forgets(node string) {
+// collect simulates the garbage collection of a node's replica.
+func (b *fixture) collect(node string) {
 	h := b.copies[node]
 	h.gone, h.object, h.changed = true, causal.Object{}, b.now
 }
@@ -62,24 +62,24 @@ func actor(n byte) causal.Actor {
 
 func value(s string) causal.Value { return causal.Value{Bytes: []byte(s)} }
 
-// TestForeign: an owner that was none when partitions began to move may give up copies until they have moved.
-func TestForeign(t *testing.T) {
-	type look struct{ misplaced, moving, foreign bool }
+// A node that regains ownership may keep deleting replicas until the partitions have moved.
+func TestMayHaveReleased(t *testing.T) {
+	type look struct{ misplaced, moving, released bool }
 	for name, looks := range map[string][]look{
 		"an owner":                          {{false, false, false}, {false, true, false}, {false, false, false}},
 		"an owner again":                    {{true, false, true}, {false, false, true}, {false, false, false}},
 		"an owner again as partitions move": {{true, false, true}, {false, true, true}, {false, true, true}, {false, false, true}, {false, false, false}},
 	} {
-		n := watched{misplaced: map[store.TreeID]bool{}}
+		n := nodeState{misplaced: map[store.TreeID]bool{}}
 		for i, l := range looks {
-			if got := n.foreign(store.TreeID{}, l.misplaced, func() bool { return l.moving }); got != l.foreign {
-				t.Errorf("%s, look %d: foreign = %v, want %v", name, i, got, l.foreign)
+			if got := n.mayHaveReleased(store.TreeID{}, l.misplaced, func() bool { return l.moving }); got != l.released {
+				t.Errorf("%s, scan %d: mayHaveReleased = %v, want %v", name, i, got, l.released)
 			}
 		}
 	}
 }
 
-// TestMixed: a value that was made of two stays after one of them was replaced.
+// A collapsed version is mixed once one of its two inputs is superseded.
 func TestMixed(t *testing.T) {
 	a1, _ := causal.Object{}.Put(nil, actor(1), value("a1"))
 	two, _ := a1.Put(nil, actor(2), value("b1"))
@@ -87,20 +87,20 @@ func TestMixed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := newBench(false)
+	b := newFixture(false)
 	b.sees("n1", collapsed)
 	if b.Mixed("ks", "k") {
 		t.Error("mixed, though nothing was replaced")
 	}
 	part, _ := collapsed.Put(a1.Context, actor(3), value("a2"))
 	b.sees("n1", part)
-	if !b.Mixed("ks", "k") || b.Mixed("ks", "other") || b.wrong.Len() > 0 {
-		t.Errorf("not mixed: %+v %s", part, b.wrong.String())
+	if !b.Mixed("ks", "k") || b.Mixed("ks", "other") || b.violations.Len() > 0 {
+		t.Errorf("not mixed: %+v %s", part, b.violations.String())
 	}
 }
 
-// TestWatcherCatches shows the watcher nodes that break a promise: it must say so, and nothing of nodes that do not.
-func TestWatcherCatches(t *testing.T) {
+// The watcher reports each kind of violation and accepts correct histories.
+func TestViolations(t *testing.T) {
 	a1, _ := causal.Object{}.Put(nil, actor(1), value("a1"))
 	other, _ := causal.Object{}.Put(nil, actor(1), value("other"))
 	b1, _ := a1.Put(a1.Context, actor(2), value("b1")) // supersedes a1
@@ -121,55 +121,55 @@ func TestWatcherCatches(t *testing.T) {
 		t.Fatal(err1, err2)
 	}
 	shrunk := causal.Object{Context: b1.Context[1:], Versions: b1.Versions}
-	plainly := func(f func(*bench)) func() *bench {
-		return func() *bench {
-			b := newBench(false)
+	withSiblings := func(f func(*fixture)) func() *fixture {
+		return func() *fixture {
+			b := newFixture(false)
 			f(b)
 			return b
 		}
 	}
 	for name, c := range map[string]struct {
-		play func() *bench
+		play func() *fixture
 		want string
 	}{
-		"a value, superseded everywhere": {plainly(func(b *bench) { b.sees("n1", a1); b.sees("n2", a1); b.sees("n2", b1); b.sees("n1", b1) }), ""},
-		"siblings":                       {plainly(func(b *bench) { b.sees("n1", a1); b.sees("n1", two); b.sees("n2", two) }), ""},
-		"a delete, forgotten, a new value": {plainly(func(b *bench) {
+		"a value, superseded everywhere": {withSiblings(func(b *fixture) { b.sees("n1", a1); b.sees("n2", a1); b.sees("n2", b1); b.sees("n1", b1) }), ""},
+		"siblings":                       {withSiblings(func(b *fixture) { b.sees("n1", a1); b.sees("n1", two); b.sees("n2", two) }), ""},
+		"a delete, forgotten, a new value": {withSiblings(func(b *fixture) {
 			b.sees("n1", gone)
 			b.now += settleAfter
-			b.forgets("n1")
+			b.collect("n1")
 			fresh, _ := causal.Object{}.Put(nil, actor(4), value("new"))
 			b.sees("n1", fresh)
 		}), ""},
-		"a context that is pruned after a while": {plainly(func(b *bench) {
+		"a context that is pruned after a while": {withSiblings(func(b *fixture) {
 			b.sees("n1", b1)
 			b.now += settleAfter
 			b.sees("n1", shrunk)
 		}), ""},
-		"a dot for two values":    {plainly(func(b *bench) { b.sees("n1", a1); b.sees("n2", other) }), "a dot stands for one value"},
-		"a dot for two keys":      {plainly(func(b *bench) { b.sees("n1", a1); b.key.key = "l"; b.sees("n2", a1) }), "a dot stands for one value"},
-		"a value that comes back": {plainly(func(b *bench) { b.sees("n1", a1); b.sees("n1", b1); b.sees("n1", both) }), "does not come back"},
-		"a value that comes back after all was forgotten": {plainly(func(b *bench) {
+		"a dot for two values":    {withSiblings(func(b *fixture) { b.sees("n1", a1); b.sees("n2", other) }), "a dot stands for one value"},
+		"a dot for two keys":      {withSiblings(func(b *fixture) { b.sees("n1", a1); b.key.key = "l"; b.sees("n2", a1) }), "a dot stands for one value"},
+		"a value that comes back": {withSiblings(func(b *fixture) { b.sees("n1", a1); b.sees("n1", b1); b.sees("n1", both) }), "do not reappear"},
+		"a value that comes back after all was forgotten": {withSiblings(func(b *fixture) {
 			b.sees("n1", a1)
 			b.sees("n1", gone)
 			b.now += settleAfter
-			b.forgets("n1")
+			b.collect("n1")
 			b.sees("n1", a1)
-		}), "does not come back"},
-		"one context, two states":         {plainly(func(b *bench) { b.sees("n1", b1); b.sees("n2", both) }), "equal contexts go with equal versions"},
-		"a context pruned too early":      {plainly(func(b *bench) { b.sees("n1", b1); b.sees("n1", shrunk) }), "a context keeps what it has seen"},
-		"a context that goes back":        {plainly(func(b *bench) { b.sees("n1", two); b.sees("n1", a1) }), "a context keeps what it has seen"},
-		"siblings without bound":          {plainly(func(b *bench) { b.sees("n1", many) }), "siblings are bounded"},
-		"a context without bound":         {plainly(func(b *bench) { b.sees("n1", crowd) }), "contexts are bounded"},
-		"one label collapsed in two ways": {plainly(func(b *bench) { b.sees("n1", collapsed); b.sees("n2", differently) }), "equal labels stand for equal bytes"},
-		"the last write of two": {func() *bench {
-			b := newBench(true)
+		}), "do not reappear"},
+		"one context, two states":         {withSiblings(func(b *fixture) { b.sees("n1", b1); b.sees("n2", both) }), "equal contexts have equal versions"},
+		"a context pruned too early":      {withSiblings(func(b *fixture) { b.sees("n1", b1); b.sees("n1", shrunk) }), "contexts do not lose dots"},
+		"a context that goes back":        {withSiblings(func(b *fixture) { b.sees("n1", two); b.sees("n1", a1) }), "contexts do not lose dots"},
+		"siblings without bound":          {withSiblings(func(b *fixture) { b.sees("n1", many) }), "siblings are bounded"},
+		"a context without bound":         {withSiblings(func(b *fixture) { b.sees("n1", crowd) }), "contexts are bounded"},
+		"one label collapsed in two ways": {withSiblings(func(b *fixture) { b.sees("n1", collapsed); b.sees("n2", differently) }), "equal labels stand for equal bytes"},
+		"the last write of two": {func() *fixture {
+			b := newFixture(true)
 			b.sees("n1", two)
 			b.sees("n2", two.Last())
 			return b
 		}, ""},
 	} {
-		if got := c.play().wrong.String(); (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
+		if got := c.play().violations.String(); (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: found %q, want %q", name, got, c.want)
 		}
 	}

@@ -10,11 +10,12 @@ import (
 	"dynamo/node/record"
 )
 
-// Unsettled says what is still there that should be forgotten.
-func (w *Watcher) Unsettled() (key, why string) {
+// Unsettled returns a key that still has garbage to collect and a description of it, or empty
+// strings.
+func (w *Watcher) Unsettled() (key, reason string) {
 	own := map[keyID][]causal.Actor{}
 	for _, n := range w.nodes {
-		for tree, copies := range n.held {
+		for tree, copies := range n.replicas {
 			for key, h := range copies {
 				own[keyID{tree.Keyspace, key}] = append(own[keyID{tree.Keyspace, key}], h.own)
 			}
@@ -22,16 +23,16 @@ func (w *Watcher) Unsettled() (key, why string) {
 	}
 	for _, id := range w.o.Nodes() {
 		if w.o.Node(id) == nil {
-			continue // it has left
+			continue // the node has left the cluster
 		}
-		for tree, copies := range w.nodes[id].held {
+		for tree, copies := range w.nodes[id].replicas {
 			for _, key := range slices.Sorted(maps.Keys(copies)) {
 				k := keyID{tree.Keyspace, key}
 				if copies[key].gone {
-					continue // with its keyspace, maybe
+					continue // collected, or dropped with its keyspace
 				}
-				if why := w.unsettledCopy(k, copies[key].object, own[k]); why != "" {
-					return w.name(k), id + " holds " + why
+				if reason := w.describeGarbage(k, copies[key].object, own[k]); reason != "" {
+					return w.name(k), id + " holds " + reason
 				}
 			}
 		}
@@ -42,23 +43,24 @@ func (w *Watcher) Unsettled() (key, why string) {
 // MarkUnmergeable records that a key's siblings have no exact merge, so that Unsettled accepts them.
 func (w *Watcher) MarkUnmergeable(keyspace, key string) { w.unmergeable[keyspace+"/"+key] = true }
 
-func (w *Watcher) unsettledCopy(k keyID, o causal.Object, own []causal.Actor) string {
-	if !o.IsZero() && deleted(o) {
+func (w *Watcher) describeGarbage(k keyID, o causal.Object, own []causal.Actor) string {
+	if !o.IsZero() && onlyTombstones(o) {
 		return "a tombstone"
 	}
 	if o.HasMarker() || o.Deadlines().NextMs != 0 {
 		return "an expired version"
 	}
-	if w.names[k.keyspace].Merged && len(o.Versions) > 1 && !w.unmergeable[w.name(k)] {
+	if w.keyspaces[k.keyspace].Merged && len(o.Versions) > 1 && !w.unmergeable[w.name(k)] {
 		return fmt.Sprintf("%d siblings", len(o.Versions))
 	}
 	if pruned := o.Prune(own); len(o.Context) > record.CrowdedActors && len(pruned.Context) < len(o.Context) {
-		return fmt.Sprintf("a context of %d, of which %d would do", len(o.Context), len(pruned.Context))
+		return fmt.Sprintf("a context with %d actors, of which only %d are needed", len(o.Context), len(pruned.Context))
 	}
 	return ""
 }
 
-// Leftovers looks for copies of the first generation of a keyspace, which was dropped.
+// Leftovers describes any data that remains from the dropped first generation of a keyspace, or
+// returns "".
 func (w *Watcher) Leftovers(keyspace string) string {
 	old := cluster.KeyspaceID(keyspace, 1)
 	for _, id := range w.o.Nodes() {
