@@ -85,7 +85,7 @@ func (sc scenario) play(s *stage, ctx context.Context) error {
 	if err := b.run(ctx, sc.faults); err != nil {
 		return err
 	}
-	if err := s.recover(ctx); err != nil {
+	if err := s.converge(ctx); err != nil {
 		return err
 	}
 	b.workload.Finish(ctx, s.ids, 5*time.Second)
@@ -113,7 +113,7 @@ func (sc scenario) newWorkload(b *busyKey) *oracle.Workload {
 		},
 		Healthy:   func() bool { return !b.faulty.Load() },
 		Elapsed:   func() time.Duration { return b.o.Now().Sub(began) },
-		Violation: func(promise, detail string) { b.breaks("%s: %s", promise, detail) },
+		Violation: func(promise, detail string) { b.violatef("%s: %s", promise, detail) },
 		Trace:     func(line string) { b.o.Logger.Debug("client request", "exchange", line) },
 	})
 }
@@ -161,13 +161,13 @@ func (sc scenario) checkCost(b *busyKey) {
 		b.o.Summary(fmt.Sprintf("%+v, %.2f resolver calls per change", stats, calls))
 	}
 	if failed := stats.Refused + stats.Unknown; 100*failed > sc.maxFailed*stats.Changes() {
-		b.breaks("%d of %d changes failed, want at most %d%%", failed, stats.Changes(), sc.maxFailed)
+		b.violatef("%d of %d changes failed, want at most %d%%", failed, stats.Changes(), sc.maxFailed)
 	}
 	if 100*stats.Conflicts > sc.maxConflicts*stats.Reads {
-		b.breaks("%d of %d reads returned siblings, want at most %d%%", stats.Conflicts, stats.Reads, sc.maxConflicts)
+		b.violatef("%d of %d reads returned siblings, want at most %d%%", stats.Conflicts, stats.Reads, sc.maxConflicts)
 	}
 	if sc.maxCalls > 0 && calls > sc.maxCalls {
-		b.breaks("%.2f resolver calls per change, want at most %.2f", calls, sc.maxCalls)
+		b.violatef("%.2f resolver calls per change, want at most %.2f", calls, sc.maxCalls)
 	}
 }
 
@@ -176,7 +176,7 @@ func (s *stage) resolverCalls() (calls uint64) {
 	for _, id := range s.ids {
 		status, err := s.c.Node(id).Resolvers().Status(oracle.Keyspace)
 		if err != nil {
-			s.breaks("resolver status of %s: %v", id, err)
+			s.violatef("resolver status of %s: %v", id, err)
 		}
 		calls += status.Calls
 	}

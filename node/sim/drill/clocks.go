@@ -26,7 +26,7 @@ func withLatest(o *sim.Options) {
 // One pair of nodes then drops y for x, and the other drops w for y. If w had superseded x, no
 // version would be left.
 func skewedWritersLeaveAWinner(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(latest, 0)
+	key, at, err := s.pickKey(latest, 0)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func skewedWritersLeaveAWinner(s *stage, ctx context.Context) error {
 // is behind the value's timestamp.
 func slowClockOverwrites(s *stage, ctx context.Context) error {
 	for i, kind := range []string{"put", "batch", "conditional", "delete"} {
-		key, _, err := s.cast(latest, i)
+		key, _, err := s.pickKey(latest, i)
 		if err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func slowClockOverwrites(s *stage, ctx context.Context) error {
 // because later writes cannot recognize such a timestamp as wrong.
 func clockWasYearsAhead(s *stage, ctx context.Context) error {
 	for i, offset := range []time.Duration{tenYears, time.Hour} {
-		key, at, err := s.cast(latest, i)
+		key, at, err := s.pickKey(latest, i)
 		if err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func clockWasYearsAhead(s *stage, ctx context.Context) error {
 // allClocksWereAhead stores a timestamp far in the future. After the clocks have been corrected, the
 // last write must win, and a write that reaches all replicas must get the right time.
 func allClocksWereAhead(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(latest, 0)
+	key, at, err := s.pickKey(latest, 0)
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func allClocksWereAhead(s *stage, ctx context.Context) error {
 		got, err := s.c.Node(at[1]).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: latest, Key: req.Key})
 		want := s.o.Now().Add(offset)
 		if err == nil && (got.Value == nil || want.Sub(time.UnixMilli(int64(got.Value.TimeMs))).Abs() > time.Minute) {
-			s.breaks("got %+v, want a value written at %v", got.Value, want)
+			s.violatef("got %+v, want a value written at %v", got.Value, want)
 		}
 		return err
 	}

@@ -53,7 +53,7 @@ func noiseValue(key, version int) string {
 func (s *stage) fillTables(ctx context.Context, keyspace string) (err error) {
 	tokens := make([]string, damageKeys)
 	for version := range 2 {
-		if err := s.recover(ctx); err != nil {
+		if err := s.converge(ctx); err != nil {
 			return err
 		}
 		for key := range tokens {
@@ -139,7 +139,7 @@ func (s *stage) unreadableKeys(ctx context.Context, via, keyspace string, o coor
 		if err != nil {
 			keys = append(keys, key)
 		} else if !slices.Equal(got, []string{noiseValue(key, 1)}) {
-			s.breaks("key %d via %s is %.20q, want its current value", key, via, got)
+			s.violatef("key %d via %s is %.20q, want its current value", key, via, got)
 		}
 	}
 	return keys
@@ -147,9 +147,9 @@ func (s *stage) unreadableKeys(ctx context.Context, via, keyspace string, o coor
 
 func (s *stage) expectAllCopies(ctx context.Context) error {
 	if keys := s.unreadableKeys(ctx, s.ids[0], notes, coordinator.Options{R: coordinator.QuorumAll}); len(keys) > 0 {
-		s.breaks("keys %v were not restored on all replicas", keys)
+		s.violatef("keys %v were not restored on all replicas", keys)
 	}
-	return s.recover(ctx)
+	return s.converge(ctx)
 }
 
 // badBlocksOnAllDisks leaves each of three keys with a single intact copy, on different nodes.
@@ -187,7 +187,7 @@ func tablesAreLost(s *stage, ctx context.Context) error {
 		return err
 	}
 	if len(s.unreadableKeys(ctx, s.ids[0], notes, coordinator.Options{})) == 0 {
-		s.breaks("all keys are readable although their tables are gone")
+		s.violatef("all keys are readable although their tables are gone")
 	}
 	if err := s.restartForRepair(ctx, s.ids[2]); err != nil {
 		return err
@@ -209,10 +209,10 @@ func allCopiesAreDamaged(s *stage, ctx context.Context) error {
 		return err
 	}
 	if keys := s.unreadableKeys(ctx, s.ids[0], baskets, coordinator.Options{R: 1}); !slices.Equal(keys, []int{0}) {
-		s.breaks("reads of keys %v fail, want only key 0", keys)
+		s.violatef("reads of keys %v fail, want only key 0", keys)
 	}
 	if w := s.c.Node(s.ids[0]).Cluster().Info().Warnings; !strings.Contains(strings.Join(w, " "), "no intact copy") {
-		s.breaks("status does not report the loss: %q", w)
+		s.violatef("status does not report the loss: %q", w)
 	}
 	if _, err := s.write(ctx, call{via: s.ids[1], keyspace: baskets, key: "0", value: `["new"]`}); err != nil {
 		return err

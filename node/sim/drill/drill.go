@@ -34,20 +34,20 @@ type Drill struct {
 func All() []Drill {
 	return slices.Concat([]Drill{
 		{"hint-holders-lose-power", history.NotLost, 5, hintHoldersLosePower, nil},
-		{"hint-grows-on-its-way", history.NotLost, 4, hintGrowsOnItsWay, nil},
+		{"hint-grows-on-its-way", history.NotLost, 4, hintUpdatedDuringHandoff, nil},
 		{"wiped-disk-writes", history.NotLost, 5, wipedDiskWrites, nil},
-		{"write-is-handed-on", history.StaysAway, 5, writeIsHandedOn, nil},
+		{"write-is-handed-on", history.StaysAway, 5, writeIsForwardedTwice, nil},
 		{"strict-read-sees-strict-write", history.Strict, 3, strictReadSeesWrite, nil},
-		{"strict-read-beside-fallbacks", history.Strict, 5, strictReadBesideFallbacks, nil},
-		{"unsure-node-is-read", history.Strict, 3, unsureNodeIsRead, nil},
-		{"unsure-node-is-restarted", history.Strict, 3, unsureNodeIsRestarted, nil},
-		{"token-of-a-write", history.NotLost, 3, tokenOfAWrite, nil},
-		{"context-is-kept", history.NotLost, 3, contextIsKept, nil},
-		{"buffered-end-is-lost", history.NotLost, 5, bufferedEndIsLost, nil},
-		{"delete-while-one-is-away", history.StaysAway, 3, deleteWhileOneIsAway, nil},
-		{"drop-while-one-is-away", history.DropsAll, 3, dropWhileOneIsAway, withShortRetention},
+		{"strict-read-beside-fallbacks", history.Strict, 5, strictReadIgnoresFallbacks, nil},
+		{"unsure-node-is-read", history.Strict, 3, recoveringNodeIsRead, nil},
+		{"unsure-node-is-restarted", history.Strict, 3, recoveringNodeIsRestarted, nil},
+		{"token-of-a-write", history.NotLost, 3, writeTokenOmitsSiblings, nil},
+		{"context-is-kept", history.NotLost, 3, contextOutlivesGC, nil},
+		{"buffered-end-is-lost", history.NotLost, 5, unsyncedTailIsLost, nil},
+		{"delete-while-one-is-away", history.StaysAway, 3, deleteWhileNodeIsDown, nil},
+		{"drop-while-one-is-away", history.DropsAll, 3, dropWhileNodeIsDown, withShortRetention},
 		{"owners-leave", history.Strict, 6, ownersLeave, nil},
-		{"copies-change", history.Strict, 5, copiesChange, nil},
+		{"copies-change", history.Strict, 5, replicationFactorChanges, nil},
 		{"far-zones-see-writes", history.Fresh, 6, farZonesSeeWrites, nil},
 		{"cut-zones-see-writes", history.Fresh, 6, cutZonesSeeWrites, nil},
 		{"one-clock-is-wrong", history.Accepted, 3, oneClockIsWrong, nil},
@@ -58,15 +58,15 @@ func All() []Drill {
 		{"tombstone-from-the-future", history.Collected, 1, tombstoneFromTheFuture, withSingleCopies},
 		{"tombstone-behind-conflicts", history.Collected, 1, tombstoneBehindConflicts, withSingleCopies},
 		{"removed-disk-returns", history.StaysAway, 5, removedDiskReturns, nil},
-		{"removed-beside-a-cut", history.StaysAway, 3, removedBesideACut, withBaskets},
-		{"removed-among-three", history.StaysAway, 3, removedAmongThree, withBaskets},
+		{"removed-beside-a-cut", history.StaysAway, 3, removeDuringPartition, withBaskets},
+		{"removed-among-three", history.StaysAway, 3, removeAmongThreeSiblings, withBaskets},
 		{"write-is-repeated", history.StaysAway, 3, writeIsRepeated, withBaskets},
 		{"ancestor-is-elsewhere", history.StaysAway, 3, ancestorIsElsewhere, withBaskets},
 		{"ancestor-is-missing", history.NotLost, 3, ancestorIsMissing, withBaskets},
 		{"written-on-one-of-two", history.StaysAway, 3, writtenOnOneOfTwo, withBaskets},
 		{"written-twice-on-one-of-two", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withBaskets},
-		{"removed-beside-a-cut-format-2", history.StaysAway, 3, removedBesideACut, withFormat2Baskets},
-		{"removed-among-three-format-2", history.StaysAway, 3, removedAmongThree, withFormat2Baskets},
+		{"removed-beside-a-cut-format-2", history.StaysAway, 3, removeDuringPartition, withFormat2Baskets},
+		{"removed-among-three-format-2", history.StaysAway, 3, removeAmongThreeSiblings, withFormat2Baskets},
 		{"write-is-repeated-format-2", history.StaysAway, 3, writeIsRepeated, withFormat2Baskets},
 		{"written-on-one-of-two-format-2", history.StaysAway, 3, writtenOnOneOfTwo, withFormat2Baskets},
 		{"written-twice-on-one-of-two-format-2", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withFormat2Baskets},
@@ -98,8 +98,8 @@ type Options struct {
 }
 
 const (
-	// notes keeps siblings and syncs, quick does not sync.
-	notes, quick = "notes", "quick"
+	// Both keyspaces keep siblings. Writes to notes are synced; writes to buffered are not.
+	notes, buffered = "notes", "quick"
 	// baskets merges siblings with their ancestors.
 	baskets = "baskets"
 
@@ -117,7 +117,7 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 	keyspace := func(name string, d config.Durability) config.Keyspace {
 		return config.Keyspace{Name: name, N: 3, R: 2, W: 2, Conflict: config.PolicySiblings, Durability: d, MaxValueBytes: 1 << 16}
 	}
-	c := sim.Config(d.nodes, 16, keyspace(notes, config.DurabilitySync), keyspace(quick, config.DurabilityBuffered))
+	c := sim.Config(d.nodes, 16, keyspace(notes, config.DurabilitySync), keyspace(buffered, config.DurabilityBuffered))
 	c.Limits.RequestTimeout, c.Limits.MaxTimeout = 2*time.Second, 5*time.Second
 	c.Limits.ContextLifetime, c.Limits.SettleAfter = contextLifetime, settleAfter
 	options := sim.Options{
@@ -141,36 +141,36 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 		}
 	}
 	defer func() {
-		if closing := s.c.Close(ctx); err == nil {
-			err = closing
+		if closeErr := s.c.Close(ctx); err == nil {
+			err = closeErr
 		}
 	}()
 	if err := s.c.StartAll(ctx); err != nil {
 		return nil, err
 	}
 	err = d.play(s, ctx)
-	return s.broken, err
+	return s.violations, err
 }
 
 // stage holds the cluster and state of a running drill.
 type stage struct {
-	o      Options
-	c      *sim.Cluster
-	limits config.Limits
-	ids    []string
-	broken []string
+	o          Options
+	c          *sim.Cluster
+	limits     config.Limits
+	ids        []string
+	violations []string
 }
 
-func (s *stage) breaks(format string, args ...any) {
-	s.broken = append(s.broken, fmt.Sprintf(format, args...))
+func (s *stage) violatef(format string, args ...any) {
+	s.violations = append(s.violations, fmt.Sprintf(format, args...))
 }
 
-// cast picks a key and returns it with its preference list: primaries, then fallbacks.
-func (s *stage) cast(keyspace string, number int) (key string, nodes []string, err error) {
+// pickKey picks a key and returns it with its preference list: primaries, then fallbacks.
+func (s *stage) pickKey(keyspace string, number int) (key string, nodes []string, err error) {
 	key = fmt.Sprintf("k%d-%d", s.o.Seed, number)
 	at, err := s.c.Node(s.ids[0]).Requests().Locate(keyspace, []byte(key))
 	if err == nil && len(at.PreferenceList) < len(s.ids) {
-		err = fmt.Errorf("drill: the list of %s has only %v", key, at.PreferenceList)
+		err = fmt.Errorf("drill: the preference list of %s has only %v", key, at.PreferenceList)
 	}
 	return key, at.PreferenceList, err
 }
@@ -178,7 +178,7 @@ func (s *stage) cast(keyspace string, number int) (key string, nodes []string, e
 // call is one write or read via a node.
 type call struct {
 	via, keyspace, key string
-	// value of a write, "" for a delete.
+	// value is the value to write, or "" for a delete.
 	value, token string
 	coordinator.Options
 }
@@ -237,7 +237,7 @@ func (s *stage) read(ctx context.Context, q call) (values []string, token string
 
 // expect checks that a key has exactly the wanted values after the cluster has recovered.
 func (s *stage) expect(ctx context.Context, keyspace, key string, want ...string) error {
-	if err := s.recover(ctx); err != nil {
+	if err := s.converge(ctx); err != nil {
 		return err
 	}
 	for _, id := range s.ids {
@@ -246,15 +246,15 @@ func (s *stage) expect(ctx context.Context, keyspace, key string, want ...string
 			return err
 		}
 		if slices.Sort(want); !slices.Equal(got, want) {
-			s.breaks("%s/%s via %s is %q and should be %q", keyspace, key, id, got, want)
+			s.violatef("%s/%s via %s is %q, want %q", keyspace, key, id, got, want)
 			return nil
 		}
 	}
 	return nil
 }
 
-// recover clears all faults and waits until the replicas are equal and no hints remain.
-func (s *stage) recover(ctx context.Context) error {
+// converge clears all faults and waits until the replicas are equal and no hints remain.
+func (s *stage) converge(ctx context.Context) error {
 	s.c.Heal()
 	s.c.Fair()
 	if err := s.boot(ctx, s.ids...); err != nil {
@@ -287,7 +287,7 @@ func (s *stage) recover(ctx context.Context) error {
 func (s *stage) until(ctx context.Context, limit time.Duration, what string, met func() bool) error {
 	for began := s.o.Now(); !met(); {
 		if s.o.Now().Sub(began) > limit {
-			return fmt.Errorf("drill: not after %v: %s", limit, what)
+			return fmt.Errorf("drill: timed out after %v waiting until %s", limit, what)
 		}
 		if err := s.wait(ctx, 5*time.Millisecond); err != nil {
 			return err
@@ -329,15 +329,15 @@ func (s *stage) boot(ctx context.Context, ids ...string) error {
 // powerCut crashes the nodes simultaneously, discarding all unsynced data. Use boot to restart
 // them.
 func (s *stage) powerCut(ctx context.Context, ids ...string) error {
-	left := map[string]*sim.Disk{}
+	snapshots := map[string]*sim.Disk{}
 	for _, id := range ids {
-		left[id] = s.c.Snapshot(id)
+		snapshots[id] = s.c.Snapshot(id)
 	}
-	for _, id := range slices.Sorted(maps.Keys(left)) {
+	for _, id := range slices.Sorted(maps.Keys(snapshots)) {
 		if err := s.c.Crash(ctx, id, 0); err != nil {
 			return err
 		}
-		s.c.Restore(id, left[id])
+		s.c.Restore(id, snapshots[id])
 	}
 	return nil
 }
@@ -352,7 +352,7 @@ func (s *stage) holds(id, key, value string) bool {
 	}
 	d := s.c.Node(id).Disk()
 	for _, t := range d.Trees() {
-		_ = d.Scan(t.Partition, t.Keyspace, []byte(key), nil, func(_ []byte, r store.Record) bool { // an error: the node is stopping
+		_ = d.Scan(t.Partition, t.Keyspace, []byte(key), nil, func(_ []byte, r store.Record) bool { // fails if the node is stopping
 			look(r)
 			return !found
 		})

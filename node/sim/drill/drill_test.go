@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	seeds = flag.Uint64("drill.seeds", 3, "how many times each drill is played")
+	seeds = flag.Uint64("drill.seeds", 3, "number of seeds for each drill")
 	first = flag.Uint64("drill.first", 1, "the first seed")
 
 	runs    = flag.Uint64("drill.runs", 1, "number of seeds for each scenario")
@@ -24,11 +24,11 @@ var (
 	trace   = flag.Bool("drill.trace", false, "print all requests and the nodes' logs")
 )
 
-func TestDrills(t *testing.T) { playAll(t, All(), *seeds) }
+func TestDrills(t *testing.T) { runAll(t, All(), *seeds) }
 
-func TestScenarios(t *testing.T) { playAll(t, Scenarios(), *runs) }
+func TestScenarios(t *testing.T) { runAll(t, Scenarios(), *runs) }
 
-func playAll(t *testing.T, drills []Drill, seeds uint64) {
+func runAll(t *testing.T, drills []Drill, seeds uint64) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: simulates many cluster runs")
 	}

@@ -56,7 +56,7 @@ func onCounter(options string, play func(*counter)) func(*stage, context.Context
 		if err := oracle.Setup(ctx, s.c, s.ids, options); err != nil {
 			return err
 		}
-		key, nodes, err := s.cast(oracle.Keyspace, 0)
+		key, nodes, err := s.pickKey(oracle.Keyspace, 0)
 		if err == nil {
 			play(&counter{s, ctx, nodes, "/v1/kv/" + oracle.Keyspace + "/" + key, "?w=all"})
 		}
@@ -68,7 +68,7 @@ func (c *counter) send(via int, q oracle.Request, status int) oracle.Response {
 	q.Path = c.path + c.query
 	r := q.Send(c.ctx, c.c, c.nodes[via])
 	if r.Status != status {
-		c.breaks("%s %s via %s: got %v, want %d", q.Method, q.Body, c.nodes[via], r, status)
+		c.violatef("%s %s via %s: got %v, want %d", q.Method, q.Body, c.nodes[via], r, status)
 	}
 	return r
 }
@@ -94,21 +94,21 @@ func (c *counter) get(via, want int) string {
 	r := c.send(via, oracle.Request{Method: http.MethodGet}, http.StatusOK)
 	var got struct{ Count int }
 	if err := json.Unmarshal(r.Body, &got); r.Status == http.StatusOK && (err != nil || got.Count != want) {
-		c.breaks("GET via %s: got %s, want count %d", c.nodes[via], r.Body, want)
+		c.violatef("GET via %s: got %s, want count %d", c.nodes[via], r.Body, want)
 	}
 	return r.Context
 }
 
 // increment reads and increments the count several times, starting at from.
 func (c *counter) increment(via, from, times int) {
-	for i := 0; i < times && len(c.broken) == 0; i++ {
+	for i := 0; i < times && len(c.violations) == 0; i++ {
 		c.put(via, c.get(via, from+i), from+i+1)
 	}
 }
 
 func (c *counter) check(err error) {
 	if err != nil {
-		c.breaks("%v", err)
+		c.violatef("%v", err)
 	}
 }
 
@@ -121,13 +121,14 @@ func (c *counter) split() {
 
 func (c *counter) heal() {
 	c.query = "?w=all"
-	c.check(c.recover(c.ctx))
+	c.check(c.converge(c.ctx))
 }
 
 // awaitTrimming gives the nodes time to trim their version logs.
 func (c *counter) awaitTrimming() { c.check(c.wait(c.ctx, 6*time.Second)) }
 
-// equalChanges has two clients make the same change, first to a stored value and then to a merged one.
+// equalChanges has two clients make the same change, first to a stored value and then to a merged
+// one.
 func equalChanges(c *counter) {
 	c.put(0, c.get(0, 0), 5)
 	for _, count := range []int{5, 7} {
@@ -217,7 +218,7 @@ func partitionOutlastsLog(c *counter) {
 func writesWithoutContext(c *counter) {
 	for via := range 3 {
 		if r := c.send(via, putRequest("", via+1), http.StatusNoContent); (r.Inexact == "no-context") != (via > 0) {
-			c.breaks("write %d has X-Dynamo-Inexact %q", via+1, r.Inexact)
+			c.violatef("write %d has X-Dynamo-Inexact %q", via+1, r.Inexact)
 		}
 	}
 	c.get(0, 3)
@@ -233,7 +234,7 @@ func deleteBesideChange(c *counter) {
 }
 
 // operationIsRetried repeats an operation after a PUT has replaced its version. The operation's
-// context does not serve a PUT, because its client has not seen the value.
+// context is not valid for a PUT, because its client has not seen the value.
 func operationIsRetried(c *counter) {
 	c.send(0, incrementRequest("a/1"), http.StatusNoContent)
 	c.increment(1, 1, 1)
@@ -255,7 +256,7 @@ func operationsOnBothSides(c *counter) {
 	c.heal()
 	c.get(0, shared+1)
 	if calls := c.resolverCalls() - before; calls >= shared {
-		c.breaks("merging %d shared operations took %d resolver calls", shared, calls)
+		c.violatef("merging %d shared operations took %d resolver calls", shared, calls)
 	}
 }
 

@@ -16,8 +16,8 @@ import (
 const (
 	// lifetime is the TTL of most values in these drills.
 	lifetime = 10 * time.Second
-	// sweptAfter is enough for a node to read the other clocks, or to sweep.
-	sweptAfter = 6 * time.Second
+	// sweepDelay is long enough for a node to read the other clocks, or to drop expired values.
+	sweepDelay = 6 * time.Second
 )
 
 func expiryDrills() []Drill {
@@ -71,16 +71,16 @@ func (s *stage) expectAfter(ctx context.Context, d time.Duration, q call, want .
 	}
 	got, _, err := s.read(ctx, q)
 	if err == nil && !slices.Equal(got, want) {
-		s.breaks("%s/%s via %s is %q and should be %q", q.keyspace, q.key, q.via, got, want)
+		s.violatef("%s/%s via %s is %q, want %q", q.keyspace, q.key, q.via, got, want)
 	}
 	return err
 }
 
 // repairDoesNotReviveExpired overwrites a permanent value with an expiring one while a replica is
-// down. The others must free its space meanwhile, also after a restart and on a full disk, and neither
-// value may return.
+// down. The others must free its space meanwhile, also after a restart and on a full disk, and
+// neither value may return.
 func repairDoesNotReviveExpired(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -102,11 +102,11 @@ func repairDoesNotReviveExpired(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.c.SetFree(at[0], 1<<20)
-	if err := s.wait(ctx, lifetime+sweptAfter); err != nil {
+	if err := s.wait(ctx, lifetime+sweepDelay); err != nil {
 		return err
 	}
 	if s.holds(at[0], key, q.value) || s.holds(at[1], key, q.value) {
-		s.breaks("a replica still stores the expired value")
+		s.violatef("a replica still stores the expired value")
 	}
 	s.c.SetFree(at[0], ampleBytes)
 	if err := s.expect(ctx, notes, key); err != nil {
@@ -117,7 +117,7 @@ func repairDoesNotReviveExpired(s *stage, ctx context.Context) error {
 
 // lateLoserStaysHidden delivers a permanent lww value after the newer one has expired.
 func lateLoserStaysHidden(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(latest, 0)
+	key, at, err := s.pickKey(latest, 0)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func lateLoserStaysHidden(s *stage, ctx context.Context) error {
 	if err := s.writeExpiring(ctx, q, time.Second); err != nil {
 		return err
 	}
-	if err := s.expectAfter(ctx, time.Second+sweptAfter, q); err != nil {
+	if err := s.expectAfter(ctx, time.Second+sweepDelay, q); err != nil {
 		return err
 	}
 	s.c.Heal()
@@ -152,7 +152,7 @@ func expiredSiblingsMakeRoom(s *stage, ctx context.Context) error {
 	for i := range 2 * s.limits.SiblingRefusal {
 		q.value = fmt.Sprint(i)
 		if err := s.writeExpiring(ctx, q, 100*time.Millisecond); err != nil {
-			s.breaks("write %d: %v", i, err)
+			s.violatef("write %d: %v", i, err)
 			return nil
 		}
 		if err := s.expectAfter(ctx, 200*time.Millisecond, q, "permanent"); err != nil {
@@ -167,7 +167,7 @@ func oneOfTwoClocksIsWrong(s *stage, ctx context.Context) error {
 	var written []call
 	for i, offset := range []time.Duration{0, -tenYears, tenYears} {
 		s.c.SetClock(s.ids[0], offset, 0)
-		if err := s.wait(ctx, sweptAfter); err != nil {
+		if err := s.wait(ctx, sweepDelay); err != nil {
 			return err
 		}
 		q := call{via: s.ids[0], keyspace: notes, key: fmt.Sprint(i), value: "v"}
@@ -193,7 +193,7 @@ func allClocksJumpAndReturn(s *stage, ctx context.Context) error {
 	for _, id := range s.ids {
 		s.c.SetClock(id, tenYears, 0)
 	}
-	if err := s.expectAfter(ctx, 3*sweptAfter, q); err != nil {
+	if err := s.expectAfter(ctx, 3*sweepDelay, q); err != nil {
 		return err
 	}
 	q.value = "during"
@@ -203,7 +203,7 @@ func allClocksJumpAndReturn(s *stage, ctx context.Context) error {
 	for _, id := range s.ids {
 		s.c.SetClock(id, 0, 0)
 	}
-	return s.expectAfter(ctx, sweptAfter, q, "before", "during")
+	return s.expectAfter(ctx, sweepDelay, q, "before", "during")
 }
 
 // loneNodeStartsYearsAhead restarts a node that has only its own wrong clock to go by.
@@ -220,11 +220,11 @@ func loneNodeStartsYearsAhead(s *stage, ctx context.Context) error {
 	if err := s.c.Boot(ctx, q.via); err != nil {
 		return err
 	}
-	if err := s.wait(ctx, 3*sweptAfter); err != nil {
+	if err := s.wait(ctx, 3*sweepDelay); err != nil {
 		return err
 	}
 	s.c.Heal()
-	if err := s.wait(ctx, sweptAfter); err != nil {
+	if err := s.wait(ctx, sweepDelay); err != nil {
 		return err
 	}
 	return s.expect(ctx, notes, q.key, q.value)

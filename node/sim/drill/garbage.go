@@ -12,7 +12,7 @@ import (
 
 // deleteNewKey leaves a tombstone on all replicas of a new key.
 func (s *stage) deleteNewKey(ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (s *stage) expectKeys(ctx context.Context, d time.Duration, want uint64) er
 	}
 	for _, id := range s.ids {
 		if got := s.c.Node(id).Keys(); got != want {
-			s.breaks("%s holds %d keys after %v, want %d", id, got, d, want)
+			s.violatef("%s holds %d keys after %v, want %d", id, got, d, want)
 		}
 	}
 	return nil

@@ -35,7 +35,7 @@ func withLastAsSpare(o *sim.Options) { o.Spare = []string{o.Config.Nodes[len(o.C
 
 // seedKey writes "v" to all replicas of a key, and returns the key and its preference list.
 func (s *stage) seedKey(ctx context.Context) (key string, at []string, err error) {
-	if key, at, err = s.cast(notes, 0); err != nil {
+	if key, at, err = s.pickKey(notes, 0); err != nil {
 		return "", nil, err
 	}
 	all := coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}
@@ -55,7 +55,7 @@ func (s *stage) refusesRemoval(ctx context.Context, via, id, advice string) bool
 	_, err := s.c.Node(via).Membership().Remove(ctx, id, false)
 	e, ok := errors.AsType[*problem.Error](err)
 	if !ok || e.Code != problem.Conflict || !strings.Contains(e.Detail, advice) {
-		s.breaks("remove %s: got %v, want a conflict that names %q", id, err, advice)
+		s.violatef("remove %s: got %v, want a conflict that names %q", id, err, advice)
 		return false
 	}
 	return true
@@ -106,7 +106,7 @@ func removeLastCopy(s *stage, ctx context.Context) error {
 		return err
 	}
 	if want := (schema.CopiesLeft{Keyspace: notes, N: 3, W: 2, Left: 1, WritesAtRisk: true}); !slices.Contains(p.Copies, want) {
-		s.breaks("the plan has %+v, want %+v", p.Copies, want)
+		s.violatef("the plan has %+v, want %+v", p.Copies, want)
 	}
 	if err := s.stop(ctx, at[2]); err != nil {
 		return err
@@ -118,7 +118,7 @@ func removeLastCopy(s *stage, ctx context.Context) error {
 		if _, err := admin.Change(ctx, cluster.Command{Verb: cluster.VerbRemove, Node: s.c.Member(id), AcceptDataLoss: true}); err != nil {
 			return err
 		}
-		s.leave(id)
+		s.exclude(id)
 	}
 	if err := s.wait(ctx, 2*detectionDelay); err != nil {
 		return err
@@ -150,13 +150,13 @@ func removeBesideNewDisks(s *stage, ctx context.Context) error {
 		return nil
 	}
 	// After the new disks were filled, the same command succeeds.
-	if err := errors.Join(s.recover(ctx), s.wait(ctx, 4*detectionDelay), s.stop(ctx, at[2])); err != nil {
+	if err := errors.Join(s.converge(ctx), s.wait(ctx, 4*detectionDelay), s.stop(ctx, at[2])); err != nil {
 		return err
 	}
 	if _, err := s.c.Node(at[3]).Membership().Remove(ctx, at[2], false); err != nil {
 		return err
 	}
-	s.leave(at[2])
+	s.exclude(at[2])
 	if err := s.awaitMembers(ctx); err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func cancelLeave(s *stage, ctx context.Context) error {
 				return err
 			}
 			if !slices.Equal(got, []string{last}) {
-				s.breaks("%s via %s is %q, want %q", key, q.via, got, last)
+				s.violatef("%s via %s is %q, want %q", key, q.via, got, last)
 			}
 			writes++
 			last = fmt.Sprint("v", writes)
@@ -249,8 +249,8 @@ func cancelLeave(s *stage, ctx context.Context) error {
 			return err
 		}
 		_, err := admin.Cancel(ctx, at[0], false)
-		if err != nil && s.gone(at[1], at[0]) {
-			s.leave(at[0])
+		if err != nil && s.areRemoved(at[1], at[0]) {
+			s.exclude(at[0])
 		} else if err != nil {
 			return err
 		}
@@ -283,7 +283,7 @@ func reuseID(s *stage, ctx context.Context) error {
 		return err
 	}
 	for _, id := range at[1:] {
-		s.slow(at[0], id, distance, distance, 0)
+		s.slow(at[0], id, farLatency, farLatency, 0)
 	}
 	if _, err := admin.Join(ctx, s.c.Member(at[0]), "", false); err != nil {
 		return err
@@ -292,7 +292,7 @@ func reuseID(s *stage, ctx context.Context) error {
 		return err
 	}
 	if !s.c.Node(at[0]).Unsure() && !s.holds(at[0], key, "v") {
-		s.breaks("%s counts toward read quorums before it has its data", at[0])
+		s.violatef("%s counts toward read quorums before it has its data", at[0])
 	}
 	if err := s.awaitMembers(ctx); err != nil {
 		return err

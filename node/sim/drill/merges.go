@@ -25,7 +25,8 @@ func withFormat2Baskets(o *sim.Options) {
 	o.MaxFormat = map[string]int{"n1": 2, "n2": 2, "n3": 2}
 }
 
-// basket is one such set on its three primaries. After the first error nothing more is written.
+// basket is a key of the keyspace baskets, with its three primaries. After the first error, its
+// methods do nothing.
 type basket struct {
 	*stage
 	key string
@@ -34,11 +35,12 @@ type basket struct {
 }
 
 func (s *stage) basket() (*basket, error) {
-	key, at, err := s.cast(baskets, 0)
+	key, at, err := s.pickKey(baskets, 0)
 	return &basket{stage: s, key: key, at: at}, err
 }
 
-// put writes through one of the primaries, and returns the token of the answer. w is the quorum of the keyspace if it is 0.
+// put writes through a primary and returns the response's token. A w of 0 selects the default
+// quorum.
 func (b *basket) put(ctx context.Context, via int, token, value string, w coordinator.Quorum) string {
 	if b.err != nil {
 		return ""
@@ -47,28 +49,29 @@ func (b *basket) put(ctx context.Context, via int, token, value string, w coordi
 	return token
 }
 
-// becomes asks for the value once all is well.
-func (b *basket) becomes(ctx context.Context, want string) error {
+// expectFinal checks the value after the cluster has converged.
+func (b *basket) expectFinal(ctx context.Context, want string) error {
 	if b.err != nil {
 		return b.err
 	}
 	return b.expect(ctx, baskets, b.key, want)
 }
 
-// shows asks the first primary for the value at once.
-func (b *basket) shows(ctx context.Context, want ...string) error {
+// expectNow checks the values that the first primary returns now.
+func (b *basket) expectNow(ctx context.Context, want ...string) error {
 	if b.err != nil {
 		return b.err
 	}
 	got, _, err := b.read(ctx, call{via: b.at[0], keyspace: baskets, key: b.key})
 	if err == nil && !slices.Equal(got, want) {
-		b.breaks("%s/%s via %s is %q and should be %q", baskets, b.key, b.at[0], got, want)
+		b.violatef("%s/%s via %s is %q, want %q", baskets, b.key, b.at[0], got, want)
 	}
 	return err
 }
 
-// removedBesideACut: on one side of a cut a client takes an element out, on the other one somebody adds another.
-func removedBesideACut(s *stage, ctx context.Context) error {
+// removeDuringPartition removes an element on one side of a network partition and adds another on
+// the other side.
+func removeDuringPartition(s *stage, ctx context.Context) error {
 	b, err := s.basket()
 	if err != nil {
 		return err
@@ -77,16 +80,17 @@ func removedBesideACut(s *stage, ctx context.Context) error {
 	s.c.Cut(b.at[:1], b.at[1:])
 	b.put(ctx, 0, first, `["b"]`, 1)
 	b.put(ctx, 1, first, `["a","b","c"]`, 1)
-	return b.becomes(ctx, `["b","c"]`)
+	return b.expectFinal(ctx, `["b","c"]`)
 }
 
-// removedAmongThree: x and y were written on p, which put a in. x took it out; w knows nothing of either. What all three have in common
-// is o, of which nobody removed a:
+// removeAmongThreeSiblings merges x, y and w. Version p added element a, and x removed it. The
+// common ancestor of all three is o, which lacks a, so merging against o alone would miss the
+// removal:
 //
 //	o ─> p ─> x
 //	│    └──> y
 //	└──> w
-func removedAmongThree(s *stage, ctx context.Context) error {
+func removeAmongThreeSiblings(s *stage, ctx context.Context) error {
 	b, err := s.basket()
 	if err != nil {
 		return err
@@ -96,10 +100,11 @@ func removedAmongThree(s *stage, ctx context.Context) error {
 	b.put(ctx, 0, o, `["o","w"]`, 0)
 	b.put(ctx, 0, p, `["o"]`, 0)
 	b.put(ctx, 0, p, `["a","o","y"]`, 0)
-	return b.becomes(ctx, `["o","w","y"]`)
+	return b.expectFinal(ctx, `["o","w","y"]`)
 }
 
-// writeIsRepeated: a client sends a write again, as libraries do when they heard nothing. Then it takes out what it had put in.
+// writeIsRepeated retries a write, as a client library does after a timeout, and then removes the
+// element that it added.
 func writeIsRepeated(s *stage, ctx context.Context) error {
 	b, err := s.basket()
 	if err != nil {
@@ -109,10 +114,11 @@ func writeIsRepeated(s *stage, ctx context.Context) error {
 	b.put(ctx, 0, first, `["a","o"]`, 0)
 	again := b.put(ctx, 0, first, `["a","o"]`, 0)
 	b.put(ctx, 0, again, `["o"]`, 0)
-	return b.becomes(ctx, `["o"]`)
+	return b.expectFinal(ctx, `["o"]`)
 }
 
-// ancestorIsElsewhere: two replicas have siblings whose common ancestor is still on its way from the third, which can be asked.
+// ancestorIsElsewhere creates siblings on two replicas before their common ancestor has arrived
+// from the third. The merge must fetch it.
 func ancestorIsElsewhere(s *stage, ctx context.Context) error {
 	b, err := s.basket()
 	if err != nil {
@@ -124,7 +130,7 @@ func ancestorIsElsewhere(s *stage, ctx context.Context) error {
 	o := b.put(ctx, 1, "", `["a","b"]`, 1)
 	b.put(ctx, 0, o, `["b"]`, 1)
 	b.put(ctx, 2, o, `["a","b","c"]`, 1)
-	return b.shows(ctx, `["b","c"]`)
+	return b.expectNow(ctx, `["b","c"]`)
 }
 
 // ancestorIsMissing removes e and adds it again. A node that lacks the version without e must not
@@ -139,12 +145,13 @@ func ancestorIsMissing(s *stage, ctx context.Context) error {
 	without := b.put(ctx, 1, first, `["a"]`, 1)
 	b.put(ctx, 0, without, `["a","e"]`, 1)
 	b.put(ctx, 2, without, `["a","y"]`, 1)
-	b.err = b.shows(ctx, `["a","e"]`, `["a","y"]`)
-	return b.becomes(ctx, `["a","e","y"]`)
+	b.err = b.expectNow(ctx, `["a","e"]`, `["a","y"]`)
+	return b.expectFinal(ctx, `["a","e","y"]`)
 }
 
-// writtenOnOneOfTwo: two clients write on w, which somebody wrote blindly beside another value. They have seen w and not that one, so no
-// context of counters alone can say what they have in common. One of them takes a out.
+// writtenOnOneOfTwo bases two writes on w, a blind write with a sibling. The writers have seen w
+// but not its sibling, so a version vector alone cannot describe their common history. One of them
+// removes a.
 func writtenOnOneOfTwo(s *stage, ctx context.Context) error {
 	b, err := s.basket()
 	if err != nil {
@@ -154,10 +161,10 @@ func writtenOnOneOfTwo(s *stage, ctx context.Context) error {
 	w := b.put(ctx, 0, "", `["a","b"]`, 0)
 	b.put(ctx, 0, w, `["b"]`, 0)
 	b.put(ctx, 0, w, `["a","b","c"]`, 0)
-	return b.becomes(ctx, `["b","c","s"]`)
+	return b.expectFinal(ctx, `["b","c","s"]`)
 }
 
-// writtenTwiceOnOneOfTwo: the same, and the one who took a out writes once more.
+// writtenTwiceOnOneOfTwo is like writtenOnOneOfTwo, but the client that removed a writes again.
 func writtenTwiceOnOneOfTwo(s *stage, ctx context.Context) error {
 	b, err := s.basket()
 	if err != nil {
@@ -168,5 +175,5 @@ func writtenTwiceOnOneOfTwo(s *stage, ctx context.Context) error {
 	v := b.put(ctx, 0, w, `["b"]`, 0)
 	b.put(ctx, 0, v, `["b","v"]`, 0)
 	b.put(ctx, 0, w, `["a","b","c"]`, 0)
-	return b.becomes(ctx, `["b","c","s","v"]`)
+	return b.expectFinal(ctx, `["b","c","s","v"]`)
 }

@@ -32,7 +32,8 @@ func Scenarios() []Drill {
 		{name: "operations", clients: 16, mix: full},
 		{name: "deletes", clients: 4, mix: deletes},
 		{name: "failovers", clients: 16, mix: full, faults: (*busyKey).failovers, maxFailed: 4, maxConflicts: 4},
-		// With keep, one failover can start a long series of 300s, as the resolutions conflict in turn.
+		// With keep, one failover can start a long series of 300s, as the resolutions conflict in
+		// turn.
 		{name: "failovers-keep", clients: 8, mix: full, keyspace: keep, faults: (*busyKey).failovers, maxFailed: 25, maxConflicts: 95},
 		{name: "competing-queues", clients: 16, mix: puts, faults: (*busyKey).cutPrimaries, maxFailed: 4, maxConflicts: 4},
 		{name: "partition", clients: 16, mix: puts, faults: split, maxFailed: 4, maxConflicts: 4},
@@ -95,8 +96,8 @@ func (b *busyKey) isolateFallbacks(ctx context.Context) error {
 	return longPartition(3, 4)(b, ctx)
 }
 
-// flap changes the partition 20 times. It goes by time, because clients that do not resolve siblings
-// make no progress while the history is on the other side.
+// flap changes the partition 20 times. It waits for a fixed time between changes, because clients
+// that do not resolve siblings make no progress while the history is on the other side.
 func (b *busyKey) flap(ctx context.Context) error {
 	defer b.partition(b.nodes)
 	for range 20 {

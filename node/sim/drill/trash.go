@@ -51,14 +51,14 @@ func (s *stage) undelete(ctx context.Context, via, keyspace string, generation u
 
 func (s *stage) expectUndeleteRefused(ctx context.Context, via, keyspace, reason string) {
 	if err := s.undelete(ctx, via, keyspace, 0); err == nil || !strings.Contains(err.Error(), reason) {
-		s.breaks("undelete of %s via %s: got %v, want a refusal with %q", keyspace, via, err, reason)
+		s.violatef("undelete of %s via %s: got %v, want a refusal with %q", keyspace, via, err, reason)
 	}
 }
 
 // writeAndDrop writes "v" to all primaries of a key, then drops the keyspace. It returns the key and
 // its preference list.
 func (s *stage) writeAndDrop(ctx context.Context, keyspace string) (key string, at []string, err error) {
-	if key, at, err = s.cast(keyspace, 0); err != nil {
+	if key, at, err = s.pickKey(keyspace, 0); err != nil {
 		return "", nil, err
 	}
 	all := coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}
@@ -79,21 +79,21 @@ func trashFollowsMembers(s *stage, ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.until(ctx, convergeTimeout, "the owners leave", func() bool { return s.gone(at[3], at[:3]...) }); err != nil {
+	if err := s.until(ctx, convergeTimeout, "the owners leave", func() bool { return s.areRemoved(at[3], at[:3]...) }); err != nil {
 		return err
 	}
 	if err := s.undelete(ctx, at[3], notes, 0); err != nil {
 		return err
 	}
 	for _, via := range at[3:] {
-		s.shows(ctx, via, key, "v")
+		s.checkStrictRead(ctx, via, key, "v")
 	}
 	return nil
 }
 
 // trashKeepsHints drops a keyspace while a write exists only in hints and its primaries are cut off.
 func trashKeepsHints(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func trashKeepsHints(s *stage, ctx context.Context) error {
 	return inOrder(
 		func() error { return s.c.Node(at[3]).DropKeyspace(ctx, notes) },
 		func() error { return s.c.Node(at[0]).DropKeyspace(ctx, notes) },
-		func() error { return s.recover(ctx) },
+		func() error { return s.converge(ctx) },
 		func() error { return s.wait(ctx, detectionDelay) },
 		func() error { return s.undelete(ctx, at[1], notes, 0) },
 		func() error { return s.expect(ctx, notes, key, "v") },
@@ -145,7 +145,7 @@ func undeleteEarlierGeneration(s *stage, ctx context.Context) error {
 		return err
 	}
 	b.put(ctx, 2, first, `["b"]`, 0)
-	return b.becomes(ctx, `["b","c39"]`)
+	return b.expectFinal(ctx, `["b","c39"]`)
 }
 
 // undeleteAfterIsolatedPurge lets a node purge for lack of space behind a network partition.
@@ -157,7 +157,7 @@ func undeleteAfterIsolatedPurge(s *stage, ctx context.Context) error {
 	if err := s.wait(ctx, time.Second); err != nil {
 		return err
 	}
-	newer, _, err := s.writeAndDrop(ctx, quick)
+	newer, _, err := s.writeAndDrop(ctx, buffered)
 	if err != nil {
 		return err
 	}
@@ -173,10 +173,10 @@ func undeleteAfterIsolatedPurge(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.expectUndeleteRefused(ctx, at[1], notes, at[0]+" was short of disk space")
-	if err := s.undelete(ctx, at[1], quick, 0); err != nil {
+	if err := s.undelete(ctx, at[1], buffered, 0); err != nil {
 		return err
 	}
-	return s.expect(ctx, quick, newer, "v")
+	return s.expect(ctx, buffered, newer, "v")
 }
 
 // undeleteAfterLostDisks wipes one owner and removes another, which may lose a write with W=2.
@@ -189,14 +189,14 @@ func undeleteAfterLostDisks(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.c.Wipe(at[0])
-	s.leave(at[1])
+	s.exclude(at[1])
 	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
 	if _, err := s.c.Node(at[2]).Membership().Remove(ctx, at[1], false); err != nil {
 		return err
 	}
-	if err := s.recover(ctx); err != nil {
+	if err := s.converge(ctx); err != nil {
 		return err
 	}
 	if err := s.until(ctx, convergeTimeout, "the new disk is repaired", func() bool { return s.holds(at[0], key, "v") }); err != nil {
@@ -216,7 +216,7 @@ func trashCountsRunningTime(s *stage, ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, _, err := s.writeAndDrop(ctx, quick); err != nil {
+	if _, _, err := s.writeAndDrop(ctx, buffered); err != nil {
 		return err
 	}
 	if err := s.wait(ctx, shortRetention/2); err != nil {
@@ -229,16 +229,16 @@ func trashCountsRunningTime(s *stage, ctx context.Context) error {
 	}
 	if err := inOrder(
 		func() error { return s.wait(ctx, 2*shortRetention) },
-		func() error { return s.recover(ctx) },
+		func() error { return s.converge(ctx) },
 		func() error { return s.wait(ctx, detectionDelay) },
 		func() error { return s.undelete(ctx, at[1], notes, 0) },
 		func() error { return s.wait(ctx, shortRetention/2) },
 	); err != nil {
 		return err
 	}
-	s.expectUndeleteRefused(ctx, at[1], quick, "trash_retention")
+	s.expectUndeleteRefused(ctx, at[1], buffered, "trash_retention")
 	if slices.ContainsFunc(at, func(id string) bool { return s.c.Node(id).Keys() != 1 }) {
-		s.breaks("every node should hold the undeleted key and no other")
+		s.violatef("every node should hold the undeleted key and no other")
 	}
 	return s.expect(ctx, notes, key, "v")
 }
@@ -254,7 +254,7 @@ func undeleteWithoutOneNode(s *stage, ctx context.Context) error {
 	if err := s.undelete(ctx, at[1], notes, 0); err != nil {
 		return err
 	}
-	s.shows(ctx, at[2], key, "v")
+	s.checkStrictRead(ctx, at[2], key, "v")
 	if err := s.until(ctx, convergeTimeout, "the isolated node purges", func() bool { return s.c.Node(at[0]).Keys() == 0 }); err != nil {
 		return err
 	}
@@ -262,15 +262,15 @@ func undeleteWithoutOneNode(s *stage, ctx context.Context) error {
 	return s.until(ctx, convergeTimeout, "the node is refilled", func() bool {
 		got, _, err := s.read(ctx, call{via: at[0], keyspace: notes, key: key, Options: coordinator.Options{R: 1}})
 		if err == nil && len(got) == 0 {
-			s.breaks("%s answers from its purged replica", at[0])
+			s.violatef("%s answers from its purged replica", at[0])
 			return true
 		}
 		return s.holds(at[0], key, "v")
 	})
 }
 
-// undeleteIsInterrupted cuts a node off between the phases of an undelete. Clients get not_ready until
-// the undelete finishes by itself.
+// undeleteIsInterrupted cuts a node off between the phases of an undelete. Clients get not_ready
+// until the undelete finishes by itself.
 func undeleteIsInterrupted(s *stage, ctx context.Context) error {
 	key, at, err := s.writeAndDrop(ctx, notes)
 	if err != nil {
@@ -295,7 +295,7 @@ func undeleteIsInterrupted(s *stage, ctx context.Context) error {
 	_, writeErr := s.write(ctx, call{via: at[0], keyspace: notes, key: key, value: "w"})
 	for _, err := range []error{undeleteErr, readErr, writeErr} {
 		if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.NotReady || !e.Retryable {
-			s.breaks("during an undelete: got %v, want a retryable not_ready", err)
+			s.violatef("during an undelete: got %v, want a retryable not_ready", err)
 		}
 	}
 	s.c.Heal()
@@ -331,7 +331,7 @@ func dropMissesCreation(s *stage, ctx context.Context) error {
 	}
 	return inOrder(
 		drop,
-		func() error { return s.recover(ctx) },
+		func() error { return s.converge(ctx) },
 		func() error { return s.wait(ctx, 2*shortRetention) },
 		func() error { return s.undelete(ctx, s.ids[1], name, 0) },
 		func() error { return s.expect(ctx, name, "k", "v") },

@@ -73,7 +73,7 @@ func expiryEmitsDelete(w *watcher) {
 		return
 	}
 	if waited := w.o.Now().Sub(began); resp.StatusCode != http.StatusNotFound || (waited-ttl).Abs() > 50*time.Millisecond {
-		w.breaks("a long poll on a value with a TTL of %v got %d after %v", ttl, resp.StatusCode, waited)
+		w.violatef("a long poll on a value with a TTL of %v got %d after %v", ttl, resp.StatusCode, waited)
 	}
 	w.expectShown("v")
 	w.pause(detectionDelay)
@@ -107,7 +107,7 @@ func resumeAcrossRestarts(w *watcher) {
 	}
 	w.connect(w.at[0])
 	if got := w.mirror.Stats().Changes; got != 820 {
-		w.breaks("820 writes caused %d events", got)
+		w.violatef("820 writes caused %d events", got)
 	}
 }
 
@@ -122,7 +122,8 @@ func newDiskIsReadFromBeginning(w *watcher) {
 	w.connect(w.at[1])
 }
 
-// staleReporterIsOutvoted lets a replica report an old write after the others have reported a new one.
+// staleReporterIsOutvoted lets a replica report an old write after the others have reported a new
+// one.
 func staleReporterIsOutvoted(w *watcher) {
 	w.takeCursor(w.at[4])
 	w.put(w.at[0], "old", coordinator.QuorumAll)
@@ -170,7 +171,7 @@ func writeDuringSnapshot(w *watcher) {
 	}
 	w.connect(w.at[1])
 	if len(deleted) == 0 || <-deleted != nil {
-		w.breaks("the key was not deleted during the snapshot")
+		w.violatef("the key was not deleted during the snapshot")
 	}
 }
 
@@ -212,8 +213,8 @@ func (w *watcher) decommission(via string, ids ...string) {
 		_, err := w.c.Node(via).Membership().Leave(w.ctx, id, false)
 		w.check(err)
 	}
-	w.check(w.until(w.ctx, convergeTimeout, "the members leave", func() bool { return w.gone(via, ids...) }))
-	w.leave(ids...)
+	w.check(w.until(w.ctx, convergeTimeout, "the members leave", func() bool { return w.areRemoved(via, ids...) }))
+	w.exclude(ids...)
 	w.pause(detectionDelay)
 }
 
@@ -236,7 +237,7 @@ func reapedDeleteResets(w *watcher) {
 		w.connect(w.at[0]) // for less than a heartbeat interval
 	}
 	if w.mirror.Stats().Resets > 0 {
-		w.breaks("an idle watcher was reset")
+		w.violatef("an idle watcher was reset")
 	}
 	w.disconnect()
 	var err error
@@ -255,7 +256,7 @@ func watchWithoutPrimaries(w *watcher) {
 	w.c.Cut(w.at[:3], w.at[3:])
 	w.pause(detectionDelay)
 	if _, err := w.c.Node(w.at[4]).Feed().Open(w.ctx, feed.Request{Keyspace: notes}); err == nil {
-		w.breaks("a watch started while N members were unreachable")
+		w.violatef("a watch started while N members were unreachable")
 	}
 	w.put(w.at[0], "v", 0)
 	w.pause(2 * contextLifetime)
@@ -277,7 +278,7 @@ func writeDuringSubscribeWakesPoll(w *watcher) {
 		return w.o.Now().Sub(began) >= 200*time.Millisecond, detectionDelay
 	}))
 	if w.o.Now().Sub(began) >= detectionDelay {
-		w.breaks("the long poll was not woken")
+		w.violatef("the long poll was not woken")
 	}
 	w.connect(w.at[1])
 }

@@ -35,7 +35,7 @@ type watcher struct {
 func watching(steps func(*watcher)) func(*stage, context.Context) error {
 	return func(s *stage, ctx context.Context) (err error) {
 		w := &watcher{stage: s, ctx: ctx, disconnect: func() {}}
-		if w.key, w.at, err = s.cast(notes, 0); err != nil {
+		if w.key, w.at, err = s.pickKey(notes, 0); err != nil {
 			return err
 		}
 		w.mirror = &mirror.Mirror{Keyspace: notes, OnChange: w.record}
@@ -45,7 +45,7 @@ func watching(steps func(*watcher)) func(*stage, context.Context) error {
 		w.heal()
 		differences, err := w.mirror.Compare(ctx, s.c.Node(s.ids[0]))
 		if len(differences) > 0 {
-			s.breaks("%d keys differ: %s", len(differences), differences[0])
+			s.violatef("%d keys differ: %s", len(differences), differences[0])
 		}
 		return cmp.Or(w.err, err)
 	}
@@ -56,7 +56,7 @@ func (w *watcher) check(err error) { w.err = cmp.Or(w.err, err) }
 func (w *watcher) pause(d time.Duration) { w.check(w.wait(w.ctx, d)) }
 
 func (w *watcher) heal() {
-	w.check(w.recover(w.ctx))
+	w.check(w.converge(w.ctx))
 	w.pause(2 * detectionDelay)
 }
 
@@ -72,13 +72,13 @@ func (w *watcher) expectShown(want ...string) {
 	w.shown.Lock()
 	defer w.shown.Unlock()
 	if !slices.Equal(w.shown.values, want) {
-		w.breaks("the events of %s show %q, want %q", w.key, w.shown.values, want)
+		w.violatef("the events of %s show %q, want %q", w.key, w.shown.values, want)
 	}
 }
 
 func (w *watcher) expectReset() {
 	if w.mirror.Stats().Resets == 0 {
-		w.breaks("the watcher got no reset")
+		w.violatef("the watcher got no reset")
 	}
 }
 
@@ -104,7 +104,7 @@ func (w *watcher) takeCursor(via string) {
 	w.connect(via)
 	w.disconnect()
 	if w.mirror.Stats().Readies == 0 {
-		w.breaks("the watch via %s did not start", via)
+		w.violatef("the watch via %s did not start", via)
 	}
 }
 

@@ -12,29 +12,29 @@ import (
 	"dynamo/node/schema"
 )
 
-// leave takes nodes out of those that are asked in the end.
-func (s *stage) leave(ids ...string) {
+// exclude removes nodes from the set that is started and checked.
+func (s *stage) exclude(ids ...string) {
 	s.ids = slices.DeleteFunc(slices.Clone(s.ids), func(id string) bool { return slices.Contains(ids, id) })
 }
 
-// gone reports whether a node knows that members have left.
-func (s *stage) gone(via string, ids ...string) bool {
+// areRemoved reports whether via considers all the given members removed.
+func (s *stage) areRemoved(via string, ids ...string) bool {
 	return !slices.ContainsFunc(s.c.Node(via).Cluster().Info().Members, func(m schema.MemberInfo) bool {
 		return slices.Contains(ids, m.ID) && m.Status != string(cluster.Removed)
 	})
 }
 
-// handedOver reports whether a node knows that a member has no partitions any more.
-func (s *stage) handedOver(via, id string) bool {
+// isDrained reports whether, according to via, a member has transferred all its partitions.
+func (s *stage) isDrained(via, id string) bool {
 	info := s.c.Node(via).Cluster().Info()
 	i := slices.IndexFunc(info.Members, func(m schema.MemberInfo) bool { return m.ID == id })
 	return !info.Moving && info.Members[i].Partitions == 0
 }
 
-// neighbours draws so many keys with the same owners as another one.
-func (s *stage) neighbours(at []string, n int) (keys []string, err error) {
+// keysWithOwners returns n keys whose primaries are the first three nodes of at.
+func (s *stage) keysWithOwners(at []string, n int) (keys []string, err error) {
 	for i := 1; len(keys) < n; i++ {
-		key, other, err := s.cast(notes, i)
+		key, other, err := s.pickKey(notes, i)
 		if err != nil {
 			return nil, err
 		}
@@ -45,22 +45,23 @@ func (s *stage) neighbours(at []string, n int) (keys []string, err error) {
 	return keys, nil
 }
 
-// distance is how long messages take between nodes that are far from each other: copying what is there takes a while then.
-const distance = 150 * time.Millisecond
+// farLatency is the one-way delay between distant nodes. It makes transfers slow enough to overlap
+// with requests.
+const farLatency = 150 * time.Millisecond
 
-// ownersLeave: two of a key's three owners leave at once, while it is written and read. Each read must see the write before
-// it, whichever owners it asks. A key beside it that is only read must be there all along, and one that nobody touches, so that
-// no read repairs it, when the new owners answer alone.
+// ownersLeave decommissions two of a key's three owners at once while the key is written and read.
+// Each read must see the preceding write. Two more keys have the same owners: one is read
+// throughout, and the other only after the transfer, so that read repair cannot hide its loss.
 func ownersLeave(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
-	beside, err := s.neighbours(at, 2)
+	idleKeys, err := s.keysWithOwners(at, 2)
 	if err != nil {
 		return err
 	}
-	for _, key := range beside {
+	for _, key := range idleKeys {
 		if _, err := s.write(ctx, call{via: at[3], keyspace: notes, key: key, value: "still", Options: strict()}); err != nil {
 			return err
 		}
@@ -76,19 +77,19 @@ func ownersLeave(s *stage, ctx context.Context) error {
 	}
 	for _, old := range at[:3] {
 		for _, new := range at[3:] {
-			s.slow(old, new, distance, distance, 0)
+			s.slow(old, new, farLatency, farLatency, 0)
 		}
 	}
-	s.leave(at[1:3]...)
+	s.exclude(at[1:3]...)
 	last := "v0"
-	for i := 1; !s.gone(at[0], at[1:3]...); i++ {
+	for i := 1; !s.areRemoved(at[0], at[1:3]...); i++ {
 		if i > 2000 {
-			return errors.New("nodes do not come to leave while somebody writes")
+			return errors.New("drill: the nodes did not finish leaving under load")
 		}
 		via := s.ids[i%len(s.ids)]
-		want := map[string]string{key: last, beside[0]: "still"}
-		if s.handedOver(via, at[1]) {
-			want[beside[1]] = "still"
+		want := map[string]string{key: last, idleKeys[0]: "still"}
+		if s.isDrained(via, at[1]) {
+			want[idleKeys[1]] = "still"
 		}
 		for key, want := range want {
 			got, _, err := s.read(ctx, call{via: via, keyspace: notes, key: key, Options: strict()})
@@ -96,7 +97,7 @@ func ownersLeave(s *stage, ctx context.Context) error {
 				return err
 			}
 			if !slices.Equal(got, []string{want}) {
-				s.breaks("%s via %s is %q and should be %q", key, via, got, want)
+				s.violatef("%s via %s is %q, want %q", key, via, got, want)
 				return nil
 			}
 		}
@@ -111,10 +112,10 @@ func ownersLeave(s *stage, ctx context.Context) error {
 	return s.expect(ctx, notes, key, last)
 }
 
-// removedDiskReturns: a node is removed while it is down, and made a member again with the disk that it had, which knows nothing
-// of what was deleted since.
+// removedDiskReturns removes a stopped node and adds it again with its old disk. A value that was
+// deleted in between must not reappear.
 func removedDiskReturns(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -126,11 +127,11 @@ func removedDiskReturns(s *stage, ctx context.Context) error {
 	if err := s.c.Stop(ctx, at[2]); err != nil {
 		return err
 	}
-	s.leave(at[2])
+	s.exclude(at[2])
 	if _, err := s.c.Node(at[0]).Membership().Remove(ctx, at[2], false); err != nil {
 		return err
 	}
-	if err := s.until(ctx, convergeTimeout, "the copies of a removed node are made up", func() bool { return !s.c.Node(at[0]).Cluster().Info().Moving }); err != nil {
+	if err := s.until(ctx, convergeTimeout, "the removed node's replicas are restored", func() bool { return !s.c.Node(at[0]).Cluster().Info().Moving }); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: at[0], keyspace: notes, key: key, token: token}); err != nil {

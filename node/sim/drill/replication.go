@@ -9,13 +9,13 @@ import (
 	"dynamo/node/coordinator"
 )
 
-// strict are quorums of primaries alone.
+// strict returns options under which only primaries count toward a quorum.
 func strict() coordinator.Options { return coordinator.Options{PrimariesOnly: true} }
 
-// hintHoldersLosePower: of the W copies of a write one is a hint. The disk with the other is lost in the moment in which
-// the holders of hints lose their power.
+// hintHoldersLosePower checks that hints are durable. One of a write's W copies is a hint. The disk
+// with the other copy is lost just as the fallbacks lose power.
 func hintHoldersLosePower(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -35,10 +35,10 @@ func hintHoldersLosePower(s *stage, ctx context.Context) error {
 	return s.expect(ctx, notes, key, "v")
 }
 
-// hintGrowsOnItsWay: a hint takes in another write between its delivery and the acknowledgement of it, and then the only
-// other disk that has that write is lost.
-func hintGrowsOnItsWay(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+// hintUpdatedDuringHandoff adds a write to a hint between its delivery and the acknowledgement. The
+// only other disk with that write is then lost.
+func hintUpdatedDuringHandoff(s *stage, ctx context.Context) error {
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -51,19 +51,19 @@ func hintGrowsOnItsWay(s *stage, ctx context.Context) error {
 	if _, err := s.write(ctx, call{via: at[0], keyspace: notes, key: key, value: "v1"}); err != nil {
 		return err
 	}
-	back := ""
+	hintTarget := ""
 	for id := range s.c.Node(at[3]).Disk().HintStats() {
-		back = id
+		hintTarget = id
 	}
-	if back == "" {
+	if hintTarget == "" {
 		return fmt.Errorf("drill: %s holds no hint", at[3])
 	}
-	s.c.Cut([]string{at[0]}, []string{back})
-	s.slow(at[3], back, 200*time.Millisecond, 200*time.Millisecond, 0)
-	if err := s.c.Boot(ctx, back); err != nil {
+	s.c.Cut([]string{at[0]}, []string{hintTarget})
+	s.slow(at[3], hintTarget, 200*time.Millisecond, 200*time.Millisecond, 0)
+	if err := s.c.Boot(ctx, hintTarget); err != nil {
 		return err
 	}
-	if err := s.until(ctx, time.Minute, "the hint is delivered", func() bool { return s.holds(back, key, "v1") }); err != nil {
+	if err := s.until(ctx, time.Minute, "the hint is delivered", func() bool { return s.holds(hintTarget, key, "v1") }); err != nil {
 		return err
 	}
 	if _, err := s.write(ctx, call{via: at[0], keyspace: notes, key: key, value: "v2"}); err != nil {
@@ -79,10 +79,10 @@ func hintGrowsOnItsWay(s *stage, ctx context.Context) error {
 	return s.expect(ctx, notes, key, "v1", "v2")
 }
 
-// wipedDiskWrites: a node whose disk was wiped writes a key that it has written before, before it hears from those that
-// know.
+// wipedDiskWrites checks that a wiped node does not reuse dots. It writes a key again before it can
+// reach the replicas that have its earlier write.
 func wipedDiskWrites(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -93,12 +93,12 @@ func wipedDiskWrites(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.c.Wipe(at[0])
-	return s.writeApart(ctx, notes, key, at, "v1", "v2")
+	return s.writeIsolated(ctx, notes, key, at, "v1", "v2")
 }
 
-// writeApart boots the first primary, cut off from the others, and writes the last of the values through it. All must be
-// there in the end.
-func (s *stage) writeApart(ctx context.Context, keyspace, key string, at []string, values ...string) error {
+// writeIsolated boots the first primary, partitioned from the other primaries, and writes the last
+// value through it. All values must survive as siblings.
+func (s *stage) writeIsolated(ctx context.Context, keyspace, key string, at []string, values ...string) error {
 	s.c.Cut([]string{at[0], at[3], at[4]}, at[1:3])
 	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
@@ -115,36 +115,37 @@ func (s *stage) writeApart(ctx context.Context, keyspace, key string, at []strin
 	return s.expect(ctx, keyspace, key, values...)
 }
 
-// bufferedEndIsLost: power loss takes the end of a log that nobody synced, with dots that others have seen.
-func bufferedEndIsLost(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(quick, 0)
+// unsyncedTailIsLost loses the unsynced end of a WAL, which holds dots that other replicas have
+// seen. The node must not reuse them.
+func unsyncedTailIsLost(s *stage, ctx context.Context) error {
+	key, at, err := s.pickKey(buffered, 0)
 	if err != nil {
 		return err
 	}
 	all := coordinator.Options{W: coordinator.QuorumAll}
-	if _, err := s.write(ctx, call{via: at[0], keyspace: quick, key: key, value: "v1", Options: all}); err != nil {
+	if _, err := s.write(ctx, call{via: at[0], keyspace: buffered, key: key, value: "v1", Options: all}); err != nil {
 		return err
 	}
-	for i := range 8 { // syncs what is in the log so far
+	for i := range 8 { // sync the WAL up to here
 		if _, err := s.write(ctx, call{via: at[0], keyspace: notes, key: fmt.Sprint("other", i), value: "v"}); err != nil {
 			return err
 		}
 	}
-	if _, err := s.write(ctx, call{via: at[0], keyspace: quick, key: key, value: "v2", Options: all}); err != nil {
+	if _, err := s.write(ctx, call{via: at[0], keyspace: buffered, key: key, value: "v2", Options: all}); err != nil {
 		return err
 	}
 	if err := s.powerCut(ctx, at[0]); err != nil {
 		return err
 	}
-	return s.writeApart(ctx, quick, key, at, "v1", "v2", "v3")
+	return s.writeIsolated(ctx, buffered, key, at, "v1", "v2", "v3")
 }
 
-// writeIsHandedOn: the first primary is slow, so the node that forwards a write to it asks the second one, too. Whoever
-// deletes what it was told of has deleted it.
-func writeIsHandedOn(s *stage, ctx context.Context) error {
+// writeIsForwardedTwice slows the first primary, so that a write is also forwarded to the second.
+// Only one may apply it: a delete with the write's context must leave no value.
+func writeIsForwardedTwice(s *stage, ctx context.Context) error {
 	var keys []string
 	for i := range 4 {
-		key, at, err := s.cast(notes, i)
+		key, at, err := s.pickKey(notes, i)
 		if err != nil {
 			return err
 		}
@@ -157,7 +158,7 @@ func writeIsHandedOn(s *stage, ctx context.Context) error {
 		if _, err := s.write(ctx, call{via: at[1], keyspace: notes, key: key, token: token}); err != nil {
 			return err
 		}
-		if err := s.wait(ctx, detectionDelay); err != nil { // the slow one may still be asked
+		if err := s.wait(ctx, detectionDelay); err != nil { // the request to the slow primary may be in flight
 			return err
 		}
 		s.c.Fair()
@@ -170,10 +171,10 @@ func writeIsHandedOn(s *stage, ctx context.Context) error {
 	return nil
 }
 
-// strictReadSeesWrite: with R + W > N and primaries alone a read sees what was acknowledged before it, even from a node
-// that missed it.
+// strictReadSeesWrite checks that a strict read with R + W > N sees an acknowledged write, even
+// through a node that missed it.
 func strictReadSeesWrite(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -182,29 +183,34 @@ func strictReadSeesWrite(s *stage, ctx context.Context) error {
 		return err
 	}
 	s.c.Heal()
-	return s.strictly(ctx, at[2], key, "v")
+	return s.expectStrict(ctx, at[2], key, "v")
 }
 
-// strictly reads a value that a strict write has stored.
-func (s *stage) strictly(ctx context.Context, via, key, value string) error {
+// expectStrict checks a key's value with a strict read, and again after convergence.
+func (s *stage) expectStrict(ctx context.Context, via, key, value string) error {
 	got, _, err := s.read(ctx, call{via: via, keyspace: notes, key: key, Options: strict()})
 	if err != nil {
 		return err
 	}
 	if len(got) != 1 || got[0] != value {
-		s.breaks("%s via %s is %q and should be %q", key, via, got, value)
+		s.violatef("%s via %s is %q, want %q", key, via, got, value)
 	}
 	return s.expect(ctx, notes, key, value)
 }
 
-// unsureNodeIsRead: a node that has lost its disk answers sooner than the one that has the value.
-func unsureNodeIsRead(s *stage, ctx context.Context) error { return s.readUnsure(ctx, false) }
+// recoveringNodeIsRead lets a wiped node reply before the replica that has the value. Its reply
+// must not count toward R.
+func recoveringNodeIsRead(s *stage, ctx context.Context) error {
+	return s.readDuringRecovery(ctx, false)
+}
 
-// unsureNodeIsRestarted: the same, after a stop in good order and another boot.
-func unsureNodeIsRestarted(s *stage, ctx context.Context) error { return s.readUnsure(ctx, true) }
+// recoveringNodeIsRestarted is like recoveringNodeIsRead, with a graceful restart before the read.
+func recoveringNodeIsRestarted(s *stage, ctx context.Context) error {
+	return s.readDuringRecovery(ctx, true)
+}
 
-func (s *stage) readUnsure(ctx context.Context, restarted bool) error {
-	key, at, err := s.cast(notes, 0)
+func (s *stage) readDuringRecovery(ctx context.Context, restarted bool) error {
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -223,7 +229,7 @@ func (s *stage) readUnsure(ctx context.Context, restarted bool) error {
 		return err
 	}
 	if !s.c.Node(at[0]).Unsure() {
-		return fmt.Errorf("drill: %s is sure of an empty disk", at[0])
+		return fmt.Errorf("drill: %s is not recovering although its disk was wiped", at[0])
 	}
 	if restarted {
 		if err := errors.Join(s.c.Stop(ctx, at[0]), s.boot(ctx, at[0])); err != nil {
@@ -233,12 +239,13 @@ func (s *stage) readUnsure(ctx context.Context, restarted bool) error {
 	s.c.Heal()
 	s.c.Cut(at[:1], at[1:2])
 	s.slow(at[1], at[2], 100*time.Millisecond, 100*time.Millisecond, 0)
-	return s.strictly(ctx, at[2], key, "v")
+	return s.expectStrict(ctx, at[2], key, "v")
 }
 
-// tokenOfAWrite: the answer to a write claims nothing that its writer was not shown.
-func tokenOfAWrite(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+// writeTokenOmitsSiblings checks that the token of a write does not cover siblings that the client
+// has not seen.
+func writeTokenOmitsSiblings(s *stage, ctx context.Context) error {
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -255,9 +262,10 @@ func tokenOfAWrite(s *stage, ctx context.Context) error {
 	return s.expect(ctx, notes, key, "v1", "v3")
 }
 
-// contextIsKept: a client keeps a context while settle rounds go on, and writes with it before it expires.
-func contextIsKept(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+// contextOutlivesGC holds a context while garbage collection runs, and writes with it shortly
+// before it expires.
+func contextOutlivesGC(s *stage, ctx context.Context) error {
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -283,10 +291,10 @@ func contextIsKept(s *stage, ctx context.Context) error {
 	return s.expect(ctx, notes, key, "v2", "v3", "v4")
 }
 
-// deleteWhileOneIsAway: a key is deleted, and quiet for longer than settle rounds wait, while a node that has its value is
-// down.
-func deleteWhileOneIsAway(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+// deleteWhileNodeIsDown deletes a key while a replica with its value is down for longer than
+// settle_after. The value must not reappear.
+func deleteWhileNodeIsDown(s *stage, ctx context.Context) error {
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -309,10 +317,10 @@ func deleteWhileOneIsAway(s *stage, ctx context.Context) error {
 	return s.expect(ctx, notes, key)
 }
 
-// dropWhileOneIsAway: a keyspace is dropped while a node that has copies of it is down.
-func dropWhileOneIsAway(s *stage, ctx context.Context) error {
+// dropWhileNodeIsDown drops a keyspace while a replica is down. That node must delete its data too.
+func dropWhileNodeIsDown(s *stage, ctx context.Context) error {
 	for i := range 20 {
-		key, at, err := s.cast(notes, i)
+		key, at, err := s.pickKey(notes, i)
 		if err != nil {
 			return err
 		}
@@ -331,7 +339,7 @@ func dropWhileOneIsAway(s *stage, ctx context.Context) error {
 	if err := s.wait(ctx, detectionDelay); err != nil {
 		return err
 	}
-	if err := s.recover(ctx); err != nil {
+	if err := s.converge(ctx); err != nil {
 		return err
 	}
 	if err := s.wait(ctx, time.Minute); err != nil {
@@ -339,16 +347,16 @@ func dropWhileOneIsAway(s *stage, ctx context.Context) error {
 	}
 	for _, id := range s.ids {
 		if n := s.c.Node(id).Keys(); n > 0 {
-			s.breaks("%s still holds %d copies of the keyspace", id, n)
+			s.violatef("%s still holds %d copies of the keyspace", id, n)
 		}
 	}
 	return nil
 }
 
-// strictReadBesideFallbacks: a primary that is cut off from the others can hear fallbacks, which have missed what the others
-// acknowledged. It may fail to answer, but not answer with less.
-func strictReadBesideFallbacks(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+// strictReadIgnoresFallbacks reads through a primary that reaches only fallbacks, all of which
+// missed a write. The read may fail, but must not return a stale result.
+func strictReadIgnoresFallbacks(s *stage, ctx context.Context) error {
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -357,14 +365,15 @@ func strictReadBesideFallbacks(s *stage, ctx context.Context) error {
 		return err
 	}
 	if got, _, err := s.read(ctx, call{via: at[2], keyspace: notes, key: key, Options: strict()}); err == nil && len(got) != 1 {
-		s.breaks("%s via %s is %q and should be \"v\"", key, at[2], got)
+		s.violatef("%s via %s is %q, want \"v\"", key, at[2], got)
 	}
 	return s.expect(ctx, notes, key, "v")
 }
 
-// oneClockIsWrong: clients read through a node whose clock is an hour behind, and write through the others.
+// oneClockIsWrong checks that all nodes accept contexts issued by a node whose clock is an hour
+// behind.
 func oneClockIsWrong(s *stage, ctx context.Context) error {
-	key, at, err := s.cast(notes, 0)
+	key, at, err := s.pickKey(notes, 0)
 	if err != nil {
 		return err
 	}
@@ -380,7 +389,7 @@ func oneClockIsWrong(s *stage, ctx context.Context) error {
 	for i, id := range at {
 		last = fmt.Sprint("v", i+1)
 		if _, err := s.write(ctx, call{via: id, keyspace: notes, key: key, value: last, token: token}); err != nil {
-			s.breaks("the context of the last answer: %v", err)
+			s.violatef("the latest context was rejected: %v", err)
 			return nil
 		}
 		if _, token, err = s.read(ctx, call{via: at[0], keyspace: notes, key: key}); err != nil {
