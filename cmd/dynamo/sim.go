@@ -45,7 +45,7 @@ The exit code is 1 after a violation. The last line is a JSON summary.
 					return err
 				}
 			} else if samples != "" {
-				return usageError{errors.New("--samples are values for a --resolver")}
+				return usageError{errors.New("--samples requires --resolver")}
 			}
 			if o.For > 0 && !c.Flags().Changed("seeds") {
 				o.Seeds = math.MaxInt32
@@ -55,7 +55,7 @@ The exit code is 1 after a violation. The last line is a JSON summary.
 			o.Progress, o.Clear = simProgress(c.ErrOrStderr(), o.Seeds)
 			total, err := campaign.Run(c.Context(), o, c.OutOrStdout())
 			if err == nil && total.Violations > 0 {
-				err = fmt.Errorf("%d promises were violated; the first with seed %d", total.Violations, total.ViolatedSeeds[0])
+				err = fmt.Errorf("found %d invariant violations, the first with seed %d", total.Violations, total.ViolatedSeeds[0])
 			}
 			return err
 		},
@@ -133,7 +133,7 @@ func checkSim(o campaign.Options, seconds float64) error {
 		message string
 	}{
 		{o.Nodes != 0 && (o.Nodes < 3 || o.Nodes > 9), "--nodes must be from 3 to 9"},
-		{o.For < 0, "--for is negative"},
+		{o.For < 0, "--for must not be negative"},
 		{o.Seeds < 1, "--seeds must be positive"},
 		{!(seconds >= 1 && seconds <= 3600), "--seconds must be from 1 to 3600"},
 		{o.Parallel < 1 || o.Parallel > 256, "--parallel must be from 1 to 256"},
