@@ -63,5 +63,5 @@ func reading(wall time.Time, monotonic time.Duration) time.Time {
 		ext      int64
 		location *time.Location
 	}{marked | uint64(since)<<nanoBits | uint64(wall.Nanosecond()), int64(monotonic), wall.Location()}
-	return *(*time.Time)(unsafe.Pointer(&t)) //nolint:gosec // the only way to what a kernel does
+	return *(*time.Time)(unsafe.Pointer(&t)) //nolint:gosec // package time cannot set a monotonic reading
 }

@@ -138,14 +138,14 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 	if c.Node(id) != nil {
 		return nil, fmt.Errorf("sim: node %s is running", id)
 	}
-	c.disks[id] = c.disks[id].alive()
+	c.disks[id] = c.disks[id].forBoot()
 	disk := c.disks[id]
 	// A fatal error would end a real process. During boot, however, the node returns the error and
 	// closes its files.
-	var booted, dies atomic.Bool
+	var booted, failed atomic.Bool
 	fatal := func(err error) {
 		if !errors.Is(err, node.ErrRestart) { // its disk is healthy and can be closed
-			dies.Store(true)
+			failed.Store(true)
 			if booted.Load() {
 				disk.die()
 			}
@@ -178,16 +178,16 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 			Transport: func(p peer.Options) (node.Transport, error) {
 				return c.Network.Listen(p), nil
 			},
-			Gossip: func(cluster.GossipOptions) cluster.Gossip { return c.gossip.gossipEndpoint(id) },
+			Gossip: func(cluster.GossipOptions) cluster.Gossip { return c.gossip.newEndpoint(id) },
 		},
 	})
 	if err != nil {
-		if dies.Load() {
+		if failed.Load() {
 			c.abandon(id)
 		}
 		return nil, fmt.Errorf("sim: start %s: %w", id, err)
 	}
-	if booted.Store(true); dies.Load() {
+	if booted.Store(true); failed.Load() {
 		disk.die()
 	}
 	return n, nil
@@ -237,8 +237,8 @@ func (c *Cluster) Node(id string) *node.Node {
 // survives. It also ends a pause. Use Start to restart the node.
 func (c *Cluster) Crash(ctx context.Context, id string, unsyncedPercent int) error {
 	before := c.disks[id]
-	c.Network.Kill(id) // before the disk is as it will be: what it acknowledges from now on is not there
-	after := before.replaced(before.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: c.newRand()}))
+	c.Network.Kill(id) // first, so that the node cannot acknowledge writes that the clone lacks
+	after := before.withContent(before.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: c.newRand()}))
 	err := c.stop(ctx, id)
 	before.die()
 	c.disks[id] = after
@@ -259,7 +259,7 @@ func (c *Cluster) Stop(ctx context.Context, id string) error {
 // be closed.
 func (c *Cluster) abandon(id string) {
 	before := c.disks[id]
-	c.disks[id] = before.replaced(before.CrashClone(vfs.CrashCloneCfg{}))
+	c.disks[id] = before.withContent(before.CrashClone(vfs.CrashCloneCfg{}))
 	before.die()
 }
 
@@ -274,7 +274,7 @@ func (c *Cluster) stop(ctx context.Context, id string) error {
 	}
 	disk := c.disks[id]
 	disk.release()
-	dead := disk.revive() // a node that had to stop may have a healthy database: to close it, its disk is needed
+	dead := disk.revive() // a database that survived a fatal error needs its disk in order to close
 	err := n.Close(ctx)
 	if dead {
 		disk.die()
@@ -285,7 +285,7 @@ func (c *Cluster) stop(ctx context.Context, id string) error {
 
 // Wipe empties the disk of a node that is down.
 func (c *Cluster) Wipe(id string) {
-	c.disks[id] = c.disks[id].replaced(vfs.NewCrashableMem())
+	c.disks[id] = c.disks[id].withContent(vfs.NewCrashableMem())
 }
 
 // Backup copies the disk of a node that is down.
@@ -295,7 +295,7 @@ func (c *Cluster) Backup(id string) *vfs.MemFS {
 
 // Restore replaces a node's disk with a copy made by Backup.
 func (c *Cluster) Restore(id string, backup *vfs.MemFS) {
-	c.disks[id] = c.disks[id].replaced(backup)
+	c.disks[id] = c.disks[id].withContent(backup)
 }
 
 // Link is one direction of a network connection.
@@ -338,7 +338,7 @@ func (c *Cluster) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Config returns a cluster file with n nodes, each in a zone named after it.
+// Config returns a cluster file with n nodes, spread round-robin over three zones.
 func Config(n, partitions int, keyspaces ...config.Keyspace) *config.Cluster {
 	c := &config.Cluster{
 		Name: "sim", Partitions: partitions, Replication: config.Majority(min(3, n)), Limits: config.DefaultLimits(), Insecure: true,
@@ -411,19 +411,19 @@ func (a *fakeGossip) reachable(from, to string) bool {
 	return a.mu.endpoints[from] != nil && !a.mu.cuts[Link{from, to}] && !a.mu.cuts[Link{to, from}] && !a.mu.paused[from] && !a.mu.paused[to]
 }
 
-func (a *fakeGossip) gossipEndpoint(id string) *gossipEndpoint {
-	return &gossipEndpoint{gossip: a, id: id, heard: make(map[string]bool), stop: make(chan struct{})}
+func (a *fakeGossip) newEndpoint(id string) *gossipEndpoint {
+	return &gossipEndpoint{gossip: a, id: id, reachable: make(map[string]bool), stop: make(chan struct{})}
 }
 
-// gossipEndpoint implements cluster.Gossip for one node.
+// newEndpoint implements cluster.Gossip for one node.
 type gossipEndpoint struct {
-	gossip *fakeGossip
-	id     string
-	events cluster.Events
-	heard  map[string]bool
-	stop   chan struct{}
-	wg     sync.WaitGroup
-	digest [32]byte // guarded by gossip.mu
+	gossip    *fakeGossip
+	id        string
+	events    cluster.Events
+	reachable map[string]bool
+	stop      chan struct{}
+	wg        sync.WaitGroup
+	digest    [32]byte // guarded by gossip.mu
 }
 
 // probeInterval is how often an endpoint checks reachability. The extra nanoseconds keep it from
@@ -436,7 +436,7 @@ func (s *gossipEndpoint) Start(e cluster.Events) error {
 	s.gossip.mu.Lock()
 	s.gossip.mu.endpoints[s.id] = s
 	s.gossip.mu.Unlock()
-	s.wg.Go(s.listen)
+	s.wg.Go(s.probeLoop)
 	return nil
 }
 
@@ -459,7 +459,7 @@ func (s *gossipEndpoint) Close() error {
 	return nil
 }
 
-func (s *gossipEndpoint) listen() {
+func (s *gossipEndpoint) probeLoop() {
 	t := time.NewTicker(probeInterval)
 	defer t.Stop()
 	for {
@@ -467,13 +467,13 @@ func (s *gossipEndpoint) listen() {
 		case <-s.stop:
 			return
 		case <-t.C:
-			s.round()
+			s.probe()
 		}
 	}
 }
 
-// round reports the changes since the previous round.
-func (s *gossipEndpoint) round() {
+// probe reports the changes since the previous round.
+func (s *gossipEndpoint) probe() {
 	s.gossip.mu.Lock()
 	now := make(map[string][32]byte)
 	for id, other := range s.gossip.mu.endpoints {
@@ -483,15 +483,15 @@ func (s *gossipEndpoint) round() {
 	}
 	s.gossip.mu.Unlock()
 	for id, d := range now {
-		if !s.heard[id] {
-			s.heard[id] = true
+		if !s.reachable[id] {
+			s.reachable[id] = true
 			s.events.Up(id)
 		}
 		s.events.Digest(id, d)
 	}
-	for id := range s.heard {
+	for id := range s.reachable {
 		if _, ok := now[id]; !ok {
-			delete(s.heard, id)
+			delete(s.reachable, id)
 			s.events.Down(id)
 		}
 	}

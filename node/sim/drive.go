@@ -23,7 +23,7 @@ type DiskFault int
 const (
 	// Healthy is a drive that does not fail.
 	Healthy DiskFault = iota
-	// FailSync fails every sync of a log. What was written may be there after a crash.
+	// FailSync fails every sync of a WAL. The unsynced data may still survive a crash.
 	FailSync
 	// FailRead fails every read of a table.
 	FailRead
@@ -34,21 +34,21 @@ const (
 // drive is a node's in-memory file system with fault injection. It is safe for concurrent use.
 type drive struct {
 	*vfs.MemFS
-	// mu guards the fault state. held is non-nil while the drive is stalled, and is closed to
-	// resume it. reserved is the part of free that preallocated files use. shot is the snapshot
-	// taken shotIn operations after snapshotAfter.
+	// mu guards the fault state. stalled is non-nil while the drive is stalled, and is closed to
+	// resume it. reserved is the part of free that preallocated files use. snapshot is taken when
+	// countdown, set by snapshotAfter, runs out.
 	mu struct {
 		sync.Mutex
-		held     chan struct{}
-		fault    DiskFault
-		hits     int
-		dead     chan struct{}
-		sized    bool
-		free     int64
-		reserved map[string]int64
-		shotIn   int
-		clone    func() *vfs.MemFS
-		shot     *vfs.MemFS
+		stalled   chan struct{}
+		fault     DiskFault
+		injected  int
+		dead      chan struct{}
+		sized     bool
+		free      int64
+		reserved  map[string]int64
+		countdown int
+		clone     func() *vfs.MemFS
+		snapshot  *vfs.MemFS
 	}
 }
 
@@ -58,8 +58,8 @@ func newDrive(m *vfs.MemFS) *drive {
 	return d
 }
 
-// replaced returns a drive with other content, of the same size.
-func (d *drive) replaced(m *vfs.MemFS) *drive {
+// withContent returns a drive with the files of m and the capacity and fault of d.
+func (d *drive) withContent(m *vfs.MemFS) *drive {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	next := newDrive(m)
@@ -72,17 +72,17 @@ func (d *drive) replaced(m *vfs.MemFS) *drive {
 func (d *drive) hold() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.mu.held == nil {
-		d.mu.held = make(chan struct{})
+	if d.mu.stalled == nil {
+		d.mu.stalled = make(chan struct{})
 	}
 }
 
 func (d *drive) release() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.mu.held != nil {
-		close(d.mu.held)
-		d.mu.held = nil
+	if d.mu.stalled != nil {
+		close(d.mu.stalled)
+		d.mu.stalled = nil
 	}
 }
 
@@ -109,13 +109,13 @@ func (d *drive) revive() bool {
 	return true
 }
 
-// alive returns d, or a new drive with the same content if d is dead.
-func (d *drive) alive() *drive {
+// forBoot returns d, or a new drive with the same content if d is dead.
+func (d *drive) forBoot() *drive {
 	d.mu.Lock()
 	dead := d.mu.dead != nil
 	d.mu.Unlock()
 	if dead {
-		return d.replaced(d.MemFS)
+		return d.withContent(d.MemFS)
 	}
 	return d
 }
@@ -132,13 +132,13 @@ func (d *drive) setFault(f DiskFault) {
 func (d *drive) snapshotAfter(operations int, clone func() *vfs.MemFS) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.mu.shotIn, d.mu.clone = operations, clone
+	d.mu.countdown, d.mu.clone = operations, clone
 }
 
 func (d *drive) snapshot() *vfs.MemFS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.mu.shot
+	return d.mu.snapshot
 }
 
 // tick is called before each operation that changes the disk.
@@ -148,26 +148,26 @@ func (d *drive) tick() {
 	if d.mu.clone == nil {
 		return
 	}
-	if d.mu.shotIn--; d.mu.shotIn < 0 {
-		d.mu.shot, d.mu.clone = d.mu.clone(), nil
+	if d.mu.countdown--; d.mu.countdown < 0 {
+		d.mu.snapshot, d.mu.clone = d.mu.clone(), nil
 	}
 }
 
 // failurePause is the duration of a failing table creation.
 const failurePause = 10 * time.Millisecond
 
-// failing returns the error to inject into an operation, or nil.
-func (d *drive) failing(path string, kind DiskFault) error {
+// injectedError returns the error to inject into an operation, or nil.
+func (d *drive) injectedError(path string, kind DiskFault) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	log := strings.HasSuffix(path, ".log")
 	switch {
 	case d.mu.fault == FailSync && kind == FailSync && log,
 		d.mu.fault == FailRead && kind == FailRead && strings.HasSuffix(path, ".sst"):
-		d.mu.hits++
+		d.mu.injected++
 		return fmt.Errorf("%w: %s", ErrDisk, path)
 	case d.mu.fault == NoSpace && (kind == NoSpace || kind == FailSync && strings.Contains(path, "/db/")):
-		d.mu.hits++
+		d.mu.injected++
 		return fmt.Errorf("%s: %w", path, syscall.ENOSPC)
 	}
 	return nil
@@ -177,16 +177,16 @@ func (d *drive) failing(path string, kind DiskFault) error {
 func (d *drive) faults() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.mu.hits
+	return d.mu.injected
 }
 
-// await blocks while the drive is stalled.
-func (d *drive) await(path string) {
+// waitWhileStalled blocks while the drive is stalled.
+func (d *drive) waitWhileStalled(path string) {
 	d.mu.Lock()
-	held := d.mu.held
+	stalled := d.mu.stalled
 	d.mu.Unlock()
-	if held != nil && strings.HasSuffix(path, ".log") {
-		<-held
+	if stalled != nil && strings.HasSuffix(path, ".log") {
+		<-stalled
 	}
 }
 
@@ -231,9 +231,9 @@ func (d *drive) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if dead != nil && strings.HasSuffix(name, ".sst") {
 		<-dead
 	}
-	if err := d.failing(name, NoSpace); err != nil {
+	if err := d.injectedError(name, NoSpace); err != nil {
 		if strings.HasSuffix(name, ".sst") {
-			time.Sleep(failurePause) // pebble tries again at once, and time would stand still
+			time.Sleep(failurePause) // pebble retries at once, which would stop virtual time
 		}
 		return nil, err
 	}
@@ -294,15 +294,15 @@ type driveFile struct {
 	path string
 }
 
-func (f *driveFile) change(kind DiskFault) error {
+func (f *driveFile) beforeChange(kind DiskFault) error {
 	f.d.tick()
-	f.d.await(f.path)
-	return f.d.failing(f.path, kind)
+	f.d.waitWhileStalled(f.path)
+	return f.d.injectedError(f.path, kind)
 }
 
 // Write implements vfs.File.
 func (f *driveFile) Write(b []byte) (int, error) {
-	if err := f.change(NoSpace); err != nil {
+	if err := f.beforeChange(NoSpace); err != nil {
 		return 0, err
 	}
 	return f.File.Write(b)
@@ -310,7 +310,7 @@ func (f *driveFile) Write(b []byte) (int, error) {
 
 // Sync implements vfs.File.
 func (f *driveFile) Sync() error {
-	if err := f.change(FailSync); err != nil {
+	if err := f.beforeChange(FailSync); err != nil {
 		return err
 	}
 	return f.File.Sync()
@@ -318,7 +318,7 @@ func (f *driveFile) Sync() error {
 
 // SyncData implements vfs.File.
 func (f *driveFile) SyncData() error {
-	if err := f.change(FailSync); err != nil {
+	if err := f.beforeChange(FailSync); err != nil {
 		return err
 	}
 	return f.File.SyncData()
@@ -326,7 +326,7 @@ func (f *driveFile) SyncData() error {
 
 // SyncTo implements vfs.File.
 func (f *driveFile) SyncTo(n int64) (bool, error) {
-	if err := f.change(FailSync); err != nil {
+	if err := f.beforeChange(FailSync); err != nil {
 		return false, err
 	}
 	return f.File.SyncTo(n)
@@ -334,7 +334,7 @@ func (f *driveFile) SyncTo(n int64) (bool, error) {
 
 // Read implements vfs.File.
 func (f *driveFile) Read(b []byte) (int, error) {
-	if err := f.d.failing(f.path, FailRead); err != nil {
+	if err := f.d.injectedError(f.path, FailRead); err != nil {
 		return 0, err
 	}
 	return f.File.Read(b)
@@ -342,7 +342,7 @@ func (f *driveFile) Read(b []byte) (int, error) {
 
 // ReadAt implements vfs.File.
 func (f *driveFile) ReadAt(b []byte, at int64) (int, error) {
-	if err := f.d.failing(f.path, FailRead); err != nil {
+	if err := f.d.injectedError(f.path, FailRead); err != nil {
 		return 0, err
 	}
 	return f.File.ReadAt(b, at)

@@ -199,11 +199,11 @@ func TestWALFailure(t *testing.T) {
 				t.Error(err)
 			}
 			<-fatal
-			d = d.replaced(d.CrashClone(vfs.CrashCloneCfg{}))
+			d = d.withContent(d.CrashClone(vfs.CrashCloneCfg{}))
 			if _, err := open(); f == NoSpace && err == nil {
 				t.Error("Open succeeded on a full disk")
 			}
-			d = d.replaced(d.CrashClone(vfs.CrashCloneCfg{}))
+			d = d.withContent(d.CrashClone(vfs.CrashCloneCfg{}))
 			d.setFault(Healthy)
 			if s, err = open(); err != nil {
 				t.Fatal(err)

@@ -91,17 +91,17 @@ func (c *Cluster) CrashInBoot(ctx context.Context, id string, operations, unsync
 	c.Network.Hold(id)
 	defer c.Network.Release(id)
 	n, err := c.open(ctx, id, false)
-	shot := d.snapshot()
-	if shot == nil {
+	snapshot := d.snapshot()
+	if snapshot == nil {
 		d.snapshotAfter(0, func() *vfs.MemFS { return d.CrashClone(cfg) })
 		d.tick()
 	}
 	if n != nil {
 		err = errors.Join(err, n.Close(ctx))
 	}
-	c.disks[id] = d.replaced(d.snapshot())
+	c.disks[id] = d.withContent(d.snapshot())
 	d.die()
-	return shot != nil, err
+	return snapshot != nil, err
 }
 
 // BootReset is like Boot, but replaces an unusable database with an empty one.
