@@ -13,6 +13,7 @@ import (
 	"dynamo/node/internal/faults"
 	"dynamo/node/internal/metrics"
 	"dynamo/node/membership"
+	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
@@ -57,6 +58,9 @@ func (n *Node) openHTTP() error {
 	}
 	if config.IsLoopback(n.self.Listening().HTTP) {
 		o.Hosts = append(n.self.Hosts(), n.o.Cluster.AllowedHosts...)
+	}
+	if tcp, ok := n.network.(*peer.TCP); ok {
+		o.ResumedWithin = tcp.ResumedWithin
 	}
 	if n.o.FaultInjection {
 		n.log.Warn("fault injection is on: anybody with the admin role can cut this node off")

@@ -21,10 +21,7 @@ func OnDisconnect(nc net.Conn, f func()) (stop func()) {
 	_ = c.SetReadDeadline(time.Time{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		b := make([]byte, 1)
-		if n, err := c.reader.Read(b); n > 0 {
-			c.reader = io.MultiReader(bytes.NewReader(b), c.reader) // the start of a pipelined request
-		} else if !errors.Is(err, os.ErrDeadlineExceeded) {
+		if c.awaitDisconnect() {
 			f()
 		}
 	})
@@ -33,6 +30,34 @@ func OnDisconnect(nc net.Conn, f func()) (stop func()) {
 		wg.Wait()
 		_ = c.SetReadDeadline(time.Time{})
 	}
+}
+
+// Disconnected reports whether the client has closed the connection, or closes it within timeout.
+// The caller must have read its request.
+func Disconnected(nc net.Conn, timeout time.Duration) bool {
+	c, ok := nc.(*conn)
+	if !ok {
+		return false
+	}
+	defer func() { _ = c.SetReadDeadline(time.Time{}) }()
+	// A read is not attempted if its deadline has passed, as it can on a busy machine.
+	const attempts = 4
+	for range attempts {
+		if c.SetReadDeadline(time.Now().Add(timeout/attempts)) != nil || c.awaitDisconnect() {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitDisconnect reports whether the connection ends before more input or the read deadline.
+func (c *conn) awaitDisconnect() bool {
+	b := make([]byte, 1)
+	n, err := c.reader.Read(b)
+	if n > 0 {
+		c.reader = io.MultiReader(bytes.NewReader(b), c.reader) // the start of a pipelined request
+	}
+	return n == 0 && !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // OnClose sets a function to be called when the server closes the connection.
