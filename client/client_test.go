@@ -19,7 +19,7 @@ import (
 	"dynamo/tests/memnet"
 )
 
-// serve answers every request with h and returns a client of it.
+// serve starts a server with handler h and returns a client for it.
 func serve(t *testing.T, h http.HandlerFunc) *Client {
 	t.Helper()
 	s := httptest.NewServer(h)
@@ -36,73 +36,73 @@ func newClient(t *testing.T, endpoints ...string) *Client {
 	return c
 }
 
-// closedEndpoint is an address where nobody listens.
+// closedEndpoint returns an endpoint that refuses connections.
 func closedEndpoint(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close() //nolint:errcheck // that it ends is all that counts
+	defer l.Close()
 	return "http://" + l.Addr().String()
 }
 
-// breaking takes a request and hangs up without an answer; it counts the requests.
-func breaking(t *testing.T) (endpoint string, taken *atomic.Int32) {
+// disconnectingEndpoint starts a server that counts each request and closes its connection.
+func disconnectingEndpoint(t *testing.T) (endpoint string, requests *atomic.Int32) {
 	t.Helper()
-	taken = new(atomic.Int32)
+	requests = new(atomic.Int32)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		taken.Add(1)
+		requests.Add(1)
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
 			t.Error(err)
 			return
 		}
-		_ = conn.Close() // hanging up is the point
+		_ = conn.Close()
 	}))
 	t.Cleanup(s.Close)
-	return s.URL, taken
+	return s.URL, requests
 }
 
-// newSilentClient returns a client whose first request goes to an endpoint that never responds,
-// and the request counts of that endpoint and of a healthy one. Call it on virtual time.
-func newSilentClient(t *testing.T) (c *Client, silent, healthy *atomic.Int32) {
+// newPausedClient returns a client whose first request goes to an endpoint that never responds,
+// and the request counts of that endpoint and of a healthy one. Call it inside synctest.Test.
+func newPausedClient(t *testing.T) (c *Client, paused, healthy *atomic.Int32) {
 	t.Helper()
-	silent, healthy = new(atomic.Int32), new(atomic.Int32)
+	paused, healthy = new(atomic.Int32), new(atomic.Int32)
 	var network memnet.Network
 	c, err := New(Options{HTTP: network.HTTPClient(), Endpoints: []string{
 		network.Serve(t, func(http.ResponseWriter, *http.Request) { healthy.Add(1) }),
 		network.Serve(t, func(http.ResponseWriter, *http.Request) {
-			silent.Add(1)
+			paused.Add(1)
 			<-t.Context().Done()
 		}),
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c, silent, healthy
+	return c, paused, healthy
 }
 
-// A node that is paused keeps its connections open. Reads go to the next one, and later requests begin there.
-func TestSilentEndpointIsAvoided(t *testing.T) {
+// A paused node keeps its connections open. A read fails over, and later requests skip the node.
+func TestUnresponsiveEndpointIsAvoided(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, taken, _ := newSilentClient(t)
+		c, requests, _ := newPausedClient(t)
 		for range 6 {
 			if _, err := c.Get(t.Context(), "ks", "k", CallOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if n := taken.Load(); n != 1 {
-			t.Errorf("the silent endpoint was asked %d times", n)
+		if n := requests.Load(); n != 1 {
+			t.Errorf("the paused endpoint got %d requests, want 1", n)
 		}
 	})
 }
 
-// A write that is kept waiting may have been carried out, so it is not sent again; the next one goes elsewhere.
-func TestSilentWriteIsSentOnce(t *testing.T) {
+// A write that times out may have been applied, so it is not resent. Later writes skip the node.
+func TestTimedOutWriteIsNotResent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, taken, written := newSilentClient(t)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*silentAfter)
+		c, requests, written := newPausedClient(t)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*defaultHedgeDelay)
 		defer cancel()
 		if _, err := c.Put(ctx, "ks", "k", nil, CallOptions{}); !errors.Is(err, context.DeadlineExceeded) || written.Load() != 0 {
 			t.Errorf("%v, and %d writes elsewhere", err, written.Load())
@@ -112,27 +112,27 @@ func TestSilentWriteIsSentOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if taken.Load() != 1 || written.Load() != 3 {
-			t.Errorf("%d requests to the silent endpoint, %d to the other", taken.Load(), written.Load())
+		if requests.Load() != 1 || written.Load() != 3 {
+			t.Errorf("%d requests to the paused endpoint, %d to the other", requests.Load(), written.Load())
 		}
 	})
 }
 
-func refuse(w http.ResponseWriter, status int, e Error) {
+func writeProblem(w http.ResponseWriter, status int, e Error) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(e) // the client sees what is missing
+	_ = json.NewEncoder(w).Encode(e)
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsInvalidEndpoints(t *testing.T) {
 	for _, endpoints := range [][]string{nil, {""}, {"127.0.0.1:7101"}, {"ftp://host"}, {"http://"}, {"http://ok:1", "%"}} {
 		if _, err := New(Options{Endpoints: endpoints}); err == nil {
-			t.Errorf("%q is taken", endpoints)
+			t.Errorf("New accepted the endpoints %q", endpoints)
 		}
 	}
 }
 
-func TestNewLeavesTheCallersSliceAlone(t *testing.T) {
+func TestNewDoesNotModifyEndpoints(t *testing.T) {
 	endpoints := []string{"http://a:1/"}
 	newClient(t, endpoints...)
 	if _, err := New(Options{Endpoints: endpoints}); err != nil || endpoints[0] != "http://a:1/" {
@@ -140,8 +140,8 @@ func TestNewLeavesTheCallersSliceAlone(t *testing.T) {
 	}
 }
 
-// Every byte of a key must arrive, whatever a URL makes of it.
-func TestKeysArriveAsTheyAre(t *testing.T) {
+// Any key is encoded as one path segment that decodes to the same bytes.
+func TestKeyEscaping(t *testing.T) {
 	var got string
 	c := serve(t, func(_ http.ResponseWriter, r *http.Request) { got = r.RequestURI })
 	for _, key := range []string{"a", ".", "..", "a/../b", "//", "\x00\xff", "a b+c%2F?#", "äß", "a.b", strings.Repeat(".", 9)} {
@@ -151,7 +151,7 @@ func TestKeysArriveAsTheyAre(t *testing.T) {
 		rest, ok := strings.CutPrefix(got, "/v1/kv/ks/")
 		back, err := url.PathUnescape(rest)
 		if !ok || err != nil || back != key || rest == "." || rest == ".." || strings.Contains(rest, "/") {
-			t.Errorf("key %q went as %q", key, got)
+			t.Errorf("key %q was sent as %q", key, got)
 		}
 	}
 }
@@ -162,7 +162,7 @@ func TestPut(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		for what, pair := range map[string][2]string{
+		for name, pair := range map[string][2]string{
 			"method":        {r.Method, "PUT"},
 			"body":          {string(body), "value"},
 			"query":         {r.URL.RawQuery, "r=1&timeout=1.5s&w=all"},
@@ -173,7 +173,7 @@ func TestPut(t *testing.T) {
 			"authorization": {r.Header.Get("Authorization"), "Bearer secret"},
 		} {
 			if pair[0] != pair[1] {
-				t.Errorf("%s: %q, want %q", what, pair[0], pair[1])
+				t.Errorf("%s: %q, want %q", name, pair[0], pair[1])
 			}
 		}
 		w.Header().Set(HeaderContext, "next")
@@ -210,7 +210,7 @@ func TestGet(t *testing.T) {
 			w.Header().Set(HeaderMerged, "sha")
 			w.Header().Set("ETag", `"e"`)
 			w.Header().Set("Content-Type", "text/plain")
-			_, _ = w.Write([]byte("value")) // the client sees what is missing
+			_, _ = w.Write([]byte("value"))
 		case "/v1/kv/ks/many":
 			if r.URL.Query().Get("resolve") != "false" || r.Header.Get("Accept") != "application/json" {
 				t.Errorf("%s %v", r.URL, r.Header)
@@ -222,11 +222,11 @@ func TestGet(t *testing.T) {
 			}})
 		case "/v1/kv/ks/bad":
 			w.WriteHeader(http.StatusMultipleChoices)
-			_, _ = w.Write([]byte("no json")) // the client sees what is missing
+			_, _ = w.Write([]byte("no json"))
 		case "/v1/kv/ks/gone":
-			refuse(w, http.StatusNotFound, Error{Code: "not_found", Status: 404})
+			writeProblem(w, http.StatusNotFound, Error{Code: "not_found", Status: 404})
 		default:
-			refuse(w, http.StatusNotFound, Error{Code: "keyspace_unknown", Status: 404, Detail: "no keyspace"})
+			writeProblem(w, http.StatusNotFound, Error{Code: "keyspace_unknown", Status: 404, Detail: "no keyspace"})
 		}
 	})
 	v, err := c.Get(t.Context(), "ks", "one", CallOptions{})
@@ -242,26 +242,25 @@ func TestGet(t *testing.T) {
 		t.Errorf("gone: %+v, %v", v, err)
 	}
 	if _, err = c.Get(t.Context(), "ks", "bad", CallOptions{}); err == nil {
-		t.Error("siblings that are no JSON are taken")
+		t.Error("Get accepted siblings that are not JSON")
 	}
-	if e, ok := errors.AsType[*Error](second(c.Get(t.Context(), "other", "k", CallOptions{}))); !ok || e.Code != "keyspace_unknown" {
-		t.Errorf("an unknown keyspace is taken for an absent key: %v", e)
+	_, err = c.Get(t.Context(), "other", "k", CallOptions{})
+	if e, ok := errors.AsType[*Error](err); !ok || e.Code != "keyspace_unknown" {
+		t.Errorf("unknown keyspace: got %v, want keyspace_unknown", e)
 	}
 }
 
-func second(_ Value, err error) error { return err }
-
-func TestProblems(t *testing.T) {
+func TestErrorResponses(t *testing.T) {
 	c := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/v1/plain":
 			w.WriteHeader(http.StatusBadGateway)
-		case "/v1/lie":
+		case "/v1/malformed":
 			w.Header().Set("Content-Type", "application/problem+json")
 			w.WriteHeader(http.StatusBadRequest)
-			_, _ = w.Write([]byte("{")) // a problem that is none
+			_, _ = w.Write([]byte("{"))
 		default:
-			refuse(w, http.StatusServiceUnavailable, Error{Status: 503, Code: "quorum_unmet", Detail: "1 of 2", Retryable: true, MaybeStored: true})
+			writeProblem(w, http.StatusServiceUnavailable, Error{Status: 503, Code: "quorum_unmet", Detail: "1 of 2", Retryable: true, MaybeStored: true})
 		}
 	})
 	call := func(path string) error { return c.JSON(t.Context(), Request{Method: "GET", Path: path}, nil) }
@@ -272,17 +271,17 @@ func TestProblems(t *testing.T) {
 	if e, ok := errors.AsType[*Error](call("/v1/plain")); !ok || e.Error() != "HTTP 502 Bad Gateway" {
 		t.Errorf("%+v", e)
 	}
-	if err := call("/v1/lie"); err == nil || !strings.Contains(err.Error(), "not JSON") {
+	if err := call("/v1/malformed"); err == nil || !strings.Contains(err.Error(), "not JSON") {
 		t.Errorf("%v", err)
 	}
 }
 
-func TestListCarriesEveryKey(t *testing.T) {
+func TestListDecodesKeys(t *testing.T) {
 	c := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if got := r.URL.Query().Encode(); got != "after=a%FF&limit=7&prefix=p" {
 			t.Errorf("query %s", got)
 		}
-		_, _ = w.Write([]byte(`{"keys":[{"key":"plain"},{"key":""},{"key_base64":"/wA="}],"next":"n"}`)) // the client sees what is missing
+		_, _ = w.Write([]byte(`{"keys":[{"key":"plain"},{"key":""},{"key_base64":"/wA="}],"next":"n"}`))
 	})
 	p, err := c.List(t.Context(), "ks", "p", "a\xff", 7)
 	if err != nil || !slices.Equal(p.Keys, []string{"plain", "", "\xff\x00"}) || p.Next != "n" {
@@ -292,15 +291,15 @@ func TestListCarriesEveryKey(t *testing.T) {
 		_, _ = w.Write([]byte(`{"keys":[{"key_base64":"?"}],"next":null}`)) // not base64
 	})
 	if _, err := c.List(t.Context(), "ks", "", "", 0); err == nil {
-		t.Error("a key that is no base64 is taken")
+		t.Error("List accepted a key that is not base64")
 	}
 }
 
-// What did not arrive goes to the next endpoint, reads and writes alike.
+// After a refused connection, even a write that is not idempotent goes to the next endpoint.
 func TestUnsentRequestFailsOver(t *testing.T) {
-	var taken atomic.Int32
+	var requests atomic.Int32
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		taken.Add(1)
+		requests.Add(1)
 		w.WriteHeader(http.StatusNoContent)
 	}))
 	t.Cleanup(s.Close)
@@ -310,18 +309,18 @@ func TestUnsentRequestFailsOver(t *testing.T) {
 			t.Errorf("put %d: %v", i, err)
 		}
 	}
-	if taken.Load() != 6 {
-		t.Errorf("%d of 6 puts arrived", taken.Load())
+	if requests.Load() != 6 {
+		t.Errorf("%d of 6 puts arrived", requests.Load())
 	}
 }
 
-// A write that may have been carried out is not sent again; a read is.
-func TestBrokenWriteIsNotRepeated(t *testing.T) {
-	first, one := breaking(t)
-	next, two := breaking(t)
+// A write that may have been applied is not resent; a read is.
+func TestWriteIsNotResentAfterDisconnect(t *testing.T) {
+	first, one := disconnectingEndpoint(t)
+	next, two := disconnectingEndpoint(t)
 	c := newClient(t, first, next)
 	if _, err := c.Put(t.Context(), "ks", "k", []byte("v"), CallOptions{}); err == nil {
-		t.Fatal("a put without an answer is a success")
+		t.Fatal("Put succeeded without a response")
 	}
 	if n := one.Load() + two.Load(); n != 1 {
 		t.Errorf("the put was sent %d times", n)
@@ -335,18 +334,17 @@ func TestBrokenWriteIsNotRepeated(t *testing.T) {
 	}
 }
 
-// A problem is an answer: no other endpoint is asked.
-func TestProblemIsFinal(t *testing.T) {
-	var asked atomic.Int32
+func TestConflictDoesNotFailOver(t *testing.T) {
+	var requests atomic.Int32
 	h := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		asked.Add(1)
-		refuse(w, http.StatusConflict, Error{Code: "conflict", Status: 409})
+		requests.Add(1)
+		writeProblem(w, http.StatusConflict, Error{Code: "conflict", Status: 409})
 	})
 	a, b := httptest.NewServer(h), httptest.NewServer(h)
 	t.Cleanup(a.Close)
 	t.Cleanup(b.Close)
 	_, err := newClient(t, a.URL, b.URL).Get(t.Context(), "ks", "k", CallOptions{})
-	if e, ok := errors.AsType[*Error](err); !ok || e.Code != "conflict" || asked.Load() != 1 {
-		t.Errorf("%v after %d requests", err, asked.Load())
+	if e, ok := errors.AsType[*Error](err); !ok || e.Code != "conflict" || requests.Load() != 1 {
+		t.Errorf("%v after %d requests", err, requests.Load())
 	}
 }

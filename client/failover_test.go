@@ -21,7 +21,7 @@ type script struct {
 	hosts, keys []string
 }
 
-// newScript must be called on virtual time.
+// newScript must be called inside synctest.Test.
 func newScript(t *testing.T, endpoints int, steps ...string) (*Client, *script) {
 	t.Helper()
 	s := &script{}
@@ -42,9 +42,9 @@ func newScript(t *testing.T, endpoints int, steps ...string) (*Client, *script) 
 		case "proxy":
 			w.WriteHeader(http.StatusBadGateway)
 		case "stale_context", "conflict":
-			refuse(w, 409, Error{Status: 409, Code: step})
+			writeProblem(w, 409, Error{Status: 409, Code: step})
 		default:
-			refuse(w, 503, Error{Status: 503, Code: step, MaybeStored: step == "quorum_unmet"})
+			writeProblem(w, 503, Error{Status: 503, Code: step, MaybeStored: step == "quorum_unmet"})
 		}
 	}), s
 }
@@ -187,7 +187,7 @@ func TestGetRejectsResponsesWithoutValue(t *testing.T) {
 		"proxy without a route": http.NotFound,
 		"not modified":          func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(304) },
 		"wrong path": func(w http.ResponseWriter, _ *http.Request) {
-			refuse(w, 404, Error{Status: 404, Code: "not_found", Detail: problem.UnknownPathDetail})
+			writeProblem(w, 404, Error{Status: 404, Code: "not_found", Detail: problem.UnknownPathDetail})
 		},
 	} {
 		if v, err := serve(t, h).Get(t.Context(), "ks", "k", CallOptions{}); err == nil {

@@ -19,7 +19,7 @@ func TestWriteRequests(t *testing.T) {
 		w.Header().Set(HeaderContext, "next")
 		w.Header().Set(HeaderInexact, "legacy")
 		if r.URL.RawQuery != "return=value" || string(body) == "clear" {
-			refuse(w, 404, Error{Status: 404, Code: "not_found"})
+			writeProblem(w, 404, Error{Status: 404, Code: "not_found"})
 			return
 		}
 		fmt.Fprintf(w, "%s %s %s", r.Method, r.Header.Get("Content-Type"), body)
