@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+	"unicode/utf8"
 
 	"dynamo/node/schema"
 )
@@ -80,7 +81,12 @@ func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchIt
 	}
 	var body bytes.Buffer
 	encoder, readOnly := json.NewEncoder(&body), true
-	for _, item := range items {
+	for i, item := range items {
+		for name, value := range item.Meta {
+			if !utf8.ValidString(value) { // encoding/json would replace the invalid bytes
+				return notWrittenError{fmt.Errorf("batch item %d: metadata %q is not UTF-8", i, name)}
+			}
+		}
 		readOnly = readOnly && item.Op == BatchGet
 		if err := encoder.Encode(item.line()); err != nil {
 			return notWrittenError{err}

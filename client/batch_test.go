@@ -33,3 +33,11 @@ func TestOnlyReadBatchesAreResent(t *testing.T) {
 		})
 	}
 }
+
+func TestBatchRejectsMetadataThatIsNotUTF8(t *testing.T) {
+	c := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("the batch was sent") })
+	items := []BatchItem{{Op: BatchPut, Key: "k", Meta: Metadata{"name": "Zo\xeb"}}}
+	if _, err := c.Batch(t.Context(), "ks", items, BatchOptions{}); outcome(err) != "failed" {
+		t.Errorf("got %v", err)
+	}
+}

@@ -125,10 +125,37 @@ func writeProblem(w http.ResponseWriter, status int, e Error) {
 }
 
 func TestNewRejectsInvalidEndpoints(t *testing.T) {
-	for _, endpoints := range [][]string{nil, {""}, {"127.0.0.1:7101"}, {"ftp://host"}, {"http://"}, {"http://ok:1", "%"}} {
+	for _, endpoints := range [][]string{
+		nil,
+		{""},
+		{"127.0.0.1:7101"},
+		{"ftp://host"},
+		{"http://"},
+		{"http://ok:1", "%"},
+		{"http://host/#/keys"},
+		{"http://host#"},
+		{"http://host/?a=b"},
+	} {
 		if _, err := New(Options{Endpoints: endpoints}); err == nil {
 			t.Errorf("New accepted the endpoints %q", endpoints)
 		}
+	}
+}
+
+func TestTokenAndEndpointAreTrimmed(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, r.URL.Path+" "+r.Header.Get("Authorization"))
+	}))
+	defer s.Close()
+	c, err := New(Options{Endpoints: []string{" " + s.URL + "/prefix/ "}, Token: "secret\r\n"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if v, err := c.Get(t.Context(), "ks", "k", CallOptions{}); string(v.Bytes) != "/prefix/v1/kv/ks/k Bearer secret" {
+		t.Errorf("got %q, %v", v.Bytes, err)
+	}
+	if _, err := New(Options{Endpoints: []string{s.URL}, Token: "old\nnew"}); err == nil {
+		t.Error("New accepted a token with two lines")
 	}
 }
 

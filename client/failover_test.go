@@ -195,3 +195,21 @@ func TestGetRejectsResponsesWithoutValue(t *testing.T) {
 		}
 	}
 }
+
+func TestWebPageIsNotASuccess(t *testing.T) {
+	c := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/kv/ks/stored" {
+			w.Header().Set(HeaderContext, "context")
+		}
+		fmt.Fprint(w, "<!doctype html><title>Sign in</title>")
+	})
+	if v, err := c.Get(t.Context(), "ks", "k", CallOptions{}); err == nil {
+		t.Errorf("Get returned %q", v.Bytes)
+	}
+	if _, err := c.Put(t.Context(), "ks", "k", nil, CallOptions{}); err == nil {
+		t.Error("Put succeeded")
+	}
+	if _, err := c.Get(t.Context(), "ks", "stored", CallOptions{}); err != nil {
+		t.Errorf("Get of a stored page: %v", err)
+	}
+}

@@ -112,3 +112,20 @@ func TestTimeoutBoundsTheCall(t *testing.T) {
 		}
 	})
 }
+
+func TestUpdateReadsAndWritesThroughOneNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newScript(t, 3, "read", "ok", "read", "ok", "not_ready", "read", "ok")
+		for range 3 {
+			if _, err := c.Update(t.Context(), "ks", "k", func(Value) ([]byte, error) { return nil, nil }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if h := s.hosts; h[0] != h[1] || h[2] != h[3] || h[5] != h[6] {
+			t.Errorf("a write did not follow its read: %q", h)
+		}
+		if s.hosts[0] == s.hosts[2] {
+			t.Errorf("updates do not rotate over the endpoints: %q", s.hosts)
+		}
+	})
+}
