@@ -113,7 +113,8 @@ export class Client {
     for (let attempt = 1; ; attempt++) {
       const current = await mergeSiblings(await this.get(keyspace, key, options), options);
       const value = await change(current);
-      const { contentType = current.contentType, meta = current.meta } = options;
+      const contentType = options.contentType ?? current.contentType;
+      const meta = options.meta ?? current.meta;
       try {
         return await this.put(keyspace, key, value, { ...options, contentType, meta, context: current.context });
       } catch (error) {
@@ -191,7 +192,7 @@ export class Client {
       typeof operation === 'string' || operation instanceof Uint8Array ? operation : toJSON(operation),
     );
     if (options.idempotencyKey) return this.#write(method, keyspace, key, body, options);
-    const { idempotencyKey, release } = await this.#names.acquire();
+    const { idempotencyKey, release } = await this.#names.acquire(options.signal);
     try {
       const result = await this.#write(method, keyspace, key, body, { ...options, idempotencyKey });
       release(false);
@@ -217,7 +218,7 @@ export class Client {
       'if-match': options.ifMatch,
       'if-none-match': options.ifAbsent ? '*' : undefined,
       'x-dynamo-context': options.context,
-      'x-dynamo-ttl': ttlSeconds === undefined ? undefined : `${ttlSeconds}s`,
+      'x-dynamo-ttl': ttlSeconds == null ? undefined : `${ttlSeconds}s`,
     });
     for (const [name, text] of Object.entries(options.meta ?? {}))
       headers.append(META_PREFIX + name, toByteString(text));

@@ -4,6 +4,8 @@ export type Key = string | Uint8Array;
 export type Body = string | Uint8Array;
 export type Query = Record<string, Key | number | boolean | undefined>;
 
+const JSON_TYPES = ['Object', 'Array', 'String', 'Number', 'Boolean', 'Null', 'Undefined'];
+
 /** Returns a copy, so that a retry sends the same bytes even if the caller reuses its buffer. */
 export function toBytes(data: Body): Uint8Array<ArrayBuffer> {
   if (typeof data === 'string') return new TextEncoder().encode(data);
@@ -24,12 +26,33 @@ export function toText(bytes: Uint8Array): string {
   return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
 }
 
-/** Like JSON.stringify, but rejects NaN and infinities. They would become null, which removes a field in a patch. */
+/**
+ * Like JSON.stringify, but rejects values that it would lose. NaN and invalid dates would become
+ * null, which removes a field in a patch. A Map, Set or Promise would become {}.
+ */
 export function toJSON(value: unknown): string {
-  return JSON.stringify(value, (name, field) => {
-    if (typeof field === 'number' && !Number.isFinite(field)) throw new TypeError(`field "${name}" is ${field}`);
+  return JSON.stringify(value, function (name, field) {
+    const source = this[name]; // before its toJSON method was applied
+    const type = Object.prototype.toString.call(field).slice('[object '.length, -1);
+    const notFinite = source instanceof Date ? field === null : typeof field === 'number' && !Number.isFinite(field);
+    if (notFinite || !JSON_TYPES.includes(type)) {
+      const where = name ? `field "${name}"` : 'the operation';
+      throw new TypeError(`${where} cannot be converted to JSON: ${notFinite ? source : type}`);
+    }
     return field;
   });
+}
+
+/** Like JSON.parse, but throws if an integer would be written back as a different number. */
+export function fromJSON(text: string): unknown {
+  const value = JSON.parse(text);
+  if (!/\d{16}/.test(text)) return value; // shorter integers are exact
+  for (const [token] of text.replace(/\\./g, '').matchAll(/"[^"]*"|[\d.eE+-]+/g)) {
+    if (/^-?\d{16,}$/.test(token) && String(Number(token)) !== token) {
+      throw new RangeError(`the integer ${token} does not fit a JavaScript number; parse text() instead`);
+    }
+  }
+  return value;
 }
 
 export function percentEncode(key: Key): string {
@@ -39,7 +62,7 @@ export function percentEncode(key: Key): string {
 
 export function withQuery(path: string, query: Query): string {
   const pairs = Object.entries(query).flatMap(([name, value]) =>
-    value === undefined ? [] : `${name}=${percentEncode(value instanceof Uint8Array ? value : String(value))}`,
+    value == null ? [] : `${name}=${percentEncode(value instanceof Uint8Array ? value : String(value))}`,
   );
   return pairs.length > 0 ? `${path}?${pairs.join('&')}` : path;
 }

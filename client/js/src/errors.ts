@@ -35,6 +35,6 @@ export class UndecidedError extends DynamoError {
     /** Resends the same request. Throws another UndecidedError if no node accepts it. */
     readonly retry: (signal?: AbortSignal) => Promise<WriteResult>,
   ) {
-    super('undecided', `the write may have been applied; last error: ${cause.message}`, 0, true);
+    super('undecided', `the write may have been applied; last error: ${cause?.message ?? cause}`, 0, true);
   }
 }

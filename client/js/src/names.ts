@@ -13,18 +13,35 @@ function newName(): Name {
 /** Issues idempotency keys of the form NAME/NUMBER. Each name has at most one operation in flight. */
 export class NamePool {
   readonly #free = Array.from({ length: MAX_NAMES }, newName);
-  readonly #waiting: ((name: Name) => void)[] = [];
+  readonly #waiting = new Set<(name: Name) => void>();
 
   /** Waits for a free name. Call `release` afterwards, with true if the operation may still take effect. */
-  async acquire(): Promise<{ idempotencyKey: string; release: (retire: boolean) => void }> {
-    const name = this.#free.pop() ?? (await new Promise<Name>((resolve) => this.#waiting.push(resolve)));
+  async acquire(signal?: AbortSignal): Promise<{ idempotencyKey: string; release: (retire: boolean) => void }> {
+    const name = this.#free.pop() ?? (await this.#wait(signal));
     name.count++;
     const release = (retire: boolean) => {
       const next = retire ? newName() : name;
-      const waiter = this.#waiting.shift();
+      const [waiter] = this.#waiting;
       if (waiter) waiter(next);
       else this.#free.push(next);
     };
     return { idempotencyKey: `${name.text}/${name.count}`, release };
+  }
+
+  #wait(signal?: AbortSignal): Promise<Name> {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const onAbort = () => {
+        this.#waiting.delete(waiter);
+        reject(signal?.reason);
+      };
+      const waiter = (name: Name) => {
+        this.#waiting.delete(waiter);
+        signal?.removeEventListener('abort', onAbort);
+        resolve(name);
+      };
+      this.#waiting.add(waiter);
+      signal?.addEventListener('abort', onAbort, { once: true });
+    });
   }
 }

@@ -29,6 +29,20 @@ const CONNECT_ERRORS = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEO
 const UNKNOWN_PATH = 'there is nothing at this path';
 /** Browsers silently resend a request when a reused connection breaks. */
 const FETCH_MAY_RESEND = 'document' in globalThis || !('process' in globalThis);
+/** setTimeout fires immediately for a longer delay. */
+const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+
+/** The cause of a failed fetch in Node.js. `errors` has one entry for each address of the host. */
+interface NetworkError {
+  code?: string;
+  message?: string;
+  syscall?: string;
+  errors?: NetworkError[];
+}
+
+function failedToConnect({ code = '', syscall, errors }: NetworkError = {}): boolean {
+  return errors?.length ? errors.every(failedToConnect) : syscall === 'connect' || CONNECT_ERRORS.test(code);
+}
 
 export function isTransient(error: DynamoError): boolean {
   return error.code === 'unreachable' || [502, 503, 504].includes(error.status);
@@ -68,9 +82,14 @@ export class Attempt {
       return await io;
     } catch (error) {
       if (error instanceof DynamoError) throw error;
-      const { message, cause } = error as { message: string; cause?: { code?: string; message?: string } };
-      const maybeStored = this.request.method !== 'GET' && !CONNECT_ERRORS.test(cause?.code ?? '');
-      throw new DynamoError('unreachable', `${this.endpoint}: ${cause?.message || message}`, 0, maybeStored);
+      const { message, cause } = error as { message: string; cause?: NetworkError };
+      const maybeStored = this.request.method !== 'GET' && !failedToConnect(cause);
+      throw new DynamoError(
+        'unreachable',
+        `${this.endpoint}: ${cause?.message || cause?.code || message}`,
+        0,
+        maybeStored,
+      );
     } finally {
       clearTimeout(timer);
     }
@@ -103,13 +122,14 @@ export class Transport {
 
   constructor({ endpoints, token, timeoutMs = 5000, retryTimeoutMs = 10000 }: ClientOptions) {
     if (!Array.isArray(endpoints) || endpoints.length === 0) throw new TypeError('endpoints must be a list of URLs');
+    if (!(timeoutMs > 0)) throw new RangeError(`timeoutMs must be positive, not ${timeoutMs}`);
     this.#endpoints = endpoints.map((url) => {
       if (!/^https?:\/\/[^?#@]+$/i.test(url.trim())) throw new TypeError(`endpoint "${url}" is not http://host:port`);
       return new URL(url).href.replace(/\/+$/, '');
     });
     this.#preferred = Math.floor(Math.random() * endpoints.length);
     this.#token = token;
-    this.timeoutMs = timeoutMs;
+    this.timeoutMs = Math.min(timeoutMs, MAX_TIMEOUT_MS);
     this.retryTimeoutMs = retryTimeoutMs;
   }
 
@@ -117,7 +137,7 @@ export class Transport {
     const headers = new Headers({ accept: 'application/json' });
     if (this.#token) headers.set('authorization', `Bearer ${this.#token}`);
     for (const [name, value] of Object.entries(fields)) {
-      if (value !== undefined) headers.set(name, value);
+      if (value != null) headers.set(name, value);
     }
     return headers;
   }
@@ -148,6 +168,7 @@ export class Transport {
           maybeStored ||= error.maybeStored;
           if (!isTransient(error)) throw fail(error);
           this.#preferred = (this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length;
+          if (request.signal?.aborted) throw fail(request.signal.reason);
           if (error.maybeStored && !request.idempotent) throw fail(error);
           if (error.status || !failure?.status) failure = error; // a response says more than a network error
         } finally {

@@ -1,4 +1,4 @@
-import { fromByteString, type Key, toText } from './encoding.js';
+import { fromByteString, fromJSON, type Key, toText } from './encoding.js';
 import { ConflictError, DynamoError } from './errors.js';
 
 /** Names are case-insensitive, and reads return them in lower case. */
@@ -99,9 +99,9 @@ export class Value {
     return toText(this.bytes());
   }
 
-  /** Uses JSON.parse, which rounds numbers to 64-bit floats. */
+  /** Throws a RangeError if an integer would be rounded. Fractions are rounded to 64-bit floats. */
   json<T = unknown>(): T {
-    return JSON.parse(this.text().replace(/^\uFEFF/, ''));
+    return fromJSON(this.text().replace(/^\uFEFF/, '')) as T;
   }
 }
 

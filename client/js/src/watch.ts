@@ -92,7 +92,8 @@ export async function* watch(
         signal?.throwIfAborted();
         if (!(error instanceof DynamoError)) throw error;
         const reset = error.code === 'watch_reset';
-        if (reset ? !snapshot : !isTransient(error)) throw error;
+        const reconnect = reset ? snapshot : isTransient(error) || error.code === 'internal';
+        if (!reconnect) throw error;
         if (!connected && pass > 0 && performance.now() > connectDeadline) throw error;
         options.onRetry?.(error);
         // A new snapshot would not report the deletion of a key that an interrupted one has listed.

@@ -39,3 +39,84 @@ test('invalid arguments are rejected', async (t) => {
   await assert.rejects(client.put('ks', undefined, 'v'), TypeError);
   await assert.rejects(client.patch('ks', 'k', { n: NaN }), TypeError);
 });
+
+/** Returns a client of a server that responds with the result of `handler`. */
+async function serve(t, handler, timeoutMs) {
+  const { server, client } = await connect(t, timeoutMs);
+  server.on('request', async (request, response) => {
+    response.setHeader('x-dynamo-node', 'n1').end(await handler(request));
+  });
+  return client;
+}
+
+test('json() does not round integers', async (t) => {
+  let body;
+  const client = await serve(t, () => body);
+  for (body of ['{"id":9223372036854775807}', '-9007199254740993', '["\\\\",9007199254740993]']) {
+    const value = await client.get('ks', 'k');
+    assert.throws(() => value.json(), RangeError);
+  }
+  for (body of ['"\\"9007199254740993"', '0.30000000000000005', '9007199254740991', JSON.stringify(1e20)]) {
+    assert.equal((await client.get('ks', 'k')).json(), JSON.parse(body));
+  }
+});
+
+test('operations reject objects whose content JSON would drop', async (t) => {
+  const client = await serve(t, () => '');
+  for (const field of [new Map([['a', 1]]), new Set([1]), new Date(NaN), new ArrayBuffer(1), Promise.resolve()]) {
+    await assert.rejects(client.patch('ks', 'k', field), TypeError);
+    await assert.rejects(client.patch('ks', 'k', { field }), TypeError);
+  }
+  await client.patch('ks', 'k', { date: new Date(), list: [null], instance: new (class {})() });
+});
+
+test('null options are omitted', async (t) => {
+  const client = await serve(t, ({ url, headers }) => JSON.stringify({ url, headers }));
+  const options = { context: null, contentType: null, idempotencyKey: null, ttlSeconds: null, w: null };
+  assert.doesNotMatch((await client.put('ks', 'k', 'v', options)).value.text(), /null/);
+});
+
+test('the timeout must be positive and may be infinite', async (t) => {
+  for (const timeoutMs of [0, NaN]) await assert.rejects(connect(t, timeoutMs), RangeError);
+  const client = await serve(t, () => new Promise((resolve) => setTimeout(resolve, 20, 'v')), Infinity);
+  assert.equal((await client.get('ks', 'k')).text(), 'v');
+});
+
+test('an aborted read throws the reason', async (t) => {
+  const { server, client } = await connect(t);
+  const controller = new AbortController();
+  server.on('request', () => controller.abort());
+  await assert.rejects(client.get('ks', 'k', { signal: controller.signal }), { name: 'AbortError' });
+});
+
+test('a queued operation can be aborted', async (t) => {
+  let respond;
+  const blocked = new Promise((resolve) => {
+    respond = resolve;
+  });
+  t.mock.method(globalThis, 'fetch', async () => {
+    await blocked;
+    return new Response(null, { status: 204, headers: { 'x-dynamo-node': 'n1' } });
+  });
+  const { client } = await connect(t);
+  const start = (signal) => Array.from({ length: 64 }, () => client.apply('ks', 'k', {}, { signal }));
+  const controller = new AbortController();
+  const [running, aborted, queued] = [start(), start(controller.signal), start()];
+  controller.abort();
+  const results = await Promise.race([Promise.allSettled(aborted), new Promise(setImmediate)]);
+  respond();
+  await Promise.all([...running, ...queued]);
+  assert.ok(results?.every(({ reason }) => reason.name === 'AbortError'));
+});
+
+test('a failure to connect stores nothing', async (t) => {
+  const { client } = await connect(t);
+  const noRoute = { code: 'EHOSTUNREACH', syscall: 'connect' };
+  let cause;
+  t.mock.method(globalThis, 'fetch', () => Promise.reject(new TypeError('fetch failed', { cause })));
+  for (cause of [noRoute, new AggregateError([noRoute, noRoute])]) {
+    await assert.rejects(client.put('ks', 'k', 'v'), { code: 'unreachable', maybeStored: false });
+  }
+  cause = { ...noRoute, syscall: 'read' };
+  await assert.rejects(client.put('ks', 'k', 'v'), UndecidedError);
+});
