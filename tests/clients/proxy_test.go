@@ -73,6 +73,10 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		panic(http.ErrAbortHandler)
 	case "stale":
 		refuse(w, http.StatusConflict, "stale_context")
+	case "internal":
+		refuse(w, http.StatusInternalServerError, "internal")
+	case "login-page":
+		fmt.Fprint(w, "<!doctype html><title>Sign in</title>")
 	case "404":
 		http.NotFound(w, r)
 	case "wrong-path":

@@ -1,5 +1,10 @@
 package clients
 
+import (
+	"encoding/json"
+	"strconv"
+)
+
 // step is one command for a driver.
 type step struct {
 	// faults are applied to the command's requests, one each. See proxy.inject.
@@ -41,8 +46,11 @@ var scenario = []step{
 	{"", `{"op":"get","ks":"plain","key":"t"}`, `{"hoursLeft":1}`},
 	{"", `{"op":"update","ks":"plain","key":"t","ttl":7200}`, `{}`},
 	{"", `{"op":"get","ks":"plain","key":"t"}`, `{"hoursLeft":2,"type":"a/b","meta":{"owner":"Zoë 茶"}}`},
+	{"", `{"op":"put","ks":"plain","key":"m","value":"x","meta":` + largeMetadata() + `}`, `{}`},
+	{"", `{"op":"get","ks":"plain","key":"m"}`, `{"value":"x","meta":` + largeMetadata() + `}`},
 
 	// Responses of proxies.
+	{"login-page", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"bad_response"}`},
 	{"404", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"bad_response"}`},
 	{"wrong-path", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"not_found"}`},
 	{"redirect", `{"op":"put","ks":"plain","key":"t","value":"x"}`, `{"error":"bad_response"}`},
@@ -62,11 +70,21 @@ var scenario = []step{
 	{"", `{"op":"apply","ks":"exact","key":"d","value":"{\"add\":{\"name\":1}}"}`, `{"error":"operation_refused"}`},
 
 	// The watch and a stored but unacknowledged write are on the node that is killed.
-	{"partial-snapshot reset", `{"op":"watch","ks":"exact","until":{"c":"{\"n\":7}","d":"{\"name\":\"x\"}"}}`, `{"resets":2}`},
+	{"partial-snapshot internal reset", `{"op":"watch","ks":"exact","until":{"c":"{\"n\":7}","d":"{\"name\":\"x\"}"}}`, `{"resets":2}`},
 	{"kill", `{"op":"update","ks":"exact","key":"c"}`, `{"calls":1}`},
 	{"", `{"op":"apply","ks":"exact","key":"c","value":"{\"add\":{\"n\":1}}","times":80}`, `{}`},
 	{"", `{"op":"update","ks":"exact","key":"c","times":12}`, `{}`},
 	{"", `{"op":"get","ks":"exact","key":"c"}`, `{"value":"{\"n\":100}"}`},
 	{"", `{"op":"patch","ks":"exact","key":"d","value":"{\"name\":\"y\"}","ttl":0.5}`, `{}`},
 	{"", `{"op":"watch","ks":"exact","until":{"c":"{\"n\":100}"}}`, `{"resets":0}`},
+}
+
+// largeMetadata returns more entries than the 100 headers that Python's http.client accepts.
+func largeMetadata() string {
+	meta := map[string]string{}
+	for i := range 200 {
+		meta[strconv.Itoa(i)] = "à"
+	}
+	text, _ := json.Marshal(meta) // strings always encode
+	return string(text)
 }

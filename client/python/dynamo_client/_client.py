@@ -6,6 +6,7 @@ from base64 import b64encode
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from decimal import Decimal
 from typing import TYPE_CHECKING, Literal, TypedDict, cast
 
 from ._errors import ConflictError, DynamoError
@@ -137,6 +138,7 @@ class Client:
         change runs again only if the write was refused and cannot have been stored. This is not a
         lock: the keyspace's conflict policy decides between concurrent updates.
         """
+        _check_options(options, UpdateOptions.__optional_keys__)
         attempts = 0
         while True:
             attempts += 1
@@ -219,9 +221,8 @@ class Client:
     def _operate(
         self, method: str, keyspace: str, key: Key, operation: object, options: WriteOptions
     ) -> WriteResult:
-        body = _to_bytes(
-            operation if isinstance(operation, str | bytes) else json.dumps(operation, allow_nan=False)
-        )
+        encoded = isinstance(operation, str | bytes | bytearray | memoryview)
+        body = _to_bytes(operation if encoded else json.dumps(operation, allow_nan=False))
         if options.get("idempotency_key"):
             return self._write(method, keyspace, key, body, options)
         with self._names.acquire() as idempotency_key:
@@ -230,8 +231,7 @@ class Client:
     def _write(
         self, method: str, keyspace: str, key: Key, body: bytes | None, options: WriteOptions
     ) -> WriteResult:
-        if unknown := options.keys() - WriteOptions.__optional_keys__:
-            raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
+        _check_options(options, WriteOptions.__optional_keys__)
         ttl = options.get("ttl")
         seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
         headers = {
@@ -240,7 +240,7 @@ class Client:
             "if-match": options.get("if_match"),
             "if-none-match": "*" if options.get("if_absent") else None,
             "x-dynamo-context": options.get("context"),
-            "x-dynamo-ttl": None if seconds is None else f"{seconds}s",
+            "x-dynamo-ttl": None if seconds is None else f"{Decimal(str(seconds)):f}s",
             **{META_PREFIX + name: text for name, text in (options.get("meta") or {}).items()},
         }
         query = {
@@ -254,7 +254,15 @@ class Client:
         return decode_result(self._transport.send(request))
 
 
-def _to_bytes(body: Body) -> bytes:
+def _check_options(options: UpdateOptions, known: frozenset[str]) -> None:
+    if unknown := options.keys() - known:
+        raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
+    for name, text in (options.get("meta") or {}).items():
+        if not isinstance(text, str):
+            raise TypeError(f"metadata {name!r} must be a str, not {type(text).__name__}")
+
+
+def _to_bytes(body: object) -> bytes:
     if not isinstance(body, str | bytes | bytearray | memoryview):
         raise TypeError(f"expected str or bytes, got {type(body).__name__}")
     return body.encode() if isinstance(body, str) else bytes(body)

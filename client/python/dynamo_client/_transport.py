@@ -12,6 +12,7 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnec
 from urllib.parse import quote, urlencode, urlsplit
 
 from ._errors import DynamoError, UndecidedError
+from ._response import Response
 from ._value import Reply, decode_result
 
 # Distinguishes the 404 for a wrong path from that for a missing key.
@@ -55,6 +56,8 @@ class Endpoint:
         self._parts = urlsplit(self.url)
         if self._parts.scheme not in ("http", "https") or not self._parts.hostname or self._parts.port == 0:
             raise ValueError(f"endpoint {url!r} is not http://host:port")
+        if any(character in url for character in "?#@"):
+            raise ValueError("an endpoint must not have a query, a fragment or a user name")
         self._headers = {
             "accept": "application/json",
             "authorization": f"Bearer {token.strip()}" if token else None,
@@ -79,6 +82,7 @@ class Endpoint:
             connection = HTTPSConnection(self._parts.netloc, timeout=self._timeout, context=self._tls)
         else:
             connection = HTTPConnection(self._parts.netloc, timeout=self._timeout)
+        connection.response_class = Response
         try:
             connection.connect()
         except OSError as error:

@@ -78,7 +78,7 @@ class Watch:
                     yield from self._follow(endpoint)
                 except DynamoError as error:
                     reset = error.code == "watch_reset"
-                    if not (self.snapshot if reset else is_transient(error)):
+                    if not (self.snapshot if reset else is_transient(error) or error.code == "internal"):
                         raise
                     if not self.connected and passes and time.monotonic() > connect_deadline:
                         raise

@@ -28,7 +28,19 @@ class ClientTest(unittest.TestCase):
     def test_invalid_arguments(self):
         self.assertRaises(TypeError, self.client.put, "ks", "k", None)
         self.assertRaises(TypeError, self.client.put, "ks", "k", "v", contxt="c")
-        self.assertRaises(ValueError, Client, "127.0.0.1:1")
+        self.assertRaisesRegex(TypeError, "count", self.client.put, "ks", "k", "v", meta={"count": 1})
+
+    def test_update_rejects_options_of_put(self):
+        self.assertRaisesRegex(TypeError, "context", self.client.update, "ks", "k", repr, context="c")
+
+    def test_invalid_endpoints(self):
+        for url in ("127.0.0.1:1", "http://host/#/keys", "http://host?a=b", "http://user:password@host:1"):
+            self.assertRaises(ValueError, Client, url)
+
+    def test_buffer_as_operation_with_short_ttl(self):
+        self.assertRaises(UndecidedError, self.client.apply, "ks", "k", bytearray(b"{}"), ttl=1e-5)
+        with self.server.accept()[0] as connection, connection.makefile("rb") as request:
+            self.assertRegex(request.read(), rb"(?s)x-dynamo-ttl: 0\.000010*s\r\n.*\{\}$")
 
     def test_binary_key_round_trip(self):
         key = key_from_json({"key_base64": "/w=="})
