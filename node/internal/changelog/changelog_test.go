@@ -67,3 +67,12 @@ func BenchmarkStamp(b *testing.B) {
 		l.End(stamp)
 	}
 }
+
+func TestCloseStopsTimers(t *testing.T) {
+	l := New(nil, 1, 1)
+	l.Head(1)
+	timer := l.mu.buffers[1].expiry
+	if l.Close(); timer.Stop() {
+		t.Error("the buffer's timer is still running after Close")
+	}
+}

@@ -43,6 +43,11 @@ func (r *run) checkLeaks(ctx context.Context, before usage) {
 		jobs.Pause(ctx, 100*time.Millisecond)
 		after.goroutines = runtime.NumGoroutine()
 	}
+	if after.heap-before.heap > maxExtraHeapBytes {
+		// The runtime can keep the callback of a stopped timer, and thereby its node, until it is due.
+		jobs.Pause(ctx, time.Minute)
+		after.heap = measureUsage().heap
+	}
 	w := &r.report.Watched
 	if r.fatalCount.Load() > 0 || r.report.SetAside > 0 {
 		return // a failed database cannot be closed; a real node would exit
