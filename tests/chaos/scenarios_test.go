@@ -105,7 +105,11 @@ func (s *scenario) write(ctx context.Context) {
 	for w := range scenarioClients {
 		wg.Go(func() {
 			c, err := client.New(client.Options{Endpoints: endpoints, TLS: s.c.TLS})
-			for i := w; i < s.keys && err == nil; i += scenarioClients {
+			if err != nil {
+				s.t.Error(err)
+				return
+			}
+			for i := w; i < s.keys; i += scenarioClients {
 				ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
 				_, err := c.Put(ctx, plain, s.key(i), s.value(i), client.CallOptions{W: "2"})
 				cancel()

@@ -35,9 +35,6 @@ var (
 	keysFlag     = flag.Int("chaos.keys", 100_000, "number of keys for -chaos.scenarios")
 )
 
-// useReadRepair makes waitConverged read every key with R=all.
-const useReadRepair = false
-
 // run is one storm.
 type run struct {
 	t            testing.TB
@@ -150,22 +147,7 @@ func (r *run) waitConverged(ctx context.Context) error {
 		if err := r.c.checkNoHints(ctx); err != nil {
 			return err
 		}
-		if useReadRepair {
-			if err := r.readAll(ctx, keys); err != nil {
-				return err
-			}
-		}
 		return r.c.replicasEqual(ctx, keys)
-	})
-}
-
-func (r *run) readAll(ctx context.Context, keys []keyName) error {
-	return parallel(keys, func(k keyName) error {
-		_, err := r.c.servers[len(k.key)%len(r.c.servers)].client.Get(ctx, k.keyspace, k.key, client.CallOptions{R: "all"})
-		if err != nil {
-			return fmt.Errorf("read all of %s/%s: %w", k.keyspace, k.key, err)
-		}
-		return nil
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dynamo/node/config"
 )
@@ -127,7 +128,7 @@ func TestLimitsInDocs(t *testing.T) {
 		if got := parseLimit(t, m[1], row[0]); !got.IsValid() || got.Int() != value.Int() {
 			t.Errorf("docs/configuration.md: the default of %s is %v, not %s", m[1], value, row[0])
 		}
-		if trimZeroUnits(row[1]) != trimZeroUnits(m[2]) || trimZeroUnits(row[2]) != trimZeroUnits(m[3]) {
+		if normalizeDuration(row[1]) != normalizeDuration(m[2]) || normalizeDuration(row[2]) != normalizeDuration(m[3]) {
 			t.Errorf("docs/configuration.md: the range of %s is %s to %s", m[1], m[2], m[3])
 		}
 	}
@@ -164,8 +165,13 @@ func parseLimit(t *testing.T, key, value string) reflect.Value {
 	return reflect.ValueOf(c.Limits).FieldByNameFunc(func(name string) bool { return strings.EqualFold(name, strings.ReplaceAll(key, "_", "")) })
 }
 
-// trimZeroUnits removes a trailing "0s" and "0m" from a duration.
-func trimZeroUnits(s string) string { return strings.TrimSuffix(strings.TrimSuffix(s, "0s"), "0m") }
+// normalizeDuration gives equal durations the same text. It returns other text unchanged.
+func normalizeDuration(s string) string {
+	if d, err := time.ParseDuration(s); err == nil {
+		return d.String()
+	}
+	return s
+}
 
 // metricNames returns the names of the metrics defined in the node's source code.
 func metricNames(t *testing.T) []string {
