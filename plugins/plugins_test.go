@@ -191,10 +191,10 @@ func TestErrorMessages(t *testing.T) {
 	r := newRuntime(t)
 	for _, c := range []struct{ name, value, want string }{
 		{"max", "[1]", "sibling 1, byte 0: not a number"},
-		{"max", "1 2", "sibling 1, byte 2: something follows the value"},
+		{"max", "1 2", "sibling 1, byte 2: unexpected data after the value"},
 		{"set-union", "[1,]", "sibling 1, byte 3: a digit is missing"},
 		{"set-union", "\"\xff\"", "sibling 1, byte 1: not UTF-8"},
-		{"cart", `{"items":{"a":1.5}}`, "sibling 1, byte 0: a quantity is no integer from 0 to 9007199254740991"},
+		{"cart", `{"items":{"a":1.5}}`, "sibling 1, byte 0: a quantity must be an integer from 0 to 9007199254740991"},
 		{"json-merge", `{"a":1,"a":1}`, "sibling 1, byte 13: a key occurs twice in an object"},
 	} {
 		valid := readVectors(t, c.name).Valid

@@ -362,7 +362,7 @@ func (p *recorder) describe(m, request wire.Message) string {
 	case *wire.WriteReply:
 		return "done, it is " + p.object(m.Object)
 	case *wire.Claim:
-		return "shall I?"
+		return "may I still apply it?"
 	case *wire.ModulePut:
 		return "store and compile this resolver"
 	case *wire.MoveState, *wire.MoveStateReply:
@@ -675,7 +675,7 @@ func join(p *recorder) {
 	p.put("n1", "judy", "apples", "", coordinator.Options{})
 	p.put("n1", "grace", "plums", "", coordinator.Options{})
 	p.omit("n2 and n3 keep them, too")
-	p.step("n4 starts, and is no member")
+	p.step("n4 starts and is not yet a member")
 	if err := p.c.Boot(p.ctx, "n4"); err != nil {
 		p.t.Fatal(err)
 	}

@@ -138,7 +138,7 @@ static struct node *read_number(struct reader *r, int is_member) {
   if (!is_digit(r)) return parse_error(r, "a digit is missing");
   if (*r->at == '0') {
     r->at++;
-    if (is_digit(r)) return parse_error(r, "a number begins with a needless 0");
+    if (is_digit(r)) return parse_error(r, "a number has a leading zero");
   } else {
     while (is_digit(r)) r->at++;
     to = r->at;
@@ -233,7 +233,7 @@ static u8 *read_escape(struct reader *r, u8 *to) {
   i32 low = -1;
   if (high < 0xdc00 && skip(r, '\\') && skip(r, 'u')) low = hex4(r);
   if (low < 0xdc00 || low > 0xdfff) {
-    parse_error(r, "half a surrogate pair");
+    parse_error(r, "unpaired surrogate");
     return NULL;
   }
   return put_rune(to, 0x10000 + ((u32)(high - 0xd800) << 10) + (u32)(low - 0xdc00));
@@ -286,7 +286,7 @@ static u8 *read_string(struct reader *r, u32 *len) {
     if (n > 2) *to++ = *r->at++;
     if (n > 3) *to++ = *r->at++;
   }
-  parse_error(r, "a string without an end");
+  parse_error(r, "unterminated string");
   return NULL;
 }
 

@@ -204,7 +204,7 @@ static NOINLINE struct node *parse(struct sibling *s, enum kind kind, const char
     return parse_error(&r, kind_error);
   }
   skip_space(&r);
-  if (r.at != r.end) return parse_error(&r, "something follows the value");
+  if (r.at != r.end) return parse_error(&r, "unexpected data after the value");
   return n;
 }
 

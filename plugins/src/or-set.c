@@ -14,12 +14,12 @@ static struct node result = {.kind = OBJECT, .child = &adds};
 // new tail, or NULL on failure.
 static struct node **append_tags(struct sibling *s, struct node *array, struct node **tail) {
   if (array->kind != ARRAY) {
-    refuse(s, "tags are to be in an array");
+    refuse(s, "tags must be in an array");
     return NULL;
   }
   for (struct node *t = array->child; t; t = t->next) {
     if (t->kind != STRING) {
-      refuse(s, "a tag is to be a string");
+      refuse(s, "a tag must be a string");
       return NULL;
     }
     struct node *c = new_key(t->text, t->len);
@@ -66,13 +66,13 @@ static int read_sets(struct sibling *s, u32 n) {
     struct node *a = find_member(set, "adds"), *r = find_member(set, "removes");
     for (struct node *c = set->child; c; c = c->next)
       if (c != a && c != r) {
-        refuse(&s[i], "a set has no other members than adds and removes");
+        refuse(&s[i], "a set may only have the fields adds and removes");
         return 0;
       }
     if (r && !(removes_tail = append_tags(&s[i], r, removes_tail))) return 0;
     if (!a) continue;
     if (a->kind != OBJECT) {
-      refuse(&s[i], "adds is to be an object, {element:[tag]}");
+      refuse(&s[i], "adds must be an object, {element:[tag]}");
       return 0;
     }
     for (struct node *e = a->child; e; e = e->next) {

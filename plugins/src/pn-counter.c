@@ -15,12 +15,12 @@ static struct node result = {.kind = OBJECT, .child = &minus};
 static struct node **append_counts(struct sibling *s, struct node *side, struct node **tail) {
   if (!side) return tail;
   if (side->kind != OBJECT) {
-    refuse(s, "p and n are to be objects, {actor:count}");
+    refuse(s, "p and n must be objects, {actor:count}");
     return NULL;
   }
   for (struct node *c = side->child; c; c = c->next)
     if (!is_count(c)) {
-      refuse(s, "a count is no integer from 0 to 9007199254740991");
+      refuse(s, "a count must be an integer from 0 to 9007199254740991");
       return NULL;
     }
   return append(tail, side->child);
@@ -36,7 +36,7 @@ static int read_counters(struct sibling *s, u32 n) {
     struct node *p = find_member(counter, "p"), *m = find_member(counter, "n");
     for (struct node *c = counter->child; c; c = c->next)
       if (c != p && c != m) {
-        refuse(&s[i], "a counter has no other members than p and n");
+        refuse(&s[i], "a counter may only have the fields p and n");
         return 0;
       }
     if (!(plus_tail = append_counts(&s[i], p, plus_tail)) || !(minus_tail = append_counts(&s[i], m, minus_tail))) return 0;

@@ -202,7 +202,7 @@ func batchRecord(raw []byte) (Record, error) {
 		return Record{}, fmt.Errorf("not a line of an export (%w); to import documents, name their key field with --key", err)
 	}
 	if lostSurrogate(line.Key, raw) {
-		return Record{}, errors.New("the key has half a surrogate pair")
+		return Record{}, errors.New("the key has unpaired surrogate")
 	}
 	return line.record()
 }
