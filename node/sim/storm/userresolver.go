@@ -50,7 +50,7 @@ func (r *run) uploadUserResolver(ctx context.Context) error {
 		return nil
 	}
 	u := schema.Upload{Module: r.o.Resolver, Config: r.o.ResolverConfig, Check: schema.CheckWarn}
-	if _, err := r.c.Node(r.memberIDs()[0]).Resolvers().Upload(ctx, user, u); err != nil {
+	if _, err := r.anyRunningNode().Resolvers().Upload(ctx, user, u); err != nil {
 		return fmt.Errorf("%w: upload the resolver: %w", ErrRequest, err)
 	}
 	return nil
