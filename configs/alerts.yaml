@@ -79,14 +79,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has not been found equal with all other replicas for more than an hour"
+          summary: "{{ $labels.instance }} has not synchronized with all other replicas for more than an hour"
           runbook: docs/troubleshooting.md#hints-not-delivered
       - alert: DynamoResolverQuarantined
         expr: dynamo_resolver_quarantined == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not call the resolver of {{ $labels.keyspace }}: clients get siblings"
+          summary: "{{ $labels.instance }} has quarantined the resolver of {{ $labels.keyspace }}: clients get siblings"
           runbook: docs/troubleshooting.md#resolver-quarantined
       - alert: DynamoMergesInexact
         expr: increase(dynamo_inexact_merges_total[15m]) > 0

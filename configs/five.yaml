@@ -10,8 +10,8 @@ partitions: 256
 # Three copies on five nodes: each key has its own three, and the other two are fallbacks for those that are down.
 replication: {n: 3, r: 2, w: 2}
 
-# Zones a and b have two nodes each: the copies of a key still lie in a, b and c, so that node n3, alone in zone c,
-# has a copy of every key. weight (1 to 1000, here 1 everywhere) gives a bigger machine a bigger share.
+# The replicas of a key go to different zones, so n3, the only node in zone c, stores every key.
+# A higher weight (1 to 1000) gives a node a larger share of the partitions.
 nodes:
   - {id: n1, zone: a, weight: 1, http: 127.0.0.1:7111, peer: 127.0.0.1:7211, gossip: 127.0.0.1:7311, data: ../data/five/n1}
   - {id: n2, zone: b, weight: 1, http: 127.0.0.1:7112, peer: 127.0.0.1:7212, gossip: 127.0.0.1:7312, data: ../data/five/n2}
@@ -22,7 +22,7 @@ nodes:
 keyspaces:
   # Shopping carts that were changed in two places at once are merged.
   - {name: carts, conflict: resolver, resolver: ../examples/cart-merge/cart.wasm}
-  # Every write is on all three disks before its answer, and any single copy may serve a read.
+  # Every write is on all three disks before it is acknowledged, and any single copy may serve a read.
   - {name: settings, conflict: lww, r: 1, w: 3}
-  # The program that reads gets concurrent values side by side and decides.
+  # Readers get all concurrent values and merge them themselves.
   - {name: notes, conflict: siblings}

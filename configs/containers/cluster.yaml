@@ -1,8 +1,8 @@
 # The cluster of compose.yaml. Each node listens on the address that its name has inside its container.
 cluster: containers
 
-# Nobody but the containers of this network reaches the nodes, and the host through loopback. Anywhere else take this
-# line out, and set secret and tokens as in configs/local.yaml.
+# Only the other containers and the host's loopback can reach these nodes. In any other setup, remove this line and set
+# secret and tokens as in configs/local.yaml.
 insecure: true
 
 nodes:
