@@ -99,7 +99,7 @@ func TestBenchCountsFailures(t *testing.T) {
 	for d := 100 * time.Millisecond; code == 0 && d < time.Minute; d *= 2 {
 		code, out, errs = n.ask(t, "bench", "--keyspace", "ks", "--clients", "1", "--reads", "0", "--duration", d.String())
 	}
-	if code != 1 || !strings.Contains(errs, "requests failed, the first: keyspace_unknown") || !strings.Contains(out, "1 clients") {
+	if code != 1 || !strings.Contains(errs, "requests failed; first error: keyspace_unknown") || !strings.Contains(out, "1 clients") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
 	if code, _, errs = n.ask(t, "bench", "--keyspace", "none"); code != 1 || !strings.Contains(errs, "keyspace_unknown") {

@@ -75,7 +75,7 @@ func (b benchResult) print(c *cobra.Command, o output) error {
 		}
 	}
 	if b.Failed > 0 {
-		return fmt.Errorf("%d requests failed, the first: %s", b.Failed, b.Error)
+		return fmt.Errorf("%d requests failed; first error: %s", b.Failed, b.Error)
 	}
 	return nil
 }

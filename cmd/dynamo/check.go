@@ -45,7 +45,7 @@ An update function is tested on the module's sample operations and on the files 
 		Args: usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			if check != schema.CheckStrict && check != schema.CheckSamples {
-				return usageError{fmt.Errorf("--check is %s or %s, not %q", schema.CheckStrict, schema.CheckSamples, check)}
+				return usageError{fmt.Errorf("--check must be %s or %s, not %q", schema.CheckStrict, schema.CheckSamples, check)}
 			}
 			return o.with(c.Context(), c.ErrOrStderr(), args[0], func(m offlineModule) error {
 				samples, err := laws.SamplesOf(m.code, m.Module)

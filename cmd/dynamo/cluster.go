@@ -68,11 +68,11 @@ func formatLine(f schema.FormatInfo) string {
 func newRing() *cobra.Command {
 	var r remote
 	c := &cobra.Command{
-		Use: "ring [KEYSPACE KEY]", Short: "Show the primaries of every partition, or where one key lives",
+		Use: "ring [KEYSPACE KEY]", Short: "Show the primaries of every partition, or the nodes of one key",
 		Long: "  dynamo cluster ring\n  dynamo cluster ring carts alice",
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) != 0 && len(args) != 2 {
-				return usageError{fmt.Errorf("ring takes a keyspace and a key, or nothing")}
+				return usageError{fmt.Errorf("ring takes either no arguments, or a keyspace and a key")}
 			}
 			return nil
 		},

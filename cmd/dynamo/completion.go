@@ -36,7 +36,7 @@ keyspaces, keys and members. The packages and "make install" install these scrip
 			}
 			script, ok := scripts[args[0]]
 			if !ok {
-				return usageError{fmt.Errorf("no completion for %q: %s", args[0], strings.Join(shells, ", "))}
+				return usageError{fmt.Errorf("unsupported shell %q; use one of %s", args[0], strings.Join(shells, ", "))}
 			}
 			return script(c.OutOrStdout())
 		},

@@ -44,7 +44,7 @@ and the reason if they are not merged (no_resolver, pending, or the resolver's e
 		Args: usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			if limit < 1 || limit > maxPageKeys {
-				return usageError{fmt.Errorf("--limit %d is not within 1 and %d", limit, maxPageKeys)}
+				return usageError{fmt.Errorf("--limit must be from 1 to %d", maxPageKeys)}
 			}
 			q := url.Values{"limit": {strconv.Itoa(limit)}}
 			if after != "" {
@@ -77,7 +77,7 @@ func (p conflictPage) show(c *cobra.Command) {
 	}
 	_ = w.Flush() // best-effort output
 	if p.Next != nil {
-		fmt.Fprintf(c.ErrOrStderr(), "there are more: --after %s\n", strconv.Quote(*p.Next))
+		fmt.Fprintf(c.ErrOrStderr(), "for the next page, pass --after %s\n", strconv.Quote(*p.Next))
 	}
 	if len(p.Unheard) > 0 {
 		fmt.Fprintf(c.ErrOrStderr(), "no answer from: %v\n", p.Unheard)
@@ -90,7 +90,7 @@ func newResolverRelease() *cobra.Command {
 		Use:   "release KEYSPACE",
 		Short: "Release a resolver from quarantine",
 		Long: `A node quarantines a resolver that fails too often, and returns siblings to readers.
-This command lifts the quarantine on all reachable nodes. Find the cause first.
+This command lifts the quarantine on all nodes. Find the cause first.
 
   dynamo resolver release carts`,
 		Args: usageArgs(cobra.ExactArgs(1)),

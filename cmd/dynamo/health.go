@@ -30,7 +30,7 @@ several endpoints, all must be ready.
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if timeout <= 0 {
-				return usageError{fmt.Errorf("--timeout %v is not positive", timeout)}
+				return usageError{fmt.Errorf("--timeout must be positive, not %v", timeout)}
 			}
 			var nodes []nodeHealth
 			var failures []error

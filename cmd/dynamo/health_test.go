@@ -30,7 +30,7 @@ func TestHealth(t *testing.T) {
 		{[]string{"--endpoint", absent}, 1, "", "connection refused", 1},
 		{[]string{"--endpoint", "127.0.0.1:7101"}, 1, "", "is not http://host:port", 1},
 		{[]string{"--endpoint", ready.url, "--endpoint", starting.url, "--endpoint", absent}, 1, "", "as told", 2},
-		{[]string{"--timeout", "0s"}, 2, "", "not positive", 3},
+		{[]string{"--timeout", "0s"}, 2, "", "must be positive", 3},
 		{[]string{"extra"}, 2, "", "extra", 3},
 	} {
 		code, out, errs := cli(t, append([]string{"health", "--timeout", "1m"}, c.args...)...)

@@ -129,7 +129,7 @@ func (cmd *importCommand) run(c *cobra.Command, keyspace, file string) error {
 		defer f.Close()
 		in = f
 	}
-	summary, err := cmd.workload(c, keyspace, in)
+	summary, err := cmd.importRecords(c, keyspace, in)
 	if err == nil || summary.Records > 0 {
 		err = errors.Join(err, cmd.printSummary(c, summary))
 	}
@@ -144,7 +144,7 @@ func (cmd *importCommand) run(c *cobra.Command, keyspace, file string) error {
 	return nil
 }
 
-func (cmd *importCommand) workload(c *cobra.Command, keyspace string, in io.Reader) (none bulk.ImportSummary, err error) {
+func (cmd *importCommand) importRecords(c *cobra.Command, keyspace string, in io.Reader) (none bulk.ImportSummary, err error) {
 	meter := progress.New(c.ErrOrStderr(), "import")
 	defer meter.Stop()
 	src, err := bulk.NewSource(in, cmd.source, meter)

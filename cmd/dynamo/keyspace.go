@@ -57,7 +57,7 @@ func newKeyspacePut(verb string) *cobra.Command {
 				change.Ancestors = &ancestors
 			}
 			if verb == "update" && change == (schema.KeyspaceChange{}) {
-				return usageError{errors.New("update needs something to change, like --w 3")}
+				return usageError{errors.New("update needs at least one option, such as --w 3")}
 			}
 			body, err := json.Marshal(change)
 			if err != nil {

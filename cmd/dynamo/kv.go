@@ -33,7 +33,7 @@ func (f *callFlags) deadline(c *cobra.Command) (context.Context, context.CancelF
 	limit := maxRequestTime
 	if c.Flags().Changed("timeout") {
 		if limit = f.Timeout; limit <= 0 {
-			return nil, nil, usageError{fmt.Errorf("--timeout %v is not positive", limit)}
+			return nil, nil, usageError{fmt.Errorf("--timeout must be positive, not %v", limit)}
 		}
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), limit+networkGrace)
@@ -198,7 +198,7 @@ func printSiblings(c *cobra.Command, v client.Value) error {
 
 func unmergedReason(v client.Value) string {
 	if v.ResolverError == "" {
-		return "nothing merges this keyspace"
+		return "no resolver was applied"
 	}
 	reason := "the resolver failed: " + v.ResolverError
 	if v.ResolverMessage != "" {
@@ -277,7 +277,7 @@ to get the next page.
 		Args: usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			if limit < 1 {
-				return usageError{fmt.Errorf("--limit %d is not positive", limit)}
+				return usageError{fmt.Errorf("--limit must be positive, not %d", limit)}
 			}
 			cl, err := r.client()
 			if err != nil {

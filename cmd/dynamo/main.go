@@ -92,7 +92,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 		return exitRestart
 	}
 	if _, ok := errors.AsType[usageError](err); ok {
-		fmt.Fprintf(errs, "usage: %s\n%q explains it\n", c.UseLine(), helpLine(c))
+		fmt.Fprintf(errs, "usage: %s\nrun %q for details\n", c.UseLine(), helpLine(c))
 		return 2
 	}
 	if e, ok := errors.AsType[*net.OpError](err); ok && e.Op == "dial" {

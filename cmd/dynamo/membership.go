@@ -112,8 +112,8 @@ type nodeFlags struct {
 func (n *nodeFlags) register(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVarP(&n.file, "file", "f", "", "cluster file that describes the node")
-	f.StringVar(&n.node.Zone, "zone", config.DefaultZone, "zone of the node, without a file")
-	f.IntVar(&n.node.Weight, "weight", 1, "its share of the partitions relative to others")
+	f.StringVar(&n.node.Zone, "zone", config.DefaultZone, "zone of the node, if -f is not used")
+	f.IntVar(&n.node.Weight, "weight", 1, "the node's relative share of the partitions")
 	f.StringVar(&n.node.HTTP, "http", "", "host:port for clients")
 	f.StringVar(&n.node.Peer, "peer", "", "host:port for the other nodes")
 	f.StringVar(&n.node.Gossip, "gossip", "", "host:port for gossip")

@@ -27,7 +27,7 @@ func TestMembershipCommands(t *testing.T) {
 		"POST /v1/cluster/leave":    membershipHandler(&done, `{"change":"leave","node":"n1","status":"removed","moves":[]}`),
 		"POST /v1/cluster/remove":   problemOf(409, "conflict"),
 		"POST /v1/cluster/replace":  membershipHandler(&done, `{"change":"replace","node":"n4","replaces":"n3","replaces_status":"removed","status":"joining","partitions":1,"moves":[]}`),
-		"GET /v1/cluster/transfers": respondWith(`{"moving":true,"transfers":[{"from":"n1","to":"n4","state":"running","partitions":2,"keys":5,"keys_total":9,"rate":7,"eta_seconds":3.2}],"waiting":[{"node":"n4","status":"joining","for":"its partitions to move","now":"n3 cannot be reached"},{"node":"","keyspace":"carts","status":"moving","for":"its data"}]}`),
+		"GET /v1/cluster/transfers": respondWith(`{"moving":true,"transfers":[{"from":"n1","to":"n4","state":"running","partitions":2,"keys":5,"keys_total":9,"rate":7,"eta_seconds":3.2}],"waiting":[{"node":"n4","status":"joining","for":"its partitions to be transferred","now":"n3 cannot be reached"},{"node":"","keyspace":"carts","status":"moving","for":"its data"}]}`),
 		"GET /v1/cluster":           respondWith(`{"name":"demo","node":"n1","members":[{"id":"n1","status":"up"},{"id":"n3","zone":"a","weight":1,"status":"removed"}]}`),
 	})
 	file := writeFile(t, "five.yaml", "cluster: x\nnodes:\n  - {id: n1, http: 127.0.0.1:1, peer: 127.0.0.1:2, gossip: 127.0.0.1:3, data: a}\n  - {id: n4, zone: b, http: 127.0.0.1:4, peer: 127.0.0.1:5, gossip: 127.0.0.1:6, data: b}\n")
@@ -41,7 +41,7 @@ func TestMembershipCommands(t *testing.T) {
 		want string // in stdout or stderr
 	}{
 		{[]string{"join", "n4", "-f", file, "--yes"}, 0, 1, `"id":"n4",`, "n1     n4   32           138    9384\n\nn4 is joining"},
-		{[]string{"join", "n4", "-f", file}, 2, 0, `"zone":"b"`, "32 replicas of partitions move"},
+		{[]string{"join", "n4", "-f", file}, 2, 0, `"zone":"b"`, "32 partition replica(s) to transfer"},
 		{[]string{"join", "n4", "-f", file}, 2, 0, `"zone":"b"`, "nothing was changed; pass --yes to confirm"},
 		{[]string{"join", "n4", "-f", file, "--yes", "-o", "json"}, 0, 1, `"weight":1`, planOfN4 + "\n"},
 		{[]string{"join", "n4", "-f", file, "-o", "json"}, 2, 0, `"weight":1`, planOfN4 + "\n"},
@@ -53,15 +53,15 @@ func TestMembershipCommands(t *testing.T) {
 		{with("join", "n 4"), 2, 0, "", `id: "n 4" is not allowed`},
 		{[]string{"join"}, 2, 0, "", "usage: dynamo cluster join NODE"},
 		{[]string{"join", "n4", "--nope"}, 2, 0, "", "--nope"},
-		{[]string{"leave", "n1", "--yes"}, 0, 1, `{"id":"n1"}`, "leave n1: nothing moves\n\nn1 is removed"},
+		{[]string{"leave", "n1", "--yes"}, 0, 1, `{"id":"n1"}`, "leave n1: no data to transfer\n\nn1 is removed"},
 		{[]string{"leave", "n1"}, 2, 0, `{"id":"n1"}`, "--yes"},
 		{[]string{"remove", "n1", "--yes"}, 1, 0, `{"id":"n1"}`, "dynamo: conflict (409): as told"},
-		{with("replace", "n3", "n4", "--yes"), 0, 1, `"old":"n3"`, "replace n3 by n4: 1 replicas of partitions move"},
-		{with("replace", "n3", "n4", "--yes"), 0, 1, `"old":"n3"`, "n3 does not answer"},
+		{with("replace", "n3", "n4", "--yes"), 0, 1, `"old":"n3"`, "replace n3 with n4: 1 partition replica(s) to transfer"},
+		{with("replace", "n3", "n4", "--yes"), 0, 1, `"old":"n3"`, "n3 is unreachable"},
 		{with("replace", "n3"), 2, 0, "", "usage: dynamo cluster replace OLD NEW"},
 		{[]string{"transfers"}, 0, 0, "", "n1     n4   running   2            5 of 9   0 of 0   7         3s\n"},
-		{[]string{"transfers"}, 0, 0, "", "n4 is joining and waits for its partitions to move\n   now: n3 cannot be reached\n"},
-		{[]string{"transfers"}, 0, 0, "", "keyspace carts is moving and waits for its data\n"},
+		{[]string{"transfers"}, 0, 0, "", "n4 is joining, waiting for its partitions to be transferred\n   now: n3 cannot be reached\n"},
+		{[]string{"transfers"}, 0, 0, "", "keyspace carts is moving, waiting for its data\n"},
 		{[]string{"transfers", "-o", "json"}, 0, 0, "", `"eta_seconds":3.2`},
 		{[]string{"status"}, 0, 0, "", "n3     a      1        removed   -  "},
 	} {

@@ -22,7 +22,7 @@ func reloadFile(n *node.Node, file string, log *slog.Logger) {
 		err = n.Reload(cfg)
 	}
 	if err != nil {
-		log.Error("failed to reload the cluster file: nothing changes", "err", err)
+		log.Error("failed to reload the cluster file: keeping the previous settings", "err", err)
 		return
 	}
 	if len(variables) == 0 {

@@ -107,7 +107,7 @@ func (o *output) Set(s string) error {
 		*o = v
 		return nil
 	}
-	return fmt.Errorf("%q is neither raw nor json", s)
+	return errors.New("must be raw or json")
 }
 
 // Type implements pflag.Value.

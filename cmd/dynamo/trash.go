@@ -31,7 +31,7 @@ func newKeyspaceDelete() *cobra.Command {
 			case req.Query.Has("generation") && !purge:
 				return usageError{errors.New("--generation selects a keyspace in the trash and needs --purge")}
 			case !yes:
-				return usageError{fmt.Errorf("this drops keyspace %s with all of its data on every node; say --yes", args[0])}
+				return usageError{fmt.Errorf("this deletes keyspace %s and its data on every node; pass --yes to confirm", args[0])}
 			case purge:
 				req.Query.Set("purge", "true")
 				return r.call(c, req, nil, nil)
@@ -42,7 +42,7 @@ func newKeyspaceDelete() *cobra.Command {
 	}
 	r.register(c)
 	f := c.Flags()
-	f.BoolVar(&yes, "yes", false, "delete it; without this flag nothing happens")
+	f.BoolVar(&yes, "yes", false, "confirm the deletion (required)")
 	f.BoolVar(&purge, "purge", false, "delete the data permanently and free its space, also if it is already in the trash")
 	f.Uint64Var(&generation, "generation", 0, "with --purge: the generation to remove from the trash")
 	return c

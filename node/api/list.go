@@ -87,7 +87,7 @@ func (c *request) listRequest() (coordinator.ListRequest, error) {
 		return r, err
 	}
 	if r.Meta && r.Values {
-		return r, badRequest("either values=true or meta=true, not both")
+		return r, badRequest("values=true and meta=true cannot be combined")
 	}
 	prefix, _ := c.query.get("prefix")
 	after, _ := c.query.get("after")

@@ -67,7 +67,7 @@ func TestMembershipRejectsInvalidRequests(t *testing.T) {
 		{"join", without(`127.0.0.1:7104`, `7104`), `node.http: "7104" is not host:port`},
 		{"join", without(`7204`, `7104`), "node.peer:"},
 		{"join", without(`"gossip":"127.0.0.1:7304",`, ``), "node.gossip: the address is missing"},
-		{"join?preview=perhaps", `{"node":` + n4JSON + `}`, "neither true nor false"},
+		{"join?preview=perhaps", `{"node":` + n4JSON + `}`, "must be true or false"},
 		{"join?dry=true", `{"node":` + n4JSON + `}`, "dry"},
 		{"replace", `{"node":` + n4JSON + `}`, "replace requires"},
 		{"replace", `{"old":"n1"}`, "replace requires"},

@@ -79,7 +79,7 @@ func (s *Server) describe(err error, id string, isWrite bool) schema.Problem {
 	if p.Status == fasthttp.StatusInternalServerError {
 		s.log.Error("request failed", "request_id", id, "err", err, "cause", e.Err)
 		if e.Code != problem.Internal || e.Detail == "" {
-			e.Code, e.Detail = problem.Internal, "internal error; the log of node "+s.o.Node+" has more under this request id"
+			e.Code, e.Detail = problem.Internal, "internal error; the log of node "+s.o.Node+" has the details under this request ID"
 		}
 	} else if e.Err != nil && p.Status > fasthttp.StatusInternalServerError {
 		s.log.Debug("request failed", "request_id", id, "code", e.Code, "detail", e.Detail, "cause", e.Err)

@@ -92,9 +92,9 @@ func (s *Server) putResolver(c *request) error {
 	u.Builtin, isBuiltin = c.query.get("builtin")
 	switch contentType := string(c.header.ContentType()); {
 	case isBuiltin && len(c.body) > 0:
-		return badRequest("either a module or builtin=NAME, not both")
+		return badRequest("a request body and builtin=NAME cannot be combined")
 	case isBuiltin && u.Builtin == "":
-		return badRequest("builtin= names no module")
+		return badRequest("builtin= must name a built-in resolver")
 	case isBuiltin:
 	case len(c.body) == 0:
 		return badRequest("send a module as the body, or specify builtin=NAME")

@@ -25,7 +25,7 @@ func badKey(format string, args ...any) error {
 // and the absolute form ("http://host/v1/…", RFC 9112, section 3.2.2), and normalises nothing.
 func splitTarget(target []byte) (path, query string, err error) {
 	if bytes.IndexByte(target, '#') >= 0 {
-		return "", "", badRequest("the request target has a raw '#'; in a key it is written %%23")
+		return "", "", badRequest("the request target has a raw '#'; encode it as %%23 in a key")
 	}
 	s := string(target)
 	if !strings.HasPrefix(s, "/") {
@@ -94,7 +94,7 @@ func parseQuery(raw string, known []string) (query, error) {
 		}
 		p := param{string(name), string(value)}
 		if !slices.Contains(known, p.name) {
-			return nil, badRequest("unknown query parameter %q; known here: %s", p.name, orNone(known))
+			return nil, badRequest("unknown query parameter %q; valid parameters: %s", p.name, orNone(known))
 		}
 		if _, twice := q.get(p.name); twice {
 			return nil, badRequest("query parameter %q is given twice", p.name)

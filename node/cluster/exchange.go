@@ -29,7 +29,7 @@ func (s *State) Sync(digest [32]byte, state []byte) ([32]byte, []byte, error) {
 		if err := s.joinEncoded(state); errors.Is(err, errNotAdmitted) {
 			return v.Digest, nil, nil
 		} else if err != nil {
-			return [32]byte{}, nil, fmt.Errorf("take cluster metadata: %w", err)
+			return [32]byte{}, nil, fmt.Errorf("merge cluster metadata: %w", err)
 		}
 		v = s.View()
 	}

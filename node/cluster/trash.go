@@ -188,7 +188,7 @@ func (v *View) findInTrash(name string, generation uint64) (drop, error) {
 	}
 	for _, other := range slices.Backward(v.drops[name]) {
 		if other.inTrash() {
-			return d, refuse(ErrUnknown, "%s; another keyspace of this name is there: select it with --generation %d", reason, other.Generation)
+			return d, refuse(ErrUnknown, "%s; the trash has another keyspace with this name: select it with --generation %d", reason, other.Generation)
 		}
 	}
 	return d, refuse(ErrUnknown, "%s", reason)

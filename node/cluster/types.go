@@ -33,7 +33,7 @@ var (
 	ErrStaleIdentity = errors.New("stale identity")
 	// ErrApart is returned for a change on a node that has not yet contacted its cluster or is not
 	// a member.
-	ErrApart = errors.New("this node does not take part in the cluster yet, or not any more")
+	ErrApart = errors.New("this node is not an active member of the cluster")
 	// ErrUnreachable means that a member that must confirm a change is unreachable.
 	ErrUnreachable = errors.New("a member is unreachable")
 	errNotAdmitted = errors.New("the metadata is from a node that is not admitted")

@@ -353,17 +353,17 @@ func TestValidateKeyspace(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, change := range map[string]func(*Keyspace){
-		`name: "A" is not a keyspace name: 1 to 63 of a-z, 0-9, _ and -, and a letter first`:  func(k *Keyspace) { k.Name = "A" },
-		"n: 4 replicas need as many nodes, and there are 3":                                   func(k *Keyspace) { k.N = 4 },
-		"n: 0 replicas are too few, at least 1 is needed":                                     func(k *Keyspace) { k.N = 0 },
-		"r: 4 is out of the range 1 to n = 3":                                                 func(k *Keyspace) { k.R = 4 },
-		"w: 0 is out of the range 1 to n = 3":                                                 func(k *Keyspace) { k.W = 0 },
-		`conflict: "" must be one of siblings, lww or resolver`:                               func(k *Keyspace) { k.Conflict = "" },
-		`durability: "x" must be one of sync or buffered`:                                     func(k *Keyspace) { k.Durability = "x" },
-		"resolver: conflict: resolver needs a resolver, a module file or builtin:NAME":        func(k *Keyspace) { k.Conflict = PolicyResolver },
-		"resolver: a resolver is used with conflict: resolver only, and here conflict is lww": func(k *Keyspace) { k.Resolver = "x" },
-		"resolver: expected the name of a built-in resolver after builtin:":                   func(k *Keyspace) { k.Conflict, k.Resolver = PolicyResolver, "builtin:" },
-		"max_value_bytes: 16777217 is out of the range 1 to 16777216 (16MiB)":                 func(k *Keyspace) { k.MaxValueBytes = 16<<20 + 1 },
+		`name: "A" is not a keyspace name: 1 to 63 of a-z, 0-9, _ and -, starting with a letter`: func(k *Keyspace) { k.Name = "A" },
+		"n: 4 replicas need as many nodes, but the cluster has 3":                                func(k *Keyspace) { k.N = 4 },
+		"n: 0 replicas are too few; the minimum is 1":                                         func(k *Keyspace) { k.N = 0 },
+		"r: 4 is out of the range 1 to n = 3":                                                    func(k *Keyspace) { k.R = 4 },
+		"w: 0 is out of the range 1 to n = 3":                                                    func(k *Keyspace) { k.W = 0 },
+		`conflict: "" must be one of siblings, lww or resolver`:                                  func(k *Keyspace) { k.Conflict = "" },
+		`durability: "x" must be one of sync or buffered`:                                        func(k *Keyspace) { k.Durability = "x" },
+		"resolver: conflict: resolver needs a resolver, a module file or builtin:NAME":           func(k *Keyspace) { k.Conflict = PolicyResolver },
+		"resolver: a resolver requires conflict: resolver, but conflict is lww":                  func(k *Keyspace) { k.Resolver = "x" },
+		"resolver: expected the name of a built-in resolver after builtin:":                      func(k *Keyspace) { k.Conflict, k.Resolver = PolicyResolver, "builtin:" },
+		"max_value_bytes: 16777217 is out of the range 1 to 16777216 (16MiB)":                    func(k *Keyspace) { k.MaxValueBytes = 16<<20 + 1 },
 	} {
 		k := good
 		change(&k)
@@ -385,10 +385,10 @@ func TestValidateNode(t *testing.T) {
 		`zone: "a b" is not allowed here: expected 1 to 63 of A-Z, a-z, 0-9, '.', '_' and '-'`: func(n *Node) { n.Zone = "a b" },
 		`weight: 0 is out of the range 1 to 1000`:                                              func(n *Node) { n.Weight = 0 },
 		`weight: 1001 is out of the range 1 to 1000`:                                           func(n *Node) { n.Weight = 1001 },
-		`http: the address is missing, host:port`:                                              func(n *Node) { n.HTTP = "" },
+		`http: the address is missing; expected host:port`:                                     func(n *Node) { n.HTTP = "" },
 		`peer: "db4" is not host:port: missing port in address`:                                func(n *Node) { n.Peer = "db4" },
 		`gossip: "db4:0" is not host:port: the port must be a number from 1 to 65535`:          func(n *Node) { n.Gossip = "db4:0" },
-		`gossip: "localhost:1" is the address of http already`:                                 func(n *Node) { n.Gossip = "localhost:1" },
+		`gossip: "localhost:1" is already used for http`:                                       func(n *Node) { n.Gossip = "localhost:1" },
 	} {
 		n := good
 		change(&n)

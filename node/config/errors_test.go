@@ -86,7 +86,7 @@ func TestOneMistake(t *testing.T) {
 		{string(fileOf(1, "secret:")), `f:4:8: secret: expected a string, got nothing (give it a value or remove the key)`},
 		{string(fileOf(1, "secret: 12345")), `f:4:9: secret: expected a string, got an integer (put it in quotes)`},
 		{string(fileOf(1, "tokens: []")), `f:4:9: tokens: the list of tokens is empty (remove the key to disable authentication on loopback)`},
-		{string(fileOf(1, "replication: {n: 3}")), `f:4:18: replication.n: 3 replicas need as many nodes, and there are 1`},
+		{string(fileOf(1, "replication: {n: 3}")), `f:4:18: replication.n: 3 replicas need as many nodes, but the cluster has 1`},
 		{string(fileOf(1, "limits: {settle_after: 5}")), `f:4:24: limits.settle_after: expected a duration with its unit, got an integer (write 5s for seconds)`},
 		{string(fileOf(1, "limits: {context_lifetime: 48h}")), `f:4:28: limits.context_lifetime: settle_after: 25h0m0s is shorter than context_lifetime + max_timeout = 48h0m30s: deleted values could come back (set limits.settle_after as well)`},
 		{string(fileOf(1, "limits: {hint_max_bytes: 1MB}")), `f:4:26: limits.hint_max_bytes: expected a size, got "1MB" (write 65536, 64KiB, 1MiB or 4GiB)`},

@@ -55,7 +55,7 @@ func checkKeyspace(k Keyspace, nodes int, l Limits) []*FieldError {
 	case k.Conflict == PolicyResolver && k.Resolver == "":
 		fail("resolver", "conflict: resolver needs a resolver, a module file or %sNAME", BuiltinPrefix)
 	case k.Conflict != PolicyResolver && k.Resolver != "":
-		fail("resolver", "a resolver is used with conflict: resolver only, and here conflict is %s", k.Conflict)
+		fail("resolver", "a resolver requires conflict: resolver, but conflict is %s", k.Conflict)
 	case isBuiltin && !IsKeyspaceName(builtin):
 		fail("resolver", "expected the name of a built-in resolver after %s", BuiltinPrefix)
 	}
@@ -77,9 +77,9 @@ func checkReplication(r Replication, nodes int) []*FieldError {
 	var wrong []*FieldError
 	switch {
 	case r.N < 1:
-		return append(wrong, &FieldError{"n", fmt.Sprintf("%d replicas are too few, at least 1 is needed", r.N)})
+		return append(wrong, &FieldError{"n", fmt.Sprintf("%d replicas are too few; the minimum is 1", r.N)})
 	case r.N > nodes:
-		wrong = append(wrong, &FieldError{"n", fmt.Sprintf("%d replicas need as many nodes, and there are %d", r.N, nodes)})
+		wrong = append(wrong, &FieldError{"n", fmt.Sprintf("%d replicas need as many nodes, but the cluster has %d", r.N, nodes)})
 	}
 	if r.R < 1 || r.R > r.N {
 		wrong = append(wrong, &FieldError{"r", fmt.Sprintf("%d is out of the range 1 to n = %d", r.R, r.N)})
@@ -99,7 +99,7 @@ func durabilities() []string { return []string{string(DurabilitySync), string(Du
 func roles() []string { return []string{string(RoleAdmin), string(RoleWrite), string(RoleRead)} }
 
 const (
-	keyspaceNameRule = "1 to 63 of a-z, 0-9, _ and -, and a letter first"
+	keyspaceNameRule = "1 to 63 of a-z, 0-9, _ and -, starting with a letter"
 	nameRule         = "1 to 63 of A-Z, a-z, 0-9, '.', '_' and '-'"
 )
 

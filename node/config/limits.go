@@ -295,7 +295,7 @@ func (l Limits) relations() []relation {
 		fail("max_header_bytes", []string{"max_key_bytes"}, "%d is too small for keys of max_key_bytes = %d, which need %d", l.MaxHeaderBytes, l.MaxKeyBytes, least)
 	}
 	if l.MaxInflightBytes < int64(l.MaxValueBytes) {
-		fail("max_inflight_bytes", []string{"max_value_bytes"}, "%d is below max_value_bytes = %d: no node could take such a value", l.MaxInflightBytes, l.MaxValueBytes)
+		fail("max_inflight_bytes", []string{"max_value_bytes"}, "%d is below max_value_bytes = %d: a value of that size would always be rejected", l.MaxInflightBytes, l.MaxValueBytes)
 	}
 	if l.ResolverMemoryBytes%wasmPageBytes != 0 {
 		fail("resolver_memory_bytes", nil, "%d is not a multiple of 64KiB", l.ResolverMemoryBytes)

@@ -24,14 +24,14 @@ func ValidateNode(n Node) error {
 	seen := make(map[string]string)
 	for _, a := range n.addresses() {
 		if a.address == "" {
-			return &FieldError{a.key, "the address is missing, host:port"}
+			return &FieldError{a.key, "the address is missing; expected host:port"}
 		}
 		if err := checkAddress(a.address); err != nil {
 			return &FieldError{a.key, fmt.Sprintf("%s is not host:port: %s", quote(a.address), err)}
 		}
 		canonical := CanonicalAddress(a.address)
 		if other := seen[canonical]; other != "" {
-			return &FieldError{a.key, fmt.Sprintf("%s is the address of %s already", quote(a.address), other)}
+			return &FieldError{a.key, fmt.Sprintf("%s is already used for %s", quote(a.address), other)}
 		}
 		seen[canonical] = a.key
 	}

@@ -128,9 +128,9 @@ func (r *ruleReader) readRule(n *yaml.Node, path rulepath.Path) {
 	case len(path) > maxRuleDepth:
 		r.fail(n, path, "", "the path has more than %d names", maxRuleDepth)
 	case first != nil:
-		r.fail(n, path, `letter case matters only in '["Name"]'`, "a second rule, the first is at line %d", first.Line)
+		r.fail(n, path, `letter case matters only in '["Name"]'`, "duplicate rule, first given at line %d", first.Line)
 	case len(r.rules) == maxRules:
-		r.fail(n, path, "use * for fields that are alike", "more than %d rules", maxRules)
+		r.fail(n, path, "use * for fields that share a rule", "more than %d rules", maxRules)
 	default:
 		if argument != "" {
 			rule += " by " + names.String()

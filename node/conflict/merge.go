@@ -311,7 +311,7 @@ func (s *Merger) mergeWithBreaker(ctx context.Context, path Path, p Policy, m *r
 	}
 	size := sizeOf(in.versions)
 	if s.breakers.inFuelBackoff(p, key, size) {
-		return mergeResult{code: string(resolver.CodeFuel), detail: "earlier siblings of the key exhausted the fuel, and these are no smaller: they are merged later", transient: true}
+		return mergeResult{code: string(resolver.CodeFuel), detail: "merge postponed: an earlier merge of this key ran out of fuel, and the siblings have not become smaller", transient: true}
 	}
 	v, cpuBound := s.timed(p, func() mergeResult { return s.merge(ctx, path, p, m, key, in) })
 	s.breakers.updateFuelBackoff(p, key, size, v)

@@ -237,7 +237,7 @@ func (s *Merger) Retry(sha [32]byte) error { return s.modules.retry(sha) }
 // Preload starts compiling without waiting.
 func (s *Merger) Preload(sha [32]byte) {
 	if _, err := s.modules.start(sha); err != nil {
-		s.o.Logger.Debug("module not preloaded", "err", err)
+		s.o.Logger.Debug("failed to preload resolver module", "err", err)
 	}
 }
 

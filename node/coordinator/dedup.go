@@ -47,7 +47,7 @@ func (a *forwardDedup) once(ctx context.Context, id forwardID, work func() (wire
 		a.mu.known[id] = w
 	}
 	a.mu.Unlock()
-	late := &problem.Error{Code: problem.QuorumUnmet, Detail: "the write arrived twice, and was answered", Retryable: true, MaybeStored: true}
+	late := &problem.Error{Code: problem.QuorumUnmet, Detail: "duplicate of a forwarded write that was already answered", Retryable: true, MaybeStored: true}
 	switch {
 	case !duplicate:
 		w.reply, w.err = work()

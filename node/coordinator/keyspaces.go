@@ -116,7 +116,7 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	} else if !ks.Remembers {
 		err := k.formats.CheckAncestors(ctx)
 		if err != nil && c.Ancestors != nil {
-			return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: "ancestors need all members: " + err.Error(), Retryable: true, Err: err}
+			return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: "enabling ancestors requires support on all members: " + err.Error(), Retryable: true, Err: err}
 		}
 		ks.Remembers = err == nil // or as soon as all can: see Remember
 	}

@@ -119,7 +119,7 @@ func (c *Coordinator) plan(keyspace string, key []byte, o Options) (plan, error)
 		return plan{}, &problem.Error{Code: problem.NotReady, Detail: "the keyspace is being restored from a backup", Retryable: true}
 	}
 	if n := len(key); n == 0 || n > c.s.Limits.MaxKeyBytes {
-		return plan{}, &problem.Error{Code: problem.BadKey, Detail: fmt.Sprintf("a key has 1 to %d bytes, not %d", c.s.Limits.MaxKeyBytes, n)}
+		return plan{}, &problem.Error{Code: problem.BadKey, Detail: fmt.Sprintf("a key must have 1 to %d bytes, not %d", c.s.Limits.MaxKeyBytes, n)}
 	}
 	p := plan{
 		view: v, keyspace: ks, sloppy: !o.PrimariesOnly,
@@ -143,7 +143,7 @@ func (c *Coordinator) plan(keyspace string, key []byte, o Options) (plan, error)
 // resolveQuorum resolves a client's R or W against the keyspace's default and N.
 func resolveQuorum(name string, q Quorum, def, n int) (int, error) {
 	if q < QuorumAll || int(q) > n {
-		return 0, &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("%s=%d is not within 1 and N=%d", name, q, n)}
+		return 0, &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("%s=%d must be from 1 to N=%d", name, q, n)}
 	}
 	return q.of(def, n, n), nil
 }

@@ -264,7 +264,7 @@ func (r *quorumRead) decide() (bool, error) {
 	}
 	e := r.quorumError("read")
 	if r.tracker.Met() {
-		e.Detail = "no primary answered, and the fallbacks know nothing of the key; " + e.Detail
+		e.Detail = "no primary answered, and no fallback has the key; " + e.Detail
 	}
 	return true, e
 }

@@ -35,10 +35,10 @@ func (l *libraryLog) Write(p []byte) (int, error) {
 	case remote == "": // not about an incoming message
 	case strings.Contains(text, "unacceptable label"):
 		level = slog.LevelDebug
-		l.logRejection("cluster", remote, "gossip of another cluster is refused", "cluster", foreignCluster(text))
+		l.logRejection("cluster", remote, "refused gossip from another cluster", "cluster", foreignCluster(text))
 	case secretMismatch(text):
 		level = slog.LevelDebug
-		l.logRejection("secret", remote, "gossip packet that this cluster's secret cannot open is refused: the sender has another secret or none", "err", text)
+		l.logRejection("secret", remote, "refused a gossip packet that cannot be decrypted: the sender has another secret or none", "err", text)
 	}
 	if strings.Contains(text, "ignoring alive message") || strings.Contains(text, "Conflicting address") {
 		level = slog.LevelDebug // already logged by the delegate

@@ -240,7 +240,7 @@ func (m *Memberlist) join(id, address string) {
 		return
 	}
 	if m.limiter.Allow("join " + id) {
-		m.log.Info("a member cannot be reached by gossip yet, it will be tried again", "member", id, "address", address, "err", reason)
+		m.log.Info("failed to reach a member by gossip; retrying", "member", id, "address", address, "err", reason)
 	}
 }
 

@@ -174,11 +174,11 @@ func TestMemberlistRejectsForeignNodes(t *testing.T) {
 		// want has the substrings of the expected log line.
 		want []string
 	}{
-		"another cluster": {func(o *cluster.GossipOptions) { o.Cluster = "shop" }, []string{"gossip of another cluster is refused", "cluster=shop"}},
+		"another cluster": {func(o *cluster.GossipOptions) { o.Cluster = "shop" }, []string{"refused gossip from another cluster", "cluster=shop"}},
 		"another Q":       {func(o *cluster.GossipOptions) { o.Partitions = 64 }, []string{"node from another cluster rejected", "it has 64 partitions, this one 16"}},
-		"another secret":  {func(o *cluster.GossipOptions) { o.Secret = "guess" }, []string{"gossip packet that this cluster's secret cannot open"}},
-		"no secret":       {func(o *cluster.GossipOptions) { o.Secret = "" }, []string{"gossip packet that this cluster's secret cannot open"}},
-		"not a node":      {nil, []string{"connection to the gossip port was refused, it is not from a node"}},
+		"another secret":  {func(o *cluster.GossipOptions) { o.Secret = "guess" }, []string{"gossip packet that cannot be decrypted"}},
+		"no secret":       {func(o *cluster.GossipOptions) { o.Secret = "" }, []string{"gossip packet that cannot be decrypted"}},
+		"not a node":      {nil, []string{"connection to the gossip port: it is not from a node"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -215,7 +215,7 @@ func TestMemberlistRejectsForeignNodes(t *testing.T) {
 // Any number of foreign packets produce one log line and have no other effect.
 func TestMemberlistRefusesPackets(t *testing.T) {
 	t.Parallel()
-	const secret, cluster = "gossip packet that this cluster's secret cannot open", "gossip of another cluster is refused"
+	const secret, cluster = "gossip packet that cannot be decrypted", "refused gossip from another cluster"
 	for name, c := range map[string]struct{ label, line, next, lineOfNext string }{
 		"secret":  {clusterLabel("demo"), secret, clusterLabel("shop"), cluster},
 		"cluster": {clusterLabel("shop"), cluster, clusterLabel("demo"), secret},

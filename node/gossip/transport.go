@@ -126,7 +126,7 @@ func (t *gossipTransport) receiveStream(c net.Conn) {
 	if !expire.Stop() || err != nil {
 		_ = c.Close()
 		if err != nil && t.limiter.Allow("introduction "+hostOf(c.RemoteAddr().String())) {
-			t.log.Warn("a connection to the gossip port was refused, it is not from a node", "remote", c.RemoteAddr().String(), "err", err)
+			t.log.Warn("refused a connection to the gossip port: it is not from a node", "remote", c.RemoteAddr().String(), "err", err)
 		}
 		return
 	}

@@ -150,19 +150,19 @@ func (m *Mover) Transfers() schema.Transfers {
 		why, todo := "", unreachable
 		switch {
 		case member.Status == cluster.Joining && !v.Placed(member.ID):
-			why = "its process to run, and for earlier moves to end"
+			why = "its process to start and earlier transfers to finish"
 			if !m.Reaches(m.ctx, member.ID) {
 				todo = append(slices.Clone(unreachable), member.ID+" cannot be reached: start it, or cancel its join")
 			}
 		case member.Status == cluster.Leaving && v.Placed(member.ID) && !v.Moving() && v.Short():
-			why = "other nodes to join first, so that enough are left for all copies"
-			todo = append(slices.Clone(unreachable), "too few nodes are left for all copies: join another one")
+			why = "other nodes to join"
+			todo = append(slices.Clone(unreachable), "too few nodes would remain for all replicas: add a node, or cancel the leave")
 		case member.Status == cluster.Leaving && !v.Placed(member.ID):
-			why = "its last copies and hints to be handed over"
+			why = "its remaining replicas and hints to be transferred"
 		case member.Status == cluster.Leaving || member.Status == cluster.Joining:
-			why = "its partitions to move"
+			why = "its partitions to be transferred"
 		case v.Misplaced(member), v.Ring.Tokens(member.ID) == 0:
-			why = "its new share of the partitions, and for earlier moves to end"
+			why = "earlier transfers to finish and its partitions to be reassigned"
 		default:
 			continue
 		}
@@ -201,7 +201,7 @@ func (m *Mover) unreachableAdvice(v *cluster.View) []string {
 	if len(unreachable) == 0 {
 		return nil
 	}
-	return []string{strings.Join(unreachable, ", ") + " cannot be reached: bring it back, or remove or replace it"}
+	return []string{strings.Join(unreachable, ", ") + " cannot be reached: start, remove or replace it"}
 }
 
 // keyCounts holds the number of keys per partition on each member that responded.

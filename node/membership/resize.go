@@ -67,7 +67,7 @@ func (m *Mover) resizeWaits(v *cluster.View, unreachable []string) []schema.Wait
 	var out []schema.WaitReason
 	for _, ks := range v.Keyspaces() {
 		if ks.Resizing() {
-			w := schema.WaitReason{Keyspace: ks.Name, Status: "moving", For: fmt.Sprintf("its data to reach the owners for n=%d", ks.N)}
+			w := schema.WaitReason{Keyspace: ks.Name, Status: "moving", For: fmt.Sprintf("its data to be replicated with n=%d", ks.N)}
 			out = append(out, m.explainWait(v, w, unreachable))
 		}
 	}

@@ -117,7 +117,7 @@ func (r *Repairer) collect(at cursor) cursor {
 		}
 		cleaned, hinted, err := r.settleRound(v, keys)
 		if err != nil {
-			r.o.Logger.Debug("settle round postponed", "err", err)
+			r.o.Logger.Debug("garbage collection postponed", "err", err)
 			break
 		}
 		at = next

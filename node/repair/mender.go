@@ -215,7 +215,7 @@ func (m *Mender) repairRecord(ref store.Ref) error {
 	}
 	if o.IsZero() {
 		// The record was never replicated. Keeping it would fail reads on this replica permanently.
-		m.o.Logger.Error("a corrupt record that no other replica has is lost", "record", ref.String())
+		m.o.Logger.Error("lost a corrupt record: no other replica has the key", "record", ref.String())
 		return m.discard(ref)
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)

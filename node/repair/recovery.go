@@ -30,7 +30,7 @@ func (d *recovery) finishIfDone(v *cluster.View, r *Repairer) {
 		}
 	}
 	d.active.Store(false)
-	r.o.Logger.Info("compared with the other replicas after an unclean stop", "met", len(d.synced), "took", waited)
+	r.o.Logger.Info("recovery finished: synchronized with the other replicas", "met", len(d.synced), "took", waited)
 }
 
 // Unsure reports whether this node is recovering and may lack writes that it acknowledged.

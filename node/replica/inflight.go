@@ -90,7 +90,7 @@ func (f *InflightTracker) Barrier(ctx context.Context) (uint64, error) {
 		select {
 		case <-drained:
 		case <-ctx.Done():
-			return 0, fmt.Errorf("replica: requests from before are still under way: %w", context.Cause(ctx))
+			return 0, fmt.Errorf("replica: requests of an earlier generation are still in progress: %w", context.Cause(ctx))
 		}
 	}
 }

@@ -32,12 +32,12 @@ func AsProblem(err error) error {
 	case errors.Is(err, errNotListed):
 		return &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
 	case errors.Is(err, store.ErrHintsFull):
-		return &problem.Error{Code: problem.Overloaded, Detail: "this node has no more room for hints; try another one", Retryable: true, Err: err}
+		return &problem.Error{Code: problem.Overloaded, Detail: "hint limit reached (hint_max_bytes); use another node", Retryable: true, Err: err}
 	case errors.Is(err, store.ErrDiskFull):
 		return &problem.Error{Code: problem.DiskFull, Detail: err.Error(), Retryable: true, Err: err}
 	case errors.Is(err, store.ErrFailed):
 		// The write may have reached the disk although its sync failed.
-		return &problem.Error{Code: problem.NotReady, Detail: "the disk of this node failed; the node stops", Retryable: true, MaybeStored: true, Err: err}
+		return &problem.Error{Code: problem.NotReady, Detail: "the disk of this node failed; the node is shutting down", Retryable: true, MaybeStored: true, Err: err}
 	case errors.Is(err, store.ErrClosed):
 		return &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true, Err: err}
 	}

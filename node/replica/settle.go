@@ -57,7 +57,7 @@ func (r *Replica) SettleFence(ctx context.Context, m *wire.SettleFence) (*wire.S
 	}
 	v := r.o.View()
 	if v.Rings() != m.Rings {
-		return nil, &problem.Error{Code: problem.NotReady, Detail: "this node has other rings in force", Retryable: true}
+		return nil, &problem.Error{Code: problem.NotReady, Detail: "this node has different active rings", Retryable: true}
 	}
 	p, err := r.misplaced(v)
 	if err == nil {

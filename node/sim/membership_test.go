@@ -389,7 +389,7 @@ func TestBlockedChanges(t *testing.T) {
 		wantWaiting("n4", true, "n4 cannot be reached: start it")
 		c.Cut([]string{"n3"}, []string{"n1", "n2"})
 		time.Sleep(5 * time.Second)
-		wantWaiting("n4", true, "n3 cannot be reached: bring it back, or remove or replace it; n4 cannot be reached: start it")
+		wantWaiting("n4", true, "n3 cannot be reached: start, remove or replace it; n4 cannot be reached: start it")
 		c.Heal()
 		if err := c.Boot(ctx, "n4"); err != nil {
 			t.Fatal(err)

@@ -62,7 +62,7 @@ func (s *Store) backgroundError(err error) {
 	s.counts.backgroundErrors.Add(1)
 	n, expired := s.failures.add()
 	if n&(n-1) == 0 {
-		s.log.Error("flush or compaction failed, will be tried again", "dir", s.dir, "in_a_row", n, "err", err)
+		s.log.Error("flush or compaction failed; retrying", "dir", s.dir, "in_a_row", n, "err", err)
 	}
 	switch {
 	case pebble.ExtractDataCorruptionInfo(err) != nil: // handled by the DataCorruption listener

@@ -22,7 +22,7 @@ func (s *Store) Meta(name string) ([]byte, bool, error) {
 	return s.blob(metaKey(name), fmt.Sprintf("metadata %q", name))
 }
 
-var errModuleHash = errors.New("content does not have the SHA-256 that names it")
+var errModuleHash = errors.New("the content does not match its SHA-256")
 
 // PutModule durably stores a module under its SHA-256, which it verifies.
 func (s *Store) PutModule(sha [32]byte, b []byte) error {

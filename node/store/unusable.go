@@ -34,7 +34,7 @@ func checkUsable(fsys FS, db string) error {
 		}
 		info, err := fsys.Stat(fsys.PathJoin(db, name))
 		if err != nil {
-			return fmt.Errorf("store: looking at %s: %w", name, err)
+			return fmt.Errorf("store: inspecting %s: %w", name, err)
 		}
 		if info.Size() > 0 {
 			return &UnusableError{Dir: db, Err: fmt.Errorf("there is data (%s), but the file that names the current MANIFEST is missing", name)}
@@ -100,7 +100,7 @@ func checkAccess(fsys FS, db string) error {
 func (s *Store) setAside(name string, cause error) error {
 	db, to := dbDir(s.fs, s.dir), s.fs.PathJoin(s.dir, name)
 	if _, err := s.fs.Stat(to); !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(cause, fmt.Errorf("store: it cannot be moved to %s, which is taken (%w)", to, err))
+		return errors.Join(cause, fmt.Errorf("store: cannot move the database to %s, which already exists (%w)", to, err))
 	}
 	lock, err := pebble.LockDirectory(db, s.fs)
 	if err != nil {
@@ -111,7 +111,7 @@ func (s *Store) setAside(name string, cause error) error {
 		err = disk.SyncDir(s.fs, s.dir)
 	}
 	if err = errors.Join(err, lock.Close()); err != nil {
-		return errors.Join(cause, fmt.Errorf("store: moving it to %s: %w", to, err))
+		return errors.Join(cause, fmt.Errorf("store: moving the database to %s: %w", to, err))
 	}
 	s.log.Warn("moved the unusable database aside; starting with an empty one, under a new identity",
 		"dir", s.dir, "moved_to", to, "cause", cause)

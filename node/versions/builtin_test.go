@@ -13,7 +13,7 @@ import (
 
 // The error for a misspelled name lists the valid names.
 func TestUnknownBuiltin(t *testing.T) {
-	for want, names := range map[string][]string{"there are none": nil, "there are cart, max": {"cart", "max"}} {
+	for want, names := range map[string][]string{"this node has no built-in resolvers": nil, "choose one of cart, max": {"cart", "max"}} {
 		r := New(Settings{Builtins: func(string) ([]byte, bool) { return nil, false }, BuiltinNames: names})
 		err := r.builtin(&schema.Upload{Builtin: "crat"})
 		e, ok := errors.AsType[*problem.Error](err)

@@ -26,7 +26,7 @@ func (r *Resolvers) recordCandidate(ctx context.Context, keyspace string, id [32
 		err = r.s.Bindings.Nominate(ctx, keyspace, cluster.Candidate{SHA256: id, Size: up.Size, Check: check})
 	}
 	if err != nil {
-		r.s.Logger.Warn("failed to list a resolver candidate", "keyspace", keyspace, "sha256", up.SHA256, "err", err)
+		r.s.Logger.Warn("failed to record a resolver candidate", "keyspace", keyspace, "sha256", up.SHA256, "err", err)
 	}
 }
 
@@ -38,7 +38,7 @@ func (r *Resolvers) updateCandidateCheck(ctx context.Context, keyspace string, i
 		err = r.s.Bindings.Recheck(ctx, keyspace, id, check)
 	}
 	if err != nil {
-		r.s.Logger.Warn("failed to list the law check of a resolver candidate", "keyspace", keyspace, "sha256", hex.EncodeToString(id[:]), "err", err)
+		r.s.Logger.Warn("failed to record the law check of a resolver candidate", "keyspace", keyspace, "sha256", hex.EncodeToString(id[:]), "err", err)
 	}
 }
 

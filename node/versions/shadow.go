@@ -74,7 +74,7 @@ func (r *Resolvers) ShadowStatus(ctx context.Context, keyspace string) (schema.S
 		}
 	}
 	if len(out.Nodes) == 0 {
-		return schema.ShadowStatus{}, &problem.Error{Code: problem.NotFound, Detail: "no member that can be reached runs a candidate for the keyspace"}
+		return schema.ShadowStatus{}, &problem.Error{Code: problem.NotFound, Detail: "no reachable member is running a shadow test for the keyspace"}
 	}
 	return out, nil
 }

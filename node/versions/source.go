@@ -82,7 +82,7 @@ func (e Engines) rules() ([]byte, error) {
 	if module, ok := e.Builtins(rulesModule); ok {
 		return module, nil
 	}
-	return nil, fmt.Errorf("this binary was built without builtin:%s, which merges by rules", rulesModule)
+	return nil, fmt.Errorf("this binary was built without builtin:%s, which merge rules require", rulesModule)
 }
 
 func (e Engines) javascript() ([]byte, error) {
@@ -130,7 +130,7 @@ func checkScript(u schema.Upload, check schema.ResolverCheck) (warning string, e
 	case !isScript(u.Media) || u.Check == schema.CheckOff:
 		return "", nil
 	case failure == "" && check.Outcome == schema.OutcomeUntested:
-		return "the script has not merged anything yet: export samples, two or more values, to have it tested at each upload", nil
+		return "the script has not merged anything yet: export samples with at least two values, so that it is tested at each upload", nil
 	case failure == "" || u.Check == schema.CheckWarn:
 		return failure, nil
 	default:

@@ -103,9 +103,9 @@ func (r *Resolvers) builtin(u *schema.Upload) error {
 	if u.Module, ok = r.s.Builtins(u.Builtin); ok {
 		return nil
 	}
-	known := "there are none"
+	known := "this node has no built-in resolvers"
 	if names := r.s.BuiltinNames; len(names) > 0 {
-		known = "there are " + strings.Join(names, ", ")
+		known = "choose one of " + strings.Join(names, ", ")
 	}
 	return &problem.Error{Code: problem.ResolverInvalid, Detail: fmt.Sprintf("there is no builtin resolver %q: %s", u.Builtin, known)}
 }
@@ -334,7 +334,7 @@ func (r *Resolvers) Fetch(ctx context.Context, sha [32]byte) ([]byte, error) {
 	if len(errs) == 0 {
 		return nil, fmt.Errorf("module %s: %w", hex.EncodeToString(sha[:8]), errModuleNotFound)
 	}
-	return nil, fmt.Errorf("no node that can be reached has module %s: %w", hex.EncodeToString(sha[:8]), errors.Join(errs...))
+	return nil, fmt.Errorf("no reachable node has module %s: %w", hex.EncodeToString(sha[:8]), errors.Join(errs...))
 }
 
 // fetchFrom requests a module from one node. The timeout guards against lost messages.

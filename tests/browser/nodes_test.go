@@ -46,7 +46,7 @@ func (s *suite) testJoin(t *testing.T) {
 	p.fill(field("Peer address"), n.Peer)
 	p.fill(field("Gossip address"), n.Gossip)
 	p.click(showPlan())
-	p.waitForText("replicas of partitions move", "n1 → n4")
+	p.waitForText("replicas to transfer", "n1 → n4")
 	if members := s.members(t); len(members) != 3 {
 		t.Errorf("after showing the plan: got members %v, want the original 3", members)
 	}

@@ -126,7 +126,7 @@ tokens:
 	}{
 		{"second\nfirst\n", "variables=[SHOP_TOKEN] tokens=[shop]", true, true},
 		{"second\n", "tokens_changed=[ops]", false, true},
-		{"", "nothing changes", false, true},
+		{"", "keeping the previous settings", false, true},
 	} {
 		c.write("ops.token", step.file)
 		c.reload(n, step.log)

@@ -20,15 +20,15 @@ import (
 func Plan(out io.Writer, p schema.MembershipPlan) {
 	what := p.Change + " " + p.Node
 	if p.Replaces != "" {
-		what = fmt.Sprintf("replace %s by %s", p.Replaces, p.Node)
+		what = fmt.Sprintf("replace %s with %s", p.Replaces, p.Node)
 	}
 	if p.Partitions == 0 {
-		fmt.Fprintf(out, "%s: nothing moves\n", what)
+		fmt.Fprintf(out, "%s: no data to transfer\n", what)
 	} else {
-		fmt.Fprintf(out, "%s: %d replicas of partitions move, about %d keys and %d bytes\n", what, p.Partitions, p.Keys, p.Bytes)
+		fmt.Fprintf(out, "%s: %d partition replica(s) to transfer, about %d keys and %d bytes\n", what, p.Partitions, p.Keys, p.Bytes)
 	}
 	if p.Replaces != "" && p.ReplacesStatus == "removed" {
-		fmt.Fprintf(out, "%s does not answer: it is removed at once, and the other replicas send its data to %s\n", p.Replaces, p.Node)
+		fmt.Fprintf(out, "%s is unreachable: it is removed at once, and the other replicas send its data to %s\n", p.Replaces, p.Node)
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.Cancelled)) {
 		fmt.Fprintf(out, "cancels the change of %s: its status becomes %s\n", id, p.Cancelled[id])
@@ -60,12 +60,12 @@ func Plan(out io.Writer, p schema.MembershipPlan) {
 // Transfers prints the current transfers and the conditions that members are waiting for.
 func Transfers(out io.Writer, t schema.Transfers) {
 	if !t.Moving && len(t.Waiting) == 0 {
-		fmt.Fprintln(out, "nothing moves")
+		fmt.Fprintln(out, "no transfers in progress")
 		return
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
 	if len(t.Transfers) > 0 {
-		fmt.Fprintln(w, "FROM\tTO\tSTATE\tPARTITIONS\tKEYS\tBYTES\tBYTES/S\tLEFT")
+		fmt.Fprintln(w, "FROM\tTO\tSTATE\tPARTITIONS\tKEYS\tBYTES\tBYTES/S\tETA")
 	}
 	for _, m := range t.Transfers {
 		left := "-"
@@ -80,7 +80,7 @@ func Transfers(out io.Writer, t schema.Transfers) {
 		if m.Keyspace != "" {
 			who = "keyspace " + m.Keyspace
 		}
-		fmt.Fprintf(out, "%s is %s and waits for %s\n", who, m.Status, m.For)
+		fmt.Fprintf(out, "%s is %s, waiting for %s\n", who, m.Status, m.For)
 		if m.Now != "" {
 			fmt.Fprintf(out, "   now: %s\n", m.Now)
 		}

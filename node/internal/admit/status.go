@@ -29,7 +29,7 @@ func (c *Controller) CheckServing() error {
 	if m, _ := v.Member(c.o.Self); m.Status == cluster.Leaving {
 		return errors.New("this node is leaving the cluster")
 	}
-	return errors.New("this node joins the cluster and has no partitions yet")
+	return errors.New("this node is joining the cluster and has no partitions yet")
 }
 
 // CheckMessage rejects a request if this node or its sender is not a member. The connection of a
@@ -39,7 +39,7 @@ func (c *Controller) CheckMessage(from string) error {
 		return nil
 	}
 	if c.Refusal() != nil {
-		return &problem.Error{Code: problem.NotReady, Detail: "the node is not a member of the cluster, or not yet", Retryable: true}
+		return &problem.Error{Code: problem.NotReady, Detail: "the node is not a member of the cluster", Retryable: true}
 	}
 	v := c.o.State.View()
 	if _, ok := v.Member(from); ok {

@@ -50,7 +50,7 @@ func (o outcomes) check(all []cluster.Quorum, needed func(cluster.Quorum) int) e
 			}
 		}
 		if got := len(q.Owners) - len(failures); got < needed(q) {
-			return fail(problem.QuorumUnmet, "too few replicas: %d of %d primaries answered, %d must; %s",
+			return fail(problem.QuorumUnmet, "too few replicas: %d of %d primaries answered, %d required; %s",
 				got, len(q.Owners), needed(q), strings.Join(failures, "; "))
 		}
 	}

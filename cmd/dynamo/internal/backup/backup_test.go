@@ -190,7 +190,7 @@ func TestTooFewReplicas(t *testing.T) {
 		f.Set("ks", "k", "2")
 		f.Must(f.Stop(t.Context(), "n2"))
 		_, err := f.job().Backup(t.Context(), Options{})
-		f.expectError(err, "1 of 3 primaries answered, 2 must")
+		f.expectError(err, "1 of 3 primaries answered, 2 required")
 		partial, err := f.job().Backup(t.Context(), Options{AllowPartial: true})
 		if f.Must(err); !partial.Manifest.Partial {
 			t.Error("the point is not marked as partial")

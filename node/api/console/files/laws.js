@@ -8,9 +8,9 @@ export const laws = {
   commutative: 'the order of siblings must not matter',
   associative: 'the grouping of merges must not matter',
   idempotent: 'merging again must not change the result',
-  'one-sided': 'what one side alone has changed must stay',
-  'in turn': 'two concurrent operations must have the effect of one after the other',
-  preserving: 'what all siblings have in common must stay as it was',
+  'one-sided': 'a change made by only one side must be kept',
+  'in turn': 'concurrent operations must have the same effect as running them in sequence',
+  preserving: 'fields that are equal in all siblings must not change',
 };
 
 /** @param {Api.Check} check */
@@ -101,7 +101,7 @@ export function sampleCheck(keyspace, candidate, done) {
   const submit = act(async () => {
     const samples = [...samplesOf(area.value).map(utf8), ...files.map((f) => f.bytes)];
     if (samples.length < 2)
-      throw new Problem(0, { detail: 'Enter at least two different samples, better three, that look like your data.' });
+      throw new Problem(0, { detail: 'Enter at least two, preferably three, different samples that resemble your data.' });
     const body = { samples_base64: samples.map(toBase64) };
     const query = candidate && `?candidate=${candidate}`;
     done(await json('POST', `/v1/keyspaces/${keyspace}/resolver/check${query}`, { body, timeout: 60_000 }));

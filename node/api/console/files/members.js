@@ -112,7 +112,7 @@ const ways = {
   ],
   leave: [
     'Decommission',
-    'The node transfers its data to the others, then leaves the cluster. Use this for a node that runs.',
+    'The node transfers its data to the others, then leaves the cluster. Use this for a running node.',
   ],
   replace: [
     'Replace',
@@ -214,7 +214,7 @@ function changeForm(change, id, signal) {
     /** @type {Api.Plan} */
     const begun = await json('POST', `/v1/cluster/${change}${query}`, { body, timeout: 60_000 });
     say(`${begun.node} is ${begun.status}.`);
-    const note = begun.copies ? 'The other nodes restore its replicas.' : 'The cluster continues without this page.';
+    const note = begun.copies ? 'The other nodes restore its replicas.' : 'You can close this page.';
     const started = `Started: ${begun.node} is ${begun.status}. ${note} Progress is shown under Transfers.`;
     keepFocus(plan, () => plan.replaceChildren(h('p.note.good', started)));
     state.measured = -1e9;
@@ -263,7 +263,7 @@ function confirmation(change, id, plan, start) {
   ]);
   const columns = [['From → to'], ['Partitions', 'num'], ['Keys', 'num'], ['Data', 'num']];
   const sum = plan.moves.length
-    ? `${plural(plan.partitions, 'replica')} of partitions move: about ${plural(plan.keys, 'key')}, ${size(plan.bytes)}. Clients are served meanwhile.${lost ? ` The other replicas provide the data of ${removed}.` : ''}`
+    ? `${plural(plan.partitions, 'replica')} to transfer: about ${plural(plan.keys, 'key')}, ${size(plan.bytes)}. Clients are served meanwhile.${lost ? ` The other replicas provide the data of ${removed}.` : ''}`
     : 'No data moves.';
   const parts = [
     h('h3', 'Plan'),
