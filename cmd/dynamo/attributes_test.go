@@ -12,7 +12,7 @@ func TestTTLAndMetaFlags(t *testing.T) {
 		w.Header().Set("X-Dynamo-Expires", "Mon, 02 Jan 2040 03:04:05 GMT")
 		w.Header().Set("X-Dynamo-Meta-Owner", "ann")
 	}
-	n := newNode(t, map[string]http.HandlerFunc{
+	n := newFakeNode(t, map[string]http.HandlerFunc{
 		"PUT /v1/kv/ks/k": echo, "POST /v1/kv/ks/k": echo, "GET /v1/kv/ks/k": echo,
 		"PUT /v1/kv/ks/old": func(http.ResponseWriter, *http.Request) {},
 	})
@@ -31,7 +31,7 @@ func TestTTLAndMetaFlags(t *testing.T) {
 		{"put ks k v --meta by", 2, "NAME=VALUE"},
 		{"put ks k v --meta a:b=c", 1, "not a valid header name"},
 	} {
-		if code, out, errs := n.ask(t, strings.Fields("kv "+tc.args)...); code != tc.code || !strings.Contains(out+errs, tc.want) {
+		if code, out, errs := n.cli(t, strings.Fields("kv "+tc.args)...); code != tc.code || !strings.Contains(out+errs, tc.want) {
 			t.Errorf("%s: exit %d, stdout %q, stderr %q", tc.args, code, out, errs)
 		}
 	}

@@ -38,6 +38,7 @@ func startS3(t *testing.T, dir string) {
 	t.Setenv("AWS_SESSION_TOKEN", "")
 }
 
+// expectCLI runs a command, and checks its exit code and that its output contains want.
 func expectCLI(t *testing.T, wantCode int, want string, args ...string) {
 	t.Helper()
 	if code, out, errs := cli(t, args...); code != wantCode || !strings.Contains(out+errs, want) {
@@ -62,7 +63,7 @@ func TestBackupToS3(t *testing.T) {
 	expectCLI(t, 1, "signature", "backup", "list", "s3://bucket/shop")
 }
 
-func TestMisleadingArguments(t *testing.T) {
+func TestBackupAndExportCatchLikelyMistakes(t *testing.T) {
 	p := newProcesses(t, 1)
 	p.Start()
 	p.WaitReady()

@@ -31,12 +31,12 @@ func TestBackupSpeed(t *testing.T) {
 	source := startBenchmarkCluster(t)
 	began := time.Now()
 	loadKeys(t, source.Client(), keys, 1)
-	workload := time.Since(began)
+	loadTime := time.Since(began)
 	fmt.Printf("| step | seconds | keys/s | rate / load | stored | peak memory |\n| --- | --- | --- | --- | --- | --- |\n")
 	row := func(step string, took time.Duration, stored, memory string) {
-		fmt.Printf("| %s | %.2f | %.0f | %.1f | %s | %s |\n", step, took.Seconds(), float64(keys)/took.Seconds(), workload.Seconds()/took.Seconds(), stored, memory)
+		fmt.Printf("| %s | %.2f | %.0f | %.1f | %s | %s |\n", step, took.Seconds(), float64(keys)/took.Seconds(), loadTime.Seconds()/took.Seconds(), stored, memory)
 	}
-	row("batch load", workload, "", "")
+	row("batch load", loadTime, "", "")
 
 	measure := func(step string, p *processes, command, want string) {
 		cmd := exec.Command(p.Binary, command, dir, "--endpoint", p.Nodes[0].URL(), "-o", "json")

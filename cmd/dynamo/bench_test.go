@@ -58,14 +58,14 @@ func TestBench(t *testing.T) {
 		t.Errorf("%d gets, %d puts, %d with a context", gets.Load(), puts.Load(), withContext.Load())
 	}
 	if p := r.Ops[2]; !(p.P50 > 0 && p.P50 <= p.P95 && p.P95 <= p.P99 && p.P99 <= p.P999 && p.P999 <= p.Max) {
-		t.Errorf("%+v", p)
+		t.Errorf("percentiles are not positive and ascending: %+v", p)
 	}
 }
 
 func TestBenchCounters(t *testing.T) {
 	const path = " /v1/kv/ks/bench-00000000"
 	for writes, want := range map[string]string{writesOperation: `{"add":{"count":1}}`, writesReadModifyWrite: `{"count":42}`} {
-		n := newNode(t, map[string]http.HandlerFunc{
+		n := newFakeNode(t, map[string]http.HandlerFunc{
 			"GET /v1/keyspaces/ks": respondWith(keyspaceJSON),
 			"POST" + path:          respondWith(""),
 			"GET" + path: func(w http.ResponseWriter, _ *http.Request) {
@@ -80,7 +80,7 @@ func TestBenchCounters(t *testing.T) {
 		})
 		// On a slow machine, a short run can end before its first request.
 		for d := 20 * time.Millisecond; n.body == "" && d < time.Minute; d *= 2 {
-			code, out, errs := n.ask(t, "bench", "--keyspace=ks", "--clients=1", "--keys=1", "--reads=0", "--writes", writes, "--duration", d.String())
+			code, out, errs := n.cli(t, "bench", "--keyspace=ks", "--clients=1", "--keys=1", "--reads=0", "--writes", writes, "--duration", d.String())
 			if code != 0 || !strings.Contains(out, writes) {
 				t.Fatalf("%s: exit %d\n%s%s", writes, code, out, errs)
 			}
@@ -92,21 +92,21 @@ func TestBenchCounters(t *testing.T) {
 }
 
 func TestBenchCountsFailures(t *testing.T) {
-	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks": respondWith(keyspaceJSON)})
+	n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks": respondWith(keyspaceJSON)})
 	var code int
 	var out, errs string
 	// On a slow machine, a short run can end before its first request.
 	for d := 100 * time.Millisecond; code == 0 && d < time.Minute; d *= 2 {
-		code, out, errs = n.ask(t, "bench", "--keyspace", "ks", "--clients", "1", "--reads", "0", "--duration", d.String())
+		code, out, errs = n.cli(t, "bench", "--keyspace", "ks", "--clients", "1", "--reads", "0", "--duration", d.String())
 	}
 	if code != 1 || !strings.Contains(errs, "requests failed; first error: keyspace_unknown") || !strings.Contains(out, "1 clients") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
-	if code, _, errs = n.ask(t, "bench", "--keyspace", "none"); code != 1 || !strings.Contains(errs, "keyspace_unknown") {
+	if code, _, errs = n.cli(t, "bench", "--keyspace", "none"); code != 1 || !strings.Contains(errs, "keyspace_unknown") {
 		t.Errorf("exit %d\n%s", code, errs)
 	}
 	for _, flag := range []string{"--clients=0", "--keys=0", "--writes=post", "--reads=1.5", "--reads=NaN", "--duration=0s", "--value-bytes=-1"} {
-		if code, _, errs = n.ask(t, "bench", flag); code != 2 || !strings.Contains(errs, strings.Split(flag, "=")[0]) {
+		if code, _, errs = n.cli(t, "bench", flag); code != 2 || !strings.Contains(errs, strings.Split(flag, "=")[0]) {
 			t.Errorf("%s: exit %d, %s", flag, code, errs)
 		}
 	}

@@ -182,7 +182,7 @@ func TestSignals(t *testing.T) {
 		}
 		handleSignals(signals, h, func() { got += "stop " }, func() { got += "abort " })
 		if got != c.want {
-			t.Errorf("%+v: %q", c, got)
+			t.Errorf("reloads=%t, closed=%t: got %q, want %q", c.reloads, c.closed, got, c.want)
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// clusterNames returns handlers for the requests that completion sends.
-func clusterNames() map[string]http.HandlerFunc {
+// completionHandlers returns handlers for the requests that completion sends.
+func completionHandlers() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /v1/keyspaces": respondWith(`{"keyspaces":[{"name":"carts"},{"name":"notes"}]}`),
 		"GET /v1/cluster":   respondWith(`{"members":[{"id":"n1"},{"id":"n2"}]}`),
@@ -23,7 +23,7 @@ func clusterNames() map[string]http.HandlerFunc {
 }
 
 func TestCompletionOffers(t *testing.T) {
-	n := newNode(t, clusterNames())
+	n := newFakeNode(t, completionHandlers())
 	const names, files = ":4", ":0" // whether the shell offers files too
 	for line, want := range map[string]string{
 		"kv g":                            "get\tRead a value\n" + names,
@@ -52,7 +52,7 @@ func TestCompletionOffers(t *testing.T) {
 			testcluster.Eventually(t, "completion", func() error {
 				code, out, _ = cli(t, append([]string{"__complete"}, strings.Split(line, " ")...)...)
 				if want != names && strings.TrimSpace(out) == names {
-					return errors.New("no offers")
+					return errors.New("no completions")
 				}
 				return nil
 			})
@@ -71,7 +71,7 @@ func TestCompletionOffers(t *testing.T) {
 
 // TestCompletionInShells runs the completion script in each installed shell.
 func TestCompletionInShells(t *testing.T) {
-	n := newNode(t, clusterNames())
+	n := newFakeNode(t, completionHandlers())
 	dir := filepath.Dir(builder.Binary(t))
 	for shell, script := range map[string]string{
 		"bash": `source /usr/share/bash-completion/bash_completion && source <(dynamo completion bash)

@@ -16,15 +16,15 @@ import (
 )
 
 var (
-	sample   = regexp.MustCompile(`(?m)^(\w+)(?:\{(.*)\})? \S+$`)
-	selector = regexp.MustCompile(`(\w+)\{([^}]*)\}`)
-	label    = regexp.MustCompile(`(\w+)(?:=|!=|=~|!~)"`)
-	grouping = regexp.MustCompile(`by \(([^)]*)\)`)
-	legend   = regexp.MustCompile(`\{\{(\w+)\}\}`)
+	samplePattern   = regexp.MustCompile(`(?m)^(\w+)(?:\{(.*)\})? \S+$`)
+	selectorPattern = regexp.MustCompile(`(\w+)\{([^}]*)\}`)
+	labelPattern    = regexp.MustCompile(`(\w+)(?:=|!=|=~|!~)"`)
+	groupingPattern = regexp.MustCompile(`by \(([^)]*)\)`)
+	legendPattern   = regexp.MustCompile(`\{\{(\w+)\}\}`)
 )
 
-// target is one query of a panel.
-type target struct {
+// panelQuery is one query of a panel.
+type panelQuery struct {
 	Expr   string `json:"expr"`
 	Legend string `json:"legendFormat"`
 }
@@ -38,8 +38,8 @@ func TestDashboard(t *testing.T) {
 	}
 	var dashboard struct {
 		Panels []struct {
-			Title   string   `json:"title"`
-			Targets []target `json:"targets"`
+			Title   string       `json:"title"`
+			Targets []panelQuery `json:"targets"`
 		} `json:"panels"`
 	}
 	if err := json.Unmarshal(b, &dashboard); err != nil {
@@ -49,7 +49,7 @@ func TestDashboard(t *testing.T) {
 	p.Start()
 	p.WaitReady()
 	testcluster.Eventually(t, "replicas are compared", func() error {
-		return checkQuery(target{Expr: "dynamo_exchange_clean_timestamp_seconds{}"}, p.exposed("n1"))
+		return checkQuery(panelQuery{Expr: "dynamo_exchange_clean_timestamp_seconds{}"}, p.metricLabels("n1"))
 	})
 	p.put("n1", "carts", "broken", "no cart", client.CallOptions{})
 	p.put("n2", "carts", "broken", "none either", client.CallOptions{})
@@ -60,7 +60,7 @@ func TestDashboard(t *testing.T) {
 	}
 	queries := 0
 	testcluster.Eventually(t, "every query of the dashboard has its metrics", func() error {
-		exposed := p.exposed("n1", "n2", "n3")
+		exposed := p.metricLabels("n1", "n2", "n3")
 		var missing []error
 		queries = 0
 		for _, panel := range dashboard.Panels {
@@ -78,18 +78,18 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
-// exposed returns the label names of each metric, including those that Prometheus adds.
-func (p *processes) exposed(ids ...string) map[string][]string {
+// metricLabels returns the label names of each metric, including those that Prometheus adds.
+func (p *processes) metricLabels(ids ...string) map[string][]string {
 	p.t.Helper()
 	out := map[string][]string{}
 	for _, id := range ids {
-		status, body := p.page(id, "/metrics")
+		status, body := p.httpGet(id, "/metrics")
 		if status != http.StatusOK {
 			p.t.Fatalf("metrics of %s: %d", id, status)
 		}
-		for _, m := range sample.FindAllStringSubmatch(body, -1) {
+		for _, m := range samplePattern.FindAllStringSubmatch(body, -1) {
 			labels := []string{"job", "instance"}
-			for _, l := range label.FindAllStringSubmatch(m[2], -1) {
+			for _, l := range labelPattern.FindAllStringSubmatch(m[2], -1) {
 				labels = append(labels, l[1])
 			}
 			out[m[1]] = labels
@@ -99,17 +99,17 @@ func (p *processes) exposed(ids ...string) map[string][]string {
 }
 
 // checkQuery checks that all metrics and labels in a query and its legend exist.
-func checkQuery(q target, exposed map[string][]string) error {
-	metrics := selector.FindAllStringSubmatch(q.Expr, -1)
+func checkQuery(q panelQuery, exposed map[string][]string) error {
+	metrics := selectorPattern.FindAllStringSubmatch(q.Expr, -1)
 	if len(metrics) == 0 {
 		return errors.New("no metric in the query")
 	}
 	var groups []string
-	for _, g := range grouping.FindAllStringSubmatch(q.Expr, -1) {
+	for _, g := range groupingPattern.FindAllStringSubmatch(q.Expr, -1) {
 		groups = append(groups, strings.Split(strings.ReplaceAll(g[1], " ", ""), ",")...)
 	}
 	aggregated := strings.Contains(q.Expr, "sum") || strings.Contains(q.Expr, "max")
-	for _, name := range legend.FindAllStringSubmatch(q.Legend, -1) {
+	for _, name := range legendPattern.FindAllStringSubmatch(q.Legend, -1) {
 		if aggregated && !slices.Contains(groups, name[1]) {
 			return fmt.Errorf("the legend names %s, which the query does not group by", name[1])
 		}
@@ -121,7 +121,7 @@ func checkQuery(q target, exposed map[string][]string) error {
 			return fmt.Errorf("no node exposes %s", m[1])
 		}
 		wanted := slices.Clone(groups)
-		for _, l := range label.FindAllStringSubmatch(m[2], -1) {
+		for _, l := range labelPattern.FindAllStringSubmatch(m[2], -1) {
 			wanted = append(wanted, l[1])
 		}
 		for _, l := range wanted {
@@ -135,14 +135,14 @@ func checkQuery(q target, exposed map[string][]string) error {
 
 func TestCheckQueryRejectsInvalidQueries(t *testing.T) {
 	exposed := map[string][]string{"up": {"job", "instance"}}
-	for _, q := range []target{
+	for _, q := range []panelQuery{
 		{"sum (down{})", ""}, {"up", ""}, {`up{zone="a"}`, ""}, {"sum by (zone) (up{})", ""}, {"up{}", "{{zone}}"}, {"sum (up{})", "{{job}}"},
 	} {
 		if checkQuery(q, exposed) == nil {
-			t.Errorf("%+v passes", q)
+			t.Errorf("invalid query %+v was accepted", q)
 		}
 	}
-	if err := checkQuery(target{`sum by (job) (up{instance=~"a"})`, "{{job}}"}, exposed); err != nil {
+	if err := checkQuery(panelQuery{`sum by (job) (up{instance=~"a"})`, "{{job}}"}, exposed); err != nil {
 		t.Error(err)
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// edit changes the cluster file before any node starts.
-func (p *processes) edit(from, to string) {
+// editClusterFile changes the cluster file before any node starts.
+func (p *processes) editClusterFile(from, to string) {
 	p.t.Helper()
 	b, err := os.ReadFile(p.File)
 	if err != nil {
@@ -33,15 +33,15 @@ func (p *processes) edit(from, to string) {
 	}
 }
 
-// smallDisk mounts a small file system for a node's data. ok is false if mounting is not allowed.
-func (p *processes) smallDisk(id, size string) (dir string, ok bool) {
+// mountSmallDisk mounts a small file system for a node's data. ok is false if mounting is not allowed.
+func (p *processes) mountSmallDisk(id, size string) (dir string, ok bool) {
 	p.t.Helper()
 	dir = p.Node(id).DataDir
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		p.t.Fatal(err)
 	}
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
-		p.t.Logf("no small disk for the node (%v)", err)
+		p.t.Logf("cannot mount a tmpfs for the node: %v", err)
 		return dir, false
 	}
 	p.t.Cleanup(func() {
@@ -53,7 +53,7 @@ func (p *processes) smallDisk(id, size string) (dir string, ok bool) {
 	return dir, true
 }
 
-func free(t *testing.T, dir string) int64 {
+func freeBytes(t *testing.T, dir string) int64 {
 	t.Helper()
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
@@ -62,7 +62,7 @@ func free(t *testing.T, dir string) int64 {
 	return int64(st.Bavail) * st.Bsize
 }
 
-func total(t *testing.T, dir string) int64 {
+func totalBytes(t *testing.T, dir string) int64 {
 	t.Helper()
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
@@ -81,7 +81,7 @@ func fillDisk(t *testing.T, dir string, leave int64) (remove func()) {
 	}
 	remove = func() { _ = os.Remove(path) } // removed already, in some tests
 	t.Cleanup(remove)
-	for n := free(t, dir) - leave; n > 0; n = free(t, dir) - leave {
+	for n := freeBytes(t, dir) - leave; n > 0; n = freeBytes(t, dir) - leave {
 		err := syscall.Fallocate(int(f.Fd()), 0, 0, n)
 		if err == nil {
 			break
@@ -128,12 +128,12 @@ func (p *processes) putOnce(id, key string, o client.CallOptions) error {
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
-	dir, small := p.smallDisk("n1", "256m") // two logs of 35 MiB each are preallocated
+	dir, small := p.mountSmallDisk("n1", "256m") // two logs of 35 MiB each are preallocated
 	limits := map[string]string{"min_free_bytes": "16MiB", "min_free_percent": "50"}
 	leave := int64(12 << 20)
 	if !small {
 		// Simulate a full disk by requiring nearly all available space to stay free.
-		mark := min(free(t, dir)-4<<30, total(t, dir)/100*50)
+		mark := min(freeBytes(t, dir)-4<<30, totalBytes(t, dir)/100*50)
 		limits["min_free_bytes"] = fmt.Sprint(mark)
 		leave = mark - 1<<30
 	}
@@ -173,10 +173,10 @@ func TestFullDisk(t *testing.T) {
 		if !small {
 			break // nothing was written while all disks were full
 		}
-		testcluster.Eventually(t, "all replicas have what was written meanwhile", func() error {
+		testcluster.Eventually(t, "all replicas have the writes made while the disk was full", func() error {
 			v, err := p.Client("n1").Get(t.Context(), "notes", fmt.Sprint("during", i), client.CallOptions{R: "all"})
 			if err == nil && string(v.Bytes) != "v" {
-				err = fmt.Errorf("%+v", v)
+				err = fmt.Errorf("read after the reset = %+v, want v", v)
 			}
 			return err
 		})
@@ -198,7 +198,7 @@ func (p *processes) checkWhileDiskFull(t *testing.T) {
 		}
 	}
 	if p.metric("n1", "disk_full_refused_total") == "0" {
-		t.Error("n1 refused nothing")
+		t.Error("disk_full_refused_total is 0 on n1")
 	}
 	r, err := http.Get(p.Node("n1").URL() + "/readyz")
 	if err != nil {
@@ -209,29 +209,29 @@ func (p *processes) checkWhileDiskFull(t *testing.T) {
 	}
 	// If no other node can take the write, the client gets the cause.
 	attempts := 0
-	p.cut("n1", "n2", "n3")
-	testcluster.Eventually(t, "507 from a full node that is alone", func() error {
+	p.blockPeers("n1", "n2", "n3")
+	testcluster.Eventually(t, "507 from an isolated node with a full disk", func() error {
 		if err := p.putOnce("n1", "alone", client.CallOptions{W: "1"}); !isDiskFull(err) {
 			return fmt.Errorf("answer: %v", err)
 		}
 		return nil
 	})
-	p.cut("n1")
-	testcluster.Eventually(t, "n1 finds the others again", func() error {
+	p.blockPeers("n1")
+	testcluster.Eventually(t, "n1 reconnects", func() error {
 		attempts++
 		return p.putOnce("n1", fmt.Sprint("again", attempts), client.CallOptions{})
 	})
 }
 
-// TestLogWithoutSpace disables the free-space check and fills the disk. The node must exit with an
+// TestExitWhenJournalIsOutOfSpace disables the free-space check and fills the disk. The node must exit with an
 // error, and have every acknowledged write after a restart.
-func TestLogWithoutSpace(t *testing.T) {
+func TestExitWhenJournalIsOutOfSpace(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 1)
-	dir, small := p.smallDisk("n1", "24m")
+	dir, small := p.mountSmallDisk("n1", "24m")
 	if !small {
 		// A file size limit of 8 MiB (16 MiB if the shell counts in KiB) also makes the log fail.
-		p.Node("n1").Command = afterShell("ulimit -f 16384 && trap '' XFSZ")
+		p.Node("n1").Command = withShellSetup("ulimit -f 16384 && trap '' XFSZ")
 	}
 	p.setLimits(map[string]string{"min_free_bytes": "0"})
 	p.Start("n1")
@@ -268,7 +268,7 @@ func (p *processes) checkExitOnLogFailure(t *testing.T) {
 	}
 	t.Logf("%d writes were acknowledged, then: %v", len(acked), err)
 	if len(acked) == 0 {
-		t.Error("nothing was acknowledged: this test shows nothing")
+		t.Error("no write was acknowledged before the disk filled up")
 	}
 	_ = os.Remove(filepath.Join(n.DataDir, "filler")) // there is none without a small disk
 	n.Command = exec.Command
@@ -292,7 +292,7 @@ func TestUnusableData(t *testing.T) {
 	data := p.Node("n1").DataDir
 	tables, err := filepath.Glob(filepath.Join(data, "db", "*.sst"))
 	if err != nil || len(tables) == 0 {
-		t.Fatal(tables, err)
+		t.Fatalf("found no tables: %v", err)
 	}
 	for _, table := range tables { // both copies of the metadata
 		if err := os.Truncate(table, 10); err != nil {
@@ -304,15 +304,15 @@ func TestUnusableData(t *testing.T) {
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 {
 		t.Errorf("the process ended with %v", err)
 	}
-	last := strings.Split(strings.TrimSpace(string(out)), "\n")
-	said := 0
-	for _, line := range last {
+	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
+	hints := 0
+	for _, line := range lines {
 		if strings.HasPrefix(line, "dynamo: ") && strings.Contains(line, data) && strings.Contains(line, "--reset-unusable-data") {
-			said++
+			hints++
 		}
 	}
-	if said != 1 {
-		t.Errorf("the node said:\n%s", out)
+	if hints != 1 {
+		t.Errorf("want one line that suggests --reset-unusable-data, got:\n%s", out)
 	}
 	if err := p.Node("n1").Start("--reset-unusable-data"); err != nil {
 		t.Fatal(err)
@@ -320,11 +320,11 @@ func TestUnusableData(t *testing.T) {
 	p.WaitReady("n1")
 	aside, err := filepath.Glob(filepath.Join(data, "db.unusable-*", filepath.Base(tables[0])))
 	if err != nil || len(aside) != 1 {
-		t.Errorf("kept %q, %v", aside, err)
+		t.Errorf("tables moved aside = %q, %v; want one", aside, err)
 	}
 	p.put("n1", "notes", "k2", "v2", client.CallOptions{})
 	if v := p.get("n1", "notes", "k", client.CallOptions{}); string(v.Bytes) != "v" {
-		t.Errorf("%+v", v)
+		t.Errorf("read after the reset = %+v, want v", v)
 	}
 }
 
@@ -350,20 +350,20 @@ func TestRestoredSnapshot(t *testing.T) {
 	p.put("n1", "default", "k", "new", client.CallOptions{})
 	restart(func() error { return errors.Join(os.RemoveAll(data), os.CopyFS(data, os.DirFS(snapshot))) })
 	if v := p.get("n3", "default", "k", client.CallOptions{}); string(v.Bytes) != "new" {
-		t.Errorf("n3 answers %q", v.Bytes)
+		t.Errorf("n3 returned %q, want new", v.Bytes)
 	}
 	if log := p.Node("n3").Output(); !strings.Contains(log, "new identity") {
 		t.Error("the restored disk kept its old identity")
 	}
 }
 
-// TestDeletesMakeRoom fills all disks. Deletes must still succeed, and the freed space must become
+// TestDeletesFreeDiskSpace fills all disks. Deletes must still succeed, and the freed space must become
 // writable without a restart.
-func TestDeletesMakeRoom(t *testing.T) {
+func TestDeletesFreeDiskSpace(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
 	for _, id := range p.IDs() {
-		if _, small := p.smallDisk(id, "448m"); !small {
+		if _, small := p.mountSmallDisk(id, "448m"); !small {
 			t.Skip("SKIPPED: small disks need root")
 		}
 	}

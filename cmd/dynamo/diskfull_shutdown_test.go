@@ -14,13 +14,13 @@ func TestStopOnFullDisk(t *testing.T) {
 	t.Parallel()
 	const values = 10
 	for name, limits := range map[string]map[string]string{
-		"guarded":     {"min_free_bytes": "16MiB", "min_free_percent": "50"},
-		"not guarded": {"min_free_bytes": "0"},
+		"with free-space check":    {"min_free_bytes": "16MiB", "min_free_percent": "50"},
+		"without free-space check": {"min_free_bytes": "0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newProcesses(t, 1)
 			p.setLimits(limits)
-			dir, small := p.smallDisk("n1", "200m")
+			dir, small := p.mountSmallDisk("n1", "200m")
 			if !small {
 				t.Skip("this needs a disk that can be filled")
 			}
@@ -43,7 +43,7 @@ func TestStopOnFullDisk(t *testing.T) {
 				}
 			}
 			if log := p.Node("n1").Output(); !strings.Contains(log, "clean=true") {
-				t.Error("the stop does not count as a clean one")
+				t.Error("the shutdown was not recorded as clean")
 			}
 		})
 	}

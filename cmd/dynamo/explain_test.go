@@ -18,8 +18,8 @@ func TestExplainPrintsChanges(t *testing.T) {
 		{`{"result":{"merge":{"inexact":"legacy","detail":"why\u001b"}}}`, ", inexact (legacy)\n  \"why\\x1b\"\n"},
 		{`{"changes_hidden":true}`, "require a token with the role admin"},
 	} {
-		n := newNode(t, map[string]http.HandlerFunc{"GET /v1/explain/ks/k": respondWith(c.answer)})
-		if _, out, _ := n.ask(t, "explain", "ks", "k"); !strings.Contains(out, c.want) {
+		n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/explain/ks/k": respondWith(c.answer)})
+		if _, out, _ := n.cli(t, "explain", "ks", "k"); !strings.Contains(out, c.want) {
 			t.Errorf("output\n%s\nlacks\n%s", out, c.want)
 		}
 	}

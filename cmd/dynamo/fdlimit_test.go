@@ -18,7 +18,7 @@ func TestIdleConnectionsDoNotExhaustDescriptors(t *testing.T) {
 	const files, mib = 256, 80
 	p := newProcesses(t, 1)
 	p.setLimits(map[string]string{"max_connections": "5000"})
-	p.Node("n1").Command = afterShell(fmt.Sprint("ulimit -n ", files))
+	p.Node("n1").Command = withShellSetup(fmt.Sprint("ulimit -n ", files))
 	p.Start("n1")
 	p.WaitReady("n1")
 	c := &http.Client{Timeout: testcluster.Timeout, Transport: &http.Transport{MaxConnsPerHost: 1}}

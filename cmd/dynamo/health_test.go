@@ -9,27 +9,27 @@ import (
 )
 
 func TestHealth(t *testing.T) {
-	ready := newNode(t, map[string]http.HandlerFunc{"GET /readyz": func(w http.ResponseWriter, _ *http.Request) {
+	ready := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("X-Dynamo-Node", "n1")
 	}})
-	starting := newNode(t, map[string]http.HandlerFunc{"GET /readyz": problemOf(503, "not_ready")})
-	other := newNode(t, map[string]http.HandlerFunc{"GET /readyz": respondWith("welcome")})
-	silent := newNode(t, map[string]http.HandlerFunc{"GET /readyz": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }})
+	starting := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": respondWithProblem(503, "not_ready")})
+	other := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": respondWith("welcome")})
+	silent := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }})
 	absent := "http://" + ports.Free(t, 1)[0]
 	for _, c := range []struct {
 		args      []string
 		code      int
-		out, errs string // exactly stdout, part of the lines on stderr
+		out, errs string // all of stdout, and a substring of stderr
 		lines     int
 	}{
 		{[]string{"--endpoint", ready.url}, 0, ready.url + ": node n1 is ready\n", "", 0},
 		{[]string{"--endpoint", ready.url + "/", "-o", "json"}, 0, "[\n  {\n    \"endpoint\": \"" + ready.url + "/\",\n    \"node\": \"n1\",\n    \"ready\": true\n  }\n]\n", "", 0},
-		{[]string{"--endpoint", starting.url}, 1, "", "dynamo: " + starting.url + ": not ready: as told\n", 1},
+		{[]string{"--endpoint", starting.url}, 1, "", "dynamo: " + starting.url + ": not ready: canned detail\n", 1},
 		{[]string{"--endpoint", other.url}, 1, "", "not a dynamo node", 1},
 		{[]string{"--endpoint", silent.url, "--timeout", "50ms"}, 1, "", "no answer within 50ms", 1},
 		{[]string{"--endpoint", absent}, 1, "", "connection refused", 1},
 		{[]string{"--endpoint", "127.0.0.1:7101"}, 1, "", "is not http://host:port", 1},
-		{[]string{"--endpoint", ready.url, "--endpoint", starting.url, "--endpoint", absent}, 1, "", "as told", 2},
+		{[]string{"--endpoint", ready.url, "--endpoint", starting.url, "--endpoint", absent}, 1, "", "canned detail", 2},
 		{[]string{"--timeout", "0s"}, 2, "", "must be positive", 3},
 		{[]string{"extra"}, 2, "", "extra", 3},
 	} {

@@ -30,7 +30,7 @@ type victim struct {
 const (
 	oneElement   = `["a"]`
 	otherElement = `["b"]`
-	united       = `["a","b"]`
+	bothElements = `["a","b"]`
 )
 
 func newVictim(t *testing.T) victim {
@@ -50,7 +50,7 @@ func newVictim(t *testing.T) victim {
 
 func keyspaceOf(attacker int) string { return fmt.Sprint("ks", attacker) }
 
-// do makes a request.
+// do sends a request and returns the response's status, header and body.
 func (v victim) do(t *testing.T, method, path string, header http.Header, body []byte) (int, http.Header, []byte) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, v.url+path, bytes.NewReader(body))
@@ -70,14 +70,14 @@ func (v victim) do(t *testing.T, method, path string, header http.Header, body [
 	return a.StatusCode, a.Header, b
 }
 
-// want sends a request and checks its status.
-func (v victim) want(t *testing.T, status int, method, path string, header http.Header, body []byte) (http.Header, []byte) {
+// expectStatus sends a request and checks its status.
+func (v victim) expectStatus(t *testing.T, status int, method, path string, header http.Header, body []byte) (http.Header, []byte) {
 	t.Helper()
-	got, answered, b := v.do(t, method, path, header, body)
+	got, respHeader, b := v.do(t, method, path, header, body)
 	if got != status {
 		t.Fatalf("%s %s: %d, want %d: %.300s", method, path, got, status, b)
 	}
-	return answered, b
+	return respHeader, b
 }
 
 // upload activates a module without a check of the laws.
@@ -106,22 +106,22 @@ func (v victim) upload(t *testing.T, keyspace string, a hostile.Attack) (int, st
 	return status, string(b)
 }
 
-// siblings writes two concurrent values.
-func (v victim) siblings(t *testing.T, path string) {
+// writeSiblings writes two concurrent values.
+func (v victim) writeSiblings(t *testing.T, path string) {
 	t.Helper()
-	v.want(t, http.StatusNoContent, http.MethodPut, path, nil, []byte(oneElement))
-	v.want(t, http.StatusNoContent, http.MethodPut, path, nil, []byte(otherElement))
+	v.expectStatus(t, http.StatusNoContent, http.MethodPut, path, nil, []byte(oneElement))
+	v.expectStatus(t, http.StatusNoContent, http.MethodPut, path, nil, []byte(otherElement))
 }
 
-// heal activates a working resolver, checks its merge, and writes the result back.
-func (v victim) heal(t *testing.T, keyspace, path string) {
+// checkRecovery activates a working resolver, checks its merge, and writes the result back.
+func (v victim) checkRecovery(t *testing.T, keyspace, path string) {
 	t.Helper()
-	v.want(t, http.StatusOK, http.MethodPut, "/v1/keyspaces/"+keyspace+"/resolver?builtin=set-union&check=off", nil, nil)
-	answered, b := v.want(t, http.StatusOK, http.MethodGet, path, nil, nil)
-	if string(b) != united {
+	v.expectStatus(t, http.StatusOK, http.MethodPut, "/v1/keyspaces/"+keyspace+"/resolver?builtin=set-union&check=off", nil, nil)
+	respHeader, b := v.expectStatus(t, http.StatusOK, http.MethodGet, path, nil, nil)
+	if string(b) != bothElements {
 		t.Errorf("the working resolver returned %q", b)
 	}
-	v.want(t, http.StatusNoContent, http.MethodPut, path, http.Header{"X-Dynamo-Context": answered["X-Dynamo-Context"]}, b)
+	v.expectStatus(t, http.StatusNoContent, http.MethodPut, path, http.Header{"X-Dynamo-Context": respHeader["X-Dynamo-Context"]}, b)
 }
 
 // attack runs one hostile module, from its upload to its replacement.
@@ -137,31 +137,31 @@ func (v victim) attack(t *testing.T, keyspace string, a hostile.Attack) {
 		t.Fatalf("upload: %d %.300s", status, problem)
 	}
 	path := "/v1/kv/" + keyspace + "/" + url.PathEscape(a.Name)
-	v.siblings(t, path)
-	status, answered, b := v.do(t, http.MethodGet, path, nil, nil)
+	v.writeSiblings(t, path)
+	status, respHeader, b := v.do(t, http.MethodGet, path, nil, nil)
 	if a.Fails == "" {
-		if status != http.StatusOK || answered.Get("X-Dynamo-Siblings") != "2" {
-			t.Errorf("read: %d %v %.300s", status, answered, b)
+		if status != http.StatusOK || respHeader.Get("X-Dynamo-Siblings") != "2" {
+			t.Errorf("read: %d %v %.300s", status, respHeader, b)
 		}
 	} else {
 		if status != http.StatusMultipleChoices || !bytes.Contains(b, []byte(oneElement)) || !bytes.Contains(b, []byte(otherElement)) {
-			t.Errorf("read: %d %v %.300q, want both siblings", status, answered, b)
+			t.Errorf("read: %d %v %.300q, want both siblings", status, respHeader, b)
 		}
-		if reason := answered.Get("X-Dynamo-Resolver-Error"); !strings.Contains(reason, a.Fails) {
-			t.Errorf("the read says %q, want %s", reason, a.Fails)
+		if reason := respHeader.Get("X-Dynamo-Resolver-Error"); !strings.Contains(reason, a.Fails) {
+			t.Errorf("X-Dynamo-Resolver-Error = %q, want %s", reason, a.Fails)
 		}
 		v.checkConflictListed(t, keyspace, a)
 	}
-	if answered.Get("X-Injected") != "" || answered.Get("Set-Cookie") != "" {
-		t.Errorf("the module wrote a header: %v", answered)
+	if respHeader.Get("X-Injected") != "" || respHeader.Get("Set-Cookie") != "" {
+		t.Errorf("the module wrote a header: %v", respHeader)
 	}
-	v.heal(t, keyspace, path)
+	v.checkRecovery(t, keyspace, path)
 }
 
 // checkConflictListed checks that the conflict list has the attack's key.
 func (v victim) checkConflictListed(t *testing.T, keyspace string, a hostile.Attack) {
 	t.Helper()
-	_, b := v.want(t, http.StatusOK, http.MethodGet, "/v1/conflicts/"+keyspace, nil, nil)
+	_, b := v.expectStatus(t, http.StatusOK, http.MethodGet, "/v1/conflicts/"+keyspace, nil, nil)
 	var list struct {
 		Conflicts []struct{ Key, Why, Detail string }
 	}
@@ -207,7 +207,7 @@ func TestAttacks(t *testing.T) {
 	})
 	t.Logf("memory: %d MB before, %d MB at most", before>>10, after>>10)
 	if grown := after - before; grown > maxGrowthKiB {
-		t.Errorf("%d MB of memory more", grown>>10)
+		t.Errorf("peak memory grew by %d MiB, want at most %d", grown>>10, maxGrowthKiB>>10)
 	}
 	if log := v.p.Node("n1").Output(); strings.Contains(log, "panic") || strings.Contains(log, "fatal error") {
 		t.Errorf("the node panicked: %s", log)
@@ -218,10 +218,10 @@ func TestAttacks(t *testing.T) {
 
 // uploadWithLawCheck uploads to a keyspace with values, so that the law check runs the module.
 func (v victim) uploadWithLawCheck(t *testing.T) {
-	const keyspace = "calm" // without conflicts that another version merges
-	v.want(t, http.StatusCreated, http.MethodPut, "/v1/keyspaces/"+keyspace, nil, []byte(`{"conflict":"siblings"}`))
+	const keyspace = "no-conflicts" // without conflicts that another version merges
+	v.expectStatus(t, http.StatusCreated, http.MethodPut, "/v1/keyspaces/"+keyspace, nil, []byte(`{"conflict":"siblings"}`))
 	for i := range 5 {
-		v.want(t, http.StatusNoContent, http.MethodPut, fmt.Sprintf("/v1/kv/%s/value%d", keyspace, i), nil, fmt.Appendf(nil, `["%d"]`, i))
+		v.expectStatus(t, http.StatusNoContent, http.MethodPut, fmt.Sprintf("/v1/kv/%s/value%d", keyspace, i), nil, fmt.Appendf(nil, `["%d"]`, i))
 	}
 	want := map[string]struct {
 		status int
@@ -236,7 +236,7 @@ func (v victim) uploadWithLawCheck(t *testing.T) {
 		if !chosen {
 			continue
 		}
-		_, b := v.want(t, w.status, http.MethodPut, "/v1/keyspaces/"+keyspace+"/resolver", nil, a.Module)
+		_, b := v.expectStatus(t, w.status, http.MethodPut, "/v1/keyspaces/"+keyspace+"/resolver", nil, a.Module)
 		if !strings.Contains(string(b), w.text) {
 			t.Errorf("%s: %.300s", a.Name, b)
 		}
@@ -251,7 +251,7 @@ func (v victim) restart(t *testing.T) {
 				if status, problem := v.upload(t, keyspaceOf(i), a); status != http.StatusOK {
 					t.Fatalf("%d %s", status, problem)
 				}
-				v.siblings(t, "/v1/kv/"+keyspaceOf(i)+"/k")
+				v.writeSiblings(t, "/v1/kv/"+keyspaceOf(i)+"/k")
 			}
 		}
 	}
@@ -270,7 +270,7 @@ func (v victim) restart(t *testing.T) {
 			}
 			return nil
 		})
-		v.heal(t, keyspaceOf(i), path)
+		v.checkRecovery(t, keyspaceOf(i), path)
 	}
 }
 

@@ -15,11 +15,11 @@ func TestKVUpdate(t *testing.T) {
 		w.Header().Set("X-Dynamo-Context", r.Header.Get("Content-Type"))
 		fmt.Fprint(w, r.Header.Get("Idempotency-Key"), " ", r.Header.Get("X-Dynamo-Context"))
 	}
-	n := newNode(t, map[string]http.HandlerFunc{
+	n := newFakeNode(t, map[string]http.HandlerFunc{
 		"POST /v1/kv/ks/k":    echo,
 		"PATCH /v1/kv/ks/p":   echo,
-		"POST /v1/kv/ks/gone": problemOf(404, "not_found"),
-		"POST /v1/kv/ks/bad":  problemOf(422, "operation_refused"),
+		"POST /v1/kv/ks/gone": respondWithProblem(404, "not_found"),
+		"POST /v1/kv/ks/bad":  respondWithProblem(422, "operation_refused"),
 	})
 	for _, tc := range []struct {
 		args            string
@@ -35,7 +35,7 @@ func TestKVUpdate(t *testing.T) {
 		{"p {} --patch --content-type a/b", 2, "", "", "cannot be combined"},
 	} {
 		n.body = ""
-		code, out, errs := n.ask(t, strings.Fields("kv update ks "+tc.args)...)
+		code, out, errs := n.cli(t, strings.Fields("kv update ks "+tc.args)...)
 		if code != tc.code || n.body != tc.body || out != tc.out || !strings.Contains(errs, tc.errs) {
 			t.Errorf("%s: exit %d, sent %q, stdout %q, stderr %q", tc.args, code, n.body, out, errs)
 		}
@@ -44,10 +44,10 @@ func TestKVUpdate(t *testing.T) {
 
 func TestKVWarnsOfInexactMerges(t *testing.T) {
 	for method, args := range map[string]string{"GET": "get ks k", "PUT": "put ks k v", "DELETE": "delete ks k", "POST": "update ks k {}"} {
-		n := newNode(t, map[string]http.HandlerFunc{method + " /v1/kv/ks/k": func(w http.ResponseWriter, _ *http.Request) {
+		n := newFakeNode(t, map[string]http.HandlerFunc{method + " /v1/kv/ks/k": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("X-Dynamo-Inexact", "legacy")
 		}})
-		code, out, errs := n.ask(t, strings.Fields("kv "+args+" -o json")...)
+		code, out, errs := n.cli(t, strings.Fields("kv "+args+" -o json")...)
 		if code != 0 || !strings.Contains(out, `"inexact": "legacy"`) || !strings.Contains(errs, "warning: inexact merge (legacy)") {
 			t.Errorf("%s: exit %d, stdout %q, stderr %q", args, code, out, errs)
 		}

@@ -18,7 +18,7 @@ func TestManualPages(t *testing.T) {
 	}
 	mandoc, err := exec.LookPath("mandoc")
 	if err != nil {
-		t.Log("SKIPPED: no mandoc here, so the pages are only compared as they are written")
+		t.Log("SKIPPED: no mandoc here, so only the roff source is checked")
 	}
 	root := newRoot()
 	root.InitDefaultHelpCmd()

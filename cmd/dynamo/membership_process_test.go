@@ -30,7 +30,8 @@ func (p *processes) run(via string, args ...string) string {
 	return string(out)
 }
 
-func (p *processes) page(id, path string) (status int, body string) {
+// httpGet requests a path from a node. If the request fails, it returns 0 and the error text.
+func (p *processes) httpGet(id, path string) (status int, body string) {
 	p.t.Helper()
 	r, err := http.Get(p.Node(id).URL() + path)
 	if err != nil {
@@ -44,8 +45,8 @@ func (p *processes) page(id, path string) (status int, body string) {
 	return r.StatusCode, string(b)
 }
 
-// reads checks that a node returns each key with its own name as the value.
-func (p *processes) reads(id string, keys []string) {
+// checkKeys checks that a node returns each key with its own name as the value.
+func (p *processes) checkKeys(id string, keys []string) {
 	p.t.Helper()
 	var b bytes.Buffer
 	for _, key := range keys {
@@ -68,8 +69,8 @@ func (p *processes) reads(id string, keys []string) {
 	}
 }
 
-// writer writes keys through one node until stop, which returns them. No write may fail.
-func (p *processes) writer(via, prefix string) (stop func() []string) {
+// startWriter writes keys through one node until stop, which returns them. No write may fail.
+func (p *processes) startWriter(via, prefix string) (stop func() []string) {
 	var wg sync.WaitGroup
 	var keys []string
 	done := make(chan struct{})
@@ -96,20 +97,20 @@ func (p *processes) writer(via, prefix string) (stop func() []string) {
 	}
 }
 
-// TestMembersChange uses the CLI to add a fourth node, decommission an original one, and replace a
+// TestJoinLeaveAndReplace uses the CLI to add a fourth node, decommission an original one, and replace a
 // lost one.
-func TestMembersChange(t *testing.T) {
+func TestJoinLeaveAndReplace(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 5)
 	p.WriteFile("n1", "n2", "n3")
 	p.Start("n1", "n2", "n3")
 	p.WaitReady("n1", "n2", "n3")
-	stop := p.writer("n2", "before-")
+	stop := p.startWriter("n2", "before-")
 	p.WriteFile()
 	p.Start("n4", "n5")
 	for _, id := range []string{"n4", "n5"} {
-		testcluster.Eventually(t, id+" says that it waits", func() error {
-			if status, body := p.page(id, "/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(body, "dynamo cluster join") {
+		testcluster.Eventually(t, id+" reports that it must be joined", func() error {
+			if status, body := p.httpGet(id, "/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(body, "dynamo cluster join") {
 				return fmt.Errorf("%d %s", status, body)
 			}
 			return nil
@@ -117,28 +118,28 @@ func TestMembersChange(t *testing.T) {
 	}
 	keys := stop()
 
-	stop = p.writer("n2", "joining-")
+	stop = p.startWriter("n2", "joining-")
 	if out := p.run("n3", "cluster", "join", "n4", "-f", p.File, "--yes", "--wait"); !strings.Contains(out, "join n4: ") || !strings.Contains(out, "n4 up") {
-		t.Errorf("%s", out)
+		t.Errorf("unexpected command output:\n%s", out)
 	}
 	p.WaitReady("n4")
-	p.reads("n4", keys)
+	p.checkKeys("n4", keys)
 	p.run("n4", "cluster", "leave", "n1", "--yes", "--wait")
 	keys = append(keys, stop()...)
 	t.Logf("%d keys written", len(keys))
 	if out := p.run("n3", "cluster", "status"); !strings.Contains(out, "removed") {
-		t.Errorf("%s", out)
+		t.Errorf("unexpected command output:\n%s", out)
 	}
-	if _, metrics := p.page("n1", "/metrics"); !strings.Contains(metrics, "\ndynamo_store_keys 0\n") {
-		t.Error("the node that left keeps copies")
+	if _, metrics := p.httpGet("n1", "/metrics"); !strings.Contains(metrics, "\ndynamo_store_keys 0\n") {
+		t.Error("the decommissioned node still stores keys")
 	}
-	testcluster.Eventually(t, "the node that left says so", func() error {
-		if status, body := p.page("n1", "/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(body, "removed") {
+	testcluster.Eventually(t, "the decommissioned node reports its removal", func() error {
+		if status, body := p.httpGet("n1", "/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(body, "removed") {
 			return fmt.Errorf("%d %s", status, body)
 		}
 		return nil
 	})
-	if _, metrics := p.page("n1", "/metrics"); !strings.Contains(metrics, "\ndynamo_ready 0\n") {
+	if _, metrics := p.httpGet("n1", "/metrics"); !strings.Contains(metrics, "\ndynamo_ready 0\n") {
 		t.Error("dynamo_ready is not 0 on the node that left")
 	}
 	p.Stop("n1")
@@ -147,24 +148,24 @@ func TestMembersChange(t *testing.T) {
 	p.run("n2", "cluster", "replace", "n3", "n5", "-f", p.File, "--yes", "--wait")
 	p.WaitReady("n5")
 	for _, id := range []string{"n2", "n4", "n5"} {
-		p.reads(id, keys)
+		p.checkKeys(id, keys)
 	}
-	if status, _ := p.page("n5", "/v1/kv/notes/"+keys[0]+"?r=all&sloppy=false"); status != http.StatusOK {
+	if status, _ := p.httpGet("n5", "/v1/kv/notes/"+keys[0]+"?r=all&sloppy=false"); status != http.StatusOK {
 		t.Errorf("a read of all three copies: %d", status)
 	}
 }
 
-// TestCopiesChange sets N to 1 and then 3, and raises a node's weight, while clients write. Then it
+// TestChangeNAndWeight sets N to 1 and then 3, and raises a node's weight, while clients write. Then it
 // loses a node.
-func TestCopiesChange(t *testing.T) {
+func TestChangeNAndWeight(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
 	p.Start()
 	p.WaitReady()
-	stop := p.writer("n2", "k-")
+	stop := p.startWriter("n2", "k-")
 	p.run("n1", "keyspace", "update", "notes", "--n", "1")
 	if out := p.run("n3", "cluster", "status"); !strings.Contains(out, `"dynamo keyspace update notes --n 3"`) {
-		t.Errorf("%s", out)
+		t.Errorf("unexpected command output:\n%s", out)
 	}
 	file, err := os.ReadFile(p.File)
 	if err != nil {
@@ -175,21 +176,21 @@ func TestCopiesChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out := p.run("n1", "cluster", "join", "n2", "-f", heavy, "--yes", "--wait"); !strings.Contains(out, "update n2: ") {
-		t.Errorf("%s", out)
+		t.Errorf("unexpected command output:\n%s", out)
 	}
 	if out := p.run("n3", "cluster", "status"); !strings.Contains(out, "n2     z1     2        up       true        32 ") {
-		t.Errorf("%s", out)
+		t.Errorf("unexpected command output:\n%s", out)
 	}
 	if out := p.run("n3", "keyspace", "update", "notes", "--n", "3"); !strings.Contains(out, "notes      3   2   2") || strings.Contains(out, "being copied") {
-		t.Errorf("%s", out)
+		t.Errorf("unexpected command output:\n%s", out)
 	}
 	keys := stop()
 	t.Logf("%d keys written", len(keys))
 	p.Node("n1").Kill()
 	for _, id := range []string{"n2", "n3"} {
-		p.reads(id, keys)
+		p.checkKeys(id, keys)
 	}
 	if out := p.run("n2", "keyspace", "show", "notes"); !strings.Contains(out, "notes      3   2   2") {
-		t.Errorf("%s", out)
+		t.Errorf("unexpected command output:\n%s", out)
 	}
 }

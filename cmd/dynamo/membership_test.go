@@ -10,10 +10,10 @@ import (
 const planOfN4 = `{"change":"join","node":"n4","status":"joining","partitions":32,"keys":138,"bytes":9384,"moves":[{"from":"n1","to":"n4","partitions":32,"keys":138,"bytes":9384}]}`
 
 // membershipHandler responds with plan, and counts the requests that are not previews.
-func membershipHandler(done *int, plan string) http.HandlerFunc {
+func membershipHandler(applied *int, plan string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("preview") != "true" {
-			*done++
+			*applied++
 			w.WriteHeader(http.StatusAccepted)
 		}
 		fmt.Fprint(w, plan)
@@ -21,12 +21,12 @@ func membershipHandler(done *int, plan string) http.HandlerFunc {
 }
 
 func TestMembershipCommands(t *testing.T) {
-	done := 0
-	n := newNode(t, map[string]http.HandlerFunc{
-		"POST /v1/cluster/join":     membershipHandler(&done, planOfN4),
-		"POST /v1/cluster/leave":    membershipHandler(&done, `{"change":"leave","node":"n1","status":"removed","moves":[]}`),
-		"POST /v1/cluster/remove":   problemOf(409, "conflict"),
-		"POST /v1/cluster/replace":  membershipHandler(&done, `{"change":"replace","node":"n4","replaces":"n3","replaces_status":"removed","status":"joining","partitions":1,"moves":[]}`),
+	applied := 0
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"POST /v1/cluster/join":     membershipHandler(&applied, planOfN4),
+		"POST /v1/cluster/leave":    membershipHandler(&applied, `{"change":"leave","node":"n1","status":"removed","moves":[]}`),
+		"POST /v1/cluster/remove":   respondWithProblem(409, "conflict"),
+		"POST /v1/cluster/replace":  membershipHandler(&applied, `{"change":"replace","node":"n4","replaces":"n3","replaces_status":"removed","status":"joining","partitions":1,"moves":[]}`),
 		"GET /v1/cluster/transfers": respondWith(`{"moving":true,"transfers":[{"from":"n1","to":"n4","state":"running","partitions":2,"keys":5,"keys_total":9,"rate":7,"eta_seconds":3.2}],"waiting":[{"node":"n4","status":"joining","for":"its partitions to be transferred","now":"n3 cannot be reached"},{"node":"","keyspace":"carts","status":"moving","for":"its data"}]}`),
 		"GET /v1/cluster":           respondWith(`{"name":"demo","node":"n1","members":[{"id":"n1","status":"up"},{"id":"n3","zone":"a","weight":1,"status":"removed"}]}`),
 	})
@@ -34,11 +34,11 @@ func TestMembershipCommands(t *testing.T) {
 	flags := []string{"--http", "127.0.0.1:4", "--peer", "127.0.0.1:5", "--gossip", "127.0.0.1:6"}
 	with := func(args ...string) []string { return append(args, flags...) }
 	for _, c := range []struct {
-		args []string
-		code int
-		done int
-		body string // part of the last request
-		want string // in stdout or stderr
+		args    []string
+		code    int
+		applied int
+		body    string // part of the last request
+		want    string // in stdout or stderr
 	}{
 		{[]string{"join", "n4", "-f", file, "--yes"}, 0, 1, `"id":"n4",`, "n1     n4   32           138    9384\n\nn4 is joining"},
 		{[]string{"join", "n4", "-f", file}, 2, 0, `"zone":"b"`, "32 partition replica(s) to transfer"},
@@ -55,7 +55,7 @@ func TestMembershipCommands(t *testing.T) {
 		{[]string{"join", "n4", "--nope"}, 2, 0, "", "--nope"},
 		{[]string{"leave", "n1", "--yes"}, 0, 1, `{"id":"n1"}`, "leave n1: no data to transfer\n\nn1 is removed"},
 		{[]string{"leave", "n1"}, 2, 0, `{"id":"n1"}`, "--yes"},
-		{[]string{"remove", "n1", "--yes"}, 1, 0, `{"id":"n1"}`, "dynamo: conflict (409): as told"},
+		{[]string{"remove", "n1", "--yes"}, 1, 0, `{"id":"n1"}`, "dynamo: conflict (409): canned detail"},
 		{with("replace", "n3", "n4", "--yes"), 0, 1, `"old":"n3"`, "replace n3 with n4: 1 partition replica(s) to transfer"},
 		{with("replace", "n3", "n4", "--yes"), 0, 1, `"old":"n3"`, "n3 is unreachable"},
 		{with("replace", "n3"), 2, 0, "", "usage: dynamo cluster replace OLD NEW"},
@@ -65,10 +65,10 @@ func TestMembershipCommands(t *testing.T) {
 		{[]string{"transfers", "-o", "json"}, 0, 0, "", `"eta_seconds":3.2`},
 		{[]string{"status"}, 0, 0, "", "n3     a      1        removed   -  "},
 	} {
-		n.body, done = "", 0
-		code, out, errs := n.ask(t, append([]string{"cluster"}, c.args...)...)
-		if code != c.code || done != c.done || !strings.Contains(n.body, c.body) || !strings.Contains(out+errs, c.want) {
-			t.Errorf("dynamo cluster %s: exit %d, done %d times, asked with %q\nstdout: %s\nstderr: %s", strings.Join(c.args, " "), code, done, n.body, out, errs)
+		n.body, applied = "", 0
+		code, out, errs := n.cli(t, append([]string{"cluster"}, c.args...)...)
+		if code != c.code || applied != c.applied || !strings.Contains(n.body, c.body) || !strings.Contains(out+errs, c.want) {
+			t.Errorf("dynamo cluster %s: exit %d, applied %d times, request with %q\nstdout: %s\nstderr: %s", strings.Join(c.args, " "), code, applied, n.body, out, errs)
 		}
 	}
 }
@@ -76,9 +76,9 @@ func TestMembershipCommands(t *testing.T) {
 // --wait returns once the members have their final statuses and all transfers are complete.
 func TestWaitForMembers(t *testing.T) {
 	t.Parallel()
-	done, polls := 0, 0
-	n := newNode(t, map[string]http.HandlerFunc{
-		"POST /v1/cluster/leave": membershipHandler(&done, `{"change":"leave","node":"n1","status":"leaving","moves":[]}`),
+	applied, polls := 0, 0
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"POST /v1/cluster/leave": membershipHandler(&applied, `{"change":"leave","node":"n1","status":"leaving","moves":[]}`),
 		"GET /v1/cluster": func(w http.ResponseWriter, _ *http.Request) {
 			polls++
 			fmt.Fprintf(w, `{"members":[{"id":"n1","status":%q}]}`, map[bool]string{true: "removed", false: "leaving"}[polls > 1])
@@ -86,49 +86,49 @@ func TestWaitForMembers(t *testing.T) {
 		"GET /v1/cluster/transfers": func(w http.ResponseWriter, _ *http.Request) {
 			waiting := ""
 			if polls < 4 {
-				waiting = `{"node":"n1","now":"somebody"}`
+				waiting = `{"node":"n1","now":"synchronizing"}`
 			}
 			fmt.Fprintf(w, `{"moving":%v,"waiting":[%s]}`, polls < 3, waiting)
 		},
 	})
-	code, _, errs := n.ask(t, "cluster", "leave", "n1", "--yes", "--wait")
-	if code != 0 || done != 1 || polls != 4 || !strings.Contains(errs, "now: somebody\n") || !strings.Contains(errs, "n1 leaving") {
+	code, _, errs := n.cli(t, "cluster", "leave", "n1", "--yes", "--wait")
+	if code != 0 || applied != 1 || polls != 4 || !strings.Contains(errs, "now: synchronizing\n") || !strings.Contains(errs, "n1 leaving") {
 		t.Errorf("exit %d after %d polls: %q", code, polls, errs)
 	}
 }
 
 func TestAcceptDataLoss(t *testing.T) {
-	done := 0
-	n := newNode(t, map[string]http.HandlerFunc{
+	applied := 0
+	n := newFakeNode(t, map[string]http.HandlerFunc{
 		"POST /v1/cluster/remove": func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Query().Get("accept_data_loss") != "true" {
-				problemOf(409, "conflict")(w, r)
+				respondWithProblem(409, "conflict")(w, r)
 				return
 			}
-			membershipHandler(&done, `{"node":"n1","copies":[{"keyspace":"carts","n":1,"w":1,"left":0,"lost_partitions":5}]}`)(w, r)
+			membershipHandler(&applied, `{"node":"n1","copies":[{"keyspace":"carts","n":1,"w":1,"left":0,"lost_partitions":5}]}`)(w, r)
 		},
 	})
-	if code, _, _ := n.ask(t, "cluster", "remove", "n1", "--yes"); code != 1 || done != 0 {
-		t.Errorf("--yes alone: exit %d, %d removals", code, done)
+	if code, _, _ := n.cli(t, "cluster", "remove", "n1", "--yes"); code != 1 || applied != 0 {
+		t.Errorf("--yes alone: exit %d, %d removals", code, applied)
 	}
-	code, out, _ := n.ask(t, "cluster", "remove", "n1", "--yes", "--accept-data-loss")
-	if code != 0 || done != 1 || !strings.Contains(out, "warning: data loss") {
-		t.Errorf("exit %d, %d removals: %s", code, done, out)
+	code, out, _ := n.cli(t, "cluster", "remove", "n1", "--yes", "--accept-data-loss")
+	if code != 0 || applied != 1 || !strings.Contains(out, "warning: data loss") {
+		t.Errorf("exit %d, %d removals: %s", code, applied, out)
 	}
 }
 
 func TestWaitEndsOnCancel(t *testing.T) {
 	t.Parallel()
-	done, status := 0, "leaving"
-	n := newNode(t, map[string]http.HandlerFunc{
-		"POST /v1/cluster/leave": membershipHandler(&done, `{"node":"n1","status":"leaving"}`),
+	applied, status := 0, "leaving"
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"POST /v1/cluster/leave": membershipHandler(&applied, `{"node":"n1","status":"leaving"}`),
 		"GET /v1/cluster": func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprintf(w, `{"members":[{"id":"n1","status":%q}]}`, status)
 			status = "up"
 		},
 		"GET /v1/cluster/transfers": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") },
 	})
-	if code, _, errs := n.ask(t, "cluster", "leave", "n1", "--yes", "--wait"); code != 1 || !strings.Contains(errs, "cancelled: n1 is up") {
+	if code, _, errs := n.cli(t, "cluster", "leave", "n1", "--yes", "--wait"); code != 1 || !strings.Contains(errs, "cancelled: n1 is up") {
 		t.Errorf("exit %d: %s", code, errs)
 	}
 }

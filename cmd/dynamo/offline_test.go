@@ -59,7 +59,7 @@ func TestResolverRun(t *testing.T) {
 	for _, c := range []struct {
 		module    string
 		code      int
-		out, errs string // exactly stdout, part of stderr
+		out, errs string // all of stdout, and a substring of stderr
 		status    string // with -o json, no output if empty
 		value     string
 	}{
@@ -159,7 +159,7 @@ func TestResolverCheck(t *testing.T) {
 	}
 }
 
-// TestOfflineLanguages: rules and scripts need no module, and messages name their file.
+// Offline commands accept rules and scripts, and their errors name the source file.
 func TestOfflineLanguages(t *testing.T) {
 	a, b := writeFile(t, "a.json", `{"n":1}`), writeFile(t, "b.json", `{"n":2}`)
 	for _, c := range []struct{ name, text, out, errs string }{

@@ -41,7 +41,7 @@ func TestNotifyWhenReady(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 1)
 	socket, expectReady := listenNotify(t)
-	p.Node("n1").Command = afterShell("export NOTIFY_SOCKET='" + socket + "'")
+	p.Node("n1").Command = withShellSetup("export NOTIFY_SOCKET='" + socket + "'")
 	start := time.Now()
 	p.Start()
 	expectReady()
@@ -105,7 +105,7 @@ func TestEarlySIGHUP(t *testing.T) {
 func TestResolverUnderLowHardLimits(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 1)
-	limited := afterShell("ulimit -d 1400000 && ulimit -t 29")
+	limited := withShellSetup("ulimit -d 1400000 && ulimit -t 29")
 	p.Node("n1").Command = limited
 	if _, err := exec.LookPath("setpriv"); err == nil && os.Geteuid() == 0 {
 		// Root may raise hard limits unless it drops this capability.
@@ -129,7 +129,7 @@ func TestRefusesCPUWithoutSSE41(t *testing.T) {
 	}
 	p := newProcesses(t, 1)
 	n := p.Node("n1")
-	n.Command = afterShell("export GODEBUG=cpu.sse41=off")
+	n.Command = withShellSetup("export GODEBUG=cpu.sse41=off")
 	p.Start()
 	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "lacks SSE4.1") {
 		t.Errorf("got %v, want a failure that names SSE4.1", err)

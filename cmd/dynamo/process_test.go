@@ -58,8 +58,8 @@ func (p *processes) setLimits(limits map[string]string) {
 	p.WriteFile()
 }
 
-// afterShell returns a testcluster.Node.Command that runs a shell command, such as ulimit, first.
-func afterShell(setup string) func(string, ...string) *exec.Cmd {
+// withShellSetup returns a testcluster.Node.Command that runs a shell command, such as ulimit, first.
+func withShellSetup(setup string) func(string, ...string) *exec.Cmd {
 	return func(name string, args ...string) *exec.Cmd {
 		return exec.Command("sh", append([]string{"-c", setup + ` && exec "$0" "$@"`, name}, args...)...)
 	}
@@ -83,7 +83,8 @@ func (p *processes) get(id, keyspace, key string, o client.CallOptions) client.V
 	return v
 }
 
-func (p *processes) cut(id string, from ...string) {
+// blockPeers blocks the traffic between id and the given nodes. With none, it restores all traffic.
+func (p *processes) blockPeers(id string, from ...string) {
 	p.t.Helper()
 	body := `{"nodes":[]}`
 	if len(from) > 0 {
@@ -109,14 +110,14 @@ func TestRealCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := newProcesses(t, 3)
-	p.edit("builtin:cart", module)
+	p.editClusterFile("builtin:cart", module)
 	p.Start()
 	p.WaitReady()
 	t.Run("concurrent writes are merged on every node", p.testMerge)
-	t.Run("a ready-made resolver merges", p.testBuiltinMerge)
+	t.Run("a built-in resolver merges", p.testBuiltinMerge)
 	t.Run("siblings are shown and replaced by a write that saw them", p.testSiblings)
-	t.Run("two sides of a cut come together", p.testPartition)
-	t.Run("kill -9 of all loses nothing acknowledged", p.testCrashRecovery)
+	t.Run("both sides of a network partition converge", p.testPartition)
+	t.Run("killing all nodes loses no acknowledged write", p.testCrashRecovery)
 	t.Run("a graceful stop exits with 0", p.testShutdown)
 }
 
@@ -128,7 +129,7 @@ func (p *processes) testMerge(t *testing.T) {
 	wg.Wait()
 	for _, id := range p.IDs() {
 		if v := p.GetMerged(id, "carts", "both"); string(v.Bytes) != both || v.Count != 2 || v.Merged == "" {
-			t.Errorf("%s answers %+v", id, v)
+			t.Errorf("unexpected value from %s: %+v", id, v)
 		}
 	}
 }
@@ -139,7 +140,7 @@ func (p *processes) testBuiltinMerge(t *testing.T) {
 	for _, id := range p.IDs() {
 		v := p.GetMerged(id, "profiles", "ada")
 		if string(v.Bytes) != `{"at":{"home":1,"work":2},"name":"ada"}` || v.Count != 2 || v.ContentType != "application/json" {
-			t.Errorf("%s answers %+v", id, v)
+			t.Errorf("unexpected value from %s: %+v", id, v)
 		}
 	}
 }
@@ -149,31 +150,31 @@ func (p *processes) testSiblings(t *testing.T) {
 	p.put("n3", "notes", "k", "two", client.CallOptions{})
 	v := p.get("n2", "notes", "k", client.CallOptions{})
 	if len(v.Siblings) != 2 || v.Context == "" {
-		t.Fatalf("%+v", v)
+		t.Fatalf("got %+v, want two siblings and a context", v)
 	}
 	p.put("n2", "notes", "k", "three", client.CallOptions{Context: v.Context})
 	for _, id := range p.IDs() {
 		if v := p.get(id, "notes", "k", client.CallOptions{}); string(v.Bytes) != "three" || v.Count != 1 {
-			t.Errorf("%s answers %+v", id, v)
+			t.Errorf("unexpected value from %s: %+v", id, v)
 		}
 	}
 }
 
 func (p *processes) testPartition(t *testing.T) {
 	one := client.CallOptions{R: "1", W: "1"}
-	p.cut("n1", "n2", "n3")
-	p.cut("n2", "n1")
-	p.cut("n3", "n1")
+	p.blockPeers("n1", "n2", "n3")
+	p.blockPeers("n2", "n1")
+	p.blockPeers("n3", "n1")
 	p.put("n1", "carts", "cut", apples, one)
 	p.put("n2", "carts", "cut", pears, client.CallOptions{})
 	if v := p.get("n1", "carts", "cut", one); string(v.Bytes) != apples {
-		t.Errorf("n1 sees %s across the cut", v.Bytes)
+		t.Errorf("n1 sees %s across the partition", v.Bytes)
 	}
 	if _, err := p.Client("n1").Put(t.Context(), "carts", "cut", []byte(apples), client.CallOptions{Timeout: 2 * time.Second}); err == nil {
-		t.Error("the smaller side took a write at W=2")
+		t.Error("the isolated node accepted a write at W=2")
 	}
 	for _, id := range p.IDs() {
-		p.cut(id)
+		p.blockPeers(id)
 	}
 	testcluster.Eventually(t, "all replicas answer", func() error {
 		v, err := p.Client("n1").Get(t.Context(), "carts", "cut", client.CallOptions{R: "all"})
@@ -230,9 +231,9 @@ func (p *processes) testShutdown(t *testing.T) {
 	if !signal.Ignored(syscall.SIGHUP) { // under nohup, the nodes ignore it too
 		p.testReload(t)
 	}
-	ways := []os.Signal{syscall.SIGTERM, os.Interrupt, syscall.SIGTERM}
-	for i, way := range ways {
-		if err := p.Nodes[i].Stop(way); err != nil {
+	signals := []os.Signal{syscall.SIGTERM, os.Interrupt, syscall.SIGTERM}
+	for i, sig := range signals {
+		if err := p.Nodes[i].Stop(sig); err != nil {
 			t.Errorf("%s: %v", p.IDs()[i], err)
 		}
 	}
@@ -293,9 +294,9 @@ func TestForeignNodesAreRejected(t *testing.T) {
 				n.HTTP, n.Peer, n.Gossip = p.Nodes[i].HTTP, p.Nodes[i].Peer, p.Nodes[i].Gossip
 			}
 			foreign.WriteFile()
-			foreign.edit(c.from, c.to)
+			foreign.editClusterFile(c.from, c.to)
 			foreign.Start("n3")
-			testcluster.Eventually(t, "a clear line about the stranger", func() error {
+			testcluster.Eventually(t, "the refusal is logged with its reason", func() error {
 				log := p.Node("n1").Output() + p.Node("n2").Output() + foreign.Node("n3").Output()
 				for line := range strings.SplitSeq(log, "\n") {
 					if strings.Contains(line, "refused") && strings.Contains(line, c.want) {
@@ -309,8 +310,8 @@ func TestForeignNodesAreRejected(t *testing.T) {
 	p.put("n1", "notes", "k", "still here", client.CallOptions{})
 }
 
-// TestPausedNode stops one of five nodes behind its open sockets, as a debugger or a stuck machine does.
-// No request to the others fails, and the node takes part again after its return.
+// TestPausedNode suspends one of five nodes with SIGSTOP, which leaves its sockets open.
+// Requests to the other nodes must succeed, and the node must serve again after SIGCONT.
 // TestUnresponsiveNodeIsAvoided in node/sim checks the latency on virtual time.
 func TestPausedNode(t *testing.T) {
 	t.Parallel()

@@ -11,8 +11,8 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// move assigns new addresses to all nodes.
-func (p *processes) move() {
+// changeAddresses assigns new addresses to all nodes.
+func (p *processes) changeAddresses() {
 	p.t.Helper()
 	for i, moved := range testcluster.Nodes(p.t, len(p.Nodes)) {
 		n := p.Nodes[i]
@@ -32,7 +32,7 @@ func TestAllAddressesChange(t *testing.T) {
 		for _, id := range p.IDs() {
 			p.Stop(id)
 		}
-		p.move()
+		p.changeAddresses()
 		p.Start()
 		p.WaitReady()
 		for _, id := range p.IDs() {
@@ -46,7 +46,7 @@ func TestAllAddressesChange(t *testing.T) {
 
 // A staging cluster runs from copies of all disks, with only the addresses changed. It must stay
 // isolated from the original.
-func TestCopyOfACluster(t *testing.T) {
+func TestClusterCopyStaysIsolated(t *testing.T) {
 	t.Parallel()
 	original, staging := newProcesses(t, 3), newProcesses(t, 3)
 	original.Start()
@@ -75,28 +75,28 @@ func TestCopyOfACluster(t *testing.T) {
 
 // A renamed node keeps its disk, and a new node starts from a copy of another node's directory. Both
 // disks carry the identity of a different node.
-func TestNodesWithOtherDisks(t *testing.T) {
+func TestJoinWithAnotherNodesDisk(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 5)
 	p.WriteFile("n1", "n2", "n3")
 	p.Start("n1", "n2", "n3")
 	p.WaitReady("n1", "n2", "n3")
-	keys := p.writer("n2", "k")()
+	keys := p.startWriter("n2", "k")()
 	p.WriteFile()
 	p.Stop("n3")
 	if err := os.Rename(p.Node("n3").DataDir, p.Node("n4").DataDir); err != nil {
 		t.Fatal(err)
 	}
-	waits := func(id string) {
+	startUnjoined := func(id string) {
 		p.Start(id)
-		testcluster.Eventually(t, id+" says that it waits", func() error {
-			if _, body := p.page(id, "/readyz"); !strings.Contains(body, "dynamo cluster join") {
+		testcluster.Eventually(t, id+" reports that it must be joined", func() error {
+			if _, body := p.httpGet(id, "/readyz"); !strings.Contains(body, "dynamo cluster join") {
 				return errors.New(body)
 			}
 			return nil
 		})
 	}
-	waits("n4")
+	startUnjoined("n4")
 	p.run("n1", "cluster", "replace", "n3", "n4", "-f", p.File, "--yes", "--wait")
 	p.WaitReady("n4")
 
@@ -106,15 +106,15 @@ func TestNodesWithOtherDisks(t *testing.T) {
 	}
 	p.Start("n1")
 	p.WaitReady("n1")
-	waits("n5")
+	startUnjoined("n5")
 	p.run("n1", "cluster", "join", "n5", "-f", p.File, "--yes", "--wait")
 	for _, id := range []string{"n1", "n2", "n4", "n5"} {
 		p.WaitReady(id)
-		p.reads(id, keys)
+		p.checkKeys(id, keys)
 	}
 	p.run("n1", "keyspace", "create", "single", "--n", "1")
 	if out := p.run("n2", "cluster", "status"); !strings.Contains(out, "warning: keyspace single has one copy") {
-		t.Errorf("%s", out)
+		t.Errorf("unexpected command output:\n%s", out)
 	}
 }
 
@@ -131,13 +131,13 @@ func TestForeignDiskIsSetAside(t *testing.T) {
 	}
 	p.Start("n3")
 	testcluster.Eventually(t, "n3 and n1 report the disk", func() error {
-		_, body := p.page("n3", "/readyz")
+		_, body := p.httpGet("n3", "/readyz")
 		if both := body + p.run("n1", "cluster", "status"); strings.Count(both, "--discard-data") != 2 {
 			return errors.New(both)
 		}
 		return nil
 	})
-	if status, body := p.page("n3", "/v1/keyspaces/unknown"); status != 503 {
+	if status, body := p.httpGet("n3", "/v1/keyspaces/unknown"); status != 503 {
 		t.Errorf("a quarantined node answers %d %s", status, body)
 	}
 	p.run("n1", "cluster", "join", "n3", "-f", p.File, "--yes", "--discard-data")

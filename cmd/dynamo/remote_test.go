@@ -12,10 +12,10 @@ import (
 
 // fakeNode serves canned responses and records the last request.
 type fakeNode struct {
-	url, asked, body string
+	url, request, body string
 }
 
-func newNode(t *testing.T, answers map[string]http.HandlerFunc) *fakeNode {
+func newFakeNode(t *testing.T, handlers map[string]http.HandlerFunc) *fakeNode {
 	t.Helper()
 	n := &fakeNode{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -23,8 +23,8 @@ func newNode(t *testing.T, answers map[string]http.HandlerFunc) *fakeNode {
 		if err != nil {
 			t.Error(err)
 		}
-		n.asked, n.body = r.Method+" "+r.RequestURI, string(b)
-		if h, ok := answers[r.Method+" "+r.URL.Path]; ok {
+		n.request, n.body = r.Method+" "+r.RequestURI, string(b)
+		if h, ok := handlers[r.Method+" "+r.URL.Path]; ok {
 			h(w, r)
 			return
 		}
@@ -37,8 +37,8 @@ func newNode(t *testing.T, answers map[string]http.HandlerFunc) *fakeNode {
 	return n
 }
 
-// ask runs a client command against the node.
-func (n *fakeNode) ask(t *testing.T, args ...string) (code int, out, errs string) {
+// cli runs a client command against the node.
+func (n *fakeNode) cli(t *testing.T, args ...string) (code int, out, errs string) {
 	t.Helper()
 	return cli(t, append(args, "--endpoint", n.url)...)
 }
@@ -47,15 +47,16 @@ func respondWith(body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body) }
 }
 
-func problemOf(status int, code string) http.HandlerFunc {
+// respondWithProblem returns a handler that sends an API error.
+func respondWithProblem(status int, code string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(status)
-		fmt.Fprintf(w, `{"status":%d,"code":%q,"detail":"as told"}`, status, code)
+		fmt.Fprintf(w, `{"status":%d,"code":%q,"detail":"canned detail"}`, status, code)
 	}
 }
 
-func siblings(w http.ResponseWriter, _ *http.Request) {
+func respondWithSiblings(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("X-Dynamo-Context", "tok")
 	w.Header().Set("X-Dynamo-Siblings", "2")
 	w.WriteHeader(http.StatusMultipleChoices)
@@ -67,27 +68,27 @@ func TestKVCommands(t *testing.T) {
 		w.Header().Set("X-Dynamo-Context", "tok")
 		w.WriteHeader(http.StatusNoContent)
 	}
-	n := newNode(t, map[string]http.HandlerFunc{
+	n := newFakeNode(t, map[string]http.HandlerFunc{
 		"PUT /v1/kv/ks/k":      stored,
 		"DELETE /v1/kv/ks/k":   stored,
 		"GET /v1/kv/ks/k":      respondWith("value"),
-		"GET /v1/kv/ks/gone":   problemOf(404, "not_found"),
-		"GET /v1/kv/ks/two":    siblings,
-		"PUT /v1/kv/ks/slow":   problemOf(503, "quorum_unmet"),
+		"GET /v1/kv/ks/gone":   respondWithProblem(404, "not_found"),
+		"GET /v1/kv/ks/two":    respondWithSiblings,
+		"PUT /v1/kv/ks/slow":   respondWithProblem(503, "quorum_unmet"),
 		"GET /v1/kv/ks":        respondWith(`{"keys":[{"key":"a"},{"key_base64":"/w=="}],"next":null}`),
 		"GET /v1/kv/unlimited": respondWith(`{"keys":[],"next":null}`),
 	})
 	for _, c := range []struct {
-		args        []string
-		code        int
-		asked, body string
-		out, errs   string // exactly stdout, part of stderr
+		args          []string
+		code          int
+		request, body string
+		out, errs     string // all of stdout, and a substring of stderr
 	}{
 		{[]string{"kv", "put", "ks", "k", "v", "--w", "all", "--timeout", "1s"}, 0, "PUT /v1/kv/ks/k?timeout=1s&w=all", "v", "tok\n", ""},
 		{[]string{"kv", "put", "ks", "k", "-"}, 0, "PUT /v1/kv/ks/k", "from stdin", "tok\n", ""},
 		{[]string{"kv", "put", "ks", "k", "@testdata/value"}, 0, "PUT /v1/kv/ks/k", "from a file\n", "tok\n", ""},
 		{[]string{"kv", "put", "ks", "k", "v", "-o", "json"}, 0, "PUT /v1/kv/ks/k", "v", "{\n  \"context\": \"tok\"\n}\n", ""},
-		{[]string{"kv", "put", "ks", "slow", "v"}, 1, "PUT /v1/kv/ks/slow", "v", "", "dynamo: quorum_unmet (503): as told\n"},
+		{[]string{"kv", "put", "ks", "slow", "v"}, 1, "PUT /v1/kv/ks/slow", "v", "", "dynamo: quorum_unmet (503): canned detail\n"},
 		{[]string{"kv", "delete", "ks", "k", "--context", "x"}, 0, "DELETE /v1/kv/ks/k", "", "tok\n", ""},
 		{[]string{"kv", "get", "ks", "k", "--r", "2"}, 0, "GET /v1/kv/ks/k?r=2", "", "value", ""},
 		{[]string{"kv", "get", "ks", "gone"}, 1, "GET /v1/kv/ks/gone", "", "", "dynamo: not found\n"},
@@ -96,18 +97,18 @@ func TestKVCommands(t *testing.T) {
 		{[]string{"kv", "get", "ks", "two"}, 1, "GET /v1/kv/ks/two", "", "one\ntwo\n", "--- context tok\ndynamo: the key holds 2 siblings"},
 		{[]string{"kv", "list", "ks", "--prefix", "a b"}, 0, "GET /v1/kv/ks?limit=100&prefix=a+b", "", "a\n\xff\n", ""},
 	} {
-		n.asked, n.body = "", ""
-		code, out, errs := n.ask(t, c.args...)
-		if code != c.code || n.asked != c.asked || n.body != c.body || out != c.out || !strings.Contains(errs, c.errs) {
-			t.Errorf("dynamo %s: exit %d, asked %q with %q\nstdout: %q\nstderr: %q", strings.Join(c.args, " "), code, n.asked, n.body, out, errs)
+		n.request, n.body = "", ""
+		code, out, errs := n.cli(t, c.args...)
+		if code != c.code || n.request != c.request || n.body != c.body || out != c.out || !strings.Contains(errs, c.errs) {
+			t.Errorf("dynamo %s: exit %d, request %q with %q\nstdout: %q\nstderr: %q", strings.Join(c.args, " "), code, n.request, n.body, out, errs)
 		}
 	}
 }
 
 func TestKVJSON(t *testing.T) {
-	n := newNode(t, map[string]http.HandlerFunc{
-		"GET /v1/kv/ks/two":  siblings,
-		"GET /v1/kv/ks/gone": problemOf(404, "not_found"),
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"GET /v1/kv/ks/two":  respondWithSiblings,
+		"GET /v1/kv/ks/gone": respondWithProblem(404, "not_found"),
 		"GET /v1/kv/ks":      respondWith(`{"keys":[{"key":"a"},{"key_base64":"/w=="}],"next":"z"}`),
 	})
 	for _, c := range []struct {
@@ -119,7 +120,7 @@ func TestKVJSON(t *testing.T) {
 		{[]string{"kv", "get", "ks", "gone"}, 1, map[string]any{"found": false}},
 		{[]string{"kv", "list", "ks", "--limit", "2"}, 0, map[string]any{"next": "z"}},
 	} {
-		code, out, errs := n.ask(t, append(c.args, "-o", "json")...)
+		code, out, errs := n.cli(t, append(c.args, "-o", "json")...)
 		var got map[string]any
 		if err := json.Unmarshal([]byte(out), &got); err != nil || code != c.code {
 			t.Errorf("%v: exit %d, %v\n%s%s", c.args, code, err, out, errs)
@@ -130,7 +131,7 @@ func TestKVJSON(t *testing.T) {
 			}
 		}
 	}
-	_, out, _ := n.ask(t, "kv", "list", "ks", "--limit", "2", "-o", "json")
+	_, out, _ := n.cli(t, "kv", "list", "ks", "--limit", "2", "-o", "json")
 	var page keyPage
 	if err := json.Unmarshal([]byte(out), &page); err != nil || len(page.Keys) != 2 || page.Keys[0].Key != "a" || string(page.Keys[1].Base64) != "\xff" {
 		t.Errorf("%v in %s", err, out)
@@ -139,28 +140,28 @@ func TestKVJSON(t *testing.T) {
 
 // A listing fetches pages up to the limit, and requests only the remaining number of keys.
 func TestListPages(t *testing.T) {
-	var asked []string
-	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/kv/ks": func(w http.ResponseWriter, r *http.Request) {
-		asked = append(asked, r.URL.RawQuery)
+	var queries []string
+	n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/kv/ks": func(w http.ResponseWriter, r *http.Request) {
+		queries = append(queries, r.URL.RawQuery)
 		keys := strings.Repeat(`{"key":"k"},`, 999) + `{"key":"k"}`
 		if r.URL.Query().Get("limit") == "1" {
 			keys = `{"key":"last"}`
 		}
 		fmt.Fprintf(w, `{"keys":[%s],"next":"k"}`, keys)
 	}})
-	code, out, errs := n.ask(t, "kv", "list", "ks", "--limit", "1001")
+	code, out, errs := n.cli(t, "kv", "list", "ks", "--limit", "1001")
 	if code != 0 || strings.Count(out, "\n") != 1001 || !strings.HasSuffix(out, "last\n") {
 		t.Errorf("exit %d, %d lines, %s", code, strings.Count(out, "\n"), errs)
 	}
-	if strings.Join(asked, " ") != "limit=1000 after=k&limit=1" {
-		t.Errorf("asked %q", asked)
+	if strings.Join(queries, " ") != "limit=1000 after=k&limit=1" {
+		t.Errorf("queries %q", queries)
 	}
 }
 
 const keyspaceJSON = `{"name":"ks","n":3,"r":2,"w":2,"conflict":"lww","durability":"sync","max_value_bytes":9,"resolver_sha256":"abc"}`
 
 func TestAdminCommands(t *testing.T) {
-	n := newNode(t, map[string]http.HandlerFunc{
+	n := newFakeNode(t, map[string]http.HandlerFunc{
 		"GET /v1/keyspaces":                       respondWith(`{"keyspaces":[` + keyspaceJSON + `]}`),
 		"GET /v1/keyspaces/ks":                    respondWith(keyspaceJSON),
 		"PUT /v1/keyspaces/ks":                    respondWith(keyspaceJSON),
@@ -177,11 +178,11 @@ func TestAdminCommands(t *testing.T) {
 		"GET /v1/explain/ks/k":                    respondWith(explanation),
 	})
 	for _, c := range []struct {
-		args  []string
-		code  int
-		asked string
-		body  string
-		want  string // in stdout or stderr
+		args    []string
+		code    int
+		request string
+		body    string
+		want    string // in stdout or stderr
 	}{
 		{[]string{"keyspace", "list"}, 0, "GET /v1/keyspaces", "", "ks "},
 		{[]string{"keyspace", "show", "ks"}, 0, "GET /v1/keyspaces/ks", "", "abc"},
@@ -212,10 +213,10 @@ func TestAdminCommands(t *testing.T) {
 		{[]string{"explain", "ks", "k"}, 0, "GET /v1/explain/ks/k", "", "2 sibling(s): merged by resolver 0123456789ab in 12 us"},
 		{[]string{"explain", "ks", "k", "-o", "json"}, 0, "GET /v1/explain/ks/k", "", `"partition":3`},
 	} {
-		n.asked, n.body = "", ""
-		code, out, errs := n.ask(t, c.args...)
-		if code != c.code || n.asked != c.asked || !strings.Contains(n.body, c.body) || !strings.Contains(out+errs, c.want) {
-			t.Errorf("dynamo %s: exit %d, asked %q with %q\nstdout: %s\nstderr: %s", strings.Join(c.args, " "), code, n.asked, n.body, out, errs)
+		n.request, n.body = "", ""
+		code, out, errs := n.cli(t, c.args...)
+		if code != c.code || n.request != c.request || !strings.Contains(n.body, c.body) || !strings.Contains(out+errs, c.want) {
+			t.Errorf("dynamo %s: exit %d, request %q with %q\nstdout: %s\nstderr: %s", strings.Join(c.args, " "), code, n.request, n.body, out, errs)
 		}
 	}
 }
@@ -227,15 +228,15 @@ const explanation = `{"keyspace":"ks","key":"k\u001b","hash":"ab","partition":3,
 
 // Control characters in a key must not reach the terminal.
 func TestExplainQuotesKeys(t *testing.T) {
-	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/explain/ks/k": respondWith(explanation)})
-	if _, out, _ := n.ask(t, "explain", "ks", "k"); strings.Contains(out, "\x1b") || !strings.Contains(out, `ks/"k\x1b"`) {
-		t.Errorf("%q", out)
+	n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/explain/ks/k": respondWith(explanation)})
+	if _, out, _ := n.cli(t, "explain", "ks", "k"); strings.Contains(out, "\x1b") || !strings.Contains(out, `ks/"k\x1b"`) {
+		t.Errorf("the key is not quoted in %q", out)
 	}
 }
 
 func TestEndpointAndTokenFromTheEnvironment(t *testing.T) {
 	var authorization string
-	n := newNode(t, map[string]http.HandlerFunc{"GET /v1/kv/ks/k": func(w http.ResponseWriter, r *http.Request) {
+	n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/kv/ks/k": func(w http.ResponseWriter, r *http.Request) {
 		authorization = r.Header.Get("Authorization")
 		fmt.Fprint(w, "value")
 	}})
@@ -245,6 +246,6 @@ func TestEndpointAndTokenFromTheEnvironment(t *testing.T) {
 		t.Errorf("exit %d, %q, %q, %s", code, out, authorization, errs)
 	}
 	if _, _, _ = cli(t, "kv", "get", "ks", "k", "--token", "from-flag"); authorization != "Bearer from-flag" {
-		t.Errorf("%q", authorization)
+		t.Errorf("Authorization = %q, want the token of --token", authorization)
 	}
 }

@@ -20,7 +20,7 @@ func TestSimCommand(t *testing.T) {
 		{"it's.wasm", 0, 1, `dynamo sim --resolver 'it'\''s.wasm' --seconds 1`},
 	} {
 		if got := simCommand(c.file, "", c.nodes, c.seconds); got != c.want {
-			t.Errorf("%s", got)
+			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
 }
@@ -42,6 +42,6 @@ func TestSimSamples(t *testing.T) {
 		t.Errorf("%d samples, then %d (%v, %v)", len(was), len(now), err1, err2)
 	}
 	if got := simCommand("m.wasm", "it's", 0, 8); got != `dynamo sim --resolver 'm.wasm' --samples 'it'\''s' --seconds 8` {
-		t.Error(got)
+		t.Errorf("--samples is not quoted correctly: %s", got)
 	}
 }

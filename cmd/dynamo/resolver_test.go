@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-func TestLifecycleCommands(t *testing.T) {
-	n := newNode(t, map[string]http.HandlerFunc{
+func TestResolverCommands(t *testing.T) {
+	n := newFakeNode(t, map[string]http.HandlerFunc{
 		"GET /v1/conflicts/ks":                    respondWith(`{"conflicts":[{"key":"a\u001b","count":3,"age_seconds":61.2,"why":"trap","detail":"x"},{"key_base64":"/w==","count":2,"age_seconds":0,"merged":"feed"}],"next":"b","unheard":["n3"]}`),
 		"POST /v1/keyspaces/ks/resolver/release":  respondWith(`{"released":["n1"],"unheard":["n2"]}`),
 		"POST /v1/keyspaces/ks/resolver/shadow":   respondWith(`{"sha256":"ab","nodes":["n1"]}`),
@@ -27,10 +27,10 @@ func TestLifecycleCommands(t *testing.T) {
 	}
 	module, config := filepath.Join(dir, "m.wasm"), filepath.Join(dir, "c.js")
 	for _, c := range []struct {
-		args        string
-		code        int
-		asked, body string
-		out         string
+		args          string
+		code          int
+		request, body string
+		out           string
 	}{
 		{"conflicts ks --unmerged --after a --limit 7", 0, "GET /v1/conflicts/ks?after=a&limit=7&unmerged=true", "", `"a\x1b"   3          1m1s   trap`},
 		{"conflicts ks", 0, "GET /v1/conflicts/ks?limit=100", "", `"\xff"    2          0s     merged`},
@@ -50,10 +50,10 @@ func TestLifecycleCommands(t *testing.T) {
 		{"promote ks ab", 0, "POST /v1/keyspaces/ks/resolver/promote?check=strict", `{"sha256":"ab"}`, "version  7"},
 		{"upload ks --builtin lww --config " + config, 2, "", "", ""},
 	} {
-		n.asked, n.body = "", ""
-		code, out, errs := n.ask(t, append([]string{"resolver"}, strings.Fields(c.args)...)...)
-		if code != c.code || n.asked != c.asked || !strings.Contains(n.body, c.body) || !strings.Contains(out, c.out) {
-			t.Errorf("%s: exit %d, asked %q %q\n%s%s", c.args, code, n.asked, n.body, out, errs)
+		n.request, n.body = "", ""
+		code, out, errs := n.cli(t, append([]string{"resolver"}, strings.Fields(c.args)...)...)
+		if code != c.code || n.request != c.request || !strings.Contains(n.body, c.body) || !strings.Contains(out, c.out) {
+			t.Errorf("%s: exit %d, request %q %q\n%s%s", c.args, code, n.request, n.body, out, errs)
 		}
 	}
 }
