@@ -156,7 +156,9 @@ func (m *Mover) Transfers() schema.Transfers {
 			}
 		case member.Status == cluster.Leaving && v.Placed(member.ID) && !v.Moving() && v.Short():
 			why = "other nodes to join"
-			todo = append(slices.Clone(unreachable), "too few nodes would remain for all replicas: add a node, or cancel the leave")
+			if remainingMembers(v) < v.Copies() {
+				todo = append(slices.Clone(unreachable), "too few nodes would remain for all replicas: add a node, or cancel the leave")
+			}
 		case member.Status == cluster.Leaving && !v.Placed(member.ID):
 			why = "its remaining replicas and hints to be transferred"
 		case member.Status == cluster.Leaving || member.Status == cluster.Joining:
@@ -178,6 +180,17 @@ func (m *Mover) Transfers() schema.Transfers {
 		out.Transfers = append(out.Transfers, m.countKeys(v).transfers(v, v.Ring)...)
 	}
 	return out
+}
+
+// remainingMembers counts the members that are not leaving, including those that are still joining.
+func remainingMembers(v *cluster.View) int {
+	n := 0
+	for _, member := range v.Members {
+		if member.Status != cluster.Leaving {
+			n++
+		}
+	}
+	return n
 }
 
 // explainWait sets w.Now to the required operator actions, or else to the last step's wait reason.

@@ -99,7 +99,7 @@ func (o *operator) followMessages() bool {
 		}
 	}
 	for _, w := range o.c.Node(via.name).Membership().Transfers().Waiting {
-		if strings.Contains(w.Now, "too few nodes") {
+		if strings.Contains(w.For, "other nodes to join") {
 			o.logf("cancel %s: %v", w.Node, o.command(via, Cancel, []*machine{o.machine(w.Node)}))
 			return true
 		}
