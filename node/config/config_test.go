@@ -355,7 +355,7 @@ func TestValidateKeyspace(t *testing.T) {
 	for want, change := range map[string]func(*Keyspace){
 		`name: "A" is not a keyspace name: 1 to 63 of a-z, 0-9, _ and -, starting with a letter`: func(k *Keyspace) { k.Name = "A" },
 		"n: 4 replicas need as many nodes, but the cluster has 3":                                func(k *Keyspace) { k.N = 4 },
-		"n: 0 replicas are too few; the minimum is 1":                                         func(k *Keyspace) { k.N = 0 },
+		"n: 0 replicas are too few; the minimum is 1":                                            func(k *Keyspace) { k.N = 0 },
 		"r: 4 is out of the range 1 to n = 3":                                                    func(k *Keyspace) { k.R = 4 },
 		"w: 0 is out of the range 1 to n = 3":                                                    func(k *Keyspace) { k.W = 0 },
 		`conflict: "" must be one of siblings, lww or resolver`:                                  func(k *Keyspace) { k.Conflict = "" },
