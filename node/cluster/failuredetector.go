@@ -217,6 +217,12 @@ func (h *failureDetector) down(id string) {
 	h.update(id, func(v *memberHealth) { v.down, v.nextProbe, v.backoff = true, now, 0 })
 }
 
+func (h *failureDetector) forget(id string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.mu.members, id)
+}
+
 // takeDueProbes returns the members to probe now and marks them as probing. wait is the time until
 // the next probe, or negative if none is scheduled.
 func (h *failureDetector) takeDueProbes() (due []string, wait time.Duration) {
@@ -283,14 +289,16 @@ func (s *State) probeLoop() {
 }
 
 func (s *State) probe(id string) {
-	err := ErrNotMember
-	if _, ok := s.View().Member(id); ok {
-		ctx, cancel := context.WithTimeout(s.ctx, s.health.probeTimeout(id))
-		defer cancel()
-		began := s.health.now()
-		if err = s.o.Probe(ctx, id); err == nil {
-			s.health.recordRTT(id, s.health.now().Sub(began))
-		}
+	if _, ok := s.View().Member(id); !ok {
+		s.health.forget(id) // gossip or a late response has reported a node that is not a member
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, s.health.probeTimeout(id))
+	defer cancel()
+	began := s.health.now()
+	err := s.o.Probe(ctx, id)
+	if err == nil {
+		s.health.recordRTT(id, s.health.now().Sub(began))
 	}
 	s.health.recordProbe(id, err)
 }

@@ -383,6 +383,9 @@ func (s *State) commit(next records, fresh bool) (*View, error) {
 	}
 	s.view.Store(v)
 	s.warnUnreadable(v, old)
+	for _, m := range v.Former {
+		s.health.forget(m.ID)
+	}
 	if s.o.OnChange != nil {
 		s.o.OnChange(v)
 	}
