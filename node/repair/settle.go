@@ -197,17 +197,18 @@ func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, e
 	for i := 0; i < len(keys); {
 		apply := &wire.SettleApply{KeyspaceID: ks.ID()}
 		var changed []candidate
+		var counts SettleStats
 		for size := 0; i < len(keys) && size < applyBytes; i++ {
 			c := keys[i]
 			if c.busy && i < len(checks[0].Copies) {
 				c.hash = checks[0].Copies[i].Hash
 			}
-			if next, change := r.replacement(v, ks, c, i, checks); change {
+			if next, change := r.replacement(v, ks, c, i, checks, &counts); change {
 				apply.Items = append(apply.Items, wire.SettleItem{Key: c.key, Agreed: c.hash, Object: next})
 				changed, size = append(changed, c), size+len(next)
 			}
 		}
-		if err := r.settleApply(primaries, apply, changed); err != nil {
+		if err := r.settleApply(primaries, apply, changed, counts); err != nil {
 			return cleaned, err
 		}
 		cleaned += len(changed)
@@ -216,7 +217,7 @@ func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, e
 }
 
 // settleApply is step 4. A key that a primary refuses has changed, so it leaves the backlog too.
-func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys []candidate) error {
+func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys []candidate, counts SettleStats) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -228,6 +229,10 @@ func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys
 			}
 		}
 		if err == nil {
+			s.Reaped += counts.Reaped
+			s.Collapsed += counts.Collapsed
+			s.Pruned += counts.Pruned
+			s.Forgotten += counts.Forgotten
 			for _, c := range keys {
 				s.Backlog.add(c, -1)
 			}
@@ -237,8 +242,8 @@ func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys
 }
 
 // replacement returns the encoded object that replaces a key's object, or nil to delete it. It
-// returns false to leave the key unchanged.
-func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate, i int, checks []*wire.SettleCheckReply) ([]byte, bool) {
+// returns false to leave the key unchanged. It adds the planned changes to counts.
+func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate, i int, checks []*wire.SettleCheckReply, counts *SettleStats) ([]byte, bool) {
 	var owns []causal.Actor
 	for _, check := range checks {
 		if i >= len(check.Copies) || check.Copies[i].Hash != c.hash || !c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < r.o.SettleAfter {
@@ -261,7 +266,7 @@ func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate
 		o = p.WithoutMarkers(o)
 	}
 	if !c.busy && !o.HasValue() {
-		r.settled.add(func(s *SettleStats) { s.Reaped++ })
+		counts.Reaped++
 		return nil, true
 	}
 	r.rewriting <- struct{}{}
@@ -271,7 +276,7 @@ func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate
 		if len(next.Context) == len(o.Context) {
 			return nil, false
 		}
-		r.settled.add(func(s *SettleStats) { s.Pruned++ })
+		counts.Pruned++
 		return causal.AppendObject(nil, next), true
 	}
 	next := o
@@ -279,19 +284,19 @@ func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate
 		p.Quiet = true
 		if merged, ok := r.o.Merger.Collapse(r.ctx, p, c.key, o); ok {
 			next = merged
-			r.settled.add(func(s *SettleStats) { s.Collapsed++ })
+			counts.Collapsed++
 		}
 	}
 	if next.Remembers() {
 		forgotten := next.Forget()
 		if !forgotten.Remembers() {
-			r.settled.add(func(s *SettleStats) { s.Forgotten++ })
+			counts.Forgotten++
 		}
 		next = forgotten
 	}
 	if pruned := next.Prune(owns); len(pruned.Context) < len(next.Context) {
 		next = pruned
-		r.settled.add(func(s *SettleStats) { s.Pruned++ })
+		counts.Pruned++
 	}
 	if next.Hash() == c.hash {
 		return nil, false

@@ -1,0 +1,35 @@
+package repair
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"dynamo/node/wire"
+)
+
+// failingApply fails the last step of every settle round.
+type failingApply struct{ Transport }
+
+func (f failingApply) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+	if _, ok := m.(*wire.SettleApply); ok {
+		return nil, errUnreachable
+	}
+	return f.Transport.Call(ctx, node, m)
+}
+
+func TestFailedRoundCountsNoKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, members := newCollector(t, 10, 0)
+		r.o.Transport = failingApply{members}
+		r.collect(cursor{})
+		if n := r.settled.get().Reaped; n != 0 {
+			t.Errorf("Reaped = %d after a failed round, want 0", n)
+		}
+		r.o.Transport = members
+		r.collect(cursor{})
+		if n := r.settled.get().Reaped; n != 10 {
+			t.Errorf("Reaped = %d after the retry, want 10", n)
+		}
+	})
+}
