@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -157,10 +158,12 @@ func (m *Mover) step() error {
 }
 
 // isLeader reports whether this node is the first reachable member that is up and owns partitions.
-// Several nodes can be leaders at the same time.
+// If no owner is up, as when the only node is replaced, joining and leaving owners qualify. Several
+// nodes can be leaders at the same time.
 func (m *Mover) isLeader(v *cluster.View) bool {
+	anyUp := slices.ContainsFunc(v.Members, func(o cluster.Member) bool { return o.Status == cluster.Up && v.Placed(o.ID) })
 	for _, member := range v.Members {
-		if member.Status == cluster.Up && v.Placed(member.ID) && (member.ID == m.o.Self || m.o.State.Reachable(member.ID)) {
+		if (member.Status == cluster.Up || !anyUp) && v.Placed(member.ID) && (member.ID == m.o.Self || m.o.State.Reachable(member.ID)) {
 			return member.ID == m.o.Self
 		}
 	}
