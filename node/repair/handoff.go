@@ -3,10 +3,12 @@ package repair
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/cluster"
 	"dynamo/node/internal/backoff"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
@@ -86,14 +88,34 @@ func (p *handoff) updateReachable() {
 	p.reachable = now
 }
 
-// unknownKeyspace discards a hint if its keyspace was purged, and keeps it if the keyspace is not
-// yet known.
+// unknownKeyspace discards a hint if its keyspace was purged or is orphaned. Otherwise it keeps the
+// hint, because the keyspace's metadata may still arrive.
 func (p *handoff) unknownKeyspace(h store.Hint) hintResult {
-	if !p.r.o.Members.KeyspaceDropped(h.Ref.Keyspace) {
+	if !p.r.o.Members.KeyspaceDropped(h.Ref.Keyspace) && !p.orphaned(h) {
 		return hintKeep
 	}
 	p.r.stats.droppedKeyspace.Add(1)
 	return hintDone
+}
+
+// orphaned reports whether a hint can wait no longer, and all members confirm that they do not know
+// its keyspace. That happens if the node that created the keyspace lost its disk before the metadata
+// had spread.
+func (p *handoff) orphaned(h store.Hint) bool {
+	r := p.r
+	if r.o.Members.Placed(r.o.Self) && !p.expired(h.First) {
+		return false
+	}
+	members := cluster.IDs(r.o.View().Holders())
+	if slices.ContainsFunc(members, func(id string) bool { return !r.o.Members.Reachable(id) }) {
+		return false
+	}
+	for _, id := range members {
+		if _, err := call[*wire.ObjectsReply](r, id, &wire.ObjectsGet{KeyspaceID: h.Ref.Keyspace}); !isDropped(err) {
+			return false
+		}
+	}
+	return true
 }
 
 // chooseAction returns the function to apply to each hint, or nil if there is nothing to do.
