@@ -62,9 +62,9 @@ func (n *Node) Keys() uint64 { return uint64(n.store.Stats().Keys) }
 // Hints returns the number of hints that this node holds for other nodes.
 func (n *Node) Hints() int64 { return n.store.Stats().Hints }
 
-// Unsure reports whether the node is recovering: it may have lost writes in a crash, and its reads
+// Unsure reports whether the node is recovering: it may have lost writes or a disk, and its reads
 // do not count toward R until anti-entropy has run.
-func (n *Node) Unsure() bool { return n.repairer.Unsure() }
+func (n *Node) Unsure() bool { return n.repairer.Unsure() || n.repairer.Refilling() }
 
 // Misplaced reports whether id names a partition of a stored keyspace that this node does not own.
 func (n *Node) Misplaced(id store.TreeID) bool {

@@ -21,6 +21,7 @@ func (n *Node) openStatus() error {
 		Readiness:         n.Readiness,
 		Format:            n.format.Info,
 		CorruptionStats:   n.mender.Stats,
+		RefillBlockers:    n.repairer.RefillBlockers,
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,
 		IgnoredSettings:   n.reloader.IgnoredSettings,

@@ -75,6 +75,7 @@ func (n *Node) openRepairer() error {
 		Copies:      n.replica,
 		OnDamaged:   n.mender.Damaged,
 		Checker:     n.store,
+		Meta:        n.store,
 		Merger:      n.guardedMerger(),
 		View:        n.state.View,
 		Unclean:     !n.store.CleanBoot(),

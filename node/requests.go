@@ -29,6 +29,7 @@ func (n *Node) openReplica() error {
 		Logger:  n.log,
 		Room:    n.checkWritable,
 		Unsure:  func() bool { return n.repairer.Unsure() },
+		Refill:  func() replica.Refill { return n.repairer },
 	})
 	return nil
 }
@@ -72,22 +73,22 @@ func (n *Node) restarted() bool {
 
 func (n *Node) openBackup() error {
 	n.backup = &backup.Service{
-		Self:       n.o.ID,
-		File:       n.o.Cluster,
-		State:      n.state,
-		Store:      n.store,
-		Transport:  n.transport,
-		Flights:    n.inflight,
-		Format:     n.format,
-		Keyspaces:  n.Keyspaces(),
-		Resolvers:  n.resolvers,
-		Merger:     n.merger,
-		Throttle:   n.repairer.Throttle(),
-		Recovering: n.Unsure,
-		Unfetched:  n.repairer.Unfetched,
-		Ready:      n.Readiness,
-		ReclaimMs:  n.clock.ReclaimMs,
-		ClusterNow: n.clock.Now,
+		Self:           n.o.ID,
+		File:           n.o.Cluster,
+		State:          n.state,
+		Store:          n.store,
+		Transport:      n.transport,
+		Flights:        n.inflight,
+		Format:         n.format,
+		Keyspaces:      n.Keyspaces(),
+		Resolvers:      n.resolvers,
+		Merger:         n.merger,
+		Throttle:       n.repairer.Throttle(),
+		Recovering:     n.repairer.Unsure,
+		MissingSources: n.repairer.MissingSources,
+		Ready:          n.Readiness,
+		ReclaimMs:      n.clock.ReclaimMs,
+		ClusterNow:     n.clock.Now,
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func (c *Coordinator) startRead(ctx context.Context, p *plan, o readOptions) *qu
 	r.init(ctx, c, r, q, o.batch)
 	r.mu.Lock()
 	if p.hasAllData(c.s.Self) || !minimal && p.isPrimary(c.s.Self) {
-		r.readLocal()
+		r.readLocal(c.localRecovering(p))
 	}
 	if minimal {
 		r.tracker.AskQuorum()
@@ -130,7 +130,7 @@ func (r *quorumRead) wait() (causal.Object, error) {
 	return r.result, err
 }
 
-func (r *quorumRead) readLocal() {
+func (r *quorumRead) readLocal(recovering bool) {
 	self := quorum.Target{Node: r.c.s.Self}
 	r.tracker.Expect(self)
 	o, hash, err := r.c.s.Local.ReadHashed(r.target, false)
@@ -144,7 +144,7 @@ func (r *quorumRead) readLocal() {
 		r.batch.readBytes.Add(int64(causal.SizeOf(o)))
 	}
 	r.joined, r.knownHash = o, hash
-	r.replicas = append(r.replicas, replicaRead{Target: self, replied: true, complete: true, hash: hash, recovering: r.c.s.Local.Recovering()})
+	r.replicas = append(r.replicas, replicaRead{Target: self, replied: true, complete: true, hash: hash, recovering: recovering})
 	r.countReplies()
 }
 

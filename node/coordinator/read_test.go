@@ -39,6 +39,8 @@ func (s *readCluster) coordinator() *Coordinator {
 
 func (s *readCluster) Recovering() bool { return s.recovering == "n1" }
 
+func (s *readCluster) MissingSources(wire.Target) []string { return nil }
+
 func (s *readCluster) ReadHashed(wire.Target, bool) (causal.Object, causal.Hash, error) {
 	return s.objects["n1"], s.objects["n1"].Hash(), nil
 }

@@ -11,6 +11,7 @@ const (
 	// Damaged waits to be restored from other replicas. Reads and writes fail with ErrDamaged.
 	Damaged = "\x00d"
 	// Lost has no intact copy on any node. Reads fail with ErrLost, and a write replaces it.
+	// Anti-entropy copies it to owners that have no record of the key.
 	Lost = "\x00l"
 )
 

@@ -124,6 +124,8 @@ const (
 	EntryPast
 	// EntryTraced: the object has a single version with a history, which release 0.1 cannot read.
 	EntryTraced
+	// EntryLost: the replica is the placeholder [Lost].
+	EntryLost
 )
 
 // The index has one entry for each replica, in the order of the leaves, so that a leaf's keys are found

@@ -16,15 +16,20 @@ const (
 	ListLive List = iota + 1
 	// ListSiblings has the keys with several versions.
 	ListSiblings
+	// ListLost has the keys of which no intact copy is left. They are also on ListLive.
+	ListLost
 )
 
 // Lists returns all lists.
-func Lists() [2]List { return [...]List{ListLive, ListSiblings} }
+func Lists() [3]List { return [...]List{ListLive, ListSiblings, ListLost} }
 
 // On reports whether a key with these flags is on a list.
 func (f EntryFlags) On(l List) bool {
-	if l == ListLive {
+	switch l {
+	case ListLive:
 		return f&EntryDeleted == 0
+	case ListLost:
+		return f&EntryLost != 0
 	}
 	return f&EntrySiblings != 0
 }

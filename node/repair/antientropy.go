@@ -111,13 +111,13 @@ func (r *Repairer) Hurry() {
 }
 
 // sweepDelay returns d scaled by the number of trees. It returns a short delay during recovery,
-// while partitions move, and on a node without partitions.
+// while partitions move or a new disk is filled, and on a node without partitions.
 func (r *Repairer) sweepDelay(d time.Duration) time.Duration {
 	v := r.o.View()
 	switch {
 	case r.recovery.active.Load():
 		return recoveringInterval
-	case v.Moving(), !v.Placed(r.o.Self):
+	case v.Moving(), !v.Placed(r.o.Self), r.Refilling():
 		return movingInterval
 	}
 	return d * time.Duration(1+len(r.o.Trees.Trees())/treesPerInterval)

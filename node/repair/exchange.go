@@ -11,6 +11,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
 	"dynamo/node/peer"
+	"dynamo/node/record"
 	"dynamo/node/store"
 	"dynamo/node/wire"
 )
@@ -330,7 +331,7 @@ func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, erro
 	entries := make([]wire.ListEntry, 0, len(reply.Entries))
 	for _, e := range reply.Entries {
 		size += len(e.Object)
-		if len(e.Object) > 0 {
+		if len(e.Object) > 0 && !r.skipDamaged(node, e) {
 			entries = append(entries, e)
 		}
 	}
@@ -342,6 +343,15 @@ func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, erro
 	}
 	r.exchanges.add(func(s *ExchangeStats) { s.Received += uint64(len(entries)) })
 	return len(reply.Entries), nil
+}
+
+// skipDamaged reports whether e stands for a record that awaits repair, and notes that for the sweep.
+func (r *Repairer) skipDamaged(node string, e wire.ListEntry) bool {
+	damaged := string(e.Object) == record.Damaged
+	if damaged {
+		r.skipped.Store(node, true)
+	}
+	return damaged
 }
 
 // push sends one message's worth of local objects, skipping those that the peer already has. It
@@ -363,7 +373,7 @@ func (r *Repairer) push(node string, keyspace uint64, keys [][]byte, theirs map[
 	m := &wire.ObjectsPut{KeyspaceID: keyspace, Generation: flight}
 	size := 0
 	for _, e := range reply.Entries {
-		if len(e.Object) == 0 || causal.HashOf(e.Object) == theirs[string(e.Key)] {
+		if len(e.Object) == 0 || r.skipDamaged(node, e) || causal.HashOf(e.Object) == theirs[string(e.Key)] {
 			continue
 		}
 		m.Entries = append(m.Entries, e)

@@ -14,6 +14,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/peer"
+	"dynamo/node/record"
 	"dynamo/node/replica"
 	"dynamo/node/ring"
 	"dynamo/node/store"
@@ -27,7 +28,7 @@ type MenderOptions struct {
 	// Flights tracks objects in transit, for barriers.
 	Flights *replica.InflightTracker
 	Members Members
-	// Replicas returns the primaries of a key, and the fallbacks behind them.
+	// Replicas returns the primaries that have all data of a partition, and the other members.
 	Replicas func(p ring.Partition, keyspace uint64) (primaries, fallbacks []string)
 	// Restore rewrites a corrupt record from the cache. It returns false on a cache miss.
 	Restore func(ctx context.Context, ref store.Ref) (bool, error)
@@ -248,7 +249,8 @@ func (m *Mender) discard(ref store.Ref) error {
 // otherCopies is what the other nodes have of a key.
 type otherCopies struct {
 	joined causal.Object
-	// intact and corrupt count primaries. One that does not have the key is intact.
+	// intact and corrupt count primaries. One that does not have the key is intact, unless it is
+	// recovering.
 	intact, corrupt int
 	// incomplete means that some node did not answer.
 	incomplete bool
@@ -268,6 +270,7 @@ func (m *Mender) gather(ref store.Ref, t wire.Target) (found otherCopies, err er
 		fallback := i >= len(primaries)
 		o, err := m.read(id, &wire.Read{Target: t, WantObject: true, Hints: fallback})
 		switch {
+		case errors.Is(err, errAbsenceUnconfirmed):
 		case fallback:
 			found.incomplete = found.incomplete || err != nil && !isCorrupt(err)
 		case isCorrupt(err):
@@ -288,6 +291,8 @@ func isCorrupt(err error) bool {
 	return err != nil && strings.Contains(err.Error(), store.ErrCorrupt.Error())
 }
 
+var errAbsenceUnconfirmed = errors.New("the replica lacks the key, but is recovering")
+
 func (m *Mender) read(node string, r *wire.Read) (causal.Object, error) {
 	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
 	defer cancel()
@@ -297,6 +302,9 @@ func (m *Mender) read(node string, r *wire.Read) (causal.Object, error) {
 	}
 	if err != nil {
 		return causal.Object{}, err
+	}
+	if len(rr.Object) == 0 && rr.Unsure {
+		return causal.Object{}, errAbsenceUnconfirmed
 	}
 	if len(rr.Object) == 0 {
 		return causal.Object{}, nil
@@ -314,8 +322,8 @@ func (m *Mender) readTrashed(ctx context.Context, node string, t wire.Target) (c
 	if !ok || len(objects.Entries) != 1 {
 		return causal.Object{}, errors.New("unexpected reply to a request for one object")
 	}
-	if len(objects.Entries[0].Object) == 0 {
-		return causal.Object{}, store.ErrCorrupt // or absent; the reply does not say which
+	if o := objects.Entries[0].Object; len(o) == 0 || record.IsPlaceholder(o) {
+		return causal.Object{}, store.ErrCorrupt // or absent; earlier releases do not say which
 	}
 	return causal.DecodeObject(objects.Entries[0].Object)
 }

@@ -1,6 +1,8 @@
 package repair
 
 import (
+	"slices"
+
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
@@ -16,8 +18,19 @@ func ReplicasOf(v *cluster.View, p ring.Partition, keyspace uint64) (primaries, 
 	if !ok {
 		ks.N = v.Ring.Q() // the keyspace was purged, so any node may hold a replica
 	}
-	list, owners := v.PreferenceList(p, ks)
-	return list[:owners], list[owners:]
+	// A new owner counts as a fallback until its transfer ends, because it may lack any key.
+	established := v.Established(p, ks).Owners
+	list, _ := v.PreferenceList(p, ks)
+	for _, id := range list {
+		switch _, member := v.Member(id); {
+		case !member:
+		case slices.Contains(established, id):
+			primaries = append(primaries, id)
+		default:
+			fallbacks = append(fallbacks, id)
+		}
+	}
+	return primaries, fallbacks
 }
 
 // Replacement returns the object that MenderOptions.Replace must store: o, reduced to its last

@@ -1,24 +1,100 @@
 package repair
 
 import (
+	"encoding/json"
+	"slices"
 	"sync"
 	"sync/atomic"
+
+	"dynamo/node/cluster"
+	"dynamo/node/ring"
+	"dynamo/node/store"
 )
 
-// refill tracks the progress of a node that started without data. Recovery times out so that reads
-// stay available, but a count of copies needs to know what was really fetched.
-type refill struct {
-	startedEmpty bool
-	// requested counts the calls of Recover, and begun those that anti-entropy has acted on.
-	requested, begun atomic.Uint64
-	// fetched is the set of node IDs with which all shared trees were exchanged.
-	fetched sync.Map
+// MetaStore stores small named values durably.
+type MetaStore interface {
+	Meta(name string) ([]byte, bool, error)
+	PutMeta(name string, value []byte) error
 }
 
-// lacks reports whether the node started empty or outdated, and has not fetched the data of id since.
+const (
+	metaRefill = "refill"
+	refillV1   = 1
+)
+
+// refillProgress is stored as JSON under metaRefill.
+type refillProgress struct {
+	Version int  `json:"version"`
+	Active  bool `json:"active"`
+	// Fetched lists the members with which all shared trees were exchanged.
+	Fetched []string `json:"fetched,omitempty"`
+}
+
+// refill tracks the progress of a node that started with an empty or outdated disk. Unlike recovery,
+// it has no timeout: any other owner may have the only copy of a write that the previous disk
+// acknowledged. It ends when the node has fetched from all members that have not been removed.
+type refill struct {
+	// requested counts the calls of Recover, and begun those that anti-entropy has acted on.
+	requested, begun atomic.Uint64
+	// mu serializes updates of progress, whose values are immutable.
+	mu       sync.Mutex
+	progress atomic.Pointer[refillProgress]
+}
+
+func (f *refill) active() bool { return f.progress.Load().Active }
+
+func (f *refill) pending() bool { return f.requested.Load() > f.begun.Load() }
+
+// lacks reports whether the refill has yet to fetch the data of a member.
 func (f *refill) lacks(id string) bool {
-	_, done := f.fetched.Load(id)
-	return (f.startedEmpty || f.requested.Load() > 0) && !done
+	p := f.progress.Load()
+	return p.Active && !slices.Contains(p.Fetched, id)
+}
+
+// loadRefill resumes the refill of the previous run, or starts one on an empty disk.
+func (r *Repairer) loadRefill() {
+	var p refillProgress
+	b, found, err := r.o.Meta.Meta(metaRefill)
+	if err == nil && found {
+		err = json.Unmarshal(b, &p)
+	}
+	switch {
+	case err != nil || found && p.Version != refillV1:
+		r.o.Logger.Warn("failed to read the refill progress; starting over", "version", p.Version, "err", err)
+		r.saveRefill(true, nil)
+	case !found && len(r.o.Trees.Trees()) == 0:
+		r.saveRefill(true, nil)
+	default:
+		r.refill.progress.Store(&p)
+	}
+}
+
+// saveRefill publishes and stores the progress. Once the jobs run, the caller must hold refill.mu.
+func (r *Repairer) saveRefill(active bool, fetched []string) {
+	p := &refillProgress{Version: refillV1, Active: active, Fetched: fetched}
+	r.refill.progress.Store(p)
+	b, err := json.Marshal(p)
+	if err == nil {
+		err = r.o.Meta.PutMeta(metaRefill, b)
+	}
+	if err != nil {
+		r.o.Logger.Error("failed to store the refill progress", "err", err)
+	}
+}
+
+// advanceRefill records the members whose data a sweep has fetched.
+func (r *Repairer) advanceRefill(fetched []string) {
+	r.refill.mu.Lock()
+	defer r.refill.mu.Unlock()
+	if !r.refill.active() || r.refill.pending() { // a sweep from before Recover does not count
+		return
+	}
+	fetched = slices.DeleteFunc(fetched, func(id string) bool { return !r.refill.lacks(id) })
+	if !slices.ContainsFunc(r.Unfetched(), func(id string) bool { return !slices.Contains(fetched, id) }) {
+		r.saveRefill(false, nil)
+	} else if len(fetched) > 0 {
+		r.saveRefill(true, slices.Concat(r.refill.progress.Load().Fetched, fetched))
+	}
 }
 
 // Unfetched lists the owners whose data this node has not fetched since it started empty.
@@ -33,14 +109,62 @@ func (r *Repairer) Unfetched() []string {
 	return ids
 }
 
-// Recover restarts recovery. It is for a node that turns out to lack data, or whose first
-// recovery may have timed out while it waited for admission.
-func (r *Repairer) Recover() {
-	r.refill.requested.Add(1)
-	r.Hurry()
+// Refilling reports whether this node's disk has replaced another one and is not filled yet. A
+// node's first disk cannot lack a write that the node has acknowledged.
+func (r *Repairer) Refilling() bool { return r.refill.active() && r.o.View().ChangedDisk(r.o.Self) }
+
+// MissingSources lists the owners from which this node must still fetch a tree before its replicas
+// count toward a read quorum.
+func (r *Repairer) MissingSources(id store.TreeID) []string {
+	if !r.Refilling() {
+		return nil
+	}
+	v := r.o.View()
+	ks, ok := v.StoredByID(id.Keyspace)
+	if !ok || uint64(id.Partition) >= uint64(v.Ring.Q()) {
+		return nil
+	}
+	owners := v.Owners(id.Partition, ks)
+	if !slices.Contains(owners, r.o.Self) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(owners), func(owner string) bool {
+		_, member := v.Member(owner)
+		return !member || owner == r.o.Self || !r.refill.lacks(owner)
+	})
 }
 
-func (f *refill) pending() bool { return f.requested.Load() > f.begun.Load() }
+// RefillBlockers lists the unreachable members that are a missing source of some tree.
+func (r *Repairer) RefillBlockers() []string {
+	if !r.Refilling() {
+		return nil
+	}
+	v := r.o.View()
+	return slices.DeleteFunc(r.Unfetched(), func(id string) bool {
+		return r.o.Members.Reachable(id) || !sharePartition(v, r.o.Self, id)
+	})
+}
+
+func sharePartition(v *cluster.View, a, b string) bool {
+	for _, ks := range v.Stored() {
+		for p := range ring.Partition(v.Ring.Q()) {
+			if owners := v.Owners(p, ks); slices.Contains(owners, a) && slices.Contains(owners, b) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Recover restarts recovery and the refill. It is for a node that turns out to lack data, or whose
+// first recovery may have timed out while it waited for admission.
+func (r *Repairer) Recover() {
+	r.refill.mu.Lock()
+	defer r.refill.mu.Unlock()
+	r.refill.requested.Add(1)
+	r.saveRefill(true, nil)
+	r.Hurry()
+}
 
 // recoverIfRequested acts on Recover. Only anti-entropy calls it.
 func (r *Repairer) recoverIfRequested() {
@@ -51,6 +175,5 @@ func (r *Repairer) recoverIfRequested() {
 	r.recovery.since = r.o.Now()
 	clear(r.recovery.synced)
 	r.recovery.active.Store(true)
-	r.refill.fetched.Clear()
 	r.refill.begun.Store(requested)
 }

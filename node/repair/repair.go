@@ -16,6 +16,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -68,6 +69,7 @@ type Options struct {
 	Trees   Trees
 	Copies  Copies
 	Checker Checker
+	Meta    MetaStore
 	// Merger collapses siblings in the settle round.
 	Merger Merger
 	View   func() *cluster.View
@@ -116,6 +118,8 @@ type Repairer struct {
 	sweeps      sweepCounter
 	activeSince activeSince
 	hurry       chan struct{}
+	// skipped is the set of peers for which the current sweep has left out a corrupt record.
+	skipped sync.Map
 	// messageSlots is a semaphore that enforces maxObjectMessages.
 	messageSlots chan struct{}
 	sizes        sizeEstimator
@@ -158,7 +162,7 @@ type Stats struct {
 // Start starts the jobs.
 func Start(o Options) *Repairer {
 	r := newRepairer(o)
-	r.refill.startedEmpty = len(o.Trees.Trees()) == 0
+	r.loadRefill()
 	r.jobs.Start("read_repair", r.runReadRepair)
 	r.jobs.Start("handoff", r.runHandoff)
 	r.jobs.Start("check", r.runCheck)
@@ -174,6 +178,7 @@ func newRepairer(o Options) *Repairer {
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.recovery.since, r.recovery.synced = o.Now(), make(map[string]bool)
 	r.recovery.active.Store(o.Unclean)
+	r.refill.progress.Store(&refillProgress{})
 	return r
 }
 

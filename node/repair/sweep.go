@@ -45,6 +45,7 @@ func (m *peerComparison) result() (err error, broken bool) {
 // reachable and now have this node's data. It stops early if the active rings change.
 func (r *Repairer) sweep(v *cluster.View) (complete bool) {
 	complete = true
+	r.skipped.Clear()
 	var all []*peerComparison
 	for _, m := range v.Holders() {
 		switch {
@@ -56,11 +57,18 @@ func (r *Repairer) sweep(v *cluster.View) (complete bool) {
 		}
 	}
 	r.syncPeers(all, func(node string) []store.TreeID { return r.sharedTrees(v, node) }, func() bool { return r.o.View().Rings() != v.Rings() })
+	var fetched []string
 	for _, m := range all {
 		err, _ := m.result()
 		if err == nil {
 			r.recovery.synced[m.node] = true
-			r.refill.fetched.Store(m.node, true)
+			// Transfers and refills wait until a corrupt record is restored or marked as lost.
+			// Otherwise the receiver would report its key as absent.
+			if _, skipped := r.skipped.Load(m.node); skipped {
+				complete = false
+			} else {
+				fetched = append(fetched, m.node)
+			}
 			continue
 		}
 		complete = false
@@ -69,6 +77,7 @@ func (r *Repairer) sweep(v *cluster.View) (complete bool) {
 			r.o.Logger.Debug("anti-entropy exchange failed", "peer", m.node, "err", err)
 		}
 	}
+	r.advanceRefill(fetched)
 	if complete {
 		now := r.o.Now()
 		r.exchanges.add(func(s *ExchangeStats) { s.Clean = now })

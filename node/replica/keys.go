@@ -30,7 +30,7 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 	if m.Siblings {
 		list = record.ListSiblings
 	}
-	out := &wire.KeysReply{Unsure: r.Recovering()}
+	out := &wire.KeysReply{Unsure: r.Recovering() || r.checkFilled(m.KeyspaceID) != nil}
 	limit := min(max(m.Limit, 1), maxKeys)
 	nowMs := r.o.Clock.ExpiryMs()
 	var failed error

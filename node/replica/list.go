@@ -25,6 +25,9 @@ func (r *Replica) List(l *wire.List) (*wire.ListReply, error) {
 	if slices.Contains(v.DroppedIDs(), l.KeyspaceID) {
 		return nil, ErrDropped
 	}
+	if err := r.checkFilled(l.KeyspaceID); err != nil {
+		return nil, err
+	}
 	for p := range v.Ring.Q() {
 		err := r.o.Store.Scan(ring.Partition(p), l.KeyspaceID, l.Prefix, l.After, func(key []byte, rec store.Record) bool {
 			if len(h) == l.Limit {

@@ -160,28 +160,3 @@ func (s *Store) checkMeta() error {
 		return true, nil
 	})
 }
-
-// MarkLost records that no node has an intact copy of a damaged replica, so that a write may replace
-// it. It reports whether the replica was record.Damaged. After a crash it may be so again.
-func (s *Store) MarkLost(ref Ref) (bool, error) {
-	key, err := ref.Encode()
-	if err != nil {
-		return false, err
-	}
-	if err := s.enter(); err != nil {
-		return false, err
-	}
-	defer s.exit()
-	st := s.stripe(key)
-	st.Lock()
-	defer st.Unlock()
-	if raw, err := s.lookup(ref, key); err != nil || string(raw) != record.Damaged {
-		return false, err
-	}
-	b := s.db.NewBatch()
-	if err := b.Set(key, []byte(record.Lost), nil); err != nil {
-		return false, err
-	}
-	err = s.commit(b)
-	return err == nil, err
-}

@@ -57,9 +57,12 @@ func (s *Store) RestoreCorrupt(ctx context.Context, ref Ref) (bool, error) {
 }
 
 // DiscardCorrupt durably removes a corrupt record, so that other replicas can supply it again. The
-// next write of the key gets a new actor. It returns false if the record is missing or intact.
+// next write of the key gets a new actor. It returns false if the record is missing, intact or
+// marked as lost.
 func (s *Store) DiscardCorrupt(ref Ref) (bool, error) {
-	ok, err := s.overwrite(ref, func(c *change) (bool, error) { return isCorrupt(c.key, c.from.raw), nil })
+	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
+		return isCorrupt(c.key, c.from.raw) && string(c.from.raw) != record.Lost, nil
+	})
 	if !ok {
 		return false, err
 	}

@@ -83,9 +83,10 @@ func (s *Store) startEpoch(first, epoch uint64) error {
 }
 
 // begin stamps the new index entry of d, if it has one. The caller holds the key's stripe, and
-// passes the result to end once d is visible.
+// passes the result to end once d is visible. A placeholder gets no stamp, because a watch could
+// not read it.
 func (s *stamps) begin(tree TreeID, d *dirtyRecord, hash causal.Hash) (stamp record.Stamp) {
-	if l := s.log.Load(); l != nil && d.entry != nil {
+	if l := s.log.Load(); l != nil && d.entry != nil && !record.IsPlaceholder(d.raw) {
 		stamp = l.Begin(tree, d.position.Branch(), d.userKey(), hash)
 		d.entry = record.StampEntry(d.entry, stamp)
 	}

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"dynamo/node/causal"
@@ -60,14 +59,8 @@ func (s *Service) checkComplete(m *wire.BackupRead) error {
 	case !sound:
 		return fail(problem.NotReady, "rebuilding its hash tree")
 	}
-	// Recovery stops waiting for unreachable members, but one of them may have the only other copy
-	// of a write that this node's previous disk acknowledged.
-	if v.ChangedDisk(s.Self) && uint64(m.Partition) < uint64(v.Ring.Q()) {
-		for _, id := range s.Unfetched() {
-			if slices.Contains(v.Owners(m.Partition, ks), id) {
-				return fail(problem.NotReady, "its new disk has not been filled from node %s yet", id)
-			}
-		}
+	if missing := s.MissingSources(treeID(m)); len(missing) > 0 {
+		return fail(problem.NotReady, "its new disk has not been filled from node %s yet", missing[0])
 	}
 	return nil
 }

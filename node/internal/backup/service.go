@@ -49,8 +49,8 @@ type Service struct {
 	Throttle  *repair.Throttle
 	// Recovering reports whether this node may lack writes that it has acknowledged.
 	Recovering func() bool
-	// Unfetched lists the members whose data this node has not fetched since it started empty.
-	Unfetched func() []string
+	// MissingSources lists the owners of a tree from which a new disk has not been filled yet.
+	MissingSources func(store.TreeID) []string
 	// Ready returns an error while this node cannot coordinate requests.
 	Ready      func() error
 	ClusterNow func() time.Time

@@ -34,6 +34,7 @@ type Reporter struct {
 	Readiness         func() error
 	Format            func() schema.FormatInfo
 	CorruptionStats   func() repair.MenderStats
+	RefillBlockers    func() []string
 	RequestCounts     func() (schema.RequestCounts, error)
 	AdmissionWarnings func() []string
 	IgnoredSettings   func() []string
@@ -54,6 +55,7 @@ type Store interface {
 	Space() store.SpaceStats
 	Stalled() error
 	Repaired() bool
+	CountLost(keyspace uint64) (int, error)
 }
 
 // Merger provides the statistics and states of resolvers.

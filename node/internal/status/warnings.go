@@ -24,7 +24,10 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 	if why := s.stallReason(); why != "" {
 		out = append(out, "the disk of node "+s.Self+" does not keep up, other nodes take its writes: "+why)
 	}
-	out = append(out, s.damageWarnings()...)
+	out = append(out, s.damageWarnings(v)...)
+	for _, id := range s.RefillBlockers() {
+		out = append(out, fmt.Sprintf("the new disk of node %s has not been filled from %s, and does not count for reads of their shared partitions: start, replace or remove %[2]s", s.Self, id))
+	}
 	out = append(out, s.clockWarnings()...)
 	for _, t := range v.Held() {
 		out = append(out, fmt.Sprintf("keyspace %s was created and deleted concurrently, and is held in the trash: purge it, or run \"dynamo keyspace undelete %[1]s --generation %d\"", t.Name, t.Generation))
@@ -60,13 +63,17 @@ func (s *Reporter) stallReason() string {
 	return ""
 }
 
-// damageWarnings describe the repair of damaged tables since the node started.
-func (s *Reporter) damageWarnings() (out []string) {
+// damageWarnings describe the repair of damaged tables since the node started, and its lost keys.
+func (s *Reporter) damageWarnings(v *cluster.View) (out []string) {
 	if s.Store.Repaired() {
 		out = append(out, fmt.Sprintf("node %s has repaired damaged tables: check or replace its disk", s.Self))
 	}
-	if lost := s.CorruptionStats().Lost; lost > 0 {
-		out = append(out, fmt.Sprintf("node %s found %d keys of which no intact copy is left: its log names them; reads fail until they are written again", s.Self, lost))
+	for _, ks := range v.Keyspaces() {
+		if lost, err := s.Store.CountLost(ks.ID()); err != nil {
+			s.Logger.Warn("failed to count lost keys", "keyspace", ks.Name, "err", err)
+		} else if lost > 0 {
+			out = append(out, fmt.Sprintf("node %s has %d keys in keyspace %s of which no intact copy is left: its log names them; reads fail until they are written again", s.Self, lost, ks.Name))
+		}
 	}
 	return out
 }

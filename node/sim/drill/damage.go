@@ -30,6 +30,7 @@ func damageDrills() []Drill {
 		{"bad-blocks-on-all-disks", history.NotLost, 3, badBlocksOnAllDisks, configure},
 		{"tables-are-lost", history.NotLost, 3, tablesAreLost, configure},
 		{"all-copies-are-damaged", history.NotLost, 3, allCopiesAreDamaged, configure},
+		{"lost-keys-move", history.NotLost, 2, lostKeysMove, withLostKeys},
 	}
 }
 

@@ -17,5 +17,7 @@ func damage() []Mutant {
 			before(mender, "return err != nil && strings.Contains(", "return false")),
 		guarded("lost-key-discarded", "a key without an intact copy answers 404", lost,
 			before(mender, "marked, err := m.o.MarkLost(ref)", "return m.discard(ref)")),
+		guarded("lost-key-not-moved", "a key without an intact copy answers 404 after its partition has moved", lost,
+			before("node/store/placeholder.go", "added, err := s.overwrite(", "return nil")),
 	}
 }

@@ -24,6 +24,7 @@ func membershipCommands() []Mutant {
 		guarded("cancel-toggles", "a second cancel resumes the join", reversible,
 			unless(cancel, "m.Status == Leaving && m.Cancelled")),
 		guarded("reused-id-trusted", "an empty node that reuses an ID skips recovery", strict,
-			before("node/repair/refill.go", "r.refill.requested.Add(1)", "return")),
+			before("node/repair/refill.go", "r.refill.requested.Add(1)", "return"),
+			unless("node/repair/refill.go", "!found && len(r.o.Trees.Trees()) == 0")),
 	}
 }

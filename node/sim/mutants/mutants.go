@@ -74,6 +74,7 @@ func Drills() map[string]string {
 		"damage-keeps-older-value": "tables-are-lost",
 		"damage-costs-the-table":   "bad-blocks-on-all-disks",
 		"damaged-replicas-wait":    "bad-blocks-on-all-disks",
+		"lost-key-not-moved":       "lost-keys-move",
 		"lost-key-discarded":       "all-copies-are-damaged",
 
 		"drop-destroys-unseen-creation": "drop-misses-creation",

@@ -1,0 +1,37 @@
+package replica
+
+import (
+	"dynamo/node/problem"
+	"dynamo/node/ring"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+// Refill reports the progress of filling a replaced disk. See repair.Repairer for the methods.
+type Refill interface {
+	Refilling() bool
+	MissingSources(id store.TreeID) []string
+}
+
+func (r *Replica) refilling() bool { return r.o.Refill != nil && r.o.Refill().Refilling() }
+
+// MissingSources lists the owners of a key from which this node's new disk has not been filled yet.
+func (r *Replica) MissingSources(t wire.Target) []string {
+	if !r.refilling() {
+		return nil
+	}
+	return r.o.Refill().MissingSources(Ref(r.o.View(), t, "").Tree())
+}
+
+// checkFilled returns an error if any partition of a keyspace has missing sources.
+func (r *Replica) checkFilled(keyspace uint64) error {
+	if !r.refilling() {
+		return nil
+	}
+	for p := range ring.Partition(r.o.View().Ring.Q()) {
+		if missing := r.o.Refill().MissingSources(store.TreeID{Partition: p, Keyspace: keyspace}); len(missing) > 0 {
+			return &problem.Error{Code: problem.NotReady, Retryable: true, Detail: "its new disk has not been filled from node " + missing[0] + " yet"}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,57 @@
+package store
+
+import (
+	"dynamo/node/causal"
+	"dynamo/node/record"
+)
+
+// describePlaceholder indexes a placeholder like a live value, so that listings and anti-entropy
+// see its key. All lost replicas of a key have the same hash.
+func describePlaceholder(raw []byte) encodedRecord {
+	r := encodedRecord{raw: raw, hash: causal.HashOf(raw)}
+	if string(raw) == record.Lost {
+		r.flags = record.EntryLost
+	}
+	return r
+}
+
+// MarkLost records that no node has an intact copy of a corrupt replica, so that a write may replace
+// it. It reports whether it changed the replica. It does not wait for a sync.
+func (s *Store) MarkLost(ref Ref) (bool, error) {
+	return s.overwrite(ref, func(c *change) (bool, error) {
+		c.to = describePlaceholder([]byte(record.Lost))
+		return !c.badBlock && string(c.from.raw) != record.Lost && isCorrupt(c.key, c.from.raw), nil
+	})
+}
+
+// AddLost stores another node's record.Lost, unless the key has a record here. It does not wait for
+// a sync.
+func (s *Store) AddLost(ref Ref) error {
+	added, err := s.overwrite(ref, func(c *change) (bool, error) {
+		c.to = describePlaceholder([]byte(record.Lost))
+		return c.from.raw == nil, nil
+	})
+	if added {
+		s.log.Error("all copies of a key are lost", "record", ref.String())
+	}
+	return err
+}
+
+// indexPlaceholder gives a placeholder an index entry if it has none, as in a rebuilt index.
+func (s *Store) indexPlaceholder(ref Ref) error {
+	_, err := s.overwrite(ref, func(c *change) (bool, error) {
+		hash, err := s.indexedHash(ref)
+		c.to = describePlaceholder(c.from.raw)
+		return record.IsPlaceholder(c.from.raw) && hash == causal.Hash{}, err
+	})
+	return err
+}
+
+// CountLost returns the number of keys of a keyspace that are marked as lost.
+func (s *Store) CountLost(keyspace uint64) (n int, err error) {
+	err = s.Keys(keyspace, record.ListLost, nil, nil, func([]byte) bool {
+		n++
+		return true
+	})
+	return n, err
+}
