@@ -21,7 +21,7 @@ type Error struct {
 	// Code is one of the codes of package dynamo/node/problem. A proxy's response has none.
 	Code      string `json:"code"`
 	Retryable bool   `json:"retryable"`
-	// MaybeStored reports that a write may have taken effect, in any of the call's attempts.
+	// MaybeStored is true if a write may have taken effect, in any of the call's attempts.
 	MaybeStored bool `json:"maybe_stored"`
 }
 

@@ -83,7 +83,7 @@ type Event struct {
 // retrying cannot change, or the failure to reach any endpoint at the start.
 func (c *Client) Watch(ctx context.Context, keyspace string, o WatchOptions) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		w := watch{client: c, keyspace: keyspace, o: o, cursor: o.Since, yield: yield}
+		w := watch{client: c, keyspace: keyspace, opts: o, cursor: o.Since, yield: yield}
 		if err := w.run(ctx); !errors.Is(err, errStopped) {
 			yield(Event{}, err)
 		}
@@ -93,7 +93,7 @@ func (c *Client) Watch(ctx context.Context, keyspace string, o WatchOptions) ite
 type watch struct {
 	client   *Client
 	keyspace string
-	o        WatchOptions
+	opts     WatchOptions
 	yield    func(Event, error) bool
 	cursor   string
 	// reached means that some endpoint has responded.
@@ -135,12 +135,12 @@ func (w *watch) prepareRetry(err error) error {
 	refusal, refused := errors.AsType[*Error](err)
 	reset := errors.Is(err, ErrWatchReset)
 	switch {
-	case errors.Is(err, errStopped), errors.Is(err, errBadStream), reset && !w.o.Snapshot:
+	case errors.Is(err, errStopped), errors.Is(err, errBadStream), reset && !w.opts.Snapshot:
 		return err
 	case refused && !refusal.unavailable() && refusal.Code != string(problem.Internal):
 		return err
-	case w.reached && w.o.OnRetry != nil:
-		w.o.OnRetry(err)
+	case w.reached && w.opts.OnRetry != nil:
+		w.opts.OnRetry(err)
 	}
 	// A new snapshot would not report the deletion of a key that an interrupted one has listed.
 	if !reset && !w.inSnapshot {
@@ -153,15 +153,15 @@ func (w *watch) prepareRetry(err error) error {
 
 func (w *watch) request() Request {
 	q := url.Values{}
-	if w.o.Prefix != "" {
-		q.Set("prefix", w.o.Prefix)
+	if w.opts.Prefix != "" {
+		q.Set("prefix", w.opts.Prefix)
 	}
-	if w.o.Values {
+	if w.opts.Values {
 		q.Set("values", "true")
 	}
 	if w.cursor != "" {
 		q.Set("since", w.cursor)
-	} else if w.o.Snapshot {
+	} else if w.opts.Snapshot {
 		q.Set("snapshot", "true")
 	}
 	return Request{Method: http.MethodGet, Path: Path("watch", w.keyspace), Query: q, Header: http.Header{"Accept": {"text/event-stream"}}}
@@ -173,7 +173,7 @@ func (w *watch) follow(ctx context.Context, endpoint string) error {
 	defer cancel(nil)
 	timeout := time.AfterFunc(watchConnectTimeout, func() { cancel(errSilent) })
 	defer timeout.Stop()
-	httpClient := *w.client.o.HTTP
+	httpClient := *w.client.opts.HTTP
 	httpClient.Timeout = 0 // it would limit the duration of the stream
 	resp, err := w.client.open(ctx, httpClient, endpoint, w.request())
 	if err != nil {

@@ -25,7 +25,7 @@ func (n *Node) Resolvers() *versions.Resolvers { return n.resolvers }
 
 // Keyspaces returns the service that administers keyspaces.
 func (n *Node) Keyspaces() *coordinator.Keyspaces {
-	return coordinator.NewKeyspaces(catalog{n.state, n.mover}, n.o.Cluster, format.Checker{Gate: n.format, Transport: n.transport})
+	return coordinator.NewKeyspaces(catalog{n.state, n.mover}, n.opts.Cluster, format.Checker{Gate: n.format, Transport: n.transport})
 }
 
 // catalog adds changes of N, which transfer data, to the cluster metadata.
@@ -62,15 +62,15 @@ func (n *Node) Keys() uint64 { return uint64(n.store.Stats().Keys) }
 // Hints returns the number of hints that this node holds for other nodes.
 func (n *Node) Hints() int64 { return n.store.Stats().Hints }
 
-// Unsure reports whether the node is recovering: it may have lost writes or a disk, and its reads
+// Recovering reports whether the node is recovering: it may have lost writes or a disk, and its reads
 // do not count toward R until anti-entropy has run.
-func (n *Node) Unsure() bool { return n.repairer.Unsure() || n.repairer.Refilling() }
+func (n *Node) Recovering() bool { return n.repairer.Recovering() || n.repairer.Refilling() }
 
 // Misplaced reports whether id names a partition of a stored keyspace that this node does not own.
 func (n *Node) Misplaced(id store.TreeID) bool {
 	v := n.state.View()
 	ks, ok := v.StoredByID(id.Keyspace)
-	return ok && !slices.Contains(v.Owners(id.Partition, ks), n.o.ID)
+	return ok && !slices.Contains(v.Owners(id.Partition, ks), n.opts.ID)
 }
 
 // GCEpochs returns the garbage collection epoch of this node's disk, and the oldest epoch that

@@ -21,8 +21,8 @@ const directoryCheckInterval = time.Second
 
 func (n *Node) openAdmission() error {
 	c, err := admit.Open(admit.Options{
-		Self:    n.o.ID,
-		File:    n.o.Cluster,
+		Self:    n.opts.ID,
+		File:    n.opts.Cluster,
 		State:   n.state,
 		Disk:    n.store,
 		Hello:   n.hello,
@@ -48,37 +48,37 @@ func (n *Node) runAdmission(*jobs.Job) {
 		}
 	})
 	if err := n.admission.Run(n.ctx); err != nil {
-		n.die(err)
+		n.reportFatal(err)
 	}
 }
 
-// outside reports whether the node is excluded from its cluster. cluster.State may call it before
+// isExcluded reports whether the node is excluded from its cluster. cluster.State may call it before
 // Open has finished.
-func (n *Node) outside() bool { return !n.connected.Load() || n.admission.Refusal() != nil }
+func (n *Node) isExcluded() bool { return !n.connected.Load() || n.admission.Refusal() != nil }
 
 // admitHello runs the checks of the handshake that every release understands.
 func (n *Node) admitHello(h peer.Hello) error {
 	if err := n.format.AdmitHandshake(h.Node, cluster.AnnouncedFormat(h.Nonce)); err != nil {
-		return outsider{err}
+		return notMemberError{err}
 	}
 	err := n.admission.AdmitHello(h)
 	switch {
 	case errors.Is(err, cluster.ErrStaleIdentity):
-		return staleIdentity{err}
+		return staleIdentityError{err}
 	case errors.Is(err, cluster.ErrNotMember):
-		return outsider{err}
+		return notMemberError{err}
 	}
 	return err
 }
 
-// staleIdentity tells the peer that its data directory is an old copy.
-type staleIdentity struct{ error }
+// staleIdentityError tells the peer that its data directory is an old copy.
+type staleIdentityError struct{ error }
 
 // Stale is checked by package peer.
-func (staleIdentity) Stale() bool { return true }
+func (staleIdentityError) Stale() bool { return true }
 
-// outsider tells the peer that it is not a member.
-type outsider struct{ error }
+// notMemberError tells the peer that it is not a member.
+type notMemberError struct{ error }
 
 // Outsider is checked by package peer.
-func (outsider) Outsider() bool { return true }
+func (notMemberError) Outsider() bool { return true }

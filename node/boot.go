@@ -27,7 +27,7 @@ func (n *Node) becomeReady() {
 	n.startFormat()
 	n.reconciler.DropPurged()
 	n.jobs.Start("trash", n.maintainTrash)
-	n.resolvers.BindFirst(n.ctx, n.o.Cluster.BirthKeyspaces())
+	n.resolvers.BindInitial(n.ctx, n.opts.Cluster.BootstrapKeyspaces())
 	n.resolvers.LoadActive(n.ctx, true)
 	n.awaitRecovery()
 	n.awaitClocks()
@@ -45,7 +45,7 @@ func (n *Node) becomeReady() {
 func (n *Node) startFormat() {
 	_ = n.format.Sync(n.ctx)
 	n.wg.Go(func() { n.format.Run(n.ctx) })
-	_ = n.Keyspaces().Remember(n.ctx)
+	_ = n.Keyspaces().EnableAncestors(n.ctx)
 }
 
 // awaitClocks waits until a majority of clocks has been read, or that has timed out.
@@ -59,10 +59,10 @@ func (n *Node) awaitClocks() {
 // awaitRecovery gives anti-entropy time to run after an unclean shutdown or on an empty disk. Until
 // it has run, this node does not count toward R, so reads fail if all nodes are recovering.
 func (n *Node) awaitRecovery() {
-	began := n.o.Now()
+	began := n.opts.Now()
 	t := time.NewTicker(recoveryPollInterval)
 	defer t.Stop()
-	for n.repairer.Unsure() && n.o.Now().Sub(began) < recoveryTimeout {
+	for n.repairer.Recovering() && n.opts.Now().Sub(began) < recoveryTimeout {
 		select {
 		case <-n.ctx.Done():
 			return

@@ -19,9 +19,9 @@ const metaCluster = "cluster"
 const moveInterval = 500 * time.Millisecond
 
 func (n *Node) openCluster() error {
-	c := n.o.Cluster
-	n.gossip = n.o.Gossip(cluster.GossipOptions{
-		Self:         n.o.ID,
+	c := n.opts.Cluster
+	n.gossip = n.opts.Gossip(cluster.GossipOptions{
+		Self:         n.opts.ID,
 		Bind:         n.self.Listening().Gossip,
 		Advertise:    n.self.Gossip,
 		Cluster:      c.Name,
@@ -30,18 +30,18 @@ func (n *Node) openCluster() error {
 		OtherSecrets: c.OtherSecrets,
 		Seeds:        n.gossipSeeds,
 		Logger:       n.log,
-		Now:          n.o.Now,
+		Now:          n.opts.Now,
 	})
 	s, err := cluster.Open(cluster.Options{
-		Self:       n.o.ID,
+		Self:       n.opts.ID,
 		File:       c,
 		Gossip:     n.gossip,
 		Exchange:   n.exchange,
 		Probe:      n.probe,
-		Outside:    n.outside,
+		Outside:    n.isExcluded,
 		ClusterNow: n.clock.Now,
-		Now:        n.o.Now,
-		Rand:       n.o.Rand,
+		Now:        n.opts.Now,
+		Rand:       n.opts.Rand,
 		Logger:     n.log,
 		Load:       func() ([]byte, bool, error) { return n.store.Meta(metaCluster) },
 		Save:       func(b []byte) error { return n.store.PutMeta(metaCluster, b) },
@@ -71,8 +71,8 @@ func (n *Node) metadataChanged(v *cluster.View) {
 
 func (n *Node) openFormat() (err error) {
 	n.format, err = format.Open(format.Options{
-		Self:     n.o.ID,
-		Max:      n.o.MaxFormat,
+		Self:     n.opts.ID,
+		Max:      n.opts.MaxFormat,
 		Disk:     n.store,
 		Metadata: n.state,
 		Changed:  n.formatChanged,
@@ -83,12 +83,12 @@ func (n *Node) openFormat() (err error) {
 
 func (n *Node) openMembership() error {
 	n.mover = membership.Start(membership.Options{
-		Self:            n.o.ID,
+		Self:            n.opts.ID,
 		State:           n.state,
 		Transport:       n.transport,
 		Every:           moveInterval,
 		RefusedDatabase: n.admission.RefusedDatabase,
-		CallTimeout:     n.o.Cluster.Limits.RequestTimeout,
+		CallTimeout:     n.opts.Cluster.Limits.RequestTimeout,
 		Logger:          n.log,
 	})
 	n.onClose(func(context.Context) error { n.mover.Close(); return nil })
@@ -102,8 +102,8 @@ func (n *Node) openReconciler() error {
 		Store:           n.store,
 		Resolvers:       n.resolvers,
 		OnModuleRemoved: n.laws.Forget,
-		StartTransfers:  n.repairer.Hurry,
-		EnableAncestors: n.Keyspaces().Remember,
+		StartTransfers:  n.repairer.TriggerAntiEntropy,
+		EnableAncestors: n.Keyspaces().EnableAncestors,
 		Warnings:        n.status.Warnings,
 		Logger:          n.log,
 	}
@@ -112,11 +112,11 @@ func (n *Node) openReconciler() error {
 
 func (n *Node) pollClocks(*jobs.Job) {
 	clockpoll.Poller{
-		Self:      n.o.ID,
+		Self:      n.opts.ID,
 		Clock:     n.clock,
 		View:      n.state.View,
 		Transport: n.transport,
-		Now:       n.o.Now,
+		Now:       n.opts.Now,
 		Logger:    n.log,
 	}.Run(n.ctx, n.clocksRead)
 }

@@ -23,7 +23,7 @@ import (
 const drainTimeout = time.Second
 
 func (n *Node) openHTTP() error {
-	l, err := n.o.Listen(n.self.Listening().HTTP)
+	l, err := n.opts.Listen(n.self.Listening().HTTP)
 	if err != nil {
 		return fmt.Errorf("http: %w", err)
 	}
@@ -32,7 +32,7 @@ func (n *Node) openHTTP() error {
 	}
 	reg := metrics.NewRegistry(n.metricSources())
 	o := api.Options{
-		Node:       n.o.ID,
+		Node:       n.opts.ID,
 		Listener:   l,
 		KV:         n.coordinator,
 		Feed:       n.feed,
@@ -41,28 +41,28 @@ func (n *Node) openHTTP() error {
 		Backups:    n.backup,
 		Cluster:    n.status,
 		Membership: memberAPI{n.mover, n},
-		Limits:     budget.FitMemory(budget.FitFiles(n.o.Cluster.Limits, n.o.Files, n.log), n.o.MemoryBytes),
-		Tokens:     n.o.Cluster.Tokens,
+		Limits:     budget.FitMemory(budget.FitFiles(n.opts.Cluster.Limits, n.opts.Files, n.log), n.opts.MemoryBytes),
+		Tokens:     n.opts.Cluster.Tokens,
 		Ready:      n.Readiness,
 		Quorum:     n.status.CheckQuorum,
 		Metrics:    reg,
 		Registerer: reg,
-		Now:        n.o.Now,
-		Rand:       n.o.Rand,
+		Now:        n.opts.Now,
+		Rand:       n.opts.Rand,
 		Logger:     n.log,
 		Farewell:   drainTimeout,
 
 		TLS:            n.tls.HTTP,
-		AllowPlaintext: n.o.Cluster.TLS.HTTP == config.TLSAccept,
-		CORSOrigins:    n.o.Cluster.CORSOrigins,
+		AllowPlaintext: n.opts.Cluster.TLS.HTTP == config.TLSAccept,
+		CORSOrigins:    n.opts.Cluster.CORSOrigins,
 	}
 	if config.IsLoopback(n.self.Listening().HTTP) {
-		o.Hosts = append(n.self.Hosts(), n.o.Cluster.AllowedHosts...)
+		o.Hosts = append(n.self.Hosts(), n.opts.Cluster.AllowedHosts...)
 	}
 	if tcp, ok := n.network.(*peer.TCP); ok {
 		o.ResumedWithin = tcp.ResumedWithin
 	}
-	if n.o.FaultInjection {
+	if n.opts.FaultInjection {
 		n.log.Warn("fault injection is on: anybody with the admin role can cut this node off")
 		o.Faults = n.faultInjector()
 	}
@@ -77,7 +77,7 @@ func (n *Node) openHTTP() error {
 
 func (n *Node) faultInjector() faults.Injector {
 	return faults.Injector{
-		Self:     n.o.ID,
+		Self:     n.opts.ID,
 		View:     n.state.View,
 		TreeRoot: n.store.TreeRoot,
 		Networks: []any{n.network, n.gossip},
@@ -93,8 +93,8 @@ type memberAPI struct {
 }
 
 func (m memberAPI) check() error {
-	_, known := m.n.state.View().Member(m.n.o.ID)
-	if known && m.n.isReady() && !m.n.state.Apart() {
+	_, known := m.n.state.View().Member(m.n.opts.ID)
+	if known && m.n.isReady() && !m.n.state.FreshOrExcluded() {
 		return nil
 	}
 	detail := "ask another node"

@@ -9,8 +9,8 @@ import (
 
 func (n *Node) openStatus() error {
 	n.status = &status.Reporter{
-		Self:              n.o.ID,
-		File:              n.o.Cluster,
+		Self:              n.opts.ID,
+		File:              n.opts.Cluster,
 		Members:           n.state,
 		Store:             n.store,
 		Merger:            n.merger,
@@ -20,12 +20,12 @@ func (n *Node) openStatus() error {
 		UnreachableReason: n.unreachableReason,
 		Readiness:         n.Readiness,
 		Format:            n.format.Info,
-		CorruptionStats:   n.mender.Stats,
+		CorruptionStats:   n.corruptionRepairer.Stats,
 		RefillBlockers:    n.repairer.RefillBlockers,
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,
 		IgnoredSettings:   n.reloader.IgnoredSettings,
-		Now:               n.o.Now,
+		Now:               n.opts.Now,
 		Logger:            n.log,
 	}
 	return nil
@@ -35,12 +35,12 @@ func (n *Node) requestCounts() (schema.RequestCounts, error) {
 	if n.api == nil {
 		return schema.RequestCounts{}, nil
 	}
-	return metrics.CountRequests(n.api.Answered())
+	return metrics.CountRequests(n.api.RequestMetrics())
 }
 
 func (n *Node) metricSources() metrics.Sources {
 	return metrics.Sources{
-		Self:            n.o.ID,
+		Self:            n.opts.ID,
 		Store:           n.store,
 		Members:         n.state,
 		Merger:          n.merger,
@@ -48,12 +48,12 @@ func (n *Node) metricSources() metrics.Sources {
 		Certificates:    n.tls.Certificates,
 		PeerStats:       n.network.Stats,
 		RepairStats:     n.repairer.Stats,
-		CorruptionStats: n.mender.Stats,
+		CorruptionStats: n.corruptionRepairer.Stats,
 		MergeStats:      n.coordinator.MergeStats,
-		ClockOffsets:    n.clock.Ahead,
+		ClockOffsets:    n.clock.Offsets,
 		Started:         n.isReady,
 		Readiness:       n.Readiness,
-		Now:             n.o.Now,
+		Now:             n.opts.Now,
 		Jobs: func() []map[string]jobs.State {
 			return []map[string]jobs.State{n.jobs.States(), n.repairer.Stats().Jobs, n.mover.Jobs()}
 		},

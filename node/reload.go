@@ -9,7 +9,7 @@ import (
 
 func (n *Node) openReloader() error {
 	n.reloader = reload.New(reload.Options{
-		File:       n.o.Cluster,
+		File:       n.opts.Cluster,
 		Self:       n.self,
 		SetSecrets: n.setSecrets,
 		SetTokens:  n.setTokens,

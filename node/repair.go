@@ -25,10 +25,10 @@ const (
 	maxPendingCorrupt = 4096
 )
 
-// openMender starts the repair of corrupt records.
-func (n *Node) openMender() error {
-	n.mender = repair.StartMender(repair.MenderOptions{
-		Self:      n.o.ID,
+// openCorruptionRepairer starts the repair of corrupt records.
+func (n *Node) openCorruptionRepairer() error {
+	n.corruptionRepairer = repair.StartCorruptionRepairer(repair.CorruptionOptions{
+		Self:      n.opts.ID,
 		Transport: n.transport,
 		Members:   n.state,
 		Flights:   n.inflight,
@@ -42,12 +42,12 @@ func (n *Node) openMender() error {
 		Discard:     n.store.DiscardCorrupt,
 		MarkLost:    n.store.MarkLost,
 		RetryEvery:  corruptRetryInterval,
-		CallTimeout: n.o.Cluster.Limits.RequestTimeout,
+		CallTimeout: n.opts.Cluster.Limits.RequestTimeout,
 		Pending:     maxPendingCorrupt,
 		Logger:      n.log,
 	})
 	n.onClose(func(context.Context) error {
-		if n.mender.Close(); n.mender.Stats().Pending > 0 {
+		if n.corruptionRepairer.Close(); n.corruptionRepairer.Stats().Pending > 0 {
 			n.store.KeepRecovering() // the next start finds the records again
 		}
 		return nil
@@ -59,13 +59,13 @@ func (n *Node) openMender() error {
 // because a later read finds them again.
 func (n *Node) onCorrupt(ref store.Ref) {
 	if n.serving.Load() {
-		n.mender.Corrupt(ref)
+		n.corruptionRepairer.Enqueue(ref)
 	}
 }
 
 func (n *Node) openRepairer() error {
 	n.repairer = repair.Start(repair.Options{
-		Self:        n.o.ID,
+		Self:        n.opts.ID,
 		Process:     n.nonce,
 		Transport:   n.transport,
 		Hints:       n.store,
@@ -73,18 +73,18 @@ func (n *Node) openRepairer() error {
 		Members:     n.state,
 		Trees:       n.store,
 		Copies:      n.replica,
-		OnDamaged:   n.mender.Damaged,
+		OnDamaged:   n.corruptionRepairer.EnqueueDamaged,
 		Checker:     n.store,
 		Meta:        n.store,
-		Merger:      n.guardedMerger(),
+		Merger:      n.lawCheckingMerger(),
 		View:        n.state.View,
 		Unclean:     !n.store.CleanBoot(),
-		SettleAfter: n.o.Cluster.Limits.SettleAfter,
-		Now:         n.o.Now,
+		SettleAfter: n.opts.Cluster.Limits.SettleAfter,
+		Now:         n.opts.Now,
 		Age:         n.localClock.Age,
-		Draw:        n.draw,
-		Throttle:    repair.ThrottleOptions{Most: maxRepairRate, Least: minRepairRate, Every: time.Second, Now: n.o.Now},
-		HintMaxAge:  n.o.Cluster.Limits.HintMaxAge,
+		Draw:        n.randN,
+		Throttle:    repair.ThrottleOptions{Most: maxRepairRate, Least: minRepairRate, Every: time.Second, Now: n.opts.Now},
+		HintMaxAge:  n.opts.Cluster.Limits.HintMaxAge,
 		Local: func(ctx context.Context, t wire.Target, o causal.Object) error {
 			return n.replica.Apply(ctx, t, o, "", store.Sync)
 		},
@@ -96,12 +96,12 @@ func (n *Node) openRepairer() error {
 		RaiseHorizon: n.state.RaiseHorizon,
 		Keys:         n.replica.Keys,
 		HandoffEvery: handoffInterval,
-		CallTimeout:  n.o.Cluster.Limits.RequestTimeout,
+		CallTimeout:  n.opts.Cluster.Limits.RequestTimeout,
 		QueueLength:  repairQueue,
 		Logger:       n.log,
 	})
 	n.onClose(func(context.Context) error {
-		if n.repairer.Close(); n.repairer.Unsure() {
+		if n.repairer.Close(); n.repairer.Recovering() {
 			n.store.KeepRecovering()
 		}
 		return nil

@@ -17,18 +17,18 @@ const recentRestartPeriod = time.Hour
 
 func (n *Node) openReplica() error {
 	n.replica = replica.New(replica.Options{
-		Self:    n.o.ID,
+		Self:    n.opts.ID,
 		Store:   n.store,
 		Trees:   n.store,
 		Flights: n.inflight,
-		Merger:  n.guardedMerger(),
+		Merger:  n.lawCheckingMerger(),
 		View:    n.state.View,
-		Limits:  n.o.Cluster.Limits,
+		Limits:  n.opts.Cluster.Limits,
 		Age:     n.localClock.Age,
 		Clock:   n.clock,
 		Logger:  n.log,
 		Room:    n.checkWritable,
-		Unsure:  func() bool { return n.repairer.Unsure() },
+		Unsure:  func() bool { return n.repairer.Recovering() },
 		Refill:  func() replica.Refill { return n.repairer },
 	})
 	return nil
@@ -36,7 +36,7 @@ func (n *Node) openReplica() error {
 
 func (n *Node) openCoordinator() error {
 	n.coordinator = coordinator.New(coordinator.Settings{
-		Self:       n.o.ID,
+		Self:       n.opts.ID,
 		Disk:       func() causal.NodeID { return n.store.Identity().Node },
 		Members:    n.state,
 		Transport:  n.transport,
@@ -46,17 +46,17 @@ func (n *Node) openCoordinator() error {
 		Merger:     n.merger,
 		Flights:    n.inflight,
 		Tokens:     n.contextKey,
-		Limits:     n.o.Cluster.Limits,
-		Stale:      n.repairer.Stale,
-		Foreground: n.repairer.Foreground,
+		Limits:     n.opts.Cluster.Limits,
+		Stale:      n.repairer.EnqueueReadRepair,
+		Foreground: n.repairer.ObserveClientLatency,
 		Barred:     n.checkServing,
-		Restarted:  n.restarted,
-		Now:        n.o.Now,
+		Restarted:  n.recentlyCrashed,
+		Now:        n.opts.Now,
 		ClusterNow: n.clock.Now,
 		Timestamp:  n.clock.Timestamp,
 		Expiry:     n.clock,
-		Verify:     n.guardedMerger().Verify,
-		Draw:       n.draw,
+		Verify:     n.lawCheckingMerger().Verify,
+		RandN:      n.randN,
 		Logger:     n.log,
 
 		ClockConfirmed: n.clock.Confirmed,
@@ -65,16 +65,16 @@ func (n *Node) openCoordinator() error {
 	return nil
 }
 
-// restarted reports whether this node recently started after an unclean shutdown. The first start
+// recentlyCrashed reports whether this node recently started after an unclean shutdown. The first start
 // on a new disk does not count.
-func (n *Node) restarted() bool {
-	return n.store.Identity().Incarnation > 1 && !n.store.CleanBoot() && n.o.Now().Sub(n.opened) < recentRestartPeriod
+func (n *Node) recentlyCrashed() bool {
+	return n.store.Identity().Incarnation > 1 && !n.store.CleanBoot() && n.opts.Now().Sub(n.opened) < recentRestartPeriod
 }
 
 func (n *Node) openBackup() error {
 	n.backup = &backup.Service{
-		Self:           n.o.ID,
-		File:           n.o.Cluster,
+		Self:           n.opts.ID,
+		File:           n.opts.Cluster,
 		State:          n.state,
 		Store:          n.store,
 		Transport:      n.transport,
@@ -84,7 +84,7 @@ func (n *Node) openBackup() error {
 		Resolvers:      n.resolvers,
 		Merger:         n.merger,
 		Throttle:       n.repairer.Throttle(),
-		Recovering:     n.repairer.Unsure,
+		Recovering:     n.repairer.Recovering,
 		MissingSources: n.repairer.MissingSources,
 		Ready:          n.Readiness,
 		ReclaimMs:      n.clock.ReclaimMs,
@@ -99,7 +99,7 @@ func (n *Node) openFeed() error {
 		Members:   n.state,
 		Transport: n.transport,
 		Activate:  n.format.Activate,
-		Limits:    n.o.Cluster.Limits,
+		Limits:    n.opts.Cluster.Limits,
 		Now:       n.clock.Now,
 		Logger:    n.log,
 	})

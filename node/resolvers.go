@@ -18,15 +18,15 @@ const moduleLoadTimeout = 500 * time.Millisecond
 
 func (n *Node) openMerger() error {
 	o := resolver.Options{
-		Limits:   versions.ResolverLimits(n.o.Cluster.Limits),
+		Limits:   versions.ResolverLimits(n.opts.Cluster.Limits),
 		Logger:   n.log,
-		Now:      n.o.Now,
+		Now:      n.opts.Now,
 		CacheDir: n.moduleCache(),
 		Verdicts: modulemeta.Verdicts{Store: n.store},
-		Engine:   n.o.Engine,
+		Engine:   n.opts.Engine,
 	}
-	if len(n.o.CompileCommand) > 0 {
-		o.Trial = &resolver.Trial{Command: n.o.CompileCommand}
+	if len(n.opts.CompileCommand) > 0 {
+		o.Trial = &resolver.Trial{Command: n.opts.CompileCommand}
 	}
 	rt, err := resolver.New(o)
 	if err != nil {
@@ -36,11 +36,11 @@ func (n *Node) openMerger() error {
 	n.merger = conflict.New(conflict.Options{
 		Keeper:    modulemeta.Quarantines{Store: n.store},
 		Patience:  moduleLoadTimeout,
-		Timeout:   n.o.Cluster.Limits.ResolverTimeout,
+		Timeout:   n.opts.Cluster.Limits.ResolverTimeout,
 		Runtime:   rt,
-		ViewBytes: int(n.o.Cluster.Limits.ViewCacheBytes),
+		ViewBytes: int(n.opts.Cluster.Limits.ViewCacheBytes),
 		Logger:    n.log,
-		Now:       n.o.Now,
+		Now:       n.opts.Now,
 		Fetch:     func(ctx context.Context, sha [32]byte) ([]byte, error) { return n.resolvers.Fetch(ctx, sha) },
 		History: func(ctx context.Context, keyspace string, key []byte) replay.Log {
 			if !n.serving.Load() {
@@ -57,8 +57,8 @@ func (n *Node) openMerger() error {
 // restart. Its machine code is trusted, because write access to it implies write access to the
 // database.
 func (n *Node) moduleCache() string {
-	if n.o.ModuleCache != "" || n.o.FS != nil {
-		return n.o.ModuleCache
+	if n.opts.ModuleCache != "" || n.opts.FS != nil {
+		return n.opts.ModuleCache
 	}
 	return filepath.Join(n.self.Data, "compiled")
 }
@@ -69,37 +69,37 @@ func (n *Node) openLaws() error {
 		Merger: n.merger,
 		View:   n.state.View,
 		Ready:  n.isReady,
-		Rounds: n.o.LawRounds,
-		Draw:   n.draw,
-		Now:    n.o.Now,
+		Rounds: n.opts.LawRounds,
+		Draw:   n.randN,
+		Now:    n.opts.Now,
 		Logger: n.log,
 	})
 	return nil
 }
 
-// guardedMerger returns the merger that checks the merge laws before it collapses siblings.
-func (n *Node) guardedMerger() versions.Guarded {
-	return versions.Guarded{Merger: n.merger, Laws: n.laws}
+// lawCheckingMerger returns the merger that checks the merge laws before it collapses siblings.
+func (n *Node) lawCheckingMerger() versions.LawCheckingMerger {
+	return versions.LawCheckingMerger{Merger: n.merger, Laws: n.laws}
 }
 
 func (n *Node) openResolvers() error {
 	n.resolvers = versions.New(versions.Settings{
-		Self:         n.o.ID,
+		Self:         n.opts.ID,
 		Catalog:      n.state,
 		Bindings:     n.state,
 		Members:      n.state,
 		Transport:    n.transport,
 		Modules:      n.store,
 		Merger:       n.merger,
-		Limits:       n.o.Cluster.Limits,
-		Builtins:     n.o.Builtins,
-		JavaScript:   n.o.JavaScript,
-		BuiltinNames: n.o.BuiltinNames,
+		Limits:       n.opts.Cluster.Limits,
+		Builtins:     n.opts.Builtins,
+		JavaScript:   n.opts.JavaScript,
+		BuiltinNames: n.opts.BuiltinNames,
 		Laws:         n.laws.Check,
 		Certificate:  n.laws.Certificate,
 		CheckFormat:  n.format.Check,
 		Logger:       n.log,
-		Now:          n.o.Now,
+		Now:          n.opts.Now,
 		Conflicts:    n.laws.Conflicts,
 		Values:       n.laws.Values,
 	})

@@ -12,12 +12,12 @@ import (
 )
 
 func (n *Node) openStore() error {
-	s, err := admit.OpenStore(n.storeOptions(), n.o.Now)
+	s, err := admit.OpenStore(n.storeOptions(), n.opts.Now)
 	if err != nil {
 		return err
 	}
-	n.store, n.opened = s, n.o.Now()
-	n.counter = census.New(s, n.o.Now)
+	n.store, n.opened = s, n.opts.Now()
+	n.counter = census.New(s, n.opts.Now)
 	n.onClose(func(context.Context) error { return s.Close() })
 	id := s.Identity()
 	n.log.Info("disk opened", "dir", n.self.Data, "disk", id.Node, "incarnation", id.Incarnation, "boot", id.Boot, "clean", s.CleanBoot())
@@ -25,27 +25,27 @@ func (n *Node) openStore() error {
 }
 
 func (n *Node) storeOptions() store.Options {
-	limits := n.o.Cluster.Limits
+	limits := n.opts.Cluster.Limits
 	o := store.Options{
 		Dir:           n.self.Data,
-		FS:            n.o.FS,
+		FS:            n.opts.FS,
 		Logger:        n.log,
-		Rand:          n.o.Rand,
+		Rand:          n.opts.Rand,
 		Now:           n.localClock.Now,
-		OnFatal:       n.die,
+		OnFatal:       n.reportFatal,
 		OnCorrupt:     n.onCorrupt,
 		AdoptFormat3:  func() error { return n.format.Adopt() }, // n.format is set after the store opens
 		HintMaxBytes:  limits.HintMaxBytes,
 		HistoryBytes:  limits.HistoryBytes,
 		HistoryAge:    limits.SettleAfter,
-		CacheBytes:    budget.CacheBytes(n.o.MemoryBytes),
-		HotBytes:      budget.CacheBytes(n.o.MemoryBytes),
-		MemTableBytes: budget.MemTableBytes(n.o.MemoryBytes),
-		Files:         budget.OpenTables(n.o.Files),
+		CacheBytes:    budget.CacheBytes(n.opts.MemoryBytes),
+		HotBytes:      budget.CacheBytes(n.opts.MemoryBytes),
+		MemTableBytes: budget.MemTableBytes(n.opts.MemoryBytes),
+		Files:         budget.OpenTables(n.opts.Files),
 		Space:         store.SpaceLimits{MinFreeBytes: limits.MinFreeBytes, MinFreePercent: limits.MinFreePercent},
 	}
-	if n.o.ResetUnusable {
-		o.SetAside = "db.unusable-" + n.o.Now().UTC().Format("20060102T150405Z")
+	if n.opts.ResetUnusable {
+		o.SetAside = "db.unusable-" + n.opts.Now().UTC().Format("20060102T150405Z")
 	}
 	return o
 }
@@ -55,13 +55,13 @@ func (n *Node) checkWritable(bytes int) error {
 	if err := n.store.Stalled(); err != nil {
 		return err
 	}
-	return n.store.Room(bytes)
+	return n.store.CheckSpace(bytes)
 }
 
 func (n *Node) maintainTrash(j *jobs.Job) {
 	trash.Run(n.ctx, trash.Options{
-		Self:      n.o.ID,
-		Retention: n.o.Cluster.Limits.TrashRetention,
+		Self:      n.opts.ID,
+		Retention: n.opts.Cluster.Limits.TrashRetention,
 		Metadata:  n.state,
 		Disk:      n.store,
 		Logger:    n.log,

@@ -54,7 +54,7 @@ type lineCart struct {
 
 const lineRules = `{"lines":"list","lines.*.qty":"sum"}`
 
-// mergeLines is lineRules in Go, for carts in which only quantities change. It ignores moves.
+// mergeLines is like lineRules, but in Go, for carts in which only quantities change. It ignores moves.
 func mergeLines(o, a, b []lineItem) (merged []lineItem) {
 	type total struct{ qty, sides int }
 	totals := make(map[string]total, len(a))

@@ -21,7 +21,7 @@ const hostModule = "dynamo"
 func hostFunctionOf(name string) (f hostFunction, returns, known bool) {
 	switch name {
 	case hostModule + ".log":
-		return hostFunction{params: "ii", call: logText, work: wasi.SizeOfSecond}, false, true
+		return hostFunction{params: "ii", call: logText, work: wasi.BufferLength}, false, true
 	case envModule + "." + growthNotice:
 		return hostFunction{params: "i", call: ignore}, false, true
 	case envModule + "." + abort:
@@ -170,8 +170,8 @@ func (f hostFunction) callChunk(t *invocation, m api.Module, args []uint64, work
 // logText implements dynamo.log(ptr, len). It ignores an invalid address.
 func logText(w *wasi.World, memory wasi.Memory, args []uint64) (uint32, *wasi.Stop) {
 	if text, ok := memory.Read(uint32(args[0]), uint32(args[1])); ok {
-		w.Say(text)
-		w.Say([]byte("\n"))
+		w.AppendLog(text)
+		w.AppendLog([]byte("\n"))
 	}
 	return 0, nil
 }

@@ -169,7 +169,8 @@ complete point of each keyspace always stays.
 	})
 }
 
-// parseLongDuration is time.ParseDuration for durations that are not negative. It also takes days.
+// parseLongDuration is like time.ParseDuration, but for durations that are not negative. It also
+// takes days.
 func parseLongDuration(s string) (time.Duration, error) {
 	const day = 24 * time.Hour
 	if number, ok := strings.CutSuffix(s, "d"); ok {

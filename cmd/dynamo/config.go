@@ -52,7 +52,7 @@ Prints a summary if the file is valid.
 				fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\n", n.ID, n.Zone, n.Weight, n.HTTP, n.Peer, n.Gossip, n.Data)
 			}
 			fmt.Fprintln(w, "\nKEYSPACE\tN\tR\tW\tCONFLICT\tRESOLVER")
-			for _, k := range cfg.BirthKeyspaces() {
+			for _, k := range cfg.BootstrapKeyspaces() {
 				fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\n", k.Name, k.N, config.FormatQuorum(k.R, k.LocalR), config.FormatQuorum(k.W, k.LocalW), k.Conflict, k.Resolver)
 			}
 			if err := w.Flush(); err != nil {
@@ -114,7 +114,7 @@ func summaryOf(cfg *config.Cluster) summary {
 	for _, n := range cfg.Nodes {
 		s.Nodes = append(s.Nodes, summaryNode{n.ID, n.Zone, n.Weight, n.HTTP, n.Peer, n.Gossip, n.Data})
 	}
-	for _, k := range cfg.BirthKeyspaces() {
+	for _, k := range cfg.BootstrapKeyspaces() {
 		s.Keyspaces = append(s.Keyspaces, summaryKeyspace{k.Name, k.N, k.R, k.W, k.LocalR, k.LocalW, string(k.Conflict), k.Resolver, string(k.Durability)})
 	}
 	return s
@@ -132,7 +132,7 @@ func checkEnvironment(cfg *config.Cluster) error {
 			errs = append(errs, err)
 		}
 	}
-	for _, k := range cfg.BirthKeyspaces() {
+	for _, k := range cfg.BootstrapKeyspaces() {
 		if k.Resolver == "" {
 			continue
 		}
@@ -155,7 +155,7 @@ func checkEnvironment(cfg *config.Cluster) error {
 // checkResolverSources reports the scripts and merge rules that an upload would reject.
 func checkResolverSources(ctx context.Context, stderr io.Writer, cfg *config.Cluster) error {
 	var errs []error
-	for _, k := range cfg.BirthKeyspaces() {
+	for _, k := range cfg.BootstrapKeyspaces() {
 		media := versions.MediaOf(k.Resolver)
 		if media == "" {
 			continue

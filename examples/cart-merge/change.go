@@ -18,7 +18,7 @@ var errUndecided = errors.New("outcome unknown")
 // changeByPut reads the cart, applies the event and writes the cart with the context of the read.
 // It starts over only if it is certain that the write was not stored.
 func (r *replayer) changeByPut(ctx context.Context, t task) error {
-	for deadline := time.Now().Add(r.o.retryTimeout); ; t.readVia = t.writeVia {
+	for deadline := time.Now().Add(r.opts.retryTimeout); ; t.readVia = t.writeVia {
 		err := r.readAndPut(ctx, t)
 		if !client.IsStaleContext(err) || errors.Is(err, errUndecided) || time.Now().After(deadline) {
 			return err
@@ -31,7 +31,7 @@ func (r *replayer) readAndPut(ctx context.Context, t task) error {
 	var seen client.Value
 	var c cart
 	err := r.retry(ctx, t.readVia, func(ctx context.Context, n node) (err error) {
-		seen, c, err = n.read(ctx, r.o.keyspace, t.customer, r.faults.callOptions(n))
+		seen, c, err = n.read(ctx, r.opts.keyspace, t.customer, r.faults.callOptions(n))
 		// Write on the side of the partition that served the read. The other side lacks the versions
 		// of this context, so it might not merge the cart until the partition heals.
 		if r.faults.isolates(n) != r.faults.isolates(r.nodes[t.writeVia]) {
@@ -47,7 +47,7 @@ func (r *replayer) readAndPut(ctx context.Context, t task) error {
 	switch {
 	case remove:
 		delete(c, t.sku)
-	case r.o.exact:
+	case r.opts.exact:
 		c[t.sku] += t.quantity
 	default:
 		c = c.plus(t.sku, t.quantity)
@@ -58,7 +58,7 @@ func (r *replayer) readAndPut(ctx context.Context, t task) error {
 	}
 	err = r.write(ctx, t, func(ctx context.Context, n node, o client.CallOptions) error {
 		o.Context = seen.Context
-		return n.write(ctx, r.o.keyspace, t.customer, value, o)
+		return n.write(ctx, r.opts.keyspace, t.customer, value, o)
 	})
 	if err == nil && remove {
 		r.count(func(t *tally) { t.removals++ })
@@ -75,7 +75,7 @@ func (r *replayer) changeByOperation(ctx context.Context, t task, idempotencyKey
 	}
 	return r.write(ctx, t, func(ctx context.Context, n node, o client.CallOptions) error {
 		o.IdempotencyKey = idempotencyKey
-		return n.apply(ctx, r.o.keyspace, t.customer, operation, o)
+		return n.apply(ctx, r.opts.keyspace, t.customer, operation, o)
 	})
 }
 

@@ -45,7 +45,7 @@ type replayOptions struct {
 
 // replayer is the state that the clients of one replay share.
 type replayer struct {
-	o      replayOptions
+	opts   replayOptions
 	nodes  []node
 	faults *faultSchedule
 	// removable is the result of ledger.removableItems.
@@ -87,7 +87,7 @@ type tally struct {
 }
 
 func newReplayer(o replayOptions, nodes []node) *replayer {
-	r := &replayer{o: o, nodes: nodes, faults: &faultSchedule{}}
+	r := &replayer{opts: o, nodes: nodes, faults: &faultSchedule{}}
 	r.mu.tally = tally{
 		merged: map[string]bool{}, added: map[string]map[string]bool{}, running: map[string]int{},
 		ledger: ledger{carts: map[string]cart{}, undecided: map[lineItem]bool{}},
@@ -121,16 +121,16 @@ func replay(ctx context.Context, o replayOptions, out, errs io.Writer) error {
 
 // run sets up the keyspace, plays the events, verifies the carts and prints the report.
 func (r *replayer) run(ctx context.Context, events []event, out, progress io.Writer) error {
-	if err := prepare(ctx, r.nodes, r.o, out); err != nil {
+	if err := prepare(ctx, r.nodes, r.opts, out); err != nil {
 		return err
 	}
-	if r.o.exact {
+	if r.opts.exact {
 		if err := r.openLedger(ctx, events); err != nil {
 			return err
 		}
 	}
 	began := time.Now()
-	err := r.work(ctx, assignNodes(events, len(r.nodes), r.o.seed), progress)
+	err := r.work(ctx, assignNodes(events, len(r.nodes), r.opts.seed), progress)
 	took := time.Since(began)
 	if ctx.Err() != nil {
 		return errors.New("interrupted; nothing was verified")
@@ -154,7 +154,7 @@ func (r *replayer) openLedger(ctx context.Context, events []event) error {
 			continue
 		}
 		err := r.retry(ctx, 0, func(ctx context.Context, n node) (err error) {
-			_, l.carts[e.customer], err = n.read(ctx, r.o.keyspace, e.customer, client.CallOptions{})
+			_, l.carts[e.customer], err = n.read(ctx, r.opts.keyspace, e.customer, client.CallOptions{})
 			return err
 		})
 		if err != nil {
@@ -195,7 +195,7 @@ func (r *replayer) work(ctx context.Context, tasks []task, progress io.Writer) (
 	defer cancel()
 	queue := make(chan task)
 	var clients sync.WaitGroup
-	for range r.o.clients {
+	for range r.opts.clients {
 		clients.Go(func() {
 			name, number := rand.Text(), 0
 			for t := range queue {
@@ -238,7 +238,7 @@ func (r *replayer) apply(ctx context.Context, t task, idempotencyKey string) int
 		}
 	})
 	var err error
-	if r.o.operations {
+	if r.opts.operations {
 		err = r.changeByOperation(ctx, t, idempotencyKey)
 	} else {
 		err = r.changeByPut(ctx, t)
@@ -252,7 +252,7 @@ func (r *replayer) apply(ctx context.Context, t task, idempotencyKey string) int
 		if t.quantity < 0 {
 			r.mu.returns++
 		}
-		if r.o.exact {
+		if r.opts.exact {
 			r.mu.ledger.carts[t.customer][t.sku] += t.quantity
 		} else if t.quantity > 0 {
 			r.mu.add(t.customer, t.sku)
@@ -309,7 +309,7 @@ func (r *replayer) countRead(customer string, v client.Value) {
 // retry tries the nodes in turn, starting at index first, until call succeeds, fails permanently or
 // the retry timeout expires.
 func (r *replayer) retry(ctx context.Context, first int, call func(context.Context, node) error) error {
-	ctx, cancel := context.WithTimeout(ctx, r.o.retryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.opts.retryTimeout)
 	defer cancel()
 	backoff := firstBackoff
 	for i := 0; ; i++ {

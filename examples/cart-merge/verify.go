@@ -51,10 +51,10 @@ func (r *replayer) verify(ctx context.Context) verdict {
 	}
 	r.mu.Unlock()
 	queue := make(chan string)
-	verdicts := make([]verdict, r.o.clients)
-	deadline := time.Now().Add(max(settleTimeout, r.o.retryTimeout/2))
+	verdicts := make([]verdict, r.opts.clients)
+	deadline := time.Now().Add(max(settleTimeout, r.opts.retryTimeout/2))
 	var clients sync.WaitGroup
-	for i := range r.o.clients {
+	for i := range r.opts.clients {
 		clients.Go(func() {
 			for customer := range queue {
 				verdicts[i].join(r.verifyCart(ctx, customer, added[customer], deadline))
@@ -82,7 +82,7 @@ func (r *replayer) verifyCart(ctx context.Context, customer string, added map[st
 			return verdict{unread: []string{fmt.Sprintf("cart %s: %v", customer, err)}}
 		}
 		v := compare(customer, added, answers)
-		if r.o.exact {
+		if r.opts.exact {
 			r.checkQuantities(&v, customer, answers)
 		}
 		if len(v.different)+len(v.missing)+len(v.wrong) == 0 || time.Now().After(deadline) || ctx.Err() != nil {
@@ -117,12 +117,12 @@ type answer struct {
 }
 
 func (r *replayer) readEverywhere(ctx context.Context, customer string) ([]answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.o.retryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.opts.retryTimeout)
 	defer cancel()
 	answers := make([]answer, 0, len(r.nodes))
 	for _, n := range r.nodes {
 		err := poll(ctx, func(ctx context.Context) error {
-			v, c, err := n.read(ctx, r.o.keyspace, customer, client.CallOptions{})
+			v, c, err := n.read(ctx, r.opts.keyspace, customer, client.CallOptions{})
 			if err != nil {
 				return err
 			}
@@ -191,7 +191,7 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	line("duration", "%.1f s", took.Seconds())
 	line("writes/s", "%.0f", float64(t.acknowledged)/max(took.Seconds(), 1e-9))
 	line("verified", "%d SKUs in %d carts via each of %d nodes", v.skus, v.carts, len(r.nodes))
-	if r.o.exact {
+	if r.opts.exact {
 		printProblems(out, "wrong quantity", v.wrong)
 	} else {
 		printProblems(out, "missing", v.missing)
@@ -222,7 +222,7 @@ func (r *replayer) judge(events int, v verdict) error {
 	if n := len(v.wrong); n > 0 {
 		wrong = append(wrong, fmt.Sprintf("%d quantities differ from the ledger", n))
 	}
-	if r.o.exact && t.unknown+t.refused > 0 {
+	if r.opts.exact && t.unknown+t.refused > 0 {
 		wrong = append(wrong, fmt.Sprintf("%d events have an unknown outcome and %d were refused", t.unknown, t.refused))
 	}
 	if n := len(v.different); n > 0 {

@@ -14,8 +14,8 @@ import (
 var (
 	// ErrFull means that the queue is full.
 	ErrFull = errors.New("admission: the queue is full")
-	// ErrLate means that the request timed out in the queue.
-	ErrLate = errors.New("admission: timed out waiting for a slot")
+	// ErrQueueTimeout means that the request timed out in the queue.
+	ErrQueueTimeout = errors.New("admission: timed out waiting for a slot")
 )
 
 // Options of a Gate.
@@ -29,7 +29,7 @@ type Options struct {
 
 // Gate admits requests in arrival order. It is safe for concurrent use.
 type Gate struct {
-	o       Options
+	opts    Options
 	slots   chan struct{}
 	waiting atomic.Int64
 }
@@ -37,14 +37,14 @@ type Gate struct {
 // New returns a Gate with all slots free.
 func New(o Options) *Gate {
 	o.Work = max(1, o.Work)
-	return &Gate{o: o, slots: make(chan struct{}, o.Work)}
+	return &Gate{opts: o, slots: make(chan struct{}, o.Work)}
 }
 
 // Enter acquires a slot, which the caller must release with Leave. It returns ErrFull immediately
-// if the queue is full, and ErrLate if Patience elapses or ctx ends first.
+// if the queue is full, and ErrQueueTimeout if Patience elapses or ctx ends first.
 func (g *Gate) Enter(ctx context.Context) error {
 	if ctx.Err() != nil {
-		return ErrLate
+		return ErrQueueTimeout
 	}
 	select {
 	case g.slots <- struct{}{}:
@@ -52,22 +52,22 @@ func (g *Gate) Enter(ctx context.Context) error {
 	default:
 	}
 	defer g.waiting.Add(-1)
-	if g.waiting.Add(1) > int64(g.o.Queue) {
+	if g.waiting.Add(1) > int64(g.opts.Queue) {
 		return ErrFull
 	}
-	timeout := time.NewTimer(g.o.Patience)
+	timeout := time.NewTimer(g.opts.Patience)
 	defer timeout.Stop()
 	select {
 	case g.slots <- struct{}{}:
 		if ctx.Err() != nil {
 			g.Leave()
-			return ErrLate
+			return ErrQueueTimeout
 		}
 		return nil
 	case <-timeout.C:
-		return ErrLate
+		return ErrQueueTimeout
 	case <-ctx.Done():
-		return ErrLate
+		return ErrQueueTimeout
 	}
 }
 
@@ -76,7 +76,7 @@ func (g *Gate) Leave() { <-g.slots }
 
 // Full reports whether Enter would return ErrFull.
 func (g *Gate) Full() bool {
-	return len(g.slots) == cap(g.slots) && g.waiting.Load() >= int64(g.o.Queue)
+	return len(g.slots) == cap(g.slots) && g.waiting.Load() >= int64(g.opts.Queue)
 }
 
 // Load returns the number of running and of waiting requests.
@@ -104,8 +104,8 @@ func (b *Budget) Take(n int64) bool {
 	}
 }
 
-// Give releases n bytes.
-func (b *Budget) Give(n int64) { b.taken.Add(-n) }
+// Release releases n bytes.
+func (b *Budget) Release(n int64) { b.taken.Add(-n) }
 
 // Taken returns the number of reserved bytes.
 func (b *Budget) Taken() int64 { return b.taken.Load() }

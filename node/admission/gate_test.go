@@ -28,7 +28,7 @@ func TestOverload(t *testing.T) {
 					served++
 				case errors.Is(err, ErrFull):
 					full++
-				case errors.Is(err, ErrLate):
+				case errors.Is(err, ErrQueueTimeout):
 					timeout++
 				}
 				work, _ := g.Load()
@@ -64,15 +64,15 @@ func TestDeadlineInTheQueue(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		start := time.Now()
-		if err := g.Enter(ctx); !errors.Is(err, ErrLate) || time.Since(start) != 50*time.Millisecond {
-			t.Errorf("%v after %v; want ErrLate, %v", err, time.Since(start), 50*time.Millisecond)
+		if err := g.Enter(ctx); !errors.Is(err, ErrQueueTimeout) || time.Since(start) != 50*time.Millisecond {
+			t.Errorf("%v after %v; want ErrQueueTimeout, %v", err, time.Since(start), 50*time.Millisecond)
 		}
-		if err := g.Enter(t.Context()); !errors.Is(err, ErrLate) {
-			t.Errorf("queue timeout: got %v, want ErrLate", err)
+		if err := g.Enter(t.Context()); !errors.Is(err, ErrQueueTimeout) {
+			t.Errorf("queue timeout: got %v, want ErrQueueTimeout", err)
 		}
 		g.Leave()
-		if err := g.Enter(ctx); !errors.Is(err, ErrLate) {
-			t.Errorf("a free slot for a request past its deadline: got %v, want ErrLate", err)
+		if err := g.Enter(ctx); !errors.Is(err, ErrQueueTimeout) {
+			t.Errorf("a free slot for a request past its deadline: got %v, want ErrQueueTimeout", err)
 		}
 		if err := g.Enter(t.Context()); err != nil {
 			t.Error(err)
@@ -99,7 +99,7 @@ func TestBudget(t *testing.T) {
 	if !b.Take(60) || b.Take(41) || !b.Take(40) || b.Take(1) || !b.Take(0) {
 		t.Errorf("%d taken", b.Taken())
 	}
-	b.Give(100)
+	b.Release(100)
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
@@ -108,7 +108,7 @@ func TestBudget(t *testing.T) {
 					if b.Taken() > 100 {
 						t.Error("over the limit")
 					}
-					b.Give(30)
+					b.Release(30)
 				}
 			}
 		})

@@ -20,10 +20,10 @@ const (
 // The check runs only after a pause, because it delays the write, and because a client that has only
 // closed its sending side looks the same.
 func (c *request) checkAbandoned() error {
-	if resumed := c.s.o.ResumedWithin; !c.endpoint.isWrite || resumed == nil || !resumed(resumeWindow) {
+	if resumed := c.server.opts.ResumedWithin; !c.endpoint.isWrite || resumed == nil || !resumed(resumeWindow) {
 		return nil
 	}
-	if door.Disconnected(c.ctx.Conn(), disconnectTimeout) {
+	if door.Disconnected(c.http.Conn(), disconnectTimeout) {
 		return &problem.Error{Code: problem.NotReady, Detail: "the client disconnected while this node was paused", Retryable: true}
 	}
 	return nil

@@ -47,7 +47,7 @@ func (s *Server) backupRoutes() []resource {
 }
 
 func (s *Server) backupCatalog(c *request) error {
-	catalog, err := s.o.Backups.Catalog(c.context)
+	catalog, err := s.opts.Backups.Catalog(c.context)
 	if err != nil {
 		return err
 	}
@@ -59,12 +59,12 @@ func (s *Server) completeBackup(c *request) error {
 	if err := c.decode(&completion); err != nil {
 		return err
 	}
-	return c.noContent(s.o.Backups.Complete(c.context, completion))
+	return c.noContent(s.opts.Backups.Complete(c.context, completion))
 }
 
 func (s *Server) backupModule(c *request) error {
 	sha256, _ := c.query.get("sha256")
-	module, err := s.o.Backups.Module(c.context, c.keyspace, sha256)
+	module, err := s.opts.Backups.Module(c.context, c.keyspace, sha256)
 	if err != nil {
 		return err
 	}
@@ -76,12 +76,12 @@ func (s *Server) backupRead(c *request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	page, err := s.o.Backups.Read(c.context, c.keyspace, m.(*peerwire.BackupRead))
+	page, err := s.opts.Backups.Read(c.context, c.keyspace, m.(*peerwire.BackupRead))
 	if err != nil {
 		return err
 	}
-	c.ctx.Response.Header.SetContentType(defaultContentType)
-	c.ctx.Response.SetBodyRaw(page.AppendTo(nil))
+	c.http.Response.Header.SetContentType(defaultContentType)
+	c.http.Response.SetBodyRaw(page.AppendTo(nil))
 	return nil
 }
 
@@ -90,7 +90,7 @@ func (s *Server) restoreStep(c *request) error {
 	if err := c.decode(&req); err != nil {
 		return err
 	}
-	status, err := s.o.Backups.Restore(c.context, c.keyspace, req)
+	status, err := s.opts.Backups.Restore(c.context, c.keyspace, req)
 	if err != nil {
 		return err
 	}
@@ -103,5 +103,5 @@ func (s *Server) restoreObjects(c *request) error {
 		return badRequest("%v", err)
 	}
 	id, _ := c.query.get("id")
-	return c.noContent(s.o.Backups.Load(c.context, c.keyspace, id, m.(*peerwire.ObjectsPut)))
+	return c.noContent(s.opts.Backups.Load(c.context, c.keyspace, id, m.(*peerwire.ObjectsPut)))
 }

@@ -44,7 +44,7 @@ func (c *request) checkOrigin() error {
 // checkHost protects a node without tokens from DNS rebinding, where a web site points its own name
 // at the node's address. IP addresses and names without a dot cannot be registered, so they pass.
 func (c *request) checkHost(path string) error {
-	if len(c.s.o.Hosts) == 0 || c.s.requiresToken() || path == "/healthz" || path == "/readyz" {
+	if len(c.server.opts.Hosts) == 0 || c.server.requiresToken() || path == "/healthz" || path == "/readyz" {
 		return nil
 	}
 	host := (&url.URL{Host: string(c.header.Host())}).Hostname()
@@ -53,7 +53,7 @@ func (c *request) checkHost(path string) error {
 	}
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
 	matches := func(name string) bool { return strings.EqualFold(strings.TrimSuffix(name, "."), host) }
-	if !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") || slices.ContainsFunc(c.s.o.Hosts, matches) {
+	if !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") || slices.ContainsFunc(c.server.opts.Hosts, matches) {
 		return nil
 	}
 	return forbidden("this node has no tokens and does not serve the host name %.256q; use localhost, or add the name to allowed_hosts", host)

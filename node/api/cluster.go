@@ -29,14 +29,14 @@ func (s *Server) clusterRoutes() []resource {
 	}
 }
 
-// showCluster is GET /v1/cluster.
+// showCluster handles GET /v1/cluster.
 func (s *Server) showCluster(c *request) error {
-	return c.respondJSON(fasthttp.StatusOK, s.o.Cluster.Info())
+	return c.respondJSON(fasthttp.StatusOK, s.opts.Cluster.Info())
 }
 
-// showHealth is GET /v1/cluster/health. It omits keyspaces that the token does not cover.
+// showHealth handles GET /v1/cluster/health. It omits keyspaces that the token does not cover.
 func (s *Server) showHealth(c *request) error {
-	h := s.o.Cluster.Health(c.context)
+	h := s.opts.Cluster.Health(c.context)
 	for _, n := range h.Nodes {
 		if n.HealthReport != nil {
 			n.Quarantined = slices.DeleteFunc(n.Quarantined, func(keyspace string) bool { return !c.grant.covers(keyspace) })
@@ -45,23 +45,23 @@ func (s *Server) showHealth(c *request) error {
 	return c.respondJSON(fasthttp.StatusOK, h)
 }
 
-// showRing is GET /v1/cluster/ring. It returns the replicas of all partitions or of one key.
+// showRing handles GET /v1/cluster/ring. It returns the replicas of all partitions or of one key.
 func (s *Server) showRing(c *request) error {
 	keyspace, hasKeyspace := c.query.get("keyspace")
 	key, hasKey := c.query.get("key")
 	switch {
 	case !hasKeyspace && !hasKey:
-		return c.respondJSON(fasthttp.StatusOK, s.o.Cluster.Ring())
+		return c.respondJSON(fasthttp.StatusOK, s.opts.Cluster.Ring())
 	case !hasKeyspace || !hasKey:
 		return badRequest("keyspace and key must be given together")
 	}
-	if err := checkKey([]byte(key), s.o.Limits.MaxKeyBytes); err != nil {
+	if err := checkKey([]byte(key), s.opts.Limits.MaxKeyBytes); err != nil {
 		return err
 	}
 	if err := c.grant.allows(c.endpoint.role, keyspace); err != nil {
 		return err
 	}
-	l, err := s.o.Cluster.Locate(keyspace, []byte(key))
+	l, err := s.opts.Cluster.Locate(keyspace, []byte(key))
 	if err != nil {
 		return err
 	}

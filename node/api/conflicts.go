@@ -18,7 +18,7 @@ func (s *Server) conflictRoutes() []resource {
 	}
 }
 
-// listConflicts is GET /v1/conflicts/{keyspace}.
+// listConflicts handles GET /v1/conflicts/{keyspace}.
 func (s *Server) listConflicts(c *request) error {
 	r := coordinator.ConflictRequest{Keyspace: c.keyspace}
 	var err error
@@ -29,15 +29,15 @@ func (s *Server) listConflicts(c *request) error {
 		return err
 	}
 	after, _ := c.query.get("after")
-	if r.After = httptext.DecodeCursor(after); len(r.After) > s.o.Limits.MaxKeyBytes {
-		return badKey("after has %d bytes; the limit is %d (max_key_bytes)", len(r.After), s.o.Limits.MaxKeyBytes)
+	if r.After = httptext.DecodeCursor(after); len(r.After) > s.opts.Limits.MaxKeyBytes {
+		return badKey("after has %d bytes; the limit is %d (max_key_bytes)", len(r.After), s.opts.Limits.MaxKeyBytes)
 	}
-	page, err := s.o.KV.Conflicts(c.context, r)
+	page, err := s.opts.KV.Conflicts(c.context, r)
 	if err != nil {
 		return err
 	}
 	out := schema.ConflictList{Conflicts: make([]schema.ListedConflict, len(page.Entries)), Unheard: page.Unheard}
-	now := s.o.Now()
+	now := s.opts.Now()
 	for i, e := range page.Entries {
 		l := schema.ListedConflict{ListedKey: listedKey(e.Key), Count: e.Count, Why: e.Why, Detail: e.Detail, Merged: e.Merged}
 		if !e.Since.IsZero() {
@@ -52,9 +52,9 @@ func (s *Server) listConflicts(c *request) error {
 	return c.respondJSON(fasthttp.StatusOK, out)
 }
 
-// explain is GET /v1/explain/{keyspace}/{key}.
+// explain handles GET /v1/explain/{keyspace}/{key}.
 func (s *Server) explain(c *request) error {
-	e, err := s.o.KV.Explain(c.context, c.keyspace, c.key)
+	e, err := s.opts.KV.Explain(c.context, c.keyspace, c.key)
 	if err != nil {
 		return err
 	}

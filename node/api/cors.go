@@ -16,7 +16,7 @@ const (
 
 // hasListedOrigin reports whether the request comes from a page in Options.CORSOrigins.
 func (c *request) hasListedOrigin() bool {
-	origins := c.s.o.CORSOrigins
+	origins := c.server.opts.CORSOrigins
 	return len(origins) > 0 && slices.Contains(origins, string(c.header.Peek(headerOrigin)))
 }
 
@@ -25,22 +25,22 @@ func (c *request) isPreflight() bool {
 	return c.header.IsOptions() && len(c.header.Peek("Access-Control-Request-Method")) > 0 && c.hasListedOrigin()
 }
 
-// corsHeaders must run after all other response headers are set.
-func (c *request) corsHeaders() {
-	if len(c.s.o.CORSOrigins) == 0 {
+// setCORSHeaders must run after all other response headers are set.
+func (c *request) setCORSHeaders() {
+	if len(c.server.opts.CORSOrigins) == 0 {
 		return
 	}
-	response := &c.ctx.Response.Header
-	c.set("Vary", strings.TrimPrefix(string(response.Peek("Vary"))+", "+headerOrigin, ", "))
+	response := &c.http.Response.Header
+	c.setHeader("Vary", strings.TrimPrefix(string(response.Peek("Vary"))+", "+headerOrigin, ", "))
 	if !c.hasListedOrigin() {
 		return
 	}
-	c.set("Access-Control-Allow-Origin", string(c.header.Peek(headerOrigin)))
+	c.setHeader("Access-Control-Allow-Origin", string(c.header.Peek(headerOrigin)))
 	if c.isPreflight() {
-		c.set("Access-Control-Allow-Methods", corsMethods)
-		c.set("Access-Control-Max-Age", corsMaxAgeSeconds)
+		c.setHeader("Access-Control-Allow-Methods", corsMethods)
+		c.setHeader("Access-Control-Max-Age", corsMaxAgeSeconds)
 		if names := c.list("Access-Control-Request-Headers"); names != "" && httptext.IsPrintable(names) {
-			c.set("Access-Control-Allow-Headers", names)
+			c.setHeader("Access-Control-Allow-Headers", names)
 		}
 		return
 	}
@@ -52,5 +52,5 @@ func (c *request) corsHeaders() {
 	}
 	// A browser merges a 304 into its cached response, which has more headers than are listed here.
 	// The wildcard covers those, except in old browsers.
-	c.set("Access-Control-Expose-Headers", strings.Join(append(exposed, "*"), ", "))
+	c.setHeader("Access-Control-Expose-Headers", strings.Join(append(exposed, "*"), ", "))
 }

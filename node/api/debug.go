@@ -17,7 +17,7 @@ type Faults interface {
 
 // debugRoutes returns no routes unless fault injection is enabled.
 func (s *Server) debugRoutes() []resource {
-	if s.o.Faults == nil {
+	if s.opts.Faults == nil {
 		return nil
 	}
 	return []resource{
@@ -26,7 +26,7 @@ func (s *Server) debugRoutes() []resource {
 	}
 }
 
-// cut is PUT /v1/debug/cut: fault injection for tests.
+// cut handles PUT /v1/debug/cut: fault injection for tests.
 func (s *Server) cut(c *request) error {
 	var body struct {
 		Nodes *[]string `json:"nodes"`
@@ -37,10 +37,10 @@ func (s *Server) cut(c *request) error {
 	if body.Nodes == nil {
 		return badRequest(`cut requires {"nodes":[…]}; an empty list restores all traffic`)
 	}
-	return c.noContent(s.o.Faults.Cut(*body.Nodes))
+	return c.noContent(s.opts.Faults.Cut(*body.Nodes))
 }
 
-// partitions is GET /v1/debug/partitions. Primaries with equal sums hold identical data.
+// partitions handles GET /v1/debug/partitions. Primaries with equal sums hold identical data.
 func (s *Server) partitions(c *request) error {
-	return c.respondJSON(fasthttp.StatusOK, map[string]any{"partitions": s.o.Faults.Partitions()})
+	return c.respondJSON(fasthttp.StatusOK, map[string]any{"partitions": s.opts.Faults.Partitions()})
 }

@@ -21,7 +21,7 @@ func TestRoutesInDocs(t *testing.T) {
 			documented[m[1]+" "+m[2][:strings.LastIndex(m[2], "/")+1]+last] = true
 		}
 	}
-	s := &Server{o: Options{Faults: newFakeAdmin()}}
+	s := &Server{opts: Options{Faults: newFakeAdmin()}}
 	for _, r := range s.table() {
 		for _, e := range r.endpoints {
 			route := e.method + " " + r.pattern

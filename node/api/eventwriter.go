@@ -23,7 +23,7 @@ const (
 
 // eventWriter writes server-sent events to a connection. It implements feed.Sink.
 type eventWriter struct {
-	s         *Server
+	server    *Server
 	conn      net.Conn
 	chunked   bool
 	authorize func() error
@@ -53,7 +53,7 @@ func (w *eventWriter) Changes(events []*feed.Event, cursor string) error {
 		}
 	}
 	w.add(schema.EventChange, cursor, changeEvent(events[last]))
-	w.s.metrics.watchEvents.Add(float64(len(events)))
+	w.server.metrics.watchEvents.Add(float64(len(events)))
 	return w.flush()
 }
 
@@ -116,7 +116,7 @@ func (w *eventWriter) flush() error {
 		w.err = w.authorize()
 	}
 	b := w.buf.Bytes()
-	w.s.metrics.out.Add(float64(len(b)))
+	w.server.metrics.out.Add(float64(len(b)))
 	if w.chunked {
 		w.chunk = append(strconv.AppendInt(w.chunk[:0], int64(len(b)), 16), "\r\n"...)
 		w.chunk = append(append(w.chunk, b...), "\r\n"...)
@@ -130,7 +130,7 @@ func (w *eventWriter) flush() error {
 
 func (w *eventWriter) write(b []byte) error {
 	if w.err == nil {
-		w.timeout.Reset(w.s.o.Limits.ClientTimeout)
+		w.timeout.Reset(w.server.opts.Limits.ClientTimeout)
 		_, w.err = w.conn.Write(b)
 		w.timeout.Stop()
 	}

@@ -35,12 +35,12 @@ func (s *Server) keyspaceRoutes() []resource {
 	}
 }
 
-// listKeyspaces is GET /v1/keyspaces. It omits keyspaces that the token does not cover.
+// listKeyspaces handles GET /v1/keyspaces. It omits keyspaces that the token does not cover.
 func (s *Server) listKeyspaces(c *request) error {
 	if done, err := c.checkExistence(true); done {
 		return err
 	}
-	all := slices.DeleteFunc(slices.Clone(s.o.Keyspaces.Keyspaces()), func(k schema.KeyspaceInfo) bool { return !c.grant.covers(k.Name) })
+	all := slices.DeleteFunc(slices.Clone(s.opts.Keyspaces.Keyspaces()), func(k schema.KeyspaceInfo) bool { return !c.grant.covers(k.Name) })
 	shown, err := c.withStats(all)
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (c *request) withStats(all []schema.KeyspaceInfo) ([]keyspaceWithStats, err
 	if stats, err := c.query.boolean("stats", false); err != nil || !stats {
 		return out, err
 	}
-	counts := c.s.o.Cluster.Census(c.context)
+	counts := c.server.opts.Cluster.Census(c.context)
 	for i := range out {
 		if n, ok := counts[out[i].Name]; ok {
 			out[i].Stats = &n
@@ -74,9 +74,9 @@ func (c *request) withStats(all []schema.KeyspaceInfo) ([]keyspaceWithStats, err
 	return out, nil
 }
 
-// showKeyspace is GET /v1/keyspaces/{keyspace}.
+// showKeyspace handles GET /v1/keyspaces/{keyspace}.
 func (s *Server) showKeyspace(c *request) error {
-	info, err := s.o.Keyspaces.Keyspace(c.keyspace)
+	info, err := s.opts.Keyspaces.Keyspace(c.keyspace)
 	if err != nil {
 		return err
 	}
@@ -90,9 +90,9 @@ func (s *Server) showKeyspace(c *request) error {
 	return c.respondJSON(fasthttp.StatusOK, shown[0])
 }
 
-// putKeyspace is PUT /v1/keyspaces/{keyspace}. No body means defaults, or no change.
+// putKeyspace handles PUT /v1/keyspaces/{keyspace}. No body means defaults, or no change.
 func (s *Server) putKeyspace(c *request) error {
-	_, unknown := s.o.Keyspaces.Keyspace(c.keyspace)
+	_, unknown := s.opts.Keyspaces.Keyspace(c.keyspace)
 	if done, err := c.checkExistence(unknown == nil); done {
 		return err
 	}
@@ -109,12 +109,12 @@ func (s *Server) putKeyspace(c *request) error {
 	change := body.KeyspaceChange
 	change.R, change.LocalR = body.R.replicas, change.LocalR || body.R.local
 	change.W, change.LocalW = body.W.replicas, change.LocalW || body.W.local
-	info, created, err := s.o.Keyspaces.PutKeyspace(c.context, c.keyspace, change)
+	info, created, err := s.opts.Keyspaces.PutKeyspace(c.context, c.keyspace, change)
 	if err != nil {
 		return err
 	}
 	if created {
-		c.set("Location", "/v1/keyspaces/"+c.keyspace)
+		c.setHeader("Location", "/v1/keyspaces/"+c.keyspace)
 		return c.respondJSON(fasthttp.StatusCreated, info)
 	}
 	return c.respondJSON(fasthttp.StatusOK, info)
@@ -136,7 +136,7 @@ func (q *keyspaceQuorum) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// dropKeyspace is DELETE /v1/keyspaces/{keyspace}.
+// dropKeyspace handles DELETE /v1/keyspaces/{keyspace}.
 func (s *Server) dropKeyspace(c *request) error {
 	purge, err := c.query.boolean("purge", false)
 	if err != nil {
@@ -149,7 +149,7 @@ func (s *Server) dropKeyspace(c *request) error {
 	if generation != 0 && !purge {
 		return badRequest("generation selects a keyspace in the trash and needs purge=true")
 	}
-	_, unknown := s.o.Keyspaces.Keyspace(c.keyspace)
+	_, unknown := s.opts.Keyspaces.Keyspace(c.keyspace)
 	if unknown != nil && !purge {
 		return unknown
 	}
@@ -157,9 +157,9 @@ func (s *Server) dropKeyspace(c *request) error {
 		return err
 	}
 	if purge {
-		return c.noContent(s.o.Keyspaces.PurgeKeyspace(c.context, c.keyspace, generation))
+		return c.noContent(s.opts.Keyspaces.PurgeKeyspace(c.context, c.keyspace, generation))
 	}
-	return c.noContent(s.o.Keyspaces.DropKeyspace(c.context, c.keyspace))
+	return c.noContent(s.opts.Keyspaces.DropKeyspace(c.context, c.keyspace))
 }
 
 // checkExistence evaluates If-Match and If-None-Match (RFC 9110, section 13.2.2). Keyspaces have no
@@ -174,7 +174,7 @@ func (c *request) checkExistence(exists bool) (done bool, err error) {
 	case !exists || c.list("If-None-Match") != "*":
 		return false, nil
 	case c.header.IsGet() || c.header.IsHead():
-		c.ctx.Response.SetStatusCode(fasthttp.StatusNotModified)
+		c.http.Response.SetStatusCode(fasthttp.StatusNotModified)
 		return true, nil
 	default:
 		detail = "If-None-Match: the keyspace already exists"
@@ -185,7 +185,7 @@ func (c *request) checkExistence(exists bool) (done bool, err error) {
 // noContent responds with 204 if err is nil. It returns err.
 func (c *request) noContent(err error) error {
 	if err == nil {
-		c.ctx.Response.SetStatusCode(fasthttp.StatusNoContent)
+		c.http.Response.SetStatusCode(fasthttp.StatusNoContent)
 	}
 	return err
 }

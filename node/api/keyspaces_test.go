@@ -164,7 +164,7 @@ func TestClusterOverHTTP(t *testing.T) {
 	}
 	h.do(t, "PUT", "/v1/debug/cut", `{"nodes":["n2"]}`).want(t, 204)
 	h.do(t, "PUT", "/v1/debug/cut", `{"nodes":[]}`).want(t, 204)
-	if f := h.o.Faults.(*fakeAdmin); f.last() != "cut []" {
+	if f := h.opts.Faults.(*fakeAdmin); f.last() != "cut []" {
 		t.Errorf("unexpected result: %v", f.calls)
 	}
 	h.do(t, "PUT", "/v1/debug/cut", `{}`).problem(t, 400, "bad_request")

@@ -34,13 +34,13 @@ func describeKey(e coordinator.ListEntry) schema.ListedMeta {
 	}
 }
 
-// listKeys is GET /v1/kv/{keyspace}.
+// listKeys handles GET /v1/kv/{keyspace}.
 func (s *Server) listKeys(c *request) error {
-	r, err := c.listRequest()
+	r, err := c.parseListRequest()
 	if err != nil {
 		return err
 	}
-	page, err := s.o.KV.List(c.context, r)
+	page, err := s.opts.KV.List(c.context, r)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (s *Server) listKeys(c *request) error {
 	return c.respondJSON(fasthttp.StatusOK, out)
 }
 
-func (c *request) listRequest() (coordinator.ListRequest, error) {
+func (c *request) parseListRequest() (coordinator.ListRequest, error) {
 	o, err := c.options()
 	if err != nil {
 		return coordinator.ListRequest{}, err
@@ -93,8 +93,8 @@ func (c *request) listRequest() (coordinator.ListRequest, error) {
 	after, _ := c.query.get("after")
 	r.Prefix, r.After = []byte(prefix), httptext.DecodeCursor(after)
 	for name, key := range map[string][]byte{"prefix": r.Prefix, "after": r.After} {
-		if len(key) > c.s.o.Limits.MaxKeyBytes {
-			return r, badKey("%s has %d bytes; the limit is %d (max_key_bytes)", name, len(key), c.s.o.Limits.MaxKeyBytes)
+		if len(key) > c.server.opts.Limits.MaxKeyBytes {
+			return r, badKey("%s has %d bytes; the limit is %d (max_key_bytes)", name, len(key), c.server.opts.Limits.MaxKeyBytes)
 		}
 	}
 	return r, nil

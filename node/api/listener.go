@@ -15,22 +15,22 @@ import (
 )
 
 func (s *Server) newDoor() *door.Door {
-	logLimit := cluster.NewLimiter(s.o.Now, time.Minute)
+	logLimit := cluster.NewLimiter(s.opts.Now, time.Minute)
 	o := door.Options{
-		Limit:            s.o.Limits.MaxConnections,
-		AllowPlaintext:   s.o.AllowPlaintext,
-		HandshakeTimeout: s.o.Limits.ClientTimeout,
+		Limit:            s.opts.Limits.MaxConnections,
+		AllowPlaintext:   s.opts.AllowPlaintext,
+		HandshakeTimeout: s.opts.Limits.ClientTimeout,
 		RequiresToken:    s.requiresToken,
 		Response:         s.refusal,
 		OnRefused:        func() { s.metrics.refused.Inc() },
 		OnHandshakeError: func(client net.Addr, err error) { s.logHandshakeError(logLimit, client, err) },
-		Now:              s.o.Now,
+		Now:              s.opts.Now,
 		Logger:           s.log,
 	}
-	if s.o.TLS != nil {
-		o.TLS = s.o.TLS.HTTPConfig()
+	if s.opts.TLS != nil {
+		o.TLS = s.opts.TLS.HTTPConfig()
 	}
-	return door.New(s.o.Listener, o)
+	return door.New(s.opts.Listener, o)
 }
 
 func (s *Server) logHandshakeError(limit *cluster.Limiter, client net.Addr, err error) {
@@ -39,7 +39,7 @@ func (s *Server) logHandshakeError(limit *cluster.Limiter, client net.Addr, err 
 	if errors.Is(err, door.ErrPlaintext) || errors.Is(err, door.ErrNoTLS) {
 		reason = err.Error()
 	} else {
-		reason = s.o.TLS.ExplainAlert(err)
+		reason = s.opts.TLS.ExplainAlert(err)
 	}
 	host, _, _ := net.SplitHostPort(client.String())
 	if limit.Allow(host + " " + reason) {
@@ -59,5 +59,5 @@ func (s *Server) refusal(cause error) []byte {
 	return fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nContent-Type: application/problem+json\r\nContent-Length: %d\r\n"+
 		"%s%s: %s\r\n%s: %s\r\n%s: %s\r\nConnection: close\r\n\r\n%s",
 		p.Status, fasthttp.StatusMessage(p.Status), len(body),
-		retryAfter, headerNode, s.o.Node, headerRequestID, id, headerSniff, noSniff, body)
+		retryAfter, headerNode, s.opts.Node, headerRequestID, id, headerSniff, noSniff, body)
 }

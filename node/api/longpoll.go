@@ -19,7 +19,7 @@ const (
 func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, error) {
 	text, ok := c.query.get("wait")
 	if !ok {
-		return c.s.o.KV.Get(c.context, r)
+		return c.server.opts.KV.Get(c.context, r)
 	}
 	wait, err := time.ParseDuration(text)
 	if err != nil || wait < 0 || wait > maxWait {
@@ -28,21 +28,21 @@ func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, e
 	if err := c.admitWatcher(); err != nil {
 		return coordinator.Response{}, err
 	}
-	defer c.s.releaseWatcher()
+	defer c.server.releaseWatcher()
 	c.isLongPoll = true
-	c.s.metrics.inflight.Dec()
-	defer c.s.metrics.inflight.Inc()
-	ctx, cancel := context.WithTimeout(c.s.draining, wait)
+	c.server.metrics.inflight.Dec()
+	defer c.server.metrics.inflight.Inc()
+	ctx, cancel := context.WithTimeout(c.server.draining, wait)
 	defer cancel()
-	defer door.OnDisconnect(c.ctx.Conn(), cancel)()
+	defer door.OnDisconnect(c.http.Conn(), cancel)()
 
 	p := longPoll{c: c, request: r, etags: c.list("If-None-Match"), authorize: c.reauthorizer()}
-	switch err := c.s.o.Feed.Await(ctx, r.Keyspace, r.Key, p.check); {
+	switch err := c.server.opts.Feed.Await(ctx, r.Keyspace, r.Key, p.check); {
 	case err != nil:
 		return coordinator.Response{}, err
 	case p.done:
 		return p.response, p.err
-	case c.s.draining.Err() != nil:
+	case c.server.draining.Err() != nil:
 		return coordinator.Response{}, context.Canceled
 	}
 	return p.read() // a 304 or 404 must be as fresh as that of any other read
@@ -81,8 +81,8 @@ func (p *longPoll) check() (done bool, again time.Duration) {
 
 // read is one ordinary read, with its own deadline and request slot.
 func (p *longPoll) read() (coordinator.Response, error) {
-	s := p.c.s
-	timeout, err := p.c.query.timeout(s.o.Limits.RequestTimeout, s.o.Limits.MaxTimeout)
+	s := p.c.server
+	timeout, err := p.c.query.timeout(s.opts.Limits.RequestTimeout, s.opts.Limits.MaxTimeout)
 	if err == nil {
 		err = p.authorize()
 	}
@@ -95,5 +95,5 @@ func (p *longPoll) read() (coordinator.Response, error) {
 		return coordinator.Response{}, overloaded()
 	}
 	defer s.gate.Leave()
-	return s.o.KV.Get(ctx, p.request)
+	return s.opts.KV.Get(ctx, p.request)
 }

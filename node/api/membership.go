@@ -69,7 +69,7 @@ func (n *nodeSpec) member() (cluster.Member, error) {
 	return m, nil
 }
 
-// joinNode is POST /v1/cluster/join.
+// joinNode handles POST /v1/cluster/join.
 func (s *Server) joinNode(c *request, verb cluster.Verb) error {
 	var body struct {
 		Node *nodeSpec `json:"node"`
@@ -87,7 +87,7 @@ func (s *Server) joinNode(c *request, verb cluster.Verb) error {
 	return s.runCommand(c, verb, m)
 }
 
-// replaceNode is POST /v1/cluster/replace.
+// replaceNode handles POST /v1/cluster/replace.
 func (s *Server) replaceNode(c *request, verb cluster.Verb) error {
 	var body struct {
 		Old  string    `json:"old"`
@@ -113,7 +113,7 @@ func (s *Server) replaceNode(c *request, verb cluster.Verb) error {
 	return s.runCommand(c, verb, m)
 }
 
-// changeMember is POST /v1/cluster/leave, remove and cancel.
+// changeMember handles POST /v1/cluster/leave, remove and cancel.
 func (s *Server) changeMember(c *request, verb cluster.Verb) error {
 	id, err := c.nodeID(string(verb))
 	if err != nil {
@@ -157,7 +157,7 @@ func (s *Server) runCommand(c *request, verb cluster.Verb, node cluster.Member) 
 	if err != nil {
 		return err
 	}
-	p, err := s.o.Membership.Change(c.context, cluster.Command{Verb: verb, Node: node, Preview: preview, AcceptDataLoss: accept, DiscardData: discard})
+	p, err := s.opts.Membership.Change(c.context, cluster.Command{Verb: verb, Node: node, Preview: preview, AcceptDataLoss: accept, DiscardData: discard})
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (s *Server) runCommand(c *request, verb cluster.Verb, node cluster.Member) 
 	return c.respondJSON(fasthttp.StatusAccepted, p)
 }
 
-// showTransfers is GET /v1/cluster/transfers.
+// showTransfers handles GET /v1/cluster/transfers.
 func (s *Server) showTransfers(c *request) error {
-	return c.respondJSON(fasthttp.StatusOK, s.o.Membership.Transfers())
+	return c.respondJSON(fasthttp.StatusOK, s.opts.Membership.Transfers())
 }

@@ -19,20 +19,22 @@ func (s *Server) monitoringRoutes() []resource {
 	}
 }
 
-// health is GET /healthz, the liveness check.
-func (s *Server) health(c *request) error { return c.text("text/plain; charset=utf-8", []byte("ok\n")) }
+// health handles GET /healthz, the liveness check.
+func (s *Server) health(c *request) error {
+	return c.respondText("text/plain; charset=utf-8", []byte("ok\n"))
+}
 
 var errStopping = errors.New("the node is stopping")
 
-// readiness is GET /readyz. It succeeds if the node can coordinate requests. With quorum=true,
+// readiness handles GET /readyz. It succeeds if the node can coordinate requests. With quorum=true,
 // enough nodes for reads and writes must also be reachable.
 func (s *Server) readiness(c *request) error {
 	quorum, err := c.query.boolean("quorum", false)
 	if err != nil {
 		return err
 	}
-	if err = s.o.Ready(); err == nil && quorum {
-		err = s.o.Quorum()
+	if err = s.opts.Ready(); err == nil && quorum {
+		err = s.opts.Quorum()
 	}
 	if s.door.Draining() {
 		err = errStopping
@@ -40,15 +42,15 @@ func (s *Server) readiness(c *request) error {
 	if err != nil {
 		return &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true}
 	}
-	return c.text("text/plain; charset=utf-8", []byte("ready\n"))
+	return c.respondText("text/plain; charset=utf-8", []byte("ready\n"))
 }
 
-// showMetrics is GET /metrics. A collector that fails is logged and left out.
+// showMetrics handles GET /metrics. A collector that fails is logged and left out.
 func (s *Server) showMetrics(c *request) error {
-	if s.o.Metrics == nil {
+	if s.opts.Metrics == nil {
 		return &problem.Error{Code: problem.NotFound, Detail: "metrics are disabled on this node"}
 	}
-	families, err := s.o.Metrics.Gather()
+	families, err := s.opts.Metrics.Gather()
 	if err != nil {
 		s.log.Warn("failed to gather some metrics", "err", err)
 		if len(families) == 0 {
@@ -63,11 +65,11 @@ func (s *Server) showMetrics(c *request) error {
 			return fmt.Errorf("metrics: %w", err)
 		}
 	}
-	return c.text(string(format), b.Bytes())
+	return c.respondText(string(format), b.Bytes())
 }
 
-func (c *request) text(contentType string, body []byte) error {
-	c.ctx.Response.Header.SetContentType(contentType)
-	c.ctx.Response.SetBodyRaw(body)
+func (c *request) respondText(contentType string, body []byte) error {
+	c.http.Response.Header.SetContentType(contentType)
+	c.http.Response.SetBodyRaw(body)
 	return nil
 }

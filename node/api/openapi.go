@@ -15,7 +15,7 @@ func (s *Server) openAPIRoutes() []resource {
 		if err != nil {
 			return fmt.Errorf("build the OpenAPI document: %w", err)
 		}
-		return c.text(mediaJSON, document)
+		return c.respondText(mediaJSON, document)
 	}
 	return []resource{{pattern: "/v1/openapi.json", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: handle}}}}
 }

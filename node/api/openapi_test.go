@@ -4,7 +4,7 @@ import "testing"
 
 // tests/openapi compares the document with real requests and responses.
 func TestRoutesInOpenAPI(t *testing.T) {
-	s := &Server{o: Options{Faults: newFakeAdmin()}}
+	s := &Server{opts: Options{Faults: newFakeAdmin()}}
 	if _, err := describeRoutes(s.table()); err != nil {
 		t.Errorf("node/internal/openapi: %v", err)
 	}

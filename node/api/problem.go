@@ -70,7 +70,7 @@ func (s *Server) describe(err error, id string, isWrite bool) schema.Problem {
 	} else {
 		e = asProblem(err, isWrite)
 		if e.Code == problem.KeyspaceUnknown {
-			if why := s.o.Ready(); why != nil { // the node may not have its cluster's metadata
+			if why := s.opts.Ready(); why != nil { // the node may not have its cluster's metadata
 				e = problem.Error{Code: problem.NotReady, Detail: why.Error(), Retryable: true}
 			}
 		}
@@ -79,7 +79,7 @@ func (s *Server) describe(err error, id string, isWrite bool) schema.Problem {
 	if p.Status == fasthttp.StatusInternalServerError {
 		s.log.Error("request failed", "request_id", id, "err", err, "cause", e.Err)
 		if e.Code != problem.Internal || e.Detail == "" {
-			e.Code, e.Detail = problem.Internal, "internal error; the log of node "+s.o.Node+" has the details under this request ID"
+			e.Code, e.Detail = problem.Internal, "internal error; the log of node "+s.opts.Node+" has the details under this request ID"
 		}
 	} else if e.Err != nil && p.Status > fasthttp.StatusInternalServerError {
 		s.log.Debug("request failed", "request_id", id, "code", e.Code, "detail", e.Detail, "cause", e.Err)

@@ -264,7 +264,7 @@ func TestSlowClients(t *testing.T) {
 		for range 2 { // a client that pauses between requests is not slow
 			w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
 			w.read("GET").want(t, 200)
-			<-time.After(3 * h.o.Limits.ClientTimeout)
+			<-time.After(3 * h.opts.Limits.ClientTimeout)
 		}
 	})
 }

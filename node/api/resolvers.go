@@ -51,11 +51,11 @@ func (s *Server) resolverRoutes() []resource {
 	}
 }
 
-// showResolver is GET /v1/keyspaces/{keyspace}/resolver: its state, or the module itself.
+// showResolver handles GET /v1/keyspaces/{keyspace}/resolver: its state, or the module itself.
 func (s *Server) showResolver(c *request) error {
-	c.ctx.Response.Header.Set("Vary", "Accept")
+	c.http.Response.Header.Set("Vary", "Accept")
 	if !httptext.Prefers(c.list("Accept"), mediaWASM, mediaJSON) {
-		st, err := s.o.Resolvers.Status(c.keyspace)
+		st, err := s.opts.Resolvers.Status(c.keyspace)
 		if err != nil {
 			return err
 		}
@@ -64,16 +64,16 @@ func (s *Server) showResolver(c *request) error {
 		}
 		return c.respondJSON(fasthttp.StatusOK, st)
 	}
-	module, err := s.o.Resolvers.Module(c.context, c.keyspace)
+	module, err := s.opts.Resolvers.Module(c.context, c.keyspace)
 	if err != nil {
 		return err
 	}
-	c.ctx.Response.Header.SetContentType(mediaWASM)
-	c.ctx.Response.SetBodyRaw(module)
+	c.http.Response.Header.SetContentType(mediaWASM)
+	c.http.Response.SetBodyRaw(module)
 	return nil
 }
 
-// putResolver is PUT /v1/keyspaces/{keyspace}/resolver.
+// putResolver handles PUT /v1/keyspaces/{keyspace}/resolver.
 func (s *Server) putResolver(c *request) error {
 	u := schema.Upload{Module: c.body, Measure: true}
 	var err error
@@ -110,19 +110,19 @@ func (s *Server) putResolver(c *request) error {
 	default:
 		u.Media = httptext.MediaType(contentType)
 	}
-	up, err := s.o.Resolvers.Upload(c.context, c.keyspace, u)
+	up, err := s.opts.Resolvers.Upload(c.context, c.keyspace, u)
 	if err != nil {
 		return err
 	}
 	return c.respondJSON(fasthttp.StatusOK, up)
 }
 
-// removeResolver is DELETE /v1/keyspaces/{keyspace}/resolver.
+// removeResolver handles DELETE /v1/keyspaces/{keyspace}/resolver.
 func (s *Server) removeResolver(c *request) error {
-	return c.noContent(s.o.Resolvers.Remove(c.context, c.keyspace))
+	return c.noContent(s.opts.Resolvers.Remove(c.context, c.keyspace))
 }
 
-// rollbackResolver is POST /v1/keyspaces/{keyspace}/resolver/rollback.
+// rollbackResolver handles POST /v1/keyspaces/{keyspace}/resolver/rollback.
 func (s *Server) rollbackResolver(c *request) error {
 	var body struct {
 		Version *int `json:"version"`
@@ -133,16 +133,16 @@ func (s *Server) rollbackResolver(c *request) error {
 	if body.Version == nil {
 		return badRequest(`rollback requires {"version":n}`)
 	}
-	v, err := s.o.Resolvers.Rollback(c.context, c.keyspace, *body.Version)
+	v, err := s.opts.Resolvers.Rollback(c.context, c.keyspace, *body.Version)
 	if err != nil {
 		return err
 	}
 	return c.respondJSON(fasthttp.StatusOK, v)
 }
 
-// releaseResolver is POST /v1/keyspaces/{keyspace}/resolver/release.
+// releaseResolver handles POST /v1/keyspaces/{keyspace}/resolver/release.
 func (s *Server) releaseResolver(c *request) error {
-	res, err := s.o.Resolvers.Release(c.context, c.keyspace)
+	res, err := s.opts.Resolvers.Release(c.context, c.keyspace)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (s *Server) releaseResolver(c *request) error {
 // maxTrySiblings bounds a trial merge, which holds all its siblings in memory at once.
 const maxTrySiblings = 128
 
-// tryResolver is POST /v1/keyspaces/{keyspace}/resolver/try.
+// tryResolver handles POST /v1/keyspaces/{keyspace}/resolver/try.
 func (s *Server) tryResolver(c *request) error {
 	var body schema.TryRequest
 	if err := c.decode(&body); err != nil {
@@ -162,7 +162,7 @@ func (s *Server) tryResolver(c *request) error {
 		return badRequest("a trial merge takes 1 to %d siblings, not %d", maxTrySiblings, n)
 	}
 	candidate, _ := c.query.get("candidate")
-	res, err := s.o.Resolvers.Try(c.context, c.keyspace, candidate, body)
+	res, err := s.opts.Resolvers.Try(c.context, c.keyspace, candidate, body)
 	if err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func (s *Server) tryResolver(c *request) error {
 // would not find more violations.
 const maxCheckSamples = 256
 
-// checkResolver is POST /v1/keyspaces/{keyspace}/resolver/check.
+// checkResolver handles POST /v1/keyspaces/{keyspace}/resolver/check.
 func (s *Server) checkResolver(c *request) error {
 	var body struct {
 		Samples *[][]byte `json:"samples_base64"`
@@ -188,7 +188,7 @@ func (s *Server) checkResolver(c *request) error {
 		return badRequest("a law check takes at most %d samples, not %d", maxCheckSamples, n)
 	}
 	candidate, _ := c.query.get("candidate")
-	res, err := s.o.Resolvers.Check(c.context, c.keyspace, candidate, *body.Samples)
+	res, err := s.opts.Resolvers.Check(c.context, c.keyspace, candidate, *body.Samples)
 	if err != nil {
 		return err
 	}

@@ -29,34 +29,34 @@ func (s *Server) shadowRoutes() []resource {
 	}
 }
 
-// startShadow is POST /v1/keyspaces/{keyspace}/resolver/shadow.
+// startShadow handles POST /v1/keyspaces/{keyspace}/resolver/shadow.
 func (s *Server) startShadow(c *request) error {
 	var body candidate
 	if err := c.decode(&body); err != nil {
 		return err
 	}
-	res, err := s.o.Resolvers.Shadow(c.context, c.keyspace, body.SHA256)
+	res, err := s.opts.Resolvers.Shadow(c.context, c.keyspace, body.SHA256)
 	if err != nil {
 		return err
 	}
 	return c.respondJSON(fasthttp.StatusOK, res)
 }
 
-// showShadow is GET /v1/keyspaces/{keyspace}/resolver/shadow.
+// showShadow handles GET /v1/keyspaces/{keyspace}/resolver/shadow.
 func (s *Server) showShadow(c *request) error {
-	res, err := s.o.Resolvers.ShadowStatus(c.context, c.keyspace)
+	res, err := s.opts.Resolvers.ShadowStatus(c.context, c.keyspace)
 	if err != nil {
 		return err
 	}
 	return c.respondJSON(fasthttp.StatusOK, res)
 }
 
-// stopShadow is DELETE /v1/keyspaces/{keyspace}/resolver/shadow.
+// stopShadow handles DELETE /v1/keyspaces/{keyspace}/resolver/shadow.
 func (s *Server) stopShadow(c *request) error {
-	return c.noContent(s.o.Resolvers.StopShadow(c.context, c.keyspace))
+	return c.noContent(s.opts.Resolvers.StopShadow(c.context, c.keyspace))
 }
 
-// promoteResolver is POST /v1/keyspaces/{keyspace}/resolver/promote. Without a body, it promotes
+// promoteResolver handles POST /v1/keyspaces/{keyspace}/resolver/promote. Without a body, it promotes
 // the version that runs in shadow mode.
 func (s *Server) promoteResolver(c *request) error {
 	var body candidate
@@ -69,7 +69,7 @@ func (s *Server) promoteResolver(c *request) error {
 	if err != nil {
 		return err
 	}
-	up, err := s.o.Resolvers.Promote(c.context, c.keyspace, body.SHA256, check)
+	up, err := s.opts.Resolvers.Promote(c.context, c.keyspace, body.SHA256, check)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ const (
 
 // respondSiblings responds with 300 and the siblings, as multipart or JSON.
 func (c *request) respondSiblings(a coordinator.Response) error {
-	r := &c.ctx.Response
+	r := &c.http.Response
 	r.SetStatusCode(fasthttp.StatusMultipleChoices)
 	if httptext.Prefers(c.list("Accept"), mediaJSON, mediaMultipart) {
 		return c.respondJSON(fasthttp.StatusMultipleChoices, schema.Siblings{
@@ -33,7 +33,7 @@ func (c *request) respondSiblings(a coordinator.Response) error {
 	var b bytes.Buffer
 	w := multipart.NewWriter(&b)
 	var boundary [16]byte
-	c.s.randomBytes(boundary[:])
+	c.server.randomBytes(boundary[:])
 	if err := w.SetBoundary(hex.EncodeToString(boundary[:])); err != nil {
 		return fmt.Errorf("multipart: %w", err)
 	}
@@ -59,7 +59,7 @@ func (c *request) respondJSON(status int, v any) error {
 	if err != nil {
 		return fmt.Errorf("answer: %w", err)
 	}
-	r := &c.ctx.Response
+	r := &c.http.Response
 	r.SetStatusCode(status)
 	r.Header.SetContentType(mediaJSON)
 	r.SetBodyRaw(b)

@@ -53,7 +53,7 @@ func TestTLSShutdownFinishesActiveRequest(t *testing.T) {
 	h := start(t, func(o *Options) { o.TLS = ca.Source("n1") })
 	w, _ := dialTLS(t, h.addr, ca)
 	w.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n").read("PUT").want(t, 100)
-	if err := h.door.Shut(); err != nil {
+	if err := h.door.Shutdown(); err != nil {
 		t.Fatal(err)
 	}
 	w.send("v").read("PUT").want(t, 204)
@@ -90,7 +90,7 @@ func TestTLSHandshakeTimeout(t *testing.T) {
 		}
 		began := time.Now()
 		_, err = io.ReadAll(newRawConn(t, c).send("\x16\x03").r)
-		if took := time.Since(began); err != nil || took != h.o.Limits.ClientTimeout {
+		if took := time.Since(began); err != nil || took != h.opts.Limits.ClientTimeout {
 			t.Errorf("closed after %v with %v, want client_timeout", took, err)
 		}
 		if err := h.Close(t.Context()); err != nil {

@@ -30,14 +30,14 @@ func (s *Server) trashRoutes() []resource {
 	}
 }
 
-// listTrash is GET /v1/trash. It lists the keyspaces that the token may see.
+// listTrash handles GET /v1/trash. It lists the keyspaces that the token may see.
 func (s *Server) listTrash(c *request) error {
-	trash := s.o.Keyspaces.Trash()
+	trash := s.opts.Keyspaces.Trash()
 	trash.Keyspaces = slices.DeleteFunc(trash.Keyspaces, func(k schema.TrashedKeyspace) bool { return !c.grant.covers(k.Name) })
 	return c.respondJSON(fasthttp.StatusOK, trash)
 }
 
-// undeleteKeyspace is POST /v1/keyspaces/{keyspace}/undelete.
+// undeleteKeyspace handles POST /v1/keyspaces/{keyspace}/undelete.
 func (s *Server) undeleteKeyspace(c *request) error {
 	generation, err := c.query.generation()
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *Server) undeleteKeyspace(c *request) error {
 	if err != nil {
 		return err
 	}
-	info, err := s.o.Keyspaces.UndeleteKeyspace(c.context, c.keyspace, generation, acceptLoss)
+	info, err := s.opts.Keyspaces.UndeleteKeyspace(c.context, c.keyspace, generation, acceptLoss)
 	if err != nil {
 		return err
 	}

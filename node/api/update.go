@@ -42,7 +42,7 @@ func operationLimit(media string, maxValueBytes int) int {
 
 // makeOperation turns r, whose Value is the body of a request or batch line, into an operation.
 func (c *request) makeOperation(r *coordinator.WriteRequest) error {
-	ks, err := c.s.o.Keyspaces.Keyspace(r.Keyspace)
+	ks, err := c.server.opts.Keyspaces.Keyspace(r.Keyspace)
 	if err != nil {
 		return err
 	}

@@ -100,7 +100,7 @@ func checkContentType(field, contentType string) error {
 
 // respondValue responds with a single value.
 func (c *request) respondValue(v *causal.Value) {
-	r := &c.ctx.Response
+	r := &c.http.Response
 	r.Header.SetContentType(safeContentType(v.ContentType))
 	r.SetBodyRaw(v.Bytes)
 	// Otherwise HEAD of an empty value would have no Content-Length.

@@ -28,11 +28,11 @@ func (s *Server) watchRoutes() []resource {
 // admitWatcher counts a stream or a long poll against max_watchers, until releaseWatcher. The request
 // gives up its slot, because it will mostly wait.
 func (c *request) admitWatcher() error {
-	s := c.s
-	if s.o.Feed == nil {
+	s := c.server
+	if s.opts.Feed == nil {
 		return &problem.Error{Code: problem.Conflict, Detail: "this server was started without support for watches"}
 	}
-	limit := cmp.Or(s.o.Limits.MaxWatchers, max(s.o.Limits.MaxConnections/2, 1))
+	limit := cmp.Or(s.opts.Limits.MaxWatchers, max(s.opts.Limits.MaxConnections/2, 1))
 	if s.watchers.Add(1) > int64(limit) {
 		s.releaseWatcher()
 		detail := fmt.Sprintf("limit of %d watches and long polls reached (max_watchers); retry later or use another node", limit)
@@ -47,7 +47,7 @@ func (s *Server) releaseWatcher() { s.watchers.Add(-1) }
 
 // reauthorizer returns a function that fails once a reload has revoked the request's access.
 func (c *request) reauthorizer() func() error {
-	s, keyspace, header := c.s, c.keyspace, string(c.header.Peek("Authorization"))
+	s, keyspace, header := c.server, c.keyspace, string(c.header.Peek("Authorization"))
 	var checked *authenticator
 	var err error
 	return func() error {
@@ -62,9 +62,9 @@ func (c *request) reauthorizer() func() error {
 	}
 }
 
-// watch is GET /v1/watch/{keyspace}.
+// watch handles GET /v1/watch/{keyspace}.
 func (s *Server) watch(c *request) error {
-	r, err := c.watchRequest()
+	r, err := c.parseWatchRequest()
 	if err != nil {
 		return err
 	}
@@ -72,37 +72,37 @@ func (s *Server) watch(c *request) error {
 		return err
 	}
 	defer func() {
-		if !c.ctx.Hijacked() {
+		if !c.http.Hijacked() {
 			s.releaseWatcher()
 		}
 	}()
-	ctx, cancel := context.WithTimeout(s.draining, s.o.Limits.MaxTimeout)
+	ctx, cancel := context.WithTimeout(s.draining, s.opts.Limits.MaxTimeout)
 	defer cancel()
-	stream, err := s.o.Feed.Open(ctx, r)
+	stream, err := s.opts.Feed.Open(ctx, r)
 	if err != nil {
 		return err
 	}
-	header := &c.ctx.Response.Header
+	header := &c.http.Response.Header
 	header.SetContentType("text/event-stream")
 	header.SetConnectionClose()
-	c.set("Cache-Control", "no-cache, no-store, no-transform")
-	c.set("X-Accel-Buffering", "no") // for nginx
+	c.setHeader("Cache-Control", "no-cache, no-store, no-transform")
+	c.setHeader("X-Accel-Buffering", "no") // for nginx
 	if c.header.IsHead() {
 		return nil
 	}
 
 	// The stream takes the connection over. fasthttp would apply one write deadline to the whole
 	// body, and use chunks even for HTTP/1.0, which nginx speaks by default.
-	w := &eventWriter{s: s, conn: c.ctx.Conn(), chunked: c.header.IsHTTP11(), authorize: c.reauthorizer()}
+	w := &eventWriter{server: s, conn: c.http.Conn(), chunked: c.header.IsHTTP11(), authorize: c.reauthorizer()}
 	door.OnClose(w.conn, s.releaseWatcher)
-	c.ctx.HijackSetNoResponse(true)
-	c.ctx.Hijack(func(net.Conn) { c.runStream(stream, w) })
+	c.http.HijackSetNoResponse(true)
+	c.http.Hijack(func(net.Conn) { c.runStream(stream, w) })
 	return nil
 }
 
-func (c *request) watchRequest() (r feed.Request, err error) {
+func (c *request) parseWatchRequest() (r feed.Request, err error) {
 	prefix, _ := c.query.get("prefix")
-	if limit := c.s.o.Limits.MaxKeyBytes; len(prefix) > limit {
+	if limit := c.server.opts.Limits.MaxKeyBytes; len(prefix) > limit {
 		return r, badKey("prefix has %d bytes; the limit is %d (max_key_bytes)", len(prefix), limit)
 	}
 	// A browser reconnects with the original URL, so its header is newer than the parameter.
@@ -117,7 +117,7 @@ func (c *request) watchRequest() (r feed.Request, err error) {
 
 // runStream writes the response of a watch. It runs in its own goroutine, after the handler.
 func (c *request) runStream(stream *feed.Stream, w *eventWriter) {
-	s := c.s
+	s := c.server
 	defer func() {
 		if v := recover(); v != nil {
 			s.log.Error("panic in a watch", "request_id", c.id, "panic", v, "stack", string(debug.Stack()))
@@ -129,9 +129,9 @@ func (c *request) runStream(stream *feed.Stream, w *eventWriter) {
 	defer context.AfterFunc(ctx, func() {
 		time.AfterFunc(streamCloseTimeout, func() { door.Interrupt(w.conn) })
 	})()
-	w.timeout = time.AfterFunc(s.o.Limits.ClientTimeout, func() { cancel(feed.ErrSlow) })
+	w.timeout = time.AfterFunc(s.opts.Limits.ClientTimeout, func() { cancel(feed.ErrSlow) })
 
-	err := w.writeHeader(&c.ctx.Response.Header)
+	err := w.writeHeader(&c.http.Response.Header)
 	if err == nil {
 		err = stream.Run(ctx, cancel, w)
 		w.finish(err)

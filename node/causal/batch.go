@@ -29,7 +29,7 @@ type Draft struct {
 // DraftDot is the placeholder for the dot of the draft with index i. It has the zero actor.
 func DraftDot(i int) Dot { return Dot{Counter: uint64(i) + 1} }
 
-// PutBatch stores the drafts under consecutive new dots of own, as PutRemembered would one by one.
+// PutBatch stores the drafts under consecutive new dots of own, as PutWithHistory would one by one.
 // Versions that have arrived since the snapshot stay as siblings. It also returns the new versions,
 // since the object's past may not have room for all of them.
 func (o Object) PutBatch(b Batch, own Actor) (Object, []Version) {
@@ -48,7 +48,7 @@ func (o Object) PutBatch(b Batch, own Actor) (Object, []Version) {
 		label, seen := assignDots(DotsOf(DraftDot(i)), own, offset), assignDots(draft.Seen, own, offset)
 		minted[i] = Version{Value: draft.Value, Label: label, Live: label, History: &History{
 			Seen:   Basis{Dots: seen.Union(label)}.normal(),
-			Weight: weigh(draft.Value, previous) + uint64(len(draft.Change.base)),
+			Weight: replacementWeight(draft.Value, previous) + uint64(len(draft.Change.base)),
 			Change: draft.Change,
 		}}
 		superseded, previous = superseded.Union(seen), minted[i:i+1]

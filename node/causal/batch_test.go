@@ -63,7 +63,7 @@ func TestPutBatchMatchesPutRemembered(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		replicas := drawReplicas(t)
 		o, b, own := replicas[0], drawBatch(t, replicas[:]), writer(1)
-		// Unlike PutRemembered, a batch also supersedes expiry markers that its writers have not seen.
+		// Unlike PutWithHistory, a batch also supersedes expiry markers that its writers have not seen.
 		if got, _ := o.PutBatch(b, own); !got.Markers().Intersect(o.Markers()).Empty() {
 			t.Fatalf("markers remain in %+v", got)
 		}
@@ -78,7 +78,7 @@ func TestPutBatchMatchesPutRemembered(t *testing.T) {
 		want := o
 		for i, d := range b.Drafts {
 			var dot Dot
-			want, dot = want.PutRemembered(Basis{Dots: assignDots(d.Seen, own, o.Context.Counter(own))}.normal(), own, d.Value)
+			want, dot = want.PutWithHistory(Basis{Dots: assignDots(d.Seen, own, o.Context.Counter(own))}.normal(), own, d.Value)
 			v := want.Versions[slices.IndexFunc(want.Versions, func(v Version) bool { return v.Dot() == dot })]
 			// A batch weighs a value against the previous draft and adds the base.
 			v.History.Weight, v.History.Change = minted[i].History.Weight, d.Change
@@ -96,8 +96,8 @@ func TestPutBatchMatchesPutRemembered(t *testing.T) {
 }
 
 func TestPutBatchKeepsWritesSinceTheSnapshot(t *testing.T) {
-	snapshot, first := Object{}.PutRemembered(Basis{}, writer(2), Value{})
-	local, late := Object{}.PutRemembered(Basis{}, writer(1), Value{})
+	snapshot, first := Object{}.PutWithHistory(Basis{}, writer(2), Value{})
+	local, late := Object{}.PutWithHistory(Basis{}, writer(1), Value{})
 	got, minted := local.PutBatch(Batch{Snapshot: snapshot, Drafts: []Draft{{Seen: DotsOf(first)}}}, writer(1))
 	if !slices.Equal(got.Heads(), DotsOf(late, minted[0].Dot())) || len(got.Past) != 1 || got.Past[0].Dot() != first {
 		t.Errorf("got %+v", got)

@@ -65,7 +65,7 @@ func ChangeFrom(id WriteID, base, value Value) Change {
 	return Change{ID: id, Kind: KindFromBase, base: appendBase(nil, &base, &value)}
 }
 
-// DetachedChange is ChangeFrom for a write with a detached context.
+// DetachedChange is like ChangeFrom, but for a write with a detached context.
 func DetachedChange(id WriteID, base, value Value) Change {
 	return Change{ID: id, Kind: KindDetached, base: appendBase(nil, &base, &value)}
 }
@@ -150,7 +150,7 @@ type Summary struct {
 	ID      WriteID
 	Kind    Kind
 	Deleted bool
-	// Derived reports that the version has no stored id, because it is from before format 3 or has
+	// Derived is true if the version has no stored id, because it is from before format 3 or has
 	// been garbage collected. ID is then computed from its history and value.
 	Derived bool
 }

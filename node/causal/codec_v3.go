@@ -45,7 +45,7 @@ func (o Object) Format() int {
 			return objectV3
 		}
 	}
-	if o.Remembers() {
+	if o.HasHistory() {
 		return objectV2
 	}
 	return objectV1

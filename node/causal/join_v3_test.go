@@ -57,7 +57,7 @@ func TestJoinOfCollectedCopies(t *testing.T) {
 		b := drawBatch(t, []Object{{}})
 		b.Drafts = b.Drafts[:1]
 		o, _ := Object{}.PutBatch(b, writer(1))
-		copies := []Object{o, o.Forget(), o.Forget().Traced()}
+		copies := []Object{o, o.WithoutHistory(), o.WithoutHistory().Traced()}
 		for _, c := range copies {
 			if !c.Join(o).Equal(o) {
 				t.Fatal("a collected copy changed the original")
@@ -88,9 +88,9 @@ func TestLastPicksTheSameVersionAfterExpiry(t *testing.T) {
 // The past is ordered by the size of its histories, which pruning reduces by different amounts.
 func TestPruneKeepsThePastInOrder(t *testing.T) {
 	o := Object{Context: Context{{writer(1), 10}}}
-	o, _ = o.PutRemembered(o.Basis(), writer(2), Value{})
-	o, _ = o.PutRemembered(Basis{Context: Context{{writer(1), 1}}}, writer(3), Value{})
-	o, _ = o.PutRemembered(o.Basis(), writer(3), Value{})
+	o, _ = o.PutWithHistory(o.Basis(), writer(2), Value{})
+	o, _ = o.PutWithHistory(Basis{Context: Context{{writer(1), 1}}}, writer(3), Value{})
+	o, _ = o.PutWithHistory(o.Basis(), writer(3), Value{})
 	got, err := DecodeObject(AppendObject(nil, o.Prune(nil)))
 	if err != nil || len(got.Context) != 2 || len(got.Past) != 2 {
 		t.Fatalf("decoded %+v, %v", got, err)

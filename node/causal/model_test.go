@@ -155,8 +155,8 @@ func winnerPerDot(local, other Object) Object {
 	return out
 }
 
-// vectorOnly is Put with a version vector per sibling and no dots. A second blind write through the
-// same actor then wrongly supersedes the first.
+// vectorOnly is like Put, but with a version vector per sibling and no dots. A second blind write
+// through the same actor then wrongly supersedes the first.
 func vectorOnly(o Object, seen Basis, own Actor, v Value) (Object, Dot) {
 	if n := o.Context.Counter(own); n > 0 {
 		seen.Context = seen.Context.With(Dot{own, n})

@@ -57,12 +57,12 @@ func compareBools(a, b bool) int {
 	return -1
 }
 
-// Alike reports whether v and w are equal except for their time and deadline.
-func (v *Value) Alike(w *Value) bool {
+// EqualIgnoringTimes reports whether v and w are equal except for their time and deadline.
+func (v *Value) EqualIgnoringTimes(w *Value) bool {
 	return v.SameContent(w) && slices.Equal(v.Metadata, w.Metadata)
 }
 
-// SameContent is Alike without the metadata, which resolvers do not see.
+// SameContent is like EqualIgnoringTimes, but without the metadata, which resolvers do not see.
 func (v *Value) SameContent(w *Value) bool {
 	return v.Deleted == w.Deleted && v.ContentType == w.ContentType && string(v.Bytes) == string(w.Bytes)
 }

@@ -55,7 +55,7 @@ func Collect(ctx context.Context, t peer.Transport, members []string) (sums map[
 			for _, p := range held {
 				id := store.TreeID{Partition: p.Partition, Keyspace: keyspace}
 				c := parts[id]
-				c.Most(p.KeyspaceCounts)
+				c.TakeMax(p.KeyspaceCounts)
 				parts[id] = c
 			}
 		}

@@ -27,7 +27,7 @@ const (
 // Authority is a CA that issues node certificates.
 type Authority struct {
 	Cert *x509.Certificate
-	// Created reports that OpenAuthority created the CA.
+	// Created is true if OpenAuthority created the CA.
 	Created bool
 	key     crypto.PrivateKey
 }

@@ -27,7 +27,7 @@ type Options struct {
 // Source holds the most recent valid contents of a set of certificate files. It is safe for
 // concurrent use.
 type Source struct {
-	o        Options
+	opts     Options
 	reloadMu sync.Mutex
 	current  atomic.Pointer[credentials]
 }
@@ -42,7 +42,7 @@ type credentials struct {
 
 // Load reads and validates the files.
 func Load(o Options) (*Source, error) {
-	s := &Source{o: o}
+	s := &Source{opts: o}
 	if _, err := s.Reload(); err != nil {
 		return nil, err
 	}
@@ -54,9 +54,9 @@ func Load(o Options) (*Source, error) {
 func (s *Source) Reload() (changed bool, err error) {
 	s.reloadMu.Lock()
 	defer s.reloadMu.Unlock()
-	paths := []string{s.o.Cert, s.o.Key}
-	if s.o.CA != "" {
-		paths = append(paths, s.o.CA)
+	paths := []string{s.opts.Cert, s.opts.Key}
+	if s.opts.CA != "" {
+		paths = append(paths, s.opts.CA)
 	}
 	files := make([][]byte, len(paths))
 	for i, path := range paths {
@@ -76,7 +76,7 @@ func (s *Source) Reload() (changed bool, err error) {
 }
 
 func (s *Source) parse(files [][]byte) (*credentials, error) {
-	o, now := s.o, s.o.Now()
+	o, now := s.opts, s.opts.Now()
 	chain, err := parseCertificates(files[0])
 	if err == nil {
 		err = checkValidity(chain[0], now)
@@ -133,7 +133,7 @@ func (s *Source) PeerConfig() *tls.Config {
 		ClientAuth:         tls.RequireAnyClientCert,
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
-			if _, err := verifyNodeChain(state.PeerCertificates, c.roots, s.o.Now()); err != nil {
+			if _, err := verifyNodeChain(state.PeerCertificates, c.roots, s.opts.Now()); err != nil {
 				return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
 			}
 			return nil
@@ -151,7 +151,7 @@ func (s *Source) ExplainAlert(err error) string {
 		return ""
 	}
 	leaf := s.current.Load().pair.Leaf
-	if err := checkValidity(leaf, s.o.Now()); err != nil {
+	if err := checkValidity(leaf, s.opts.Now()); err != nil {
 		return fmt.Sprintf("%v: this node's %v", op.Err, err)
 	}
 	return fmt.Sprintf("%v: this node's certificate is for %s; check that the other side expects one of these names and trusts the CA %q",

@@ -21,21 +21,21 @@ type Clock struct {
 	}
 }
 
-// reading records that a clock read shown at local time at. It is extrapolated with the monotonic
+// reading records that a clock showed value at localTime. It is extrapolated with the monotonic
 // clock, so steps of the local wall clock do not affect it.
-type reading struct{ shown, at time.Time }
+type reading struct{ value, localTime time.Time }
 
-func (r reading) when(own time.Time) time.Time { return r.shown.Add(own.Sub(r.at)) }
+func (r reading) extrapolate(own time.Time) time.Time { return r.value.Add(own.Sub(r.localTime)) }
 
-// agreement is the cluster time as computed by one call of Agree.
+// agreement is the cluster time as computed by one call of Recompute.
 type agreement struct {
 	reading
 	// spread is the distance to the two middle clocks if the number of clocks is even, otherwise 0.
 	spread time.Duration
 	// confirmed means that the clocks of most members are within maxSkew of this time.
 	confirmed bool
-	// majority reports that the clocks of most members have been read.
-	majority bool
+	// majorityRead is true if the clocks of most members have been read.
+	majorityRead bool
 	// pause is the remainder of JumpPause.
 	pause time.Duration
 }
@@ -55,7 +55,7 @@ func New(own func() time.Time) *Clock {
 func (c *Clock) Now() time.Time {
 	own := c.own()
 	if r := c.agreed.Load(); r != nil {
-		return r.when(own)
+		return r.extrapolate(own)
 	}
 	return own
 }
@@ -65,8 +65,8 @@ func (c *Clock) Now() time.Time {
 // the future would outlive its cause, because each later write of an lww key must exceed it.
 func (c *Clock) Timestamp() time.Time {
 	own := c.own()
-	if a := c.agreed.Load(); a != nil && own.Sub(a.when(own)).Abs() > a.spread+maxSkew {
-		return a.when(own)
+	if a := c.agreed.Load(); a != nil && own.Sub(a.extrapolate(own)).Abs() > a.spread+maxSkew {
+		return a.extrapolate(own)
 	}
 	return own
 }
@@ -77,19 +77,19 @@ func (c *Clock) Confirmed() bool {
 	return a != nil && a.confirmed
 }
 
-// Heard records a member's clock reading, which was requested at local time asked and has just
+// RecordReading records a member's clock reading, which was requested at local time asked and has just
 // arrived. It assumes that the member read its clock halfway through the round trip.
-func (c *Clock) Heard(member string, shown, asked time.Time) {
+func (c *Clock) RecordReading(member string, shown, asked time.Time) {
 	at := asked.Add(c.own().Sub(asked) / 2)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.others[member] = reading{shown, at}
 }
 
-// Agree recomputes cluster time as the median of the local clock and the latest readings from
+// Recompute recomputes cluster time as the median of the local clock and the latest readings from
 // others. Unreachable members still count; otherwise a network partition could leave a node with
 // only its own wrong clock.
-func (c *Clock) Agree(self string, others []string) {
+func (c *Clock) Recompute(self string, others []string) {
 	own := c.own()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,7 +99,7 @@ func (c *Clock) Agree(self string, others []string) {
 			delete(c.mu.others, id)
 			continue
 		}
-		shown[id] = r.when(own)
+		shown[id] = r.extrapolate(own)
 	}
 	now, spread := median(shown)
 	c.mu.ahead = make(map[string]time.Duration, len(shown))
@@ -110,7 +110,7 @@ func (c *Clock) Agree(self string, others []string) {
 			near++
 		}
 	}
-	a := &agreement{reading: reading{now, own}, spread: spread, confirmed: 2*near > len(others)+1, majority: 2*len(shown) > len(others)+1}
+	a := &agreement{reading: reading{now, own}, spread: spread, confirmed: 2*near > len(others)+1, majorityRead: 2*len(shown) > len(others)+1}
 	a.noteJump(c.agreed.Load())
 	c.agreed.Store(a)
 }
@@ -128,9 +128,9 @@ func median(shown map[string]time.Time) (mid time.Time, spread time.Duration) {
 	return low.Add(spread), spread
 }
 
-// Ahead returns each member's offset from cluster time, including this node's. The offset is
+// Offsets returns each member's offset from cluster time, including this node's. The offset is
 // negative for a clock that is behind.
-func (c *Clock) Ahead() map[string]time.Duration {
+func (c *Clock) Offsets() map[string]time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.ahead

@@ -37,13 +37,13 @@ func TestMajorityOutvotesAWrongClock(t *testing.T) {
 		var ids []string
 		for i, off := range c.others {
 			ids = append(ids, string(rune('a'+i)))
-			k.Heard(ids[i], wall(off), m.now())
+			k.RecordReading(ids[i], wall(off), m.now())
 		}
-		k.Agree("self", ids)
+		k.Recompute("self", ids)
 		if got := k.Now(); !near(got, wall(c.want)) {
 			t.Errorf("%s: %v, want %v", name, got, wall(c.want))
 		}
-		if off := k.Ahead()["self"]; (off - (c.own - c.want)).Abs() > 10*time.Second {
+		if off := k.Offsets()["self"]; (off - (c.own - c.want)).Abs() > 10*time.Second {
 			t.Errorf("%s: ahead by %v, want %v", name, off, c.own-c.want)
 		}
 	}
@@ -53,15 +53,15 @@ func TestMajorityOutvotesAWrongClock(t *testing.T) {
 func TestRemovedMemberDoesNotCount(t *testing.T) {
 	m := &skewedClock{-2 * days}
 	k := New(m.now)
-	k.Heard("a", wall(0), m.now())
-	k.Heard("b", wall(0), m.now())
+	k.RecordReading("a", wall(0), m.now())
+	k.RecordReading("b", wall(0), m.now())
 	for range 3 {
-		k.Agree("self", []string{"a", "b"})
+		k.Recompute("self", []string{"a", "b"})
 	}
 	if !near(k.Now(), wall(0)) {
 		t.Errorf("with two peers: got %v, want their time", k.Now())
 	}
-	k.Agree("self", nil)
+	k.Recompute("self", nil)
 	if !near(k.Now(), wall(-2*days)) {
 		t.Errorf("without peers: got %v, want the local time", k.Now())
 	}
@@ -83,9 +83,9 @@ func TestTimestamp(t *testing.T) {
 		c := New(func() time.Time { return own })
 		ids := []string{"n2", "n3", "n4"}
 		for i, offset := range tt.others {
-			c.Heard(ids[i], own.Add(offset), own)
+			c.RecordReading(ids[i], own.Add(offset), own)
 		}
-		c.Agree("n1", ids)
+		c.Recompute("n1", ids)
 		if want := len(tt.others) == 3 || name == "small skew"; c.Confirmed() != want { // three of four agree
 			t.Errorf("%s: Confirmed is not %t", name, want)
 		}

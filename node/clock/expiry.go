@@ -13,15 +13,15 @@ const (
 	JumpPause = time.Hour
 )
 
-func (a *agreement) lower(own time.Time) time.Time { return a.when(own).Add(-a.spread) }
+func (a *agreement) lowerBound(own time.Time) time.Time { return a.extrapolate(own).Add(-a.spread) }
 
 // noteJump carries the pause over from the previous agreement, or starts one.
 func (a *agreement) noteJump(previous *agreement) {
 	if previous == nil {
 		return
 	}
-	a.pause = max(previous.pause-max(a.at.Sub(previous.at), 0), 0)
-	if previous.majority && a.lower(a.at).Sub(previous.lower(a.at)) > maxJump {
+	a.pause = max(previous.pause-max(a.localTime.Sub(previous.localTime), 0), 0)
+	if previous.majorityRead && a.lowerBound(a.localTime).Sub(previous.lowerBound(a.localTime)) > maxJump {
 		a.pause = JumpPause
 	}
 }
@@ -30,7 +30,7 @@ func (a *agreement) noteJump(previous *agreement) {
 func (c *Clock) DeadlineMs(ttl time.Duration) uint64 {
 	now := c.own()
 	if a := c.agreed.Load(); a != nil {
-		now = a.when(now).Add(a.spread)
+		now = a.extrapolate(now).Add(a.spread)
 	}
 	return unixMs(now.Add(ttl + time.Millisecond - 1))
 }
@@ -39,19 +39,19 @@ func (c *Clock) DeadlineMs(ttl time.Duration) uint64 {
 func (c *Clock) ExpiryMs() uint64 {
 	now := c.own()
 	if a := c.agreed.Load(); a != nil {
-		now = a.lower(now)
+		now = a.lowerBound(now)
 	}
 	return unixMs(now)
 }
 
-// ReclaimMs is ExpiryMs for changes that cannot be undone. It returns 0 until the node has read a
-// majority of the clocks, and for JumpPause after a jump.
+// ReclaimMs is like ExpiryMs, but for changes that cannot be undone. It returns 0 until the node
+// has read a majority of the clocks, and for JumpPause after a jump.
 func (c *Clock) ReclaimMs() uint64 {
 	a := c.agreed.Load()
-	if a == nil || !a.majority || a.pause > 0 {
+	if a == nil || !a.majorityRead || a.pause > 0 {
 		return 0
 	}
-	return unixMs(a.lower(c.own()))
+	return unixMs(a.lowerBound(c.own()))
 }
 
 // Jumped reports whether the cluster's time has jumped forward within the last JumpPause.

@@ -9,7 +9,7 @@ func TestReclaimWaitsForMajorityAndPausesAfterJump(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	c := New(func() time.Time { return now })
 	others := []string{"n2", "n3"}
-	if c.Agree("n1", others); c.ReclaimMs() != 0 {
+	if c.Recompute("n1", others); c.ReclaimMs() != 0 {
 		t.Error("one clock of three is trusted")
 	}
 	for i, step := range []struct {
@@ -25,9 +25,9 @@ func TestReclaimWaitsForMajorityAndPausesAfterJump(t *testing.T) {
 	} {
 		now = now.Add(step.elapsed)
 		for _, id := range others {
-			c.Heard(id, now.Add(step.ahead), now)
+			c.RecordReading(id, now.Add(step.ahead), now)
 		}
-		c.Agree("n1", others)
+		c.Recompute("n1", others)
 		if c.ExpiryMs() != unixMs(now.Add(step.ahead)) || c.Jumped() != step.paused || (c.ReclaimMs() == 0) != step.paused {
 			t.Errorf("step %d: expiry %d, reclaim %d, jumped %t", i, c.ExpiryMs(), c.ReclaimMs(), c.Jumped())
 		}

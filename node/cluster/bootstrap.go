@@ -19,7 +19,7 @@ func bootstrapRecords(f *config.Cluster) (records, error) {
 		}
 		rs[memberKey(n.ID)] = record{version: 1, body: body}
 	}
-	for _, k := range f.BirthKeyspaces() {
+	for _, k := range f.BootstrapKeyspaces() {
 		body, err := json.Marshal(initialKeyspace(k).body())
 		if err != nil {
 			return nil, fmt.Errorf("keyspace %s: %w", k.Name, err)

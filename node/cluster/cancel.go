@@ -118,17 +118,18 @@ func (v *View) reverting() bool {
 // does not. Repeating it returns each partition to its previous owners, whereas a leave followed
 // by a join would assign different partitions.
 func (v *View) earlierHistory() ([]ring.Member, bool) {
-	if len(v.placements) == 1 || v.fits(v.newest()) {
+	if len(v.placements) == 1 || v.matchesMembers(v.newest()) {
 		return nil, false
 	}
-	if i := slices.IndexFunc(v.placements, v.fits); i >= 0 {
+	if i := slices.IndexFunc(v.placements, v.matchesMembers); i >= 0 {
 		return slices.Clone(v.placements[i].history), true
 	}
 	return nil, false
 }
 
-// fits reports whether p consists of exactly the placed members that stay, and has enough of them.
-func (v *View) fits(p placement) bool {
+// matchesMembers reports whether p consists of exactly the placed members that stay, and has enough
+// of them.
+func (v *View) matchesMembers(p placement) bool {
 	size := 0
 	for _, m := range slices.Concat(v.Members, v.Former) {
 		entry, onRing := p.entry(m.ID)

@@ -39,7 +39,7 @@ func candidatesKey(keyspace, node string) string {
 // does not exist.
 func (s *State) Nominate(ctx context.Context, keyspace string, n Candidate) error {
 	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
-		n.Time = uint64(max(0, s.o.Now().UnixMilli()))
+		n.Time = uint64(max(0, s.opts.Now().UnixMilli()))
 		return s.nominate(c, keyspace, n)
 	})
 	if err != nil {
@@ -72,9 +72,9 @@ func (s *State) nominate(c *change, keyspace string, n Candidate) error {
 	if !ok {
 		return fmt.Errorf("keyspace %.64q: %w", keyspace, ErrUnknown)
 	}
-	list := candidatesBody{Keyspace: keyspace, Generation: k.Generation, Node: s.o.Self, Candidates: []Candidate{n}}
+	list := candidatesBody{Keyspace: keyspace, Generation: k.Generation, Node: s.opts.Self, Candidates: []Candidate{n}}
 	for _, was := range c.old.nominations[keyspace] {
-		if was.Node != s.o.Self {
+		if was.Node != s.opts.Self {
 			continue
 		}
 		for _, old := range was.Candidates {
@@ -83,7 +83,7 @@ func (s *State) nominate(c *change, keyspace string, n Candidate) error {
 			}
 		}
 	}
-	return c.put(candidatesKey(keyspace, s.o.Self), list)
+	return c.put(candidatesKey(keyspace, s.opts.Self), list)
 }
 
 // Candidates returns the modules that have not been activated since their upload, newest first.

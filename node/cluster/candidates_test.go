@@ -11,7 +11,7 @@ import (
 func TestCandidates(t *testing.T) {
 	t.Parallel()
 	s, peer := openIsolated(t, clusterFile(3), &disk{}), openIsolated(t, clusterFile(3), &disk{})
-	peer.o.Self = "n2"
+	peer.opts.Self = "n2"
 	ctx := t.Context()
 	nominate := func(to *State, candidates ...byte) {
 		t.Helper()

@@ -38,7 +38,7 @@ func (c *change) write(key string, r record) {
 }
 
 func (s *State) newChange() *change {
-	return &change{self: s.o.Self, now: uint64(max(0, s.o.Now().UnixMilli())), old: s.View()}
+	return &change{self: s.opts.Self, now: uint64(max(0, s.opts.Now().UnixMilli())), old: s.View()}
 }
 
 // apply calls f to build a change from the latest view, and commits it. The change is durable and
@@ -57,10 +57,10 @@ func (s *State) apply(f func(c *change) error) (*View, error) {
 }
 
 // applyAndBroadcast calls apply and then waits briefly for the other members to receive the change.
-// It returns ErrApart if this node is not part of the cluster.
+// It returns ErrNotParticipating if this node is not part of the cluster.
 func (s *State) applyAndBroadcast(ctx context.Context, f func(c *change) error) (*View, error) {
-	if s.Apart() {
-		return nil, ErrApart
+	if s.FreshOrExcluded() {
+		return nil, ErrNotParticipating
 	}
 	v, err := s.apply(f)
 	if err != nil {
@@ -70,8 +70,8 @@ func (s *State) applyAndBroadcast(ctx context.Context, f func(c *change) error) 
 	return v, nil
 }
 
-// applyIfNeeded is applyAndBroadcast for background work. It sends nothing and succeeds if f has
-// nothing to write. f is called up to twice.
+// applyIfNeeded is like applyAndBroadcast, but for background work. It sends nothing and succeeds
+// if f has nothing to write. f is called up to twice.
 func (s *State) applyIfNeeded(ctx context.Context, f func(c *change) error) error {
 	trial := s.newChange()
 	if err := f(trial); err != nil || trial.next == nil {
@@ -179,7 +179,7 @@ func (s *State) bindResolver(ctx context.Context, b Binding, ancestors bool) (Bi
 // bind writes b as the next entry of the history and activates it.
 func (s *State) bind(c *change, b *Binding) error {
 	b.Epoch = c.old.epochs[b.Keyspace] + 1
-	b.Time = uint64(max(0, s.o.Now().UnixMilli()))
+	b.Time = uint64(max(0, s.opts.Now().UnixMilli()))
 	if err := c.put(bindingKey(*b), b.body()); err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (c *change) create(k Keyspace) error {
 // dropCreations records that an administrator has dropped all known creations of a generation.
 func (c *change) dropCreations(d drop) {
 	for _, created := range c.old.creations[KeyspaceID(d.Name, d.Generation)] {
-		c.raise(created.key, c.old.doc.records[created.key].version+1)
+		c.raiseVersion(created.key, c.old.doc.records[created.key].version+1)
 	}
 }
 

@@ -66,14 +66,14 @@ func TestLeaveWaitsForJoin(t *testing.T) {
 		}
 		decide(t, s, Join(loopbackMember(4), false))
 		decide(t, s, gone)
-		if placed, err := s.Place(t.Context(), isRunning); placed || err != nil || !s.View().Short() {
+		if placed, err := s.Place(t.Context(), isRunning); placed || err != nil || !s.View().TooFewMembers() {
 			t.Fatalf("%s: partitions were placed on fewer than N nodes: %v", name, err)
 		}
 		runs = true
 		if placed, err := s.Place(t.Context(), isRunning); !placed || err != nil {
 			t.Fatalf("%s: got %v, %v; want true, nil", name, placed, err)
 		}
-		if v := s.View(); v.Short() || v.Ring.Tokens("n1") > 0 || v.Ring.Tokens("n4") == 0 {
+		if v := s.View(); v.TooFewMembers() || v.Ring.Tokens("n1") > 0 || v.Ring.Tokens("n4") == 0 {
 			t.Fatalf("%s: n1 has %d partitions, n4 %d", name, v.Ring.Tokens("n1"), v.Ring.Tokens("n4"))
 		}
 	}

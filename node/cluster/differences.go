@@ -69,7 +69,7 @@ func unlistedMembers(f *config.Cluster, v *View) (out []string) {
 }
 
 func keyspaceDifferences(f *config.Cluster, v *View) (out []string) {
-	for _, want := range f.BirthKeyspaces() {
+	for _, want := range f.BootstrapKeyspaces() {
 		have, ok := v.Keyspace(want.Name)
 		if !ok {
 			state := "was never created"

@@ -38,7 +38,7 @@ func (v *View) Epoch() uint64 { return v.doc.records[kindEpoch].version }
 // Horizon returns the oldest epoch that a disk with data may have.
 func (v *View) Horizon() uint64 { return v.doc.records[kindHorizon].version }
 
-func (s *State) epochInterval() time.Duration { return s.o.File.Limits.SettleAfter / 8 }
+func (s *State) epochInterval() time.Duration { return s.opts.File.Limits.SettleAfter / 8 }
 
 // cleanEpochs returns the clean epochs that are recent enough to be the horizon, oldest first.
 func (s *State) cleanEpochs(v *View) []cleanEpoch {
@@ -47,7 +47,7 @@ func (s *State) cleanEpochs(v *View) []cleanEpoch {
 		return nil
 	}
 	return slices.DeleteFunc(epochs, func(e cleanEpoch) bool {
-		age := s.o.ClusterNow().Sub(time.UnixMilli(e.BeganMs))
+		age := s.opts.ClusterNow().Sub(time.UnixMilli(e.BeganMs))
 		return age > 6*s.epochInterval() || age < -s.epochInterval()
 	})
 }
@@ -55,7 +55,7 @@ func (s *State) cleanEpochs(v *View) []cleanEpoch {
 // EpochDue reports whether it is time for [State.BeginCleanEpoch].
 func (s *State) EpochDue() bool {
 	epochs := s.cleanEpochs(s.View())
-	return len(epochs) == 0 || s.o.ClusterNow().Sub(time.UnixMilli(epochs[len(epochs)-1].BeganMs)) >= s.epochInterval()
+	return len(epochs) == 0 || s.opts.ClusterNow().Sub(time.UnixMilli(epochs[len(epochs)-1].BeganMs)) >= s.epochInterval()
 }
 
 // BeginCleanEpoch advances the epoch. The caller has checked that no member has hints or
@@ -73,7 +73,7 @@ func (s *State) advanceEpoch(ctx context.Context, clean bool) error {
 		}
 		number, epochs := c.old.Epoch()+1, s.cleanEpochs(c.old)
 		if clean {
-			epochs = append(epochs, cleanEpoch{number, s.o.ClusterNow().UnixMilli()})
+			epochs = append(epochs, cleanEpoch{number, s.opts.ClusterNow().UnixMilli()})
 		}
 		body, err := json.Marshal(epochs)
 		c.write(kindEpoch, record{version: number, writer: c.self, body: body})
@@ -100,7 +100,7 @@ func (s *State) RaiseHorizon(ctx context.Context) error {
 			s.storedHorizon.Store(stored.Horizon())
 			horizon = min(horizon, stored.Epoch())
 			_, err = s.apply(func(c *change) error {
-				c.raise(kindHorizon, horizon)
+				c.raiseVersion(kindHorizon, horizon)
 				return nil
 			})
 		}

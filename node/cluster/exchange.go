@@ -22,7 +22,8 @@ const (
 
 // Sync handles another node's Options.Exchange call. It joins state, if present, and returns the
 // local digest. It also returns the local metadata if the digests differ and this node is not
-// [State.Apart]. Errors wrap ErrFormat, ErrForeign or ErrTooLarge and leave the metadata unchanged.
+// [State.FreshOrExcluded]. Errors wrap ErrFormat, ErrForeign or ErrTooLarge and leave the metadata
+// unchanged.
 func (s *State) Sync(digest [32]byte, state []byte) ([32]byte, []byte, error) {
 	v := s.View()
 	if len(state) > 0 && digest != v.Digest {
@@ -65,7 +66,7 @@ func (s *State) exchange(node string, push bool) {
 		if !push {
 			state = nil
 		}
-		digest, theirs, err := s.o.Exchange(ctx, node, v.Digest, state)
+		digest, theirs, err := s.opts.Exchange(ctx, node, v.Digest, state)
 		if err != nil {
 			s.log.Debug("failed to exchange cluster metadata", "peer", node, "err", err)
 			return
@@ -92,16 +93,16 @@ func (s *State) warnRejected(node string, err error) {
 func (s *State) reachablePeers() []string {
 	var ids []string
 	for _, m := range s.View().Members {
-		if m.ID != s.o.Self && s.health.reachable(m.ID) {
+		if m.ID != s.opts.Self && s.health.reachable(m.ID) {
 			ids = append(ids, m.ID)
 		}
 	}
 	return ids
 }
 
-// Meet exchanges metadata with all reachable members, waiting until ctx is done or for at most a
-// second. A node should call it at startup, before serving requests.
-func (s *State) Meet(ctx context.Context) { s.exchangeAll(ctx, false) }
+// SyncReachable exchanges metadata with all reachable members, waiting until ctx is done or for at
+// most a second. A node should call it at startup, before serving requests.
+func (s *State) SyncReachable(ctx context.Context) { s.exchangeAll(ctx, false) }
 
 // SyncWith exchanges metadata with one node, and waits at most a second.
 func (s *State) SyncWith(node string) { s.exchange(node, false) }
@@ -109,11 +110,11 @@ func (s *State) SyncWith(node string) { s.exchange(node, false) }
 // SyncSoon exchanges metadata with one node in the background.
 func (s *State) SyncSoon(node string) { s.scheduleSync(node) }
 
-// broadcast pushes the metadata to all reachable members and waits like Meet.
+// broadcast pushes the metadata to all reachable members and waits like SyncReachable.
 func (s *State) broadcast(ctx context.Context) { s.exchangeAll(ctx, true) }
 
 func (s *State) exchangeAll(ctx context.Context, push bool) {
-	if s.o.Exchange == nil {
+	if s.opts.Exchange == nil {
 		return
 	}
 	others := s.reachablePeers()
@@ -140,7 +141,7 @@ func (s *State) exchangeAll(ctx context.Context, push bool) {
 // onGossipDigest schedules an exchange if a member's digest differs from ours.
 func (s *State) onGossipDigest(id string, digest [32]byte) {
 	v := s.View()
-	if _, ok := v.Member(id); ok && id != s.o.Self && digest != v.Digest {
+	if _, ok := v.Member(id); ok && id != s.opts.Self && digest != v.Digest {
 		s.scheduleSync(id)
 	}
 }
@@ -198,7 +199,7 @@ func (s *State) takePending() []string {
 func (s *State) randomMember() []string {
 	var ids []string
 	for _, m := range s.View().Members {
-		if m.ID != s.o.Self {
+		if m.ID != s.opts.Self {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -217,7 +218,7 @@ func (s *State) nextSyncDelay() time.Duration {
 // randN returns a random number in [0, n). Only syncLoop may call it.
 func (s *State) randN(n uint64) uint64 {
 	var b [8]byte
-	if _, err := io.ReadFull(s.o.Rand, b[:]); err != nil {
+	if _, err := io.ReadFull(s.opts.Rand, b[:]); err != nil {
 		return 0
 	}
 	return binary.LittleEndian.Uint64(b[:]) % n

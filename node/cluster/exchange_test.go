@@ -24,7 +24,7 @@ func TestChangeIsBroadcast(t *testing.T) {
 		}
 		for _, s := range states[1:] {
 			if _, ok := s.View().Keyspace("carts"); !ok {
-				t.Errorf("%s does not have the keyspace", s.o.Self)
+				t.Errorf("%s does not have the keyspace", s.opts.Self)
 			}
 		}
 		if d := time.Since(start); d > 0 {
@@ -74,14 +74,14 @@ func TestPartitionedNodeCatchesUp(t *testing.T) {
 		for _, s := range states {
 			v := s.View()
 			if v.Digest != want.Digest {
-				t.Errorf("%s differs", s.o.Self)
+				t.Errorf("%s differs", s.opts.Self)
 			}
 			_, carts := v.Keyspace("carts")
 			_, island := v.Keyspace("island")
 			_, old := v.Keyspace("old")
 			_, bound := v.Active("carts")
 			if !carts || !island || old || !bound || len(v.DroppedIDs()) != 1 {
-				t.Errorf("%s: %v %v %v %v", s.o.Self, carts, island, old, bound)
+				t.Errorf("%s: %v %v %v %v", s.opts.Self, carts, island, old, bound)
 			}
 		}
 		// A node that was down during the changes catches up after a restart.
@@ -150,18 +150,18 @@ func TestReachable(t *testing.T) {
 			t.Error("want self reachable and a non-member unreachable")
 		}
 		is(true, "before any gossip")
-		s.Observe("n2", ErrSilent)
+		s.Observe("n2", ErrOverdue)
 		is(true, "one slow answer")
 		s.Observe("n2", nil)
 		advanceTime(minSilence)
-		s.Observe("n2", ErrSilent)
+		s.Observe("n2", ErrOverdue)
 		s.Observe("n2", context.DeadlineExceeded)
 		is(true, "one timeout and an expired request deadline")
-		s.Observe("n2", ErrSilent)
+		s.Observe("n2", ErrOverdue)
 		is(false, "two consecutive timeouts")
 		s.Observe("n2", nil)
-		s.Observe("n2", ErrSilent)
-		s.Observe("n2", ErrSilent)
+		s.Observe("n2", ErrOverdue)
+		s.Observe("n2", ErrOverdue)
 		is(true, "timeouts right after a response")
 		s.Observe("n2", fmt.Errorf("wrapped: %w", errPartitioned))
 		is(false, "no connection")
@@ -310,7 +310,7 @@ func TestConcurrentChangesConverge(t *testing.T) {
 		for _, s := range states {
 			v := s.View()
 			if v.Digest != states[0].View().Digest || len(v.Keyspaces()) != 25 {
-				t.Errorf("%s: %d keyspaces", s.o.Self, len(v.Keyspaces()))
+				t.Errorf("%s: %d keyspaces", s.opts.Self, len(v.Keyspaces()))
 			}
 			if err := s.Close(); err != nil {
 				t.Error(err)

@@ -9,8 +9,8 @@ import (
 	"dynamo/node/internal/backoff"
 )
 
-// ErrSilent is passed to [State.Observe] when a response is overdue but the request is still pending.
-var ErrSilent = errors.New("cluster: no answer yet")
+// ErrOverdue is passed to [State.Observe] when a response is overdue but the request is still pending.
+var ErrOverdue = errors.New("cluster: no answer yet")
 
 const (
 	// strikesToSuspect is the number of consecutive overdue requests that make a member suspect.
@@ -296,7 +296,7 @@ func (s *State) probe(id string) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.health.probeTimeout(id))
 	defer cancel()
 	began := s.health.now()
-	err := s.o.Probe(ctx, id)
+	err := s.opts.Probe(ctx, id)
 	if err == nil {
 		s.health.recordRTT(id, s.health.now().Sub(began))
 	}

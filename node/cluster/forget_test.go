@@ -16,7 +16,7 @@ func TestFailureDetectorForgetsRemovedMember(t *testing.T) {
 			t.Errorf("n4 is still tracked %s", when)
 		}
 	}
-	s.Answered("n4", time.Second)
+	s.RecordRTT("n4", time.Second)
 	s.health.down("n2")
 	mustDecide(t, s, Remove("n4"))
 	expectForgotten("after its removal")

@@ -36,9 +36,9 @@ func AnnouncedFormat(nonce [16]byte) int {
 
 func retiredKey(disk [16]byte) string { return kindRetired + "/" + hex.EncodeToString(disk[:]) }
 
-// raise writes a record that consists of its version alone, unless it has reached that version.
+// raiseVersion writes a record that consists of its version alone, unless it has reached that version.
 // All nodes write the same bytes, and a join keeps the maximum.
-func (c *change) raise(key string, version uint64) {
+func (c *change) raiseVersion(key string, version uint64) {
 	if c.old.doc.records[key].version < version {
 		c.write(key, record{version: version})
 	}
@@ -68,7 +68,7 @@ func (v *View) MaxFormat(id string) (maxFormat int, known bool) {
 // RecordFormat records that a storage format is active, and tells the reachable members.
 func (s *State) RecordFormat(ctx context.Context, active int) error {
 	if err := s.applyIfNeeded(ctx, func(c *change) error {
-		c.raise(kindFormat, uint64(active))
+		c.raiseVersion(kindFormat, uint64(active))
 		return nil
 	}); err != nil {
 		return fmt.Errorf("record storage format %d: %w", active, err)
@@ -82,7 +82,7 @@ func (s *State) RetireDisks(ctx context.Context, current [16]byte, maxFormat int
 	if err := s.applyIfNeeded(ctx, func(c *change) error {
 		for _, i := range c.old.identities {
 			if i.Node == c.self && i.Disk != current && AnnouncedFormat(i.Nonce) < maxFormat {
-				c.raise(retiredKey(i.Disk), i.Boot)
+				c.raiseVersion(retiredKey(i.Disk), i.Boot)
 			}
 		}
 		return nil

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// A fresh node does not share its metadata. It adopts the cluster's, or persists its own after Trust.
+// A fresh node does not share its metadata. It adopts the cluster's, or persists its own after
+// CommitBootstrap.
 func TestFreshNode(t *testing.T) {
 	t.Parallel()
 	l, d := &logs{}, &disk{}
@@ -38,15 +39,15 @@ func TestFreshNode(t *testing.T) {
 	if _, state, err := s.Sync(old.View().Digest, nil); err != nil || state != nil || !s.Fresh() {
 		t.Fatalf("fresh node shared its metadata: %d bytes, %v", len(state), err)
 	}
-	if _, err := s.PutKeyspace(t.Context(), keyspace("early")); !errors.Is(err, ErrApart) {
-		t.Fatalf("change on a fresh node: got %v, want ErrApart", err)
+	if _, err := s.PutKeyspace(t.Context(), keyspace("early")); !errors.Is(err, ErrNotParticipating) {
+		t.Fatalf("change on a fresh node: got %v, want ErrNotParticipating", err)
 	}
 	if _, _, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || !s.Fresh() {
 		t.Fatalf("the node adopted a cluster that admission has not chosen: %v", err)
 	}
-	s.Expect([16]byte{1})
+	s.ExpectCluster([16]byte{1})
 	if _, found, _ := d.load(); found {
-		t.Fatal("metadata was saved before Trust")
+		t.Fatal("metadata was saved before CommitBootstrap")
 	}
 	if _, state, err := s.Sync(old.View().Digest, old.View().encoded); err != nil || len(state) > 0 || s.Fresh() {
 		t.Fatalf("fresh node did not adopt the metadata: %d bytes, %v", len(state), err)
@@ -58,7 +59,7 @@ func TestFreshNode(t *testing.T) {
 	s = open()
 	members(s, 3)
 	outside = true
-	if _, state, err := s.Sync([32]byte{}, nil); err != nil || state != nil || !s.Apart() {
+	if _, state, err := s.Sync([32]byte{}, nil); err != nil || state != nil || !s.FreshOrExcluded() {
 		t.Fatalf("rejected node shared its metadata: %d bytes, %v", len(state), err)
 	}
 
@@ -68,11 +69,11 @@ func TestFreshNode(t *testing.T) {
 
 	d, outside = &disk{}, false
 	s = open()
-	if err := s.Trust(); err != nil || s.Fresh() {
+	if err := s.CommitBootstrap(); err != nil || s.Fresh() {
 		t.Fatal(err)
 	}
 	if _, found, _ := d.load(); !found {
-		t.Fatal("Trust did not save the metadata")
+		t.Fatal("CommitBootstrap did not save the metadata")
 	}
 	if got := l.count("cluster bootstrapped"); got != 1 {
 		t.Errorf("the bootstrap was logged %d times, want 1", got)
@@ -89,7 +90,7 @@ func TestFreshNode(t *testing.T) {
 // claim records a disk for the node of s.
 func claim(t *testing.T, s *State, disk byte) {
 	t.Helper()
-	if _, err := s.Claim(Identity{Node: s.o.Self, Disk: [16]byte{disk}, Boot: 1}, 0, 0); err != nil {
+	if _, err := s.Claim(Identity{Node: s.opts.Self, Disk: [16]byte{disk}, Boot: 1}, 0, 0); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -108,7 +108,7 @@ func (s *State) Claim(self Identity, life, after uint64) (Claim, error) {
 		if c.old.ClusterID() == "" {
 			c.write(kindID, record{version: 1, writer: c.self, body: hex.AppendEncode(nil, self.Disk[:])})
 		}
-		if c.next, err = withOwnAddresses(c.next, c.self, s.o.File); err != nil {
+		if c.next, err = withOwnAddresses(c.next, c.self, s.opts.File); err != nil {
 			return err
 		}
 		return c.putBoot(self, life)
@@ -136,21 +136,21 @@ func (s *State) Restore(self Identity) error {
 func (s *State) Reset() error {
 	s.changes.Lock()
 	defer s.changes.Unlock()
-	initial, err := bootstrapRecords(s.o.File)
+	initial, err := bootstrapRecords(s.opts.File)
 	if err != nil {
 		return err
 	}
 	s.fresh.Store(true)
 	s.expected = nil
-	if err := s.o.Save(nil); err != nil {
+	if err := s.opts.Save(nil); err != nil {
 		return fmt.Errorf("reset cluster metadata: %w", err)
 	}
 	_, err = s.commit(initial, true)
 	return err
 }
 
-// Expect lets a fresh node adopt the metadata of the cluster that knows a disk, and of no other.
-func (s *State) Expect(disk [16]byte) {
+// ExpectCluster lets a fresh node adopt the metadata of the cluster that knows a disk, and of no other.
+func (s *State) ExpectCluster(disk [16]byte) {
 	s.changes.Lock()
 	defer s.changes.Unlock()
 	s.expected = records{identityKey(disk): {}}

@@ -53,7 +53,7 @@ func (v *View) Used() bool { return v.doc.records[kindUsed].version > 0 }
 // MarkUsed records that the cluster has content, so that its nodes do not abandon it for another.
 func (s *State) MarkUsed() error {
 	_, err := s.apply(func(c *change) error {
-		c.raise(kindUsed, 1)
+		c.raiseVersion(kindUsed, 1)
 		return nil
 	})
 	return err

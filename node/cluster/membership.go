@@ -214,7 +214,7 @@ func (c *change) leaveOrRemove(id string, status Status) error {
 // checkCanLeave fails if fewer than N members would remain for some keyspace.
 func (v *View) checkCanLeave(gone Member) error {
 	if gone.Status == Leaving {
-		return nil // checked when the leave began
+		return nil // this check already passed when the member started leaving
 	}
 	left := 0
 	for _, m := range v.Members {
@@ -321,12 +321,12 @@ func (v *View) nextRing(running func(id string) bool) ([]ring.Member, bool) {
 	if v.Moving() && !lost && !v.reverting() {
 		return nil, false
 	}
-	return v.Wanted(running)
+	return v.TargetHistory(running)
 }
 
-// Wanted returns the ring history for the target membership, and whether it differs from that of
+// TargetHistory returns the ring history for the target membership, and whether it differs from that of
 // the newest ring.
-func (v *View) Wanted(running func(id string) bool) ([]ring.Member, bool) {
+func (v *View) TargetHistory(running func(id string) bool) ([]ring.Member, bool) {
 	if history, ok := v.earlierHistory(); ok {
 		return history, true
 	}
@@ -408,11 +408,11 @@ func (v *View) placeable(running func(id string) bool) map[string]bool {
 	return present
 }
 
-// Places returns the number of members that own partitions and are not leaving.
-func (v *View) Places() int { return len(v.placeable(func(string) bool { return false })) }
+// NumStayingOwners returns the number of members that own partitions and are not leaving.
+func (v *View) NumStayingOwners() int { return len(v.placeable(func(string) bool { return false })) }
 
-// Short reports whether [View.Places] is less than the N of some keyspace.
-func (v *View) Short() bool { return v.Places() < v.Copies() }
+// TooFewMembers reports whether [View.NumStayingOwners] is less than the N of some keyspace.
+func (v *View) TooFewMembers() bool { return v.NumStayingOwners() < v.Copies() }
 
 // Copies returns the largest N of all keyspaces, or 0 if there are none.
 func (v *View) Copies() int {
@@ -434,7 +434,7 @@ func (v *View) unplacedSuccessor(id string) (Member, bool) {
 	return v.Members[i], true
 }
 
-// RingOf returns the ring of a history that Wanted returned.
+// RingOf returns the ring of a history that TargetHistory returned.
 func (v *View) RingOf(history []ring.Member) (*ring.Ring, error) {
 	r, err := ring.New(v.Ring.Q(), history)
 	if err != nil {

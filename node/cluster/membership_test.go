@@ -224,7 +224,7 @@ func TestRingsConverge(t *testing.T) {
 		}
 		run(r, states[0])
 		v := states[0].View()
-		if v.Short() {
+		if v.TooFewMembers() {
 			return // leaving members stay until others have joined
 		}
 		for _, m := range v.Members {

@@ -32,7 +32,7 @@ func (k Keyspace) body() keyspaceBody {
 	b := keyspaceBody{Keyspace: k}
 	if len(k.Numbers) > 0 {
 		b.Wanted = k.N
-		b.set(k.Numbers[0])
+		b.setCopies(k.Numbers[0])
 	}
 	return b
 }
@@ -59,7 +59,7 @@ func (b keyspaceBody) keyspace() Keyspace {
 	k := b.Keyspace
 	for _, n := range k.Numbers {
 		if n.N == b.Wanted {
-			k.set(n)
+			k.setCopies(n)
 		}
 	}
 	return k
@@ -67,8 +67,8 @@ func (b keyspaceBody) keyspace() Keyspace {
 
 func (c Copies) valid() bool { return c.N >= 1 && c.R >= 1 && c.R <= c.N && c.W >= 1 && c.W <= c.N }
 
-func (k *Keyspace) set(c Copies)  { k.N, k.R, k.W = c.N, c.R, c.W }
-func (k Keyspace) copies() Copies { return Copies{N: k.N, R: k.R, W: k.W} }
+func (k *Keyspace) setCopies(c Copies) { k.N, k.R, k.W = c.N, c.R, c.W }
+func (k Keyspace) copies() Copies      { return Copies{N: k.N, R: k.R, W: k.W} }
 
 // Resizing reports whether N is changing.
 func (k Keyspace) Resizing() bool { return len(k.Numbers) > 0 }

@@ -72,7 +72,8 @@ type Options struct {
 	Probe func(ctx context.Context, node string) error
 	// Outside reports whether the other nodes reject this node as a member. Its metadata is then stale
 	// or from an unrelated cluster file, and is not shared. If Outside is set, a new node stays fresh
-	// until it adopts a cluster or [State.Trust] is called. If nil, the file is trusted immediately.
+	// until it adopts a cluster or [State.CommitBootstrap] is called. If nil, the file is trusted
+	// immediately.
 	Outside func() bool
 	// Now is the clock of bindings and of the failure detector. Required.
 	Now func() time.Time
@@ -95,7 +96,7 @@ type Options struct {
 type State struct {
 	ignored atomic.Pointer[fileDifferences]
 
-	o          Options
+	opts       Options
 	log        *slog.Logger
 	logLimiter *Limiter
 	// view is the last committed metadata. Only commit replaces it.
@@ -155,7 +156,7 @@ func Open(o Options) (*State, error) {
 		o.Rand = rand.Reader
 	}
 	s := &State{
-		o: o, log: o.Logger, logLimiter: NewLimiter(o.Now, WarnEvery), health: newFailureDetector(o.Now, o.Probe != nil),
+		opts: o, log: o.Logger, logLimiter: NewLimiter(o.Now, WarnEvery), health: newFailureDetector(o.Now, o.Probe != nil),
 		changes: make(diskLock, 1), exchangeSlots: make(chan struct{}, maxExchanges), wake: make(chan struct{}, 1),
 	}
 	s.pending.nodes = make(map[string]struct{})
@@ -182,24 +183,24 @@ func Open(o Options) (*State, error) {
 
 // load initializes the view.
 func (s *State) load() error {
-	b, found, err := s.o.Load()
+	b, found, err := s.opts.Load()
 	if err != nil {
 		return fmt.Errorf("load cluster metadata: %w", err)
 	}
 	found = found && len(b) > 0 // Reset stores an empty value
-	d := document{cluster: s.o.File.Name, partitions: s.o.File.Partitions}
+	d := document{cluster: s.opts.File.Name, partitions: s.opts.File.Partitions}
 	if found {
 		if d.records, err = s.decode(b); err != nil {
 			return fmt.Errorf("cluster metadata on this disk: %w", err)
 		}
-	} else if d.records, err = bootstrapRecords(s.o.File); err != nil {
+	} else if d.records, err = bootstrapRecords(s.opts.File); err != nil {
 		return err
 	}
 	v, err := newView(d, nil)
 	if err != nil {
 		return err
 	}
-	s.fresh.Store(!found && s.o.Outside != nil)
+	s.fresh.Store(!found && s.opts.Outside != nil)
 	if !found {
 		if err := s.save(v, s.fresh.Load()); err != nil {
 			return err
@@ -208,7 +209,7 @@ func (s *State) load() error {
 	s.view.Store(v)
 	s.warnUnreadable(v, nil)
 	if found {
-		s.WarnDifferences(s.o.File)
+		s.WarnDifferences(s.opts.File)
 	} else if !s.fresh.Load() { // a fresh node may still adopt the metadata of an existing cluster
 		s.logBootstrap()
 	}
@@ -216,7 +217,7 @@ func (s *State) load() error {
 }
 
 func (s *State) logBootstrap() {
-	s.log.Info("cluster bootstrapped from its file", "cluster", s.o.File.Name, "partitions", s.o.File.Partitions, "members", len(s.View().Members))
+	s.log.Info("cluster bootstrapped from its file", "cluster", s.opts.File.Name, "partitions", s.opts.File.Partitions, "members", len(s.View().Members))
 }
 
 // save persists v unless the node is fresh.
@@ -224,15 +225,15 @@ func (s *State) save(v *View, fresh bool) error {
 	if fresh {
 		return nil
 	}
-	if err := s.o.Save(v.encoded); err != nil {
+	if err := s.opts.Save(v.encoded); err != nil {
 		return fmt.Errorf("save cluster metadata: %w", err)
 	}
 	return nil
 }
 
-// Trust makes a fresh node persist and share the metadata derived from its cluster file. It is a
-// no-op if the node is not fresh.
-func (s *State) Trust() error {
+// CommitBootstrap makes a fresh node persist and share the metadata derived from its cluster file.
+// It is a no-op if the node is not fresh.
+func (s *State) CommitBootstrap() error {
 	s.changes.Lock()
 	defer s.changes.Unlock()
 	if !s.fresh.Load() {
@@ -250,14 +251,17 @@ func (s *State) Trust() error {
 // Fresh reports whether the metadata comes only from the cluster file and is not yet trusted.
 func (s *State) Fresh() bool { return s.fresh.Load() }
 
-// Apart reports whether this node is fresh or rejected by the cluster (see Options.Outside). Such a
-// node does not share its metadata.
-func (s *State) Apart() bool { return s.fresh.Load() || s.o.Outside != nil && s.o.Outside() }
+// FreshOrExcluded reports whether this node is fresh or rejected by the cluster (see
+// Options.Outside). Such a node does not share its metadata.
+func (s *State) FreshOrExcluded() bool {
+	return s.fresh.Load() || s.opts.Outside != nil && s.opts.Outside()
+}
 
 // shareableView returns the latest view and, unless the node is apart, its encoding. It checks
-// Apart first so that a private view cannot leak while the node adopts the cluster's metadata.
+// FreshOrExcluded first so that a private view cannot leak while the node adopts the cluster's
+// metadata.
 func (s *State) shareableView() (v *View, state []byte) {
-	apart := s.Apart()
+	apart := s.FreshOrExcluded()
 	if v = s.View(); !apart {
 		state = v.encoded
 	}
@@ -270,7 +274,7 @@ func (s *State) decode(b []byte) (records, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f := s.o.File; d.cluster != f.Name || d.partitions != f.Partitions {
+	if f := s.opts.File; d.cluster != f.Name || d.partitions != f.Partitions {
 		return nil, fmt.Errorf("%w: it is cluster %q with %d partitions, this node is configured for cluster %q with %d",
 			ErrForeign, d.cluster, d.partitions, f.Name, f.Partitions)
 	}
@@ -292,8 +296,8 @@ func (s *State) Close() error {
 	}
 	s.stop()
 	var err error
-	if s.o.Gossip != nil {
-		err = s.o.Gossip.Close()
+	if s.opts.Gossip != nil {
+		err = s.opts.Gossip.Close()
 	}
 	s.group.Wait()
 	// Wait for a change in progress.
@@ -317,7 +321,7 @@ func (s *State) spawn(f func()) bool {
 // made the member suspect and no probe has succeeded since, or if gossip reports the member down
 // and it has not responded recently.
 func (s *State) Reachable(id string) bool {
-	if id == s.o.Self {
+	if id == s.opts.Self {
 		return true
 	}
 	if _, ok := s.View().Member(id); !ok {
@@ -327,22 +331,22 @@ func (s *State) Reachable(id string) bool {
 }
 
 // Observe reports the outcome of a request to the failure detector. err is nil for any response and
-// ErrSilent for an overdue one. Context errors are ignored, because the caller has already reported
-// ErrSilent if it applied. Any other error makes the member suspect immediately.
+// ErrOverdue for an overdue one. Context errors are ignored, because the caller has already reported
+// ErrOverdue if it applied. Any other error makes the member suspect immediately.
 func (s *State) Observe(id string, err error) {
 	switch {
-	case id == s.o.Self || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded):
+	case id == s.opts.Self || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded):
 	case err == nil:
 		s.health.recordResponse(id)
-	case errors.Is(err, ErrSilent):
+	case errors.Is(err, ErrOverdue):
 		s.health.recordOverdue(id)
 	default:
 		s.health.recordConnError(id)
 	}
 }
 
-// Answered records a member's response time for a message of any kind.
-func (s *State) Answered(id string, took time.Duration) { s.health.recordRTT(id, took) }
+// RecordRTT records a member's response time for a message of any kind.
+func (s *State) RecordRTT(id string, took time.Duration) { s.health.recordRTT(id, took) }
 
 // Distance returns the round-trip time to a member, or 0 if it is unknown.
 func (s *State) Distance(id string) time.Duration { return s.health.rtt(id) }
@@ -354,7 +358,7 @@ const rttRankStep = 10 * time.Millisecond
 // increasing with the round-trip time.
 func (s *State) Farness(id string) int {
 	v := s.View()
-	self, _ := v.Member(s.o.Self)
+	self, _ := v.Member(s.opts.Self)
 	if m, ok := v.Member(id); ok && m.Zone == self.Zone {
 		return 0
 	}
@@ -377,20 +381,20 @@ func (s *State) commit(next records, fresh bool) (*View, error) {
 	if err := s.save(v, fresh); err != nil {
 		return nil, err
 	}
-	if s.o.OnUnpurge != nil && v.unpurges(old) {
-		s.o.OnUnpurge()
-		defer s.o.OnUnpurge()
+	if s.opts.OnUnpurge != nil && v.unpurges(old) {
+		s.opts.OnUnpurge()
+		defer s.opts.OnUnpurge()
 	}
 	s.view.Store(v)
 	s.warnUnreadable(v, old)
 	for _, m := range v.Former {
 		s.health.forget(m.ID)
 	}
-	if s.o.OnChange != nil {
-		s.o.OnChange(v)
+	if s.opts.OnChange != nil {
+		s.opts.OnChange(v)
 	}
-	if s.o.Gossip != nil {
-		s.o.Gossip.SetDigest(v.Digest)
+	if s.opts.Gossip != nil {
+		s.opts.Gossip.SetDigest(v.Digest)
 	}
 	return v, nil
 }
@@ -411,7 +415,7 @@ func (s *State) join(theirs records) error {
 		ours, known = s.View().legacyIdentities(), s.expected
 	}
 	// A message can outlive the admission of its connection.
-	if s.o.Outside != nil && !known.sharesDisk(theirs) {
+	if s.opts.Outside != nil && !known.sharesDisk(theirs) {
 		return errNotAdmitted
 	}
 	s.warnBootstrapMismatch(ours, theirs)
@@ -419,7 +423,7 @@ func (s *State) join(theirs records) error {
 	if !grown {
 		return nil
 	}
-	next, err := withOwnAddresses(next, s.o.Self, s.o.File)
+	next, err := withOwnAddresses(next, s.opts.Self, s.opts.File)
 	if err != nil {
 		return err
 	}
@@ -427,7 +431,7 @@ func (s *State) join(theirs records) error {
 	if err == nil && adopting {
 		s.fresh.Store(false)
 		s.log.Info("adopted the cluster metadata of the other members")
-		s.WarnDifferences(s.o.File)
+		s.WarnDifferences(s.opts.File)
 	}
 	return err
 }

@@ -172,8 +172,8 @@ func (v *View) findDrop(name string, generation uint64) (drop, bool) {
 	return drop{}, false
 }
 
-// findInTrash is findDrop for a generation that must be in the trash. It never falls back to an
-// older one, which a repeated purge would destroy. The error wraps ErrUnknown.
+// findInTrash is like findDrop, but for a generation that must be in the trash. It never falls back
+// to an older one, which a repeated purge would destroy. The error wraps ErrUnknown.
 func (v *View) findInTrash(name string, generation uint64) (drop, error) {
 	d, _ := v.findDrop(name, generation)
 	if d.inTrash() {

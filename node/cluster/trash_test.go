@@ -21,7 +21,7 @@ type trashPair struct {
 // newTrashPair returns a cluster with generation 1 of the keyspace "x" in the trash.
 func newTrashPair(t *testing.T) *trashPair {
 	p := &trashPair{T: t, a: openIsolatedAs(t, clusterFile(2), "n1"), b: openIsolatedAs(t, clusterFile(2), "n2")}
-	p.a.o.Exchange = func(_ context.Context, _ string, digest [32]byte, state []byte) ([32]byte, []byte, error) {
+	p.a.opts.Exchange = func(_ context.Context, _ string, digest [32]byte, state []byte) ([32]byte, []byte, error) {
 		if p.intercept != nil {
 			if err := p.intercept(); err != nil {
 				return [32]byte{}, nil, err

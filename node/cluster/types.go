@@ -31,9 +31,9 @@ var (
 	// ErrStaleIdentity means that a node's disk was seen at a later boot, or in another process at the
 	// same boot. The directory is a snapshot or clone, and could reuse the dots of earlier writes.
 	ErrStaleIdentity = errors.New("stale identity")
-	// ErrApart is returned for a change on a node that has not yet contacted its cluster or is not
-	// a member.
-	ErrApart = errors.New("this node is not an active member of the cluster")
+	// ErrNotParticipating is returned for a change on a node that has not yet contacted its cluster or
+	// is not a member.
+	ErrNotParticipating = errors.New("this node is not an active member of the cluster")
 	// ErrUnreachable means that a member that must confirm a change is unreachable.
 	ErrUnreachable = errors.New("a member is unreachable")
 	errNotAdmitted = errors.New("the metadata is from a node that is not admitted")
@@ -107,7 +107,7 @@ type Keyspace struct {
 	TTL time.Duration `json:"ttl,omitempty"`
 	// Dropped means that this generation is in the trash or purged.
 	Dropped bool `json:"dropped,omitempty"`
-	// InRestore reports that an unfinished restore closes the keyspace to clients. See backup.go.
+	// InRestore is true if an unfinished restore closes the keyspace to clients. See backup.go.
 	InRestore bool `json:"-"`
 	// Numbers lists the active replication settings while N is changing, and is nil otherwise. The
 	// owners for the first entry have all data. See resize.go.

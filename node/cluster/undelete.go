@@ -36,8 +36,8 @@ func errRestoring(name string) error {
 // is 0. Unless acceptLoss is set, it refuses if acknowledged writes may have been lost with disks
 // since the drop. Errors wrap ErrUnknown, ErrConflict and ErrUnreachable.
 func (s *State) Undelete(ctx context.Context, name string, generation uint64, acceptLoss bool) (*View, error) {
-	if s.Apart() {
-		return nil, ErrApart
+	if s.FreshOrExcluded() {
+		return nil, ErrNotParticipating
 	}
 	_, unreachable := s.syncAll(ctx, nil)
 	absent := slices.Sorted(maps.Keys(unreachable))
@@ -88,7 +88,7 @@ func (v *View) checkUndelete(name string, generation uint64, acceptLoss bool) (d
 		return d, errRestoring(name)
 	}
 	k := d.Options.keyspace()
-	if nodes := v.Places(); k.N > nodes {
+	if nodes := v.NumStayingOwners(); k.N > nodes {
 		return d, refuse(ErrConflict, "keyspace %s has n=%d, but the cluster has %d nodes: add nodes with \"dynamo cluster join\" first", name, k.N, nodes)
 	}
 	copies := d.writeQuorum()
@@ -163,14 +163,14 @@ func (c *change) restore(t Trashed, confirmed *View) error {
 func (s *State) syncAll(ctx context.Context, skip []string) (*View, map[string]error) {
 	v, state := s.shareableView()
 	if state == nil {
-		return v, map[string]error{s.o.Self: ErrApart}
+		return v, map[string]error{s.opts.Self: ErrNotParticipating}
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	errs := make([]error, len(v.Members))
 	var wg sync.WaitGroup
 	for i, m := range v.Members {
-		if m.ID == s.o.Self || s.o.Exchange == nil || slices.Contains(skip, m.ID) {
+		if m.ID == s.opts.Self || s.opts.Exchange == nil || slices.Contains(skip, m.ID) {
 			continue
 		}
 		wg.Go(func() { errs[i] = s.syncWith(ctx, m.ID, v) })
@@ -186,7 +186,7 @@ func (s *State) syncAll(ctx context.Context, skip []string) (*View, map[string]e
 }
 
 func (s *State) syncWith(ctx context.Context, node string, v *View) error {
-	digest, theirs, err := s.o.Exchange(ctx, node, v.Digest, v.encoded)
+	digest, theirs, err := s.opts.Exchange(ctx, node, v.Digest, v.encoded)
 	switch {
 	case err != nil || digest == v.Digest:
 		return err
@@ -200,7 +200,7 @@ func lostKey(id string) string { return kindLost + "/" + id }
 
 // recordLoss notes that a member is removed without transferring its data.
 func (c *change) recordLoss(id string) {
-	c.raise(lostKey(id), c.old.doc.records[lostKey(id)].version+1)
+	c.raiseVersion(lostKey(id), c.old.doc.records[lostKey(id)].version+1)
 }
 
 // diskLosses counts how often each node has changed its disk or was removed with data on it.

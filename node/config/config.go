@@ -92,7 +92,8 @@ type Cluster struct {
 	Tokens []Token
 	// Nodes in the order of the file, at least one.
 	Nodes []Node
-	// Keyspaces in the order of the file; see BirthKeyspaces for the list that a new cluster starts with.
+	// Keyspaces in the order of the file; see BootstrapKeyspaces for the list that a new cluster
+	// starts with.
 	Keyspaces []Keyspace
 	// Limits of every node of the cluster.
 	Limits Limits
@@ -228,9 +229,9 @@ func (c *Cluster) NewKeyspace(name string) Keyspace {
 	return k
 }
 
-// BirthKeyspaces returns the keyspaces to create at bootstrap: those in the file, preceded by
+// BootstrapKeyspaces returns the keyspaces to create at bootstrap: those in the file, preceded by
 // DefaultKeyspace if the file does not list it.
-func (c *Cluster) BirthKeyspaces() []Keyspace {
+func (c *Cluster) BootstrapKeyspaces() []Keyspace {
 	if slices.ContainsFunc(c.Keyspaces, func(k Keyspace) bool { return k.Name == DefaultKeyspace }) {
 		return slices.Clone(c.Keyspaces)
 	}

@@ -28,7 +28,7 @@ func TestShippedFiles(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		for _, k := range c.BirthKeyspaces() {
+		for _, k := range c.BootstrapKeyspaces() {
 			if err := ValidateKeyspace(k, len(c.Nodes), c.Limits); err != nil {
 				t.Errorf("%s: keyspace %s: %v", name, k.Name, err)
 			}
@@ -190,7 +190,7 @@ func TestDefaultsFollowTheNumberOfNodes(t *testing.T) {
 		if c.Replication != want {
 			t.Errorf("%d nodes: got %+v, want %+v", nodes, c.Replication, want)
 		}
-		got := c.BirthKeyspaces()
+		got := c.BootstrapKeyspaces()
 		wants := []Keyspace{
 			{Name: "default", N: want.N, R: want.R, W: want.W, Conflict: PolicyLWW, Durability: DurabilitySync, MaxValueBytes: 1 << 20, AutoAncestors: true},
 			{Name: "a", N: want.N, R: want.R, W: want.W, Conflict: PolicySiblings, Durability: DurabilitySync, MaxValueBytes: 1 << 20, AutoAncestors: true},
@@ -226,7 +226,7 @@ func TestListedDefaultKeyspace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := c.BirthKeyspaces()
+	got := c.BootstrapKeyspaces()
 	if len(got) != 2 || got[1].Conflict != PolicyLWW || got[1].Durability != DurabilityBuffered {
 		t.Errorf("got %+v", got)
 	}

@@ -235,7 +235,7 @@ func FuzzParse(f *testing.F) {
 		if err := c.Limits.Check(); err != nil {
 			t.Fatal(err)
 		}
-		for _, k := range c.BirthKeyspaces() {
+		for _, k := range c.BootstrapKeyspaces() {
 			if err := ValidateKeyspace(k, len(c.Nodes), c.Limits); err != nil {
 				t.Fatalf("%s: %v", k.Name, err)
 			}

@@ -92,7 +92,7 @@ func (s *Merger) pairwise(ctx context.Context, path Path, p Policy, m *resolver.
 		res.Fuel, res.Duration = res.Fuel+v.fuel, res.Duration+v.duration
 		switch path {
 		case PathRead, PathWrite:
-			s.offer(p, key, in, outcome(p, v, in.versions))
+			s.enqueueShadow(p, key, in, outcome(p, v, in.versions))
 		case PathExplain:
 			res.Steps = append(res.Steps, Step{Base: base, A: a, B: b, Result: v.value, Failed: v.code != ""})
 		}
@@ -108,14 +108,14 @@ func (s *Merger) pairwise(ctx context.Context, path Path, p Policy, m *resolver.
 // byAncestors merges the siblings of o by replay.
 func (s *Merger) byAncestors(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, o causal.Object) Result {
 	var log replay.Log
-	if s.o.History != nil {
-		log = s.o.History(ctx, p.Keyspace, key)
+	if s.opts.History != nil {
+		log = s.opts.History(ctx, p.Keyspace, key)
 	}
 	res := Result{Kind: Single, Count: 1}
 	r := replay.New(o, log, s.pairwise(ctx, path, p, m, key, &res))
 	state, err := r.Merge()
-	res.Lack = r.Lack
-	s.stats.lacks[r.Lack].Add(1)
+	res.Lack = r.MissingAncestor
+	s.stats.missingAncestors[r.MissingAncestor].Add(1)
 	if err != nil {
 		res.Kind, res.Merged, res.Code, res.Detail = Conflict, "", CodeHistoryMissing, err.Error()
 		if f, ok := errors.AsType[*Failure](err); ok {

@@ -15,7 +15,7 @@ import (
 
 // putWithHistory writes a value and records seen as its history.
 func putWithHistory(o causal.Object, by byte, seen causal.Basis, value string) causal.Object {
-	o, _ = o.PutRemembered(seen, actor(by), causal.Value{Bytes: []byte(value), TimeMs: uint64(by)})
+	o, _ = o.PutWithHistory(seen, actor(by), causal.Value{Bytes: []byte(value), TimeMs: uint64(by)})
 	return o
 }
 
@@ -30,7 +30,7 @@ func (unreachableLog) Incomplete() bool                       { return true }
 func TestMergeByAncestors(t *testing.T) {
 	f := newFixtureOf(t, countingModule(), resolver.DefaultLimits())
 	p := f.policy(config.PolicyResolver)
-	f.o.History = func(context.Context, string, []byte) replay.Log { return unreachableLog{} }
+	f.opts.History = func(context.Context, string, []byte) replay.Log { return unreachableLog{} }
 	o := putWithHistory(causal.Object{}, 1, causal.Basis{}, "o")
 	x, y, z := putWithHistory(o, 1, o.Basis(), "x"), putWithHistory(o, 2, o.Basis(), "y"), putWithHistory(o, 3, o.Basis(), "z")
 	noAncestor := x.Join(y)
@@ -39,14 +39,14 @@ func TestMergeByAncestors(t *testing.T) {
 	for name, c := range map[string]struct {
 		o     causal.Object
 		value string
-		lack  causal.Lack
+		lack  causal.MissingAncestor
 	}{
-		"two":                              {x.Join(y), "3", causal.LackNone},
-		"three, two at a time":             {x.Join(y).Join(z), "3", causal.LackNone},
-		"equal changes stay separate":      {x.Join(putWithHistory(o, 2, o.Basis(), "y")), "3", causal.LackNone},
-		"no common ancestor":               {putWithHistory(putWithHistory(causal.Object{}, 1, causal.Basis{}, "a"), 2, causal.Basis{}, "b"), "2", causal.LackNone},
-		"ancestor unreachable":             {noAncestor, "2", causal.LackAway},
-		"no histories, merged in one call": {plain, "3", causal.LackNone},
+		"two":                              {x.Join(y), "3", causal.MissingNone},
+		"three, two at a time":             {x.Join(y).Join(z), "3", causal.MissingNone},
+		"equal changes stay separate":      {x.Join(putWithHistory(o, 2, o.Basis(), "y")), "3", causal.MissingNone},
+		"no common ancestor":               {putWithHistory(putWithHistory(causal.Object{}, 1, causal.Basis{}, "a"), 2, causal.Basis{}, "b"), "2", causal.MissingNone},
+		"ancestor unreachable":             {noAncestor, "2", causal.MissingUnreachable},
+		"no histories, merged in one call": {plain, "3", causal.MissingNone},
 	} {
 		res := f.Merge(t.Context(), PathRead, p, []byte("k"), c.o)
 		if res.Kind != Single || string(res.Value.Bytes) != c.value || res.Lack != c.lack || res.Count != len(c.o.Versions) {

@@ -69,10 +69,10 @@ func TestTimeoutDoesNotQuarantine(t *testing.T) {
 	f := newFixtureOf(t, loopingModule(), resolver.Limits{
 		MemoryBytes: 1 << 20, ModuleBytes: 1 << 20, OutputBytes: 1 << 20, Timeout: 10 * time.Millisecond, CallDepth: 100, Fuel: 1 << 40,
 	})
-	f.o.Timeout = 10 * time.Millisecond
-	f.o.ThreadTime = func() (time.Duration, bool) { return 0, true } // the thread got no CPU time
+	f.opts.Timeout = 10 * time.Millisecond
+	f.opts.ThreadTime = func() (time.Duration, bool) { return 0, true } // the thread got no CPU time
 	p := f.policy(config.PolicyResolver)
-	for i := range failuresInRow + 5 {
+	for i := range maxConsecutiveFailures + 5 {
 		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(resolver.CodeTimeout) || len(res.Siblings) != 2 {
 			t.Fatalf("unexpected result: %+v", res)
 		}
@@ -102,9 +102,9 @@ func TestExhaustedFuelLeadsToQuarantine(t *testing.T) {
 	limits.Fuel = 100_000
 	f := newFixtureOf(t, loopingModule(), limits)
 	p := f.policy(config.PolicyResolver)
-	for i := range costlyInRow + 2 {
+	for i := range maxConsecutiveCostly + 2 {
 		want := string(resolver.CodeFuel)
-		if i >= costlyInRow {
+		if i >= maxConsecutiveCostly {
 			want = CodeQuarantined
 		}
 		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != want || len(res.Siblings) != 2 {

@@ -32,8 +32,8 @@ func (s *Merger) Collapse(ctx context.Context, p Policy, key []byte, o causal.Ob
 	return c, true
 }
 
-// WhyKept explains, from the policy alone, why a key at the sibling limit was not collapsed.
-func (p Policy) WhyKept() string {
+// NoCollapseReason explains, from the policy alone, why a key at the sibling limit was not collapsed.
+func (p Policy) NoCollapseReason() string {
 	switch {
 	case p.Module == [32]byte{}:
 		return "the keyspace has no resolver to merge them"
@@ -56,7 +56,7 @@ func (s *Merger) collapsedValue(ctx context.Context, p Policy, key []byte, o cau
 	}
 	res := s.Merge(ctx, PathCollapse, p, key, o)
 	switch {
-	case res.Code != "", res.Lack == causal.LackAway && !p.Quiet: // the missing ancestor may still arrive
+	case res.Code != "", res.Lack == causal.MissingUnreachable && !p.Quiet: // the missing ancestor may still arrive
 		return causal.Value{}, false
 	case res.Kind == Single:
 		return res.Value, true

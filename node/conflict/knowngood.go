@@ -63,15 +63,15 @@ func (w *breakers) knownGood(p Policy) []Conflicted {
 // timed runs a merge. cpuBound reports that it used the CPU for most of its time limit. CPU time is
 // only measured after a merge by the same resolver version has timed out.
 func (s *Merger) timed(p Policy, merge func() mergeResult) (v mergeResult, cpuBound bool) {
-	if !s.breakers.hasTimedOut(p) || s.o.Timeout <= 0 {
+	if !s.breakers.hasTimedOut(p) || s.opts.Timeout <= 0 {
 		return merge(), false
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	before, ok := s.o.ThreadTime()
+	before, ok := s.opts.ThreadTime()
 	v = merge()
-	after, still := s.o.ThreadTime()
-	return v, ok && still && after-before >= s.o.Timeout*3/4
+	after, still := s.opts.ThreadTime()
+	return v, ok && still && after-before >= s.opts.Timeout*3/4
 }
 
 // retestKnownGood reruns a frequently failing resolver on conflicts that it merged recently or, if
@@ -100,7 +100,7 @@ func (s *Merger) retestKnownGood(ctx context.Context, p Policy, m *resolver.Modu
 
 // samples returns conflicts made from pairs of the module's embedded samples.
 func (s *Merger) samples(ctx context.Context, p Policy, m *resolver.Module) (out []Conflicted) {
-	module, _, err := Parts(ctx, s.o.Fetch, p.Module)
+	module, _, err := Parts(ctx, s.opts.Fetch, p.Module)
 	if err != nil {
 		return nil
 	}

@@ -82,16 +82,16 @@ type Policy struct {
 	Epoch  uint64
 	// Builtin is the name of the active resolver if it is a built-in one.
 	Builtin string
-	// Lawful reports that the active version passed the law check, which a collapse requires.
+	// Lawful is true if the active version passed the law check, which a collapse requires.
 	Lawful bool
 	// Outcome is the result of the active version's last law check, for messages.
 	Outcome string
 	// Releases is the number of times that the active version was released from quarantine.
 	Releases uint64
-	// Quiet reports that all replicas are equal and no write is in flight, so a missing ancestor
+	// Quiet is true if all replicas are equal and no write is in flight, so a missing ancestor
 	// will never arrive.
 	Quiet bool
-	// Remembers reports that the keyspace keeps ancestors.
+	// Remembers is true if the keyspace keeps ancestors.
 	Remembers bool
 }
 
@@ -108,7 +108,7 @@ type Result struct {
 	// Merged names the resolver (hex) if Value is a merge of Count siblings.
 	Merged string
 	// Lack is the reason why an ancestor was missing, if one was.
-	Lack causal.Lack
+	Lack causal.MissingAncestor
 	// Inexact is the reason why the merge is not exact, if there is one.
 	Inexact string
 	// Steps are the resolver calls of a merge with ancestors, in order. Only PathExplain records them.
@@ -146,12 +146,12 @@ type Options struct {
 	// ThreadTime returns the CPU time of the calling thread. The default asks the operating system.
 	ThreadTime func() (d time.Duration, ok bool)
 	// Keeper persists quarantines across restarts. It may be nil.
-	Keeper Keeper
+	Keeper QuarantineStore
 }
 
 // Merger merges siblings. It is safe for concurrent use.
 type Merger struct {
-	o        Options
+	opts     Options
 	modules  *modules
 	cache    *mergeCache
 	breakers *breakers
@@ -164,7 +164,7 @@ func New(o Options) *Merger {
 	if o.ThreadTime == nil {
 		o.ThreadTime = threadTime
 	}
-	return &Merger{o: o, modules: newModules(o), cache: newMergeCache(o.ViewBytes, o.Now), breakers: newBreakers(o)}
+	return &Merger{opts: o, modules: newModules(o), cache: newMergeCache(o.ViewBytes, o.Now), breakers: newBreakers(o)}
 }
 
 // Close releases all modules and waits for compilations that are under way.
@@ -202,7 +202,7 @@ func (s *Merger) Merge(ctx context.Context, path Path, p Policy, key []byte, o c
 	case p.Conflict == config.PolicyResolver && (len(values) > 1 || len(ordered) > 1):
 		res := s.resolve(ctx, path, p, key, o, ordered, values)
 		if path == PathRead && !s.usesAncestors(p, ordered) {
-			s.offer(p, key, siblings{versions: ordered}, res)
+			s.enqueueShadow(p, key, siblings{versions: ordered}, res)
 		}
 		res.Value = res.Value.WithAttributesOf(values...) // the merge cache ignores them
 		return res
@@ -328,7 +328,7 @@ func (s *Merger) merge(ctx context.Context, path Path, p Policy, m *resolver.Mod
 	s.stats.merged(p.Module, resolver.Outcome{Duration: v.duration, Fuel: v.fuel}, v.code)
 	if v.code != "" {
 		s.stats.failures[path].Add(1)
-		s.o.Logger.Warn("resolver failed, siblings kept", "keyspace", p.Keyspace, "resolver", hex.EncodeToString(p.Module[:8]),
+		s.opts.Logger.Warn("resolver failed, siblings kept", "keyspace", p.Keyspace, "resolver", hex.EncodeToString(p.Module[:8]),
 			"code", v.code, "siblings", len(in.versions), "err", v.detail)
 	}
 	return v
@@ -415,7 +415,7 @@ func distinct(vs []causal.Version, sameTime bool) []causal.Version {
 	out := make([]causal.Version, 0, len(vs))
 	for _, v := range vs {
 		i := slices.IndexFunc(out, func(w causal.Version) bool {
-			return w.SameContent(&v.Value) && (!sameTime || w.TimeMs == v.TimeMs && w.Alike(&v.Value))
+			return w.SameContent(&v.Value) && (!sameTime || w.TimeMs == v.TimeMs && w.EqualIgnoringTimes(&v.Value))
 		})
 		if i < 0 {
 			out = append(out, v)

@@ -21,7 +21,7 @@ const (
 // modules caches this node's compiled modules by hash. Compilation runs in the background, and
 // continues after the request that started it has timed out.
 type modules struct {
-	o    Options
+	opts Options
 	ctx  context.Context
 	stop context.CancelFunc
 	wg   sync.WaitGroup
@@ -41,7 +41,7 @@ type loaded struct {
 }
 
 func newModules(o Options) *modules {
-	m := &modules{o: o}
+	m := &modules{opts: o}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.mu.byID = make(map[[32]byte]*loaded)
 	return m
@@ -63,15 +63,15 @@ func (m *modules) get(ctx context.Context, sha [32]byte) (*resolver.Module, erro
 	}
 }
 
-// getWithTimeout is get with the timeout Options.Patience. A read returns siblings instead of
+// getWithTimeout is like get, but with the timeout Options.Patience. A read returns siblings instead of
 // waiting for a long compilation.
 func (m *modules) getWithTimeout(ctx context.Context, sha [32]byte) (*resolver.Module, error) {
 	if module := m.compiled(sha); module != nil {
 		return module, nil
 	}
-	if m.o.Patience > 0 {
+	if m.opts.Patience > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, m.o.Patience)
+		ctx, cancel = context.WithTimeout(ctx, m.opts.Patience)
 		defer cancel()
 	}
 	return m.get(ctx, sha)
@@ -95,7 +95,7 @@ func (m *modules) start(sha [32]byte) (*loaded, error) {
 		if resolver.CodeOf(l.err) == resolver.CodeTimeout {
 			pause = restartAfter
 		}
-		l.retry = m.o.Now().Add(pause)
+		l.retry = m.opts.Now().Add(pause)
 	})
 	return l, nil
 }
@@ -113,14 +113,14 @@ func (m *modules) retryDue(l *loaded) bool {
 	}
 	switch code := resolver.CodeOf(l.err); code {
 	case "", resolver.CodeUnavailable, resolver.CodeCanceled, resolver.CodeTimeout:
-		return m.o.Now().After(l.retry)
+		return m.opts.Now().After(l.retry)
 	}
 	return false
 }
 
 // retry clears the recorded failure of a module.
 func (m *modules) retry(sha [32]byte) error {
-	if err := m.o.Runtime.Retry(sha); err != nil {
+	if err := m.opts.Runtime.Retry(sha); err != nil {
 		return fmt.Errorf("retry module %s: %w", hex.EncodeToString(sha[:8]), err)
 	}
 	m.mu.Lock()
@@ -138,11 +138,11 @@ func (m *modules) retry(sha [32]byte) error {
 }
 
 func (m *modules) load(sha [32]byte) (*resolver.Module, error) {
-	module, config, err := Parts(m.ctx, m.o.Fetch, sha)
+	module, config, err := Parts(m.ctx, m.opts.Fetch, sha)
 	if err != nil {
 		return nil, err
 	}
-	return m.o.Runtime.Load(m.ctx, module, config)
+	return m.opts.Runtime.Load(m.ctx, module, config)
 }
 
 // Parts returns the module of a resolver version and its optional configuration. fetch must verify
@@ -222,7 +222,7 @@ func (m *modules) forget(ctx context.Context, sha [32]byte) error {
 
 // Check validates that a module is a resolver. It returns the errors of resolver.Check.
 func (s *Merger) Check(module []byte) error {
-	_, err := s.o.Runtime.Check(module)
+	_, err := s.opts.Runtime.Check(module)
 	return err
 }
 
@@ -237,7 +237,7 @@ func (s *Merger) Retry(sha [32]byte) error { return s.modules.retry(sha) }
 // Preload starts compiling without waiting.
 func (s *Merger) Preload(sha [32]byte) {
 	if _, err := s.modules.start(sha); err != nil {
-		s.o.Logger.Debug("failed to preload resolver module", "err", err)
+		s.opts.Logger.Debug("failed to preload resolver module", "err", err)
 	}
 }
 

@@ -20,20 +20,20 @@ const CodeQuarantined = "quarantined"
 
 // A resolver version is retested (see [Merger.retestKnownGood]), and quarantined if that fails too,
 // after any of:
-//   - failuresInRow consecutive failures
-//   - costlyInRow consecutive merges that exhausted their time or fuel
+//   - maxConsecutiveFailures consecutive failures
+//   - maxConsecutiveCostly consecutive merges that exhausted their time or fuel
 //   - failures in over half of the last quarantineWindow merges, given at least minWindow merges
 //
 // Each key counts once, so a single bad key cannot cause a quarantine.
 const (
-	failuresInRow    = 20
-	costlyInRow      = 5
-	minWindow        = 50
-	quarantineWindow = 100
+	maxConsecutiveFailures = 20
+	maxConsecutiveCostly   = 5
+	minWindow              = 50
+	quarantineWindow       = 100
 )
 
-// Keeper persists the quarantine of each keyspace. It must be safe for concurrent use.
-type Keeper interface {
+// QuarantineStore persists the quarantine of each keyspace. It must be safe for concurrent use.
+type QuarantineStore interface {
 	LoadQuarantine(keyspace string) ([]byte, bool, error)
 	// SaveQuarantine returns once b is durable. An empty b clears the quarantine.
 	SaveQuarantine(keyspace string, b []byte) error
@@ -112,7 +112,7 @@ type keyOutcome struct {
 
 // breakers holds the breaker of each keyspace. It is safe for concurrent use.
 type breakers struct {
-	keeper Keeper
+	keeper QuarantineStore
 	now    func() time.Time
 	log    *slog.Logger
 	seed   maphash.Seed
@@ -313,9 +313,9 @@ func (d *breaker) tripReason() string {
 		}
 	}
 	switch {
-	case len(d.costly) >= costlyInRow:
+	case len(d.costly) >= maxConsecutiveCostly:
 		return fmt.Sprintf("%d merges in a row exhausted their time or fuel, each on a different key", len(d.costly))
-	case len(d.failedKeys) >= failuresInRow:
+	case len(d.failedKeys) >= maxConsecutiveFailures:
 		return fmt.Sprintf("%d merges in a row failed, each on a different key", len(d.failedKeys))
 	case len(d.window) >= minWindow && failed*2 > len(d.window):
 		return fmt.Sprintf("%d of the last %d merges failed, each on a different key", failed, len(d.window))
@@ -372,12 +372,12 @@ func (s *Merger) Quarantined(p Policy) *Quarantine { return s.breakers.quarantin
 // an error the version is released, but the quarantine may return after a restart.
 func (s *Merger) Release(p Policy) (was bool, err error) { return s.breakers.release(p) }
 
-// Condemn quarantines p's version regardless of its failure counts.
-func (s *Merger) Condemn(p Policy, code, reason string) error {
-	return s.breakers.condemn(p, code, reason)
+// ForceQuarantine quarantines p's version regardless of its failure counts.
+func (s *Merger) ForceQuarantine(p Policy, code, reason string) error {
+	return s.breakers.forceQuarantine(p, code, reason)
 }
 
-func (w *breakers) condemn(p Policy, code, reason string) error {
+func (w *breakers) forceQuarantine(p Policy, code, reason string) error {
 	w.mu.Lock()
 	d := w.getLocked(p)
 	if d == nil || d.quarantine != nil {

@@ -86,7 +86,7 @@ func TestQuarantineRules(t *testing.T) {
 }
 
 func trip(w *breakers, p Policy) {
-	for i := range failuresInRow {
+	for i := range maxConsecutiveFailures {
 		w.report(p, []byte{byte(i)}, mergeResult{code: "trap", detail: strings.Repeat("ä", 400)}, false, failingRetest)
 	}
 }
@@ -146,7 +146,7 @@ func TestLaterReleaseEndsQuarantine(t *testing.T) {
 	if w.quarantine(p) == nil {
 		t.Fatal("a released version cannot be quarantined again")
 	}
-	if err := w.condemn(p, "resolver_unlawful", "again"); err != nil || w.quarantine(p).Releases != 3 {
+	if err := w.forceQuarantine(p, "resolver_unlawful", "again"); err != nil || w.quarantine(p).Releases != 3 {
 		t.Fatalf("unexpected result: %v, %+v", err, w.quarantine(p))
 	}
 }
@@ -254,16 +254,16 @@ func TestQuarantinedVersionIsNotCalled(t *testing.T) {
 func TestTrapsLeadToQuarantine(t *testing.T) {
 	f := newFixtureOf(t, trappingModule(), resolver.DefaultLimits())
 	p := f.policy(config.PolicyResolver)
-	for i := range failuresInRow + 5 {
+	for i := range maxConsecutiveFailures + 5 {
 		want := string(resolver.CodeTrap)
-		if i >= failuresInRow {
+		if i >= maxConsecutiveFailures {
 			want = CodeQuarantined
 		}
 		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != want || len(res.Siblings) != 2 {
 			t.Fatalf("conflict %d: %+v", i, res)
 		}
 	}
-	if got := f.Module(f.sha); got.Calls != failuresInRow || got.Failures != failuresInRow {
+	if got := f.Module(f.sha); got.Calls != maxConsecutiveFailures || got.Failures != maxConsecutiveFailures {
 		t.Fatalf("unexpected result: %+v", got)
 	}
 }
@@ -274,7 +274,7 @@ func TestDiagnosticMergesDoNotQuarantine(t *testing.T) {
 		t.Run(path.String(), func(t *testing.T) {
 			f := newFixtureOf(t, trappingModule(), resolver.DefaultLimits())
 			p := f.policy(config.PolicyResolver)
-			for i := range failuresInRow {
+			for i := range maxConsecutiveFailures {
 				if res := f.Merge(t.Context(), path, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(resolver.CodeTrap) {
 					t.Fatalf("conflict %d: %+v", i, res)
 				}
@@ -310,7 +310,7 @@ func TestFailingKeysDoNotQuarantineWorkingResolver(t *testing.T) {
 			for i := range before {
 				f.Merge(t.Context(), PathRead, p, []byte{'s', byte(i)}, blindWrites(apples, pears))
 			}
-			for i := range byte(3 * costlyInRow) {
+			for i := range byte(3 * maxConsecutiveCostly) {
 				if res := f.Merge(t.Context(), PathRead, p, []byte{i}, large('a'+i)); res.Code != string(resolver.CodeFuel) {
 					t.Fatalf("large cart %d: %+v", i, res)
 				}
@@ -367,13 +367,13 @@ func TestTimeoutsCountByCPUTime(t *testing.T) {
 				MemoryBytes: 1 << 20, ModuleBytes: 1 << 20, OutputBytes: 1 << 20, Timeout: 10 * time.Millisecond, CallDepth: 100, Fuel: 1 << 40,
 			})
 			var used time.Duration
-			f.o.Timeout = time.Second
-			f.o.ThreadTime = func() (time.Duration, bool) {
+			f.opts.Timeout = time.Second
+			f.opts.ThreadTime = func() (time.Duration, bool) {
 				used += c.cpu
 				return used, c.ok
 			}
 			p := f.policy(config.PolicyResolver)
-			for i := range 1 + costlyInRow {
+			for i := range 1 + maxConsecutiveCostly {
 				if f.Quarantined(p) != nil {
 					t.Fatalf("quarantined after %d", i)
 				}
@@ -393,7 +393,7 @@ func TestUnlawfulVersionIsQuarantined(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
 	for range 2 { // the second time changes nothing
-		if err := f.Condemn(p, "resolver_unlawful", "it broke a law"); err != nil {
+		if err := f.ForceQuarantine(p, "resolver_unlawful", "it broke a law"); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -87,7 +87,7 @@ func (s *Merger) StartShadow(keyspace string, candidate [32]byte) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	h := &shadow{candidate: candidate, jobs: make(chan shadowJob, shadowQueue), stop: cancel}
 	h.mu.seen = make(map[mergeID]bool)
-	h.mu.report = schema.ShadowReport{SHA256: hex.EncodeToString(candidate[:]), Since: s.o.Now().UTC(), Errors: make(map[string]uint64)}
+	h.mu.report = schema.ShadowReport{SHA256: hex.EncodeToString(candidate[:]), Since: s.opts.Now().UTC(), Errors: make(map[string]uint64)}
 	h.wg.Go(func() { s.runShadow(ctx, h) })
 	if s.shadows.mu.byKeyspace == nil {
 		s.shadows.mu.byKeyspace = make(map[string]*shadow)
@@ -153,9 +153,9 @@ func (h *shadow) close() {
 	h.wg.Wait()
 }
 
-// offer queues a conflict and the active resolver's result for the keyspace's shadow, if any. It
-// never blocks.
-func (s *Merger) offer(p Policy, key []byte, in siblings, active Result) {
+// enqueueShadow queues a conflict and the active resolver's result for the keyspace's shadow, if
+// any. It never blocks.
+func (s *Merger) enqueueShadow(p Policy, key []byte, in siblings, active Result) {
 	s.shadows.mu.RLock()
 	h := s.shadows.mu.byKeyspace[p.Keyspace]
 	s.shadows.mu.RUnlock()

@@ -105,7 +105,7 @@ func TestShadowQueueOverflow(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 3 * shadowQueue {
-			f.offer(p, fmt.Append(nil, i), siblings{versions: blindWrites(apples, pears).Versions}, Result{Kind: Single})
+			f.enqueueShadow(p, fmt.Append(nil, i), siblings{versions: blindWrites(apples, pears).Versions}, Result{Kind: Single})
 		}
 		synctest.Wait()
 		r, ok := f.Shadow("carts")
@@ -117,7 +117,7 @@ func TestShadowQueueOverflow(t *testing.T) {
 		if err := f.StartShadow("carts", h); err != nil {
 			t.Fatal(err)
 		}
-		f.offer(p, []byte("big"), siblings{versions: big.Versions}, Result{Kind: Single})
+		f.enqueueShadow(p, []byte("big"), siblings{versions: big.Versions}, Result{Kind: Single})
 		if r, _ := f.Shadow("carts"); r.Dropped != 1 {
 			t.Fatalf("unexpected result: %+v", r)
 		}

@@ -16,8 +16,8 @@ type stats struct {
 	// failures counts failed module calls by path.
 	failures  [paths]atomic.Uint64
 	collapsed atomic.Uint64
-	// lacks counts merges with ancestors by the reason for a missing ancestor.
-	lacks [causal.Lacks]atomic.Uint64
+	// missingAncestors counts merges with ancestors by the reason for a missing ancestor.
+	missingAncestors [causal.MissingReasons]atomic.Uint64
 	// mu guards byModule.
 	mu struct {
 		sync.Mutex
@@ -105,8 +105,8 @@ func (s *Merger) Totals() Totals {
 		Paths: make(map[string]uint64), PathFailures: make(map[string]uint64), Collapsed: s.stats.collapsed.Load(), ViewBytes: s.cache.bytes(),
 		FailuresByErrCode: make(map[string]uint64), Lacks: make(map[string]uint64),
 	}
-	for l := range causal.Lacks {
-		t.Lacks[l.String()] = s.stats.lacks[l].Load()
+	for l := range causal.MissingReasons {
+		t.Lacks[l.String()] = s.stats.missingAncestors[l].Load()
 	}
 	for p := range paths {
 		t.Paths[p.String()] = s.stats.paths[p].Load()

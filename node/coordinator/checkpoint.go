@@ -14,9 +14,9 @@ import (
 const (
 	// checkpointTimeout bounds the merge of a long fork, which may take longer than a request.
 	checkpointTimeout = time.Minute
-	// longFork is the divergence from which readers wait for one checkpoint, instead of each scanning
-	// the log.
-	longFork = 2 * replay.PageDots
+	// checkpointWaitDivergence is the divergence from which readers wait for one checkpoint, instead
+	// of each scanning the log.
+	checkpointWaitDivergence = 2 * replay.PageDots
 	// maxCheckpointCalls bounds the keys for which a node waits for a checkpoint.
 	maxCheckpointCalls = 64
 )
@@ -40,7 +40,7 @@ type checkpointCalls struct {
 // the object to show.
 func (c *Coordinator) checkpointForRead(ctx context.Context, p plan, o causal.Object) (causal.Object, error) {
 	call := c.requestCheckpoint(p, o)
-	if call == nil || replay.Divergence(p.visible(o)) < longFork {
+	if call == nil || replay.Divergence(p.visible(o)) < checkpointWaitDivergence {
 		return o, nil
 	}
 	select {
@@ -58,9 +58,9 @@ func (c *Coordinator) Checkpoint(ctx context.Context, keyspace string, key []byt
 	if err != nil {
 		return // the keyspace was dropped
 	}
-	o, err := c.s.Local.Read(p.target, false)
+	o, err := c.settings.Local.Read(p.target, false)
 	if err != nil {
-		c.s.Logger.Debug("failed to store a checkpoint", "keyspace", keyspace, "err", err)
+		c.settings.Logger.Debug("failed to store a checkpoint", "keyspace", keyspace, "err", err)
 		return
 	}
 	if call := c.requestCheckpoint(p, o); call != nil {
@@ -74,7 +74,7 @@ func (c *Coordinator) Checkpoint(ctx context.Context, keyspace string, key []byt
 // requestCheckpoint starts or joins the request for a key. It returns nil if o needs no checkpoint,
 // or cannot have one now.
 func (c *Coordinator) requestCheckpoint(p plan, o causal.Object) *checkpointCall {
-	if o = p.visible(o); len(o.Versions) < 2 || !p.policy.Lawful || !c.s.Merger.Exact(p.policy) || !c.s.Format.Active() || !replay.NeedsLog(o) {
+	if o = p.visible(o); len(o.Versions) < 2 || !p.policy.Lawful || !c.settings.Merger.Exact(p.policy) || !c.settings.Format.Active() || !replay.NeedsLog(o) {
 		return nil
 	}
 	id, calls := p.queueID(""), &c.checkpoints
@@ -89,7 +89,7 @@ func (c *Coordinator) requestCheckpoint(p plan, o causal.Object) *checkpointCall
 		defer close(call.done)
 		out, err := c.callCheckpoint(p, o.Heads())
 		if call.object = out.object; err != nil {
-			c.s.Logger.Debug("failed to store a checkpoint", "keyspace", p.keyspace.Name, "err", err)
+			c.settings.Logger.Debug("failed to store a checkpoint", "keyspace", p.keyspace.Name, "err", err)
 		}
 		calls.mu.Lock()
 		defer calls.mu.Unlock()
@@ -105,8 +105,8 @@ func (c *Coordinator) requestCheckpoint(p plan, o causal.Object) *checkpointCall
 func (c *Coordinator) callCheckpoint(p plan, heads causal.Dots) (outcome, error) {
 	ctx, cancel := context.WithTimeout(c.background, checkpointTimeout)
 	defer cancel()
-	host := append(c.queueHosts(p.list), c.s.Self)[0]
-	reply, err := c.s.Transport.Call(ctx, host, &wire.Checkpoint{Target: p.target, Heads: heads})
+	host := append(c.queueHosts(p.list), c.settings.Self)[0]
+	reply, err := c.settings.Transport.Call(ctx, host, &wire.Checkpoint{Target: p.target, Heads: heads})
 	if err != nil {
 		return outcome{}, err
 	}
@@ -127,7 +127,7 @@ func (c *Coordinator) HandleCheckpoint(ctx context.Context, m *wire.Checkpoint) 
 	}
 	p.generation = generation
 	q := &queued{checkpoint: true, change: change{context: causal.Token{Kind: causal.TokenSiblings, Heads: m.Heads}}}
-	out, err := c.enqueue(ctx, p, p.hintFor(c.s.Self), q)
+	out, err := c.enqueue(ctx, p, p.hintFor(c.settings.Self), q)
 	if err != nil {
 		return nil, AsError(err)
 	}

@@ -25,8 +25,8 @@ type claims struct {
 type claim struct {
 	// holder is the node that may apply the write, or "" if it is unclaimed.
 	holder string
-	// barred are the nodes whose replies are no longer awaited.
-	barred map[string]bool
+	// denied are the nodes whose replies are no longer awaited.
+	denied map[string]bool
 }
 
 // claimTimeout limits a Claim call. It is short because the forwarding node is waiting.
@@ -42,7 +42,7 @@ func (c *claims) begin() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.next++
-	c.mu.open[c.mu.next] = &claim{barred: make(map[string]bool)}
+	c.mu.open[c.mu.next] = &claim{denied: make(map[string]bool)}
 	return c.mu.next
 }
 
@@ -52,12 +52,12 @@ func (c *claims) end(id uint64) {
 	delete(c.mu.open, id)
 }
 
-// take grants the claim, unless it is taken, has ended, or the node is barred.
+// take grants the claim, unless it is taken, has ended, or the node was denied.
 func (c *claims) take(id uint64, node string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k := c.mu.open[id]
-	if k == nil || k.barred[node] || k.holder != "" {
+	if k == nil || k.denied[node] || k.holder != "" {
 		return false
 	}
 	k.holder = node
@@ -80,17 +80,17 @@ func (c *claims) release(id uint64, node string) {
 	}
 }
 
-// bar denies a node's future claims, and reports whether it already holds the claim.
-func (c *claims) bar(id uint64, node string) (maybe bool) {
+// deny rejects a node's future claims, and reports whether it already holds the claim.
+func (c *claims) deny(id uint64, node string) (maybe bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k := c.mu.open[id]
-	k.barred[node] = true
+	k.denied[node] = true
 	return k.holder == node
 }
 
-// giveUp bars the nodes and reports true, unless the write has been claimed.
-func (c *claims) giveUp(id uint64, nodes []string) bool {
+// denyIfUnclaimed denies the nodes' future claims and returns true, unless the write has been claimed.
+func (c *claims) denyIfUnclaimed(id uint64, nodes []string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k := c.mu.open[id]
@@ -98,7 +98,7 @@ func (c *claims) giveUp(id uint64, nodes []string) bool {
 		return false
 	}
 	for _, n := range nodes {
-		k.barred[n] = true
+		k.denied[n] = true
 	}
 	return true
 }
@@ -115,7 +115,7 @@ func (c *Coordinator) HandleClaim(from string, m *wire.Claim) (wire.Message, err
 func (c *Coordinator) claim(ctx context.Context, from string, id uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
-	if _, err := c.s.Transport.Call(ctx, from, &wire.Claim{ID: id}); err != nil {
+	if _, err := c.settings.Transport.Call(ctx, from, &wire.Claim{ID: id}); err != nil {
 		return &problem.Error{Code: problem.NotReady, Detail: "failed to claim the write from the node that forwarded it", Retryable: true, Err: err}
 	}
 	return nil

@@ -20,10 +20,10 @@ func TestClaimIsGrantedOnce(t *testing.T) {
 		t.Fatal("a node that does not hold the claim released it")
 	}
 	c.release(id, "n1") // as if its disk were full
-	if c.bar(id, "n3") || c.take(id, "n3") {
+	if c.deny(id, "n3") || c.take(id, "n3") {
 		t.Fatal("an excluded node took the claim")
 	}
-	if !c.take(id, "n2") || !c.bar(id, "n2") {
+	if !c.take(id, "n2") || !c.deny(id, "n2") {
 		t.Fatal("excluding the claim holder must report that it may have stored the write")
 	}
 	c.end(id)
@@ -41,14 +41,14 @@ func TestAbandonedNodesCannotClaim(t *testing.T) {
 	var c claims
 	c.init(time.Unix(1, 0))
 	id := c.begin()
-	if !c.giveUp(id, []string{"n1", "n2"}) || !c.take(id, "n3") {
+	if !c.denyIfUnclaimed(id, []string{"n1", "n2"}) || !c.take(id, "n3") {
 		t.Fatal("another node could not take the claim")
 	}
 	c.release(id, "n3")
 	if c.take(id, "n1") || c.take(id, "n2") {
 		t.Fatal("an abandoned node took the claim")
 	}
-	if late := c.begin(); !c.take(late, "n1") || c.giveUp(late, []string{"n1", "n2"}) {
+	if late := c.begin(); !c.take(late, "n1") || c.denyIfUnclaimed(late, []string{"n1", "n2"}) {
 		t.Fatal("the claim holder was abandoned")
 	}
 }

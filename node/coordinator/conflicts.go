@@ -100,7 +100,7 @@ func (c *Coordinator) inspectConflicts(ctx context.Context, req ConflictRequest,
 }
 
 func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key []byte) ConflictEntry {
-	defer c.s.Flights.End(c.s.Flights.Begin())
+	defer c.settings.Flights.End(c.settings.Flights.Begin())
 	e := ConflictEntry{Key: key}
 	p, err := c.plan(keyspace, key, Options{})
 	var o causal.Object
@@ -113,7 +113,7 @@ func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key 
 		return e
 	}
 	o = p.visible(o).WithoutMarkers()
-	res := c.s.Merger.Merge(ctx, conflict.PathConflicts, p.policy, key, o)
+	res := c.settings.Merger.Merge(ctx, conflict.PathConflicts, p.policy, key, o)
 	e.Count, e.Merged, e.Since = res.Count, res.Merged, conflictBegan(o)
 	if res.Kind == conflict.Conflict {
 		if e.Why, e.Detail = res.Code, res.Detail; e.Why == "" {

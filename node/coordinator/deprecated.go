@@ -1,6 +1,10 @@
 package coordinator
 
-import "dynamo/node/schema"
+import (
+	"context"
+
+	"dynamo/node/schema"
+)
 
 // PartitionCopy is the type that Node.Partitions returned in release 0.1.
 //
@@ -11,3 +15,8 @@ type PartitionCopy = schema.PartitionCopy
 //
 // Deprecated: Use [Response].
 type Answer = Response
+
+// Remember is the former name of EnableAncestors.
+//
+// Deprecated: Use [Keyspaces.EnableAncestors].
+func (k *Keyspaces) Remember(ctx context.Context) error { return k.EnableAncestors(ctx) }

@@ -24,7 +24,7 @@ func (c *Coordinator) setDeadline(p plan, req *WriteRequest) {
 	}
 	req.keepDeadline = req.Operation && req.TTL == nil
 	if ttl := *cmp.Or(req.TTL, &p.keyspace.TTL); ttl > 0 {
-		req.Value.ExpiresMs = c.s.Expiry.DeadlineMs(ttl)
+		req.Value.ExpiresMs = c.settings.Expiry.DeadlineMs(ttl)
 	}
 }
 

@@ -84,7 +84,7 @@ func (f *fanout) startAndUnlock(generation uint64, firstCheck time.Duration) {
 		f.mu.Unlock()
 		return
 	}
-	f.started, f.generation = true, f.c.s.Flights.Extend(generation)
+	f.started, f.generation = true, f.c.settings.Flights.Extend(generation)
 	f.scheduleCheck(firstCheck)
 	f.advanceAndUnlock()
 }
@@ -158,7 +158,7 @@ func (f *fanout) advanceAndUnlock() {
 
 // send releases the lock while it sends, because the sender may call OnReply at once.
 func (f *fanout) send(to quorum.Target) {
-	sender := f.c.s.Sender
+	sender := f.c.settings.Sender
 	if f.batch != nil {
 		sender = f.batch
 	}
@@ -216,9 +216,9 @@ func (f *fanout) checkCall(call *replicaCall, waited time.Duration) {
 	// A batchSender reports once for all of its keys.
 	if f.batch == nil && (hedge || waited >= time.Duration(call.strikes+1)*strikeInterval(delay)) {
 		call.strikes++
-		f.c.observe(call.node, cluster.ErrSilent)
+		f.c.observe(call.node, cluster.ErrOverdue)
 	}
-	reachable := f.c.s.Members.Reachable(call.node)
+	reachable := f.c.settings.Members.Reachable(call.node)
 	if !reachable && waited >= baseHedgeDelay {
 		f.tracker.Unreachable(call.node)
 	}

@@ -71,7 +71,7 @@ func (l *clusterLog) Versions(dots causal.Dots) (out []causal.Version) {
 
 // fetch asks one node after the other for the dots that are still missing.
 func (l *clusterLog) fetch(dots causal.Dots, values bool, decode func(causal.Dot, []byte) error) {
-	dots = l.fetchFrom(l.c.s.Self, dots.Minus(l.absent), values, decode)
+	dots = l.fetchFrom(l.c.settings.Self, dots.Minus(l.absent), values, decode)
 	if dots.Empty() {
 		return
 	}
@@ -94,7 +94,7 @@ func (l *clusterLog) sources(dots causal.Dots) []string {
 			nodes = append(nodes, node)
 		}
 	}
-	return without(nodes, l.c.s.Self)
+	return without(nodes, l.c.settings.Self)
 }
 
 // fetchFrom returns the dots that the node did not supply.
@@ -107,7 +107,7 @@ func (l *clusterLog) fetchFrom(node string, dots causal.Dots, values bool, decod
 		}
 		for i, d := range reply.Dots.List(len(reply.Entries)) {
 			if err := decode(d, reply.Entries[i]); err != nil {
-				l.c.s.Logger.Error("failed to decode a logged version", "node", node, "dot", d, "err", err)
+				l.c.settings.Logger.Error("failed to decode a logged version", "node", node, "dot", d, "err", err)
 			}
 		}
 		dots, more = dots.Minus(reply.Dots), reply.More
@@ -121,9 +121,9 @@ func (l *clusterLog) ask(node string, m *wire.History) (*wire.HistoryReply, erro
 	switch {
 	case l.ctx.Err() != nil:
 		return nil, l.ctx.Err()
-	case node == l.c.s.Self:
-		return l.c.s.Local.History(m)
-	case !l.c.s.Members.Reachable(node):
+	case node == l.c.settings.Self:
+		return l.c.settings.Local.History(m)
+	case !l.c.settings.Members.Reachable(node):
 		return nil, errUnreachable
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, historyTimeout+l.c.hedgeDelay(node))

@@ -19,7 +19,8 @@ import (
 type Catalog interface {
 	View() *cluster.View
 	PutKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
-	// ResizeKeyspace is PutKeyspace for another N. It returns when the owners by the new N have all data, or when that takes long.
+	// ResizeKeyspace is like PutKeyspace, but for another N. It returns when the owners by the new N
+	// have all data, or when that takes long.
 	ResizeKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
 	TrashCatalog
 	// StartAncestors puts ancestors into effect in all keyspaces that have the option.
@@ -96,7 +97,7 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	if c.N != nil && (!exists || *c.N != ks.N) {
 		if exists {
 			put = k.catalog.ResizeKeyspace
-			if places := v.Places(); *c.N > places {
+			if places := v.NumStayingOwners(); *c.N > places {
 				return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: fmt.Sprintf(
 					"n=%d needs %d nodes, and the cluster has %d: add nodes with \"dynamo cluster join\" first", *c.N, *c.N, places)}
 			}
@@ -118,7 +119,7 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 		if err != nil && c.Ancestors != nil {
 			return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: "enabling ancestors requires support on all members: " + err.Error(), Retryable: true, Err: err}
 		}
-		ks.Remembers = err == nil // or as soon as all can: see Remember
+		ks.Remembers = err == nil // or as soon as all can: see EnableAncestors
 	}
 	if s := c.StaleWrites; s != nil {
 		if *s != config.StaleWritesRefuse && *s != config.StaleWritesKeep {
@@ -175,9 +176,9 @@ func (k *Keyspaces) setN(ks *cluster.Keyspace, exists bool, c schema.KeyspaceCha
 	return nil
 }
 
-// Remember puts ancestors into effect in keyspaces that got the option before it was known whether
-// all members support it, such as those of the cluster file.
-func (k *Keyspaces) Remember(ctx context.Context) error {
+// EnableAncestors puts ancestors into effect in keyspaces that got the option before it was known
+// whether all members support it, such as those of the cluster file.
+func (k *Keyspaces) EnableAncestors(ctx context.Context) error {
 	if !slices.ContainsFunc(k.catalog.View().Keyspaces(), func(ks cluster.Keyspace) bool { return ks.Ancestors && !ks.Remembers }) {
 		return nil
 	}
@@ -236,7 +237,7 @@ func MetadataError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, cluster.ErrApart), errors.Is(err, cluster.ErrUnreachable):
+	case errors.Is(err, cluster.ErrNotParticipating), errors.Is(err, cluster.ErrUnreachable):
 		return &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
 	case errors.Is(err, cluster.ErrImmutable), errors.Is(err, cluster.ErrConflict):
 		return &problem.Error{Code: problem.Conflict, Detail: err.Error(), Err: err}

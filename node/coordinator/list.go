@@ -16,12 +16,12 @@ import (
 const (
 	// maxListBytes is the size of the values at which a page ends early.
 	maxListBytes = 16 << 20
-	// A listing first reads firstObjects objects at a time. The number grows by the factor
-	// growObjects while they total less than smallObjects bytes, so few large objects are in memory
-	// at once.
-	firstObjects = 16
-	growObjects  = 4
-	smallObjects = 1 << 20
+	// A listing first reads initialListBatch objects at a time. The number grows by the factor
+	// listBatchGrowth while they total less than smallListBatchBytes bytes, so few large objects are
+	// in memory at once.
+	initialListBatch    = 16
+	listBatchGrowth     = 4
+	smallListBatchBytes = 1 << 20
 )
 
 // List returns one page of a keyspace's live keys in byte order. It needs R replicas of every
@@ -83,11 +83,11 @@ type listing struct {
 // add appends the keys of one scan until the page is full.
 func (l *listing) add(ctx context.Context, s scanResult) error {
 	objects := l.req.Values || l.req.Meta
-	atOnce := firstObjects
+	atOnce := initialListBatch
 	if !objects {
 		atOnce = l.req.Limit
 	}
-	keys := slices.DeleteFunc(s.keys, func(k scannedKey) bool { return k.status == gone })
+	keys := slices.DeleteFunc(s.keys, func(k scannedKey) bool { return k.status == keyAbsent })
 	for len(keys) > 0 {
 		n := min(len(keys), atOnce, l.req.Limit-len(l.page.Entries))
 		found, err := l.c.objects(ctx, l.p, keys[:n], objects)
@@ -108,8 +108,8 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 			}
 			return nil
 		}
-		if size < smallObjects {
-			atOnce *= growObjects
+		if size < smallListBatchBytes {
+			atOnce *= listBatchGrowth
 		}
 	}
 	return nil
@@ -121,7 +121,7 @@ func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (Lis
 	p := l.p
 	p.target.Key = k.key
 	if !l.req.Values && !l.req.Meta {
-		return e, k.certain || l.c.show(ctx, conflict.PathExplain, p, o, false).Found()
+		return e, k.certain || l.c.visibleState(ctx, conflict.PathExplain, p, o, false).Found()
 	}
 	path := conflict.PathRead
 	if l.req.Meta {
@@ -153,8 +153,8 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, al
 		default:
 			t := p.target
 			t.Key = k.key
-			if slices.ContainsFunc(k.place.sets, func(set ownerSet) bool { return slices.Contains(set.nodes, c.s.Self) }) {
-				if o, h, err := c.s.Local.ReadHashed(t, false); err == nil && h == k.hash {
+			if slices.ContainsFunc(k.place.sets, func(set ownerSet) bool { return slices.Contains(set.nodes, c.settings.Self) }) {
+				if o, h, err := c.settings.Local.ReadHashed(t, false); err == nil && h == k.hash {
 					out[i] = o
 					continue
 				}

@@ -24,16 +24,16 @@ func (c *Coordinator) planRequest(ctx context.Context, generation uint64, keyspa
 	p.generation = generation
 	p.localR, p.localW = o.R == QuorumLocal, o.W == QuorumLocal
 	// A default from the cluster file may precede format 3. Until then it means a majority.
-	if ks := &p.keyspace; (ks.LocalR || ks.LocalW) && c.s.Format.Available() {
+	if ks := &p.keyspace; (ks.LocalR || ks.LocalW) && c.settings.Format.Available() {
 		p.localR = p.localR || ks.LocalR && o.R == QuorumDefault
 		p.localW = p.localW || ks.LocalW && o.W == QuorumDefault
 	}
 	if !p.localR && !p.localW {
 		return p, nil
 	}
-	self, _ := p.view.Member(c.s.Self)
+	self, _ := p.view.Member(c.settings.Self)
 	p.zone = self.Zone
-	return p, c.s.Format.Activate(ctx) // older releases cannot coordinate a forwarded local write
+	return p, c.settings.Format.Activate(ctx) // older releases cannot coordinate a forwarded local write
 }
 
 // localSets returns the primaries in the plan's zone. need gives the quorum for their number.

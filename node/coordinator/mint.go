@@ -43,7 +43,7 @@ func (c *Coordinator) mintLocally(ctx context.Context, writes []*batchWrite, onS
 	if onSync == nil {
 		onSync = func(error) {}
 	}
-	for i, r := range c.s.Local.Write(ctx, mutations, onSync) {
+	for i, r := range c.settings.Local.Write(ctx, mutations, onSync) {
 		switch w := accepted[i]; {
 		case r.Err == nil:
 			out := c.outcomeOf(w.plan, localWrite{mutations[i], receipts[i]}, r.Written)
@@ -54,8 +54,8 @@ func (c *Coordinator) mintLocally(ctx context.Context, writes []*batchWrite, onS
 	}
 }
 
-// mintRemotely is mintLocally on another primary, without the sync. That node counts toward W like
-// any other replica, by acknowledging the object.
+// mintRemotely is like mintLocally, but on another primary, without the sync. That node counts
+// toward W like any other replica, by acknowledging the object.
 func (c *Coordinator) mintRemotely(ctx context.Context, node string, writes []*batchWrite, hedgeDelay time.Duration) {
 	m := &wire.Mint{Claim: c.claims.begin()}
 	defer c.claims.end(m.Claim)
@@ -64,7 +64,7 @@ func (c *Coordinator) mintRemotely(ctx context.Context, node string, writes []*b
 	}
 	f := forwarder{c: c, claim: m.Claim, message: m, nodes: []string{node}, canGiveUp: true, minDelay: hedgeDelay}
 	reply, err := peer.As[*wire.MintReply](f.run(ctx))
-	if _, unclaimed := errors.AsType[*forwardError](err); unclaimed || err != nil && c.claims.giveUp(m.Claim, f.nodes) {
+	if _, unclaimed := errors.AsType[*forwardError](err); unclaimed || err != nil && c.claims.denyIfUnclaimed(m.Claim, f.nodes) {
 		return // nothing was stored, perhaps because the node runs an older release
 	}
 	if err == nil && len(reply.Results) != len(writes) {
@@ -113,10 +113,10 @@ func (c *Coordinator) acceptMint(ctx context.Context, m *wire.Mint, writes []bat
 	size := 0
 	for i, encoded := range m.Changes {
 		p, ch, err := c.acceptForwarded(ctx, encoded)
-		if err != nil || !p.isPrimary(c.s.Self) {
+		if err != nil || !p.isPrimary(c.settings.Self) {
 			continue
 		}
-		o, err := c.s.Local.Read(p.target, false)
+		o, err := c.settings.Local.Read(p.target, false)
 		if size += causal.SizeOf(o); size > maxMintBytes {
 			break
 		}

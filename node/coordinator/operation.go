@@ -25,7 +25,7 @@ func (c *Coordinator) checkOperation(ctx context.Context, p plan, ch change) err
 		return badContext(causal.ErrTokenExpired)
 	}
 	if ch.Base == nil {
-		m, err := c.s.Merger.Load(ctx, p.policy.Module)
+		m, err := c.settings.Merger.Load(ctx, p.policy.Module)
 		if err != nil {
 			return resolverNotReady(err)
 		}
@@ -33,7 +33,7 @@ func (c *Coordinator) checkOperation(ctx context.Context, p plan, ch change) err
 			return noOperations(p, "its resolver has no update function; built-in resolvers and rules from before 0.3 must be uploaded again")
 		}
 	}
-	return c.s.Format.Activate(ctx)
+	return c.settings.Format.Activate(ctx)
 }
 
 func noOperations(p plan, reason string) error {
@@ -59,9 +59,9 @@ func (b *queueBatch) update(ch change) (replay.Receipt, error) {
 		return receipt, err
 	case isTransient(err):
 		return receipt, resolverNotReady(err)
-	case errors.Is(err, replay.ErrBehind) || b.drafts.Unreachable(err):
+	case errors.Is(err, replay.ErrReplicaBehind) || b.drafts.Unreachable(err):
 		return receipt, b.historyUnreachable()
-	case errors.Is(err, replay.ErrForgotten):
+	case errors.Is(err, replay.ErrOperationTooOld):
 		return receipt, &problem.Error{Code: problem.Conflict, Detail: err.Error()}
 	}
 	b.c.stats.unmerged.Add(1)
@@ -75,8 +75,8 @@ func (b *queueBatch) update(ch change) (replay.Receipt, error) {
 // used only on values that include its earlier operations. This holds for the copy's actor.
 func (b *queueBatch) newOperationID() string {
 	if b.client == "" {
-		name := b.c.s.Draw(math.MaxUint64)
-		if actor := b.c.s.Local.Actor(b.p.target, b.hintFor); !actor.IsZero() {
+		name := b.c.settings.RandN(math.MaxUint64)
+		if actor := b.c.settings.Local.Actor(b.p.target, b.hintFor); !actor.IsZero() {
 			name = causal.ParseOperationKey(string(causal.AppendActor(nil, actor)) + "/0").Client
 		}
 		b.client = strconv.FormatUint(name, 36)
@@ -96,7 +96,7 @@ func (b *queueBatch) apply(ch change, id string, current causal.Value) (value ca
 	if ch.Base != nil {
 		value, err = b.drafts.Rebase(current, *ch.Base, ch.Value)
 	} else {
-		value, err = b.c.s.Merger.Update(b.ctx, b.p.policy, b.p.target.Key, current, ch.Value, id)
+		value, err = b.c.settings.Merger.Update(b.ctx, b.p.policy, b.p.target.Key, current, ch.Value, id)
 	}
 	f, failed := errors.AsType[*conflict.Failure](err)
 	switch {

@@ -20,7 +20,7 @@ const baseHedgeDelay = 250 * time.Millisecond
 func (c *Coordinator) hedgeDelay(nodes ...string) time.Duration {
 	var rtt time.Duration
 	for _, node := range nodes {
-		rtt = max(rtt, c.s.Members.Distance(node))
+		rtt = max(rtt, c.settings.Members.Distance(node))
 	}
 	return baseHedgeDelay + 2*rtt
 }
@@ -37,10 +37,10 @@ func (c *Coordinator) call(ctx context.Context, node string, m wire.Message) (wi
 
 // callWithDelay is call for a request that has its own hedge delay.
 func (c *Coordinator) callWithDelay(ctx context.Context, node string, m wire.Message, hedgeDelay time.Duration) (wire.Message, error) {
-	strike := func() { c.observe(node, cluster.ErrSilent) }
+	strike := func() { c.observe(node, cluster.ErrOverdue) }
 	defer time.AfterFunc(strikeInterval(hedgeDelay), strike).Stop()
 	defer time.AfterFunc(2*strikeInterval(hedgeDelay), strike).Stop()
-	reply, err := c.s.Transport.Call(ctx, node, m)
+	reply, err := c.settings.Transport.Call(ctx, node, m)
 	c.observeReply(node, err)
 	return reply, err
 }
@@ -57,14 +57,16 @@ func (c *Coordinator) observeReply(node string, err error) {
 
 func (c *Coordinator) observe(node string, err error) {
 	if c.background.Err() == nil {
-		c.s.Members.Observe(node, err)
+		c.settings.Members.Observe(node, err)
 	}
 }
 
 // nearest returns a copy of nodes, stably sorted by proximity.
 func (c *Coordinator) nearest(nodes []string) []string {
 	out := slices.Clone(nodes)
-	slices.SortStableFunc(out, func(a, b string) int { return cmp.Compare(c.s.Members.Farness(a), c.s.Members.Farness(b)) })
+	slices.SortStableFunc(out, func(a, b string) int {
+		return cmp.Compare(c.settings.Members.Farness(a), c.settings.Members.Farness(b))
+	})
 	return out
 }
 
@@ -73,7 +75,7 @@ func (c *Coordinator) reachable(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), c.unreachable)
 }
 
-func (c *Coordinator) unreachable(node string) bool { return !c.s.Members.Reachable(node) }
+func (c *Coordinator) unreachable(node string) bool { return !c.settings.Members.Reachable(node) }
 
 func without(nodes []string, node string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(other string) bool { return other == node })

@@ -63,7 +63,7 @@ func (p *plan) fallbacks() []string { return p.list[p.owners:] }
 
 func (p *plan) isPrimary(node string) bool { return slices.Contains(p.primaries(), node) }
 
-// hasAllData is isPrimary without the new owners of a moving partition.
+// hasAllData is like isPrimary, but without the new owners of a moving partition.
 func (p *plan) hasAllData(node string) bool {
 	if p.sets != nil {
 		return slices.Contains(p.sets[0].nodes, node)
@@ -110,7 +110,7 @@ func (p *plan) durability() store.Durability {
 
 // plan looks up the keyspace, replicas and quorums of a key. It treats "local" as "quorum".
 func (c *Coordinator) plan(keyspace string, key []byte, o Options) (plan, error) {
-	v := c.s.Members.View()
+	v := c.settings.Members.View()
 	ks, ok := v.Keyspace(keyspace)
 	if !ok {
 		return plan{}, missingKeyspace(v, keyspace)
@@ -118,13 +118,13 @@ func (c *Coordinator) plan(keyspace string, key []byte, o Options) (plan, error)
 	if ks.InRestore {
 		return plan{}, &problem.Error{Code: problem.NotReady, Detail: "the keyspace is being restored from a backup", Retryable: true}
 	}
-	if n := len(key); n == 0 || n > c.s.Limits.MaxKeyBytes {
-		return plan{}, &problem.Error{Code: problem.BadKey, Detail: fmt.Sprintf("a key must have 1 to %d bytes, not %d", c.s.Limits.MaxKeyBytes, n)}
+	if n := len(key); n == 0 || n > c.settings.Limits.MaxKeyBytes {
+		return plan{}, &problem.Error{Code: problem.BadKey, Detail: fmt.Sprintf("a key must have 1 to %d bytes, not %d", c.settings.Limits.MaxKeyBytes, n)}
 	}
 	p := plan{
 		view: v, keyspace: ks, sloppy: !o.PrimariesOnly,
 		target: wire.Target{Keyspace: ks.Name, KeyspaceID: ks.ID(), Key: key},
-		policy: replica.PolicyOf(v, ks), nowMs: c.s.Expiry.ExpiryMs(),
+		policy: replica.PolicyOf(v, ks), nowMs: c.settings.Expiry.ExpiryMs(),
 	}
 	at := replica.Ref(v, p.target, "").Partition
 	p.list, p.owners = v.PreferenceList(at, ks)

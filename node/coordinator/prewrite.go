@@ -28,11 +28,11 @@ func (c *Coordinator) readBeforeWrite(ctx context.Context, p plan, ch *change, h
 	}
 	if ch.exact && ch.write().IsRetry(p.visible(o), &clusterLog{c: c, ctx: ctx, p: p}) {
 		// The first attempt has passed the conditions. This node needs its version to replicate it.
-		return false, c.s.Local.Apply(ctx, p.target, o, hintFor, p.durability())
+		return false, c.settings.Local.Apply(ctx, p.target, o, hintFor, p.durability())
 	}
 	ch.fetched = ch.fetched.Join(o)
 	if ch.conditional() {
-		err = checkConditions(p, ch.WriteRequest, o, c.show(ctx, conflict.PathRead, p, o, false).Found())
+		err = checkConditions(p, ch.WriteRequest, o, c.visibleState(ctx, conflict.PathRead, p, o, false).Found())
 	}
 	if err != nil || !ch.deletesCurrent() {
 		return false, err
@@ -46,7 +46,7 @@ func (c *Coordinator) setDeleteContext(ctx context.Context, p plan, ch *change, 
 		ch.context = plainToken(causal.Basis{Context: o.Context})
 		return nil
 	}
-	ch.Token = c.encodeToken(p, exactToken(p.visible(o), c.show(ctx, conflict.PathRead, p, o, false)), o)
+	ch.Token = c.encodeToken(p, exactToken(p.visible(o), c.visibleState(ctx, conflict.PathRead, p, o, false)), o)
 	if ch.context, err = c.decodeToken(p, ch.Token); ch.IdempotencyKey == "" {
 		ch.id = ch.context.WriteID("", ch.Value)
 	}
@@ -58,7 +58,7 @@ func (c *Coordinator) lacksContext(p plan, seen causal.Basis) bool {
 	if len(seen.Dots) == 0 && p.policy.Conflict != config.PolicyLWW {
 		return false
 	}
-	_, held := c.holdsSeen(p, seen, "")
+	_, held := c.localCopyCovers(p, seen, "")
 	return !held
 }
 
@@ -69,25 +69,25 @@ func (c *Coordinator) fetchMissingDots(ctx context.Context, p plan, seen causal.
 	if len(seen.Dots) == 0 {
 		return
 	}
-	own, err := c.s.Local.Read(p.target, hintFor != "")
-	if err != nil || own.Known(seen) {
+	own, err := c.settings.Local.Read(p.target, hintFor != "")
+	if err != nil || own.ContainsDots(seen) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.hedgeDelay(p.primaries()...))
 	defer cancel()
-	o, err := c.readAny(ctx, p, func(o causal.Object) bool { return o.Known(seen) })
+	o, err := c.readAny(ctx, p, func(o causal.Object) bool { return o.ContainsDots(seen) })
 	if err == nil {
-		err = c.s.Local.Apply(ctx, p.target, o, hintFor, p.durability())
+		err = c.settings.Local.Apply(ctx, p.target, o, hintFor, p.durability())
 	}
 	if err != nil {
-		c.s.Logger.Debug("failed to fetch the dots of a context", "keyspace", p.keyspace.Name, "err", err)
+		c.settings.Logger.Debug("failed to fetch the dots of a context", "keyspace", p.keyspace.Name, "err", err)
 	}
 }
 
 // fetchSeen returns a copy of an lww key that includes what the client has seen, if it can get one
 // soon. A version that it misses is not superseded, and competes with the write by its timestamp.
 func (c *Coordinator) fetchSeen(ctx context.Context, p plan, seen causal.Basis, hintFor string) causal.Object {
-	own, ok := c.holdsSeen(p, seen, hintFor)
+	own, ok := c.localCopyCovers(p, seen, hintFor)
 	if ok {
 		return own // a fallback may hold it in the hint for another primary
 	}
@@ -95,22 +95,23 @@ func (c *Coordinator) fetchSeen(ctx context.Context, p plan, seen causal.Basis, 
 	defer cancel()
 	o, err := c.readAny(ctx, p, func(o causal.Object) bool { return includes(o, seen) })
 	if err != nil {
-		c.s.Logger.Debug("failed to fetch the versions of a context", "keyspace", p.keyspace.Name, "err", err)
+		c.settings.Logger.Debug("failed to fetch the versions of a context", "keyspace", p.keyspace.Name, "err", err)
 	}
 	return own.Join(o)
 }
 
-// holdsSeen reports whether this node's copy includes seen. It returns the copy unless seen is empty.
-func (c *Coordinator) holdsSeen(p plan, seen causal.Basis, hintFor string) (own causal.Object, ok bool) {
+// localCopyCovers reports whether this node's copy includes seen. It returns the copy unless seen
+// is empty.
+func (c *Coordinator) localCopyCovers(p plan, seen causal.Basis, hintFor string) (own causal.Object, ok bool) {
 	if includes(own, seen) {
 		return own, true
 	}
-	own, err := c.s.Local.Read(p.target, hintFor != "")
+	own, err := c.settings.Local.Read(p.target, hintFor != "")
 	return own, err == nil && includes(own, seen)
 }
 
 func includes(o causal.Object, seen causal.Basis) bool {
-	return o.Context.Covers(seen.Context) && o.Known(seen)
+	return o.Context.Covers(seen.Context) && o.ContainsDots(seen)
 }
 
 // readAny reads without a quorum, until the joined object is accepted or no replica is left.

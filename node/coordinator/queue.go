@@ -108,7 +108,7 @@ func (c *Coordinator) enqueueChange(ctx context.Context, p plan, ch change, hint
 	}
 	q := &queued{change: ch, write: ch.write()}
 	if !ch.Operation {
-		o, err := c.s.Local.Read(p.target, hintFor != "")
+		o, err := c.settings.Local.Read(p.target, hintFor != "")
 		if err != nil {
 			return outcome{}, AsError(err)
 		}
@@ -147,10 +147,10 @@ func (c *Coordinator) drain(id queueID) {
 // the key's queue in its place.
 func (c *Coordinator) queueHosts(nodes []string) (hosts []string) {
 	for _, node := range nodes {
-		if node == c.s.Self {
+		if node == c.settings.Self {
 			break
 		}
-		if c.s.Members.Reachable(node) {
+		if c.settings.Members.Reachable(node) {
 			hosts = append(hosts, node)
 		}
 	}

@@ -44,8 +44,8 @@ type queueBatch struct {
 // runBatch plans and stores writes, and returns those for which the batch had no time or room.
 func (c *Coordinator) runBatch(hintFor string, writes []*queued) (unprocessed []*queued) {
 	p := writes[0].p
-	p.generation = c.s.Flights.Extend(p.generation)
-	defer c.s.Flights.End(p.generation)
+	p.generation = c.settings.Flights.Extend(p.generation)
+	defer c.settings.Flights.End(p.generation)
 	// Merging a long fork may outlast the requests. Its checkpoint is still stored, for their retries.
 	ctx, cancel := context.WithTimeout(c.background, checkpointTimeout)
 	defer cancel()
@@ -77,7 +77,7 @@ func (c *Coordinator) runBatch(hintFor string, writes []*queued) (unprocessed []
 // versions that this node lacks.
 func (b *queueBatch) begin(writes []*queued) (err error) {
 	c, p := b.c, b.p
-	if b.object, err = c.s.Local.Read(p.target, b.hintFor != ""); err != nil {
+	if b.object, err = c.settings.Local.Read(p.target, b.hintFor != ""); err != nil {
 		return err
 	}
 	var wanted causal.Dots
@@ -93,25 +93,25 @@ func (b *queueBatch) begin(writes []*queued) (err error) {
 		complete := b.readQuorum(wanted)
 		log.incomplete = !complete && !wanted.SeenBy(b.object.Context)
 	}
-	b.p.nowMs = c.s.Expiry.ExpiryMs() // later than that of any request in the batch
+	b.p.nowMs = c.settings.Expiry.ExpiryMs() // later than that of any request in the batch
 	visible := b.p.visible(b.object)
-	resolver := c.s.Merger.Resolver(b.ctx, p.policy, p.target.Key, visible)
-	exact := c.s.Merger.Exact(p.policy)
+	resolver := c.settings.Merger.Resolver(b.ctx, p.policy, p.target.Key, visible)
+	exact := c.settings.Merger.Exact(p.policy)
 	if exact && p.policy.Lawful {
 		resolver.Merge = b.verified(resolver.Merge)
 	}
 	b.drafts = replay.NewBatch(replay.New(visible, log, resolver), replay.Options{
-		Merge: exact, Checkpoints: exact && p.policy.Lawful, KeepStale: p.keyspace.KeepStaleWrites, MaxSiblings: c.s.Limits.MaxSiblings,
-		CheckRoom: func(siblings []causal.Version) error { return c.s.Local.CheckRoom(p.policy, siblings) },
+		Merge: exact, Checkpoints: exact && p.policy.Lawful, KeepStale: p.keyspace.KeepStaleWrites, MaxSiblings: c.settings.Limits.MaxSiblings,
+		CheckRoom: func(siblings []causal.Version) error { return c.settings.Local.CheckRoom(p.policy, siblings) },
 	})
 	return nil
 }
 
 // verified checks merges without an ancestor as a collapse would, since a checkpoint takes its place.
-func (b *queueBatch) verified(merge causal.Merging) causal.Merging {
+func (b *queueBatch) verified(merge causal.MergeFunc) causal.MergeFunc {
 	return func(base causal.Ancestor, x, y causal.Version) (causal.Value, error) {
 		v, err := merge(base, x, y)
-		if err == nil && !base.Known && !b.c.s.Verify(b.ctx, b.p.policy, b.p.target.Key, []causal.Version{x, y}) {
+		if err == nil && !base.Known && !b.c.settings.Verify(b.ctx, b.p.policy, b.p.target.Key, []causal.Version{x, y}) {
 			return v, errors.New("the merge laws could not be confirmed on these values")
 		}
 		return v, err
@@ -171,8 +171,8 @@ func (b *queueBatch) refusal(ch change, err error) error {
 	b.c.stats.stale.Add(1)
 	// The client's next read must see the siblings here, or its next write would be refused too.
 	if len(b.object.Versions) > 1 {
-		for _, node := range without(b.p.primaries(), b.c.s.Self) {
-			b.c.s.Stale(node, b.p.target, b.object, b.p.generation)
+		for _, node := range without(b.p.primaries(), b.c.settings.Self) {
+			b.c.settings.Stale(node, b.p.target, b.object, b.p.generation)
 		}
 	}
 	return &problem.Error{Code: problem.StaleContext, Detail: err.Error() + "; read the key again", Err: err}
@@ -210,10 +210,10 @@ func (b *queueBatch) commit() {
 	w.OnVisible = func() { close(visible) }
 	started := c.spawn(func() {
 		defer close(done)
-		defer c.s.Flights.End(c.s.Flights.Extend(b.p.generation))
+		defer c.settings.Flights.End(c.settings.Flights.Extend(b.p.generation))
 		ctx, cancel := context.WithTimeout(c.background, b.timeout())
 		defer cancel()
-		written, local, err := c.store(ctx, &b.p, w)
+		written, local, err := c.storeAndReplicate(ctx, &b.p, w)
 		b.local = local
 		c.stats.countBatch(written.Minted)
 		b.answer(w, written, err)
@@ -234,7 +234,7 @@ func (b *queueBatch) commit() {
 
 // timeout returns the time until the last deadline of a client, but at least the default.
 func (b *queueBatch) timeout() time.Duration {
-	timeout := b.c.s.Limits.RequestTimeout
+	timeout := b.c.settings.Limits.RequestTimeout
 	for _, q := range b.accepted {
 		if deadline, ok := q.ctx.Deadline(); ok && !q.checkpoint {
 			timeout = max(timeout, time.Until(deadline))

@@ -57,16 +57,16 @@ func (c *Coordinator) rankForRead(primaries []string, need int, turn uint64) (ra
 	}
 	candidates, latencies := make([]candidate, 0, 8), make([]time.Duration, 0, 8)
 	for _, node := range primaries {
-		if node == c.s.Self {
+		if node == c.settings.Self {
 			latencies = append(latencies, 0)
 			continue
 		}
 		s := c.statsOf(node)
 		latency := time.Duration(s.latency.Load())
 		if latency == 0 {
-			latency = c.s.Members.Distance(node)
+			latency = c.settings.Members.Distance(node)
 		}
-		candidates = append(candidates, candidate{node, latency, c.s.Members.Farness(node), s.inflight.Load()})
+		candidates = append(candidates, candidate{node, latency, c.settings.Members.Farness(node), s.inflight.Load()})
 		latencies = append(latencies, latency)
 	}
 	slices.Sort(latencies)
@@ -86,7 +86,7 @@ func (c *Coordinator) rankForRead(primaries []string, need int, turn uint64) (ra
 		ranked = append(ranked, r.node)
 	}
 	if len(ranked) < len(primaries) {
-		ranked = append(ranked, c.s.Self) // the read takes this copy directly, unless it is incomplete
+		ranked = append(ranked, c.settings.Self) // the read takes this copy directly, unless it is incomplete
 	}
 	if overdue > baseHedgeDelay {
 		overdue = min(overdue, c.hedgeDelay(primaries...))

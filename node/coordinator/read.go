@@ -26,7 +26,7 @@ func (c *Coordinator) Get(ctx context.Context, req ReadRequest) (Response, error
 		return Response{}, err
 	}
 	defer c.end(generation)
-	defer c.observeForeground(c.s.Now())
+	defer c.observeForeground(c.settings.Now())
 	p, err := c.planRequest(ctx, generation, req.Keyspace, req.Key, req.Options)
 	if err != nil {
 		return Response{}, err
@@ -102,7 +102,7 @@ type replicaRead struct {
 func (c *Coordinator) startRead(ctx context.Context, p *plan, o readOptions) *quorumRead {
 	turn := c.readCount.Add(1)
 	minimal := o.minimal && turn%fullReadInterval != 0
-	q, need := p.readQuorum(c.s.Members), p.r
+	q, need := p.readQuorum(c.settings.Members), p.r
 	if len(q.Local) > 0 && len(q.Local[0].Nodes) > 0 {
 		need = q.Local[0].Need
 	}
@@ -113,7 +113,7 @@ func (c *Coordinator) startRead(ctx context.Context, p *plan, o readOptions) *qu
 	r.replicas = r.replicasBuf[:0]
 	r.init(ctx, c, r, q, o.batch)
 	r.mu.Lock()
-	if p.hasAllData(c.s.Self) || !minimal && p.isPrimary(c.s.Self) {
+	if p.hasAllData(c.settings.Self) || !minimal && p.isPrimary(c.settings.Self) {
 		r.readLocal(c.localRecovering(p))
 	}
 	if minimal {
@@ -131,12 +131,12 @@ func (r *quorumRead) wait() (causal.Object, error) {
 }
 
 func (r *quorumRead) readLocal(recovering bool) {
-	self := quorum.Target{Node: r.c.s.Self}
+	self := quorum.Target{Node: r.c.settings.Self}
 	r.tracker.Expect(self)
-	o, hash, err := r.c.s.Local.ReadHashed(r.target, false)
+	o, hash, err := r.c.settings.Local.ReadHashed(r.target, false)
 	if err != nil {
 		// A read error is a failed replica, never "not found".
-		r.c.s.Logger.Error("local replica failed to read", "keyspace", r.target.Keyspace, "err", err)
+		r.c.settings.Logger.Error("local replica failed to read", "keyspace", r.target.Keyspace, "err", err)
 		r.tracker.Exclude(self.Node, err)
 		return
 	}
@@ -289,7 +289,7 @@ func (r *quorumRead) repair() {
 	hash := o.Hash()
 	for _, from := range r.replicas {
 		if from.replied && from.hash != hash && from.HintFor == "" {
-			r.c.s.Stale(from.Node, r.target, o, r.generation)
+			r.c.settings.Stale(from.Node, r.target, o, r.generation)
 		}
 	}
 }

@@ -28,8 +28,8 @@ type readCluster struct {
 
 func (s *readCluster) coordinator() *Coordinator {
 	c := s.coordinatorOver(s)
-	s.messages, c.s.Local = map[string]int{}, s
-	c.s.Stale = func(node string, _ wire.Target, _ causal.Object, _ uint64) {
+	s.messages, c.settings.Local = map[string]int{}, s
+	c.settings.Stale = func(node string, _ wire.Target, _ causal.Object, _ uint64) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.repaired = append(s.repaired, node)
@@ -69,7 +69,7 @@ func (s *readCluster) reply(node string, m *wire.Read) *wire.ReadReply {
 	o := s.objects[node]
 	r := &wire.ReadReply{Hash: o.Hash(), Unsure: node == s.recovering}
 	if m.Bare {
-		o = o.Bare()
+		o = o.WithoutPast()
 	}
 	if m.WantObject && m.Known != r.Hash && !o.IsZero() {
 		r.Object = causal.AppendObject(nil, o)
@@ -84,7 +84,7 @@ func readPlan(r int, primaries ...string) *plan {
 // overwritten returns an object with one version and a past.
 func overwritten(seq uint64) (o causal.Object) {
 	for range 2 {
-		o, _ = o.PutRemembered(o.Basis(), causal.Actor{Seq: seq}, causal.Value{Bytes: fmt.Append(nil, seq)})
+		o, _ = o.PutWithHistory(o.Basis(), causal.Actor{Seq: seq}, causal.Value{Bytes: fmt.Append(nil, seq)})
 	}
 	return o
 }

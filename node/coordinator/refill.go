@@ -7,12 +7,12 @@ import "slices"
 // A new disk does not count until it has been filled from all other owners. The exception is a sloppy
 // read with R + W <= N, which may miss writes anyway, once the disk has all reachable data.
 func (c *Coordinator) localRecovering(p *plan) bool {
-	if c.s.Local.Recovering() {
+	if c.settings.Local.Recovering() {
 		return true
 	}
-	missing := c.s.Local.MissingSources(p.target)
+	missing := c.settings.Local.MissingSources(p.target)
 	if p.sloppy && !p.localR && p.r+p.keyspace.W <= p.keyspace.N {
-		return slices.ContainsFunc(missing, c.s.Members.Reachable)
+		return slices.ContainsFunc(missing, c.settings.Members.Reachable)
 	}
 	return len(missing) > 0
 }

@@ -44,7 +44,7 @@ type scannedKey struct {
 	place placement
 	// status is the verdict of its replicas.
 	status keyStatus
-	// certain reports that the key shows a value, so that a listing need not read it.
+	// certain is true if the key shows a value, so that a listing need not read it.
 	certain bool
 	// hash is that of the object, if R replicas have the same one.
 	hash causal.Hash
@@ -56,10 +56,10 @@ type scannedKey struct {
 type keyStatus int
 
 const (
-	// unclear: the replicas differ, and the key has to be read.
-	unclear keyStatus = iota
-	live
-	gone
+	// keyNeedsRead: the replicas differ, and the key has to be read.
+	keyNeedsRead keyStatus = iota
+	keyLive
+	keyAbsent
 )
 
 // placement is the owner sets of a partition. R owners of each set must reply.
@@ -143,7 +143,7 @@ type memberKeys struct {
 func (c *Coordinator) scanKeys(ctx context.Context, p plan, s scanRequest) (scanResult, error) {
 	m := &wire.Keys{
 		Keyspace: p.keyspace.Name, KeyspaceID: p.keyspace.ID(), Prefix: s.prefix, After: s.after, Siblings: s.siblings,
-		Limit: shareOf(s.limit+1, p.keyspace.N, len(p.list)),
+		Limit: keysPerMember(s.limit+1, p.keyspace.N, len(p.list)),
 	}
 	replies := make(chan *memberKeys, len(p.list))
 	for _, id := range p.list {
@@ -179,9 +179,9 @@ func (c *Coordinator) scanKeys(ctx context.Context, p plan, s scanRequest) (scan
 	return out, nil
 }
 
-// shareOf returns the number of keys to request from each member: its expected share of limit, plus
-// a margin for uneven distribution.
-func shareOf(limit, n, members int) int {
+// keysPerMember returns the number of keys to request from each member: its expected share of
+// limit, plus a margin for uneven distribution.
+func keysPerMember(limit, n, members int) int {
 	if members <= n {
 		return limit
 	}
@@ -224,7 +224,7 @@ func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Key
 				out.err = err
 				return out
 			}
-			if !o.Expire(c.s.Expiry.ExpiryMs()).HasValue() {
+			if !o.Expire(c.settings.Expiry.ExpiryMs()).HasValue() {
 				continue
 			}
 			k.Siblings = len(o.Versions) > 1
@@ -275,7 +275,7 @@ func mergeScans(p plan, answered map[string]*memberKeys) scanResult {
 		k.classify(answered, single)
 		// Several versions can amount to a delete: by their times under lww, or by a resolver's choice.
 		oneVersion := single && (k.hash != causal.Hash{} || p.policy.Conflict != config.PolicyResolver)
-		k.certain = k.status == live && (oneVersion || p.policy.Conflict == config.PolicySiblings)
+		k.certain = k.status == keyLive && (oneVersion || p.policy.Conflict == config.PolicySiblings)
 		out.keys = append(out.keys, k)
 		from = to
 	}
@@ -303,11 +303,11 @@ func (k *scannedKey) classify(answered map[string]*memberKeys, single bool) {
 	same := k.hash != causal.Hash{}
 	switch {
 	case has && !lacks && (single || same):
-		k.status = live
+		k.status = keyLive
 	case lacks && !has:
-		k.status = gone
+		k.status = keyAbsent
 	}
-	if k.status != live {
+	if k.status != keyLive {
 		k.hash = causal.Hash{}
 	}
 }

@@ -23,18 +23,18 @@ func TestClassifyScannedKey(t *testing.T) {
 		want                 keyStatus
 		same                 bool
 	}{
-		"all have it":                                  {one, map[string]byte{"n1": a, "n2": a, "n3": a}, "", "", live, true},
-		"R have it, one has not answered":              {one, map[string]byte{"n1": a, "n2": a}, "", "", live, true},
-		"R have it, one not yet":                       {one, map[string]byte{"n1": a, "n2": a, "n3": 0}, "", "", live, true},
-		"they differ, and each has one version":        {one, map[string]byte{"n1": a, "n2": b}, "", "", live, false},
-		"they differ, and one has siblings":            {one, map[string]byte{"n1": a, "n2": b}, "n2", "", unclear, false},
-		"they have the same siblings":                  {one, map[string]byte{"n1": a, "n2": a}, "n2", "", live, true},
-		"one has it still":                             {one, map[string]byte{"n1": 0, "n2": 0, "n3": a}, "", "", gone, false},
-		"one of R has it":                              {one, map[string]byte{"n1": 0, "n3": a}, "", "", unclear, false},
-		"one has it still, another may have lost it":   {one, map[string]byte{"n1": 0, "n2": 0, "n3": a}, "", "n1", unclear, false},
-		"R is 1, and they differ":                      {any, map[string]byte{"n1": 0, "n3": a}, "", "", unclear, false},
-		"the old owners have it, the new ones not yet": {two, map[string]byte{"n1": a, "n2": a, "n3": 0, "n4": 0}, "", "", unclear, false},
-		"old and new owners have it":                   {two, map[string]byte{"n1": a, "n2": a, "n3": 0, "n4": a}, "", "", live, true},
+		"all have it":                                  {one, map[string]byte{"n1": a, "n2": a, "n3": a}, "", "", keyLive, true},
+		"R have it, one has not answered":              {one, map[string]byte{"n1": a, "n2": a}, "", "", keyLive, true},
+		"R have it, one not yet":                       {one, map[string]byte{"n1": a, "n2": a, "n3": 0}, "", "", keyLive, true},
+		"they differ, and each has one version":        {one, map[string]byte{"n1": a, "n2": b}, "", "", keyLive, false},
+		"they differ, and one has siblings":            {one, map[string]byte{"n1": a, "n2": b}, "n2", "", keyNeedsRead, false},
+		"they have the same siblings":                  {one, map[string]byte{"n1": a, "n2": a}, "n2", "", keyLive, true},
+		"one has it still":                             {one, map[string]byte{"n1": 0, "n2": 0, "n3": a}, "", "", keyAbsent, false},
+		"one of R has it":                              {one, map[string]byte{"n1": 0, "n3": a}, "", "", keyNeedsRead, false},
+		"one has it still, another may have lost it":   {one, map[string]byte{"n1": 0, "n2": 0, "n3": a}, "", "n1", keyNeedsRead, false},
+		"R is 1, and they differ":                      {any, map[string]byte{"n1": 0, "n3": a}, "", "", keyNeedsRead, false},
+		"the old owners have it, the new ones not yet": {two, map[string]byte{"n1": a, "n2": a, "n3": 0, "n4": 0}, "", "", keyNeedsRead, false},
+		"old and new owners have it":                   {two, map[string]byte{"n1": a, "n2": a, "n3": 0, "n4": a}, "", "", keyLive, true},
 	} {
 		answered, single := make(map[string]*memberKeys), true
 		k := scannedKey{place: placement{sets: c.sets}}
@@ -86,7 +86,7 @@ func TestKeysOfEarlierReleases(t *testing.T) {
 	c := s.coordinator()
 	defer c.Close()
 	e := &legacyMember{fakeCluster: s}
-	c.s.Transport = e
+	c.settings.Transport = e
 	got := c.keysOf(t.Context(), "n2", &wire.Keys{Limit: 2})
 	want := []wire.ListedKey{{Key: []byte("alive")}, {Key: []byte("both"), Siblings: true}}
 	if got.err != nil || fmt.Sprint(got.keys) != fmt.Sprint(want) || string(got.end) != "deleted" || !slices.Equal(e.asked, []int{minLegacyListLimit}) {

@@ -6,12 +6,12 @@ import "dynamo/node/causal"
 // it has seen. Clients that read the same versions and write the same value then make one change
 // between them. It suits writes that assign a value, as an import does, and would lose increments.
 func (c *Coordinator) ShareContext(keyspace string, key []byte, token string) (string, error) {
-	now := c.s.ClusterNow()
-	t, err := c.s.Tokens.OpenToken(token, keyspace, key, now, c.s.Limits.ContextLifetime)
+	now := c.settings.ClusterNow()
+	t, err := c.settings.Tokens.OpenToken(token, keyspace, key, now, c.settings.Limits.ContextLifetime)
 	if err != nil {
 		return "", badContext(err)
 	}
 	seen := causal.HashOf(causal.AppendDots(nil, t.Seen.All()))
 	copy(t.Nonce[:], seen[:])
-	return c.s.Tokens.SealToken(keyspace, key, t, now), nil
+	return c.settings.Tokens.SealToken(keyspace, key, t, now), nil
 }

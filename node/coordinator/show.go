@@ -15,9 +15,9 @@ import (
 	"dynamo/node/problem"
 )
 
-// show decides what a key shows: a value, siblings or nothing. Reads, preconditions and listings all
-// use it. The answer has no token.
-func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) (a Response) {
+// visibleState determines what clients see for a key: a value, siblings or nothing. Reads,
+// preconditions and listings all use it. The answer has no token.
+func (c *Coordinator) visibleState(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) (a Response) {
 	if len(o.Versions) == 0 {
 		return Response{Deleted: !o.IsZero()}
 	}
@@ -34,7 +34,7 @@ func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o ca
 		a.Count = len(a.Siblings)
 		return a
 	}
-	res := c.s.Merger.Merge(ctx, path, p.policy, p.target.Key, o)
+	res := c.settings.Merger.Merge(ctx, path, p.policy, p.target.Key, o)
 	a.Count, a.Lack, a.Inexact = res.Count, res.Lack, res.Inexact
 	switch res.Kind {
 	case conflict.Deleted:
@@ -54,7 +54,7 @@ func (c *Coordinator) show(ctx context.Context, path conflict.Path, p plan, o ca
 
 // respond is show plus a context for the client's next write.
 func (c *Coordinator) respond(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) Response {
-	a := c.show(ctx, path, p, o, raw)
+	a := c.visibleState(ctx, path, p, o, raw)
 	if path == conflict.PathRead {
 		c.stats.countRead(a)
 	}
@@ -63,7 +63,7 @@ func (c *Coordinator) respond(ctx context.Context, path conflict.Path, p plan, o
 
 // withToken adds a new context to the response a, which shows o.
 func (c *Coordinator) withToken(p plan, o causal.Object, a Response) Response {
-	if a.Private = c.s.Merger.Exact(p.policy) && c.s.Format.Available(); a.Private {
+	if a.Private = c.settings.Merger.Exact(p.policy) && c.settings.Format.Available(); a.Private {
 		a.Token = c.encodeToken(p, exactToken(p.visible(o), a), o)
 	} else {
 		a.Token = c.encodeToken(p, plainToken(o.Basis()), o)
@@ -122,7 +122,7 @@ func writeETag(p plan, ch change, o causal.Object) string {
 		if ch.context.Kind == causal.TokenNone && v.Deleted {
 			return false
 		}
-		return !v.Alike(&ch.Value) || len(o.Versions) > 1 && v.Change().ID != ch.id
+		return !v.EqualIgnoringTimes(&ch.Value) || len(o.Versions) > 1 && v.Change().ID != ch.id
 	}
 	if ch.exact && !ch.Operation && slices.ContainsFunc(o.Versions, changesValue) {
 		return hashETag(ch.id[:])

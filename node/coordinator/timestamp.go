@@ -6,17 +6,17 @@ import (
 	"dynamo/node/replica"
 )
 
-// overFutureTimestamp returns the write with which to retry after replica.ErrFutureTimestamp.
-func (c *Coordinator) overFutureTimestamp(ctx context.Context, p plan, w replica.Write) replica.Write {
-	if !c.s.ClockConfirmed() {
+// futureTimestampRetry returns the write with which to retry after replica.ErrFutureTimestamp.
+func (c *Coordinator) futureTimestampRetry(ctx context.Context, p plan, w replica.Write) replica.Write {
+	if !c.settings.ClockConfirmed() {
 		w.Future = replica.FutureFollow
 		return w
 	}
 	// A forwarded write has the time of another node, whose clock may be the wrong one.
-	w.Future, w.Value.TimeMs = replica.FutureShift, uint64(c.s.Timestamp().UnixMilli())
+	w.Future, w.Value.TimeMs = replica.FutureShift, uint64(c.settings.Timestamp().UnixMilli())
 	primaries := p.primaries()
 	for _, id := range primaries {
-		if id != c.s.Self && !c.s.Members.Reachable(id) {
+		if id != c.settings.Self && !c.settings.Members.Reachable(id) {
 			return w
 		}
 	}

@@ -17,7 +17,7 @@ func (c *Coordinator) decodeToken(p plan, token string) (causal.Token, error) {
 	if token == "" {
 		return causal.Token{}, nil
 	}
-	t, err := c.s.Tokens.OpenToken(token, p.target.Keyspace, p.target.Key, c.s.ClusterNow(), c.s.Limits.ContextLifetime)
+	t, err := c.settings.Tokens.OpenToken(token, p.target.Keyspace, p.target.Key, c.settings.ClusterNow(), c.settings.Limits.ContextLifetime)
 	if err != nil {
 		return causal.Token{}, badContext(err)
 	}
@@ -32,9 +32,9 @@ func badContext(err error) *problem.Error {
 // gets its own nonce.
 func (c *Coordinator) encodeToken(p plan, t causal.Token, o causal.Object) string {
 	if t.Exact() {
-		binary.BigEndian.PutUint64(t.Nonce[:], c.s.Draw(math.MaxUint64))
+		binary.BigEndian.PutUint64(t.Nonce[:], c.settings.RandN(math.MaxUint64))
 		binary.BigEndian.PutUint32(t.Nonce[8:], uint32(c.sequence.Add(1)))
-		t.Activated = c.s.Format.Active()
+		t.Activated = c.settings.Format.Active()
 	} else if t.Seen.IsZero() {
 		return ""
 	}
@@ -42,7 +42,7 @@ func (c *Coordinator) encodeToken(p plan, t causal.Token, o causal.Object) strin
 		t.Seen = t.Seen.Within(contextBytes, o.Live().Union(t.Heads))
 		t.Partial = t.Partial || len(t.Seen.Context) < len(whole)
 	}
-	return c.s.Tokens.SealToken(p.target.Keyspace, p.target.Key, t, c.s.ClusterNow())
+	return c.settings.Tokens.SealToken(p.target.Keyspace, p.target.Key, t, c.settings.ClusterNow())
 }
 
 func plainToken(seen causal.Basis) causal.Token {

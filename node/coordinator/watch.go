@@ -50,7 +50,7 @@ func (c *Coordinator) ReadChanged(ctx context.Context, keyspace string, key []by
 	if err != nil {
 		return KeyState{}, AsError(err)
 	}
-	a := c.show(ctx, conflict.PathRead, p, o, false)
+	a := c.visibleState(ctx, conflict.PathRead, p, o, false)
 	if a.MergeInterrupted() {
 		return KeyState{}, &problem.Error{Code: problem.NotReady, Detail: "the key's siblings cannot be merged yet: " + a.ResolverError, Retryable: true}
 	}

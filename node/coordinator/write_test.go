@@ -35,7 +35,7 @@ type fakeCluster struct {
 	// alive is a node that stays reachable however slow its writes are.
 	alive string
 	mu    sync.Mutex
-	// applied has the values sent to each peer, and timeouts counts its ErrSilent reports.
+	// applied has the values sent to each peer, and timeouts counts its ErrOverdue reports.
 	applied  map[string][]string
 	timeouts map[string]int
 	// bufferedPuts counts the buffered ObjectsPut messages.
@@ -59,7 +59,7 @@ func (s *fakeCluster) Farness(string) int            { return 0 }
 func (s *fakeCluster) Observe(id string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if errors.Is(err, cluster.ErrSilent) {
+	if errors.Is(err, cluster.ErrOverdue) {
 		s.timeouts[id]++
 	}
 }
@@ -125,7 +125,7 @@ func (s *fakeCluster) coordinatorOver(t Transport) *Coordinator {
 	return New(Settings{
 		Expiry: clock.New(time.Now),
 		Self:   "n1", Members: s, Transport: t, Sender: sender, Local: s, Flights: replica.NewInflightTracker(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
-		Limits: config.Limits{RequestTimeout: 5 * time.Second}, Draw: func(uint64) uint64 { return 0 },
+		Limits: config.Limits{RequestTimeout: 5 * time.Second}, RandN: func(uint64) uint64 { return 0 },
 	})
 }
 
@@ -194,7 +194,7 @@ func TestWriteQuorum(t *testing.T) {
 				}
 				w := replica.Write{Value: causal.Value{Bytes: []byte("v")}}
 				began := time.Now()
-				_, _, err := co.store(ctx, &p, w)
+				_, _, err := co.storeAndReplicate(ctx, &p, w)
 				if took := time.Since(began); (err != nil) != c.fails || took < c.earliest || took > c.latest {
 					t.Errorf("got %v after %v, want a result after %v to %v, error: %t", err, took, c.earliest, c.latest, c.fails)
 				}

@@ -12,10 +12,10 @@ const maxOldActors = 3
 // preferredWriters returns the primaries, if any, that should write a key instead of this node:
 // those whose current incarnation has already written it, or else those with few old actors.
 func (c *Coordinator) preferredWriters(p plan) []string {
-	if !c.s.Restarted() || p.sets != nil {
+	if !c.settings.Restarted() || p.sets != nil {
 		return nil
 	}
-	seen := c.s.Local.OldIncarnations(p.target, maxOldActors)
+	seen := c.settings.Local.OldIncarnations(p.target, maxOldActors)
 	if seen == nil {
 		return nil
 	}
@@ -25,8 +25,8 @@ func (c *Coordinator) preferredWriters(p plan) []string {
 		actors[node]++
 		writing[node] = writing[node] || s.Actor.Incarnation == p.view.Incarnation(s.Actor.Node)
 	}
-	others := slices.DeleteFunc(without(p.primaries(), c.s.Self), func(id string) bool {
-		return !c.s.Members.Reachable(id) || actors[id] >= maxOldActors && !writing[id]
+	others := slices.DeleteFunc(without(p.primaries(), c.settings.Self), func(id string) bool {
+		return !c.settings.Members.Reachable(id) || actors[id] >= maxOldActors && !writing[id]
 	})
 	if slices.ContainsFunc(others, func(id string) bool { return writing[id] }) {
 		others = slices.DeleteFunc(others, func(id string) bool { return !writing[id] })

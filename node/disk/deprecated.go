@@ -19,3 +19,15 @@ type Spared = ReservedFDFS
 //
 // Deprecated: Use [NewReservedFDFS].
 func NewSpared(fs FS, dir string) *ReservedFDFS { return NewReservedFDFS(fs, dir) }
+
+// ReplaceAnyway is the former name of ReplaceUsingReserve.
+//
+// Deprecated: Use [ReplaceUsingReserve].
+func ReplaceAnyway(fs FS, dir, name string, b []byte) error {
+	return ReplaceUsingReserve(fs, dir, name, b)
+}
+
+// Doubtful is the former name of NeedsVerification.
+//
+// Deprecated: Use [NeedsVerification].
+const Doubtful = NeedsVerification

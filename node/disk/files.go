@@ -41,7 +41,8 @@ func ReplaceFile(fs FS, dir, name string, b []byte) error {
 	return SyncDir(fs, dir)
 }
 
-// Reserve creates NAME.reserve, which holds space for [ReplaceAnyway]. The file must have a fixed size.
+// Reserve creates NAME.reserve, which holds space for [ReplaceUsingReserve]. The file must have a
+// fixed size.
 func Reserve(fs FS, dir, name string, b []byte) error {
 	path := fs.PathJoin(dir, name+".reserve")
 	if _, err := fs.Stat(path); err == nil {
@@ -50,8 +51,8 @@ func Reserve(fs FS, dir, name string, b []byte) error {
 	return overwrite(fs, path, b)
 }
 
-// ReplaceAnyway is like ReplaceFile but uses the file created by [Reserve] if the disk is full.
-func ReplaceAnyway(fs FS, dir, name string, b []byte) error {
+// ReplaceUsingReserve is like ReplaceFile but uses the file created by [Reserve] if the disk is full.
+func ReplaceUsingReserve(fs FS, dir, name string, b []byte) error {
 	err := ReplaceFile(fs, dir, name, b)
 	if err == nil || !NoSpace(err) {
 		return err

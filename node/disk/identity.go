@@ -55,8 +55,8 @@ const (
 	Unclean Stop = iota
 	// Clean is a graceful shutdown with no recovery or verification pending.
 	Clean
-	// Doubtful is a graceful shutdown with recovery or verification pending.
-	Doubtful
+	// NeedsVerification is a graceful shutdown with recovery or verification pending.
+	NeedsVerification
 )
 
 // SeqLease is the number of actor sequence numbers reserved by one synced write of the identity
@@ -110,9 +110,9 @@ func decodeIdentity(b []byte) (identityFile, error) {
 	case len(b) != identityBytes:
 		return f, fmt.Errorf("identity of %d bytes, not %d", len(b), identityBytes)
 	case !validChecksum(b):
-		return f, errIdentitySum
-	case b[29] > byte(Doubtful):
-		return f, errIdentityShape
+		return f, errIdentityChecksum
+	case b[29] > byte(NeedsVerification):
+		return f, errIdentityMalformed
 	}
 	f.format3 = b[0] == identityV2
 	f.Node = causal.NodeID(b[1:17])
@@ -323,7 +323,7 @@ func (id *IdentityStore) MarkFormat3() error {
 	return id.write(f)
 }
 
-// Mark records a graceful shutdown as Clean or Doubtful. The database must be closed and its
+// Mark records a graceful shutdown as Clean or NeedsVerification. The database must be closed and its
 // directory still locked.
 func (id *IdentityStore) Mark(fs FS, db string, stop Stop) error {
 	state, exists, err := fingerprint(fs, db)
@@ -338,7 +338,7 @@ func (id *IdentityStore) Mark(fs FS, db string, stop Stop) error {
 	f := id.mu.file
 	f.stop, f.state, f.seq = stop, state, id.mu.next-1
 	// Shutdown must succeed on a full disk. Startup must not, because pebble would wait for space.
-	if err := ReplaceAnyway(id.fs, id.dir, IdentityName, f.encode()); err != nil {
+	if err := ReplaceUsingReserve(id.fs, id.dir, IdentityName, f.encode()); err != nil {
 		return fmt.Errorf("disk: writing the identity: %w", err)
 	}
 	id.set(f)
@@ -388,7 +388,7 @@ func (id *IdentityStore) Current() Identity { return *id.current.Load() }
 var ErrDatabase = errors.New("disk: the database's state cannot be read")
 
 var (
-	errIdentitySum     = errors.New("checksum does not match")
-	errIdentityShape   = errors.New("malformed identity")
-	errIdentityVersion = errors.New("the version is not known")
+	errIdentityChecksum  = errors.New("checksum does not match")
+	errIdentityMalformed = errors.New("malformed identity")
+	errIdentityVersion   = errors.New("the version is not known")
 )

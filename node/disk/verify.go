@@ -20,7 +20,7 @@ func (d *VerifyRequests) Dismiss(upTo uint64) { d.dismissed.Store(upTo) }
 // Stop returns the state to record at a graceful shutdown.
 func (d *VerifyRequests) Stop() Stop {
 	if _, pending := d.Pending(); pending {
-		return Doubtful
+		return NeedsVerification
 	}
 	return Clean
 }

@@ -15,7 +15,7 @@ func (m *Memberlist) SetSecrets(secret string, others ...string) error {
 	secrets := append([]string{secret}, others...)
 	for i, s := range secrets {
 		if !slices.Contains(secrets[:i], s) {
-			key := gossipKey(m.o.Cluster, s)
+			key := gossipKey(m.opts.Cluster, s)
 			keys, errs = append(keys, key), append(errs, m.keyring.AddKey(key))
 		}
 	}

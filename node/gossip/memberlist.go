@@ -55,7 +55,7 @@ const (
 //   - Shutdown does not wait for its goroutines, so events pass through a gate.
 //   - It calls delegates with its lock held, so they must not call back into it.
 type Memberlist struct {
-	o         cluster.GossipOptions
+	opts      cluster.GossipOptions
 	log       *slog.Logger
 	limiter   *cluster.Limiter
 	list      *memberlist.Memberlist
@@ -84,7 +84,7 @@ var _ cluster.Gossip = (*Memberlist)(nil)
 
 // NewMemberlist returns a Memberlist that has not been started.
 func NewMemberlist(o cluster.GossipOptions) *Memberlist {
-	m := &Memberlist{o: o, log: o.Logger.With("part", "gossip"), limiter: cluster.NewLimiter(o.Now, cluster.WarnEvery)}
+	m := &Memberlist{opts: o, log: o.Logger.With("part", "gossip"), limiter: cluster.NewLimiter(o.Now, cluster.WarnEvery)}
 	m.probeInterval, m.leaveTimeout = probeInterval, leaveTimeout
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.transport = newGossipTransport(m.ctx, o.Self, o.Now, m.log, m.limiter)
@@ -94,16 +94,16 @@ func NewMemberlist(o cluster.GossipOptions) *Memberlist {
 
 // Start implements Gossip.
 func (m *Memberlist) Start(e cluster.Events) error {
-	if m.o.Secret != "" {
-		if err := m.SetSecrets(m.o.Secret, m.o.OtherSecrets...); err != nil {
+	if m.opts.Secret != "" {
+		if err := m.SetSecrets(m.opts.Secret, m.opts.OtherSecrets...); err != nil {
 			return fmt.Errorf("gossip keyring: %w", err)
 		}
 	}
-	host, port, err := resolve(m.ctx, m.o.Bind)
+	host, port, err := resolve(m.ctx, m.opts.Bind)
 	if err != nil {
-		return fmt.Errorf("gossip address %s: %w", m.o.Bind, err)
+		return fmt.Errorf("gossip address %s: %w", m.opts.Bind, err)
 	}
-	logger := newLibraryLog(m.log, m.limiter, m.o.Now)
+	logger := newLibraryLog(m.log, m.limiter, m.opts.Now)
 	if err := m.transport.listen(host, port, logger); err != nil {
 		return err
 	}
@@ -113,20 +113,20 @@ func (m *Memberlist) Start(e cluster.Events) error {
 	m.gate.Unlock()
 
 	c := memberlist.DefaultLANConfig()
-	c.Name, c.Transport, c.Logger, c.LogOutput = m.o.Self, m.transport, logger, nil
+	c.Name, c.Transport, c.Logger, c.LogOutput = m.opts.Self, m.transport, logger, nil
 	c.BindAddr, c.BindPort = host, port
 	if ip := net.ParseIP(host); !ip.IsUnspecified() {
 		c.AdvertiseAddr = host
 	}
 	c.AdvertisePort = port
-	if m.o.Advertise != "" && m.o.Advertise != m.o.Bind {
-		if c.AdvertiseAddr, c.AdvertisePort, err = resolve(m.ctx, m.o.Advertise); err != nil {
+	if m.opts.Advertise != "" && m.opts.Advertise != m.opts.Bind {
+		if c.AdvertiseAddr, c.AdvertisePort, err = resolve(m.ctx, m.opts.Advertise); err != nil {
 			m.closeGate()
-			return errors.Join(fmt.Errorf("gossip address %s: %w", m.o.Advertise, err), m.transport.Shutdown())
+			return errors.Join(fmt.Errorf("gossip address %s: %w", m.opts.Advertise, err), m.transport.Shutdown())
 		}
 	}
-	c.Label = clusterLabel(m.o.Cluster)
-	if m.o.Secret != "" {
+	c.Label = clusterLabel(m.opts.Cluster)
+	if m.opts.Secret != "" {
 		c.Keyring = &m.keyring
 	}
 	c.ProbeInterval, c.ProbeTimeout = m.probeInterval, probeTimeout
@@ -140,7 +140,7 @@ func (m *Memberlist) Start(e cluster.Events) error {
 	list, err := memberlist.Create(c)
 	if err != nil {
 		m.closeGate()
-		return errors.Join(fmt.Errorf("gossip on %s: %w", m.o.Bind, err), m.transport.Shutdown())
+		return errors.Join(fmt.Errorf("gossip on %s: %w", m.opts.Bind, err), m.transport.Shutdown())
 	}
 	m.list = list
 	m.running.Store(true)
@@ -172,7 +172,7 @@ func (m *Memberlist) closeGate() {
 func (m *Memberlist) report(id string, f func(e cluster.Events)) {
 	m.gate.RLock()
 	defer m.gate.RUnlock()
-	if m.gate.open && id != m.o.Self {
+	if m.gate.open && id != m.opts.Self {
 		f(m.gate.events)
 	}
 }
@@ -180,13 +180,13 @@ func (m *Memberlist) report(id string, f func(e cluster.Events)) {
 // SetDigest implements Gossip.
 func (m *Memberlist) SetDigest(digest [32]byte) {
 	m.digest.Store(&digest)
-	m.queue.QueueBroadcast(broadcast(encodeDigest(m.o.Self, digest)))
+	m.queue.QueueBroadcast(broadcast(encodeDigest(m.opts.Self, digest)))
 }
 
 // Block injects a fault: it drops all gossip to and from these nodes until the next call.
 func (m *Memberlist) Block(ids []string) {
 	blocked := blocklist{names: make(map[string]bool), addresses: make(map[string]bool)}
-	seeds := m.o.Seeds()
+	seeds := m.opts.Seeds()
 	for _, id := range ids {
 		blocked.names[id] = true
 		if a, err := net.ResolveUDPAddr("udp", seeds[id]); err == nil {
@@ -199,8 +199,8 @@ func (m *Memberlist) Block(ids []string) {
 // rejoin periodically contacts the members that memberlist does not consider alive.
 func (m *Memberlist) rejoin() {
 	for {
-		missing := m.o.Seeds()
-		delete(missing, m.o.Self)
+		missing := m.opts.Seeds()
+		delete(missing, m.opts.Self)
 		alive := m.list.Members()
 		m.alive.Store(int64(len(alive)))
 		for _, n := range alive {
@@ -344,7 +344,7 @@ func (broadcast) Finished() {}
 type delegate struct{ m *Memberlist }
 
 // NodeMeta implements memberlist.Delegate.
-func (d delegate) NodeMeta(int) []byte { return nodeMeta(d.m.o.Cluster, d.m.o.Partitions) }
+func (d delegate) NodeMeta(int) []byte { return nodeMeta(d.m.opts.Cluster, d.m.opts.Partitions) }
 
 // NotifyMsg implements memberlist.Delegate.
 func (d delegate) NotifyMsg(b []byte) {
@@ -364,7 +364,7 @@ func (d delegate) LocalState(bool) []byte {
 	if digest == nil {
 		return nil
 	}
-	return encodeDigest(d.m.o.Self, *digest)
+	return encodeDigest(d.m.opts.Self, *digest)
 }
 
 // MergeRemoteState implements memberlist.Delegate.
@@ -393,7 +393,7 @@ func (d delegate) NotifyUpdate(*memberlist.Node) {}
 
 // NotifyAlive implements memberlist.AliveDelegate. It rejects nodes from other clusters.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
-	err := checkMeta(n.Meta, d.m.o.Cluster, d.m.o.Partitions)
+	err := checkMeta(n.Meta, d.m.opts.Cluster, d.m.opts.Partitions)
 	if err != nil && d.m.limiter.Allow("alive "+n.Address()) {
 		d.m.log.Error("node from another cluster rejected", "node", n.Name, "address", n.Address(), "err", err)
 	}

@@ -45,7 +45,7 @@ func (g *Group) Start(name string, run func(*Job)) {
 	g.mu.jobs = append(g.mu.jobs, j)
 	g.mu.Unlock()
 	g.wg.Go(func() {
-		defer j.Is(Done)
+		defer j.SetState(Done)
 		run(j)
 	})
 }
@@ -64,13 +64,13 @@ func (g *Group) States() map[string]State {
 	return out
 }
 
-// Is sets the job's state.
-func (j *Job) Is(s State) { j.state.Store(int32(s)) }
+// SetState sets the job's state.
+func (j *Job) SetState(s State) { j.state.Store(int32(s)) }
 
 // Work marks the job as busy while it calls f.
 func (j *Job) Work(f func()) {
-	j.Is(Busy)
-	defer j.Is(Idle)
+	j.SetState(Busy)
+	defer j.SetState(Idle)
 	f()
 }
 

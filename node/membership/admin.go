@@ -45,7 +45,7 @@ func (m *Mover) Cancel(ctx context.Context, id string, preview bool) (schema.Mem
 
 // Change runs a membership command and returns its plan.
 func (m *Mover) Change(ctx context.Context, cmd cluster.Command) (schema.MembershipPlan, error) {
-	v := m.o.State.View()
+	v := m.opts.State.View()
 	setAside, copies, err := m.planSetAside(ctx, v, &cmd)
 	if err != nil {
 		return schema.MembershipPlan{}, membershipError(err)
@@ -81,9 +81,9 @@ func (m *Mover) Change(ctx context.Context, cmd cluster.Command) (schema.Members
 		p.Copies, err = s.checkRemoval(before, after, cmd.AcceptDataLoss)
 		return err
 	})
-	v, err = m.o.State.Preview(d)
+	v, err = m.opts.State.Preview(d)
 	if err == nil && !cmd.Preview {
-		v, err = m.o.State.Decide(ctx, d)
+		v, err = m.opts.State.Decide(ctx, d)
 	}
 	if err != nil {
 		return schema.MembershipPlan{}, membershipError(err)
@@ -114,12 +114,12 @@ func setStatuses(p *schema.MembershipPlan, before, after *cluster.View) {
 // plan adds to p the transfers needed to reach the target membership of v.
 func (m *Mover) plan(v *cluster.View, p schema.MembershipPlan) (schema.MembershipPlan, error) {
 	p.Moves = []schema.MembershipMove{}
-	history, _ := v.Wanted(func(string) bool { return true })
+	history, _ := v.TargetHistory(func(string) bool { return true })
 	to, err := v.RingOf(history)
 	if err != nil {
 		return p, membershipError(err)
 	}
-	c := m.countKeys(m.o.State.View())
+	c := m.countKeys(m.opts.State.View())
 	for _, t := range c.transfers(v, to) {
 		p.Partitions += t.Partitions
 		p.Keys += t.KeysTotal
@@ -143,7 +143,7 @@ func membershipError(err error) error {
 
 // Transfers reports the transfers in progress and why unfinished changes are waiting.
 func (m *Mover) Transfers() schema.Transfers {
-	v := m.o.State.View()
+	v := m.opts.State.View()
 	out := schema.Transfers{Moving: v.Moving(), Transfers: []schema.Transfer{}, Waiting: []schema.WaitReason{}}
 	unreachable := m.unreachableAdvice(v)
 	for _, member := range v.Members {
@@ -151,10 +151,10 @@ func (m *Mover) Transfers() schema.Transfers {
 		switch {
 		case member.Status == cluster.Joining && !v.Placed(member.ID):
 			why = "its process to start and earlier transfers to finish"
-			if !m.Reaches(m.ctx, member.ID) {
+			if !m.CanReach(m.ctx, member.ID) {
 				todo = append(slices.Clone(unreachable), member.ID+" cannot be reached: start it, or cancel its join")
 			}
-		case member.Status == cluster.Leaving && v.Placed(member.ID) && !v.Moving() && v.Short():
+		case member.Status == cluster.Leaving && v.Placed(member.ID) && !v.Moving() && v.TooFewMembers():
 			why = "other nodes to join"
 			if remainingMembers(v) < v.Copies() {
 				todo = append(slices.Clone(unreachable), "too few nodes would remain for all replicas: add a node, or cancel the leave")
@@ -207,7 +207,7 @@ func (m *Mover) explainWait(v *cluster.View, w schema.WaitReason, todo []string)
 func (m *Mover) unreachableAdvice(v *cluster.View) []string {
 	var unreachable []string
 	for _, member := range v.Holders() {
-		if !m.o.State.Reachable(member.ID) {
+		if !m.opts.State.Reachable(member.ID) {
 			unreachable = append(unreachable, member.ID)
 		}
 	}

@@ -15,7 +15,7 @@ type Epochs interface {
 
 // advanceEpoch begins a clean epoch if one is due and every copy is on its owners.
 func (m *Mover) advanceEpoch(v *cluster.View) {
-	if !m.o.State.EpochDue() || len(m.unreachableAdvice(v)) > 0 {
+	if !m.opts.State.EpochDue() || len(m.unreachableAdvice(v)) > 0 {
 		return
 	}
 	replies, err := m.askAll(v, &wire.MoveState{Rings: v.Rings()})
@@ -25,9 +25,9 @@ func (m *Mover) advanceEpoch(v *cluster.View) {
 		}
 	}
 	if err == nil {
-		err = m.o.State.BeginCleanEpoch(m.ctx)
+		err = m.opts.State.BeginCleanEpoch(m.ctx)
 	}
 	if err != nil {
-		m.o.Logger.Debug("failed to advance the garbage collection epoch", "err", err)
+		m.opts.Logger.Debug("failed to advance the garbage collection epoch", "err", err)
 	}
 }

@@ -59,7 +59,7 @@ type Options struct {
 
 // Mover handles membership commands and completes them in the background. It must be closed.
 type Mover struct {
-	o      Options
+	opts   Options
 	ctx    context.Context
 	cancel context.CancelFunc
 	jobs   jobs.Group
@@ -81,7 +81,7 @@ type barrierState struct {
 
 // Start starts a Mover.
 func Start(o Options) *Mover {
-	m := &Mover{o: o}
+	m := &Mover{opts: o}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.jobs.Start("transfers", m.run)
 	return m
@@ -97,7 +97,7 @@ func (m *Mover) Close() {
 func (m *Mover) Jobs() map[string]jobs.State { return m.jobs.States() }
 
 func (m *Mover) run(j *jobs.Job) {
-	t := time.NewTicker(m.o.Every)
+	t := time.NewTicker(m.opts.Every)
 	defer t.Stop()
 	for {
 		select {
@@ -125,7 +125,7 @@ func (m *Mover) setWaitReason(err error) {
 	m.mu.waitReason = now
 	m.mu.Unlock()
 	if now != was && now != "" {
-		m.o.Logger.Info("membership change is waiting", "reason", err)
+		m.opts.Logger.Info("membership change is waiting", "reason", err)
 	}
 }
 
@@ -137,24 +137,24 @@ func (m *Mover) waitReason() string {
 
 // step advances pending changes if this node is the leader. The error explains why they must wait.
 func (m *Mover) step() error {
-	v := m.o.State.View()
+	v := m.opts.State.View()
 	if !m.isLeader(v) {
 		return nil
 	}
-	if placed, err := m.o.State.Place(m.ctx, m.running(v)); placed || err != nil {
+	if placed, err := m.opts.State.Place(m.ctx, m.running(v)); placed || err != nil {
 		if placed {
-			m.o.Logger.Info("partition transfer started", "rings", m.o.State.View().Rings())
+			m.opts.Logger.Info("partition transfer started", "rings", m.opts.State.View().Rings())
 		}
 		return err
 	}
-	if v = m.o.State.View(); v.Moving() {
+	if v = m.opts.State.View(); v.Moving() {
 		return m.retireIfDone(v)
 	}
 	m.advanceEpoch(v)
 	if err := m.checkRejoined(v); err != nil {
 		return err
 	}
-	return m.o.State.Finish(m.ctx, m.drained(v))
+	return m.opts.State.Finish(m.ctx, m.drained(v))
 }
 
 // isLeader reports whether this node is the first reachable member that is up and owns partitions.
@@ -163,8 +163,8 @@ func (m *Mover) step() error {
 func (m *Mover) isLeader(v *cluster.View) bool {
 	anyUp := slices.ContainsFunc(v.Members, func(o cluster.Member) bool { return o.Status == cluster.Up && v.Placed(o.ID) })
 	for _, member := range v.Members {
-		if (member.Status == cluster.Up || !anyUp) && v.Placed(member.ID) && (member.ID == m.o.Self || m.o.State.Reachable(member.ID)) {
-			return member.ID == m.o.Self
+		if (member.Status == cluster.Up || !anyUp) && v.Placed(member.ID) && (member.ID == m.opts.Self || m.opts.State.Reachable(member.ID)) {
+			return member.ID == m.opts.Self
 		}
 	}
 	return false
@@ -173,21 +173,21 @@ func (m *Mover) isLeader(v *cluster.View) bool {
 // running returns a function that reports whether a node responds and has the same active rings.
 func (m *Mover) running(v *cluster.View) func(id string) bool {
 	return func(id string) bool {
-		_, err := m.ask(id, &wire.MoveState{Rings: v.Rings()})
+		_, err := m.queryMoveState(id, &wire.MoveState{Rings: v.Rings()})
 		return err == nil
 	}
 }
 
-func (m *Mover) ask(id string, q *wire.MoveState) (*wire.MoveStateReply, error) {
+func (m *Mover) queryMoveState(id string, q *wire.MoveState) (*wire.MoveStateReply, error) {
 	r := m.broadcast([]string{id}, q)[0]
 	return r.Reply, r.Err
 }
 
 // broadcast sends q to the nodes. Each error names its node.
 func (m *Mover) broadcast(nodes []string, q *wire.MoveState) []peer.Result[*wire.MoveStateReply] {
-	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
+	ctx, cancel := context.WithTimeout(m.ctx, m.opts.CallTimeout)
 	defer cancel()
-	results := peer.Broadcast[*wire.MoveStateReply](ctx, m.o.Transport, nodes, q)
+	results := peer.Broadcast[*wire.MoveStateReply](ctx, m.opts.Transport, nodes, q)
 	for i, r := range results {
 		if q.Resizes && peer.Unsupported(r.Err) {
 			r.Err = errOutdated
@@ -251,10 +251,10 @@ func (m *Mover) retireIfDone(v *cluster.View) error {
 			return errComparing
 		}
 	}
-	if err := m.o.State.Retire(m.ctx, rings); err != nil {
+	if err := m.opts.State.Retire(m.ctx, rings); err != nil {
 		return err
 	}
-	m.o.Logger.Info("partition transfer finished", "rings", m.o.State.View().Rings())
+	m.opts.Logger.Info("partition transfer finished", "rings", m.opts.State.View().Rings())
 	return nil
 }
 
@@ -264,7 +264,7 @@ func (m *Mover) drained(v *cluster.View) func(id string) bool {
 		if _, err := m.askAll(v, &wire.MoveState{Rings: v.Rings(), Barrier: true}); err != nil {
 			return false
 		}
-		r, err := m.ask(id, &wire.MoveState{Rings: v.Rings(), Barrier: true})
+		r, err := m.queryMoveState(id, &wire.MoveState{Rings: v.Rings(), Barrier: true})
 		return err == nil && r.Foreign == 0 && r.Hints == 0
 	}
 }

@@ -22,10 +22,10 @@ const (
 // after ten seconds while the change continues in the background. It fails if a reachable member
 // runs a release that cannot change N.
 func (m *Mover) Resize(ctx context.Context, k cluster.Keyspace) (*cluster.View, error) {
-	if err := m.checkResizeSupport(m.o.State.View()); err != nil {
+	if err := m.checkResizeSupport(m.opts.State.View()); err != nil {
 		return nil, &problem.Error{Code: problem.Conflict, Detail: err.Error(), Err: err}
 	}
-	v, err := m.o.State.ResizeKeyspace(ctx, k)
+	v, err := m.opts.State.ResizeKeyspace(ctx, k)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (m *Mover) Resize(ctx context.Context, k cluster.Keyspace) (*cluster.View, 
 		case <-timeout.C:
 			return v, nil
 		case <-poll.C:
-			v = m.o.State.View()
+			v = m.opts.State.View()
 		}
 	}
 }

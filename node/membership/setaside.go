@@ -17,13 +17,13 @@ func (m *Mover) planSetAside(ctx context.Context, v *cluster.View, cmd *cluster.
 		return nil, nil, nil
 	}
 	was, isMember := v.Member(n.ID)
-	if isMember && config.CanonicalAddress(was.Peer) != config.CanonicalAddress(n.Peer) && m.Reaches(ctx, n.ID) {
+	if isMember && config.CanonicalAddress(was.Peer) != config.CanonicalAddress(n.Peer) && m.CanReach(ctx, n.ID) {
 		return nil, nil, fmt.Errorf("node %s is already a member and is already running at %s: "+
 			"to move it, stop that process and repeat this command on another member; otherwise stop the new process or give it another ID: %w",
 			n.ID, was.Peer, cluster.ErrConflict)
 	}
-	db, refused := m.o.RefusedDatabase(n.ID)
-	if !refused || db.Address != config.CanonicalAddress(n.Peer) || m.Reaches(ctx, n.ID) {
+	db, refused := m.opts.RefusedDatabase(n.ID)
+	if !refused || db.Address != config.CanonicalAddress(n.Peer) || m.CanReach(ctx, n.ID) {
 		return nil, nil, nil
 	}
 	if db.Foreign && !cmd.DiscardData {

@@ -46,9 +46,9 @@ func (m *Mover) survey(v *cluster.View, id string) survey {
 }
 
 func (m *Mover) surveyOne(id, probe string) (*wire.SurveyReply, error) {
-	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
+	ctx, cancel := context.WithTimeout(m.ctx, m.opts.CallTimeout)
 	defer cancel()
-	reply, err := m.o.Transport.Call(ctx, id, &wire.Survey{Probe: probe})
+	reply, err := m.opts.Transport.Call(ctx, id, &wire.Survey{Probe: probe})
 	if e, ok := errors.AsType[*problem.Error](err); ok && e.Code == problem.BadRequest {
 		return &wire.SurveyReply{}, nil // an older release, whose replicas are assumed complete
 	}
@@ -62,16 +62,16 @@ func (m *Mover) surveyOne(id, probe string) (*wire.SurveyReply, error) {
 	return r, nil
 }
 
-// Reaches reports whether the member id responds. It waits for half of the call timeout, so that
+// CanReach reports whether the member id responds. It waits for half of the call timeout, so that
 // the result reaches a surveying node in time.
-func (m *Mover) Reaches(ctx context.Context, id string) bool {
-	v := m.o.State.View()
+func (m *Mover) CanReach(ctx context.Context, id string) bool {
+	v := m.opts.State.View()
 	if _, known := v.Member(id); !known {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.o.CallTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, m.opts.CallTimeout/2)
 	defer cancel()
-	_, err := m.o.Transport.Call(ctx, id, &wire.MoveState{Rings: v.Rings()})
+	_, err := m.opts.Transport.Call(ctx, id, &wire.MoveState{Rings: v.Rings()})
 	return responded(err)
 }
 

@@ -30,7 +30,7 @@ func TestReplacementIsNotReportedAsBlocked(t *testing.T) {
 		}
 
 		// Without the background loop, n4 gets no partitions.
-		m := &Mover{o: running.o, ctx: t.Context()}
+		m := &Mover{opts: running.opts, ctx: t.Context()}
 		n4 := cluster.Member{ID: "n4", Zone: "a", Weight: 1, HTTP: "n4:1", Peer: "n4:2", Gossip: "n4:3"}
 		if _, err := m.Join(t.Context(), n4, "n3", false); err != nil {
 			t.Fatal(err)

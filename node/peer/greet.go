@@ -18,9 +18,9 @@ import (
 
 const maxCredentialsBytes = 4 << 20
 
-// ErrNotYet is returned by [Greeting.Admit] while one of the nodes is starting. The connection is
+// ErrStarting is returned by [Greeting.Admit] while one of the nodes is starting. The connection is
 // closed without a log message, and the next call dials again without backoff.
-var ErrNotYet = errors.New("one of the two nodes is starting")
+var ErrStarting = errors.New("one of the two nodes is starting")
 
 // Greeting is one node's part in the admission of a connection.
 type Greeting struct {
@@ -35,18 +35,18 @@ type GreetFunc func(self, other Hello, dialled bool) Greeting
 
 // greet exchanges credentials and decides on a connection.
 func (t *TCP) greet(h *handshake, dialled bool) (err error) {
-	if t.o.Greet == nil {
+	if t.opts.Greet == nil {
 		return nil
 	}
 	var theirs []byte
-	g := t.o.Greet(h.self, h.other, dialled)
+	g := t.opts.Greet(h.self, h.other, dialled)
 	if g.Credentials != nil {
 		if theirs, err = h.exchangeCredentials(g.Credentials, dialled); err != nil {
 			return fmt.Errorf("exchange credentials: %w", err)
 		}
 	}
 	admission, err := g.Admit(theirs)
-	if errors.Is(err, ErrNotYet) {
+	if errors.Is(err, ErrStarting) {
 		return err
 	} else if err != nil {
 		return &Refused{Node: h.other.Node, Reason: err.Error()}

@@ -87,8 +87,8 @@ func decodeName(d *wire.Decoder) string { return string(d.Bytes(255)) }
 
 // refusal is the reason for a rejected handshake, phrased once for each side.
 type refusal struct {
-	local, remote   string
-	stale, outsider bool
+	local, remote    string
+	stale, notMember bool
 }
 
 // mismatch returns a refusal if the hellos are incompatible, and nil otherwise.
@@ -136,7 +136,7 @@ func notAdmitted(err error) *refusal {
 		error
 		Outsider() bool
 	}](err); ok {
-		r.outsider = o.Outsider()
+		r.notMember = o.Outsider()
 	}
 	return r
 }
@@ -156,8 +156,8 @@ type handshake struct {
 	// other is the peer's hello, once received.
 	other Hello
 	// opening is the body of the hello record. welcome is the welcome record's body without its MAC.
-	opening, welcome []byte
-	nonceD, nonceA   [nonceBytes]byte
+	opening, welcome            []byte
+	diallerNonce, acceptorNonce [nonceBytes]byte
 }
 
 func handshakeKey(secret string) []byte {
@@ -168,10 +168,10 @@ func handshakeKey(secret string) []byte {
 
 // dial runs the dialler's side. A refusal is a *Refused.
 func (h *handshake) dial(wanted string, rand io.Reader) error {
-	if _, err := io.ReadFull(rand, h.nonceD[:]); err != nil {
+	if _, err := io.ReadFull(rand, h.diallerNonce[:]); err != nil {
 		return fmt.Errorf("random source: %w", err)
 	}
-	h.opening = slices.Concat(h.nonceD[:], wire.AppendBytes(nil, wanted), wire.AppendBytes(nil, appendHello(nil, h.self)))
+	h.opening = slices.Concat(h.diallerNonce[:], wire.AppendBytes(nil, wanted), wire.AppendBytes(nil, appendHello(nil, h.self)))
 	if err := h.write(recordHello, h.opening); err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (h *handshake) dial(wanted string, rand io.Reader) error {
 		return err
 	}
 	d := wire.NewDecoder(body)
-	copy(h.nonceA[:], d.Take(nonceBytes))
+	copy(h.acceptorNonce[:], d.Take(nonceBytes))
 	hello := d.Bytes(maxRecordBytes)
 	h.welcome = body[:len(body)-d.Len()]
 	proof := d.Take(macBytes)
@@ -226,7 +226,7 @@ func (h *handshake) accept(rand io.Reader) error {
 	}
 	h.opening = body
 	d := wire.NewDecoder(body)
-	copy(h.nonceD[:], d.Take(nonceBytes))
+	copy(h.diallerNonce[:], d.Take(nonceBytes))
 	wanted, hello := decodeName(d), d.Bytes(maxRecordBytes)
 	if err := d.End(); err != nil {
 		return err
@@ -237,7 +237,7 @@ func (h *handshake) accept(rand io.Reader) error {
 	if h.blocked(h.other.Node) {
 		return errBlocked
 	}
-	if _, err := io.ReadFull(rand, h.nonceA[:]); err != nil {
+	if _, err := io.ReadFull(rand, h.acceptorNonce[:]); err != nil {
 		return fmt.Errorf("random source: %w", err)
 	}
 	r := mismatch(h.self, h.other)
@@ -248,7 +248,7 @@ func (h *handshake) accept(rand io.Reader) error {
 	if r != nil {
 		return h.refuse("acceptor", r)
 	}
-	h.welcome = append(h.nonceA[:len(h.nonceA):len(h.nonceA)], wire.AppendBytes(nil, appendHello(nil, h.self))...)
+	h.welcome = append(h.acceptorNonce[:len(h.acceptorNonce):len(h.acceptorNonce)], wire.AppendBytes(nil, appendHello(nil, h.self))...)
 	if err := h.write(recordWelcome, slices.Concat(h.welcome, h.proof(h.keys[0], "acceptor"))); err != nil {
 		return err
 	}
@@ -284,20 +284,20 @@ func (h *handshake) proof(key []byte, role string) []byte {
 func (h *handshake) refusalMAC(key []byte, role string, flags byte, reason string) []byte {
 	m := hmac.New(sha256.New, key)
 	m.Write(append([]byte(role+" refusal"), 0))
-	m.Write(h.nonceD[:])
-	m.Write(h.nonceA[:])
+	m.Write(h.diallerNonce[:])
+	m.Write(h.acceptorNonce[:])
 	m.Write(append([]byte{flags}, reason...))
 	return m.Sum(nil)
 }
 
 // refuse sends r to the peer and returns it as a *Refused.
 func (h *handshake) refuse(role string, r *refusal) error {
-	nonce := &h.nonceA
+	nonce := &h.acceptorNonce
 	if role == "dialler" {
-		nonce = &h.nonceD
+		nonce = &h.diallerNonce
 	}
 	reason := r.remote[:min(len(r.remote), maxReasonBytes)]
-	body := wire.AppendFlags(nonce[:nonceBytes:nonceBytes], r.stale, r.outsider)
+	body := wire.AppendFlags(nonce[:nonceBytes:nonceBytes], r.stale, r.notMember)
 	body = append(wire.AppendBytes(body, reason), h.refusalMAC(h.keys[0], role, body[nonceBytes], reason)...)
 	refused := &Refused{Node: h.other.Node, Reason: r.local}
 	if err := h.write(recordRefusal, body); err != nil {
@@ -317,7 +317,7 @@ func (h *handshake) refusedBy(role string, body []byte) error {
 		return err
 	}
 	if role == "acceptor" {
-		copy(h.nonceA[:], nonce)
+		copy(h.acceptorNonce[:], nonce)
 	}
 	proved := slices.ContainsFunc(h.keys, func(key []byte) bool {
 		return hmac.Equal(mac, h.refusalMAC(key, role, flags, reason))

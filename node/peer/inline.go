@@ -26,14 +26,14 @@ func (x *memoryCall) serveInline(to *Endpoint) bool {
 	}
 	lent := bytes.Clone(x.payload)
 	defer clear(lent)
-	if kind, reply, ok := to.dispatcher.handleQuick(h, x.from.node, x.kind, lent, nil); ok {
+	if kind, reply, ok := to.dispatcher.handleInline(h, x.from.node, x.kind, lent, nil); ok {
 		defer to.leave(x)
 		to.counters.requests.Add(1)
 		x.deliverReply(to, kind, reply)
 		return true
 	}
 	var replied atomic.Bool
-	if !to.dispatcher.handleThen(h, x.from.node, x.kind, lent, func(m wire.Message, err error) {
+	if !to.dispatcher.handleAsync(h, x.from.node, x.kind, lent, func(m wire.Message, err error) {
 		if replied.Swap(true) {
 			return
 		}

@@ -7,7 +7,7 @@ import (
 
 // The dial timeout grows with each attempt until the latency to the node is known.
 func TestDialTimeout(t *testing.T) {
-	l := &link{t: &TCP{o: Options{DialTimeout: 500 * time.Millisecond}}}
+	l := &link{t: &TCP{opts: Options{DialTimeout: 500 * time.Millisecond}}}
 	for missed, want := range []time.Duration{500, 1000, 2000, 4000, 4000} {
 		if l.mu.timeouts = missed; l.dialTimeout() != want*time.Millisecond {
 			t.Errorf("after %d attempts %v, want %d ms", missed, l.dialTimeout(), want)

@@ -57,7 +57,7 @@ func (n *Network) connect(from, to *Endpoint, wanted string) error {
 		var here, there error
 		s.dialler, here = ours.Admit(theirs.Credentials)
 		s.acceptor, there = theirs.Admit(ours.Credentials)
-		if err := cmp.Or(here, there); errors.Is(err, ErrNotYet) {
+		if err := cmp.Or(here, there); errors.Is(err, ErrStarting) {
 			return &UnreachableError{Node: wanted, Cause: err}
 		} else if err != nil {
 			return &Refused{Node: wanted, Reason: err.Error()}

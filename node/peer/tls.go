@@ -24,7 +24,7 @@ var errNoTLS = errors.New("the peer did not answer with TLS; set tls on all node
 
 // dialTLS starts TLS on an outgoing connection.
 func (t *TCP) dialTLS(h *handshake) error {
-	err := h.startTLS(tls.Client(h.conn.Conn, t.o.TLS.PeerConfig()))
+	err := h.startTLS(tls.Client(h.conn.Conn, t.opts.TLS.PeerConfig()))
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
 	// Release 0.2 closes the connection without a response.
 	if plaintext || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
@@ -42,14 +42,14 @@ func (t *TCP) acceptTLS(h *handshake) error {
 	}
 	h.conn.stream = stream
 	switch {
-	case isTLS && t.o.TLS == nil:
+	case isTLS && t.opts.TLS == nil:
 		err = h.refuse("acceptor", &refusal{
 			local:  "it uses TLS, and this node has no tls section (expected while a cluster moves to TLS)",
 			remote: "it does not use TLS",
 		})
 	case isTLS:
-		err = h.startTLS(tls.Server(stream, t.o.TLS.PeerConfig()))
-	case t.o.TLS != nil && !t.o.AllowPlaintext:
+		err = h.startTLS(tls.Server(stream, t.opts.TLS.PeerConfig()))
+	case t.opts.TLS != nil && !t.opts.AllowPlaintext:
 		err = h.refuse("acceptor", &refusal{
 			local:  "it connected without TLS, which this node requires (tls.peers)",
 			remote: "it requires TLS, and this node connected without it",
@@ -83,7 +83,7 @@ func (h *handshake) checkCertificate() *refusal {
 	address, known := h.address(h.other.Node)
 	if err := certs.CheckName(h.certificate, h.other.Node, address); err != nil {
 		// A certificate that names only a host cannot match until its node has been added.
-		return &refusal{local: "its " + err.Error(), remote: "this node's " + err.Error(), outsider: !known}
+		return &refusal{local: "its " + err.Error(), remote: "this node's " + err.Error(), notMember: !known}
 	}
 	return nil
 }
@@ -91,14 +91,14 @@ func (h *handshake) checkCertificate() *refusal {
 // certificateRefusal converts the rejection of either side's certificate to a *Refused. It returns
 // other errors unchanged.
 func (t *TCP) certificateRefusal(h *handshake, err error) error {
-	if t.o.TLS == nil {
+	if t.opts.TLS == nil {
 		return err
 	}
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		reason := fmt.Sprintf("invalid certificate %q: %v", e.UnverifiedCertificates[0].Subject, e.Err)
 		return &Refused{Node: h.other.Node, Reason: reason}
 	}
-	if reason := t.o.TLS.ExplainAlert(err); reason != "" {
+	if reason := t.opts.TLS.ExplainAlert(err); reason != "" {
 		return &Refused{Node: h.other.Node, Reason: reason, ByPeer: true}
 	}
 	return err

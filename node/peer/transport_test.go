@@ -697,7 +697,7 @@ func (l *logLines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l
 
 func dialRaw(t *testing.T, tr *TCP) net.Conn {
 	t.Helper()
-	nc, err := tr.o.Dial(t.Context(), "tcp", tr.Addr().String())
+	nc, err := tr.opts.Dial(t.Context(), "tcp", tr.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

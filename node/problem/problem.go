@@ -59,11 +59,11 @@ type Error struct {
 	// Code is machine-readable, and Detail human-readable.
 	Code   Code
 	Detail string
-	// Retryable reports that the same request may succeed later.
+	// Retryable is true if the same request may succeed later.
 	Retryable bool
-	// MaybeStored reports that the write may have reached some replicas despite the error.
+	// MaybeStored is true if the write may have reached some replicas despite the error.
 	MaybeStored bool
-	// Local reports that the caller's transport rejected the request without sending it, so the
+	// Local is true if the caller's transport rejected the request without sending it, so the
 	// error implies nothing about the other node.
 	Local bool
 	// Check is the law check that a resolver did not pass, nil for other errors.

@@ -23,9 +23,9 @@ func (r Ref) Tree() TreeID { return TreeID{r.Partition, r.Keyspace} }
 // EntryFlags summarize an object for listings and garbage collection.
 type EntryFlags uint8
 
-// CrowdedActors is the number of actors above which garbage collection tries to prune a context.
+// ActorPruneThreshold is the number of actors above which garbage collection tries to prune a context.
 // Each costs about 20 bytes in every replica and message.
-const CrowdedActors = 8
+const ActorPruneThreshold = 8
 
 // Entry is the index entry of a replica.
 type Entry struct {
@@ -97,7 +97,7 @@ func FlagsOf(o causal.Object) EntryFlags {
 	if len(o.Versions) > 1 {
 		f |= EntrySiblings
 	}
-	if len(o.Context) > CrowdedActors {
+	if len(o.Context) > ActorPruneThreshold {
 		f |= EntryCrowded
 	}
 	switch {
@@ -118,7 +118,7 @@ const (
 	EntryDeleted EntryFlags = 1 << iota
 	// EntrySiblings: there are several versions.
 	EntrySiblings
-	// EntryCrowded: the context has more than [CrowdedActors] actors.
+	// EntryCrowded: the context has more than [ActorPruneThreshold] actors.
 	EntryCrowded
 	// EntryPast: a lone version has a past, or there are expiry markers among the siblings.
 	EntryPast

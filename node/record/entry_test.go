@@ -9,7 +9,7 @@ import (
 // The flags mark objects that keep ancestors, so that garbage collection can find them.
 func TestFlagsOfObjectsWithAncestors(t *testing.T) {
 	put := func(o causal.Object, by byte, s string) causal.Object {
-		o, _ = o.PutRemembered(o.Basis(), causal.Actor{Node: causal.NodeID{by}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte(s)})
+		o, _ = o.PutWithHistory(o.Basis(), causal.Actor{Node: causal.NodeID{by}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte(s)})
 		return o
 	}
 	first := put(causal.Object{}, 1, "a")
@@ -21,9 +21,9 @@ func TestFlagsOfObjectsWithAncestors(t *testing.T) {
 	}{
 		"a first write":              {first, EntryTraced},
 		"a second one":               {second, EntryPast},
-		"forgotten":                  {second.Forget(), 0},
+		"forgotten":                  {second.WithoutHistory(), 0},
 		"siblings":                   {both, EntrySiblings},
-		"siblings without ancestors": {both.Forget(), EntrySiblings},
+		"siblings without ancestors": {both.WithoutHistory(), EntrySiblings},
 	} {
 		if got := FlagsOf(c.o); got != c.want {
 			t.Errorf("%s: flags %b, want %b", name, got, c.want)

@@ -123,7 +123,7 @@ func DecodeAgeRecord(key, value []byte) (AgeRecord, error) {
 		Dots:     dots,
 	}
 	if len(rest) > 0 || dots.Empty() || dots.Exceeds(uint64(a.Bytes)/uint64(HistoryKeyBytes)) {
-		return AgeRecord{}, ErrShape
+		return AgeRecord{}, ErrMalformed
 	}
 	return a, nil
 }

@@ -18,7 +18,7 @@ func sampleAgeRecord() AgeRecord {
 }
 
 func sampleHistoryEntry() (key, value []byte) {
-	o, dot := causal.Object{}.PutRemembered(causal.Basis{}, sampleActor(), causal.Value{Bytes: []byte("v")})
+	o, dot := causal.Object{}.PutWithHistory(causal.Basis{}, sampleActor(), causal.Value{Bytes: []byte("v")})
 	key = AppendHistoryKey(nil, 7, dot)
 	return key, AppendHistoryEntry(nil, key, o.Versions[0])
 }

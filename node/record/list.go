@@ -10,7 +10,7 @@ import "encoding/binary"
 // A key is on a list exactly if its index entry says so.
 type List uint8
 
-// The lists. Numbers are never used again.
+// Values of [List]. They are stored on disk, so a number must never be reused.
 const (
 	// ListLive has the keys with a value.
 	ListLive List = iota + 1
@@ -23,8 +23,8 @@ const (
 // Lists returns all lists.
 func Lists() [3]List { return [...]List{ListLive, ListSiblings, ListLost} }
 
-// On reports whether a key with these flags is on a list.
-func (f EntryFlags) On(l List) bool {
+// InList reports whether a key with these flags is on a list.
+func (f EntryFlags) InList(l List) bool {
 	switch l {
 	case ListLive:
 		return f&EntryDeleted == 0

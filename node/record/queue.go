@@ -26,7 +26,7 @@ func DecodePlace(b []byte) (QueuePosition, []byte, error) {
 	}
 	p := QueuePosition{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}
 	if p.Seq == 0 {
-		return QueuePosition{}, nil, ErrShape
+		return QueuePosition{}, nil, ErrMalformed
 	}
 	return p, b[PlaceBytes:], nil
 }
@@ -81,7 +81,7 @@ func DecodeQueueEntry(key, raw []byte) (QueuePosition, []byte, error) {
 		return QueuePosition{}, nil, err
 	}
 	if ref.HintFor != node {
-		return QueuePosition{}, nil, ErrShape
+		return QueuePosition{}, nil, ErrMalformed
 	}
 	return QueuePosition{seq, binary.BigEndian.Uint64(body)}, body[8:], nil
 }

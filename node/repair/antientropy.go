@@ -82,7 +82,7 @@ func (r *Repairer) runAntiEntropy(j *jobs.Job) {
 		case <-r.ctx.Done():
 			return
 		case <-t.C:
-		case <-r.hurry:
+		case <-r.antiEntropyTrigger:
 		}
 		j.Work(r.antiEntropyPass)
 		t.Reset(r.sweepDelay(sweepInterval/2 + r.jitter(sweepInterval)))
@@ -93,7 +93,7 @@ func (r *Repairer) runAntiEntropy(j *jobs.Job) {
 func (r *Repairer) antiEntropyPass() {
 	r.recoverIfRequested()
 	number := r.sweeps.begin()
-	v := r.o.View() // after begin, so the view is no older than any MoveState reply before this sweep
+	v := r.opts.View() // after begin, so the view is no older than any MoveState reply before this sweep
 	complete := r.sweep(v)
 	r.recovery.finishIfDone(v, r)
 	if complete {
@@ -102,10 +102,11 @@ func (r *Repairer) antiEntropyPass() {
 	}
 }
 
-// Hurry starts the next anti-entropy pass immediately, for example when partition transfer started.
-func (r *Repairer) Hurry() {
+// TriggerAntiEntropy starts the next anti-entropy pass immediately, for example when partition
+// transfer started.
+func (r *Repairer) TriggerAntiEntropy() {
 	select {
-	case r.hurry <- struct{}{}:
+	case r.antiEntropyTrigger <- struct{}{}:
 	default:
 	}
 }
@@ -113,14 +114,14 @@ func (r *Repairer) Hurry() {
 // sweepDelay returns d scaled by the number of trees. It returns a short delay during recovery,
 // while partitions move or a new disk is filled, and on a node without partitions.
 func (r *Repairer) sweepDelay(d time.Duration) time.Duration {
-	v := r.o.View()
+	v := r.opts.View()
 	switch {
 	case r.recovery.active.Load():
 		return recoveringInterval
-	case v.Moving(), !v.Placed(r.o.Self), r.Refilling():
+	case v.Moving(), !v.Placed(r.opts.Self), r.Refilling():
 		return movingInterval
 	}
-	return d * time.Duration(1+len(r.o.Trees.Trees())/treesPerInterval)
+	return d * time.Duration(1+len(r.opts.Trees.Trees())/treesPerInterval)
 }
 
 // treesPerInterval is the number of trees that adds one interval to the delay between sweeps. Each
@@ -139,7 +140,9 @@ const (
 )
 
 // jitter returns a random duration below d, to desynchronize nodes that start together.
-func (r *Repairer) jitter(d time.Duration) time.Duration { return time.Duration(r.o.Draw(uint64(d))) }
+func (r *Repairer) jitter(d time.Duration) time.Duration {
+	return time.Duration(r.opts.Draw(uint64(d)))
+}
 
 // errRingsChanged means that the active rings changed during a sweep.
 var errRingsChanged = errors.New("repair: the active rings have changed")

@@ -22,9 +22,11 @@ const (
 
 // Checker verifies and rebuilds the store's hash trees.
 type Checker interface {
-	TreesInDoubt() (upTo uint64, doubted bool)
+	// TreesInDoubt reports whether all trees need CheckTree, as after an unclean shutdown.
+	TreesInDoubt() (upTo uint64, needsCheck bool)
 	Trees() []store.TreeID
 	CheckTree(ctx context.Context, id store.TreeID, pace func(bytes int)) (store.TreeCheck, error)
+	// TreesChecked records that the checks succeeded. upTo is the result of TreesInDoubt.
 	TreesChecked(upTo uint64) error
 }
 
@@ -33,14 +35,14 @@ type Checker interface {
 func (r *Repairer) runCheck(j *jobs.Job) {
 	t := time.NewTicker(checkPollInterval)
 	defer t.Stop()
-	read := r.o.Now()
+	read := r.opts.Now()
 	for {
-		now := r.o.Now()
-		if due := partitionsToScrub(read, now, r.o.View().Ring.Q(), ring.Hash("", []byte(r.o.Self))); len(due) > 0 {
+		now := r.opts.Now()
+		if due := partitionsToScrub(read, now, r.opts.View().Ring.Q(), ring.Hash("", []byte(r.opts.Self))); len(due) > 0 {
 			j.Work(func() { r.scrubPartitions(due) })
 		}
 		read = now
-		if upTo, doubted := r.o.Checker.TreesInDoubt(); doubted {
+		if upTo, needsCheck := r.opts.Checker.TreesInDoubt(); needsCheck {
 			j.Work(func() { r.checkTrees(upTo) })
 		}
 		select {
@@ -65,27 +67,27 @@ func partitionsToScrub(since, now time.Time, q int, offset uint64) []ring.Partit
 
 // scrubPartitions checks all trees of the given partitions.
 func (r *Repairer) scrubPartitions(due []ring.Partition) {
-	sum, err := r.checkAll(slices.DeleteFunc(r.o.Checker.Trees(), func(id store.TreeID) bool { return !slices.Contains(due, id.Partition) }))
+	sum, err := r.checkAll(slices.DeleteFunc(r.opts.Checker.Trees(), func(id store.TreeID) bool { return !slices.Contains(due, id.Partition) }))
 	if r.ctx.Err() != nil {
 		return
 	}
 	if err != nil || len(sum.Corrupt)+sum.Entries+sum.Stray+sum.Branches > 0 {
-		r.o.Logger.Warn("disk scrub found errors", "partitions", due, "copies", sum.Copies, "corrupt", len(sum.Corrupt),
+		r.opts.Logger.Warn("disk scrub found errors", "partitions", due, "copies", sum.Copies, "corrupt", len(sum.Corrupt),
 			"entries_mended", sum.Entries, "entries_stray", sum.Stray, "branches_mended", sum.Branches, "err", err)
 	}
 }
 
 func (r *Repairer) checkTrees(upTo uint64) {
-	began := r.o.Now()
-	sum, err := r.checkAll(r.o.Checker.Trees())
+	began := r.opts.Now()
+	sum, err := r.checkAll(r.opts.Checker.Trees())
 	if r.ctx.Err() != nil {
 		return
 	}
 	if err == nil {
-		err = r.o.Checker.TreesChecked(upTo)
+		err = r.opts.Checker.TreesChecked(upTo)
 	}
-	r.o.Logger.Info("hash trees checked", "copies", sum.Copies, "bytes", sum.Bytes, "entries_mended", sum.Entries,
-		"entries_stray", sum.Stray, "branches_mended", sum.Branches, "corrupt", len(sum.Corrupt), "took", r.o.Now().Sub(began), "err", err)
+	r.opts.Logger.Info("hash trees checked", "copies", sum.Copies, "bytes", sum.Bytes, "entries_mended", sum.Entries,
+		"entries_stray", sum.Stray, "branches_mended", sum.Branches, "corrupt", len(sum.Corrupt), "took", r.opts.Now().Sub(began), "err", err)
 	if err != nil {
 		// The error is unlikely to clear quickly.
 		select {
@@ -100,16 +102,16 @@ func (r *Repairer) checkAll(ids []store.TreeID) (sum store.TreeCheck, err error)
 	var errs []error
 	pace := func(bytes int) { _ = r.throttle.Wait(r.ctx, bytes) } // CheckTree notices cancellation itself
 	for _, id := range ids {
-		c, err := r.o.Checker.CheckTree(r.ctx, id, pace)
+		c, err := r.opts.Checker.CheckTree(r.ctx, id, pace)
 		if errors.Is(err, store.ErrCorrupt) {
-			c, err = r.o.Checker.CheckTree(r.ctx, id, pace) // a second failure makes the store repair the table
+			c, err = r.opts.Checker.CheckTree(r.ctx, id, pace) // a second failure makes the store repair the table
 		}
 		if r.ctx.Err() != nil {
 			return sum, r.ctx.Err()
 		}
 		errs = append(errs, err)
 		for _, ref := range c.Damaged {
-			r.o.OnDamaged(ref)
+			r.opts.OnDamaged(ref)
 		}
 		sum.Copies += c.Copies
 		sum.Bytes += c.Bytes

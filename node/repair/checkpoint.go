@@ -14,7 +14,7 @@ const checkpointPage = 256
 
 // runCheckpoints is a job of its own, so that a long garbage collection pass does not delay it.
 func (r *Repairer) runCheckpoints(j *jobs.Job) {
-	r.runPasses(j, func() { r.checkpointForks(r.o.View()) })
+	r.runPasses(j, func() { r.checkpointForks(r.opts.View()) })
 }
 
 // checkpointForks gives a checkpoint to siblings that can only be merged with the version log. A key
@@ -26,7 +26,7 @@ func (r *Repairer) checkpointForks(v *cluster.View) {
 			continue
 		}
 		if err := r.checkpointKeyspace(ks); err != nil {
-			r.o.Logger.Debug("failed to list keys with siblings", "keyspace", ks.Name, "err", err)
+			r.opts.Logger.Debug("failed to list keys with siblings", "keyspace", ks.Name, "err", err)
 		}
 	}
 }
@@ -34,13 +34,13 @@ func (r *Repairer) checkpointForks(v *cluster.View) {
 func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace) error {
 	list := &wire.Keys{Keyspace: ks.Name, KeyspaceID: ks.ID(), Siblings: true, Limit: checkpointPage}
 	for {
-		page, err := r.o.Keys(r.ctx, list)
+		page, err := r.opts.Keys(r.ctx, list)
 		if err != nil {
 			return err
 		}
 		for _, k := range page.Keys {
-			if list.After = k.Key; r.isFirstReachable(r.o.Members.Primaries(ks.Name, ks.ID(), k.Key)) {
-				r.o.Checkpoint(r.ctx, ks.Name, k.Key)
+			if list.After = k.Key; r.isFirstReachable(r.opts.Members.Primaries(ks.Name, ks.ID(), k.Key)) {
+				r.opts.Checkpoint(r.ctx, ks.Name, k.Key)
 			}
 		}
 		r.pace(len(page.Keys))
@@ -51,6 +51,6 @@ func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace) error {
 }
 
 func (r *Repairer) isFirstReachable(nodes []string) bool {
-	i := slices.Index(nodes, r.o.Self)
-	return i >= 0 && !slices.ContainsFunc(nodes[:i], r.o.Members.Reachable)
+	i := slices.Index(nodes, r.opts.Self)
+	return i >= 0 && !slices.ContainsFunc(nodes[:i], r.opts.Members.Reachable)
 }

@@ -61,7 +61,7 @@ type cursor struct {
 func (c *cursor) nextTree() { c.trees, c.after = c.trees[1:], nil }
 
 func (r *Repairer) passInterval() time.Duration {
-	return min(max(r.o.SettleAfter/10, minPassInterval), maxPassInterval)
+	return min(max(r.opts.SettleAfter/10, minPassInterval), maxPassInterval)
 }
 
 // runPasses calls pass at jittered intervals until the Repairer is closed.
@@ -96,18 +96,18 @@ func (r *Repairer) runSettle(j *jobs.Job) {
 
 // collect runs a pass, or resumes the one that stopped at the cursor. It returns where it stopped.
 func (r *Repairer) collect(at cursor) cursor {
-	began := r.o.Now()
-	r.spent.forget(began, 2*r.o.SettleAfter)
-	if trees := r.countBacklog(r.o.View()); len(at.trees) == 0 {
+	began := r.opts.Now()
+	r.spent.forget(began, 2*r.opts.SettleAfter)
+	if trees := r.countBacklog(r.opts.View()); len(at.trees) == 0 {
 		at = cursor{trees: trees}
 	}
 	for len(at.trees) > 0 && r.ctx.Err() == nil {
-		v := r.o.View()
+		v := r.opts.View()
 		if v.Moving() {
 			break // the owners of partitions are changing
 		}
 		limit := roundKeys
-		late := r.o.Now().Sub(began) > r.passInterval()
+		late := r.opts.Now().Sub(began) > r.passInterval()
 		if late {
 			limit = lateRoundKeys
 		}
@@ -117,7 +117,7 @@ func (r *Repairer) collect(at cursor) cursor {
 		}
 		cleaned, hinted, err := r.settleRound(v, keys)
 		if err != nil {
-			r.o.Logger.Debug("garbage collection postponed", "err", err)
+			r.opts.Logger.Debug("garbage collection postponed", "err", err)
 			break
 		}
 		at = next
@@ -181,7 +181,7 @@ func (r *Repairer) candidates(v *cluster.View, at cursor, limit int) ([]candidat
 // partition finds any.
 func (r *Repairer) scan(v *cluster.View, id store.TreeID, after []byte, fn func(candidate) bool) {
 	ks, ok := v.KeyspaceByID(id.Keyspace)
-	if !ok || ks.InRestore || slices.Index(v.Ring.PreferenceList(id.Partition), r.o.Self) != 0 || r.ctx.Err() != nil {
+	if !ok || ks.InRestore || slices.Index(v.Ring.PreferenceList(id.Partition), r.opts.Self) != 0 || r.ctx.Err() != nil {
 		return
 	}
 	wanted := store.EntryDeleted | store.EntryCrowded | store.EntryPast
@@ -191,9 +191,9 @@ func (r *Repairer) scan(v *cluster.View, id store.TreeID, after []byte, fn func(
 	if replica.PolicyOf(v, ks).Lawful {
 		wanted |= store.EntrySiblings
 	}
-	err := r.o.Trees.Entries(id, 0, merkle.Positions, after, func(e store.Entry) bool {
+	err := r.opts.Trees.Entries(id, 0, merkle.Positions, after, func(e store.Entry) bool {
 		switch {
-		case e.Flags&wanted != 0 && r.o.Age(e.Changed) > r.o.SettleAfter:
+		case e.Flags&wanted != 0 && r.opts.Age(e.Changed) > r.opts.SettleAfter:
 			return fn(candidate{id: id, key: e.Key, hash: e.Hash, deleted: e.Flags&store.EntryDeleted != 0})
 		case e.Flags&store.EntryCrowded != 0:
 			return fn(candidate{id: id, key: e.Key, busy: true})
@@ -201,6 +201,6 @@ func (r *Repairer) scan(v *cluster.View, id store.TreeID, after []byte, fn func(
 		return true
 	})
 	if err != nil {
-		r.o.Logger.Warn("failed to read the index", "keyspace", ks.Name, "partition", id.Partition, "err", err)
+		r.opts.Logger.Warn("failed to read the index", "keyspace", ks.Name, "partition", id.Partition, "err", err)
 	}
 }

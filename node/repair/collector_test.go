@@ -137,7 +137,7 @@ func TestInterruptedPassResumes(t *testing.T) {
 		r, g := newCollector(t, roundKeys+10, roundKeys)
 		var at cursor
 		for i, step := range []struct{ rounds, backlog int }{{0, roundKeys + 10}, {1, roundKeys + 10}, {1, roundKeys}} {
-			g.barriers = step.rounds * len(r.o.View().Members)
+			g.barriers = step.rounds * len(r.opts.View().Members)
 			at = r.collect(at)
 			if got := r.settled.get().Backlog.Tombstones; got != step.backlog {
 				t.Errorf("attempt %d: backlog %d, want %d", i, got, step.backlog)

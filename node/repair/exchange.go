@@ -74,14 +74,14 @@ func forEachParallel[T any](limit int, items []T, f func(T) error) error {
 func call[T wire.Message](r *Repairer, node string, m wire.Message) (T, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
 	defer cancel()
-	return peer.Call[T](ctx, r.o.Transport, node, m)
+	return peer.Call[T](ctx, r.opts.Transport, node, m)
 }
 
 // exchange synchronizes one tree with another node. It descends through the differing branches and
 // leaves to the keys, and joins their objects on both sides.
 func (r *Repairer) exchange(node string, t wire.Tree) error {
 	id := store.TreeID{Partition: t.Partition, Keyspace: t.KeyspaceID}
-	if root, _ := r.o.Trees.TreeRoot(id); root.Count <= smallTree {
+	if root, _ := r.opts.Trees.TreeRoot(id); root.Count <= smallTree {
 		return r.exchangeLeaves(node, t, 0, merkle.Positions, r.syncKeys)
 	}
 	reply, err := call[*wire.TreeDigestsReply](r, node, &wire.TreeDigests{Tree: t, Branch: -1})
@@ -91,7 +91,7 @@ func (r *Repairer) exchange(node string, t wire.Tree) error {
 	if len(reply.Digests) > merkle.Branches {
 		return errors.New("repair: more branches than a tree has")
 	}
-	return forEachParallel(concurrentRanges, differingRanges(r.o.Trees.TreeBranches(id), reply.Digests, smallBranch), func(p digestRange) error {
+	return forEachParallel(concurrentRanges, differingRanges(r.opts.Trees.TreeBranches(id), reply.Digests, smallBranch), func(p digestRange) error {
 		if p.oversized(smallBranch) {
 			return r.exchangeBranch(node, t, p.from)
 		}
@@ -107,7 +107,7 @@ func (r *Repairer) exchangeBranch(node string, t wire.Tree, branch int) error {
 	if len(reply.Digests) > merkle.Leaves {
 		return errors.New("repair: more leaves than a branch has")
 	}
-	ours, err := r.o.Trees.TreeLeaves(store.TreeID{Partition: t.Partition, Keyspace: t.KeyspaceID}, branch)
+	ours, err := r.opts.Trees.TreeLeaves(store.TreeID{Partition: t.Partition, Keyspace: t.KeyspaceID}, branch)
 	if err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func (r *Repairer) exchangePage(node string, m *wire.TreeKeys, page *wire.TreeKe
 	for {
 		var differ []difference
 		full := false
-		err := r.o.Trees.Entries(id, from, to, after, func(e store.Entry) bool {
+		err := r.opts.Trees.Entries(id, from, to, after, func(e store.Entry) bool {
 			if page.More && e.Position() == end && string(e.Key) > string(last) {
 				return false
 			}
@@ -306,7 +306,7 @@ func (s *sizeEstimator) observe(objects, bytes int) {
 func (r *Repairer) reserveBandwidth(objects int) (moved func(objects, bytes int), err error) {
 	guess := r.sizes.estimate(objects) + objects*objectCost
 	return func(objects, bytes int) {
-		r.throttle.Correct(bytes + objects*objectCost - guess)
+		r.throttle.AdjustBytes(bytes + objects*objectCost - guess)
 		r.sizes.observe(objects, bytes)
 	}, r.throttle.Wait(r.ctx, guess)
 }
@@ -318,8 +318,8 @@ func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, erro
 	if err != nil {
 		return 0, err
 	}
-	flight := r.o.Flights.Begin() // must precede the read
-	defer r.o.Flights.End(flight)
+	flight := r.opts.Flights.Begin() // must precede the read
+	defer r.opts.Flights.End(flight)
 	reply, err := call[*wire.ObjectsReply](r, node, &wire.ObjectsGet{KeyspaceID: keyspace, Keys: keys})
 	if err != nil {
 		return 0, err
@@ -338,7 +338,7 @@ func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, erro
 	moved(len(entries), size)
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
 	defer cancel()
-	if err := r.o.Copies.ApplyAll(ctx, keyspace, entries); err != nil {
+	if err := r.opts.Copies.ApplyAll(ctx, keyspace, entries); err != nil {
 		return 0, fmt.Errorf("%w: %w", errTreeFailed, err)
 	}
 	r.exchanges.add(func(s *ExchangeStats) { s.Received += uint64(len(entries)) })
@@ -361,9 +361,9 @@ func (r *Repairer) push(node string, keyspace uint64, keys [][]byte, theirs map[
 	if err != nil {
 		return 0, err
 	}
-	flight := r.o.Flights.Begin()
-	defer r.o.Flights.End(flight)
-	reply, err := r.o.Copies.Objects(&wire.ObjectsGet{KeyspaceID: keyspace, Keys: keys})
+	flight := r.opts.Flights.Begin()
+	defer r.opts.Flights.End(flight)
+	reply, err := r.opts.Copies.Objects(&wire.ObjectsGet{KeyspaceID: keyspace, Keys: keys})
 	if err != nil {
 		return 0, err
 	}

@@ -31,7 +31,7 @@ func (r *Repairer) runHandoff(j *jobs.Job) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	var handoffs sync.Map // node ID to *handoff; entries are never removed
-	t := time.NewTicker(r.o.HandoffEvery)
+	t := time.NewTicker(r.opts.HandoffEvery)
 	defer t.Stop()
 	for {
 		select {
@@ -40,7 +40,7 @@ func (r *Repairer) runHandoff(j *jobs.Job) {
 		case <-t.C:
 		}
 		working := false
-		for node, st := range r.o.Hints.HintStats() {
+		for node, st := range r.opts.Hints.HintStats() {
 			v, _ := handoffs.LoadOrStore(node, &handoff{r: r, node: node})
 			p := v.(*handoff)
 			if p.running.Load() {
@@ -49,7 +49,7 @@ func (r *Repairer) runHandoff(j *jobs.Job) {
 			}
 			p.updateReachable()
 			work := p.chooseAction(st)
-			if work == nil || r.o.Now().Before(p.notBefore) {
+			if work == nil || r.opts.Now().Before(p.notBefore) {
 				continue
 			}
 			working = true
@@ -60,9 +60,9 @@ func (r *Repairer) runHandoff(j *jobs.Job) {
 			})
 		}
 		if working {
-			j.Is(jobs.Busy)
+			j.SetState(jobs.Busy)
 		} else {
-			j.Is(jobs.Idle)
+			j.SetState(jobs.Idle)
 		}
 	}
 }
@@ -81,7 +81,7 @@ type handoff struct {
 
 // updateReachable resets the backoff if the node has become reachable.
 func (p *handoff) updateReachable() {
-	now := p.r.o.Members.Reachable(p.node)
+	now := p.r.opts.Members.Reachable(p.node)
 	if now && !p.reachable {
 		p.failures, p.notBefore = 0, time.Time{}
 	}
@@ -91,7 +91,7 @@ func (p *handoff) updateReachable() {
 // unknownKeyspace discards a hint if its keyspace was purged or is orphaned. Otherwise it keeps the
 // hint, because the keyspace's metadata may still arrive.
 func (p *handoff) unknownKeyspace(h store.Hint) hintResult {
-	if !p.r.o.Members.KeyspaceDropped(h.Ref.Keyspace) && !p.orphaned(h) {
+	if !p.r.opts.Members.KeyspaceDropped(h.Ref.Keyspace) && !p.orphaned(h) {
 		return hintKeep
 	}
 	p.r.stats.droppedKeyspace.Add(1)
@@ -103,11 +103,11 @@ func (p *handoff) unknownKeyspace(h store.Hint) hintResult {
 // had spread.
 func (p *handoff) orphaned(h store.Hint) bool {
 	r := p.r
-	if r.o.Members.Placed(r.o.Self) && !p.expired(h.First) {
+	if r.opts.Members.Placed(r.opts.Self) && !p.expired(h.First) {
 		return false
 	}
-	members := cluster.IDs(r.o.View().Holders())
-	if slices.ContainsFunc(members, func(id string) bool { return !r.o.Members.Reachable(id) }) {
+	members := cluster.IDs(r.opts.View().Holders())
+	if slices.ContainsFunc(members, func(id string) bool { return !r.opts.Members.Reachable(id) }) {
 		return false
 	}
 	for _, id := range members {
@@ -123,9 +123,9 @@ func (p *handoff) chooseAction(st store.HintStat) func(store.Hint) hintResult {
 	switch {
 	case st.Count == 0:
 		return nil
-	case !p.r.o.Members.Placed(p.node) || p.node == p.r.o.Self:
+	case !p.r.opts.Members.Placed(p.node) || p.node == p.r.opts.Self:
 		return p.redirect
-	case p.r.o.Members.Reachable(p.node):
+	case p.r.opts.Members.Reachable(p.node):
 		return p.deliver
 	case !st.Oldest.IsZero() && p.expired(st.Oldest):
 		return p.expire
@@ -133,7 +133,9 @@ func (p *handoff) chooseAction(st store.HintStat) func(store.Hint) hintResult {
 	return nil
 }
 
-func (p *handoff) expired(first time.Time) bool { return p.r.o.Now().Sub(first) > p.r.o.HintMaxAge }
+func (p *handoff) expired(first time.Time) bool {
+	return p.r.opts.Now().Sub(first) > p.r.opts.HintMaxAge
+}
 
 // updateBackoff schedules the next attempt.
 func (p *handoff) updateBackoff(ok bool) {
@@ -142,8 +144,8 @@ func (p *handoff) updateBackoff(ok bool) {
 		return
 	}
 	p.failures++
-	pause := backoff.Policy{Min: p.r.o.HandoffEvery, Max: maxHandoffBackoff}.Delay(p.failures - 1)
-	p.notBefore = p.r.o.Now().Add(pause)
+	pause := backoff.Policy{Min: p.r.opts.HandoffEvery, Max: maxHandoffBackoff}.Delay(p.failures - 1)
+	p.notBefore = p.r.opts.Now().Add(pause)
 }
 
 // hintResult is the result of processing one hint.
@@ -170,13 +172,13 @@ func (p *handoff) processAll(work func(store.Hint) hintResult) bool {
 	for p.r.ctx.Err() == nil {
 		var batch []store.Hint
 		size := 0
-		err := p.r.o.Hints.ScanQueue(p.node, after, func(h store.Hint) bool {
+		err := p.r.opts.Hints.ScanQueue(p.node, after, func(h store.Hint) bool {
 			batch = append(batch, h)
 			size += h.Bytes
 			return len(batch) < handoffBatch && size < handoffBatchBytes
 		})
 		if err != nil {
-			p.r.o.Logger.Error("failed to read hints", "primary", p.node, "err", err)
+			p.r.opts.Logger.Error("failed to read hints", "primary", p.node, "err", err)
 			ok = false
 		}
 		if len(batch) == 0 {
@@ -210,9 +212,9 @@ func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintRes
 			hints = hints[1:]
 			inflight++
 			wg.Go(func() {
-				from := p.r.o.Now()
+				from := p.r.opts.Now()
 				v := work(h)
-				results <- outcome{h, v, p.r.o.Now().Sub(from)}
+				results <- outcome{h, v, p.r.opts.Now().Sub(from)}
 			})
 		}
 		if inflight == 0 {
@@ -240,8 +242,8 @@ func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintRes
 		}
 	}
 	if len(finished) > 0 {
-		if _, err := p.r.o.Hints.DeleteHints(finished); err != nil {
-			p.r.o.Logger.Error("failed to delete delivered hints", "primary", p.node, "err", err)
+		if _, err := p.r.opts.Hints.DeleteHints(finished); err != nil {
+			p.r.opts.Logger.Error("failed to delete delivered hints", "primary", p.node, "err", err)
 			return false, false
 		}
 	}
@@ -272,7 +274,7 @@ func (p *handoff) deliver(h store.Hint) hintResult {
 		return hintAbort
 	}
 	p.r.stats.deliveryFailed.Add(1)
-	p.r.o.Logger.Debug("failed to deliver hint", "primary", p.node, "err", err)
+	p.r.opts.Logger.Debug("failed to deliver hint", "primary", p.node, "err", err)
 	return classifyError(err)
 }
 
@@ -330,14 +332,14 @@ func (p *handoff) push(h store.Hint) (acks, asked int, known bool) {
 	if !known {
 		return 0, 0, false
 	}
-	for _, id := range p.r.o.Members.Primaries(t.Keyspace, t.KeyspaceID, t.Key) {
+	for _, id := range p.r.opts.Members.Primaries(t.Keyspace, t.KeyspaceID, t.Key) {
 		var err error
 		switch {
-		case id == p.node && id != p.r.o.Self:
+		case id == p.node && id != p.r.opts.Self:
 			continue
-		case id == p.r.o.Self:
+		case id == p.r.opts.Self:
 			err = p.applyLocal(t, h)
-		case !p.r.o.Members.Reachable(id):
+		case !p.r.opts.Members.Reachable(id):
 			err = peer.ErrUnreachable
 		default:
 			err = p.r.apply(id, t, h.Record.Object)
@@ -346,24 +348,24 @@ func (p *handoff) push(h store.Hint) (acks, asked int, known bool) {
 		if err == nil {
 			acks++
 		} else {
-			p.r.o.Logger.Debug("failed to redirect hint", "primary", p.node, "to", id, "err", err)
+			p.r.opts.Logger.Debug("failed to redirect hint", "primary", p.node, "to", id, "err", err)
 		}
 	}
 	return acks, asked, true
 }
 
 func (p *handoff) applyLocal(t wire.Target, h store.Hint) error {
-	ctx, cancel := context.WithTimeout(p.r.ctx, p.r.o.CallTimeout)
+	ctx, cancel := context.WithTimeout(p.r.ctx, p.r.opts.CallTimeout)
 	defer cancel()
-	err := p.r.o.Local(ctx, t, h.Record.Object)
+	err := p.r.opts.Local(ctx, t, h.Record.Object)
 	if isDropped(err) {
-		return p.r.apply(p.r.o.Self, t, h.Record.Object)
+		return p.r.apply(p.r.opts.Self, t, h.Record.Object)
 	}
 	return err
 }
 
 func (p *handoff) target(h store.Hint) (wire.Target, bool) {
-	name, known := p.r.o.Members.KeyspaceName(h.Ref.Keyspace)
+	name, known := p.r.opts.Members.KeyspaceName(h.Ref.Keyspace)
 	return wire.Target{Keyspace: name, KeyspaceID: h.Ref.Keyspace, Key: h.Ref.Key}, known
 }
 

@@ -9,7 +9,7 @@ import (
 	"dynamo/node/ring"
 )
 
-// ReplicasOf splits the preference list of a partition, for MenderOptions.Replicas.
+// ReplicasOf splits the preference list of a partition, for CorruptionOptions.Replicas.
 func ReplicasOf(v *cluster.View, p ring.Partition, keyspace uint64) (primaries, fallbacks []string) {
 	if int(p) >= v.Ring.Q() {
 		return nil, nil
@@ -33,7 +33,7 @@ func ReplicasOf(v *cluster.View, p ring.Partition, keyspace uint64) (primaries, 
 	return primaries, fallbacks
 }
 
-// Replacement returns the object that MenderOptions.Replace must store: o, reduced to its last
+// Replacement returns the object that CorruptionOptions.Replace must store: o, reduced to its last
 // version in a last-write-wins keyspace.
 func Replacement(v *cluster.View, keyspace uint64, o causal.Object) causal.Object {
 	for _, ks := range v.Stored() {

@@ -151,13 +151,13 @@ func (q *repairQueue) sent(node string) {
 	q.signal()
 }
 
-// Stale queues a read repair that sends o to node. It never blocks. If the queue is full, the
-// repair is left to a later read. generation is that of the caller's flight.
-func (r *Repairer) Stale(node string, t wire.Target, o causal.Object, generation uint64) {
-	flight := r.o.Flights.Extend(generation)
+// EnqueueReadRepair queues a read repair that sends o to node. It never blocks. If the queue is
+// full, the repair is left to a later read. generation is that of the caller's flight.
+func (r *Repairer) EnqueueReadRepair(node string, t wire.Target, o causal.Object, generation uint64) {
+	flight := r.opts.Flights.Extend(generation)
 	unusedFlight, ok := r.queue.add(node, t, o, flight)
 	if unusedFlight != 0 {
-		r.o.Flights.End(unusedFlight)
+		r.opts.Flights.End(unusedFlight)
 	}
 	if !ok {
 		r.stats.dropped.Add(1)
@@ -174,7 +174,7 @@ func (r *Repairer) runReadRepair(j *jobs.Job) {
 	for {
 		node, c, wait := r.queue.take()
 		if c != nil {
-			j.Is(jobs.Busy)
+			j.SetState(jobs.Busy)
 			sending.Go(func() {
 				defer r.queue.sent(node)
 				r.repairOne(node, c)
@@ -186,7 +186,7 @@ func (r *Repairer) runReadRepair(j *jobs.Job) {
 			timer.Reset(wait)
 			tick = timer.C
 		} else {
-			j.Is(jobs.Idle)
+			j.SetState(jobs.Idle)
 		}
 		select {
 		case <-r.ctx.Done():
@@ -198,18 +198,18 @@ func (r *Repairer) runReadRepair(j *jobs.Job) {
 }
 
 func (r *Repairer) repairOne(node string, c *staleCopy) {
-	defer r.o.Flights.End(c.flight)
-	if r.o.Now().Sub(c.due) > maxRepairWait {
+	defer r.opts.Flights.End(c.flight)
+	if r.opts.Now().Sub(c.due) > maxRepairWait {
 		r.stats.dropped.Add(1)
 		return
 	}
 	err := errUnreachable
-	if r.o.Members.Reachable(node) {
+	if r.opts.Members.Reachable(node) {
 		err = r.send(node, c.target, c.object, c.flight)
 	}
 	if err != nil {
 		r.stats.repairFailed.Add(1)
-		r.o.Logger.Debug("read repair failed", "node", node, "keyspace", c.target.Keyspace, "err", err)
+		r.opts.Logger.Debug("read repair failed", "node", node, "keyspace", c.target.Keyspace, "err", err)
 		return
 	}
 	r.stats.repaired.Add(1)

@@ -85,10 +85,10 @@ func TestRepairsOfAKeyAreJoined(t *testing.T) {
 		defer r.Close()
 		a, b := objectBy(t, 1, "a"), objectBy(t, 2, "b")
 		for range 500 {
-			r.Stale("n2", key("k"), a, 0)
-			r.Stale("n2", key("k"), b, 0)
-			r.Stale("n3", key("k"), a, 0)
-			r.Stale("n2", key("l"), a, 0)
+			r.EnqueueReadRepair("n2", key("k"), a, 0)
+			r.EnqueueReadRepair("n2", key("k"), b, 0)
+			r.EnqueueReadRepair("n3", key("k"), a, 0)
+			r.EnqueueReadRepair("n2", key("l"), a, 0)
 		}
 		advanceTime(time.Second)
 		if n2, n3 := c.sent("n2"), c.sent("n3"); len(n2) != 2 || len(n3) != 1 {
@@ -117,13 +117,13 @@ func TestSlowNodeDoesNotBlockRepairs(t *testing.T) {
 		r := startReadRepair(c, 100)
 		defer r.Close()
 		for i := range 200 {
-			r.Stale("n2", key(fmt.Sprint(i)), objectBy(t, 1, "a"), 0)
+			r.EnqueueReadRepair("n2", key(fmt.Sprint(i)), objectBy(t, 1, "a"), 0)
 		}
 		if st := r.Stats(); st.Dropped != 150 {
 			t.Errorf("%d of 200 dropped by a queue of 100, want 150", st.Dropped)
 		}
 		for i := range 40 {
-			r.Stale("n3", key(fmt.Sprint(i)), objectBy(t, 1, "a"), 0)
+			r.EnqueueReadRepair("n3", key(fmt.Sprint(i)), objectBy(t, 1, "a"), 0)
 		}
 		advanceTime(time.Second)
 		if n := len(c.sent("n3")); n != 40 {
@@ -143,7 +143,7 @@ func TestReadRepairSkipsUnreachableNode(t *testing.T) {
 		c := newRecordingTransport()
 		r := startReadRepair(c, 100)
 		defer r.Close()
-		r.Stale("away", key("k"), objectBy(t, 1, "a"), 0)
+		r.EnqueueReadRepair("away", key("k"), objectBy(t, 1, "a"), 0)
 		advanceTime(time.Second)
 		if st := r.Stats(); len(c.sent("away")) != 0 || st.RepairFailed != 1 {
 			t.Errorf("%d messages, %+v", len(c.sent("away")), st)
@@ -177,16 +177,16 @@ func TestSteadyRepairsDoNotBlockBarriers(t *testing.T) {
 		defer wg.Wait()
 		wg.Go(func() {
 			for i := range 1500 {
-				read := r.o.Flights.Begin()
-				r.Stale("n2", key(fmt.Sprint(i)), objectBy(t, 1, "a"), read)
-				r.o.Flights.End(read)
+				read := r.opts.Flights.Begin()
+				r.EnqueueReadRepair("n2", key(fmt.Sprint(i)), objectBy(t, 1, "a"), read)
+				r.opts.Flights.End(read)
 				advanceTime(10 * time.Millisecond)
 			}
 		})
 		advanceTime(time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), exchangeTimeout)
 		defer cancel()
-		if _, err := r.o.Flights.Barrier(ctx); err != nil {
+		if _, err := r.opts.Flights.Barrier(ctx); err != nil {
 			t.Error(err)
 		}
 	})

@@ -22,16 +22,16 @@ func (d *recovery) finishIfDone(v *cluster.View, r *Repairer) {
 	if !d.active.Load() {
 		return
 	}
-	waited := r.o.Now().Sub(d.since)
+	waited := r.opts.Now().Sub(d.since)
 	for _, m := range v.Holders() {
-		synced := m.ID == r.o.Self || d.synced[m.ID]
-		if !synced && waited < recoveryTimeout && (waited < unreachableTimeout || r.o.Members.Reachable(m.ID)) {
+		synced := m.ID == r.opts.Self || d.synced[m.ID]
+		if !synced && waited < recoveryTimeout && (waited < unreachableTimeout || r.opts.Members.Reachable(m.ID)) {
 			return
 		}
 	}
 	d.active.Store(false)
-	r.o.Logger.Info("recovery finished: synchronized with the other replicas", "met", len(d.synced), "took", waited)
+	r.opts.Logger.Info("recovery finished: synchronized with the other replicas", "met", len(d.synced), "took", waited)
 }
 
-// Unsure reports whether this node is recovering and may lack writes that it acknowledged.
-func (r *Repairer) Unsure() bool { return r.refill.pending() || r.recovery.active.Load() }
+// Recovering reports whether this node is recovering and may lack writes that it acknowledged.
+func (r *Repairer) Recovering() bool { return r.refill.pending() || r.recovery.active.Load() }

@@ -54,15 +54,15 @@ func (f *refill) lacks(id string) bool {
 // loadRefill resumes the refill of the previous run, or starts one on an empty disk.
 func (r *Repairer) loadRefill() {
 	var p refillProgress
-	b, found, err := r.o.Meta.Meta(metaRefill)
+	b, found, err := r.opts.Meta.Meta(metaRefill)
 	if err == nil && found {
 		err = json.Unmarshal(b, &p)
 	}
 	switch {
 	case err != nil || found && p.Version != refillV1:
-		r.o.Logger.Warn("failed to read the refill progress; starting over", "version", p.Version, "err", err)
+		r.opts.Logger.Warn("failed to read the refill progress; starting over", "version", p.Version, "err", err)
 		r.saveRefill(true, nil)
-	case !found && len(r.o.Trees.Trees()) == 0:
+	case !found && len(r.opts.Trees.Trees()) == 0:
 		r.saveRefill(true, nil)
 	default:
 		r.refill.progress.Store(&p)
@@ -75,10 +75,10 @@ func (r *Repairer) saveRefill(active bool, fetched []string) {
 	r.refill.progress.Store(p)
 	b, err := json.Marshal(p)
 	if err == nil {
-		err = r.o.Meta.PutMeta(metaRefill, b)
+		err = r.opts.Meta.PutMeta(metaRefill, b)
 	}
 	if err != nil {
-		r.o.Logger.Error("failed to store the refill progress", "err", err)
+		r.opts.Logger.Error("failed to store the refill progress", "err", err)
 	}
 }
 
@@ -99,10 +99,10 @@ func (r *Repairer) advanceRefill(fetched []string) {
 
 // Unfetched lists the owners whose data this node has not fetched since it started empty.
 func (r *Repairer) Unfetched() []string {
-	v := r.o.View()
+	v := r.opts.View()
 	var ids []string
 	for _, m := range v.Members {
-		if m.ID != r.o.Self && v.Placed(m.ID) && r.refill.lacks(m.ID) {
+		if m.ID != r.opts.Self && v.Placed(m.ID) && r.refill.lacks(m.ID) {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -111,7 +111,9 @@ func (r *Repairer) Unfetched() []string {
 
 // Refilling reports whether this node's disk has replaced another one and is not filled yet. A
 // node's first disk cannot lack a write that the node has acknowledged.
-func (r *Repairer) Refilling() bool { return r.refill.active() && r.o.View().ChangedDisk(r.o.Self) }
+func (r *Repairer) Refilling() bool {
+	return r.refill.active() && r.opts.View().ChangedDisk(r.opts.Self)
+}
 
 // MissingSources lists the owners from which this node must still fetch a tree before its replicas
 // count toward a read quorum.
@@ -119,18 +121,18 @@ func (r *Repairer) MissingSources(id store.TreeID) []string {
 	if !r.Refilling() {
 		return nil
 	}
-	v := r.o.View()
+	v := r.opts.View()
 	ks, ok := v.StoredByID(id.Keyspace)
 	if !ok || uint64(id.Partition) >= uint64(v.Ring.Q()) {
 		return nil
 	}
 	owners := v.Owners(id.Partition, ks)
-	if !slices.Contains(owners, r.o.Self) {
+	if !slices.Contains(owners, r.opts.Self) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(owners), func(owner string) bool {
 		_, member := v.Member(owner)
-		return !member || owner == r.o.Self || !r.refill.lacks(owner)
+		return !member || owner == r.opts.Self || !r.refill.lacks(owner)
 	})
 }
 
@@ -139,9 +141,9 @@ func (r *Repairer) RefillBlockers() []string {
 	if !r.Refilling() {
 		return nil
 	}
-	v := r.o.View()
+	v := r.opts.View()
 	return slices.DeleteFunc(r.Unfetched(), func(id string) bool {
-		return r.o.Members.Reachable(id) || !sharePartition(v, r.o.Self, id)
+		return r.opts.Members.Reachable(id) || !sharePartition(v, r.opts.Self, id)
 	})
 }
 
@@ -163,7 +165,7 @@ func (r *Repairer) Recover() {
 	defer r.refill.mu.Unlock()
 	r.refill.requested.Add(1)
 	r.saveRefill(true, nil)
-	r.Hurry()
+	r.TriggerAntiEntropy()
 }
 
 // recoverIfRequested acts on Recover. Only anti-entropy calls it.
@@ -172,7 +174,7 @@ func (r *Repairer) recoverIfRequested() {
 	if requested == r.refill.begun.Load() {
 		return
 	}
-	r.recovery.since = r.o.Now()
+	r.recovery.since = r.opts.Now()
 	clear(r.recovery.synced)
 	r.recovery.active.Store(true)
 	r.refill.begun.Store(requested)

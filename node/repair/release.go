@@ -45,12 +45,12 @@ func (s *sweepCounter) get() (begun, complete uint64) {
 // unownedTrees returns the nonempty trees that this node does not own, because the partition has
 // moved or a write was routed by an older ring.
 func (r *Repairer) unownedTrees(v *cluster.View) []store.TreeID {
-	return slices.DeleteFunc(r.o.Trees.Trees(), func(id store.TreeID) bool {
+	return slices.DeleteFunc(r.opts.Trees.Trees(), func(id store.TreeID) bool {
 		ks, known := v.StoredByID(id.Keyspace)
-		if root, sound := r.o.Trees.TreeRoot(id); !known || root.IsZero() && sound {
+		if root, sound := r.opts.Trees.TreeRoot(id); !known || root.IsZero() && sound {
 			return true
 		}
-		return slices.Contains(v.Owners(id.Partition, ks), r.o.Self)
+		return slices.Contains(v.Owners(id.Partition, ks), r.opts.Self)
 	})
 }
 
@@ -64,7 +64,7 @@ func (r *Repairer) dropUnowned(v *cluster.View) {
 		n, err := r.releaseTree(v, id)
 		r.stats.released.Add(uint64(n))
 		if err != nil && r.ctx.Err() == nil {
-			r.o.Logger.Debug("failed to release unowned replicas", "partition", id.Partition, "err", err)
+			r.opts.Logger.Debug("failed to release unowned replicas", "partition", id.Partition, "err", err)
 		}
 		return nil // continue with the other trees
 	})
@@ -77,7 +77,7 @@ const releaseBatchKeys = 1024
 // two calls to every owner.
 func (r *Repairer) releaseTree(v *cluster.View, id store.TreeID) (released int, err error) {
 	from, keys := 0, uint64(0)
-	branches := r.o.Trees.TreeBranches(id)
+	branches := r.opts.Trees.TreeBranches(id)
 	for b, digest := range branches {
 		keys += digest.Count
 		if last := b == len(branches)-1; !last && keys < releaseBatchKeys {
@@ -101,13 +101,13 @@ func (r *Repairer) releaseTree(v *cluster.View, id store.TreeID) (released int, 
 // rings, so this node cannot count as a complete owner while it deletes data: that requires a
 // barrier followed by a sweep.
 func (r *Repairer) releaseBranches(v *cluster.View, id store.TreeID, from, to merkle.Position) (released int, err error) {
-	defer r.o.Flights.End(r.o.Flights.Begin())
+	defer r.opts.Flights.End(r.opts.Flights.Begin())
 	ks, ok := v.StoredByID(id.Keyspace)
-	if !ok || r.o.View().Rings() != v.Rings() {
+	if !ok || r.opts.View().Rings() != v.Rings() {
 		return 0, nil
 	}
 	var held []store.Entry
-	err = r.o.Trees.Entries(id, from, to, nil, func(e store.Entry) bool {
+	err = r.opts.Trees.Entries(id, from, to, nil, func(e store.Entry) bool {
 		held = append(held, e)
 		return true
 	})
@@ -121,20 +121,20 @@ func (r *Repairer) releaseBranches(v *cluster.View, id store.TreeID, from, to me
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
 	defer cancel()
-	return r.o.Copies.Release(ctx, id.Keyspace, held)
+	return r.opts.Copies.Release(ctx, id.Keyspace, held)
 }
 
 // pushToOwner sends a range of a tree to an owner and waits until the owner's data is durable. It
 // fetches nothing, or frequently written keys would keep changing here and never be released.
 func (r *Repairer) pushToOwner(owner string, id store.TreeID, from, to merkle.Position) error {
-	if !r.o.Members.Reachable(owner) {
+	if !r.opts.Members.Reachable(owner) {
 		return errUnreachable
 	}
 	if err := r.exchangeLeaves(owner, wire.Tree{Partition: id.Partition, KeyspaceID: id.Keyspace}, from, to, r.pushKeys); err != nil {
 		return err
 	}
-	flight := r.o.Flights.Begin()
-	defer r.o.Flights.End(flight)
+	flight := r.opts.Flights.Begin()
+	defer r.opts.Flights.End(flight)
 	_, err := call[*wire.Ack](r, owner, &wire.ObjectsPut{KeyspaceID: id.Keyspace, Generation: flight})
 	return err
 }
@@ -144,22 +144,22 @@ const sizeSamples = 32
 
 // MoveState reports this node's progress in a membership change.
 func (r *Repairer) MoveState(ctx context.Context, m *wire.MoveState) (*wire.MoveStateReply, error) {
-	if v := r.o.View(); v.Rings() != m.Rings {
+	if v := r.opts.View(); v.Rings() != m.Rings {
 		return nil, &problem.Error{Code: problem.NotReady, Detail: fmt.Sprintf("rings %q are active on this node, not %q", v.Rings(), m.Rings), Retryable: true}
 	}
 	if m.Barrier {
-		if _, err := r.o.Flights.Barrier(ctx); err != nil {
+		if _, err := r.opts.Flights.Barrier(ctx); err != nil {
 			return nil, err
 		}
 	}
-	v := r.o.View()
-	out := &wire.MoveStateReply{Process: r.o.Process, ElapsedMs: r.ringsActiveMs(v)}
+	v := r.opts.View()
+	out := &wire.MoveStateReply{Process: r.opts.Process, ElapsedMs: r.ringsActiveMs(v)}
 	out.Begun, out.Whole = r.sweeps.get()
-	for _, h := range r.o.Hints.HintStats() {
+	for _, h := range r.opts.Hints.HintStats() {
 		out.Hints += uint64(max(h.Count, 0))
 	}
 	for _, id := range r.unownedTrees(v) {
-		root, _ := r.o.Trees.TreeRoot(id)
+		root, _ := r.opts.Trees.TreeRoot(id)
 		out.Foreign += max(root.Count, 1)
 	}
 	if m.Copies {
@@ -173,8 +173,8 @@ func (r *Repairer) countObjects(v *cluster.View) (all []wire.PartitionCopies, si
 	counts := make(map[ring.Partition]uint64)
 	var keys [][]byte
 	var from uint64
-	for _, id := range r.o.Trees.Trees() {
-		root, _ := r.o.Trees.TreeRoot(id)
+	for _, id := range r.opts.Trees.Trees() {
+		root, _ := r.opts.Trees.TreeRoot(id)
 		if _, known := v.StoredByID(id.Keyspace); !known || root.Count == 0 {
 			continue
 		}
@@ -183,7 +183,7 @@ func (r *Repairer) countObjects(v *cluster.View) (all []wire.PartitionCopies, si
 			continue
 		}
 		from = id.Keyspace
-		err := r.o.Trees.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
+		err := r.opts.Trees.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
 			keys = append(keys, e.Key)
 			return len(keys) < sizeSamples
 		})
@@ -196,7 +196,7 @@ func (r *Repairer) countObjects(v *cluster.View) (all []wire.PartitionCopies, si
 			all = append(all, wire.PartitionCopies{Partition: p, Copies: n})
 		}
 	}
-	if reply, err := r.o.Copies.Objects(&wire.ObjectsGet{KeyspaceID: from, Keys: keys}); err == nil && len(reply.Entries) > 0 {
+	if reply, err := r.opts.Copies.Objects(&wire.ObjectsGet{KeyspaceID: from, Keys: keys}); err == nil && len(reply.Entries) > 0 {
 		for _, e := range reply.Entries {
 			size += uint64(len(e.Key) + len(e.Object))
 		}
@@ -215,7 +215,7 @@ type activeSince struct {
 }
 
 func (r *Repairer) ringsActiveMs(v *cluster.View) uint64 {
-	now := r.o.Now().UnixMilli()
+	now := r.opts.Now().UnixMilli()
 	r.activeSince.mu.Lock()
 	defer r.activeSince.mu.Unlock()
 	if r.activeSince.mu.since == 0 || r.activeSince.mu.rings != v.Rings() {

@@ -5,8 +5,8 @@
 //   - deletion of replicas that have moved to other nodes (release.go);
 //   - garbage collection (collector.go, settle.go) and disk scrubbing (check.go).
 //
-// A [Mender] restores corrupt records, and a [Throttle] limits the effect of background work on
-// clients. [Start] is the entry point.
+// A [CorruptionRepairer] restores corrupt records, and a [Throttle] limits the effect of background
+// work on clients. [Start] is the entry point.
 //
 // Code that moves objects between nodes registers with replica.InflightTracker before reading them.
 // Such a registration is called a flight. A barrier waits for all earlier flights.
@@ -106,18 +106,18 @@ type Options struct {
 
 // Repairer runs the background work of one node until Close.
 type Repairer struct {
-	o           Options
-	ctx         context.Context
-	cancel      context.CancelFunc
-	jobs        jobs.Group
-	queue       *repairQueue
-	stats       counters
-	throttle    *Throttle
-	recovery    recovery
-	refill      refill
-	sweeps      sweepCounter
-	activeSince activeSince
-	hurry       chan struct{}
+	opts               Options
+	ctx                context.Context
+	cancel             context.CancelFunc
+	jobs               jobs.Group
+	queue              *repairQueue
+	stats              counters
+	throttle           *Throttle
+	recovery           recovery
+	refill             refill
+	sweeps             sweepCounter
+	activeSince        activeSince
+	antiEntropyTrigger chan struct{}
 	// skipped is the set of peers for which the current sweep has left out a corrupt record.
 	skipped sync.Map
 	// messageSlots is a semaphore that enforces maxObjectMessages.
@@ -173,7 +173,7 @@ func Start(o Options) *Repairer {
 }
 
 func newRepairer(o Options) *Repairer {
-	r := &Repairer{o: o, throttle: NewThrottle(o.Throttle), queue: newRepairQueue(o.QueueLength, o.Now), hurry: make(chan struct{}, 1), messageSlots: make(chan struct{}, maxObjectMessages), spent: make(spentTracker)}
+	r := &Repairer{opts: o, throttle: NewThrottle(o.Throttle), queue: newRepairQueue(o.QueueLength, o.Now), antiEntropyTrigger: make(chan struct{}, 1), messageSlots: make(chan struct{}, maxObjectMessages), spent: make(spentTracker)}
 	r.rewriting = make(chan struct{}, 1)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.recovery.since, r.recovery.synced = o.Now(), make(map[string]bool)
@@ -188,8 +188,8 @@ func (r *Repairer) Close() {
 	r.jobs.Wait()
 }
 
-// Foreground reports the latency of a client request to the throttle.
-func (r *Repairer) Foreground(d time.Duration) { r.throttle.Observe(d) }
+// ObserveClientLatency reports the latency of a client request to the throttle.
+func (r *Repairer) ObserveClientLatency(d time.Duration) { r.throttle.Observe(d) }
 
 // Stats returns the counters.
 func (r *Repairer) Stats() Stats {
@@ -205,20 +205,20 @@ func (r *Repairer) Stats() Stats {
 
 // apply is send for a hint. Until it is deleted, the hint itself keeps settle rounds away.
 func (r *Repairer) apply(node string, t wire.Target, o causal.Object) error {
-	flight := r.o.Flights.Begin()
-	defer r.o.Flights.End(flight)
+	flight := r.opts.Flights.Begin()
+	defer r.opts.Flights.End(flight)
 	return r.send(node, t, o, flight)
 }
 
 // send sends an object to a node and returns once it is durable there. The caller holds the flight.
 func (r *Repairer) send(node string, t wire.Target, o causal.Object, flight uint64) error {
-	ctx, cancel := context.WithTimeout(r.ctx, r.o.CallTimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, r.opts.CallTimeout)
 	defer cancel()
 	object := causal.AppendObject(nil, o)
-	_, err := r.o.Transport.Call(ctx, node, &wire.Apply{Target: t, Object: object, Generation: flight})
+	_, err := r.opts.Transport.Call(ctx, node, &wire.Apply{Target: t, Object: object, Generation: flight})
 	if isDropped(err) {
 		entries := []wire.ListEntry{{Key: t.Key, Object: object}}
-		_, err = r.o.Transport.Call(ctx, node, &wire.ObjectsPut{KeyspaceID: t.KeyspaceID, Entries: entries, Generation: flight})
+		_, err = r.opts.Transport.Call(ctx, node, &wire.ObjectsPut{KeyspaceID: t.KeyspaceID, Entries: entries, Generation: flight})
 	}
 	return err
 }

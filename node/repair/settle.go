@@ -97,8 +97,8 @@ type candidate struct {
 func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring.Partition]bool, error) {
 	r.settled.add(func(s *SettleStats) { s.Rounds++ })
 	hinted, err := r.fence(v)
-	if err == nil && r.o.RaiseHorizon != nil && r.mayCollect(keys) {
-		err = r.o.RaiseHorizon(r.ctx)
+	if err == nil && r.opts.RaiseHorizon != nil && r.mayCollect(keys) {
+		err = r.opts.RaiseHorizon(r.ctx)
 	}
 	if err != nil {
 		r.settled.add(func(s *SettleStats) { s.Aborted++ })
@@ -121,7 +121,7 @@ func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring
 			defer func() { <-slots }()
 			done, err := r.settleKeys(v, batch)
 			if err != nil {
-				r.o.Logger.Debug("failed to garbage-collect keys", "partition", partition, "err", err)
+				r.opts.Logger.Debug("failed to garbage-collect keys", "partition", partition, "err", err)
 			}
 			cleaned.Add(int64(done))
 		})
@@ -133,7 +133,7 @@ func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring
 // mayCollect is false for a round that only observes the contexts of busy keys.
 func (r *Repairer) mayCollect(keys []candidate) bool {
 	return slices.ContainsFunc(keys, func(c candidate) bool { return !c.busy }) ||
-		r.spent.anyBefore(r.o.Now().Add(-r.o.SettleAfter*3/4))
+		r.spent.anyBefore(r.opts.Now().Add(-r.opts.SettleAfter*3/4))
 }
 
 // fence runs steps 1 and 2. It returns the partitions with hints or unowned objects.
@@ -141,7 +141,7 @@ func (r *Repairer) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 	holders := v.Holders()
 	members := make([]string, len(holders))
 	for i, m := range holders {
-		if members[i] = m.ID; m.ID != r.o.Self && !r.o.Members.Reachable(m.ID) {
+		if members[i] = m.ID; m.ID != r.opts.Self && !r.opts.Members.Reachable(m.ID) {
 			return nil, fmt.Errorf("repair: member %s is unreachable", m.ID)
 		}
 	}
@@ -172,7 +172,7 @@ func callAll[T wire.Message](r *Repairer, nodes []string, m wire.Message) ([]T, 
 	defer cancel()
 	replies := make([]T, len(nodes))
 	var err error
-	for i, res := range peer.Broadcast[T](ctx, r.o.Transport, nodes, m) {
+	for i, res := range peer.Broadcast[T](ctx, r.opts.Transport, nodes, m) {
 		replies[i], err = res.Reply, cmp.Or(err, res.Err)
 	}
 	return replies, err
@@ -246,19 +246,19 @@ func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys
 func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate, i int, checks []*wire.SettleCheckReply, counts *SettleStats) ([]byte, bool) {
 	var owns []causal.Actor
 	for _, check := range checks {
-		if i >= len(check.Copies) || check.Copies[i].Hash != c.hash || !c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < r.o.SettleAfter {
+		if i >= len(check.Copies) || check.Copies[i].Hash != c.hash || !c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < r.opts.SettleAfter {
 			r.settled.add(func(s *SettleStats) { s.Refused++ })
 			return nil, false
 		}
 		owns = append(owns, check.Copies[i].Own)
 	}
-	reply, err := r.o.Copies.Objects(&wire.ObjectsGet{KeyspaceID: ks.ID(), Keys: [][]byte{c.key}})
+	reply, err := r.opts.Copies.Objects(&wire.ObjectsGet{KeyspaceID: ks.ID(), Keys: [][]byte{c.key}})
 	if err != nil || len(reply.Entries) != 1 || causal.HashOf(reply.Entries[0].Object) != c.hash {
 		return nil, false
 	}
 	o, err := causal.DecodeObject(reply.Entries[0].Object)
 	if err != nil {
-		r.o.Logger.Error("failed to decode local object", "err", err)
+		r.opts.Logger.Error("failed to decode local object", "err", err)
 		return nil, false
 	}
 	p := replica.PolicyOf(v, ks)
@@ -272,7 +272,7 @@ func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate
 	r.rewriting <- struct{}{}
 	defer func() { <-r.rewriting }()
 	if c.busy {
-		next := r.spent.prune(fmt.Sprint(c.id, string(c.key)), o, owns, r.o.Now(), r.o.SettleAfter)
+		next := r.spent.prune(fmt.Sprint(c.id, string(c.key)), o, owns, r.opts.Now(), r.opts.SettleAfter)
 		if len(next.Context) == len(o.Context) {
 			return nil, false
 		}
@@ -282,14 +282,14 @@ func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate
 	next := o
 	if p.Lawful && p.Conflict == config.PolicyResolver && len(o.Versions) > 1 {
 		p.Quiet = true
-		if merged, ok := r.o.Merger.Collapse(r.ctx, p, c.key, o); ok {
+		if merged, ok := r.opts.Merger.Collapse(r.ctx, p, c.key, o); ok {
 			next = merged
 			counts.Collapsed++
 		}
 	}
-	if next.Remembers() {
-		forgotten := next.Forget()
-		if !forgotten.Remembers() {
+	if next.HasHistory() {
+		forgotten := next.WithoutHistory()
+		if !forgotten.HasHistory() {
 			counts.Forgotten++
 		}
 		next = forgotten

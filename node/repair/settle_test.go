@@ -21,12 +21,12 @@ func (f failingApply) Call(ctx context.Context, node string, m wire.Message) (wi
 func TestFailedRoundCountsNoKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, members := newCollector(t, 10, 0)
-		r.o.Transport = failingApply{members}
+		r.opts.Transport = failingApply{members}
 		r.collect(cursor{})
 		if n := r.settled.get().Reaped; n != 0 {
 			t.Errorf("Reaped = %d after a failed round, want 0", n)
 		}
-		r.o.Transport = members
+		r.opts.Transport = members
 		r.collect(cursor{})
 		if n := r.settled.get().Reaped; n != 10 {
 			t.Errorf("Reaped = %d after the retry, want 10", n)

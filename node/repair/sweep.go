@@ -49,14 +49,14 @@ func (r *Repairer) sweep(v *cluster.View) (complete bool) {
 	var all []*peerComparison
 	for _, m := range v.Holders() {
 		switch {
-		case m.ID == r.o.Self:
-		case r.o.Members.Reachable(m.ID):
+		case m.ID == r.opts.Self:
+		case r.opts.Members.Reachable(m.ID):
 			all = append(all, &peerComparison{node: m.ID})
 		default:
 			complete = false
 		}
 	}
-	r.syncPeers(all, func(node string) []store.TreeID { return r.sharedTrees(v, node) }, func() bool { return r.o.View().Rings() != v.Rings() })
+	r.syncPeers(all, func(node string) []store.TreeID { return r.sharedTrees(v, node) }, func() bool { return r.opts.View().Rings() != v.Rings() })
 	var fetched []string
 	for _, m := range all {
 		err, _ := m.result()
@@ -74,12 +74,12 @@ func (r *Repairer) sweep(v *cluster.View) (complete bool) {
 		complete = false
 		if r.ctx.Err() == nil && !errors.Is(err, errRingsChanged) {
 			r.exchanges.add(func(s *ExchangeStats) { s.Failed++ })
-			r.o.Logger.Debug("anti-entropy exchange failed", "peer", m.node, "err", err)
+			r.opts.Logger.Debug("anti-entropy exchange failed", "peer", m.node, "err", err)
 		}
 	}
 	r.advanceRefill(fetched)
 	if complete {
-		now := r.o.Now()
+		now := r.opts.Now()
 		r.exchanges.add(func(s *ExchangeStats) { s.Clean = now })
 	}
 	return complete && r.ctx.Err() == nil
@@ -107,7 +107,7 @@ func (r *Repairer) syncPeers(all []*peerComparison, shared func(node string) []s
 	if len(trees) > 0 {
 		// Start at a random tree. The peers have found the same differences, and would transfer
 		// each object several times if all used the same order.
-		first := r.o.Draw(uint64(len(trees)))
+		first := r.opts.Draw(uint64(len(trees)))
 		trees = slices.Concat(trees[first:], trees[:first])
 	}
 	_ = forEachParallel(concurrentTrees, trees, func(t wire.Tree) error {
@@ -134,7 +134,7 @@ func (r *Repairer) syncPeers(all []*peerComparison, shared func(node string) []s
 // also compares the empty trees that it owns.
 func (r *Repairer) sharedTrees(v *cluster.View, other string) []store.TreeID {
 	var out []store.TreeID
-	fetchAll := r.Unsure() || r.refill.lacks(other) && v.ChangedDisk(r.o.Self)
+	fetchAll := r.Recovering() || r.refill.lacks(other) && v.ChangedDisk(r.opts.Self)
 	for _, ks := range v.Stored() {
 		for p := range v.Ring.Q() {
 			owners := v.Owners(ring.Partition(p), ks)
@@ -142,8 +142,8 @@ func (r *Repairer) sharedTrees(v *cluster.View, other string) []store.TreeID {
 			if !slices.Contains(owners, other) {
 				continue
 			}
-			root, sound := r.o.Trees.TreeRoot(id)
-			if !root.IsZero() || !sound || (slices.Contains(owners, r.o.Self) && fetchAll) {
+			root, sound := r.opts.Trees.TreeRoot(id)
+			if !root.IsZero() || !sound || (slices.Contains(owners, r.opts.Self) && fetchAll) {
 				out = append(out, id)
 			}
 		}
@@ -157,7 +157,7 @@ func (r *Repairer) compareWith(with *peerComparison, ids []store.TreeID) error {
 	for chunk := range slices.Chunk(ids, rootsPerMessage) {
 		m := &wire.TreeCompare{}
 		for _, id := range chunk {
-			if root, sound := r.o.Trees.TreeRoot(id); sound {
+			if root, sound := r.opts.Trees.TreeRoot(id); sound {
 				m.Roots = append(m.Roots, wire.TreeRoot{Tree: wire.Tree{Partition: id.Partition, KeyspaceID: id.Keyspace}, Digest: root})
 			}
 		}

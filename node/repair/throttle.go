@@ -19,7 +19,7 @@ import (
 // measured again. Falling load would hide the cost of background work, so the throttle also drops
 // to the minimum rate from time to time to refresh the baseline.
 type Throttle struct {
-	o ThrottleOptions
+	opts ThrottleOptions
 	// rate stays within [Least, Most]. Waiters are served in order: requested is the total number
 	// of bytes requested, and granted grows toward it at rate. moved counts the bytes since the
 	// last adjustment. baseline is 0 until first measured, and baselineAge counts adjustments since
@@ -71,7 +71,7 @@ const (
 
 // NewThrottle returns a throttle at its full rate.
 func NewThrottle(o ThrottleOptions) *Throttle {
-	t := &Throttle{o: o}
+	t := &Throttle{opts: o}
 	t.mu.rate = o.Most
 	t.mu.advancedAt, t.mu.adjustedAt = o.Now(), o.Now()
 	return t
@@ -98,7 +98,7 @@ func (t *Throttle) Wait(ctx context.Context, n int) error {
 		if wait <= 0 {
 			return ctx.Err()
 		}
-		timer := time.NewTimer(min(wait, t.o.Every)) // the rate may change
+		timer := time.NewTimer(min(wait, t.opts.Every)) // the rate may change
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
@@ -108,8 +108,8 @@ func (t *Throttle) Wait(ctx context.Context, n int) error {
 	}
 }
 
-// Correct accounts for n more bytes than were passed to Wait. n may be negative.
-func (t *Throttle) Correct(n int) {
+// AdjustBytes accounts for n more bytes than were passed to Wait. n may be negative.
+func (t *Throttle) AdjustBytes(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.granted = min(t.mu.requested, t.mu.granted-float64(n))
@@ -134,7 +134,7 @@ func (t *Throttle) timeUntil(position float64) time.Duration {
 
 // advance grants the bytes accrued since the last call. The caller must hold mu.
 func (t *Throttle) advance() {
-	now := t.o.Now()
+	now := t.opts.Now()
 	before := t.mu.granted
 	t.mu.granted = min(t.mu.requested, before+now.Sub(t.mu.advancedAt).Seconds()*t.mu.rate)
 	t.mu.moved += t.mu.granted - before
@@ -145,7 +145,7 @@ func (t *Throttle) advance() {
 // maybeAdjust adjusts the rate once per interval.
 func (t *Throttle) maybeAdjust(now time.Time) {
 	since := now.Sub(t.mu.adjustedAt)
-	if since < t.o.Every {
+	if since < t.opts.Every {
 		return
 	}
 	throughput, n, sum := t.mu.moved/since.Seconds(), t.mu.seen, t.mu.sum
@@ -156,7 +156,7 @@ func (t *Throttle) maybeAdjust(now time.Time) {
 	}
 	t.mu.samples, t.mu.seen, t.mu.sum = t.mu.samples[:0], 0, 0
 	if n < minSamples {
-		t.mu.rate = min(t.o.Most, t.mu.rate*2)
+		t.mu.rate = min(t.opts.Most, t.mu.rate*2)
 		return
 	}
 	t.adapt(throughput, sum/time.Duration(n))
@@ -168,21 +168,21 @@ func (t *Throttle) adapt(throughput float64, latency time.Duration) {
 	high := t.mu.baseline + max(t.mu.baseline/5, latencySlack)
 	low := t.mu.baseline + max(t.mu.baseline/10, latencySlack)
 	switch {
-	case throughput <= t.o.Least*1.5:
+	case throughput <= t.opts.Least*1.5:
 		if t.mu.baseline == 0 {
 			t.mu.baseline = latency
 		}
 		t.mu.baseline += (latency - t.mu.baseline) * 3 / 4
-		t.mu.rate = max(min(t.mu.rate*2, t.o.Least*initialRateFactor), t.mu.resumeRate)
+		t.mu.rate = max(min(t.mu.rate*2, t.opts.Least*initialRateFactor), t.mu.resumeRate)
 		t.mu.baselineAge, t.mu.resumeRate = 0, 0
 	case t.mu.baseline == 0:
-		t.mu.rate = t.o.Least
+		t.mu.rate = t.opts.Least
 	case latency > high:
-		t.mu.rate = max(t.o.Least, min(t.mu.rate, throughput)/2)
+		t.mu.rate = max(t.opts.Least, min(t.mu.rate, throughput)/2)
 	case t.mu.baselineAge >= maxBaselineAge:
-		t.mu.rate, t.mu.resumeRate = t.o.Least, t.mu.rate
+		t.mu.rate, t.mu.resumeRate = t.opts.Least, t.mu.rate
 	case latency < low:
-		t.mu.rate = min(t.o.Most, t.mu.rate*1.25)
+		t.mu.rate = min(t.opts.Most, t.mu.rate*1.25)
 	}
 }
 

@@ -96,7 +96,7 @@ func TestThrottleWaits(t *testing.T) {
 			if err := th.Wait(t.Context(), 600); err != nil {
 				t.Fatal(err)
 			}
-			th.Correct(-100) // the estimate was too high
+			th.AdjustBytes(-100) // the estimate was too high
 		}
 		if took := time.Since(began); took < 4500*time.Millisecond || took > 5500*time.Millisecond {
 			t.Errorf("5000 bytes at 1000 a second took %v", took)

@@ -28,9 +28,9 @@ func (r *Replica) mintBatch(rec store.Record, w *Write, out *Written) (store.Rec
 		before = before.Traced()
 	}
 	batch := *w.Batch
-	batch.ExpireMs = r.o.Clock.ReclaimMs()
+	batch.ExpireMs = r.opts.Clock.ReclaimMs()
 	o, minted := before.PutBatch(batch, own)
-	if len(o.Versions) > max(len(before.Versions), r.o.Limits.SiblingRefusal) && !r.mayCollapse(o) {
+	if len(o.Versions) > max(len(before.Versions), r.opts.Limits.SiblingRefusal) && !r.mayCollapse(o) {
 		// The batch was planned without the expired siblings.
 		return store.Record{}, &FullError{len(before.Versions), before.ValueBytes(), "expired siblings are kept until the clocks can be trusted"}
 	}
@@ -41,8 +41,8 @@ func (r *Replica) mintBatch(rec store.Record, w *Write, out *Written) (store.Rec
 // CheckRoom returns a *FullError if the siblings of a key may not grow by another one.
 func (r *Replica) CheckRoom(p conflict.Policy, siblings []causal.Version) error {
 	bytes := causal.Object{Versions: siblings}.ValueBytes()
-	if len(siblings) >= r.o.Limits.SiblingRefusal || len(siblings) > 1 && bytes >= 4*p.MaxValueBytes {
-		return &FullError{len(siblings), bytes, p.WhyKept()}
+	if len(siblings) >= r.opts.Limits.SiblingRefusal || len(siblings) > 1 && bytes >= 4*p.MaxValueBytes {
+		return &FullError{len(siblings), bytes, p.NoCollapseReason()}
 	}
 	return nil
 }
@@ -50,8 +50,8 @@ func (r *Replica) CheckRoom(p conflict.Policy, siblings []causal.Version) error 
 // Actor returns the actor with which this node has written its copy or hint of a key. The record
 // then includes all writes of that actor. It is zero if the next write needs a new actor.
 func (r *Replica) Actor(t wire.Target, hintFor string) causal.Actor {
-	rec, err := r.o.Store.Get(Ref(r.o.View(), t, hintFor))
-	if err != nil || !r.o.Store.Owns(rec.Own) {
+	rec, err := r.opts.Store.Get(Ref(r.opts.View(), t, hintFor))
+	if err != nil || !r.opts.Store.Owns(rec.Own) {
 		return causal.Actor{}
 	}
 	return rec.Own

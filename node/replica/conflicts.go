@@ -17,9 +17,9 @@ import (
 func (r *Replica) Conflicts(ctx context.Context, l *wire.List) (*wire.ListReply, error) {
 	var h keyHeap
 	more, limit := false, max(l.Limit, 1)
-	for p := range r.o.View().Ring.Q() {
+	for p := range r.opts.View().Ring.Q() {
 		id := store.TreeID{Partition: ring.Partition(p), Keyspace: l.KeyspaceID}
-		err := r.o.Trees.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
+		err := r.opts.Trees.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
 			if e.Flags&store.EntrySiblings == 0 || !bytes.HasPrefix(e.Key, l.Prefix) || (l.After != nil && bytes.Compare(e.Key, l.After) <= 0) {
 				return true
 			}

@@ -26,3 +26,25 @@ func (r *Replica) Unsure() bool { return r.Recovering() }
 func (r *Replica) FormerLives(t wire.Target, minActors int) causal.Context {
 	return r.OldIncarnations(t, minActors)
 }
+
+// Raise is the former name of RaiseGeneration.
+//
+// Deprecated: Use [InflightTracker.RaiseGeneration].
+func (f *InflightTracker) Raise(g uint64) { f.RaiseGeneration(g) }
+
+// Runs is the former name of FormatDots.
+//
+// Deprecated: Use [FormatDots].
+func Runs(dots causal.Dots) []string { return FormatDots(dots) }
+
+// ReadQuick is the former name of ReadCached.
+//
+// Deprecated: Use [Replica.ReadCached].
+func (r *Replica) ReadQuick(payload, dst []byte) ([]byte, bool) { return r.ReadCached(payload, dst) }
+
+// ApplyQuick is the former name of ApplyAsync.
+//
+// Deprecated: Use [Replica.ApplyAsync].
+func (r *Replica) ApplyQuick(from string, payload []byte, done func(error)) bool {
+	return r.ApplyAsync(from, payload, done)
+}

@@ -19,7 +19,7 @@ const (
 // History returns versions of a key from the version log, this node's replica and its hints.
 func (r *Replica) History(m *wire.History) (*wire.HistoryReply, error) {
 	found := historyPage{request: m, entries: make(map[causal.Dot][]byte)}
-	if err := r.o.Store.History(m.KeyspaceID, m.Dots, found.add); err != nil {
+	if err := r.opts.Store.History(m.KeyspaceID, m.Dots, found.add); err != nil {
 		return nil, fmt.Errorf("read version log: %w", err)
 	}
 	if found.full() || !m.Dots.Exceeds(uint64(len(found.entries))) {
@@ -37,7 +37,7 @@ func (r *Replica) History(m *wire.History) (*wire.HistoryReply, error) {
 		}
 	}
 	// A version may have moved from a copy to the log between the two reads.
-	if err := r.o.Store.History(m.KeyspaceID, m.Dots.Minus(found.dots()), found.add); err != nil {
+	if err := r.opts.Store.History(m.KeyspaceID, m.Dots.Minus(found.dots()), found.add); err != nil {
 		return nil, fmt.Errorf("read version log: %w", err)
 	}
 	return found.reply(), nil
@@ -79,24 +79,24 @@ func (p *historyPage) reply() *wire.HistoryReply {
 // evicted returns the versions for the log when an object changes from before to after: those that
 // it has dropped, and those of incoming that are new here but did not fit into its past.
 func evicted(before, incoming, after causal.Object) []causal.Version {
-	if !after.Remembers() {
+	if !after.HasHistory() {
 		return nil
 	}
 	var out []causal.Version
 	for v := range before.All() {
-		if v.History != nil && !holds(after, v) {
+		if v.History != nil && !containsVersion(after, v) {
 			out = append(out, *v)
 		}
 	}
 	for v := range incoming.All() {
-		if v.History != nil && !v.Label.SeenBy(before.Context) && !holds(after, v) {
+		if v.History != nil && !v.Label.SeenBy(before.Context) && !containsVersion(after, v) {
 			out = append(out, *v)
 		}
 	}
 	return out
 }
 
-func holds(o causal.Object, v *causal.Version) bool {
+func containsVersion(o causal.Object, v *causal.Version) bool {
 	for held := range o.All() {
 		if held.Label[0].To == v.Label[0].To && slices.Equal(held.Label, v.Label) {
 			return true

@@ -107,9 +107,9 @@ func (f *InflightTracker) older(next uint64) (bool, <-chan struct{}) {
 	return false, nil
 }
 
-// Raise sets the generation of new requests to at least g, after a peer has seen that generation
-// from this node.
-func (f *InflightTracker) Raise(g uint64) {
+// RaiseGeneration sets the generation of new requests to at least g, after a peer has seen that
+// generation from this node.
+func (f *InflightTracker) RaiseGeneration(g uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.generation = max(f.mu.generation, g)

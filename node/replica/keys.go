@@ -19,11 +19,11 @@ const maxKeys = 4096
 
 // Keys returns the first keys of a keyspace on one of the lists of this node, in byte order over all partitions, strictly after m.After.
 func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, error) {
-	v := r.o.View()
+	v := r.opts.View()
 	switch {
 	case slices.Contains(v.DroppedIDs(), m.KeyspaceID):
 		return nil, ErrDropped
-	case !r.o.Store.KeysListed():
+	case !r.opts.Store.KeysListed():
 		return nil, errNotListed
 	}
 	list := record.ListLive
@@ -32,19 +32,19 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 	}
 	out := &wire.KeysReply{Unsure: r.Recovering() || r.checkFilled(m.KeyspaceID) != nil}
 	limit := min(max(m.Limit, 1), maxKeys)
-	nowMs := r.o.Clock.ExpiryMs()
+	nowMs := r.opts.Clock.ExpiryMs()
 	var failed error
-	err := r.o.Store.Keys(m.KeyspaceID, list, m.Prefix, m.After, func(key []byte) bool {
+	err := r.opts.Store.Keys(m.KeyspaceID, list, m.Prefix, m.After, func(key []byte) bool {
 		if len(out.Keys) == limit {
 			out.More = true
 			return false
 		}
 		key = bytes.Clone(key)
-		e, found, err := r.o.Trees.Entry(Ref(v, wire.Target{Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Key: key}, ""))
+		e, found, err := r.opts.Trees.Entry(Ref(v, wire.Target{Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Key: key}, ""))
 		if failed = errors.Join(err, ctx.Err()); failed != nil {
 			return false
 		}
-		if found && e.Flags.On(list) && !e.Deadlines.AllExpired(nowMs) { // the list may be outdated
+		if found && e.Flags.InList(list) && !e.Deadlines.AllExpired(nowMs) { // the list may be outdated
 			out.Keys = append(out.Keys, wire.ListedKey{Key: key, Hash: e.Hash, Siblings: e.Flags&store.EntrySiblings != 0})
 		}
 		return true

@@ -35,7 +35,7 @@ type lineageCache struct {
 
 // addObject records the lineage of o's version if it has only one. Call it before o gets a sibling.
 func (p *lineageCache) addObject(o causal.Object) {
-	if d, past, ok := o.Alone(); ok {
+	if d, past, ok := o.SoleVersion(); ok {
 		p.add(d, past)
 	}
 }
@@ -80,7 +80,7 @@ func (r *Replica) servePasts(m *wire.Pasts) (wire.Message, error) {
 		for _, v := range c.Object.Versions {
 			d, _ := v.Label.Min()
 			if past, known := r.lineage.get(d); known {
-				report[d.String()] = Runs(past)
+				report[d.String()] = FormatDots(past)
 			}
 		}
 	}
@@ -88,8 +88,8 @@ func (r *Replica) servePasts(m *wire.Pasts) (wire.Message, error) {
 	return &wire.PastsReply{Report: b}, err
 }
 
-// Runs formats dots for explain.
-func Runs(dots causal.Dots) []string {
+// FormatDots formats dots for explain.
+func FormatDots(dots causal.Dots) []string {
 	out := make([]string, len(dots))
 	for i, r := range dots {
 		out[i] = r.String()

@@ -27,7 +27,7 @@ func TestLineage(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(causal.Basis{}, "4")
-	root := Runs(first.Object.Live())
+	root := FormatDots(first.Object.Live())
 	got := map[string][]string{}
 	o, err := f.Read(f.target("notes", "k"), false)
 	if err != nil || len(o.Versions) != 3 {
@@ -39,7 +39,7 @@ func TestLineage(t *testing.T) {
 		if !known {
 			t.Errorf("the lineage of %s is unknown", v.Bytes)
 		}
-		got[string(v.Bytes)] = Runs(past)
+		got[string(v.Bytes)] = FormatDots(past)
 	}
 	if !slices.Equal(got["2"], root) || !slices.Equal(got["3"], root) || len(got["4"]) > 0 {
 		t.Errorf("%v, want %v for 2 and 3, and nothing for 4", got, root)

@@ -21,7 +21,7 @@ const MaxListBytes = 8 << 20
 // partition stops at the first key beyond them.
 func (r *Replica) List(l *wire.List) (*wire.ListReply, error) {
 	var h keyHeap
-	more, v := false, r.o.View()
+	more, v := false, r.opts.View()
 	if slices.Contains(v.DroppedIDs(), l.KeyspaceID) {
 		return nil, ErrDropped
 	}
@@ -29,7 +29,7 @@ func (r *Replica) List(l *wire.List) (*wire.ListReply, error) {
 		return nil, err
 	}
 	for p := range v.Ring.Q() {
-		err := r.o.Store.Scan(ring.Partition(p), l.KeyspaceID, l.Prefix, l.After, func(key []byte, rec store.Record) bool {
+		err := r.opts.Store.Scan(ring.Partition(p), l.KeyspaceID, l.Prefix, l.After, func(key []byte, rec store.Record) bool {
 			if len(h) == l.Limit {
 				more = true
 				if bytes.Compare(key, h[0].key) > 0 {
@@ -49,11 +49,11 @@ func (r *Replica) List(l *wire.List) (*wire.ListReply, error) {
 		e := heap.Pop(&h).(listed)
 		out.Entries[i] = wire.ListEntry{Key: e.key, Object: e.object}
 	}
-	return cutBytes(out), nil
+	return truncateToBytes(out), nil
 }
 
-// cutBytes keeps as many entries as fit, at least one.
-func cutBytes(l *wire.ListReply) *wire.ListReply {
+// truncateToBytes keeps as many entries as fit, at least one.
+func truncateToBytes(l *wire.ListReply) *wire.ListReply {
 	n := 0
 	for i, e := range l.Entries {
 		if n += len(e.Key) + len(e.Object); n > MaxListBytes && i > 0 {

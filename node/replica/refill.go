@@ -13,14 +13,14 @@ type Refill interface {
 	MissingSources(id store.TreeID) []string
 }
 
-func (r *Replica) refilling() bool { return r.o.Refill != nil && r.o.Refill().Refilling() }
+func (r *Replica) refilling() bool { return r.opts.Refill != nil && r.opts.Refill().Refilling() }
 
 // MissingSources lists the owners of a key from which this node's new disk has not been filled yet.
 func (r *Replica) MissingSources(t wire.Target) []string {
 	if !r.refilling() {
 		return nil
 	}
-	return r.o.Refill().MissingSources(Ref(r.o.View(), t, "").Tree())
+	return r.opts.Refill().MissingSources(Ref(r.opts.View(), t, "").Tree())
 }
 
 // checkFilled returns an error if any partition of a keyspace has missing sources.
@@ -28,8 +28,8 @@ func (r *Replica) checkFilled(keyspace uint64) error {
 	if !r.refilling() {
 		return nil
 	}
-	for p := range ring.Partition(r.o.View().Ring.Q()) {
-		if missing := r.o.Refill().MissingSources(store.TreeID{Partition: p, Keyspace: keyspace}); len(missing) > 0 {
+	for p := range ring.Partition(r.opts.View().Ring.Q()) {
+		if missing := r.opts.Refill().MissingSources(store.TreeID{Partition: p, Keyspace: keyspace}); len(missing) > 0 {
 			return &problem.Error{Code: problem.NotReady, Retryable: true, Detail: "its new disk has not been filled from node " + missing[0] + " yet"}
 		}
 	}

@@ -358,9 +358,9 @@ func TestBareReads(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		fast, ok := f.ReadQuick(m.AppendTo(nil), nil)
+		fast, ok := f.ReadCached(m.AppendTo(nil), nil)
 		if !ok || !slices.Equal(fast, slow.AppendTo(nil)) {
-			t.Errorf("bare %t: ReadQuick gave %x, serveRead gave %x", bare, fast, slow.AppendTo(nil))
+			t.Errorf("bare %t: ReadCached gave %x, serveRead gave %x", bare, fast, slow.AppendTo(nil))
 		}
 		reply := slow
 		o, err := causal.DecodeObject(reply.Object)

@@ -32,7 +32,7 @@ const maxGeneration = 1 << 56
 
 // Fenced returns the minimum generation that a peer accepts, if err is its refusal. That can exceed
 // the current generation if the clock was set back since an earlier run. New requests are newer all
-// the same, so the caller may pass it to [InflightTracker.Raise].
+// the same, so the caller may pass it to [InflightTracker.RaiseGeneration].
 func Fenced(err error) (minimum uint64, ok bool) {
 	e, ok := errors.AsType[*problem.Error](err)
 	if !ok || e.Code != problem.Fenced {
@@ -47,29 +47,29 @@ func Fenced(err error) (minimum uint64, ok bool) {
 // returns the partitions for which this node has hints, or replicas that it does not own.
 func (r *Replica) SettleFence(ctx context.Context, m *wire.SettleFence) (*wire.SettleFenceReply, error) {
 	for _, g := range m.Generations {
-		if g.Node == r.o.Self {
-			r.o.Flights.Raise(g.Generation)
+		if g.Node == r.opts.Self {
+			r.opts.Flights.RaiseGeneration(g.Generation)
 		}
 		r.fence.raise(g.Node, g.Generation)
 	}
-	if _, err := r.o.Flights.Barrier(ctx); err != nil {
+	if _, err := r.opts.Flights.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	v := r.o.View()
+	v := r.opts.View()
 	if v.Rings() != m.Rings {
 		return nil, &problem.Error{Code: problem.NotReady, Detail: "this node has different active rings", Retryable: true}
 	}
 	p, err := r.misplaced(v)
 	if err == nil {
 		// A hint that is gone may be back after a crash, until its removal is durable.
-		err = r.o.Store.Flush(ctx)
+		err = r.opts.Store.Flush(ctx)
 	}
 	return &wire.SettleFenceReply{Hinted: p}, err
 }
 
 // SettleCheck describes this node's replicas of some keys, once they are durable.
 func (r *Replica) SettleCheck(ctx context.Context, m *wire.SettleCheck) (*wire.SettleCheckReply, error) {
-	v := r.o.View()
+	v := r.opts.View()
 	ks, ok := v.KeyspaceByID(m.KeyspaceID)
 	if !ok {
 		return nil, ErrDropped
@@ -77,29 +77,29 @@ func (r *Replica) SettleCheck(ctx context.Context, m *wire.SettleCheck) (*wire.S
 	out := &wire.SettleCheckReply{Copies: make([]wire.SettleCopy, len(m.Keys))}
 	for i, key := range m.Keys {
 		ref := Ref(v, wire.Target{Keyspace: ks.Name, KeyspaceID: m.KeyspaceID, Key: key}, "")
-		rec, err := r.o.Store.Get(ref)
+		rec, err := r.opts.Store.Get(ref)
 		if err != nil {
 			return nil, fmt.Errorf("settle: %w", err)
 		}
-		e, found, err := r.o.Trees.Entry(ref)
+		e, found, err := r.opts.Trees.Entry(ref)
 		if err != nil {
 			return nil, fmt.Errorf("settle: %w", err)
 		}
 		c := &out.Copies[i]
 		c.Hash = rec.Object.Hash()
 		if found && e.Hash == c.Hash {
-			c.QuietMs = uint64(r.o.Age(e.Changed) / time.Millisecond)
+			c.QuietMs = uint64(r.opts.Age(e.Changed) / time.Millisecond)
 		}
-		if !rec.Own.IsZero() && r.o.Store.Owns(rec.Own) {
+		if !rec.Own.IsZero() && r.opts.Store.Owns(rec.Own) {
 			c.Own = rec.Own
 		}
 	}
-	return out, r.o.Store.Flush(ctx)
+	return out, r.opts.Store.Flush(ctx)
 }
 
 // SettleApply durably replaces the replicas that still have the agreed hash, and counts them.
 func (r *Replica) SettleApply(ctx context.Context, m *wire.SettleApply) (*wire.SettleApplyReply, error) {
-	v := r.o.View()
+	v := r.opts.View()
 	ks, ok := v.KeyspaceByID(m.KeyspaceID)
 	if !ok {
 		return nil, ErrDropped
@@ -115,7 +115,7 @@ func (r *Replica) SettleApply(ctx context.Context, m *wire.SettleApply) (*wire.S
 			next = o
 		}
 		ref := Ref(v, wire.Target{Keyspace: ks.Name, KeyspaceID: m.KeyspaceID, Key: item.Key}, "")
-		_, err := r.o.Store.Update(ctx, ref, store.Buffered, func(rec store.Record) (store.Record, error) {
+		_, err := r.opts.Store.Update(ctx, ref, store.Buffered, func(rec store.Record) (store.Record, error) {
 			if rec.Object.Hash() != item.Agreed {
 				return rec, nil
 			}
@@ -129,5 +129,5 @@ func (r *Replica) SettleApply(ctx context.Context, m *wire.SettleApply) (*wire.S
 			return nil, fmt.Errorf("settle: %w", err)
 		}
 	}
-	return out, r.o.Store.Flush(ctx)
+	return out, r.opts.Store.Flush(ctx)
 }

@@ -94,9 +94,9 @@ type RestoreRequest struct {
 // RestoreStatus is the response to a RestoreRequest.
 type RestoreStatus struct {
 	KeyspaceID uint64 `json:"keyspace_id,string"`
-	// InProgress reports that this restore has begun and not finished.
+	// InProgress is true if this restore has begun and not finished.
 	InProgress bool `json:"in_progress"`
-	// Finished reports that the keyspace is not empty, and that this restore has filled it.
+	// Finished is true if the keyspace is not empty and this restore has filled it.
 	Finished bool `json:"finished"`
 	// NextPartition is the first partition of the backup that may still be missing.
 	NextPartition int `json:"next_partition"`

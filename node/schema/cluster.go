@@ -28,7 +28,7 @@ type MembershipPlan struct {
 	SetsAside bool `json:"sets_aside,omitempty"`
 	// Cancelled maps each member whose change is cancelled to its new status.
 	Cancelled map[string]string `json:"cancelled,omitempty"`
-	// Preview reports that the plan was not applied.
+	// Preview is true if the plan was not applied.
 	Preview bool `json:"preview,omitempty"`
 }
 
@@ -56,7 +56,7 @@ type MembershipMove struct {
 
 // Transfers is the answer of GET /v1/cluster/transfers.
 type Transfers struct {
-	// Moving reports that data is being transferred. Waiting lists joining and leaving members, and
+	// Moving is true if data is being transferred. Waiting lists joining and leaving members, and
 	// keyspaces whose N is changing.
 	Moving    bool         `json:"moving"`
 	Transfers []Transfer   `json:"transfers"`
@@ -90,7 +90,7 @@ type WaitReason struct {
 	Now string `json:"now,omitempty"`
 	// Since is when the change was decided, nil if that is not known.
 	Since *time.Time `json:"since,omitempty"`
-	// Blocked reports that an operator must take the action in Now.
+	// Blocked is true if an operator must take the action in Now.
 	Blocked bool `json:"blocked"`
 }
 
@@ -127,7 +127,7 @@ type ClusterInfo struct {
 	Members    []MemberInfo `json:"members"`
 	// ID is the value for the setting cluster_id. Releases before 0.3 have none.
 	ID string `json:"id,omitempty"`
-	// Moving reports that partitions are being transferred to new owners.
+	// Moving is true if partitions are being transferred to new owners.
 	Moving bool `json:"moving"`
 	// Format is absent in the answers of releases before 0.3.
 	Format FormatInfo `json:"format,omitzero"`

@@ -18,7 +18,7 @@ type Explanation struct {
 	Result ExplainResult     `json:"result"`
 	// Changes is nil in keyspaces without ancestors, and if ChangesHidden is set.
 	Changes *ExplainChanges `json:"changes,omitempty"`
-	// ChangesHidden reports that the caller's role may not see superseded values.
+	// ChangesHidden is true if the caller's role may not see superseded values.
 	ChangesHidden bool `json:"changes_hidden,omitempty"`
 }
 
@@ -51,7 +51,7 @@ type ExplainVersion struct {
 	Kind string `json:"kind,omitempty"`
 	// Expires is the deadline, or zero for none.
 	Expires time.Time `json:"expires,omitzero"`
-	// Expired reports that the deadline has passed. Deleted is set once the value has been dropped.
+	// Expired is true if the deadline has passed. Deleted is set once the value has been dropped.
 	Expired bool `json:"expired,omitempty"`
 }
 

@@ -8,7 +8,7 @@ type ClusterHealth struct {
 // NodeHealth is the report of one member, or the error from requesting it.
 type NodeHealth struct {
 	ID string `json:"id"`
-	// Reachable reports that the member responded, possibly with an error.
+	// Reachable is true if the member responded, possibly with an error.
 	Reachable bool   `json:"reachable"`
 	Error     string `json:"error,omitempty"`
 	*HealthReport
@@ -28,7 +28,7 @@ type HealthReport struct {
 	Merges      MergeCounts   `json:"merges"`
 	// ClockSeconds is the offset of the node's clock from the majority. Positive means ahead.
 	ClockSeconds float64 `json:"clock_seconds"`
-	// Remembers reports that the member can read objects with ancestors.
+	// Remembers is true if the member can read objects with ancestors.
 	Remembers bool `json:"remembers"`
 }
 

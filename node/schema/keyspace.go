@@ -21,7 +21,7 @@ type KeyspaceInfo struct {
 	LocalW bool `json:"local_w,omitempty"`
 	// Warning describes a risk of the options. Only the response to a change has it.
 	Warning string `json:"warning,omitempty"`
-	// Moving reports that data is being transferred after a change of N.
+	// Moving is true if data is being transferred after a change of N.
 	Moving bool `json:"moving,omitempty"`
 	// InRestore reports an unfinished restore from a backup. The keyspace answers 503 meanwhile.
 	InRestore bool `json:"in_restore,omitempty"`
@@ -65,7 +65,7 @@ func (c *KeyspaceCounts) Add(o KeyspaceCounts) {
 	c.Conflicts += o.Conflicts
 }
 
-// Most sets each field of c to the maximum of c and o.
-func (c *KeyspaceCounts) Most(o KeyspaceCounts) {
+// TakeMax sets each field of c to the maximum of c and o.
+func (c *KeyspaceCounts) TakeMax(o KeyspaceCounts) {
 	c.Keys, c.Bytes, c.Conflicts = max(c.Keys, o.Keys), max(c.Bytes, o.Bytes), max(c.Conflicts, o.Conflicts)
 }

@@ -37,12 +37,12 @@ func withUnstartedCluster(t *testing.T, n int, seed uint64, f func(t *testing.T,
 
 // startWith starts a node with its own copy of the cluster file, modified by edit.
 func (c *Cluster) startWith(ctx context.Context, id string, edit func(*config.Cluster)) error {
-	original := c.o.Config
-	defer func() { c.o.Config = original }()
+	original := c.opts.Config
+	defer func() { c.opts.Config = original }()
 	file := *original
 	file.Keyspaces = slices.Clone(original.Keyspaces)
 	edit(&file)
-	c.o.Config = &file
+	c.opts.Config = &file
 	return c.Start(ctx, id)
 }
 

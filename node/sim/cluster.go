@@ -69,7 +69,7 @@ type Options struct {
 // Cluster is a simulated cluster. Only Node and RoundTrip are safe for concurrent use. The nodes
 // run in their own goroutines.
 type Cluster struct {
-	o       Options
+	opts    Options
 	rng     *rand.ChaCha8
 	Network *peer.Network
 	gossip  *fakeGossip
@@ -99,7 +99,7 @@ func New(o Options) *Cluster {
 	}
 	rng := rand.NewChaCha8(seed)
 	c := &Cluster{
-		o: o, rng: rng, gossip: newFakeGossip(),
+		opts: o, rng: rng, gossip: newFakeGossip(),
 		Network: peer.NewNetwork(peer.NetworkOptions{Rand: fork(rng), Logger: o.Logger, Now: o.Now, Way: o.Way, OnMessage: o.OnMessage}),
 		disks:   make(map[string]*drive), clocks: make(map[string]*clock),
 	}
@@ -150,28 +150,28 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 				disk.die()
 			}
 		}
-		c.o.Fatal(id, err)
+		c.opts.Fatal(id, err)
 	}
 	name, file := id, c.file(id)
-	if c.o.Configure != nil {
-		name, file = c.o.Configure(id)
+	if c.opts.Configure != nil {
+		name, file = c.opts.Configure(id)
 	}
 	n, err := node.Open(ctx, node.Options{
 		Cluster:       file,
 		ID:            name,
-		Logger:        c.o.Logger,
+		Logger:        c.opts.Logger,
 		ResetUnusable: reset,
 		Fatal:         fatal,
-		Builtins:      c.o.Builtins,
-		LawRounds:     c.o.LawRounds,
-		MemoryBytes:   c.o.MemoryBytes,
-		MaxFormat:     c.o.MaxFormat[id],
+		Builtins:      c.opts.Builtins,
+		LawRounds:     c.opts.LawRounds,
+		MemoryBytes:   c.opts.MemoryBytes,
+		MaxFormat:     c.opts.MaxFormat[id],
 		Seams: node.Seams{
 			Now:         c.clocks[id].now,
-			Rand:        c.o.Rand(id, &lockedReader{r: fork(c.rng)}),
+			Rand:        c.opts.Rand(id, &lockedReader{r: fork(c.rng)}),
 			FS:          disk,
-			ModuleCache: c.o.ModuleCache,
-			Engine:      c.o.Engine,
+			ModuleCache: c.opts.ModuleCache,
+			Engine:      c.opts.Engine,
 			Listen:      func(string) (net.Listener, error) { return nil, nil },
 			// Virtual time does not pass while a real DNS server is asked.
 			Lookup: func(context.Context, string) ([]string, error) { return []string{"192.0.2.1"}, nil },
@@ -195,20 +195,20 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 
 // Member returns the membership entry with which a node joins.
 func (c *Cluster) Member(id string) cluster.Member {
-	i := slices.IndexFunc(c.o.Config.Nodes, func(n config.Node) bool { return n.ID == id })
-	return cluster.NewMember(c.o.Config.Nodes[i])
+	i := slices.IndexFunc(c.opts.Config.Nodes, func(n config.Node) bool { return n.ID == id })
+	return cluster.NewMember(c.opts.Config.Nodes[i])
 }
 
 // file returns a node's cluster file: the initial members, plus the node itself if it is a spare.
 func (c *Cluster) file(id string) *config.Cluster {
-	f := *c.o.Config
-	f.Nodes = slices.DeleteFunc(slices.Clone(f.Nodes), func(n config.Node) bool { return n.ID != id && slices.Contains(c.o.Spare, n.ID) })
+	f := *c.opts.Config
+	f.Nodes = slices.DeleteFunc(slices.Clone(f.Nodes), func(n config.Node) bool { return n.ID != id && slices.Contains(c.opts.Spare, n.ID) })
 	return &f
 }
 
 // StartAll boots every stopped node except spares and waits until all are ready.
 func (c *Cluster) StartAll(ctx context.Context) error {
-	all := slices.DeleteFunc(slices.Clone(c.o.Config.Nodes), func(n config.Node) bool { return slices.Contains(c.o.Spare, n.ID) })
+	all := slices.DeleteFunc(slices.Clone(c.opts.Config.Nodes), func(n config.Node) bool { return slices.Contains(c.opts.Spare, n.ID) })
 	for _, n := range all {
 		if c.Node(n.ID) == nil {
 			if err := c.Boot(ctx, n.ID); err != nil {
@@ -331,7 +331,7 @@ func (c *Cluster) Heal() {
 // Close stops all nodes.
 func (c *Cluster) Close(ctx context.Context) error {
 	var errs []error
-	for _, n := range c.o.Config.Nodes {
+	for _, n := range c.opts.Config.Nodes {
 		errs = append(errs, c.stop(ctx, n.ID))
 	}
 	c.closing.Wait()

@@ -67,7 +67,7 @@ func TestCrashLoop(t *testing.T) {
 }
 
 func otherNodes(c *Cluster, id string) (out []string) {
-	for _, n := range c.o.Config.Nodes {
+	for _, n := range c.opts.Config.Nodes {
 		if n.ID != id {
 			out = append(out, n.ID)
 		}

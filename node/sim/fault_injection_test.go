@@ -73,7 +73,7 @@ func TestSlowLink(t *testing.T) {
 		if fast, slow := took("n1"), took("n3"); fast > 20*time.Millisecond || slow < 300*time.Millisecond {
 			t.Errorf("writes took %v via n1 and %v via the slow n3, want at most 20ms and at least 300ms", fast, slow)
 		}
-		c.Fair()
+		c.ClearSlow()
 		if d := took("n3"); d > 20*time.Millisecond {
 			t.Errorf("write took %v after the link recovered, want at most 20ms", d)
 		}
@@ -260,7 +260,7 @@ func TestRecoveringStateSurvivesRestart(t *testing.T) {
 		stop()
 		c.Heal()
 		start(c.Start, false)
-		within(t, time.Minute, "n1 is still recovering", func() bool { return !c.Node("n1").Unsure() })
+		within(t, time.Minute, "n1 is still recovering", func() bool { return !c.Node("n1").Recovering() })
 		stop()
 		start(c.Start, true)
 	}, keyspace("notes", config.PolicySiblings))
@@ -310,7 +310,7 @@ func TestFlippedBits(t *testing.T) {
 		resets := 0
 		hasTables := false // a new database gets its first table when it is reopened
 		stopped := make(chan error, 10)
-		c.o.Fatal = func(_ string, err error) { stopped <- err }
+		c.opts.Fatal = func(_ string, err error) { stopped <- err }
 		boot := func() {
 			time.Sleep(time.Second) // the name of a discarded database has a timestamp in seconds
 			err := c.Boot(ctx, "n2")
@@ -327,8 +327,8 @@ func TestFlippedBits(t *testing.T) {
 			if err := c.Crash(ctx, "n2", 0); err != nil {
 				t.Fatal(err)
 			}
-			if n, err := c.Flip("n2", ".sst"); err != nil || n == 0 && hasTables {
-				t.Fatalf("Flip = %d, %v; want at least one flipped bit", n, err)
+			if n, err := c.FlipBits("n2", ".sst"); err != nil || n == 0 && hasTables {
+				t.Fatalf("FlipBits = %d, %v; want at least one flipped bit", n, err)
 			}
 			boot()
 			eventually(t, 2*time.Minute, "n2 restores its replicas", func() error {

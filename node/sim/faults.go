@@ -16,7 +16,7 @@ func (c *Cluster) Pause(ids ...string) {
 	for _, id := range ids {
 		c.Network.Hold(id)
 		c.gossip.pause(id, true)
-		if !c.o.PauseNetworkOnly {
+		if !c.opts.PauseNetworkOnly {
 			c.disks[id].hold()
 		}
 	}
@@ -31,10 +31,10 @@ func (c *Cluster) Resume(ids ...string) {
 	}
 }
 
-// Slow applies f to all messages to and from the nodes until Fair is called.
+// Slow applies f to all messages to and from the nodes until ClearSlow is called.
 func (c *Cluster) Slow(f peer.Faults, ids ...string) {
 	for _, id := range ids {
-		for _, n := range c.o.Config.Nodes {
+		for _, n := range c.opts.Config.Nodes {
 			if n.ID != id {
 				c.Network.SetLink(id, n.ID, f)
 				c.Network.SetLink(n.ID, id, f)
@@ -43,8 +43,8 @@ func (c *Cluster) Slow(f peer.Faults, ids ...string) {
 	}
 }
 
-// Fair undoes Slow.
-func (c *Cluster) Fair() { c.Network.ClearLinks() }
+// ClearSlow undoes Slow.
+func (c *Cluster) ClearSlow() { c.Network.ClearLinks() }
 
 // FailDisk makes the disk of a node fail until it is made Healthy.
 func (c *Cluster) FailDisk(id string, f DiskFault) { c.disks[id].setFault(f) }
@@ -56,9 +56,9 @@ func (c *Cluster) DiskFailures(id string) int { return c.disks[id].faults() }
 // space only if SetFree was called before it booted.
 func (c *Cluster) SetFree(id string, bytes int64) { c.disks[id].setFree(bytes) }
 
-// Flip flips one bit in each of a stopped node's database files with the given suffix. It returns
+// FlipBits flips one bit in each of a stopped node's database files with the given suffix. It returns
 // the number of files.
-func (c *Cluster) Flip(id, suffix string) (int, error) {
+func (c *Cluster) FlipBits(id, suffix string) (int, error) {
 	return c.disks[id].flip("/"+id+"/db", suffix, c.newRand())
 }
 

@@ -55,7 +55,7 @@ func (c formatCluster) run(maxFormat int, ids ...string) {
 		if c.Node(id) != nil {
 			c.must(c.Stop(ctx, id))
 		}
-		c.o.MaxFormat[id] = maxFormat
+		c.opts.MaxFormat[id] = maxFormat
 		c.must(c.Start(ctx, id))
 	}
 }
@@ -152,7 +152,7 @@ func TestFormatActivation(t *testing.T) {
 		c.Cut([]string{"n1"}, []string{"n2", "n3"})
 		c.must(c.activate("n1"))
 		c.must(c.Crash(t.Context(), "n1", 0))
-		c.o.MaxFormat["n1"] = 2
+		c.opts.MaxFormat["n1"] = 2
 		if err := c.Boot(t.Context(), "n1"); err == nil || !strings.Contains(err.Error(), "start it without that flag") {
 			t.Fatalf("start with format 2 after activation: got %v, want an error about the flag", err)
 		}

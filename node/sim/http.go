@@ -70,10 +70,10 @@ func (c *Cluster) dial(id string) (net.Conn, *node.Node, error) {
 		l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 		ready := func() error { return nil } // The coordinator checks readiness itself.
 		s, err := api.Serve(api.Options{
-			Node: id, Listener: l, KV: n.Requests(), Feed: n.Feed(), Keyspaces: n.Keyspaces(), Resolvers: unmeasured{n.Resolvers()},
-			Cluster: n.Cluster(), Membership: struct{ api.Membership }{}, Limits: c.o.Config.Limits,
+			Node: id, Listener: l, KV: n.Requests(), Feed: n.Feed(), Keyspaces: n.Keyspaces(), Resolvers: noSizeProbe{n.Resolvers()},
+			Cluster: n.Cluster(), Membership: struct{ api.Membership }{}, Limits: c.opts.Config.Limits,
 			Ready: ready, Quorum: ready, Now: c.clocks[id].now, Rand: rand.NewChaCha8([32]byte{}),
-			Backups: n.Backups(), Logger: c.o.Logger,
+			Backups: n.Backups(), Logger: c.opts.Logger,
 		})
 		if err != nil {
 			return nil, nil, err
@@ -99,7 +99,7 @@ func (c *Cluster) closeServer(id string) {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		if err := s.Close(ctx); err != nil && !errors.Is(err, context.Canceled) {
-			c.o.Logger.Warn("failed to close HTTP server", "node", id, "err", err)
+			c.opts.Logger.Warn("failed to close HTTP server", "node", id, "err", err)
 		}
 		<-time.After(workerCleanupInterval + time.Second)
 	})
@@ -131,11 +131,11 @@ func (l *pipeListener) Close() error {
 // Addr implements net.Listener.
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe"} }
 
-// unmeasured skips the search for a resolver's maximum value size, which takes seconds of CPU time.
-type unmeasured struct{ api.Resolvers }
+// noSizeProbe skips the search for a resolver's maximum value size, which takes seconds of CPU time.
+type noSizeProbe struct{ api.Resolvers }
 
 // Upload implements api.Resolvers.
-func (r unmeasured) Upload(ctx context.Context, keyspace string, u schema.Upload) (schema.ResolverUpload, error) {
+func (r noSizeProbe) Upload(ctx context.Context, keyspace string, u schema.Upload) (schema.ResolverUpload, error) {
 	u.Measure = false
 	return r.Resolvers.Upload(ctx, keyspace, u)
 }

@@ -190,14 +190,14 @@ func TestReplaceLostNode(t *testing.T) {
 // bootWithSparesListed boots nodes from a cluster file that also lists all spares.
 func bootWithSparesListed(t *testing.T, ctx context.Context, c *Cluster, ids ...string) {
 	t.Helper()
-	spares := c.o.Spare
-	c.o.Spare = nil
+	spares := c.opts.Spare
+	c.opts.Spare = nil
 	for _, id := range ids {
 		if err := c.Boot(ctx, id); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.o.Spare = spares
+	c.opts.Spare = spares
 }
 
 // New nodes start from a cluster file that lists all of them. They must not serve requests before an

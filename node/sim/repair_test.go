@@ -24,7 +24,7 @@ func waitConverged(t *testing.T, c *Cluster) (copies uint64) {
 	for range 120 {
 		mismatch, copies = "", 0
 		first := make(map[tree]string)
-		for _, n := range c.o.Config.Nodes {
+		for _, n := range c.opts.Config.Nodes {
 			mine := uint64(0)
 			for _, p := range c.Node(n.ID).Partitions() {
 				id, sum := tree{p.Partition, p.Keyspace}, fmt.Sprint(p.Sum, p.Count)
@@ -92,7 +92,7 @@ func fastGC(l *config.Limits) {
 }
 
 func countCopies(c *Cluster, keyspace string) (n uint64) {
-	for _, cfg := range c.o.Config.Nodes {
+	for _, cfg := range c.opts.Config.Nodes {
 		if c.Node(cfg.ID) == nil {
 			continue
 		}
@@ -146,7 +146,7 @@ func TestDeletesStayDeleted(t *testing.T) {
 		}
 		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return countCopies(c, "notes") == 3 })
 		// No trace of the key remains, and it can be written again.
-		for _, n := range c.o.Config.Nodes {
+		for _, n := range c.opts.Config.Nodes {
 			if a := get(t, ctx, c, n.ID, "notes", "k", coordinator.Options{R: 3}); a.Token != "" {
 				t.Fatalf("%s: got %+v, want no context", n.ID, a)
 			}
@@ -182,7 +182,7 @@ func TestPurgeReachesNodeThatWasDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		totalKeys := func() (n uint64) {
-			for _, cfg := range c.o.Config.Nodes {
+			for _, cfg := range c.opts.Config.Nodes {
 				if c.Node(cfg.ID) != nil {
 					n += c.Node(cfg.ID).Keys()
 				}

@@ -133,8 +133,8 @@ type message struct {
 // setFixedDelays gives each link a distinct, constant delay, so that messages sent at the same time
 // always arrive in the same order.
 func (p *recorder) setFixedDelays() {
-	for i, from := range p.c.o.Config.Nodes {
-		for j, to := range p.c.o.Config.Nodes {
+	for i, from := range p.c.opts.Config.Nodes {
+		for j, to := range p.c.opts.Config.Nodes {
 			d := time.Millisecond + time.Duration(100*i+10*j)*time.Microsecond
 			p.c.Network.SetLink(from.ID, to.ID, peer.Faults{MinDelay: d, MaxDelay: d})
 		}
@@ -246,7 +246,7 @@ func (p *recorder) flush() {
 // these begin every few seconds.
 func (p *recorder) advancesEpoch(m wire.Message) bool {
 	kinds := []wire.Kind{wire.KindMetaSync, wire.KindMoveState, wire.KindMoveStateReply}
-	return p.c.o.Config.Limits.SettleAfter < time.Hour && slices.Contains(kinds, m.Kind())
+	return p.c.opts.Config.Limits.SettleAfter < time.Hour && slices.Contains(kinds, m.Kind())
 }
 
 // hideExchange hides the last message, which is a reply, and its request.

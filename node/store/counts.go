@@ -12,9 +12,9 @@ type KeyCounts struct {
 }
 
 func (c *KeyCounts) add(flags record.EntryFlags, n int64) {
-	if flags.On(record.ListLive) {
+	if flags.InList(record.ListLive) {
 		c.Live += n
-		if flags.On(record.ListSiblings) {
+		if flags.InList(record.ListSiblings) {
 			c.Conflicts += n
 		}
 	}

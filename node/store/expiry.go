@@ -91,7 +91,7 @@ func (e *expirySchedule) noteChange(ref Ref, before, after causal.Object) {
 	}
 	e.mu.shrunk[ref.Tree()] = true
 	e.freedBytes.Add(uint64(max(before.ValueBytes()-after.ValueBytes(), 0)))
-	if !after.HasValue() && after.Remembers() && len(e.mu.logs) < maxExpiredLogs {
+	if !after.HasValue() && after.HasHistory() && len(e.mu.logs) < maxExpiredLogs {
 		e.mu.logs = append(e.mu.logs, expiredLog{ref.Keyspace, after.Basis().All()})
 	}
 }
@@ -163,7 +163,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // sweeper is the state of SweepExpired.
 type sweeper struct {
-	s     *Store
+	store *Store
 	nowMs func() uint64
 	// skipped counts the entries that were not due since the last pause.
 	skipped int
@@ -182,12 +182,12 @@ func (s *Store) newSweeper(nowMs func() uint64) *sweeper {
 			}
 		}
 	}
-	return &sweeper{s: s, nowMs: nowMs}
+	return &sweeper{store: s, nowMs: nowMs}
 }
 
 // sweep visits all due branches. It returns the first error; the next sweep retries what has failed.
 func (w *sweeper) sweep(ctx context.Context) (err error) {
-	schedule := &w.s.expiry
+	schedule := &w.store.expiry
 	for _, id := range schedule.trees() {
 		nowMs := w.nowMs()
 		for _, branch := range schedule.takeDue(id, nowMs) {
@@ -214,7 +214,7 @@ func (w *sweeper) sweepBranch(ctx context.Context, id TreeID, branch int, nowMs 
 	for more := true; more && ctx.Err() == nil; {
 		var due [][]byte
 		more = false
-		scanErr := w.s.Entries(id, from, from+merkle.Leaves, after, func(e Entry) bool {
+		scanErr := w.store.Entries(id, from, from+merkle.Leaves, after, func(e Entry) bool {
 			if e.Deadlines.Due(nowMs) {
 				due = append(due, e.Key)
 			} else {
@@ -248,10 +248,10 @@ func (w *sweeper) expire(ctx context.Context, id TreeID, keys [][]byte, nowMs ui
 	for i, key := range keys {
 		mutations[i] = Mutation{Ref: Ref{Partition: id.Partition, Keyspace: id.Keyspace, Key: key}, Update: update}
 	}
-	w.s.Apply(ctx, mutations, Buffered, nil)
+	w.store.Apply(ctx, mutations, Buffered, nil)
 	for i := range mutations {
 		if m := &mutations[i]; m.Err == nil {
-			w.s.expiry.expired.Add(1)
+			w.store.expiry.expired.Add(1)
 		} else if !errors.Is(m.Err, errNotDue) {
 			err = cmp.Or(err, m.Err)
 		}
@@ -262,16 +262,16 @@ func (w *sweeper) expire(ctx context.Context, id TreeID, keys [][]byte, nowMs ui
 // dropLogs removes the log entries of expired keys. Their age records stay, so they count toward the
 // size of the log until they would have been trimmed.
 func (w *sweeper) dropLogs() error {
-	for _, log := range w.s.expiry.takeLogs() {
+	for _, log := range w.store.expiry.takeLogs() {
 		for rest := log.dots; !rest.Empty(); {
 			var keys [][]byte
 			var last causal.Dot
-			err := w.s.History(log.keyspace, rest, func(d causal.Dot, _ []byte) bool {
+			err := w.store.History(log.keyspace, rest, func(d causal.Dot, _ []byte) bool {
 				keys, last = append(keys, record.AppendHistoryKey(nil, log.keyspace, d)), d
 				return len(keys) < trimBatchEntries
 			})
 			if err == nil && len(keys) > 0 {
-				err = w.s.deleteEntries(keys)
+				err = w.store.deleteEntries(keys)
 			}
 			if err != nil {
 				return err
@@ -288,7 +288,7 @@ func (w *sweeper) dropLogs() error {
 // reclaim releases the journal and compacts the tables when a wave of expiries has subsided. Writes
 // cause both anyway, but the small markers alone would not.
 func (w *sweeper) reclaim() {
-	s, freed := w.s, w.s.expiry.freedBytes.Load()
+	s, freed := w.store, w.store.expiry.freedBytes.Load()
 	subsided := freed-w.lastFreed < minCompactBytes
 	if w.lastFreed = freed; !subsided || freed < minReclaimBytes || s.enter() != nil {
 		return

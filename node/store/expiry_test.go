@@ -11,7 +11,7 @@ import (
 func expiringAt(deadlineMs uint64) updateFunc {
 	return func(r Record) (Record, error) {
 		v := causal.Value{Bytes: []byte("session"), ExpiresMs: deadlineMs}
-		r.Object, _ = r.Object.PutRemembered(r.Object.Basis(), testActor(1), v)
+		r.Object, _ = r.Object.PutWithHistory(r.Object.Basis(), testActor(1), v)
 		return r, nil
 	}
 }
@@ -27,9 +27,9 @@ func openFormat3(t *testing.T, fs FS) *Store {
 func sweepAt(t *testing.T, w *sweeper, nowMs, wantExpired uint64) {
 	t.Helper()
 	w.nowMs = func() uint64 { return nowMs }
-	before := w.s.ExpiredKeys()
-	if err := w.sweep(t.Context()); err != nil || w.s.ExpiredKeys()-before != wantExpired {
-		t.Fatalf("sweep at %d: %d keys expired, want %d; error %v", nowMs, w.s.ExpiredKeys()-before, wantExpired, err)
+	before := w.store.ExpiredKeys()
+	if err := w.sweep(t.Context()); err != nil || w.store.ExpiredKeys()-before != wantExpired {
+		t.Fatalf("sweep at %d: %d keys expired, want %d; error %v", nowMs, w.store.ExpiredKeys()-before, wantExpired, err)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestExpiryDropsVersionLog(t *testing.T) {
 		mustUpdate(t, s, ref, Buffered, func(r Record) (Record, error) {
 			r = withEvicted(r, 1, versions+10)
 			r.Object = causal.Object{Context: causal.Context{{Actor: logged[0].Actor, Counter: versions - 1}}}
-			r.Object, _ = r.Object.PutRemembered(r.Object.Basis(), logged[0].Actor, causal.Value{ExpiresMs: 10})
+			r.Object, _ = r.Object.PutWithHistory(r.Object.Basis(), logged[0].Actor, causal.Value{ExpiresMs: 10})
 			return r, nil
 		})
 		sweepAt(t, w, 9, 0)

@@ -23,7 +23,7 @@ func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (b
 		return false, errEmptyReplacement
 	}
 	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
-		c.to = describe(record.Append(nil, c.key, Record{Object: o}), o, o.Hash())
+		c.to = newEncodedRecord(record.Append(nil, c.key, Record{Object: o}), o, o.Hash())
 		return isCorrupt(c.key, c.from.raw), s.adoptFormat(Record{Object: o})
 	})
 	if !ok {
@@ -46,7 +46,7 @@ func (s *Store) RestoreCorrupt(ctx context.Context, ref Ref) (bool, error) {
 			return false, nil
 		}
 		r, hash, err := cached.decode(key)
-		c.from.hash, c.to = hash, describe(cached.raw, r.Object, hash)
+		c.from.hash, c.to = hash, newEncodedRecord(cached.raw, r.Object, hash)
 		return err == nil, nil
 	})
 	if !ok {

@@ -29,7 +29,7 @@ type Hint struct {
 type HintStat struct {
 	Count int64
 	Bytes int64
-	// Oldest is the first write of the oldest hint.
+	// Oldest is the time at which the oldest hint was first written.
 	Oldest time.Time
 }
 

@@ -248,7 +248,7 @@ func (s *Store) readQueue() (places map[string]int64, heads map[string]record.Qu
 		if err != nil {
 			return true, nil // never read again
 		}
-		raise(&s.hints.seq, seq)
+		storeMax(&s.hints.seq, seq)
 		v, err := it.ValueAndErr()
 		if err != nil {
 			return pebble.IsCorruptionError(err), nil
@@ -287,7 +287,7 @@ func (s *Store) enqueueHints(node string) error {
 		if err != nil {
 			return true, nil // reported when the hint is read
 		}
-		raise(&s.hints.seq, r.Place.Seq) // its queue entry may be lost
+		storeMax(&s.hints.seq, r.Place.Seq) // its queue entry may be lost
 		if r.Place.Seq == 0 {
 			r.Place = s.nextPosition()
 			if err := b.Set(key, record.Append(nil, key, r), nil); err != nil {

@@ -213,7 +213,7 @@ func TestHistoryYieldsToWritesOnAFullDisk(t *testing.T) {
 		disk.capacity.Store(diskWatermark + mib)
 		for range 50 {
 			advance(spaceCheckInterval / 5)
-			must(t, s.Room(1000))
+			must(t, s.CheckSpace(1000))
 		}
 		if size := disk.tableBytes(); size > minCompactBytes {
 			t.Errorf("%d bytes are left in tables", size)

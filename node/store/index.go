@@ -31,7 +31,7 @@ func (s *Store) Entry(ref Ref) (e Entry, found bool, err error) {
 }
 
 // Entries calls fn for the index entries of the leaves in [from, to), ordered by leaf and key, until fn
-// returns false. If after is not nil, it starts behind that key. Concurrent writes may or may not be
+// returns false. If after is not nil, it starts after that key. Concurrent writes may or may not be
 // seen. fn may keep the entries.
 //
 // Anti-entropy calls it all the time, so it merges the dirty records in instead of writing them back.
@@ -86,7 +86,7 @@ func (s *Store) scanIndex(r pebble.Reader, id TreeID, lower []byte, to merkle.Po
 func (s *Store) decodeEntry(key, raw []byte) (Entry, error) {
 	e, err := record.DecodeEntry(raw)
 	if err != nil {
-		s.doubt.Raise()
+		s.verifyRequests.Raise()
 		return Entry{}, s.corrupt(Ref{}, fmt.Sprintf("index entry of key %q", key), err)
 	}
 	e.Key = key

@@ -48,7 +48,7 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 		setFree(disk, 500*mib)
 		s := mustOpen(t, optionsWithSpaceLimits(disk, 1))
 		synctest.Wait()
-		must(t, s.Room(1000))
+		must(t, s.CheckSpace(1000))
 		if got := ballastBytes(t, disk); got != diskTotal/ballastShare || s.Space().Ballast != got {
 			t.Fatalf("ballast of %d bytes, %+v", got, s.Space())
 		}
@@ -58,7 +58,7 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 		setFree(disk, diskWatermark-mib)
 		time.Sleep(spaceCheckInterval)
 		synctest.Wait()
-		if err := s.Room(1); !errors.Is(err, ErrDiskFull) {
+		if err := s.CheckSpace(1); !errors.Is(err, ErrDiskFull) {
 			t.Fatalf("below the watermark: got %v, want ErrDiskFull", err)
 		}
 		if st := s.Space(); !st.Full || st.Refused != 1 || st.Watermark != diskWatermark || st.Ballast == 0 {
@@ -80,13 +80,13 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 		setFree(disk, diskWatermark+mib)
 		time.Sleep(5 * spaceCheckInterval)
 		synctest.Wait()
-		if err := s.Room(1); !errors.Is(err, ErrDiskFull) {
+		if err := s.CheckSpace(1); !errors.Is(err, ErrDiskFull) {
 			t.Errorf("without the ballast's space: got %v, want ErrDiskFull", err)
 		}
 
 		setFree(disk, diskWatermark+20*mib)
 		start := time.Now()
-		for s.Room(1) != nil && time.Since(start) < 10*time.Second {
+		for s.CheckSpace(1) != nil && time.Since(start) < 10*time.Second {
 			time.Sleep(100 * time.Millisecond)
 		}
 		synctest.Wait()
@@ -108,13 +108,13 @@ func TestWritesCountAgainstFreeSpace(t *testing.T) {
 		_, _ = seeded(1).Read(noise)
 		value := string(noise)
 		n := 0
-		for ; n < 1000 && s.Room(len(value)) == nil; n++ { // virtual time does not advance, so no periodic check runs
+		for ; n < 1000 && s.CheckSpace(len(value)) == nil; n++ { // virtual time does not advance, so no periodic check runs
 			mustUpdate(t, s, own(0, 1, numberedKey(n)), Sync, write(value))
 		}
 		if taken := n * len(value); taken < mib || taken > 4*mib {
 			t.Errorf("accepted %d KiB with 4 MiB above the watermark", taken>>10)
 		}
-		if err := s.Room(diskTotal); !errors.Is(err, ErrDiskFull) {
+		if err := s.CheckSpace(diskTotal); !errors.Is(err, ErrDiskFull) {
 			t.Errorf("a write larger than the disk: got %v, want ErrDiskFull", err)
 		}
 	})
@@ -126,7 +126,7 @@ func TestSpaceCheckIsOffWithoutLimitsOrUsage(t *testing.T) {
 		"no limits":     testOptions(vfs.NewMem(), 1),
 	} {
 		s := mustOpen(t, o)
-		if err := s.Room(1 << 40); err != nil || s.Space().Guarded {
+		if err := s.CheckSpace(1 << 40); err != nil || s.Space().Guarded {
 			t.Errorf("%s: %v, %+v", name, err, s.Space())
 		}
 	}
@@ -146,7 +146,7 @@ func TestCriticallyLowDiskOpensAndCloses(t *testing.T) {
 	if ballastBytes(t, disk) != 0 {
 		t.Error("the ballast was kept")
 	}
-	if err := s.Room(1); !errors.Is(err, ErrDiskFull) {
+	if err := s.CheckSpace(1); !errors.Is(err, ErrDiskFull) {
 		t.Errorf("right after the boot: got %v, want ErrDiskFull", err)
 	}
 	wantValue(t, s, own(0, 1, "k"), "v")
@@ -177,7 +177,7 @@ func TestBallastIsAllocated(t *testing.T) {
 	if st, ok := info.Sys().(*syscall.Stat_t); !ok || st.Blocks*512 < 2*mib {
 		t.Errorf("the ballast has %+v blocks, want 2 MiB", info.Sys())
 	}
-	must(t, s.Room(1000))
+	must(t, s.CheckSpace(1000))
 	if fmt.Sprint(s.Space().Refused) != "0" {
 		t.Errorf("unexpected result: %+v", s.Space())
 	}
@@ -205,7 +205,7 @@ func TestJournalDoesNotFillASmallDisk(t *testing.T) {
 		s := mustOpen(t, optionsWithSpaceLimits(smallDisk{vfs.NewMem(), diskWatermark + 4*mib}, 1))
 		value := strings.Repeat("x", 64<<10)
 		for range 200 {
-			must(t, s.Room(len(value)))
+			must(t, s.CheckSpace(len(value)))
 			mustUpdate(t, s, own(0, 1, "k"), Sync, write(value))
 			synctest.Wait()
 		}

@@ -21,7 +21,7 @@ const actionTimeout = 3 * time.Second
 
 // applyAction performs a cluster-wide resolver action on this node.
 func (r *Resolvers) applyAction(m *wire.ResolverAct) (*wire.ResolverActReply, error) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(m.Keyspace)
 	if !ok {
 		return nil, &problem.Error{Code: problem.KeyspaceUnknown, Detail: "the keyspace does not exist on this node", Retryable: true}
@@ -32,17 +32,17 @@ func (r *Resolvers) applyAction(m *wire.ResolverAct) (*wire.ResolverActReply, er
 		if p.Module != m.SHA256 {
 			return nil, &problem.Error{Code: problem.Conflict, Detail: "another version is active here", Retryable: true}
 		}
-		was, err := r.s.Merger.Release(p)
+		was, err := r.settings.Merger.Release(p)
 		return &wire.ResolverActReply{Done: was}, err
 	case wire.ActShadow:
-		if err := r.s.Merger.StartShadow(m.Keyspace, m.SHA256); err != nil {
+		if err := r.settings.Merger.StartShadow(m.Keyspace, m.SHA256); err != nil {
 			return nil, &problem.Error{Code: problem.Overloaded, Detail: err.Error(), Retryable: true}
 		}
 		return &wire.ResolverActReply{Done: true}, nil
 	case wire.ActShadowStop:
-		return &wire.ResolverActReply{Done: r.s.Merger.StopShadow(m.Keyspace)}, nil
+		return &wire.ResolverActReply{Done: r.settings.Merger.StopShadow(m.Keyspace)}, nil
 	case wire.ActShadowReport:
-		report, ok := r.s.Merger.Shadow(m.Keyspace)
+		report, ok := r.settings.Merger.Shadow(m.Keyspace)
 		if !ok {
 			return &wire.ResolverActReply{}, nil
 		}
@@ -58,18 +58,18 @@ func (r *Resolvers) broadcastAction(ctx context.Context, m *wire.ResolverAct) []
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 	send := peer.TransportFunc(func(ctx context.Context, member string, _ wire.Message) (wire.Message, error) {
-		if member == r.s.Self {
+		if member == r.settings.Self {
 			return r.applyAction(m)
 		}
-		return r.s.Transport.Call(ctx, member, m)
+		return r.settings.Transport.Call(ctx, member, m)
 	})
-	return peer.Broadcast[*wire.ResolverActReply](ctx, send, cluster.IDs(r.s.Catalog.View().Members), m)
+	return peer.Broadcast[*wire.ResolverActReply](ctx, send, cluster.IDs(r.settings.Catalog.View().Members), m)
 }
 
 // Release lifts the quarantine of the active version on all nodes. An unreachable node lifts it
 // when it receives the updated metadata.
 func (r *Resolvers) Release(ctx context.Context, keyspace string) (schema.ResolverRelease, error) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	if !ok {
 		return schema.ResolverRelease{}, coordinator.UnknownKeyspace(keyspace)
@@ -82,7 +82,7 @@ func (r *Resolvers) Release(ctx context.Context, keyspace string) (schema.Resolv
 	for _, a := range r.broadcastAction(ctx, &wire.ResolverAct{Act: wire.ActRelease, Keyspace: keyspace, SHA256: p.Module}) {
 		switch {
 		case a.Err != nil:
-			r.s.Logger.Warn("failed to release the resolver on a member", "keyspace", keyspace, "member", a.Node, "err", a.Err)
+			r.settings.Logger.Warn("failed to release the resolver on a member", "keyspace", keyspace, "member", a.Node, "err", a.Err)
 			out.Unheard = append(out.Unheard, a.Node)
 		case a.Reply.Done:
 			out.Released = append(out.Released, a.Node)
@@ -90,7 +90,7 @@ func (r *Resolvers) Release(ctx context.Context, keyspace string) (schema.Resolv
 	}
 	slices.Sort(out.Released)
 	// Update the metadata last, so that the members could report whether they had a quarantine.
-	if err := r.s.Bindings.Release(ctx, keyspace); err != nil {
+	if err := r.settings.Bindings.Release(ctx, keyspace); err != nil {
 		return out, coordinator.MetadataError(err)
 	}
 	return out, nil

@@ -18,19 +18,19 @@ import (
 // bind activates a module, switches ancestors on if it is a keyspace's first resolver and qualifies,
 // and reports the result in up.
 func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Module, up *schema.ResolverUpload) error {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	before, _ := v.Keyspace(b.Keyspace)
 	obstacle := r.ancestorsObstacle(v, before, b.SHA256, up.Check)
-	bind := r.s.Bindings.Bind
+	bind := r.settings.Bindings.Bind
 	if obstacle == "" && !m.IgnoresAncestor() {
-		bind = r.s.Bindings.BindWithAncestors
+		bind = r.settings.Bindings.BindWithAncestors
 	}
 	b, err := bind(ctx, b)
 	if err != nil {
 		return coordinator.MetadataError(err)
 	}
 	up.Version = b.Version
-	switch ks, _ := r.s.Catalog.View().Keyspace(b.Keyspace); {
+	switch ks, _ := r.settings.Catalog.View().Keyspace(b.Keyspace); {
 	case m.IgnoresAncestor():
 		up.AncestorsReason = "the resolver does not use ancestors"
 	case ks.Remembers && !before.Ancestors:
@@ -65,7 +65,7 @@ func (r *Resolvers) ancestorsObstacle(v *cluster.View, ks cluster.Keyspace, id [
 		}
 		return "the law check did not show that the resolver uses the ancestor"
 	}
-	if e, ok := errors.AsType[*problem.Error](r.s.CheckFormat()); ok {
+	if e, ok := errors.AsType[*problem.Error](r.settings.CheckFormat()); ok {
 		return e.Detail
 	}
 	return ""

@@ -23,10 +23,10 @@ const (
 func (r *Resolvers) recordCandidate(ctx context.Context, keyspace string, id [32]byte, up schema.ResolverUpload) {
 	check, err := json.Marshal(truncateCheck(up.Check))
 	if err == nil {
-		err = r.s.Bindings.Nominate(ctx, keyspace, cluster.Candidate{SHA256: id, Size: up.Size, Check: check})
+		err = r.settings.Bindings.Nominate(ctx, keyspace, cluster.Candidate{SHA256: id, Size: up.Size, Check: check})
 	}
 	if err != nil {
-		r.s.Logger.Warn("failed to record a resolver candidate", "keyspace", keyspace, "sha256", up.SHA256, "err", err)
+		r.settings.Logger.Warn("failed to record a resolver candidate", "keyspace", keyspace, "sha256", up.SHA256, "err", err)
 	}
 }
 
@@ -35,10 +35,10 @@ func (r *Resolvers) recordCandidate(ctx context.Context, keyspace string, id [32
 func (r *Resolvers) updateCandidateCheck(ctx context.Context, keyspace string, id [32]byte, found schema.ResolverCheck) {
 	check, err := json.Marshal(truncateCheck(found))
 	if err == nil {
-		err = r.s.Bindings.Recheck(ctx, keyspace, id, check)
+		err = r.settings.Bindings.Recheck(ctx, keyspace, id, check)
 	}
 	if err != nil {
-		r.s.Logger.Warn("failed to record the law check of a resolver candidate", "keyspace", keyspace, "sha256", hex.EncodeToString(id[:]), "err", err)
+		r.settings.Logger.Warn("failed to record the law check of a resolver candidate", "keyspace", keyspace, "sha256", hex.EncodeToString(id[:]), "err", err)
 	}
 }
 
@@ -64,7 +64,7 @@ func (r *Resolvers) candidates(v *cluster.View, keyspace string) []schema.Resolv
 	out := []schema.ResolverCandidate{}
 	for _, c := range v.Candidates(keyspace) {
 		at := time.UnixMilli(int64(c.Time)).UTC()
-		if r.s.Now().Sub(at) >= CandidateLife { // newer candidates are never removed
+		if r.settings.Now().Sub(at) >= UnusedModuleTTL { // newer candidates are never removed
 			if here, err := r.moduleGC.has(c.SHA256); err != nil || !here {
 				continue
 			}

@@ -17,9 +17,9 @@ import (
 // Inactive uploads are listed with their check results for as long as they are stored.
 func TestCandidatesAreListed(t *testing.T) {
 	f := newFixture(t)
-	f.s.Certificate = func([32]byte) json.RawMessage { return nil }
+	f.settings.Certificate = func([32]byte) json.RawMessage { return nil }
 	found := schema.ResolverCheck{Outcome: "unlawful", Law: "commutative", Inputs: [][]byte{[]byte("a"), []byte("b")}, Detail: "short"}
-	f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
+	f.settings.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
 		return found
 	}
 	status := func() schema.ResolverStatus {
@@ -66,7 +66,7 @@ func TestCandidatesAreListed(t *testing.T) {
 		t.Errorf("with a shadow: %+v", st)
 	}
 	f.sweep(t, 0)
-	f.sweep(t, CandidateLife) // the shadow stays
+	f.sweep(t, UnusedModuleTTL) // the shadow stays
 	if st := status(); len(st.Candidates) != 1 || st.Candidates[0].SHA256 != up.SHA256 {
 		t.Errorf("after a week: %+v", st.Candidates)
 	}
@@ -82,7 +82,7 @@ func TestCandidatesAreListed(t *testing.T) {
 func TestRefusedCandidateRecordsViolation(t *testing.T) {
 	f := newFixture(t)
 	found := schema.ResolverCheck{Outcome: "untested"}
-	f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
+	f.settings.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
 		return found
 	}
 	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(1), Check: schema.CheckStrict, Inactive: true})

@@ -33,7 +33,7 @@ type certificate struct {
 // storeCertificate writes the result of a check to the local disk.
 func (l *Laws) storeCertificate(id [32]byte, r laws.Report, live bool) {
 	c := certificate{
-		Time: l.s.Now().UTC(), Live: live, Outcome: r.Outcome, Tested: r.Tested, Failed: r.Failed, Laws: r.Laws,
+		Time: l.settings.Now().UTC(), Live: live, Outcome: r.Outcome, Tested: r.Tested, Failed: r.Failed, Laws: r.Laws,
 		Evidence: r.Evidence, Violation: r.Violation,
 	}
 	b, err := json.Marshal(c)
@@ -42,18 +42,18 @@ func (l *Laws) storeCertificate(id [32]byte, r laws.Report, live bool) {
 		b, err = json.Marshal(c)
 	}
 	if err == nil {
-		err = l.s.Disk.PutMeta(metaCertificate+hex.EncodeToString(id[:]), append([]byte{certificateVersion}, b...))
+		err = l.settings.Disk.PutMeta(metaCertificate+hex.EncodeToString(id[:]), append([]byte{certificateVersion}, b...))
 	}
 	if err != nil {
-		l.s.Logger.Error("failed to store the evidence of a law check", "resolver", hex.EncodeToString(id[:8]), "err", err)
+		l.settings.Logger.Error("failed to store the evidence of a law check", "resolver", hex.EncodeToString(id[:8]), "err", err)
 	}
 }
 
 // Certificate returns this node's last check result for a version as JSON, or nil.
 func (l *Laws) Certificate(id [32]byte) json.RawMessage {
-	b, ok, err := l.s.Disk.Meta(metaCertificate + hex.EncodeToString(id[:]))
+	b, ok, err := l.settings.Disk.Meta(metaCertificate + hex.EncodeToString(id[:]))
 	if err != nil {
-		l.s.Logger.Error("failed to read the evidence of a law check", "resolver", hex.EncodeToString(id[:8]), "err", err)
+		l.settings.Logger.Error("failed to read the evidence of a law check", "resolver", hex.EncodeToString(id[:8]), "err", err)
 	}
 	if err != nil || !ok || len(b) < 2 || b[0] != certificateVersion || !json.Valid(b[1:]) {
 		return nil
@@ -64,9 +64,9 @@ func (l *Laws) Certificate(id [32]byte) json.RawMessage {
 // Forget clears the certificate of a removed version.
 func (l *Laws) Forget(id [32]byte) error {
 	name := metaCertificate + hex.EncodeToString(id[:])
-	b, ok, err := l.s.Disk.Meta(name)
+	b, ok, err := l.settings.Disk.Meta(name)
 	if err != nil || !ok || len(b) == 0 {
 		return err
 	}
-	return l.s.Disk.PutMeta(name, []byte{})
+	return l.settings.Disk.PutMeta(name, []byte{})
 }

@@ -16,7 +16,7 @@ import (
 
 // runLawCheck runs the law check. It returns an error if shutdown interrupted the check.
 func (r *Resolvers) runLawCheck(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) (schema.ResolverCheck, error) {
-	check := r.s.Laws(ctx, ks, m, module, more)
+	check := r.settings.Laws(ctx, ks, m, module, more)
 	if m.Closed() {
 		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true}
 	}
@@ -26,7 +26,7 @@ func (r *Resolvers) runLawCheck(ctx context.Context, ks cluster.Keyspace, m *res
 // Check reruns the law check with additional samples. It tests the active version, or the uploaded
 // version whose hex SHA-256 is candidate. It changes no binding.
 func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, samples [][]byte) (schema.ResolverCheck, error) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	if !ok {
 		return schema.ResolverCheck{}, coordinator.UnknownKeyspace(keyspace)
@@ -57,7 +57,7 @@ func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, sampl
 	if err != nil {
 		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
 	}
-	m, err := r.s.Merger.Load(ctx, id)
+	m, err := r.settings.Merger.Load(ctx, id)
 	if err != nil {
 		return schema.ResolverCheck{}, resolverError(err)
 	}
@@ -67,8 +67,8 @@ func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, sampl
 // regression describes a local conflict that the active version merges and version id fails on, or
 // returns "". The law check misses this, because a module that always traps breaks no law.
 func (r *Resolvers) regression(ctx context.Context, ks cluster.Keyspace, id [32]byte) string {
-	v := r.s.Catalog.View()
-	worse, ok := r.s.Merger.Regression(ctx, replica.PolicyOf(v, ks), id, r.s.Conflicts(v, ks))
+	v := r.settings.Catalog.View()
+	worse, ok := r.settings.Merger.Regression(ctx, replica.PolicyOf(v, ks), id, r.settings.Conflicts(v, ks))
 	if !ok {
 		return ""
 	}

@@ -23,32 +23,32 @@ const distributeTimeout = 20 * time.Second
 // storeAndCompile stores a version locally and loads it into the Merger. If retry is true, an
 // earlier compilation failure is forgotten first.
 func (r *Resolvers) storeAndCompile(ctx context.Context, id [32]byte, module, config []byte, retry bool) (*resolver.Module, error) {
-	if err := r.s.Merger.Check(module); err != nil {
+	if err := r.settings.Merger.Check(module); err != nil {
 		return nil, err
 	}
 	blobs := [][]byte{module}
 	if len(config) > 0 {
-		if len(config) > r.s.Limits.ResolverModuleBytes {
-			return nil, &resolver.Error{Code: resolver.CodeTooLarge, Message: fmt.Sprintf("configuration of %d bytes, limit %d", len(config), r.s.Limits.ResolverModuleBytes)}
+		if len(config) > r.settings.Limits.ResolverModuleBytes {
+			return nil, &resolver.Error{Code: resolver.CodeTooLarge, Message: fmt.Sprintf("configuration of %d bytes, limit %d", len(config), r.settings.Limits.ResolverModuleBytes)}
 		}
 		blobs = append(blobs, config, resolver.Manifest(module, config))
 	}
 	for _, b := range blobs {
 		sha := sha256.Sum256(b)
 		r.markUsed(sha) // before storing it, so that a concurrent sweep keeps it
-		if err := r.s.Modules.PutModule(sha, b); err != nil {
+		if err := r.settings.Modules.PutModule(sha, b); err != nil {
 			return nil, fmt.Errorf("store module: %w", err)
 		}
 	}
 	if retry {
 		// Failed trials are keyed by the module's hash, without the configuration.
 		for _, sha := range [][32]byte{sha256.Sum256(module), id} {
-			if err := r.s.Merger.Retry(sha); err != nil {
+			if err := r.settings.Merger.Retry(sha); err != nil {
 				return nil, err
 			}
 		}
 	}
-	return r.s.Merger.Load(ctx, id)
+	return r.settings.Merger.Load(ctx, id)
 }
 
 // modulePutError converts a load error to the response for the peer that sent the module.
@@ -68,12 +68,12 @@ func modulePutError(err error) error {
 func (r *Resolvers) distribute(ctx context.Context, m *wire.ModulePut) error {
 	ctx, cancel := context.WithTimeout(ctx, distributeTimeout)
 	defer cancel()
-	members := slices.DeleteFunc(cluster.IDs(r.s.Catalog.View().Members), func(id string) bool {
-		return id == r.s.Self || !r.s.Members.Reachable(id)
+	members := slices.DeleteFunc(cluster.IDs(r.settings.Catalog.View().Members), func(id string) bool {
+		return id == r.settings.Self || !r.settings.Members.Reachable(id)
 	})
 	var cause *problem.Error
 	var details []string
-	for _, res := range peer.Broadcast[*wire.Ack](ctx, r.s.Transport, members, m) {
+	for _, res := range peer.Broadcast[*wire.Ack](ctx, r.settings.Transport, members, m) {
 		if res.Err == nil {
 			continue
 		}
@@ -115,8 +115,8 @@ func (r *Resolvers) distributeError(member string, err error) error {
 	switch {
 	case responded && e.Code == problem.ResolverInvalid:
 		return &problem.Error{Code: problem.ResolverInvalid, Detail: e.Detail, Err: err}
-	case responded && e.Code == problem.NotReady, !responded && !r.s.Members.Reachable(member), errors.Is(err, peer.ErrUnreachable):
-		r.s.Logger.Warn("failed to send a resolver module; the member will fetch it later", "member", member, "err", err)
+	case responded && e.Code == problem.NotReady, !responded && !r.settings.Members.Reachable(member), errors.Is(err, peer.ErrUnreachable):
+		r.settings.Logger.Warn("failed to send a resolver module; the member will fetch it later", "member", member, "err", err)
 		return nil
 	}
 	return &problem.Error{Code: problem.NotReady, Detail: "has not compiled the module yet: " + err.Error(), Retryable: true, Err: err}

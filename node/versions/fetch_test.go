@@ -44,7 +44,7 @@ func TestStartupRetriesFetch(t *testing.T) {
 		if err := f.upload(t, module); err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(f.s.Merger.Forget(t.Context(), sha), f.blobs.DeleteModule(sha)); err != nil {
+		if err := errors.Join(f.settings.Merger.Forget(t.Context(), sha), f.blobs.DeleteModule(sha)); err != nil {
 			t.Fatal(err)
 		}
 		asked := 0
@@ -54,10 +54,10 @@ func TestStartupRetriesFetch(t *testing.T) {
 			}
 			return &wire.ModuleReply{Found: true, Module: module}, nil
 		}
-		if f.LoadActive(t.Context(), false); f.s.Merger.Loaded(sha) {
+		if f.LoadActive(t.Context(), false); f.settings.Merger.Loaded(sha) {
 			t.Fatal("test setup: the first fetch succeeded")
 		}
-		if f.LoadActive(t.Context(), true); !f.s.Merger.Loaded(sha) {
+		if f.LoadActive(t.Context(), true); !f.settings.Merger.Loaded(sha) {
 			t.Errorf("the node boots without the module; n2 was asked %d times", asked)
 		}
 	})

@@ -18,15 +18,15 @@ import (
 const (
 	// keptVersions is the number of most recent distinct modules kept from each keyspace's history.
 	keptVersions = 32
-	// CandidateLife is how long an unreferenced module is kept after its last upload, trial run or
+	// UnusedModuleTTL is how long an unreferenced module is kept after its last upload, trial run or
 	// shadow, or after it dropped out of the history.
-	CandidateLife = 7 * 24 * time.Hour
+	UnusedModuleTTL = 7 * 24 * time.Hour
 	// touchInterval is the minimum time between writes of a module's last-use time.
 	touchInterval = time.Hour
 )
 
-// Shelf is the storage for modules and for their garbage collection state.
-type Shelf interface {
+// ModuleStorage is the storage for modules and for their garbage collection state.
+type ModuleStorage interface {
 	ModuleStore
 	Modules() ([][32]byte, error)
 	DeleteModule(sha [32]byte) error
@@ -69,7 +69,7 @@ func decodeUnused(b []byte) (unusedModules, error) {
 
 // moduleGC removes unused modules from the local disk.
 type moduleGC struct {
-	disk Shelf
+	disk ModuleStorage
 	now  func() time.Time
 	// mu makes checking a module's use and removing it atomic. parts caches the parts of stored
 	// modules, which are immutable.
@@ -189,7 +189,7 @@ func referencedVersions(v *cluster.View) map[[32]byte]bool {
 	return out
 }
 
-// sweep removes and returns the modules that have been unreferenced and unused for CandidateLife.
+// sweep removes and returns the modules that have been unreferenced and unused for UnusedModuleTTL.
 // It calls onRemove before each removal. Some modules may be removed even if it returns an error.
 func (s *moduleGC) sweep(v *cluster.View, onRemove func(id [32]byte) error) (removed [][32]byte, err error) {
 	s.mu.Lock()
@@ -235,7 +235,7 @@ func (s *moduleGC) mark(referenced map[[32]byte]bool, stored [][32]byte) (marks 
 			if !marked || since > now { // a clock that was set back must not extend the lifetime
 				since = now
 			}
-			if marks[name] = since; now-since >= CandidateLife.Milliseconds() {
+			if marks[name] = since; now-since >= UnusedModuleTTL.Milliseconds() {
 				continue
 			}
 		}
@@ -251,14 +251,14 @@ func (s *moduleGC) mark(referenced map[[32]byte]bool, stored [][32]byte) (marks 
 }
 
 // Sweep removes modules from this node's disk and memory once they have been unreferenced and
-// unused for CandidateLife. A module is referenced if it is active, a shadow, or recent in a
+// unused for UnusedModuleTTL. A module is referenced if it is active, a shadow, or recent in a
 // keyspace's history. onRemove is called before each removal.
 func (r *Resolvers) Sweep(ctx context.Context, onRemove func(id [32]byte) error) error {
-	removed, err := r.moduleGC.sweep(r.s.Catalog.View(), func(id [32]byte) error {
-		return errors.Join(r.s.Merger.Forget(ctx, id), onRemove(id))
+	removed, err := r.moduleGC.sweep(r.settings.Catalog.View(), func(id [32]byte) error {
+		return errors.Join(r.settings.Merger.Forget(ctx, id), onRemove(id))
 	})
 	for _, id := range removed {
-		r.s.Logger.Info("unused resolver module removed", "module", hex.EncodeToString(id[:]))
+		r.settings.Logger.Info("unused resolver module removed", "module", hex.EncodeToString(id[:]))
 	}
 	if err != nil {
 		return fmt.Errorf("remove unused modules: %w", err)
@@ -269,6 +269,6 @@ func (r *Resolvers) Sweep(ctx context.Context, onRemove func(id [32]byte) error)
 // markUsed postpones the garbage collection of modules. Errors are only logged.
 func (r *Resolvers) markUsed(ids ...[32]byte) {
 	if err := r.moduleGC.touch(ids...); err != nil {
-		r.s.Logger.Error("failed to record the last use of a resolver module", "err", err)
+		r.settings.Logger.Error("failed to record the last use of a resolver module", "err", err)
 	}
 }

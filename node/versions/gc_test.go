@@ -57,20 +57,20 @@ func TestSweepKeepsModulesInUse(t *testing.T) {
 	if n := f.sweep(t, 0); n != 4 {
 		t.Fatalf("got %d modules, want 4", n)
 	}
-	if n := f.sweep(t, CandidateLife-hour); n != 4 || !f.has(selectingModule(2)) {
-		t.Fatalf("before CandidateLife: got %d modules, want 4", n)
+	if n := f.sweep(t, UnusedModuleTTL-hour); n != 4 || !f.has(selectingModule(2)) {
+		t.Fatalf("before UnusedModuleTTL: got %d modules, want 4", n)
 	}
 	if n := f.sweep(t, hour); n != 3 || f.has(selectingModule(2)) {
-		t.Fatalf("after CandidateLife: got %d modules, want 3", n)
+		t.Fatalf("after UnusedModuleTTL: got %d modules, want 3", n)
 	}
-	if f.s.Merger.Loaded(sha256.Sum256(selectingModule(2))) {
+	if f.settings.Merger.Loaded(sha256.Sum256(selectingModule(2))) {
 		t.Error("the removed module is still loaded")
 	}
 	// A shadow that ends is a candidate again.
 	if err := f.state.Shadow(t.Context(), "notes", [32]byte{}); err != nil {
 		t.Fatal(err)
 	}
-	f.sweep(t, 100*CandidateLife)
+	f.sweep(t, 100*UnusedModuleTTL)
 	for name, want := range map[string]func() error{
 		"tried": func() error {
 			_, err := f.Try(t.Context(), "notes", shadow, schema.TryRequest{Key: "k", Siblings: []schema.TrySibling{{Value: []byte("a")}, {Value: []byte("b")}, {Value: []byte("c")}, {Value: []byte("d")}}})
@@ -82,16 +82,16 @@ func TestSweepKeepsModulesInUse(t *testing.T) {
 			return err
 		},
 	} {
-		f.sweep(t, CandidateLife-hour)
+		f.sweep(t, UnusedModuleTTL-hour)
 		if err := want(); err != nil {
 			t.Fatal(err)
 		}
-		if f.sweep(t, CandidateLife-hour); !f.has(selectingModule(3)) {
+		if f.sweep(t, UnusedModuleTTL-hour); !f.has(selectingModule(3)) {
 			t.Fatalf("removed though it was %s", name)
 		}
 		f.candidate(t, selectingModule(3))
 	}
-	if n := f.sweep(t, CandidateLife); n != 2 || f.has(selectingModule(3)) || !f.has(selectingModule(0)) || !f.has(selectingModule(1)) {
+	if n := f.sweep(t, UnusedModuleTTL); n != 2 || f.has(selectingModule(3)) || !f.has(selectingModule(0)) || !f.has(selectingModule(1)) {
 		t.Fatalf("got %d modules, want only the 2 in the history", n)
 	}
 	// A removed module can be uploaded again, and a rollback to a kept one works.
@@ -103,14 +103,14 @@ func TestSweepKeepsModulesInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.sweep(t, 0)
-	if f.sweep(t, CandidateLife); !f.has(selectingModule(0)) || !f.has(selectingModule(1)) {
+	if f.sweep(t, UnusedModuleTTL); !f.has(selectingModule(0)) || !f.has(selectingModule(1)) {
 		t.Fatal("a module of a keyspace in the trash was removed")
 	}
 	if err := f.state.PurgeKeyspace(t.Context(), "notes", 0); err != nil {
 		t.Fatal(err)
 	}
 	f.sweep(t, 0)
-	if n := f.sweep(t, CandidateLife); n != 0 {
+	if n := f.sweep(t, UnusedModuleTTL); n != 0 {
 		t.Fatalf("after the purge: got %d modules, want 0", n)
 	}
 }
@@ -130,7 +130,7 @@ func TestSweepKeepsPartsTogether(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 3 {
-		if n := f.sweep(t, 10*CandidateLife); n != 3 {
+		if n := f.sweep(t, 10*UnusedModuleTTL); n != 3 {
 			t.Fatalf("while in use: got %d parts, want 3", n)
 		}
 	}
@@ -140,8 +140,8 @@ func TestSweepKeepsPartsTogether(t *testing.T) {
 	if n := f.sweep(t, hour); n != 3 {
 		t.Fatalf("an hour after the shadow ended: got %d parts, want 3", n)
 	}
-	if n := f.sweep(t, CandidateLife-hour); n != 3 {
-		t.Fatalf("before CandidateLife: got %d parts, want 3", n)
+	if n := f.sweep(t, UnusedModuleTTL-hour); n != 3 {
+		t.Fatalf("before UnusedModuleTTL: got %d parts, want 3", n)
 	}
 	if err := f.upload(t, module); err != nil {
 		t.Fatal(err)
@@ -160,7 +160,7 @@ func TestHistoryRetention(t *testing.T) {
 		}
 	}
 	f.sweep(t, 0)
-	if n := f.sweep(t, CandidateLife); n != keptVersions || f.has(selectingModule(1)) || !f.has(selectingModule(2)) {
+	if n := f.sweep(t, UnusedModuleTTL); n != keptVersions || f.has(selectingModule(1)) || !f.has(selectingModule(2)) {
 		t.Fatalf("got %d modules, want the newest %d", n, keptVersions)
 	}
 	if _, err := f.Rollback(t.Context(), "notes", 3); err != nil {

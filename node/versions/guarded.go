@@ -9,15 +9,15 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// Guarded is a Merger that collapses siblings only after verifying the merge laws on them. Earlier
-// checks covered other values, and a collapse cannot be undone.
-type Guarded struct {
+// LawCheckingMerger is a Merger that collapses siblings only after verifying the merge laws on
+// them. Earlier checks covered other values, and a collapse cannot be undone.
+type LawCheckingMerger struct {
 	*conflict.Merger
 	Laws *Laws
 }
 
 // Collapse calls Merger.Collapse and discards the result unless Verify succeeds.
-func (c Guarded) Collapse(ctx context.Context, p conflict.Policy, key []byte, o causal.Object) (causal.Object, bool) {
+func (c LawCheckingMerger) Collapse(ctx context.Context, p conflict.Policy, key []byte, o causal.Object) (causal.Object, bool) {
 	to, ok := c.Merger.Collapse(ctx, p, key, o)
 	if !ok || !c.Verify(ctx, p, key, o.WithoutMarkers().Versions) {
 		return o, false
@@ -26,7 +26,7 @@ func (c Guarded) Collapse(ctx context.Context, p conflict.Policy, key []byte, o 
 }
 
 // Verify reports whether the two-way laws hold on these siblings. A violation quarantines the version.
-func (c Guarded) Verify(ctx context.Context, p conflict.Policy, key []byte, versions []causal.Version) bool {
+func (c LawCheckingMerger) Verify(ctx context.Context, p conflict.Policy, key []byte, versions []causal.Version) bool {
 	m, err := c.Load(ctx, p.Module)
 	if err != nil {
 		return false

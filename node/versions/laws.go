@@ -42,7 +42,7 @@ type LawSettings struct {
 }
 
 // Laws checks the merge laws of resolvers, using the data on this node.
-type Laws struct{ s LawSettings }
+type Laws struct{ settings LawSettings }
 
 // NewLaws returns a law checker for a node.
 func NewLaws(s LawSettings) *Laws { return &Laws{s} }
@@ -74,16 +74,16 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	}
 	samples = append(samples, more.Values...)
 	o := laws.Options{Budget: laws.DefaultBudget - monitorBudget, ContentTypes: make([]string, len(samples))}
-	if !l.s.Ready() {
+	if !l.settings.Ready() {
 		o.Budget = startupBudget
 	}
-	o.Rounds = l.s.Rounds
+	o.Rounds = l.settings.Rounds
 	for _, op := range more.Operations {
 		o.Operations = append(o.Operations, laws.Operation(op))
 	}
 	live, types := l.liveValues(ks)
 	samples, o.ContentTypes = append(samples, live...), append(o.ContentTypes, types...)
-	r := l.checkConflicts(ctx, ks, m, l.liveConflicts(l.s.View(), ks))
+	r := l.checkConflicts(ctx, ks, m, l.liveConflicts(l.settings.View(), ks))
 	if r.Outcome != laws.Unlawful {
 		r = laws.CheckModule(ctx, m, ks.Name, nil, ks.MaxValueBytes, samples, o).And(r)
 	}
@@ -129,8 +129,8 @@ func (l *Laws) Values(ks cluster.Keyspace) [][]byte {
 
 // liveValues returns some values of a keyspace that this node holds, with their content types.
 func (l *Laws) liveValues(ks cluster.Keyspace) (out [][]byte, types []string) {
-	for p := range l.s.View().Ring.Q() {
-		err := l.s.Disk.Scan(ring.Partition(p), ks.ID(), nil, nil, func(_ []byte, r store.Record) bool {
+	for p := range l.settings.View().Ring.Q() {
+		err := l.settings.Disk.Scan(ring.Partition(p), ks.ID(), nil, nil, func(_ []byte, r store.Record) bool {
 			for _, v := range r.Object.Versions {
 				if !v.Deleted {
 					out, types = append(out, v.Bytes), append(types, v.ContentType)
@@ -139,7 +139,7 @@ func (l *Laws) liveValues(ks cluster.Keyspace) (out [][]byte, types []string) {
 			return len(out) < liveSamples
 		})
 		if err != nil {
-			l.s.Logger.Warn("failed to read values for the law check", "keyspace", ks.Name, "err", err)
+			l.settings.Logger.Warn("failed to read values for the law check", "keyspace", ks.Name, "err", err)
 		}
 		if len(out) >= liveSamples {
 			return out[:liveSamples], types[:liveSamples]

@@ -40,7 +40,7 @@ func (r *Resolvers) Watch(ctx context.Context, l *Laws, j *jobs.Job) {
 			return
 		case <-again.C:
 			j.Work(func() {
-				for _, ks := range l.s.View().Keyspaces() {
+				for _, ks := range l.settings.View().Keyspaces() {
 					r.Retest(ctx, ks.Name)
 				}
 			})
@@ -52,9 +52,9 @@ func (r *Resolvers) Watch(ctx context.Context, l *Laws, j *jobs.Job) {
 }
 
 func (l *Laws) monitorAll(ctx context.Context) {
-	v := l.s.View()
+	v := l.settings.View()
 	for _, ks := range v.Keyspaces() {
-		if p := replica.PolicyOf(v, ks); p.Lawful && l.s.Merger.Quarantined(p) == nil {
+		if p := replica.PolicyOf(v, ks); p.Lawful && l.settings.Merger.Quarantined(p) == nil {
 			l.monitorKeyspace(ctx, v, ks)
 		}
 	}
@@ -65,12 +65,12 @@ func (l *Laws) monitorAll(ctx context.Context) {
 func (l *Laws) monitorKeyspace(ctx context.Context, v *cluster.View, ks cluster.Keyspace) {
 	p := replica.PolicyOf(v, ks)
 	conflicts := l.liveConflicts(v, ks)
-	if len(conflicts) == 0 || !l.s.Merger.Loaded(p.Module) {
+	if len(conflicts) == 0 || !l.settings.Merger.Loaded(p.Module) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*monitorBudget)
 	defer cancel()
-	m, err := l.s.Merger.Load(ctx, p.Module)
+	m, err := l.settings.Merger.Load(ctx, p.Module)
 	if err != nil {
 		return // merges report this error
 	}
@@ -83,9 +83,9 @@ func (l *Laws) monitorKeyspace(ctx context.Context, v *cluster.View, ks cluster.
 func (l *Laws) checkConflicts(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, conflicts []conflicted) laws.Report {
 	out := laws.Report{Outcome: laws.Untested}
 	for _, c := range conflicts {
-		o := laws.Options{Budget: monitorBudget / monitorKeys, Rounds: monitorRounds, Seed: l.s.Draw(1 << 63), Verbatim: true, Quick: true, ContentTypes: c.types}
-		if l.s.Rounds > 0 {
-			o.Rounds = l.s.Rounds
+		o := laws.Options{Budget: monitorBudget / monitorKeys, Rounds: monitorRounds, Seed: l.settings.Draw(1 << 63), Verbatim: true, Quick: true, ContentTypes: c.types}
+		if l.settings.Rounds > 0 {
+			o.Rounds = l.settings.Rounds
 		}
 		out = out.And(laws.CheckModule(ctx, m, ks.Name, c.key, ks.MaxValueBytes, c.values, o))
 		if out.Outcome == laws.Unlawful {
@@ -97,11 +97,11 @@ func (l *Laws) checkConflicts(ctx context.Context, ks cluster.Keyspace, m *resol
 
 // quarantine disables a version that broke a law on stored values, and saves the evidence.
 func (l *Laws) quarantine(p conflict.Policy, r laws.Report) {
-	l.s.Logger.Error("a resolver breaks a law on values of the keyspace", "keyspace", p.Keyspace,
+	l.settings.Logger.Error("a resolver breaks a law on values of the keyspace", "keyspace", p.Keyspace,
 		"resolver", hex.EncodeToString(p.Module[:8]), "violation", r.Violation.String())
 	l.storeCertificate(p.Module, r, true)
-	if err := l.s.Merger.Condemn(p, string(problem.ResolverUnlawful), fmt.Sprintf("it broke the law %q on values of the keyspace", r.Violation.Law)); err != nil {
-		l.s.Logger.Error("failed to persist resolver quarantine", "keyspace", p.Keyspace, "err", err)
+	if err := l.settings.Merger.ForceQuarantine(p, string(problem.ResolverUnlawful), fmt.Sprintf("it broke the law %q on values of the keyspace", r.Violation.Law)); err != nil {
+		l.settings.Logger.Error("failed to persist resolver quarantine", "keyspace", p.Keyspace, "err", err)
 	}
 }
 
@@ -132,13 +132,13 @@ func (l *Laws) liveConflicts(v *cluster.View, ks cluster.Keyspace) (out []confli
 func (l *Laws) Conflicts(v *cluster.View, ks cluster.Keyspace) []conflict.Conflicted {
 	var keys []store.Ref
 	q := v.Ring.Q()
-	from := int(l.s.Draw(uint64(q)))
+	from := int(l.settings.Draw(uint64(q)))
 	for i := 0; i < q && len(keys) < monitorKeys; i++ {
 		id := store.TreeID{Partition: ring.Partition((from + i) % q), Keyspace: ks.ID()}
-		if root, _ := l.s.Disk.TreeRoot(id); root.IsZero() {
+		if root, _ := l.settings.Disk.TreeRoot(id); root.IsZero() {
 			continue
 		}
-		err := l.s.Disk.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
+		err := l.settings.Disk.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
 			if e.Flags&store.EntrySiblings != 0 {
 				keys = append(keys, store.Ref{Partition: id.Partition, Keyspace: id.Keyspace, Key: e.Key})
 			}
@@ -150,7 +150,7 @@ func (l *Laws) Conflicts(v *cluster.View, ks cluster.Keyspace) []conflict.Confli
 	}
 	var out []conflict.Conflicted
 	for _, ref := range keys {
-		if rec, err := l.s.Disk.Get(ref); err == nil { // errors are ignored, as above
+		if rec, err := l.settings.Disk.Get(ref); err == nil { // errors are ignored, as above
 			out = append(out, conflict.Conflicted{Key: ref.Key, Versions: rec.Object.WithoutMarkers().Versions})
 		}
 	}

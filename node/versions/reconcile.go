@@ -27,17 +27,17 @@ const (
 	loadRetry = 100 * time.Millisecond
 )
 
-// BindFirst binds the resolvers in the cluster file to keyspaces that have never had one. Every
+// BindInitial binds the resolvers in the cluster file to keyspaces that have never had one. Every
 // node calls it, and all arrive at the same binding.
-func (r *Resolvers) BindFirst(ctx context.Context, keyspaces []config.Keyspace) {
+func (r *Resolvers) BindInitial(ctx context.Context, keyspaces []config.Keyspace) {
 	defer r.bindErr.Store(nil)
 	for _, ks := range keyspaces {
 		for ks.Conflict == config.PolicyResolver && ctx.Err() == nil {
-			err := r.bindFirst(ctx, ks)
+			err := r.bindInitial(ctx, ks)
 			if err == nil {
 				break
 			}
-			r.s.Logger.Error("failed to bind the keyspace's resolver", "keyspace", ks.Name, "resolver", ks.Resolver, "err", err)
+			r.settings.Logger.Error("failed to bind the keyspace's resolver", "keyspace", ks.Name, "resolver", ks.Resolver, "err", err)
 			if e, ok := errors.AsType[*problem.Error](err); !ok || !e.Retryable {
 				break
 			}
@@ -50,7 +50,7 @@ func (r *Resolvers) BindFirst(ctx context.Context, keyspaces []config.Keyspace) 
 	}
 }
 
-// BindError returns the last error that made a running BindFirst retry, or nil.
+// BindError returns the last error that made a running BindInitial retry, or nil.
 func (r *Resolvers) BindError() error {
 	if err := r.bindErr.Load(); err != nil {
 		return *err
@@ -58,13 +58,13 @@ func (r *Resolvers) BindError() error {
 	return nil
 }
 
-func (r *Resolvers) bindFirst(ctx context.Context, ks config.Keyspace) error {
-	v := r.s.Catalog.View()
+func (r *Resolvers) bindInitial(ctx context.Context, ks config.Keyspace) error {
+	v := r.settings.Catalog.View()
 	now, ok := v.Keyspace(ks.Name)
 	if !ok || now.Generation != 1 || now.Conflict != config.PolicyResolver || len(v.Bindings(ks.Name)) > 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.s.Limits.MaxTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.settings.Limits.MaxTimeout)
 	defer cancel()
 	u, err := uploadOf(ks)
 	if err == nil {
@@ -87,7 +87,7 @@ func uploadOf(ks config.Keyspace) (u schema.Upload, err error) {
 
 // WarnDifferences logs each resolver of the cluster file that is not the active one of its keyspace.
 func (r *Resolvers) WarnDifferences(keyspaces []config.Keyspace) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	var ignored []ignoredResolver
 	for _, ks := range keyspaces {
 		if _, ok := v.Keyspace(ks.Name); !ok || ks.Resolver == "" {
@@ -100,10 +100,10 @@ func (r *Resolvers) WarnDifferences(keyspaces []config.Keyspace) {
 		active, _ := v.Active(ks.Name)
 		switch {
 		case err != nil:
-			r.s.Logger.Warn("failed to read a resolver of the cluster file", "keyspace", ks.Name, "err", err)
+			r.settings.Logger.Warn("failed to read a resolver of the cluster file", "keyspace", ks.Name, "err", err)
 		case ks.Resolver == config.BuiltinPrefix+active.Builtin: // its module may be from another release
 		case resolver.Identity(u.Module, u.Config) != active.SHA256:
-			r.s.Logger.Warn("resolver in the cluster file differs from the active one and is ignored",
+			r.settings.Logger.Warn("resolver in the cluster file differs from the active one and is ignored",
 				"keyspace", ks.Name, "command", fmt.Sprintf("dynamo resolver upload %s %s", ks.Name, ks.Resolver))
 			ignored = append(ignored, ignoredResolver{ks.Name, ks.Resolver, active.SHA256})
 		}
@@ -124,7 +124,7 @@ func (r *Resolvers) IgnoredSettings() (out []string) {
 	if ignored == nil {
 		return nil
 	}
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	for _, i := range *ignored {
 		_, exists := v.Keyspace(i.keyspace)
 		if active, _ := v.Active(i.keyspace); exists && active.SHA256 == i.active {
@@ -140,21 +140,21 @@ func (r *Resolvers) IgnoredSettings() (out []string) {
 func (r *Resolvers) LoadActive(ctx context.Context, booting bool) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	r.preloadTrashed(v)
 	var wg sync.WaitGroup
 	for _, ks := range v.Keyspaces() {
 		if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
-			if q := r.s.Merger.Quarantined(replica.PolicyOf(v, ks)); q != nil {
-				r.s.Logger.Warn("the active resolver is in quarantine on this node", "keyspace", ks.Name, "since", q.Since, "reason", q.Reason)
+			if q := r.settings.Merger.Quarantined(replica.PolicyOf(v, ks)); q != nil {
+				r.settings.Logger.Warn("the active resolver is in quarantine on this node", "keyspace", ks.Name, "since", q.Since, "reason", q.Reason)
 			}
 			wg.Go(func() {
-				_, err := r.s.Merger.Load(ctx, b.SHA256)
+				_, err := r.settings.Merger.Load(ctx, b.SHA256)
 				for booting && err != nil && resolver.CodeOf(err) == "" && jobs.Pause(ctx, loadRetry) {
-					_, err = r.s.Merger.Load(ctx, b.SHA256)
+					_, err = r.settings.Merger.Load(ctx, b.SHA256)
 				}
 				if err != nil {
-					r.s.Logger.Warn("resolver not loaded yet", "keyspace", ks.Name, "err", err)
+					r.settings.Logger.Warn("resolver not loaded yet", "keyspace", ks.Name, "err", err)
 				}
 			})
 		}
@@ -164,10 +164,10 @@ func (r *Resolvers) LoadActive(ctx context.Context, booting bool) {
 
 // PreloadActive fetches and compiles missing active modules in the background.
 func (r *Resolvers) PreloadActive() {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	for _, ks := range v.Keyspaces() {
 		if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
-			r.s.Merger.Preload(b.SHA256)
+			r.settings.Merger.Preload(b.SHA256)
 		}
 	}
 	r.preloadTrashed(v)
@@ -181,7 +181,7 @@ func (r *Resolvers) preloadTrashed(v *cluster.View) {
 			continue
 		}
 		if stored, _ := r.moduleGC.has(t.Resolver); !stored { // an unreadable module is fetched again
-			r.s.Merger.Preload(t.Resolver)
+			r.settings.Merger.Preload(t.Resolver)
 		}
 	}
 }
@@ -191,7 +191,7 @@ func (r *Resolvers) preloadTrashed(v *cluster.View) {
 // may have announced a change that the local metadata lacks. If prune is true, all shadows that are
 // not in the metadata are stopped.
 func (r *Resolvers) FollowShadows(following map[string][32]byte, prune bool) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	now := make(map[string][32]byte)
 	for _, ks := range v.Keyspaces() {
 		if candidate, ok := v.Shadow(ks.Name); ok {
@@ -199,14 +199,14 @@ func (r *Resolvers) FollowShadows(following map[string][32]byte, prune bool) {
 		}
 	}
 	if prune {
-		r.s.Merger.PruneShadows(func(keyspace string) bool {
+		r.settings.Merger.PruneShadows(func(keyspace string) bool {
 			_, runs := now[keyspace]
 			return runs
 		})
 	}
 	for keyspace := range following {
 		if _, runs := now[keyspace]; !runs {
-			r.s.Merger.StopShadow(keyspace)
+			r.settings.Merger.StopShadow(keyspace)
 			delete(following, keyspace)
 		}
 	}
@@ -214,8 +214,8 @@ func (r *Resolvers) FollowShadows(following map[string][32]byte, prune bool) {
 		if following[keyspace] == candidate {
 			continue
 		}
-		if err := r.s.Merger.StartShadow(keyspace, candidate); err != nil {
-			r.s.Logger.Warn("failed to start the shadow resolver", "keyspace", keyspace, "err", err)
+		if err := r.settings.Merger.StartShadow(keyspace, candidate); err != nil {
+			r.settings.Logger.Warn("failed to start the shadow resolver", "keyspace", keyspace, "err", err)
 			continue // the next call retries
 		}
 		following[keyspace] = candidate

@@ -21,6 +21,6 @@ func (r *Resolvers) Restore(ctx context.Context, b cluster.Binding, module, conf
 		return err
 	}
 	b.ABI = string(m.Info().ABI)
-	_, err = r.s.Bindings.Bind(ctx, b)
+	_, err = r.settings.Bindings.Bind(ctx, b)
 	return coordinator.MetadataError(err)
 }

@@ -62,31 +62,31 @@ func (t *retestSchedule) postpone(b cluster.Binding, now time.Time) {
 // siblings. The outcome is recorded for the whole cluster. A version that breaks a law still merges
 // for reads and is not retested.
 func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	b, bound := v.Active(keyspace)
-	if !ok || !bound || !needsVerdict(b) || replica.PolicyOf(v, ks).Module != b.SHA256 || !r.s.Merger.Loaded(b.SHA256) || !r.retestSchedule.due(b, r.s.Now()) {
+	if !ok || !bound || !needsVerdict(b) || replica.PolicyOf(v, ks).Module != b.SHA256 || !r.settings.Merger.Loaded(b.SHA256) || !r.retestSchedule.due(b, r.settings.Now()) {
 		return
 	}
 	check, err := r.Check(ctx, keyspace, "", nil)
 	if err != nil {
-		r.s.Logger.Debug("failed to retest the resolver", "keyspace", keyspace, "err", err)
+		r.settings.Logger.Debug("failed to retest the resolver", "keyspace", keyspace, "err", err)
 		return
 	}
 	if check.Tested+check.Failed > 0 {
-		r.retestSchedule.postpone(b, r.s.Now())
+		r.retestSchedule.postpone(b, r.settings.Now())
 	}
 	if !check.Sound() && (check.Outcome == b.Outcome || check.Outcome == schema.OutcomeUntested) {
 		return
 	}
 	b.Outcome, b.Lawful = check.Outcome, check.Sound()
-	if err := r.s.Bindings.Certify(ctx, b); err != nil {
+	if err := r.settings.Bindings.Certify(ctx, b); err != nil {
 		if !errors.Is(err, cluster.ErrUnknown) { // another version is active by now
-			r.s.Logger.Warn("failed to record the law check of a resolver", "keyspace", keyspace, "err", err)
+			r.settings.Logger.Warn("failed to record the law check of a resolver", "keyspace", keyspace, "err", err)
 		}
 		return
 	}
-	r.s.Logger.Info("resolver tested again", "keyspace", keyspace, "version", b.Version, "sha256", hex.EncodeToString(b.SHA256[:]),
+	r.settings.Logger.Info("resolver tested again", "keyspace", keyspace, "version", b.Version, "sha256", hex.EncodeToString(b.SHA256[:]),
 		"check", check.Outcome, "detail", check.Detail)
 }
 

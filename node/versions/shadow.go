@@ -32,13 +32,13 @@ func (r *Resolvers) Shadow(ctx context.Context, keyspace, candidate string) (sch
 	if err := r.prepareVersion(ctx, id); err != nil {
 		return schema.ShadowStart{}, err
 	}
-	if err := r.s.Bindings.Shadow(ctx, keyspace, id); err != nil {
+	if err := r.settings.Bindings.Shadow(ctx, keyspace, id); err != nil {
 		return schema.ShadowStart{}, coordinator.MetadataError(err)
 	}
 	out := schema.ShadowStart{SHA256: candidate, Nodes: []string{}}
 	for _, a := range r.broadcastAction(ctx, &wire.ResolverAct{Act: wire.ActShadow, Keyspace: keyspace, SHA256: id}) {
 		if a.Err != nil {
-			r.s.Logger.Warn("failed to start the shadow resolver on a member", "keyspace", keyspace, "member", a.Node, "err", a.Err)
+			r.settings.Logger.Warn("failed to start the shadow resolver on a member", "keyspace", keyspace, "member", a.Node, "err", a.Err)
 			out.Unheard = append(out.Unheard, a.Node)
 			continue
 		}
@@ -48,7 +48,7 @@ func (r *Resolvers) Shadow(ctx context.Context, keyspace, candidate string) (sch
 }
 
 func (r *Resolvers) candidate(keyspace, candidate string) ([32]byte, error) {
-	if _, ok := r.s.Catalog.View().Keyspace(keyspace); !ok {
+	if _, ok := r.settings.Catalog.View().Keyspace(keyspace); !ok {
 		return [32]byte{}, coordinator.UnknownKeyspace(keyspace)
 	}
 	return parseSHA256("sha256", candidate)
@@ -56,7 +56,7 @@ func (r *Resolvers) candidate(keyspace, candidate string) ([32]byte, error) {
 
 // ShadowStatus gathers the reports of all members.
 func (r *Resolvers) ShadowStatus(ctx context.Context, keyspace string) (schema.ShadowStatus, error) {
-	if _, ok := r.s.Catalog.View().Keyspace(keyspace); !ok {
+	if _, ok := r.settings.Catalog.View().Keyspace(keyspace); !ok {
 		return schema.ShadowStatus{}, coordinator.UnknownKeyspace(keyspace)
 	}
 	out := schema.ShadowStatus{Nodes: map[string]schema.ShadowReport{}}
@@ -82,15 +82,15 @@ func (r *Resolvers) ShadowStatus(ctx context.Context, keyspace string) (schema.S
 // StopShadow stops the shadow on all reachable members. Other members stop it when they receive the
 // metadata.
 func (r *Resolvers) StopShadow(ctx context.Context, keyspace string) error {
-	if _, ok := r.s.Catalog.View().Keyspace(keyspace); !ok {
+	if _, ok := r.settings.Catalog.View().Keyspace(keyspace); !ok {
 		return coordinator.UnknownKeyspace(keyspace)
 	}
-	if err := r.s.Bindings.Shadow(ctx, keyspace, [32]byte{}); err != nil {
+	if err := r.settings.Bindings.Shadow(ctx, keyspace, [32]byte{}); err != nil {
 		return coordinator.MetadataError(err)
 	}
 	for _, a := range r.broadcastAction(ctx, &wire.ResolverAct{Act: wire.ActShadowStop, Keyspace: keyspace}) {
 		if a.Err != nil {
-			r.s.Logger.Warn("failed to stop the shadow resolver on a member", "keyspace", keyspace, "member", a.Node, "err", a.Err)
+			r.settings.Logger.Warn("failed to stop the shadow resolver on a member", "keyspace", keyspace, "member", a.Node, "err", a.Err)
 		}
 	}
 	return nil

@@ -32,7 +32,7 @@ func (r *Resolvers) probeMaxSize(ctx context.Context, ks cluster.Keyspace, m *re
 		return nil // the law check reports this error
 	}
 	values = append(slices.Clone(u.Samples), values...)
-	for _, c := range r.s.Conflicts(r.s.Catalog.View(), ks) {
+	for _, c := range r.settings.Conflicts(r.settings.Catalog.View(), ks) {
 		for _, v := range c.Versions {
 			values = append(values, v.Bytes)
 		}

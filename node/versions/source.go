@@ -94,7 +94,7 @@ func (e Engines) javascript() ([]byte, error) {
 
 // translate applies Engines.Translate to an upload in place.
 func (r *Resolvers) translate(u *schema.Upload) (err error) {
-	e := Engines{r.s.Builtins, r.s.JavaScript}
+	e := Engines{r.settings.Builtins, r.settings.JavaScript}
 	if u.Module, u.Config, err = e.Translate(u.Media, "rules", u.Module, u.Config); err != nil {
 		return &problem.Error{Code: problem.ResolverInvalid, Detail: err.Error(), Err: err}
 	}

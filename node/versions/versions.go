@@ -2,7 +2,7 @@
 // the members, activation, shadowing, rollback and garbage collection.
 //
 // [Resolvers] implements the administrative operations. [Laws] checks the merge laws on samples and
-// on local data, and [Guarded] checks them before siblings are collapsed. Start reading at
+// on local data, and [LawCheckingMerger] checks them before siblings are collapsed. Start reading at
 // [Resolvers.Upload].
 package versions
 
@@ -57,7 +57,7 @@ type Settings struct {
 	Bindings  Bindings
 	Members   coordinator.Members
 	Transport coordinator.Transport
-	Modules   Shelf
+	Modules   ModuleStorage
 	Merger    *conflict.Merger
 	Limits    config.Limits
 	Builtins  func(name string) ([]byte, bool)
@@ -83,7 +83,7 @@ type Settings struct {
 type Resolvers struct {
 	ignored atomic.Pointer[[]ignoredResolver]
 
-	s              Settings
+	settings       Settings
 	moduleGC       moduleGC
 	retestSchedule retestSchedule
 	bindErr        atomic.Pointer[error] // see BindError
@@ -91,7 +91,7 @@ type Resolvers struct {
 
 // New returns the resolver manager of a node.
 func New(s Settings) *Resolvers {
-	return &Resolvers{s: s, moduleGC: moduleGC{disk: s.Modules, now: s.Now}}
+	return &Resolvers{settings: s, moduleGC: moduleGC{disk: s.Modules, now: s.Now}}
 }
 
 // builtin sets u.Module if u names a built-in resolver.
@@ -100,11 +100,11 @@ func (r *Resolvers) builtin(u *schema.Upload) error {
 		return nil
 	}
 	var ok bool
-	if u.Module, ok = r.s.Builtins(u.Builtin); ok {
+	if u.Module, ok = r.settings.Builtins(u.Builtin); ok {
 		return nil
 	}
 	known := "this node has no built-in resolvers"
-	if names := r.s.BuiltinNames; len(names) > 0 {
+	if names := r.settings.BuiltinNames; len(names) > 0 {
 		known = "choose one of " + strings.Join(names, ", ")
 	}
 	return &problem.Error{Code: problem.ResolverInvalid, Detail: fmt.Sprintf("there is no builtin resolver %q: %s", u.Builtin, known)}
@@ -114,7 +114,7 @@ func (r *Resolvers) builtin(u *schema.Upload) error {
 // fails if a member cannot compile it. An unreachable member fetches and compiles it later, and
 // returns siblings until then.
 func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload) (schema.ResolverUpload, error) {
-	ks, ok := r.s.Catalog.View().Keyspace(keyspace)
+	ks, ok := r.settings.Catalog.View().Keyspace(keyspace)
 	if !ok {
 		return schema.ResolverUpload{}, coordinator.UnknownKeyspace(keyspace)
 	}
@@ -153,7 +153,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		up.Warnings = append(slices.Clone(up.Warnings), warning)
 	}
 	if isRules(u.Media) {
-		up.Warnings = append(slices.Clone(up.Warnings), RuleWarnings(u.Config, slices.Concat(u.Samples, r.s.Values(ks)))...)
+		up.Warnings = append(slices.Clone(up.Warnings), RuleWarnings(u.Config, slices.Concat(u.Samples, r.settings.Values(ks)))...)
 	}
 	if u.Measure {
 		up.Fits = r.probeMaxSize(ctx, ks, m, u)
@@ -191,7 +191,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 	if err := r.setPolicy(ctx, keyspace, config.PolicyResolver); err != nil {
 		return schema.ResolverUpload{}, err
 	}
-	r.s.Logger.Info("resolver activated", "keyspace", keyspace, "version", up.Version, "sha256", up.SHA256, "check", up.Check.Outcome,
+	r.settings.Logger.Info("resolver activated", "keyspace", keyspace, "version", up.Version, "sha256", up.SHA256, "check", up.Check.Outcome,
 		"ancestors", up.Ancestors, "reason", up.AncestorsReason)
 	return up, nil
 }
@@ -222,7 +222,7 @@ func isTransient(code resolver.Code) bool {
 }
 
 func (r *Resolvers) setPolicy(ctx context.Context, keyspace string, p config.Policy) error {
-	ks, ok := r.s.Catalog.View().Keyspace(keyspace)
+	ks, ok := r.settings.Catalog.View().Keyspace(keyspace)
 	if !ok {
 		return coordinator.UnknownKeyspace(keyspace)
 	}
@@ -230,26 +230,26 @@ func (r *Resolvers) setPolicy(ctx context.Context, keyspace string, p config.Pol
 		return nil
 	}
 	ks.Conflict = p
-	_, err := r.s.Catalog.PutKeyspace(ctx, ks)
+	_, err := r.settings.Catalog.PutKeyspace(ctx, ks)
 	return coordinator.MetadataError(err)
 }
 
 // Status returns a keyspace's resolver, its history and this node's merge statistics.
 func (r *Resolvers) Status(keyspace string) (schema.ResolverStatus, error) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	if !ok {
 		return schema.ResolverStatus{}, coordinator.UnknownKeyspace(keyspace)
 	}
 	active, bound := v.Active(keyspace)
 	bound = bound && ks.Conflict == config.PolicyResolver
-	st := schema.ResolverStatus{History: []schema.ResolverVersion{}, Candidates: r.candidates(v, keyspace), Paths: r.s.Merger.Totals().Paths}
+	st := schema.ResolverStatus{History: []schema.ResolverVersion{}, Candidates: r.candidates(v, keyspace), Paths: r.settings.Merger.Totals().Paths}
 	if shadow, ok := v.Shadow(keyspace); ok {
 		st.Shadow = hex.EncodeToString(shadow[:])
 	}
 	for _, b := range v.Bindings(keyspace) {
 		rv := resolverVersion(b)
-		ms := r.s.Merger.Module(b.SHA256)
+		ms := r.settings.Merger.Module(b.SHA256)
 		rv.Calls, rv.Failures, rv.Errors = ms.Calls, ms.Failures, ms.Errors
 		rv.Active = bound && b.Epoch == active.Epoch && b.SHA256 == active.SHA256
 		if rv.Active {
@@ -258,15 +258,15 @@ func (r *Resolvers) Status(keyspace string) (schema.ResolverStatus, error) {
 		st.History = append(st.History, rv)
 	}
 	if bound {
-		ms := r.s.Merger.Module(active.SHA256)
-		st.Calls, st.Failures, st.Errors, st.Loaded = ms.Calls, ms.Failures, ms.Errors, r.s.Merger.Loaded(active.SHA256)
+		ms := r.settings.Merger.Module(active.SHA256)
+		st.Calls, st.Failures, st.Errors, st.Loaded = ms.Calls, ms.Failures, ms.Errors, r.settings.Merger.Loaded(active.SHA256)
 		st.Micros.Max, st.Fuel.Max = micros(ms.Max), ms.MaxFuel
 		if ms.Calls > 0 {
 			st.Micros.Mean = micros(ms.Total) / float64(ms.Calls)
 			st.Fuel.Mean = float64(ms.Fuel) / float64(ms.Calls)
 		}
-		st.Certificate = r.s.Certificate(active.SHA256)
-		if q := r.s.Merger.Quarantined(replica.PolicyOf(v, ks)); q != nil {
+		st.Certificate = r.settings.Certificate(active.SHA256)
+		if q := r.settings.Merger.Quarantined(replica.PolicyOf(v, ks)); q != nil {
 			st.Quarantine = &schema.ResolverQuarantine{Since: q.Since, Code: q.Code, Reason: q.Reason}
 		}
 	}
@@ -286,7 +286,7 @@ func resolverVersion(b cluster.Binding) schema.ResolverVersion {
 
 // Module returns the bytes of the active module.
 func (r *Resolvers) Module(ctx context.Context, keyspace string) ([]byte, error) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	if _, ok := v.Keyspace(keyspace); !ok {
 		return nil, coordinator.UnknownKeyspace(keyspace)
 	}
@@ -308,7 +308,7 @@ const fetchTimeout = 10 * time.Second
 // Fetch returns a module from the local disk. If it is missing, Fetch downloads it from another
 // member, verifies its hash and stores it.
 func (r *Resolvers) Fetch(ctx context.Context, sha [32]byte) ([]byte, error) {
-	b, ok, err := r.s.Modules.Module(sha)
+	b, ok, err := r.settings.Modules.Module(sha)
 	if ok {
 		return b, nil
 	}
@@ -316,8 +316,8 @@ func (r *Resolvers) Fetch(ctx context.Context, sha [32]byte) ([]byte, error) {
 	if err != nil { // a copy that cannot be read is replaced by another member's
 		errs = append(errs, fmt.Errorf("this node's copy: %w", err))
 	}
-	for _, m := range r.s.Catalog.View().Members {
-		if m.ID == r.s.Self {
+	for _, m := range r.settings.Catalog.View().Members {
+		if m.ID == r.settings.Self {
 			continue
 		}
 		reply, err := r.fetchFrom(ctx, m.ID, sha)
@@ -329,7 +329,7 @@ func (r *Resolvers) Fetch(ctx context.Context, sha [32]byte) ([]byte, error) {
 		if !ok || !got.Found || sha256.Sum256(got.Module) != sha {
 			continue
 		}
-		return got.Module, r.s.Modules.PutModule(sha, got.Module)
+		return got.Module, r.settings.Modules.PutModule(sha, got.Module)
 	}
 	if len(errs) == 0 {
 		return nil, fmt.Errorf("module %s: %w", hex.EncodeToString(sha[:8]), errModuleNotFound)
@@ -341,7 +341,7 @@ func (r *Resolvers) Fetch(ctx context.Context, sha [32]byte) ([]byte, error) {
 func (r *Resolvers) fetchFrom(ctx context.Context, node string, sha [32]byte) (wire.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	return r.s.Transport.Call(ctx, node, &wire.ModuleGet{SHA256: sha})
+	return r.settings.Transport.Call(ctx, node, &wire.ModuleGet{SHA256: sha})
 }
 
 // Serve handles module and resolver messages from peers. handled is false for other messages.
@@ -352,7 +352,7 @@ func (r *Resolvers) Serve(ctx context.Context, m wire.Message) (reply wire.Messa
 		return reply, true, err
 	case *wire.ModuleGet:
 		r.markUsed(m.SHA256)
-		b, ok, err := r.s.Modules.Module(m.SHA256)
+		b, ok, err := r.settings.Modules.Module(m.SHA256)
 		return &wire.ModuleReply{Found: ok, Module: b}, true, err
 	case *wire.ModulePut:
 		if _, err := r.storeAndCompile(ctx, resolver.Identity(m.Module, m.Config), m.Module, m.Config, true); err != nil {
@@ -365,7 +365,7 @@ func (r *Resolvers) Serve(ctx context.Context, m wire.Message) (reply wire.Messa
 
 // Rollback distributes an earlier version as Upload does, and reactivates it under a new epoch.
 func (r *Resolvers) Rollback(ctx context.Context, keyspace string, version int) (schema.ResolverVersion, error) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	if _, ok := v.Keyspace(keyspace); !ok {
 		return schema.ResolverVersion{}, coordinator.UnknownKeyspace(keyspace)
 	}
@@ -374,7 +374,7 @@ func (r *Resolvers) Rollback(ctx context.Context, keyspace string, version int) 
 			return schema.ResolverVersion{}, err
 		}
 	}
-	if err := r.s.Bindings.Activate(ctx, keyspace, version); err != nil {
+	if err := r.settings.Bindings.Activate(ctx, keyspace, version); err != nil {
 		if errors.Is(err, cluster.ErrUnknown) {
 			return schema.ResolverVersion{}, &problem.Error{Code: problem.NotFound, Detail: fmt.Sprintf("keyspace %s has no resolver version %d", keyspace, version)}
 		}
@@ -383,7 +383,7 @@ func (r *Resolvers) Rollback(ctx context.Context, keyspace string, version int) 
 	if err := r.setPolicy(ctx, keyspace, config.PolicyResolver); err != nil {
 		return schema.ResolverVersion{}, err
 	}
-	b, _ := r.s.Catalog.View().Active(keyspace)
+	b, _ := r.settings.Catalog.View().Active(keyspace)
 	rv := resolverVersion(b)
 	rv.Active = true
 	return rv, nil
@@ -391,10 +391,10 @@ func (r *Resolvers) Rollback(ctx context.Context, keyspace string, version int) 
 
 // Remove unbinds the resolver and sets the conflict policy to siblings. The history is kept.
 func (r *Resolvers) Remove(ctx context.Context, keyspace string) error {
-	if _, ok := r.s.Catalog.View().Keyspace(keyspace); !ok {
+	if _, ok := r.settings.Catalog.View().Keyspace(keyspace); !ok {
 		return coordinator.UnknownKeyspace(keyspace)
 	}
-	if err := r.s.Bindings.Unbind(ctx, keyspace); err != nil {
+	if err := r.settings.Bindings.Unbind(ctx, keyspace); err != nil {
 		return coordinator.MetadataError(err)
 	}
 	return r.setPolicy(ctx, keyspace, config.PolicySiblings)
@@ -403,7 +403,7 @@ func (r *Resolvers) Remove(ctx context.Context, keyspace string) error {
 // Try merges the given values without storing anything. It uses the active version, or the uploaded
 // version whose hex SHA-256 is candidate.
 func (r *Resolvers) Try(ctx context.Context, keyspace, candidate string, req schema.TryRequest) (schema.TryResult, error) {
-	v := r.s.Catalog.View()
+	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	if !ok {
 		return schema.TryResult{}, coordinator.UnknownKeyspace(keyspace)
@@ -430,7 +430,7 @@ func (r *Resolvers) Try(ctx context.Context, keyspace, candidate string, req sch
 			ancestor.Value = &causal.Value{Bytes: a.Value, ContentType: a.ContentType, TimeMs: a.TimeMs}
 		}
 	}
-	res, err := r.s.Merger.Try(ctx, p, []byte(req.Key), ancestor, values)
+	res, err := r.settings.Merger.Try(ctx, p, []byte(req.Key), ancestor, values)
 	if err != nil {
 		return schema.TryResult{}, &problem.Error{Code: problem.NotFound, Detail: err.Error(), Err: err}
 	}

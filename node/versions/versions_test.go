@@ -199,7 +199,7 @@ func (f *fixture) upload(t *testing.T, module []byte) error {
 // A check that shutdown interrupts has no result.
 func TestCheckOfClosedModuleFails(t *testing.T) {
 	f := newFixture(t)
-	f.s.Laws = func(ctx context.Context, _ cluster.Keyspace, m *resolver.Module, _ []byte, _ Samples) schema.ResolverCheck {
+	f.settings.Laws = func(ctx context.Context, _ cluster.Keyspace, m *resolver.Module, _ []byte, _ Samples) schema.ResolverCheck {
 		if err := m.Close(ctx); err != nil {
 			t.Error(err)
 		}
@@ -287,7 +287,7 @@ func TestServeModulePut(t *testing.T) {
 	if reply, handled, err := f.Serve(t.Context(), &wire.ModulePut{Module: selectingModule(0)}); err != nil || !handled || reply.Kind() != wire.KindAck {
 		t.Fatalf("unexpected result: %v, %v", reply, err)
 	}
-	if !f.s.Merger.Loaded(sha256.Sum256(selectingModule(0))) {
+	if !f.settings.Merger.Loaded(sha256.Sum256(selectingModule(0))) {
 		t.Fatal("the module was acknowledged before it was compiled")
 	}
 	for _, bad := range []*wire.ModulePut{{Module: []byte("junk")}, {Module: selectingModule(0), Config: []byte("no configure export")}} {
@@ -318,10 +318,10 @@ func TestUnreadableModule(t *testing.T) {
 func TestOnlyCheckWarnActivatesARegression(t *testing.T) {
 	for check, refused := range map[string]bool{schema.CheckStrict: true, schema.CheckSamples: true, schema.CheckWarn: false} {
 		f := newFixture(t)
-		f.s.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
+		f.settings.Laws = func(context.Context, cluster.Keyspace, *resolver.Module, []byte, Samples) schema.ResolverCheck {
 			return schema.ResolverCheck{Outcome: schema.OutcomeLawful}
 		}
-		f.s.Conflicts = func(*cluster.View, cluster.Keyspace) []conflict.Conflicted {
+		f.settings.Conflicts = func(*cluster.View, cluster.Keyspace) []conflict.Conflicted {
 			return []conflict.Conflicted{{Key: []byte("k"), Versions: []causal.Version{
 				{Value: causal.Value{Bytes: []byte("a")}}, {Value: causal.Value{Bytes: []byte("b")}},
 			}}}

@@ -59,9 +59,9 @@ func (d *Decoder) backupRead() *BackupRead {
 //	backupPage := u8 flags (1 more, 2 partial, 4 unavailable)  u64 diverged  uvarint unmerged
 //	              uvarint count  count * digest  uvarint count  count * (bytes key  bytes object)
 type BackupPage struct {
-	// More reports that the page is complete only up to its last entry.
+	// More is true if the page is complete only up to its last entry.
 	More bool
-	// Partial reports that too few replicas answered, and Unavailable that none did.
+	// Partial is true if too few replicas answered, and Unavailable if none did.
 	Partial, Unavailable bool
 	// Diverged has a bit for each branch on which the replicas disagree.
 	Diverged uint64

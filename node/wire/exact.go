@@ -121,7 +121,7 @@ type HistoryReply struct {
 	// Dots are those that were found. Entries has an element for each, in the same order.
 	Dots    causal.Dots
 	Entries [][]byte
-	// More reports that the reply is full, and that the node may have some of the other dots too.
+	// More is true if the reply is full; the node may have some of the other dots too.
 	More bool
 }
 

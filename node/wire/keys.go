@@ -24,7 +24,7 @@ type Keys struct {
 
 // KeysReply answers Keys.
 //
-//	keysReply := u8 flags (1 more, 2 unsure)  uvarint count  count * (bytes key  16 bytes hash  u8 flags (1 siblings))
+//	keysReply := u8 flags (1 more, 2 recovering)  uvarint count  count * (bytes key  16 bytes hash  u8 flags (1 siblings))
 type KeysReply struct {
 	Keys []ListedKey
 	// More means that more keys follow. Keys is then not empty.

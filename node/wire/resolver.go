@@ -29,7 +29,7 @@ func (m *ModulePut) AppendTo(dst []byte) []byte {
 // Act is an action on a keyspace's resolver. Values must never be reused.
 type Act uint8
 
-// The actions. Done refers to the field of ResolverActReply.
+// Values of [Act]. Done refers to the field of ResolverActReply.
 const (
 	// ActRelease lifts the quarantine of the active version. Done reports whether it was quarantined.
 	ActRelease Act = iota + 1

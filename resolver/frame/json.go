@@ -52,7 +52,7 @@ func appendSibling(dst []byte, s Sibling) []byte {
 
 // appendString appends s as a JSON string. Invalid UTF-8 becomes U+FFFD.
 func appendString(dst []byte, s string) []byte {
-	if isPlain(s) {
+	if needsNoEscaping(s) {
 		return append(append(append(dst, '"'), s...), '"')
 	}
 	b, err := json.Marshal(s)
@@ -62,8 +62,8 @@ func appendString(dst []byte, s string) []byte {
 	return append(dst, b...)
 }
 
-// isPlain reports whether s is ASCII that encoding/json would not escape.
-func isPlain(s string) bool {
+// needsNoEscaping reports whether s is ASCII that encoding/json would not escape.
+func needsNoEscaping(s string) bool {
 	for i := range len(s) {
 		switch c := s[i]; {
 		case c < ' ', c >= utf8.RuneSelf, c == '"', c == '\\', c == '<', c == '>', c == '&':

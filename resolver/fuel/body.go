@@ -522,7 +522,7 @@ func (m *module) instructionFD(f *flow, at int) {
 	if op == 0xe3 || op == 0xe7 || op == 0xef || op == 0xf3 { // sqrt, div
 		f.run += priceDivide
 	}
-	if l := makesNaNFD(op); l != 0 && !m.nextReadsLanes(l) {
+	if l := vectorMakesNaN(op); l != 0 && !m.nextReadsLanes(l) {
 		f.temps[nanSlot(V128)] = true
 		f.add(node{kind: nodeNaN, aux: uint8(l), at: int32(at), end: int32(m.c.pos)})
 	}
@@ -535,8 +535,8 @@ func (m *module) nextIgnoresNaNBits() bool {
 	return len(rest) > 0 && ignoresNaNBits(rest[0]) || len(rest) > 1 && rest[0] == opPrefixFC && rest[1] <= 7
 }
 
-// nextReadsLanes is nextIgnoresNaNBits for vectors. The next instruction must use the same lane
-// shape, or it could interpret the bits of a NaN as a number.
+// nextReadsLanes is like nextIgnoresNaNBits, but for vectors. The next instruction must use the
+// same lane shape, or it could interpret the bits of a NaN as a number.
 func (m *module) nextReadsLanes(l lanes) bool {
 	rest := m.c.b[m.c.pos:m.c.end]
 	if len(rest) < 2 || rest[0] != opPrefixFD {
@@ -552,7 +552,7 @@ func (m *module) nextReadsLanes(l lanes) bool {
 	case op >= 0x47 && op <= 0x4c:
 		return l == lanesF64
 	default:
-		return makesNaNFD(op) == l
+		return vectorMakesNaN(op) == l
 	}
 }
 

@@ -100,7 +100,7 @@ func (f *flow) priceBeforeEnd(n *node, after int64) int64 {
 	return after
 }
 
-// priceBeforeIf is priceBefore for an if.
+// priceBeforeIf is like priceBefore, but for an if.
 func (f *flow) priceBeforeIf(n *node, then int64, split bool) int64 {
 	otherwise := int64(n.endPrice)
 	where := n.a // the node at which the else path can be charged

@@ -125,7 +125,7 @@ func stackEffect(op byte) int64 {
 	}
 }
 
-// stackEffectFC is stackEffect for opcodes with the 0xFC prefix.
+// stackEffectFC is like stackEffect, but for opcodes with the 0xFC prefix.
 func stackEffectFC(op uint32) int64 {
 	switch {
 	case op == 8, op == 10, op == 11, op == 12, op == 14, op == 17:
@@ -139,8 +139,8 @@ func stackEffectFC(op uint32) int64 {
 	}
 }
 
-// stackEffectFD is stackEffect for vector opcodes. Most arithmetic is treated as unary, because
-// overestimating the height is safe.
+// stackEffectFD is like stackEffect, but for vector opcodes. Most arithmetic is treated as unary,
+// because overestimating the height is safe.
 func stackEffectFD(op uint32) int64 {
 	switch {
 	case op == opV128Const:

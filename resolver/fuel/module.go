@@ -209,7 +209,7 @@ func (m *module) content(id byte) {
 	case sectionTable:
 		m.c.each("tables", maxTables, m.table)
 	case sectionMemory:
-		m.c.each("memories", maxImports, m.memory)
+		m.c.each("memories", maxImports, m.parseMemory)
 	case sectionGlobal:
 		m.c.each("globals", maxGlobals, m.global)
 	case sectionExport:
@@ -285,7 +285,7 @@ func (m *module) table() {
 	m.tables = append(m.tables, t)
 }
 
-func (m *module) memory() {
+func (m *module) parseMemory() {
 	minSize, maxSize := m.c.bounds()
 	if m.memories++; m.memories > 1 {
 		m.c.unsupported(severalMemories, "%d memories", m.memories)

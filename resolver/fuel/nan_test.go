@@ -139,7 +139,7 @@ func TestNaNConversions(t *testing.T) {
 	}
 }
 
-// TestVectorNaNs is TestNaNsAreCanonical for vector instructions.
+// TestVectorNaNs is like TestNaNsAreCanonical, but for vector instructions.
 func TestVectorNaNs(t *testing.T) {
 	t.Parallel()
 	m := newTestHost(t, false, "")

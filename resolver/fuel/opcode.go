@@ -176,8 +176,8 @@ const (
 	lanesF64 lanes = 2
 )
 
-// makesNaNFD is makesNaN for vector opcodes. pmin and pmax return an operand unchanged.
-func makesNaNFD(op uint32) lanes {
+// vectorMakesNaN is like makesNaN, but for vector opcodes. pmin and pmax return an operand unchanged.
+func vectorMakesNaN(op uint32) lanes {
 	switch {
 	case op >= 0x67 && op <= 0x6a, op == 0xe3, op >= 0xe4 && op <= 0xe9, op == 0x5e:
 		return lanesF32

@@ -11,7 +11,7 @@ import (
 // in reverse order, and must keep the data that all siblings share. Agree returns the violation, if
 // any. An error means that a merge failed and the check is inconclusive.
 func Agree(ctx context.Context, merge Merge, siblings []resolver.Sibling, deletes bool) (*Violation, error) {
-	c := &checker{ctx: ctx, searchCtx: ctx, merge: merge, o: Options{Deletes: deletes}, done: make(map[string]merged)}
+	c := &checker{ctx: ctx, searchCtx: ctx, merge: merge, opts: Options{Deletes: deletes}, done: make(map[string]merged)}
 	t := testCase{}
 	for _, s := range siblings {
 		v := value{bytes: s.Value, ctype: s.ContentType, timeMs: s.TimeMs, deleted: s.Deleted}
@@ -68,7 +68,7 @@ func (c *checker) checkShared(inputs []value, out value) *testCase {
 		}
 	}
 	for _, d := range changes(shared, merged) {
-		if broken, err := c.testPreserved(inputs[0], d.was); err == nil && broken != nil {
+		if broken, err := c.testPreserved(inputs[0], d.before); err == nil && broken != nil {
 			return broken
 		}
 	}

@@ -113,7 +113,7 @@ func (c *checker) checkCalls() *Violation {
 	ab, ba := f(leaf(0), leaf(1)), f(leaf(1), leaf(0))
 	for i := range c.samples {
 		// After a few samples, continue only to find an input for the calls that have always failed.
-		if i >= (c.o.Rounds+7)/8 && !slices.ContainsFunc(c.report.calls[:], callResults.alwaysFailed) {
+		if i >= (c.opts.Rounds+7)/8 && !slices.ContainsFunc(c.report.calls[:], callResults.alwaysFailed) {
 			break
 		}
 		if c.timedOut() {
@@ -125,7 +125,7 @@ func (c *checker) checkCalls() *Violation {
 				_, _ = c.run(nil, []value{a, b, merged}) // run records the result
 			}
 		}
-		if c.o.ignoresAncestor() {
+		if c.opts.ignoresAncestor() {
 			continue
 		}
 		// This call proves no law, because a resolver may answer it without reading the values.
@@ -143,6 +143,6 @@ func (c *checker) checkCalls() *Violation {
 		}
 	}
 	c.report.callsChecked = true
-	c.progress(c.o.Rounds, false)
+	c.progress(c.opts.Rounds, false)
 	return nil
 }

@@ -33,7 +33,7 @@ type checker struct {
 	// searchCtx expires before ctx, which leaves time to shrink a counterexample.
 	searchCtx    context.Context
 	merge        Merge
-	o            Options
+	opts         Options
 	rng          *rand.Rand
 	pool         []value
 	samples      int // the samples are pool[:samples]
@@ -41,8 +41,8 @@ type checker struct {
 	realRounds   int // number of rounds on samples and their merges, before invented values
 	// done caches the current round's merges, which many equations share. nil disables the cache.
 	done map[string]merged
-	// early holds merges from the first rounds. Later rounds repeat them to detect hidden state.
-	early         []testCase
+	// earlyMerges holds merges from the first rounds. Later rounds repeat them to detect hidden state.
+	earlyMerges   []testCase
 	evidenceBytes int
 	report        Report
 	// merges counts all merges, and exhausted those that ran out of fuel or time.
@@ -61,8 +61,8 @@ func (c *checker) alwaysExhausted(n int) bool {
 
 // timedOut reports whether the search budget is used up, and if so marks the report incomplete.
 func (c *checker) timedOut() bool {
-	c.report.cutShort = c.searchCtx.Err() != nil
-	return c.report.cutShort
+	c.report.budgetExhausted = c.searchCtx.Err() != nil
+	return c.report.budgetExhausted
 }
 
 type merged struct {
@@ -119,7 +119,7 @@ func (c *checker) visibleInputs(values []value, threeWay bool) ([]value, error) 
 		switch {
 		case !v.deleted:
 			out = append(out, v)
-		case !c.o.Deletes && (!threeWay || !c.o.mergesDeletes()):
+		case !c.opts.Deletes && (!threeWay || !c.opts.mergesDeletes()):
 			return nil, errDeleteUnsupported
 		case at < 0:
 			at = len(out)
@@ -144,7 +144,7 @@ func (c *checker) run(ancestor *value, values []value) (value, error) {
 	var in []resolver.Sibling
 	merge := c.merge
 	if ancestor != nil && ancestor.deleted {
-		merge = c.o.MergeNew
+		merge = c.opts.MergeNew
 	} else if ancestor != nil {
 		in = append(in, resolver.Sibling{Value: bytes.Clone(ancestor.bytes), ContentType: ancestor.ctype, TimeMs: ancestor.timeMs, Ancestor: true})
 	}
@@ -312,10 +312,10 @@ func (c *checker) round(n int) *testCase {
 		return nil
 	}
 	switch {
-	case n%4 == 1 && !c.o.ignoresAncestor():
+	case n%4 == 1 && !c.opts.ignoresAncestor():
 		t.ancestor = new(c.pool[c.rng.IntN(len(c.pool))])
 		t.inputs = t.inputs[:2]
-	case n%4 == 2 && c.o.Deletes:
+	case n%4 == 2 && c.opts.Deletes:
 		i := c.rng.IntN(len(t.inputs))
 		t.inputs[i] = value{deleted: true, timeMs: t.inputs[i].timeMs}
 	}
@@ -347,8 +347,8 @@ func (c *checker) round(n int) *testCase {
 	t.l, err = c.eval(whole, t.inputs, t.ancestor)
 	c.done = nil
 	if err == nil {
-		if len(c.early) < maxEarly {
-			c.early = append(c.early, t)
+		if len(c.earlyMerges) < maxEarly {
+			c.earlyMerges = append(c.earlyMerges, t)
 			c.addToPool(t.l)
 		}
 		if broken := c.checkEquation(t, c.repeat); broken != nil {
@@ -358,8 +358,8 @@ func (c *checker) round(n int) *testCase {
 			return broken
 		}
 	}
-	if len(c.early) > 0 {
-		if broken := c.checkEquation(c.early[n/2%len(c.early)], c.repeat); broken != nil {
+	if len(c.earlyMerges) > 0 {
+		if broken := c.checkEquation(c.earlyMerges[n/2%len(c.earlyMerges)], c.repeat); broken != nil {
 			return broken
 		}
 	}
@@ -488,7 +488,7 @@ func (c *checker) addToPool(v value) {
 		return
 	}
 	w := newValue(v.bytes)
-	if c.o.Verbatim {
+	if c.opts.Verbatim {
 		w.ctype = v.ctype
 	}
 	c.pool = append(c.pool, w)

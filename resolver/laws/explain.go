@@ -131,11 +131,11 @@ func (e Equation) tied() bool {
 
 // collect adds an equation to the evidence, up to a quota per law.
 func (c *checker) collect(law string, t testCase) {
-	limit := c.o.Evidence
-	if len(c.o.Operations) > 0 {
+	limit := c.opts.Evidence
+	if len(c.opts.Operations) > 0 {
 		limit -= min(raceEvidence, limit/4) // operations are tested last
 	}
-	if c.report.Laws[law] <= max(1, c.o.Evidence/4) {
+	if c.report.Laws[law] <= max(1, c.opts.Evidence/4) {
 		c.addEvidence(t.equationOf(law), limit)
 	}
 }

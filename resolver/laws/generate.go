@@ -188,7 +188,7 @@ func (c *checker) longLists(n int) ([]value, *testCase) {
 			continue
 		}
 		_, err := c.run(nil, []value{a, b})
-		if c.o.lastFuel != nil && *c.o.lastFuel > maxLongListFuel {
+		if c.opts.lastFuel != nil && *c.opts.lastFuel > maxLongListFuel {
 			c.maxListLength = size/4 + 1
 		} else if err == nil {
 			return []value{a, b}, nil

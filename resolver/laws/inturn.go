@@ -45,7 +45,7 @@ func newRace(base value, p, q Operation) race {
 
 // apply runs one operation on v.
 func (c *checker) apply(v value, s step) (value, error) {
-	resp, err := c.o.Update(c.ctx, resolver.UpdateRequest{
+	resp, err := c.opts.Update(c.ctx, resolver.UpdateRequest{
 		Value:     resolver.Sibling{Value: bytes.Clone(v.bytes), ContentType: v.ctype, TimeMs: v.timeMs, Deleted: v.deleted},
 		Operation: bytes.Clone(s.Body), ContentType: cmp.Or(s.ContentType, jsonType), TimeMs: s.timeMs, ID: s.id,
 	})
@@ -67,7 +67,7 @@ func (c *checker) apply(v value, s step) (value, error) {
 // give a removal something to remove even if no sample value contains it.
 func (c *checker) withCreatedValues(values []value) []value {
 	values = slices.Clone(values)
-	for i, op := range c.o.Operations {
+	for i, op := range c.opts.Operations {
 		if c.searchCtx.Err() != nil {
 			break
 		}
@@ -82,7 +82,7 @@ func (c *checker) withCreatedValues(values []value) []value {
 // races returns every pair of operations on every base, or a selection if there are too many.
 // The selection begins with each operation against itself, which exposes the most common faults.
 func (c *checker) races(bases []value) []race {
-	ops := c.o.Operations
+	ops := c.opts.Operations
 	var same, mixed [][2]int
 	for i := range ops {
 		same = append(same, [2]int{i, i})
@@ -92,7 +92,7 @@ func (c *checker) races(bases []value) []race {
 	}
 	c.rng.Shuffle(len(mixed), func(i, j int) { mixed[i], mixed[j] = mixed[j], mixed[i] })
 	pairs := slices.Concat(same, mixed)
-	out := make([]race, min(len(pairs)*len(bases), racesPerRound*c.o.Rounds))
+	out := make([]race, min(len(pairs)*len(bases), racesPerRound*c.opts.Rounds))
 	for n := range out {
 		pass, i := n/len(pairs), n%len(pairs)
 		out[n] = newRace(bases[(pass+i)%len(bases)], ops[pairs[i][0]], ops[pairs[i][1]])
@@ -126,7 +126,7 @@ func (c *checker) checkOperations() *Violation {
 		}
 		c.report.Tested++
 		if c.report.Laws[InTurn]++; c.report.Laws[InTurn] <= raceEvidence {
-			c.addEvidence(r.equation(), c.o.Evidence)
+			c.addEvidence(r.equation(), c.opts.Evidence)
 		}
 	}
 	return nil
@@ -155,15 +155,15 @@ func (c *checker) runRace(r *race) (holds bool, err error) {
 		return false, err
 	}
 	return r.merged.sameBytes(r.pq) || r.merged.sameBytes(r.qp) ||
-		c.o.Features&resolver.FeatureFieldByField != 0 && matchesByField(r.merged, r.pq, r.qp), nil
+		c.opts.Features&resolver.FeatureFieldByField != 0 && matchesByField(r.merged, r.pq, r.qp), nil
 }
 
 // mergeResults merges the results of two concurrent operations as a node would.
 func (c *checker) mergeResults(r race) (value, error) {
 	switch {
-	case r.a.deleted && r.b.deleted, c.o.ignoresAncestor() && r.a.equal(r.b):
+	case r.a.deleted && r.b.deleted, c.opts.ignoresAncestor() && r.a.equal(r.b):
 		return r.a, nil
-	case c.o.ignoresAncestor():
+	case c.opts.ignoresAncestor():
 		return c.run(nil, []value{r.a, r.b})
 	}
 	return c.run(&r.base, []value{r.a, r.b})
@@ -242,8 +242,8 @@ func matchesByField(merged, x, y value) bool {
 	return fieldMatches(trees[0], trees[1], trees[2])
 }
 
-// fieldMatches is matchesByField for one field; nil means absent. An array counts as one field,
-// unless it has the same number of objects in all three.
+// fieldMatches is like matchesByField, but for one field; nil means absent. An array counts as one
+// field, unless it has the same number of objects in all three.
 func fieldMatches(merged, x, y *tree) bool {
 	if equalTrees(merged, x) || equalTrees(merged, y) {
 		return true

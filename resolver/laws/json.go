@@ -36,8 +36,8 @@ func parseTree(b []byte) (*tree, error) {
 	return parseLarge(b)
 }
 
-// parseLarge is parseTree without the size limit. It preserves invalid UTF-8, and stores a lone
-// surrogate such as \ud83d in its three-byte WTF-8 encoding.
+// parseLarge is like parseTree, but without the size limit. It preserves invalid UTF-8, and stores
+// a lone surrogate such as \ud83d in its three-byte WTF-8 encoding.
 func parseLarge(b []byte) (*tree, error) {
 	if !json.Valid(b) {
 		return nil, errJSON

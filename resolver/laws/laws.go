@@ -26,7 +26,7 @@ import (
 // Outcome is the verdict of a check.
 type Outcome string
 
-// The outcomes.
+// Values of [Outcome].
 const (
 	Lawful   Outcome = "lawful"
 	Unlawful Outcome = "unlawful"
@@ -158,8 +158,8 @@ type Report struct {
 	wantsDeletes bool
 	// hasUpdate is set if the law InTurn applies, hasOperations if there were samples for it.
 	hasUpdate, hasOperations bool
-	// cutShort is set if the budget ran out in the tests that follow the rounds.
-	cutShort bool
+	// budgetExhausted is set if the budget ran out in the tests that follow the rounds.
+	budgetExhausted bool
 	// changesKept and changesUndone count the results of probeThreeWay.
 	changesKept, changesUndone int
 	// calls has the results by kind of call. callsChecked is set once checkCalls has finished.
@@ -180,7 +180,7 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	searchCtx, cancelSearch := context.WithTimeout(ctx, o.Budget/4*3)
 	defer cancelSearch()
 	c := &checker{
-		ctx: ctx, searchCtx: searchCtx, merge: merge, o: o, rng: rand.New(rand.NewPCG(max(o.Seed, 1), 0)),
+		ctx: ctx, searchCtx: searchCtx, merge: merge, opts: o, rng: rand.New(rand.NewPCG(max(o.Seed, 1), 0)),
 		pool: distinct(samples, o.ContentTypes), realRounds: (o.Rounds + 1) / 2,
 	}
 	if len(c.pool) < 2 {
@@ -246,7 +246,7 @@ func (r Report) And(s Report) Report {
 	r.Refusal = cmp.Or(r.Refusal, s.Refusal)
 	r.wantsDeletes = r.wantsDeletes || s.wantsDeletes
 	r.hasUpdate, r.hasOperations = r.hasUpdate || s.hasUpdate, r.hasOperations || s.hasOperations
-	r.cutShort = r.cutShort || s.cutShort
+	r.budgetExhausted = r.budgetExhausted || s.budgetExhausted
 	r.changesKept, r.changesUndone = r.changesKept+s.changesKept, r.changesUndone+s.changesUndone
 	for kind := range callKinds {
 		r.calls[kind] = callResults{
@@ -367,7 +367,7 @@ func (r *Report) setOutcome() {
 	}
 	if r.done < r.rounds {
 		r.Missed = append(r.Missed, fmt.Sprintf("%d of %d rounds, because the check timed out", r.rounds-r.done, r.rounds))
-	} else if r.cutShort {
+	} else if r.budgetExhausted {
 		r.Missed = append(r.Missed, "some deletes or operations, because the check timed out")
 	}
 	if r.Outcome = Lawful; len(r.Missed) > 0 || r.Question != nil {
@@ -410,8 +410,8 @@ func (r Report) Summary() string {
 }
 
 func (c *checker) progress(round int, shrinking bool) {
-	if c.o.Progress != nil {
-		c.o.Progress(Progress{round, c.o.Rounds, c.report.Tested, c.report.Failed, shrinking})
+	if c.opts.Progress != nil {
+		c.opts.Progress(Progress{round, c.opts.Rounds, c.report.Tested, c.report.Failed, shrinking})
 	}
 }
 
@@ -443,7 +443,7 @@ func newValue(b []byte) value {
 	return value{bytes: append([]byte{}, b...), ctype: ctype, timeMs: 1 + uint64(h.Sum32())}
 }
 
-// withBytes is newValue with the content type of v.
+// withBytes is like newValue, but with the content type of v.
 func (v value) withBytes(b []byte) value {
 	w := newValue(b)
 	w.ctype = v.ctype

@@ -69,8 +69,8 @@ func (t *tree) normalKey() string {
 // change is a scalar that a merge altered or dropped.
 type change struct {
 	at string
-	// was and is are the values before and after the merge. is is nil if the path was dropped.
-	was, is *tree
+	// before and after are the values before and after the merge. after is nil if the path was dropped.
+	before, after *tree
 }
 
 func (d change) String() string {
@@ -79,12 +79,12 @@ func (d change) String() string {
 		at = short(d.at)
 	}
 	switch {
-	case d.is == nil:
-		return fmt.Sprintf("%s was %s and is gone", at, d.was.show())
-	case d.at == "" && len(d.was.text) > 60:
+	case d.after == nil:
+		return fmt.Sprintf("%s was %s and is gone", at, d.before.show())
+	case d.at == "" && len(d.before.text) > 60:
 		return "the text has changed"
 	}
-	return fmt.Sprintf("%s was %s and is %s", at, d.was.show(), d.is.show())
+	return fmt.Sprintf("%s was %s and is %s", at, d.before.show(), d.after.show())
 }
 
 // show formats t briefly, escaping invalid UTF-8.
@@ -98,11 +98,11 @@ func (t *tree) show() string {
 // advice explains how to fix the resolver.
 func (d change) advice() string {
 	switch {
-	case d.is == nil:
+	case d.after == nil:
 		return "The module does not know this field: have it copy fields that it does not know, or refuse (status 3) values that have any (in Go, exact.Decode of dynamo/resolver/guest/exact does)."
-	case d.is.kind == '0' && d.was.kind == '0' && d.rounded():
+	case d.after.kind == '0' && d.before.kind == '0' && d.rounded():
 		return "The module reads numbers as floating point: read them as 64-bit integers, or keep their text (in Go, exact.Decode of dynamo/resolver/guest/exact does)."
-	case d.is.kind == '"' && !utf8.ValidString(d.was.text) && utf8.ValidString(d.is.text):
+	case d.after.kind == '"' && !utf8.ValidString(d.before.text) && utf8.ValidString(d.after.text):
 		return "The module replaces what is not valid Unicode: have it copy text as it is, or refuse (status 3) such values (in Go, exact.Decode of dynamo/resolver/guest/exact does)."
 	}
 	return "Have the module copy it as it is; where it has to follow from other fields, compute it from those alone."
@@ -111,7 +111,7 @@ func (d change) advice() string {
 // rounded reports whether the change matches a conversion to floating point.
 func (d change) rounded() bool {
 	for _, bits := range []int{64, 32} {
-		if x, err := strconv.ParseFloat(d.was.text, bits); err == nil && decimal(strconv.FormatFloat(x, 'g', -1, bits)) == decimal(d.is.text) {
+		if x, err := strconv.ParseFloat(d.before.text, bits); err == nil && decimal(strconv.FormatFloat(x, 'g', -1, bits)) == decimal(d.after.text) {
 			return true
 		}
 	}
@@ -120,7 +120,7 @@ func (d change) rounded() bool {
 
 // damaged reports whether the merge introduced a Unicode replacement character.
 func (d change) damaged() bool {
-	return strings.Contains(d.is.text, "\uFFFD") && !strings.Contains(d.was.text, "\uFFFD")
+	return strings.Contains(d.after.text, "\uFFFD") && !strings.Contains(d.before.text, "\uFFFD")
 }
 
 // changes returns the scalars of in that out replaced or whose path it dropped, sorted by path.
@@ -174,7 +174,7 @@ func (c *checker) testPreserved(v value, only *tree) (*testCase, error) {
 		return nil, errJSON
 	}
 	for _, d := range changes(in, merged) {
-		if only != nil && d.was.normalKey() != only.normalKey() {
+		if only != nil && d.before.normalKey() != only.normalKey() {
 			continue
 		}
 		if c.isIndependent(v, d) {
@@ -216,7 +216,7 @@ func (c *checker) checkDamage(inputs []value, out value) *testCase {
 	if d == nil {
 		return nil
 	}
-	if simple, err := c.testPreserved(inputs[i], d.was); err == nil && simple != nil {
+	if simple, err := c.testPreserved(inputs[i], d.before); err == nil && simple != nil {
 		return simple // the simpler counterexample
 	}
 	args := make([]expr, len(inputs))
@@ -264,12 +264,12 @@ func (c *checker) changed(v value, d change) (out value, same, accepted bool) {
 	}
 	now := contentsOf(out.bytes)[d.at]
 	switch {
-	case now[d.was.normalKey()] != nil:
+	case now[d.before.normalKey()] != nil:
 		return out, false, true
-	case d.is == nil:
+	case d.after == nil:
 		return out, len(now) == 0, true
 	}
-	return out, now[d.is.normalKey()] != nil, true
+	return out, now[d.after.normalKey()] != nil, true
 }
 
 // shrinkChange removes the parts of the single input that are not needed to reproduce the change.
@@ -338,7 +338,7 @@ func (t *tree) find(at string, d change) []int {
 		if t.kind == '{' {
 			below = strings.TrimPrefix(at+"."+t.fields[i], ".")
 		}
-		if len(child.children) == 0 && below == d.at && child.normalKey() == d.was.normalKey() {
+		if len(child.children) == 0 && below == d.at && child.normalKey() == d.before.normalKey() {
 			return []int{i}
 		}
 		if path := child.find(below, d); path != nil {
@@ -379,8 +379,8 @@ func damage(inputs []value, out value) (int, *change) {
 				}
 				for _, k := range slices.Sorted(maps.Keys(in[at])) {
 					d := change{at, in[at][k], is}
-					if merged[at][k] == nil && (d.was.kind == '0' && is.kind == '0' && d.rounded() ||
-						d.was.kind == '"' && is.kind == '"' && !utf8.ValidString(d.was.text) && d.damaged()) {
+					if merged[at][k] == nil && (d.before.kind == '0' && is.kind == '0' && d.rounded() ||
+						d.before.kind == '"' && is.kind == '"' && !utf8.ValidString(d.before.text) && d.damaged()) {
 						return i, &d
 					}
 				}

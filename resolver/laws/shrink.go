@@ -26,7 +26,7 @@ func (c *checker) shrink(t testCase) testCase {
 	ctx := c.ctx
 	defer func() { c.ctx = ctx }()
 	var cancel context.CancelFunc
-	c.ctx, cancel = context.WithTimeout(ctx, c.o.Budget/4)
+	c.ctx, cancel = context.WithTimeout(ctx, c.opts.Budget/4)
 	defer cancel()
 	c.done = nil
 	if t.change != nil {

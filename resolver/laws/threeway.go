@@ -40,7 +40,7 @@ func (c *checker) probeThreeWay(x, y value) {
 // checkThreeWayDeletes tests merges of a value and a delete with an ancestor.
 func (c *checker) checkThreeWayDeletes() *Violation {
 	ab, ba := f(leaf(0), leaf(1)), f(leaf(1), leaf(0))
-	for n := range min(c.samples*(c.samples-1), (c.o.Rounds+3)/4) {
+	for n := range min(c.samples*(c.samples-1), (c.opts.Rounds+3)/4) {
 		if c.timedOut() {
 			return nil
 		}
@@ -54,7 +54,7 @@ func (c *checker) checkThreeWayDeletes() *Violation {
 			}
 		}
 	}
-	if c.o.Deletes || !c.report.ThreeWay() {
+	if c.opts.Deletes || !c.report.ThreeWay() {
 		return nil // a module with dynamo_wants_deleted may let values win over deletes
 	}
 	return c.checkOneSidedDelete()

@@ -169,7 +169,7 @@ func TestZeroPagesAreNotKept(t *testing.T) {
 	}
 }
 
-// BenchmarkTrackedRestore is BenchmarkRestore with page tracking.
+// BenchmarkTrackedRestore is like BenchmarkRestore, but with page tracking.
 func BenchmarkTrackedRestore(b *testing.B) {
 	for _, size := range []int{64 << 10, 1 << 20, 4 << 20} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {

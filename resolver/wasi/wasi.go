@@ -114,15 +114,15 @@ func (w *World) Stdout() (out []byte, overflowed bool) { return w.stdout, w.over
 // Log returns the first MaxLogBytes of the module's log output.
 func (w *World) Log() []byte { return w.log }
 
-// Say adds text to the log.
-func (w *World) Say(p []byte) {
+// AppendLog adds text to the log.
+func (w *World) AppendLog(p []byte) {
 	w.log = append(w.log, p[:min(len(p), MaxLogBytes-len(w.log))]...)
 }
 
 // print appends p to standard output and reports whether it fit.
 func (w *World) print(p []byte) bool {
 	if w.maxStdout == 0 {
-		w.Say(p)
+		w.AppendLog(p)
 		return true
 	}
 	if len(p) > w.maxStdout-len(w.stdout) {
@@ -215,7 +215,7 @@ func Functions() map[string]Function {
 		"poll_oneoff":             {"iiii", true, plain(poll), sizeOfPoll},
 		"proc_exit":               {"i", false, exit, nil},
 		"proc_raise":              {"i", true, plain(missing), nil},
-		"random_get":              {"ii", true, plain(random), SizeOfSecond},
+		"random_get":              {"ii", true, plain(random), BufferLength},
 		"sched_yield":             {"", true, plain(succeed), nil},
 		"sock_accept":             {"iii", true, plain(badFD), nil},
 		"sock_recv":               {"iiiiii", true, plain(badFD), nil},
@@ -224,8 +224,8 @@ func Functions() map[string]Function {
 	}
 }
 
-// SizeOfSecond implements Work for arguments (address, length). An out-of-bounds range counts as 0.
-func SizeOfSecond(memory Memory, args []uint64) uint64 {
+// BufferLength implements Work for arguments (address, length). An out-of-bounds range counts as 0.
+func BufferLength(memory Memory, args []uint64) uint64 {
 	b, _ := memory.Read(uint32(args[0]), uint32(args[1]))
 	return uint64(len(b))
 }
@@ -430,7 +430,7 @@ func write(w *World, memory Memory, args []uint64) (uint32, *Stop) {
 			return wasiFault, nil
 		}
 		if args[0] == 2 {
-			w.Say(text)
+			w.AppendLog(text)
 		} else if !w.print(text) {
 			return wasiSuccess, &Stop{ExitCode: exitOutput}
 		}

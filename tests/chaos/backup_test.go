@@ -35,7 +35,7 @@ type keyHistory struct {
 type restorePoint struct {
 	ID            string
 	before, after []keyHistory
-	// unmerged reports that the command warned of siblings that it could not merge.
+	// unmerged is true if the command warned of siblings that it could not merge.
 	unmerged bool
 }
 

@@ -262,7 +262,7 @@ func (r *run) checkKey(ctx context.Context, k keyName) keyResult {
 		for _, w := range invalid {
 			f.violations = append(f.violations, fmt.Sprintf("%s at r=%s: %s", v.node, v.quorum, w))
 		}
-		f.required, f.gone = len(verdict.Required), verdict.Gone()
+		f.required, f.gone = len(verdict.Required), verdict.MustBeAbsent()
 		f.strict = len(verdict.Allowed) == len(verdict.Required)
 	}
 	return f

@@ -63,7 +63,7 @@ type Table struct {
 	in *Reader
 	// foldedHeader has the folded column names, sorted.
 	foldedHeader []string
-	// padded reports that the header has spaces around its delimiters, so all cells are trimmed.
+	// padded is true if the header has spaces around its delimiters, so all cells are trimmed.
 	padded bool
 	buf    []byte
 }

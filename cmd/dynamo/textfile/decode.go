@@ -72,7 +72,7 @@ type Reader struct {
 	warn func(format string, args ...any)
 	// detected is false while all input has been ASCII, which fits any encoding.
 	detected bool
-	// converted reports that in is a decoder, which turns invalid input into U+FFFD.
+	// converted is true if in is a decoder, which turns invalid input into U+FFFD.
 	converted bool
 	next      Position
 	afterCR   bool

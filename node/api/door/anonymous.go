@@ -25,14 +25,14 @@ func AnonymousFor(nc net.Conn) time.Duration {
 	if !ok || c.authenticated.Load() {
 		return 0
 	}
-	return c.door.o.Now().Sub(c.opened)
+	return c.door.opts.Now().Sub(c.opened)
 }
 
 // evictLocked closes the oldest unauthenticated connection, so that idle connections without a token
 // cannot lock clients out. It reports whether it freed a slot.
 func (d *Door) evictLocked() bool {
 	oldest := d.mu.anonymous.Front()
-	if oldest == nil || !d.o.RequiresToken() {
+	if oldest == nil || !d.opts.RequiresToken() {
 		return false
 	}
 	c, _ := oldest.Value.(*conn)

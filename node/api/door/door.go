@@ -57,8 +57,8 @@ type Options struct {
 // for them.
 type Door struct {
 	net.Listener
-	o Options
-	// Leave closes stop and stores the result of Listener.Close in closeErr.
+	opts Options
+	// StartDraining closes stop and stores the result of Listener.Close in closeErr.
 	stop      chan struct{}
 	closeOnce sync.Once
 	closeErr  error
@@ -81,7 +81,7 @@ type Door struct {
 
 // New returns a Door that wraps l.
 func New(l net.Listener, o Options) *Door {
-	d := &Door{Listener: l, o: o, stop: make(chan struct{}), refusing: make(chan struct{}, MaxRefusing)}
+	d := &Door{Listener: l, opts: o, stop: make(chan struct{}), refusing: make(chan struct{}, MaxRefusing)}
 	d.mu.conns = make(map[*conn]struct{})
 	d.mu.empty = make(chan struct{})
 	return d
@@ -103,7 +103,7 @@ func (d *Door) Accept() (net.Conn, error) {
 		case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) || d.Draining():
 			return nil, net.ErrClosed
 		}
-		d.o.Logger.Warn("failed to accept connection", "err", err)
+		d.opts.Logger.Warn("failed to accept connection", "err", err)
 		t := time.NewTimer(pause)
 		select {
 		case <-t.C:
@@ -117,10 +117,10 @@ func (d *Door) Accept() (net.Conn, error) {
 
 // admit registers a connection, or rejects it and returns nil.
 func (d *Door) admit(nc net.Conn) *conn {
-	c := &conn{Conn: nc, door: d, opened: d.o.Now()}
+	c := &conn{Conn: nc, door: d, opened: d.opts.Now()}
 	d.mu.Lock()
 	shut := d.mu.closed
-	full := !shut && len(d.mu.conns) >= d.o.Limit && !d.evictLocked()
+	full := !shut && len(d.mu.conns) >= d.opts.Limit && !d.evictLocked()
 	if !shut && !full {
 		d.mu.conns[c] = struct{}{}
 		c.element = d.mu.anonymous.PushBack(c)
@@ -139,7 +139,7 @@ func (d *Door) admit(nc net.Conn) *conn {
 
 // refuse answers a connection beyond the limit and closes it.
 func (d *Door) refuse(c *conn) {
-	d.o.OnRefused()
+	d.opts.OnRefused()
 	select {
 	case d.refusing <- struct{}{}:
 		d.wg.Go(func() {
@@ -154,7 +154,7 @@ func (d *Door) refuse(c *conn) {
 func (d *Door) writeRefusal(c *conn, mayWait bool) {
 	defer c.Close()
 	c.linger.Store(mayWait)
-	if d.o.TLS != nil {
+	if d.opts.TLS != nil {
 		// The response requires a handshake.
 		if !mayWait {
 			return
@@ -166,14 +166,14 @@ func (d *Door) writeRefusal(c *conn, mayWait bool) {
 		}
 	}
 	// The response fits in the send buffer of a new connection, so Write does not block.
-	if _, err := c.Write(d.o.Response(ErrLimit)); err != nil {
-		d.o.Logger.Debug("refused connection", "err", err)
+	if _, err := c.Write(d.opts.Response(ErrLimit)); err != nil {
+		d.opts.Logger.Debug("refused connection", "err", err)
 	}
 }
 
-// Leave closes the listener and starts draining. Open connections remain usable, but their
+// StartDraining closes the listener and starts draining. Open connections remain usable, but their
 // responses should have "Connection: close".
-func (d *Door) Leave() error {
+func (d *Door) StartDraining() error {
 	d.closeOnce.Do(func() {
 		close(d.stop)
 		d.closeErr = d.Listener.Close()
@@ -181,9 +181,9 @@ func (d *Door) Leave() error {
 	return d.closeErr
 }
 
-// Shut calls Leave and closes all idle connections. Requests in progress continue.
-func (d *Door) Shut() error {
-	err := d.Leave()
+// Shutdown calls StartDraining and closes all idle connections. Requests in progress continue.
+func (d *Door) Shutdown() error {
+	err := d.StartDraining()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.closed {
@@ -202,7 +202,7 @@ func (d *Door) Shut() error {
 }
 
 // Close implements net.Listener.
-func (d *Door) Close() error { return d.Shut() }
+func (d *Door) Close() error { return d.Shutdown() }
 
 // Draining reports whether the Door has stopped accepting connections.
 func (d *Door) Draining() bool {
@@ -228,8 +228,8 @@ func (d *Door) Abort() {
 	}
 }
 
-// Empty returns a channel that is closed after Shut, once no connections remain.
-func (d *Door) Empty() <-chan struct{} { return d.mu.empty }
+// Drained returns a channel that is closed after Shutdown, once no connections remain.
+func (d *Door) Drained() <-chan struct{} { return d.mu.empty }
 
 // Wait waits for the goroutines that reject connections.
 func (d *Door) Wait() { d.wg.Wait() }
@@ -300,7 +300,7 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// SetActive records whether the connection has a request in progress. Shut skips active
+// SetActive records whether the connection has a request in progress. Shutdown skips active
 // connections.
 func SetActive(nc net.Conn, active bool) {
 	if c, ok := nc.(*conn); ok {
@@ -308,14 +308,14 @@ func SetActive(nc net.Conn, active bool) {
 	}
 }
 
-// HasEnded reports whether a read of the connection has reached EOF.
-func HasEnded(nc net.Conn) bool {
+// ReachedEOF reports whether a read of the connection has reached EOF.
+func ReachedEOF(nc net.Conn) bool {
 	c, ok := nc.(*conn)
 	return ok && c.ended.Load()
 }
 
-// LingerOn makes Close discard pending input for up to lingerTime.
-func LingerOn(nc net.Conn) {
+// EnableLinger makes Close discard pending input for up to lingerTime.
+func EnableLinger(nc net.Conn) {
 	if c, ok := nc.(*conn); ok {
 		c.linger.Store(true)
 	}

@@ -19,7 +19,7 @@ var (
 // negotiate detects the client's protocol and runs the TLS handshake. The first Read calls it, so a
 // slow client does not block Accept. After a rejection it returns io.EOF.
 func (c *conn) negotiate() error {
-	o := &c.door.o
+	o := &c.door.opts
 	stream, isTLS, err := certs.Sniff(c.Conn)
 	switch {
 	case err != nil:
@@ -41,10 +41,10 @@ func (c *conn) negotiate() error {
 }
 
 func (c *conn) handshake(secure *tls.Conn) error {
-	timeout := time.AfterFunc(c.door.o.HandshakeTimeout, func() { _ = c.Conn.Close() })
+	timeout := time.AfterFunc(c.door.opts.HandshakeTimeout, func() { _ = c.Conn.Close() })
 	defer timeout.Stop()
 	if err := secure.Handshake(); err != nil {
-		c.door.o.OnHandshakeError(c.RemoteAddr(), err)
+		c.door.opts.OnHandshakeError(c.RemoteAddr(), err)
 		return io.EOF
 	}
 	c.reader = secure
@@ -64,7 +64,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		if n > 0 {
 			// TLS can return the last bytes together with EOF, and repeats it on the next call.
-			// HasEnded must stay false for a request that is complete with these bytes.
+			// ReachedEOF must stay false for a request that is complete with these bytes.
 			return n, nil
 		}
 		c.ended.Store(true)
@@ -77,7 +77,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	if secure := c.secure.Load(); secure != nil {
 		return secure.Write(p)
 	}
-	if o := &c.door.o; o.TLS != nil && !o.AllowPlaintext {
+	if o := &c.door.opts; o.TLS != nil && !o.AllowPlaintext {
 		return 0, net.ErrClosed // the handshake did not complete
 	}
 	return c.Conn.Write(p)

@@ -28,10 +28,10 @@ func (c *Controller) Address(id string) (Address, bool) {
 // candidates returns the addresses that may be dialled for a node. c.mu must be held.
 func (c *Controller) candidates(id string) []Address {
 	var out []Address
-	if m, ok := c.o.State.View().Member(id); ok && c.mu.local.Distrusted[id] != m.Peer {
+	if m, ok := c.opts.State.View().Member(id); ok && c.mu.local.Distrusted[id] != m.Peer {
 		out = append(out, Address{m.Peer, m.Gossip})
 	}
-	if n, ok := c.o.File.Node(id); ok {
+	if n, ok := c.opts.File.Node(id); ok {
 		out = append(out, Address{n.Peer, n.Gossip})
 	}
 	return slices.CompactFunc(out, func(a, b Address) bool { return a.Peer == b.Peer })
@@ -56,13 +56,13 @@ func (c *Controller) confirmAddress(id, address string) {
 
 // distrustIfMoved reports whether this node's address differs from the recorded one.
 func (c *Controller) distrustIfMoved() bool {
-	v := c.o.State.View()
-	if self, ok := v.Member(c.o.Self); !ok || config.CanonicalAddress(self.Peer) == c.address {
+	v := c.opts.State.View()
+	if self, ok := v.Member(c.opts.Self); !ok || config.CanonicalAddress(self.Peer) == c.address {
 		return false
 	}
 	for _, m := range v.Members {
 		c.mu.local.Distrusted[m.ID] = m.Peer
 	}
-	delete(c.mu.local.Distrusted, c.o.Self)
+	delete(c.mu.local.Distrusted, c.opts.Self)
 	return true
 }

@@ -36,7 +36,7 @@ func (c *Controller) noteApplicant(peer *credentials, v verdict) {
 // alreadyJoined reports whether the join command came before the process, and the cluster does not
 // need the process's database.
 func (c *Controller) alreadyJoined(peer *credentials, v verdict) bool {
-	view := c.o.State.View()
+	view := c.opts.State.View()
 	m, _ := view.Member(peer.Node)
 	if m.Status != cluster.Joining || c.Refusal() != nil {
 		return false
@@ -45,7 +45,7 @@ func (c *Controller) alreadyJoined(peer *credentials, v verdict) bool {
 		return peer.Life < m.Life && peer.HasData
 	}
 	_, ownerIsMember := view.Member(peer.Owner)
-	ownerRuns := peer.Owner == c.o.Self || c.mu.sessions[peer.Owner] != nil && c.o.State.Reachable(peer.Owner)
+	ownerRuns := peer.Owner == c.opts.Self || c.mu.sessions[peer.Owner] != nil && c.opts.State.Reachable(peer.Owner)
 	return v.Code == wrongNode && (!ownerIsMember || ownerRuns && !view.ChangedDisk(peer.Owner))
 }
 
@@ -79,7 +79,7 @@ func (c *Controller) RefusedDatabase(node string) (Database, bool) {
 		return Database{}, false
 	}
 	db := Database{Foreign: a.verdict.Code == foreign || a.verdict.Code == wrongCluster, Address: a.Address}
-	if a.HasData && a.Cluster.SameCluster(c.o.State.View().Lineage()) {
+	if a.HasData && a.Cluster.SameCluster(c.opts.State.View().Lineage()) {
 		db.Owner = a.Owner
 	}
 	db.SetAside = func() {
@@ -97,7 +97,7 @@ func (c *Controller) Warnings() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.quarantine.needsOperator() {
-		return []string{c.mu.quarantine.message(c.o.Self) + c.outageAdvice()}
+		return []string{c.mu.quarantine.message(c.opts.Self) + c.outageAdvice()}
 	}
 	var out []string
 	for _, node := range slices.Sorted(maps.Keys(c.mu.applicants)) {

@@ -50,7 +50,7 @@ type Options struct {
 
 // Controller runs admission for one node. It is safe for concurrent use.
 type Controller struct {
-	o                Options
+	opts             Options
 	address, process string
 	// moved is set if the node's peer address has changed since its last start.
 	moved bool
@@ -91,7 +91,7 @@ func Open(o Options) (*Controller, error) {
 	self, _ := o.File.Node(o.Self)
 	hello := o.Hello()
 	c := &Controller{
-		o: o, address: config.CanonicalAddress(self.Peer), process: processOf(hello),
+		opts: o, address: config.CanonicalAddress(self.Peer), process: processOf(hello),
 		wake: make(chan struct{}, 1), joined: make(chan struct{}),
 	}
 	var err error
@@ -123,16 +123,16 @@ func Open(o Options) (*Controller, error) {
 
 func (c *Controller) restore() error {
 	if !c.mu.empty {
-		if err := c.o.State.Restore(identityOf(c.o.Hello())); err != nil {
+		if err := c.opts.State.Restore(identityOf(c.opts.Hello())); err != nil {
 			return err
 		}
-		c.o.Logger.Warn("identity file was removed: this node belongs to a restored cluster, and connects only to restored or empty nodes")
+		c.opts.Logger.Warn("identity file was removed: this node belongs to a restored cluster, and connects only to restored or empty nodes")
 	}
 	c.mu.local.DuplicateOf, c.mu.local.SetAside = "", false
 	if err := c.saveLocal(); err != nil {
 		return err
 	}
-	return c.o.Disk.AcknowledgeRestore()
+	return c.opts.Disk.AcknowledgeRestore()
 }
 
 func processOf(h peer.Hello) string { return hex.EncodeToString(h.Nonce[:]) }
@@ -145,12 +145,12 @@ func identityOf(h peer.Hello) cluster.Identity {
 // locks of the store, so c.mu must not be held.
 func (c *Controller) storedKeyspaces() []string {
 	hints := false
-	for _, h := range c.o.Disk.HintStats() {
+	for _, h := range c.opts.Disk.HintStats() {
 		hints = hints || h.Count > 0
 	}
 	var names []string
-	for _, ks := range c.o.State.View().Stored() {
-		if hints || c.o.Disk.HasCopies(ks.ID()) {
+	for _, ks := range c.opts.State.View().Stored() {
+		if hints || c.opts.Disk.HasCopies(ks.ID()) {
 			names = append(names, ks.Name)
 		}
 	}
@@ -160,21 +160,21 @@ func (c *Controller) storedKeyspaces() []string {
 // credentialsFor describes this node to a peer. c.mu must be held.
 func (c *Controller) credentialsFor(other peer.Hello, stored []string) *credentials {
 	cr := &credentials{
-		Node: c.o.Self, Address: c.address, Process: c.process, ClusterID: c.o.File.ID,
+		Node: c.opts.Self, Address: c.address, Process: c.process, ClusterID: c.opts.File.ID,
 		Surveying: c.mu.surveying, Quarantine: c.mu.quarantine, Empty: c.mu.empty, Source: c.mu.source,
 	}
 	if cr.Empty {
 		return cr
 	}
-	v := c.o.State.View()
+	v := c.opts.State.View()
 	cr.Cluster, cr.Keyspaces, cr.Epoch, cr.Horizon = v.Lineage(), v.KeyspaceIDs(), v.Epoch(), v.Horizon()
-	cr.MetAll, cr.Distrusted = c.metAll(), c.mu.local.Distrusted
+	cr.MetAll, cr.Distrusted = c.allMembersAnswered(), c.mu.local.Distrusted
 	cr.Owner, cr.Life, cr.HasData = c.mu.owner, c.mu.life, len(stored) > 0
 	cr.Cluster.Used = cr.Cluster.Used || cr.HasData
 	if cr.Cluster.Partial {
 		cr.Stored = stored
 	}
-	cr.Self = v.MemberState(c.o.Self)
+	cr.Self = v.MemberState(c.opts.Self)
 	cr.Self.Claim = c.mu.claim
 	a := c.mu.applicants[other.Node]
 	cr.Peer = peerState{
@@ -186,10 +186,10 @@ func (c *Controller) credentialsFor(other peer.Hello, stored []string) *credenti
 	return cr
 }
 
-// metAll reports whether every member that may store data has answered. c.mu must be held.
-func (c *Controller) metAll() bool {
-	return !slices.ContainsFunc(c.o.State.View().Holders(), func(m cluster.Member) bool {
-		return m.ID != c.o.Self && c.mu.contacts[m.ID] == nil && c.mu.sessions[m.ID] == nil
+// allMembersAnswered reports whether every member that may store data has answered. c.mu must be held.
+func (c *Controller) allMembersAnswered() bool {
+	return !slices.ContainsFunc(c.opts.State.View().Holders(), func(m cluster.Member) bool {
+		return m.ID != c.opts.Self && c.mu.contacts[m.ID] == nil && c.mu.sessions[m.ID] == nil
 	})
 }
 

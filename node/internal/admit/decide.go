@@ -7,17 +7,17 @@ import (
 	"dynamo/node/cluster"
 )
 
-// judge returns the verdict on node a, given what its peer b knows.
-func judge(a, b *credentials) verdict {
+// checkAdmission returns the verdict on node a, given what its peer b knows.
+func checkAdmission(a, b *credentials) verdict {
 	switch {
 	case b.Peer.SetAside:
 		return verdict{Code: setAside}
 	case a.Empty:
-		return judgeEmpty(a, b)
+		return checkEmptyDisk(a, b)
 	case b.Empty:
 		return verdict{}
 	case !a.Cluster.SameCluster(b.Cluster):
-		if yields(a, b) {
+		if abandonsCluster(a, b) {
 			return verdict{Code: startOver}
 		}
 		return verdict{foreign, b.Node}
@@ -31,10 +31,10 @@ func judge(a, b *credentials) verdict {
 	if b.Peer.Version > member.Version {
 		member = b.Peer.MemberState
 	}
-	return cmp.Or(judgeOwner(a, member), judgeAge(a, b), judgeProcess(a, b))
+	return cmp.Or(checkDiskOwner(a, member), checkDiskAge(a, b), checkProcess(a, b))
 }
 
-func judgeEmpty(a, b *credentials) verdict {
+func checkEmptyDisk(a, b *credentials) verdict {
 	switch {
 	case b.Empty:
 		return verdict{Code: notYet}
@@ -50,26 +50,26 @@ func judgeEmpty(a, b *credentials) verdict {
 	return verdict{}
 }
 
-// judgeOwner checks that the disk was filled for the current life of the member.
-func judgeOwner(a *credentials, member cluster.MemberState) verdict {
+// checkDiskOwner checks that the disk was filled for the current life of the member.
+func checkDiskOwner(a *credentials, member cluster.MemberState) verdict {
 	switch {
 	case a.Owner != a.Node:
 		return verdict{wrongNode, a.Owner}
 	case member.Status == "":
-		return a.unlessBlank(notMember)
+		return a.refuseIfHasData(notMember)
 	case member.Status == cluster.Removed:
 		return verdict{Code: removed}
 	case a.Life < member.Life:
-		return a.unlessBlank(earlierLife)
+		return a.refuseIfHasData(earlierLife)
 	}
 	return verdict{}
 }
 
-// judgeAge checks that the disk has seen all deletes whose tombstones were collected.
-func judgeAge(a, b *credentials) verdict {
+// checkDiskAge checks that the disk has seen all deletes whose tombstones were collected.
+func checkDiskAge(a, b *credentials) verdict {
 	switch {
 	case a.Epoch < b.Horizon:
-		return a.unlessBlank(stale)
+		return a.refuseIfHasData(stale)
 	case missedEpochs(a, b) && !b.MetAll:
 		// b may be a snapshot too, and its metadata would make a look as young as b.
 		return verdict{Code: unverified}
@@ -77,8 +77,8 @@ func judgeAge(a, b *credentials) verdict {
 	return verdict{}
 }
 
-// judgeProcess checks that no other process has run as the member since a's disk was last used.
-func judgeProcess(a, b *credentials) verdict {
+// checkProcess checks that no other process has run as the member since a's disk was last used.
+func checkProcess(a, b *credentials) verdict {
 	ours, theirs := a.Self.Claim, b.Peer.Claim
 	overtaken := theirs.Process != a.Process && theirs.Version >= ours.Version && theirs != ours
 	overtaken = overtaken || b.Peer.BootSeen
@@ -94,20 +94,20 @@ func judgeProcess(a, b *credentials) verdict {
 // missedEpochs reports whether the disk of a is further behind than downtime can explain.
 func missedEpochs(a, b *credentials) bool { return a.HasData && a.Epoch+1 < b.Epoch }
 
-// unlessBlank returns a verdict that needs an operator only if there is data to lose.
-func (c *credentials) unlessBlank(code code) verdict {
+// refuseIfHasData returns a verdict that needs an operator only if there is data to lose.
+func (c *credentials) refuseIfHasData(code code) verdict {
 	if !c.HasData {
 		code = startOver
 	}
 	return verdict{Code: code}
 }
 
-// yields reports whether a abandons its cluster for the foreign cluster of b.
+// abandonsCluster reports whether a abandons its cluster for the foreign cluster of b.
 //
 // An unused cluster has nothing to lose. A partial one arises when members lose their disks and
 // start while the others are unreachable. Its writes were meant for the cluster of b, so the node
 // takes them along if their keyspaces exist there.
-func yields(a, b *credentials) bool {
+func abandonsCluster(a, b *credentials) bool {
 	switch {
 	case b.Quarantine.Code != admitted, a.ClusterID != "" && !b.Cluster.Has(a.ClusterID):
 		return false
@@ -136,7 +136,7 @@ func compareClusters(a, b cluster.Lineage) int {
 	return cmp.Or(cmp.Compare(len(a.Members()), len(b.Members())), cmp.Compare(a.ID, b.ID))
 }
 
-// established reports whether a cluster never yields.
+// established reports whether a cluster is never abandoned for another.
 func established(l cluster.Lineage) bool { return l.Used && !l.Partial }
 
 func compareBools(a, b bool) int {

@@ -63,7 +63,7 @@ func TestJudge(t *testing.T) {
 	} {
 		a, b := member("n1"), member("n2")
 		tc.edit(a, b)
-		if got := judge(a, b); got.Code != tc.want {
+		if got := checkAdmission(a, b); got.Code != tc.want {
 			t.Errorf("%s: got %q, want %q", tc.name, got.Code, tc.want)
 		}
 	}
@@ -85,7 +85,7 @@ func FuzzCredentials(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if b := member("n2"); yields(b, a) || judge(a, b).message(a.Node) == "" {
+		if b := member("n2"); abandonsCluster(b, a) || checkAdmission(a, b).message(a.Node) == "" {
 			t.Errorf("an established cluster yields to %s, or the verdict has no message", encoded)
 		}
 	})

@@ -1,7 +1,7 @@
 // Package admit decides which clusters, disks and processes may exchange data.
 //
 // On every new connection, two nodes exchange credentials, and both evaluate the pure function
-// judge for both of them (decide.go). Metadata and data flow only if both are admitted.
+// checkAdmission for both of them (decide.go). Metadata and data flow only if both are admitted.
 //
 // A [Controller] collects the verdicts on its own node. It resolves those that need no operator,
 // for example by taking a new disk ID. Otherwise it quarantines the node: the process keeps running

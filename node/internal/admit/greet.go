@@ -51,7 +51,7 @@ func (c *Controller) Greet(self, other peer.Hello, dialled bool) peer.Greeting {
 	defer c.mu.Unlock()
 	ours, generation := c.credentialsFor(other, stored), c.mu.generation
 	ours.Peer.RunningAt = runningAt
-	ours.Surveying = ours.Surveying || self != c.o.Hello()
+	ours.Surveying = ours.Surveying || self != c.opts.Hello()
 	return peer.Greeting{Credentials: ours.encode(), Admit: func(b []byte) (context.Context, error) {
 		theirs, err := decodeCredentials(b)
 		if err != nil {
@@ -60,8 +60,8 @@ func (c *Controller) Greet(self, other peer.Hello, dialled bool) peer.Greeting {
 		if theirs.Node != other.Node {
 			return nil, fmt.Errorf("node %s presented the credentials of node %s", other.Node, theirs.Node)
 		}
-		if self.Disk != c.o.Hello().Disk {
-			return nil, peer.ErrNotYet
+		if self.Disk != c.opts.Hello().Disk {
+			return nil, peer.ErrStarting
 		}
 		ctx, err := c.decide(ours, &contact{credentials: theirs, disk: other.Disk, dialled: dialled}, generation)
 		switch {
@@ -69,9 +69,9 @@ func (c *Controller) Greet(self, other peer.Hello, dialled bool) peer.Greeting {
 		case theirs.Empty:
 			// An empty node records its disk itself, once it is certain to stay in this cluster. It
 			// may not have this node's address.
-			c.o.State.SyncSoon(other.Node)
+			c.opts.State.SyncSoon(other.Node)
 		default:
-			err = c.o.State.RecordBoot(identityOf(other), theirs.Life)
+			err = c.opts.State.RecordBoot(identityOf(other), theirs.Life)
 		}
 		return ctx, err
 	}}
@@ -84,12 +84,12 @@ func (c *Controller) findOtherProcess(h peer.Hello) string {
 	s := c.mu.sessions[h.Node]
 	known := s == nil || s.process == processOf(h) || s.silentFor == processOf(h)
 	c.mu.Unlock()
-	if known || !c.o.State.Reachable(h.Node) {
+	if known || !c.opts.State.Reachable(h.Node) {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, pingTimeout+c.o.State.Distance(h.Node))
+	ctx, cancel := context.WithTimeout(s.ctx, pingTimeout+c.opts.State.Distance(h.Node))
 	defer cancel()
-	err := c.o.Ping(ctx, h.Node)
+	err := c.opts.Ping(ctx, h.Node)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// After a restart, the ping reaches the new process, which replaces the session.
@@ -105,14 +105,14 @@ func (c *Controller) decide(ours *credentials, k *contact, generation uint64) (c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if generation != c.mu.generation {
-		return nil, peer.ErrNotYet
+		return nil, peer.ErrStarting
 	}
-	theirs := judge(k.credentials, ours)
+	theirs := checkAdmission(k.credentials, ours)
 	if k.Quarantine.needsOperator() && theirs.Code != foreign && theirs.Code != setAside {
 		theirs = k.Quarantine
 	}
-	ours.Epoch = c.o.State.View().Epoch() // it may have advanced during a slow handshake
-	k.verdict = judge(ours, k.credentials)
+	ours.Epoch = c.opts.State.View().Epoch() // it may have advanced during a slow handshake
+	k.verdict = checkAdmission(ours, k.credentials)
 
 	c.noteContact(k, theirs)
 	if k.verdict.Code == duplicate {
@@ -128,11 +128,11 @@ func (c *Controller) decide(ours *credentials, k *contact, generation uint64) (c
 
 	switch {
 	case c.mu.quarantine.needsOperator():
-		k.err = errors.New(c.mu.quarantine.message(c.o.Self))
+		k.err = errors.New(c.mu.quarantine.message(c.opts.Self))
 	case theirs.needsOperator():
 		k.err = errors.New(theirs.message(k.Node))
 	case k.verdict.Code != admitted, theirs.Code != admitted, ours.Surveying, k.Surveying, ours.Quarantine.needsOperator():
-		k.err = peer.ErrNotYet
+		k.err = peer.ErrStarting
 	default:
 		life := k.Life
 		if k.Empty {
@@ -204,7 +204,7 @@ func (c *Controller) MetadataChanged(v *cluster.View) {
 			c.endSession(node)
 		}
 	}
-	if c.mu.claim.Process == c.process && v.MemberState(c.o.Self).Claim.Process != c.process {
+	if c.mu.claim.Process == c.process && v.MemberState(c.opts.Self).Claim.Process != c.process {
 		c.endSessions() // another process was admitted as this member during a network partition
 	}
 	c.evaluate()

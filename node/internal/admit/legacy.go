@@ -36,11 +36,11 @@ func (c *Controller) AdmitHello(h peer.Hello) error {
 	empty, source, q := c.mu.empty, c.mu.source, c.mu.quarantine
 	c.mu.Unlock()
 	if q.needsOperator() {
-		return errors.New(q.message(c.o.Self))
+		return errors.New(q.message(c.opts.Self))
 	}
-	err := c.o.State.Admit(identityOf(h))
+	err := c.opts.State.Admit(identityOf(h))
 	if empty && source == "" {
-		c.o.State.Expect(c.o.Hello().Disk) // the peer records this disk if it admits it
+		c.opts.State.ExpectCluster(c.opts.Hello().Disk) // the peer records this disk if it admits it
 	}
 	if empty && errors.Is(err, cluster.ErrNotMember) {
 		return nil // the cluster file may be older than the membership
@@ -52,14 +52,14 @@ func (c *Controller) openLegacySession(h peer.Hello) (context.Context, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.quarantine.needsOperator() {
-		return nil, peer.ErrNotYet
+		return nil, peer.ErrStarting
 	}
-	if _, inFile := c.o.File.Node(h.Node); !inFile {
+	if _, inFile := c.opts.File.Node(h.Node); !inFile {
 		delete(c.mu.local.Distrusted, h.Node)
 	}
 	delete(c.mu.contacts, h.Node)
 	delete(c.mu.applicants, h.Node)
-	m, _ := c.o.State.View().Member(h.Node)
+	m, _ := c.opts.State.View().Member(h.Node)
 	return c.openSession(h.Node, processOf(h), m.Peer, m.Life), nil
 }
 
@@ -96,12 +96,12 @@ func (c *Controller) countVotes(results map[string]error) {
 	for node, err := range results {
 		if reason := rejectionOf(err); err == nil || reason != "" {
 			l.votes[node] = reason
-		} else if _, answered := errors.AsType[*problem.Error](err); answered || errors.Is(err, peer.ErrNotYet) {
+		} else if _, answered := errors.AsType[*problem.Error](err); answered || errors.Is(err, peer.ErrStarting) {
 			delete(l.votes, node)
 		}
 	}
 	balance, reason := 0, ""
-	for _, m := range c.o.State.View().Members {
+	for _, m := range c.opts.State.View().Members {
 		if vote, ok := l.votes[m.ID]; vote != "" {
 			balance, reason, l.recount = balance-1, vote, true
 		} else if ok {
@@ -111,7 +111,7 @@ func (c *Controller) countVotes(results map[string]error) {
 	if balance >= 0 {
 		reason = ""
 	} else if l.rejection == "" {
-		c.o.Logger.Warn(`this node is not a member of the cluster: add it with "dynamo cluster join"`, "reason", reason)
+		c.opts.Logger.Warn(`this node is not a member of the cluster: add it with "dynamo cluster join"`, "reason", reason)
 	}
 	l.rejection = reason
 }

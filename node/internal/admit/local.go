@@ -73,7 +73,7 @@ func (c *Controller) saveLocal() error {
 	b, err := json.Marshal(c.mu.local)
 	c.mu.Unlock()
 	if err == nil && string(b) != c.saved {
-		err = c.o.Disk.PutMeta(localName, b)
+		err = c.opts.Disk.PutMeta(localName, b)
 	}
 	if err != nil {
 		return fmt.Errorf("save admission state: %w", err)

@@ -40,7 +40,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := c.act(ctx, searching.Err() != nil); err != nil {
+		if err := c.applyVerdicts(ctx, searching.Err() != nil); err != nil {
 			return err
 		}
 		if c.Refusal() == nil && !connected {
@@ -72,15 +72,15 @@ func (c *Controller) peersToProbe() []string {
 	all := c.Refusal() != nil || c.mu.legacy.recount
 	c.mu.legacy.recount = false
 	probe := make(map[string]bool)
-	for _, n := range c.o.File.Nodes {
+	for _, n := range c.opts.File.Nodes {
 		k := c.mu.contacts[n.ID]
 		probe[n.ID] = all || k != nil && k.verdict.Code == foreign
 	}
-	for _, m := range c.o.State.View().Members {
+	for _, m := range c.opts.State.View().Members {
 		k := c.mu.contacts[m.ID]
 		probe[m.ID] = all || c.mu.sessions[m.ID] == nil || k != nil && k.err != nil || len(c.candidates(m.ID)) > 1
 	}
-	maps.DeleteFunc(probe, func(id string, wanted bool) bool { return !wanted || id == c.o.Self })
+	maps.DeleteFunc(probe, func(id string, wanted bool) bool { return !wanted || id == c.opts.Self })
 	return slices.Sorted(maps.Keys(probe))
 }
 
@@ -95,14 +95,14 @@ func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		wg.Go(func() {
-			err := c.o.Probe(ctx, node)
+			err := c.opts.Probe(ctx, node)
 			if _, refused := errors.AsType[*peer.Refused](err); err == nil || refused {
-				c.o.State.Observe(node, err) // gossip reports a refused node as reachable
+				c.opts.State.Observe(node, err) // gossip reports a refused node as reachable
 			}
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			results[node] = err
-			if errors.Is(err, peer.ErrUnreachable) && !errors.Is(err, peer.ErrNotYet) || errors.Is(err, context.DeadlineExceeded) {
+			if errors.Is(err, peer.ErrUnreachable) && !errors.Is(err, peer.ErrStarting) || errors.Is(err, context.DeadlineExceeded) {
 				c.mu.dialFailures[node]++
 			}
 		})
@@ -121,7 +121,7 @@ func (c *Controller) connect(ctx context.Context) {
 	defer cancel()
 	c.mu.Lock()
 	var nodes []string
-	for _, m := range c.o.State.View().Members {
+	for _, m := range c.opts.State.View().Members {
 		if c.mu.contacts[m.ID] != nil {
 			nodes = append(nodes, m.ID)
 		}
@@ -129,16 +129,16 @@ func (c *Controller) connect(ctx context.Context) {
 	c.mu.Unlock()
 	for pause := retryInterval; ; pause = min(2*pause, startInterval) {
 		results := c.probe(waiting, nodes)
-		nodes = slices.DeleteFunc(nodes, func(id string) bool { return !errors.Is(results[id], peer.ErrNotYet) })
+		nodes = slices.DeleteFunc(nodes, func(id string) bool { return !errors.Is(results[id], peer.ErrStarting) })
 		if len(nodes) == 0 || c.Refusal() != nil || !jobs.Pause(waiting, pause) {
 			break
 		}
 	}
-	c.o.State.Meet(ctx)
+	c.opts.State.SyncReachable(ctx)
 }
 
-// act takes the step that follows from the verdicts on this node.
-func (c *Controller) act(ctx context.Context, mayFound bool) error {
+// applyVerdicts takes the step that follows from the verdicts on this node.
+func (c *Controller) applyVerdicts(ctx context.Context, mayFound bool) error {
 	c.mu.Lock()
 	restart, empty, surveying := c.mu.local.SetAside, c.mu.empty, c.mu.surveying
 	quarantined, legacy := c.mu.quarantine.needsOperator(), c.mu.legacy
@@ -152,7 +152,7 @@ func (c *Controller) act(ctx context.Context, mayFound bool) error {
 		return ErrRestart
 	case empty:
 		return c.findCluster(ctx, mayFound)
-	case yield, legacy.rejection != "" && c.o.State.View().Lineage().Partial && !c.used():
+	case yield, legacy.rejection != "" && c.opts.State.View().Lineage().Partial && !c.clusterInUse():
 		return c.startOver()
 	case quarantined:
 		return nil
@@ -160,15 +160,15 @@ func (c *Controller) act(ctx context.Context, mayFound bool) error {
 		return c.renew(ctx, legacy.bootSeen)
 	case surveying:
 		return c.endSurvey()
-	case !c.o.State.View().Used() && c.used():
-		return c.o.State.MarkUsed()
+	case !c.opts.State.View().Used() && c.clusterInUse():
+		return c.opts.State.MarkUsed()
 	}
 	return nil
 }
 
-// used reports whether the cluster has data, or a keyspace that is not from the cluster file.
-func (c *Controller) used() bool {
-	v, initial := c.o.State.View(), c.o.File.BirthKeyspaces()
+// clusterInUse reports whether the cluster has data, or a keyspace that is not from the cluster file.
+func (c *Controller) clusterInUse() bool {
+	v, initial := c.opts.State.View(), c.opts.File.BootstrapKeyspaces()
 	for _, ks := range v.Keyspaces() {
 		if !slices.ContainsFunc(initial, func(k config.Keyspace) bool { return k.Name == ks.Name }) {
 			return true
@@ -179,13 +179,13 @@ func (c *Controller) used() bool {
 
 // findCluster makes an empty node adopt the cluster of its peers, or found one.
 func (c *Controller) findCluster(ctx context.Context, mayFound bool) error {
-	if !c.o.State.Fresh() {
+	if !c.opts.State.Fresh() {
 		return c.enterCluster() // a peer has sent the metadata
 	}
 	c.mu.Lock()
 	source, _ := c.chooseSource()
 	blocked := c.mu.quarantine.needsOperator() || c.mu.legacy.rejection != ""
-	allEmpty, hasLegacyPeers := c.metAll() && len(c.mu.sessions) == 0, len(c.mu.sessions) > 0
+	allEmpty, hasLegacyPeers := c.allMembersAnswered() && len(c.mu.sessions) == 0, len(c.mu.sessions) > 0
 	if source != nil && !blocked {
 		if c.mu.source != "" && c.mu.source != source.Process {
 			c.endSessions()
@@ -202,15 +202,15 @@ func (c *Controller) findCluster(ctx context.Context, mayFound bool) error {
 		if err := c.saveLocal(); err != nil {
 			return err
 		}
-		c.o.State.Expect(source.disk)
-		c.o.State.SyncWith(source.Node)
+		c.opts.State.ExpectCluster(source.disk)
+		c.opts.State.SyncWith(source.Node)
 		c.mu.Lock()
-		source.fetchFailed = c.o.State.Fresh()
+		source.fetchFailed = c.opts.State.Fresh()
 		c.mu.Unlock()
 	case hasLegacyPeers:
-		c.o.State.Meet(ctx)
+		c.opts.State.SyncReachable(ctx)
 	}
-	if c.o.State.Fresh() && (source != nil || !mayFound && !allEmpty) {
+	if c.opts.State.Fresh() && (source != nil || !mayFound && !allEmpty) {
 		return nil
 	}
 	return c.enterCluster()
@@ -218,12 +218,12 @@ func (c *Controller) findCluster(ctx context.Context, mayFound bool) error {
 
 // enterCluster records an empty node in the metadata that it has adopted or derived from its file.
 func (c *Controller) enterCluster() error {
-	if err := c.o.State.Trust(); err != nil {
+	if err := c.opts.State.CommitBootstrap(); err != nil {
 		return err
 	}
-	c.o.Recover()
+	c.opts.Recover()
 	c.mu.Lock()
-	c.mu.owner, c.mu.life = c.o.Self, c.o.State.View().MemberState(c.o.Self).Life
+	c.mu.owner, c.mu.life = c.opts.Self, c.opts.State.View().MemberState(c.opts.Self).Life
 	c.mu.Unlock()
 	return c.activate()
 }
@@ -231,21 +231,21 @@ func (c *Controller) enterCluster() error {
 // endSurvey activates a node against which no peer has objected.
 func (c *Controller) endSurvey() error {
 	c.mu.Lock()
-	first, confirmed := c.mu.claim.Process != c.process, c.metAll() && !c.moved
+	first, confirmed := c.mu.claim.Process != c.process, c.allMembersAnswered() && !c.moved
 	for _, k := range c.mu.contacts {
-		if _, member := c.o.State.View().Member(k.Node); member && (k.Empty || k.verdict.Code != admitted) {
+		if _, member := c.opts.State.View().Member(k.Node); member && (k.Empty || k.verdict.Code != admitted) {
 			confirmed = false
 		}
 	}
 	wasQuarantined := c.mu.wasQuarantined
 	c.mu.Unlock()
 	if wasQuarantined {
-		c.o.Recover()
+		c.opts.Recover()
 	}
 	// A copy of a cleanly stopped directory would reuse the dots of the original. Only a member that
 	// has seen the original run again can tell.
-	if first && !confirmed && c.o.Disk.Resumed() {
-		if err := c.o.Disk.RaiseIncarnation(); err != nil {
+	if first && !confirmed && c.opts.Disk.Resumed() {
+		if err := c.opts.Disk.RaiseIncarnation(); err != nil {
 			return fmt.Errorf("raise the incarnation: %w", err)
 		}
 	}
@@ -254,7 +254,7 @@ func (c *Controller) endSurvey() error {
 
 // activate records this process as the current one of its member and begins to admit peers.
 func (c *Controller) activate() error {
-	self, lineage := identityOf(c.o.Hello()), c.o.State.View().Lineage()
+	self, lineage := identityOf(c.opts.Hello()), c.opts.State.View().Lineage()
 	c.mu.Lock()
 	life, latest := c.mu.life, uint64(0)
 	for _, k := range c.mu.contacts {
@@ -263,7 +263,7 @@ func (c *Controller) activate() error {
 		}
 	}
 	c.mu.Unlock()
-	claim, err := c.o.State.Claim(self, life, latest)
+	claim, err := c.opts.State.Claim(self, life, latest)
 	if err != nil {
 		return err
 	}
@@ -281,14 +281,14 @@ func (c *Controller) activate() error {
 
 // renew gives a snapshot or an earlier disk a new ID. The node keeps its data and catches up.
 func (c *Controller) renew(ctx context.Context, refusedByLegacy bool) error {
-	c.o.Logger.Warn("this data directory is an old copy: it gets a new identity and catches up with the other replicas")
+	c.opts.Logger.Warn("this data directory is an old copy: it gets a new identity and catches up with the other replicas")
 	if err := c.replaceIdentity(); err != nil {
 		return err
 	}
 	if refusedByLegacy {
 		jobs.Pause(ctx, backoffDelay)
 	}
-	c.o.Recover()
+	c.opts.Recover()
 	if err := c.activate(); err != nil {
 		return err
 	}
@@ -308,11 +308,11 @@ func (c *Controller) renew(ctx context.Context, refusedByLegacy bool) error {
 // startOver makes the node empty again, apart from its data. The new disk ID keeps the cluster that
 // it leaves from being mistaken for the one that it adopts.
 func (c *Controller) startOver() error {
-	c.o.Logger.Warn("discarding this node's cluster metadata in favour of its peers'; its data is kept")
+	c.opts.Logger.Warn("discarding this node's cluster metadata in favour of its peers'; its data is kept")
 	if err := c.replaceIdentity(); err != nil {
 		return err
 	}
-	if err := c.o.State.Reset(); err != nil {
+	if err := c.opts.State.Reset(); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -334,7 +334,7 @@ func (c *Controller) replaceIdentity() error {
 	c.endSessions()
 	c.evaluate()
 	c.mu.Unlock()
-	if err := c.o.Disk.RenewIdentity(); err != nil {
+	if err := c.opts.Disk.RenewIdentity(); err != nil {
 		return fmt.Errorf("renew the disk identity: %w", err)
 	}
 	return nil

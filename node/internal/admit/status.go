@@ -22,11 +22,11 @@ func (c *Controller) Refusal() error { return *c.refusal.Load() }
 
 // CheckServing returns why the node cannot coordinate requests, or nil if it can.
 func (c *Controller) CheckServing() error {
-	v := c.o.State.View()
-	if err := c.Refusal(); err != nil || v.Placed(c.o.Self) {
+	v := c.opts.State.View()
+	if err := c.Refusal(); err != nil || v.Placed(c.opts.Self) {
 		return err
 	}
-	if m, _ := v.Member(c.o.Self); m.Status == cluster.Leaving {
+	if m, _ := v.Member(c.opts.Self); m.Status == cluster.Leaving {
 		return errors.New("this node is leaving the cluster")
 	}
 	return errors.New("this node is joining the cluster and has no partitions yet")
@@ -35,13 +35,13 @@ func (c *Controller) CheckServing() error {
 // CheckMessage rejects a request if this node or its sender is not a member. The connection of a
 // removed member stays open, so that it can still fetch the metadata and see its status.
 func (c *Controller) CheckMessage(from string) error {
-	if from == c.o.Self {
+	if from == c.opts.Self {
 		return nil
 	}
 	if c.Refusal() != nil {
 		return &problem.Error{Code: problem.NotReady, Detail: "the node is not a member of the cluster", Retryable: true}
 	}
-	v := c.o.State.View()
+	v := c.opts.State.View()
 	if _, ok := v.Member(from); ok {
 		return nil
 	}
@@ -56,7 +56,7 @@ func (c *Controller) evaluate() {
 	q := c.findQuarantine()
 	if was := c.mu.quarantine; q.Code != was.Code {
 		if q.needsOperator() {
-			c.o.Logger.Warn("node is not admitted to the cluster", "reason", q.ownMessage(c.o.Self))
+			c.opts.Logger.Warn("node is not admitted to the cluster", "reason", q.ownMessage(c.opts.Self))
 			c.endSessions()
 			c.mu.surveying, c.mu.wasQuarantined = true, true
 		}
@@ -66,7 +66,7 @@ func (c *Controller) evaluate() {
 	var err error
 	switch {
 	case q.needsOperator():
-		err = errors.New(q.ownMessage(c.o.Self) + c.outageAdvice())
+		err = errors.New(q.ownMessage(c.opts.Self) + c.outageAdvice())
 	case c.mu.legacy.rejection != "":
 		err = fmt.Errorf(`this node is not a member of the cluster: add it with "dynamo cluster join"; rejected by its peers: %s`, c.mu.legacy.rejection)
 	case c.mu.surveying, c.mu.empty, c.mu.local.SetAside, c.findContact(renew, startOver) != nil:
@@ -80,7 +80,7 @@ func (c *Controller) evaluate() {
 func (c *Controller) outageAdvice() string {
 	wrongDisk := slices.Contains([]code{wrongNode, earlierLife, stale, unverified}, c.mu.quarantine.Code)
 	mayServe := func(k *contact) bool { return !k.Quarantine.needsOperator() }
-	if !wrongDisk || !c.metAll() || slices.ContainsFunc(c.sortedContacts(), mayServe) {
+	if !wrongDisk || !c.allMembersAnswered() || slices.ContainsFunc(c.sortedContacts(), mayServe) {
 		return ""
 	}
 	return "; all members are quarantined, so none can run that command yet: " +
@@ -96,25 +96,25 @@ func (c *Controller) findQuarantine() verdict {
 		_, obstacle := c.chooseSource()
 		return cmp.Or(own, obstacle)
 	}
-	v := c.o.State.View()
-	if id := c.o.File.ID; id != "" && !v.Lineage().Has(id) {
+	v := c.opts.State.View()
+	if id := c.opts.File.ID; id != "" && !v.Lineage().Has(id) {
 		return verdict{wrongCluster, v.ClusterID()}
 	}
 	// Only a handshake finds out whether the disk is blank and can start over.
-	disk := &credentials{Node: c.o.Self, Owner: c.mu.owner, Life: c.mu.life, HasData: true}
+	disk := &credentials{Node: c.opts.Self, Owner: c.mu.owner, Life: c.mu.life, HasData: true}
 	var peers verdict
 	if k := c.findContact(removed, earlierLife, stale, duplicate, displaced); k != nil {
 		peers = k.verdict
 	} else if k := c.findContact(unverified); k != nil && !c.verified(k.Epoch) {
 		peers = k.verdict
 	}
-	return cmp.Or(c.vote(v), judgeOwner(disk, v.MemberState(c.o.Self)), own, peers)
+	return cmp.Or(c.vote(v), checkDiskOwner(disk, v.MemberState(c.opts.Self)), own, peers)
 }
 
 // verified reports whether a peer that is at least at epoch, and has met all members, has accepted
 // the age of this disk.
 func (c *Controller) verified(epoch uint64) bool {
-	return c.o.State.View().Epoch() >= epoch || slices.ContainsFunc(c.sortedContacts(), func(k *contact) bool {
+	return c.opts.State.View().Epoch() >= epoch || slices.ContainsFunc(c.sortedContacts(), func(k *contact) bool {
 		return k.MetAll && k.Epoch >= epoch && !k.verdict.needsOperator()
 	})
 }
@@ -155,8 +155,8 @@ func (c *Controller) vote(v *cluster.View) verdict {
 func (c *Controller) chooseSource() (*contact, verdict) {
 	found := slices.DeleteFunc(c.sortedContacts(), func(k *contact) bool { return k.Empty || k.verdict.Code == clusterNotFound })
 	if len(found) == 0 {
-		if c.o.File.ID != "" {
-			return nil, verdict{clusterNotFound, c.o.File.ID}
+		if c.opts.File.ID != "" {
+			return nil, verdict{clusterNotFound, c.opts.File.ID}
 		}
 		return nil, verdict{}
 	}

@@ -109,7 +109,7 @@ func (s *Service) detachFromLog(ctx context.Context, v *cluster.View, ks cluster
 			return fmt.Errorf("decode key %q: %w", e.Key, err)
 		}
 		o = o.Expire(s.ReclaimMs()) // or the collapse would revive an expired sibling
-		if !o.Remembers() || !replay.NeedsLog(o) {
+		if !o.HasHistory() || !replay.NeedsLog(o) {
 			continue
 		}
 		merged := s.Merger.Merge(ctx, conflict.PathConflicts, policy, e.Key, o)
@@ -118,7 +118,7 @@ func (s *Service) detachFromLog(ctx context.Context, v *cluster.View, ks cluster
 		}
 		merged.Value.Deleted = merged.Kind == conflict.Deleted
 		o, err = o.Collapse(merged.Value, causal.Provenance{Epoch: policy.Epoch, SHA256: policy.Module})
-		if err != nil || merged.Kind == conflict.Conflict || merged.Lack != causal.LackNone {
+		if err != nil || merged.Kind == conflict.Conflict || merged.Lack != causal.MissingNone {
 			page.Unmerged++
 			continue
 		}

@@ -73,7 +73,7 @@ func (s *Service) Read(ctx context.Context, keyspace string, m *wire.BackupRead)
 		return nil, fail(problem.BadRequest, "the partition does not exist, or the keys are not sorted")
 	}
 	m.Rings = v.Rings()
-	r := read{s: s, request: m, quorums: quorums(v, ks, m.Partition), outcomes: outcomes{}}
+	r := read{service: s, request: m, quorums: quorums(v, ks, m.Partition), outcomes: outcomes{}}
 	for i, q := range r.quorums {
 		r.quorums[i].W = v.MinWriteCopies(ks, q) // less than W for local writes
 	}
@@ -101,7 +101,7 @@ func (s *Service) Read(ctx context.Context, keyspace string, m *wire.BackupRead)
 
 // read is one call of Read.
 type read struct {
-	s        *Service
+	service  *Service
 	request  *wire.BackupRead
 	quorums  []cluster.Quorum
 	outcomes outcomes
@@ -130,7 +130,7 @@ func (r *read) groupByDigests(ctx context.Context, owners []string) (groups []re
 		switch {
 		case i < 0:
 			groups = append(groups, replicaGroup{[]string{node}, digests[node]})
-		case node == r.s.Self:
+		case node == r.service.Self:
 			groups[i].nodes = slices.Insert(groups[i].nodes, 0, node)
 		default:
 			groups[i].nodes = append(groups[i].nodes, node)
@@ -148,7 +148,7 @@ func (r *read) fetchDigests(ctx context.Context, owners []string) map[string][]m
 	results := make(chan peer.Result[*wire.BackupPage], len(owners))
 	for _, node := range owners {
 		wg.Go(func() {
-			page, err := peer.As[*wire.BackupPage](r.s.call(ctx, node, m))
+			page, err := peer.As[*wire.BackupPage](r.service.call(ctx, node, m))
 			if peer.Unsupported(err) {
 				err = errors.New("runs an older release")
 			}
@@ -180,7 +180,7 @@ func (r *read) readGroup(ctx context.Context, g replicaGroup) *wire.BackupPage {
 	}
 	failures := outcomes{}
 	for _, node := range g.nodes {
-		page, err := peer.As[*wire.BackupPage](r.s.call(ctx, node, r.request))
+		page, err := peer.As[*wire.BackupPage](r.service.call(ctx, node, r.request))
 		if err == nil {
 			return page
 		}

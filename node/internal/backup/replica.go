@@ -36,7 +36,7 @@ func (s *Service) HandleRead(ctx context.Context, m *wire.BackupRead) (*wire.Bac
 		ctx, cancel := context.WithTimeout(ctx, maxThrottleDelay)
 		defer cancel()
 		if s.Throttle.Wait(ctx, p.size) != nil {
-			s.Throttle.Correct(-p.size) // repair must not wait for these bytes
+			s.Throttle.AdjustBytes(-p.size) // repair must not wait for these bytes
 		}
 	}
 	return &p.page, nil

@@ -32,7 +32,7 @@ func (s *Service) Restore(ctx context.Context, keyspace string, req schema.Resto
 	if err := cmp.Or(s.refresh(ctx), s.Format.Check()); err != nil {
 		return status, err
 	}
-	r := restore{s: s, req: req, view: s.State.View()}
+	r := restore{service: s, req: req, view: s.State.View()}
 	if r.ks, r.exists = r.view.Keyspace(keyspace); !r.exists {
 		if req.Step != schema.RestoreCheck && req.Step != schema.RestoreBegin {
 			return status, coordinator.UnknownKeyspace(keyspace)
@@ -63,9 +63,9 @@ func (s *Service) Restore(ctx context.Context, keyspace string, req schema.Resto
 
 // restore is one call of Restore.
 type restore struct {
-	s    *Service
-	req  schema.RestoreRequest
-	view *cluster.View
+	service *Service
+	req     schema.RestoreRequest
+	view    *cluster.View
 	// ks has only its name and generation if the keyspace does not exist.
 	ks     cluster.Keyspace
 	exists bool
@@ -94,7 +94,7 @@ func (r *restore) check(ctx context.Context) error {
 	case !isConflict(err):
 	case r.record.Phase == cluster.RestoreChecking:
 		// A node stopped in begin before it could reopen the keyspace.
-		return cmp.Or(r.s.State.SetRestore(ctx, r.ks, r.record, cluster.Restore{}), err)
+		return cmp.Or(r.service.State.SetRestore(ctx, r.ks, r.record, cluster.Restore{}), err)
 	case r.record == r.phase(cluster.RestoreFinished) && r.req.Step == schema.RestoreCheck:
 		r.status.Finished = true
 		return nil
@@ -109,7 +109,7 @@ func isConflict(err error) bool {
 
 func (r *restore) checkEmpty(ctx context.Context, restoreID string) (err error) {
 	m := &wire.RestoreCheck{KeyspaceID: r.ks.ID(), RestoreID: restoreID}
-	for _, result := range peer.Broadcast[*wire.Ack](ctx, peer.TransportFunc(r.s.call), memberIDs(r.s.State.View()), m) {
+	for _, result := range peer.Broadcast[*wire.Ack](ctx, peer.TransportFunc(r.service.call), memberIDs(r.service.State.View()), m) {
 		if isConflict(result.Err) {
 			return fail(problem.Conflict, "keyspace %s is not empty: it has values or tombstones; use --missing, --replace or --as", r.ks.Name)
 		}
@@ -129,22 +129,22 @@ func (r *restore) begin(ctx context.Context) error {
 	if err := r.check(ctx); err != nil || r.status.InProgress {
 		return err
 	}
-	if err := r.s.Format.Activate(ctx); err != nil {
+	if err := r.service.Format.Activate(ctx); err != nil {
 		return err
 	}
 	checking := r.phase(cluster.RestoreChecking)
-	if err := r.s.State.SetRestore(ctx, r.ks, r.record, checking); err != nil {
+	if err := r.service.State.SetRestore(ctx, r.ks, r.record, checking); err != nil {
 		return err
 	}
 	if err := r.prepare(ctx, options); err != nil {
 		// A keyspace created here stays closed: clients must not take it for the restored one.
-		if _, created := r.s.State.View().KeyspaceByID(r.ks.ID()); created && !r.exists || r.ks.InRestore && !isConflict(err) {
+		if _, created := r.service.State.View().KeyspaceByID(r.ks.ID()); created && !r.exists || r.ks.InRestore && !isConflict(err) {
 			return err
 		}
-		return cmp.Or(r.s.State.SetRestore(ctx, r.ks, checking, cluster.Restore{}), err)
+		return cmp.Or(r.service.State.SetRestore(ctx, r.ks, checking, cluster.Restore{}), err)
 	}
 	r.status.InProgress = true
-	return r.s.State.SetRestore(ctx, r.ks, checking, r.phase(cluster.RestoreLoading))
+	return r.service.State.SetRestore(ctx, r.ks, checking, r.phase(cluster.RestoreLoading))
 }
 
 // options returns the backup's options, with N, R and W reduced to fit the cluster.
@@ -159,7 +159,7 @@ func (r *restore) options() (o schema.KeyspaceChange, err error) {
 	if k.AutoAncestors && (!r.exists || r.ks.AutoAncestors) {
 		o.Ancestors = nil
 	}
-	if n := r.view.Places(); *o.N > n {
+	if n := r.view.NumStayingOwners(); *o.N > n {
 		was := fmt.Sprintf("%d/%d/%d", *o.N, *o.R, *o.W)
 		*o.N, *o.R, *o.W = n, min(*o.R, n), min(*o.W, n)
 		r.status.Warning = fmt.Sprintf("keyspace %s: N/R/W reduced from %s to %d/%d/%d, because the cluster has too few members", r.ks.Name, was, n, *o.R, *o.W)
@@ -170,7 +170,7 @@ func (r *restore) options() (o schema.KeyspaceChange, err error) {
 // prepare confirms that the closed keyspace is empty, and sets its options and resolver.
 func (r *restore) prepare(ctx context.Context, options schema.KeyspaceChange) error {
 	if !r.exists {
-		if _, _, err := r.s.Keyspaces.PutKeyspace(ctx, r.ks.Name, options); err != nil {
+		if _, _, err := r.service.Keyspaces.PutKeyspace(ctx, r.ks.Name, options); err != nil {
 			return err
 		}
 	}
@@ -182,29 +182,29 @@ func (r *restore) prepare(ctx context.Context, options schema.KeyspaceChange) er
 		}
 	}
 	if r.exists {
-		if _, _, err := r.s.Keyspaces.PutKeyspace(ctx, r.ks.Name, options); err != nil {
+		if _, _, err := r.service.Keyspaces.PutKeyspace(ctx, r.ks.Name, options); err != nil {
 			return err
 		}
 	}
 	res := r.req.Keyspace.Resolver
 	if res == nil {
-		return r.s.State.Unbind(ctx, r.ks.Name)
+		return r.service.State.Unbind(ctx, r.ks.Name)
 	}
 	b := cluster.Binding{Keyspace: r.ks.Name, Generation: r.ks.Generation, Builtin: res.Builtin, Lawful: res.Lawful, Outcome: res.Outcome}
-	return r.s.Resolvers.Restore(ctx, b, r.req.Module.Code, r.req.Module.Config)
+	return r.service.Resolvers.Restore(ctx, b, r.req.Module.Code, r.req.Module.Config)
 }
 
 func (r *restore) beginWrites(ctx context.Context) error {
 	if r.ks.InRestore {
 		return r.errOtherRestore()
 	}
-	if err := r.s.Format.Activate(ctx); err != nil {
+	if err := r.service.Format.Activate(ctx); err != nil {
 		return err
 	}
 	if r.status.InterruptedRun = r.view.RestoreProgress(r.ks, r.req.ID).Started; !r.status.InterruptedRun.IsZero() {
 		return nil
 	}
-	return r.s.State.SetRestoreProgress(ctx, r.ks, cluster.RestoreProgress{ID: r.req.ID, Started: r.s.ClusterNow()})
+	return r.service.State.SetRestoreProgress(ctx, r.ks, cluster.RestoreProgress{ID: r.req.ID, Started: r.service.ClusterNow()})
 }
 
 // Load joins objects into all reachable primaries, and needs a majority of them. It is idempotent.

@@ -68,7 +68,7 @@ func (s *Service) refresh(ctx context.Context) error {
 	if err := s.Ready(); err != nil {
 		return fail(problem.NotReady, "%v", err)
 	}
-	s.State.Meet(ctx)
+	s.State.SyncReachable(ctx)
 	return nil
 }
 

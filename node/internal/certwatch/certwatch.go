@@ -36,7 +36,7 @@ type Watcher struct {
 	Peer, HTTP   *certs.Source
 	Certificates []*Certificate
 
-	o Options
+	opts Options
 }
 
 // Certificate is a set of files that is reloaded when they change.
@@ -53,7 +53,7 @@ func (c *Certificate) Failing() bool { return c.failing.Load() }
 // Start loads the configured certificates and reloads them until ctx is done. The caller must
 // cancel ctx and wait for o.Jobs, even after an error.
 func Start(ctx context.Context, o Options) (*Watcher, error) {
-	w := &Watcher{o: o}
+	w := &Watcher{opts: o}
 	w.warnAboutPlaintext()
 	if err := w.loadAll(ctx); err != nil {
 		return nil, err
@@ -62,11 +62,11 @@ func Start(ctx context.Context, o Options) (*Watcher, error) {
 }
 
 func (w *Watcher) loadAll(ctx context.Context) error {
-	t := w.o.File.TLS.ForNode(w.o.Self.ID)
+	t := w.opts.File.TLS.ForNode(w.opts.Self.ID)
 	if t == (config.TLS{}) {
 		return nil
 	}
-	source, err := w.load(ctx, "node", certs.Options{CA: t.CA, Cert: t.Cert, Key: t.Key, Node: w.o.Self.ID, Address: w.o.Self.Peer})
+	source, err := w.load(ctx, "node", certs.Options{CA: t.CA, Cert: t.Cert, Key: t.Key, Node: w.opts.Self.ID, Address: w.opts.Self.Peer})
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf(`%w; "dynamo certs" creates certificates`, err)
 	} else if err != nil {
@@ -86,15 +86,15 @@ func (w *Watcher) loadAll(ctx context.Context) error {
 }
 
 func (w *Watcher) load(ctx context.Context, name string, o certs.Options) (*certs.Source, error) {
-	o.Now = w.o.Now
+	o.Now = w.opts.Now
 	source, err := certs.Load(o)
 	if err != nil {
 		return nil, fmt.Errorf("tls: %w", err)
 	}
 	c := &Certificate{Source: source, Name: name}
 	w.Certificates = append(w.Certificates, c)
-	w.o.Logger.Info("TLS certificate loaded", "certificate", name, "file", o.Cert, "expires", c.Expiry())
-	w.o.Jobs.Start(name+"-certificate", func(*jobs.Job) { w.watch(ctx, c) })
+	w.opts.Logger.Info("TLS certificate loaded", "certificate", name, "file", o.Cert, "expires", c.Expiry())
+	w.opts.Jobs.Start(name+"-certificate", func(*jobs.Job) { w.watch(ctx, c) })
 	return source, nil
 }
 
@@ -106,17 +106,17 @@ func (w *Watcher) watch(ctx context.Context, c *Certificate) {
 		changed, err := c.Reload()
 		c.failing.Store(err != nil)
 		if changed {
-			w.o.Logger.Info("TLS certificate reloaded", "certificate", c.Name, "expires", c.Expiry())
+			w.opts.Logger.Info("TLS certificate reloaded", "certificate", c.Name, "expires", c.Expiry())
 		}
 		if err == nil {
 			lastError = ""
 		} else if err.Error() != lastError {
 			lastError = err.Error()
-			w.o.Logger.Warn("failed to reload TLS certificate; the previous one stays in use", "certificate", c.Name, "err", err)
+			w.opts.Logger.Warn("failed to reload TLS certificate; the previous one stays in use", "certificate", c.Name, "err", err)
 		}
-		expired := w.o.Now().After(c.Expiry())
+		expired := w.opts.Now().After(c.Expiry())
 		if expired && !wasExpired {
-			w.o.Logger.Error("TLS certificate expired; new connections fail", "certificate", c.Name, "expired", c.Expiry())
+			w.opts.Logger.Error("TLS certificate expired; new connections fail", "certificate", c.Name, "expired", c.Expiry())
 		}
 		wasExpired = expired
 	}
@@ -124,7 +124,7 @@ func (w *Watcher) watch(ctx context.Context, c *Certificate) {
 
 // warnAboutPlaintext logs which unencrypted traffic can leave this machine.
 func (w *Watcher) warnAboutPlaintext() {
-	c, listen := w.o.File, w.o.Self.Listening()
+	c, listen := w.opts.File, w.opts.Self.Listening()
 	var traffic []string
 	if c.TLS.HTTP != config.TLSRequire && !config.IsLoopback(listen.HTTP) {
 		traffic = append(traffic, "tokens and values of clients (tls.http)")
@@ -136,6 +136,6 @@ func (w *Watcher) warnAboutPlaintext() {
 		traffic = append(traffic, "gossip (secret)")
 	}
 	if len(traffic) > 0 {
-		w.o.Logger.Warn("traffic without TLS travels in the clear", "unencrypted", strings.Join(traffic, ", "))
+		w.opts.Logger.Warn("traffic without TLS travels in the clear", "unencrypted", strings.Join(traffic, ", "))
 	}
 }

@@ -72,7 +72,7 @@ func (p Poller) readClocks(ctx context.Context) bool {
 		}
 	}
 	jumped := p.Clock.Jumped()
-	if p.Clock.Agree(p.Self, others); !jumped && p.Clock.Jumped() {
+	if p.Clock.Recompute(p.Self, others); !jumped && p.Clock.Jumped() {
 		p.Logger.Warn("cluster time jumped forward: expired values are kept for an hour", "now", p.Clock.Now())
 	}
 	return 2*(answered+1) > len(others)+1
@@ -83,7 +83,7 @@ func (p Poller) readClock(ctx context.Context, id string, m wire.Message) (wire.
 	asked := p.Now()
 	reply, err := peer.Call[*wire.ClockReply](ctx, p.Transport, id, m)
 	if err == nil {
-		p.Clock.Heard(id, time.UnixMilli(int64(reply.UnixMs)), asked)
+		p.Clock.RecordReading(id, time.UnixMilli(int64(reply.UnixMs)), asked)
 	}
 	return reply, err
 }

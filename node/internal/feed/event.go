@@ -130,7 +130,7 @@ func (f *Feed) read(ctx context.Context, keyspace string, key []byte, reporter s
 	if err := ctx.Err(); err != nil {
 		return coordinator.KeyState{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, f.o.Limits.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, f.opts.Limits.RequestTimeout)
 	defer cancel()
-	return f.o.Reader.ReadChanged(ctx, keyspace, key, reporter, hash)
+	return f.opts.Reader.ReadChanged(ctx, keyspace, key, reporter, hash)
 }

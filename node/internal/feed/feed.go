@@ -68,7 +68,7 @@ type Options struct {
 
 // Feed serves the watchers of one node. It is safe for concurrent use.
 type Feed struct {
-	o    Options
+	opts Options
 	ctx  context.Context
 	stop context.CancelFunc
 	wg   sync.WaitGroup
@@ -84,7 +84,7 @@ type Feed struct {
 
 // New returns a Feed. The caller must close it.
 func New(o Options) *Feed {
-	f := &Feed{o: o, catchUpReads: make(semaphore, maxCatchUpReads), listings: make(semaphore, maxListings)}
+	f := &Feed{opts: o, catchUpReads: make(semaphore, maxCatchUpReads), listings: make(semaphore, maxListings)}
 	f.ctx, f.stop = context.WithCancel(context.Background())
 	f.mu.hubs = make(map[keyspaceConfig]*hub)
 	return f
@@ -110,7 +110,7 @@ type keyspaceConfig struct {
 
 // currentConfig returns the zero value if the keyspace does not exist.
 func (f *Feed) currentConfig(keyspace string) keyspaceConfig {
-	v := f.o.Members.View()
+	v := f.opts.Members.View()
 	ks, _ := v.Keyspace(keyspace)
 	if ks.Name == "" {
 		return keyspaceConfig{}
@@ -121,14 +121,14 @@ func (f *Feed) currentConfig(keyspace string) keyspaceConfig {
 
 // prepare checks that a keyspace can be watched.
 func (f *Feed) prepare(ctx context.Context, keyspace string) (keyspaceConfig, error) {
-	if err := f.o.Reader.CheckKeyspace(keyspace); err != nil {
+	if err := f.opts.Reader.CheckKeyspace(keyspace); err != nil {
 		return keyspaceConfig{}, err
 	}
 	c := f.currentConfig(keyspace)
 	if c.name == "" {
 		return c, &problem.Error{Code: problem.KeyspaceUnknown, Detail: "keyspace " + keyspace + " was dropped"}
 	}
-	return c, f.o.Activate(ctx)
+	return c, f.opts.Activate(ctx)
 }
 
 // minReplicas returns the number of members that hold each key at least, even during a move.

@@ -77,7 +77,7 @@ func startHub(f *Feed, c keyspaceConfig) *hub {
 // updateMembers starts and stops polls. The initial members are followed from their heads. Later
 // ones are read from the beginning, because the existing subscribers have no position for them.
 func (h *hub) updateMembers(initial bool) {
-	v := h.feed.o.Members.View()
+	v := h.feed.opts.Members.View()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	followed := make(map[string]bool)
@@ -102,7 +102,7 @@ func (h *hub) follow(m *member, fromHead bool) {
 	p := newPoller(h, m.id, nil)
 	p.request.HeadOnly = fromHead
 	// Polls must end often enough to keep the cursors of an idle keyspace from expiring.
-	p.wait = min(maxPollWait, h.feed.o.Limits.ContextLifetime/8)
+	p.wait = min(maxPollWait, h.feed.opts.Limits.ContextLifetime/8)
 	for m.ctx.Err() == nil {
 		reply, err := p.fetch(m.ctx)
 		if err != nil {
@@ -122,7 +122,7 @@ func (h *hub) onPollError(m *member, err error) {
 	defer h.mu.Unlock()
 	if m.reconnected == nil && m.ctx.Err() == nil {
 		m.reconnected = make(chan struct{})
-		h.feed.o.Logger.Info("failed to poll a member for changes; retrying", "keyspace", h.config.name, "peer", m.id, "err", err)
+		h.feed.opts.Logger.Info("failed to poll a member for changes; retrying", "keyspace", h.config.name, "peer", m.id, "err", err)
 	}
 }
 

@@ -46,7 +46,7 @@ func newPoller(h *hub, member string, only *subscriber) *poller {
 
 // fetch returns the next changes.
 func (p *poller) fetch(ctx context.Context) (*wire.PollReply, error) {
-	o := &p.hub.feed.o
+	o := &p.hub.feed.opts
 	request, wait := p.request, p.wait
 	if p.retryTimer != nil {
 		wait = min(wait, retryInterval)
@@ -96,7 +96,7 @@ func (p *poller) deliver(ctx context.Context, changes []wire.ChangedKey, commit 
 		p.failed[string(todo[i].Key)] = todo[i].Hash
 		if p.retryTimer == nil {
 			p.retryTimer = time.After(retryInterval)
-			h.feed.o.Logger.Debug("failed to read a changed key; retrying", "keyspace", h.config.name, "peer", p.member, "err", err)
+			h.feed.opts.Logger.Debug("failed to read a changed key; retrying", "keyspace", h.config.name, "peer", p.member, "err", err)
 		}
 	}
 	if len(p.failed) == 0 {

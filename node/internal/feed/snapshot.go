@@ -40,9 +40,9 @@ func (s *snapshot) readPage(ctx context.Context) error {
 		return err
 	}
 	defer s.feed.listings.release()
-	ctx, cancel := context.WithTimeout(ctx, 2*s.feed.o.Limits.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*s.feed.opts.Limits.RequestTimeout)
 	defer cancel()
-	page, err := s.feed.o.Reader.List(ctx, s.next)
+	page, err := s.feed.opts.Reader.List(ctx, s.next)
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
 			return nil, &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("the cursor is damaged: %v; pass the id of an event unchanged", err)}
 		}
 	}
-	if n := len(f.o.Members.View().Members); n > maxMembers {
+	if n := len(f.opts.Members.View().Members); n > maxMembers {
 		return nil, &problem.Error{Code: problem.Conflict, Detail: fmt.Sprintf("watches support at most %d members, and the cluster has %d", maxMembers, n)}
 	}
 	if s.config, err = f.prepare(ctx, r.Keyspace); err != nil || r.Cursor != "" {
@@ -81,19 +81,19 @@ func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
 
 // currentCursor returns a cursor at the heads of the members.
 func (f *Feed) currentCursor(ctx context.Context, config keyspaceConfig, prefix []byte) (cursor, error) {
-	v := f.o.Members.View()
-	c := cursor{scope: scopeOf(config, prefix), placement: placementOf(v, config.name), time: f.o.Now()}
-	ctx, cancel := context.WithTimeout(ctx, f.o.Limits.RequestTimeout)
+	v := f.opts.Members.View()
+	c := cursor{scope: scopeOf(config, prefix), placement: placementOf(v, config.name), time: f.opts.Now()}
+	ctx, cancel := context.WithTimeout(ctx, f.opts.Limits.RequestTimeout)
 	defer cancel()
 	var reachable, missing []string
 	for _, id := range cluster.IDs(v.Members) {
-		if f.o.Members.Reachable(id) {
+		if f.opts.Members.Reachable(id) {
 			reachable = append(reachable, id)
 		} else {
 			missing = append(missing, id)
 		}
 	}
-	for _, r := range peer.Broadcast[*wire.PollReply](ctx, f.o.Transport, reachable, &wire.Poll{KeyspaceID: config.id, HeadOnly: true}) {
+	for _, r := range peer.Broadcast[*wire.PollReply](ctx, f.opts.Transport, reachable, &wire.Poll{KeyspaceID: config.id, HeadOnly: true}) {
 		if r.Err != nil {
 			missing = append(missing, r.Node)
 		} else {
@@ -153,10 +153,10 @@ func (s *Stream) Run(ctx context.Context, abort context.CancelCauseFunc, sink Si
 
 // forward sends queued events and heartbeats.
 func (s *Stream) forward(ctx context.Context, sub *subscriber, sink Sink) (err error) {
-	interval := min(heartbeatInterval, s.feed.o.Limits.ContextLifetime/4)
+	interval := min(heartbeatInterval, s.feed.opts.Limits.ContextLifetime/4)
 	heartbeat := time.NewTimer(interval)
 	defer heartbeat.Stop()
-	if s.feed.o.Now().Sub(s.cursor.time) > interval {
+	if s.feed.opts.Now().Sub(s.cursor.time) > interval {
 		// Otherwise the cursor of a client that connects only briefly would expire while nothing changes.
 		heartbeat.Reset(interval / 15)
 	}
@@ -205,13 +205,13 @@ func (s *Stream) sendQueued(sub *subscriber, sink Sink) error {
 
 // checkCursor returns a *ResetError if the stream cannot continue from its cursor.
 func (s *Stream) checkCursor() error {
-	lifetime := s.feed.o.Limits.ContextLifetime
+	lifetime := s.feed.opts.Limits.ContextLifetime
 	switch current := s.feed.currentConfig(s.config.name); {
 	case current.id != s.config.id:
 		return &ResetError{"the keyspace was dropped"}
 	case current != s.config:
 		return &ResetError{"the keyspace's N, policy or resolver has changed"}
-	case s.feed.o.Now().Sub(s.cursor.time).Abs() > lifetime:
+	case s.feed.opts.Now().Sub(s.cursor.time).Abs() > lifetime:
 		return &ResetError{fmt.Sprintf("the cursor is more than context_lifetime (%s) behind", lifetime)}
 	}
 	return nil

@@ -106,7 +106,7 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 			jobs.Pause(ctx, retryInterval)
 			continue
 		}
-		if skipping && placementOf(h.feed.o.Members.View(), h.config.name) != s.start.placement {
+		if skipping && placementOf(h.feed.opts.Members.View(), h.config.name) != s.start.placement {
 			p.request.Since = wire.Position{}
 			continue
 		}
@@ -193,7 +193,7 @@ func (s *subscriber) releaseLocked(events []*Event) {
 // must release the events.
 func (s *subscriber) take() ([]*Event, cursor, error) {
 	h := s.hub
-	replicas := minReplicas(h.feed.o.Members.View(), h.config.name)
+	replicas := minReplicas(h.feed.opts.Members.View(), h.config.name)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.closed {

@@ -20,7 +20,7 @@ func (c Checker) CheckAncestors(ctx context.Context) error {
 	if c.Available() {
 		return nil
 	}
-	v := c.o.Metadata.View()
+	v := c.opts.Metadata.View()
 	var ids []string
 	for _, m := range v.Members {
 		if announced, known := v.MaxFormat(m.ID); known && announced == 0 {

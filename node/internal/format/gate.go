@@ -61,7 +61,7 @@ type Options struct {
 
 // Gate tracks whether format 3 is available and active. It is safe for concurrent use.
 type Gate struct {
-	o      Options
+	opts   Options
 	active atomic.Bool
 	cached atomic.Pointer[availability]
 	// outdated maps the peers whose last handshake announced less than Latest to that announcement.
@@ -76,7 +76,7 @@ type availability struct {
 
 // Open returns the gate of a node. It fails if format 3 is active and o.Max forbids it.
 func Open(o Options) (*Gate, error) {
-	g := &Gate{o: o}
+	g := &Gate{opts: o}
 	if o.Disk.Format3() && o.Max >= Latest {
 		g.active.Store(true)
 	} else if o.Disk.Format3() || o.Metadata.View().ActiveFormat() >= Latest {
@@ -99,7 +99,7 @@ func (g *Gate) Check() error {
 	if g.Active() {
 		return nil
 	}
-	v := g.o.Metadata.View()
+	v := g.opts.Metadata.View()
 	a := g.cached.Load()
 	if a == nil || a.view != v {
 		a = &availability{v, g.check(v)}
@@ -109,8 +109,8 @@ func (g *Gate) Check() error {
 }
 
 func (g *Gate) check(v *cluster.View) error {
-	if g.o.Max < Latest {
-		return unavailable(g.o.Self, g.o.Max)
+	if g.opts.Max < Latest {
+		return unavailable(g.opts.Self, g.opts.Max)
 	}
 	if v.ActiveFormat() >= Latest {
 		return nil
@@ -118,7 +118,7 @@ func (g *Gate) check(v *cluster.View) error {
 	for _, m := range v.Members {
 		// A member that has never connected does not block, or a new cluster with one node missing
 		// would merge inexactly. If it turns out to be too old, AdmitHandshake rejects it.
-		if f, known := v.MaxFormat(m.ID); m.ID != g.o.Self && known && f < Latest {
+		if f, known := v.MaxFormat(m.ID); m.ID != g.opts.Self && known && f < Latest {
 			return unavailable(m.ID, f)
 		}
 	}
@@ -140,16 +140,16 @@ func (g *Gate) Adopt() error {
 	if g.Active() {
 		return nil
 	}
-	if g.o.Max < Latest {
-		return &problem.Error{Code: problem.NotReady, Detail: excluded(g.o.Self, g.o.Max), Retryable: true}
+	if g.opts.Max < Latest {
+		return &problem.Error{Code: problem.NotReady, Detail: excluded(g.opts.Self, g.opts.Max), Retryable: true}
 	}
-	if err := g.o.Disk.MarkFormat3(); err != nil {
+	if err := g.opts.Disk.MarkFormat3(); err != nil {
 		return &problem.Error{Code: problem.NotReady, Detail: "failed to mark the data directory for storage format 3", Retryable: true, Err: err}
 	}
 	if g.active.CompareAndSwap(false, true) {
-		g.o.Logger.Info("storage format activated: a downgrade is no longer possible", "format", Latest)
+		g.opts.Logger.Info("storage format activated: a downgrade is no longer possible", "format", Latest)
 		select {
-		case g.o.Changed <- struct{}{}:
+		case g.opts.Changed <- struct{}{}:
 		default:
 		}
 	}
@@ -159,13 +159,13 @@ func (g *Gate) Adopt() error {
 // Sync brings the data directory and the metadata into agreement: if either says that format 3 is
 // active, so does the other.
 func (g *Gate) Sync(ctx context.Context) error {
-	if !g.Active() && g.o.Metadata.View().ActiveFormat() < Latest {
-		return g.o.Metadata.RetireDisks(ctx, g.o.Disk.Identity().Node, g.o.Max)
+	if !g.Active() && g.opts.Metadata.View().ActiveFormat() < Latest {
+		return g.opts.Metadata.RetireDisks(ctx, g.opts.Disk.Identity().Node, g.opts.Max)
 	}
 	if err := g.Adopt(); err != nil {
 		return err
 	}
-	return g.o.Metadata.RecordFormat(ctx, Latest)
+	return g.opts.Metadata.RecordFormat(ctx, Latest)
 }
 
 // Run calls Sync after each change until ctx ends.
@@ -176,14 +176,14 @@ func (g *Gate) Run(ctx context.Context) {
 			retry = nil
 		} else {
 			if retry == nil && ctx.Err() == nil {
-				g.o.Logger.Warn("failed to update the storage format; retrying", "err", err)
+				g.opts.Logger.Warn("failed to update the storage format; retrying", "err", err)
 			}
 			retry = time.After(retryInterval)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-g.o.Changed:
+		case <-g.opts.Changed:
 		case <-retry:
 		}
 	}

@@ -23,7 +23,7 @@ type segmentFile struct {
 	segment
 	// padded is false for files in memory, which have no blocks that could tear.
 	padded bool
-	// direct reports that writes bypass the page cache. That only saves CPU time: durability always
+	// direct is true if writes bypass the page cache. That only saves CPU time: durability always
 	// comes from the sync.
 	direct bool
 	zeros  []byte

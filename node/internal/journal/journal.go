@@ -50,7 +50,7 @@ type Options struct {
 // Journal is an open log. It is safe for concurrent use, except that calls of Seal, Release and Close
 // must not overlap.
 type Journal struct {
-	o      Options
+	opts   Options
 	wake   chan struct{}
 	writer sync.WaitGroup
 	// file is the active segment, or nil before its first write. Only the writer uses it.
@@ -98,7 +98,7 @@ func (j *Journal) Append(entry []byte) uint64 {
 	if len(j.mu.buffer) >= eagerWriteBytes {
 		j.wakeWriter()
 	} else if j.mu.timer == nil && j.mu.err == nil {
-		j.mu.timer = time.AfterFunc(j.o.SyncInterval, j.onTimer)
+		j.mu.timer = time.AfterFunc(j.opts.SyncInterval, j.onTimer)
 	}
 	return j.mu.last
 }
@@ -256,7 +256,7 @@ func (j *Journal) writeLoop() {
 			return
 		}
 		if err := j.writeGroup(g); err != nil {
-			j.Abort(j.o.OnError(fmt.Errorf("writing the journal (write-ahead log): %w", err)))
+			j.Abort(j.opts.OnError(fmt.Errorf("writing the journal (write-ahead log): %w", err)))
 			return
 		}
 		ready = j.markSynced(g, ready[:0])
@@ -291,8 +291,8 @@ func (j *Journal) writeGroup(g group) error {
 	if g.first > g.last {
 		return nil
 	}
-	j.o.Watch.Begin(j.o.Now())
-	defer func() { j.o.Watch.End(j.o.Now()) }()
+	j.opts.Watch.Begin(j.opts.Now())
+	defer func() { j.opts.Watch.End(j.opts.Now()) }()
 	if j.file == nil {
 		if err := j.createSegment(g.first); err != nil {
 			return err

@@ -254,7 +254,7 @@ func TestSyncInterval(t *testing.T) {
 		fs := vfs.NewCrashableMem()
 		j, _ := mustOpen(t, fs, "/")
 		j.Append([]byte("a"))
-		time.Sleep(j.o.SyncInterval - time.Second)
+		time.Sleep(j.opts.SyncInterval - time.Second)
 		wantEntries(t, crash(fs), "/")
 		time.Sleep(2 * time.Second)
 		wantEntries(t, crash(fs), "/", "a")

@@ -32,16 +32,16 @@ func parseName(name string) (s segment, ok bool) {
 	return s, err == nil && s.exists() && name == s.name()
 }
 
-func (j *Journal) path(s segment) string { return j.o.FS.PathJoin(j.o.Dir, s.name()) }
+func (j *Journal) path(s segment) string { return j.opts.FS.PathJoin(j.opts.Dir, s.name()) }
 
 func (j *Journal) newSegment(first uint64) segment {
-	return segment{first: first, tag: j.o.Salt + first}
+	return segment{first: first, tag: j.opts.Salt + first}
 }
 
 // Open calls replay for every entry in the directory, oldest first, and returns a journal that
 // continues after them. An entry is valid only during the call. The existing segments count as sealed.
 func Open(o Options, replay func(entry []byte) error) (*Journal, error) {
-	j := &Journal{o: o, wake: make(chan struct{}, 1)}
+	j := &Journal{opts: o, wake: make(chan struct{}, 1)}
 	segments, err := j.listSegments()
 	if err != nil {
 		return nil, err
@@ -76,10 +76,10 @@ func Open(o Options, replay func(entry []byte) error) (*Journal, error) {
 // listSegments returns the segments in order, and removes spare files.
 func (j *Journal) listSegments() (segments []segment, err error) {
 	// A killed process may have released a segment without syncing the directory.
-	if err := disk.SyncDir(j.o.FS, j.o.Dir); err != nil {
+	if err := disk.SyncDir(j.opts.FS, j.opts.Dir); err != nil {
 		return nil, err
 	}
-	names, err := j.o.FS.List(j.o.Dir)
+	names, err := j.opts.FS.List(j.opts.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (j *Journal) listSegments() (segments []segment, err error) {
 }
 
 func (j *Journal) replaySegment(s *segment, replay func([]byte) error) (err error) {
-	f, err := j.o.FS.OpenReadWrite(j.path(*s), vfs.WriteCategoryUnspecified)
+	f, err := j.opts.FS.OpenReadWrite(j.path(*s), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
@@ -120,15 +120,15 @@ func (j *Journal) createSegment(first uint64) (err error) {
 	s, spare := j.newSegment(first), j.takeSpare()
 	if spare.exists() {
 		s.fileBytes = spare.fileBytes
-		f, err = j.o.FS.ReuseForWrite(j.path(spare)+spareSuffix, j.path(s), vfs.WriteCategoryUnspecified)
+		f, err = j.opts.FS.ReuseForWrite(j.path(spare)+spareSuffix, j.path(s), vfs.WriteCategoryUnspecified)
 	} else {
-		f, err = j.o.FS.Create(j.path(s), vfs.WriteCategoryUnspecified)
+		f, err = j.opts.FS.Create(j.path(s), vfs.WriteCategoryUnspecified)
 	}
 	if err != nil {
 		return err
 	}
 	j.file = newSegmentFile(f, s)
-	return disk.SyncDir(j.o.FS, j.o.Dir)
+	return disk.SyncDir(j.opts.FS, j.opts.Dir)
 }
 
 func (j *Journal) closeFile() {
@@ -152,13 +152,13 @@ func (j *Journal) Release() error {
 			return nil
 		}
 		path := j.path(sealed[0])
-		kept := !hasSpare && j.o.FS.Rename(path, path+spareSuffix) == nil // may fail on a full disk
+		kept := !hasSpare && j.opts.FS.Rename(path, path+spareSuffix) == nil // may fail on a full disk
 		if !kept {
-			if err := j.o.FS.Remove(path); err != nil {
+			if err := j.opts.FS.Remove(path); err != nil {
 				return err
 			}
 		}
-		if err := disk.SyncDir(j.o.FS, j.o.Dir); err != nil {
+		if err := disk.SyncDir(j.opts.FS, j.opts.Dir); err != nil {
 			return err
 		}
 		j.mu.Lock()
@@ -185,7 +185,7 @@ func (j *Journal) takeSpare() (s segment) {
 }
 
 func (j *Journal) removeSpare(s segment) {
-	_ = j.o.FS.Remove(j.path(s) + spareSuffix) // the next Open tries again
+	_ = j.opts.FS.Remove(j.path(s) + spareSuffix) // the next Open tries again
 }
 
 // Close syncs and stops the journal.

@@ -30,7 +30,7 @@ type Sources struct {
 
 	PeerStats       func() peer.Stats
 	RepairStats     func() repair.Stats
-	CorruptionStats func() repair.MenderStats
+	CorruptionStats func() repair.CorruptionStats
 	MergeStats      func() coordinator.MergeStats
 	// Jobs returns the states of each group of background jobs.
 	Jobs func() []map[string]jobs.State

@@ -17,15 +17,15 @@ type Store interface {
 // value means no quarantine.
 const metaQuarantine = "quarantine/"
 
-// Quarantines implements conflict.Keeper on this node's disk.
+// Quarantines implements conflict.QuarantineStore on this node's disk.
 type Quarantines struct{ Store Store }
 
-// LoadQuarantine implements conflict.Keeper.
+// LoadQuarantine implements conflict.QuarantineStore.
 func (q Quarantines) LoadQuarantine(keyspace string) ([]byte, bool, error) {
 	return q.Store.Meta(metaQuarantine + keyspace)
 }
 
-// SaveQuarantine implements conflict.Keeper.
+// SaveQuarantine implements conflict.QuarantineStore.
 func (q Quarantines) SaveQuarantine(keyspace string, b []byte) error {
 	return q.Store.PutMeta(metaQuarantine+keyspace, b)
 }

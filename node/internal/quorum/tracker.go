@@ -177,7 +177,7 @@ func (t *Tracker) Next() (Target, bool) {
 	return Target{}, false
 }
 
-// Ack reports that a node has stored the write, or has supplied its object to a read.
+// Ack records that a node has stored the write, or has supplied its object to a read.
 func (t *Tracker) Ack(node string) {
 	if r := t.find(node); r.state == pending {
 		r.state = acked
@@ -193,7 +193,7 @@ func (t *Tracker) Exclude(node string, err error) {
 	}
 }
 
-// Fail reports that a request has failed, and asks a fallback instead.
+// Fail records that a request has failed, and asks a fallback instead.
 func (t *Tracker) Fail(node string, err error) {
 	if t.find(node).state == pending {
 		t.Exclude(node, err)
@@ -201,14 +201,14 @@ func (t *Tracker) Fail(node string, err error) {
 	}
 }
 
-// Slow reports that a node has exceeded its hedge delay, and asks a fallback as well.
+// Slow records that a node has exceeded its hedge delay, and asks a fallback as well.
 func (t *Tracker) Slow(node string) {
 	t.slow = true
 	t.AskAll()
 	t.replace(node)
 }
 
-// Unreachable reports that the failure detector has lost a node. A fallback may now count for it.
+// Unreachable records that the failure detector has lost a node. A fallback may now count for it.
 func (t *Tracker) Unreachable(node string) { t.find(node).unreachable = true }
 
 // Expire fails all outstanding requests, and asks no further nodes.

@@ -58,12 +58,12 @@ func (r *Reconciler) Run(ctx context.Context, j *jobs.Job) {
 				r.Logger.Warn("the cluster needs attention", "reason", w)
 			}
 		}
-		j.Is(jobs.Idle)
+		j.SetState(jobs.Idle)
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.Changed:
-			j.Is(jobs.Busy)
+			j.SetState(jobs.Busy)
 			if r.View().Moving() {
 				r.StartTransfers()
 			}

@@ -11,8 +11,8 @@ import (
 // them for the cluster status.
 func (r *Reloader) warnIgnoredSettings(c *config.Cluster) {
 	const restart, fixed = "needs a restart", "is fixed at bootstrap; restore it before the next restart"
-	running := r.o.File
-	self, _ := c.Node(r.o.Self.ID)
+	running := r.opts.File
+	self, _ := c.Node(r.opts.Self.ID)
 	var ignored []string
 	for _, s := range []struct {
 		name, reason string
@@ -27,28 +27,28 @@ func (r *Reloader) warnIgnoredSettings(c *config.Cluster) {
 		{"tls", restart, c.TLS != running.TLS},
 		{"cors_origins", restart, !slices.Equal(c.CORSOrigins, running.CORSOrigins)},
 		{"allowed_hosts", restart, !slices.Equal(c.AllowedHosts, running.AllowedHosts)},
-		{"listen", restart, self.Listen != r.o.Self.Listen},
-		{"data", restart, self.Data != r.o.Self.Data},
+		{"listen", restart, self.Listen != r.opts.Self.Listen},
+		{"data", restart, self.Data != r.opts.Self.Data},
 	} {
 		if s.changed {
-			r.o.Logger.Warn("changed setting in the cluster file is ignored", "setting", s.name, "reason", s.reason)
+			r.opts.Logger.Warn("changed setting in the cluster file is ignored", "setting", s.name, "reason", s.reason)
 			ignored = append(ignored, s.name+" "+s.reason)
 		}
 	}
 	r.ignored.Store(&ignored)
-	r.o.Metadata.WarnDifferences(c)
-	r.o.Resolvers.WarnDifferences(c.Keyspaces)
+	r.opts.Metadata.WarnDifferences(c)
+	r.opts.Resolvers.WarnDifferences(c.Keyspaces)
 }
 
 // IgnoredSettings returns a warning for each setting that was not in effect when the node last read
 // its cluster file, and still is not.
 func (r *Reloader) IgnoredSettings() []string {
-	out := slices.Concat(r.o.Metadata.IgnoredSettings(), r.o.Resolvers.IgnoredSettings())
+	out := slices.Concat(r.opts.Metadata.IgnoredSettings(), r.opts.Resolvers.IgnoredSettings())
 	if more := r.ignored.Load(); more != nil {
 		out = append(out, *more...)
 	}
 	for i, text := range out {
-		out[i] = fmt.Sprintf("ignored setting in the cluster file of %s: %s", r.o.Self.ID, text)
+		out[i] = fmt.Sprintf("ignored setting in the cluster file of %s: %s", r.opts.Self.ID, text)
 	}
 	return out
 }

@@ -33,7 +33,7 @@ type Options struct {
 
 // Reloader applies changes of the cluster file. It is safe for concurrent use.
 type Reloader struct {
-	o Options
+	opts Options
 	// mu serializes calls of Apply.
 	mu struct {
 		sync.Mutex
@@ -45,7 +45,7 @@ type Reloader struct {
 
 // New returns a Reloader.
 func New(o Options) *Reloader {
-	r := &Reloader{o: o}
+	r := &Reloader{opts: o}
 	r.mu.applied = o.File
 	return r
 }
@@ -55,11 +55,11 @@ func New(o Options) *Reloader {
 func (r *Reloader) Apply(c *config.Cluster) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, ok := c.Node(r.o.Self.ID); !ok {
-		return fmt.Errorf("the cluster file has no node %q", r.o.Self.ID)
+	if _, ok := c.Node(r.opts.Self.ID); !ok {
+		return fmt.Errorf("the cluster file has no node %q", r.opts.Self.ID)
 	}
 	// The listeners keep the addresses from startup, whatever c says.
-	if err := c.CheckExposure(r.o.Self); err != nil {
+	if err := c.CheckExposure(r.opts.Self); err != nil {
 		return err
 	}
 	c, err := c.ReadSecrets()
@@ -67,17 +67,17 @@ func (r *Reloader) Apply(c *config.Cluster) error {
 		return err
 	}
 	previous := r.mu.applied
-	secretChanged := c.HasSecret() && r.o.File.HasSecret() &&
+	secretChanged := c.HasSecret() && r.opts.File.HasSecret() &&
 		(c.Secret != previous.Secret || !slices.Equal(c.OtherSecrets, previous.OtherSecrets))
 	if secretChanged {
-		if err := r.o.SetSecrets(c.Secret, c.OtherSecrets); err != nil {
+		if err := r.opts.SetSecrets(c.Secret, c.OtherSecrets); err != nil {
 			return err
 		}
 	}
-	r.o.SetTokens(c.Tokens)
+	r.opts.SetTokens(c.Tokens)
 	r.mu.applied = c
 	added, changed, removed := diffTokens(previous.Tokens, c.Tokens)
-	r.o.Logger.Info("cluster file reloaded: settings other than secrets and tokens need a restart", "tokens", len(c.Tokens),
+	r.opts.Logger.Info("cluster file reloaded: settings other than secrets and tokens need a restart", "tokens", len(c.Tokens),
 		"tokens_added", added, "tokens_changed", changed, "tokens_removed", removed, "secret_changed", secretChanged)
 	r.warnIgnoredSettings(c)
 	return nil

@@ -10,10 +10,10 @@ import (
 
 // Errors of operations.
 var (
-	// ErrForgotten refuses an operation whose number is older than those that the key remembers.
-	ErrForgotten = errors.New("the operation's number is too old to tell whether it was applied")
-	// ErrBehind refuses an operation whose context has versions that the object lacks.
-	ErrBehind = errors.New("the versions of the context have not arrived")
+	// ErrOperationTooOld refuses an operation whose number is older than those that the key remembers.
+	ErrOperationTooOld = errors.New("the operation's number is too old to tell whether it was applied")
+	// ErrReplicaBehind refuses an operation whose context has versions that the object lacks.
+	ErrReplicaBehind = errors.New("the versions of the context have not arrived")
 )
 
 // Write is a client's put or delete.
@@ -21,7 +21,7 @@ type Write struct {
 	ID    causal.WriteID
 	Token causal.Token
 	Value causal.Value
-	// Keyed reports that ID comes from an idempotency key.
+	// Keyed is true if ID comes from an idempotency key.
 	Keyed bool
 	// searched are dots that are known to have no copy of the write.
 	searched causal.Dots
@@ -39,7 +39,7 @@ func (w *Write) Presearch(o causal.Object, log Log) {
 	}
 	h := newHistory(o, log)
 	behind = behind.Minus(h.lapsed)
-	if dot, found, err := h.findCopy(w.ID, behind); found {
+	if dot, found, err := h.findDuplicate(w.ID, behind); found {
 		w.searched = behind.Minus(causal.DotsOf(dot))
 	} else if err == nil {
 		w.searched = behind
@@ -56,10 +56,10 @@ func (w Write) IsRetry(o causal.Object, log Log) bool {
 	if err != nil {
 		return false
 	}
-	if _, found := b.r.findLapsedCopy(w); found {
+	if _, found := b.r.findLapsedDuplicate(w); found {
 		return true
 	}
-	_, found, _ := b.findCopy(w, b.r.coveredBy(w.Token, seen))
+	_, found, _ := b.findDuplicate(w, b.r.coveredBy(w.Token, seen))
 	return found
 }
 
@@ -82,7 +82,7 @@ type Options struct {
 // checkpoint if writes were merged. It is not safe for concurrent use.
 type Batch struct {
 	r    *Replayer
-	o    Options
+	opts Options
 	plan causal.Batch
 	// siblings and seen are those of the object with the drafts so far.
 	siblings []causal.Version
@@ -92,14 +92,14 @@ type Batch struct {
 	current        *State
 	currentErr     error
 	currentInexact string
-	// needsCheckpoint reports that no version has the current value.
+	// needsCheckpoint is true if the current value is not yet stored in any version.
 	needsCheckpoint bool
 }
 
 // NewBatch returns an empty batch on the object of r.
 func NewBatch(r *Replayer, o Options) *Batch {
 	return &Batch{
-		r: r, o: o, siblings: slices.Clone(r.object.WithoutMarkers().Versions), seen: r.seen,
+		r: r, opts: o, siblings: slices.Clone(r.object.WithoutMarkers().Versions), seen: r.seen,
 		plan: causal.Batch{Snapshot: r.object, Operations: r.object.Operations()},
 	}
 }
@@ -115,7 +115,7 @@ func (b *Batch) Put(w Write) (Receipt, error) {
 		return !hasActor(covered, s.Actor) // do not bring pruned actors back
 	})
 	receipt := Receipt{token: w.Token}
-	if dot, isRetry := b.r.findLapsedCopy(w); isRetry {
+	if dot, isRetry := b.r.findLapsedDuplicate(w); isRetry {
 		receipt.dot = dot
 		return receipt, nil
 	}
@@ -136,7 +136,7 @@ func (b *Batch) Put(w Write) (Receipt, error) {
 		return receipt, nil
 	}
 
-	dot, isRetry, searchErr := b.findCopy(w, covered)
+	dot, isRetry, searchErr := b.findDuplicate(w, covered)
 	if isRetry && !b.refreshes(w) {
 		receipt.dot = dot
 		return receipt, nil
@@ -147,7 +147,7 @@ func (b *Batch) Put(w Write) (Receipt, error) {
 	if err = cmp.Or(searchErr, baseErr); err == nil {
 		merged, err = b.mergeIn(v, isRetry)
 	}
-	if err != nil || !b.o.Checkpoints {
+	if err != nil || !b.opts.Checkpoints {
 		if err := b.checkSibling(w.Token, err); err != nil {
 			return Receipt{}, err
 		}
@@ -161,16 +161,16 @@ func (b *Batch) Put(w Write) (Receipt, error) {
 	return receipt, nil
 }
 
-func (b *Batch) findCopy(w Write, seen causal.Dots) (dot causal.Dot, found bool, err error) {
+func (b *Batch) findDuplicate(w Write, seen causal.Dots) (dot causal.Dot, found bool, err error) {
 	switch {
 	case w.Token.Kind == causal.TokenNone && w.Keyed:
-		dot, found, _ = b.r.findCopy(w.ID, latest(b.seen, blindWindow)) // the window may have gaps
+		dot, found, _ = b.r.findDuplicate(w.ID, latest(b.seen, blindWindow)) // the window may have gaps
 		return dot, found, nil
 	case w.Token.Kind == causal.TokenNone:
-		dot, found = b.r.findBlindCopy(w.ID, b.seen)
+		dot, found = b.r.findBlindDuplicate(w.ID, b.seen)
 		return dot, found, nil
 	}
-	return b.r.findCopy(w.ID, b.seen.Minus(seen).Minus(w.searched))
+	return b.r.findDuplicate(w.ID, b.seen.Minus(seen).Minus(w.searched))
 }
 
 // changeOf describes a write. If its base cannot be found, the change has none and the error says why.
@@ -181,7 +181,7 @@ func (b *Batch) changeOf(w Write, seen causal.Dots) (causal.Change, error) {
 	case causal.TokenSiblings:
 		return causal.Change{ID: w.ID, Kind: causal.KindResolution}, nil
 	}
-	base, err := b.r.heldBy(w.Token, seen)
+	base, err := b.r.valueFromToken(w.Token, seen)
 	switch {
 	case errors.Is(err, errNoBase):
 		return causal.Change{ID: w.ID, Kind: causal.KindResolution}, err
@@ -202,7 +202,7 @@ var (
 // deadline and metadata count.
 func (b *Batch) mergeIn(v version, hasCopy bool) (State, error) {
 	blind := v.kind() == causal.KindNoContext
-	if !b.o.Merge || blind && !b.o.Checkpoints {
+	if !b.opts.Merge || blind && !b.opts.Checkpoints {
 		return State{}, errNotMerged
 	}
 	s, err := b.Current()
@@ -237,14 +237,14 @@ func (b *Batch) checkSibling(t causal.Token, cause error) error {
 	switch {
 	case t.Kind == causal.TokenDetached || t.Expired:
 		return cmp.Or(cause, errNoCheckpoint)
-	case !b.o.Merge || !errors.Is(cause, ErrHistory) || b.o.KeepStale || t.Kind == causal.TokenNone:
-	case !b.Unreachable(cause) || contended(b.r.object, t, b.o.MaxSiblings):
+	case !b.opts.Merge || !errors.Is(cause, ErrHistory) || b.opts.KeepStale || t.Kind == causal.TokenNone:
+	case !b.Unreachable(cause) || contended(b.r.object, t, b.opts.MaxSiblings):
 		return cause
 	}
-	if b.o.CheckRoom == nil {
+	if b.opts.CheckRoom == nil {
 		return nil
 	}
-	return b.o.CheckRoom(b.siblings)
+	return b.opts.CheckRoom(b.siblings)
 }
 
 // Unreachable reports whether err is due to versions that may be on a node that did not answer.
@@ -291,7 +291,7 @@ func (b *Batch) Update(op Operation) (Receipt, error) {
 	if applied, forgotten := b.plan.Operations.Lookup(op.Key); applied {
 		return Receipt{}, nil
 	} else if forgotten {
-		return Receipt{}, ErrForgotten
+		return Receipt{}, ErrOperationTooOld
 	}
 	s, err := b.Current()
 	if err != nil {
@@ -300,7 +300,7 @@ func (b *Batch) Update(op Operation) (Receipt, error) {
 	// The tombstones of a context that saw no value may have been garbage collected.
 	collected := op.After.Kind == causal.TokenNothing && !b.r.log.Incomplete()
 	if !collected && !b.r.withoutPruned(op.After.Seen.All(), op.After.Heads).Minus(b.r.lapsed).SubsetOf(s.Seen) {
-		return Receipt{}, ErrBehind
+		return Receipt{}, ErrReplicaBehind
 	}
 	b.r.calls, b.r.Inexact = 0, ""
 	value, err := op.Apply(s.Value)
@@ -311,7 +311,7 @@ func (b *Batch) Update(op Operation) (Receipt, error) {
 	if op.Idempotent {
 		// Even without an effect: a late retry could have one.
 		b.plan.Operations = b.plan.Operations.With(op.Key, op.TimeMs)
-	} else if value.Alike(&s.Value) && value.ExpiresMs == s.Value.ExpiresMs {
+	} else if value.EqualIgnoringTimes(&s.Value) && value.ExpiresMs == s.Value.ExpiresMs {
 		return receipt, nil
 	}
 	value.TimeMs = max(op.TimeMs, s.Value.TimeMs)
@@ -331,7 +331,7 @@ func (b *Batch) Rebase(current, base, value causal.Value) (causal.Value, error) 
 // RequestCheckpoint adds a checkpoint if the siblings can be merged, but only with the log. Siblings
 // that are all checkpoints of the same writes need no log, so checkpoints stop when writes stop.
 func (b *Batch) RequestCheckpoint() {
-	if !b.Changed() && b.o.Checkpoints && NeedsLog(b.r.object) {
+	if !b.Changed() && b.opts.Checkpoints && NeedsLog(b.r.object) {
 		_, err := b.Current()
 		b.needsCheckpoint = err == nil && b.currentInexact != InexactLegacy
 	}
@@ -339,7 +339,7 @@ func (b *Batch) RequestCheckpoint() {
 
 // Finish returns the versions to store.
 func (b *Batch) Finish() causal.Batch {
-	if b.needsCheckpoint && b.o.Checkpoints {
+	if b.needsCheckpoint && b.opts.Checkpoints {
 		b.replaceCurrent(b.draft(b.current.Value, causal.Change{Kind: causal.KindCheckpoint}, b.current.Seen), nil)
 	}
 	return b.plan

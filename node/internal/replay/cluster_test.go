@@ -235,7 +235,7 @@ func (c *testCluster) collect() {
 		}
 	}
 	for node := range c.objects {
-		c.store(node, o.Forget().Prune(c.actors[:]))
+		c.store(node, o.WithoutHistory().Prune(c.actors[:]))
 	}
 	clear(c.log.versions)
 }

@@ -49,9 +49,9 @@ func (h *history) coveredBy(t causal.Token, seen causal.Dots) causal.Dots {
 	return seen.Union(withoutPrunedFrom(h.all(), t.Seen.All(), t.Heads))
 }
 
-// findLapsedCopy recognizes the retry of a write that has expired since. It searches only the
+// findLapsedDuplicate recognizes the retry of a write that has expired since. It searches only the
 // object, because the log of an expired key is dropped. A miss cannot make the write count twice.
-func (h *history) findLapsedCopy(w Write) (causal.Dot, bool) {
+func (h *history) findLapsedDuplicate(w Write) (causal.Dot, bool) {
 	if h.lapsed.Empty() || w.identifiedByValue() {
 		return causal.Dot{}, false
 	}

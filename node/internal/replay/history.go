@@ -74,7 +74,7 @@ type history struct {
 	// heads are the object's unexpired siblings, and seen is the union of their histories.
 	heads []version
 	seen  causal.Dots
-	// lapsed are the other dots that the object has seen; see expiry.go.
+	// lapsed are the dots that only expired siblings had seen; see expiry.go.
 	lapsed causal.Dots
 	// known are the versions from the object, the log and the batch.
 	known []version
@@ -243,8 +243,9 @@ func (h *history) summarize() {
 	h.summarized = len(h.known)
 }
 
-// findCopy looks for a write id among dots. Gaps do not matter if it is found.
-func (h *history) findCopy(id causal.WriteID, dots causal.Dots) (dot causal.Dot, found bool, err error) {
+// findDuplicate searches dots for a write with the given id. Missing history is an error only if
+// there is no match.
+func (h *history) findDuplicate(id causal.WriteID, dots causal.Dots) (dot causal.Dot, found bool, err error) {
 	err = h.scanWrites(dots, func(s causal.Summary) {
 		if s.ID == id {
 			dot, found = s.Dot, true

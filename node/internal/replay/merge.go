@@ -20,7 +20,7 @@ const (
 
 // Resolver is the keyspace's merge function and its abilities.
 type Resolver struct {
-	Merge causal.Merging
+	Merge causal.MergeFunc
 	// WantsDeleted passes tombstones to all merges, and MergesDeletes to those with an ancestor.
 	WantsDeleted, MergesDeletes bool
 	// IgnoresAncestor merges two ways, which needs no history.
@@ -51,8 +51,8 @@ type Replayer struct {
 	calls int
 	// Inexact is the reason why a merge was not exact, or empty.
 	Inexact string
-	// Lack is the reason why siblings were merged without their ancestor, or not at all.
-	Lack causal.Lack
+	// MissingAncestor is the reason why siblings were merged without their ancestor, or not at all.
+	MissingAncestor causal.MissingAncestor
 }
 
 // New returns a Replayer for o. With a nil log it uses only the versions in o.
@@ -88,7 +88,7 @@ func (r *Replayer) merge(heads []version) (State, error) {
 	for _, v := range heads[1:] {
 		value, err := r.add(s, v)
 		if errors.Is(err, ErrHistory) {
-			r.Lack = r.lackOf(err)
+			r.MissingAncestor = r.missingReason(err)
 			if !v.HasChange() || !heads[0].HasChange() {
 				value, err = r.mergeTwoWay(s, v)
 				r.Inexact = InexactLegacy
@@ -102,16 +102,16 @@ func (r *Replayer) merge(heads []version) (State, error) {
 	return s, nil
 }
 
-func (r *Replayer) lackOf(err error) causal.Lack {
+func (r *Replayer) missingReason(err error) causal.MissingAncestor {
 	switch {
 	case errors.Is(err, errUntraced):
-		return causal.LackUntraced
+		return causal.MissingUntraced
 	case errors.Is(err, errMissing) && r.log.Incomplete():
-		return causal.LackAway
+		return causal.MissingUnreachable
 	case errors.Is(err, errTooCostly):
-		return causal.LackCostly
+		return causal.MissingTooCostly
 	}
-	return causal.LackForgotten
+	return causal.MissingEvicted
 }
 
 // largestFirst orders versions by descending size of history, with unknown histories last.
@@ -161,7 +161,7 @@ func (r *Replayer) apply(s State, w version) (causal.Value, error) {
 	case w.kind() == causal.KindNoContext:
 		return r.applyBlind(s, w)
 	}
-	if _, found, err := r.findCopy(w.Summary().ID, s.Seen.Minus(w.seen)); found || err != nil {
+	if _, found, err := r.findDuplicate(w.Summary().ID, s.Seen.Minus(w.seen)); found || err != nil {
 		return s.Value, err
 	}
 	base, err := r.base(w)
@@ -181,7 +181,7 @@ func (r *Replayer) replay(s State, writes []causal.Dot, within causal.Dots) (cau
 	return r.applyAll(s, versions, within)
 }
 
-// applyAll is replay for writes that are in order.
+// applyAll is like replay, but for writes that are in order.
 func (r *Replayer) applyAll(s State, writes []version, within causal.Dots) (causal.Value, error) {
 	for _, w := range writes {
 		value, err := r.apply(s, w)

@@ -12,10 +12,10 @@ import (
 // context is looked for.
 const blindWindow = 256
 
-// findBlindCopy is findCopy for a write without a context, whose id is only a hash of its value.
-// The same value is a new write after a delete, and directly after another write without a context:
-// saving A, B and A again makes three writes.
-func (h *history) findBlindCopy(id causal.WriteID, seen causal.Dots) (dot causal.Dot, found bool) {
+// findBlindDuplicate is like findDuplicate, but for a write without a context, whose id is only a
+// hash of its value. The same value is a new write after a delete, and directly after another write
+// without a context: saving A, B and A again makes three writes.
+func (h *history) findBlindDuplicate(id causal.WriteID, seen causal.Dots) (dot causal.Dot, found bool) {
 	if v, ok := h.newestWrite(seen); ok && (v.Deleted || v.kind() == causal.KindNoContext) {
 		return v.Dot(), v.Change().ID == id
 	}
@@ -95,9 +95,9 @@ func sortByTime(writes []version) {
 	slices.SortStableFunc(writes, func(a, b version) int { return cmp.Compare(times[a.Version], times[b.Version]) })
 }
 
-// applyBlind is apply for a write without a context.
+// applyBlind is like apply, but for a write without a context.
 func (r *Replayer) applyBlind(s State, w version) (causal.Value, error) {
-	if _, found := r.findBlindCopy(w.History.ID, s.Seen); found {
+	if _, found := r.findBlindDuplicate(w.History.ID, s.Seen); found {
 		return s.Value, nil
 	}
 	// The writer may not have been told: its coordinator may have had no value.

@@ -299,7 +299,7 @@ func TestExpiredContext(t *testing.T) {
 func TestVersionsOfFormat2(t *testing.T) {
 	c := newCluster(t)
 	sell := func(node int) {
-		o, _ := c.objects[node].PutRemembered(c.objects[node].Basis(), c.actors[node], causal.Value{Bytes: increment(c.read(node).value, node)})
+		o, _ := c.objects[node].PutWithHistory(c.objects[node].Basis(), c.actors[node], causal.Value{Bytes: increment(c.read(node).value, node)})
 		c.store(node, o)
 	}
 	for range 2 { // the second fork has a merged value as its ancestor
@@ -339,7 +339,7 @@ func TestOperations(t *testing.T) {
 	wantError(t, err, ErrHistory)
 	after := incrementOperation("d/1", 0)
 	after.After = c.read(0).token
-	wantError(t, c.update(2, after), ErrBehind)
+	wantError(t, c.update(2, after), ErrReplicaBehind)
 
 	c.heal()
 	c.sell(0, 1)
@@ -349,7 +349,7 @@ func TestOperations(t *testing.T) {
 	for i := range causal.MaxNumberRuns {
 		wantError(t, c.update(0, incrementOperation(fmt.Sprint("a/", 3+2*i), 0)), nil)
 	}
-	wantError(t, c.update(0, incrementOperation("a/1", 0)), ErrForgotten)
+	wantError(t, c.update(0, incrementOperation("a/1", 0)), ErrOperationTooOld)
 }
 
 // An operation that takes stock cannot be applied to an ancestor that has none.

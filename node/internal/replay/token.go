@@ -95,8 +95,8 @@ func (r *Replayer) checkExpired(seen causal.Dots) error {
 	return err
 }
 
-// heldBy returns the value that came with a token whose history is seen.
-func (r *Replayer) heldBy(t causal.Token, seen causal.Dots) (causal.Value, error) {
+// valueFromToken returns the value that came with a token whose history is seen.
+func (r *Replayer) valueFromToken(t causal.Token, seen causal.Dots) (causal.Value, error) {
 	t.Heads = liveHeads(t)
 	switch t.Kind {
 	case causal.TokenNothing:

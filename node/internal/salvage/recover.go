@@ -17,7 +17,7 @@ var errMetadataLost = errors.New("no intact copy of the node's metadata is left"
 
 // recovery computes the new contents of the damaged key range.
 type recovery struct {
-	o      Options
+	opts   Options
 	tables []*table
 	// span is the range to rewrite. It covers all damaged tables.
 	span span
@@ -34,7 +34,7 @@ type recovery struct {
 }
 
 func newRecovery(o Options, tables []*table) *recovery {
-	r := &recovery{o: o, tables: tables}
+	r := &recovery{opts: o, tables: tables}
 	for _, t := range tables {
 		r.span, r.gaps = r.span.extend(t.bounds), append(r.gaps, t.gaps...)
 	}
@@ -64,18 +64,18 @@ func (r *recovery) hasGap(families ...byte) bool {
 
 // copyTo calls add for the new contents of the span, in key order.
 func (r *recovery) copyTo(add func(key, value []byte) error) (err error) {
-	if r.strict, err = openStrict(r.o, r.tables); err != nil {
+	if r.strict, err = openStrict(r.opts, r.tables); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.strict.Close()) }()
-	if r.remainder, err = openRemainder(r.o, r.tables); err != nil {
+	if r.remainder, err = openRemainder(r.opts, r.tables); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.remainder.Close()) }()
 	if err := r.loadMetadata(); err != nil {
 		return err
 	}
-	r.indexComplete = !slices.ContainsFunc(r.o.IndexMeta, func(name string) bool { return r.metadata[string(record.MetaKeys(name)[0])] == nil })
+	r.indexComplete = !slices.ContainsFunc(r.opts.IndexMeta, func(name string) bool { return r.metadata[string(record.MetaKeys(name)[0])] == nil })
 	r.report.Incomplete = r.hasGap(record.FamilyOwn) && (r.hasGap(record.FamilyIndex) || !r.indexComplete)
 	return union(r.readableKeys(r.span), r.indexedKeys, r.metadataKeys).each(func(key []byte) error {
 		if !r.span.contains(key) || anyContains(r.discarded, key) {
@@ -95,7 +95,7 @@ func (r *recovery) readableKeys(s span) keySource {
 	sources := []keySource{databaseKeys(r.remainder, s)}
 	for _, t := range r.tables {
 		if !t.unreadable && t.bounds.overlaps(s) {
-			sources = append(sources, t.keys(r.o, s))
+			sources = append(sources, t.keys(r.opts, s))
 		}
 	}
 	return union(sources...)

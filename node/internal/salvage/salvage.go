@@ -101,7 +101,7 @@ func (o Options) pebbleOptions() *pebble.Options {
 
 // install replaces the span by new tables.
 func (r *recovery) install(paths []string) (err error) {
-	db, err := pebble.Open(r.o.Dir, r.o.pebbleOptions())
+	db, err := pebble.Open(r.opts.Dir, r.opts.pebbleOptions())
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (r *recovery) install(paths []string) (err error) {
 			return err
 		}
 	}
-	if err := r.o.Log(b.Repr()); err != nil {
+	if err := r.opts.Log(b.Repr()); err != nil {
 		return err
 	}
 	if err := errors.Join(b.Commit(pebble.NoSync), db.Flush()); err != nil {

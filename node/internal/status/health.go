@@ -38,7 +38,7 @@ func (s *Reporter) healthReport() schema.HealthReport {
 		Quarantined: slices.AppendSeq([]string{}, maps.Keys(s.Merger.Quarantines())),
 		Merges:      schema.MergeCounts{Calls: merges.Calls, Failures: merges.Failures, Trials: merges.Paths[conflict.PathTry.String()]},
 	}
-	r.ClockSeconds = s.Clock.Ahead()[s.Self].Seconds()
+	r.ClockSeconds = s.Clock.Offsets()[s.Self].Seconds()
 	slices.Sort(r.Quarantined)
 	if err := s.Readiness(); err != nil {
 		r.Ready, r.Reason = false, err.Error()

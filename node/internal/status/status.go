@@ -33,7 +33,7 @@ type Reporter struct {
 	// Readiness returns the error that /readyz reports, or nil.
 	Readiness         func() error
 	Format            func() schema.FormatInfo
-	CorruptionStats   func() repair.MenderStats
+	CorruptionStats   func() repair.CorruptionStats
 	RefillBlockers    func() []string
 	RequestCounts     func() (schema.RequestCounts, error)
 	AdmissionWarnings func() []string

@@ -84,7 +84,7 @@ func (s *Reporter) clockWarnings() []string {
 	if s.Clock.Jumped() {
 		out = append(out, "the cluster's time has jumped forward: node "+s.Self+" keeps expired values for an hour; if the clocks are wrong, correct them now")
 	}
-	ahead := s.Clock.Ahead()
+	ahead := s.Clock.Offsets()
 	for _, id := range slices.Sorted(maps.Keys(ahead)) {
 		off, where := ahead[id], "ahead of"
 		if off < 0 {

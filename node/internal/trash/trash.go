@@ -51,7 +51,7 @@ type Options struct {
 }
 
 type collector struct {
-	o Options
+	opts Options
 	// ages is how long this node has run with each drop in the trash. It counts checks instead of
 	// reading the clock, so neither downtime nor a wrong clock shortens the retention.
 	ages map[string]time.Duration
@@ -63,7 +63,7 @@ type collector struct {
 
 // Run maintains the trash until ctx ends.
 func Run(ctx context.Context, o Options, j *jobs.Job) {
-	c := &collector{o: o}
+	c := &collector{opts: o}
 	c.load()
 	defer c.save()
 	failing := false
@@ -100,10 +100,10 @@ func (c *collector) advance(trash []cluster.Trashed) {
 
 func (c *collector) expire(ctx context.Context, trash []cluster.Trashed) error {
 	for _, t := range trash {
-		if t.Restoring || t.Held || c.ages[ageKey(t)] <= c.o.Retention {
+		if t.Restoring || t.Held || c.ages[ageKey(t)] <= c.opts.Retention {
 			continue
 		}
-		if err := c.purge(ctx, t, fmt.Sprintf("after trash_retention (%s)", c.o.Retention)); err != nil {
+		if err := c.purge(ctx, t, fmt.Sprintf("after trash_retention (%s)", c.opts.Retention)); err != nil {
 			return err
 		}
 	}
@@ -113,20 +113,20 @@ func (c *collector) expire(ctx context.Context, trash []cluster.Trashed) error {
 // makeRoom purges the oldest keyspace with data on this disk if space is short. It starts a quarter
 // above the watermark, so that the space is normally back before a write is refused.
 func (c *collector) makeRoom(ctx context.Context, trash []cluster.Trashed) error {
-	space := c.o.Disk.Space()
+	space := c.opts.Disk.Space()
 	if !space.Guarded || space.Free >= space.Watermark+space.Watermark/4 || c.reclaiming > 0 {
 		return nil
 	}
-	i := slices.IndexFunc(trash, func(t cluster.Trashed) bool { return !t.Restoring && !t.Held && c.o.Disk.HasCopies(t.ID()) })
+	i := slices.IndexFunc(trash, func(t cluster.Trashed) bool { return !t.Restoring && !t.Held && c.opts.Disk.HasCopies(t.ID()) })
 	if i < 0 {
 		return nil
 	}
-	return c.purge(ctx, trash[i], fmt.Sprintf("because node %s was short of disk space", c.o.Self))
+	return c.purge(ctx, trash[i], fmt.Sprintf("because node %s was short of disk space", c.opts.Self))
 }
 
 func (c *collector) purge(ctx context.Context, t cluster.Trashed, reason string) error {
-	frees := c.o.Disk.HasCopies(t.ID())
-	purged, err := c.o.Metadata.Evict(ctx, t, reason)
+	frees := c.opts.Disk.HasCopies(t.ID())
+	purged, err := c.opts.Metadata.Evict(ctx, t, reason)
 	if err != nil {
 		return fmt.Errorf("purge keyspace %s: %w", t.Name, err)
 	}
@@ -134,18 +134,18 @@ func (c *collector) purge(ctx context.Context, t cluster.Trashed, reason string)
 		c.reclaiming = reclaimDelay
 	}
 	if purged {
-		c.o.Logger.Warn("keyspace purged from the trash", "keyspace", t.Name, "generation", t.Generation, "reason", reason)
+		c.opts.Logger.Warn("keyspace purged from the trash", "keyspace", t.Name, "generation", t.Generation, "reason", reason)
 	}
 	return nil
 }
 
 func (c *collector) load() {
-	b, found, err := c.o.Disk.Meta(agesName)
+	b, found, err := c.opts.Disk.Meta(agesName)
 	if found && err == nil {
 		err = json.Unmarshal(b, &c.ages)
 	}
 	if err != nil {
-		c.o.Logger.Warn("failed to read the age of the trash; its retention starts again", "err", err)
+		c.opts.Logger.Warn("failed to read the age of the trash; its retention starts again", "err", err)
 	}
 }
 
@@ -156,9 +156,9 @@ func (c *collector) save() {
 	c.unsaved = 0
 	b, err := json.Marshal(c.ages)
 	if err == nil {
-		err = c.o.Disk.PutMeta(agesName, b)
+		err = c.opts.Disk.PutMeta(agesName, b)
 	}
 	if err != nil {
-		c.o.Logger.Warn("failed to store the age of the trash", "err", err)
+		c.opts.Logger.Warn("failed to store the age of the trash", "err", err)
 	}
 }

@@ -38,8 +38,8 @@ type Admin struct {
 // equivalentModule returns a module that behaves like Module but has another hash.
 func (a *Admin) equivalentModule() []byte { return rigged.Version(a.Module, a.Number) }
 
-// Mend replaces a faulty version with a correct one.
-func (a *Admin) Mend(ctx context.Context) {
+// FixResolver replaces a faulty version with a correct one.
+func (a *Admin) FixResolver(ctx context.Context) {
 	a.retry(ctx, "restore a correct version", func(ctx context.Context, at *node.Node) error {
 		return a.upload(ctx, at, schema.Upload{Module: a.equivalentModule(), Config: a.Config, Check: schema.CheckStrict})
 	})
@@ -123,7 +123,7 @@ func (a *Admin) Upgrade(ctx context.Context, method int) {
 func (a *Admin) BindFailing(ctx context.Context, variant int) {
 	rig, every, check := rigged.Trapping, byte(1+variant%3), schema.CheckStrict
 	if variant%4 == 0 {
-		rig = rigged.Burning
+		rig = rigged.ExhaustingFuel
 	}
 	if variant%2 == 0 {
 		check = schema.CheckOff // an unchecked resolver never collapses siblings
@@ -142,7 +142,7 @@ func (a *Admin) BindFailing(ctx context.Context, variant int) {
 // BindUnlawful activates a version whose result depends on sibling order. It first verifies that
 // the strict law check rejects it.
 func (a *Admin) BindUnlawful(ctx context.Context) {
-	module, err := laws.WithSamples(rigged.Version(rigged.Taking(1), a.Number), [][]byte{[]byte(`["a"]`), []byte(`["b"]`), []byte(`["c"]`)})
+	module, err := laws.WithSamples(rigged.Version(rigged.SelectingSibling(1), a.Number), [][]byte{[]byte(`["a"]`), []byte(`["b"]`), []byte(`["c"]`)})
 	if err != nil {
 		a.Violation("unlawful resolvers are refused", fmt.Sprintf("%v", err))
 		return

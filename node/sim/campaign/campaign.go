@@ -91,7 +91,7 @@ type seedRun struct {
 
 // runner holds the state shared by the runs of a campaign.
 type runner struct {
-	o       Options
+	opts    Options
 	machine *host.Machine
 	out     io.Writer
 }
@@ -151,14 +151,14 @@ const backlogPerWorker = 16
 
 // start starts the runs in seed order, at most Parallel at a time.
 func (c *runner) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *seedRun) {
-	slots := make(chan struct{}, c.o.Parallel)
+	slots := make(chan struct{}, c.opts.Parallel)
 	var deadline <-chan time.Time
-	if c.o.For > 0 {
-		timer := time.NewTimer(c.o.For)
+	if c.opts.For > 0 {
+		timer := time.NewTimer(c.opts.For)
 		defer timer.Stop()
 		deadline = timer.C
 	}
-	for i := range c.o.Seeds {
+	for i := range c.opts.Seeds {
 		select {
 		case slots <- struct{}{}:
 		case <-deadline:
@@ -166,15 +166,15 @@ func (c *runner) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *
 		case <-ctx.Done():
 			return
 		}
-		r := &seedRun{plan: plan.Draw(c.o.Seed+uint64(i), c.o.Nodes, c.o.Length), done: make(chan struct{})}
+		r := &seedRun{plan: plan.Draw(c.opts.Seed+uint64(i), c.opts.Nodes, c.opts.Length), done: make(chan struct{})}
 		wg.Go(func() {
 			defer close(r.done)
 			defer func() { <-slots }()
 			var trace io.Writer
 			switch {
-			case c.o.Trace && c.o.Seeds == 1:
+			case c.opts.Trace && c.opts.Seeds == 1:
 				trace = c.out // no other goroutine writes to it until the run ends
-			case c.o.Trace:
+			case c.opts.Trace:
 				trace = &r.trace
 			}
 			r.report, r.err = c.simulate(ctx, r.plan, trace)
@@ -189,7 +189,7 @@ func (c *runner) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *
 
 // simulate runs one plan. A panic or hang of the simulated cluster is reported as a violation.
 func (c *runner) simulate(ctx context.Context, p plan.Plan, trace io.Writer) (storm.Report, error) {
-	r, err := c.machine.Run(ctx, storm.Request{Plan: p, Resolver: c.o.Resolver, ResolverConfig: c.o.ResolverConfig}, trace)
+	r, err := c.machine.Run(ctx, storm.Request{Plan: p, Resolver: c.opts.Resolver, ResolverConfig: c.opts.ResolverConfig}, trace)
 	if err == nil || ctx.Err() != nil || errors.Is(err, storm.ErrRequest) {
 		return r, err
 	}
@@ -241,7 +241,7 @@ func (c *runner) print(ctx context.Context, run *seedRun) {
 			break
 		}
 	}
-	fmt.Fprintf(out, "\n  to reproduce: %s --seed %d --trace\n", c.o.Command, r.Plan.Seed)
+	fmt.Fprintf(out, "\n  to reproduce: %s --seed %d --trace\n", c.opts.Command, r.Plan.Seed)
 }
 
 // maxDetailLines limits the printed detail of a violation. For a hung run, the detail is a dump of
@@ -251,7 +251,7 @@ const maxDetailLines = 60
 // truncate shortens detail to maxDetailLines unless tracing is on.
 func (c *runner) truncate(detail string) string {
 	lines := strings.SplitAfterN(detail, "\n", maxDetailLines+1)
-	if c.o.Trace || len(lines) <= maxDetailLines {
+	if c.opts.Trace || len(lines) <= maxDetailLines {
 		return detail
 	}
 	return strings.Join(lines[:maxDetailLines], "") + fmt.Sprintf("  and %d more lines with --trace", 1+strings.Count(lines[maxDetailLines], "\n"))

@@ -16,7 +16,7 @@ func TestTruncate(t *testing.T) {
 		{long, strings.Repeat("line\n", 60) + "  and 40 more lines with --trace", false},
 		{long, long, true},
 	} {
-		r := runner{o: Options{Trace: c.trace}}
+		r := runner{opts: Options{Trace: c.trace}}
 		if got := r.truncate(c.detail); got != c.want {
 			t.Errorf("%q, want %q", got, c.want)
 		}

@@ -77,7 +77,7 @@ func (sc scenario) play(s *stage, ctx context.Context) error {
 		return err
 	}
 	b := &busyKey{
-		stage: s, rng: rand.New(rand.NewPCG(s.o.Seed, 0)), changes: cmp.Or(s.o.Changes, defaultChanges),
+		stage: s, rng: rand.New(rand.NewPCG(s.opts.Seed, 0)), changes: cmp.Or(s.opts.Changes, defaultChanges),
 		nodes: at.PreferenceList,
 	}
 	b.partition(b.nodes)
@@ -94,7 +94,7 @@ func (sc scenario) play(s *stage, ctx context.Context) error {
 }
 
 func (sc scenario) newWorkload(b *busyKey) *oracle.Workload {
-	began, clients := b.o.Now(), cmp.Or(b.o.Clients, sc.clients)
+	began, clients := b.opts.Now(), cmp.Or(b.opts.Clients, sc.clients)
 	// With faults, the clients make about 50 changes a second, so that a run is long compared
 	// with failure detection. Otherwise they are fast enough for their requests to overlap.
 	think := 20 * time.Millisecond
@@ -102,7 +102,7 @@ func (sc scenario) newWorkload(b *busyKey) *oracle.Workload {
 		think = time.Duration(clients) * 25 * time.Millisecond
 	}
 	return oracle.New(oracle.Options{
-		Mix: sc.mix, Seed: b.o.Seed, Clients: clients, Think: think, LateBy: 30 * think,
+		Mix: sc.mix, Seed: b.opts.Seed, Clients: clients, Think: think, LateBy: 30 * think,
 		RetryFor: 8 * time.Second, ContextLifetime: b.limits.ContextLifetime, Transport: b.c,
 		Hosts: func(client int) []string {
 			sides := *b.sides.Load()
@@ -112,9 +112,9 @@ func (sc scenario) newWorkload(b *busyKey) *oracle.Workload {
 			return sides[client%len(sides)]
 		},
 		Healthy:   func() bool { return !b.faulty.Load() },
-		Elapsed:   func() time.Duration { return b.o.Now().Sub(began) },
+		Elapsed:   func() time.Duration { return b.opts.Now().Sub(began) },
 		Violation: func(promise, detail string) { b.violatef("%s: %s", promise, detail) },
-		Trace:     func(line string) { b.o.Logger.Debug("client request", "exchange", line) },
+		Trace:     func(line string) { b.opts.Logger.Debug("client request", "exchange", line) },
 	})
 }
 
@@ -147,7 +147,7 @@ func (b *busyKey) advance(ctx context.Context, percent int) error {
 
 // partition splits the network and the clients. With one side, it heals the network.
 func (b *busyKey) partition(sides ...[]string) {
-	b.o.Logger.Debug("network changed", "sides", sides)
+	b.opts.Logger.Debug("network changed", "sides", sides)
 	b.c.Heal()
 	b.c.Cut(sides...)
 	b.sides.Store(&sides)
@@ -157,8 +157,8 @@ func (b *busyKey) partition(sides ...[]string) {
 func (sc scenario) checkCost(b *busyKey) {
 	stats := b.workload.Stats()
 	calls := float64(b.resolverCalls()) / float64(stats.Changes())
-	if b.o.Summary != nil {
-		b.o.Summary(fmt.Sprintf("%+v, %.2f resolver calls per change", stats, calls))
+	if b.opts.Summary != nil {
+		b.opts.Summary(fmt.Sprintf("%+v, %.2f resolver calls per change", stats, calls))
 	}
 	if failed := stats.Refused + stats.Unknown; 100*failed > sc.maxFailed*stats.Changes() {
 		b.violatef("%d of %d changes failed, want at most %d%%", failed, stats.Changes(), sc.maxFailed)

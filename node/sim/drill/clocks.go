@@ -139,7 +139,7 @@ func allClocksWereAhead(s *stage, ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, s.limits.RequestTimeout)
 		defer cancel()
 		got, err := s.c.Node(at[1]).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: latest, Key: req.Key})
-		want := s.o.Now().Add(offset)
+		want := s.opts.Now().Add(offset)
 		if err == nil && (got.Value == nil || want.Sub(time.UnixMilli(int64(got.Value.TimeMs))).Abs() > time.Minute) {
 			s.violatef("got %+v, want a value written at %v", got.Value, want)
 		}

@@ -36,7 +36,7 @@ func All() []Drill {
 		{"hint-holders-lose-power", history.NotLost, 5, hintHoldersLosePower, nil},
 		{"hint-grows-on-its-way", history.NotLost, 4, hintUpdatedDuringHandoff, nil},
 		{"wiped-disk-writes", history.NotLost, 5, wipedDiskWrites, nil},
-		{"write-is-handed-on", history.StaysAway, 5, writeIsForwardedTwice, nil},
+		{"write-is-handed-on", history.NoResurrection, 5, writeIsForwardedTwice, nil},
 		{"strict-read-sees-strict-write", history.Strict, 3, strictReadSeesWrite, nil},
 		{"strict-read-beside-fallbacks", history.Strict, 5, strictReadIgnoresFallbacks, nil},
 		{"unsure-node-is-read", history.Strict, 3, recoveringNodeIsRead, nil},
@@ -44,7 +44,7 @@ func All() []Drill {
 		{"token-of-a-write", history.NotLost, 3, writeTokenOmitsSiblings, nil},
 		{"context-is-kept", history.NotLost, 3, contextOutlivesGC, nil},
 		{"buffered-end-is-lost", history.NotLost, 5, unsyncedTailIsLost, nil},
-		{"delete-while-one-is-away", history.StaysAway, 3, deleteWhileNodeIsDown, nil},
+		{"delete-while-one-is-away", history.NoResurrection, 3, deleteWhileNodeIsDown, nil},
 		{"drop-while-one-is-away", history.DropsAll, 3, dropWhileNodeIsDown, withShortRetention},
 		{"owners-leave", history.Strict, 6, ownersLeave, nil},
 		{"copies-change", history.Strict, 5, replicationFactorChanges, nil},
@@ -57,19 +57,19 @@ func All() []Drill {
 		{"all-clocks-were-ahead", history.NotLost, 4, allClocksWereAhead, withLatest},
 		{"tombstone-from-the-future", history.Collected, 1, tombstoneFromTheFuture, withSingleCopies},
 		{"tombstone-behind-conflicts", history.Collected, 1, tombstoneBehindConflicts, withSingleCopies},
-		{"removed-disk-returns", history.StaysAway, 5, removedDiskReturns, nil},
-		{"removed-beside-a-cut", history.StaysAway, 3, removeDuringPartition, withBaskets},
-		{"removed-among-three", history.StaysAway, 3, removeAmongThreeSiblings, withBaskets},
-		{"write-is-repeated", history.StaysAway, 3, writeIsRepeated, withBaskets},
-		{"ancestor-is-elsewhere", history.StaysAway, 3, ancestorIsElsewhere, withBaskets},
+		{"removed-disk-returns", history.NoResurrection, 5, removedDiskReturns, nil},
+		{"removed-beside-a-cut", history.NoResurrection, 3, removeDuringPartition, withBaskets},
+		{"removed-among-three", history.NoResurrection, 3, removeAmongThreeSiblings, withBaskets},
+		{"write-is-repeated", history.NoResurrection, 3, writeIsRepeated, withBaskets},
+		{"ancestor-is-elsewhere", history.NoResurrection, 3, ancestorIsElsewhere, withBaskets},
 		{"ancestor-is-missing", history.NotLost, 3, ancestorIsMissing, withBaskets},
-		{"written-on-one-of-two", history.StaysAway, 3, writtenOnOneOfTwo, withBaskets},
-		{"written-twice-on-one-of-two", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withBaskets},
-		{"removed-beside-a-cut-format-2", history.StaysAway, 3, removeDuringPartition, withFormat2Baskets},
-		{"removed-among-three-format-2", history.StaysAway, 3, removeAmongThreeSiblings, withFormat2Baskets},
-		{"write-is-repeated-format-2", history.StaysAway, 3, writeIsRepeated, withFormat2Baskets},
-		{"written-on-one-of-two-format-2", history.StaysAway, 3, writtenOnOneOfTwo, withFormat2Baskets},
-		{"written-twice-on-one-of-two-format-2", history.StaysAway, 3, writtenTwiceOnOneOfTwo, withFormat2Baskets},
+		{"written-on-one-of-two", history.NoResurrection, 3, writtenOnOneOfTwo, withBaskets},
+		{"written-twice-on-one-of-two", history.NoResurrection, 3, writtenTwiceOnOneOfTwo, withBaskets},
+		{"removed-beside-a-cut-format-2", history.NoResurrection, 3, removeDuringPartition, withFormat2Baskets},
+		{"removed-among-three-format-2", history.NoResurrection, 3, removeAmongThreeSiblings, withFormat2Baskets},
+		{"write-is-repeated-format-2", history.NoResurrection, 3, writeIsRepeated, withFormat2Baskets},
+		{"written-on-one-of-two-format-2", history.NoResurrection, 3, writtenOnOneOfTwo, withFormat2Baskets},
+		{"written-twice-on-one-of-two-format-2", history.NoResurrection, 3, writtenTwiceOnOneOfTwo, withFormat2Baskets},
 	}, exactMerges(), expiryDrills(), trashDrills(), watchDrills(), damageDrills(), membershipCommands())
 }
 
@@ -133,7 +133,7 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 	if d.configure != nil {
 		d.configure(&options)
 	}
-	s := &stage{o: o, c: sim.New(options), limits: c.Limits}
+	s := &stage{opts: o, c: sim.New(options), limits: c.Limits}
 	for _, n := range c.Nodes {
 		s.c.SetFree(n.ID, ampleBytes)
 		if !slices.Contains(options.Spare, n.ID) {
@@ -154,7 +154,7 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 
 // stage holds the cluster and state of a running drill.
 type stage struct {
-	o          Options
+	opts       Options
 	c          *sim.Cluster
 	limits     config.Limits
 	ids        []string
@@ -167,7 +167,7 @@ func (s *stage) violatef(format string, args ...any) {
 
 // pickKey picks a key and returns it with its preference list: primaries, then fallbacks.
 func (s *stage) pickKey(keyspace string, number int) (key string, nodes []string, err error) {
-	key = fmt.Sprintf("k%d-%d", s.o.Seed, number)
+	key = fmt.Sprintf("k%d-%d", s.opts.Seed, number)
 	at, err := s.c.Node(s.ids[0]).Requests().Locate(keyspace, []byte(key))
 	if err == nil && len(at.PreferenceList) < len(s.ids) {
 		err = fmt.Errorf("drill: the preference list of %s has only %v", key, at.PreferenceList)
@@ -256,7 +256,7 @@ func (s *stage) expect(ctx context.Context, keyspace, key string, want ...string
 // converge clears all faults and waits until the replicas are equal and no hints remain.
 func (s *stage) converge(ctx context.Context) error {
 	s.c.Heal()
-	s.c.Fair()
+	s.c.ClearSlow()
 	if err := s.boot(ctx, s.ids...); err != nil {
 		return err
 	}
@@ -268,7 +268,7 @@ func (s *stage) converge(ctx context.Context) error {
 		first := map[tree]string{}
 		for _, id := range s.ids {
 			n := s.c.Node(id)
-			if n.Unsure() || n.Hints() > 0 {
+			if n.Recovering() || n.Hints() > 0 {
 				return false
 			}
 			for _, p := range n.Partitions() {
@@ -285,8 +285,8 @@ func (s *stage) converge(ctx context.Context) error {
 
 // until waits for a condition.
 func (s *stage) until(ctx context.Context, limit time.Duration, what string, met func() bool) error {
-	for began := s.o.Now(); !met(); {
-		if s.o.Now().Sub(began) > limit {
+	for began := s.opts.Now(); !met(); {
+		if s.opts.Now().Sub(began) > limit {
 			return fmt.Errorf("drill: timed out after %v waiting until %s", limit, what)
 		}
 		if err := s.wait(ctx, 5*time.Millisecond); err != nil {

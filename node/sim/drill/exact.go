@@ -33,8 +33,8 @@ func exactMerges() []Drill {
 	}
 }
 
-// beyondPast is a number of writes after which an object no longer holds an earlier version.
-const beyondPast = 40
+// writesToEvictPast is a number of writes after which an object no longer holds an earlier version.
+const writesToEvictPast = 40
 
 // counter is a key whose value is {"count":n}. Nodes are named by their position in its preference
 // list.
@@ -155,10 +155,10 @@ func retryAcrossPartition(c *counter) {
 	c.split()
 	for via := range 2 {
 		c.put(via, token, 10)
-		c.increment(via, 10, beyondPast)
+		c.increment(via, 10, writesToEvictPast)
 	}
 	c.heal()
-	c.get(2, 10+2*beyondPast)
+	c.get(2, 10+2*writesToEvictPast)
 }
 
 // retryWithoutQuorum repeats writes that only their coordinator has. They must fail again.
@@ -180,10 +180,10 @@ func retryWithoutQuorum(c *counter) {
 func retryAfterTrimming(c *counter) {
 	token := c.get(0, 0)
 	c.put(0, token, 1)
-	c.increment(0, 1, beyondPast)
+	c.increment(0, 1, writesToEvictPast)
 	c.awaitTrimming()
 	c.send(1, putRequest(token, 1), http.StatusConflict)
-	c.increment(1, 1+beyondPast, 2)
+	c.increment(1, 1+writesToEvictPast, 2)
 }
 
 // forkWithoutLog merges a short fork from the past versions in the object alone.
@@ -202,8 +202,8 @@ func forkWithoutLog(c *counter) {
 func partitionOutlastsLog(c *counter) {
 	c.put(0, c.get(0, 0), 1)
 	c.split()
-	c.increment(0, 1, beyondPast)
-	c.increment(1, 1, beyondPast+1)
+	c.increment(0, 1, writesToEvictPast)
+	c.increment(1, 1, writesToEvictPast+1)
 	c.awaitTrimming()
 	c.heal()
 	read := oracle.Request{Method: http.MethodGet}

@@ -230,11 +230,11 @@ func loneNodeStartsYearsAhead(s *stage, ctx context.Context) error {
 	return s.expect(ctx, notes, q.key, q.value)
 }
 
-func teas(n int) string { return fmt.Sprintf(`{"items":{"tea":%d}}`, n) }
+func cartWithTea(n int) string { return fmt.Sprintf(`{"items":{"tea":%d}}`, n) }
 
 // cartRestartsAfterExpiry fills an expired cart again on both sides of a network partition.
 func cartRestartsAfterExpiry(s *stage, ctx context.Context) error {
-	q := call{via: s.ids[0], keyspace: baskets, key: "k", value: teas(5), Options: coordinator.Options{W: coordinator.QuorumAll}}
+	q := call{via: s.ids[0], keyspace: baskets, key: "k", value: cartWithTea(5), Options: coordinator.Options{W: coordinator.QuorumAll}}
 	if err := s.replaceExpiring(ctx, q, time.Second); err != nil {
 		return err
 	}
@@ -244,18 +244,18 @@ func cartRestartsAfterExpiry(s *stage, ctx context.Context) error {
 	}
 	q.R, q.W = 1, 1
 	for i := range 4 {
-		q.via, q.value = s.ids[i%2], teas(1+i/2)
+		q.via, q.value = s.ids[i%2], cartWithTea(1+i/2)
 		if err := s.replaceExpiring(ctx, q, time.Hour); err != nil {
 			return err
 		}
 	}
-	return s.expect(ctx, baskets, q.key, teas(4))
+	return s.expect(ctx, baskets, q.key, cartWithTea(4))
 }
 
 // mergedSiblingsExpireApart lets a sibling expire after garbage collection could have collapsed it.
 // Its expiry must not act as a delete of the common ancestor.
 func mergedSiblingsExpireApart(s *stage, ctx context.Context) (err error) {
-	q := call{via: s.ids[0], keyspace: baskets, key: "k", value: teas(5)}
+	q := call{via: s.ids[0], keyspace: baskets, key: "k", value: cartWithTea(5)}
 	if err := s.replaceExpiring(ctx, q, 0); err != nil {
 		return err
 	}
@@ -263,16 +263,16 @@ func mergedSiblingsExpireApart(s *stage, ctx context.Context) (err error) {
 		return err
 	}
 	for i, ttl := range []time.Duration{0, 2 * settleAfter} {
-		q.value = teas(6 + i)
+		q.value = cartWithTea(6 + i)
 		if err := s.writeExpiring(ctx, q, ttl); err != nil {
 			return err
 		}
 	}
-	if err := s.expectAfter(ctx, 2*settleAfter-time.Second, q, teas(8)); err != nil {
+	if err := s.expectAfter(ctx, 2*settleAfter-time.Second, q, cartWithTea(8)); err != nil {
 		return err
 	}
-	if err := s.expectAfter(ctx, 2*time.Second, q, teas(6)); err != nil {
+	if err := s.expectAfter(ctx, 2*time.Second, q, cartWithTea(6)); err != nil {
 		return err
 	}
-	return s.expectAfter(ctx, 2*settleAfter, q, teas(6))
+	return s.expectAfter(ctx, 2*settleAfter, q, cartWithTea(6))
 }

@@ -201,7 +201,7 @@ func cancelReplace(s *stage, ctx context.Context) error {
 		{Verb: cluster.VerbJoin, Node: s.c.Member(at[0])},
 	}
 	for range 2 { // a retry must not cancel the cancellation
-		if _, err := admin.Change(ctx, commands[s.o.Seed%4]); err != nil {
+		if _, err := admin.Change(ctx, commands[s.opts.Seed%4]); err != nil {
 			return err
 		}
 	}
@@ -241,7 +241,7 @@ func cancelLeave(s *stage, ctx context.Context) error {
 		}
 		return nil
 	}
-	for steps := int(s.o.Seed % 3); slices.Contains(s.ids, at[0]); steps += 3 {
+	for steps := int(s.opts.Seed % 3); slices.Contains(s.ids, at[0]); steps += 3 {
 		if _, err := admin.Leave(ctx, at[0], false); err != nil {
 			return err
 		}
@@ -291,7 +291,7 @@ func reuseID(s *stage, ctx context.Context) error {
 	if err := s.boot(ctx, at[0]); err != nil {
 		return err
 	}
-	if !s.c.Node(at[0]).Unsure() && !s.holds(at[0], key, "v") {
+	if !s.c.Node(at[0]).Recovering() && !s.holds(at[0], key, "v") {
 		s.violatef("%s counts toward read quorums before it has its data", at[0])
 	}
 	if err := s.awaitMembers(ctx); err != nil {

@@ -18,8 +18,8 @@ func withBaskets(o *sim.Options) {
 	})
 }
 
-// withFormat2Baskets is withBaskets in a cluster that has postponed storage format 3. Its writes
-// have no ids or bases, so merges depend on the past versions in the object.
+// withFormat2Baskets is like withBaskets, but in a cluster that has postponed storage format 3. Its
+// writes have no ids or bases, so merges depend on the past versions in the object.
 func withFormat2Baskets(o *sim.Options) {
 	withBaskets(o)
 	o.MaxFormat = map[string]int{"n1": 2, "n2": 2, "n3": 2}

@@ -161,7 +161,7 @@ func writeIsForwardedTwice(s *stage, ctx context.Context) error {
 		if err := s.wait(ctx, detectionDelay); err != nil { // the request to the slow primary may be in flight
 			return err
 		}
-		s.c.Fair()
+		s.c.ClearSlow()
 	}
 	for _, key := range keys {
 		if err := s.expect(ctx, notes, key); err != nil {
@@ -228,7 +228,7 @@ func (s *stage) readDuringRecovery(ctx context.Context, restarted bool) error {
 	if err := s.boot(ctx, at[0]); err != nil {
 		return err
 	}
-	if !s.c.Node(at[0]).Unsure() {
+	if !s.c.Node(at[0]).Recovering() {
 		return fmt.Errorf("drill: %s is not recovering although its disk was wiped", at[0])
 	}
 	if restarted {
@@ -328,11 +328,11 @@ func dropWhileNodeIsDown(s *stage, ctx context.Context) error {
 			return err
 		}
 	}
-	away := s.ids[int(s.o.Seed)%len(s.ids)]
+	away := s.ids[int(s.opts.Seed)%len(s.ids)]
 	if err := s.c.Stop(ctx, away); err != nil {
 		return err
 	}
-	at := s.ids[int(s.o.Seed+1)%len(s.ids)]
+	at := s.ids[int(s.opts.Seed+1)%len(s.ids)]
 	if err := s.c.Node(at).DropKeyspace(ctx, notes); err != nil {
 		return err
 	}

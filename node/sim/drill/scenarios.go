@@ -32,8 +32,8 @@ func Scenarios() []Drill {
 		{name: "operations", clients: 16, mix: full},
 		{name: "deletes", clients: 4, mix: deletes},
 		{name: "failovers", clients: 16, mix: full, faults: (*busyKey).failovers, maxFailed: 4, maxConflicts: 4},
-		// With keep, one failover can start a long series of 300s, as the resolutions conflict in
-		// turn.
+		// If stale writes are kept, one failover can cause many responses with status 300, as the
+		// resolutions conflict in turn.
 		{name: "failovers-keep", clients: 8, mix: full, keyspace: keep, faults: (*busyKey).failovers, maxFailed: 25, maxConflicts: 95},
 		{name: "competing-queues", clients: 16, mix: puts, faults: (*busyKey).cutPrimaries, maxFailed: 4, maxConflicts: 4},
 		{name: "partition", clients: 16, mix: puts, faults: split, maxFailed: 4, maxConflicts: 4},
@@ -50,8 +50,8 @@ func Scenarios() []Drill {
 		{name: "join-and-leave", clients: 16, mix: full, faults: (*busyKey).changeMembers, maxFailed: 4, maxConflicts: 4},
 		{name: "full-disk", clients: 8, mix: full, faults: (*busyKey).fillDisks, maxFailed: 20, maxConflicts: 10},
 		{name: "garbage-collection", clients: 8, mix: full, limits: earlyGC, faults: (*busyKey).idle, maxFailed: 10, maxConflicts: 2},
-		{name: "turmoil", clients: 16, mix: full, limits: smallLog, roaming: true, faults: (*busyKey).turmoil, maxFailed: 50, maxConflicts: 50},
-		{name: "turmoil-keep", clients: 16, mix: puts, keyspace: keep, limits: earlyGC, roaming: true, faults: (*busyKey).turmoil, maxFailed: 50, maxConflicts: 95},
+		{name: "turmoil", clients: 16, mix: full, limits: smallLog, roaming: true, faults: (*busyKey).mixedFaults, maxFailed: 50, maxConflicts: 50},
+		{name: "turmoil-keep", clients: 16, mix: puts, keyspace: keep, limits: earlyGC, roaming: true, faults: (*busyKey).mixedFaults, maxFailed: 50, maxConflicts: 95},
 	} {
 		drills = append(drills, sc.drill())
 	}
@@ -142,7 +142,7 @@ func (b *busyKey) failovers(ctx context.Context) error {
 // breakResolver activates a resolver that traps on some merges, then one that traps on all of
 // them, and rolls back each.
 func (b *busyKey) breakResolver(ctx context.Context) error {
-	module, _ := b.o.Builtins("json-merge")
+	module, _ := b.opts.Builtins("json-merge")
 	resolvers := b.c.Node(b.nodes[0]).Resolvers()
 	for _, every := range []byte{5, 1} {
 		broken, err := rigged.Trapping(module, every)
@@ -228,14 +228,14 @@ func (b *busyKey) idle(ctx context.Context) error {
 	return nil
 }
 
-// turmoil combines changing partitions, crashes and a slow, lossy network.
-func (b *busyKey) turmoil(ctx context.Context) error {
-	defer b.c.Fair()
+// mixedFaults combines changing partitions, crashes and a slow, lossy network.
+func (b *busyKey) mixedFaults(ctx context.Context) error {
+	defer b.c.ClearSlow()
 	defer b.partition(b.nodes)
 	for range 16 {
 		order := b.rng.Perm(len(b.nodes))
 		victim := b.nodes[b.rng.IntN(len(b.nodes))]
-		b.c.Fair()
+		b.c.ClearSlow()
 		b.c.Slow(peer.Faults{MaxDelay: 200 * time.Millisecond, Loss: 0.05, Duplicate: 0.05}, b.nodes[order[2]])
 		if b.partition(b.nodes); b.rng.IntN(2) == 0 {
 			b.isolate(order[0], order[1])

@@ -326,7 +326,7 @@ func dropMissesCreation(s *stage, ctx context.Context) error {
 		return err
 	}
 	drop := func() error { return dropper.DropKeyspace(ctx, name) }
-	if s.o.Seed%2 == 0 {
+	if s.opts.Seed%2 == 0 {
 		drop = func() error { return dropper.PurgeKeyspace(ctx, name, 0) }
 	}
 	return inOrder(

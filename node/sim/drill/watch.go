@@ -61,7 +61,7 @@ func repairedKeyIsReported(w *watcher) {
 // expiryEmitsDelete also expects a long poll to end at the deadline, before any replica has changed.
 func expiryEmitsDelete(w *watcher) {
 	w.connect(w.at[1])
-	ttl, began := 2100*time.Millisecond, w.o.Now()
+	ttl, began := 2100*time.Millisecond, w.opts.Now()
 	w.check(w.writeRequest(w.ctx, w.at[0], coordinator.WriteRequest{Keyspace: notes, Key: []byte(w.key), Value: causal.Value{Bytes: []byte("v")}, TTL: &ttl}))
 	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, fmt.Sprintf("http://%s/v1/kv/%s/%s?wait=1m", w.at[2], notes, w.key), nil)
 	if w.check(err); err != nil {
@@ -72,7 +72,7 @@ func expiryEmitsDelete(w *watcher) {
 	if w.check(err); err != nil {
 		return
 	}
-	if waited := w.o.Now().Sub(began); resp.StatusCode != http.StatusNotFound || (waited-ttl).Abs() > 50*time.Millisecond {
+	if waited := w.opts.Now().Sub(began); resp.StatusCode != http.StatusNotFound || (waited-ttl).Abs() > 50*time.Millisecond {
 		w.violatef("a long poll on a value with a TTL of %v got %d after %v", ttl, resp.StatusCode, waited)
 	}
 	w.expectShown("v")
@@ -267,7 +267,7 @@ func watchWithoutPrimaries(w *watcher) {
 // the key's only replica.
 func writeDuringSubscribeWakesPoll(w *watcher) {
 	w.slow(w.at[0], w.at[1], 100*time.Millisecond, 100*time.Millisecond, 0)
-	began, written := w.o.Now(), false
+	began, written := w.opts.Now(), false
 	w.check(w.c.Node(w.at[1]).Feed().Await(w.ctx, notes, []byte(w.key), func() (bool, time.Duration) {
 		if !written {
 			_, err := w.write(w.ctx, call{via: w.at[0], keyspace: notes, key: w.key, value: "v"})
@@ -275,9 +275,9 @@ func writeDuringSubscribeWakesPoll(w *watcher) {
 			written = true
 		}
 		// Earlier calls follow the replies of other members.
-		return w.o.Now().Sub(began) >= 200*time.Millisecond, detectionDelay
+		return w.opts.Now().Sub(began) >= 200*time.Millisecond, detectionDelay
 	}))
-	if w.o.Now().Sub(began) >= detectionDelay {
+	if w.opts.Now().Sub(began) >= detectionDelay {
 		w.violatef("the long poll was not woken")
 	}
 	w.connect(w.at[1])

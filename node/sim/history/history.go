@@ -14,7 +14,7 @@ import (
 // Outcome is the result of a write as seen by the client.
 type Outcome int
 
-// The outcomes.
+// Values of [Outcome].
 const (
 	// Acked: W replicas have it on disk.
 	Acked Outcome = iota
@@ -30,7 +30,7 @@ func (o Outcome) String() string { return [...]string{"acknowledged", "unknown",
 // Kind is the type of an operation.
 type Kind string
 
-// The kinds.
+// Values of [Kind].
 const (
 	Get    Kind = "get"
 	Put    Kind = "put"
@@ -90,7 +90,7 @@ func shorten(values []string) []string {
 // Rule describes how a key's concurrent values are merged.
 type Rule int
 
-// The rules.
+// Values of [Rule].
 const (
 	// Union: elements are never removed. The Values of a Put hold its one new element.
 	Union Rule = iota
@@ -118,8 +118,8 @@ type Verdict struct {
 	Allowed []string
 }
 
-// Gone reports whether the key must have no value.
-func (v Verdict) Gone() bool { return len(v.Allowed) == 0 }
+// MustBeAbsent reports whether the key must have no value.
+func (v Verdict) MustBeAbsent() bool { return len(v.Allowed) == 0 }
 
 // Judge checks a key's final values against its history. Reading a value proves that its write took
 // effect and superseded the values it covered, regardless of the response to that write.

@@ -106,7 +106,7 @@ func TestVerdictGone(t *testing.T) {
 		"deleted, perhaps":            {[]Operation{put(Acked, "a"), del(Unknown, "a")}, false},
 		"deleted, refused in between": {[]Operation{put(Refused, "b"), put(Acked, "a"), del(Acked, "a")}, true},
 	} {
-		if got := siblingsVerdict(c.history, nil).Gone(); got != c.want {
+		if got := siblingsVerdict(c.history, nil).MustBeAbsent(); got != c.want {
 			t.Errorf("%s: gone is %v", name, got)
 		}
 	}

@@ -7,8 +7,8 @@ const (
 	// NotLost: a write acknowledged by W replicas remains until a causally later write supersedes
 	// it.
 	NotLost = "acknowledged writes are not lost"
-	// StaysAway: superseded and deleted values do not reappear.
-	StaysAway = "superseded values do not reappear"
+	// NoResurrection: superseded and deleted values do not reappear.
+	NoResurrection = "superseded values do not reappear"
 	// Strict: with R + W > N and sloppy=false, a read sees all writes acknowledged before it began.
 	Strict = "strict reads see strict writes"
 	// Fresh: like Strict, but for all requests while a quorum of primaries is reachable.
@@ -30,7 +30,7 @@ func Promise(finding string) string {
 	case strings.HasPrefix(finding, "acknowledged"):
 		return NotLost
 	case strings.Contains(finding, "came back"):
-		return StaysAway
+		return NoResurrection
 	}
 	return "reads return only written values"
 }

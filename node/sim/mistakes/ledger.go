@@ -51,7 +51,7 @@ type ledger struct {
 // write stores a new value through a machine with quorum w, 0 for the default.
 func (r *run) write(via *machine, w int) bool {
 	n := len(r.ledger.writes)
-	e := &write{keyspace: pick(r.rand, notes, notes, orders), value: fmt.Sprint("v", n), cluster: via.disk.cluster, at: r.o.Now()}
+	e := &write{keyspace: pick(r.rand, notes, notes, orders), value: fmt.Sprint("v", n), cluster: via.disk.cluster, at: r.opts.Now()}
 	if e.key = e.value; n%2 == 1 {
 		e.key = fmt.Sprint("shared", n/100) // a reused dot loses a value only within one key
 	}
@@ -129,7 +129,7 @@ func (r *run) collect() {
 
 func (r *run) notePurge() {
 	if r.ledger.purged.IsZero() {
-		r.ledger.purged = r.o.Now()
+		r.ledger.purged = r.opts.Now()
 	}
 	for _, w := range r.ledger.writes {
 		w.excused = w.excused || w.keyspace == orders
@@ -140,7 +140,7 @@ func (r *run) notePurge() {
 func (r *run) noteRestore(m *machine, i *image) {
 	if r.restored || i.cluster != mainCluster {
 		m.disk.cluster = anyCluster // two restores merge if they have no member in common
-		r.ledger.forked[restoredCluster] = r.o.Now()
+		r.ledger.forked[restoredCluster] = r.opts.Now()
 		return
 	}
 	m.disk.cluster = restoredCluster
@@ -178,7 +178,7 @@ func (r *run) excuse(m *machine, i *image) {
 // scanImage returns the values in the replicas and hints of a data directory.
 func (r *run) scanImage(i *image) map[string]bool {
 	s, err := store.Open(store.Options{
-		Dir: dataDir, FS: sim.CopyDisk(i.files), Rand: rand.NewChaCha8([32]byte{}), Now: r.o.Now, MemTableBytes: 1 << 20,
+		Dir: dataDir, FS: sim.CopyDisk(i.files), Rand: rand.NewChaCha8([32]byte{}), Now: r.opts.Now, MemTableBytes: 1 << 20,
 	})
 	if r.check(err); err != nil {
 		return nil

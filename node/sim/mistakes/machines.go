@@ -67,7 +67,7 @@ func (r *run) createMachines() {
 		r.template.Nodes = append(r.template.Nodes, config.Node{ID: m.name})
 	}
 	r.c = sim.New(sim.Options{
-		Config: r.template, Seed: r.plan.Seed, Logger: r.o.Logger, Now: r.o.Now, Configure: r.configure,
+		Config: r.template, Seed: r.plan.Seed, Logger: r.opts.Logger, Now: r.opts.Now, Configure: r.configure,
 		Fatal: func(name string, err error) { r.machine(name).fatal.Store(&err) },
 	})
 }
@@ -146,7 +146,7 @@ func (r *run) stop(m *machine) {
 }
 
 func (r *run) copyDisk(m *machine) *image {
-	return &image{disk: disk{cluster: m.disk.cluster}, files: r.c.Snapshot(m.name), taken: r.o.Now()}
+	return &image{disk: disk{cluster: m.disk.cluster}, files: r.c.Snapshot(m.name), taken: r.opts.Now()}
 }
 
 // takeOut stops a machine and removes its disk.

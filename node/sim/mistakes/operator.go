@@ -175,8 +175,8 @@ func (r *run) health() (members []*machine, problem string) {
 		}
 		n := r.c.Node(m.name)
 		info := n.Cluster().Info()
-		if info.ID != first.ID || info.Version != first.Version || info.Moving || n.Unsure() || n.Hints() > 0 {
-			return nil, fmt.Sprintf("%s: cluster %s, version %d, moving %t, recovering %t, %d hints", m.name, info.ID, info.Version, info.Moving, n.Unsure(), n.Hints())
+		if info.ID != first.ID || info.Version != first.Version || info.Moving || n.Recovering() || n.Hints() > 0 {
+			return nil, fmt.Sprintf("%s: cluster %s, version %d, moving %t, recovering %t, %d hints", m.name, info.ID, info.Version, info.Moving, n.Recovering(), n.Hints())
 		}
 		up := 0
 		for _, member := range info.Members {

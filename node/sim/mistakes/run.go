@@ -51,7 +51,7 @@ type Report struct {
 type run struct {
 	Report
 	ctx      context.Context
-	o        Options
+	opts     Options
 	plan     Plan
 	rand     *rand.Rand
 	began    time.Time
@@ -70,7 +70,7 @@ type run struct {
 
 // Run plays a plan, lets the operator repair the cluster, and checks the invariants.
 func Run(ctx context.Context, p Plan, o Options) Report {
-	r := &run{ctx: ctx, o: o, plan: p, rand: rand.New(rand.NewPCG(p.Seed, 1)), began: o.Now(), commanded: make(map[string]bool)}
+	r := &run{ctx: ctx, opts: o, plan: p, rand: rand.New(rand.NewPCG(p.Seed, 1)), began: o.Now(), commanded: make(map[string]bool)}
 	r.createMachines()
 	if slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Kind == Foreign }) {
 		r.runForeignCluster()
@@ -126,7 +126,7 @@ func (r *run) runForeignCluster() {
 
 // load writes through random running nodes for a while.
 func (r *run) load(d time.Duration) {
-	for end := r.o.Now().Add(d); r.o.Now().Before(end) && r.ctx.Err() == nil; r.sleep(250 * time.Millisecond) {
+	for end := r.opts.Now().Add(d); r.opts.Now().Before(end) && r.ctx.Err() == nil; r.sleep(250 * time.Millisecond) {
 		if running := r.running(); len(running) > 0 {
 			r.write(pick(r.rand, running...), r.rand.IntN(2))
 		}
@@ -148,9 +148,9 @@ func (r *run) sleep(d time.Duration) {
 }
 
 func (r *run) logf(format string, args ...any) {
-	line := fmt.Sprintf("%6.2fs ", r.o.Now().Sub(r.began).Seconds()) + fmt.Sprintf(format, args...)
+	line := fmt.Sprintf("%6.2fs ", r.opts.Now().Sub(r.began).Seconds()) + fmt.Sprintf(format, args...)
 	r.Log = append(r.Log, line)
-	r.o.Logger.Info(line)
+	r.opts.Logger.Info(line)
 }
 
 func (r *run) violatef(format string, args ...any) {

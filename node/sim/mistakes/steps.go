@@ -114,7 +114,7 @@ func (r *run) prepareCopies(kind Kind, originals []*machine, snapshot map[string
 		r.mount(m, snapshot[m.node])
 		if m.file = file; kind == Staging {
 			m.disk.cluster = stagingCluster
-			r.ledger.forked[stagingCluster] = r.o.Now()
+			r.ledger.forked[stagingCluster] = r.opts.Now()
 		}
 	}
 	return copies

@@ -229,7 +229,7 @@ func run(t *testing.T, seed uint64, drillName string) (f finding) {
 	defer func() {
 		// A store whose WAL failed cannot be closed, so its leaked goroutines do not indicate a
 		// mutant.
-		if r := recover(); r != nil && !(p.StaysOpen() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
+		if r := recover(); r != nil && !(p.MayLeakStore() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
 			panic(r)
 		}
 	}()
@@ -242,7 +242,7 @@ func run(t *testing.T, seed uint64, drillName string) (f finding) {
 			f.Promises, f.Detail = []string{"the run finishes"}, err.Error()
 		}
 		for _, v := range r.Violations {
-			if v.Promise == storm.NothingLeft {
+			if v.Promise == storm.NoLeaks {
 				continue // earlier runs in this process may have left failed databases open
 			}
 			if !slices.Contains(f.Promises, v.Promise) {

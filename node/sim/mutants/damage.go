@@ -4,7 +4,7 @@ package mutants
 func damage() []Mutant {
 	const (
 		recovery = "node/internal/salvage/recover.go"
-		mender   = "node/repair/mender.go"
+		repairer = "node/repair/corruption.go"
 	)
 	return []Mutant{
 		guarded("damage-reads-as-absent", "a key of a damaged table gets no placeholder", lost,
@@ -14,9 +14,9 @@ func damage() []Mutant {
 		guarded("damage-costs-the-table", "one bad block discards its whole table", lost,
 			before("node/internal/salvage/view.go", "f, err := fs.Open(path)", "return nil, errGap")),
 		guarded("damaged-replicas-wait", "two damaged replicas wait for each other", lost,
-			before(mender, "return err != nil && strings.Contains(", "return false")),
+			before(repairer, "return err != nil && strings.Contains(", "return false")),
 		guarded("lost-key-discarded", "a key without an intact copy answers 404", lost,
-			before(mender, "marked, err := m.o.MarkLost(ref)", "return m.discard(ref)")),
+			before(repairer, "marked, err := m.opts.MarkLost(ref)", "return m.discard(ref)")),
 		guarded("lost-key-not-moved", "a key without an intact copy answers 404 after its partition has moved", lost,
 			before("node/store/placeholder.go", "added, err := s.overwrite(", "return nil")),
 	}

@@ -25,6 +25,6 @@ func membershipCommands() []Mutant {
 			unless(cancel, "m.Status == Leaving && m.Cancelled")),
 		guarded("reused-id-trusted", "an empty node that reuses an ID skips recovery", strict,
 			before("node/repair/refill.go", "r.refill.requested.Add(1)", "return"),
-			unless("node/repair/refill.go", "!found && len(r.o.Trees.Trees()) == 0")),
+			unless("node/repair/refill.go", "!found && len(r.opts.Trees.Trees()) == 0")),
 	}
 }

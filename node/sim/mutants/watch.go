@@ -27,7 +27,7 @@ func watches() []Mutant {
 		watch("new-disk-at-head", "an unknown disk starts at its head", before(serve, "if valid(m.Since) {", "p.Next = head")),
 		watch("reporter-only", "an event shows only the reporting replica's copy",
 			before(read, "o, err := c.startRead(", "o, err := c.joinCopyOf(ctx, reporter, p, causal.Object{}); "+
-				"return KeyState{c.show(ctx, conflict.PathRead, p, o, false), func() string { return \"\" }, o.Hash(), 0}, err")),
+				"return KeyState{c.visibleState(ctx, conflict.PathRead, p, o, false), func() string { return \"\" }, o.Hash(), 0}, err")),
 		watch("reporter-left-out", "an event lacks the reporting replica's copy", unless(read, `reporter != ""`)),
 		watch("failed-read-skipped", "the position passes a key that could not be read",
 			or("node/internal/feed/poller.go", "len(p.failed) == 0")),
@@ -38,7 +38,7 @@ func watches() []Mutant {
 		watch("ring-change-ignored", "a member that was down starts at its head although the ring has changed",
 			before(subscriber, "if skipping && ", "skipping = false")),
 		watch("cursor-scope-ignored", "a cursor outlives its keyspace", unless(stream, "s.cursor.scope != scopeOf(s.config, s.request.Prefix)")),
-		watch("no-reset", "a cursor outlives tombstones", unless(stream, "s.feed.o.Now().Sub(s.cursor.time).Abs() > lifetime")),
+		watch("no-reset", "a cursor outlives tombstones", unless(stream, "s.feed.opts.Now().Sub(s.cursor.time).Abs() > lifetime")),
 		watch("every-poll-renews", "a poll of any member renews the cursor",
 			before(subscriber, "slices.SortFunc(times,", "replicas = len(times)")),
 		watch("first-contact-silent", "a long poll misses a write before the first poll",

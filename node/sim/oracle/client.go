@@ -51,19 +51,19 @@ func (c *client) host() string {
 	if c.pinned != "" {
 		return c.pinned
 	}
-	hosts := c.w.o.Hosts(c.id)
+	hosts := c.w.opts.Hosts(c.id)
 	return hosts[c.rng.IntN(len(hosts))]
 }
 
 func (c *client) run(ctx context.Context) {
 	var held *snapshot
-	for c.sleep(ctx, c.w.o.Think/4) {
+	for c.sleep(ctx, c.w.opts.Think/4) {
 		if held == nil || !c.chance(c.mix.Chained) {
 			held = c.read(ctx, false)
 		}
-		pause := c.w.o.Think
+		pause := c.w.opts.Think
 		if c.chance(c.mix.Late) {
-			pause = c.w.o.LateBy
+			pause = c.w.opts.LateBy
 		}
 		if held != nil && !held.resolved && c.chance(c.mix.Twins) {
 			c.putTwins(ctx, held)
@@ -102,7 +102,7 @@ func (c *client) newChange(base value, overwrite bool) *change {
 			ch.remove = base.Items[c.rng.IntN(len(base.Items))]
 		}
 	}
-	if c.w.o.Deletes == 0 { // A decrement conflicts with a concurrent delete.
+	if c.w.opts.Deletes == 0 { // A decrement conflicts with a concurrent delete.
 		ch.stock = c.rng.Int64N(7) - 3
 	}
 	c.w.ledger.add(ch, base)
@@ -116,7 +116,7 @@ func (c *client) idempotencyKey() string {
 
 // put writes s with a change applied. The returned snapshot is nil unless the last attempt succeeded.
 func (c *client) put(ctx context.Context, s *snapshot, ch *change) (*snapshot, Response) {
-	next := &snapshot{value: value{s.clone(), s.changes.with(ch.number), s.deleted}, at: c.w.o.Elapsed()}
+	next := &snapshot{value: value{s.clone(), s.changes.with(ch.number), s.deleted}, at: c.w.opts.Elapsed()}
 	next.apply(ch)
 	q := Request{Method: http.MethodPut, Context: s.context, Body: encode(next.document)}
 	if !ch.twin && c.chance(c.mix.Retries) {
@@ -145,7 +145,7 @@ func (c *client) putTwins(ctx context.Context, first *snapshot) {
 // post makes a change as an operation.
 func (c *client) post(ctx context.Context, s *snapshot) Response {
 	if c.chance(0.5) { // Without a context, the operation must not depend on anything.
-		s = &snapshot{at: c.w.o.Elapsed()}
+		s = &snapshot{at: c.w.opts.Elapsed()}
 	}
 	asChange := s.context != "" && c.chance(0.3)
 	ch := c.newChange(s.value, asChange)
@@ -191,8 +191,8 @@ func (c *client) write(ctx context.Context, label string, s *snapshot, q Request
 	for attempt := range maxAttempts {
 		c.active <- struct{}{}
 		if attempt == 0 {
-			deadline = c.w.o.Elapsed() + c.w.o.RetryFor
-		} else if c.w.o.Elapsed() > deadline {
+			deadline = c.w.opts.Elapsed() + c.w.opts.RetryFor
+		} else if c.w.opts.Elapsed() > deadline {
 			<-c.active
 			break
 		}
@@ -211,7 +211,7 @@ func (c *client) write(ctx context.Context, label string, s *snapshot, q Request
 			result = writeResult{max(result.outcome, e.response.outcome()), e.response, append(result.log, e.String())}
 		}
 		failed := result.last.Status == 0 || result.last.Status >= http.StatusInternalServerError
-		if !failed && !c.chance(c.mix.Retries) || !c.sleep(ctx, c.w.o.Think) {
+		if !failed && !c.chance(c.mix.Retries) || !c.sleep(ctx, c.w.opts.Think) {
 			break
 		}
 	}
@@ -243,7 +243,7 @@ func (c *client) read(ctx context.Context, converged bool) *snapshot {
 	if !e.succeeded() {
 		return nil
 	}
-	if !converged && !c.w.o.Healthy() {
+	if !converged && !c.w.opts.Healthy() {
 		b = bounds{}
 	}
 	return &snapshot{c.w.checkRead(&e, b), e.response.Context, e.at, e.response.Status == http.StatusMultipleChoices}

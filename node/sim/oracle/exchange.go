@@ -39,10 +39,10 @@ func (e *exchange) succeeded() bool {
 
 // do sends the request and checks the status and headers of the response.
 func (w *Workload) do(ctx context.Context, e *exchange) {
-	e.at = w.o.Elapsed()
+	e.at = w.opts.Elapsed()
 	e.response = w.send(ctx, e.host, e.request, e.batch)
-	if w.o.Trace != nil {
-		w.o.Trace(e.String())
+	if w.opts.Trace != nil {
+		w.opts.Trace(e.String())
 	}
 	switch r := e.response; {
 	case !e.succeeded():
@@ -51,7 +51,7 @@ func (w *Workload) do(ctx context.Context, e *exchange) {
 		}
 	case r.Inexact != "":
 		w.violation(ExactlyOnce, "%v: marked inexact: %s", e, r.Inexact)
-	case r.Status == http.StatusMultipleChoices && (w.o.Healthy() || r.ResolverError == ""):
+	case r.Status == http.StatusMultipleChoices && (w.opts.Healthy() || r.ResolverError == ""):
 		w.violation(Available, "%v", e)
 	case e.request.Method != http.MethodPost && !w.isNewContext(r.Context):
 		w.violation(OwnContext, "%v: context %q is empty or was issued before", e, r.Context)
@@ -59,10 +59,10 @@ func (w *Workload) do(ctx context.Context, e *exchange) {
 }
 
 func (w *Workload) errorPermitted(e *exchange) bool {
-	faulty := !w.o.Healthy()
+	faulty := !w.opts.Healthy()
 	switch e.response.Code {
 	case "bad_context":
-		return e.request.Context != "" && w.o.Elapsed()-e.contextAt >= w.o.ContextLifetime
+		return e.request.Context != "" && w.opts.Elapsed()-e.contextAt >= w.opts.ContextLifetime
 	case "stale_context", "history_unreachable", "too_many_siblings":
 		return faulty && e.request.Method != http.MethodGet
 	case "conflict", "operation_refused":
@@ -70,7 +70,7 @@ func (w *Workload) errorPermitted(e *exchange) bool {
 	case noResponse, "quorum_unmet", "not_ready", "overloaded", "disk_full", "keyspace_unknown":
 		return faulty
 	case "internal":
-		return faulty && w.o.DamagedDisks
+		return faulty && w.opts.DamagedDisks
 	}
 	return false
 }

@@ -26,7 +26,8 @@ type ledger struct {
 	// changes is indexed by number. Unused numbers are nil.
 	changes               []*change
 	acknowledged, refused set
-	// twins has the first number of each twin, and observed the changes that any read contained.
+	// twins holds the first number of each pair of identical changes (see change.twin). observed holds
+	// the changes that appeared in any read.
 	twins, observed set
 	// excluded are twins that a client may have dropped itself; see resolve.
 	excluded set
@@ -88,7 +89,7 @@ func (l *ledger) finish(c *change, o outcome, log []string) error {
 		if l.lastOwner == n {
 			l.lastOwner = l.previousOwner
 		}
-		return l.none(l.observed.intersect(set{}.with(n)), "were refused but had been read")
+		return l.requireEmpty(l.observed.intersect(set{}.with(n)), "were refused but had been read")
 	}
 	return nil
 }
@@ -217,10 +218,10 @@ func (l *ledger) findDouble(d document) string {
 }
 
 func (l *ledger) checkChanges(changes set, b bounds) error {
-	if err := l.none(changes.intersect(l.refused), "were refused but took effect"); err != nil {
+	if err := l.requireEmpty(changes.intersect(l.refused), "were refused but took effect"); err != nil {
 		return err
 	}
-	if err := l.none(changes.intersect(b.absent), "were deleted but are back"); err != nil {
+	if err := l.requireEmpty(changes.intersect(b.absent), "were deleted but are back"); err != nil {
 		return err
 	}
 	covered := changes.union(l.excluded)
@@ -229,7 +230,7 @@ func (l *ledger) checkChanges(changes set, b bounds) error {
 			covered = covered.union(d)
 		}
 	}
-	if err := l.none(b.present.minus(covered), "were acknowledged but are missing"); err != nil {
+	if err := l.requireEmpty(b.present.minus(covered), "were acknowledged but are missing"); err != nil {
 		return err
 	}
 	// Even a stale read must contain everything that its changes were based on. A base that was
@@ -240,7 +241,7 @@ func (l *ledger) checkChanges(changes set, b bounds) error {
 			bases = bases.union(l.changes[n].base)
 		}
 	}
-	return l.none(bases.minus(covered), "are missing although later changes build on them")
+	return l.requireEmpty(bases.minus(covered), "are missing although later changes build on them")
 }
 
 // resolve merges siblings as a correct application would, and checks the result against b.
@@ -271,8 +272,8 @@ func (l *ledger) countExcluded() int {
 	return len(slices.Collect(l.excluded.all))
 }
 
-// none returns an error unless s is empty.
-func (l *ledger) none(s set, problem string) error {
+// requireEmpty returns an error unless s is empty.
+func (l *ledger) requireEmpty(s set, problem string) error {
 	numbers := slices.Collect(s.all)
 	if len(numbers) == 0 {
 		return nil

@@ -104,7 +104,7 @@ func (s Stats) Changes() int { return s.Acknowledged + s.Unknown + s.Refused }
 
 // Workload is a group of clients and the record of their changes.
 type Workload struct {
-	o      Options
+	opts   Options
 	ledger ledger
 	// active holds a token for each client with a request in progress. It is a channel because
 	// waiting for a mutex would stop virtual time.
@@ -121,22 +121,22 @@ type Workload struct {
 
 // New returns a workload. Call Setup before Run.
 func New(o Options) *Workload {
-	w := &Workload{o: o, active: make(chan struct{}, o.Clients)}
+	w := &Workload{opts: o, active: make(chan struct{}, o.Clients)}
 	w.mu.contexts, w.mu.violations = map[string]bool{}, map[string]int{}
 	w.verifier = w.newClient(o.Clients, Mix{}, make(chan struct{}, 1))
 	return w
 }
 
 func (w *Workload) newClient(id int, mix Mix, active chan struct{}) *client {
-	rng := rand.New(rand.NewPCG(w.o.Seed, 0x6f720000+uint64(id)))
+	rng := rand.New(rand.NewPCG(w.opts.Seed, 0x6f720000+uint64(id)))
 	return &client{w: w, id: id, mix: mix, rng: rng, active: active}
 }
 
 // Run runs the clients until ctx is cancelled. It may be called once.
 func (w *Workload) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for id := range w.o.Clients {
-		wg.Go(func() { w.newClient(id, w.o.Mix, w.active).run(ctx) })
+	for id := range w.opts.Clients {
+		wg.Go(func() { w.newClient(id, w.opts.Mix, w.active).run(ctx) })
 	}
 	wg.Wait()
 }
@@ -173,7 +173,7 @@ func (w *Workload) violation(promise, format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.violations[promise]++; w.mu.violations[promise] <= maxReports {
-		w.o.Violation(promise, fmt.Sprintf(format, args...))
+		w.opts.Violation(promise, fmt.Sprintf(format, args...))
 	}
 }
 

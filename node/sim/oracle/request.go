@@ -113,7 +113,7 @@ func decodeResponse(body []byte, r Response) Response {
 func (w *Workload) send(ctx context.Context, host string, q Request, batch bool) Response {
 	if !batch {
 		q.Path = "/v1/kv/" + Keyspace + "/" + Key
-		return q.Send(ctx, w.o.Transport, host)
+		return q.Send(ctx, w.opts.Transport, host)
 	}
 	line := map[string]any{"op": strings.ToLower(q.Method), "key": Key}
 	if q.Method == http.MethodPost {
@@ -129,7 +129,7 @@ func (w *Workload) send(ctx context.Context, host string, q Request, batch bool)
 		line["idempotency_key"] = q.IdempotencyKey
 	}
 	q = Request{Method: http.MethodPost, Path: "/v1/kv/" + Keyspace, ContentType: "application/x-ndjson", Body: encode(line)}
-	r := q.Send(ctx, w.o.Transport, host)
+	r := q.Send(ctx, w.opts.Transport, host)
 	if r.Status != http.StatusOK {
 		return r
 	}

@@ -115,7 +115,7 @@ func (w *Workload) Finish(ctx context.Context, hosts []string, interval time.Dur
 			quiet = 0
 		}
 	}
-	if w.o.ContextLifetime == 0 {
+	if w.opts.ContextLifetime == 0 {
 		return // Any write may be rejected.
 	}
 	w.CheckWritable(ctx, hosts[:1])
@@ -126,7 +126,7 @@ func (w *Workload) Finish(ctx context.Context, hosts []string, interval time.Dur
 
 // unchanged raises counters to the version vectors of all replicas and reports whether none rose.
 func (w *Workload) unchanged(ctx context.Context, host string, counters map[string]uint64) bool {
-	r := Request{Method: http.MethodGet, Path: "/v1/explain/" + Keyspace + "/" + Key}.Send(ctx, w.o.Transport, host)
+	r := Request{Method: http.MethodGet, Path: "/v1/explain/" + Keyspace + "/" + Key}.Send(ctx, w.opts.Transport, host)
 	var explanation struct {
 		Replicas []struct{ Context map[string]uint64 }
 	}

@@ -36,9 +36,9 @@ const (
 	BootKill Kind = "boot-kill"
 	// Pause delays the messages and WAL writes of Nodes until the fault ends.
 	Pause Kind = "pause"
-	// Weather degrades the whole network: messages are delayed by up to Percent milliseconds, 5%
+	// LossyNetwork degrades the whole network: messages are delayed by up to Percent milliseconds, 5%
 	// are lost and 5% are duplicated.
-	Weather Kind = "weather"
+	LossyNetwork Kind = "weather"
 	// Slow delays messages to and from Nodes by Percent to 2*Percent milliseconds.
 	Slow Kind = "slow"
 	// Reorder delays every third message to and from Nodes by 10*Percent milliseconds.
@@ -72,12 +72,12 @@ const (
 	// Unlawful tries to bind a version whose result depends on sibling order, and then overrides
 	// the law check. A correct version replaces it when the fault ends.
 	Unlawful Kind = "unlawful-resolver"
-	// Late delays the first boot of a minority of the nodes until At. Only the first Late fault of
+	// LateBoot delays the first boot of a minority of the nodes until At. Only the first such fault of
 	// a plan takes effect.
-	Late Kind = "late"
-	// Away shuts a node down for so long that the others would collect tombstones if they did not
+	LateBoot Kind = "late"
+	// LongOutage shuts a node down for so long that the others would collect tombstones if they did not
 	// wait for it.
-	Away Kind = "away"
+	LongOutage Kind = "away"
 	// Join adds a node, Leave decommissions a member, Replace replaces a member with a new node,
 	// and Remove removes a member that was lost with its disk. If Percent is odd, a replaced member
 	// is lost too. The cluster is fully repaired before a disk is lost.
@@ -148,9 +148,9 @@ func (p Plan) Spares() int {
 	return n
 }
 
-// StaysOpen reports whether a WAL failure may leave a store that cannot be closed. Its pebble
+// MayLeakStore reports whether a WAL failure may leave a store that cannot be closed. Its pebble
 // goroutines then remain until the process exits.
-func (p Plan) StaysOpen() bool {
+func (p Plan) MayLeakStore() bool {
 	return p.Has(SyncError, ReadError, NoSpace, FlipTables, FlipLogs, BootKill)
 }
 
@@ -158,10 +158,11 @@ func (p Plan) StaysOpen() bool {
 // timestamp.
 func (p Plan) Skewed() bool { return p.Has(Clock, ClockJump) }
 
-// Outvoted reports whether a majority of the clocks is always correct and known to the other nodes,
-// so that no context expires early. A node that boots in isolation has only its own clock.
-func (p Plan) Outvoted() bool {
-	networkFaults := []Kind{Cut, ZoneCut, OneWay, Pause, Weather, Slow, Reorder}
+// MajorityClocksCorrect reports whether a majority of the clocks is always correct and known to the
+// other nodes, so that no context expires early. A node that boots in isolation has only its own
+// clock.
+func (p Plan) MajorityClocksCorrect() bool {
+	networkFaults := []Kind{Cut, ZoneCut, OneWay, Pause, LossyNetwork, Slow, Reorder}
 	if p.Has(networkFaults...) && slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind != ClockJump && !slices.Contains(networkFaults, f.Kind) }) {
 		return !p.Skewed()
 	}
@@ -253,9 +254,9 @@ func between(r *rand.Rand, a, b time.Duration) time.Duration {
 // Kinds lists the kinds of fault. The more frequent ones appear twice.
 func Kinds() []Kind {
 	return []Kind{
-		Cut, Cut, OneWay, Kill, Kill, Kill, Restart, Weather, Wipe, Pause, Pause, Slow, Reorder, Clock, ClockJump, SyncError, ReadError, DiskFull,
+		Cut, Cut, OneWay, Kill, Kill, Kill, Restart, LossyNetwork, Wipe, Pause, Pause, Slow, Reorder, Clock, ClockJump, SyncError, ReadError, DiskFull,
 		NoSpace, FlipTables, FlipLogs, OldDisk, ZoneCut, ZoneKill, Blackout, Bounce, BootKill,
-		Upgrade, Failing, Unlawful, Late, Away, Join, Leave, Replace, Remove, Resize, Reweigh,
+		Upgrade, Failing, Unlawful, LateBoot, LongOutage, Join, Leave, Replace, Remove, Resize, Reweigh,
 	}
 }
 
@@ -271,24 +272,24 @@ func (f *Fault) Draw(r *rand.Rand, nodes int) {
 		}
 	case Blackout:
 		count = nodes
-	case Late:
+	case LateBoot:
 		count = 1 + r.IntN(max(1, (nodes-1)/2))
-	case Weather, Upgrade, Failing, Unlawful, Join, Resize:
+	case LossyNetwork, Upgrade, Failing, Unlawful, Join, Resize:
 		count = 0
 	case Clock, ClockJump, DiskFull:
 		count = 1 + r.IntN(nodes)
 	}
 	f.Percent = r.IntN(101)
 	switch f.Kind {
-	case Weather, Slow, Reorder:
+	case LossyNetwork, Slow, Reorder:
 		f.Percent = 1 + r.IntN(200)
 	case Clock, ClockJump:
 		f.Percent, f.Offset = r.IntN(21)-10, between(r, -5*time.Minute, 5*time.Minute)
 	case BootKill:
 		f.Percent = 1 + r.IntN(60)
-	case Cut, OneWay, ZoneCut, Restart, Pause, ReadError, DiskFull, NoSpace, Wipe, OldDisk, Late, Join, Leave, Remove:
+	case Cut, OneWay, ZoneCut, Restart, Pause, ReadError, DiskFull, NoSpace, Wipe, OldDisk, LateBoot, Join, Leave, Remove:
 		f.Percent = 0
-	case Away:
+	case LongOutage:
 		f.Percent, f.For = 0, between(r, 19*time.Second, 26*time.Second)
 	}
 	if f.Kind == ZoneCut || f.Kind == ZoneKill {

@@ -46,7 +46,7 @@ func TestOutvoted(t *testing.T) {
 		faults []Fault
 		want   bool
 	}{{nil, true}, {[]Fault{remove}, true}, {[]Fault{jump}, true}, {[]Fault{jump, remove}, false}} {
-		if p := (Plan{Nodes: 5, Faults: c.faults}); p.Outvoted() != c.want {
+		if p := (Plan{Nodes: 5, Faults: c.faults}); p.MajorityClocksCorrect() != c.want {
 			t.Errorf("%v: %t", c.faults, !c.want)
 		}
 	}

@@ -49,14 +49,14 @@ func Trapping(module []byte, every byte) ([]byte, error) {
 	return wrapMerge(module, every, opUnreachable)
 }
 
-// Burning is like Trapping, but the module runs out of fuel instead.
-func Burning(module []byte, every byte) ([]byte, error) {
+// ExhaustingFuel is like Trapping, but the module runs out of fuel instead.
+func ExhaustingFuel(module []byte, every byte) ([]byte, error) {
 	return wrapMerge(module, every, opLoop, noResult, opBranch, 0, opEnd)
 }
 
-// Taking returns a module that always picks the sibling at index, so its result depends on sibling
-// order.
-func Taking(index byte) []byte {
+// SelectingSibling returns a module that always picks the sibling at index, so its result depends
+// on sibling order.
+func SelectingSibling(index byte) []byte {
 	response := []byte{4, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, index, 0, 0, 0}
 	return slices.Concat([]byte(header),
 		encodeSection(typeSection, []byte{2, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e}),

@@ -35,7 +35,7 @@ func TestRigged(t *testing.T) {
 	for _, name := range plugins.Names() {
 		module, _ := plugins.Module(name)
 		trapping, err := Trapping(Version(module, 7), 2)
-		burning, err2 := Burning(module, 2)
+		burning, err2 := ExhaustingFuel(module, 2)
 		if err != nil || err2 != nil {
 			t.Fatal(name, err, err2)
 		}
@@ -64,7 +64,7 @@ func TestRigged(t *testing.T) {
 			t.Errorf("%d of 8 merges failed", failed)
 		}
 	}
-	if _, err := rt.Check(Taking(1)); err != nil {
+	if _, err := rt.Check(SelectingSibling(1)); err != nil {
 		t.Error(err)
 	}
 	for _, bad := range []string{"", header, "no module", header + "\x0a\xff"} {
@@ -77,7 +77,7 @@ func TestRigged(t *testing.T) {
 func FuzzRigged(f *testing.F) {
 	module, _ := plugins.Module("set-union")
 	f.Add(module)
-	f.Add(Taking(1))
+	f.Add(SelectingSibling(1))
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		_, _ = Trapping(b, 2) // may fail, but must not panic
 	})

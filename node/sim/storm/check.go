@@ -48,7 +48,7 @@ func (r *run) check(ctx context.Context) error {
 		return err
 	}
 	r.watcher.End()
-	r.watcher.Look()
+	r.watcher.Scan()
 	if r.dropped.begun > 0 {
 		if reason := r.watcher.Leftovers(fleeting); reason != "" {
 			r.violation("dropped keyspaces leave no data", fleeting, "%s", reason)
@@ -70,7 +70,7 @@ func (r *run) check(ctx context.Context) error {
 			}
 		}
 	}
-	if r.plan.Outvoted() { // otherwise the cluster time may be unstable and expire contexts at once
+	if r.plan.MajorityClocksCorrect() { // otherwise the cluster time may be unstable and expire contexts at once
 		r.checkPreconditions(ctx)
 	}
 	if r.orders != nil {
@@ -182,10 +182,10 @@ func (r *run) checkKey(ctx context.Context, k keyName) (out readResult, err erro
 		// A removed element is still visible in an unmerged sibling, or after a two-way merge.
 		mayReturn := unmerged || r.ancestorsIncomplete
 		if k.keyspace != baskets {
-			mayReturn = r.watcher.Mixed(k.keyspace, k.key)
+			mayReturn = r.watcher.PartlySuperseded(k.keyspace, k.key)
 		}
 		for _, w := range wrong {
-			if promise := history.Promise(w); promise != history.StaysAway || !mayReturn {
+			if promise := history.Promise(w); promise != history.NoResurrection || !mayReturn {
 				r.violation(promise, k.String(), "%s: %s", v.node, w)
 			}
 		}
@@ -323,7 +323,7 @@ func (r *run) timeline(ctx context.Context, k keyName) []string {
 	for _, o := range r.recorder.history(k) {
 		lines = append(lines, o.String())
 	}
-	lines = append(lines, r.watcher.Of(k.keyspace, k.key)...)
+	lines = append(lines, r.watcher.Observations(k.keyspace, k.key)...)
 	slices.SortStableFunc(lines, func(a, b string) int { return strings.Compare(a[:min(9, len(a))], b[:min(9, len(b))]) })
 	e, err := r.explain(ctx, k)
 	if err != nil {

@@ -21,8 +21,8 @@ func (r *run) awaitGC(ctx context.Context) error {
 		if err := r.sleepUntil(ctx, r.elapsed()+time.Second); err != nil {
 			return err
 		}
-		r.watcher.Look()
-		if k, reason = r.watcher.Unsettled(); reason == "" {
+		r.watcher.Scan()
+		if k, reason = r.watcher.FindGarbage(); reason == "" {
 			r.logf("garbage collection finished after %v", r.elapsed()-began)
 			break
 		}

@@ -79,7 +79,7 @@ func (r *run) awaitAncestors(ctx context.Context) {
 	for _, id := range r.memberIDs() {
 		n := r.c.Node(id)
 		for range 50 {
-			r.ancestorsIncomplete = n == nil || n.Keyspaces().Remember(ctx) != nil
+			r.ancestorsIncomplete = n == nil || n.Keyspaces().EnableAncestors(ctx) != nil
 			if !r.ancestorsIncomplete || n == nil || !jobs.Pause(ctx, 100*time.Millisecond) {
 				break
 			}
@@ -151,7 +151,7 @@ func (r *run) resize(ctx context.Context, n int) {
 		return
 	}
 	n = min(n, r.replicationFactor())
-	r.watcher.Look()
+	r.watcher.Scan()
 	r.members.requests.Go(func() {
 		for _, w := range r.workloads {
 			if w.keyspace == fleeting {

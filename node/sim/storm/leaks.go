@@ -8,8 +8,8 @@ import (
 	"dynamo/node/jobs"
 )
 
-// NothingLeft is the guarantee that closed nodes leak no goroutines or memory.
-const NothingLeft = "a closed node leaves nothing behind"
+// NoLeaks is the guarantee that closed nodes leak no goroutines or memory.
+const NoLeaks = "a closed node leaves nothing behind"
 
 const (
 	// maxExtraGoroutines is the allowance for process-wide goroutines of libraries.
@@ -55,9 +55,9 @@ func (r *run) checkLeaks(ctx context.Context, before usage) {
 	w.Goroutines, w.HeapBytes = after.goroutines-before.goroutines, after.heap-before.heap
 	if w.Goroutines > maxExtraGoroutines {
 		stacks := make([]byte, 64<<10)
-		r.violation(NothingLeft, "", "%d goroutines:\n%s", w.Goroutines, stacks[:runtime.Stack(stacks, true)])
+		r.violation(NoLeaks, "", "%d goroutines:\n%s", w.Goroutines, stacks[:runtime.Stack(stacks, true)])
 	}
 	if w.HeapBytes > maxExtraHeapBytes {
-		r.violation(NothingLeft, "", "%d bytes of heap", w.HeapBytes)
+		r.violation(NoLeaks, "", "%d bytes of heap", w.HeapBytes)
 	}
 }

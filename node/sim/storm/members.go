@@ -260,9 +260,9 @@ func (r *run) setWeight(ctx context.Context, id string, weight int) {
 
 // callMembership runs f but stops waiting when ctx is done, because calls to a paused node block.
 // Every membership change must use it: the watcher has to scan before ownership changes; see
-// [watch.Watcher.Look].
+// [watch.Watcher.Scan].
 func (r *run) callMembership(ctx context.Context, f func() (schema.MembershipPlan, error)) (schema.MembershipPlan, error) {
-	r.watcher.Look()
+	r.watcher.Scan()
 	type answer struct {
 		plan schema.MembershipPlan
 		err  error

@@ -21,7 +21,7 @@ const mirrorTimeout = 20 * time.Second
 func (r *run) startMirror(ctx context.Context) (stop func()) {
 	rng := rand.New(rand.NewPCG(r.plan.Seed, 0x6d6972))
 	keyspace := r.workloads[rng.IntN(len(r.workloads))].keyspace
-	if rng.IntN(2) == 0 || r.plan.Has(plan.Late) || keyspace == user {
+	if rng.IntN(2) == 0 || r.plan.Has(plan.LateBoot) || keyspace == user {
 		return func() {}
 	}
 	r.mirror = &mirror.Mirror{Keyspace: keyspace}
@@ -69,7 +69,7 @@ func (r *run) checkMirror(ctx context.Context) {
 func (r *run) showsLostWrite(d mirror.Difference) bool {
 	key := causal.NewTokenKey(r.cluster.Name, r.cluster.Secret)
 	seen := func(token string) causal.Basis {
-		t, _ := key.OpenToken(token, r.mirror.Keyspace, []byte(d.Key), r.o.Now(), 1<<62) // a missing token has seen nothing
+		t, _ := key.OpenToken(token, r.mirror.Keyspace, []byte(d.Key), r.opts.Now(), 1<<62) // a missing token has seen nothing
 		return t.Seen
 	}
 	for _, dots := range seen(d.Event.Token).All().Unseen(seen(d.Read.Token).Context) {

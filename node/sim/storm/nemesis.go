@@ -53,7 +53,7 @@ func (r *run) injectFaults(ctx context.Context) error {
 		if f.Kind == plan.OldDisk {
 			events = append(events, faultEvent{f.At / 2, r.copyDisk, i})
 		}
-		if f.Kind == plan.Late {
+		if f.Kind == plan.LateBoot {
 			events = append(events, faultEvent{f.At, r.endFault, i})
 			continue
 		}
@@ -111,7 +111,7 @@ func (r *run) beginFault(ctx context.Context, i int) error {
 	switch f.Kind {
 	case plan.Kill, plan.ZoneKill, plan.Blackout:
 		return r.crash(ctx, f.Percent, f.Nodes...)
-	case plan.Restart, plan.Away:
+	case plan.Restart, plan.LongOutage:
 		return r.stop(ctx, f.Nodes)
 	case plan.Clock:
 		if err := r.stop(ctx, f.Nodes); err != nil {
@@ -178,12 +178,12 @@ func (r *run) hasFault(id string, kinds ...plan.Kind) bool {
 func (r *run) applyFaults() {
 	r.applyPartitions()
 	now := healthyNetwork()
-	r.c.Fair()
+	r.c.ClearSlow()
 	for i, f := range r.plan.Faults {
 		delay := time.Duration(f.Percent) * time.Millisecond
 		switch {
 		case !r.nemesis.active[i]:
-		case f.Kind == plan.Weather:
+		case f.Kind == plan.LossyNetwork:
 			now.MaxDelay, now.Loss, now.Duplicate = delay, 0.05, 0.05
 		case f.Kind == plan.Slow:
 			r.c.Slow(peer.Faults{MinDelay: delay, MaxDelay: 2 * delay}, f.Nodes...)
@@ -279,7 +279,7 @@ func (r *run) divergence() string {
 		default:
 			return id + " is not ready"
 		}
-		if n.Unsure() {
+		if n.Recovering() {
 			return id + " is still recovering"
 		}
 		if known := fmt.Sprint(n.Keyspaces().Keyspaces()); keyspaces == "" {

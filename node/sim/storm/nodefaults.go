@@ -42,9 +42,9 @@ func (r *run) crash(ctx context.Context, percent int, ids ...string) error {
 
 // start boots all nodes except those of a Late fault, and waits until they are ready.
 func (r *run) start(ctx context.Context) error {
-	if i := slices.IndexFunc(r.plan.Faults, func(f plan.Fault) bool { return f.Kind == plan.Late }); i >= 0 {
+	if i := slices.IndexFunc(r.plan.Faults, func(f plan.Fault) bool { return f.Kind == plan.LateBoot }); i >= 0 {
 		r.nemesis.active[i] = true
-		r.report.Faults[plan.Late]++
+		r.report.Faults[plan.LateBoot]++
 		r.faulty.Store(true)
 	}
 	if err := r.boot(ctx); err != nil {
@@ -68,7 +68,7 @@ func (r *run) finishAwayFaults(ctx context.Context) error {
 	var back time.Duration
 	leave := map[int]bool{}
 	for i, f := range r.plan.Faults {
-		if r.nemesis.active[i] && f.Kind == plan.Away {
+		if r.nemesis.active[i] && f.Kind == plan.LongOutage {
 			back, leave[i] = max(back, f.At+f.For), true
 		}
 	}
@@ -86,7 +86,7 @@ func (r *run) finishAwayFaults(ctx context.Context) error {
 // boot starts the stopped nodes, except those that an active fault keeps down.
 func (r *run) boot(ctx context.Context) error {
 	for _, id := range r.existingNodes() {
-		if r.c.Node(id) != nil || r.hasFault(id, plan.Kill, plan.ZoneKill, plan.Blackout, plan.Restart, plan.BootKill, plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.Late, plan.Away) {
+		if r.c.Node(id) != nil || r.hasFault(id, plan.Kill, plan.ZoneKill, plan.Blackout, plan.Restart, plan.BootKill, plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.LateBoot, plan.LongOutage) {
 			continue
 		}
 		if err := r.bootOne(ctx, id); err != nil {
@@ -278,7 +278,7 @@ func (r *run) loseReplica(ctx context.Context, f plan.Fault, i int) error {
 		r.c.Restore(id, b.disk)
 	case plan.FlipTables, plan.FlipLogs:
 		suffix := map[plan.Kind]string{plan.FlipTables: ".sst", plan.FlipLogs: ".log"}[f.Kind]
-		n, err := r.c.Flip(id, suffix)
+		n, err := r.c.FlipBits(id, suffix)
 		r.logf("flipped %d bits on %s", n, id)
 		r.nemesis.damaged[id] = true
 		return err

@@ -13,7 +13,7 @@ import (
 // drawsOrders reports whether a run includes the busy key of package oracle. Exact merges need a
 // storage format that cannot be activated until every member has started once.
 func drawsOrders(p plan.Plan) bool {
-	return rand.New(rand.NewPCG(p.Seed, 0x6f7264)).IntN(2) == 0 && !p.Has(plan.Late)
+	return rand.New(rand.NewPCG(p.Seed, 0x6f7264)).IntN(2) == 0 && !p.Has(plan.LateBoot)
 }
 
 // prepareOrders creates the keyspace and the clients of the busy key.
@@ -36,7 +36,7 @@ func (r *run) prepareOrders(ctx context.Context) error {
 			r.emitLocked(orders + " " + line)
 		},
 	}
-	if r.plan.Outvoted() {
+	if r.plan.MajorityClocksCorrect() {
 		o.ContextLifetime = contextLifetime - clockSlack
 	}
 	// A clock that jumps past settle_after makes a key forget its idempotency keys.

@@ -14,7 +14,7 @@ import (
 
 // newTestRun returns a run without a cluster.
 func newTestRun() *run {
-	r := &run{o: Options{Now: time.Now}, recorder: newRecorder()}
+	r := &run{opts: Options{Now: time.Now}, recorder: newRecorder()}
 	r.log.digest = sha256.New()
 	return r
 }

@@ -57,7 +57,7 @@ func (r *run) startResolverChange(i int) {
 func (r *run) startResolverFix(i int) {
 	a := r.newAdmin(i)
 	a.Number += fixVersionOffset
-	r.resolvers.wg.Go(func() { a.Mend(r.resolvers.ctx) })
+	r.resolvers.wg.Go(func() { a.FixResolver(r.resolvers.ctx) })
 }
 
 // newAdmin returns the administrator for resolver fault i.
@@ -70,7 +70,7 @@ func (r *run) newAdmin(i int) *admin.Admin {
 		}
 	}
 	w := of[f.Percent%len(of)]
-	module, _ := r.o.Builtins(w.resolver)
+	module, _ := r.opts.Builtins(w.resolver)
 	rng := rand.New(rand.NewPCG(r.plan.Seed, 0x72657300+uint64(i)))
 	return &admin.Admin{
 		Keyspace: w.keyspace, Module: module, Config: w.resolverConfig(), Number: i, Rand: rng, Note: r.logf,
@@ -92,7 +92,7 @@ func (r *run) fixResolvers(ctx context.Context) error {
 		if !r.resolvers.broken[w.keyspace] {
 			continue
 		}
-		module, _ := r.o.Builtins(w.resolver)
+		module, _ := r.opts.Builtins(w.resolver)
 		u := schema.Upload{Module: rigged.Version(module, finalVersionOffset+i), Config: w.resolverConfig(), Check: schema.CheckStrict}
 		up, err := r.c.Node(r.memberIDs()[i%len(r.memberIDs())]).Resolvers().Upload(ctx, w.keyspace, u)
 		r.logf("upload the final resolver of %s: %v", w.keyspace, err)

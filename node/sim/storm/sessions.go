@@ -29,7 +29,7 @@ func (r *run) timeToExpire() time.Duration {
 // drawsSessions reports whether a run has expiring values. Wrong clocks may delay an expiry beyond
 // the end of the run, so drills cover them instead.
 func drawsSessions(p plan.Plan) bool {
-	return rand.New(rand.NewPCG(p.Seed, 0x74746c)).IntN(2) == 0 && !p.Has(plan.Late) && !p.Skewed()
+	return rand.New(rand.NewPCG(p.Seed, 0x74746c)).IntN(2) == 0 && !p.Has(plan.LateBoot) && !p.Skewed()
 }
 
 func (c *client) workSessions(ctx context.Context) { c.workPlain(ctx, sessions) }

@@ -38,8 +38,8 @@ func (c *client) addElement(ctx context.Context, keyspace string) {
 func (c *client) workBasket(ctx context.Context) {
 	const writes = 12 // per client and key
 	turn := keyName{baskets, fmt.Sprint(c.rng.IntN(c.plan.Keys))}
-	k := keyName{baskets, fmt.Sprintf("%s-%d", turn.key, c.turns[turn]/writes)}
-	c.turns[turn]++
+	k := keyName{baskets, fmt.Sprintf("%s-%d", turn.key, c.opCounts[turn]/writes)}
+	c.opCounts[turn]++
 	if c.rng.IntN(8) == 0 {
 		e := c.uniqueValue()
 		c.putBlind(ctx, k, e, c.marshal(k, []string{e}))
@@ -82,9 +82,9 @@ func (c *client) workPlain(ctx context.Context, keyspace string) {
 	const operations = 12
 	slot := c.rng.IntN(c.plan.Keys)
 	turn := keyName{keyspace, fmt.Sprint(slot)}
-	k := keyName{keyspace, fmt.Sprintf("%s-%d-%d", c.id, slot, c.turns[turn]/operations)}
-	c.turns[turn]++
-	last := c.turns[turn]%operations == 0 // leave most keys deleted
+	k := keyName{keyspace, fmt.Sprintf("%s-%d-%d", c.id, slot, c.opCounts[turn]/operations)}
+	c.opCounts[turn]++
+	last := c.opCounts[turn]%operations == 0 // leave most keys deleted
 	if !c.retryPending(k) {
 		return
 	}

@@ -81,8 +81,8 @@ func (c Counts) plus(d Counts) Counts {
 	return Counts{c.Keys + d.Keys, c.Reads + d.Reads, c.Acked + d.Acked, c.Unknown + d.Unknown, c.Refused + d.Refused, c.Verified + d.Verified}
 }
 
-// Watched holds statistics of the invariant checks during a run and the leak checks after it.
-type Watched struct {
+// InvariantStats holds statistics of the invariant checks during a run and the leak checks after it.
+type InvariantStats struct {
 	watch.Stats
 	// Settled is nonzero if the run waited for garbage collection to finish. Goroutines and
 	// HeapBytes are the growth from before the run until after the cluster was closed.
@@ -100,7 +100,7 @@ type Report struct {
 	// Workloads are counted by keyspace.
 	Workloads map[string]Counts
 	// Watched holds the statistics of the invariant and leak checks.
-	Watched Watched
+	Watched InvariantStats
 	// Faults counts the injected faults by kind.
 	Faults map[plan.Kind]int
 	// SetAside counts databases that were unusable after damage.
@@ -113,7 +113,7 @@ type Report struct {
 
 // run is the state of one run. Except for recorder and gate, it is owned by the goroutine of Run.
 type run struct {
-	o        Options
+	opts     Options
 	plan     plan.Plan
 	c        *sim.Cluster
 	began    time.Time
@@ -156,7 +156,7 @@ type run struct {
 	cluster *config.Cluster
 }
 
-func (r *run) elapsed() time.Duration { return r.o.Now().Sub(r.began) }
+func (r *run) elapsed() time.Duration { return r.opts.Now().Sub(r.began) }
 
 // logf logs an event with its time.
 func (r *run) logf(format string, args ...any) {
@@ -170,8 +170,8 @@ func (r *run) logf(format string, args ...any) {
 // emitLocked adds a line to the digest and the trace. r.log must be locked.
 func (r *run) emitLocked(line string) {
 	fmt.Fprintln(r.log.digest, r.elapsed().Nanoseconds(), line)
-	if r.o.Line != nil {
-		r.o.Line(line)
+	if r.opts.Line != nil {
+		r.opts.Line(line)
 	}
 }
 
@@ -215,7 +215,7 @@ func (r *run) newWatcher() *watch.Watcher {
 			Name: w.keyspace, LWW: w.policy == config.PolicyLWW, Merged: w.resolver != "" && w.keyspace != user, Fleeting: w.keyspace == fleeting,
 		})
 	}
-	o.Now = r.o.Now
+	o.Now = r.opts.Now
 	return watch.New(o)
 }
 
@@ -228,7 +228,7 @@ func (r *run) config() *config.Cluster {
 		k := config.Keyspace{
 			Name: w.keyspace, N: r.replicationFactor(), R: 2, W: 2, Conflict: w.policy, Durability: config.DurabilitySync, MaxValueBytes: maxValueBytes,
 		}
-		if w.keyspace == user && len(r.o.ResolverConfig) > 0 {
+		if w.keyspace == user && len(r.opts.ResolverConfig) > 0 {
 			k.Conflict = config.PolicySiblings // until uploadUserResolver
 		} else if w.resolver != "" {
 			k.Resolver = config.BuiltinPrefix + w.resolver
@@ -252,7 +252,7 @@ const lawRounds = 1
 
 // Run executes a plan and checks the store's guarantees.
 func Run(ctx context.Context, o Options) (Report, error) {
-	r := &run{o: o, plan: o.Plan, began: o.Now(), recorder: newRecorder(), report: Report{Plan: o.Plan, Faults: map[plan.Kind]int{}, Workloads: map[string]Counts{}}, fatal: make(chan string, 64)}
+	r := &run{opts: o, plan: o.Plan, began: o.Now(), recorder: newRecorder(), report: Report{Plan: o.Plan, Faults: map[plan.Kind]int{}, Workloads: map[string]Counts{}}, fatal: make(chan string, 64)}
 	before := measureUsage()
 	defer time.AfterFunc(o.Plan.Length+hangTimeout, panicWithStacks).Stop()
 	r.log.digest = sha256.New()

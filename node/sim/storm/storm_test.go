@@ -60,7 +60,7 @@ func TestStorm(t *testing.T) {
 
 // onceAtMost lists the faults that may happen only once in TestLongKinds. A stopped node has no
 // backup, and after one removal no further member can be spared.
-var onceAtMost = []plan.Kind{plan.Late, plan.OldDisk, plan.Remove}
+var onceAtMost = []plan.Kind{plan.LateBoot, plan.OldDisk, plan.Remove}
 
 // TestLongKinds runs each kind of fault alone.
 func TestLongKinds(t *testing.T) {
@@ -136,7 +136,7 @@ func checkPlan(t *testing.T, p plan.Plan) Report {
 func runRequest(t *testing.T, q Request) (out Report) {
 	p := q.Plan
 	defer func() {
-		if r := recover(); r != nil && !(p.StaysOpen() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
+		if r := recover(); r != nil && !(p.MayLeakStore() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
 			panic(r)
 		}
 	}()

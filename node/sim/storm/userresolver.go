@@ -46,10 +46,10 @@ func samplesOf(module []byte) ([][]byte, error) {
 // uploadUserResolver activates a resolver with a configuration, which the simulated cluster file
 // cannot name.
 func (r *run) uploadUserResolver(ctx context.Context) error {
-	if len(r.o.ResolverConfig) == 0 {
+	if len(r.opts.ResolverConfig) == 0 {
 		return nil
 	}
-	u := schema.Upload{Module: r.o.Resolver, Config: r.o.ResolverConfig, Check: schema.CheckWarn}
+	u := schema.Upload{Module: r.opts.Resolver, Config: r.opts.ResolverConfig, Check: schema.CheckWarn}
 	if _, err := r.anyRunningNode().Resolvers().Upload(ctx, user, u); err != nil {
 		return fmt.Errorf("%w: upload the resolver: %w", ErrRequest, err)
 	}

@@ -75,7 +75,7 @@ func TestUserResolverWithLateNode(t *testing.T) {
 	}
 	module, _ := plugins.Module("json-merge")
 	p := plan.Draw(7, 3, 4*time.Second)
-	p.Faults = []plan.Fault{{Kind: plan.Late, At: 2 * time.Second, Nodes: []string{"n1"}}}
+	p.Faults = []plan.Fault{{Kind: plan.LateBoot, At: 2 * time.Second, Nodes: []string{"n1"}}}
 	r := runRequest(t, Request{Plan: p, Resolver: module, ResolverConfig: []byte(`{"tags":"set"}`)})
 	if r.Acked == 0 || len(r.Violations) > 0 {
 		t.Errorf("%d writes acknowledged, violations: %+v", r.Acked, r.Violations)

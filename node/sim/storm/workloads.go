@@ -80,7 +80,7 @@ func (r *run) drawWorkloads() []workload {
 	if drawsOrders(r.plan) {
 		out = append(out, workload{keyspace: orders, policy: config.PolicyResolver, resolver: "json-merge"})
 	}
-	if len(r.o.Resolver) > 0 {
+	if len(r.opts.Resolver) > 0 {
 		out = append(out, workload{user, config.PolicyResolver, user, history.Any, parseOpaque, (*client).workUserResolver})
 	}
 	return out
@@ -94,10 +94,10 @@ func (r *run) workload(keyspace string) workload {
 
 // builtins is Options.Builtins extended by the user's module.
 func (r *run) builtins(name string) ([]byte, bool) {
-	if name == user && len(r.o.Resolver) > 0 {
-		return r.o.Resolver, true
+	if name == user && len(r.opts.Resolver) > 0 {
+		return r.opts.Resolver, true
 	}
-	return r.o.Builtins(name)
+	return r.opts.Builtins(name)
 }
 
 // valuesOf parses a response and returns the union of the values in all its siblings.

@@ -44,8 +44,8 @@ func TestKeyCollectedBeforeRestart(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		w.Look()
-		if key, _ := w.Unsettled(); key != "ks/k" {
+		w.Scan()
+		if key, _ := w.FindGarbage(); key != "ks/k" {
 			t.Fatalf("after a delete %q is not settled", key)
 		}
 		time.Sleep(10 * time.Second)
@@ -55,8 +55,8 @@ func TestKeyCollectedBeforeRestart(t *testing.T) {
 		if err := c.Start(ctx, "n1"); err != nil {
 			t.Fatal(err)
 		}
-		w.Look()
-		if key, why := w.Unsettled(); key != "" {
+		w.Scan()
+		if key, why := w.FindGarbage(); key != "" {
 			t.Errorf("%s is not settled: %s", key, why)
 		}
 	})

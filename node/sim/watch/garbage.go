@@ -10,9 +10,9 @@ import (
 	"dynamo/node/record"
 )
 
-// Unsettled returns a key that still has garbage to collect and a description of it, or empty
+// FindGarbage returns a key that still has garbage to collect and a description of it, or empty
 // strings.
-func (w *Watcher) Unsettled() (key, reason string) {
+func (w *Watcher) FindGarbage() (key, reason string) {
 	own := map[keyID][]causal.Actor{}
 	for _, n := range w.nodes {
 		for tree, copies := range n.replicas {
@@ -21,8 +21,8 @@ func (w *Watcher) Unsettled() (key, reason string) {
 			}
 		}
 	}
-	for _, id := range w.o.Nodes() {
-		if w.o.Node(id) == nil {
+	for _, id := range w.opts.Nodes() {
+		if w.opts.Node(id) == nil {
 			continue // the node has left the cluster
 		}
 		for tree, copies := range w.nodes[id].replicas {
@@ -40,7 +40,7 @@ func (w *Watcher) Unsettled() (key, reason string) {
 	return "", ""
 }
 
-// MarkUnmergeable records that a key's siblings have no exact merge, so that Unsettled accepts them.
+// MarkUnmergeable records that a key's siblings have no exact merge, so that FindGarbage accepts them.
 func (w *Watcher) MarkUnmergeable(keyspace, key string) { w.unmergeable[keyspace+"/"+key] = true }
 
 func (w *Watcher) describeGarbage(k keyID, o causal.Object, own []causal.Actor) string {
@@ -53,7 +53,7 @@ func (w *Watcher) describeGarbage(k keyID, o causal.Object, own []causal.Actor) 
 	if w.keyspaces[k.keyspace].Merged && len(o.Versions) > 1 && !w.unmergeable[w.name(k)] {
 		return fmt.Sprintf("%d siblings", len(o.Versions))
 	}
-	if pruned := o.Prune(own); len(o.Context) > record.CrowdedActors && len(pruned.Context) < len(o.Context) {
+	if pruned := o.Prune(own); len(o.Context) > record.ActorPruneThreshold && len(pruned.Context) < len(o.Context) {
 		return fmt.Sprintf("a context with %d actors, of which only %d are needed", len(o.Context), len(pruned.Context))
 	}
 	return ""
@@ -63,8 +63,8 @@ func (w *Watcher) describeGarbage(k keyID, o causal.Object, own []causal.Actor) 
 // returns "".
 func (w *Watcher) Leftovers(keyspace string) string {
 	old := cluster.KeyspaceID(keyspace, 1)
-	for _, id := range w.o.Nodes() {
-		n := w.o.Node(id)
+	for _, id := range w.opts.Nodes() {
+		n := w.opts.Node(id)
 		if n == nil {
 			continue
 		}

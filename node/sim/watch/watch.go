@@ -1,5 +1,5 @@
 // Package watch periodically scans the stores of a simulated cluster and checks invariants that
-// must hold at all times. Start reading at [Watcher.Look]. The store's watch API is checked by
+// must hold at all times. Start reading at [Watcher.Scan]. The store's watch API is checked by
 // package mirror.
 package watch
 
@@ -65,9 +65,9 @@ type Stats struct {
 }
 
 // A Watcher reads the stores directly and sends no messages, so it does not affect the cluster.
-// Only Look is safe for concurrent use.
+// Only Scan is safe for concurrent use.
 type Watcher struct {
-	o Options
+	opts Options
 	// Stats may be read once End has returned.
 	Stats Stats
 	wg    sync.WaitGroup
@@ -178,10 +178,10 @@ func (s observation) String() string {
 // generations is the number of keyspace generations that the watcher tracks.
 const generations = 3
 
-// New returns a Watcher. Call Start or Look to scan.
+// New returns a Watcher. Call Start or Scan to scan.
 func New(o Options) *Watcher {
 	w := &Watcher{
-		o: o, scanLock: make(chan struct{}, 1), seed: maphash.MakeSeed(), nodes: map[string]*nodeState{}, values: map[causal.Dot]dotValue{}, collapsed: map[string]uint64{},
+		opts: o, scanLock: make(chan struct{}, 1), seed: maphash.MakeSeed(), nodes: map[string]*nodeState{}, values: map[causal.Dot]dotValue{}, collapsed: map[string]uint64{},
 		states: map[keyID]map[string]uint64{}, past: map[keyID][]observation{}, actors: map[store.Identity]bool{}, keyspaces: map[uint64]Keyspace{},
 		mixed: map[keyID]bool{}, unmergeable: map[string]bool{},
 	}
@@ -202,7 +202,7 @@ func (w *Watcher) Start(ctx context.Context) {
 			case <-ctx.Done():
 				return
 			case <-time.After(scanInterval):
-				w.Look()
+				w.Scan()
 			}
 		}
 	})
@@ -217,14 +217,14 @@ func (w *Watcher) End() {
 // name returns keyspace/key.
 func (w *Watcher) name(id keyID) string { return w.keyspaces[id.keyspace].Name + "/" + id.key }
 
-// Look scans every running node once. Call it before any change of ownership. Otherwise a replica
+// Scan scans every running node once. Call it before any change of ownership. Otherwise a replica
 // that a node deleted since the last scan and then receives again would appear to have lost data.
-func (w *Watcher) Look() {
+func (w *Watcher) Scan() {
 	w.scanLock <- struct{}{}
 	defer func() { <-w.scanLock }()
 	w.Stats.Looks++
-	for _, id := range w.o.Nodes() {
-		n := w.o.Node(id)
+	for _, id := range w.opts.Nodes() {
+		n := w.opts.Node(id)
 		if n == nil {
 			continue
 		}
@@ -236,7 +236,7 @@ func (w *Watcher) Look() {
 			// After an unclean shutdown, a node may have lost unacknowledged writes, so start over.
 			// A changed incarnation reveals a crash between two scans.
 			if state == nil || !d.CleanBoot() || state.disk != disk {
-				state = &nodeState{lastScan: -w.o.SettleAfter, roots: map[store.TreeID]merkle.Digest{}, replicas: map[store.TreeID]map[string]*replicaState{}, misplaced: map[store.TreeID]bool{}}
+				state = &nodeState{lastScan: -w.opts.SettleAfter, roots: map[store.TreeID]merkle.Digest{}, replicas: map[store.TreeID]map[string]*replicaState{}, misplaced: map[store.TreeID]bool{}}
 			}
 			state.node, state.disk = n, disk
 			w.nodes[id] = state
@@ -250,7 +250,7 @@ func (w *Watcher) scanReplicas(id string, state *nodeState, d node.Disk) {
 	clean := true
 	defer func() {
 		if clean {
-			state.lastScan = w.o.Since()
+			state.lastScan = w.opts.Since()
 		}
 	}()
 	trees := d.Trees()
@@ -323,7 +323,7 @@ func (w *Watcher) observe(id, hintFor string, k keyID, o causal.Object) {
 	for i, v := range small.Versions {
 		small.Versions[i].Bytes = slices.Clone(v.Bytes[:min(len(v.Bytes), 24)])
 	}
-	w.past[k] = append(w.past[k], observation{w.o.Since(), id, hintFor, small})
+	w.past[k] = append(w.past[k], observation{w.opts.Since(), id, hintFor, small})
 }
 
 // checkReplica compares a replica with its previous state h, which was still current at lastScan.
@@ -338,16 +338,16 @@ func (w *Watcher) checkReplica(id string, k keyID, h *replicaState, r store.Reco
 		// A dot that was superseded on this disk must not become live again.
 		for _, d := range v.Live.List(maxDots) {
 			if h.seen.Contains(d) && !h.object.Live().Contains(d) && !(v.Deleted && h.reaped.Contains(d)) {
-				w.o.Violation("superseded dots do not reappear", w.name(k), "%s holds %v again", id, d)
+				w.opts.Violation("superseded dots do not reappear", w.name(k), "%s holds %v again", id, d)
 			}
 		}
 	}
-	quiet := w.oldEnoughForGC(w.o.Since() - h.changed)
+	quiet := w.oldEnoughForGC(w.opts.Since() - h.changed)
 	for _, s := range h.object.Context {
 		switch n := o.Context.Counter(s.Actor); {
 		case n == 0 && (quiet || w.canPrune(h, s.Actor)): // pruned by garbage collection
 		case n < s.Counter:
-			w.o.Violation("contexts do not lose dots", w.name(k), "%s had seen %v:%d, and now :%d", id, s.Actor, s.Counter, n)
+			w.opts.Violation("contexts do not lose dots", w.name(k), "%s had seen %v:%d, and now :%d", id, s.Actor, s.Counter, n)
 		}
 	}
 	if quiet {
@@ -360,13 +360,13 @@ func (w *Watcher) checkReplica(id string, k keyID, h *replicaState, r store.Reco
 
 // oldEnoughForGC reports whether state that has been unchanged for d may be collected.
 func (w *Watcher) oldEnoughForGC(d time.Duration) bool {
-	return d+w.o.Skew >= w.o.SettleAfter-2*scanInterval-clockSlack
+	return d+w.opts.Skew >= w.opts.SettleAfter-2*scanInterval-clockSlack
 }
 
 // canPrune reports whether an actor may be pruned from the context of a key that is still written.
 func (w *Watcher) canPrune(h *replicaState, a causal.Actor) bool {
 	since, ok := h.idleSince[a]
-	return ok && w.oldEnoughForGC(w.o.Since()-since)
+	return ok && w.oldEnoughForGC(w.opts.Since()-since)
 }
 
 // updateIdleActors updates idleSince for the actors in o's context.
@@ -403,8 +403,8 @@ func (w *Watcher) scanHints(id string, d node.Disk) {
 	}
 	m := &w.Stats
 	m.Hints = max(m.Hints, int(count))
-	if limit := w.o.HintMaxBytes; bytes > limit {
-		w.o.Violation("hints are bounded", "", "%s holds %d bytes of hints, more than %d", id, bytes, limit)
+	if limit := w.opts.HintMaxBytes; bytes > limit {
+		w.opts.Violation("hints are bounded", "", "%s holds %d bytes of hints, more than %d", id, bytes, limit)
 	}
 	if count == 0 || m.Looks%4 != 0 {
 		return
@@ -424,12 +424,12 @@ func (w *Watcher) checkObject(id string, k keyID, o causal.Object) {
 	m.Siblings, m.Context = max(m.Siblings, len(o.Versions)), max(m.Context, len(o.Context))
 	at := w.name(k)
 	// During a network partition, each node can accept siblings up to the limit.
-	if limit := w.o.Siblings * w.o.Most; len(o.Versions) > limit {
-		w.o.Violation("siblings are bounded", at, "%s holds %d, more than %d", id, len(o.Versions), limit)
+	if limit := w.opts.Siblings * w.opts.Most; len(o.Versions) > limit {
+		w.opts.Violation("siblings are bounded", at, "%s holds %d, more than %d", id, len(o.Versions), limit)
 	}
 	// Each disk identity has one actor as a primary, and a few more as a fallback.
-	if limit := 3 * max(len(w.actors), w.o.Most); len(o.Context) > limit {
-		w.o.Violation("contexts are bounded", at, "%s holds a context with %d actors, more than %d", id, len(o.Context), limit)
+	if limit := 3 * max(len(w.actors), w.opts.Most); len(o.Context) > limit {
+		w.opts.Violation("contexts are bounded", at, "%s holds a context with %d actors, more than %d", id, len(o.Context), limit)
 	}
 	for _, v := range o.Versions {
 		w.checkVersion(id, k, v)
@@ -446,7 +446,7 @@ func (w *Watcher) checkObject(id string, k keyID, o causal.Object) {
 	// Garbage collection drops expired siblings without changing the context.
 	live := maphash.Bytes(w.seed, dotBytes(o.Expire(math.MaxUint64).WithoutMarkers().Live()))
 	if was, ok := all[context]; ok && was != live {
-		w.o.Violation("equal contexts have equal versions", at, "%s holds %v, unlike an earlier object with the same context", id, o.Live())
+		w.opts.Violation("equal contexts have equal versions", at, "%s holds %v, unlike an earlier object with the same context", id, o.Live())
 	}
 	all[context] = live
 }
@@ -463,8 +463,8 @@ func dotBytes(dots causal.Dots) (b []byte) {
 // checkVersion checks that a dot or label is never reused for another key or value.
 func (w *Watcher) checkVersion(id string, k keyID, v causal.Version) {
 	if v.Expired {
-		if early := time.UnixMilli(int64(v.ExpiresMs)).Sub(w.o.Now()); early > clockSlack/2 {
-			w.o.Violation(history.Expires, w.name(k), "%s has dropped %v %v before its deadline", id, v.Label, early)
+		if early := time.UnixMilli(int64(v.ExpiresMs)).Sub(w.opts.Now()); early > clockSlack/2 {
+			w.opts.Violation(history.Expires, w.name(k), "%s has dropped %v %v before its deadline", id, v.Label, early)
 		}
 		return
 	}
@@ -477,7 +477,7 @@ func (w *Watcher) checkVersion(id string, k keyID, v causal.Version) {
 	if v.Label.Count() > 1 {
 		label := string(dotBytes(v.Label)) + string(v.Resolver.SHA256[:])
 		if was, ok := w.collapsed[label]; ok && was != sum {
-			w.o.Violation("equal labels stand for equal bytes", w.name(k), "%s holds different bytes for %v", id, v.Label)
+			w.opts.Violation("equal labels stand for equal bytes", w.name(k), "%s holds different bytes for %v", id, v.Label)
 		}
 		w.collapsed[label] = sum
 		w.mixed[k] = w.mixed[k] || v.Live.Compare(v.Label) != 0
@@ -486,15 +486,15 @@ func (w *Watcher) checkVersion(id string, k keyID, v causal.Version) {
 	d, _ := v.Label.Min()
 	state := dotValue{k, sum}
 	if was, ok := w.values[d]; ok && was != state {
-		w.o.Violation("a dot stands for one value", w.name(k), "%s holds %v as %.40q; it was first seen in %v with another hash", id, d, v.Bytes, w.name(was.key))
+		w.opts.Violation("a dot stands for one value", w.name(k), "%s holds %v as %.40q; it was first seen in %v with another hash", id, d, v.Bytes, w.name(was.key))
 		return
 	}
 	w.values[d] = state
 }
 
-// Mixed reports whether the key had a collapsed version with only some of its dots superseded. Such
-// a version is kept whole, so superseded values can remain visible.
-func (w *Watcher) Mixed(keyspace, key string) bool {
+// PartlySuperseded reports whether the key had a collapsed version with only some of its dots
+// superseded. Such a version is kept whole, so superseded values can remain visible.
+func (w *Watcher) PartlySuperseded(keyspace, key string) bool {
 	for g := range uint64(generations) {
 		if w.mixed[keyID{cluster.KeyspaceID(keyspace, g), key}] {
 			return true
@@ -503,8 +503,8 @@ func (w *Watcher) Mixed(keyspace, key string) bool {
 	return false
 }
 
-// Of returns the observations of a key as log lines, across all generations of its keyspace.
-func (w *Watcher) Of(keyspace, key string) (out []string) {
+// Observations returns the observations of a key as log lines, across all generations of its keyspace.
+func (w *Watcher) Observations(keyspace, key string) (out []string) {
 	for g := range uint64(generations) {
 		for _, s := range w.past[keyID{cluster.KeyspaceID(keyspace, g), key}] {
 			out = append(out, s.String())

@@ -89,12 +89,12 @@ func TestMixed(t *testing.T) {
 	}
 	b := newFixture(false)
 	b.sees("n1", collapsed)
-	if b.Mixed("ks", "k") {
+	if b.PartlySuperseded("ks", "k") {
 		t.Error("mixed, though nothing was replaced")
 	}
 	part, _ := collapsed.Put(a1.Context, actor(3), value("a2"))
 	b.sees("n1", part)
-	if !b.Mixed("ks", "k") || b.Mixed("ks", "other") || b.violations.Len() > 0 {
+	if !b.PartlySuperseded("ks", "k") || b.PartlySuperseded("ks", "other") || b.violations.Len() > 0 {
 		t.Errorf("not mixed: %+v %s", part, b.violations.String())
 	}
 }

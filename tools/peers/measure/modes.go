@@ -182,7 +182,7 @@ func mixedLoad(ctx context.Context, s *session) (figures, error) {
 	return measureMixed(ctx, s)
 }
 
-// largeLoad is mixedLoad on more data than dynamo caches.
+// largeLoad is like mixedLoad, but on more data than dynamo caches.
 func largeLoad(ctx context.Context, s *session) (figures, error) {
 	s.data = newDataset(s.LargeKeys, s.ValueBytes)
 	if err := s.data.fillInBatches(ctx, s.conns[0]); err != nil {

@@ -21,14 +21,14 @@ type Point struct {
 	ID string
 	// Manifest is nil if neither manifest nor started is readable.
 	Manifest *Manifest
-	// Finished reports that the file manifest exists.
+	// Finished is true if the file manifest exists.
 	Finished bool
 	// Err is why the point cannot be used, as far as the listing, manifests and markers show.
 	Err error
 
-	// marked reports that Err comes from a damage marker of this point or an ancestor.
+	// marked is true if Err comes from a damage marker of this point or an ancestor.
 	marked bool
-	// resumed reports that a later run has taken over this one's packs.
+	// resumed is true if a later run has taken over this one's packs.
 	resumed bool
 	files   []string
 }

@@ -48,7 +48,7 @@ type RestoredKeyspace struct {
 // restoreRun is one call of Restore.
 type restoreRun struct {
 	Job
-	o          RestoreOptions
+	opts       RestoreOptions
 	snapshot   *archive.Snapshot
 	partitions int
 	summary    RestoreSummary
@@ -60,7 +60,7 @@ func (j Job) Restore(ctx context.Context, o RestoreOptions) (RestoreSummary, err
 	if err != nil {
 		return RestoreSummary{}, err
 	}
-	r := &restoreRun{Job: j, o: o, summary: RestoreSummary{Point: point.ID}}
+	r := &restoreRun{Job: j, opts: o, summary: RestoreSummary{Point: point.ID}}
 	if r.snapshot, err = j.Archive.Snapshot(ctx, point); err != nil {
 		return r.summary, err
 	}
@@ -136,7 +136,7 @@ func (j Job) warnAbout(point *archive.Point, o RestoreOptions) {
 // selectSources returns the keyspaces to restore. With --key or --prefix, it leaves out those
 // without a matching key.
 func (r *restoreRun) selectSources(ctx context.Context, m *archive.Manifest) (sources []schema.BackupKeyspace, err error) {
-	keyspaces, err := selectKeyspaces(m.Keyspaces, r.o.Keyspaces)
+	keyspaces, err := selectKeyspaces(m.Keyspaces, r.opts.Keyspaces)
 	if err != nil {
 		return nil, err
 	}
@@ -154,8 +154,8 @@ func (r *restoreRun) selectSources(ctx context.Context, m *archive.Manifest) (so
 	}
 	switch {
 	case len(sources) == 0 && r.filter() != nil:
-		return nil, fmt.Errorf("no key matches %.100q", cmp.Or(r.o.Key, r.o.Prefix))
-	case r.o.As != "" && len(sources) != 1:
+		return nil, fmt.Errorf("no key matches %.100q", cmp.Or(r.opts.Key, r.opts.Prefix))
+	case r.opts.As != "" && len(sources) != 1:
 		return nil, errors.New("--as needs exactly one keyspace; select it with --keyspace")
 	}
 	return sources, nil
@@ -164,20 +164,20 @@ func (r *restoreRun) selectSources(ctx context.Context, m *archive.Manifest) (so
 // filter returns the test for selected keys, or nil if all are selected.
 func (r *restoreRun) filter() func([]byte) bool {
 	switch {
-	case r.o.Key != "":
-		return func(key []byte) bool { return string(key) == r.o.Key }
-	case r.o.Prefix != "":
-		return func(key []byte) bool { return bytes.HasPrefix(key, []byte(r.o.Prefix)) }
+	case r.opts.Key != "":
+		return func(key []byte) bool { return string(key) == r.opts.Key }
+	case r.opts.Prefix != "":
+		return func(key []byte) bool { return bytes.HasPrefix(key, []byte(r.opts.Prefix)) }
 	}
 	return nil
 }
 
 // partitionRange returns the partitions of the backup that can hold selected keys.
 func (r *restoreRun) partitionRange(k schema.BackupKeyspace) (first, end int) {
-	if r.o.Key == "" {
+	if r.opts.Key == "" {
 		return 0, r.partitions
 	}
-	p := int(ring.PartitionOf(ring.Hash(k.Name, []byte(r.o.Key)), r.partitions))
+	p := int(ring.PartitionOf(ring.Hash(k.Name, []byte(r.opts.Key)), r.partitions))
 	return p, p + 1
 }
 
@@ -193,15 +193,15 @@ func (r *restoreRun) readPartition(ctx context.Context, k schema.BackupKeyspace,
 	return r.snapshot.Objects(ctx, archive.TreeID{Keyspace: k.Name, Partition: p}, r.filter(), visit)
 }
 
-func (r *restoreRun) target(k schema.BackupKeyspace) string { return cmp.Or(r.o.As, k.Name) }
+func (r *restoreRun) target(k schema.BackupKeyspace) string { return cmp.Or(r.opts.As, k.Name) }
 
 // restoreID is equal for runs that restore the same keys, which may resume each other.
 func (r *restoreRun) restoreID(k schema.BackupKeyspace) string {
 	id := r.summary.Point + "/" + k.Name
 	if r.filter() != nil {
-		id += fmt.Sprintf("/%.8x", sha256.Sum256(fmt.Appendf(nil, "%q %q", r.o.Key, r.o.Prefix)))
+		id += fmt.Sprintf("/%.8x", sha256.Sum256(fmt.Appendf(nil, "%q %q", r.opts.Key, r.opts.Prefix)))
 	}
-	if r.o.Missing || r.o.Replace {
+	if r.opts.Missing || r.opts.Replace {
 		id += "/writes"
 	}
 	return id

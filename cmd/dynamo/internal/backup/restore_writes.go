@@ -43,7 +43,7 @@ func (r *restoreRun) writeKeyspace(ctx context.Context, k schema.BackupKeyspace,
 	if err != nil {
 		return err
 	}
-	reader, err := newValueReader(ctx, k, module, now, r.o.TTL)
+	reader, err := newValueReader(ctx, k, module, now, r.opts.TTL)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (r *restoreRun) writeKeyspace(ctx context.Context, k schema.BackupKeyspace,
 	if err != nil {
 		return err
 	}
-	if w.OnlyMissing = r.o.Missing; !status.InterruptedRun.IsZero() {
+	if w.OnlyMissing = r.opts.Missing; !status.InterruptedRun.IsZero() {
 		w.InterruptedRun = status.InterruptedRun.Add(-clockTolerance)
 	}
 

@@ -21,7 +21,7 @@ type column struct {
 	name string
 	// decimal is the decimal separator of a column of numbers, and 0 for text.
 	decimal rune
-	// fixed reports that the user has set the type.
+	// fixed is true if the user has set the type.
 	fixed bool
 }
 

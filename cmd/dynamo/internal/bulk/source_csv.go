@@ -19,7 +19,7 @@ import (
 type csvSource struct {
 	table   *textfile.Table
 	columns []column
-	// exported reports that the file is read as an export: the key is not part of the value.
+	// exported is true if the file is read as an export: the key is not part of the value.
 	exported bool
 	// rounded matches a long number that a spreadsheet has shortened, such as 1.23457E+17.
 	rounded       *regexp.Regexp

@@ -4,14 +4,14 @@ package mutant
 
 import "sync/atomic"
 
-// chosen holds the name of the active mutant, if any, and the last result of Later.
+// chosen holds the name of the active mutant, if any, and the last result of NextBoot.
 var chosen struct {
 	name  atomic.Pointer[string]
 	later atomic.Uint64
 }
 
-// Later returns a boot number higher than any that a wiped disk had. Each call adds a million.
-func Later() uint64 { return chosen.later.Add(1e6) }
+// NextBoot returns a boot number higher than any that a wiped disk had. Each call adds a million.
+func NextBoot() uint64 { return chosen.later.Add(1e6) }
 
 // Choose activates a mutant for the whole process. The name "" deactivates all.
 func Choose(name string) { chosen.name.Store(&name) }

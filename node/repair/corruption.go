@@ -21,8 +21,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// MenderOptions configure a Mender. All fields are required.
-type MenderOptions struct {
+// CorruptionOptions configures a CorruptionRepairer. All fields are required.
+type CorruptionOptions struct {
 	Self      string
 	Transport Transport
 	// Flights tracks objects in transit, for barriers.
@@ -47,10 +47,11 @@ type MenderOptions struct {
 	Logger  *slog.Logger
 }
 
-// Mender restores corrupt records from the other replicas. If that fails, it leaves the record in
-// place and retries, because a deleted record would look like a key that was never written.
-type Mender struct {
-	o      MenderOptions
+// CorruptionRepairer restores corrupt records from the other replicas. If that fails, it leaves the
+// record in place and retries, because a deleted record would look like a key that was never
+// written.
+type CorruptionRepairer struct {
+	opts   CorruptionOptions
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -60,7 +61,7 @@ type Mender struct {
 		sync.Mutex
 		pending map[string]*corruptRecord
 	}
-	stats struct{ mended, discarded, failed, dropped, lost atomic.Uint64 }
+	stats struct{ repaired, discarded, failed, dropped, lost atomic.Uint64 }
 }
 
 type corruptRecord struct {
@@ -68,8 +69,8 @@ type corruptRecord struct {
 	tried bool
 }
 
-// MenderStats holds cumulative counters and the current queue length, Pending.
-type MenderStats struct {
+// CorruptionStats holds cumulative counters and the current queue length, Pending.
+type CorruptionStats struct {
 	// Mended and Discarded count records, Failed counts attempts, and Dropped counts queue overflows.
 	Mended, Discarded, Failed, Dropped uint64
 	// Lost counts records of which no node has an intact copy.
@@ -77,9 +78,9 @@ type MenderStats struct {
 	Pending int
 }
 
-// StartMender starts a Mender. The caller must close it.
-func StartMender(o MenderOptions) *Mender {
-	m := &Mender{o: o, wake: make(chan struct{}, 1)}
+// StartCorruptionRepairer starts a CorruptionRepairer. The caller must close it.
+func StartCorruptionRepairer(o CorruptionOptions) *CorruptionRepairer {
+	m := &CorruptionRepairer{opts: o, wake: make(chan struct{}, 1)}
 	m.mu.pending = make(map[string]*corruptRecord)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.run)
@@ -87,29 +88,29 @@ func StartMender(o MenderOptions) *Mender {
 }
 
 // Close stops the worker and waits for it.
-func (m *Mender) Close() {
+func (m *CorruptionRepairer) Close() {
 	m.cancel()
 	m.wg.Wait()
 }
 
 // Stats returns the counters.
-func (m *Mender) Stats() MenderStats {
+func (m *CorruptionRepairer) Stats() CorruptionStats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return MenderStats{
-		Mended: m.stats.mended.Load(), Discarded: m.stats.discarded.Load(), Failed: m.stats.failed.Load(),
+	return CorruptionStats{
+		Mended: m.stats.repaired.Load(), Discarded: m.stats.discarded.Load(), Failed: m.stats.failed.Load(),
 		Dropped: m.stats.dropped.Load(), Lost: m.stats.lost.Load(), Pending: len(m.mu.pending),
 	}
 }
 
-// Corrupt queues a record for repair and takes ownership of ref. It never blocks.
-func (m *Mender) Corrupt(ref store.Ref) { m.enqueue(ref, m.o.Pending) }
+// Enqueue queues a record for repair and takes ownership of ref. It never blocks.
+func (m *CorruptionRepairer) Enqueue(ref store.Ref) { m.enqueue(ref, m.opts.Pending) }
 
-// Damaged is Corrupt for a record of a damaged table. It is never dropped, because anti-entropy does
-// not notice a record whose index entry is intact.
-func (m *Mender) Damaged(ref store.Ref) { m.enqueue(ref, math.MaxInt) }
+// EnqueueDamaged is like Enqueue, but for a record of a damaged table. It is never dropped, because
+// anti-entropy does not notice a record whose index entry is intact.
+func (m *CorruptionRepairer) EnqueueDamaged(ref store.Ref) { m.enqueue(ref, math.MaxInt) }
 
-func (m *Mender) enqueue(ref store.Ref, limit int) {
+func (m *CorruptionRepairer) enqueue(ref store.Ref, limit int) {
 	name := ref.String()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -127,8 +128,8 @@ func (m *Mender) enqueue(ref store.Ref, limit int) {
 	}
 }
 
-func (m *Mender) run() {
-	t := time.NewTicker(m.o.RetryEvery)
+func (m *CorruptionRepairer) run() {
+	t := time.NewTicker(m.opts.RetryEvery)
 	defer t.Stop()
 	for {
 		retry := false
@@ -144,7 +145,7 @@ func (m *Mender) run() {
 }
 
 // due returns the records not yet attempted or, if retry is set, all pending records.
-func (m *Mender) due(retry bool) map[string]store.Ref {
+func (m *CorruptionRepairer) due(retry bool) map[string]store.Ref {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := make(map[string]store.Ref)
@@ -160,10 +161,10 @@ func (m *Mender) due(retry bool) map[string]store.Ref {
 // concurrentRefills is the number of records that are restored at a time, so that they share syncs.
 const concurrentRefills = 32
 
-func (m *Mender) attemptAll(refs map[string]store.Ref) {
+func (m *CorruptionRepairer) attemptAll(refs map[string]store.Ref) {
 	var wg sync.WaitGroup
 	var warn sync.Once
-	slots, before := make(chan struct{}, concurrentRefills), m.stats.mended.Load()
+	slots, before := make(chan struct{}, concurrentRefills), m.stats.repaired.Load()
 	for name, ref := range refs {
 		if slots <- struct{}{}; m.ctx.Err() != nil {
 			break
@@ -172,7 +173,7 @@ func (m *Mender) attemptAll(refs map[string]store.Ref) {
 			defer func() { <-slots }()
 			if err := m.repairRecord(ref); err != nil {
 				m.stats.failed.Add(1)
-				warn.Do(func() { m.o.Logger.Warn("failed to restore corrupt record; will retry", "record", name, "err", err) })
+				warn.Do(func() { m.opts.Logger.Warn("failed to restore corrupt record; will retry", "record", name, "err", err) })
 				return
 			}
 			m.mu.Lock()
@@ -181,18 +182,18 @@ func (m *Mender) attemptAll(refs map[string]store.Ref) {
 		})
 	}
 	wg.Wait()
-	if n := m.stats.mended.Load() - before; n > 0 {
-		m.o.Logger.Info("restored corrupt records", "records", n)
+	if n := m.stats.repaired.Load() - before; n > 0 {
+		m.opts.Logger.Info("restored corrupt records", "records", n)
 	}
 }
 
 // repairRecord restores one record. An error means that it must be retried.
-func (m *Mender) repairRecord(ref store.Ref) error {
-	defer m.o.Flights.End(m.o.Flights.Begin())
+func (m *CorruptionRepairer) repairRecord(ref store.Ref) error {
+	defer m.opts.Flights.End(m.opts.Flights.Begin())
 	if done, err := m.restore(ref); done || err != nil {
 		return err
 	}
-	name, known := m.o.Members.KeyspaceName(ref.Keyspace)
+	name, known := m.opts.Members.KeyspaceName(ref.Keyspace)
 	if ref.HintFor != "" || !known {
 		// A hint is redundant: its primary gets the data from the other replicas.
 		return m.discard(ref)
@@ -207,39 +208,39 @@ func (m *Mender) repairRecord(ref store.Ref) error {
 	}
 	if o.IsZero() && (found.corrupt > 0 || found.intact == 0) {
 		// Discarding it would turn an acknowledged write into a 404.
-		marked, err := m.o.MarkLost(ref)
+		marked, err := m.opts.MarkLost(ref)
 		if marked {
 			m.stats.lost.Add(1)
-			m.o.Logger.Error("all copies of a key are lost", "keyspace", name, "key", string(ref.Key))
+			m.opts.Logger.Error("all copies of a key are lost", "keyspace", name, "key", string(ref.Key))
 		}
 		return err
 	}
 	if o.IsZero() {
 		// The record was never replicated. Keeping it would fail reads on this replica permanently.
-		m.o.Logger.Error("lost a corrupt record: no other replica has the key", "record", ref.String())
+		m.opts.Logger.Error("lost a corrupt record: no other replica has the key", "record", ref.String())
 		return m.discard(ref)
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
+	ctx, cancel := context.WithTimeout(m.ctx, m.opts.CallTimeout)
 	defer cancel()
-	done, err := m.o.Replace(ctx, ref, o)
+	done, err := m.opts.Replace(ctx, ref, o)
 	if err == nil && done {
-		m.stats.mended.Add(1)
+		m.stats.repaired.Add(1)
 	}
 	return err
 }
 
-func (m *Mender) restore(ref store.Ref) (bool, error) {
-	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
+func (m *CorruptionRepairer) restore(ref store.Ref) (bool, error) {
+	ctx, cancel := context.WithTimeout(m.ctx, m.opts.CallTimeout)
 	defer cancel()
-	done, err := m.o.Restore(ctx, ref)
+	done, err := m.opts.Restore(ctx, ref)
 	if err == nil && done {
-		m.stats.mended.Add(1)
+		m.stats.repaired.Add(1)
 	}
 	return done, err
 }
 
-func (m *Mender) discard(ref store.Ref) error {
-	done, err := m.o.Discard(ref)
+func (m *CorruptionRepairer) discard(ref store.Ref) error {
+	done, err := m.opts.Discard(ref)
 	if err == nil && done {
 		m.stats.discarded.Add(1)
 	}
@@ -257,13 +258,13 @@ type otherCopies struct {
 }
 
 // gather reads the key from all other nodes. It fails unless every reachable primary answers.
-func (m *Mender) gather(ref store.Ref, t wire.Target) (found otherCopies, err error) {
-	primaries, fallbacks := m.o.Replicas(ref.Partition, ref.Keyspace)
+func (m *CorruptionRepairer) gather(ref store.Ref, t wire.Target) (found otherCopies, err error) {
+	primaries, fallbacks := m.opts.Replicas(ref.Partition, ref.Keyspace)
 	for i, id := range slices.Concat(primaries, fallbacks) {
-		if id == m.o.Self {
+		if id == m.opts.Self {
 			continue
 		}
-		if !m.o.Members.Reachable(id) {
+		if !m.opts.Members.Reachable(id) {
 			found.incomplete = true
 			continue
 		}
@@ -293,10 +294,10 @@ func isCorrupt(err error) bool {
 
 var errAbsenceUnconfirmed = errors.New("the replica lacks the key, but is recovering")
 
-func (m *Mender) read(node string, r *wire.Read) (causal.Object, error) {
-	ctx, cancel := context.WithTimeout(m.ctx, m.o.CallTimeout)
+func (m *CorruptionRepairer) read(node string, r *wire.Read) (causal.Object, error) {
+	ctx, cancel := context.WithTimeout(m.ctx, m.opts.CallTimeout)
 	defer cancel()
-	rr, err := peer.Call[*wire.ReadReply](ctx, m.o.Transport, node, r)
+	rr, err := peer.Call[*wire.ReadReply](ctx, m.opts.Transport, node, r)
 	if isDropped(err) {
 		return m.readTrashed(ctx, node, r.Target)
 	}
@@ -313,8 +314,8 @@ func (m *Mender) read(node string, r *wire.Read) (causal.Object, error) {
 }
 
 // readTrashed reads a node's own copy of a key whose keyspace is in the trash.
-func (m *Mender) readTrashed(ctx context.Context, node string, t wire.Target) (causal.Object, error) {
-	reply, err := m.o.Transport.Call(ctx, node, &wire.ObjectsGet{KeyspaceID: t.KeyspaceID, Keys: [][]byte{t.Key}})
+func (m *CorruptionRepairer) readTrashed(ctx context.Context, node string, t wire.Target) (causal.Object, error) {
+	reply, err := m.opts.Transport.Call(ctx, node, &wire.ObjectsGet{KeyspaceID: t.KeyspaceID, Keys: [][]byte{t.Key}})
 	if err != nil {
 		return causal.Object{}, err
 	}

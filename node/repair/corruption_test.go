@@ -17,7 +17,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// fakeReplicas serves a Mender's reads. A zero object means an absent key, and a missing entry an error.
+// fakeReplicas serves a CorruptionRepairer's reads. A zero object means an absent key, and a
+// missing entry an error.
 type fakeReplicas struct {
 	fakeMembers
 	mu struct {
@@ -69,10 +70,10 @@ func (o *fakeReplicas) Reachable(id string) bool {
 
 func (o *fakeReplicas) KeyspaceName(id uint64) (string, bool) { return "notes", id == 1 }
 
-func startMender(t *testing.T, o *fakeReplicas, pending int) *Mender {
+func startCorruptionRepairer(t *testing.T, o *fakeReplicas, pending int) *CorruptionRepairer {
 	t.Helper()
 	o.replaced = make(map[string]causal.Object)
-	m := StartMender(MenderOptions{
+	m := StartCorruptionRepairer(CorruptionOptions{
 		Self: "n1", Transport: o, Flights: replica.NewInflightTracker(1),
 		Members: o,
 		Replicas: func(ring.Partition, uint64) ([]string, []string) {
@@ -100,16 +101,16 @@ func written(n byte) causal.Object {
 	return o
 }
 
-func TestMenderJoinsReplicas(t *testing.T) {
+func TestCorruptionRepairerJoinsReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &fakeReplicas{}
-		m := startMender(t, o, 10)
+		m := startCorruptionRepairer(t, o, 10)
 		defer m.Close()
 		ref := store.Ref{Keyspace: 1, Key: []byte("k")}
 
 		o.set(nil, "n2", "n3", "n4") // all replicas are down
 		for range 3 {
-			m.Corrupt(ref)
+			m.Enqueue(ref)
 		}
 		synctest.Wait()
 		if st := m.Stats(); st.Pending != 1 || st.Failed != 1 || len(o.replaced)+len(o.discarded) != 0 {
@@ -131,13 +132,13 @@ func TestMenderJoinsReplicas(t *testing.T) {
 	})
 }
 
-func TestMenderWaitsForUnreachableReplicas(t *testing.T) {
+func TestCorruptionRepairerWaitsForUnreachableReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &fakeReplicas{}
-		m := startMender(t, o, 10)
+		m := startCorruptionRepairer(t, o, 10)
 		defer m.Close()
 		o.set(map[string]causal.Object{"n2": {}, "n4": {}}, "n3")
-		m.Corrupt(store.Ref{Keyspace: 1, Key: []byte("k")})
+		m.Enqueue(store.Ref{Keyspace: 1, Key: []byte("k")})
 		synctest.Wait()
 		if st := m.Stats(); st.Pending != 1 || len(o.discarded) != 0 {
 			t.Errorf("unexpected result: %+v", st)
@@ -151,20 +152,20 @@ func TestMenderWaitsForUnreachableReplicas(t *testing.T) {
 	})
 }
 
-func TestMenderDiscardsHintsAndIsBounded(t *testing.T) {
+func TestCorruptionRepairerDiscardsHintsAndIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &fakeReplicas{}
 		o.set(nil, "n2", "n3", "n4")
-		m := startMender(t, o, 2)
+		m := startCorruptionRepairer(t, o, 2)
 		defer m.Close()
-		m.Corrupt(store.Ref{Keyspace: 1, Key: []byte("h"), HintFor: "n2"})
-		m.Corrupt(store.Ref{Keyspace: 9, Key: []byte("of a dropped keyspace")})
+		m.Enqueue(store.Ref{Keyspace: 1, Key: []byte("h"), HintFor: "n2"})
+		m.Enqueue(store.Ref{Keyspace: 9, Key: []byte("of a dropped keyspace")})
 		synctest.Wait()
 		if st := m.Stats(); st.Discarded != 2 || st.Pending != 0 || o.mu.calls != 0 {
 			t.Errorf("unexpected result: %+v", st)
 		}
 		for i := range 5 {
-			m.Corrupt(store.Ref{Keyspace: 1, Key: fmt.Append(nil, i)})
+			m.Enqueue(store.Ref{Keyspace: 1, Key: fmt.Append(nil, i)})
 			synctest.Wait()
 		}
 		if st := m.Stats(); st.Pending != 2 || st.Dropped != 3 {
@@ -173,14 +174,14 @@ func TestMenderDiscardsHintsAndIsBounded(t *testing.T) {
 	})
 }
 
-func TestMenderRepairsTheTrash(t *testing.T) {
+func TestCorruptionRepairerRepairsTheTrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &fakeReplicas{trashed: true}
 		o.set(map[string]causal.Object{"n2": written(2), "n3": written(3)}, "n4")
-		m := startMender(t, o, 10)
+		m := startCorruptionRepairer(t, o, 10)
 		defer m.Close()
 		ref := store.Ref{Keyspace: 1, Key: []byte("k")}
-		m.Corrupt(ref)
+		m.Enqueue(ref)
 		synctest.Wait()
 		if want := written(2).Join(written(3)); o.replaced[ref.String()].Hash() != want.Hash() {
 			t.Errorf("unexpected result: %+v, %v", m.Stats(), o.replaced)
