@@ -83,3 +83,20 @@ func TestWriteStall(t *testing.T) {
 		}
 	})
 }
+
+// Metadata bypasses the write stall, and a module can be larger than a small node's memtables. If
+// pebble blocked such a write, the test would end in a deadlock.
+func TestLargeMetadataDuringStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := slowTables{vfs.NewMem(), make(chan struct{})}
+		defer close(fs.free)
+		o := testOptions(fs, 1)
+		o.MemTableBytes = 32 << 10
+		s := mustOpen(t, o)
+		for i := range 4 {
+			if err := s.PutMeta(numberedKey(i), make([]byte, 256<<10)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
