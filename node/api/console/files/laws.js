@@ -101,7 +101,9 @@ export function sampleCheck(keyspace, candidate, done) {
   const submit = act(async () => {
     const samples = [...samplesOf(area.value).map(utf8), ...files.map((f) => f.bytes)];
     if (samples.length < 2)
-      throw new Problem(0, { detail: 'Enter at least two, preferably three, different samples that resemble your data.' });
+      throw new Problem(0, {
+        detail: 'Enter at least two, preferably three, different samples that resemble your data.',
+      });
     const body = { samples_base64: samples.map(toBase64) };
     const query = candidate && `?candidate=${candidate}`;
     done(await json('POST', `/v1/keyspaces/${keyspace}/resolver/check${query}`, { body, timeout: 60_000 }));
