@@ -44,10 +44,13 @@ type Counter struct {
 	}
 }
 
-// sample is the size of the values of a few keys, taken when their tree had treeKeys keys and that root.
+// sample is used to estimate a tree's average value size from a few of its keys.
 type sample struct {
+	// keys is the number of sampled keys, and bytes the total size of their values. treeKeys is the
+	// number of live keys that the tree had at the time.
 	keys, bytes, treeKeys uint64
-	root                  merkle.Digest
+	// root is the tree's digest when the sample was taken.
+	root merkle.Digest
 }
 
 // New returns a Counter.

@@ -29,7 +29,7 @@ func readFile(path string) ([]byte, error) {
 	if len(data) > maxFileBytes {
 		return nil, fmt.Errorf("%s is larger than %d bytes", path, maxFileBytes)
 	}
-	// Concatenated files may each have one.
+	// Remove all byte order marks: a bundle of concatenated files may contain several.
 	return bytes.ReplaceAll(data, []byte("\ufeff"), nil), err
 }
 

@@ -30,13 +30,14 @@ func (r reading) extrapolate(own time.Time) time.Time { return r.value.Add(own.S
 // agreement is the cluster time as computed by one call of Recompute.
 type agreement struct {
 	reading
-	// spread is the distance to the two middle clocks if the number of clocks is even, otherwise 0.
+	// spread is the uncertainty of the median. With an even number of clocks, it is half the
+	// difference between the two middle ones. With an odd number, it is 0.
 	spread time.Duration
 	// confirmed means that the clocks of most members are within maxSkew of this time.
 	confirmed bool
 	// majorityRead is true if the clocks of most members have been read.
 	majorityRead bool
-	// pause is the remainder of JumpPause.
+	// pause is how much of JumpPause is left after a forward jump of the cluster time, or 0.
 	pause time.Duration
 }
 
@@ -61,8 +62,9 @@ func (c *Clock) Now() time.Time {
 }
 
 // Timestamp returns the time for a new write. That is the node's own time, which NTP keeps more
-// precise than Now, unless most clocks are more than maxSkew ahead of it or behind it. A timestamp in
-// the future would outlive its cause, because each later write of an lww key must exceed it.
+// precise than Now, unless most clocks are more than maxSkew ahead of it or behind it. In that case
+// it is the cluster time. A timestamp in the future would do harm even after the clock is corrected,
+// because each later write of a last-write-wins key must exceed it.
 func (c *Clock) Timestamp() time.Time {
 	own := c.own()
 	if a := c.agreed.Load(); a != nil && own.Sub(a.extrapolate(own)).Abs() > a.spread+maxSkew {

@@ -2,8 +2,9 @@ package clock
 
 import "time"
 
-// Clock errors must make expiry late, never early. With an even number of clocks, deadlines therefore
-// count from the later of the two middle ones, and are compared with the earlier.
+// A clock error may make a value expire late, but never early. With an even number of clocks, the
+// median lies between two of them. A new deadline is therefore computed from the later of the two,
+// and existing deadlines are checked against the earlier one.
 
 const (
 	// maxJump is the largest forward step of the cluster's time that is trusted at once.
@@ -15,7 +16,8 @@ const (
 
 func (a *agreement) lowerBound(own time.Time) time.Time { return a.extrapolate(own).Add(-a.spread) }
 
-// noteJump carries the pause over from the previous agreement, or starts one.
+// noteJump sets a.pause. If the cluster time has jumped forward by more than maxJump since previous,
+// a full JumpPause starts. Otherwise the previous pause continues to count down.
 func (a *agreement) noteJump(previous *agreement) {
 	if previous == nil {
 		return

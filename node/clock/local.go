@@ -15,14 +15,15 @@ type Local struct {
 	// Invariant: no reading since stepped is more than minStep ahead of the current one.
 	mu struct {
 		sync.Mutex
-		// stepped is the first reading after the last backward step, or of this process.
+		// stepped is the first reading after the clock was last set back. If that has not happened,
+		// it is the reading taken by NewLocal.
 		stepped time.Time
 		// gained is the most that the wall clock has gained on the monotonic clock since then.
 		gained time.Duration
 	}
 }
 
-// NewLocal returns a Local that reads now.
+// NewLocal returns a Local that gets the time by calling now.
 func NewLocal(now func() time.Time) *Local {
 	l := &Local{now: now}
 	l.mu.stepped = now()
@@ -35,8 +36,9 @@ func (l *Local) Now() time.Time {
 	return now
 }
 
-// Age returns the time that has passed since Now returned t, possibly in an earlier process. A t in
-// the future predates the last backward step, so the time since that step is a lower bound.
+// Age returns the time that has passed since Now returned t, possibly in an earlier process. If t is
+// in the future, it must have been read before the clock was last set back. Age then returns the time
+// since that step, which is a lower bound on the true age.
 func (l *Local) Age(t time.Time) time.Duration {
 	now, sinceStep := l.read()
 	age := now.Sub(t)

@@ -41,8 +41,8 @@ func ReplaceFile(fs FS, dir, name string, b []byte) error {
 	return SyncDir(fs, dir)
 }
 
-// Reserve creates NAME.reserve, which holds space for [ReplaceUsingReserve]. The file must have a
-// fixed size.
+// Reserve creates NAME.reserve, which holds space for [ReplaceUsingReserve]. It reserves len(b)
+// bytes, so all later contents of the named file must have that size.
 func Reserve(fs FS, dir, name string, b []byte) error {
 	path := fs.PathJoin(dir, name+".reserve")
 	if _, err := fs.Stat(path); err == nil {

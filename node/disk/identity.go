@@ -197,7 +197,9 @@ func Boot(fs FS, dir, db string, rand io.Reader, log *slog.Logger) (id *Identity
 	return id, stop, id.write(next)
 }
 
-// maxIncarnationStep allows at least 65536 unclean starts. One step fits in three bytes of an actor.
+// maxIncarnationStep is the largest random increment of the incarnation. It is small enough for about
+// 65536 unclean starts before the uint32 is exhausted, and for one increment to fit in three bytes of
+// an encoded actor.
 const maxIncarnationStep = 1 << 16
 
 // incarnationStep returns a random increment in [1, maxIncarnationStep].
@@ -337,7 +339,8 @@ func (id *IdentityStore) Mark(fs FS, db string, stop Stop) error {
 	defer id.mu.Unlock()
 	f := id.mu.file
 	f.stop, f.state, f.seq = stop, state, id.mu.next-1
-	// Shutdown must succeed on a full disk. Startup must not, because pebble would wait for space.
+	// Use the reserved space, so that shutdown succeeds on a full disk. Boot does not use it: on a
+	// full disk it should fail, because pebble would then hang waiting for space.
 	if err := ReplaceUsingReserve(id.fs, id.dir, IdentityName, f.encode()); err != nil {
 		return fmt.Errorf("disk: writing the identity: %w", err)
 	}

@@ -6,8 +6,9 @@ import (
 	"io/fs"
 )
 
-// restoredName marks a directory whose identity file was removed, which declares a restore. The
-// mark is written before the new identity, so that a crash cannot lose the declaration.
+// restoredName is the name of a marker file. An operator declares that a directory was restored from
+// a snapshot by removing its identity file. Boot creates the marker before it writes a new identity,
+// so that the restore is still detected after a crash.
 const restoredName = "restored"
 
 func detectRestore(fsys FS, dir string, hasDatabase bool) (bool, error) {
@@ -23,10 +24,12 @@ func detectRestore(fsys FS, dir string, hasDatabase bool) (bool, error) {
 	return true, nil
 }
 
-// Restored reports whether this boot found an unacknowledged restore.
+// Restored reports whether Boot found that the directory was restored from a snapshot. It is true at
+// every start until AcknowledgeRestore has been called.
 func (id *IdentityStore) Restored() bool { return id.restored }
 
-// AcknowledgeRestore makes later boots ordinary ones.
+// AcknowledgeRestore durably removes the restore marker, so that Restored is false after the next
+// start.
 func (id *IdentityStore) AcknowledgeRestore() error {
 	if err := id.fs.Remove(id.fs.PathJoin(id.dir, restoredName)); err != nil {
 		return err

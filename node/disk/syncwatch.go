@@ -7,7 +7,8 @@ import (
 
 // SyncWatch detects stalled disk syncs. The zero value is ready to use.
 type SyncWatch struct {
-	// mu.since is the time of the last End, or of a later Begin that found no waiters.
+	// mu.since is when the disk last made progress: the time of the last End, or of a later Begin if
+	// no sync was pending then.
 	mu struct {
 		sync.Mutex
 		waiting int

@@ -26,14 +26,15 @@ var ErrStarting = errors.New("one of the two nodes is starting")
 type Greeting struct {
 	// Credentials are sent to the peer. If they are nil, nothing is sent or received.
 	Credentials []byte
-	// Admit decides on the peer's credentials. The connection is closed when the context ends.
+	// Admit checks the peer's credentials, and returns an error to reject the peer. Otherwise the
+	// connection is kept until the returned context ends.
 	Admit func(credentials []byte) (context.Context, error)
 }
 
 // GreetFunc begins the admission of a connection. dialled is true if this node opened it.
 type GreetFunc func(self, other Hello, dialled bool) Greeting
 
-// greet exchanges credentials and decides on a connection.
+// greet exchanges credentials with the peer, and returns an error if Options.Greet does not admit it.
 func (t *TCP) greet(h *handshake, dialled bool) (err error) {
 	if t.opts.Greet == nil {
 		return nil

@@ -49,7 +49,9 @@ func (n *Network) holdChan(from, to string) chan struct{} {
 	return n.mu.held[to]
 }
 
-// awaitDelivery sleeps until s and while either node is held. Released messages are staggered.
+// awaitDelivery sleeps until the delivery time s, and then for as long as Hold applies to either
+// node. After Release it adds a small delay, so that held messages do not all arrive at once. It
+// returns false if e is closed.
 func (e *Endpoint) awaitDelivery(s slot, to string) bool {
 	if !e.sleep(s.after) {
 		return false

@@ -64,7 +64,8 @@ func (n *Network) connect(from, to *Endpoint, wanted string) error {
 		}
 	}
 	n.mu.Lock()
-	if n.mu.endpoints[to.id] == to && from.dispatcher.ctx.Err() == nil { // or it would never be deleted
+	// Skip closed endpoints: disconnect has already run and would never delete the session.
+	if n.mu.endpoints[to.id] == to && from.dispatcher.ctx.Err() == nil {
 		n.mu.sessions[[2]*Endpoint{from, to}] = s
 	}
 	n.mu.Unlock()

@@ -82,7 +82,8 @@ func (h *handshake) checkCertificate() *refusal {
 	}
 	address, known := h.address(h.other.Node)
 	if err := certs.CheckName(h.certificate, h.other.Node, address); err != nil {
-		// A certificate that names only a host cannot match until its node has been added.
+		// If the node is unknown, reject it as a non-member. Its certificate may name only a host,
+		// which cannot be checked until the node and its address have been added to the cluster.
 		return &refusal{local: "its " + err.Error(), remote: "this node's " + err.Error(), notMember: !known}
 	}
 	return nil

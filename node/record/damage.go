@@ -8,10 +8,11 @@ import (
 // Placeholders are stored instead of a replica that was in a damaged table. They are shorter than a
 // checksum, so every release treats them as corrupt records, never as absent keys.
 const (
-	// Damaged waits to be restored from other replicas. Reads and writes fail with ErrDamaged.
+	// Damaged marks a replica that has yet to be restored from other nodes. Reads and writes fail
+	// with ErrDamaged.
 	Damaged = "\x00d"
-	// Lost has no intact copy on any node. Reads fail with ErrLost, and a write replaces it.
-	// Anti-entropy copies it to owners that have no record of the key.
+	// Lost marks a key that has no intact copy on any node. Reads fail with ErrLost, and a write
+	// replaces it. Anti-entropy copies it to owners that have no record of the key.
 	Lost = "\x00l"
 )
 

@@ -17,7 +17,7 @@ type TreeID struct {
 	Keyspace  uint64
 }
 
-// Tree is the tree that a copy belongs to.
+// Tree returns the ID of the hash tree that covers the record.
 func (r Ref) Tree() TreeID { return TreeID{r.Partition, r.Keyspace} }
 
 // EntryFlags summarize an object for listings and garbage collection.
@@ -31,7 +31,8 @@ const ActorPruneThreshold = 8
 type Entry struct {
 	Key  []byte
 	Hash causal.Hash
-	// Stamp is that of the last change, or zero if the disk had never been watched by then.
+	// Stamp identifies the last change for watches. It is zero if the change predates the first watch
+	// on this disk.
 	Stamp Stamp
 	// Changed is when this disk last changed the object, by the node's clock.
 	Changed   time.Time
@@ -39,10 +40,11 @@ type Entry struct {
 	Deadlines causal.Deadlines
 }
 
-// Position is the leaf that the key is under.
+// Position returns the leaf of the hash tree that contains the key.
 func (e Entry) Position() merkle.Position { return merkle.PositionOf(e.Key) }
 
-// Only objects with deadlines have entries of version 2, so releases before 0.3 never meet one.
+// Versions of the index entry encoding. Version 2 is used only for objects with expiry deadlines, so
+// releases before 0.3, which have no expiry, never have to read it.
 const entryV1, entryV2 = 1, 2
 
 // MaxEntryBytes is the maximum size of an encoded index entry.
@@ -63,7 +65,7 @@ func AppendEntry(dst []byte, h causal.Hash, changed time.Time, f EntryFlags, d c
 
 var ErrEntry = errors.New("malformed index entry")
 
-// decodeUnstamped is the inverse of AppendEntry, for any bytes.
+// decodeUnstamped is the inverse of AppendEntry. It is safe on arbitrary input.
 func decodeUnstamped(b []byte) (Entry, error) {
 	const head = 2 + len(causal.Hash{})
 	if len(b) <= head || b[0] != entryV1 && b[0] != entryV2 {
@@ -114,17 +116,20 @@ func FlagsOf(o causal.Object) EntryFlags {
 
 // The flags of an entry.
 const (
-	// EntryDeleted: nothing but tombstones is left.
+	// EntryDeleted means that the object has only tombstones.
 	EntryDeleted EntryFlags = 1 << iota
-	// EntrySiblings: there are several versions.
+	// EntrySiblings means that the object has more than one version.
 	EntrySiblings
-	// EntryCrowded: the context has more than [ActorPruneThreshold] actors.
+	// EntryCrowded means that the context has more than [ActorPruneThreshold] actors.
 	EntryCrowded
-	// EntryPast: a lone version has a past, or there are expiry markers among the siblings.
+	// EntryPast means that the object has leftovers for garbage collection: either it has a single
+	// version and still keeps superseded ones in Object.Past, or some of its siblings are expiry
+	// markers.
 	EntryPast
-	// EntryTraced: the object has a single version with a history, which release 0.1 cannot read.
+	// EntryTraced means that the object's only version has a History, the ancestry used by exact
+	// merges. Release 0.1 cannot read such a version.
 	EntryTraced
-	// EntryLost: the replica is the placeholder [Lost].
+	// EntryLost means that the replica is the placeholder [Lost].
 	EntryLost
 )
 

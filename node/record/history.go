@@ -99,7 +99,7 @@ func (a AgeRecord) Encode() (key, value []byte) {
 	return key, AppendBlob(make([]byte, 0, 1+len(body)+ChecksumBytes), key, body)
 }
 
-// DecodeAgeRecord is the inverse of [AgeRecord.Encode], for any bytes.
+// DecodeAgeRecord is the inverse of [AgeRecord.Encode]. It is safe on arbitrary input.
 func DecodeAgeRecord(key, value []byte) (AgeRecord, error) {
 	if len(key) != ageKeyBytes || key[0] != FamilyHistory || key[historyScopeBytes] != sectionAge {
 		return AgeRecord{}, ErrKey

@@ -92,7 +92,8 @@ func AppendHintNode(b []byte, node string) []byte {
 
 var ErrKey = errors.New("store: malformed database key")
 
-// DecodeRef is the inverse of encode, for any bytes. Key aliases b.
+// DecodeRef is the inverse of [Ref.Encode]. It is safe on arbitrary input. The returned Key aliases
+// b.
 func DecodeRef(b []byte) (Ref, error) {
 	var r Ref
 	switch {
@@ -113,7 +114,8 @@ func DecodeRef(b []byte) (Ref, error) {
 	return r, nil
 }
 
-// Successor returns the least key above all that start with prefix; prefix starts with a family.
+// Successor returns the smallest key that sorts after all keys with the given prefix. The prefix must
+// start with a family byte, which guarantees that such a key exists.
 func Successor(prefix []byte) []byte {
 	end := append([]byte(nil), prefix...)
 	for i := len(end) - 1; i >= 0; i-- {
@@ -130,7 +132,7 @@ func BranchKey(id TreeID, branch int) []byte {
 	return append(b, byte(branch))
 }
 
-// DecodeBranchKey is the inverse of BranchKey, for any bytes.
+// DecodeBranchKey is the inverse of BranchKey. It is safe on arbitrary input.
 func DecodeBranchKey(b []byte) (id TreeID, branch int, err error) {
 	if len(b) != 1+ScopeBytes+1 || b[0] != FamilyTree || b[1+ScopeBytes] >= merkle.Branches {
 		return id, 0, ErrKey

@@ -31,7 +31,7 @@ func DecodePlace(b []byte) (QueuePosition, []byte, error) {
 	return p, b[PlaceBytes:], nil
 }
 
-// Time is zero if it is not known.
+// Time returns when the hint was first written, or the zero time if that is unknown.
 func (p QueuePosition) Time() time.Time {
 	if p.FirstMs == 0 {
 		return time.Time{}
@@ -49,7 +49,7 @@ func QueueKey(node string, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(AppendQueueNode(nil, node), seq)
 }
 
-// DecodeQueueKey is the inverse of QueueKey, for any bytes.
+// DecodeQueueKey is the inverse of QueueKey. It is safe on arbitrary input.
 func DecodeQueueKey(b []byte) (node string, seq uint64, err error) {
 	if len(b) < 2 || b[0] != FamilyQueue || b[1] == 0 || len(b) != 2+int(b[1])+8 {
 		return "", 0, ErrKey
@@ -63,7 +63,8 @@ func QueueEntry(key []byte, p QueuePosition, hint []byte) []byte {
 	return AppendBlob(nil, key, append(binary.BigEndian.AppendUint64(nil, p.FirstMs), hint...))
 }
 
-// DecodeQueueEntry returns the place and the hint's database key, for any bytes.
+// DecodeQueueEntry returns the queue position and the database key of the hint that an entry refers
+// to. It is safe on arbitrary input.
 func DecodeQueueEntry(key, raw []byte) (QueuePosition, []byte, error) {
 	node, seq, err := DecodeQueueKey(key)
 	if err != nil {

@@ -93,7 +93,9 @@ func (r *Repairer) runAntiEntropy(j *jobs.Job) {
 func (r *Repairer) antiEntropyPass() {
 	r.recoverIfRequested()
 	number := r.sweeps.begin()
-	v := r.opts.View() // after begin, so the view is no older than any MoveState reply before this sweep
+	// Read the view after begin. If a MoveState reply did not count this sweep as begun, the sweep
+	// then uses a view at least as new as the one behind that reply.
+	v := r.opts.View()
 	complete := r.sweep(v)
 	r.recovery.finishIfDone(v, r)
 	if complete {

@@ -12,14 +12,16 @@ import (
 // checkpointPage is the number of keys that are taken from the list of conflicts at a time.
 const checkpointPage = 256
 
-// runCheckpoints is a job of its own, so that a long garbage collection pass does not delay it.
+// runCheckpoints calls checkpointForks periodically. It runs as a separate job, so that a long
+// garbage collection pass does not delay it.
 func (r *Repairer) runCheckpoints(j *jobs.Job) {
 	r.runPasses(j, func() { r.checkpointForks(r.opts.View()) })
 }
 
-// checkpointForks gives a checkpoint to siblings that can only be merged with the version log. A key
-// that nobody reads after a network partition would otherwise show a conflict once the log has been
-// trimmed. Unlike a settle round, the pass does not need all members.
+// checkpointForks stores the merged value (a checkpoint) of each key whose siblings can only be
+// merged with the help of the version log. Otherwise a key that is not read after a network partition
+// would show a conflict once the log has been trimmed. Unlike garbage collection, this works while
+// some members are down.
 func (r *Repairer) checkpointForks(v *cluster.View) {
 	for _, ks := range v.Keyspaces() {
 		if p := replica.PolicyOf(v, ks); !p.Remembers || !p.Lawful {

@@ -12,13 +12,14 @@ import (
 	"dynamo/node/store"
 )
 
-// Garbage collection runs in passes. A pass counts the keys that are due in the partitions that this
-// node leads, then offers each of them to one settle round. Keys that cannot be cleaned up therefore
-// never hide later ones.
+// Garbage collection runs in passes. A pass covers the partitions for which this node is the first
+// primary. It counts the keys that are due, and then tries each of them once, in a series of rounds
+// (see settle.go). Keys that cannot be cleaned up therefore never starve later ones.
 //
-// The throttle paces the rounds, but under load it allows far fewer keys than clients can delete. So
-// a pass that outlasts the interval between passes is late: it runs larger rounds, and waits only
-// for the keys that it fails to clean up. The unthrottled work is bounded by what clients have written.
+// The throttle paces the rounds, but under load it allows far fewer keys than clients can delete. A
+// pass that has run for longer than the interval between passes is therefore considered late. A late
+// pass runs larger rounds, and is throttled only for the keys that it fails to clean up. The
+// unthrottled work is bounded by what clients have written.
 
 const (
 	// Passes are a tenth of settle_after apart, within these bounds.
@@ -27,15 +28,17 @@ const (
 	roundKeys, lateRoundKeys = 4096, 65536
 	// concurrentBatches is the number of batches of a round in flight. Each waits for two syncs.
 	concurrentBatches = 32
-	// paceKeys is the number of keys for which the throttle is asked at a time. It serves requests
-	// in order, so a large one would delay hints and anti-entropy.
+	// paceKeys is the maximum number of keys charged to the throttle in one Wait. The throttle serves
+	// waiters in order, so one large request would delay hinted handoff and anti-entropy.
 	paceKeys = 64
 )
 
-// Backlog counts the keys that are due for garbage collection in the partitions that a node leads.
+// Backlog counts the keys that are due for garbage collection in the partitions for which a node is
+// the first primary.
 type Backlog struct {
-	// Other are keys with siblings, past versions or a large context. Some may never be cleaned up,
-	// such as siblings that the resolver refuses.
+	// Tombstones counts deleted keys. Other counts keys with siblings, superseded versions or a large
+	// context. Some of the latter may never be cleaned up, for example if the resolver cannot merge
+	// them.
 	Tombstones, Other int
 }
 
@@ -49,12 +52,13 @@ func (b *Backlog) add(c candidate, n int) {
 	}
 }
 
-// cursor is the position of a pass.
+// cursor records how far a garbage collection pass has got.
 type cursor struct {
-	// trees are still to be visited, the first one from the key after `after`.
+	// trees lists the trees that remain to be scanned. If after is set, the scan of trees[0] resumes
+	// behind that key.
 	trees []store.TreeID
 	after []byte
-	// busy counts the busy keys that the pass has taken.
+	// busy counts the recently written keys that the pass has selected, up to maxBusyKeys.
 	busy int
 }
 
@@ -124,7 +128,8 @@ func (r *Repairer) collect(at cursor) cursor {
 		for len(at.trees) > 0 && hinted[at.trees[0].Partition] {
 			at.nextTree()
 		}
-		// Waiting here keeps the time between a round's fence and its last step short.
+		// Throttle between rounds rather than within one, so that little time passes between the
+		// steps of a round.
 		if late {
 			r.pace(len(keys) - cleaned)
 		} else {
@@ -134,8 +139,9 @@ func (r *Repairer) collect(at cursor) cursor {
 	return at
 }
 
-// countBacklog updates the backlog and returns the trees that have candidates. It needs no other
-// member, so the metric grows while rounds are impossible.
+// countBacklog counts the keys that are due for garbage collection, and returns the trees that have
+// candidates. It reads only local data, so the backlog metric keeps growing while a member is down
+// and no round can run.
 func (r *Repairer) countBacklog(v *cluster.View) (trees []store.TreeID) {
 	var backlog Backlog
 	for _, ks := range v.Keyspaces() {
@@ -177,8 +183,8 @@ func (r *Repairer) candidates(v *cluster.View, at cursor, limit int) ([]candidat
 	return keys, at
 }
 
-// scan calls fn for the candidates of a tree until it returns false. Only the first primary of a
-// partition finds any.
+// scan calls fn for each key of a tree that may have garbage to collect, until fn returns false. It
+// does nothing unless this node is the first primary of the partition.
 func (r *Repairer) scan(v *cluster.View, id store.TreeID, after []byte, fn func(candidate) bool) {
 	ks, ok := v.KeyspaceByID(id.Keyspace)
 	if !ok || ks.InRestore || slices.Index(v.Ring.PreferenceList(id.Partition), r.opts.Self) != 0 || r.ctx.Err() != nil {

@@ -25,7 +25,8 @@ import (
 type CorruptionOptions struct {
 	Self      string
 	Transport Transport
-	// Flights tracks objects in transit, for barriers.
+	// Flights tracks objects in transit between nodes, so that garbage collection and membership
+	// changes can wait for them.
 	Flights *replica.InflightTracker
 	Members Members
 	// Replicas returns the primaries that have all data of a partition, and the other members.
@@ -71,7 +72,8 @@ type corruptRecord struct {
 
 // CorruptionStats holds cumulative counters and the current queue length, Pending.
 type CorruptionStats struct {
-	// Mended and Discarded count records, Failed counts attempts, and Dropped counts queue overflows.
+	// Mended counts restored records, and Discarded deleted ones. Failed counts failed repair
+	// attempts. Dropped counts records that were not queued because the queue was full.
 	Mended, Discarded, Failed, Dropped uint64
 	// Lost counts records of which no node has an intact copy.
 	Lost    uint64
@@ -207,7 +209,8 @@ func (m *CorruptionRepairer) repairRecord(ref store.Ref) error {
 		return errors.New("no reachable replica has the key, and some nodes do not answer")
 	}
 	if o.IsZero() && (found.corrupt > 0 || found.intact == 0) {
-		// Discarding it would turn an acknowledged write into a 404.
+		// No node has an intact copy. Mark the key as lost, because discarding the record would turn
+		// an acknowledged write into a 404.
 		marked, err := m.opts.MarkLost(ref)
 		if marked {
 			m.stats.lost.Add(1)
@@ -250,8 +253,8 @@ func (m *CorruptionRepairer) discard(ref store.Ref) error {
 // otherCopies is what the other nodes have of a key.
 type otherCopies struct {
 	joined causal.Object
-	// intact and corrupt count primaries. One that does not have the key is intact, unless it is
-	// recovering.
+	// intact counts the primaries that answered the read, and corrupt those whose record is
+	// unreadable. A primary without the key counts as intact, unless it is recovering.
 	intact, corrupt int
 	// incomplete means that some node did not answer.
 	incomplete bool
@@ -324,7 +327,8 @@ func (m *CorruptionRepairer) readTrashed(ctx context.Context, node string, t wir
 		return causal.Object{}, errors.New("unexpected reply to a request for one object")
 	}
 	if o := objects.Entries[0].Object; len(o) == 0 || record.IsPlaceholder(o) {
-		return causal.Object{}, store.ErrCorrupt // or absent; earlier releases do not say which
+		// The key may also be absent: earlier releases send an empty object in both cases.
+		return causal.Object{}, store.ErrCorrupt
 	}
 	return causal.DecodeObject(objects.Entries[0].Object)
 }

@@ -20,8 +20,8 @@ const (
 	// smallTree is the key count up to which a tree is compared by listing its keys, which takes no
 	// more bytes than its digests.
 	smallTree = 128
-	// smallBranch is the same threshold for a branch. Saving a round trip is worth listing a few
-	// more keys.
+	// smallBranch is the key count up to which a branch is compared by listing its keys. It is above
+	// smallTree because saving a round trip is worth listing a few more keys.
 	smallBranch = 512
 	// pageKeys is the approximate number of keys per message; see replica.TreeKeys. Two ranges
 	// share a message if at most smallGap equal keys lie between them.
@@ -301,8 +301,9 @@ func (s *sizeEstimator) observe(objects, bytes int) {
 	}
 }
 
-// reserveBandwidth waits for the throttle, using an estimated size that the returned function corrects.
-// The wait must precede reading the objects, because waiting during a flight would delay barriers.
+// reserveBandwidth waits until the throttle allows the transfer of the given number of objects, based
+// on their estimated size. The caller reports the actual size by calling moved. Call it before
+// Flights.Begin, or garbage collection and membership changes would wait for the throttle too.
 func (r *Repairer) reserveBandwidth(objects int) (moved func(objects, bytes int), err error) {
 	guess := r.sizes.estimate(objects) + objects*objectCost
 	return func(objects, bytes int) {
@@ -345,7 +346,8 @@ func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, erro
 	return len(reply.Entries), nil
 }
 
-// skipDamaged reports whether e stands for a record that awaits repair, and notes that for the sweep.
+// skipDamaged reports whether e is the placeholder of a damaged record. If so, it marks the current
+// sweep as incomplete for node.
 func (r *Repairer) skipDamaged(node string, e wire.ListEntry) bool {
 	damaged := string(e.Object) == record.Damaged
 	if damaged {

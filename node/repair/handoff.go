@@ -98,9 +98,9 @@ func (p *handoff) unknownKeyspace(h store.Hint) hintResult {
 	return hintDone
 }
 
-// orphaned reports whether a hint can wait no longer, and all members confirm that they do not know
-// its keyspace. That happens if the node that created the keyspace lost its disk before the metadata
-// had spread.
+// orphaned reports whether all members confirm that they do not know a hint's keyspace. That happens
+// if the node that created the keyspace lost its disk before the metadata had spread. The members are
+// asked only if the hint has expired or this node no longer owns partitions.
 func (p *handoff) orphaned(h store.Hint) bool {
 	r := p.r
 	if r.opts.Members.Placed(r.opts.Self) && !p.expired(h.First) {

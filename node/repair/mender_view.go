@@ -9,7 +9,8 @@ import (
 	"dynamo/node/ring"
 )
 
-// ReplicasOf splits the preference list of a partition, for CorruptionOptions.Replicas.
+// ReplicasOf splits the preference list of a partition into the primaries that have all its data and
+// the other members. It implements CorruptionOptions.Replicas.
 func ReplicasOf(v *cluster.View, p ring.Partition, keyspace uint64) (primaries, fallbacks []string) {
 	if int(p) >= v.Ring.Q() {
 		return nil, nil

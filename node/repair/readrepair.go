@@ -14,8 +14,8 @@ const (
 	// repairDelay postpones a read repair, because the missing write may still be in flight and
 	// repairs from other reads can be coalesced.
 	repairDelay = 50 * time.Millisecond
-	// maxRepairWait is the time after which a queued repair is left to anti-entropy. The barriers of
-	// garbage collection and membership changes wait for the queue.
+	// maxRepairWait is the time after which a queued repair is left to anti-entropy. The limit is
+	// needed because garbage collection and membership changes wait for queued repairs.
 	maxRepairWait = 2 * time.Second
 	// Limits on repairs in flight. The per-node limit keeps a slow node from blocking the others.
 	repairsPerNode    = 4
@@ -39,7 +39,8 @@ type staleCopy struct {
 	object causal.Object
 	bytes  int
 	due    time.Time
-	// flight is held until the repair completes or is dropped.
+	// flight is the repair's registration with Options.Flights. It is held until the repair completes
+	// or is dropped.
 	flight uint64
 }
 
@@ -70,8 +71,9 @@ func newRepairQueue(limit int, now func() time.Time) *repairQueue {
 	return q
 }
 
-// add queues a repair, or joins o into an existing entry, which keeps the older flight. ok is false
-// if the queue is full. The caller must end unusedFlight unless it is 0.
+// add queues a repair, and returns false if the queue is full. If the key is already queued for node,
+// add joins o into that entry and keeps the older of the two flights (registrations with
+// Options.Flights). If unusedFlight is not 0, the caller must pass it to Flights.End.
 func (q *repairQueue) add(node string, t wire.Target, o causal.Object, flight uint64) (unusedFlight uint64, ok bool) {
 	k := repairKey{node, t.KeyspaceID, string(t.Key)}
 	q.mu.Lock()
@@ -151,8 +153,9 @@ func (q *repairQueue) sent(node string) {
 	q.signal()
 }
 
-// EnqueueReadRepair queues a read repair that sends o to node. It never blocks. If the queue is
-// full, the repair is left to a later read. generation is that of the caller's flight.
+// EnqueueReadRepair queues a read repair that sends o to node. It never blocks. If the queue is full,
+// the repair is left to a later read. generation is the value that Flights.Begin returned for the
+// caller's read.
 func (r *Repairer) EnqueueReadRepair(node string, t wire.Target, o causal.Object, generation uint64) {
 	flight := r.opts.Flights.Extend(generation)
 	unusedFlight, ok := r.queue.add(node, t, o, flight)

@@ -109,8 +109,8 @@ func (r *Repairer) Unfetched() []string {
 	return ids
 }
 
-// Refilling reports whether this node's disk has replaced another one and is not filled yet. A
-// node's first disk cannot lack a write that the node has acknowledged.
+// Refilling reports whether this node's disk has replaced another one and is not filled yet. It is
+// always false for a node's first disk, because no earlier disk can have acknowledged writes.
 func (r *Repairer) Refilling() bool {
 	return r.refill.active() && r.opts.View().ChangedDisk(r.opts.Self)
 }
@@ -136,7 +136,8 @@ func (r *Repairer) MissingSources(id store.TreeID) []string {
 	})
 }
 
-// RefillBlockers lists the unreachable members that are a missing source of some tree.
+// RefillBlockers lists the unreachable members from which this node still has to fetch data to fill
+// its new disk.
 func (r *Repairer) RefillBlockers() []string {
 	if !r.Refilling() {
 		return nil
@@ -168,7 +169,8 @@ func (r *Repairer) Recover() {
 	r.TriggerAntiEntropy()
 }
 
-// recoverIfRequested acts on Recover. Only anti-entropy calls it.
+// recoverIfRequested restarts recovery if Recover has been called since the last time. It must run on
+// the anti-entropy goroutine.
 func (r *Repairer) recoverIfRequested() {
 	requested := r.refill.requested.Load()
 	if requested == r.refill.begun.Load() {

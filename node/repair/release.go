@@ -84,7 +84,9 @@ func (r *Repairer) releaseTree(v *cluster.View, id store.TreeID) (released int, 
 			continue
 		}
 		if keys > 0 {
-			if err := r.throttle.Wait(r.ctx, int(keys)*objectCost); err != nil { // outside a flight, so barriers do not wait
+			// Wait before releaseBranches calls Flights.Begin, so that barriers are not throttled
+			// too.
+			if err := r.throttle.Wait(r.ctx, int(keys)*objectCost); err != nil {
 				return released, err
 			}
 			n, err := r.releaseBranches(v, id, merkle.Position(from*merkle.Leaves), merkle.Position((b+1)*merkle.Leaves))
@@ -97,9 +99,11 @@ func (r *Repairer) releaseTree(v *cluster.View, id store.TreeID) (released int, 
 	return released, nil
 }
 
-// releaseBranches transfers and deletes a range of a tree. It begins a flight before checking the
-// rings, so this node cannot count as a complete owner while it deletes data: that requires a
-// barrier followed by a sweep.
+// releaseBranches sends a range of a tree to its owners and then deletes it locally.
+//
+// A new ring could make this node an owner again during the deletion. To keep that safe,
+// releaseBranches registers with Flights before it checks the rings. A membership change waits for
+// such registrations and then for a full sweep, so it cannot count this node as complete too early.
 func (r *Repairer) releaseBranches(v *cluster.View, id store.TreeID, from, to merkle.Position) (released int, err error) {
 	defer r.opts.Flights.End(r.opts.Flights.Begin())
 	ks, ok := v.StoredByID(id.Keyspace)

@@ -59,18 +59,19 @@ type Options struct {
 	// OnDamaged is called for each placeholder that Checker finds.
 	OnDamaged func(store.Ref)
 	Self      string
-	// Process is random for each process.
+	// Process is a random ID chosen at startup, by which other nodes detect a restart.
 	Process   [16]byte
 	Transport Transport
 	Hints     Hints
-	// Flights tracks objects in transit, for barriers.
+	// Flights tracks objects in transit between nodes, so that garbage collection and membership
+	// changes can wait for them.
 	Flights *replica.InflightTracker
 	Members Members
 	Trees   Trees
 	Copies  Copies
 	Checker Checker
 	Meta    MetaStore
-	// Merger collapses siblings in the settle round.
+	// Merger replaces siblings by their merged value during garbage collection.
 	Merger Merger
 	View   func() *cluster.View
 	// Unclean means that the previous shutdown was not clean, so the node starts in recovery.
@@ -78,7 +79,8 @@ type Options struct {
 	// SettleAfter is how long a key must be unchanged before garbage collection. It must be at
 	// least the lifetime of a context token, or a token could resurrect deleted data.
 	SettleAfter time.Duration
-	// RaiseHorizon, if set, makes all members refuse the disks that are too old for a collection.
+	// RaiseHorizon, if set, is called before garbage is removed. It makes all members reject disks
+	// that are old enough to bring the removed data back.
 	RaiseHorizon func(context.Context) error
 	// Throttle configures the rate limit of background work.
 	Throttle ThrottleOptions
@@ -126,8 +128,8 @@ type Repairer struct {
 	exchanges    exchangeStats
 	settled      settleStats
 	spent        spentTracker
-	// rewriting admits one batch of a settle round at a time to spent and to the resolver, whose
-	// instances clients need too.
+	// rewriting is a lock shared by the concurrent batches of a garbage collection round. It guards
+	// spent, and limits the round to one resolver instance, because client requests need them too.
 	rewriting chan struct{}
 }
 
@@ -203,14 +205,16 @@ func (r *Repairer) Stats() Stats {
 	}
 }
 
-// apply is send for a hint. Until it is deleted, the hint itself keeps settle rounds away.
+// apply sends a hint's object to a node. It is safe to register with Flights only now, after the hint
+// was read, because garbage collection skips a partition for as long as it has hints.
 func (r *Repairer) apply(node string, t wire.Target, o causal.Object) error {
 	flight := r.opts.Flights.Begin()
 	defer r.opts.Flights.End(flight)
 	return r.send(node, t, o, flight)
 }
 
-// send sends an object to a node and returns once it is durable there. The caller holds the flight.
+// send sends an object to a node and returns once it is durable there. flight is the caller's
+// registration with Options.Flights, which must last until send returns.
 func (r *Repairer) send(node string, t wire.Target, o causal.Object, flight uint64) error {
 	ctx, cancel := context.WithTimeout(r.ctx, r.opts.CallTimeout)
 	defer cancel()

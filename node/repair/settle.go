@@ -56,8 +56,10 @@ type SettleStats struct {
 	// Rounds counts started rounds. Aborted counts those that failed before the check step, for
 	// example because a member was down.
 	Rounds, Aborted uint64
-	// These count keys whose tombstones were Reaped, siblings Collapsed, contexts Pruned or
-	// ancestors Forgotten. Refused counts keys that differed between primaries or had changed.
+	// Each of these counts keys. Reaped keys had their tombstones removed. Collapsed keys had their
+	// siblings merged. Pruned keys lost inactive actors from their context, and Forgotten keys lost
+	// their ancestors. Refused keys were skipped because they differed between primaries or had
+	// changed.
 	Reaped, Collapsed, Pruned, Forgotten, Refused uint64
 	// Backlog is counted at the start of each pass, and shrinks during it.
 	Backlog Backlog
@@ -93,7 +95,8 @@ type candidate struct {
 	deleted bool
 }
 
-// settleRound runs one round. It returns how many keys it cleaned up, and the partitions that it skipped.
+// settleRound runs one round of garbage collection on keys. It returns how many keys it cleaned up,
+// and the partitions that it skipped.
 func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring.Partition]bool, error) {
 	r.settled.add(func(s *SettleStats) { s.Rounds++ })
 	hinted, err := r.fence(v)
@@ -130,13 +133,17 @@ func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring
 	return int(cleaned.Load()), hinted, nil
 }
 
-// mayCollect is false for a round that only observes the contexts of busy keys.
+// mayCollect reports whether a round over keys might remove anything. It is false if all keys were
+// written recently and no tracked actor is close to being pruned. Such a round only records which
+// actors have stopped writing.
 func (r *Repairer) mayCollect(keys []candidate) bool {
 	return slices.ContainsFunc(keys, func(c candidate) bool { return !c.busy }) ||
 		r.spent.anyBefore(r.opts.Now().Add(-r.opts.SettleAfter*3/4))
 }
 
-// fence runs steps 1 and 2. It returns the partitions with hints or unowned objects.
+// fence runs the barrier and fence steps of a garbage collection round. Afterwards, every member
+// rejects objects that were sent before the round. It returns the partitions that the round must skip
+// because a member has hints or unowned objects for them.
 func (r *Repairer) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 	holders := v.Holders()
 	members := make([]string, len(holders))
@@ -178,7 +185,8 @@ func callAll[T wire.Message](r *Repairer, nodes []string, m wire.Message) ([]T, 
 	return replies, err
 }
 
-// settleKeys is steps 3 and 4 for keys of one tree.
+// settleKeys runs the check and apply steps of a garbage collection round for keys of one tree. It
+// verifies that all primaries store the same objects, and then has them replace or delete those.
 func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, err error) {
 	ks, ok := v.KeyspaceByID(keys[0].id.Keyspace)
 	if !ok {
@@ -216,7 +224,8 @@ func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, e
 	return cleaned, nil
 }
 
-// settleApply is step 4. A key that a primary refuses has changed, so it leaves the backlog too.
+// settleApply sends the replacement objects to all primaries and updates the statistics. Keys that a
+// primary refuses are also subtracted from the backlog: they have just changed and are no longer due.
 func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys []candidate, counts SettleStats) error {
 	if len(keys) == 0 {
 		return nil

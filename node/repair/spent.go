@@ -19,7 +19,8 @@ import (
 // maxBusyKeys limits the frequently written keys per pass and in a spentTracker.
 const maxBusyKeys = 1024
 
-// spentActor records when an actor was first seen spent, and its counter at that time.
+// spentActor records when an actor was first found to be spent (unable to write again, and without
+// live versions), and its counter at that time.
 type spentActor struct {
 	since   time.Time
 	counter uint64

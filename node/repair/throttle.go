@@ -20,25 +20,28 @@ import (
 // to the minimum rate from time to time to refresh the baseline.
 type Throttle struct {
 	opts ThrottleOptions
-	// rate stays within [Least, Most]. Waiters are served in order: requested is the total number
-	// of bytes requested, and granted grows toward it at rate. moved counts the bytes since the
-	// last adjustment. baseline is 0 until first measured, and baselineAge counts adjustments since
-	// the last measurement. resumeRate is restored after a measurement.
-	mu struct {
+	mu   struct {
 		sync.Mutex
-		rate        float64
-		requested   float64
-		granted     float64
-		advancedAt  time.Time
-		adjustedAt  time.Time
-		moved       float64
-		samples     []time.Duration
-		seen        int
-		sum         time.Duration
-		baseline    time.Duration
+		// rate is the current limit in bytes per second, within [Least, Most].
+		rate float64
+		// requested is the total number of bytes passed to Wait. granted grows toward it at rate,
+		// which releases the waiters in order.
+		requested  float64
+		granted    float64
+		advancedAt time.Time
+		adjustedAt time.Time
+		// moved counts the bytes granted since the last adjustment.
+		moved   float64
+		samples []time.Duration
+		seen    int
+		sum     time.Duration
+		// baseline is the mean latency without background work, or 0 until first measured.
+		baseline time.Duration
+		// baselineAge counts the adjustments since the baseline was measured.
 		baselineAge int
-		resumeRate  float64
-		p99         time.Duration
+		// resumeRate is the rate to restore after measuring the baseline.
+		resumeRate float64
+		p99        time.Duration
 	}
 }
 

@@ -23,10 +23,11 @@ func (c *KeyCounts) add(flags record.EntryFlags, n int64) {
 // keyCounter keeps the KeyCounts of a tree up to date. They are not stored, so they are unknown after
 // Open until CountKeys has scanned the index.
 type keyCounter struct {
-	// KeyCounts includes every write, but is off by a constant while known is false.
+	// KeyCounts is updated by every write. While known is false, its starting value is missing, so
+	// only the difference between two readings is meaningful.
 	KeyCounts
 	known bool
-	// epoch changes whenever that constant does.
+	// epoch is incremented by reset. Readings from different epochs cannot be compared.
 	epoch uint64
 }
 
@@ -34,7 +35,7 @@ func (c *keyCounter) reset(counts KeyCounts, known bool) {
 	*c = keyCounter{counts, known, c.epoch + 1}
 }
 
-// countChange requires t.mu.
+// countChange updates the tree's key counts for c. The caller must hold t.mu.
 func (t *tree) countChange(c *change) {
 	if c.damaged {
 		t.mu.counter.reset(KeyCounts{}, false)

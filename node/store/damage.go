@@ -20,8 +20,9 @@ import (
 // file and fails with ErrNeedsRepair. The next Open repairs the tables before it uses them.
 
 const (
-	// damageMarker is the name of that file in the database directory. It holds the cause. Earlier
-	// releases write the same file, and refuse to open the database.
+	// damageMarker is the name of the file in the database directory that requests a repair. It
+	// contains the error message. Earlier releases write the same file, and refuse to open the
+	// database.
 	damageMarker = "UNUSABLE"
 	// damagedDir keeps the damaged tables, below the data directory.
 	damagedDir = "damaged"
@@ -38,8 +39,9 @@ var ErrNeedsRepair = errors.New("store: the database is damaged; the next start 
 type damageTracker struct {
 	sync.Mutex
 	failures map[string]int
-	// open is false while Open runs. Open then reports early, the last failure, instead of OnFatal.
-	open  bool
+	// open is true from the end of Open until the store fails because of damage.
+	open bool
+	// early is the last failure while open was false. Open returns it instead of calling OnFatal.
 	early error
 	// retries counts the failures while open is false.
 	retries int
@@ -76,7 +78,8 @@ func (d *damageTracker) add(path string, cause error) bool {
 // retryDelay returns how long to wait after a failed read. Pebble's statistics job retries a corrupt
 // table without a pause, which would spin and flood the log while the store opens or has failed.
 func (d *damageTracker) retryDelay() time.Duration {
-	const freeRetries = 100 // more than other readers cause, which may hold locks
+	// Other readers may hold locks and must not sleep. They cause fewer failures than this.
+	const freeRetries = 100
 	d.Lock()
 	defer d.Unlock()
 	if d.open {
@@ -97,7 +100,8 @@ func (d *damageTracker) finishOpen() error {
 }
 
 // repairTables repairs the closed database if it has the marker, or if a previous attempt to open it
-// failed with openErr. Neither leaves the mark of a clean stop, so the incarnation has been raised.
+// failed with openErr. In both cases the last shutdown was not recorded as clean, so the incarnation
+// has already been raised and lost dots cannot be reused.
 func (s *Store) repairTables(o Options, openErr error) error {
 	db := dbDir(s.fs, s.dir)
 	marker := s.fs.PathJoin(db, damageMarker)

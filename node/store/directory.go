@@ -17,10 +17,11 @@ func (s *Store) Restored() bool { return s.id.Restored() }
 // AcknowledgeRestore records that the restore has been handled.
 func (s *Store) AcknowledgeRestore() error { return s.id.AcknowledgeRestore() }
 
-// Resumed reports whether this boot has kept the incarnation of a graceful shutdown.
+// Resumed reports whether the previous run shut down gracefully, so that Open kept its incarnation.
 func (s *Store) Resumed() bool { return s.stop != disk.Unclean }
 
-// RaiseIncarnation durably retires all actors of this disk.
+// RaiseIncarnation durably increases the incarnation, so that none of this disk's existing actors
+// creates another dot.
 func (s *Store) RaiseIncarnation() error { return s.id.RaiseIncarnation() }
 
 // SetAside renames the database of a closed store, so that the next Open starts an empty one.

@@ -27,7 +27,8 @@ const (
 	sweepPause, sweepPauseEntries = 10 * time.Millisecond, 1000
 	// sweepBatchKeys bounds the records that a sweep has in memory.
 	sweepBatchKeys = 32
-	// maxExpiredLogs bounds the keys whose version logs await a sweep. Others are trimmed by age.
+	// maxExpiredLogs limits how many expired keys are queued for the removal of their version log
+	// entries. The entries of further keys stay in the log until they are trimmed by age.
 	maxExpiredLogs = 1 << 16
 	// Space is reclaimed once the expired values reach minReclaimBytes and 1/reclaimShare of the tables.
 	minReclaimBytes, reclaimShare = 1 << 20, 4
@@ -45,7 +46,8 @@ type expiredLog struct {
 // expirySchedule holds the work for the next sweeps. The zero value is ready for use.
 type expirySchedule struct {
 	expired atomic.Uint64
-	// freedBytes have expired in the trees of mu.shrunk since those were last compacted.
+	// freedBytes is the size of the values that have expired in the trees of mu.shrunk since those
+	// trees were last compacted.
 	freedBytes atomic.Uint64
 	// Invariant: next is never later than a deadline in the index, except while a sweep scans the
 	// branch. Writers add a deadline after their entry is visible.
@@ -233,7 +235,8 @@ func (w *sweeper) sweepBranch(ctx context.Context, id TreeID, branch int, nowMs 
 	return nextMs, cmp.Or(err, ctx.Err())
 }
 
-// errNotDue leaves a record untouched that was overwritten since the scan, or is marked as lost.
+// errNotDue aborts the mutation of a record that has nothing to expire, because it was overwritten
+// since the scan or is marked as lost.
 var errNotDue = errors.New("no value has expired")
 
 func (w *sweeper) expire(ctx context.Context, id TreeID, keys [][]byte, nowMs uint64) (err error) {
@@ -285,8 +288,9 @@ func (w *sweeper) dropLogs() error {
 	return nil
 }
 
-// reclaim releases the journal and compacts the tables when a wave of expiries has subsided. Writes
-// cause both anyway, but the small markers alone would not.
+// reclaim frees disk space once a large amount of data has expired and expiries have slowed down. It
+// forces a checkpoint and compacts the affected trees. Normal writes would trigger both, but expiry
+// markers are too small to do so.
 func (w *sweeper) reclaim() {
 	s, freed := w.store, w.store.expiry.freedBytes.Load()
 	subsided := freed-w.lastFreed < minCompactBytes

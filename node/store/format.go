@@ -21,12 +21,12 @@ const databaseFormat = pebble.FormatValueSeparation
 // formatMarker is the name of pebble's marker file for the database format.
 const formatMarker = "format-version"
 
-// checkFormat returns a *disk.FormatError if only another release can read the database. It is
-// intact, so it must not be reported as unusable.
+// checkFormat returns a *disk.FormatError if only another release can read the database. Such a
+// database is intact, so it must not be reported as unusable.
 func checkFormat(fsys FS, db string) error {
 	v, err := atomicfs.ReadMarker(fsys, db, formatMarker)
 	if errors.Is(err, fs.ErrNotExist) || v == "" {
-		return nil // there is none
+		return nil // no database yet
 	}
 	n, parseErr := strconv.ParseUint(v, 10, 32)
 	if err = errors.Join(err, parseErr); err != nil {

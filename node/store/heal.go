@@ -38,7 +38,8 @@ func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (b
 func (s *Store) RestoreCorrupt(ctx context.Context, ref Ref) (bool, error) {
 	key, err := ref.Encode()
 	if cached, _ := s.cache.get(key); cached == nil {
-		return false, err // without another failed read of the database
+		// Return before overwrite reads the corrupt record, which would count as another failed read.
+		return false, err
 	}
 	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
 		cached, _ := s.cache.get(key)

@@ -20,8 +20,9 @@ type Hint struct {
 	Record Record
 	// Bytes is the stored size, key included.
 	Bytes int
-	// Seq orders the hints of a node by their first write; First is the time of that.
-	Seq   uint64
+	// Seq is the hint's position in the queue for its node.
+	Seq uint64
+	// First is when the hint was first written.
 	First time.Time
 }
 
@@ -33,9 +34,10 @@ type HintStat struct {
 	Oldest time.Time
 }
 
-// hintTotals are the hints by node. A node without hints has no entry.
+// hintTotals tracks the number and size of the hints for each node. A node without hints has no
+// entry.
 type hintTotals struct {
-	// seq is the last sequence number given.
+	// seq is the last sequence number assigned to a hint.
 	seq atomic.Uint64
 	mu  struct {
 		sync.Mutex

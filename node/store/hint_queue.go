@@ -174,7 +174,8 @@ func (s *Store) deleteEntries(keys [][]byte) error {
 	return s.commit(b)
 }
 
-// queued returns the hint that a queue entry leads to, zero if it is gone.
+// queued returns the hint for the queue entry at the iterator, or the zero Hint if it no longer
+// exists.
 func (s *Store) queued(it *pebble.Iterator) (Hint, error) {
 	name := fmt.Sprintf("queue entry %x", it.Key())
 	v, err := it.ValueAndErr()
@@ -246,7 +247,7 @@ func (s *Store) readQueue() (places map[string]int64, heads map[string]record.Qu
 	err = s.each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
 		node, seq, err := record.DecodeQueueKey(it.Key())
 		if err != nil {
-			return true, nil // never read again
+			return true, nil // skip the malformed key
 		}
 		storeMax(&s.hints.seq, seq)
 		v, err := it.ValueAndErr()

@@ -11,10 +11,10 @@ import (
 	"dynamo/node/record"
 )
 
-// Trimming frees space only through compactions, which need free space themselves and cannot get
-// past a corrupt block. For these two cases the version log is kept in tables of its own, which can
-// be removed without being read. That loses no data: missing versions are fetched from other
-// replicas, and a merge that cannot find them fails.
+// Trimming frees space only through compactions, which need free space themselves and cannot get past
+// a corrupt block. The version log is therefore kept in tables of its own, which can be deleted
+// without being read if the disk is full or one of them is corrupt. That loses no data: missing
+// versions are fetched from other replicas, and a merge that cannot find them fails.
 
 const (
 	// discardMinFreeBytes is the space needed to record a discard. A failed write to the manifest or
@@ -51,9 +51,10 @@ func (s *Store) historyTableBytes() int64 {
 	return int64(size)
 }
 
-// fitHistory adapts the version log to the free space above the watermark, which may be negative.
-// It returns how much of the reserve below the watermark writes may borrow, because the log will
-// give that space back. The caller holds g.mu.
+// fitHistory sets the size limit of the version log from headroom, the free space above the
+// watermark, which may be negative. If space is nearly exhausted, it has the log discarded. It
+// returns how many bytes below the watermark writes may still use, because discarding the log will
+// free that much. The caller holds g.mu.
 func (g *spaceGuard) fitHistory(headroom int64) (credit int64) {
 	l, tables := &g.s.history, g.s.historyTableBytes()
 	// The log may use half of the available space. The rest is for entries that await compaction.
@@ -97,7 +98,7 @@ func (s *Store) reclaimHistory(ctx context.Context, reason trimReason) error {
 			return s.failure()
 		}
 	}
-	s.failures.clear() // their cause is probably gone
+	s.failures.clear() // the discarded tables probably caused these failures
 	s.history.corrupt.Store(false)
 	s.history.spaceNeeded.Store(false)
 	return nil

@@ -81,7 +81,8 @@ func (s *Store) openHistory() error {
 	return err
 }
 
-// loadAgeQueues reads two records for each keyspace.
+// loadAgeQueues restores the bounds and size of each keyspace's version log from the first and last
+// record of its age index.
 func (s *Store) loadAgeQueues() (err error) {
 	span := historySpan()
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})

@@ -19,7 +19,8 @@ const (
 	// trimBatchEntries is about how many entries one batch removes. Writes wait while it commits.
 	trimBatchEntries = 256
 	// trimOrderTolerance is how far trimming may depart from oldest-first across keyspaces. In strict
-	// order, two busy keyspaces would take one batch for each record.
+	// order, the records of two busy keyspaces would alternate, and each batch would remove only one
+	// record.
 	trimOrderTolerance = time.Second
 	// maxTrimSlackBytes bounds trimSlack.
 	maxTrimSlackBytes = 4 << 20
@@ -42,15 +43,17 @@ func (r trimReason) String() string {
 	return [trimReasons]string{"age", "size", "disk_space", "keyspace_dropped", "corrupt"}[r]
 }
 
-// entryAge is the distance from now in either direction. Otherwise an entry that was logged while
-// the clock was a year ahead would block its queue for a year.
+// entryAge returns the age of a log entry. A time in the future counts like one equally far in the
+// past. Otherwise an entry that was logged while the clock was a year ahead would block its queue for
+// a year.
 func entryAge(now time.Time, loggedMs int64) time.Duration {
 	return now.Sub(time.UnixMilli(loggedMs)).Abs()
 }
 
 func (l *versionLog) limit() int64 { return min(l.maxBytes, l.spaceLimit.Load()) }
 
-// trimSlack is how far below the limit trimming starts. It stops twice as far below.
+// trimSlack returns the margin for trimming by size. Trimming starts when the log exceeds limit -
+// slack, and stops at limit - 2*slack.
 func trimSlack(limit int64) int64 { return min(limit/32, maxTrimSlackBytes) }
 
 func (l *versionLog) wakeNearLimit() {
@@ -127,7 +130,8 @@ func (s *Store) enforceHistoryLimit() {
 	}
 }
 
-// trimOldest removes one batch of the oldest entries if they are due, and reports whether they were.
+// trimOldest removes one batch of the oldest entries if the version log exceeds its age or size
+// limit. It reports whether there was anything to trim.
 func (s *Store) trimOldest() (bool, error) {
 	l := &s.history
 	l.trimMu.Lock()
@@ -190,8 +194,9 @@ func (s *Store) trimQueue(q ageQueue, reason trimReason, due func(record.AgeReco
 	return err
 }
 
-// deleteEntries uses point deletions, because range deletions slow down all reads until they are
-// flushed. Their sizes let pebble compact first where that frees the most space.
+// deleteEntries adds deletions of the log entries listed in a to the batch. It uses point deletions,
+// because range deletions slow down all reads until they are flushed. Each carries a size estimate,
+// so that pebble compacts first where that frees the most space.
 func deleteEntries(b *pebble.Batch, a record.AgeRecord) error {
 	size := (int(a.Bytes)-record.AgeRecordBytes(a.Dots))/int(a.Dots.Count()) - record.HistoryKeyBytes
 	var key [record.HistoryKeyBytes]byte

@@ -17,7 +17,7 @@ func (s *Store) PutMeta(name string, value []byte) error {
 	return s.putBlob(value, keys[:]...)
 }
 
-// Meta returns the value of a name, false if there is none.
+// Meta returns the metadata stored under name, and reports whether it exists.
 func (s *Store) Meta(name string) ([]byte, bool, error) {
 	return s.blob(metaKey(name), fmt.Sprintf("metadata %q", name))
 }
@@ -32,7 +32,8 @@ func (s *Store) PutModule(sha [32]byte, b []byte) error {
 	return s.putBlob(b, moduleKey(sha))
 }
 
-// Module returns a module by its SHA-256, verified, false if it is not here.
+// Module returns the module with the given SHA-256, and reports whether it exists. It verifies the
+// hash.
 func (s *Store) Module(sha [32]byte) ([]byte, bool, error) {
 	name := fmt.Sprintf("module %x", sha[:8])
 	b, ok, err := s.blob(moduleKey(sha), name)
@@ -42,7 +43,7 @@ func (s *Store) Module(sha [32]byte) ([]byte, bool, error) {
 	return b, ok, err
 }
 
-// DeleteModule removes a module, if it is here, and returns when that is durable.
+// DeleteModule durably removes a module. It is not an error if the module does not exist.
 func (s *Store) DeleteModule(sha [32]byte) error {
 	if err := s.enter(); err != nil {
 		return err
@@ -55,7 +56,7 @@ func (s *Store) DeleteModule(sha [32]byte) error {
 	return s.commitSync(b)
 }
 
-// Modules returns the SHA-256 of every module that is here, in order.
+// Modules returns the SHA-256 of every stored module, in ascending order.
 func (s *Store) Modules() ([][32]byte, error) {
 	var out [][32]byte
 	lower := []byte{record.FamilyModule}

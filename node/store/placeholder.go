@@ -5,8 +5,9 @@ import (
 	"dynamo/node/record"
 )
 
-// describePlaceholder indexes a placeholder like a live value, so that listings and anti-entropy
-// see its key. All lost replicas of a key have the same hash.
+// describePlaceholder returns the encodedRecord for record.Damaged or record.Lost. A placeholder is
+// indexed like a live value, so that listings and anti-entropy see its key. All lost replicas of a
+// key have the same hash.
 func describePlaceholder(raw []byte) encodedRecord {
 	r := encodedRecord{raw: raw, hash: causal.HashOf(raw)}
 	if string(raw) == record.Lost {

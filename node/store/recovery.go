@@ -16,7 +16,8 @@ import (
 	"dynamo/node/internal/journal"
 )
 
-// journalFormat is the database format that other programs see while a journal may exist.
+// journalFormat is a made-up pebble format version. While a journal may exist, other programs see
+// this version and refuse to open the database; see journalMarker.
 const journalFormat = 1000 + journal.Version
 
 // journalMarker returns the name of an empty file that overrides pebble's own format marker. Earlier
@@ -24,7 +25,8 @@ const journalFormat = 1000 + journal.Version
 // the database as too new. The identity file cannot do that job: restoring a snapshot removes it.
 func journalMarker() string { return fmt.Sprintf("marker.%s.999999.%d", formatMarker, journalFormat) }
 
-// hideMarkerFS hides the journal marker from our own pebble. That of another version stays visible.
+// hideMarkerFS hides the journal marker from this process's pebble, so that it can open the database.
+// The marker of a different journal version stays visible, so such a database is refused.
 type hideMarkerFS struct{ FS }
 
 func (f hideMarkerFS) List(dir string) ([]string, error) {
@@ -44,7 +46,8 @@ func (s *Store) openJournal(fs FS, o Options, replay func(entry []byte) error) (
 		return nil, fmt.Errorf("generating the salt of the journal: %w", err)
 	}
 	dir := dbDir(fs, s.dir)
-	// Create would remove an existing marker first.
+	// Do not use Create: it removes an existing file first, and a crash could then leave a journal
+	// without its marker.
 	marker, err := fs.OpenReadWrite(fs.PathJoin(dir, journalMarker()), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, err

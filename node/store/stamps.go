@@ -29,7 +29,8 @@ type stamps struct {
 	log atomic.Pointer[changelog.Log]
 }
 
-// ChangeLog returns the disk's change log. The first call enables stamps, and thereby format 3.
+// ChangeLog returns the disk's change log. The first call makes the disk stamp all future changes,
+// which activates storage format 3.
 func (s *Store) ChangeLog() (*changelog.Log, error) {
 	if err := s.enter(); err != nil {
 		return nil, err
@@ -68,7 +69,8 @@ func (s *Store) openStamps() error {
 	return s.startEpoch(first, s.nextEpoch(latest))
 }
 
-// nextEpoch also uses the clock, because a restored snapshot does not know the latest epoch.
+// nextEpoch returns an epoch above latest. It is at least the current Unix time, so that a disk
+// restored from a snapshot does not reuse an epoch that began after the snapshot.
 func (s *Store) nextEpoch(latest uint64) uint64 {
 	return max(latest+1, uint64(max(s.now().Unix(), 0)))
 }

@@ -13,8 +13,8 @@ import (
 	"dynamo/node/disk"
 )
 
-// checkUsable finds a database that lost the file which names its MANIFEST. Pebble would take it for
-// an empty directory and remove its files.
+// checkUsable returns an *UnusableError if the database has data but has lost the file that names its
+// MANIFEST. Pebble would treat the directory as empty and remove its files.
 func checkUsable(fsys FS, db string) error {
 	d, err := pebble.Peek(db, fsys)
 	if err != nil {
@@ -43,8 +43,9 @@ func checkUsable(fsys FS, db string) error {
 	return nil
 }
 
-// classifyOpenError separates faults of the environment from damage. They say nothing about the data,
-// so the result does not wrap ErrUnusable and the database is never set aside.
+// classifyOpenError rewrites errors that come from the environment, such as wrong permissions or a
+// full disk, and adds advice. These do not indicate damage, so the result does not wrap ErrUnusable
+// and the database is never moved aside. Other errors are returned unchanged.
 func classifyOpenError(dir string, err error) error {
 	cause := err
 	if u, ok := errors.AsType[*UnusableError](err); ok {

@@ -59,7 +59,7 @@ func (d *Decoder) backupRead() *BackupRead {
 //	backupPage := u8 flags (1 more, 2 partial, 4 unavailable)  u64 diverged  uvarint unmerged
 //	              uvarint count  count * digest  uvarint count  count * (bytes key  bytes object)
 type BackupPage struct {
-	// More is true if the page is complete only up to its last entry.
+	// More is true if further keys may follow the last entry.
 	More bool
 	// Partial is true if too few replicas answered, and Unavailable if none did.
 	Partial, Unavailable bool

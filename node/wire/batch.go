@@ -38,9 +38,9 @@ func (d *Decoder) readManyReply() *ReadManyReply {
 	return &ReadManyReply{decodeItems(d, (*Decoder).readReply)}
 }
 
-// Mint asks a primary to apply writes to its copies and to return the objects, which the sender then
-// replicates. The reply does not wait for a sync. Like Write, it is not idempotent and must be
-// claimed. Nodes before 0.3 answer bad_request.
+// Mint asks a primary to apply writes to its replicas and to return the resulting objects, which the
+// sender then replicates. The reply does not wait for a sync. Mint is not idempotent, so the receiver
+// must first get the sender's permission with a [Claim]. Nodes before 0.3 answer bad_request.
 //
 //	mint := uvarint claim  items of change
 type Mint struct {

@@ -19,16 +19,19 @@ func (*HistoryReply) Kind() Kind { return KindHistoryReply }
 //	          bytes idempotencyKey  [bytes zone]  fullValue  [fullValue base]  write, with an empty value
 type Change struct {
 	Write
-	// Operation makes Value an operation or, with Base, the result of a change from Base.
+	// Operation means that Value describes a change rather than a replacement. If Base is nil, Value
+	// is the operation itself. Otherwise the change is the difference from Base to Value.
 	Operation      bool
 	Base           *causal.Value
 	IdempotencyKey string
-	// Plain means that the write does not need an exact merge. Otherwise format 3 is active.
+	// Plain means that the write does not need an exact merge. It may be false only once storage
+	// format 3 is active.
 	Plain bool
 	// LocalR and LocalW ask for quorums in Zone, where the client's request arrived.
 	LocalR, LocalW bool
 	Zone           string
-	// KeepDeadline limits the deadline in Value to an operation that creates the value.
+	// KeepDeadline means that an existing value keeps its expiry deadline. The deadline in Value then
+	// applies only if the operation creates the value.
 	KeepDeadline bool
 }
 
@@ -78,8 +81,8 @@ func (m *ChangeReply) AppendTo(dst []byte) []byte {
 	return AppendFlags(AppendBytes(m.WriteReply.AppendTo(dst), m.Inexact), m.Local)
 }
 
-// Checkpoint asks a key's queue to store the merged value of siblings that need the version log.
-// It is idempotent.
+// Checkpoint asks a key's first reachable primary to store the merged value of siblings that can only
+// be merged with the version log. It is idempotent.
 //
 //	checkpoint := target  dots heads
 type Checkpoint struct {

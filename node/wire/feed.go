@@ -7,7 +7,8 @@ import (
 	"dynamo/node/ring"
 )
 
-// Position is a stamp of one disk. The zero value is the beginning of any disk.
+// Position is a point in the sequence of changes on one disk. The zero value is the beginning of any
+// disk.
 //
 //	position := 6 bytes disk  uvarint epoch  uvarint counter
 type Position struct {
@@ -34,7 +35,8 @@ type Poll struct {
 	Prefix     []byte
 	// HeadOnly asks for the disk's current position and no changes.
 	HeadOnly bool
-	// Since and Scan are Next and Scan of the previous reply.
+	// Since and Scan say where to resume. They are copied from the fields Next and Scan of the
+	// previous PollReply.
 	Since Position
 	Scan  *ScanState
 	// WaitMs is how long the member waits if there is no change.
@@ -49,7 +51,8 @@ type PollReply struct {
 	// Next is the position up to which all changes have been sent. It does not advance during a scan.
 	Next Position
 	Scan *ScanState
-	// More is false if Next was the disk's head at some time since the request or its scan began.
+	// More means that further changes may be waiting. If it is false, the caller has caught up: Next
+	// was the disk's latest position at some time after the request, or its scan, began.
 	More bool
 }
 

@@ -17,8 +17,9 @@ import (
 	"dynamo/node/wire"
 )
 
-// joinPages combines the pages of replicas that differ, and consumes them. The result ends where
-// the first of them does, because that replica's later keys are not known.
+// joinPages merges the pages that different replicas returned for one request. It modifies the pages.
+// The result stops at the lowest last key of any page that has More set, because that replica's later
+// keys are not known yet.
 func joinPages(mode wire.BackupMode, pages []*wire.BackupPage) (*wire.BackupPage, error) {
 	switch len(pages) {
 	case 0:
@@ -108,7 +109,8 @@ func (s *Service) detachFromLog(ctx context.Context, v *cluster.View, ks cluster
 		if err != nil {
 			return fmt.Errorf("decode key %q: %w", e.Key, err)
 		}
-		o = o.Expire(s.ReclaimMs()) // or the collapse would revive an expired sibling
+		// Expire first; otherwise the collapse would revive an expired sibling.
+		o = o.Expire(s.ReclaimMs())
 		if !o.HasHistory() || !replay.NeedsLog(o) {
 			continue
 		}

@@ -36,7 +36,8 @@ func (s *Service) HandleRead(ctx context.Context, m *wire.BackupRead) (*wire.Bac
 		ctx, cancel := context.WithTimeout(ctx, maxThrottleDelay)
 		defer cancel()
 		if s.Throttle.Wait(ctx, p.size) != nil {
-			s.Throttle.AdjustBytes(-p.size) // repair must not wait for these bytes
+			// The page is sent anyway. Refund its bytes, so that they do not delay repair.
+			s.Throttle.AdjustBytes(-p.size)
 		}
 	}
 	return &p.page, nil

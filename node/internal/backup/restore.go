@@ -137,7 +137,8 @@ func (r *restore) begin(ctx context.Context) error {
 		return err
 	}
 	if err := r.prepare(ctx, options); err != nil {
-		// A keyspace created here stays closed: clients must not take it for the restored one.
+		// If this restore created the keyspace, leave it closed to clients. They would otherwise
+		// mistake the empty keyspace for the restored one.
 		if _, created := r.service.State.View().KeyspaceByID(r.ks.ID()); created && !r.exists || r.ks.InRestore && !isConflict(err) {
 			return err
 		}
@@ -154,7 +155,7 @@ func (r *restore) options() (o schema.KeyspaceChange, err error) {
 		return o, fail(problem.BadRequest, "the keyspace's options or resolver are missing or invalid")
 	}
 	if o.TTL == nil {
-		o.TTL = new(schema.TTL) // the target may have one
+		o.TTL = new(schema.TTL) // clear any TTL that the target keyspace has
 	}
 	if k.AutoAncestors && (!r.exists || r.ks.AutoAncestors) {
 		o.Ancestors = nil
@@ -174,8 +175,8 @@ func (r *restore) prepare(ctx context.Context, options schema.KeyspaceChange) er
 			return err
 		}
 	}
-	// A request that ends on one member during the first round may write to a member that has
-	// already answered.
+	// Check twice. During the first check, a request that is still running on one member may write to
+	// another member that has already reported the keyspace as empty.
 	for range 2 {
 		if err := r.checkEmpty(ctx, r.req.ID); err != nil {
 			return err

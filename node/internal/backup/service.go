@@ -72,7 +72,8 @@ func (s *Service) refresh(ctx context.Context) error {
 	return nil
 }
 
-// keyspace returns the generation of a keyspace with which a backup or restore began.
+// keyspace returns the current view and the named keyspace. It fails unless the keyspace still has
+// the ID with which the backup or restore began.
 func (s *Service) keyspace(name string, id uint64) (*cluster.View, cluster.Keyspace, error) {
 	v := s.State.View()
 	ks, ok := v.Keyspace(name)
@@ -140,7 +141,8 @@ func (s *Service) describe(v *cluster.View, ks cluster.Keyspace) (schema.BackupK
 	return k, err
 }
 
-// estimateKeys extrapolates from the partitions of this node.
+// estimateKeys estimates the number of keys in a keyspace by extrapolating from the partitions that
+// this node owns.
 func (s *Service) estimateKeys(v *cluster.View, ks cluster.Keyspace) uint64 {
 	var keys, owned uint64
 	for p := range ring.Partition(v.Ring.Q()) {

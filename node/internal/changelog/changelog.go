@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// maxBufferBytes bounds the buffer of one keyspace, which counts changeBytes plus the key for
-	// each change.
+	// maxBufferBytes limits the size of one keyspace's buffer. Each change is counted as changeBytes
+	// plus the length of its key.
 	maxBufferBytes = 8 << 20
 	changeBytes    = 96
 	// bufferTimeout is how long a buffer outlives its last read.
@@ -43,9 +43,11 @@ type Log struct {
 		// pending has the counters of the changes that are not visible yet, in ascending order.
 		pending []uint64
 		buffers map[uint64]*buffer
-		// blocked has the buffers whose readers wait for the head to reach a buffered change.
+		// blocked lists the buffers that have both waiting readers and a change that Head has not
+		// reached yet. End wakes these readers when Head advances.
 		blocked []*buffer
-		// highest bounds the stamps in each branch. Zero means an unknown stamp of an earlier epoch.
+		// highest is an upper bound on the stamps in each branch, which lets Scan skip branches. Zero
+		// means that the bound is unknown, but the branch has not changed in this epoch.
 		highest map[record.TreeID]*[merkle.Branches]record.Stamp
 	}
 }
@@ -68,7 +70,8 @@ func New(index Index, firstEpoch, epoch uint64) *Log {
 	return l
 }
 
-// Close releases the buffers. Their timers would keep the index in memory.
+// Close releases the buffers and stops their timers, which would otherwise keep the Log and its Index
+// from being garbage collected.
 func (l *Log) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,7 +81,8 @@ func (l *Log) Close() {
 	clear(l.mu.buffers)
 }
 
-// Begin stamps a change and keeps key. Call End once the change is visible or has failed.
+// Begin returns the stamp for a new change. It retains key. The caller must call End once the change
+// is visible to reads or has failed.
 func (l *Log) Begin(tree record.TreeID, branch int, key []byte, hash causal.Hash) record.Stamp {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,7 +97,7 @@ func (l *Log) Begin(tree record.TreeID, branch int, key []byte, hash causal.Hash
 	return stamp
 }
 
-// End lets the head pass a stamp.
+// End marks the change with the given stamp as finished, so that Head can advance past it.
 func (l *Log) End(stamp record.Stamp) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,8 +149,8 @@ func (l *Log) dropBuffer(keyspace uint64) {
 	delete(l.mu.buffers, keyspace)
 }
 
-// Covers reports whether all changes after the stamp have a later one. That is false if the database
-// has gone back to a state that does not know the stamp's epoch.
+// Covers reports whether a reader can resume from stamp without missing changes. It is false if the
+// stamp's epoch is unknown to this disk, for example after a rollback to a snapshot.
 func (l *Log) Covers(stamp record.Stamp) bool {
 	return l.firstEpoch <= stamp.Epoch && stamp.Epoch <= l.epoch
 }

@@ -24,8 +24,8 @@ type Bookmark struct {
 
 // Scan calls fn for the keys whose last change is after since, or for all keys if since is zero. It
 // stops early if fn returns false or many entries have been read, and then returns a bookmark with a
-// Key. The order is that of the index, so only a finished scan has covered a range of stamps: up to
-// the head at its start.
+// Key. Keys are visited in index order, not stamp order, so the caller may advance its position only
+// after the last page, to the value that Head had when the scan began.
 func (l *Log) Scan(keyspace uint64, since record.Stamp, from Bookmark, fn func(Change) bool) (Bookmark, error) {
 	s := scan{log: l, since: since, fn: fn}
 	for _, tree := range l.index.Trees() {
@@ -50,7 +50,8 @@ type scan struct {
 	scanned int
 }
 
-// readTree reads each run of branches that may have changed. It returns a key if it stops early.
+// readTree reads the branches that may have changed, with one index scan for each range of adjacent
+// branches. If it stops early, it returns the last key read.
 func (s *scan) readTree(tree record.TreeID, after []byte) (last []byte, err error) {
 	changed, first := s.log.changedBranches(tree, s.since), 0
 	if after != nil {

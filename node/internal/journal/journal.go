@@ -61,8 +61,8 @@ type Journal struct {
 		sync.Mutex
 		// buffer is the next group. It starts with space for the header.
 		buffer []byte
-		// Entries up to synced are durable, those up to taken have left the buffer, and last is the
-		// newest one.
+		// These are sequence numbers, with synced <= taken <= last. Entries up to synced are durable.
+		// Entries up to taken have been passed to the writer. last is the newest entry.
 		synced, taken, last uint64
 		waiters             []waiter
 		waits               uint64
@@ -185,7 +185,7 @@ type Stats struct {
 	Segments int
 	// EntryBytes is the size of all entries that have not been released.
 	EntryBytes int64
-	// BufferedBytes is the part of it that has not been handed to the disk.
+	// BufferedBytes is the part of EntryBytes that is still waiting in the buffer.
 	BufferedBytes int64
 	// ReplayBytes is EntryBytes plus headers and padding. ActiveBytes is the part since the last Seal.
 	ReplayBytes, ActiveBytes int64
@@ -220,7 +220,7 @@ func (j *Journal) Stats() Stats {
 	return st
 }
 
-// wakeWriter requires mu.
+// wakeWriter signals the writer goroutine without blocking. The caller must hold mu.
 func (j *Journal) wakeWriter() {
 	select {
 	case j.wake <- struct{}{}:

@@ -19,7 +19,8 @@ const spareSuffix = ".spare"
 type segment struct {
 	// first is the sequence number of the first entry, at least 1.
 	first, tag uint64
-	// entryBytes counts the entries, usedBytes their groups, and fileBytes the whole file.
+	// entryBytes is the size of the entries. usedBytes adds group headers and padding. fileBytes is
+	// the size of the file, including its unused tail.
 	entryBytes, usedBytes, fileBytes int64
 }
 
@@ -60,7 +61,8 @@ func Open(o Options, replay func(entry []byte) error) (*Journal, error) {
 			return nil, fmt.Errorf("replaying %s: %w", j.path(s), err)
 		}
 	}
-	// An empty last segment would have the same sequence number as the next one.
+	// Remove the last segment if it is empty. Otherwise it and the next segment to be created would
+	// start with the same sequence number.
 	if i := len(segments) - 1; i >= 0 && segments[i].first > last {
 		if err := errors.Join(o.FS.Remove(j.path(segments[i])), disk.SyncDir(o.FS, o.Dir)); err != nil {
 			return nil, err

@@ -22,7 +22,8 @@ type recovery struct {
 	// span is the range to rewrite. It covers all damaged tables.
 	span span
 	gaps []span
-	// discarded is data that is useless when incomplete, and that the node can rebuild or fetch.
+	// discarded lists key ranges to delete entirely. Their data is useless when incomplete, and the
+	// node can rebuild it or fetch it from other nodes.
 	discarded []span
 
 	strict, remainder *pebble.DB
@@ -101,8 +102,8 @@ func (r *recovery) readableKeys(s span) keySource {
 	return union(sources...)
 }
 
-// indexedKeys is the keySource of the replicas in gaps that the index names. The index of a tree is
-// ordered by hash, so the keys of each tree are sorted in memory.
+// indexedKeys is a keySource that uses the index to find the keys of the replicas in unreadable
+// blocks. The index of a tree is ordered by hash, so the keys of each tree are sorted in memory.
 func (r *recovery) indexedKeys(yield func([]byte) bool) error {
 	if !r.hasGap(record.FamilyOwn) {
 		return nil
@@ -183,8 +184,9 @@ func (r *recovery) value(key []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// replica decides on a replica whose newest version may be in a gap. older is its value in the
-// intact tables, or nil. The index entry tells whether that value is current.
+// replica returns the value to keep for a replica whose newest version may be in an unreadable block.
+// older is its value in the intact tables, or nil. The result is older if that matches the index
+// entry, nil if the key was deleted, and the placeholder record.Damaged otherwise.
 func (r *recovery) replica(key, older []byte) ([]byte, error) {
 	ref, err := record.DecodeRef(key)
 	if err != nil {

@@ -106,8 +106,9 @@ func (r *recovery) install(paths []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	// Discarded ranges may extend beyond the span. They go first, because nothing would show that
-	// they are incomplete once the damaged tables are gone.
+	// Delete the discarded ranges separately, because they may extend beyond the span. Do it first:
+	// after a crash with the damaged tables already gone, nothing would show that they are
+	// incomplete.
 	b := db.NewBatch()
 	for _, s := range r.discarded {
 		if err := b.DeleteRange(s.start, s.end, nil); err != nil {

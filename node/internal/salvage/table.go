@@ -87,8 +87,8 @@ func findDamage(o Options) (damaged []*table, err error) {
 	return damaged, nil
 }
 
-// read opens the table and calls fn. It separates damage from I/O errors, which may be transient and
-// must not cost any data.
+// read opens the table and calls fn. It returns corruption as damage and I/O errors as ioErr. An I/O
+// error may be transient, so it must not cause any data to be discarded.
 func (t *table) read(o Options, fn func(*sstable.Reader) error) (damage, ioErr error) {
 	p := o.Pebble()
 	p.EnsureDefaults()

@@ -54,7 +54,7 @@ func openView(o Options, tables []*table, open func(vfs.FS, string, *table) (vfs
 	return pebble.Open(o.Dir, p)
 }
 
-// viewFS substitutes the damaged tables of a database.
+// viewFS is a file system that redirects the opening of damaged tables to the function open.
 type viewFS struct {
 	vfs.FS
 	dir    string

@@ -17,13 +17,13 @@ type Scheduler struct {
 	RetryDelay func() time.Duration
 
 	failed func() error
-	// unregistered ends those waits.
+	// unregistered is closed by Unregister, to interrupt a wait for RetryDelay.
 	unregistered chan struct{}
 	// db is set before any other call.
 	db pebble.DBForCompaction
 	// turn serializes calls of grant.
 	turn sync.Mutex
-	// grants are the goroutines that grant. None begins once closed is set.
+	// grants tracks the goroutines that run grant. None is started once mu.closed is set.
 	grants sync.WaitGroup
 	mu     struct {
 		sync.Mutex
@@ -33,7 +33,8 @@ type Scheduler struct {
 	}
 }
 
-// NewScheduler returns the scheduler of one database. The function reports why its store failed, nil while it has not.
+// NewScheduler returns a Scheduler for one database. failed must return the error that stopped the
+// store, or nil while the store is working.
 func NewScheduler(failed func() error) *Scheduler {
 	return &Scheduler{failed: failed, unregistered: make(chan struct{})}
 }
@@ -65,7 +66,7 @@ func (s *Scheduler) Unregister() {
 	s.mu.closed = true
 	s.mu.Unlock()
 	s.grants.Wait()
-	s.turn.Lock() // who grants at the end of a compaction has ended with it
+	s.turn.Lock() // wait for a call of grant from Done to finish
 	defer s.turn.Unlock()
 }
 
@@ -80,12 +81,13 @@ func (s *Scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	return true, s
 }
 
-// allowed reports whether one more may run. Its caller holds mu.
+// allowed reports whether another compaction may start. The caller must hold mu.
 func (s *Scheduler) allowed() bool {
 	return !s.mu.closed && !s.mu.paused && s.failed() == nil && s.db.GetAllowedWithoutPermission() > s.mu.running
 }
 
-// UpdateGetAllowedWithoutPermission implements pebble.CompactionScheduler. Pebble holds its locks meanwhile.
+// UpdateGetAllowedWithoutPermission implements pebble.CompactionScheduler. Pebble calls it with locks
+// held, so compactions are started from another goroutine.
 func (s *Scheduler) UpdateGetAllowedWithoutPermission() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

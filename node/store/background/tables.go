@@ -10,8 +10,8 @@ import (
 	"dynamo/node/disk"
 )
 
-// tableBufferBytes is the size of the writes to a table. Pebble's own buffer has 4 KiB, which costs
-// about one system call for each key of 1 KiB over its compactions.
+// tableBufferBytes is the size of the writes to a table. With only pebble's 4 KiB buffer, the
+// repeated compactions of a 1 KiB record add up to about one system call per record.
 const tableBufferBytes = 256 << 10
 
 // TableFS is the file system for pebble. It intercepts the creation of tables and buffers their writes.
