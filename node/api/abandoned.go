@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// resumeWindow is how long after a pause of the process writes may have waited in their sockets.
+	// resumeWindow is how long checkAbandoned stays active after the process resumes from a pause.
+	// Writes read during that time may have been sent before or during the pause.
 	resumeWindow = 2 * time.Second
 	// disconnectTimeout is the time allowed for reading an EOF that has already arrived.
 	disconnectTimeout = 20 * time.Millisecond

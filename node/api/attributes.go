@@ -121,7 +121,8 @@ func checkField(f causal.Field) error {
 	return nil
 }
 
-// attributeHeaders calls set for the headers of a deadline, which is rounded down, and of metadata.
+// attributeHeaders calls set for the X-Dynamo-Expires header, rounded down to a second, and for
+// each metadata header.
 func attributeHeaders(set func(name, value string), expiresMs uint64, fields []causal.Field) {
 	if expiresMs != 0 {
 		set(headerExpires, string(fasthttp.AppendHTTPDate(nil, timeOf(expiresMs))))

@@ -26,7 +26,8 @@ func (c *request) auditAttrs() []slog.Attr {
 		}
 	}
 	add("forwarded_for", []byte(c.list("X-Forwarded-For")))
-	// A request that was rejected before its body may have anything in its query, such as a token.
+	// Log the query and body only if the request passed validation. The query of a rejected request
+	// may contain anything, even a token.
 	if c.context != nil {
 		_, query, _ := bytes.Cut(c.header.RequestURI(), []byte("?"))
 		add("query", query)

@@ -58,8 +58,8 @@ func (s *Server) explain(c *request) error {
 	if err != nil {
 		return err
 	}
-	// Changes contain overwritten and deleted values, which GET does not return. An administrator
-	// can already obtain ancestors through a resolver.
+	// Only administrators may see Changes, which include overwritten and deleted values that GET does
+	// not return. They could already obtain those by uploading a resolver.
 	if e.Changes != nil && c.grant.allows(config.RoleAdmin, c.keyspace) != nil {
 		e.Changes, e.ChangesHidden = nil, true
 	}

@@ -9,7 +9,8 @@ import (
 
 const (
 	corsMethods = "GET, HEAD, PUT, POST, PATCH, DELETE"
-	// corsExposed are exposed in addition to the X-Dynamo-* headers of a response.
+	// corsExposed lists the response headers that cross-origin scripts may read, in addition to the
+	// X-Dynamo-* headers.
 	corsExposed       = "ETag, Location, Retry-After, Allow, Accept-Patch, WWW-Authenticate, " + headerRequestID
 	corsMaxAgeSeconds = "600"
 )

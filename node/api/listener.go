@@ -34,7 +34,8 @@ func (s *Server) newDoor() *door.Door {
 }
 
 func (s *Server) logHandshakeError(limit *cluster.Limiter, client net.Addr, err error) {
-	// Other error texts contain ports or client input, which would defeat the rate limit.
+	// Rate-limit by a fixed reason. Raw error texts contain ports or client input, so each one would
+	// count as a new message.
 	var reason string
 	if errors.Is(err, door.ErrPlaintext) || errors.Is(err, door.ErrNoTLS) {
 		reason = err.Error()

@@ -105,7 +105,8 @@ func (c *request) parseWatchRequest() (r feed.Request, err error) {
 	if limit := c.server.opts.Limits.MaxKeyBytes; len(prefix) > limit {
 		return r, badKey("prefix has %d bytes; the limit is %d (max_key_bytes)", len(prefix), limit)
 	}
-	// A browser reconnects with the original URL, so its header is newer than the parameter.
+	// Last-Event-ID takes precedence over ?since=, because a browser reconnects with the original URL
+	// and sends its latest cursor in that header.
 	since, _ := c.query.get("since")
 	r = feed.Request{Keyspace: c.keyspace, Prefix: []byte(prefix), Cursor: cmp.Or(c.list("Last-Event-ID"), strings.TrimSpace(since))}
 	if r.Snapshot, err = c.query.boolean("snapshot", false); err != nil {

@@ -9,7 +9,8 @@ type Batch struct {
 	// Seen is the join of the writers' contexts.
 	Seen   Context
 	Drafts []Draft
-	// Operations are recorded together with those of the siblings that the batch supersedes.
+	// Operations are the idempotency keys to store on the last draft, in addition to the keys that it
+	// inherits from superseded siblings.
 	Operations Operations
 	// Lapsed are dots that the batch supersedes although no draft has them in its history, because
 	// they had expired when a writer read the key.

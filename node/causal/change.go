@@ -144,7 +144,8 @@ func hashID(domain byte, a, b []byte) WriteID {
 	return WriteID(HashOf(slices.Concat(appendBytes([]byte{domain}, a), b)))
 }
 
-// Summary is the part of a version that the search for copies of a write needs.
+// Summary describes a version without its value. It is enough to tell whether two versions are
+// copies of the same write, as retries produce.
 type Summary struct {
 	Dot     Dot
 	ID      WriteID

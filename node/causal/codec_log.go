@@ -44,7 +44,8 @@ func (d *decoder) summary() (s Summary) {
 	return s
 }
 
-// DecodeLogEntry is the inverse of AppendLogEntry, for any bytes. The version aliases entry.
+// DecodeLogEntry is the inverse of AppendLogEntry. It is safe for arbitrary input. The returned
+// version shares memory with entry.
 func DecodeLogEntry(entry []byte) (Version, error) {
 	d := decoder{b: entry}
 	summary := d.summary()

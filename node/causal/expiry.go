@@ -103,8 +103,8 @@ func (o Object) Markers() (dots Dots) {
 	return dots
 }
 
-// WithoutMarkers removes the expiry markers from the siblings. Under lww, call Last first: a marker
-// still hides the values that it has beaten.
+// WithoutMarkers removes the expiry markers from the siblings. Under last-write-wins, call Last
+// first. Otherwise, removing an expired winner would expose the older values that lost to it.
 func (o Object) WithoutMarkers() Object {
 	if o.HasMarker() {
 		o.Versions = slices.DeleteFunc(slices.Clone(o.Versions), isMarker)

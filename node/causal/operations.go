@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// A key remembers the operations of its MaxClients latest clients, and for each of them the highest
-// MaxNumberRuns runs of consecutive numbers.
+// A key records the operation numbers of its MaxClients most recent clients. For each client it
+// keeps the MaxNumberRuns highest ranges of consecutive numbers.
 const (
 	MaxClients    = 256
 	MaxNumberRuns = 64
@@ -17,12 +17,13 @@ const (
 
 // OperationKey is a parsed idempotency key.
 type OperationKey struct {
-	// Client is a hash of the name.
+	// Client is a hash of the NAME in NAME/NUMBER.
 	Client uint64
 	Number uint64
 }
 
-// ParseOperationKey parses NAME/NUMBER. Any other text is a name that is used once.
+// ParseOperationKey parses an idempotency key of the form NAME/NUMBER. Any other string is treated
+// as the name of a client with a single operation, number 0.
 func ParseOperationKey(s string) OperationKey {
 	domain, name, number := byte('n'), s, uint64(0)
 	if i := strings.LastIndexByte(s, '/'); i >= 0 {
@@ -47,7 +48,8 @@ type clientNumbers struct {
 	client uint64
 	// usedMs orders clients by their last operation.
 	usedMs uint64
-	// floor is the lowest number that has not been forgotten.
+	// floor is the lowest operation number that is still tracked. Whether lower ones were applied may
+	// no longer be known.
 	floor uint64
 	// runs are sorted, disjoint and not adjacent.
 	runs []numberRun
@@ -78,7 +80,8 @@ func (o Object) HasForkedClient() bool {
 	return false
 }
 
-// includes reports whether c has all numbers of other, apart from those that it has forgotten.
+// includes reports whether c contains all operation numbers of other, ignoring ranges below
+// c.floor.
 func (c clientNumbers) includes(other clientNumbers) bool {
 	return !slices.ContainsFunc(other.runs, func(r numberRun) bool {
 		return r.to >= c.floor && !slices.ContainsFunc(c.runs, func(own numberRun) bool { return own.from <= r.from && r.to <= own.to })
@@ -99,7 +102,8 @@ func (ops Operations) Lookup(k OperationKey) (applied, forgotten bool) {
 	return applied, !applied && k.Number < ops[i].floor
 }
 
-// With returns ops with one more operation. Its client becomes the latest even if the clock is slow.
+// With returns ops with the operation k added. It marks k's client as the most recently used, even
+// if nowMs is earlier than the times already recorded.
 func (ops Operations) With(k OperationKey, nowMs uint64) Operations {
 	for i := range ops {
 		nowMs = max(nowMs, ops[i].usedMs+1)

@@ -61,8 +61,9 @@ func (s *Merger) callable(ctx context.Context, p Policy) (*resolver.Module, *Fai
 	return m, nil
 }
 
-// callableFor is callable for merging the siblings of o. pn-counter keeps the larger of a client's
-// two counts, which would lose operations that the client made on both sides of a fork.
+// callableFor is like callable, but also fails if the resolver would merge the siblings of o
+// incorrectly. pn-counter keeps the larger of a client's two counts, which would lose operations
+// that the client made on both sides of a fork.
 func (s *Merger) callableFor(ctx context.Context, p Policy, o causal.Object) (*resolver.Module, *Failure) {
 	if p.Builtin == "pn-counter" && o.WithoutMarkers().HasForkedClient() {
 		return nil, &Failure{CodeHistoryMissing, "one client has counted on both sides of a fork, which pn-counter cannot add up; the rule sum can"}
@@ -83,8 +84,8 @@ func (s *Merger) Resolver(ctx context.Context, p Policy, key []byte, o causal.Ob
 	return s.pairwise(ctx, PathWrite, p, m, key, new(Result))
 }
 
-// pairwise adapts a module to package replay, and records its calls in res. Each call is cached by
-// itself, so a new sibling costs one more.
+// pairwise adapts a module to package replay, and records its calls in res. Each pairwise merge is
+// cached separately, so a new sibling costs only one more module call.
 func (s *Merger) pairwise(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, res *Result) replay.Resolver {
 	merge := func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
 		in := siblings{[]causal.Version{a, b}, base}

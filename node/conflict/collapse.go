@@ -18,7 +18,9 @@ func (s *Merger) Collapse(ctx context.Context, p Policy, key []byte, o causal.Ob
 		return o, false
 	}
 	if d := o.Deadlines(); p.Quiet && d.NextMs != d.LastMs {
-		return o, false // only a full key is a reason to extend a sibling's life
+		// The merged value would get the latest deadline, which extends the life of the other siblings.
+		// That is acceptable only for a key at the sibling limit.
+		return o, false
 	}
 	v, ok := s.collapsedValue(ctx, p, key, o)
 	if !ok || !s.usesAncestors(p, parts) && !s.collapseIsStable(ctx, p, key, canonical(parts), v) {
@@ -45,10 +47,12 @@ func (p Policy) NoCollapseReason() string {
 	return "the resolver's result cannot safely replace them"
 }
 
-// collapsedValue merges the siblings of o, and reports whether the result may replace them. It may
-// not if the module could not be called, because the module might prefer a concurrent delete to the
-// value. Nor may a delete from a module that never receives tombstones: the next merge would omit
-// it, and deleted data could reappear.
+// collapsedValue merges the siblings of o, and reports whether the result may permanently replace
+// them.
+//
+// It reports false if the module could not be called, because the module might prefer a concurrent
+// delete to the value. It also reports false if a module that never receives tombstones returns a
+// delete: the next merge would omit that tombstone, and deleted data could reappear.
 func (s *Merger) collapsedValue(ctx context.Context, p Policy, key []byte, o causal.Object) (causal.Value, bool) {
 	vs := o.WithoutMarkers().Versions
 	if len(vs) == 1 {

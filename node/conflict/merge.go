@@ -46,7 +46,8 @@ func (p Path) String() string {
 }
 
 // canQuarantine reports whether failures on this path count toward a quarantine. Diagnostic paths
-// do not, or viewing a console page could undo a release.
+// do not count. Otherwise, viewing a console page could quarantine a resolver that an operator has
+// just released.
 func (p Path) canQuarantine() bool { return p == PathRead || p == PathCollapse || p == PathWrite }
 
 // Kind is the kind of a Result.
@@ -77,7 +78,8 @@ type Policy struct {
 	Keyspace      string
 	Conflict      config.Policy
 	MaxValueBytes int
-	// Module is the active resolver's SHA-256, zero if none; Epoch orders it among its versions.
+	// Module is the SHA-256 of the active resolver, or zero if there is none. Epoch orders the
+	// keyspace's resolver versions: a later one has a higher epoch.
 	Module [32]byte
 	Epoch  uint64
 	// Builtin is the name of the active resolver if it is a built-in one.
@@ -103,7 +105,7 @@ type Result struct {
 	Siblings []causal.Value
 	// Dots holds the label of each sibling, in the same order.
 	Dots []causal.Dots
-	// Count is the number of siblings behind the answer.
+	// Count is the number of siblings from which the result was computed.
 	Count int
 	// Merged names the resolver (hex) if Value is a merge of Count siblings.
 	Merged string
@@ -232,7 +234,8 @@ func (s *Merger) resolve(ctx context.Context, path Path, p Policy, key []byte, o
 		res = s.byAncestors(ctx, path, p, m, key, o)
 	case byAncestors && failure.Code != CodeNoResolver:
 		res = Result{Kind: Conflict, Code: failure.Code, Detail: failure.Detail}
-	// A value with a concurrent delete needs the module, which might prefer the delete.
+	// A single distinct value needs no merge. If there is also a concurrent delete, that is only
+	// certain once the module is available, because it might prefer the delete.
 	case len(in) == 1 && (failure == nil || len(values) == len(all) && failure.Code != CodeQuarantined):
 		return unmerged(in)
 	case failure != nil:

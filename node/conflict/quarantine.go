@@ -46,7 +46,8 @@ type Quarantine struct {
 	Since  time.Time
 	// Reason is a human-readable explanation. Code is the code of the last failure.
 	Reason, Code string
-	// Releases is Policy.Releases at the start of the quarantine. A higher value ends it.
+	// Releases is the value of Policy.Releases when the quarantine began. The quarantine ends once
+	// Policy.Releases exceeds it.
 	Releases uint64
 }
 

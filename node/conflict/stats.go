@@ -16,7 +16,8 @@ type stats struct {
 	// failures counts failed module calls by path.
 	failures  [paths]atomic.Uint64
 	collapsed atomic.Uint64
-	// missingAncestors counts merges with ancestors by the reason for a missing ancestor.
+	// missingAncestors counts the merges in keyspaces with ancestors. The index is the reason why an
+	// ancestor was missing, or MissingNone.
 	missingAncestors [causal.MissingReasons]atomic.Uint64
 	// mu guards byModule.
 	mu struct {
@@ -92,7 +93,8 @@ type Totals struct {
 	PathFailures    map[string]uint64
 	Calls, Failures uint64
 	Collapsed       uint64
-	// Lacks counts merges with ancestors by the reason for a missing ancestor, or "none".
+	// Lacks counts the merges in keyspaces with ancestors. The key is the reason why an ancestor was
+	// missing, or "none".
 	Lacks             map[string]uint64
 	ViewBytes         int
 	MergeTime         time.Duration

@@ -7,9 +7,9 @@ import (
 	"dynamo/resolver"
 )
 
-// Update runs the resolver's update function on a value, which is deleted if the key has none, and
-// returns the new value. Errors are of type *Failure. They do not count toward a quarantine, because
-// any client can send an operation that fails.
+// Update runs the resolver's update function on value and returns the new value. If the key has no
+// value, the caller passes a tombstone. Errors are of type *Failure. They do not count toward a
+// quarantine, because any client can send an operation that fails.
 func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operation causal.Value, id string) (causal.Value, error) {
 	m, failure := s.callable(ctx, p)
 	if failure != nil {

@@ -20,7 +20,8 @@ const (
 	maxBatchCalls = 64
 	// maxBatchReadBytes is the size of the objects after which a batch sends no more reads.
 	maxBatchReadBytes = 16 << 20
-	// maxRejectedKeys is about how many keys of a message a node may reject before all count as failed.
+	// maxRejectedKeys is roughly how many keys of one message a node may reject individually. After
+	// that, the remaining keys fail without further retries.
 	maxRejectedKeys = 8
 )
 
@@ -32,7 +33,8 @@ var errReadAlone = errors.New("the key must be read outside the batch")
 type batchSender struct {
 	c        *Coordinator
 	deadline time.Time
-	// minDelay is the minimum hedge delay: a combined message takes longer than a single key.
+	// minDelay is the minimum time before a replica counts as slow. A combined message takes longer
+	// than a request for a single key.
 	minDelay  time.Duration
 	readBytes atomic.Int64
 	// Invariant: once started, a node has an entry in queues exactly while a goroutine drains it.

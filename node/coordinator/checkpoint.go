@@ -14,8 +14,8 @@ import (
 const (
 	// checkpointTimeout bounds the merge of a long fork, which may take longer than a request.
 	checkpointTimeout = time.Minute
-	// checkpointWaitDivergence is the divergence from which readers wait for one checkpoint, instead
-	// of each scanning the log.
+	// checkpointWaitDivergence is the value of replay.Divergence at which readers start to wait for a
+	// shared checkpoint, instead of each scanning the version log.
 	checkpointWaitDivergence = 2 * replay.PageDots
 	// maxCheckpointCalls bounds the keys for which a node waits for a checkpoint.
 	maxCheckpointCalls = 64

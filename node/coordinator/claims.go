@@ -52,7 +52,8 @@ func (c *claims) end(id uint64) {
 	delete(c.mu.open, id)
 }
 
-// take grants the claim, unless it is taken, has ended, or the node was denied.
+// take gives node the exclusive right to apply the forwarded write id. It returns false if a node
+// already has that right, the request has ended, or node was denied.
 func (c *claims) take(id uint64, node string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,14 +65,14 @@ func (c *claims) take(id uint64, node string) bool {
 	return true
 }
 
-// holder returns the node that has the claim, or "".
+// holder returns the node that may apply the forwarded write id, or "" if none has claimed it.
 func (c *claims) holder(id uint64) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.open[id].holder
 }
 
-// release frees the claim of a node that has stored nothing.
+// release lets another node claim the write. The caller must know that node has stored nothing.
 func (c *claims) release(id uint64, node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,7 +104,8 @@ func (c *claims) denyIfUnclaimed(id uint64, nodes []string) bool {
 	return true
 }
 
-// HandleClaim grants or denies the claim to a write that this node has forwarded.
+// HandleClaim answers a node that asks for permission to apply a write that this node has
+// forwarded. Only one node at a time gets permission.
 func (c *Coordinator) HandleClaim(from string, m *wire.Claim) (wire.Message, error) {
 	if !c.claims.take(m.ID, from) {
 		return nil, &problem.Error{Code: problem.NotReady, Detail: "the write was claimed by another node or abandoned", Retryable: true}

@@ -31,10 +31,11 @@ type ConflictEntry struct {
 	Key []byte
 	// Count is the number of siblings.
 	Count int
-	// Since is when the second of them was written, by the clock of the node that took it.
+	// Since is when the second oldest sibling was written, by its coordinator's clock.
 	Since time.Time
-	// Why they are not merged: "no_resolver", "pending", the reason of the resolver, or the error code of the
-	// read. Empty if they are, by the resolver Merged.
+	// Why is the reason why the siblings are not merged: "no_resolver", "pending", the resolver's
+	// failure code, or the error code of the read. Detail is the accompanying message. If the
+	// siblings are merged, Why is empty and Merged names the resolver.
 	Why, Detail, Merged string
 }
 

@@ -8,11 +8,13 @@ import (
 	"dynamo/node/wire"
 )
 
-// forwardDedup gives a duplicate of a forwarded write the same reply as the original. Claims alone
-// prevent a second write, but not a wrong reply that arrives first: the duplicate would be denied
-// its claim, or fail its precondition, while the original still waits for its quorum.
+// forwardDedup gives a duplicate of a forwarded write the same reply as the original. The claims
+// type already keeps the write from being applied twice, but the duplicate's error could overtake
+// the real reply: the duplicate would be denied its claim, or fail its precondition, while the
+// original still waits for its quorum.
 type forwardDedup struct {
-	// Invariant: known has the running writes, and nil for the finished ones in past.
+	// known maps each running write to its pending result, and each recently finished write to nil.
+	// past lists the finished writes, oldest first.
 	mu struct {
 		sync.Mutex
 		known map[forwardID]*forwardResult

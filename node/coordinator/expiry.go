@@ -13,8 +13,9 @@ type ExpiryClock interface {
 	ExpiryMs() uint64
 }
 
-// visible returns o as this request sees it. The result must not be stored or replicated: only
-// replicas make markers permanent, when they trust the time.
+// visible returns o with the values that have expired by p.nowMs replaced by expiry markers. The
+// result must not be stored or replicated: each replica stores markers itself, and only while it
+// trusts its clock.
 func (p *plan) visible(o causal.Object) causal.Object { return p.policy.Visible(o, p.nowMs) }
 
 // setDeadline converts the TTL of a client's write into a deadline, which no other node changes.
@@ -44,8 +45,8 @@ func (ch change) withAttributes(result, current causal.Value) causal.Value {
 	return result
 }
 
-// storedDeadline returns the deadline for the response to a write that left o. A retry gets that of
-// its first attempt, which is earlier than its own.
+// storedDeadline returns the expiry time to report for a write. o is the object after the write.
+// For a retry, it returns the earlier deadline that the first attempt stored.
 func (ch change) storedDeadline(o causal.Object) uint64 {
 	switch {
 	case ch.Operation:

@@ -65,7 +65,8 @@ type replicaCall struct {
 	open    bool
 	sent    time.Time
 	pending peer.PendingCall
-	// strikes and hedges count the reports of its silence to the failure detector and the tracker.
+	// strikes is how often the call has been reported as overdue to the failure detector. hedges is
+	// the number of hedge delays that had passed when it was last reported as slow to the tracker.
 	strikes, hedges uint16
 }
 
@@ -77,7 +78,8 @@ func (f *fanout) init(ctx context.Context, c *Coordinator, p protocol, q quorum.
 	f.decided = make(chan struct{})
 }
 
-// startAndUnlock sends the first requests. generation is that of the plan.
+// startAndUnlock sends the first requests and releases f.mu. generation is the request's generation
+// in Settings.Flights.
 func (f *fanout) startAndUnlock(generation uint64, firstCheck time.Duration) {
 	if !f.c.addWork() {
 		f.setResult(&problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true, MaybeStored: true})
@@ -208,8 +210,8 @@ func (f *fanout) check() {
 	}
 }
 
-// checkCall is the rule for slow replicas. It reports silence to the failure detector at every strike
-// interval, and asks a fallback after every hedge delay.
+// checkCall handles a call that is still unanswered. After every strikeInterval it reports the node
+// to the failure detector, and after every hedge delay it has the tracker ask a fallback.
 func (f *fanout) checkCall(call *replicaCall, waited time.Duration) {
 	delay := f.c.hedgeDelay(call.node)
 	hedge := waited >= time.Duration(call.hedges+1)*delay

@@ -84,8 +84,9 @@ func (l *clusterLog) fetch(dots causal.Dots, values bool, decode func(causal.Dot
 	}
 }
 
-// sources returns the other nodes that may have some of the dots: the primaries, the nodes that
-// minted them, and the first fallbacks, which hold hints and were primaries before others joined.
+// sources returns the other nodes whose logs may have some of the dots: the primaries, the nodes
+// that created the dots, and the first fallbacks. Those fallbacks may hold hints, or may have been
+// primaries before the cluster grew.
 func (l *clusterLog) sources(dots causal.Dots) []string {
 	nodes := l.c.nearest(l.p.primaries())
 	for i, node := range l.p.fallbacks() {
@@ -97,7 +98,8 @@ func (l *clusterLog) sources(dots causal.Dots) []string {
 	return without(nodes, l.c.settings.Self)
 }
 
-// fetchFrom returns the dots that the node did not supply.
+// fetchFrom requests the log entries for dots from one node and passes each to decode. It returns
+// the dots that the node did not supply.
 func (l *clusterLog) fetchFrom(node string, dots causal.Dots, values bool, decode func(causal.Dot, []byte) error) causal.Dots {
 	for more := !slices.Contains(l.failed, node); more && !dots.Empty() && l.fetchedBytes < maxFetchedBytes; {
 		reply, err := l.ask(node, &wire.History{Target: l.p.target, Dots: dots, Values: values})

@@ -19,8 +19,8 @@ import (
 type Catalog interface {
 	View() *cluster.View
 	PutKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
-	// ResizeKeyspace is like PutKeyspace, but for another N. It returns when the owners by the new N
-	// have all data, or when that takes long.
+	// ResizeKeyspace is like PutKeyspace, but also changes N. It waits for a limited time until the
+	// owners under the new N have all data.
 	ResizeKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
 	TrashCatalog
 	// StartAncestors puts ancestors into effect in all keyspaces that have the option.
@@ -29,11 +29,11 @@ type Catalog interface {
 
 // Formats tells whether the members can store the data that a keyspace option needs.
 type Formats interface {
-	// CheckAncestors names a member that may be unable to read objects with ancestors.
+	// CheckAncestors returns an error if some member may be unable to read objects with ancestors.
 	CheckAncestors(ctx context.Context) error
 	// Available reports whether storage format 3 is active or can be activated.
 	Available() bool
-	// Activate activates storage format 3, or names the member that prevents it.
+	// Activate activates storage format 3. If a member prevents that, the error names it.
 	Activate(ctx context.Context) error
 }
 
@@ -44,7 +44,7 @@ type Keyspaces struct {
 	formats Formats
 }
 
-// NewKeyspaces takes defaults and limits from the cluster file.
+// NewKeyspaces returns a Keyspaces that takes its defaults and limits from the cluster file.
 func NewKeyspaces(c Catalog, file *config.Cluster, formats Formats) *Keyspaces {
 	return &Keyspaces{catalog: c, file: file, formats: formats}
 }
@@ -188,7 +188,8 @@ func (k *Keyspaces) EnableAncestors(ctx context.Context) error {
 	return k.catalog.StartAncestors(ctx)
 }
 
-// setQuorums applies the R and W of a change. A local default falls back to a majority of N.
+// setQuorums applies the R and W of c to ks. If R or W is "local", its number is set to a majority
+// of N, which is used when no local quorum is possible.
 func setQuorums(ks *cluster.Keyspace, c schema.KeyspaceChange) {
 	setIf(&ks.R, c.R)
 	setIf(&ks.W, c.W)
@@ -220,7 +221,8 @@ func (k *Keyspaces) check(v *cluster.View, ks cluster.Keyspace) error {
 		MaxValueBytes: ks.MaxValueBytes, Ancestors: ks.Ancestors,
 	}
 	if ks.Conflict == config.PolicyResolver {
-		// The API binds a resolver by a call of its own; until then siblings stay.
+		// Validation requires a resolver name, so use a placeholder. The real resolver is set by a
+		// separate API call, and until then siblings are kept.
 		c.Resolver = config.BuiltinPrefix + "any"
 	}
 	if err := config.ValidateKeyspace(c, len(v.Members), k.file.Limits); err != nil {

@@ -23,7 +23,8 @@ func (c *Coordinator) planRequest(ctx context.Context, generation uint64, keyspa
 	}
 	p.generation = generation
 	p.localR, p.localW = o.R == QuorumLocal, o.W == QuorumLocal
-	// A default from the cluster file may precede format 3. Until then it means a majority.
+	// The cluster file can make local quorums the default before format 3, which they need, is
+	// available. Until then, such a keyspace uses a majority of N.
 	if ks := &p.keyspace; (ks.LocalR || ks.LocalW) && c.settings.Format.Available() {
 		p.localR = p.localR || ks.LocalR && o.R == QuorumDefault
 		p.localW = p.localW || ks.LocalW && o.W == QuorumDefault
@@ -36,7 +37,8 @@ func (c *Coordinator) planRequest(ctx context.Context, generation uint64, keyspa
 	return p, c.settings.Format.Activate(ctx) // older releases cannot coordinate a forwarded local write
 }
 
-// localSets returns the primaries in the plan's zone. need gives the quorum for their number.
+// localSets returns the primaries in the plan's zone, with one set for each active ring and N. need
+// computes the quorum of a set from its size.
 func (p *plan) localSets(need func(n int) int) (sets []quorum.Set) {
 	for _, owners := range p.view.ZoneOwners(p.partition, p.keyspace, p.zone) {
 		sets = append(sets, quorum.Set{Nodes: owners, Need: max(need(len(owners)), 1)})
@@ -57,7 +59,7 @@ func majority(n int) int { return n/2 + 1 }
 // overlapsMajority returns the smallest number of n replicas that overlaps every majority of them.
 func overlapsMajority(n int) int { return n - majority(n) + 1 }
 
-// global replaces QuorumLocal with its fallback.
+// global returns QuorumMajority for QuorumLocal, and any other quorum unchanged.
 func (q Quorum) global() Quorum {
 	if q == QuorumLocal {
 		return QuorumMajority

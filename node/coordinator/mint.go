@@ -15,7 +15,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// maxMintBytes bounds the existing objects whose successors one MintReply carries.
+// maxMintBytes bounds the total size of the objects in one MintReply, measured before the writes
+// are applied.
 const maxMintBytes = 8 << 20
 
 // mintLocally applies the writes of a batch to this node's copies and sets their objects and results.

@@ -71,8 +71,9 @@ func (b *queueBatch) update(ch change) (replay.Receipt, error) {
 	}
 }
 
-// newOperationID invents NAME/NUMBER. Resolvers may keep a counter for each name, so a name must be
-// used only on values that include its earlier operations. This holds for the copy's actor.
+// newOperationID generates a NAME/NUMBER id for an operation without an idempotency key. Resolvers
+// may keep a counter for each name, so a name may be reused only on a value that includes all
+// earlier operations under it. A name derived from the local replica's actor guarantees that.
 func (b *queueBatch) newOperationID() string {
 	if b.client == "" {
 		name := b.c.settings.RandN(math.MaxUint64)

@@ -35,7 +35,7 @@ func (c *Coordinator) call(ctx context.Context, node string, m wire.Message) (wi
 	return c.callWithDelay(ctx, node, m, c.hedgeDelay(node))
 }
 
-// callWithDelay is call for a request that has its own hedge delay.
+// callWithDelay is like call, but the caller chooses the delay after which the node counts as slow.
 func (c *Coordinator) callWithDelay(ctx context.Context, node string, m wire.Message, hedgeDelay time.Duration) (wire.Message, error) {
 	strike := func() { c.observe(node, cluster.ErrOverdue) }
 	defer time.AfterFunc(strikeInterval(hedgeDelay), strike).Stop()

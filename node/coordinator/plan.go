@@ -35,7 +35,7 @@ type plan struct {
 	// localR and localW ask for a quorum in zone, with r and w as the fallback.
 	localR, localW bool
 	zone           string
-	// sloppy lets fallbacks count for unreachable primaries.
+	// sloppy lets fallback nodes count toward the quorum in place of unreachable primaries.
 	sloppy bool
 	// generation is that of the request in Settings.Flights, or 0 if it is unknown.
 	generation uint64
@@ -63,7 +63,8 @@ func (p *plan) fallbacks() []string { return p.list[p.owners:] }
 
 func (p *plan) isPrimary(node string) bool { return slices.Contains(p.primaries(), node) }
 
-// hasAllData is like isPrimary, but without the new owners of a moving partition.
+// hasAllData reports whether node is a primary that holds the whole partition. That excludes new
+// owners to which the partition is still being transferred.
 func (p *plan) hasAllData(node string) bool {
 	if p.sets != nil {
 		return slices.Contains(p.sets[0].nodes, node)
@@ -71,7 +72,8 @@ func (p *plan) hasAllData(node string) bool {
 	return p.isPrimary(node)
 }
 
-// hintFor returns the primary in whose hint a coordinating node stores writes, or "" for a primary.
+// hintFor returns "" if node is a primary. Otherwise node stores the writes that it coordinates as
+// hints, and hintFor returns the primary that those hints are for.
 func (p *plan) hintFor(node string) string {
 	if p.isPrimary(node) {
 		return ""

@@ -8,8 +8,9 @@ import (
 	"dynamo/node/conflict"
 )
 
-// readBeforeWrite checks the preconditions of a put or delete, gives a delete without a context that
-// of a quorum read, and fetches dots of the client's context that have not arrived here.
+// readBeforeWrite does the reads that a put or delete depends on. It fetches versions that the
+// client has seen and this node lacks, and checks preconditions. A delete without a context gets
+// the context of a quorum read.
 func (c *Coordinator) readBeforeWrite(ctx context.Context, p plan, ch *change, hintFor string) (nothingToDelete bool, err error) {
 	switch {
 	case ch.Operation: // the queue reads for it
@@ -27,7 +28,8 @@ func (c *Coordinator) readBeforeWrite(ctx context.Context, p plan, ch *change, h
 		return false, err
 	}
 	if ch.exact && ch.write().IsRetry(p.visible(o), &clusterLog{c: c, ctx: ctx, p: p}) {
-		// The first attempt has passed the conditions. This node needs its version to replicate it.
+		// This is a retry, and its first attempt already passed the preconditions. Store that attempt's
+		// version locally, so that this node can replicate it.
 		return false, c.settings.Local.Apply(ctx, p.target, o, hintFor, p.durability())
 	}
 	ch.fetched = ch.fetched.Join(o)
@@ -114,7 +116,8 @@ func includes(o causal.Object, seen causal.Basis) bool {
 	return o.Context.Covers(seen.Context) && o.ContainsDots(seen)
 }
 
-// readAny reads without a quorum, until the joined object is accepted or no replica is left.
+// readAny reads without a quorum. It returns once accept is true for the join of the replies, or
+// when no replica is left to ask.
 func (c *Coordinator) readAny(ctx context.Context, p plan, accept func(causal.Object) bool) (causal.Object, error) {
 	p.r, p.sets, p.localR = 1, nil, false
 	return c.startRead(ctx, &p, readOptions{until: accept}).wait()

@@ -22,7 +22,8 @@ const (
 	maxBatchWrites = 64
 )
 
-// queueID names the copy of a key on this node.
+// queueID identifies a write queue. A node has separate queues for its replica of a key and for
+// each hint of that key.
 type queueID struct {
 	keyspace     uint64
 	key, hintFor string

@@ -107,7 +107,8 @@ func (b *queueBatch) begin(writes []*queued) (err error) {
 	return nil
 }
 
-// verified checks merges without an ancestor as a collapse would, since a checkpoint takes its place.
+// verified wraps merge so that each merge without an ancestor is checked against the merge laws. A
+// checkpoint permanently replaces the siblings, so it needs the same check as a collapse.
 func (b *queueBatch) verified(merge causal.MergeFunc) causal.MergeFunc {
 	return func(base causal.Ancestor, x, y causal.Version) (causal.Value, error) {
 		v, err := merge(base, x, y)
@@ -169,7 +170,8 @@ func (b *queueBatch) refusal(ch change, err error) error {
 		return badContext(causal.ErrTokenExpired)
 	}
 	b.c.stats.stale.Add(1)
-	// The client's next read must see the siblings here, or its next write would be refused too.
+	// Send the siblings to the other primaries. If the client's next read missed them, its next write
+	// would be refused too.
 	if len(b.object.Versions) > 1 {
 		for _, node := range without(b.p.primaries(), b.c.settings.Self) {
 			b.c.settings.Stale(node, b.p.target, b.object, b.p.generation)

@@ -52,8 +52,8 @@ func (c *Coordinator) read(ctx context.Context, p plan) (causal.Object, error) {
 }
 
 type readOptions struct {
-	// minimal asks only R replicas, and the others if one of them differs, fails or is overdue. If all
-	// agree, the result may lack its past.
+	// minimal asks only R replicas, and the others if one of them differs, fails or is overdue. If
+	// all agree, the result may omit the superseded versions in Object.Past.
 	minimal bool
 	// until, if not nil, makes the read wait beyond R replies until it accepts the joined object or no
 	// replica is left.
@@ -77,10 +77,11 @@ type quorumRead struct {
 	// joined is the join of the complete objects, and knownHash the hash of one of them.
 	joined    causal.Object
 	knownHash causal.Hash
-	// hashesOnly is set while one replica has been asked for the object and is not overdue.
+	// hashesOnly makes further requests ask only for a hash. It is set while one replica has been
+	// asked for the whole object and its reply is not overdue.
 	hashesOnly bool
-	// allowBare lets that replica omit the object's past. bare is its reply, which is used only as
-	// long as no replica differs.
+	// allowBare lets the replica that sends the object omit Object.Past. Such an object is kept in
+	// bare, and is used only as long as all replicas report the same hash.
 	allowBare bool
 	bare      causal.Object
 	differ    bool
@@ -92,7 +93,8 @@ type replicaRead struct {
 	// request is the latest request, and stats is set while that is in flight.
 	request *wire.Read
 	stats   *replicaStats
-	// replied means that hash and recovering are valid, and complete that the object has been joined.
+	// replied is set once hash and recovering hold the replica's reply. complete is set once its
+	// object has been joined into quorumRead.joined.
 	replied, recovering, complete bool
 	hash                          causal.Hash
 }

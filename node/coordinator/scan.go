@@ -42,13 +42,13 @@ type scanResult struct {
 type scannedKey struct {
 	key   []byte
 	place placement
-	// status is the verdict of its replicas.
+	// status tells whether the key has a value, as far as the replies show.
 	status keyStatus
-	// certain is true if the key shows a value, so that a listing need not read it.
+	// certain is true if a GET would certainly find a value, so that a listing need not read the key.
 	certain bool
-	// hash is that of the object, if R replicas have the same one.
+	// hash is the object's hash if R replicas agree on it, and otherwise zero.
 	hash causal.Hash
-	// holders are the members that have it.
+	// holders are the members that listed the key.
 	holders []string
 }
 
@@ -75,7 +75,8 @@ func (p *plan) placement(at ring.Partition) placement {
 	return placement{at, []ownerSet{{nodes: p.view.Owners(at, p.keyspace), r: p.r}}}
 }
 
-// placements caches one sample partition for each distinct placement of a keyspace.
+// placements caches one sample partition for each distinct combination of owners in a keyspace.
+// Partitions with the same owners need only one quorum check.
 type placements struct {
 	view     *cluster.View
 	keyspace uint64
@@ -188,7 +189,8 @@ func keysPerMember(limit, n, members int) int {
 	return min(limit, limit*n/members+limit/8+8)
 }
 
-// keysOf asks one member.
+// keysOf asks one member for its next keys. It falls back to legacyKeysOf if the member cannot
+// answer wire.Keys.
 func (c *Coordinator) keysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
 	l, err := peer.As[*wire.KeysReply](c.call(ctx, node, m))
 	if e, ok := errors.AsType[*problem.Error](err); ok && !e.Local && (e.Code == problem.BadRequest || e.Code == problem.NotReady) {

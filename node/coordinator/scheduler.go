@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// timerNow reads the clock of timers and context deadlines. Unlike Settings.Now, it cannot be set.
+// timerNow reads the clock that timers and context deadlines use. Unlike Settings.Now, it cannot be
+// replaced.
 func timerNow() time.Time { return time.Now() }
 
 // scheduler calls fanout.check when it is due. All fanouts share one timer. Most of them finish
@@ -46,7 +47,8 @@ func (s *scheduler) remove(f *fanout) {
 	if f.slot.queued {
 		heap.Remove(&s.mu.queue, f.slot.index)
 	}
-	// Reads are due within milliseconds. Without this, a lightly loaded node would wake after each.
+	// Stop a timer that is about to fire with nothing to do. A read's first check is due within
+	// milliseconds, so a lightly loaded node would otherwise wake up after every read.
 	if len(s.mu.queue) == 0 && !s.mu.firesAt.IsZero() && time.Until(s.mu.firesAt) < checkInterval {
 		s.mu.timer.Stop()
 		s.mu.firesAt = time.Time{}

@@ -2,9 +2,10 @@ package coordinator
 
 import "dynamo/node/causal"
 
-// ShareContext replaces the random nonce in the context of a read by a hash of the versions that
-// it has seen. Clients that read the same versions and write the same value then make one change
-// between them. It suits writes that assign a value, as an import does, and would lose increments.
+// ShareContext replaces the random nonce in the context of a read by a hash of the versions that it
+// has seen. If several clients then read the same versions and write the same value, their writes
+// count as one. This suits writes that assign a value, as an import does, and would lose
+// increments.
 func (c *Coordinator) ShareContext(keyspace string, key []byte, token string) (string, error) {
 	now := c.settings.ClusterNow()
 	t, err := c.settings.Tokens.OpenToken(token, keyspace, key, now, c.settings.Limits.ContextLifetime)

@@ -52,7 +52,7 @@ func (c *Coordinator) visibleState(ctx context.Context, path conflict.Path, p pl
 	return a
 }
 
-// respond is show plus a context for the client's next write.
+// respond returns the result of visibleState together with a context for the client's next write.
 func (c *Coordinator) respond(ctx context.Context, path conflict.Path, p plan, o causal.Object, raw bool) Response {
 	a := c.visibleState(ctx, path, p, o, raw)
 	if path == conflict.PathRead {
@@ -71,7 +71,8 @@ func (c *Coordinator) withToken(p plan, o causal.Object, a Response) Response {
 	return a
 }
 
-// exactToken describes the value that a reader of o has after the answer a.
+// exactToken returns the token for a client that read o and received the response a. The token
+// records whether the client saw a value, siblings or nothing.
 func exactToken(o causal.Object, a Response) causal.Token {
 	switch {
 	case a.Value != nil:
@@ -113,9 +114,10 @@ func etag(p plan, o causal.Object, raw bool) string {
 	return hashETag(all)
 }
 
-// writeETag is the ETag in the answer to a write that left o. Where merges are exact, it matches
-// only if o shows the value that was sent. Otherwise a 304 would give the client a context for
-// changes that it has not seen, and its next write would undo them.
+// writeETag returns the ETag for the response to a write. o is the object after the write. Where
+// merges are exact, the ETag matches a later read only if o shows the value that was sent.
+// Otherwise a 304 would give the client a context for changes that it has not seen, and its next
+// write would undo them.
 func writeETag(p plan, ch change, o causal.Object) string {
 	o = p.visible(o).WithoutMarkers()
 	changesValue := func(v causal.Version) bool {

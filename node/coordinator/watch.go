@@ -39,7 +39,8 @@ func (c *Coordinator) ReadChanged(ctx context.Context, keyspace string, key []by
 	if n := len(c.reachable(p.primaries())); n < min(p.r, p.owners) {
 		return KeyState{}, &problem.Error{Code: problem.QuorumUnmet, Detail: fmt.Sprintf("the read needs %d replicas, %d are reachable", p.r, n), Retryable: true}
 	}
-	// A minimal read may omit the object's past, which is part of the hash.
+	// In a keyspace with ancestors, avoid a minimal read: it may omit Object.Past, which the hash
+	// covers.
 	o, err := c.startRead(ctx, &p, readOptions{minimal: !p.policy.Remembers}).wait()
 	if err == nil && reporter != "" && o.Hash() != hash {
 		o, err = c.joinCopyOf(ctx, reporter, p, o)

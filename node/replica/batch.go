@@ -10,11 +10,12 @@ import (
 	"dynamo/node/wire"
 )
 
-// ErrContended refuses a write that was planned outside the key's queue, if other writes have made
-// the queue necessary since. Nothing is stored.
+// ErrContended means that a write was planned to bypass the key's write queue, but concurrent
+// writes now require it to go through the queue. Nothing was stored.
 var ErrContended = errors.New("replica: the key has become contended")
 
-// mintBatch stores the drafts of w.Batch. It runs under the key's lock.
+// mintBatch assigns dots to the planned versions in w.Batch and returns rec with them added. It
+// runs under the key's lock.
 func (r *Replica) mintBatch(rec store.Record, w *Write, out *Written) (store.Record, error) {
 	if w.Contended != nil && !rec.Object.Context.Equal(w.Batch.Snapshot.Context) && w.Contended(rec.Object) {
 		return store.Record{}, ErrContended
@@ -31,14 +32,15 @@ func (r *Replica) mintBatch(rec store.Record, w *Write, out *Written) (store.Rec
 	batch.ExpireMs = r.opts.Clock.ReclaimMs()
 	o, minted := before.PutBatch(batch, own)
 	if len(o.Versions) > max(len(before.Versions), r.opts.Limits.SiblingRefusal) && !r.mayCollapse(o) {
-		// The batch was planned without the expired siblings.
+		// The planner did not count expired siblings toward the limit, but they cannot be removed while
+		// the clock is not trusted.
 		return store.Record{}, &FullError{len(before.Versions), before.ValueBytes(), "expired siblings are kept until the clocks can be trusted"}
 	}
 	*out = Written{Object: o, Minted: minted, Evicted: evicted(causal.Object{Versions: minted}, causal.Object{}, o)}
 	return store.Record{Object: o, Own: own, Evicted: append(evicted(before, w.Batch.Snapshot, o), out.Evicted...)}, nil
 }
 
-// CheckRoom returns a *FullError if the siblings of a key may not grow by another one.
+// CheckRoom returns a *FullError if a key with these siblings has no room for another one.
 func (r *Replica) CheckRoom(p conflict.Policy, siblings []causal.Version) error {
 	bytes := causal.Object{Versions: siblings}.ValueBytes()
 	if len(siblings) >= r.opts.Limits.SiblingRefusal || len(siblings) > 1 && bytes >= 4*p.MaxValueBytes {

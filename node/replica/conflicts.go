@@ -11,9 +11,9 @@ import (
 	"dynamo/node/wire"
 )
 
-// Conflicts returns the first keys of a keyspace of which this node's copy has several versions, in byte
-// order, strictly after l.After, without their objects. It reads the index and no object; the index is not
-// in the order of the keys, so each call goes through all of the keyspace's part.
+// Conflicts lists the keys after l.After that have siblings on this node, in byte order and without
+// their objects. It reads only the hash tree index. That index is not sorted by key, so each call
+// scans all of the keyspace's entries.
 func (r *Replica) Conflicts(ctx context.Context, l *wire.List) (*wire.ListReply, error) {
 	var h keyHeap
 	more, limit := false, max(l.Limit, 1)

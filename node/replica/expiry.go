@@ -16,8 +16,9 @@ func (r *Replica) expire(o causal.Object) causal.Object {
 	return o.Expire(r.opts.Clock.ReclaimMs())
 }
 
-// mayCollapse is false while the node cannot tell which siblings have expired. A collapse would give
-// those the deadline of the others.
+// mayCollapse reports whether the siblings of o may be replaced by their merged value. It is false
+// if they have deadlines and the clock is not trusted, because an expired sibling would then live
+// on in the merged value.
 func (r *Replica) mayCollapse(o causal.Object) bool {
 	return o.Deadlines().NextMs == 0 || r.opts.Clock.ReclaimMs() != 0
 }

@@ -36,7 +36,7 @@ func (r *Replica) History(m *wire.History) (*wire.HistoryReply, error) {
 			}
 		}
 	}
-	// A version may have moved from a copy to the log between the two reads.
+	// Read the log again: a version may have moved there from its object after the first read.
 	if err := r.opts.Store.History(m.KeyspaceID, m.Dots.Minus(found.dots()), found.add); err != nil {
 		return nil, fmt.Errorf("read version log: %w", err)
 	}
@@ -76,8 +76,9 @@ func (p *historyPage) reply() *wire.HistoryReply {
 	return reply
 }
 
-// evicted returns the versions for the log when an object changes from before to after: those that
-// it has dropped, and those of incoming that are new here but did not fit into its past.
+// evicted returns the versions to append to the version log when an object changes from before to
+// after. These are the versions that the object dropped, and the previously unseen versions of
+// incoming that did not fit into after.Past.
 func evicted(before, incoming, after causal.Object) []causal.Version {
 	if !after.HasHistory() {
 		return nil

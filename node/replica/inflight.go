@@ -24,8 +24,9 @@ type InflightTracker struct {
 	}
 }
 
-// NewInflightTracker starts at generation first, which should exceed those of earlier runs of this
-// node. The time in microseconds does, unless the clock was set back; see [Fenced].
+// NewInflightTracker returns a tracker that starts at generation first, which should exceed all
+// generations that this node used before its restart. The current time in microseconds satisfies
+// that, unless the clock was set back; see [Fenced].
 func NewInflightTracker(first uint64) *InflightTracker {
 	f := &InflightTracker{}
 	f.mu.generation = max(first, 1)
@@ -42,9 +43,12 @@ func (f *InflightTracker) Begin() uint64 {
 	return f.mu.generation
 }
 
-// Extend registers a request that takes over from one of the given generation. If that has ended, or is
-// unknown (0), the request joins the oldest open generation after it. Recurring work must pass its
-// generation: overlapping calls of Extend(0) keep the oldest one open, and barriers never finish.
+// Extend registers work that continues a request of the given generation, and returns the
+// generation to pass to End. If the given one has drained or is unknown (0), the work joins the
+// oldest open generation after it.
+//
+// Recurring work must pass its real generation. Overlapping calls of Extend(0) would keep the
+// oldest generation open, and barriers would never finish.
 func (f *InflightTracker) Extend(generation uint64) uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -115,8 +119,8 @@ func (f *InflightTracker) RaiseGeneration(g uint64) {
 	f.mu.generation = max(f.mu.generation, g)
 }
 
-// fence has the minimum generation that this node accepts from each peer. Garbage collection raises
-// it.
+// fence holds the minimum request generation (see InflightTracker) that this node accepts from each
+// peer. Garbage collection raises it, so that delayed messages cannot restore deleted values.
 type fence struct {
 	mu struct {
 		sync.Mutex

@@ -14,10 +14,11 @@ import (
 // errNotListed means that the key lists are being rebuilt.
 var errNotListed = errors.New("replica: the keys are not listed yet")
 
-// maxKeys bounds one answer.
+// maxKeys is the maximum number of keys in a reply to wire.Keys.
 const maxKeys = 4096
 
-// Keys returns the first keys of a keyspace on one of the lists of this node, in byte order over all partitions, strictly after m.After.
+// Keys lists this node's live keys of a keyspace or, with m.Siblings, its keys with siblings. It
+// returns them in byte order over all partitions, starting after m.After.
 func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, error) {
 	v := r.opts.View()
 	switch {

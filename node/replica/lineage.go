@@ -69,7 +69,7 @@ func (p *lineageCache) get(d causal.Dot) (past causal.Dots, known bool) {
 	return past, known
 }
 
-// servePasts reports on the siblings of a key.
+// servePasts reports which dots each sibling of a key has replaced, as far as they are cached.
 func (r *Replica) servePasts(m *wire.Pasts) (wire.Message, error) {
 	copies, err := r.Inspect(m.Target)
 	if err != nil {

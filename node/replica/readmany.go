@@ -9,7 +9,8 @@ import (
 // readManyBytes is the size at which a reply to ReadMany ends.
 const readManyBytes = 1 << 20
 
-// serveReadMany stops before a read that fails, so an error always concerns the first read.
+// serveReadMany answers the reads in order and stops before the first one that fails. It returns an
+// error only if that is m.Reads[0], so the caller knows which key failed.
 func (r *Replica) serveReadMany(ctx context.Context, m *wire.ReadMany) (wire.Message, error) {
 	out, size := &wire.ReadManyReply{}, 0
 	for i, read := range m.Reads {

@@ -23,7 +23,8 @@ func (r *Replica) MissingSources(t wire.Target) []string {
 	return r.opts.Refill().MissingSources(Ref(r.opts.View(), t, "").Tree())
 }
 
-// checkFilled returns an error if any partition of a keyspace has missing sources.
+// checkFilled returns an error if this node has a new disk that has not yet received the keyspace's
+// data from all other owners.
 func (r *Replica) checkFilled(keyspace uint64) error {
 	if !r.refilling() {
 		return nil

@@ -14,7 +14,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// checkFence refuses objects of a generation that garbage collection has fenced off.
+// checkFence rejects a peer's request if its generation is below the minimum set by garbage
+// collection. Such a request may carry values whose tombstones have been removed.
 func (r *Replica) checkFence(from string, generation uint64) error {
 	minimum, ok := r.fence.passes(from, generation)
 	if ok {
@@ -27,12 +28,16 @@ func (r *Replica) checkFence(from string, generation uint64) error {
 // not change.
 const minGenerationPrefix = ", the least is "
 
-// maxGeneration is more than any clock shows in this millennium, in microseconds.
+// maxGeneration is a sanity limit. Generations start at the Unix time in microseconds, which stays
+// below it in this millennium.
 const maxGeneration = 1 << 56
 
-// Fenced returns the minimum generation that a peer accepts, if err is its refusal. That can exceed
-// the current generation if the clock was set back since an earlier run. New requests are newer all
-// the same, so the caller may pass it to [InflightTracker.RaiseGeneration].
+// Fenced reports whether a peer rejected a request because its generation was too old, and returns
+// the minimum that the peer accepts.
+//
+// The minimum can exceed this node's current generation if its clock was set back before a restart.
+// Requests that start now are still newer than the peer's garbage collection, so the caller may
+// pass the minimum to [InflightTracker.RaiseGeneration].
 func Fenced(err error) (minimum uint64, ok bool) {
 	e, ok := errors.AsType[*problem.Error](err)
 	if !ok || e.Code != problem.Fenced {
@@ -43,8 +48,9 @@ func Fenced(err error) (minimum uint64, ok bool) {
 	return minimum, err == nil && minimum < maxGeneration
 }
 
-// SettleFence rejects objects of older generations from now on, and waits for running requests. It
-// returns the partitions for which this node has hints, or replicas that it does not own.
+// SettleFence prepares this node for garbage collection. It starts rejecting objects from requests
+// older than m.Generations, and waits for running requests. It returns the partitions for which
+// this node has hints, or replicas that it does not own.
 func (r *Replica) SettleFence(ctx context.Context, m *wire.SettleFence) (*wire.SettleFenceReply, error) {
 	for _, g := range m.Generations {
 		if g.Node == r.opts.Self {
@@ -61,13 +67,15 @@ func (r *Replica) SettleFence(ctx context.Context, m *wire.SettleFence) (*wire.S
 	}
 	p, err := r.misplaced(v)
 	if err == nil {
-		// A hint that is gone may be back after a crash, until its removal is durable.
+		// Make earlier hint removals durable. Otherwise a crash could restore a hint that this reply
+		// does not list.
 		err = r.opts.Store.Flush(ctx)
 	}
 	return &wire.SettleFenceReply{Hinted: p}, err
 }
 
-// SettleCheck describes this node's replicas of some keys, once they are durable.
+// SettleCheck returns the hash, age and own actor of this node's replica of each key, for garbage
+// collection. It syncs the store before it replies.
 func (r *Replica) SettleCheck(ctx context.Context, m *wire.SettleCheck) (*wire.SettleCheckReply, error) {
 	v := r.opts.View()
 	ks, ok := v.KeyspaceByID(m.KeyspaceID)
@@ -97,7 +105,8 @@ func (r *Replica) SettleCheck(ctx context.Context, m *wire.SettleCheck) (*wire.S
 	return out, r.opts.Store.Flush(ctx)
 }
 
-// SettleApply durably replaces the replicas that still have the agreed hash, and counts them.
+// SettleApply stores the results of garbage collection. It durably replaces or removes each replica
+// that still has the hash on which the primaries agreed, and returns their number.
 func (r *Replica) SettleApply(ctx context.Context, m *wire.SettleApply) (*wire.SettleApplyReply, error) {
 	v := r.opts.View()
 	ks, ok := v.KeyspaceByID(m.KeyspaceID)

@@ -29,13 +29,14 @@ type FuturePolicy uint8
 const (
 	// FutureRefuse fails the write, so that the coordinator can choose another policy.
 	FutureRefuse FuturePolicy = iota
-	// FutureFollow takes the next millisecond. It is for a writer whose own clock may be wrong.
+	// FutureFollow uses the stored timestamp plus one millisecond. It is for a node whose own clock
+	// may be wrong.
 	FutureFollow
 	// FutureShift adds a multiple of shiftUnitMs to the write's time. The key stays in the future, but
 	// its concurrent writes are ordered by time.
 	FutureShift
-	// FutureReset keeps the write's time. Write.Fetched must be the join of all primaries, so that none
-	// of them holds a concurrent version like y above.
+	// FutureReset keeps the write's time. Write.Fetched must be the join of all primaries, so that
+	// none of them holds a concurrent version with a later timestamp.
 	FutureReset
 )
 

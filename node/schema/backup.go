@@ -56,7 +56,7 @@ type BackupModule struct {
 
 // BackupCompletion reports a complete restore point.
 type BackupCompletion struct {
-	// Time is that of the point's BackupCatalog.
+	// Time is the BackupCatalog.Time from the start of this backup.
 	Time        time.Time `json:"time"`
 	KeyspaceIDs []uint64  `json:"keyspace_ids"`
 }
@@ -75,7 +75,8 @@ const (
 	// RestoreFinish opens the keyspace to clients.
 	RestoreFinish RestoreStep = "finish"
 
-	// RestoreBeginWrites and RestoreFinishWrites only record that a run is in progress.
+	// RestoreBeginWrites and RestoreFinishWrites record the start and end of a restore by ordinary
+	// writes. They have no other effect.
 	RestoreBeginWrites  RestoreStep = "begin-writes"
 	RestoreFinishWrites RestoreStep = "finish-writes"
 )
@@ -100,7 +101,8 @@ type RestoreStatus struct {
 	Finished bool `json:"finished"`
 	// NextPartition is the first partition of the backup that may still be missing.
 	NextPartition int `json:"next_partition"`
-	// InterruptedRun is the start of an unfinished run of the same restore by writes.
+	// InterruptedRun is the start time of an earlier, unfinished attempt at the same restore by
+	// ordinary writes, or zero.
 	InterruptedRun time.Time `json:"interrupted_run,omitzero"`
 	Warning        string    `json:"warning,omitempty"`
 }

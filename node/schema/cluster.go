@@ -24,7 +24,8 @@ type MembershipPlan struct {
 	Moves []MembershipMove `json:"moves"`
 	// Copies has an entry for each keyspace that loses replicas because a member is removed at once.
 	Copies []CopiesLeft `json:"copies,omitempty"`
-	// SetsAside means that Node was refused because of its database, which it now moves aside.
+	// SetsAside means that the cluster had rejected Node because of its existing database, and that
+	// Node now moves that database aside.
 	SetsAside bool `json:"sets_aside,omitempty"`
 	// Cancelled maps each member whose change is cancelled to its new status.
 	Cancelled map[string]string `json:"cancelled,omitempty"`
@@ -37,7 +38,7 @@ type CopiesLeft struct {
 	Keyspace string `json:"keyspace"`
 	N        int    `json:"n"`
 	W        int    `json:"w"`
-	// Left is the minimum over the partitions of the removed member.
+	// Left is the lowest number of remaining copies among the removed member's partitions.
 	Left int `json:"left"`
 	// LostPartitions is the number of partitions that have no copy left.
 	LostPartitions int `json:"lost_partitions,omitempty"`

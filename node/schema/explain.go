@@ -51,7 +51,8 @@ type ExplainVersion struct {
 	Kind string `json:"kind,omitempty"`
 	// Expires is the deadline, or zero for none.
 	Expires time.Time `json:"expires,omitzero"`
-	// Expired is true if the deadline has passed. Deleted is set once the value has been dropped.
+	// Expired is true if the deadline has passed. Deleted becomes true later, when the replica
+	// discards the value.
 	Expired bool `json:"expired,omitempty"`
 }
 

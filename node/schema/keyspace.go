@@ -16,7 +16,8 @@ type KeyspaceInfo struct {
 	TTL           TTL    `json:"ttl,omitempty"`
 	Generation    uint64 `json:"generation"`
 	Resolver      string `json:"resolver_sha256,omitempty"`
-	// LocalR and LocalW make a local quorum the default. R or W is then a majority, its fallback.
+	// LocalR and LocalW make a quorum in the client's zone the default. R or W is then a majority of
+	// N, which applies when no local quorum is possible.
 	LocalR bool `json:"local_r,omitempty"`
 	LocalW bool `json:"local_w,omitempty"`
 	// Warning describes a risk of the options. Only the response to a change has it.
@@ -38,8 +39,8 @@ type KeyspaceChange struct {
 	Durability    *string `json:"durability"`
 	MaxValueBytes *int    `json:"max_value_bytes"`
 	Ancestors     *bool   `json:"ancestors"`
-	// LocalR and LocalW make a local quorum the default, and override R and W. Setting R or W without
-	// them ends that.
+	// LocalR and LocalW make a local quorum the default, and override R and W. A change that sets R
+	// without LocalR, or W without LocalW, turns that default off.
 	LocalR bool `json:"local_r,omitempty"`
 	LocalW bool `json:"local_w,omitempty"`
 	// StaleWrites is "refuse" or "keep". It is omitted if nil, because older nodes reject the field.

@@ -52,8 +52,8 @@ type ResolverUpload struct {
 	// ConfigSize is the size of the configuration that belongs to the version.
 	ConfigSize int           `json:"config_size,omitempty"`
 	Check      ResolverCheck `json:"check"`
-	// Ancestors reports whether the activated resolver merges with ancestors, and AncestorsReason why.
-	// The reason is empty for a candidate.
+	// Ancestors reports whether the activated resolver merges with ancestors. AncestorsReason
+	// explains why or why not, and is empty if the module was not activated.
 	Ancestors       bool   `json:"ancestors"`
 	AncestorsReason string `json:"ancestors_reason,omitempty"`
 	// Fits is the measured size limit for values, or nil if it is unknown.
@@ -65,7 +65,7 @@ type ResolverUpload struct {
 // ResolverFits is the largest size, up to max_value_bytes, at which two values merged within the
 // resolver limits. It is measured on enlarged samples or stored values.
 type ResolverFits struct {
-	// Bytes of each value; 0 if even 8 KiB were too large.
+	// Bytes is the size of each of the two values. It is 0 if even 8 KiB was too large.
 	Bytes int `json:"bytes"`
 	// Limit is the error code for values of twice that size, or empty if no merge failed.
 	Limit string `json:"limit,omitempty"`
@@ -109,7 +109,8 @@ type ResolverCheck struct {
 	AlwaysFails string `json:"always_fails,omitempty"`
 }
 
-// Answered returns the result under the assumption that the generated values cannot occur.
+// Answered returns the result that the check would have if the answer to c.Question were that the
+// generated values cannot occur.
 func (c ResolverCheck) Answered() ResolverCheck {
 	if c.Question == "" {
 		return c

@@ -16,7 +16,7 @@ type ChangeEvent struct {
 	Deleted bool   `json:"deleted"`
 	// Siblings is the number of siblings before merging, or 0 if the key has no value.
 	Siblings int `json:"siblings"`
-	// SiblingValues takes the place of Answer.Siblings.
+	// SiblingValues holds Answer.Siblings, whose JSON name is taken by the count above.
 	SiblingValues []Sibling `json:"sibling_values,omitempty"`
 }
 

@@ -40,7 +40,8 @@ func Disconnected(nc net.Conn, timeout time.Duration) bool {
 		return false
 	}
 	defer func() { _ = c.SetReadDeadline(time.Time{}) }()
-	// A read is not attempted if its deadline has passed, as it can on a busy machine.
+	// Try several times. On a busy machine a short deadline can pass before Read starts, and Read
+	// then fails without looking at the socket.
 	const attempts = 4
 	for range attempts {
 		if c.SetReadDeadline(time.Now().Add(timeout/attempts)) != nil || c.awaitDisconnect() {

@@ -63,7 +63,7 @@ type Door struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	// refusing limits and wg tracks the goroutines that reject connections.
+	// refusing is a semaphore that limits the goroutines that reject connections. wg waits for them.
 	refusing chan struct{}
 	wg       sync.WaitGroup
 

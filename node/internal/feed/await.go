@@ -29,7 +29,8 @@ func (f *Feed) Await(ctx context.Context, keyspace string, key []byte, check Che
 	}
 }
 
-// await reports whether it ended because the hub has stopped.
+// await runs the loop of Feed.Await on this hub. It returns true if the hub stopped, in which case
+// the caller must continue on a new one.
 func (h *hub) await(ctx context.Context, key string, check Check) (stopped bool) {
 	changed := newSignal()
 	h.mu.Lock()

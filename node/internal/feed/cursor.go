@@ -27,19 +27,21 @@ const (
 type cursor struct {
 	// scope identifies the keyspace's configuration and the prefix.
 	scope [8]byte
-	// placement is the result of placementOf when the watch began.
+	// placement is a hash of the active rings and of R when the watch began; see placementOf.
 	placement [8]byte
-	// time is when the watcher had last seen all changes of all but fewer than N members. A tombstone
-	// stays on N members for longer than context_lifetime, so a younger cursor misses no delete.
+	// time is the latest time at which the watcher was behind on fewer than N members. A tombstone
+	// stays on N members for longer than context_lifetime, so a cursor younger than that cannot miss
+	// a delete.
 	time time.Time
-	// entries lacks the members that must be read from the beginning.
+	// entries holds the position on each member. A member without an entry is read from the
+	// beginning.
 	entries []cursorEntry
 }
 
 type cursorEntry struct {
 	member memberHash
-	// position is zero for a deferred member, which was unreachable when the watch began. It starts at
-	// its head on first contact, provided that the placement is still the same.
+	// position is zero for a deferred member, one that was unreachable when the watch began. On first
+	// contact, the watch skips that member's earlier changes, unless cursor.placement is outdated.
 	position wire.Position
 }
 

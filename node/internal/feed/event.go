@@ -49,7 +49,7 @@ func (h *hub) filterChanges(changes []wire.ChangedKey, only *subscriber) []wire.
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.DeleteFunc(changes, func(c wire.ChangedKey) bool {
-		// A read in progress may be about to send an older state.
+		// Keep the change if the key is being read, because that read may send an older state.
 		return h.mu.reading[string(c.Key)] == nil && h.allSentLocked(h.recipientsLocked(c.Key, only), c)
 	})
 }
@@ -65,8 +65,8 @@ func (h *hub) allSentLocked(subscribers []*subscriber, c wire.ChangedKey) bool {
 	return !slices.ContainsFunc(subscribers, func(s *subscriber) bool { return !h.mu.sent.isLast(s.id, string(c.Key), c.Hash) })
 }
 
-// readAndQueue reads a changed key and queues an event for the subscriber only, or for all matching
-// subscribers if that is nil. It returns the subscribers to wake.
+// readAndQueue reads a changed key and queues an event for all matching subscribers or, if the
+// parameter only is not nil, for that one. It returns the subscribers to wake.
 func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedKey, only *subscriber) ([]*subscriber, error) {
 	audience := uint64(allSubscribers)
 	if only != nil {

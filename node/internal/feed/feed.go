@@ -131,7 +131,8 @@ func (f *Feed) prepare(ctx context.Context, keyspace string) (keyspaceConfig, er
 	return c, f.opts.Activate(ctx)
 }
 
-// minReplicas returns the number of members that hold each key at least, even during a move.
+// minReplicas returns the minimum number of members that hold any key of the keyspace, even while
+// data is moving to new owners.
 func minReplicas(v *cluster.View, keyspace string) int {
 	ks, _ := v.Keyspace(keyspace)
 	return max(1, min(ks.N, len(v.Members), len(v.Established(0, ks).Owners)))

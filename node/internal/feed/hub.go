@@ -37,7 +37,7 @@ type hub struct {
 		// reading has a channel for each key that is being read, closed at the end of the read.
 		reading map[string]chan struct{}
 		sent    sentCache
-		// sequence orders subscriptions and the starts of reads.
+		// sequence is a counter that numbers both subscriptions and reads, to tell which began first.
 		sequence uint64
 	}
 }
@@ -52,9 +52,11 @@ type member struct {
 	stop context.CancelFunc
 	// reconnected is nil while polls succeed. Otherwise the next successful poll closes it.
 	reconnected chan struct{}
-	// A new subscriber gets all changes after fetched from the hub.
+	// fetched is the position up to which the hub has polled this member. A new subscriber gets later
+	// changes from the hub, and must fetch earlier ones itself.
 	fetched wire.Position
-	// The events up to committed have been queued. They include all changes before committedAt.
+	// committed is the position up to which events have been queued for the subscribers. Those events
+	// include all changes made before committedAt.
 	committed   wire.Position
 	committedAt time.Time
 }
@@ -74,8 +76,9 @@ func startHub(f *Feed, c keyspaceConfig) *hub {
 	return h
 }
 
-// updateMembers starts and stops polls. The initial members are followed from their heads. Later
-// ones are read from the beginning, because the existing subscribers have no position for them.
+// updateMembers starts polling new members and stops polling removed ones. The initial members are
+// followed from their latest change. Members added later are read from the beginning, because the
+// existing subscribers have no position for them.
 func (h *hub) updateMembers(initial bool) {
 	v := h.feed.opts.Members.View()
 	h.mu.Lock()

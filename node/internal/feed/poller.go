@@ -19,7 +19,8 @@ const (
 	maxFailedKeys = 50_000
 	// maxRetriedKeys is the number of unreadable keys that are retried at a time.
 	maxRetriedKeys = 128
-	// batchDelay follows a reply that needed no read, so that such changes arrive in batches.
+	// batchDelay is the pause after a poll whose changes needed no event. It lets such changes
+	// accumulate, so that they take fewer polls.
 	batchDelay = 2 * time.Millisecond
 )
 
@@ -114,7 +115,8 @@ func (p *poller) deliver(ctx context.Context, changes []wire.ChangedKey, commit 
 	}
 }
 
-// dueRetries removes some failed keys and returns them. The random order of the map gives each a turn.
+// dueRetries removes up to maxRetriedKeys keys from p.failed and returns them, once the retry delay
+// has passed. Random map iteration gives every key a chance.
 func (p *poller) dueRetries() (due []wire.ChangedKey) {
 	select {
 	case <-p.retryTimer:

@@ -26,7 +26,7 @@ func (x *prefixIndex[T]) remove(prefix string, v T) {
 	}
 }
 
-// match returns a new slice.
+// match returns the values whose prefix matches key, in a new slice.
 func (x *prefixIndex[T]) match(key []byte) (values []T) {
 	for n := range x.lengths {
 		if n <= len(key) {

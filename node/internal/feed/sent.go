@@ -3,8 +3,8 @@ package feed
 import "dynamo/node/causal"
 
 const (
-	// maxSentBytes bounds one generation of a sentCache, which counts sentEntryBytes plus the key for
-	// each entry.
+	// maxSentBytes bounds each of the two maps of a sentCache. An entry counts as sentEntryBytes plus
+	// the length of its key.
 	maxSentBytes   = 4 << 20
 	sentEntryBytes = 96
 	// allSubscribers is the audience of an event that went to every matching subscriber.
@@ -26,7 +26,8 @@ type sentKey struct {
 
 type sentEvent struct {
 	hash causal.Hash
-	// sequence is that of the read. Subscribers with a higher id did not get the event.
+	// sequence is the hub's sequence number at the start of the read. Subscribers with a higher id
+	// subscribed later and did not get the event.
 	sequence uint64
 }
 

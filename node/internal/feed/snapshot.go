@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// The number of keys per page adapts so that a page, which a slow client holds, has about pageBytes.
+	// The number of keys per page adapts to keep a page near pageBytes, because the page stays in
+	// memory until the client has received it.
 	firstPageKeys = 16
 	maxPageKeys   = 1000
 	pageBytes     = 1 << 20
@@ -22,7 +23,7 @@ const (
 // snapshot lists the existing keys of a watch.
 type snapshot struct {
 	feed *Feed
-	// next is the request for the page after events. Its After is nil if there is none.
+	// next is the request for the next page. After the last page has been read, next.After is nil.
 	next   coordinator.ListRequest
 	events []*Event
 }

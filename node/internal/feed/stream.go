@@ -79,7 +79,7 @@ func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
 	return s, s.snapshot.readPage(ctx)
 }
 
-// currentCursor returns a cursor at the heads of the members.
+// currentCursor returns a cursor that is positioned after the latest change of each member.
 func (f *Feed) currentCursor(ctx context.Context, config keyspaceConfig, prefix []byte) (cursor, error) {
 	v := f.opts.Members.View()
 	c := cursor{scope: scopeOf(config, prefix), placement: placementOf(v, config.name), time: f.opts.Now()}
@@ -105,8 +105,10 @@ func (f *Feed) currentCursor(ctx context.Context, config keyspaceConfig, prefix 
 		detail := fmt.Sprintf("a new watch needs fewer than N=%d members to be unreachable; unreachable: %s", n, strings.Join(missing, ", "))
 		return c, &problem.Error{Code: problem.QuorumUnmet, Detail: detail, Retryable: true}
 	}
-	// Up to R-1 members can be deferred. Every read then includes a primary that is followed from now
-	// on, and that reports whatever the read has missed. Further members are read from the beginning.
+	// The earlier changes of up to R-1 unreachable members can be skipped when they return. Every
+	// read of R replicas then still includes a primary that is followed from now on, and that primary
+	// reports any change that the read missed. Further unreachable members are read from the
+	// beginning.
 	if ks, ok := v.Keyspace(config.name); ok && !v.Moving() {
 		for _, id := range missing[:min(len(missing), ks.R-1)] {
 			c.entries = append(c.entries, cursorEntry{member: hashMember(id)})
@@ -157,7 +159,8 @@ func (s *Stream) forward(ctx context.Context, sub *subscriber, sink Sink) (err e
 	heartbeat := time.NewTimer(interval)
 	defer heartbeat.Stop()
 	if s.feed.opts.Now().Sub(s.cursor.time) > interval {
-		// Otherwise the cursor of a client that connects only briefly would expire while nothing changes.
+		// Send the first heartbeat early to renew an old cursor. Otherwise, on an idle keyspace, the
+		// cursor of a client that connects only briefly would expire.
 		heartbeat.Reset(interval / 15)
 	}
 	for isolated := 0; err == nil; {
@@ -189,7 +192,8 @@ func (s *Stream) sendQueued(sub *subscriber, sink Sink) error {
 		return err
 	}
 	defer sub.release(events)
-	// The old cursor decides: once it has expired, a later poll may have missed a collected tombstone.
+	// Check the old cursor before replacing it. If it has expired, the polls since then may have
+	// missed a tombstone that was garbage collected.
 	if err := s.checkCursor(); err != nil {
 		return err
 	}

@@ -32,7 +32,8 @@ type subscriber struct {
 	start cursor
 	abort context.CancelCauseFunc
 	wake  signal
-	// progress has the members that the hub had at the subscription. The map is not modified.
+	// progress holds the subscriber's position on each member that the hub followed when it
+	// subscribed. No entries are added or removed later.
 	progress map[*member]*progress
 
 	closed bool
@@ -46,7 +47,7 @@ type subscriber struct {
 // progress is a subscriber's own position on a member.
 type progress struct {
 	position wire.Position
-	// deferred is described at cursorEntry.
+	// deferred is true if the member was unreachable when the watch began and has no position yet.
 	deferred bool
 	// caughtUp means that the hub delivers all changes after position.
 	caughtUp bool

@@ -39,7 +39,8 @@ func returns(s object) object { return object{"200": jsonBody("Success.", s)} }
 
 func noContent() object { return object{"204": object{"description": "Success."}} }
 
-// stream is the schema of a sequence of JSON documents, which OpenAPI 3.0 cannot express.
+// stream returns the schema of a sequence of JSON documents. OpenAPI 3.0 cannot express one, so it
+// is a string with the item's schema in an extension field.
 func stream(item object) object { return with(typed("string"), "x-item-schema", item) }
 
 func (ops operations) addValues(s schemas) {

@@ -8,7 +8,8 @@ func (t *Tracker) Met() bool {
 	return have >= need
 }
 
-// Progress returns how many replicas count and how many are needed, in the set that lacks the most.
+// Progress returns the number of acknowledgements that count and the number required. If the
+// request needs a quorum in several sets, the numbers are for the set furthest from its quorum.
 func (t *Tracker) Progress() (have, need int) {
 	if t.Local() {
 		return t.weakest(0, t.plan.Local...)
@@ -26,13 +27,15 @@ func (t *Tracker) Progress() (have, need int) {
 	case !relaxed:
 		return t.weakest(fallbacks, t.plan.Sets...)
 	case exhausted:
-		// The new owners have part of the data, so as a last resort they count like fallbacks.
+		// The new owners have only part of the data. With no other node left to ask, they count like
+		// fallbacks.
 		fallbacks = t.ackedOutside(t.plan.Sets[0])
 	}
 	return t.weakest(fallbacks, t.plan.Sets[0])
 }
 
-// Local reports whether Met refers to the local quorum.
+// Local reports whether the request is still aiming for a quorum in the client's zone. A sloppy
+// request switches to the cluster-wide quorum when too few local primaries can still reply.
 func (t *Tracker) Local() bool {
 	for _, s := range t.plan.Local {
 		if t.plan.Sloppy && t.count(s, isAcked)+t.count(s, isAwaited) < s.Need {

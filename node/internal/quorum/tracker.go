@@ -28,13 +28,15 @@ type Plan struct {
 	Primaries, Fallbacks []string
 	// Need is R or W.
 	Need int
-	// Sets replaces Need while the key is moving. It has one set for each active ring and N, so that
-	// the quorum overlaps that of a node which knows only one of them. The first set has all data.
+	// Sets replaces Need while the key is moving to other owners. There is one set for each active
+	// combination of ring and N. The request needs a quorum in each, so that it overlaps with the
+	// requests of nodes that know only one combination. The first set is the old owners, which have
+	// all data.
 	Sets []Set
 	// Local, if not empty, asks for a local quorum. It has the primaries in the client's zone for each
 	// active ring and N. If too few of them are left, a sloppy request uses Need or Sets instead.
 	Local []Set
-	// Sloppy lets fallbacks count.
+	// Sloppy lets fallback nodes count toward the quorum in place of unavailable primaries.
 	Sloppy bool
 	// Read distinguishes reads from writes.
 	Read     bool
@@ -78,7 +80,7 @@ type Tracker struct {
 	replicas []replica
 	failures []Failure
 	askedAll bool
-	// slow records that some replica has exceeded its hedge delay.
+	// slow is set once any replica has been reported to Slow.
 	slow bool
 }
 
@@ -110,7 +112,8 @@ func (t *Tracker) Expect(target Target) {
 	}
 }
 
-// AskQuorum asks just enough reachable primaries for a quorum. If there are too few, it is AskAll.
+// AskQuorum asks just enough reachable primaries for a quorum. If there are too few, it calls
+// AskAll.
 func (t *Tracker) AskQuorum() {
 	sets := t.plan.Sets
 	switch {
@@ -184,7 +187,8 @@ func (t *Tracker) Ack(node string) {
 	}
 }
 
-// Exclude reports a reply that must not count, from a node that needs no fallback.
+// Exclude records that a node's reply must not count toward the quorum, and asks the remaining
+// primaries. Unlike Fail, it does not ask a fallback in the node's place.
 func (t *Tracker) Exclude(node string, err error) {
 	if r := t.find(node); r.state == pending {
 		r.state = failed
@@ -208,7 +212,8 @@ func (t *Tracker) Slow(node string) {
 	t.replace(node)
 }
 
-// Unreachable records that the failure detector has lost a node. A fallback may now count for it.
+// Unreachable records that the failure detector now considers a node down. From then on, a fallback
+// may count in its place.
 func (t *Tracker) Unreachable(node string) { t.find(node).unreachable = true }
 
 // Expire fails all outstanding requests, and asks no further nodes.

@@ -30,8 +30,9 @@ type Write struct {
 // identifiedByValue reports whether the write's id is only a hash of its value.
 func (w Write) identifiedByValue() bool { return w.Token.Kind == causal.TokenNone && !w.Keyed }
 
-// Presearch looks for copies of a write that is far behind, so that the key's queue does not have
-// to. The queue repeats a search that found a gap.
+// Presearch searches the version log for an earlier attempt of w if its context is more than
+// PageDots versions behind o. Doing this before w is queued keeps the long search from blocking the
+// key's other writes. If versions are missing from the log, Batch.Put searches again.
 func (w *Write) Presearch(o causal.Object, log Log) {
 	behind := o.Basis().All().Minus(w.Token.Seen.All())
 	if w.Token.Kind == causal.TokenNone || !behind.Exceeds(PageDots) {
@@ -46,7 +47,8 @@ func (w *Write) Presearch(o causal.Object, log Log) {
 	}
 }
 
-// IsRetry reports whether o has a copy of a write that a nonce or an idempotency key identifies.
+// IsRetry reports whether o already contains an earlier attempt of w. It returns false unless w is
+// identified by its token's nonce or by an idempotency key.
 func (w Write) IsRetry(o causal.Object, log Log) bool {
 	if !w.Token.Exact() && !w.Keyed {
 		return false
@@ -66,15 +68,17 @@ func (w Write) IsRetry(o causal.Object, log Log) bool {
 // Options configure a Batch.
 type Options struct {
 	// Merge merges each write into the current value, and refuses it if that cannot be done exactly.
-	// Otherwise a concurrent write becomes a sibling, which is safe if it does not need the queue.
+	// Otherwise a concurrent write becomes a sibling, which is safe only if NeedsQueue is false for
+	// it.
 	Merge bool
-	// Checkpoints stores the merged value. It needs a lawful resolver.
+	// Checkpoints stores the merged value as a new version. It requires a resolver that has passed
+	// the check of the merge laws.
 	Checkpoints bool
 	// KeepStale stores a write as a sibling if its history is missing, instead of refusing it.
 	KeepStale bool
 	// MaxSiblings is the number of siblings from which a key counts as contended.
 	MaxSiblings int
-	// CheckRoom returns an error if the siblings may not grow by another one. It may be nil.
+	// CheckRoom returns an error if there is no room for another sibling. It may be nil.
 	CheckRoom func(siblings []causal.Version) error
 }
 
@@ -84,7 +88,8 @@ type Batch struct {
 	r    *Replayer
 	opts Options
 	plan causal.Batch
-	// siblings and seen are those of the object with the drafts so far.
+	// siblings and seen are the siblings and the history that the object would have if the drafts
+	// added so far were stored.
 	siblings []causal.Version
 	seen     causal.Dots
 	// current is the merged value, without drafts that could not be merged. It is computed on first
@@ -173,7 +178,9 @@ func (b *Batch) findDuplicate(w Write, seen causal.Dots) (dot causal.Dot, found 
 	return b.r.findDuplicate(w.ID, b.seen.Minus(seen).Minus(w.searched))
 }
 
-// changeOf describes a write. If its base cannot be found, the change has none and the error says why.
+// changeOf returns the Change to store with w, including its base, the value that the client had
+// read. If the base cannot be found, it returns a Change without a base, and the reason as an
+// error.
 func (b *Batch) changeOf(w Write, seen causal.Dots) (causal.Change, error) {
 	switch w.Token.Kind {
 	case causal.TokenNone:
@@ -198,8 +205,8 @@ var (
 	errNoCheckpoint = errors.New("the context needs a resolver that has passed the law check")
 )
 
-// mergeIn returns the current value with a draft. If the object has a copy of the draft, only its
-// deadline and metadata count.
+// mergeIn returns the result of merging the draft v into the current value. If hasCopy is set, the
+// object already contains the same write, and only v's deadline and metadata are merged.
 func (b *Batch) mergeIn(v version, hasCopy bool) (State, error) {
 	blind := v.kind() == causal.KindNoContext
 	if !b.opts.Merge || blind && !b.opts.Checkpoints {
@@ -281,7 +288,7 @@ type Operation struct {
 	// After is a context that the current value must include.
 	After  causal.Token
 	TimeMs uint64
-	// Apply returns the new value. A deleted value stands for none.
+	// Apply computes the new value from the current one. A tombstone means that the key has no value.
 	Apply func(current causal.Value) (causal.Value, error)
 }
 
@@ -309,7 +316,8 @@ func (b *Batch) Update(op Operation) (Receipt, error) {
 	}
 	receipt := Receipt{Inexact: cmp.Or(b.r.Inexact, b.currentInexact)}
 	if op.Idempotent {
-		// Even without an effect: a late retry could have one.
+		// Record the key even if the operation changed nothing, because a later retry could change the
+		// value.
 		b.plan.Operations = b.plan.Operations.With(op.Key, op.TimeMs)
 	} else if value.EqualIgnoringTimes(&s.Value) && value.ExpiresMs == s.Value.ExpiresMs {
 		return receipt, nil
@@ -319,7 +327,7 @@ func (b *Batch) Update(op Operation) (Receipt, error) {
 	return receipt, nil
 }
 
-// Rebase returns current with the change from base to value.
+// Rebase applies the change from base to value to current, and returns the result.
 func (b *Batch) Rebase(current, base, value causal.Value) (causal.Value, error) {
 	s, v := State{Value: current}, version{Version: &causal.Version{Value: value}}
 	if b.r.resolver.IgnoresAncestor {
@@ -328,8 +336,9 @@ func (b *Batch) Rebase(current, base, value causal.Value) (causal.Value, error) 
 	return b.r.mergeThreeWay(base, s, v)
 }
 
-// RequestCheckpoint adds a checkpoint if the siblings can be merged, but only with the log. Siblings
-// that are all checkpoints of the same writes need no log, so checkpoints stop when writes stop.
+// RequestCheckpoint makes Finish add a checkpoint if merging the siblings succeeds but needs the
+// version log. Concurrent checkpoints of the same writes merge without the log, so they do not
+// trigger further checkpoints.
 func (b *Batch) RequestCheckpoint() {
 	if !b.Changed() && b.opts.Checkpoints && NeedsLog(b.r.object) {
 		_, err := b.Current()
@@ -361,7 +370,8 @@ func (b *Batch) add(v version, context causal.Context) causal.Dot {
 	return v.Dot()
 }
 
-// supersede removes the versions that had lapsed when a writer read the key.
+// supersede makes the batch remove the versions that had already expired when a writer read the
+// key.
 func (b *Batch) supersede(lapsed causal.Dots) {
 	b.plan.Lapsed = b.plan.Lapsed.Union(lapsed)
 	b.siblings = slices.DeleteFunc(b.siblings, func(s causal.Version) bool { return s.Live.SubsetOf(lapsed) })

@@ -99,7 +99,8 @@ func (r *Replayer) common(a State, b version) (start State, writes []causal.Dot,
 	return start, writes, err
 }
 
-// mergeFrom merges a and b, whose ancestor is start with the shared writes.
+// mergeFrom merges a and b three ways. It builds their ancestor by replaying the shared writes on
+// start.
 func (r *Replayer) mergeFrom(start State, shared []causal.Dot, a State, b version) (causal.Value, error) {
 	ancestor, err := r.replay(start, shared, a.Seen.Intersect(b.seen))
 	if err != nil {
@@ -108,8 +109,8 @@ func (r *Replayer) mergeFrom(start State, shared []causal.Dot, a State, b versio
 	return r.mergeThreeWay(ancestor, a, b)
 }
 
-// combineInSteps is combine for sides that have no ancestor with their shared writes. An operation
-// that both sides ran may depend on what each did before:
+// combineInSteps is used by combine when the shared writes cannot be replayed into a common
+// ancestor. An operation that both sides ran may depend on what each did before:
 //
 //	a: 0 → add 3 → take 2 → …     Nothing can be taken from 0, and with 0 as the ancestor the
 //	b: 0 → add 4 → take 2 → …     retry would count twice.

@@ -25,7 +25,8 @@ func NeedsQueue(o causal.Object, w Write, maxSiblings int) bool {
 	}
 	r := dryRun(o)
 	if t.Kind == causal.TokenNone {
-		// The client's next write, with the context of this one, is compared with the whole history.
+		// Queue the write if the object does not hold the key's whole history. The client's next write
+		// will have seen only this one, so merging it needs all of that history.
 		return r.scanWrites(r.seen, func(causal.Summary) {}) != nil
 	}
 	if !t.Lapsed.Empty() && (t.Partial || !t.Lapsed.Intersect(r.seen).Empty()) {
@@ -72,7 +73,8 @@ func unionAndIntersection(versions []version) (some, all causal.Dots) {
 	return some, all
 }
 
-// dryRun returns a Replayer without a log, whose merges only pick a side.
+// dryRun returns a Replayer for finding out which versions a merge of o needs. It has no version
+// log, and its resolver simply returns the first input.
 func dryRun(o causal.Object) *Replayer {
 	return New(o, nil, Resolver{MergesDeletes: true, Merge: func(_ causal.Ancestor, a, _ causal.Version) (causal.Value, error) {
 		return a.Value, nil

@@ -10,7 +10,8 @@ import (
 // Deletes overlap instead of adding up. Two clients that read 5 and delete the key remove 5, not 10,
 // so the 3 that a third client has added meanwhile must stay.
 
-// applyChange returns the value of s with the change from base to w. s has no copy of w.
+// applyChange applies the change from base to w to the value of s. The caller must have checked
+// that s does not already contain this write.
 func (r *Replayer) applyChange(base causal.Value, s State, w version) (_ causal.Value, err error) {
 	if w.Deleted && !base.Deleted && !s.Value.Deleted {
 		if base, err = r.leftToDelete(base, s, w); err != nil {
@@ -20,7 +21,8 @@ func (r *Replayer) applyChange(base causal.Value, s State, w version) (_ causal.
 	return r.mergeThreeWay(base, s, w)
 }
 
-// leftToDelete returns the part of the base of the delete w that no other delete in s has removed.
+// leftToDelete returns the part of base that the delete w still has to remove, because no
+// concurrent delete in s has removed it. base is the value that w's client had read.
 func (r *Replayer) leftToDelete(base causal.Value, s State, w version) (causal.Value, error) {
 	others, err := r.deletesAmong(s.Seen.Minus(w.seen))
 	switch {
@@ -40,9 +42,9 @@ func (r *Replayer) leftToDelete(base causal.Value, s State, w version) (causal.V
 	return base, nil
 }
 
-// combineDeleted is combine for sides that both have deletes. Their ancestor must lack what both
-// have deleted, or that would be removed twice. copies are the writes of a that b has as retries.
-// ok is false if the deletes are not known to overlap.
+// combineDeleted implements combine for the case that both sides contain deletes. Their ancestor
+// must lack what both have deleted, or that would be removed twice. copies are the writes of a that
+// b has as retries. ok is false if the deletes are not known to overlap.
 func (r *Replayer) combineDeleted(a State, b version, copies []causal.Dot) (value causal.Value, ok bool, err error) {
 	inA, errA := r.deletesAmong(a.Seen.Minus(b.seen))
 	inB, errB := r.deletesAmong(b.seen.Minus(a.Seen))
@@ -90,7 +92,7 @@ func (r *Replayer) mergeRecreated(a State, b version, deletes []version, copies 
 }
 
 // deletesAmong returns a bounded number of the deletes among dots, largest history first. It leaves
-// out detached ones, whose clients held less than their histories.
+// out deletes of KindDetached, because their clients had not seen all changes in their histories.
 func (h *history) deletesAmong(dots causal.Dots) ([]version, error) {
 	var found []causal.Dot
 	err := h.scanWrites(dots, func(s causal.Summary) {

@@ -6,9 +6,10 @@ import (
 	"dynamo/node/causal"
 )
 
-// Merges leave out expired siblings. The dots that only those had seen have lapsed: the object's
-// context covers them, but its value does not contain their changes. A write supersedes lapsed dots
-// without taking them into its history, so a value still has exactly the writes of its history:
+// Merges leave out expired siblings. A dot is called lapsed if only expired siblings had seen it:
+// the object's context covers them, but its value does not contain their changes. A write
+// supersedes lapsed dots without taking them into its history, so a value still has exactly the
+// writes of its history:
 //
 //	a:1 = 5    expires
 //	a:2 = 1    written after a 404, with the history {a:2}
@@ -18,10 +19,12 @@ import (
 //
 // This package reads no clock. Callers apply [causal.Object.Expire] first.
 
-// maxLapsedRuns bounds the runs of lapsed dots in a token, apart from its heads.
+// maxLapsedRuns is the number of ranges above which Token.Lapsed is shortened. Lapsed dots that are
+// among the token's heads are always kept.
 const maxLapsedRuns = 32
 
-// withLapsed records the lapsed dots of o in a token that has seen all of o.
+// withLapsed sets t.Lapsed to the dots that only expired versions of o had seen. t must cover all
+// of o.
 func withLapsed(t causal.Token, o causal.Object) causal.Token {
 	if len(o.Versions) == 1 && !o.HasMarker() {
 		if h := o.Versions[0].History; h == nil || h.Seen.Context.Covers(o.Context) {
@@ -29,7 +32,8 @@ func withLapsed(t causal.Token, o causal.Object) causal.Token {
 		}
 	}
 	if t.Lapsed = newHistory(o, nil).lapsed; len(t.Lapsed) > maxLapsedRuns {
-		// One run stays, to tell seenBy that it must take the history from the heads.
+		// Keep one range, so that Lapsed is not empty. Together with Partial, that tells seenBy to
+		// rebuild the history from the token's heads.
 		t.Lapsed, t.Partial = t.Lapsed.Intersect(t.Heads).Union(t.Lapsed[:1:1]), true
 	}
 	return t
@@ -38,7 +42,7 @@ func withLapsed(t causal.Token, o causal.Object) causal.Token {
 // liveHeads returns the heads of a token that had not expired when it was issued.
 func liveHeads(t causal.Token) causal.Dots { return t.Heads.Minus(t.Lapsed) }
 
-// all returns the dots that the object has seen, including lapsed ones.
+// all returns the dots that the object has seen, including those of expired versions.
 func (h *history) all() causal.Dots { return h.seen.Union(h.lapsed) }
 
 // coveredBy returns the dots that a write supersedes, given its token and the result of seenBy.
@@ -63,9 +67,10 @@ func (h *history) findLapsedDuplicate(w Write) (causal.Dot, bool) {
 	return causal.Dot{}, false
 }
 
-// changeOfSuccessor describes a write over the one version of its token. That parent is its base. If
-// the parent can expire, the base is stored too: a replica that misses the write turns the parent
-// into a marker, which then replaces it in every copy's past.
+// changeOfSuccessor returns the Change for a write whose client read a single version. That parent
+// version is the write's base, so the base normally need not be stored. It is stored if the parent
+// has a deadline: a replica that misses the write turns the parent into an expiry marker, and joins
+// then erase the parent's value on all replicas.
 func (h *history) changeOfSuccessor(w Write) causal.Change {
 	dot, _ := liveHeads(w.Token).Min()
 	parent, ok := h.lookup(dot)
@@ -80,7 +85,8 @@ func (h *history) hasMarkerIn(seen causal.Dots) bool {
 	return slices.ContainsFunc(h.known, func(v version) bool { return v.Expired && v.Label.SubsetOf(seen) })
 }
 
-// recoverValue returns the value of a history with markers, from a write that stored it as its base.
+// recoverValue returns the value that the key had at the history seen, after expiry has erased it.
+// It looks for a later write that stored this value as its base.
 func (h *history) recoverValue(seen causal.Dots) (causal.Value, error) {
 	isSuccessor := func(v version) bool { return v.kind() == causal.KindFromBase && v.seen.Minus(v.Label).Equal(seen) }
 	if !slices.ContainsFunc(h.known, isSuccessor) {

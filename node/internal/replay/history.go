@@ -46,7 +46,7 @@ func (emptyLog) Summaries(causal.Dots) []causal.Summary { return nil }
 func (emptyLog) Versions(causal.Dots) []causal.Version  { return nil }
 func (emptyLog) Incomplete() bool                       { return false }
 
-// version is a version with its history as a set, which includes its label.
+// version pairs a causal.Version with the set of dots that it has seen, including its own.
 type version struct {
 	*causal.Version
 	seen causal.Dots
@@ -78,7 +78,7 @@ type history struct {
 	lapsed causal.Dots
 	// known are the versions from the object, the log and the batch.
 	known []version
-	// summaries caches those of the log and of known[:summarized].
+	// summaries caches the summaries fetched from the log and those of known[:summarized].
 	summaries  map[causal.Dot]causal.Summary
 	summarized int
 	usedLog    bool
@@ -106,7 +106,7 @@ func newHistory(o causal.Object, log Log) history {
 	return h
 }
 
-// complete adds the histories of the known versions in seen.
+// complete extends seen by the history of each known version whose dots it contains.
 func (h *history) complete(seen causal.Dots) causal.Dots {
 	for _, v := range h.known {
 		if !v.seen.SubsetOf(seen) && v.Label.SubsetOf(seen) {
@@ -146,7 +146,8 @@ func (h *history) lookup(d causal.Dot) (found version, ok bool) {
 	return found, ok
 }
 
-// fetch makes the versions with these dots known, as far as the log has them.
+// fetch loads the versions with the given dots from the log into h.known. It skips those that the
+// log does not have.
 func (h *history) fetch(dots causal.Dots) {
 	for _, v := range h.known {
 		if dots = dots.Minus(v.Label); dots.Empty() {

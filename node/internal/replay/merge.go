@@ -10,7 +10,7 @@ import (
 
 // Reasons why a merge is not exact, as clients see them.
 const (
-	// InexactNoContext: a write without a context met a value.
+	// InexactNoContext: a write without a context was merged with an existing value.
 	InexactNoContext = "no-context"
 	// InexactDelete: a value won over a concurrent delete that the resolver cannot merge.
 	InexactDelete = "concurrent-delete"
@@ -21,9 +21,10 @@ const (
 // Resolver is the keyspace's merge function and its abilities.
 type Resolver struct {
 	Merge causal.MergeFunc
-	// WantsDeleted passes tombstones to all merges, and MergesDeletes to those with an ancestor.
+	// WantsDeleted means that the resolver receives tombstones in all merges. MergesDeletes means
+	// that it receives them in merges that have an ancestor.
 	WantsDeleted, MergesDeletes bool
-	// IgnoresAncestor merges two ways, which needs no history.
+	// IgnoresAncestor means that the resolver only does two-way merges, which need no history.
 	IgnoresAncestor bool
 }
 
@@ -152,8 +153,9 @@ func (r *Replayer) add(s State, v version) (causal.Value, error) {
 	return r.combine(s, v)
 }
 
-// apply returns the value of s with the change of one write, unless s has a copy of that write. A
-// writer cannot have seen a copy of its own write, so only the rest of s is searched.
+// apply applies the change made by the write w to the value of s, unless s already contains another
+// attempt of that write. A writer cannot have seen such an attempt, so only the dots of s outside
+// w's history are searched.
 func (r *Replayer) apply(s State, w version) (causal.Value, error) {
 	switch {
 	case w.History == nil || w.collapsed():
@@ -171,8 +173,9 @@ func (r *Replayer) apply(s State, w version) (causal.Value, error) {
 	return r.applyChange(base, s, w)
 }
 
-// replay applies writes to s in causal order. All writes in the set within are in s or among them.
-// A write that had seen others must make the same change without those, or the error is errDependent.
+// replay applies writes to s in causal order. Every write in the set within must be in s or in
+// writes. If a write had seen dots outside within, replay checks that it has the same effect
+// without them, and otherwise returns errDependent.
 func (r *Replayer) replay(s State, writes []causal.Dot, within causal.Dots) (causal.Value, error) {
 	versions, err := r.inCausalOrder(writes)
 	if err != nil {

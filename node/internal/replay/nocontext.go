@@ -8,8 +8,8 @@ import (
 	"dynamo/node/causal"
 )
 
-// blindWindow is the number of each actor's latest dots in which the copy of a write without a
-// context is looked for.
+// blindWindow limits the search for an earlier attempt of a write without a context. Only this many
+// of each actor's latest dots are searched.
 const blindWindow = 256
 
 // findBlindDuplicate is like findDuplicate, but for a write without a context, whose id is only a
@@ -81,8 +81,8 @@ func (r *Replayer) mergeInTimeOrder(heads []version) (value causal.Value, ok boo
 	return value, !errors.Is(err, ErrHistory), err
 }
 
-// sortByTime sorts writes that are in causal order by time. Whatever the clocks say, each stays
-// after those that it had seen.
+// sortByTime reorders writes by timestamp. The input must be in causal order. Even with skewed
+// clocks, each write stays after the writes that it had seen.
 func sortByTime(writes []version) {
 	times := make(map[*causal.Version]uint64, len(writes))
 	for i, w := range writes {
@@ -100,7 +100,8 @@ func (r *Replayer) applyBlind(s State, w version) (causal.Value, error) {
 	if _, found := r.findBlindDuplicate(w.History.ID, s.Seen); found {
 		return s.Value, nil
 	}
-	// The writer may not have been told: its coordinator may have had no value.
+	// Report the inexact merge to readers. The writer got no such warning if its coordinator had no
+	// value for the key.
 	overridable := func(v version) bool {
 		return v.kind() != causal.KindNoContext && !v.Deleted && v.Label.SubsetOf(s.label)
 	}

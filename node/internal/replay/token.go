@@ -6,8 +6,8 @@ import (
 	"dynamo/node/causal"
 )
 
-// maxSingleRuns bounds the runs of single dots in the token of a client that keeps writing without
-// reading. Beyond it the token is detached.
+// maxSingleRuns bounds the ranges in Token.Seen.Dots, which grow while a client keeps writing
+// without reading. At the limit, the client gets a token of kind TokenDetached instead.
 const maxSingleRuns = 64
 
 // NewToken returns a token of the given kind that has seen all of o.
@@ -32,7 +32,8 @@ func hasOperations(o causal.Object) bool {
 type Receipt struct {
 	// Inexact is the reason why the write was not merged exactly, or empty.
 	Inexact string
-	// dot is that of the write's draft, or of an earlier copy. It is zero for an operation.
+	// dot identifies the write's draft or, for a retry, the version that an earlier attempt stored.
+	// It is zero for an operation.
 	dot   causal.Dot
 	token causal.Token
 }
@@ -66,7 +67,9 @@ func (r *Replayer) seenBy(t causal.Token) (causal.Dots, error) {
 	case t.Expired && (t.Seen.IsZero() || !t.Heads.SubsetOf(r.seen)):
 		return nil, errMissing
 	case t.Operations && !t.Heads.SubsetOf(r.all()) && (t.Kind != causal.TokenNothing || r.log.Incomplete()):
-		// The write would have the effects of operations without their keys, so retries would run again.
+		// The client's value includes the effects of operations whose idempotency keys this object
+		// lacks. If the write were stored without those keys, a retried operation would be applied
+		// twice.
 		return nil, errMissing
 	case t.Partial || t.Expired:
 		found, err := r.versions(heads)
@@ -95,7 +98,8 @@ func (r *Replayer) checkExpired(seen causal.Dots) error {
 	return err
 }
 
-// valueFromToken returns the value that came with a token whose history is seen.
+// valueFromToken reconstructs the value that the client held when it received t. seen is the result
+// of seenBy for t.
 func (r *Replayer) valueFromToken(t causal.Token, seen causal.Dots) (causal.Value, error) {
 	t.Heads = liveHeads(t)
 	switch t.Kind {
