@@ -12,8 +12,9 @@ import (
 	"dynamo/node/wire"
 )
 
-// ErrRestart is passed to [Options.Fatal] after an administrator has joined a node that was refused
-// because of its database. Close the node and open it again: it then sets the database aside.
+// ErrRestart is passed to [Options.Fatal] when an administrator runs "dynamo cluster join" for a
+// node that the cluster had refused because of its database. The caller must close the node and
+// open it again. The node then moves the old database aside and starts with an empty one.
 var ErrRestart = admit.ErrRestart
 
 // directoryCheckInterval is the pause between checks that the data directory is still in place.
@@ -74,11 +75,11 @@ func (n *Node) admitHello(h peer.Hello) error {
 // staleIdentityError tells the peer that its data directory is an old copy.
 type staleIdentityError struct{ error }
 
-// Stale is checked by package peer.
+// Stale implements the interface by which package peer recognizes this kind of refusal.
 func (staleIdentityError) Stale() bool { return true }
 
 // notMemberError tells the peer that it is not a member.
 type notMemberError struct{ error }
 
-// Outsider is checked by package peer.
+// Outsider implements the interface by which package peer recognizes this kind of refusal.
 func (notMemberError) Outsider() bool { return true }

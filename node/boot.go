@@ -16,7 +16,8 @@ const (
 	recoveryPollInterval = 20 * time.Millisecond
 )
 
-// becomeReady runs the startup steps that must finish before this node issues dots.
+// becomeReady runs the startup steps that must finish before this node coordinates writes, and then
+// closes n.ready.
 func (n *Node) becomeReady() {
 	select {
 	case <-n.admission.Joined():
@@ -40,15 +41,18 @@ func (n *Node) becomeReady() {
 	}
 }
 
-// startFormat runs before the node is ready, so that its first request finds format 3 available and
-// ancestors in effect where the members allow it. Background jobs retry and report failures.
+// startFormat brings the node's storage format state up to date and enables ancestors in the
+// keyspaces that ask for them, if all members support that. It runs before the node is ready, so
+// that the first request can already use both. Errors are ignored here because background jobs
+// retry both steps and report failures.
 func (n *Node) startFormat() {
 	_ = n.format.Sync(n.ctx)
 	n.wg.Go(func() { n.format.Run(n.ctx) })
 	_ = n.Keyspaces().EnableAncestors(n.ctx)
 }
 
-// awaitClocks waits until a majority of clocks has been read, or that has timed out.
+// awaitClocks waits until the node has read the clocks of a majority of the members, or until the
+// attempt times out.
 func (n *Node) awaitClocks() {
 	select {
 	case <-n.clocksRead:

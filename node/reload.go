@@ -24,7 +24,8 @@ func (n *Node) openReloader() error {
 // restart. If c is rejected, nothing changes.
 func (n *Node) Reload(c *config.Cluster) error { return n.reloader.Apply(c) }
 
-// setSecrets skips an injected gossip or transport that does not use secrets.
+// setSecrets passes new cluster secrets to gossip, the peer transport and the key of context
+// tokens. It skips an injected gossip or transport that does not use secrets.
 func (n *Node) setSecrets(secret string, others []string) error {
 	if g, ok := n.gossip.(interface{ SetSecrets(string, ...string) error }); ok {
 		if err := g.SetSecrets(secret, others...); err != nil {

@@ -109,7 +109,8 @@ func (n *Node) openRepairer() error {
 	return nil
 }
 
-// onUnpurge keeps this node out of read quorums until it has fetched the keyspace that it had purged.
+// onUnpurge is called when a keyspace that this node had already purged is undeleted. It keeps the
+// node out of read quorums until anti-entropy has fetched the data again.
 func (n *Node) onUnpurge() {
 	if n.unpurged.Store(true); n.serving.Load() {
 		n.repairer.Recover()

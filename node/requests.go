@@ -11,8 +11,9 @@ import (
 	"dynamo/node/replica"
 )
 
-// recentRestartPeriod is how long after a crash a node forwards writes that would add its new
-// actor to an already large context.
+// recentRestartPeriod is how long a node counts as recently restarted after a crash. A crash gives
+// the node a new actor. During this period it forwards a write to another primary rather than add
+// that actor to a causal context that is already large.
 const recentRestartPeriod = time.Hour
 
 func (n *Node) openReplica() error {

@@ -8,8 +8,9 @@ import (
 
 func autoAncestorsKey(keyspace string) string { return "auto-ancestors/" + keyspace }
 
-// StartAncestors sets Remembers in all keyspaces that have Ancestors. The caller has checked that
-// every member can read objects with ancestors.
+// StartAncestors puts the ancestors option into effect ([Keyspace.Remembers]) in all keyspaces that
+// ask for it ([Keyspace.Ancestors]). The caller must have checked that every member can read
+// objects with ancestors.
 func (s *State) StartAncestors(ctx context.Context) error {
 	return s.applyIfNeeded(ctx, func(c *change) error {
 		for _, k := range c.old.present {
@@ -31,9 +32,10 @@ func (c *change) enableAncestors(was Keyspace) error {
 	if old.writer != "" {
 		return c.updateKeyspace(was, k)
 	}
-	// The record is from the cluster file, and this node may have started with an empty disk behind a
-	// network partition. With the same version and a writer, the new record replaces the one from the
-	// file, but no change that an administrator has made elsewhere.
+	// The old record was derived from the cluster file. This node may have started with an empty
+	// disk behind a network partition, and so may have missed an administrator's change. Keep the
+	// version and only add a writer: the new record then wins over the record from the file, but
+	// loses to any such change, which has a higher version.
 	body, err := json.Marshal(k.body())
 	if err != nil {
 		return fmt.Errorf("record %s: %w", key, err)

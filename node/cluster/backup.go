@@ -42,8 +42,8 @@ type RestoreProgress struct {
 	ID            string    `json:"id"`
 	NextPartition int       `json:"next_partition,omitempty"`
 	Started       time.Time `json:"started,omitzero"`
-	// RestoreVersion is the version of the restore record, so that a later restore of the same
-	// point does not inherit the progress.
+	// RestoreVersion is the version of the restore record to which this progress belongs. It keeps
+	// a later restore with the same ID from inheriting the progress.
 	RestoreVersion uint64 `json:"restore_version"`
 }
 
@@ -51,7 +51,8 @@ func generationKey(kind string, k Keyspace) string {
 	return fmt.Sprintf("%s/%s/%d", kind, k.Name, k.Generation)
 }
 
-// generationRecord returns the zero value if the record is absent or unreadable.
+// generationRecord decodes the record of the given kind for k's generation. It returns the zero
+// value if the record is absent or unreadable.
 func generationRecord[T any](v *View, kind string, k Keyspace) (body T) {
 	if r, ok := v.doc.records[generationKey(kind, k)]; ok && json.Unmarshal(r.body, &body) != nil {
 		return *new(T)

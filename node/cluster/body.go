@@ -65,8 +65,9 @@ func activeKey(keyspace string) string  { return kindActive + "/" + keyspace }
 func shadowKey(keyspace string) string  { return kindShadow + "/" + keyspace }
 func releaseKey(keyspace string) string { return kindRelease + "/" + keyspace }
 
-// identityKey is per disk, not per node. The record's version is the boot number, so that the
-// latest boot wins a join, and boot numbers of different disks are not comparable.
+// identityKey returns the key of a disk's identity record. The record's version is the boot number,
+// so that the latest boot wins a join. There is a record per disk rather than per node because boot
+// numbers of different disks are not comparable.
 func identityKey(disk [16]byte) string { return kindIdentity + "/" + hex.EncodeToString(disk[:]) }
 
 // bindingKey pads the epoch so that keys sort in binding order.

@@ -8,11 +8,12 @@ import (
 )
 
 // Cancel reverts the unfinished join, leave, replacement, or change of zone or weight of a member.
-// lost means that no member reaches [View.Joiner] of id. Errors wrap ErrUnknown, or ErrConflict if
-// there is nothing to cancel.
+// lost means that no member can reach the joining node that [View.Joiner] returns for id; that node
+// is then removed without transferring its data. Errors wrap ErrUnknown, or ErrConflict if there is
+// nothing to cancel.
 //
-// Cancel never withdraws a ring, because another node may already have retired the one before it.
-// It changes the members, and [State.Place] adds a ring that leads back.
+// Cancel never withdraws a ring, because another node may already have retired the preceding ring.
+// It only changes the member records, and [State.Place] then adds a ring that moves the data back.
 func Cancel(id string, lost bool) Decision {
 	return Decision{"cancel", func(c *change) error { return c.cancel(id, lost) }}
 }
@@ -64,8 +65,8 @@ func (c *change) cancelLeave(m Member, lost bool) error {
 			return err
 		}
 	}
-	// The status is Up even if the member has no partitions left. Garbage collection would skip
-	// it as Joining, although it may still store old values.
+	// Use Up even if the member has no partitions left. Garbage collection skips a Joining member
+	// without partitions, but this member may still store old values.
 	return c.revert(m, Up)
 }
 
@@ -93,8 +94,8 @@ func (v *View) successors(id string) []Member {
 	})
 }
 
-// Joiner returns the member that goes if the change of id is cancelled: id itself, the node that
-// replaces it, or "" for none.
+// Joiner returns the joining member that has to leave if the change of member id is cancelled. This
+// is id itself if it is joining, the node that replaces id if there is one, and otherwise "".
 func (v *View) Joiner(id string) string {
 	m := v.members[id]
 	if m.joiner() {
@@ -114,9 +115,10 @@ func (v *View) reverting() bool {
 	})
 }
 
-// earlierHistory returns the history of an older active ring that fits the members, if the newest
-// does not. Repeating it returns each partition to its previous owners, whereas a leave followed
-// by a join would assign different partitions.
+// earlierHistory returns the history of an older active ring that matches the current members,
+// unless the newest ring matches them. After a cancellation, a new ring with this history returns
+// each partition to its previous owners. Appending a leave and a join to the newest history would
+// assign different partitions.
 func (v *View) earlierHistory() ([]ring.Member, bool) {
 	if len(v.placements) == 1 || v.matchesMembers(v.newest()) {
 		return nil, false
@@ -127,8 +129,8 @@ func (v *View) earlierHistory() ([]ring.Member, bool) {
 	return nil, false
 }
 
-// matchesMembers reports whether p consists of exactly the placed members that stay, and has enough
-// of them.
+// matchesMembers reports whether ring p contains exactly the up and joining members that own
+// partitions, with their current zones and weights, and has enough members for the largest N.
 func (v *View) matchesMembers(p placement) bool {
 	size := 0
 	for _, m := range slices.Concat(v.Members, v.Former) {

@@ -12,7 +12,7 @@ import (
 // empties the records that it sees. A generation that is not in use but still has a creation record
 // is held: it stays in the trash until an administrator undeletes or purges it.
 
-// creation is a creation record that no drop has seen.
+// creation is a decoded creation record that has not been emptied by a drop of the keyspace.
 type creation struct {
 	key     string
 	options keyspaceBody
@@ -29,7 +29,8 @@ func (c creation) valid() bool {
 // create starts a new generation of a keyspace.
 func (c *change) create(k Keyspace) error {
 	for _, d := range c.old.drops[k.Name] {
-		// Without a trash record, an earlier generation counts as dropped by an older release.
+		// Give each earlier generation a trash record if it has none. Otherwise it would look as if
+		// an older release had dropped it, and its data would be deleted.
 		if _, recorded := c.old.doc.records[trashKey(d.Name, d.Generation)]; !recorded {
 			if err := c.putDrop(d, d.state); err != nil {
 				return err
@@ -65,7 +66,9 @@ func (v *View) setCreations(all []creation) (displaced []trashBody) {
 	return displaced
 }
 
-// hold keeps a generation in the trash if its drop has missed a creation, even after a purge.
+// hold marks d as held if its generation still has a creation record, which means that the node
+// that dropped it did not know of that creation. A held generation stays in the trash, and returns
+// to it if it was purged.
 func (v *View) hold(d *drop) {
 	missed := v.creations[KeyspaceID(d.Name, d.Generation)]
 	if len(missed) == 0 {

@@ -26,7 +26,7 @@ type fileDifferences struct {
 }
 
 // IgnoredSettings returns the settings that WarnDifferences last reported and that are still not in
-// effect. A later change through the API adds none.
+// effect. It omits differences that arose later from changes through the API.
 func (s *State) IgnoredSettings() []string {
 	d := s.ignored.Load()
 	if d == nil {

@@ -26,7 +26,8 @@ import (
 // clean epochs begin every eighth of settle_after, and are used for three quarters of it. This
 // leaves a margin for clocks, and keeps snapshots valid for more than half of settle_after.
 
-// cleanEpoch is an element of the body of the epoch record.
+// cleanEpoch is an epoch that began while no member had hints or misplaced replicas. The body of
+// the epoch record is a list of them.
 type cleanEpoch struct {
 	Number  uint64 `json:"number"`
 	BeganMs int64  `json:"began_ms"`
@@ -82,8 +83,9 @@ func (s *State) advanceEpoch(ctx context.Context, clean bool) error {
 	return err
 }
 
-// RaiseHorizon must succeed between the fence of a garbage collection round and its first change.
-// All members then refuse the disks that could bring back what the round removes.
+// RaiseHorizon raises the horizon and waits until all members have stored it. They then refuse
+// disks that are old enough to bring back collected data. In a garbage collection round, it must
+// succeed after the fence (which waits for earlier requests) and before anything is changed.
 func (s *State) RaiseHorizon(ctx context.Context) error {
 	var horizon uint64
 	if epochs := s.cleanEpochs(s.View()); len(epochs) > 0 {
@@ -111,7 +113,8 @@ func (s *State) RaiseHorizon(ctx context.Context) error {
 	return nil
 }
 
-// syncHolders returns a view that every member with partitions has stored.
+// syncHolders sends the metadata to every member that may store data, and returns the view that
+// they have all stored. It fails if any of them does not confirm.
 func (s *State) syncHolders(ctx context.Context) (*View, error) {
 	before := s.View()
 	var unplaced []string

@@ -130,8 +130,8 @@ func (h *failureDetector) update(id string, f func(*memberHealth)) {
 	}
 }
 
-// needsProbe is true from the first strike on, because a probe distinguishes one slow request from
-// an unresponsive member.
+// needsProbe reports whether the member should be probed. A single overdue request is enough,
+// because only a probe can tell one slow request from an unresponsive member.
 func (v memberHealth) needsProbe() bool { return v.down || v.suspect || v.strikes > 0 }
 
 // markSuspect makes the member suspect and schedules an immediate probe.

@@ -19,7 +19,7 @@ const (
 	formatMarkerOffset = 9
 )
 
-// AnnounceFormat returns a random nonce with the announcement of maxFormat in it.
+// AnnounceFormat returns nonce with its last bytes replaced by the marker and maxFormat.
 func AnnounceFormat(nonce [16]byte, maxFormat int) [16]byte {
 	copy(nonce[formatMarkerOffset:], formatMarker)
 	nonce[len(nonce)-1] = byte(maxFormat)
@@ -47,11 +47,12 @@ func (c *change) raiseVersion(key string, version uint64) {
 // ActiveFormat returns the storage format that the cluster has activated, or 0 if there is none.
 func (v *View) ActiveFormat() int { return int(v.doc.records[kindFormat].version) }
 
-// MaxFormat returns the format that a member announced at its latest known boot, or 0 if it ran a
-// release before 0.3. known is false if the member has never connected to another one.
+// MaxFormat returns the highest storage format that a member announced at its latest known boot, or
+// 0 if it ran a release before 0.3. known is false if the member has never connected to another
+// member.
 //
-// Boots of different disks cannot be ordered, so the lowest announcement counts until the member
-// has called [State.RetireDisks].
+// If the member has had several disks, their boots cannot be ordered. MaxFormat then returns the
+// lowest format announced with any of them, until the member calls [State.RetireDisks].
 func (v *View) MaxFormat(id string) (maxFormat int, known bool) {
 	life := v.members[id].Life
 	for _, i := range v.identities {
@@ -76,8 +77,9 @@ func (s *State) RecordFormat(ctx context.Context, active int) error {
 	return nil
 }
 
-// RetireDisks withdraws the announcements below maxFormat that this node made with disks other than
-// the current one. If such a disk boots again, its new announcement counts.
+// RetireDisks makes [View.MaxFormat] ignore this node's former disks that announced a format below
+// maxFormat. current is the disk in use. If a retired disk boots again, its new announcement
+// counts.
 func (s *State) RetireDisks(ctx context.Context, current [16]byte, maxFormat int) error {
 	if err := s.applyIfNeeded(ctx, func(c *change) error {
 		for _, i := range c.old.identities {

@@ -6,9 +6,10 @@ import (
 	"fmt"
 )
 
-// Claim names the process that has most recently started as a member.
+// Claim identifies the process that most recently started under a member's ID.
 type Claim struct {
-	// Version grows with each start. A snapshot or an earlier disk knows only an older version.
+	// Version grows with each start. A node that starts from a snapshot or from a former disk has
+	// an older version than its peers, which reveals it.
 	Version uint64 `json:"version,omitempty"`
 	// Process is the nonce of the process, in hex.
 	Process string `json:"process,omitempty"`
@@ -16,7 +17,8 @@ type Claim struct {
 
 // MemberState is what admission needs to know of a member. It is zero for an unknown node.
 type MemberState struct {
-	// Version orders the states that different nodes have of the member.
+	// Version is the version of the member record. If two nodes disagree about the member, the
+	// state with the higher version is the newer.
 	Version uint64 `json:"version,omitempty"`
 	Status  Status `json:"status,omitempty"`
 	Life    uint64 `json:"life,omitempty"`
@@ -99,8 +101,8 @@ func (c *change) putBoot(h Identity, life uint64) error {
 	return err
 }
 
-// Claim records this process, its disk and its addresses as the current ones of its member, with
-// a version greater than after.
+// Claim records that this process, with its disk and addresses, now runs as the member self.Node.
+// The new claim's version is greater than both the stored version and the after argument.
 func (s *State) Claim(self Identity, life, after uint64) (Claim, error) {
 	v, err := s.apply(func(c *change) (err error) {
 		key := processKey(self.Node)
@@ -119,8 +121,8 @@ func (s *State) Claim(self Identity, life, after uint64) (Claim, error) {
 	return v.MemberState(self.Node).Claim, nil
 }
 
-// Restore makes this node the first of a new cluster with the same members and keyspaces. It is
-// idempotent for one disk ID.
+// Restore turns the metadata into that of a new cluster with the same members and keyspaces, whose
+// only known disk is self.Disk. It does nothing if that disk is already known.
 func (s *State) Restore(self Identity) error {
 	_, err := s.apply(func(c *change) error {
 		if c.old.OwnerOf(self.Disk) != "" {
@@ -132,7 +134,8 @@ func (s *State) Restore(self Identity) error {
 	return err
 }
 
-// Reset discards the metadata and makes the node fresh again.
+// Reset discards the stored metadata and derives it from the cluster file again. The node is then
+// fresh; see [State.Fresh].
 func (s *State) Reset() error {
 	s.changes.Lock()
 	defer s.changes.Unlock()
@@ -149,7 +152,8 @@ func (s *State) Reset() error {
 	return err
 }
 
-// ExpectCluster lets a fresh node adopt the metadata of the cluster that knows a disk, and of no other.
+// ExpectCluster selects the cluster whose metadata a fresh node (see [State.Fresh]) may adopt. The
+// node accepts only metadata that has an identity record for the given disk.
 func (s *State) ExpectCluster(disk [16]byte) {
 	s.changes.Lock()
 	defer s.changes.Unlock()

@@ -16,7 +16,8 @@ type Lineage struct {
 	Disks map[string]string `json:"disks"`
 	// Founders are the initial members, in order.
 	Founders []string `json:"founders"`
-	// RestoredFrom lists the disks of the cluster of which this one is a declared restore or copy.
+	// RestoredFrom lists the disks of the original cluster if an operator has declared this cluster
+	// to be a restore or copy of it.
 	RestoredFrom []string `json:"restored_from,omitempty"`
 	// Partial means that some founder has never connected and that the membership was never changed.
 	// The nodes cannot tell whether they are a new cluster, or empty disks cut off from an old one.

@@ -459,7 +459,8 @@ func (s *State) Retire(ctx context.Context, rings string) error {
 		if err != nil {
 			return err
 		}
-		// The version is the ring number, so the floor only rises, whichever node writes it.
+		// The floor record names the oldest active ring. Its version is the ring number, so a join
+		// always keeps the later ring, whichever node wrote the record.
 		c.write(kindFloor, record{version: newest.number, body: body})
 		for _, p := range c.old.placements[:len(c.old.placements)-1] {
 			if p.id != "" {
@@ -474,8 +475,8 @@ func (s *State) Retire(ctx context.Context, rings string) error {
 	return nil
 }
 
-// Finish completes membership changes once a single ring is active. Placed joining members become
-// Up. Leaving members become Removed if drained reports that they store no data.
+// Finish completes membership changes once a single ring is active. Joining members that own
+// partitions become Up. Leaving members become Removed if drained reports that they store no data.
 func (s *State) Finish(ctx context.Context, drained func(id string) bool) error {
 	done := func(v *View, m Member) (Member, bool) {
 		switch placed := v.Ring.Tokens(m.ID) > 0; {

@@ -20,8 +20,9 @@ import (
 // For example, n1 retires 1 from {1, 3} while n2 concurrently adds 5. Some nodes then use {3} and
 // others {1, 3, 5}, and all quorums intersect among the owners for N=3.
 
-// keyspaceBody is the body of a keyspace record. While N is changing, n, r and w repeat Numbers[0]
-// for releases that ignore Numbers. No N is retired until those nodes have been upgraded.
+// keyspaceBody is the body of a keyspace record. While N is changing, its N, R and W hold the old
+// settings (Numbers[0]), because older releases read only these fields. The change cannot finish
+// until all nodes with such a release have been upgraded.
 type keyspaceBody struct {
 	Keyspace
 	// Wanted is the target N.

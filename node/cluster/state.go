@@ -106,9 +106,10 @@ type State struct {
 	health  *failureDetector
 	// fresh means that the metadata comes only from the cluster file and has not been persisted.
 	fresh atomic.Bool
-	// expected has the disk by which a fresh node recognizes the metadata to adopt. changes guards it.
+	// expected holds the identity record key that ExpectCluster set. A fresh node adopts only
+	// metadata that contains this key. It is guarded by the changes lock.
 	expected records
-	// storedHorizon is a horizon that all members are known to have stored.
+	// storedHorizon is a garbage collection horizon (see epoch.go) that all members have stored.
 	storedHorizon atomic.Uint64
 
 	ctx  context.Context
@@ -257,9 +258,9 @@ func (s *State) FreshOrExcluded() bool {
 	return s.fresh.Load() || s.opts.Outside != nil && s.opts.Outside()
 }
 
-// shareableView returns the latest view and, unless the node is apart, its encoding. It checks
-// FreshOrExcluded first so that a private view cannot leak while the node adopts the cluster's
-// metadata.
+// shareableView returns the latest view and its encoding. The encoding is nil if the node is fresh
+// or excluded and must not share its metadata. That is checked before the view is loaded: in the
+// opposite order, a node that adopts the cluster's metadata in between would share its old view.
 func (s *State) shareableView() (v *View, state []byte) {
 	apart := s.FreshOrExcluded()
 	if v = s.View(); !apart {
@@ -414,7 +415,8 @@ func (s *State) join(theirs records) error {
 	if adopting {
 		ours, known = s.View().legacyIdentities(), s.expected
 	}
-	// A message can outlive the admission of its connection.
+	// Check that the metadata is from this cluster. The handshake is not enough, because the sender
+	// may no longer be admitted by the time its message is handled.
 	if s.opts.Outside != nil && !known.sharesDisk(theirs) {
 		return errNotAdmitted
 	}

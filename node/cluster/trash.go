@@ -40,13 +40,15 @@ type trashBody struct {
 	// Sequence orders the drops of one name without relying on clocks.
 	Sequence  uint64 `json:"sequence"`
 	DroppedMs uint64 `json:"dropped_ms"`
-	// Options and Active are copies of the records that a later generation overwrites. Losses is
-	// View.diskLosses at the time of the drop. A purge replaces all three with PurgeReason.
+	// Options and Active are copies of the keyspace record and the active resolver record, which a
+	// later generation overwrites. Losses is View.diskLosses at the time of the drop. A purge
+	// clears all three and sets PurgeReason.
 	Options     *keyspaceBody     `json:"options,omitempty"`
 	Active      *activation       `json:"active,omitempty"`
 	Losses      map[string]uint64 `json:"losses,omitempty"`
 	PurgeReason string            `json:"purge_reason,omitempty"`
-	// Absent are the members whose confirmation an undelete does not need.
+	// Absent lists the members that were unreachable when an undelete began. The undelete does not
+	// wait for their confirmation.
 	Absent []string `json:"absent,omitempty"`
 }
 
@@ -172,8 +174,9 @@ func (v *View) findDrop(name string, generation uint64) (drop, bool) {
 	return drop{}, false
 }
 
-// findInTrash is like findDrop, but for a generation that must be in the trash. It never falls back
-// to an older one, which a repeated purge would destroy. The error wraps ErrUnknown.
+// findInTrash is like findDrop, but returns an error wrapping ErrUnknown unless the generation is
+// in the trash. If the most recent drop is already purged, it does not fall back to an older
+// generation, because a retried purge would then destroy that generation too.
 func (v *View) findInTrash(name string, generation uint64) (drop, error) {
 	d, _ := v.findDrop(name, generation)
 	if d.inTrash() {

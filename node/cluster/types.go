@@ -98,7 +98,8 @@ type Keyspace struct {
 	Remembers bool `json:"remembers,omitempty"`
 	// AutoAncestors means that the option was never set, so the first resolver may switch it on.
 	AutoAncestors bool `json:"auto_ancestors,omitempty"`
-	// LocalR and LocalW make a local quorum the default. R or W is then a majority, its fallback.
+	// LocalR and LocalW make a quorum in the coordinator's zone the default for reads and writes. R
+	// or W is then a majority of N, and applies when a local quorum cannot be used.
 	LocalR bool `json:"local_r,omitempty"`
 	LocalW bool `json:"local_w,omitempty"`
 	// KeepStaleWrites stores a write that cannot be merged exactly as a sibling instead of refusing it.

@@ -66,8 +66,8 @@ func (s *State) Undelete(ctx context.Context, name string, generation uint64, ac
 	}
 	v := s.View()
 	if k, ok := v.Keyspace(name); ok && k.Generation == generation {
-		// The usual broadcast skips a member that has only just returned. One that misses this message
-		// too answers 503 until the next exchange.
+		// Send the result again, because the usual broadcast skips a member that has only just come
+		// back. A member that misses this message too answers 503 until the next exchange.
 		_, _ = s.syncAll(ctx, absent)
 		return v, nil
 	}
@@ -99,7 +99,8 @@ func (v *View) checkUndelete(name string, generation uint64, acceptLoss bool) (d
 	return d, nil
 }
 
-// writeQuorum is the fewest disks that have an acknowledged write. There are two W while N changes.
+// writeQuorum returns the minimum number of disks that stored each acknowledged write of the
+// dropped keyspace. If N was changing, it is the smaller of the old and the new W.
 func (d drop) writeQuorum() int {
 	k := d.Options.keyspace()
 	if k.LocalW {
@@ -132,7 +133,8 @@ func (s *State) FinishUndeletes(ctx context.Context) error {
 	return nil
 }
 
-// restore ends the undelete of t, which the members of the view confirmed have stored.
+// restore completes the undelete of t. confirmed is the view that the members have confirmed
+// storing; restore fails if a node has joined since that view.
 func (c *change) restore(t Trashed, confirmed *View) error {
 	d, _ := c.old.findDrop(t.Name, t.Generation)
 	if d.number != t.Drop || d.state != stateRestoring {

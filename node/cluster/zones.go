@@ -23,8 +23,9 @@ func (v *View) ZoneOwners(p ring.Partition, ks Keyspace, zone string) (sets [][]
 	return sets
 }
 
-// MinWriteCopies returns the smallest number of q's owners that acknowledge a write with the
-// keyspace's default: W, or the smallest majority of a zone.
+// MinWriteCopies returns the minimum number of q's owners that have stored a write when it is
+// acknowledged with the keyspace's default quorum. This is W or, with w=local, a majority of the
+// owners in the smallest zone if that is less.
 func (v *View) MinWriteCopies(ks Keyspace, q Quorum) int {
 	copies := q.W
 	if !ks.LocalW {

@@ -84,7 +84,8 @@ type Cluster struct {
 	CORSOrigins []string
 	// AllowedHosts are additional names under which a node on loopback without tokens answers.
 	AllowedHosts []string
-	// ID, if set, is the only cluster that the node may belong to. An empty node then never founds one.
+	// ID, if set, identifies the only cluster that the node may belong to. A node with an empty
+	// data directory then waits for that cluster instead of bootstrapping a new one.
 	ID string
 	// Insecure lets a node listen beyond loopback without secret and tokens; see CheckExposure.
 	Insecure bool
@@ -163,7 +164,8 @@ type Keyspace struct {
 	// AutoAncestors lets the first resolver switch Ancestors on. It is true for a keyspace that does not
 	// set the option.
 	AutoAncestors bool
-	// LocalR and LocalW make a local quorum the default. R or W is then a majority, its fallback.
+	// LocalR and LocalW make a quorum in the coordinator's zone the default for reads and writes. R
+	// or W is then a majority of N, and applies when a local quorum cannot be used.
 	LocalR, LocalW bool
 	// KeepStaleWrites is "stale_writes: keep": a write that can no longer be merged exactly is stored
 	// as a sibling instead of being refused.

@@ -22,12 +22,14 @@ type Limits struct {
 	// MaxValueBytes is the default maximum size of a value, at most HardMaxValueBytes. Larger
 	// values get too_large.
 	MaxValueBytes int
-	// MaxSiblings is the number of siblings above which a lawful resolver collapses them. Too
+	// MaxSiblings is the number of siblings above which they are collapsed, that is, replaced on
+	// disk by their merged value. This requires a resolver that has passed the law check. Too
 	// small: collapses are frequent, and they are the only merges after which superseded data can
 	// reappear.
 	MaxSiblings int
-	// SiblingRefusal is the number of siblings of a key at which writes that do not cover them are refused. Too small:
-	// short bursts of concurrent writers without a resolver get too_many_siblings.
+	// SiblingRefusal is the number of siblings at which a key refuses writes whose causal context
+	// does not cover those siblings. Too small: short bursts of concurrent writers without a
+	// resolver get too_many_siblings.
 	SiblingRefusal int
 	// ContextLifetime is how long a context token is accepted after its issue. Too small: clients that hold a context
 	// for longer get bad_context and must read again.
@@ -101,8 +103,9 @@ type Limits struct {
 	// HistoryBytes is the disk space for superseded versions that exact merges need, in bytes; 0 means
 	// 10 % of the disk. Too small: writes with an old context get stale_context.
 	HistoryBytes int64
-	// TrashRetention is how long a dropped keyspace can be undeleted, in running time of a node; 0
-	// makes drops final. Too small: the data is gone before the mistake is noticed.
+	// TrashRetention is how long a dropped keyspace can be undeleted. Each node counts only the
+	// time during which it is running. 0 makes drops final. Too small: the data is gone before the
+	// mistake is noticed.
 	TrashRetention time.Duration
 	// MaxWatchers is the number of open watches and long polls of one node; 0 means half of
 	// MaxConnections. Further ones get 503. Too large: they leave no connections for other requests.

@@ -20,7 +20,8 @@ func (f *fields) origins(key string) []string {
 	return origins
 }
 
-// canonicalOrigin returns "" if s is not an origin.
+// canonicalOrigin returns s in lower case, without a default port or trailing slash. It returns ""
+// if s is not a web origin.
 func canonicalOrigin(s string) string {
 	s = strings.ToLower(strings.TrimSuffix(s, "/"))
 	u, err := url.Parse(s)

@@ -36,7 +36,8 @@ func (s survey) checkRemoval(before, after *cluster.View, acceptDataLoss bool) (
 	return copies, nil
 }
 
-// copiesLeft counts the copies of the partitions that depend on the lost member, if there are any.
+// copiesLeft counts the complete copies that remain of the partitions that the lost member stores.
+// affected is false if there are no such partitions.
 func (s survey) copiesLeft(v *cluster.View, ks cluster.Keyspace) (c schema.CopiesLeft, affected bool) {
 	isMember := func(id string) bool {
 		_, ok := v.Member(id)
@@ -44,7 +45,8 @@ func (s survey) copiesLeft(v *cluster.View, ks cluster.Keyspace) (c schema.Copie
 	}
 	for p := range ring.Partition(v.Ring.Q()) {
 		q := v.Established(p, ks)
-		// A replica that is still being filled matters once all of its sources were removed.
+		// If the lost member was still receiving the partition, its incomplete replica matters only
+		// when all previous owners have been removed.
 		last := !slices.ContainsFunc(q.Owners, isMember) && slices.Contains(v.Owners(p, ks), s.lost)
 		if !last && !slices.Contains(q.Owners, s.lost) {
 			continue
@@ -63,7 +65,8 @@ func (s survey) copiesLeft(v *cluster.View, ks cluster.Keyspace) (c schema.Copie
 }
 
 // complete counts the owners of a partition that have a complete, reachable copy. A node whose disk
-// was replaced has one after it has fetched from all other owners, or from a complete one.
+// was replaced counts once it has fetched the data from all other owners, or from an owner whose
+// copy is complete.
 func (s survey) complete(v *cluster.View, owners []string) int {
 	var full, refilled []string
 	for _, id := range owners {

@@ -7,13 +7,14 @@ import (
 	"dynamo/node/wire"
 )
 
-// Epochs are the garbage collection epochs of the metadata.
+// Epochs is the part of the cluster metadata that advances the garbage collection epoch.
 type Epochs interface {
 	EpochDue() bool
 	BeginCleanEpoch(ctx context.Context) error
 }
 
-// advanceEpoch begins a clean epoch if one is due and every copy is on its owners.
+// advanceEpoch begins a new garbage collection epoch if it is due, all members are reachable, and
+// none of them stores hints or replicas that it does not own.
 func (m *Mover) advanceEpoch(v *cluster.View) {
 	if !m.opts.State.EpochDue() || len(m.unreachableAdvice(v)) > 0 {
 		return

@@ -50,7 +50,8 @@ type Options struct {
 	Self      string
 	State     State
 	Transport Transport
-	// RefusedDatabase returns the database that keeps a running node from being admitted.
+	// RefusedDatabase reports whether a running node is refused admission because of its database,
+	// and describes that database.
 	RefusedDatabase func(node string) (admit.Database, bool)
 	// Every is the interval between steps. CallTimeout bounds one call.
 	Every, CallTimeout time.Duration
@@ -72,8 +73,9 @@ type Mover struct {
 	}
 }
 
-// barrierState records each member's progress at the point when it had finished all requests that
-// began before rings became active.
+// barrierState holds the members' replies to a barrier request. A member replies once it has
+// activated the given rings and finished all earlier requests. The reply records its anti-entropy
+// progress at that point, because only later comparisons count toward the transfer.
 type barrierState struct {
 	rings   string
 	replies map[string]*wire.MoveStateReply

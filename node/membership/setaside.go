@@ -10,7 +10,8 @@ import (
 )
 
 // planSetAside prepares the join of a running node that is refused because of its database. It
-// returns the function that sets the database aside, or nil, and the copies that are left then.
+// returns a function that makes the node move that database aside, or nil if that is not needed. It
+// also returns the number of copies that would remain without the database.
 func (m *Mover) planSetAside(ctx context.Context, v *cluster.View, cmd *cluster.Command) (func(), []schema.CopiesLeft, error) {
 	n := &cmd.Node
 	if cmd.Verb != cluster.VerbJoin && cmd.Verb != cluster.VerbReplace {
@@ -35,7 +36,8 @@ func (m *Mover) planSetAside(ctx context.Context, v *cluster.View, cmd *cluster.
 		n.HTTP, n.Peer, n.Gossip = was.HTTP, was.Peer, was.Gossip
 	}
 	if _, ok := v.Member(db.Owner); !ok || db.Owner == n.Replaces {
-		return db.SetAside, nil, nil // the removal of the owner counts the copies
+		// The copies are counted when the database's owner is removed.
+		return db.SetAside, nil, nil
 	}
 	s := m.survey(v, db.Owner)
 	s.lost = db.Owner

@@ -11,7 +11,7 @@ import (
 	"dynamo/node/wire"
 )
 
-// survey is what the members report before a command that may remove one of them.
+// survey holds the result of asking all members about a member that a command may remove.
 type survey struct {
 	// lost is the probed member if no member reaches it, and "" otherwise.
 	lost string

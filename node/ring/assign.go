@@ -172,8 +172,8 @@ func (l loads) mostLoaded(newcomer int32) int32 {
 	return best
 }
 
-// shed orphans the tokens that a replacement inherited beyond its share, choosing them at even
-// intervals.
+// shed takes away the tokens that a replacement member has inherited beyond its share. It picks
+// them at even intervals, leaves them without an owner, and records in take who receives them.
 func (a *assignment) shed(l loads, newcomer int32, take []int) {
 	held, shed := a.count[newcomer], 0
 	for a.count[newcomer] > 1 {
@@ -279,8 +279,8 @@ func (a *assignment) fill(orphans []int32, take []int, rnd *splitmix) {
 	}
 }
 
-// conflicts scores the neighbours of p that belong to member (8) or to its zone (1). Nearer
-// neighbours count more.
+// conflicts returns the penalty for giving the token of p to member. Each nearby token adds 8 if it
+// belongs to the same member, or 1 if it belongs to the same zone, weighted by its closeness.
 func (a *assignment) conflicts(p int, member int32) int {
 	found, q := 0, len(a.own)
 	for d := 1; d < depth; d++ {

@@ -3,10 +3,11 @@ package ring
 // preferenceLists computes the preference lists of all partitions. list[p] is the offset of p's
 // list in names. Equal lists are stored once.
 //
-// The rounds of the walk have a closed form. Sort the nodes by first visit and number them 0, 1,
-// ... within each zone: round r takes the nodes numbered r, in visit order. The visit order from p
-// is the visit order from p+1 with the owner of p moved to the front. One backward pass over the
-// ring therefore gives all lists in O(Q * members) time.
+// [Ring.PreferenceList] is defined by repeated walks around the ring, but can be computed directly.
+// Sort the nodes by when a walk from p first visits them, and number them 0, 1, ... within each
+// zone: round r takes the nodes numbered r, in visit order. The visit order from p is the visit
+// order from p+1 with the owner of p moved to the front. One backward pass over the ring therefore
+// gives all lists in O(Q * members) time.
 func preferenceLists(own []int32, record []Member, zone []int32, live int) (list []uint32, names []string) {
 	order := visitOrder(own, len(record), live)
 	list = make([]uint32, len(own))

@@ -13,9 +13,10 @@ const (
 	// improvement (fewer if few swaps are possible).
 	budget         = 1 << 19
 	maxFailedSwaps = 1 << 11
-	// unit is the cost of an imbalance of one replica. pairCost penalizes frequent pairs of first
-	// and second node, longCost longer walks (adjacent tokens of one owner or zone), and moveCost
-	// each moved replica.
+	// These are the weights of the cost function. unit is the cost of an imbalance of one replica.
+	// pairCost penalizes lists that often begin with the same two nodes. longCost penalizes long
+	// walks, which result from adjacent tokens of one owner or zone. moveCost is the cost of each
+	// moved replica.
 	unit     = 1 << 10
 	pairCost = unit
 	longCost = unit / 2
@@ -32,8 +33,9 @@ const (
 // is down. Imbalance is the sum of count^2/weight, which is minimal for proportional counts and
 // gives the closest fit where zones rule those out.
 type search struct {
-	// Per partition: the first depth entries of its list (padded with noMember), the distance at
-	// which its walk ended, and the entries before the step.
+	// These are indexed by partition. top holds the first depth entries of its preference list,
+	// padded with noMember. end is the distance that the walk covered to find them. base is the
+	// value that top had before the current step.
 	top  [][depth]int32
 	end  []int32
 	base [][depth]int32
@@ -90,8 +92,8 @@ func (s *search) rename(left, replacement int32) {
 	}
 }
 
-// improve searches for a better placement after a step. from is the placement
-// before it, with orphans.
+// improve swaps tokens to lower the cost of the placement that a step has produced. from holds the
+// token owners before the step assigned any. orphans lists the tokens that had no owner then.
 func (s *search) improve(a *assignment, members, from, orphans []int32, newcomer int32, rnd *splitmix) {
 	s.begin(a, members)
 	if len(members) == 1 {
@@ -234,9 +236,9 @@ func (s *search) add(p int32, sign int64) int64 {
 	return cost
 }
 
-// try swaps the owners of two tokens and reverts the swap unless it lowers the cost. Only walks
-// that pass either token are affected. They start in a contiguous range before the token, because a
-// walk never ends before one that starts earlier.
+// try swaps the owners of two tokens, and reverts the swap unless it lowers the cost. It recomputes
+// only the walks that pass either token. These start in a contiguous range before the token: if a
+// walk ends before reaching the token, so do all walks that start earlier.
 func (s *search) try(a *assignment, i, j int32) bool {
 	s.undo = s.undo[:0]
 	s.generation++

@@ -140,8 +140,8 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 	}
 	c.disks[id] = c.disks[id].forBoot()
 	disk := c.disks[id]
-	// A fatal error would end a real process. During boot, however, the node returns the error and
-	// closes its files.
+	// A fatal error would end a real process, which is simulated by stopping its disk. During boot
+	// the disk must keep working, because Open closes its files and returns the error.
 	var booted, failed atomic.Bool
 	fatal := func(err error) {
 		if !errors.Is(err, node.ErrRestart) { // its disk is healthy and can be closed
@@ -255,8 +255,8 @@ func (c *Cluster) Stop(ctx context.Context, id string) error {
 	return err
 }
 
-// abandon gives a node a crash copy of its disk, and leaves the original to a database that cannot
-// be closed.
+// abandon replaces a node's disk with a copy of its synced data, as after a power loss. It is used
+// when a failed database cannot be closed and still holds the lock on the original disk.
 func (c *Cluster) abandon(id string) {
 	before := c.disks[id]
 	c.disks[id] = before.withContent(before.CrashClone(vfs.CrashCloneCfg{}))
@@ -415,7 +415,7 @@ func (a *fakeGossip) newEndpoint(id string) *gossipEndpoint {
 	return &gossipEndpoint{gossip: a, id: id, reachable: make(map[string]bool), stop: make(chan struct{})}
 }
 
-// newEndpoint implements cluster.Gossip for one node.
+// gossipEndpoint implements cluster.Gossip for one node.
 type gossipEndpoint struct {
 	gossip    *fakeGossip
 	id        string

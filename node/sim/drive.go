@@ -34,9 +34,11 @@ const (
 // drive is a node's in-memory file system with fault injection. It is safe for concurrent use.
 type drive struct {
 	*vfs.MemFS
-	// mu guards the fault state. stalled is non-nil while the drive is stalled, and is closed to
-	// resume it. reserved is the part of free that preallocated files use. snapshot is taken when
-	// countdown, set by snapshotAfter, runs out.
+	// mu guards the fault state.
+	//
+	// stalled is non-nil while the drive is stalled, and is closed to resume it. reserved holds the
+	// sizes of preallocated files, which are subtracted from free. countdown is the number of disk
+	// operations left until clone is called to take the snapshot; see snapshotAfter.
 	mu struct {
 		sync.Mutex
 		stalled   chan struct{}

@@ -89,7 +89,8 @@ func (r *Resolvers) Release(ctx context.Context, keyspace string) (schema.Resolv
 		}
 	}
 	slices.Sort(out.Released)
-	// Update the metadata last, so that the members could report whether they had a quarantine.
+	// Update the metadata last. It also lifts the quarantine, so a member that received it first
+	// could no longer report that it had one.
 	if err := r.settings.Bindings.Release(ctx, keyspace); err != nil {
 		return out, coordinator.MetadataError(err)
 	}

@@ -15,8 +15,8 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// bind activates a module, switches ancestors on if it is a keyspace's first resolver and qualifies,
-// and reports the result in up.
+// bind activates a module and records the result in up. It also enables the keyspace's ancestors
+// option if the module uses ancestors and ancestorsObstacle finds no reason against it.
 func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Module, up *schema.ResolverUpload) error {
 	v := r.settings.Catalog.View()
 	before, _ := v.Keyspace(b.Keyspace)

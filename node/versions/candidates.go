@@ -30,8 +30,9 @@ func (r *Resolvers) recordCandidate(ctx context.Context, keyspace string, id [32
 	}
 }
 
-// updateCandidateCheck records why a candidate was not activated. The check at upload time may have
-// had no values to test.
+// updateCandidateCheck replaces a candidate's recorded law check with the failed check that has
+// prevented its activation. The results can differ because there may have been no values to test
+// when the candidate was uploaded.
 func (r *Resolvers) updateCandidateCheck(ctx context.Context, keyspace string, id [32]byte, found schema.ResolverCheck) {
 	check, err := json.Marshal(truncateCheck(found))
 	if err == nil {

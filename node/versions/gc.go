@@ -71,8 +71,8 @@ func decodeUnused(b []byte) (unusedModules, error) {
 type moduleGC struct {
 	disk ModuleStorage
 	now  func() time.Time
-	// mu makes checking a module's use and removing it atomic. parts caches the parts of stored
-	// modules, which are immutable.
+	// mu is held from checking that a module is unused until it has been removed. mu.parts caches
+	// the results of partsOf, which never change for a stored module.
 	mu struct {
 		sync.Mutex
 		unusedModules unusedModules

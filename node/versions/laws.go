@@ -64,9 +64,9 @@ type Samples struct {
 	Operations []schema.SampleOperation
 }
 
-// Check tests a resolver in two steps. It first tests the unmodified siblings of local conflicts,
-// key by key. It then tests the module's samples, those in more, stored values of the keyspace, and
-// mutations of all these.
+// Check tests the merge laws of a resolver in two steps. It first tests the unmodified siblings of
+// local conflicts, key by key. It then tests the samples embedded in the module, the additional
+// samples given by the caller, stored values of the keyspace, and mutations of all these.
 func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) schema.ResolverCheck {
 	samples, err := laws.SamplesOf(module, m)
 	if err != nil {
@@ -87,7 +87,9 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	if r.Outcome != laws.Unlawful {
 		r = laws.CheckModule(ctx, m, ks.Name, nil, ks.MaxValueBytes, samples, o).And(r)
 	}
-	// The speed of the machine must not decide whether a keyspace of the cluster file gets ancestors.
+	// On a slow machine, the short check at startup may run too few tests to show that the resolver
+	// uses ancestors. Repeat it with the full budget, so that the speed of the machine does not
+	// decide whether the keyspace gets ancestors.
 	undecided := r.Outcome != laws.Unlawful && !r.ThreeWay() && r.Laws[laws.OneSided] < minThreeWayTests
 	if undecided && o.Budget == startupBudget && ks.AutoAncestors && !m.IgnoresAncestor() {
 		o.Budget = laws.DefaultBudget

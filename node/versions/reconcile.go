@@ -173,8 +173,8 @@ func (r *Resolvers) PreloadActive() {
 	r.preloadTrashed(v)
 }
 
-// preloadTrashed fetches the resolvers of the trash, so that they outlive the members that had them
-// at the time of the drop.
+// preloadTrashed fetches the resolver modules of the keyspaces in the trash. An undelete then finds
+// them even if all members that stored them at the time of the drop have been replaced.
 func (r *Resolvers) preloadTrashed(v *cluster.View) {
 	for _, t := range v.Trash() {
 		if t.Resolver == [32]byte{} {
@@ -186,10 +186,10 @@ func (r *Resolvers) preloadTrashed(v *cluster.View) {
 	}
 }
 
-// FollowShadows starts and stops shadows to match the cluster metadata. following holds the shadows
-// seen by the previous call and is updated in place. Unchanged entries are skipped, because a peer
-// may have announced a change that the local metadata lacks. If prune is true, all shadows that are
-// not in the metadata are stopped.
+// FollowShadows starts and stops shadow resolvers to match the cluster metadata. following maps
+// keyspaces to the shadows seen by the previous call, and is updated in place. Only changes since
+// that call are applied, because a peer may have started or stopped a shadow on this node before
+// the metadata has arrived. If prune is true, all shadows that are not in the metadata are stopped.
 func (r *Resolvers) FollowShadows(following map[string][32]byte, prune bool) {
 	v := r.settings.Catalog.View()
 	now := make(map[string][32]byte)

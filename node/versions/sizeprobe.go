@@ -114,7 +114,8 @@ func enlargeJSON(value []byte, size int, salt string) []byte {
 	return slices.Concat(whole[:at], longer, whole[at+1:])
 }
 
-// jsonTemplate is an encoded JSON value with a gap between consecutive parts.
+// jsonTemplate is an encoded JSON value, split at the places where its copies differ. The append
+// method fills the gap between consecutive parts with a string suffix or a number.
 type jsonTemplate struct {
 	parts [][]byte
 	texts []bool // per gap: true for a string suffix, false for a number

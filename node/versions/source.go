@@ -105,7 +105,8 @@ func (r *Resolvers) translate(u *schema.Upload) (err error) {
 const notActivated = "; the resolver was not activated (check=warn activates it anyway)"
 
 // scriptFailure describes how a script failed on all inputs of some kind, or returns "". Scripts
-// are not compiled, so this is how a typo shows. A module is merely untested or inconclusive then.
+// are not compiled, so such a failure is often the only sign of a typo. It always returns "" for a
+// WebAssembly module, for which the same result only makes the check untested or inconclusive.
 func scriptFailure(media string, check schema.ResolverCheck) string {
 	switch {
 	case !isScript(media):

@@ -65,7 +65,7 @@ type Settings struct {
 	JavaScript func() ([]byte, error)
 	// BuiltinNames lists the names that Builtins accepts.
 	BuiltinNames []string
-	// Laws tests a module on its own samples, those in more, and values of the keyspace.
+	// Laws checks the merge laws of a module; see [Laws.Check].
 	Laws func(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) schema.ResolverCheck
 	// Conflicts returns a few keys of a keyspace that have siblings on this node.
 	Conflicts func(v *cluster.View, ks cluster.Keyspace) []conflict.Conflicted

@@ -6,10 +6,11 @@ import (
 	"dynamo/node/config"
 )
 
-// A node dials a member at the address in the metadata and, if that fails, at the one in its cluster
-// file. A data directory that starts at a new address may be a copy, however, and must not find the
-// original cluster. It distrusts every recorded address until that member connects or moves. An
-// empty node inherits the distrusted addresses along with the metadata.
+// A node dials a member at the address in the metadata and, if that fails, at the address in its
+// cluster file. However, a data directory that starts at a new address may be a copy, which must
+// not contact the original cluster. Such a node marks all addresses in its metadata as distrusted,
+// and does not use a member's recorded address until that member has connected or the address has
+// changed. An empty node inherits the distrusted addresses along with the metadata.
 
 // Address is where a node can be reached by its peers.
 type Address struct{ Peer, Gossip string }
@@ -54,7 +55,8 @@ func (c *Controller) confirmAddress(id, address string) {
 	c.mu.dialFailures[id] = max(0, slices.Index(c.knownAddresses(id), address))
 }
 
-// distrustIfMoved reports whether this node's address differs from the recorded one.
+// distrustIfMoved reports whether this node's peer address differs from its address in the
+// metadata. If so, it marks the recorded addresses of all other members as distrusted.
 func (c *Controller) distrustIfMoved() bool {
 	v := c.opts.State.View()
 	if self, ok := v.Member(c.opts.Self); !ok || config.CanonicalAddress(self.Peer) == c.address {

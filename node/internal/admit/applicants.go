@@ -7,7 +7,8 @@ import (
 	"dynamo/node/cluster"
 )
 
-// applicantRounds is the number of idle rounds after which a refused process counts as stopped.
+// applicantRounds is the number of probe rounds without contact after which a refused process is
+// assumed to have stopped.
 const applicantRounds = 10
 
 // applicant is a running process that this node refuses.
@@ -33,8 +34,9 @@ func (c *Controller) noteApplicant(peer *credentials, v verdict) {
 	}
 }
 
-// alreadyJoined reports whether the join command came before the process, and the cluster does not
-// need the process's database.
+// alreadyJoined reports whether a refused peer may set its database aside without a further
+// command. That is the case if an administrator ran the join command before the peer started, and
+// the cluster does not need the data in that database.
 func (c *Controller) alreadyJoined(peer *credentials, v verdict) bool {
 	view := c.opts.State.View()
 	m, _ := view.Member(peer.Node)
@@ -60,9 +62,10 @@ func (c *Controller) expireApplicants() {
 
 // Database describes the database of a refused process, which must be set aside before it can join.
 type Database struct {
-	// Foreign is set if it belongs to another cluster.
+	// Foreign is set if the database belongs to another cluster.
 	Foreign bool
-	// Owner is the member whose replicas it has, or "" if it has none.
+	// Owner is the member whose replicas are in the database, or "" if it has no data of this
+	// cluster.
 	Owner string
 	// Address is the canonical peer address of the process.
 	Address string

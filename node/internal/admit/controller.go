@@ -22,7 +22,8 @@ var ErrRestart = errors.New("the node must restart to set its database aside")
 // Disk is the node's data directory.
 type Disk interface {
 	MetaStore
-	// Restored reports whether the identity file was removed; AcknowledgeRestore resets that.
+	// Restored reports whether an operator has removed the identity file, which declares the
+	// directory to be part of a restored cluster. AcknowledgeRestore clears that state.
 	Restored() bool
 	AcknowledgeRestore() error
 	RenewIdentity() error
@@ -41,7 +42,8 @@ type Options struct {
 	Disk  Disk
 	// Hello returns the node's current identity.
 	Hello func() peer.Hello
-	// Ping reaches the transport of a peer. Probe makes a request that only members may make.
+	// Ping checks only that a peer's transport responds. Probe sends a request that the peer serves
+	// only if it accepts this node as a member.
 	Ping, Probe func(ctx context.Context, node string) error
 	// Recover keeps the node's replicas out of read quorums until they were compared with the others.
 	Recover func()
@@ -65,7 +67,8 @@ type Controller struct {
 	mu struct {
 		sync.Mutex
 		local localState
-		// empty is set until the node has founded or adopted a cluster and recorded itself in it.
+		// empty is set until the node has bootstrapped or adopted a cluster and recorded itself in
+		// the metadata. surveying is set while the node collects verdicts and admits no peer.
 		empty, surveying bool
 		// source is the process from which an empty node fetches the metadata.
 		source     string
@@ -73,7 +76,8 @@ type Controller struct {
 		life       uint64
 		claim      cluster.Claim
 		quarantine verdict
-		// wasQuarantined is set until the node is active again. Its recovery may have timed out.
+		// wasQuarantined is set from the start of a quarantine until the node is active again. The
+		// node then restarts its recovery, which may have timed out while it had no peers.
 		wasQuarantined bool
 		// generation invalidates the handshakes in progress when the node's identity changes.
 		generation uint64

@@ -35,19 +35,24 @@ type credentials struct {
 	Keyspaces map[string]uint64 `json:"keyspaces,omitempty"`
 	Epoch     uint64            `json:"epoch,omitempty"`
 	Horizon   uint64            `json:"horizon,omitempty"`
-	// MetAll means that this process has had contact with every member, so its horizon is current.
+	// MetAll means that this process has had contact with every member, so it cannot have missed a
+	// later garbage collection Horizon.
 	MetAll bool `json:"met_all,omitempty"`
-	// Distrusted is passed on to empty nodes; see addresses.go.
+	// Distrusted maps members to recorded addresses that must not be dialled. An empty node takes
+	// it over along with the metadata; see addresses.go.
 	Distrusted map[string]string `json:"distrusted,omitempty"`
 
-	// Owner and Life name the member for which the disk was filled.
+	// Owner is the member whose data is on the disk, and Life is that member's
+	// [cluster.Member.Life] when the disk was last seen.
 	Owner string `json:"owner,omitempty"`
 	Life  uint64 `json:"life,omitempty"`
 	// HasData is set if the disk has any replica or hint.
 	HasData bool `json:"has_data,omitempty"`
-	// Stored names the keyspaces that may have data on the disk. Only partial clusters list them.
+	// Stored names the keyspaces that may have data on the disk. It is set only if Cluster.Partial
+	// is true.
 	Stored []string `json:"stored,omitempty"`
-	// Self is the node's own member. Its claim is the latest one that was made from this disk.
+	// Self is the sender's state in its own metadata, except that Self.Claim identifies the last
+	// process that ran as the member on this disk.
 	Self cluster.MemberState `json:"self"`
 
 	Peer peerState `json:"peer"`

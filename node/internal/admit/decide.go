@@ -50,7 +50,8 @@ func checkEmptyDisk(a, b *credentials) verdict {
 	return verdict{}
 }
 
-// checkDiskOwner checks that the disk was filled for the current life of the member.
+// checkDiskOwner checks that a's disk belongs to the member that a runs as, and that this member
+// has not been removed since the disk was last used.
 func checkDiskOwner(a *credentials, member cluster.MemberState) verdict {
 	switch {
 	case a.Owner != a.Node:
@@ -71,7 +72,8 @@ func checkDiskAge(a, b *credentials) verdict {
 	case a.Epoch < b.Horizon:
 		return a.refuseIfHasData(stale)
 	case missedEpochs(a, b) && !b.MetAll:
-		// b may be a snapshot too, and its metadata would make a look as young as b.
+		// b has not met all members, so it may itself run from a snapshot with an outdated horizon.
+		// If it admitted a, a would adopt b's epoch, and the true age of a's disk would be lost.
 		return verdict{Code: unverified}
 	}
 	return verdict{}
@@ -91,10 +93,12 @@ func checkProcess(a, b *credentials) verdict {
 	return verdict{}
 }
 
-// missedEpochs reports whether the disk of a is further behind than downtime can explain.
+// missedEpochs reports whether a has data and is more than one garbage collection epoch behind b.
+// Downtime alone puts a member at most one epoch behind, so the disk must be an old copy.
 func missedEpochs(a, b *credentials) bool { return a.HasData && a.Epoch+1 < b.Epoch }
 
-// refuseIfHasData returns a verdict that needs an operator only if there is data to lose.
+// refuseIfHasData returns a verdict with the given code if the node has data. A node without data
+// has nothing to lose, and gets startOver instead, which needs no operator.
 func (c *credentials) refuseIfHasData(code code) verdict {
 	if !c.HasData {
 		code = startOver
@@ -102,11 +106,13 @@ func (c *credentials) refuseIfHasData(code code) verdict {
 	return verdict{Code: code}
 }
 
-// abandonsCluster reports whether a abandons its cluster for the foreign cluster of b.
+// abandonsCluster reports whether node a should leave its cluster and adopt the different cluster
+// of node b.
 //
-// An unused cluster has nothing to lose. A partial one arises when members lose their disks and
-// start while the others are unreachable. Its writes were meant for the cluster of b, so the node
-// takes them along if their keyspaces exist there.
+// It may do so if its cluster is unused, because nothing is lost. It may also do so if its cluster
+// is partial ([cluster.Lineage.Partial]), which happens when members lose their disks and start
+// while the others are unreachable. The writes that a accepted were then meant for b's cluster, so
+// a keeps them, provided that their keyspaces exist there.
 func abandonsCluster(a, b *credentials) bool {
 	switch {
 	case b.Quarantine.Code != admitted, a.ClusterID != "" && !b.Cluster.Has(a.ClusterID):
@@ -118,8 +124,10 @@ func abandonsCluster(a, b *credentials) bool {
 	case !a.Cluster.Partial || !b.Peer.isMember():
 		return false
 	}
-	// A minority has missed a drop like any node behind a network partition. A majority may be a
-	// real cluster, which a foreign disk must not be able to empty.
+	// If a keyspace has another ID in b's cluster, it was dropped there, and a would lose its data.
+	// That is acceptable if a's cluster has a minority of the founders: it has missed the drop like
+	// any node behind a network partition. A majority may be a real cluster, whose data must not be
+	// deleted because of one foreign disk.
 	minority := 2*len(a.Cluster.Members()) < len(a.Cluster.Founders)
 	return !slices.ContainsFunc(a.Stored, func(name string) bool {
 		id, known := b.Keyspaces[name]
@@ -127,7 +135,8 @@ func abandonsCluster(a, b *credentials) bool {
 	})
 }
 
-// compareClusters orders foreign clusters. Only the lesser one may yield.
+// compareClusters ranks two different clusters. A node may abandon its cluster only for a cluster
+// of higher rank.
 func compareClusters(a, b cluster.Lineage) int {
 	rank := cmp.Or(compareBools(a.Used, b.Used), compareBools(!a.Partial, !b.Partial))
 	if rank != 0 || a.ID == b.ID {
@@ -136,7 +145,8 @@ func compareClusters(a, b cluster.Lineage) int {
 	return cmp.Or(cmp.Compare(len(a.Members()), len(b.Members())), cmp.Compare(a.ID, b.ID))
 }
 
-// established reports whether a cluster is never abandoned for another.
+// established reports whether a cluster is in use and not partial. Its nodes never abandon it for
+// another cluster.
 func established(l cluster.Lineage) bool { return l.Used && !l.Partial }
 
 func compareBools(a, b bool) int {

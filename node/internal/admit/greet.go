@@ -17,9 +17,10 @@ const pingTimeout = 400 * time.Millisecond
 type contact struct {
 	*credentials
 	disk [16]byte
-	// verdict is the one on this node.
+	// verdict is the result of checking this node against the peer's credentials.
 	verdict verdict
-	// dialled means that the peer was found at an address that this node has for it.
+	// dialled means that this node has reached the peer by dialling it, rather than only accepting
+	// its connections.
 	dialled bool
 	// err is the result of the admission.
 	err error
@@ -33,7 +34,8 @@ type session struct {
 	end              context.CancelFunc
 	process, address string
 	life             uint64
-	// silentFor is a later process of the member, for which this one was pinged without success.
+	// silentFor identifies a newer process of the same member. When that process connected, the
+	// session's process did not answer a ping, so findOtherProcess need not ping it again.
 	silentFor string
 }
 
@@ -67,8 +69,9 @@ func (c *Controller) Greet(self, other peer.Hello, dialled bool) peer.Greeting {
 		switch {
 		case err != nil || ours.Empty:
 		case theirs.Empty:
-			// An empty node records its disk itself, once it is certain to stay in this cluster. It
-			// may not have this node's address.
+			// Do not record the disk of an empty peer: it does that itself once it is certain to
+			// stay in this cluster. Send it the metadata, because it may not know this node's
+			// address.
 			c.opts.State.SyncSoon(other.Node)
 		default:
 			err = c.opts.State.RecordBoot(identityOf(other), theirs.Life)
@@ -77,8 +80,9 @@ func (c *Controller) Greet(self, other peer.Hello, dialled bool) peer.Greeting {
 	}}
 }
 
-// findOtherProcess returns the address of the admitted process of a member if it still answers and
-// is not the one that says hello.
+// findOtherProcess detects two processes that run as the same member. If a process other than the
+// sender of h is already admitted as h.Node and still answers a ping, it returns that process's
+// address. Otherwise it returns "".
 func (c *Controller) findOtherProcess(h peer.Hello) string {
 	c.mu.Lock()
 	s := c.mu.sessions[h.Node]
@@ -100,7 +104,8 @@ func (c *Controller) findOtherProcess(h peer.Hello) string {
 	return s.address
 }
 
-// decide judges both ends of a connection and records the result.
+// decide runs the admission check for both this node and the peer k, and records the verdicts. If
+// both are admitted, it returns the context of the peer's session.
 func (c *Controller) decide(ours *credentials, k *contact, generation uint64) (context.Context, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,16 +149,18 @@ func (c *Controller) decide(ours *credentials, k *contact, generation uint64) (c
 	return nil, k.err
 }
 
-// noteContact stores the latest contact with a peer, given the verdict on it. c.mu must be held.
+// noteContact stores the latest contact with a peer. theirs is the verdict on that peer. c.mu must
+// be held.
 func (c *Controller) noteContact(k *contact, theirs verdict) {
 	old := c.mu.contacts[k.Node]
 	if !k.dialled {
 		sameProcess := old != nil && old.Process == k.Process
 		if theirs.needsOperator() && old != nil && old.Address != k.Address {
-			return // it may be a copy, and must not hide the real member
+			return // the refused peer may be a clone; keep the contact with the real member
 		}
 		if !k.Empty && !theirs.needsOperator() && !k.verdict.needsOperator() {
-			c.mu.local.DuplicateOf = "" // the cluster looks for this member here
+			// An accepted peer has dialled this process as the member, so it is not a duplicate.
+			c.mu.local.DuplicateOf = ""
 		}
 		k.dialled = sameProcess && old.dialled
 	}
@@ -163,7 +170,8 @@ func (c *Controller) noteContact(k *contact, theirs verdict) {
 	}
 }
 
-// openSession makes a process the only admitted one of its member. c.mu must be held.
+// openSession admits a process as the given node, and ends the session of any other process of that
+// node. c.mu must be held.
 func (c *Controller) openSession(node, process, address string, life uint64) context.Context {
 	s := c.mu.sessions[node]
 	if s == nil || s.process != process {

@@ -9,15 +9,16 @@ import (
 	"dynamo/node/problem"
 )
 
-// Releases before 0.3 have no credentials. They are checked by their hello alone, and they express
-// their own verdicts as refusals of the handshake or as not_a_member errors. The format gate and
-// CheckMessage use the same signals, because every release understands them.
+// legacyState tracks whether peers of releases before 0.3 accept this node. These releases have no
+// credentials: they are checked by their hello alone, and they reject a node by refusing the
+// handshake or with not_a_member errors. The format gate and CheckMessage use the same signals,
+// because every release understands them.
 
 type legacyState struct {
 	// votes has the reason for which each peer rejected the last probe, or "" if it accepted it.
 	votes map[string]string
-	// rejection is set while more peers reject this node than accept it. A single peer may have
-	// outdated metadata.
+	// rejection is a peer's reason for rejecting this node. It is set only while more peers reject
+	// the node than accept it, because a single peer may have outdated metadata.
 	rejection string
 	// recount asks for a probe of all peers.
 	recount bool

@@ -44,7 +44,8 @@ func loadLocal(s MetaStore) (localState, error) {
 	return l, nil
 }
 
-// importLegacyAddresses keeps a copy of a cluster that was made under 0.2 away from the original.
+// importLegacyAddresses fills l.Distrusted from the address record of release 0.2, so that a
+// cluster that was copied under that release still does not dial the original after an upgrade.
 func (l *localState) importLegacyAddresses(s MetaStore) error {
 	b, _, err := s.Meta(legacyAddressesName)
 	if err != nil || len(b) == 0 {

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// foundingDelay is how long an empty node looks for a cluster before it founds one.
+	// foundingDelay is how long an empty node looks for an existing cluster before it bootstraps a
+	// new one.
 	foundingDelay = 2 * time.Second
 	// connectTimeout is how long an admitted node waits for peers that are still starting.
 	connectTimeout = 2 * time.Second
@@ -24,7 +25,8 @@ const (
 	roundInterval = time.Second
 	startInterval = 250 * time.Millisecond
 	retryInterval = 20 * time.Millisecond
-	// backoffDelay outlasts the time for which the transport repeats the result of a failed dial.
+	// backoffDelay is how long to wait before dialling a peer that has refused this node. It is
+	// longer than the transport's backoff, during which calls fail with the previous dial's error.
 	backoffDelay = 500 * time.Millisecond
 )
 
@@ -84,7 +86,8 @@ func (c *Controller) peersToProbe() []string {
 	return slices.Sorted(maps.Keys(probe))
 }
 
-// probe calls nodes, which exchanges credentials wherever there is no connection.
+// probe sends a request to each node and returns the results. If there is no connection yet, the
+// request causes a handshake and thus an exchange of credentials.
 func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error {
 	results := make(map[string]error)
 	if len(nodes) == 0 {
@@ -177,7 +180,8 @@ func (c *Controller) clusterInUse() bool {
 	return v.Used() || len(c.storedKeyspaces()) > 0
 }
 
-// findCluster makes an empty node adopt the cluster of its peers, or found one.
+// findCluster makes an empty node adopt the cluster of its peers. If there is none, the node
+// bootstraps a new cluster once mayFound is set or all members have turned out to be empty.
 func (c *Controller) findCluster(ctx context.Context, mayFound bool) error {
 	if !c.opts.State.Fresh() {
 		return c.enterCluster() // a peer has sent the metadata
@@ -228,7 +232,8 @@ func (c *Controller) enterCluster() error {
 	return c.activate()
 }
 
-// endSurvey activates a node against which no peer has objected.
+// endSurvey ends the phase in which the node only collects verdicts, and activates the node. It is
+// called when no peer has objected.
 func (c *Controller) endSurvey() error {
 	c.mu.Lock()
 	first, confirmed := c.mu.claim.Process != c.process, c.allMembersAnswered() && !c.moved
@@ -242,8 +247,9 @@ func (c *Controller) endSurvey() error {
 	if wasQuarantined {
 		c.opts.Recover()
 	}
-	// A copy of a cleanly stopped directory would reuse the dots of the original. Only a member that
-	// has seen the original run again can tell.
+	// This directory may be a copy of a cleanly stopped one, and would then reuse the dots of the
+	// original. Only a member that has seen the original run again can detect that, so take a new
+	// incarnation unless all members have confirmed the disk.
 	if first && !confirmed && c.opts.Disk.Resumed() {
 		if err := c.opts.Disk.RaiseIncarnation(); err != nil {
 			return fmt.Errorf("raise the incarnation: %w", err)
@@ -279,7 +285,8 @@ func (c *Controller) activate() error {
 	return c.saveLocal()
 }
 
-// renew gives a snapshot or an earlier disk a new ID. The node keeps its data and catches up.
+// renew gives the data directory a new disk ID after a peer has recognized it as a snapshot or a
+// former disk. The node keeps its data and catches up with the other replicas.
 func (c *Controller) renew(ctx context.Context, refusedByLegacy bool) error {
 	c.opts.Logger.Warn("this data directory is an old copy: it gets a new identity and catches up with the other replicas")
 	if err := c.replaceIdentity(); err != nil {
@@ -305,8 +312,9 @@ func (c *Controller) renew(ctx context.Context, refusedByLegacy bool) error {
 	return nil
 }
 
-// startOver makes the node empty again, apart from its data. The new disk ID keeps the cluster that
-// it leaves from being mistaken for the one that it adopts.
+// startOver discards the node's cluster metadata, so that it can adopt another cluster, and keeps
+// its data. It also takes a new disk ID, because two clusters that know a common disk would be
+// treated as the same cluster.
 func (c *Controller) startOver() error {
 	c.opts.Logger.Warn("discarding this node's cluster metadata in favour of its peers'; its data is kept")
 	if err := c.replaceIdentity(); err != nil {
@@ -340,7 +348,8 @@ func (c *Controller) replaceIdentity() error {
 	return nil
 }
 
-// forgetVerdicts is called when the node enters or leaves a cluster. c.mu must be held.
+// forgetVerdicts discards the peers' verdicts on this node, which become invalid when it enters or
+// leaves a cluster. c.mu must be held.
 func (c *Controller) forgetVerdicts() {
 	c.mu.generation++
 	for _, k := range c.mu.contacts {

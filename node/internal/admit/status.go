@@ -100,7 +100,8 @@ func (c *Controller) findQuarantine() verdict {
 	if id := c.opts.File.ID; id != "" && !v.Lineage().Has(id) {
 		return verdict{wrongCluster, v.ClusterID()}
 	}
-	// Only a handshake finds out whether the disk is blank and can start over.
+	// Assume that the disk has data. If it has none, the next handshake detects that and lets the
+	// node start over.
 	disk := &credentials{Node: c.opts.Self, Owner: c.mu.owner, Life: c.mu.life, HasData: true}
 	var peers verdict
 	if k := c.findContact(removed, earlierLife, stale, duplicate, displaced); k != nil {
@@ -111,16 +112,18 @@ func (c *Controller) findQuarantine() verdict {
 	return cmp.Or(c.vote(v), checkDiskOwner(disk, v.MemberState(c.opts.Self)), own, peers)
 }
 
-// verified reports whether a peer that is at least at epoch, and has met all members, has accepted
-// the age of this disk.
+// verified reports whether this disk is known to be recent enough for the given garbage collection
+// epoch. Either the node has reached that epoch, or it was accepted by a peer that has reached the
+// epoch and has met all members.
 func (c *Controller) verified(epoch uint64) bool {
 	return c.opts.State.View().Epoch() >= epoch || slices.ContainsFunc(c.sortedContacts(), func(k *contact) bool {
 		return k.MetAll && k.Epoch >= epoch && !k.verdict.needsOperator()
 	})
 }
 
-// vote quarantines this node if more of the nodes that it dials belong to one foreign cluster than
-// to its own. A partial cluster always loses against an established one.
+// vote returns the verdict foreign if more of the nodes that this node dials belong to one other
+// cluster than to its own. If its own cluster is partial ([cluster.Lineage.Partial]), a single node
+// of a complete cluster that is in use is enough.
 func (c *Controller) vote(v *cluster.View) verdict {
 	if c.findContact(foreign) == nil {
 		return verdict{}

@@ -14,7 +14,8 @@ const (
 	setAside  code = "set_aside"  // move the database aside and restart
 )
 
-// These verdicts quarantine the node; foreign does so only by vote.
+// These verdicts quarantine the node. The verdict foreign does so only if the other cluster
+// outweighs the node's own; see Controller.vote.
 const (
 	notMember       code = "not_member"
 	removed         code = "removed"

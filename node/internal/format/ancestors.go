@@ -14,8 +14,9 @@ type Checker struct {
 	Transport peer.Transport
 }
 
-// CheckAncestors asks the members that announce no format, because release 0.2 can read objects with
-// ancestors and release 0.1 cannot.
+// CheckAncestors returns an error if some member may be unable to read objects with ancestors.
+// Release 0.2 can read them and release 0.1 cannot. Neither announces a storage format, so
+// CheckAncestors asks such members for their health reports.
 func (c Checker) CheckAncestors(ctx context.Context) error {
 	if c.Available() {
 		return nil

@@ -116,8 +116,9 @@ func (g *Gate) check(v *cluster.View) error {
 		return nil
 	}
 	for _, m := range v.Members {
-		// A member that has never connected does not block, or a new cluster with one node missing
-		// would merge inexactly. If it turns out to be too old, AdmitHandshake rejects it.
+		// A member that has never connected does not prevent activation. Otherwise a new cluster
+		// with one node missing could not use exact merges, which need format 3. If the member
+		// turns out to run an older release, AdmitHandshake rejects it.
 		if f, known := v.MaxFormat(m.ID); m.ID != g.opts.Self && known && f < Latest {
 			return unavailable(m.ID, f)
 		}

@@ -42,7 +42,7 @@ func (c collector) resolvers(m sink) {
 	m.gauge("view_cache_bytes", "Size of the cache of merge results.", float64(t.ViewBytes))
 }
 
-// conflicts exports nothing until the initial count is complete.
+// conflicts exports the number of keys with siblings, once the initial count is complete.
 func (c collector) conflicts(m sink) {
 	if !c.Started() {
 		return

@@ -1,6 +1,7 @@
 // Package observed wraps the peer transport to inspect every reply. A reply can reveal that this
-// node is no longer a member, that its generation is fenced, or that its disk is an old copy whose
-// dots may already be in use. See [Transport].
+// node is no longer a member, or that its disk is an old copy whose dots may already be in use. It
+// can also reveal that the node is fenced: after garbage collection, the peer accepts only requests
+// with a higher generation number. See [Transport].
 package observed
 
 import (

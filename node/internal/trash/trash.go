@@ -55,9 +55,9 @@ type collector struct {
 	// ages is how long this node has run with each drop in the trash. It counts checks instead of
 	// reading the clock, so neither downtime nor a wrong clock shortens the retention.
 	ages map[string]time.Duration
-	// unsaved is how far the stored ages are behind.
+	// unsaved is the time that has been added to ages since they were last stored.
 	unsaved time.Duration
-	// reclaiming is the remainder of reclaimDelay.
+	// reclaiming is the time left until another keyspace may be purged for space; see reclaimDelay.
 	reclaiming time.Duration
 }
 
@@ -110,8 +110,9 @@ func (c *collector) expire(ctx context.Context, trash []cluster.Trashed) error {
 	return nil
 }
 
-// makeRoom purges the oldest keyspace with data on this disk if space is short. It starts a quarter
-// above the watermark, so that the space is normally back before a write is refused.
+// makeRoom purges the oldest keyspace in the trash that has data on this disk, if free space is
+// below 1.25 times the watermark at which writes are refused. With this margin, the space is
+// normally freed before a write fails.
 func (c *collector) makeRoom(ctx context.Context, trash []cluster.Trashed) error {
 	space := c.opts.Disk.Space()
 	if !space.Guarded || space.Free >= space.Watermark+space.Watermark/4 || c.reclaiming > 0 {

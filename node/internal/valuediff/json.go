@@ -15,7 +15,8 @@ import (
 // absent marks a missing field or document. JSON null is nil.
 type absent struct{}
 
-// compactJSON goes by the bytes, because clients such as curl send JSON under other content types.
+// compactJSON returns b without white space, or false if it is too large or not JSON. The content
+// type is not considered, because clients such as curl send JSON under other types.
 func compactJSON(b []byte) (string, bool) {
 	var out bytes.Buffer
 	if len(b) > maxJSONBytes || !utf8.Valid(b) || json.Compact(&out, bytes.TrimPrefix(b, []byte("\ufeff"))) != nil {

@@ -153,7 +153,8 @@ func (b *busyKey) partition(sides ...[]string) {
 	b.sides.Store(&sides)
 }
 
-// checkCost checks that the store did not achieve exactness by refusing or by excessive merging.
+// checkCost checks the scenario's limits on failed changes, reads with siblings and resolver calls.
+// Without them, a store could pass the drill by refusing most writes or merging excessively.
 func (sc scenario) checkCost(b *busyKey) {
 	stats := b.workload.Stats()
 	calls := float64(b.resolverCalls()) / float64(stats.Changes())

@@ -196,7 +196,8 @@ func tablesAreLost(s *stage, ctx context.Context) error {
 	return s.expectAllCopies(ctx)
 }
 
-// allCopiesAreDamaged loses one key. It must fail until it is written again, and cost no other key.
+// allCopiesAreDamaged corrupts one key on all replicas. Reads of that key must fail until it is
+// written again, and all other keys must stay readable.
 func allCopiesAreDamaged(s *stage, ctx context.Context) error {
 	if err := s.fillTables(ctx, baskets); err != nil {
 		return err

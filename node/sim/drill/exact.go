@@ -33,7 +33,8 @@ func exactMerges() []Drill {
 	}
 }
 
-// writesToEvictPast is a number of writes after which an object no longer holds an earlier version.
+// writesToEvictPast is the number of writes that pushes a version out of the superseded versions
+// that an object keeps. A merge then has to find it in the version log.
 const writesToEvictPast = 40
 
 // counter is a key whose value is {"count":n}. Nodes are named by their position in its preference
@@ -148,7 +149,8 @@ func chainedPut(c *counter) {
 	c.get(0, 111)
 }
 
-// retryAcrossPartition sends a write to both sides of a partition. Merging them needs both logs.
+// retryAcrossPartition sends the same write to both sides of a network partition. It must count
+// once, which requires the version logs of both sides.
 func retryAcrossPartition(c *counter) {
 	c.put(0, c.get(0, 0), 9)
 	token := c.get(0, 9)
@@ -161,7 +163,8 @@ func retryAcrossPartition(c *counter) {
 	c.get(2, 10+2*writesToEvictPast)
 }
 
-// retryWithoutQuorum repeats writes that only their coordinator has. They must fail again.
+// retryWithoutQuorum retries writes that only their isolated coordinator has stored, now with w=2.
+// The retries must fail instead of being acknowledged as duplicates.
 func retryWithoutQuorum(c *counter) {
 	token := c.put(0, c.get(0, 0), 1)
 	c.split()
@@ -186,7 +189,8 @@ func retryAfterTrimming(c *counter) {
 	c.increment(1, 1+writesToEvictPast, 2)
 }
 
-// forkWithoutLog merges a short fork from the past versions in the object alone.
+// forkWithoutLog makes a few writes on both sides of a network partition. With the version log
+// trimmed, the merge must succeed using only the superseded versions kept in the object.
 func forkWithoutLog(c *counter) {
 	c.put(0, c.get(0, 0), 1)
 	c.split()
@@ -197,8 +201,9 @@ func forkWithoutLog(c *counter) {
 	c.get(2, 5)
 }
 
-// partitionOutlastsLog loses the common ancestor. Readers get the siblings and operations are
-// refused. Of two clients that resolve the siblings, only the first succeeds.
+// partitionOutlastsLog keeps the network partitioned until the common ancestor has been trimmed
+// from the version logs. Readers then get the siblings, and operations are refused. Of two clients
+// that resolve the siblings, only the first succeeds.
 func partitionOutlastsLog(c *counter) {
 	c.put(0, c.get(0, 0), 1)
 	c.split()
@@ -214,7 +219,8 @@ func partitionOutlastsLog(c *counter) {
 	c.increment(1, 100, 2)
 }
 
-// writesWithoutContext saves 1, 2 and 3. These are not changes, so they must not add up.
+// writesWithoutContext writes the counts 1, 2 and 3 without a context. Such writes replace the
+// value instead of changing it, so the result must be 3 and not their sum.
 func writesWithoutContext(c *counter) {
 	for via := range 3 {
 		if r := c.send(via, putRequest("", via+1), http.StatusNoContent); (r.Inexact == "no-context") != (via > 0) {
@@ -224,7 +230,8 @@ func writesWithoutContext(c *counter) {
 	c.get(0, 3)
 }
 
-// deleteBesideChange deletes 5 while another client adds 2.
+// deleteBesideChange deletes a count of 5 while another client raises it to 7. Only the increment
+// of 2 must remain.
 func deleteBesideChange(c *counter) {
 	c.put(0, c.get(0, 0), 5)
 	first, second := c.get(0, 5), c.get(1, 5)

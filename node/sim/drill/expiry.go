@@ -143,7 +143,8 @@ func lateLoserStaysHidden(s *stage, ctx context.Context) error {
 	return s.expect(ctx, latest, key)
 }
 
-// expiredSiblingsMakeRoom writes more short-lived values without a context than a key has room for.
+// expiredSiblingsMakeRoom writes more short-lived siblings than the sibling limit allows. All
+// writes must succeed, because expired siblings do not count.
 func expiredSiblingsMakeRoom(s *stage, ctx context.Context) error {
 	q := call{via: s.ids[0], keyspace: notes, key: "k", value: "permanent"}
 	if _, err := s.write(ctx, q); err != nil {
@@ -184,7 +185,8 @@ func oneOfTwoClocksIsWrong(s *stage, ctx context.Context) error {
 	return nil
 }
 
-// allClocksJumpAndReturn hides a value for a while. Neither a sweep nor a write may drop it.
+// allClocksJumpAndReturn sets all clocks years ahead and then corrects them. A value appears
+// expired meanwhile, but neither a sweep nor a write may delete it.
 func allClocksJumpAndReturn(s *stage, ctx context.Context) error {
 	q := call{via: s.ids[0], keyspace: notes, key: "k", value: "before"}
 	if err := s.writeExpiring(ctx, q, time.Hour); err != nil {
@@ -206,7 +208,8 @@ func allClocksJumpAndReturn(s *stage, ctx context.Context) error {
 	return s.expectAfter(ctx, sweepDelay, q, "before", "during")
 }
 
-// loneNodeStartsYearsAhead restarts a node that has only its own wrong clock to go by.
+// loneNodeStartsYearsAhead restarts a node with a clock that is years ahead, cut off from the other
+// nodes' clocks. It must not delete a value that has not really expired.
 func loneNodeStartsYearsAhead(s *stage, ctx context.Context) error {
 	q := call{via: s.ids[0], keyspace: notes, key: "k", value: "v"}
 	if err := s.writeExpiring(ctx, q, time.Hour); err != nil {

@@ -55,7 +55,8 @@ func tombstoneFromTheFuture(s *stage, ctx context.Context) error {
 	return s.expectKeys(ctx, settleAfter, 0)
 }
 
-// tombstoneBehindConflicts puts a tombstone behind more unmergeable keys than a settle round takes.
+// tombstoneBehindConflicts checks that a tombstone is collected even if it is preceded by more
+// unmergeable keys than one round of garbage collection handles.
 func tombstoneBehindConflicts(s *stage, ctx context.Context) error {
 	const conflicts = 4200
 	for _, value := range []string{"not JSON", "not JSON either"} {

@@ -21,7 +21,8 @@ func withLostKeys(o *sim.Options) {
 	o.Spare = []string{o.Config.Nodes[len(o.Config.Nodes)-1].ID}
 }
 
-// lostKeysMove damages the only copy of a key, restarts its node and replaces it.
+// lostKeysMove damages the only copy of a key, then restarts and replaces its node. The key must
+// still be reported as lost, rather than absent, on the new node.
 func lostKeysMove(s *stage, ctx context.Context) error {
 	const old, successor = "n1", "n2"
 	s.ids = []string{old}

@@ -61,7 +61,8 @@ func (s *stage) refusesRemoval(ctx context.Context, via, id, advice string) bool
 	return true
 }
 
-// awaitMembers starts s.ids, and waits until exactly they own partitions and nothing moves.
+// awaitMembers starts the nodes in s.ids, and waits until they are the only members, all own
+// partitions, and no transfer is in progress.
 func (s *stage) awaitMembers(ctx context.Context) error {
 	if err := s.boot(ctx, s.ids...); err != nil {
 		return err
@@ -91,7 +92,8 @@ func removeRunningNode(s *stage, ctx context.Context) error {
 	return s.expect(ctx, notes, key, "v")
 }
 
-// removeLastCopy loses the owners of a key faster than their successors are filled.
+// removeLastCopy stops and removes the owners of a key before their data can be transferred. A
+// removal that leaves no copy must be refused unless data loss is accepted.
 func removeLastCopy(s *stage, ctx context.Context) error {
 	key, at, err := s.seedKey(ctx)
 	if err != nil {

@@ -32,8 +32,8 @@ func Scenarios() []Drill {
 		{name: "operations", clients: 16, mix: full},
 		{name: "deletes", clients: 4, mix: deletes},
 		{name: "failovers", clients: 16, mix: full, faults: (*busyKey).failovers, maxFailed: 4, maxConflicts: 4},
-		// If stale writes are kept, one failover can cause many responses with status 300, as the
-		// resolutions conflict in turn.
+		// With stale_writes: keep, one failover can cause many responses with siblings, because the
+		// writes with which clients resolve the siblings conflict with each other.
 		{name: "failovers-keep", clients: 8, mix: full, keyspace: keep, faults: (*busyKey).failovers, maxFailed: 25, maxConflicts: 95},
 		{name: "competing-queues", clients: 16, mix: puts, faults: (*busyKey).cutPrimaries, maxFailed: 4, maxConflicts: 4},
 		{name: "partition", clients: 16, mix: puts, faults: split, maxFailed: 4, maxConflicts: 4},
@@ -113,14 +113,16 @@ func (b *busyKey) flap(ctx context.Context) error {
 	return nil
 }
 
-// cutPrimaries cuts only the link between the first two primaries, so that both run a queue.
+// cutPrimaries cuts only the link between the first two primaries. Each then considers itself the
+// first reachable primary and runs a write queue for the key.
 func (b *busyKey) cutPrimaries(ctx context.Context) error {
 	defer b.c.Heal()
 	b.c.Cut(b.nodes[:1], b.nodes[1:2])
 	return b.advance(ctx, 80)
 }
 
-// failovers crashes the first primary five times, which moves the queue ten times.
+// failovers crashes and restarts the first primary five times. The key's write queue moves to
+// another node and back each time.
 func (b *busyKey) failovers(ctx context.Context) error {
 	for range 5 {
 		if err := b.c.Crash(ctx, b.nodes[0], 0); err != nil {

@@ -14,7 +14,8 @@ import (
 )
 
 func watchDrills() []Drill {
-	// A reset would hide a missed change.
+	// Keep cursors valid for the whole drill. An expired cursor makes the watcher reload
+	// everything, which would hide a missed change.
 	noReset := func(o *sim.Options) {
 		o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
 	}
@@ -58,7 +59,8 @@ func repairedKeyIsReported(w *watcher) {
 	w.expectShown("v", "v")
 }
 
-// expiryEmitsDelete also expects a long poll to end at the deadline, before any replica has changed.
+// expiryEmitsDelete checks that a watcher sees an expiry as a delete. A long poll must return as
+// soon as the value expires, before any replica has removed it.
 func expiryEmitsDelete(w *watcher) {
 	w.connect(w.at[1])
 	ttl, began := 2100*time.Millisecond, w.opts.Now()
@@ -89,7 +91,8 @@ func lateHintIsReported(w *watcher) {
 	w.expectShown()
 }
 
-// resumeAcrossRestarts catches up by an index scan of several pages, over stamps of several epochs.
+// resumeAcrossRestarts resumes a watch after two crashes of the node. The node must find the missed
+// changes in its index, over several pages, and report each of them once.
 func resumeAcrossRestarts(w *watcher) {
 	w.connect(w.at[0])
 	for _, count := range []int{20, 700, 100} {
@@ -111,7 +114,8 @@ func resumeAcrossRestarts(w *watcher) {
 	}
 }
 
-// newDiskIsReadFromBeginning replaces a disk by one whose stamps are lower, because of a wrong clock.
+// newDiskIsReadFromBeginning wipes a node's disk and sets its clock back, so that new changes are
+// numbered below the watcher's position on the old disk. The watcher must still receive them.
 func newDiskIsReadFromBeginning(w *watcher) {
 	w.takeCursor(w.at[1])
 	w.check(w.powerCut(w.ctx, w.at[0]))
@@ -134,7 +138,8 @@ func staleReporterIsOutvoted(w *watcher) {
 	w.expectShown("new")
 }
 
-// reportersCopyIsShown writes to one distant replica, which a quorum read does not wait for.
+// reportersCopyIsShown writes to one distant replica, which a quorum read does not wait for. The
+// event must still show the write, because that replica has reported it.
 func reportersCopyIsShown(w *watcher) {
 	w.connect(w.at[4])
 	w.slow(w.at[2], w.at[4], 20*time.Millisecond, 20*time.Millisecond, 0)
@@ -147,6 +152,7 @@ func reportersCopyIsShown(w *watcher) {
 }
 
 // heartbeatNeverOvertakesEvents lets each primary report a write while the key has no read quorum.
+// The cursor must not advance past the write before its event can be delivered.
 func heartbeatNeverOvertakesEvents(w *watcher) {
 	w.connect(w.at[4])
 	w.isolate(w.at[4], w.at[3])
@@ -274,7 +280,8 @@ func writeDuringSubscribeWakesPoll(w *watcher) {
 			w.check(err)
 			written = true
 		}
-		// Earlier calls follow the replies of other members.
+		// Keep waiting until the slow replica can have replied. Calls before that are triggered by
+		// the replies of other members.
 		return w.opts.Now().Sub(began) >= 200*time.Millisecond, detectionDelay
 	}))
 	if w.opts.Now().Sub(began) >= detectionDelay {

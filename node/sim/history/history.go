@@ -51,8 +51,9 @@ type Operation struct {
 	Values []string
 	// Covers lists the values returned by the read whose context this Put or Delete used.
 	Covers []string
-	// Follows is the value whose write returned the context. If the coordinator lacks that value
-	// and cannot fetch it in time, it remains as a sibling.
+	// Follows is set if this write used the context returned by an earlier write, and is the value
+	// of that earlier write. If the coordinator lacks the value and cannot fetch it in time, the
+	// value remains as a sibling.
 	Follows string
 	// Seen is the time at which the context was requested, relative to the start of the run.
 	Seen time.Duration
@@ -157,7 +158,8 @@ func siblingsVerdict(history []Operation, final []string) Verdict {
 			}
 		}
 	}
-	surely, maybe := map[string]bool{}, map[string]bool{} // superseded
+	// These are the values that were certainly or possibly superseded.
+	surely, maybe := map[string]bool{}, map[string]bool{}
 	for _, o := range history {
 		if o.Kind == Get || o.Outcome == Refused {
 			continue
@@ -225,7 +227,8 @@ func newestVerdict(history []Operation, final []string) Verdict {
 }
 
 func observedVerdict(history []Operation) Verdict {
-	surely, maybe := map[string]bool{}, map[string]bool{} // removed
+	// These are the elements that were certainly or possibly removed.
+	surely, maybe := map[string]bool{}, map[string]bool{}
 	for _, o := range history {
 		if o.Kind != Delete || o.Outcome == Refused {
 			continue

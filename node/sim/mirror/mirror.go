@@ -125,7 +125,8 @@ func describe(r coordinator.Response) string {
 	return string(text)
 }
 
-// Compare reads every key that is in the mirror or in a listing through n.
+// Compare reads, through n, every key that is in the mirror or in a listing of the keyspace. It
+// returns the keys whose last event differs from the read.
 func (m *Mirror) Compare(ctx context.Context, n *node.Node) (differences []Difference, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()

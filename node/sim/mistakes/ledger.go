@@ -15,7 +15,8 @@ import (
 	"dynamo/node/store"
 )
 
-// clusterTag is the cluster of a disk or a write, as known from the plan alone.
+// clusterTag identifies the cluster to which a disk or a write belongs. The checker derives it from
+// the plan, independently of what the nodes report.
 type clusterTag int
 
 const (
@@ -36,13 +37,15 @@ type write struct {
 	acknowledged         bool
 	// deleted is set once a delete was attempted.
 	deleted bool
-	// excused is set if the plan or the operator has taken away the last copy.
+	// excused is set if the write may be missing at the end, because the plan or the operator has
+	// removed its last copy.
 	excused bool
 }
 
 type ledger struct {
 	writes []*write
-	// forked is the time up to which a restored or copied cluster has inherited writes.
+	// forked holds, for each restored or copied cluster, the time at which it was split off. It may
+	// contain the original cluster's writes up to that time.
 	forked [clusterTags]time.Time
 	// purged is the time of the first purge.
 	purged time.Time

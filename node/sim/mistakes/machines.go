@@ -28,7 +28,8 @@ type machine struct {
 // disk is the checker's own knowledge of a data directory.
 type disk struct {
 	cluster clusterTag
-	// collected are the deletes whose garbage collection it took part in.
+	// collected lists the deleted writes whose tombstones were collected while this disk was in
+	// use.
 	collected []*write
 }
 

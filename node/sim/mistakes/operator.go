@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// The operator looks at the cluster in rounds, and acts on messages that last for a whole one.
+	// The operator checks the cluster every operatorInterval, at most operatorRounds times, and
+	// acts only on messages that appear in two consecutive rounds.
 	operatorInterval = 3 * time.Second
 	operatorRounds   = 50
 	// maxRefusals is how many rounds of refused joins the operator accepts before a restore.
@@ -23,7 +24,8 @@ type operator struct {
 	*run
 	// seen are the messages of the previous round.
 	seen map[*machine]string
-	// refusals counts the rounds in which the only advice was refused for lack of copies.
+	// refusals counts the rounds in which the suggested join was refused because it would have
+	// discarded the last copy of a partition.
 	refusals int
 }
 
@@ -120,7 +122,8 @@ func (o *operator) adminNode() *machine {
 	return best
 }
 
-// fixMachine follows advice that needs no command.
+// fixMachine handles the messages that are resolved without a cluster command, by stopping a clone
+// or swapping disks. It reports whether it did anything.
 func (o *operator) fixMachine(m *machine) bool {
 	message := o.seen[m]
 	owner := regexp.MustCompile(`data directory of node (\w+)`).FindStringSubmatch(message)
@@ -151,7 +154,8 @@ func (o *operator) stopClone(message string) bool {
 	return true
 }
 
-// restoreCluster declares the disks as they are to be a restore, which may undo deletes.
+// restoreCluster restarts all machines without their identity files, so that they form a restored
+// cluster from their current disks. Deleted values may come back.
 func (o *operator) restoreCluster() {
 	o.logf("restore the whole cluster")
 	for _, m := range o.inUse() {

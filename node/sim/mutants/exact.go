@@ -88,17 +88,17 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 	return Mutant{name, rule, promise, edits}
 }
 
-// before runs code ahead of a statement.
+// before returns an edit that runs code ahead of a statement while the mutant is active.
 func before(file, statement, code string) Edit {
 	return Edit{file, statement, "if " + enabled + " { " + code + " }; " + statement}
 }
 
-// or makes a condition true.
+// or returns an edit that makes a condition true while the mutant is active.
 func or(file, condition string) Edit {
 	return Edit{file, condition, "(" + condition + " || " + enabled + ")"}
 }
 
-// unless makes a condition false.
+// unless returns an edit that makes a condition false while the mutant is active.
 func unless(file, condition string) Edit {
 	return Edit{file, condition, "(" + condition + " && !" + enabled + ")"}
 }

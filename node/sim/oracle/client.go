@@ -184,8 +184,8 @@ type writeResult struct {
 	log     []string
 }
 
-// write sends a request until it gets a final answer or runs out of attempts. An acknowledgement
-// binds the store even if the client pretends to have lost it.
+// write sends a request until it gets a final answer or runs out of attempts. The client may repeat
+// an acknowledged request to simulate a lost response; the write still counts as acknowledged.
 func (c *client) write(ctx context.Context, label string, s *snapshot, q Request) (result writeResult) {
 	var deadline time.Duration
 	for attempt := range maxAttempts {

@@ -12,7 +12,9 @@ import (
 // its configuration.
 const Rules = `{"checksum":"sum","count":"sum","items":"set","marks.*":"sum","stock.*":"sum"}`
 
-// marksPerField keeps each number below 2^53. It is even, so that twins share a field.
+// marksPerField is the number of bits used in each field of document.Marks. It keeps the numbers
+// below 2^53, which JSON represents exactly. It is even, so that the two bits of a twin (see
+// change.twin) are in the same field.
 const marksPerField = 50
 
 // document is the value of the key. Changes are numbered from 1, so 0 means that a field is unset.
@@ -21,8 +23,8 @@ type document struct {
 	Count int64 `json:"count,omitempty"`
 	// Marks is a bitmap of the changes that took effect. Each change adds its own power of two.
 	Marks map[int]int64 `json:"marks,omitempty"`
-	// Checksum is the sum of the changes' random weights. A change that is applied twice carries
-	// into the mark of another change, whose weight does not match.
+	// Checksum is the sum of the changes' random weights. It reveals a change that was applied
+	// twice: adding its bit twice carries into the bit of another change, whose weight differs.
 	Checksum int64 `json:"checksum,omitempty"`
 	// Stock holds counters that go up and down. New ones keep appearing, so that an ancestor may
 	// lack a counter that both sides have changed.

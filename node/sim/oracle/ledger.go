@@ -29,13 +29,14 @@ type ledger struct {
 	// twins holds the first number of each pair of identical changes (see change.twin). observed holds
 	// the changes that appeared in any read.
 	twins, observed set
-	// excluded are twins that a client may have dropped itself; see resolve.
+	// excluded holds the twins that may be missing because a client could have dropped them when it
+	// merged siblings; see resolve.
 	excluded set
 	// lastOwner is the latest change that overwrote Owner and was not refused, and previousOwner
 	// the one before it.
 	lastOwner, previousOwner int
-	// deletes are the changes that each delete removes, unless it was refused. They are disjoint.
-	// deleted is their union over the acknowledged deletes.
+	// deletes holds, for each delete, the set of changes that it removes, or nil if it was refused.
+	// The sets are disjoint. deleted is the union of the sets of the acknowledged deletes.
 	deletes []set
 	deleted set
 }
@@ -51,7 +52,8 @@ type value struct {
 	deleted set
 }
 
-// add numbers a change to base. It clears setOwner if that could conflict with another overwrite.
+// add registers c as a change to the value base and assigns its number. It clears c.setOwner if
+// that could conflict with another overwrite.
 func (l *ledger) add(c *change, base value) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -260,7 +262,7 @@ func (l *ledger) resolve(siblings []value, b bounds) (value, error) {
 		}
 	}
 	v := value{document: l.replay(all), changes: all}
-	if len(l.deletes) > 0 { // The union undoes the deletes of one side, and is never written.
+	if len(l.deletes) > 0 { // The union may contain deleted changes; clients never write it.
 		return v, nil
 	}
 	return v, l.checkChanges(all, b)

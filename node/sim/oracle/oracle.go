@@ -93,7 +93,8 @@ type Stats struct {
 	Reads, Conflicts int
 	// Wrong counts incorrect values.
 	Wrong int
-	// Ambiguous counts twins that a client may have dropped itself when it resolved siblings.
+	// Ambiguous counts the identical changes (see Mix.Twins) that could not be checked, because a
+	// client may have taken two of them for one when it resolved siblings.
 	Ambiguous int
 	// Counter is the document's counter in the latest read.
 	Counter int64

@@ -44,7 +44,8 @@ func (r *run) checkLeaks(ctx context.Context, before usage) {
 		after.goroutines = runtime.NumGoroutine()
 	}
 	if after.heap-before.heap > maxExtraHeapBytes {
-		// The runtime can keep the callback of a stopped timer, and thereby its node, until it is due.
+		// The runtime can retain a stopped timer until its original deadline, and the timer's
+		// callback keeps the node in memory. Wait for such timers and measure again.
 		jobs.Pause(ctx, time.Minute)
 		after.heap = measureUsage().heap
 	}

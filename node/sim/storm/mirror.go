@@ -63,9 +63,10 @@ func (r *run) checkMirror(ctx context.Context) {
 	}
 }
 
-// showsLostWrite reports whether an event shows a write that no replica has seen since its
-// coordinator crashed. Like a read, an event can show a write before it is durable, and no event
-// corrects that. Had the write been acknowledged, checkKeys would report its loss.
+// showsLostWrite reports whether the difference is due to a write that was lost when its
+// coordinator crashed. That is allowed: like a read, an event can show a write before it is
+// durable, and no later event retracts it. If the write was acknowledged, checkKeys reports the
+// loss.
 func (r *run) showsLostWrite(d mirror.Difference) bool {
 	key := causal.NewTokenKey(r.cluster.Name, r.cluster.Secret)
 	seen := func(token string) causal.Basis {

@@ -23,7 +23,7 @@ type backup struct {
 	disk *sim.Disk
 	// members are the members recorded on the disk.
 	members []string
-	// epoch is its garbage collection epoch.
+	// epoch is the garbage collection epoch of the disk.
 	epoch uint64
 }
 
@@ -40,7 +40,7 @@ func (r *run) crash(ctx context.Context, percent int, ids ...string) error {
 	return ctx.Err()
 }
 
-// start boots all nodes except those of a Late fault, and waits until they are ready.
+// start boots all nodes except those of a LateBoot fault, and waits until they are ready.
 func (r *run) start(ctx context.Context) error {
 	if i := slices.IndexFunc(r.plan.Faults, func(f plan.Fault) bool { return f.Kind == plan.LateBoot }); i >= 0 {
 		r.nemesis.active[i] = true
@@ -62,8 +62,8 @@ func (r *run) start(ctx context.Context) error {
 	return nil
 }
 
-// finishAwayFaults ends all other faults and lets the Away faults run to their end. This gives the
-// remaining nodes the chance to collect tombstones prematurely.
+// finishAwayFaults lets the LongOutage faults run to their end, and ends all other faults. A bug
+// that collects tombstones while a node is down then has time to show.
 func (r *run) finishAwayFaults(ctx context.Context) error {
 	var back time.Duration
 	leave := map[int]bool{}
@@ -210,8 +210,8 @@ func (r *run) copyDisk(_ context.Context, i int) error {
 }
 
 // maxRollback limits how far a disk is rolled back. A disk from before garbage collection would
-// bring deleted values back. A damaged WAL is a rollback too, at worst to the last flush, because
-// pebble treats a flipped bit as the end of the log.
+// bring deleted values back. A damaged WAL counts as a rollback too, because damage at its end
+// cannot be told from a torn write, and is discarded.
 const maxRollback = settleAfter / 2
 
 // canRollBack reports whether a disk can safely be rolled back by the given time. Skew counts

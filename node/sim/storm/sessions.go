@@ -34,7 +34,8 @@ func drawsSessions(p plan.Plan) bool {
 
 func (c *client) workSessions(ctx context.Context) { c.workPlain(ctx, sessions) }
 
-// expireInsteadOfDelete turns a delete with a context into the put of a session.
+// expireInsteadOfDelete turns a delete with a context, in the keyspace sessions, into a put of a
+// value that expires within maxSessionTTL.
 func (c *client) expireInsteadOfDelete(w *coordinator.WriteRequest) {
 	if w.Keyspace == sessions && w.Value.Deleted && w.Token != "" {
 		w.Value = causal.Value{Bytes: []byte("session"), Metadata: []causal.Field{{Name: "client", Value: c.id}}}

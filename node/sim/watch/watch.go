@@ -76,7 +76,8 @@ type Watcher struct {
 	scanLock chan struct{}
 	seed     maphash.Seed
 	nodes    map[string]*nodeState
-	// values holds the first value seen for each dot, and collapsed for each label of several dots.
+	// values holds the first value seen for each dot. collapsed holds the hash of the first value
+	// seen for each collapsed version, keyed by its dots and its resolver.
 	values    map[causal.Dot]dotValue
 	collapsed map[string]uint64
 	// mixed holds the keys that had a collapsed version with only some of its dots superseded.
@@ -302,8 +303,11 @@ func (w *Watcher) scanReplicas(id string, state *nodeState, d node.Disk) {
 			}
 			if !present[key] && !h.gone {
 				if h.gone = true; onlyTombstones(h.object) {
-					h.reaped = h.object.Live() // may return if garbage collection missed a replica
-					h.object = causal.Object{} // collected; a missing value, in contrast, may have been corrupt
+					// The tombstone may return if garbage collection missed a replica.
+					h.reaped = h.object.Live()
+					// Forget the object only for a tombstone. A missing value may have been
+					// discarded as corrupt, and repair can bring it back.
+					h.object = causal.Object{}
 				}
 				h.changed = state.lastScan
 				w.observe(id, "", keyID{tree.Keyspace, key}, causal.Object{})
