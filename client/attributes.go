@@ -17,11 +17,13 @@ const (
 	HeaderMetaPrefix = "X-Dynamo-Meta-"
 )
 
-// NoExpiry as CallOptions.TTL stores a value without a deadline, even if the keyspace has a ttl.
+// NoExpiry is a value for CallOptions.TTL. It stores a value that never expires, even if the
+// keyspace has a default ttl.
 const NoExpiry time.Duration = math.MinInt64
 
-// ErrTTLIgnored reports that a Put with a TTL was stored without a deadline. It is not detected with
-// CallOptions.ReturnValue, because a merged value may rightly have none.
+// ErrTTLIgnored reports that a Put with a TTL was stored without an expiry time. It is never
+// returned if CallOptions.ReturnValue is set, because the response then describes the merged value,
+// which may legitimately have no expiry time.
 var ErrTTLIgnored = errors.New("the value was stored without a deadline: the node runs a release before 0.3, or a proxy removed " + HeaderTTL)
 
 // Metadata is stored with a value, up to 2 KiB. Names are case-insensitive, and reads return them

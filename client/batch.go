@@ -30,7 +30,8 @@ type BatchItem struct {
 	Key string
 	// Value is the value of a BatchPut or the operation of a BatchApply.
 	Value []byte
-	// The remaining fields are those of CallOptions. No IdempotencyKey is generated.
+	// The remaining fields have the same meaning as in CallOptions. Unlike Client.Apply, a batch does
+	// not generate an IdempotencyKey if it is empty.
 	ContentType    string
 	Context        string
 	IdempotencyKey string
@@ -38,7 +39,7 @@ type BatchItem struct {
 	Meta           Metadata
 }
 
-// BatchOptions apply to all items of a batch. They are those of CallOptions.
+// BatchOptions apply to all items of a batch. The fields have the same meaning as in CallOptions.
 type BatchOptions struct {
 	R, W    string
 	Timeout time.Duration
@@ -68,7 +69,8 @@ func (c *Client) Batch(ctx context.Context, keyspace string, items []BatchItem, 
 	}
 	for i, r := range results {
 		if r.Err != nil {
-			// Not wrapped: one item's refusal must not suggest that the whole batch can be redone.
+			// Do not wrap the item's error. MaybeStored would then describe only this item, and the caller
+			// might repeat a batch whose other items were stored.
 			return results, fmt.Errorf("batch item %d (%s %q): %v", i, items[i].Op, items[i].Key, r.Err)
 		}
 	}

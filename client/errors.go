@@ -43,12 +43,13 @@ func (e *Error) unavailable() bool {
 		e.Status == http.StatusGatewayTimeout
 }
 
-// UndecidedError reports that the client stopped retrying a write that may have taken effect.
-// To find out, call Retry. Except for Update, repeating the call with the same arguments and this
-// IdempotencyKey does the same.
+// UndecidedError reports that the client stopped retrying a write that may have taken effect. Call
+// Retry to resend the write safely. For any method other than Update, repeating the call with the
+// same arguments and this IdempotencyKey is equivalent.
 type UndecidedError struct {
 	IdempotencyKey string
-	// Err is the last failure. A refusal does not mean that the earlier attempts failed too.
+	// Err is the error of the last attempt. Even if a node refused that attempt, an earlier one may
+	// have been stored.
 	Err error
 
 	client  *Client
@@ -104,7 +105,8 @@ func MaybeStored(err error) bool {
 
 var errNotSent = errors.New("request not sent")
 
-// notWrittenError marks a failure before a call's write, whatever its cause.
+// notWrittenError wraps an error that occurred before the write was sent, such as a failed read in
+// Update. MaybeStored is false for it, whatever the wrapped error is.
 type notWrittenError struct{ error }
 
 func (e notWrittenError) Unwrap() error { return e.error }

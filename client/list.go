@@ -38,7 +38,7 @@ type ScanOptions struct {
 	Values bool
 	// PageSize is the number of keys per request, up to 1,000. The default is 100.
 	PageSize int
-	// R and Timeout are those of CallOptions, for each page.
+	// R and Timeout have the same meaning as in CallOptions. They apply to each page separately.
 	R       string
 	Timeout time.Duration
 }

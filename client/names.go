@@ -9,8 +9,9 @@ import (
 	"sync"
 )
 
-// maxNames limits a client's concurrent operations on one key. A key remembers 256 names, and
-// cannot recognize a retry after it has forgotten the name.
+// maxNames is the number of names in a namePool, and so limits a client's concurrent operations on
+// one key. The cluster remembers only 256 names per key, and cannot recognize the retry of an
+// operation whose name it has dropped.
 const maxNames = 64
 
 // namePool issues idempotency keys of the form NAME/NUMBER.
@@ -34,8 +35,9 @@ type keyNames struct {
 	refs  int
 }
 
-// acquire returns a new idempotency key for an operation on path, and waits if all names are in
-// use. The caller must call release, with retire set if the operation may still take effect.
+// acquire returns a new idempotency key for an operation on path, and waits if all names are in use.
+// The caller must call release when the operation returns. If the operation may still take effect,
+// the caller must set retire, so that its name is never used again.
 func (p *namePool) acquire(ctx context.Context, path string) (id string, release func(retire bool), err error) {
 	k := p.ref(path)
 	select {

@@ -20,13 +20,14 @@ import (
 const (
 	// watchConnectTimeout bounds the wait for the response headers of a watch.
 	watchConnectTimeout = 10 * time.Second
-	// watchIdleTimeout is the silence after which a stream counts as broken: three heartbeats.
+	// watchIdleTimeout is how long a stream may send nothing before it is considered broken. It is
+	// three of the server's heartbeat intervals.
 	watchIdleTimeout = 45 * time.Second
 )
 
 var (
-	// ErrWatchReset ends a watch without Snapshot whose cursor is no longer valid, so that it may
-	// have missed changes.
+	// ErrWatchReset reports that a watch's cursor is no longer valid, so it may have missed changes.
+	// With WatchOptions.Snapshot, the watch yields EventReset and continues instead.
 	ErrWatchReset = errors.New("the watch was reset")
 
 	errBadStream = errors.New("invalid event stream")
@@ -79,8 +80,8 @@ type Event struct {
 // Watch reports the changes of a keyspace. When a connection breaks, it resumes through the next
 // endpoint, and keeps trying until ctx ends.
 //
-// An error is the last element of the sequence. It is that of ctx, ErrWatchReset, a refusal that
-// retrying cannot change, or the failure to reach any endpoint at the start.
+// The sequence ends after the first error. That is ctx.Err(), ErrWatchReset, an error response that
+// a retry cannot fix, or the failure to reach any endpoint at the start.
 func (c *Client) Watch(ctx context.Context, keyspace string, o WatchOptions) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := watch{client: c, keyspace: keyspace, opts: o, cursor: o.Since, yield: yield}
@@ -98,7 +99,8 @@ type watch struct {
 	cursor   string
 	// reached means that some endpoint has responded.
 	reached bool
-	// ready means that EventReady has been yielded, and inSnapshot that changes precede it.
+	// ready is set once EventReady has been yielded. inSnapshot is set while the caller has received
+	// only part of a snapshot.
 	ready, inSnapshot bool
 }
 
@@ -142,7 +144,8 @@ func (w *watch) prepareRetry(err error) error {
 	case w.reached && w.opts.OnRetry != nil:
 		w.opts.OnRetry(err)
 	}
-	// A new snapshot would not report the deletion of a key that an interrupted one has listed.
+	// An interrupted snapshot needs an EventReset too. It may have listed a key that has since been
+	// deleted, and the new snapshot would not report that deletion.
 	if !reset && !w.inSnapshot {
 		return nil
 	}

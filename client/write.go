@@ -13,14 +13,16 @@ import (
 
 // Result is the response to a write.
 type Result struct {
-	// Context goes with the next write. After an operation it serves only the next operation,
-	// unless CallOptions.ReturnValue was set.
+	// Context is the causal context to pass to the next write. The context returned by an operation,
+	// such as Apply, is valid only for another operation, unless CallOptions.ReturnValue was set.
 	Context string
-	// Inexact is the reason why versions were merged without their ancestor, such as "no-context".
+	// Inexact is set if concurrent versions were merged without their common ancestor, so that changes
+	// may have been overridden. It holds the reason, such as "no-context".
 	Inexact string
-	// Quorum is "local" or "global" if the request asked for a local quorum.
+	// Quorum is the kind of quorum that was used, "local" or "global". It is set only if the request
+	// asked for a local quorum.
 	Quorum string
-	// Expires is the deadline, rounded down to a second, or zero for none.
+	// Expires is when the value expires, rounded down to a second, or zero if it never does.
 	Expires time.Time
 	// Value is the key after the write if CallOptions.ReturnValue was set, and nil otherwise.
 	Value *Value
@@ -115,7 +117,8 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 	}
 	if o.IdempotencyKey != "" {
 		r.Header.Set(HeaderIdempotencyKey, o.IdempotencyKey)
-		// A node recognizes the retry of a PUT or DELETE by its context and key together.
+		// The key makes an operation safe to retry. A PUT or DELETE also needs a causal context,
+		// because a node recognizes its retry by the context and the idempotency key together.
 		if method == http.MethodPost || method == http.MethodPatch || o.Context != "" {
 			resp, err := c.retry(ctx, r, false)
 			return decodeResult(r, resp, err)

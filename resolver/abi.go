@@ -22,7 +22,7 @@ type (
 	Status = frame.Status
 )
 
-// The statuses; the command form has no StatusSelect.
+// Values of Status. A module in the command form (see ABICommand) cannot return StatusSelect.
 const (
 	StatusValue   = frame.StatusValue
 	StatusDeleted = frame.StatusDeleted

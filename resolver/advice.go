@@ -36,9 +36,9 @@ func importAdvice(module, name string) string {
 	return ""
 }
 
-// startAdvice is the warning for a function-form module that was built as a program. Its _start
-// initializes the globals, but also runs main and the destructors, so the host cannot call it
-// before a merge.
+// startAdvice is the warning for a module that exports a merge function but was built as a program
+// instead of a library. Its globals stay uninitialized: _start would set them, but it also runs main
+// and the destructors, so the host cannot call it before a merge.
 const startAdvice = "the module exports _start and no _initialize: in the function form _start is not run, and globals that it sets up stay unset; " +
 	"build a library: -mexec-model=reactor (C, C++, Zig), -sSTANDALONE_WASM --no-entry (Emscripten), -buildmode=c-shared (Go, TinyGo), " +
 	"--crate-type=cdylib (Rust), --exportStart _initialize (AssemblyScript)"

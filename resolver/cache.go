@@ -24,8 +24,8 @@ import (
 // name is the file's path within wazero's cache directory. It encodes the wazero version and the
 // CPU.
 const (
-	// cacheVersion must also be increased when the engine's configuration changes, because wazero's
-	// file name does not cover it.
+	// cacheVersion is the version of the cache file format. It must also be increased when the
+	// engine's configuration changes, because wazero's own cache key ignores the configuration.
 	cacheVersion = 2
 	// engineVersion is the wazero version in go.mod. wazero cannot determine it in test binaries.
 	engineVersion = "v1.12.0"
@@ -49,7 +49,8 @@ type codeCache struct {
 	limit int64 // bytes in dir
 }
 
-// entryName returns the cache file name for rewritten code, which includes the call depth limit.
+// entryName returns the cache file name for a rewritten module and a memory limit. The call depth
+// limit need not be hashed separately, because it is part of the rewritten code.
 func entryName(code []byte, pages uint32) string {
 	h := sha256.New()
 	h.Write(append([]byte{cacheVersion, fuel.Version, byte(len(engineVersion))}, engineVersion...))

@@ -23,7 +23,8 @@ const (
 
 func ignore(*wasi.World, wasi.Memory, []uint64) (uint32, *wasi.Stop) { return 0, nil }
 
-// abortScript is env.abort(message, file, line, column). It ends the module.
+// abortScript implements AssemblyScript's env.abort(message, file, line, column). It logs the
+// message and terminates the module.
 func abortScript(w *wasi.World, memory wasi.Memory, args []uint64) (uint32, *wasi.Stop) {
 	w.AppendLog(fmt.Appendf(nil, "abort: %s in %s(%d:%d)\n", scriptText(memory, args[0]), scriptText(memory, args[1]), args[2], args[3]))
 	return 0, &wasi.Stop{ExitCode: exitAborted}

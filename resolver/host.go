@@ -14,7 +14,7 @@ import (
 	"dynamo/resolver/wasi"
 )
 
-// hostModule is the name of the host's own module.
+// hostModule is the import module of dynamo's own host functions, such as dynamo.log.
 const hostModule = "dynamo"
 
 // hostFunctionOf returns the host's function named "module.name", and whether it returns an error number.
@@ -150,13 +150,14 @@ func (f hostFunction) Call(ctx context.Context, m api.Module, stack []uint64) {
 	}
 }
 
-// chunkBytes is a multiple of bytesPerUnit, and takes less than a millisecond.
+// chunkBytes is the most that a divisible host function processes between two checks of fuel and
+// timeout. That takes less than a millisecond. It must be a multiple of bytesPerUnit.
 const chunkBytes = 1 << 20
 
 // callChunk charges fuel for one chunk and processes it.
 func (f hostFunction) callChunk(t *invocation, m api.Module, args []uint64, work uint64) (errno uint32) {
 	units := work / bytesPerUnit
-	if int64(t.fuel.Get()) < int64(units) { // the slice ends here, so the module will not call yield
+	if int64(t.fuel.Get()) < int64(units) { // mustCharge refills the fuel, so the module will not yield itself
 		runtime.Gosched()
 	}
 	mustCharge(t, units)

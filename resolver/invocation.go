@@ -91,8 +91,8 @@ func invocationOf(ctx context.Context) *invocation {
 	return t
 }
 
-// bindFuel looks up the fuel global if necessary. The start section can call the host before
-// instantiate has set it.
+// bindFuel sets t.fuel from the module's exports if it is still nil. That happens when the module's
+// start section calls the host, before instantiate has set t.fuel.
 func (t *invocation) bindFuel(m api.Module) {
 	if t.fuel != nil {
 		return
@@ -104,7 +104,8 @@ func (t *invocation) bindFuel(m api.Module) {
 	t.fuel = g
 }
 
-// charge deducts fuel for host work, and refills the module's slice if it is empty.
+// charge deducts fuel for work done by the host. If the module has used up the fuel granted so far,
+// charge grants more, or returns fuel.ErrExhausted at the limit.
 func (t *invocation) charge(units uint64) error {
 	next, err := t.meter.Charge(int64(t.fuel.Get()), units)
 	t.fuel.Set(uint64(next))

@@ -8,7 +8,7 @@ import (
 
 const (
 	pageBytes = 64 << 10
-	// maxCallDepth is the limit of package fuel.
+	// maxCallDepth is the highest call depth limit that package fuel supports.
 	maxCallDepth = 4000
 )
 
@@ -49,8 +49,9 @@ func (l Limits) FuelOf(requestBytes int) uint64 {
 	return l.Fuel + l.Fuel/fuelDivisor*uint64(min(requestBytes, fuelBytes))
 }
 
-// interpreterByteWeight is how many times each byte counts for a module with FeatureInterpreter.
-// Yjs in QuickJS takes about 32,000 units for each byte of a heavily edited document.
+// interpreterByteWeight multiplies the request size from which the fuel limit is computed, for a
+// module with FeatureInterpreter. Yjs in QuickJS takes about 32,000 units for each byte of a heavily
+// edited document.
 const interpreterByteWeight = 10
 
 // Loading a configuration has its own budget, as multiples of Limits.Fuel and Limits.Timeout. A

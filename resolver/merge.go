@@ -127,7 +127,7 @@ func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte)
 	}
 	l.Fuel = l.FuelOf(weight * c.size)
 	in.begin(ctx, l, o)
-	if in.invocation.Err() != nil { // a short merge would never check
+	if in.invocation.Err() != nil { // a short merge never yields, so it would miss the cancellation
 		reusable = true
 		return Response{}, Outcome{}, interruptError(&in.invocation, "start")
 	}

@@ -28,7 +28,7 @@ const (
 	CodeUnavailable   Code = "unavailable"    // the host cannot compile now; the module is not at fault
 )
 
-// Codes of a failed merge. CodeMemory may also refuse a module.
+// Codes of a failed merge. CodeMemory is also used when a module is rejected at load time.
 const (
 	CodeTrap          Code = "trap"           // unreachable, out of bounds, division by zero, ...
 	CodeStack         Code = "stack"          // calls went deeper than Limits.CallDepth

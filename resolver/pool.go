@@ -16,8 +16,8 @@ type pool struct {
 	// modules includes every module with idle instances, and count and bytes are their totals. The
 	// timer is set whenever an instance is idle and the pool is open.
 	//
-	// Every merge takes mu twice, and blocking on it costs more than a merge, so it must be held
-	// for only tens of nanoseconds.
+	// Hold mu for no more than tens of nanoseconds. Every merge locks it twice, and a goroutine that
+	// has to block on it loses more time than a merge takes.
 	mu struct {
 		sync.Mutex
 		modules map[*Module]*idle

@@ -39,7 +39,8 @@ type Options struct {
 	IdleTime time.Duration
 	// Trial, if set, moves the first compilation of each module to a child process.
 	Trial *Trial
-	// Verdicts persists the results of trials. If it is nil, each Runtime repeats them.
+	// Verdicts persists the results of trial compilations. If it is nil, each Runtime repeats the
+	// trials.
 	Verdicts Verdicts
 	// Engine, if set, replaces the built-in engine.
 	Engine Engine
@@ -242,11 +243,12 @@ func (m *Module) compileCached(ctx context.Context, code []byte, cache codeCache
 	return errors.Join(err, s.remove())
 }
 
-// engineConfig chooses the engine. All nodes of a cluster must have the same one: interpreter and machine code
-// may differ in the bits of a NaN. A whole cluster simulated in WebAssembly interprets everywhere.
+// engineConfig chooses between wazero's compiler and its interpreter. All nodes of a cluster must
+// make the same choice, because the two may differ in the bits of a NaN. The interpreter is used
+// only in the simulator, which runs all nodes of a cluster as WebAssembly.
 func engineConfig() (wazero.RuntimeConfig, error) {
-	// wazero skips this check when the compiler is chosen explicitly. Its machine code would end the
-	// process with SIGILL at the first merge that rounds a number.
+	// wazero does not check the CPU's features when the compiler is chosen explicitly. Without SSE4.1,
+	// its machine code would crash the process with SIGILL at the first merge that rounds a number.
 	if runtime.GOARCH == "amd64" && !cpu.X86.HasSSE41 {
 		return nil, errors.New("resolver: this processor lacks SSE4.1; in a virtual machine, " +
 			"change the CPU type from kvm64 or qemu64 to host or x86-64-v2")

@@ -50,7 +50,8 @@ func (t Trial) withDefaults() Trial {
 	return t
 }
 
-// Verdicts stores the results of trials durably. It must be safe for concurrent use.
+// Verdicts stores the results of trial compilations (see Trial) durably. It must be safe for
+// concurrent use.
 type Verdicts interface {
 	// Get returns the stored verdict. ok is false if it is missing or empty.
 	Get(key [32]byte) (verdict string, ok bool, err error)
@@ -58,11 +59,13 @@ type Verdicts interface {
 	Put(key [32]byte, verdict string) error
 }
 
-// verdictPassed is stored under a hash of the rewritten code, the engine version and the memory
-// limit. The reason for a failure is stored under failedKey.
+// verdictPassed is the verdict of a successful trial compilation. It is stored under a hash of the
+// rewritten code, the engine version and the memory limit. The reason for a failure is stored under
+// failedKey.
 const verdictPassed = "passed"
 
-// Retry forgets that a module, named by its SHA-256, failed its trial, so that the next Load tries it again.
+// Retry deletes the record of a failed trial compilation for the module with the given SHA-256, so
+// that the next Load compiles it again.
 func (r *Runtime) Retry(sha [32]byte) error {
 	if r.verdicts == nil {
 		return nil
@@ -73,7 +76,8 @@ func (r *Runtime) Retry(sha [32]byte) error {
 // failedKey returns the key of a failed trial. It covers the rewriter version, the engine version
 // and the limits, so that the module is retried when any of them changes.
 func (r *Runtime) failedKey(sha [32]byte) [32]byte {
-	// Verdicts under v1 (releases 0.1 and 0.2) may stem from a child that was killed from outside.
+	// The prefix v2 invalidates the failures that releases 0.1 and 0.2 stored under v1. Those releases
+	// also blamed the module if the child process was killed from outside.
 	b := append([]byte("dynamo.trial.v2\x00"), cacheVersion, fuel.Version)
 	b = append(append(b, engineVersion...), 0)
 	b = binary.BigEndian.AppendUint32(b, r.limits.pages())

@@ -43,7 +43,8 @@ func (m *Module) Update(ctx context.Context, req UpdateRequest, maxOutputBytes i
 }
 
 // updatedContentType returns the content type of a result for which the module named none. The
-// operation's type is the last resort: it may describe a patch, or be an HTTP client's default.
+// operation's content type is used only as a last resort, because it may describe a patch instead of
+// the value, or be an HTTP client's default.
 func updatedContentType(req UpdateRequest, result []byte) string {
 	switch {
 	case !req.Value.Deleted:

@@ -32,7 +32,8 @@ func (f *archiveFlags) open(ctx context.Context, location string) (*archive.Arch
 	return a, nil
 }
 
-// openExisting fails if the location has no backup, which usually means a wrong path.
+// openExisting is like open, but fails if the location has no backup, which usually means a wrong
+// path.
 func (f *archiveFlags) openExisting(ctx context.Context, location string) (*archive.Archive, error) {
 	a, err := f.open(ctx, location)
 	if err == nil && len(a.Points()) == 0 {

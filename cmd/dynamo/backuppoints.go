@@ -80,7 +80,8 @@ func formatBytes(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", size, "KMGTPE"[unit])
 }
 
-// archiveCommand completes a subcommand that works on a backup without a cluster.
+// archiveCommand adds the flags and the RunE function to c, a subcommand that needs a backup but no
+// cluster. The command opens the backup and passes it to run.
 func archiveCommand(c *cobra.Command, run func(*archive.Archive, output) error) *cobra.Command {
 	var location archiveFlags
 	var format output
@@ -169,8 +170,8 @@ complete point of each keyspace always stays.
 	})
 }
 
-// parseLongDuration is like time.ParseDuration, but for durations that are not negative. It also
-// takes days.
+// parseLongDuration is like time.ParseDuration, but also accepts days, such as "30d", and rejects
+// negative durations.
 func parseLongDuration(s string) (time.Duration, error) {
 	const day = 24 * time.Hour
 	if number, ok := strings.CutSuffix(s, "d"); ok {

@@ -161,7 +161,8 @@ func showBenchProgress(ctx context.Context, start time.Time, done *atomic.Int64,
 	}
 }
 
-// run sends requests until timed is done. Only ctx cancels a request in flight.
+// run sends requests until the context timed is done. A request that is in flight at that time
+// completes, unless ctx is canceled.
 func (w *worker) run(ctx, timed context.Context) {
 	due := time.Now()
 	interval := time.Duration(0)

@@ -12,7 +12,8 @@ import (
 	"dynamo/client"
 )
 
-// healthTimeout suits container and load balancer probes, which run every few seconds.
+// healthTimeout is the default timeout of "dynamo health". It is short because container and load
+// balancer probes run every few seconds.
 const healthTimeout = 3 * time.Second
 
 func newHealth() *cobra.Command {

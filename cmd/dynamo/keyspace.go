@@ -114,7 +114,8 @@ func (q *quorumFlag) Set(s string) error {
 	return nil
 }
 
-// checkExistence returns an error unless the existence of the keyspace matches want.
+// checkExistence returns an error if want is true and the keyspace does not exist, or if want is
+// false and it does.
 func (r *remote) checkExistence(c *cobra.Command, name string, want bool) error {
 	cl, err := r.client()
 	if err != nil {

@@ -319,7 +319,8 @@ type keyPage struct {
 	Next string      `json:"next,omitempty"`
 }
 
-// listedKey uses base64 for keys that are not UTF-8, which JSON strings cannot hold.
+// listedKey is one key in the JSON output of "kv list". It uses base64 for a key that is not UTF-8,
+// which a JSON string cannot hold.
 type listedKey struct {
 	Key    string `json:"key,omitempty"`
 	Base64 []byte `json:"key_base64,omitempty"`

@@ -69,7 +69,8 @@ func languageOf(file string, text []byte) (string, error) {
 	return media, nil
 }
 
-// scriptName is the placeholder in script errors, since nodes do not know the file name.
+// scriptName is the file name that nodes put in script errors, because they do not know the real
+// one.
 const scriptName = "merge.js"
 
 // withScriptName replaces the placeholder in err with the script's file name.

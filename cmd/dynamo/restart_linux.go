@@ -7,8 +7,9 @@ import (
 	"unsafe"
 )
 
-// prepareRestart returns a function that runs the program again in this process. Call it first in
-// main: only the initial thread has the parent death signal, which must survive the restart.
+// prepareRestart returns a function that re-executes the program in this process and preserves its
+// parent death signal (PR_SET_PDEATHSIG). Call it first in main, because that setting can be read
+// only on the initial thread.
 func prepareRestart() func() error {
 	var signal int32
 	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, syscall.PR_GET_PDEATHSIG, uintptr(unsafe.Pointer(&signal)), 0)

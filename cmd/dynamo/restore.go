@@ -67,7 +67,8 @@ To resume an interrupted restore, run the same command again.
 }
 
 func checkRestoreFlags(c *cobra.Command, o backup.RestoreOptions) error {
-	// An unset shell variable must not widen the restore to all keys or the original keyspace.
+	// Reject empty values, which often come from an unset shell variable. Treating them as absent
+	// could restore all keys, or overwrite the original keyspace.
 	for _, name := range []string{"at", "key", "prefix", "as"} {
 		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
 			return fmt.Errorf("--%s must not be empty", name)
@@ -86,7 +87,7 @@ func checkRestoreFlags(c *cobra.Command, o backup.RestoreOptions) error {
 	return nil
 }
 
-// printRestore returns an error if keys were refused.
+// printRestore prints the summary of a restore. It returns an error if any key was refused.
 func printRestore(c *cobra.Command, format output, s backup.RestoreSummary) (err error) {
 	var refused int64
 	for _, k := range s.Keyspaces {

@@ -11,7 +11,7 @@ import (
 // samplesUsage describes the flag --samples of the commands that check the laws.
 const samplesUsage = "directory of sample values, one per file, with sample operations in its subdirectory operations"
 
-// readSamples returns the sample values in dir, which may be empty for none.
+// readSamples returns the contents of the files in dir, or nil if dir is "".
 func readSamples(dir string) (values [][]byte, err error) {
 	if dir == "" {
 		return nil, nil

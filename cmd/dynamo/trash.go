@@ -48,8 +48,8 @@ func newKeyspaceDelete() *cobra.Command {
 	return c
 }
 
-// dropNote says whether a drop can be undone. It is empty if the node does not tell, as in releases
-// without a trash.
+// dropNote returns a message that says whether deleting the keyspace can be undone. It returns "" if
+// the trash cannot be queried, as in releases that have none.
 func (r *remote) dropNote(c *cobra.Command, name string) string {
 	var trash schema.Trash
 	cl, err := r.client()

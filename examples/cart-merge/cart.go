@@ -40,7 +40,8 @@ func (c cart) encode() ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }
 
-// plus returns the cart after one event. Like the operation "take", a return stops at 0.
+// plus returns a copy of the cart with quantity added to sku. As with the operation "take", a
+// negative quantity cannot reduce the result below 0.
 func (c cart) plus(sku string, quantity int64) cart {
 	next := maps.Clone(c)
 	if next == nil {

@@ -80,7 +80,8 @@ func (r *replayer) changeByOperation(ctx context.Context, t task, idempotencyKey
 }
 
 // write repeats the same request until its outcome is known. Once an attempt may have been stored,
-// only an acknowledgement decides it: a later refusal says nothing about the earlier attempt.
+// only an acknowledgement makes the outcome known, because a later refusal says nothing about the
+// earlier attempt.
 func (r *replayer) write(ctx context.Context, t task, send func(context.Context, node, client.CallOptions) error) error {
 	undecided := false
 	return r.retry(ctx, t.writeVia, func(ctx context.Context, n node) error {

@@ -14,7 +14,8 @@ var sampleEvents string
 // The demo replays sample.csv demoRounds times, with new customers in each round.
 const demoRounds, demoClients = 8, 32
 
-// replayWithFaults runs a small exact replay, once by PUTs and once by operations.
+// replayWithFaults replays the sample events during a network partition and a crash, and checks
+// every quantity. It does so once with PUTs and once with operations.
 func (s *story) replayWithFaults(ctx context.Context, l *localCluster) error {
 	sample, err := parseEvents(strings.NewReader(sampleEvents), 0)
 	if err != nil {

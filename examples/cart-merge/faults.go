@@ -12,7 +12,8 @@ import (
 // faultSchedule disrupts a cluster as a replay progresses. The zero value injects no faults.
 type faultSchedule struct {
 	steps []faultStep
-	// maxDuration ends a fault early, so that requests that wait for its end are not given up.
+	// maxDuration limits how long a fault lasts, so that the requests it blocks do not exceed their
+	// retry timeout.
 	maxDuration time.Duration
 	// timeout fires when the current fault has lasted maxDuration. It is nil between faults.
 	timeout <-chan time.Time

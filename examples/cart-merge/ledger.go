@@ -9,8 +9,8 @@ import (
 // lineItem identifies one SKU in one cart.
 type lineItem struct{ customer, sku string }
 
-// ledger is the replay's own account of the carts. It starts from their contents before the
-// replay, and after that depends only on the events and on which of them were acknowledged.
+// ledger holds the expected contents of the carts, computed independently of the cluster. It starts
+// from their contents before the replay, and adds each acknowledged event.
 type ledger struct {
 	carts map[string]cart
 	// undecided items have a change of unknown outcome, so their quantity cannot be checked.
@@ -31,9 +31,12 @@ func (l *ledger) check(customer string, got cart) []string {
 	return wrong
 }
 
-// removableItems returns the items that a client may leave out of the cart when a return brings
-// them to 0. Under the rule sum, a removal subtracts what its client saw but does not cross zero.
-// That equals the ledger's arithmetic only if nothing else can make the quantity negative.
+// removableItems returns the items that a client may delete from the cart when a return brings them
+// to 0.
+//
+// The merge rule "sum" treats such a deletion as subtracting the quantity that the client saw, but
+// stops at zero, whereas the ledger can go negative. The two agree only if nothing else can make the
+// quantity negative, so the item must have a single return and must not start below zero.
 func (l *ledger) removableItems(events []event) map[lineItem]bool {
 	removable := map[lineItem]bool{}
 	for _, e := range events {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// exactKeyspace is the default keyspace of an exact replay.
+	// exactKeyspace is the default keyspace of a replay with --exact, which checks every quantity.
 	exactKeyspace = "exact-carts"
 	// defaultRetryTimeout is longer than the cluster needs to detect a failed node.
 	defaultRetryTimeout = 30 * time.Second
@@ -38,7 +38,8 @@ type replayOptions struct {
 	seed                   uint64
 	retryTimeout           time.Duration
 	exact, operations      bool
-	// With faults, the replay starts its own cluster from dynamo and config.
+	// If faults is set, the replay starts its own cluster. dynamo and config are the paths of the
+	// binary and the cluster file for it.
 	faults         bool
 	dynamo, config string
 }
@@ -51,7 +52,8 @@ type replayer struct {
 	// removable is the result of ledger.removableItems.
 	removable map[lineItem]bool
 
-	// mu guards the tally. A SKU is in added only after a write that contained it was acknowledged.
+	// mu guards the tally. A SKU is entered in tally.added only after a write that contained it was
+	// acknowledged.
 	mu struct {
 		sync.Mutex
 		tally
@@ -77,10 +79,11 @@ type tally struct {
 	// during another change of the same cart.
 	running   map[string]int
 	contended int
-	// returns are acknowledged events with a negative quantity; removals left the SKU out.
+	// returns counts the acknowledged events with a negative quantity. removals counts the returns
+	// that deleted the SKU from the cart.
 	returns, removals int
-	// decided writes were acknowledged after an attempt of unknown outcome, and isolated ones by
-	// the node that was cut off.
+	// decided counts the writes that were acknowledged after an attempt with an unknown outcome.
+	// isolated counts the writes that a node acknowledged while it was cut off from the others.
 	decided, isolated int
 	// rereads counts the changes that started over after stale_context.
 	rereads int

@@ -23,8 +23,8 @@ type node struct {
 	c    *client.Client
 }
 
-// connect makes one client for each node: which node a request goes through matters here.
-// For the same reason, the callers retry instead of the client.
+// connect creates a separate client for each node, because the example must control which node
+// serves each request. For the same reason, the clients' own retries are disabled.
 func connect(names, endpoints []string, token string) ([]node, error) {
 	nodes := make([]node, len(endpoints))
 	for i, e := range endpoints {

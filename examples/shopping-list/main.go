@@ -53,7 +53,8 @@ func run(binary, file string) error {
 	defer stop()
 	up := exec.CommandContext(ctx, binary, "up", "-f", file)
 	up.Stdout, up.Stderr = os.Stdout, os.Stderr
-	// In this process group it would get two signals for one Ctrl-C, and skip its graceful shutdown.
+	// Give the child its own process group. Otherwise Ctrl-C would reach it twice, from the terminal
+	// and from Cancel, and it would skip its graceful shutdown.
 	up.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	up.Cancel = func() error { return up.Process.Signal(syscall.SIGTERM) }
 	fmt.Printf("Open %s in two windows.\n\n", origin)

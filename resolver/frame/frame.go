@@ -17,9 +17,12 @@ const requestMagic = 0x314d5944
 // Flags of the request and of a sibling. Unknown flags are ignored.
 const (
 	flagRequestAncestor = 1 << 0
-	// flagThreeWay marks a request whose ancestor may affect the result. Without an ancestor, it
-	// means that the key had no value. Release 0.1 sent ancestors without this flag, and only in
-	// checks of the two-way laws. A three-way resolver must ignore those ancestors to pass.
+	// flagThreeWay marks a request whose ancestor may affect the result. If the flag is set and the
+	// request has no ancestor, the key had no previous value.
+	//
+	// Release 0.1 sent ancestors without this flag, and only while checking the laws of two-way
+	// merges. To pass those checks, a three-way resolver must ignore an ancestor unless the flag is
+	// set.
 	flagThreeWay = 1 << 1
 	flagDeleted  = 1 << 0
 	flagAncestor = 1 << 1
@@ -53,14 +56,15 @@ type Request struct {
 	Keyspace string
 	Key      []byte
 	Siblings []Sibling
-	// New is true if the key had no previous value, as opposed to an unknown ancestor.
+	// New is true if there is no ancestor because the key had no previous value. It is false if the
+	// ancestor is merely unknown.
 	New bool
 }
 
 // Status is the kind of a Response.
 type Status uint32
 
-// The statuses of the function form.
+// Values of Status, as they are encoded in a binary response frame.
 const (
 	StatusValue   Status = 0 // the payload is the merged value
 	StatusDeleted Status = 1 // delete the key
@@ -185,7 +189,7 @@ func (f *fields) record() (Sibling, uint32) {
 }
 
 // DecodeRequest decodes a request frame, for Go guests and tests. It is safe on arbitrary input and
-// uses linear memory. The result does not alias b.
+// allocates memory in proportion to len(b). The result does not alias b.
 func DecodeRequest(b []byte) (Request, error) {
 	f := &fields{rest: b}
 	if f.u32() != requestMagic {
@@ -231,7 +235,8 @@ func DecodeResponse(b []byte, siblings, maxBytes int) (Response, error) {
 	return decodeResponse(b, nil, siblings, maxBytes)
 }
 
-// DecodeAnswer is like DecodeResponse, but avoids allocating a content type that a sibling has.
+// DecodeAnswer is like DecodeResponse, but saves an allocation: if the response has the same content
+// type as a sibling, it reuses that sibling's string.
 func DecodeAnswer(b []byte, siblings []Sibling, maxBytes int) (Response, error) {
 	return decodeResponse(b, siblings, len(siblings), maxBytes)
 }

@@ -95,8 +95,8 @@ func DecodeJSONResponse(b []byte, maxBytes int) (Response, error) {
 	return DecodeJSONAnswer(b, nil, maxBytes)
 }
 
-// DecodeJSONAnswer is like DecodeJSONResponse, but avoids allocating a content type that a sibling
-// has.
+// DecodeJSONAnswer is like DecodeJSONResponse, but saves an allocation: if the response has the same
+// content type as a sibling, it reuses that sibling's string.
 func DecodeJSONAnswer(b []byte, siblings []Sibling, maxBytes int) (Response, error) {
 	if len(b) > JSONResponseBytes(maxBytes) {
 		return Response{}, fmt.Errorf("%w: response of %d bytes", ErrOversize, len(b))

@@ -24,7 +24,7 @@ const (
 	nodeRem  // a remainder: see rem.go
 )
 
-// Properties of a node that opens a block.
+// Bits of node.flags. All but flagLong apply to a node that opens a block.
 const (
 	flagBranched  = 1 << iota // a branch targets its end
 	flagTable                 // a br_table targets it
@@ -50,7 +50,7 @@ type node struct {
 	a, b        int32
 	height      int32 // upper bound on the operand stack height
 	charge      int32 // fuel to deduct after the instruction; set by charges
-	extra       int32 // charge at the block's end for the path to a br_table that targets it
+	extra       int32 // fuel added to the charge at the block's end; set by dispatch
 	endPrice    int32 // price from the block's end to the next charge
 	elsePrice   int32 // price from the else arm to the next charge
 	callsBefore int64 // number of calls before this node
@@ -61,10 +61,10 @@ type node struct {
 type flow struct {
 	cost
 	nodes        []node
-	targets      []int32 // of br_table: nodes that open blocks
+	targets      []int32 // targets of all br_tables, as the nodes that open their blocks
 	open         []int32 // nodes of the blocks that are open
 	run          int64
-	branches     int // targets of br_table
+	branches     int // total number of br_table targets
 	instructions int64
 	changed      []int32 // for each local, the number of nodes before the last change
 	callCount    int64   // calls so far
@@ -83,8 +83,9 @@ func (f *flow) reset(types []Signature) {
 	}
 }
 
-// setLocal accounts for an assignment to a local. The new value may need a spill slot, and so may
-// the merged value at each enclosing block.
+// setLocal adds an assignment to a local to the estimate of the frame size. The compiler may need a
+// spill slot for the new value, and another for each enclosing block, where control flow merges the
+// old and new values.
 func (f *flow) setLocal(local int) {
 	f.spillSlots++
 	before := f.changed[local]
@@ -101,7 +102,8 @@ func (f *flow) add(n node) *node {
 	return &f.nodes[len(f.nodes)-1]
 }
 
-// code makes the first pass over the code section.
+// code makes the first pass over the code section, which validates and analyzes each function.
+// rewriteCode makes the second.
 func (m *module) code() {
 	if size := m.c.end - m.c.pos; size > maxCodeBytes {
 		m.c.fail(CodeTooComplex, "code of %d bytes, limit %d", size, maxCodeBytes)
@@ -136,8 +138,8 @@ func (m *module) body() {
 	m.c.end = outer
 }
 
-// localEntries reads the run-length encoded locals, where a few bytes can declare 2^32 - 1 of them.
-// Parameters count as locals.
+// localEntries reads a function's local declarations and enforces the limits on their number. They
+// are run-length encoded, so a few bytes can declare 2^32 - 1 locals. Parameters count as locals.
 func (m *module) localEntries(b *body, typ uint32) {
 	params, _ := m.types[typ].split()
 	total := int64(len(params))
@@ -268,7 +270,7 @@ func (m *module) structure(f *flow, op byte, at int) {
 			f.temps[slotFuel] = true
 		}
 		f.add(node{kind: nodeEnd, a: top, at: int32(at), end: int32(m.c.pos)})
-		if top != 0 { // the base of a function is not a frame
+		if top != 0 { // the function's outermost block has no entry in f.bases
 			f.close()
 		}
 		f.dead = false
@@ -370,8 +372,9 @@ func (m *module) branchTable(f *flow, n *node) {
 // straight reports whether the node always falls through and has no price of its own.
 func (n *node) straight() bool { return n.kind == nodeBlock || n.kind == nodeRem }
 
-// dispatch detects a loop whose head leads directly to a br_table, and moves the head's charge to
-// the table's targets.
+// dispatch detects a loop that begins with the given br_table, like the main loop of an interpreter.
+// The table's targets charge fuel anyway, so dispatch adds the price of the loop head to their
+// charges, which saves one charge per iteration.
 func (f *flow) dispatch(table *node) {
 	units := f.run
 	i := len(f.nodes) - 1
@@ -495,8 +498,9 @@ func (m *module) instructionFC(f *flow, at int) {
 	f.push(stackEffectFC(uint32(op)))
 }
 
-// readFD reads an opcode after the 0xFD prefix. It is LEB128-encoded, but some compilers read one
-// byte and treat the next as a nop, so only the shortest encoding is unambiguous.
+// readFD reads an opcode after the 0xFD prefix. It accepts only the shortest LEB128 encoding. Longer
+// ones are ambiguous, because some compilers read just the first byte as the opcode and treat the
+// next as a nop.
 func (c *cursor) readFD() uint32 {
 	op := uint32(c.byte())
 	c.vectors = true

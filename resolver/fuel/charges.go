@@ -1,13 +1,13 @@
 package fuel
 
-// charges places the fuel charges of a function and returns the charge on entry.
+// charges decides where a function deducts fuel, and returns the amount to deduct on entry.
 //
 // It visits the nodes in reverse and tracks the price of the longest path to the next charge or the
-// function's end. The targets of forward branches have already been visited, and backward branches
-// reach a loop head, which is charged.
+// function's end. One pass is enough: the targets of forward branches have already been visited, and
+// backward branches reach a loop head, which has its own charge.
 //
-// units holds the prices of small functions by body. If split is false, the longer path of a branch
-// never gets its own charge.
+// units holds the price of each small function (see smallUnits), indexed by body. If split is false,
+// the longer path of a branch never gets its own charge.
 func (f *flow) charges(units []int64, imported int, split bool) int64 {
 	at := int64(0) // price from here to the next charges
 	for i := len(f.nodes) - 1; i >= 0; i-- {
@@ -41,8 +41,8 @@ func callPrice(function int, units []int64, imported int) int64 {
 	return priceCall + units[function-imported]
 }
 
-// priceBefore returns the price before a node, given the price after it, and sets the node's
-// charge.
+// priceBefore returns the fuel that must have been prepaid when execution reaches n, given the fuel
+// that the code after n needs up to the next charge. It also sets n.charge.
 func (f *flow) priceBefore(n *node, after int64, split bool) int64 {
 	switch n.kind {
 	case nodeLoop:
@@ -67,7 +67,8 @@ func (f *flow) priceBefore(n *node, after int64, split bool) int64 {
 		}
 		return max(taken, after)
 	case nodeBranchTable, nodeReturn, nodeUnreachable:
-		// The target is charged, or is the function's end.
+		// Nothing needs to be prepaid: execution either leaves the function or continues at a target
+		// that has its own charge.
 		return 0
 	case nodeCall, nodeCallIndirect, nodeBulk:
 		if after > longUnits {
@@ -78,7 +79,8 @@ func (f *flow) priceBefore(n *node, after int64, split bool) int64 {
 	return after
 }
 
-// targetPrice returns the price at the target of a branch to opener's block.
+// targetPrice returns the fuel that must be prepaid for a branch to the block that starts at node
+// opener. It is 0 for a loop, which charges each iteration itself.
 func (f *flow) targetPrice(opener int32) int64 {
 	if n := &f.nodes[opener]; n.kind != nodeLoop {
 		return int64(n.endPrice)
@@ -118,7 +120,8 @@ func (f *flow) priceBeforeIf(n *node, then int64, split bool) int64 {
 	return max(then, otherwise)
 }
 
-// smallUnits returns the price of the function in m.flow if it is small, or else 0.
+// smallUnits returns the price of the function in m.flow if it is small, or else 0. A small function
+// is short and has no calls, loops, br_table or bulk instructions. Its callers pay its fuel.
 func (m *module) smallUnits() int64 {
 	f := &m.flow
 	if m.c.err != nil || f.calls || f.hosts || f.loops || f.bulks || len(f.targets) > 0 {

@@ -45,7 +45,8 @@ type frame struct {
 	params, results int64
 }
 
-// at counts basic blocks that begin here.
+// at adds the compile cost of the basic blocks that begin at the current instruction. weight is
+// weightBlock, weightBranch or weightBulk.
 func (c *cost) at(weight int64) {
 	c.weight += weight
 	c.alive += weight * (c.locals + c.height)
@@ -66,7 +67,8 @@ func (c *cost) arity(t int64) (params, results int64) {
 	return int64(len(p)), int64(len(r))
 }
 
-// open enters a block of the type read as a signed number.
+// open enters a block. blockType is as in the binary format: a type index if it is not negative, and
+// otherwise a single result type or none.
 func (c *cost) open(blockType int64) {
 	f := frame{}
 	if blockType >= 0 {

@@ -12,8 +12,8 @@ type cursor struct {
 	b        []byte
 	pos      int
 	end      int
-	section  string // being read, for errors
-	function int    // being read, for errors, or -1
+	section  string // name of the current section, for error messages
+	function int    // index of the current function for error messages, or -1
 	err      *Error
 }
 
@@ -103,8 +103,9 @@ func (c *cursor) index(what string, total int) uint32 {
 	return i
 }
 
-// count reads the length of a vector. Each element takes at least one byte, so
-// a count that fits bounds the work and the memory that follow.
+// count reads the length of a vector. Each element takes at least one byte, so count rejects a
+// length above the number of remaining bytes. That bounds the time and memory needed to read the
+// elements.
 func (c *cursor) count(what string, limit int) int {
 	n := c.u32()
 	if int64(n) > int64(limit) {

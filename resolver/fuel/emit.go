@@ -2,7 +2,7 @@ package fuel
 
 import "encoding/binary"
 
-// slots of the temporaries that a function may need.
+// Slots identify the temporary locals that the rewriter may add to a function.
 const (
 	slotI32 = iota
 	slotF32
@@ -36,7 +36,7 @@ type writer struct {
 	out         []byte
 	fuel        uint64 // fuel and depth are global indexes
 	depth       uint64
-	yield       uint64 // index of the function
+	yield       uint64 // function index of ImportYield
 	fill        uint64 // fill and copy are the indexes of the helpers in split.go
 	copy        uint64
 	temps       [slots]uint64 // indices of the temporaries
@@ -138,8 +138,8 @@ func (w *writer) leave() {
 	w.opIndex(opGlobalSet, w.depth)
 }
 
-// canonical replaces a float, or the floats of a vector, on top of the stack
-// by the positive quiet NaN if it is a NaN: x == x ? x : NaN.
+// canonical emits code that replaces a NaN on top of the stack with the positive quiet NaN: x == x ?
+// x : NaN. For a vector, it does so in each lane.
 func (w *writer) canonical(aux uint8) {
 	w.m.info.NaNs++
 	slot := slotV128
@@ -209,8 +209,8 @@ func (w *writer) size(code uint8) {
 // function emits the body of the function in m.flow, without its size prefix.
 //
 // Unless the function is small, its body is wrapped in a block so that all exits reach one fuel
-// check. A check on entry would have to save the parameters around the host call. Recursion that
-// never returns is stopped by the depth limit.
+// check. The check is at the exit because a check on entry would have to save the parameters around
+// the host call. Recursion that never returns is stopped by the depth limit.
 func (w *writer) function(b body, typ uint32, entry int64, small bool) {
 	f := &w.m.flow
 	_, results := w.m.types[typ].split()
@@ -316,9 +316,10 @@ func (w *writer) opened(n *node) {
 // label returns the relative branch depth of the block that opener starts.
 func (w *writer) label(opener int32) uint64 { return uint64(w.level - w.m.flow.nodes[opener].level) }
 
-// loop emits a loop head. The compiler spills all registers around a call, even a rare one, so a
-// loop without calls becomes two nested loops. The outer one calls the host, and the inner one
-// branches to it only when the fuel is negative.
+// loop emits a loop head with its fuel check. The check may call the host, and the compiler spills
+// all registers around a call, even one that rarely runs. To avoid that cost, a loop without calls
+// of its own becomes two nested loops. The outer loop calls the host, and the inner loop branches to
+// it only when the fuel is negative.
 func (w *writer) loop(n *node, text []byte) {
 	if n.flags&flagNoCalls == 0 {
 		w.op(text...)
@@ -341,7 +342,8 @@ func (w *writer) loop(n *node, text []byte) {
 	w.opIndex(opBrIf, 1)
 }
 
-// locals writes the locals and numbers the temporaries.
+// locals emits the function's local declarations, followed by the temporaries that the inserted code
+// needs. It records the indexes of the temporaries in w.temps.
 func (w *writer) locals(f *flow, b body) {
 	types := [slots]ValueType{
 		slotI32: I32, slotF32: F32, slotF64: F64, slotV128: V128, slotI64: I64,

@@ -51,7 +51,8 @@ func (f feature) describe() (what, instead string) {
 	}
 }
 
-// componentAdvice applies to the output of jco and of Rust's wasm32-wasip2 target.
+// componentAdvice is the error text for a WebAssembly component, such as the output of jco or of
+// Rust's wasm32-wasip2 target.
 const componentAdvice = "this is a component (component model), and nodes run core modules; " +
 	"build for wasm32-wasip1 instead of wasm32-wasip2, without `wasm-tools component new` or jco"
 

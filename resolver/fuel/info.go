@@ -139,12 +139,13 @@ type Info struct {
 	// numbers of at most 64 bits.
 	Restorable bool
 
-	Functions int   // with bodies
+	Functions int   // number of functions, excluding imports
 	Charges   int   // inserted fuel charges
 	Checks    int   // inserted fuel checks
-	Counted   int   // functions that count the depth
+	Counted   int   // number of functions that update GlobalDepth
 	NaNs      int   // operations whose NaNs are made canonical
 	CompileNs int64 // estimated worst time to compile the rewritten module
-	// FrameBytes is an upper bound on the frame size of the functions that count the depth.
+	// FrameBytes is an upper bound on the largest stack frame among the functions that update
+	// GlobalDepth, which are those that call other functions of the module.
 	FrameBytes int64
 }

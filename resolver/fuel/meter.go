@@ -5,8 +5,9 @@ import "errors"
 // ErrExhausted is returned when a run exceeds its fuel limit.
 var ErrExhausted = errors.New("out of fuel")
 
-// Meter grants the fuel of one run in slices. The host reads GlobalFuel, passes it to the Meter and
-// writes the result back. The zero Meter has no fuel. A Meter is not safe for concurrent use.
+// Meter hands out the fuel for one run of a module in portions, called slices, so that the host
+// regains control regularly. The host reads GlobalFuel, passes it to the Meter and writes the result
+// back. The zero Meter has no fuel. A Meter is not safe for concurrent use.
 type Meter struct {
 	limit   uint64
 	slice   uint64
@@ -26,7 +27,8 @@ func NewMeter(limit, slice uint64) *Meter {
 	return &Meter{limit: min(limit, maxUnits), slice: min(slice, maxUnits)}
 }
 
-// DefaultSlice lasts under 1 ms of computation, or 2 to 3 ms of filling untouched memory.
+// DefaultSlice is the default amount of fuel that a Meter grants at a time. It lasts for under 1 ms
+// of computation, or for 2 to 3 ms of filling untouched memory.
 const DefaultSlice = 1 << 19
 
 // First returns the initial value of GlobalFuel. It grants two slices so that short runs never
@@ -61,8 +63,8 @@ func (m *Meter) Charge(global int64, units uint64) (int64, error) {
 	return m.Yield(global - int64(min(units, maxUnits/2)))
 }
 
-// Used returns the fuel that the run has used, given the value of GlobalFuel,
-// and no more than its limit. It does not depend on the slices.
+// Used returns the fuel that the run has used, given the value of GlobalFuel. The result is capped
+// at the limit and does not depend on the slice size.
 func (m *Meter) Used(global int64) uint64 {
 	if global < 0 {
 		return min(m.limit, m.granted+uint64(-global))

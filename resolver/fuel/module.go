@@ -23,7 +23,7 @@ type patch struct {
 // instructions at code.
 type body struct {
 	start, code, end int
-	runs             int // of locals
+	runs             int // number of run-length encoded local declarations
 	locals           uint32
 }
 
@@ -54,11 +54,11 @@ type module struct {
 	memories      int
 	globals       []global
 	exports       map[string]struct{}
-	patches       []patch // outside of code, ascending
+	patches       []patch // function indexes outside the code section, by offset
 	bodies        []body
-	dataCount     int  // announced before the code, or -1
-	dataSeen      int  // segments
-	elements      int  // segments
+	dataCount     int  // value of the data count section, or -1
+	dataSeen      int  // number of data segments read
+	elements      int  // number of element segments read
 	dirty         bool // changes tables or segments
 	needsChunking bool // uses memory.fill or memory.copy; see split.go
 

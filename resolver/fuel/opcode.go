@@ -143,9 +143,9 @@ const (
 	fcTableFill  = 17
 )
 
-// makesNaN returns the type of the result of a one-byte opcode whose NaNs
-// differ from machine to machine, or 0. Operations on the sign (abs, neg,
-// copysign) and moves keep the bits; conversions of integers make no NaN.
+// makesNaN returns the result type of a one-byte opcode if it can produce a NaN whose bits depend on
+// the machine, and 0 otherwise. Moves and sign operations (abs, neg, copysign) do not count, because
+// they preserve the bits, and conversions from integers never produce a NaN.
 func makesNaN(op byte) ValueType {
 	switch {
 	case op >= 0x8d && op <= 0x97, op == 0xb6: // f32: ceil to max, demote
@@ -156,8 +156,8 @@ func makesNaN(op byte) ValueType {
 	return 0
 }
 
-// ignoresNaNBits reports whether a one-byte opcode pops a float and gives the same result for every
-// NaN, apart from NaN results that makesNaN covers.
+// ignoresNaNBits reports whether a one-byte opcode pops a float and behaves the same for every NaN.
+// This includes the opcodes of makesNaN, because their own NaN results are canonicalized in turn.
 func ignoresNaNBits(op byte) bool {
 	switch {
 	case op >= 0x5b && op <= 0x66: // comparisons

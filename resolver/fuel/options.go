@@ -96,17 +96,18 @@ const (
 	entryShift    = 1    // bulk table: 2 units per entry
 )
 
-// Thresholds of the charges.
+// Thresholds for placing fuel charges and for estimating stack use.
 const (
 	// splitUnits is the price difference above which the longer path of a branch gets its own
 	// charge.
 	splitUnits = 32
-	// smallUnits is the maximum price of a small function, which its callers pay for.
+	// smallUnits is the maximum price of a "small" function. Such a function contains no fuel charges;
+	// its callers pay for it instead.
 	smallUnits = 24
 	// spillInterval is the number of instructions for which a value can be live without being
 	// spilled; see countSpills.
 	spillInterval = 8
-	// stackBytes bounds the total size of all frames. A frame counts as one level, plus one for
-	// every stackBytes/Options.Depth bytes.
+	// stackBytes bounds the total size of all frames. A frame counts as one level of call depth, plus
+	// one for every stackBytes/Options.Depth bytes.
 	stackBytes = 40 << 20
 )

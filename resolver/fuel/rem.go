@@ -49,7 +49,7 @@ func (w *writer) rem(op byte) {
 	w.opIndex(opLocalTee, a)
 	w.opIndex(opLocalGet, a)
 	if op == opI32RemS || op == opI64RemS {
-		divide-- // the signed one
+		divide-- // the opcode of div_s precedes that of div_u
 		constant(1)
 		w.opIndex(opLocalGet, b)
 		w.opIndex(opLocalGet, b)

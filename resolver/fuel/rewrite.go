@@ -22,7 +22,7 @@ func Rewrite(module []byte, o Options) (Result, error) {
 		return Result{}, err
 	}
 	yield := m.typeIndex(SignatureOf(nil, nil))
-	code := m.rewriteCode() // before the types, to which it may add
+	code := m.rewriteCode() // must precede rewriteTypes, because it may add types
 	if m.c.err != nil {
 		return Result{}, withFunctionName(module, m.c.err)
 	}
@@ -162,7 +162,8 @@ func (m *module) rewriteImports(s section, yield uint32) []byte {
 	return binary.AppendUvarint(append(out, byte(KindFunction)), uint64(yield))
 }
 
-// rewriteFunctions adds the functions of split.go, if need be.
+// rewriteFunctions returns the function section. If the module uses memory.fill or memory.copy, it
+// adds the declarations of the helpers in split.go.
 func (m *module) rewriteFunctions(s section) []byte {
 	if !m.needsChunking {
 		return m.c.b[s.start:s.end]

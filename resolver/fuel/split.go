@@ -10,10 +10,12 @@ import "encoding/binary"
 // chunk contains the first invalid address. Earlier chunks have been written by then, but the
 // memory is discarded after a trap.
 
-// chunkBytes must be a multiple of the bytes per unit of fuel.
+// chunkBytes is the most that a memory.fill or memory.copy processes without yielding. It must be a
+// multiple of the bytes per unit of fuel, so that chunking does not change the price.
 const chunkBytes = 1 << 20
 
-// splitFunctions is how many functions are added.
+// splitFunctions is the number of added helper functions: one for memory.fill and one for
+// memory.copy.
 const splitFunctions = 2
 
 // splits reports whether a bulk instruction runs in chunks. memory.init does not, because the

@@ -92,7 +92,7 @@ func States() []Attack {
 	inMemory := number(i32(512), load(512), i32(1), ops(0x6a, 0x36, 2, 0), store(cat(load(512), long)))
 	inGlobal := number(ops(0x23, 0), i64(1), ops(0x7c, 0x24, 0), store(ops(0x23, 0)))
 	inGlobal.globals = [][]byte{cat(ops(0x7e, 1), i64(0), ops(opEnd))}
-	// table.grow by one: the size is the count.
+	// Each call grows the table by one entry and returns its size, which thus counts the calls.
 	inTable := number(ops(0xd0, funcRef), i32(1), ops(0xfc, 15, 0, opDrop), store(cat(ops(0xfc, 16, 0), long))).withTable(1)
 	inSize := number(i32(1), ops(0x40, 0, opDrop), store(cat(ops(0x3f, 0), long)))
 	// The first call sets a table entry. The result is whether the entry was null.

@@ -23,7 +23,8 @@ type moduleSpec struct {
 	passive  bool // emit a data count section for passive segments
 }
 
-// function is the declaration of a function: i = i32, I = i64, v = v128.
+// function declares a function. params and results have one letter per type: i = i32, I = i64, v =
+// v128.
 type function struct {
 	name            string
 	params, results string
@@ -69,7 +70,8 @@ func typeOf(f function) []byte {
 
 const header = "\x00asm\x01\x00\x00\x00"
 
-// The first ownTypes functions each get a type with the same index. The rest share those types.
+// ownTypes is the number of function bodies that get their own entry in the type section, at the
+// same index as the function. Later functions reuse an equal type.
 const ownTypes = 1000
 
 // build encodes the module.
@@ -139,7 +141,7 @@ const (
 	kindMem   = 2
 )
 
-// Instructions.
+// ops and the functions below encode instructions.
 func ops(b ...byte) []byte       { return b }
 func i32(n int64) []byte         { return append([]byte{0x41}, signed(n)...) }
 func i64(n int64) []byte         { return append([]byte{0x42}, signed(n)...) }
@@ -150,17 +152,17 @@ func loop(code ...[]byte) []byte { return cat(ops(opLoop, blockNone), cat(code..
 // forever repeats code.
 func forever(code ...[]byte) []byte { return loop(cat(code...), ops(opBr, 0)) }
 
-// indirect calls function number entry of table 0, which has the type of that number.
+// indirect encodes a call_indirect through the given entry of table 0, with the type index typ.
 func indirect(entry int64, typ int) []byte {
 	return cat(i32(entry), ops(0x11), unsigned(uint64(typ)), ops(0))
 }
 
-// active is a data segment.
+// active encodes an active data segment, which places content at the given address.
 func active(at int64, content []byte) []byte {
 	return cat(ops(0), i32(at), ops(opEnd), text(string(content)))
 }
 
-// entries is an element segment at the beginning of table 0.
+// entries encodes an element segment that places functions at the start of table 0.
 func entries(functions ...int) []byte {
 	var numbers [][]byte
 	for _, f := range functions {
@@ -175,7 +177,8 @@ const (
 	heapAt   = 1024
 )
 
-// alloc and resolve are the numbers of these functions in a module without imports.
+// Function indexes in a module without imports: dynamo_alloc, dynamo_resolve_v1, and the first
+// additional function.
 const (
 	alloc   = 0
 	resolve = 1
@@ -199,12 +202,13 @@ func answersRaw(raw, code []byte, more ...function) moduleSpec {
 	return p
 }
 
-// runs is a module that answers "merged" after its code.
+// runs returns a module that runs code and then responds with the value "merged".
 func runs(code []byte, more ...function) moduleSpec {
 	return answers(frame.Response{Payload: []byte("merged")}, code, more...)
 }
 
-// importing gives a module imports, which its code calls by number from 0 on.
+// importing sets the module's imported functions. They take the function indexes from 0, so the
+// indexes of the exports are shifted.
 func (p moduleSpec) importing(names ...function) moduleSpec {
 	p.imports = names
 	for i := range p.exports {

@@ -41,7 +41,7 @@ func HostCalls() []Attack {
 	return append(out, commands(fdWrite, fdRead)...)
 }
 
-// commands are programs, in the command form.
+// commands returns misbehaving modules in the command form, which use standard input and output.
 func commands(fdWrite, fdRead function) []Attack {
 	program := func(imported function, code []byte) moduleSpec {
 		p := moduleSpec{imports: []function{imported}, bodies: []function{{code: code}}, pages: 16}

@@ -33,7 +33,7 @@ func fails(name, code string, p moduleSpec) Attack {
 	return Attack{Name: name, Module: p.build(), Fails: code}
 }
 
-// merges is an attack that has no effect.
+// merges returns a case whose merges are expected to succeed.
 func merges(name string, p moduleSpec) Attack { return fails(name, "", p) }
 
 func refused(name, code string, p moduleSpec) Attack {

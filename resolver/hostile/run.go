@@ -56,7 +56,7 @@ func countdown(n int64) []byte {
 	return cat(i32(n), ops(0x21, 0), loop(get(0), i32(1), ops(0x6b, 0x22, 0, opBrIf, 0)))
 }
 
-// bulks spend their time in single instructions.
+// bulks returns modules that spend their time in bulk instructions such as memory.fill.
 func bulks() []Attack {
 	const n = 64 * mib
 	fill := cat(i32(0), i32(7), i32(n), ops(0xfc, 11, 0))
@@ -104,7 +104,7 @@ func Stacks() []Attack {
 		return function{params: "I", results: "I", locals: locals, code: code}
 	}
 	many := wide(3000, nil, func(i int) []byte { return cat(i64(int64(i)), ops(0x7c)) }, 0x85)
-	// Vectors of 16 bytes; only the sum over them is a number again.
+	// Like wide, but with 16-byte vectors. After the call they are combined into one i64 result.
 	var vectors []byte
 	for i := range 3000 {
 		vectors = append(vectors, cat(get(0), i64(int64(i)), ops(0x7c, 0xfd, 0x12))...)
@@ -117,7 +117,8 @@ func Stacks() []Attack {
 	recursive.bodies[alloc].code = cat(i32(0), call(alloc))
 	start := runs(nil, self)
 	start.start = extra
-	// 500 values are just below what counts as another level.
+	// This frame is just below the size, about 500 values, at which it would count as two levels of
+	// call depth.
 	dense := wide(480, nil, func(i int) []byte { return cat(i64(int64(i)), ops(0x7c)) }, 0x85)
 	return []Attack{
 		deep("endless recursion", runs(call(extra), self)),
@@ -136,7 +137,8 @@ func Stacks() []Attack {
 	}
 }
 
-// resultsFrame has few instructions and many values: each call gives 64 vectors, and each takes as many.
+// resultsFrame returns a recursive function with few instructions but a large frame, and its two
+// helpers. The first helper returns 64 vectors per call, and the second consumes them.
 func resultsFrame() []function {
 	const calls = 200
 	many := strings.Repeat("v", 64)
@@ -179,7 +181,7 @@ func repeatedRecursion() moduleSpec {
 // Memories returns modules that test the memory limit.
 func Memories() []Attack {
 	grow := func(pages int64) []byte { return cat(i32(pages), ops(0x40, 0)) }
-	// Grows until it is refused, and writes to each page.
+	// This loop grows the memory until memory.grow fails, and writes to each page.
 	touching := loop(ops(0x3f, 0), i32(1), ops(0x6b), i32(16), ops(0x74), i32(1), ops(0x36, 2, 0), grow(1), i32(-1), ops(0x47, opBrIf, 0))
 	dirty := cat(i32(heapAt), i32(1), i32(64*mib-heapAt), ops(0xfc, 11, 0))
 	third := cat(i32(heapAt), i32(1), i32(20*mib), ops(0xfc, 11, 0))

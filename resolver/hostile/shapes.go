@@ -92,13 +92,14 @@ func falseCounts() []Attack {
 	return append(out, Attack{Name: "a section of 4 GiB", Module: cat([]byte(header), ops(1), most, ops(1)), Refused: "malformed"})
 }
 
-// bomb has 2^32-1 locals in one function.
+// bomb returns a tiny module whose only function declares 2^32-1 locals.
 func bomb() []byte {
 	code := cat(ops(1), unsigned(1<<32-1), ops(0x7f, opEnd))
 	return cat([]byte(header), section(1, list(ops(0x60, 0, 0))), section(3, list(ops(0))), section(10, list(text(string(code)))))
 }
 
-// dense makes functions of so many bytes of arithmetic, all of whose results are used.
+// dense returns functions that each have size bytes of arithmetic. Every step uses the result of the
+// previous one.
 func dense(functions, size int) []function {
 	step := cat(i32(77), ops(0x6c), get(0), ops(0x6a, 0x22, 0)) // x = x*77 + local
 	code := cat(get(0), bytes.Repeat(step, size/len(step)), ops(opDrop))

@@ -19,8 +19,8 @@ const (
 	callNewKey
 	callDelete
 	callUpdate
-	// callUnchanged has a sibling that equals the ancestor. Many resolvers return early then, so it
-	// does not count as callAncestor.
+	// callUnchanged is a merge in which one sibling equals the ancestor. Many resolvers return early
+	// in that case, so it does not count as callAncestor.
 	callUnchanged
 	callKinds
 )
@@ -61,8 +61,9 @@ type callResults struct {
 
 func (r callResults) alwaysFailed() bool { return !r.succeeded && r.firstError != "" }
 
-// recordCall records the result of a call, unless it depends on the machine's load. Invented values
-// do not count: an ancestor of 0 would bypass a broken "if (ancestor)" branch.
+// recordCall records whether a call of the given kind succeeded. It ignores timeouts, which depend
+// on the machine's load. It also ignores calls on generated values, which can succeed by accident: a
+// generated ancestor of 0 would bypass a broken "if (ancestor)" branch.
 func (c *checker) recordCall(kind callKind, err error) {
 	switch r := &c.report.calls[kind]; {
 	case c.inventing:
@@ -78,8 +79,9 @@ func errorText(err error) string {
 	return strings.ToValidUTF8(text[:min(len(text), 300)], "")
 }
 
-// persistentError returns the first error of a kind of call that failed on every input, or "". Only
-// checkCalls tries enough inputs to tell.
+// persistentError returns the first error of the given kind of call if all such calls failed, or
+// else "". It also returns "" until checkCalls has finished, because too few inputs have been tried
+// before then.
 func (r Report) persistentError(kind callKind) string {
 	if !r.callsChecked || r.calls[kind].succeeded {
 		return ""
@@ -128,7 +130,8 @@ func (c *checker) checkCalls() *Violation {
 		if c.opts.ignoresAncestor() {
 			continue
 		}
-		// This call proves no law, because a resolver may answer it without reading the values.
+		// This call only tests that the resolver does not fail when a sibling equals the ancestor. It
+		// counts toward no law, because a resolver may answer it without parsing the values.
 		_, _ = c.run(&b, []value{a, b})
 		twin, none := a, value{deleted: true}
 		twin.timeMs++

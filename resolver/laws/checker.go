@@ -47,9 +47,10 @@ type checker struct {
 	report        Report
 	// merges counts all merges, and exhausted those that ran out of fuel or time.
 	merges, exhausted int
-	// inventing is set during the rounds on invented values.
+	// inventing is set during the later rounds, which use generated values instead of samples.
 	inventing bool
-	// maxListLength limits invented lists once longer ones were too costly; 0 means no limit.
+	// maxListLength limits the length of generated lists. It is 0, meaning no limit, until a merge of
+	// long lists has used too much fuel.
 	maxListLength int
 }
 
@@ -77,11 +78,11 @@ type testCase struct {
 	ancestor         *value
 	l, r             value
 	nondeterministic bool // one merge gave two outputs
-	// oneSided selects the law OneSided instead of the equation. l is the single input merged with
-	// the ancestor, and r is that input.
+	// oneSided is set if the case tests the law OneSided instead of the equation. There is then a
+	// single input: l is its merge with the unchanged ancestor, and r is the input itself.
 	oneSided bool
-	// change is set if a merge altered data of inputs[changed]. l is the merged value, r that
-	// input.
+	// change is set if a merge altered or dropped data of inputs[changed]. In that case l is the
+	// merged value and r is inputs[changed].
 	change  *change
 	changed int
 }
@@ -110,8 +111,8 @@ func (t testCase) laws() []equation {
 // errDeleteUnsupported marks inputs that the store would never pass to the module.
 var errDeleteUnsupported = errors.New("laws: the module does not accept deletes")
 
-// visibleInputs returns the values that the store would pass to the module, with only the newest
-// delete. It fails if there is a delete and the module does not accept deletes.
+// visibleInputs returns the values that the store would pass to the module: several deletes are
+// reduced to the newest one. It fails if there is a delete and the module does not accept deletes.
 func (c *checker) visibleInputs(values []value, threeWay bool) ([]value, error) {
 	var out []value
 	at := -1
@@ -183,7 +184,7 @@ func newestContentType(values []value) string {
 	return newest.ctype
 }
 
-// runCached is run with the round's cache.
+// runCached is like run, but reuses the result if the current round has already made this merge.
 func (c *checker) runCached(ancestor *value, values []value) (value, error) {
 	if c.done == nil {
 		return c.run(ancestor, values)
@@ -240,7 +241,8 @@ func (c *checker) test(t *testCase) (err error) {
 }
 
 // testOneSided merges an input with the unchanged ancestor. The result must be the input, possibly
-// normalized by the module, or the merge of the two without an ancestor.
+// normalized by the module. For modules that ignore ancestors, it may also equal the two-way merge
+// of the input and the ancestor.
 func (c *checker) testOneSided(t *testCase) (err error) {
 	a, o := t.inputs[0], *t.ancestor
 	if t.l, err = c.run(&o, []value{a, o}); err != nil {
@@ -371,7 +373,7 @@ func (c *checker) round(n int) *testCase {
 	return nil
 }
 
-// maxEarly bounds the merges that are repeated.
+// maxEarly is the maximum length of checker.earlyMerges.
 const maxEarly = 8
 
 // repeat evaluates the right side of an equation whose left side is already known.

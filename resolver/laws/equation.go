@@ -89,7 +89,8 @@ func flat(e expr) bool {
 
 func (q equation) String() string { return q.left.String() + " = " + q.right.String() }
 
-// Up to allOrders siblings are tested in every order, and up to allSplits in every partition.
+// allOrders is the largest number of siblings that are tested in every order, and allSplits the
+// largest number that are tested in every grouping.
 const (
 	allOrders = 4
 	allSplits = 5
@@ -104,7 +105,7 @@ func leaves(k int) []expr {
 	return all
 }
 
-// commutations state that the order of k inputs does not matter.
+// commutations returns equations which state that the order of k inputs does not matter.
 func commutations(k int) (out []equation) {
 	all := leaves(k)
 	whole := f(all...)
@@ -120,8 +121,9 @@ func commutations(k int) (out []equation) {
 	return out
 }
 
-// equations returns the equations for k inputs. The first failure names the violation, so
-// commutativity comes first: an order-dependent merge would fail the others too.
+// equations returns the equations for k inputs. A violation is attributed to the law of the first
+// equation that fails. Commutativity therefore comes first, because an order-dependent merge would
+// fail the other equations too.
 func equations(k int) []equation {
 	all := leaves(k)
 	whole := f(all...)
@@ -170,7 +172,7 @@ func orders(k int) [][]expr {
 	return out[1:]
 }
 
-// splits returns all partitions of k inputs except the two trivial ones.
+// splits returns all ways to divide k inputs into groups, except a single group and k groups of one.
 func splits(k int) [][][]expr {
 	out := [][][]expr{{}}
 	for i := range k {

@@ -20,18 +20,18 @@ type Equation struct {
 	// Inputs are the siblings; nil is a delete. TimesMs are their times, in ms since 1970.
 	Inputs  [][]byte `json:"inputs_base64"`
 	TimesMs []uint64 `json:"times_ms"`
-	// Ancestor was given to every merge, if not nil.
+	// Ancestor is the common ancestor that was passed to every merge in the equation, or nil.
 	Ancestor []byte `json:"ancestor_base64,omitzero"`
 	// New means that the inputs were merged as the first writes of a key.
 	New bool `json:"new,omitempty"`
 	// Outputs are the results of the two sides; nil is a deletion.
-	// Outputs are what the two sides came to; nil is a deletion.
 	Outputs [2][]byte `json:"outputs_base64"`
 	// InputTypes and OutputTypes are the content types. Each is empty if its types are all equal.
 	InputTypes  []string `json:"input_types,omitempty"`
 	OutputTypes []string `json:"output_types,omitempty"`
-	// Operations are named p and q. For the law InTurn, Inputs are their results on Ancestor, which
-	// is nil if the key had no value, and Outputs are the merge and the result of p followed by q.
+	// Operations are the operations that Text calls p and q. For the law InTurn, both start from
+	// Ancestor, which is nil if the key had no value. Inputs then holds the result of each operation.
+	// Outputs[0] is the merge of those results, and Outputs[1] is the result of p followed by q.
 	Operations [][]byte `json:"operations_base64,omitempty"`
 	// OtherOrder is the result of q followed by p; nil is a deletion.
 	OtherOrder []byte `json:"other_order_base64,omitzero"`
@@ -123,8 +123,8 @@ func (t testCase) loss() *Violation {
 	return v
 }
 
-// tied reports whether all inputs have the same timestamp. The shrinker keeps a tie only if it
-// matters.
+// tied reports whether all inputs have the same timestamp. A minimized counterexample has equal
+// timestamps only if the violation depends on them.
 func (e Equation) tied() bool {
 	return len(e.TimesMs) > 1 && slices.Min(e.TimesMs) == slices.Max(e.TimesMs)
 }

@@ -61,8 +61,9 @@ func varied(edit func(c *checker, t *tree) bool) generator {
 	}
 }
 
-// edited applies edit to about half of the strings and numbers in b, or to only one in later tries.
-// Odd tries include field names.
+// edited applies edit to about half of the strings and numbers in b. try is the number of earlier
+// attempts: from the fifth attempt on, only one edit is made, and if try is odd, field names are
+// edited too.
 func (c *checker) edited(b []byte, try int, edit func(*checker, *tree) bool) []byte {
 	t, err := parseTree(b)
 	if err != nil {
@@ -169,8 +170,9 @@ func otherSpelling(c *checker, t *tree) bool {
 	return true
 }
 
-// maxLongListFuel is the cost of one merge above which a script gets shorter lists. A round repeats
-// the merge about ten times, and a slow script would otherwise use up the time of the check.
+// maxLongListFuel limits the fuel that a script may use on a merge of generated long lists. Above
+// it, the check generates shorter lists. A round repeats the merge about ten times, so a slow script
+// would otherwise use up the time of the check.
 const maxLongListFuel = 150_000_000
 
 // longLists generates two values with overlapping lists or maps, longer than typical samples.
@@ -234,7 +236,8 @@ func longer(b []byte, at, from, size int, ties bool) []byte {
 	return t.append(nil)
 }
 
-// longerText is longer for text that is separated by newlines or commas.
+// longerText is like the function longer, but for non-JSON text whose elements are separated by
+// newlines or commas.
 func longerText(b []byte, from, size int) []byte {
 	separator := []byte("\n")
 	if !bytes.Contains(b, separator) {
@@ -255,12 +258,14 @@ func longerText(b []byte, from, size int) []byte {
 // maxPaths limits the paths of a value at which substituteScalars tries replacements.
 const maxPaths = 8
 
-// numbers tries integers that a floating-point or a 32-bit variable cannot hold.
+// numbers is a generator that tests whether merges preserve integers that do not fit in a float64 or
+// in 32 bits.
 func (c *checker) numbers(n int) ([]value, *testCase) {
 	return c.substituteScalars(n, '0', func(string) []string { return []string{"9007199254740993", "4294967301"} })
 }
 
-// texts tries invalid UTF-8, a lone surrogate and a long string.
+// texts is a generator that tests whether merges preserve invalid UTF-8, a lone surrogate and a long
+// string.
 func (c *checker) texts(n int) ([]value, *testCase) {
 	return c.substituteScalars(n, '"', func(s string) []string {
 		return []string{s + "\xe9", s + "\xed\xa0\xbd", strings.Repeat(s+" ", 1+600/(1+len(s))) + s}

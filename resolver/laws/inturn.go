@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// racesPerRound scales the number of tested races with Options.Rounds.
+	// racesPerRound times Options.Rounds is the maximum number of races (pairs of concurrent
+	// operations) that a check tests.
 	racesPerRound = 4
 	// raceEvidence is the maximum number of races in a report's evidence.
 	raceEvidence = 4
@@ -63,8 +64,8 @@ func (c *checker) apply(v value, s step) (value, error) {
 	return value{}, fmt.Errorf("update: unexpected status %d", resp.Status)
 }
 
-// withCreatedValues extends values by those that the sample operations create on a new key. They
-// give a removal something to remove even if no sample value contains it.
+// withCreatedValues returns values plus the result of each sample operation on a new key. An
+// operation that removes an item can then be tested even if no sample value contains that item.
 func (c *checker) withCreatedValues(values []value) []value {
 	values = slices.Clone(values)
 	for i, op := range c.opts.Operations {
@@ -242,8 +243,9 @@ func matchesByField(merged, x, y value) bool {
 	return fieldMatches(trees[0], trees[1], trees[2])
 }
 
-// fieldMatches is like matchesByField, but for one field; nil means absent. An array counts as one
-// field, unless it has the same number of objects in all three.
+// fieldMatches is like matchesByField, but for one field; nil means absent. Arrays are compared
+// element by element if merged, x and y are arrays of objects of equal length, and as a whole
+// otherwise.
 func fieldMatches(merged, x, y *tree) bool {
 	if equalTrees(merged, x) || equalTrees(merged, y) {
 		return true

@@ -10,8 +10,8 @@ import (
 // noValue is how a counterexample shows a key that is absent or deleted.
 const noValue = "no value"
 
-// equation describes r. Inputs and Ancestor are those of the merge, so the equation is still
-// meaningful to readers of earlier releases, which ignore the fields for operations.
+// equation converts r to an Equation for a report. Earlier releases ignore the fields for
+// operations, so Inputs and Ancestor describe the merge, which is meaningful without those fields.
 func (r race) equation() Equation {
 	if r.merged.sameBytes(r.qp) { // show the order that matches
 		r = race{base: r.base, p: r.q, q: r.p, a: r.b, b: r.a, merged: r.merged, pq: r.qp, qp: r.pq}

@@ -49,7 +49,7 @@ func parseLarge(b []byte) (*tree, error) {
 // reader parses JSON that is known to be valid.
 type reader struct{ rest []byte }
 
-// next is the first byte after white space, commas and colons.
+// next skips white space, commas and colons, and returns the following byte without consuming it.
 func (r *reader) next() byte {
 	r.rest = bytes.TrimLeft(r.rest, " \t\r\n,:")
 	return r.rest[0]

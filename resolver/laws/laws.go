@@ -50,8 +50,8 @@ const (
 	// rounding a number or dropping an unknown field.
 	Preserving = "preserving"
 	// OneSided is broken by a merge with an ancestor that undoes a change made by only one side. A
-	// module that gives the same result without the ancestor passes, because the store calls it
-	// only if both sides changed.
+	// module is exempt if it gives the same result without the ancestor, because the store calls such
+	// a module only if both sides have changed.
 	OneSided = "one-sided"
 	// InTurn requires that merging the results of two concurrent operations gives the same value
 	// as running one after the other, in either order.
@@ -63,7 +63,8 @@ const missedOperations = InTurn + " (the module has an update function but no sa
 
 const jsonType = "application/json"
 
-// CanOccur is the question to the author of a module that breaks a law on invented siblings alone.
+// CanOccur is the advice to show if a module breaks a law only on values that the check generated,
+// and not on its samples.
 const CanOccur = "Can siblings like these occur? If so, mend the module; if not, repeat with check=samples"
 
 // Merge runs the module on siblings, from its initial state. The ancestor, if any, comes first.
@@ -85,12 +86,13 @@ type Options struct {
 	// that a slow module or busy machine cannot cause a wrong verdict. A quarter of the budget is
 	// reserved for shrinking a counterexample.
 	Budget time.Duration
-	// Seed chooses the combinations [1].
+	// Seed seeds the random choice of test inputs [1].
 	Seed uint64
 	// Rounds is the number of sibling sets to test [60]. The first half uses samples, and the
 	// second half invented values.
 	Rounds int
-	// Verbatim disables invented values, which clients might never write.
+	// Verbatim restricts the check to the samples and their merges. It disables generated values,
+	// which real clients might never write.
 	Verbatim bool
 	// ContentTypes are those of the samples, in their order. A sample without one is application/json if it is JSON,
 	// else application/octet-stream.
@@ -101,12 +103,13 @@ type Options struct {
 	Features resolver.Features
 	// Update is the module's update function, or nil if it has none.
 	Update Update
-	// MergeNew merges two first values of a key (resolver.Request.New) [the merge function].
+	// MergeNew merges concurrent first writes of a key (see resolver.Request.New). It defaults to the
+	// merge function passed to Check.
 	MergeNew Merge
 	// Operations are the samples for Update. CheckModule adds those of the module.
 	Operations []Operation
-	// Quick skips the tests of operations, of first writes, of deletes in three-way merges, and for
-	// Report.ThreeWay and Report.AlwaysFails.
+	// Quick skips the tests of operations, of first writes, and of deletes in three-way merges. It
+	// also skips the extra merges that Report.ThreeWay and Report.AlwaysFails depend on.
 	Quick bool
 	// Evidence limits the number of equations in the report [32]. Their values total at most 64
 	// KiB.
@@ -122,7 +125,7 @@ type Options struct {
 type Progress struct {
 	// Round is the number of completed rounds out of Rounds. A timeout may end the check earlier.
 	Round, Rounds int
-	// Tested and Failed are those of the Report.
+	// Tested and Failed are the current values of Report.Tested and Report.Failed.
 	Tested, Failed int
 	// Shrinking is true while a counterexample is being minimized.
 	Shrinking bool
@@ -156,20 +159,22 @@ type Report struct {
 	rounds, done int
 	// wantsDeletes is set if merges with a delete must be tested.
 	wantsDeletes bool
-	// hasUpdate is set if the law InTurn applies, hasOperations if there were samples for it.
+	// hasUpdate is set if the module has an update function, so that the law InTurn applies.
+	// hasOperations is set if there were sample operations to test it with.
 	hasUpdate, hasOperations bool
 	// budgetExhausted is set if the budget ran out in the tests that follow the rounds.
 	budgetExhausted bool
-	// changesKept and changesUndone count the results of probeThreeWay.
+	// changesKept counts the probes in which a change made by only one side survived the merge, and
+	// changesUndone those in which it did not. See probeThreeWay.
 	changesKept, changesUndone int
 	// calls has the results by kind of call. callsChecked is set once checkCalls has finished.
 	calls        [callKinds]callResults
 	callsChecked bool
 }
 
-// Check tests the laws on the first 256 distinct samples. It limits merges only through their
-// context, and waits for a merge that ignores it. The same arguments produce the same tests, time
-// permitting. Samples and reports are not copied.
+// Check tests the laws on the first 256 distinct samples. It enforces its time budget only through
+// the context passed to merge, so it blocks if merge ignores that context. The same arguments
+// produce the same tests, time permitting. Samples and reports are not copied.
 func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report {
 	o = o.withDefaults()
 	if o.MergeNew == nil {
@@ -347,7 +352,8 @@ func (r *Report) setOutcome() {
 		}
 	}
 	if len(missed) == len(laws) {
-		// The other laws prove nothing: a one-sided merge can succeed without parsing the values.
+		// None of the four basic laws was tested. Passing the other laws proves nothing, because a
+		// one-sided merge can succeed without parsing the values.
 		r.Outcome = Untested
 		return
 	}
@@ -356,7 +362,7 @@ func (r *Report) setOutcome() {
 	}
 	r.Missed = append(r.Missed, missed...)
 	for _, kind := range r.failingCalls() {
-		if kind != callUpdate && !slices.Contains(r.Missed, kind.String()) { // InTurn stands for operations
+		if kind != callUpdate && !slices.Contains(r.Missed, kind.String()) { // failing operations are reported as InTurn below
 			r.Missed = append(r.Missed, kind.String())
 		}
 	}

@@ -156,10 +156,11 @@ func (c *checker) selfMerge(v value) (value, error) {
 }
 
 // testPreserved tests that merging a value with itself preserves its data. The module may change
-// derived fields, such as a total or an item hidden by a tombstone, so a change counts only if it
-// is independent of the other fields.
+// derived fields, such as a total or an item hidden by a tombstone, so a change counts only if it is
+// independent of the other fields.
 //
-// If only is set, other scalars are ignored: the rest of an invented value may be inconsistent.
+// If the argument only is not nil, just that scalar is checked, because the rest of a generated
+// value may be inconsistent.
 func (c *checker) testPreserved(v value, only *tree) (*testCase, error) {
 	in := contentsOf(v.bytes)
 	if in == nil {
@@ -295,8 +296,9 @@ func (c *checker) shrinkChange(f testCase) *testCase {
 	return &f
 }
 
-// without yields copies of t with fewer neighbors of the changed scalar. It removes all of them,
-// then halves, down to single ones, starting at the innermost level.
+// without yields copies of t that keep the scalar changed by d but lack other members of the objects
+// and arrays around it. At each level, from the innermost outward, it first removes all other
+// members, then each half of them, and so on down to single members.
 func (t *tree) without(d change) func(yield func(*tree) bool) {
 	return func(yield func(*tree) bool) {
 		path := t.find("", d)

@@ -15,7 +15,7 @@ const (
 	// repeats is the number of times that a merge is repeated to detect nondeterminism. Go, for
 	// example, starts iterating a small map at one of eight positions.
 	repeats = 64
-	// initialRepeats replaces repeats while the nondeterministic merge is being isolated.
+	// initialRepeats is the higher number of repetitions that isolateNondeterminism uses.
 	initialRepeats = 256
 )
 
@@ -133,8 +133,8 @@ func (t testCase) differsOnlyInEncoding() bool {
 	return !t.l.deleted && !t.r.deleted && !bytes.Equal(t.l.bytes, t.r.bytes) && sameJSON(t.l.bytes, t.r.bytes)
 }
 
-// valid reports whether the store could make these calls and their results must be equal: both
-// sides are merges, and the inputs are distinct.
+// valid reports whether t is a meaningful test, that is, the store could make these calls and would
+// need equal results. Both sides must be merges, and the inputs must be distinct.
 func (t testCase) valid() bool {
 	if t.oneSided {
 		return t.ancestor != nil && !t.inputs[0].deleted && !t.inputs[0].sameBytes(*t.ancestor)
@@ -336,7 +336,7 @@ func isWord(ch byte) bool {
 const maxShrinkNodes = 512
 
 func smallerTrees(t *tree, yield func([]byte) bool) {
-	if !yield(t.append(nil)) { // at least without spaces
+	if !yield(t.append(nil)) { // first try the same value without white space
 		return
 	}
 	nodes := t.nodes()
@@ -356,7 +356,7 @@ func simpler(n *tree) iter.Seq[func(*tree)] {
 	return func(yield func(func(*tree)) bool) {
 		children := len(n.children)
 		half := min(len(n.fields), children/2)
-		// Halves first.
+		// Try the largest reductions first: keep only one half of the children.
 		if children > 3 && (!yield(func(n *tree) { n.children, n.fields = n.children[:children/2], n.fields[:half] }) ||
 			!yield(func(n *tree) { n.children, n.fields = n.children[children/2:], n.fields[half:] })) {
 			return

@@ -13,8 +13,9 @@ func (r Report) ThreeWay() bool {
 		!slices.Contains(r.failingCalls(), callAncestor)
 }
 
-// probeThreeWay records whether a one-sided change from x to y survives a merge, and one from y to
-// x. A module that disregards the ancestor has the same result for both, so it fails one of them.
+// probeThreeWay records whether a change made by only one side survives a merge. It tries a change
+// from x to y and a change from y to x. A module that ignores the ancestor returns the same result
+// for both, so it undoes one of them.
 func (c *checker) probeThreeWay(x, y value) {
 	for _, change := range [][2]value{{x, y}, {y, x}} {
 		from, to := change[0], change[1]
@@ -45,7 +46,7 @@ func (c *checker) checkThreeWayDeletes() *Violation {
 			return nil
 		}
 		ancestor, v := c.pool[n%c.samples], c.pool[(n+1+n/c.samples)%c.samples]
-		// The delete is older than the value, as old, and newer, in rotation.
+		// Cycle through deletes whose timestamp is before, equal to and after that of the value.
 		deleted := value{deleted: true, timeMs: v.timeMs - 1 + uint64(n%3)}
 		for _, q := range []equation{{ba, ab}, {ab, ab}} {
 			t := testCase{equation: q, inputs: []value{v, deleted}, ancestor: &ancestor}
@@ -60,9 +61,9 @@ func (c *checker) checkThreeWayDeletes() *Violation {
 	return c.checkOneSidedDelete()
 }
 
-// checkOneSidedDelete tests that a delete has an effect if the other side changed nothing. The
-// result may be an emptied value, and a sample may be empty already, so the law is broken only if
-// every sample survives.
+// checkOneSidedDelete tests that a delete has an effect if the other side changed nothing. A module
+// may apply the delete by emptying the value, which does not change a sample that is already empty.
+// The law is therefore broken only if every sample comes back unchanged.
 func (c *checker) checkOneSidedDelete() *Violation {
 	var longest testCase
 	for _, v := range c.pool[:c.samples] {

@@ -16,8 +16,9 @@ type cowRegion struct {
 	unchanged int // total copied pages found unchanged since the last discard
 }
 
-// maxUnchanged is the average number of times that copied pages may be found unchanged before all
-// are discarded. It keeps one large merge from slowing down all later restores.
+// maxUnchanged decides when a cowRegion discards its copied pages: once restores have found each of
+// them unchanged this many times on average. Otherwise, every later restore would have to compare
+// all pages that one large merge had written.
 const maxUnchanged = 256
 
 var errNoPageTracking = errors.New("the kernel does not report which pages were written")
@@ -43,7 +44,8 @@ func newCOWRegion(s *Snapshot, mapping []byte) (*cowRegion, error) {
 // free closes the pagemap. The mapping belongs to the caller.
 func (r *cowRegion) free() error { return r.pagemap.close() }
 
-// restore resets the region to the snapshot, given that only its first used bytes were accessible.
+// restore resets the region to the snapshot. It examines only r.bytes[:used], because the module
+// could not access the rest.
 func (r *cowRegion) restore(used int) error {
 	copies, changed := 0, 0
 	err := r.pagemap.written(r.bytes[:used], func(from, to int) {

@@ -168,7 +168,8 @@ const (
 	entryPresent = 1 << 63
 )
 
-// written calls each for every range of copied pages in b, which must start a mapping.
+// written calls the function each for every range of pages in b that was copied on write. b must
+// begin at the start of a mapping.
 func (m *pagemap) written(b []byte, each func(from, to int)) error {
 	page := os.Getpagesize()
 	n := (len(b) + page - 1) / page

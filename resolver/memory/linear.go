@@ -26,7 +26,8 @@ type Linear struct {
 	touched uint64
 	// cow covers the start of buf. It is nil before the first Restore or without page tracking.
 	cow *cowRegion
-	// onHeap and untracked record that mmap or page tracking failed. Neither is retried.
+	// onHeap is set once mmap has failed, and untracked once page tracking has failed. Neither is
+	// retried.
 	onHeap, untracked bool
 	// high is the largest size that the engine had since the last Restore.
 	high uint64
@@ -37,11 +38,11 @@ type Linear struct {
 	resizing bool
 }
 
-// Engine is the engine's side of a memory.
+// Engine is the WebAssembly engine's view of a Linear. wazero's api.Memory implements it.
 type Engine interface {
-	// Size is in bytes.
+	// Size returns the current size of the memory in bytes.
 	Size() uint32
-	// Grow takes a number of wasm pages, and asks Reallocate for the new size.
+	// Grow adds 64 KiB pages to the memory. The engine does so by calling Linear.Reallocate.
 	Grow(pages uint32) (previous uint32, ok bool)
 }
 
@@ -134,7 +135,8 @@ func (l *Linear) Restore(e Engine, s *Snapshot) bool {
 func (l *Linear) firstRestore(s *Snapshot) bool {
 	h, err := newCOWRegion(s, l.buf)
 	if err != nil {
-		// The address range may have been unmapped and reused, so it must never be released.
+		// The failed mmap may have unmapped the address range, which other code may since have reused.
+		// Forget the mapping, so that Free does not unmap it.
 		l.buf, l.mapped = nil, false
 		return false
 	}

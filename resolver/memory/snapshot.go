@@ -22,7 +22,8 @@ type Snapshot struct {
 	size  int
 	runs  []run  // sorted and non-adjacent; only the last may end within a page
 	zeros []byte // a page
-	// image backs the runs. It is nil without page tracking, and the runs are then on the heap.
+	// image is the in-memory file that holds the bytes of runs. It is nil if page tracking is
+	// unavailable, in which case those bytes are on the heap.
 	image *image
 	// broken is set once the image could not be mapped.
 	broken atomic.Bool
@@ -105,7 +106,7 @@ func (s *Snapshot) Close() error {
 	return i.close()
 }
 
-// restoreRange is restore for some of the pages, and counts those that differed.
+// restoreRange resets memory[from:to] to the snapshot and returns the number of pages that differed.
 func (s *Snapshot) restoreRange(memory []byte, from, to int) (changed int) {
 	i, _ := slices.BinarySearchFunc(s.runs, from, func(r run, from int) int { return r.at + len(r.bytes) - from - 1 })
 	for ; from < to; from += pageBytes {
@@ -137,7 +138,7 @@ func (s *Snapshot) restore(memory []byte) {
 	zero(memory[at:])
 }
 
-// write is restore for memory that is known to be zero.
+// write copies the snapshot into memory, which must be all zeros.
 func (s *Snapshot) write(memory []byte) {
 	for _, r := range s.runs {
 		copy(memory[r.at:], r.bytes)

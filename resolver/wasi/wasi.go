@@ -133,7 +133,8 @@ func (w *World) print(p []byte) bool {
 	return true
 }
 
-// Stop terminates a module that exited or exceeded MaxStdout.
+// Stop is returned by a host function to tell its caller to terminate the module, because the module
+// has exited or exceeded MaxStdout.
 type Stop struct{ ExitCode uint32 }
 
 // call implements a function. It returns a WASI error number, or a Stop to terminate the module.
@@ -164,7 +165,8 @@ func Functions() map[string]Function {
 	}
 	badFD := func(*World, Memory, []uint64) uint32 { return wasiBadFD }
 	succeed := func(*World, Memory, []uint64) uint32 { return wasiSuccess }
-	// stream returns errno for the standard streams, which are the only descriptors.
+	// stream builds a function that returns errno for the three standard streams, and wasiBadFD for
+	// any other descriptor.
 	stream := func(errno uint32) call {
 		return plain(func(_ *World, _ Memory, args []uint64) uint32 {
 			if !isStream(args[0]) {
@@ -439,8 +441,8 @@ func write(w *World, memory Memory, args []uint64) (uint32, *Stop) {
 	return putU32(memory, args[3], written), nil
 }
 
-// poll waits for the earliest of several events. Descriptors are always ready;
-// without any, the monotonic clock jumps to the first alarm.
+// poll implements poll_oneoff without blocking. File descriptors are always ready. If the module
+// waits only for timers, the monotonic clock jumps to the earliest one.
 func poll(w *World, memory Memory, args []uint64) uint32 {
 	const subscriptionBytes, eventBytes, absolute = 48, 32, 1
 	n := args[2]

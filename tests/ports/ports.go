@@ -15,8 +15,8 @@ const (
 	// The range from first to last is below the ephemeral ports. An outgoing connection of any
 	// process could take an ephemeral port before the server binds it.
 	first, last = 10000, 32000
-	// Ports are reserved in blocks. A test listens on the first port of a block until it ends, so
-	// that other processes skip the block.
+	// blockSize is the number of ports that are reserved together. A test reserves a block by
+	// listening on its first port for the duration of the test, so that other processes skip it.
 	blockSize = 32
 )
 

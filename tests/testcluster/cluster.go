@@ -32,7 +32,7 @@ import (
 type Config struct {
 	// Binary is the path of the dynamo binary; see Builder.
 	Binary string
-	// Nodes usually come from the function Nodes.
+	// Nodes are the nodes of the cluster, usually created by the function Nodes.
 	Nodes []*Node
 	// Name is the name of the cluster, "test" by default.
 	Name string

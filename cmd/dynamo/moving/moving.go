@@ -187,7 +187,8 @@ func reached(statuses, want map[string]string) bool {
 	return true
 }
 
-// progressLine pads its numbers, so that each line overwrites the previous one.
+// progressLine formats the progress of a change. It pads the numbers to a fixed width, so that each
+// line overwrites the previous one.
 func progressLine(t schema.Transfers, statuses, want map[string]string) string {
 	var keys, total uint64
 	for _, m := range t.Transfers {

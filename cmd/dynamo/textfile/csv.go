@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// MaxRecordBytes bounds one record. It holds the largest value in base64.
+	// MaxRecordBytes limits the size of one record. It is large enough for the largest value in
+	// base64.
 	MaxRecordBytes = 24 << 20
 	// MaxColumns bounds the cells of a row. It is the limit of common spreadsheets.
 	MaxColumns = 16384
@@ -61,7 +62,7 @@ type Table struct {
 	Required []int
 
 	in *Reader
-	// foldedHeader has the folded column names, sorted.
+	// foldedHeader holds the column names in sorted order, normalized by fold.
 	foldedHeader []string
 	// padded is true if the header has spaces around its delimiters, so all cells are trimmed.
 	padded bool
@@ -128,7 +129,8 @@ func names(cells []Cell) []string {
 	return out
 }
 
-// foldedNames returns the folded names of cells in sorted order.
+// foldedNames returns the texts of cells in sorted order, in lower case and without spaces, hyphens
+// and underscores.
 func foldedNames(cells []Cell) []string {
 	out := names(cells)
 	for i, name := range out {

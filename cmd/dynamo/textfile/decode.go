@@ -28,7 +28,7 @@ import (
 // sampleBytes is the amount of input from which the encoding and the header are detected.
 const sampleBytes = 64 << 10
 
-// ErrEncoding is wrapped by errors that naming the file's encoding may fix.
+// ErrEncoding is wrapped by errors that may be fixed by specifying the file's encoding.
 var ErrEncoding = errors.New("unknown or wrong text encoding")
 
 // Position is a place in a file. Lines and columns count from 1; Column is 0 for a whole line.
@@ -70,7 +70,8 @@ func LookupEncoding(name string) (encoding.Encoding, error) {
 type Reader struct {
 	in   *bufio.Reader
 	warn func(format string, args ...any)
-	// detected is false while all input has been ASCII, which fits any encoding.
+	// detected is set once the encoding is known. Detection is postponed while all input is ASCII,
+	// which fits any encoding.
 	detected bool
 	// converted is true if in is a decoder, which turns invalid input into U+FFFD.
 	converted bool
@@ -111,7 +112,8 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	return r, nil
 }
 
-// peek returns up to n bytes. A read error recurs when the reader gets there.
+// peek returns up to n bytes without consuming them. It ignores read errors, which occur again when
+// Next reaches that position.
 func (r *Reader) peek(n int) []byte {
 	b, _ := r.in.Peek(n)
 	return b

@@ -20,8 +20,8 @@ func (c headerCandidate) hasSeveralNames() bool {
 	return slices.IndexFunc(c.cells, Cell.filled) < len(c.cells)-1
 }
 
-// findHeader locates the header in sample, on the given line unless that is 0. A row with a single
-// name may be a title, so it is the header only if no candidate has more.
+// findHeader locates the header in sample, on the given line unless that is 0. A row with only one
+// non-empty cell may be a title, so it is chosen only if no candidate has several.
 func findHeader(sample, delimiters string, line int, required []string) (headerCandidate, error) {
 	candidates := headerCandidates(sample, delimiters, line, required)
 	if len(candidates) == 0 && line != 0 {
@@ -53,8 +53,9 @@ func findHeader(sample, delimiters string, line int, required []string) (headerC
 	return header, nil
 }
 
-// accepts reports whether row clearly belongs below the header c, although it mentions the
-// required names: it repeats the header, or is a record such as "7,ID" below "id,state".
+// accepts reports whether a later row that also contains the required names is consistent with c
+// being the header. That is the case if the row repeats the header or is clearly data, such as
+// "7,ID" below "id,state".
 func (c headerCandidate) accepts(row []Cell, required []string) bool {
 	if len(row) < 2 || len(row) > len(c.cells) {
 		return false

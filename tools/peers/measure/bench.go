@@ -77,7 +77,8 @@ func (b *bench) measure(ctx context.Context, m mode, rows []contender) []result 
 	return results
 }
 
-// compare fills in medians and ratios. The base of a store is the first of its group.
+// compare fills in medians and ratios. Each store's ratios are relative to the first store of its
+// group.
 func compare(results []result) {
 	for i := range results {
 		r := &results[i]

@@ -73,7 +73,7 @@ func hasCounter(s store) bool {
 	return false
 }
 
-// parseCounter takes an absent value for 0.
+// parseCounter parses a decimal counter. An empty value counts as 0.
 func parseCounter(value []byte) (int, error) {
 	return strconv.Atoi(cmp.Or(string(bytes.TrimSpace(value)), "0"))
 }
@@ -134,7 +134,8 @@ func (c *natsConn) tryIncrement(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	_, err = c.bucket.Update(ctx, counterKey, fmt.Append(nil, n+1), revision)
-	// The server has two codes with this text: for a stale revision, and for an update in flight.
+	// Match the text, because the server has two error codes for a lost race: one for a stale
+	// revision, and one for another update in flight.
 	if e, ok := errors.AsType[*jetstream.APIError](err); ok && strings.HasPrefix(e.Description, "wrong last sequence") {
 		return false, nil
 	}

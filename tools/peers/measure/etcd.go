@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// etcdStore is three members; reads are linearizable, and a batch is one transaction.
+// etcdStore is an etcd cluster of three members. Reads are linearizable, and a batch is one
+// transaction.
 type etcdStore struct {
 	cluster
 	binary string
@@ -35,7 +36,8 @@ type EtcdClient interface {
 // DialEtcd connects to etcd. requestBytes is the maximum request size.
 type DialEtcd func(url string, timeout time.Duration, requestBytes int) (EtcdClient, error)
 
-// etcdRequestBytes has room for a batch; the default is 1.5 MiB.
+// etcdRequestBytes raises etcd's request size limit from its default of 1.5 MiB, so that a batch
+// fits.
 const etcdRequestBytes = 16 << 20
 
 func (s *etcdStore) start(ctx context.Context, dir string) error {

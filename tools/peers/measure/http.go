@@ -56,7 +56,7 @@ func (s *dynamoStore) dial(_ context.Context, client int) (conn, error) {
 	return dialHTTP(s.http[client%len(s.http)]), nil
 }
 
-// httpConn speaks to dynamo, and to the bare server, which has the same paths.
+// httpConn is a client connection to dynamo or to a bareStore, which serves the same paths.
 type httpConn struct {
 	client   *fasthttp.HostClient
 	request  fasthttp.Request

@@ -14,8 +14,8 @@ const (
 	requestTimeout = 5 * time.Second
 	// errorPause keeps a failing client from spinning.
 	errorPause = 10 * time.Millisecond
-	// timerSlack is the timer delay that does not count as latency. On Linux, Go rounds waits up to a
-	// millisecond.
+	// timerSlack is how late the load generator may send a request before the delay counts as latency.
+	// Some delay is unavoidable, because Go on Linux rounds waits up to a millisecond.
 	timerSlack = 2 * time.Millisecond
 )
 
@@ -60,7 +60,8 @@ func (d *dataset) mixed(reads float64) step {
 	}
 }
 
-// batches writes consecutive keys, because etcd rejects duplicate keys in a transaction.
+// batches returns a step that writes one batch. Its keys are consecutive instead of random, because
+// etcd rejects duplicate keys in a transaction.
 func (d *dataset) batches() step {
 	return func(ctx context.Context, c conn, rnd *rand.Rand) (bool, error) {
 		first := rnd.IntN(d.keys - batchKeys + 1)
@@ -94,7 +95,7 @@ func (d *dataset) fill(ctx context.Context, conns []conn) error {
 	return nil
 }
 
-// fillInBatches is fill for stores that take batches.
+// fillInBatches is like fill, but writes the keys in batches.
 func (d *dataset) fillInBatches(ctx context.Context, c conn) error {
 	rnd := newRand(0)
 	for first := 0; first < d.keys; first += batchKeys {

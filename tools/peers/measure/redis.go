@@ -11,7 +11,8 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// redisStore is a primary, which all clients use, and two replicas. WAIT 1 follows each write; a batch is one pipeline.
+// redisStore is a Redis primary with two replicas. All clients use the primary, and send WAIT 1
+// after each write to wait for one replica. A batch is one pipeline.
 type redisStore struct {
 	cluster
 	binary  string

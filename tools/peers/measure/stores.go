@@ -23,7 +23,7 @@ type conn interface {
 	close()
 }
 
-// contender is a row of the tables.
+// contender is one store configuration to measure. It has one row in each result table.
 type contender struct {
 	name  string
 	group string // stores of one group acknowledge writes in a comparable way

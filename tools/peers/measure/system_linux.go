@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// attributes shields the stores from Ctrl-C, since this process stops them itself, and kills them if
-// this process dies.
+// attributes returns the process attributes for a store. The store does not receive Ctrl-C, because
+// this process stops it, and the kernel kills it if this process dies.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -16,19 +16,21 @@ import (
 	"dynamo/cmd/dynamo/internal/storage"
 )
 
-// Point is the directory of one run, finished or not.
+// Point is a restore point: the directory written by one backup run, which may be unfinished.
 type Point struct {
 	ID string
-	// Manifest is nil if neither manifest nor started is readable.
+	// Manifest is read from the file "manifest", or else from "started". It is nil if neither file is
+	// readable.
 	Manifest *Manifest
-	// Finished is true if the file manifest exists.
+	// Finished is true if the file "manifest", which a backup writes last, exists.
 	Finished bool
-	// Err is why the point cannot be used, as far as the listing, manifests and markers show.
+	// Err is the reason why the point cannot be used, or nil. Open derives it from the file listing,
+	// the manifests and the damage markers, without reading the data.
 	Err error
 
 	// marked is true if Err comes from a damage marker of this point or an ancestor.
 	marked bool
-	// resumed is true if a later run has taken over this one's packs.
+	// resumed is true if a later backup run has continued this run and reuses its pack files.
 	resumed bool
 	files   []string
 }
@@ -119,7 +121,8 @@ func (a *Archive) load(ctx context.Context, p *Point) (err error) {
 	return checkSizes(a.sizes, m.Packs)
 }
 
-// readManifest returns nil if the file does not exist.
+// readManifest reads and validates a manifest file of a point. It returns nil, nil if the file does
+// not exist.
 func (a *Archive) readManifest(ctx context.Context, id, file string) (*Manifest, error) {
 	name := pointFile(id, file)
 	size, ok := a.sizes[name]
@@ -155,7 +158,8 @@ func (a *Archive) Points() []*Point {
 	})
 }
 
-// lineage returns m and its ancestors, oldest first. They must be free of errors.
+// lineage returns m and the manifests of the points that it builds on, oldest first. All of those
+// points must have been loaded without error.
 func (a *Archive) lineage(m *Manifest) []*Manifest {
 	if m.Parent == "" {
 		return []*Manifest{m}
@@ -163,7 +167,8 @@ func (a *Archive) lineage(m *Manifest) []*Manifest {
 	return append(a.lineage(a.byID[m.Parent].Manifest), m)
 }
 
-// read reads only listed files, so names and ranges from a manifest need no other check.
+// read returns a byte range of a file. It rejects files that Open did not list and ranges beyond
+// their size, so callers need not validate names and ranges from a manifest.
 func (a *Archive) read(ctx context.Context, name string, offset, size int64) ([]byte, error) {
 	if total, ok := a.sizes[name]; !ok || offset < 0 || size < 0 || size > min(total-offset, maxFileBytes) {
 		return nil, damaged(name, "the file is missing or has the wrong size")

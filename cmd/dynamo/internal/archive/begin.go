@@ -15,16 +15,18 @@ import (
 
 const (
 	maxChainPoints = 100
-	// resumeWindow is how long an unfinished run can be resumed and keeps its chain from being pruned.
+	// resumeWindow is how long an unfinished backup can be resumed. During that time, prune also keeps
+	// the points that the backup builds on.
 	resumeWindow = 7 * 24 * time.Hour
 )
 
-// Begin starts a point for the keyspaces of a catalog. It builds on the last point unless full is
-// set or a new chain is due.
+// Begin starts a restore point for the keyspaces of a catalog. The point is incremental unless full
+// is set or the last point cannot be extended (see chainIsFull).
 //
-// It also takes over the packs of an unfinished run. They count as further layers that the caller
-// compares with the cluster, so the point is as recent as any other. The two runs write to
-// different directories, so it does no harm if the first is still running.
+// If the previous backup is unfinished, Begin reuses its pack files. Their data becomes part of
+// Writer.Base, which the caller compares with the cluster, so the new point is still up to date. The
+// two backups write to different directories, so it does no harm if the previous one is still
+// running.
 func (a *Archive) Begin(ctx context.Context, c schema.BackupCatalog, full bool, warn func(string, ...any)) (*Writer, error) {
 	id := a.nextID(c.Time)
 	fresh := Manifest{
@@ -78,7 +80,8 @@ func (a *Archive) lastFinished() *Point {
 	return nil
 }
 
-// chainIsFull reports whether a chain is too long, or its increments have outgrown the full point.
+// chainIsFull reports whether the next backup must be a full one: the chain has too many points, or
+// its incremental points together are larger than its full point.
 func chainIsFull(chain []*Manifest) bool {
 	var increments int64
 	for _, m := range chain[1:] {
@@ -91,7 +94,8 @@ func (p *Point) resumable(now time.Time) bool {
 	return !p.Finished && !p.resumed && p.Err == nil && p.Manifest != nil && now.Sub(p.Manifest.Time) < resumeWindow
 }
 
-// resume adds the packs of the newest run to m, if that is unfinished and has the same parent.
+// resume adds the pack files of the most recent backup to m, if that backup is unfinished and has
+// the same parent as m.
 func (a *Archive) resume(ctx context.Context, m *Manifest) error {
 	if len(a.points) == 0 {
 		return nil

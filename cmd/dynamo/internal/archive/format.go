@@ -64,7 +64,8 @@ type Manifest struct {
 	Format int    `json:"format"`
 	ID     string `json:"id"`
 	Parent string `json:"parent,omitempty"`
-	// Chain is the id of the chain's first run.
+	// Chain identifies the chain, which is a full point and the incremental points that build on it.
+	// It is the id of the backup run that started the chain.
 	Chain string `json:"chain"`
 	// Resumes is the id of the unfinished run whose packs this one has taken over.
 	Resumes    string                  `json:"resumes,omitempty"`
@@ -101,10 +102,11 @@ type Block struct {
 	SHA256 string `json:"sha256"`
 }
 
-// packContents lists what a pack completes. A layer may begin in earlier packs.
+// packContents is the table of contents of a pack file. It lists the layers and modules that were
+// completed in this pack; their blocks may be in earlier packs.
 type packContents struct {
 	Layers []layer `json:"layers,omitempty"`
-	// Modules has a schema.BackupModule for each resolver hash.
+	// Modules maps the hash of each resolver to the block that holds its schema.BackupModule.
 	Modules map[string]Block `json:"modules,omitempty"`
 }
 
@@ -114,14 +116,16 @@ type TreeID struct {
 	Partition int    `json:"partition"`
 }
 
-// layer is one run's changes to a tree. It has at most one entry for each key.
+// layer holds the changes that one backup made to a tree, the keys of one keyspace in one partition.
+// It has at most one entry for each key.
 type layer struct {
 	TreeID
-	// Root is the digest of the tree with this layer. It is computed from the stored objects, since
-	// the replicas keep changing during a run.
+	// Root is the digest of the whole tree after this layer is applied. It is computed from the
+	// objects in the backup and not taken from the replicas, which keep changing while a backup runs.
 	Root    digest `json:"root"`
 	Entries uint64 `json:"entries"`
-	// Segments moves to the block SegmentList if it is long, so that only layers in use take memory.
+	// Segments locates the layer's data. A long list is stored in the block SegmentList instead, so
+	// that it takes memory only while the layer is being read.
 	Segments    []segment `json:"segments,omitempty"`
 	SegmentList *Block    `json:"segment_list,omitempty"`
 }
@@ -132,7 +136,7 @@ type segment struct {
 	Index Block `json:"index"`
 }
 
-// digest is hex in JSON.
+// digest is a merkle.Digest that is encoded as a hexadecimal string in JSON.
 type digest struct{ merkle.Digest }
 
 func (d digest) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d.AppendTo(nil)), nil }
@@ -145,7 +149,8 @@ func (d *digest) UnmarshalText(text []byte) error {
 	return err
 }
 
-// Entry is a key with its object or, from an index, with the object's hash.
+// Entry is a key and its encoded object. In an index block, the field Object holds the object's hash
+// instead.
 type Entry = wire.ListEntry
 
 func appendEntry(dst, key, value []byte) []byte {

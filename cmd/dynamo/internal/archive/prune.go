@@ -10,7 +10,7 @@ import (
 
 // Retention selects the points to keep. A point stays if either field selects it.
 type Retention struct {
-	// Last counts complete points.
+	// Last is the number of most recent complete points to keep.
 	Last   int
 	Within time.Duration
 }
@@ -23,8 +23,9 @@ type PrunePlan struct {
 	files []string
 }
 
-// keptChains also keeps the chain that a new run would extend, those of runs that may be in
-// progress, and the newest complete point of each keyspace.
+// keptChains returns the ids of the chains that must not be pruned. These are the chains with a
+// point that r selects, with the last finished point (which the next backup extends), with a backup
+// that may still be running, or with the newest complete point of any keyspace.
 func (a *Archive) keptChains(r Retention, now time.Time) map[string]bool {
 	kept, covered := make(map[string]bool), make(map[string]bool)
 	last := a.lastFinished()
@@ -78,8 +79,9 @@ func (a *Archive) PlanPrune(r Retention, now time.Time) PrunePlan {
 			}
 		}
 	}
-	// Wherever a prune is interrupted, no point looks like a run in progress, and every remaining
-	// manifest has its parent and its packs.
+	// This order makes it safe to interrupt a prune. The "started" files go first, so that no
+	// half-deleted point looks like a running backup. The manifests follow, newest first, so that
+	// every remaining manifest still has its parent and its packs.
 	slices.Reverse(started)
 	plan.files = slices.Concat(started, manifests, packs)
 	return plan

@@ -32,7 +32,7 @@ func SplitBranches(keys uint64) []Branches {
 // Snapshot is the data of a point and its ancestors. It is safe for concurrent use.
 type Snapshot struct {
 	archive *Archive
-	// layers are those of each tree, oldest first.
+	// layers holds the layers of each tree, oldest first.
 	layers  map[TreeID][]layer
 	modules map[string]Block
 }
@@ -142,8 +142,9 @@ func (s *Snapshot) Objects(ctx context.Context, id TreeID, selected func([]byte)
 	return nil
 }
 
-// walk visits the newest entry of each selected key, unless it is a removal. It goes from the
-// newest layer to the oldest, so it need not remember the keys of the oldest and largest one.
+// walk visits the newest entry of each selected key, unless it is a removal. It reads the layers
+// from newest to oldest, and remembers the keys it has seen in order to skip their older entries.
+// The keys of the oldest layer, which is the largest, need not be remembered.
 func (s *Snapshot) walk(ctx context.Context, id TreeID, selected func([]byte) bool, read func(segment) ([]Entry, error), visit func([]Entry) error) error {
 	shadowed := make(map[string]bool)
 	for depth, l := range slices.Backward(s.layers[id]) {

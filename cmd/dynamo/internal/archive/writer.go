@@ -21,7 +21,8 @@ import (
 const (
 	blockBytes = 1 << 20
 	packBytes  = 32 << 20
-	// packInterval ends a pack early, which bounds the work that a slow run loses when it is killed.
+	// packInterval is the time after which a pack file is stored even if it is not full. It bounds the
+	// work that a slow backup loses when it is killed.
 	packInterval      = 5 * time.Second
 	maxInlineSegments = 4
 	compressors       = 4
@@ -29,12 +30,13 @@ const (
 
 // Writer writes one point. It is safe for concurrent use.
 type Writer struct {
-	// Base is the data that the point has before any layer is added.
+	// Base is the data that the new point inherits from its parent and from a resumed backup.
 	Base *Snapshot
 
 	archive *Archive
 	encoder *zstd.Encoder
-	// Packs are stored in order under mu, so all blocks of a layer are durable once its pack is.
+	// mu is held while a pack is stored, so packs are stored in order. Once the pack that lists a
+	// layer is durable, so are all blocks of that layer.
 	mu struct {
 		sync.Mutex
 		manifest *Manifest

@@ -23,7 +23,7 @@ import (
 // workers is the number of partitions that are copied at a time.
 const workers = 4
 
-// Job connects a cluster and an archive.
+// Job holds the cluster client, the archive and the progress meter of a backup or restore.
 type Job struct {
 	Client  *retry.Client
 	Archive *archive.Archive
@@ -32,7 +32,7 @@ type Job struct {
 
 // Options configure a backup.
 type Options struct {
-	// Keyspaces is empty for all.
+	// Keyspaces names the keyspaces to back up. Empty means all.
 	Keyspaces          []string
 	Full, AllowPartial bool
 }

@@ -22,14 +22,17 @@ import (
 type RestoreOptions struct {
 	// At is the id of a point, a time, or empty for the last complete point.
 	At string
-	// Keyspaces is empty for all.
+	// Keyspaces names the keyspaces to restore. Empty means all.
 	Keyspaces   []string
 	Prefix, Key string
-	// As renames the only selected keyspace.
+	// As, if set, is the name under which the keyspace is restored. Exactly one keyspace must be
+	// selected.
 	As string
-	// Missing and Replace restore by ordinary writes.
+	// Missing restores only the keys that have no value now, and Replace overwrites current values.
+	// Both use ordinary writes, so the keyspace may be in use.
 	Missing, Replace bool
-	// TTL gives expiring values a new deadline, or none if it is 0. If nil, deadlines are kept.
+	// TTL, if not nil, is the new lifetime of the values that have an expiry time; 0 means that they
+	// never expire. If it is nil, their expiry times are kept.
 	TTL *time.Duration
 }
 
@@ -82,7 +85,9 @@ func (j Job) Restore(ctx context.Context, o RestoreOptions) (RestoreSummary, err
 	return r.summary, err
 }
 
-// findPoint never passes over a damaged point, which would restore older data unnoticed.
+// findPoint returns the restore point that at selects (see RestoreOptions.At). If the newest
+// matching point is damaged, it fails instead of choosing an earlier one, which would silently
+// restore older data.
 func (j Job) findPoint(at string, keyspaces []string) (*archive.Point, error) {
 	points := j.Archive.Points()
 	if i := slices.IndexFunc(points, func(p *archive.Point) bool { return p.ID == at }); i >= 0 {
@@ -195,7 +200,8 @@ func (r *restoreRun) readPartition(ctx context.Context, k schema.BackupKeyspace,
 
 func (r *restoreRun) target(k schema.BackupKeyspace) string { return cmp.Or(r.opts.As, k.Name) }
 
-// restoreID is equal for runs that restore the same keys, which may resume each other.
+// restoreID identifies the restore of a keyspace to the cluster. Runs that restore the same keys
+// from the same point get the same ID, so a later run can resume an interrupted one.
 func (r *restoreRun) restoreID(k schema.BackupKeyspace) string {
 	id := r.summary.Point + "/" + k.Name
 	if r.filter() != nil {

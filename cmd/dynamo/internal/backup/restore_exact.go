@@ -19,9 +19,11 @@ import (
 // progressInterval is how often an exact restore records its progress in the cluster.
 const progressInterval = 2 * time.Second
 
-// restoreExactly checks all keyspaces before it changes one, and closes all before it loads one.
-// An interrupted run therefore always leaves a closed keyspace, by which the next run knows to skip
-// the finished ones instead of refusing them as not empty.
+// restoreExactly loads the backup's objects unchanged into absent or empty keyspaces.
+//
+// It checks all keyspaces before it changes any, and marks all as being restored before it loads
+// any. An interrupted run therefore always leaves a marked keyspace. That tells the next run to skip
+// the finished keyspaces instead of rejecting them as not empty.
 func (r *restoreRun) restoreExactly(ctx context.Context, keyspaces []schema.BackupKeyspace) (err error) {
 	statuses := make([]schema.RestoreStatus, len(keyspaces))
 	for i, k := range keyspaces {
@@ -99,7 +101,8 @@ type watermark struct {
 	reported time.Time
 }
 
-// finish returns the watermark, and whether it is time to record it.
+// finish marks a partition as done. It returns the first unfinished partition, and whether it is
+// time to report that progress to the cluster.
 func (w *watermark) finish(partition int) (next int, due bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -10,11 +10,13 @@ import (
 	"dynamo/node/schema"
 )
 
-// clockTolerance allows for the difference between the cluster's time and that of a write.
+// clockTolerance is the clock skew allowed when the timestamp of a write is compared with the start
+// time of an interrupted restore.
 const clockTolerance = time.Second
 
-// restoreByWrites stores the backup's values as new versions. Its objects cannot be joined with live
-// data: a later tombstone would hide them, but only until it is garbage collected.
+// restoreByWrites stores the backup's values as new versions, with ordinary writes. Joining the
+// backup's objects with live data would be unreliable: a key deleted since the backup would stay
+// deleted if its tombstone still exists, but come back if the tombstone has been garbage collected.
 func (r *restoreRun) restoreByWrites(ctx context.Context, keyspaces []schema.BackupKeyspace, catalog schema.BackupCatalog) error {
 	var total int64
 	for _, k := range keyspaces {

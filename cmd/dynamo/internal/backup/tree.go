@@ -18,7 +18,8 @@ import (
 // keysPerGet bounds the keys in one request for objects.
 const keysPerGet = 2048
 
-// errUnavailable ends the copy of a tree in a partial backup. The other keys stay as in the parent.
+// errUnavailable ends the copy of a tree when no replica responds and partial backups are allowed.
+// The keys that have not been copied keep their state from the parent point.
 var errUnavailable = errors.New("no replica is available")
 
 // treeCopy brings one tree of the archive up to date.
@@ -91,8 +92,9 @@ func (t *treeCopy) copyAll(ctx context.Context) error {
 	})
 }
 
-// copyChanges skips a tree or a branch only if all replicas that answered match the archive. One
-// match is not enough: that replica may have missed a write.
+// copyChanges copies the keys that differ between the cluster and the archive. It skips the hash
+// tree, or a branch of it, only if all replicas that answered match the archive. One match is not
+// enough, because that replica may have missed a write.
 func (t *treeCopy) copyChanges(ctx context.Context) error {
 	live, err := t.read(ctx, wire.BackupRead{Mode: wire.BackupDigests})
 	if err != nil {
@@ -150,7 +152,9 @@ func (t *treeCopy) compareBranches(ctx context.Context, part archive.Branches, l
 	return changed & part, stored, err
 }
 
-// copyBranches copies the keys that differ from stored, and removes those that no replica has.
+// copyBranches updates the archive for the given branches of the hash tree. stored holds the
+// archive's hash of each key in them. Keys with a different hash are copied, and keys that no
+// replica has are removed.
 func (t *treeCopy) copyBranches(ctx context.Context, branches archive.Branches, stored map[string]causal.Hash) error {
 	err := t.readPages(ctx, wire.BackupRead{Mode: wire.BackupHashes, Branches: uint64(branches)}, func(entries []wire.ListEntry) error {
 		var changed [][]byte
@@ -174,7 +178,8 @@ func (t *treeCopy) copyBranches(ctx context.Context, branches archive.Branches, 
 	return nil
 }
 
-// copyKeys copies those of the keys that still exist, and deletes them from stored.
+// copyKeys copies the given keys from the cluster to the archive, and deletes each copied key from
+// the map stored. Keys that no longer exist remain in the map.
 func (t *treeCopy) copyKeys(ctx context.Context, keys [][]byte, stored map[string]causal.Hash) error {
 	slices.SortFunc(keys, bytes.Compare)
 	for len(keys) > 0 {

@@ -69,13 +69,14 @@ func newValueReader(ctx context.Context, k schema.BackupKeyspace, module *schema
 	return r, nil
 }
 
-// close only frees memory, so its errors do not matter.
+// close releases the resolver. That only frees memory, so errors are ignored.
 func (r *valueReader) close(ctx context.Context) {
 	_ = r.merger.Close(ctx)
 	_ = r.runtime.Close(ctx)
 }
 
-// values returns nothing for a deleted or expired key, and siblings in the order of their writes.
+// values returns the values to restore for a key: a single value, or unmerged siblings from oldest
+// to newest. It returns none for a deleted or expired key.
 func (r *valueReader) values(ctx context.Context, e archive.Entry) ([]bulk.Value, error) {
 	o, err := causal.DecodeObject(e.Object)
 	if err != nil {

@@ -102,13 +102,16 @@ func findColumns(t *textfile.Table, names []string) (map[int]bool, error) {
 type columnStats struct {
 	cells        int
 	point, comma notationStats
-	// ambiguous describes the first cell that is a different number in each notation.
+	// ambiguous describes the first cell, such as "1.234", whose value depends on whether the decimal
+	// separator is a point or a comma.
 	ambiguous string
 }
 
-// notationStats counts the cells that are numbers with one decimal separator.
+// notationStats counts the cells of a column that are numbers, assuming a particular decimal
+// separator.
 type notationStats struct {
-	// valid cells can be converted. Plain ones also lose nothing by it, such as a leading zero.
+	// valid counts the cells that parse as numbers. plain counts the valid cells that lose nothing in
+	// the conversion, as "007" would lose its leading zeros.
 	valid, plain int
 	// firstOther describes the first cell that is not plain.
 	firstOther string
@@ -139,8 +142,9 @@ func (s *notationStats) add(text string, decimal rune, at textfile.Position) jso
 	return number
 }
 
-// notation returns the column's decimal separator. Spreadsheets that write decimal commas also
-// separate fields by semicolons; in other files "1,2" may well be a list.
+// notation returns the column's decimal separator and the statistics for it. It infers a decimal
+// comma only if the delimiter is a semicolon, as in spreadsheets that write decimal commas. In other
+// files, "1,2" may well be a list.
 func (s *columnStats) notation(decimal, delimiter rune) (rune, notationStats) {
 	commaFits := cmp.Or(cmp.Compare(s.comma.valid, s.point.valid), cmp.Compare(s.comma.plain, s.point.plain)) > 0
 	if decimal == ',' || decimal == 0 && delimiter == ';' && commaFits {

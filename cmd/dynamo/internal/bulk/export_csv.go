@@ -15,7 +15,8 @@ import (
 
 const (
 	keyColumn = "key"
-	// maxFieldColumns bounds the columns of an export with one column for each field.
+	// maxFieldColumns limits the columns of a CSV export that has one column per JSON field. With more
+	// fields, the export uses rawColumns instead.
 	maxFieldColumns = 1000
 )
 
@@ -24,7 +25,8 @@ func rawColumns() []string {
 	return []string{keyColumn, "value", "content_type", "key_base64", "value_base64"}
 }
 
-// writeCSV collects the values in a temporary file, because the header depends on all of them.
+// writeCSV exports the keyspace as CSV. It first collects the values in a temporary file, because
+// the header depends on all of them.
 func (e *Exporter) writeCSV(ctx context.Context, w *bufio.Writer) error {
 	tmp, err := newSpool()
 	if err != nil {
@@ -118,7 +120,8 @@ func rawRow(l batchLine) []string {
 	return row
 }
 
-// writeRow also quotes semicolons and tabs, at which a spreadsheet might start a new cell.
+// writeRow writes one CSV row, escaping cells that look like formulas. Besides the usual cases, it
+// quotes cells with semicolons or tabs, at which a spreadsheet might start a new cell.
 func writeRow(w *bufio.Writer, cells []string) error {
 	for i, text := range cells {
 		if i > 0 {
@@ -135,8 +138,9 @@ func writeRow(w *bufio.Writer, cells []string) error {
 	return w.WriteByte('\n') // returns any earlier error
 }
 
-// isFormula reports whether a spreadsheet might evaluate text. It ignores leading apostrophes, so
-// that adding one can be undone.
+// isFormula reports whether a spreadsheet might evaluate text as a formula. Such text is escaped
+// with a leading apostrophe. Existing apostrophes are ignored here, so that "'=1" is escaped too and
+// unescapeFormula restores it exactly.
 func isFormula(text string) bool {
 	text = strings.TrimLeft(text, "' \n")
 	first, _ := utf8.DecodeRuneInString(text)

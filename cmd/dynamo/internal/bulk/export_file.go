@@ -79,8 +79,8 @@ func (e *Exporter) describeSource(ctx context.Context) (string, error) {
 	return fmt.Sprintf("cluster %q, keyspace %q, prefix %q", cluster.Name, e.Keyspace, e.Prefix), err
 }
 
-// findResumePoint returns the number of bytes to keep. The last key is dropped, because some of its
-// siblings may be missing.
+// findResumePoint returns the number of bytes to keep from the file of an interrupted export, and
+// sets e.after. The last key is dropped, because some of its siblings may be missing.
 func (e *Exporter) findResumePoint(partial io.Reader) (keep int64, err error) {
 	d := json.NewDecoder(partial)
 	last, values := "", 0

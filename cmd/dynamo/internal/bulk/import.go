@@ -42,7 +42,8 @@ func newKeyTracker(meter *progress.Meter) *keyTracker {
 	return &keyTracker{seed: maphash.MakeSeed(), seen: make(map[uint64]struct{}), meter: meter}
 }
 
-// add returns the hash of the record's key.
+// add counts a record, warns about the first duplicate key, and returns the hash of the record's
+// key.
 func (t *keyTracker) add(r Record) uint64 {
 	t.summary.Records++
 	hash := maphash.String(t.seed, r.Key)
@@ -81,7 +82,8 @@ func Import(ctx context.Context, src *Source, w *Writer) (ImportSummary, error) 
 	return tracker.summary, err
 }
 
-// writeLane collects the next batch while the previous one is being written.
+// writeLane writes records in batches, one batch at a time. It collects the next batch while the
+// previous one is being written.
 func writeLane(ctx context.Context, records <-chan Record, w *Writer) error {
 	writes, ctx := errgroup.WithContext(ctx)
 	writes.SetLimit(1)

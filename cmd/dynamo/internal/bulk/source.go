@@ -33,7 +33,8 @@ type SourceOptions struct {
 	Numbers, Texts []string
 }
 
-// errKeyWithExport prevents storing the lines of an export in place of the values in them.
+// errKeyWithExport rejects --key for a file written by "dynamo export". The import would store each
+// whole line as a document, instead of the value that the line contains.
 var errKeyWithExport = errors.New("this is an export; import it without --key")
 
 // recordError is a defect of one record. Reading can continue after it.
@@ -177,7 +178,7 @@ func newSpool() (*spool, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = os.Remove(f.Name()) // where an open file can be removed, a killed process leaves nothing
+	_ = os.Remove(f.Name()) // unlink now if the OS allows it, so that a crash leaves no file
 	return &spool{f}, nil
 }
 

@@ -38,7 +38,8 @@ func openCSV(file *io.SectionReader, o SourceOptions, meter *progress.Meter) (fu
 			return err
 		}
 		layout := textfile.Layout{Delimiter: o.Delimiter, HeaderLine: o.HeaderLine}
-		// An export has no title, and any of its cells may read "key".
+		// The header of an export is always on line 1. Skip header detection, which could be confused by
+		// a data cell that contains "key".
 		if s.exported && regexp.MustCompile(`^`+keyColumn+`,[^,\r\n]`).MatchString(text.Sample()) {
 			layout.HeaderLine = cmp.Or(o.HeaderLine, 1)
 		}

@@ -157,7 +157,8 @@ func objectFields(raw []byte) (names []string, values []json.RawMessage, err err
 	return names, values, nil
 }
 
-// documentRecord stores a JSON object under the key in its fields. Numbers are copied as text.
+// documentRecord converts a JSON object to a record. The record's key is built from the fields named
+// in keys, and its value is the whole object. Numbers are copied as text, so they are not rounded.
 func documentRecord(raw []byte, keys []string) (Record, error) {
 	names, values, err := objectFields(raw)
 	if err != nil {

@@ -29,7 +29,8 @@ const (
 // Counts are the outcomes of records.
 type Counts struct {
 	Written int64 `json:"written"`
-	// Unchanged keys already had the value or, with OnlyMissing, any value.
+	// Unchanged counts the keys that were skipped because they already had the value or, with
+	// OnlyMissing, any value.
 	Unchanged int64 `json:"unchanged"`
 	Expired   int64 `json:"expired"`
 	Refused   int64 `json:"refused"`
@@ -49,8 +50,9 @@ func (c Counts) String() string {
 type Writer struct {
 	// OnlyMissing skips keys that have a value.
 	OnlyMissing bool
-	// InterruptedRun is the start of an earlier run with OnlyMissing, or zero. A key that has
-	// received only some of its siblings since then still counts as missing.
+	// InterruptedRun is the start time of an interrupted earlier run with OnlyMissing, or zero. That
+	// run may have written only some siblings of a key. Such a key is recognized by the timestamps of
+	// its siblings, and still counts as missing.
 	InterruptedRun time.Time
 
 	client   *retry.Client
@@ -178,8 +180,9 @@ func (w *Writer) writeBatch(ctx context.Context, records []Record) error {
 func (w *Writer) readQuery() url.Values {
 	q := url.Values{"sloppy": {"false"}, "r": {strconv.Itoa(max(w.keyspace.R, w.keyspace.N/2+1))}}
 	if w.mergesChanges() {
-		// The read may miss a write of an interrupted or concurrent run. With a shared context, our
-		// write is then a retry of that one and not a second change.
+		// The read may miss the same write by an interrupted or concurrent import. With shared_context,
+		// both imports get the same causal context, so the cluster treats our write as a retry of the
+		// other instead of applying the change twice.
 		q.Set("shared_context", "true")
 	}
 	return q
@@ -193,7 +196,8 @@ func (w *Writer) planWrites(r Record, current batchResult) (lines []batchLine) {
 	case !w.needsWrite(r.Values, current.readResult):
 		w.increment(&w.mu.counts.Unchanged)
 	case len(r.Values) > 1 && w.mergesChanges():
-		// Siblings 6 and 7 written over 100 would be two changes, and add up to -87.
+		// For example, under the rule "sum", the siblings 6 and 7 written over 100 would count as
+		// changes of -94 and -93, and merge to -87.
 		w.refuseRecord(r, "the resolver would apply each of the unmerged siblings as a change; merge them first")
 	case len(r.Values) == 0:
 		lines = append(lines, batchLine{Op: "delete", jsonKey: newJSONKey(r.Key), Context: current.Context})
@@ -239,8 +243,8 @@ func (r batchResult) clusterFailure() bool {
 	return r.Status >= 500 || r.Code == problem.KeyspaceUnknown || r.Code == problem.TooLarge && r.Retryable
 }
 
-// send calls handle with the final result of each line. It repeats failed lines unchanged, which
-// makes them retries.
+// send sends lines in batch requests and calls handle with the final result of each. Lines that fail
+// because of the cluster are resent unchanged, so that the cluster recognizes them as retries.
 func (w *Writer) send(ctx context.Context, query url.Values, lines []batchLine, handle func(int, batchResult)) error {
 	pending := make([]int, len(lines))
 	for i := range pending {

@@ -11,7 +11,8 @@ import (
 
 const (
 	terminalInterval = 200 * time.Millisecond
-	// In a log, the interval doubles from the first to the last of these.
+	// If the output is not a terminal, the time between progress lines starts at minLogInterval and
+	// doubles up to maxLogInterval.
 	minLogInterval, maxLogInterval = time.Second, 30 * time.Second
 )
 

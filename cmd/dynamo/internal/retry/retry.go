@@ -15,7 +15,8 @@ import (
 
 const (
 	minPause, maxPause = 50 * time.Millisecond, 2 * time.Second
-	// attemptTimeout exceeds the default max_timeout, so it ends only requests to a stuck node.
+	// attemptTimeout limits one attempt. It exceeds a node's default max_timeout, so it expires only
+	// if the node is stuck.
 	attemptTimeout = 45 * time.Second
 )
 

@@ -36,7 +36,7 @@ func (d Dir) Put(_ context.Context, name string, data []byte) error {
 	return syncDir(dir)
 }
 
-// makeDir is os.MkdirAll, and syncs the parent of each new directory.
+// makeDir is like os.MkdirAll, but also syncs the parent of each new directory.
 func makeDir(dir string) error {
 	parent := filepath.Dir(dir)
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {

@@ -19,13 +19,15 @@ import (
 // transferTimeout ends the upload or download of one file on a connection that has stalled.
 const transferTimeout = 15 * time.Minute
 
-// bucket uses only single-part PUT, ranged GET, LIST and DELETE, which all S3 servers support.
+// bucket is a Storage in an S3 bucket. It uses only single-part PUT, ranged GET, LIST and DELETE,
+// which all S3 servers support.
 type bucket struct {
 	client       *minio.Client
 	name, prefix string
 }
 
-// openS3 takes credentials only from the environment. It never asks an instance metadata service.
+// openS3 returns the Storage at BUCKET/PREFIX. It takes credentials only from the environment, and
+// never asks an instance metadata service.
 func openS3(location, endpoint string, getenv func(string) string) (Storage, error) {
 	name, prefix, _ := strings.Cut(location, "/")
 	if name == "" {
@@ -52,7 +54,8 @@ func openS3(location, endpoint string, getenv func(string) string) (Storage, err
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
 
-// describe does not wrap err, so that a connection error is not taken for one of the cluster.
+// describe adds the bucket and endpoint to an error message. It does not wrap err, because the CLI
+// would mistake a dial error for a failure to reach the cluster.
 func (b *bucket) describe(err error) error {
 	if err == nil {
 		return nil

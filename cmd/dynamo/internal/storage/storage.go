@@ -13,7 +13,8 @@ type File struct {
 	Size int64
 }
 
-// Storage is safe for concurrent use. Names are relative paths with slashes.
+// Storage holds the immutable files of a backup. File names are relative paths with slashes. It is
+// safe for concurrent use.
 type Storage interface {
 	// Put stores a file durably. The file appears completely or not at all.
 	Put(ctx context.Context, name string, data []byte) error
