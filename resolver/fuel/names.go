@@ -44,7 +44,7 @@ func withFunctionName(module []byte, err *Error) *Error {
 	for c.more() {
 		id, size := c.byte(), c.u32()
 		end := c.pos + int(min(size, uint32(len(module))))
-		if id == sectionCustom && end <= len(module) && c.name() == "name" {
+		if id == sectionCustom && end <= len(module) && c.name() == "name" && c.pos <= end {
 			err.Name = Names{list: namesIn(module[c.pos:end])}.original(err.Function)
 			return err
 		}
