@@ -128,7 +128,11 @@ func TestWaitEndsOnCancel(t *testing.T) {
 		},
 		"GET /v1/cluster/transfers": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") },
 	})
-	if code, _, errs := n.cli(t, "cluster", "leave", "n1", "--yes", "--wait"); code != 1 || !strings.Contains(errs, "cancelled: n1 is up") {
-		t.Errorf("exit %d: %s", code, errs)
+	for _, flags := range [][]string{nil, {"-o", "json"}} {
+		status = "leaving"
+		code, _, errs := n.cli(t, append([]string{"cluster", "leave", "n1", "--yes", "--wait"}, flags...)...)
+		if code != 1 || !strings.Contains(errs, "cancelled: n1 is up") {
+			t.Errorf("flags %q: got exit %d and %q, want a cancellation", flags, code, errs)
+		}
 	}
 }

@@ -207,8 +207,8 @@ func passJSON(c *cobra.Command, body []byte) error {
 	return err
 }
 
-// call sends a request. With -o json it prints the response; otherwise it decodes it into v and calls
-// show.
+// call sends a request and decodes the response into v. With -o json it then prints the response;
+// otherwise it calls show.
 func (r *remote) call(c *cobra.Command, req client.Request, v any, show func()) error {
 	cl, err := r.client()
 	if err != nil {
@@ -218,13 +218,13 @@ func (r *remote) call(c *cobra.Command, req client.Request, v any, show func()) 
 	if err != nil {
 		return err
 	}
-	if r.output == outputJSON {
-		return passJSON(c, resp.Body)
-	}
 	if v != nil {
 		if err := json.Unmarshal(resp.Body, v); err != nil {
 			return fmt.Errorf("decode response: %w", err)
 		}
+	}
+	if r.output == outputJSON {
+		return passJSON(c, resp.Body)
 	}
 	if show != nil {
 		show()
