@@ -294,9 +294,11 @@ func (k *scannedKey) classify(answered map[string]*memberKeys, single bool) {
 	for _, set := range k.place.sets {
 		have, lack := 0, 0
 		for _, id := range set.nodes {
-			if slices.Contains(k.holders, id) {
+			switch a := answered[id]; {
+			case a == nil || a.recovering:
+			case slices.Contains(k.holders, id):
 				have++
-			} else if a := answered[id]; a != nil && !a.recovering {
+			default:
 				lack++
 			}
 		}

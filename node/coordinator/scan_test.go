@@ -32,6 +32,7 @@ func TestClassifyScannedKey(t *testing.T) {
 		"one has it still":                             {one, map[string]byte{"n1": 0, "n2": 0, "n3": a}, "", "", keyAbsent, false},
 		"one of R has it":                              {one, map[string]byte{"n1": 0, "n3": a}, "", "", keyNeedsRead, false},
 		"one has it still, another may have lost it":   {one, map[string]byte{"n1": 0, "n2": 0, "n3": a}, "", "n1", keyNeedsRead, false},
+		"a recovering holder may have lost the delete": {one, map[string]byte{"n1": a, "n2": 0, "n3": a}, "", "n1", keyNeedsRead, false},
 		"R is 1, and they differ":                      {any, map[string]byte{"n1": 0, "n3": a}, "", "", keyNeedsRead, false},
 		"the old owners have it, the new ones not yet": {two, map[string]byte{"n1": a, "n2": a, "n3": 0, "n4": 0}, "", "", keyNeedsRead, false},
 		"old and new owners have it":                   {two, map[string]byte{"n1": a, "n2": a, "n3": 0, "n4": a}, "", "", keyLive, true},
