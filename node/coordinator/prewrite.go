@@ -17,7 +17,7 @@ func (c *Coordinator) readBeforeWrite(ctx context.Context, p plan, ch *change, h
 		return false, nil
 	case p.policy.Conflict == config.PolicyLWW:
 		ch.fetched = c.fetchSeen(ctx, p, ch.context.Seen, hintFor)
-	case !ch.conditional():
+	default:
 		c.fetchMissingDots(ctx, p, ch.context.Seen, hintFor)
 	}
 	if !ch.deletesCurrent() && !ch.conditional() {

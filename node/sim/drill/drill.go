@@ -42,6 +42,7 @@ func All() []Drill {
 		{"unsure-node-is-read", history.Strict, 3, recoveringNodeIsRead, nil},
 		{"unsure-node-is-restarted", history.Strict, 3, recoveringNodeIsRestarted, nil},
 		{"token-of-a-write", history.NotLost, 3, writeTokenOmitsSiblings, nil},
+		{"lagging-node-replaces-a-write", history.NoResurrection, 3, laggingNodeReplacesWrite, nil},
 		{"context-is-kept", history.NotLost, 3, contextOutlivesGC, nil},
 		{"buffered-end-is-lost", history.NotLost, 5, unsyncedTailIsLost, nil},
 		{"delete-while-one-is-away", history.NoResurrection, 3, deleteWhileNodeIsDown, nil},

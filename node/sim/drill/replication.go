@@ -398,3 +398,30 @@ func oneClockIsWrong(s *stage, ctx context.Context) error {
 	}
 	return s.expect(ctx, notes, key, last)
 }
+
+// laggingNodeReplacesWrite overwrites a client's own write, which has a sibling, through a node that
+// has received neither. Only the sibling may remain, with or without a precondition.
+func laggingNodeReplacesWrite(s *stage, ctx context.Context) error {
+	first, lagging := s.ids[0], s.ids[1]
+	for i, ifMatch := range []string{"", "*"} {
+		key, _, err := s.pickKey(notes, i)
+		if err != nil {
+			return err
+		}
+		s.slow(first, lagging, 300*time.Millisecond, 400*time.Millisecond, 0)
+		req := coordinator.WriteRequest{Keyspace: notes, Key: []byte(key), IfMatch: ifMatch}
+		req.Value.Bytes = []byte("new")
+		for _, value := range []string{"sibling", "old"} {
+			if req.Token, err = s.write(ctx, call{via: first, keyspace: notes, key: key, value: value}); err != nil {
+				return err
+			}
+		}
+		if err := s.writeRequest(ctx, lagging, req); err != nil {
+			return err
+		}
+		if err := s.expect(ctx, notes, key, "new", "sibling"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
