@@ -101,9 +101,11 @@ func (c *Coordinator) inspectConflicts(ctx context.Context, req ConflictRequest,
 }
 
 func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key []byte) ConflictEntry {
-	defer c.settings.Flights.End(c.settings.Flights.Begin())
+	generation := c.settings.Flights.Begin()
+	defer c.settings.Flights.End(generation)
 	e := ConflictEntry{Key: key}
 	p, err := c.plan(keyspace, key, Options{})
+	p.generation = generation
 	var o causal.Object
 	if err == nil {
 		o, err = c.read(ctx, p)
