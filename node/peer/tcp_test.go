@@ -494,6 +494,17 @@ func TestTooLargeMessages(t *testing.T) {
 	}
 }
 
+func TestRejectedRequestLeavesInflightBytes(t *testing.T) {
+	s := &serverConn{framedConn: &framedConn{t: &TCP{opts: Options{MaxInflight: 1, MaxInflightBytes: 100}}}}
+	if !s.begin(wire.KindApply, 10) || s.begin(wire.KindApply, 20) {
+		t.Fatal("want the first request admitted and the second rejected")
+	}
+	s.finish(20)
+	if got := s.inflightBytes.Load(); got != 10 {
+		t.Errorf("got %d bytes in flight, want 10", got)
+	}
+}
+
 func TestInflightBytesAreBounded(t *testing.T) {
 	f := &tcpFabric{}
 	entered, release := make(chan struct{}, 1), make(chan struct{})
