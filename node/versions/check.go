@@ -51,17 +51,22 @@ func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, sampl
 		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotFound, Detail: "the keyspace has no resolver"}
 	}
 	module, _, err := conflict.Parts(ctx, r.Fetch, id)
-	if errors.Is(err, errModuleNotFound) {
-		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotFound, Detail: err.Error(), Err: err}
-	}
 	if err != nil {
-		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
+		return schema.ResolverCheck{}, fetchError(err)
 	}
 	m, err := r.settings.Merger.Load(ctx, id)
 	if err != nil {
 		return schema.ResolverCheck{}, resolverError(err)
 	}
 	return r.runLawCheck(ctx, ks, m, module, Samples{Values: samples})
+}
+
+// fetchError converts the failure to fetch a module to a client error.
+func fetchError(err error) error {
+	if errors.Is(err, errModuleNotFound) {
+		return &problem.Error{Code: problem.NotFound, Detail: err.Error(), Err: err}
+	}
+	return &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
 }
 
 // regression describes a local conflict that the active version merges and version id fails on, or

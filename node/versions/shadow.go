@@ -117,7 +117,7 @@ func (r *Resolvers) Promote(ctx context.Context, keyspace, candidate, check stri
 	}
 	module, config, err := conflict.Parts(ctx, r.Fetch, id)
 	if err != nil {
-		return schema.ResolverUpload{}, &problem.Error{Code: problem.NotFound, Detail: err.Error(), Err: err}
+		return schema.ResolverUpload{}, fetchError(err)
 	}
 	up, err := r.Upload(ctx, keyspace, schema.Upload{Module: module, Config: config, Check: check})
 	if err != nil {
