@@ -121,7 +121,10 @@ func (r *run) valuesOf(keyspace string, a coordinator.Response) ([]string, error
 
 func parseOpaque(body []byte) ([]string, error) { return []string{digest(body)}, nil }
 
-func parseSet(body []byte) (out []string, err error) { return out, json.Unmarshal(body, &out) }
+func parseSet(body []byte) (out []string, err error) {
+	err = json.Unmarshal(body, &out)
+	return out, err
+}
 
 // pad repeats name up to the given size, so that any corrupted byte is detectable.
 func pad(name string, size int) []byte {
