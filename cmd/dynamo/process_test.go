@@ -103,8 +103,9 @@ const (
 )
 
 // TestRealCluster runs three processes through merges, siblings, a network partition and kill -9.
+// It does not run in parallel with other tests, because each node must compile a large module within
+// the compile timeout.
 func TestRealCluster(t *testing.T) {
-	t.Parallel()
 	module, err := filepath.Abs("../../examples/cart-merge/cart.wasm")
 	if err != nil {
 		t.Fatal(err)
