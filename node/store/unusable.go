@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -101,7 +102,7 @@ func checkAccess(fsys FS, db string) error {
 func (s *Store) setAside(name string, cause error) error {
 	db, to := dbDir(s.fs, s.dir), s.fs.PathJoin(s.dir, name)
 	if _, err := s.fs.Stat(to); !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(cause, fmt.Errorf("store: cannot move the database to %s, which already exists (%w)", to, err))
+		return errors.Join(cause, fmt.Errorf("store: cannot move the database to %s: %w", to, cmp.Or(err, fs.ErrExist)))
 	}
 	lock, err := pebble.LockDirectory(db, s.fs)
 	if err != nil {

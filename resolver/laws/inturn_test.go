@@ -157,7 +157,7 @@ func TestInTurnWithoutSampleValues(t *testing.T) {
 
 func TestUntestedOperations(t *testing.T) {
 	rule := fieldRule(sumRule)
-	for ops, want := range map[string]string{"": "no sample operations", "a?99": "update: refused"} {
+	for ops, want := range map[string]string{"": "no sample operations", "a?99": "all operations failed: refused"} {
 		r := Report{}.And(Check(t.Context(), rule.merge, [][]byte{[]byte(`{"a":1}`), []byte(`{"b":1}`)}, rule.options(0, ops)))
 		if r.Outcome != Inconclusive || !r.OnlyOperationsUntested() || !r.ThreeWay() || !strings.Contains(r.Summary(), want) {
 			t.Errorf("operations %q: %s: %s", ops, r.Outcome, r.Summary())
