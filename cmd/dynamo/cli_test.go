@@ -162,7 +162,7 @@ func TestSignals(t *testing.T) {
 		}
 		close(signals)
 		var got string
-		handleSignals(signals, newHangup(), func() { got += "stop " }, func() { got += "abort " })
+		handleSignals(signals, &hangup{}, func() { got += "stop " }, func() { got += "abort " })
 		if got != want {
 			t.Errorf("%d signals: %q, want %q", count, got, want)
 		}

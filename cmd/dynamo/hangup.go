@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"os"
+	"os/signal"
 	"sync"
+	"syscall"
 )
 
 // hangup distinguishes the two meanings of SIGHUP: the terminal was closed, or a service manager or
@@ -11,7 +13,9 @@ import (
 type hangup struct {
 	// closed reports whether the process has lost its controlling terminal.
 	closed func() bool
-	mu     struct {
+	// subscribe, if not nil, starts the delivery of SIGHUP once there is a reload callback.
+	subscribe func()
+	mu        struct {
 		sync.Mutex
 		reload func()
 	}
@@ -19,7 +23,14 @@ type hangup struct {
 
 type hangupKey struct{}
 
-func newHangup() *hangup {
+// notifyHangup has SIGHUP delivered to signals. Under nohup it never stops the command, but still
+// causes reloads.
+func notifyHangup(signals chan<- os.Signal) *hangup {
+	subscribe := func() { signal.Notify(signals, syscall.SIGHUP) }
+	if signal.Ignored(syscall.SIGHUP) {
+		return &hangup{closed: func() bool { return false }, subscribe: subscribe}
+	}
+	subscribe()
 	had := hasTerminal()
 	return &hangup{closed: func() bool { return had && !hasTerminal() }}
 }
@@ -40,6 +51,9 @@ func onReload(ctx context.Context, f func()) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.mu.reload = f
+		if h.subscribe != nil {
+			h.subscribe()
+		}
 	}
 }
 

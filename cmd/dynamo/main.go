@@ -35,10 +35,7 @@ func main() {
 	restart := prepareRestart()
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
-		signal.Notify(signals, syscall.SIGHUP)
-	}
-	h := newHangup()
+	h := notifyHangup(signals)
 	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), hangupKey{}, h))
 	var wg sync.WaitGroup
 	wg.Go(func() { handleSignals(signals, h, cancel, func() { os.Exit(1) }) })

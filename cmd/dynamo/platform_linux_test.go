@@ -5,7 +5,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -63,9 +62,11 @@ func TestNotifyIfNeverReady(t *testing.T) {
 // A SIGHUP during startup must cause a reload after startup, not a shutdown.
 func TestEarlySIGHUP(t *testing.T) {
 	t.Parallel()
-	if signal.Ignored(syscall.SIGHUP) {
-		t.Skip("SIGHUP is ignored, and the node would inherit that")
-	}
+	t.Run("default", func(t *testing.T) { testEarlySIGHUP(t, "true") })
+	t.Run("nohup", func(t *testing.T) { testEarlySIGHUP(t, "trap '' HUP") })
+}
+
+func testEarlySIGHUP(t *testing.T, shellSetup string) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -73,6 +74,7 @@ func TestEarlySIGHUP(t *testing.T) {
 		}
 	}
 	p := newProcesses(t, 1)
+	p.Node("n1").Command = withShellSetup(shellSetup)
 	contents, err := os.ReadFile(p.File)
 	must(err)
 	// A FIFO in place of the cluster file holds the node in its startup.

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -229,9 +228,7 @@ func (p *processes) testCrashRecovery(t *testing.T) {
 }
 
 func (p *processes) testShutdown(t *testing.T) {
-	if !signal.Ignored(syscall.SIGHUP) { // under nohup, the nodes ignore it too
-		p.testReload(t)
-	}
+	p.testReload(t)
 	signals := []os.Signal{syscall.SIGTERM, os.Interrupt, syscall.SIGTERM}
 	for i, sig := range signals {
 		if err := p.Nodes[i].Stop(sig); err != nil {
