@@ -2,6 +2,7 @@ package browser
 
 import (
 	"net/http"
+	"regexp"
 	"testing"
 
 	"dynamo/client"
@@ -28,8 +29,13 @@ func (s *suite) testChanges(t *testing.T) {
 	s.writeConcurrent(t, "orders", "o1", `{"gift":true,"id":9007199254740993}`)
 	s.writeConcurrent(t, "orders", "o1", `{"id":9007199254740993,"note":"<img src=x>"}`, `{"gift":true,"id":9007199254740995}`)
 	p := open(t, s.browser, s.page("key", "orders", "o1"))
-	p.waitForText(`Base D1: {"gift":true,"id":9007199254740993}`, `Change in D2 gift: removed true note: added "<img src=x>"`,
-		"Change in D3 id: 9007199254740993 → 9007199254740995")
+	p.waitForText(`Base D1: {"gift":true,"id":9007199254740993}`)
+	first, second := "D2", "D3"
+	if regexp.MustCompile(`D2 n\S+ gift:`).MatchString(p.text()) {
+		first, second = second, first // labels follow timestamps, which can be equal or come from different nodes
+	}
+	p.waitForText("Change in "+first+` gift: removed true note: added "<img src=x>"`,
+		"Change in "+second+" id: 9007199254740993 → 9007199254740995")
 	p.waitForNoText("earlier write")
 	p.checkLayout("merge")
 
