@@ -77,6 +77,12 @@ func (c *Coordinator) requestCheckpoint(p plan, o causal.Object) *checkpointCall
 	if o = p.visible(o); len(o.Versions) < 2 || !p.policy.Lawful || !c.settings.Merger.Exact(p.policy) || !c.settings.Format.Active() || !replay.NeedsLog(o) {
 		return nil
 	}
+	return c.startCheckpoint(p, o)
+}
+
+// startCheckpoint is a separate function because its arguments escape to the heap, which would
+// otherwise cost every read an allocation.
+func (c *Coordinator) startCheckpoint(p plan, o causal.Object) *checkpointCall {
 	id, calls := p.queueID(""), &c.checkpoints
 	p.target.Key = []byte(id.key) // the request's buffer is reused
 	calls.mu.Lock()
