@@ -244,7 +244,7 @@ func TestHeaderLimit(t *testing.T) {
 func TestSlowClients(t *testing.T) {
 	configure := func(o *Options) { o.Limits.ClientTimeout = time.Second }
 	for name, raw := range map[string]string{
-		"nothing": "", "half a header": "GET /v1/kv/ks/k HT", "half a body": "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nabc",
+		"half a header": "GET /v1/kv/ks/k HT", "half a body": "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nabc",
 		"half a large body": "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 15000\r\n\r\n" + strings.Repeat("x", 10_000),
 		"half a chunk":      "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nab",
 		"half a chunk size": "PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n5",
@@ -259,6 +259,9 @@ func TestSlowClients(t *testing.T) {
 			})
 		})
 	}
+	onVirtualTime(t, configure, func(_ *testing.T, _ *testServer, connect func() *rawConn) {
+		connect().wantClosed() // an unused connection gets no response
+	})
 	onVirtualTime(t, configure, func(t *testing.T, h *testServer, connect func() *rawConn) {
 		w := connect()
 		for range 2 { // a client that pauses between requests is not slow

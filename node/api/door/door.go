@@ -278,6 +278,8 @@ type conn struct {
 	onClose atomic.Pointer[func()]
 	// ended is set when Read reaches EOF.
 	ended atomic.Bool
+	// used is true once Read has returned a byte.
+	used bool
 }
 
 // Close closes the connection once; later calls do nothing.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"time"
 
 	"dynamo/node/certs"
@@ -54,6 +55,16 @@ func (c *conn) handshake(secure *tls.Conn) error {
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.read(p)
+	if c.used = c.used || n > 0; !c.used && errors.Is(err, os.ErrDeadlineExceeded) {
+		// Close an unused connection like an idle one. A client that keeps it in a pool would take a
+		// 408 for the response to its next request.
+		return 0, io.EOF
+	}
+	return n, err
+}
+
+func (c *conn) read(p []byte) (int, error) {
 	if c.reader == nil && c.negotiateErr == nil {
 		c.negotiateErr = c.negotiate()
 	}
