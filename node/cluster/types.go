@@ -126,7 +126,7 @@ type Copies struct {
 	W int `json:"w"`
 }
 
-// ID names the generation on disk and between nodes.
+// ID identifies this generation of the keyspace on disk and between nodes.
 func (k Keyspace) ID() uint64 {
 	if k.id != 0 {
 		return k.id

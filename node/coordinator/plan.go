@@ -37,7 +37,8 @@ type plan struct {
 	zone           string
 	// sloppy lets fallback nodes count toward the quorum in place of unreachable primaries.
 	sloppy bool
-	// generation is that of the request in Settings.Flights, or 0 if it is unknown.
+	// generation is the request's group in Settings.Flights, for which barriers wait, or 0 if it is
+	// unknown. It is unrelated to the generation of a keyspace.
 	generation uint64
 	// nowMs is the time at which the request evaluates deadlines.
 	nowMs uint64

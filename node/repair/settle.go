@@ -134,8 +134,8 @@ func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring
 }
 
 // mayCollect reports whether a round over keys might remove anything. It is false if all keys were
-// written recently and no tracked actor is close to being pruned. Such a round only records which
-// actors have stopped writing.
+// written recently and no tracked actor is close to being pruned. In that case the round only
+// records which actors have stopped writing.
 func (r *Repairer) mayCollect(keys []candidate) bool {
 	return slices.ContainsFunc(keys, func(c candidate) bool { return !c.busy }) ||
 		r.spent.anyBefore(r.opts.Now().Add(-r.opts.SettleAfter*3/4))

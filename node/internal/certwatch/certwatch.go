@@ -39,7 +39,7 @@ type Watcher struct {
 	opts Options
 }
 
-// Certificate is a set of files that is reloaded when they change.
+// Certificate is a TLS certificate that is reloaded when its files change.
 type Certificate struct {
 	*certs.Source
 	// Name is "node" or "http", for logs and metrics.

@@ -9,7 +9,7 @@ import (
 // maxScannedEntries is the maximum number of index entries that one call of Scan reads.
 const maxScannedEntries = 50_000
 
-// Index is the index of a store.
+// Index lists the keys on a disk, with the hash and stamp of their latest change.
 type Index interface {
 	// Trees returns all trees, ordered by partition.
 	Trees() []record.TreeID

@@ -22,7 +22,7 @@ var (
 )
 
 const (
-	// PageDots is the maximum number of summaries that are requested from the log at once.
+	// PageDots is the maximum number of dots whose entries are requested from the log at once.
 	PageDots = 4096
 	// maxScanDots bounds the versions on one side of a fork, and thus the memory for their ids.
 	maxScanDots = 1 << 22

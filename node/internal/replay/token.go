@@ -158,8 +158,8 @@ func (r *Replayer) valueOf(seen causal.Dots) (causal.Value, error) {
 	return r.valueOfHeads(rest.Union(latest(start.label, 1)), seen)
 }
 
-// valueOfHeads merges the versions with these dots, and the collapsed versions within seen that
-// have replaced them. A version that another one has seen adds nothing.
+// valueOfHeads merges the versions with these dots, and the collapsed versions that have replaced
+// them and lie within the set seen. A version that another one has seen adds nothing.
 func (r *Replayer) valueOfHeads(dots, seen causal.Dots) (causal.Value, error) {
 	heads, err := r.versions(dots)
 	if err != nil || slices.ContainsFunc(heads, func(v version) bool { return !v.Label.SubsetOf(seen) }) {

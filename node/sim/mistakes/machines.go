@@ -179,7 +179,8 @@ func (r *run) swap(a, b *machine) {
 	a.disk, b.disk = b.disk, a.disk
 }
 
-// declareRestore removes the identity file of a stopped machine.
+// declareRestore removes the identity file of a stopped machine, which is how an operator marks a
+// data directory as restored from a copy.
 func (r *run) declareRestore(m *machine) {
 	files := r.c.Snapshot(m.name)
 	r.check(files.Remove(dataDir + "/identity"))
