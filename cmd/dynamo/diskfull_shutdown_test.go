@@ -1,12 +1,15 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 // A node without space to flush still shuts down gracefully, and has all writes after a restart.
@@ -19,6 +22,9 @@ func TestStopOnFullDisk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newProcesses(t, 1)
+			// No resolvers: a slow machine repeats their law checks later and stores the results. A write
+			// to a disk that has filled up since the last free-space check stops the node.
+			p.YAML = "keyspaces:\n  - {name: notes, conflict: siblings}\n"
 			p.setLimits(limits)
 			dir, small := p.mountSmallDisk("n1", "200m")
 			if !small {
@@ -32,6 +38,7 @@ func TestStopOnFullDisk(t *testing.T) {
 			for i := range values {
 				p.put("n1", "notes", fmt.Sprint("k", i), string(value), client.CallOptions{})
 			}
+			p.waitForIdleJournal("n1")
 			remove := fillDisk(t, dir, 0)
 			p.Stop("n1")
 			remove()
@@ -47,4 +54,20 @@ func TestStopOnFullDisk(t *testing.T) {
 			}
 		})
 	}
+}
+
+// waitForIdleJournal waits for the metadata that a node writes in the background after its start and
+// its first writes.
+func (p *processes) waitForIdleJournal(id string) {
+	p.t.Helper()
+	size, changed := "", time.Now()
+	testcluster.Eventually(p.t, "the journal is idle", func() error {
+		if now := p.metric(id, "store_journal_bytes"); now != size {
+			size, changed = now, time.Now()
+		}
+		if time.Since(changed) < 3*time.Second {
+			return errors.New("it has grown recently")
+		}
+		return nil
+	})
 }
