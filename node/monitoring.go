@@ -50,6 +50,7 @@ func (n *Node) metricSources() metrics.Sources {
 		RepairStats:     n.repairer.Stats,
 		CorruptionStats: n.corruptionRepairer.Stats,
 		MergeStats:      n.coordinator.MergeStats,
+		Forks:           n.repairer.Forks,
 		ClockOffsets:    n.clock.Offsets,
 		Started:         n.isReady,
 		Readiness:       n.Readiness,

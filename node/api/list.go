@@ -29,7 +29,7 @@ func describeKey(e coordinator.ListEntry) schema.ListedMeta {
 	v := e.Answer.Newest()
 	return schema.ListedMeta{
 		ListedKey: listedKey(e.Key), Size: e.Size, ContentType: safeContentType(v.ContentType), Time: timeOf(v.TimeMs),
-		Count: siblingCount(*e.Answer), Merged: e.Answer.Merged, Inexact: e.Answer.Inexact,
+		Count: siblingCount(*e.Answer), Merged: e.Answer.Merged, Inexact: e.Answer.Inexact, Deferred: deferredCount(*e.Answer),
 		Expires: deadlineOf(e.Answer.ExpiresMs), Meta: metadataOf(v),
 	}
 }

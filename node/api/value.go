@@ -54,7 +54,7 @@ const maxTimeMs = 253402300799999
 func timeOf(ms uint64) time.Time { return time.UnixMilli(int64(min(ms, maxTimeMs))).UTC() }
 
 func answerOf(a coordinator.Response) schema.Answer {
-	s := schema.Answer{Context: a.Token, Inexact: a.Inexact, Expires: deadlineOf(a.ExpiresMs)}
+	s := schema.Answer{Context: a.Token, Inexact: a.Inexact, Deferred: deferredCount(a), Expires: deadlineOf(a.ExpiresMs)}
 	if !a.Found() {
 		return s
 	}
@@ -69,6 +69,8 @@ func answerOf(a coordinator.Response) schema.Answer {
 	s.Meta = metadataOf(*a.Value)
 	return s
 }
+
+func deferredCount(a coordinator.Response) int { return int(a.Deferred.Count()) }
 
 // sizeOf estimates the size of s in JSON, in bytes.
 func sizeOf(s schema.Answer) int {

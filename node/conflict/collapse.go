@@ -14,7 +14,7 @@ import (
 // siblings in later merges. Otherwise Collapse returns o and false.
 func (s *Merger) Collapse(ctx context.Context, p Policy, key []byte, o causal.Object) (out causal.Object, ok bool) {
 	parts := o.WithoutMarkers().Versions
-	if !p.Lawful || len(parts) < 2 {
+	if !p.Lawful || !o.WithoutMarkers().NeedsMerge() {
 		return o, false
 	}
 	if d := o.Deadlines(); p.Quiet && d.NextMs != d.LastMs {
@@ -55,7 +55,7 @@ func (p Policy) NoCollapseReason() string {
 // delete: the next merge would omit that tombstone, and deleted data could reappear.
 func (s *Merger) collapsedValue(ctx context.Context, p Policy, key []byte, o causal.Object) (causal.Value, bool) {
 	vs := o.WithoutMarkers().Versions
-	if len(vs) == 1 {
+	if len(vs) == 1 && !vs[0].IsBundle() {
 		return vs[0].Value, true
 	}
 	res := s.Merge(ctx, PathCollapse, p, key, o)

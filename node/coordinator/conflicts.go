@@ -116,10 +116,15 @@ func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key 
 		return e
 	}
 	o = p.visible(o).WithoutMarkers()
+	p.policy.Brief = c.storesCheckpoints(p)
 	res := c.settings.Merger.Merge(ctx, conflict.PathConflicts, p.policy, key, o)
 	e.Count, e.Merged, e.Since = res.Count, res.Merged, conflictBegan(o)
+	if res.Long {
+		e.Count = len(o.Versions)
+		c.requestCheckpoint(p, o)
+	}
 	if res.Kind == conflict.Conflict {
-		if e.Why, e.Detail = res.Code, res.Detail; e.Why == "" {
+		if e.Why, e.Detail = failureCode(res), res.Detail; e.Why == "" {
 			e.Why = conflict.CodeNoResolver
 		}
 	}

@@ -54,10 +54,10 @@ func explainStep(o causal.Object, s conflict.Step) schema.ExplainStep {
 	return out
 }
 
-// latestWrites returns the newest versions with a history, except checkpoints and markers.
+// latestWrites returns the newest versions with a history, except checkpoints, bundles and markers.
 func latestWrites(o causal.Object) []*causal.Version {
 	writes := slices.DeleteFunc(slices.Collect(o.All()), func(v *causal.Version) bool {
-		return v.History == nil || v.Expired || v.Change().Kind == causal.KindCheckpoint
+		return v.History == nil || v.Expired || !v.Change().Kind.IsWrite()
 	})
 	slices.SortStableFunc(writes, func(v, w *causal.Version) int { return cmp.Compare(w.TimeMs, v.TimeMs) })
 	return writes[:min(len(writes), maxExplainWrites)]

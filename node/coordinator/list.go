@@ -96,12 +96,17 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 		}
 		size := 0
 		for i, k := range keys[:n] {
-			if e, ok := l.entry(ctx, k, found[i]); ok {
+			e, ok, err := l.entry(ctx, k, found[i])
+			if err != nil {
+				return err
+			}
+			if ok {
 				l.page.Entries = append(l.page.Entries, e)
 			}
+			l.read = k.key
 			size += found[i].ValueBytes()
 		}
-		l.read, keys = keys[n-1].key, keys[n:]
+		keys = keys[n:]
 		if l.bytes += size; len(l.page.Entries) == l.req.Limit || l.bytes > maxListBytes {
 			if l.full = true; len(keys) > 0 || s.end != nil {
 				l.page.Next = l.read
@@ -116,27 +121,46 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 }
 
 // entry returns the list entry of a key, or false if the key has no value.
-func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (ListEntry, bool) {
+func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (ListEntry, bool, error) {
 	e := ListEntry{Key: k.key}
-	p := l.p
-	p.target.Key = k.key
-	if !l.req.Values && !l.req.Meta {
-		return e, k.certain || l.c.visibleState(ctx, conflict.PathExplain, p, o, false).Found()
+	withAnswer := l.req.Values || l.req.Meta
+	if k.certain && !withAnswer {
+		return e, true, nil
+	}
+	p, err := l.planFor(k.key, o)
+	if err != nil {
+		return e, false, err
+	}
+	if !withAnswer {
+		// Siblings that cannot be merged now include a value.
+		a, _, err := l.c.show(ctx, conflict.PathExplain, p, o, false)
+		return e, a.Found() || err != nil, nil
 	}
 	path := conflict.PathRead
 	if l.req.Meta {
 		path = conflict.PathExplain // browsing does not count as client reads
 	}
-	a := l.c.respond(ctx, path, p, o, false)
-	if !a.Found() {
-		return e, false
+	a, err := l.c.respond(ctx, path, p, o, false)
+	if err != nil || !a.Found() {
+		return e, false, err
 	}
 	if l.req.Meta {
 		e.Size = len(a.Newest().Bytes)
 		a = a.withoutBytes()
 	}
 	e.Answer = &a
-	return e, true
+	return e, true, nil
+}
+
+// planFor returns the plan with which to show o. Only a merge needs the replicas of the key itself.
+func (l *listing) planFor(key []byte, o causal.Object) (plan, error) {
+	p := l.p
+	if p.target.Key = key; !o.NeedsMerge() {
+		return p, nil
+	}
+	p, err := l.c.plan(l.req.Keyspace, key, l.req.Options)
+	p.generation, p.nowMs = l.p.generation, l.p.nowMs
+	return p, err
 }
 
 // objects reads the objects of the keys. Unless all is set, it skips keys that certainly have a

@@ -19,12 +19,21 @@ type MergeStats struct {
 	HistoryMissing uint64
 	// Queued counts the writes that key queues have stored, and Checkpoints their checkpoints.
 	Queued, Checkpoints uint64
+	// DeferredWrites counts the writes that were stored to be merged later, and DeferredReads the reads
+	// that left out siblings.
+	DeferredWrites, DeferredReads uint64
+	// ReplaySteps counts the checkpoints from which a long replay has continued. Merging is the number
+	// of key queues that are merging siblings now.
+	ReplaySteps uint64
+	Merging     int64
 }
 
 type mergeCounters struct {
-	noContext, concurrentDelete, legacy   atomic.Uint64
-	stale, expired, unreachable, unmerged atomic.Uint64
-	historyMissing, queued, checkpoints   atomic.Uint64
+	noContext, concurrentDelete, legacy, resolved atomic.Uint64
+	stale, expired, unreachable, unmerged         atomic.Uint64
+	historyMissing, queued, checkpoints           atomic.Uint64
+	deferredWrites, deferredReads, replaySteps    atomic.Uint64
+	merging                                       atomic.Int64
 }
 
 // MergeStats returns the current counts.
@@ -35,6 +44,7 @@ func (c *Coordinator) MergeStats() MergeStats {
 			replay.InexactNoContext: s.noContext.Load(),
 			replay.InexactDelete:    s.concurrentDelete.Load(),
 			replay.InexactLegacy:    s.legacy.Load(),
+			replay.InexactResolved:  s.resolved.Load(),
 		},
 		Refused: map[problem.Code]uint64{
 			problem.StaleContext:       s.stale.Load(),
@@ -43,6 +53,8 @@ func (c *Coordinator) MergeStats() MergeStats {
 			problem.Conflict:           s.unmerged.Load(),
 		},
 		HistoryMissing: s.historyMissing.Load(), Queued: s.queued.Load(), Checkpoints: s.checkpoints.Load(),
+		DeferredWrites: s.deferredWrites.Load(), DeferredReads: s.deferredReads.Load(),
+		ReplaySteps: s.replaySteps.Load(), Merging: s.merging.Load(),
 	}
 }
 
@@ -54,6 +66,8 @@ func (s *mergeCounters) countInexact(reason string) {
 		s.concurrentDelete.Add(1)
 	case replay.InexactLegacy:
 		s.legacy.Add(1)
+	case replay.InexactResolved:
+		s.resolved.Add(1)
 	}
 }
 
@@ -62,13 +76,20 @@ func (s *mergeCounters) countRead(a Response) {
 	if a.ResolverError == conflict.CodeHistoryMissing {
 		s.historyMissing.Add(1)
 	}
+	if !a.Deferred.Empty() {
+		s.deferredReads.Add(1)
+	}
 }
 
 func (s *mergeCounters) countBatch(minted []causal.Version) {
 	for i := range minted {
-		if minted[i].Change().Kind == causal.KindCheckpoint {
+		switch v := &minted[i]; {
+		case v.IsBundle():
+		case v.Deferred():
+			s.deferredWrites.Add(1)
+		case v.Change().Kind == causal.KindCheckpoint:
 			s.checkpoints.Add(1)
-		} else {
+		default:
 			s.queued.Add(1)
 		}
 	}

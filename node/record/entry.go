@@ -96,7 +96,7 @@ func FlagsOf(o causal.Object) EntryFlags {
 			f = 0
 		}
 	}
-	if len(o.Versions) > 1 {
+	if o.NeedsMerge() {
 		f |= EntrySiblings
 	}
 	if len(o.Context) > ActorPruneThreshold {

@@ -12,6 +12,21 @@ import (
 // checkpointPage is the number of keys that are taken from the list of conflicts at a time.
 const checkpointPage = 256
 
+// ForkCounts counts the keys of a keyspace with ancestors that have no complete value. Each key is
+// counted by its first reachable primary.
+type ForkCounts struct {
+	// Unmerged keys answer 300. Deferred keys have siblings whose history is unreachable.
+	Unmerged, Deferred int
+}
+
+// Forks returns the counts of the last pass, by keyspace. The map must not be modified.
+func (r *Repairer) Forks() map[string]ForkCounts {
+	if counts := r.forks.Load(); counts != nil {
+		return *counts
+	}
+	return nil
+}
+
 // runCheckpoints calls checkpointForks periodically. It runs as a separate job, so that a long
 // garbage collection pass does not delay it.
 func (r *Repairer) runCheckpoints(j *jobs.Job) {
@@ -23,17 +38,22 @@ func (r *Repairer) runCheckpoints(j *jobs.Job) {
 // would show a conflict once the log has been trimmed. Unlike garbage collection, this works while
 // some members are down.
 func (r *Repairer) checkpointForks(v *cluster.View) {
+	all := make(map[string]ForkCounts)
 	for _, ks := range v.Keyspaces() {
-		if p := replica.PolicyOf(v, ks); !p.Remembers || !p.Lawful {
+		if p := replica.PolicyOf(v, ks); !p.Remembers || p.Module == [32]byte{} {
 			continue
 		}
-		if err := r.checkpointKeyspace(ks); err != nil {
+		var counts ForkCounts
+		if err := r.checkpointKeyspace(ks, &counts); err != nil {
 			r.opts.Logger.Debug("failed to list keys with siblings", "keyspace", ks.Name, "err", err)
+			counts = r.Forks()[ks.Name]
 		}
+		all[ks.Name] = counts
 	}
+	r.forks.Store(&all)
 }
 
-func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace) error {
+func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace, counts *ForkCounts) error {
 	list := &wire.Keys{Keyspace: ks.Name, KeyspaceID: ks.ID(), Siblings: true, Limit: checkpointPage}
 	for {
 		page, err := r.opts.Keys(r.ctx, list)
@@ -41,8 +61,14 @@ func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace) error {
 			return err
 		}
 		for _, k := range page.Keys {
-			if list.After = k.Key; r.isFirstReachable(r.opts.Members.Primaries(ks.Name, ks.ID(), k.Key)) {
-				r.opts.Checkpoint(r.ctx, ks.Name, k.Key)
+			if list.After = k.Key; !r.isFirstReachable(r.opts.Members.Primaries(ks.Name, ks.ID(), k.Key)) {
+				continue
+			}
+			switch unmerged, deferred := r.opts.Checkpoint(r.ctx, ks.Name, k.Key); {
+			case unmerged:
+				counts.Unmerged++
+			case deferred:
+				counts.Deferred++
 			}
 		}
 		r.pace(len(page.Keys))

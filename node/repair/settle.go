@@ -289,7 +289,7 @@ func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate
 		return causal.AppendObject(nil, next), true
 	}
 	next := o
-	if p.Lawful && p.Conflict == config.PolicyResolver && len(o.Versions) > 1 {
+	if p.Lawful && p.Conflict == config.PolicyResolver && o.NeedsMerge() {
 		p.Quiet = true
 		if merged, ok := r.opts.Merger.Collapse(r.ctx, p, c.key, o); ok {
 			next = merged

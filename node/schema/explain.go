@@ -47,8 +47,11 @@ type ExplainVersion struct {
 	SHA256      string    `json:"sha256"`
 	ContentType string    `json:"content_type"`
 	Resolver    string    `json:"resolver,omitempty"`
-	// Kind is write, checkpoint, no-context or resolution. It is empty for a version without history.
+	// Kind is write, checkpoint, no-context, resolution or bundle. It is empty for a version without
+	// history.
 	Kind string `json:"kind,omitempty"`
+	// Deferred marks a write that was stored while its history was unreachable, or a bundle of them.
+	Deferred bool `json:"deferred,omitempty"`
 	// Expires is the deadline, or zero for none.
 	Expires time.Time `json:"expires,omitzero"`
 	// Expired is true if the deadline has passed. Deleted becomes true later, when the replica
@@ -62,6 +65,11 @@ type ExplainResult struct {
 	Status   int           `json:"status"`
 	Siblings int           `json:"siblings"`
 	Merge    *ExplainMerge `json:"merge,omitempty"`
+	// Deferred are the dots of the siblings that are left out, because their history is unreachable.
+	Deferred []string `json:"deferred,omitempty"`
+	// Replay is set while the siblings are being merged in the background. It is the number of
+	// versions by which they still differ.
+	Replay uint64 `json:"replay,omitempty"`
 }
 
 // ExplainMerge describes the merge of the siblings.

@@ -36,8 +36,11 @@ type Answer struct {
 	Siblings        []Sibling `json:"siblings,omitempty"`
 	ResolverError   string    `json:"resolver_error,omitempty"`
 	ResolverMessage string    `json:"resolver_message,omitempty"`
-	// Inexact is the reason for a merge without an ancestor: no-context, concurrent-delete or legacy.
+	// Inexact is the reason for a merge without an ancestor: no-context, concurrent-delete, legacy or
+	// resolved.
 	Inexact string `json:"inexact,omitempty"`
+	// Deferred is the number of siblings that are left out, because their history is unreachable.
+	Deferred int `json:"deferred,omitempty"`
 	// Expires is the deadline, or zero for none.
 	Expires time.Time         `json:"expires,omitzero"`
 	Meta    map[string]string `json:"meta,omitempty"`
@@ -60,6 +63,7 @@ type ListedMeta struct {
 	Count       int       `json:"sibling_count"`
 	Merged      string    `json:"merged,omitempty"`
 	Inexact     string    `json:"inexact,omitempty"`
+	Deferred    int       `json:"deferred,omitempty"`
 	// Expires is the deadline, or zero for none.
 	Expires time.Time         `json:"expires,omitzero"`
 	Meta    map[string]string `json:"meta,omitempty"`

@@ -32,6 +32,14 @@ func (c collector) resolvers(m sink) {
 	m.counter("history_missing_total", "Reads that got siblings because no exact merge was possible.", exact.HistoryMissing)
 	m.counter("queued_writes_total", "Operations and contended writes that the key queues of this node have stored.", exact.Queued)
 	m.counter("checkpoints_total", "Merged values that the key queues of this node have stored.", exact.Checkpoints)
+	m.counter("deferred_writes_total", "Writes that this node has stored to be merged when their history is reachable.", exact.DeferredWrites)
+	m.counter("deferred_reads_total", "Reads that left out siblings whose history is unreachable.", exact.DeferredReads)
+	m.counter("replay_steps_total", "Checkpoints that long replays have stored on their way.", exact.ReplaySteps)
+	m.gauge("replays_running", "Keys whose siblings the queues of this node are merging now.", float64(exact.Merging))
+	for keyspace, n := range c.Forks() {
+		m.gauge("unmerged_keys", "Keys with exact merges that answered 300 in the last background pass, each counted by one node.", float64(n.Unmerged), "keyspace", keyspace)
+		m.gauge("deferred_keys", "Keys that had deferred siblings in the last background pass, each counted by one node on each side of a partition.", float64(n.Deferred), "keyspace", keyspace)
+	}
 	quarantines := c.Merger.Quarantines()
 	for _, ks := range c.Members.View().Keyspaces() {
 		if ks.Conflict == config.PolicyResolver {

@@ -31,6 +31,7 @@ type Sources struct {
 	PeerStats       func() peer.Stats
 	RepairStats     func() repair.Stats
 	CorruptionStats func() repair.CorruptionStats
+	Forks           func() map[string]repair.ForkCounts
 	MergeStats      func() coordinator.MergeStats
 	// Jobs returns the states of each group of background jobs.
 	Jobs func() []map[string]jobs.State

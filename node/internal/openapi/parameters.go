@@ -71,6 +71,7 @@ func describeResponseHeaders() object {
 		"Last-Modified":             "The time of the newest write.",
 		"X-Dynamo-Context":          "Send it with the next write. Clients must not share one.",
 		"X-Dynamo-Expires":          "The value's deadline as an HTTP date.",
+		"X-Dynamo-Deferred":         "The number of siblings that are left out until unreachable nodes return.",
 		"X-Dynamo-Inexact":          "The reason why versions were merged without their ancestor.",
 		"X-Dynamo-Merged":           "The SHA-256 of the resolver that merged the siblings.",
 		"X-Dynamo-Quorum":           "local or global, if a local quorum was requested.",

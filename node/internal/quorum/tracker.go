@@ -234,6 +234,11 @@ func (t *Tracker) Done() bool {
 	return !slices.ContainsFunc(t.replicas, func(r replica) bool { return r.outstanding() })
 }
 
+// Expecting reports whether a request is outstanding to a node that does not seem to be down.
+func (t *Tracker) Expecting() bool {
+	return slices.ContainsFunc(t.replicas, func(r replica) bool { return r.outstanding() && t.plan.Detector.Reachable(r.Node) })
+}
+
 // Failures returns the errors so far, oldest first.
 func (t *Tracker) Failures() []Failure { return t.failures }
 

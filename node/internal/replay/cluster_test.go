@@ -40,6 +40,8 @@ type testLog struct {
 
 func (l *testLog) Incomplete() bool { return l.incomplete }
 
+func (l *testLog) Reachable(causal.Actor) bool { return true }
+
 func (l *testLog) Versions(dots causal.Dots) (out []causal.Version) {
 	for d := range dots.All() {
 		if v, ok := l.versions[d]; ok {
@@ -190,7 +192,7 @@ func (c *testCluster) update(node int, op Operation) error {
 // checkpoint reports whether a checkpoint was stored.
 func (c *testCluster) checkpoint(node int) bool {
 	b := NewBatch(c.replayer(node), c.options)
-	b.RequestCheckpoint()
+	b.Begin()
 	return len(c.commit(node, b)) > 0
 }
 

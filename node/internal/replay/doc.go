@@ -8,5 +8,5 @@
 //
 // [Replayer.Merge] computes the value that readers see; start reading in merge.go. [Batch] plans new
 // versions on top of that value, and [NeedsQueue] decides which writes are merged when they are
-// stored.
+// stored. deferred.go has the rules for network partitions.
 package replay

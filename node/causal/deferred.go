@@ -1,0 +1,89 @@
+package causal
+
+import "slices"
+
+// A deferred write is stored while the versions that its client had read are on the other side of a
+// network partition. It waits beside the other siblings: it supersedes none of them, and its history
+// does not enter the object's context. It is thus plain from the object alone whether that history
+// has arrived.
+//
+// Deferred writes get their dots from a second actor. With the first, each of them would leave a gap
+// in the histories of all later writes. Objects that name such an actor need storage format 4.
+
+// deferringBit distinguishes the Seq of a deferring actor from that of its owner.
+const deferringBit = 1 << 62
+
+// Defers reports whether a issues the dots of deferred writes.
+func (a Actor) Defers() bool { return a.Seq&deferringBit != 0 }
+
+// deferring returns the actor with which the owner of a stores deferred writes.
+func (a Actor) deferring() Actor {
+	a.Seq |= deferringBit
+	return a
+}
+
+// owner reverses deferring, and returns any other actor unchanged.
+func (a Actor) owner() Actor {
+	a.Seq &^= deferringBit
+	return a
+}
+
+// Deferred reports whether v is a deferred write or a bundle of them.
+func (v *Version) Deferred() bool {
+	return len(v.Label) == 1 && v.Label[0].From == v.Label[0].To && v.Label[0].Actor.Defers()
+}
+
+// IsBundle reports whether v stands for deferred writes, so that its value is not exact.
+func (v *Version) IsBundle() bool { return v.History != nil && v.History.Kind == KindBundle }
+
+// HasDeferred reports whether a sibling is a deferred write or a bundle of them.
+func (o Object) HasDeferred() bool {
+	for i := range o.Versions {
+		if o.Versions[i].Deferred() {
+			return true
+		}
+	}
+	return false
+}
+
+// Awaited returns the deferred siblings whose history has not arrived, and the dots that they lack.
+func (o Object) Awaited() (siblings, missing Dots) {
+	for i := range o.Versions {
+		if v := &o.Versions[i]; v.Deferred() && v.History != nil && !v.Expired {
+			if dots := v.History.Seen.dotsNotIn(o.Context); !dots.Empty() {
+				siblings, missing = siblings.Union(v.Label), missing.Union(dots)
+			}
+		}
+	}
+	return siblings, missing
+}
+
+// Without returns o as it would be if the given siblings had not arrived. The others keep the
+// deadline that they share with them, and must have histories. The result must not be stored or
+// replicated.
+func (o Object) Without(siblings Dots) Object {
+	if siblings.Empty() {
+		return o
+	}
+	var seen Basis
+	out := Object{Past: o.Past}
+	for _, v := range o.withSharedDeadlines() {
+		if !v.Label.SubsetOf(siblings) && !v.Expired && v.History != nil {
+			out.Versions, seen = append(out.Versions, v), seen.join(v.History.Seen)
+		}
+	}
+	out.Context = seen.Context
+	return out
+}
+
+// namesDeferringActor reports whether the context or a history of o has a deferring actor.
+func (o Object) namesDeferringActor() bool {
+	inContext := func(c Context) bool { return slices.ContainsFunc(c, func(s Seen) bool { return s.Actor.Defers() }) }
+	inDots := func(s Dots) bool { return slices.ContainsFunc(s, func(r Range) bool { return r.Actor.Defers() }) }
+	for v := range o.All() {
+		if h := v.History; inDots(v.Label) || h != nil && (inContext(h.Seen.Context) || inDots(h.Seen.Dots)) {
+			return true
+		}
+	}
+	return inContext(o.Context)
+}

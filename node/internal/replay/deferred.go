@@ -1,0 +1,166 @@
+package replay
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"dynamo/node/causal"
+)
+
+// In a network partition, a client may read on one side and write on the other. That write cannot be
+// merged until the partition heals, so reads and other writes leave it out, as if it had not arrived:
+//
+//	n1: 5 → 6 → 7     A client reads 7 from n1, and writes 8 to n2.
+//	n2: 5 → 4, 8      n2 lacks 6 and 7. It shows 4, and defers 8.
+//
+// Each such write is a sibling of all others. To keep the object small, a bundle takes their place
+// from time to time, and they move to the version log, from which the merge replays them.
+
+// Unreachable reports whether err is due to versions that may be on a node that did not answer.
+func (r *Replayer) Unreachable(err error) bool {
+	return errors.Is(err, errNoRoom) || errors.Is(err, errMissing) && r.log.Incomplete()
+}
+
+// MergeReachable is like Merge, but for a cluster with unreachable nodes. It leaves out the siblings
+// that cannot be merged without them, and sets r.Deferred.
+func (r *Replayer) MergeReachable() (State, error) {
+	// If all siblings are awaited, one of them is better than no value.
+	if awaited, _ := r.whole.Awaited(); slices.ContainsFunc(r.heads, func(v version) bool { return !v.Label.SubsetOf(awaited) }) {
+		r.leaveOut(awaited)
+	}
+	return r.mergeOrDefer()
+}
+
+func (r *Replayer) mergeOrDefer() (State, error) {
+	s, err := r.Merge()
+	if r.Unreachable(err) && r.leaveOut(r.unmergeable()) {
+		r.Inexact, r.MissingAncestor = "", causal.MissingNone
+		return r.Merge()
+	}
+	return s, err
+}
+
+// leaveOut adds siblings to r.Deferred and reports whether it has done so. It cannot if another
+// sibling has no history, because the context of the rest would be unknown.
+func (r *Replayer) leaveOut(siblings causal.Dots) bool {
+	if siblings.Empty() || slices.ContainsFunc(r.heads, func(v version) bool { return v.History == nil }) {
+		return false
+	}
+	brief := r.Brief
+	r.Deferred = r.Deferred.Union(siblings)
+	r.object = r.whole.Without(r.Deferred)
+	r.history = newHistory(r.object, r.log)
+	r.Brief = brief
+	return true
+}
+
+// unmergeable returns the siblings that must be left out for a merge to succeed without the
+// unreachable nodes. It starts with the sibling that has the most writes from this side of the
+// partition, so that clients go on seeing the value that they are changing.
+func (r *Replayer) unmergeable() (labels causal.Dots) {
+	near := func(v version) (n uint64) {
+		for _, dots := range v.seen {
+			if r.log.Reachable(dots.Actor) {
+				n += dots.To - dots.From + 1
+			}
+		}
+		return n
+	}
+	rank := func(v version) int {
+		switch {
+		case v.IsBundle():
+			return 2
+		case v.Deferred():
+			return 1
+		}
+		return 0
+	}
+	heads := slices.SortedFunc(slices.Values(r.heads), func(a, b version) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(near(b), near(a)), largestFirst(a, b))
+	})
+	kept := heads[:1:1]
+	for _, v := range heads[1:] {
+		if _, err := r.merge(append(kept, v)); r.Unreachable(err) {
+			labels = labels.Union(v.Label)
+		} else {
+			kept = append(kept, v)
+		}
+	}
+	return labels
+}
+
+// mergeBundles merges the siblings that are not deferred, and replays all deferred writes on the
+// result.
+func (r *Replayer) mergeBundles(heads []version) (State, error) {
+	all, _ := unionAndIntersection(heads)
+	others := slices.DeleteFunc(slices.Clone(heads), version.Deferred)
+	seen, _ := unionAndIntersection(others)
+	if err := r.checkLong(all.Minus(seen)); err != nil {
+		return State{}, err
+	}
+	s, err := r.merge(others)
+	if err != nil {
+		return State{}, err
+	}
+	if s.Seen = seen; len(others) == 0 {
+		s = r.largestWithin(all)
+	}
+	s.Value, err = r.replay(s, all)
+	return s, err
+}
+
+// shouldDefer reports whether a write whose history is unreachable is stored as a deferred write. A
+// simple fork stays an ordinary sibling, which does not need storage format 4.
+func (b *Batch) shouldDefer(t causal.Token) bool {
+	if !b.opts.DeferWrites || t.Kind == causal.TokenNone || t.Kind == causal.TokenDetached || t.Expired {
+		return false
+	}
+	return b.r.lacksOperations(t) || !b.r.Deferred.Empty() || len(b.waiting) > 0 ||
+		contended(b.r.whole, t, b.opts.MaxSiblings) || b.checkRoom(b.siblings) != nil
+}
+
+// putDeferred stores a write without merging it and without searching for an earlier attempt. The
+// merge finds its base, and skips it if it is a copy.
+func (b *Batch) putDeferred(w Write, seen causal.Dots, receipt Receipt) (Receipt, error) {
+	if len(b.waiting) >= b.opts.MaxSiblings || b.checkRoom(b.waiting) != nil {
+		b.bundle()
+	}
+	if b.checkRoom(b.waiting) != nil {
+		return Receipt{}, errNoRoom
+	}
+	change := causal.Change{ID: w.ID}
+	switch w.Token.Kind {
+	case causal.TokenNothing:
+		change.Kind = causal.KindFromNothing
+	case causal.TokenSiblings:
+		change.Kind = causal.KindResolution
+	}
+	receipt.token, receipt.deferred = w.Token, nil
+	receipt.dot = b.addDeferred(b.draft(w.Value, change, seen))
+	return receipt, nil
+}
+
+// bundle replaces the waiting versions by one, unless the resolver cannot merge their values.
+func (b *Batch) bundle() {
+	if !b.opts.Checkpoints || b.bundleFailed || len(b.waiting) < 2 {
+		return
+	}
+	s := newVersion(&b.waiting[0]).state()
+	for i := range b.waiting[1:] {
+		v := newVersion(&b.waiting[i+1])
+		value, err := b.r.mergeTwoWay(s, v)
+		if b.bundleFailed = err != nil; b.bundleFailed {
+			return
+		}
+		s = s.with(v, value)
+	}
+	b.addDeferred(b.draft(s.Value.WithAttributesOf(b.waiting...), causal.Change{Kind: causal.KindBundle}, s.Seen))
+}
+
+func (b *Batch) addDeferred(v version) causal.Dot {
+	b.plan.Drafts = append(b.plan.Drafts, causal.Draft{Value: v.Value, Change: v.Change(), Seen: v.seen.Minus(v.Label), Deferred: true})
+	v.History.Seen.Dots = v.seen
+	b.waiting = append(slices.DeleteFunc(b.waiting, func(w causal.Version) bool { return w.Label.SubsetOf(v.seen) }), *v.Version)
+	return v.Dot()
+}
