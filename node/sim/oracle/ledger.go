@@ -219,6 +219,13 @@ func (l *ledger) findDouble(d document) string {
 	return ""
 }
 
+// checkBounds checks the changes of a value that has passed check against other bounds.
+func (l *ledger) checkBounds(changes set, b bounds) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.checkChanges(changes, b)
+}
+
 func (l *ledger) checkChanges(changes set, b bounds) error {
 	if err := l.requireEmpty(changes.intersect(l.refused), "were refused but took effect"); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -24,6 +25,8 @@ type Request struct {
 	// ContentType defaults to application/json.
 	ContentType string
 	Body        []byte
+	// TTL, if set, is sent as X-Dynamo-TTL.
+	TTL string
 }
 
 // Response is an HTTP response or a line of a batch response. It is declared here from the
@@ -34,6 +37,7 @@ type Response struct {
 	Context         string `json:"context"`
 	Body            []byte `json:"value_base64"`
 	Inexact         string `json:"inexact"`
+	Deferred        int    `json:"deferred"`
 	ResolverError   string `json:"resolver_error"`
 	ResolverMessage string `json:"resolver_message"`
 	Siblings        []struct {
@@ -47,7 +51,11 @@ type Response struct {
 
 // String returns the status and the error, if any.
 func (r Response) String() string {
-	return strings.TrimSpace(fmt.Sprintf("%d %s%s %s", r.Status, r.Code, r.ResolverError, r.Detail+r.ResolverMessage))
+	s := strings.TrimSpace(fmt.Sprintf("%d %s%s %s", r.Status, r.Code, r.ResolverError, r.Detail+r.ResolverMessage))
+	if r.Deferred > 0 {
+		s += fmt.Sprintf(" (%d deferred)", r.Deferred)
+	}
+	return s
 }
 
 func (r Response) outcome() outcome {
@@ -80,6 +88,9 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 	if q.IdempotencyKey != "" {
 		req.Header.Set("Idempotency-Key", q.IdempotencyKey)
 	}
+	if q.TTL != "" {
+		req.Header.Set("X-Dynamo-TTL", q.TTL)
+	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		op, ok := errors.AsType[*net.OpError](err)
@@ -89,6 +100,11 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 	r := Response{
 		Status: resp.StatusCode, Context: resp.Header.Get("X-Dynamo-Context"),
 		Inexact: resp.Header.Get("X-Dynamo-Inexact"), ResolverError: resp.Header.Get("X-Dynamo-Resolver-Error"),
+	}
+	if count := resp.Header.Get("X-Dynamo-Deferred"); count != "" {
+		if r.Deferred, err = strconv.Atoi(count); err != nil || r.Deferred < 1 {
+			return Response{Code: "malformed", Detail: "X-Dynamo-Deferred: " + count, MaybeStored: true}
+		}
 	}
 	if r.Body, err = io.ReadAll(resp.Body); err != nil {
 		return Response{Code: noResponse, Detail: err.Error(), MaybeStored: true}
@@ -109,13 +125,13 @@ func decodeResponse(body []byte, r Response) Response {
 	return r
 }
 
-// send sends a request for the workload's key, on its own or as a line of a batch.
-func (w *Workload) send(ctx context.Context, host string, q Request, batch bool) Response {
+// send sends a request for a key, on its own or as a line of a batch.
+func (w *Workload) send(ctx context.Context, host, key string, q Request, batch bool) Response {
 	if !batch {
-		q.Path = "/v1/kv/" + Keyspace + "/" + Key
+		q.Path = "/v1/kv/" + Keyspace + "/" + key
 		return q.Send(ctx, w.opts.Transport, host)
 	}
-	line := map[string]any{"op": strings.ToLower(q.Method), "key": Key}
+	line := map[string]any{"op": strings.ToLower(q.Method), "key": key}
 	if q.Method == http.MethodPost {
 		line["op"] = "update"
 	}
@@ -127,6 +143,9 @@ func (w *Workload) send(ctx context.Context, host string, q Request, batch bool)
 	}
 	if q.IdempotencyKey != "" {
 		line["idempotency_key"] = q.IdempotencyKey
+	}
+	if q.TTL != "" {
+		line["ttl"] = q.TTL
 	}
 	q = Request{Method: http.MethodPost, Path: "/v1/kv/" + Keyspace, ContentType: "application/x-ndjson", Body: encode(line)}
 	r := q.Send(ctx, w.opts.Transport, host)

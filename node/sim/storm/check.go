@@ -14,7 +14,6 @@ import (
 	"dynamo/node/jobs"
 	"dynamo/node/schema"
 	"dynamo/node/sim/history"
-	"dynamo/node/sim/oracle"
 	"dynamo/node/store"
 )
 
@@ -57,8 +56,8 @@ func (r *run) check(ctx context.Context) error {
 	r.checkMirror(ctx)
 	before := r.checkKeys(ctx)
 	if r.checksGC() {
-		if r.orders != nil && !r.orders.Verify(ctx, r.memberIDs()) {
-			r.watcher.MarkUnmergeable(orders, oracle.Key)
+		if r.orders != nil {
+			r.markUnmergedOrders(ctx)
 		}
 		if err := r.awaitGC(ctx); err != nil {
 			return err
@@ -166,7 +165,7 @@ func (r *run) checkKey(ctx context.Context, k keyName) (out readResult, err erro
 		out = now
 		final := r.checkRead(k, a)
 		r.checkExpired(k, a)
-		unmerged := k.keyspace == baskets && a.ResolverError == "history_missing" && r.faulty.Load()
+		unmerged := k.keyspace == baskets && a.ResolverError == "history_missing" && r.mayConflict(baskets)
 		if unmerged {
 			r.watcher.MarkUnmergeable(k.keyspace, k.key)
 		}

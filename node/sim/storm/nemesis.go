@@ -95,6 +95,7 @@ func (r *run) sleepUntil(ctx context.Context, at time.Duration) error {
 func (r *run) beginFault(ctx context.Context, i int) error {
 	r.faulty.Store(true)
 	f := r.plan.Faults[i]
+	r.noteFault(f)
 	switch f.Kind {
 	case plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk:
 		return r.loseReplica(ctx, f, i)
@@ -176,6 +177,7 @@ func (r *run) hasFault(id string, kinds ...plan.Kind) bool {
 
 // applyFaults configures the network, clocks and disks for the active faults.
 func (r *run) applyFaults() {
+	r.noteActiveFaults()
 	r.applyPartitions()
 	now := healthyNetwork()
 	r.c.ClearSlow()
@@ -255,6 +257,7 @@ func (r *run) converge(ctx context.Context) error {
 		r.submitChanges(ctx)
 		if reason = r.divergence(); reason == "" {
 			r.logf("converged after %v", r.elapsed()-began)
+			r.noteConverged()
 			return r.stopFormerMembers(ctx)
 		}
 	}

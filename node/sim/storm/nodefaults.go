@@ -243,6 +243,7 @@ func (r *run) loseReplica(ctx context.Context, f plan.Fault, i int) error {
 	if err := r.converge(ctx); err != nil {
 		return err
 	}
+	r.noteFault(f) // The cluster has converged since the fault began.
 	if destroysNode(f) {
 		return r.destroyNode(ctx, i)
 	}

@@ -16,6 +16,9 @@ func drawsOrders(p plan.Plan) bool {
 	return rand.New(rand.NewPCG(p.Seed, 0x6f7264)).IntN(2) == 0 && !p.Has(plan.LateBoot)
 }
 
+// leaseTTL is the TTL of the expiring side keys of package oracle.
+const leaseTTL = 8 * time.Second
+
 // prepareOrders creates the keyspace and the clients of the busy key.
 func (r *run) prepareOrders(ctx context.Context) error {
 	rng := rand.New(rand.NewPCG(r.plan.Seed, 0x6f7265))
@@ -28,6 +31,8 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		Transport:    r.c,
 		Hosts:        func(int) []string { return r.memberIDs() },
 		Healthy:      func() bool { return !r.faulty.Load() },
+		Network:      r.network,
+		MayConflict:  func() bool { return r.mayConflict(orders) },
 		Elapsed:      r.elapsed,
 		Violation:    func(promise, detail string) { r.violation(promise, orders+"/"+oracle.Key, "%s", detail) },
 		Trace: func(line string) {
@@ -43,10 +48,25 @@ func (r *run) prepareOrders(ctx context.Context) error {
 	if r.plan.Skewed() || rng.IntN(3) == 0 {
 		o.Operations = 0
 	}
+	if !r.plan.Skewed() && !outlastsLog(r.plan) {
+		o.TTL = leaseTTL
+	}
 	r.orders = oracle.New(o)
 	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"refuse", "refuse", "keep"}[rng.IntN(3)])
 	r.logf("%s has %d clients and the options %s", orders, clients, options)
 	return oracle.Setup(ctx, r.c, r.memberIDs(), options)
+}
+
+// markUnmergedOrders tells the watcher which keys of package oracle still have siblings. The oracle
+// decides whether that is a violation.
+func (r *run) markUnmergedOrders(ctx context.Context) {
+	keys := r.orders.UnmergedSideKeys(ctx, r.memberIDs()[0])
+	if !r.orders.Verify(ctx, r.memberIDs()) {
+		keys = append(keys, oracle.Key)
+	}
+	for _, key := range keys {
+		r.watcher.MarkUnmergeable(orders, key)
+	}
 }
 
 // resolverConfig returns the configuration of the workload's resolver module.

@@ -50,6 +50,7 @@ func (r *run) startResolverChange(i int) {
 	})
 	if f.Kind != plan.Upgrade {
 		r.resolvers.broken[a.Keyspace] = true
+		r.noteBrokenResolver(a.Keyspace)
 	}
 }
 

@@ -129,6 +129,7 @@ type run struct {
 	mirror *mirror.Mirror
 	// faulty is set when the first fault begins.
 	faulty atomic.Bool
+	damage damage
 	// ancestorsIncomplete is set if some node did not keep ancestors from the start.
 	ancestorsIncomplete bool
 	limits              config.Limits

@@ -1,0 +1,114 @@
+package storm
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"dynamo/node/sim/oracle"
+	"dynamo/node/sim/plan"
+)
+
+// recoveryDelay is how long after the end of a fault the nodes may still be affected by it: they have
+// to boot, detect each other, and deliver their hints.
+const recoveryDelay = 3 * time.Second
+
+// damage records what the faults so far have done to exact merges. It is safe for concurrent use.
+type damage struct {
+	sync.Mutex
+	// historyLost is set once a fault may have removed entries from a version log.
+	historyLost bool
+	// brokenResolvers holds the keyspaces that have had a failing or unlawful resolver.
+	brokenResolvers []string
+	// active is set while a fault is in progress. rebuilding is set from the loss of a replica or a
+	// membership change, whose duration the plan does not fix, until the cluster has converged.
+	active, rebuilding bool
+	// recoveredAt is recoveryDelay after either was last cleared.
+	recoveredAt time.Duration
+}
+
+// destroysHistory reports whether a kind of fault can remove entries from a version log. The log is
+// not repaired or transferred, a node trims it when its disk is full, and entries expire by the clock.
+func destroysHistory(k plan.Kind) bool {
+	return slices.Contains([]plan.Kind{
+		plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.Leave, plan.Replace, plan.Remove,
+		plan.DiskFull, plan.NoSpace, plan.Clock, plan.ClockJump,
+	}, k)
+}
+
+// outlastsLog reports whether a plan can keep replicas apart for longer than the log keeps its entries.
+func outlastsLog(p plan.Plan) bool {
+	harmless := []plan.Kind{plan.Slow, plan.Reorder, plan.Upgrade, plan.Failing, plan.Unlawful, plan.Join, plan.Resize, plan.Reweigh}
+	var began, recovered time.Duration
+	for _, f := range p.Faults {
+		if slices.Contains(harmless, f.Kind) {
+			continue
+		}
+		if f.At >= recovered {
+			began = f.At
+		}
+		end := f.At + f.For
+		if f.Kind != plan.LongOutage { // The others end with the run.
+			end = min(end, p.Length)
+		}
+		if recovered = max(recovered, end+recoveryDelay); recovered-began > settleAfter {
+			return true
+		}
+	}
+	return false
+}
+
+// noteFault is called before a fault begins.
+func (r *run) noteFault(f plan.Fault) {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	r.damage.active = true
+	switch f.Kind {
+	case plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.Join, plan.Leave, plan.Replace, plan.Remove:
+		r.damage.rebuilding = true
+	}
+	r.damage.historyLost = r.damage.historyLost || destroysHistory(f.Kind)
+}
+
+func (r *run) noteBrokenResolver(keyspace string) {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	r.damage.brokenResolvers = append(r.damage.brokenResolvers, keyspace)
+}
+
+func (r *run) noteConverged() {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	if r.damage.rebuilding {
+		r.damage.rebuilding, r.damage.recoveredAt = false, r.elapsed()+recoveryDelay
+	}
+}
+
+// noteActiveFaults is called when a fault has begun or ended.
+func (r *run) noteActiveFaults() {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	if r.damage.active {
+		r.damage.recoveredAt = r.elapsed() + recoveryDelay
+	}
+	r.damage.active = len(r.nemesis.active) > 0
+}
+
+// mayConflict reports whether the faults so far can leave a key of a keyspace without an exact merge.
+func (r *run) mayConflict(keyspace string) bool {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	return r.damage.historyLost || slices.Contains(r.damage.brokenResolvers, keyspace) ||
+		r.elapsed() > settleAfter-clockSlack && outlastsLog(r.plan)
+}
+
+// network returns the state of the network for package oracle. Faults overlap at random, so no
+// partition counts as detected.
+func (r *run) network() oracle.Network {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	if r.damage.active || r.damage.rebuilding || r.elapsed() < r.damage.recoveredAt {
+		return oracle.Unstable
+	}
+	return oracle.Connected
+}
