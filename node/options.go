@@ -43,8 +43,9 @@ type Options struct {
 	// ResetUnusable moves an unusable database to a subdirectory of the data directory, and starts
 	// with an empty database and a new identity. Otherwise Open fails on such a database.
 	ResetUnusable bool
-	// MaxFormat is the highest storage format that this node accepts, 2 or 3; 0 means the latest. With 2,
-	// the cluster cannot activate format 3, so a downgrade to release 0.2 stays possible.
+	// MaxFormat is the highest storage format that this node accepts, from 2 to 4; 0 means the latest.
+	// The cluster cannot activate a higher format, so 3 keeps a downgrade to release 0.3 possible, and
+	// 2 one to release 0.2.
 	MaxFormat int
 	// Fatal is called once after an unrecoverable error, such as a failed fsync. The caller must
 	// close the node, and then exit or, after [ErrRestart], open the node again.
@@ -106,8 +107,8 @@ func (o Options) withDefaults() (Options, error) {
 	if o.MaxFormat == 0 {
 		o.MaxFormat = format.Latest
 	}
-	if o.MaxFormat < format.Previous || o.MaxFormat > format.Latest {
-		return o, fmt.Errorf("node: MaxFormat must be %d or %d, not %d", format.Previous, format.Latest, o.MaxFormat)
+	if o.MaxFormat < format.Base || o.MaxFormat > format.Latest {
+		return o, fmt.Errorf("node: MaxFormat must be between %d and %d, not %d", format.Base, format.Latest, o.MaxFormat)
 	}
 	if o.Now == nil {
 		o.Now = time.Now

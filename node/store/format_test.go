@@ -71,7 +71,7 @@ func TestNewerIdentity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newer := withNewChecksum(append([]byte{3}, b[1:]...))
+	newer := withNewChecksum(append([]byte{4}, b[1:]...))
 	if err := disk.ReplaceFile(o.FS, testDir, disk.IdentityName, newer); err != nil {
 		t.Fatal(err)
 	}
@@ -91,24 +91,27 @@ func withNewChecksum(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(b[:n:n], crc32.Checksum(b[:n], crc32.MakeTable(crc32.Castagnoli)))
 }
 
-func TestFormat3MarkIsPermanent(t *testing.T) {
+func TestFormatMarkIsPermanent(t *testing.T) {
 	o := testOptions(vfs.NewMem(), 1)
 	s := mustOpen(t, o)
 	wantVersion := func(want byte) {
 		t.Helper()
 		b, err := disk.ReadFile(o.FS, testDir+"/"+disk.IdentityName, 999)
-		if err != nil || b[0] != want || s.Format3() != (want == 2) {
+		if err != nil || b[0] != want || s.Format3() != (want >= 2) {
 			t.Fatalf("identity %x, Format3 %t, %v; want version %d", b, s.Format3(), err, want)
 		}
 	}
 	wantVersion(1)
-	for _, step := range []func() error{s.MarkFormat3, s.RenewIdentity} {
-		if err := step(); err != nil {
-			t.Fatal(err)
-		}
-		wantVersion(2)
+	for _, step := range []struct {
+		format  int
+		version byte
+	}{{3, 2}, {4, 3}, {3, 3}} {
+		must(t, s.MarkFormat(step.format))
+		wantVersion(step.version)
+		must(t, s.RenewIdentity())
+		wantVersion(step.version)
+		mustClose(t, s)
+		s = mustOpen(t, o)
+		wantVersion(step.version)
 	}
-	mustClose(t, s)
-	s = mustOpen(t, o)
-	wantVersion(2)
 }

@@ -41,7 +41,7 @@ func (s *Store) ChangeLog() (*changelog.Log, error) {
 	if l := s.stamps.log.Load(); l != nil {
 		return l, nil
 	}
-	if err := s.adoptFormat3(); err != nil {
+	if err := s.requireFormat(3); err != nil {
 		return nil, err
 	}
 	epoch := s.nextEpoch(0)

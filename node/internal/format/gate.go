@@ -1,10 +1,10 @@
-// Package format decides when a node may use storage format 3.
+// Package format decides when a node may use storage formats 3 and 4.
 //
-// Every process announces the highest format that it accepts ([cluster.AnnounceFormat]). Format 3
-// is available while no member's latest announcement is lower, and its first use activates it. A
-// node activates by marking its data directory, which older releases then refuse to open. The other
-// members follow when they receive the metadata record or data in the new format, whichever comes
-// first, so no request waits for agreement. Activation is permanent.
+// Every process announces the highest format that it accepts ([cluster.AnnounceFormat]). A format
+// is available while no member's latest announcement is lower. Its first use activates it and all
+// lower formats. A node activates by marking its data directory, which older releases then refuse
+// to open. The other members follow when they receive the metadata record or data in the new
+// format, whichever comes first, so no request waits for agreement. Activation is permanent.
 package format
 
 import (
@@ -18,13 +18,14 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/disk"
 	"dynamo/node/problem"
+	"dynamo/node/schema"
 )
 
 const (
-	// Previous is the format of release 0.2, which a cluster uses until it activates Latest.
-	Previous = 2
+	// Base is the format of release 0.2. It needs no activation.
+	Base = 2
 	// Latest is the highest format of this release.
-	Latest = 3
+	Latest = schema.LatestFormat
 
 	// retryInterval is the pause after a failed Sync.
 	retryInterval = time.Second
@@ -33,10 +34,10 @@ const (
 // Disk is the node's data directory.
 type Disk interface {
 	Identity() disk.Identity
-	// Format3 reports whether MarkFormat3 has succeeded, in this run or an earlier one.
-	Format3() bool
-	// MarkFormat3 durably closes the directory to older releases.
-	MarkFormat3() error
+	// MarkedFormat returns the highest format passed to MarkFormat, in this run or an earlier one, or 0.
+	MarkedFormat() int
+	// MarkFormat durably closes the directory to releases that lack the format.
+	MarkFormat(format int) error
 }
 
 // Metadata is the node's copy of the cluster metadata.
@@ -49,7 +50,7 @@ type Metadata interface {
 // Options configure a Gate. All fields are required.
 type Options struct {
 	Self string
-	// Max is the highest format that this node accepts: Previous or Latest.
+	// Max is the highest format that this node accepts, from Base to Latest.
 	Max      int
 	Disk     Disk
 	Metadata Metadata
@@ -59,114 +60,63 @@ type Options struct {
 	Logger  *slog.Logger
 }
 
-// Gate tracks whether format 3 is available and active. It is safe for concurrent use.
+// Gate tracks which formats are available and active. It is safe for concurrent use.
 type Gate struct {
-	opts   Options
-	active atomic.Bool
+	// Version is format 3. Use For to get another format.
+	Version
+
+	opts Options
+	// active is the highest active format. It never decreases.
+	active atomic.Int64
 	cached atomic.Pointer[availability]
 	// outdated maps the peers whose last handshake announced less than Latest to that announcement.
 	outdated sync.Map
 }
 
-// availability is the result of Check for one view.
-type availability struct {
-	view *cluster.View
-	err  error
-}
-
-// Open returns the gate of a node. It fails if format 3 is active and o.Max forbids it.
+// Open returns the gate of a node. It fails if a format above o.Max is active.
 func Open(o Options) (*Gate, error) {
 	g := &Gate{opts: o}
-	if o.Disk.Format3() && o.Max >= Latest {
-		g.active.Store(true)
-	} else if o.Disk.Format3() || o.Metadata.View().ActiveFormat() >= Latest {
-		if err := g.Adopt(); err != nil {
-			return nil, err
-		}
+	g.Version = g.For(3)
+	marked := o.Disk.MarkedFormat()
+	g.raiseActive(max(Base, min(marked, o.Max)))
+	if err := g.For(max(marked, o.Metadata.View().ActiveFormat())).Adopt(); err != nil {
+		return nil, err
 	}
 	return g, nil
 }
 
-// Active reports whether format 3 is active and this node's data directory is marked.
-func (g *Gate) Active() bool { return g.active.Load() }
+// For returns the gate of one format. Formats up to Base are always active. A format above Latest
+// supports only Active and Adopt, which fails.
+func (g *Gate) For(format int) Version { return Version{g, format} }
 
-// Available reports whether format 3 is active or all members allow its activation.
-func (g *Gate) Available() bool { return g.Check() == nil }
+func (g *Gate) activeFormat() int { return int(g.active.Load()) }
 
-// Check returns nil if format 3 is available, and otherwise a conflict problem that names the member
-// that prevents it. The error is shared and must not be modified.
-func (g *Gate) Check() error {
-	if g.Active() {
-		return nil
-	}
-	v := g.opts.Metadata.View()
-	a := g.cached.Load()
-	if a == nil || a.view != v {
-		a = &availability{v, g.check(v)}
-		g.cached.Store(a)
-	}
-	return a.err
-}
-
-func (g *Gate) check(v *cluster.View) error {
-	if g.opts.Max < Latest {
-		return unavailable(g.opts.Self, g.opts.Max)
-	}
-	if v.ActiveFormat() >= Latest {
-		return nil
-	}
-	for _, m := range v.Members {
-		// A member that has never connected does not prevent activation. Otherwise a new cluster
-		// with one node missing could not use exact merges, which need format 3. If the member
-		// turns out to run an older release, AdmitHandshake rejects it.
-		if f, known := v.MaxFormat(m.ID); m.ID != g.opts.Self && known && f < Latest {
-			return unavailable(m.ID, f)
+// raiseActive makes format the active one, unless that is at least as high. It reports whether it did.
+func (g *Gate) raiseActive(format int) bool {
+	for old := g.active.Load(); old < int64(format); old = g.active.Load() {
+		if g.active.CompareAndSwap(old, int64(format)) {
+			return true
 		}
 	}
-	return nil
+	return false
 }
 
-// Activate activates format 3 if it is available, and otherwise returns the error of Check. It
-// waits for the local disk once, and never for other nodes.
-func (g *Gate) Activate(context.Context) error {
-	if err := g.Check(); err != nil {
-		return err
-	}
-	return g.Adopt()
-}
-
-// Adopt activates format 3 on this node because another node has done so. It writes the identity
-// file and does not touch the database, so the store may call it during an update.
-func (g *Gate) Adopt() error {
-	if g.Active() {
-		return nil
-	}
-	if g.opts.Max < Latest {
-		return &problem.Error{Code: problem.NotReady, Detail: excluded(g.opts.Self, g.opts.Max), Retryable: true}
-	}
-	if err := g.opts.Disk.MarkFormat3(); err != nil {
-		return &problem.Error{Code: problem.NotReady, Detail: "failed to mark the data directory for storage format 3", Retryable: true, Err: err}
-	}
-	if g.active.CompareAndSwap(false, true) {
-		g.opts.Logger.Info("storage format activated: a downgrade is no longer possible", "format", Latest)
-		select {
-		case g.opts.Changed <- struct{}{}:
-		default:
-		}
-	}
-	return nil
-}
-
-// Sync brings the data directory and the metadata into agreement: if either says that format 3 is
+// Sync brings the data directory and the metadata into agreement: if either says that a format is
 // active, so does the other.
 func (g *Gate) Sync(ctx context.Context) error {
-	if !g.Active() && g.opts.Metadata.View().ActiveFormat() < Latest {
-		return g.opts.Metadata.RetireDisks(ctx, g.opts.Disk.Identity().Node, g.opts.Max)
-	}
-	if err := g.Adopt(); err != nil {
+	if err := g.For(g.opts.Metadata.View().ActiveFormat()).Adopt(); err != nil {
 		return err
 	}
-	return g.opts.Metadata.RecordFormat(ctx, Latest)
+	active := g.activeFormat()
+	if active > Base {
+		if err := g.opts.Metadata.RecordFormat(ctx, active); err != nil {
+			return err
+		}
+	}
+	if active < Latest {
+		return g.opts.Metadata.RetireDisks(ctx, g.opts.Disk.Identity().Node, g.opts.Max)
+	}
+	return nil
 }
 
 // Run calls Sync after each change until ctx ends.
@@ -203,24 +153,42 @@ func (g *Gate) AdmitHandshake(node string, announced int) error {
 // Admit rejects a peer that cannot use the active format. Such a peer has a connection only if it
 // was downgraded while another node activated the format.
 func (g *Gate) Admit(node string) error {
-	if announced, ok := g.outdated.Load(node); ok && g.Active() {
+	announced, ok := g.outdated.Load(node)
+	if active := g.activeFormat(); ok && active > max(announced.(int), Base) {
 		// Every release stops serving clients when most of its peers answer not_a_member.
-		return &problem.Error{Code: problem.NotMember, Detail: excluded(node, announced.(int))}
+		return &problem.Error{Code: problem.NotMember, Detail: excluded(active, peerRemedy(node, announced.(int), active))}
 	}
 	return nil
 }
 
-func unavailable(node string, announced int) error {
-	return &problem.Error{Code: problem.Conflict, Detail: "storage format 3 is not available: " + remedy(node, announced)}
+func unavailable(format int, remedy string) error {
+	return &problem.Error{Code: problem.Conflict, Detail: fmt.Sprintf("storage format %d is not available: %s", format, remedy)}
 }
 
-func excluded(node string, announced int) string {
-	return "the cluster has activated storage format 3, but " + remedy(node, announced)
+func excluded(format int, remedy string) string {
+	return fmt.Sprintf("the cluster has activated storage format %d, but %s", format, remedy)
 }
 
-func remedy(node string, announced int) string {
-	if announced == 0 {
-		return fmt.Sprintf("node %s runs an older release; upgrade it to 0.3 or later", node)
+// ownRemedy says why this node does not accept a format, and what to do.
+func (g *Gate) ownRemedy(format int) string {
+	if format > Latest {
+		return fmt.Sprintf("node %s runs an older release; upgrade it", g.opts.Self)
 	}
-	return fmt.Sprintf("node %s runs with --max-format %d; start it without that flag", node, announced)
+	return flagRemedy(g.opts.Self, g.opts.Max)
+}
+
+// peerRemedy says why a peer does not accept a format, and what to do. Release 0.n introduced
+// format n. It announces the same as a later release with --max-format n.
+func peerRemedy(node string, announced, format int) string {
+	switch {
+	case announced == 0:
+		return fmt.Sprintf("node %s runs an older release; upgrade it to 0.%d or later", node, format)
+	case announced <= Base:
+		return flagRemedy(node, announced)
+	}
+	return fmt.Sprintf("node %s runs release 0.%d or with --max-format %[2]d; upgrade it, or start it without that flag", node, announced)
+}
+
+func flagRemedy(node string, maxFormat int) string {
+	return fmt.Sprintf("node %s runs with --max-format %d; start it without that flag", node, maxFormat)
 }

@@ -7,13 +7,15 @@ import (
 	"dynamo/node/schema"
 )
 
-// Info returns the active and the available format, for the cluster status.
+// Info returns the highest active and the highest available format, for the cluster status.
 func (g *Gate) Info() schema.FormatInfo {
-	info := schema.FormatInfo{Active: Previous, Available: Latest}
-	if g.Active() {
-		info.Active = Latest
-	} else if e, ok := errors.AsType[*problem.Error](g.Check()); ok {
-		info.Available, info.Reason = Previous, e.Detail
+	active := g.activeFormat()
+	info := schema.FormatInfo{Active: active, Available: active}
+	for ; info.Available < Latest; info.Available++ {
+		if e, ok := errors.AsType[*problem.Error](g.For(info.Available + 1).Check()); ok {
+			info.Reason = e.Detail
+			break
+		}
 	}
 	return info
 }
