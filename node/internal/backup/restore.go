@@ -221,18 +221,24 @@ func (s *Service) Load(ctx context.Context, keyspace, restoreID string, m *wire.
 		return fail(problem.NotReady, "keyspace %s is not open for restore %.200q", keyspace, restoreID)
 	}
 	byNode, partitions := make(map[string][]wire.ListEntry), make(map[ring.Partition]bool)
+	needed := 0 // the highest storage format of the objects
 	for _, e := range m.Entries {
 		if limit := s.File.Limits.MaxKeyBytes; len(e.Key) == 0 || len(e.Key) > limit {
 			return fail(problem.BadKey, "key %.100q has %d bytes, and max_key_bytes is %d", e.Key, len(e.Key), limit)
 		}
-		if _, err := causal.DecodeObject(e.Object); err != nil {
+		o, err := causal.DecodeObject(e.Object)
+		if err != nil {
 			return fail(problem.BadRequest, "key %.100q: %v", e.Key, err)
 		}
+		needed = max(needed, o.Format())
 		p := v.Ring.Partition(ring.Hash(ks.Name, e.Key))
 		partitions[p] = true
 		for _, node := range v.Owners(p, ks) {
 			byNode[node] = append(byNode[node], e)
 		}
+	}
+	if err := s.Format.For(needed).Activate(ctx); err != nil {
+		return err
 	}
 	put := peer.TransportFunc(func(ctx context.Context, node string, _ wire.Message) (wire.Message, error) {
 		return s.call(ctx, node, &wire.ObjectsPut{KeyspaceID: ks.ID(), Generation: flight, Entries: byNode[node]})

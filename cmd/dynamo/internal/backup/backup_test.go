@@ -104,9 +104,12 @@ func (f *fixture) fill(keys int) {
 
 // plant stores a version of a key on one replica only.
 func (f *fixture) plant(node, key, value string) {
+	f.plantAs(causal.Actor{Node: causal.NodeID{node[1]}, Incarnation: 1, Seq: 1}, node, key, value)
+}
+
+func (f *fixture) plantAs(actor causal.Actor, node, key, value string) {
 	catalog, err := f.Node(node).Backups().Catalog(f.t.Context())
 	f.Must(err)
-	actor := causal.Actor{Node: causal.NodeID{node[1]}, Incarnation: 1, Seq: 1}
 	o, _ := causal.Object{}.Put(nil, actor, causal.Value{Bytes: []byte(value)})
 	_, err = f.Node(node).Handle(f.t.Context(), node, &wire.ObjectsPut{
 		KeyspaceID: catalog.Keyspaces[len(catalog.Keyspaces)-1].ID, Generation: 1 << 55,

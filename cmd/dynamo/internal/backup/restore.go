@@ -77,6 +77,9 @@ func (j Job) Restore(ctx context.Context, o RestoreOptions) (RestoreSummary, err
 	if err != nil {
 		return r.summary, err
 	}
+	if err := r.checkFormat(ctx, keyspaces); err != nil {
+		return r.summary, err
+	}
 	if o.Missing || o.Replace {
 		err = r.restoreByWrites(ctx, keyspaces, catalog)
 	} else {

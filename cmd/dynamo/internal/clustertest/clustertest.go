@@ -28,11 +28,16 @@ type Cluster struct {
 // Start starts a cluster. Clusters in one test need different seeds, which determine their disk ids.
 func Start(t *testing.T, seed uint64, file *config.Cluster) *Cluster {
 	t.Helper()
-	file.Limits.ResolverTimeout = time.Minute
-	c := &Cluster{t: t, Cluster: sim.New(sim.Options{
-		Config: file, Seed: seed, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
-		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), LawRounds: 1, Builtins: plugins.Module,
-	})}
+	return StartWith(t, sim.Options{Config: file, Seed: seed})
+}
+
+// StartWith is like Start, with further options. It sets those for logging, time and resolvers.
+func StartWith(t *testing.T, o sim.Options) *Cluster {
+	t.Helper()
+	o.Config.Limits.ResolverTimeout = time.Minute
+	o.Logger, o.Now = slog.New(slog.DiscardHandler), time.Now
+	o.ModuleCache, o.LawRounds, o.Builtins = filepath.Join(os.TempDir(), "dynamo-test-modules"), 1, plugins.Module
+	c := &Cluster{t: t, Cluster: sim.New(o)}
 	t.Cleanup(func() { c.Must(c.Close(context.Background())) })
 	c.Must(c.StartAll(t.Context()))
 	time.Sleep(5 * time.Second) // new nodes count as recovering until they have met
