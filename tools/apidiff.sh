@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 apidiff=$PWD/bin/linters/apidiff
 
 # The release is identified by its commit, because a clone may have no tags.
-version=0.2
-commit=38bd0510cbc4
+version=0.3
+commit=b6a71893b869
 packages='client node node/config node/schema plugins resolver resolver/laws'
 
 if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
