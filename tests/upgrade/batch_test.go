@@ -13,10 +13,9 @@ import (
 // Release 0.2 knows neither Mint nor ReadMany. With five nodes, every batch needs both.
 func TestBatchesInMixedCluster(t *testing.T) {
 	const keys = 60
-	var builder testcluster.Builder
-	t.Cleanup(builder.Remove)
-	previous, nodes := previousBinary(t), testcluster.Nodes(t, 5)
-	nodes[0].Binary, nodes[1].Binary = builder.Binary(t), builder.Binary(t)
+	current := builder.Binary(t)
+	previous, nodes := releaseBinary(t, release02), testcluster.Nodes(t, 5)
+	nodes[0].Binary, nodes[1].Binary = current, current
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{
 		Binary: previous, Nodes: nodes, YAML: "keyspaces:\n  - {name: notes, conflict: siblings}\n",
 	})}

@@ -4,12 +4,9 @@ package upgrade_test
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -22,45 +19,13 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// previousCommit is release 0.2.
-const previousCommit = "38bd0510cbc4"
-
-var previousFlag = flag.String("upgrade.from", "", "binary of release 0.2; by default it is built from the git history")
-
-func previousBinary(t *testing.T) string {
-	if *previousFlag != "" {
-		return *previousFlag
-	}
-	if exec.Command("git", "cat-file", "-e", previousCommit+"^{commit}").Run() != nil {
-		t.Skipf("commit %s is not in the history: run git fetch --unshallow, or pass -upgrade.from", previousCommit)
-	}
-	dir := t.TempDir()
-	archive := filepath.Join(dir, "source.tar")
-	for _, args := range [][]string{
-		{"git", "-C", "../..", "archive", "-o", archive, previousCommit},
-		{"tar", "-xf", archive, "-C", dir},
-		{"go", "build", "-C", dir, "-ldflags=-s -w", "-o", "dynamo", "./cmd/dynamo"},
-	} {
-		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-	}
-	return filepath.Join(dir, "dynamo")
-}
-
 func TestRollingUpgrade(t *testing.T) {
-	var builder testcluster.Builder
-	t.Cleanup(builder.Remove)
-	current, previous := builder.Binary(t), previousBinary(t)
-	t.Run("administration", func(t *testing.T) { testAdministration(t, current, previous) })
-	t.Run("load", func(t *testing.T) { testUnderLoad(t, current, previous) })
-}
-
-func testUnderLoad(t *testing.T, current, previous string) {
+	current, previous := builder.Binary(t), releaseBinary(t, release03)
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 3)})}
 	c.Start()
 	c.WaitReady()
 	c.createKeyspace()
+	useFormat4 := c.beginRestore()
 	checks := map[string]func(){}
 	for _, phase := range []string{"mixed", "postponed", "downgraded", "activated", "restarted"} {
 		checks[phase] = c.prepare(phase)
@@ -69,39 +34,69 @@ func testUnderLoad(t *testing.T, current, previous string) {
 	defer stopLoad()
 
 	c.restart("n1", current)
-	c.wantBlocked("n2 runs an older release")
+	c.wantRefusal(useFormat4(), 409, "n2 runs release 0.3")
 	checks["mixed"]()
 
 	c.restart("n2", current)
-	c.restart("n3", current, "--max-format", "2")
-	c.wantBlocked("n3 runs with --max-format 2")
+	c.restart("n3", current, "--max-format", "3")
+	c.wantRefusal(useFormat4(), 409, "n3 runs release 0.3 or with --max-format 3")
 	checks["postponed"]()
-	checkPostponedData := c.prepare("written-while-postponed")
 
-	c.restart("n3", previous)
-	c.wantBlocked("n3 runs an older release")
-	c.restart("n2", previous)
-	c.restart("n1", previous)
+	// A downgrade stays possible while format 4 is available and only format 3 is used.
+	c.restart("n3", current)
+	checkNewData := c.prepare("written-while-available")
+	c.waitForFormat(3, 4)
+	for _, id := range slices.Backward(c.IDs()) {
+		c.restart(id, previous)
+	}
 	checks["downgraded"]()
-	checkPostponedData()
+	checkNewData()
 
 	for _, id := range c.IDs() {
 		c.restart(id, current)
 	}
-	c.waitForMembers("the load activates format 3", func(info schema.ClusterInfo) bool { return info.Format.Active == 3 })
+	c.waitForFormat(3, 4)
+	c.must(useFormat4())
+	c.waitForFormat(4, 4)
 	checks["activated"]()
-	for _, n := range c.Nodes {
-		for line := range strings.Lines(n.Output()) {
-			if strings.Contains(line, "level=ERROR") || strings.Contains(line, "cannot be read") ||
-				strings.Contains(line, "failed to read") || strings.Contains(line, "malformed") {
-				t.Errorf("%s logged: %s", n.ID, line)
-			}
-		}
-	}
+	c.wantNoErrorsLogged()
 
-	c.wantLockedOut("n3", previous)
+	c.wantLockedOut("n3", previous, 4)
 	c.restart("n3", current)
 	checks["restarted"]()
+}
+
+func TestUpgradeFrom02(t *testing.T) {
+	current, old := builder.Binary(t), releaseBinary(t, release02)
+	t.Run("administration", func(t *testing.T) { testAdministration(t, current, old) })
+	t.Run("data", func(t *testing.T) { testDataOf02(t, current, old) })
+}
+
+func testDataOf02(t *testing.T, current, old string) {
+	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: old, Nodes: testcluster.Nodes(t, 3)})}
+	upgrade := func(ids ...string) {
+		c.Stop(ids...)
+		for _, id := range ids {
+			c.Node(id).Binary = current
+		}
+		c.Start(ids...)
+		c.WaitReady()
+		c.waitUntilComplete()
+	}
+	c.Start()
+	c.WaitReady()
+	c.createKeyspace()
+	checkMixed, checkActivated := c.prepare("mixed"), c.prepare("activated")
+
+	upgrade("n1")
+	c.wantRefusal(c.putKeyspace(`{"stale_writes":"keep"}`), 409, "n2 runs an older release")
+	checkMixed()
+
+	upgrade("n2", "n3")
+	checkActivated()
+	c.waitForFormat(3, 4)
+	c.wantNoErrorsLogged()
+	c.wantLockedOut("n3", old, 3)
 }
 
 type cluster struct {
@@ -193,37 +188,16 @@ func (c *cluster) restart(id, binary string, flags ...string) {
 	})
 }
 
-func (c *cluster) wantBlocked(reason string) {
+func (c *cluster) wantNoErrorsLogged() {
 	c.t.Helper()
-	err := c.putKeyspace(`{"stale_writes":"keep"}`)
-	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 409 || e.Code != "conflict" || !strings.Contains(e.Detail, reason) {
-		c.t.Fatalf("a request that needs format 3: got %v, want 409 because %s", err, reason)
-	}
-}
-
-// wantLockedOut checks that an old binary can neither open a node's data nor join with an empty
-// directory. It leaves the node stopped, with its data in place.
-func (c *cluster) wantLockedOut(id, binary string) {
-	n := c.Node(id)
-	c.drain(id)
-	c.Stop(id)
-	n.Binary = binary
-	c.must(n.Start("--reset-unusable-data"))
-	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "was written by a newer release") {
-		c.t.Fatalf("old binary on activated data: got %v, want an error about a newer release", err)
-	}
-	saved := n.DataDir + ".saved"
-	c.must(os.Rename(n.DataDir, saved))
-	c.must(n.Start())
-	c.must(n.Poll(c.t.Context(), func(ctx context.Context) error {
-		_, err := c.Client(id).Do(ctx, client.Request{Method: "GET", Path: "/readyz"})
-		if err == nil || !strings.Contains(err.Error(), "the cluster has activated storage format 3") {
-			return fmt.Errorf("readiness of the old binary: %v", err)
+	for _, n := range c.Nodes {
+		for line := range strings.Lines(n.Output()) {
+			if strings.Contains(line, "level=ERROR") || strings.Contains(line, "cannot be read") ||
+				strings.Contains(line, "failed to read") || strings.Contains(line, "malformed") {
+				c.t.Errorf("%s logged: %s", n.ID, line)
+			}
 		}
-		return nil
-	}))
-	c.Stop(id)
-	c.must(errors.Join(os.RemoveAll(n.DataDir), os.Rename(saved, n.DataDir)))
+	}
 }
 
 func write(ctx context.Context, via *client.Client, keyspace, key string, count int, token string) (string, error) {
@@ -348,11 +322,9 @@ func (c *cluster) startLoad() (stop func()) {
 	}
 }
 
-// The previous release cannot replay the journal, so it must refuse the data of a killed node.
+// Release 0.2 cannot replay the journal, so it must refuse the data of a killed node.
 func TestDowngradeAfterAKill(t *testing.T) {
-	var builder testcluster.Builder
-	t.Cleanup(builder.Remove)
-	current, previous := builder.Binary(t), previousBinary(t)
+	current, previous := builder.Binary(t), releaseBinary(t, release02)
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 1)})}
 	n, count := c.Node("n1"), 0
 	startAndIncrement := func(binary string, flags ...string) {

@@ -1,0 +1,90 @@
+package upgrade_test
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"dynamo/client"
+	"dynamo/node/causal"
+	"dynamo/node/schema"
+	"dynamo/node/wire"
+)
+
+func (c *cluster) waitForFormat(active, available int) {
+	c.t.Helper()
+	c.waitForMembers(fmt.Sprintf("format %d is active and %d available", active, available), func(info schema.ClusterInfo) bool {
+		return info.Format.Active == active && info.Format.Available == available
+	})
+}
+
+// beginRestore starts a restore, which activates format 3. The returned function loads an object of
+// format 4 through n1.
+func (c *cluster) beginRestore() (useFormat4 func() error) {
+	body, err := json.Marshal(schema.RestoreRequest{
+		Step: schema.RestoreBegin, ID: "r", Keyspace: &schema.BackupKeyspace{Options: []byte(`{"n":3,"r":2,"w":2}`)},
+	})
+	c.must(err)
+	var status schema.RestoreStatus
+	c.must(c.Client("n1").JSON(c.t.Context(), client.Request{Method: "POST", Path: "/v1/restore/restored", Body: body}, &status))
+	deferring := causal.Actor{Node: causal.NodeID{9}, Incarnation: 1, Seq: 1<<62 | 1}
+	o, _ := causal.Object{}.Put(nil, deferring, causal.Value{Bytes: []byte("v")})
+	m := wire.ObjectsPut{KeyspaceID: status.KeyspaceID, Entries: []wire.ListEntry{{Key: []byte("k"), Object: causal.AppendObject(nil, o)}}}
+	return func() error {
+		_, err := c.Client("n1").Do(c.t.Context(), client.Request{
+			Method: "POST", Path: "/v1/restore/restored/objects", Query: url.Values{"id": {"r"}}, Body: m.AppendTo(nil),
+		})
+		return err
+	}
+}
+
+// wantLockedOut checks that an old binary can neither open a node's data nor join with an empty
+// directory. It leaves the node stopped, with its data in place.
+func (c *cluster) wantLockedOut(id, binary string, active int) {
+	n := c.Node(id)
+	c.drain(id)
+	c.Stop(id)
+	before := c.hashFiles(n.DataDir)
+	n.Binary = binary
+	c.must(n.Start("--reset-unusable-data"))
+	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "was written by a newer release") {
+		c.t.Fatalf("old binary on activated data: got %v, want an error about a newer release", err)
+	}
+	if after := c.hashFiles(n.DataDir); !maps.Equal(before, after) {
+		c.t.Errorf("the old binary changed the data directory from\n%v\nto\n%v", before, after)
+	}
+	saved := n.DataDir + ".saved"
+	c.must(os.Rename(n.DataDir, saved))
+	c.must(n.Start())
+	c.must(n.Poll(c.t.Context(), func(ctx context.Context) error {
+		_, err := c.Client(id).Do(ctx, client.Request{Method: "GET", Path: "/readyz"})
+		if err == nil || !strings.Contains(err.Error(), fmt.Sprint("the cluster has activated storage format ", active)) {
+			return fmt.Errorf("readiness of the old binary: %v", err)
+		}
+		return nil
+	}))
+	c.Stop(id)
+	c.must(errors.Join(os.RemoveAll(n.DataDir), os.Rename(saved, n.DataDir)))
+}
+
+// hashFiles returns a hash of each file below dir.
+func (c *cluster) hashFiles(dir string) map[string]string {
+	hashes := map[string]string{}
+	c.must(filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		b, err := os.ReadFile(path)
+		hashes[path] = fmt.Sprintf("%.8x", sha256.Sum256(b))
+		return err
+	}))
+	return hashes
+}
