@@ -54,15 +54,20 @@ func newStatus() *cobra.Command {
 
 // formatLine describes the storage format. It is empty for a node that does not report one.
 func formatLine(f schema.FormatInfo) string {
-	switch {
-	case f.Active == 0:
+	if f.Active == 0 {
 		return ""
-	case f.Reason != "":
-		return fmt.Sprintf("storage format %d (%s)\n", f.Active, f.Reason)
-	case f.Available > f.Active:
-		return fmt.Sprintf("storage format %d (format %d is available; its first use activates it)\n", f.Active, f.Available)
 	}
-	return fmt.Sprintf("storage format %d\n", f.Active)
+	line := fmt.Sprintf("storage format %d", f.Active)
+	switch {
+	case f.Available > f.Active+1:
+		line += fmt.Sprintf(" (formats up to %d are available; the first use of each activates it)", f.Available)
+	case f.Available > f.Active:
+		line += fmt.Sprintf(" (format %d is available; its first use activates it)", f.Available)
+	}
+	if f.Reason != "" {
+		line += " (" + f.Reason + ")"
+	}
+	return line + "\n"
 }
 
 func newRing() *cobra.Command {

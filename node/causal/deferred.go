@@ -1,14 +1,16 @@
 package causal
 
-import "slices"
-
 // A deferred write is stored while the versions that its client had read are on the other side of a
 // network partition. It waits beside the other siblings: it supersedes none of them, and its history
 // does not enter the object's context. It is thus plain from the object alone whether that history
 // has arrived.
 //
 // Deferred writes get their dots from a second actor. With the first, each of them would leave a gap
-// in the histories of all later writes. Objects that name such an actor need storage format 4.
+// in the histories of all later writes.
+
+// objectV4 is objectV3 with deferring actors and KindBundle. The layout is the same, but earlier
+// releases would take a bundle for an exact value, and must reject the object.
+const objectV4 = 4
 
 // deferringBit distinguishes the Seq of a deferring actor from that of its owner.
 const deferringBit = 1 << 62
@@ -76,14 +78,24 @@ func (o Object) Without(siblings Dots) Object {
 	return out
 }
 
-// namesDeferringActor reports whether the context or a history of o has a deferring actor.
+// namesDeferringActor reports whether the context or a history of o has a deferring actor. Every
+// encoding calls it.
 func (o Object) namesDeferringActor() bool {
-	inContext := func(c Context) bool { return slices.ContainsFunc(c, func(s Seen) bool { return s.Actor.Defers() }) }
-	inDots := func(s Dots) bool { return slices.ContainsFunc(s, func(r Range) bool { return r.Actor.Defers() }) }
 	for v := range o.All() {
-		if h := v.History; inDots(v.Label) || h != nil && (inContext(h.Seen.Context) || inDots(h.Seen.Dots)) {
+		if v.History != nil && v.History.Seen.namesDeferringActor() {
 			return true
 		}
 	}
-	return inContext(o.Context)
+	return Basis{Context: o.Context}.namesDeferringActor()
+}
+
+func (b Basis) namesDeferringActor() bool {
+	var bits uint64
+	for i := range b.Context {
+		bits |= b.Context[i].Actor.Seq
+	}
+	for i := range b.Dots {
+		bits |= b.Dots[i].Actor.Seq
+	}
+	return bits&deferringBit != 0
 }

@@ -31,3 +31,13 @@ func ReplaceAnyway(fs FS, dir, name string, b []byte) error {
 //
 // Deprecated: Use [NeedsVerification].
 const Doubtful = NeedsVerification
+
+// Format3 reports whether the directory is marked for storage format 3 or higher.
+//
+// Deprecated: Use [IdentityStore.MarkedFormat].
+func (id *IdentityStore) Format3() bool { return id.MarkedFormat() >= 3 }
+
+// MarkFormat3 marks the directory for storage format 3.
+//
+// Deprecated: Use [IdentityStore.MarkFormat].
+func (id *IdentityStore) MarkFormat3() error { return id.MarkFormat(3) }

@@ -142,7 +142,7 @@ type FormatInfo struct {
 	Active int `json:"active"`
 	// Available is the highest format that all members accept. Its first use activates it.
 	Available int `json:"available"`
-	// Reason names the member that keeps the latest format from being available.
+	// Reason names the member that keeps the next format after Available from being available.
 	Reason string `json:"reason,omitempty"`
 }
 

@@ -57,11 +57,11 @@ func (r *Replayer) leaveOut(siblings causal.Dots) bool {
 
 // unmergeable returns the siblings that must be left out for a merge to succeed without the
 // unreachable nodes. It starts with the sibling that has the most writes from this side of the
-// partition, so that clients go on seeing the value that they are changing.
+// partition, and the fewest from the other, so that clients go on seeing the value that they change.
 func (r *Replayer) unmergeable() (labels causal.Dots) {
-	near := func(v version) (n uint64) {
+	count := func(v version, reachable bool) (n uint64) {
 		for _, dots := range v.seen {
-			if r.log.Reachable(dots.Actor) {
+			if r.log.Reachable(dots.Actor) == reachable {
 				n += dots.To - dots.From + 1
 			}
 		}
@@ -77,7 +77,8 @@ func (r *Replayer) unmergeable() (labels causal.Dots) {
 		return 0
 	}
 	heads := slices.SortedFunc(slices.Values(r.heads), func(a, b version) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(near(b), near(a)), largestFirst(a, b))
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(count(b, true), count(a, true)),
+			cmp.Compare(count(a, false), count(b, false)), compareTimes(a, b))
 	})
 	kept := heads[:1:1]
 	for _, v := range heads[1:] {

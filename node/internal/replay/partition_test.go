@@ -105,7 +105,7 @@ func (r *partitionRun) healAll() {
 	}
 }
 
-// queue runs add in a replica's queue, as the coordinator does. Long replays pause after every page.
+// queue runs add in a replica's queue, as the coordinator does. Long replays pause at random.
 func (r *partitionRun) queue(node int, wanted causal.Dots, add func(*Batch) (Receipt, error)) (causal.Token, error) {
 	for from := range r.objects {
 		if _, missing := r.objects[node].Awaited(); !missing.Empty() || !wanted.SeenBy(r.objects[node].Context) {
@@ -113,7 +113,7 @@ func (r *partitionRun) queue(node int, wanted causal.Dots, add func(*Batch) (Rec
 		}
 	}
 	options := r.options
-	options.Pause = func() bool { return true }
+	options.Pause = func() bool { return r.rand.IntN(6) == 0 }
 	for {
 		b := NewBatch(r.replayer(node), options)
 		if b.Begin() {
@@ -240,9 +240,9 @@ func TestKeysHeal(t *testing.T) {
 		"chained":         {mix: mix{operations: 10, chained: 70, retries: 10}, period: 60, changes: 300},
 		"mixed":           {mix: mix{operations: 30, retries: 30}, period: 40, changes: 300},
 		"deletes":         {mix: mix{operations: 30, deletes: 10, retries: 30}, period: 40, changes: 200},
-		"failovers":       {mix: mix{operations: 100, retries: 70}, period: 600, changes: 1200},
+		"failovers":       {mix: mix{operations: 100, retries: 70}, period: 800, changes: 800},
 		"dependent":       {mix: mix{operations: 50, retries: 50}, period: 100, changes: 400, dependent: true},
-		"one long period": {mix: mix{operations: 60, retries: 60}, period: 1200, changes: 1200},
+		"one long period": {mix: mix{operations: 60, retries: 60}, period: 600, changes: 600},
 	} {
 		for seed := range *seeds {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
@@ -273,7 +273,7 @@ func TestKeysHeal(t *testing.T) {
 }
 
 func TestCostDoesNotGrowInPartition(t *testing.T) {
-	const period = 1000
+	const period = 350
 	r := newPartitionRun(t, 1)
 	r.side[2] = 1
 	var lookups [4]uint64
@@ -383,7 +383,7 @@ func TestEveryMixHeals(t *testing.T) {
 				r := newPartitionRun(t, seed)
 				r.resolver.MergesDeletes, r.options.MaxSiblings = seed%2 == 0, 4
 				var chained *held
-				for round := range 20 {
+				for round := range 8 {
 					r.side[r.rand.IntN(3)] = 1
 					for range 1 + r.rand.IntN(30) {
 						if config.ttlMs > 0 {

@@ -37,7 +37,7 @@ type Edit struct {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), expiry(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), admission())
+	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), admission())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -141,7 +141,6 @@ func Drills() map[string]string {
 		"no-write-ids":                 "retry-across-partition",
 		"no-version-log":               "retry-across-partition",
 		"own-log-only":                 "retry-across-partition",
-		"no-replay":                    "retry-across-partition",
 		"dependent-retry":              "decrement-on-both-sides",
 		"no-shared-ids":                "retry-across-partition",
 		"retry-not-replicated":         "retry-without-quorum",
@@ -158,6 +157,22 @@ func Drills() map[string]string {
 		"operation-keys-dropped":       "operation-is-retried",
 		"operation-runs-again":         "operation-is-retried",
 		"operation-context-serves-put": "operation-is-retried",
+
+		"no-replay":                  "many-retries-on-both-sides",
+		"replay-keeps-copies":        "many-retries-on-both-sides",
+		"step-claims-all":            "crash-during-replay",
+		"no-rebuilt-base":            "bundle-of-merged-bases",
+		"reads-do-not-defer":         "sibling-is-deferred",
+		"strict-read-defers":         "sibling-is-deferred",
+		"context-covers-deferred":    "sibling-is-deferred",
+		"resolution-unmarked":        "partition-outlasts-log",
+		"siblings-expire-apart":      "renewal-across-partition",
+		"erased-before-renewal":      "renewal-across-partition",
+		"isolated-operation-stored":  "isolated-operation",
+		"no-deferred-writes":         "writes-from-other-side",
+		"no-bundles":                 "writes-from-other-side",
+		"bundle-value-used":          "writes-from-other-side",
+		"operation-on-awaited-write": "operation-meets-deferred-write",
 	}
 }
 

@@ -1,0 +1,71 @@
+package repair
+
+import (
+	"context"
+	"encoding/json"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/node/schema"
+	"dynamo/node/wire"
+)
+
+// hintReports answers health requests for members that have kept a hint since oldest, unless that is
+// zero.
+type hintReports struct {
+	oldest time.Time
+	down   bool
+}
+
+func (h *hintReports) Call(context.Context, string, wire.Message) (wire.Message, error) {
+	if h.down {
+		return nil, errUnreachable
+	}
+	var report schema.HealthReport
+	if !h.oldest.IsZero() {
+		report.Hints = []schema.HintsKept{{Count: 1, OldestSeconds: time.Since(h.oldest).Seconds()}}
+	}
+	b, err := json.Marshal(report)
+	return &wire.HealthReply{Report: b}, err
+}
+
+func TestLag(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := newCollector(t, 0, 0)
+		members := &hintReports{}
+		r.opts.Transport = members
+		const step = 5 * time.Second
+		for i, tt := range []struct {
+			name string
+			// pass completes an anti-entropy pass. hint and down are the members' state at the call.
+			pass, hint, down bool
+			want             time.Duration
+		}{
+			{name: "at the start", want: r.opts.SettleAfter},
+			{name: "without a pass", want: r.opts.SettleAfter},
+			{name: "after a pass", pass: true, want: 2 * step},
+			{name: "a hint appears", pass: true, hint: true, want: step},
+			{name: "the hint stays", pass: true, hint: true, want: step},
+			{name: "passes do not find the hint", pass: true, hint: true, want: 2 * step},
+			{name: "the hint is delivered after the pass", pass: true, want: 3 * step},
+			{name: "the next pass finds it", pass: true, down: true, want: step},
+			{name: "a member does not report", pass: true, down: true, want: 2 * step},
+		} {
+			if i > 0 {
+				time.Sleep(step)
+			}
+			if tt.pass {
+				r.exchanges.add(func(s *ExchangeStats) { s.CleanBegan = time.Now().Add(-time.Second) })
+			}
+			if members.down = tt.down; !tt.hint {
+				members.oldest = time.Time{}
+			} else if members.oldest.IsZero() {
+				members.oldest = time.Now()
+			}
+			if got := r.Lag(t.Context()); got != tt.want {
+				t.Errorf("%s: Lag = %v, want %v", tt.name, got, tt.want)
+			}
+		}
+	})
+}

@@ -1,0 +1,177 @@
+package drill
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"dynamo/node/sim"
+	"dynamo/node/sim/mirror"
+	"dynamo/node/sim/oracle"
+)
+
+// partitionDrills lists the drills in which deferred writes and long replays meet other features.
+func partitionDrills() []Drill {
+	longSettle := func(o *sim.Options) {
+		o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
+	}
+	return []Drill{
+		counterDrill("operation-meets-deferred-write", operationMeetsDeferredWrite, nil),
+		counterDrill("bundle-of-merged-bases", bundleOfMergedBases, longSettle),
+		counterDrill("deferred-write-in-listings", deferredWriteInListings, longSettle),
+		counterDrill("deferred-write-is-watched", deferredWriteIsWatched, longSettle),
+		counterDrill("crash-during-replay", crashDuringReplay, longSettle),
+		counterDrill("unmerged-key-is-counted", unmergedKeyIsCounted, func(o *sim.Options) { o.Config.Limits.HistoryBytes = 1 }),
+	}
+}
+
+// deferOneWrite leaves node 0 cut off with a count of 1, and a deferred write whose client has read an
+// operation of the other side. The exact count is 3.
+func (c *counter) deferOneWrite() {
+	c.put(0, c.get(0, 0), 1)
+	c.split()
+	c.send(1, incrementRequest("a/1"), http.StatusNoContent)
+	c.put(0, c.get(1, 2), 3)
+}
+
+// operationMeetsDeferredWrite retries an operation on the side that has its effect only in a deferred
+// write.
+func operationMeetsDeferredWrite(c *counter) {
+	c.deferOneWrite()
+	c.send(0, incrementRequest("a/1"), http.StatusNoContent)
+	c.get(0, 2)
+	c.heal()
+	c.expectHealed(3)
+}
+
+// bundleOfMergedBases defers enough writes for a bundle. Their clients have read a merged value that
+// no version stores.
+func bundleOfMergedBases(c *counter) {
+	equalChanges(c)
+	c.split()
+	c.increment(0, 9, 1)
+	c.increment(1, 9, writesToEvictPast)
+	const forked = 9 + writesToEvictPast
+	for _, token := range []string{c.get(1, forked), c.get(1, forked)} {
+		c.put(1, token, forked+1)
+	}
+	writes := 2 * c.limits.MaxSiblings
+	for range writes {
+		c.put(0, c.get(1, forked+2), forked+3)
+	}
+	c.get(0, 10)
+	c.heal()
+	c.expectHealed(forked + 3 + writes)
+}
+
+// deferredWriteInListings reads a key with a deferred write in all other ways than by GET.
+func deferredWriteInListings(c *counter) {
+	c.deferOneWrite()
+	list := "/v1/kv/" + oracle.Keyspace
+	request := func(q oracle.Request, status int, answer any) {
+		r := q.Send(c.ctx, c.c, c.nodes[0])
+		if r.Status != status {
+			c.violatef("%s %s: got %v, want %d", q.Method, q.Path, r, status)
+		} else if answer != nil {
+			c.check(json.Unmarshal(r.Body, answer))
+		}
+	}
+	expect := func(what string, r oracle.Response) {
+		if r.Deferred != 1 || string(r.Body) != `{"count":1}` {
+			c.violatef("%s has %s with %d deferred, want a count of 1 with 1 deferred", what, r.Body, r.Deferred)
+		}
+	}
+	var line oracle.Response
+	get := fmt.Appendf(nil, `{"op":"get","key":%q}`, c.path[len(list)+1:])
+	request(oracle.Request{Method: http.MethodPost, Path: list + "?r=1", ContentType: "application/x-ndjson", Body: get}, http.StatusOK, &line)
+	expect("the batch", line)
+	var page struct{ Keys [1]oracle.Response }
+	request(oracle.Request{Method: http.MethodGet, Path: list + "?r=1&values=true"}, http.StatusOK, &page)
+	expect("the listing", page.Keys[0])
+	request(oracle.Request{Method: http.MethodGet, Path: list + "?r=1&values=true&sloppy=false"}, http.StatusServiceUnavailable, nil)
+	var explanation struct{ Result struct{ Deferred []string } }
+	request(oracle.Request{Method: http.MethodGet, Path: "/v1/explain" + c.path[len("/v1/kv"):]}, http.StatusOK, &explanation)
+	if got := explanation.Result.Deferred; len(got) != 1 {
+		c.violatef("explain shows the deferred siblings %q, want one", got)
+	}
+	c.query += "&return=value"
+	if r := c.send(0, incrementRequest("b/1"), http.StatusOK); r.Deferred != 1 || string(r.Body) != `{"count":2}` {
+		c.violatef("return=value has %s with %d deferred, want a count of 2 with 1 deferred", r.Body, r.Deferred)
+	}
+	c.heal()
+	c.expectHealed(4)
+}
+
+// deferredWriteIsWatched has a watcher on the side with a quorum, where a write is deferred. No client
+// reads the key after the partition.
+func deferredWriteIsWatched(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	m := &mirror.Mirror{Keyspace: oracle.Keyspace}
+	w := &watcher{stage: c.stage, ctx: c.ctx, mirror: m, disconnect: func() {}}
+	w.connect(c.nodes[1])
+	defer w.disconnect()
+	c.split()
+	c.send(0, incrementRequest("a/1"), http.StatusNoContent)
+	c.put(1, c.get(0, 2), 3)
+	c.check(c.wait(c.ctx, detectionDelay))
+	c.heal()
+	c.check(c.wait(c.ctx, 2*detectionDelay))
+	differences, err := m.Compare(c.ctx, c.c.Node(c.nodes[1]))
+	if c.check(err); len(differences) > 0 {
+		c.violatef("the mirror differs: %s", differences[0])
+	}
+	c.expectHealed(3)
+}
+
+// crashDuringReplay cuts the power of the node that is replaying a long fork, after it has stored a
+// step. Slow links make the replay long.
+func crashDuringReplay(c *counter) {
+	const shared = 900
+	c.put(0, c.get(0, 0), 1)
+	c.split()
+	for via := range 2 {
+		for i := range shared {
+			c.send(via, incrementRequest(fmt.Sprint("a/", i)), http.StatusNoContent)
+		}
+		c.increment(via, 1+shared, 3-via) // node 0 replays the other side
+	}
+	for _, other := range c.nodes[1:] {
+		c.slow(c.nodes[0], other, 200*time.Millisecond, 200*time.Millisecond, 0)
+	}
+	c.c.Heal()
+	c.query = "?r=2"
+	c.check(c.until(c.ctx, convergeTimeout, "a replay stores a step", func() bool {
+		r := oracle.Request{Method: http.MethodGet, Path: c.path + c.query}.Send(c.ctx, c.c, c.nodes[0])
+		if r.Status == http.StatusMultipleChoices {
+			c.violatef("GET during the replay: %v", r)
+		}
+		return c.c.Node(c.nodes[0]).Requests().MergeStats().ReplaySteps > 0
+	}))
+	c.check(c.powerCut(c.ctx, c.nodes[0]))
+	c.heal()
+	c.expectHealed(1 + shared + 5)
+}
+
+// unmergedKeyIsCounted loses the history of a fork. The metric must show the key although nobody reads
+// it, and until a client has resolved it.
+func unmergedKeyIsCounted(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	c.split()
+	for via := range 2 {
+		c.increment(via, 1, writesToEvictPast)
+	}
+	c.awaitTrimming()
+	c.heal()
+	awaitGauge := func(want int) {
+		line := fmt.Appendf(nil, "dynamo_unmerged_keys{keyspace=%q} %d\n", oracle.Keyspace, want)
+		c.check(c.until(c.ctx, time.Minute, "the metrics have "+string(line), func() bool {
+			c.check(c.wait(c.ctx, time.Second))
+			return bytes.Contains(oracle.Request{Method: http.MethodGet, Path: "/metrics"}.Send(c.ctx, c.c, c.nodes[0]).Body, line)
+		}))
+	}
+	awaitGauge(1)
+	c.put(1, c.send(1, oracle.Request{Method: http.MethodGet}, http.StatusMultipleChoices).Context, 100)
+	awaitGauge(0)
+}
