@@ -78,7 +78,7 @@ func TestPutBatchMatchesPutRemembered(t *testing.T) {
 		want := o
 		for i, d := range b.Drafts {
 			var dot Dot
-			want, dot = want.PutWithHistory(Basis{Dots: assignDots(d.Seen, own, o.Context.Counter(own))}.normal(), own, d.Value)
+			want, dot = want.PutWithHistory(Basis{Dots: assignDots(d.Seen, draftDots(b.Drafts, own, o.Context))}.normal(), own, d.Value)
 			v := want.Versions[slices.IndexFunc(want.Versions, func(v Version) bool { return v.Dot() == dot })]
 			// A batch weighs a value against the previous draft and adds the base.
 			v.History.Weight, v.History.Change = minted[i].History.Weight, d.Change

@@ -1,10 +1,10 @@
 package drill
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"path"
 	"time"
 
 	"dynamo/node/sim"
@@ -69,6 +69,7 @@ func bundleOfMergedBases(c *counter) {
 // deferredWriteInListings reads a key with a deferred write in all other ways than by GET.
 func deferredWriteInListings(c *counter) {
 	c.deferOneWrite()
+	c.increment(0, 1, 1)
 	list := "/v1/kv/" + oracle.Keyspace
 	request := func(q oracle.Request, status int, answer any) {
 		r := q.Send(c.ctx, c.c, c.nodes[0])
@@ -79,12 +80,12 @@ func deferredWriteInListings(c *counter) {
 		}
 	}
 	expect := func(what string, r oracle.Response) {
-		if r.Deferred != 1 || string(r.Body) != `{"count":1}` {
-			c.violatef("%s has %s with %d deferred, want a count of 1 with 1 deferred", what, r.Body, r.Deferred)
+		if r.Deferred != 1 || string(r.Body) != `{"count":2}` {
+			c.violatef("%s has %s with %d deferred, want a count of 2 with 1 deferred", what, r.Body, r.Deferred)
 		}
 	}
 	var line oracle.Response
-	get := fmt.Appendf(nil, `{"op":"get","key":%q}`, c.path[len(list)+1:])
+	get := fmt.Appendf(nil, `{"op":"get","key":%q}`, path.Base(c.path))
 	request(oracle.Request{Method: http.MethodPost, Path: list + "?r=1", ContentType: "application/x-ndjson", Body: get}, http.StatusOK, &line)
 	expect("the batch", line)
 	var page struct{ Keys [1]oracle.Response }
@@ -97,11 +98,11 @@ func deferredWriteInListings(c *counter) {
 		c.violatef("explain shows the deferred siblings %q, want one", got)
 	}
 	c.query += "&return=value"
-	if r := c.send(0, incrementRequest("b/1"), http.StatusOK); r.Deferred != 1 || string(r.Body) != `{"count":2}` {
-		c.violatef("return=value has %s with %d deferred, want a count of 2 with 1 deferred", r.Body, r.Deferred)
+	if r := c.send(0, incrementRequest("b/1"), http.StatusOK); r.Deferred != 1 || string(r.Body) != `{"count":3}` {
+		c.violatef("return=value has %s with %d deferred, want a count of 3 with 1 deferred", r.Body, r.Deferred)
 	}
 	c.heal()
-	c.expectHealed(4)
+	c.expectHealed(5)
 }
 
 // deferredWriteIsWatched has a watcher on the side with a quorum, where a write is deferred. No client
@@ -154,8 +155,8 @@ func crashDuringReplay(c *counter) {
 	c.expectHealed(1 + shared + 5)
 }
 
-// unmergedKeyIsCounted loses the history of a fork. The metric must show the key although nobody reads
-// it, and until a client has resolved it.
+// unmergedKeyIsCounted loses the history of a fork. The pass behind dynamo_unmerged_keys must count
+// the key until a client has resolved it.
 func unmergedKeyIsCounted(c *counter) {
 	c.put(0, c.get(0, 0), 1)
 	c.split()
@@ -164,14 +165,12 @@ func unmergedKeyIsCounted(c *counter) {
 	}
 	c.awaitTrimming()
 	c.heal()
-	awaitGauge := func(want int) {
-		line := fmt.Appendf(nil, "dynamo_unmerged_keys{keyspace=%q} %d\n", oracle.Keyspace, want)
-		c.check(c.until(c.ctx, time.Minute, "the metrics have "+string(line), func() bool {
-			c.check(c.wait(c.ctx, time.Second))
-			return bytes.Contains(oracle.Request{Method: http.MethodGet, Path: "/metrics"}.Send(c.ctx, c.c, c.nodes[0]).Body, line)
-		}))
+	expect := func(want bool) {
+		if unmerged, _ := c.c.Node(c.nodes[0]).Requests().Checkpoint(c.ctx, oracle.Keyspace, []byte(path.Base(c.path))); unmerged != want {
+			c.violatef("the background pass counts the key as unmerged: %v, want %v", unmerged, want)
+		}
 	}
-	awaitGauge(1)
+	expect(true)
 	c.put(1, c.send(1, oracle.Request{Method: http.MethodGet}, http.StatusMultipleChoices).Context, 100)
-	awaitGauge(0)
+	expect(false)
 }
