@@ -80,6 +80,7 @@ func outcome(err error) string {
 func TestFailover(t *testing.T) {
 	for _, tc := range []struct{ call, steps, want string }{
 		{"get", "not_ready ok", "ok"},
+		{"get", "history_unreachable ok", "ok"},
 		{"get", "proxy ok", "ok"},
 		{"get", "not_ready proxy", "failed"},
 		{"get", "not_ready silent", "failed"},

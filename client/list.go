@@ -113,7 +113,7 @@ func valueFromJSON(a schema.Answer) Value {
 	v := Value{
 		Found:       a.Value != nil || len(a.Siblings) > 0,
 		ContentType: a.ContentType, Context: a.Context, ETag: a.ETag, Count: a.Count, Merged: a.Merged,
-		ResolverError: a.ResolverError, ResolverMessage: a.ResolverMessage, Inexact: a.Inexact,
+		ResolverError: a.ResolverError, ResolverMessage: a.ResolverMessage, Inexact: a.Inexact, Deferred: a.Deferred,
 		Expires: a.Expires.Truncate(time.Second), Meta: a.Meta,
 	}
 	if a.Value != nil {

@@ -241,5 +241,6 @@ async function mergeSiblings(value: Value, { merge }: UpdateOptions): Promise<Va
   if (!merge) throw new ConflictError(value);
   const [newest] = value.siblings.filter((s) => !s.deleted).sort((a, b) => b.time.getTime() - a.time.getTime());
   const merged = toBytes(await merge(value.siblings));
-  return new Value({ context: value.context, content_type: newest?.contentType, meta: newest?.meta }, merged);
+  const { context, deferred } = value;
+  return new Value({ context, deferred, content_type: newest?.contentType, meta: newest?.meta }, merged);
 }

@@ -17,12 +17,12 @@ export interface Sibling {
 }
 
 export interface WriteResult {
-  /** The context for the next write. After an operation, `put` accepts it only with `returnValue`. */
+  /** The context for the next write. After an operation, `put` accepts it only if `value` is set. */
   context?: string;
   /** The reason why versions were merged without their ancestor. */
   inexact?: string;
   expires?: Date;
-  /** The key after the write, with `returnValue`. */
+  /** The key after the write, with `returnValue`. It is missing if the node cannot merge the siblings yet. */
   value?: Value;
 }
 
@@ -37,6 +37,7 @@ export interface WireValue {
   expires?: string;
   meta?: Metadata;
   inexact?: string;
+  deferred?: number;
   resolver_error?: string;
   resolver_message?: string;
   siblings?: (WireValue & { time: string; deleted: boolean })[];
@@ -64,6 +65,8 @@ export class Value {
   readonly meta: Metadata;
   /** The reason why versions were merged without their ancestor. */
   readonly inexact?: string;
+  /** The number of siblings that are left out until unreachable nodes return. */
+  readonly deferred: number;
   readonly resolverError?: string;
   readonly resolverMessage?: string;
   readonly #bytes?: Uint8Array;
@@ -85,6 +88,7 @@ export class Value {
     this.expires = decodeDate(wire.expires);
     this.meta = wire.meta ?? {};
     this.inexact = wire.inexact;
+    this.deferred = wire.deferred ?? 0;
     this.resolverError = wire.resolver_error;
     this.resolverMessage = wire.resolver_message;
   }
@@ -119,6 +123,7 @@ export function decodeValue({ status, headers, body }: Reply): Value {
     etag: header('etag'),
     expires: header('x-dynamo-expires'),
     inexact: header('x-dynamo-inexact'),
+    deferred: Number(header('x-dynamo-deferred') ?? 0),
     meta: Object.fromEntries(meta),
   };
   if (status === 200) return new Value({ ...wire, content_type: header('content-type') }, body);

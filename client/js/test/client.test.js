@@ -120,3 +120,39 @@ test('a failure to connect stores nothing', async (t) => {
   cause = { ...noRoute, syscall: 'read' };
   await assert.rejects(client.put('ks', 'k', 'v'), UndecidedError);
 });
+
+/** Makes fetch return the given responses in turn. Returns the hosts that were asked. */
+function script(t, ...responses) {
+  const hosts = [];
+  t.mock.method(globalThis, 'fetch', async (url) => {
+    const { body = null, status = 200, headers } = responses[hosts.length];
+    hosts.push(new URL(url).host);
+    return new Response(body, { status, headers: { 'x-dynamo-node': 'n1', ...headers } });
+  });
+  return hosts;
+}
+
+test('values have the number of deferred siblings', async (t) => {
+  const { client } = await connect(t);
+  const listing = JSON.stringify({ keys: [{ key: 'k', value_base64: 'MQ==', deferred: 3 }], next: null });
+  script(t, { body: '1' }, { body: '1', headers: { 'x-dynamo-deferred': '2' } }, { body: listing });
+  assert.equal((await client.get('ks', 'k')).deferred, 0);
+  assert.equal((await client.get('ks', 'k')).deferred, 2);
+  assert.equal((await client.scan('ks', { values: true }).next()).value.value.deferred, 3);
+});
+
+test('a write can succeed without the requested value', async (t) => {
+  const { client } = await connect(t);
+  script(t, { status: 204, headers: { 'x-dynamo-context': 'next' } });
+  const { context, value } = await client.apply('ks', 'k', {}, { returnValue: true });
+  assert.deepEqual([context, value], ['next', undefined]);
+});
+
+test('a read that a node cannot merge goes to the next endpoint', async (t) => {
+  const client = new Client({ endpoints: [1, 2, 3].map((port) => `http://127.0.0.1:${port}`) });
+  const headers = { 'content-type': 'application/problem+json' };
+  const refusal = (code) => ({ status: 503, headers, body: JSON.stringify({ code, detail: '' }) });
+  const hosts = script(t, refusal('history_unreachable'), refusal('not_ready'), { body: 'v' });
+  assert.equal((await client.get('ks', 'k')).text(), 'v');
+  assert.equal(new Set(hosts).size, 3);
+});

@@ -41,6 +41,8 @@ class Value:
     """The reason why versions were merged without their ancestor."""
     resolver_error: str | None
     resolver_message: str | None
+    deferred: int = 0
+    """The number of siblings that are left out until unreachable nodes return."""
 
     @property
     def found(self) -> bool:
@@ -63,13 +65,14 @@ class Value:
 
 @dataclass(frozen=True)
 class WriteResult:
-    """The response to a write. value is set only with return_value."""
+    """The response to a write."""
 
     context: str | None
-    """For the next write. After an operation, put accepts it only with return_value."""
+    """For the next write. After an operation, put accepts it only if value is set."""
     inexact: str | None
     expires: datetime | None
     value: Value | None
+    """The key after the write, with return_value. It is None if the node cannot merge the siblings yet."""
 
 
 class Entry(NamedTuple):
@@ -117,6 +120,7 @@ def value_from_json(wire: dict[str, Any]) -> Value:
         inexact=wire.get("inexact"),
         resolver_error=wire.get("resolver_error"),
         resolver_message=wire.get("resolver_message"),
+        deferred=wire.get("deferred", 0),
     )
 
 
@@ -131,6 +135,7 @@ def decode_value(reply: Reply) -> Value:
         etag=headers.get("etag"),
         expires=parsedate_to_datetime(expires) if expires else None,
         inexact=headers.get("x-dynamo-inexact"),
+        deferred=int(headers.get("x-dynamo-deferred", 0)),
         meta={
             name.removeprefix(META_PREFIX): text.encode("latin-1").decode()
             for name, text in headers.items()

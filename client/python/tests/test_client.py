@@ -3,11 +3,12 @@
 import multiprocessing
 import socket
 import unittest
+from unittest import mock
 
 from dynamo_client import Client, DynamoError, UndecidedError
 from dynamo_client._names import NamePool
-from dynamo_client._transport import Request
-from dynamo_client._value import key_from_json
+from dynamo_client._transport import Endpoint, Request
+from dynamo_client._value import Reply, key_from_json
 
 
 class ClientTest(unittest.TestCase):
@@ -45,6 +46,30 @@ class ClientTest(unittest.TestCase):
     def test_binary_key_round_trip(self):
         key = key_from_json({"key_base64": "/w=="})
         self.assertEqual(Request("GET", [key], {"prefix": key}).target(), "/v1/%FF?prefix=%FF")
+
+    def test_deferred_count(self):
+        replies = [
+            Reply(200, {}, b"1"),
+            Reply(200, {"x-dynamo-deferred": "2"}, b"1"),
+            Reply(200, {}, b'{"keys":[{"key":"k","value_base64":"MQ==","deferred":3}],"next":null}'),
+        ]
+        with mock.patch.object(Endpoint, "send", side_effect=replies):
+            self.assertEqual(self.client.get("ks", "k").deferred, 0)
+            self.assertEqual(self.client.get("ks", "k").deferred, 2)
+            self.assertEqual([entry.value.deferred for entry in self.client.scan("ks", values=True)], [3])
+
+    def test_write_succeeds_without_requested_value(self):
+        with mock.patch.object(Endpoint, "send", return_value=Reply(204, {"x-dynamo-context": "next"}, b"")):
+            result = self.client.apply("ks", "k", {}, return_value=True)
+        self.assertEqual((result.context, result.value), ("next", None))
+
+    def test_unmerged_read_goes_to_next_endpoint(self):
+        client = Client([f"http://127.0.0.1:{port}" for port in (1, 2, 3)])
+        refusals = [DynamoError(code, "", 503) for code in ("history_unreachable", "not_ready")]
+        replies = [*refusals, Reply(200, {}, b"v")]
+        with mock.patch.object(Endpoint, "send", autospec=True, side_effect=replies) as send:
+            self.assertEqual(client.get("ks", "k").text(), "v")
+        self.assertEqual(len({call.args[0].url for call in send.call_args_list}), 3)
 
     def test_forked_process_has_its_own_names(self):
         fork = multiprocessing.get_context("fork")
