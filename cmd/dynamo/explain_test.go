@@ -16,6 +16,20 @@ func TestExplainPrintsChanges(t *testing.T) {
 		{`{"changes":{"steps":[{"sides":[{"dots":["a:1"],"preview":"1"}]}]}}`, "base: unknown\n  a:1\n    1\n  failed\n"},
 		{`{"changes":{"writes":[{"base":{"deleted":true},"value":{"diff":[{"after":"1"}]}}]}}`, "base: no value\n    added 1\n"},
 		{`{"result":{"merge":{"inexact":"legacy","detail":"why\u001b"}}}`, ", inexact (legacy)\n  \"why\\x1b\"\n"},
+		{`{"replicas":[{"versions":[{"kind":"write","deferred":true}]}]}`, "  deferred write\n"},
+		{`{"replicas":[{"versions":[{"kind":"bundle","deferred":true,"resolver":"ab"}]}]}`, "  bundle of deferred writes\n"},
+		{
+			`{"result":{"status":200,"siblings":1,"deferred":["a:1","a:2"]}}`,
+			"returns 200 with 1 sibling(s)\n  deferred until unreachable nodes return: a:1 a:2\n",
+		},
+		{
+			`{"result":{"status":503,"replay":900,"merge":{"outcome":"pending"}}}`,
+			"returns 503 not_ready: the siblings are being merged, 900 version(s) remain\n",
+		},
+		{
+			`{"result":{"status":503,"merge":{"outcome":"history_unreachable","detail":"why"}}}`,
+			"returns 503 (history_unreachable): the siblings cannot be merged yet\n  why\n",
+		},
 		{`{"changes_hidden":true}`, "require a token with the role admin"},
 	} {
 		n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/explain/ks/k": respondWith(c.answer)})

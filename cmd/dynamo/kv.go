@@ -125,6 +125,9 @@ func warnInexact(c *cobra.Command, reason string) {
 // showValue prints the result of a read.
 func showValue(c *cobra.Command, o output, v client.Value) error {
 	warnInexact(c, v.Inexact)
+	if v.Deferred > 0 {
+		fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: %d deferred sibling(s) are left out until unreachable nodes return\n", v.Deferred)
+	}
 	switch {
 	case o == outputJSON:
 		return printValue(c, v)
@@ -220,10 +223,11 @@ func printValue(c *cobra.Command, v client.Value) error {
 		ResolverMessage string           `json:"resolver_message,omitempty"`
 		Siblings        []client.Sibling `json:"siblings,omitempty"`
 		Inexact         string           `json:"inexact,omitempty"`
+		Deferred        int              `json:"deferred,omitempty"`
 		Expires         time.Time        `json:"expires,omitzero"`
 		Meta            client.Metadata  `json:"meta,omitempty"`
 	}
-	if err := printJSON(c, value{v.Found, v.Bytes, v.ContentType, v.Context, v.ETag, v.Count, v.Merged, v.ResolverError, v.ResolverMessage, v.Siblings, v.Inexact, v.Expires, v.Meta}); err != nil {
+	if err := printJSON(c, value{v.Found, v.Bytes, v.ContentType, v.Context, v.ETag, v.Count, v.Merged, v.ResolverError, v.ResolverMessage, v.Siblings, v.Inexact, v.Deferred, v.Expires, v.Meta}); err != nil {
 		return err
 	}
 	if !v.Found {

@@ -19,7 +19,11 @@ func TestKVUpdate(t *testing.T) {
 		"POST /v1/kv/ks/k":    echo,
 		"PATCH /v1/kv/ks/p":   echo,
 		"POST /v1/kv/ks/gone": respondWithProblem(404, "not_found"),
-		"POST /v1/kv/ks/bad":  respondWithProblem(422, "operation_refused"),
+		"POST /v1/kv/ks/late": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Dynamo-Context", "next")
+			w.WriteHeader(http.StatusNoContent)
+		},
+		"POST /v1/kv/ks/bad": respondWithProblem(422, "operation_refused"),
 	})
 	for _, tc := range []struct {
 		args            string
@@ -31,6 +35,8 @@ func TestKVUpdate(t *testing.T) {
 		{"p {} --patch", 0, "{}", "application/merge-patch+json\n", ""},
 		{"k {} --return-value --idempotency-key me/7 --context tok", 0, "{}", "me/7 tok", ""},
 		{"gone {} --return-value", 0, "{}", "", "the operation was applied"},
+		{"late {} --return-value", 0, "{}", "", "cannot be merged yet"},
+		{"late {} --return-value -o json", 0, "{}", "{\n  \"context\": \"next\"\n}\n", "cannot be merged yet"},
 		{"bad {}", 1, "{}", "", "operation_refused"},
 		{"p {} --patch --content-type a/b", 2, "", "", "cannot be combined"},
 	} {
@@ -49,6 +55,18 @@ func TestKVWarnsOfInexactMerges(t *testing.T) {
 		}})
 		code, out, errs := n.cli(t, strings.Fields("kv "+args+" -o json")...)
 		if code != 0 || !strings.Contains(out, `"inexact": "legacy"`) || !strings.Contains(errs, "warning: inexact merge (legacy)") {
+			t.Errorf("%s: exit %d, stdout %q, stderr %q", args, code, out, errs)
+		}
+	}
+}
+
+func TestKVWarnsOfDeferredSiblings(t *testing.T) {
+	for method, args := range map[string]string{"GET": "get ks k", "POST": "update ks k {} --return-value"} {
+		n := newFakeNode(t, map[string]http.HandlerFunc{method + " /v1/kv/ks/k": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Dynamo-Deferred", "2")
+		}})
+		code, out, errs := n.cli(t, strings.Fields("kv "+args+" -o json")...)
+		if code != 0 || !strings.Contains(out, `"deferred": 2`) || !strings.Contains(errs, "warning: 2 deferred sibling(s)") {
 			t.Errorf("%s: exit %d, stdout %q, stderr %q", args, code, out, errs)
 		}
 	}
