@@ -102,6 +102,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps refusing writes or showing siblings because no exact merge is possible"
           runbook: docs/exact-merges.md#limits
+      # The gauge is updated every 5 to 15 minutes, so at least two passes must have found such a key.
+      - alert: DynamoKeysUnmerged
+        expr: sum without (instance) (dynamo_unmerged_keys) > 0 unless ignoring (keyspace) count without (instance, member) (dynamo_member_reachable == 0)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} key(s) of {{ $labels.keyspace }} stay at status 300 although all members are reachable"
+          runbook: docs/monitoring.md#keys-that-stay-at-status-300
       - alert: DynamoMergesFail
         expr: increase(dynamo_merge_failures_total{path=~"read|collapse|write"}[15m]) > 0
         for: 5m

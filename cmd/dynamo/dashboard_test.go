@@ -46,6 +46,8 @@ func TestDashboard(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := newProcesses(t, 4)
+	// Unmerged keys are counted after a tenth of settle_after.
+	p.setLimits(map[string]string{"settle_after": "1m", "context_lifetime": "30s"})
 	p.Start()
 	p.WaitReady()
 	testcluster.Eventually(t, "replicas are compared", func() error {
