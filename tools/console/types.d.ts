@@ -154,6 +154,7 @@ declare namespace Api {
     sibling_count: number;
     siblings?: Sibling[];
     merged?: string;
+    deferred?: number;
   }
   interface Listing {
     keys: Entry[];
@@ -162,6 +163,7 @@ declare namespace Api {
   interface Version {
     dots: string[];
     kind?: string;
+    deferred?: boolean;
     replaced?: string[];
     time: string;
     deleted: boolean;
@@ -212,6 +214,8 @@ declare namespace Api {
       status: number;
       siblings: number;
       merge?: { resolver: string; outcome: string; micros?: number; inexact?: string; detail?: string };
+      deferred?: string[];
+      replay?: number;
     };
     changes?: { steps?: Step[]; steps_omitted?: number; writes?: Write[] };
     changes_hidden?: boolean;

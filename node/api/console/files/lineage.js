@@ -8,7 +8,7 @@
  * @property {string[]} [replaced] dots that it replaced, as runs
  * @property {string} label node that coordinated the write and its counter
  * @property {string} name D1, D2, … in the order of observation
- * @property {string} [kind] write, checkpoint, no-context or resolution
+ * @property {string} [kind] write, checkpoint, no-context, resolution or bundle
  * @property {string} time
  * @property {number} size
  * @property {boolean} deleted
