@@ -42,14 +42,3 @@ func TestDeferredCount(t *testing.T) {
 	}
 	check("batch", results[0].Value, nil)
 }
-
-func TestReturnValueWithoutValue(t *testing.T) {
-	c := serve(t, func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set(HeaderContext, "next")
-		w.WriteHeader(http.StatusNoContent)
-	})
-	r, err := c.Apply(t.Context(), "ks", "k", []byte("{}"), CallOptions{ReturnValue: true})
-	if err != nil || r.Context != "next" || r.Value != nil {
-		t.Errorf("got %+v, %v; want a context and no value", r, err)
-	}
-}

@@ -14,7 +14,7 @@ import (
 // Result is the response to a write.
 type Result struct {
 	// Context is the causal context to pass to the next write. The context returned by an operation,
-	// such as Apply, is valid only for another operation, unless Value is set.
+	// such as Apply, is valid only for another operation, unless CallOptions.ReturnValue was set.
 	Context string
 	// Inexact is set if concurrent versions were merged without their common ancestor, so that changes
 	// may have been overridden. It holds the reason, such as "no-context".
@@ -24,8 +24,7 @@ type Result struct {
 	Quorum string
 	// Expires is when the value expires, rounded down to a second, or zero if it never does.
 	Expires time.Time
-	// Value is the key after the write if CallOptions.ReturnValue was set, and nil otherwise. It is also
-	// nil if the write has succeeded, but the node cannot merge the key's siblings yet.
+	// Value is the key after the write if CallOptions.ReturnValue was set, and nil otherwise.
 	Value *Value
 }
 
@@ -132,7 +131,7 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 // decodeResult converts the outcome of the write r.
 func decodeResult(r Request, resp *Response, err error) (Result, error) {
 	switch {
-	case r.Query.Has("return") && (err != nil || resp.Status != http.StatusNoContent):
+	case r.Query.Has("return"):
 		v, err := decodeValue(resp, err)
 		if err != nil {
 			return Result{}, err

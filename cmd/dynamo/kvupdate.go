@@ -49,12 +49,6 @@ takes effect once. If its outcome is still unknown then, the error names the
 			if err != nil {
 				return err
 			}
-			if result.Value == nil && f.ReturnValue {
-				fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: the operation was applied, but the key's siblings cannot be merged yet; read the value later")
-				if r.output != outputJSON {
-					return nil // a script would take the context for the value
-				}
-			}
 			if result.Value == nil {
 				return printResult(c, r.output, result)
 			}

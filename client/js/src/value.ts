@@ -17,12 +17,12 @@ export interface Sibling {
 }
 
 export interface WriteResult {
-  /** The context for the next write. After an operation, `put` accepts it only if `value` is set. */
+  /** The context for the next write. After an operation, `put` accepts it only with `returnValue`. */
   context?: string;
   /** The reason why versions were merged without their ancestor. */
   inexact?: string;
   expires?: Date;
-  /** The key after the write, with `returnValue`. It is missing if the node cannot merge the siblings yet. */
+  /** The key after the write, with `returnValue`. */
   value?: Value;
 }
 

@@ -141,13 +141,6 @@ test('values have the number of deferred siblings', async (t) => {
   assert.equal((await client.scan('ks', { values: true }).next()).value.value.deferred, 3);
 });
 
-test('a write can succeed without the requested value', async (t) => {
-  const { client } = await connect(t);
-  script(t, { status: 204, headers: { 'x-dynamo-context': 'next' } });
-  const { context, value } = await client.apply('ks', 'k', {}, { returnValue: true });
-  assert.deepEqual([context, value], ['next', undefined]);
-});
-
 test('a read that a node cannot merge goes to the next endpoint', async (t) => {
   const client = new Client({ endpoints: [1, 2, 3].map((port) => `http://127.0.0.1:${port}`) });
   const headers = { 'content-type': 'application/problem+json' };

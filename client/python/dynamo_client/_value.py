@@ -65,14 +65,13 @@ class Value:
 
 @dataclass(frozen=True)
 class WriteResult:
-    """The response to a write."""
+    """The response to a write. value is set only with return_value."""
 
     context: str | None
-    """For the next write. After an operation, put accepts it only if value is set."""
+    """For the next write. After an operation, put accepts it only with return_value."""
     inexact: str | None
     expires: datetime | None
     value: Value | None
-    """The key after the write, with return_value. It is None if the node cannot merge the siblings yet."""
 
 
 class Entry(NamedTuple):

@@ -58,11 +58,6 @@ class ClientTest(unittest.TestCase):
             self.assertEqual(self.client.get("ks", "k").deferred, 2)
             self.assertEqual([entry.value.deferred for entry in self.client.scan("ks", values=True)], [3])
 
-    def test_write_succeeds_without_requested_value(self):
-        with mock.patch.object(Endpoint, "send", return_value=Reply(204, {"x-dynamo-context": "next"}, b"")):
-            result = self.client.apply("ks", "k", {}, return_value=True)
-        self.assertEqual((result.context, result.value), ("next", None))
-
     def test_unmerged_read_goes_to_next_endpoint(self):
         client = Client([f"http://127.0.0.1:{port}" for port in (1, 2, 3)])
         refusals = [DynamoError(code, "", 503) for code in ("history_unreachable", "not_ready")]

@@ -34,7 +34,7 @@ func describeParameters() object {
 		{"query", "r", quorum, "The read quorum; by default the keyspace's."},
 		{"query", "resolve", flag, "If false, return siblings without merging them."},
 		{"query", "retry", flag, "Compile a module again that exceeded the limits before."},
-		{"query", "return", enum("value"), "Respond like a read, or with 204 if the write is stored but the key's siblings cannot be merged yet."},
+		{"query", "return", enum("value"), "Respond like a read."},
 		{"query", "shared_context", flag, "Return contexts with which equal writes count as one change."},
 		{"query", "since", text, "The cursor to resume from."},
 		{"query", "sloppy", flag, "If false, only primaries count toward the quorum."},
