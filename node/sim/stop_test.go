@@ -1,0 +1,188 @@
+package sim
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/peer"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+	"dynamo/plugins"
+)
+
+// stopCluster is a cluster of five nodes in which a test can wait for a granted claim.
+type stopCluster struct {
+	*Cluster
+	// primaries are those of the key "k", and outsider is not one of them.
+	primaries []string
+	outsider  string
+	// claimed receives the nodes that are granted a claim.
+	claimed chan string
+}
+
+func withStopCluster(t *testing.T, f func(t *testing.T, c stopCluster)) {
+	t.Helper()
+	var claimed chan string
+	o := Options{Config: Config(5, 16, builtinKeyspace("cart", true)), Builtins: plugins.Module, LawRounds: 1}
+	o.Config.Limits.ResolverTimeout = time.Minute
+	o.OnMessage = func(_, to string, m, request wire.Message) {
+		if request != nil && request.Kind() == wire.KindClaim && m.Kind() == wire.KindAck {
+			claimed <- to
+		}
+	}
+	withCluster(t, o, func(t *testing.T, c *Cluster) {
+		claimed = make(chan string, 1000) // on virtual time
+		s := stopCluster{Cluster: c, claimed: claimed}
+		requireNoErrors(t, s.increment(t, "n1")) // activates format 3
+		e, err := c.Node("n1").Requests().Explain(t.Context(), "ks", []byte("k"))
+		requireNoErrors(t, err)
+		for _, r := range e.Replicas[:3] {
+			s.primaries = append(s.primaries, r.Node)
+		}
+		s.outsider = slices.DeleteFunc(otherNodes(c, ""), func(id string) bool { return slices.Contains(s.primaries, id) })[0]
+		c.Network.SetFaults(peer.Faults{MinDelay: 10 * time.Millisecond, MaxDelay: 11 * time.Millisecond})
+		for len(claimed) > 0 {
+			<-claimed
+		}
+		f(t, s)
+	})
+}
+
+func (c stopCluster) send(t *testing.T, via string, req coordinator.WriteRequest) error {
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	req.Keyspace, req.Key = "ks", []byte("k")
+	_, err := c.Node(via).Requests().Write(ctx, req)
+	return err
+}
+
+func (c stopCluster) increment(t *testing.T, via string) error {
+	return c.send(t, via, coordinator.WriteRequest{Operation: true, Value: causal.Value{Bytes: []byte(`{"add":{"tea":1}}`)}})
+}
+
+// nextClaim waits until a node is granted a claim, and returns that node.
+func (c stopCluster) nextClaim(t *testing.T) string {
+	t.Helper()
+	select {
+	case id := <-c.claimed:
+		return id
+	case <-time.After(time.Second):
+		t.Fatal("no write was claimed")
+		return ""
+	}
+}
+
+func (c stopCluster) stop(t *testing.T, id string) {
+	t.Helper()
+	began := time.Now()
+	if err := c.Stop(t.Context(), id); err != nil || time.Since(began) > 6*time.Second {
+		t.Errorf("stopping %s took %v with error %v, want at most 6s", id, time.Since(began), err)
+	}
+}
+
+// A node that stops gracefully answers the writes that it has claimed, and others take the rest.
+func TestStopAnswersClaimedWrites(t *testing.T) {
+	for name, write := range map[string]func(t *testing.T, c stopCluster) error{
+		"put": func(t *testing.T, c stopCluster) error {
+			return c.send(t, c.outsider, coordinator.WriteRequest{Value: causal.Value{Bytes: []byte(cartOf(1))}})
+		},
+		"operation": func(t *testing.T, c stopCluster) error { return c.increment(t, c.outsider) },
+		"batch": func(t *testing.T, c stopCluster) error {
+			req := coordinator.WriteRequest{Keyspace: "ks", Key: []byte("k"), Value: causal.Value{Bytes: []byte(cartOf(1))}}
+			r := c.Node(c.outsider).Requests().WriteMany(t.Context(), []coordinator.WriteRequest{req})[0]
+			if r.Alone {
+				return c.send(t, c.outsider, req)
+			}
+			return r.Err
+		},
+	} {
+		for _, writers := range []int{1, 50} {
+			t.Run(fmt.Sprint(name, "/", writers), func(t *testing.T) {
+				withStopCluster(t, func(t *testing.T, c stopCluster) {
+					var wg sync.WaitGroup
+					for i := range writers {
+						wg.Go(func() {
+							time.Sleep(time.Duration(i) * 3 * time.Millisecond)
+							if err := write(t, c); err != nil {
+								t.Errorf("write %d: %v", i, err)
+							}
+						})
+					}
+					c.stop(t, c.nextClaim(t))
+					wg.Wait()
+					if name == "operation" {
+						c.wantCount(t, 1+writers, 1+writers)
+					}
+				})
+			})
+		}
+	}
+}
+
+func (c stopCluster) wantCount(t *testing.T, least, most int) {
+	t.Helper()
+	got := get(t, t.Context(), c.Cluster, c.outsider, "ks", "k", coordinator.Options{})
+	var cart struct{ Items map[string]int }
+	if err := json.Unmarshal(got.Value.Bytes, &cart); err != nil || cart.Items["tea"] < least || cart.Items["tea"] > most {
+		t.Errorf("got %s, want %d to %d teas", got.Value.Bytes, least, most)
+	}
+}
+
+// A stop does not wait until the deadline of a write that the node has passed on to a slow node.
+func TestStopAbandonsSlowForward(t *testing.T) {
+	withStopCluster(t, func(t *testing.T, c stopCluster) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		via := c.primaries[1]
+		wg.Go(func() {
+			if err := c.increment(t, via); !isCode(err, problem.QuorumUnmet) {
+				t.Errorf("got %v, want quorum_unmet", err)
+			}
+		})
+		holder := c.nextClaim(t)
+		c.Network.Hold(holder)
+		defer c.Network.Release(holder)
+		c.stop(t, via)
+	})
+}
+
+// Operations that still wait in the queue when the node gives up have stored nothing there, so
+// another node applies them.
+func TestStopHandsOverQueuedOperations(t *testing.T) {
+	withStopCluster(t, func(t *testing.T, c stopCluster) {
+		// Every batch waits for its read quorum, so the queue outlasts the stop.
+		host, slow := c.primaries[0], peer.Faults{MinDelay: 200 * time.Millisecond, MaxDelay: 201 * time.Millisecond}
+		for _, id := range c.primaries[1:] {
+			c.Network.SetLink(id, host, slow)
+		}
+		const writers = 900
+		var wg sync.WaitGroup
+		var unknown atomic.Int64
+		for range writers {
+			wg.Go(func() {
+				if err := c.increment(t, c.outsider); isCode(err, problem.QuorumUnmet) {
+					unknown.Add(1)
+				} else if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		for range writers {
+			c.nextClaim(t)
+		}
+		c.stop(t, host)
+		wg.Wait()
+		if n := unknown.Load(); n > 2*64 {
+			t.Errorf("%d operations have an unknown outcome, want at most two batches", n)
+		}
+		c.wantCount(t, 1+writers-int(unknown.Load()), 1+writers)
+	})
+}
