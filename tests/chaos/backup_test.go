@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/url"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/node/sim/history"
 	"dynamo/tests/testcluster"
 )
 
@@ -52,15 +52,7 @@ type backups struct {
 }
 
 func newBackups(r *run) *backups {
-	for _, req := range []client.Request{
-		{Method: "PUT", Path: client.Path("keyspaces", backedUp), Body: []byte(`{"conflict":"siblings","ancestors":true}`)},
-		{
-			Method: "PUT", Path: client.Path("keyspaces", backedUp, "resolver"), Body: []byte(`{"n":"sum"}`),
-			Header: map[string][]string{"Content-Type": {"application/json"}},
-		},
-	} {
-		testcluster.Eventually(r.t, req.Path, func() error { return r.c.servers[0].client.JSON(r.t.Context(), req, nil) })
-	}
+	r.createCounters(backedUp)
 	return &backups{run: r, dir: filepath.Join(r.c.Dir, "backups"), keys: make([]keyHistory, 1)}
 }
 
@@ -70,7 +62,9 @@ func (b *backups) locked(f func()) {
 	f()
 }
 
-func (b *backups) start(ctx context.Context, wg *sync.WaitGroup) {
+func (b *backups) work(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for i := range backupWriters {
 		u := &user{run: b.run, r: rand.New(rand.NewPCG(b.run.seed, uint64(1000+i)))}
 		key := 0
@@ -85,27 +79,30 @@ func (b *backups) start(ctx context.Context, wg *sync.WaitGroup) {
 			})
 		})
 	}
-	wg.Go(func() {
-		for ; ctx.Err() == nil; <-time.After(500 * time.Millisecond) {
-			if err := b.take(ctx); err != nil { // the end of the storm kills a running command
-				b.failed++
-			}
+	// The first backup may outlast the storm, so that there is always one to check.
+	first, cancel := context.WithTimeout(context.WithoutCancel(ctx), testcluster.Timeout)
+	defer cancel()
+	for limit := first; limit.Err() == nil; <-time.After(500 * time.Millisecond) {
+		if err := b.take(limit); err != nil { // the end of the storm kills a running command
+			b.failed++
+		} else {
+			limit = ctx
 		}
-	})
+	}
 }
 
 func (b *backups) write(u *user, key int, remove bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	req := client.Request{Method: "DELETE", Path: client.Path("kv", backedUp, fmt.Sprint(key)), Query: url.Values{"sloppy": {"false"}}}
 	b.locked(func() {
 		if b.keys[key].deleteSent = remove; !remove {
-			req.Method, req.Body = "POST", []byte(`{"add":{"n":1}}`)
+			req.Method, req.Body = "POST", []byte(increment)
 			b.keys[key].sent++
 		}
 	})
-	servers := b.run.c.servers
-	if _, err := servers[u.r.IntN(len(servers))].client.Do(ctx, req); err == nil {
+	via := u.randomServer()
+	if _, err := via.client.Do(ctx, req); b.run.outcome(req.Method+" "+req.Path+" via "+via.ID, err) == history.Acked {
 		b.locked(func() {
 			if b.keys[key].deleteAcked = remove; !remove {
 				b.keys[key].acked++
@@ -114,25 +111,16 @@ func (b *backups) write(u *user, key int, remove bool) {
 	}
 }
 
-func (b *backups) command(ctx context.Context, args ...string) (stdout []byte, stderr string, err error) {
-	var log bytes.Buffer
-	cmd := exec.CommandContext(ctx, b.run.c.Binary, args...)
-	cmd.Stderr = &log
-	if stdout, err = cmd.Output(); err != nil {
-		err = fmt.Errorf("dynamo %s: %w: %s", args[0], err, &log)
-	}
-	return stdout, log.String(), err
-}
-
 func (b *backups) take(ctx context.Context) error {
 	c := b.run.c
 	args := []string{"backup", b.dir, "-o", "json", "--ca=" + c.caFile}
-	for i := range c.servers {
-		args = append(args, "--endpoint", c.servers[(i+len(b.points))%len(c.servers)].URL())
+	members := c.members()
+	for i := range members {
+		args = append(args, "--endpoint", members[(i+len(b.points)+b.failed)%len(members)].URL())
 	}
 	var p restorePoint
 	b.locked(func() { p.before = slices.Clone(b.keys) })
-	out, warnings, err := b.command(ctx, args...)
+	out, warnings, err := b.run.c.command(ctx, args...)
 	if err != nil {
 		return err
 	}
@@ -148,13 +136,17 @@ func (b *backups) take(ctx context.Context) error {
 func (b *backups) check(ctx context.Context) {
 	t, during := b.run.t, len(b.points)
 	must := func(args ...string) []byte {
-		out, _, err := b.command(ctx, args...)
+		out, _, err := b.run.c.command(ctx, args...)
 		if err != nil {
 			t.Error(err)
 		}
 		return out
 	}
 	testcluster.Eventually(t, "backup after the storm", func() error { return b.take(ctx) })
+	if during == 0 {
+		t.Error("no backup was completed during the storm")
+	}
+	b.points[during].unmerged = false // the cluster is healthy, so the store must merge all siblings
 	must("backup", "verify", b.dir)
 	target := testcluster.New(t, testcluster.Config{Binary: b.run.c.Binary, Name: "restored", Nodes: testcluster.Nodes(t, 2)})
 	defer target.Close()
@@ -169,8 +161,8 @@ func (b *backups) check(ctx context.Context) {
 	}
 	must("restore", b.dir, endpoint)
 	b.checkPoint(ctx, target.Client(), backedUp, b.points[during])
-	for _, keyspace := range []string{sets, plain, newest} {
-		want := must("export", keyspace, "--endpoint", b.run.c.servers[0].URL(), "--ca="+b.run.c.caFile)
+	for _, keyspace := range b.run.keyspaces {
+		want := must("export", keyspace, "--endpoint", b.run.c.members()[0].URL(), "--ca="+b.run.c.caFile)
 		if got := must("export", keyspace, endpoint); !bytes.Equal(got, want) {
 			t.Errorf("the restored keyspace %s differs from the original:\n%.2000s\nwant\n%.2000s", keyspace, got, want)
 		}

@@ -30,9 +30,10 @@ func TestCompareSums(t *testing.T) {
 	}
 }
 
-// A plan is determined by its seed and spans the whole run. No other fault overlaps a wipe.
+// A plan is determined by its seed and spans the whole run. No other fault overlaps a wipe or the start
+// of a membership change.
 func TestPlan(t *testing.T) {
-	ids := []string{"n1", "n2", "n3", "n4", "n5"}
+	ids := []string{"n1", "n2", "n3", "n4", "n5", "n6"}
 	for seed := range uint64(200) {
 		draw := func() []fault { return plan(rand.New(rand.NewPCG(seed, 0)), time.Minute, ids, true) }
 		faults := draw()
@@ -43,14 +44,32 @@ func TestPlan(t *testing.T) {
 			t.Errorf("seed %d: got %d faults, the last at %v; want at least 10, the last at 40s or later", seed, n, faults[n-1].from)
 		}
 		for i, a := range faults {
-			if a.to <= a.from || a.to > time.Minute || len(a.nodes) == 0 {
+			if a.to < a.from || a.to > time.Minute || len(a.nodes) == 0 {
 				t.Errorf("seed %d: invalid fault %+v", seed, a)
 			}
 			for _, b := range faults[:i] {
-				if apart := b.to < a.from || a.to < b.from; !apart && (a.kind == faultWipe || b.kind == faultWipe) {
+				if apart := b.to < a.from || a.to < b.from; !apart && (a.exclusive() || b.exclusive() || a.isPartition() && b.isPartition()) {
 					t.Errorf("seed %d: %v overlaps %v", seed, a, b)
 				}
 			}
+		}
+	}
+}
+
+func TestShortestPlanHasRequiredFaults(t *testing.T) {
+	for seed := range uint64(200) {
+		counts := map[string]int{}
+		for _, f := range plan(rand.New(rand.NewPCG(seed, 0)), minLength, []string{"n1", "n2", "n3", "n4", "n5", "n6"}, false) {
+			if counts[f.kind]++; f.kind == faultCut && len(f.nodes) == 1 {
+				counts["isolation"]++
+			}
+			if f.to > minLength {
+				t.Errorf("seed %d: %v ends at %v", seed, f, f.to)
+			}
+		}
+		if counts["isolation"] < 2 || counts[faultCut] == counts["isolation"] || counts[faultKill] == 0 || counts[faultWipe] == 0 ||
+			counts[faultJoin]+counts[faultReplace] != 1 {
+			t.Errorf("seed %d: got the faults %v", seed, counts)
 		}
 	}
 }

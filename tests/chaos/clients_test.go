@@ -18,6 +18,8 @@ const (
 	setClients, plainClients, newestClients = 6, 6, 1
 	// operationInterval is the minimum time between two operations of a client.
 	operationInterval = 20 * time.Millisecond
+	// requestTimeout is how long a client waits for a response.
+	requestTimeout = 4 * time.Second
 	// Clients write to activeSets sets at a time, and move on from a set once it has about
 	// setElements elements.
 	setElements, activeSets = 120, 8
@@ -115,11 +117,13 @@ func (u *user) work(ctx context.Context, step func(context.Context)) {
 	}
 }
 
+func (u *user) randomServer() *server { return u.run.c.randomMember(u.r) }
+
 // call sends one request to a random node and records it. The request has its own timeout and is not
 // cancelled when the storm ends.
 func (u *user) call(k keyName, o history.Operation, f func(context.Context, *client.Client) (context string, values []string, err error)) history.Operation {
-	s := u.run.c.servers[u.r.IntN(len(u.run.c.servers))]
-	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+	s := u.randomServer()
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	o.Client, o.Node, o.At = u.id, s.ID, u.run.since()
 	token, values, err := f(ctx, s.client)
@@ -164,13 +168,15 @@ func classify(err error) (o history.Outcome, answer, invalid string) {
 	return history.Unknown, err.Error(), ""
 }
 
+// get reads a key. ok is false if the read failed or returned unmerged sets, which are the store's to merge.
 func (u *user) get(k keyName) (values []string, token string, ok bool) {
+	unmerged := false
 	o := u.call(k, history.Operation{Kind: history.Get}, func(ctx context.Context, c *client.Client) (string, []string, error) {
 		v, err := c.Get(ctx, k.keyspace, k.key, client.CallOptions{})
-		token = v.Context
+		token, unmerged = v.Context, k.keyspace == sets && len(v.Siblings) > 0
 		return v.Context, valuesOf(k.keyspace, v), err
 	})
-	return o.Values, token, o.Outcome == history.Acked
+	return o.Values, token, o.Outcome == history.Acked && !unmerged
 }
 
 // valuesOf returns the live values in a response, or their elements if the values are sets.

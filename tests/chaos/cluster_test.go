@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -65,6 +67,8 @@ type server struct {
 	*testcluster.Node
 	client *client.Client
 	paused bool
+	// outside is set while the node is not a member.
+	outside atomic.Bool
 }
 
 // cluster is a cluster of real processes on a network that can be partitioned.
@@ -168,17 +172,28 @@ func (c *cluster) resume(s *server) error {
 	return s.Signal(syscall.SIGCONT)
 }
 
-// startAll starts the nodes that are not running.
+// startAll starts the members that are not running.
 func (c *cluster) startAll(ctx context.Context) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(c.servers))
-	for i, s := range c.servers {
+	for i, s := range c.members() {
 		if !s.Running() {
 			wg.Go(func() { errs[i] = c.start(ctx, s) })
 		}
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+// command runs the dynamo binary.
+func (c *cluster) command(ctx context.Context, args ...string) (stdout []byte, stderr string, err error) {
+	var log bytes.Buffer
+	cmd := exec.CommandContext(ctx, c.Binary, args...)
+	cmd.Stderr = &log
+	if stdout, err = cmd.Output(); err != nil {
+		err = fmt.Errorf("dynamo %s: %w: %s", args[0], err, &log)
+	}
+	return stdout, log.String(), err
 }
 
 func (c *cluster) close() {
@@ -210,7 +225,7 @@ func (s *server) sumMetric(ctx context.Context, name, label string) (float64, er
 
 // checkNoHints returns an error if any node still stores hints.
 func (c *cluster) checkNoHints(ctx context.Context) error {
-	for _, s := range c.servers {
+	for _, s := range c.members() {
 		n, err := s.sumMetric(ctx, "dynamo_hints", "")
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.ID, err)
@@ -243,7 +258,8 @@ func (c *cluster) explain(ctx context.Context, keyspace, key string) (explanatio
 	var e explanation
 	ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
 	defer cancel()
-	r, err := c.servers[len(key)%len(c.servers)].client.Do(ctx, client.Request{
+	members := c.members()
+	r, err := members[len(key)%len(members)].client.Do(ctx, client.Request{
 		Method: http.MethodGet, Path: client.Path("explain", keyspace, key), Query: url.Values{"timeout": {checkTimeout.String()}},
 	})
 	if err != nil {
@@ -299,7 +315,7 @@ type keyName struct{ keyspace, key string }
 // or individual keys if the nodes do not expose checksums.
 func (c *cluster) replicasEqual(ctx context.Context, keys []keyName) error {
 	err := c.sumsEqual(ctx)
-	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != http.StatusNotFound {
+	if !isStatus(err, http.StatusNotFound) {
 		return err
 	}
 	return parallel(keys, func(k keyName) error {
@@ -312,6 +328,11 @@ func (c *cluster) replicasEqual(ctx context.Context, keys []keyName) error {
 		}
 		return nil
 	})
+}
+
+func isStatus(err error, status int) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && e.Status == status
 }
 
 // partitionSum summarizes one node's replica of a partition.
@@ -330,7 +351,7 @@ func (c *cluster) sumsEqual(ctx context.Context) error {
 		partition int
 	}
 	held := map[id]map[string]partitionSum{}
-	for _, s := range c.servers {
+	for _, s := range c.members() {
 		var body struct {
 			Partitions []partitionSum
 		}

@@ -16,42 +16,48 @@ import (
 // orders is the workload of package oracle on real processes.
 type orders struct {
 	*oracle.Workload
-	hosts []string
+	t     testing.TB
+	hosts func() []string
 }
 
-// newOrders creates the keyspace and the workload. Violations fail the test.
-func newOrders(t testing.TB, c *testcluster.Cluster, keyspace string, o oracle.Options) orders {
+// newOrders creates the keyspace and the workload. hosts returns the HTTP addresses of the members.
+func newOrders(t testing.TB, c *testcluster.Cluster, hosts func() []string, keyspace string, o oracle.Options) orders {
 	t.Helper()
-	var hosts []string
-	for _, n := range c.Nodes {
-		hosts = append(hosts, n.HTTP)
-	}
 	transport := &http.Transport{MaxIdleConnsPerHost: o.Clients}
 	if c.TLS != nil {
 		// The workload always uses http:// URLs.
 		transport.DialContext = (&tls.Dialer{Config: c.TLS}).DialContext
 	}
 	t.Cleanup(transport.CloseIdleConnections)
-	if err := oracle.Setup(t.Context(), transport, hosts, keyspace); err != nil {
+	if err := oracle.Setup(t.Context(), transport, hosts(), keyspace); err != nil {
 		t.Fatal(err)
 	}
 	o.Mix, o.LateBy, o.RetryFor, o.ContextLifetime = oracle.FullMix(), 30*o.Think, time.Minute, time.Hour
-	o.Transport, o.Hosts = transport, func(int) []string { return hosts }
-	o.Violation = func(promise, detail string) { t.Errorf("%s: %s", promise, detail) }
-	return orders{oracle.New(o), hosts}
+	o.Transport, o.Hosts = transport, func(int) []string { return hosts() }
+	return orders{oracle.New(o), t, hosts}
 }
 
-func (o orders) finish(t testing.TB) {
-	o.Finish(t.Context(), o.hosts, 300*time.Millisecond)
-	t.Logf("busy key: %+v", o.Stats())
+func (o orders) work(ctx context.Context) { o.Run(ctx) }
+
+func (o orders) check(ctx context.Context) {
+	o.Finish(ctx, o.hosts(), 300*time.Millisecond)
+	o.t.Logf("busy key: %+v", o.Stats())
 }
 
-// prepareOrders adds a busy key to the storm. Even seeds keep stale writes as siblings.
-func (r *run) prepareOrders() {
+// newBusyKey adds a busy key to the storm. Even seeds keep stale writes as siblings.
+func newBusyKey(r *run) orders {
 	keyspace := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"keep", "refuse"}[r.seed%2])
-	r.orders = newOrders(r.t, r.c.Cluster, keyspace, oracle.Options{
+	r.keyspaces, r.watched = append(r.keyspaces, oracle.Keyspace), append(r.watched, oracle.Keyspace)
+	hosts := func() (all []string) {
+		for _, s := range r.c.members() {
+			all = append(all, s.HTTP)
+		}
+		return all
+	}
+	return newOrders(r.t, r.c.Cluster, hosts, keyspace, oracle.Options{
 		Seed: r.seed, Clients: 16, Think: 100 * time.Millisecond, Elapsed: r.since,
-		Healthy: func() bool { return false },
+		Healthy:   func() bool { return false },
+		Violation: func(promise, detail string) { r.violation("%s: %s", promise, detail) },
 	})
 }
 
@@ -63,10 +69,12 @@ func TestBusyKey(t *testing.T) {
 	c.Start()
 	c.WaitReady()
 	began := time.Now()
-	o := newOrders(t, c, "{}", oracle.Options{
+	hosts := []string{c.Nodes[0].HTTP, c.Nodes[1].HTTP, c.Nodes[2].HTTP}
+	o := newOrders(t, c, func() []string { return hosts }, "{}", oracle.Options{
 		Seed: *seedFlag, Clients: 64, Think: 20 * time.Millisecond,
-		Elapsed: func() time.Duration { return time.Since(began) },
-		Healthy: func() bool { return true },
+		Elapsed:   func() time.Duration { return time.Since(began) },
+		Healthy:   func() bool { return true },
+		Violation: func(promise, detail string) { t.Errorf("%s: %s", promise, detail) },
 	})
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -76,5 +84,5 @@ func TestBusyKey(t *testing.T) {
 	}
 	stop()
 	wg.Wait()
-	o.finish(t)
+	o.check(t.Context())
 }
