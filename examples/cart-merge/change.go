@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
+	"math/rand/v2"
 	"strings"
 	"time"
 
@@ -18,12 +18,13 @@ var errUndecided = errors.New("outcome unknown")
 // changeByPut reads the cart, applies the event and writes the cart with the context of the read.
 // It starts over only if it is certain that the write was not stored.
 func (r *replayer) changeByPut(ctx context.Context, t task) error {
-	for deadline := time.Now().Add(r.opts.retryTimeout); ; t.readVia = t.writeVia {
+	for deadline := time.Now().Add(r.opts.retryTimeout); ; {
 		err := r.readAndPut(ctx, t)
 		if !client.IsStaleContext(err) || errors.Is(err, errUndecided) || time.Now().After(deadline) {
 			return err
 		}
 		r.count(func(t *tally) { t.rereads++ })
+		t.readVia, t.writeVia = rand.IntN(len(r.nodes)), rand.IntN(len(r.nodes))
 	}
 }
 
@@ -32,11 +33,6 @@ func (r *replayer) readAndPut(ctx context.Context, t task) error {
 	var c cart
 	err := r.retry(ctx, t.readVia, func(ctx context.Context, n node) (err error) {
 		seen, c, err = n.read(ctx, r.opts.keyspace, t.customer, r.faults.callOptions(n))
-		// Write on the side of the partition that served the read. The other side lacks the versions
-		// of this context, so it might not merge the cart until the partition heals.
-		if r.faults.isolates(n) != r.faults.isolates(r.nodes[t.writeVia]) {
-			t.writeVia = slices.Index(r.nodes, n)
-		}
 		return err
 	})
 	if err != nil {

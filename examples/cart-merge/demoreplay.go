@@ -14,7 +14,7 @@ var sampleEvents string
 // The demo replays sample.csv demoRounds times, with new customers in each round.
 const demoRounds, demoClients = 8, 32
 
-// replayWithFaults replays the sample events during a network partition and a crash, and checks
+// replayWithFaults replays the sample events during two network partitions and a crash, and checks
 // every quantity. It does so once with PUTs and once with operations.
 func (s *story) replayWithFaults(ctx context.Context, l *localCluster) error {
 	sample, err := parseEvents(strings.NewReader(sampleEvents), 0)

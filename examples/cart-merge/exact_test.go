@@ -20,7 +20,7 @@ import (
 // sumStore holds one cart and applies each change once, unless its script says otherwise.
 type sumStore struct {
 	mu sync.Mutex
-	// script has one step for each write. The last step repeats.
+	// script has one step for each write. The last step repeats. The step "siblings" is for a read.
 	script  []string
 	cart    cart
 	reads   []cart // indexed by context
@@ -32,6 +32,14 @@ func (s *sumStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.mu.Unlock()
 	if strings.HasSuffix(r.URL.Path, "/resolver") {
 		_, _ = io.WriteString(w, `{"active":{"sha256":"abc"}}`)
+		return
+	}
+	if r.Method == http.MethodGet && s.script[0] == "siblings" && len(s.reads) > 0 {
+		s.script = s.script[1:]
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("X-Dynamo-Resolver-Error", "history_missing")
+		w.WriteHeader(http.StatusMultipleChoices)
+		_, _ = io.WriteString(w, `{"context":"0","siblings":[{"value_base64":"e30="},{"value_base64":"e30="}]}`)
 		return
 	}
 	if r.Method == http.MethodGet {
@@ -47,7 +55,7 @@ func (s *sumStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var body struct{ Items, Add cart }
 	_ = json.NewDecoder(r.Body).Decode(&body)
 	id := r.Header.Get(client.HeaderContext) + r.Header.Get(client.HeaderIdempotencyKey)
-	if step == "double" || !s.applied[id] && step != "lose" && step != "stale" {
+	if step == "double" || !s.applied[id] && step != "lose" && step != "stale" && step != "conflict" {
 		s.applied[id] = true
 		s.cart["tea"] += body.Add["items.tea"]
 		if read, err := strconv.Atoi(id); err == nil {
@@ -59,6 +67,8 @@ func (s *sumStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.cart["milk"] = 1
 	case "stale":
 		writeProblem(w, 409, "stale_context", false)
+	case "conflict":
+		writeProblem(w, 409, "conflict", false)
 	case "timeout":
 		writeProblem(w, 503, "quorum_unmet", true)
 	}
@@ -77,6 +87,9 @@ func TestExactReplay(t *testing.T) {
 		{"timeout stale ok", true, true, "decided later"},
 		{"ok timeout stale", false, false, "unknown"},
 		{"ok stale", true, false, "refused"},
+		{"timeout ok", false, true, "status 503"},
+		{"siblings ok", false, false, "status 300"},
+		{"timeout conflict ok", true, false, "409 conflict"},
 		{"lose ok", false, false, "wrong quantity"},
 		{"ok lose", true, false, "wrong quantity"},
 		{"timeout double ok", false, false, "wrong quantity"},
@@ -117,12 +130,12 @@ func TestReplayWithFaults(t *testing.T) {
 	binary := builder.Binary(t)
 	for _, mode := range []string{"--exact", "--operations"} {
 		t.Run(mode, func(t *testing.T) {
-			c := testcluster.New(t, testcluster.Config{Nodes: testcluster.Nodes(t, 3), Limits: map[string]string{"request_timeout": "2s"}})
+			c := testcluster.New(t, testcluster.Config{Nodes: testcluster.Nodes(t, 5), Limits: map[string]string{"request_timeout": "2s"}})
 			var out strings.Builder
 			err := run(t.Context(), []string{
 				"replay", mode, "--file", "sample.csv", "--faults", "--dynamo", binary, "--config", c.File, "--patience", "3m",
 			}, &out, io.Discard)
-			if report := out.String(); err != nil || strings.Count(report, "\nfault ") != 4 || reportValue(t, report, "verified") == 0 {
+			if report := out.String(); err != nil || strings.Count(report, "\nfault ") != 6 || reportValue(t, report, "verified") == 0 {
 				t.Errorf("%v\n%s", err, report)
 			}
 		})

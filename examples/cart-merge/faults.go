@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -19,7 +20,10 @@ type faultSchedule struct {
 	timeout <-chan time.Time
 	// log describes the steps taken so far.
 	log []string
-	// isolated is the name of the node that is cut off from the others, if any.
+	// started lists the faults so far, and current holds the one that is active, if any.
+	started []string
+	current atomic.Value
+	// isolated is the name of the node that the first partition cuts off, while it lasts.
 	isolated atomic.Value
 }
 
@@ -31,21 +35,29 @@ type faultStep struct {
 	run         func(context.Context) error
 }
 
-// newFaultSchedule isolates the first node for a while, and later kills and restarts the second.
+// newFaultSchedule isolates the first node, then splits the cluster in two, and finally kills and
+// restarts the second node.
 func newFaultSchedule(l *localCluster, maxDuration time.Duration) *faultSchedule {
 	f := &faultSchedule{maxDuration: maxDuration}
-	alone, rest, victim := l.nodes[:1], l.nodes[1:], l.nodes[1].name
-	f.steps = []faultStep{
-		{20, true, fmt.Sprintf("partition %s | %s", names(alone), names(rest)), func(ctx context.Context) error {
-			f.isolated.Store(alone[0].name)
-			return partition(ctx, alone, rest)
-		}},
-		{45, false, "heal the partition", func(ctx context.Context) error {
+	split := func(percent, at int, isolated string) faultStep {
+		a, b := l.nodes[:at], l.nodes[at:]
+		return faultStep{percent, true, fmt.Sprintf("partition %s | %s", names(a), names(b)), func(ctx context.Context) error {
+			f.isolated.Store(isolated)
+			return partition(ctx, a, b)
+		}}
+	}
+	heal := func(percent int) faultStep {
+		return faultStep{percent, false, "heal the partition", func(ctx context.Context) error {
 			f.isolated.Store("")
 			return partition(ctx, l.nodes, nil)
-		}},
-		{60, true, "kill -9 " + victim, func(context.Context) error { return l.processes[victim].kill() }},
-		{80, false, "restart " + victim, func(context.Context) error { return l.start(victim) }},
+		}}
+	}
+	victim := l.nodes[1].name
+	f.steps = []faultStep{
+		split(10, 1, l.nodes[0].name), heal(30),
+		split(35, (len(l.nodes)+1)/2, ""), heal(60),
+		{70, true, "kill -9 " + victim, func(context.Context) error { return l.processes[victim].kill() }},
+		{85, false, "restart " + victim, func(context.Context) error { return l.start(victim) }},
 	}
 	return f
 }
@@ -66,18 +78,25 @@ func (f *faultSchedule) advance(ctx context.Context, index int) error {
 	}
 	if step.startsFault {
 		f.timeout = time.After(f.maxDuration)
+		f.started = append(f.started, step.description)
+		f.current.Store(step.description)
+	} else {
+		f.current.Store("")
 	}
 	f.log = append(f.log, fmt.Sprintf("%s at event %d", step.description, index))
 	return nil
 }
 
-// isolates reports whether n is cut off from the other nodes. Clients may call it concurrently.
-func (f *faultSchedule) isolates(n node) bool { return f.isolated.Load() == n.name }
+// active describes the current fault, or returns "". Clients may call it concurrently.
+func (f *faultSchedule) active() string {
+	description, _ := f.current.Load().(string)
+	return description
+}
 
-// callOptions lowers the quorums on the isolated node, so that both sides of the partition accept
-// writes.
+// callOptions lowers the quorums for half of the requests to the isolated node, so that both sides of
+// the partition acknowledge writes. The other half fail there, and are retried through any node.
 func (f *faultSchedule) callOptions(n node) client.CallOptions {
-	if f.isolates(n) {
+	if f.isolated.Load() == n.name && rand.IntN(2) == 0 {
 		return client.CallOptions{R: "1", W: "1"}
 	}
 	return client.CallOptions{}

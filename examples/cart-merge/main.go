@@ -98,11 +98,11 @@ func replayFlags(args []string, errs io.Writer) (replayOptions, error) {
 	f.IntVar(&o.limit, "limit", 0, "stop after that many events; 0 = all")
 	f.StringVar(&o.module, "resolver", defaultModule, "uploaded if the keyspace has no resolver yet")
 	f.StringVar(&o.token, "token", os.Getenv("DYNAMO_TOKEN"), "bearer token of a cluster with authentication (default $DYNAMO_TOKEN)")
-	f.Uint64Var(&o.seed, "seed", 1, "random seed for assigning events to nodes")
+	f.Uint64Var(&o.seed, "seed", 1, "random seed for choosing the first node of each request")
 	f.DurationVar(&o.retryTimeout, "patience", defaultRetryTimeout, "time limit for retrying one read or write")
 	f.BoolVar(&o.exact, "exact", false, "check every quantity; changes the defaults to the keyspace "+exactKeyspace+" and the rules of sum.yaml")
 	f.BoolVar(&o.operations, "operations", false, "send operations instead of reading and writing carts; implies --exact")
-	f.BoolVar(&o.faults, "faults", false, "start a temporary cluster, partition it and kill a node during the replay; implies --exact")
+	f.BoolVar(&o.faults, "faults", false, "start a temporary cluster, partition it twice and kill a node during the replay; implies --exact")
 	f.StringVar(&o.dynamo, "dynamo", "bin/dynamo", "with --faults: the dynamo binary")
 	f.StringVar(&o.config, "config", "configs/local.yaml", "with --faults: a cluster file with at least three nodes; its data directories are not touched")
 	if err := parseFlags(f, args); err != nil {

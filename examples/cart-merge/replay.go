@@ -3,10 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
+	cryptorand "crypto/rand"
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -87,13 +88,22 @@ type tally struct {
 	decided, isolated int
 	// rereads counts the changes that started over after stale_context.
 	rereads int
+
+	// attempts covers the requests of the events, and attemptsDuring divides them by fault.
+	attempts       attempts
+	attemptsDuring map[string]attempts
+	// status300 and status409 count the responses that left a conflict to the client. The clients never
+	// resolve one. firstUnmerged is the first of these responses.
+	status300, status409 int
+	firstUnmerged        error
 }
 
 func newReplayer(o replayOptions, nodes []node) *replayer {
 	r := &replayer{opts: o, nodes: nodes, faults: &faultSchedule{}}
 	r.mu.tally = tally{
 		merged: map[string]bool{}, added: map[string]map[string]bool{}, running: map[string]int{},
-		ledger: ledger{carts: map[string]cart{}, undecided: map[lineItem]bool{}},
+		attemptsDuring: map[string]attempts{},
+		ledger:         ledger{carts: map[string]cart{}, undecided: map[lineItem]bool{}},
 	}
 	return r
 }
@@ -165,6 +175,7 @@ func (r *replayer) openLedger(ctx context.Context, events []event) error {
 		}
 	}
 	r.removable = l.removableItems(events)
+	r.mu.attempts = attempts{} // these reads belong to no event
 	return nil
 }
 
@@ -200,7 +211,7 @@ func (r *replayer) work(ctx context.Context, tasks []task, progress io.Writer) (
 	var clients sync.WaitGroup
 	for range r.opts.clients {
 		clients.Go(func() {
-			name, number := rand.Text(), 0
+			name, number := cryptorand.Text(), 0
 			for t := range queue {
 				number++
 				if r.apply(ctx, t, fmt.Sprintf("%s/%d", name, number)) >= maxFailedEvents {
@@ -309,14 +320,16 @@ func (r *replayer) countRead(customer string, v client.Value) {
 	}
 }
 
-// retry tries the nodes in turn, starting at index first, until call succeeds, fails permanently or
-// the retry timeout expires.
+// retry tries the node with the index first, and then random nodes, until call succeeds, fails
+// permanently or the retry timeout expires.
 func (r *replayer) retry(ctx context.Context, first int, call func(context.Context, node) error) error {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.retryTimeout)
 	defer cancel()
 	backoff := firstBackoff
-	for i := 0; ; i++ {
-		err := call(ctx, r.nodes[(first+i)%len(r.nodes)])
+	for via := first; ; via = rand.IntN(len(r.nodes)) {
+		fault := r.faults.active()
+		err := call(ctx, r.nodes[via])
+		r.countAttempt(fault, err)
 		if err == nil || !transient(err) || ctx.Err() != nil {
 			return err
 		}

@@ -124,6 +124,7 @@ func (r *replayer) readEverywhere(ctx context.Context, customer string) ([]answe
 		err := poll(ctx, func(ctx context.Context) error {
 			v, c, err := n.read(ctx, r.opts.keyspace, customer, client.CallOptions{})
 			if err != nil {
+				r.countUnmerged(err)
 				return err
 			}
 			answers = append(answers, answer{node: n.name, value: string(v.Bytes), cart: c, siblings: v.Count})
@@ -186,6 +187,12 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	if t.firstRetryErr != nil {
 		line("", "the first because: %v", t.firstRetryErr)
 	}
+	line("status 503", "%v", t.attempts)
+	for _, fault := range r.faults.started {
+		line("", "during %s: %v", fault, t.attemptsDuring[fault])
+	}
+	line("status 300", "%d", t.status300)
+	line("409 conflict", "%d", t.status409)
 	line("conflicts seen", "%d", t.conflicts)
 	line("merged carts", "%d while writing, %d at the end", len(t.merged), v.merged)
 	line("duration", "%.1f s", took.Seconds())
@@ -210,7 +217,8 @@ func printProblems(out io.Writer, name string, lines []string) {
 	}
 }
 
-// judge returns an error if the replay lost data, diverged or did not finish.
+// judge returns an error if the replay lost data, diverged or did not finish. An exact replay also
+// fails if the store has left a conflict to a client, even temporarily.
 func (r *replayer) judge(events int, v verdict) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -224,6 +232,9 @@ func (r *replayer) judge(events int, v verdict) error {
 	}
 	if r.opts.exact && t.unknown+t.refused > 0 {
 		wrong = append(wrong, fmt.Sprintf("%d events have an unknown outcome and %d were refused", t.unknown, t.refused))
+	}
+	if r.opts.exact && t.firstUnmerged != nil {
+		wrong = append(wrong, fmt.Sprintf("%d responses left a conflict to the client, the first: %v", t.status300+t.status409, t.firstUnmerged))
 	}
 	if n := len(v.different); n > 0 {
 		wrong = append(wrong, fmt.Sprintf("nodes do not agree on %d carts", n))
