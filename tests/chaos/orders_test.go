@@ -55,7 +55,7 @@ func newBusyKey(r *run) orders {
 		return all
 	}
 	return newOrders(r.t, r.c.Cluster, hosts, keyspace, oracle.Options{
-		Seed: r.seed, Clients: 16, Think: 100 * time.Millisecond, Elapsed: r.since,
+		Seed: r.seed, Clients: 16, Think: 100 * time.Millisecond, TTL: 8 * time.Second, Elapsed: r.since,
 		Healthy:   func() bool { return false },
 		Violation: func(promise, detail string) { r.violation("%s: %s", promise, detail) },
 	})
