@@ -83,6 +83,11 @@ func overwrite(fs FS, path string, b []byte) error {
 // NoSpace reports whether err indicates a full disk or an exceeded quota.
 func NoSpace(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
+// IOError reports whether err comes from the device, or from a checksum of the file system.
+func IOError(err error) bool {
+	return err != nil && (errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG))
+}
+
 // MakeDir creates dir and its parents, and syncs the new directory entries so that a crash cannot
 // make a synced file unreachable.
 func MakeDir(fs FS, dir string) error {

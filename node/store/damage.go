@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,7 +12,6 @@ import (
 
 	"dynamo/node/disk"
 	"dynamo/node/internal/salvage"
-	"dynamo/node/record"
 )
 
 // Pebble can neither scan nor compact past a corrupt block. A store that finds one leaves a marker
@@ -114,17 +112,9 @@ func (s *Store) repairTables(o Options, openErr error) error {
 		return nil
 	}
 	s.log.Warn("checking all tables for damage", "dir", s.dir)
-	report, err := salvage.Repair(salvage.Options{
-		Dir: db, KeepDir: s.fs.PathJoin(s.dir, damagedDir), IndexMeta: []string{metaTrees, metaLists},
-		Force: marked || pebble.IsCorruptionError(openErr),
-		Log:   func(batch []byte) error { return s.appendBeforeReplay(o, batch) },
-		Pebble: func() *pebble.Options {
-			o.FS = s.fs // no latency monitor
-			p := s.pebbleOptions(o)
-			p.FS = s.fs // ingestion needs a comparable value
-			return p
-		},
-	})
+	options := s.salvageOptions(o)
+	options.Force = marked || pebble.IsCorruptionError(openErr)
+	report, err := salvage.Repair(options)
 	if err != nil {
 		return &UnusableError{Dir: db, Err: fmt.Errorf("repair failed: %w", err)}
 	}
@@ -139,28 +129,18 @@ func (s *Store) repairTables(o Options, openErr error) error {
 	return errors.Join(s.fs.Remove(marker), disk.SyncDir(s.fs, db))
 }
 
+func (s *Store) salvageOptions(o Options) salvage.Options {
+	return salvage.Options{
+		Dir: dbDir(s.fs, s.dir), KeepDir: s.fs.PathJoin(s.dir, damagedDir), IndexMeta: []string{metaTrees, metaLists},
+		Log: func(batch []byte) error { return s.appendBeforeReplay(o, batch) },
+		Pebble: func() *pebble.Options {
+			o.FS = s.fs // no latency monitor
+			p := s.pebbleOptions(o)
+			p.FS = s.fs // ingestion needs a comparable value
+			return p
+		},
+	}
+}
+
 // Repaired reports whether Open has repaired damaged tables.
 func (s *Store) Repaired() bool { return s.repaired }
-
-// checkMeta verifies the metadata, without which a node cannot start, and updates its copy. Earlier
-// releases do not maintain the copy.
-func (s *Store) checkMeta() error {
-	return s.each([]byte{record.FamilyMeta}, []byte{record.FamilyMeta + 1}, func(it *pebble.Iterator) (bool, error) {
-		name := string(it.Key()[1:])
-		var value, second []byte
-		raw, err := it.ValueAndErr()
-		if err == nil {
-			value, err = record.DecodeBlob(it.Key(), raw)
-		}
-		if err == nil {
-			second, err = s.value(record.MetaKeys(name)[1])
-		}
-		if err == nil && !bytes.Equal(second, raw) {
-			err = s.PutMeta(name, value)
-		}
-		if err != nil {
-			return false, fmt.Errorf("metadata %q: %w", name, err)
-		}
-		return true, nil
-	})
-}

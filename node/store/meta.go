@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -17,9 +18,43 @@ func (s *Store) PutMeta(name string, value []byte) error {
 	return s.putBlob(value, keys[:]...)
 }
 
-// Meta returns the metadata stored under name, and reports whether it exists.
+// Meta returns the metadata stored under name, and reports whether it exists. If the first copy is
+// corrupt, it reads the second.
 func (s *Store) Meta(name string) ([]byte, bool, error) {
-	return s.blob(metaKey(name), fmt.Sprintf("metadata %q", name))
+	keys, what := record.MetaKeys(name), fmt.Sprintf("metadata %q", name)
+	value, ok, err := s.blob(keys[0], keys[0], what)
+	if errors.Is(err, ErrCorrupt) {
+		if value, ok, _ := s.blob(keys[1], keys[0], "the second copy of "+what); ok {
+			return value, true, nil
+		}
+	}
+	return value, ok, err
+}
+
+// checkMeta verifies the metadata, without which a node cannot start, and rewrites the values whose
+// copies differ. One of them is then corrupt, or an earlier release has not maintained the second.
+func (s *Store) checkMeta() error {
+	return s.each([]byte{record.FamilyMeta}, []byte{record.FamilyMeta + 1}, func(it *pebble.Iterator) (bool, error) {
+		name := string(it.Key()[1:])
+		if name == metaPosition {
+			return true, nil // it must not be logged, and the next checkpoint writes both copies
+		}
+		var value, second []byte
+		first, err := it.ValueAndErr()
+		if err == nil {
+			value, _, err = s.Meta(name)
+		}
+		if err == nil {
+			second, err = s.value(record.MetaKeys(name)[1])
+		}
+		if err == nil && !bytes.Equal(first, second) {
+			err = s.PutMeta(name, value)
+		}
+		if err != nil {
+			return false, fmt.Errorf("metadata %q: %w", name, err)
+		}
+		return true, nil
+	})
 }
 
 var errModuleHash = errors.New("the content does not match its SHA-256")
@@ -36,7 +71,7 @@ func (s *Store) PutModule(sha [32]byte, b []byte) error {
 // hash.
 func (s *Store) Module(sha [32]byte) ([]byte, bool, error) {
 	name := fmt.Sprintf("module %x", sha[:8])
-	b, ok, err := s.blob(moduleKey(sha), name)
+	b, ok, err := s.blob(moduleKey(sha), moduleKey(sha), name)
 	if ok && sha256.Sum256(b) != sha {
 		return nil, false, s.corrupt(Ref{}, name, errModuleHash)
 	}
@@ -69,8 +104,6 @@ func (s *Store) Modules() ([][32]byte, error) {
 	return out, err
 }
 
-func metaKey(name string) []byte { return append([]byte{record.FamilyMeta}, name...) }
-
 func moduleKey(sha [32]byte) []byte { return slices.Concat([]byte{record.FamilyModule}, sha[:]) }
 
 // putBlob writes the same bytes under all keys, with the checksum of the first.
@@ -89,7 +122,8 @@ func (s *Store) putBlob(value []byte, keys ...[]byte) error {
 	return s.commitSync(b)
 }
 
-func (s *Store) blob(key []byte, name string) ([]byte, bool, error) {
+// blob reads a value of putBlob under key. first is the key that its checksum covers.
+func (s *Store) blob(key, first []byte, name string) ([]byte, bool, error) {
 	if err := s.enter(); err != nil {
 		return nil, false, err
 	}
@@ -101,7 +135,7 @@ func (s *Store) blob(key []byte, name string) ([]byte, bool, error) {
 	if raw == nil {
 		return nil, false, nil
 	}
-	v, err := record.DecodeBlob(key, raw)
+	v, err := record.DecodeBlob(first, raw)
 	if err != nil {
 		return nil, false, s.corrupt(Ref{}, name, err)
 	}

@@ -45,8 +45,8 @@ func checkUsable(fsys FS, db string) error {
 }
 
 // classifyOpenError rewrites errors that come from the environment, such as wrong permissions or a
-// full disk, and adds advice. These do not indicate damage, so the result does not wrap ErrUnusable
-// and the database is never moved aside. Other errors are returned unchanged.
+// full or failed disk, and adds advice. These do not indicate damage, so the result does not wrap
+// ErrUnusable and the database is never moved aside. Other errors keep their cause.
 func classifyOpenError(dir string, err error) error {
 	cause := err
 	if u, ok := errors.AsType[*UnusableError](err); ok {
@@ -62,8 +62,10 @@ func classifyOpenError(dir string, err error) error {
 		advice = "free some disk space"
 	case disk.TooManyFiles(cause):
 		advice = "raise the limit of open files"
+	case errors.Is(cause, errDiskFailed):
+		advice = diskAdvice
 	default:
-		return err
+		return withDiskAdvice(err)
 	}
 	return fmt.Errorf("store: failed to open %s: %w; %s, then start the node again", dir, cause, advice)
 }
@@ -71,20 +73,17 @@ func classifyOpenError(dir string, err error) error {
 // checkAccess finds the wrong permissions that pebble.Open does not report: it retries forever in a
 // directory that it cannot write, and opens tables only on first use. Other errors are left to pebble.
 func checkAccess(fsys FS, db string) error {
-	probe := fsys.PathJoin(db, "write-probe")
-	f, err := fsys.Create(probe, vfs.WriteCategoryUnspecified)
-	if err == nil {
-		err = errors.Join(f.Close(), fsys.Remove(probe))
-	}
-	if errors.Is(err, fs.ErrPermission) {
+	if err := writeProbe(fsys, db); errors.Is(err, fs.ErrPermission) {
 		return err
+	} else if disk.IOError(err) {
+		return fmt.Errorf("%w: %w", errDiskFailed, err)
 	}
 	names, err := fsys.List(db)
 	if err != nil {
 		return fmt.Errorf("store: listing %s: %w", db, err)
 	}
 	for _, name := range names {
-		if !strings.HasSuffix(name, ".sst") {
+		if !isTable(name) {
 			continue
 		}
 		f, err := fsys.Open(fsys.PathJoin(db, name))
@@ -96,6 +95,16 @@ func checkAccess(fsys FS, db string) error {
 		}
 	}
 	return nil
+}
+
+// writeProbe creates, syncs and removes an empty file.
+func writeProbe(fsys FS, dir string) error {
+	probe := fsys.PathJoin(dir, "write-probe")
+	f, err := fsys.Create(probe, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close(), fsys.Remove(probe))
 }
 
 // setAside renames the directory of an unusable database to the given name beside it.

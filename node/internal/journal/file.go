@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"encoding/binary"
 	"errors"
 	"syscall"
 	"unsafe"
@@ -34,9 +35,36 @@ func newSegmentFile(f vfs.File, s segment) *segmentFile {
 	return &segmentFile{File: f, segment: s, padded: onDisk, direct: onDisk && setDirectIO(f.Fd(), true)}
 }
 
-// appendGroup writes and syncs a group, whose memory is from alignedBuffer.
-func (f *segmentFile) appendGroup(group []byte) error {
+// writePreamble writes and syncs the first group of a segment.
+func (f *segmentFile) writePreamble(entry []byte) error {
+	group := alignedBuffer(headerBytes + binary.MaxVarintLen64 + len(entry))[:headerBytes]
+	if err := f.writeGroup(appendEntry(group, entry)); err != nil {
+		return err
+	}
+	f.entries, f.hasPreamble, f.fileBytes = 1, true, max(f.fileBytes, f.usedBytes)
+	return f.SyncData() // without zeros, because a stopped node keeps this file
+}
+
+// appendGroup writes and syncs a group with the given number of entries.
+func (f *segmentFile) appendGroup(group []byte, entries uint64) error {
+	f.entries += entries
 	f.entryBytes += int64(len(group) - headerBytes)
+	if err := f.writeGroup(group); err != nil {
+		return err
+	}
+	if f.usedBytes > f.fileBytes {
+		f.fileBytes = f.usedBytes
+		if f.direct && roundToBlocks(len(group)) < smallGroupBytes {
+			if err := f.zeroFill(); err != nil {
+				return err
+			}
+		}
+	}
+	return f.SyncData()
+}
+
+// writeGroup writes a group, whose memory is from alignedBuffer.
+func (f *segmentFile) writeGroup(group []byte) error {
 	padding := 0
 	if f.padded {
 		padding = roundToBlocks(len(group)) - len(group)
@@ -46,18 +74,8 @@ func (f *segmentFile) appendGroup(group []byte) error {
 	if f.fallBack(err) {
 		_, err = f.Write(group[n:])
 	}
-	if err != nil {
-		return err
-	}
-	if f.usedBytes += int64(len(group)); f.usedBytes > f.fileBytes {
-		f.fileBytes = f.usedBytes
-		if f.direct && len(group) < smallGroupBytes {
-			if err := f.zeroFill(); err != nil {
-				return err
-			}
-		}
-	}
-	return f.SyncData()
+	f.usedBytes += int64(len(group))
+	return err
 }
 
 // zeroFill extends the file, as far as the disk has space.

@@ -12,8 +12,8 @@ import (
 
 // Version is the version of this file format:
 //
-//	name    := "journal-" sequence number of the first entry "-" tag ".log"
-//	segment := group*  leftovers
+//	name    := "journal-" number of the first entry "-" tag ".log"
+//	segment := preamble  group*  leftovers
 //	group   := u64 tag  u32 crc  u32 length of the entries  u32 length of the padding  entry*  padding
 //	entry   := uvarint length  bytes
 //
@@ -21,12 +21,17 @@ import (
 // offset. The padding keeps groups from sharing a disk block, so that a torn write cannot damage an
 // earlier group.
 //
-// Files are reused, so the leftovers may be groups of an older segment. Those have another tag. Tags
-// are random, which keeps a stored value from imitating a header.
+// Entries are numbered from the creation of the journal. A tag is the journal's random salt plus the
+// number of the segment's first entry. Files are reused, so the leftovers may be groups of an older
+// segment. Those have another tag, and a stored value cannot imitate one.
+//
+// The preamble is a group with the entry of Options.Preamble. Release 0.3 writes none, and reads it as
+// an ordinary group. It also draws a new salt at each start, and restarts the numbers if it finds no
+// segment.
 //
 // A segment ends at its first invalid group. That is a torn write only if nothing was logged after
-// it. If the tag occurs again later in the file, or the next segment does not continue the sequence
-// numbers, then synced entries are damaged.
+// it. If the tag occurs again later in the file, if the next segment does not continue the numbers, or
+// if the file JOURNAL-END (end.go) names a later entry, then synced entries are damaged.
 const Version = 1
 
 const (
@@ -38,7 +43,7 @@ const (
 )
 
 // ErrCorrupt reports that synced entries are damaged or missing.
-var ErrCorrupt = errors.New("the journal is corrupt")
+var ErrCorrupt = errors.New("the journal is corrupt or incomplete")
 
 func appendEntry(group, entry []byte) []byte {
 	return append(binary.AppendUvarint(group, uint64(len(entry))), entry...)
@@ -59,8 +64,8 @@ func checksum(group []byte, offset int64) uint32 {
 	return crc32.Update(uint32(offset), crc32.MakeTable(crc32.Castagnoli), group[12:])
 }
 
-// readSegment calls replay for each entry of a file of s.fileBytes, and sets the other sizes of s.
-// It keeps one group in memory at a time.
+// readSegment calls replay for each entry of a file of s.fileBytes, and sets the other sizes of s
+// and how it ends. It keeps one group in memory at a time.
 func readSegment(f io.ReaderAt, s *segment, replay func([]byte) error) error {
 	r := bufio.NewReaderSize(io.NewSectionReader(f, 0, s.fileBytes), int(min(s.fileBytes, readBytes)))
 	var group []byte
@@ -71,7 +76,8 @@ func readSegment(f io.ReaderAt, s *segment, replay func([]byte) error) error {
 		}
 		end := headerBytes + int64(binary.BigEndian.Uint32(header[12:]))
 		size := end + int64(binary.BigEndian.Uint32(header[16:]))
-		if binary.BigEndian.Uint64(header) != s.tag || size > s.fileBytes-s.usedBytes {
+		s.torn = binary.BigEndian.Uint64(header) == s.tag // until the group turns out to be valid
+		if !s.torn || size > s.fileBytes-s.usedBytes {
 			break
 		}
 		if int64(len(group)) < size {
@@ -88,6 +94,7 @@ func readSegment(f io.ReaderAt, s *segment, replay func([]byte) error) error {
 		}
 		s.usedBytes += size
 		s.entryBytes += end - headerBytes
+		s.torn = false
 	}
 	return checkTail(f, *s)
 }

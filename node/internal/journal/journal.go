@@ -1,22 +1,27 @@
 // Package journal is a write-ahead log with group commit.
 //
-// [Journal.Append] copies an entry into a buffer and gives it a sequence number. One goroutine writes
-// the whole buffer as a group, syncs it, and runs the callbacks registered with [Journal.OnSync].
-// Only one group is in flight at a time, so a crash can tear only the last one.
+// [Journal.Append] copies an entry into a buffer and gives it a sequence number, which counts the
+// calls since Open. One goroutine writes the whole buffer as a group, syncs it, and runs the callbacks
+// registered with [Journal.OnSync]. Only one group is in flight at a time, so a crash can tear only
+// the last one.
 //
 // The log is a sequence of segment files. To truncate it, call [Journal.Seal], make the effects of
-// all earlier entries durable elsewhere, and call [Journal.Release]. [Open] replays the segments that
-// were not released. format.go describes the files.
+// all earlier entries durable elsewhere together with the [Position] that it returned, and call
+// [Journal.Release]. [Open] replays the segments from that position on, and fails if one is missing.
+// format.go describes the files.
 package journal
 
 import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/node/disk"
 )
@@ -31,12 +36,19 @@ const (
 // ErrClosed is returned for entries that were not synced before Close.
 var ErrClosed = errors.New("journal: closed")
 
-// Options configure a Journal. All fields are required.
+// Options configure a Journal. All fields except Start are required.
 type Options struct {
-	FS  disk.FS
-	Dir string
-	// Salt is a random number, new for each Open, from which the tags of segments are derived.
+	FS     disk.FS
+	Dir    string
+	Logger *slog.Logger
+	// Start is the position up to which the caller has the effects of all entries. If Start.First is 0,
+	// all segments are replayed, and Start.Salt is that of the last preamble that took effect, if any.
+	Start Position
+	// Salt is a random number, new for each Open. It identifies the journal if Start.First is 0.
 	Salt uint64
+	// Preamble returns the first entry for the segments of a journal. Only release 0.3 replays it. That
+	// release does not maintain the caller's position, so the entry must reset it to Position{Salt: salt}.
+	Preamble func(salt uint64) []byte
 	// SyncInterval is how long an entry stays in the buffer if no caller waits for it.
 	SyncInterval time.Duration
 	// Watch observes every write and sync, timed by Now.
@@ -51,10 +63,15 @@ type Options struct {
 // must not overlap.
 type Journal struct {
 	opts   Options
+	salt   uint64
 	wake   chan struct{}
 	writer sync.WaitGroup
-	// file is the active segment, or nil before its first write. Only the writer uses it.
+	// file is the active segment. It is nil until the first write or Seal, because a segment that Open
+	// found is never extended. Only the writer uses it.
 	file *segmentFile
+	// end is the file of end.go, or nil. Only the writer uses it and endBuffer.
+	end       vfs.File
+	endBuffer [endBytes]byte
 
 	// mu is never held during I/O or callbacks.
 	mu struct {
@@ -68,10 +85,15 @@ type Journal struct {
 		waits               uint64
 		// onSealed, if set, asks the writer to end the active segment after the next group.
 		onSealed chan<- error
+		// sealedAt is the result of the last Seal.
+		sealedAt Position
 		// timer is set while a sync is scheduled for SyncInterval.
 		timer *time.Timer
 		// err is set once the journal has stopped.
 		err error
+
+		// writingBytes is the size of the entries that the writer has taken, but not synced.
+		writingBytes int64
 
 		active segment
 		sealed []segment // oldest first
@@ -144,9 +166,10 @@ func (j *Journal) Sync(seq uint64) error {
 	return <-done
 }
 
-// Seal syncs all entries and ends the active segment. Entries that are appended after it returns go
-// to a new one.
-func (j *Journal) Seal() error {
+// Seal syncs all entries, ends the active segment and returns the position of the next one. That
+// position has all entries that are appended after Seal returns. If the error satisfies disk.NoSpace
+// and Options.OnError was not called, the journal continues with the active segment.
+func (j *Journal) Seal() (Position, error) {
 	done := make(chan error, 1)
 	j.mu.Lock()
 	if j.mu.err != nil {
@@ -156,7 +179,12 @@ func (j *Journal) Seal() error {
 		j.wakeWriter()
 	}
 	j.mu.Unlock()
-	return <-done
+	if err := <-done; err != nil {
+		return Position{}, err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.mu.sealedAt, nil
 }
 
 // Abort stops the journal without waiting for the disk. Current and future waiters get err.
@@ -181,8 +209,6 @@ func (j *Journal) Abort(err error) {
 
 // Stats describes the size of a journal.
 type Stats struct {
-	// Segments is the number of files that Open would replay.
-	Segments int
 	// EntryBytes is the size of all entries that have not been released.
 	EntryBytes int64
 	// BufferedBytes is the part of EntryBytes that is still waiting in the buffer.
@@ -201,16 +227,12 @@ func (j *Journal) Stats() Stats {
 	defer j.mu.Unlock()
 	buffered, active := int64(len(j.mu.buffer)-headerBytes), j.mu.active
 	st := Stats{
-		Segments:      len(j.mu.sealed),
-		EntryBytes:    buffered + active.entryBytes,
+		EntryBytes:    buffered + j.mu.writingBytes + active.entryBytes,
 		BufferedBytes: buffered,
 		ReplayBytes:   buffered + active.usedBytes,
 		ActiveBytes:   buffered + active.usedBytes,
 		DiskBytes:     active.fileBytes + j.mu.spare.fileBytes,
 		Waits:         j.mu.waits,
-	}
-	if active.exists() {
-		st.Segments++
 	}
 	for _, s := range j.mu.sealed {
 		st.EntryBytes += s.entryBytes
@@ -247,6 +269,7 @@ type group struct {
 // writeLoop runs until the journal stops.
 func (j *Journal) writeLoop() {
 	defer j.closeFile()
+	defer j.closeEnd()
 	unused := alignedBuffer(blockBytes)
 	var ready []waiter
 	for range j.wake {
@@ -256,7 +279,7 @@ func (j *Journal) writeLoop() {
 			return
 		}
 		if err := j.writeGroup(g); err != nil {
-			j.Abort(j.opts.OnError(fmt.Errorf("writing the journal (write-ahead log): %w", err)))
+			j.fail(err)
 			return
 		}
 		ready = j.markSynced(g, ready[:0])
@@ -264,13 +287,18 @@ func (j *Journal) writeLoop() {
 			w.done(nil)
 		}
 		clear(ready)
-		if g.seal {
-			j.closeFile()
+		if err := j.afterGroup(g); err != nil {
+			j.fail(err)
+			return
 		}
 		if unused = g.bytes; cap(unused) > maxReusedBufferBytes {
 			unused = alignedBuffer(blockBytes)
 		}
 	}
+}
+
+func (j *Journal) fail(err error) {
+	j.Abort(j.opts.OnError(fmt.Errorf("writing the journal (write-ahead log): %w", err)))
 }
 
 // takeGroup exchanges the buffer for an unused one. It returns false if the journal has stopped.
@@ -283,7 +311,7 @@ func (j *Journal) takeGroup(unused []byte) (group, bool) {
 	}
 	g := group{bytes: j.mu.buffer, first: j.mu.taken + 1, last: j.mu.last, seal: j.mu.onSealed != nil}
 	j.mu.buffer, j.mu.taken = unused[:headerBytes], j.mu.last
-	j.mu.active.entryBytes += int64(len(g.bytes) - headerBytes)
+	j.mu.writingBytes = int64(len(g.bytes) - headerBytes)
 	return g, j.mu.err == nil
 }
 
@@ -294,18 +322,49 @@ func (j *Journal) writeGroup(g group) error {
 	j.opts.Watch.Begin(j.opts.Now())
 	defer func() { j.opts.Watch.End(j.opts.Now()) }()
 	if j.file == nil {
-		if err := j.createSegment(g.first); err != nil {
+		if err := j.rotate(); err != nil {
 			return err
 		}
 	}
-	return j.file.appendGroup(g.bytes)
+	return j.file.appendGroup(g.bytes, g.last-g.first+1)
+}
+
+// afterGroup does the work for which the writers of g need not wait.
+func (j *Journal) afterGroup(g group) error {
+	j.opts.Watch.Begin(j.opts.Now())
+	defer func() { j.opts.Watch.End(j.opts.Now()) }()
+	if g.first <= g.last {
+		if err := j.writeEnd(false); err != nil {
+			return err
+		}
+	}
+	if g.seal {
+		return j.seal()
+	}
+	return nil
+}
+
+// seal answers a call of Seal. It returns the errors that stop the journal.
+func (j *Journal) seal() (err error) {
+	// A new segment would not differ from one that has only its preamble, unless that file is reused.
+	if s := j.activeSegment(); !s.hasPreamble || s.entries > 1 || s.salt() != j.salt || s.fileBytes > blockBytes {
+		err = j.rotate()
+	}
+	if err != nil && !disk.NoSpace(err) {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.mu.sealedAt = Position{j.salt, j.mu.active.first}
+	j.finishSeal(err)
+	return nil
 }
 
 // markSynced records that g is durable, and moves the waiters that it satisfies to ready.
 func (j *Journal) markSynced(g group, ready []waiter) []waiter {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.mu.synced = g.last
+	j.mu.synced, j.mu.writingBytes = g.last, 0
 	j.mu.waiters = slices.DeleteFunc(j.mu.waiters, func(w waiter) bool {
 		if w.seq <= g.last {
 			ready = append(ready, w)
@@ -315,12 +374,6 @@ func (j *Journal) markSynced(g group, ready []waiter) []waiter {
 	j.mu.waits += uint64(len(ready))
 	if j.file != nil {
 		j.mu.active = j.file.segment
-	}
-	if g.seal {
-		if j.mu.active.exists() {
-			j.mu.sealed, j.mu.active = append(j.mu.sealed, j.mu.active), segment{}
-		}
-		j.finishSeal(nil)
 	}
 	return ready
 }

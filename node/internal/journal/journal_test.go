@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -30,28 +31,50 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func open(fs vfs.FS, dir string) (j *Journal, entries []string, err error) {
-	j, err = Open(Options{
-		FS: fs, Dir: dir, Salt: rand.Uint64(), SyncInterval: time.Hour,
-		Watch: &disk.SyncWatch{}, Now: time.Now, OnError: func(err error) error { return err },
-	}, func(entry []byte) error {
+func testOptions(fs vfs.FS, dir string, start Position) Options {
+	return Options{
+		FS: fs, Dir: dir, Logger: slog.New(slog.DiscardHandler), Start: start, Salt: rand.Uint64(), SyncInterval: time.Hour,
+		Preamble: func(salt uint64) []byte { return fmt.Appendf(nil, "preamble %016x", salt) },
+		Watch:    &disk.SyncWatch{}, Now: time.Now, OnError: func(err error) error { return err },
+	}
+}
+
+func open(fs vfs.FS, dir string, start Position) (j *Journal, entries []string, err error) {
+	j, err = Open(testOptions(fs, dir, start), func(entry []byte) error {
 		entries = append(entries, string(entry))
 		return nil
 	})
 	return j, entries, err
 }
 
-func mustOpen(t *testing.T, fs vfs.FS, dir string) (*Journal, []string) {
+func mustOpenAt(t *testing.T, fs vfs.FS, dir string, start Position) (*Journal, []string) {
 	t.Helper()
-	j, entries, err := open(fs, dir)
+	j, entries, err := open(fs, dir, start)
 	must(t, err)
 	t.Cleanup(func() { j.Abort(ErrClosed) })
 	return j, entries
 }
 
+func mustOpen(t *testing.T, fs vfs.FS, dir string) (*Journal, []string) {
+	t.Helper()
+	return mustOpenAt(t, fs, dir, Position{})
+}
+
+func mustSeal(t *testing.T, j *Journal) Position {
+	t.Helper()
+	p, err := j.Seal()
+	must(t, err)
+	return p
+}
+
 func wantEntries(t *testing.T, fs vfs.FS, dir string, want ...string) {
 	t.Helper()
-	if _, got := mustOpen(t, fs, dir); !slices.Equal(got, want) {
+	wantEntriesAt(t, fs, dir, Position{}, want...)
+}
+
+func wantEntriesAt(t *testing.T, fs vfs.FS, dir string, start Position, want ...string) {
+	t.Helper()
+	if _, got := mustOpenAt(t, fs, dir, start); !slices.Equal(got, want) {
 		t.Fatalf("replayed %.8q, want %.8q", got, want)
 	}
 }
@@ -66,12 +89,18 @@ func appendSynced(t *testing.T, j *Journal, entries ...string) {
 
 func crash(fs *vfs.MemFS) *vfs.MemFS { return fs.CrashClone(vfs.CrashCloneCfg{}) }
 
+// kill returns the disk after the process was killed, or a copy of it.
+func kill(fs *vfs.MemFS) *vfs.MemFS {
+	return fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))})
+}
+
+// list returns the names of the segments and spare files.
 func list(t *testing.T, fs vfs.FS) []string {
 	t.Helper()
 	names, err := fs.List("/")
 	must(t, err)
 	slices.Sort(names)
-	return names
+	return slices.DeleteFunc(names, func(name string) bool { return name == endName })
 }
 
 // diskLikeFS lends the descriptor of a real file to files in memory, so that they get padding and
@@ -108,13 +137,17 @@ func scratchFd(t *testing.T) uintptr {
 func TestPowerFailureAtEveryOperation(t *testing.T) {
 	type image struct {
 		fs              *vfs.MemFS
+		start           Position
 		released, acked int
 	}
 	var (
-		mu              sync.Mutex
-		images          []image
-		released, acked atomic.Int64
-		all             []string
+		mu     sync.Mutex
+		images []image
+		// start is the position after the released entries.
+		start    Position
+		released int
+		acked    atomic.Int64
+		all      []string
 	)
 	mem, rng := vfs.NewCrashableMem(), rand.New(rand.NewPCG(1, 2))
 	j, _ := mustOpen(t, errorfs.Wrap(diskLikeFS{mem, scratchFd(t)}, errorfs.InjectorFunc(func(errorfs.Op) error {
@@ -123,11 +156,11 @@ func TestPowerFailureAtEveryOperation(t *testing.T) {
 		for _, percent := range []int{0, 50, 100} {
 			n := int(acked.Load())
 			fs := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng})
-			images = append(images, image{fs, int(released.Load()), n})
+			images = append(images, image{fs, start, released, n})
 		}
 		return nil
 	})), "/")
-	sealed := 0
+	sealed, sealedAt := 0, Position{}
 	for i, step := range "ww-w-wRw-Rww" {
 		switch step {
 		case 'w':
@@ -136,27 +169,24 @@ func TestPowerFailureAtEveryOperation(t *testing.T) {
 			appendSynced(t, j, all[len(all)-1])
 			acked.Store(int64(len(all)))
 		case '-':
-			must(t, j.Seal())
-			sealed = len(all)
+			sealed, sealedAt = len(all), mustSeal(t, j)
 		case 'R':
-			released.Store(int64(sealed))
+			mu.Lock()
+			released, start = sealed, sealedAt
+			mu.Unlock()
 			must(t, j.Release())
 		}
 	}
 	must(t, j.Close())
 
 	for i, im := range images {
-		j, got := mustOpen(t, im.fs, "/")
-		from := im.released
-		if len(got) > 0 {
-			from = slices.Index(all, got[0])
-		}
-		if to := from + len(got); from > im.released || to < im.acked || !slices.Equal(got, all[from:to]) {
-			t.Fatalf("image %d has entries %d to %d, want at least %d to %d", i, from, to, im.released, im.acked)
+		j, got := mustOpenAt(t, im.fs, "/", im.start)
+		if to := im.released + len(got); to < im.acked || !slices.Equal(got, all[im.released:to]) {
+			t.Fatalf("image %d has %d entries, want those from %d to at least %d", i, len(got), im.released, im.acked)
 		}
 		// A torn group must not count as damage once another segment follows it.
 		appendSynced(t, j, "next")
-		wantEntries(t, crash(im.fs), "/", append(got, "next")...)
+		wantEntriesAt(t, crash(im.fs), "/", im.start, append(got, "next")...)
 		images[i] = image{}
 	}
 }
@@ -164,32 +194,106 @@ func TestPowerFailureAtEveryOperation(t *testing.T) {
 func TestDamageIsReported(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	j, _ := mustOpen(t, mem, "/")
+	start := mustSeal(t, j)
 	appendSynced(t, j, "a", "b")
-	must(t, j.Seal())
+	mustSeal(t, j)
 	appendSynced(t, j, "c", "d")
-	killed := crash(mem)
+	powerFailed := crash(mem)
 	must(t, j.Close())
+	killed := kill(mem)
+	must(t, errors.Join(killed.Remove(list(t, killed)[2]), disk.SyncDir(killed, "/"))) // the segment of Close
 
-	for _, source := range []*vfs.MemFS{killed, mem} {
-		for n, name := range list(t, source) {
+	for _, source := range []*vfs.MemFS{powerFailed, killed, mem} {
+		for n, name := range list(t, source)[:2] {
 			content, err := disk.ReadFile(source, name, blockBytes)
 			must(t, err)
 			for i := range content {
 				fs, damaged := crash(source), bytes.Clone(content)
 				damaged[i] ^= 1 << (i % 8)
 				must(t, disk.ReplaceFile(fs, "/", name, damaged))
-				if source == killed && n == 1 && i >= len(content)/2 {
-					wantEntries(t, fs, "/", "a", "b", "c") // the last group looks torn
-				} else if _, _, err := open(fs, "/"); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), name) {
+				if source == powerFailed && n == 1 && i >= len(content)-headerBytes-2 {
+					wantEntriesAt(t, fs, "/", start, "a", "b", "c") // the last group looks torn
+				} else if _, _, err := open(fs, "/", start); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), name) {
 					t.Fatalf("byte %d of %s: %v", i, name, err)
+				}
+			}
+			for how, lose := range map[string]func(vfs.FS) error{
+				"missing": func(fs vfs.FS) error { return fs.Remove(name) },
+				"empty":   func(fs vfs.FS) error { return disk.ReplaceFile(fs, "/", name, nil) },
+			} {
+				fs := crash(source)
+				must(t, lose(fs))
+				if _, _, err := open(fs, "/", start); !errors.Is(err, ErrCorrupt) {
+					t.Errorf("%s is %s: got %v, want ErrCorrupt", name, how, err)
 				}
 			}
 		}
 	}
-	must(t, mem.Remove(list(t, mem)[1]))
-	if _, _, err := open(mem, "/"); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("missing segment: %v", err)
+}
+
+// writeOldSegment writes a segment as release 0.3 does, without a preamble.
+func writeOldSegment(t *testing.T, fs vfs.FS, first uint64, entries ...string) string {
+	t.Helper()
+	name := segment{first: first, tag: testTag}.name()
+	must(t, disk.ReplaceFile(fs, "/", name, encodeGroup(0, entries...)))
+	return name
+}
+
+func TestSegmentsMustContinueThePosition(t *testing.T) {
+	mem := vfs.NewCrashableMem()
+	j, _ := mustOpen(t, mem, "/")
+	old := mustSeal(t, j)
+	appendSynced(t, j, "a")
+	start := mustSeal(t, j)
+	appendSynced(t, j, "b")
+	unreleased, next := crash(mem), start.First+2
+	must(t, j.Release())
+	killed := crash(mem)
+	must(t, j.Close())
+	refused := func(t *testing.T, fs vfs.FS, start Position, name string) {
+		t.Helper()
+		before := list(t, fs)
+		if _, _, err := open(fs, "/", start); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), name) {
+			t.Errorf("got %v, want ErrCorrupt for %s", err, name)
+		}
+		if after := list(t, fs); !slices.Equal(before, after) {
+			t.Errorf("Open changed %q to %q", before, after)
+		}
 	}
+
+	t.Run("released segment", func(t *testing.T) {
+		wantEntriesAt(t, unreleased, "/", start, "b")
+		if names := list(t, unreleased); len(names) != 1 {
+			t.Errorf("%q remain", names)
+		}
+	})
+	t.Run("older position", func(t *testing.T) { refused(t, crash(killed), old, old.segment().name()) })
+	t.Run("no position", func(t *testing.T) { refused(t, crash(killed), Position{}, start.segment().name()) })
+	t.Run("another journal", func(t *testing.T) {
+		refused(t, crash(killed), Position{start.Salt + 1, start.First}, start.segment().name())
+	})
+	t.Run("replayed but not released by 0.3", func(t *testing.T) {
+		wantEntriesAt(t, crash(killed), "/", Position{Salt: start.Salt}, "b")
+	})
+	t.Run("continued by 0.3", func(t *testing.T) {
+		fs := crash(killed)
+		writeOldSegment(t, fs, next, "c")
+		wantEntriesAt(t, fs, "/", start, "b", "c")
+	})
+	t.Run("continued by 0.3 after a gap", func(t *testing.T) {
+		fs := crash(killed)
+		refused(t, fs, start, writeOldSegment(t, fs, next+1, "d"))
+	})
+	t.Run("leftovers of 0.3", func(t *testing.T) {
+		fs := crash(mem)
+		names := []string{writeOldSegment(t, fs, 1, "x"), writeOldSegment(t, fs, start.First, "y"), writeOldSegment(t, fs, next, "z")}
+		wantEntriesAt(t, fs, "/", start, "b")
+		for _, name := range names {
+			if _, err := fs.Stat(name + ignoredSuffix); err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }
 
 func TestLargeDamagedRangeIsReported(t *testing.T) {
@@ -201,21 +305,43 @@ func TestLargeDamagedRangeIsReported(t *testing.T) {
 	}
 }
 
+// A Seal of an idle journal returns the segment that Open found. The next write seals that one too.
+func TestReleaseKeepsThePosition(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	j, _ := mustOpen(t, fs, "/")
+	start := mustSeal(t, j)
+	must(t, j.Close())
+	j, _ = mustOpenAt(t, fs, "/", start)
+	start = mustSeal(t, j)
+	appendSynced(t, j, "a")
+	must(t, j.Release())
+	wantEntriesAt(t, crash(fs), "/", start, "a")
+}
+
 func TestFileReuse(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	j, _ := mustOpen(t, fs, "/")
-	appendSynced(t, j, "a", "b", "c")
+	appendSynced(t, j, "a", "b", strings.Repeat("c", blockBytes))
 	size := j.Stats().DiskBytes
-	must(t, errors.Join(j.Seal(), j.Release()))
+	mustSeal(t, j)
+	must(t, j.Release())
 	appendSynced(t, j, "d")
+	start := mustSeal(t, j)
+	must(t, j.Release())
+	j.DropSpare()
+	appendSynced(t, j, "e")
 	if st := j.Stats(); st.DiskBytes != size || st.EntryBytes != 2 || len(list(t, fs)) != 1 {
 		t.Errorf("%+v in %q, want one file of %d bytes", st, list(t, fs), size)
 	}
-	wantEntries(t, crash(fs), "/", "d")
-	must(t, errors.Join(j.Seal(), j.Release()))
+	wantEntriesAt(t, crash(fs), "/", start, "e")
+	start = mustSeal(t, j)
+	must(t, j.Release())
 	j.DropSpare()
-	if names := list(t, fs); len(names) > 0 || j.Stats().DiskBytes > 0 {
-		t.Errorf("%q remain", names)
+	if st := j.Stats(); len(list(t, fs)) != 1 || st.DiskBytes > blockBytes || st.EntryBytes > 0 {
+		t.Errorf("%+v in %q, want only a preamble", st, list(t, fs))
+	}
+	if again := mustSeal(t, j); again != start {
+		t.Errorf("a Seal without entries moved the position from %v to %v", start, again)
 	}
 }
 
@@ -235,7 +361,7 @@ func TestOptionalWritesMayFail(t *testing.T) {
 		var failed atomic.Bool
 		dir := t.TempDir()
 		j, _ := mustOpen(t, errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if op.Kind == tt.op && !failed.Swap(true) {
+			if op.Kind == tt.op && strings.HasSuffix(op.Path, ".log") && !failed.Swap(true) {
 				return tt.err
 			}
 			return nil
@@ -275,7 +401,8 @@ func TestConcurrentWriters(t *testing.T) {
 				want[seq-1] = entry
 				err := j.Sync(seq)
 				if w == 0 && i%8 == 0 {
-					err = errors.Join(err, j.Seal())
+					_, sealErr := j.Seal()
+					err = errors.Join(err, sealErr)
 				}
 				if err != nil {
 					t.Error(err)
@@ -315,9 +442,29 @@ func TestVersion1(t *testing.T) {
 	}
 	fs := vfs.NewMem()
 	must(t, disk.ReplaceFile(fs, "/", "journal-000000000019-0123456789abcdef.log", b))
-	if j, got := mustOpen(t, fs, "/"); !slices.Equal(got, []string{"a", "", "bc"}) || j.Last() != 21 {
-		t.Errorf("replayed %q up to entry %d", got, j.Last())
+	if j, got := mustOpen(t, fs, "/"); !slices.Equal(got, []string{"a", "", "bc"}) || mustSeal(t, j).First != 22 {
+		t.Errorf("replayed %q, continued in %q", got, list(t, fs))
 	}
+}
+
+func TestEndVersion1(t *testing.T) {
+	const stored = "010123456789abcdef0000000000000013f05e2617"
+	b := appendEnd(nil, testTag, 19)
+	if got := hex.EncodeToString(b); got != stored {
+		t.Fatalf("the encoding has changed: %s", got)
+	}
+	if own, other := decodeEnd(b, testTag), decodeEnd(b, testTag+1); own != 19 || other != 0 {
+		t.Errorf("got entry %d, and %d for another journal; want 19 and 0", own, other)
+	}
+}
+
+func FuzzDecodeEnd(f *testing.F) {
+	f.Add(appendEnd(nil, testTag, 19))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if entry := decodeEnd(b, testTag); entry > 0 && !bytes.Equal(b, appendEnd(nil, testTag, entry)) {
+			t.Errorf("%x was accepted", b)
+		}
+	})
 }
 
 // FuzzReadSegment appends arbitrary bytes to a valid group, as they are and under a valid header.

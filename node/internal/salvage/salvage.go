@@ -1,4 +1,5 @@
-// Package salvage repairs a closed database that has corrupt, truncated or missing tables.
+// Package salvage inspects a closed database ([ReadManifest], [Inspect]), and repairs it if it has
+// corrupt, truncated or missing tables.
 //
 // Dropping a bad block is not enough. Its keys would read as absent, or an older value from a lower
 // level would reappear, possibly one whose tombstone has been garbage collected. So Repair decides

@@ -30,23 +30,26 @@ type table struct {
 	badOffsets []int64
 }
 
-// listTables returns the tables in the manifest. Pebble refuses to list them if a file is missing,
-// and names that file only in the text of its error.
-func listTables(o Options) ([][]pebble.SSTableInfo, error) {
+// openAndList opens the database read-only and returns the tables in the manifest. Pebble refuses to
+// list them if a file is missing, and names that file only in the text of its error.
+func openAndList(o Options) (*pebble.DB, [][]pebble.SSTableInfo, error) {
 	var missing []*table
 	for {
 		db, err := openStrict(o, missing)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		levels, err := db.SSTables()
+		if err == nil {
+			return db, levels, nil
+		}
 		if err = errors.Join(err, db.Close()); !errors.Is(err, fs.ErrNotExist) {
-			return levels, err
+			return nil, nil, err
 		}
 		var number string
 		_, parseErr := fmt.Sscanf(err.Error(), "file %s (type sstable)", &number)
 		if parseErr != nil || slices.ContainsFunc(missing, func(t *table) bool { return t.name == number+".sst" }) {
-			return nil, err
+			return nil, nil, err
 		}
 		missing = append(missing, &table{name: number + ".sst", unreadable: true})
 	}
@@ -54,7 +57,10 @@ func listTables(o Options) ([][]pebble.SSTableInfo, error) {
 
 // findDamage verifies all tables and returns the damaged ones.
 func findDamage(o Options) (damaged []*table, err error) {
-	levels, err := listTables(o)
+	db, levels, err := openAndList(o)
+	if err == nil {
+		err = db.Close()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -88,12 +94,13 @@ func findDamage(o Options) (damaged []*table, err error) {
 }
 
 // read opens the table and calls fn. It returns corruption as damage and I/O errors as ioErr. An I/O
-// error may be transient, so it must not cause any data to be discarded.
+// error may be transient, so it causes data to be discarded only if the file system reports it as
+// corruption.
 func (t *table) read(o Options, fn func(*sstable.Reader) error) (damage, ioErr error) {
 	p := o.Pebble()
 	p.EnsureDefaults()
 	file, err := p.FS.Open(p.FS.PathJoin(o.Dir, t.name))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || pebble.IsCorruptionError(err) {
 		return err, nil
 	}
 	if err != nil {
@@ -120,7 +127,7 @@ type observedFile struct {
 
 func (f *observedFile) ReadAt(p []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(p, offset)
-	if err != nil && !errors.Is(err, io.EOF) {
+	if err != nil && !errors.Is(err, io.EOF) && !pebble.IsCorruptionError(err) {
 		f.err = err
 	}
 	return n, err

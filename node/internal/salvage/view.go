@@ -3,6 +3,7 @@ package salvage
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 
@@ -18,7 +19,7 @@ var errGap = errors.New("the key is in a damaged range")
 func openStrict(o Options, tables []*table) (*pebble.DB, error) {
 	return openView(o, tables, func(fs vfs.FS, path string, t *table) (vfs.File, error) {
 		if t.unreadable {
-			return nil, errGap
+			return nil, fmt.Errorf("%w: %s", errGap, t.name)
 		}
 		f, err := fs.Open(path)
 		if err != nil {
@@ -47,11 +48,16 @@ func openView(o Options, tables []*table, open func(vfs.FS, string, *table) (vfs
 	p := o.pebbleOptions()
 	p.ReadOnly, p.Lock, p.FS = true, nil, &viewFS{p.FS, o.Dir, tables, open}
 	if slices.ContainsFunc(tables, func(t *table) bool { return t.badFilter }) {
-		for i := range p.Levels {
-			p.Levels[i].FilterPolicy = pebble.NoFilterPolicy
-		}
+		p = withoutFilters(p)
 	}
 	return pebble.Open(o.Dir, p)
+}
+
+func withoutFilters(p *pebble.Options) *pebble.Options {
+	for i := range p.Levels {
+		p.Levels[i].FilterPolicy = pebble.NoFilterPolicy
+	}
+	return p
 }
 
 // viewFS is a file system that redirects the opening of damaged tables to the function open.
@@ -104,8 +110,10 @@ func get(db *pebble.DB, key []byte) ([]byte, error) {
 	switch {
 	case errors.Is(err, pebble.ErrNotFound):
 		return nil, nil
+	case pebble.ExtractDataCorruptionInfo(err) != nil: // in a file that was not verified
+		return nil, fmt.Errorf("%w: %s", errGap, pebble.ExtractDataCorruptionInfo(err).Path)
 	case pebble.IsCorruptionError(err):
-		return nil, errGap // in a blob file
+		return nil, errGap
 	case err != nil:
 		return nil, err
 	case len(value) == 0:
