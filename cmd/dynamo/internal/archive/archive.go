@@ -10,6 +10,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"syscall"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -174,10 +175,32 @@ func (a *Archive) read(ctx context.Context, name string, offset, size int64) ([]
 		return nil, damaged(name, "the file is missing or has the wrong size")
 	}
 	b, err := a.storage.Read(ctx, name, offset, size)
+	if isIOError(err) {
+		// A bad sector, or a wrong checksum of the file system, is damage if the error repeats while
+		// other files can be read.
+		if !a.otherFileReadable(ctx, name) {
+			return nil, fmt.Errorf("read %s: %w; other files fail too: check the mount, or replace the disk", name, err)
+		}
+		if b, err = a.storage.Read(ctx, name, offset, size); isIOError(err) {
+			return nil, damaged(name, "unreadable block: %v", err)
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	return b, nil
+}
+
+func isIOError(err error) bool { return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG) }
+
+// otherFileReadable reports whether the first byte of one of a few other files can be read.
+func (a *Archive) otherFileReadable(ctx context.Context, name string) bool {
+	const maxProbes = 4
+	others := slices.DeleteFunc(slices.Sorted(maps.Keys(a.sizes)), func(n string) bool { return n == name || a.sizes[n] == 0 })
+	return len(others) == 0 || slices.ContainsFunc(others[:min(len(others), maxProbes)], func(other string) bool {
+		_, err := a.storage.Read(ctx, other, 0, 1)
+		return err == nil
+	})
 }
 
 func (a *Archive) readBlock(ctx context.Context, b Block) ([]byte, error) {

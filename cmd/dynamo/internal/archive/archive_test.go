@@ -24,12 +24,14 @@ type memory struct {
 	files       map[string][]byte
 	changesLeft int
 	now         time.Time
+	// unreadable, if set, selects the reads that fail with EIO.
+	unreadable func(name string) bool
 }
 
 const unlimited = 1 << 30
 
 func newMemory(t *testing.T) *memory {
-	return &memory{t, map[string][]byte{}, unlimited, time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)}
+	return &memory{t, map[string][]byte{}, unlimited, time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), nil}
 }
 
 func (m *memory) change(f func()) error {
@@ -49,6 +51,9 @@ func (m *memory) Delete(_ context.Context, name string) error {
 }
 
 func (m *memory) Read(_ context.Context, name string, offset, size int64) ([]byte, error) {
+	if m.unreadable != nil && m.unreadable(name) {
+		return nil, syscall.EIO
+	}
 	return m.files[name][offset : offset+size], nil
 }
 
@@ -132,6 +137,35 @@ func TestVerifyFindsEveryDamagedByte(t *testing.T) {
 			}
 			data[i] ^= 1
 		}
+	}
+}
+
+func TestUnreadableFileIsDamage(t *testing.T) {
+	for _, file := range []string{startedFile, manifestFile, ".pack"} {
+		m := newMemory(t)
+		first, second := m.add("ks", false), m.add("ks", false)
+		m.unreadable = func(name string) bool { return strings.Contains(name, second.ID) && strings.HasSuffix(name, file) }
+		if usable, damaged := m.verify(); damaged != 1 || !slices.Equal(usable, []string{first.ID}) {
+			t.Errorf("%s: usable points %q, %d damaged", file, usable, damaged)
+		}
+		if next := m.add("ks", false); next.Parent == second.ID {
+			t.Errorf("%s: the backup extended the damaged point", file)
+		}
+	}
+}
+
+func TestOtherIOErrorsAreNotDamage(t *testing.T) {
+	m := newMemory(t)
+	first := m.add("ks", false)
+	reads := 0
+	m.unreadable = func(string) bool { reads++; return reads%3 == 0 }
+	m.expect(first.ID)
+
+	a, files := m.open(), len(m.files)
+	m.unreadable = func(string) bool { return true }
+	err := a.Verify(t.Context(), progress.New(io.Discard, ""))
+	if !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "replace the disk") || len(m.files) != files {
+		t.Errorf("with a failed disk: %v, %d new files", err, len(m.files)-files)
 	}
 }
 
