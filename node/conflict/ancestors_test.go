@@ -25,6 +25,7 @@ type unreachableLog struct{}
 func (unreachableLog) Summaries(causal.Dots) []causal.Summary { return nil }
 func (unreachableLog) Versions(causal.Dots) []causal.Version  { return nil }
 func (unreachableLog) Incomplete() bool                       { return true }
+func (unreachableLog) Reachable(causal.Actor) bool            { return true }
 
 // With ancestors, the module receives two siblings at a time and their common ancestor.
 func TestMergeByAncestors(t *testing.T) {

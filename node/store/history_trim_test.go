@@ -246,8 +246,9 @@ func TestHistoryOfADroppedKeyspaceIsReclaimed(t *testing.T) {
 func withCorruptHistory(t *testing.T, offset int) FS {
 	fs := vfs.NewMem()
 	s := mustOpen(t, testOptions(fs, 1))
+	must(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false)) // so that no compaction follows
 	logRange(t, s, 1, 1, 100)
-	must(t, database(t, s).Flush())
+	must(t, s.checkpoint(s.waitFor))
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(historySpan().Start, historySpan().End))
 	must(t, err)
 	mustClose(t, s)
