@@ -30,7 +30,7 @@ func (ch *membershipFlags) register(c *cobra.Command) {
 	c.Flags().BoolVar(&ch.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&ch.wait, "wait", false, "return when the change is complete, and show its progress on stderr")
 	if c.Name() == "join" || c.Name() == "replace" {
-		c.Flags().BoolVar(&ch.discardData, "discard-data", false, "add a node that has the database of another cluster, which it sets aside")
+		c.Flags().BoolVar(&ch.discardData, "discard-data", false, "add a node that has the database of another cluster, and give up that data, which may exist nowhere else")
 	}
 	if c.Name() != "leave" { // even join can remove a lost member, if it cancels a replacement
 		c.Flags().BoolVar(&ch.acceptDataLoss, "accept-data-loss", false, "remove a lost node even if no complete copy of some of its data is left")

@@ -62,12 +62,12 @@ func (s *State) Admit(h Identity) error {
 	case !member:
 		return fmt.Errorf("node %s: %w any more: it was removed", h.Node, ErrNotMember)
 	case !diskKnown && v.Lineage().Has(hex.EncodeToString(h.Disk[:])):
-		return fmt.Errorf("node %s: %w with disk %x, which was not part of the restore: start it with an empty data directory", h.Node, ErrNotMember, h.Disk)
+		return fmt.Errorf("node %s: %w with disk %x, which was not part of the restore: start it with an empty data directory, and keep this one if its data exists nowhere else", h.Node, ErrNotMember, h.Disk)
 	case !diskKnown:
 	case seen.Node != h.Node:
 		return fmt.Errorf("node %s: %w: its disk %x is that of node %s", h.Node, ErrStaleIdentity, h.Disk, seen.Node)
 	case seen.Life < m.Life:
-		return fmt.Errorf("node %s: %w with disk %x, which is from before it was removed: start it with an empty data directory", h.Node, ErrNotMember, h.Disk)
+		return fmt.Errorf("node %s: %w with disk %x, which is from before it was removed: start it with an empty data directory, and keep this one if its data exists nowhere else", h.Node, ErrNotMember, h.Disk)
 	}
 	return s.RecordBoot(h, m.Life)
 }

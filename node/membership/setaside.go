@@ -28,8 +28,8 @@ func (m *Mover) planSetAside(ctx context.Context, v *cluster.View, cmd *cluster.
 		return nil, nil, nil
 	}
 	if db.Foreign && !cmd.DiscardData {
-		return nil, nil, fmt.Errorf("node %s has the data directory of another cluster: start it with the right or an empty directory, "+
-			"or set its database aside with --discard-data (?discard_data=true): %w", n.ID, cluster.ErrConflict)
+		return nil, nil, fmt.Errorf("node %s has the data directory of another cluster: start it with the right directory, "+
+			"or give up all its data, which may exist nowhere else, with --discard-data (?discard_data=true): %w", n.ID, cluster.ErrConflict)
 	}
 	if isMember {
 		// A member announces new addresses itself once it is admitted.

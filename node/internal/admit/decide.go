@@ -124,9 +124,14 @@ func abandonsCluster(a, b *credentials) bool {
 	case !a.Cluster.Partial || !b.Peer.isMember():
 		return false
 	}
+	// A majority decides by its metadata, which is the same on all of its nodes. If each decided by
+	// its own data, those with little data would change sides and outvote the rest.
+	if (side{credentials: a}).hasMajority(side{b, []string{b.Node}}) {
+		return a.fitsInto(b)
+	}
 	// If a keyspace has another ID in b's cluster, it was dropped there, and a would lose its data.
 	// That is acceptable if a's cluster has a minority of the founders: it has missed the drop like
-	// any node behind a network partition. A majority may be a real cluster, whose data must not be
+	// any node behind a network partition. Half of them may be a real cluster, whose data must not be
 	// deleted because of one foreign disk.
 	minority := 2*len(a.Cluster.Members()) < len(a.Cluster.Founders)
 	return !slices.ContainsFunc(a.Stored, func(name string) bool {

@@ -47,6 +47,8 @@ func TestJudge(t *testing.T) {
 		{"unused cluster", startOver, func(a, b *credentials) { a.foundedBy("n1", "n2", "n3"); a.Cluster.Used = false }},
 		{"wiped minority missed a drop", startOver, func(a, b *credentials) { a.foundedBy("n1"); b.Keyspaces["notes"] = 0 }},
 		{"majority meets a drop", foreign, func(a, b *credentials) { a.foundedBy("n1", "n3"); b.Keyspaces["notes"] = 0 }},
+		{"wiped majority", startOver, func(a, b *credentials) { a.foundedBy("n1", "n3") }},
+		{"majority with its own keyspace", foreign, func(a, b *credentials) { a.foundedBy("n1", "n3"); a.Keyspaces["carts"] = 2 }},
 		{"keyspace unknown to the peer", foreign, func(a, b *credentials) { a.foundedBy("n1"); clear(b.Keyspaces) }},
 		{"one restore", admitted, func(a, b *credentials) { a.restoredOn("n1"); b.restoredOn("n2") }},
 		{"two restores", foreign, func(a, b *credentials) { a.restoredOn("n1"); b.restoredOn("n1", "n2") }},
@@ -65,6 +67,44 @@ func TestJudge(t *testing.T) {
 		tc.edit(a, b)
 		if got := checkAdmission(a, b); got.Code != tc.want {
 			t.Errorf("%s: got %q, want %q", tc.name, got.Code, tc.want)
+		}
+	}
+}
+
+func TestOutweighs(t *testing.T) {
+	// newSide returns a cluster from a file with the given number of nodes. It has a keyspace of its own.
+	newSide := func(founders int, partial bool, nodes ...string) side {
+		c := member(nodes[0])
+		c.Keyspaces[nodes[0]] = 2
+		c.Cluster.Founders = []string{"n1", "n2", "n3", "n4", "n5"}[:founders]
+		if c.foundedBy(c.Cluster.Founders...); partial {
+			c.foundedBy(nodes...)
+		}
+		c.Cluster.Partial = partial
+		return side{c, nodes}
+	}
+	fitting := newSide(3, true, "n1", "n2")
+	delete(fitting.Keyspaces, "n1")
+	pinned := newSide(3, true, "n1", "n2")
+	pinned.Keyspaces, pinned.ClusterID = fitting.Keyspaces, "n1n1"
+	for _, tc := range []struct {
+		name         string
+		a, b         side
+		aWins, bWins bool
+	}{
+		{"complete clusters", newSide(3, false, "n1", "n2"), newSide(3, false, "n3"), true, false},
+		{"tie", newSide(3, false, "n1"), newSide(3, false, "n3"), false, false},
+		{"partial majority", newSide(3, true, "n1", "n2"), newSide(3, false, "n3"), true, false},
+		{"partial majority that adopts the other cluster", fitting, newSide(3, false, "n3"), false, false},
+		{"pinned partial majority", pinned, newSide(3, false, "n3"), true, false},
+		{"partial minority", newSide(5, true, "n1", "n2"), newSide(5, false, "n3"), false, true},
+		{"partial half", newSide(4, true, "n1", "n2"), newSide(4, false, "n3"), false, true},
+		{"new nodes start first", newSide(3, true, "n2", "n3"), newSide(1, false, "n1"), false, true},
+		{"new nodes and one wiped member", newSide(5, true, "n1", "n4", "n5"), newSide(3, false, "n2"), false, true},
+		{"old disk of a smaller cluster", newSide(5, true, "n1", "n2", "n4"), newSide(3, false, "n3"), true, false},
+	} {
+		if a, b := outweighs(tc.a, tc.b), outweighs(tc.b, tc.a); a != tc.aWins || b != tc.bWins {
+			t.Errorf("%s: got %t and %t, want %t and %t", tc.name, a, b, tc.aWins, tc.bWins)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"dynamo/node/cluster"
 	"dynamo/node/problem"
@@ -121,38 +120,6 @@ func (c *Controller) verified(epoch uint64) bool {
 	})
 }
 
-// vote returns the verdict foreign if more of the nodes that this node dials belong to one other
-// cluster than to its own. If its own cluster is partial ([cluster.Lineage.Partial]), a single node
-// of a complete cluster that is in use is enough.
-func (c *Controller) vote(v *cluster.View) verdict {
-	if c.findContact(foreign) == nil {
-		return verdict{}
-	}
-	var others []*contact
-	allies, partial := 1, v.Lineage().Partial
-	for _, k := range c.sortedContacts() {
-		switch {
-		case k.Empty:
-		case k.verdict.Code != foreign:
-			allies++
-		case k.dialled && k.Cluster.Used && (partial || !k.Cluster.Partial):
-			others = append(others, k)
-		}
-	}
-	for _, k := range others {
-		var nodes []string
-		for _, o := range others {
-			if o.Cluster.SameCluster(k.Cluster) {
-				nodes = append(nodes, o.Node)
-			}
-		}
-		if len(nodes) > allies || partial && !k.Cluster.Partial {
-			return verdict{foreign, strings.Join(nodes, ", ")}
-		}
-	}
-	return verdict{}
-}
-
 // chooseSource returns the peer from which an empty node fetches the metadata, or the reason why
 // it has to wait. If it returns neither, the node has found no cluster.
 func (c *Controller) chooseSource() (*contact, verdict) {
@@ -173,7 +140,7 @@ func (c *Controller) chooseSource() (*contact, verdict) {
 	for _, k := range found {
 		if k == best || k.Cluster.SameCluster(best.Cluster) {
 			sources, horizon = append(sources, k), max(horizon, k.Horizon)
-		} else if established(k.Cluster) {
+		} else if established(k.Cluster) || sideOf(k, found).standsAgainst(sideOf(best, found)) {
 			return nil, verdict{twoClusters, best.Node + " and " + k.Node}
 		}
 	}

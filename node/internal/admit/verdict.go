@@ -54,15 +54,21 @@ func (v verdict) message(node string) string { return "node " + node + " " + v.p
 // ownMessage is message as the refused node reports it.
 func (v verdict) ownMessage(node string) string { return "this node " + v.predicate(node) }
 
+// Every advice to set a database aside ends with one of these warnings.
+const (
+	latestWritesWarning = " (its latest writes may exist nowhere else)"
+	foreignDataWarning  = " (this gives up all its data, which may exist nowhere else)"
+)
+
 func (v verdict) predicate(node string) string {
 	join := fmt.Sprintf(`"dynamo cluster join %s -f FILE"`, node)
-	refill := "run " + join + " to set its database aside and refill it"
-	discard := fmt.Sprintf(`run "dynamo cluster join %s -f FILE --discard-data" to set its database aside and refill it`, node)
+	refill := "run " + join + " to set its database aside and refill it" + latestWritesWarning
+	discard := fmt.Sprintf(`run "dynamo cluster join %s -f FILE --discard-data" to set its database aside and refill it`, node) + foreignDataWarning
 	switch v.Code {
 	case notMember:
 		return "is not a member of the cluster: add it with " + join
 	case removed:
-		return "was removed from the cluster: stop it, or add it again with " + join + ", which sets its database aside"
+		return "was removed from the cluster: stop it, or add it again with " + join + ", which sets its database aside" + latestWritesWarning
 	case foreign:
 		return "has the data directory of another cluster than " + v.Detail + ": start it with the right directory, or " + discard
 	case wrongCluster:

@@ -21,7 +21,7 @@ func describeParameters() object {
 		{"query", "builtin", text, "The name of a built-in resolver, instead of a body."},
 		{"query", "candidate", text, "The SHA-256 of a candidate to use instead of the active resolver."},
 		{"query", "check", enum(schema.CheckStrict, schema.CheckSamples, schema.CheckWarn, schema.CheckOff), "The law check; default strict."},
-		{"query", "discard_data", flag, "Add the node even if it has data from another cluster, and discard that data."},
+		{"query", "discard_data", flag, "Add the node even if it has data from another cluster, and give up that data, which may exist nowhere else."},
 		{"query", "generation", typed("integer"), "Selects one of several dropped keyspaces with this name."},
 		{"query", "key", text, "The key to locate; requires keyspace."},
 		{"query", "keyspace", text, "The keyspace of the key to locate."},

@@ -74,6 +74,9 @@ func (o *operator) followMessages() bool {
 		}
 	}
 	troubled := slices.DeleteFunc(o.inUse(), func(m *machine) bool { return o.seen[m] == "" || o.seen[m] != previous[m] })
+	for _, m := range troubled {
+		o.checkMessage(m, o.seen[m])
+	}
 	if slices.ContainsFunc(troubled, o.fixMachine) {
 		return true
 	}
@@ -107,6 +110,32 @@ func (o *operator) followMessages() bool {
 		}
 	}
 	return false
+}
+
+// checkMessage checks a message that a machine keeps reporting while all machines are connected.
+func (r *run) checkMessage(m *machine, message string) {
+	if strings.Contains(message, "database aside") && !strings.Contains(message, "nowhere else") {
+		r.violatef("%s is advised to give up its data without a warning: %s", m.name, message)
+	}
+	if strings.HasPrefix(message, "this node has the data directory of another cluster") && r.inMajority(m) {
+		r.violatef("%s belongs to the majority and is quarantined: %s", m.name, message)
+	}
+}
+
+// inMajority reports whether the cluster of m has more than half of the machines in use, and more
+// than half of the initial ones.
+func (r *run) inMajority(m *machine) bool {
+	id := r.c.Node(m.name).Cluster().Info().ID
+	isMajority := func(machines []*machine) bool {
+		same := 0
+		for _, other := range machines {
+			if n := r.c.Node(other.name); n != nil && !other.isCopy() && n.Cluster().Info().ID == id {
+				same++
+			}
+		}
+		return 2*same > len(machines)
+	}
+	return isMajority(r.inUse()) && isMajority(r.machines[:r.plan.Nodes])
 }
 
 // adminNode returns a ready node of the cluster that has the most ready nodes, or nil.

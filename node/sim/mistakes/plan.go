@@ -106,6 +106,11 @@ func Draw(seed uint64) Plan {
 		if kind == Remove || kind == Replace && r.IntN(2) == 0 {
 			p.Steps = append(p.Steps, Step{Kind: pick(r, Crash, Crash, Partition, Start), Machines: s.Machines})
 		}
+		if kind == Foreign && count < p.Nodes && r.IntN(2) == 0 {
+			// The cluster is set up again while these machines are off.
+			p.Steps = append(p.Steps, Step{Kind: Crash, Machines: s.Machines},
+				Step{Kind: Wipe, Machines: machines[count:], Gap: s.Gap, Pause: 5 * time.Second})
+		}
 		p.Steps = append(p.Steps, s)
 		return s
 	}

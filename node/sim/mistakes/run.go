@@ -5,6 +5,8 @@
 //   - No value crosses from one cluster into another.
 //   - Collected deletes stay deleted, unless no disk that saw the collection is left.
 //   - Members change only by command.
+//   - A cluster that has most of the machines is never quarantined as foreign.
+//   - A message that advises to set a database aside says that data may be lost.
 //   - The operator reaches a healthy cluster without accepting data loss.
 package mistakes
 

@@ -5,6 +5,7 @@ func admission() []Mutant {
 	const (
 		decide   = "node/internal/admit/decide.go"
 		status   = "node/internal/admit/status.go"
+		vote     = "node/internal/admit/vote.go"
 		setAside = "node/membership/setaside.go"
 
 		isolated = "nothing crosses between clusters"
@@ -21,7 +22,9 @@ func admission() []Mutant {
 		guarded("pinned-node-founds", "an empty node founds a cluster despite cluster_id", reported,
 			unless(status, `c.opts.File.ID != ""`)),
 		guarded("outvoted-node-serves", "a node of another cluster keeps serving", reported,
-			unless(status, "len(nodes) > allies")),
+			unless(vote, "len(a.nodes) > len(b.nodes)")),
+		guarded("old-disk-outvotes", "one old disk quarantines a new cluster's majority", reported,
+			or(vote, "!b.hasMajority(a)")),
 		guarded("restore-ignored", "a restored cluster accepts disks of the original", lost,
 			unless("node/internal/admit/controller.go", "o.Disk.Restored()")),
 		guarded("copy-dials-original", "a copy dials the addresses on its disk", isolated,
@@ -57,6 +60,7 @@ func Scripts() map[string]string {
 		"any-cluster-adopted":      "two-clusters",
 		"pinned-node-founds":       "pinned",
 		"outvoted-node-serves":     "foreign-disk",
+		"old-disk-outvotes":        "old-disk-meets-majority",
 		"restore-ignored":          "disk-outlives-restore",
 		"copy-dials-original":      "copy-with-own-file",
 		"duplicate-admitted":       "clone",
