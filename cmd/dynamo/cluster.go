@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -16,13 +17,16 @@ import (
 
 func newCluster() *cobra.Command {
 	return group("cluster", "Show the cluster and change its members",
-		newStatus(), newRing(), newJoin(), newLeave(), newRemove(), newReplace(), newCancel(), newTransfers())
+		newStatus(), newRing(), newJoin(), newLeave(), newRemove(), newReplace(), newCancel(), newTransfers(), newAcceptLoss())
 }
 
 func newStatus() *cobra.Command {
 	var r remote
 	c := &cobra.Command{
-		Use: "status", Short: "Show the members and their status", Long: "  dynamo cluster status", Args: usageArgs(cobra.NoArgs),
+		Use: "status", Short: "Show the members and their status", Args: usageArgs(cobra.NoArgs),
+		Long: `Also names the members that are not synced, for which a rolling restart must wait.
+
+  dynamo cluster status`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var info schema.ClusterInfo
 			return r.call(c, client.Request{Method: http.MethodGet, Path: client.Path("cluster")}, &info, func() {
@@ -45,6 +49,41 @@ func newStatus() *cobra.Command {
 				for _, warning := range info.Warnings {
 					fmt.Fprintln(out, "\nwarning:", warning)
 				}
+				r.printUnsynced(c)
+			})
+		},
+	}
+	r.register(c)
+	return c
+}
+
+// printUnsynced prints the members that a rolling restart must wait for.
+func (r *remote) printUnsynced(c *cobra.Command) {
+	var health schema.ClusterHealth
+	if err := r.call(c, client.Request{Method: http.MethodGet, Path: client.Path("cluster", "health")}, &health, nil); err != nil {
+		fmt.Fprintln(c.ErrOrStderr(), "warning: failed to check whether the members are synced:", err)
+	}
+	unsynced := slices.DeleteFunc(health.Nodes, func(n schema.NodeHealth) bool { return len(n.WaitsFor) == 0 })
+	if len(unsynced) == 0 {
+		return
+	}
+	fmt.Fprintln(c.OutOrStdout(), "\n"+`Before you stop another node, wait until "dynamo health --synced" succeeds on:`)
+	for _, n := range unsynced {
+		fmt.Fprintf(c.OutOrStdout(), "  %s: %s\n", n.ID, strings.Join(n.WaitsFor, "; "))
+	}
+}
+
+func newAcceptLoss() *cobra.Command {
+	var r remote
+	c := &cobra.Command{
+		Use: "accept-loss", Short: "Clear the warning about partitions that were refilled from unfilled copies", Args: usageArgs(cobra.NoArgs),
+		Long: `Run it when you have restored the affected keyspaces, or can do without their lost writes.
+It changes no data.
+
+  dynamo cluster accept-loss`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return r.call(c, client.Request{Method: http.MethodPost, Path: client.Path("cluster", "accept-loss")}, nil, func() {
+				fmt.Fprintln(c.OutOrStdout(), "cleared the warning about unfilled copies")
 			})
 		},
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +20,7 @@ const healthTimeout = 3 * time.Second
 
 func newHealth() *cobra.Command {
 	var r remote
+	var synced bool
 	timeout := healthTimeout
 	c := &cobra.Command{
 		Use:   "health",
@@ -26,7 +29,12 @@ func newHealth() *cobra.Command {
 line and exits with 1. Use it as the health check in containers without a shell. With
 several endpoints, all must be ready.
 
+With --synced, it succeeds only if the next node of a rolling restart may stop: this one
+has been filled from the members that it reaches, has received their hints, and can be
+reached by them. Members that are down are ignored.
+
   dynamo health
+  dynamo health --synced
   dynamo health --endpoint http://127.0.0.1:7102 --timeout 500ms`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -36,12 +44,12 @@ several endpoints, all must be ready.
 			var nodes []nodeHealth
 			var failures []error
 			for _, endpoint := range r.targets() {
-				node, err := r.checkHealth(c.Context(), endpoint, timeout)
+				node, err := r.checkHealth(c.Context(), endpoint, timeout, synced)
 				if err != nil {
 					failures = append(failures, err)
 					continue
 				}
-				nodes = append(nodes, nodeHealth{Endpoint: endpoint, Node: node, Ready: true})
+				nodes = append(nodes, nodeHealth{Endpoint: endpoint, Node: node, Ready: true, Synced: synced})
 			}
 			if len(failures) > 0 {
 				return errors.Join(failures...)
@@ -49,14 +57,19 @@ several endpoints, all must be ready.
 			if r.output == outputJSON {
 				return printJSON(c, nodes)
 			}
+			state := "ready"
+			if synced {
+				state = "ready and synced"
+			}
 			for _, n := range nodes {
-				fmt.Fprintf(c.OutOrStdout(), "%s: node %s is ready\n", n.Endpoint, n.Node)
+				fmt.Fprintf(c.OutOrStdout(), "%s: node %s is %s\n", n.Endpoint, n.Node, state)
 			}
 			return nil
 		},
 	}
 	r.register(c)
 	c.Flags().DurationVar(&timeout, "timeout", healthTimeout, "time limit for the answer of each node")
+	c.Flags().BoolVar(&synced, "synced", false, "also require that the next node of a rolling restart may stop")
 	return c
 }
 
@@ -65,11 +78,12 @@ type nodeHealth struct {
 	Endpoint string `json:"endpoint"`
 	Node     string `json:"node"`
 	Ready    bool   `json:"ready"`
+	Synced   bool   `json:"synced,omitempty"`
 }
 
 // checkHealth returns the ID of the node at endpoint if it is ready. It does not wrap dial errors:
 // run would add a line of advice, and a health check should log a single line.
-func (r *remote) checkHealth(ctx context.Context, endpoint string, timeout time.Duration) (string, error) {
+func (r *remote) checkHealth(ctx context.Context, endpoint string, timeout time.Duration, synced bool) (string, error) {
 	single := *r
 	single.endpoints = []string{endpoint}
 	cl, err := single.client()
@@ -78,9 +92,15 @@ func (r *remote) checkHealth(ctx context.Context, endpoint string, timeout time.
 	}
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	resp, err := cl.Do(limited, client.Request{Method: http.MethodGet, Path: "/readyz"})
+	req := client.Request{Method: http.MethodGet, Path: "/readyz"}
+	if synced {
+		req.Query = url.Values{"synced": {"true"}}
+	}
+	resp, err := cl.Do(limited, req)
 	problem, answered := errors.AsType[*client.Error](err)
 	switch {
+	case answered && synced && problem.Status == http.StatusBadRequest && strings.Contains(problem.Detail, `"synced"`):
+		return "", fmt.Errorf("%s: --synced needs a node of release 0.4 or later", endpoint)
 	case answered && problem.Detail != "":
 		return "", fmt.Errorf("%s: not ready: %s", endpoint, problem.Detail)
 	case limited.Err() != nil && ctx.Err() == nil:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -15,6 +16,16 @@ func TestHealth(t *testing.T) {
 	starting := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": respondWithProblem(503, "not_ready")})
 	other := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": respondWith("welcome")})
 	silent := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }})
+	unsynced := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(w http.ResponseWriter, r *http.Request) {
+		if w.Header().Set("X-Dynamo-Node", "n1"); r.URL.Query().Get("synced") == "true" {
+			respondWithProblem(503, "not_ready")(w, r)
+		}
+	}})
+	old := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusBadRequest)
+		fmt.Fprint(w, `{"status":400,"code":"bad_request","detail":"unknown query parameter \"synced\"; valid parameters: quorum"}`)
+	}})
 	absent := "http://" + ports.Free(t, 1)[0]
 	for _, c := range []struct {
 		args      []string
@@ -25,6 +36,10 @@ func TestHealth(t *testing.T) {
 		{[]string{"--endpoint", ready.url}, 0, ready.url + ": node n1 is ready\n", "", 0},
 		{[]string{"--endpoint", ready.url + "/", "-o", "json"}, 0, "[\n  {\n    \"endpoint\": \"" + ready.url + "/\",\n    \"node\": \"n1\",\n    \"ready\": true\n  }\n]\n", "", 0},
 		{[]string{"--endpoint", starting.url}, 1, "", "dynamo: " + starting.url + ": not ready: canned detail\n", 1},
+		{[]string{"--endpoint", ready.url, "--synced"}, 0, ready.url + ": node n1 is ready and synced\n", "", 0},
+		{[]string{"--endpoint", unsynced.url}, 0, unsynced.url + ": node n1 is ready\n", "", 0},
+		{[]string{"--endpoint", unsynced.url, "--synced"}, 1, "", "canned detail", 1},
+		{[]string{"--endpoint", old.url, "--synced"}, 1, "", "release 0.4 or later", 1},
 		{[]string{"--endpoint", other.url}, 1, "", "not a dynamo node", 1},
 		{[]string{"--endpoint", silent.url, "--timeout", "50ms"}, 1, "", "no answer within 50ms", 1},
 		{[]string{"--endpoint", absent}, 1, "", "connection refused", 1},

@@ -17,6 +17,10 @@ type Cluster interface {
 	Locate(keyspace string, key []byte) (schema.Location, error)
 	// Health queries every member.
 	Health(ctx context.Context) schema.ClusterHealth
+	// CheckSynced returns what this node waits for before another node may stop, or nil.
+	CheckSynced(ctx context.Context) error
+	// AcceptLoss clears the warning about partitions that were refilled from unfilled copies.
+	AcceptLoss(ctx context.Context) error
 	// Census returns cluster-wide counts by keyspace name, or nil if they are unavailable.
 	Census(ctx context.Context) map[string]schema.KeyspaceCounts
 }
@@ -25,6 +29,7 @@ func (s *Server) clusterRoutes() []resource {
 	return []resource{
 		{pattern: "/v1/cluster", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: s.showCluster}}},
 		{pattern: "/v1/cluster/health", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: s.showHealth}}},
+		{pattern: "/v1/cluster/accept-loss", endpoints: []endpoint{{method: post, role: config.RoleAdmin, isWrite: true, isChange: true, handle: s.acceptLoss}}},
 		{pattern: "/v1/cluster/ring", endpoints: []endpoint{{method: get, role: config.RoleRead, params: []string{"keyspace", "key"}, handle: s.showRing}}},
 	}
 }
@@ -43,6 +48,15 @@ func (s *Server) showHealth(c *request) error {
 		}
 	}
 	return c.respondJSON(fasthttp.StatusOK, h)
+}
+
+// acceptLoss handles POST /v1/cluster/accept-loss.
+func (s *Server) acceptLoss(c *request) error {
+	if err := s.opts.Cluster.AcceptLoss(c.context); err != nil {
+		return err
+	}
+	c.http.Response.SetStatusCode(fasthttp.StatusNoContent)
+	return nil
 }
 
 // showRing handles GET /v1/cluster/ring. It returns the replicas of all partitions or of one key.

@@ -179,6 +179,11 @@ func TestHealthAndMetrics(t *testing.T) {
 	}
 	ready = nil
 	h.do(t, "GET", "/readyz", "").want(t, 200)
+	h.do(t, "GET", "/readyz?synced=false", "").want(t, 200)
+	h.do(t, "GET", "/readyz?synced=maybe", "").problem(t, 400, "bad_request")
+	if m := h.do(t, "GET", "/readyz?synced=true", "").problem(t, 503, "not_ready"); m["detail"] != "node n1 is not synced: n2 cannot reach it" {
+		t.Errorf("unexpected result: %v", m)
+	}
 	h.do(t, "PUT", "/v1/kv/ks/k", "four").want(t, 204)
 	h.do(t, "BREW", "/v1/kv/ks/k", "").want(t, 405)
 	a := h.do(t, "GET", "/metrics", "").want(t, 200)
@@ -253,6 +258,7 @@ func TestTokens(t *testing.T) {
 		"POST /v1/keyspaces/other/undelete":         {200, 403, 403, 403},
 		"PUT /v1/debug/cut":                         {400, 403, 403, 403},
 		"POST /v1/cluster/join":                     {400, 403, 403, 403},
+		"POST /v1/cluster/accept-loss":              {204, 403, 403, 403},
 		"POST /v1/cluster/cancel":                   {400, 403, 403, 403},
 		"POST /v1/cluster/leave":                    {400, 403, 403, 403},
 		"POST /v1/cluster/remove":                   {400, 403, 403, 403},

@@ -14,7 +14,7 @@ import (
 func (s *Server) monitoringRoutes() []resource {
 	return []resource{
 		{pattern: "/healthz", endpoints: []endpoint{{method: get, open: true, handle: s.health}}},
-		{pattern: "/readyz", endpoints: []endpoint{{method: get, open: true, params: []string{"quorum"}, handle: s.readiness}}},
+		{pattern: "/readyz", endpoints: []endpoint{{method: get, open: true, params: []string{"quorum", "synced"}, handle: s.readiness}}},
 		{pattern: "/metrics", endpoints: []endpoint{{method: get, open: true, handle: s.showMetrics}}},
 	}
 }
@@ -27,14 +27,22 @@ func (s *Server) health(c *request) error {
 var errStopping = errors.New("the node is stopping")
 
 // readiness handles GET /readyz. It succeeds if the node can coordinate requests. With quorum=true,
-// enough nodes for reads and writes must also be reachable.
+// enough nodes for reads and writes must also be reachable. With synced=true, the next node of a
+// rolling restart must be free to stop.
 func (s *Server) readiness(c *request) error {
 	quorum, err := c.query.boolean("quorum", false)
 	if err != nil {
 		return err
 	}
+	synced, err := c.query.boolean("synced", false)
+	if err != nil {
+		return err
+	}
 	if err = s.opts.Ready(); err == nil && quorum {
 		err = s.opts.Quorum()
+	}
+	if err == nil && synced {
+		err = s.opts.Cluster.CheckSynced(c.context)
 	}
 	if s.door.Draining() {
 		err = errStopping

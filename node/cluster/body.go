@@ -32,6 +32,7 @@ import (
 //	retired/<disk>                                   no body; the version is the boot after which its node took another disk
 //	format                                           no body; the version is the active storage format, see format.go
 //	last-backup/…, restore/…, restore-progress/…     see backup.go
+//	unfilled/<id>                                    Unfilled, as reported by that node
 //	ring/<number>-<writer>, floor                    partition ownership, see placement.go
 const (
 	kindMember     = "member"

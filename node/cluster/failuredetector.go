@@ -56,6 +56,9 @@ type memberHealth struct {
 	// strikes counts failed or overdue requests since the last response.
 	strikes                    int
 	suspectSince, lastResponse time.Time
+	// lastRoundTrip is when the member last answered a message of any kind. Unlike lastResponse, it
+	// does not show that the member serves requests.
+	lastRoundTrip time.Time
 	// probing is set while a probe is in flight.
 	probing   bool
 	nextProbe time.Time
@@ -147,7 +150,19 @@ func (h *failureDetector) recordRTT(id string, d time.Duration) {
 	defer h.mu.Unlock()
 	v := h.mu.members[id]
 	v.rtt.add(now, d)
+	v.lastRoundTrip = now
 	h.mu.members[id] = v
+}
+
+// lastAnswer returns when the member last answered this process, or the zero time.
+func (h *failureDetector) lastAnswer(id string) time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	v := h.mu.members[id]
+	if v.lastRoundTrip.After(v.lastResponse) {
+		return v.lastRoundTrip
+	}
+	return v.lastResponse
 }
 
 func (h *failureDetector) rtt(id string) time.Duration {

@@ -6,6 +6,22 @@ import (
 	"time"
 )
 
+// A member is worth a request before its first answer, but does not count as responding.
+func TestRespondingNeedsAnAnswer(t *testing.T) {
+	s := openIsolatedAs(t, clusterFile(3), "n1")
+	if !s.Reachable("n2") || s.Responding("n2") || !s.Responding("n1") {
+		t.Error("before any answer, n2 must be reachable, and only n1 responding")
+	}
+	s.Observe("n2", nil)
+	s.RecordRTT("n3", time.Millisecond)
+	if !s.Responding("n2") || !s.Responding("n3") {
+		t.Error("members that have answered are not responding")
+	}
+	if s.health.down("n3"); s.Responding("n3") || !s.AnsweredWithin("n3", time.Hour) {
+		t.Error("a member that is down must keep its last answer, and must not be responding")
+	}
+}
+
 // The RTT is the minimum of the recent response times, so slow responses do not affect it.
 func TestMinRTT(t *testing.T) {
 	var w minRTT

@@ -331,6 +331,19 @@ func (s *State) Reachable(id string) bool {
 	return s.health.reachable(id)
 }
 
+// Responding reports whether a member is reachable and has answered this process. Use it to report
+// on a member. Reachable is also true before the first answer, so that a node that has just started
+// sends requests to its peers.
+func (s *State) Responding(id string) bool {
+	return id == s.opts.Self || s.Reachable(id) && !s.health.lastAnswer(id).IsZero()
+}
+
+// AnsweredWithin reports whether a member has answered any message during the last d.
+func (s *State) AnsweredWithin(id string, d time.Duration) bool {
+	last := s.health.lastAnswer(id)
+	return !last.IsZero() && s.health.now().Sub(last).Abs() < d
+}
+
 // Observe reports the outcome of a request to the failure detector. err is nil for any response and
 // ErrOverdue for an overdue one. Context errors are ignored, because the caller has already reported
 // ErrOverdue if it applied. Any other error makes the member suspect immediately.

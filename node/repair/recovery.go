@@ -25,7 +25,7 @@ func (d *recovery) finishIfDone(v *cluster.View, r *Repairer) {
 	waited := r.opts.Now().Sub(d.since)
 	for _, m := range v.Holders() {
 		synced := m.ID == r.opts.Self || d.synced[m.ID]
-		if !synced && waited < recoveryTimeout && (waited < unreachableTimeout || r.opts.Members.Reachable(m.ID)) {
+		if !synced && waited < recoveryTimeout && (waited < unreachableTimeout || r.opts.Members.Responding(m.ID)) {
 			return
 		}
 	}

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -28,7 +29,12 @@ type refillProgress struct {
 	Active  bool `json:"active"`
 	// Fetched lists the members with which all shared trees were exchanged.
 	Fetched []string `json:"fetched,omitempty"`
+	// Unfilled has an entry for each of those members that was being filled itself. It lists the
+	// members whose data that one lacked.
+	Unfilled map[string][]string `json:"unfilled,omitempty"`
 }
+
+func (p *refillProgress) lacks(id string) bool { return p.Active && !slices.Contains(p.Fetched, id) }
 
 // refill tracks the progress of a node that started with an empty or outdated disk. Unlike recovery,
 // it has no timeout: any other owner may have the only copy of a write that the previous disk
@@ -46,10 +52,7 @@ func (f *refill) active() bool { return f.progress.Load().Active }
 func (f *refill) pending() bool { return f.requested.Load() > f.begun.Load() }
 
 // lacks reports whether the refill has yet to fetch the data of a member.
-func (f *refill) lacks(id string) bool {
-	p := f.progress.Load()
-	return p.Active && !slices.Contains(p.Fetched, id)
-}
+func (f *refill) lacks(id string) bool { return f.progress.Load().lacks(id) }
 
 // loadRefill resumes the refill of the previous run, or starts one on an empty disk.
 func (r *Repairer) loadRefill() {
@@ -61,17 +64,17 @@ func (r *Repairer) loadRefill() {
 	switch {
 	case err != nil || found && p.Version != refillV1:
 		r.opts.Logger.Warn("failed to read the refill progress; starting over", "version", p.Version, "err", err)
-		r.saveRefill(true, nil)
+		r.saveRefill(&refillProgress{Active: true})
 	case !found && len(r.opts.Trees.Trees()) == 0:
-		r.saveRefill(true, nil)
+		r.saveRefill(&refillProgress{Active: true})
 	default:
 		r.refill.progress.Store(&p)
 	}
 }
 
 // saveRefill publishes and stores the progress. Once the jobs run, the caller must hold refill.mu.
-func (r *Repairer) saveRefill(active bool, fetched []string) {
-	p := &refillProgress{Version: refillV1, Active: active, Fetched: fetched}
+func (r *Repairer) saveRefill(p *refillProgress) {
+	p.Version = refillV1
 	r.refill.progress.Store(p)
 	b, err := json.Marshal(p)
 	if err == nil {
@@ -84,16 +87,41 @@ func (r *Repairer) saveRefill(active bool, fetched []string) {
 
 // advanceRefill records the members whose data a sweep has fetched.
 func (r *Repairer) advanceRefill(fetched []string) {
-	r.refill.mu.Lock()
-	defer r.refill.mu.Unlock()
-	if !r.refill.active() || r.refill.pending() { // a sweep from before Recover does not count
+	before := r.refill.progress.Load()
+	if !before.Active || r.refill.pending() { // a sweep from before Recover does not count
 		return
 	}
-	fetched = slices.DeleteFunc(fetched, func(id string) bool { return !r.refill.lacks(id) })
-	if !slices.ContainsFunc(r.Unfetched(), func(id string) bool { return !slices.Contains(fetched, id) }) {
-		r.saveRefill(false, nil)
-	} else if len(fetched) > 0 {
-		r.saveRefill(true, slices.Concat(r.refill.progress.Load().Fetched, fetched))
+	v, replaced := r.opts.View(), r.Refilling()
+	after := &refillProgress{Active: true, Fetched: slices.Clone(before.Fetched), Unfilled: make(map[string][]string)}
+	maps.Copy(after.Unfilled, before.Unfilled)
+	if replaced {
+		fetched = r.surveySources(v, after, fetched)
+	}
+	for _, id := range fetched {
+		if after.lacks(id) {
+			after.Fetched = append(after.Fetched, id)
+		}
+	}
+	after.Active = slices.ContainsFunc(r.Unfetched(), after.lacks)
+	if after.Active && len(after.Fetched) == len(before.Fetched) && maps.EqualFunc(after.Unfilled, before.Unfilled, slices.Equal) {
+		return
+	}
+	if replaced {
+		// Report first: after a crash in between, the next sweep reports again.
+		if u := unfilledPartitions(v, r.opts.Self, before, after); len(u.Partitions) > 0 {
+			if err := r.opts.Members.ReportUnfilled(r.ctx, u); err != nil {
+				r.opts.Logger.Warn("failed to finish the refill", "err", err)
+				return
+			}
+		}
+	}
+	if !after.Active {
+		after = &refillProgress{}
+	}
+	r.refill.mu.Lock()
+	defer r.refill.mu.Unlock()
+	if !r.refill.pending() {
+		r.saveRefill(after)
 	}
 }
 
@@ -130,9 +158,14 @@ func (r *Repairer) MissingSources(id store.TreeID) []string {
 	if !slices.Contains(owners, r.opts.Self) {
 		return nil
 	}
+	return slices.DeleteFunc(sourcesAmong(v, r.opts.Self, owners), func(owner string) bool { return !r.refill.lacks(owner) })
+}
+
+// sourcesAmong returns the owners of a partition from which self can fetch it.
+func sourcesAmong(v *cluster.View, self string, owners []string) []string {
 	return slices.DeleteFunc(slices.Clone(owners), func(owner string) bool {
 		_, member := v.Member(owner)
-		return !member || owner == r.opts.Self || !r.refill.lacks(owner)
+		return !member || owner == self
 	})
 }
 
@@ -144,7 +177,7 @@ func (r *Repairer) RefillBlockers() []string {
 	}
 	v := r.opts.View()
 	return slices.DeleteFunc(r.Unfetched(), func(id string) bool {
-		return r.opts.Members.Reachable(id) || !sharePartition(v, r.opts.Self, id)
+		return r.opts.Members.Responding(id) || !sharePartition(v, r.opts.Self, id)
 	})
 }
 
@@ -165,7 +198,7 @@ func (r *Repairer) Recover() {
 	r.refill.mu.Lock()
 	defer r.refill.mu.Unlock()
 	r.refill.requested.Add(1)
-	r.saveRefill(true, nil)
+	r.saveRefill(&refillProgress{Active: true})
 	r.TriggerAntiEntropy()
 }
 

@@ -104,6 +104,7 @@ func callCluster(v *validator, c *testcluster.Cluster, spare *testcluster.Node) 
 	} {
 		v.call(200, "GET "+target)
 	}
+	v.call(204, "POST /v1/cluster/accept-loss")
 	node := fmt.Sprintf(`"node":{"id":%q,"http":%q,"peer":%q,"gossip":%q}`, spare.ID, spare.HTTP, spare.Peer, spare.Gossip)
 	v.call(200, `POST /v1/cluster/leave?preview=true {"id":"n4"}`)
 	v.call(200, `POST /v1/cluster/replace?preview=true {"old":"n4",`+node+"}")

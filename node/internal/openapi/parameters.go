@@ -31,6 +31,8 @@ func describeParameters() object {
 		{"query", "preview", flag, "Return the plan without changing anything."},
 		{"query", "purge", flag, "Delete permanently instead of moving to the trash."},
 		{"query", "quorum", flag, "Also require enough reachable nodes for all keyspaces."},
+		{"query", "synced", flag, "Also require that the next node may stop: this one has been filled from the members that it reaches, " +
+			"has received their hints, and can be reached by them. Members that are down are ignored."},
 		{"query", "r", quorum, "The read quorum; by default the keyspace's."},
 		{"query", "resolve", flag, "If false, return siblings without merging them."},
 		{"query", "retry", flag, "Compile a module again that exceeded the limits before."},

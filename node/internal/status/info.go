@@ -24,7 +24,7 @@ func (s *Reporter) Info() schema.ClusterInfo {
 	for _, m := range slices.Concat(v.Members, v.Former) {
 		info.Members = append(info.Members, schema.MemberInfo{
 			ID: m.ID, Zone: m.Zone, Weight: m.Weight, HTTP: m.HTTP, Peer: m.Peer, Gossip: m.Gossip, Status: string(m.Status),
-			Reachable:  m.ID == s.Self || s.Members.Reachable(m.ID),
+			Reachable:  s.Members.Responding(m.ID),
 			Partitions: v.Ring.Tokens(m.ID), Replicas: v.Ring.Replicas(m.ID, n),
 			Hints: s.hintInfo(hints[m.ID]),
 		})

@@ -1,14 +1,17 @@
 package status
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/problem"
 	"dynamo/node/store"
 )
 
@@ -25,7 +28,8 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 		out = append(out, "the disk of node "+s.Self+" does not keep up, other nodes take its writes: "+why)
 	}
 	out = append(out, s.damageWarnings(v)...)
-	for _, id := range s.RefillBlockers() {
+	out = append(out, unfilledWarnings(v)...)
+	for _, id := range s.Repair.RefillBlockers() {
 		out = append(out, fmt.Sprintf("the new disk of node %s has not been filled from %s, and does not count for reads of their shared partitions: start, replace or remove %[2]s", s.Self, id))
 	}
 	out = append(out, s.clockWarnings()...)
@@ -53,6 +57,32 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 		}
 	}
 	return out
+}
+
+// unfilledWarnings describes the partitions that were refilled without a complete copy.
+func unfilledWarnings(v *cluster.View) []string {
+	u := v.Unfilled()
+	var names []string
+	for _, ks := range v.Keyspaces() {
+		if slices.Contains(u.Keyspaces, ks.ID()) {
+			names = append(names, ks.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%d of %d partitions were refilled only from unfilled copies, so acknowledged writes may be lost (keyspaces: %s): "+
+		`restore the data from a backup if you need it, then clear this warning with "dynamo cluster accept-loss"`,
+		len(u.Partitions), v.Ring.Q(), strings.Join(names, ", "))}
+}
+
+// AcceptLoss implements api.Cluster.
+func (s *Reporter) AcceptLoss(ctx context.Context) error {
+	err := s.Members.AcceptLoss(ctx)
+	if errors.Is(err, cluster.ErrNotParticipating) {
+		return &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
+	}
+	return err
 }
 
 // stallReason returns the reason for the current write stall, or "" if there is none.
