@@ -177,7 +177,8 @@ func (r *Repairer) RefillBlockers() []string {
 	}
 	v := r.opts.View()
 	return slices.DeleteFunc(r.Unfetched(), func(id string) bool {
-		return r.opts.Members.Responding(id) || !sharePartition(v, r.opts.Self, id)
+		awaited := r.Recovering() && r.opts.Members.Reachable(id) // it may not have been asked yet
+		return awaited || r.opts.Members.Responding(id) || !sharePartition(v, r.opts.Self, id)
 	})
 }
 

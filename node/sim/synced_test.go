@@ -11,6 +11,7 @@ import (
 
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
+	"dynamo/node/internal/status"
 	"dynamo/node/peer"
 	"dynamo/node/schema"
 )
@@ -122,6 +123,9 @@ func TestProbesWhileMembersAreDown(t *testing.T) {
 			for i, id := range ids {
 				requireNoErrors(t, c.Boot(ctx, id))
 				awaitSynced(t, ctx, c, id, 10*time.Second)
+				if err := c.Node(id).Cluster().(*status.Reporter).CheckQuorum(); (err == nil) != (i > 0) {
+					t.Errorf("quorum of %s with %d nodes running: got %v", id, i+1, err)
+				}
 				for j, m := range c.Node(id).Cluster().Info().Members {
 					if m.Reachable != (j <= i) {
 						t.Errorf("%s reports %s as reachable: %t", id, m.ID, m.Reachable)
