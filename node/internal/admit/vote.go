@@ -70,10 +70,9 @@ func outweighs(a, b side) bool {
 	return len(a.nodes) > len(b.nodes)
 }
 
-// standsAgainst reports whether the partial cluster s is a cluster in its own right, which neither
-// adopts o nor gives way to it.
+// standsAgainst reports whether s is a partial cluster that neither adopts o nor gives way to it.
 func (s side) standsAgainst(o side) bool {
-	return s.Cluster.Used && s.hasMajority(o) && !s.fitsInto(o.credentials)
+	return s.Cluster.Partial && s.Cluster.Used && s.hasMajority(o) && !s.fitsInto(o.credentials)
 }
 
 // hasMajority reports whether most founders of the partial cluster s belong to it. Only founders
