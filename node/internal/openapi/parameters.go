@@ -21,7 +21,7 @@ func describeParameters() object {
 		{"query", "builtin", text, "The name of a built-in resolver, instead of a body."},
 		{"query", "candidate", text, "The SHA-256 of a candidate to use instead of the active resolver."},
 		{"query", "check", enum(schema.CheckStrict, schema.CheckSamples, schema.CheckWarn, schema.CheckOff), "The law check; default strict."},
-		{"query", "discard_data", flag, "Add the node even if it has data from another cluster, and discard that data."},
+		{"query", "discard_data", flag, "Add the node even if it has data from another cluster, and give up that data, which may exist nowhere else."},
 		{"query", "generation", typed("integer"), "Selects one of several dropped keyspaces with this name."},
 		{"query", "key", text, "The key to locate; requires keyspace."},
 		{"query", "keyspace", text, "The keyspace of the key to locate."},
@@ -31,6 +31,8 @@ func describeParameters() object {
 		{"query", "preview", flag, "Return the plan without changing anything."},
 		{"query", "purge", flag, "Delete permanently instead of moving to the trash."},
 		{"query", "quorum", flag, "Also require enough reachable nodes for all keyspaces."},
+		{"query", "synced", flag, "Also require that the next node may stop: this one has been filled from the members that it reaches, " +
+			"has received their hints, and can be reached by them. Members that are down are ignored."},
 		{"query", "r", quorum, "The read quorum; by default the keyspace's."},
 		{"query", "resolve", flag, "If false, return siblings without merging them."},
 		{"query", "retry", flag, "Compile a module again that exceeded the limits before."},
