@@ -3,7 +3,7 @@ package metrics
 func (c collector) members(m sink) {
 	v := c.Members.View()
 	for _, mem := range v.Members {
-		m.gauge("member_reachable", "Whether a member can be reached from this node.", boolValue(mem.ID == c.Self || c.Members.Reachable(mem.ID)), "member", mem.ID)
+		m.gauge("member_reachable", "Whether a member has answered this node and can still be reached.", boolValue(c.Members.Responding(mem.ID)), "member", mem.ID)
 		m.gauge("member_partitions", "Partitions whose token a member holds.", float64(v.Ring.Tokens(mem.ID)), "member", mem.ID)
 	}
 	m.gauge("clock_offset_seconds", "Offset of this node's clock from the majority; positive means ahead.", c.ClockOffsets()[c.Self].Seconds())

@@ -58,6 +58,7 @@ type Store interface {
 type Members interface {
 	View() *cluster.View
 	Reachable(id string) bool
+	Responding(id string) bool
 }
 
 // Merger provides the statistics and states of resolvers.
