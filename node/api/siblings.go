@@ -37,8 +37,12 @@ func (c *request) respondSiblings(a coordinator.Response) error {
 	if err := w.SetBoundary(hex.EncodeToString(boundary[:])); err != nil {
 		return fmt.Errorf("multipart: %w", err)
 	}
-	for _, v := range a.Siblings {
-		part, err := w.CreatePart(c.partHeader(v))
+	for i, v := range a.Siblings {
+		header := c.partHeader(v)
+		if reason := a.SiblingInexact(i); reason != "" {
+			header.Set(headerInexact, reason)
+		}
+		part, err := w.CreatePart(header)
 		if err == nil {
 			_, err = part.Write(v.Bytes)
 		}

@@ -41,6 +41,7 @@ func siblingsOf(a coordinator.Response) []schema.Sibling {
 			Time:        timeOf(v.TimeMs),
 			Deleted:     v.Deleted,
 			Dots:        a.DotsOf(i),
+			Inexact:     a.SiblingInexact(i),
 			Expires:     deadlineOf(v.ExpiresMs),
 			Meta:        metadataOf(v),
 		}

@@ -10,6 +10,8 @@ type Sibling struct {
 	Deleted     bool      `json:"deleted"`
 	// Dots identifies the writes that the sibling represents, in the format of explain.
 	Dots []string `json:"dots"`
+	// Inexact is "bundle" if the value is a merge of deferred writes without their ancestors.
+	Inexact string `json:"inexact,omitempty"`
 	// Expires is the deadline, or zero for none.
 	Expires time.Time         `json:"expires,omitzero"`
 	Meta    map[string]string `json:"meta,omitempty"`

@@ -29,8 +29,8 @@ type ledger struct {
 	// twins holds the first number of each pair of identical changes (see change.twin). observed holds
 	// the changes that appeared in any read.
 	twins, observed set
-	// excluded holds the twins that may be missing because a client could have dropped them when it
-	// merged siblings; see resolve.
+	// excluded holds the changes that may be missing because a client could have dropped them when it
+	// merged siblings; see resolve and excludeBundled.
 	excluded set
 	// lastOwner is the latest change that overwrote Owner and was not refused, and previousOwner
 	// the one before it.
@@ -273,6 +273,37 @@ func (l *ledger) resolve(siblings []value, b bounds) (value, error) {
 		return v, nil
 	}
 	return v, l.checkChanges(all, b)
+}
+
+// excludeBundled excludes the changes that a 300 may show only in its bundles. A bundle is a merge
+// without ancestors, which keeps the items of its changes but not their marks. So a change that has
+// inserted an item stays required unless a bundle has that item, or a change has removed it.
+func (l *ledger) excludeBundled(siblings []value, bundles []document) {
+	if len(bundles) == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var shown set
+	for _, s := range siblings {
+		shown = shown.union(s.changes)
+	}
+	accounted := make(map[int]bool)
+	for _, d := range bundles {
+		for _, item := range d.Items {
+			accounted[item] = true
+		}
+	}
+	for _, c := range l.changes {
+		if c != nil {
+			accounted[c.remove] = true
+		}
+	}
+	for n, c := range l.changes {
+		if c != nil && !shown.has(n) && (!c.insert || accounted[c.number]) {
+			l.excluded = l.excluded.with(n)
+		}
+	}
 }
 
 func (l *ledger) countExcluded() int {

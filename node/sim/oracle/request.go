@@ -43,6 +43,7 @@ type Response struct {
 	Siblings        []struct {
 		Value   []byte `json:"value_base64"`
 		Deleted bool   `json:"deleted"`
+		Inexact string `json:"inexact"`
 	} `json:"siblings"`
 	Code        string `json:"code"`
 	Detail      string `json:"detail"`
