@@ -13,6 +13,7 @@ import (
 )
 
 // A node without space to flush still shuts down gracefully, and has all writes after a restart.
+// With the free-space check, it also starts on the full disk.
 func TestStopOnFullDisk(t *testing.T) {
 	t.Parallel()
 	const values = 10
@@ -22,8 +23,8 @@ func TestStopOnFullDisk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newProcesses(t, 1)
-			// No resolvers: a slow machine repeats their law checks later and stores the results. A write
-			// to a disk that has filled up since the last free-space check stops the node.
+			// No resolvers: a slow machine repeats their law checks later and stores the results. Without
+			// the free-space check, a write to a full disk stops the node.
 			p.YAML = "keyspaces:\n  - {name: notes, conflict: siblings}\n"
 			p.setLimits(limits)
 			dir, small := p.mountSmallDisk("n1", "200m")
@@ -41,7 +42,11 @@ func TestStopOnFullDisk(t *testing.T) {
 			p.waitForIdleJournal("n1")
 			remove := fillDisk(t, dir, 0)
 			p.Stop("n1")
-			remove()
+			if limits["min_free_bytes"] == "0" {
+				remove()
+			} else {
+				fillDisk(t, dir, 0) // the node starts although the space of its ballast is gone too
+			}
 			p.Start("n1")
 			p.WaitReady("n1")
 			for i := range values {

@@ -19,6 +19,8 @@ type TableFS struct {
 	vfs.FS
 	// BeforeCreate may delay or fail the creation of a table. Pebble holds no lock at that point.
 	BeforeCreate func() error
+	// BeforeFlush is called before BeforeCreate if the table belongs to a flush.
+	BeforeFlush func()
 }
 
 // Create implements vfs.FS.
@@ -32,6 +34,9 @@ func (t TableFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 	}
 	if !strings.HasSuffix(name, ".sst") {
 		return t.FS.Create(name, c)
+	}
+	if c == flushCategory {
+		t.BeforeFlush()
 	}
 	if err := t.BeforeCreate(); err != nil {
 		return nil, err

@@ -1,0 +1,82 @@
+package store
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/record"
+	"dynamo/node/store/background"
+)
+
+const (
+	// A table takes at most about 1/tableShare of the reserve, and so does the manifest. Pebble lets a
+	// table overlap ten tables of its size in the next level, so that compaction fits into the reserve.
+	tableShare = 16
+	// The tables between two cuts take about 1/rangeShare of the reserve.
+	rangeShare = 4
+	// Pebble does not limit the overlap of level 0 with the next level, but together they rarely exceed
+	// largeReserveBytes. With a smaller reserve, all tables end at cuts.
+	largeReserveBytes = 256 << 20
+	// If the watermark is very low, the layout assumes a reserve of 1/minReserveShare of the disk, but
+	// at most maxAssumedReserve. Otherwise there would be too many tables.
+	minReserveShare   = 100
+	maxAssumedReserve = 1 << 30
+	minReserveBytes   = 1 << 20
+)
+
+// layout shapes the tables so that each compaction fits into the reserve of a full disk.
+type layout struct {
+	s            *Store
+	reserveBytes int64
+	// current is false if the tables have changed since mu.cuts was computed.
+	current atomic.Bool
+	mu      struct {
+		sync.Mutex
+		cuts background.Cuts
+	}
+}
+
+func (l *layout) init(s *Store, watermark, diskBytes int64) {
+	l.s, l.reserveBytes = s, max(watermark, min(diskBytes/minReserveShare, maxAssumedReserve), minReserveBytes)
+}
+
+func (l *layout) configure(p *pebble.Options) {
+	limit := l.reserveBytes / tableShare
+	p.MaxManifestFileSize = limit
+	for i := range p.TargetFileSizes {
+		p.TargetFileSizes[i] = min(2<<20<<i, limit) // pebble's defaults, up to the limit
+	}
+	if l.reserveBytes >= largeReserveBytes {
+		return
+	}
+	p.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
+		return pebble.SpanPolicy{}, l.cuts().Next(start, record.TableLimit(start)), nil
+	}
+	events := p.EventListener
+	flushBegin := events.FlushBegin
+	events.CompactionBegin = func(pebble.CompactionInfo) { l.current.Store(false) }
+	events.FlushBegin = func(i pebble.FlushInfo) {
+		l.current.Store(false)
+		flushBegin(i)
+	}
+}
+
+// cuts returns the cuts for the tables that existed when the latest flush or compaction began.
+func (l *layout) cuts() background.Cuts {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.s.db != nil && !l.current.Swap(true) { // pebble.Open may flush the log of an earlier release
+		l.mu.cuts = l.findCuts()
+	}
+	return l.mu.cuts
+}
+
+func (l *layout) findCuts() background.Cuts {
+	levels, err := l.s.db.SSTables()
+	if err != nil {
+		return nil // a compaction that is too large fails, and is tried again
+	}
+	return background.FindCuts(levels, uint64(l.reserveBytes/rangeShare))
+}
