@@ -27,6 +27,8 @@ const (
 type refillProgress struct {
 	Version int  `json:"version"`
 	Active  bool `json:"active"`
+	// Damaged means that the disk is not new, but has lost keys whose names are unknown.
+	Damaged bool `json:"damaged,omitempty"`
 	// Fetched lists the members with which all shared trees were exchanged.
 	Fetched []string `json:"fetched,omitempty"`
 	// Unfilled has an entry for each of those members that was being filled itself. It lists the
@@ -36,8 +38,8 @@ type refillProgress struct {
 
 func (p *refillProgress) lacks(id string) bool { return p.Active && !slices.Contains(p.Fetched, id) }
 
-// refill tracks the progress of a node that started with an empty or outdated disk. Unlike recovery,
-// it has no timeout: any other owner may have the only copy of a write that the previous disk
+// refill tracks the progress of a node that started with an empty, outdated or damaged disk. Unlike
+// recovery, it has no timeout: any other owner may have the only copy of a write that the previous disk
 // acknowledged. It ends when the node has fetched from all members that have not been removed.
 type refill struct {
 	// requested counts the calls of Recover, and begun those that anti-entropy has acted on.
@@ -47,21 +49,24 @@ type refill struct {
 	progress atomic.Pointer[refillProgress]
 }
 
-func (f *refill) active() bool { return f.progress.Load().Active }
-
 func (f *refill) pending() bool { return f.requested.Load() > f.begun.Load() }
 
 // lacks reports whether the refill has yet to fetch the data of a member.
 func (f *refill) lacks(id string) bool { return f.progress.Load().lacks(id) }
 
-// loadRefill resumes the refill of the previous run, or starts one on an empty disk.
+// loadRefill resumes the refill of the previous run, or starts one on an empty or damaged disk.
 func (r *Repairer) loadRefill() {
 	var p refillProgress
 	b, found, err := r.opts.Meta.Meta(metaRefill)
 	if err == nil && found {
 		err = json.Unmarshal(b, &p)
 	}
+	incomplete, _, incompleteErr := r.opts.Meta.Meta(store.MetaIncomplete)
 	switch {
+	case len(incomplete) > 0 || incompleteErr != nil:
+		if r.saveRefill(&refillProgress{Active: true, Damaged: true}) {
+			_ = r.opts.Meta.PutMeta(store.MetaIncomplete, nil) // otherwise the next start repeats the refill
+		}
 	case err != nil || found && p.Version != refillV1:
 		r.opts.Logger.Warn("failed to read the refill progress; starting over", "version", p.Version, "err", err)
 		r.saveRefill(&refillProgress{Active: true})
@@ -72,8 +77,9 @@ func (r *Repairer) loadRefill() {
 	}
 }
 
-// saveRefill publishes and stores the progress. Once the jobs run, the caller must hold refill.mu.
-func (r *Repairer) saveRefill(p *refillProgress) {
+// saveRefill publishes the progress, and reports whether it has stored it too. Once the jobs run, the
+// caller must hold refill.mu.
+func (r *Repairer) saveRefill(p *refillProgress) bool {
 	p.Version = refillV1
 	r.refill.progress.Store(p)
 	b, err := json.Marshal(p)
@@ -83,6 +89,7 @@ func (r *Repairer) saveRefill(p *refillProgress) {
 	if err != nil {
 		r.opts.Logger.Error("failed to store the refill progress", "err", err)
 	}
+	return err == nil
 }
 
 // advanceRefill records the members whose data a sweep has fetched.
@@ -92,7 +99,7 @@ func (r *Repairer) advanceRefill(fetched []string) {
 		return
 	}
 	v, replaced := r.opts.View(), r.Refilling()
-	after := &refillProgress{Active: true, Fetched: slices.Clone(before.Fetched), Unfilled: make(map[string][]string)}
+	after := &refillProgress{Active: true, Damaged: before.Damaged, Fetched: slices.Clone(before.Fetched), Unfilled: make(map[string][]string)}
 	maps.Copy(after.Unfilled, before.Unfilled)
 	if replaced {
 		fetched = r.surveySources(v, after, fetched)
@@ -137,10 +144,11 @@ func (r *Repairer) Unfetched() []string {
 	return ids
 }
 
-// Refilling reports whether this node's disk has replaced another one and is not filled yet. It is
-// always false for a node's first disk, because no earlier disk can have acknowledged writes.
+// Refilling reports whether this node's disk has replaced another one or has lost keys, and is not
+// filled yet. It is false for a node's intact first disk, which has all writes that it acknowledged.
 func (r *Repairer) Refilling() bool {
-	return r.refill.active() && r.opts.View().ChangedDisk(r.opts.Self)
+	p := r.refill.progress.Load()
+	return p.Active && (p.Damaged || r.opts.View().ChangedDisk(r.opts.Self))
 }
 
 // MissingSources lists the owners from which this node must still fetch a tree before its replicas
@@ -199,7 +207,7 @@ func (r *Repairer) Recover() {
 	r.refill.mu.Lock()
 	defer r.refill.mu.Unlock()
 	r.refill.requested.Add(1)
-	r.saveRefill(&refillProgress{Active: true})
+	r.saveRefill(&refillProgress{Active: true, Damaged: r.refill.progress.Load().Damaged})
 	r.TriggerAntiEntropy()
 }
 

@@ -97,6 +97,10 @@ func (d *damageTracker) finishOpen() error {
 	return d.early
 }
 
+// MetaIncomplete names the metadata that is not empty after a repair has lost keys without leaving
+// placeholders for them. The store's owner must fetch the keys again, and empty it.
+const MetaIncomplete = "incomplete"
+
 // repairTables repairs the closed database if it has the marker, or if a previous attempt to open it
 // failed with openErr. In both cases the last shutdown was not recorded as clean, so the incarnation
 // has already been raised and lost dots cannot be reused.
@@ -132,7 +136,8 @@ func (s *Store) repairTables(o Options, openErr error) error {
 func (s *Store) salvageOptions(o Options) salvage.Options {
 	return salvage.Options{
 		Dir: dbDir(s.fs, s.dir), KeepDir: s.fs.PathJoin(s.dir, damagedDir), IndexMeta: []string{metaTrees, metaLists},
-		Log: func(batch []byte) error { return s.appendBeforeReplay(o, batch) },
+		IncompleteMeta: MetaIncomplete,
+		Log:            func(batch []byte) error { return s.appendBeforeReplay(o, batch) },
 		Pebble: func() *pebble.Options {
 			o.FS = s.fs // no latency monitor
 			p := s.pebbleOptions(o)

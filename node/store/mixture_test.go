@@ -231,6 +231,8 @@ type outcome struct {
 	values  values
 	// failed has the keys whose reads return an error.
 	failed [mixtureKeys]bool
+	// incomplete means that the store asks to be refilled.
+	incomplete bool
 }
 
 // serves reports whether every key has the given value or fails.
@@ -252,7 +254,8 @@ func (m *mixture) start(t *testing.T) (out outcome) {
 			m.checkRefusal(t, err, readFiles(t, mem))
 			return outcome{refusal: err}
 		}
-		out = outcome{clean: s.CleanBoot()}
+		incomplete, _, _ := s.Meta(MetaIncomplete)
+		out = outcome{clean: s.CleanBoot(), incomplete: len(incomplete) > 0}
 		for i := range mixtureKeys {
 			r, err := s.Get(layeredRef(i))
 			if out.failed[i] = err != nil; len(r.Object.Versions) > 0 {
@@ -304,7 +307,8 @@ func (m *mixture) checkRefusal(t *testing.T, err error, after files) {
 //
 //   - The journal has lost its last writes, and the file JOURNAL-END does not show them either, because
 //     of a power failure or a second fault. A crash before those writes leaves the same files.
-//   - Two tables are damaged, one with a replica and one with its index entry.
+//   - Two tables are damaged, one with a replica and one with its index entry. The store must also
+//     ask to be refilled.
 func TestMixtures(t *testing.T) {
 	moments := []string{"running", "crashed", "stopped"}
 	for seed := *mixtureFirst; seed < *mixtureFirst+*mixtureSeeds; seed++ {
@@ -359,7 +363,7 @@ func testMixtures(t *testing.T, seed uint64, first, second string) {
 			}
 		case !out.clean && lostTail && slices.ContainsFunc(w.states, out.serves):
 			results["lost the end of the journal"]++
-		case !out.clean && m.count(".sst") > 1:
+		case out.incomplete && m.count(".sst") > 1:
 			results["lost unknown keys"]++
 		default:
 			t.Errorf("%v, leftovers %t: acknowledged writes are lost; clean start: %t", faults, leftovers, out.clean)

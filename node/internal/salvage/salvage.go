@@ -43,6 +43,9 @@ type Options struct {
 	// IndexMeta are the names of the metadata that mark the index, hash trees and key lists as
 	// complete. Repair deletes them if any of that data is lost, so that the store rebuilds it.
 	IndexMeta []string
+	// IncompleteMeta is the name of the metadata that Repair sets to one byte before it loses keys whose
+	// names are unknown.
+	IncompleteMeta string
 	// Log durably appends a batch to the store's journal. Repair logs the ranges that it discards, so
 	// that the replay of older entries does not restore parts of them.
 	Log func(batch []byte) error
@@ -113,6 +116,12 @@ func (r *recovery) install(paths []string) (err error) {
 	b := db.NewBatch()
 	for _, s := range r.discarded {
 		if err := b.DeleteRange(s.start, s.end, nil); err != nil {
+			return err
+		}
+	}
+	if keys := record.MetaKeys(r.opts.IncompleteMeta); r.report.Incomplete {
+		value := record.AppendBlob(nil, keys[0], []byte{1})
+		if err := errors.Join(b.Set(keys[0], value, nil), b.Set(keys[1], value, nil)); err != nil {
 			return err
 		}
 	}
