@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -384,4 +385,25 @@ func (r *Replica) writeOne(ctx context.Context, w Write) (Written, error) {
 		return Written{}, result.Err
 	}
 	return result.Written, <-synced
+}
+
+func TestDeleteErasesAncestorsOnFullDisk(t *testing.T) {
+	for _, full := range []bool{false, true} {
+		f := newFixture(t)
+		f.opts.ShortOfSpace = func() bool { return full }
+		p := conflict.Policy{Conflict: config.PolicySiblings, Remembers: true, MaxValueBytes: 1 << 20}
+		put, err := f.put(t, "notes", p, causal.Basis{}, "secret")
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := f.Write(t.Context(), []Write{{Target: f.target("notes", "k"), Policy: p, Seen: put.Seen, Value: causal.Value{Deleted: true}}}, func(error) {})[0]
+		if r.Err != nil {
+			t.Fatal(r.Err)
+		}
+		// A replica that still has the value must follow.
+		stored := causal.AppendObject(nil, put.Object.Join(r.Object))
+		if _, err := causal.DecodeObject(stored); err != nil || bytes.Contains(stored, []byte("secret")) == full {
+			t.Errorf("full disk: %v; stored %q, %v", full, stored, err)
+		}
+	}
 }
