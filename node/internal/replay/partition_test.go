@@ -321,6 +321,60 @@ func TestRetriedOperationMeetsWriteFromOtherSide(t *testing.T) {
 	}
 }
 
+// Two clients keep writing with the contexts of their deferred writes, which grow with each of them.
+func TestLongChainOfDeferredWrites(t *testing.T) {
+	r := newPartitionRun(t, 1)
+	r.side[2] = 1
+	wantError(t, errors.Join(r.run(0, incrementOperation("a/1", 0)), r.run(2, incrementOperation("b/1", 0))), nil)
+	clients := []held{r.get(0), r.get(0)}
+	const writes = 3 * maxSingleRuns
+	for range writes {
+		for i, h := range clients {
+			value := increment(h.value, 1+i)
+			token, err := r.send(2, r.write(h, value))
+			if wantError(t, err, nil); len(token.Seen.Dots) > maxSingleRuns {
+				t.Fatalf("the context has %d ranges", len(token.Seen.Dots))
+			}
+			clients[i] = r.issue(value, token)
+		}
+	}
+	r.healAll()
+	r.want(0, 2, writes, writes)
+	_, err := r.send(0, r.write(clients[0], increment(clients[0].value, 1)))
+	wantError(t, err, nil)
+	r.want(0, 2, writes+1, writes)
+}
+
+// One side renews the key. The other gets writes with its contexts, and nothing until they have expired.
+func TestWriteFromRenewingSideSparesExpiredSiblings(t *testing.T) {
+	for _, early := range []int{1, 40} {
+		r := newPartitionRun(t, 1)
+		r.ttlMs = 1000
+		sell := func(from, to int) {
+			h, err := r.tryGet(from)
+			wantError(t, err, nil)
+			w := r.write(h, increment(h.value, 0))
+			w.Value.TimeMs = r.nowMs + 1
+			_, err = r.send(to, w)
+			wantError(t, err, nil)
+		}
+		sell(0, 0)
+		r.healAll()
+		r.side[2] = 1
+		for range early {
+			sell(0, 0)
+			sell(0, 2)
+		}
+		for range 3 {
+			r.nowMs += 600
+			sell(0, 0)
+		}
+		sell(0, 2)
+		r.healAll()
+		r.want(0, byte(1+2*early+3+1))
+	}
+}
+
 func TestWritesAreRefusedWithoutDeferral(t *testing.T) {
 	r := newPartitionRun(t, 1)
 	r.options.DeferWrites = false
