@@ -7,7 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/node/problem"
 	"dynamo/node/schema"
+	"dynamo/node/store"
 	"dynamo/node/wire"
 )
 
@@ -35,6 +37,7 @@ func TestLag(t *testing.T) {
 		r, _ := newCollector(t, 0, 0)
 		members := &hintReports{}
 		r.opts.Transport = members
+		equal, differing := store.TreeID{Partition: 1}, store.TreeID{Partition: 2}
 		const step = 5 * time.Second
 		for i, tt := range []struct {
 			name string
@@ -56,15 +59,17 @@ func TestLag(t *testing.T) {
 				time.Sleep(step)
 			}
 			if tt.pass {
-				r.exchanges.add(func(s *ExchangeStats) { s.CleanBegan = time.Now().Add(-time.Second) })
+				peer := &peerComparison{}
+				peer.fail(&problem.Error{Code: problem.DiskFull}, differing)
+				r.recordPass(time.Now().Add(-time.Second), []*peerComparison{peer})
 			}
 			if members.down = tt.down; !tt.hint {
 				members.oldest = time.Time{}
 			} else if members.oldest.IsZero() {
 				members.oldest = time.Now()
 			}
-			if got := r.Lag(t.Context()); got != tt.want {
-				t.Errorf("%s: Lag = %v, want %v", tt.name, got, tt.want)
+			if lag := r.Lag(t.Context()); lag(equal) != tt.want || lag(differing) != r.opts.SettleAfter {
+				t.Errorf("%s: Lag = %v, want %v; for a tree that still differs, %v", tt.name, lag(equal), tt.want, lag(differing))
 			}
 		}
 	})

@@ -144,7 +144,6 @@ func Drills() map[string]string {
 		"dependent-retry":              "decrement-on-both-sides",
 		"no-shared-ids":                "retry-across-partition",
 		"retry-not-replicated":         "retry-without-quorum",
-		"no-direct-replay":             "operations-on-both-sides",
 		"gaps-ignored":                 "retry-after-trimming",
 		"no-refusal":                   "retry-after-trimming",
 		"two-way-fallback":             "partition-outlasts-log",

@@ -32,7 +32,7 @@ func partitions() []Mutant {
 		guarded("siblings-expire-apart", "exactly merged siblings keep their own deadlines", once,
 			or("node/causal/expiry.go", "!o.ExpiresApart()")),
 		guarded("erased-before-renewal", "a replica erases an expired value although it may have missed a renewal", once,
-			before("node/repair.go", "return n.repairer.Lag(n.ctx)", "return 0")),
+			before("node/repair.go", "return lag()(id)", "return 0")),
 		guarded("isolated-operation-stored", "a node without a quorum stores the operation that it refuses", available,
 			unless("node/coordinator/operation.go", "len(b.c.reachable(b.p.list)) < b.p.w")),
 		guarded("no-deferred-writes", "a busy key refuses writes from the other side of a partition", available,
