@@ -116,6 +116,10 @@ func (s *Store) repairTables(o Options, openErr error) error {
 		return nil
 	}
 	s.log.Warn("checking all tables for damage", "dir", s.dir)
+	if !marked && s.missingTables {
+		// After a crash, the marker explains the tables that the repair has added.
+		marked = disk.ReplaceFile(s.fs, db, damageMarker, []byte("a table is missing")) == nil
+	}
 	options := s.salvageOptions(o)
 	options.Force = marked || pebble.IsCorruptionError(openErr)
 	report, err := salvage.Repair(options)

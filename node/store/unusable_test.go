@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"dynamo/node/disk"
 )
 
 func TestInaccessibleDatabaseIsNotSetAside(t *testing.T) {
@@ -54,4 +56,18 @@ func TestInaccessibleDatabaseIsNotSetAside(t *testing.T) {
 			wantValue(t, s, own(0, 1, "logged"), "v")
 		})
 	}
+}
+
+func TestOnlyCopyIsNotReplacedByAnEmptyDatabase(t *testing.T) {
+	o := testOptions(vfs.Default, 1)
+	o.Dir, o.OnlyCopy, o.Space = t.TempDir(), true, SpaceLimits{MinFreeBytes: 1 << 20, MinFreePercent: 1}
+	must(t, mustOpen(t, o).Close())
+	must(t, o.FS.RemoveAll(dbDir(o.FS, o.Dir)))
+	for range 2 {
+		if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "is missing") {
+			t.Fatalf("got %v, want a refusal", err)
+		}
+	}
+	must(t, o.FS.Remove(o.FS.PathJoin(o.Dir, disk.IdentityName)))
+	must(t, mustOpen(t, o).Close())
 }

@@ -45,6 +45,7 @@ func (s *Store) verifyDatabase(o Options) error {
 	} else if err != nil {
 		return fmt.Errorf("reading %s and pebble's *.log files: %w", d.ManifestFilename, err)
 	}
+	s.missingTables = len(tables.Missing) > 0
 	if err = tables.MetadataErr; err == nil {
 		s.checkpoints.position, err = decodePosition(tables.Metadata)
 	}
@@ -69,6 +70,22 @@ func (s *Store) verifyDatabase(o Options) error {
 		return fmt.Errorf("with the tables in %s, %w", s.fs.PathBase(d.ManifestFilename), err)
 	}
 	return verifyLogsExist(s.fs, db, stop)
+}
+
+// checkNotLost returns an error if the directory has had a database, and has none now. The ballast is
+// the evidence, because it is created after the database, unlike the identity.
+func (s *Store) checkNotLost() error {
+	db := dbDir(s.fs, s.dir)
+	if d, err := pebble.Peek(db, s.fs); err == nil && d.Exists {
+		return nil
+	}
+	for _, name := range []string{disk.IdentityName, ballastName} {
+		if _, err := s.fs.Stat(s.fs.PathJoin(s.dir, name)); err != nil {
+			return nil //nolint:nilerr // the directory is new
+		}
+	}
+	return fmt.Errorf("store: the database in %s is missing, and no other node has its data; nothing was deleted: "+
+		"copy it here, or remove %s to start with an empty one", db, s.fs.PathJoin(s.dir, disk.IdentityName))
 }
 
 // verifyManifest reads a MANIFEST and syncs it. A killed process may have left its last record in the
