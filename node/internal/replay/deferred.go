@@ -137,7 +137,6 @@ func (b *Batch) putDeferred(w Write, seen causal.Dots, receipt Receipt) (Receipt
 	case causal.TokenSiblings:
 		change.Kind = causal.KindResolution
 	}
-	receipt.token, receipt.deferred = w.Token, nil
 	receipt.dot = b.addDeferred(b.draft(w.Value, change, seen))
 	return receipt, nil
 }

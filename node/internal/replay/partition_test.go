@@ -345,6 +345,26 @@ func TestLongChainOfDeferredWrites(t *testing.T) {
 	r.want(0, 2, writes+1, writes)
 }
 
+// One batch merges a write and defers another. The context of the first must stay usable on its side.
+func TestContextOmitsWritesDeferredInSameBatch(t *testing.T) {
+	r := newPartitionRun(t, 1)
+	r.side[2] = 1
+	wantError(t, errors.Join(r.run(0, incrementOperation("a/1", 0)), r.run(2, incrementOperation("b/1", 1))), nil)
+	near, far := r.get(2), r.get(0)
+	wantError(t, r.run(2, incrementOperation("b/2", 2)), nil)
+	value := increment(near.value, 3)
+	token, err := r.queue(2, nil, func(b *Batch) (Receipt, error) {
+		receipt, err := b.Put(r.write(near, value))
+		_, farErr := b.Put(r.write(far, increment(far.value, 4)))
+		return receipt, errors.Join(err, farErr)
+	})
+	wantError(t, err, nil)
+	_, err = r.send(2, r.write(r.issue(value, token), increment(value, 5)))
+	wantError(t, err, nil)
+	r.healAll()
+	r.want(0, 1, 1, 1, 1, 1, 1)
+}
+
 // One side renews the key. The other gets writes with its contexts, and nothing until they have expired.
 func TestWriteFromRenewingSideSparesExpiredSiblings(t *testing.T) {
 	for _, early := range []int{1, 40} {
