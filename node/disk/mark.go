@@ -57,6 +57,13 @@ func CompareMark(fs FS, dir, db string) (MarkState, error) {
 	return MarkDiffers, nil
 }
 
+// HadDatabase reports whether the identity file shows that the directory has had a database. It does
+// not if the first run has crashed, which may have been before it created one.
+func HadDatabase(fs FS, dir string) bool {
+	id, found, err := readIdentity(fs, dir, slog.New(slog.DiscardHandler)) // Boot reports a bad file
+	return err == nil && found && (id.stop != Unclean || id.Boot > 1 || id.format != 0)
+}
+
 // fingerprint hashes the current MANIFEST and the name and size of each log. The MANIFEST lists all
 // tables, and a log is created whenever the database is opened. Pebble itself verifies the tables'
 // presence, sizes and block checksums.

@@ -72,17 +72,19 @@ func (s *Store) verifyDatabase(o Options) error {
 	return verifyLogsExist(s.fs, db, stop)
 }
 
-// checkNotLost returns an error if the directory has had a database, and has none now. The ballast is
-// the evidence, because it is created after the database, unlike the identity.
+// checkNotLost returns an error if the directory has had a database, and has none now.
 func (s *Store) checkNotLost() error {
 	db := dbDir(s.fs, s.dir)
 	if d, err := pebble.Peek(db, s.fs); err == nil && d.Exists {
 		return nil
 	}
-	for _, name := range []string{disk.IdentityName, ballastName} {
-		if _, err := s.fs.Stat(s.fs.PathJoin(s.dir, name)); err != nil {
-			return nil //nolint:nilerr // the directory is new
-		}
+	exists := func(name string) bool {
+		_, err := s.fs.Stat(s.fs.PathJoin(s.dir, name))
+		return err == nil
+	}
+	// The ballast is created after the database, and thus covers a crash of the first run.
+	if !disk.HadDatabase(s.fs, s.dir) && (!exists(disk.IdentityName) || !exists(ballastName)) {
+		return nil
 	}
 	return fmt.Errorf("store: the database in %s is missing, and no other node has its data; nothing was deleted: "+
 		"copy it here, or remove %s to start with an empty one", db, s.fs.PathJoin(s.dir, disk.IdentityName))
