@@ -63,7 +63,7 @@ func (r *remote) printUnsynced(c *cobra.Command) {
 	if err := r.call(c, client.Request{Method: http.MethodGet, Path: client.Path("cluster", "health")}, &health, nil); err != nil {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: failed to check whether the members are synced:", err)
 	}
-	unsynced := slices.DeleteFunc(health.Nodes, func(n schema.NodeHealth) bool { return len(n.WaitsFor) == 0 })
+	unsynced := slices.DeleteFunc(health.Nodes, func(n schema.NodeHealth) bool { return n.HealthReport == nil || len(n.WaitsFor) == 0 })
 	if len(unsynced) == 0 {
 		return
 	}

@@ -66,7 +66,8 @@ type ExplainResult struct {
 	Siblings int           `json:"siblings"`
 	Merge    *ExplainMerge `json:"merge,omitempty"`
 	// Deferred are the dots of the siblings that are left out, because their history is unreachable.
-	Deferred []string `json:"deferred,omitempty"`
+	// It is a pointer so that the struct stays comparable.
+	Deferred *[]string `json:"deferred,omitempty"`
 	// Replay is set while the siblings are being merged in the background. It is the number of
 	// versions by which they still differ.
 	Replay uint64 `json:"replay,omitempty"`

@@ -82,7 +82,7 @@ func TestSyncedWaitsForRefill(t *testing.T) {
 			t.Errorf("got %v, want the refill", err)
 		}
 		for _, n := range c.Node("n1").Cluster().Health(ctx).Nodes {
-			if waits := len(n.WaitsFor) > 0; waits != (n.ID == "n3") {
+			if waits := n.HealthReport != nil && len(n.WaitsFor) > 0; waits != (n.ID == "n3") {
 				t.Errorf("%s waits for %q", n.ID, n.WaitsFor)
 			}
 		}
