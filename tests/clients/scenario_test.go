@@ -76,6 +76,8 @@ var scenario = []step{
 	{"", `{"op":"update","ks":"exact","key":"c","times":12}`, `{}`},
 	{"", `{"op":"get","ks":"exact","key":"c"}`, `{"value":"{\"n\":100}"}`},
 	{"", `{"op":"patch","ks":"exact","key":"d","value":"{\"name\":\"y\"}","ttl":0.5}`, `{}`},
+	// With exact merges, an expiry has no event while a node is down.
+	{"", `{"op":"delete","ks":"exact","key":"d"}`, `{}`},
 	{"", `{"op":"watch","ks":"exact","until":{"c":"{\"n\":100}"}}`, `{"resets":0}`},
 }
 
