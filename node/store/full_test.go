@@ -137,6 +137,9 @@ func TestFullDiskRecovers(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if underRace && name != "large values" && name != "purge" {
+				t.Skip("race detector")
+			}
 			synctest.Test(t, func(t *testing.T) {
 				f := newFullDisk(t, capacity, c.valueBytes, c.ref)
 				first := f.fill()

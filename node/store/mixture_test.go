@@ -314,8 +314,8 @@ func TestMixtures(t *testing.T) {
 	for seed := *mixtureFirst; seed < *mixtureFirst+*mixtureSeeds; seed++ {
 		first, second := moments[seed/3%3], moments[seed%3]
 		t.Run(fmt.Sprint(seed, " ", first, " ", second), func(t *testing.T) {
-			if testing.Short() && first != second {
-				t.Skip("short mode")
+			if (testing.Short() || underRace) && first != second {
+				t.Skip("short mode, or race detector")
 			}
 			synctest.Test(t, func(t *testing.T) { testMixtures(t, uint64(seed), first, second) })
 		})
