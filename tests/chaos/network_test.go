@@ -78,16 +78,18 @@ func (l *loopback) reapplyCuts(ctx context.Context, s *server) error {
 	if !s.Running() || s.paused {
 		return nil // applied when the node restarts or resumes
 	}
-	nodes := l.cuts[s.ID]
-	if nodes == nil {
-		nodes = []string{}
-	}
-	body, err := json.Marshal(map[string][]string{"nodes": nodes})
-	if err != nil {
-		return err
-	}
 	return testcluster.Poll(ctx, testcluster.Timeout, func(ctx context.Context) error {
-		_, err := s.client.Do(ctx, client.Request{Method: http.MethodPut, Path: client.Path("debug", "cut"), Body: body})
+		statuses, err := s.statuses(ctx)
+		if err != nil {
+			return fmt.Errorf("list the members on %s: %w", s.ID, err)
+		}
+		// A plan cannot know when a replacement completes, and a node can be cut off only from members.
+		nodes := slices.DeleteFunc(append([]string{}, l.cuts[s.ID]...), func(id string) bool { return statuses[id] == "removed" })
+		body, err := json.Marshal(map[string][]string{"nodes": nodes})
+		if err != nil {
+			return err
+		}
+		_, err = s.client.Do(ctx, client.Request{Method: http.MethodPut, Path: client.Path("debug", "cut"), Body: body})
 		if err != nil {
 			return fmt.Errorf("cut %s off: %w", s.ID, err)
 		}
