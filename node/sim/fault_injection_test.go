@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -306,14 +307,30 @@ func partitionSums(n *node.Node) string {
 // A node refuses to open a database that corruption has made unusable. At the operator's request, it
 // moves the database aside and restores its replicas under a new identity.
 func TestFlippedBits(t *testing.T) {
+	// Pebble's statistics job may find the damage after Open has returned. The store then fails, and a
+	// failed store leaves its database open for the process to exit.
+	var failed atomic.Bool
+	defer func() {
+		if r := recover(); r != nil && !(failed.Load() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
+			panic(r)
+		}
+	}()
 	inBubble(t, 3, 46, func(t *testing.T, ctx context.Context, c *Cluster) {
 		resets := 0
 		hasTables := false // a new database gets its first table when it is reopened
 		stopped := make(chan error, 10)
-		c.opts.Fatal = func(_ string, err error) { stopped <- err }
+		c.opts.Fatal = func(_ string, err error) {
+			failed.Store(true)
+			stopped <- err
+		}
 		boot := func() {
 			time.Sleep(time.Second) // the name of a discarded database has a timestamp in seconds
 			err := c.Boot(ctx, "n2")
+			if errors.Is(err, store.ErrNeedsRepair) { // the store failed while the node was starting
+				t.Log("failed start of n2:", err)
+				c.abandon("n2")
+				err = c.Boot(ctx, "n2")
+			}
 			if hasTables = err == nil; errors.Is(err, store.ErrUnusable) {
 				resets++
 				err = c.BootReset(ctx, "n2")
