@@ -37,8 +37,8 @@ const (
 	sideKeySteps = 30
 	// expirySlack covers the difference between the nodes' clocks and the clients'.
 	expirySlack = time.Second
-	// expiryMargin is how long before its deadline a lease gets its last write. A write that arrived
-	// after the deadline could restart the key without its entries.
+	// expiryMargin is how long before its deadline a lease gets its last write, so that few writes
+	// arrive after the deadline.
 	expiryMargin = 3 * time.Second
 )
 
@@ -94,7 +94,7 @@ func (c *client) changeSideKey(ctx context.Context, k *sideKey, s *sideSnapshot)
 	switch {
 	case s.resolved():
 		c.putEntry(ctx, k, s, forever)
-	case k.goneAfter >= forever: // A resolution has made the lease permanent.
+	case k.goneAfter >= forever: // A resolution or a late PATCH may have made the lease permanent.
 	case k.kind == lease && !s.found:
 		if k.goneAfter == 0 { // No write has been stored yet.
 			s.until = c.w.opts.Elapsed() + c.w.opts.TTL - expiryMargin
@@ -103,13 +103,13 @@ func (c *client) changeSideKey(ctx context.Context, k *sideKey, s *sideSnapshot)
 	case k.kind == saves || k.kind == profile && c.chance(0.15):
 		c.putBlind(ctx, k)
 	case k.kind == profile && s.found && c.chance(0.1):
-		k.remove(s.numbers(), c.writeSideKey(ctx, "delete", s.basis, Request{Method: http.MethodDelete}))
+		k.remove(s.numbers(), c.writeSideKey(ctx, k, "delete", s.basis, Request{Method: http.MethodDelete}))
 	case patches && len(s.Flags) > 0 && c.chance(0.3):
 		n := slices.Sorted(maps.Keys(s.Flags))[c.rng.IntN(len(s.Flags))]
-		k.remove([]int{n}, c.patch(ctx, s.basis, n, nil))
+		k.remove([]int{n}, c.patch(ctx, k, s.basis, n, nil))
 	case patches && c.chance(0.5):
 		b := s.basis
-		if k.kind == profile { // On a lease, the context ensures that the PATCH finds a live value.
+		if k.kind == profile { // On a lease, the context keeps the PATCH off a stale replica.
 			b = basis{key: k.name}
 		}
 		c.patchEntry(ctx, k, b)
@@ -120,9 +120,13 @@ func (c *client) changeSideKey(ctx context.Context, k *sideKey, s *sideSnapshot)
 	}
 }
 
-func (c *client) writeSideKey(ctx context.Context, label string, b basis, q Request) writeResult {
+func (c *client) writeSideKey(ctx context.Context, k *sideKey, label string, b basis, q Request) writeResult {
 	q.Context = b.context
 	r := c.write(ctx, b.key+" "+label, b, q)
+	k.log = append(k.log, r.log...)
+	if b.until > 0 && r.outcome != refused {
+		k.checkLapse(b.until+expiryMargin, c.w.opts.Elapsed(), q.Method == http.MethodPatch)
+	}
 	if r.outcome == acknowledged {
 		c.w.count(func(s *Stats) { s.SideWrites++ })
 	}
@@ -143,8 +147,8 @@ func (c *client) putEntry(ctx context.Context, k *sideKey, s *sideSnapshot, ttl 
 	if s.resolved() {
 		b.until = 0 // The conflict must end even if the lease is about to expire.
 	}
-	r := c.writeSideKey(ctx, fmt.Sprint("+", n), b, q)
-	e.added, e.log = r.outcome, r.log
+	r := c.writeSideKey(ctx, k, fmt.Sprint("+", n), b, q)
+	e.added = r.outcome
 	if s.resolved() {
 		k.resolved, k.lapsed = true, k.lapsed || s.until > 0 && c.w.opts.Elapsed() > s.until
 	}
@@ -164,8 +168,8 @@ func (c *client) putBlind(ctx context.Context, k *sideKey) {
 	if k.kind == saves {
 		d.Count = n
 	}
-	r := c.writeSideKey(ctx, fmt.Sprint("+", n, " without context"), basis{key: k.name}, Request{Method: http.MethodPut, Body: encode(d)})
-	e.added, e.log = r.outcome, r.log
+	r := c.writeSideKey(ctx, k, fmt.Sprint("+", n, " without context"), basis{key: k.name}, Request{Method: http.MethodPut, Body: encode(d)})
+	e.added = r.outcome
 	if hadValue && c.w.opts.Healthy() && r.last.outcome() == acknowledged && r.last.Inexact == "" {
 		c.w.violation(ExactlyOnce, "%v", k.errorf(n, "was merged without an ancestor, but the answer has no X-Dynamo-Inexact"))
 	}
@@ -174,14 +178,14 @@ func (c *client) putBlind(ctx context.Context, k *sideKey) {
 // patchEntry adds an entry with a PATCH.
 func (c *client) patchEntry(ctx context.Context, k *sideKey, b basis) writeResult {
 	e := &entry{}
-	r := c.patch(ctx, b, k.add(e), 1)
-	e.added, e.log = r.outcome, r.log
+	r := c.patch(ctx, k, b, k.add(e), 1)
+	e.added = r.outcome
 	return r
 }
 
 // patch sets a flag, or removes it if value is nil.
-func (c *client) patch(ctx context.Context, b basis, number int, value any) writeResult {
-	return c.writeSideKey(ctx, fmt.Sprint(number, "=", value), b, Request{
+func (c *client) patch(ctx context.Context, k *sideKey, b basis, number int, value any) writeResult {
+	return c.writeSideKey(ctx, k, fmt.Sprint(number, "=", value), b, Request{
 		Method: http.MethodPatch, ContentType: "application/merge-patch+json", IdempotencyKey: c.idempotencyKey(),
 		Body: encode(map[string]map[int]any{"flags": {number: value}}),
 	})
@@ -208,7 +212,7 @@ func (c *client) readSideKey(ctx context.Context, k *sideKey, converged bool) *s
 	if err != nil {
 		k.wrong = true
 		c.w.count(func(s *Stats) { s.Wrong++ })
-		c.w.violation(ExactlyOnce, "%v: %v", &e, err)
+		c.w.violation(ExactlyOnce, "%v: %v; the value is %s", &e, err, encode(s.sideDocument))
 		return nil
 	}
 	if k.kind == lease && s.found {

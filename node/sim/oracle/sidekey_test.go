@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestSideKeyCheck(t *testing.T) {
@@ -32,6 +33,34 @@ func TestSideKeyCheck(t *testing.T) {
 			}
 			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("got %v, want %q", err, tc.want)
+			}
+		})
+	}
+}
+
+// Only a write that was still running when the lease expired excuses a missing entry.
+func TestLateWriteToLease(t *testing.T) {
+	const deadline = 8 * time.Second
+	for _, tc := range []struct {
+		name                      string
+		renewedUntil, ended       time.Duration
+		operation                 bool
+		wantLapsed, wantPermanent bool
+	}{
+		{name: "in time", ended: 6 * time.Second, operation: true},
+		{name: "late PUT", ended: 9 * time.Second, wantLapsed: true},
+		{name: "late PATCH", ended: 9 * time.Second, operation: true, wantLapsed: true, wantPermanent: true},
+		{name: "renewed meanwhile", renewedUntil: 12 * time.Second, ended: 9 * time.Second, operation: true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			l := sideLedger{entries: []*entry{{added: acknowledged}}}
+			l.renew(acknowledged, max(deadline, tc.renewedUntil), time.Minute)
+			l.checkLapse(deadline, tc.ended, tc.operation)
+			if err := l.checkComplete(sideDocument{}); (err == nil) != tc.wantLapsed {
+				t.Errorf("an empty value gives %v", err)
+			}
+			if got := l.goneAfter == forever; got != tc.wantPermanent {
+				t.Errorf("may be permanent: got %t, want %t", got, tc.wantPermanent)
 			}
 		})
 	}

@@ -40,8 +40,6 @@ type entry struct {
 	blind bool
 	// deadline is no later than the deadline that the write gave the key, or 0 if it gave none.
 	deadline time.Duration
-	// log describes the attempts, for violation reports.
-	log []string
 }
 
 // forever is the deadline of a value that does not expire.
@@ -58,6 +56,8 @@ type sideLedger struct {
 	resolved bool
 	// lapsed is set if the key may have expired before a later write, which then lacks its entries.
 	lapsed bool
+	// log describes the attempts of all writes, for violation reports.
+	log []string
 }
 
 func (l *sideLedger) add(e *entry) (number int) {
@@ -71,7 +71,7 @@ func (l *sideLedger) entry(number int) *entry { return l.entries[number-1] }
 func (l *sideLedger) remove(numbers []int, r writeResult) {
 	for _, n := range numbers {
 		e := l.entry(n)
-		e.removed, e.log = max(e.removed, r.outcome), append(e.log, r.log...)
+		e.removed = max(e.removed, r.outcome)
 	}
 }
 
@@ -82,6 +82,19 @@ func (l *sideLedger) renew(o outcome, earliest, latest time.Duration) {
 	}
 	if o != refused {
 		l.goneAfter = max(l.goneAfter, latest)
+	}
+}
+
+// checkLapse records a write that was based on a value with the given deadline, and that ended at the
+// time ended. The write was sent in time, but a paused node may have held it until the key had expired.
+// It then creates the key again, and an operation does so without a deadline.
+func (l *sideLedger) checkLapse(deadline, ended time.Duration, operation bool) {
+	if ended <= max(deadline, l.aliveUntil)-expirySlack {
+		return
+	}
+	l.lapsed = true
+	if operation {
+		l.goneAfter = forever
 	}
 }
 
@@ -125,5 +138,5 @@ func (l *sideLedger) checkComplete(d sideDocument) error {
 }
 
 func (l *sideLedger) errorf(number int, format string, args ...any) error {
-	return fmt.Errorf("entry %d %s (%s)", number, fmt.Sprintf(format, args...), strings.Join(l.entry(number).log, "; "))
+	return fmt.Errorf("entry %d %s (writes: %s)", number, fmt.Sprintf(format, args...), strings.Join(l.log, "; "))
 }
