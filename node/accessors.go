@@ -35,8 +35,8 @@ type catalog struct {
 }
 
 // ResizeKeyspace implements coordinator.Catalog.
-func (c catalog) ResizeKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error) {
-	return c.mover.Resize(ctx, k)
+func (c catalog) ResizeKeyspace(ctx context.Context, name string, edit func(*cluster.View, *cluster.Keyspace) error) (*cluster.View, error) {
+	return c.mover.ResizeKeyspace(ctx, name, edit)
 }
 
 // DropKeyspace moves a keyspace to the trash.

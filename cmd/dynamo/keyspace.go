@@ -1,12 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
-	"strconv"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -24,39 +24,14 @@ func newKeyspace() *cobra.Command {
 // already exist.
 func newKeyspacePut(verb string) *cobra.Command {
 	var r remote
-	var n, maxBytes int
-	var rq, wq quorumFlag
-	var conflict, durability, staleWrites string
-	var ancestors bool
-	var ttl *schema.TTL
+	change := map[string]any{}
 	c := &cobra.Command{
 		Use:   verb + " KEYSPACE",
 		Short: map[string]string{"create": "Create a keyspace", "update": "Change the given options of a keyspace"}[verb],
 		Long:  "  dynamo keyspace " + verb + " notes --conflict siblings --w 3",
 		Args:  usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
-			change := schema.KeyspaceChange{R: rq.replicas, LocalR: rq.local, W: wq.replicas, LocalW: wq.local, TTL: ttl}
-			for name, p := range map[string]struct {
-				dst **int
-				v   *int
-			}{"n": {&change.N, &n}, "max-value-bytes": {&change.MaxValueBytes, &maxBytes}} {
-				if c.Flags().Changed(name) {
-					*p.dst = p.v
-				}
-			}
-			if conflict != "" {
-				change.Conflict = &conflict
-			}
-			if durability != "" {
-				change.Durability = &durability
-			}
-			if staleWrites != "" {
-				change.StaleWrites = &staleWrites
-			}
-			if c.Flags().Changed("ancestors") {
-				change.Ancestors = &ancestors
-			}
-			if verb == "update" && change == (schema.KeyspaceChange{}) {
+			if verb == "update" && len(change) == 0 {
 				return usageError{errors.New("update needs at least one option, such as --w 3")}
 			}
 			body, err := json.Marshal(change)
@@ -80,37 +55,54 @@ func newKeyspacePut(verb string) *cobra.Command {
 		},
 	}
 	r.register(c)
-	f := c.Flags()
-	f.IntVar(&n, "n", 0, "replicas of each key")
-	f.Var(&rq, "r", "replicas that must answer a read: a number or local")
-	f.Var(&wq, "w", "replicas that must have a write on disk: a number or local")
-	f.IntVar(&maxBytes, "max-value-bytes", 0, "largest value, in bytes")
-	f.StringVar(&conflict, "conflict", "", "siblings, lww or resolver")
-	f.StringVar(&durability, "durability", "", "sync or buffered")
-	f.BoolVar(&ancestors, "ancestors", false, "keep the common ancestors of siblings, so that resolvers can detect removals")
-	f.StringVar(&staleWrites, "stale-writes", "", "refuse a write that cannot be merged exactly, or keep it as a sibling: refuse or keep")
-	registerTTL(c, "expire values that are written without a TTL after this `duration`; 0 means never", func(t schema.TTL) { ttl = &t })
+	for _, o := range config.KeyspaceOptions() {
+		f := c.Flags().VarPF(optionFlag{o, change}, strings.ReplaceAll(o.Name, "_", "-"), "", o.Help)
+		if o.Type == config.OptionBoolean {
+			f.NoOptDefVal = "true"
+		}
+	}
 	return c
 }
 
-// quorumFlag is a keyspace's --r or --w.
-type quorumFlag struct {
-	replicas *int
-	local    bool
+// optionFlag adds a keyspace option to the JSON body of a change.
+type optionFlag struct {
+	option config.KeyspaceOption
+	change map[string]any
 }
 
-func (*quorumFlag) Type() string   { return "quorum" }
-func (*quorumFlag) String() string { return "" }
+func (optionFlag) String() string { return "" }
 
-func (q *quorumFlag) Set(s string) error {
-	if q.local = s == config.QuorumLocal; q.local {
+func (f optionFlag) Type() string {
+	switch f.option.Type {
+	case config.OptionInteger:
+		return "int"
+	case config.OptionQuorum:
+		return "quorum"
+	case config.OptionSize:
+		return "size"
+	case config.OptionBoolean:
+		return "bool"
+	}
+	return "string"
+}
+
+func (f optionFlag) Set(text string) error {
+	o := f.option
+	if o.Type == config.OptionEnum { // the node checks it, and may know more values
+		if text != "" {
+			f.change[o.Name] = text
+		}
 		return nil
 	}
-	n, err := strconv.Atoi(s)
-	if err != nil {
-		return errors.New("must be a number or local")
+	var k config.Keyspace
+	if e, ok := errors.AsType[*config.FieldError](o.Set(&k, text)); ok {
+		return errors.New(e.Message)
 	}
-	q.replicas = &n
+	if text = o.Get(k); o.Type == config.OptionTTL || text == config.QuorumLocal {
+		f.change[o.Name] = text
+	} else {
+		f.change[o.Name] = json.RawMessage(text)
+	}
 	return nil
 }
 
@@ -133,26 +125,27 @@ func (r *remote) checkExistence(c *cobra.Command, name string, want bool) error 
 }
 
 func showKeyspaces(c *cobra.Command, ks ...schema.KeyspaceInfo) {
+	var columns []string
+	for _, o := range config.KeyspaceOptions() {
+		if o.Name == "ttl" { // scripts may rely on the position
+			columns = append(columns, "resolver")
+		}
+		columns = append(columns, o.Name)
+	}
 	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 3, ' ', 0)
-	fmt.Fprint(w, "KEYSPACE\tN\tR\tW\tCONFLICT\tDURABILITY\tMAX VALUE\tRESOLVER")
-	hasTTL := slices.ContainsFunc(ks, func(k schema.KeyspaceInfo) bool { return k.TTL > 0 })
-	if hasTTL {
-		fmt.Fprint(w, "\tTTL")
+	fmt.Fprint(w, "KEYSPACE")
+	for _, name := range columns {
+		fmt.Fprint(w, "\t", strings.ToUpper(strings.ReplaceAll(strings.TrimSuffix(name, "_bytes"), "_", " ")))
+	}
+	for _, k := range ks {
+		values := k.Options()
+		values["resolver"] = short(k.Resolver)
+		fmt.Fprint(w, "\n", k.Name)
+		for _, name := range columns {
+			fmt.Fprint(w, "\t", cmp.Or(values[name], "-"))
+		}
 	}
 	fmt.Fprintln(w)
-	for _, k := range ks {
-		sha := "-"
-		if k.Resolver != "" {
-			sha = short(k.Resolver)
-		}
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%d\t%s", k.Name, k.N, config.FormatQuorum(k.R, k.LocalR), config.FormatQuorum(k.W, k.LocalW), k.Conflict, k.Durability, k.MaxValueBytes, sha)
-		if k.TTL > 0 {
-			fmt.Fprintf(w, "\t%s", k.TTL)
-		} else if hasTTL {
-			fmt.Fprint(w, "\t-")
-		}
-		fmt.Fprintln(w)
-	}
 	_ = w.Flush() // best-effort output
 }
 

@@ -184,9 +184,9 @@ func (c *decodedRecords) read(key string, body []byte) {
 			c.places = append(c.places, p)
 		}
 	case kindKeyspace:
-		var b keyspaceBody
-		if ok = json.Unmarshal(body, &b) == nil && b.check() == nil && keyspaceKey(b.Name) == key; ok {
-			c.keyspaces = append(c.keyspaces, b.keyspace())
+		k, valid := decodeKeyspace(body)
+		if ok = valid && keyspaceKey(k.Name) == key; ok {
+			c.keyspaces = append(c.keyspaces, k)
 		}
 	case kindCreated:
 		if created := (creation{key: key}); len(body) > 0 {

@@ -38,11 +38,10 @@ func initialMember(n config.Node) Member {
 }
 
 func initialKeyspace(k config.Keyspace) Keyspace {
-	return Keyspace{
-		Name: k.Name, Generation: 1, N: k.N, R: k.R, W: k.W, Conflict: k.Conflict, Durability: k.Durability,
-		LocalR: k.LocalR, LocalW: k.LocalW, TTL: k.TTL,
-		MaxValueBytes: k.MaxValueBytes, Ancestors: k.Ancestors, KeepStaleWrites: k.KeepStaleWrites,
-	}
+	out := Keyspace{Name: k.Name, Generation: 1}
+	k.AutoAncestors = false // it has a record of its own
+	out.SetOptions(k)
+	return out
 }
 
 // withOwnAddresses returns rs with the addresses of self taken from the cluster file. Addresses are

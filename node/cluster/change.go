@@ -2,10 +2,13 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
+
+	"dynamo/node/config"
 )
 
 // change is an uncommitted update of the metadata.
@@ -81,80 +84,39 @@ func (s *State) applyIfNeeded(ctx context.Context, f func(c *change) error) erro
 	return err
 }
 
-// PutKeyspace creates a keyspace or replaces all of its options. A dropped name is recreated with
-// the next generation. A nonzero k.Generation must be the current generation.
-//
-// On return the change is durable on this node and has normally reached the reachable members.
-// Errors wrap ErrImmutable if N differs, ErrUnknown if the generation was dropped, or ErrInvalid.
-func (s *State) PutKeyspace(ctx context.Context, k Keyspace) (*View, error) {
-	return s.putKeyspace(ctx, k, false)
-}
-
-// ResizeKeyspace is like PutKeyspace but allows N to change. Both values of N stay active until the
-// new owners have all data.
-func (s *State) ResizeKeyspace(ctx context.Context, k Keyspace) (*View, error) {
-	return s.putKeyspace(ctx, k, true)
-}
-
-func (s *State) putKeyspace(ctx context.Context, k Keyspace, resize bool) (*View, error) {
-	v, err := s.applyAndBroadcast(ctx, func(c *change) error {
-		was, known := c.old.keyspaces[k.Name]
-		wanted := k.Generation
-		switch {
-		case !known:
-			k.Generation = 1
-		case was.Dropped && c.old.Restoring(k.Name):
-			return errRestoring(k.Name)
-		case was.Dropped:
-			k.Generation = c.old.lastGeneration(k.Name) + 1
-		default:
-			k.Generation = was.Generation
-		}
-		if wanted != 0 && (wanted != k.Generation || !known || was.Dropped) {
-			return fmt.Errorf("generation %d of keyspace %s was dropped: %w", wanted, k.Name, ErrUnknown)
-		}
-		k.Dropped, k.Numbers, k.Resized = false, nil, ""
-		if err := k.check(); err != nil {
-			return err
-		}
-		if !known || was.Dropped {
-			return c.create(k)
-		}
-		if was.N != k.N && !resize {
-			return fmt.Errorf("keyspace %s: N is %d and %w", k.Name, was.N, ErrImmutable)
-		}
-		return c.putResized(was, k)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("put keyspace: %w", err)
-	}
-	return v, nil
-}
-
-// Bind appends a resolver to its keyspace's history and activates it. It assigns Version, Epoch and
-// Time; a zero Generation means the current one. Binding the active resolver again is a no-op.
-// Errors wrap ErrUnknown.
+// Bind appends a resolver to its keyspace's history and activates it, without changing the keyspace's
+// options. It assigns Version, Epoch and Time; a zero Generation means the current one. Binding the
+// active resolver again is a no-op. Errors wrap ErrUnknown.
 func (s *State) Bind(ctx context.Context, b Binding) (Binding, error) {
-	return s.bindResolver(ctx, b, false)
+	return s.bindResolver(ctx, b, func(*change, Keyspace) error { return nil })
 }
 
-// BindWithAncestors is Bind, and also switches ancestors on if the option was never set. Both are one
-// change, so no node merges with the new resolver before it keeps ancestors.
-func (s *State) BindWithAncestors(ctx context.Context, b Binding) (Binding, error) {
-	return s.bindResolver(ctx, b, true)
+// Install is Bind, and also sets the conflict policy to resolver. If ancestors is true, it switches
+// that option on unless it was ever set. All of this is one change, so no node merges with the new
+// resolver before it keeps ancestors.
+func (s *State) Install(ctx context.Context, b Binding, ancestors bool) (Binding, error) {
+	return s.bindResolver(ctx, b, func(c *change, k Keyspace) error {
+		if ancestors && k.AutoAncestors {
+			return c.enableAncestors(k, k.withPolicy(config.PolicyResolver))
+		}
+		return c.updateKeyspace(k, k.withPolicy(config.PolicyResolver))
+	})
 }
 
-func (s *State) bindResolver(ctx context.Context, b Binding, ancestors bool) (Binding, error) {
+func (k Keyspace) withPolicy(p config.Policy) Keyspace {
+	k.Conflict = p
+	return k
+}
+
+func (s *State) bindResolver(ctx context.Context, b Binding, setOptions func(*change, Keyspace) error) (Binding, error) {
 	v, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		k, ok := c.old.Keyspace(b.Keyspace)
 		if !ok || (b.Generation != 0 && b.Generation != k.Generation) {
 			return fmt.Errorf("generation %d of keyspace %.64q: %w", b.Generation, b.Keyspace, ErrUnknown)
 		}
 		b.Generation = k.Generation
-		if ancestors && k.AutoAncestors {
-			if err := c.enableAncestors(k); err != nil {
-				return err
-			}
+		if err := setOptions(c, k); err != nil {
+			return err
 		}
 		if now, ok := c.old.Active(b.Keyspace); ok {
 			b.Version, b.Epoch, b.Time = now.Version, now.Epoch, now.Time
@@ -209,12 +171,16 @@ func (s *State) Certify(ctx context.Context, b Binding) error {
 
 // Activate rolls back to the module of an earlier version. This creates a new version and epoch:
 // the merge result with the higher epoch wins, so the active module must have the highest.
-// Activating the active version is a no-op. Errors wrap ErrUnknown.
+// The conflict policy becomes resolver. Activating the active version adds none. Errors wrap ErrUnknown.
 func (s *State) Activate(ctx context.Context, keyspace string, version int) error {
 	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		history := c.old.bindings[keyspace]
 		if version < 1 || version > len(history) {
 			return fmt.Errorf("version %d of the resolver of keyspace %.64q: %w", version, keyspace, ErrUnknown)
+		}
+		k, _ := c.old.Keyspace(keyspace)
+		if err := c.updateKeyspace(k, k.withPolicy(config.PolicyResolver)); err != nil {
+			return err
 		}
 		b := history[version-1]
 		if now, ok := c.old.Active(keyspace); ok && now == b {
@@ -231,10 +197,23 @@ func (s *State) Activate(ctx context.Context, keyspace string, version int) erro
 // Unbind deactivates a keyspace's resolver and keeps its history. Errors wrap ErrUnknown if the
 // keyspace does not exist.
 func (s *State) Unbind(ctx context.Context, keyspace string) error {
+	return s.unbind(ctx, keyspace, "")
+}
+
+// Uninstall is Unbind, and sets the conflict policy to siblings in the same change.
+func (s *State) Uninstall(ctx context.Context, keyspace string) error {
+	return s.unbind(ctx, keyspace, config.PolicySiblings)
+}
+
+// unbind keeps the conflict policy if policy is empty.
+func (s *State) unbind(ctx context.Context, keyspace string, policy config.Policy) error {
 	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		k, ok := c.old.Keyspace(keyspace)
 		if !ok {
 			return fmt.Errorf("keyspace %.64q: %w", keyspace, ErrUnknown)
+		}
+		if err := c.updateKeyspace(k, k.withPolicy(cmp.Or(policy, k.Conflict))); err != nil {
+			return err
 		}
 		if _, bound := c.old.Active(keyspace); !bound {
 			return nil

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"dynamo/node/ring"
@@ -53,3 +54,31 @@ func (s *State) Answered(id string, took time.Duration) { s.RecordRTT(id, took) 
 //
 // Deprecated: Use [ErrNotParticipating].
 var ErrApart = ErrNotParticipating
+
+// PutKeyspace creates a keyspace or replaces all of its options but N. A nonzero k.Generation must be
+// the current generation. Errors wrap ErrImmutable, ErrUnknown or ErrInvalid.
+//
+// Deprecated: Use [State.UpdateKeyspace], which does not undo concurrent changes.
+func (s *State) PutKeyspace(ctx context.Context, k Keyspace) (*View, error) {
+	return s.replaceKeyspace(ctx, k, false)
+}
+
+// ResizeKeyspace is like PutKeyspace but allows N to change.
+//
+// Deprecated: Use [State.UpdateKeyspace].
+func (s *State) ResizeKeyspace(ctx context.Context, k Keyspace) (*View, error) {
+	return s.replaceKeyspace(ctx, k, true)
+}
+
+func (s *State) replaceKeyspace(ctx context.Context, k Keyspace, resize bool) (*View, error) {
+	return s.UpdateKeyspace(ctx, k.Name, func(_ *View, current *Keyspace) error {
+		switch {
+		case k.Generation != 0 && k.Generation != current.Generation:
+			return fmt.Errorf("generation %d of keyspace %s was dropped: %w", k.Generation, k.Name, ErrUnknown)
+		case current.Generation != 0 && current.N != k.N && !resize:
+			return fmt.Errorf("keyspace %s: N is %d and %w", k.Name, current.N, ErrImmutable)
+		}
+		*current = k
+		return nil
+	})
+}

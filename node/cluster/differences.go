@@ -79,30 +79,12 @@ func keyspaceDifferences(f *config.Cluster, v *View) (out []string) {
 			out = append(out, fmt.Sprintf("keyspace %s %s; \"dynamo keyspace create %[1]s\" creates it", want.Name, state))
 			continue
 		}
-		compare := func(option string, actual, inFile any) {
-			if actual != inFile {
-				out = append(out, fmt.Sprintf("keyspace %s: %s is %v, not %v until \"dynamo keyspace update %[1]s --%[5]s=%[4]v\" changes it",
-					want.Name, option, actual, inFile, strings.ReplaceAll(option, "_", "-")))
+		for _, o := range config.KeyspaceOptions() {
+			if actual, inFile := o.Get(have.Options()), o.Get(want); actual != inFile && !o.Automatic(want) {
+				out = append(out, fmt.Sprintf("keyspace %s: %s is %s, not %s until \"dynamo keyspace update %[1]s --%[5]s=%[4]s\" changes it",
+					want.Name, o.Name, actual, inFile, strings.ReplaceAll(o.Name, "_", "-")))
 			}
-		}
-		compare("n", have.N, want.N)
-		compare("r", config.FormatQuorum(have.R, have.LocalR), config.FormatQuorum(want.R, want.LocalR))
-		compare("w", config.FormatQuorum(have.W, have.LocalW), config.FormatQuorum(want.W, want.LocalW))
-		compare("conflict", have.Conflict, want.Conflict)
-		compare("durability", have.Durability, want.Durability)
-		compare("max_value_bytes", have.MaxValueBytes, want.MaxValueBytes)
-		compare("stale_writes", staleWrites(have.KeepStaleWrites), staleWrites(want.KeepStaleWrites))
-		compare("ttl", have.TTL, want.TTL)
-		if !want.AutoAncestors {
-			compare("ancestors", have.Ancestors, want.Ancestors)
 		}
 	}
 	return out
-}
-
-func staleWrites(keep bool) string {
-	if keep {
-		return config.StaleWritesKeep
-	}
-	return config.StaleWritesRefuse
 }

@@ -27,10 +27,12 @@ type keyspaceBody struct {
 	Keyspace
 	// Wanted is the target N.
 	Wanted int `json:"wanted,omitempty"`
+	// Stamps is Keyspace.stamps.
+	Stamps stamps `json:"stamps,omitempty"`
 }
 
 func (k Keyspace) body() keyspaceBody {
-	b := keyspaceBody{Keyspace: k}
+	b := keyspaceBody{Keyspace: k, Stamps: k.stamps}
 	if len(k.Numbers) > 0 {
 		b.Wanted = k.N
 		b.setCopies(k.Numbers[0])
@@ -58,6 +60,7 @@ func (b keyspaceBody) check() error {
 
 func (b keyspaceBody) keyspace() Keyspace {
 	k := b.Keyspace
+	k.stamps = b.Stamps
 	for _, n := range k.Numbers {
 		if n.N == b.Wanted {
 			k.setCopies(n)
@@ -109,23 +112,15 @@ func (c *change) putResized(was, k Keyspace) error {
 	return c.updateKeyspace(was, k)
 }
 
-// updateKeyspace writes an administrator's update. While N is changing, the update must win over
-// another node's concurrent finishResizes.
-func (c *change) updateKeyspace(was, k Keyspace) error {
-	if was.Resizing() {
-		return c.putWithPriority(keyspaceKey(k.Name), k.body())
-	}
-	return c.put(keyspaceKey(k.Name), k.body())
-}
-
 // finishResizes retires all but the target N of each keyspace.
 func (c *change) finishResizes() error {
 	for _, k := range c.old.present {
 		if !k.Resizing() {
 			continue
 		}
-		k.Numbers = nil
-		if err := c.put(keyspaceKey(k.Name), k.body()); err != nil {
+		resized := k
+		resized.Numbers = nil
+		if err := c.putKeyspace(k, resized, c.put); err != nil {
 			return err
 		}
 	}

@@ -435,11 +435,16 @@ func (s *State) join(theirs records) error {
 	}
 	s.warnBootstrapMismatch(ours, theirs)
 	next, grown := ours.join(theirs)
-	if !grown {
+	merged, err := s.mergeKeyspaces(next, ours, theirs)
+	switch {
+	case err != nil:
+		return err
+	case merged != nil:
+		next = merged
+	case !grown:
 		return nil
 	}
-	next, err := withOwnAddresses(next, s.opts.Self, s.opts.File)
-	if err != nil {
+	if next, err = withOwnAddresses(next, s.opts.Self, s.opts.File); err != nil {
 		return err
 	}
 	_, err = s.commit(next, false)

@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"time"
 )
 
 // The bounds and defaults of a cluster file that are not Limits.
@@ -147,32 +146,6 @@ type Node struct {
 
 // Addresses holds the host:port addresses of a node.
 type Addresses struct{ HTTP, Peer, Gossip string }
-
-// Keyspace is a named set of keys with common replication and conflict settings.
-type Keyspace struct {
-	Name    string
-	N, R, W int
-	// Conflict is the policy for siblings.
-	Conflict Policy
-	// Resolver is the absolute path of a module or "builtin:NAME"; set if and only if Conflict is PolicyResolver.
-	Resolver   string
-	Durability Durability
-	// MaxValueBytes is the size of the largest value, at most HardMaxValueBytes.
-	MaxValueBytes int
-	// Ancestors keeps the versions that siblings diverged from, for three-way merges.
-	Ancestors bool
-	// AutoAncestors lets the first resolver switch Ancestors on. It is true for a keyspace that does not
-	// set the option.
-	AutoAncestors bool
-	// LocalR and LocalW make a quorum in the coordinator's zone the default for reads and writes. R
-	// or W is then a majority of N, and applies when a local quorum cannot be used.
-	LocalR, LocalW bool
-	// KeepStaleWrites is "stale_writes: keep": a write that can no longer be merged exactly is stored
-	// as a sibling instead of being refused.
-	KeepStaleWrites bool
-	// TTL is the lifetime of values that are written without one. Zero means that they do not expire.
-	TTL time.Duration
-}
 
 // Values of the keyspace option stale_writes.
 const (

@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"gopkg.in/yaml.v3"
@@ -280,14 +281,34 @@ func (f *fields) quorums(defaults Replication) Replication {
 	return r
 }
 
-// takeLocal reports whether a quorum is "local", and if so removes it from the fields.
-func (f *fields) takeLocal(key string) bool {
+// option reads a keyspace option into k, if it is present and valid.
+func (f *fields) option(o KeyspaceOption, k *Keyspace) {
+	key := o.Name
 	n := f.value[key]
-	if n == nil || n.Value != QuorumLocal {
-		return false
+	if n == nil {
+		return
 	}
-	delete(f.value, key)
-	return true
+	var text string
+	switch {
+	case o.Type == OptionQuorum && n.Value == QuorumLocal:
+		text = QuorumLocal
+	case o.Type == OptionInteger, o.Type == OptionQuorum:
+		text = strconv.Itoa(f.integer(key, 0))
+	case o.Type == OptionSize:
+		text = strconv.FormatInt(f.size(key, 0), 10)
+	case o.Type == OptionEnum:
+		text = f.enum(key, "", o.Values)
+	case o.Type == OptionBoolean:
+		text = strconv.FormatBool(f.boolean(key))
+	case o.Type == OptionTTL:
+		text = f.ttl(key).String()
+	}
+	if f.broken[key] {
+		return
+	}
+	if e, ok := errors.AsType[*FieldError](o.Set(k, text)); ok {
+		f.fail(key, "", "%s", e.Message)
+	}
 }
 
 // addErrors reports validation errors, except those caused by an error that was already reported.
@@ -305,32 +326,26 @@ func (f *fields) addErrors(wrong []*FieldError) {
 }
 
 func (d *decoder) keyspaces(top *fields, c *Cluster, nodes int) {
+	options, known := KeyspaceOptions(), []string{"name", "resolver"}
+	for _, o := range options {
+		known = append(known, o.Name)
+	}
 	names := map[string]string{}
 	for i, item := range top.list("keyspaces") {
-		f := d.mapping(item, top.item("keyspaces", i),
-			[]string{"name", "n", "r", "w", "conflict", "resolver", "durability", "max_value_bytes", "ancestors", "stale_writes", "ttl"},
-			[]string{"name"})
+		f := d.mapping(item, top.item("keyspaces", i), known, []string{"name"})
 		name := f.word("name", "", keyspaceNameRule, IsKeyspaceName)
 		k := c.NewKeyspace(name)
-		k.LocalR, k.LocalW = f.takeLocal("r"), f.takeLocal("w")
-		r := f.quorums(Replication{N: k.N, R: k.R, W: k.W})
-		k.N, k.R, k.W = r.N, r.R, r.W
-		if k.LocalR {
-			k.R = Majority(k.N).R
+		defaults := Replication{N: k.N, R: k.R, W: k.W}
+		for _, o := range options {
+			f.option(o, &k)
+			if o.Name == "n" { // the defaults of r and w depend on it
+				k.R, k.W = defaults.WithN(k.N).R, defaults.WithN(k.N).W
+			}
 		}
-		if k.LocalW {
-			k.W = Majority(k.N).W
-		}
-		k.Conflict = Policy(f.enum("conflict", string(k.Conflict), policies()))
 		k.Resolver = f.file("resolver")
 		if !strings.HasPrefix(k.Resolver, BuiltinPrefix) {
 			k.Resolver = d.absolute(k.Resolver)
 		}
-		k.Durability = Durability(f.enum("durability", string(k.Durability), durabilities()))
-		k.MaxValueBytes = int(f.size("max_value_bytes", int64(k.MaxValueBytes)))
-		k.Ancestors, k.AutoAncestors = f.boolean("ancestors"), f.value["ancestors"] == nil
-		k.KeepStaleWrites = f.enum("stale_writes", StaleWritesRefuse, []string{StaleWritesRefuse, StaleWritesKeep}) == StaleWritesKeep
-		k.TTL = f.ttl("ttl")
 		f.addErrors(checkKeyspace(k, nodes, c.Limits))
 		f.unique(names, name, "name", "keyspace "+f.rawOrEmpty("name"))
 		c.Keyspaces = append(c.Keyspaces, k)

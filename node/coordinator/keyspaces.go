@@ -2,12 +2,10 @@ package coordinator
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
@@ -18,10 +16,10 @@ import (
 // Catalog is the cluster's shared metadata.
 type Catalog interface {
 	View() *cluster.View
-	PutKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
-	// ResizeKeyspace is like PutKeyspace, but also changes N. It waits for a limited time until the
-	// owners under the new N have all data.
-	ResizeKeyspace(ctx context.Context, k cluster.Keyspace) (*cluster.View, error)
+	UpdateKeyspace(ctx context.Context, name string, edit func(*cluster.View, *cluster.Keyspace) error) (*cluster.View, error)
+	// ResizeKeyspace is like UpdateKeyspace, but waits for a limited time until the owners under the
+	// new N have all data.
+	ResizeKeyspace(ctx context.Context, name string, edit func(*cluster.View, *cluster.Keyspace) error) (*cluster.View, error)
 	TrashCatalog
 	// StartAncestors puts ancestors into effect in all keyspaces that have the option.
 	StartAncestors(ctx context.Context) error
@@ -54,7 +52,7 @@ func (k *Keyspaces) Keyspaces() []schema.KeyspaceInfo {
 	v := k.catalog.View()
 	out := []schema.KeyspaceInfo{}
 	for _, ks := range v.Keyspaces() {
-		out = append(out, keyspaceInfo(v, ks))
+		out = append(out, v.Describe(ks))
 	}
 	slices.SortFunc(out, func(a, b schema.KeyspaceInfo) int { return strings.Compare(a.Name, b.Name) })
 	return out
@@ -67,110 +65,114 @@ func (k *Keyspaces) Keyspace(name string) (schema.KeyspaceInfo, error) {
 	if !ok {
 		return schema.KeyspaceInfo{}, missingKeyspace(v, name)
 	}
-	return keyspaceInfo(v, ks), nil
-}
-
-func keyspaceInfo(v *cluster.View, ks cluster.Keyspace) schema.KeyspaceInfo {
-	info := schema.KeyspaceInfo{
-		Name: ks.Name, N: ks.N, R: ks.R, W: ks.W, Conflict: string(ks.Conflict), Durability: string(ks.Durability),
-		MaxValueBytes: ks.MaxValueBytes, Ancestors: ks.Ancestors, Generation: ks.Generation, Moving: ks.Resizing(),
-		StaleWrites: config.StaleWritesRefuse, InRestore: ks.InRestore, LastBackup: v.LastBackup(ks),
-		LocalR: ks.LocalR, LocalW: ks.LocalW, TTL: schema.TTL(ks.TTL),
-	}
-	if ks.KeepStaleWrites {
-		info.StaleWrites = config.StaleWritesKeep
-	}
-	if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
-		info.Resolver = hex.EncodeToString(b.SHA256[:])
-	}
-	return info
+	return v.Describe(ks), nil
 }
 
 // PutKeyspace creates a keyspace, or changes the fields that c names.
 func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.KeyspaceChange) (info schema.KeyspaceInfo, created bool, err error) {
-	v := k.catalog.View()
-	ks, exists := v.Keyspace(name)
-	if !exists {
-		ks = k.defaults(v, name)
+	// Steps that need other nodes cannot run inside the update, so they are based on a trial.
+	given, v := c.Options(), k.catalog.View()
+	was, exists := v.Keyspace(name)
+	was.Name = name
+	trial := was
+	if err := k.edit(v, &trial, given); err != nil {
+		return schema.KeyspaceInfo{}, false, err
 	}
-	put := k.catalog.PutKeyspace
-	if c.N != nil && (!exists || *c.N != ks.N) {
-		if exists {
-			put = k.catalog.ResizeKeyspace
-			if places := v.NumStayingOwners(); *c.N > places {
-				return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: fmt.Sprintf(
-					"n=%d needs %d nodes, and the cluster has %d: add nodes with \"dynamo cluster join\" first", *c.N, *c.N, places)}
-			}
-		}
-		if err := k.setN(&ks, exists, c); err != nil {
-			return schema.KeyspaceInfo{}, false, err
-		}
-	}
-	setQuorums(&ks, c)
-	setIf(&ks.MaxValueBytes, c.MaxValueBytes)
-	setIf(&ks.TTL, (*time.Duration)(c.TTL))
-	if c.Ancestors != nil {
-		ks.Ancestors, ks.AutoAncestors = *c.Ancestors, false
-	}
-	if !ks.Ancestors {
-		ks.Remembers = false
-	} else if !ks.Remembers {
+	remembers := trial.Remembers
+	if trial.Ancestors && !remembers {
 		err := k.formats.CheckAncestors(ctx)
 		if err != nil && c.Ancestors != nil {
 			return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: "enabling ancestors requires support on all members: " + err.Error(), Retryable: true, Err: err}
 		}
-		ks.Remembers = err == nil // or as soon as all can: see EnableAncestors
-	}
-	if s := c.StaleWrites; s != nil {
-		if *s != config.StaleWritesRefuse && *s != config.StaleWritesKeep {
-			return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("stale_writes must be refuse or keep, not %.64q", *s)}
-		}
-		ks.KeepStaleWrites = *s == config.StaleWritesKeep
-	}
-	if c.Conflict != nil {
-		ks.Conflict = config.Policy(*c.Conflict)
-	}
-	if c.Durability != nil {
-		ks.Durability = config.Durability(*c.Durability)
-	}
-	if err := k.check(v, ks); err != nil {
-		return schema.KeyspaceInfo{}, false, err
+		remembers = err == nil // or as soon as all can: see EnableAncestors
 	}
 	// Activation is permanent, so it comes after all checks.
-	if c.LocalR || c.LocalW || c.StaleWrites != nil && ks.KeepStaleWrites || c.TTL != nil && ks.TTL > 0 {
+	needsFormat3 := func(o config.KeyspaceOption) bool { return given[o.Name] != "" && o.NeedsFormat3(trial.Options()) }
+	if slices.ContainsFunc(config.KeyspaceOptions(), needsFormat3) {
 		if err := k.formats.Activate(ctx); err != nil {
 			return schema.KeyspaceInfo{}, false, err
 		}
 	}
-	v, err = put(ctx, ks)
+	update := k.catalog.UpdateKeyspace
+	if exists && trial.N != was.N {
+		update = k.catalog.ResizeKeyspace
+	}
+	v, err = update(ctx, name, func(v *cluster.View, ks *cluster.Keyspace) error {
+		if created = ks.Generation == 0; exists && ks.Generation != was.Generation {
+			return droppedMeanwhile()
+		}
+		err := k.edit(v, ks, given)
+		ks.Remembers = ks.Ancestors && (ks.Remembers || remembers)
+		return err
+	})
 	if err != nil {
 		return schema.KeyspaceInfo{}, false, MetadataError(err)
 	}
 	ks, ok := v.Keyspace(name)
 	if !ok {
-		return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: "the keyspace was dropped meanwhile", Retryable: true}
+		return schema.KeyspaceInfo{}, false, droppedMeanwhile()
 	}
-	info = keyspaceInfo(v, ks)
+	info = v.Describe(ks)
 	info.Warning = v.LocalWriteWarning(ks)
-	return info, !exists, nil
+	return info, created, nil
 }
 
-// setN changes the N of a keyspace. R and W follow if they had their default values; otherwise they
-// stay, and must not exceed the new N.
-func (k *Keyspaces) setN(ks *cluster.Keyspace, exists bool, c schema.KeyspaceChange) error {
-	was, now := k.file.Replication.WithN(ks.N), k.file.Replication.WithN(*c.N)
-	ks.N = now.N
+func droppedMeanwhile() error {
+	return &problem.Error{Code: problem.Conflict, Detail: "the keyspace was dropped meanwhile", Retryable: true}
+}
+
+// edit sets the given options of ks, and validates the result. A new keyspace starts from the defaults.
+func (k *Keyspaces) edit(v *cluster.View, ks *cluster.Keyspace, given map[string]string) error {
+	exists, was := ks.Generation != 0, ks.Options()
+	if !exists {
+		was = k.file.NewKeyspace(ks.Name)
+		was.N = min(was.N, len(v.Members))
+	}
+	next := was
+	for _, o := range config.KeyspaceOptions() {
+		if text, ok := given[o.Name]; ok {
+			if err := o.Set(&next, text); err != nil {
+				return &problem.Error{Code: problem.BadRequest, Detail: err.Error()}
+			}
+		}
+	}
+	if places := v.NumStayingOwners(); exists && next.N != was.N && next.N > places {
+		return &problem.Error{Code: problem.Conflict, Detail: fmt.Sprintf(
+			"n=%d needs %d nodes, and the cluster has %d: add nodes with \"dynamo cluster join\" first", next.N, next.N, places)}
+	}
+	if given["n"] != "" && (!exists || next.N != was.N) {
+		if err := k.followN(was, &next, exists, given); err != nil {
+			return err
+		}
+	}
+	if next.Conflict == config.PolicyResolver {
+		// Validation requires a resolver name, so use a placeholder. The real resolver is set by a
+		// separate API call, and until then siblings are kept.
+		next.Resolver = config.BuiltinPrefix + "any"
+	}
+	if err := config.ValidateKeyspace(next, len(v.Members), k.file.Limits); err != nil {
+		return &problem.Error{Code: problem.BadRequest, Detail: err.Error()}
+	}
+	ks.SetOptions(next)
+	return nil
+}
+
+// followN adapts the R and W that a change of N does not mention. They follow if they had their
+// default values; otherwise they stay, and must not exceed the new N.
+func (k *Keyspaces) followN(was config.Keyspace, next *config.Keyspace, exists bool, given map[string]string) error {
+	old, now := k.file.Replication.WithN(was.N), k.file.Replication.WithN(next.N)
 	for _, q := range []struct {
-		name      string
-		value     *int
-		was, now  int
-		mentioned bool
-	}{{"r", &ks.R, was.R, now.R, c.R != nil || c.LocalR || ks.LocalR}, {"w", &ks.W, was.W, now.W, c.W != nil || c.LocalW || ks.LocalW}} {
+		name     string
+		value    *int
+		old, now int
+		local    bool
+	}{{"r", &next.R, old.R, now.R, next.LocalR}, {"w", &next.W, old.W, now.W, next.LocalW}} {
 		switch {
-		case !exists || *q.value == q.was:
+		case given[q.name] != "" || q.local:
+		case !exists || *q.value == q.old:
 			*q.value = q.now
-		case *q.value > now.N && !q.mentioned:
-			return &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("%s of keyspace %s was set to %d, more than n=%d: set %s as well", q.name, ks.Name, *q.value, now.N, q.name)}
+		case *q.value > now.N:
+			return &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("%s of keyspace %s was set to %d, more than n=%d: set %s as well", q.name, was.Name, *q.value, now.N, q.name)}
 		}
 	}
 	return nil
@@ -186,49 +188,6 @@ func (k *Keyspaces) EnableAncestors(ctx context.Context) error {
 		return err
 	}
 	return k.catalog.StartAncestors(ctx)
-}
-
-// setQuorums applies the R and W of c to ks. If R or W is "local", its number is set to a majority
-// of N, which is used when no local quorum is possible.
-func setQuorums(ks *cluster.Keyspace, c schema.KeyspaceChange) {
-	setIf(&ks.R, c.R)
-	setIf(&ks.W, c.W)
-	if ks.LocalR = c.LocalR || ks.LocalR && c.R == nil; ks.LocalR {
-		ks.R = majority(ks.N)
-	}
-	if ks.LocalW = c.LocalW || ks.LocalW && c.W == nil; ks.LocalW {
-		ks.W = majority(ks.N)
-	}
-}
-
-func setIf[T any](dst, src *T) {
-	if src != nil {
-		*dst = *src
-	}
-}
-
-func (k *Keyspaces) defaults(v *cluster.View, name string) cluster.Keyspace {
-	d := k.file.NewKeyspace(name)
-	return cluster.Keyspace{
-		Name: name, N: min(d.N, len(v.Members)), R: d.R, W: d.W, Conflict: d.Conflict, Durability: d.Durability,
-		MaxValueBytes: d.MaxValueBytes, Ancestors: d.Ancestors, AutoAncestors: d.AutoAncestors,
-	}
-}
-
-func (k *Keyspaces) check(v *cluster.View, ks cluster.Keyspace) error {
-	c := config.Keyspace{
-		Name: ks.Name, N: ks.N, R: ks.R, W: ks.W, Conflict: ks.Conflict, Durability: ks.Durability,
-		MaxValueBytes: ks.MaxValueBytes, Ancestors: ks.Ancestors,
-	}
-	if ks.Conflict == config.PolicyResolver {
-		// Validation requires a resolver name, so use a placeholder. The real resolver is set by a
-		// separate API call, and until then siblings are kept.
-		c.Resolver = config.BuiltinPrefix + "any"
-	}
-	if err := config.ValidateKeyspace(c, len(v.Members), k.file.Limits); err != nil {
-		return &problem.Error{Code: problem.BadRequest, Detail: err.Error()}
-	}
-	return nil
 }
 
 // MetadataError converts the error of a metadata change for the client. It returns nil for nil.

@@ -73,7 +73,7 @@ func (k *Keyspaces) UndeleteKeyspace(ctx context.Context, name string, generatio
 		return schema.KeyspaceInfo{}, MetadataError(err)
 	}
 	ks, _ := v.Keyspace(name)
-	return keyspaceInfo(v, ks), nil
+	return v.Describe(ks), nil
 }
 
 // missingKeyspace returns the error for a name that is not in use in v. During an undelete it is not

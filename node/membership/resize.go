@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	// resizeTimeout bounds how long Resize waits.
+	// resizeTimeout bounds how long ResizeKeyspace waits.
 	resizeTimeout      = 10 * time.Second
 	resizePollInterval = 50 * time.Millisecond
 )
 
-// Resize updates a keyspace, including its N. It returns when the new owners have all data, or
-// after ten seconds while the change continues in the background. It fails if a reachable member
-// runs a release that cannot change N.
-func (m *Mover) Resize(ctx context.Context, k cluster.Keyspace) (*cluster.View, error) {
+// ResizeKeyspace is cluster.State.UpdateKeyspace for a change of N. It returns when the new owners have
+// all data, or after ten seconds while the change continues in the background. It fails if a reachable
+// member runs a release that cannot change N.
+func (m *Mover) ResizeKeyspace(ctx context.Context, name string, edit func(*cluster.View, *cluster.Keyspace) error) (*cluster.View, error) {
 	if err := m.checkResizeSupport(m.opts.State.View()); err != nil {
 		return nil, &problem.Error{Code: problem.Conflict, Detail: err.Error(), Err: err}
 	}
-	v, err := m.opts.State.ResizeKeyspace(ctx, k)
+	v, err := m.opts.State.UpdateKeyspace(ctx, name, edit)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ func (m *Mover) Resize(ctx context.Context, k cluster.Keyspace) (*cluster.View, 
 	poll := time.NewTicker(resizePollInterval)
 	defer poll.Stop()
 	for {
-		if ks, ok := v.Keyspace(k.Name); !ok || !ks.Resizing() {
+		if ks, ok := v.Keyspace(name); !ok || !ks.Resizing() {
 			return v, nil
 		}
 		select {
@@ -48,6 +48,16 @@ func (m *Mover) Resize(ctx context.Context, k cluster.Keyspace) (*cluster.View, 
 			v = m.opts.State.View()
 		}
 	}
+}
+
+// Resize replaces all options of a keyspace, including its N.
+//
+// Deprecated: Use [Mover.ResizeKeyspace], which does not undo concurrent changes.
+func (m *Mover) Resize(ctx context.Context, k cluster.Keyspace) (*cluster.View, error) {
+	return m.ResizeKeyspace(ctx, k.Name, func(_ *cluster.View, current *cluster.Keyspace) error {
+		*current = k
+		return nil
+	})
 }
 
 var errOutdated = errors.New("it runs an older release, in which n of a keyspace cannot change: upgrade it first")

@@ -1,6 +1,10 @@
 package schema
 
-import "time"
+import (
+	"encoding/json"
+	"strings"
+	"time"
+)
 
 // KeyspaceInfo is a keyspace as the API shows it.
 type KeyspaceInfo struct {
@@ -47,6 +51,34 @@ type KeyspaceChange struct {
 	StaleWrites *string `json:"stale_writes,omitempty"`
 	// TTL is the default lifetime of values that are written from now on. Zero removes it.
 	TTL *TTL `json:"ttl,omitempty"`
+}
+
+// Options returns the fields of k as text, by their names in JSON.
+func (k KeyspaceInfo) Options() map[string]string { return optionTexts(k, k.LocalR, k.LocalW) }
+
+// Options returns the options that c sets as text, by their names in JSON.
+func (c KeyspaceChange) Options() map[string]string { return optionTexts(c, c.LocalR, c.LocalW) }
+
+func optionTexts(document any, localR, localW bool) map[string]string {
+	var fields map[string]json.RawMessage
+	b, _ := json.Marshal(document) // both types consist of numbers, strings and a valid time
+	_ = json.Unmarshal(b, &fields)
+	texts := make(map[string]string, len(fields))
+	for name, raw := range fields {
+		text := string(raw)
+		if strings.HasPrefix(text, `"`) {
+			_ = json.Unmarshal(raw, &text)
+		} else if text == "null" {
+			continue
+		}
+		texts[name] = text
+	}
+	for name, local := range map[string]bool{"r": localR, "w": localW} {
+		if delete(texts, "local_"+name); local {
+			texts[name] = "local"
+		}
+	}
+	return texts
 }
 
 // KeyspaceCounts holds the statistics of a keyspace or a part of it.

@@ -21,11 +21,7 @@ func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Mod
 	v := r.settings.Catalog.View()
 	before, _ := v.Keyspace(b.Keyspace)
 	obstacle := r.ancestorsObstacle(v, before, b.SHA256, up.Check)
-	bind := r.settings.Bindings.Bind
-	if obstacle == "" && !m.IgnoresAncestor() {
-		bind = r.settings.Bindings.BindWithAncestors
-	}
-	b, err := bind(ctx, b)
+	b, err := r.settings.Bindings.Install(ctx, b, obstacle == "" && !m.IgnoresAncestor())
 	if err != nil {
 		return coordinator.MetadataError(err)
 	}

@@ -1,8 +1,7 @@
 package openapi
 
 import (
-	"maps"
-
+	"dynamo/node/config"
 	"dynamo/node/schema"
 )
 
@@ -95,11 +94,14 @@ func (ops operations) addKeyspaces(s schemas) {
 	const path = " /v1/keyspaces/{keyspace}"
 	info, change := s.output(schema.KeyspaceInfo{}), s.input(schema.KeyspaceChange{})
 	s.properties("KeyspaceInfo")["stats"] = s.output(schema.KeyspaceCounts{})
-	quorum := object{"oneOf": []object{typed("integer"), enum("local")}}
-	maps.Copy(s.properties("KeyspaceChange"), object{
-		"r": quorum, "w": quorum, "conflict": enum("siblings", "lww", "resolver"),
-		"durability": enum("sync", "buffered"), "stale_writes": enum("refuse", "keep"),
-	})
+	for _, o := range config.KeyspaceOptions() {
+		switch properties := s.properties("KeyspaceChange"); o.Type {
+		case config.OptionQuorum:
+			properties[o.Name] = object{"oneOf": []object{typed("integer"), enum(config.QuorumLocal)}}
+		case config.OptionEnum:
+			properties[o.Name] = enum(o.Values...)
+		}
+	}
 	ops.add("GET /v1/keyspaces", "listKeyspaces", "List keyspaces", nil, returns(record(object{"keyspaces": array(info)}, "keyspaces")))
 	ops.add("GET"+path, "getKeyspace", "Show a keyspace", nil, returns(info))
 	ops.add("PUT"+path, "putKeyspace", "Create or update a keyspace", jsonBody("Absent fields keep their value or default.", change),
