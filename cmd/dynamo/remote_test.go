@@ -188,9 +188,10 @@ func TestAdminCommands(t *testing.T) {
 	}{
 		{[]string{"keyspace", "list"}, 0, "GET /v1/keyspaces", "", "ks "},
 		{[]string{"keyspace", "show", "ks"}, 0, "GET /v1/keyspaces/ks", "", "abc"},
+		{[]string{"keyspace", "show", "ks"}, 0, "GET /v1/keyspaces/ks", "", "ANCESTORS   STALE WRITES"},
 		{[]string{"keyspace", "show", "none"}, 1, "GET /v1/keyspaces/none", "", "keyspace_unknown (404): no such keyspace"},
 		{[]string{"keyspace", "create", "ks"}, 1, "GET /v1/keyspaces/ks", "", "already exists"},
-		{[]string{"keyspace", "create", "new", "--n", "1", "--ancestors"}, 0, "PUT /v1/keyspaces/new", `"n":1,`, "lww"},
+		{[]string{"keyspace", "create", "new", "--n", "1", "--ancestors"}, 0, "PUT /v1/keyspaces/new", `{"ancestors":true,"n":1}`, "lww"},
 		{[]string{"keyspace", "update", "none", "--w", "1"}, 1, "GET /v1/keyspaces/none", "", "keyspace_unknown"},
 		{[]string{"keyspace", "update", "ks", "--ancestors=false"}, 0, "PUT /v1/keyspaces/ks", `"ancestors":false`, "lww"},
 		{[]string{"keyspace", "delete", "ks", "--yes"}, 0, "DELETE /v1/keyspaces/ks", "", "permanently: trash_retention is 0"},

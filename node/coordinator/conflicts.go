@@ -52,10 +52,11 @@ type ConflictPage struct {
 // several versions, and reads those with a quorum. It needs one replica of every partition. If no
 // replica has both sides of a conflict, the key appears only after read repair or anti-entropy.
 func (c *Coordinator) Conflicts(ctx context.Context, req ConflictRequest) (ConflictPage, error) {
-	p, err := c.plan(req.Keyspace, []byte{0}, Options{R: 1})
+	p, err := c.open(req.Keyspace, anyKey(), Options{R: 1})
 	if err != nil {
 		return ConflictPage{}, err
 	}
+	c.end(p.generation) // the scan writes nothing, and must not delay barriers; each read registers itself
 	page, after := ConflictPage{}, req.After
 	unanswered := make(map[string]bool)
 	for {
@@ -101,13 +102,11 @@ func (c *Coordinator) inspectConflicts(ctx context.Context, req ConflictRequest,
 }
 
 func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key []byte) ConflictEntry {
-	generation := c.settings.Flights.Begin()
-	defer c.settings.Flights.End(generation)
 	e := ConflictEntry{Key: key}
-	p, err := c.plan(keyspace, key, Options{})
-	p.generation = generation
+	p, err := c.open(keyspace, key, Options{})
 	var o causal.Object
 	if err == nil {
+		defer c.end(p.generation)
 		o, err = c.read(ctx, p)
 	}
 	if err != nil {

@@ -1,9 +1,9 @@
 package coordinator
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +12,15 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
+	"dynamo/tests/teststate"
 )
+
+// noTransfers is a Catalog that does not wait for a change of N.
+type noTransfers struct{ *cluster.State }
+
+func (c noTransfers) ResizeKeyspace(ctx context.Context, name string, edit func(*cluster.View, *cluster.Keyspace) error) (*cluster.View, error) {
+	return c.UpdateKeyspace(ctx, name, edit)
+}
 
 // When N changes, a default R or W follows it. An explicit one is kept, and must be changed too if
 // it exceeds the new N.
@@ -36,14 +44,8 @@ func TestQuorumsFollowN(t *testing.T) {
 		{schema.KeyspaceChange{N: num(3)}, schema.KeyspaceChange{N: num(0)}, "bad_request: n: 0 replicas are too few"},
 		{schema.KeyspaceChange{N: num(3)}, schema.KeyspaceChange{N: num(2), W: num(3)}, "bad_request: w: 3 is out of the range 1 to n = 2"},
 	} {
-		s, err := cluster.Open(cluster.Options{
-			Self: "n1", File: file, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
-			Load: func() ([]byte, bool, error) { return nil, false, nil }, Save: func([]byte) error { return nil },
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		k := NewKeyspaces(s, file, nil)
+		s := teststate.Open(t, file, time.Now)
+		k := NewKeyspaces(noTransfers{s}, file, nil)
 		if _, created, err := k.PutKeyspace(t.Context(), "notes", c.first); err != nil || !created {
 			t.Fatal(err)
 		}
@@ -56,9 +58,6 @@ func TestQuorumsFollowN(t *testing.T) {
 		}
 		if !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s, want %s", got, c.want)
-		}
-		if err := s.Close(); err != nil {
-			t.Error(err)
 		}
 	}
 }

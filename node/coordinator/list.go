@@ -9,6 +9,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
+	"dynamo/node/internal/quorum"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
@@ -27,16 +28,11 @@ const (
 // List returns one page of a keyspace's live keys in byte order. It needs R replicas of every
 // partition. A slow listing returns a partial page.
 func (c *Coordinator) List(ctx context.Context, req ListRequest) (ListPage, error) {
-	generation, err := c.begin()
+	p, err := c.open(req.Keyspace, anyKey(), req.Options)
 	if err != nil {
 		return ListPage{}, err
 	}
-	defer c.end(generation)
-	p, err := c.plan(req.Keyspace, []byte{0}, req.Options)
-	if err != nil {
-		return ListPage{}, err
-	}
-	p.generation = generation
+	defer c.end(p.generation)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the calls to members that were not needed
 	l := listing{c: c, p: p, req: req}
@@ -158,8 +154,8 @@ func (l *listing) planFor(key []byte, o causal.Object) (plan, error) {
 	if p.target.Key = key; !o.NeedsMerge() {
 		return p, nil
 	}
-	p, err := l.c.plan(l.req.Keyspace, key, l.req.Options)
-	p.generation, p.nowMs = l.p.generation, l.p.nowMs
+	p, err := l.c.plan(l.p.generation, l.req.Keyspace, key, l.req.Options)
+	p.nowMs = l.p.nowMs
 	return p, err
 }
 
@@ -177,7 +173,7 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, al
 		default:
 			t := p.target
 			t.Key = k.key
-			if slices.ContainsFunc(k.place.sets, func(set ownerSet) bool { return slices.Contains(set.nodes, c.settings.Self) }) {
+			if slices.ContainsFunc(k.place.sets, func(set quorum.Set) bool { return slices.Contains(set.Nodes, c.settings.Self) }) {
 				if o, h, err := c.settings.Local.ReadHashed(t, false); err == nil && h == k.hash {
 					out[i] = o
 					continue
@@ -200,8 +196,7 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, al
 	wg.Wait()
 	forEachLimit(len(needQuorum), maxParallelReads, func(j int) {
 		i := needQuorum[j]
-		q, err := c.plan(p.keyspace.Name, keys[i].key, Options{R: p.askedR, PrimariesOnly: !p.sloppy})
-		q.generation = p.generation
+		q, err := c.plan(p.generation, p.keyspace.Name, keys[i].key, Options{R: p.askedR, PrimariesOnly: !p.sloppy})
 		if err == nil {
 			out[i], err = c.read(ctx, q)
 		}

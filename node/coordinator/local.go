@@ -17,11 +17,10 @@ const (
 
 // planRequest plans a client's get, put or delete. Unlike plan, it honors local quorums.
 func (c *Coordinator) planRequest(ctx context.Context, generation uint64, keyspace string, key []byte, o Options) (plan, error) {
-	p, err := c.plan(keyspace, key, o)
+	p, err := c.plan(generation, keyspace, key, o)
 	if err != nil {
 		return p, err
 	}
-	p.generation = generation
 	p.localR, p.localW = o.R == QuorumLocal, o.W == QuorumLocal
 	// The cluster file can make local quorums the default before format 3, which they need, is
 	// available. Until then, such a keyspace uses a majority of N.

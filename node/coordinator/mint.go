@@ -94,7 +94,7 @@ func (c *Coordinator) HandleMint(ctx context.Context, from string, m *wire.Mint)
 			return nil, err
 		}
 		writes := make([]batchWrite, len(m.Changes))
-		c.mintLocally(ctx, c.acceptMint(ctx, m, writes), nil)
+		c.mintLocally(ctx, c.acceptMint(ctx, generation, m, writes), nil)
 		reply := &wire.MintReply{}
 		for i := range writes {
 			r := &writes[i].result
@@ -110,10 +110,10 @@ func (c *Coordinator) HandleMint(ctx context.Context, from string, m *wire.Mint)
 
 // acceptMint decodes the changes into writes, and returns those that this node can apply. The sender
 // retries the others one by one, and learns of any error then.
-func (c *Coordinator) acceptMint(ctx context.Context, m *wire.Mint, writes []batchWrite) (accepted []*batchWrite) {
+func (c *Coordinator) acceptMint(ctx context.Context, generation uint64, m *wire.Mint, writes []batchWrite) (accepted []*batchWrite) {
 	size := 0
 	for i, encoded := range m.Changes {
-		p, ch, err := c.acceptForwarded(ctx, encoded)
+		p, ch, err := c.acceptForwarded(ctx, generation, encoded)
 		if err != nil || !p.isPrimary(c.settings.Self) {
 			continue
 		}

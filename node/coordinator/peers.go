@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
@@ -48,10 +49,10 @@ func (c *Coordinator) callWithDelay(ctx context.Context, node string, m wire.Mes
 // observeReply reports the end of a call to the failure detector. An error reply also shows that the
 // node is up.
 func (c *Coordinator) observeReply(node string, err error) {
-	if e, ok := errors.AsType[*problem.Error](err); !ok {
-		c.observe(node, err)
-	} else if !e.Local {
+	if peer.Answered(err) {
 		c.observe(node, nil)
+	} else if _, local := errors.AsType[*problem.Error](err); !local {
+		c.observe(node, err)
 	}
 }
 

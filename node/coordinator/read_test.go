@@ -11,6 +11,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
 	"dynamo/node/problem"
+	"dynamo/node/replica"
 	"dynamo/node/wire"
 )
 
@@ -37,9 +38,9 @@ func (s *readCluster) coordinator() *Coordinator {
 	return c
 }
 
-func (s *readCluster) Recovering() bool { return s.recovering == "n1" }
-
-func (s *readCluster) MissingSources(wire.Target) []string { return nil }
+func (s *readCluster) KeyCompleteness(wire.Target) replica.Completeness {
+	return replica.Completeness{Recovering: s.recovering == "n1"}
+}
 
 func (s *readCluster) ReadHashed(wire.Target, bool) (causal.Object, causal.Hash, error) {
 	return s.objects["n1"], s.objects["n1"].Hash(), nil

@@ -7,12 +7,9 @@ import "slices"
 // A new disk does not count until it has been filled from all other owners. The exception is a sloppy
 // read with R + W <= N, which may miss writes anyway, once the disk has all reachable data.
 func (c *Coordinator) localRecovering(p *plan) bool {
-	if c.settings.Local.Recovering() {
-		return true
+	local := c.settings.Local.KeyCompleteness(p.target)
+	if p.sloppy && !p.localR && p.r+p.keyspace.W <= p.keyspace.N && !slices.ContainsFunc(local.MissingSources, c.settings.Members.Reachable) {
+		local.MissingSources = nil
 	}
-	missing := c.settings.Local.MissingSources(p.target)
-	if p.sloppy && !p.localR && p.r+p.keyspace.W <= p.keyspace.N {
-		return slices.ContainsFunc(missing, c.settings.Members.Reachable)
-	}
-	return len(missing) > 0
+	return !local.Complete()
 }

@@ -65,14 +65,14 @@ const (
 // placement is the owner sets of a partition. R owners of each set must reply.
 type placement struct {
 	partition ring.Partition
-	sets      []ownerSet
+	sets      []quorum.Set
 }
 
 func (p *plan) placement(at ring.Partition) placement {
 	if sets := p.setsOf(at); sets != nil {
-		return placement{at, sets}
+		return placement{at, readSets(sets)}
 	}
-	return placement{at, []ownerSet{{nodes: p.view.Owners(at, p.keyspace), r: p.r}}}
+	return placement{at, []quorum.Set{{Nodes: p.view.Owners(at, p.keyspace), Need: p.r}}}
 }
 
 // placements caches one sample partition for each distinct combination of owners in a keyspace.
@@ -93,7 +93,7 @@ func (c *Coordinator) placements(p plan) []placement {
 			at := p.placement(i)
 			sets := make([]string, len(at.sets))
 			for j, set := range at.sets {
-				sets[j] = strings.Join(slices.Sorted(slices.Values(set.nodes)), " ")
+				sets[j] = strings.Join(slices.Sorted(slices.Values(set.Nodes)), " ")
 			}
 			if name := strings.Join(sets, "\n"); !seen[name] {
 				seen[name] = true
@@ -109,24 +109,21 @@ func (c *Coordinator) placements(p plan) []placement {
 	return all
 }
 
-// checkCoverage reports whether R replicas of every owner set have replied. If not, it returns a
-// partition that lacks replies, and the counts. As in a read, a recovering replica does not count:
-// it may have lost keys that no other reply lists.
-func checkCoverage(all []placement, answered map[string]*memberKeys) (partition ring.Partition, need, have int, ok bool) {
+// scanReplies has the reply of each member that has answered.
+type scanReplies map[string]*memberKeys
+
+// counts reports whether a member's reply counts toward R. As in a read, that of a recovering replica
+// does not: it may have lost keys that no other reply lists.
+func (r scanReplies) counts(node string) bool { return r[node] != nil && !r[node].recovering }
+
+// check returns an error unless R replicas of every owner set have replied.
+func (r scanReplies) check(all []placement, failures []quorum.Failure) error {
 	for _, at := range all {
-		for _, set := range at.sets {
-			n := 0
-			for _, id := range set.nodes {
-				if a := answered[id]; a != nil && !a.recovering {
-					n++
-				}
-			}
-			if n < set.r {
-				return at.partition, set.r, n, false
-			}
+		if short, ok := quorum.Covered(at.sets, r.counts); !ok {
+			return quorumUnmet(fmt.Sprintf("the listing of partition %d", at.partition), short.Count(r.counts), short.Need, failures)
 		}
 	}
-	return 0, 0, 0, true
+	return nil
 }
 
 // memberKeys are the next keys of one member.
@@ -152,7 +149,7 @@ func (c *Coordinator) scanKeys(ctx context.Context, p plan, s scanRequest) (scan
 			return scanResult{}, stopping()
 		}
 	}
-	all, answered := c.placements(p), make(map[string]*memberKeys)
+	all, answered := c.placements(p), make(scanReplies)
 	var failures []quorum.Failure
 	covered := false
 	for open := len(p.list); open > 0 && (s.all || !covered); open-- {
@@ -166,14 +163,14 @@ func (c *Coordinator) scanKeys(ctx context.Context, p plan, s scanRequest) (scan
 				failures = append(failures, quorum.Failure{Node: a.node, Err: errRecovering})
 			}
 			answered[a.node] = a
-			_, _, _, covered = checkCoverage(all, answered)
+			covered = answered.check(all, nil) == nil
 		case <-ctx.Done():
 			failures = append(failures, quorum.Failure{Node: "deadline", Err: ctx.Err()})
 			open = 1
 		}
 	}
-	if missing, need, have, ok := checkCoverage(all, answered); !ok {
-		return scanResult{}, quorumUnmet(fmt.Sprintf("the listing of partition %d", missing), have, need, failures)
+	if err := answered.check(all, failures); err != nil {
+		return scanResult{}, err
 	}
 	out := mergeScans(p, answered)
 	out.unanswered = slices.DeleteFunc(slices.Clone(p.list), func(id string) bool { return answered[id] != nil })
@@ -193,7 +190,7 @@ func keysPerMember(limit, n, members int) int {
 // answer wire.Keys.
 func (c *Coordinator) keysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
 	l, err := peer.As[*wire.KeysReply](c.call(ctx, node, m))
-	if e, ok := errors.AsType[*problem.Error](err); ok && !e.Local && (e.Code == problem.BadRequest || e.Code == problem.NotReady) {
+	if e, ok := errors.AsType[*problem.Error](err); ok && peer.Answered(err) && (peer.Unsupported(err) || e.Code == problem.NotReady) {
 		return c.legacyKeysOf(ctx, node, m)
 	}
 	out := &memberKeys{node: node, err: err}
@@ -240,7 +237,7 @@ func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Key
 }
 
 // mergeScans combines the replies in the range that all of them cover.
-func mergeScans(p plan, answered map[string]*memberKeys) scanResult {
+func mergeScans(p plan, answered scanReplies) scanResult {
 	var out scanResult
 	for _, a := range answered {
 		if a.end != nil && (out.end == nil || bytes.Compare(a.end, out.end) < 0) {
@@ -289,21 +286,9 @@ func mergeScans(p plan, answered map[string]*memberKeys) scanResult {
 //
 //	n1 holds a, and a tombstone that has seen b; n2 holds b, and a tombstone that has seen a.
 //	Both have a value, and together there is none.
-func (k *scannedKey) classify(answered map[string]*memberKeys, single bool) {
-	has, lacks := true, true
-	for _, set := range k.place.sets {
-		have, lack := 0, 0
-		for _, id := range set.nodes {
-			switch a := answered[id]; {
-			case a == nil || a.recovering:
-			case slices.Contains(k.holders, id):
-				have++
-			default:
-				lack++
-			}
-		}
-		has, lacks = has && have >= set.r, lacks && lack >= set.r
-	}
+func (k *scannedKey) classify(answered scanReplies, single bool) {
+	_, has := quorum.Covered(k.place.sets, func(id string) bool { return answered.counts(id) && slices.Contains(k.holders, id) })
+	_, lacks := quorum.Covered(k.place.sets, func(id string) bool { return answered.counts(id) && !slices.Contains(k.holders, id) })
 	same := k.hash != causal.Hash{}
 	switch {
 	case has && !lacks && (single || same):

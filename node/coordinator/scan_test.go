@@ -38,7 +38,7 @@ func TestClassifyScannedKey(t *testing.T) {
 		"old and new owners have it":                   {two, map[string]byte{"n1": a, "n2": a, "n3": 0, "n4": a}, "", "", keyLive, true},
 	} {
 		answered, single := make(map[string]*memberKeys), true
-		k := scannedKey{place: placement{sets: c.sets}}
+		k := scannedKey{place: placement{sets: readSets(c.sets)}}
 		for id, what := range c.has {
 			answered[id] = &memberKeys{node: id, recovering: c.recovering == id}
 			if what == 0 {

@@ -2,12 +2,11 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 
 	"dynamo/node/cluster"
-	"dynamo/node/problem"
+	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
 
@@ -36,7 +35,7 @@ func (m *Mover) survey(v *cluster.View, id string) survey {
 			if err == nil {
 				s.replies[member.ID] = r
 			}
-			if member.ID == id && responded(err) || err == nil && r.Reached {
+			if member.ID == id && peer.Answered(err) || err == nil && r.Reached {
 				s.lost = ""
 			}
 		})
@@ -46,18 +45,12 @@ func (m *Mover) survey(v *cluster.View, id string) survey {
 }
 
 func (m *Mover) surveyOne(id, probe string) (*wire.SurveyReply, error) {
-	ctx, cancel := context.WithTimeout(m.ctx, m.opts.CallTimeout)
-	defer cancel()
-	reply, err := m.opts.Transport.Call(ctx, id, &wire.Survey{Probe: probe})
-	if e, ok := errors.AsType[*problem.Error](err); ok && e.Code == problem.BadRequest {
+	r, err := peer.Call[*wire.SurveyReply](m.ctx, m.client(), id, &wire.Survey{Probe: probe})
+	if peer.Unsupported(err) {
 		return &wire.SurveyReply{}, nil // an older release, whose replicas are assumed complete
 	}
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", id, err)
-	}
-	r, ok := reply.(*wire.SurveyReply)
-	if !ok {
-		return nil, fmt.Errorf("node %s: unexpected reply %s", id, reply.Kind())
 	}
 	return r, nil
 }
@@ -72,13 +65,7 @@ func (m *Mover) CanReach(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.opts.CallTimeout/2)
 	defer cancel()
 	_, err := m.opts.Transport.Call(ctx, id, &wire.MoveState{Rings: v.Rings()})
-	return responded(err)
-}
-
-// responded reports whether the other node answered a call, even if with an error.
-func responded(err error) bool {
-	e, ok := errors.AsType[*problem.Error](err)
-	return err == nil || ok && !e.Local
+	return peer.Answered(err)
 }
 
 // checkRejoined returns an error while a node that reuses an ID is down or recovering. Such a node

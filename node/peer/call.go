@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"dynamo/node/problem"
 	"dynamo/node/wire"
@@ -58,4 +59,31 @@ func (f TransportFunc) Call(ctx context.Context, node string, m wire.Message) (w
 func Unsupported(err error) bool {
 	e, ok := errors.AsType[*problem.Error](err)
 	return ok && e.Code == problem.BadRequest
+}
+
+// Answered reports whether the other node answered a call, even if with an error.
+func Answered(err error) bool {
+	e, ok := errors.AsType[*problem.Error](err)
+	return err == nil || ok && !e.Local
+}
+
+// Client is the Transport of background work, whose callers have no deadline of their own. It does not
+// inform the failure detector: a reply to such a call does not show that the node's disk works, and a
+// late one may only have been throttled.
+type Client struct {
+	Transport Transport
+	// Timeout limits each call.
+	Timeout time.Duration
+	// Reachable, if set, makes calls to the nodes for which it is false fail at once, with ErrUnreachable.
+	Reachable func(node string) bool
+}
+
+// Call implements Transport.
+func (c Client) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+	if c.Reachable != nil && !c.Reachable(node) {
+		return nil, ErrUnreachable
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	return c.Transport.Call(ctx, node, m)
 }

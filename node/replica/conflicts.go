@@ -15,6 +15,9 @@ import (
 // their objects. It reads only the hash tree index. That index is not sorted by key, so each call
 // scans all of the keyspace's entries.
 func (r *Replica) Conflicts(ctx context.Context, l *wire.List) (*wire.ListReply, error) {
+	if err := r.keyspaceCompleteness(l.KeyspaceID).Err(); err != nil {
+		return nil, err
+	}
 	var h keyHeap
 	more, limit := false, max(l.Limit, 1)
 	for p := range r.opts.View().Ring.Q() {

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"context"
+
 	"dynamo/node/causal"
 	"dynamo/node/wire"
 )
@@ -47,4 +49,16 @@ func (r *Replica) ReadQuick(payload, dst []byte) ([]byte, bool) { return r.ReadC
 // Deprecated: Use [Replica.ApplyAsync].
 func (r *Replica) ApplyQuick(from string, payload []byte, done func(error)) bool {
 	return r.ApplyAsync(from, payload, done)
+}
+
+// Handle answers a message of another node. handled is false if Handlers has no function for it.
+//
+// Deprecated: Use [Replica.Handlers].
+func (r *Replica) Handle(ctx context.Context, from string, m wire.Message) (reply wire.Message, handled bool, err error) {
+	mux := r.Handlers()
+	if mux[m.Kind()] == nil {
+		return nil, false, nil
+	}
+	reply, err = mux.Handle(ctx, from, m)
+	return reply, true, err
 }

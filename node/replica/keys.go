@@ -31,7 +31,7 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 	if m.Siblings {
 		list = record.ListSiblings
 	}
-	out := &wire.KeysReply{Unsure: r.Recovering() || r.checkFilled(m.KeyspaceID) != nil}
+	out := &wire.KeysReply{Unsure: !r.keyspaceCompleteness(m.KeyspaceID).Complete()}
 	limit := min(max(m.Limit, 1), maxKeys)
 	nowMs := r.opts.Clock.ExpiryMs()
 	var failed error

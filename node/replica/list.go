@@ -25,7 +25,7 @@ func (r *Replica) List(l *wire.List) (*wire.ListReply, error) {
 	if slices.Contains(v.DroppedIDs(), l.KeyspaceID) {
 		return nil, ErrDropped
 	}
-	if err := r.checkFilled(l.KeyspaceID); err != nil {
+	if err := r.keyspaceCompleteness(l.KeyspaceID).Err(); err != nil { // the reply has no field for this
 		return nil, err
 	}
 	for p := range v.Ring.Q() {

@@ -19,6 +19,7 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/store"
 	"dynamo/node/wire"
+	"dynamo/tests/teststate"
 )
 
 // union collapses an object to the sorted set of its values' bytes, as a lawful resolver would.
@@ -60,20 +61,7 @@ func newFixture(t *testing.T) *fixture {
 		ks.Conflict = p
 		file.Keyspaces = append(file.Keyspaces, ks)
 	}
-	var saved []byte
-	state, err := cluster.Open(cluster.Options{
-		Self: "n1", File: file, Now: time.Now, Rand: rand.Reader, Logger: log,
-		Load: func() ([]byte, bool, error) { return saved, saved != nil, nil },
-		Save: func(b []byte) error { saved = b; return nil },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := state.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	state := teststate.Open(t, file, time.Now)
 	f := &fixture{store: s, state: state, merger: &union{}}
 	f.Replica = New(Options{
 		Clock: clock.New(time.Now),

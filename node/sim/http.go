@@ -19,8 +19,8 @@ import (
 )
 
 // RoundTrip implements http.RoundTripper. The host of the URL is a node id. Requests reach the
-// node's real HTTP server over a pipe, unaffected by network faults; membership routes are not
-// served. RoundTrip may be called from any goroutine.
+// node's real HTTP server over a pipe, unaffected by network faults. RoundTrip may be
+// called from any goroutine.
 func (c *Cluster) RoundTrip(req *http.Request) (*http.Response, error) {
 	var raw bytes.Buffer
 	if err := req.Write(&raw); err != nil {
@@ -68,13 +68,9 @@ func (c *Cluster) dial(id string) (net.Conn, *node.Node, error) {
 	}
 	if c.mu.servers[id] == nil {
 		l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
-		ready := func() error { return nil } // The coordinator checks readiness itself.
-		s, err := api.Serve(api.Options{
-			Node: id, Listener: l, KV: n.Requests(), Feed: n.Feed(), Keyspaces: n.Keyspaces(), Resolvers: noSizeProbe{n.Resolvers()},
-			Cluster: n.Cluster(), Membership: struct{ api.Membership }{}, Limits: c.opts.Config.Limits,
-			Ready: ready, Quorum: ready, Now: c.clocks[id].now, Rand: rand.NewChaCha8([32]byte{}),
-			Backups: n.Backups(), Logger: c.opts.Logger,
-		})
+		o := n.APIOptions()
+		o.Listener, o.Resolvers, o.Rand = l, noSizeProbe{n.Resolvers()}, rand.NewChaCha8([32]byte{})
+		s, err := api.Serve(o)
 		if err != nil {
 			return nil, nil, err
 		}

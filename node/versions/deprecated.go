@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dynamo/node/config"
+	"dynamo/node/wire"
 )
 
 // CandidateLife is the former name of UnusedModuleTTL.
@@ -26,4 +27,16 @@ type Guarded = LawCheckingMerger
 // Deprecated: Use [Resolvers.BindInitial].
 func (r *Resolvers) BindFirst(ctx context.Context, keyspaces []config.Keyspace) {
 	r.BindInitial(ctx, keyspaces)
+}
+
+// Serve answers a message of another node. handled is false if Handlers has no function for it.
+//
+// Deprecated: Use [Resolvers.Handlers].
+func (r *Resolvers) Serve(ctx context.Context, m wire.Message) (reply wire.Message, handled bool, err error) {
+	mux := r.Handlers()
+	if mux[m.Kind()] == nil {
+		return nil, false, nil
+	}
+	reply, err = mux.Handle(ctx, "", m)
+	return reply, true, err
 }

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/internal/quorum"
 	"dynamo/node/merkle"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
@@ -24,8 +26,6 @@ const (
 	// stragglerDelay is how long a read waits for further replicas once it has its quorum.
 	stragglerDelay = 500 * time.Millisecond
 )
-
-var errUnreachable = errors.New("unreachable")
 
 // quorums returns the primaries of a partition in each active ring.
 func quorums(v *cluster.View, ks cluster.Keyspace, p ring.Partition) []cluster.Quorum {
@@ -40,21 +40,29 @@ type outcomes map[string]error
 
 // check returns an error unless enough owners of each quorum have succeeded.
 func (o outcomes) check(all []cluster.Quorum, needed func(cluster.Quorum) int) error {
-	for _, q := range all {
-		var failures []string
-		for _, node := range q.Owners {
-			if err, answered := o[node]; !answered {
-				failures = append(failures, node+": no answer")
-			} else if err != nil {
-				failures = append(failures, fmt.Sprintf("%s: %v", node, err))
-			}
-		}
-		if got := len(q.Owners) - len(failures); got < needed(q) {
-			return fail(problem.QuorumUnmet, "too few replicas: %d of %d primaries answered, %d required; %s",
-				got, len(q.Owners), needed(q), strings.Join(failures, "; "))
+	sets := make([]quorum.Set, len(all))
+	for i, q := range all {
+		sets[i] = quorum.Set{Nodes: q.Owners, Need: needed(q)}
+	}
+	short, ok := quorum.Covered(sets, o.succeeded)
+	if ok {
+		return nil
+	}
+	var failures []string
+	for _, node := range short.Nodes {
+		if !o.succeeded(node) {
+			failures = append(failures, fmt.Sprintf("%s: %v", node, cmp.Or(o[node], errNoAnswer)))
 		}
 	}
-	return nil
+	return fail(problem.QuorumUnmet, "too few replicas: %d of %d primaries answered, %d required; %s",
+		short.Count(o.succeeded), len(short.Nodes), short.Need, strings.Join(failures, "; "))
+}
+
+var errNoAnswer = errors.New("no answer")
+
+func (o outcomes) succeeded(node string) bool {
+	err, answered := o[node]
+	return answered && err == nil
 }
 
 // readQuorum is the number of primaries that overlaps every write quorum.
@@ -115,12 +123,7 @@ type replicaGroup struct {
 
 // call sends a request to a member unless it is known to be unreachable.
 func (s *Service) call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
-	if node != s.Self && !s.State.Reachable(node) {
-		return nil, errUnreachable
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	return s.Transport.Call(ctx, node, m)
+	return peer.Client{Transport: s.Transport, Timeout: callTimeout, Reachable: s.State.Reachable}.Call(ctx, node, m)
 }
 
 func (r *read) groupByDigests(ctx context.Context, owners []string) (groups []replicaGroup) {

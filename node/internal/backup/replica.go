@@ -55,15 +55,10 @@ func (s *Service) checkComplete(m *wire.BackupRead) error {
 		return fail(problem.NotReady, "the cluster metadata is changing")
 	case ks.InRestore:
 		return fail(problem.NotReady, "the keyspace is being restored")
-	case s.Recovering():
-		return fail(problem.NotReady, "recovering after an unclean shutdown or with a new disk")
 	case !sound:
 		return fail(problem.NotReady, "rebuilding its hash tree")
 	}
-	if missing := s.MissingSources(treeID(m)); len(missing) > 0 {
-		return fail(problem.NotReady, "its new disk has not been filled from node %s yet", missing[0])
-	}
-	return nil
+	return s.Completeness(treeID(m)).Err()
 }
 
 type pageBuilder struct {

@@ -47,10 +47,8 @@ type Service struct {
 	Resolvers Resolvers
 	Merger    *conflict.Merger
 	Throttle  *repair.Throttle
-	// Recovering reports whether this node may lack writes that it has acknowledged.
-	Recovering func() bool
-	// MissingSources lists the owners of a tree from which a new disk has not been filled yet.
-	MissingSources func(store.TreeID) []string
+	// Completeness tells whether this node has all writes to a tree that it has acknowledged.
+	Completeness func(store.TreeID) replica.Completeness
 	// Ready returns an error while this node cannot coordinate requests.
 	Ready      func() error
 	ClusterNow func() time.Time

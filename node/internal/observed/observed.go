@@ -34,7 +34,7 @@ type Transport struct {
 func (t *Transport) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
 	began := t.Now()
 	reply, err := t.Caller.Call(ctx, node, m)
-	if e, answered := errors.AsType[*problem.Error](err); node != t.Self && (err == nil || answered && !e.Local) {
+	if node != t.Self && peer.Answered(err) {
 		t.OnRoundTrip(node, t.Now().Sub(began))
 	}
 	return reply, t.observe(node, err)

@@ -9,8 +9,6 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/jobs"
-	"dynamo/node/store"
-	"dynamo/node/versions"
 )
 
 const (
@@ -23,13 +21,21 @@ const (
 	moduleGCInterval = time.Hour
 )
 
+// Resolvers manages the modules of this node. Package versions describes the methods.
+type Resolvers interface {
+	FollowShadows(following map[string][32]byte, prune bool)
+	LoadActive(ctx context.Context, booting bool)
+	PreloadActive()
+	Sweep(ctx context.Context, onRemove func(id [32]byte) error) error
+}
+
 // Reconciler applies the cluster metadata to one node. All fields are required.
 type Reconciler struct {
 	View func() *cluster.View
 	// Changed receives a value after each change of the metadata.
 	Changed   <-chan struct{}
-	Store     *store.Store
-	Resolvers *versions.Resolvers
+	Store     interface{ DropKeyspaces(ids []uint64) error }
+	Resolvers Resolvers
 	// OnModuleRemoved is called for each unused resolver module that is removed.
 	OnModuleRemoved func(id [32]byte) error
 	// StartTransfers wakes anti-entropy during a membership change.

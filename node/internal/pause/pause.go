@@ -1,0 +1,73 @@
+// Package pause detects that the process was suspended, for example by SIGSTOP or swapping. Timeouts are
+// relative, so a request that waited in a socket looks fresh even if its caller has given up. The peer
+// transport and the HTTP server therefore ask a [Detector] before they run a request.
+package pause
+
+import (
+	"sync"
+	"time"
+)
+
+// The process reads its clock every heartbeatInterval. A gap of minPause indicates a pause; the
+// scheduling delays of a busy machine are shorter.
+const (
+	heartbeatInterval = 100 * time.Millisecond
+	minPause          = time.Second
+)
+
+// Detector is safe for concurrent use. It misses pauses shorter than a second, and pauses of a virtual
+// machine whose clock also stopped. A write that is applied late creates at worst an extra sibling.
+type Detector struct {
+	now  func() time.Time
+	stop chan struct{}
+	wg   sync.WaitGroup
+	mu   struct {
+		sync.Mutex
+		lastTick, resumedAt time.Time
+		gap                 time.Duration
+	}
+}
+
+// Start returns a running Detector. The caller must stop it, but only after its last use: a stopped
+// Detector takes idle time for a pause.
+func Start(now func() time.Time) *Detector {
+	d := &Detector{now: now, stop: make(chan struct{})}
+	d.mu.lastTick = now()
+	d.wg.Go(func() {
+		heartbeat := time.NewTicker(heartbeatInterval)
+		defer heartbeat.Stop()
+		for {
+			select {
+			case <-heartbeat.C:
+				d.Recent(0)
+			case <-d.stop:
+				return
+			}
+		}
+	})
+	return d
+}
+
+// Stop ends the heartbeat.
+func (d *Detector) Stop() {
+	close(d.stop)
+	d.wg.Wait()
+}
+
+// Recent returns the length of a pause that ended less than window ago, or 0. It does not wait for the
+// heartbeat, which may run after the first requests.
+func (d *Detector) Recent(window time.Duration) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := d.now()
+	if gap := now.Sub(d.mu.lastTick); gap >= minPause {
+		d.mu.resumedAt, d.mu.gap = now, gap
+	}
+	if d.mu.lastTick = now; now.Sub(d.mu.resumedAt) >= window {
+		return 0
+	}
+	return d.mu.gap
+}
+
+// ResumedWithin reports whether the process resumed from a pause less than window ago.
+func (d *Detector) ResumedWithin(window time.Duration) bool { return d.Recent(window) > 0 }

@@ -1,0 +1,74 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/jobs"
+	"dynamo/tests/teststate"
+)
+
+// fakeNode records the calls of a Reconciler. Tests read it after synctest.Wait.
+type fakeNode struct {
+	dropped                 []uint64
+	loads, preloads, sweeps int
+}
+
+func (n *fakeNode) DropKeyspaces(ids []uint64) error        { n.dropped = ids; return nil }
+func (n *fakeNode) FollowShadows(map[string][32]byte, bool) {}
+func (n *fakeNode) LoadActive(context.Context, bool)        { n.loads++ }
+func (n *fakeNode) PreloadActive()                          { n.preloads++ }
+
+func (n *fakeNode) Sweep(context.Context, func([32]byte) error) error { n.sweeps++; return nil }
+
+func TestRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var node fakeNode
+		var log strings.Builder
+		state, changed, attempts := teststate.Open(t, nil, time.Now), make(chan struct{}), 0
+		r := &Reconciler{
+			View: state.View, Changed: changed, Store: &node, Resolvers: &node,
+			StartTransfers: func() { t.Error("transfers were started without a membership change") },
+			EnableAncestors: func(context.Context) error {
+				if attempts++; attempts < 3 {
+					return errors.New("a member is down")
+				}
+				return nil
+			},
+			Warnings: func(*cluster.View) []string { return []string{"one copy"} },
+			Logger:   slog.New(slog.NewTextHandler(&log, nil)),
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		var group jobs.Group
+		group.Start("metadata", func(j *jobs.Job) { r.Run(ctx, j) })
+		defer group.Wait()
+		defer stop()
+		after := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
+
+		if after(dropInterval / 2); attempts != 3 {
+			t.Errorf("ancestors were tried %d times, want until the first success", attempts)
+		}
+		if err := state.DropKeyspace(ctx, "default"); err != nil {
+			t.Fatal(err)
+		}
+		changed <- struct{}{}
+		want := []uint64{cluster.KeyspaceID("default", 1)}
+		if after(0); !slices.Equal(node.dropped, want) || node.loads != 1 {
+			t.Errorf("after a purge: %+v", node)
+		}
+		node.dropped = nil // as if a late write had stored a key
+		if after(dropInterval); !slices.Equal(node.dropped, want) || node.preloads != 1 || node.sweeps != 0 {
+			t.Errorf("after the next check: %+v", node)
+		}
+		if after(moduleGCInterval); node.sweeps != 1 || strings.Count(log.String(), "one copy") != 1 {
+			t.Errorf("after an hour: %+v; the warning must be logged once:\n%s", node, &log)
+		}
+	})
+}

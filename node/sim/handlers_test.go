@@ -1,0 +1,31 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+// Every kind of request has a handler, which survives a message without content.
+func TestEveryRequestHasHandler(t *testing.T) {
+	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		for _, kind := range wire.Kinds() {
+			if kind.Reply() == 0 || kind == wire.KindPing { // the transport answers pings
+				continue
+			}
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			reply, err := c.Node("n1").Handle(ctx, "n2", kind.Empty())
+			cancel()
+			if e, ok := errors.AsType[*problem.Error](err); ok && strings.Contains(e.Detail, "not a message that a node answers") {
+				t.Errorf("%s has no handler; add one in Node.registerHandlers", kind)
+			} else if err == nil && reply.Kind() != kind.Reply() {
+				t.Errorf("%s is answered with %s, want %s", kind, reply.Kind(), kind.Reply())
+			}
+		}
+	})
+}
