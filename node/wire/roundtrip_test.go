@@ -71,7 +71,7 @@ func restrict(m any) {
 	switch m := m.(type) {
 	case *Apply:
 		for i := range m.Log {
-			m.Log[i] = append(m.Log[i], "entry"...)
+			m.Log[i] = append(m.Log[i], make([]byte, causal.SummaryBytes)...)
 		}
 	case *Change:
 		if !m.LocalR && !m.LocalW {
@@ -80,7 +80,7 @@ func restrict(m any) {
 	case *ClockReply:
 		m.UnixMs %= 1 << 46
 	case *HistoryReply:
-		m.Entries = slices.Repeat([][]byte{[]byte("entry")}, int(m.Dots.Count()))
+		m.Entries = slices.Repeat([][]byte{make([]byte, causal.SummaryBytes)}, int(m.Dots.Count()))
 		if m.Dots.Empty() {
 			m.Entries, m.More = nil, false
 		}
