@@ -30,7 +30,7 @@ func (r *Repairer) Forks() map[string]ForkCounts {
 // runCheckpoints calls checkpointForks periodically. It runs as a separate job, so that a long
 // garbage collection pass does not delay it.
 func (r *Repairer) runCheckpoints(j *jobs.Job) {
-	r.runPasses(j, func() { r.checkpointForks(r.opts.View()) })
+	r.passes().run(j, func() { r.checkpointForks(r.opts.View()) })
 }
 
 // checkpointForks stores the merged value (a checkpoint) of each key whose siblings can only be
@@ -71,7 +71,7 @@ func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace, counts *ForkCounts) e
 				counts.Deferred++
 			}
 		}
-		r.pace(len(page.Keys))
+		r.passes().pace(len(page.Keys))
 		if !page.More || r.ctx.Err() != nil {
 			return nil
 		}

@@ -1,12 +1,15 @@
 package repair
 
 import (
+	"context"
+	"log/slog"
 	"slices"
 	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/jobs"
 	"dynamo/node/merkle"
+	"dynamo/node/peer"
 	"dynamo/node/replica"
 	"dynamo/node/ring"
 	"dynamo/node/store"
@@ -22,15 +25,10 @@ import (
 // unthrottled work is bounded by what clients have written.
 
 const (
-	// Passes are a tenth of settle_after apart, within these bounds.
-	minPassInterval, maxPassInterval = time.Second, 10 * time.Minute
 	// roundKeys bounds the keys of a round, and lateRoundKeys those of a round in a late pass.
 	roundKeys, lateRoundKeys = 4096, 65536
 	// concurrentBatches is the number of batches of a round in flight. Each waits for two syncs.
 	concurrentBatches = 32
-	// paceKeys is the maximum number of keys charged to the throttle in one Wait. The throttle serves
-	// waiters in order, so one large request would delay hinted handoff and anti-entropy.
-	paceKeys = 64
 )
 
 // Backlog counts the keys that are due for garbage collection in the partitions for which a node is
@@ -64,64 +62,70 @@ type cursor struct {
 
 func (c *cursor) nextTree() { c.trees, c.after = c.trees[1:], nil }
 
-func (r *Repairer) passInterval() time.Duration {
-	return min(max(r.opts.SettleAfter/10, minPassInterval), maxPassInterval)
+// collector runs garbage collection.
+type collector struct {
+	ctx    context.Context
+	opts   collectorOptions
+	passes passes
+	stats  settleStats
+	spent  spentTracker
+	// rewriting is a lock shared by the concurrent batches of a round. It guards spent, and limits the
+	// round to one resolver instance, because client requests need them too.
+	rewriting chan struct{}
 }
 
-// runPasses calls pass at jittered intervals until the Repairer is closed.
-func (r *Repairer) runPasses(j *jobs.Job, pass func()) {
-	pause := r.passInterval()
-	t := time.NewTimer(pause + r.jitter(pause))
-	defer t.Stop()
-	for {
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-t.C:
-		}
-		j.Work(pass)
-		t.Reset(pause/2 + r.jitter(pause))
-	}
+// collectorOptions are the fields of Options that garbage collection uses.
+type collectorOptions struct {
+	Self         string
+	View         func() *cluster.View
+	Members      interface{ Reachable(id string) bool }
+	Transport    peer.Transport
+	Trees        Trees
+	Copies       Copies
+	Merger       Merger
+	SettleAfter  time.Duration
+	RaiseHorizon func(context.Context) error
+	Age          func(changed time.Time) time.Duration
+	Now          func() time.Time
+	Logger       *slog.Logger
 }
 
-// pace waits until the throttle allows the work on a number of keys.
-func (r *Repairer) pace(keys int) {
-	for ; keys > 0; keys -= paceKeys {
-		if r.throttle.Wait(r.ctx, min(keys, paceKeys)*objectCost) != nil {
-			return
-		}
-	}
+func newCollector(o Options, p passes) *collector {
+	return &collector{ctx: p.ctx, passes: p, spent: make(spentTracker), rewriting: make(chan struct{}, 1), opts: collectorOptions{
+		Self: o.Self, View: o.View, Members: o.Members, Transport: o.Transport, Trees: o.Trees, Copies: o.Copies, Merger: o.Merger,
+		SettleAfter: o.SettleAfter, RaiseHorizon: o.RaiseHorizon, Age: o.Age, Now: o.Now, Logger: o.Logger,
+	}}
 }
 
-func (r *Repairer) runSettle(j *jobs.Job) {
+func (gc *collector) run(j *jobs.Job) {
 	var at cursor
-	r.runPasses(j, func() { at = r.collect(at) })
+	gc.passes.run(j, func() { at = gc.collect(at) })
 }
 
 // collect runs a pass, or resumes the one that stopped at the cursor. It returns where it stopped.
-func (r *Repairer) collect(at cursor) cursor {
-	began := r.opts.Now()
-	r.spent.forget(began, 2*r.opts.SettleAfter)
-	if trees := r.countBacklog(r.opts.View()); len(at.trees) == 0 {
+func (gc *collector) collect(at cursor) cursor {
+	began := gc.opts.Now()
+	gc.spent.forget(began, 2*gc.opts.SettleAfter)
+	if trees := gc.countBacklog(gc.opts.View()); len(at.trees) == 0 {
 		at = cursor{trees: trees}
 	}
-	for len(at.trees) > 0 && r.ctx.Err() == nil {
-		v := r.opts.View()
+	for len(at.trees) > 0 && gc.ctx.Err() == nil {
+		v := gc.opts.View()
 		if v.Moving() {
 			break // the owners of partitions are changing
 		}
 		limit := roundKeys
-		late := r.opts.Now().Sub(began) > r.passInterval()
+		late := gc.opts.Now().Sub(began) > gc.passes.interval
 		if late {
 			limit = lateRoundKeys
 		}
-		keys, next := r.candidates(v, at, limit)
+		keys, next := gc.candidates(v, at, limit)
 		if len(keys) == 0 {
 			return next
 		}
-		cleaned, hinted, err := r.settleRound(v, keys)
+		cleaned, hinted, err := gc.settleRound(v, keys)
 		if err != nil {
-			r.opts.Logger.Debug("garbage collection postponed", "err", err)
+			gc.opts.Logger.Debug("garbage collection postponed", "err", err)
 			break
 		}
 		at = next
@@ -131,9 +135,9 @@ func (r *Repairer) collect(at cursor) cursor {
 		// Throttle between rounds rather than within one, so that little time passes between the
 		// steps of a round.
 		if late {
-			r.pace(len(keys) - cleaned)
+			gc.passes.pace(len(keys) - cleaned)
 		} else {
-			r.pace(len(keys))
+			gc.passes.pace(len(keys))
 		}
 	}
 	return at
@@ -142,12 +146,12 @@ func (r *Repairer) collect(at cursor) cursor {
 // countBacklog counts the keys that are due for garbage collection, and returns the trees that have
 // candidates. It reads only local data, so the backlog metric keeps growing while a member is down
 // and no round can run.
-func (r *Repairer) countBacklog(v *cluster.View) (trees []store.TreeID) {
+func (gc *collector) countBacklog(v *cluster.View) (trees []store.TreeID) {
 	var backlog Backlog
 	for _, ks := range v.Keyspaces() {
 		for p := range v.Ring.Q() {
 			id, found := store.TreeID{Partition: ring.Partition(p), Keyspace: ks.ID()}, false
-			r.scan(v, id, nil, func(c candidate) bool {
+			gc.scan(v, id, nil, func(c candidate) bool {
 				backlog.add(c, 1)
 				found = true
 				return true
@@ -157,15 +161,15 @@ func (r *Repairer) countBacklog(v *cluster.View) (trees []store.TreeID) {
 			}
 		}
 	}
-	r.settled.add(func(s *SettleStats) { s.Backlog = backlog })
+	gc.stats.add(func(s *SettleStats) { s.Backlog = backlog })
 	return trees
 }
 
 // candidates returns up to limit keys from the cursor on, and the cursor after them.
-func (r *Repairer) candidates(v *cluster.View, at cursor, limit int) ([]candidate, cursor) {
+func (gc *collector) candidates(v *cluster.View, at cursor, limit int) ([]candidate, cursor) {
 	var keys []candidate
 	for ; len(at.trees) > 0; at.nextTree() {
-		r.scan(v, at.trees[0], at.after, func(c candidate) bool {
+		gc.scan(v, at.trees[0], at.after, func(c candidate) bool {
 			if c.busy {
 				if at.busy == maxBusyKeys {
 					return true
@@ -185,9 +189,9 @@ func (r *Repairer) candidates(v *cluster.View, at cursor, limit int) ([]candidat
 
 // scan calls fn for each key of a tree that may have garbage to collect, until fn returns false. It
 // does nothing unless this node is the first primary of the partition.
-func (r *Repairer) scan(v *cluster.View, id store.TreeID, after []byte, fn func(candidate) bool) {
+func (gc *collector) scan(v *cluster.View, id store.TreeID, after []byte, fn func(candidate) bool) {
 	ks, ok := v.KeyspaceByID(id.Keyspace)
-	if !ok || ks.InRestore || slices.Index(v.Ring.PreferenceList(id.Partition), r.opts.Self) != 0 || r.ctx.Err() != nil {
+	if !ok || ks.InRestore || slices.Index(v.Ring.PreferenceList(id.Partition), gc.opts.Self) != 0 || gc.ctx.Err() != nil {
 		return
 	}
 	wanted := store.EntryDeleted | store.EntryCrowded | store.EntryPast
@@ -197,9 +201,9 @@ func (r *Repairer) scan(v *cluster.View, id store.TreeID, after []byte, fn func(
 	if replica.PolicyOf(v, ks).Lawful {
 		wanted |= store.EntrySiblings
 	}
-	err := r.opts.Trees.Entries(id, 0, merkle.Positions, after, func(e store.Entry) bool {
+	err := gc.opts.Trees.Entries(id, 0, merkle.Positions, after, func(e store.Entry) bool {
 		switch {
-		case e.Flags&wanted != 0 && r.opts.Age(e.Changed) > r.opts.SettleAfter:
+		case e.Flags&wanted != 0 && gc.opts.Age(e.Changed) > gc.opts.SettleAfter:
 			return fn(candidate{id: id, key: e.Key, hash: e.Hash, deleted: e.Flags&store.EntryDeleted != 0})
 		case e.Flags&store.EntryCrowded != 0:
 			return fn(candidate{id: id, key: e.Key, busy: true})
@@ -207,6 +211,6 @@ func (r *Repairer) scan(v *cluster.View, id store.TreeID, after []byte, fn func(
 		return true
 	})
 	if err != nil {
-		r.opts.Logger.Warn("failed to read the index", "keyspace", ks.Name, "partition", id.Partition, "err", err)
+		gc.opts.Logger.Warn("failed to read the index", "keyspace", ks.Name, "partition", id.Partition, "err", err)
 	}
 }

@@ -34,7 +34,7 @@ func (h *hintReports) Call(context.Context, string, wire.Message) (wire.Message,
 
 func TestLag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, _ := newCollector(t, 0, 0)
+		r, _ := newCollectingRepairer(t, 0, 0)
 		members := &hintReports{}
 		r.opts.Transport = members
 		equal, differing := store.TreeID{Partition: 1}, store.TreeID{Partition: 2}

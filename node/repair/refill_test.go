@@ -29,7 +29,7 @@ func TestLoadRefill(t *testing.T) {
 		"repair has lost keys":    {memoryMeta{store.MetaIncomplete: {1}, metaRefill: []byte(`{"version":1,"active":false}`)}, true, 2},
 	} {
 		for start := range 2 { // the second start finds what the first has stored
-			r, g := newCollector(t, 1, 0)
+			r, g := newCollectingRepairer(t, 1, 0)
 			r.opts.Meta = tt.meta
 			r.loadRefill()
 			if r.Refilling() != tt.refilling || len(r.MissingSources(g.id)) != tt.unfetched || len(tt.meta[store.MetaIncomplete]) > 0 {

@@ -97,14 +97,14 @@ type candidate struct {
 
 // settleRound runs one round of garbage collection on keys. It returns how many keys it cleaned up,
 // and the partitions that it skipped.
-func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring.Partition]bool, error) {
-	r.settled.add(func(s *SettleStats) { s.Rounds++ })
-	hinted, err := r.fence(v)
-	if err == nil && r.opts.RaiseHorizon != nil && r.mayCollect(keys) {
-		err = r.opts.RaiseHorizon(r.ctx)
+func (gc *collector) settleRound(v *cluster.View, keys []candidate) (int, map[ring.Partition]bool, error) {
+	gc.stats.add(func(s *SettleStats) { s.Rounds++ })
+	hinted, err := gc.fence(v)
+	if err == nil && gc.opts.RaiseHorizon != nil && gc.mayCollect(keys) {
+		err = gc.opts.RaiseHorizon(gc.ctx)
 	}
 	if err != nil {
-		r.settled.add(func(s *SettleStats) { s.Aborted++ })
+		gc.stats.add(func(s *SettleStats) { s.Aborted++ })
 		return 0, nil, err
 	}
 	var cleaned atomic.Int64
@@ -122,9 +122,9 @@ func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			done, err := r.settleKeys(v, batch)
+			done, err := gc.settleKeys(v, batch)
 			if err != nil {
-				r.opts.Logger.Debug("failed to garbage-collect keys", "partition", partition, "err", err)
+				gc.opts.Logger.Debug("failed to garbage-collect keys", "partition", partition, "err", err)
 			}
 			cleaned.Add(int64(done))
 		})
@@ -136,23 +136,23 @@ func (r *Repairer) settleRound(v *cluster.View, keys []candidate) (int, map[ring
 // mayCollect reports whether a round over keys might remove anything. It is false if all keys were
 // written recently and no tracked actor is close to being pruned. In that case the round only
 // records which actors have stopped writing.
-func (r *Repairer) mayCollect(keys []candidate) bool {
+func (gc *collector) mayCollect(keys []candidate) bool {
 	return slices.ContainsFunc(keys, func(c candidate) bool { return !c.busy }) ||
-		r.spent.anyBefore(r.opts.Now().Add(-r.opts.SettleAfter*3/4))
+		gc.spent.anyBefore(gc.opts.Now().Add(-gc.opts.SettleAfter*3/4))
 }
 
 // fence runs the barrier and fence steps of a garbage collection round. Afterwards, every member
 // rejects objects that were sent before the round. It returns the partitions that the round must skip
 // because a member has hints or unowned objects for them.
-func (r *Repairer) fence(v *cluster.View) (map[ring.Partition]bool, error) {
+func (gc *collector) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 	holders := v.Holders()
 	members := make([]string, len(holders))
 	for i, m := range holders {
-		if members[i] = m.ID; m.ID != r.opts.Self && !r.opts.Members.Reachable(m.ID) {
+		if members[i] = m.ID; m.ID != gc.opts.Self && !gc.opts.Members.Reachable(m.ID) {
 			return nil, fmt.Errorf("repair: member %s is unreachable", m.ID)
 		}
 	}
-	barriers, err := callAll[*wire.SettleBarrierReply](r, members, &wire.SettleBarrier{})
+	barriers, err := callAll[*wire.SettleBarrierReply](gc, members, &wire.SettleBarrier{})
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +160,7 @@ func (r *Repairer) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 	for i, b := range barriers {
 		m.Generations = append(m.Generations, wire.NodeGeneration{Node: members[i], Generation: b.Generation})
 	}
-	fences, err := callAll[*wire.SettleFenceReply](r, members, m)
+	fences, err := callAll[*wire.SettleFenceReply](gc, members, m)
 	if err != nil {
 		return nil, err
 	}
@@ -174,12 +174,12 @@ func (r *Repairer) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 }
 
 // callAll broadcasts m and returns the replies and the first error.
-func callAll[T wire.Message](r *Repairer, nodes []string, m wire.Message) ([]T, error) {
-	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
+func callAll[T wire.Message](gc *collector, nodes []string, m wire.Message) ([]T, error) {
+	ctx, cancel := context.WithTimeout(gc.ctx, exchangeTimeout)
 	defer cancel()
 	replies := make([]T, len(nodes))
 	var err error
-	for i, res := range peer.Broadcast[T](ctx, r.opts.Transport, nodes, m) {
+	for i, res := range peer.Broadcast[T](ctx, gc.opts.Transport, nodes, m) {
 		replies[i], err = res.Reply, cmp.Or(err, res.Err)
 	}
 	return replies, err
@@ -187,7 +187,7 @@ func callAll[T wire.Message](r *Repairer, nodes []string, m wire.Message) ([]T, 
 
 // settleKeys runs the check and apply steps of a garbage collection round for keys of one tree. It
 // verifies that all primaries store the same objects, and then has them replace or delete those.
-func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, err error) {
+func (gc *collector) settleKeys(v *cluster.View, keys []candidate) (cleaned int, err error) {
 	ks, ok := v.KeyspaceByID(keys[0].id.Keyspace)
 	if !ok {
 		return 0, nil
@@ -198,7 +198,7 @@ func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, e
 	for _, c := range keys {
 		m.Keys = append(m.Keys, c.key)
 	}
-	checks, err := callAll[*wire.SettleCheckReply](r, primaries, m)
+	checks, err := callAll[*wire.SettleCheckReply](gc, primaries, m)
 	if err != nil {
 		return 0, err
 	}
@@ -211,12 +211,12 @@ func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, e
 			if c.busy && i < len(checks[0].Copies) {
 				c.hash = checks[0].Copies[i].Hash
 			}
-			if next, change := r.replacement(v, ks, c, i, checks, &counts); change {
+			if next, change := gc.replacement(v, ks, c, i, checks, &counts); change {
 				apply.Items = append(apply.Items, wire.SettleItem{Key: c.key, Agreed: c.hash, Object: next})
 				changed, size = append(changed, c), size+len(next)
 			}
 		}
-		if err := r.settleApply(primaries, apply, changed, counts); err != nil {
+		if err := gc.settleApply(primaries, apply, changed, counts); err != nil {
 			return cleaned, err
 		}
 		cleaned += len(changed)
@@ -226,12 +226,12 @@ func (r *Repairer) settleKeys(v *cluster.View, keys []candidate) (cleaned int, e
 
 // settleApply sends the replacement objects to all primaries and updates the statistics. Keys that a
 // primary refuses are also subtracted from the backlog: they have just changed and are no longer due.
-func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys []candidate, counts SettleStats) error {
+func (gc *collector) settleApply(primaries []string, apply *wire.SettleApply, keys []candidate, counts SettleStats) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	done, err := callAll[*wire.SettleApplyReply](r, primaries, apply)
-	r.settled.add(func(s *SettleStats) {
+	done, err := callAll[*wire.SettleApplyReply](gc, primaries, apply)
+	gc.stats.add(func(s *SettleStats) {
 		for _, d := range done {
 			if d != nil && d.Done < uint64(len(keys)) {
 				s.Refused += uint64(len(keys)) - d.Done
@@ -252,22 +252,22 @@ func (r *Repairer) settleApply(primaries []string, apply *wire.SettleApply, keys
 
 // replacement returns the encoded object that replaces a key's object, or nil to delete it. It
 // returns false to leave the key unchanged. It adds the planned changes to counts.
-func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate, i int, checks []*wire.SettleCheckReply, counts *SettleStats) ([]byte, bool) {
+func (gc *collector) replacement(v *cluster.View, ks cluster.Keyspace, c candidate, i int, checks []*wire.SettleCheckReply, counts *SettleStats) ([]byte, bool) {
 	var owns []causal.Actor
 	for _, check := range checks {
-		if i >= len(check.Copies) || check.Copies[i].Hash != c.hash || !c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < r.opts.SettleAfter {
-			r.settled.add(func(s *SettleStats) { s.Refused++ })
+		if i >= len(check.Copies) || check.Copies[i].Hash != c.hash || !c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < gc.opts.SettleAfter {
+			gc.stats.add(func(s *SettleStats) { s.Refused++ })
 			return nil, false
 		}
 		owns = append(owns, check.Copies[i].Own)
 	}
-	reply, err := r.opts.Copies.Objects(&wire.ObjectsGet{KeyspaceID: ks.ID(), Keys: [][]byte{c.key}})
+	reply, err := gc.opts.Copies.Objects(&wire.ObjectsGet{KeyspaceID: ks.ID(), Keys: [][]byte{c.key}})
 	if err != nil || len(reply.Entries) != 1 || causal.HashOf(reply.Entries[0].Object) != c.hash {
 		return nil, false
 	}
 	o, err := causal.DecodeObject(reply.Entries[0].Object)
 	if err != nil {
-		r.opts.Logger.Error("failed to decode local object", "err", err)
+		gc.opts.Logger.Error("failed to decode local object", "err", err)
 		return nil, false
 	}
 	p := replica.PolicyOf(v, ks)
@@ -278,10 +278,10 @@ func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate
 		counts.Reaped++
 		return nil, true
 	}
-	r.rewriting <- struct{}{}
-	defer func() { <-r.rewriting }()
+	gc.rewriting <- struct{}{}
+	defer func() { <-gc.rewriting }()
 	if c.busy {
-		next := r.spent.prune(fmt.Sprint(c.id, string(c.key)), o, owns, r.opts.Now(), r.opts.SettleAfter)
+		next := gc.spent.prune(fmt.Sprint(c.id, string(c.key)), o, owns, gc.opts.Now(), gc.opts.SettleAfter)
 		if len(next.Context) == len(o.Context) {
 			return nil, false
 		}
@@ -291,7 +291,7 @@ func (r *Repairer) replacement(v *cluster.View, ks cluster.Keyspace, c candidate
 	next := o
 	if p.Lawful && p.Conflict == config.PolicyResolver && o.NeedsMerge() {
 		p.Quiet = true
-		if merged, ok := r.opts.Merger.Collapse(r.ctx, p, c.key, o); ok {
+		if merged, ok := gc.opts.Merger.Collapse(gc.ctx, p, c.key, o); ok {
 			next = merged
 			counts.Collapsed++
 		}

@@ -20,15 +20,15 @@ func (f failingApply) Call(ctx context.Context, node string, m wire.Message) (wi
 
 func TestFailedRoundCountsNoKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, members := newCollector(t, 10, 0)
-		r.opts.Transport = failingApply{members}
-		r.collect(cursor{})
-		if n := r.settled.get().Reaped; n != 0 {
+		r, members := newCollectingRepairer(t, 10, 0)
+		r.collector.opts.Transport = failingApply{members}
+		r.collector.collect(cursor{})
+		if n := r.collector.stats.get().Reaped; n != 0 {
 			t.Errorf("Reaped = %d after a failed round, want 0", n)
 		}
-		r.opts.Transport = members
-		r.collect(cursor{})
-		if n := r.settled.get().Reaped; n != 10 {
+		r.collector.opts.Transport = members
+		r.collector.collect(cursor{})
+		if n := r.collector.stats.get().Reaped; n != 10 {
 			t.Errorf("Reaped = %d after the retry, want 10", n)
 		}
 	})

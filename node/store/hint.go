@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -34,9 +35,14 @@ type HintStat struct {
 	Oldest time.Time
 }
 
-// hintTotals tracks the number and size of the hints for each node. A node without hints has no
-// entry.
-type hintTotals struct {
+// hintQueue keeps the order of the hints for each node, and their number and size. The hints themselves
+// are records. A node without hints has no entry.
+type hintQueue struct {
+	engine engine
+	now    func() time.Time
+	log    *slog.Logger
+	// maxBytes limits the size of all hints. It is 0 for no bound.
+	maxBytes int64
 	// seq is the last sequence number assigned to a hint.
 	seq atomic.Uint64
 	mu  struct {
@@ -53,24 +59,27 @@ type hintTotal struct {
 	oldest record.QueuePosition
 }
 
-func (h *hintTotals) init() { h.mu.byNode = make(map[string]hintTotal) }
-
-func (h *hintTotals) add(node string, count, size int64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	t := h.mu.byNode[node]
-	t.count += count
-	t.bytes += size
-	h.mu.bytes += size
-	if t.count <= 0 {
-		delete(h.mu.byNode, node)
-		return
-	}
-	h.mu.byNode[node] = t
+func (q *hintQueue) init(o Options, e engine) {
+	q.engine, q.now, q.log, q.maxBytes = e, o.Now, o.Logger, o.HintMaxBytes
+	q.mu.byNode = make(map[string]hintTotal)
 }
 
-// countHint updates the totals after a hint has changed from was to raw.
-func (s *Store) countHint(ref Ref, key, was, raw []byte) {
+func (q *hintQueue) add(node string, count, size int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	t := q.mu.byNode[node]
+	t.count += count
+	t.bytes += size
+	q.mu.bytes += size
+	if t.count <= 0 {
+		delete(q.mu.byNode, node)
+		return
+	}
+	q.mu.byNode[node] = t
+}
+
+// changed updates the totals after a hint has changed from was to raw.
+func (q *hintQueue) changed(ref Ref, key, was, raw []byte) {
 	var n, size int64
 	if was != nil {
 		n, size = n-1, size-int64(len(key)+len(was))
@@ -78,26 +87,28 @@ func (s *Store) countHint(ref Ref, key, was, raw []byte) {
 	if raw != nil {
 		n, size = n+1, size+int64(len(key)+len(raw))
 	}
-	s.hints.add(ref.HintFor, n, size)
-	s.hints.updateOldest(ref.HintFor, key, was, raw)
+	q.add(ref.HintFor, n, size)
+	q.updateOldest(ref.HintFor, key, was, raw)
 }
 
 // HintStats returns the totals by node ID. It does one database lookup for each node whose oldest
 // hint was removed since the last call.
-func (s *Store) HintStats() map[string]HintStat {
+func (s *Store) HintStats() map[string]HintStat { return s.hints.stats() }
+
+func (q *hintQueue) stats() map[string]HintStat {
 	out := make(map[string]HintStat)
 	var unknown []string
-	s.hints.mu.Lock()
-	for node, t := range s.hints.mu.byNode {
+	q.mu.Lock()
+	for node, t := range q.mu.byNode {
 		out[node] = HintStat{Count: t.count, Bytes: t.bytes, Oldest: t.oldest.Time()}
 		if t.oldest.FirstMs == 0 {
 			unknown = append(unknown, node)
 		}
 	}
-	s.hints.mu.Unlock()
+	q.mu.Unlock()
 	for _, node := range unknown {
 		st := out[node]
-		st.Oldest = s.findOldest(node)
+		st.Oldest = q.findOldest(node)
 		out[node] = st
 	}
 	return out

@@ -40,11 +40,11 @@ func (l *versionLog) markCorrupt() {
 	l.wakeTrimmer()
 }
 
-// historyTableBytes returns the size of the log's tables, including trimmed entries that have not
+// tableBytes returns the size of the log's tables, including trimmed entries that have not
 // been compacted yet.
-func (s *Store) historyTableBytes() int64 {
+func (l *versionLog) tableBytes() int64 {
 	span := historySpan()
-	size, err := s.db.EstimateDiskUsage(span.Start, span.End)
+	size, err := l.engine.database().EstimateDiskUsage(span.Start, span.End)
 	if err != nil {
 		return 0
 	}
@@ -56,7 +56,7 @@ func (s *Store) historyTableBytes() int64 {
 // returns how many bytes below the watermark writes may still use, because discarding the log will
 // free that much. The caller holds g.mu.
 func (g *spaceGuard) fitHistory(headroom int64) (credit int64) {
-	l, tables := &g.s.history, g.s.historyTableBytes()
+	l, tables := &g.s.history, g.s.history.tableBytes()
 	// The log may use half of the available space. The rest is for entries that await compaction.
 	l.spaceLimit.Store(max((headroom+tables)/2, minCompactBytes))
 	l.wakeNearLimit()
@@ -83,7 +83,7 @@ func (s *Store) reclaimHistory(ctx context.Context, reason trimReason) error {
 		return fmt.Errorf("%w: %d KiB must be free to discard the version log", ErrDiskFull, discardMinFreeBytes>>10)
 	}
 	before := s.db.Metrics().Flush.AsIngestCount
-	if err := s.unlessFailed(func() error { return s.discardHistory(reason) }); err != nil {
+	if err := s.unlessFailed(func() error { return s.history.discard(reason) }); err != nil {
 		return err
 	}
 	// If a memtable holds entries, pebble queues the removal behind its flush.
@@ -104,30 +104,18 @@ func (s *Store) reclaimHistory(ctx context.Context, reason trimReason) error {
 	return nil
 }
 
-// discardHistory removes the version logs of all keyspaces.
-func (s *Store) discardHistory(reason trimReason) (err error) {
-	l := &s.history
+// discard removes the version logs of all keyspaces.
+func (l *versionLog) discard(reason trimReason) error {
 	l.trimMu.Lock()
 	defer l.trimMu.Unlock()
-	s.commitMu.Lock()
-	defer s.commitMu.Unlock()
-	if err := s.failure(); err != nil {
-		return err
-	}
-	defer s.failOnPanic(&err)
-	// The journal gets the equivalent range deletion, so that a replay does not restore entries.
-	b, span := s.db.NewBatch(), historySpan()
-	defer closeBatch(b)
-	if err := b.DeleteRange(span.Start, span.End, nil); err != nil {
+	err := l.engine.excise(historySpan(), func() {
+		l.log.Warn("discarded the version log", "reason", reason.String(), "bytes", l.bytes.Load())
+		for _, q := range l.queues() {
+			l.removed(q.keyspace, q.end, q.oldestMs, reason)
+		}
+	})
+	if err != nil {
 		return fmt.Errorf("store: discarding the version log: %w", err)
-	}
-	if err := s.db.Excise(context.Background(), span); err != nil {
-		return fmt.Errorf("store: discarding the version log: %w", err)
-	}
-	s.journal.Append(b.Repr())
-	s.log.Warn("discarded the version log", "dir", s.dir, "reason", reason.String(), "bytes", l.bytes.Load())
-	for _, q := range l.queues() {
-		l.removed(q.keyspace, q.end, q.oldestMs, reason)
 	}
 	return nil
 }

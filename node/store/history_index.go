@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -20,7 +21,7 @@ const (
 	fallbackHistoryBytes = 1 << 30
 )
 
-// versionLog is the in-memory state of the version log.
+// versionLog stores superseded versions, from which merges take their ancestors.
 //
 // Entries are keyed by dot, so each keyspace also has an age index: a queue with one record for each
 // batch that logged something. Records get their positions under the commit lock. A crash therefore
@@ -28,6 +29,12 @@ const (
 //
 // A dot that is logged twice is counted twice, and removed with its first record.
 type versionLog struct {
+	engine engine
+	now    func() time.Time
+	log    *slog.Logger
+	// corruptEntries counts the entries that could not be decoded.
+	corruptEntries *atomic.Uint64
+
 	maxAge   time.Duration
 	maxBytes int64
 	// bytes is the size of all queues.
@@ -58,34 +65,34 @@ type ageQueue struct {
 
 func (q ageQueue) empty() bool { return q.start == q.end }
 
-func (l *versionLog) init(o Options) {
+func (l *versionLog) init(o Options, e engine, corruptEntries *atomic.Uint64) {
+	l.engine, l.now, l.log, l.corruptEntries = e, o.Now, o.Logger.With("dir", o.Dir), corruptEntries
 	l.maxAge, l.maxBytes = o.HistoryAge, o.HistoryBytes
 	l.spaceLimit.Store(math.MaxInt64)
 	l.wake = make(chan struct{}, 1)
 	l.mu.queues = make(map[uint64]ageQueue)
 }
 
-// openHistory restores the state of the version log.
-func (s *Store) openHistory() error {
-	l := &s.history
+// open restores the state of the version log.
+func (l *versionLog) open(diskSpace func() (free, total uint64, err error)) error {
 	if l.maxBytes <= 0 {
 		l.maxBytes = fallbackHistoryBytes
-		if _, total, err := s.DiskSpace(); err == nil && total > 0 {
+		if _, total, err := diskSpace(); err == nil && total > 0 {
 			l.maxBytes = int64(total / historyDiskShare)
 		}
 	}
-	err := s.loadAgeQueues()
+	err := l.loadAgeQueues()
 	if isCorruption(err) {
-		return s.discardHistory(trimCorrupt)
+		return l.discard(trimCorrupt)
 	}
 	return err
 }
 
 // loadAgeQueues restores the bounds and size of each keyspace's version log from the first and last
 // record of its age index.
-func (s *Store) loadAgeQueues() (err error) {
+func (l *versionLog) loadAgeQueues() (err error) {
 	span := historySpan()
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})
+	it, err := l.engine.database().NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})
 	if err != nil {
 		return err
 	}
@@ -102,8 +109,8 @@ func (s *Store) loadAgeQueues() (err error) {
 		if err != nil {
 			return err
 		}
-		s.history.mu.queues[first.Keyspace] = ageQueue{first.Keyspace, first.Start, last.End(), first.TimeMs}
-		s.history.bytes.Add(int64(last.End().Bytes - first.Start.Bytes))
+		l.mu.queues[first.Keyspace] = ageQueue{first.Keyspace, first.Start, last.End(), first.TimeMs}
+		l.bytes.Add(int64(last.End().Bytes - first.Start.Bytes))
 		ok = it.SeekGE(record.Successor(record.AppendHistoryScope(nil, first.Keyspace)))
 	}
 	return nil
@@ -195,11 +202,12 @@ type HistoryStats struct {
 }
 
 // HistoryStats returns the current figures without reading the disk.
-func (s *Store) HistoryStats() HistoryStats {
-	l := &s.history
+func (s *Store) HistoryStats() HistoryStats { return s.history.stats() }
+
+func (l *versionLog) stats() HistoryStats {
 	stats := HistoryStats{Bytes: l.bytes.Load(), LimitBytes: l.limit(), Trimmed: make(map[string]uint64)}
 	for _, q := range l.queues() {
-		stats.OldestAge = max(stats.OldestAge, entryAge(s.now(), q.oldestMs))
+		stats.OldestAge = max(stats.OldestAge, entryAge(l.now(), q.oldestMs))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -119,24 +119,23 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 	case s.pressure.high.Load(), s.space != nil && s.space.free.Load() <= s.space.critical:
 		return false, nil // deletions are writes too
 	}
-	return s.trimOldest()
+	return s.history.trimOldest()
 }
 
-// enforceHistoryLimit makes a writer trim one batch if the background job has fallen behind. The
+// enforceLimit makes a writer trim one batch if the background job has fallen behind. The
 // caller holds no locks.
-func (s *Store) enforceHistoryLimit() {
-	if s.history.bytes.Load() > s.history.maxBytes {
-		_, _ = s.trimOldest() // must not fail the write; the job retries and reports the error
+func (l *versionLog) enforceLimit() {
+	if l.bytes.Load() > l.maxBytes {
+		_, _ = l.trimOldest() // must not fail the write; the job retries and reports the error
 	}
 }
 
 // trimOldest removes one batch of the oldest entries if the version log exceeds its age or size
 // limit. It reports whether there was anything to trim.
-func (s *Store) trimOldest() (bool, error) {
-	l := &s.history
+func (l *versionLog) trimOldest() (bool, error) {
 	l.trimMu.Lock()
 	defer l.trimMu.Unlock()
-	queues, now := l.queues(), s.now()
+	queues, now := l.queues(), l.now()
 	if len(queues) == 0 || l.corrupt.Load() {
 		return false, nil
 	}
@@ -145,7 +144,7 @@ func (s *Store) trimOldest() (bool, error) {
 	})
 	q, limit := queues[0], l.limit()
 	if l.maxAge > 0 && entryAge(now, q.oldestMs) > l.maxAge {
-		return true, s.trimQueue(q, trimAge, func(a record.AgeRecord) bool { return entryAge(now, a.TimeMs) > l.maxAge })
+		return true, l.trimQueue(q, trimAge, func(a record.AgeRecord) bool { return entryAge(now, a.TimeMs) > l.maxAge })
 	}
 	excess := l.bytes.Load() - (limit - 2*trimSlack(limit))
 	if excess <= 0 {
@@ -158,18 +157,18 @@ func (s *Store) trimOldest() (bool, error) {
 	if len(queues) > 1 {
 		minAge = entryAge(now, queues[1].oldestMs) - trimOrderTolerance
 	}
-	return true, s.trimQueue(q, reason, func(a record.AgeRecord) bool {
+	return true, l.trimQueue(q, reason, func(a record.AgeRecord) bool {
 		return a.Start.Bytes-q.start.Bytes < uint64(excess) && entryAge(now, a.TimeMs) >= minAge
 	})
 }
 
 // trimQueue removes one batch of due records, with their entries, from the front of q. The caller
 // holds trimMu.
-func (s *Store) trimQueue(q ageQueue, reason trimReason, due func(record.AgeRecord) bool) error {
-	b := s.db.NewBatch()
+func (l *versionLog) trimQueue(q ageQueue, reason trimReason, due func(record.AgeRecord) bool) error {
+	b := l.engine.database().NewBatch()
 	start, oldestMs := q.end, q.oldestMs
 	lower, upper := record.AgeKey(q.keyspace, q.start.Bytes), record.AgeKey(q.keyspace, q.end.Bytes)
-	err := s.each(lower, upper, func(it *pebble.Iterator) (bool, error) {
+	err := l.engine.each(lower, upper, func(it *pebble.Iterator) (bool, error) {
 		a, err := ageRecordAt(it)
 		if err != nil {
 			return false, err
@@ -182,14 +181,14 @@ func (s *Store) trimQueue(q ageQueue, reason trimReason, due func(record.AgeReco
 		return true, errors.Join(deleteEntries(b, a), b.Delete(it.Key(), nil))
 	})
 	if isCorruption(err) {
-		s.history.markCorrupt()
+		l.markCorrupt()
 		return nil
 	}
 	if err == nil {
-		err = s.commit(b)
+		err = l.engine.commit(b)
 	}
 	if err == nil {
-		s.history.removed(q.keyspace, start, oldestMs, reason)
+		l.removed(q.keyspace, start, oldestMs, reason)
 	}
 	return err
 }
@@ -208,20 +207,19 @@ func deleteEntries(b *pebble.Batch, a record.AgeRecord) error {
 	return nil
 }
 
-// dropHistory removes the version log of a keyspace. It does not wait for a sync.
-func (s *Store) dropHistory(keyspace uint64) error {
-	l := &s.history
+// drop removes the version log of a keyspace. It does not wait for a sync.
+func (l *versionLog) drop(keyspace uint64) error {
 	l.trimMu.Lock()
 	defer l.trimMu.Unlock()
 	q := l.queue(keyspace)
 	if q.empty() {
 		return nil
 	}
-	b, scope := s.db.NewBatch(), record.AppendHistoryScope(nil, keyspace)
+	b, scope := l.engine.database().NewBatch(), record.AppendHistoryScope(nil, keyspace)
 	if err := b.DeleteRange(scope, record.Successor(scope), nil); err != nil {
 		return fmt.Errorf("store: dropping the version log of keyspace %016x: %w", keyspace, err)
 	}
-	err := s.commit(b)
+	err := l.engine.commit(b)
 	if err == nil {
 		l.removed(keyspace, q.end, q.oldestMs, trimDropped)
 	}

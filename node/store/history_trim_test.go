@@ -142,7 +142,7 @@ func TestHistorySizeSurvivesCrashes(t *testing.T) {
 				must(t, s.DropKeyspaces([]uint64{keyspace}))
 				wantHistory(t, s, keyspace, nil)
 			case 1:
-				must(t, s.discardHistory(trimDiskSpace))
+				must(t, s.history.discard(trimDiskSpace))
 			case 2, 3:
 				must(t, s.trimHistory(t.Context()))
 			case 4, 5, 6:

@@ -30,7 +30,9 @@ func (n *fakeNode) Repaired() bool                { return n.repaired }
 func (n *fakeNode) CountLost(uint64) (int, error) { return n.lost, nil }
 func (n *fakeNode) RefillBlockers() []string      { return n.blockers }
 
-func (n *fakeNode) Responding(id string) bool { return !strings.Contains(strings.Join(n.down, " "), id) }
+func (n *fakeNode) Responding(id string) bool {
+	return !strings.Contains(strings.Join(n.down, " "), id)
+}
 
 func (n *fakeNode) reporter(t *testing.T, r config.Replication) *Reporter {
 	file := config.Builtin(t.TempDir())

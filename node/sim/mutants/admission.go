@@ -3,52 +3,47 @@ package mutants
 // admission returns at least one mutant for each rule of admitting clusters, disks and processes.
 func admission() []Mutant {
 	const (
-		decide   = "node/internal/admit/decide.go"
-		status   = "node/internal/admit/status.go"
-		vote     = "node/internal/admit/vote.go"
-		setAside = "node/membership/setaside.go"
-
 		isolated = "nothing crosses between clusters"
 		reported = "a suspect node is quarantined and reports the reason"
 		heals    = "a lost disk needs no operator"
 	)
 	return []Mutant{
 		guarded("foreign-cluster-merges", "clusters with the same file are one cluster", isolated,
-			or("node/cluster/lineage.go", "!overlap")),
+			always("node/cluster.Lineage.SameCluster", "overlap#2")),
 		guarded("partial-cluster-stays", "a wiped node keeps the cluster that it founded alone", heals,
-			or(decide, "!a.Cluster.Partial")),
+			always("node/internal/admit.abandonsCluster", "Partial")),
 		guarded("any-cluster-adopted", "an empty node picks one of two clusters", reported,
-			unless(status, "established(k.Cluster)")),
+			never("node/internal/admit.Controller.chooseSource", "established")),
 		guarded("pinned-node-founds", "an empty node founds a cluster despite cluster_id", reported,
-			unless(status, `c.opts.File.ID != ""`)),
+			never("node/internal/admit.Controller.chooseSource", "File")),
 		guarded("outvoted-node-serves", "a node of another cluster keeps serving", reported,
-			unless(vote, "len(a.nodes) > len(b.nodes)")),
+			never("node/internal/admit.outweighs", "nodes")),
 		guarded("old-disk-outvotes", "one old disk quarantines a new cluster's majority", reported,
-			or(vote, "!b.hasMajority(a)")),
+			always("node/internal/admit.outweighs", "hasMajority")),
 		guarded("restore-ignored", "a restored cluster accepts disks of the original", lost,
-			unless("node/internal/admit/controller.go", "o.Disk.Restored()")),
+			never("node/internal/admit.Open", "Restored")),
 		guarded("copy-dials-original", "a copy dials the addresses on its disk", isolated,
-			or("node/internal/admit/addresses.go", "c.mu.local.Distrusted[id] != m.Peer")),
+			always("node/internal/admit.Controller.candidates", "Distrusted")),
 		guarded("duplicate-admitted", "a second process replaces one that still answers", reported,
-			or("node/internal/admit/greet.go", "!c.opts.State.Reachable(h.Node)")),
+			always("node/internal/admit.Controller.findOtherProcess", "Reachable")),
 		guarded("duplicate-forgotten", "a clone takes over after a restart", reported,
-			unless(status, `c.mu.local.DuplicateOf != ""`)),
+			never("node/internal/admit.Controller.findQuarantine", "DuplicateOf")),
 		guarded("old-copy-takes-over", "a snapshot is admitted at any address", reported,
-			unless(decide, "!slices.Contains(b.Peer.Addresses, a.Address)")),
+			never("node/internal/admit.checkProcess", "Contains")),
 		guarded("any-disk-fits", "a node runs on the disk of another member", reported,
-			unless(decide, "a.Owner != a.Node")),
+			never("node/internal/admit.checkDiskOwner", "Owner")),
 		guarded("removed-disk-taken", "a removed node comes back with its old disk", reported,
-			unless(decide, "a.Life < member.Life")),
+			never("node/internal/admit.checkDiskOwner", "Life")),
 		guarded("snapshot-reuses-dots", "a snapshot that starts alone keeps its incarnation", lost,
-			unless("node/internal/admit/run.go", "c.opts.Disk.Resumed()")),
+			never("node/internal/admit.Controller.endSurvey", "Resumed")),
 		guarded("horizon-stays", "a disk from before garbage collection is admitted", returns,
-			unless("node/repair/settle.go", "r.mayCollect(keys)")),
+			never("node/repair.collector.settleRound", "mayCollect")),
 		guarded("snapshot-admits-snapshot", "a snapshot decides on the age of an older one", reported,
-			unless(decide, "!b.MetAll")),
+			never("node/internal/admit.checkDiskAge", "MetAll")),
 		guarded("foreign-data-discarded", "join sets a foreign database aside without --discard-data", reported,
-			unless(setAside, "db.Foreign")),
+			never("node/membership.Mover.planSetAside", "Foreign")),
 		guarded("last-copy-set-aside", "join sets the last copy of a partition aside", reported,
-			unless(setAside, "c.LostPartitions > 0")),
+			never("node/membership.Mover.planSetAside", "LostPartitions")),
 	}
 }
 

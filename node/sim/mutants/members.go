@@ -3,28 +3,25 @@ package mutants
 // membershipCommands returns a mutant for each rule of removing members and cancelling changes.
 func membershipCommands() []Mutant {
 	const (
-		copies = "node/membership/copies.go"
-		cancel = "node/cluster/cancel.go"
-
 		reversible = "an unfinished membership change can be cancelled"
 	)
 	return []Mutant{
 		guarded("running-node-removed", "remove accepts a running owner", lost,
-			unless(copies, "m.ID != s.lost")),
+			never("node/membership.survey.checkRemoval", "lost")),
 		guarded("only-own-probe", "a node counts as lost although other members reach it", lost,
-			unless("node/membership/survey.go", "r.Reached")),
+			never("node/membership.Mover.survey", "Reached")),
 		guarded("last-copy-removed", "remove leaves no copy without --accept-data-loss", lost,
-			unless(copies, "c.LostPartitions > 0")),
+			never("node/membership.survey.checkRemoval", "LostPartitions")),
 		guarded("new-owners-counted", "replicas that are being filled count as copies", lost,
-			before(copies, "left := s.complete(v, q.Owners)", "q.Owners = v.Owners(p, ks)")),
+			before("node/membership.survey.copiesLeft", "complete", "q.Owners = v.Owners(p, ks)")),
 		guarded("empty-disk-counted", "a new disk counts as a copy before it is filled", lost,
-			unless(copies, "v.ChangedDisk(id)")),
+			never("node/membership.survey.complete", "ChangedDisk")),
 		guarded("half-cancelled", "the old node still leaves after its replacement was cancelled", reversible,
-			unless(cancel, "old.Status == Leaving")),
+			never("node/cluster.change.cancelJoin", "Leaving#1")),
 		guarded("cancel-toggles", "a second cancel resumes the join", reversible,
-			unless(cancel, "m.Status == Leaving && m.Cancelled")),
+			never("node/cluster.Member.joiner", "Cancelled")),
 		guarded("reused-id-trusted", "an empty node that reuses an ID skips recovery", strict,
-			before("node/repair/refill.go", "r.refill.requested.Add(1)", "return"),
-			unless("node/repair/refill.go", "!found && len(r.opts.Trees.Trees()) == 0")),
+			before("node/repair.Repairer.Recover", "Add", "return"),
+			never("node/repair.Repairer.loadRefill", "Trees")),
 	}
 }

@@ -6,17 +6,7 @@
 // selects the active one.
 package mutants
 
-import (
-	"encoding/json"
-	"errors"
-	"fmt"
-	"go/parser"
-	"go/token"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Mutant is one broken variant.
 type Mutant struct {
@@ -24,15 +14,12 @@ type Mutant struct {
 	Name string
 	// Rule describes the injected bug, and Promise the guarantee that it should violate.
 	Rule, Promise string
-	// Edits are the source changes. Each is guarded by mutant.On(Name).
-	Edits []Edit
+	Edits         []Edit
 }
 
-// Edit replaces text that occurs exactly once in a file of this module.
-type Edit struct {
-	// File is relative to the root of the module.
-	File     string
-	Old, New string
+// guarded returns a mutant whose edits take effect only while it is active.
+func guarded(name, rule, promise string, edits ...Edit) Mutant {
+	return Mutant{name, rule, promise, edits}
 }
 
 // All returns all mutants.
@@ -173,93 +160,4 @@ func Drills() map[string]string {
 		"bundle-value-used":          "writes-from-other-side",
 		"operation-on-awaited-write": "operation-meets-deferred-write",
 	}
-}
-
-// guestEdit makes the guest select its mutant from the environment. Tests call mutant.Choose
-// directly.
-func guestEdit() Edit {
-	return Edit{
-		File: "node/sim/guest/main.go",
-		Old:  "func main() {\n",
-		New:  "func main() {\n\tmutant.Choose(os.Getenv(Variable))\n",
-	}
-}
-
-// Variable is the environment variable that names the active mutant.
-const Variable = "DYNAMO_MUTANT"
-
-// Overlay writes changed copies of the sources under root to dir, and returns the file for go build
-// -overlay.
-func Overlay(root, dir string) (string, error) {
-	root, err := filepath.Abs(root)
-	if err != nil {
-		return "", err
-	}
-	if dir, err = filepath.Abs(dir); err != nil {
-		return "", err
-	}
-	guest := guestEdit()
-	guest.New = strings.ReplaceAll(guest.New, "Variable", fmt.Sprintf("%q", Variable))
-	sources := map[string]string{}
-	var errs []error
-	for _, m := range append(All(), Mutant{Name: "guest selection", Edits: []Edit{guest}}) {
-		for _, e := range m.Edits {
-			if err := e.apply(root, sources); err != nil {
-				errs = append(errs, fmt.Errorf("mutant %s: %w", m.Name, err))
-			}
-		}
-	}
-	if len(errs) > 0 {
-		return "", errors.Join(errs...)
-	}
-	overlay := struct{ Replace map[string]string }{map[string]string{}}
-	for file, text := range sources {
-		text, err := addMutantImport(text)
-		if err != nil {
-			return "", fmt.Errorf("%s: %w", file, err)
-		}
-		copied := filepath.Join(dir, strings.ReplaceAll(file, "/", "_"))
-		if err := os.WriteFile(copied, []byte(text), 0o600); err != nil {
-			return "", err
-		}
-		overlay.Replace[filepath.Join(root, file)] = copied
-	}
-	b, err := json.Marshal(overlay)
-	if err != nil {
-		return "", err
-	}
-	out := filepath.Join(dir, "overlay.json")
-	return out, os.WriteFile(out, b, 0o600)
-}
-
-// addMutantImport imports package mutant if text uses it. The import shares the line of the package
-// clause, to preserve line numbers.
-func addMutantImport(text string) (string, error) {
-	if !strings.Contains(text, "mutant.") {
-		return text, nil
-	}
-	fset := token.NewFileSet()
-	f, err := parser.ParseFile(fset, "", text, parser.PackageClauseOnly)
-	if err != nil {
-		return "", err
-	}
-	at := fset.Position(f.Name.End()).Offset
-	return text[:at] + `; import "dynamo/node/sim/mutants/mutant"` + text[at:], nil
-}
-
-// apply applies the edit to sources, on top of earlier edits to the same file.
-func (e Edit) apply(root string, sources map[string]string) error {
-	text, ok := sources[e.File]
-	if !ok {
-		b, err := os.ReadFile(filepath.Join(root, e.File))
-		if err != nil {
-			return err
-		}
-		text = string(b)
-	}
-	if n := strings.Count(text, e.Old); n != 1 {
-		return fmt.Errorf("%s contains this text %d times, want once:\n%s", e.File, n, e.Old)
-	}
-	sources[e.File] = strings.Replace(text, e.Old, e.New, 1)
-	return nil
 }

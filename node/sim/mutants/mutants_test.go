@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"dynamo/node/sim/drill"
@@ -97,7 +96,7 @@ func (p *overlayImporter) Import(path string) (*types.Package, error) {
 	return p.compiled.Import(path)
 }
 
-// TestTable checks that every mutant has a unique name and a guard, and that its drill or script
+// TestTable checks that every mutant has a unique name and an edit, and that its drill or script
 // exists.
 func TestTable(t *testing.T) {
 	seen := map[string]bool{}
@@ -106,12 +105,8 @@ func TestTable(t *testing.T) {
 			t.Errorf("duplicate mutant %s", m.Name)
 		}
 		seen[m.Name] = true
-		guarded := false
-		for _, e := range m.Edits {
-			guarded = guarded || strings.Contains(e.New, `mutant.On("`+m.Name+`")`)
-		}
-		if !guarded || m.Rule == "" || m.Promise == "" {
-			t.Errorf("%s: no guard, no rule or no promise", m.Name)
+		if len(m.Edits) == 0 || m.Rule == "" || m.Promise == "" {
+			t.Errorf("%s: no edit, no rule or no promise", m.Name)
 		}
 	}
 	for name, drillName := range mutants.Drills() {
