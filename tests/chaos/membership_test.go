@@ -16,6 +16,14 @@ func (c *cluster) members() []*server {
 	return slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool { return s.outside.Load() })
 }
 
+// hosts returns the HTTP addresses of the members.
+func (c *cluster) hosts() (all []string) {
+	for _, s := range c.members() {
+		all = append(all, s.HTTP)
+	}
+	return all
+}
+
 func (c *cluster) randomMember(r *rand.Rand) *server {
 	members := c.members()
 	return members[r.IntN(len(members))]

@@ -20,15 +20,21 @@ type orders struct {
 	hosts func() []string
 }
 
-// newOrders creates the keyspace and the workload. hosts returns the HTTP addresses of the members.
-func newOrders(t testing.TB, c *testcluster.Cluster, hosts func() []string, keyspace string, o oracle.Options) orders {
-	t.Helper()
-	transport := &http.Transport{MaxIdleConnsPerHost: o.Clients}
+// newTransport returns a transport for the workloads that the simulator shares. They always use
+// http:// URLs.
+func newTransport(t testing.TB, c *testcluster.Cluster, clients int) *http.Transport {
+	transport := &http.Transport{MaxIdleConnsPerHost: clients}
 	if c.TLS != nil {
-		// The workload always uses http:// URLs.
 		transport.DialContext = (&tls.Dialer{Config: c.TLS}).DialContext
 	}
 	t.Cleanup(transport.CloseIdleConnections)
+	return transport
+}
+
+// newOrders creates the keyspace and the workload. hosts returns the HTTP addresses of the members.
+func newOrders(t testing.TB, c *testcluster.Cluster, hosts func() []string, keyspace string, o oracle.Options) orders {
+	t.Helper()
+	transport := newTransport(t, c, o.Clients)
 	if err := oracle.Setup(t.Context(), transport, hosts(), keyspace); err != nil {
 		t.Fatal(err)
 	}
@@ -48,13 +54,7 @@ func (o orders) check(ctx context.Context) {
 func newBusyKey(r *run) orders {
 	keyspace := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"keep", "refuse"}[r.seed%2])
 	r.keyspaces, r.watched = append(r.keyspaces, oracle.Keyspace), append(r.watched, oracle.Keyspace)
-	hosts := func() (all []string) {
-		for _, s := range r.c.members() {
-			all = append(all, s.HTTP)
-		}
-		return all
-	}
-	return newOrders(r.t, r.c.Cluster, hosts, keyspace, oracle.Options{
+	return newOrders(r.t, r.c.Cluster, r.c.hosts, keyspace, oracle.Options{
 		Seed: r.seed, Clients: 16, Think: 100 * time.Millisecond, TTL: 8 * time.Second, Elapsed: r.since,
 		Healthy:   func() bool { return false },
 		Violation: func(promise, detail string) { r.violation("%s: %s", promise, detail) },

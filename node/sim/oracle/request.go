@@ -27,6 +27,8 @@ type Request struct {
 	Body        []byte
 	// TTL, if set, is sent as X-Dynamo-TTL.
 	TTL string
+	// IfMatch and IfNoneMatch, if set, are sent as the headers of those names.
+	IfMatch, IfNoneMatch string
 }
 
 // Response is an HTTP response or a line of a batch response. It is declared here from the
@@ -48,6 +50,8 @@ type Response struct {
 	Code        string `json:"code"`
 	Detail      string `json:"detail"`
 	MaybeStored bool   `json:"maybe_stored"`
+	ETag        string `json:"etag"`
+	Replayed    bool   `json:"replayed"`
 }
 
 // String returns the status and the error, if any.
@@ -55,6 +59,12 @@ func (r Response) String() string {
 	s := strings.TrimSpace(fmt.Sprintf("%d %s%s %s", r.Status, r.Code, r.ResolverError, r.Detail+r.ResolverMessage))
 	if r.Deferred > 0 {
 		s += fmt.Sprintf(" (%d deferred)", r.Deferred)
+	}
+	if r.Replayed {
+		s += " (replayed)"
+	}
+	if r.MaybeStored {
+		s += " (maybe stored)"
 	}
 	return s
 }
@@ -83,14 +93,13 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 	if q.Body != nil {
 		req.Header.Set("Content-Type", cmp.Or(q.ContentType, "application/json"))
 	}
-	if q.Context != "" {
-		req.Header.Set("X-Dynamo-Context", q.Context)
-	}
-	if q.IdempotencyKey != "" {
-		req.Header.Set("Idempotency-Key", q.IdempotencyKey)
-	}
-	if q.TTL != "" {
-		req.Header.Set("X-Dynamo-TTL", q.TTL)
+	for name, value := range map[string]string{
+		"X-Dynamo-Context": q.Context, "Idempotency-Key": q.IdempotencyKey, "X-Dynamo-TTL": q.TTL,
+		"If-Match": q.IfMatch, "If-None-Match": q.IfNoneMatch,
+	} {
+		if value != "" {
+			req.Header.Set(name, value)
+		}
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
@@ -101,6 +110,7 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 	r := Response{
 		Status: resp.StatusCode, Context: resp.Header.Get("X-Dynamo-Context"),
 		Inexact: resp.Header.Get("X-Dynamo-Inexact"), ResolverError: resp.Header.Get("X-Dynamo-Resolver-Error"),
+		ETag: resp.Header.Get("ETag"), Replayed: resp.Header.Get("Idempotent-Replayed") == "true",
 	}
 	if count := resp.Header.Get("X-Dynamo-Deferred"); count != "" {
 		if r.Deferred, err = strconv.Atoi(count); err != nil || r.Deferred < 1 {

@@ -75,6 +75,9 @@ func (r *run) check(ctx context.Context) error {
 	if r.orders != nil {
 		r.orders.Finish(ctx, r.memberIDs(), 500*time.Millisecond)
 	}
+	if r.conditions != nil {
+		r.conditions.Finish(ctx)
+	}
 	r.checkMirror(ctx)
 	r.attachTimelines(ctx)
 	return ctx.Err()

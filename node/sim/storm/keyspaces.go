@@ -56,6 +56,11 @@ func (r *run) prepareKeyspaces(ctx context.Context) error {
 			return err
 		}
 	}
+	if keyspace := drawConditions(r.plan); keyspace != "" {
+		if err := r.prepareConditions(ctx, keyspace); err != nil {
+			return err
+		}
+	}
 	if !r.hasKeyspace(fleeting) {
 		return nil
 	}
@@ -152,15 +157,21 @@ func (r *run) resize(ctx context.Context, n int) {
 	}
 	n = min(n, r.replicationFactor())
 	r.watcher.Scan()
+	var keyspaces []string
+	for _, w := range r.workloads {
+		if w.keyspace != fleeting {
+			keyspaces = append(keyspaces, w.keyspace)
+		}
+	}
+	if r.conditions != nil {
+		keyspaces = append(keyspaces, drawConditions(r.plan))
+	}
 	r.members.requests.Go(func() {
-		for _, w := range r.workloads {
-			if w.keyspace == fleeting {
-				continue
-			}
+		for _, keyspace := range keyspaces {
 			ctx, cancel := context.WithTimeout(ctx, adminTimeout)
-			_, _, err := at.Keyspaces().PutKeyspace(ctx, w.keyspace, schema.KeyspaceChange{N: &n})
+			_, _, err := at.Keyspaces().PutKeyspace(ctx, keyspace, schema.KeyspaceChange{N: &n})
 			cancel()
-			r.logf("resize %s to n=%d: %v", w.keyspace, n, err)
+			r.logf("resize %s to n=%d: %v", keyspace, n, err)
 		}
 	})
 }

@@ -240,6 +240,9 @@ func (r *run) loseReplica(ctx context.Context, f plan.Fault, i int) error {
 	if r.orders != nil {
 		defer r.orders.Pause()()
 	}
+	if r.conditions != nil {
+		defer r.conditions.Pause()()
+	}
 	if err := r.converge(ctx); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/sim/history"
+	"dynamo/node/sim/linear"
 	"dynamo/node/sim/plan"
 )
 
@@ -20,10 +21,10 @@ const maxSessionTTL, sweepInterval = 3 * time.Second, 5 * time.Second
 
 // timeToExpire returns how long after the last write the replicas may still drop values.
 func (r *run) timeToExpire() time.Duration {
-	if !r.hasKeyspace(sessions) {
+	if !r.hasKeyspace(sessions) && r.conditions == nil {
 		return 0
 	}
-	return maxSessionTTL + sweepInterval
+	return max(maxSessionTTL, linear.LeaseTTL) + sweepInterval
 }
 
 // drawsSessions reports whether a run has expiring values. Wrong clocks may delay an expiry beyond

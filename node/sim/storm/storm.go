@@ -20,6 +20,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
+	"dynamo/node/sim/linear"
 	"dynamo/node/sim/mirror"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
@@ -125,6 +126,10 @@ type run struct {
 	workloads     []workload
 	// orders is nil unless the run has that keyspace.
 	orders *oracle.Workload
+	// conditions is nil unless the run checks conditional writes.
+	conditions *linear.Workload
+	// distant is set if the zones are far apart.
+	distant bool
 	// mirror is nil unless the run watches a keyspace.
 	mirror *mirror.Mirror
 	// faulty is set when the first fault begins.
@@ -215,6 +220,9 @@ func (r *run) newWatcher() *watch.Watcher {
 		o.Keyspaces = append(o.Keyspaces, watch.Keyspace{
 			Name: w.keyspace, LWW: w.policy == config.PolicyLWW, Merged: w.resolver != "" && w.keyspace != user, Fleeting: w.keyspace == fleeting,
 		})
+	}
+	if keyspace := drawConditions(r.plan); keyspace != "" {
+		o.Keyspaces = append(o.Keyspaces, watch.Keyspace{Name: keyspace, LWW: keyspace == linear.LWW, Merged: keyspace == linear.Exact})
 	}
 	o.Now = r.opts.Now
 	return watch.New(o)
@@ -383,6 +391,12 @@ func (r *run) countOperations() {
 	if r.orders != nil {
 		s := r.orders.Stats()
 		r.report.Workloads[orders] = Counts{Keys: 1, Reads: s.Reads, Acked: s.Acknowledged, Unknown: s.Unknown, Refused: s.Refused, Verified: s.Acknowledged}
+	}
+	if r.conditions != nil {
+		s := r.conditions.Stats()
+		r.report.Workloads[drawConditions(r.plan)] = Counts{
+			Keys: s.Keys, Reads: s.Reads, Acked: s.Acknowledged, Unknown: s.Undecided, Refused: s.Rejected + s.Failed, Verified: s.Acknowledged,
+		}
 	}
 	for _, w := range r.report.Workloads {
 		r.report.Counts = r.report.plus(w)

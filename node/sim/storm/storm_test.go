@@ -19,13 +19,14 @@ import (
 )
 
 var (
-	seeds  = flag.Uint64("storm.seeds", 4, "how many plans are run")
-	first  = flag.Uint64("storm.first", 1000, "seed of the first plan")
-	length = flag.Duration("storm.length", 15*time.Second, "virtual duration of each plan")
-	kind   = flag.String("storm.kind", "", "restrict TestLongKinds to this kind of fault")
-	only   = flag.String("storm.only", "", "restrict TestStorm to these comma-separated kinds of fault")
-	busy   = flag.Bool("storm.busy", false, "skip the seeds of TestStorm that have no busy key")
-	trace  = flag.Bool("storm.trace", false, "print every line of the runs' logs")
+	seeds       = flag.Uint64("storm.seeds", 4, "how many plans are run")
+	first       = flag.Uint64("storm.first", 1000, "seed of the first plan")
+	length      = flag.Duration("storm.length", 15*time.Second, "virtual duration of each plan")
+	kind        = flag.String("storm.kind", "", "restrict TestLongKinds to this kind of fault")
+	only        = flag.String("storm.only", "", "restrict TestStorm to these comma-separated kinds of fault")
+	busy        = flag.Bool("storm.busy", false, "skip the seeds of TestStorm that have no busy key")
+	conditional = flag.Bool("storm.conditions", false, "skip the seeds of TestStorm that do not check conditional writes")
+	trace       = flag.Bool("storm.trace", false, "print every line of the runs' logs")
 )
 
 // TestStorm runs a few seeds natively, which allows the race detector. The order of simultaneous
@@ -43,7 +44,7 @@ func TestStorm(t *testing.T) {
 	idle := 0
 	for seed := *first; seed < *first+*seeds; seed++ {
 		p := plan.DrawOf(seed, 0, *length, kinds)
-		if *busy && !drawsOrders(p) {
+		if *busy && !drawsOrders(p) || *conditional && drawConditions(p) == "" {
 			continue
 		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
