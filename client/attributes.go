@@ -14,6 +14,7 @@ import (
 const (
 	HeaderTTL        = "X-Dynamo-TTL"
 	HeaderExpires    = "X-Dynamo-Expires"
+	HeaderKeep       = "X-Dynamo-Keep"
 	HeaderMetaPrefix = "X-Dynamo-Meta-"
 )
 
@@ -35,6 +36,9 @@ func (o CallOptions) setAttributes(h http.Header) {
 		h.Set(HeaderTTL, "0")
 	} else if o.TTL != 0 {
 		h.Set(HeaderTTL, schema.TTL(o.TTL).String())
+	}
+	if o.keep != "" {
+		h.Set(HeaderKeep, o.keep)
 	}
 	if o.Meta != nil {
 		for name, value := range *o.Meta {

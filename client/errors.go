@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"strings"
 
 	"dynamo/node/problem"
+	"dynamo/node/schema"
 )
 
 // Error is an error response from a node or a proxy.
@@ -77,9 +79,27 @@ func (e *UndecidedError) Unwrap() error { return e.Err }
 // IsStaleContext reports whether a write was refused with stale_context, so that the caller should
 // read the key again and redo its change. It is false if an earlier attempt of the same call may
 // have been stored, because the change could then count twice.
-func IsStaleContext(err error) bool {
+func IsStaleContext(err error) bool { return isRefusal(err, problem.StaleContext) }
+
+// IsPreconditionFailed reports whether the condition of a write did not hold. It is false if an
+// earlier attempt of the same call may have been stored, because that could be the cause.
+func IsPreconditionFailed(err error) bool { return isRefusal(err, problem.PreconditionFailed) }
+
+// IsIdempotencyKeyReused reports whether a write was refused because another request has used its
+// CallOptions.IdempotencyKey. It is false if an earlier attempt of the same call may have been stored.
+func IsIdempotencyKeyReused(err error) bool { return isRefusal(err, problem.IdempotencyKeyReused) }
+
+func isRefusal(err error, code problem.Code) bool {
 	e, ok := errors.AsType[*Error](err)
-	return ok && e.Code == string(problem.StaleContext) && !e.MaybeStored
+	return ok && e.Code == string(code) && !e.MaybeStored
+}
+
+// rulesOutEarlierAttempts reports whether a response is a 412 that also holds for all earlier attempts
+// with the same idempotency key. Only then does a 412 have an explicit "maybe_stored": false.
+func rulesOutEarlierAttempts(resp *Response) bool {
+	var p schema.Problem
+	return resp != nil && resp.Status == http.StatusPreconditionFailed &&
+		json.Unmarshal(resp.Body, &p) == nil && p.MaybeStored != nil && !*p.MaybeStored
 }
 
 // MaybeStored reports whether a write that returned the error err may have taken effect.

@@ -43,6 +43,12 @@ func newScript(t *testing.T, endpoints int, steps ...string) (*Client, *script) 
 			w.WriteHeader(http.StatusBadGateway)
 		case "stale_context", "conflict":
 			writeProblem(w, 409, Error{Status: 409, Code: step})
+		case "412", "final_412":
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusPreconditionFailed)
+			fmt.Fprintf(w, `{"code":"precondition_failed"%s}`, map[string]string{"final_412": `,"maybe_stored":false`}[step])
+		case "idempotency_key_reused":
+			writeProblem(w, 422, Error{Status: 422, Code: step})
 		default:
 			writeProblem(w, 503, Error{Status: 503, Code: step, MaybeStored: step == "quorum_unmet"})
 		}
@@ -69,6 +75,10 @@ func outcome(err error) string {
 		return "ok"
 	case IsStaleContext(err):
 		return "stale"
+	case IsPreconditionFailed(err):
+		return "lost"
+	case IsIdempotencyKeyReused(err):
+		return "reused"
 	case undecided:
 		return "undecided"
 	case MaybeStored(err):
@@ -101,6 +111,11 @@ func TestFailover(t *testing.T) {
 		{"apply", "quorum_unmet proxy disconnect history_unreachable silent ok", "ok"},
 		{"apply", "not_ready conflict", "failed"},
 		{"apply", "quorum_unmet not_ready conflict", "undecided"},
+		{"apply", "idempotency_key_reused", "reused"},
+		{"create", "quorum_unmet disconnect ok", "ok"},
+		{"create", "412", "lost"},
+		{"create", "quorum_unmet final_412", "lost"},
+		{"create", "quorum_unmet 412", "undecided"},
 	} {
 		t.Run(tc.call+"/"+tc.steps, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -116,6 +131,8 @@ func TestFailover(t *testing.T) {
 					_, err = c.Put(t.Context(), "ks", "k", nil, CallOptions{Context: "c", IdempotencyKey: "i"})
 				case "keyed delete without context":
 					_, err = c.Delete(t.Context(), "ks", "k", CallOptions{IdempotencyKey: "i"})
+				case "create":
+					_, err = c.Create(t.Context(), "ks", "k", nil, CallOptions{})
 				case "apply":
 					_, err = c.Apply(t.Context(), "ks", "k", nil, CallOptions{})
 				}

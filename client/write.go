@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -24,8 +25,13 @@ type Result struct {
 	Quorum string
 	// Expires is when the value expires, rounded down to a second, or zero if it never does.
 	Expires time.Time
-	// Value is the key after the write if CallOptions.ReturnValue was set, and nil otherwise.
+	// Value is the key after the write if CallOptions.ReturnValue was set. It is nil otherwise, and
+	// for a replay whose first result the cluster no longer has.
 	Value *Value
+	// ETag identifies the state that the write has left, for the next CompareAndSet.
+	ETag string
+	// Replayed is true if an earlier attempt with the same idempotency key had stored the write.
+	Replayed bool
 }
 
 // Put writes a value and returns the new context.
@@ -41,6 +47,23 @@ func (c *Client) PutWithResult(ctx context.Context, keyspace, key string, value 
 		err = ErrTTLIgnored
 	}
 	return r, err
+}
+
+// Create writes a value only if the key has none. Otherwise IsPreconditionFailed is true for the error.
+//
+// Like all conditional writes, Create generates an idempotency key unless o has one, and repeats an
+// attempt whose outcome is unknown for Options.RetryTimeout. If the outcome is still unknown, the
+// error is an *UndecidedError.
+func (c *Client) Create(ctx context.Context, keyspace, key string, value []byte, o CallOptions) (Result, error) {
+	return c.CompareAndSet(ctx, keyspace, key, "", value, o)
+}
+
+// CompareAndSet replaces a value only if the key still has the ETag of an earlier read or write.
+// Otherwise IsPreconditionFailed is true for the error. The empty ETag of a missing key requires that
+// the key has no value. It retries as Create does.
+func (c *Client) CompareAndSet(ctx context.Context, keyspace, key, etag string, value []byte, o CallOptions) (Result, error) {
+	o.IfMatch, o.IfNoneMatch = etag, etag == ""
+	return c.PutWithResult(ctx, keyspace, key, value, o)
 }
 
 // Delete deletes the versions that o.Context has seen, or without a context those that a quorum
@@ -60,8 +83,7 @@ func (c *Client) DeleteWithResult(ctx context.Context, keyspace, key string, o C
 // defines its format. The default content type is application/json.
 //
 // Apply generates an idempotency key unless o has one, and retries through all endpoints for
-// Options.RetryTimeout. If the outcome is then unknown, the error is an *UndecidedError. Up to 64
-// operations with generated idempotency keys run on one key at a time, and further ones wait.
+// Options.RetryTimeout. If the outcome is then unknown, the error is an *UndecidedError.
 func (c *Client) Apply(ctx context.Context, keyspace, key string, operation []byte, o CallOptions) (Result, error) {
 	o.ContentType = cmp.Or(o.ContentType, "application/json")
 	return c.operate(ctx, http.MethodPost, Path("kv", keyspace, key), operation, o)
@@ -93,17 +115,17 @@ func (c *Client) ApplyChange(ctx context.Context, keyspace, key string, base, va
 }
 
 // operate sends an operation, with a generated idempotency key if it has none.
-func (c *Client) operate(ctx context.Context, method, path string, body []byte, o CallOptions) (_ Result, err error) {
-	ctx, cancel := withCallTimeout(ctx, o.Timeout)
-	defer cancel()
-	if o.IdempotencyKey == "" {
-		var release func(retire bool)
-		if o.IdempotencyKey, release, err = c.names.acquire(ctx, path); err != nil {
-			return Result{}, err
-		}
-		defer func() { release(MaybeStored(err)) }()
+func (c *Client) operate(ctx context.Context, method, path string, body []byte, o CallOptions) (Result, error) {
+	if o.IdempotencyKey != "" {
+		return c.write(ctx, method, path, body, o)
 	}
-	return c.write(ctx, method, path, body, o)
+	key := c.keys.take()
+	o.IdempotencyKey = key.String()
+	r, err := c.write(ctx, method, path, body, o)
+	if !MaybeStored(err) {
+		c.keys.release(key)
+	}
+	return r, err
 }
 
 func (c *Client) write(ctx context.Context, method, path string, body []byte, o CallOptions) (Result, error) {
@@ -115,11 +137,14 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 		r.Query.Set("return", "value")
 		r.Header.Set("Accept", "application/json")
 	}
+	if o.IdempotencyKey == "" && o.conditional() {
+		o.IdempotencyKey = rand.Text()
+	}
 	if o.IdempotencyKey != "" {
 		r.Header.Set(HeaderIdempotencyKey, o.IdempotencyKey)
-		// The key makes an operation safe to retry. A PUT or DELETE also needs a causal context,
-		// because a node recognizes its retry by the context and the idempotency key together.
-		if method == http.MethodPost || method == http.MethodPatch || o.Context != "" {
+		// A PUT or DELETE also needs a context or a condition. Otherwise a retry that no node recognizes
+		// could replace later writes.
+		if method == http.MethodPost || method == http.MethodPatch || o.Context != "" || o.conditional() {
 			resp, err := c.retry(ctx, r, false)
 			return decodeResult(r, resp, err)
 		}
@@ -130,18 +155,22 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 
 // decodeResult converts the outcome of the write r.
 func decodeResult(r Request, resp *Response, err error) (Result, error) {
+	var value *Value
 	switch {
-	case r.Query.Has("return"):
+	case r.Query.Has("return") && (err != nil || resp.Status != http.StatusNoContent):
 		v, err := decodeValue(resp, err)
 		if err != nil {
 			return Result{}, err
 		}
-		return Result{Context: v.Context, Inexact: v.Inexact, Quorum: v.Quorum, Expires: v.Expires, Value: &v}, nil
+		value = &v
 	case err != nil:
 		return Result{}, err
 	case resp.Status >= http.StatusMultipleChoices:
 		return Result{}, &Error{Status: resp.Status}
 	}
 	h := resp.Header
-	return Result{Context: h.Get(HeaderContext), Inexact: h.Get(HeaderInexact), Quorum: h.Get(HeaderQuorum), Expires: expiresOf(h)}, nil
+	return Result{
+		Context: h.Get(HeaderContext), Inexact: h.Get(HeaderInexact), Quorum: h.Get(HeaderQuorum), Expires: expiresOf(h),
+		Value: value, ETag: h.Get("ETag"), Replayed: h.Get(HeaderReplayed) == "true",
+	}, nil
 }

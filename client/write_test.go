@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -61,25 +60,33 @@ func TestConcurrentOperationsUseDistinctNames(t *testing.T) {
 			running[name] = false
 			mu.Unlock()
 		})
+		const workers = 100
 		var wg sync.WaitGroup
-		for range 300 {
+		for range workers {
 			wg.Go(func() {
-				if _, err := c.Apply(t.Context(), "ks", "k", nil, CallOptions{}); err != nil {
-					t.Error(err)
+				for range 3 {
+					if _, err := c.Apply(t.Context(), "ks", "k", nil, CallOptions{}); err != nil {
+						t.Error(err)
+					}
 				}
 			})
 		}
-		synctest.Wait()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-		if _, err := c.Apply(ctx, "ks", "k", nil, CallOptions{}); !errors.Is(err, context.DeadlineExceeded) || MaybeStored(err) {
-			t.Errorf("timeout while waiting for a name: %v", err)
-		}
 		wg.Wait()
-		if len(count) != maxNames || len(c.names.keys) != 0 {
-			t.Errorf("%d names used, %d keys still tracked", len(count), len(c.names.keys))
+		if len(count) != workers {
+			t.Errorf("%d workers used %d names", workers, len(count))
 		}
 	})
+}
+
+func TestReplayWithoutValue(t *testing.T) {
+	c := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(HeaderReplayed, "true")
+		w.WriteHeader(http.StatusNoContent)
+	})
+	r, err := c.Apply(t.Context(), "ks", "k", nil, CallOptions{ReturnValue: true})
+	if err != nil || r.Value != nil || !r.Replayed {
+		t.Errorf("got %+v, %v", r, err)
+	}
 }
 
 func TestUndecidedOperationRetiresItsName(t *testing.T) {

@@ -25,6 +25,7 @@ type command struct {
 	TTL                            float64
 	Meta                           *client.Metadata
 	IfAbsent                       bool
+	IdempotencyKey                 string
 	// Context sends the context of the last get.
 	Context bool
 	// Merge makes an update start from the greatest sibling.
@@ -39,6 +40,7 @@ type goDriver struct {
 	t         *testing.T
 	client    *client.Client
 	context   string
+	etag      string
 	undecided *client.UndecidedError
 	calls     atomic.Int64
 	nextEvent func() (client.Event, error, bool)
@@ -90,7 +92,7 @@ func errorCode(err error) string {
 func (d *goDriver) run(ctx context.Context, cmd command, r result) (err error) {
 	o := client.CallOptions{
 		ContentType: cmd.Type, TTL: time.Duration(cmd.TTL * float64(time.Second)), Meta: cmd.Meta,
-		IfNoneMatch: cmd.IfAbsent, ReturnValue: cmd.Op != "put",
+		IfNoneMatch: cmd.IfAbsent, ReturnValue: cmd.Op != "put", IdempotencyKey: cmd.IdempotencyKey,
 	}
 	if cmd.Context {
 		o.Context = d.context
@@ -99,11 +101,15 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) (err error) {
 	switch value := []byte(cmd.Value); cmd.Op {
 	case "get":
 		v, err := d.client.Get(ctx, cmd.KS, cmd.Key, o)
-		d.context = v.Context
+		d.context, d.etag = v.Context, v.ETag
 		describe(v, r)
 		return err
 	case "put":
-		_, err = d.client.Put(ctx, cmd.KS, cmd.Key, value, o)
+		written, err = d.client.PutWithResult(ctx, cmd.KS, cmd.Key, value, o)
+	case "create":
+		written, err = d.client.Create(ctx, cmd.KS, cmd.Key, value, o)
+	case "cas":
+		written, err = d.client.CompareAndSet(ctx, cmd.KS, cmd.Key, d.etag, value, o)
 	case "delete":
 		_, err = d.client.Delete(ctx, cmd.KS, cmd.Key, o)
 	case "apply":
@@ -134,7 +140,7 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) (err error) {
 	default:
 		return errors.ErrUnsupported
 	}
-	if written.Value != nil {
+	if r["replayed"] = written.Replayed; written.Value != nil {
 		describe(*written.Value, r)
 	}
 	return err

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -73,6 +75,15 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		panic(http.ErrAbortHandler)
 	case "stale":
 		refuse(w, http.StatusConflict, "stale_context")
+	case "old-412": // as from release 0.3, where an earlier attempt may be the cause
+		refuse(w, http.StatusPreconditionFailed, "precondition_failed")
+	case "replay": // the first attempt's value is gone
+		w.Header().Set("X-Dynamo-Node", "n1")
+		w.Header().Set("Idempotent-Replayed", "true")
+		w.WriteHeader(http.StatusNoContent)
+	case "strip-meta": // as nginx does with some names
+		maps.DeleteFunc(r.Header, func(name string, _ []string) bool { return strings.HasPrefix(name, "X-Dynamo-Meta-") })
+		node.ServeHTTP(w, r)
 	case "internal":
 		refuse(w, http.StatusInternalServerError, "internal")
 	case "login-page":

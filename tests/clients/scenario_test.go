@@ -46,6 +46,8 @@ var scenario = []step{
 	{"", `{"op":"get","ks":"plain","key":"t"}`, `{"hoursLeft":1}`},
 	{"", `{"op":"update","ks":"plain","key":"t","ttl":7200}`, `{}`},
 	{"", `{"op":"get","ks":"plain","key":"t"}`, `{"hoursLeft":2,"type":"a/b","meta":{"owner":"Zoë 茶"}}`},
+	{"strip-meta", `{"op":"update","ks":"plain","key":"t"}`, `{}`},
+	{"", `{"op":"get","ks":"plain","key":"t"}`, `{"hoursLeft":2,"meta":{"owner":"Zoë 茶"}}`},
 	{"", `{"op":"put","ks":"plain","key":"m","value":"x","meta":` + largeMetadata() + `}`, `{}`},
 	{"", `{"op":"get","ks":"plain","key":"m"}`, `{"value":"x","meta":` + largeMetadata() + `}`},
 
@@ -55,7 +57,29 @@ var scenario = []step{
 	{"wrong-path", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"not_found"}`},
 	{"redirect", `{"op":"put","ks":"plain","key":"t","value":"x"}`, `{"error":"bad_response"}`},
 
+	// Conditional writes. The command "cas" uses the ETag of the last get.
+	{"lose", `{"op":"create","ks":"plain","key":"lock","value":"a"}`, `{"replayed":true}`},
+	{"502", `{"op":"create","ks":"plain","key":"lock","value":"a"}`, `{"error":"precondition_failed"}`},
+	{"", `{"op":"get","ks":"plain","key":"lock"}`, `{"value":"a"}`},
+	{"lose 502", `{"op":"cas","ks":"plain","key":"lock","value":"b"}`, `{"replayed":true}`},
+	{"", `{"op":"cas","ks":"plain","key":"lock","value":"b"}`, `{"error":"precondition_failed"}`},
+	{"lose old-412", `{"op":"cas","ks":"plain","key":"lock","value":"c"}`, `{"error":"undecided"}`},
+	{"", `{"op":"retry"}`, `{"error":"precondition_failed"}`},
+	{"", `{"op":"get","ks":"plain","key":"lock"}`, `{"value":"b"}`},
+	{"", `{"op":"get","ks":"plain","key":"new"}`, `{"found":false}`},
+	{"", `{"op":"cas","ks":"plain","key":"new","value":"a"}`, `{"replayed":false}`},
+
 	// Every change counts once.
+	{"lose", `{"op":"update","ks":"plain","key":"t"}`, `{"calls":1}`},
+	{"", `{"op":"get","ks":"plain","key":"t"}`, `{"value":"{\"n\":3}"}`},
+	{"", `{"op":"put","ks":"plain","key":"i","value":"x","idempotencyKey":"1"}`, `{"replayed":false}`},
+	{"", `{"op":"put","ks":"plain","key":"i","value":"y","idempotencyKey":"1"}`, `{"error":"idempotency_key_reused"}`},
+	{"", `{"op":"get","ks":"exact","key":"e"}`, `{"found":false}`},
+	{"", `{"op":"put","ks":"exact","key":"e","value":"{\"n\":1}","context":true}`, `{}`},
+	{"", `{"op":"put","ks":"exact","key":"e","value":"{\"n\":1}","context":true}`, `{}`},
+	{"", `{"op":"get","ks":"exact","key":"e"}`, `{"value":"{\"n\":1}"}`},
+	{"", `{"op":"delete","ks":"exact","key":"e"}`, `{}`},
+	{"replay", `{"op":"apply","ks":"exact","key":"e","value":"{}"}`, `{"replayed":true,"found":null}`},
 	{"lose", `{"op":"put","ks":"plain","key":"b","value":"x"}`, `{"error":"undecided"}`},
 	{"lose", `{"op":"update","ks":"exact","key":"c","type":"application/json"}`, `{"calls":1}`},
 	{"stale", `{"op":"update","ks":"exact","key":"c"}`, `{"calls":2}`},

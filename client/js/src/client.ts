@@ -9,8 +9,8 @@ import {
   toText,
   withQuery,
 } from './encoding.js';
-import { ConflictError, DynamoError, UndecidedError } from './errors.js';
-import { NamePool } from './names.js';
+import { ConflictError, DynamoError } from './errors.js';
+import { isExactContext, OperationKeys, randomKey } from './idempotency.js';
 import { type ClientOptions, Transport } from './transport.js';
 import {
   decodeKey,
@@ -39,8 +39,9 @@ export interface CallOptions {
 export interface DeleteOptions extends CallOptions {
   /** The context of the read or write that this write is based on. */
   context?: string;
+  /** Fails with precondition_failed unless the key has this ETag, or with "*" any value. */
   ifMatch?: string;
-  /** Identifies the retries of a write. Operations get one automatically. */
+  /** Identifies the retries of a write. A write that the client may repeat gets one automatically. */
   idempotencyKey?: string;
 }
 
@@ -74,7 +75,7 @@ export interface ScanOptions extends CallOptions {
 /** A client of one cluster. Share one instance within a program. */
 export class Client {
   readonly #transport: Transport;
-  readonly #names = new NamePool();
+  readonly #operationKeys = new OperationKeys();
 
   constructor(options: ClientOptions) {
     this.#transport = new Transport(options);
@@ -87,11 +88,26 @@ export class Client {
 
   /** Writes a value. Without a context, it is concurrent with any existing value. */
   async put(keyspace: string, key: Key, value: Body, options: WriteOptions = {}): Promise<WriteResult> {
-    const result = await this.#write('PUT', keyspace, key, toBytes(value), options);
-    if (options.ttlSeconds && !options.returnValue && !result.expires) {
-      throw new DynamoError('ttl_ignored', 'stored without a deadline; the node may be older than 0.3', 204, true);
-    }
-    return result;
+    return this.#put(keyspace, key, value, options);
+  }
+
+  /** Writes a value only if the key has none. Otherwise it fails with precondition_failed. */
+  async create(keyspace: string, key: Key, value: Body, options: WriteOptions = {}): Promise<WriteResult> {
+    return this.compareAndSet(keyspace, key, undefined, value, options);
+  }
+
+  /**
+   * Replaces a value only if the key still has the ETag of an earlier read or write. Otherwise it
+   * fails with precondition_failed. The undefined ETag of a missing key requires that it has no value.
+   */
+  async compareAndSet(
+    keyspace: string,
+    key: Key,
+    etag: string | undefined,
+    value: Body,
+    options: WriteOptions = {},
+  ): Promise<WriteResult> {
+    return this.put(keyspace, key, value, { ...options, ifMatch: etag || undefined, ifAbsent: !etag });
   }
 
   /** Deletes the versions that the context has seen, or without one those that a quorum holds now. */
@@ -100,7 +116,8 @@ export class Client {
   }
 
   /**
-   * Reads a key, calls `change`, and writes its result, keeping the content type and metadata.
+   * Reads a key, calls `change`, and writes its result. The content type, the metadata and a deadline
+   * that the value was given with a TTL stay; a deadline from the keyspace's ttl is renewed.
    * `change` runs again only if the write was refused and cannot have been stored. This is not a
    * lock: the keyspace's conflict policy decides between concurrent updates.
    */
@@ -115,8 +132,9 @@ export class Client {
       const value = await change(current);
       const contentType = options.contentType ?? current.contentType;
       const meta = options.meta ?? current.meta;
+      const write = { ...options, contentType, meta, context: current.context, idempotencyKey: randomKey() };
       try {
-        return await this.put(keyspace, key, value, { ...options, contentType, meta, context: current.context });
+        return await this.#put(keyspace, key, value, write, attributesToKeep(current, options));
       } catch (error) {
         const stale = error instanceof DynamoError && error.code === 'stale_context';
         if (!stale || attempt === MAX_UPDATE_ATTEMPTS) throw error;
@@ -181,6 +199,14 @@ export class Client {
     });
   }
 
+  async #put(keyspace: string, key: Key, value: Body, options: WriteOptions, keep?: string): Promise<WriteResult> {
+    const result = await this.#write('PUT', keyspace, key, toBytes(value), options, keep);
+    if (options.ttlSeconds && !options.returnValue && !result.expires) {
+      throw new DynamoError('ttl_ignored', 'stored without a deadline; the node may be older than 0.3', 204, true);
+    }
+    return result;
+  }
+
   async #operate(
     method: string,
     keyspace: string,
@@ -192,15 +218,9 @@ export class Client {
       typeof operation === 'string' || operation instanceof Uint8Array ? operation : toJSON(operation),
     );
     if (options.idempotencyKey) return this.#write(method, keyspace, key, body, options);
-    const { idempotencyKey, release } = await this.#names.acquire(options.signal);
-    try {
-      const result = await this.#write(method, keyspace, key, body, { ...options, idempotencyKey });
-      release(false);
-      return result;
-    } catch (error) {
-      release(error instanceof UndecidedError);
-      throw error;
-    }
+    return this.#operationKeys.use((idempotencyKey) =>
+      this.#write(method, keyspace, key, body, { ...options, idempotencyKey }),
+    );
   }
 
   async #write(
@@ -209,21 +229,25 @@ export class Client {
     key: Key,
     body: Uint8Array<ArrayBuffer> | undefined,
     options: WriteOptions,
+    keep?: string,
   ): Promise<WriteResult> {
-    const { r, w, ttlSeconds, signal } = options;
+    const { r, w, context, ttlSeconds, signal } = options;
+    const conditional = Boolean(options.ifMatch || options.ifAbsent);
+    const needsKey = conditional || (context && !isExactContext(context));
     const target = keyTarget(keyspace, key, { r, w, return: options.returnValue ? 'value' : undefined });
     const headers = this.#transport.headers({
       'content-type': options.contentType,
-      'idempotency-key': options.idempotencyKey,
+      'idempotency-key': options.idempotencyKey ?? (needsKey ? randomKey() : undefined),
       'if-match': options.ifMatch,
       'if-none-match': options.ifAbsent ? '*' : undefined,
-      'x-dynamo-context': options.context,
+      'x-dynamo-context': context,
+      'x-dynamo-keep': keep,
       'x-dynamo-ttl': ttlSeconds == null ? undefined : `${ttlSeconds}s`,
     });
     for (const [name, text] of Object.entries(options.meta ?? {}))
       headers.append(META_PREFIX + name, toByteString(text));
-    // Nodes recognize the retry of an operation by its idempotency key, and other retries by their context.
-    const idempotent = method === 'POST' || method === 'PATCH' || Boolean(options.context);
+    // Without a context or a condition, a retry that no node recognizes could replace later writes.
+    const idempotent = method === 'POST' || method === 'PATCH' || Boolean(context) || conditional;
     return decodeResult(await this.#transport.send({ method, target, headers, body, idempotent, signal }));
   }
 }
@@ -236,11 +260,23 @@ function keyTarget(keyspace: string, key: Key, query: Query): string {
   });
 }
 
+/**
+ * Lists the attributes that the node must take from the current value. The request also carries them
+ * as they were read, for a node that cannot reach that value or runs a release before 0.4.
+ */
+function attributesToKeep({ found, expires }: Value, { ttlSeconds, meta }: UpdateOptions): string | undefined {
+  const names = [];
+  if (found && ttlSeconds == null) names.push(expires ? `ttl=${Math.floor(expires.getTime() / 1000)}` : 'ttl');
+  if (found && meta == null) names.push('meta');
+  return names.join(', ') || undefined;
+}
+
 async function mergeSiblings(value: Value, { merge }: UpdateOptions): Promise<Value> {
   if (value.siblings.length === 0) return value;
   if (!merge) throw new ConflictError(value);
   const [newest] = value.siblings.filter((s) => !s.deleted).sort((a, b) => b.time.getTime() - a.time.getTime());
   const merged = toBytes(await merge(value.siblings));
   const { context, deferred } = value;
-  return new Value({ context, deferred, content_type: newest?.contentType, meta: newest?.meta }, merged);
+  const expires = value.expires?.toISOString();
+  return new Value({ context, deferred, expires, content_type: newest?.contentType, meta: newest?.meta }, merged);
 }

@@ -44,6 +44,9 @@ function failedToConnect({ code = '', syscall, errors }: NetworkError = {}): boo
   return errors?.length ? errors.every(failedToConnect) : syscall === 'connect' || CONNECT_ERRORS.test(code);
 }
 
+/** A 412 that also holds for all earlier attempts with the same idempotency key. */
+class FinalRefusal extends DynamoError {}
+
 export function isTransient(error: DynamoError): boolean {
   return error.code === 'unreachable' || [502, 503, 504].includes(error.status);
 }
@@ -108,6 +111,7 @@ export class Attempt {
       throw new DynamoError('bad_response', `${this.endpoint}: HTTP ${status} is not from a node`, status, maybeStored);
     }
     if (code === 'not_found' && detail !== UNKNOWN_PATH) return reply;
+    if (status === 412 && maybe_stored === false) throw new FinalRefusal(code, detail, status);
     throw new DynamoError(code, detail, status, maybe_stored || (FETCH_MAY_RESEND && code === 'stale_context'));
   }
 }
@@ -165,6 +169,7 @@ export class Transport {
           return await attempt.wait(reply, this.timeoutMs);
         } catch (thrown) {
           const error = thrown as DynamoError;
+          if (error instanceof FinalRefusal) throw error;
           maybeStored ||= error.maybeStored;
           if (!isTransient(error)) throw fail(error);
           this.#preferred = (this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length;

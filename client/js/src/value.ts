@@ -22,8 +22,12 @@ export interface WriteResult {
   /** The reason why versions were merged without their ancestor. */
   inexact?: string;
   expires?: Date;
-  /** The key after the write, with `returnValue`. */
+  /** The key after the write, with `returnValue`. A replay lacks it if the cluster no longer has the first result. */
   value?: Value;
+  /** Identifies the state that the write has left, for the next `compareAndSet`. */
+  etag?: string;
+  /** True if an earlier attempt had stored the write. */
+  replayed?: boolean;
 }
 
 /** The JSON form of values, siblings and listed keys. */
@@ -132,6 +136,7 @@ export function decodeValue({ status, headers, body }: Reply): Value {
 
 export function decodeResult(reply: Reply): WriteResult {
   const value = decodeValue(reply);
-  const { context, inexact, expires } = value;
-  return { context, inexact, expires, value: reply.status === 204 ? undefined : value };
+  const { context, inexact, expires, etag } = value;
+  const replayed = reply.headers.get('idempotent-replayed') === 'true';
+  return { context, inexact, expires, etag, replayed, value: reply.status === 204 ? undefined : value };
 }

@@ -89,24 +89,18 @@ test('an aborted read throws the reason', async (t) => {
   await assert.rejects(client.get('ks', 'k', { signal: controller.signal }), { name: 'AbortError' });
 });
 
-test('a queued operation can be aborted', async (t) => {
-  let respond;
-  const blocked = new Promise((resolve) => {
-    respond = resolve;
-  });
-  t.mock.method(globalThis, 'fetch', async () => {
-    await blocked;
+test('concurrent operations have distinct names, which later ones reuse', async (t) => {
+  const keys = [];
+  t.mock.method(globalThis, 'fetch', async (_, { headers }) => {
+    keys.push(headers.get('idempotency-key'));
     return new Response(null, { status: 204, headers: { 'x-dynamo-node': 'n1' } });
   });
   const { client } = await connect(t);
-  const start = (signal) => Array.from({ length: 64 }, () => client.apply('ks', 'k', {}, { signal }));
-  const controller = new AbortController();
-  const [running, aborted, queued] = [start(), start(controller.signal), start()];
-  controller.abort();
-  const results = await Promise.race([Promise.allSettled(aborted), new Promise(setImmediate)]);
-  respond();
-  await Promise.all([...running, ...queued]);
-  assert.ok(results?.every(({ reason }) => reason.name === 'AbortError'));
+  const run = () => Promise.all(Array.from({ length: 100 }, () => client.apply('ks', 'k', {})));
+  await run();
+  await run();
+  assert.equal(new Set(keys).size, 200);
+  assert.equal(new Set(keys.map((key) => key.split('/')[0])).size, 100);
 });
 
 test('a failure to connect stores nothing', async (t) => {

@@ -10,7 +10,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Literal, TypedDict, cast
 
 from ._errors import ConflictError, DynamoError
-from ._names import NamePool
+from ._idempotency import OperationKeys, is_exact_context, random_key
 from ._transport import Endpoint, Request, Transport
 from ._value import (
     META_PREFIX,
@@ -50,9 +50,10 @@ class WriteOptions(UpdateOptions, total=False):
     context: str | None
     """The context of the read or write that this write is based on."""
     if_match: str | None
+    """Fails with precondition_failed unless the key has this ETag, or with "*" any value."""
     if_absent: bool
     idempotency_key: str | None
-    """Identifies the retries of a write. Operations get one automatically."""
+    """Identifies the retries of a write. A write that the client may repeat gets one automatically."""
 
 
 class Client:
@@ -82,7 +83,7 @@ class Client:
             raise ValueError("at least one endpoint is required")
         urls = [endpoints] if isinstance(endpoints, str) else endpoints
         self._transport = Transport([Endpoint(url, token, timeout, tls) for url in urls], retry_timeout)
-        self._names = NamePool()
+        self._operation_keys = OperationKeys()
 
     def __enter__(self) -> Client:
         return self
@@ -101,12 +102,21 @@ class Client:
 
     def put(self, keyspace: str, key: Key, value: Body, **options: Unpack[WriteOptions]) -> WriteResult:
         """Writes a value. Without a context, it is concurrent with any existing value."""
-        result = self._write("PUT", keyspace, key, _to_bytes(value), options)
-        if options.get("ttl") and not options.get("return_value") and not result.expires:
-            raise DynamoError(
-                "ttl_ignored", "stored without a deadline; the node may be older than 0.3", 204, True
-            )
-        return result
+        return self._put(keyspace, key, value, options)
+
+    def create(self, keyspace: str, key: Key, value: Body, **options: Unpack[WriteOptions]) -> WriteResult:
+        """Writes a value only if the key has none. Otherwise it fails with precondition_failed."""
+        return self.compare_and_set(keyspace, key, None, value, **options)
+
+    def compare_and_set(
+        self, keyspace: str, key: Key, etag: str | None, value: Body, **options: Unpack[WriteOptions]
+    ) -> WriteResult:
+        """Replaces a value only if the key still has the ETag of an earlier read or write.
+
+        Otherwise it fails with precondition_failed. The ETag None of a missing key requires that the key
+        has no value.
+        """
+        return self._put(keyspace, key, value, {**options, "if_match": etag or None, "if_absent": not etag})
 
     def delete(
         self,
@@ -132,7 +142,10 @@ class Client:
         merge: Merge | None = None,
         **options: Unpack[UpdateOptions],
     ) -> WriteResult:
-        """Reads a key, calls change, and writes its result, keeping the content type and metadata.
+        """Reads a key, calls change, and writes its result.
+
+        The content type, the metadata and a deadline that the value was given with a TTL stay. A
+        deadline from the keyspace's ttl is renewed.
 
         merge combines siblings, which may include deletes. Without it, they raise ConflictError.
         change runs again only if the write was refused and cannot have been stored. This is not a
@@ -144,12 +157,14 @@ class Client:
             attempts += 1
             current = _merge_siblings(self.get(keyspace, key, r=options.get("r")), merge)
             value = change(current)
-            write = cast(WriteOptions, {**options, "context": current.context})
+            write = cast(
+                WriteOptions, {**options, "context": current.context, "idempotency_key": random_key()}
+            )
             write["content_type"] = options.get("content_type") or current.content_type
             if options.get("meta") is None:
                 write["meta"] = current.meta
             try:
-                return self.put(keyspace, key, value, **write)
+                return self._put(keyspace, key, value, write, _attributes_to_keep(current, options))
             except DynamoError as error:
                 if error.code != "stale_context" or attempts == MAX_UPDATE_ATTEMPTS:
                     raise
@@ -218,6 +233,16 @@ class Client:
         """
         return Watch(keyspace, prefix, since or None, snapshot, values, on_retry).run(self._transport)
 
+    def _put(
+        self, keyspace: str, key: Key, value: Body, options: WriteOptions, keep: str | None = None
+    ) -> WriteResult:
+        result = self._write("PUT", keyspace, key, _to_bytes(value), options, keep)
+        if options.get("ttl") and not options.get("return_value") and not result.expires:
+            raise DynamoError(
+                "ttl_ignored", "stored without a deadline; the node may be older than 0.3", 204, True
+            )
+        return result
+
     def _operate(
         self, method: str, keyspace: str, key: Key, operation: object, options: WriteOptions
     ) -> WriteResult:
@@ -225,21 +250,32 @@ class Client:
         body = _to_bytes(operation if encoded else json.dumps(operation, allow_nan=False))
         if options.get("idempotency_key"):
             return self._write(method, keyspace, key, body, options)
-        with self._names.acquire() as idempotency_key:
+        with self._operation_keys.use() as idempotency_key:
             return self._write(method, keyspace, key, body, {**options, "idempotency_key": idempotency_key})
 
     def _write(
-        self, method: str, keyspace: str, key: Key, body: bytes | None, options: WriteOptions
+        self,
+        method: str,
+        keyspace: str,
+        key: Key,
+        body: bytes | None,
+        options: WriteOptions,
+        keep: str | None = None,
     ) -> WriteResult:
         _check_options(options, WriteOptions.__optional_keys__)
+        context, idempotency_key = options.get("context"), options.get("idempotency_key")
+        conditional = bool(options.get("if_match") or options.get("if_absent"))
+        if idempotency_key is None and (conditional or (context and not is_exact_context(context))):
+            idempotency_key = random_key()
         ttl = options.get("ttl")
         seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
         headers = {
             "content-type": options.get("content_type"),
-            "idempotency-key": options.get("idempotency_key"),
+            "idempotency-key": idempotency_key,
             "if-match": options.get("if_match"),
             "if-none-match": "*" if options.get("if_absent") else None,
-            "x-dynamo-context": options.get("context"),
+            "x-dynamo-context": context,
+            "x-dynamo-keep": keep,
             "x-dynamo-ttl": None if seconds is None else f"{Decimal(str(seconds)):f}s",
             **{META_PREFIX + name: text for name, text in (options.get("meta") or {}).items()},
         }
@@ -248,8 +284,8 @@ class Client:
             "w": options.get("w"),
             "return": "value" if options.get("return_value") else None,
         }
-        # Nodes recognize the retry of an operation by its idempotency key, and others by their context.
-        idempotent = method in ("POST", "PATCH") or bool(options.get("context"))
+        # Without a context or a condition, a retry that no node recognizes could replace later writes.
+        idempotent = method in ("POST", "PATCH") or bool(context) or conditional
         request = Request(method, ["kv", keyspace, key], query, headers, body, idempotent)
         return decode_result(self._transport.send(request))
 
@@ -266,6 +302,20 @@ def _to_bytes(body: object) -> bytes:
     if not isinstance(body, str | bytes | bytearray | memoryview):
         raise TypeError(f"expected str or bytes, got {type(body).__name__}")
     return body.encode() if isinstance(body, str) else bytes(body)
+
+
+def _attributes_to_keep(current: Value, options: UpdateOptions) -> str | None:
+    """Lists the attributes that the node must take from the current value.
+
+    The request also carries them as they were read, for a node that cannot reach that value or runs a
+    release before 0.4.
+    """
+    names = []
+    if current.found and options.get("ttl") is None:
+        names.append(f"ttl={int(current.expires.timestamp())}" if current.expires else "ttl")
+    if current.found and options.get("meta") is None:
+        names.append("meta")
+    return ", ".join(names) or None
 
 
 def _merge_siblings(value: Value, merge: Merge | None) -> Value:

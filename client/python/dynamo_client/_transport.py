@@ -39,6 +39,10 @@ class Request:
         return f"{path}?{urlencode(query, errors='surrogateescape')}" if query else path
 
 
+class FinalRefusalError(DynamoError):
+    """A 412 that also holds for all earlier attempts with the same idempotency key."""
+
+
 def is_transient(error: DynamoError) -> bool:
     return error.code == "unreachable" or error.status in (502, 503, 504)
 
@@ -123,6 +127,8 @@ class Endpoint:
                 problem = json.loads(reply.body)
                 if problem["code"] == "not_found" and problem["detail"] != UNKNOWN_PATH:
                     return reply
+                if status == 412 and problem.get("maybe_stored") is False:
+                    raise FinalRefusalError(problem["code"], problem["detail"], status)
                 raise DynamoError(
                     problem["code"], problem["detail"], status, problem.get("maybe_stored", False)
                 )
@@ -171,6 +177,8 @@ class Transport:
             for endpoint in self.order():
                 try:
                     return endpoint.send(request)
+                except FinalRefusalError:
+                    raise
                 except DynamoError as error:
                     maybe_stored |= error.maybe_stored
                     final = not is_transient(error) or (error.maybe_stored and not request.idempotent)

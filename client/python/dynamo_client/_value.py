@@ -72,6 +72,11 @@ class WriteResult:
     inexact: str | None
     expires: datetime | None
     value: Value | None
+    """A replay lacks it if the cluster no longer has the first result."""
+    etag: str | None = None
+    """Identifies the state that the write has left, for the next compare_and_set."""
+    replayed: bool = False
+    """True if an earlier attempt had stored the write."""
 
 
 class Entry(NamedTuple):
@@ -145,4 +150,6 @@ def decode_value(reply: Reply) -> Value:
 
 def decode_result(reply: Reply) -> WriteResult:
     value = decode_value(reply)
-    return WriteResult(value.context, value.inexact, value.expires, None if reply.status == 204 else value)
+    returned = None if reply.status == 204 else value
+    replayed = reply.headers.get("idempotent-replayed") == "true"
+    return WriteResult(value.context, value.inexact, value.expires, returned, value.etag, replayed)

@@ -6,7 +6,7 @@ import unittest
 from unittest import mock
 
 from dynamo_client import Client, DynamoError, UndecidedError
-from dynamo_client._names import NamePool
+from dynamo_client._idempotency import OperationKeys
 from dynamo_client._transport import Endpoint, Request
 from dynamo_client._value import Reply, key_from_json
 
@@ -68,12 +68,14 @@ class ClientTest(unittest.TestCase):
 
     def test_forked_process_has_its_own_names(self):
         fork = multiprocessing.get_context("fork")
-        pool, keys = NamePool(), fork.Queue()
+        pool, keys = OperationKeys(), fork.Queue()
 
         def issue():
-            with pool.acquire() as key:
+            with pool.use() as key:
                 keys.put(key)
 
+        with pool.use():
+            pass  # leaves an idle name
         child = fork.Process(target=issue)
         child.start()
         child.join()

@@ -5,7 +5,7 @@ import { Client, DynamoError } from 'dynamo-client';
 
 const [token, ...endpoints] = process.argv.slice(2);
 const client = new Client({ endpoints, token, timeoutMs: 120000, retryTimeoutMs: 120000 });
-let context, lastError, events, calls;
+let context, etag, lastError, events, calls;
 let mirror = {};
 
 const texts = (siblings) => siblings.map((sibling) => Buffer.from(sibling.bytes).toString()).sort();
@@ -20,6 +20,8 @@ function describe(value) {
     hoursLeft: Math.round((value.expires - Date.now()) / 3600000),
   };
 }
+
+const describeWrite = ({ replayed, value }) => ({ replayed, ...(value && describe(value)) });
 
 function increment(value) {
   calls++;
@@ -43,30 +45,35 @@ async function watch({ ks, until }) {
 }
 
 async function run(command) {
-  const { op, ks, key, value, meta, ifAbsent } = command;
+  const { op, ks, key, value, meta, ifAbsent, idempotencyKey } = command;
   const options = {
     contentType: command.type,
     ttlSeconds: command.ttl,
     meta,
     ifAbsent,
+    idempotencyKey,
     context: command.context && context,
   };
   const returning = { ...options, returnValue: true };
   switch (op) {
     case 'get': {
       const read = await client.get(ks, key);
-      context = read.context;
+      ({ context, etag } = read);
       return describe(read);
     }
     case 'put':
       return client.put(ks, key, value, options);
+    case 'create':
+      return client.create(ks, key, value);
+    case 'cas':
+      return client.compareAndSet(ks, key, etag, value);
     case 'delete':
       return client.delete(ks, key, options);
     case 'apply':
     case 'patch':
-      return describe((await client[op](ks, key, JSON.parse(value), returning)).value);
+      return describeWrite(await client[op](ks, key, JSON.parse(value), returning));
     case 'change':
-      return describe((await client.applyChange(ks, key, command.base, value, returning)).value);
+      return describeWrite(await client.applyChange(ks, key, command.base, value, returning));
     case 'retry':
       return lastError.retry();
     case 'update':

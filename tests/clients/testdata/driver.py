@@ -23,10 +23,14 @@ def describe(value):
     }
 
 
+def describe_write(result):
+    return {"replayed": result.replayed, **(describe(result.value) if result.value else {})}
+
+
 class Driver:
     def __init__(self, token, *endpoints):
         self.client = Client(endpoints, token=token, timeout=120, retry_timeout=120)
-        self.context = self.last_error = self.events = None
+        self.context = self.etag = self.last_error = self.events = None
         self.calls = 0
         self.mirror = {}
 
@@ -60,18 +64,23 @@ class Driver:
         match command["op"]:
             case "get":
                 read = client.get(ks, key)
-                self.context = read.context
+                self.context, self.etag = read.context, read.etag
                 return describe(read)
             case "put":
-                client.put(ks, key, value, context=context, if_absent="ifAbsent" in command, **options)
+                options |= {"context": context, "idempotency_key": command.get("idempotencyKey")}
+                return describe_write(client.put(ks, key, value, if_absent="ifAbsent" in command, **options))
+            case "create":
+                return describe_write(client.create(ks, key, value))
+            case "cas":
+                return describe_write(client.compare_and_set(ks, key, self.etag, value))
             case "delete":
                 client.delete(ks, key, context=context)
             case "apply" | "patch" as op:
                 result = getattr(client, op)(ks, key, json.loads(value), return_value=True, **options)
-                return describe(result.value)
+                return describe_write(result)
             case "change":
                 result = client.apply_change(ks, key, command["base"], value, return_value=True, **options)
-                return describe(result.value)
+                return describe_write(result)
             case "retry":
                 self.last_error.retry()
             case "update":

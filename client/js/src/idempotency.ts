@@ -1,0 +1,39 @@
+import { UndecidedError } from './errors.js';
+
+/** Returns 96 random bits. crypto.randomUUID is missing on pages that are served without TLS. */
+export function randomKey(): string {
+  return Array.from(crypto.getRandomValues(new Uint32Array(3)), (n) => n.toString(36)).join('-');
+}
+
+/**
+ * Reports whether a context was issued for exact merges. Such a context is unique and identifies the
+ * retries of its write, also if the caller repeats the call. A random key would hide those.
+ */
+export function isExactContext(context: string): boolean {
+  return context.startsWith('Ag'); // version 2 in base64
+}
+
+/**
+ * Issues the idempotency keys of operations, in the form NAME/NUMBER with a random NAME.
+ *
+ * Nodes recognize a retry by any key. But resolvers such as pn-counter keep an entry for each name
+ * permanently, so a new name for each operation would grow the value without limit. They also need
+ * the operations of a name to be sequential, so a name is reused only after its operation has ended.
+ */
+export class OperationKeys {
+  readonly #idle: [name: string, number: number][] = [];
+
+  /** Calls `send` with a key that has never been used. */
+  async use<T>(send: (key: string) => Promise<T>): Promise<T> {
+    const [name, number] = this.#idle.pop() ?? [randomKey(), 1];
+    let undecided = false;
+    try {
+      return await send(`${name}/${number}`);
+    } catch (error) {
+      undecided = error instanceof UndecidedError;
+      throw error;
+    } finally {
+      if (!undecided) this.#idle.push([name, number + 1]);
+    }
+  }
+}
