@@ -62,6 +62,8 @@ type Options struct {
 	Way func(from, to string) time.Duration
 	// OnMessage is called for each delivered message; see [peer.NetworkOptions].
 	OnMessage func(from, to string, m, request wire.Message)
+	// Interceptable enables [Cluster.Intercept], at the cost of a goroutine for each request.
+	Interceptable bool
 	// Rand, if set, wraps or replaces a node's source of randomness r.
 	Rand func(id string, r io.Reader) io.Reader
 }
@@ -82,7 +84,8 @@ type Cluster struct {
 		servers map[string]*httpServer
 	}
 	// closing counts the HTTP servers that are shutting down.
-	closing sync.WaitGroup
+	closing     sync.WaitGroup
+	interceptor atomic.Pointer[Interceptor]
 }
 
 // New returns a cluster with all nodes down.
@@ -176,6 +179,9 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 			// Virtual time does not pass while a real DNS server is asked.
 			Lookup: func(context.Context, string) ([]string, error) { return []string{"192.0.2.1"}, nil },
 			Transport: func(p peer.Options) (node.Transport, error) {
+				if c.opts.Interceptable {
+					return interceptedTransport{c.Network.Listen(p), c, id}, nil
+				}
 				return c.Network.Listen(p), nil
 			},
 			Gossip: func(cluster.GossipOptions) cluster.Gossip { return c.gossip.newEndpoint(id) },

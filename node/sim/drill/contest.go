@@ -10,9 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/sim"
 	"dynamo/node/sim/linear"
+	"dynamo/node/wire"
 )
 
 // contests lists the scenarios in which the clients of package linear compete for keys.
@@ -23,6 +25,7 @@ func contests() []Drill {
 		play := func(s *stage, ctx context.Context) error { return s.playContest(ctx, query, faults) }
 		return Drill{"conditions-" + name, linear.OneWinner, members + 1, play, func(o *sim.Options) {
 			withLastAsSpare(o)
+			o.Interceptable = true
 			o.Config.Keyspaces, o.Config.Limits.ResolverTimeout = nil, time.Minute
 		}}
 	}
@@ -98,11 +101,32 @@ func (s *stage) playContest(ctx context.Context, query string, faults func(*cont
 
 func (c *contest) useHosts(ids []string) { c.hosts.Store(new(slices.Clone(ids))) }
 
-// setLoss makes the network lose a share of the messages, and duplicate and delay half as many each.
+// setLoss disturbs a share of the messages that decide, store or collect a write: they are lost, lose
+// their reply, or are delayed. The network also repeats some messages of any kind, and delivers some
+// after their senders have given up.
 func (c *contest) setLoss(share float64) {
 	c.c.Network.SetFaults(peer.Faults{
 		MinDelay: 100 * time.Microsecond, MaxDelay: 10 * time.Millisecond,
-		Loss: share, Duplicate: share / 2, Late: share / 2, LateBy: 200 * time.Millisecond << c.rng.IntN(4),
+		Duplicate: share / 4, Late: share / 10, LateBy: 100 * time.Millisecond << c.rng.IntN(4),
+	})
+	var mu sync.Mutex
+	rng := rand.New(rand.NewPCG(c.rng.Uint64(), 0))
+	disturbed := []wire.Kind{wire.KindPrepare, wire.KindAccept, wire.KindApply, wire.KindRelease, wire.KindSettleApply}
+	c.c.Intercept(func(ctx context.Context, r sim.Request) (wire.Message, error) {
+		mu.Lock()
+		draw, delay := rng.Float64(), time.Duration(rng.Int64N(int64(100*time.Millisecond)))
+		mu.Unlock()
+		switch {
+		case draw >= share || !slices.Contains(disturbed, r.Message.Kind()):
+			return r.Send()
+		case draw < share/3:
+			return nil, errLost()
+		case draw < share*2/3:
+			_, _ = r.Send()
+			return nil, errLost()
+		}
+		jobs.Pause(ctx, delay)
+		return r.Send()
 	})
 }
 
@@ -182,7 +206,7 @@ func (c *contest) disturb(ctx context.Context) error {
 
 func (c *contest) turmoil(ctx context.Context) error {
 	for range 16 {
-		c.setLoss(0.15 * c.rng.Float64())
+		c.setLoss(0.5 * c.rng.Float64())
 		if err := c.disturb(ctx); err != nil {
 			return err
 		}
@@ -211,12 +235,11 @@ func (s *stage) awaitRecovery(ctx context.Context, ids ...string) error {
 
 // loseDisks wipes one disk after another, or restores it from a recent snapshot.
 func (c *contest) loseDisks(ctx context.Context) error {
+	c.setLoss(0.3)
 	for i := range 6 {
 		id := c.anyMember()
 		snapshot := c.c.Snapshot(id)
-		c.setLoss(0.15)
 		err := c.runFor(ctx, 4*time.Second)
-		c.setLoss(0.01)
 		if i%2 == 0 {
 			err = errors.Join(err, c.wipe(ctx, id))
 		} else {
@@ -232,14 +255,13 @@ func (c *contest) loseDisks(ctx context.Context) error {
 
 // move lets a node join and two others leave. A disk is wiped during each of the first two moves.
 func (c *contest) move(ctx context.Context) error {
+	c.setLoss(0.3)
 	spare, admin := fmt.Sprint("n", len(c.ids)+1), c.ids[0]
 	if err := c.c.Boot(ctx, spare); err != nil {
 		return err
 	}
 	for i, leaving := range []string{"", c.ids[1], c.ids[2]} {
-		c.setLoss(0.15)
 		err := c.runFor(ctx, 2*time.Second)
-		c.setLoss(0.01)
 		var failure error
 		accepted := c.until(ctx, time.Minute, "the change is accepted", func() bool {
 			ctx, cancel := context.WithTimeout(ctx, c.limits.RequestTimeout)
@@ -263,10 +285,13 @@ func (c *contest) move(ctx context.Context) error {
 		} else {
 			err = c.disturb(ctx)
 		}
-		if err := errors.Join(err, c.awaitMembers(ctx), c.awaitRecovery(ctx, c.ids...)); err != nil {
+		err = errors.Join(err, c.wait(ctx, 2*detectionDelay))
+		resume := c.workload.Pause() // Removing the node takes much longer than the transfer.
+		err = errors.Join(err, c.awaitMembers(ctx), c.awaitRecovery(ctx, c.ids...))
+		c.useHosts(c.ids)
+		if resume(); err != nil {
 			return err
 		}
-		c.useHosts(c.ids)
 	}
 	return nil
 }
@@ -275,13 +300,11 @@ func (c *contest) move(ctx context.Context) error {
 // are collected.
 func (c *contest) collect(ctx context.Context) error {
 	keys := func() uint64 { return c.c.Node(c.ids[0]).Keys() }
+	c.setLoss(0.3)
 	for range 3 {
-		c.setLoss(0.1)
 		if err := c.wait(ctx, 5*time.Second); err != nil {
 			return err
 		}
-		// Messages are still lost, so that some replicas keep a tombstone that others remove.
-		c.setLoss(0.02)
 		resume := c.workload.Pause()
 		err := c.wait(ctx, settleAfter/2)
 		before := keys()

@@ -140,6 +140,13 @@ func (w *Write) WithoutIdempotencyKey() *Write {
 	return w
 }
 
+// WithoutCondition returns w as a plain write with the context of its version. The history still treats
+// it as conditional, so the caller must know that the version is current and no write is undecided.
+func (w *Write) WithoutCondition() *Write {
+	w.request.IfMatch, w.request.IfNoneMatch = "", ""
+	return w.WithoutIdempotencyKey()
+}
+
 // Send makes one attempt through a host. After a successful put, it also returns the new version.
 func (w *Write) Send(ctx context.Context, host string) (Outcome, Version) {
 	k := w.key
