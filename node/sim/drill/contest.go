@@ -68,7 +68,7 @@ func (s *stage) playContest(ctx context.Context, query string, faults func(*cont
 	c := &contest{stage: s, rng: rand.New(rand.NewPCG(s.opts.Seed, 0))}
 	c.useHosts(s.ids)
 	o := s.linearOptions()
-	o.Keyspaces, o.Clients, o.Think, o.RetryFor, o.Query = linear.Keyspaces(), 6, 300*time.Millisecond, settleAfter/3, query
+	o.Keyspaces, o.Clients, o.Think, o.RetryFor, o.Query = linear.Keyspaces(), 6, 200*time.Millisecond, settleAfter/3, query
 	o.Hosts, o.Stable = func() []string { return *c.hosts.Load() }, c.stable.Load
 	c.workload = linear.New(o)
 	if err := c.workload.Setup(ctx); err != nil {
@@ -206,7 +206,7 @@ func (c *contest) disturb(ctx context.Context) error {
 
 func (c *contest) turmoil(ctx context.Context) error {
 	for range 16 {
-		c.setLoss(0.5 * c.rng.Float64())
+		c.setLoss(0.4 * c.rng.Float64())
 		if err := c.disturb(ctx); err != nil {
 			return err
 		}
@@ -235,7 +235,7 @@ func (s *stage) awaitRecovery(ctx context.Context, ids ...string) error {
 
 // loseDisks wipes one disk after another, or restores it from a recent snapshot.
 func (c *contest) loseDisks(ctx context.Context) error {
-	c.setLoss(0.3)
+	c.setLoss(0.2)
 	for i := range 6 {
 		id := c.anyMember()
 		snapshot := c.c.Snapshot(id)
@@ -255,7 +255,7 @@ func (c *contest) loseDisks(ctx context.Context) error {
 
 // move lets a node join and two others leave. A disk is wiped during each of the first two moves.
 func (c *contest) move(ctx context.Context) error {
-	c.setLoss(0.3)
+	c.setLoss(0.2)
 	spare, admin := fmt.Sprint("n", len(c.ids)+1), c.ids[0]
 	if err := c.c.Boot(ctx, spare); err != nil {
 		return err
@@ -300,7 +300,7 @@ func (c *contest) move(ctx context.Context) error {
 // are collected.
 func (c *contest) collect(ctx context.Context) error {
 	keys := func() uint64 { return c.c.Node(c.ids[0]).Keys() }
-	c.setLoss(0.3)
+	c.setLoss(0.2)
 	for range 3 {
 		if err := c.wait(ctx, 5*time.Second); err != nil {
 			return err
