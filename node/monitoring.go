@@ -49,6 +49,7 @@ func (n *Node) metricSources() metrics.Sources {
 		PeerStats:       n.network.Stats,
 		RepairStats:     n.repairer.Stats,
 		CorruptionStats: n.corruptionRepairer.Stats,
+		VoteStats:       n.coordinator.VoteStats,
 		MergeStats:      n.coordinator.MergeStats,
 		Forks:           n.repairer.Forks,
 		ClockOffsets:    n.clock.Offsets,

@@ -33,6 +33,7 @@ type mergeCounters struct {
 	stale, expired, unreachable, unmerged         atomic.Uint64
 	historyMissing, queued, checkpoints           atomic.Uint64
 	deferredWrites, deferredReads, replaySteps    atomic.Uint64
+	unvoted                                       atomic.Uint64
 	merging                                       atomic.Int64
 }
 
@@ -45,6 +46,7 @@ func (c *Coordinator) MergeStats() MergeStats {
 			replay.InexactDelete:    s.concurrentDelete.Load(),
 			replay.InexactLegacy:    s.legacy.Load(),
 			replay.InexactResolved:  s.resolved.Load(),
+			inexactCondition:        s.unvoted.Load(),
 		},
 		Refused: map[problem.Code]uint64{
 			problem.StaleContext:       s.stale.Load(),
@@ -68,6 +70,8 @@ func (s *mergeCounters) countInexact(reason string) {
 		s.legacy.Add(1)
 	case replay.InexactResolved:
 		s.resolved.Add(1)
+	case inexactCondition:
+		s.unvoted.Add(1)
 	}
 }
 
@@ -92,5 +96,27 @@ func (s *mergeCounters) countBatch(minted []causal.Version) {
 		default:
 			s.queued.Add(1)
 		}
+	}
+}
+
+// VoteStats counts the conditional writes that this node has put to a vote since it started.
+type VoteStats struct {
+	// Stored and Refused count writes. Undecided counts proposals whose outcome the node could not learn.
+	Stored, Refused, Undecided uint64
+	// Lost counts the rounds that were repeated, and Completed the proposals of earlier rounds that were
+	// completed or cancelled.
+	Lost, Completed uint64
+	// Open is the number of proposals that this node has accepted, and that are not released yet.
+	Open int
+}
+
+type voteCounters struct{ stored, refused, undecided, lost, completed atomic.Uint64 }
+
+// VoteStats returns the current counts.
+func (c *Coordinator) VoteStats() VoteStats {
+	s := &c.proposer.stats
+	return VoteStats{
+		Stored: s.stored.Load(), Refused: s.refused.Load(), Undecided: s.undecided.Load(),
+		Lost: s.lost.Load(), Completed: s.completed.Load(), Open: c.settings.Voter.OpenProposals(),
 	}
 }

@@ -29,6 +29,8 @@ type refillProgress struct {
 	Active  bool `json:"active"`
 	// Damaged means that the disk is not new, but has lost keys whose names are unknown.
 	Damaged bool `json:"damaged,omitempty"`
+	// Purged means that the disk has purged a keyspace that was undeleted afterwards.
+	Purged bool `json:"purged,omitempty"`
 	// Fetched lists the members with which all shared trees were exchanged.
 	Fetched []string `json:"fetched,omitempty"`
 	// Unfilled has an entry for each of those members that was being filled itself. It lists the
@@ -99,7 +101,7 @@ func (r *Repairer) advanceRefill(fetched []string) {
 		return
 	}
 	v, replaced := r.opts.View(), r.Refilling()
-	after := &refillProgress{Active: true, Damaged: before.Damaged, Fetched: slices.Clone(before.Fetched), Unfilled: make(map[string][]string)}
+	after := &refillProgress{Active: true, Damaged: before.Damaged, Purged: before.Purged, Fetched: slices.Clone(before.Fetched), Unfilled: make(map[string][]string)}
 	maps.Copy(after.Unfilled, before.Unfilled)
 	if replaced {
 		fetched = r.surveySources(v, after, fetched)
@@ -109,7 +111,7 @@ func (r *Repairer) advanceRefill(fetched []string) {
 			after.Fetched = append(after.Fetched, id)
 		}
 	}
-	after.Active = slices.ContainsFunc(r.Unfetched(), after.lacks)
+	after.Active = slices.ContainsFunc(r.Unfetched(), after.lacks) || r.lacksVotes(v)
 	if after.Active && len(after.Fetched) == len(before.Fetched) && maps.EqualFunc(after.Unfilled, before.Unfilled, slices.Equal) {
 		return
 	}
@@ -203,11 +205,18 @@ func sharePartition(v *cluster.View, a, b string) bool {
 
 // Recover restarts recovery and the refill. It is for a node that turns out to lack data, or whose
 // first recovery may have timed out while it waited for admission.
-func (r *Repairer) Recover() {
+func (r *Repairer) Recover() { r.recover(false) }
+
+// RecoverPurged is like Recover, but for a node that has purged a keyspace which is in use again. The node
+// also stops voting until it has fetched from the other owners.
+func (r *Repairer) RecoverPurged() { r.recover(true) }
+
+func (r *Repairer) recover(purged bool) {
 	r.refill.mu.Lock()
 	defer r.refill.mu.Unlock()
 	r.refill.requested.Add(1)
-	r.saveRefill(&refillProgress{Active: true, Damaged: r.refill.progress.Load().Damaged})
+	before := r.refill.progress.Load()
+	r.saveRefill(&refillProgress{Active: true, Damaged: before.Damaged, Purged: before.Purged || purged})
 	r.TriggerAntiEntropy()
 }
 
@@ -220,6 +229,8 @@ func (r *Repairer) recoverIfRequested() {
 	}
 	r.recovery.since = r.opts.Now()
 	clear(r.recovery.synced)
+	r.votes.last = nil
+	r.votes.restored.Store(nil)
 	r.recovery.active.Store(true)
 	r.refill.begun.Store(requested)
 }

@@ -63,7 +63,7 @@ func (r *Replica) SettleFence(ctx context.Context, m *wire.SettleFence) (*wire.S
 	}
 	v := r.opts.View()
 	if v.Rings() != m.Rings {
-		return nil, &problem.Error{Code: problem.NotReady, Detail: "this node has different active rings", Retryable: true}
+		return nil, errOtherRings()
 	}
 	p, err := r.misplaced(v)
 	if err == nil {

@@ -153,6 +153,9 @@ func (s *Service) HandleCheck(ctx context.Context, m *wire.RestoreCheck) (*wire.
 			found = found || !root.IsZero() || !sound
 		}
 	}
+	if s.HasProposals != nil && s.HasProposals(m.KeyspaceID) && !found {
+		return nil, fail(problem.NotReady, "the keyspace has an undecided conditional write")
+	}
 	if found {
 		return nil, fail(problem.Conflict, "the node has values, tombstones or hints")
 	}

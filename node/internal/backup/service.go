@@ -51,6 +51,8 @@ type Service struct {
 	Recovering func() bool
 	// MissingSources lists the owners of a tree from which a new disk has not been filled yet.
 	MissingSources func(store.TreeID) []string
+	// HasProposals, if set, reports whether a conditional write may still add a key to a keyspace.
+	HasProposals func(keyspace uint64) bool
 	// Ready returns an error while this node cannot coordinate requests.
 	Ready      func() error
 	ClusterNow func() time.Time

@@ -32,6 +32,7 @@ type Sources struct {
 	RepairStats     func() repair.Stats
 	CorruptionStats func() repair.CorruptionStats
 	Forks           func() map[string]repair.ForkCounts
+	VoteStats       func() coordinator.VoteStats
 	MergeStats      func() coordinator.MergeStats
 	// Jobs returns the states of each group of background jobs.
 	Jobs func() []map[string]jobs.State
@@ -94,6 +95,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	c.jobs(m)
 	c.repair(m)
 	c.resolvers(m)
+	c.votes(m)
 	c.members(m)
 	c.backups(m)
 	c.conflicts(m)

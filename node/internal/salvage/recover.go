@@ -78,6 +78,9 @@ func (r *recovery) copyTo(add func(key, value []byte) error) (err error) {
 	}
 	r.indexComplete = !slices.ContainsFunc(r.opts.IndexMeta, func(name string) bool { return r.metadata[string(record.MetaKeys(name)[0])] == nil })
 	r.report.Incomplete = r.hasGap(record.FamilyOwn) && (r.hasGap(record.FamilyIndex) || !r.indexComplete)
+	if r.hasGap(record.FamilyProposal) && r.metadata[string(record.MetaKeys(record.MetaCeiling)[0])] != nil {
+		r.report.Incomplete = true // the node must copy the votes of the others before it votes again
+	}
 	return union(r.readableKeys(r.span), r.indexedKeys, r.metadataKeys).each(func(key []byte) error {
 		if !r.span.contains(key) || anyContains(r.discarded, key) {
 			return nil

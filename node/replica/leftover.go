@@ -1,0 +1,109 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"dynamo/node/internal/paxos"
+	"dynamo/node/record"
+	"dynamo/node/store"
+)
+
+// A record outlives its round if the proposer fails, or if a primary misses the round. The coordinator
+// finds such records with the methods of this file, and replaces them in a new round.
+
+func always(time.Time) bool { return true }
+
+// openRefs returns the keys, in order, whose record has a proposal that was stored at a matching time.
+func (v *Voter) openRefs(match func(stored time.Time) bool) (refs []store.Ref) {
+	v.mu.Lock()
+	for id, stored := range v.mu.open {
+		if match(stored) {
+			refs = append(refs, id.ref())
+		}
+	}
+	v.mu.Unlock()
+	slices.SortFunc(refs, func(a, b store.Ref) int { return cmp.Or(compareTrees(a.Tree(), b.Tree()), bytes.Compare(a.Key, b.Key)) })
+	return refs
+}
+
+func compareTrees(a, b store.TreeID) int {
+	return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Keyspace, b.Keyspace))
+}
+
+// OpenProposals returns the number of proposals that this node has accepted and not released.
+func (v *Voter) OpenProposals() int {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return len(v.mu.open)
+}
+
+// HasProposals reports whether a keyspace has proposals that are not released.
+func (v *Voter) HasProposals(keyspace uint64) bool {
+	return slices.ContainsFunc(v.openRefs(always), func(ref store.Ref) bool { return ref.Keyspace == keyspace })
+}
+
+// Abandoned returns the keys whose proposal has not been released for longer than age.
+func (v *Voter) Abandoned(age time.Duration) ([]store.Ref, error) {
+	now := v.opts.Now()
+	return v.dropObsolete(v.openRefs(func(stored time.Time) bool { return now.Sub(stored).Abs() > age }))
+}
+
+// ReleasedTrees returns the trees that may have records without a proposal.
+func (v *Voter) ReleasedTrees() []store.TreeID {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(v.mu.released), compareTrees)
+}
+
+// Released returns the keys of a tree whose record has no proposal, from a page of at most limit records
+// after a key. next is the start of the following page, or nil.
+func (v *Voter) Released(id store.TreeID, after []byte, limit int) (refs []store.Ref, next []byte, err error) {
+	if after == nil {
+		v.mu.Lock()
+		delete(v.mu.released, id) // before the scan, which may miss a new record
+		v.mu.Unlock()
+	}
+	err = v.opts.Store.ScanVotes(store.Ref{Partition: id.Partition, Keyspace: id.Keyspace, Key: after}, func(ref store.Ref, vote record.Vote, _ error) bool {
+		if ref.Tree() != id {
+			return false
+		}
+		if !vote.Open() {
+			refs = append(refs, ref)
+		}
+		if limit--; limit == 0 {
+			next = ref.Key
+		}
+		return next == nil
+	})
+	if len(refs) > 0 || next != nil || err != nil {
+		v.mu.Lock()
+		v.mu.released[id] = true
+		v.mu.Unlock()
+	}
+	if err == nil {
+		refs, err = v.dropObsolete(refs)
+	}
+	return refs, next, err
+}
+
+// dropObsolete deletes the obsolete records among those of refs, and returns the other keys.
+func (v *Voter) dropObsolete(refs []store.Ref) (rest []store.Ref, err error) {
+	for _, ref := range refs {
+		unlock := v.lock(ref)
+		view := v.r.opts.View()
+		vote, _ := v.opts.Store.Vote(ref) // a corrupt vote counts as one with other owners
+		if v.obsolete(view, ref.Tree(), vote) {
+			err = v.save(view, ref, paxos.Record{})
+		} else {
+			rest = append(rest, ref)
+		}
+		if unlock(); err != nil {
+			return nil, err
+		}
+	}
+	return rest, nil
+}

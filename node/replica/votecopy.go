@@ -1,0 +1,150 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"dynamo/node/cluster"
+	"dynamo/node/internal/paxos"
+	"dynamo/node/record"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+// This file has both ends of copying votes to a new owner or a new disk. node/repair/votes.go decides
+// when that happens.
+
+// A page of votes ends at one of these limits.
+const (
+	votePageRecords = 4096
+	votePageBytes   = 1 << 20
+)
+
+func (v *Voter) barrier(ctx context.Context) (*wire.VoteBarrierReply, error) {
+	rings := v.r.opts.View().Rings()
+	if _, err := v.rounds.Barrier(ctx); err != nil {
+		return nil, notReady(err.Error())
+	}
+	active := v.opts.Store.MarkedFormat() >= 4 || v.ceiling.Load() > 0
+	return &wire.VoteBarrierReply{Active: active, Recovering: v.r.Recovering(), Lost: v.opts.LostVotes(), Rings: rings}, nil
+}
+
+// page returns the next records of keys that the sender owns.
+func (v *Voter) page(from string, m *wire.VotesGet) (*wire.VotesReply, error) {
+	view := v.r.opts.View()
+	if view.Rings() != m.Rings {
+		return nil, errOtherRings()
+	}
+	reply, scanned, size := &wire.VotesReply{}, 0, 0
+	var corrupt error
+	err := v.opts.Store.ScanVotes(refOfVote(m.After), func(ref store.Ref, vote record.Vote, err error) bool {
+		reply.Last = wire.VoteKey{Tree: wire.Tree{Partition: ref.Partition, KeyspaceID: ref.Keyspace}, Key: ref.Key}
+		if owns(view, from, ref.Tree()) && !v.obsolete(view, ref.Tree(), vote) {
+			reply.Entries = append(reply.Entries, wire.VoteEntry{VoteKey: reply.Last, Record: vote.Record})
+			size, corrupt = size+len(ref.Key)+len(vote.Proposal), err
+		}
+		scanned++
+		reply.More = scanned == votePageRecords || size >= votePageBytes
+		return !reply.More && corrupt == nil
+	})
+	v.mu.Lock()
+	reply.Promised = v.mu.promises.Highest()
+	v.mu.Unlock()
+	return reply, errors.Join(err, corrupt)
+}
+
+func refOfVote(k wire.VoteKey) store.Ref {
+	return store.Ref{Partition: k.Partition, Keyspace: k.KeyspaceID, Key: k.Key}
+}
+
+func owns(view *cluster.View, node string, id store.TreeID) bool {
+	ks, ok := view.StoredByID(id.Keyspace)
+	return ok && uint64(id.Partition) < uint64(view.Ring.Q()) && slices.Contains(view.Owners(id.Partition, ks), node)
+}
+
+// VoteCopy receives the votes of other nodes. It is not safe for concurrent use.
+type VoteCopy struct {
+	v      *Voter
+	view   *cluster.View
+	wanted func(store.TreeID) bool
+	// alone has this node's proposals for keys of which no source has sent a record.
+	alone map[voteID]bool
+}
+
+// BeginCopy starts to copy the votes of the wanted trees, under the rings of view.
+//
+// No round of those trees may be unanimous until the copy is finished, or the copy could bring back a
+// proposal that the round has overruled. So they must be moving, or this node must not vote on them.
+func (v *Voter) BeginCopy(view *cluster.View, wanted func(store.TreeID) bool) (*VoteCopy, error) {
+	refs, err := v.dropObsolete(v.openRefs(always)) // before this node gets their trees back
+	c := &VoteCopy{v: v, view: view, wanted: wanted, alone: make(map[voteID]bool)}
+	for _, ref := range refs {
+		if wanted(ref.Tree()) {
+			c.alone[voteIDOf(ref)] = true
+		}
+	}
+	return c, err
+}
+
+// Add adopts a source's promises, and those of its records that outrank this node's.
+func (c *VoteCopy) Add(ctx context.Context, page *wire.VotesReply) error {
+	v := c.v
+	v.mu.Lock()
+	v.mu.promises.Raise(page.Promised)
+	v.mu.Unlock()
+	if err := v.raiseCeiling(ctx, page.Promised); err != nil {
+		return err
+	}
+	for _, e := range page.Entries {
+		ref := refOfVote(e.VoteKey)
+		if !owns(c.view, v.r.opts.Self, ref.Tree()) || !c.wanted(ref.Tree()) {
+			continue
+		}
+		delete(c.alone, voteIDOf(ref))
+		if err := c.update(ref, e.Record, e.Outranks); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// DropUnshared removes this node's proposals for keys of which no other owner has a record, provided that
+// all of them are among the sources. Such a proposal was never chosen, or it is from a disk snapshot
+// and a unanimous round has replaced it since. It is only for trees on which this node does not vote.
+func (c *VoteCopy) DropUnshared(sources []string) error {
+	self := c.v.r.opts.Self
+	for id := range c.alone {
+		ks, ok := c.view.StoredByID(id.tree.Keyspace)
+		if !ok || len(c.view.Established(id.tree.Partition, ks).Owners) == 1 {
+			continue // one vote is a majority
+		}
+		if slices.ContainsFunc(c.view.Owners(id.tree.Partition, ks), func(o string) bool { return o != self && !slices.Contains(sources, o) }) {
+			continue
+		}
+		if err := c.update(id.ref(), paxos.Record{}, func(paxos.Record) bool { return true }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Finish makes the copy durable.
+func (c *VoteCopy) Finish(ctx context.Context) error { return c.v.opts.Store.Flush(ctx) }
+
+// update stores r as a key's record if it replaces the present one.
+func (c *VoteCopy) update(ref store.Ref, r paxos.Record, replaces func(own paxos.Record) bool) error {
+	v := c.v
+	defer v.lock(ref)()
+	if v.r.opts.View().Rings() != c.view.Rings() {
+		return errOtherRings()
+	}
+	own, err := v.load(c.view, ref)
+	if err != nil && !errors.Is(err, store.ErrCorrupt) {
+		return err
+	}
+	if !replaces(own) {
+		return nil
+	}
+	return v.save(c.view, ref, r)
+}

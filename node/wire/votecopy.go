@@ -1,0 +1,103 @@
+package wire
+
+import (
+	"encoding/binary"
+
+	"dynamo/node/internal/paxos"
+)
+
+// Kind implements Message.
+func (*VoteBarrier) Kind() Kind      { return KindVoteBarrier }
+func (*VoteBarrierReply) Kind() Kind { return KindVoteBarrierReply }
+func (*VotesGet) Kind() Kind         { return KindVotesGet }
+func (*VotesReply) Kind() Kind       { return KindVotesReply }
+
+// VoteBarrier asks a node to finish the rounds that it has begun as a proposer. It has no body.
+type VoteBarrier struct{}
+
+// AppendTo implements Message.
+func (*VoteBarrier) AppendTo(dst []byte) []byte { return dst }
+
+// VoteBarrierReply answers VoteBarrier.
+//
+//	voteBarrierReply := u8 flags (1 active, 2 recovering, 4 lost)  bytes rings
+type VoteBarrierReply struct {
+	// Active means that the node has activated storage format 4. Otherwise it has never voted.
+	Active bool
+	// Recovering and Lost mean that the node's votes may be outdated, after an unclean shutdown, or
+	// incomplete, after the loss of its disk.
+	Recovering, Lost bool
+	// Rings are the rings that were active on the node before the barrier.
+	Rings string
+}
+
+// AppendTo implements Message.
+func (m *VoteBarrierReply) AppendTo(dst []byte) []byte {
+	return AppendBytes(AppendFlags(dst, m.Active, m.Recovering, m.Lost), m.Rings)
+}
+
+func (d *Decoder) voteBarrierReply() *VoteBarrierReply {
+	f := d.Flags(3)
+	return &VoteBarrierReply{f&1 != 0, f&2 != 0, f&4 != 0, d.String()}
+}
+
+// VoteKey names the record of a key.
+//
+//	voteKey := tree  bytes key
+type VoteKey struct {
+	Tree
+	Key []byte
+}
+
+func (k *VoteKey) appendTo(dst []byte) []byte { return AppendBytes(k.Tree.appendTo(dst), k.Key) }
+
+func (d *Decoder) voteKey() VoteKey { return VoteKey{d.tree(), d.Key()} }
+
+// VotesGet asks for a page of a node's records of the keys that the sender owns.
+//
+//	votesGet := bytes rings  voteKey after
+type VotesGet struct {
+	Rings string
+	// After is zero for the first page.
+	After VoteKey
+}
+
+// AppendTo implements Message.
+func (m *VotesGet) AppendTo(dst []byte) []byte { return m.After.appendTo(AppendBytes(dst, m.Rings)) }
+
+// VoteEntry is the record of a key.
+type VoteEntry struct {
+	VoteKey
+	paxos.Record
+}
+
+// VotesReply answers VotesGet.
+//
+//	votesReply := u8 flags (1 more)  uvarint promised  voteKey last  uvarint count
+//	              count * (voteKey  uvarint ballot  bytes proposal)
+type VotesReply struct {
+	// More means that the next page starts after Last.
+	More bool
+	// Promised is at least every ballot that the node has promised.
+	Promised uint64
+	Last     VoteKey
+	Entries  []VoteEntry
+}
+
+// AppendTo implements Message.
+func (m *VotesReply) AppendTo(dst []byte) []byte {
+	dst = m.Last.appendTo(binary.AppendUvarint(AppendFlags(dst, m.More), m.Promised))
+	dst = binary.AppendUvarint(dst, uint64(len(m.Entries)))
+	for _, e := range m.Entries {
+		dst = AppendBytes(binary.AppendUvarint(e.appendTo(dst), e.Ballot), e.Proposal)
+	}
+	return dst
+}
+
+func (d *Decoder) votesReply() *VotesReply {
+	m := &VotesReply{More: d.Flags(1) != 0, Promised: d.ballot(), Last: d.voteKey()}
+	for n := d.Count(treeBytes + 3); n > 0 && d.err == nil; n-- {
+		m.Entries = append(m.Entries, VoteEntry{d.voteKey(), paxos.Record{Ballot: d.ballot(), Proposal: d.Blob()}})
+	}
+	return m
+}
