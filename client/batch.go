@@ -50,6 +50,8 @@ type BatchOptions struct {
 type BatchResult struct {
 	// Value is the result of a BatchGet. A write sets only Context, ETag, Inexact and Expires.
 	Value Value
+	// Replayed is true if an earlier attempt of the write had been stored.
+	Replayed bool
 	// Err is the item's failure. A key without a value is not a failure.
 	Err error
 }
@@ -110,12 +112,13 @@ func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchIt
 		var line struct {
 			schema.Answer
 			Error
+			Replayed bool `json:"replayed"`
 		}
 		if err := decoder.Decode(&line); err != nil {
 			return fmt.Errorf("decode the result of batch item %d: %w", i, err)
 		}
 		if line.Status >= http.StatusOK && line.Status <= http.StatusMultipleChoices || isAbsent(&line.Error) {
-			results[i].Value = valueFromJSON(line.Answer)
+			results[i].Value, results[i].Replayed = valueFromJSON(line.Answer), line.Replayed
 		} else {
 			results[i].Err = &line.Error
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"net/textproto"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -20,6 +21,7 @@ import (
 const (
 	headerTTL        = "X-Dynamo-TTL"
 	headerExpires    = "X-Dynamo-Expires"
+	headerKeep       = "X-Dynamo-Keep"
 	headerMetaPrefix = "X-Dynamo-Meta-"
 )
 
@@ -50,7 +52,40 @@ func (c *request) readAttributes(r *coordinator.WriteRequest) error {
 		}
 	}
 	r.Value.Metadata = metadataFields(meta)
-	return checkMetadata(r.Value.Metadata)
+	if err := checkMetadata(r.Value.Metadata); err != nil {
+		return err
+	}
+	return c.readKeep(r)
+}
+
+// readKeep parses X-Dynamo-Keep, a list of "meta" and "ttl" or "ttl=DEADLINE".
+func (c *request) readKeep(r *coordinator.WriteRequest) error {
+	if len(c.header.Peek(headerKeep)) == 0 {
+		return nil
+	}
+	for item := range strings.SplitSeq(strings.ToLower(c.list(headerKeep)), ",") {
+		item = strings.TrimSpace(item)
+		text, hasDeadline := strings.CutPrefix(item, "ttl=")
+		seconds, err := strconv.ParseUint(text, 10, 40)
+		switch {
+		case item == "":
+		case item == "meta":
+			r.Keep.Metadata = true
+		case item == "ttl":
+			r.Keep.TTL = true
+		case hasDeadline && err == nil:
+			r.Keep.TTL, r.Keep.ExpiresMs = true, min(seconds*1000, maxTimeMs)
+		default:
+			return badRequest("%s must list meta, ttl or ttl=SECONDS since 1970, not %.64q", headerKeep, item)
+		}
+	}
+	switch {
+	case c.isOperation():
+		return badRequest("%s applies only to PUT; an operation keeps the deadline and the metadata by default", headerKeep)
+	case r.Keep.TTL && r.TTL != nil:
+		return badRequest("%s: ttl cannot be combined with %s", headerKeep, headerTTL)
+	}
+	return nil
 }
 
 // checkLineAttributes validates ttl, expires and meta of a batch line.

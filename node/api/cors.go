@@ -11,7 +11,7 @@ const (
 	corsMethods = "GET, HEAD, PUT, POST, PATCH, DELETE"
 	// corsExposed lists the response headers that cross-origin scripts may read, in addition to the
 	// X-Dynamo-* headers.
-	corsExposed       = "ETag, Location, Retry-After, Allow, Accept-Patch, WWW-Authenticate, " + headerRequestID
+	corsExposed       = "ETag, Location, Retry-After, Allow, Accept-Patch, WWW-Authenticate, " + headerReplayed + ", " + headerRequestID
 	corsMaxAgeSeconds = "600"
 )
 

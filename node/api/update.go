@@ -17,9 +17,6 @@ const (
 	mediaChange     = "application/vnd.dynamo.change+json"
 )
 
-// maxClientNameBytes limits NAME in an operation's idempotency key of the form NAME/NUMBER.
-const maxClientNameBytes = 64
-
 // checkOperationType rejects unsupported patch formats. The resolver interprets all other types.
 func checkOperationType(method, media string) error {
 	switch {
@@ -52,9 +49,6 @@ func (c *request) makeOperation(r *coordinator.WriteRequest) error {
 	}
 	if limit := operationLimit(media, ks.MaxValueBytes); len(r.Value.Bytes) > limit {
 		return tooLarge(limit)
-	}
-	if err := checkClientName(r.IdempotencyKey); err != nil {
-		return err
 	}
 	r.Operation = true
 	switch media {
@@ -111,18 +105,6 @@ func (c *request) idempotencyKey() (string, error) {
 func checkIdempotencyKey(field, key string) error {
 	if key == "" || len(key) > coordinator.MaxIdempotencyKeyBytes || !httptext.IsPrintable(key) {
 		return badRequest("%s must be 1 to %d printable ASCII characters", field, coordinator.MaxIdempotencyKeyBytes)
-	}
-	return nil
-}
-
-// checkClientName checks the length of NAME if key has the form NAME/NUMBER.
-func checkClientName(key string) error {
-	slash := strings.LastIndexByte(key, '/')
-	if number := key[slash+1:]; slash < 0 || number == "" || strings.Trim(number, "0123456789") != "" {
-		return nil
-	}
-	if slash == 0 || slash > maxClientNameBytes {
-		return badRequest("NAME in an idempotency key NAME/NUMBER must be 1 to %d characters", maxClientNameBytes)
 	}
 	return nil
 }

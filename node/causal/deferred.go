@@ -8,8 +8,8 @@ package causal
 // Deferred writes get their dots from a second actor. With the first, each of them would leave a gap
 // in the histories of all later writes.
 
-// objectV4 is objectV3 with deferring actors and KindBundle. The layout is the same, but earlier
-// releases would take a bundle for an exact value, and must reject the object.
+// objectV4 is objectV3 with deferring actors, KindBundle and Value.OwnTTL. The layout is the same, but
+// earlier releases would take a bundle for an exact value, and must reject the object.
 const objectV4 = 4
 
 // deferringBit distinguishes the Seq of a deferring actor from that of its owner.

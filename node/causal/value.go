@@ -22,6 +22,9 @@ type Value struct {
 	Expired bool
 	// ExpiresMs is the deadline in milliseconds since 1970, or 0 for none.
 	ExpiresMs uint64
+	// OwnTTL means that the writer has overridden the keyspace's ttl, so that ExpiresMs is not renewed
+	// by a put that keeps it. It needs format 4.
+	OwnTTL bool
 	// Metadata is sorted by name, without duplicates.
 	Metadata []Field
 }
@@ -43,6 +46,7 @@ func (v Value) Compare(w Value) int {
 		compareBools(v.Deleted, w.Deleted),
 		compareBools(v.Expired, w.Expired),
 		cmp.Compare(v.ExpiresMs, w.ExpiresMs),
+		compareBools(v.OwnTTL, w.OwnTTL),
 		slices.CompareFunc(v.Metadata, w.Metadata, compareFields),
 	)
 }

@@ -20,6 +20,8 @@ func (p *plan) visible(o causal.Object) causal.Object { return p.policy.Visible(
 
 // setDeadline converts the TTL of a client's write into a deadline, which no other node changes.
 func (c *Coordinator) setDeadline(p plan, req *WriteRequest) {
+	overrides := req.TTL != nil || req.Value.ExpiresMs != 0
+	req.Value.OwnTTL = overrides && p.keyspace.TTL > 0 && c.settings.Format4.Available()
 	if req.Value.Deleted || req.Value.ExpiresMs != 0 {
 		return
 	}
@@ -35,9 +37,9 @@ func (ch change) withAttributes(result, current causal.Value) causal.Value {
 	if result.Deleted {
 		return result.Tombstone()
 	}
-	result.ExpiresMs, result.Metadata = ch.Value.ExpiresMs, ch.Value.Metadata
+	result.ExpiresMs, result.OwnTTL, result.Metadata = ch.Value.ExpiresMs, ch.Value.OwnTTL, ch.Value.Metadata
 	if ch.keepDeadline && !current.Deleted {
-		result.ExpiresMs = current.ExpiresMs
+		result.ExpiresMs, result.OwnTTL = current.ExpiresMs, current.OwnTTL
 	}
 	if len(result.Metadata) == 0 {
 		result.Metadata = current.Metadata

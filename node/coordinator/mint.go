@@ -30,8 +30,8 @@ func (c *Coordinator) mintLocally(ctx context.Context, writes []*batchWrite, onS
 			continue
 		}
 		prepared, err := c.prepare(ctx, w.plan, w.change, "")
-		if err != nil {
-			continue // Write queues it, or reports the error
+		if err != nil || prepared.receipt.Retry {
+			continue // Write queues it, marks it as a replay, or reports the error
 		}
 		if onSync == nil {
 			prepared.Durability = store.Buffered
@@ -114,7 +114,7 @@ func (c *Coordinator) acceptMint(ctx context.Context, m *wire.Mint, writes []bat
 	size := 0
 	for i, encoded := range m.Changes {
 		p, ch, err := c.acceptForwarded(ctx, encoded)
-		if err != nil || !p.isPrimary(c.settings.Self) {
+		if err != nil || ch.keyed || !p.isPrimary(c.settings.Self) {
 			continue
 		}
 		o, err := c.settings.Local.Read(p.target, false)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/internal/backoff"
 	"dynamo/node/jobs"
@@ -265,7 +266,7 @@ func (p *handoff) deliver(h store.Hint) hintResult {
 	if !known {
 		return p.unknownKeyspace(h)
 	}
-	err := p.r.apply(p.node, t, h.Record.Object)
+	err := p.send(p.node, t, h)
 	if err == nil {
 		p.r.stats.delivered.Add(1)
 		return hintDone
@@ -276,6 +277,32 @@ func (p *handoff) deliver(h store.Hint) hintResult {
 	p.r.stats.deliveryFailed.Add(1)
 	p.r.opts.Logger.Debug("failed to deliver hint", "primary", p.node, "err", err)
 	return classifyError(err)
+}
+
+// handoffReceipts is the maximum number of receipts in one message.
+const handoffReceipts = 8192
+
+// send sends a hint to a node, with the receipts of its writes. Otherwise the primaries could miss
+// the retry of a write that only fallbacks took.
+func (p *handoff) send(node string, t wire.Target, h store.Hint) (err error) {
+	o := h.Record.Object
+	var receipts []causal.Receipt
+	scanErr := p.r.opts.Hints.ScanReceipts(h.Ref, func(r causal.Receipt) bool {
+		if len(receipts) == handoffReceipts {
+			err, receipts = p.r.apply(node, t, o, receipts...), nil
+		}
+		if o.Context.Contains(r.Dot) {
+			receipts = append(receipts, r)
+		}
+		return err == nil
+	})
+	if scanErr != nil { // the write matters more than its receipt
+		p.r.opts.Logger.Warn("failed to read the receipts of a hint", "primary", p.node, "err", scanErr)
+	}
+	if err != nil {
+		return err
+	}
+	return p.r.apply(node, t, o, receipts...)
 }
 
 // classifyError distinguishes an overloaded primary, a rejected hint and an unreachable primary.
@@ -342,7 +369,7 @@ func (p *handoff) push(h store.Hint) (acks, asked int, known bool) {
 		case !p.r.opts.Members.Reachable(id):
 			err = peer.ErrUnreachable
 		default:
-			err = p.r.apply(id, t, h.Record.Object)
+			err = p.send(id, t, h)
 		}
 		asked++
 		if err == nil {

@@ -129,4 +129,6 @@ type BatchResult struct {
 	Detail      string `json:"detail,omitempty"`
 	Retryable   *bool  `json:"retryable,omitempty"`
 	MaybeStored *bool  `json:"maybe_stored,omitempty"`
+	// Replayed marks the retry of a write that an earlier attempt has stored.
+	Replayed bool `json:"replayed,omitempty"`
 }

@@ -32,6 +32,8 @@ type versionLog struct {
 	maxBytes int64
 	// bytes is the size of all queues.
 	bytes atomic.Int64
+	// receiptBytes is the size of the receipts, which share the log's limit.
+	receiptBytes atomic.Int64
 	// spaceLimit is the size for which the disk has room, and spaceNeeded reports that writes need
 	// the space of the log's tables. The space guard sets both.
 	spaceLimit  atomic.Int64
@@ -188,6 +190,8 @@ func (l *versionLog) removed(keyspace uint64, start record.LogPosition, oldestMs
 type HistoryStats struct {
 	// Bytes is the size before compression, and LimitBytes its current limit.
 	Bytes, LimitBytes int64
+	// ReceiptBytes is the size of the receipts. LimitBytes leaves room for them.
+	ReceiptBytes int64
 	// OldestAge is the age of the oldest entry, or 0 if the log is empty.
 	OldestAge time.Duration
 	// Trimmed counts the entries removed since Open, by reason.
@@ -197,7 +201,7 @@ type HistoryStats struct {
 // HistoryStats returns the current figures without reading the disk.
 func (s *Store) HistoryStats() HistoryStats {
 	l := &s.history
-	stats := HistoryStats{Bytes: l.bytes.Load(), LimitBytes: l.limit(), Trimmed: make(map[string]uint64)}
+	stats := HistoryStats{Bytes: l.bytes.Load(), LimitBytes: l.limit(), ReceiptBytes: l.receiptBytes.Load(), Trimmed: make(map[string]uint64)}
 	for _, q := range l.queues() {
 		stats.OldestAge = max(stats.OldestAge, entryAge(s.now(), q.oldestMs))
 	}

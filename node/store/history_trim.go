@@ -50,7 +50,13 @@ func entryAge(now time.Time, loggedMs int64) time.Duration {
 	return now.Sub(time.UnixMilli(loggedMs)).Abs()
 }
 
-func (l *versionLog) limit() int64 { return min(l.maxBytes, l.spaceLimit.Load()) }
+// totalLimit is the size limit of the version log and the receipts together.
+func (l *versionLog) totalLimit() int64 { return min(l.maxBytes, l.spaceLimit.Load()) }
+
+func (l *versionLog) limit() int64 {
+	total := l.totalLimit()
+	return total - min(l.receiptBytes.Load(), total/receiptShare)
+}
 
 // trimSlack returns the margin for trimming by size. Trimming starts when the log exceeds limit -
 // slack, and stops at limit - 2*slack.
@@ -69,8 +75,8 @@ func (l *versionLog) wakeTrimmer() {
 	}
 }
 
-// TrimHistory keeps the version log within its limits until ctx ends. It runs each pass through
-// work, so that the caller can show when the job is busy. An idle pass does not touch the database.
+// TrimHistory keeps the version log and the receipts within their limits until ctx ends. It runs each pass
+// through work, so that the caller can show when the job is busy. An idle pass does not touch the database.
 func (s *Store) TrimHistory(ctx context.Context, work func(pass func())) {
 	ticker := time.NewTicker(trimInterval)
 	defer ticker.Stop()
@@ -118,6 +124,9 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 		return false, s.reclaimHistory(ctx, trimDiskSpace)
 	case s.pressure.high.Load(), s.space != nil && s.space.free.Load() <= s.space.critical:
 		return false, nil // deletions are writes too
+	}
+	if err := s.trimReceipts(); err != nil {
+		return false, err
 	}
 	return s.trimOldest()
 }

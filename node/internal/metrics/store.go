@@ -28,6 +28,7 @@ func (c collector) versionLog(m sink) {
 	st := c.Store.HistoryStats()
 	m.gauge("history_bytes", "Size of the version log before compression.", float64(st.Bytes))
 	m.gauge("history_limit_bytes", "Size limit of the version log: history_bytes, or less if disk space is low.", float64(st.LimitBytes))
+	m.gauge("receipt_bytes", "Size of the receipts of writes with an idempotency key.", float64(st.ReceiptBytes))
 	m.gauge("history_oldest_seconds", "Age of the oldest entry in the version log; 0 if it is empty.", st.OldestAge.Seconds())
 	for reason, n := range st.Trimmed {
 		m.counter("history_trimmed_total", "Entries removed from the version log.", n, "reason", reason)

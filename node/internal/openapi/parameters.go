@@ -48,12 +48,13 @@ func describeParameters() object {
 		{"query", "w", quorum, "The write quorum; by default the keyspace's."},
 		{"query", "wait", text, "Wait this long, such as 30s, for a value or for a change from If-None-Match."},
 
-		{"header", "Idempotency-Key", with(text, "minLength", 1), "Identifies the retries of a write. For operations, use NAME/NUMBER."},
+		{"header", "Idempotency-Key", with(text, "minLength", 1), "Identifies the retries of a write: 1 to 128 printable ASCII characters, such as a UUID."},
 		{"header", "If-Match", text, "An ETag, or * to require existence. Not a lock."},
 		{"header", "If-None-Match", text, "An ETag, or * to require absence. Not a lock."},
 		{"header", "If-Unmodified-Since", text, "An HTTP date."},
 		{"header", "Last-Event-ID", text, "The cursor to resume from; overrides since."},
 		{"header", "X-Dynamo-Context", text, "The context of the response that this write is based on."},
+		{"header", "X-Dynamo-Keep", text, "The attributes that a PUT takes from the value that it replaces: ttl, meta or both."},
 		{"header", "X-Dynamo-TTL", text, "The value's lifetime: seconds, a duration such as 30m, or 0 for no expiry."},
 	} {
 		id := p.name
@@ -70,6 +71,7 @@ func describeResponseHeaders() object {
 	headers := object{}
 	for name, description := range map[string]string{
 		"ETag":                      "Identifies the state of the key.",
+		"Idempotent-Replayed":       "true if an earlier attempt of the write was stored.",
 		"Last-Modified":             "The time of the newest write.",
 		"X-Dynamo-Context":          "Send it with the next write. Clients must not share one.",
 		"X-Dynamo-Expires":          "The value's deadline as an HTTP date.",

@@ -1,0 +1,125 @@
+package coordinator
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"dynamo/node/causal"
+	"dynamo/node/internal/quorum"
+	"dynamo/node/peer"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
+)
+
+// receiptLookup is a search for the receipts of some writes of one key.
+type receiptLookup struct {
+	c       *Coordinator
+	p       *plan
+	request *wire.Receipts
+	// peers are the other nodes that were asked.
+	peers   []string
+	replies chan peer.Result[*wire.ReceiptsReply]
+	// sure are the nodes that have answered, and have not lost any receipts.
+	sure []string
+}
+
+// lookUpReceipts asks the nodes to which a write would go now. The caller may do other work before it
+// calls wait.
+func (c *Coordinator) lookUpReceipts(p *plan, ids []causal.WriteID) *receiptLookup {
+	nodes := p.primaries()
+	if p.sloppy {
+		nodes = c.reachable(p.list)
+		nodes = nodes[:min(len(nodes), p.owners)]
+	}
+	l := &receiptLookup{c: c, p: p, request: &wire.Receipts{Target: p.target, IDs: ids}, peers: without(nodes, c.settings.Self)}
+	l.request.Key = bytes.Clone(p.target.Key) // slow calls outlive the request
+	l.replies = make(chan peer.Result[*wire.ReceiptsReply], len(l.peers))
+	for _, node := range l.peers {
+		started := c.spawn(func() {
+			ctx, cancel := context.WithTimeout(c.background, c.settings.Limits.RequestTimeout)
+			defer cancel()
+			reply, err := peer.As[*wire.ReceiptsReply](c.call(ctx, node, l.request))
+			l.replies <- peer.Result[*wire.ReceiptsReply]{Node: node, Reply: reply, Err: err}
+		})
+		if !started {
+			l.replies <- peer.Result[*wire.ReceiptsReply]{Node: node, Err: stopping()}
+		}
+	}
+	return l
+}
+
+// wait adds the receipts that a majority has to found, and returns o joined with their versions.
+// Writes must stay available, so it makes do with fewer replies unless the request is strict.
+func (l *receiptLookup) wait(ctx context.Context, o causal.Object, found map[causal.WriteID]causal.Receipt) (causal.Object, error) {
+	c := l.c
+	add := func(r peer.Result[*wire.ReceiptsReply]) {
+		if r.Err != nil {
+			return
+		}
+		for _, receipt := range r.Reply.Receipts {
+			found[receipt.ID] = receipt
+		}
+		if other, err := causal.DecodeObject(r.Reply.Object); err == nil {
+			o = joinTraced(o, other)
+		}
+		if !r.Reply.Unsure {
+			l.sure = append(l.sure, r.Node)
+		}
+	}
+	reply, err := c.settings.Local.Receipts(l.request)
+	add(peer.Result[*wire.ReceiptsReply]{Node: c.settings.Self, Reply: reply, Err: err})
+	patience := ctx
+	if l.p.sloppy {
+		var cancel context.CancelFunc
+		patience, cancel = context.WithTimeout(ctx, 2*c.hedgeDelay(l.peers...))
+		defer cancel()
+	}
+	for n := len(l.peers); n > 0 && !l.hasQuorum() && patience.Err() == nil; n-- {
+		select {
+		case r := <-l.replies:
+			add(r)
+		case <-patience.Done():
+		}
+	}
+	if !l.p.sloppy && !l.hasQuorum() {
+		return o, &problem.Error{Code: problem.QuorumUnmet, Detail: "too few primaries could look up the idempotency key, and sloppy=false", Retryable: true}
+	}
+	return c.fetchVersionsOf(ctx, *l.p, o, found), nil
+}
+
+// hasQuorum reports whether the replies overlap the quorum of every acknowledged earlier attempt. That
+// attempt had the same W, so a request with w=local does not wait for other zones.
+func (l *receiptLookup) hasQuorum() bool {
+	isSure := func(node string) bool { return slices.Contains(l.sure, node) }
+	unmet := func(s quorum.Set) bool {
+		return len(s.Nodes)-len(slices.DeleteFunc(slices.Clone(s.Nodes), isSure)) < s.Need
+	}
+	return l.p.hasMajority(isSure) || l.p.localW && !slices.ContainsFunc(l.p.localSets(majority), unmet)
+}
+
+// fetchVersionsOf returns o with the versions of the receipts, if other nodes have them. A fallback
+// keeps its receipts after it has delivered the hint.
+func (c *Coordinator) fetchVersionsOf(ctx context.Context, p plan, o causal.Object, receipts map[causal.WriteID]causal.Receipt) causal.Object {
+	var missing causal.Dots
+	for _, r := range receipts {
+		missing = missing.Union(causal.DotsOf(r.Dot).Unseen(o.Context))
+	}
+	if missing.Empty() {
+		return o
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.hedgeDelay(p.primaries()...))
+	defer cancel()
+	// The receipts hold even if this fails: the key may have been deleted and collected since.
+	other, _ := c.readAny(ctx, p, func(o causal.Object) bool { return missing.SeenBy(o.Context) })
+	return joinTraced(o, other)
+}
+
+// joinTraced joins other into o. If other has superseded a version of o, that version stays as an
+// ancestor.
+func joinTraced(o, other causal.Object) causal.Object {
+	if other.HasHistory() && !o.Context.Covers(other.Context) {
+		o = o.Traced()
+	}
+	return o.Join(other)
+}

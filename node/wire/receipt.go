@@ -1,0 +1,57 @@
+package wire
+
+import (
+	"encoding/binary"
+
+	"dynamo/node/causal"
+)
+
+// Kind implements Message.
+func (*Receipts) Kind() Kind      { return KindReceipts }
+func (*ReceiptsReply) Kind() Kind { return KindReceiptsReply }
+
+// Receipts asks a node for its receipts of some writes of a key. It requires storage format 4.
+//
+//	receipts := target  uvarint count  count * (16 bytes write id)
+type Receipts struct {
+	Target
+	IDs []causal.WriteID
+}
+
+// AppendTo implements Message.
+func (m *Receipts) AppendTo(dst []byte) []byte {
+	dst = binary.AppendUvarint(m.Target.appendTo(dst), uint64(len(m.IDs)))
+	for _, id := range m.IDs {
+		dst = append(dst, id[:]...)
+	}
+	return dst
+}
+
+func (d *Decoder) receiptsRequest() *Receipts {
+	m := &Receipts{Target: d.target()}
+	m.IDs = make([]causal.WriteID, d.Count(len(causal.WriteID{})))
+	for i := range m.IDs {
+		copy(m.IDs[i][:], d.Take(uint64(len(m.IDs[i]))))
+	}
+	return m
+}
+
+// ReceiptsReply answers Receipts.
+//
+//	receiptsReply := u8 flags (1 unsure)  bytes object  uvarint count  count * receipt
+type ReceiptsReply struct {
+	// Unsure means that the node may have lost receipts, as in ReadReply.
+	Unsure bool
+	// Object is the node's copy of the key, with its hints. It is empty unless there are receipts.
+	Object   []byte
+	Receipts []causal.Receipt
+}
+
+// AppendTo implements Message.
+func (m *ReceiptsReply) AppendTo(dst []byte) []byte {
+	return appendReceipts(AppendBytes(AppendFlags(dst, m.Unsure), m.Object), m.Receipts)
+}
+
+func (d *Decoder) receiptsReply() *ReceiptsReply {
+	return &ReceiptsReply{d.Flags(1) != 0, d.Blob(), d.receipts()}
+}
