@@ -8,6 +8,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/internal/paxos"
 	"dynamo/node/record"
+	"dynamo/node/ring"
 	"dynamo/node/store"
 	"dynamo/node/wire"
 )
@@ -20,6 +21,9 @@ const (
 	votePageRecords = 4096
 	votePageBytes   = 1 << 20
 )
+
+// ReceiptBytes is the approximate size of a receipt with its key.
+const ReceiptBytes = 96
 
 func (v *Voter) barrier(ctx context.Context) (*wire.VoteBarrierReply, error) {
 	rings := v.r.opts.View().Rings()
@@ -54,6 +58,11 @@ func (v *Voter) page(from string, m *wire.VotesGet) (*wire.VotesReply, error) {
 	return reply, errors.Join(err, corrupt)
 }
 
+func (v *Voter) receiptsPage(m *wire.ReceiptsGet) (*wire.ReceiptsPage, error) {
+	entries, next, err := v.opts.Store.PartitionReceipts(m.Partition, m.After, votePageRecords)
+	return &wire.ReceiptsPage{Next: next, Entries: entries}, err
+}
+
 func refOfVote(k wire.VoteKey) store.Ref {
 	return store.Ref{Partition: k.Partition, Keyspace: k.KeyspaceID, Key: k.Key}
 }
@@ -63,7 +72,7 @@ func owns(view *cluster.View, node string, id store.TreeID) bool {
 	return ok && uint64(id.Partition) < uint64(view.Ring.Q()) && slices.Contains(view.Owners(id.Partition, ks), node)
 }
 
-// VoteCopy receives the votes of other nodes. It is not safe for concurrent use.
+// VoteCopy receives the votes and receipts of other nodes. Only AddReceipts is safe for concurrent use.
 type VoteCopy struct {
 	v      *Voter
 	view   *cluster.View
@@ -98,7 +107,7 @@ func (c *VoteCopy) Add(ctx context.Context, page *wire.VotesReply) error {
 	}
 	for _, e := range page.Entries {
 		ref := refOfVote(e.VoteKey)
-		if !owns(c.view, v.r.opts.Self, ref.Tree()) || !c.wanted(ref.Tree()) {
+		if !c.takes(ref.Tree()) {
 			continue
 		}
 		delete(c.alone, voteIDOf(ref))
@@ -107,6 +116,37 @@ func (c *VoteCopy) Add(ctx context.Context, page *wire.VotesReply) error {
 		}
 	}
 	return nil
+}
+
+func (c *VoteCopy) takes(id store.TreeID) bool {
+	return owns(c.view, c.v.r.opts.Self, id) && c.wanted(id)
+}
+
+// Partitions returns the partitions that have a wanted tree of which source is an owner.
+func (c *VoteCopy) Partitions(source string) (out []ring.Partition) {
+	for p := range ring.Partition(c.view.Ring.Q()) {
+		if slices.ContainsFunc(c.view.Stored(), func(ks cluster.Keyspace) bool {
+			id := store.TreeID{Partition: p, Keyspace: ks.ID()}
+			return owns(c.view, source, id) && c.takes(id)
+		}) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// AddReceipts stores a source's receipts of a partition.
+func (c *VoteCopy) AddReceipts(p ring.Partition, page *wire.ReceiptsPage) error {
+	entries := slices.DeleteFunc(slices.Clone(page.Entries), func(e wire.ReceiptEntry) bool {
+		return !c.takes(store.TreeID{Partition: p, Keyspace: e.KeyspaceID})
+	})
+	if len(entries) == 0 {
+		return nil
+	}
+	if err := c.v.checkRoom(len(entries) * ReceiptBytes); err != nil {
+		return err
+	}
+	return c.v.opts.Store.AddReceipts(p, entries)
 }
 
 // DropUnshared removes this node's proposals for keys of which no other owner has a record, provided that
