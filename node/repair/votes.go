@@ -110,7 +110,7 @@ func (r *Repairer) recoverVotes(v *cluster.View, peers []string) (done []string)
 		// The rings of a member that has never voted do not matter.
 		if reply := replies[id]; reply != nil && (!reply.Active || reply.Rings == v.Rings()) {
 			sources = append(sources, id)
-			if refill || !reply.Lost {
+			if refill || !reply.Lost { // the records of a restored snapshot may have been overruled
 				trusted = append(trusted, id)
 			}
 		}
@@ -121,7 +121,7 @@ func (r *Repairer) recoverVotes(v *cluster.View, peers []string) (done []string)
 	}
 	c, err := r.opts.Votes.BeginCopy(v, func(id store.TreeID) bool { return !r.MayVote(id) })
 	if err == nil {
-		err = r.copyVotes(v, c, sources, replies)
+		err = r.copyVotes(v, c, trusted, replies)
 	}
 	if err == nil && refill {
 		err = r.copyReceipts(c, sources, replies)
