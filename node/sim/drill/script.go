@@ -19,7 +19,7 @@ import (
 // The letters a to e name the nodes of the key's preference list, so a, b and c are its primaries.
 //
 // No write is forwarded, so the node that gets a request runs its round. Messages of rounds are lost
-// unless a route lets them through, which also holds back the job that completes abandoned rounds.
+// unless a route lets them through, and so are those of the job that completes abandoned rounds.
 //
 // The first failing step sets err, and the later ones do nothing.
 type script struct {
@@ -47,6 +47,8 @@ type route struct {
 	prepare, accept, apply, release string
 	// unanswered makes the sender miss the replies to its next Accept from these nodes.
 	unanswered string
+	// once lets no Prepare through after the first Accept, so that the sender gets only one round.
+	once bool
 }
 
 // among returns the route of a round that reaches only the given nodes.
@@ -128,6 +130,9 @@ func (x *script) intercept(ctx context.Context, r sim.Request) (wire.Message, er
 		x.mu.accepts[r.From] = r.Message.AppendTo(nil)
 		next := route
 		next.unanswered = strings.ReplaceAll(route.unanswered, to, "")
+		if route.once {
+			next.prepare = ""
+		}
 		x.mu.routes[r.From] = next
 	}
 	x.mu.Unlock()
@@ -138,7 +143,7 @@ func (x *script) intercept(ctx context.Context, r sim.Request) (wire.Message, er
 	switch {
 	case kind == wire.KindChange, kind == wire.KindWrite:
 		return nil, &problem.Error{Code: problem.NotReady, Detail: "drill: no write is forwarded"}
-	case blocked, inRound && !strings.Contains(reaches, to):
+	case blocked, kind == wire.KindComplete, inRound && !strings.Contains(reaches, to):
 		return nil, errLost()
 	case h != nil:
 		close(h.arrived)

@@ -37,7 +37,7 @@ type Edit struct {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), admission())
+	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), admission(), conditions())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -51,6 +51,28 @@ func Drills() map[string]string {
 		"half-cancelled":       "cancel-replace",
 		"cancel-toggles":       "cancel-replace",
 		"reused-id-trusted":    "reuse-id",
+
+		"no-completion":           "accepted-write-is-completed",
+		"highest-record-only":     "released-record-outranks",
+		"equal-ballots":           "rounds-start-together",
+		"rejected-at-once":        "rejection-cancels",
+		"queue-only":              "accepted-write-is-completed",
+		"condition-checked-again": "votes-are-lost",
+		"stored-early":            "minority-accepts",
+		"any-replica-counts":      "stored-without-accepting",
+		"fallbacks-vote":          "fallbacks-are-reachable",
+		"newest-ring-votes":       "new-owners-vote-alone",
+		"any-rings-vote":          "new-ring-is-unknown",
+		"no-ceiling":              "voter-restarts",
+		"records-dropped-early":   "minority-accepts",
+		"collected-beside-record": "record-outlives-value",
+		"accept-not-fenced":       "accept-arrives-after-gc",
+		"records-not-moved":       "records-move",
+		"records-not-refilled":    "records-are-refilled",
+		"ceiling-not-refilled":    "promise-is-refilled",
+		"refill-without-barrier":  "voter-is-wiped-in-round",
+		"empty-disk-votes":        "empty-disk-is-asked",
+		"no-receipts":             "conditional-write-is-retried",
 
 		"only-coordinators-stamp": "watch-repaired-key",
 		"stamp-is-write-time":     "watch-late-hint",
