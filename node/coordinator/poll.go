@@ -47,10 +47,6 @@ func (c *Coordinator) ask(p *plan, m wire.Message, timeout time.Duration) *poll 
 	if p.voters().Majority(c.settings.Members.Reachable) {
 		nodes = c.reachable(nodes)
 	}
-	return c.askNodes(p, nodes, m, timeout)
-}
-
-func (c *Coordinator) askNodes(p *plan, nodes []string, m wire.Message, timeout time.Duration) *poll {
 	l := &poll{
 		c: c, voters: p.voters(), started: timerNow(), outstanding: slices.Clone(nodes),
 		replies: make(chan peer.Result[wire.Message], len(nodes)), votes: make(map[string]*wire.Vote),
@@ -96,11 +92,6 @@ func (l *poll) expected(node string) bool {
 	return l.voted(node) || slices.Contains(l.outstanding, node) && !l.gone(node)
 }
 
-// awaitMajority reports whether a majority has voted. It gives up when that cannot be expected.
-func (l *poll) awaitMajority(ctx context.Context) bool {
-	return l.awaitUntil(ctx, func() bool { return l.voters.Majority(l.voted) }, l.expected, nil)
-}
-
 // awaitUntil takes replies until done is true, and runs the functions that arrive on events. It gives up
 // when the nodes that are expected are no majority.
 func (l *poll) awaitUntil(ctx context.Context, done func() bool, expected func(node string) bool, events <-chan func()) bool {
@@ -137,13 +128,6 @@ func (l *poll) awaitRest(timeout time.Duration) {
 	}
 }
 
-// await waits for the replies of the nodes that match.
-func (l *poll) await(match func(node string) bool) {
-	for slices.ContainsFunc(l.outstanding, match) {
-		l.add(<-l.replies)
-	}
-}
-
 // collect joins the objects and receipts of the votes.
 func (l *poll) collect(o causal.Object, receipts map[causal.WriteID]causal.Receipt) (causal.Object, error) {
 	for _, v := range l.votes {
@@ -152,10 +136,7 @@ func (l *poll) collect(o causal.Object, receipts map[causal.WriteID]causal.Recei
 			if err != nil {
 				return o, err
 			}
-			if other.HasHistory() && !o.Context.Covers(other.Context) {
-				o = o.Traced()
-			}
-			o = o.Join(other)
+			o = joinTraced(o, other)
 		}
 		for _, r := range v.Receipts {
 			receipts[r.ID] = r

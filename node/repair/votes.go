@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/peer"
 	"dynamo/node/replica"
+	"dynamo/node/ring"
 	"dynamo/node/store"
 	"dynamo/node/wire"
 )
@@ -121,6 +123,9 @@ func (r *Repairer) recoverVotes(v *cluster.View, peers []string) (done []string)
 	if err == nil {
 		err = r.copyVotes(v, c, sources, replies)
 	}
+	if err == nil && refill {
+		err = r.copyReceipts(c, sources, replies)
+	}
 	if err == nil {
 		err = c.DropUnshared(trusted)
 	}
@@ -186,6 +191,9 @@ func (r *Repairer) moveVotes(v *cluster.View) (done bool) {
 	if err == nil {
 		err = r.copyVotes(v, c, peers, replies)
 	}
+	if err == nil {
+		err = r.copyReceipts(c, peers, replies)
+	}
 	if r.finishVotes(c, err) != nil {
 		return false
 	}
@@ -225,6 +233,31 @@ func (r *Repairer) copyVotes(v *cluster.View, c *replica.VoteCopy, sources []str
 				return fmt.Errorf("node %s: %w", id, err)
 			}
 			m, more = &wire.VotesGet{Rings: v.Rings(), After: page.Last}, page.More
+		}
+	}
+	return nil
+}
+
+// copyReceipts fetches the receipts of the sources. Like objects, they must be read after the records.
+func (r *Repairer) copyReceipts(c *replica.VoteCopy, sources []string, replies map[string]*wire.VoteBarrierReply) error {
+	for _, id := range sources {
+		if !replies[id].Active {
+			continue
+		}
+		err := forEachParallel(concurrentTrees, c.Partitions(id), func(p ring.Partition) error {
+			for m := (&wire.ReceiptsGet{Partition: p}); ; {
+				page, err := call[*wire.ReceiptsPage](r, id, m)
+				if err != nil {
+					return err
+				}
+				if err := cmp.Or(c.AddReceipts(p, page), r.throttle.Wait(r.ctx, len(page.Entries)*replica.ReceiptBytes)); err != nil || len(page.Next) == 0 {
+					return err
+				}
+				m = &wire.ReceiptsGet{Partition: p, After: page.Next}
+			}
+		})
+		if err != nil {
+			return fmt.Errorf("node %s: %w", id, err)
 		}
 	}
 	return nil

@@ -3,13 +3,17 @@ package wire
 import (
 	"encoding/binary"
 
+	"dynamo/node/causal"
 	"dynamo/node/internal/paxos"
+	"dynamo/node/ring"
 )
 
 // Kind implements Message.
 func (*VoteBarrier) Kind() Kind      { return KindVoteBarrier }
 func (*VoteBarrierReply) Kind() Kind { return KindVoteBarrierReply }
 func (*VotesGet) Kind() Kind         { return KindVotesGet }
+func (*ReceiptsGet) Kind() Kind      { return KindReceiptsGet }
+func (*ReceiptsPage) Kind() Kind     { return KindReceiptsPage }
 func (*VotesReply) Kind() Kind       { return KindVotesReply }
 
 // VoteBarrier asks a node to finish the rounds that it has begun as a proposer. It has no body.
@@ -98,6 +102,57 @@ func (d *Decoder) votesReply() *VotesReply {
 	m := &VotesReply{More: d.Flags(1) != 0, Promised: d.ballot(), Last: d.voteKey()}
 	for n := d.Count(treeBytes + 3); n > 0 && d.err == nil; n-- {
 		m.Entries = append(m.Entries, VoteEntry{d.voteKey(), paxos.Record{Ballot: d.ballot(), Proposal: d.Blob()}})
+	}
+	return m
+}
+
+// ReceiptsGet asks for a page of a node's receipts of a partition.
+//
+//	receiptsGet := uvarint partition  bytes after
+type ReceiptsGet struct {
+	Partition ring.Partition
+	// After is empty, or the Next of the previous page.
+	After []byte
+}
+
+// AppendTo implements Message.
+func (m *ReceiptsGet) AppendTo(dst []byte) []byte {
+	return AppendBytes(binary.AppendUvarint(dst, uint64(m.Partition)), m.After)
+}
+
+// ReceiptEntry is a receipt with the part of its database key that is the same on all nodes.
+type ReceiptEntry struct {
+	KeyspaceID uint64
+	// Hashes are those of the key, and of the key with the write id.
+	Hashes  [16]byte
+	Receipt causal.Receipt
+}
+
+// ReceiptsPage answers ReceiptsGet.
+//
+//	receiptsPage := bytes next  uvarint count  count * (u64 keyspace  16 bytes hashes  receipt)
+type ReceiptsPage struct {
+	// Next is empty on the last page.
+	Next    []byte
+	Entries []ReceiptEntry
+}
+
+// AppendTo implements Message.
+func (m *ReceiptsPage) AppendTo(dst []byte) []byte {
+	dst = binary.AppendUvarint(AppendBytes(dst, m.Next), uint64(len(m.Entries)))
+	for _, e := range m.Entries {
+		dst = causal.AppendReceipt(append(binary.BigEndian.AppendUint64(dst, e.KeyspaceID), e.Hashes[:]...), e.Receipt)
+	}
+	return dst
+}
+
+func (d *Decoder) receiptsPage() *ReceiptsPage {
+	m := &ReceiptsPage{Next: d.Key()}
+	for n := d.Count(8 + 16); n > 0 && d.err == nil; n-- {
+		e := ReceiptEntry{KeyspaceID: d.Uint64()}
+		copy(e.Hashes[:], d.Take(uint64(len(e.Hashes))))
+		e.Receipt = d.receipt()
+		m.Entries = append(m.Entries, e)
 	}
 	return m
 }
