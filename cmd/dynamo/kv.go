@@ -44,7 +44,7 @@ func (f *callFlags) register(c *cobra.Command, write bool) {
 	if write {
 		c.Flags().StringVar(&f.W, "w", "", "replicas that must have the write on disk: a number, one, quorum, all or local")
 		c.Flags().StringVar(&f.Context, "context", "", "causal context this write supersedes, from a read")
-		c.Flags().StringVar(&f.IdempotencyKey, "idempotency-key", "", "with --context: retry the write; with exact merges it takes effect once")
+		c.Flags().StringVar(&f.IdempotencyKey, "idempotency-key", "", "writes with the same key and context take effect once; with --context, also retry the write")
 	}
 	c.Flags().StringVar(&f.R, "r", "", "replicas that must answer: a number, one, quorum, all or local")
 	c.Flags().DurationVar(&f.Timeout, "timeout", 0, "deadline at the node, like 500ms (default: the cluster's, 2s)")

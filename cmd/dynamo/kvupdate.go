@@ -49,6 +49,10 @@ takes effect once. If its outcome is still unknown then, the error names the
 			if err != nil {
 				return err
 			}
+			if result.Value == nil && f.ReturnValue {
+				fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: an earlier attempt applied the operation, and its result is no longer stored")
+				return nil
+			}
 			if result.Value == nil {
 				return printResult(c, r.output, result)
 			}
@@ -66,7 +70,7 @@ takes effect once. If its outcome is still unknown then, the error names the
 	f.registerAttributes(c)
 	flags := c.Flags()
 	flags.Lookup("context").Usage = "run on a value that includes all writes that this causal context has seen"
-	flags.Lookup("idempotency-key").Usage = "NAME/NUMBER; operations with the same key take effect once (default: a random name)"
+	flags.Lookup("idempotency-key").Usage = "operations with the same key take effect once (default: a random key)"
 	flags.BoolVar(&patch, "patch", false, "send the operation as a JSON merge patch (RFC 7396)")
 	flags.BoolVar(&f.ReturnValue, "return-value", false, "print the new value instead of the context")
 	flags.StringVar(&f.ContentType, "content-type", "", "media type of the operation (default application/json)")

@@ -19,6 +19,7 @@ func TestKVUpdate(t *testing.T) {
 		"POST /v1/kv/ks/k":    echo,
 		"PATCH /v1/kv/ks/p":   echo,
 		"POST /v1/kv/ks/gone": respondWithProblem(404, "not_found"),
+		"POST /v1/kv/ks/old":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) },
 		"POST /v1/kv/ks/bad":  respondWithProblem(422, "operation_refused"),
 	})
 	for _, tc := range []struct {
@@ -31,6 +32,7 @@ func TestKVUpdate(t *testing.T) {
 		{"p {} --patch", 0, "{}", "application/merge-patch+json\n", ""},
 		{"k {} --return-value --idempotency-key me/7 --context tok", 0, "{}", "me/7 tok", ""},
 		{"gone {} --return-value", 0, "{}", "", "the operation was applied"},
+		{"old {} --return-value", 0, "{}", "", "no longer stored"},
 		{"bad {}", 1, "{}", "", "operation_refused"},
 		{"p {} --patch --content-type a/b", 2, "", "", "cannot be combined"},
 	} {

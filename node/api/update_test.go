@@ -143,11 +143,8 @@ func TestIdempotencyKey(t *testing.T) {
 	for _, method := range []string{"PUT", "DELETE", "POST", "PATCH"} {
 		longName := longest[:65] + "/1"
 		cases := map[string]string{ // an empty result means 400
-			"web/7": "web/7", `"web/7"`: "web/7", `"a\"b\\"`: `a"b\`, `"` + longest + `"`: longest, longName[1:]: longName[1:], longName: "",
+			"web/7": "web/7", `"web/7"`: "web/7", `"a\"b\\"`: `a"b\`, `"` + longest + `"`: longest, longName: longName, "/1": "/1",
 			"": "", `""`: "", `"a`: "", `"a\`: "", `"a\b"`: "", `"a", "b"`: "", "für": "", longest + "k": "", "a\r\nIdempotency-Key: b": "",
-		}
-		if method == "PUT" || method == "DELETE" {
-			cases[longName] = longName
 		}
 		for header, want := range cases {
 			a := h.do(t, method, "/v1/kv/ks/k", "", "Content-Type: "+mediaMergePatch, "idempotency-key: "+header)
@@ -170,6 +167,22 @@ func TestIdempotencyKey(t *testing.T) {
 	if line := marshal(t, schema.BatchLine{}); strings.Contains(line, "idempotency") {
 		t.Errorf("a 0.2 node would reject %s", line)
 	}
+}
+
+func TestKeepHeader(t *testing.T) {
+	h, writes := startRecording(t, coordinator.Response{})
+	for header, want := range map[string]coordinator.Keep{
+		"": {}, "ttl": {TTL: true}, "Meta": {Metadata: true}, "TTL=5 ,, meta": {TTL: true, ExpiresMs: 5000, Metadata: true},
+	} {
+		h.do(t, "PUT", "/v1/kv/ks/k", "", "X-Dynamo-Keep: "+header).want(t, 204)
+		if got := (<-writes).Keep; got != want {
+			t.Errorf("%q: got %+v, want %+v", header, got, want)
+		}
+	}
+	for _, header := range []string{"all", "5", "ttl=", "ttl=-1", "ttl=99999999999999999", "ttl\r\nX-Dynamo-TTL: 5"} {
+		h.do(t, "PUT", "/v1/kv/ks/k", "", "X-Dynamo-Keep: "+header).problem(t, 400, "bad_request")
+	}
+	h.do(t, "POST", "/v1/kv/ks/k", "", "X-Dynamo-Keep: ttl").problem(t, 400, "bad_request")
 }
 
 func TestInexactAndPrivateResponses(t *testing.T) {

@@ -169,7 +169,10 @@ func TestOperationsKeepDeadlineAndMetadata(t *testing.T) {
 		u.want(cartOf(4), time.Second, client.Metadata{"a": "b"})
 		time.Sleep(2 * time.Second)
 		add(client.CallOptions{}, 1, 10*time.Second, nil)
-		add(client.CallOptions{IdempotencyKey: "ann/1"}, 1, 10*time.Second, nil)
+		if r := u.apply(addTea, client.CallOptions{IdempotencyKey: "ann/1"}); !r.Replayed {
+			u.t.Errorf("got %+v", r)
+		}
+		u.want(cartOf(1), 10*time.Second, nil)
 	})
 }
 

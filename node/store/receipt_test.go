@@ -1,0 +1,93 @@
+package store
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/node/causal"
+)
+
+func testReceipt(n byte) causal.Receipt {
+	return causal.Receipt{ID: causal.WriteID{n}, Request: 7, Dot: causal.Dot{Actor: testActor(1), Counter: uint64(n)}, ExpiresMs: 9}
+}
+
+func storeReceipt(t *testing.T, s *Store, ref Ref, n byte) {
+	t.Helper()
+	mustUpdate(t, s, ref, Sync, func(r Record) (Record, error) {
+		r = withValue(r, "v")
+		r.Receipts = []causal.Receipt{testReceipt(n)}
+		return r, nil
+	})
+}
+
+func hasReceipt(t *testing.T, s *Store, ref Ref, n byte) bool {
+	t.Helper()
+	found, err := s.Receipts(ref, []causal.WriteID{{n}})
+	must(t, err)
+	scanned := false
+	must(t, s.ScanReceipts(ref, func(r causal.Receipt) bool {
+		scanned = scanned || r == testReceipt(n)
+		return true
+	}))
+	if scanned != (len(found) == 1 && found[0] == testReceipt(n)) {
+		t.Fatalf("receipt %d: the lookup has %v, but the scan %t", n, found, scanned)
+	}
+	return scanned
+}
+
+func TestReceiptsBelongToOneKey(t *testing.T) {
+	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
+	storeReceipt(t, s, own(0, 1, "k"), 1)
+	if !hasReceipt(t, s, own(0, 1, "k"), 1) || hasReceipt(t, s, own(0, 1, "k"), 2) ||
+		hasReceipt(t, s, own(0, 1, "other"), 1) || hasReceipt(t, s, own(0, 2, "k"), 1) {
+		t.Error("the receipt is missing, or was found for another id, key or keyspace")
+	}
+}
+
+// A receipt is kept for one period at least and two at most, also across restarts.
+func TestReceiptLifetime(t *testing.T) {
+	for _, tc := range []struct {
+		name        string
+		age, period time.Duration
+		bytes       int64
+	}{
+		{"settle_after", time.Hour, time.Hour, 1 << 30},
+		{"short settle_after", time.Second, minReceiptPeriod, 1 << 30},
+		{"little space", 25 * time.Hour, minReceiptPeriod, 8},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			const stepsPerPeriod = 4
+			var step atomic.Int64
+			o, ref := testOptions(vfs.NewMem(), 1), own(0, 1, "k")
+			o.HistoryAge, o.HistoryBytes = tc.age, tc.bytes
+			o.Now = func() time.Time {
+				return time.Unix(1e9, 0).Add(time.Duration(step.Load()) * tc.period / stepsPerPeriod)
+			}
+			s := mustOpen(t, o)
+			for now := byte(1); now <= 5*stepsPerPeriod; now++ {
+				storeReceipt(t, s, ref, now)
+				if now%7 == 0 {
+					must(t, s.Close())
+					s = mustOpen(t, o)
+				}
+				step.Add(1)
+				must(t, s.trimHistory(t.Context()))
+				for n := byte(1); n <= now; n++ {
+					if age, kept := now+1-n, hasReceipt(t, s, ref, n); kept && age > 2*stepsPerPeriod || !kept && age <= stepsPerPeriod {
+						t.Fatalf("step %d: the receipt of step %d is kept: %t", now, n, kept)
+					}
+				}
+			}
+			for range 2 {
+				step.Add(int64(max(tc.age, tc.period)/tc.period) * stepsPerPeriod)
+				must(t, s.trimHistory(t.Context()))
+			}
+			if size := s.HistoryStats().ReceiptBytes; size != 0 {
+				t.Errorf("an idle store keeps %d bytes of receipts", size)
+			}
+		})
+	}
+}
