@@ -53,6 +53,8 @@ func conditions() []Mutant {
 			before(voter, "generation := v.rounds.Begin()", "return func() {}")),
 		guarded("empty-disk-votes", "a new disk votes before it is filled", oneWinner,
 			Edit{voter, "case !v.opts.MayVote(ref.Tree()):", "case !v.opts.MayVote(ref.Tree()) && !" + enabled + ":"}),
+		guarded("plain-write-waits", "plain writes share the queue of conditional ones", "plain writes never wait for a vote",
+			Edit{"node/coordinator/queue.go", "hintFor, p.voted}", "hintFor, p.voted && !" + enabled + "}"}),
 		guarded("no-receipts", "a round does not look for the receipt of an earlier attempt", "a retry takes effect once",
 			before(round, "m.Target, m.Rings, m.Ballot =", "m.IDs = nil")),
 	}

@@ -72,6 +72,7 @@ func Drills() map[string]string {
 		"ceiling-not-refilled":    "promise-is-refilled",
 		"refill-without-barrier":  "voter-is-wiped-in-round",
 		"empty-disk-votes":        "empty-disk-is-asked",
+		"plain-write-waits":       "plain-write-passes-round",
 		"no-receipts":             "conditional-write-is-retried",
 
 		"only-coordinators-stamp": "watch-repaired-key",
