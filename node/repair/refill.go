@@ -29,8 +29,8 @@ type refillProgress struct {
 	Active  bool `json:"active"`
 	// Damaged means that the disk is not new, but has lost keys whose names are unknown.
 	Damaged bool `json:"damaged,omitempty"`
-	// Purged means that the disk has purged a keyspace that was undeleted afterwards.
-	Purged bool `json:"purged,omitempty"`
+	// VotesLost means that the disk is not new, but lacks writes on which it has voted.
+	VotesLost bool `json:"votes_lost,omitempty"`
 	// Fetched lists the members with which all shared trees were exchanged.
 	Fetched []string `json:"fetched,omitempty"`
 	// Unfilled has an entry for each of those members that was being filled itself. It lists the
@@ -101,7 +101,7 @@ func (r *Repairer) advanceRefill(fetched []string) {
 		return
 	}
 	v, replaced := r.opts.View(), r.Refilling()
-	after := &refillProgress{Active: true, Damaged: before.Damaged, Purged: before.Purged, Fetched: slices.Clone(before.Fetched), Unfilled: make(map[string][]string)}
+	after := &refillProgress{Active: true, Damaged: before.Damaged, VotesLost: before.VotesLost, Fetched: slices.Clone(before.Fetched), Unfilled: make(map[string][]string)}
 	maps.Copy(after.Unfilled, before.Unfilled)
 	if replaced {
 		fetched = r.surveySources(v, after, fetched)
@@ -207,16 +207,16 @@ func sharePartition(v *cluster.View, a, b string) bool {
 // first recovery may have timed out while it waited for admission.
 func (r *Repairer) Recover() { r.recover(false) }
 
-// RecoverPurged is like Recover, but for a node that has purged a keyspace which is in use again. The node
-// also stops voting until it has fetched from the other owners.
-func (r *Repairer) RecoverPurged() { r.recover(true) }
+// RecoverVotes is like Recover, but the node also stops voting until it has fetched from all other owners,
+// even if it has never changed its disk.
+func (r *Repairer) RecoverVotes() { r.recover(true) }
 
-func (r *Repairer) recover(purged bool) {
+func (r *Repairer) recover(votesLost bool) {
 	r.refill.mu.Lock()
 	defer r.refill.mu.Unlock()
 	r.refill.requested.Add(1)
 	before := r.refill.progress.Load()
-	r.saveRefill(&refillProgress{Active: true, Damaged: before.Damaged, Purged: before.Purged || purged})
+	r.saveRefill(&refillProgress{Active: true, Damaged: before.Damaged, VotesLost: before.VotesLost || votesLost})
 	r.TriggerAntiEntropy()
 }
 

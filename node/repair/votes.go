@@ -19,9 +19,9 @@ import (
 // copies them from the other owners at the start of a sweep, in three cases:
 //
 //   - During a move, before the old ring may be retired.
-//   - After the loss of its disk. It votes on a key once it has copied from all other owners.
-//   - After an unclean shutdown, which it cannot tell from the restore of a snapshot. As for reads, it
-//     waits only for the members that it can reach. Receipts are left out.
+//   - After the loss of its disk, or the restore of a snapshot. It votes on a key once it has copied from all other owners.
+//   - After an unclean shutdown, which may have damaged the end of the journal. As for reads, it waits
+//     only for the members that it can reach. Receipts are left out.
 //
 // First, all sources finish the rounds that they run, which may have counted a vote that is lost. Objects
 // come last: a record without a proposal stands for an object that was stored before.
@@ -29,6 +29,9 @@ import (
 // Votes is this node's acceptor. [replica.Voter] implements it.
 type Votes interface {
 	BeginCopy(view *cluster.View, wanted func(store.TreeID) bool) (*replica.VoteCopy, error)
+	Accepted() <-chan struct{}
+	Mark() (uint64, error)
+	RaiseMark(least uint64) (uint64, error)
 }
 
 // voteState is owned by the anti-entropy goroutine, except for restored.
@@ -70,7 +73,7 @@ func containsAll(set, ids []string) bool {
 // LostVotes reports whether this node has lost votes or objects, and has not restored all of them.
 func (r *Repairer) LostVotes() bool {
 	p := r.refill.progress.Load()
-	return r.opts.Votes != nil && (r.Refilling() || p.Active && p.Purged)
+	return r.opts.Votes != nil && (r.Refilling() || p.Active && p.VotesLost)
 }
 
 // MayVote reports whether this node may vote on the conditional writes of a tree.
@@ -105,6 +108,9 @@ func (r *Repairer) recoverVotes(v *cluster.View, peers []string) (done []string)
 	}
 	r.votes.last = nil
 	replies := r.voteBarrier(peers)
+	if !r.checkMark(replies) {
+		return nil
+	}
 	var sources, trusted []string
 	for _, id := range peers {
 		// The rings of a member that has never voted do not matter.
@@ -168,7 +174,7 @@ func (r *Repairer) moveVotes(v *cluster.View) (done bool) {
 	if r.opts.Votes == nil || !v.Moving() || r.votes.moved == v.Rings() {
 		return true
 	}
-	peers := slices.DeleteFunc(cluster.IDs(v.Holders()), func(id string) bool { return id == r.opts.Self })
+	peers := r.otherHolders(v)
 	if slices.ContainsFunc(peers, func(id string) bool { return !r.opts.Members.Reachable(id) }) {
 		return false
 	}

@@ -25,13 +25,14 @@ const (
 // ReceiptBytes is the approximate size of a receipt with its key.
 const ReceiptBytes = 96
 
-func (v *Voter) barrier(ctx context.Context) (*wire.VoteBarrierReply, error) {
+func (v *Voter) barrier(ctx context.Context, from string) (*wire.VoteBarrierReply, error) {
 	rings := v.r.opts.View().Rings()
 	if _, err := v.rounds.Barrier(ctx); err != nil {
 		return nil, notReady(err.Error())
 	}
 	active := v.opts.Store.MarkedFormat() >= 4 || v.ceiling.Load() > 0
-	return &wire.VoteBarrierReply{Active: active, Recovering: v.r.Recovering(), Lost: v.opts.LostVotes(), Rings: rings}, nil
+	mark, err := v.loadNumber(metaMarkOf + from)
+	return &wire.VoteBarrierReply{Active: active, Recovering: v.r.Recovering(), Lost: v.opts.LostVotes(), Rings: rings, Mark: mark}, err
 }
 
 // page returns the next records of keys that the sender owns.

@@ -11,6 +11,7 @@ import (
 // Kind implements Message.
 func (*VoteBarrier) Kind() Kind      { return KindVoteBarrier }
 func (*VoteBarrierReply) Kind() Kind { return KindVoteBarrierReply }
+func (*VoteMark) Kind() Kind         { return KindVoteMark }
 func (*VotesGet) Kind() Kind         { return KindVotesGet }
 func (*ReceiptsGet) Kind() Kind      { return KindReceiptsGet }
 func (*ReceiptsPage) Kind() Kind     { return KindReceiptsPage }
@@ -24,7 +25,7 @@ func (*VoteBarrier) AppendTo(dst []byte) []byte { return dst }
 
 // VoteBarrierReply answers VoteBarrier.
 //
-//	voteBarrierReply := u8 flags (1 active, 2 recovering, 4 lost)  bytes rings
+//	voteBarrierReply := u8 flags (1 active, 2 recovering, 4 lost)  bytes rings  uvarint mark
 type VoteBarrierReply struct {
 	// Active means that the node has activated storage format 4. Otherwise it has never voted.
 	Active bool
@@ -33,17 +34,27 @@ type VoteBarrierReply struct {
 	Recovering, Lost bool
 	// Rings are the rings that were active on the node before the barrier.
 	Rings string
+	// Mark is the highest VoteMark that the node has received from the sender.
+	Mark uint64
 }
 
 // AppendTo implements Message.
 func (m *VoteBarrierReply) AppendTo(dst []byte) []byte {
-	return AppendBytes(AppendFlags(dst, m.Active, m.Recovering, m.Lost), m.Rings)
+	return binary.AppendUvarint(AppendBytes(AppendFlags(dst, m.Active, m.Recovering, m.Lost), m.Rings), m.Mark)
 }
 
 func (d *Decoder) voteBarrierReply() *VoteBarrierReply {
 	f := d.Flags(3)
-	return &VoteBarrierReply{f&1 != 0, f&2 != 0, f&4 != 0, d.String()}
+	return &VoteBarrierReply{f&1 != 0, f&2 != 0, f&4 != 0, d.String(), d.ballot()}
 }
+
+// VoteMark asks a node to remember a number that the sender raises on its disk after it has voted.
+//
+//	voteMark := uvarint mark
+type VoteMark struct{ Mark uint64 }
+
+// AppendTo implements Message.
+func (m *VoteMark) AppendTo(dst []byte) []byte { return binary.AppendUvarint(dst, m.Mark) }
 
 // VoteKey names the record of a key.
 //

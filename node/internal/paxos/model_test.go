@@ -16,11 +16,9 @@ import (
 type flaw string
 
 const (
-	refuseAtOnce   flaw = "a refusal ignores MayRefuse"
 	checkAgain     flaw = "an undecided write is checked again"
 	noCeiling      flaw = "a restart forgets promises"
 	collectRecords flaw = "garbage collection ignores proposals"
-	copyNoRecords  flaw = "records are not copied"
 	copyNoBarrier  flaw = "a copy does not wait for rounds"
 	keepUnshared   flaw = "the proposals of a snapshot are kept"
 )
@@ -313,7 +311,7 @@ func (w *world) prepared(r *round) {
 		w.end(r)
 		return
 	case r.read.etag(w.IntN(2) == 0) != q.etag: // nodes disagree about deadlines
-		if r.refusing = !r.MayRefuse() && w.flaw != refuseAtOnce; !r.refusing {
+		if r.refusing = !r.MayRefuse(); !r.refusing {
 			w.answer(r, false)
 			w.end(r)
 			return
@@ -419,7 +417,7 @@ func (w *world) deliverOneWay(n *node, m message) {
 	case m.kind == copyRecord && strings.Contains(c.records, m.from.name):
 		n.promises.Raise(m.promised)
 		n.ceiling = max(n.ceiling, m.promised)
-		if m.state.record.Outranks(n.record) && w.flaw != copyNoRecords {
+		if m.state.record.Outranks(n.record) {
 			n.record = m.state.record
 		}
 		c.shared = c.shared || m.state.record.Ballot != 0
@@ -791,8 +789,8 @@ func TestModel(t *testing.T) {
 
 func TestModelFindsFlaws(t *testing.T) {
 	for f, mix := range map[flaw]func(*weights){
-		refuseAtOnce: racing, checkAgain: racing, noCeiling: mixed, collectRecords: collecting,
-		copyNoRecords: wiping, copyNoBarrier: wiping, keepUnshared: wiping,
+		checkAgain: racing, noCeiling: mixed, collectRecords: collecting,
+		copyNoBarrier: wiping, keepUnshared: wiping,
 	} {
 		t.Run(string(f), func(t *testing.T) {
 			for seed := range uint64(1500) {

@@ -1,0 +1,259 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/config"
+	"dynamo/node/coordinator"
+	"dynamo/node/problem"
+	"dynamo/node/record"
+	"dynamo/node/schema"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+// putIf writes a key of the keyspace "locks" if it has this ETag, or if it is absent and etag is empty.
+// An empty value deletes it.
+func putIf(ctx context.Context, c *Cluster, via, key, value, etag string, o coordinator.Options) (coordinator.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	return c.Node(via).Requests().Write(ctx, coordinator.WriteRequest{
+		Keyspace: "locks", Key: []byte(key), Options: o, IfMatch: etag, IfNoneMatch: etag == "",
+		Value: causal.Value{Bytes: []byte(value), Deleted: value == ""},
+	})
+}
+
+// mustVote is like putIf, but requires that a vote has acknowledged the write. It returns the new ETag.
+func mustVote(t *testing.T, ctx context.Context, c *Cluster, via, key, value, etag string) string {
+	t.Helper()
+	a, err := putIf(ctx, c, via, key, value, etag, coordinator.Options{})
+	if err != nil || a.Inexact != "" {
+		t.Fatalf("conditional write of %s via %s: got %v, inexact %q", key, via, err, a.Inexact)
+	}
+	return a.ETag
+}
+
+func storedVotes(t *testing.T, c *Cluster, ids ...string) (n int) {
+	t.Helper()
+	for _, id := range ids {
+		requireNoErrors(t, c.Node(id).Disk().(*store.Store).ScanVotes(store.Ref{}, func(store.Ref, record.Vote, error) bool { n++; return true }))
+	}
+	return n
+}
+
+func locks() config.Keyspace { return keyspace("locks", config.PolicySiblings) }
+
+func TestWhichConditionsAreVotedOn(t *testing.T) {
+	for _, c := range []struct {
+		nodes, n, w int
+		options     coordinator.Options
+		voted       bool
+	}{
+		{nodes: 3, n: 3, w: 2, voted: true},
+		{nodes: 3, n: 3, w: 1},
+		{nodes: 3, n: 3, w: 2, options: coordinator.Options{W: 1}},
+		{nodes: 3, n: 3, w: 2, options: coordinator.Options{W: coordinator.QuorumLocal}},
+		{nodes: 3, n: 3, w: 1, options: coordinator.Options{PrimariesOnly: true}, voted: true},
+		{nodes: 3, n: 2, w: 2},
+		{nodes: 2, n: 2, w: 1, options: coordinator.Options{PrimariesOnly: true}, voted: true},
+		{nodes: 1, n: 1, w: 1, voted: true},
+	} {
+		ks := locks()
+		ks.N, ks.R, ks.W = c.n, c.n/2+1, c.w
+		inBubble(t, c.nodes, 1, func(t *testing.T, ctx context.Context, cluster *Cluster) {
+			a, err := putIf(ctx, cluster, "n1", "k", "v", "", c.options)
+			if err != nil || (a.Inexact == "") != c.voted {
+				t.Errorf("%+v: got %v, inexact %q", c, err, a.Inexact)
+			}
+			if _, err := putIf(ctx, cluster, "n1", "k", "v", "", c.options); !isCode(err, problem.PreconditionFailed) {
+				t.Errorf("%+v: second create: got %v", c, err)
+			}
+		}, ks)
+	}
+}
+
+func TestConditionsBeforeFormat4(t *testing.T) {
+	withFormatCluster(t, func(t *testing.T, c formatCluster) {
+		c.run(3, "n1", "n2", "n3")
+		c.run(4, "n1", "n2")
+		for _, id := range []string{"n1", "n3"} {
+			if a, err := putIf(t.Context(), c.Cluster, id, id, "v", "", coordinator.Options{}); err != nil || a.Inexact != "condition" {
+				t.Errorf("via %s: got %v, inexact %q", id, err, a.Inexact)
+			}
+		}
+		c.wantFormat(2, 3, "n1", "n2", "n3")
+		c.run(4, "n3")
+		mustVote(t, t.Context(), c.Cluster, "n1", "n1", "w", get(t, t.Context(), c.Cluster, "n1", "locks", "n1", coordinator.Options{}).ETag)
+		time.Sleep(5 * time.Second)
+		c.wantFormat(4, 4, "n1", "n2", "n3")
+	}, locks())
+}
+
+func TestConditionsWithPrimariesDown(t *testing.T) {
+	inBubble(t, 5, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		requireNoErrors(t, c.Crash(ctx, "n5", 0))
+		for i := range 40 {
+			key := strconv.Itoa(i)
+			mustVote(t, ctx, c, "n1", key, "second", mustVote(t, ctx, c, "n2", key, "first", ""))
+		}
+		requireNoErrors(t, c.Crash(ctx, "n4", 0), c.Crash(ctx, "n3", 0))
+		time.Sleep(10 * time.Second)
+		refused := 0
+		for i := range 40 {
+			key := fmt.Sprint("new", i)
+			if _, err := putIf(ctx, c, "n1", key, "v", "", coordinator.Options{}); err == nil {
+				continue
+			} else if refused++; !isCode(err, problem.QuorumUnmet) {
+				t.Errorf("%s: got %v, want quorum_unmet", key, err)
+			}
+			if a, err := putIf(ctx, c, "n1", key, "v", "", coordinator.Options{W: 1}); err != nil || a.Inexact != "condition" {
+				t.Errorf("%s with w=1: got %v, inexact %q", key, err, a.Inexact)
+			}
+		}
+		if refused == 0 || storedVotes(t, c, "n1", "n2") == 0 {
+			t.Fatal("no write was refused, or no record has stayed for the nodes that are down")
+		}
+		requireNoErrors(t, c.Start(ctx, "n3"), c.Start(ctx, "n4"), c.Start(ctx, "n5"))
+		time.Sleep(30 * time.Second)
+		if n := storedVotes(t, c, "n1", "n2", "n3", "n4", "n5"); n != 0 {
+			t.Errorf("%d records are left after all nodes have returned", n)
+		}
+	}, locks())
+}
+
+// Restarts, a join and a leave make nodes disagree about the proposer and the rings. Writes without an
+// idempotency key must succeed all the same.
+func TestConditionsSurviveRestartsAndMoves(t *testing.T) {
+	withSpares(t, 4, 1, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		var stop atomic.Bool
+		var clients sync.WaitGroup
+		for i := range 4 {
+			clients.Go(func() {
+				for etag := ""; !stop.Load(); time.Sleep(150 * time.Millisecond) {
+					a, err := putIf(ctx, c, "n1", strconv.Itoa(i), "v", etag, coordinator.Options{})
+					if etag = a.ETag; err != nil || a.Inexact != "" {
+						t.Errorf("key %d: got %v, inexact %q", i, err, a.Inexact)
+						return
+					}
+				}
+			})
+		}
+		defer clients.Wait()
+		defer stop.Store(true)
+		for _, id := range []string{"n2", "n3", "n4"} {
+			requireNoErrors(t, c.Stop(ctx, id), c.Start(ctx, id))
+			time.Sleep(time.Second)
+		}
+		_, err := c.Node("n1").Membership().Join(ctx, c.Member("n5"), "", false)
+		requireNoErrors(t, err, c.Start(ctx, "n5"))
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up", "n5": "up"})
+		_, err = c.Node("n1").Membership().Leave(ctx, "n2", false)
+		requireNoErrors(t, err)
+		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "removed", "n3": "up", "n4": "up", "n5": "up"})
+	}, locks())
+}
+
+// n2 restarts while n1 is down. If it may have forgotten a vote, only n1 might know the winner.
+func TestNodeThatForgotVotesWaitsForAllOwners(t *testing.T) {
+	for _, disk := range []string{"intact", "empty", "snapshot of the running node"} {
+		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+			etag := mustVote(t, ctx, c, "n1", "k", "first", "")
+			time.Sleep(2 * time.Second)
+			snapshot := c.Snapshot("n2")
+			etag = mustVote(t, ctx, c, "n1", "k", "second", etag)
+			time.Sleep(2 * time.Second)
+			requireNoErrors(t, c.Crash(ctx, "n1", 0), c.Crash(ctx, "n2", 0))
+			if disk == "empty" {
+				c.Wipe("n2")
+			} else if disk != "intact" {
+				c.Restore("n2", snapshot)
+			}
+			for range 2 {
+				requireNoErrors(t, c.Start(ctx, "n2"))
+				time.Sleep(20 * time.Second)
+				if _, err := putIf(ctx, c, "n3", "k", "v", "", coordinator.Options{}); isCode(err, problem.PreconditionFailed) != (disk == "intact") {
+					t.Errorf("%s: got %v", disk, err)
+				}
+				requireNoErrors(t, c.Stop(ctx, "n2"))
+			}
+			requireNoErrors(t, c.Start(ctx, "n1"), c.Start(ctx, "n2"))
+			time.Sleep(10 * time.Second)
+			requireNoErrors(t, c.Stop(ctx, "n1"))
+			mustVote(t, ctx, c, "n3", "k", "third", etag)
+		}, locks())
+	}
+}
+
+func TestRestoredClusterRepeatsNoETag(t *testing.T) {
+	inBubble(t, 1, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		first := mustVote(t, ctx, c, "n1", "k", "first", "")
+		snapshot := c.Snapshot("n1")
+		lost := mustVote(t, ctx, c, "n1", "k", "lost", first)
+		requireNoErrors(t, c.Stop(ctx, "n1"))
+		c.Restore("n1", snapshot)
+		requireNoErrors(t, c.BootReset(ctx, "n1"))
+		time.Sleep(10 * time.Second)
+		mustVote(t, ctx, c, "n1", "k", "second", first)
+		if _, err := putIf(ctx, c, "n1", "k", "v", lost, coordinator.Options{}); !isCode(err, problem.PreconditionFailed) {
+			t.Errorf("the ETag of a write that the restore has undone: got %v", err)
+		}
+	}, config.Keyspace{Name: "locks", N: 1, R: 1, W: 1, Conflict: config.PolicySiblings, Durability: config.DurabilitySync, MaxValueBytes: 1 << 20})
+}
+
+// A majority has accepted a proposal when its keyspace is deleted.
+func TestProposalSurvivesTheTrash(t *testing.T) {
+	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		n1 := c.Node("n1")
+		catalog, err := n1.Backups().Catalog(ctx)
+		requireNoErrors(t, err)
+		i := slices.IndexFunc(catalog.Keyspaces, func(k schema.BackupKeyspace) bool { return k.Name == "locks" })
+		target := wire.Target{Keyspace: "locks", KeyspaceID: catalog.Keyspaces[i].ID, Key: []byte("k")}
+		o, _ := causal.Object{}.Put(nil, causal.Actor{Node: causal.NodeID{9}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte("chosen")})
+		proposal := (&wire.Apply{Target: target, Object: causal.AppendObject(nil, o)}).AppendTo(nil)
+		for _, id := range []string{"n1", "n2"} {
+			_, err := c.Node(id).Handle(ctx, "n1", &wire.Accept{Target: target, Ballot: 1, Generation: 1 << 55, Proposal: proposal})
+			requireNoErrors(t, err)
+		}
+		if _, err := n1.Handle(ctx, "n1", &wire.RestoreCheck{KeyspaceID: target.KeyspaceID}); !isCode(err, problem.NotReady) {
+			t.Errorf("a restore may start beside the proposal: %v", err)
+		}
+		requireNoErrors(t, n1.DropKeyspace(ctx, "locks"))
+		time.Sleep(20 * time.Second)
+		_, err = n1.Keyspaces().UndeleteKeyspace(ctx, "locks", 0, false)
+		requireNoErrors(t, err)
+		time.Sleep(10 * time.Second)
+		if a := get(t, ctx, c, "n3", "locks", "k", coordinator.Options{}); a.Value == nil || storedVotes(t, c, "n1", "n2", "n3") > 0 {
+			t.Errorf("the proposal was not completed and removed: got %+v", a)
+		}
+	}, locks())
+}
+
+func TestConditionalDeleteOnFullDisks(t *testing.T) {
+	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		ids := []string{"n1", "n2", "n3"}
+		for i, spared := range ids {
+			key := strconv.Itoa(i)
+			etag := mustVote(t, ctx, c, "n1", key, "v", "")
+			for _, id := range slices.Delete(slices.Clone(ids), i, i+1) {
+				c.SetFree(id, 1<<20)
+			}
+			time.Sleep(10 * time.Second)
+			if _, err := putIf(ctx, c, spared, key, "w", etag, coordinator.Options{}); !isCode(err, problem.DiskFull) || err.(*problem.Error).MaybeStored {
+				t.Errorf("put via %s: got %v, want disk_full without maybe_stored", spared, err)
+			}
+			mustVote(t, ctx, c, spared, key, "", etag)
+			for _, id := range ids {
+				c.SetFree(id, 1<<40)
+			}
+			time.Sleep(10 * time.Second)
+		}
+	}, locks())
+}
