@@ -38,7 +38,7 @@ func TestIncompleteReplicaNeverCounts(t *testing.T) {
 			"list":      &wire.List{Keyspace: "notes", KeyspaceID: target.KeyspaceID, Limit: 10},
 			"conflicts": &wire.List{Keyspace: "notes", KeyspaceID: target.KeyspaceID, Limit: 10, Conflicts: true},
 		} {
-			reply, _, err := f.Handle(t.Context(), "n2", m)
+			reply, err := f.Handlers().Handle(t.Context(), "n2", m)
 			counts := err == nil
 			switch r := reply.(type) {
 			case *wire.ReadReply:

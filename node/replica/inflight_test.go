@@ -56,14 +56,14 @@ func TestFenceRefusesOldObjects(t *testing.T) {
 	f := newFixture(t)
 	o, _ := causal.Object{}.Put(nil, causal.Actor{Node: causal.NodeID{9}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte("old")})
 	apply := func(from string, generation uint64) error {
-		_, _, err := f.Handle(t.Context(), from, &wire.Apply{Target: f.target("notes", "k"), Object: causal.AppendObject(nil, o), Generation: generation})
+		_, err := f.Handlers().Handle(t.Context(), from, &wire.Apply{Target: f.target("notes", "k"), Object: causal.AppendObject(nil, o), Generation: generation})
 		return err
 	}
 	hint := &wire.Apply{Target: f.target("notes", "h"), Object: causal.AppendObject(nil, o), HintFor: "n3", Generation: 50}
-	if _, _, err := f.Handle(t.Context(), "n2", hint); err != nil {
+	if _, err := f.Handlers().Handle(t.Context(), "n2", hint); err != nil {
 		t.Fatal(err)
 	}
-	reply, _, err := f.Handle(t.Context(), "n3", &wire.SettleFence{Generations: []wire.NodeGeneration{{Node: "n2", Generation: 100}, {Node: "n1", Generation: 7}}})
+	reply, err := f.Handlers().Handle(t.Context(), "n3", &wire.SettleFence{Generations: []wire.NodeGeneration{{Node: "n2", Generation: 100}, {Node: "n1", Generation: 7}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestFenceRefusesOldObjects(t *testing.T) {
 		t.Fatal("an object from a fenced generation was accepted")
 	}
 	hint.Key = []byte("h2")
-	if _, _, err := f.Handle(t.Context(), "n2", hint); err == nil {
+	if _, err := f.Handlers().Handle(t.Context(), "n2", hint); err == nil {
 		t.Fatal("a hint from a fenced generation was accepted")
 	}
 	for _, ok := range []error{apply("n2", 100), apply("n3", 1)} {

@@ -41,7 +41,7 @@ func fill(t *rapid.T, v reflect.Value) {
 	case v.CanInt():
 		v.SetInt(int64(rapid.Int32().Draw(t, "int")))
 	case v.CanUint():
-		v.SetUint(rapid.Uint64Max(1<<v.Type().Bits()-1).Draw(t, "uint"))
+		v.SetUint(rapid.Uint64Max(1<<min(v.Type().Bits(), 62)-1).Draw(t, "uint")) // ballots have 62 bits
 	case v.Kind() == reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		fill(t, v.Elem())

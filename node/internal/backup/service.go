@@ -49,6 +49,8 @@ type Service struct {
 	Throttle  *repair.Throttle
 	// Completeness tells whether this node has all writes to a tree that it has acknowledged.
 	Completeness func(store.TreeID) replica.Completeness
+	// HasProposals, if set, reports whether a conditional write may still add a key to a keyspace.
+	HasProposals func(keyspace uint64) bool
 	// Ready returns an error while this node cannot coordinate requests.
 	Ready      func() error
 	ClusterNow func() time.Time

@@ -61,9 +61,9 @@ func (e Edit) wrap(active string) (prefix, suffix string) {
 
 // find returns the node of body to which the edit applies.
 func (e Edit) find(body *ast.BlockStmt) (ast.Node, error) {
-	nodes := statements(body)
+	nodes := statementsIn(body)
 	if e.Op >= Always {
-		nodes = conditions(body)
+		nodes = conditionsIn(body)
 	}
 	if e.Name == "" {
 		return nodes[0], nil
@@ -103,8 +103,8 @@ func isClause(s ast.Stmt) bool {
 	return false
 }
 
-// statements returns the statements of all blocks in body, in source order.
-func statements(body *ast.BlockStmt) (all []ast.Node) {
+// statementsIn returns the statements of all blocks in body, in source order.
+func statementsIn(body *ast.BlockStmt) (all []ast.Node) {
 	for n := range ast.Preorder(body) {
 		for _, s := range block(n) {
 			all = append(all, s)
@@ -114,8 +114,8 @@ func statements(body *ast.BlockStmt) (all []ast.Node) {
 	return all
 }
 
-// conditions returns the conditions in body that are not made of others, in source order.
-func conditions(body *ast.BlockStmt) (all []ast.Node) {
+// conditionsIn returns the conditions in body that are not made of others, in source order.
+func conditionsIn(body *ast.BlockStmt) (all []ast.Node) {
 	tested := map[ast.Node]bool{}
 	for n := range ast.Preorder(body) {
 		isCondition := tested[n]
