@@ -22,6 +22,7 @@ func describeOperations(s schemas) operations {
 	ops := operations{}
 	ops.addValues(s)
 	ops.addCollections(s)
+	ops.addHistory(s)
 	ops.addKeyspaces(s)
 	ops.addResolvers(s)
 	ops.addCluster(s)
@@ -88,6 +89,21 @@ func (ops operations) addCollections(s schemas) {
 		object{"text/event-stream": stream(data)})
 	ops.add("GET /v1/watch/{keyspace}", "watch", "Follow changes", nil, object{"200": events}, "Last-Event-ID")
 	ops.add("GET /v1/conflicts/{keyspace}", "listConflicts", "List keys that have siblings", nil, returns(s.output(schema.ConflictList{})))
+}
+
+func (ops operations) addHistory(s schemas) {
+	const path = " /v1/history/{keyspace}/{key}"
+	binary := formatted("binary")
+	versions := with(object{}, "anyOf", []object{s.output(schema.KeyHistory{}), {}})
+	s.properties("HistoryVersion")["kind"] = enum(schema.VersionPut, schema.VersionDelete, schema.VersionCheckpoint, schema.VersionErased)
+	ops.add("GET"+path, "getHistory", "List the versions of a key, or read its value at a time", nil, object{
+		"200": body("A KeyHistory, or with at the value.", object{mediaJSON: versions, "*/*": binary}),
+		"300": body("The key had concurrent values at that time.", object{mediaJSON: s.output(schema.Siblings{}), "multipart/mixed": binary}),
+	})
+	ops.add("POST"+path, "correctKey", "Revert a key, or redo its merges", nil, returns(s.output(schema.Correction{})))
+	s.properties("Correction")["outcome"] = enum(schema.CorrectionChanged, schema.CorrectionWouldChange, schema.CorrectionUnchanged, schema.CorrectionAlreadyReverted)
+	ops.add("DELETE"+path, "purgeKey", "Delete a key and erase its earlier values", nil, noContent())
+	ops.add("GET /v1/history/{keyspace}", "listChangedKeys", "List the keys that may have changed since a time", nil, returns(s.output(schema.ChangedKeys{})))
 }
 
 func (ops operations) addKeyspaces(s schemas) {
