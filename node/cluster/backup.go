@@ -113,5 +113,20 @@ func (s *State) SetRestoreProgress(ctx context.Context, k Keyspace, p RestorePro
 	return err
 }
 
+// AppendHistory adds entries to the resolver history of k, and leaves k without an active resolver.
+// It assigns their Keyspace, Generation and Epoch.
+func (s *State) AppendHistory(ctx context.Context, k Keyspace, history []Binding) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
+		for i, b := range history {
+			b.Keyspace, b.Generation, b.Epoch = k.Name, k.Generation, c.old.epochs[k.Name]+1+uint64(i)
+			if err := c.put(bindingKey(b), b.body()); err != nil {
+				return err
+			}
+		}
+		return c.put(activeKey(k.Name), activation{Keyspace: k.Name, Generation: k.Generation, None: true})
+	})
+	return err
+}
+
 // NextGeneration returns the generation that a new keyspace of this name would get.
 func (v *View) NextGeneration(name string) uint64 { return v.lastGeneration(name) + 1 }

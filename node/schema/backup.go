@@ -21,6 +21,14 @@ type BackupCatalog struct {
 	Hints int64 `json:"hints"`
 	// Restoring names the keyspaces with an unfinished restore. They are not in Keyspaces.
 	Restoring []string `json:"restoring"`
+
+	// ClusterID is ClusterInfo.ID. Release 0.3 sends neither it nor the fields below.
+	ClusterID string `json:"cluster_id,omitempty"`
+	// Disks has the IDs of all disks that the cluster has admitted. The ClusterID is one of them, and
+	// can change to another while the initial members are meeting each other.
+	Disks []string `json:"disks,omitempty"`
+	// Restored maps each keyspace that an exact restore has filled to the RestoreRequest.ID.
+	Restored map[string]string `json:"restored,omitempty"`
 }
 
 // BackupKeyspace is the definition of a keyspace. It is also stored in manifests, so its fields and
@@ -33,6 +41,9 @@ type BackupKeyspace struct {
 	Options       json.RawMessage `json:"options"`
 	AutoAncestors bool            `json:"auto_ancestors,omitempty"`
 	Resolver      *BackupResolver `json:"resolver,omitempty"`
+	// History has the resolver's versions other than the active one, oldest first. Nodes of release 0.3
+	// reject a RestoreRequest with this field.
+	History []BackupResolverVersion `json:"history,omitempty"`
 	// Keys includes tombstones. In a BackupCatalog it is an estimate.
 	Keys uint64 `json:"keys"`
 }
@@ -46,6 +57,17 @@ type BackupResolver struct {
 	Fuel        uint64 `json:"fuel"`
 	MemoryBytes uint64 `json:"memory_bytes"`
 	CallDepth   int    `json:"call_depth"`
+}
+
+// BackupResolverVersion is an inactive entry of a keyspace's resolver history.
+type BackupResolverVersion struct {
+	SHA256  string    `json:"sha256"`
+	Builtin string    `json:"builtin,omitempty"`
+	Size    int       `json:"size"`
+	ABI     string    `json:"abi"`
+	Time    time.Time `json:"time"`
+	Lawful  bool      `json:"lawful"`
+	Outcome string    `json:"outcome"`
 }
 
 // BackupModule is the code and configuration of a resolver.
@@ -68,6 +90,9 @@ type RestoreStep string
 const (
 	// RestoreCheck fails if RestoreBegin would. It changes nothing.
 	RestoreCheck RestoreStep = "check"
+	// RestoreModule stores RestoreRequest.Module on the members without activating it. It precedes
+	// RestoreBegin for each module of the keyspace's history. Release 0.3 does not have this step.
+	RestoreModule RestoreStep = "module"
 	// RestoreBegin creates or claims an empty keyspace and closes it to clients.
 	RestoreBegin RestoreStep = "begin"
 	// RestoreProgress records RestoreRequest.NextPartition.
@@ -86,7 +111,7 @@ type RestoreRequest struct {
 	Step RestoreStep `json:"step"`
 	// ID identifies the restore point and the selection of keys.
 	ID string `json:"id"`
-	// Keyspace and Module are for RestoreBegin.
+	// Keyspace and Module are for RestoreBegin; Module is also for RestoreModule.
 	Keyspace      *BackupKeyspace `json:"keyspace,omitempty"`
 	Module        *BackupModule   `json:"module,omitempty"`
 	NextPartition int             `json:"next_partition,omitempty"`

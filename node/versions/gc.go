@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// keptVersions is the number of most recent distinct modules kept from each keyspace's history.
-	keptVersions = 32
+	// KeptVersions is the number of most recent distinct modules kept from each keyspace's history.
+	KeptVersions = 32
 	// UnusedModuleTTL is how long an unreferenced module is kept after its last upload, trial run or
 	// shadow, or after it dropped out of the history.
 	UnusedModuleTTL = 7 * 24 * time.Hour
@@ -180,7 +180,7 @@ func referencedVersions(v *cluster.View) map[[32]byte]bool {
 		}
 		latest := make(map[[32]byte]bool)
 		for _, b := range slices.Backward(v.Bindings(ks.Name)) {
-			if latest[b.SHA256] = true; len(latest) > keptVersions {
+			if latest[b.SHA256] = true; len(latest) > KeptVersions {
 				break
 			}
 			out[b.SHA256] = true

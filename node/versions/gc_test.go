@@ -154,14 +154,14 @@ func TestSweepKeepsPartsTogether(t *testing.T) {
 // A rollback works for recent versions, and reports older ones as missing.
 func TestHistoryRetention(t *testing.T) {
 	f := newFixture(t)
-	for i := range byte(keptVersions + 2) {
+	for i := range byte(KeptVersions + 2) {
 		if err := f.upload(t, selectingModule(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	f.sweep(t, 0)
-	if n := f.sweep(t, UnusedModuleTTL); n != keptVersions || f.has(selectingModule(1)) || !f.has(selectingModule(2)) {
-		t.Fatalf("got %d modules, want the newest %d", n, keptVersions)
+	if n := f.sweep(t, UnusedModuleTTL); n != KeptVersions || f.has(selectingModule(1)) || !f.has(selectingModule(2)) {
+		t.Fatalf("got %d modules, want the newest %d", n, KeptVersions)
 	}
 	if _, err := f.Rollback(t.Context(), "notes", 3); err != nil {
 		t.Fatal(err)

@@ -13,14 +13,20 @@ import (
 // and keeps the verdict in b, because the samples of the original law check are not available.
 func (r *Resolvers) Restore(ctx context.Context, b cluster.Binding, module, config []byte) error {
 	b.SHA256, b.Size = resolver.Identity(module, config), len(module)
-	m, err := r.storeAndCompile(ctx, b.SHA256, module, config, true)
+	m, err := r.Install(ctx, module, config)
 	if err != nil {
-		return resolverError(err)
-	}
-	if err := r.distribute(ctx, &wire.ModulePut{Module: module, Config: config}); err != nil {
 		return err
 	}
 	b.ABI = string(m.Info().ABI)
 	_, err = r.settings.Bindings.Bind(ctx, b)
 	return coordinator.MetadataError(err)
+}
+
+// Install stores and compiles a resolver from a backup on all reachable members.
+func (r *Resolvers) Install(ctx context.Context, module, config []byte) (*resolver.Module, error) {
+	m, err := r.storeAndCompile(ctx, resolver.Identity(module, config), module, config, true)
+	if err != nil {
+		return nil, resolverError(err)
+	}
+	return m, r.distribute(ctx, &wire.ModulePut{Module: module, Config: config})
 }

@@ -32,6 +32,9 @@ func (s *Service) Restore(ctx context.Context, keyspace string, req schema.Resto
 	if err := cmp.Or(s.refresh(ctx), s.Format.Check()); err != nil {
 		return status, err
 	}
+	if req.Step == schema.RestoreModule {
+		return status, s.installModule(ctx, req.Module)
+	}
 	r := restore{service: s, req: req, view: s.State.View()}
 	if r.ks, r.exists = r.view.Keyspace(keyspace); !r.exists {
 		if req.Step != schema.RestoreCheck && req.Step != schema.RestoreBegin {
@@ -186,6 +189,9 @@ func (r *restore) prepare(ctx context.Context, options schema.KeyspaceChange) er
 		if _, _, err := r.service.Keyspaces.PutKeyspace(ctx, r.ks.Name, options); err != nil {
 			return err
 		}
+	}
+	if err := r.restoreHistory(ctx); err != nil {
+		return err
 	}
 	res := r.req.Keyspace.Resolver
 	if res == nil {

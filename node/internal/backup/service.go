@@ -10,6 +10,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -26,12 +27,14 @@ import (
 	"dynamo/node/ring"
 	"dynamo/node/schema"
 	"dynamo/node/store"
+	"dynamo/resolver"
 )
 
 // Resolvers stores and activates resolver modules.
 type Resolvers interface {
 	Fetch(ctx context.Context, sha [32]byte) ([]byte, error)
 	Restore(ctx context.Context, b cluster.Binding, module, config []byte) error
+	Install(ctx context.Context, module, config []byte) (*resolver.Module, error)
 }
 
 // Service serves the backup routes and their peer messages. All fields are required.
@@ -103,11 +106,15 @@ func (s *Service) Catalog(ctx context.Context) (schema.BackupCatalog, error) {
 		return c, err
 	}
 	v := s.State.View()
-	c.Partitions = v.Ring.Q()
+	c.Partitions, c.ClusterID, c.Disks = v.Ring.Q(), v.ClusterID(), slices.Sorted(maps.Keys(v.Lineage().Disks))
+	c.Restored = make(map[string]string)
 	for _, ks := range v.Keyspaces() {
 		if ks.InRestore {
 			c.Restoring = append(c.Restoring, ks.Name)
 			continue
+		}
+		if r := v.Restore(ks); r.Phase == cluster.RestoreFinished {
+			c.Restored[ks.Name] = r.ID
 		}
 		k, err := s.describe(v, ks)
 		if err != nil {
@@ -127,7 +134,11 @@ func (s *Service) Catalog(ctx context.Context) (schema.BackupCatalog, error) {
 
 func (s *Service) describe(v *cluster.View, ks cluster.Keyspace) (schema.BackupKeyspace, error) {
 	k := schema.BackupKeyspace{Name: ks.Name, ID: ks.ID(), AutoAncestors: ks.AutoAncestors, Keys: s.estimateKeys(v, ks)}
-	if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
+	for _, b := range v.Bindings(ks.Name) {
+		if !isActive(v, b) {
+			k.History = append(k.History, describeVersion(b))
+			continue
+		}
 		l := s.File.Limits
 		k.Resolver = &schema.BackupResolver{
 			SHA256: hex.EncodeToString(b.SHA256[:]), Builtin: b.Builtin, Lawful: b.Lawful, Outcome: b.Outcome,
@@ -154,17 +165,21 @@ func (s *Service) estimateKeys(v *cluster.View, ks cluster.Keyspace) uint64 {
 	return keys * uint64(v.Ring.Q()) / max(owned, 1)
 }
 
-// Module returns a version of a keyspace's resolver.
+// Module returns a version of a keyspace's resolver. The error is retryable only for the active
+// version, because the members need not have the modules of the others any more.
 func (s *Service) Module(ctx context.Context, keyspace, sha256 string) (m schema.BackupModule, err error) {
-	for _, b := range s.State.View().Bindings(keyspace) {
-		if hex.EncodeToString(b.SHA256[:]) == sha256 {
-			if m.Code, m.Config, err = conflict.Parts(ctx, s.Resolvers.Fetch, b.SHA256); err != nil {
-				return m, fail(problem.NotReady, "%v", err)
-			}
-			return m, nil
-		}
+	v := s.State.View()
+	history := slices.DeleteFunc(v.Bindings(keyspace), func(b cluster.Binding) bool { return hex.EncodeToString(b.SHA256[:]) != sha256 })
+	if len(history) == 0 {
+		return m, fail(problem.NotFound, "keyspace %s has no resolver %.64q", keyspace, sha256)
 	}
-	return m, fail(problem.NotFound, "keyspace %s has no resolver %.64q", keyspace, sha256)
+	switch m.Code, m.Config, err = conflict.Parts(ctx, s.Resolvers.Fetch, history[0].SHA256); {
+	case err == nil:
+		return m, nil
+	case slices.ContainsFunc(history, func(b cluster.Binding) bool { return isActive(v, b) }):
+		return m, fail(problem.NotReady, "%v", err)
+	}
+	return m, fail(problem.NotFound, "%v", err)
 }
 
 // Complete records the time of a complete backup.
