@@ -2,8 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,18 +15,19 @@ import (
 )
 
 // archiveFlags are the flags of commands that take a backup location.
-type archiveFlags struct{ s3Endpoint string }
+type archiveFlags struct{ storage.S3Options }
 
 func (f *archiveFlags) register(c *cobra.Command) {
-	c.Flags().StringVar(&f.s3Endpoint, "s3-endpoint", "", "URL of the S3 server (default $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, else Amazon S3)")
+	c.Flags().StringVar(&f.Endpoint, "s3-endpoint", "", "URL of the S3 server (default $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, else Amazon S3)")
 }
 
-func (f *archiveFlags) open(ctx context.Context, location string) (*archive.Archive, error) {
-	s, err := storage.Open(location, f.s3Endpoint, os.Getenv)
+// open opens a location with archive.Open or archive.OpenForBackup.
+func (f *archiveFlags) open(ctx context.Context, location string, open func(context.Context, storage.Storage) (*archive.Archive, error)) (*archive.Archive, error) {
+	s, err := storage.Open(ctx, location, f.S3Options)
 	if err != nil {
 		return nil, err
 	}
-	a, err := archive.Open(ctx, s)
+	a, err := open(ctx, s)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
 	}
@@ -35,7 +37,7 @@ func (f *archiveFlags) open(ctx context.Context, location string) (*archive.Arch
 // openExisting is like open, but fails if the location has no backup, which usually means a wrong
 // path.
 func (f *archiveFlags) openExisting(ctx context.Context, location string) (*archive.Archive, error) {
-	a, err := f.open(ctx, location)
+	a, err := f.open(ctx, location, archive.Open)
 	if err == nil && len(a.Points()) == 0 {
 		return nil, fmt.Errorf("there is no backup in %s", location)
 	}
@@ -50,10 +52,12 @@ func newBackup() *cobra.Command {
 		Use:   "backup DIR",
 		Short: "Back up a running cluster to a directory or to s3://BUCKET/PREFIX",
 		Long: `Adds a restore point with all keyspaces, their options and their resolvers. A run into
-the same DIR stores only the changes, and reuses the work of an interrupted run.
+the same DIR stores only the changes, and reuses the work of an interrupted run. If a
+keyspace fails, the point has the others, and the exit code is 1.
 
-S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and also reads AWS_SESSION_TOKEN
-and AWS_REGION. Backups are compressed, not encrypted.
+S3 credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a service account,
+a profile, or the role of the container or instance. AWS_CA_BUNDLE names a private CA.
+Backups are compressed, not encrypted.
 
   dynamo backup /var/backups/dynamo
   dynamo backup s3://backups/shop --s3-endpoint https://s3.example.com`,
@@ -67,14 +71,15 @@ and AWS_REGION. Backups are compressed, not encrypted.
 			if job.Client, err = r.connect(); err != nil {
 				return err
 			}
-			if job.Archive, err = location.open(c.Context(), args[0]); err != nil {
+			location.RetryFor = r.retryFor
+			if job.Archive, err = location.open(c.Context(), args[0], archive.OpenForBackup); err != nil {
 				return err
 			}
 			summary, err := job.Backup(c.Context(), o)
-			if job.Meter.Stop(); err != nil {
+			if job.Meter.Stop(); summary.Manifest == nil {
 				return explainInterrupt(c.Context(), err)
 			}
-			return printBackup(c, r.output, summary)
+			return errors.Join(printBackup(c, r.output, summary), err)
 		},
 	}
 	r.register(c)
@@ -98,6 +103,9 @@ func printBackup(c *cobra.Command, format output, s backup.Summary) error {
 	}
 	out := c.OutOrStdout()
 	fmt.Fprintf(out, "restore point %s (%s, %s): %d keys, %d changed, %s stored\n", p.ID, p.Kind, p.Status, p.Keys, s.Changed, formatBytes(p.Bytes))
+	if len(p.Failed) > 0 {
+		fmt.Fprintf(out, "the point lacks these keyspaces: %s\n", strings.Join(p.Failed, ", "))
+	}
 	if s.Manifest.Resumes != "" {
 		fmt.Fprintf(out, "resumed the unfinished run %s\n", s.Manifest.Resumes)
 	}

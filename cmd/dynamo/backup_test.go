@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/awstest"
 	"dynamo/tests/ports"
 	"dynamo/tests/testcluster"
 )
@@ -32,10 +33,7 @@ func startS3(t *testing.T, dir string) {
 		}
 		return conn.Close()
 	})
-	t.Setenv("AWS_ENDPOINT_URL_S3", "http://"+address)
-	t.Setenv("AWS_ACCESS_KEY_ID", "test-key")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
-	t.Setenv("AWS_SESSION_TOKEN", "")
+	awstest.Isolate(t, "AWS_ENDPOINT_URL_S3=http://"+address, "AWS_ACCESS_KEY_ID=test-key", "AWS_SECRET_ACCESS_KEY=test-secret")
 }
 
 // expectCLI runs a command, and checks its exit code and that its output contains want.
@@ -100,6 +98,8 @@ func testBackupCommands(t *testing.T, location, dir string) {
 
 	expectCLI(t, 2, "--keep-last", "backup", "prune", location)
 	expectCLI(t, 0, "deleted 0", "backup", "prune", location, "--keep-within", "1d")
+	expectCLI(t, 0, "keeping the restore points since 2", "backup", "prune", location, "--keep-within", "1m", "--dry-run")
+	expectCLI(t, 1, "no cluster", "backup", "prune", location, "--drop-cluster", "misspelled")
 	expectCLI(t, 0, "would delete 2", "backup", "prune", location, "--keep-last", "1", "--dry-run")
 	expectCLI(t, 0, "deleted 2", "backup", "prune", location, "--keep-last", "1")
 	expectCLI(t, 0, "complete", "backup", "verify", location+"2") // prune spares a similar prefix
@@ -119,6 +119,7 @@ func testBackupCommands(t *testing.T, location, dir string) {
 	}
 	expectCLI(t, 1, "000000.pack: checksum mismatch", "backup", "verify", location)
 	expectCLI(t, 1, "000000.pack: checksum mismatch", "restore", location, "--replace")
+	expectCLI(t, 1, "0 refused, 2 lost", "restore", location, "--keyspace", "default", "--as", "rest")
 	expectCLI(t, 0, "damaged", "backup", "list", location)
 	expectCLI(t, 0, "(full, complete)", "backup", location)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -21,11 +22,14 @@ type pointInfo struct {
 	ID        string    `json:"id"`
 	Time      time.Time `json:"time,omitzero"`
 	Cluster   string    `json:"cluster"`
+	ClusterID string    `json:"cluster_id,omitempty"`
 	Kind      string    `json:"kind"`
 	Parent    string    `json:"parent,omitempty"`
 	Status    string    `json:"status"`
 	Error     string    `json:"error,omitempty"`
 	Keyspaces []string  `json:"keyspaces"`
+	Failed    []string  `json:"failed_keyspaces,omitempty"`
+	Partial   []string  `json:"partial_keyspaces,omitempty"`
 	Keys      uint64    `json:"keys"`
 	Bytes     int64     `json:"bytes"`
 }
@@ -45,6 +49,10 @@ func describePoint(p *archive.Point) pointInfo {
 		return info
 	}
 	info.Time, info.Cluster, info.Kind, info.Parent, info.Bytes = m.Time, m.Cluster, "full", m.Parent, m.Bytes()
+	info.ClusterID, info.Failed, info.Partial = m.ClusterID, m.Failed, m.PartialKeyspaces
+	if p.Cluster != "" && p.Cluster != m.Cluster {
+		info.ClusterID = p.Cluster // a later point may have told it
+	}
 	if m.Parent != "" {
 		info.Kind = "incremental"
 	}
@@ -56,18 +64,31 @@ func describePoint(p *archive.Point) pointInfo {
 	return info
 }
 
-func printPoints(c *cobra.Command, format output, points []*archive.Point) error {
+func printPoints(c *cobra.Command, format output, a *archive.Archive) error {
 	var infos []pointInfo
-	for _, p := range points {
+	for _, p := range a.Points() {
 		infos = append(infos, describePoint(p))
 	}
 	if format == outputJSON {
 		return printJSON(c, map[string]any{"points": infos})
 	}
 	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "POINT\tKIND\tSTATUS\tKEYS\tSTORED\tKEYSPACES")
+	severalClusters := len(a.Clusters()) > 1
+	endRow := func(cluster string) {
+		if severalClusters {
+			fmt.Fprint(w, "\t", cluster)
+		}
+		fmt.Fprintln(w)
+	}
+	fmt.Fprint(w, "POINT\tKIND\tSTATUS\tKEYS\tSTORED\tKEYSPACES")
+	endRow("CLUSTER")
 	for _, p := range infos {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", p.ID, p.Kind, p.Status, p.Keys, formatBytes(p.Bytes), strings.Join(p.Keyspaces, ","))
+		keyspaces := p.Keyspaces
+		for _, name := range p.Failed {
+			keyspaces = append(keyspaces, name+"(failed)")
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s", p.ID, p.Kind, p.Status, p.Keys, formatBytes(p.Bytes), strings.Join(keyspaces, ","))
+		endRow(cmp.Or(p.ClusterID, p.Cluster))
 	}
 	return w.Flush()
 }
@@ -86,6 +107,7 @@ func archiveCommand(c *cobra.Command, run func(*archive.Archive, output) error) 
 	var location archiveFlags
 	var format output
 	location.register(c)
+	c.Flags().DurationVar(&location.RetryFor, "retry-for", 20*time.Second, "how long to retry a request while the S3 server is unavailable")
 	format.register(c)
 	c.Args = usageArgs(cobra.ExactArgs(1))
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -100,7 +122,7 @@ func archiveCommand(c *cobra.Command, run func(*archive.Archive, output) error) 
 
 func newBackupList() *cobra.Command {
 	c := &cobra.Command{Use: "list DIR", Short: "List the restore points of a backup", Long: "  dynamo backup list /var/backups/dynamo"}
-	return archiveCommand(c, func(a *archive.Archive, format output) error { return printPoints(c, format, a.Points()) })
+	return archiveCommand(c, func(a *archive.Archive, format output) error { return printPoints(c, format, a) })
 }
 
 func newBackupVerify() *cobra.Command {
@@ -114,7 +136,7 @@ func newBackupVerify() *cobra.Command {
 		if meter.Stop(); err != nil {
 			return err
 		}
-		errs := []error{printPoints(c, format, a.Points())}
+		errs := []error{printPoints(c, format, a)}
 		finished := slices.DeleteFunc(a.Points(), func(p *archive.Point) bool { return !p.Finished })
 		if len(finished) == 0 {
 			return errors.New("no restore point is finished")
@@ -133,8 +155,8 @@ func newBackupPrune() *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
 		Use: "prune DIR", Short: "Delete old restore points",
-		Long: `Deletes a full point and its increments once none of them is to be kept. The newest
-complete point of each keyspace always stays.
+		Long: `Deletes a full point and its increments once none of them is to be kept. Points count
+for each cluster and keyspace, and the newest complete one of each always stays.
 
   dynamo backup prune /var/backups/dynamo --keep-within 30d --dry-run`,
 		PreRunE: func(*cobra.Command, []string) error {
@@ -145,14 +167,21 @@ complete point of each keyspace always stays.
 		},
 	}
 	f := c.Flags()
-	f.IntVar(&keep.Last, "keep-last", 0, "number of complete points to keep")
+	f.IntVar(&keep.Last, "keep-last", 0, "number of complete points to keep for each cluster and keyspace")
 	f.Func("keep-within", "keep the points that are younger than this `duration`, such as 36h or 30d", func(s string) (err error) {
 		keep.Within, err = parseLongDuration(s)
 		return err
 	})
+	f.StringVar(&keep.DropCluster, "drop-cluster", "", "delete all points of this cluster, as named by backup list")
 	f.BoolVar(&dryRun, "dry-run", false, "print the points that would be deleted")
 	return archiveCommand(c, func(a *archive.Archive, format output) error {
+		if err := checkDropCluster(a.Clusters(), keep.DropCluster); err != nil {
+			return err
+		}
 		plan, verb := a.PlanPrune(keep, time.Now()), "would delete"
+		if format != outputJSON && !plan.Cutoff.IsZero() {
+			fmt.Fprintf(c.OutOrStdout(), "keeping the restore points since %s\n", plan.Cutoff.Format(time.RFC3339))
+		}
 		if !dryRun {
 			if err := a.Prune(c.Context(), plan); err != nil {
 				return err
@@ -168,6 +197,17 @@ complete point of each keyspace always stays.
 		}
 		return nil
 	})
+}
+
+func checkDropCluster(clusters []string, drop string) error {
+	switch {
+	case drop == "":
+	case !slices.Contains(clusters, drop):
+		return fmt.Errorf("--drop-cluster: the location has no cluster %q, only %s", drop, strings.Join(clusters, " and "))
+	case len(clusters) == 1:
+		return errors.New("--drop-cluster would delete all restore points, because the location has no other cluster")
+	}
+	return nil
 }
 
 // parseLongDuration is like time.ParseDuration, but also accepts days, such as "30d", and rejects

@@ -21,7 +21,8 @@ func newRestore() *cobra.Command {
 		Short: "Restore keyspaces or keys from a backup into a cluster of any size",
 		Long: `An absent or empty keyspace becomes an exact copy, and answers 503 until it is complete.
 A keyspace in use needs --missing or --replace, which make new writes and delete nothing.
-To resume an interrupted restore, run the same command again.
+To resume an interrupted restore, run the same command again. If the backup is damaged,
+the intact keys are restored, the others are listed, and the exit code is 1.
 
   dynamo restore /var/backups/dynamo
   dynamo restore /var/backups/dynamo --keyspace carts --as carts-old
@@ -35,6 +36,7 @@ To resume an interrupted restore, run the same command again.
 			if job.Client, err = r.connect(); err != nil {
 				return err
 			}
+			location.RetryFor = r.retryFor
 			if job.Archive, err = location.openExisting(c.Context(), args[0]); err != nil {
 				return err
 			}
@@ -55,6 +57,7 @@ To resume an interrupted restore, run the same command again.
 	f.StringVar(&o.As, "as", "", "restore the keyspace under this name")
 	f.BoolVar(&o.Missing, "missing", false, "write the keys that have no value now, including deleted ones")
 	f.BoolVar(&o.Replace, "replace", false, "supersede the current values")
+	f.BoolVar(&o.ExactOptions, "exact-options", false, "apply the backup's N, W and durability even if an existing keyspace has stronger ones")
 	f.Func("ttl", "give expiring values a new lifetime: seconds or a `duration`; 0 for no expiry", func(s string) error {
 		if strings.Trim(s, "0123456789") == "" {
 			s += "s"
@@ -81,25 +84,21 @@ func checkRestoreFlags(c *cobra.Command, o backup.RestoreOptions) error {
 		return errors.New("--key and --prefix cannot be combined")
 	case o.TTL != nil && !o.Missing && !o.Replace:
 		return errors.New("--ttl needs --missing or --replace")
+	case o.ExactOptions && (o.Missing || o.Replace):
+		return errors.New("--exact-options cannot be combined with --missing or --replace, which leave the options alone")
 	case o.As != "" && !config.IsKeyspaceName(o.As):
 		return fmt.Errorf("--as: %q is not a keyspace name", o.As)
 	}
 	return nil
 }
 
-// printRestore prints the summary of a restore. It returns an error if any key was refused.
-func printRestore(c *cobra.Command, format output, s backup.RestoreSummary) (err error) {
-	var refused int64
-	for _, k := range s.Keyspaces {
-		if refused += k.Refused; format != outputJSON {
-			fmt.Fprintf(c.OutOrStdout(), "restored %s from %s: %s\n", k.Name, s.Point, k.Counts)
-		}
-	}
+// printRestore prints the summary of a restore. It returns an error if the restore is incomplete.
+func printRestore(c *cobra.Command, format output, s backup.RestoreSummary) error {
 	if format == outputJSON {
-		err = printJSON(c, s)
+		return errors.Join(printJSON(c, s), s.Err())
 	}
-	if refused > 0 {
-		return fmt.Errorf("keys not restored: %d", refused)
+	for _, k := range s.Keyspaces {
+		fmt.Fprintf(c.OutOrStdout(), "restored %s from %s: %s\n", k.Name, k.Point, k)
 	}
-	return err
+	return s.Err()
 }

@@ -3,14 +3,13 @@ package archive
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"path"
 	"regexp"
 	"slices"
-	"syscall"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -20,12 +19,16 @@ import (
 // Point is a restore point: the directory written by one backup run, which may be unfinished.
 type Point struct {
 	ID string
-	// Manifest is read from the file "manifest", or else from "started". It is nil if neither file is
-	// readable.
+	// Manifest is read from the file "manifest", else from its copy in the summary, else from
+	// "started". It is nil if none of them is readable.
 	Manifest *Manifest
+	// Final is true if Manifest describes the end of the run, and not its start.
+	Final bool
+	// Cluster is the ID of the point's cluster. If that is unknown, it is the cluster's name.
+	Cluster string
 	// Finished is true if the file "manifest", which a backup writes last, exists.
 	Finished bool
-	// Err is the reason why the point cannot be used, or nil. Open derives it from the file listing,
+	// Err is the damage of the point or of an ancestor, or nil. Open derives it from the file listing,
 	// the manifests and the damage markers, without reading the data.
 	Err error
 
@@ -33,34 +36,76 @@ type Point struct {
 	marked bool
 	// resumed is true if a later backup run has continued this run and reuses its pack files.
 	resumed bool
-	files   []string
+	// described and loaded are set by Archive.describe and Archive.load.
+	described, loaded bool
+	files             []string
 }
 
 // Complete reports whether the point is finished, not partial and not known to be damaged.
 func (p *Point) Complete() bool { return p.Finished && p.Err == nil && !p.Manifest.Partial }
 
-// Archive is a backup location as it was when it was opened.
+// idTime returns the time in the point's id, or the zero time if it is not a date.
+func (p *Point) idTime() time.Time {
+	t, _ := time.Parse(idTimeLayout, p.ID[:len(idTimeLayout)])
+	return t
+}
+
+// Archive is a backup location as it was when it was last listed.
 type Archive struct {
 	storage storage.Storage
+	decoder *zstd.Decoder
+	// lazy is set by OpenForBackup.
+	lazy bool
 	// points are sorted by id, so parents come first.
 	points   []*Point
 	byID     map[string]*Point
 	sizes    map[string]int64
-	decoder  *zstd.Decoder
 	contents map[Pack]*packContents
+	// summaries holds the loaded summaries by point id, and copies their entries by key.
+	summaries map[string][]Entry
+	copies    map[string][]byte
 }
 
 // Open lists a backup location and reads its manifests. It ignores foreign files.
-func Open(ctx context.Context, s storage.Storage) (*Archive, error) {
-	a := &Archive{storage: s, byID: map[string]*Point{}, contents: map[Pack]*packContents{}}
-	var err error
-	if a.decoder, err = zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxFileBytes)); err != nil {
+func Open(ctx context.Context, s storage.Storage) (*Archive, error) { return open(ctx, s, false) }
+
+// OpenForBackup only lists a backup location. The result supports Begin, which reads the few files
+// that it needs, and Reload.
+func OpenForBackup(ctx context.Context, s storage.Storage) (*Archive, error) {
+	return open(ctx, s, true)
+}
+
+func open(ctx context.Context, s storage.Storage, lazy bool) (*Archive, error) {
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxFileBytes))
+	if err != nil {
 		return nil, err
 	}
-	if a.sizes, err = listSizes(ctx, s); err != nil {
+	a := &Archive{storage: s, decoder: decoder, lazy: lazy}
+	if err := a.Reload(ctx); err != nil {
 		return nil, err
 	}
-	own := regexp.MustCompile(`^points/(\d{8}T\d{6}\.\d{3}Z-[0-9a-f]{8})/(started|manifest|damaged|\d+\.pack|\d+\.tmp)$`)
+	return a, nil
+}
+
+// Reload opens the location again. Earlier points, snapshots and writers become invalid.
+func (a *Archive) Reload(ctx context.Context) error {
+	for {
+		if err := a.list(ctx); err != nil || a.lazy {
+			return err
+		}
+		if err := a.loadAll(ctx); !errors.Is(err, ErrDeleted) {
+			return err
+		}
+	}
+}
+
+func (a *Archive) list(ctx context.Context) (err error) {
+	a.points, a.byID, a.contents = nil, map[string]*Point{}, map[Pack]*packContents{}
+	a.summaries, a.copies = map[string][]Entry{}, map[string][]byte{}
+	if a.sizes, err = listSizes(ctx, a.storage); err != nil {
+		return err
+	}
+	own := regexp.MustCompile(`^points/(\d{8}T\d{6}\.\d{3}Z-[0-9a-f]{8})/(started|summary|manifest|damaged|\d+\.pack|\d+\.tmp)$`)
 	for _, name := range slices.Sorted(maps.Keys(a.sizes)) {
 		match := own.FindStringSubmatch(name)
 		if match == nil {
@@ -68,20 +113,12 @@ func Open(ctx context.Context, s storage.Storage) (*Archive, error) {
 		}
 		p := a.byID[match[1]]
 		if p == nil {
-			p = &Point{ID: match[1]}
+			p = &Point{ID: match[1], Finished: a.has(match[1], manifestFile)}
 			a.byID[p.ID], a.points = p, append(a.points, p)
 		}
 		p.files = append(p.files, name)
 	}
-	for _, p := range a.points {
-		if p.Err = a.load(ctx, p); p.Err != nil && !errors.Is(p.Err, ErrDamaged) {
-			return nil, p.Err
-		}
-	}
-	if err := a.loadMarkers(ctx); err != nil {
-		return nil, err
-	}
-	return a, nil
+	return nil
 }
 
 func listSizes(ctx context.Context, s storage.Storage) (map[string]int64, error) {
@@ -98,41 +135,90 @@ func listSizes(ctx context.Context, s storage.Storage) (map[string]int64, error)
 
 func pointFile(id, name string) string { return path.Join(pointsDir, id, name) }
 
-func (a *Archive) load(ctx context.Context, p *Point) (err error) {
-	_, p.Finished = a.sizes[pointFile(p.ID, manifestFile)]
-	if p.Manifest, err = a.readManifest(ctx, p.ID, manifestFile); p.Manifest == nil {
-		var startedErr error
-		p.Manifest, startedErr = a.readManifest(ctx, p.ID, startedFile)
-		err = cmp.Or(err, startedErr)
+// has reports whether the listing has a file of a point.
+func (a *Archive) has(id, file string) bool {
+	_, ok := a.sizes[pointFile(id, file)]
+	return ok
+}
+
+func (a *Archive) loadAll(ctx context.Context) error {
+	for _, p := range a.points {
+		if err := a.load(ctx, p); err != nil {
+			return err
+		}
 	}
-	m := p.Manifest
-	if m == nil || err != nil {
+	a.assignClusters()
+	return nil
+}
+
+// describe sets p.Manifest. Like load, it records damage in p.Err and returns only other errors.
+func (a *Archive) describe(ctx context.Context, p *Point) (err error) {
+	if p.described {
+		return nil
+	}
+	p.Manifest, p.Err = a.readManifest(ctx, p.ID, manifestFile)
+	if err := exceptDamage(p.Err); err != nil {
 		return err
 	}
+	// A point that has neither "manifest" nor "started" is being pruned.
+	if p.Manifest == nil && a.has(p.ID, summaryFile) && (p.Finished || a.has(p.ID, startedFile)) {
+		if err := exceptDamage(a.loadSummary(ctx, p.ID)); err != nil {
+			return err
+		}
+		p.Manifest = a.manifestCopy(p.ID)
+	}
+	if p.Final = p.Manifest != nil; !p.Final {
+		p.Manifest, err = a.readManifest(ctx, p.ID, startedFile)
+		p.Err = cmp.Or(p.Err, err)
+	}
+	p.described = true
+	return exceptDamage(err)
+}
+
+// load describes a point and its ancestors, and checks that their files are there.
+func (a *Archive) load(ctx context.Context, p *Point) error {
+	if err := a.describe(ctx, p); err != nil || p.loaded || p.Manifest == nil {
+		return err
+	}
+	p.loaded = true
+	m := p.Manifest
 	if earlier := a.byID[m.Resumes]; earlier != nil {
 		earlier.resumed = true
 	}
+	if p.Err = cmp.Or(p.Err, checkSizes(a.sizes, m.Packs)); p.Err != nil {
+		return nil
+	}
+	if len(m.Summaries) > 0 && !a.has(p.ID, summaryFile) {
+		p.Err = damaged(pointFile(p.ID, summaryFile), "the file is missing")
+		return nil
+	}
 	if m.Parent != "" {
-		if parent := a.byID[m.Parent]; parent == nil || !parent.Finished {
-			return damaged(pointFile(m.Parent, manifestFile), "the file is missing")
-		} else if parent.Err != nil {
-			return parent.Err
+		parent := a.byID[m.Parent]
+		if parent == nil || !parent.Finished {
+			p.Err = damaged(pointFile(m.Parent, manifestFile), "the file is missing")
+			return nil
+		}
+		if err := a.load(ctx, parent); err != nil || parent.Err != nil {
+			p.Err, p.marked = parent.Err, parent.marked
+			return err
 		}
 	}
-	return checkSizes(a.sizes, m.Packs)
+	return a.loadMarker(ctx, p)
 }
 
 // readManifest reads and validates a manifest file of a point. It returns nil, nil if the file does
 // not exist.
-func (a *Archive) readManifest(ctx context.Context, id, file string) (*Manifest, error) {
+func (a *Archive) readManifest(ctx context.Context, id, file string) (_ *Manifest, err error) {
 	name := pointFile(id, file)
 	size, ok := a.sizes[name]
 	if !ok {
 		return nil, nil
 	}
-	b, err := a.read(ctx, name, 0, size)
-	if err != nil {
-		return nil, err
+	b, copied := a.copies[name]
+	if !copied || int64(len(b)) != size {
+		if b, err = a.read(ctx, name, 0, size); err != nil {
+			return nil, err
+		}
 	}
 	m, err := decodeManifest(name, b)
 	if err == nil && m.ID != id {
@@ -166,75 +252,4 @@ func (a *Archive) lineage(m *Manifest) []*Manifest {
 		return []*Manifest{m}
 	}
 	return append(a.lineage(a.byID[m.Parent].Manifest), m)
-}
-
-// read returns a byte range of a file. It rejects files that Open did not list and ranges beyond
-// their size, so callers need not validate names and ranges from a manifest.
-func (a *Archive) read(ctx context.Context, name string, offset, size int64) ([]byte, error) {
-	if total, ok := a.sizes[name]; !ok || offset < 0 || size < 0 || size > min(total-offset, maxFileBytes) {
-		return nil, damaged(name, "the file is missing or has the wrong size")
-	}
-	b, err := a.storage.Read(ctx, name, offset, size)
-	if isIOError(err) {
-		// A bad sector, or a wrong checksum of the file system, is damage if the error repeats while
-		// other files can be read.
-		if !a.otherFileReadable(ctx, name) {
-			return nil, fmt.Errorf("read %s: %w; other files fail too: check the mount, or replace the disk", name, err)
-		}
-		if b, err = a.storage.Read(ctx, name, offset, size); isIOError(err) {
-			return nil, damaged(name, "unreadable block: %v", err)
-		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
-	}
-	return b, nil
-}
-
-func isIOError(err error) bool { return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG) }
-
-// otherFileReadable reports whether the first byte of one of a few other files can be read.
-func (a *Archive) otherFileReadable(ctx context.Context, name string) bool {
-	const maxProbes = 4
-	others := slices.DeleteFunc(slices.Sorted(maps.Keys(a.sizes)), func(n string) bool { return n == name || a.sizes[n] == 0 })
-	return len(others) == 0 || slices.ContainsFunc(others[:min(len(others), maxProbes)], func(other string) bool {
-		_, err := a.storage.Read(ctx, other, 0, 1)
-		return err == nil
-	})
-}
-
-func (a *Archive) readBlock(ctx context.Context, b Block) ([]byte, error) {
-	compressed, err := a.read(ctx, b.File, b.Offset, b.Size)
-	if err != nil {
-		return nil, err
-	}
-	if checksum(compressed) != b.SHA256 {
-		return nil, damaged(b.File, "checksum mismatch in the block at byte %d", b.Offset)
-	}
-	raw, err := a.decoder.DecodeAll(compressed, nil)
-	return raw, b.wrap(err)
-}
-
-func (b Block) wrap(decodeErr error) error {
-	if decodeErr == nil {
-		return nil
-	}
-	return damaged(b.File, "block at byte %d: %v", b.Offset, decodeErr)
-}
-
-func (a *Archive) readJSON(ctx context.Context, b Block, into any) error {
-	raw, err := a.readBlock(ctx, b)
-	if err != nil {
-		return err
-	}
-	return b.wrap(json.Unmarshal(raw, into))
-}
-
-func (a *Archive) readEntries(ctx context.Context, b Block) ([]Entry, error) {
-	raw, err := a.readBlock(ctx, b)
-	if err != nil {
-		return nil, err
-	}
-	entries, err := decodeEntries(raw)
-	return entries, b.wrap(err)
 }

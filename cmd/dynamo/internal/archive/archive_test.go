@@ -2,15 +2,19 @@ package archive
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/klauspost/compress/zstd"
 
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/internal/storage"
@@ -26,15 +30,26 @@ type memory struct {
 	now         time.Time
 	// unreadable, if set, selects the reads that fail with EIO.
 	unreadable func(name string) bool
+	// cluster is the ID of the cluster that takes the backups.
+	cluster string
+	// before, if set, is called at the start of each call.
+	before func()
 }
 
 const unlimited = 1 << 30
 
 func newMemory(t *testing.T) *memory {
-	return &memory{t, map[string][]byte{}, unlimited, time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), nil}
+	return &memory{t: t, files: map[string][]byte{}, changesLeft: unlimited, now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), cluster: "a"}
+}
+
+func (m *memory) call() {
+	if m.before != nil {
+		m.before()
+	}
 }
 
 func (m *memory) change(f func()) error {
+	m.call()
 	if m.changesLeft--; m.changesLeft < 0 {
 		return syscall.ENOSPC
 	}
@@ -51,6 +66,9 @@ func (m *memory) Delete(_ context.Context, name string) error {
 }
 
 func (m *memory) Read(_ context.Context, name string, offset, size int64) ([]byte, error) {
+	if m.call(); m.files[name] == nil {
+		return nil, fs.ErrNotExist
+	}
 	if m.unreadable != nil && m.unreadable(name) {
 		return nil, syscall.EIO
 	}
@@ -58,6 +76,7 @@ func (m *memory) Read(_ context.Context, name string, offset, size int64) ([]byt
 }
 
 func (m *memory) List(context.Context, string) (files []storage.File, _ error) {
+	m.call()
 	for name, data := range m.files {
 		files = append(files, storage.File{Name: name, Size: int64(len(data))})
 	}
@@ -84,17 +103,29 @@ func object(value string) []byte {
 
 // begin starts a point an hour after the last one, and adds a key to it.
 func (m *memory) begin(keyspace string, full bool) *Writer {
-	m.now = m.now.Add(time.Hour)
-	ctx := m.t.Context()
-	w, err := m.open().Begin(ctx, schema.BackupCatalog{Partitions: 2, Time: m.now, Keyspaces: []schema.BackupKeyspace{{Name: keyspace}}}, full, m.t.Logf)
+	w, err := m.tryBegin(keyspace, full)
 	m.must(err)
-	l := w.NewLayer(TreeID{keyspace, 0})
-	m.must(errors.Join(l.Set(ctx, []byte(m.now.String()), object("v"), causal.Hash{}), l.Commit(ctx)))
 	return w
 }
 
+func (m *memory) tryBegin(keyspace string, full bool) (*Writer, error) {
+	m.now = m.now.Add(time.Hour)
+	ctx, now, mode := m.t.Context(), m.now, Incremental
+	if full {
+		mode = Full
+	}
+	a, err := OpenForBackup(ctx, m)
+	m.must(err)
+	w, err := a.Begin(ctx, schema.BackupCatalog{ClusterID: m.cluster, Partitions: 2, Time: now}, []schema.BackupKeyspace{{Name: keyspace}}, mode, func(string, ...any) {})
+	if err != nil {
+		return nil, err
+	}
+	l := w.NewLayer(TreeID{keyspace, 0})
+	return w, errors.Join(l.Set(ctx, []byte(now.String()), object("v"), causal.Hash{}), l.Commit(ctx))
+}
+
 func (m *memory) add(keyspace string, full bool) *Manifest {
-	manifest, err := m.begin(keyspace, full).Finish(m.t.Context(), false)
+	manifest, err := m.begin(keyspace, full).Finish(m.t.Context(), Outcome{})
 	m.must(err)
 	return manifest
 }
@@ -141,7 +172,7 @@ func TestVerifyFindsEveryDamagedByte(t *testing.T) {
 }
 
 func TestUnreadableFileIsDamage(t *testing.T) {
-	for _, file := range []string{startedFile, manifestFile, ".pack"} {
+	for _, file := range []string{startedFile, manifestFile, summaryFile, ".pack"} {
 		m := newMemory(t)
 		first, second := m.add("ks", false), m.add("ks", false)
 		m.unreadable = func(name string) bool { return strings.Contains(name, second.ID) && strings.HasSuffix(name, file) }
@@ -216,7 +247,7 @@ func TestDamageMarker(t *testing.T) {
 	if a.byID[second.ID].Complete() {
 		t.Error("the increment of a damaged point is complete")
 	}
-	if _, err := a.Snapshot(t.Context(), a.byID[second.ID]); err != nil {
+	if _, err := a.Salvage(t.Context(), a.byID[second.ID]); err != nil {
 		t.Errorf("the intact parts cannot be read: %v", err)
 	}
 
@@ -227,19 +258,19 @@ func TestDamageMarker(t *testing.T) {
 }
 
 func TestFullDisk(t *testing.T) {
-	for files := range 2 {
+	for files := range 3 {
 		m := newMemory(t)
 		first, w := m.add("ks", false), m.begin("ks", false)
 		m.changesLeft = files
-		if _, err := w.Finish(t.Context(), false); !errors.Is(err, syscall.ENOSPC) {
+		if _, err := w.Finish(t.Context(), Outcome{}); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("got %v, want a full disk", err)
 		}
 		m.expect(first.ID)
 		m.changesLeft = unlimited
 		resumed := m.add("ks", false)
 		m.must(m.prune(Retention{Last: 1}))
-		if m.expect(first.ID, resumed.ID); len(resumed.Packs) != 1+files {
-			t.Errorf("the resumed point has %d packs, want %d", len(resumed.Packs), 1+files)
+		if m.expect(first.ID, resumed.ID); len(resumed.Packs) != 1+min(files, 1) {
+			t.Errorf("the resumed point has %d packs, want %d", len(resumed.Packs), 1+min(files, 1))
 		}
 	}
 }
@@ -254,18 +285,18 @@ func TestLargeLayersAreReadInPasses(t *testing.T) {
 			m.must(l.Set(t.Context(), fmt.Append(nil, i), value, previous))
 		}
 		m.must(l.Commit(t.Context()))
-		_, err := w.Finish(t.Context(), false)
+		_, err := w.Finish(t.Context(), Outcome{})
 		m.must(err)
 		previous = causal.HashOf(value)
 	}
 	a, count := m.open(), 0
-	s, err := a.Snapshot(t.Context(), a.Points()[1])
+	s, err := a.Salvage(t.Context(), a.Points()[1])
 	m.must(err)
-	m.must(s.Objects(t.Context(), id, nil, func(entries []Entry) error {
+	loss, err := s.Objects(t.Context(), id, nil, func(entries []Entry) error {
 		count += len(slices.DeleteFunc(entries, func(e Entry) bool { return causal.HashOf(e.Object) != previous }))
 		return nil
-	}))
-	if count != maxKeysInMemory+1 {
+	})
+	if m.must(errors.Join(err, loss.Cause)); count != maxKeysInMemory+1 {
 		t.Errorf("read %d new values", count)
 	}
 }
@@ -284,6 +315,25 @@ func TestPruneKeepsWholeChains(t *testing.T) {
 	m.expect(only, last)
 }
 
+func TestPruneCountsForEachClusterAndKeyspace(t *testing.T) {
+	m := newMemory(t)
+	m.add("weekly", true)
+	weekly1, weekly2 := m.add("weekly", true).ID, m.add("weekly", true).ID
+	m.add("ks", true)
+	lost1, lost2 := m.add("ks", true).ID, m.add("ks", true).ID
+	m.cluster = "rebuilt"
+	if first := m.add("ks", false); first.Parent != "" {
+		t.Error("the rebuilt cluster extended the chain of the lost one")
+	}
+	rebuilt1, rebuilt2 := m.add("ks", true).ID, m.add("ks", true).ID
+	m.must(m.prune(Retention{Last: 2}))
+	m.expect(weekly1, weekly2, lost1, lost2, rebuilt1, rebuilt2)
+	m.must(m.prune(Retention{Within: time.Hour}))
+	m.expect(weekly2, lost2, rebuilt1, rebuilt2)
+	m.must(m.prune(Retention{DropCluster: "a"}))
+	m.expect(rebuilt1, rebuilt2)
+}
+
 func TestPruneDuringBackup(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		m := newMemory(t)
@@ -292,8 +342,8 @@ func TestPruneDuringBackup(t *testing.T) {
 			m.now = m.now.Add(resumeWindow)
 		}
 		m.must(m.prune(Retention{Last: 1}))
-		switch finished, err := running.Finish(t.Context(), false); {
-		case late && errors.Is(err, ErrDamaged):
+		switch finished, err := running.Finish(t.Context(), Outcome{}); {
+		case late && errors.Is(err, ErrDeleted):
 			m.expect(last.ID)
 		case !late && err == nil:
 			m.expect(first.ID, finished.ID, last.ID)
@@ -304,7 +354,7 @@ func TestPruneDuringBackup(t *testing.T) {
 }
 
 func TestPruneResumes(t *testing.T) {
-	for deletes := range 6 {
+	for deletes := range 8 {
 		m := newMemory(t)
 		first, _, last := m.add("ks", false), m.add("ks", false), m.add("ks", true)
 		foreign := pointFile(first.ID+"-copy", "000000.pack")
@@ -340,7 +390,13 @@ func FuzzDecode(f *testing.F) {
 		m := newMemory(t)
 		m.files[pointFile(id, manifestFile)] = fmt.Appendln(slices.Clip(b), checksumPrefix+checksum(b))
 		m.files[pointFile(id, "0.pack")] = make([]byte, footerBytes+4)
-		if _, err := Open(t.Context(), m); err == nil {
+		encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
+		m.must(err)
+		summary := encoder.EncodeAll(b, nil)
+		sum := sha256.Sum256(summary)
+		m.files[pointFile(id, summaryFile)] = append(summary, sum[:]...)
+		if a, err := Open(t.Context(), m); err == nil {
+			_, _ = a.Salvage(t.Context(), a.points[0]) // any result but a panic is right
 			m.verify()
 			m.must(m.prune(Retention{Last: 1}))
 		}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -20,32 +21,48 @@ const (
 	resumeWindow = 7 * 24 * time.Hour
 )
 
-// Begin starts a restore point for the keyspaces of a catalog. The point is incremental unless full
-// is set or the last point cannot be extended (see chainIsFull).
+// Mode says which earlier data a new point may build on.
+type Mode int
+
+const (
+	// Incremental extends the cluster's last point if possible (see canExtend).
+	Incremental Mode = iota
+	// Full starts a new chain.
+	Full
+	// FromScratch starts a new chain, and does not resume an unfinished run.
+	FromScratch
+)
+
+// Begin starts a restore point for some keyspaces of a cluster.
 //
 // If the previous backup is unfinished, Begin reuses its pack files. Their data becomes part of
 // Writer.Base, which the caller compares with the cluster, so the new point is still up to date. The
 // two backups write to different directories, so it does no harm if the previous one is still
 // running.
-func (a *Archive) Begin(ctx context.Context, c schema.BackupCatalog, full bool, warn func(string, ...any)) (*Writer, error) {
+func (a *Archive) Begin(ctx context.Context, c schema.BackupCatalog, keyspaces []schema.BackupKeyspace, mode Mode, warn func(string, ...any)) (*Writer, error) {
 	id := a.nextID(c.Time)
 	fresh := Manifest{
-		Format: formatVersion, ID: id, Chain: id, Cluster: c.Cluster, Partitions: c.Partitions,
-		Time: c.Time, Keyspaces: slices.Clone(c.Keyspaces),
+		Format: formatVersion, ID: id, Chain: id, Cluster: c.Cluster, ClusterID: c.ClusterID,
+		Partitions: c.Partitions, Time: c.Time, Keyspaces: slices.Clone(keyspaces),
 	}
+	last, err := a.lastPointOf(ctx, c, warn)
+	if err != nil {
+		return nil, err
+	}
+	if last != nil && last.Manifest.ClusterID == "" {
+		fresh.Adopts = last.ID
+	} else if last != nil {
+		fresh.ClusterID, fresh.Adopts = last.Manifest.ClusterID, last.Manifest.Adopts
+	}
+
 	m := fresh
-	if last := a.lastFinished(); last != nil && !full {
-		switch {
-		case last.Err != nil:
-			warn("starting a full backup: %v", last.Err)
-		case last.Manifest.Cluster != c.Cluster:
-			return nil, fmt.Errorf("the last restore point is of cluster %q, not %q; use another location, or --full", last.Manifest.Cluster, c.Cluster)
-		case last.Manifest.Partitions == c.Partitions && !chainIsFull(a.lineage(last.Manifest)):
-			m.Parent, m.Chain = last.ID, last.Manifest.Chain
-		}
+	if last != nil && mode == Incremental {
+		err = a.extend(ctx, &m, last)
+	}
+	if err == nil && mode != FromScratch {
+		err = a.resume(ctx, &m)
 	}
 	var base *Snapshot
-	err := a.resume(ctx, &m)
 	if err == nil {
 		base, err = a.snapshot(ctx, &m)
 	}
@@ -60,34 +77,40 @@ func (a *Archive) Begin(ctx context.Context, c schema.BackupCatalog, full bool, 
 	return newWriter(ctx, a, &m, base)
 }
 
+// extend makes m an increment of last, unless that point's chain is closed.
+func (a *Archive) extend(ctx context.Context, m *Manifest, last *Point) error {
+	// The summaries come first, because they save a request for each earlier point.
+	if err := a.loadSummaries(ctx, last.Manifest); err != nil {
+		return err
+	}
+	if err := a.load(ctx, last); err != nil || last.Err != nil {
+		return cmp.Or(err, last.Err)
+	}
+	if chain := a.lineage(last.Manifest); last.Manifest.Partitions == m.Partitions && a.canExtend(chain) {
+		m.Parent, m.Chain = last.ID, last.Manifest.Chain
+	}
+	return nil
+}
+
 // nextID returns an id that sorts after all others, even if the clock has gone back.
 func (a *Archive) nextID(now time.Time) string {
 	if n := len(a.points); n > 0 {
-		last, err := time.Parse(idTimeLayout, a.points[n-1].ID[:len(idTimeLayout)])
-		if next := last.Add(time.Millisecond); err == nil && next.After(now) {
+		if next := a.points[n-1].idTime().Add(time.Millisecond); next.After(now) {
 			now = next
 		}
 	}
 	return fmt.Sprintf("%s-%08x", now.UTC().Format(idTimeLayout), rand.Uint32())
 }
 
-func (a *Archive) lastFinished() *Point {
-	for _, p := range slices.Backward(a.points) {
-		if p.Finished {
-			return p
-		}
-	}
-	return nil
-}
-
-// chainIsFull reports whether the next backup must be a full one: the chain has too many points, or
-// its incremental points together are larger than its full point.
-func chainIsFull(chain []*Manifest) bool {
+// canExtend reports whether a chain may get another increment. It may not if it has too many points,
+// if its increments together are larger than its full point, or if a prune has begun to delete it.
+func (a *Archive) canExtend(chain []*Manifest) bool {
 	var increments int64
 	for _, m := range chain[1:] {
 		increments += m.Bytes()
 	}
-	return len(chain) >= maxChainPoints || increments > chain[0].Bytes()
+	pruned := slices.ContainsFunc(chain, func(m *Manifest) bool { return !a.has(m.ID, startedFile) })
+	return len(chain) < maxChainPoints && increments <= chain[0].Bytes() && !pruned
 }
 
 func (p *Point) resumable(now time.Time) bool {
@@ -101,21 +124,35 @@ func (a *Archive) resume(ctx context.Context, m *Manifest) error {
 		return nil
 	}
 	p := a.points[len(a.points)-1]
-	old := p.Manifest
-	if !p.resumable(m.Time) || old.Parent != m.Parent || old.Cluster != m.Cluster || old.Partitions != m.Partitions {
+	if p.Finished {
 		return nil
 	}
-	m.Chain, m.Resumes, m.Packs = old.Chain, old.ID, slices.Clone(old.Packs)
+	if err := a.load(ctx, p); err != nil {
+		return err
+	}
+	old := p.Manifest
+	if !p.resumable(m.Time) || old.Parent != m.Parent || old.ClusterID != m.ClusterID || old.Partitions != m.Partitions {
+		return nil
+	}
+	var err error
+	m.Chain, m.Resumes = old.Chain, old.ID
+	m.Packs, err = a.findPacks(ctx, old)
+	return err
+}
+
+// findPacks returns the packs of a run, given the manifest with which it started.
+func (a *Archive) findPacks(ctx context.Context, started *Manifest) ([]Pack, error) {
+	packs := slices.Clone(started.Packs)
 	for {
-		name := packName(old.ID, len(m.Packs))
+		name := packName(started.ID, len(packs))
 		if _, ok := a.sizes[name]; !ok {
-			return nil
+			return packs, nil
 		}
 		pack, err := a.readFooter(ctx, name)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		m.Packs = append(m.Packs, pack)
+		packs = append(packs, pack)
 	}
 }
 

@@ -2,6 +2,7 @@
 //
 //	points/<UTC time>-<random>/started        a Manifest, written first
 //	                           <number>.pack  data
+//	                           summary        copies of the manifest and of small blocks; see summary.go
 //	                           manifest       a Manifest, written last
 //	                           damaged        the error as text, while the point fails verification
 //
@@ -15,11 +16,15 @@
 //	manifest := JSON  "\nsha256 "  hex SHA-256 of the JSON  "\n"
 //	pack     := block*  block with packContents  footer
 //	footer   := u32 size of the last block  its SHA-256  SHA-256 of all earlier bytes  "DYPACK1\n"
+//	summary  := zstd frame of entry*  its SHA-256
 //	block    := zstd frame of JSON or of entry*
 //	entry    := uvarint length  key  uvarint length  value
 //
 // The value of an entry is an encoded causal.Object in a data block, and its hash in an index
 // block. An empty value removes the key.
+//
+// Release 0.3 writes no summary and none of the manifest's optional fields other than parent, resumes
+// and partial. It ignores them when it reads, so they did not need a new format version.
 package archive
 
 import (
@@ -29,6 +34,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"dynamo/node/merkle"
@@ -42,6 +48,7 @@ const (
 	pointsDir    = "points"
 	startedFile  = "started"
 	manifestFile = "manifest"
+	summaryFile  = "summary"
 	markerFile   = "damaged"
 	idTimeLayout = "20060102T150405.000Z"
 
@@ -52,8 +59,13 @@ const (
 	maxPartitions = 1 << 16
 )
 
-// ErrDamaged is wrapped by errors about missing or corrupt files.
-var ErrDamaged = errors.New("damaged backup")
+var (
+	// ErrDamaged is wrapped by errors about missing or corrupt files.
+	ErrDamaged = errors.New("damaged backup")
+	// ErrDeleted is wrapped by errors about files that have disappeared since the location was listed.
+	// That is not damage; Archive.Reload brings the listing up to date.
+	ErrDeleted = errors.New("the file was deleted meanwhile, probably by prune")
+)
 
 func damaged(name, format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %s", ErrDamaged, name, fmt.Sprintf(format, args...))
@@ -68,13 +80,49 @@ type Manifest struct {
 	// It is the id of the backup run that started the chain.
 	Chain string `json:"chain"`
 	// Resumes is the id of the unfinished run whose packs this one has taken over.
-	Resumes    string                  `json:"resumes,omitempty"`
-	Cluster    string                  `json:"cluster"`
-	Partitions int                     `json:"partitions"`
-	Time       time.Time               `json:"time"`
-	Partial    bool                    `json:"partial,omitempty"`
-	Keyspaces  []schema.BackupKeyspace `json:"keyspaces"`
-	Packs      []Pack                  `json:"packs"`
+	Resumes string `json:"resumes,omitempty"`
+	// Cluster is the name of the cluster. A cluster that is rebuilt from its file has the same name,
+	// but another ClusterID.
+	Cluster   string `json:"cluster"`
+	ClusterID string `json:"cluster_id,omitempty"`
+	// Adopts is the id of a point of this cluster that has no ClusterID. Earlier points without one
+	// belong to the cluster too, if they have its name.
+	Adopts     string    `json:"adopts,omitempty"`
+	Partitions int       `json:"partitions"`
+	Time       time.Time `json:"time"`
+	// Partial means that too few replicas answered for the PartialKeyspaces, or for any keyspace if
+	// that list is empty.
+	Partial          bool     `json:"partial,omitempty"`
+	PartialKeyspaces []string `json:"partial_keyspaces,omitempty"`
+	// Failed names the keyspaces that the run could not copy. They are not in Keyspaces.
+	Failed    []string                `json:"failed_keyspaces,omitempty"`
+	Keyspaces []schema.BackupKeyspace `json:"keyspaces"`
+	Packs     []Pack                  `json:"packs"`
+	// Summaries has the ids of the points whose summaries together cover the chain up to this point.
+	// The last one is this point's.
+	Summaries []string `json:"summaries,omitempty"`
+}
+
+// Keyspace returns the definition of a keyspace, if the point has it.
+func (m *Manifest) Keyspace(name string) (k schema.BackupKeyspace, ok bool) {
+	if i := slices.IndexFunc(m.Keyspaces, func(k schema.BackupKeyspace) bool { return k.Name == name }); i >= 0 {
+		return m.Keyspaces[i], true
+	}
+	return k, false
+}
+
+// Covers reports whether the point has a keyspace, and enough replicas answered for it.
+func (m *Manifest) Covers(name string) bool {
+	_, ok := m.Keyspace(name)
+	return ok && (!m.Partial || len(m.PartialKeyspaces) > 0 && !slices.Contains(m.PartialKeyspaces, name))
+}
+
+// Keys returns the number of keys in the point, including tombstones.
+func (m *Manifest) Keys() (n uint64) {
+	for _, k := range m.Keyspaces {
+		n += k.Keys
+	}
+	return n
 }
 
 // Bytes returns the size of the packs that the point adds.

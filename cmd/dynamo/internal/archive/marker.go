@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -9,24 +10,21 @@ import (
 // maxMarkerBytes bounds the part of a damage marker that is read.
 const maxMarkerBytes = 512
 
-// loadMarkers sets Err in the points that an earlier Verify found damaged, and in their descendants.
-func (a *Archive) loadMarkers(ctx context.Context) error {
-	for _, p := range a.points {
-		if p.Manifest == nil || p.Err != nil {
-			continue
-		}
-		name := pointFile(p.ID, markerFile)
-		if parent := a.byID[p.Manifest.Parent]; parent != nil && parent.marked {
-			p.Err, p.marked = parent.Err, true
-		} else if size, ok := a.sizes[name]; ok {
-			// The marker counts even if it is unreadable, as when another user ran verify.
-			cause, err := a.read(ctx, name, 0, min(size, maxMarkerBytes))
-			if err != nil {
-				cause = []byte("damage in point " + p.ID)
-			}
-			p.Err, p.marked = fmt.Errorf("%w: verify reported %q", ErrDamaged, cause), true
-		}
+// loadMarker sets Err in a point that an earlier Verify found damaged.
+func (a *Archive) loadMarker(ctx context.Context, p *Point) error {
+	name := pointFile(p.ID, markerFile)
+	size, ok := a.sizes[name]
+	if !ok {
+		return nil
 	}
+	cause, err := a.read(ctx, name, 0, min(size, maxMarkerBytes))
+	if errors.Is(err, ErrDeleted) {
+		return err
+	}
+	if err != nil { // the marker counts even if it is unreadable, as when another user ran verify
+		cause = []byte("damage in point " + p.ID)
+	}
+	p.Err, p.marked = fmt.Errorf("%w: verify reported %q", ErrDamaged, cause), true
 	return ctx.Err()
 }
 

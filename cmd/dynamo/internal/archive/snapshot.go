@@ -1,9 +1,11 @@
 package archive
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"maps"
+	"path"
 	"slices"
 
 	"dynamo/node/causal"
@@ -31,42 +33,56 @@ func SplitBranches(keys uint64) []Branches {
 
 // Snapshot is the data of a point and its ancestors. It is safe for concurrent use.
 type Snapshot struct {
+	// Gaps describe damage that may affect any keyspace: lost manifests and tables of contents. Only
+	// Archive.Salvage tolerates it.
+	Gaps []error
+
 	archive *Archive
 	// layers holds the layers of each tree, oldest first.
-	layers  map[TreeID][]layer
+	layers  map[TreeID][]storedLayer
 	modules map[string]Block
 }
 
-// Snapshot opens a point for reading. A damage marker does not prevent that: every block is
-// checked when it is read, so the intact parts can still be restored.
-func (a *Archive) Snapshot(ctx context.Context, p *Point) (*Snapshot, error) {
-	if p.Err != nil && !p.marked {
-		return nil, p.Err
-	}
-	if !p.Finished {
-		return nil, fmt.Errorf("restore point %s is unfinished", p.ID)
-	}
-	return a.snapshot(ctx, p.Manifest)
+// storedLayer is a layer of a Snapshot.
+type storedLayer struct {
+	layer
+	// run is the directory of the run that wrote the layer.
+	run string
+	// stale is set if a later layer of the tree may be lost. It is the cause.
+	stale error
 }
 
+func newSnapshot(a *Archive) *Snapshot {
+	return &Snapshot{archive: a, layers: map[TreeID][]storedLayer{}, modules: map[string]Block{}}
+}
+
+// snapshot opens the point m, whose ancestors must have been loaded without error.
 func (a *Archive) snapshot(ctx context.Context, m *Manifest) (*Snapshot, error) {
-	s := &Snapshot{archive: a, layers: map[TreeID][]layer{}, modules: map[string]Block{}}
+	s := newSnapshot(a)
 	for _, m := range a.lineage(m) {
 		for _, pack := range m.Packs {
-			if a.contents[pack] == nil {
-				var contents packContents
-				if err := a.readJSON(ctx, pack.Contents, &contents); err != nil {
-					return nil, err
-				}
-				a.contents[pack] = &contents
-			}
-			maps.Copy(s.modules, a.contents[pack].Modules)
-			for _, l := range a.contents[pack].Layers {
-				s.layers[l.TreeID] = append(s.layers[l.TreeID], l)
+			if err := s.addPack(ctx, pack); err != nil {
+				return nil, err
 			}
 		}
 	}
 	return s, nil
+}
+
+func (s *Snapshot) addPack(ctx context.Context, pack Pack) error {
+	contents := s.archive.contents[pack]
+	if contents == nil {
+		contents = new(packContents)
+		if err := s.archive.readJSON(ctx, pack.Contents, contents); err != nil {
+			return err
+		}
+		s.archive.contents[pack] = contents
+	}
+	maps.Copy(s.modules, contents.Modules)
+	for _, l := range contents.Layers {
+		s.layers[l.TreeID] = append(s.layers[l.TreeID], storedLayer{layer: l, run: path.Dir(pack.name())})
+	}
+	return nil
 }
 
 // Root returns the digest of a tree.
@@ -77,25 +93,47 @@ func (s *Snapshot) Root(id TreeID) merkle.Digest {
 	return merkle.Digest{}
 }
 
+// Keys returns the number of keys in the trees of a keyspace.
+func (s *Snapshot) Keys(keyspace string) (n uint64) {
+	for id := range s.layers {
+		if id.Keyspace == keyspace {
+			n += s.Root(id).Count
+		}
+	}
+	return n
+}
+
 // HasModule reports whether the snapshot has the resolver with this hash.
 func (s *Snapshot) HasModule(sha256 string) bool { return s.modules[sha256] != Block{} }
 
-// Module returns the resolver of a keyspace, or nil if it has none.
-func (s *Snapshot) Module(ctx context.Context, k schema.BackupKeyspace) (*schema.BackupModule, error) {
-	if k.Resolver == nil {
-		return nil, nil
-	}
-	if !s.HasModule(k.Resolver.SHA256) {
-		return nil, damaged("keyspace "+k.Name, "the resolver is missing")
+// Module returns the resolver with this hash.
+func (s *Snapshot) Module(ctx context.Context, sha256 string) (*schema.BackupModule, error) {
+	if !s.HasModule(sha256) {
+		return nil, damaged("resolver "+sha256, "the module is missing")
 	}
 	m := new(schema.BackupModule)
-	return m, s.archive.readJSON(ctx, s.modules[k.Resolver.SHA256], m)
+	if err := s.archive.readJSON(ctx, s.modules[sha256], m); err != nil {
+		return nil, err
+	}
+	return m, nil
 }
 
-// Hashes calls visit for each selected key of a tree. It reads only indexes.
+// Loss describes the selected keys of a tree that could not be read.
+type Loss struct {
+	// Cause is the first damage that was found, or nil. It is also set if no key was affected.
+	Cause error
+	// Keys are those whose newest object is damaged, or may have been in a damaged block.
+	Keys []string
+	// Unnamed is true if further keys may be lost, together with their names.
+	Unnamed bool
+}
+
+// Hashes calls visit for each selected key of a tree. It reads only indexes, and fails if one of them
+// is damaged.
 func (s *Snapshot) Hashes(ctx context.Context, id TreeID, selected func([]byte) bool, visit func(key []byte, hash causal.Hash)) error {
+	var loss Loss
 	read := func(seg segment) ([]Entry, error) { return s.archive.readEntries(ctx, seg.Index) }
-	return s.walk(ctx, id, selected, read, func(entries []Entry) error {
+	err := s.walk(ctx, id, selected, read, &loss, func(entries []Entry) error {
 		for _, e := range entries {
 			var hash causal.Hash
 			copy(hash[:], e.Object)
@@ -103,11 +141,13 @@ func (s *Snapshot) Hashes(ctx context.Context, id TreeID, selected func([]byte) 
 		}
 		return nil
 	})
+	return cmp.Or(err, loss.Cause)
 }
 
-// Objects calls visit with batches of a tree's objects. If selected is nil, it visits all of them
-// and checks them against the tree's digest. Otherwise it skips the blocks without selected keys.
-func (s *Snapshot) Objects(ctx context.Context, id TreeID, selected func([]byte) bool, visit func([]Entry) error) error {
+// Objects calls visit with batches of a tree's intact objects, and returns the keys that damage has
+// cost. If selected is nil, it visits all objects and checks them against the tree's digest.
+// Otherwise it skips the blocks without selected keys.
+func (s *Snapshot) Objects(ctx context.Context, id TreeID, selected func([]byte) bool, visit func([]Entry) error) (loss Loss, _ error) {
 	var shadowing uint64
 	for i, l := range s.layers[id] {
 		if i > 0 {
@@ -117,7 +157,7 @@ func (s *Snapshot) Objects(ctx context.Context, id TreeID, selected func([]byte)
 	read := func(seg segment) ([]Entry, error) {
 		if selected != nil {
 			index, err := s.archive.readEntries(ctx, seg.Index)
-			if err != nil || !slices.ContainsFunc(index, func(e Entry) bool { return selected(e.Key) }) {
+			if !errors.Is(err, ErrDamaged) && !slices.ContainsFunc(index, func(e Entry) bool { return selected(e.Key) }) {
 				return nil, err
 			}
 		}
@@ -126,36 +166,59 @@ func (s *Snapshot) Objects(ctx context.Context, id TreeID, selected func([]byte)
 	var root merkle.Digest
 	for _, part := range SplitBranches(shadowing) {
 		inPart := func(key []byte) bool { return part.Contains(key) && (selected == nil || selected(key)) }
-		err := s.walk(ctx, id, inPart, read, func(entries []Entry) error {
+		err := s.walk(ctx, id, inPart, read, &loss, func(entries []Entry) error {
 			for _, e := range entries {
 				root = root.Add(merkle.Item(e.Key, causal.HashOf(e.Object)))
 			}
 			return visit(entries)
 		})
 		if err != nil {
-			return err
+			return loss, err
 		}
 	}
-	if selected == nil && root != s.Root(id) {
-		return damaged("keyspace "+id.Keyspace, "the objects of partition %d do not match their digest", id.Partition)
+	switch want := s.Root(id); {
+	case selected != nil:
+	case root != want && len(s.Gaps) > 0:
+		loss.Cause, loss.Unnamed = cmp.Or(loss.Cause, s.Gaps[0]), true
+	case root != want && loss.Cause == nil:
+		loss.Cause, loss.Unnamed = damaged("keyspace "+id.Keyspace, "the objects of partition %d do not match their digest", id.Partition), true
+	case root == want:
+		loss.Unnamed = false
 	}
-	return nil
+	return loss, nil
 }
 
 // walk visits the newest entry of each selected key, unless it is a removal. It reads the layers
 // from newest to oldest, and remembers the keys it has seen in order to skip their older entries.
 // The keys of the oldest layer, which is the largest, need not be remembered.
-func (s *Snapshot) walk(ctx context.Context, id TreeID, selected func([]byte) bool, read func(segment) ([]Entry, error), visit func([]Entry) error) error {
+//
+// An older entry never takes the place of a damaged one. The index names the keys of a damaged data
+// block, which are added to loss. If the index is damaged too, the block may have had any key, so all
+// keys of older layers are added.
+func (s *Snapshot) walk(ctx context.Context, id TreeID, selected func([]byte) bool, read func(segment) ([]Entry, error), loss *Loss, visit func([]Entry) error) error {
 	shadowed := make(map[string]bool)
+	unnamed := false // whether entries were lost with their keys
 	for depth, l := range slices.Backward(s.layers[id]) {
+		stale := unnamed || l.stale != nil
+		loss.Cause = cmp.Or(loss.Cause, l.stale)
 		if l.SegmentList != nil {
-			if err := s.archive.readJSON(ctx, *l.SegmentList, &l.Segments); err != nil {
+			if err := s.archive.readJSON(ctx, *l.SegmentList, &l.Segments); errors.Is(err, ErrDamaged) {
+				loss.Cause, unnamed = cmp.Or(loss.Cause, err), true
+			} else if err != nil {
 				return err
 			}
 		}
 		for _, seg := range l.Segments {
 			entries, err := read(seg)
-			if err != nil {
+			lost := errors.Is(err, ErrDamaged)
+			if lost {
+				loss.Cause = cmp.Or(loss.Cause, err)
+				entries, err = s.archive.readEntries(ctx, seg.Index)
+			}
+			if errors.Is(err, ErrDamaged) {
+				unnamed = true
+				continue
+			} else if err != nil {
 				return err
 			}
 			entries = slices.DeleteFunc(entries, func(e Entry) bool {
@@ -167,12 +230,17 @@ func (s *Snapshot) walk(ctx context.Context, id TreeID, selected func([]byte) bo
 				}
 				return len(e.Object) == 0
 			})
-			if len(entries) > 0 {
+			if lost || stale {
+				for _, e := range entries {
+					loss.Keys = append(loss.Keys, string(e.Key))
+				}
+			} else if len(entries) > 0 {
 				if err := visit(entries); err != nil {
 					return err
 				}
 			}
 		}
 	}
+	loss.Unnamed = loss.Unnamed || unnamed
 	return nil
 }

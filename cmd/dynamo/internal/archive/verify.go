@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -13,7 +14,22 @@ import (
 // Verify checks every byte of the finished points against its checksum. It also decodes the last
 // point of each chain, as a restore would. It sets Err in the points that fail, and leaves
 // markers for later backups and prunes. Points with a marker are checked again.
+//
+// If a prune deletes points meanwhile, Verify reloads the archive and continues with the rest.
 func (a *Archive) Verify(ctx context.Context, meter *progress.Meter) error {
+	results := make(map[string]error)
+	for {
+		if err := a.verifyPoints(ctx, results, meter); !errors.Is(err, ErrDeleted) {
+			return err
+		}
+		if err := a.Reload(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// verifyPoints checks the points that have no entry in results, and adds one for each.
+func (a *Archive) verifyPoints(ctx context.Context, results map[string]error, meter *progress.Meter) error {
 	for _, p := range a.points {
 		if p.marked {
 			p.Err, p.marked = nil, false
@@ -28,12 +44,18 @@ func (a *Archive) Verify(ctx context.Context, meter *progress.Meter) error {
 	}
 	meter.Start(total)
 	for _, p := range points {
+		var verified bool
+		if p.Err, verified = results[p.ID]; verified {
+			meter.Add(0, 2*p.Manifest.Bytes())
+			continue
+		}
 		if p.Err = a.verifyFiles(ctx, p.Manifest, meter); p.Err == nil && !isParent[p.ID] {
 			p.Err = a.verifyObjects(ctx, p.Manifest, meter)
 		}
-		if p.Err != nil && !errors.Is(p.Err, ErrDamaged) {
-			return p.Err
+		if err := exceptDamage(p.Err); err != nil {
+			return err
 		}
+		results[p.ID] = p.Err
 		if err := a.updateMarker(ctx, p); err != nil {
 			meter.Warnf("failed to record the result for point %s: %v; take the next backup with --full, and do not prune before that", p.ID, err)
 		}
@@ -47,6 +69,11 @@ func (a *Archive) verifyFiles(ctx context.Context, m *Manifest, meter *progress.
 	}
 	if _, err := a.readManifest(ctx, m.ID, startedFile); err != nil {
 		return err
+	}
+	if len(m.Summaries) > 0 {
+		if _, err := a.readSummary(ctx, m.ID); err != nil {
+			return err
+		}
 	}
 	for _, pack := range m.Packs {
 		footer, err := a.readFooter(ctx, pack.name())
@@ -71,7 +98,10 @@ func (a *Archive) verifyObjects(ctx context.Context, m *Manifest, meter *progres
 		return err
 	}
 	for _, k := range m.Keyspaces {
-		if _, err := s.Module(ctx, k); err != nil {
+		if k.Resolver == nil {
+			continue
+		}
+		if _, err := s.Module(ctx, k.Resolver.SHA256); err != nil {
 			return err
 		}
 	}
@@ -80,7 +110,7 @@ func (a *Archive) verifyObjects(ctx context.Context, m *Manifest, meter *progres
 		chainBytes += m.Bytes()
 	}
 	for id := range s.layers {
-		err := s.Objects(ctx, id, nil, func(entries []Entry) error {
+		loss, err := s.Objects(ctx, id, nil, func(entries []Entry) error {
 			for _, e := range entries {
 				if _, err := causal.DecodeObject(e.Object); err != nil {
 					return damaged("keyspace "+id.Keyspace, "key %.100q: %v", e.Key, err)
@@ -88,7 +118,7 @@ func (a *Archive) verifyObjects(ctx context.Context, m *Manifest, meter *progres
 			}
 			return nil
 		})
-		if err != nil {
+		if err := cmp.Or(err, loss.Cause); err != nil {
 			return err
 		}
 		meter.Add(int(s.Root(id).Count), chainBytes/int64(len(s.layers)))

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -33,8 +34,9 @@ type Writer struct {
 	// Base is the data that the new point inherits from its parent and from a resumed backup.
 	Base *Snapshot
 
-	archive *Archive
-	encoder *zstd.Encoder
+	archive     *Archive
+	encoder     *zstd.Encoder
+	incremental bool
 	// mu is held while a pack is stored, so packs are stored in order. Once the pack that lists a
 	// layer is durable, so are all blocks of that layer.
 	mu struct {
@@ -45,18 +47,24 @@ type Writer struct {
 		pack     []byte
 		contents packContents
 		opened   time.Time
+		// copies are the blocks for the point's summary, which has room for copyBytesLeft more.
+		copies        []Entry
+		copyBytesLeft int
 		// err is the first failure to store a pack. No pack is stored after it.
 		err error
 	}
 }
 
 func newWriter(ctx context.Context, a *Archive, m *Manifest, base *Snapshot) (_ *Writer, err error) {
-	w := &Writer{Base: base, archive: a}
+	w := &Writer{Base: base, archive: a, incremental: m.Parent != ""}
 	w.mu.manifest, w.mu.roots, w.mu.opened = m, map[TreeID]merkle.Digest{}, time.Now()
 	w.mu.pack = make([]byte, 0, blockBytes)
 	w.encoder, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
 		zstd.WithEncoderConcurrency(compressors), zstd.WithWindowSize(blockBytes), zstd.WithEncoderCRC(false))
 	if err != nil {
+		return nil, err
+	}
+	if err := w.beginSummary(ctx, m); err != nil {
 		return nil, err
 	}
 	return w, w.putManifest(ctx, startedFile, m)
@@ -77,13 +85,17 @@ func (w *Writer) putManifest(ctx context.Context, file string, m *Manifest) erro
 	return w.put(ctx, pointFile(m.ID, file), b)
 }
 
-func (w *Writer) addBlock(ctx context.Context, raw []byte) (Block, error) {
+// addBlock appends a block to the current pack. If copied is set, it goes into the summary too.
+func (w *Writer) addBlock(ctx context.Context, raw []byte, copied bool) (Block, error) {
 	compressed := w.encoder.EncodeAll(raw, nil)
 	sum := checksum(compressed)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.mu.pack)+len(compressed) > packBytes {
 		w.flushLocked(ctx)
+	}
+	if copied {
+		w.copyLocked(sum, compressed)
 	}
 	return w.appendLocked(compressed, sum), w.mu.err
 }
@@ -98,12 +110,12 @@ func (w *Writer) appendLocked(compressed []byte, sum string) Block {
 	return b
 }
 
-func (w *Writer) addJSON(ctx context.Context, v any) (Block, error) {
+func (w *Writer) addJSON(ctx context.Context, v any, copied bool) (Block, error) {
 	raw, err := json.Marshal(v)
 	if err != nil {
 		return Block{}, err
 	}
-	return w.addBlock(ctx, raw)
+	return w.addBlock(ctx, raw, copied)
 }
 
 // flushLocked stores the current pack, and sets mu.err if that fails.
@@ -118,6 +130,7 @@ func (w *Writer) flushLocked(ctx context.Context) {
 	compressed := w.encoder.EncodeAll(raw, nil)
 	contentsSum := sha256.Sum256(compressed)
 	contents := w.appendLocked(compressed, hex.EncodeToString(contentsSum[:]))
+	w.copyLocked(contents.SHA256, compressed)
 	file := append(binary.BigEndian.AppendUint32(w.mu.pack, uint32(contents.Size)), contentsSum[:]...)
 	fileSum := sha256.Sum256(file)
 	w.mu.err = w.put(ctx, contents.File, append(append(file, fileSum[:]...), packMagic...))
@@ -127,7 +140,7 @@ func (w *Writer) flushLocked(ctx context.Context) {
 
 // AddModule stores a resolver.
 func (w *Writer) AddModule(ctx context.Context, sha256 string, m schema.BackupModule) error {
-	block, err := w.addJSON(ctx, m)
+	block, err := w.addJSON(ctx, m, false)
 	if err != nil {
 		return err
 	}
@@ -140,15 +153,25 @@ func (w *Writer) AddModule(ctx context.Context, sha256 string, m schema.BackupMo
 	return nil
 }
 
+// Outcome names the keyspaces that a run has not copied completely.
+type Outcome struct {
+	// Partial keyspaces are part of the point. Failed ones and those that were Deleted during the run
+	// are not; their layers only serve as the base of the next increment.
+	Partial, Failed, Deleted []string
+}
+
 // Finish writes the manifest, which makes the point usable.
-func (w *Writer) Finish(ctx context.Context, partial bool) (*Manifest, error) {
+func (w *Writer) Finish(ctx context.Context, o Outcome) (*Manifest, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.flushLocked(ctx); w.mu.err != nil {
 		return nil, w.mu.err
 	}
 	m := w.mu.manifest
-	m.Partial = partial
+	m.Partial, m.PartialKeyspaces, m.Failed = len(o.Partial) > 0, o.Partial, o.Failed
+	m.Keyspaces = slices.DeleteFunc(m.Keyspaces, func(k schema.BackupKeyspace) bool {
+		return slices.Contains(o.Failed, k.Name) || slices.Contains(o.Deleted, k.Name)
+	})
 	for i := range m.Keyspaces {
 		k := &m.Keyspaces[i]
 		k.Keys = 0
@@ -160,6 +183,9 @@ func (w *Writer) Finish(ctx context.Context, partial bool) (*Manifest, error) {
 			k.Keys += root.Count
 		}
 	}
+	if err := w.putSummaryLocked(ctx, m); err != nil {
+		return nil, err
+	}
 	if err := w.putManifest(ctx, manifestFile, m); err != nil {
 		return nil, err
 	}
@@ -169,15 +195,17 @@ func (w *Writer) Finish(ctx context.Context, partial bool) (*Manifest, error) {
 	return m, nil
 }
 
-// checkChain detects a concurrent prune that has deleted files which m needs.
+// checkChain detects a concurrent prune that has begun to delete the chain of m. See Prune.
 func (w *Writer) checkChain(ctx context.Context, m *Manifest) error {
 	sizes, err := listSizes(ctx, w.archive.storage)
 	if err != nil {
 		return err
 	}
 	for _, m := range w.archive.lineage(m) {
-		if name := pointFile(m.ID, manifestFile); sizes[name] == 0 {
-			return damaged(name, "the file was deleted during the backup")
+		for _, file := range []string{startedFile, manifestFile} {
+			if name := pointFile(m.ID, file); sizes[name] == 0 {
+				return fmt.Errorf("%s: %w", name, ErrDeleted)
+			}
 		}
 		if err := checkSizes(sizes, m.Packs); err != nil {
 			return err
@@ -226,11 +254,11 @@ func (l *LayerWriter) flush(ctx context.Context) error {
 	if len(l.data) == 0 {
 		return nil
 	}
-	data, err := l.w.addBlock(ctx, l.data)
+	data, err := l.w.addBlock(ctx, l.data, false)
 	if err != nil {
 		return err
 	}
-	index, err := l.w.addBlock(ctx, l.index)
+	index, err := l.w.addBlock(ctx, l.index, l.w.incremental)
 	l.layer.Segments = append(l.layer.Segments, segment{data, index})
 	l.data, l.index = l.data[:0], l.index[:0]
 	return err
@@ -243,7 +271,7 @@ func (l *LayerWriter) Commit(ctx context.Context) error {
 	}
 	w := l.w
 	if len(l.layer.Segments) > maxInlineSegments {
-		list, err := w.addJSON(ctx, l.layer.Segments)
+		list, err := w.addJSON(ctx, l.layer.Segments, w.incremental)
 		if err != nil {
 			return err
 		}

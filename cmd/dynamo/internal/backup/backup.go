@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"sync/atomic"
 
@@ -20,8 +19,12 @@ import (
 	"dynamo/node/schema"
 )
 
-// workers is the number of partitions that are copied at a time.
-const workers = 4
+const (
+	// workers is the number of partitions that are copied at a time.
+	workers = 4
+	// maxAttempts bounds how often a backup starts again because of damage or a concurrent prune.
+	maxAttempts = 5
+)
 
 // Job holds the cluster client, the archive and the progress meter of a backup or restore.
 type Job struct {
@@ -39,6 +42,7 @@ type Options struct {
 
 // Summary is the outcome of a backup.
 type Summary struct {
+	// Manifest is nil if no restore point was added.
 	Manifest *archive.Manifest
 	// Changed counts the keys that this run has stored or removed.
 	Changed uint64
@@ -46,50 +50,88 @@ type Summary struct {
 	Hints int64
 }
 
-// backupRun is one call of Backup.
+// backupRun is one attempt at a backup.
 type backupRun struct {
 	Job
 	allowPartial      bool
 	writer            *archive.Writer
 	changed, unmerged atomic.Uint64
-	partial           atomic.Bool
+	// partial is set if too few replicas have answered for the current keyspace.
+	partial atomic.Bool
+	// modules has the hashes of the resolvers that this run has stored.
+	modules map[string]bool
+	outcome archive.Outcome
+	// failures has the errors of the keyspaces in outcome.Failed.
+	failures []error
 }
 
-// Backup adds a restore point to the archive.
+// Backup adds a restore point to the archive. If the cluster fails to deliver some keyspaces, the
+// point has the others, and Backup returns both its summary and an error.
 func (j Job) Backup(ctx context.Context, o Options) (Summary, error) {
+	mode := archive.Incremental
+	if o.Full {
+		mode = archive.Full
+	}
+	for attempt := 1; ; attempt++ {
+		summary, err := j.attemptBackup(ctx, o, mode)
+		switch {
+		case attempt == maxAttempts:
+			return summary, err
+		case errors.Is(err, archive.ErrDamaged) && mode != archive.FromScratch:
+			j.Meter.Warnf("starting a full backup: %v", err)
+			mode = archive.FromScratch
+		case !errors.Is(err, archive.ErrDeleted):
+			return summary, err
+		}
+		if err := j.Archive.Reload(ctx); err != nil {
+			return Summary{}, err
+		}
+	}
+}
+
+func (j Job) attemptBackup(ctx context.Context, o Options, mode archive.Mode) (Summary, error) {
 	catalog, err := j.catalog(ctx)
 	if err != nil {
 		return Summary{}, err
 	}
+	if catalog.ClusterID == "" { // the node runs release 0.3
+		info, err := j.clusterInfo(ctx)
+		if err != nil {
+			return Summary{}, err
+		}
+		catalog.ClusterID, catalog.Disks = info.ID, []string{info.ID}
+	}
 	for _, name := range catalog.Restoring {
 		j.Meter.Warnf("keyspace %s is being restored and cannot be backed up", name)
 	}
-	if catalog.Keyspaces, err = selectKeyspaces(catalog.Keyspaces, o.Keyspaces); err != nil {
+	selected, err := selectKeyspaces(catalog.Keyspaces, o.Keyspaces)
+	if err != nil {
 		return Summary{}, err
 	}
-	r := &backupRun{Job: j, allowPartial: o.AllowPartial}
-	if r.writer, err = j.Archive.Begin(ctx, catalog, o.Full, j.Meter.Warnf); err != nil {
+	r := &backupRun{Job: j, allowPartial: o.AllowPartial, modules: map[string]bool{}}
+	if r.writer, err = j.Archive.Begin(ctx, catalog, selected, mode, j.Meter.Warnf); err != nil {
 		return Summary{}, err
 	}
-	if err := r.copyModules(ctx, catalog.Keyspaces); err != nil {
+	if err := r.copyKeyspaces(ctx, selected, catalog.Partitions); err != nil {
 		return Summary{}, err
 	}
-	if err := r.copyKeyspaces(ctx, catalog); err != nil {
-		return Summary{}, err
+	if len(r.failures) > 0 && len(r.failures)+len(r.outcome.Deleted) == len(selected) {
+		return Summary{}, errors.Join(r.failures...)
 	}
-	m, err := r.writer.Finish(ctx, r.partial.Load())
+	m, err := r.writer.Finish(ctx, r.outcome)
 	if err != nil {
 		return Summary{}, err
 	}
 	if n := r.unmerged.Load(); n > 0 {
 		j.Meter.Warnf("%d keys could not be merged exactly, and are stored with their siblings", n)
 	}
-	if m.Partial {
-		j.Meter.Warnf("too few replicas answered: the point is partial and may lack acknowledged writes")
-	} else if err := j.recordCompletion(ctx, m); err != nil {
-		j.Meter.Warnf("the point is complete, but the cluster has not recorded its time: %v", err)
+	for _, name := range m.PartialKeyspaces {
+		j.Meter.Warnf("too few replicas answered: keyspace %s is partial and may lack acknowledged writes", name)
 	}
-	return Summary{Manifest: m, Changed: r.changed.Load(), Hints: catalog.Hints}, nil
+	if err := j.recordCompletion(ctx, m); err != nil {
+		j.Meter.Warnf("the point is stored, but the cluster has not recorded its time: %v", err)
+	}
+	return Summary{Manifest: m, Changed: r.changed.Load(), Hints: catalog.Hints}, errors.Join(r.failures...)
 }
 
 func (j Job) catalog(ctx context.Context) (c schema.BackupCatalog, err error) {
@@ -98,6 +140,18 @@ func (j Job) catalog(ctx context.Context) (c schema.BackupCatalog, err error) {
 		return c, errors.New("the endpoint does not support this version of backup and restore; use the same release for the nodes and the command")
 	}
 	return c, err
+}
+
+func (j Job) clusterInfo(ctx context.Context) (info schema.ClusterInfo, err error) {
+	err = j.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info)
+	return info, err
+}
+
+// isRefusal reports whether err is a response of the cluster, and not a failure to reach the cluster
+// or the storage.
+func isRefusal(err error) bool {
+	_, ok := errors.AsType[*client.Error](err)
+	return ok
 }
 
 func hasCode(err error, code problem.Code) bool {
@@ -121,53 +175,51 @@ func selectKeyspaces(all []schema.BackupKeyspace, names []string) ([]schema.Back
 	}), nil
 }
 
-func (r *backupRun) copyModules(ctx context.Context, keyspaces []schema.BackupKeyspace) error {
-	copied := make(map[string]bool)
-	for _, k := range keyspaces {
-		if k.Resolver == nil || copied[k.Resolver.SHA256] || r.writer.Base.HasModule(k.Resolver.SHA256) {
-			continue
-		}
-		sha := k.Resolver.SHA256
-		var module schema.BackupModule
-		req := client.Request{Method: "GET", Path: client.Path("backup", k.Name, "resolver"), Query: url.Values{"sha256": {sha}}}
-		if err := r.Client.JSON(ctx, req, nil, &module); err != nil {
-			return fmt.Errorf("resolver of keyspace %s: %w", k.Name, err)
-		}
-		if err := r.writer.AddModule(ctx, sha, module); err != nil {
-			return err
-		}
-		copied[sha] = true
-	}
-	return nil
-}
-
 // partitionWork estimates the work for one partition of a keyspace, in keys.
 func partitionWork(k schema.BackupKeyspace, partitions int) int64 {
 	const requestCost = 50
 	return int64(k.Keys)/int64(partitions) + requestCost
 }
 
-func (r *backupRun) copyKeyspaces(ctx context.Context, c schema.BackupCatalog) error {
+// copyKeyspaces records in r.outcome the keyspaces that the cluster fails to deliver, and continues
+// with the others.
+func (r *backupRun) copyKeyspaces(ctx context.Context, keyspaces []schema.BackupKeyspace, partitions int) error {
 	var total int64
-	for _, k := range c.Keyspaces {
-		total += partitionWork(k, c.Partitions) * int64(c.Partitions)
+	for _, k := range keyspaces {
+		total += partitionWork(k, partitions) * int64(partitions)
 	}
 	r.Meter.Start(total)
-	for _, k := range c.Keyspaces {
-		err := forEachPartition(ctx, 0, c.Partitions, func(ctx context.Context, p int) error {
-			defer r.Meter.Add(0, partitionWork(k, c.Partitions))
-			return r.copyTree(ctx, k, p)
-		})
+	for _, k := range keyspaces {
+		err := r.copyKeyspace(ctx, k, partitions)
+		if hasCode(err, problem.QuorumUnmet) {
+			err = fmt.Errorf("%w; --allow-partial copies what is available", err)
+		}
 		switch {
-		case hasCode(err, problem.QuorumUnmet):
-			return fmt.Errorf("keyspace %s: %w; --allow-partial copies what is available", k.Name, err)
-		case errors.Is(err, archive.ErrDamaged):
-			return fmt.Errorf("keyspace %s: %w; --full starts a new chain", k.Name, err)
-		case err != nil:
+		case err == nil && r.partial.Load():
+			r.outcome.Partial = append(r.outcome.Partial, k.Name)
+		case err == nil:
+		case !isRefusal(err) || ctx.Err() != nil:
 			return fmt.Errorf("keyspace %s: %w", k.Name, err)
+		case hasCode(err, problem.KeyspaceUnknown) && len(keyspaces) > 1:
+			r.Meter.Warnf("keyspace %s was deleted during the backup", k.Name)
+			r.outcome.Deleted = append(r.outcome.Deleted, k.Name)
+		default:
+			r.outcome.Failed = append(r.outcome.Failed, k.Name)
+			r.failures = append(r.failures, fmt.Errorf("keyspace %s was not backed up: %w", k.Name, err))
 		}
 	}
 	return nil
+}
+
+func (r *backupRun) copyKeyspace(ctx context.Context, k schema.BackupKeyspace, partitions int) error {
+	r.partial.Store(false)
+	if err := r.copyModules(ctx, k); err != nil {
+		return err
+	}
+	return forEachPartition(ctx, 0, partitions, func(ctx context.Context, p int) error {
+		defer r.Meter.Add(0, partitionWork(k, partitions))
+		return r.copyTree(ctx, k, p)
+	})
 }
 
 // forEachPartition calls f concurrently for the partitions in [first, end), until one fails.
@@ -188,7 +240,12 @@ func forEachPartition(ctx context.Context, first, end int, f func(context.Contex
 func (j Job) recordCompletion(ctx context.Context, m *archive.Manifest) error {
 	c := schema.BackupCompletion{Time: m.Time}
 	for _, k := range m.Keyspaces {
-		c.KeyspaceIDs = append(c.KeyspaceIDs, k.ID)
+		if m.Covers(k.Name) {
+			c.KeyspaceIDs = append(c.KeyspaceIDs, k.ID)
+		}
+	}
+	if len(c.KeyspaceIDs) == 0 {
+		return nil
 	}
 	return j.Client.JSON(ctx, client.Request{Method: "POST", Path: client.Path("backup")}, c, nil)
 }

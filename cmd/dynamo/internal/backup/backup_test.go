@@ -39,6 +39,8 @@ type fixture struct {
 	// intercept handles the requests of the next job, if it is set.
 	intercept clustertest.Interceptor
 	copies    int
+	// log has the messages of the last job.
+	log strings.Builder
 }
 
 func withFixture(t *testing.T, policy string, test func(*testing.T, *fixture)) {
@@ -61,7 +63,8 @@ func (f *fixture) otherCluster(nodes int) *fixture {
 func (f *fixture) job() Job {
 	a, err := archive.Open(f.t.Context(), f.storage)
 	f.Must(err)
-	j := Job{Client: f.Retrying(f.intercept), Archive: a, Meter: progress.New(io.Discard, "")}
+	f.log.Reset()
+	j := Job{Client: f.Retrying(f.intercept), Archive: a, Meter: progress.New(&f.log, "")}
 	f.intercept = nil
 	return j
 }
@@ -93,6 +96,13 @@ func (f *fixture) expectError(err error, want string) {
 	f.t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
 		f.t.Fatalf("got the error %v, want %q", err, want)
+	}
+}
+
+func (f *fixture) expectLog(want string) {
+	f.t.Helper()
+	if !strings.Contains(f.log.String(), want) {
+		f.t.Errorf("the messages lack %q:\n%s", want, &f.log)
 	}
 }
 
@@ -221,8 +231,10 @@ func TestRestoreKeepsDeadlinesAndMetadata(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, o := range []RestoreOptions{{As: "exact"}, {As: "missing", Missing: true}, {As: "renewed", Replace: true, TTL: new(2 * time.Hour)}} {
 			o.Keyspaces = []string{"ks"}
-			f.restore(o)
 			renewed := o.TTL != nil
+			if k := f.restore(o).Keyspaces[0]; k.Written+k.Expired != 3 || (k.Expired == 1) == renewed {
+				t.Errorf("%s: %s", o.As, k)
+			}
 			if v := f.Get(o.As, "session"); v.Expires.Before(deadline) || v.Expires.After(deadline) != renewed || v.Meta["by"] != "ann" {
 				t.Errorf("%s: session is %+v", o.As, v)
 			}
@@ -353,7 +365,7 @@ func TestBackupNeedsOldOwnersDuringMove(t *testing.T) {
 
 		other := f.otherCluster(3)
 		other.CreateKeyspace("ks", "lww") // the restore changes its N
-		other.restore(RestoreOptions{})
+		other.restore(RestoreOptions{ExactOptions: true})
 		other.Expect("ks", want)
 	})
 }

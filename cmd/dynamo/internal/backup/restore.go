@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"dynamo/client"
@@ -34,47 +36,84 @@ type RestoreOptions struct {
 	// TTL, if not nil, is the new lifetime of the values that have an expiry time; 0 means that they
 	// never expire. If it is nil, their expiry times are kept.
 	TTL *time.Duration
+	// ExactOptions lets an exact restore lower the N, W and durability of an existing keyspace.
+	ExactOptions bool
 }
 
 // RestoreSummary is the outcome of a restore.
 type RestoreSummary struct {
 	Point     string             `json:"point"`
 	Keyspaces []RestoredKeyspace `json:"keyspaces"`
+	// Problems describes the damage and the missing keyspaces that have made the restore incomplete.
+	Problems []string `json:"problems,omitempty"`
 }
 
 // RestoredKeyspace counts the keys that one run has restored into a keyspace.
 type RestoredKeyspace struct {
 	Name string `json:"name"`
+	// Point is RestoreSummary.Point, or an earlier one if that has no complete copy of the keyspace.
+	Point string `json:"point"`
 	bulk.Counts
+	// Lost counts the keys that are damaged in the backup.
+	Lost int64 `json:"lost"`
 }
+
+// String returns the counts for a summary line.
+func (k RestoredKeyspace) String() string {
+	if k.Lost > 0 {
+		return fmt.Sprintf("%s, %d lost", k.Counts, k.Lost)
+	}
+	return k.Counts.String()
+}
+
+// source is a keyspace of a restore point that is being restored.
+type source struct {
+	schema.BackupKeyspace
+	point    *archive.Point
+	snapshot *archive.Snapshot
+	// module is that of the active resolver, or nil.
+	module *schema.BackupModule
+
+	expired, lost atomic.Int64
+	// damaged is set if keys were lost, even if their number is unknown.
+	damaged atomic.Bool
+}
+
+func (k *source) partitions() int { return k.point.Manifest.Partitions }
 
 // restoreRun is one call of Restore.
 type restoreRun struct {
 	Job
-	opts       RestoreOptions
-	snapshot   *archive.Snapshot
-	partitions int
-	summary    RestoreSummary
+	opts    RestoreOptions
+	cluster schema.ClusterInfo
+	// now is the cluster's time at the start.
+	now       time.Time
+	snapshots map[*archive.Point]*archive.Snapshot
+
+	// mu guards summary.Problems.
+	mu      sync.Mutex
+	summary RestoreSummary
 }
 
-// Restore brings a point into the cluster.
+// Restore brings a point into the cluster. Damage in the backup and keys that the cluster refuses do
+// not end it; see RestoreSummary.Err.
 func (j Job) Restore(ctx context.Context, o RestoreOptions) (RestoreSummary, error) {
-	point, err := j.findPoint(o.At, o.Keyspaces)
+	point, err := findPoint(j.Archive.Points(), o.At, o.Keyspaces)
 	if err != nil {
 		return RestoreSummary{}, err
 	}
-	r := &restoreRun{Job: j, opts: o, summary: RestoreSummary{Point: point.ID}}
-	if r.snapshot, err = j.Archive.Snapshot(ctx, point); err != nil {
-		return r.summary, err
-	}
-	r.partitions = point.Manifest.Partitions
-	keyspaces, err := r.selectSources(ctx, point.Manifest)
+	r := &restoreRun{Job: j, opts: o, snapshots: map[*archive.Point]*archive.Snapshot{}, summary: RestoreSummary{Point: point.ID}}
+	keyspaces, err := r.selectSources(ctx, point)
 	if err != nil {
 		return r.summary, fmt.Errorf("restore point %s: %w", point.ID, err)
 	}
-	j.warnAbout(point, o)
+	r.warnAbout(point)
 	catalog, err := j.catalog(ctx)
 	if err != nil {
+		return r.summary, err
+	}
+	r.now = catalog.Time
+	if r.cluster, err = j.clusterInfo(ctx); err != nil {
 		return r.summary, err
 	}
 	if err := r.checkFormat(ctx, keyspaces); err != nil {
@@ -88,85 +127,82 @@ func (j Job) Restore(ctx context.Context, o RestoreOptions) (RestoreSummary, err
 	return r.summary, err
 }
 
-// findPoint returns the restore point that at selects (see RestoreOptions.At). If the newest
-// matching point is damaged, it fails instead of choosing an earlier one, which would silently
-// restore older data.
-func (j Job) findPoint(at string, keyspaces []string) (*archive.Point, error) {
-	points := j.Archive.Points()
-	if i := slices.IndexFunc(points, func(p *archive.Point) bool { return p.ID == at }); i >= 0 {
-		return points[i], nil
+// open returns the data of a point, and reports its known damage once.
+func (r *restoreRun) open(ctx context.Context, p *archive.Point) (*archive.Snapshot, error) {
+	if s := r.snapshots[p]; s != nil {
+		return s, nil
 	}
-	limit, err := time.Parse(time.RFC3339, at)
-	if at != "" && err != nil {
-		return nil, fmt.Errorf(`--at %q is neither a restore point (see "dynamo backup list") nor a time such as 2027-01-31T18:00:00Z`, at)
+	s, err := r.Archive.Salvage(ctx, p)
+	if err != nil {
+		return nil, err
 	}
-	for _, p := range slices.Backward(points) {
-		if !p.Finished {
-			continue
-		}
-		if m := p.Manifest; m != nil {
-			if _, err := selectKeyspaces(m.Keyspaces, keyspaces); err != nil || m.Partial || at != "" && m.Time.After(limit) {
-				continue
-			}
-		}
-		if p.Err != nil {
-			return nil, fmt.Errorf("%w; select an earlier point with --at", p.Err)
-		}
-		return p, nil
+	if p.Err != nil {
+		r.Meter.Warnf("restoring the intact keys of point %s: %v", p.ID, p.Err)
 	}
-	if len(keyspaces) > 0 {
-		return nil, fmt.Errorf(`found no complete restore point with the keyspaces %q; see "dynamo backup list"`, keyspaces)
+	for _, gap := range s.Gaps {
+		r.addProblem(gap)
 	}
-	return nil, errors.New(`found no complete restore point; see "dynamo backup list"`)
-}
-
-func (j Job) warnAbout(point *archive.Point, o RestoreOptions) {
-	if point.Manifest.Partial {
-		j.Meter.Warnf("restore point %s is partial and may lack acknowledged writes", point.ID)
-	}
-	if len(o.Keyspaces) > 0 || o.At != "" {
-		return
-	}
-	known := slices.Clone(point.Manifest.Keyspaces)
-	for _, p := range j.Archive.Points() {
-		if !p.Complete() {
-			continue
-		}
-		for _, k := range p.Manifest.Keyspaces {
-			if !hasKeyspace(known, k.Name) {
-				known = append(known, k)
-				j.Meter.Warnf("keyspace %s is only in earlier points; --keyspace %[1]s restores it", k.Name)
-			}
-		}
-	}
+	r.snapshots[p] = s
+	return s, nil
 }
 
 // selectSources returns the keyspaces to restore. With --key or --prefix, it leaves out those
 // without a matching key.
-func (r *restoreRun) selectSources(ctx context.Context, m *archive.Manifest) (sources []schema.BackupKeyspace, err error) {
-	keyspaces, err := selectKeyspaces(m.Keyspaces, r.opts.Keyspaces)
-	if err != nil {
-		return nil, err
+func (r *restoreRun) selectSources(ctx context.Context, selected *archive.Point) (sources []*source, err error) {
+	if !selected.Final { // fail now if the point is unusable
+		if _, err := r.open(ctx, selected); err != nil {
+			return nil, err
+		}
 	}
-	for _, k := range keyspaces {
-		found := r.filter() == nil
-		for p, end := r.partitionRange(k); p < end && !found; p++ {
-			id := archive.TreeID{Keyspace: k.Name, Partition: p}
-			if err := r.snapshot.Hashes(ctx, id, r.filter(), func([]byte, causal.Hash) { found = true }); err != nil {
-				return nil, err
-			}
+	names := keyspaceNames(selected.Manifest)
+	for _, name := range r.opts.Keyspaces {
+		if !slices.Contains(names, name) {
+			return nil, fmt.Errorf("there is no keyspace %q", name)
 		}
-		if found {
-			sources = append(sources, k)
+	}
+	for _, name := range names {
+		if len(r.opts.Keyspaces) > 0 && !slices.Contains(r.opts.Keyspaces, name) {
+			continue
 		}
+		k := &source{point: r.pointFor(selected, name)}
+		if k.point == nil {
+			continue
+		}
+		k.BackupKeyspace, _ = k.point.Manifest.Keyspace(name)
+		if k.snapshot, err = r.open(ctx, k.point); err != nil {
+			return nil, err
+		}
+		if found, err := r.mayMatch(ctx, k); err != nil {
+			return nil, err
+		} else if !found {
+			continue
+		}
+		if err := r.readResolver(ctx, k); err != nil {
+			return nil, err
+		}
+		sources = append(sources, k)
 	}
 	switch {
+	case len(sources) == 0 && len(r.summary.Problems) > 0:
+		return nil, r.summary.Err()
 	case len(sources) == 0 && r.filter() != nil:
 		return nil, fmt.Errorf("no key matches %.100q", cmp.Or(r.opts.Key, r.opts.Prefix))
 	case r.opts.As != "" && len(sources) != 1:
 		return nil, errors.New("--as needs exactly one keyspace; select it with --keyspace")
 	}
 	return sources, nil
+}
+
+// mayMatch reports whether a keyspace has a selected key, or a damaged index that could hide one.
+func (r *restoreRun) mayMatch(ctx context.Context, k *source) (found bool, err error) {
+	found = r.filter() == nil
+	for p, end := r.partitionRange(k); p < end && !found && err == nil; p++ {
+		err = k.snapshot.Hashes(ctx, archive.TreeID{Keyspace: k.Name, Partition: p}, r.filter(), func([]byte, causal.Hash) { found = true })
+	}
+	if errors.Is(err, archive.ErrDamaged) {
+		return true, nil
+	}
+	return found, err
 }
 
 // filter returns the test for selected keys, or nil if all are selected.
@@ -181,32 +217,48 @@ func (r *restoreRun) filter() func([]byte) bool {
 }
 
 // partitionRange returns the partitions of the backup that can hold selected keys.
-func (r *restoreRun) partitionRange(k schema.BackupKeyspace) (first, end int) {
+func (r *restoreRun) partitionRange(k *source) (first, end int) {
 	if r.opts.Key == "" {
-		return 0, r.partitions
+		return 0, k.partitions()
 	}
-	p := int(ring.PartitionOf(ring.Hash(k.Name, []byte(r.opts.Key)), r.partitions))
+	p := int(ring.PartitionOf(ring.Hash(k.Name, []byte(r.opts.Key)), k.partitions()))
 	return p, p + 1
 }
 
 // work estimates the work for the selected partitions of a keyspace, starting at next.
-func (r *restoreRun) work(k schema.BackupKeyspace, next int) int64 {
+func (r *restoreRun) work(k *source, next int) int64 {
 	first, end := r.partitionRange(k)
-	return int64(end-max(first, next)) * partitionWork(k, r.partitions)
+	return int64(end-max(first, next)) * partitionWork(k.BackupKeyspace, k.partitions())
 }
 
-// readPartition calls visit with batches of the selected objects.
-func (r *restoreRun) readPartition(ctx context.Context, k schema.BackupKeyspace, p int, visit func([]archive.Entry) error) error {
-	defer r.Meter.Add(0, partitionWork(k, r.partitions))
-	return r.snapshot.Objects(ctx, archive.TreeID{Keyspace: k.Name, Partition: p}, r.filter(), visit)
+// readPartition calls visit with batches of the selected objects, and reports whether damage has
+// cost any.
+func (r *restoreRun) readPartition(ctx context.Context, k *source, p int, visit func([]archive.Entry) error) (damaged bool, _ error) {
+	defer r.Meter.Add(0, partitionWork(k.BackupKeyspace, k.partitions()))
+	id, intact := archive.TreeID{Keyspace: k.Name, Partition: p}, 0
+	loss, err := k.snapshot.Objects(ctx, id, r.filter(), func(entries []archive.Entry) error {
+		intact += len(entries)
+		return visit(entries)
+	})
+	return err == nil && r.addLoss(k, id, loss, intact), err
 }
 
-func (r *restoreRun) target(k schema.BackupKeyspace) string { return cmp.Or(r.opts.As, k.Name) }
+// addResult adds a restored keyspace to the summary.
+func (r *restoreRun) addResult(k *source, counts bulk.Counts) {
+	r.addMissingTrees(k)
+	r.suggestEarlierPoint(k)
+	if counts.Expired += k.expired.Load(); counts.Expired > 0 && r.opts.TTL == nil {
+		r.Meter.Warnf("keyspace %s: %d keys have expired since they were written; --missing --ttl restores them with a new deadline", r.target(k), counts.Expired)
+	}
+	r.summary.Keyspaces = append(r.summary.Keyspaces, RestoredKeyspace{r.target(k), k.point.ID, counts, k.lost.Load()})
+}
+
+func (r *restoreRun) target(k *source) string { return cmp.Or(r.opts.As, k.Name) }
 
 // restoreID identifies the restore of a keyspace to the cluster. Runs that restore the same keys
 // from the same point get the same ID, so a later run can resume an interrupted one.
-func (r *restoreRun) restoreID(k schema.BackupKeyspace) string {
-	id := r.summary.Point + "/" + k.Name
+func (r *restoreRun) restoreID(k *source) string {
+	id := archive.RestoreID(k.point.ID, k.Name)
 	if r.filter() != nil {
 		id += fmt.Sprintf("/%.8x", sha256.Sum256(fmt.Appendf(nil, "%q %q", r.opts.Key, r.opts.Prefix)))
 	}
@@ -216,13 +268,8 @@ func (r *restoreRun) restoreID(k schema.BackupKeyspace) string {
 	return id
 }
 
-func (r *restoreRun) step(ctx context.Context, k schema.BackupKeyspace, req schema.RestoreRequest) (status schema.RestoreStatus, err error) {
-	if req.ID = r.restoreID(k); req.Step == schema.RestoreBegin {
-		req.Keyspace = &k
-		if req.Module, err = r.snapshot.Module(ctx, k); err != nil {
-			return status, err
-		}
-	}
+func (r *restoreRun) step(ctx context.Context, k *source, req schema.RestoreRequest) (status schema.RestoreStatus, err error) {
+	req.ID = r.restoreID(k)
 	err = r.Client.JSON(ctx, client.Request{Method: "POST", Path: client.Path("restore", r.target(k))}, req, &status)
 	if status.Warning != "" {
 		r.Meter.Warnf("%s", status.Warning)

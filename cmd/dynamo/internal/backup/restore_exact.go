@@ -12,6 +12,7 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
+	"dynamo/node/causal"
 	"dynamo/node/schema"
 	"dynamo/node/wire"
 )
@@ -24,7 +25,10 @@ const progressInterval = 2 * time.Second
 // It checks all keyspaces before it changes any, and marks all as being restored before it loads
 // any. An interrupted run therefore always leaves a marked keyspace. That tells the next run to skip
 // the finished keyspaces instead of rejecting them as not empty.
-func (r *restoreRun) restoreExactly(ctx context.Context, keyspaces []schema.BackupKeyspace) (err error) {
+//
+// Progress past a damaged partition is not recorded, and a damaged keyspace is finished last. A run
+// that resumes therefore finds and reports the same losses.
+func (r *restoreRun) restoreExactly(ctx context.Context, keyspaces []*source) (err error) {
 	statuses := make([]schema.RestoreStatus, len(keyspaces))
 	for i, k := range keyspaces {
 		if statuses[i], err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreCheck}); err != nil {
@@ -43,39 +47,54 @@ func (r *restoreRun) restoreExactly(ctx context.Context, keyspaces []schema.Back
 			r.Meter.Printf("skipping keyspace %s, which an earlier run has restored", r.target(k))
 			continue
 		}
-		if statuses[i], err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreBegin}); err != nil {
+		if statuses[i], err = r.begin(ctx, k); err != nil {
 			return fmt.Errorf("keyspace %s: %w", r.target(k), err)
 		}
 		total += r.work(k, statuses[i].NextPartition)
 	}
 	r.Meter.Start(total)
+	interrupted := func(k *source, err error) error {
+		return fmt.Errorf("keyspace %s: %w; unfinished keyspaces answer 503 until you repeat the command or delete them", r.target(k), err)
+	}
+	var damaged []*source
 	for i, k := range keyspaces {
 		if statuses[i].Finished {
 			continue
 		}
-		if err := r.load(ctx, k, statuses[i]); err != nil {
-			return fmt.Errorf("keyspace %s: %w; unfinished keyspaces answer 503 until you repeat the command or delete them", r.target(k), err)
+		if err = r.load(ctx, k, statuses[i]); k.damaged.Load() {
+			damaged = append(damaged, k)
+		} else if err == nil {
+			_, err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreFinish})
+		}
+		if err != nil {
+			return interrupted(k, err)
+		}
+	}
+	for _, k := range damaged {
+		if _, err := r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreFinish}); err != nil {
+			return interrupted(k, err)
 		}
 	}
 	return nil
 }
 
-func (r *restoreRun) load(ctx context.Context, k schema.BackupKeyspace, status schema.RestoreStatus) error {
+func (r *restoreRun) load(ctx context.Context, k *source, status schema.RestoreStatus) error {
 	first, end := r.partitionRange(k)
 	first = max(first, status.NextPartition)
 	mark := watermark{next: first, done: make(map[int]bool), reported: time.Now()}
-	var written atomic.Int64
+	var loaded atomic.Int64
 	err := forEachPartition(ctx, first, end, func(ctx context.Context, p int) error {
-		err := r.readPartition(ctx, k, p, func(entries []archive.Entry) error {
+		damaged, err := r.readPartition(ctx, k, p, func(entries []archive.Entry) error {
 			_, err := r.Client.Do(ctx, client.Request{
 				Method: "POST", Path: client.Path("restore", r.target(k), "objects"), Query: url.Values{"id": {r.restoreID(k)}},
 				Body: (&wire.ObjectsPut{KeyspaceID: status.KeyspaceID, Entries: entries}).AppendTo(nil),
 			})
-			written.Add(int64(len(entries)))
+			loaded.Add(int64(len(entries)))
+			k.expired.Add(countExpired(entries, r.now))
 			r.Meter.Add(len(entries), 0)
 			return err
 		})
-		if err != nil {
+		if err != nil || damaged {
 			return err
 		}
 		if next, due := mark.finish(p); due {
@@ -83,14 +102,20 @@ func (r *restoreRun) load(ctx context.Context, k schema.BackupKeyspace, status s
 		}
 		return err
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		r.addResult(k, bulk.Counts{Written: loaded.Load() - k.expired.Load()})
 	}
-	if _, err := r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreFinish}); err != nil {
-		return err
+	return err
+}
+
+// countExpired returns the number of objects that have values, all of which have expired.
+func countExpired(entries []archive.Entry, now time.Time) (n int64) {
+	for _, e := range entries {
+		if o, err := causal.DecodeObject(e.Object); err == nil && o.Deadlines().AllExpired(uint64(now.UnixMilli())) {
+			n++
+		}
 	}
-	r.summary.Keyspaces = append(r.summary.Keyspaces, RestoredKeyspace{r.target(k), bulk.Counts{Written: written.Load()}})
-	return nil
+	return n
 }
 
 // watermark tracks the first unfinished partition while partitions finish out of order.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 
-	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/node/causal"
 	"dynamo/node/schema"
@@ -19,11 +18,8 @@ const restoreFormat = 3
 // A node rejects such an object too, but only after the restore has closed the keyspaces and loaded
 // other objects, and release 0.3 does not recognize it. A manifest does not name the formats of its
 // objects, so checkFormat has to read them, unless all formats are available.
-func (r *restoreRun) checkFormat(ctx context.Context, keyspaces []schema.BackupKeyspace) error {
-	var info schema.ClusterInfo
-	if err := r.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info); err != nil {
-		return err
-	}
+func (r *restoreRun) checkFormat(ctx context.Context, keyspaces []*source) error {
+	info := r.cluster
 	available := info.Format.Available
 	if available < restoreFormat || available >= schema.LatestFormat {
 		return nil
@@ -44,7 +40,8 @@ func (r *restoreRun) checkFormat(ctx context.Context, keyspaces []schema.BackupK
 		}
 		first, end := r.partitionRange(k)
 		if err := forEachPartition(ctx, first, end, func(ctx context.Context, p int) error {
-			return r.snapshot.Objects(ctx, archive.TreeID{Keyspace: k.Name, Partition: p}, r.filter(), check)
+			_, err := k.snapshot.Objects(ctx, archive.TreeID{Keyspace: k.Name, Partition: p}, r.filter(), check)
+			return err
 		}); err != nil {
 			return fmt.Errorf("keyspace %s: %w", k.Name, err)
 		}

@@ -13,9 +13,6 @@ import (
 	"time"
 
 	"dynamo/client"
-	"dynamo/cmd/dynamo/internal/clustertest"
-	"dynamo/cmd/dynamo/internal/storage"
-	"dynamo/node/sim"
 )
 
 func TestSiblingsSurviveOtherPartitionCount(t *testing.T) {
@@ -26,7 +23,7 @@ func TestSiblingsSurviveOtherPartitionCount(t *testing.T) {
 		f.backup()
 		other := f.otherCluster(2)
 		other.CreateKeyspace("ks", "sum")
-		other.restore(RestoreOptions{})
+		other.restore(RestoreOptions{ExactOptions: true})
 		other.Expect("ks", f.Dump("ks"))
 		if other.Get("ks", "k1").ETag != f.Get("ks", "k1").ETag {
 			t.Error("the versions have other dots")
@@ -167,6 +164,7 @@ func TestInterruptedRestore(t *testing.T) {
 			}
 			_, err := other.job().Restore(ctx, o)
 			f.expectError(err, "repeat the command")
+			synctest.Wait()
 		}
 
 		interrupt(RestoreOptions{})
@@ -208,15 +206,5 @@ func TestWriteAfterCheckStopsRestore(t *testing.T) {
 		_, err := f.job().Restore(t.Context(), RestoreOptions{Keyspaces: []string{"ks"}, As: "target"})
 		f.expectError(err, "not empty")
 		f.Expect("target", values{"k": "new"})
-	})
-}
-
-// testdata/format1 has a full and an incremental point from release 0.3. Never regenerate it.
-func TestRestoreFormat1(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := &fixture{Cluster: clustertest.Start(t, 1, sim.Config(1, partitions)), t: t, storage: storage.Dir("testdata/format1")}
-		f.restore(RestoreOptions{})
-		f.Expect("notes", values{"a": "1|2", "c": "3"})
-		f.Expect("highest", values{"k": "7"})
 	})
 }

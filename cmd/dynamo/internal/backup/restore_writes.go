@@ -17,7 +17,7 @@ const clockTolerance = time.Second
 // restoreByWrites stores the backup's values as new versions, with ordinary writes. Joining the
 // backup's objects with live data would be unreliable: a key deleted since the backup would stay
 // deleted if its tombstone still exists, but come back if the tombstone has been garbage collected.
-func (r *restoreRun) restoreByWrites(ctx context.Context, keyspaces []schema.BackupKeyspace, catalog schema.BackupCatalog) error {
+func (r *restoreRun) restoreByWrites(ctx context.Context, keyspaces []*source, catalog schema.BackupCatalog) error {
 	var total int64
 	for _, k := range keyspaces {
 		total += r.work(k, 0)
@@ -25,27 +25,25 @@ func (r *restoreRun) restoreByWrites(ctx context.Context, keyspaces []schema.Bac
 			continue
 		}
 		// An exact restore of no keys creates the keyspace with its options and resolver.
-		for _, step := range []schema.RestoreStep{schema.RestoreBegin, schema.RestoreFinish} {
-			if _, err := r.step(ctx, k, schema.RestoreRequest{Step: step}); err != nil {
-				return fmt.Errorf("create keyspace %s: %w", r.target(k), err)
-			}
+		_, err := r.begin(ctx, k)
+		if err == nil {
+			_, err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreFinish})
+		}
+		if err != nil {
+			return fmt.Errorf("create keyspace %s: %w", r.target(k), err)
 		}
 	}
 	r.Meter.Start(total)
 	for _, k := range keyspaces {
-		if err := r.writeKeyspace(ctx, k, catalog.Time); err != nil {
+		if err := r.writeKeyspace(ctx, k); err != nil {
 			return fmt.Errorf("keyspace %s: %w", r.target(k), err)
 		}
 	}
 	return nil
 }
 
-func (r *restoreRun) writeKeyspace(ctx context.Context, k schema.BackupKeyspace, now time.Time) error {
-	module, err := r.snapshot.Module(ctx, k)
-	if err != nil {
-		return err
-	}
-	reader, err := newValueReader(ctx, k, module, now, r.opts.TTL)
+func (r *restoreRun) writeKeyspace(ctx context.Context, k *source) error {
+	reader, err := newValueReader(ctx, k.BackupKeyspace, k.module, r.now, r.opts.TTL)
 	if err != nil {
 		return err
 	}
@@ -64,7 +62,7 @@ func (r *restoreRun) writeKeyspace(ctx context.Context, k schema.BackupKeyspace,
 
 	first, end := r.partitionRange(k)
 	err = forEachPartition(ctx, first, end, func(ctx context.Context, p int) error {
-		return r.readPartition(ctx, k, p, func(entries []archive.Entry) error {
+		_, err := r.readPartition(ctx, k, p, func(entries []archive.Entry) error {
 			var records []bulk.Record
 			for _, e := range entries {
 				switch values, err := reader.values(ctx, e); {
@@ -74,18 +72,21 @@ func (r *restoreRun) writeKeyspace(ctx context.Context, k schema.BackupKeyspace,
 					w.Refuse(fmt.Errorf("key %.100q: %w", e.Key, err))
 				case len(values) > 0: // a restore deletes nothing
 					records = append(records, bulk.Record{Key: string(e.Key), Values: values})
+				default:
+					k.expired.Add(countExpired([]archive.Entry{e}, r.now))
 				}
 			}
 			return w.Write(ctx, records)
 		})
+		return err
 	})
 	if err != nil {
 		return err
 	}
-	if r.filter() != nil && w.Counts() == (bulk.Counts{}) {
+	if r.filter() != nil && w.Counts() == (bulk.Counts{}) && !k.damaged.Load() {
 		r.Meter.Warnf("keyspace %s: the selected keys are deleted or have expired in this restore point; --at selects an earlier one", k.Name)
 	}
-	r.summary.Keyspaces = append(r.summary.Keyspaces, RestoredKeyspace{r.target(k), w.Counts()})
+	r.addResult(k, w.Counts())
 	_, err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreFinishWrites})
 	return err
 }
