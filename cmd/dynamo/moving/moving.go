@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/node/schema"
 )
 
@@ -130,9 +131,10 @@ func finalStatus(status string) string {
 
 // Await prints progress until all transfers are complete and the members have the statuses in want.
 // It fails if the change is cancelled.
-func Await(ctx context.Context, cl *client.Client, want map[string]string, progress io.Writer) error {
-	defer fmt.Fprintln(progress)
-	began, lastResponse, last := time.Now(), time.Now(), ""
+func Await(ctx context.Context, cl *client.Client, want map[string]string, out io.Writer) error {
+	meter := progress.New(out, "waiting")
+	defer meter.Stop()
+	lastResponse, last := time.Now(), ""
 	started := make(map[string]bool) // the first answers may come from a node that lags
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -155,13 +157,14 @@ func Await(ctx context.Context, cl *client.Client, want map[string]string, progr
 			for _, m := range t.Waiting {
 				if m.Now != "" && m.Now != last {
 					last = m.Now
-					fmt.Fprintf(progress, "\rnow: %s\n", last)
+					meter.Printf("now: %s", last)
 				}
 			}
-			fmt.Fprintf(progress, "\r%4.0f s  %s ", time.Since(began).Seconds(), progressLine(t, statuses, want))
 			if !t.Moving && reached(statuses, want) && !isWaiting(t, want) {
+				meter.Printf("done: %s", memberStatuses(statuses, want))
 				return nil
 			}
+			meter.Status(transferredKeys(t) + ", " + memberStatuses(statuses, want))
 		case time.Since(lastResponse) > unreachableTimeout:
 			return err
 		}
@@ -187,17 +190,19 @@ func reached(statuses, want map[string]string) bool {
 	return true
 }
 
-// progressLine formats the progress of a change. It pads the numbers to a fixed width, so that each
-// line overwrites the previous one.
-func progressLine(t schema.Transfers, statuses, want map[string]string) string {
+func transferredKeys(t schema.Transfers) string {
 	var keys, total uint64
 	for _, m := range t.Transfers {
 		keys, total = keys+m.Keys, total+m.KeysTotal
 	}
+	return fmt.Sprintf("%d of %d keys", keys, total)
+}
+
+// memberStatuses formats the statuses of the members in want.
+func memberStatuses(statuses, want map[string]string) string {
 	var members []string
-	for id := range want {
+	for _, id := range slices.Sorted(maps.Keys(want)) {
 		members = append(members, id+" "+statuses[id])
 	}
-	slices.Sort(members)
-	return fmt.Sprintf("%9d of %9d keys  %s", keys, total, strings.Join(members, ", "))
+	return strings.Join(members, ", ")
 }

@@ -28,7 +28,7 @@ type Meter struct {
 		started, printed  time.Time
 		interval          time.Duration
 		keys, done, total int64
-		drawn             bool
+		drawn, hasStatus  bool
 	}
 }
 
@@ -62,7 +62,6 @@ func (m *Meter) Add(keys int, work int64) {
 	if time.Since(m.mu.printed) < m.mu.interval {
 		return
 	}
-	m.mu.printed = time.Now()
 	elapsed := time.Since(m.mu.started)
 	line := fmt.Sprintf("%s: %d keys, %.0f keys/s", m.verb, m.mu.keys, float64(m.mu.keys)/elapsed.Seconds())
 	if m.mu.total > 0 && m.mu.done > 0 {
@@ -70,6 +69,21 @@ func (m *Meter) Add(keys int, work int64) {
 		left := time.Duration(float64(elapsed) * (1 - share) / share)
 		line += fmt.Sprintf(", %.0f%%, %s left", 100*share, left.Round(time.Second))
 	}
+	m.draw(line)
+}
+
+// Status shows a state that the caller has formatted. The first one is shown at once.
+func (m *Meter) Status(text string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.mu.hasStatus || time.Since(m.mu.printed) >= m.mu.interval {
+		m.mu.hasStatus = true
+		m.draw(fmt.Sprintf("%s: %s, %s", m.verb, time.Since(m.mu.started).Round(time.Second), text))
+	}
+}
+
+func (m *Meter) draw(line string) {
+	m.mu.printed = time.Now()
 	if m.clear(); m.terminal {
 		m.mu.drawn = true
 	} else {
