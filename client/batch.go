@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"time"
 	"unicode/utf8"
 
@@ -37,6 +38,8 @@ type BatchItem struct {
 	IdempotencyKey string
 	TTL            time.Duration
 	Meta           Metadata
+	// Expires is an absolute deadline. It cannot be combined with TTL.
+	Expires time.Time
 }
 
 // BatchOptions apply to all items of a batch. The fields have the same meaning as in CallOptions.
@@ -44,12 +47,19 @@ type BatchOptions struct {
 	R, W    string
 	Timeout time.Duration
 	Raw     bool
+	// Strict counts only primaries toward the quorums.
+	Strict bool
+	// SharedContext makes gets of the same versions return equivalent contexts, even with exact merges.
+	// Equal writes with them count as one change, so use it to assign values, and not for increments.
+	SharedContext bool
 }
 
 // BatchResult is the outcome of one BatchItem.
 type BatchResult struct {
 	// Value is the result of a BatchGet. A write sets only Context, ETag, Inexact and Expires.
 	Value Value
+	// Time is when the value of a BatchGet was written. It is zero for siblings, which have their own.
+	Time time.Time
 	// Err is the item's failure. A key without a value is not a failure.
 	Err error
 }
@@ -98,7 +108,7 @@ func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchIt
 	defer cancel()
 	f := failover{client: c, idempotent: readOnly, request: Request{
 		Method: http.MethodPost, Path: Path("kv", keyspace), Body: body.Bytes(),
-		Query:  CallOptions{R: o.R, W: o.W, Timeout: o.Timeout, Raw: o.Raw}.query(),
+		Query:  o.query(),
 		Header: http.Header{"Content-Type": {"application/x-ndjson"}},
 	}}
 	resp, err := f.run(ctx)
@@ -115,7 +125,9 @@ func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchIt
 			return fmt.Errorf("decode the result of batch item %d: %w", i, err)
 		}
 		if line.Status >= http.StatusOK && line.Status <= http.StatusMultipleChoices || isAbsent(&line.Error) {
-			results[i].Value = valueFromJSON(line.Answer)
+			if results[i].Value = valueFromJSON(line.Answer); line.Time != nil {
+				results[i].Time = *line.Time
+			}
 		} else {
 			results[i].Err = &line.Error
 		}
@@ -123,10 +135,29 @@ func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchIt
 	return nil
 }
 
+func (o BatchOptions) query() url.Values {
+	q := CallOptions{R: o.R, W: o.W, Timeout: o.Timeout, Raw: o.Raw}.query()
+	if o.Strict {
+		q.Set("sloppy", "false")
+	}
+	if o.SharedContext {
+		q.Set("shared_context", "true")
+	}
+	return q
+}
+
 func (item BatchItem) line() schema.BatchLine {
 	l := schema.BatchLine{
-		Op: string(item.Op), KeyBase64: []byte(item.Key), ContentType: item.ContentType,
+		Op: string(item.Op), ContentType: item.ContentType,
 		Context: item.Context, IdempotencyKey: item.IdempotencyKey, Meta: item.Meta,
+	}
+	if utf8.ValidString(item.Key) { // nodes decode this form faster
+		l.Key = &item.Key
+	} else {
+		l.KeyBase64 = []byte(item.Key)
+	}
+	if !item.Expires.IsZero() {
+		l.Expires = item.Expires.UTC().Format(time.RFC3339Nano)
 	}
 	if item.Value != nil {
 		l.Value = &item.Value

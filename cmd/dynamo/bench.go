@@ -80,10 +80,10 @@ and the PUT of a read-modify-write are measured together, as one request.
 			if err := l.check(); err != nil {
 				return err
 			}
-			cl, err := r.clientOver(&http.Client{Transport: &http.Transport{
+			cl, err := r.clientWith(client.Options{HTTP: &http.Client{Transport: &http.Transport{
 				DialContext:         (&net.Dialer{Timeout: networkGrace}).DialContext,
 				MaxIdleConnsPerHost: l.clients, MaxConnsPerHost: l.clients,
-			}})
+			}}})
 			if err != nil {
 				return err
 			}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/bulk"
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/internal/retry"
 	"dynamo/cmd/dynamo/textfile"
 )
 
@@ -28,9 +29,9 @@ func (r *retryingRemote) register(c *cobra.Command) {
 	c.Flags().DurationVar(&r.retryFor, "retry-for", 20*time.Second, "how long to retry a request while the cluster is unavailable")
 }
 
-func (r *retryingRemote) connect() (*retry.Client, error) {
-	cl, err := r.client()
-	return retry.New(cl, r.retryFor), err
+func (r *retryingRemote) connect() (*client.Client, error) {
+	// The timeout exceeds a node's default max_timeout, so it expires only if the node is stuck.
+	return r.clientWith(client.Options{RetryTimeout: cmp.Or(r.retryFor, -1), AttemptTimeout: 45 * time.Second})
 }
 
 // explainInterrupt replaces the error of a resumable command that was stopped by a signal.

@@ -134,21 +134,21 @@ func (r *remote) register(c *cobra.Command) {
 	r.output.register(c)
 }
 
-func (r *remote) client() (*client.Client, error) { return r.clientOver(nil) }
+func (r *remote) client() (*client.Client, error) { return r.clientWith(client.Options{}) }
 
-// clientOver returns a client that uses h, or the default HTTP client if h is nil. It applies --ca to
-// h.Transport, which must be an *http.Transport.
-func (r *remote) clientOver(h *http.Client) (*client.Client, error) {
-	o := client.Options{Endpoints: r.targets(), Token: r.bearer(), HTTP: h}
+// clientWith returns a client with the options o and the connection flags. If o.HTTP is set, it applies
+// --ca to its Transport, which must be an *http.Transport.
+func (r *remote) clientWith(o client.Options) (*client.Client, error) {
+	o.Endpoints, o.Token = r.targets(), r.bearer()
 	if path := r.caFile(); path != "" {
 		trust, err := certs.ClientConfig(path)
 		if err != nil {
 			return nil, fmt.Errorf("CA file: %w", err)
 		}
-		if h == nil {
+		if o.HTTP == nil {
 			o.TLS = trust
 		} else {
-			h.Transport.(*http.Transport).TLSClientConfig = trust
+			o.HTTP.Transport.(*http.Transport).TLSClientConfig = trust
 		}
 	}
 	return client.New(o)

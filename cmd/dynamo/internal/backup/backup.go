@@ -15,7 +15,6 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/internal/retry"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
@@ -25,7 +24,7 @@ const workers = 4
 
 // Job holds the cluster client, the archive and the progress meter of a backup or restore.
 type Job struct {
-	Client  *retry.Client
+	Client  *client.Client
 	Archive *archive.Archive
 	Meter   *progress.Meter
 }
@@ -93,7 +92,7 @@ func (j Job) Backup(ctx context.Context, o Options) (Summary, error) {
 }
 
 func (j Job) catalog(ctx context.Context) (c schema.BackupCatalog, err error) {
-	err = j.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("backup")}, nil, &c)
+	err = j.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("backup")}, nil, &c)
 	if hasCode(err, problem.NotFound) || err == nil && c.Protocol != schema.BackupProtocol {
 		return c, errors.New("the endpoint does not support this version of backup and restore; use the same release for the nodes and the command")
 	}
@@ -130,7 +129,7 @@ func (r *backupRun) copyModules(ctx context.Context, keyspaces []schema.BackupKe
 		sha := k.Resolver.SHA256
 		var module schema.BackupModule
 		req := client.Request{Method: "GET", Path: client.Path("backup", k.Name, "resolver"), Query: url.Values{"sha256": {sha}}}
-		if err := r.Client.JSON(ctx, req, nil, &module); err != nil {
+		if err := r.Client.JSONIdempotent(ctx, req, nil, &module); err != nil {
 			return fmt.Errorf("resolver of keyspace %s: %w", k.Name, err)
 		}
 		if err := r.writer.AddModule(ctx, sha, module); err != nil {
@@ -190,5 +189,5 @@ func (j Job) recordCompletion(ctx context.Context, m *archive.Manifest) error {
 	for _, k := range m.Keyspaces {
 		c.KeyspaceIDs = append(c.KeyspaceIDs, k.ID)
 	}
-	return j.Client.JSON(ctx, client.Request{Method: "POST", Path: client.Path("backup")}, c, nil)
+	return j.Client.JSONIdempotent(ctx, client.Request{Method: "POST", Path: client.Path("backup")}, c, nil)
 }

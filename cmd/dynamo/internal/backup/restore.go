@@ -223,7 +223,7 @@ func (r *restoreRun) step(ctx context.Context, k schema.BackupKeyspace, req sche
 			return status, err
 		}
 	}
-	err = r.Client.JSON(ctx, client.Request{Method: "POST", Path: client.Path("restore", r.target(k))}, req, &status)
+	err = r.Client.JSONIdempotent(ctx, client.Request{Method: "POST", Path: client.Path("restore", r.target(k)), Sequential: req.Step == schema.RestoreBegin}, req, &status)
 	if status.Warning != "" {
 		r.Meter.Warnf("%s", status.Warning)
 	}

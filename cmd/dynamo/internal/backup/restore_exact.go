@@ -67,7 +67,7 @@ func (r *restoreRun) load(ctx context.Context, k schema.BackupKeyspace, status s
 	var written atomic.Int64
 	err := forEachPartition(ctx, first, end, func(ctx context.Context, p int) error {
 		err := r.readPartition(ctx, k, p, func(entries []archive.Entry) error {
-			_, err := r.Client.Do(ctx, client.Request{
+			_, err := r.Client.DoIdempotent(ctx, client.Request{
 				Method: "POST", Path: client.Path("restore", r.target(k), "objects"), Query: url.Values{"id": {r.restoreID(k)}},
 				Body: (&wire.ObjectsPut{KeyspaceID: status.KeyspaceID, Entries: entries}).AppendTo(nil),
 			})

@@ -21,7 +21,7 @@ const restoreFormat = 3
 // objects, so checkFormat has to read them, unless all formats are available.
 func (r *restoreRun) checkFormat(ctx context.Context, keyspaces []schema.BackupKeyspace) error {
 	var info schema.ClusterInfo
-	if err := r.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info); err != nil {
+	if err := r.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info); err != nil {
 		return err
 	}
 	available := info.Format.Available

@@ -47,11 +47,11 @@ func (r *backupRun) copyTree(ctx context.Context, k schema.BackupKeyspace, parti
 
 func (t *treeCopy) read(ctx context.Context, m wire.BackupRead) (*wire.BackupPage, error) {
 	m.Tree, m.AllowPartial = t.source, t.run.allowPartial
-	body, err := t.run.Client.Do(ctx, client.Request{Method: "POST", Path: client.Path("backup", t.id.Keyspace, "read"), Body: m.AppendTo(nil)})
+	resp, err := t.run.Client.DoIdempotent(ctx, client.Request{Method: "POST", Path: client.Path("backup", t.id.Keyspace, "read"), Body: m.AppendTo(nil)})
 	if err != nil {
 		return nil, err
 	}
-	reply, err := wire.Decode(wire.KindBackupPage, body)
+	reply, err := wire.Decode(wire.KindBackupPage, resp.Body)
 	if err != nil {
 		return nil, err
 	}

@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/internal/retry"
 	"dynamo/node/sim"
 )
 
@@ -27,7 +27,7 @@ func withCluster(t *testing.T, policy string, f func(*testing.T, *clustertest.Cl
 	})
 }
 
-func importText(t *testing.T, c *retry.Client, keyspace, file string, keys ...string) ImportSummary {
+func importText(t *testing.T, c *client.Client, keyspace, file string, keys ...string) ImportSummary {
 	t.Helper()
 	meter := progress.New(t.Output(), "import")
 	src, err := NewSource(strings.NewReader(file), SourceOptions{Keys: keys}, meter)

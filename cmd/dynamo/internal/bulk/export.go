@@ -13,7 +13,6 @@ import (
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/internal/retry"
 	"dynamo/node/api/httptext"
 	"dynamo/node/conflict"
 	"dynamo/node/schema"
@@ -21,7 +20,7 @@ import (
 
 // Exporter writes the values of a keyspace in key order.
 type Exporter struct {
-	Client           *retry.Client
+	Client           *client.Client
 	Meter            *progress.Meter
 	Keyspace, Prefix string
 	// Format is NDJSON by default.
@@ -82,9 +81,26 @@ func (e *Exporter) writeArray(ctx context.Context, w *bufio.Writer) error {
 	return err
 }
 
+// listedKey is an entry of a listing: one value, or siblings.
 type listedKey struct {
 	jsonKey
-	readResult
+	Value
+	Siblings      []schema.Sibling `json:"siblings"`
+	ResolverError string           `json:"resolver_error"`
+}
+
+// values returns the key's values, oldest first.
+func (k listedKey) values() (values []Value) {
+	if k.Bytes != nil {
+		return []Value{k.Value}
+	}
+	slices.SortStableFunc(k.Siblings, func(a, b schema.Sibling) int { return a.Time.Compare(b.Time) })
+	for _, s := range k.Siblings {
+		if !s.Deleted {
+			values = append(values, Value{Bytes: s.Value, ContentType: s.ContentType, Expires: s.Expires, Meta: s.Meta})
+		}
+	}
+	return values
 }
 
 // each calls emit for every value, and for every sibling of a key in conflict.
@@ -93,7 +109,7 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 		return err
 	}
 	var keyspace schema.KeyspaceInfo
-	if err := e.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("keyspaces", e.Keyspace)}, nil, &keyspace); err != nil {
+	if err := e.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("keyspaces", e.Keyspace)}, nil, &keyspace); err != nil {
 		return err
 	}
 	for after := httptext.EncodeCursor([]byte(e.after)); ; {
@@ -105,11 +121,11 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 			if e.Summary.Keys++; len(k.Siblings) > 0 {
 				e.Summary.Conflicts++
 			}
-			for _, v := range k.versions() {
+			for _, v := range k.values() {
 				if keyspace.TTL > 0 && v.Expires.IsZero() {
 					v.TTL = json.RawMessage("0") // or an import would apply the default
 				}
-				if err := emit(batchLine{Op: "put", jsonKey: k.jsonKey, Value: v.Value}); err != nil {
+				if err := emit(batchLine{Op: "put", jsonKey: k.jsonKey, Value: v}); err != nil {
 					return err
 				}
 			}
@@ -127,7 +143,7 @@ func (e *Exporter) startMeter(ctx context.Context) error {
 	}
 	var info struct{ Stats schema.KeyspaceCounts }
 	req := client.Request{Method: "GET", Path: client.Path("keyspaces", e.Keyspace), Query: url.Values{"stats": {"true"}}}
-	err := e.Client.JSON(ctx, req, nil, &info)
+	err := e.Client.JSONIdempotent(ctx, req, nil, &info)
 	e.Meter.Start(int64(info.Stats.Keys) - e.Summary.Keys)
 	return err
 }
@@ -140,7 +156,7 @@ func (e *Exporter) list(ctx context.Context, after string) (keys []listedKey, ne
 			Keys []listedKey
 			Next string
 		}
-		err := e.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("kv", e.Keyspace), Query: query}, nil, &page)
+		err := e.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("kv", e.Keyspace), Query: query}, nil, &page)
 		pending := slices.ContainsFunc(page.Keys, func(k listedKey) bool { return k.ResolverError == conflict.CodePending })
 		if err != nil || !pending || !backoff.Wait(ctx) {
 			return page.Keys, page.Next, err

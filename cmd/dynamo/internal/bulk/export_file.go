@@ -75,7 +75,7 @@ func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) err
 
 func (e *Exporter) describeSource(ctx context.Context) (string, error) {
 	var cluster struct{ Name string }
-	err := e.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &cluster)
+	err := e.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &cluster)
 	return fmt.Sprintf("cluster %q, keyspace %q, prefix %q", cluster.Name, e.Keyspace, e.Prefix), err
 }
 

@@ -6,14 +6,18 @@ package bulk
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"io"
 	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"dynamo/client"
+	"dynamo/node/schema"
 )
 
 // File formats.
@@ -51,14 +55,34 @@ type Value struct {
 	Meta        map[string]string `json:"meta,omitempty"`
 }
 
-// storedAs reports whether writing v in place of stored would change nothing.
-func (v Value) storedAs(stored Value) bool {
-	sameDeadline := v.Expires.Equal(stored.Expires) && (v.TTL == nil || string(v.TTL) == "0")
+// storedAs reports whether writing v in place of stored would change nothing. Reads show deadlines in
+// whole seconds.
+func (v Value) storedAs(stored client.Sibling) bool {
+	sameDeadline := v.Expires.Unix() == stored.Expires.Unix() && (v.TTL == nil || string(v.TTL) == "0")
 	return sameDeadline && v.sameContent(stored)
 }
 
-func (v Value) sameContent(w Value) bool {
-	return bytes.Equal(v.Bytes, w.Bytes) && v.ContentType == w.ContentType && maps.Equal(v.Meta, w.Meta)
+func (v Value) sameContent(stored client.Sibling) bool {
+	return bytes.Equal(v.Bytes, stored.Value) && v.ContentType == stored.ContentType && maps.Equal(v.Meta, stored.Meta)
+}
+
+// item returns the batch item that writes v.
+func (v Value) item(key, context string) (client.BatchItem, error) {
+	item := client.BatchItem{
+		Op: client.BatchPut, Key: key, Context: context, Value: v.Bytes, ContentType: v.ContentType, Expires: v.Expires, Meta: v.Meta,
+	}
+	for name, text := range v.Meta {
+		if !utf8.ValidString(text) { // it would fail the whole batch
+			return item, fmt.Errorf("metadata %q is not UTF-8", name)
+		}
+	}
+	if v.TTL == nil || string(v.TTL) == "null" {
+		return item, nil
+	}
+	var ttl schema.TTL
+	err := json.Unmarshal(v.TTL, &ttl)
+	item.TTL = cmp.Or(time.Duration(ttl), client.NoExpiry)
+	return item, err
 }
 
 // Record is the wanted state of a key: one value, several siblings, or none for a delete.
@@ -92,38 +116,13 @@ func newJSONKey(key string) jsonKey {
 
 func (k jsonKey) key() string { return k.Key + string(k.KeyBase64) }
 
-// batchLine is a line of a batch request, and of an export.
+// batchLine is a line of an export, or of a file with a batch request.
 type batchLine struct {
 	Op string `json:"op"`
 	jsonKey
 	Value
 	Context        string `json:"context,omitempty"`
 	IdempotencyKey string `json:"idempotency_key,omitempty"`
-}
-
-// version is a value or a sibling in a response.
-type version struct {
-	Value
-	Time    time.Time `json:"time"`
-	Deleted bool      `json:"deleted"`
-}
-
-// readResult is the state of a key in a listing or a batch response.
-type readResult struct {
-	version
-	Context       string    `json:"context"`
-	Siblings      []version `json:"siblings"`
-	ResolverError string    `json:"resolver_error"`
-}
-
-// versions returns the key's values, oldest first.
-func (r readResult) versions() []version {
-	if r.Bytes != nil {
-		return []version{r.version}
-	}
-	live := slices.DeleteFunc(slices.Clone(r.Siblings), func(v version) bool { return v.Deleted })
-	slices.SortStableFunc(live, func(a, b version) int { return a.Time.Compare(b.Time) })
-	return live
 }
 
 func newEncoder(w io.Writer) *json.Encoder {

@@ -1,21 +1,15 @@
 package bulk
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"net/url"
 	"slices"
-	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/internal/retry"
-	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -55,20 +49,22 @@ type Writer struct {
 	// its siblings, and still counts as missing.
 	InterruptedRun time.Time
 
-	client   *retry.Client
+	client   *client.Client
 	keyspace schema.KeyspaceInfo
 	meter    *progress.Meter
-	warnLWW  sync.Once
-	mu       struct {
+	// latency is shared by the senders of all batches.
+	latency              atomic.Int64
+	warnLWW, warnRewrite sync.Once
+	mu                   struct {
 		sync.Mutex
 		counts Counts
 	}
 }
 
 // NewWriter returns a Writer for an existing keyspace.
-func NewWriter(ctx context.Context, c *retry.Client, keyspace string, meter *progress.Meter) (*Writer, error) {
+func NewWriter(ctx context.Context, c *client.Client, keyspace string, meter *progress.Meter) (*Writer, error) {
 	w := &Writer{client: c, meter: meter}
-	err := c.JSON(ctx, client.Request{Method: "GET", Path: client.Path("keyspaces", keyspace)}, nil, &w.keyspace)
+	err := c.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("keyspaces", keyspace)}, nil, &w.keyspace)
 	return w, err
 }
 
@@ -142,150 +138,4 @@ func (w *Writer) admit(records []Record) (admitted []Record) {
 		}
 	}
 	return admitted
-}
-
-func (w *Writer) writeBatch(ctx context.Context, records []Record) error {
-	reads := make([]batchLine, len(records))
-	for i, r := range records {
-		reads[i] = batchLine{Op: "get", jsonKey: newJSONKey(r.Key)}
-	}
-	writes := make([][]batchLine, len(records))
-	err := w.send(ctx, w.readQuery(), reads, func(i int, current batchResult) {
-		writes[i] = w.planWrites(records[i], current)
-	})
-	if err != nil {
-		return err
-	}
-
-	lines := slices.Concat(writes...)
-	refusals := make(map[string]string)
-	err = w.send(ctx, nil, lines, func(i int, result batchResult) {
-		if result.Code != "" {
-			refusals[lines[i].key()] = result.reason()
-		}
-	})
-	if err != nil {
-		return err
-	}
-	for i, r := range records {
-		if reason, ok := refusals[r.Key]; ok {
-			w.refuseRecord(r, reason)
-		} else if len(writes[i]) > 0 {
-			w.increment(&w.mu.counts.Written)
-		}
-	}
-	return nil
-}
-
-func (w *Writer) readQuery() url.Values {
-	q := url.Values{"sloppy": {"false"}, "r": {strconv.Itoa(max(w.keyspace.R, w.keyspace.N/2+1))}}
-	if w.mergesChanges() {
-		// The read may miss the same write by an interrupted or concurrent import. With shared_context,
-		// both imports get the same causal context, so the cluster treats our write as a retry of the
-		// other instead of applying the change twice.
-		q.Set("shared_context", "true")
-	}
-	return q
-}
-
-// planWrites returns the lines that take a key from its current state to r.
-func (w *Writer) planWrites(r Record, current batchResult) (lines []batchLine) {
-	switch {
-	case current.Code != "" && current.Code != problem.NotFound:
-		w.refuseRecord(r, current.reason())
-	case !w.needsWrite(r.Values, current.readResult):
-		w.increment(&w.mu.counts.Unchanged)
-	case len(r.Values) > 1 && w.mergesChanges():
-		// For example, under the rule "sum", the siblings 6 and 7 written over 100 would count as
-		// changes of -94 and -93, and merge to -87.
-		w.refuseRecord(r, "the resolver would apply each of the unmerged siblings as a change; merge them first")
-	case len(r.Values) == 0:
-		lines = append(lines, batchLine{Op: "delete", jsonKey: newJSONKey(r.Key), Context: current.Context})
-	default:
-		for _, v := range r.Values { // one context for all, so that they become siblings
-			lines = append(lines, batchLine{Op: "put", jsonKey: newJSONKey(r.Key), Value: v, Context: current.Context})
-		}
-	}
-	return lines
-}
-
-func (w *Writer) needsWrite(wanted []Value, current readResult) bool {
-	stored := current.versions()
-	for _, s := range stored {
-		if !slices.ContainsFunc(wanted, s.sameContent) {
-			return !w.OnlyMissing
-		}
-		if w.OnlyMissing && (w.InterruptedRun.IsZero() || s.Time.Before(w.InterruptedRun)) {
-			return false
-		}
-	}
-	for _, v := range wanted {
-		if !slices.ContainsFunc(stored, func(s version) bool { return v.storedAs(s.Value) }) {
-			return true
-		}
-	}
-	return len(current.Siblings) > len(wanted)
-}
-
-// batchResult is a line of a batch response.
-type batchResult struct {
-	readResult
-	Status    int          `json:"status"`
-	Code      problem.Code `json:"code"`
-	Detail    string       `json:"detail"`
-	Retryable bool         `json:"retryable"`
-}
-
-func (r batchResult) reason() string { return fmt.Sprintf("%s: %s", r.Code, r.Detail) }
-
-// clusterFailure reports whether the line failed for a reason other than its content.
-func (r batchResult) clusterFailure() bool {
-	return r.Status >= 500 || r.Code == problem.KeyspaceUnknown || r.Code == problem.TooLarge && r.Retryable
-}
-
-// send sends lines in batch requests and calls handle with the final result of each. Lines that fail
-// because of the cluster are resent unchanged, so that the cluster recognizes them as retries.
-func (w *Writer) send(ctx context.Context, query url.Values, lines []batchLine, handle func(int, batchResult)) error {
-	pending := make([]int, len(lines))
-	for i := range pending {
-		pending[i] = i
-	}
-	backoff, limit := w.client.Backoff(), batchRecords
-	for len(pending) > 0 {
-		var body bytes.Buffer
-		sent := 0
-		for e := newEncoder(&body); sent < min(len(pending), limit) && body.Len() < 2*batchBytes; sent++ {
-			if err := e.Encode(lines[pending[sent]]); err != nil {
-				return err
-			}
-		}
-		resp, err := w.client.Do(ctx, client.Request{Method: "POST", Path: client.Path("kv", w.keyspace.Name), Query: query, Body: body.Bytes()})
-		if e, ok := errors.AsType[*client.Error](err); ok && e.Status == 413 && sent > 1 {
-			limit = sent / 2 // batch_lines or a proxy allows less
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		var failure error
-		failed, results := 0, json.NewDecoder(bytes.NewReader(resp))
-		for _, i := range pending[:sent] {
-			var r batchResult
-			if err := results.Decode(&r); err != nil {
-				return fmt.Errorf("decode the batch response: %w", err)
-			}
-			if r.clusterFailure() {
-				failure = fmt.Errorf("key %.100q: %s", lines[i].key(), r.reason())
-				failed, pending = failed+1, append(pending, i)
-			} else {
-				handle(i, r)
-			}
-		}
-		if pending = pending[sent:]; failed < sent {
-			backoff = w.client.Backoff()
-		} else if !backoff.Wait(ctx) {
-			return failure
-		}
-	}
-	return nil
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"dynamo/client"
-	"dynamo/cmd/dynamo/internal/retry"
 	"dynamo/node/config"
 	"dynamo/node/sim"
 	"dynamo/plugins"
@@ -53,10 +52,14 @@ func (c *Cluster) Must(err error) {
 }
 
 // Client returns a client of one node.
-func (c *Cluster) Client(id string) *client.Client { return c.clientOver(id, c.Cluster) }
+func (c *Cluster) Client(id string) *client.Client { return c.clientOver(c.Cluster, id) }
 
-func (c *Cluster) clientOver(id string, transport http.RoundTripper) *client.Client {
-	cl, err := client.New(client.Options{Endpoints: []string{"http://" + id}, HTTP: &http.Client{Transport: transport}})
+func (c *Cluster) clientOver(transport http.RoundTripper, ids ...string) *client.Client {
+	o := client.Options{HTTP: &http.Client{Transport: transport}, RetryTimeout: 5 * time.Second, AttemptTimeout: 45 * time.Second}
+	for _, id := range ids {
+		o.Endpoints = append(o.Endpoints, "http://"+id)
+	}
+	cl, err := client.New(o)
 	c.Must(err)
 	return cl
 }
@@ -67,12 +70,13 @@ type Interceptor func(*http.Request) (*http.Response, error)
 // RoundTrip calls f.
 func (f Interceptor) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// Retrying returns a retrying client whose requests go to intercept, or to the cluster if it is nil.
-func (c *Cluster) Retrying(intercept Interceptor) *retry.Client {
+// Retrying returns a client of n1 and the other given nodes. Its requests go to intercept, or to the
+// cluster if that is nil.
+func (c *Cluster) Retrying(intercept Interceptor, others ...string) *client.Client {
 	if intercept == nil {
 		intercept = c.RoundTrip
 	}
-	return retry.New(c.clientOver("n1", intercept), 5*time.Second)
+	return c.clientOver(intercept, append([]string{"n1"}, others...)...)
 }
 
 // Do sends a request with a JSON body and returns the response body.

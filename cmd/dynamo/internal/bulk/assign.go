@@ -1,0 +1,242 @@
+package bulk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"dynamo/client"
+)
+
+const (
+	// lateWriteWindow is the time allowed for an unconfirmed write to be stored after all. It exceeds
+	// a node's default request_timeout. A node that was paused for longer drops the request, because
+	// its connection is closed.
+	lateWriteWindow = 5 * time.Second
+	// maxChecks bounds the rounds of removing duplicates, whose writes can fail too.
+	maxChecks = 5
+)
+
+// assignment is a record that is being written.
+type assignment struct {
+	Record
+	// items are the writes of the current attempt.
+	items []client.BatchItem
+	// sent is true once an attempt may have been stored.
+	sent bool
+	// unconfirmed is true if a failed attempt may have been stored, or may still be.
+	unconfirmed bool
+	// overlapped is true if the key was written again although an unconfirmed attempt was not visible.
+	overlapped bool
+	// failure is the transient error of the current attempt, and refusal a permanent one.
+	failure, refusal error
+}
+
+// writeRule reports whether a key with the given versions must be written.
+type writeRule func(a *assignment, stored []client.Sibling) bool
+
+// writeBatch reads the keys, and writes those that differ with the context of that read.
+//
+// Without exact merges, the cluster stores a repeated request as a sibling of the first. So a failed
+// write is not sent again as it was: the key is read again, and the new context supersedes the first
+// attempt. If that read does not show the first attempt, it can still arrive. Such keys are checked
+// after lateWriteWindow, and their duplicates are removed.
+//
+// Idempotency keys cannot replace this, because nodes may store both of two overlapping attempts, and
+// release 0.3 recognizes them only with exact merges.
+func (w *Writer) writeBatch(ctx context.Context, records []Record) error {
+	s := &sender{client: w.client, keyspace: w.keyspace.Name, latency: &w.latency}
+	all := make([]*assignment, len(records))
+	for i, r := range records {
+		all[i] = &assignment{Record: r}
+	}
+	if err := w.assign(ctx, s, all, w.needsWrite); err != nil {
+		return err
+	}
+	if w.keyspace.Conflict != "lww" {
+		if err := w.removeDuplicates(ctx, s, all); err != nil {
+			return err
+		}
+	}
+	for _, a := range all {
+		switch {
+		case a.refusal != nil:
+			w.refuseRecord(a.Record, a.refusal.Error())
+		case a.sent:
+			w.increment(&w.mu.counts.Written)
+		default:
+			w.increment(&w.mu.counts.Unchanged)
+		}
+	}
+	return nil
+}
+
+func (w *Writer) removeDuplicates(ctx context.Context, s *sender, all []*assignment) error {
+	for range maxChecks {
+		var suspects []*assignment
+		for _, a := range all {
+			if a.overlapped {
+				a.overlapped, a.unconfirmed, suspects = false, false, append(suspects, a)
+			}
+		}
+		if len(suspects) == 0 {
+			return nil
+		}
+		w.warnRewrite.Do(func() {
+			w.meter.Warnf("repeated unconfirmed writes, such as that of key %.100q; if keys show equal siblings later, run the command again", suspects[0].Key)
+		})
+		select {
+		case <-time.After(lateWriteWindow):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if err := w.assign(ctx, s, suspects, (*assignment).hasDuplicates); err != nil {
+			return err
+		}
+	}
+	return errors.New("writes keep failing, and may have left equal siblings; run the command again")
+}
+
+// assign writes the keys that the rule selects, until each is confirmed or refused.
+func (w *Writer) assign(ctx context.Context, s *sender, pending []*assignment, rule writeRule) error {
+	for backoff := w.client.Backoff(); len(pending) > 0; {
+		if err := w.plan(ctx, s, pending, rule); err != nil {
+			return err
+		}
+		if err := w.write(ctx, s, pending); err != nil {
+			return err
+		}
+		failed := slices.DeleteFunc(slices.Clone(pending), func(a *assignment) bool { return a.failure == nil })
+		if len(failed) < len(pending) || errors.Is(failed[0].failure, errSlow) {
+			backoff = w.client.Backoff()
+		} else if !backoff.Wait(ctx) {
+			return fmt.Errorf("key %.100q: %w", failed[0].Key, failed[0].failure)
+		}
+		pending = failed
+	}
+	return nil
+}
+
+// plan reads the keys and sets their items.
+func (w *Writer) plan(ctx context.Context, s *sender, pending []*assignment, rule writeRule) error {
+	reads := make([]client.BatchItem, len(pending))
+	for i, a := range pending {
+		reads[i] = client.BatchItem{Op: client.BatchGet, Key: a.Key}
+	}
+	// The read may miss the same write by an interrupted or concurrent import. With a shared context,
+	// exact merges treat our write as a retry of the other instead of applying the change twice.
+	o := client.BatchOptions{R: strconv.Itoa(max(w.keyspace.R, w.keyspace.N/2+1)), Strict: true, SharedContext: w.mergesChanges()}
+	results, err := s.sendIdempotent(ctx, reads, o)
+	if err != nil {
+		return err
+	}
+	for i, a := range pending {
+		a.items, a.failure = nil, nil
+		switch stored := versions(results[i]); {
+		case results[i].Err != nil:
+			a.refusal = results[i].Err
+		case rule(a, stored):
+			a.overlapped = a.overlapped || a.unconfirmed
+			a.items, a.refusal = w.items(a.Record, results[i].Value.Context)
+		case a.unconfirmed && a.owns(stored): // it may be on fewer than W replicas
+			a.items, a.refusal = w.items(a.Record, results[i].Value.Context)
+		}
+	}
+	return nil
+}
+
+// items returns the writes that replace the versions of a context by r.
+func (w *Writer) items(r Record, context string) (items []client.BatchItem, err error) {
+	switch {
+	case len(r.Values) == 0:
+		return []client.BatchItem{{Op: client.BatchDelete, Key: r.Key, Context: context}}, nil
+	case len(r.Values) > 1 && w.mergesChanges():
+		// For example, under the rule "sum", the siblings 6 and 7 written over 100 would count as
+		// changes of -94 and -93, and merge to -87.
+		return nil, errors.New("the resolver would apply each of the unmerged siblings as a change; merge them first")
+	}
+	for _, v := range r.Values { // one context for all, so that they become siblings
+		item, err := v.item(r.Key, context)
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, item)
+	}
+	return items, nil
+}
+
+// write sends the planned items and records their outcomes.
+func (w *Writer) write(ctx context.Context, s *sender, pending []*assignment) error {
+	var items []client.BatchItem
+	for _, a := range pending {
+		items = append(items, a.items...)
+	}
+	send := s.send
+	if w.mergesChanges() {
+		// The cluster recognizes a retry by its context. Reading again could make it a second change.
+		send = s.sendIdempotent
+	}
+	results, err := send(ctx, items, client.BatchOptions{})
+	if err != nil {
+		return err
+	}
+	for _, a := range pending {
+		for _, r := range results[:len(a.items)] {
+			switch {
+			case r.Err == nil:
+				a.sent = true
+			case !isTransient(r.Err):
+				a.refusal = r.Err
+			case client.MaybeStored(r.Err):
+				a.failure, a.sent, a.unconfirmed = r.Err, true, true
+			default:
+				a.failure = r.Err
+			}
+		}
+		results = results[len(a.items):]
+	}
+	return nil
+}
+
+// versions returns the value or the siblings that a get has found.
+func versions(r client.BatchResult) []client.Sibling {
+	if v := r.Value; v.Found && len(v.Siblings) == 0 {
+		return []client.Sibling{{Value: v.Bytes, ContentType: v.ContentType, Time: r.Time, Expires: v.Expires, Meta: v.Meta}}
+	}
+	return r.Value.Siblings
+}
+
+func (w *Writer) needsWrite(a *assignment, stored []client.Sibling) bool {
+	live := slices.DeleteFunc(slices.Clone(stored), func(s client.Sibling) bool { return s.Deleted })
+	for _, s := range live {
+		if !a.has(s) {
+			return !w.OnlyMissing
+		}
+		if w.OnlyMissing && !a.sent && (w.InterruptedRun.IsZero() || s.Time.Before(w.InterruptedRun)) {
+			return false
+		}
+	}
+	for _, v := range a.Values {
+		if !slices.ContainsFunc(live, v.storedAs) {
+			return true
+		}
+	}
+	return len(stored) > len(a.Values)
+}
+
+// has reports whether s is one of the record's values.
+func (a *assignment) has(s client.Sibling) bool {
+	return !s.Deleted && slices.ContainsFunc(a.Values, func(v Value) bool { return v.sameContent(s) })
+}
+
+// owns reports whether the key has values, and all of them are from the record.
+func (a *assignment) owns(stored []client.Sibling) bool {
+	return len(stored) > 0 && !slices.ContainsFunc(stored, func(s client.Sibling) bool { return !a.has(s) })
+}
+
+func (a *assignment) hasDuplicates(stored []client.Sibling) bool {
+	return len(stored) > len(a.Values) && a.owns(stored)
+}

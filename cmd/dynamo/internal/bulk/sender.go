@@ -1,0 +1,118 @@
+package bulk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dynamo/client"
+	"dynamo/node/problem"
+)
+
+const (
+	// The client cannot send a slow batch of writes to a second endpoint, so the sender gives it up
+	// after a timeout between these bounds. The upper one exceeds a node's default max_timeout.
+	minWriteTimeout, maxWriteTimeout = 4 * time.Second, 40 * time.Second
+	// maxRequestBytes bounds the keys and values of a request, unless it has only one item.
+	maxRequestBytes = 2 * batchBytes
+)
+
+// errSlow marks an attempt that was given up early. It does not count toward --retry-for.
+var errSlow = errors.New("the response is slow")
+
+// sender sends any number of items in batch requests.
+type sender struct {
+	client   *client.Client
+	keyspace string
+	// latency is the duration of the latest answered write. All senders of a Writer share it.
+	latency *atomic.Int64
+	// timeout is the least time that this sender waits for a write. It doubles when it expires.
+	timeout time.Duration
+}
+
+// isTransient reports whether a request or an item has failed for a reason other than its content.
+func isTransient(err error) bool {
+	e, responded := errors.AsType[*client.Error](err)
+	if !responded {
+		return err != nil
+	}
+	return e.Status >= 500 || e.Code == string(problem.KeyspaceUnknown) || e.Code == string(problem.TooLarge) && e.Retryable
+}
+
+// sendIdempotent is like send, but repeats items until none has a transient error.
+func (s *sender) sendIdempotent(ctx context.Context, items []client.BatchItem, o client.BatchOptions) ([]client.BatchResult, error) {
+	results := make([]client.BatchResult, len(items))
+	pending := make([]int, len(items))
+	for i := range pending {
+		pending[i] = i
+	}
+	for backoff := s.client.Backoff(); len(pending) > 0; {
+		attempt := make([]client.BatchItem, len(pending))
+		for n, i := range pending {
+			attempt[n] = items[i]
+		}
+		answers, err := s.send(ctx, attempt, o)
+		if err != nil {
+			return nil, err
+		}
+		var failed []int
+		for n, i := range pending {
+			if results[i] = answers[n]; isTransient(results[i].Err) {
+				failed, err = append(failed, i), fmt.Errorf("key %.100q: %w", items[i].Key, results[i].Err)
+			}
+		}
+		if len(failed) < len(pending) || errors.Is(err, errSlow) {
+			backoff = s.client.Backoff()
+		} else if !backoff.Wait(ctx) {
+			return nil, err
+		}
+		pending = failed
+	}
+	return results, nil
+}
+
+// send makes one attempt for each item, and returns one result for each. It returns an error only if
+// further requests are pointless.
+func (s *sender) send(ctx context.Context, items []client.BatchItem, o client.BatchOptions) (all []client.BatchResult, _ error) {
+	for limit := batchRecords; len(items) > 0; {
+		n := 0
+		for size := 0; n < min(len(items), limit) && size < maxRequestBytes; n++ {
+			size += len(items[n].Key) + len(items[n].Value)
+		}
+		results, err := s.request(ctx, items[:n], o)
+		e, responded := errors.AsType[*client.Error](err)
+		switch {
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case responded && e.Status == 413 && n > 1:
+			limit = n / 2 // batch_lines or a proxy allows less
+			continue
+		case responded && (e.Status < 502 || e.Status > 504):
+			return nil, err
+		}
+		all, items = append(all, results...), items[n:]
+	}
+	return all, nil
+}
+
+// request sends one batch. Its error is a *client.Error only if the whole batch was refused.
+func (s *sender) request(ctx context.Context, items []client.BatchItem, o client.BatchOptions) ([]client.BatchResult, error) {
+	if items[0].Op == client.BatchGet { // the client fails over by itself
+		return s.client.Batch(ctx, s.keyspace, items, o)
+	}
+	start, timeout := time.Now(), min(max(minWriteTimeout, s.timeout, 4*time.Duration(s.latency.Load())), maxWriteTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	results, err := s.client.Batch(ctx, s.keyspace, items, o)
+	switch {
+	case err == nil:
+		s.latency.Store(int64(time.Since(start)))
+	case errors.Is(err, context.DeadlineExceeded) && timeout < maxWriteTimeout:
+		s.timeout, err = 2*timeout, fmt.Errorf("%w: %w", errSlow, err)
+		results = slices.Repeat([]client.BatchResult{{Err: err}}, len(items))
+	}
+	return results, err
+}

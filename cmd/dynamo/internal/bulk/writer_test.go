@@ -1,0 +1,152 @@
+package bulk
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"dynamo/cmd/dynamo/internal/clustertest"
+	"dynamo/cmd/dynamo/internal/progress"
+)
+
+// holdWrite returns a function that sends r to the cluster, or nil if r is not a batch of writes.
+func holdWrite(c *clustertest.Cluster, r *http.Request) func() {
+	if r.Method != "POST" || r.URL.RawQuery != "" {
+		return nil
+	}
+	body, _ := io.ReadAll(r.Body)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	held := r.Clone(context.WithoutCancel(r.Context()))
+	held.Body = io.NopCloser(bytes.NewReader(body))
+	return func() { _, _ = c.RoundTrip(held) }
+}
+
+func TestRetriedBatchMakesNoSiblings(t *testing.T) {
+	const never = -1
+	for _, policy := range []string{"siblings", "lww", "sum"} {
+		withCluster(t, policy, func(t *testing.T, c *clustertest.Cluster) {
+			// The first attempt gets no answer, and reaches the cluster after this delay.
+			for n, delay := range []time.Duration{0, 10 * time.Millisecond, time.Second, 4 * time.Second, never} {
+				var wg sync.WaitGroup
+				var lost atomic.Bool
+				cl := c.Retrying(func(r *http.Request) (*http.Response, error) {
+					send := holdWrite(c, r)
+					switch {
+					case send == nil || lost.Swap(true):
+						return c.RoundTrip(r)
+					case delay == 0:
+						send()
+					case delay != never:
+						wg.Go(func() { time.Sleep(delay); send() })
+					}
+					return &http.Response{StatusCode: http.StatusGatewayTimeout, Body: http.NoBody}, nil
+				})
+				want := c.Dump("ks")
+				file := "key,n\n"
+				for i := range 4 * (n + 1) { // new and existing keys
+					file += fmt.Sprintf("k%d,%d\n", i, 10*n+i)
+					want[fmt.Sprint("k", i)] = fmt.Sprintf(`{"n":%d}`, 10*n+i)
+				}
+				if s := importText(t, cl, "ks", file); s.Counts != (Counts{Written: int64(len(want))}) {
+					t.Errorf("%s, delay %s: %s", policy, delay, s)
+				}
+				wg.Wait()
+				c.Expect("ks", want)
+			}
+		})
+	}
+}
+
+// A restore with --missing writes siblings. Its retry must complete them, remove their copies, and
+// keep what a client has written since.
+func TestRetriedBatchOfMissingKeys(t *testing.T) {
+	withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
+		var wg sync.WaitGroup
+		var lost atomic.Bool
+		w, err := NewWriter(t.Context(), c.Retrying(func(r *http.Request) (*http.Response, error) {
+			send := holdWrite(c, r)
+			if send == nil || lost.Swap(true) {
+				return c.RoundTrip(r)
+			}
+			c.Do("POST", "/v1/kv/ks", `{"op":"put","key":"half","value_base64":"YQ==","content_type":"text/plain"}`)
+			wg.Go(func() {
+				time.Sleep(time.Second)
+				send()
+				c.Set("ks", "changed", "by a client")
+			})
+			return nil, io.ErrUnexpectedEOF
+		}), "ks", progress.New(t.Output(), ""))
+		c.Must(err)
+		w.OnlyMissing = true
+		values := []Value{{Bytes: []byte("a"), ContentType: "text/plain"}, {Bytes: []byte("b"), ContentType: "text/plain"}}
+		c.Must(w.Write(t.Context(), []Record{{Key: "half", Values: values}, {Key: "changed", Values: values}}))
+		wg.Wait()
+		c.Expect("ks", map[string]string{"half": "a|b", "changed": "by a client"})
+	})
+}
+
+func TestImportAvoidsPausedEndpoint(t *testing.T) {
+	for _, policy := range []string{"siblings", "sum"} {
+		withCluster(t, policy, func(t *testing.T, c *clustertest.Cluster) {
+			for n, pausedFor := range []string{"all requests", "writes"} {
+				cl := c.Retrying(func(r *http.Request) (*http.Response, error) {
+					if r.URL.Host != "n1" && (pausedFor == "all requests" || holdWrite(c, r) != nil) {
+						<-r.Context().Done()
+						return nil, r.Context().Err()
+					}
+					return c.RoundTrip(r)
+				}, "n2")
+				file, want := "key,n\n", make(map[string]string)
+				for i := range 60 {
+					file += fmt.Sprintf("k%d,%d\n", i, n)
+					want[fmt.Sprint("k", i)] = fmt.Sprintf(`{"n":%d}`, n)
+				}
+				start := time.Now()
+				importText(t, cl, "ks", file)
+				if took := time.Since(start); took > 15*time.Second {
+					t.Errorf("%s: the import took %s with an endpoint that is paused for %s", policy, took, pausedFor)
+				}
+				c.Expect("ks", want)
+			}
+		})
+	}
+}
+
+func TestImportWaitsForSlowCluster(t *testing.T) {
+	withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
+		importText(t, c.Retrying(func(r *http.Request) (*http.Response, error) {
+			if holdWrite(c, r) != nil {
+				select {
+				case <-time.After(25 * time.Second):
+				case <-r.Context().Done():
+					return nil, r.Context().Err()
+				}
+			}
+			return c.RoundTrip(r)
+		}), "ks", "key,n\na,1")
+		c.Expect("ks", map[string]string{"a": `{"n":1}`})
+	})
+}
+
+func TestWriterGivesUp(t *testing.T) {
+	withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
+		w, err := NewWriter(t.Context(), c.Retrying(func(r *http.Request) (*http.Response, error) {
+			if holdWrite(c, r) != nil {
+				return &http.Response{StatusCode: http.StatusBadGateway, Body: http.NoBody}, nil
+			}
+			return c.RoundTrip(r)
+		}), "ks", progress.New(io.Discard, ""))
+		c.Must(err)
+		err = w.Write(t.Context(), []Record{{Key: "a", Values: []Value{{Bytes: []byte{}}}}})
+		if err == nil || !strings.Contains(err.Error(), "502") || w.Counts() != (Counts{}) {
+			t.Errorf("got %v and %s", err, w.Counts())
+		}
+	})
+}
