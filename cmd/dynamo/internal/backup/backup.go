@@ -14,7 +14,6 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/internal/retry"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
@@ -28,7 +27,7 @@ const (
 
 // Job holds the cluster client, the archive and the progress meter of a backup or restore.
 type Job struct {
-	Client  *retry.Client
+	Client  *client.Client
 	Archive *archive.Archive
 	Meter   *progress.Meter
 }
@@ -135,7 +134,7 @@ func (j Job) attemptBackup(ctx context.Context, o Options, mode archive.Mode) (S
 }
 
 func (j Job) catalog(ctx context.Context) (c schema.BackupCatalog, err error) {
-	err = j.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("backup")}, nil, &c)
+	err = j.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("backup")}, nil, &c)
 	if hasCode(err, problem.NotFound) || err == nil && c.Protocol != schema.BackupProtocol {
 		return c, errors.New("the endpoint does not support this version of backup and restore; use the same release for the nodes and the command")
 	}
@@ -143,7 +142,7 @@ func (j Job) catalog(ctx context.Context) (c schema.BackupCatalog, err error) {
 }
 
 func (j Job) clusterInfo(ctx context.Context) (info schema.ClusterInfo, err error) {
-	err = j.Client.JSON(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info)
+	err = j.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info)
 	return info, err
 }
 
@@ -247,5 +246,5 @@ func (j Job) recordCompletion(ctx context.Context, m *archive.Manifest) error {
 	if len(c.KeyspaceIDs) == 0 {
 		return nil
 	}
-	return j.Client.JSON(ctx, client.Request{Method: "POST", Path: client.Path("backup")}, c, nil)
+	return j.Client.JSONIdempotent(ctx, client.Request{Method: "POST", Path: client.Path("backup")}, c, nil)
 }

@@ -55,7 +55,7 @@ func (r *backupRun) copyModule(ctx context.Context, keyspace, sha string) error 
 	}
 	var module schema.BackupModule
 	req := client.Request{Method: "GET", Path: client.Path("backup", keyspace, "resolver"), Query: url.Values{"sha256": {sha}}}
-	if err := r.Client.JSON(ctx, req, nil, &module); err != nil {
+	if err := r.Client.JSONIdempotent(ctx, req, nil, &module); err != nil {
 		return err
 	}
 	r.modules[sha] = true

@@ -270,7 +270,8 @@ func (r *restoreRun) restoreID(k *source) string {
 
 func (r *restoreRun) step(ctx context.Context, k *source, req schema.RestoreRequest) (status schema.RestoreStatus, err error) {
 	req.ID = r.restoreID(k)
-	err = r.Client.JSON(ctx, client.Request{Method: "POST", Path: client.Path("restore", r.target(k))}, req, &status)
+	sequential := req.Step == schema.RestoreBegin || req.Step == schema.RestoreModule
+	err = r.Client.JSONIdempotent(ctx, client.Request{Method: "POST", Path: client.Path("restore", r.target(k)), Sequential: sequential}, req, &status)
 	if status.Warning != "" {
 		r.Meter.Warnf("%s", status.Warning)
 	}

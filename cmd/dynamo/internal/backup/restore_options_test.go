@@ -91,7 +91,7 @@ func TestRetriedBatchMakesNoSibling(t *testing.T) {
 		f.fill(20)
 		f.Set("ks", "k1", "a", "b")
 		f.backup()
-		for i, o := range []RestoreOptions{{}} {
+		for i, o := range []RestoreOptions{{}, {Missing: true}, {Replace: true}} {
 			// The cluster applies the first batches, but their responses are lost.
 			var batches atomic.Int32
 			f.intercept = func(r *http.Request) (*http.Response, error) {

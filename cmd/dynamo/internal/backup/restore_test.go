@@ -135,7 +135,7 @@ func TestResumedRestoreCompletesSiblings(t *testing.T) {
 			return f.RoundTrip(r)
 		}
 		_, err := f.job().Restore(ctx, RestoreOptions{Missing: true})
-		f.expectError(err, "EOF")
+		f.expectError(err, "keyspace ks")
 		f.restore(RestoreOptions{Missing: true})
 		f.Expect("ks", values{"k": "a|b"})
 	})
