@@ -229,6 +229,15 @@ func TestBackupAndPruneAfterFailedVerify(t *testing.T) {
 	}
 }
 
+func TestVerifyMarksDamagedManifestOfAncestor(t *testing.T) {
+	m := newMemory(t)
+	m.history()
+	m.files[pointFile(m.open().points[0].ID, manifestFile)][0] ^= 1
+	if m.verify(); m.add("ks", false).Parent != "" {
+		t.Error("the backup extended the damaged chain")
+	}
+}
+
 func TestDamageMarker(t *testing.T) {
 	m := newMemory(t)
 	first, second := m.add("ks", false), m.add("ks", false)

@@ -30,7 +30,7 @@ func (a *Archive) loadMarker(ctx context.Context, p *Point) error {
 
 // updateMarker creates or deletes the damage marker of a point that was just verified.
 func (a *Archive) updateMarker(ctx context.Context, p *Point) error {
-	if parent := a.byID[p.Manifest.Parent]; parent != nil && parent.Err != nil {
+	if m := p.Manifest; m != nil && a.byID[m.Parent] != nil && a.byID[m.Parent].Err != nil {
 		return nil // p inherits the error, and its own files were not checked
 	}
 	name := pointFile(p.ID, markerFile)

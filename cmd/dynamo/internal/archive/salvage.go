@@ -13,7 +13,7 @@ import (
 func (a *Archive) Salvage(ctx context.Context, p *Point) (*Snapshot, error) {
 	switch {
 	case !p.Finished && !p.Final:
-		return nil, fmt.Errorf("restore point %s is unfinished", p.ID)
+		return nil, errors.New("the backup run is unfinished")
 	case p.Manifest == nil:
 		return nil, p.Err
 	}

@@ -30,9 +30,16 @@ func (a *Archive) Verify(ctx context.Context, meter *progress.Meter) error {
 
 // verifyPoints checks the points that have no entry in results, and adds one for each.
 func (a *Archive) verifyPoints(ctx context.Context, results map[string]error, meter *progress.Meter) error {
+	record := func(p *Point) {
+		if err := a.updateMarker(ctx, p); err != nil {
+			meter.Warnf("failed to record the result for point %s: %v; take the next backup with --full, and do not prune before that", p.ID, err)
+		}
+	}
 	for _, p := range a.points {
 		if p.marked {
 			p.Err, p.marked = nil, false
+		} else if p.Finished && p.Err != nil {
+			record(p) // a backup would read the copy of a damaged manifest, and not notice
 		}
 	}
 	points := slices.DeleteFunc(a.Points(), func(p *Point) bool { return !p.Finished || p.Err != nil })
@@ -56,9 +63,7 @@ func (a *Archive) verifyPoints(ctx context.Context, results map[string]error, me
 			return err
 		}
 		results[p.ID] = p.Err
-		if err := a.updateMarker(ctx, p); err != nil {
-			meter.Warnf("failed to record the result for point %s: %v; take the next backup with --full, and do not prune before that", p.ID, err)
-		}
+		record(p)
 	}
 	return nil
 }

@@ -88,6 +88,18 @@ func TestRestoreWithDamagedResolver(t *testing.T) {
 	})
 }
 
+func TestRestoreWithoutLastManifest(t *testing.T) {
+	withFixture(t, "siblings", func(t *testing.T, f *fixture) {
+		f.backup()
+		f.Set("ks", "k", "1")
+		last := f.backup().Manifest.ID
+		f.Must(f.storage.Delete(t.Context(), "points/"+last+"/manifest"))
+		f.expectPoint("", values{})
+		f.expectLog(last + " has no manifest")
+		f.expectPoint(last, values{"k": "1"})
+	})
+}
+
 func TestBackupFindsDamagedIndex(t *testing.T) {
 	withFixture(t, "siblings", func(t *testing.T, f *fixture) {
 		f.fill(20)

@@ -124,6 +124,11 @@ func (r *restoreRun) warnAbout(point *archive.Point) {
 	if r.opts.At != point.ID && len(r.Archive.Clusters()) > 1 {
 		r.Meter.Warnf("the location has backups of several clusters; restore point %s is of cluster %s and has %d keys", point.ID, point.Cluster, point.Manifest.Keys())
 	}
+	for _, p := range r.Archive.Points() {
+		if r.opts.At == "" && p.ID > point.ID && p.Final && !p.Finished {
+			r.Meter.Warnf("the later point %s has no manifest, but can be restored with --at", p.ID)
+		}
+	}
 	if len(r.opts.Keyspaces) > 0 || r.opts.At != "" {
 		return
 	}
