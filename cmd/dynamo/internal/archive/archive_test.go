@@ -386,6 +386,10 @@ func FuzzDecode(f *testing.F) {
 	const id = "20270101T000000.000Z-00000000"
 	f.Add([]byte(`{"id":"` + id + `","partitions":1,"packs":[{"contents":{"file":"points/` + id + `/0.pack","size":4}}]}`))
 	f.Add(appendEntry(nil, []byte("k"), object("v")))
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
+	if err != nil {
+		f.Fatal(err)
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if entries, err := decodeEntries(b); err == nil {
 			var again []byte
@@ -399,8 +403,6 @@ func FuzzDecode(f *testing.F) {
 		m := newMemory(t)
 		m.files[pointFile(id, manifestFile)] = fmt.Appendln(slices.Clip(b), checksumPrefix+checksum(b))
 		m.files[pointFile(id, "0.pack")] = make([]byte, footerBytes+4)
-		encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
-		m.must(err)
 		summary := encoder.EncodeAll(b, nil)
 		sum := sha256.Sum256(summary)
 		m.files[pointFile(id, summaryFile)] = append(summary, sum[:]...)
