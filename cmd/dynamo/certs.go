@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,9 +21,9 @@ const maxCertificateDays = 3650
 
 // certsFlags are the flags of "dynamo certs".
 type certsFlags struct {
-	file         string
-	nodes, hosts []string
-	days         int
+	file                      string
+	nodes, hosts, removeHosts []string
+	days                      int
 }
 
 func newCerts() *cobra.Command {
@@ -32,7 +33,8 @@ func newCerts() *cobra.Command {
 		Short: "Create a CA and TLS certificates for the nodes of a cluster file",
 		Long: `Writes ca.pem and ca-key.pem to DIR, unless they exist, and a new ID.pem and ID-key.pem for
 each node. A certificate names the node's ID, the hosts of its addresses and localhost. Run the
-command again to renew certificates; nodes load changed files without a restart.
+command again to renew certificates; they keep their names, owner and permissions. Nodes load
+changed files without a restart.
 
   dynamo certs -f cluster.yaml certs
   dynamo certs -f cluster.yaml certs --node n4 --host db.example.com`,
@@ -47,6 +49,7 @@ command again to renew certificates; nodes load changed files without a restart.
 	c.Flags().StringVarP(&f.file, "file", "f", "", "cluster file")
 	c.Flags().StringArrayVar(&f.nodes, "node", nil, "issue a certificate only for this node, repeatable")
 	c.Flags().StringArrayVar(&f.hosts, "host", nil, "additional DNS name or IP address, such as that of a load balancer, repeatable")
+	c.Flags().StringArrayVar(&f.removeHosts, "remove-host", nil, "DNS name or IP address of the previous certificates to leave out, repeatable")
 	c.Flags().IntVar(&f.days, "days", 365, "lifetime of the node certificates")
 	return c
 }
@@ -76,6 +79,10 @@ func (f *certsFlags) run(out io.Writer, dir string) error {
 	if err != nil {
 		return err
 	}
+	kept, err := f.keptHosts(requests)
+	if err != nil {
+		return err
+	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -89,14 +96,48 @@ func (f *certsFlags) run(out io.Writer, dir string) error {
 	}
 	fmt.Fprintf(out, "%s: %s CA, expires %s\n", paths.CA, origin, ca.Cert.NotAfter.Format(time.DateOnly))
 	for _, r := range requests {
+		r.Hosts = append(r.Hosts, kept[r.Node]...)
 		cert, err := ca.Issue(r, time.Now())
 		if err != nil {
 			return fmt.Errorf("node %s: %w", r.Node, err)
 		}
 		fmt.Fprintf(out, "%s: node %s, expires %s\n", r.Cert, r.Node, cert.NotAfter.Format(time.DateOnly))
+		if len(kept[r.Node]) > 0 {
+			fmt.Fprintf(out, "   keeps %s\n", strings.Join(kept[r.Node], ", "))
+		}
 	}
 	fmt.Fprintf(out, "\nEach node needs ca.pem and its own ID.pem and ID-key.pem. Keep %s off the nodes.\n", caKey)
 	return nil
+}
+
+// keptHosts returns, by node, the names of its previous certificate that the request lacks, except for
+// those of --remove-host.
+func (f *certsFlags) keptHosts(requests []certs.Request) (map[string][]string, error) {
+	contains := func(hosts []string, host string) bool {
+		return slices.ContainsFunc(hosts, func(h string) bool { return certs.CanonicalHost(h) == certs.CanonicalHost(host) })
+	}
+	kept, removed := make(map[string][]string), []string(nil)
+	for _, r := range requests {
+		previous, err := certs.ReadHosts(r.Cert)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("node %s: cannot read the names to keep: %w; delete the file and pass them with --host", r.Node, err)
+		}
+		for _, host := range previous {
+			switch {
+			case contains(r.Hosts, host) || contains([]string{r.Node}, host):
+			case contains(f.removeHosts, host):
+				removed = append(removed, host)
+			default:
+				kept[r.Node] = append(kept[r.Node], host)
+			}
+		}
+	}
+	for _, host := range f.removeHosts {
+		if !contains(removed, host) {
+			return nil, fmt.Errorf("--remove-host: no certificate has %q as an additional name", host)
+		}
+	}
+	return kept, nil
 }
 
 func (f *certsFlags) requests(cfg *config.Cluster, paths config.TLS, caKey string) ([]certs.Request, error) {

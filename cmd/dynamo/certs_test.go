@@ -3,8 +3,11 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"dynamo/node/certs"
 )
 
 func TestCerts(t *testing.T) {
@@ -34,5 +37,39 @@ func TestCerts(t *testing.T) {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode() != 0o600 {
 			t.Errorf("%s: %v, %v, want mode 0600", name, info, err)
 		}
+	}
+}
+
+func issueCerts(t *testing.T, dir string, flags ...string) string {
+	t.Helper()
+	code, out, errs := cli(t, append([]string{"certs", "-f", "../../configs/local.yaml", dir}, flags...)...)
+	if code != 0 {
+		t.Fatalf("%v: exit %d: %s", flags, code, errs)
+	}
+	return out
+}
+
+func TestCertsRenewalKeepsNames(t *testing.T) {
+	dir := t.TempDir()
+	for _, tc := range []struct{ flags, want, printed string }{
+		{"--host db.example.com --host 2001:DB8:0::1 --host *.example.org", "*.example.org 127.0.0.1 2001:db8::1 ::1 db.example.com localhost n1", ""},
+		{"", "*.example.org 127.0.0.1 2001:db8::1 ::1 db.example.com localhost n1", "keeps db.example.com, *.example.org, 2001:db8::1\n"},
+		{"--host DB.example.com. --remove-host 2001:db8::0:1 --remove-host *.EXAMPLE.org", "127.0.0.1 ::1 db.example.com localhost n1", ""},
+	} {
+		out := issueCerts(t, dir, strings.Fields(tc.flags)...)
+		hosts, err := certs.ReadHosts(filepath.Join(dir, "n1.pem"))
+		if slices.Sort(hosts); strings.Join(hosts, " ") != tc.want || !strings.Contains(out, tc.printed) {
+			t.Errorf("%q: got %q, %v, want %s\n%s", tc.flags, hosts, err, tc.want, out)
+		}
+	}
+	args := []string{"certs", "-f", "../../configs/local.yaml", dir}
+	if code, _, errs := cli(t, append(args, "--remove-host", "typo.example.com")...); code != 1 || !strings.Contains(errs, "no certificate has") {
+		t.Errorf("removal of an unknown name: exit %d: %s", code, errs)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "n2.pem"), []byte("damaged"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if code, _, errs := cli(t, args...); code != 1 || !strings.Contains(errs, "delete the file") {
+		t.Errorf("renewal of a damaged certificate: exit %d: %s", code, errs)
 	}
 }

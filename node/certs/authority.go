@@ -16,6 +16,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"dynamo/internal/fileowner"
 )
 
 const (
@@ -99,7 +101,8 @@ type Request struct {
 	Cert, Key string
 }
 
-// Issue creates a private key and a certificate, and replaces each of their files atomically.
+// Issue creates a private key and a certificate, and replaces each of their files atomically. The
+// files keep their owner and permissions.
 func (a *Authority) Issue(r Request, now time.Time) (*x509.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -140,21 +143,56 @@ func (a *Authority) signAndWrite(template *x509.Certificate, key crypto.Signer, 
 	if err != nil {
 		return nil, err
 	}
-	if err := replaceFile(keyPath, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600); err != nil {
+	// Write both files before replacing either, so that a failure leaves a matching pair.
+	newKey, err := writeReplacement(keyPath, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600)
+	if err != nil {
 		return nil, err
 	}
-	return cert, replaceFile(certPath, encodeCertificates(cert), 0o644)
+	defer os.Remove(newKey)
+	newCert, err := writeReplacement(certPath, encodeCertificates(cert), 0o644)
+	if err != nil {
+		return nil, err
+	}
+	defer os.Remove(newCert)
+	if err := os.Rename(newKey, keyPath); err != nil {
+		return nil, err
+	}
+	return cert, os.Rename(newCert, certPath)
 }
 
-func replaceFile(path string, data []byte, mode fs.FileMode) error {
+// writeReplacement writes a temporary file beside path, and returns its name. It has the owner and the
+// permissions of the file at path, or else mode.
+func writeReplacement(path string, data []byte, mode fs.FileMode) (string, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), ".tmp-")
 	if err != nil {
-		return err
+		return "", err
 	}
-	defer os.Remove(f.Name())
 	_, err = f.Write(data)
-	if err := errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+	if err := errors.Join(err, f.Chmod(mode), fileowner.Inherit(f, path), f.Sync(), f.Close()); err != nil {
+		return "", errors.Join(fmt.Errorf("write %s: %w", path, err), os.Remove(f.Name()))
 	}
-	return os.Rename(f.Name(), path)
+	return f.Name(), nil
+}
+
+// CanonicalHost returns the spelling of a DNS name or an IP address that ReadHosts uses.
+func CanonicalHost(host string) string {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return ip.Unmap().WithZone("").String()
+	}
+	return strings.ToLower(strings.TrimSuffix(host, "."))
+}
+
+// ReadHosts returns the DNS names and IP addresses of the first certificate in a file.
+func ReadHosts(path string) (hosts []string, _ error) {
+	chain, err := readCertificates(path)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range chain[0].DNSNames {
+		hosts = append(hosts, CanonicalHost(name))
+	}
+	for _, ip := range chain[0].IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return hosts, nil
 }
