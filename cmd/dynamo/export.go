@@ -71,3 +71,14 @@ request, with one line for each unmerged sibling.
 	f.BoolVar(&resume, "resume", false, "continue FILE.partial, which an interrupted export has left")
 	return c
 }
+
+// fileFormat returns the value of --format, or else the format that the file name suggests.
+func fileFormat(flag, name string) (string, error) {
+	if flag == "" {
+		return bulk.FormatOf(name), nil
+	}
+	if format := bulk.FormatOf("." + flag); format != "" {
+		return format, nil
+	}
+	return "", usageError{fmt.Errorf("--format must be ndjson, json or csv, not %q", flag)}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,17 +43,6 @@ func explainInterrupt(ctx context.Context, err error) error {
 	return err
 }
 
-// fileFormat returns the value of --format, or else the format that the file name suggests.
-func fileFormat(flag, name string) (string, error) {
-	if flag == "" {
-		return bulk.FormatOf(name), nil
-	}
-	if format := bulk.FormatOf("." + flag); format != "" {
-		return format, nil
-	}
-	return "", usageError{fmt.Errorf("--format must be ndjson, json or csv, not %q", flag)}
-}
-
 type importCommand struct {
 	retryingRemote
 	source                       bulk.SourceOptions
@@ -64,24 +54,28 @@ func newImport() *cobra.Command {
 	var cmd importCommand
 	c := &cobra.Command{
 		Use:   "import KEYSPACE FILE",
-		Short: "Load NDJSON, CSV or a JSON array into a keyspace; - is standard input",
+		Short: "Load JSON, CSV or the export of another store into a keyspace; - is standard input",
 		Long: `With --key, each row or object is stored as a JSON object. Without it, the file must be
-an export. Format, gzip, encoding, delimiter and header are detected.
+an export. Format, gzip, encoding, delimiter and header are detected, also in the output
+of psql, pg_dump, sqlite3, cqlsh, mongoexport and DynamoDB.
 
 Imported values replace the current ones. Keys that already have their value are not
 written again, so an interrupted import is resumed by running it again.
 
   dynamo import products products.csv --key sku --dry-run
   dynamo import orders lines.csv.gz --key invoice --key sku
+  dynamo import users users.json --key account.id
+  psql -c 'COPY users TO STDOUT' | dynamo import users - --columns id,name --key id
   dynamo export carts | dynamo import carts-copy -`,
 		Args: usageArgs(cobra.ExactArgs(2)),
 		RunE: func(c *cobra.Command, args []string) error { return cmd.run(c, args[0], args[1]) },
 	}
 	cmd.register(c)
 	f := c.Flags()
-	f.StringArrayVar(&cmd.source.Keys, "key", nil, "column or field that holds the key; repeat it to join several with /")
+	f.StringArrayVar(&cmd.source.Keys, "key", nil, "column or field that holds the key, or a path such as a.b; repeat it to join several with /")
 	f.StringVar(&cmd.source.Prefix, "prefix", "", "import only keys with this prefix")
-	f.StringVar(&cmd.source.Format, "format", "", "ndjson, json or csv (default: detected)")
+	f.StringVar(&cmd.source.Format, "format", "", strings.Join(bulk.ImportFormats(), ", ")+" (default: detected)")
+	f.StringSliceVar(&cmd.source.Columns, "columns", nil, "names of the columns of a file without a header, separated by commas")
 	f.StringVar(&cmd.encoding, "encoding", "", "text encoding, such as windows-1250 (default: detected)")
 	f.StringVar(&cmd.delimiter, "delimiter", "", "CSV field separator: one character, or tab (default: detected)")
 	f.IntVar(&cmd.source.HeaderLine, "header-line", 0, "line of the CSV header, counted from 1 (default: detected)")
@@ -93,8 +87,15 @@ written again, so an interrupted import is resumed by running it again.
 }
 
 func (cmd *importCommand) parseFlags(file string) (err error) {
-	if cmd.source.Format, err = fileFormat(cmd.source.Format, file); err != nil {
-		return err
+	o := &cmd.source
+	o.Name, o.Format = file, cmp.Or(bulk.FormatOf("."+o.Format), strings.ToLower(o.Format))
+	if o.Format != "" && !slices.Contains(bulk.ImportFormats(), o.Format) {
+		return fmt.Errorf("--format must be one of %s, not %q", strings.Join(bulk.ImportFormats(), ", "), o.Format)
+	}
+	for i, name := range o.Columns {
+		if o.Columns[i] = strings.TrimSpace(name); o.Columns[i] == "" || slices.Contains(o.Columns[:i], o.Columns[i]) {
+			return fmt.Errorf("--columns must have distinct, non-empty names, but name %d is %q", i+1, name)
+		}
 	}
 	switch d := []rune(cmd.delimiter); {
 	case strings.EqualFold(cmd.delimiter, "tab") || cmd.delimiter == `\t`:

@@ -28,12 +28,21 @@ var (
 	ErrAmbiguousHeader = errors.New("ambiguous header")
 	// ErrFieldCount reports a row that does not fit the header. Reading can continue after it.
 	ErrFieldCount = errors.New("wrong number of fields")
+	// ErrQuote matches errors that may be fixed by reading the file in another dialect.
+	ErrQuote = errors.New("misplaced quote")
 )
+
+type quoteError struct{ error }
+
+func (quoteError) Is(target error) bool { return target == ErrQuote }
 
 // Cell is one field of a row.
 type Cell struct {
-	Text   string
+	Text string
+	// Quoted is true if white space around Text is part of the value.
 	Quoted bool
+	// Null is true for a database's null. Text is then empty.
+	Null bool
 }
 
 // Trimmed returns the text without surrounding white space, unless it was quoted.
@@ -61,64 +70,125 @@ type Table struct {
 	// Required has the indexes of the columns that were passed to NewTable.
 	Required []int
 
-	in *Reader
+	in      *Reader
+	dialect Dialect
 	// foldedHeader holds the column names in sorted order, normalized by fold.
 	foldedHeader []string
 	// padded is true if the header has spaces around its delimiters, so all cells are trimmed.
 	padded bool
-	buf    []byte
+	// quotedHeader is true if the header has a name in quotes.
+	quotedHeader   bool
+	quotesMarkData bool
+	// headerless is true if the names are not from the file, so that only its first row can be a header.
+	headerless bool
+	// displayed is true for a table that psql or cqlsh has printed, and nullText is its word for null.
+	displayed bool
+	nullText  string
+	// headerLine is 0 without a header. rows counts the rows that Next has read.
+	headerLine, rows int
+	buf              []byte
 }
 
-// Layout describes a CSV file. Fields that are zero are detected.
+// Layout describes a table. Delimiter and HeaderLine are detected if they are zero.
 type Layout struct {
 	Delimiter  rune
 	HeaderLine int
+	// Columns names the columns of a file without a header. With HeaderLine, they replace its names.
+	Columns []string
+	// Dialect is CSV by default. DetectDialect finds it.
+	Dialect Dialect
+	// QuotesMarkData means that a row whose first cell is quoted is never a repetition of the header.
+	QuotesMarkData bool
 }
 
-// NewTable reads up to the header, which must have all required columns.
+// NewTable reads up to the first row. The table must have all required columns.
 func NewTable(in *Reader, layout Layout, required ...string) (*Table, error) {
-	delimiters := ",;\t|"
-	if layout.Delimiter != 0 {
-		delimiters = string(layout.Delimiter)
-	}
+	t := &Table{in: in, dialect: layout.Dialect, quotesMarkData: layout.QuotesMarkData}
 	sample := in.Sample()
-	header, err := findHeader(sample, delimiters, layout.HeaderLine, required)
-	if err != nil {
-		for range sample[:len(sample)/2] { // a wrong encoding is the more likely cause
-			if _, readErr := in.Next(); readErr != nil && readErr != io.EOF {
-				return nil, readErr
-			}
-		}
-		return nil, err
+	var err error
+	if m := copyCommand().FindStringSubmatchIndex(sample); m != nil && strings.HasPrefix(sample, "--") {
+		t.Delimiter, t.dialect, t.headerless = '\t', Postgres, true
+		t.Header, err = names(firstRow(sample[m[2]:m[3]], ',')), in.skip(sample[:m[1]])
+	} else if len(layout.Columns) > 0 {
+		err = t.skipToRows(sample, layout)
+	} else {
+		err = t.readHeader(sample, layout, required)
 	}
-	for range sample[:header.offset] {
-		if _, err := in.Next(); err != nil {
-			return nil, err
-		}
-	}
-	if title := strings.Trim(sample[:header.offset], " \r\n"+delimiters); title != "" {
-		in.warn("the header is on line %d; skipping the text above it: %.60q", in.next.Line, title)
-	}
-	t := &Table{Delimiter: header.delimiter, in: in}
-	row, err := t.readRow()
 	if err != nil {
 		return nil, err
 	}
-	t.Header, t.foldedHeader = names(row.Cells), foldedNames(row.Cells)
-	for i, name := range t.Header {
-		if first := slices.Index(t.Header, name); name != "" && first < i {
-			return nil, Position{row.Line, i + 1}.Errorf("column %d is also named %.60q", first+1, name)
-		}
-		t.padded = t.padded || row.Cells[i].Trimmed() != row.Cells[i].Text
+	for _, name := range t.Header {
+		t.foldedHeader = append(t.foldedHeader, fold(name))
 	}
+	slices.Sort(t.foldedHeader)
 	for _, name := range required {
 		i, err := FindName(t.Header, name)
 		if err != nil {
-			return nil, Position{Line: row.Line}.Errorf("%w", err)
+			return nil, Position{Line: max(t.headerLine, 1)}.Errorf("%w", err)
 		}
 		t.Required = append(t.Required, i)
 	}
 	return t, nil
+}
+
+func (l Layout) delimiters() string {
+	switch {
+	case l.Delimiter != 0:
+		return string(l.Delimiter)
+	case len(l.Columns) > 0:
+		return "\t,;|" // by preference: a tab is rarely part of a cell
+	}
+	return ",;\t|"
+}
+
+// skipToRows prepares a table whose names are layout.Columns.
+func (t *Table) skipToRows(sample string, layout Layout) (err error) {
+	offset := 0
+	for line := 0; line < layout.HeaderLine && offset < len(sample); line++ {
+		offset = nextLine(sample, offset)
+	}
+	t.Header, t.headerless = layout.Columns, true
+	if t.Delimiter, err = findDelimiter(sample[offset:], layout); err != nil {
+		return err
+	}
+	return t.in.skip(sample[:offset])
+}
+
+func (t *Table) readHeader(sample string, layout Layout, required []string) error {
+	header, err := findHeader(sample, layout.delimiters(), layout.HeaderLine, required, t.in.warn)
+	if err != nil {
+		if readErr := t.in.skip(sample[:len(sample)/2]); readErr != nil && readErr != io.EOF {
+			return readErr // a wrong encoding is the more likely cause
+		}
+		return err
+	}
+	if err := t.in.skip(sample[:header.offset]); err != nil {
+		return err
+	}
+	if title := strings.Trim(sample[:header.offset], " \r\n"+layout.delimiters()); title != "" {
+		t.in.warn("the header is on line %d; skipping the text above it: %.60q", t.in.next.Line, title)
+	}
+	t.Delimiter = header.delimiter
+	below := nextLine(sample, header.offset)
+	if t.Delimiter == '|' && isRule(strings.TrimSpace(sample[below:nextLine(sample, below)])) {
+		t.in.warn("this table is formatted for display, which can round numbers and split cells; COPY writes the exact values")
+		if t.displayed, t.dialect = true, Plain; header.line > 1 { // only cqlsh starts with an empty line
+			t.nullText = "null"
+		}
+	}
+	row, err := t.readRow()
+	if err != nil {
+		return err
+	}
+	t.Header, t.headerLine = names(row.Cells), row.Line
+	for i, name := range t.Header {
+		if first := slices.Index(t.Header, name); name != "" && first < i {
+			return Position{row.Line, i + 1}.Errorf("column %d is also named %.60q", first+1, name)
+		}
+		t.padded = t.padded || row.Cells[i].Trimmed() != row.Cells[i].Text
+		t.quotedHeader = t.quotedHeader || row.Cells[i].Quoted
+	}
+	return nil
 }
 
 func names(cells []Cell) []string {
@@ -157,6 +227,9 @@ func FindName(all []string, name string) (int, error) {
 	return -1, fmt.Errorf("there is no field %q in %.200q", name, strings.Join(all, ", "))
 }
 
+// SameName reports whether two names differ only in letter case, spaces, hyphens and underscores.
+func SameName(a, b string) bool { return fold(a) == fold(b) }
+
 func fold(name string) string {
 	return strings.Map(func(c rune) rune {
 		if unicode.IsSpace(c) || c == '_' || c == '-' {
@@ -169,41 +242,89 @@ func fold(name string) string {
 // Next returns the next row, or io.EOF. It skips empty rows and repetitions of the header.
 func (t *Table) Next() (Row, error) {
 	for {
-		row, err := t.readRow()
+		row, err := t.nextRaw()
 		if err != nil {
 			return Row{}, err
 		}
-		if !slices.ContainsFunc(row.Cells, Cell.filled) {
-			continue
-		}
-		width := len(t.Header)
-		for len(row.Cells) < width && t.Header[len(row.Cells)] == "" {
-			row.Cells = append(row.Cells, Cell{})
-		}
-		if n := len(row.Cells); n < width || slices.ContainsFunc(row.Cells[width:], Cell.filled) {
-			return Row{}, Position{row.Line, min(n, width) + 1}.Errorf("%w: the row has %d, the header %d", ErrFieldCount, n, width)
-		}
-		row.Cells = row.Cells[:width]
-		if width > 1 && t.isHeader(row) {
+		if t.rows++; t.isHeader(row) {
 			for i, name := range names(row.Cells) {
-				if fold(name) != fold(t.Header[i]) {
+				if !SameName(name, t.Header[i]) {
 					return Row{}, Position{row.Line, i + 1}.Errorf("the header is repeated in another order; split the file at this line")
 				}
 			}
 			t.in.warn("line %d repeats the header; skipping it", row.Line)
 			continue
 		}
-		if t.padded {
-			for i, c := range row.Cells {
-				row.Cells[i].Text = c.Trimmed()
+		for i, c := range row.Cells {
+			if t.padded {
+				c.Text = c.Trimmed()
+			}
+			if t.nullText != "" && c.Text == t.nullText {
+				c = Cell{Null: true}
+			}
+			if row.Cells[i], err = t.dialect.decode(c); err != nil {
+				return Row{}, Position{row.Line, i + 1}.Errorf("%w", err)
 			}
 		}
 		return row, nil
 	}
 }
 
+// nextRaw returns the next row that is not empty, with its escapes. It also returns a row that does not fit
+// the header, with ErrFieldCount.
+func (t *Table) nextRaw() (Row, error) {
+	for {
+		row, err := t.readRow()
+		if err != nil {
+			return Row{}, err
+		}
+		width, first := len(t.Header), row.Cells[0].Text
+		switch {
+		case len(row.Cells) == 1 && first == endOfData && t.dialect == Postgres:
+			return Row{}, t.skipRestOfDump()
+		case len(row.Cells) == 1 && width > 1 && (isRowCount(first) || t.displayed && isRule(first)):
+			continue
+		case !slices.ContainsFunc(row.Cells, Cell.filled) && !t.hasBlankKey(row):
+			continue
+		}
+		for len(row.Cells) < width && t.Header[len(row.Cells)] == "" {
+			row.Cells = append(row.Cells, Cell{})
+		}
+		if n := len(row.Cells); n < width || slices.ContainsFunc(row.Cells[width:], Cell.filled) {
+			return row, Position{row.Line, min(n, width) + 1}.Errorf("%w: the row has %d, the header %d", ErrFieldCount, n, width)
+		}
+		row.Cells = row.Cells[:width]
+		return row, nil
+	}
+}
+
+// hasBlankKey reports whether a required cell consists of white space in quotes.
+func (t *Table) hasBlankKey(row Row) bool {
+	return slices.ContainsFunc(t.Required, func(i int) bool { return i < len(row.Cells) && row.Cells[i].Trimmed() != "" })
+}
+
+// skipRestOfDump returns io.EOF, or an error if the rows of another table follow.
+func (t *Table) skipRestOfDump() error {
+	t.dialect = Plain // the rest is SQL
+	for command := copyCommand(); ; {
+		row, err := t.readRow()
+		if err != nil {
+			return err
+		}
+		if command.MatchString(row.Cells[0].Text) {
+			return Position{Line: row.Line}.Errorf("the dump has a second table; dump one at a time with pg_dump --table")
+		}
+	}
+}
+
 // isHeader reports whether row consists of the column names, in any order and letter case.
 func (t *Table) isHeader(row Row) bool {
+	switch {
+	case t.headerless && t.rows > 1, !t.headerless && len(t.Header) == 1:
+		return false
+	case t.quotesMarkData && row.Cells[0].Quoted:
+		return false
+	}
 	// The first cell rules out most rows cheaply.
 	_, found := slices.BinarySearch(t.foldedHeader, foldedNames(row.Cells[:1])[0])
 	return found && slices.Equal(foldedNames(row.Cells), t.foldedHeader)
@@ -225,30 +346,41 @@ func (t *Table) readRow() (Row, error) {
 	return Row{}, Position{Line: row.Line}.Errorf("the row has more than %d columns", MaxColumns)
 }
 
-// readCell returns a cell and the character after it. The last cell of the file comes with io.EOF.
+// readCell returns a cell with its escapes, and the character after it.
+// The last cell of the file comes with io.EOF.
 func (t *Table) readCell(at Position, room int) (cell Cell, end rune, err error) {
 	t.buf = t.buf[:0]
-	blank, inQuotes, previous := true, false, rune(0)
+	blank, inQuotes, escaped, previous := t.dialect.hasQuotes(), false, false, rune(0)
 	for len(t.buf) <= room {
 		c, err := t.in.Next()
 		switch {
 		case err == io.EOF && inQuotes:
-			return Cell{}, 0, at.Errorf("the quote is never closed")
+			return Cell{}, 0, quoteError{at.Errorf("the quote is never closed")}
+		case err == nil && escaped:
+			t.buf = utf8.AppendRune(t.buf, c)
 		case err != nil, !inQuotes && (c == t.Delimiter || c == '\n' || c == '\r'):
 			cell.Text = string(t.buf)
 			return cell, c, err
 		case c == '"' && inQuotes:
 			inQuotes = false
-		case c == '"' && cell.Quoted && previous == '"':
+		case c == '"' && cell.Quoted && previous == '"' && t.dialect == CSV:
 			inQuotes, t.buf = true, append(t.buf, '"')
 		case c == '"' && blank:
 			inQuotes, cell.Quoted, t.buf = true, true, t.buf[:0]
 		case inQuotes || !cell.Quoted:
 			t.buf = utf8.AppendRune(t.buf, c)
 		case c != ' ' && c != '\t':
-			return Cell{}, 0, at.Errorf(`text follows the closing quote; write a quote inside quotes as ""`)
+			return Cell{}, 0, quoteError{at.Errorf(`text follows the closing quote; write a quote inside quotes as ""`)}
 		}
+		escaped = !escaped && c == '\\' && t.dialect.hasEscapes()
 		blank, previous = blank && (c == ' ' || c == '\ufeff'), c
 	}
-	return Cell{}, 0, at.Errorf("the row is longer than %d MiB; a closing quote may be missing", MaxRecordBytes>>20)
+	return Cell{}, 0, errTooLong(at, inQuotes)
+}
+
+func errTooLong(at Position, inQuotes bool) error {
+	if inQuotes {
+		return quoteError{at.Errorf("the row is longer than %d MiB; a closing quote may be missing", MaxRecordBytes>>20)}
+	}
+	return at.Errorf("the row is longer than %d MiB", MaxRecordBytes>>20)
 }

@@ -1,6 +1,6 @@
-// Package textfile reads text and CSV files as editors and spreadsheets save them. It detects
-// compression, encoding, delimiter and header. It reports each assumption that could be wrong, and
-// rejects ambiguous input with its line and column.
+// Package textfile reads text and CSV files as editors, spreadsheets and databases save them. It
+// detects compression, encoding, delimiter, header and dialect. It reports each assumption that could be
+// wrong, and rejects ambiguous input with its line and column.
 //
 // It is not an internal package only because examples/cart-merge imports it. It is not a supported
 // API.
@@ -186,6 +186,28 @@ func looksWestern(text []byte) bool {
 func (r *Reader) Sample() string {
 	r.detectCodePage()
 	return string(r.peek(sampleBytes))
+}
+
+// skipTo reports whether the rest of the text has one of the ASCII characters in chars. It is much
+// faster than Next, and leaves the Reader unusable.
+func (r *Reader) skipTo(chars string) bool {
+	for {
+		b := r.peek(sampleBytes)
+		if found := bytes.ContainsAny(b, chars); found || len(b) < sampleBytes {
+			return found
+		}
+		_, _ = r.in.Discard(len(b)) // the bytes are buffered
+	}
+}
+
+// skip consumes text, which must be the beginning of a sample.
+func (r *Reader) skip(text string) error {
+	for range text {
+		if _, err := r.Next(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Position returns the position of the next character.

@@ -1,15 +1,20 @@
 package bulk
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pgregory.net/rapid"
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/clustertest"
@@ -211,6 +216,80 @@ func TestExportResumesOnlyTheSameSource(t *testing.T) {
 		c.Must(resume("ks", "b"))
 		if left, _ := filepath.Glob(name + ".*"); len(left) > 0 {
 			t.Errorf("the export left %q", left)
+		}
+	})
+}
+
+func TestFailedExportKeepsPreviousFile(t *testing.T) {
+	withCluster(t, "lww", func(t *testing.T, c *clustertest.Cluster) {
+		c.Set("ks", "a", "1")
+		dir := t.TempDir()
+		file := filepath.Join(dir, "nightly", "dump")
+		c.Must(os.MkdirAll(filepath.Join(dir, "nightly", "sub"), 0o700))
+		for link, target := range map[string]string{"link": "nightly/dump", "chain": filepath.Join(dir, "link"), "dir": "nightly/sub", "nightly/sub/up": "../dump"} {
+			c.Must(os.Symlink(target, filepath.Join(dir, link)))
+		}
+		for _, name := range []string{"nightly/dump", "link", "chain", "dir/up"} {
+			c.Must(os.RemoveAll(file))
+			c.Must(exporter(c, "").ExportFile(t.Context(), filepath.Join(dir, name), false))
+			c.Must(os.WriteFile(file, []byte("previous"), 0))
+			c.Must(os.Chmod(file, 0o640))
+			e := exporter(c, "")
+			e.Keyspace = "unknown"
+			err := e.ExportFile(t.Context(), filepath.Join(dir, name), false)
+			if got, _ := os.ReadFile(file); err == nil || string(got) != "previous" {
+				t.Errorf("%s: the export returned %v and left %q", name, err, got)
+			}
+			c.Must(exporter(c, "").ExportFile(t.Context(), filepath.Join(dir, name), false))
+			got, _ := os.ReadFile(file)
+			if info, err := os.Stat(file); err != nil || info.Mode() != 0o640 || !strings.Contains(string(got), `"key":"a"`) {
+				t.Errorf("%s: the export wrote %q: %v, %v", name, got, info, err)
+			}
+		}
+	})
+}
+
+func TestExportAndImportKeepEveryKey(t *testing.T) {
+	pieces := rapid.SampledFrom([]string{
+		"key", "KEY", "n", "value", " ", "\t", "\n", "\r", "'", `"`, `\`, `\N`, `\"`, "+1", "=", "-", ",", ";", "|", "\ufeff", "\u00a0", "\x1a",
+		"1.23457E+17", "1.234", "2,5", "(2 rows)", "é",
+	})
+	text := rapid.Custom(func(t *rapid.T) string { return strings.Join(rapid.SliceOfN(pieces, 1, 2).Draw(t, "pieces"), "") })
+	rapid.Check(t, func(t *rapid.T) {
+		names := rapid.SliceOfN(text, 0, 2).Draw(t, "fields")
+		keys := rapid.SliceOfNDistinct(text, 1, 4, rapid.ID).Draw(t, "keys")
+		var page struct {
+			Keys []listedKey `json:"keys"`
+		}
+		for _, key := range keys {
+			object := make(map[string]string)
+			for _, name := range names {
+				object[name] = text.Draw(t, "value")
+			}
+			value, _ := json.Marshal(object)
+			page.Keys = append(page.Keys, listedKey{jsonKey: newJSONKey(key), Value: Value{Bytes: value}})
+		}
+		body, _ := json.Marshal(page)
+		cl, _ := client.New(client.Options{Endpoints: []string{"http://n1"}, HTTP: &http.Client{
+			Transport: clustertest.Interceptor(func(*http.Request) (*http.Response, error) {
+				return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewReader(body))}, nil
+			}),
+		}})
+		for _, format := range []string{FormatCSV, FormatNDJSON, FormatJSON} {
+			var file strings.Builder
+			e := Exporter{Client: cl, Meter: progress.New(io.Discard, ""), Format: format}
+			if err := e.Export(t.Context(), &file); err != nil {
+				t.Fatal(err)
+			}
+			var got []string
+			src, err := NewSource(strings.NewReader(file.String()), SourceOptions{}, e.Meter)
+			if err == nil {
+				err = src.each(func(r Record) error { got = append(got, r.Key); return nil }, func(err error) { t.Error(err) })
+				src.Close()
+			}
+			if err != nil || !slices.Equal(got, keys) {
+				t.Fatalf("%q has the keys %q, %v, want %q", file.String(), got, err, keys)
+			}
 		}
 	})
 }

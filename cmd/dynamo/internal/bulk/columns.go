@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode"
 
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/textfile"
@@ -74,9 +75,7 @@ func inferColumns(t *textfile.Table, o SourceOptions, meter *progress.Meter) ([]
 		decimal, n := s.notation(o.Decimal, t.Delimiter)
 		switch {
 		case !numbers[i] && n.plain < s.cells:
-			if 2*n.valid > s.cells {
-				meter.Warnf("%s is not a plain number, so column %q is stored as text; --number or --text sets its type", n.firstOther, c.name)
-			}
+			s.reportText(c.name, n, meter)
 		case o.Decimal == 0 && s.ambiguous != "" && s.point.valid == s.comma.valid && (mayUseCommas || n.plain < n.valid):
 			return nil, fmt.Errorf("%s could have a decimal or a thousands separator; use --decimal with --number %q, or --text %[2]q", s.ambiguous, c.name)
 		default:
@@ -102,6 +101,9 @@ func findColumns(t *textfile.Table, names []string) (map[int]bool, error) {
 type columnStats struct {
 	cells        int
 	point, comma notationStats
+	// numeric counts the cells that people would read as numbers, such as "4,50 €". missing counts those
+	// that stand for no value, such as "n/a".
+	numeric, missing int
 	// ambiguous describes the first cell, such as "1.234", whose value depends on whether the decimal
 	// separator is a point or a comma.
 	ambiguous string
@@ -123,9 +125,44 @@ func (s *columnStats) add(text string, at textfile.Position) {
 	}
 	s.cells++
 	a, b := s.point.add(text, '.', at), s.comma.add(text, ',', at)
+	switch {
+	case a != "" || b != "" || isAmount(text):
+		s.numeric++
+	case isPlaceholder(text):
+		s.missing++
+	}
 	if s.ambiguous == "" && a != "" && b != "" && a != b {
 		s.ambiguous = fmt.Sprintf("%s: %.40q", at, text)
 	}
+}
+
+// reportText warns if a column that is stored as text consists mostly of numbers. n is its notation.
+func (s *columnStats) reportText(name string, n notationStats, meter *progress.Meter) {
+	if s.numeric == 0 || 2*s.numeric < s.cells-s.missing {
+		return
+	}
+	advice := "--number or --text sets its type"
+	if s.comma.plain == s.cells {
+		advice = `--decimal , reads decimal commas, and --text confirms the type`
+	}
+	meter.Warnf("%s is not a plain number, so column %q is stored as text; %s", n.firstOther, name, advice)
+}
+
+// isAmount reports whether text is a number with a currency or percent sign, or in parentheses.
+func isAmount(text string) bool {
+	number := strings.TrimFunc(text, func(c rune) bool {
+		return unicode.Is(unicode.Sc, c) || unicode.IsSpace(c) || strings.ContainsRune("%()-", c)
+	})
+	if number == text {
+		return false
+	}
+	_, point := parseNumber(number, '.')
+	_, comma := parseNumber(number, ',')
+	return point || comma
+}
+
+func isPlaceholder(text string) bool {
+	return slices.ContainsFunc([]string{"-", "?", "na", "n/a", "#n/a", "nan", "null", "none", `\N`}, func(p string) bool { return strings.EqualFold(p, text) })
 }
 
 func (s *notationStats) add(text string, decimal rune, at textfile.Position) json.Number {

@@ -9,8 +9,11 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"dynamo/cmd/dynamo/textfile"
 )
 
 const (
@@ -50,10 +53,11 @@ func (e *Exporter) writeCSV(ctx context.Context, w *bufio.Writer) error {
 	}
 
 	header, row := rawColumns(), rawRow
-	if tabular {
+	// With only the key column, or with the names of rawColumns, import would misread the header.
+	if tabular && (len(fields.header) > 1 || e.Summary.Keys == 0) && !slices.Equal(fields.header, header) {
 		header, row = fields.header, fields.row
 	}
-	err = writeRow(w, header)
+	err = writeRow(w, header, false)
 	for d := json.NewDecoder(io.NewSectionReader(tmp, 0, math.MaxInt64)); err == nil; {
 		var l batchLine
 		if err := d.Decode(&l); err == io.EOF {
@@ -61,7 +65,8 @@ func (e *Exporter) writeCSV(ctx context.Context, w *bufio.Writer) error {
 		} else if err != nil {
 			return fmt.Errorf("read the temporary file: %w", err)
 		}
-		err = cmp.Or(writeRow(w, row(l)), ctx.Err())
+		cells := row(l)
+		err = cmp.Or(writeRow(w, cells, needsQuotedKey(cells)), ctx.Err())
 	}
 	return err
 }
@@ -77,10 +82,10 @@ func (f *fieldLayout) add(l batchLine) bool {
 	if !isCellText(l.key()) || !utf8.Valid(l.Bytes) || !json.Valid(l.Bytes) {
 		return false
 	}
-	names, values, err := objectFields(l.Bytes)
-	for i, name := range names {
-		text := cellText(values[i])
-		if name == "" || name == keyColumn && text != l.Key || !isCellText(name+text) {
+	object, err := parseObject(l.Bytes)
+	for i, name := range object.names {
+		text := cellText(object.values[i])
+		if !isColumnName(name) || name == keyColumn && text != l.Key || !isCellText(name+text) {
 			return false
 		}
 		if _, ok := f.index[name]; !ok {
@@ -93,9 +98,9 @@ func (f *fieldLayout) add(l batchLine) bool {
 func (f *fieldLayout) row(l batchLine) []string {
 	row := make([]string, len(f.header))
 	row[0] = l.Key
-	names, values, _ := objectFields(l.Bytes) // add has checked the value
-	for i, name := range names {
-		row[f.index[name]] = cellText(values[i])
+	object, _ := parseObject(l.Bytes) // add has checked the value
+	for i, name := range object.names {
+		row[f.index[name]] = cellText(object.values[i])
 	}
 	return row
 }
@@ -106,6 +111,11 @@ func cellText(value json.RawMessage) (text string) {
 		return string(value)
 	}
 	return text
+}
+
+// isColumnName reports whether import reads name back unchanged.
+func isColumnName(name string) bool {
+	return name != "" && name == strings.TrimSpace(strings.TrimPrefix(name, "\ufeff"))
 }
 
 func isCellText(s string) bool { return utf8.ValidString(s) && !strings.Contains(s, "\x00") }
@@ -120,9 +130,17 @@ func rawRow(l batchLine) []string {
 	return row
 }
 
+// needsQuotedKey reports whether import could take a row for a repeated header, or its key for a rounded
+// number. It accepts both if the key is in quotes.
+func needsQuotedKey(row []string) bool {
+	return looksRounded(row[0]) || slices.ContainsFunc(row, func(text string) bool {
+		return textfile.SameName(strings.TrimPrefix(text, "\ufeff"), keyColumn)
+	})
+}
+
 // writeRow writes one CSV row, escaping cells that look like formulas. Besides the usual cases, it
 // quotes cells with semicolons or tabs, at which a spreadsheet might start a new cell.
-func writeRow(w *bufio.Writer, cells []string) error {
+func writeRow(w *bufio.Writer, cells []string, quoteFirst bool) error {
 	for i, text := range cells {
 		if i > 0 {
 			w.WriteByte(',')
@@ -130,7 +148,7 @@ func writeRow(w *bufio.Writer, cells []string) error {
 		if isFormula(text) {
 			text = "'" + text
 		}
-		if strings.ContainsAny(text, "\",;\t\r\n") || text != strings.TrimSpace(text) {
+		if strings.ContainsAny(text, "\",;\t\r\n") || text != strings.TrimSpace(text) || i == 0 && quoteFirst {
 			text = `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
 		}
 		w.WriteString(text)

@@ -7,21 +7,27 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"path/filepath"
 
 	"dynamo/client"
+	"dynamo/internal/fileowner"
 )
 
 // ExportFile writes to name.partial and renames it when it is complete. With resume, it continues
 // the partial file of an interrupted export, provided that name.partial.source names the same
-// cluster, keyspace and prefix.
+// cluster, keyspace and prefix. If name is a symbolic link, all this applies to its target.
 func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) error {
 	resumable := !e.Gzip && e.Format != FormatCSV && e.Format != FormatJSON
 	if resume && !resumable {
 		return errors.New("only an export to uncompressed NDJSON can be resumed")
 	}
-	if info, err := os.Lstat(name); err == nil && !info.Mode().IsRegular() {
-		// Renaming would replace the pipe, device or link.
+	name, replaceable, err := followLinks(name)
+	if err != nil {
+		return err
+	}
+	if !replaceable {
 		f, err := os.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0)
 		if err != nil {
 			return err
@@ -60,7 +66,12 @@ func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) err
 			return err
 		}
 	}
-	switch err := cmp.Or(e.Export(ctx, f), f.Sync(), f.Close()); {
+	if err = e.Export(ctx, f); err == nil {
+		if err := fileowner.Inherit(f, name); err != nil {
+			e.Meter.Warnf("%v", err)
+		}
+	}
+	switch err := cmp.Or(err, f.Sync(), f.Close()); {
 	case err == nil:
 		if err := os.Rename(f.Name(), name); err != nil {
 			return err
@@ -71,6 +82,33 @@ func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) err
 	default:
 		return errors.Join(err, os.Remove(f.Name()), os.Remove(sourceFile))
 	}
+}
+
+// followLinks returns the path of the file that name leads to, which need not exist. If that is a pipe, a
+// device or an open file without a name, it cannot be replaced, and followLinks returns name itself.
+func followLinks(name string) (path string, replaceable bool, _ error) {
+	file, err := os.Stat(name) // fails on a cycle of links
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", false, err
+	}
+	if file != nil && !file.Mode().IsRegular() {
+		return name, false, nil
+	}
+	for path = name; ; {
+		target, err := os.Readlink(path)
+		if err != nil {
+			break
+		}
+		// Do not clean the path: ".." after a link to a directory is the parent of its target.
+		if dir, _ := filepath.Split(path); !filepath.IsAbs(target) {
+			target = dir + target
+		}
+		path = target
+	}
+	if found, _ := os.Stat(path); file != nil && !os.SameFile(file, found) {
+		return name, false, nil
+	}
+	return path, true, nil
 }
 
 func (e *Exporter) describeSource(ctx context.Context) (string, error) {

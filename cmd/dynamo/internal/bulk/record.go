@@ -27,6 +27,21 @@ const (
 	FormatCSV    = "csv"
 )
 
+// Formats of other stores, which can only be imported.
+const (
+	// FormatTSV has no quotes or escapes.
+	FormatTSV      = "tsv"
+	FormatPostgres = "postgres"
+	FormatCQLSH    = "cqlsh"
+	FormatDynamoDB = "dynamodb"
+	FormatMongoDB  = "mongodb"
+)
+
+// ImportFormats returns the values of SourceOptions.Format.
+func ImportFormats() []string {
+	return []string{FormatNDJSON, FormatJSON, FormatCSV, FormatTSV, FormatPostgres, FormatCQLSH, FormatDynamoDB, FormatMongoDB}
+}
+
 const (
 	mediaJSON  = "application/json"
 	mediaBytes = "application/octet-stream"

@@ -1,6 +1,7 @@
 package bulk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,7 +87,7 @@ func (s *sender) send(ctx context.Context, items []client.BatchItem, o client.Ba
 		e, responded := errors.AsType[*client.Error](err)
 		switch {
 		case ctx.Err() != nil:
-			return nil, ctx.Err()
+			return nil, cmp.Or(err, ctx.Err())
 		case responded && e.Status == 413 && n > 1:
 			limit = n / 2 // batch_lines or a proxy allows less
 			continue

@@ -2,10 +2,12 @@ package bulk
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/text/encoding"
@@ -19,9 +21,10 @@ const keySeparator = "/"
 
 // SourceOptions describe a file to import. Zero values are detected from its content.
 type SourceOptions struct {
-	Format   string
-	Encoding encoding.Encoding
-	// Keys are the columns or fields that form the key. Without them the file must be an export.
+	// Format turns off the detection of the format. Name is the file's name, which can suggest one.
+	Format, Name string
+	Encoding     encoding.Encoding
+	// Keys are the columns or fields that form the key. A field can be a path. Without them the file must be an export.
 	Keys []string
 	// Prefix selects the records whose keys start with it.
 	Prefix string
@@ -29,6 +32,8 @@ type SourceOptions struct {
 	Delimiter, Decimal rune
 	// HeaderLine is the line of the CSV header, or 0 to detect it.
 	HeaderLine int
+	// Columns names the columns of a table without a header.
+	Columns []string
 	// Numbers and Texts are CSV columns with a fixed type.
 	Numbers, Texts []string
 }
@@ -48,19 +53,23 @@ type Source struct {
 	spool  *spool
 }
 
-// NewSource detects the format of in. A CSV file is read twice, first to check it and to find the
-// types of its columns, so CSV from a pipe is copied to a temporary file.
+// NewSource detects the format of in. A table is read several times, to check it and to find its dialect
+// and the types of its columns, so a table from a pipe is copied to a temporary file.
 func NewSource(in io.Reader, o SourceOptions, meter *progress.Meter) (_ *Source, err error) {
 	s := &Source{prefix: o.Prefix}
 	file := remainder(in)
 	var head bytes.Buffer
-	if o.Format == "" {
-		if o.Format, err = detectFormat(io.TeeReader(in, &head), o.Encoding); err != nil {
+	format := cmp.Or(o.Format, FormatOf(o.Name))
+	if format == "" && len(o.Columns) > 0 {
+		format = FormatCSV
+	}
+	if format == "" {
+		if format, err = detectFormat(io.TeeReader(in, &head), o.Encoding); err != nil {
 			return nil, err
 		}
 		in = io.MultiReader(&head, in)
 	}
-	if o.Format != FormatCSV {
+	if !slices.Contains(tableFormats(), format) {
 		if file != nil {
 			meter.Start(file.Size())
 		}
@@ -83,7 +92,7 @@ func NewSource(in io.Reader, o SourceOptions, meter *progress.Meter) (_ *Source,
 		file = io.NewSectionReader(s.spool, 0, size)
 	}
 	s.next, err = openCSV(file, o, meter)
-	return s, err
+	return s, withTableHint(err)
 }
 
 // remainder returns the unread part of a regular file, or nil for other input.

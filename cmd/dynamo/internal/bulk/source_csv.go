@@ -5,9 +5,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -20,41 +18,25 @@ type csvSource struct {
 	table   *textfile.Table
 	columns []column
 	// exported is true if the file is read as an export: the key is not part of the value.
-	exported bool
-	// rounded matches a long number that a spreadsheet has shortened, such as 1.23457E+17.
-	rounded       *regexp.Regexp
+	exported      bool
+	layout        textfile.Layout
 	meter         *progress.Meter
 	warnedFormula bool
 }
 
-func openCSV(file *io.SectionReader, o SourceOptions, meter *progress.Meter) (func() (Record, error), error) {
-	s := &csvSource{exported: len(o.Keys) == 0, rounded: regexp.MustCompile(`^\d[.,]\d+E\+\d\d$`), meter: meter}
+func openCSV(file *io.SectionReader, o SourceOptions, meter *progress.Meter) (_ func() (Record, error), err error) {
+	s := &csvSource{exported: len(o.Keys) == 0, meter: meter}
 	if s.exported {
 		o.Keys = []string{keyColumn}
 	}
-	open := func(in io.Reader, warn func(string, ...any)) error {
-		text, err := textfile.NewReader(in, textfile.Options{Encoding: o.Encoding, Warn: warn})
-		if err != nil {
-			return err
-		}
-		layout := textfile.Layout{Delimiter: o.Delimiter, HeaderLine: o.HeaderLine}
-		// The header of an export is always on line 1. Skip header detection, which could be confused by
-		// a data cell that contains "key".
-		if s.exported && regexp.MustCompile(`^`+keyColumn+`,[^,\r\n]`).MatchString(text.Sample()) {
-			layout.HeaderLine = cmp.Or(o.HeaderLine, 1)
-		}
-		s.table, err = textfile.NewTable(text, layout, o.Keys...)
-		if errors.Is(err, textfile.ErrAmbiguousHeader) {
-			return fmt.Errorf("%w; select the header with --header-line", err)
-		}
-		if errors.Is(err, textfile.ErrNoHeader) {
-			return fmt.Errorf("%w; name the key column with --key", err)
-		}
-		return err
-	}
-	if err := open(io.NewSectionReader(file, 0, file.Size()), meter.Warnf); err != nil {
+	f := &tableFile{file: file, o: o}
+	if err := f.detect(s.exported, meter); err != nil {
 		return nil, err
 	}
+	if s.table, err = f.open(f.rewound(), meter.Warnf); err != nil {
+		return nil, err
+	}
+	o, s.layout = f.o, f.layout
 	raw := slices.Equal(s.table.Header, rawColumns())
 	if raw {
 		if !s.exported {
@@ -62,12 +44,11 @@ func openCSV(file *io.SectionReader, o SourceOptions, meter *progress.Meter) (fu
 		}
 		o.Texts = rawColumns()
 	}
-	var err error
 	if s.columns, err = inferColumns(s.table, o, meter); err != nil {
 		return nil, err
 	}
 	meter.Start(file.Size())
-	if err := open(meteredReader{file, meter}, nil); err != nil {
+	if s.table, err = f.open(meteredReader{file, meter}, nil); err != nil {
 		return nil, err
 	}
 	if len(s.table.Header) != len(s.columns) {
@@ -88,7 +69,12 @@ func (s *csvSource) next(convert func(textfile.Row) (Record, error)) (Record, er
 		return Record{}, err
 	}
 	for i, c := range row.Cells {
-		if row.Cells[i].Text = unescapeFormula(c.Text); row.Cells[i] != c && !s.exported && !s.warnedFormula {
+		text := unescapeFormula(c.Text)
+		if text == c.Text || s.layout.Dialect != textfile.CSV {
+			continue
+		}
+		// Spaces after the apostrophe are part of the text.
+		if row.Cells[i] = (textfile.Cell{Text: text, Quoted: c.Quoted || text[0] <= ' '}); !s.exported && !s.warnedFormula {
 			s.warnedFormula = true
 			s.meter.Warnf("%s: removing the apostrophe that marks %.40q and similar cells as text", cellPosition(row, i), c.Text)
 		}
@@ -112,7 +98,7 @@ func (s *csvSource) objectRecord(row textfile.Row) (Record, error) {
 		switch parts[n] = row.Cells[i].Trimmed(); {
 		case parts[n] == "":
 			return Record{}, cellPosition(row, i).Errorf("the key is empty")
-		case !s.columns[i].fixed && s.rounded.MatchString(parts[n]):
+		case !s.columns[i].fixed && looksRounded(parts[n]) && !(s.layout.QuotesMarkData && row.Cells[i].Quoted):
 			return Record{}, cellPosition(row, i).Errorf("the key %s looks rounded by a spreadsheet; --text %q accepts it", parts[n], s.columns[i].name)
 		}
 	}
@@ -121,6 +107,8 @@ func (s *csvSource) objectRecord(row textfile.Row) (Record, error) {
 		c, trimmed := s.columns[i], strings.TrimSpace(cell.Text)
 		switch {
 		case s.exported && i == s.table.Required[0]:
+		case cell.Null:
+			object[c.name] = nil
 		case trimmed == "" && (c.decimal != 0 || s.table.Header[i] == ""):
 		case c.decimal == 0:
 			object[c.name] = cell.Text
@@ -135,6 +123,13 @@ func (s *csvSource) objectRecord(row textfile.Row) (Record, error) {
 	var b bytes.Buffer
 	err := newEncoder(&b).Encode(object)
 	return Record{Key: strings.Join(parts, keySeparator), Values: []Value{{Bytes: bytes.TrimSpace(b.Bytes()), ContentType: mediaJSON}}}, err
+}
+
+// looksRounded reports whether text is a long number that a spreadsheet has shortened, such as 1.23457E+17.
+func looksRounded(text string) bool {
+	mantissa, exponent, _ := strings.Cut(text, "E+")
+	return len(exponent) == 2 && len(mantissa) > 2 && strings.ContainsRune(".,", rune(mantissa[1])) &&
+		strings.Trim(mantissa[:1]+mantissa[2:]+exponent, "0123456789") == ""
 }
 
 // rawRecord converts a row with the columns of rawColumns.

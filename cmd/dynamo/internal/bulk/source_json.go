@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -17,14 +16,14 @@ import (
 )
 
 func openJSON(in io.Reader, o SourceOptions, meter *progress.Meter) (func() (Record, error), error) {
-	if len(o.Numbers) > 0 || len(o.Texts) > 0 || o.Delimiter != 0 || o.Decimal != 0 {
-		return nil, errors.New("--number, --text, --delimiter and --decimal apply only to CSV, and the input is JSON")
+	if len(o.Numbers) > 0 || len(o.Texts) > 0 || o.Delimiter != 0 || o.Decimal != 0 || len(o.Columns) > 0 {
+		return nil, errors.New("--columns, --number, --text, --delimiter and --decimal apply only to tables, and the input is JSON")
 	}
 	text, err := textfile.NewReader(in, textfile.Options{Encoding: o.Encoding, Warn: meter.Warnf})
 	if err != nil {
 		return nil, err
 	}
-	s := newJSONSplitter(text)
+	s, documents := newJSONSplitter(text), &documentReader{keys: o.Keys, format: o.Format, meter: meter}
 	next := func() (r Record, err error) {
 		raw, err := s.next()
 		if err != nil {
@@ -34,7 +33,7 @@ func openJSON(in io.Reader, o SourceOptions, meter *progress.Meter) (func() (Rec
 			return r, recordError{syntaxError(raw, s.start)}
 		}
 		if len(o.Keys) > 0 {
-			r, err = documentRecord(raw, o.Keys)
+			r, err = documents.record(raw)
 		} else {
 			r, err = batchRecord(raw)
 		}
@@ -136,55 +135,6 @@ func (s *jsonSplitter) readRecord(c rune) (_ []byte, err error) {
 		return nil, err
 	}
 	return s.buf, nil
-}
-
-var errNotObject = errors.New("the record is not a JSON object")
-
-// objectFields returns the fields of valid JSON in their order, including repeated ones.
-func objectFields(raw []byte) (names []string, values []json.RawMessage, err error) {
-	d := json.NewDecoder(bytes.NewReader(raw))
-	if open, err := d.Token(); err != nil || open != json.Delim('{') {
-		return nil, nil, errNotObject
-	}
-	for d.More() {
-		name, err := d.Token()
-		var value json.RawMessage
-		if err = cmp.Or(err, d.Decode(&value)); err != nil {
-			return nil, nil, err
-		}
-		names, values = append(names, name.(string)), append(values, value)
-	}
-	return names, values, nil
-}
-
-// documentRecord converts a JSON object to a record. The record's key is built from the fields named
-// in keys, and its value is the whole object. Numbers are copied as text, so they are not rounded.
-func documentRecord(raw []byte, keys []string) (Record, error) {
-	names, values, err := objectFields(raw)
-	if err != nil {
-		return Record{}, err
-	}
-	if slices.Contains(names, "op") && slices.Contains(names, "value_base64") {
-		if _, err := batchRecord(raw); err == nil {
-			return Record{}, errKeyWithExport
-		}
-	}
-	parts := make([]string, len(keys))
-	for i, name := range keys {
-		at, err := textfile.FindName(names, name)
-		if err != nil {
-			return Record{}, err
-		}
-		value := values[at]
-		if value[0] == '-' || value[0] >= '0' && value[0] <= '9' {
-			parts[i] = string(value)
-		} else if json.Unmarshal(value, &parts[i]) != nil || parts[i] == "" || lostSurrogate(parts[i], value) {
-			return Record{}, fmt.Errorf("the key field %q must be a number or non-empty text, not %.60q", name, value)
-		}
-	}
-	var compact bytes.Buffer
-	err = json.Compact(&compact, raw)
-	return Record{Key: strings.Join(parts, keySeparator), Values: []Value{{Bytes: compact.Bytes(), ContentType: mediaJSON}}}, err
 }
 
 // lostSurrogate reports whether decoding raw replaced half a surrogate pair in key, which would

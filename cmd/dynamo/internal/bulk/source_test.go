@@ -152,11 +152,16 @@ func TestTypesAndDefects(t *testing.T) {
 }
 
 func FuzzSource(f *testing.F) {
-	for _, seed := range []string{"t\nid;n\n\"a\";1,5\n", `[{"id":1}]`, "{\"id\":\"a\"}\n", "\xff\xfei\x00d\x00"} {
+	for _, seed := range []string{
+		"t\nid;n\n\"a\";1,5\n", `[{"id":1}]`, "{\"id\":\"a\"}\n", "\xff\xfei\x00d\x00",
+		"id\tn\n\"a\t\\N\n\\.\n", `id,n` + "\n" + `a,\"\\n`, `{"Item":{"id":{"N":"1"},"l":{"L":[{"SS":["a"]}]}}}`, `{"id":{"$date":{"$numberLong":"1"}}}`,
+	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, file string) {
 		parse(file, SourceOptions{})
+		parse(file, SourceOptions{Keys: []string{"id"}, Columns: []string{"id", "n"}})
+		parse(file, SourceOptions{Keys: []string{"id.0"}, Format: FormatMongoDB})
 		src, err := NewSource(strings.NewReader(file), SourceOptions{Keys: []string{"id"}}, progress.New(io.Discard, ""))
 		if err != nil {
 			return

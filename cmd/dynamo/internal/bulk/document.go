@@ -1,0 +1,190 @@
+package bulk
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/cmd/dynamo/textfile"
+)
+
+// documentReader converts JSON objects to records.
+type documentReader struct {
+	// keys are the fields that form the key.
+	keys []string
+	// format is empty until the first object has shown whether the file is from DynamoDB.
+	format string
+	meter  *progress.Meter
+}
+
+// record converts valid JSON. The record's value is the whole object. Numbers are copied as text, so they
+// are not rounded.
+func (d *documentReader) record(raw []byte) (Record, error) {
+	object, err := parseObject(raw)
+	if err != nil {
+		return Record{}, err
+	}
+	if slices.Contains(object.names, "op") && slices.Contains(object.names, "value_base64") {
+		if _, err := batchRecord(raw); err == nil {
+			return Record{}, errKeyWithExport
+		}
+	}
+	if d.format == "" {
+		d.detect(raw)
+	}
+	value, err := d.convert(raw)
+	if err != nil {
+		return Record{}, err
+	}
+	parts := make([]string, len(d.keys))
+	for i, name := range d.keys {
+		field, err := d.keyField(object, name)
+		if err != nil {
+			return Record{}, err
+		}
+		if parts[i] = keyText(field); parts[i] == "" {
+			return Record{}, fmt.Errorf("the key field %q must be a number or non-empty text, not %s", name, describeKeyField(name, field))
+		}
+	}
+	return Record{Key: strings.Join(parts, keySeparator), Values: []Value{{Bytes: value, ContentType: mediaJSON}}}, nil
+}
+
+func (d *documentReader) detect(first []byte) {
+	d.format = FormatJSON
+	if plain, err := rewriteJSON(first, plainDynamoDBItem); err == nil && string(plain) != "{}" {
+		d.format = FormatDynamoDB
+		d.meter.Printf("reading DynamoDB JSON, and removing its type wrappers; --format ndjson keeps them")
+	}
+}
+
+// convert returns the value to store.
+func (d *documentReader) convert(raw []byte) ([]byte, error) {
+	switch d.format {
+	case FormatDynamoDB:
+		return rewriteJSON(raw, plainDynamoDBItem)
+	case FormatMongoDB:
+		return plainMongoDB(raw)
+	}
+	var compact bytes.Buffer
+	err := json.Compact(&compact, raw)
+	return compact.Bytes(), err
+}
+
+// keyField returns the field with the given name or path. In a DynamoDB item, the path may leave out
+// the wrappers.
+func (d *documentReader) keyField(object jsonObject, name string) (json.RawMessage, error) {
+	field, err := object.find(name, d.format == FormatDynamoDB)
+	if err != nil && d.format == FormatDynamoDB && len(object.names) == 1 {
+		if item, itemErr := parseObject(object.values[0]); itemErr == nil {
+			field, err = item.find(name, true)
+		}
+	}
+	if err != nil || d.format != FormatDynamoDB {
+		return field, err
+	}
+	if plain, err := rewriteJSON(field, plainDynamoDBValue); err == nil && !lostSurrogate(string(plain), field) {
+		return plain, nil
+	}
+	return field, nil
+}
+
+// keyText returns a number or a string as a key, also from inside a type wrapper of MongoDB. It returns ""
+// for other values.
+func keyText(field json.RawMessage) (key string) {
+	raw := field
+	if field[0] == '{' {
+		field, _ = plainMongoDB(field) // it is valid
+	}
+	if field[0] == '-' || field[0] >= '0' && field[0] <= '9' {
+		return string(field)
+	}
+	if json.Unmarshal(field, &key) != nil || lostSurrogate(key, raw) {
+		return ""
+	}
+	return key
+}
+
+func describeKeyField(name string, field json.RawMessage) string {
+	if object, err := parseObject(field); err == nil && len(object.names) > 0 {
+		return fmt.Sprintf("an object; name a field inside it, such as %.100q", name+"."+object.names[0])
+	}
+	return fmt.Sprintf("%.60q", field)
+}
+
+// jsonObject holds the fields of an object in their order, including repeated ones.
+type jsonObject struct {
+	names  []string
+	values []json.RawMessage
+}
+
+var errNotObject = errors.New("the record is not a JSON object")
+
+// parseObject splits valid JSON.
+func parseObject(raw []byte) (o jsonObject, _ error) {
+	d := json.NewDecoder(bytes.NewReader(raw))
+	if open, err := d.Token(); err != nil || open != json.Delim('{') {
+		return o, errNotObject
+	}
+	for d.More() {
+		name, err := d.Token()
+		var value json.RawMessage
+		if err = cmp.Or(err, d.Decode(&value)); err != nil {
+			return o, err
+		}
+		o.names, o.values = append(o.names, name.(string)), append(o.values, value)
+	}
+	return o, nil
+}
+
+// find returns the field with the given name. If there is none, the name is a path: "a.b.0", or the JSON
+// pointer "/a/b/0". With wrapped, the path passes through the wrappers of DynamoDB's maps and lists.
+func (o jsonObject) find(name string, wrapped bool) (json.RawMessage, error) {
+	path := strings.Split(name, ".")
+	if pointer, ok := strings.CutPrefix(name, "/"); ok {
+		path = strings.Split(pointer, "/")
+		for i, step := range path {
+			path[i] = strings.ReplaceAll(strings.ReplaceAll(step, "~1", "/"), "~0", "~")
+		}
+	}
+	if path[0] != name && slices.ContainsFunc(o.names, func(n string) bool { return textfile.SameName(n, name) }) {
+		path = []string{name}
+	}
+	value, err := o.field(path[0])
+	for _, step := range path[1:] {
+		if err != nil {
+			break
+		}
+		if inner, _ := parseObject(value); wrapped && len(inner.names) == 1 && inner.names[0] != step && (inner.names[0] == "M" || inner.names[0] == "L") {
+			value = inner.values[0]
+		}
+		value, err = child(value, step)
+	}
+	return value, err
+}
+
+func (o jsonObject) field(name string) (json.RawMessage, error) {
+	i, err := textfile.FindName(o.names, name)
+	if err != nil {
+		return nil, err
+	}
+	return o.values[i], nil
+}
+
+// child returns a field of an object or an element of an array.
+func child(parent json.RawMessage, name string) (json.RawMessage, error) {
+	if object, err := parseObject(parent); err == nil {
+		return object.field(name)
+	}
+	var elements []json.RawMessage
+	i, err := strconv.Atoi(name)
+	if cmp.Or(err, json.Unmarshal(parent, &elements)) != nil || i < 0 || i >= len(elements) {
+		return nil, fmt.Errorf("there is no field %q in %.60q", name, parent)
+	}
+	return elements[i], nil
+}

@@ -1,0 +1,83 @@
+package bulk
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+
+	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/cmd/dynamo/textfile"
+)
+
+// tableFormats returns the formats of tables, indexed by their textfile.Dialect.
+func tableFormats() []string {
+	return []string{textfile.CSV: FormatCSV, textfile.Plain: FormatTSV, textfile.Postgres: FormatPostgres, textfile.Cassandra: FormatCQLSH}
+}
+
+// tableFile opens a table any number of times.
+type tableFile struct {
+	file *io.SectionReader
+	o    SourceOptions
+	// layout is set by detect.
+	layout textfile.Layout
+}
+
+func (f *tableFile) text(in io.Reader, warn func(string, ...any)) (*textfile.Reader, error) {
+	return textfile.NewReader(in, textfile.Options{Encoding: f.o.Encoding, Warn: warn})
+}
+
+func (f *tableFile) rewound() io.Reader { return io.NewSectionReader(f.file, 0, f.file.Size()) }
+
+func (f *tableFile) open(in io.Reader, warn func(string, ...any)) (*textfile.Table, error) {
+	text, err := f.text(in, warn)
+	if err != nil {
+		return nil, err
+	}
+	return textfile.NewTable(text, f.layout, f.o.Keys...)
+}
+
+// detect sets the layout.
+func (f *tableFile) detect(exported bool, meter *progress.Meter) error {
+	o := &f.o
+	f.layout = textfile.Layout{Delimiter: o.Delimiter, HeaderLine: o.HeaderLine, Columns: o.Columns}
+	open := func() (*textfile.Reader, error) { return f.text(f.rewound(), nil) }
+	text, err := open()
+	if err != nil {
+		return err
+	}
+	// The layout of an export is known. Detection could be confused by its data.
+	if exported && len(o.Columns) == 0 && regexp.MustCompile(`^`+keyColumn+`,[^,\r\n]`).MatchString(text.Sample()) {
+		f.layout.HeaderLine, f.layout.Delimiter, f.layout.QuotesMarkData = cmp.Or(o.HeaderLine, 1), cmp.Or(o.Delimiter, ','), true
+		o.Decimal, o.Format = cmp.Or(o.Decimal, '.'), cmp.Or(o.Format, FormatCSV)
+	}
+	if o.Format == FormatCSV {
+		return nil
+	}
+	f.layout.Dialect = textfile.Dialect(max(0, slices.Index(tableFormats(), o.Format)))
+	found, err := textfile.DetectDialect(open, f.layout, o.Keys...)
+	if f.layout.Dialect = found.Dialect; found.Reason == "" {
+		return err
+	}
+	if found.Alternative == found.Dialect {
+		meter.Printf("%s; reading the file %s", found.Reason, found.Dialect)
+	} else {
+		meter.Warnf("%s; reading the file %s. --format %s reads it %s", found.Reason, found.Dialect, tableFormats()[found.Alternative], found.Alternative)
+	}
+	return err
+}
+
+// withTableHint adds the flag that can solve an error.
+func withTableHint(err error) error {
+	switch {
+	case errors.Is(err, textfile.ErrAmbiguousHeader):
+		return fmt.Errorf("%w; select the header with --header-line, or name the columns of a file without one with --columns", err)
+	case errors.Is(err, textfile.ErrNoHeader):
+		return fmt.Errorf("%w; name the key column with --key, and the columns of a file without a header with --columns", err)
+	case errors.Is(err, textfile.ErrQuote):
+		return fmt.Errorf("%w; if the file is not CSV, set --format to tsv, postgres or cqlsh", err)
+	}
+	return err
+}

@@ -1,0 +1,106 @@
+package textfile
+
+import (
+	"errors"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// Dialect is the way in which a table writes delimiters, quotes and line breaks inside its cells.
+type Dialect int
+
+const (
+	// CSV puts such cells in quotes, and doubles the quotes in them (RFC 4180).
+	CSV Dialect = iota
+	// Plain has no way to write them, and a quote is an ordinary character. sqlite3 -tabs writes it.
+	Plain
+	// Postgres is the text format of COPY. It has backslash escapes, and \N for null.
+	Postgres
+	// Cassandra is the CSV of cqlsh. It has backslash escapes, also for quotes.
+	Cassandra
+	// cassandraTwice is the CSV of cqlsh under Python 3.10 and later, whose CSV writer escapes the
+	// backslashes of the escapes once more.
+	cassandraTwice
+)
+
+// String describes how a file is read, to follow "reading the file".
+func (d Dialect) String() string {
+	switch d {
+	case CSV:
+		return "as CSV"
+	case Plain:
+		return "without quotes or escapes"
+	case Postgres:
+		return "as PostgreSQL's text format"
+	}
+	return "with the escapes of cqlsh"
+}
+
+func (d Dialect) hasQuotes() bool  { return d != Plain && d != Postgres }
+func (d Dialect) hasEscapes() bool { return d != CSV && d != Plain }
+
+// decode replaces the escapes in a cell.
+func (d Dialect) decode(c Cell) (Cell, error) {
+	if !d.hasEscapes() {
+		return c, nil
+	}
+	if d == Postgres && c.Text == `\N` {
+		return Cell{Null: true}, nil
+	}
+	if d == cassandraTwice {
+		c.Text = strings.ReplaceAll(c.Text, `\\`, `\`)
+	}
+	var err error
+	c.Text, err = unescape(c.Text)
+	c.Quoted = true // a database has written each space on purpose
+	return c, err
+}
+
+// unescape replaces the escapes that PostgreSQL and cqlsh write. Like them, it reads a backslash
+// before any other character as that character.
+func unescape(text string) (string, error) {
+	if !strings.Contains(text, `\`) {
+		return text, nil
+	}
+	var b strings.Builder
+	for {
+		before, rest, found := strings.Cut(text, `\`)
+		switch b.WriteString(before); {
+		case !found:
+			return b.String(), nil
+		case rest == "":
+			return "", errors.New("the cell ends with a single backslash")
+		case strings.IndexByte("bfnrtvx01234567", rest[0]) < 0:
+			b.WriteByte(rest[0])
+			text = rest[1:]
+		default:
+			c, _, tail, err := strconv.UnquoteChar(text[len(before):], 0)
+			if err != nil {
+				return "", errors.New("the cell has an incomplete backslash escape")
+			}
+			b.WriteRune(c)
+			text = tail
+		}
+	}
+}
+
+// copyCommand matches the line with which pg_dump starts the rows of a table.
+func copyCommand() *regexp.Regexp {
+	return regexp.MustCompile(`(?m)^COPY [^\t\n]+? \(([^\t\n]+)\) FROM stdin;\r?$`)
+}
+
+// endOfData is the line that ends a table in the dialect Postgres.
+const endOfData = `\.`
+
+// isRule reports whether a line is the rule that psql and cqlsh print below the header.
+func isRule(line string) bool {
+	return strings.Contains(line, "-+-") && strings.Trim(line, "-+") == ""
+}
+
+// isRowCount reports whether a line is the "(3 rows)" that psql and cqlsh print below a table.
+func isRowCount(line string) bool {
+	count, rest, _ := strings.Cut(line, " ")
+	_, err := strconv.Atoi(strings.TrimPrefix(count, "("))
+	return err == nil && count[0] == '(' && (rest == "rows)" || rest == "row)")
+}
