@@ -58,10 +58,10 @@ type BatchOptions struct {
 type BatchResult struct {
 	// Value is the result of a BatchGet. A write sets only Context, ETag, Inexact and Expires.
 	Value Value
-	// Time is when the value of a BatchGet was written. It is zero for siblings, which have their own.
-	Time time.Time
 	// Err is the item's failure. A key without a value is not a failure.
 	Err error
+	// Time is when the value of a BatchGet was written. It is zero for siblings, which have their own.
+	Time time.Time
 }
 
 // Batch sends items in one request, by default up to 1,000 and 32 MiB. It is not atomic, but items
@@ -125,11 +125,12 @@ func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchIt
 			return fmt.Errorf("decode the result of batch item %d: %w", i, err)
 		}
 		if line.Status >= http.StatusOK && line.Status <= http.StatusMultipleChoices || isAbsent(&line.Error) {
-			if results[i].Value = valueFromJSON(line.Answer); line.Time != nil {
-				results[i].Time = *line.Time
-			}
+			results[i].Value = valueFromJSON(line.Answer)
 		} else {
 			results[i].Err = &line.Error
+		}
+		if line.Time != nil {
+			results[i].Time = *line.Time
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"unicode"
@@ -79,14 +80,14 @@ type Table struct {
 	// quotedHeader is true if the header has a name in quotes.
 	quotedHeader   bool
 	quotesMarkData bool
-	// headerless is true if the names are not from the file, so that only its first row can be a header.
-	headerless bool
+	// headerRows is the number of further rows that could repeat the header.
+	headerRows int
 	// displayed is true for a table that psql or cqlsh has printed, and nullText is its word for null.
 	displayed bool
 	nullText  string
-	// headerLine is 0 without a header. rows counts the rows that Next has read.
-	headerLine, rows int
-	buf              []byte
+	// headerLine is 0 without a header.
+	headerLine int
+	buf        []byte
 }
 
 // Layout describes a table. Delimiter and HeaderLine are detected if they are zero.
@@ -107,7 +108,7 @@ func NewTable(in *Reader, layout Layout, required ...string) (*Table, error) {
 	sample := in.Sample()
 	var err error
 	if m := copyCommand().FindStringSubmatchIndex(sample); m != nil && strings.HasPrefix(sample, "--") {
-		t.Delimiter, t.dialect, t.headerless = '\t', Postgres, true
+		t.Delimiter, t.dialect = '\t', Postgres
 		t.Header, err = names(firstRow(sample[m[2]:m[3]], ',')), in.skip(sample[:m[1]])
 	} else if len(layout.Columns) > 0 {
 		err = t.skipToRows(sample, layout)
@@ -147,7 +148,9 @@ func (t *Table) skipToRows(sample string, layout Layout) (err error) {
 	for line := 0; line < layout.HeaderLine && offset < len(sample); line++ {
 		offset = nextLine(sample, offset)
 	}
-	t.Header, t.headerless = layout.Columns, true
+	if t.Header = layout.Columns; layout.HeaderLine == 0 {
+		t.headerRows = 1 // the file may have a header after all
+	}
 	if t.Delimiter, err = findDelimiter(sample[offset:], layout); err != nil {
 		return err
 	}
@@ -180,7 +183,9 @@ func (t *Table) readHeader(sample string, layout Layout, required []string) erro
 	if err != nil {
 		return err
 	}
-	t.Header, t.headerLine = names(row.Cells), row.Line
+	if t.Header, t.headerLine = names(row.Cells), row.Line; len(t.Header) > 1 {
+		t.headerRows = math.MaxInt
+	}
 	for i, name := range t.Header {
 		if first := slices.Index(t.Header, name); name != "" && first < i {
 			return Position{row.Line, i + 1}.Errorf("column %d is also named %.60q", first+1, name)
@@ -246,7 +251,7 @@ func (t *Table) Next() (Row, error) {
 		if err != nil {
 			return Row{}, err
 		}
-		if t.rows++; t.isHeader(row) {
+		if t.headerRows--; t.headerRows >= 0 && t.isHeader(row) {
 			for i, name := range names(row.Cells) {
 				if !SameName(name, t.Header[i]) {
 					return Row{}, Position{row.Line, i + 1}.Errorf("the header is repeated in another order; split the file at this line")
@@ -319,10 +324,7 @@ func (t *Table) skipRestOfDump() error {
 
 // isHeader reports whether row consists of the column names, in any order and letter case.
 func (t *Table) isHeader(row Row) bool {
-	switch {
-	case t.headerless && t.rows > 1, !t.headerless && len(t.Header) == 1:
-		return false
-	case t.quotesMarkData && row.Cells[0].Quoted:
+	if t.quotesMarkData && row.Cells[0].Quoted {
 		return false
 	}
 	// The first cell rules out most rows cheaply.

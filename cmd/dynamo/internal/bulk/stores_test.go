@@ -51,6 +51,7 @@ func TestPostgres(t *testing.T) {
 		{file: read("psql-copy-header.txt"), o: postgres, want: albums},
 		{file: strings.ReplaceAll(read("psql-copy-header.txt"), "\n", "\r\n"), want: albums, message: `line 2, column 5 has \N`},
 		{file: dump, want: albums},
+		{file: "--\nCOPY t (id, \"A b\") FROM stdin;\nid\tA b\n\\.\n", want: `id={"A b":"A b","id":"id"}`},
 		{file: dump + dump, message: "a second table"},
 		{file: "id\tn\n a \tx\\ny\n", want: ` a ={"id":" a ","n":"x\ny"}`, message: "--format tsv"},
 		{file: "id\tn\n\\N\t1\n", message: "the key is empty"},

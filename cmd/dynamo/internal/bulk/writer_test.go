@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dynamo/cmd/dynamo/internal/clustertest"
@@ -49,15 +50,16 @@ func TestRetriedBatchMakesNoSiblings(t *testing.T) {
 					return &http.Response{StatusCode: http.StatusGatewayTimeout, Body: http.NoBody}, nil
 				})
 				want := c.Dump("ks")
-				file := "key,n\n"
+				lines := []string{"key,n"}
 				for i := range 4 * (n + 1) { // new and existing keys
-					file += fmt.Sprintf("k%d,%d\n", i, 10*n+i)
+					lines = append(lines, fmt.Sprintf("k%d,%d", i, 10*n+i))
 					want[fmt.Sprint("k", i)] = fmt.Sprintf(`{"n":%d}`, 10*n+i)
 				}
-				if s := importText(t, cl, "ks", file); s.Counts != (Counts{Written: int64(len(want))}) {
+				if s := importText(t, cl, "ks", strings.Join(lines, "\n")); s.Counts != (Counts{Written: int64(len(want))}) {
 					t.Errorf("%s, delay %s: %s", policy, delay, s)
 				}
 				wg.Wait()
+				synctest.Wait()
 				c.Expect("ks", want)
 			}
 		})
@@ -103,13 +105,13 @@ func TestImportAvoidsPausedEndpoint(t *testing.T) {
 					}
 					return c.RoundTrip(r)
 				}, "n2")
-				file, want := "key,n\n", make(map[string]string)
+				lines, want := []string{"key,n"}, make(map[string]string)
 				for i := range 60 {
-					file += fmt.Sprintf("k%d,%d\n", i, n)
+					lines = append(lines, fmt.Sprintf("k%d,%d", i, n))
 					want[fmt.Sprint("k", i)] = fmt.Sprintf(`{"n":%d}`, n)
 				}
 				start := time.Now()
-				importText(t, cl, "ks", file)
+				importText(t, cl, "ks", strings.Join(lines, "\n"))
 				if took := time.Since(start); took > 15*time.Second {
 					t.Errorf("%s: the import took %s with an endpoint that is paused for %s", policy, took, pausedFor)
 				}
