@@ -21,7 +21,7 @@ func membershipCommands() []Mutant {
 		guarded("cancel-toggles", "a second cancel resumes the join", reversible,
 			never("node/cluster.Member.joiner", "Cancelled")),
 		guarded("reused-id-trusted", "an empty node that reuses an ID skips recovery", strict,
-			before("node/repair.Repairer.Recover", "Add", "return"),
+			before("node/repair.Repairer.recover", "Add", "return"),
 			never("node/repair.Repairer.loadRefill", "Trees")),
 	}
 }
