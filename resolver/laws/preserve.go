@@ -118,9 +118,18 @@ func (d change) rounded() bool {
 	return false
 }
 
-// damaged reports whether the merge introduced a Unicode replacement character.
-func (d change) damaged() bool {
-	return strings.Contains(d.after.text, "\uFFFD") && !strings.Contains(d.before.text, "\uFFFD")
+// damaged reports whether the merge replaced invalid UTF-8 with a replacement character that none of
+// the inputs has. A result that is still invalid is binary data, which may contain any bytes.
+func (d change) damaged(inputs map[string]*tree) bool {
+	if utf8.ValidString(d.before.text) || !utf8.ValidString(d.after.text) || !strings.Contains(d.after.text, "\uFFFD") {
+		return false
+	}
+	for _, in := range inputs {
+		if strings.Contains(in.text, "\uFFFD") {
+			return false
+		}
+	}
+	return true
 }
 
 // changes returns the scalars of in that out replaced or whose path it dropped, sorted by path.
@@ -382,7 +391,7 @@ func damage(inputs []value, out value) (int, *change) {
 				for _, k := range slices.Sorted(maps.Keys(in[at])) {
 					d := change{at, in[at][k], is}
 					if merged[at][k] == nil && (d.before.kind == '0' && is.kind == '0' && d.rounded() ||
-						d.before.kind == '"' && is.kind == '"' && !utf8.ValidString(d.before.text) && d.damaged()) {
+						d.before.kind == '"' && is.kind == '"' && d.damaged(all[at])) {
 						return i, &d
 					}
 				}
