@@ -37,7 +37,7 @@ func operationLimit(media string, maxValueBytes int) int {
 		// Two values take 8/3 of their size in base64. The rest is room for JSON escapes.
 		return 3*maxValueBytes + coordinator.MaxOperationBytes
 	}
-	return coordinator.MaxOperationBytes
+	return coordinator.OperationLimit(maxValueBytes)
 }
 
 // makeOperation turns r, whose Value is the body of a request or batch line, into an operation.

@@ -61,7 +61,7 @@ func TestOperationBodies(t *testing.T) {
 		return marshal(t, schema.Change{Base: new([]byte(base)), Value: new([]byte(value))})
 	}
 	none, six := &causal.Value{Deleted: true}, value("6", defaultContentType)
-	longest, largest := strings.Repeat("o", coordinator.MaxOperationBytes), strings.Repeat("v", maxValue)
+	longest, largest := strings.Repeat("o", maxValue), strings.Repeat("v", maxValue)
 	for _, c := range []struct {
 		name, contentType, body string
 		status                  int
