@@ -105,6 +105,15 @@ func TestOperationBodies(t *testing.T) {
 	}
 }
 
+// A small max_value_bytes does not lower the limit of operations.
+func TestOperationLargerThanValues(t *testing.T) {
+	h, _ := startRecording(t, coordinator.Response{Token: "next"})
+	h.admin.spaces["ks"] = schema.KeyspaceInfo{MaxValueBytes: 100}
+	longest := strings.Repeat("o", coordinator.MaxOperationBytes)
+	h.do(t, "POST", "/v1/kv/ks/k", longest).want(t, 204)
+	h.do(t, "POST", "/v1/kv/ks/k", longest+"o").want(t, 413)
+}
+
 func TestOperationRequests(t *testing.T) {
 	h, writes := startRecording(t, coordinator.Response{Token: "next", Value: &causal.Value{Bytes: []byte("6")}})
 	const patchType = "Content-Type: " + mediaMergePatch
