@@ -11,7 +11,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"dynamo/plugins"
 	"dynamo/resolver"
 )
 
@@ -70,7 +69,7 @@ func TestHostileValues(t *testing.T) {
 	}
 	defer r.Close(t.Context()) //nolint:errcheck // the test is over
 	large, small := hostileValues(mib), hostileValues(mib/32)
-	for _, name := range plugins.Names() {
+	for _, name := range textPlugins() {
 		m, valid := load(t, r, name), readVectors(t, name).Valid
 		values := small
 		if name == "set-union" { // the plugins share their parser and encoder, and this one also sorts
@@ -99,7 +98,7 @@ func TestDefaultFuel(t *testing.T) {
 	}
 	shape := map[string]string{"cart": `{"items":{%s}}`, "pn-counter": `{"p":{%s}}`, "json-merge": `{%s}`}
 	bad := hostileValues(mib)
-	for _, name := range plugins.Names() {
+	for _, name := range textPlugins() {
 		m, valid := load(t, r, name), readVectors(t, name).Valid
 		if s := shape[name]; s != "" {
 			a, b := fmt.Sprintf(s, strings.TrimSuffix(low.String(), ",")), fmt.Sprintf(s, strings.TrimSuffix(high.String(), ","))
@@ -142,7 +141,7 @@ func TestOutOfMemory(t *testing.T) {
 
 // FuzzMerge uses encoding/json to check that plugins accept only JSON and return canonical JSON.
 func FuzzMerge(f *testing.F) {
-	names := plugins.Names()
+	names := textPlugins()
 	for i, name := range names {
 		v := readVectors(f, name)
 		for _, m := range v.Merges {

@@ -10,7 +10,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -84,7 +83,7 @@ func (d jsonGen) state(name string) string {
 // Merging the same states in any order, grouping and overlap must give the same bytes.
 func TestLawsOnRandomStates(t *testing.T) {
 	r := newRuntime(t)
-	for _, name := range plugins.Names() {
+	for _, name := range textPlugins() {
 		m := load(t, r, name)
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
 			d := jsonGen{t}
@@ -127,7 +126,7 @@ func TestLawsOnRandomStates(t *testing.T) {
 // plugin accepts.
 func TestLiveSiblingsPassLawChecks(t *testing.T) {
 	r := newRuntime(t)
-	for _, name := range plugins.Names() {
+	for _, name := range textPlugins() {
 		m := load(t, r, name)
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
 			states := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) string { return jsonGen{t}.state(name) }), 2, 5).Draw(t, "states")

@@ -32,6 +32,11 @@ func load(t testing.TB, r *resolver.Runtime, name string) *resolver.Module {
 	return m
 }
 
+// textPlugins lists the plugins whose test values are text. yjs_test.go has the tests of yjs.
+func textPlugins() []string {
+	return slices.DeleteFunc(plugins.Names(), func(name string) bool { return name == "yjs" })
+}
+
 func newRuntime(t testing.TB) *resolver.Runtime {
 	t.Helper()
 	limits := resolver.DefaultLimits()
@@ -89,7 +94,7 @@ func TestByteOrderMarksAndNumberFormats(t *testing.T) {
 }
 
 func TestModules(t *testing.T) {
-	want := []string{"cart", "json-merge", "json-union", "lww", "max", "min", "or-set", "pn-counter", "set-union"}
+	want := []string{"cart", "json-merge", "json-union", "lww", "max", "min", "or-set", "pn-counter", "set-union", "yjs"}
 	if got := plugins.Names(); !slices.Equal(got, want) {
 		t.Fatalf("names %q, want %q", got, want)
 	}
@@ -165,7 +170,7 @@ func readVectors(t testing.TB, name string) vectors {
 
 func TestVectors(t *testing.T) {
 	r := newRuntime(t)
-	for _, name := range plugins.Names() {
+	for _, name := range textPlugins() {
 		m, v := load(t, r, name), readVectors(t, name)
 		for _, c := range v.Merges {
 			reversed := slices.Clone(c.In)
@@ -288,13 +293,16 @@ func TestReadme(t *testing.T) {
 				continue
 			}
 			seen++
+			if b, _ := plugins.Module(name); fmt.Sprintf("%.1f KB", float64(len(b))/1000) != strings.TrimSpace(cells[5]) {
+				t.Errorf("%s has %d bytes, and the table says %s", name, len(b), cells[5])
+			}
+			if name == "yjs" {
+				continue // its example is not the values' bytes
+			}
 			in, want, _ := strings.Cut(cells[4], " → ")
 			values := strings.Split(strings.Trim(strings.TrimSpace(in), "`"), "`, `")
 			if got, err := merge(load(t, r, name), values...); err != nil || "`"+got+"`" != strings.TrimSpace(want) {
 				t.Errorf("%s of %q is %q, %v, and the table says %s", name, values, got, err, want)
-			}
-			if b, _ := plugins.Module(name); fmt.Sprintf("%.1f KB", float64(len(b))/1000) != strings.TrimSpace(cells[5]) {
-				t.Errorf("%s has %d bytes, and the table says %s", name, len(b), cells[5])
 			}
 		}
 	}

@@ -26,6 +26,10 @@ const (
 	// FeatureInterpreter means that the module interprets a script. Its fuel grows faster with the
 	// size of a request, up to the same maximum.
 	FeatureInterpreter
+	// FeatureWantsOperations means that clients normally write by operations. As a keyspace's first
+	// resolver, the module switches on the option ancestors, which operations need, even if it
+	// ignores the ancestor.
+	FeatureWantsOperations
 )
 
 // Description is what a module declares about itself once it is configured.
@@ -43,6 +47,11 @@ func (m *Module) Description() Description { return m.description }
 
 // HasUpdate reports whether the module has an update function.
 func (m *Module) HasUpdate() bool { return m.description.Features&FeatureUpdate != 0 }
+
+// WantsOperations reports whether the module has an update function and FeatureWantsOperations.
+func (m *Module) WantsOperations() bool {
+	return m.HasUpdate() && m.description.Features&FeatureWantsOperations != 0
+}
 
 // IgnoresAncestor reports whether the module should always be called without an ancestor.
 func (m *Module) IgnoresAncestor() bool { return m.description.Features&FeatureIgnoresAncestor != 0 }

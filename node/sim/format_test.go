@@ -203,6 +203,8 @@ func TestFirstResolverSwitchesAncestorsOn(t *testing.T) {
 			{builtin: "cart", check: schema.CheckOff, reason: "not tested"},
 			{builtin: "cart", earlier: "max", reason: "not the keyspace's first"},
 			{builtin: "max", reason: "does not use ancestors"},
+			{builtin: "yjs", want: true, reason: "switched on, because the operations"},
+			{builtin: "yjs", option: new(false), reason: "set to false"},
 			{builtin: "cart", blocked: true, reason: "n3 runs with --max-format 2"},
 		} {
 			if test.blocked {

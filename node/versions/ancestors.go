@@ -16,13 +16,16 @@ import (
 )
 
 // bind activates a module and records the result in up. It also enables the keyspace's ancestors
-// option if the module uses ancestors and ancestorsObstacle finds no reason against it.
+// option if the module needs it and ancestorsObstacle finds no reason against it.
 func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Module, up *schema.ResolverUpload) error {
 	v := r.settings.Catalog.View()
 	before, _ := v.Keyspace(b.Keyspace)
-	obstacle := r.ancestorsObstacle(v, before, b.SHA256, up.Check)
+	// Operations need the option. A module that never gets an ancestor need not pass the three-way laws.
+	check, forOperations := up.Check, m.IgnoresAncestor() && m.WantsOperations()
+	check.ThreeWay = check.ThreeWay || forOperations
+	obstacle := r.ancestorsObstacle(v, before, b.SHA256, check)
 	bind := r.settings.Bindings.Bind
-	if obstacle == "" && !m.IgnoresAncestor() {
+	if obstacle == "" && (!m.IgnoresAncestor() || forOperations) {
 		bind = r.settings.Bindings.BindWithAncestors
 	}
 	b, err := bind(ctx, b)
@@ -31,8 +34,10 @@ func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Mod
 	}
 	up.Version = b.Version
 	switch ks, _ := r.settings.Catalog.View().Keyspace(b.Keyspace); {
-	case m.IgnoresAncestor():
+	case m.IgnoresAncestor() && !forOperations:
 		up.AncestorsReason = "the resolver does not use ancestors"
+	case ks.Remembers && !before.Ancestors && forOperations:
+		up.Ancestors, up.AncestorsReason = true, "switched on, because the operations of the keyspace's first resolver need them"
 	case ks.Remembers && !before.Ancestors:
 		up.Ancestors, up.AncestorsReason = true, "switched on, because the keyspace's first resolver passes the three-way laws"
 	case ks.Remembers:

@@ -15,7 +15,7 @@
 enum flag { DELETED = 1, ANCESTOR = 2, OPERATION = 4, OPERATION_ID = 8 };
 enum { THREE_WAY = 2 }; // request flag: the ancestor may be used
 enum status { VALUE = 0, DELETE = 1, UNCHANGED = 2, ERROR = 3, SELECT = 4 };
-enum feature { HAS_UPDATE = 1, MERGES_DELETES = 2, FIELDWISE = 8 };
+enum feature { HAS_UPDATE = 1, MERGES_DELETES = 2, FIELDWISE = 8, WANTS_OPERATIONS = 32 };
 
 // The host only checks that this export exists.
 #define IGNORES_ANCESTOR EXPORT("dynamo_ignores_ancestor") void ignores_ancestor(void) {}

@@ -7,6 +7,7 @@ package main
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"flag"
 	"fmt"
@@ -59,7 +60,7 @@ func run(dir, modules string, write bool) error {
 }
 
 // embed replaces a module's samples with those of a file. Each line is a value, or an operation
-// if it starts with POST or PATCH.
+// if it starts with POST or PATCH. Binary data is written as "hex:" and hexadecimal digits.
 func embed(module, samples string) error {
 	b, err := os.ReadFile(module)
 	if err != nil {
@@ -72,9 +73,16 @@ func embed(module, samples string) error {
 	var values [][]byte
 	var operations []laws.Operation
 	for line := range bytes.SplitSeq(bytes.TrimSpace(text), []byte("\n")) {
+		contentType := ""
+		if prefix, digits, ok := bytes.Cut(line, []byte("hex:")); ok {
+			if line, err = hex.AppendDecode(slices.Clip(prefix), digits); err != nil {
+				return fmt.Errorf("%s: %w", samples, err)
+			}
+			contentType = "application/octet-stream"
+		}
 		switch method, body, _ := bytes.Cut(line, []byte(" ")); string(method) {
 		case "POST":
-			operations = append(operations, laws.Operation{Body: body})
+			operations = append(operations, laws.Operation{Body: body, ContentType: contentType})
 		case "PATCH":
 			operations = append(operations, laws.Operation{Body: body, ContentType: "application/merge-patch+json"})
 		default:

@@ -18,6 +18,7 @@ export const builtins = {
   max: ['largest number', '3', '7'],
   min: ['smallest number', '3', '7'],
   lww: ['last write wins', 'first', 'second'],
+  yjs: ['Yjs documents, as binary updates', '\x01\x01\x01\0\x04\x01\0\x03tea\0', '\x01\x01\x02\0\x04\x01\0\x04milk\0'],
 };
 /** Nodes know modules by their hash. This tab also remembers the file names of its own uploads. */
 const stored = 'modules';
