@@ -1,11 +1,8 @@
 package browser
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -87,13 +84,7 @@ func setDisconnected(p *tab, offline bool) {
 
 // startShoppingList runs the example on free ports with temporary data, and returns its URL.
 func startShoppingList(t *testing.T, binary string) string {
-	const root = "../.."
-	if _, err := exec.LookPath("npm"); err != nil {
-		t.Skip("the TypeScript client needs npm")
-	}
-	if out, err := exec.Command("make", "-C", root, "bin/shopping-list").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	buildExample(t, "shopping-list")
 	dir, addresses := t.TempDir(), ports.Free(t, 10)
 	replacements := []string{"../../data", "data"}
 	for i, address := range addresses {
@@ -109,16 +100,6 @@ func startShoppingList(t *testing.T, binary string) string {
 			t.Fatal(err)
 		}
 	}
-	cmd := exec.Command("bin/shopping-list", "-dynamo", binary, "-config", filepath.Join(dir, "cluster.yaml"))
-	cmd.Dir = root
-	process := testcluster.StartProcess(t, cmd)
-	if err := process.Poll(t.Context(), func(context.Context) error {
-		if !strings.Contains(process.Output(), "http://"+addresses[1]) {
-			return errors.New("the nodes are not ready")
-		}
-		return nil
-	}); err != nil {
-		t.Fatal(err)
-	}
+	startExample(t, "shopping-list", binary, filepath.Join(dir, "cluster.yaml"), "http://"+addresses[1])
 	return "http://" + addresses[0]
 }

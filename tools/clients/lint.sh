@@ -7,6 +7,7 @@ PATH=$PWD/bin/python-tools/bin:$PWD/client/js/node_modules/.bin:$PATH
 if command -v npm >/dev/null; then
 	make client/js/dist/index.js
 	tsc -p examples/shopping-list
+	tsc -p examples/text-editor
 	biome check --error-on-warnings
 else
 	echo 'SKIPPED: types and lint of the TypeScript client are NOT checked, because npm is missing'
