@@ -1,5 +1,6 @@
 // A Yjs document. Clients write Y.encodeStateAsUpdate(doc) and apply what they read.
 // Upload it with --check=samples: the bytes that the law check invents are not valid updates.
+// It shows how to bundle a library. builtin:yjs merges much larger documents, and has operations.
 import * as Y from 'yjs'
 
 export function merge(updates) {
