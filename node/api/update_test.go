@@ -61,7 +61,7 @@ func TestOperationBodies(t *testing.T) {
 		return marshal(t, schema.Change{Base: new([]byte(base)), Value: new([]byte(value))})
 	}
 	none, six := &causal.Value{Deleted: true}, value("6", defaultContentType)
-	longest, largest := strings.Repeat("o", coordinator.MaxOperationBytes), strings.Repeat("v", maxValue)
+	longest, largest := strings.Repeat("o", maxValue), strings.Repeat("v", maxValue)
 	for _, c := range []struct {
 		name, contentType, body string
 		status                  int
@@ -103,6 +103,15 @@ func TestOperationBodies(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A small max_value_bytes does not lower the limit of operations.
+func TestOperationLargerThanValues(t *testing.T) {
+	h, _ := startRecording(t, coordinator.Response{Token: "next"})
+	h.admin.spaces["ks"] = schema.KeyspaceInfo{MaxValueBytes: 100}
+	longest := strings.Repeat("o", coordinator.MaxOperationBytes)
+	h.do(t, "POST", "/v1/kv/ks/k", longest).want(t, 204)
+	h.do(t, "POST", "/v1/kv/ks/k", longest+"o").want(t, 413)
 }
 
 func TestOperationRequests(t *testing.T) {
