@@ -65,6 +65,20 @@ func (d jsonGen) value(depth int) string {
 	}
 }
 
+// document returns an object in which each of any two arrays is a prefix of the other, so that the
+// default rule merges them without an ancestor.
+func (d jsonGen) document(depth int) string {
+	return d.object(func() string {
+		switch kind := d.upTo(5); {
+		case kind == 4:
+			return "[" + strings.Join([]string{"2", `{"a":[]}`, "1.0"}[:d.upTo(3)], ",") + "]"
+		case kind == 5 && depth > 0:
+			return d.document(depth - 1)
+		}
+		return d.value(0)
+	})
+}
+
 // state returns a random value that the named plugin accepts.
 func (d jsonGen) state(name string) string {
 	tags := func() string { return d.array(3, func() string { return fmt.Sprintf(`"t%d"`, d.upTo(5)) }) }
@@ -76,7 +90,7 @@ func (d jsonGen) state(name string) string {
 		"cart":       func() string { return `{"items":` + d.object(d.count) + "}" },
 		"pn-counter": func() string { return `{"p":` + d.object(d.count) + `,"n":` + d.object(d.count) + "}" },
 		"or-set":     func() string { return `{"removes":` + tags() + `,"adds":` + d.object(tags) + "}" },
-		"json-merge": func() string { return d.object(func() string { return d.value(2) }) },
+		"json-merge": func() string { return d.document(2) },
 		"json-union": func() string { return d.object(func() string { return d.value(2) }) },
 	}[name]() + d.oneOf(spaces)
 }

@@ -111,7 +111,7 @@ func TestListsAreLawful(t *testing.T) {
 			var samples [][]byte
 			for range 4 {
 				var list []map[string]int
-				for _, id := range rapid.SliceOfDistinct(rapid.IntRange(9, 11), rapid.ID).Draw(rt, "ids") {
+				for _, id := range rapid.SliceOfN(rapid.IntRange(6, 11), 0, 3).Draw(rt, "ids") {
 					list = append(list, map[string]int{"id": id, "a": jsonGen{rt}.upTo(2), "b": jsonGen{rt}.upTo(2)})
 				}
 				samples = append(samples, []byte(marshal(rt, list)))

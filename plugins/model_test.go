@@ -147,7 +147,7 @@ func TestUnionModel(t *testing.T) {
 		for _, s := range states {
 			all = append(all, canonical(unmarshal[any](t, s)))
 		}
-		return unionModel(t, all)
+		return unionModel(t, all, false)
 	})
 }
 
@@ -157,15 +157,20 @@ func TestJSONUnionModel(t *testing.T) {
 		for _, s := range states {
 			all = append(all, canonical(unmarshal[any](t, s)))
 		}
-		return unionModel(t, all)
+		return unionModel(t, all, false)
 	})
 }
 
-// unionModel merges objects by key and arrays as sets. For other values, the greatest wins.
-func unionModel(t *rapid.T, all []any) any {
+// unionModel merges objects by key and arrays as sets. For other values, the greatest wins. With
+// keepEqual, and within objects, arrays that are all equal stay as they are.
+func unionModel(t *rapid.T, all []any, keepEqual bool) any {
 	best := slices.MaxFunc(all, func(a, b any) int { return compareValues(t, a, b) })
 	switch best.(type) {
 	case []any:
+		differs := func(v any) bool { _, isArray := v.([]any); return isArray && marshal(t, v) != marshal(t, best) }
+		if keepEqual && !slices.ContainsFunc(all, differs) {
+			return best
+		}
 		texts := map[string]bool{}
 		for _, v := range all {
 			elements, _ := v.([]any)
@@ -188,7 +193,7 @@ func unionModel(t *rapid.T, all []any) any {
 		}
 		out := map[string]any{}
 		for k, values := range members {
-			out[k] = unionModel(t, values)
+			out[k] = unionModel(t, values, true)
 		}
 		return out
 	}
@@ -234,9 +239,15 @@ func joinObjects(t *rapid.T, into, from map[string]any) {
 		have, ok := into[k]
 		a, isObject := have.(map[string]any)
 		b, alsoObject := v.(map[string]any)
+		x, isArray := have.([]any)
+		y, alsoArray := v.([]any)
 		switch {
 		case isObject && alsoObject:
 			joinObjects(t, a, b)
+		case isArray && alsoArray:
+			if len(y) > len(x) { // one is a prefix of the other
+				into[k] = y
+			}
 		case !ok || compareValues(t, v, have) > 0:
 			into[k] = v
 		}

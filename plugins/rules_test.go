@@ -160,6 +160,8 @@ func FuzzRules(f *testing.F) {
 	f.Add([]byte(`{"a":"sum"}`), []byte(`{"a":{"b":1}}`), []byte(noValue), []byte(`{"a":{"b":2}}`))
 	f.Add([]byte(orderRules), []byte(`{"l":[{"id":1},{"id":2,"n":1}],"note":"a\nb\na\n"}`),
 		[]byte(`{"l":[{"id":2,"n":2},{"id":1}],"note":"b\na\n","pos":{"at":"2026-01-01"}}`), []byte(`{"l":[{"id":3}],"note":"a\nb\n","pos":{"at":"2026-01-01T00:00Z"}}`))
+	f.Add([]byte(`{"l":"list by k.id","t":"latest by v, lowest n"}`), []byte(`{"a":[[[1],[2],[3]]],"l":[{},{"k":{"id":1}},{"k":{"id":1}}]}`),
+		[]byte(`{"a":[[[0],[2],[3]]],"l":[{},{"k":{"id":1}}],"t":{"n":1,"v":1}}`), []byte(`{"a":[[[1],[2]]],"l":[{"k":{"id":1}},{"k":{"id":1}}],"t":{"n":2,"v":1}}`))
 	f.Add([]byte(`"max"`), []byte(`1`), []byte(`2`), []byte(`null`))
 	r := cachedRuntime(f)
 	f.Fuzz(func(t *testing.T, rules, o, a, b []byte) {
@@ -198,7 +200,7 @@ func randomRules(t *rapid.T, more ...string) map[string]string {
 func TestRulesAreLawful(t *testing.T) {
 	r := cachedRuntime(t)
 	rapid.Check(t, func(rt *rapid.T) {
-		rules := marshal(rt, randomRules(rt, "latest", "latest by a", "whole", "text"))
+		rules := marshal(rt, randomRules(rt, "latest", "latest by a", "latest by b.a, lowest a", "whole", "text"))
 		m, err := loadRules(t, r, rules)
 		if err != nil {
 			rt.Fatal(err)
@@ -241,14 +243,18 @@ func TestRulesModel(t *testing.T) {
 			}
 			want, wantErr := rules.merge(nil, docs)
 			got, err := merge(m, texts...)
-			if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want)) {
-				rt.Fatalf("%v of %q: %s, %v, want %v, %v", rules, texts, got, err, want, wantErr)
+			compare := func() {
+				if errors.Is(wantErr, errArrays) {
+					return
+				}
+				if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want)) {
+					rt.Fatalf("%v of %q: %s, %v, want %v, %v", rules, texts, got, err, want, wantErr)
+				}
 			}
+			compare()
 			want, wantErr = rules.mergeThreeWay(nil, docs[0], docs[1], docs[2])
 			got, err = mergeFrom(m, " "+texts[0], texts[1], texts[2])
-			if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want)) {
-				rt.Fatalf("%v of %q: %s, %v, want %v, %v", rules, texts, got, err, want, wantErr)
-			}
+			compare()
 			if compared++; err != nil {
 				refusals++
 			}
@@ -296,7 +302,10 @@ func normalizeJSON(t *rapid.T, text string) string {
 // ruleModel is a reference implementation of merge rules. It maps paths to rules.
 type ruleModel map[string]string
 
-var errWrongType = errors.New("the value has the wrong type for its rule")
+var (
+	errWrongType = errors.New("the value has the wrong type for its rule")
+	errArrays    = errors.New("the model leaves out arrays under the default rule; TestArrays covers them")
+)
 
 // ruleFor returns the rule of the longest path that matches field or a parent. On a tie, the path
 // with the leftmost literal name wins.
@@ -369,6 +378,12 @@ func (m ruleModel) merge(field []string, values []any) (any, error) {
 			}
 		}
 		return out, nil
+	case isList(best) && rule == "changed":
+		for _, v := range values {
+			if isList(v) && !reflect.DeepEqual(v, best) {
+				return nil, errArrays
+			}
+		}
 	case isList(best) && rule == "set":
 		all := map[string]bool{}
 		for _, v := range values {
@@ -453,6 +468,7 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 	kind := func(v any, is func(any) bool) bool { return v == nil || v == any(absent{}) || is(v) }
 	isNumber := func(v any) bool { _, ok := v.(json.Number); return ok }
 	isList := func(v any) bool { _, ok := v.([]any); return ok }
+	_, wasObject := o.(map[string]any)
 	switch rule := m.ruleFor(field); {
 	case a == nil && b == nil:
 		return nil, nil
@@ -481,7 +497,6 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 		if a == any(absent{}) {
 			a = b
 		}
-		_, wasObject := o.(map[string]any)
 		if !wasObject || !isObject && !alsoObject {
 			return alone(a)
 		}
@@ -490,6 +505,17 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 			return absent{}, err
 		}
 		return rest, nil
+	case wasObject && (a == nil && alsoObject || b == nil && isObject):
+		if a == nil {
+			a = b
+		}
+		rest, err := m.mergeThreeWay(field, o, a, absent{})
+		if rest == any(absent{}) {
+			return nil, err
+		}
+		return rest, err
+	case rule == "changed" && kind(a, isList) && kind(b, isList):
+		return nil, errArrays
 	}
 	return m.merge(field, []any{a, b})
 }

@@ -92,7 +92,11 @@ var updateCases = map[string][]updateCase{
 		{noValue, `PATCH {"a":{"b":{"c":null}}}`, `{"a":{"b":{}}}`},
 		{`{"a":[1],"n":null}`, `PATCH {"a":{"x.y":[2,1]}}`, `{"a":{"x.y":[2,1]},"n":null}`},
 	},
-	"json-union": {{`{"a":{"l":[2]}}`, `{"insert":{"a.l":[1],"m":[{}]}}`, `{"a":{"l":[1,2]},"m":[{}]}`}, {`{"l":[]}`, `PATCH {"a":1}`, `{"a":1,"l":[]}`}},
+	`"list by p.k"`: {
+		{`[{"p":{"k":1}},{},{"p":{"k":1}}]`, `{"insert":[{"p":{"k":2}}]}`, `[{"p":{"k":1}},{},{"p":{"k":1}},{"p":{"k":2}}]`},
+		{`[{},{"p":{"k":2}}]`, `PATCH {"2":{"p":{"n":1}}}`, `[{},{"p":{"k":2,"n":1}}]`},
+	},
+	"json-union": {{`{"at":[2,1]}`, `{"insert":{"l":[1]}}`, `{"at":[2,1],"l":[1]}`}, {`{"a":{"l":[2]}}`, `{"insert":{"a.l":[1],"m":[{}]}}`, `{"a":{"l":[1,2]},"m":[{}]}`}, {`{"l":[]}`, `PATCH {"a":1}`, `{"a":1,"l":[]}`}},
 	"set-union":  {{noValue, `{"insert":["b","a"]}`, `["a","b"]`}, {`[1]`, `{"remove":[1.0,2]}`, `[]`}},
 	"cart": {
 		{noValue, `{"add":{"1.5l":2}}`, `{"items":{"1.5l":2}}`},
@@ -150,6 +154,11 @@ func TestUpdateRefusals(t *testing.T) {
 		orderRules: {
 			{`{}`, `{"add":{"l.tea.n":1}}`, `l: there is no entry with the id "tea"`},
 			{`{}`, `{"insert":{"l":[{"n":1}]}}`, `in the field "id"`},
+			{`{}`, `{"insert":{"l":[{"id":1},{"id":1}]}}`, "two entries have the id"},
+			{`{"l":[{"id":1},{"id":1}]}`, `{"insert":{"l":[{"id":1}]}}`, "two entries have the id"},
+			{`{"l":[{"id":1},{"id":1}]}`, `{"remove":{"l":[1]}}`, "two entries have the id"},
+			{`{"l":[{"id":1},{"id":1}]}`, `{"add":{"l.1.n":1}}`, "two entries have the id"},
+			{`{"l":[{"id":1},{"id":1}]}`, `PATCH {"l":{"1":null}}`, "two entries have the id"},
 			{`{}`, `PATCH {"l":[]}`, "l has the rule list: use insert or remove"},
 			{`{"l":[{"id":1}]}`, `PATCH {"l":{"1":{"id":2}}}`, "l.1: the id of an entry cannot be changed"},
 			{`{"l":[{"id":1}]}`, `{"add":{"l.1.id":1}}`, "cannot be changed"},
@@ -157,9 +166,10 @@ func TestUpdateRefusals(t *testing.T) {
 			{`{"to":{"a":1,"b":1}}`, `PATCH {"to":{"a":2}}`, `the patch must also set "b"`},
 			{`{}`, `{"add":{"to.a":1}}`, "to.a has the rule whole"},
 		},
-		`"sum"`:      {{`1`, `{"add":1e1500}`, "more than 1000 digits"}, {`1`, `PATCH 2`, "the value has the rule sum"}},
-		"json-union": {{`{}`, `PATCH {"l":[1]}`, "l has the rule set"}, {`{"l":[1]}`, `PATCH {"l":null}`, "l has the rule set"}},
-		"set-union":  {{noValue, `{"insert":{"a":[1]}}`, "need an array"}, {noValue, `PATCH {"a":1}`, "has the rule set"}},
+		`"list by p.k"`: {{`[{"p":{"k":2}}]`, `PATCH {"2":{"p":{"k":3}}}`, "cannot be changed"}, {`[{"p":{"k":2}}]`, `PATCH {"2":{"p":null}}`, `in the field "p.k"`}},
+		`"sum"`:         {{`1`, `{"add":1e1500}`, "more than 1000 digits"}, {`1`, `PATCH 2`, "the value has the rule sum"}},
+		"json-union":    {{`{}`, `PATCH {"l":[1]}`, "l has the rule set"}, {`{"l":[1]}`, `PATCH {"l":null}`, "l has the rule set"}},
+		"set-union":     {{noValue, `{"insert":{"a":[1]}}`, "need an array"}, {noValue, `PATCH {"a":1}`, "has the rule set"}},
 		"cart": {
 			{noValue, `{"add":{"tea":-1}}`, `"tea": the quantity to add or take must be an integer`},
 			{`{"items":{"a":9007199254740991}}`, `{"add":{"a":1}}`, "more than 9007199254740991"},
@@ -183,6 +193,7 @@ func TestSampleOperationsAreLawful(t *testing.T) {
 	r := newRuntime(t)
 	for _, name := range append(plugins.Names(), shopRules, orderRules, `"text"`, `"list"`, `"latest"`, `"whole"`, `"latest by at"`,
 		`{"a":"list by k","a.*.b":"list","a.*.b.*.*":"sum","*":"latest"}`, `{"l":"list","l.*":"latest by at"}`, `{"*":"text"}`,
+		`{"l":"list by p.k","l.*.p.n":"sum"}`, `{"l":"list by p.k","l.*.p":"changed"}`, `{"l":"list","l.*":"latest by m.v, lowest m.n"}`, `"latest by v, lowest m.n"`,
 		`"sum"`, `"set"`, `"min"`, `"changed"`, `{"a\\.\"b.\\*":"sum","*":"changed"}`) {
 		m := loadAny(t, r, name)
 		operations, err := laws.OperationsOf(m)

@@ -109,7 +109,7 @@ func (r *ruleReader) read(n *yaml.Node, path rulepath.Path) {
 func (r *ruleReader) readRule(n *yaml.Node, path rulepath.Path) {
 	rule, argument := cutWord(n.Value)
 	by, field := cutWord(argument)
-	names, err := rulepath.Parse(field)
+	fields, err := rulepath.ParseFields(field)
 	switch first := r.nodes[path.String()]; {
 	case n.Tag == "!!null":
 		r.fail(n, path, "write one of "+strings.Join(mergeRules(), ", "), "the rule is missing")
@@ -121,11 +121,13 @@ func (r *ruleReader) readRule(n *yaml.Node, path rulepath.Path) {
 		r.fail(n, path, suggestion, "unknown rule %s", quote(n.Value))
 	case argument != "" && rule != "list" && rule != "latest":
 		r.fail(n, path, "only list and latest take a field", "unexpected %s after %s", quote(argument), rule)
-	case argument != "" && (by != "by" || err != nil || len(names) != 1 || names[0].Match == rulepath.Wildcard):
-		r.fail(n, path, "write "+rule+" by FIELD, with the name of one field", "unexpected %s after %s", quote(argument), rule)
-	case strings.ContainsAny(field, ",+") && !strings.HasPrefix(field, "["):
-		r.fail(n, path, "write "+rule+` by FIELD, or ["NAME"] if this is one name`, "%s takes one field, not %s", rule, quote(field))
-	case len(path) > maxRuleDepth:
+	case argument != "" && (by != "by" || field == ""):
+		r.fail(n, path, "write "+rule+" by FIELD", "unexpected %s after %s", quote(argument), rule)
+	case argument != "" && err != nil:
+		r.fail(n, path, `write ["NAME"] if this is one name`, "%s is not a field: %v", quote(field), err)
+	case rule == "list" && (len(fields) > 1 || len(fields) == 1 && fields[0].Lowest):
+		r.fail(n, path, `write list by FIELD, or ["NAME"] if this is one name`, "list takes one field, not %s", quote(field))
+	case len(path) > maxRuleDepth, slices.ContainsFunc(fields, func(f rulepath.Field) bool { return len(f.Path) >= maxRuleDepth }):
 		r.fail(n, path, "", "the path has more than %d names", maxRuleDepth)
 	case first != nil:
 		r.fail(n, path, `letter case matters only in '["Name"]'`, "duplicate rule, first given at line %d", first.Line)
@@ -133,7 +135,7 @@ func (r *ruleReader) readRule(n *yaml.Node, path rulepath.Path) {
 		r.fail(n, path, "use * for fields that share a rule", "more than %d rules", maxRules)
 	default:
 		if argument != "" {
-			rule += " by " + names.String()
+			rule += " by " + fields.String()
 		}
 		r.rules[path.String()], r.nodes[path.String()] = rule, n
 		r.paths = append(r.paths, path)

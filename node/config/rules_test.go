@@ -26,12 +26,15 @@ func TestRules(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"l: LIST  By SKU":           `{"l":"list by sku"}`,
-		"$: list\n*.a\\.b: sum":     `{"$":"list","*.a\\.b":"sum"}`,
-		"l:\n  $: list\n  *: whole": `{"l":"list","l.*":"whole"}`,
-		"$ref: max\ntext/html: sum": `{"$ref":"max","text/html":"sum"}`,
-		`a["ID"][""].b: max`:        `{"a.[\"ID\"].[\"\"].b":"max"}`,
-		"max":                       `"max"`, `"Set"`: `"set"`, `a\.b: min`: `{"a\\.b":"min"}`,
+		"l: list by Properties.Name":      `{"l":"list by properties.name"}`,
+		"latest by Highest v,LOWEST  m.n": `"latest by v, lowest m.n"`,
+		`latest by ["a,b"], lowest\ a\,b`: `"latest by [\"a,b\"], lowest\\ a\\,b"`,
+		"l: LIST  By SKU":                 `{"l":"list by sku"}`,
+		"$: list\n*.a\\.b: sum":           `{"$":"list","*.a\\.b":"sum"}`,
+		"l:\n  $: list\n  *: whole":       `{"l":"list","l.*":"whole"}`,
+		"$ref: max\ntext/html: sum":       `{"$ref":"max","text/html":"sum"}`,
+		`a["ID"][""].b: max`:              `{"a.[\"ID\"].[\"\"].b":"max"}`,
+		"max":                             `"max"`, `"Set"`: `"set"`, `a\.b: min`: `{"a\\.b":"min"}`,
 	} {
 		if got, err := Rules("", []byte(text)); err != nil || string(got) != want {
 			t.Errorf("%q: %s, %v", text, got, err)
@@ -73,7 +76,12 @@ func TestRulesMessages(t *testing.T) {
 		"l: list\nl.qty: sum":            "r.yaml:2:8: l.qty: l is a list, so * must stand for its entries (write l.*.qty)",
 		"a: whole\na.n: sum":             "a has the rule whole",
 		"l: list sku":                    "write list by FIELD",
-		"l: list by a.b":                 "write list by FIELD",
+		"l: list by a.*":                 "it must name one field",
+		"l: list by lowest a":            "list takes one field",
+		"l: latest by a,":                "it has an empty name",
+		"l: latest by a+b":               "separate fields with commas",
+		"l: latest by a, -b":             `put "lowest" before a field`,
+		"l: latest by a DESC, b":         `put "lowest" before a field`,
 		"l: list by a, b":                "write list by FIELD",
 		"l: set by id":                   "only list and latest take a field",
 		"a: sum\n\tb: set":               "r.yaml:2:1: a tab in the indentation (indent with spaces)",
@@ -96,7 +104,7 @@ func manyRules() string {
 }
 
 func FuzzRules(f *testing.F) {
-	for _, s := range []string{"items.*: sum\n*: changed", `{"a":{"b":"max"}}`, "max", `a["B.\""].\$: list by ["Id"]`, "a: &b sum\nc: *b"} {
+	for _, s := range []string{"items.*: sum\n*: changed", `{"a":{"b":"max"}}`, "max", `a["B.\""].\$: list by ["Id"]`, "a: &b sum\nc: *b", `latest by a.b, lowest \-c\ asc`} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {

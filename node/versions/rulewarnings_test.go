@@ -8,12 +8,17 @@ import (
 )
 
 func TestRuleWarnings(t *testing.T) {
-	values := [][]byte{[]byte(`{"Items":{"tea":1},"a.b":1,"empty":{},"tags":null,"name":"x","lines":[{"sku":"a","qty":1}]}`), []byte("not JSON")}
+	values := [][]byte{[]byte(`{"Items":{"tea":1},"a.b":1,"empty":{},"tags":null,"name":"x","source":["a"],"lines":[{"sku":"a","qty":1}]}`), []byte("not JSON")}
 	for text, want := range map[string]string{
 		"items.*: sum\na\\.b: max\ntags: set\nempty.*.n: sum\n*: latest": "",
 		"lines: list by SKU\nlines.*.qty: sum":                           "",
 		"lines: list by sku\nlines.*.qyt: sum":                           `has the field lines.*.qyt; found ["qty" "sku"]`,
 
+		"source: text":                        "",
+		"$: latest by name, lowest items.tea": "",
+		"$: latest by name, items.milk":       "expected objects with the field items.milk",
+
+		"lines: text":      "not always a string",
 		"itmes.*: sum":     "has the field itmes;",
 		`'["items"]': sum`: `has the field ["items"];`,
 		"lines.*.qty: sum": `add the rule "lines: list by FIELD"`,

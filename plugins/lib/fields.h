@@ -4,12 +4,11 @@
 #ifndef FIELDS_H
 #define FIELDS_H
 
+#include "arrays.h"
 #include "lists.h"
-#include "text.h"
 
-// visits_all makes merge_values descend into fields that only one sibling has. set-union and
-// json-union need this to sort every array, and the rule latest to find fields that the newest
-// sibling lacks.
+// visits_all makes merge_values descend into fields that only one sibling has. Without an
+// ancestor, the rule latest needs this to find fields that the newest sibling lacks.
 static int visits_all;
 
 // overwrites is set during an operation. Side b then wins wherever one value must be chosen.
@@ -22,17 +21,13 @@ static NOINLINE struct node *refuse_type(const struct scope *s) {
   case SUM: return refuse_field(s, "the rule sum needs numbers");
   case SET: return refuse_field(s, "the rule set needs arrays");
   case LIST: return refuse_field(s, "the rule list needs arrays of objects");
-  case TEXT: return refuse_field(s, "the rule text needs strings");
+  case TEXT: return refuse_field(s, "the rule text needs strings, or arrays of strings");
   case ID: return refuse_field(s, "the id is a number on one side and a string on the other");
   default: return refuse_field(s, "the rule needs two numbers, two timestamps, two other strings or two booleans");
   }
 }
 
-static int has_objects(const struct node *v) {
-  for (const struct node *e = v->kind == ARRAY ? v->child : NULL; e; e = e->next)
-    if (e->kind == OBJECT) return 1;
-  return 0;
-}
+static int has_objects(const struct node *v) { return has_element(v, OBJECT); }
 
 #define NEEDS_LIST_RULE "this array needs the rule \"list by FIELD\" to merge its entries, or \"whole\" to keep one side"
 
@@ -48,10 +43,10 @@ static void check_types(const struct node *a, const struct node *b, const struct
     break;
   case SUM: fits = kind == NUMBER; break;
   case SET: case LIST: fits = kind == ARRAY; break;
-  case TEXT: fits = kind == STRING; break;
+  case TEXT: fits = kind == STRING || (is_array_of(a, STRING) && is_array_of(b, STRING)); break;
   case ID: fits = 0; break;
   default:
-    if ((has_objects(a) || has_objects(b)) && (s->inner || !is_named(s)))
+    if ((has_objects(a) || has_objects(b)) && (s->inner || (kind != ARRAY && !is_named(s))))
       refuse_field(s, NEEDS_LIST_RULE);
     else if (s->inner && (s->inner->name.match != WILDCARD || a->kind == OBJECT || b->kind == OBJECT))
       refuse_field(s, "there are rules for its fields, but it is not an object");
@@ -103,6 +98,18 @@ static struct node *sorted_set(struct node *list) {
   return error ? NULL : distinct(sort(elements));
 }
 
+// compare_by orders two objects by the fields of the rule "latest by".
+static i32 compare_by(const struct node *a, const struct node *b, const struct scope *s) {
+  for (const struct field *f = s->by; f; f = f->next) {
+    const struct node *x = by_field(a, f, s), *y = by_field(b, f, s);
+    if (error || !are_comparable(x, y)) return refuse_type(s), 0;
+    if (are_unordered_numbers(x, y)) return refuse_field(s, QUOTED_NUMBERS), 0;
+    i32 order = compare_values(x, y);
+    if (order) return f->lowest ? -order : order;
+  }
+  return 0;
+}
+
 // choose returns one of the values from first up to after, for the rules whole and latest.
 static NOINLINE struct node *choose(struct node *first, const struct node *after, const struct scope *s) {
   struct node *best = NULL;
@@ -110,12 +117,8 @@ static NOINLINE struct node *choose(struct node *first, const struct node *after
     if (s->rule == LATEST && !s->by && !v->is_newest) continue;
     if (equal(v, best)) continue;
     i32 order = !best;
-    if (s->rule == LATEST && s->by && !is_missing(v) && !is_missing(best)) {
-      const struct node *x = by_field(v, s), *y = by_field(best, s);
-      if (error || !are_comparable(x, y)) return refuse_type(s);
-      if (are_unordered_numbers(x, y)) return refuse_field(s, QUOTED_NUMBERS);
-      order = compare_values(x, y);
-    }
+    if (s->rule == LATEST && s->by && !is_missing(v) && !is_missing(best)) order = compare_by(v, best, s);
+    if (error) return NULL;
     if (!order) {
       cache_text(v);
       cache_text(best);
@@ -128,6 +131,13 @@ static NOINLINE struct node *choose(struct node *first, const struct node *after
   return best ? best : refuse_field(s, "without a common ancestor, the rule latest needs this field in the newest write");
 }
 
+// arrays_agree reports whether every array in [first, after) equals model.
+static int arrays_agree(const struct node *first, const struct node *after, const struct node *model) {
+  for (const struct node *v = first; v != after; v = v->next)
+    if (v->kind == ARRAY && !equal(v, model)) return 0;
+  return 1;
+}
+
 // merge_values merges the values of one field in [first, after) and consumes them. The result is
 // undefined after a failure.
 static struct node *merge_values(struct node *first, struct node *after, const struct scope *s) {
@@ -138,7 +148,7 @@ static struct node *merge_values(struct node *first, struct node *after, const s
   for (struct node *v = first; v != after && !error; v = v->next) {
     if (v->kind == NUL) continue;
     in_newest |= has_rules && visits_all && v->is_newest;
-    if (v->kind == ARRAY && !is_set(s) && !is_list(s)) cache_text(v);
+    if (v->kind == ARRAY && !is_set(s) && !is_list(s) && !is_sequence(s)) cache_text(v);
     if (has_rules && best && !equal(v, best)) {
       differ = 1;
       check_types(v, best, s);
@@ -149,6 +159,8 @@ static struct node *merge_values(struct node *first, struct node *after, const s
   if (!differ && (!visits_all || in_newest)) return best;
   if (is_list(s)) return best->kind == ARRAY ? union_lists(first, after, s) : best;
   if (has_rules && s->rule == TEXT && best->kind == STRING) return union_texts(first, after, s);
+  if (best->kind == ARRAY && is_sequence(s)) return union_arrays(first, after, s);
+  if (best->kind == ARRAY && s->rule == UNION && arrays_agree(first, after, best)) return best;
   if (best->kind != OBJECT && !(best->kind == ARRAY && is_set(s) && differ)) return best;
   for (struct node *v = first; v != after; v = v->next)
     if (v->kind == best->kind) tail = append(tail, v->child);
@@ -177,7 +189,8 @@ static struct node *merge_members(struct node *members, const struct scope *s) {
 static struct node *merge_members_three_way(struct node *o, struct node *a, struct node *b, const struct scope *s);
 
 static struct node *merge_sum(const struct node *o, const struct node *a, const struct node *b, const struct scope *s) {
-  if (has_rules && !is_kind(o, NUMBER) && !is_missing(a) && !is_missing(b)) return refuse_type(s);
+  if (has_rules && !is_kind(o, NUMBER) && !is_missing(a) && !is_missing(b))
+    return refuse_field(s, "the rule sum needs numbers, but the ancestor has another type");
   struct node *sum = sum_changes(o && o->kind == NUMBER ? o : &zero, is_missing(a) ? &zero : a, is_missing(b) ? &zero : b);
   if (sum && s->rule == QUANTITY && sum->negative) *sum = zero;
   if (!sum || (a && b)) return sum;
@@ -199,7 +212,7 @@ static struct node *merge_removal(struct node *o, struct node *changed, const st
     int by_time = s->rule == LATEST && !s->by && s->member && !s->parent_removed;
     return by_time && !changed->is_newest ? NULL : changed;
   }
-  if (changed->kind != OBJECT || o->kind != OBJECT) return merge_values(changed, changed->next, s);
+  if (changed->kind != OBJECT || o->kind != OBJECT) return changed;
   // Removing an object removes the fields that the writer saw in it, each by its own rule.
   struct scope removed = *s;
   removed.parent_removed = 1;
@@ -216,8 +229,8 @@ static struct node *merge_three_way(struct node *o, struct node *a, struct node 
     a->child = merge_members_three_way(o ? o->child : NULL, a->child, b->child, s);
     return a;
   }
-  if (equal(a, o)) return b ? merge_values(b, b->next, s) : NULL;
-  if (equal(b, o)) return a ? merge_values(a, a->next, s) : NULL;
+  if (equal(a, o)) return b;
+  if (equal(b, o) || (s->rule == UNION && equal(a, b))) return a;
   if (has_rules && a && b && a->kind == NUL && b->kind == NUL) return a;
   if ((s->rule == SUM || s->rule == QUANTITY) && is_kind(a, NUMBER) && is_kind(b, NUMBER)) return merge_sum(o, a, b, s);
   if ((is_set(s) || is_list(s)) && is_kind(a, ARRAY) && is_kind(b, ARRAY)) {
@@ -225,10 +238,20 @@ static struct node *merge_three_way(struct node *o, struct node *a, struct node 
     return array && (array->child || (a && b)) ? array : NULL;
   }
   if (!a || !b) return merge_removal(o, a ? a : b, s);
+  struct node *null = a->kind == NUL ? a : b->kind == NUL ? b : NULL, *other = null == a ? b : a;
+  // Many encoders write null for an empty map, so null removes the fields that its writer saw.
+  if (null && o && o->kind == OBJECT && other->kind == OBJECT && !is_indivisible(s)) {
+    struct node *rest = merge_removal(o, other, s);
+    return rest ? rest : null;
+  }
   if (has_rules) {
     if (overwrites && (s->rule < MAX || s->rule == TEXT) && !s->inner) return b;
     if (s->rule == TEXT && a->kind == STRING && b->kind == STRING) return merge_text(o, a, b, s);
     if (equal(a, b)) check_equal_changes(o, a, s);
+  }
+  if (is_sequence(s) && other->kind == ARRAY && is_kind(a, ARRAY) && is_kind(b, ARRAY) && !equal(a, b)) {
+    if (has_rules && !null) check_types(a, b, s);
+    return merge_array(o, a, b, s);
   }
   a->next = b;
   b->next = NULL;

@@ -1,5 +1,8 @@
 // lists.h implements the rule list. An array of objects is merged like an object whose keys are
 // the ids of its entries, and the entries are then put back in order.
+//
+// Entries that share an id are twins, and so are all entries without an id. Twins cannot be matched
+// across versions, so they are merged as one value, which only one side may change.
 #ifndef LISTS_H
 #define LISTS_H
 
@@ -18,14 +21,15 @@ struct entry {
   struct node *result; // the merged entry, or NULL if it is removed
   // The entries with the same id in the ancestor and on the other side, if any.
   struct entry *original, *peer;
+  struct entry *twin;     // the next entry of the same list with this id, or without one
   struct entry *previous; // used by mark_unmoved
-  int unmoved;
+  u8 unmoved, lacks_id;
 };
 
 struct list {
   u32 n;
   struct entry *at;    // in the order of the array
-  struct node *sorted; // the same entries, linked by id
+  struct node *sorted; // the first entry with each id, linked by id
 };
 
 // set_id sets the key of n to a string, or to the canonical text of a number.
@@ -35,25 +39,51 @@ static void set_id(struct node *n, const struct node *id) {
   n->key_len = id->kind == STRING ? id->len : (u32)(heap_top - n->key);
 }
 
+// find_id returns the id of an entry, or NULL.
+static const struct node *find_id(const struct node *v, const struct scope *s) {
+  int is_ambiguous;
+  return find_field(v, s->by, &is_ambiguous);
+}
+
 // index_list indexes an array by id. The list is empty for other values and after a failure.
 static NOINLINE struct list index_list(const struct node *array, const struct scope *s) {
+  static const struct node no_id = {.kind = STRING, .text = (u8 *)"\xff", .len = 1}; // not UTF-8, unlike all ids
   struct list l = {0}, none = {0};
   if (!array || array->kind != ARRAY) return none;
   for (const struct node *v = array->child; v; v = v->next) l.n++;
   struct entry *e = l.at = alloc_array(l.n, sizeof *e);
   struct node **tail = &l.sorted;
   for (const struct node *v = array->child; v; v = v->next, e++) {
-    const struct node *id = by_field(v, s);
     if (error) return none;
+    const struct node *id = find_id(v, s);
     assign_value(&e->node, v);
-    set_id(&e->node, id);
+    set_id(&e->node, id ? id : &no_id);
+    e->lacks_id = !id;
     *tail = e->result = &e->node;
     tail = &e->node.next;
   }
   l.sorted = sort(l.sorted);
-  for (const struct node *m = l.sorted; m && m->next && !error; m = m->next)
-    if (compare_keys(m, m->next) == 0) refuse_with(s, "two entries have the id ", m->key, m->key_len);
+  for (struct node *m = l.sorted; m; m = m->next)
+    for (e = (struct entry *)m; m->next && compare_keys(m, m->next) == 0; m->next = m->next->next) e = e->twin = (struct entry *)m->next;
   return error ? none : l;
+}
+
+// is_ambiguous reports whether an entry, which may be NULL, lacks an id or has twins.
+static int is_ambiguous(const struct entry *e) { return e && (e->lacks_id || e->twin); }
+
+// check_id fails if an entry is ambiguous.
+static NOINLINE void check_id(const struct entry *e, const struct scope *s) {
+  if (e && e->lacks_id)
+    by_field(&e->node, s->by, s);
+  else if (e && e->twin)
+    refuse_with(s, "two entries have the id ", e->node.key, e->node.key_len);
+}
+
+// equal_twins reports whether two entries and their twins are equal, in the same order.
+static int equal_twins(const struct entry *a, const struct entry *b) {
+  for (; a && b; a = a->twin, b = b->twin)
+    if (!equal(&a->node, &b->node)) return 0;
+  return a == b;
 }
 
 // take_entry returns the entry whose id is the key of name. Calls must be in ascending key order.
@@ -93,13 +123,24 @@ static i32 compare_ids(const struct list *a, const struct list *b) {
 // sort_numeric_ids reorders entries that are sorted by key, so that the id 9 comes before 10.
 static struct node *sort_numeric_ids(struct node *entries, const struct scope *s) {
   for (struct node *e = entries; e && !error; e = e->next) {
-    const struct node *id = by_field(e, s);
+    const struct node *id = find_id(e, s);
     if (!id || id->kind != NUMBER) continue;
     e->key = heap_top;
     put((u8)e->key_len); // the sort is stable, so the length is enough
     e->key_len = 1;
   }
   return error ? NULL : sort(entries);
+}
+
+// with_twins puts the twins of each entry after it.
+static struct node *with_twins(struct node *entries) {
+  for (struct node *m = entries; m; m = m->next) {
+    struct entry *twin = ((struct entry *)m)->twin;
+    if (!twin) continue;
+    twin->node.next = m->next;
+    m->next = &twin->node;
+  }
+  return entries;
 }
 
 // union_lists returns the union of lists. It keeps their order if they all have the same sequence
@@ -114,8 +155,13 @@ static NOINLINE struct node *union_lists(struct node *first, const struct node *
     same_order &= !l.n || compare_ids(&model, &l) == 0;
     tail = append(tail, l.sorted);
   }
-  all = merge_members(sort(all), s); // leaves each result in the first entry with that id
-  return same_order ? list_results(&model) : new_array(sort_numeric_ids(all, s));
+  all = sort(all);
+  for (const struct node *m = all; m && m->next; m = m->next) {
+    const struct entry *x = (const struct entry *)m, *y = (const struct entry *)m->next;
+    if ((is_ambiguous(x) || is_ambiguous(y)) && compare_keys(m, m->next) == 0 && !equal_twins(x, y)) check_id(is_ambiguous(x) ? x : y, s);
+  }
+  all = merge_members(all, s); // leaves each result in the first entry with that id
+  return same_order ? list_results(&model) : new_array(with_twins(sort_numeric_ids(all, s)));
 }
 
 // --- With an ancestor. ---
@@ -123,7 +169,8 @@ static NOINLINE struct node *union_lists(struct node *first, const struct node *
 // survives_removal reports whether v has a change that the other side, which removed o, did not
 // see. It subtracts the removed amounts from the sums in v, stopping at 0.
 static int survives_removal(const struct node *o, struct node *v, const struct scope *s) {
-  if (!o || o->kind != v->kind) return 1;
+  if (!o) return 1;
+  if (o->kind != v->kind) return o->kind != OBJECT || v->kind != NUL || is_indivisible(s); // null only removes fields
   if (s->rule == SUM && v->kind == NUMBER) {
     const struct node *rest = sum_changes(o, v, &zero);
     assign_value(v, rest && v->len && rest->negative == v->negative ? rest : &zero);
@@ -139,17 +186,50 @@ static int survives_removal(const struct node *o, struct node *v, const struct s
   return survives;
 }
 
+// pair_entries records that x and y are the entries of both sides for one result.
+static void pair_entries(struct entry *original, struct entry *x, struct entry *y, struct node *result) {
+  x->result = y->result = result;
+  x->original = y->original = original;
+  x->peer = y;
+  y->peer = x;
+}
+
+// merge_twins keeps the twins of the side that changed them. It pairs them with those of the other
+// side only to find their positions in the merged list.
+static NOINLINE void merge_twins(struct entry *original, struct entry *x, struct entry *y, const struct scope *s) {
+  struct entry *kept = x, *changed = y;
+  if (!equal_twins(kept, original)) kept = y, changed = x;
+  if (!equal_twins(kept, original)) {
+    check_id(x, s);
+    check_id(y, s);
+    if (!error) refuse_with(s, "two entries of the ancestor have the id ", original->node.key, original->node.key_len);
+    return;
+  }
+  i32 added = 0;
+  for (const struct entry *e = changed; e; e = e->twin) added++;
+  for (const struct entry *e = kept; e; e = e->twin) added--;
+  for (; kept; kept = kept->twin, original = original->twin) {
+    for (; added > 0 && !equal(&kept->node, &changed->node); added--) changed = changed->twin;
+    if (added < 0 && (!changed || !equal(&kept->node, &changed->node))) {
+      kept->result = NULL;
+      added++;
+    } else {
+      pair_entries(original, kept, changed, &changed->node);
+      changed = changed->twin;
+    }
+  }
+}
+
 // merge_entries sets the fields result, original and peer of all entries of a and b.
 static void merge_entries(struct list *o, struct list *a, struct list *b, const struct scope *s) {
   while ((a->sorted || b->sorted) && !error) {
     struct node *first = lesser_key(a->sorted, b->sorted);
     struct entry *original = take_entry(o, first), *x = take_entry(a, first), *y = take_entry(b, first);
     struct scope in = child_scope(s, first);
-    if (x && y) {
-      x->result = y->result = merge_three_way((struct node *)original, &x->node, &y->node, &in);
-      x->original = y->original = original;
-      x->peer = y;
-      y->peer = x;
+    if (is_ambiguous(original) || is_ambiguous(x) || is_ambiguous(y)) {
+      merge_twins(original, x, y, s);
+    } else if (x && y) {
+      pair_entries(original, x, y, merge_three_way((struct node *)original, &x->node, &y->node, &in));
     } else if (!survives_removal((struct node *)original, first, &in)) {
       (x ? x : y)->result = NULL;
     }

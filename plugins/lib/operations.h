@@ -88,6 +88,13 @@ static struct list stored_list(const struct node *old, const struct scope *s) {
   return index_list(old, s);
 }
 
+// addressed_entry is like take_entry, but fails if several entries have the id.
+static struct entry *addressed_entry(struct list *l, const struct node *name, const struct scope *s) {
+  struct entry *e = take_entry(l, name);
+  check_id(e, s);
+  return e;
+}
+
 static struct node *refuse_entry(const struct scope *s, const struct node *name) {
   return refuse_with(s, "there is no entry with the id ", name->key, name->key_len);
 }
@@ -97,6 +104,7 @@ static struct node *refuse_entry(const struct scope *s, const struct node *name)
 static struct node *insert_entries(struct node *old, const struct node *arg, const struct scope *s) {
   if (arg->kind != ARRAY) return refuse_field(s, "insert needs an array of entries");
   if (!is_kind(old, ARRAY)) return refuse_type(s);
+  for (const struct node *m = index_list(arg, s).sorted; m; m = m->next) check_id((const struct entry *)m, s);
   return arg->child ? merge_list(NULL, old, arg, s) : old;
 }
 
@@ -104,7 +112,7 @@ static NOINLINE struct node *remove_entries(struct node *old, const struct node 
   if (arg->kind != ARRAY) return refuse_field(s, "remove needs an array of ids");
   struct node *ids = NULL, **tail = &ids;
   for (const struct node *v = arg->child; v; v = v->next) {
-    const struct node *id = v->kind == STRING || v->kind == NUMBER ? v : by_field(v, s);
+    const struct node *id = v->kind == STRING || v->kind == NUMBER ? v : by_field(v, s->by, s);
     struct node *key = new_node(NUL, 1);
     if (error) return NULL;
     set_id(key, id);
@@ -112,7 +120,7 @@ static NOINLINE struct node *remove_entries(struct node *old, const struct node 
   }
   struct list l = stored_list(old, s);
   for (ids = sort(ids); ids; ids = ids->next) {
-    struct entry *e = take_entry(&l, ids);
+    struct entry *e = addressed_entry(&l, ids, s);
     if (e) e->result = NULL;
   }
   return l.n ? list_results(&l) : old;
@@ -162,7 +170,7 @@ static struct node *apply(enum verb verb, struct node *old, struct node *arg, co
     struct list l = stored_list(old, s);
     for (struct node *m = group_paths(arg->child); m && !error; m = m->next) {
       struct scope in = child_scope(s, m);
-      struct entry *e = take_entry(&l, m);
+      struct entry *e = addressed_entry(&l, m, s);
       if (!e) return refuse_entry(s, m);
       e->result = apply(verb, &e->node, m, &in, depth + 1);
     }
@@ -199,16 +207,16 @@ static struct node *apply_patch(struct node *old, const struct node *patch, cons
 static NOINLINE struct node *patch_entries(struct node *old, const struct node *patch, const struct scope *s) {
   struct list l = stored_list(old, s);
   for (const struct node *m = patch->child; m && !error; m = m->next) {
-    struct entry *e = take_entry(&l, m);
+    struct entry *e = addressed_entry(&l, m, s);
     if (m->kind == NUL) {
       if (e) e->result = NULL;
       continue;
     }
     if (!e) return refuse_entry(s, m);
     struct scope in = child_scope(s, m);
-    const struct node *id = by_field(&e->node, s);
+    const struct node *id = by_field(&e->node, s->by, s);
     e->result = apply_patch(&e->node, m, &in);
-    if (!error && !equal(id, by_field(e->result, s))) return refuse_field(&in, ID_IS_FIXED);
+    if (!error && !equal(id, by_field(e->result, s->by, s))) return refuse_field(&in, ID_IS_FIXED);
   }
   return l.n ? list_results(&l) : old;
 }

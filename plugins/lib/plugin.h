@@ -105,6 +105,9 @@ static u64 respond(const struct node *value) {
   return end_response(response);
 }
 
+// ancestor_records is 1 if the first record of the request is an ancestor, and otherwise 0.
+static i32 ancestor_records;
+
 // error_response returns the error as a response. It overwrites the request, so it cannot run out
 // of memory.
 static u64 error_response(u8 *request) {
@@ -117,9 +120,11 @@ static u64 error_response(u8 *request) {
       put_text("stored value");
     } else if (error_sibling == OPERATION_INDEX) {
       put_text("operation");
+    } else if (error_sibling < ancestor_records) {
+      put_text("ancestor");
     } else {
       put_text("sibling ");
-      put_decimal((u32)error_sibling);
+      put_decimal((u32)(error_sibling - ancestor_records));
     }
     put_text(", byte ");
     put_decimal(error_offset);
@@ -178,6 +183,7 @@ static struct sibling *read_request(u8 *request, u32 size, u32 *records) {
   }
   is_new_key = flags & THREE_WAY && !ancestor;
   if (f.at != f.end || !n) fail("malformed request frame");
+  ancestor_records = n < count;
   *records = n;
   return siblings;
 }

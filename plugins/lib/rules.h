@@ -6,8 +6,6 @@ static struct scope root_scope = {.rule = RULE};
 static enum kind root_kind = ROOT;
 static int uses_write_times; // some field has the rule latest, without "by"
 
-enum { SORTS_ARRAYS = RULE == UNION || RULE == SET };
-
 // merges_plain_text reports whether the rules file is the single word "text".
 static int merges_plain_text(void) { return has_rules && root_scope.rule == TEXT && !root_scope.inner; }
 
@@ -50,7 +48,7 @@ static u64 merge(struct sibling *s, u32 n) {
   struct node *o = NULL, *merged;
   if (ancestor && n == 2) o = is_plain ? new_key(ancestor->value, ancestor->len) : parse_ancestor(root_kind);
   int three_way = o || (is_new_key && n == 2);
-  visits_all = SORTS_ARRAYS || (uses_write_times && !three_way);
+  visits_all = uses_write_times && !three_way;
   overwrites = 0;
   if (three_way) {
     struct node *second = first->next; // NULL for a delete, which merges like a removed field
@@ -67,11 +65,9 @@ static u64 merge(struct sibling *s, u32 n) {
 }
 
 static struct node *update(struct sibling *stored, const struct operation *op) {
-  visits_all = SORTS_ARRAYS;
+  visits_all = 0;
   overwrites = 1;
   time_order = -1;
   struct node *value = stored ? parse(stored, root_kind, ROOT_ERROR) : NULL;
-  if (!error) value = apply_operation(value, root_kind, op, &root_scope);
-  // If merges sort all arrays, an operation must do so too, to give the same bytes.
-  return SORTS_ARRAYS && value && !error ? merge_values(value, NULL, &root_scope) : value;
+  return error ? NULL : apply_operation(value, root_kind, op, &root_scope);
 }

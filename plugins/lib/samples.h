@@ -39,6 +39,16 @@ static void add_sample(struct node *parent, u8 *key, u32 len, struct node *value
   set_member(link, &name, old, value);
 }
 
+// add_field_sample sets the field at a path, and creates the objects on the way to it.
+static void add_field_sample(struct node *parent, const struct field *f, struct node *value) {
+  for (; f->inner && !error; f = f->inner) {
+    struct node name = {.key = f->name.text, .key_len = f->name.len}, **link = &parent->child, *object = seek(&link, &name);
+    if (!object || object->kind != OBJECT) add_sample(parent, name.key, name.key_len, object = new_node(OBJECT, 1));
+    parent = object;
+  }
+  if (!error) add_sample(parent, f->name.text, f->name.len, value);
+}
+
 static int is_entry(const struct scope *s) { return s->parent && is_list(s->parent); }
 
 static int has_time_field(const struct scope *s) { return is_indivisible(s) && s->by && s->rule == LATEST; }
@@ -61,10 +71,11 @@ static struct node *sample(const struct path_node *p, const struct scope *s, u32
     }
   }
   if (error) return NULL;
-  if (has_time_field(s)) add_sample(v, s->by->text, s->by->len, sample_leaf(MAX, variant));
+  // All fields but the last have ties, so that the later ones are compared too.
+  for (const struct field *f = has_time_field(s) ? s->by : NULL; f; f = f->next) add_field_sample(v, f, sample_leaf(MAX, f->next ? variant / 2 : variant));
   if (is_entry(s)) {
     if (!v->child) add_sample(v, (u8 *)"value", 5, sample_leaf(s->rule, variant));
-    add_sample(v, s->parent->by->text, s->parent->by->len, new_key(s->member->key, s->member->key_len));
+    add_field_sample(v, s->parent->by, new_key(s->member->key, s->member->key_len));
   }
   return v;
 }
@@ -90,18 +101,19 @@ EXPORT("dynamo_samples_v1") u64 dynamo_samples_v1(void) {
 
 struct sample_operation {
   const char *verb;     // NULL for a merge patch
-  const char *argument; // % stands for the field that the rule names after "by"
+  const char *argument; // % stands for an object with the fields that the rule names after "by"
+  const char *by;       // the value of those fields
 };
 
 static const struct sample_operation *sample_operations(const struct scope *s) {
   static const struct sample_operation by_rule[RULES][2] = {
-      [CHANGED] = {{NULL, "\"new\""}, {NULL, "null"}},
-      [LATEST] = {{NULL, "{%:5}"}, {NULL, "{%:12}"}},
-      [MAX] = {{"see", "5"}, {"see", "12"}},
-      [MIN] = {{"see", "5"}, {"see", "-1"}},
-      [SUM] = {{"add", "1"}, {"add", "-2.5"}},
-      [SET] = {{"insert", "[\"b0\",\"c\"]"}, {"remove", "[\"b1\"]"}},
-      [LIST] = {{"insert", "[{%:\"field 3\"}]"}, {"remove", "[\"field 2\"]"}},
+      [CHANGED] = {{NULL, "\"new\"", NULL}, {NULL, "null", NULL}},
+      [LATEST] = {{NULL, "%", "5"}, {NULL, "%", "12"}},
+      [MAX] = {{"see", "5", NULL}, {"see", "12", NULL}},
+      [MIN] = {{"see", "5", NULL}, {"see", "-1", NULL}},
+      [SUM] = {{"add", "1", NULL}, {"add", "-2.5", NULL}},
+      [SET] = {{"insert", "[\"b0\",\"c\"]", NULL}, {"remove", "[\"b1\"]", NULL}},
+      [LIST] = {{"insert", "[%]", "\"field 3\""}, {"remove", "[\"field 2\"]", NULL}},
   };
   return by_rule[is_patchable(s->rule) && !has_time_field(s) ? CHANGED : s->rule];
 }
@@ -134,8 +146,13 @@ static u32 open_objects(const struct scope *s, int is_patch) {
   return n + 1;
 }
 
-static void put_operation(const struct sample_operation *op, const struct scope *s) {
+// encode_operation returns an operation in the format of the section dynamo.operations.
+static struct node *encode_operation(const struct sample_operation *op, const struct scope *s) {
+  struct node record = {.kind = OBJECT};
+  for (const struct field *f = op->by ? s->by : NULL; f; f = f->next)
+    add_field_sample(&record, f, clone(&(struct node){.kind = RAW, .text = (u8 *)op->by, .len = text_length(op->by)}));
   const char *type = op->verb ? JSON : MERGE_PATCH;
+  u8 *text = heap_top;
   put_u32(text_length(type));
   put_cstring(type);
   u8 *size = heap_top;
@@ -148,21 +165,18 @@ static void put_operation(const struct sample_operation *op, const struct scope 
   u32 open = open_objects(s, !op->verb) + (op->verb != NULL);
   for (const char *c = op->argument; *c; c++)
     if (*c == '%')
-      put_string(s->by->text, s->by->len);
+      put_value(&record);
     else
       put((u8)*c);
   while (open--) put('}');
   if (!error) set_u32(size, (u32)(heap_top - size) - 4);
+  return new_key(text, (u32)(heap_top - text));
 }
 
 // collect_operations appends the encoded operations for p and the paths below it to list.
 static void collect_operations(const struct path_node *p, const struct scope *s, struct node **list, u32 *count) {
-  int has_operations = (!p->children || is_list(s)) && !is_entry(s) && s->rule != ID;
-  for (u32 i = 0; has_operations && i < 2 && *count < MAX_OPERATIONS; i++) {
-    u8 *text = heap_top;
-    put_operation(&sample_operations(s)[i], s);
-    list[(*count)++] = new_key(text, (u32)(heap_top - text));
-  }
+  int has_operations = (!p->children || is_list(s)) && !s->id && s->rule != ID;
+  for (u32 i = 0; has_operations && i < 2 && *count < MAX_OPERATIONS; i++) list[(*count)++] = encode_operation(&sample_operations(s)[i], s);
   for (const struct path_node *c = p->children; c; c = c->next) {
     struct node name = {.key = c->name.text, .key_len = c->name.len};
     struct scope in = child_scope(s, c->name.match == WILDCARD ? &sample_names[0] : &name);

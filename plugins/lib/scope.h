@@ -6,9 +6,9 @@
 
 enum rule {
   INHERITED,
-  CHANGED, // the greater value, see compare_values
+  CHANGED, // the greater value, see compare_values; arrays merge like text
   UNION,   // like CHANGED, but arrays are sets
-  WHOLE,   // like CHANGED, but objects are not split into fields
+  WHOLE,   // the greater value, without looking into objects or arrays
   LATEST,  // like WHOLE, but the newer value
   // The remaining rules refuse values of the wrong type.
   MAX,
@@ -65,12 +65,20 @@ static struct name read_name(u8 **path, const u8 *end) {
   return (struct name){text, (u32)(to - text), quoted ? EXACT : from - text == 1 && *text == '*' ? WILDCARD : IGNORE_CASE};
 }
 
+// field is a path after the word "by" in a rule, or the rest of such a path.
+struct field {
+  struct name name;
+  struct field *inner; // the next name of the path, or NULL
+  struct field *next;  // the field that breaks a tie in "latest by", or NULL
+  int lowest;          // the lower value counts as the later one
+};
+
 // path_node is a node in the tree of configured paths.
 struct path_node {
   struct path_node *next, *children;
   struct name name;
   enum rule rule;
-  struct name by; // the FIELD of "list by FIELD" or "latest by FIELD"; its text is NULL otherwise
+  struct field *by; // the FIELD of "list by FIELD" or "latest by FIELD", or NULL
 };
 
 // scope is a position in the documents that are being merged.
@@ -78,7 +86,8 @@ struct scope {
   const struct scope *parent;
   const struct node *member; // its key is the field's name; NULL for the whole value
   enum rule rule;
-  const struct name *by;          // see path_node; NULL if the rule has none
+  const struct field *by;         // see path_node
+  const struct field *id;         // the path from here to the id of the enclosing list entry, or NULL
   const struct path_node *source; // the node that sets rule, or NULL if the rule is inherited
   const struct path_node *inner;  // a node that has rules for fields within this one, or NULL
   int parent_removed;             // one side removed an enclosing object
@@ -93,6 +102,9 @@ static int is_list(const struct scope *s) { return has_rules && s->rule == LIST;
 
 static int is_set(const struct scope *s) { return s->rule == SET || s->rule == UNION; }
 
+// is_sequence reports whether the rule merges arrays as sequences of elements.
+static int is_sequence(const struct scope *s) { return s->rule == CHANGED || (has_rules && s->rule == TEXT); }
+
 // is_named reports whether the rule was given for this very field, not through * or a parent.
 static int is_named(const struct scope *s) { return s->source && s->source->name.match != WILDCARD; }
 
@@ -103,14 +115,16 @@ static void apply_path_node(struct scope *s, const struct path_node *p) {
   if (!p->rule) return;
   s->source = p;
   s->rule = p->rule;
-  s->by = p->by.text ? &p->by : NULL;
+  s->by = p->by;
 }
 
 // child_scope returns the scope of a member of an object, or of an entry of a list.
 static struct scope child_scope(const struct scope *s, const struct node *member) {
   struct scope in = {s, member, is_list(s) ? CHANGED : s->rule, s->by, .parent_removed = s->parent_removed};
   if (!has_rules || is_indivisible(s)) return in;
-  if (s->parent && is_list(s->parent) && matches(s->parent->by, member->key, member->key_len)) {
+  if (is_list(s)) {
+    in.id = s->by;
+  } else if (s->id && matches(&s->id->name, member->key, member->key_len) && !(in.id = s->id->inner)) {
     in.rule = ID;
     return in;
   }
@@ -157,17 +171,35 @@ static NOINLINE struct node *refuse_with(const struct scope *s, const char *reas
 
 static struct node *refuse_field(const struct scope *s, const char *reason) { return refuse_with(s, reason, NULL, 0); }
 
-// by_field returns the member of an object that the rule names after "by". It fails unless there
-// is exactly one, and it is a string or a number.
-static struct node *by_field(const struct node *object, const struct scope *s) {
+// --- The fields that a rule names after "by". ---
+
+// find_field returns the string or number at a path, or NULL. It also returns NULL, and sets
+// is_ambiguous, if a name matches two members.
+static struct node *find_field(const struct node *v, const struct field *f, int *is_ambiguous) {
   struct node *found = NULL;
-  for (struct node *m = object->kind == OBJECT ? object->child : NULL; m; m = m->next) {
-    if (!matches(s->by, m->key, m->key_len)) continue;
-    if (found) return refuse_with(s, "two fields differ only in letter case from ", s->by->text, s->by->len);
-    found = m;
+  for (; f && v; f = f->inner, v = found) {
+    found = NULL;
+    for (struct node *m = v->kind == OBJECT ? v->child : NULL; m; m = m->next) {
+      if (!matches(&f->name, m->key, m->key_len)) continue;
+      if (found) return *is_ambiguous = 1, NULL;
+      found = m;
+    }
   }
-  if (found && (found->kind == STRING || found->kind == NUMBER)) return found;
-  return refuse_with(s, "the rule needs objects with a string or a number in the field ", s->by->text, s->by->len);
+  return found && (found->kind == STRING || found->kind == NUMBER) ? found : NULL;
+}
+
+// by_field is like find_field, but fails instead of returning NULL.
+static struct node *by_field(const struct node *v, const struct field *f, const struct scope *s) {
+  int is_ambiguous = 0;
+  struct node *found = find_field(v, f, &is_ambiguous);
+  if (found) return found;
+  u8 *path = heap_top;
+  for (; f; f = f->inner) {
+    put_bytes(f->name.text, f->name.len);
+    if (f->inner) put('.');
+  }
+  const char *reason = is_ambiguous ? "two fields differ only in letter case from " : "the rule needs objects with a string or a number in the field ";
+  return refuse_with(s, reason, path, (u32)(heap_top - path));
 }
 
 #endif

@@ -20,32 +20,59 @@ static NOINLINE struct node replacement(const struct diff *d, i32 from, i32 to, 
   return line_range(&d->new, start, *cursor - 1);
 }
 
-// merge_text splits the texts at the lines that neither side changed. Each part in between may be
-// changed by one side, or by both in the same way.
+// chunks splits three texts at the lines that neither side changed.
+struct chunks {
+  struct diff left, right;
+  i32 from, to; // the ancestor's lines in the current chunk
+  i32 i, k;     // the next line of each side
+  // The current chunk in the ancestor and on both sides, and the unchanged line after it, if any.
+  struct node original, x, y, unchanged;
+};
+
+// begin_chunks compares the strings a and b with o. It returns 0 after a failure.
+static int begin_chunks(struct chunks *c, const struct node *o, const struct node *a, const struct node *b) {
+  *c = (struct chunks){.to = -1};
+  if (!error) diff_lines(&c->left, o, a);
+  if (!error) diff_lines(&c->right, o, b);
+  return !error;
+}
+
+// next_chunk advances to the next chunk, which may be empty, and reports whether there is one.
+static NOINLINE int next_chunk(struct chunks *c) {
+  const struct lines *old = &c->left.old;
+  if (c->to == old->n) return 0;
+  c->from = ++c->to;
+  while (old->changed[c->to] || c->right.old.changed[c->to]) c->to++;
+  c->original = line_range(old, c->from, c->to);
+  c->x = replacement(&c->left, c->from, c->to, &c->i);
+  c->y = replacement(&c->right, c->from, c->to, &c->k);
+  c->unchanged = line_range(old, c->to, c->to + (c->to < old->n));
+  return 1;
+}
+
+// changed_side returns the one of x and y that differs from o, or NULL if both do in different ways.
+static const struct node *changed_side(const struct node *o, const struct node *x, const struct node *y) {
+  return equal(x, o) ? y : equal(y, o) || equal(x, y) ? x : NULL;
+}
+
+// merge_text merges strings. Each chunk may be changed by one side, or by both in the same way.
 static NOINLINE struct node *merge_text(const struct node *o, const struct node *a, const struct node *b, const struct scope *s) {
   static const struct node empty = {.kind = STRING};
-  if (!o || o->kind != STRING) o = &empty;
-  struct diff left, right;
-  diff_lines(&left, o, a);
-  diff_lines(&right, o, b);
   struct node *merged = new_node(STRING, 1);
-  if (error) return NULL;
+  struct chunks c;
+  if (!begin_chunks(&c, o && o->kind == STRING ? o : &empty, a, b)) return NULL;
   merged->text = heap_top;
-  const struct lines *old = &left.old;
-  for (i32 from = 0, to = 0, i = 0, k = 0; from <= old->n; from = ++to) {
-    while (left.old.changed[to] || right.old.changed[to]) to++;
-    struct node original = line_range(old, from, to), x = replacement(&left, from, to, &i), y = replacement(&right, from, to, &k);
-    if (equal(&x, &original)) {
-      x = y;
-    } else if (!equal(&y, &original) && !equal(&x, &y)) {
+  while (next_chunk(&c)) {
+    const struct node *lines = changed_side(&c.original, &c.x, &c.y);
+    if (!lines) {
       u8 *message = begin_message(s);
       put_text(": both sides edited the text at line ");
-      put_decimal((u32)from + 1);
+      put_decimal((u32)c.from + 1);
       fail_with(message);
       return NULL;
     }
-    put_bytes(x.text, x.len);
-    if (to < old->n) put_bytes(old->start[to], (u32)(old->start[to + 1] - old->start[to]));
+    put_bytes(lines->text, lines->len);
+    put_bytes(c.unchanged.text, c.unchanged.len);
   }
   merged->len = (u32)(heap_top - merged->text);
   return merged;

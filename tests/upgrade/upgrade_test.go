@@ -25,6 +25,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.Start()
 	c.WaitReady()
 	c.createKeyspace()
+	c.uploadRules("n1", "old-rules")
 	useFormat4 := c.beginRestore()
 	checks := map[string]func(){}
 	for _, phase := range []string{"mixed", "postponed", "downgraded", "activated", "restarted"} {
@@ -36,6 +37,9 @@ func TestRollingUpgrade(t *testing.T) {
 	c.restart("n1", current)
 	c.wantRefusal(useFormat4(), 409, "n2 runs release 0.3")
 	checks["mixed"]()
+	c.wantMergedDocument("old-rules", "mixed", mergedBy03)
+	c.uploadRules("n1", "new-rules")
+	c.wantMergedDocument("new-rules", "mixed", mergedByLater)
 
 	c.restart("n2", current)
 	c.restart("n3", current, "--max-format", "3")
@@ -59,6 +63,9 @@ func TestRollingUpgrade(t *testing.T) {
 	c.must(useFormat4())
 	c.waitForFormat(4, 4)
 	checks["activated"]()
+	c.wantMergedDocument("old-rules", "upgraded", mergedBy03)
+	c.uploadRules("n1", "old-rules")
+	c.wantMergedDocument("old-rules", "uploaded-again", mergedByLater)
 	c.wantNoErrorsLogged()
 
 	c.wantLockedOut("n3", previous, 4)

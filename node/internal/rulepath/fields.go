@@ -1,0 +1,82 @@
+package rulepath
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// Field is a path after the word "by" in a rule, as in "latest by version, lowest nonce".
+type Field struct {
+	Path Path
+	// Lowest means that the lower value counts as the later one.
+	Lowest bool
+}
+
+// Fields lists the fields of a rule in order of precedence.
+type Fields []Field
+
+// ParseFields parses paths that are separated by commas. Each may follow "lowest" or "highest".
+func ParseFields(text string) (Fields, error) {
+	// These would be taken for parts of a name, and never match.
+	otherSyntax := regexp.MustCompile(`(?i)^-|(^|[^\\])\+|[^\\]\s+(asc|desc)(ending)?$`)
+	var fields Fields
+	for _, part := range splitFields(text) {
+		var f Field
+		part = strings.TrimSpace(part)
+		if i := strings.IndexFunc(part, unicode.IsSpace); i >= 0 {
+			if word := lower(part[:i]); word == "lowest" || word == "highest" {
+				f.Lowest, part = word == "lowest", strings.TrimSpace(part[i:])
+			}
+		}
+		var err error
+		switch f.Path, err = Parse(part); {
+		case err != nil:
+			return nil, err
+		case len(f.Path) == 0 || slices.ContainsFunc(f.Path, func(n Name) bool { return n.Match == Wildcard }):
+			return nil, errors.New("it must name one field")
+		case !slices.ContainsFunc(f.Path, func(n Name) bool { return n.Match == Exact }) && otherSyntax.MatchString(part):
+			return nil, errors.New(`separate fields with commas, and put "lowest" before a field whose lower value wins`)
+		}
+		fields = append(fields, f)
+	}
+	return fields, nil
+}
+
+// splitFields splits text at the commas that are neither escaped nor in a quoted name.
+func splitFields(text string) (parts []string) {
+	from, quoted := 0, false
+	for i := 0; i < len(text); i++ {
+		switch {
+		case text[i] == '\\':
+			i++
+		case quoted:
+			quoted = text[i] != '"'
+		case strings.HasPrefix(text[i:], `["`):
+			quoted = true
+			i++
+		case text[i] == ',':
+			parts, from = append(parts, text[from:i]), i+1
+		}
+	}
+	return append(parts, text[from:])
+}
+
+// String returns the canonical spelling of fields.
+func (fields Fields) String() string {
+	parts := make([]string, len(fields))
+	for i, f := range fields {
+		names := make([]string, len(f.Path))
+		for k, n := range f.Path {
+			if names[k] = n.String(); n.Match == IgnoreCase {
+				names[k] = regexp.MustCompile(`^-|[,+\s\v\x{85}\pZ]`).ReplaceAllString(names[k], `\$0`)
+			}
+		}
+		if parts[i] = strings.Join(names, "."); f.Lowest {
+			parts[i] = "lowest " + parts[i]
+		}
+	}
+	return strings.Join(parts, ", ")
+}
