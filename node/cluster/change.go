@@ -190,10 +190,25 @@ func (s *State) bind(c *change, b *Binding) error {
 // without changing its version or epoch. All releases honor Lawful. Errors wrap ErrUnknown if b is
 // no longer active.
 func (s *State) Certify(ctx context.Context, b Binding) error {
+	return s.certify(ctx, b, false)
+}
+
+// CertifyWithAncestors is Certify, and also switches ancestors on if the option was never set. Both
+// are one change, because a lawful resolver is not checked again.
+func (s *State) CertifyWithAncestors(ctx context.Context, b Binding) error {
+	return s.certify(ctx, b, true)
+}
+
+func (s *State) certify(ctx context.Context, b Binding, ancestors bool) error {
 	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		now, ok := c.old.Active(b.Keyspace)
 		if !ok || now.Epoch != b.Epoch || now.SHA256 != b.SHA256 {
 			return fmt.Errorf("binding %d of keyspace %.64q: %w", b.Epoch, b.Keyspace, ErrUnknown)
+		}
+		if k, _ := c.old.Keyspace(b.Keyspace); k.AutoAncestors && ancestors {
+			if err := c.enableAncestors(k); err != nil {
+				return err
+			}
 		}
 		if now.Lawful { // already certified by another node
 			return nil

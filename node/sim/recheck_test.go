@@ -11,6 +11,8 @@ import (
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
+	"dynamo/plugins"
+	"dynamo/resolver/laws"
 )
 
 // A resolver is usually uploaded before there is data to check it on. Once values exist, all nodes
@@ -66,4 +68,56 @@ func TestResolverIsRecheckedOnceDataExists(t *testing.T) {
 			t.Fatalf("after the recheck: %v", err)
 		}
 	}, keyspace("notes", config.PolicySiblings), keyspace("last", config.PolicySiblings), keyspace("off", config.PolicySiblings))
+}
+
+// A later check switches ancestors on under the same conditions as the check of an upload.
+func TestRecheckSwitchesAncestorsOn(t *testing.T) {
+	withoutSamples := func(name string) []byte {
+		b, _ := plugins.Module(name)
+		b, err := laws.WithSamples(b, nil)
+		if err == nil {
+			b, err = laws.WithOperations(b, nil)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	auto, off, ignored := keyspace("auto", config.PolicySiblings), keyspace("off", config.PolicySiblings), keyspace("ignored", config.PolicySiblings)
+	auto.AutoAncestors, ignored.AutoAncestors = true, true
+	inLawBubble(t, 3, 45, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
+		all := coordinator.Options{W: coordinator.QuorumAll, R: coordinator.QuorumAll}
+		tea := func(n int) string { return fmt.Sprintf(`{"items":{"tea":%d}}`, n) }
+		for keyspace, module := range map[string]string{"auto": "cart", "off": "cart", "ignored": "max"} {
+			up, err := c.Node("n1").Resolvers().Upload(ctx, keyspace, schema.Upload{Module: withoutSamples(module), Check: schema.CheckStrict})
+			if err != nil || up.Ancestors || strings.Contains(up.AncestorsReason, "switched on once") != (keyspace == "auto") {
+				t.Fatalf("upload to %s: %+v, %v", keyspace, up, err)
+			}
+		}
+		var early string
+		for _, n := range []int{1, 3, 5} {
+			early = put(t, ctx, c, "n1", "auto", fmt.Sprint(n), tea(n), "", all)
+			put(t, ctx, c, "n1", "off", fmt.Sprint(n), tea(n), "", all)
+			put(t, ctx, c, "n1", "ignored", fmt.Sprint(n), fmt.Sprint(n), "", all)
+		}
+		for keyspace, want := range map[string]bool{"auto": true, "off": false, "ignored": false} {
+			within(t, time.Minute, keyspace+" is not retested", func() bool {
+				st, err := c.Node("n2").Resolvers().Status(keyspace)
+				return err == nil && st.Active.Check.Outcome != schema.OutcomeUntested
+			})
+			if ks, err := c.Node("n2").Keyspaces().Keyspace(keyspace); err != nil || ks.Ancestors != want {
+				t.Errorf("got %+v, %v; want ancestors = %v", ks, err, want)
+			}
+		}
+		time.Sleep(10 * time.Second)
+		// The context of key 5 is from before the switch.
+		for key, base := range map[string]string{"5": early, "new": put(t, ctx, c, "n1", "auto", "new", tea(5), "", all)} {
+			put(t, ctx, c, "n2", "auto", key, tea(6), base, all)
+			put(t, ctx, c, "n3", "auto", key, tea(7), base, all)
+			got := get(t, ctx, c, "n1", "auto", key, all)
+			if exact := got.Value != nil && string(got.Value.Bytes) == tea(8); !exact && (key == "new" || got.Value != nil && got.Inexact == "") {
+				t.Errorf("key %s: got %+v, want 8 teas", key, got)
+			}
+		}
+	}, auto, off, ignored)
 }

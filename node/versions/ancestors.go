@@ -41,11 +41,17 @@ func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Mod
 		up.AncestorsReason = "the keyspace option ancestors is on, but it takes effect only when all members run release 0.2 or later"
 	case obstacle == "":
 		up.AncestorsReason = "the keyspace was changed during the upload"
+	case obstacle == untestedThreeWay && needsVerdict(b):
+		up.AncestorsReason = fmt.Sprintf(`%s; they are switched on once the resolver passes on stored values, and concurrent changes `+
+			`can be lost until then. Upload it with samples, or run "dynamo keyspace update %s --ancestors"`, obstacle, b.Keyspace)
 	default:
 		up.AncestorsReason = fmt.Sprintf(`%s; "dynamo keyspace update %s --ancestors" switches them on`, obstacle, b.Keyspace)
 	}
 	return nil
 }
+
+// untestedThreeWay is the obstacle that Retest can remove.
+const untestedThreeWay = "the three-way laws were not tested"
 
 // ancestorsObstacle returns the reason why module id does not switch ancestors on, or "" if it does.
 func (r *Resolvers) ancestorsObstacle(v *cluster.View, ks cluster.Keyspace, id [32]byte, check schema.ResolverCheck) string {
@@ -61,7 +67,7 @@ func (r *Resolvers) ancestorsObstacle(v *cluster.View, ks cluster.Keyspace, id [
 		case string(laws.Unlawful):
 			return "the resolver breaks a merge law"
 		case schema.OutcomeUntested:
-			return "the three-way laws were not tested"
+			return untestedThreeWay
 		}
 		return "the law check did not show that the resolver uses the ancestor"
 	}

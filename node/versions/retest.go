@@ -60,7 +60,8 @@ func (t *retestSchedule) postpone(b cluster.Binding, now time.Time) {
 // Retest repeats the law check of a keyspace's active version if it has no verdict yet. A resolver
 // is usually uploaded before there is data to test it on, and only a lawful one may collapse
 // siblings. The outcome is recorded for the whole cluster. A version that breaks a law still merges
-// for reads and is not retested.
+// for reads and is not retested. A version that passes the three-way laws switches ancestors on,
+// under the same conditions as an upload.
 func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
@@ -76,18 +77,24 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	if check.Tested+check.Failed > 0 {
 		r.retestSchedule.postpone(b, r.settings.Now())
 	}
-	if !check.Sound() && (check.Outcome == b.Outcome || check.Outcome == schema.OutcomeUntested) {
+	ancestors := check.ThreeWay && r.ancestorsObstacle(v, ks, b.SHA256, check) == ""
+	if !ancestors && !check.Sound() && (check.Outcome == b.Outcome || check.Outcome == schema.OutcomeUntested) {
 		return
 	}
 	b.Outcome, b.Lawful = check.Outcome, check.Sound()
-	if err := r.settings.Bindings.Certify(ctx, b); err != nil {
+	certify := r.settings.Bindings.Certify
+	if ancestors {
+		certify = r.settings.Bindings.CertifyWithAncestors
+	}
+	if err := certify(ctx, b); err != nil {
 		if !errors.Is(err, cluster.ErrUnknown) { // another version is active by now
 			r.settings.Logger.Warn("failed to record the law check of a resolver", "keyspace", keyspace, "err", err)
 		}
 		return
 	}
+	ks, _ = r.settings.Catalog.View().Keyspace(keyspace)
 	r.settings.Logger.Info("resolver tested again", "keyspace", keyspace, "version", b.Version, "sha256", hex.EncodeToString(b.SHA256[:]),
-		"check", check.Outcome, "detail", check.Detail)
+		"check", check.Outcome, "detail", check.Detail, "ancestors", ks.Remembers)
 }
 
 // needsVerdict reports whether a version is still untested or inconclusive.
