@@ -6,11 +6,15 @@ package plugins
 import (
 	"embed"
 	"fmt"
+	"io/fs"
 	"strings"
 )
 
 //go:embed wasm/*.wasm
 var modules embed.FS
+
+//go:embed lib/decimal.h lib/json.h lib/memory.h lib/plugin.h lib/update.h
+var headers embed.FS
 
 const (
 	dir = "wasm"
@@ -21,6 +25,13 @@ const (
 func Module(name string) ([]byte, bool) {
 	b, err := modules.ReadFile(dir + "/" + name + ext)
 	return b, err == nil
+}
+
+// Headers returns the guest library for C: the headers that the built-in resolvers use for memory,
+// JSON, numbers and the ABI.
+func Headers() fs.FS {
+	dir, _ := fs.Sub(headers, "lib") // fails only for an invalid name
+	return dir
 }
 
 // Names lists the modules, sorted.

@@ -58,6 +58,12 @@ func (m *Module) hasExport(name string) bool {
 	return m.info.ABI == ABIFunction && slices.Contains(m.info.Exports, name)
 }
 
+// exportsSamples reports whether dynamo_samples_v1 can be called. A module that takes a configuration
+// has samples only once it is configured.
+func (m *Module) exportsSamples() bool {
+	return m.hasExport(exportSamples) && (len(m.config) > 0 || !m.hasExport(exportConfigure))
+}
+
 // describe sets m.description. It starts the module only if it has a configuration to validate or
 // an export to call.
 func (m *Module) describe(ctx context.Context, module []byte) error {
@@ -68,7 +74,7 @@ func (m *Module) describe(ctx context.Context, module []byte) error {
 	// These are the defaults for a module without the corresponding exports.
 	m.description = Description{Features: FeatureUpdate, Operations: bytes.Clone(operations)}
 	d := &m.description
-	if len(m.config) > 0 || m.hasExport(exportFeatures) || m.hasExport(exportOperations) {
+	if len(m.config) > 0 || m.hasExport(exportFeatures) || m.hasExport(exportOperations) || m.exportsSamples() {
 		if err := m.start(ctx); err != nil {
 			return err
 		}
@@ -85,7 +91,7 @@ func (m *Module) describe(ctx context.Context, module []byte) error {
 // query calls the exports through which a started module describes itself.
 func (m *Module) query(ctx context.Context, in *instance, monotonicNs uint64) error {
 	for _, name := range []string{exportFeatures, exportSamples, exportOperations} {
-		if !m.hasExport(name) || name == exportSamples && len(m.config) == 0 {
+		if !m.hasExport(name) || name == exportSamples && !m.exportsSamples() {
 			continue
 		}
 		in.begin(ctx, m.runtime.limits, wasi.Options{Seed: m.id[:], MonotonicNs: monotonicNs})

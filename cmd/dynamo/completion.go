@@ -136,6 +136,8 @@ func argumentCandidates(c *cobra.Command, args []string, prefix string) ([]strin
 			names = append(names, "builtin:"+name)
 		}
 		return names, cobra.ShellCompDirectiveDefault
+	case strings.Contains(word, "|"):
+		return strings.Split(word, "|"), noFiles
 	case word == "COMMAND...":
 		return subcommands(c.Root(), args), noFiles
 	}

@@ -10,10 +10,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 )
 
 //go:embed all:module
 var built embed.FS
+
+//go:embed dynamo.d.ts
+var types embed.FS
+
+// Types returns dynamo.d.ts, the TypeScript declarations for scripts.
+func Types() fs.FS { return types }
 
 // ErrMissing is returned by Engine if the binary was built without the engine.
 var ErrMissing = errors.New("this binary was built without the JavaScript engine: install Node.js and npm, then run make build")

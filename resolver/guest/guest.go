@@ -26,7 +26,7 @@
 //
 // The function must be deterministic. In particular, it must not depend on map iteration order.
 //
-// Package features adds operations and deletes in three-way merges.
+// Package features adds samples for the law check, operations, and deletes in three-way merges.
 package guest
 
 // Sibling is one of the concurrent versions of a key.

@@ -48,7 +48,7 @@ func TestOtherModules(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		guide, _, _ := strings.Cut(string(text), "\n## Any language\n") // that section ran above
+		guide, _, _ := strings.Cut(string(text), "\n```go\n") // that program ran above
 		if _, err := js.Engine(); err != nil {
 			t.Logf("SKIPPED the part about JavaScript: %v", err)
 			guide, _, _ = strings.Cut(guide, "\n## JavaScript\n")

@@ -7,6 +7,9 @@ import "unsafe"
 //go:wasmexport dynamo_features_v1
 func featuresV1() uint32 { return module.bits }
 
+//go:wasmexport dynamo_samples_v1
+func samplesV1() uint64 { return pack(module.samples) }
+
 //go:wasmexport dynamo_operations_v1
 func operationsV1() uint64 { return pack(module.operations) }
 

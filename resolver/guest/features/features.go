@@ -1,9 +1,10 @@
-// Package features adds optional abilities to a resolver written with package guest: an update
-// function, deletes in three-way merges, or merges without ancestors.
+// Package features adds optional abilities to a resolver written with package guest: samples, an
+// update function, deletes in three-way merges, or merges without ancestors.
 //
 //	var _ = guest.RequestResolver(merge)
 //
 //	var _ = features.Enable(features.Options{
+//		Samples:    []string{`{"votes":1}`, `{"votes":3}`, `{"votes":40}`},
 //		Update:     update,
 //		Operations: []features.Operation{{Body: `{"add":1}`}, {Body: `{"add":-2}`}},
 //	})
@@ -13,12 +14,16 @@ package features
 
 import (
 	"encoding/binary"
+	"io/fs"
 
 	"dynamo/resolver/guest"
 )
 
 // Options lists the abilities of a resolver.
 type Options struct {
+	// Samples are up to 256 values on which every upload tests the merge laws. Without at least two,
+	// a new keyspace gets ancestors only after the nodes have tested the resolver on stored values.
+	Samples []string
 	// Update applies an operation to a value. It returns guest.Value, guest.Deleted, or guest.Keep
 	// to leave the value unchanged. An error refuses the operation, and the client gets its text.
 	Update func(guest.UpdateRequest) (guest.Result, error)
@@ -41,9 +46,26 @@ type Operation struct {
 	ContentType string
 }
 
+// Files returns the contents of all files, such as those of an embed.FS, for Options.Samples. It
+// panics if a file cannot be read.
+func Files(files fs.FS) (contents []string) {
+	err := fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		b, err := fs.ReadFile(files, name)
+		contents = append(contents, string(b))
+		return err
+	})
+	if err != nil {
+		panic(err)
+	}
+	return contents
+}
+
 // Enable sets the module's features. Call it once, in the initializer of a package-level variable.
 func Enable(o Options) guest.Registered {
-	module = state{update: o.Update, bits: o.bits(), operations: encodeOperations(o.Operations)}
+	module = state{update: o.Update, bits: o.bits(), samples: appendStrings(nil, o.Samples...), operations: encodeOperations(o.Operations)}
 	return guest.Registered{}
 }
 
@@ -53,6 +75,7 @@ var module state
 type state struct {
 	update     func(guest.UpdateRequest) (guest.Result, error)
 	bits       uint32
+	samples    []byte
 	operations []byte
 	response   []byte // kept alive until the store has read it
 }
@@ -77,9 +100,15 @@ func (o Options) bits() uint32 {
 func encodeOperations(ops []Operation) []byte {
 	var b []byte
 	for _, op := range ops {
-		for _, field := range []string{op.ContentType, op.Body} {
-			b = append(binary.LittleEndian.AppendUint32(b, uint32(len(field))), field...)
-		}
+		b = appendStrings(b, op.ContentType, op.Body)
+	}
+	return b
+}
+
+// appendStrings appends each string with its length.
+func appendStrings(b []byte, list ...string) []byte {
+	for _, s := range list {
+		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(s))), s...)
 	}
 	return b
 }

@@ -2,6 +2,7 @@ package features
 
 import (
 	"testing"
+	"testing/fstest"
 
 	"dynamo/resolver"
 	"dynamo/resolver/frame"
@@ -21,6 +22,13 @@ func TestBitsMatchHost(t *testing.T) {
 		if Enable(o); resolver.Features(module.bits) != want {
 			t.Errorf("got %b, want %b", module.bits, want)
 		}
+	}
+}
+
+func TestSamples(t *testing.T) {
+	Enable(Options{Samples: Files(fstest.MapFS{"samples/b": {}, "samples/a": {Data: []byte("ab")}})})
+	if want := "\x02\x00\x00\x00ab\x00\x00\x00\x00"; string(module.samples) != want {
+		t.Errorf("samples %q, want %q", module.samples, want)
 	}
 }
 

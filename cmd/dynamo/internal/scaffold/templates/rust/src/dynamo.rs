@@ -1,0 +1,191 @@
+//! The guest library: version 1 of dynamo's resolver interface, without dependencies.
+//!
+//! Every call starts from the module's initial memory, so nothing is freed and nothing persists.
+#![allow(dead_code, unused_imports, unused_macros)] // a resolver need not use everything
+
+/// One of the concurrent versions of a key.
+#[derive(Debug, Default)]
+pub struct Sibling<'a> {
+    pub value: &'a [u8],
+    pub content_type: &'a [u8],
+    /// The time of the write in milliseconds since 1970, by the writer's clock.
+    pub time_ms: u64,
+}
+
+/// The value that the writers of both siblings had read. Unless it is `Unknown`, there are exactly
+/// two siblings.
+#[derive(Debug, Default)]
+pub enum Ancestor<'a> {
+    #[default]
+    Unknown,
+    /// The siblings are first writes of the key.
+    NoValue,
+    Value(Sibling<'a>),
+}
+
+/// One merge.
+#[derive(Debug, Default)]
+pub struct Request<'a> {
+    pub keyspace: &'a [u8],
+    pub key: &'a [u8],
+    pub ancestor: Ancestor<'a>,
+    /// At least two, in the same order on every node.
+    pub siblings: Vec<Sibling<'a>>,
+}
+
+/// One operation, which a client sent with POST or PATCH.
+#[derive(Debug, Default)]
+pub struct Update<'a> {
+    pub keyspace: &'a [u8],
+    pub key: &'a [u8],
+    /// The current value, if the key has one.
+    pub value: Option<Sibling<'a>>,
+    /// The body of the request, with its content type and time.
+    pub operation: Sibling<'a>,
+    /// Identifies the operation across retries: `NAME/NUMBER` or `NAME`.
+    pub id: &'a [u8],
+}
+
+/// The result of a merge or an operation.
+#[derive(Debug, PartialEq)]
+pub enum Response {
+    /// An empty content type keeps that of the newest input.
+    Value { content_type: &'static str, value: Vec<u8> },
+    /// Deletes the key.
+    Deleted,
+    /// Leaves the siblings, or the value, as they are.
+    Keep,
+}
+
+impl Response {
+    pub fn json(value: impl Into<Vec<u8>>) -> Self {
+        Response::Value { content_type: "application/json", value: value.into() }
+    }
+}
+
+/// Exports a `fn(&Request) -> Result<Response, String>`, and sample values for the law check.
+macro_rules! export_merge {
+    ($merge:path, samples = [$($sample:expr),* $(,)?]) => {
+        #[no_mangle]
+        unsafe extern "C" fn dynamo_resolve_v1(frame: *const u8, size: usize) -> u64 {
+            let request = $crate::dynamo::decode_merge(std::slice::from_raw_parts(frame, size));
+            $crate::dynamo::respond(request.map(|r| $merge(&r)))
+        }
+
+        #[no_mangle]
+        extern "C" fn dynamo_samples_v1() -> u64 {
+            $crate::dynamo::send(Vec::new(), &[$($sample),*])
+        }
+    };
+}
+pub(crate) use export_merge;
+
+/// Exports a `fn(&Update) -> Result<Response, String>`, and sample operations for the law check.
+macro_rules! export_update {
+    ($update:path, operations = [$($operation:expr),* $(,)?]) => {
+        #[no_mangle]
+        unsafe extern "C" fn dynamo_update_v1(frame: *const u8, size: usize) -> u64 {
+            let request = $crate::dynamo::decode_update(std::slice::from_raw_parts(frame, size));
+            $crate::dynamo::respond(request.map(|r| $update(&r)))
+        }
+
+        #[no_mangle]
+        extern "C" fn dynamo_operations_v1() -> u64 {
+            $crate::dynamo::send(Vec::new(), &[$(b"application/json", $operation),*])
+        }
+    };
+}
+pub(crate) use export_update;
+
+// The rest of this file serves the macros.
+
+const MAGIC: u32 = 0x314d_5944;
+const REQUEST_THREE_WAY: u32 = 2;
+const RECORD_DELETED: u32 = 1;
+const RECORD_ANCESTOR: u32 = 2;
+
+#[no_mangle]
+extern "C" fn dynamo_alloc(size: usize) -> *mut u8 {
+    vec![0u8; size].leak().as_mut_ptr()
+}
+
+/// Reads little-endian integers and length-prefixed bytes. Its methods return None at the end.
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, n: usize) -> Option<&'a [u8]> {
+        let taken = self.0.get(..n)?;
+        self.0 = &self.0[n..];
+        Some(taken)
+    }
+
+    fn u32(&mut self) -> Option<u32> {
+        Some(u32::from_le_bytes(self.take(4)?.try_into().ok()?))
+    }
+
+    fn bytes(&mut self) -> Option<&'a [u8]> {
+        let n = self.u32()?;
+        self.take(n as usize)
+    }
+
+    /// Returns the flags, keyspace, key and number of records of a request.
+    fn header(&mut self) -> Option<(u32, &'a [u8], &'a [u8], u32)> {
+        self.u32().filter(|&magic| magic == MAGIC)?;
+        Some((self.u32()?, self.bytes()?, self.bytes()?, self.u32()?))
+    }
+
+    /// Returns the flags and contents of a record.
+    fn record(&mut self) -> Option<(u32, Sibling<'a>)> {
+        let flags = self.u32()?;
+        let time_ms = u64::from_le_bytes(self.take(8)?.try_into().ok()?);
+        let content_type = self.bytes()?;
+        Some((flags, Sibling { value: self.bytes()?, content_type, time_ms }))
+    }
+}
+
+pub fn decode_merge(frame: &[u8]) -> Option<Request<'_>> {
+    let mut reader = Reader(frame);
+    let (flags, keyspace, key, count) = reader.header()?;
+    let (mut ancestor, mut siblings) = (Ancestor::NoValue, Vec::new());
+    for _ in 0..count {
+        match reader.record()? {
+            (flags, record) if flags & RECORD_ANCESTOR != 0 => ancestor = Ancestor::Value(record),
+            (_, record) => siblings.push(record),
+        }
+    }
+    if flags & REQUEST_THREE_WAY == 0 {
+        ancestor = Ancestor::Unknown;
+    }
+    Some(Request { keyspace, key, ancestor, siblings })
+}
+
+pub fn decode_update(frame: &[u8]) -> Option<Update<'_>> {
+    let mut reader = Reader(frame);
+    let (_, keyspace, key, _) = reader.header()?;
+    let ((flags, value), (_, operation), (_, id)) = (reader.record()?, reader.record()?, reader.record()?);
+    let value = (flags & RECORD_DELETED == 0).then_some(value);
+    Some(Update { keyspace, key, value, operation, id: id.value })
+}
+
+/// Encodes a result. None stands for a request that could not be decoded.
+pub fn respond(result: Option<Result<Response, String>>) -> u64 {
+    let (status, content_type, payload): (u32, _, _) = match result {
+        Some(Ok(Response::Value { content_type, value })) => (0, content_type, value),
+        Some(Ok(Response::Deleted)) => (1, "", Vec::new()),
+        Some(Ok(Response::Keep)) => (2, "", Vec::new()),
+        Some(Err(message)) => (3, "", message.into()),
+        None => (3, "", "malformed request frame".into()),
+    };
+    send(status.to_le_bytes().into(), &[content_type.as_bytes(), &payload])
+}
+
+/// Appends fields with their lengths to `out`. Returns its address in the upper 32 bits and its
+/// size in the lower.
+pub fn send(mut out: Vec<u8>, fields: &[&[u8]]) -> u64 {
+    for field in fields {
+        out.extend_from_slice(&(field.len() as u32).to_le_bytes());
+        out.extend_from_slice(field);
+    }
+    let out = out.leak();
+    (out.as_ptr() as u64) << 32 | out.len() as u64
+}

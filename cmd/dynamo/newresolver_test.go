@@ -1,0 +1,89 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"dynamo/cmd/dynamo/internal/scaffold"
+	"dynamo/plugins/js"
+)
+
+// toolchain returns the environment in which a project builds without a network. It skips the test
+// if the compiler is missing.
+func toolchain(t *testing.T, language string) []string {
+	t.Helper()
+	env := append(os.Environ(), "GOPROXY=off", "CARGO_NET_OFFLINE=true")
+	switch language {
+	case "c":
+		clang, err := exec.CommandContext(t.Context(), "../../tools/clang.sh").Output()
+		if err != nil {
+			t.Skip("SKIPPED: needs clang and wasm-ld")
+		}
+		env = append(env, "PATH="+filepath.Dir(string(clang))+string(os.PathListSeparator)+os.Getenv("PATH"))
+	case "rust":
+		dir, _ := exec.CommandContext(t.Context(), "rustc", "--print=target-libdir", "--target=wasm32-unknown-unknown").Output()
+		if _, err := os.Stat(strings.TrimSpace(string(dir))); err != nil {
+			t.Skip("SKIPPED: needs Rust with the target wasm32-unknown-unknown")
+		}
+	case "js":
+		if _, err := js.Engine(); err != nil {
+			t.Skip(err)
+		}
+	}
+	return env
+}
+
+// Each project builds, passes its own test, and has the samples that switch ancestors on.
+func TestNewResolverProjects(t *testing.T) {
+	for _, p := range scaffold.Projects() {
+		t.Run(p.Language, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "my poll")
+			if code, _, errs := cli(t, "resolver", "new", p.Language, dir); code != 0 {
+				t.Fatal(errs)
+			}
+			if len(p.Build) > 0 && testing.Short() {
+				t.Skip("skipped in short mode: runs a compiler")
+			}
+			build := exec.CommandContext(t.Context(), "sh", "-ec", strings.Join(append(p.Build, p.UnitTest), "\n"))
+			build.Dir, build.Env = dir, toolchain(t, p.Language)
+			if out, err := build.CombinedOutput(); err != nil || strings.Contains(string(out), "warning") {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			t.Chdir(dir)
+			if code, out, errs := offlineCLI(t, "resolver", "check", p.Resolver, "-o", "json"); code != 0 || !strings.Contains(strings.ReplaceAll(out, " ", ""), `"three_way":true`) {
+				t.Errorf("check: exit code %d, %.300s%s", code, out, errs)
+			}
+			want, err := os.ReadFile("samples/merged.json")
+			_, got, errs := offlineCLI(t, "resolver", "run", p.Resolver, "samples/a.json", "samples/b.json", "--ancestor", "samples/ancestor.json")
+			if err != nil || got+"\n" != string(want) {
+				t.Errorf("run: got %s %s, want %s %v", got, errs, want, err)
+			}
+		})
+	}
+}
+
+func TestNewResolverArguments(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir(".git", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		language, dir string
+		code          int
+		want          string
+	}{
+		{"python", "a", 2, "use one of go, rust, c, js, rules"},
+		{"go", "", 2, "DIR must not be empty"},
+		{"Rules", ".", 0, "dynamo resolver run rules.yaml"},
+		{"js", ".", 1, "is not empty"},
+		{"js", "rules.yaml", 1, "not a directory"},
+		{"js", "a/b", 0, "merge.js"},
+	} {
+		if code, out, errs := cli(t, "resolver", "new", c.language, c.dir); code != c.code || !strings.Contains(out+errs, c.want) {
+			t.Errorf("%+v: exit code %d, %s%s", c, code, out, errs)
+		}
+	}
+}
