@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"testing"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
+	"dynamo/node/schema"
+	"dynamo/plugins"
 )
 
 func writeAll() coordinator.Options { return coordinator.Options{W: coordinator.QuorumAll} }
@@ -91,13 +94,34 @@ func TestETagOfPutStandsForSentValue(t *testing.T) {
 	}, builtinKeyspace("cart", true))
 }
 
+// The module decides how siblings are merged, whether it is uploaded by name, as a file or as a candidate.
 func TestCounterOperationsAcrossPartition(t *testing.T) {
-	for name, tc := range map[string]struct{ left, right, failure string }{
-		"two clients":              {"a/1", "b/1", ""},
-		"a retry":                  {"a/1", "a/1", ""},
-		"one client on both sides": {"a/1", "a/2", conflict.CodeHistoryMissing},
+	current, _ := plugins.Module("pn-counter")
+	released, err := os.ReadFile("testdata/pn-counter-0.3.wasm")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, tc := range map[string]struct {
+		left, right, failure string
+		module               []byte
+	}{
+		"two clients":              {"a/1", "b/1", "", nil},
+		"a retry":                  {"a/1", "a/1", "", nil},
+		"one client on both sides": {"a/1", "a/2", conflict.CodeHistoryMissing, nil},
+		"the same, from a file":    {"a/1", "a/2", conflict.CodeHistoryMissing, current},
+		"the same, release 0.3":    {"a/1", "a/2", conflict.CodeHistoryMissing, released},
 	} {
+		ks := builtinKeyspace("pn-counter", true)
+		if tc.module != nil {
+			ks.Conflict, ks.Resolver = config.PolicySiblings, ""
+		}
 		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+			if tc.module != nil {
+				if _, err := c.Node("n1").Resolvers().Upload(ctx, "ks", schema.Upload{Module: tc.module, Check: schema.CheckOff}); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(5 * time.Second) // until ancestors are in effect
+			}
 			c.Cut([]string{"n1"}, []string{"n2", "n3"})
 			for node, key := range map[string]string{"n1": tc.left, "n2": tc.right} {
 				req := coordinator.WriteRequest{
@@ -112,7 +136,7 @@ func TestCounterOperationsAcrossPartition(t *testing.T) {
 			if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.ResolverError != tc.failure || (a.Value == nil) != (tc.failure != "") {
 				t.Errorf("%s: got %+v, want resolver error %q", name, a, tc.failure)
 			}
-		}, builtinKeyspace("pn-counter", true))
+		}, ks)
 	}
 }
 

@@ -7,6 +7,8 @@
 
 IGNORES_ANCESTOR
 
+EXPORT("dynamo_features_v1") i32 dynamo_features_v1(void) { return HAS_UPDATE | COUNTS_PER_CLIENT; }
+
 static struct node plus = {.kind = OBJECT, KEY("p")}, minus = {.kind = OBJECT, KEY("n"), .next = &plus};
 static struct node result = {.kind = OBJECT, .child = &minus};
 
