@@ -16,19 +16,24 @@ import (
 )
 
 // bind activates a module and records the result in up. It also enables the keyspace's ancestors
-// option if the module uses ancestors and ancestorsObstacle finds no reason against it.
+// option if the module needs it and ancestorsObstacle finds no reason against it.
 func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Module, up *schema.ResolverUpload) error {
 	v := r.settings.Catalog.View()
 	before, _ := v.Keyspace(b.Keyspace)
-	obstacle := r.ancestorsObstacle(v, before, b.SHA256, up.Check)
-	b, err := r.settings.Bindings.Install(ctx, b, obstacle == "" && !m.IgnoresAncestor())
+	// Operations need the option. A module that never gets an ancestor need not pass the three-way laws.
+	check, forOperations := up.Check, m.IgnoresAncestor() && m.WantsOperations()
+	check.ThreeWay = check.ThreeWay || forOperations
+	obstacle := r.ancestorsObstacle(v, before, b.SHA256, check)
+	b, err := r.settings.Bindings.Install(ctx, b, obstacle == "" && (!m.IgnoresAncestor() || forOperations))
 	if err != nil {
 		return coordinator.MetadataError(err)
 	}
 	up.Version = b.Version
 	switch ks, _ := r.settings.Catalog.View().Keyspace(b.Keyspace); {
-	case m.IgnoresAncestor():
+	case m.IgnoresAncestor() && !forOperations:
 		up.AncestorsReason = "the resolver does not use ancestors"
+	case ks.Remembers && !before.Ancestors && forOperations:
+		up.Ancestors, up.AncestorsReason = true, "switched on, because the operations of the keyspace's first resolver need them"
 	case ks.Remembers && !before.Ancestors:
 		up.Ancestors, up.AncestorsReason = true, "switched on, because the keyspace's first resolver passes the three-way laws"
 	case ks.Remembers:
@@ -37,11 +42,17 @@ func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Mod
 		up.AncestorsReason = "the keyspace option ancestors is on, but it takes effect only when all members run release 0.2 or later"
 	case obstacle == "":
 		up.AncestorsReason = "the keyspace was changed during the upload"
+	case obstacle == untestedThreeWay && needsVerdict(b):
+		up.AncestorsReason = fmt.Sprintf(`%s; they are switched on once the resolver passes on stored values, and concurrent changes `+
+			`can be lost until then. Upload it with samples, or run "dynamo keyspace update %s --ancestors"`, obstacle, b.Keyspace)
 	default:
 		up.AncestorsReason = fmt.Sprintf(`%s; "dynamo keyspace update %s --ancestors" switches them on`, obstacle, b.Keyspace)
 	}
 	return nil
 }
+
+// untestedThreeWay is the obstacle that Retest can remove.
+const untestedThreeWay = "the three-way laws were not tested"
 
 // ancestorsObstacle returns the reason why module id does not switch ancestors on, or "" if it does.
 func (r *Resolvers) ancestorsObstacle(v *cluster.View, ks cluster.Keyspace, id [32]byte, check schema.ResolverCheck) string {
@@ -57,7 +68,7 @@ func (r *Resolvers) ancestorsObstacle(v *cluster.View, ks cluster.Keyspace, id [
 		case string(laws.Unlawful):
 			return "the resolver breaks a merge law"
 		case schema.OutcomeUntested:
-			return "the three-way laws were not tested"
+			return untestedThreeWay
 		}
 		return "the law check did not show that the resolver uses the ancestor"
 	}

@@ -15,7 +15,7 @@
 enum flag { DELETED = 1, ANCESTOR = 2, OPERATION = 4, OPERATION_ID = 8 };
 enum { THREE_WAY = 2 }; // request flag: the ancestor may be used
 enum status { VALUE = 0, DELETE = 1, UNCHANGED = 2, ERROR = 3, SELECT = 4 };
-enum feature { HAS_UPDATE = 1, MERGES_DELETES = 2, FIELDWISE = 8 };
+enum feature { HAS_UPDATE = 1, MERGES_DELETES = 2, FIELDWISE = 8, WANTS_OPERATIONS = 32, COUNTS_PER_CLIENT = 64 };
 
 // The host only checks that this export exists.
 #define IGNORES_ANCESTOR EXPORT("dynamo_ignores_ancestor") void ignores_ancestor(void) {}
@@ -105,6 +105,9 @@ static u64 respond(const struct node *value) {
   return end_response(response);
 }
 
+// ancestor_records is 1 if the first record of the request is an ancestor, and otherwise 0.
+static i32 ancestor_records;
+
 // error_response returns the error as a response. It overwrites the request, so it cannot run out
 // of memory.
 static u64 error_response(u8 *request) {
@@ -117,9 +120,11 @@ static u64 error_response(u8 *request) {
       put_text("stored value");
     } else if (error_sibling == OPERATION_INDEX) {
       put_text("operation");
+    } else if (error_sibling < ancestor_records) {
+      put_text("ancestor");
     } else {
       put_text("sibling ");
-      put_decimal((u32)error_sibling);
+      put_decimal((u32)(error_sibling - ancestor_records));
     }
     put_text(", byte ");
     put_decimal(error_offset);
@@ -178,6 +183,7 @@ static struct sibling *read_request(u8 *request, u32 size, u32 *records) {
   }
   is_new_key = flags & THREE_WAY && !ancestor;
   if (f.at != f.end || !n) fail("malformed request frame");
+  ancestor_records = n < count;
   *records = n;
   return siblings;
 }

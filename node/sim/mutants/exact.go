@@ -11,7 +11,7 @@ func exactMerges() []Mutant {
 		guarded("no-nonce", "equal reads get equal contexts, so equal changes count once", oracle.ExactlyOnce,
 			before("node/coordinator.Coordinator.encodeToken", "Active", "clear(t.Nonce[:])")),
 		guarded("no-write-ids", "a retry gets a new write id", oracle.ExactlyOnce,
-			before("node/coordinator.Coordinator.decodeChange", "Activate", "ch.id = t.WriteID(fmt.Sprint(c.settings.RandN(1<<62)), req.Value)")),
+			before("node/coordinator.Coordinator.decodeChange", "Activate#2", "ch.id = t.WriteID(fmt.Sprint(c.settings.RandN(1<<62)), req.Value)")),
 		guarded("retry-not-replicated", "a retry is acknowledged before W replicas have a copy", lost,
 			always("node/coordinator.queueBatch.commit", "hasWrites")),
 		guarded("no-stored-base", "a write that is based on a merged value has no base", oracle.Available,
