@@ -141,7 +141,7 @@ func (s *State) bindResolver(ctx context.Context, b Binding, setOptions func(*ch
 // bind writes b as the next entry of the history and activates it.
 func (s *State) bind(c *change, b *Binding) error {
 	b.Epoch = c.old.epochs[b.Keyspace] + 1
-	b.Time = uint64(max(0, s.opts.Now().UnixMilli()))
+	b.Time = uint64(max(0, s.opts.ClusterNow().UnixMilli()))
 	if err := c.put(bindingKey(*b), b.body()); err != nil {
 		return err
 	}

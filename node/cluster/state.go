@@ -77,7 +77,7 @@ type Options struct {
 	Outside func() bool
 	// Now is the clock of bindings and of the failure detector. Required.
 	Now func() time.Time
-	// ClusterNow is the clock of garbage collection epochs; nil = Now.
+	// ClusterNow is the clock of garbage collection epochs and resolver versions; nil = Now.
 	ClusterNow func() time.Time
 	// Rand selects peers for periodic exchanges. It defaults to crypto/rand.
 	Rand io.Reader

@@ -92,7 +92,7 @@ type Binding struct {
 	// Size of the module in bytes.
 	Size int
 	ABI  string
-	// Time is when the binding was created, in Unix milliseconds by the creating node's clock.
+	// Time is when the binding was created, in Unix milliseconds by the cluster's clock.
 	Time uint64
 	// Lawful means that the module passed a law check, at binding time or later. Violations found
 	// only with generated values do not count.

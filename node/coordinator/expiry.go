@@ -20,6 +20,9 @@ func (p *plan) visible(o causal.Object) causal.Object { return p.policy.Visible(
 
 // setDeadline converts the TTL of a client's write into a deadline, which no other node changes.
 func (c *Coordinator) setDeadline(p plan, req *WriteRequest) {
+	if req.hasDeadline {
+		return
+	}
 	overrides := req.TTL != nil || req.Value.ExpiresMs != 0
 	req.Value.OwnTTL = overrides && p.keyspace.TTL > 0 && c.settings.Format4.Available()
 	if req.Value.Deleted || req.Value.ExpiresMs != 0 {

@@ -1,0 +1,63 @@
+package coordinator
+
+import (
+	"context"
+	"slices"
+
+	"dynamo/node/causal"
+	"dynamo/node/config"
+	"dynamo/node/problem"
+	"dynamo/node/replica"
+)
+
+// maxPurges is the number of times that a purge erases a key that is being written.
+const maxPurges = 4
+
+// Purge deletes a key and erases its earlier values, by turning all its versions into expiry markers.
+// Joins spread the markers, and each replica then drops the key's log.
+func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
+	p, err := c.open(req.Keyspace, req.Key, req.Options)
+	if err != nil {
+		return err
+	}
+	defer c.end(p.generation)
+	if err := checkHistory(p.keyspace); err != nil {
+		return err
+	}
+	if err := c.settings.Format.Activate(ctx); err != nil {
+		return err
+	}
+	// The proposal of an undecided conditional write has the key's values, and could bring them back.
+	// A round completes or cancels it. Only with all primaries does that remove every copy.
+	if c.settings.Format4.Active() {
+		err := c.requestCompletion(ctx, replica.Ref(p.view, p.target, ""))
+		if err != nil && p.w >= min(p.keyspace.N, p.owners) {
+			return &problem.Error{Code: problem.QuorumUnmet, Detail: "failed to complete the key's conditional writes: " + err.Error(), Retryable: true}
+		}
+	}
+	// A concurrent write has the old value as its base, and keeps the log from being dropped.
+	for purges := 0; ; purges++ {
+		o, err := c.read(ctx, p)
+		switch {
+		case err != nil:
+			return AsError(err)
+		case o.IsZero() || purges > 0 && isErased(o):
+			return nil
+		case purges == maxPurges:
+			return &problem.Error{Code: problem.Conflict, Detail: "the key is still being written; stop its writers and purge it again"}
+		}
+		if p.policy.Conflict != config.PolicyLWW {
+			o = o.Traced()
+		}
+		o = o.Erase(uint64(c.settings.Timestamp().UnixMilli()))
+		w := c.newWrite(ctx, &p, nil)
+		w.start(p.generation, replica.Written{Object: o}.Message(p.target, p.durability()))
+		if err := w.wait(); err != nil {
+			return AsError(err)
+		}
+	}
+}
+
+func isErased(o causal.Object) bool {
+	return !slices.ContainsFunc(slices.Concat(o.Versions, o.Past), func(v causal.Version) bool { return !v.Expired })
+}

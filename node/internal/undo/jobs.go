@@ -1,0 +1,119 @@
+package undo
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"dynamo/node/coordinator"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+)
+
+const (
+	// maxJobs bounds the redos that a node runs at once, each of which holds the history of a key.
+	maxJobs    = 16
+	jobTimeout = 30 * time.Minute
+	// resultLifetime is how long the result of a job waits for the retry of its request.
+	resultLifetime = 10 * time.Second
+)
+
+// jobID is equal for the requests that may share a redo.
+type jobID struct {
+	keyspace uint64
+	key      string
+	options  coordinator.Options
+	// epoch is that of the active resolver.
+	epoch   uint64
+	version int
+	dryRun  bool
+}
+
+// job is one redo. result or err is set before done is closed. A request closes taken when it has
+// received them.
+type job struct {
+	result      schema.Correction
+	err         error
+	done, taken chan struct{}
+}
+
+// jobs lets a redo outlive its request.
+type jobs struct {
+	spawn func(func(context.Context)) bool
+	mu    struct {
+		sync.Mutex
+		byID map[jobID]*job
+	}
+}
+
+func (js *jobs) init(spawn func(func(context.Context)) bool) {
+	js.spawn, js.mu.byID = spawn, make(map[jobID]*job)
+}
+
+// run starts or joins the job with an id, and waits for it until ctx ends.
+func (js *jobs) run(ctx context.Context, id jobID, work func(context.Context) (schema.Correction, error)) (schema.Correction, error) {
+	j, err := js.start(id, work)
+	if err != nil {
+		return schema.Correction{}, err
+	}
+	select {
+	case <-j.done:
+		js.remove(id, j)
+		return j.result, j.err
+	case <-ctx.Done():
+		return schema.Correction{}, &problem.Error{
+			Code: problem.NotReady, Retryable: true, MaybeStored: !id.dryRun,
+			Detail: "the redo is still running; repeat the request through this node to get its result",
+		}
+	}
+}
+
+func (js *jobs) start(id jobID, work func(context.Context) (schema.Correction, error)) (*job, error) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	if j := js.mu.byID[id]; j != nil {
+		return j, nil
+	}
+	if len(js.mu.byID) >= maxJobs {
+		return nil, retryable(problem.Overloaded, fmt.Sprintf("this node is already running %d redos", maxJobs))
+	}
+	j := &job{done: make(chan struct{}), taken: make(chan struct{})}
+	started := js.spawn(func(ctx context.Context) {
+		defer js.remove(id, j)
+		j.execute(ctx, work)
+		select {
+		case <-j.taken:
+		case <-time.After(resultLifetime):
+		case <-ctx.Done():
+		}
+	})
+	if !started {
+		return nil, retryable(problem.NotReady, "the node is stopping")
+	}
+	js.mu.byID[id] = j
+	return j, nil
+}
+
+func (j *job) execute(ctx context.Context, work func(context.Context) (schema.Correction, error)) {
+	defer close(j.done)
+	defer func() { // as on a request's own goroutine, a panic fails only that request
+		if v := recover(); v != nil {
+			j.err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
+		}
+	}()
+	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+	defer cancel()
+	j.result, j.err = work(ctx)
+}
+
+// remove makes the next request with this id start a new job.
+func (js *jobs) remove(id jobID, j *job) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	if js.mu.byID[id] == j {
+		delete(js.mu.byID, id)
+		close(j.taken)
+	}
+}

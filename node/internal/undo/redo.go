@@ -1,0 +1,158 @@
+package undo
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/cluster"
+	"dynamo/node/coordinator"
+	"dynamo/node/internal/replay"
+	"dynamo/node/internal/valuediff"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+)
+
+const (
+	// redoMargin starts a redo before the activation of a resolver, to allow for clock skew.
+	redoMargin = time.Minute
+	// maxGenerations bounds the redos of one key, whose ids are recognized by enumeration.
+	maxGenerations = 64
+)
+
+// Redo repeats the merges of a key since a resolver version was activated, with the active version.
+// If ctx ends first, the redo continues, and a repeated request waits for it.
+func (s *Service) Redo(ctx context.Context, req coordinator.ReadRequest, version int, dryRun bool) (schema.Correction, error) {
+	view, ks, err := s.opts.Coordinator.HistoryKeyspace(req.Keyspace)
+	if err != nil {
+		return schema.Correction{}, err
+	}
+	active, _ := view.Active(ks.Name)
+	id := jobID{keyspace: ks.ID(), key: string(req.Key), options: req.Options, epoch: active.Epoch, version: version, dryRun: dryRun}
+	id.options.RequestID = ""
+	req.Keyspace, req.Key, req.RequestID = ks.Name, []byte(id.key), strings.Clone(req.RequestID) // the request's buffer is reused
+	return s.redos.run(ctx, id, func(ctx context.Context) (schema.Correction, error) { return s.redo(ctx, req, version, dryRun) })
+}
+
+func (s *Service) redo(ctx context.Context, req coordinator.ReadRequest, version int, dryRun bool) (out schema.Correction, err error) {
+	k, err := s.opts.Coordinator.ReadSnapshot(ctx, req)
+	if err != nil {
+		return out, err
+	}
+	bindings := k.Bindings()
+	switch {
+	case version < 1 || version > len(bindings):
+		return out, fail(problem.NotFound, "keyspace %s has no resolver version %d", req.Keyspace, version)
+	case !s.opts.Merger.Exact(k.Policy) || !k.Policy.Lawful:
+		return out, fail(problem.Conflict, "a redo needs an active resolver that merges with ancestors and has passed the law check")
+	}
+	current, err := k.Current(ctx)
+	if err != nil {
+		return out, err
+	}
+	// An earlier redo may cover merges from before the version. This one replaces it, so it must
+	// repeat them too.
+	earlier := newEarlierRedos(bindings, version)
+	var r replay.Redone
+	for version = 0; version != earlier.version; {
+		version = earlier.version
+		if r, err = s.recompute(ctx, k, req.Key, version, earlier.note); err != nil {
+			return out, err
+		}
+	}
+	out = schema.Correction{Outcome: schema.CorrectionUnchanged, Versions: r.Versions, Merges: r.Merges, UnknownBases: r.UnknownBases}
+	if out.Diff, out.DiffOmitted = valuediff.Diff(shownValue(current), r.Value); len(out.Diff) == 0 && len(current.Siblings) == 0 {
+		return out, nil
+	}
+	// The history lacks the redos from before an expiry or a purge, but their receipts may remain.
+	for generation := earlier.generation + 1; generation <= maxGenerations; generation++ {
+		name := redoName(bindings[version-1], generation)
+		switch used, err := k.HasReceipt(ctx, name); {
+		case err != nil:
+			return out, err
+		case !used:
+			return correct(ctx, k, current, r.Value, name, dryRun, out)
+		}
+	}
+	return out, fail(problem.Conflict, "the key has been redone %d times, which is the limit", maxGenerations)
+}
+
+// recompute returns the value that the key would have if the active resolver had replaced a version and
+// all later ones.
+func (s *Service) recompute(ctx context.Context, k *coordinator.Snapshot, key []byte, version int, isRedo func(causal.WriteID) bool) (replay.Redone, error) {
+	bindings := k.Bindings()
+	first := bindings[version-1]
+	activated := time.UnixMilli(int64(first.Time))
+	if err := s.checkRetention(activated, fmt.Sprintf("version %d was activated", version)); err != nil {
+		return replay.Redone{}, err
+	}
+	o := replay.RedoOptions{
+		SinceMs: unixMs(activated.Add(-redoMargin)), IsCorrection: isRedo, IsTransient: isTransient,
+		IsSuspect: func(p causal.Provenance) bool { return p.Epoch >= first.Epoch && p.SHA256 != k.Policy.Module },
+	}
+	active, err := s.opts.Merger.OfflineResolver(ctx, k.Policy, key)
+	if err != nil {
+		return replay.Redone{}, clientError(ctx, k, err)
+	}
+	from := version - 1
+	for from > 0 && bindings[from].Time > o.SinceMs {
+		from--
+	}
+	resolvers := map[[32]byte]*replay.Resolver{k.Policy.Module: nil}
+	for _, b := range bindings[from:] {
+		if _, known := resolvers[b.SHA256]; !known {
+			policy := k.Policy
+			policy.Module, policy.Builtin = b.SHA256, b.Builtin
+			r, err := s.opts.Merger.OfflineResolver(ctx, policy, key)
+			if isTransient(err) {
+				return replay.Redone{}, clientError(ctx, k, fmt.Errorf("version %d: %w", b.Version, err))
+			} else if err != nil {
+				continue // a module that cannot be loaded has merged nothing
+			}
+			resolvers[b.SHA256] = &r
+		}
+		o.Activations = append(o.Activations, replay.Activation{TimeMs: b.Time, Resolver: resolvers[b.SHA256]})
+	}
+	r, err := replay.New(k.Object, k.Log, active).Redo(o)
+	if err == nil {
+		err = ctx.Err() // failed lookups may have been taken for merges in another order
+	}
+	return r, clientError(ctx, k, err)
+}
+
+// redoName is the idempotency key of a redo. Concurrent redos of a key get the same generation, and
+// therefore count once.
+func redoName(since cluster.Binding, generation int) string {
+	return fmt.Sprintf("redo/%d/%d", since.Epoch, generation)
+}
+
+// redoID identifies a redo of one key.
+type redoID struct{ version, generation int }
+
+// earlierRedos recognizes the redos in a key's history. It keeps their lowest version and their
+// highest generation.
+type earlierRedos struct {
+	redoID
+	ids map[causal.WriteID]redoID
+}
+
+func newEarlierRedos(bindings []cluster.Binding, version int) *earlierRedos {
+	e := &earlierRedos{redoID{version: version}, make(map[causal.WriteID]redoID)}
+	for _, b := range bindings {
+		for generation := 1; generation <= maxGenerations; generation++ {
+			e.ids[coordinator.CorrectionID(redoName(b, generation))] = redoID{b.Version, generation}
+		}
+	}
+	return e
+}
+
+// note reports whether a write is a redo.
+func (e *earlierRedos) note(id causal.WriteID) bool {
+	found, ok := e.ids[id]
+	if ok {
+		e.version, e.generation = min(e.version, found.version), max(e.generation, found.generation)
+	}
+	return ok
+}

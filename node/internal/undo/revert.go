@@ -1,0 +1,110 @@
+package undo
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/internal/valuediff"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+)
+
+// Revert writes the value that a key had at a time, with its metadata and deadline, or deletes the key
+// if it had none. All reverts to one time are copies of one write.
+func (s *Service) Revert(ctx context.Context, req coordinator.ReadRequest, to time.Time, dryRun bool) (out schema.Correction, err error) {
+	k, err := s.opts.Coordinator.ReadSnapshot(ctx, req)
+	if err != nil {
+		return out, err
+	}
+	current, err := k.Current(ctx)
+	if err != nil {
+		return out, err
+	}
+	t, err := s.rewind(ctx, k, req.Key, to)
+	if err != nil {
+		return out, err
+	}
+	name := fmt.Sprint("revert/", to.UnixMilli())
+	reverted := t.HasWrite(coordinator.CorrectionID(name))
+	if !reverted {
+		if reverted, err = k.HasReceipt(ctx, name); err != nil {
+			return out, err
+		}
+	}
+	if reverted {
+		return schema.Correction{Outcome: schema.CorrectionAlreadyReverted}, nil
+	}
+	past, err := s.valueOf(ctx, k, t)
+	if err != nil {
+		return out, err
+	}
+	if len(past.Siblings) > 0 {
+		return out, fail(problem.Conflict, "the key had %d siblings at that time; read them with at, and write the right value", len(past.Siblings))
+	}
+	before, after := shownValue(current), shownValue(past)
+	if len(current.Siblings) == 0 && before.EqualIgnoringTimes(&after) && !expiresSooner(before, after) {
+		return schema.Correction{Outcome: schema.CorrectionUnchanged}, nil
+	}
+	out.Diff, out.DiffOmitted = valuediff.Diff(before, after)
+	out.Diff = append(out.Diff, attributeDiff(before, after)...)
+	return correct(ctx, k, current, after, name, dryRun, out)
+}
+
+// correct stores a correction unless dryRun is set, and returns out with its outcome.
+func correct(ctx context.Context, k *coordinator.Snapshot, current coordinator.Response, v causal.Value, name string, dryRun bool, out schema.Correction) (schema.Correction, error) {
+	if dryRun {
+		out.Outcome = schema.CorrectionWouldChange
+		return out, nil
+	}
+	out.Outcome = schema.CorrectionChanged
+	return out, k.Correct(ctx, current, v, name)
+}
+
+// shownValue returns the value of a response, its newest sibling, or a tombstone.
+func shownValue(a coordinator.Response) causal.Value {
+	if !a.Found() {
+		return causal.Value{Deleted: true}
+	}
+	return a.Newest()
+}
+
+func expiresSooner(v, w causal.Value) bool {
+	return causal.EarlierDeadline(v.ExpiresMs, w.ExpiresMs) != w.ExpiresMs
+}
+
+// attributeDiff describes the differences between two values that are not in their content.
+func attributeDiff(before, after causal.Value) (diff []schema.ExplainDifference) {
+	if before.Deleted || after.Deleted {
+		return nil
+	}
+	if !slices.Equal(before.Metadata, after.Metadata) {
+		diff = append(diff, schema.ExplainDifference{Path: "(metadata)", Before: metadataText(before), After: metadataText(after)})
+	}
+	if before.ExpiresMs != after.ExpiresMs {
+		diff = append(diff, schema.ExplainDifference{Path: "(expires)", Before: deadlineText(before), After: deadlineText(after)})
+	}
+	return diff
+}
+
+func metadataText(v causal.Value) string {
+	if len(v.Metadata) == 0 {
+		return ""
+	}
+	fields := make([]string, len(v.Metadata))
+	for i, f := range v.Metadata {
+		fields[i] = f.Name + "=" + f.Value
+	}
+	return valuediff.Preview(causal.Value{Bytes: []byte(strings.Join(fields, ", "))})
+}
+
+func deadlineText(v causal.Value) string {
+	if v.ExpiresMs == 0 {
+		return ""
+	}
+	return time.UnixMilli(int64(v.ExpiresMs)).UTC().Format(time.RFC3339)
+}
