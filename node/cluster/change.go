@@ -168,7 +168,7 @@ func (s *State) certify(ctx context.Context, b Binding, ancestors bool) error {
 			return fmt.Errorf("binding %d of keyspace %.64q: %w", b.Epoch, b.Keyspace, ErrUnknown)
 		}
 		if k, _ := c.old.Keyspace(b.Keyspace); k.AutoAncestors && ancestors {
-			if err := c.enableAncestors(k); err != nil {
+			if err := c.enableAncestors(k, k); err != nil {
 				return err
 			}
 		}
