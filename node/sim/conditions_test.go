@@ -106,19 +106,23 @@ func TestConditionsWithPrimariesDown(t *testing.T) {
 		}
 		requireNoErrors(t, c.Crash(ctx, "n4", 0), c.Crash(ctx, "n3", 0))
 		time.Sleep(10 * time.Second)
-		refused := 0
+		unvoted := 0
 		for i := range 40 {
 			key := fmt.Sprint("new", i)
 			if _, err := putIf(ctx, c, "n1", key, "v", "", coordinator.Options{}); err == nil {
 				continue
-			} else if refused++; !isCode(err, problem.QuorumUnmet) {
+			} else if !isCode(err, problem.QuorumUnmet) {
 				t.Errorf("%s: got %v, want quorum_unmet", key, err)
 			}
+			if _, err := c.Node("n1").Requests().Get(ctx, coordinator.ReadRequest{Keyspace: "locks", Key: []byte(key)}); err != nil {
+				continue // without any primary, the key cannot be known to be absent
+			}
+			unvoted++
 			if a, err := putIf(ctx, c, "n1", key, "v", "", coordinator.Options{W: 1}); err != nil || a.Inexact != "condition" {
 				t.Errorf("%s with w=1: got %v, inexact %q", key, err, a.Inexact)
 			}
 		}
-		if refused == 0 || storedVotes(t, c, "n1", "n2") == 0 {
+		if unvoted == 0 || storedVotes(t, c, "n1", "n2") == 0 {
 			t.Fatal("no write was refused, or no record has stayed for the nodes that are down")
 		}
 		requireNoErrors(t, c.Start(ctx, "n3"), c.Start(ctx, "n4"), c.Start(ctx, "n5"))
