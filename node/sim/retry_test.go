@@ -224,6 +224,11 @@ func TestIdempotencyKeysByStorageFormat(t *testing.T) {
 			if format == 4 {
 				teas += 2
 			}
+			u.apply(addTea, client.CallOptions{IdempotencyKey: "inv/008"})
+			formatCluster{Cluster: c, t: t}.run(4, "n3")
+			if teas++; !u.apply(addTea, client.CallOptions{IdempotencyKey: "inv/008"}).Replayed {
+				t.Errorf("format %d: the retry after an upgrade is not a replay", format)
+			}
 			u.want(cartOf(teas), 0, nil)
 		}, builtinKeyspace("cart", true))
 	}
