@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -240,24 +241,25 @@ func TestProposalSurvivesTheTrash(t *testing.T) {
 	}, locks())
 }
 
+// A put that two full disks cannot store must leave no proposal behind, or the key could not be deleted.
 func TestConditionalDeleteOnFullDisks(t *testing.T) {
 	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		ids := []string{"n1", "n2", "n3"}
-		for i, spared := range ids {
-			key := strconv.Itoa(i)
-			etag := mustVote(t, ctx, c, "n1", key, "v", "")
-			for _, id := range slices.Delete(slices.Clone(ids), i, i+1) {
-				c.SetFree(id, 1<<20)
+		etags := make(map[string]string)
+		for _, key := range []string{"a", "b", "c", "d", "e", "f"} {
+			etags[key] = mustVote(t, ctx, c, "n1", key, "v", "")
+		}
+		for _, id := range []string{"n2", "n3"} {
+			requireNoErrors(t, c.Stop(ctx, id))
+			c.SetFree(id, 18<<20) // below the watermark, but enough for deletes
+			requireNoErrors(t, c.Start(ctx, id))
+		}
+		time.Sleep(10 * time.Second)
+		for key, etag := range etags {
+			_, err := putIf(ctx, c, "n1", key, "w", etag, coordinator.Options{})
+			if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.DiskFull || e.MaybeStored {
+				t.Fatalf("put of %s: got %v, want disk_full without maybe_stored", key, err)
 			}
-			time.Sleep(10 * time.Second)
-			if _, err := putIf(ctx, c, spared, key, "w", etag, coordinator.Options{}); !isCode(err, problem.DiskFull) || err.(*problem.Error).MaybeStored {
-				t.Errorf("put via %s: got %v, want disk_full without maybe_stored", spared, err)
-			}
-			mustVote(t, ctx, c, spared, key, "", etag)
-			for _, id := range ids {
-				c.SetFree(id, 1<<40)
-			}
-			time.Sleep(10 * time.Second)
+			mustVote(t, ctx, c, "n1", key, "", etag)
 		}
 	}, locks())
 }
