@@ -101,12 +101,13 @@ current shadow test, and ends the test.
 			}
 			var up schema.ResolverUpload
 			return r.call(c, req, &up, func() {
+				warn(c.ErrOrStderr(), up.Warnings)
 				fmt.Fprintf(c.OutOrStdout(), "version  %d\nsha256   %s\nlaws     %s %s\n", up.Version, up.SHA256, up.Check.Outcome, up.Check.Detail)
 				fmt.Fprint(c.OutOrStdout(), ancestorsLine(up))
 			})
 		},
 	}
 	r.register(c)
-	c.Flags().StringVar(&check, "check", schema.CheckStrict, "strict, samples (strict, but invented values do not count), warn or off")
+	c.Flags().StringVar(&check, "check", schema.CheckStrict, checkUsage)
 	return c
 }

@@ -65,7 +65,7 @@ func completeArguments(c *cobra.Command) {
 		"log-format": {"text", "json"},
 		"conflict":   {"siblings", "lww", "resolver"},
 		"durability": {"sync", "buffered"},
-		"check":      {schema.CheckStrict, "samples", "warn", "off"},
+		"check":      {schema.CheckStrict, "samples", "same", "warn", "off"},
 		"builtin":    plugins.Names(),
 	} {
 		if c.Flags().Lookup(flag) != nil {

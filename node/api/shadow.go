@@ -65,7 +65,7 @@ func (s *Server) promoteResolver(c *request) error {
 			return err
 		}
 	}
-	check, err := c.query.oneOf("check", schema.CheckStrict, schema.CheckSamples, schema.CheckWarn, schema.CheckOff)
+	check, err := c.query.oneOf("check", schema.CheckStrict, schema.CheckSamples, schema.CheckSame, schema.CheckWarn, schema.CheckOff)
 	if err != nil {
 		return err
 	}

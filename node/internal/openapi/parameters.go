@@ -21,7 +21,7 @@ func describeParameters() object {
 		{"query", "at", text, "Return the value at this time: RFC 3339, or a negative duration such as -15m."},
 		{"query", "builtin", text, "The name of a built-in resolver, instead of a body."},
 		{"query", "candidate", text, "The SHA-256 of a candidate to use instead of the active resolver."},
-		{"query", "check", enum(schema.CheckStrict, schema.CheckSamples, schema.CheckWarn, schema.CheckOff), "The law check; default strict."},
+		{"query", "check", enum(schema.CheckStrict, schema.CheckSamples, schema.CheckSame, schema.CheckWarn, schema.CheckOff), "The checks before activation; default strict."},
 		{"query", "discard_data", flag, "Add the node even if it has data from another cluster, and give up that data, which may exist nowhere else."},
 		{"query", "dry_run", flag, "Report the change without making it."},
 		{"query", "generation", typed("integer"), "Selects one of several dropped keyspaces with this name."},
