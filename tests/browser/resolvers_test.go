@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -52,4 +53,27 @@ func (s *suite) testResolver(t *testing.T) {
 	p.click(activate())
 	p.waitForText("Resolver activated. The shadow test has ended.", "cart version 2")
 	p.waitForNoText("Stop shadow test")
+}
+
+// testMisspelledRule activates rules, and then others that need a confirmation.
+func (s *suite) testMisspelledRule(t *testing.T) {
+	s.createKeyspace(t, "sales", `{"conflict":"siblings"}`)
+	s.put(t, "sales", "tea", `{"sold":1}`, client.CallOptions{ContentType: "application/json", W: "all"})
+	p := open(t, s.browser, s.page("resolvers", "sales"))
+	upload := func(name, rules string) {
+		path := filepath.Join(t.TempDir(), name)
+		if err := os.WriteFile(path, []byte(rules), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p.upload(newModule(), path)
+	}
+	upload("rules.yaml", "sold: sum")
+	p.click(activate())
+	p.waitForText("Resolver activated")
+	upload("typo.yaml", "slod: sum")
+	p.waitForText(`did you mean "sold"?`)
+	p.click(activate())
+	p.click(button("Activate anyway"))
+	p.click(button("This can lose data. Activate?"))
+	p.waitForText("version 2")
 }

@@ -30,6 +30,7 @@ func TestScreenshots(t *testing.T) {
 	// Open the overview first, because its charts start when the page loads.
 	overview := open(t, s.browser, s.page())
 	t.Run("Merge", s.screenshotMerge)
+	t.Run("History", s.screenshotHistory)
 	t.Run("Resolver", s.screenshotResolver)
 	overview.setViewport(1280, 1400, 2)
 	overview.waitForText("Cluster healthy", "5 nodes up in 3 zones")
@@ -91,7 +92,7 @@ func (s *suite) startTraffic(t *testing.T, keyspace string) {
 // screenshotMerge writes a cart and two concurrent changes.
 func (s *suite) screenshotMerge(t *testing.T) {
 	p := open(t, s.browser, s.page("key", "carts", "ann"))
-	p.setViewport(1280, 1400, 2)
+	p.setViewport(1280, 1800, 2)
 	p.waitForText("No versions")
 	s.writeConcurrent(t, "carts", "ann", `{"items":{"tea":1}}`)
 	p.refreshUntil("one version", "tea:1")

@@ -186,6 +186,24 @@ declare namespace Api {
     before?: string;
     after?: string;
   }
+  interface Differences {
+    diff?: Difference[];
+    diff_omitted?: number;
+  }
+  interface HistoryVersion extends Differences {
+    dot: string;
+    time: string;
+    kind: 'put' | 'delete' | 'checkpoint' | 'erased';
+    preview?: string;
+  }
+  interface KeyHistory {
+    versions: HistoryVersion[];
+    complete: boolean;
+    truncated?: boolean;
+  }
+  interface Correction extends Differences {
+    outcome: 'changed' | 'would_change' | 'unchanged' | 'already_reverted';
+  }
   interface ExplainValue {
     dots?: string[];
     deleted?: boolean;
@@ -248,6 +266,8 @@ declare namespace Api {
     size: number;
     builtin?: string;
     check: Check;
+    /** Only in the response to an upload. */
+    warnings?: string[];
   }
   interface Resolver {
     active?: ResolverVersion | null;

@@ -48,6 +48,8 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
   const path = `/v1/keyspaces/${keyspace}/resolver`;
   /** Checks and uploads of this page, newer than those in `info`. @type {Map<string, Api.Candidate>} */
   const own = new Map();
+  /** Why the activation of a lawful candidate was refused. @type {Map<string, string>} */
+  const objections = new Map();
   let selected = '';
   let busy = '';
   /** @type {{name: string, text: string} | null} */
@@ -103,6 +105,11 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
       try {
         await json('POST', `${path}/promote?check=${check}`, { body: { sha256: c.sha256 }, timeout: 90_000 });
       } catch (e) {
+        if (e instanceof Problem && e.code === 'resolver_invalid' && e.message.includes('check=warn')) {
+          objections.set(c.sha256, e.message.replace(/; the resolver was not activated.*/, ''));
+          draw();
+          return say('Not activated.', true);
+        }
         if (!(e instanceof Problem) || !e.check) throw e;
         keepCheck(c, e.check); // shows the counterexample
         draw();
@@ -218,6 +225,7 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
       ? 'An untested resolver never collapses siblings. Check it with samples below, or store a few representative values in the keyspace.'
       : 'This is a test, not a proof.';
     const shadowed = c.sha256 === info().shadow;
+    const objection = objections.get(c.sha256);
     return panel(
       '',
       h(
@@ -228,9 +236,12 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
         h('span.soft', ` ${size(c.size)} · ${c.sha256.slice(0, 8)} · candidate`),
       ),
       check?.law ? counterexample(check) : h('p', `${detail} ${advice}`),
+      objection
+        ? h('p.note.bad', h('b', 'Not activated. '), objection)
+        : c.warnings?.map((text) => h('p.note.warn', sentence(text))),
       h(
         'p.row',
-        broken
+        broken || objection
           ? sure('Activate anyway', 'This can lose data. Activate?', activate(c, 'warn'))
           : button('Activate', activate(c, 'strict'), { class: 'main' }),
         !!info().active && !shadowed && button('Start shadow test', shadow(c)),
@@ -246,7 +257,7 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
     part('progress', [busy, refused], progress);
     const chosen = current();
     part('candidates', [all, selected, info().shadow], () => (all.length ? overview(all) : []));
-    part('report', [chosen, !!info().active, info().shadow], () => (chosen ? report(chosen) : []));
+    part('report', [chosen, [...objections], !!info().active, info().shadow], () => (chosen ? report(chosen) : []));
   }
   return { draw, current };
 }

@@ -21,9 +21,13 @@ function line({ path, before, after }) {
  */
 function change(value, base) {
   if (!base || value.deleted) return preview(value);
-  if (!value.diff) return h('span.soft', 'no change');
-  const more = !!value.diff_omitted && h('li.soft', `and ${count(value.diff_omitted)} more`);
-  return h('ul.diff.mono', value.diff.map(line), more);
+  return differences(value);
+}
+
+/** @param {Api.Differences} changed */
+export function differences({ diff, diff_omitted: omitted }) {
+  if (!diff) return h('span.soft', 'no change');
+  return h('ul.diff.mono', diff.map(line), !!omitted && h('li.soft', `and ${count(omitted)} more`));
 }
 
 /** The base and each side's change, for each call of the resolver. @param {Look} look */
