@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -15,7 +16,7 @@ import (
 )
 
 func newKV() *cobra.Command {
-	return group("kv", "Read and write keys", newPut(), newGet(), newKVUpdate(), newDelete(), newList())
+	return group("kv", "Read and write keys", newPut(), newGet(), newKVUpdate(), newDelete(), newList(), newKVHistory(), newKVRevert(), newKVPurge())
 }
 
 // callFlags holds the per-request flags.
@@ -143,6 +144,7 @@ func showValue(c *cobra.Command, o output, v client.Value) error {
 func newGet() *cobra.Command {
 	var r remote
 	var f callFlags
+	var at pastTime
 	c := &cobra.Command{
 		Use:   "get KEYSPACE KEY",
 		Short: "Read a value",
@@ -153,7 +155,8 @@ context that replaces them go to stderr. The exit code is 1, so that a script do
 mistake them for one value. With -o json, siblings are a normal result with exit code 0.
 
   dynamo kv get default hello
-  dynamo kv get carts alice -o json`,
+  dynamo kv get carts alice -o json
+  dynamo kv get carts alice --at -15m`,
 		Args: usageArgs(cobra.ExactArgs(2)),
 		RunE: func(c *cobra.Command, args []string) error {
 			cl, err := r.client()
@@ -165,7 +168,14 @@ mistake them for one value. With -o json, siblings are a normal result with exit
 				return err
 			}
 			defer cancel()
-			v, err := cl.Get(ctx, args[0], args[1], f.CallOptions)
+			var v client.Value
+			if at.IsZero() {
+				v, err = cl.Get(ctx, args[0], args[1], f.CallOptions)
+			} else if f.Raw {
+				err = usageError{errors.New("--at cannot be combined with --raw-siblings")}
+			} else {
+				v, err = cl.GetAt(ctx, args[0], args[1], at.Time, f.CallOptions)
+			}
 			if err != nil {
 				return err
 			}
@@ -175,6 +185,7 @@ mistake them for one value. With -o json, siblings are a normal result with exit
 	r.register(c)
 	f.register(c, false)
 	c.Flags().BoolVar(&f.Raw, "raw-siblings", false, "show siblings even where a resolver is active")
+	c.Flags().Var(&at, "at", "read the value of this time, such as 2027-01-31T18:00:00Z or -15m")
 	return c
 }
 
@@ -194,6 +205,9 @@ func printSiblings(c *cobra.Command, v client.Value) error {
 		if _, err := fmt.Fprintf(c.OutOrStdout(), "%s\n", s.Value); err != nil {
 			return err
 		}
+	}
+	if v.Context == "" { // an earlier state
+		return fmt.Errorf("the key held %d siblings (%s)", len(v.Siblings), unmergedReason(v))
 	}
 	fmt.Fprintf(c.ErrOrStderr(), "--- context %s\n", v.Context)
 	return fmt.Errorf("the key holds %d siblings (%s); a put with --context replaces them", len(v.Siblings), unmergedReason(v))

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"testing"
+	"time"
 
 	"dynamo/client"
 	"dynamo/tests/testcluster"
@@ -75,6 +76,7 @@ func callResolvers(v *validator) {
 	v.call(204, `PUT /v1/kv/exact/a {"count":5}`)
 	v.call(200, "GET /v1/kv/exact/a")
 	v.call(200, "GET /v1/explain/exact/a")
+	callHistory(v)
 	v.call(200, "GET"+path+"/shadow")
 	v.call(200, "GET"+path)
 	v.call(200, "GET"+path, "Accept: application/wasm")
@@ -84,6 +86,17 @@ func callResolvers(v *validator) {
 	v.call(200, "POST"+path+`/try {"siblings":[{"value_base64":"e30="},{"deleted":true}]}`)
 	v.call(200, "POST"+path+`/check {"samples_base64":["e30="]}`)
 	v.call(200, "POST"+path+"/release")
+	v.call(204, "DELETE"+path)
+}
+
+func callHistory(v *validator) {
+	const path = " /v1/history/exact/past"
+	v.call(204, `PUT /v1/kv/exact/past?w=all {"count":1}`)
+	v.call(200, "GET"+path+"?since=-1h&limit=10")
+	v.call(200, "GET"+path+"?at=0s")
+	v.call(410, "GET"+path+"?at=-48h")
+	v.call(200, "GET /v1/history/exact?since=-1h&prefix=p")
+	v.call(200, "POST"+path+"?dry_run=true&revert_to="+time.Now().Add(-time.Hour).UTC().Format(time.RFC3339))
 	v.call(204, "DELETE"+path)
 }
 

@@ -2,6 +2,7 @@ package undo
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"sync"
@@ -16,8 +17,9 @@ const (
 	// maxJobs bounds the redos that a node runs at once, each of which holds the history of a key.
 	maxJobs    = 16
 	jobTimeout = 30 * time.Minute
-	// resultLifetime is how long the result of a job waits for the retry of its request.
-	resultLifetime = 10 * time.Second
+	// resultLifetime is how long the result of a job waits for the retry of its request, which may try
+	// other nodes first.
+	resultLifetime = 2 * time.Minute
 )
 
 // jobID is equal for the requests that may share a redo.
@@ -44,7 +46,9 @@ type jobs struct {
 	spawn func(func(context.Context)) bool
 	mu    struct {
 		sync.Mutex
-		byID map[jobID]*job
+		// byID has the running jobs, and those whose results no request has taken.
+		byID    map[jobID]*job
+		running int
 	}
 }
 
@@ -63,10 +67,7 @@ func (js *jobs) run(ctx context.Context, id jobID, work func(context.Context) (s
 		js.remove(id, j)
 		return j.result, j.err
 	case <-ctx.Done():
-		return schema.Correction{}, &problem.Error{
-			Code: problem.NotReady, Retryable: true, MaybeStored: !id.dryRun,
-			Detail: "the redo is still running; repeat the request through this node to get its result",
-		}
+		return schema.Correction{}, &problem.Error{Code: problem.NotReady, Detail: problem.RedoRunningDetail, Retryable: true, MaybeStored: !id.dryRun}
 	}
 }
 
@@ -76,13 +77,17 @@ func (js *jobs) start(id jobID, work func(context.Context) (schema.Correction, e
 	if j := js.mu.byID[id]; j != nil {
 		return j, nil
 	}
-	if len(js.mu.byID) >= maxJobs {
+	if js.mu.running >= maxJobs {
 		return nil, retryable(problem.Overloaded, fmt.Sprintf("this node is already running %d redos", maxJobs))
 	}
 	j := &job{done: make(chan struct{}), taken: make(chan struct{})}
 	started := js.spawn(func(ctx context.Context) {
 		defer js.remove(id, j)
 		j.execute(ctx, work)
+		js.finish(j)
+		if e, ok := errors.AsType[*problem.Error](j.err); ok && e.Retryable {
+			return
+		}
 		select {
 		case <-j.taken:
 		case <-time.After(resultLifetime):
@@ -93,11 +98,11 @@ func (js *jobs) start(id jobID, work func(context.Context) (schema.Correction, e
 		return nil, retryable(problem.NotReady, "the node is stopping")
 	}
 	js.mu.byID[id] = j
+	js.mu.running++
 	return j, nil
 }
 
 func (j *job) execute(ctx context.Context, work func(context.Context) (schema.Correction, error)) {
-	defer close(j.done)
 	defer func() { // as on a request's own goroutine, a panic fails only that request
 		if v := recover(); v != nil {
 			j.err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
@@ -106,6 +111,13 @@ func (j *job) execute(ctx context.Context, work func(context.Context) (schema.Co
 	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
 	defer cancel()
 	j.result, j.err = work(ctx)
+}
+
+func (js *jobs) finish(j *job) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	js.mu.running--
+	close(j.done)
 }
 
 // remove makes the next request with this id start a new job.

@@ -15,12 +15,8 @@ import (
 	"dynamo/node/schema"
 )
 
-const (
-	// redoMargin starts a redo before the activation of a resolver, to allow for clock skew.
-	redoMargin = time.Minute
-	// maxGenerations bounds the redos of one key, whose ids are recognized by enumeration.
-	maxGenerations = 64
-)
+// maxGenerations bounds the redos of one key, whose ids are recognized by enumeration.
+const maxGenerations = 64
 
 // Redo repeats the merges of a key since a resolver version was activated, with the active version.
 // If ctx ends first, the redo continues, and a repeated request waits for it.
@@ -89,7 +85,7 @@ func (s *Service) recompute(ctx context.Context, k *coordinator.Snapshot, key []
 		return replay.Redone{}, err
 	}
 	o := replay.RedoOptions{
-		SinceMs: unixMs(activated.Add(-redoMargin)), IsCorrection: isRedo, IsTransient: isTransient,
+		SinceMs: unixMs(activated.Add(-schema.RedoMargin)), IsCorrection: isRedo, IsTransient: isTransient,
 		IsSuspect: func(p causal.Provenance) bool { return p.Epoch >= first.Epoch && p.SHA256 != k.Policy.Module },
 	}
 	active, err := s.opts.Merger.OfflineResolver(ctx, k.Policy, key)
