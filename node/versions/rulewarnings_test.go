@@ -14,9 +14,9 @@ func TestRuleWarnings(t *testing.T) {
 		"lines: list by SKU\nlines.*.qty: sum":                           "",
 		"lines: list by sku\nlines.*.qyt: sum":                           `has the field lines.*.qyt; found ["qty" "sku"]`,
 
-		"source: text":                        "",
-		"$: latest by name, lowest items.tea": "",
-		"$: latest by name, items.milk":       "expected objects with the field items.milk",
+		"source: text":                     "",
+		"items: latest by tea, lowest Tea": "",
+		"items: latest by tea, milk.fat":   "expected objects with the field milk.fat",
 
 		"lines: text":      "not always a string",
 		"itmes.*: sum":     "has the field itmes;",

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"dynamo/client"
+	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
 
@@ -14,17 +15,24 @@ const (
 	mergedByLater = `{"count":3,"lines":["A","b","C"],"stock":{"milk":1}}`
 )
 
-// uploadRules creates a keyspace if necessary, and uploads rules through a node.
+// uploadRules creates a keyspace if necessary, and uploads rules through a node. It returns once all
+// nodes have compiled them.
 func (c *cluster) uploadRules(via, keyspace string) {
 	c.t.Helper()
 	path := "/v1/keyspaces/" + keyspace
+	var up schema.ResolverUpload
 	testcluster.Eventually(c.t, "upload rules to "+keyspace, func() error {
 		if err := c.Client(via).JSON(c.t.Context(), client.Request{Method: "PUT", Path: path, Body: []byte(`{"ancestors":true}`)}, nil); err != nil {
 			return err
 		}
 		return c.Client(via).JSON(c.t.Context(), client.Request{
 			Method: "PUT", Path: path + "/resolver", Body: []byte("count: sum\n"), Header: http.Header{"Content-Type": {"application/yaml"}},
-		}, nil)
+		}, &up)
+	})
+	c.waitForMembers("the rules are loaded", func(info schema.ClusterInfo) bool {
+		var status schema.ResolverStatus
+		err := c.Client(info.Node).JSON(c.t.Context(), client.Request{Method: "GET", Path: path + "/resolver"}, &status)
+		return err == nil && status.Loaded && status.Active != nil && status.Active.SHA256 == up.SHA256
 	})
 }
 
