@@ -48,9 +48,8 @@ type Key struct {
 	mu             struct {
 		sync.Mutex
 		history
-		// values holds the value of each ETag, and etags the ETag of each value that was read.
+		// values holds the value of each ETag.
 		values map[string]value
-		etags  map[value]string
 		lines  []string
 		// reported is set by the first violation, because later ones usually follow from it.
 		reported bool
@@ -66,7 +65,7 @@ func (w *Workload) NewKey(keyspace, name string) *Key {
 
 func (w *Workload) newKeyLocked(keyspace, name string) *Key {
 	k := &Key{w: w, Keyspace: keyspace, Name: name}
-	k.mu.values, k.mu.etags = map[string]value{}, map[value]string{}
+	k.mu.values = map[string]value{}
 	w.mu.keys = append(w.mu.keys, k)
 	return k
 }
@@ -105,7 +104,7 @@ func (k *Key) newWrite(a action, v Version) *Write {
 	if len(k.mu.writes) == maxWrites {
 		panic(fmt.Sprintf("linear: %v has too many writes", k))
 	}
-	w := &write{id: len(k.mu.writes), action: a, expects: v.value}
+	w := &write{id: len(k.mu.writes), action: a, expects: v.value, ifMatch: v.etag}
 	k.mu.writes = append(k.mu.writes, w)
 	id := sha256.Sum256(fmt.Append(nil, k.w.opts.Seed, k, w.id))
 	q := oracle.Request{
@@ -176,6 +175,7 @@ func (w *Write) Send(ctx context.Context, host string) (Outcome, Version) {
 		return a.outcome, Version{}
 	}
 	v := Version{value: w.result(w.expects), etag: r.ETag}
+	w.etag = r.ETag
 	k.checkETagLocked(v)
 	return a.outcome, v
 }
@@ -208,10 +208,6 @@ func (k *Key) read(ctx context.Context, host string, current bool) (v Version, o
 	case r.Status == http.StatusOK, r.Status == http.StatusNotFound && r.Code == "not_found":
 		k.mu.reads = append(k.mu.reads, read{e.interval, v.value, current})
 		k.checkETagLocked(v)
-		if was, ok := k.mu.etags[v.value]; ok && v.value != 0 && was != v.etag {
-			k.violationLocked(Once, "%v was read with the ETags %s and %s", v.value, was, v.etag)
-		}
-		k.mu.etags[v.value] = v.etag
 		return v, true
 	default:
 		k.checkErrorLocked(e)

@@ -66,11 +66,13 @@ const (
 
 // write is a conditional write with all its attempts. It takes effect at most once.
 type write struct {
-	id       int
-	action   action
-	expects  value
-	expires  bool
-	attempts []attempt
+	id      int
+	action  action
+	expects value
+	expires bool
+	// ifMatch is the ETag by which the request names expects, and etag the one in its answer.
+	ifMatch, etag string
+	attempts      []attempt
 }
 
 // String returns the write's name and what it does.
@@ -198,10 +200,10 @@ func effectStep(w *write, in interval, lastAnswer time.Duration, noLateRequests 
 }
 
 // rejectionStep is an attempt that got 412. After the write's effect it would have been a replay.
-func rejectionStep(w *write, in interval) step {
+func rejectionStep(w *write, in interval, excused bool) step {
 	return step{in, "the 412 of " + w.String(), func(s state) (state, bool) {
 		s.latestStart = max(s.latestStart, in.start)
-		return s, s.applied&w.bit() == 0 && s.shows(in, func(v value) bool { return !w.holds(v) })
+		return s, s.applied&w.bit() == 0 && (excused || s.shows(in, func(v value) bool { return !w.holds(v) }))
 	}}
 }
 
@@ -220,6 +222,15 @@ func endStep() step {
 	return step{interval{never - 1, never - 1}, "the end", func(state) (state, bool) { return state{ended: true}, true }}
 }
 
+// mayNameTombstone reports whether a write's ETag may name a tombstone beside the value. A read shows
+// such an ETag if garbage collection had not reached one replica when the key was created again, and a
+// majority without that replica rejects it. The ETag in the answer to a write is always valid.
+func (h *history) mayNameTombstone(w *write) bool {
+	return w.ifMatch != "" &&
+		slices.ContainsFunc(h.writes, func(o *write) bool { return o.id < w.id && (o.action == remove || o.expires) }) &&
+		!slices.ContainsFunc(h.writes, func(o *write) bool { return o.etag == w.ifMatch })
+}
+
 func (h *history) steps(noLateRequests bool) []step {
 	steps := []step{endStep()}
 	starts := make([]time.Duration, len(h.writes))
@@ -229,7 +240,7 @@ func (h *history) steps(noLateRequests bool) []step {
 		}
 		for _, a := range w.attempts {
 			if a.outcome == Rejected {
-				steps = append(steps, rejectionStep(w, a.interval))
+				steps = append(steps, rejectionStep(w, a.interval, h.mayNameTombstone(w)))
 			}
 		}
 	}

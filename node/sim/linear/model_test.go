@@ -22,6 +22,11 @@ func TestModel(t *testing.T) {
 	}
 	create := func(attempts ...attempt) *write { return do(put, 0, attempts...) }
 	lease := func(attempts ...attempt) *write { return &write{expires: true, attempts: attempts} }
+	relock := func(ifMatch string) []*write {
+		second, release := create(ok(4, 5)), do(remove, w2, rejected(6, 7))
+		second.etag, release.ifMatch = `"written"`, ifMatch
+		return []*write{create(ok(0, 1)), do(remove, w0, ok(2, 3)), second, release}
+	}
 	saw := func(v value, at float64) read { return read{during(at, at+0.1), v, false} }
 	final := func(v value) read { return read{during(100, 101), v, true} }
 
@@ -58,6 +63,8 @@ func TestModel(t *testing.T) {
 			name: "412 does not cancel", noLateRequests: true,
 			writes: []*write{create(undecided(0, 1)), do(overwrite, 0, rejected(2, 3))}, reads: []read{final(w0)}, stuck: "final read",
 		},
+		{name: "ETag of a read names a tombstone", writes: relock(`"read"`)},
+		{name: "holder cannot release", writes: relock(`"written"`), stuck: "412 of w3"},
 		{name: "lease expires", writes: []*write{lease(ok(0, 0.1)), lease(rejected(1, 1.1)), lease(ok(3, 3.1))}, reads: []read{final(0)}},
 		{name: "clocks differ", writes: []*write{lease(ok(0, 0.1)), do(remove, w0, rejected(2.9, 3)), do(remove, w0, ok(3.1, 3.2))}},
 		{name: "lease is taken early", writes: []*write{lease(ok(0, 0.1)), lease(ok(1, 1.1))}, stuck: "effect of w1"},
