@@ -239,7 +239,7 @@ func (c *contest) loseDisks(ctx context.Context) error {
 	for i := range 6 {
 		id := c.anyMember()
 		snapshot := c.c.Snapshot(id)
-		err := c.runFor(ctx, 4*time.Second)
+		err := errors.Join(c.wait(ctx, markDelay), c.runFor(ctx, 2*time.Second))
 		if i%2 == 0 {
 			err = errors.Join(err, c.wipe(ctx, id))
 		} else {

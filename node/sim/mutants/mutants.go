@@ -72,6 +72,8 @@ func Drills() map[string]string {
 		"ceiling-not-refilled":    "promise-is-refilled",
 		"refill-without-barrier":  "voter-is-wiped-in-round",
 		"empty-disk-votes":        "empty-disk-is-asked",
+		"snapshot-votes":          "restored-disk-is-asked",
+		"receipts-not-copied":     "receipt-moves",
 		"plain-write-waits":       "plain-write-passes-round",
 		"no-receipts":             "conditional-write-is-retried",
 
