@@ -30,7 +30,7 @@ func conditions() []Mutant {
 			or(rules, "slices.Contains(r.accepted, node)"),
 			Edit{round, "return l.expected(node) &&", "return (l.expected(node) || " + enabled + ") &&"}),
 		guarded("fallbacks-vote", "fallbacks vote in place of unreachable primaries", oneWinner,
-			before("node/coordinator/condition.go", "for limit := firstBackoff; ; {", "if up := c.reachable(p.list); len(up) >= p.owners { p.list = up }")),
+			before("node/coordinator/condition.go", "if p.voted = p.needsVote(q.change);", "if up := c.reachable(p.list); len(up) >= p.owners { p.list = up }")),
 		guarded("newest-ring-votes", "during a move, only the new owners vote", oneWinner,
 			before("node/coordinator/poll.go", "voters := make(paxos.Voters, len(p.sets))", "return paxos.Voters{p.sets[len(p.sets)-1].nodes}")),
 		guarded("any-rings-vote", "a node votes although the proposer has other active rings", oneWinner,
