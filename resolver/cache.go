@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"dynamo/resolver/fuel"
 )
@@ -33,6 +34,9 @@ const (
 	cacheHeader   = 1 + sha256.Size
 	maxEntryBytes = 256 << 20
 	maxCacheBytes = 512 << 20
+	stagingPrefix = "stage-"
+	// maxStagingAge is far longer than a compilation. An older staging directory was left by a crash.
+	maxStagingAge = time.Hour
 )
 
 var errCacheEntry = errors.New("cache file is damaged")
@@ -68,7 +72,11 @@ type stagingDir struct {
 // open creates a staging directory and copies the entry into it, unless the entry is missing or
 // corrupt. The caller must remove the directory.
 func (c codeCache) open(entry string) (*stagingDir, error) {
-	dir, err := os.MkdirTemp("", "dynamo-stage-")
+	// The directory is inside the cache, which may be the only writable place in a container.
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		return nil, fmt.Errorf("stage cached code: %w", err)
+	}
+	dir, err := os.MkdirTemp(c.dir, stagingPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("stage cached code: %w", err)
 	}
@@ -125,9 +133,6 @@ func (c codeCache) save(entry string, s *stagingDir) error {
 	if err != nil || name == "" || len(code) > maxEntryBytes {
 		return err
 	}
-	if err := os.MkdirAll(c.dir, 0o700); err != nil {
-		return err
-	}
 	f, err := os.CreateTemp(c.dir, entry+".*.tmp")
 	if err != nil {
 		return err
@@ -139,7 +144,7 @@ func (c codeCache) save(entry string, s *stagingDir) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return c.prune(entry)
+	return errors.Join(c.prune(entry), c.removeAbandoned(entry))
 }
 
 // drop deletes an entry that the engine failed to load.
@@ -183,6 +188,23 @@ func (c codeCache) prune(keep string) error {
 		total -= f.Size()
 	}
 	return nil
+}
+
+// removeAbandoned deletes the staging directories of crashed processes. It takes the time from an
+// entry that was just written.
+func (c codeCache) removeAbandoned(fresh string) error {
+	now, err := os.Stat(filepath.Join(c.dir, fresh))
+	if err != nil {
+		return nil // pruned by another process
+	}
+	entries, err := os.ReadDir(c.dir)
+	for _, e := range entries {
+		info, statErr := e.Info()
+		if statErr == nil && e.IsDir() && strings.HasPrefix(e.Name(), stagingPrefix) && now.ModTime().Sub(info.ModTime()) > maxStagingAge {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(c.dir, e.Name())))
+		}
+	}
+	return err
 }
 
 // isEntry reports whether name is a complete or temporary cache file.

@@ -105,8 +105,6 @@ func TestCachedCodeIsRun(t *testing.T) {
 }
 
 func TestCorruptCache(t *testing.T) {
-	tmpDir := t.TempDir()
-	t.Setenv("TMPDIR", tmpDir)
 	dir := t.TempDir()
 	module := constantModule("one")
 	checkMergeResult(t, dir, module, "one")
@@ -141,7 +139,7 @@ func TestCorruptCache(t *testing.T) {
 			}
 		})
 	}
-	if left, err := os.ReadDir(tmpDir); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(filepath.Join(dir, stagingPrefix+"*")); err != nil || len(left) > 0 {
 		t.Errorf("leftover temporary files: %v, %v", left, err)
 	}
 }
@@ -160,8 +158,21 @@ func TestUnusableCacheDir(t *testing.T) {
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {
 		t.Errorf("cache directory has %v, %v; want 1 entry", files, err)
 	}
-	t.Setenv("TMPDIR", file)
-	checkMergeResult(t, dir, constantModule("two"), "two")
+}
+
+// A container with a read-only root has no temporary directory.
+func TestCacheWithoutTempDir(t *testing.T) {
+	dir := t.TempDir()
+	abandoned, inUse := filepath.Join(dir, stagingPrefix+"1"), filepath.Join(dir, stagingPrefix+"2")
+	if err := errors.Join(os.Mkdir(abandoned, 0o700), os.Mkdir(inUse, 0o700), os.Chtimes(abandoned, time.Time{}, time.Unix(1e9, 0))); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("TMPDIR", filepath.Join(dir, "missing"))
+	checkMergeResult(t, dir, constantModule("one"), "one")
+	want := []string{cacheEntryPath(t, dir, constantModule("one")), inUse}
+	if files, err := filepath.Glob(filepath.Join(dir, "*")); err != nil || !slices.Equal(files, want) {
+		t.Errorf("cache directory has %v, %v; want %v", files, err, want)
+	}
 }
 
 // Runtimes that share a cache directory can compile the same module concurrently.
