@@ -48,7 +48,12 @@ func (r *Resolvers) storeAndCompile(ctx context.Context, id [32]byte, module, co
 			}
 		}
 	}
-	return r.settings.Merger.Load(ctx, id)
+	m, err := r.settings.Merger.Load(ctx, id)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		const detail = "the module is still being compiled, and nothing was activated: repeat the request, which waits for the same compilation"
+		return nil, &problem.Error{Code: problem.NotReady, Detail: detail, Retryable: true}
+	}
+	return m, err
 }
 
 // modulePutError converts a load error to the response for the peer that sent the module.
