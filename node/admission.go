@@ -22,14 +22,16 @@ const directoryCheckInterval = time.Second
 
 func (n *Node) openAdmission() error {
 	c, err := admit.Open(admit.Options{
-		Self:    n.opts.ID,
-		File:    n.opts.Cluster,
-		State:   n.state,
-		Disk:    n.store,
-		Hello:   n.hello,
-		Probe:   n.probe,
-		Recover: func() { n.repairer.Recover() },
-		Logger:  n.log,
+		Self:      n.opts.ID,
+		File:      n.opts.Cluster,
+		State:     n.state,
+		Disk:      n.store,
+		Hello:     n.hello,
+		Probe:     n.probe,
+		Recover:   func() { n.repairer.Recover() },
+		Logger:    n.log,
+		Zone:      n.opts.Zone,
+		LookupSRV: n.opts.LookupSRV,
 		Ping: func(ctx context.Context, node string) error {
 			if !n.connected.Load() {
 				return peer.ErrUnreachable

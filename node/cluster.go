@@ -29,6 +29,7 @@ func (n *Node) openCluster() error {
 		Secret:       c.Secret,
 		OtherSecrets: c.OtherSecrets,
 		Seeds:        n.gossipSeeds,
+		LastIP:       n.lastIP,
 		Logger:       n.log,
 		Now:          n.opts.Now,
 	})
@@ -88,6 +89,9 @@ func (n *Node) openMembership() error {
 		Transport:       n.transport,
 		Every:           moveInterval,
 		RefusedDatabase: n.admission.RefusedDatabase,
+		JoinRequests:    n.admission.JoinRequests,
+		Zone:            n.opts.Zone,
+		Admitted:        func() bool { return !n.isExcluded() },
 		CallTimeout:     n.opts.Cluster.Limits.RequestTimeout,
 		Logger:          n.log,
 	})

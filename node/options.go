@@ -32,6 +32,9 @@ type Options struct {
 	// ID is this node's id in the cluster file.
 	ID     string
 	Logger *slog.Logger
+	// Zone, if set, replaces the node's zone in the cluster file, for a file that cannot know where the
+	// node runs. The node joins with this zone or moves to it, so it requires Cluster.AutoJoin.
+	Zone string
 	// FaultInjection enables /v1/debug, with which tests create network partitions.
 	FaultInjection bool
 	// MemoryBytes is the memory available to this process, or 0 if unknown. The block cache and the record
@@ -82,6 +85,8 @@ type Seams struct {
 	Engine resolver.Engine
 	// Lookup returns the addresses of a host name.
 	Lookup func(ctx context.Context, host string) ([]string, error)
+	// LookupSRV returns the SRV records of the seed name.
+	LookupSRV func(ctx context.Context, name string) ([]*net.SRV, error)
 	// Listen opens the HTTP listener. If it returns nil, the node does not serve HTTP.
 	Listen func(address string) (net.Listener, error)
 	// Transport connects this node to its peers.
@@ -104,6 +109,12 @@ func (o Options) withDefaults() (Options, error) {
 	if _, ok := o.Cluster.Node(o.ID); !ok {
 		return o, fmt.Errorf("node: the cluster file has no node %q", o.ID)
 	}
+	if o.Zone != "" && !o.Cluster.AutoJoin {
+		return o, errors.New("node: a zone that is not from the cluster file requires auto_join")
+	}
+	if o.Zone != "" && !config.IsName(o.Zone) {
+		return o, fmt.Errorf("node: the zone %.64q must have 1 to 63 letters, digits, '.', '_' and '-'", o.Zone)
+	}
 	if o.MaxFormat == 0 {
 		o.MaxFormat = format.Latest
 	}
@@ -120,6 +131,12 @@ func (o Options) withDefaults() (Options, error) {
 		o.Lookup = net.DefaultResolver.LookupHost
 		if o.Transport != nil || o.Gossip != nil || o.Listen != nil { // DNS cannot resolve the names of an injected network
 			o.Lookup = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
+		}
+	}
+	if o.LookupSRV == nil {
+		o.LookupSRV = func(ctx context.Context, name string) ([]*net.SRV, error) {
+			_, records, err := net.DefaultResolver.LookupSRV(ctx, "", "", name)
+			return records, err
 		}
 	}
 	if o.Listen == nil {

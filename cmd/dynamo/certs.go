@@ -100,14 +100,19 @@ func (f *certsFlags) run(out io.Writer, dir string) error {
 }
 
 func (f *certsFlags) requests(cfg *config.Cluster, paths config.TLS, caKey string) ([]certs.Request, error) {
+	nodes := slices.Clone(cfg.Nodes)
 	for _, id := range f.nodes {
-		if _, ok := cfg.Node(id); !ok {
+		n, ok := cfg.Node(id)
+		if !ok {
 			return nil, fmt.Errorf("%s has no node %q", f.file, id)
+		}
+		if !slices.Contains(nodes, n) { // from node_template
+			nodes = append(nodes, n)
 		}
 	}
 	var requests []certs.Request
 	taken := []string{paths.CA, caKey}
-	for _, n := range cfg.Nodes {
+	for _, n := range nodes {
 		files := paths.ForNode(n.ID)
 		for _, path := range []string{files.Cert, files.Key} {
 			// Some file systems ignore case.

@@ -17,7 +17,7 @@ import (
 
 func newCluster() *cobra.Command {
 	return group("cluster", "Show the cluster and change its members",
-		newStatus(), newRing(), newJoin(), newLeave(), newRemove(), newReplace(), newCancel(), newTransfers(), newAcceptLoss())
+		newStatus(), newRing(), newJoin(), newLeave(), newShrink(), newRemove(), newReplace(), newCancel(), newTransfers(), newAcceptLoss())
 }
 
 func newStatus() *cobra.Command {

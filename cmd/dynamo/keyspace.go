@@ -17,7 +17,7 @@ import (
 )
 
 func newKeyspace() *cobra.Command {
-	return group("keyspace", "Administer keyspaces", newKeyspacePut("create"), newKeyspacePut("update"), newKeyspaceList(), newKeyspaceShow(), newKeyspaceDelete(), newKeyspaceUndelete())
+	return group("keyspace", "Administer keyspaces", newKeyspacePut("create"), newKeyspacePut("update"), newKeyspaceApply(), newKeyspaceList(), newKeyspaceShow(), newKeyspaceDelete(), newKeyspaceUndelete())
 }
 
 // newKeyspacePut returns the create or update command. They differ in whether the keyspace must

@@ -32,7 +32,7 @@ func (ch *membershipFlags) register(c *cobra.Command) {
 	if c.Name() == "join" || c.Name() == "replace" {
 		c.Flags().BoolVar(&ch.discardData, "discard-data", false, "add a node that has the database of another cluster, and give up that data, which may exist nowhere else")
 	}
-	if c.Name() != "leave" { // even join can remove a lost member, if it cancels a replacement
+	if c.Name() != "leave" && c.Name() != "shrink" { // even join can remove a lost member, if it cancels a replacement
 		c.Flags().BoolVar(&ch.acceptDataLoss, "accept-data-loss", false, "remove a lost node even if no complete copy of some of its data is left")
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/node/certs"
+	"dynamo/node/config"
 )
 
 // defaultEndpoint is the first node of the built-in cluster.
@@ -122,6 +123,7 @@ func (o *output) register(c *cobra.Command) {
 type remote struct {
 	endpoints []string
 	token     string
+	tokenFile string
 	ca        string
 	output    output
 }
@@ -130,6 +132,7 @@ func (r *remote) register(c *cobra.Command) {
 	f := c.Flags()
 	f.StringArrayVar(&r.endpoints, "endpoint", nil, "URL of a node, repeatable (default $DYNAMO_ENDPOINT, else "+defaultEndpoint+")")
 	f.StringVar(&r.token, "token", "", "bearer token (default $DYNAMO_TOKEN)")
+	f.StringVar(&r.tokenFile, "token-file", "", "file whose first line is the bearer token (default $DYNAMO_TOKEN_FILE)")
 	f.StringVar(&r.ca, "ca", "", "PEM file with the CAs to trust for https (default $DYNAMO_CA, else those of the system)")
 	r.output.register(c)
 }
@@ -139,7 +142,11 @@ func (r *remote) client() (*client.Client, error) { return r.clientOver(nil) }
 // clientOver returns a client that uses h, or the default HTTP client if h is nil. It applies --ca to
 // h.Transport, which must be an *http.Transport.
 func (r *remote) clientOver(h *http.Client) (*client.Client, error) {
-	o := client.Options{Endpoints: r.targets(), Token: r.bearer(), HTTP: h}
+	token, err := r.bearer()
+	if err != nil {
+		return nil, err
+	}
+	o := client.Options{Endpoints: r.targets(), Token: token, HTTP: h}
 	if path := r.caFile(); path != "" {
 		trust, err := certs.ClientConfig(path)
 		if err != nil {
@@ -181,12 +188,23 @@ func (r *remote) targets() []string {
 	return []string{defaultEndpoint}
 }
 
-// bearer returns the token from the flag or the environment.
-func (r *remote) bearer() string {
-	if r.token != "" {
-		return r.token
+// bearer returns the token from the flags or else from the environment.
+func (r *remote) bearer() (string, error) {
+	token, file := r.token, r.tokenFile
+	switch {
+	case token != "" && file != "":
+		return "", usageError{errors.New("--token and --token-file cannot be combined")}
+	case token == "" && file == "":
+		token, file = os.Getenv("DYNAMO_TOKEN"), os.Getenv("DYNAMO_TOKEN_FILE")
 	}
-	return os.Getenv("DYNAMO_TOKEN")
+	if token != "" || file == "" {
+		return token, nil
+	}
+	token, err := config.ReadToken(file)
+	if err != nil {
+		return "", fmt.Errorf("token file: %w", err)
+	}
+	return token, nil
 }
 
 // printJSON writes v as one indented document.

@@ -34,10 +34,11 @@ type Source struct {
 
 // credentials are immutable.
 type credentials struct {
-	files  [][]byte // certificate, key and optional CA file
-	pair   tls.Certificate
-	roots  *x509.CertPool
-	expiry time.Time
+	files   [][]byte // certificate, key and optional CA file
+	pair    tls.Certificate
+	roots   *x509.CertPool
+	expiry  time.Time
+	version uint64
 }
 
 // Load reads and validates the files.
@@ -70,6 +71,9 @@ func (s *Source) Reload() (changed bool, err error) {
 	c, err := s.parse(files)
 	if err != nil {
 		return false, err
+	}
+	if old := s.current.Load(); old != nil {
+		c.version = old.version + 1
 	}
 	s.current.Store(c)
 	return true, nil
@@ -107,6 +111,15 @@ func (s *Source) parse(files [][]byte) (*credentials, error) {
 
 // Expiry returns when the certificate in use expires, or a CA that it depends on if that is sooner.
 func (s *Source) Expiry() time.Time { return s.current.Load().expiry }
+
+// Version grows whenever changed files are put into use.
+func (s *Source) Version() uint64 { return s.current.Load().version }
+
+// VerifyPeer checks a peer's certificate chain against the current CAs.
+func (s *Source) VerifyPeer(chain []*x509.Certificate) error {
+	_, err := verifyNodeChain(chain, s.current.Load().roots, s.opts.Now())
+	return err
+}
 
 // HTTPConfig returns a server configuration that follows reloads.
 func (s *Source) HTTPConfig() *tls.Config {

@@ -12,6 +12,9 @@ import (
 // bytes without communicating.
 func bootstrapRecords(f *config.Cluster) (records, error) {
 	rs := make(records)
+	if f.Bootstrap && f.ID != "" {
+		rs[kindID] = record{version: 1, body: []byte(f.ID)}
+	}
 	for _, n := range f.Nodes {
 		body, err := json.Marshal(initialMember(n))
 		if err != nil {

@@ -46,7 +46,7 @@ func memberDifferences(f *config.Cluster, v *View) (out []string) {
 			out = append(out, fmt.Sprintf("node %s is not a member", n.ID))
 			continue
 		}
-		if m.Zone != n.Zone {
+		if m.Zone != n.Zone && (!f.AutoJoin || n.Zone != config.DefaultZone) { // with auto_join, "serve --zone" may have set it
 			out = append(out, fmt.Sprintf("node %s: zone is %s, not %s until \"dynamo cluster join %s -f FILE\" changes it", n.ID, m.Zone, n.Zone, n.ID))
 		}
 		if m.Weight != n.Weight {

@@ -10,7 +10,8 @@ import (
 // Lineage identifies a cluster. A single ID would not do, because the nodes of a new cluster start
 // and accept writes without waiting for each other.
 type Lineage struct {
-	// ID is the disk ID that names the cluster for operators. Any ID in Disks identifies it too.
+	// ID names the cluster for operators. It is the ID of a disk, unless the cluster file has chosen
+	// it. Any ID in Disks identifies the cluster too.
 	ID string `json:"id"`
 	// Disks maps every disk that the cluster has admitted to its member. The set only grows.
 	Disks map[string]string `json:"disks"`
@@ -70,7 +71,9 @@ func (l Lineage) Members() map[string]bool {
 }
 
 // Has reports whether id identifies this cluster or the one that it was restored from.
-func (l Lineage) Has(id string) bool { return l.Disks[id] != "" || slices.Contains(l.RestoredFrom, id) }
+func (l Lineage) Has(id string) bool {
+	return l.ID == id || l.Disks[id] != "" || slices.Contains(l.RestoredFrom, id)
+}
 
 // SameCluster reports whether two nodes may merge their metadata and data. That is so if they know
 // a common disk, or if they are parts of one first start or one restore that have not met yet.
@@ -114,7 +117,11 @@ func (r records) restored() records {
 		case kindIdentity:
 			disks = append(disks, name)
 			delete(out, key)
-		case kindID, kindProcess, kindRetired, kindEpoch, kindHorizon:
+		case kindID:
+			if r[key].writer != "" { // a chosen ID stays, because the cluster file still names it
+				delete(out, key)
+			}
+		case kindProcess, kindRetired, kindEpoch, kindHorizon:
 			delete(out, key)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"dynamo/node/ring"
 )
 
-// Only administrators change the membership (Dynamo paper, section 4.8.1). A change has four steps,
-// and any node can perform the next one:
+// Only administrators change the membership, by a command or by the setting auto_join
+// (Dynamo paper, section 4.8.1). A change has four steps, and any node can perform the next one:
 //
 // 1. Decide sets the member's status.
 // 2. Place adds a ring for the new membership.

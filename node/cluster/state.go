@@ -47,7 +47,9 @@ type GossipOptions struct {
 	// OtherSecrets are also accepted from other nodes.
 	OtherSecrets []string
 	// Seeds maps member IDs to gossip addresses and may include this node. It is called every 2 seconds.
-	Seeds  func() map[string]string
+	Seeds func() map[string]string
+	// LastIP, if set, returns the IP address to try if a member's host name fails, or "".
+	LastIP func(id string) string
 	Logger *slog.Logger
 	Now    func() time.Time
 }

@@ -87,6 +87,15 @@ type Cluster struct {
 	// ID, if set, identifies the only cluster that the node may belong to. A node with an empty
 	// data directory then waits for that cluster instead of bootstrapping a new one.
 	ID string
+	// Bootstrap lets the nodes found a cluster with that ID if all of them have empty data directories.
+	Bootstrap bool
+	// AutoJoin lets new and removed nodes join without a command. It has no effect without a secret.
+	AutoJoin bool
+	// Seed is a DNS name whose SRV records list the hosts of running nodes, or empty.
+	Seed string
+	// Template, if set, describes the nodes that are not in Nodes. "{id}" in its addresses and in Data
+	// stands for a node's ID.
+	Template *Node
 	// Insecure lets a node listen beyond loopback without secret and tokens; see CheckExposure.
 	Insecure bool
 	// Tokens authenticate clients. Without tokens, every request is allowed.
@@ -205,13 +214,17 @@ func Builtin(dataDir string) *Cluster {
 	return c
 }
 
-// Node returns the node with that id, and whether there is one.
+// Node returns the node with that id from Nodes or else from Template, and whether there is one.
 func (c *Cluster) Node(id string) (Node, bool) {
-	i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.ID == id })
-	if i < 0 {
-		return Node{}, false
+	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.ID == id }); i >= 0 {
+		return c.Nodes[i], true
 	}
-	return c.Nodes[i], true
+	if c.Template != nil {
+		if n := c.Template.instantiate(id); ValidateNode(n) == nil {
+			return n, true
+		}
+	}
+	return Node{}, false
 }
 
 // NewKeyspace returns a keyspace with the cluster's defaults. The conflict policy is siblings,

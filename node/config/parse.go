@@ -63,6 +63,7 @@ func (d *decoder) cluster(root *yaml.Node) *Cluster {
 		[]string{
 			"cluster", "cluster_id", "partitions", "replication", "secret", "secret_file", "insecure", "tokens", "tls",
 			"cors_origins", "allowed_hosts", "nodes", "keyspaces", "limits",
+			"node_template", "seed", "bootstrap", "auto_join",
 		},
 		[]string{"cluster", "nodes"})
 	c := &Cluster{
@@ -80,6 +81,8 @@ func (d *decoder) cluster(root *yaml.Node) *Cluster {
 			"%d is not a power of two from %d to %d", p, MinPartitions, MaxPartitions)
 	}
 	d.tokens(f, c)
+	f.discovery(c)
+	c.Template = d.template(f)
 	d.nodes(f, c)
 	nodes := len(c.Nodes)
 	if f.broken["nodes"] || nodes == 0 {
@@ -196,21 +199,9 @@ func (d *decoder) nodes(top *fields, c *Cluster) {
 	}
 	ids, addresses, dirs := map[string]string{}, map[string]string{}, map[string]string{}
 	for i, item := range items {
-		f := d.mapping(item, top.item("nodes", i),
-			[]string{"id", "zone", "weight", "http", "peer", "gossip", "listen", "data"},
-			[]string{"id", "http", "peer", "gossip", "data"})
-		n := Node{
-			ID:     f.word("id", "", nameRule, IsName),
-			Zone:   f.word("zone", DefaultZone, nameRule, IsName),
-			Weight: f.integer("weight", 1),
-			HTTP:   f.address("http"),
-			Peer:   f.address("peer"),
-			Gossip: f.address("gossip"),
-			Listen: d.listen(f),
-			Data:   d.absolute(f.file("data")),
-		}.Dialable()
-		if wrong := checkWeight(n.Weight); wrong != "" {
-			f.fail("weight", "", "%s", wrong)
+		n, f := d.node(top, i, item, c)
+		if f == nil {
+			continue
 		}
 		f.unique(ids, n.ID, "id", "node id "+f.rawOrEmpty("id"))
 		for _, a := range n.addresses() {
@@ -225,8 +216,39 @@ func (d *decoder) nodes(top *fields, c *Cluster) {
 	}
 }
 
+// node reads an item of nodes. It returns no fields if the item depends on an invalid template.
+func (d *decoder) node(top *fields, i int, item *yaml.Node, c *Cluster) (Node, *fields) {
+	if item.Kind == yaml.ScalarNode && top.has("node_template") {
+		return d.templateNode(top, i, item, c)
+	}
+	f := d.mapping(item, top.item("nodes", i),
+		[]string{"id", "zone", "weight", "http", "peer", "gossip", "listen", "data"},
+		[]string{"id", "http", "peer", "gossip", "data"})
+	n := d.nodeSettings(f, idPlaceholder).Dialable()
+	n.ID = f.word("id", "", nameRule, IsName)
+	return n, f
+}
+
+// nodeSettings reads the keys that a node and the template have in common. Addresses are validated
+// with id in place of "{id}".
+func (d *decoder) nodeSettings(f *fields, id string) Node {
+	n := Node{
+		Zone:   f.word("zone", DefaultZone, nameRule, IsName),
+		Weight: f.integer("weight", 1),
+		HTTP:   f.address("http", id),
+		Peer:   f.address("peer", id),
+		Gossip: f.address("gossip", id),
+		Listen: d.listen(f, id),
+		Data:   d.absolute(f.file("data")),
+	}
+	if wrong := checkWeight(n.Weight); wrong != "" {
+		f.fail("weight", "", "%s", wrong)
+	}
+	return n
+}
+
 // listen reads the optional bind addresses of a node.
-func (d *decoder) listen(node *fields) Addresses {
+func (d *decoder) listen(node *fields, id string) Addresses {
 	n := node.value["listen"]
 	if n == nil {
 		return Addresses{}
@@ -236,7 +258,7 @@ func (d *decoder) listen(node *fields) Addresses {
 		if f.value[key] == nil {
 			return ""
 		}
-		return f.address(key)
+		return f.address(key, id)
 	}
 	return Addresses{read("http"), read("peer"), read("gossip")}
 }
@@ -249,9 +271,9 @@ func (f *fields) rawOrEmpty(key string) string {
 	return f.raw(key)
 }
 
-func (f *fields) address(key string) string {
+func (f *fields) address(key, id string) string {
 	return f.text(key, "", func(s string) string {
-		if err := checkAddress(s); err != nil {
+		if err := checkAddress(strings.ReplaceAll(s, idPlaceholder, id)); err != nil {
 			return fmt.Sprintf("%s is not host:port: %s", f.raw(key), err)
 		}
 		return ""

@@ -52,6 +52,12 @@ func (c *Cluster) ReadSecrets() (*Cluster, error) {
 	return &out, nil
 }
 
+// ReadToken returns the first value of a token file, which is the one that clients send.
+func ReadToken(path string) (string, error) {
+	token, _, err := readSecretFile(path, checkToken)
+	return token, err
+}
+
 // readSecretFile reads one value per line, ignoring blank lines and surrounding white space.
 func readSecretFile(path string, check func(string) string) (first string, others []string, err error) {
 	f, err := os.Open(path)

@@ -229,6 +229,9 @@ func (m *Memberlist) join(id, address string) {
 	if err == nil {
 		_, err = m.list.Join([]string{id + "/" + net.JoinHostPort(host, fmt.Sprint(port))})
 	}
+	if err != nil && m.ctx.Err() == nil && m.joinAtLastIP(id, address, host) {
+		return
+	}
 	if err == nil || m.ctx.Err() != nil {
 		return
 	}
@@ -242,6 +245,21 @@ func (m *Memberlist) join(id, address string) {
 	if m.limiter.Allow("join " + id) {
 		m.log.Info("failed to reach a member by gossip; retrying", "member", id, "address", address, "err", reason)
 	}
+}
+
+// joinAtLastIP contacts a member at the IP address where it was last seen, unless that is the one that
+// has just failed. It reports whether the member answered.
+func (m *Memberlist) joinAtLastIP(id, address, failed string) bool {
+	if m.opts.LastIP == nil {
+		return false
+	}
+	ip := m.opts.LastIP(id)
+	_, port, err := net.SplitHostPort(address)
+	if err != nil || ip == "" || ip == failed {
+		return false
+	}
+	_, err = m.list.Join([]string{id + "/" + net.JoinHostPort(ip, port)})
+	return err == nil
 }
 
 // oneLine flattens the library's lists of errors.
@@ -395,7 +413,7 @@ func (d delegate) NotifyUpdate(*memberlist.Node) {}
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	err := checkMeta(n.Meta, d.m.opts.Cluster, d.m.opts.Partitions)
 	if err != nil && d.m.limiter.Allow("alive "+n.Address()) {
-		d.m.log.Error("node from another cluster rejected", "node", n.Name, "address", n.Address(), "err", err)
+		d.m.log.Error("node from another cluster rejected", "member", n.Name, "address", n.Address(), "err", err)
 	}
 	return err
 }
@@ -413,7 +431,7 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 // NotifyConflict implements memberlist.ConflictDelegate.
 func (d delegate) NotifyConflict(known, other *memberlist.Node) {
 	if d.m.limiter.Allow("conflict " + known.Name) {
-		d.m.log.Error("two nodes have the same id, or a node's address differs from its cluster file", "node", known.Name,
+		d.m.log.Warn("two nodes have the same id, or a node has restarted at a new address", "member", known.Name,
 			"known_at", known.Address(), "refused_at", other.Address())
 	}
 }

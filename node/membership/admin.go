@@ -45,6 +45,11 @@ func (m *Mover) Cancel(ctx context.Context, id string, preview bool) (schema.Mem
 
 // Change runs a membership command and returns its plan.
 func (m *Mover) Change(ctx context.Context, cmd cluster.Command) (schema.MembershipPlan, error) {
+	return m.change(ctx, cmd, func(*cluster.View) error { return nil })
+}
+
+// change is Change, but fails if precondition rejects the metadata that the command would change.
+func (m *Mover) change(ctx context.Context, cmd cluster.Command, precondition func(*cluster.View) error) (schema.MembershipPlan, error) {
 	v := m.opts.State.View()
 	setAside, copies, err := m.planSetAside(ctx, v, &cmd)
 	if err != nil {
@@ -77,6 +82,9 @@ func (m *Mover) Change(ctx context.Context, cmd cluster.Command) (schema.Members
 		d = cluster.Join(n, s.lost != "")
 	}
 	d = d.Checked(func(before, after *cluster.View) (err error) {
+		if err := precondition(before); err != nil {
+			return err
+		}
 		setStatuses(&p, before, after)
 		p.Copies, err = s.checkRemoval(before, after, cmd.AcceptDataLoss)
 		return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 
 	"dynamo/node/wire"
 )
@@ -53,6 +54,9 @@ func (t *TCP) greet(h *handshake, dialled bool) (err error) {
 		return &Refused{Node: h.other.Node, Reason: err.Error()}
 	}
 	nc := h.conn.Conn
+	if ip, _, err := net.SplitHostPort(nc.RemoteAddr().String()); err == nil && t.opts.OnConnected != nil {
+		t.opts.OnConnected(h.other.Node, ip)
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.watches[nc] = context.AfterFunc(admission, func() { nc.Close() })

@@ -150,9 +150,12 @@ type handshake struct {
 	admit   func(Hello) error
 	blocked func(node string) bool
 	address func(node string) (string, bool)
-	// certificate is the peer's. Both it and binding are nil without TLS.
-	certificate *x509.Certificate
-	binding     []byte
+	version credentialsVersion
+	// chain has the peer's certificates, leaf first. Both it and binding are nil without TLS.
+	chain   []*x509.Certificate
+	binding []byte
+	// peerKey is the key with which the peer has proved itself, or nil.
+	peerKey []byte
 	// other is the peer's hello, once received.
 	other Hello
 	// opening is the body of the hello record. welcome is the welcome record's body without its MAC.
@@ -269,7 +272,13 @@ func (h *handshake) accept(rand io.Reader) error {
 }
 
 func (h *handshake) validProof(role string, proof []byte) bool {
-	return slices.ContainsFunc(h.keys, func(key []byte) bool { return hmac.Equal(proof, h.proof(key, role)) })
+	for _, key := range h.keys {
+		if hmac.Equal(proof, h.proof(key, role)) {
+			h.peerKey = key
+			return true
+		}
+	}
+	return false
 }
 
 func (h *handshake) proof(key []byte, role string) []byte {

@@ -70,18 +70,18 @@ func (h *handshake) startTLS(c *tls.Conn) (err error) {
 		return err
 	}
 	state := c.ConnectionState()
-	h.conn.stream, h.certificate = c, state.PeerCertificates[0]
+	h.conn.stream, h.chain = c, state.PeerCertificates
 	h.binding, err = state.ExportKeyingMaterial(bindingLabel, nil, bindingBytes)
 	return err
 }
 
 // checkCertificate refuses a peer whose certificate does not name the node that it claims to be.
 func (h *handshake) checkCertificate() *refusal {
-	if h.certificate == nil {
+	if h.chain == nil {
 		return nil
 	}
 	address, known := h.address(h.other.Node)
-	if err := certs.CheckName(h.certificate, h.other.Node, address); err != nil {
+	if err := certs.CheckName(h.chain[0], h.other.Node, address); err != nil {
 		// If the node is unknown, reject it as a non-member. Its certificate may name only a host,
 		// which cannot be checked until the node and its address have been added to the cluster.
 		return &refusal{local: "its " + err.Error(), remote: "this node's " + err.Error(), notMember: !known}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -174,7 +175,8 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 			Engine:      c.opts.Engine,
 			Listen:      func(string) (net.Listener, error) { return nil, nil },
 			// Virtual time does not pass while a real DNS server is asked.
-			Lookup: func(context.Context, string) ([]string, error) { return []string{"192.0.2.1"}, nil },
+			Lookup:    func(context.Context, string) ([]string, error) { return []string{"192.0.2.1"}, nil },
+			LookupSRV: c.runningHosts,
 			Transport: func(p peer.Options) (node.Transport, error) {
 				return c.Network.Listen(p), nil
 			},
@@ -191,6 +193,16 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 		disk.die()
 	}
 	return n, nil
+}
+
+// runningHosts resolves a seed name to the running machines.
+func (c *Cluster) runningHosts(context.Context, string) (records []*net.SRV, _ error) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, id := range slices.Sorted(maps.Keys(c.mu.nodes)) {
+		records = append(records, &net.SRV{Target: id})
+	}
+	return records, nil
 }
 
 // Member returns the membership entry with which a node joins.

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
 	"dynamo/client"
@@ -90,11 +89,6 @@ func waitForOutput(t testing.TB, p *testcluster.Process, offset int, text string
 		}
 		return nil
 	})
-}
-
-func (c *cluster) reload(n *testcluster.Node, wantLog string) {
-	c.t.Helper()
-	c.logsAfter(wantLog, func() { c.check(n.Signal(syscall.SIGHUP)) }, n)
 }
 
 // metric returns the sum of a node's samples that begin with prefix.

@@ -52,11 +52,8 @@ keyspaces: [{name: counters, conflict: siblings}]
 	oldContext, err := c.Client("n1").Put(t.Context(), "default", "k", nil, client.CallOptions{})
 	c.check(err)
 	for _, secrets := range []string{"old-secret\nnew-secret", "new-secret\nold-secret", "new-secret"} {
-		c.write("secret", secrets)
-		for _, n := range c.Nodes[:4] {
-			c.reload(n, "secret_changed=true")
-			load.progress()
-		}
+		c.logsAfter("secret_changed=true", func() { c.write("secret", secrets) }, c.Nodes...)
+		load.progress()
 		load.restart("n5") // so that there are handshakes with the reloaded secrets
 		_, err := c.Client("n2").Put(t.Context(), "default", "k", nil, client.CallOptions{Context: oldContext})
 		if secrets != "new-secret" {

@@ -3,6 +3,7 @@ package security
 import (
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -121,16 +122,26 @@ tokens:
 	n := c.Node("n1")
 	c.run(false, "use http://", "dynamo keyspace list --endpoint https://"+n.HTTP)
 	for _, step := range []struct {
-		file, log     string
-		first, second bool
+		file, log             string
+		signal, first, second bool
 	}{
-		{"second\nfirst\n", "variables=[SHOP_TOKEN] tokens=[shop]", true, true},
-		{"second\n", "tokens_changed=[ops]", false, true},
-		{"", "keeping the previous settings", false, true},
+		{"second\nfirst\n", "variables=[SHOP_TOKEN] tokens=[shop]", true, true, true},
+		{"second\n", "tokens_changed=[ops]", false, false, true},
+		{"", "keeping the previous settings", true, false, true},
+		{"# comment\nfirst\n", "comments are not supported", false, false, true},
 	} {
-		c.write("ops.token", step.file)
-		c.reload(n, step.log)
+		c.logsAfter(step.log, func() {
+			c.write("ops.token", step.file)
+			if step.signal {
+				c.check(n.Signal(syscall.SIGHUP))
+			}
+		}, n)
 		c.run(step.first, "", "dynamo keyspace list --token first --endpoint "+n.URL())
 		c.run(step.second, "", "dynamo keyspace list --token second --endpoint "+n.URL())
 	}
+	c.write("client.token", "\ufeffsecond\r\nother\r\n")
+	c.run(true, "default", "dynamo keyspace list --token-file client.token --endpoint "+n.URL())
+	c.run(true, "default", "env DYNAMO_TOKEN_FILE=client.token "+c.Binary+" keyspace list --endpoint "+n.URL())
+	c.run(false, "token file: open none", "dynamo keyspace list --token-file none --endpoint "+n.URL())
+	c.run(false, "cannot be combined", "dynamo keyspace list --token second --token-file client.token")
 }

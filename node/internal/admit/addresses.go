@@ -66,5 +66,6 @@ func (c *Controller) distrustIfMoved() bool {
 		c.mu.local.Distrusted[m.ID] = m.Peer
 	}
 	delete(c.mu.local.Distrusted, c.opts.Self)
+	clear(c.mu.local.LastIP)
 	return true
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -34,7 +35,7 @@ type Disk interface {
 	HintStats() map[string]store.HintStat
 }
 
-// Options configure a Controller. All fields are required.
+// Options configure a Controller. All fields except Zone are required.
 type Options struct {
 	Self  string
 	File  *config.Cluster
@@ -47,7 +48,11 @@ type Options struct {
 	Ping, Probe func(ctx context.Context, node string) error
 	// Recover keeps the node's replicas out of read quorums until they were compared with the others.
 	Recover func()
-	Logger  *slog.Logger
+	// LookupSRV resolves the seed name.
+	LookupSRV func(ctx context.Context, name string) ([]*net.SRV, error)
+	// Zone, if set, replaces the zone of the cluster file in a request to join.
+	Zone   string
+	Logger *slog.Logger
 }
 
 // Controller runs admission for one node. It is safe for concurrent use.
@@ -79,6 +84,11 @@ type Controller struct {
 		// wasQuarantined is set from the start of a quarantine until the node is active again. The
 		// node then restarts its recovery, which may have timed out while it had no peers.
 		wasQuarantined bool
+		// wasAdmitted is set once a peer has admitted this process.
+		wasAdmitted bool
+		// seeds are the nodes that the seed name listed at the last lookup.
+		seeds        []string
+		seedLookedUp bool
 		// generation invalidates the handshakes in progress when the node's identity changes.
 		generation uint64
 
@@ -133,6 +143,7 @@ func (c *Controller) restore() error {
 		c.opts.Logger.Warn("identity file was removed: this node belongs to a restored cluster, and connects only to restored or empty nodes")
 	}
 	c.mu.local.DuplicateOf, c.mu.local.SetAside = "", false
+	clear(c.mu.local.LastIP)
 	if err := c.saveLocal(); err != nil {
 		return err
 	}
@@ -166,6 +177,7 @@ func (c *Controller) credentialsFor(other peer.Hello, stored []string) *credenti
 	cr := &credentials{
 		Node: c.opts.Self, Address: c.address, Process: c.process, ClusterID: c.opts.File.ID,
 		Surveying: c.mu.surveying, Quarantine: c.mu.quarantine, Empty: c.mu.empty, Source: c.mu.source,
+		Join: c.joinRequest(), LastIP: c.sessionIPs(),
 	}
 	if cr.Empty {
 		return cr

@@ -24,6 +24,10 @@ type credentials struct {
 	Quarantine verdict `json:"quarantine,omitzero"`
 	// ClusterID is the setting cluster_id.
 	ClusterID string `json:"cluster_id,omitempty"`
+	// Join is set if the node asks to be added to the cluster; see autojoin.go.
+	Join *joinRequest `json:"join,omitempty"`
+	// LastIP has the IP addresses of the node's peers; see lastip.go.
+	LastIP map[string]string `json:"last_ip,omitempty"`
 
 	// Empty means that the node belongs to no cluster yet. Source is then the process from which it
 	// has chosen to fetch the metadata.

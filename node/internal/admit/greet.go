@@ -144,6 +144,7 @@ func (c *Controller) decide(ours *credentials, k *contact, generation uint64) (c
 			life = ours.Peer.Life
 		}
 		c.confirmAddress(k.Node, k.Address)
+		c.adoptIPs(k.LastIP)
 		return c.openSession(k.Node, k.Process, k.Address, life), nil
 	}
 	return nil, k.err
@@ -180,7 +181,7 @@ func (c *Controller) openSession(node, process, address string, life uint64) con
 		s.ctx, s.end = context.WithCancel(context.Background())
 		c.mu.sessions[node] = s
 	}
-	s.life, s.silentFor = life, ""
+	s.life, s.silentFor, c.mu.wasAdmitted = life, "", true
 	return s.ctx
 }
 
@@ -206,6 +207,9 @@ func (c *Controller) MetadataChanged(v *cluster.View) {
 	if c.mu.empty {
 		c.wakeUp()
 		return
+	}
+	for _, m := range v.Former {
+		delete(c.mu.local.LastIP, m.ID)
 	}
 	for node, s := range c.mu.sessions {
 		if m, _ := v.Member(node); s.life < m.Life {

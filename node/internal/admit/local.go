@@ -23,6 +23,8 @@ type localState struct {
 	Disk [16]byte `json:"disk"`
 	// Distrusted maps members to recorded peer addresses that must not be dialled.
 	Distrusted map[string]string `json:"distrusted,omitempty"`
+	// LastIP maps members to the IP addresses of their latest connections.
+	LastIP map[string]string `json:"last_ip,omitempty"`
 	// DuplicateOf is the address at which another process was running as this member. It keeps a
 	// clone from taking over when the original restarts.
 	DuplicateOf string `json:"duplicate_of,omitempty"`
@@ -31,7 +33,7 @@ type localState struct {
 }
 
 func loadLocal(s MetaStore) (localState, error) {
-	l := localState{Distrusted: make(map[string]string)}
+	l := localState{Distrusted: make(map[string]string), LastIP: make(map[string]string)}
 	b, found, err := s.Meta(localName)
 	if err == nil && found {
 		err = json.Unmarshal(b, &l)

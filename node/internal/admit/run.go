@@ -38,6 +38,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	rounds := time.NewTicker(roundInterval)
 	defer rounds.Stop()
 	for connected := false; ; {
+		c.lookUpSeed(ctx)
 		c.probe(ctx, c.peersToProbe())
 		if ctx.Err() != nil {
 			return nil
@@ -74,6 +75,9 @@ func (c *Controller) peersToProbe() []string {
 	all := c.Refusal() != nil || c.mu.legacy.recount
 	c.mu.legacy.recount = false
 	probe := make(map[string]bool)
+	for _, id := range c.mu.seeds {
+		probe[id] = all
+	}
 	for _, n := range c.opts.File.Nodes {
 		k := c.mu.contacts[n.ID]
 		probe[n.ID] = all || k != nil && k.verdict.Code == foreign
@@ -189,7 +193,7 @@ func (c *Controller) findCluster(ctx context.Context, mayFound bool) error {
 	c.mu.Lock()
 	source, _ := c.chooseSource()
 	blocked := c.mu.quarantine.needsOperator() || c.mu.legacy.rejection != ""
-	allEmpty, hasLegacyPeers := c.allMembersAnswered() && len(c.mu.sessions) == 0, len(c.mu.sessions) > 0
+	allEmpty, hasLegacyPeers := c.allMembersAnswered() && c.allSeedsAnswered() && len(c.mu.sessions) == 0, len(c.mu.sessions) > 0
 	if source != nil && !blocked {
 		if c.mu.source != "" && c.mu.source != source.Process {
 			c.endSessions()

@@ -65,7 +65,7 @@ func (c *Controller) evaluate() {
 	var err error
 	switch {
 	case q.needsOperator():
-		err = errors.New(q.ownMessage(c.opts.Self) + c.outageAdvice())
+		err = errors.New(q.ownMessage(c.opts.Self) + c.outageAdvice() + c.joinAdvice())
 	case c.mu.legacy.rejection != "":
 		err = fmt.Errorf(`this node is not a member of the cluster: add it with "dynamo cluster join"; rejected by its peers: %s`, c.mu.legacy.rejection)
 	case c.mu.surveying, c.mu.empty, c.mu.local.SetAside, c.findContact(renew, startOver) != nil:
@@ -125,8 +125,8 @@ func (c *Controller) verified(epoch uint64) bool {
 func (c *Controller) chooseSource() (*contact, verdict) {
 	found := slices.DeleteFunc(c.sortedContacts(), func(k *contact) bool { return k.Empty || k.verdict.Code == clusterNotFound })
 	if len(found) == 0 {
-		if c.opts.File.ID != "" {
-			return nil, verdict{clusterNotFound, c.opts.File.ID}
+		if c.opts.File.ID != "" && !c.mayBootstrap() || !c.isFounder() {
+			return nil, verdict{clusterNotFound, cmp.Or(c.opts.File.ID, c.opts.File.Name)}
 		}
 		return nil, verdict{}
 	}

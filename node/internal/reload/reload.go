@@ -34,7 +34,7 @@ type Options struct {
 // Reloader applies changes of the cluster file. It is safe for concurrent use.
 type Reloader struct {
 	opts Options
-	// mu serializes calls of Apply.
+	// mu serializes reloads.
 	mu struct {
 		sync.Mutex
 		applied *config.Cluster
@@ -66,6 +66,15 @@ func (r *Reloader) Apply(c *config.Cluster) error {
 	if err != nil {
 		return err
 	}
+	if err := r.applySecrets(c, "cluster file reloaded: settings other than secrets and tokens need a restart"); err != nil {
+		return err
+	}
+	r.warnIgnoredSettings(c)
+	return nil
+}
+
+// applySecrets puts the secrets and tokens of c into effect, and logs the event. r.mu must be held.
+func (r *Reloader) applySecrets(c *config.Cluster, event string) error {
 	previous := r.mu.applied
 	secretChanged := c.HasSecret() && r.opts.File.HasSecret() &&
 		(c.Secret != previous.Secret || !slices.Equal(c.OtherSecrets, previous.OtherSecrets))
@@ -77,9 +86,8 @@ func (r *Reloader) Apply(c *config.Cluster) error {
 	r.opts.SetTokens(c.Tokens)
 	r.mu.applied = c
 	added, changed, removed := diffTokens(previous.Tokens, c.Tokens)
-	r.opts.Logger.Info("cluster file reloaded: settings other than secrets and tokens need a restart", "tokens", len(c.Tokens),
+	r.opts.Logger.Info(event, "tokens", len(c.Tokens),
 		"tokens_added", added, "tokens_changed", changed, "tokens_removed", removed, "secret_changed", secretChanged)
-	r.warnIgnoredSettings(c)
 	return nil
 }
 

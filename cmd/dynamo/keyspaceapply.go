@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dynamo/client"
+	"dynamo/node/config"
+	"dynamo/node/schema"
+)
+
+func newKeyspaceApply() *cobra.Command {
+	var r remote
+	var file string
+	c := &cobra.Command{
+		Use: "apply -f FILE", Short: "Create or update the keyspaces of a cluster file",
+		Long: `Gives each keyspace that the file lists its options and its resolver from the file. Options
+that the file omits get their defaults. Other keyspaces are not changed, and none is deleted.
+
+  dynamo keyspace apply -f cluster.yaml`,
+		Args: usageArgs(cobra.NoArgs),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if file == "" {
+				return usageError{errors.New("apply needs -f FILE")}
+			}
+			cfg, err := config.Load(file, os.LookupEnv)
+			if err != nil {
+				return err
+			}
+			cl, err := r.client()
+			if err != nil {
+				return err
+			}
+			applied := []string{}
+			for _, k := range cfg.Keyspaces {
+				if err := applyKeyspace(c.Context(), cl, k); err != nil {
+					return fmt.Errorf("keyspace %s: %w", k.Name, err)
+				}
+				if applied = append(applied, k.Name); r.output != outputJSON {
+					fmt.Fprintf(c.OutOrStdout(), "keyspace %s matches the file\n", k.Name)
+				}
+			}
+			if r.output == outputJSON {
+				return printJSON(c, map[string][]string{"keyspaces": applied})
+			}
+			return nil
+		},
+	}
+	r.register(c)
+	c.Flags().StringVarP(&file, "file", "f", "", "cluster file")
+	return c
+}
+
+func applyKeyspace(ctx context.Context, cl *client.Client, k config.Keyspace) error {
+	upload, err := resolverUpload(k) // first, so that a missing file changes nothing
+	if err != nil {
+		return err
+	}
+	body, err := json.Marshal(keyspaceChange(k))
+	if err != nil {
+		return err
+	}
+	_, err = cl.Do(ctx, client.Request{Method: http.MethodPut, Path: client.Path("keyspaces", k.Name), Body: body})
+	if err == nil && k.Resolver != "" {
+		_, err = cl.Do(ctx, upload)
+	}
+	return err
+}
+
+// keyspaceChange returns the change that gives a keyspace the options of k.
+func keyspaceChange(k config.Keyspace) schema.KeyspaceChange {
+	change := schema.KeyspaceChange{
+		N: &k.N, R: &k.R, W: &k.W, LocalR: k.LocalR, LocalW: k.LocalW, MaxValueBytes: &k.MaxValueBytes,
+		Durability: new(string(k.Durability)), TTL: new(schema.TTL(k.TTL)), StaleWrites: new(config.StaleWritesRefuse),
+	}
+	if k.KeepStaleWrites {
+		change.StaleWrites = new(config.StaleWritesKeep)
+	}
+	if k.Resolver == "" { // otherwise the upload sets the policy
+		change.Conflict = new(string(k.Conflict))
+	}
+	if !k.AutoAncestors {
+		change.Ancestors = &k.Ancestors
+	}
+	return change
+}
+
+// resolverUpload returns the request that activates the resolver of k, if it has one.
+func resolverUpload(k config.Keyspace) (client.Request, error) {
+	req := client.Request{Method: http.MethodPut, Path: resolverPath(k.Name), Query: url.Values{"check": {schema.CheckStrict}}}
+	if name, builtin := strings.CutPrefix(k.Resolver, config.BuiltinPrefix); builtin || k.Resolver == "" {
+		req.Query.Set("builtin", name)
+		return req, nil
+	}
+	b, err := os.ReadFile(k.Resolver)
+	if err != nil {
+		return req, err
+	}
+	media, err := languageOf(k.Resolver, b)
+	if err == nil {
+		req.Body, req.Header, err = uploadBody(b, media, "", "")
+	}
+	return req, err
+}

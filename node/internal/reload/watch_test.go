@@ -1,0 +1,30 @@
+package reload
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"dynamo/node/config"
+)
+
+func TestPollAppliesOnlyStableContents(t *testing.T) {
+	file := &config.Cluster{Secret: "old", SecretFile: filepath.Join(t.TempDir(), "secret")}
+	applied := "old"
+	r := New(Options{
+		File: file, Logger: slog.New(slog.DiscardHandler), SetTokens: func([]config.Token) {},
+		SetSecrets: func(secret string, _ []string) error { applied = secret; return nil },
+	})
+	var w fileWatch
+	for i, step := range []struct{ contents, want string }{
+		{"old", "old"}, {"", "old"}, {"", "old"}, {"ne", "old"}, {"new", "old"}, {"new\n", "new"}, {"# no", "new"}, {"# no", "new"},
+	} {
+		if err := os.WriteFile(file.SecretFile, []byte(step.contents), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if r.poll(&w); applied != step.want {
+			t.Fatalf("poll %d, of %q: the secret is %q, want %q", i, step.contents, applied, step.want)
+		}
+	}
+}
