@@ -1,5 +1,5 @@
-// Command package builds the release archives, Debian packages and their checksums. The output is
-// reproducible for a given commit and Go toolchain. Start reading at release.make.
+// Command package builds the release archives, Debian packages, the Helm chart and their checksums.
+// The output is reproducible for a given commit and Go toolchain. Start reading at release.make.
 package main
 
 import (
@@ -56,7 +56,11 @@ func (r *release) make(targets []string) error {
 	if err := os.MkdirAll(r.out, 0o755); err != nil {
 		return err
 	}
-	var sums strings.Builder
+	chart, err := r.writeChart()
+	if err != nil {
+		return fmt.Errorf("chart: %w", err)
+	}
+	packages := []string{chart}
 	for _, target := range targets {
 		system, arch, ok := strings.Cut(target, "/")
 		if !ok {
@@ -66,14 +70,16 @@ func (r *release) make(targets []string) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", target, err)
 		}
-		for _, name := range names {
-			b, err := os.ReadFile(filepath.Join(r.out, name))
-			if err != nil {
-				return err
-			}
-			fmt.Fprintf(&sums, "%x  %s\n", sha256.Sum256(b), name)
-			log.Printf("%s, %.1f MiB", filepath.Join(filepath.Base(r.out), name), float64(len(b))/(1<<20))
+		packages = append(packages, names...)
+	}
+	var sums strings.Builder
+	for _, name := range packages {
+		b, err := os.ReadFile(filepath.Join(r.out, name))
+		if err != nil {
+			return err
 		}
+		fmt.Fprintf(&sums, "%x  %s\n", sha256.Sum256(b), name)
+		log.Printf("%s, %.1f MiB", filepath.Join(filepath.Base(r.out), name), float64(len(b))/(1<<20))
 	}
 	return os.WriteFile(filepath.Join(r.out, "SHA256SUMS"), []byte(sums.String()), 0o644)
 }

@@ -1,0 +1,71 @@
+{{/* Helm reads the unquoted YAML key n as false. This renames it in the given mapping. */}}
+{{- define "dynamo.restoreN" -}}
+{{- if hasKey . "false" -}}
+{{- $_ := set . "n" (get . "false") -}}
+{{- $_ := unset . "false" -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "dynamo.clusterFile" -}}
+{{- $name := include "dynamo.fullname" . -}}
+{{- $replicas := int .Values.replicaCount -}}
+
+{{- $replication := deepCopy .Values.cluster.replication -}}
+{{- include "dynamo.restoreN" $replication -}}
+{{- $maxN := int (get $replication "n" | default 0) -}}
+{{- $keyspaces := deepCopy .Values.keyspaces -}}
+{{- range $k := $keyspaces -}}
+  {{- include "dynamo.restoreN" $k -}}
+  {{- $maxN = max $maxN (int (get $k "n" | default 0)) -}}
+  {{- $file := get $k "resolver" -}}
+  {{- if and $file (not (hasPrefix "builtin:" $file)) (not (hasPrefix "/" $file)) -}}
+    {{- if not (or $.Values.resolvers.existingConfigMap (hasKey $.Values.resolvers.files $file) (hasKey $.Values.resolvers.binaryFiles $file)) -}}
+      {{- fail (printf "keyspace %s: the resolver %s is not in resolvers.files or resolvers.binaryFiles" $k.name $file) -}}
+    {{- end -}}
+    {{- $_ := set $k "resolver" (printf "/etc/dynamo/resolvers/%s" $file) -}}
+  {{- end -}}
+  {{- if and $file (not (hasKey $k "conflict")) -}}
+    {{- $_ := set $k "conflict" "resolver" -}}
+  {{- end -}}
+{{- end -}}
+{{- if gt (int $maxN) $replicas -}}
+  {{- fail (printf "replicaCount is %d, but a keyspace has n: %d; lower n in an upgrade of its own first" $replicas (int $maxN)) -}}
+{{- end -}}
+
+{{- $tokens := list (dict "name" "admin" "role" "admin") | concat (deepCopy .Values.auth.tokens) -}}
+{{- range $t := $tokens -}}
+  {{- $_ := set $t "token_file" (printf "/etc/dynamo/auth/%s-token" $t.name) -}}
+{{- end -}}
+
+cluster: {{ .Values.cluster.name | default $name | quote }}
+cluster_id: {{ .Values.cluster.id | default (printf "%s/%s" .Release.Namespace $name | sha256sum | trunc 32) | quote }}
+bootstrap: {{ .Values.cluster.bootstrap }}
+auto_join: true
+partitions: {{ int .Values.cluster.partitions }}
+secret_file: /etc/dynamo/auth/cluster-secret
+tokens:
+  {{- toYaml $tokens | nindent 2 }}
+{{- if .Values.tls.enabled }}
+tls:
+  ca: /etc/dynamo/tls/ca.crt
+  cert: /etc/dynamo/tls/tls.crt
+  key: /etc/dynamo/tls/tls.key
+  peers: {{ .Values.tls.peers | quote }}
+  http: {{ include "dynamo.httpTLS" . | quote }}
+{{- end }}
+node_template:
+  http: "0.0.0.0:7101"
+  peer: "{id}.{{ include "dynamo.podDomain" . }}:7201"
+  gossip: "0.0.0.0:7301"
+  listen: {peer: "0.0.0.0:7201"}
+  data: /data
+seed: _peer._tcp.{{ include "dynamo.podDomain" . }}
+{{- /* Only the founders are listed, so that scaling does not change the file and restarts no pod. */}}
+nodes: {{ include "dynamo.pods" (list . (min $replicas (max 3 $maxN))) | splitList "," | toJson }}
+{{- range $key, $value := dict "replication" $replication "keyspaces" $keyspaces "limits" .Values.cluster.limits "cors_origins" .Values.cluster.corsOrigins }}
+{{- if $value }}
+{{ $key }}:
+  {{- toYaml $value | nindent 2 }}
+{{- end }}
+{{- end }}
+{{- end -}}

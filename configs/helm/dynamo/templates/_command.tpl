@@ -1,0 +1,52 @@
+{{/* Parts of the pods that run dynamo commands against the cluster. They get no cluster secret and no private key. */}}
+
+{{/* The argument is (list ROOT COMPONENT). */}}
+{{- define "dynamo.commandLabels" -}}
+{{ include "dynamo.labels" (first .) }}
+app.kubernetes.io/component: {{ last . }}
+{{- end -}}
+
+{{/* The argument is a dict with root, name and args, and optionally endpoint, resources, env, envFrom and mounts. */}}
+{{- define "dynamo.commandContainer" -}}
+{{- $https := eq (include "dynamo.scheme" .root) "https" -}}
+- name: {{ .name }}
+  {{- include "dynamo.containerSettings" .root | nindent 2 }}
+  args: {{ toJson .args }}
+  terminationMessagePolicy: FallbackToLogsOnError
+  env:
+    - {name: DYNAMO_ENDPOINT, value: {{ .endpoint | default (include "dynamo.url" .root) | quote }}}
+    - {name: DYNAMO_TOKEN_FILE, value: /etc/dynamo/auth/admin-token}
+    {{- if $https }}
+    - {name: DYNAMO_CA, value: /etc/dynamo/tls/ca.crt}
+    {{- end }}
+    {{- with .env }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+  {{- with .envFrom }}
+  envFrom:
+    - secretRef: {name: {{ . | quote }}}
+  {{- end }}
+  resources:
+    {{- toYaml (.resources | default .root.Values.jobs.resources) | nindent 4 }}
+  volumeMounts:
+    - {name: auth, mountPath: /etc/dynamo/auth, readOnly: true}
+    {{- if $https }}
+    - {name: tls, mountPath: /etc/dynamo/tls, readOnly: true}
+    {{- end }}
+    {{- with .mounts }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+{{- end -}}
+
+{{- define "dynamo.commandVolumes" -}}
+- name: auth
+  secret:
+    secretName: {{ include "dynamo.authSecret" . | quote }}
+    items: [{key: admin-token, path: admin-token}]
+{{- if eq (include "dynamo.scheme" .) "https" }}
+- name: tls
+  secret:
+    secretName: {{ include "dynamo.tlsSecret" . | quote }}
+    items: [{key: ca.crt, path: ca.crt}]
+{{- end }}
+{{- end -}}

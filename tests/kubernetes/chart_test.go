@@ -1,0 +1,149 @@
+package kubernetes
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+
+	"dynamo/node/config"
+)
+
+const everything = "testdata/everything.yaml"
+
+func TestChart(t *testing.T) {
+	need(t, "helm", "etcd", "kube-apiserver")
+	p := startControlPlane(t)
+	p.helm("lint", "--strict", chart)
+	p.helm("lint", "--strict", chart, "--values", everything)
+	p.checkRefusedValues()
+
+	p.helm("install", "dynamo", chart)
+	p.checkPodIsRestricted(apps+"/statefulsets/dynamo", "spec", "template")
+	secret, file := p.secret("dynamo-auth"), p.clusterFile()
+	if len(secret["cluster-secret"]) < 32 || len(secret["admin-token"]) < 32 {
+		t.Errorf("generated Secret: %q", secret)
+	}
+	p.helm("upgrade", "dynamo", chart, "--set", "replicaCount=7")
+	if !reflect.DeepEqual(p.clusterFile(), file) {
+		t.Error("scaling up has changed the cluster file")
+	}
+	p.checkScaleGuard()
+
+	p.defineCustomResources()
+	p.helm("upgrade", "dynamo", chart, "--values", everything, "--no-hooks") // no controller runs the jobs
+	p.checkPodIsRestricted(apps+"/statefulsets/dynamo", "spec", "template")
+	p.checkPodIsRestricted(jobs+"/cronjobs/dynamo-backup", "spec", "jobTemplate", "spec", "template")
+	p.checkAlertsAreScoped()
+	file = p.clusterFile()
+	if notes := file.Keyspaces[1]; notes.N != 4 || notes.Resolver != "/etc/dynamo/resolvers/notes.yaml" || file.Limits.MaxValueBytes != 4<<20 {
+		t.Errorf("cluster file: %+v", file)
+	}
+
+	p.helm("uninstall", "dynamo")
+	p.helm("install", "dynamo", chart)
+	for key, value := range secret {
+		if string(p.secret("dynamo-auth")[key]) != string(value) {
+			t.Errorf("%s has not survived upgrades and a reinstallation", key)
+		}
+	}
+}
+
+func (p *controlPlane) checkRefusedValues() {
+	check(p.t, p.call("POST", core+"/secrets", `{"metadata": {"name": "own"}, "stringData": {"admin-token": "t"}}`, nil))
+	for values, want := range map[string]string{
+		"replicas=5":                                         "replicas",
+		"cluster.partitions=100":                             "partitions",
+		"cluster.replication.n=5":                            "replicaCount is 3, but a keyspace has n: 5",
+		"tls.enabled=true":                                   "either tls.existingSecret or tls.certManager.enabled",
+		"tls.existingSecret=tls":                             "need tls.enabled",
+		"backup.enabled=true":                                "either backup.s3Url or backup.existingClaim",
+		"auth.existingSecret=own":                            "has no key cluster-secret",
+		"keyspaces[0].name=a,keyspaces[0].resolver=a.js":     "a.js is not in resolvers.files",
+		"auth.tokens[0].name=admin,auth.tokens[0].role=read": "already in use",
+	} {
+		if out, err := p.tryHelm("install", "dynamo", chart, "--dry-run=server", "--set", values); err == nil || !strings.Contains(out, want) {
+			p.t.Errorf("--set %s: got %v, want an error with %q\n%s", values, err, want, tail(out, 5))
+		}
+	}
+}
+
+func (p *controlPlane) clusterFile() *config.Cluster {
+	var m struct{ Data map[string]string }
+	check(p.t, p.call("GET", core+"/configmaps/dynamo", "", &m))
+	c, err := config.Parse([]byte(m.Data["cluster.yaml"]), config.Options{File: "cluster.yaml"})
+	check(p.t, err)
+	return c
+}
+
+// checkPodIsRestricted submits the pod template at the given fields of an object to pod admission.
+func (p *controlPlane) checkPodIsRestricted(path string, fields ...string) {
+	var pod map[string]any
+	check(p.t, p.call("GET", path, "", &pod))
+	for _, f := range fields {
+		pod = pod[f].(map[string]any)
+	}
+	pod["metadata"] = map[string]string{"name": "trial"}
+	spec := pod["spec"].(map[string]any)
+	spec["volumes"] = append(spec["volumes"].([]any), json.RawMessage(`{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}`))
+	check(p.t, p.call("POST", core+"/pods?dryRun=All", pod, nil))
+}
+
+// checkScaleGuard expects 7 replicas.
+func (p *controlPlane) checkScaleGuard() {
+	for _, path := range []string{"/statefulsets/dynamo/scale", "/statefulsets/dynamo"} {
+		scale := func(replicas int) error {
+			return p.call("PATCH", apps+path+"?dryRun=All", fmt.Sprintf(`{"spec": {"replicas": %d}}`, replicas), nil)
+		}
+		eventually(p.t, "scaling down is refused", func() error { // the API server loads policies in the background
+			if err := scale(4); err == nil || !strings.Contains(err.Error(), "helm upgrade dynamo CHART -n shop --reuse-values --set replicaCount=4") {
+				return fmt.Errorf("%s: got %v", path, err)
+			}
+			return nil
+		})
+		check(p.t, scale(8))
+		check(p.t, scale(0))
+	}
+}
+
+// defineCustomResources defines the kinds of cert-manager and the Prometheus Operator, without their schemas.
+func (p *controlPlane) defineCustomResources() {
+	for kind, group := range map[string]string{
+		"Issuer": "cert-manager.io", "Certificate": "cert-manager.io",
+		"ServiceMonitor": "monitoring.coreos.com", "PrometheusRule": "monitoring.coreos.com",
+	} {
+		plural := strings.ToLower(kind) + "s"
+		check(p.t, p.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", fmt.Sprintf(`{
+			"metadata": {"name": "%[1]s.%[2]s"},
+			"spec": {"group": %[2]q, "scope": "Namespaced", "names": {"plural": %[1]q, "kind": %[3]q},
+				"versions": [{"name": "v1", "served": true, "storage": true,
+					"schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}}]}}`, plural, group, kind), nil))
+		eventually(p.t, kind+" is served", func() error {
+			var discovery json.RawMessage
+			if err := p.call("GET", "/apis/"+group+"/v1", "", &discovery); err != nil || !strings.Contains(string(discovery), plural) {
+				return fmt.Errorf("%v: %s", err, discovery)
+			}
+			return p.call("GET", "/apis/"+group+"/v1/"+plural, "", nil)
+		})
+	}
+}
+
+func (p *controlPlane) checkAlertsAreScoped() {
+	var rule struct {
+		Spec struct {
+			Groups []struct{ Rules []struct{ Expr string } }
+		}
+	}
+	check(p.t, p.call("GET", "/apis/monitoring.coreos.com/v1/namespaces/"+namespace+"/prometheusrules/dynamo", "", &rule))
+	if len(rule.Spec.Groups) == 0 || len(rule.Spec.Groups[0].Rules) < 10 {
+		p.t.Fatalf("alert rules are missing: %+v", rule)
+	}
+	for _, r := range rule.Spec.Groups[0].Rules {
+		metrics := regexp.MustCompile(`\b(up|dynamo_\w+)\b`).FindAllString(r.Expr, -1)
+		if len(metrics) == 0 || strings.Count(r.Expr, `{job="dynamo",namespace="shop"`) != len(metrics) {
+			p.t.Errorf("not every metric is restricted to the release: %s", r.Expr)
+		}
+	}
+}

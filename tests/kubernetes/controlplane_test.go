@@ -1,0 +1,246 @@
+// Package kubernetes tests the Helm chart against a real control plane. TestChart checks the objects
+// that it creates. TestLifecycle also runs its pods, with a stand-in for the kubelet.
+package kubernetes
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"dynamo/node/certs"
+	"dynamo/tests/ports"
+	"dynamo/tests/testcerts"
+	"dynamo/tests/testcluster"
+)
+
+var enabled = flag.Bool("kubernetes", false, "run the tests that need helm and a Kubernetes control plane")
+
+const (
+	chart     = "../../configs/helm/dynamo"
+	namespace = "shop"
+	apiToken  = "test-token"
+
+	core = "/api/v1/namespaces/" + namespace
+	apps = "/apis/apps/v1/namespaces/" + namespace
+	jobs = "/apis/batch/v1/namespaces/" + namespace
+
+	// timeout bounds every wait. It is far longer than any step takes on an overloaded machine.
+	timeout = 6 * time.Minute
+)
+
+// need skips the test unless it was asked for and the programs are installed.
+func need(t *testing.T, programs ...string) {
+	t.Helper()
+	if !*enabled {
+		t.Skip("run by make chart-test and make kubernetes")
+	}
+	for _, p := range programs {
+		if _, err := exec.LookPath(p); err != nil {
+			t.Skipf("SKIPPED: %s needs %s; see CONTRIBUTING.md", t.Name(), p)
+		}
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func eventually(t *testing.T, description string, condition func() error) {
+	t.Helper()
+	err := testcluster.Poll(t.Context(), timeout, func(ctx context.Context) error {
+		err := condition()
+		if err != nil && t.Failed() {
+			t.Fatalf("%s: %v", description, err)
+		}
+		if err != nil {
+			pause(ctx, 200*time.Millisecond)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatalf("%s: %v", description, err)
+	}
+}
+
+// pause waits for d, and reports whether ctx is still active.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// controlPlane is etcd and kube-apiserver on loopback, with a namespace that enforces the Pod Security
+// Standard "restricted".
+type controlPlane struct {
+	t                    *testing.T
+	dir, url, kubeconfig string
+	http                 *http.Client
+	// ctx ends when a pod has failed, which stops helm.
+	ctx   context.Context
+	abort context.CancelFunc
+}
+
+func startControlPlane(t *testing.T) *controlPlane {
+	addresses := ports.Free(t, 3)
+	etcd, etcdPeer := "http://"+addresses[0], "http://"+addresses[1]
+	_, port, _ := net.SplitHostPort(addresses[2])
+	ca := testcerts.New(t, time.Now)
+	cert := ca.Issue("apiserver")
+	p := &controlPlane{t: t, dir: t.TempDir(), url: "https://" + addresses[2]}
+	p.ctx, p.abort = context.WithCancel(t.Context())
+	p.http = &http.Client{Transport: &http.Transport{TLSClientConfig: ca.ClientConfig(), MaxIdleConnsPerHost: 16}, Timeout: time.Minute}
+	p.kubeconfig = p.write("kubeconfig", fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "test",
+		"clusters": [{"name": "test", "cluster": {"server": %q, "certificate-authority": %q}}],
+		"users": [{"name": "test", "user": {"token": %q}}],
+		"contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}`, p.url, ca.File, apiToken))
+
+	p.start("etcd", "--data-dir", filepath.Join(p.dir, "etcd"), "--unsafe-no-fsync", "--log-level", "error",
+		"--listen-client-urls", etcd, "--advertise-client-urls", etcd,
+		"--listen-peer-urls", etcdPeer, "--initial-advertise-peer-urls", etcdPeer, "--initial-cluster", "default="+etcdPeer)
+	p.start("kube-apiserver", "--etcd-servers", etcd, "--bind-address", "127.0.0.1", "--secure-port", port,
+		"--advertise-address", "127.0.0.1", "--endpoint-reconciler-type", "none", "--service-cluster-ip-range", "198.51.100.0/24",
+		"--tls-cert-file", cert.Cert, "--tls-private-key-file", cert.Key, "--enable-priority-and-fairness=false",
+		"--token-auth-file", p.write("tokens.csv", apiToken+",admin,1,system:masters\n"),
+		"--service-account-issuer", p.url, "--service-account-key-file", cert.Cert, "--service-account-signing-key-file", cert.Key,
+		"--feature-gates", "PodTopologyLabelsAdmission=true")
+	eventually(t, "kube-apiserver is ready", func() error { return p.call("GET", "/readyz", "", nil) })
+	check(t, p.call("POST", "/api/v1/namespaces",
+		`{"metadata": {"name": "`+namespace+`", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, nil))
+	check(t, p.call("POST", core+"/serviceaccounts", `{"metadata": {"name": "default"}}`, nil))
+	return p
+}
+
+// startControllers runs the controllers that create pods and endpoints.
+func (p *controlPlane) startControllers() {
+	p.start("kube-controller-manager", "--kubeconfig", p.kubeconfig, "--secure-port", "0", "--leader-elect=false",
+		"--controllers", "statefulset-controller,job-controller,endpointslice-controller")
+}
+
+func (p *controlPlane) write(name, content string) string {
+	path := filepath.Join(p.dir, name)
+	check(p.t, os.WriteFile(path, []byte(content), 0o600))
+	return path
+}
+
+// start runs a program until the test ends.
+func (p *controlPlane) start(name string, args ...string) {
+	var log bytes.Buffer
+	cmd := exec.Command(name, args...)
+	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"GOGC=400"}, &log, &log
+	check(p.t, cmd.Start())
+	p.t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		if _ = cmd.Wait(); p.t.Failed() && cmd.ProcessState.Exited() {
+			p.t.Logf("%s exited early:\n%s", name, tail(log.String(), 20))
+		}
+	})
+}
+
+func tail(text string, lines int) string {
+	all := strings.Split(strings.TrimSpace(text), "\n")
+	return strings.Join(all[max(0, len(all)-lines):], "\n")
+}
+
+var errNotFound = errors.New("not found")
+
+// call sends a request to the API server. body is JSON text, or a value to encode.
+func (p *controlPlane) call(method, path string, body, result any) error {
+	text, ok := body.(string)
+	if !ok {
+		b, err := json.Marshal(body)
+		if err != nil {
+			return err
+		}
+		text = string(b)
+	}
+	req, err := http.NewRequest(method, p.url+path, strings.NewReader(text))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+apiToken)
+	req.Header.Set("Content-Type", cmp.Or(map[string]string{"PATCH": "application/merge-patch+json"}[method], "application/json"))
+	resp, err := p.http.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	switch {
+	case err != nil:
+		return err
+	case resp.StatusCode == http.StatusNotFound:
+		return fmt.Errorf("%s: %w", path, errNotFound)
+	case resp.StatusCode >= 300:
+		return fmt.Errorf("%s %s: %s", method, path, b)
+	case result != nil:
+		return json.Unmarshal(b, result)
+	}
+	return nil
+}
+
+// secret returns the data of a Secret.
+func (p *controlPlane) secret(name string) map[string][]byte {
+	var s struct{ Data map[string][]byte }
+	check(p.t, p.call("GET", core+"/secrets/"+name, "", &s))
+	return s.Data
+}
+
+// createTLSSecret stores a certificate with the names that docs/kubernetes.md asks for, and returns a
+// configuration for clients.
+func (p *controlPlane) createTLSSecret(name string) *tls.Config {
+	path := func(file string) string { return filepath.Join(p.dir, file) }
+	authority, err := certs.OpenAuthority(path("ca.crt"), path("ca.key"), "test", time.Now())
+	check(p.t, err)
+	service := "dynamo." + namespace + ".svc.cluster.local"
+	_, err = authority.Issue(certs.Request{
+		Node: "dynamo", Hosts: []string{"*.dynamo-nodes." + namespace + ".svc.cluster.local", service},
+		Lifetime: 24 * time.Hour, Cert: path("tls.crt"), Key: path("tls.key"),
+	}, time.Now())
+	check(p.t, err)
+	data := map[string][]byte{}
+	for _, file := range []string{"ca.crt", "tls.crt", "tls.key"} {
+		data[file], err = os.ReadFile(path(file))
+		check(p.t, err)
+	}
+	check(p.t, p.call("POST", core+"/secrets", map[string]any{"metadata": map[string]string{"name": name}, "data": data}, nil))
+	config, err := certs.ClientConfig(path("ca.crt"))
+	check(p.t, err)
+	config.ServerName = service
+	return config
+}
+
+// tryHelm runs helm against this control plane only.
+func (p *controlPlane) tryHelm(args ...string) (string, error) {
+	cmd := exec.CommandContext(p.ctx, "helm", append(args, "--namespace", namespace)...)
+	cmd.Env = []string{"HOME=" + p.dir, "KUBECONFIG=" + p.kubeconfig, "GOGC=400"}
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (p *controlPlane) helm(args ...string) string {
+	p.t.Helper()
+	out, err := p.tryHelm(args...)
+	if err != nil {
+		p.t.Fatalf("helm %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return out
+}

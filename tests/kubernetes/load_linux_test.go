@@ -1,0 +1,116 @@
+package kubernetes
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// load is a client behind the Service. It writes new keys and reads them back, and never retries.
+type load struct {
+	network *network
+	http    *http.Client
+	// token is the clients' token. requests is held for reading during each request.
+	token    atomic.Pointer[string]
+	requests sync.RWMutex
+	turn     atomic.Int64
+	mu       struct {
+		sync.Mutex
+		acknowledged []string
+		// failed has the requests that got no answer or a 5xx, and wrong the reads of other values.
+		failed, wrong []string
+	}
+}
+
+func newLoad(n *network, trust *tls.Config) *load {
+	return &load{network: n, http: &http.Client{Transport: &http.Transport{TLSClientConfig: trust, MaxIdleConnsPerHost: 8}, Timeout: time.Minute}}
+}
+
+func (l *load) start(ctx context.Context, wg *sync.WaitGroup) {
+	for worker := range 3 {
+		wg.Go(func() {
+			for i := 0; pause(ctx, 50*time.Millisecond); i++ {
+				l.writeAndRead(fmt.Sprintf("key-%d-%d", worker, i))
+			}
+		})
+	}
+}
+
+func (l *load) writeAndRead(key string) {
+	status, body := l.request("PUT", "/v1/kv/default/"+key, key)
+	if status != http.StatusNoContent {
+		l.record(&l.mu.failed, fmt.Sprintf("PUT %s: %d %s", key, status, body))
+		return
+	}
+	l.record(&l.mu.acknowledged, key)
+	switch status, body = l.request("GET", "/v1/kv/default/"+key, ""); {
+	case status == 0 || status >= 500:
+		l.record(&l.mu.failed, fmt.Sprintf("GET %s: %d %s", key, status, body))
+	case status == http.StatusOK && body != key || status != http.StatusOK && status != http.StatusNotFound:
+		// A sloppy quorum may miss a recent write. The check after each step finds lost ones.
+		l.record(&l.mu.wrong, fmt.Sprintf("GET %s: %d %s", key, status, body))
+	}
+}
+
+func (l *load) record(list *[]string, entry string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	*list = append(*list, entry)
+}
+
+// request sends a request to the next endpoint of the Service. The status is 0 if there is no answer.
+func (l *load) request(method, path, body string) (status int, response string) {
+	l.requests.RLock()
+	defer l.requests.RUnlock()
+	endpoints := l.network.endpoints()
+	if len(endpoints) == 0 {
+		return 0, "no pod is ready"
+	}
+	ip := endpoints[int(l.turn.Add(1))%len(endpoints)]
+	req, err := http.NewRequest(method, "https://"+ip+":7101"+path, strings.NewReader(body))
+	if err != nil {
+		return 0, err.Error()
+	}
+	req.Header.Set("Authorization", "Bearer "+*l.token.Load())
+	resp, err := l.http.Do(req)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return resp.StatusCode, string(b)
+}
+
+// drain waits until the Service has dropped an address, and the requests in progress have ended.
+func (l *load) drain(ctx context.Context, ip string) {
+	for slices.Contains(l.network.endpoints(), ip) && pause(ctx, 50*time.Millisecond) {
+	}
+	l.requests.Lock()
+	defer l.requests.Unlock()
+	l.http.CloseIdleConnections()
+}
+
+// useToken switches to another token. When it returns, no request uses the previous one.
+func (l *load) useToken(token string) {
+	l.requests.Lock()
+	defer l.requests.Unlock()
+	l.token.Store(&token)
+}
+
+// results returns all acknowledged keys, and the failed and wrong answers since the last call.
+func (l *load) results() (acknowledged, failed, wrong []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	failed, wrong, l.mu.failed, l.mu.wrong = l.mu.failed, l.mu.wrong, nil, nil
+	return slices.Clone(l.mu.acknowledged), failed, wrong
+}
