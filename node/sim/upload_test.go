@@ -65,3 +65,17 @@ func TestUploadReportsMaxValueSize(t *testing.T) {
 		}
 	}, keyspace("notes", config.PolicySiblings))
 }
+
+func TestUploadDeadlineDuringCompilation(t *testing.T) {
+	inBubble(t, 1, 47, func(t *testing.T, ctx context.Context, c *Cluster) {
+		u := schema.Upload{Module: cartModule(t), Check: schema.CheckOff}
+		expired, cancel := context.WithTimeout(ctx, 0)
+		defer cancel()
+		if _, err := c.Node("n1").Resolvers().Upload(expired, "notes", u); !isCode(err, problem.NotReady) || !strings.Contains(err.Error(), "still being compiled") {
+			t.Fatalf("got %v, want not_ready because the module is still being compiled", err)
+		}
+		if _, err := c.Node("n1").Resolvers().Upload(ctx, "notes", u); err != nil {
+			t.Fatal(err)
+		}
+	}, config.Keyspace{Name: "notes", N: 1, R: 1, W: 1, Conflict: config.PolicySiblings, Durability: config.DurabilitySync, MaxValueBytes: 1 << 20})
+}

@@ -119,9 +119,9 @@ func startControlPlane(t *testing.T) *controlPlane {
 	p.start("kube-apiserver", "--etcd-servers", etcd, "--bind-address", "127.0.0.1", "--secure-port", port,
 		"--advertise-address", "127.0.0.1", "--endpoint-reconciler-type", "none", "--service-cluster-ip-range", "198.51.100.0/24",
 		"--tls-cert-file", cert.Cert, "--tls-private-key-file", cert.Key, "--enable-priority-and-fairness=false",
+		"--feature-gates", "PodTopologyLabelsAdmission=true",
 		"--token-auth-file", p.write("tokens.csv", apiToken+",admin,1,system:masters\n"),
-		"--service-account-issuer", p.url, "--service-account-key-file", cert.Cert, "--service-account-signing-key-file", cert.Key,
-		"--feature-gates", "PodTopologyLabelsAdmission=true")
+		"--service-account-issuer", p.url, "--service-account-key-file", cert.Cert, "--service-account-signing-key-file", cert.Key)
 	eventually(t, "kube-apiserver is ready", func() error { return p.call("GET", "/readyz", "", nil) })
 	check(t, p.call("POST", "/api/v1/namespaces",
 		`{"metadata": {"name": "`+namespace+`", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, nil))

@@ -108,11 +108,11 @@ func (s *sandbox) path() string { return core + "/pods/" + s.Metadata.Name }
 
 func (s *sandbox) setUp() error {
 	name := s.Metadata.Name
-	binding := fmt.Sprintf(`{"metadata": {"name": %q}, "target": {"name": "machine-%d"}}`, name, name[len(name)-1]%zones)
+	binding := fmt.Sprintf(`{"metadata": {"name": %q}, "target": {"kind": "Node", "name": "machine-%d"}}`, name, name[len(name)-1]%zones)
 	if err := s.api.call("POST", s.path()+"/binding", binding, nil); err != nil {
 		return err
 	}
-	var bound pod // with the labels of its machine
+	var bound pod // with the zone label of its machine
 	if err := s.api.call("GET", s.path(), "", &bound); err != nil {
 		return err
 	}
@@ -334,9 +334,9 @@ func (k *kubelet) sandboxOf(name string) *sandbox {
 // exec is "kubectl exec NAME -- dynamo ARGS" for a ready pod.
 func (k *kubelet) exec(name string, args ...string) (string, error) {
 	s := k.sandboxOf(name)
-	out, err := s.command(k.api.t.Context(), s.Spec.Containers[0], args).CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("dynamo %s: %w: %s", strings.Join(args, " "), err, out)
+	out, err := s.command(k.api.t.Context(), s.Spec.Containers[0], args).Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("dynamo %s: %w: %s", strings.Join(args, " "), err, exit.Stderr)
 	}
 	return string(out), err
 }

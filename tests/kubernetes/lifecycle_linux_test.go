@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -40,6 +40,7 @@ func TestLifecycle(t *testing.T) {
 		{"3 to 5 nodes", func() { r.scale(5) }, true},
 		{"5 to 3 nodes", func() { r.scale(3) }, true},
 		{"a removed node returns with its volume", func() { r.scale(4) }, true},
+		{"rollback to 3 nodes", r.rollBack, true},
 		{"full restart with one empty volume", r.restartAll, true},
 		{"changed Secret", r.rotateSecret, false},
 		{"backup", r.backUp, false},
@@ -52,7 +53,19 @@ func TestLifecycle(t *testing.T) {
 		}
 		r.checkKeys(acknowledged)
 		t.Logf("%s: %.0f s, %d requests failed, all %d acknowledged writes are present", step.name, time.Since(began).Seconds(), len(failed), len(acknowledged))
+		for cause, count := range countCauses(failed) {
+			t.Logf("    %d: %s", count, cause)
+		}
 	}
+}
+
+// countCauses groups failed requests by their status and message.
+func countCauses(failed []string) map[string]int {
+	counts, variable := map[string]int{}, regexp.MustCompile(` key-\d+-\d+|,"request_id":"\w+"`)
+	for _, f := range failed {
+		counts[variable.ReplaceAllString(f, "")]++
+	}
+	return counts
 }
 
 // restartIsolated runs the test in new network, mount and PID namespaces, so that no packet leaves
@@ -152,13 +165,15 @@ func (r *release) checkKeys(keys []string) {
 		}
 		values := map[string]string{}
 		for line := range strings.Lines(out) {
-			var record struct{ Key, Value string }
-			if json.Unmarshal([]byte(line), &record) == nil { // other lines report the progress
-				values[record.Key] = record.Value
+			var record struct {
+				Key   string
+				Value []byte `json:"value_base64"`
 			}
+			check(r.t, json.Unmarshal([]byte(line), &record))
+			values[record.Key] = string(record.Value)
 		}
 		if lost := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return values[key] == key }); len(lost) > 0 {
-			return fmt.Errorf("%d of %d are missing, such as %s; the export ends with %s", len(lost), len(keys), lost[0], tail(out, 3))
+			return fmt.Errorf("%d of %d are missing, such as %s", len(lost), len(keys), lost[0])
 		}
 		return nil
 	})
@@ -229,6 +244,12 @@ func (r *release) scale(replicas int) {
 	}
 }
 
+func (r *release) rollBack() {
+	r.replicas = 3
+	r.helm("rollback", "dynamo", "--wait", "--timeout", timeout.String())
+	r.awaitMembers()
+}
+
 func (r *release) restartAll() {
 	var names []string
 	for i := range r.replicas {
@@ -254,8 +275,8 @@ func (r *release) rotateSecret() {
 	r.changeSecret("next-secret\n"+secret, "next-token")
 	r.changeSecret("next-secret", "next-token")
 	for i := range r.replicas {
-		if out, _ := r.kubelet.exec(podName(i), "keyspace", "list", "--token", token); !strings.Contains(out, fmt.Sprint(http.StatusUnauthorized)) {
-			r.t.Errorf("%s accepts the removed token: %s", podName(i), out)
+		if _, err := r.kubelet.exec(podName(i), "keyspace", "list", "--token", token); !strings.Contains(fmt.Sprint(err), "unauthorized") {
+			r.t.Errorf("%s with the removed token: got %v, want 401", podName(i), err)
 		}
 	}
 	r.restart(podName(1)) // it has never had the old secret

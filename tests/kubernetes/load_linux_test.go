@@ -24,7 +24,7 @@ type load struct {
 	mu       struct {
 		sync.Mutex
 		acknowledged []string
-		// failed has the requests that got no answer or a 5xx, and wrong the reads of other values.
+		// failed has the requests that got no answer, a 5xx or a 404, and wrong the reads of other values.
 		failed, wrong []string
 	}
 }
@@ -51,10 +51,9 @@ func (l *load) writeAndRead(key string) {
 	}
 	l.record(&l.mu.acknowledged, key)
 	switch status, body = l.request("GET", "/v1/kv/default/"+key, ""); {
-	case status == 0 || status >= 500:
+	case status == 0 || status >= 500 || status == http.StatusNotFound: // with fallbacks, a read may miss a recent write
 		l.record(&l.mu.failed, fmt.Sprintf("GET %s: %d %s", key, status, body))
-	case status == http.StatusOK && body != key || status != http.StatusOK && status != http.StatusNotFound:
-		// A sloppy quorum may miss a recent write. The check after each step finds lost ones.
+	case status != http.StatusOK || body != key:
 		l.record(&l.mu.wrong, fmt.Sprintf("GET %s: %d %s", key, status, body))
 	}
 }

@@ -114,7 +114,7 @@ probes:
   # It must also reach enough members for R and W of every keyspace. Turn this off if a keyspace needs all nodes.
   startupNeedsQuorum: true
   readiness:
-    periodSeconds: 5
+    periodSeconds: 2
     timeoutSeconds: 5
     failureThreshold: 2
   liveness:
