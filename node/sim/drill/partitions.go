@@ -153,6 +153,7 @@ func crashDuringReplay(c *counter) {
 	c.check(c.powerCut(c.ctx, c.nodes[0]))
 	c.heal()
 	c.expectHealed(1 + shared + 5)
+	c.correct(1, "redo_since=1", "unchanged") // the steps of the replay are checkpoints in no usual order
 }
 
 // unmergedKeyIsCounted loses the history of a fork. The pass behind dynamo_unmerged_keys must count
