@@ -8,7 +8,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/feed"
-	"dynamo/node/internal/format"
+	"dynamo/node/internal/formatgate"
 	"dynamo/node/membership"
 	"dynamo/node/merkle"
 	"dynamo/node/ring"
@@ -25,7 +25,7 @@ func (n *Node) Resolvers() *versions.Resolvers { return n.resolvers }
 
 // Keyspaces returns the service that administers keyspaces.
 func (n *Node) Keyspaces() *coordinator.Keyspaces {
-	return coordinator.NewKeyspaces(catalog{n.state, n.mover}, n.opts.Cluster, format.Checker{Gate: n.format, Transport: n.transport})
+	return coordinator.NewKeyspaces(catalog{n.state, n.mover}, n.opts.Cluster, formatgate.Checker{Gate: n.format, Transport: n.transport})
 }
 
 // catalog adds changes of N, which transfer data, to the cluster metadata.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
-	"dynamo/node/internal/admit"
+	"dynamo/node/internal/peercheck"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
@@ -15,13 +15,13 @@ import (
 // ErrRestart is passed to [Options.Fatal] when an administrator runs "dynamo cluster join" for a
 // node that the cluster had refused because of its database. The caller must close the node and
 // open it again. The node then moves the old database aside and starts with an empty one.
-var ErrRestart = admit.ErrRestart
+var ErrRestart = peercheck.ErrRestart
 
 // directoryCheckInterval is the pause between checks that the data directory is still in place.
 const directoryCheckInterval = time.Second
 
 func (n *Node) openAdmission() error {
-	c, err := admit.Open(admit.Options{
+	c, err := peercheck.Open(peercheck.Options{
 		Self:      n.opts.ID,
 		File:      n.opts.Cluster,
 		State:     n.state,

@@ -6,7 +6,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/internal/clockpoll"
-	"dynamo/node/internal/format"
+	"dynamo/node/internal/formatgate"
 	"dynamo/node/internal/reconcile"
 	"dynamo/node/jobs"
 	"dynamo/node/membership"
@@ -71,7 +71,7 @@ func (n *Node) metadataChanged(v *cluster.View) {
 }
 
 func (n *Node) openFormat() (err error) {
-	n.format, err = format.Open(format.Options{
+	n.format, err = formatgate.Open(formatgate.Options{
 		Self:     n.opts.ID,
 		Max:      n.opts.MaxFormat,
 		Disk:     n.store,

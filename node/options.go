@@ -20,7 +20,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
-	"dynamo/node/internal/format"
+	"dynamo/node/internal/formatgate"
 	"dynamo/node/peer"
 	"dynamo/node/store"
 	"dynamo/resolver"
@@ -116,10 +116,10 @@ func (o Options) withDefaults() (Options, error) {
 		return o, fmt.Errorf("node: the zone %.64q must have 1 to 63 letters, digits, '.', '_' and '-'", o.Zone)
 	}
 	if o.MaxFormat == 0 {
-		o.MaxFormat = format.Latest
+		o.MaxFormat = formatgate.Latest
 	}
-	if o.MaxFormat < format.Base || o.MaxFormat > format.Latest {
-		return o, fmt.Errorf("node: MaxFormat must be between %d and %d, not %d", format.Base, format.Latest, o.MaxFormat)
+	if o.MaxFormat < formatgate.Base || o.MaxFormat > formatgate.Latest {
+		return o, fmt.Errorf("node: MaxFormat must be between %d and %d, not %d", formatgate.Base, formatgate.Latest, o.MaxFormat)
 	}
 	if o.Now == nil {
 		o.Now = time.Now

@@ -98,12 +98,17 @@ func (f optionFlag) Set(text string) error {
 	if e, ok := errors.AsType[*config.FieldError](o.Set(&k, text)); ok {
 		return errors.New(e.Message)
 	}
-	if text = o.Get(k); o.Type == config.OptionTTL || text == config.QuorumLocal {
-		f.change[o.Name] = text
-	} else {
-		f.change[o.Name] = json.RawMessage(text)
-	}
+	f.change[o.Name] = optionJSON(o, k)
 	return nil
+}
+
+// optionJSON returns the value of an option in k for a request body.
+func optionJSON(o config.KeyspaceOption, k config.Keyspace) any {
+	text := o.Get(k)
+	if o.Type == config.OptionEnum || o.Type == config.OptionTTL || text == config.QuorumLocal {
+		return text
+	}
+	return json.RawMessage(text)
 }
 
 // checkExistence returns an error if want is true and the keyspace does not exist, or if want is

@@ -76,19 +76,15 @@ func applyKeyspace(ctx context.Context, cl *client.Client, k config.Keyspace) er
 }
 
 // keyspaceChange returns the change that gives a keyspace the options of k.
-func keyspaceChange(k config.Keyspace) schema.KeyspaceChange {
-	change := schema.KeyspaceChange{
-		N: &k.N, R: &k.R, W: &k.W, LocalR: k.LocalR, LocalW: k.LocalW, MaxValueBytes: &k.MaxValueBytes,
-		Durability: new(string(k.Durability)), TTL: new(schema.TTL(k.TTL)), StaleWrites: new(config.StaleWritesRefuse),
+func keyspaceChange(k config.Keyspace) map[string]any {
+	change := map[string]any{}
+	for _, o := range config.KeyspaceOptions() {
+		if !o.Automatic(k) {
+			change[o.Name] = optionJSON(o, k)
+		}
 	}
-	if k.KeepStaleWrites {
-		change.StaleWrites = new(config.StaleWritesKeep)
-	}
-	if k.Resolver == "" { // otherwise the upload sets the policy
-		change.Conflict = new(string(k.Conflict))
-	}
-	if !k.AutoAncestors {
-		change.Ancestors = &k.Ancestors
+	if k.Resolver != "" { // the upload sets the policy
+		delete(change, "conflict")
 	}
 	return change
 }

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"sync"
 
+	"dynamo/node/api/internal/openapi"
 	"dynamo/node/config"
-	"dynamo/node/internal/openapi"
 )
 
 func (s *Server) openAPIRoutes() []resource {

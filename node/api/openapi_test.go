@@ -6,6 +6,6 @@ import "testing"
 func TestRoutesInOpenAPI(t *testing.T) {
 	s := &Server{opts: Options{Faults: newFakeAdmin()}}
 	if _, err := describeRoutes(s.table()); err != nil {
-		t.Errorf("node/internal/openapi: %v", err)
+		t.Errorf("node/api/internal/openapi: %v", err)
 	}
 }

@@ -8,8 +8,8 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
+	"dynamo/node/coordinator/internal/valuediff"
 	"dynamo/node/internal/replay"
-	"dynamo/node/internal/valuediff"
 	"dynamo/node/schema"
 )
 

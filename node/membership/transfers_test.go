@@ -8,7 +8,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
-	"dynamo/node/internal/admit"
+	"dynamo/node/internal/peercheck"
 )
 
 // A replacement must not ask for another node while its successor is about to get partitions.
@@ -19,7 +19,7 @@ func TestReplacementIsNotReportedAsBlocked(t *testing.T) {
 		running := Start(Options{
 			Self: "n1", State: s, Transport: serialTransport{&fakeMembers{}, make(chan struct{}, 1)},
 			Every: time.Second, CallTimeout: time.Second, Logger: slog.New(slog.DiscardHandler),
-			RefusedDatabase: func(string) (none admit.Database, ok bool) { return none, false },
+			RefusedDatabase: func(string) (none peercheck.Database, ok bool) { return none, false },
 		})
 		k, _ := s.View().Keyspace(config.DefaultKeyspace)
 		k.N, k.R, k.W = 3, 2, 2

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/disk"
-	"dynamo/node/internal/salvage"
+	"dynamo/node/store/internal/salvage"
 )
 
 // Pebble can neither scan nor compact past a corrupt block. A store that finds one leaves a marker

@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"dynamo/node/internal/journal"
 	"dynamo/node/record"
+	"dynamo/node/store/internal/journal"
 )
 
 // metaPosition names the position of the journal at which the replay starts. The tables have all

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"dynamo/node/internal/salvage"
+	"dynamo/node/store/internal/salvage"
 )
 
 // releaseFiles returns a data directory that release 0.3 has written. In its first run, keys 0 to 5 got

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/disk"
-	"dynamo/node/internal/journal"
-	"dynamo/node/internal/salvage"
+	"dynamo/node/store/internal/journal"
+	"dynamo/node/store/internal/salvage"
 )
 
 // The files of a database vouch for each other. The MANIFEST lists the tables, the tables name the first

@@ -12,7 +12,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
-	"dynamo/node/internal/certwatch"
+	"dynamo/node/internal/reload"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/repair"
@@ -26,7 +26,7 @@ type Sources struct {
 	Members      Members
 	Merger       Merger
 	Census       *census.Counter
-	Certificates []*certwatch.Certificate
+	Certificates []*reload.Certificate
 
 	PeerStats       func() peer.Stats
 	RepairStats     func() repair.Stats

@@ -1,5 +1,6 @@
 // Package reconcile brings a node in line with the cluster metadata. It deletes the data of purged
 // keyspaces, and fetches, compiles and removes resolver modules. Start reading at [Reconciler.Run].
+// [RunTrash] decides when a dropped keyspace is purged.
 package reconcile
 
 import (

@@ -1,5 +1,6 @@
-// Package reload applies a changed cluster file to a running node, and reports the settings that
-// are not in effect. Start reading at [Reloader.Apply].
+// Package reload applies changed files to a running node. [Reloader.Apply] takes a cluster file, and
+// reports the settings that are not in effect. [WatchCertificates] selects the certificate of each port,
+// reloads it when its files change, and warns about unencrypted traffic.
 package reload
 
 import (

@@ -4,11 +4,11 @@ package mutants
 func damage() []Mutant {
 	return []Mutant{
 		guarded("damage-reads-as-absent", "a key of a damaged table gets no placeholder", lost,
-			after("node/internal/salvage.recovery.replica", "IsPlaceholder", "return nil, nil")),
+			after("node/store/internal/salvage.recovery.replica", "IsPlaceholder", "return nil, nil")),
 		guarded("damage-keeps-older-value", "the value below a damaged table is treated as current", lost,
-			before("node/internal/salvage.matchesEntry", "", "return true")),
+			before("node/store/internal/salvage.matchesEntry", "", "return true")),
 		guarded("damage-costs-the-table", "one bad block discards its whole table", lost,
-			before("node/internal/salvage.openStrict", "Open", "return nil, errGap")),
+			before("node/store/internal/salvage.openStrict", "Open", "return nil, errGap")),
 		guarded("damaged-replicas-wait", "two damaged replicas wait for each other", lost,
 			before("node/repair.isCorrupt", "", "return false")),
 		guarded("lost-key-discarded", "a key without an intact copy answers 404", lost,

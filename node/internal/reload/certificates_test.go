@@ -1,0 +1,21 @@
+package reload
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"dynamo/node/config"
+)
+
+func TestPlaintextWarning(t *testing.T) {
+	self := config.Node{ID: "n1", HTTP: "192.0.2.1:1", Peer: "127.0.0.1:2", Gossip: "127.0.0.1:3"}
+	var log strings.Builder
+	o := CertificateOptions{File: &config.Cluster{Secret: "s"}, Self: self, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	if _, err := WatchCertificates(t.Context(), o); err != nil {
+		t.Fatal(err)
+	}
+	if want := `unencrypted="tokens and values of clients (tls.http)"`; !strings.Contains(log.String(), want) {
+		t.Errorf("%s is missing in:\n%s", want, &log)
+	}
+}
