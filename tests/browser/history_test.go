@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/node/schema"
+	"dynamo/tests/testcluster"
 )
 
 // writeInOrder replaces the value of a key by each of the values, or deletes it for "". It returns
@@ -15,7 +17,6 @@ import (
 func (c *cluster) writeInOrder(t *testing.T, keyspace, key string, values ...string) (dots []string) {
 	t.Helper()
 	for _, value := range values {
-		time.Sleep(2 * time.Millisecond) // the history tells versions apart by their time in milliseconds
 		o := client.CallOptions{Context: c.get(t, keyspace, key).Context, W: "all"}
 		if value != "" {
 			o.ContentType = "application/json"
@@ -28,6 +29,13 @@ func (c *cluster) writeInOrder(t *testing.T, keyspace, key string, values ...str
 			t.Fatal(err)
 		}
 		dots = append(dots, h.Versions[0].Dot)
+		// The history tells versions apart by their time in milliseconds.
+		testcluster.Eventually(t, "a later time", func() error {
+			if time.Since(h.Versions[0].Time) < 5*time.Millisecond {
+				return errors.New("the version is too new")
+			}
+			return nil
+		})
 	}
 	return dots
 }
