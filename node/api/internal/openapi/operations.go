@@ -43,12 +43,18 @@ func noContent() object { return object{"204": object{"description": "Success."}
 // is a string with the item's schema in an extension field.
 func stream(item object) object { return with(typed("string"), "x-item-schema", item) }
 
-func (ops operations) addValues(s schemas) {
-	const path = " /v1/kv/{keyspace}/{key}"
+// valueHeaders returns the headers of a response about one key.
+func valueHeaders() object {
 	headers := object{}
 	for name := range describeResponseHeaders() {
 		headers[name] = ref("headers", name)
 	}
+	return headers
+}
+
+func (ops operations) addValues(s schemas) {
+	const path = " /v1/kv/{keyspace}/{key}"
+	headers := valueHeaders()
 	binary := formatted("binary")
 	value := body("The value, with any content type. Its metadata is in headers X-Dynamo-Meta-NAME.", object{"*/*": binary, mediaJSON: object{}})
 	siblings := body("Concurrent values. Merge them, and write with this context. Send Accept: application/json to get JSON.",
@@ -94,12 +100,12 @@ func (ops operations) addCollections(s schemas) {
 func (ops operations) addHistory(s schemas) {
 	const path = " /v1/history/{keyspace}/{key}"
 	binary := formatted("binary")
-	versions := with(object{}, "anyOf", []object{s.output(schema.KeyHistory{}), {}})
+	listing := object{mediaJSON: object{"anyOf": []object{s.output(schema.KeyHistory{}), {}}}, "*/*": binary}
 	s.properties("HistoryVersion")["kind"] = enum(schema.VersionPut, schema.VersionDelete, schema.VersionCheckpoint, schema.VersionErased)
-	ops.add("GET"+path, "getHistory", "List the versions of a key, or read its value at a time", nil, object{
-		"200": body("A KeyHistory, or with at the value.", object{mediaJSON: versions, "*/*": binary}),
-		"300": body("The key had concurrent values at that time.", object{mediaJSON: s.output(schema.Siblings{}), "multipart/mixed": binary}),
-	})
+	found := body("A KeyHistory, or with at the value.", listing)
+	siblings := body("The key had concurrent values at that time.", object{mediaJSON: s.output(schema.Siblings{}), "multipart/mixed": binary})
+	ops.add("GET"+path, "getHistory", "List the versions of a key, or read its value at a time", nil,
+		object{"200": with(found, "headers", valueHeaders()), "300": with(siblings, "headers", valueHeaders())})
 	ops.add("POST"+path, "correctKey", "Revert a key, or redo its merges", nil, returns(s.output(schema.Correction{})))
 	s.properties("Correction")["outcome"] = enum(schema.CorrectionChanged, schema.CorrectionWouldChange, schema.CorrectionUnchanged, schema.CorrectionAlreadyReverted)
 	ops.add("DELETE"+path, "purgeKey", "Delete a key and erase its earlier values", nil, noContent())
