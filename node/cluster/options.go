@@ -23,8 +23,8 @@ import (
 //
 // Releases before 0.4 drop the notes, and read the result like any other update.
 
-// stamps maps option names to the record version of their last change. An option from the cluster
-// file has none.
+// stamps maps option names to the record version of their last change. An option that has its
+// default or its value from the cluster file has none.
 type stamps map[string]uint64
 
 // stampsOf returns the stamps of k, which was read from r. A record without them has set every option.
@@ -57,6 +57,19 @@ func (c *change) stamped(was, k Keyspace, version uint64) Keyspace {
 	return k
 }
 
+// stampedAsNew returns k with a stamp for each option that differs from its default. The others give way
+// to a concurrent creation that sets them.
+func (c *change) stampedAsNew(k Keyspace, defaults config.Keyspace) Keyspace {
+	version := c.old.doc.records[keyspaceKey(k.Name)].version + 1
+	k.stamps = stamps{"name": version} // the stamps must not be empty
+	for _, o := range config.KeyspaceOptions() {
+		if differs(o, defaults, k.Options()) {
+			k.stamps[o.Name] = version
+		}
+	}
+	return k
+}
+
 // UpdateKeyspace creates or changes a keyspace. It calls edit on the current record, and no other
 // change happens on this node meanwhile, so edit must not block. If the keyspace does not exist, edit
 // gets one that has only a name, and Generation 0. A dropped name is recreated with the next generation.
@@ -83,7 +96,7 @@ func (s *State) UpdateKeyspace(ctx context.Context, name string, edit func(*View
 			return err
 		}
 		if !exists {
-			return c.create(k)
+			return c.create(c.stampedAsNew(k, s.opts.File.NewKeyspace(name)))
 		}
 		return c.putResized(was, k)
 	})

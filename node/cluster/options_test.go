@@ -143,3 +143,24 @@ func TestUpdateByOlderRelease(t *testing.T) {
 		t.Errorf("the record is %s, want %s", got.body, body)
 	}
 }
+
+func TestConcurrentCreationsKeepTheirOptions(t *testing.T) {
+	f := clusterFile(3)
+	a, b := openIsolatedAs(t, f, "n1"), openIsolatedAs(t, f, "n2")
+	for s, set := range map[*State]func(*Keyspace){
+		a: func(k *Keyspace) { k.Conflict, k.W = config.PolicyLWW, 3 },
+		b: func(k *Keyspace) { k.MaxValueBytes = 5000 },
+	} {
+		if _, err := s.UpdateKeyspace(t.Context(), "new", func(_ *View, k *Keyspace) error {
+			k.SetOptions(f.NewKeyspace(k.Name))
+			set(k)
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	syncBoth(t, a, b)
+	if k, _ := a.View().Keyspace("new"); k.Conflict != config.PolicyLWW || k.W != 3 || k.MaxValueBytes != 5000 {
+		t.Errorf("got %+v", k)
+	}
+}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"strings"
@@ -380,4 +381,43 @@ func TestUpdateKeepsDeadlineAcrossPartition(t *testing.T) {
 		u.check(err)
 		u.want("b", time.Hour, client.Metadata{"by": "ann"})
 	}, keyspace("ks", config.PolicySiblings))
+}
+
+// The holder of a lease repeats its request after another client has acquired the lease.
+func TestReplayedConditionShowsNoLaterValue(t *testing.T) {
+	eachPolicy(t, func(t *testing.T, ks config.Keyspace) {
+		withHTTPUsers(t, ks, func(u httpUser) {
+			acquire := client.CallOptions{IfNoneMatch: true, IdempotencyKey: "a", TTL: 5 * time.Second, ReturnValue: true}
+			first := u.put(cartOf(1), acquire)
+			if r := u.put(cartOf(1), acquire); !r.Replayed || r.ETag != first.ETag || r.Value == nil {
+				t.Errorf("retry while it holds the lease: %+v, want the value with %s", r, first.ETag)
+			}
+			time.Sleep(7 * time.Second)
+			u.put(cartOf(2), client.CallOptions{IfNoneMatch: true})
+			if r := u.put(cartOf(1), acquire); !r.Replayed || r.ETag != first.ETag || r.Value != nil {
+				t.Errorf("retry after it has lost the lease: %+v, want no value and %s", r, first.ETag)
+			}
+		})
+	})
+}
+
+func TestHeadersOfBatch(t *testing.T) {
+	withHTTPUsers(t, builtinKeyspace("cart", true), func(u httpUser) {
+		line := fmt.Sprintf(`{"op":"update","key":%q,"value_base64":%q}`+"\n", u.key, base64.StdEncoding.EncodeToString([]byte(addTea)))
+		send := func(name, value string) error {
+			_, err := u.Do(u.t.Context(), client.Request{Method: "POST", Path: client.Path("kv", "ks"), Body: []byte(line + line), Header: http.Header{name: {value}}})
+			return err
+		}
+		for _, name := range []string{"If-Match", "If-None-Match", "X-Dynamo-Ttl", "X-Dynamo-Context", "X-Dynamo-Meta-Owner"} {
+			if err := send(name, "*"); err == nil || !strings.Contains(err.Error(), "400") {
+				t.Errorf("%s: got %v, want 400", name, err)
+			}
+		}
+		for _, key := range []string{"first", "first", "second"} {
+			u.check(send("Idempotency-Key", key))
+		}
+		if v, err := u.Get(u.t.Context(), "ks", u.key, client.CallOptions{}); err != nil || string(v.Bytes) != `{"items":{"tea":4}}` {
+			t.Errorf("got %s, %v; want 4", v.Bytes, err)
+		}
+	})
 }
