@@ -161,6 +161,7 @@ func fetchNames(c *cobra.Command, names func(context.Context, *client.Client) ([
 	var r remote
 	r.endpoints, _ = c.Flags().GetStringArray("endpoint") // empty if the command lacks the flag
 	r.token, _ = c.Flags().GetString("token")
+	r.tokenFile, _ = c.Flags().GetString("token-file")
 	r.ca, _ = c.Flags().GetString("ca")
 	cl, err := r.client()
 	if err != nil {

@@ -38,7 +38,7 @@ func TestCommandsInDocs(t *testing.T) {
 				return
 			}
 			used[f.Name] = true
-			if !slices.Contains([]string{"endpoint", "token", "ca", "output"}, f.Name) { // common flags
+			if !slices.Contains([]string{"endpoint", "token", "token-file", "ca", "output"}, f.Name) { // common flags
 				own = append(own, f.Name)
 			}
 		})

@@ -11,15 +11,18 @@ import (
 
 // A connection must not outlive the secret or the CA that authenticated it. When a node's secrets
 // or certificates change, it dials new connections, and closes the old ones once their requests are
-// answered. It closes an incoming connection at once if the peer's proof is no longer valid. A
-// rotation that adds the new credential before it removes the old one therefore fails no request:
-// by the last step, every node has redialled.
+// answered. It closes an incoming connection if the peer's proof is no longer valid. A rotation
+// that adds the new credential before it removes the old one therefore fails no request: by the
+// last step, every node has redialled.
 
 const (
 	// rekeyInterval is the pause between checks of the open connections.
 	rekeyInterval = 500 * time.Millisecond
 	// maxRetiredChecks is the number of checks for which a replaced connection may finish its requests.
 	maxRetiredChecks = 20
+	// graceChecks is the number of checks for which an incoming connection outlives its credentials. The
+	// peer may have taken the previous step of a rotation just now, and not have redialled yet.
+	graceChecks = 6
 )
 
 var errRekeyed = errors.New("the secret or the certificates have changed")
@@ -46,10 +49,11 @@ type authentication struct {
 	// peerKey and chain are the peer's credentials on an incoming connection.
 	peerKey []byte
 	chain   []*x509.Certificate
-	// link and conn are set for an outgoing connection. retired counts the checks since it was replaced.
-	link    *link
-	conn    *clientConn
-	retired int
+	// link and conn are set for an outgoing connection.
+	link *link
+	conn *clientConn
+	// checks counts the checks that have found the connection outdated.
+	checks int
 }
 
 func (t *TCP) watchCredentials(nc net.Conn, a *authentication) {
@@ -84,13 +88,13 @@ func (t *TCP) rekey() {
 	}
 	t.mu.Unlock()
 	for nc, a := range outdated {
-		if a.link != nil {
+		if a.checks++; a.link != nil {
 			a.retire()
-		} else if err := t.reverify(a, *now.keys); err != nil {
+		} else if err := t.reverify(a, *now.keys); err == nil {
+			a.version, a.checks = now, 0
+		} else if a.checks > graceChecks {
 			t.opts.Logger.Warn("closed the connection of a peer whose credentials are no longer accepted", "peer", a.node, "reason", err)
 			nc.Close()
-		} else {
-			a.version = now
 		}
 	}
 }
@@ -114,7 +118,7 @@ func (a *authentication) retire() {
 		a.link.mu.conn = nil
 	}
 	a.link.mu.Unlock()
-	if a.retired++; a.retired > maxRetiredChecks || a.retired > 1 && a.conn.pendingBytes.Load() == 0 {
+	if a.checks > maxRetiredChecks || a.checks > 1 && a.conn.pendingBytes.Load() == 0 {
 		a.conn.close(errRekeyed)
 	}
 }
