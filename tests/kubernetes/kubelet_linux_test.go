@@ -212,14 +212,15 @@ func (s *sandbox) command(ctx context.Context, c container, args []string) *exec
 		value := strings.NewReplacer(references...).Replace(e.Value) + fields[e.ValueFrom.FieldRef.FieldPath]
 		env, references = append(env, e.Name+"="+value), append(references, "$("+e.Name+")", value)
 	}
-	script := fmt.Sprintf("cd %s; mount --bind %s dynamo; mount -t proc proc proc\n", s.root, s.binary)
+	var script strings.Builder
+	fmt.Fprintf(&script, "cd %s; mount --bind %s dynamo; mount -t proc proc proc\n", s.root, s.binary)
 	for _, m := range c.VolumeMounts {
 		v := s.Spec.Volumes[slices.IndexFunc(s.Spec.Volumes, func(v volume) bool { return v.Name == m.Name })]
-		script += fmt.Sprintf("mkdir -p .%s; mount --bind %s .%[1]s\n", m.MountPath, s.volumeDir(v))
+		fmt.Fprintf(&script, "mkdir -p .%s; mount --bind %s .%[1]s\n", m.MountPath, s.volumeDir(v))
 	}
 	user := s.Spec.SecurityContext
-	script += fmt.Sprintf(`exec chroot --userspec=%d:%d --groups=%d . /dynamo "$@"`, user.RunAsUser, user.RunAsGroup, user.FSGroup)
-	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", s.netns, "sh", "-ec", script, "sh")
+	fmt.Fprintf(&script, `exec chroot --userspec=%d:%d --groups=%d . /dynamo "$@"`, user.RunAsUser, user.RunAsGroup, user.FSGroup)
+	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", s.netns, "sh", "-ec", script.String(), "sh")
 	for _, arg := range args {
 		cmd.Args = append(cmd.Args, strings.NewReplacer(references...).Replace(arg))
 	}
