@@ -129,6 +129,7 @@ func (c *Coordinator) HandleComplete(ctx context.Context, m *wire.Complete) (wir
 func (c *Coordinator) completeRound(ctx context.Context, p plan) error {
 	r := c.beginRound(ctx, p, c.settings.Limits.RequestTimeout)
 	defer r.end()
+	releasing, _ := c.proposer.releasing.Load(p.queueID(""))
 	if err := r.promise(wire.Prepare{}); err != nil {
 		return err
 	}
@@ -136,6 +137,15 @@ func (c *Coordinator) completeRound(ctx context.Context, p plan) error {
 	proposal, found := r.state.Unfinished()
 	if !found && !r.state.MayRefuse() { // a round without all primaries would leave records again
 		return &problem.Error{Code: problem.NotReady, Detail: "a primary of the key does not vote", Retryable: true}
+	}
+	// The request may be for a record that a round in progress was about to remove. The record of another
+	// round would cause the next such request, without end if round trips are long.
+	needed := found
+	for _, v := range r.promises.votes {
+		needed = needed || v.Accepted != 0 && releasing != v.Accepted
+	}
+	if !needed {
+		return nil
 	}
 	_, err := r.decide(proposal)
 	if err == nil && found {

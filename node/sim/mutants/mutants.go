@@ -74,6 +74,7 @@ func Drills() map[string]string {
 		"empty-disk-votes":        "empty-disk-is-asked",
 		"snapshot-votes":          "restored-disk-is-asked",
 		"receipts-not-copied":     "receipt-moves",
+		"endless-rounds":          "distant-rounds-end",
 		"plain-write-waits":       "plain-write-passes-round",
 		"no-receipts":             "conditional-write-is-retried",
 
