@@ -10,6 +10,7 @@ func conditions() []Mutant {
 		votecopy = "node/replica/votecopy.go"
 
 		oneWinner = "conditional writes are linearizable"
+		available = "conditional writes are decided while a majority of the primaries is up"
 	)
 	return []Mutant{
 		guarded("no-completion", "a round ignores the proposals that it finds", oneWinner,
@@ -57,8 +58,10 @@ func conditions() []Mutant {
 			before("node/replica/votemark.go", "if known, err := v.loadNumber(metaMarkOf + from);", "return nil")),
 		guarded("receipts-not-copied", "moves and refills copy no receipts", "a retry takes effect once",
 			before("node/repair/votes.go", "for m := (&wire.ReceiptsGet{Partition: p}); ; {", "return nil")),
-		guarded("endless-rounds", "a round that finds no record leaves one", "conditional writes are decided while a majority of the primaries is up",
+		guarded("endless-rounds", "a round that finds no record leaves one", available,
 			Edit{"node/coordinator/leftover.go", "needed := found", "needed := found || " + enabled}),
+		guarded("round-searches-history", "a conditional write without a context searches the key's whole history", available,
+			or("node/coordinator/condition.go", "!p.voted || q.replayed")),
 		guarded("plain-write-waits", "plain writes share the queue of conditional ones", "plain writes never wait for a vote",
 			Edit{"node/coordinator/queue.go", "hintFor, p.voted}", "hintFor, p.voted && !" + enabled + "}"}),
 		guarded("no-receipts", "a round does not look for the receipt of an earlier attempt", "a retry takes effect once",

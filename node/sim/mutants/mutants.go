@@ -75,6 +75,7 @@ func Drills() map[string]string {
 		"snapshot-votes":          "restored-disk-is-asked",
 		"receipts-not-copied":     "receipt-moves",
 		"endless-rounds":          "distant-rounds-end",
+		"round-searches-history":  "old-key-is-replaced",
 		"plain-write-waits":       "plain-write-passes-round",
 		"no-receipts":             "conditional-write-is-retried",
 
