@@ -169,10 +169,7 @@ func (cmd *importCommand) importRecords(c *cobra.Command, keyspace string, in io
 }
 
 func (cmd *importCommand) printSummary(c *cobra.Command, s bulk.ImportSummary) error {
-	line := fmt.Sprintf("%d records", s.Records)
-	if s.Duplicates > 0 {
-		line += fmt.Sprintf(" (%d with a duplicate key)", s.Duplicates)
-	}
+	line := s.DescribeInput()
 	switch {
 	case cmd.dryRun:
 		fmt.Fprintf(c.ErrOrStderr(), "%s, %d refused; dry run, nothing was written\n", line, s.Refused)

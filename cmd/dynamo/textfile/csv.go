@@ -27,7 +27,8 @@ var (
 	ErrNoHeader = errors.New("no header found")
 	// ErrAmbiguousHeader reports that a row could be the header or a title above it.
 	ErrAmbiguousHeader = errors.New("ambiguous header")
-	// ErrFieldCount reports a row that does not fit the header. Reading can continue after it.
+	// ErrFieldCount reports a row that does not fit the header, or that may be part of a longer row.
+	// Reading can continue after it.
 	ErrFieldCount = errors.New("wrong number of fields")
 	// ErrQuote matches errors that may be fixed by reading the file in another dialect.
 	ErrQuote = errors.New("misplaced quote")
@@ -88,6 +89,9 @@ type Table struct {
 	// headerLine is 0 without a header.
 	headerLine int
 	buf        []byte
+	// ahead holds the rows that peek has read, and previous is the row that take has returned last.
+	ahead    []rawRow
+	previous rawRow
 }
 
 // Layout describes a table. Delimiter and HeaderLine are detected if they are zero.
@@ -247,7 +251,8 @@ func fold(name string) string {
 // Next returns the next row, or io.EOF. It skips empty rows and repetitions of the header.
 func (t *Table) Next() (Row, error) {
 	for {
-		row, err := t.nextRaw()
+		above := t.previous
+		row, err := t.take()
 		if err != nil {
 			return Row{}, err
 		}
@@ -259,6 +264,9 @@ func (t *Table) Next() (Row, error) {
 			}
 			t.in.warn("line %d repeats the header; skipping it", row.Line)
 			continue
+		}
+		if err := t.checkWhole(above, row); err != nil {
+			return Row{}, err
 		}
 		for i, c := range row.Cells {
 			if t.padded {

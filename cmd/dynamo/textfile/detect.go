@@ -13,7 +13,7 @@ import (
 // Detection is the dialect of a file, and the reason for it.
 type Detection struct {
 	Dialect Dialect
-	// Reason describes the cell that has decided. It is empty for a file that is clearly CSV.
+	// Reason describes the cell that has decided. It is empty if there is no doubt.
 	Reason string
 	// Alternative is another dialect that would fit the file, or else Dialect.
 	Alternative Dialect
@@ -36,6 +36,9 @@ func DetectDialect(open func() (*Reader, error), layout Layout, required ...stri
 	case t.Delimiter == '\t' || t.Delimiter == '|':
 		if t.in.skipTo(`"\`) {
 			return d.plainOrCSV(t.quotedHeader)
+		}
+		if !t.quotedHeader {
+			return certain(Plain, ""), nil
 		}
 	case t.in.skipTo(`\`):
 		return d.cassandraOrCSV()
@@ -101,7 +104,7 @@ func (d detector) plainOrCSV(quotedHeader bool) (Detection, error) {
 	case fitsPostgres || plain.null != "":
 		return Detection{Plain, cmp.Or(plain.null, plain.backslash), Postgres}, nil
 	}
-	return Detection{}, nil // Plain would read the same
+	return certain(Plain, ""), nil // no cell is quoted
 }
 
 // cassandraOrCSV decides for a file with backslashes and the usual delimiters of CSV.

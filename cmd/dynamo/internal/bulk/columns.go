@@ -24,11 +24,13 @@ type column struct {
 	decimal rune
 	// fixed is true if the user has set the type.
 	fixed bool
+	// emptyIsNull is true if an empty cell without quotes stands for null.
+	emptyIsNull bool
 }
 
 // inferColumns reads the whole table. A column holds numbers only if all its cells are plain
 // numbers, so that a field has the same type in every record.
-func inferColumns(t *textfile.Table, o SourceOptions, meter *progress.Meter) ([]column, error) {
+func inferColumns(t *textfile.Table, dialect textfile.Dialect, o SourceOptions, meter *progress.Meter) ([]column, error) {
 	keys, keysErr := findColumns(t, o.Keys)
 	numbers, numbersErr := findColumns(t, o.Numbers)
 	texts, textsErr := findColumns(t, o.Texts)
@@ -37,6 +39,8 @@ func inferColumns(t *textfile.Table, o SourceOptions, meter *progress.Meter) ([]
 	}
 	stats := make([]columnStats, len(t.Header))
 	var last textfile.Row
+	// A CSV writer that quotes an empty string does so to distinguish it from null.
+	hasQuotedEmpty := false
 	for {
 		row, err := t.Next()
 		if err == io.EOF {
@@ -48,6 +52,7 @@ func inferColumns(t *textfile.Table, o SourceOptions, meter *progress.Meter) ([]
 		last = row
 		for i, c := range row.Cells {
 			stats[i].add(strings.TrimSpace(c.Text), cellPosition(row, i))
+			hasQuotedEmpty = hasQuotedEmpty || dialect == textfile.CSV && c.Quoted && c.Text == ""
 		}
 	}
 	if last.Cells != nil && slices.Contains([]string{"total", "totals", "grand total", "sum"}, strings.ToLower(last.Cells[0].Trimmed())) {
@@ -63,7 +68,8 @@ func inferColumns(t *textfile.Table, o SourceOptions, meter *progress.Meter) ([]
 	columns := make([]column, len(t.Header))
 	for i, s := range stats {
 		c := &columns[i]
-		c.name, c.fixed = unescapeFormula(t.Header[i]), numbers[i] || texts[i]
+		c.name, c.fixed = t.Header[i], numbers[i] || texts[i]
+		c.emptyIsNull = hasQuotedEmpty && c.name != ""
 		if c.name == "" {
 			for c.name = fmt.Sprint("column_", i+1); slices.Contains(t.Header, c.name); {
 				c.name += "_"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"hash/maphash"
 	"io"
 	"unicode/utf8"
@@ -27,7 +28,21 @@ type ImportSummary struct {
 	// Records counts the readable records, and Duplicates those that repeat an earlier key.
 	Records    int64 `json:"records"`
 	Duplicates int64 `json:"duplicates"`
+	// Skipped counts the records that SourceOptions.Prefix has excluded. They are not part of Records.
+	Skipped int64 `json:"skipped,omitempty"`
 	Counts
+}
+
+// DescribeInput describes the records that were read from the file.
+func (s ImportSummary) DescribeInput() string {
+	text := fmt.Sprintf("%d records", s.Records)
+	if s.Duplicates > 0 {
+		text += fmt.Sprintf(" (%d with a duplicate key)", s.Duplicates)
+	}
+	if s.Skipped > 0 {
+		text += fmt.Sprintf(", %d skipped because the key does not start with --prefix", s.Skipped)
+	}
+	return text
 }
 
 // keyTracker counts records and repeated keys.
@@ -78,7 +93,7 @@ func Import(ctx context.Context, src *Source, w *Writer) (ImportSummary, error) 
 		close(lane)
 	}
 	err := cmp.Or(group.Wait(), readErr)
-	tracker.summary.Counts = w.Counts()
+	tracker.summary.Counts, tracker.summary.Skipped = w.Counts(), src.skipped
 	return tracker.summary, err
 }
 
@@ -126,6 +141,7 @@ func Preview(ctx context.Context, src *Source, out io.Writer, meter *progress.Me
 		tracker.summary.Refused++
 		printRefusal(meter, tracker.summary.Refused, err)
 	})
+	tracker.summary.Skipped = src.skipped
 	return tracker.summary, err
 }
 

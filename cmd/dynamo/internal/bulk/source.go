@@ -50,7 +50,9 @@ type Source struct {
 	// next returns a record, a recordError, io.EOF or a fatal error.
 	next   func() (Record, error)
 	prefix string
-	spool  *spool
+	// skipped counts the records whose keys do not start with prefix.
+	skipped int64
+	spool   *spool
 }
 
 // NewSource detects the format of in. A table is read several times, to check it and to find its dialect
@@ -139,7 +141,9 @@ func (s *Source) each(accept func(Record) error, refuse func(error)) error {
 			refuse(err)
 		case err != nil:
 			return err
-		case strings.HasPrefix(r.Key, s.prefix):
+		case !strings.HasPrefix(r.Key, s.prefix):
+			s.skipped++
+		default:
 			if err := accept(r); err != nil {
 				return err
 			}

@@ -18,7 +18,9 @@ type csvSource struct {
 	table   *textfile.Table
 	columns []column
 	// exported is true if the file is read as an export: the key is not part of the value.
-	exported      bool
+	exported bool
+	// guarded is true if export has put an apostrophe before each cell that looks like a formula.
+	guarded       bool
 	layout        textfile.Layout
 	meter         *progress.Meter
 	warnedFormula bool
@@ -37,6 +39,7 @@ func openCSV(file *io.SectionReader, o SourceOptions, meter *progress.Meter) (_ 
 		return nil, err
 	}
 	o, s.layout = f.o, f.layout
+	s.guarded = f.exportHeader && f.layout.Dialect == textfile.CSV
 	raw := slices.Equal(s.table.Header, rawColumns())
 	if raw {
 		if !s.exported {
@@ -44,8 +47,13 @@ func openCSV(file *io.SectionReader, o SourceOptions, meter *progress.Meter) (_ 
 		}
 		o.Texts = rawColumns()
 	}
-	if s.columns, err = inferColumns(s.table, o, meter); err != nil {
+	if s.columns, err = inferColumns(s.table, s.layout.Dialect, o, meter); err != nil {
 		return nil, err
+	}
+	if s.guarded {
+		for i, c := range s.columns {
+			s.columns[i].name = unescapeFormula(c.name)
+		}
 	}
 	meter.Start(file.Size())
 	if s.table, err = f.open(meteredReader{file, meter}, nil); err != nil {
@@ -68,22 +76,30 @@ func (s *csvSource) next(convert func(textfile.Row) (Record, error)) (Record, er
 	if err != nil {
 		return Record{}, err
 	}
-	for i, c := range row.Cells {
-		text := unescapeFormula(c.Text)
-		if text == c.Text || s.layout.Dialect != textfile.CSV {
-			continue
-		}
-		// Spaces after the apostrophe are part of the text.
-		if row.Cells[i] = (textfile.Cell{Text: text, Quoted: c.Quoted || text[0] <= ' '}); !s.exported && !s.warnedFormula {
-			s.warnedFormula = true
-			s.meter.Warnf("%s: removing the apostrophe that marks %.40q and similar cells as text", cellPosition(row, i), c.Text)
-		}
+	if s.guarded {
+		s.removeGuards(row)
 	}
 	r, err := convert(row)
 	if r.Line = row.Line; err != nil {
 		return r, recordError{err}
 	}
 	return r, nil
+}
+
+// removeGuards removes the apostrophes that export has added to the cells of row.
+func (s *csvSource) removeGuards(row textfile.Row) {
+	for i, c := range row.Cells {
+		text := unescapeFormula(c.Text)
+		if text == c.Text {
+			continue
+		}
+		// Spaces after the apostrophe are part of the text.
+		if row.Cells[i] = (textfile.Cell{Text: text, Quoted: c.Quoted || text[0] <= ' '}); !s.exported && !s.warnedFormula {
+			s.warnedFormula = true
+			s.meter.Warnf("%s: the file has the columns of an export; removing the apostrophe that marks %.40q and similar cells as text. "+
+				"Naming the columns with --columns keeps it", cellPosition(row, i), c.Text)
+		}
+	}
 }
 
 func cellPosition(row textfile.Row, i int) textfile.Position {
@@ -107,7 +123,7 @@ func (s *csvSource) objectRecord(row textfile.Row) (Record, error) {
 		c, trimmed := s.columns[i], strings.TrimSpace(cell.Text)
 		switch {
 		case s.exported && i == s.table.Required[0]:
-		case cell.Null:
+		case cell.Null, c.emptyIsNull && cell.Text == "" && !cell.Quoted:
 			object[c.name] = nil
 		case trimmed == "" && (c.decimal != 0 || s.table.Header[i] == ""):
 		case c.decimal == 0:
