@@ -11,6 +11,7 @@ import (
 
 func TestArrays(t *testing.T) {
 	const overlap = "refused: v: both sides changed the array at index "
+	const moved = "refused: v: one side moved an element that the other side moved, removed or changed, at index "
 	type merge3 struct{ o, a, b, want string }
 	sequences := []merge3{
 		{`["a","b","c"]`, `["A","b","c"]`, `["a","b","C"]`, `["A","b","C"]`},
@@ -18,6 +19,14 @@ func TestArrays(t *testing.T) {
 		{`["a","b","c"]`, `["A","b","c"]`, `["A","b","c","d"]`, `["A","b","c","d"]`},
 		{`["a","b"]`, `["a","x"]`, `["a","y"]`, overlap + "1"},
 		{`["a","b"]`, `["A","b"]`, `["a","B"]`, overlap + "0"},
+		{`["a","b","c","d","e"]`, `["b","c","d","e","a"]`, `["b","c","a","d","e"]`, moved + "0"},
+		{`["a","b","c","d","e"]`, `["b","c","d","e","a"]`, `["b","c","d","e"]`, moved + "0"},
+		{`["a","b","c","d","e"]`, `["d","a","b","c","e"]`, `["a","b","c","e"]`, moved + "3"},
+		{`["a","b","c","d","e"]`, `["A","b","c","d","e","a"]`, `["A","b","c","d","e"]`, moved + "0"},
+		{`["a","b","c","d","e"]`, `["b","c","d","e","a"]`, `["A","b","c","d","e"]`, overlap + "0"},
+		{`["a","b","c","d","e"]`, `["b","c","d","e","a"]`, `["a","b","C","d","e"]`, `["b","C","d","e","a"]`},
+		{`["a","b","c","d","e"]`, `["b","c","d","e","a"]`, `["b","C","d","e","a"]`, `["b","C","d","e","a"]`},
+		{`["a","b","c","d","e"]`, `["b","c","d","e","f"]`, `["b","c","d","e"]`, `["b","c","d","e","f"]`},
 		{`[]`, `["a"]`, `["b"]`, overlap + "0"},
 		{`["a"]`, `null`, `["a","b"]`, overlap + "0"},
 		{`["a"]`, `null`, `[]`, `[]`},
@@ -30,6 +39,8 @@ func TestArrays(t *testing.T) {
 		{`[1,2,3,4,5]`, `[2,3,4,5,6]`, `[1,2,9,4.0,5]`, `[2,9,4,5,6]`},
 		{`[[[0,0],[9,0],[9,9],[0,9],[0,0]]]`, `[[[0,0],[7,0],[9,9],[0,9],[0,0]]]`, `[[[0,0],[9,0],[9,9],[0,8],[0,0]]]`, `[[[0,0],[7,0],[9,9],[0,8],[0,0]]]`},
 		{`[0,[[1],[2]]]`, `[0,[[1],[3]]]`, `[0,[[1],[4]]]`, overlap + "1"},
+		{`[0,[[1],[2],[3]]]`, `[0,[[2],[3],[1]]]`, `[0,[[2],[3]]]`, moved + "1"},
+		{`[{"a":1},2,3]`, `[2,3,{"a":1}]`, `[2,3]`, moved + `0; use the rule "list by FIELD"`},
 		{`[[1,2,3]]`, `[[0,2,3]]`, `[[1,2,4]]`, overlap + `0; use the rule "whole" or "latest" to keep one side`},
 		{`[1]`, `[2]`, `[3]`, overlap + `0; use the rule "set" to keep the elements of both sides, or "whole" or "latest"`},
 		{`[{"a":1,"b":1}]`, `[{"a":2,"b":1}]`, `[{"a":1,"b":2}]`, overlap + `0; use the rule "list by FIELD"`},

@@ -49,6 +49,11 @@ func (e *editor) object(depth int) map[string]any {
 	return object
 }
 
+func isString(v any) bool {
+	_, ok := v.(string)
+	return ok
+}
+
 // edit returns a copy of v with one change.
 func (e *editor) edit(name string, v any) any {
 	switch v := v.(type) {
@@ -66,7 +71,10 @@ func (e *editor) edit(name string, v any) any {
 		return out
 	case []any:
 		out, i := slices.Clone(v), e.upTo(len(v))
-		switch choice := e.upTo(3); {
+		switch choice := e.upTo(4); {
+		case i < len(v) && choice == 4 && isString(v[i]):
+			// Only scalars move. An array or object that is moved and edited counts as a new element.
+			out = slices.Insert(slices.Delete(out, i, i+1), e.upTo(len(v)-1), v[i])
 		case i < len(v) && choice < 2:
 			out[i] = e.edit("", v[i])
 		case i < len(v) && choice == 2:
@@ -154,18 +162,24 @@ func (c editChecker) elements(array any) (out []string) {
 	return out
 }
 
-// checkElements requires every addition and removal, and each side's order unless arrays are sets.
+// checkElements requires every addition and removal, and no duplicates. Unless arrays are sets, it
+// requires the order of each side if the other side moved nothing.
 func (c editChecker) checkElements(path string, o, a, b, got []string) {
 	for _, e := range slices.Concat(o, a, b, got) {
 		inA, inB := slices.Contains(a, e), slices.Contains(b, e)
 		c.want(path+" has "+e, slices.Contains(got, e), inA && inB || (inA || inB) && !slices.Contains(o, e))
 	}
+	if c.sets {
+		return
+	}
+	c.want(path+" without duplicates", len(slices.Compact(slices.Sorted(slices.Values(got)))), len(got))
 	within := func(list, other []string) string {
 		return fmt.Sprint(slices.DeleteFunc(slices.Clone(list), func(e string) bool { return !slices.Contains(other, e) }))
 	}
-	if !c.sets {
-		c.want(path, within(got, a), within(a, got))
-		c.want(path, within(got, b), within(b, got))
+	for _, sides := range [][2][]string{{a, b}, {b, a}} {
+		if side, other := sides[0], sides[1]; within(other, o) == within(o, other) {
+			c.want(path, within(got, side), within(side, got))
+		}
 	}
 }
 
@@ -223,11 +237,18 @@ func TestNoEditIsDropped(t *testing.T) {
 		merges, refusals := 0, 0
 		rapid.Check(t, func(t *rapid.T) {
 			e := &editor{jsonGen: jsonGen{t}}
-			o := e.object(1)
-			for range 20 {
-				sides := [2]any{o, o}
-				for i := range 2 + e.upTo(6) {
-					sides[i%2] = e.edit("", sides[i%2])
+			document, lines := e.object(1), repeat(6, e.scalar)
+			for round := range 30 {
+				o, sides := any(document), [2]any{document, document}
+				if round < 20 {
+					for i := range 2 + e.upTo(6) {
+						sides[i%2] = e.edit("", sides[i%2])
+					}
+				} else { // in one short array, both sides often pick the same element
+					o = map[string]any{"lines": lines}
+					for i := range sides {
+						sides[i] = map[string]any{"lines": e.edit("", lines)}
+					}
 				}
 				got, err := mergeFrom(m, marshal(t, o), marshal(t, sides[0]), marshal(t, sides[1]))
 				if merges++; refused(err) {

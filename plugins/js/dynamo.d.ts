@@ -10,7 +10,9 @@ declare function greatest<T>(values: readonly T[], by?: (value: T) => unknown): 
 
 /**
  * Returns the fields of `merged`, plus all other fields of `values` merged one by one: a change by
- * one side is kept, and of two changes the greater. Throws if two arrays conflict.
+ * one side is kept, and of two changes the greater. Arrays are not merged element by element: it
+ * throws if one side changed a field to an array and another side changed it to a different value.
+ * `null` counts as such a value only if that array and the ancestor's array both have elements.
  */
 declare function mergeFields<T extends object>(values: readonly T[], ancestor?: T, merged?: { [K in keyof T]?: Dynamo.Result<T[K]> }): T
 

@@ -76,6 +76,7 @@ func TestGlobals(t *testing.T) {
 		{`(a => (a.self = a, (b => [b !== a, b.self === b, b.m])(structuredClone(a))))({m: new Map([['d', new Date(0)]])})`, `[true,true,{"d":"1970-01-01T00:00:00.000Z"}]`},
 		{`new Set(crypto.getRandomValues(new Uint32Array(20))).size`, `20`},
 		{`mergeFields([{a: {x: 0, y: 1}, n: 1}, {a: {x: 1, y: 2}, gone: 1, constructor: 1}], {a: {x: 1, y: 1}, gone: 1}, {n: 7})`, `{"a":{"x":0,"y":2},"constructor":1,"n":7}`},
+		{`mergeFields([{a: null, b: null, c: null}, {a: [1], b: [], c: [1], d: [2]}], {a: [], b: [1], d: [1]})`, `{"a":[1],"b":[],"c":[1],"d":[2]}`},
 		{`mergeFields([{}, {a: {x: 1, y: 2}}], {a: {x: 1}})`, `{"a":{"y":2}}`},
 	} {
 		if got, err := eval(c[0]); err != nil || got != c[1] {
@@ -84,6 +85,8 @@ func TestGlobals(t *testing.T) {
 	}
 	for _, expression := range []string{
 		`new TextDecoder('utf-8', {fatal: true}).decode(Uint8Array.of(0xff))`, `structuredClone([() => 1])`, `mergeFields([{a: [1]}, {a: [2]}])`,
+		`mergeFields([{a: null}, {a: [1, 3]}], {a: [1, 2, 3]})`, `mergeFields([{a: [1, 3]}, {a: null}], {a: [1, 2, 3]})`,
+		`mergeFields([{a: [0, 2, 3]}, {a: [1, 2, 3, 4]}], {a: [1, 2, 3]})`, `mergeFields([{a: [1, 2]}, {a: {x: 1}}], {a: [1]})`,
 	} {
 		if got, err := eval(expression); err == nil {
 			t.Errorf("%s = %s, want an error", expression, got)

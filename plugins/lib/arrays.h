@@ -98,6 +98,31 @@ static const struct node *nested_rows(const struct node *array, const struct lin
   return is_array_of(e, ARRAY) ? e : NULL;
 }
 
+// A diff shows a move as a removal and an insertion. If the other side moves or removes the same
+// element, the two removals look like one shared edit, and applying the insertions would duplicate
+// the element or bring it back. So an element that both sides removed may only be inserted by both,
+// in the same chunk.
+
+// shared_removals maps the line ids of d to the position in the ancestor, counted from 1, from which
+// both sides removed that element, or to 0. It returns NULL if they removed no element in common.
+static NOINLINE i32 *shared_removals(const struct diff *d, const struct diff *other) {
+  i32 *positions = NULL;
+  for (i32 i = 0; i < d->old.n; i++) {
+    if (!d->old.changed[i] || !other->old.changed[i]) continue;
+    if (!positions) positions = alloc_array(d->ids, sizeof *positions);
+    if (!positions) break;
+    positions[d->old.id[i]] = i + 1;
+  }
+  return positions;
+}
+
+// moved_from returns the position of a shared removal that the lines from..to insert again, or 0.
+static NOINLINE i32 moved_from(const i32 *removals, const struct lines *l, i32 from, i32 to) {
+  for (i32 i = from; removals && i < to; i++)
+    if (l->changed[i] && removals[l->id[i]]) return removals[l->id[i]];
+  return 0;
+}
+
 // merge_elements returns the text of the merged array, followed by a newline that its length
 // excludes. index is the position in the field's own array for error messages, or -1 at that level.
 //
@@ -108,8 +133,9 @@ static NOINLINE struct node *merge_elements(const struct node *o, const struct n
   struct node original = element_lines(o), left = element_lines(a), right = element_lines(b);
   struct chunks c;
   if (!begin_chunks(&c, &original, &left, &right)) return NULL;
+  const i32 *left_removals = shared_removals(&c.left, &c.right), *right_removals = shared_removals(&c.right, &c.left);
   struct node by_index = merge_by_index(&c), *parts = NULL, **tail = &parts;
-  while (!error && next_chunk(&c)) {
+  for (i32 i = 0, k = 0; !error && next_chunk(&c); i = c.i, k = c.k) {
     const struct node *lines = changed_side(&c.original, &c.x, &c.y);
     if (!lines) {
       i32 at = index < 0 ? c.from : index;
@@ -121,6 +147,10 @@ static NOINLINE struct node *merge_elements(const struct node *o, const struct n
       rows->len++;
       lines = rows;
     }
+    i32 moved = moved_from(left_removals, &c.left.new, i, c.i - 1);
+    if (!moved) moved = moved_from(right_removals, &c.right.new, k, c.k - 1);
+    if (moved && !equal(&c.x, &c.y))
+      return refuse_array(s, "one side moved an element that the other side moved, removed or changed, at index ", index < 0 ? moved - 1 : index, a, b);
     if (lines->len) tail = append(tail, clone(lines));
     if (c.unchanged.len) tail = append(tail, clone(&c.unchanged));
   }

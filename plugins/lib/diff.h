@@ -17,6 +17,7 @@ struct lines {
 
 struct diff {
   struct lines old, new;
+  u32 ids;                 // all line ids are less than this
   i32 *forward, *backward; // the furthest x on each diagonal x-y
 };
 
@@ -172,6 +173,7 @@ static NOINLINE void diff_lines(struct diff *d, const struct node *before, const
   struct line_slot *table = alloc_array(slots, sizeof *table);
   i32 *diagonals = alloc_array(total + 1, 2 * sizeof *diagonals);
   if (error) return;
+  d->ids = slots;
   d->forward = diagonals + new->n;
   d->backward = d->forward + total + 1;
   assign_ids(old, IN_OLD, table, slots - 1);
