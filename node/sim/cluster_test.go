@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -55,14 +54,9 @@ func runInBubble(t *testing.T, n int, seed uint64, lawRounds int, tune func(*con
 			Config: cfg, Seed: seed, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
 			ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), LawRounds: lawRounds, Builtins: plugins.Module,
 		})
-		defer func() {
-			if err := c.Close(ctx); err != nil {
-				t.Error(err)
-			}
-		}()
-		if err := c.StartAll(ctx); err != nil {
-			t.Fatal(err)
-		}
+		h := harness(t, ctx, c)
+		defer h.Close()
+		h.StartAll()
 		f(t, ctx, c)
 	})
 }
@@ -75,33 +69,25 @@ func keyspace(name string, p config.Policy) config.Keyspace {
 	return k
 }
 
+// harness returns the harness for the tests of this package, which write JSON.
+func harness(r Reporter, ctx context.Context, c *Cluster) *Harness {
+	h := NewHarness(ctx, r, c)
+	h.ContentType, h.ReadTimeout = "application/json", 10*time.Second
+	return h
+}
+
 func put(t *testing.T, ctx context.Context, c *Cluster, id, ks, key, value, token string, o coordinator.Options) string {
 	t.Helper()
-	a, err := write(ctx, c, id, ks, key, value, token, o)
-	if err != nil {
-		t.Fatalf("put via %s: %v", id, err)
-	}
-	return a.Token
+	return harness(t, ctx, c).Put(Call{Via: id, Keyspace: ks, Key: key, Value: value, Token: token, Options: o})
 }
 
 func write(ctx context.Context, c *Cluster, id, ks, key, value, token string, o coordinator.Options) (coordinator.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	return c.Node(id).Requests().Write(ctx, coordinator.WriteRequest{
-		Keyspace: ks, Key: []byte(key), Options: o, Token: token,
-		Value: causal.Value{Bytes: []byte(value), ContentType: "application/json", Deleted: value == ""},
-	})
+	return harness(nil, ctx, c).TryPut(Call{Via: id, Keyspace: ks, Key: key, Value: value, Token: token, Options: o})
 }
 
 func get(t *testing.T, ctx context.Context, c *Cluster, id, ks, key string, o coordinator.Options) coordinator.Response {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	a, err := c.Node(id).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: ks, Key: []byte(key), Options: o})
-	if err != nil {
-		t.Fatalf("get via %s: %v", id, err)
-	}
-	return a
+	return harness(t, ctx, c).Get(Call{Via: id, Keyspace: ks, Key: key, Options: o})
 }
 
 // Both sides of a partition write the same cart. After the partition heals, every node returns the

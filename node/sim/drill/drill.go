@@ -4,16 +4,17 @@
 package drill
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
+	"runtime"
 	"slices"
+	"sync"
 	"time"
 
-	"dynamo/node/causal"
 	"dynamo/node/config"
-	"dynamo/node/coordinator"
 	"dynamo/node/peer"
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
@@ -25,7 +26,7 @@ type Drill struct {
 	// Name describes the scenario, and Promise the guarantee that it checks.
 	Name, Promise string
 	nodes         int
-	play          func(*stage, context.Context) error
+	play          func(*stage)
 	// configure, if set, adjusts the cluster before it starts.
 	configure func(*sim.Options)
 }
@@ -108,8 +109,6 @@ const (
 	settleAfter     = 18 * time.Second
 	// detectionDelay is the time until every node has noticed a change in reachability.
 	detectionDelay = 3 * time.Second
-	// convergeTimeout limits the wait for replicas to converge.
-	convergeTimeout = 3 * time.Minute
 )
 
 // Run executes the drill on a new cluster and returns the violations. An error means that the drill
@@ -134,213 +133,79 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 	if d.configure != nil {
 		d.configure(&options)
 	}
-	s := &stage{opts: o, c: sim.New(options), limits: c.Limits}
+	var r report
+	s := &stage{Harness: sim.NewHarness(ctx, &r, sim.New(options)), opts: o, limits: c.Limits, report: &r}
 	for _, n := range c.Nodes {
-		s.c.SetFree(n.ID, ampleBytes)
-		if !slices.Contains(options.Spare, n.ID) {
-			s.ids = append(s.ids, n.ID)
-		}
+		s.SetFree(n.ID, ampleBytes)
 	}
-	defer func() {
-		if closeErr := s.c.Close(ctx); err == nil {
-			err = closeErr
-		}
-	}()
-	if err := s.c.StartAll(ctx); err != nil {
-		return nil, err
-	}
-	err = d.play(s, ctx)
-	return s.violations, err
+	var steps sync.WaitGroup
+	steps.Go(func() { // a failed step ends this goroutine
+		s.StartAll()
+		d.play(s)
+	})
+	steps.Wait()
+	closeErr := s.Cluster.Close(ctx)
+	return r.violations, cmp.Or(r.err, closeErr)
 }
 
-// stage holds the cluster and state of a running drill.
-type stage struct {
-	opts       Options
-	c          *sim.Cluster
-	limits     config.Limits
-	ids        []string
+// report collects the failures of a drill. It implements sim.Reporter.
+type report struct {
+	mu         sync.Mutex
 	violations []string
+	err        error
 }
 
-func (s *stage) violatef(format string, args ...any) {
-	s.violations = append(s.violations, fmt.Sprintf(format, args...))
+// Helper does nothing.
+func (*report) Helper() {}
+
+// Errorf records a violation of the drill's promise.
+func (r *report) Errorf(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.violations = append(r.violations, fmt.Sprintf(format, args...))
+}
+
+// Fatal records why the drill cannot finish, and ends the calling goroutine.
+func (r *report) Fatal(args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	err, ok := args[0].(error)
+	if !ok {
+		err = errors.New(fmt.Sprint(args...))
+	}
+	r.err = errors.Join(r.err, fmt.Errorf("drill: %w", err))
+	runtime.Goexit()
+}
+
+func (r *report) violated() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.violations) > 0
+}
+
+// stage is the harness of a running drill.
+type stage struct {
+	*sim.Harness
+	opts   Options
+	limits config.Limits
+	report *report
 }
 
 // pickKey picks a key and returns it with its preference list: primaries, then fallbacks.
-func (s *stage) pickKey(keyspace string, number int) (key string, nodes []string, err error) {
+func (s *stage) pickKey(keyspace string, number int) (key string, nodes []string) {
 	key = fmt.Sprintf("k%d-%d", s.opts.Seed, number)
-	at, err := s.c.Node(s.ids[0]).Requests().Locate(keyspace, []byte(key))
-	if err == nil && len(at.PreferenceList) < len(s.ids) {
-		err = fmt.Errorf("drill: the preference list of %s has only %v", key, at.PreferenceList)
+	at, err := s.Node(s.IDs[0]).Requests().Locate(keyspace, []byte(key))
+	s.Must(err)
+	if len(at.PreferenceList) < len(s.IDs) {
+		s.Fatalf("the preference list of %s has only %v", key, at.PreferenceList)
 	}
-	return key, at.PreferenceList, err
+	return key, at.PreferenceList
 }
 
-// call is one write or read via a node.
-type call struct {
-	via, keyspace, key string
-	// value is the value to write, or "" for a delete.
-	value, token string
-	coordinator.Options
-}
-
-func (s *stage) write(ctx context.Context, q call) (token string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	a, err := s.c.Node(q.via).Requests().Write(ctx, coordinator.WriteRequest{
-		Keyspace: q.keyspace, Key: []byte(q.key), Options: q.Options, Token: q.token,
-		Value: causal.Value{Bytes: []byte(q.value), ContentType: "text/plain", Deleted: q.value == ""},
-	})
-	if err != nil {
-		return "", fmt.Errorf("drill: write of %q via %s: %w", q.value, q.via, err)
-	}
-	return a.Token, nil
-}
-
-func (s *stage) writeRequest(ctx context.Context, via string, req coordinator.WriteRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, s.limits.RequestTimeout)
-	defer cancel()
-	_, err := s.c.Node(via).Requests().Write(ctx, req)
-	return err
-}
-
-// writeBatch writes different keys of one keyspace in the way of the batch route.
-func (s *stage) writeBatch(ctx context.Context, via string, reqs []coordinator.WriteRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, s.limits.MaxTimeout)
-	defer cancel()
-	for i, r := range s.c.Node(via).Requests().WriteMany(ctx, reqs) {
-		if r.Alone {
-			r.Err = s.writeRequest(ctx, via, reqs[i])
-		}
-		if r.Err != nil {
-			return fmt.Errorf("drill: write of key %q via %s: %w", reqs[i].Key, via, r.Err)
-		}
-	}
-	return nil
-}
-
-func (s *stage) read(ctx context.Context, q call) (values []string, token string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	a, err := s.c.Node(q.via).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: q.keyspace, Key: []byte(q.key), Options: q.Options})
-	if err != nil {
-		return nil, "", fmt.Errorf("drill: read via %s: %w", q.via, err)
-	}
-	for _, v := range a.Siblings {
-		values = append(values, string(v.Bytes))
-	}
-	if a.Value != nil {
-		values = append(values, string(a.Value.Bytes))
-	}
-	slices.Sort(values)
-	return values, a.Token, nil
-}
-
-// expect checks that a key has exactly the wanted values after the cluster has recovered.
-func (s *stage) expect(ctx context.Context, keyspace, key string, want ...string) error {
-	if err := s.converge(ctx); err != nil {
-		return err
-	}
-	for _, id := range s.ids {
-		got, _, err := s.read(ctx, call{via: id, keyspace: keyspace, key: key, Options: coordinator.Options{R: coordinator.QuorumAll}})
-		if err != nil {
-			return err
-		}
-		if slices.Sort(want); !slices.Equal(got, want) {
-			s.violatef("%s/%s via %s is %q, want %q", keyspace, key, id, got, want)
-			return nil
-		}
-	}
-	return nil
-}
-
-// converge clears all faults and waits until the replicas are equal and no hints remain.
-func (s *stage) converge(ctx context.Context) error {
-	s.c.Heal()
-	s.c.ClearSlow()
-	if err := s.boot(ctx, s.ids...); err != nil {
-		return err
-	}
-	return s.until(ctx, convergeTimeout, "the replicas become equal", func() bool {
-		type tree struct {
-			partition uint32
-			keyspace  string
-		}
-		first := map[tree]string{}
-		for _, id := range s.ids {
-			n := s.c.Node(id)
-			if n.Recovering() || n.Hints() > 0 {
-				return false
-			}
-			for _, p := range n.Partitions() {
-				at, sum := tree{p.Partition, p.Keyspace}, fmt.Sprint(p.Sum, p.Count)
-				if was, ok := first[at]; ok && was != sum || !p.Sound {
-					return false
-				}
-				first[at] = sum
-			}
-		}
-		return true
-	})
-}
-
-// until waits for a condition.
-func (s *stage) until(ctx context.Context, limit time.Duration, what string, met func() bool) error {
-	for began := s.opts.Now(); !met(); {
-		if s.opts.Now().Sub(began) > limit {
-			return fmt.Errorf("drill: timed out after %v waiting until %s", limit, what)
-		}
-		if err := s.wait(ctx, 5*time.Millisecond); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (s *stage) wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
-
-// boot starts the given nodes if they are down and waits until they accept requests.
-func (s *stage) boot(ctx context.Context, ids ...string) error {
-	for _, id := range ids {
-		if s.c.Node(id) == nil {
-			if err := s.c.Boot(ctx, id); err != nil {
-				return err
-			}
-		}
-	}
-	for _, id := range ids {
-		select {
-		case <-s.c.Node(id).Ready():
-		case <-time.After(convergeTimeout):
-			return fmt.Errorf("drill: %s is not ready after %v", id, convergeTimeout)
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	return nil
-}
-
-// powerCut crashes the nodes simultaneously, discarding all unsynced data. Use boot to restart
-// them.
-func (s *stage) powerCut(ctx context.Context, ids ...string) error {
-	snapshots := map[string]*sim.Disk{}
-	for _, id := range ids {
-		snapshots[id] = s.c.Snapshot(id)
-	}
-	for _, id := range slices.Sorted(maps.Keys(snapshots)) {
-		if err := s.c.Crash(ctx, id, 0); err != nil {
-			return err
-		}
-		s.c.Restore(id, snapshots[id])
-	}
-	return nil
+// whilePaused runs steps while the clients of a workload send no requests.
+func whilePaused(workload interface{ Pause() (resume func()) }, steps func()) {
+	defer workload.Pause()()
+	steps()
 }
 
 // holds reports whether a node stores a value in a replica or a hint.
@@ -351,7 +216,7 @@ func (s *stage) holds(id, key, value string) bool {
 			found = found || string(v.Bytes) == value
 		}
 	}
-	d := s.c.Node(id).Disk()
+	d := s.Node(id).Disk()
 	for _, t := range d.Trees() {
 		_ = d.Scan(t.Partition, t.Keyspace, []byte(key), nil, func(_ []byte, r store.Record) bool { // fails if the node is stopping
 			look(r)
@@ -364,6 +229,6 @@ func (s *stage) holds(id, key, value string) bool {
 // slow delays messages between two nodes.
 func (s *stage) slow(a, b string, minDelay, maxDelay time.Duration, duplicateRate float64) {
 	f := peer.Faults{MinDelay: minDelay, MaxDelay: maxDelay, Duplicate: duplicateRate}
-	s.c.Network.SetLink(a, b, f)
-	s.c.Network.SetLink(b, a, f)
+	s.Network.SetLink(a, b, f)
+	s.Network.SetLink(b, a, f)
 }

@@ -1,16 +1,20 @@
 package drill
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"dynamo/node/problem"
+	"dynamo/node/sim"
 	"dynamo/plugins"
 )
 
@@ -27,6 +31,49 @@ var (
 func TestDrills(t *testing.T) { runAll(t, All(), *seeds) }
 
 func TestScenarios(t *testing.T) { runAll(t, Scenarios(), *runs) }
+
+// A wrong result lets a drill go on. A failed step ends it, after its deferred calls have run.
+func TestFailedStepEndsDrill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cleanedUp := false
+		d := Drill{nodes: 3, play: func(s *stage) {
+			defer func() { cleanedUp = true }()
+			q := sim.Call{Via: "n1", Keyspace: notes, Key: "k", Value: "a"}
+			s.Put(q)
+			s.Expect(notes, "k", "b")
+			s.Stop("n2", "n3")
+			s.Put(q)
+			s.Errorf("the drill went on after a failed step")
+		}}
+		broken, err := d.Run(t.Context(), Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now})
+		if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.QuorumUnmet {
+			t.Errorf("got error %v, want quorum_unmet", err)
+		}
+		if want := []string{`notes/k via n1 is ["a"], want ["b"]`}; !slices.Equal(broken, want) {
+			t.Errorf("got violations %q, want %q", broken, want)
+		}
+		if !cleanedUp {
+			t.Error("the deferred call did not run")
+		}
+	})
+}
+
+// The clients of a scenario must stop when a step fails, even while they are paused.
+func TestFailedStepStopsClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := scenario{clients: 2, faults: func(b *busyKey) {
+			whilePaused(b.workload, func() { b.Until(time.Second, "nothing", func() bool { return false }) })
+		}}.drill()
+		_, err := d.Run(t.Context(), Options{
+			Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, ModuleCache: moduleCache(), Changes: 20,
+		})
+		if want := "drill: timed out after 1s waiting until nothing"; fmt.Sprint(err) != want {
+			t.Errorf("got error %v, want %q", err, want)
+		}
+	})
+}
+
+func moduleCache() string { return filepath.Join(os.TempDir(), "dynamo-test-modules") }
 
 func runAll(t *testing.T, drills []Drill, seeds uint64) {
 	if testing.Short() {
@@ -47,7 +94,7 @@ func runAll(t *testing.T, drills []Drill, seeds uint64) {
 				synctest.Test(t, func(t *testing.T) {
 					broken, err := d.Run(t.Context(), Options{
 						Seed: seed, Logger: logger, Now: time.Now, Builtins: plugins.Module,
-						ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"),
+						ModuleCache: moduleCache(),
 						Changes:     *changes, Clients: *clients, Summary: func(line string) { t.Log(line) },
 					})
 					if err != nil {

@@ -72,16 +72,18 @@ func deferredWriteInListings(c *counter) {
 	c.increment(0, 1, 1)
 	list := "/v1/kv/" + oracle.Keyspace
 	request := func(q oracle.Request, status int, answer any) {
-		r := q.Send(c.ctx, c.c, c.nodes[0])
+		r := q.Send(c.Ctx, c.Cluster, c.nodes[0])
 		if r.Status != status {
-			c.violatef("%s %s: got %v, want %d", q.Method, q.Path, r, status)
+			c.Errorf("%s %s: got %v, want %d", q.Method, q.Path, r, status)
 		} else if answer != nil {
-			c.check(json.Unmarshal(r.Body, answer))
+			if err := json.Unmarshal(r.Body, answer); err != nil {
+				c.Errorf("%s %s: %v", q.Method, q.Path, err)
+			}
 		}
 	}
 	expect := func(what string, r oracle.Response) {
 		if r.Deferred != 1 || string(r.Body) != `{"count":2}` {
-			c.violatef("%s has %s with %d deferred, want a count of 2 with 1 deferred", what, r.Body, r.Deferred)
+			c.Errorf("%s has %s with %d deferred, want a count of 2 with 1 deferred", what, r.Body, r.Deferred)
 		}
 	}
 	var line oracle.Response
@@ -95,11 +97,11 @@ func deferredWriteInListings(c *counter) {
 	var explanation struct{ Result struct{ Deferred []string } }
 	request(oracle.Request{Method: http.MethodGet, Path: "/v1/explain" + c.path[len("/v1/kv"):]}, http.StatusOK, &explanation)
 	if got := explanation.Result.Deferred; len(got) != 1 {
-		c.violatef("explain shows the deferred siblings %q, want one", got)
+		c.Errorf("explain shows the deferred siblings %q, want one", got)
 	}
 	c.query += "&return=value"
 	if r := c.send(0, incrementRequest("b/1"), http.StatusOK); r.Deferred != 1 || string(r.Body) != `{"count":3}` {
-		c.violatef("return=value has %s with %d deferred, want a count of 3 with 1 deferred", r.Body, r.Deferred)
+		c.Errorf("return=value has %s with %d deferred, want a count of 3 with 1 deferred", r.Body, r.Deferred)
 	}
 	c.heal()
 	c.expectHealed(5)
@@ -110,18 +112,19 @@ func deferredWriteInListings(c *counter) {
 func deferredWriteIsWatched(c *counter) {
 	c.put(0, c.get(0, 0), 1)
 	m := &mirror.Mirror{Keyspace: oracle.Keyspace}
-	w := &watcher{stage: c.stage, ctx: c.ctx, mirror: m, disconnect: func() {}}
+	w := &watcher{stage: c.stage, mirror: m, disconnect: func() {}}
 	w.connect(c.nodes[1])
 	defer w.disconnect()
 	c.split()
 	c.send(0, incrementRequest("a/1"), http.StatusNoContent)
 	c.put(1, c.get(0, 2), 3)
-	c.check(c.wait(c.ctx, detectionDelay))
+	c.Wait(detectionDelay)
 	c.heal()
-	c.check(c.wait(c.ctx, 2*detectionDelay))
-	differences, err := m.Compare(c.ctx, c.c.Node(c.nodes[1]))
-	if c.check(err); len(differences) > 0 {
-		c.violatef("the mirror differs: %s", differences[0])
+	c.Wait(2 * detectionDelay)
+	differences, err := m.Compare(c.Ctx, c.Node(c.nodes[1]))
+	c.Must(err)
+	if len(differences) > 0 {
+		c.Errorf("the mirror differs: %s", differences[0])
 	}
 	c.expectHealed(3)
 }
@@ -141,16 +144,16 @@ func crashDuringReplay(c *counter) {
 	for _, other := range c.nodes[1:] {
 		c.slow(c.nodes[0], other, 200*time.Millisecond, 200*time.Millisecond, 0)
 	}
-	c.c.Heal()
+	c.Heal()
 	c.query = "?r=2"
-	c.check(c.until(c.ctx, convergeTimeout, "a replay stores a step", func() bool {
-		r := oracle.Request{Method: http.MethodGet, Path: c.path + c.query}.Send(c.ctx, c.c, c.nodes[0])
+	c.Until(sim.ConvergeTimeout, "a replay stores a step", func() bool {
+		r := oracle.Request{Method: http.MethodGet, Path: c.path + c.query}.Send(c.Ctx, c.Cluster, c.nodes[0])
 		if r.Status == http.StatusMultipleChoices {
-			c.violatef("GET during the replay: %v", r)
+			c.Errorf("GET during the replay: %v", r)
 		}
-		return c.c.Node(c.nodes[0]).Requests().MergeStats().ReplaySteps > 0
-	}))
-	c.check(c.powerCut(c.ctx, c.nodes[0]))
+		return c.Node(c.nodes[0]).Requests().MergeStats().ReplaySteps > 0
+	})
+	c.PowerCut(c.nodes[0])
 	c.heal()
 	c.expectHealed(1 + shared + 5)
 }
@@ -166,8 +169,8 @@ func unmergedKeyIsCounted(c *counter) {
 	c.awaitTrimming()
 	c.heal()
 	expect := func(want bool) {
-		if unmerged, _ := c.c.Node(c.nodes[0]).Requests().Checkpoint(c.ctx, oracle.Keyspace, []byte(path.Base(c.path))); unmerged != want {
-			c.violatef("the background pass counts the key as unmerged: %v, want %v", unmerged, want)
+		if unmerged, _ := c.Node(c.nodes[0]).Requests().Checkpoint(c.Ctx, oracle.Keyspace, []byte(path.Base(c.path))); unmerged != want {
+			c.Errorf("the background pass counts the key as unmerged: %v, want %v", unmerged, want)
 		}
 	}
 	expect(true)

@@ -2,8 +2,6 @@ package drill
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -20,12 +18,8 @@ import (
 //
 // No write is forwarded, so the node that gets a request runs its round. Messages of rounds are lost
 // unless a route lets them through, and so are those of the job that completes abandoned rounds.
-//
-// The first failing step sets err, and the later ones do nothing.
 type script struct {
 	*stage
-	ctx      context.Context
-	err      error
 	workload *linear.Workload
 	key      *linear.Key
 	nodes    []string
@@ -66,7 +60,7 @@ type hold struct{ arrived, released chan struct{} }
 
 // scripted returns a drill with five nodes. The seed selects the keyspace.
 func scripted(name, promise string, play func(*script)) Drill {
-	return Drill{name, promise, 5, func(s *stage, ctx context.Context) error { return s.playScript(ctx, play) }, func(o *sim.Options) {
+	return Drill{name, promise, 5, func(s *stage) { s.playScript(play) }, func(o *sim.Options) {
 		o.Interceptable, o.Config.Keyspaces, o.Config.Limits.ResolverTimeout = true, nil, time.Minute
 	}}
 }
@@ -74,41 +68,35 @@ func scripted(name, promise string, play func(*script)) Drill {
 // firstFallback is the fourth node of a script's key. As the first member, it leads membership changes.
 const firstFallback = "n1"
 
-func (s *stage) playScript(ctx context.Context, play func(*script)) error {
+func (s *stage) playScript(play func(*script)) {
 	o := s.linearOptions()
 	keyspace := linear.Keyspaces()[s.opts.Seed%3]
 	o.Keyspaces, o.NoLateRequests, o.Query = []string{keyspace}, true, "?timeout=5s"
-	o.Hosts, o.Stable = func() []string { return s.ids }, func() bool { return false }
-	x := &script{stage: s, ctx: ctx, workload: linear.New(o)}
-	if err := x.workload.Setup(ctx); err != nil {
-		return err
-	}
+	o.Hosts, o.Stable = func() []string { return s.IDs }, func() bool { return false }
+	x := &script{stage: s, workload: linear.New(o)}
+	s.Must(x.workload.Setup(s.Ctx))
 	for i := 0; x.key == nil; i++ {
 		if i == 1000 {
-			return fmt.Errorf("drill: %s is the first fallback of no key", firstFallback)
+			s.Fatalf("%s is the first fallback of no key", firstFallback)
 		}
-		name, at, err := s.pickKey(keyspace, i)
-		if err != nil {
-			return err
-		}
+		name, at := s.pickKey(keyspace, i)
 		if at[3] == firstFallback {
 			x.key, x.nodes = x.workload.NewKey(keyspace, name), at
 		}
 	}
-	x.sleep(100 * time.Millisecond) // The rounds of Setup end.
+	x.Wait(100 * time.Millisecond) // The rounds of Setup end.
 	x.mu.routes, x.mu.holds, x.mu.accepts = map[string]route{}, map[hop]*hold{}, map[string][]byte{}
-	s.c.Intercept(x.intercept)
+	x.run(play)
+	s.Converge()
+	x.workload.Finish(s.Ctx)
+}
+
+// run plays the script with its messages intercepted, and waits for the requests that it has started.
+func (x *script) run(play func(*script)) {
+	x.Intercept(x.intercept)
+	defer x.Intercept(nil)
+	defer x.requests.Wait()
 	play(x)
-	x.requests.Wait()
-	s.c.Intercept(nil)
-	if x.err != nil {
-		return x.err
-	}
-	if err := s.converge(ctx); err != nil {
-		return err
-	}
-	x.workload.Finish(ctx)
-	return nil
 }
 
 func (x *script) id(letter rune) string { return x.nodes[letter-'a'] }
@@ -160,15 +148,6 @@ func (x *script) intercept(ctx context.Context, r sim.Request) (wire.Message, er
 	return reply, err
 }
 
-// step runs f unless an earlier step has failed.
-func (x *script) step(f func() error) {
-	if x.err == nil {
-		x.err = f()
-	}
-}
-
-func (x *script) sleep(d time.Duration) { x.step(func() error { return x.wait(x.ctx, d) }) }
-
 // deliveryTime is enough for the messages in transit to arrive, and for a round to end.
 const deliveryTime = 50 * time.Millisecond
 
@@ -196,20 +175,18 @@ func (x *script) hold(from rune, kind wire.Kind, to rune) *hold {
 
 // await waits until the held message has been sent, and the other messages have arrived.
 func (x *script) await(h *hold) {
-	x.step(func() error {
-		select {
-		case <-h.arrived:
-			return x.wait(x.ctx, deliveryTime)
-		case <-time.After(x.limits.MaxTimeout):
-			return errors.New("drill: the held message was not sent")
-		}
-	})
+	select {
+	case <-h.arrived:
+		x.Wait(deliveryTime)
+	case <-time.After(x.limits.MaxTimeout):
+		x.Fatalf("the held message was not sent")
+	}
 }
 
 // deliver lets a held message go on, and waits for its consequences.
 func (x *script) deliver(h *hold) {
 	close(h.released)
-	x.sleep(deliveryTime)
+	x.Wait(deliveryTime)
 }
 
 // result is the answer to a write.
@@ -221,18 +198,15 @@ type result struct {
 // start sends a write to a node, whose messages follow r until it has answered. It returns a function
 // that waits for the answer.
 func (x *script) start(w *linear.Write, via rune, r route) (wait func() result) {
-	if x.err != nil {
-		return func() result { return result{} }
-	}
 	x.setRoute(via, r)
 	answer := make(chan result, 1)
 	x.requests.Go(func() {
-		outcome, version := w.Send(x.ctx, x.id(via))
+		outcome, version := w.Send(x.Ctx, x.id(via))
 		answer <- result{outcome, version}
 	})
 	return func() result {
 		a := <-answer
-		x.sleep(deliveryTime)
+		x.Wait(deliveryTime)
 		x.setRoute(via, route{})
 		return a
 	}
@@ -245,12 +219,9 @@ func (x *script) try(w *linear.Write, via rune, r route) result { return x.start
 // must is like try, for a write on whose outcome the rest of the script depends.
 func (x *script) must(want linear.Outcome, w *linear.Write, via rune, r route) linear.Version {
 	got := x.try(w, via, r)
-	x.step(func() error {
-		if got.outcome != want {
-			return fmt.Errorf("drill: %v via %c is %v, want %v", w, via, got.outcome, want)
-		}
-		return nil
-	})
+	if got.outcome != want {
+		x.Fatalf("%v via %c is %v, want %v", w, via, got.outcome, want)
+	}
 	return got.version
 }
 
@@ -264,10 +235,8 @@ func (x *script) complete(via rune, nodes string) {
 }
 
 // read adds what a node shows to the history.
-func (x *script) read(via rune) (v linear.Version) {
-	if x.err == nil {
-		v, _ = x.key.Read(x.ctx, x.id(via))
-	}
+func (x *script) read(via rune) linear.Version {
+	v, _ := x.key.Read(x.Ctx, x.id(via))
 	return v
 }
 
@@ -277,12 +246,8 @@ func (x *script) lastAccept(from rune) (deliver func(to rune)) {
 	defer x.mu.Unlock()
 	payload := x.mu.accepts[x.id(from)]
 	return func(to rune) {
-		x.step(func() error {
-			m, err := wire.Decode(wire.KindAccept, payload)
-			if err == nil {
-				_, _ = x.c.Node(x.id(to)).Handle(x.ctx, x.id(from), m) // It may refuse.
-			}
-			return err
-		})
+		m, err := wire.Decode(wire.KindAccept, payload)
+		x.Must(err)
+		_, _ = x.Node(x.id(to)).Handle(x.Ctx, x.id(from), m) // It may refuse.
 	}
 }

@@ -48,9 +48,9 @@ func watchDrills() []Drill {
 func repairedKeyIsReported(w *watcher) {
 	w.takeCursor(w.at[0])
 	w.put(w.at[0], "v", coordinator.QuorumAll)
-	w.check(w.powerCut(w.ctx, w.at[0]))
-	w.c.Wipe(w.at[0])
-	w.pause(detectionDelay)
+	w.PowerCut(w.at[0])
+	w.Wipe(w.at[0])
+	w.Wait(detectionDelay)
 	w.connect(w.at[2])
 	w.expectShown("v")
 	w.disconnect()
@@ -64,30 +64,26 @@ func repairedKeyIsReported(w *watcher) {
 func expiryEmitsDelete(w *watcher) {
 	w.connect(w.at[1])
 	ttl, began := 2100*time.Millisecond, w.opts.Now()
-	w.check(w.writeRequest(w.ctx, w.at[0], coordinator.WriteRequest{Keyspace: notes, Key: []byte(w.key), Value: causal.Value{Bytes: []byte("v")}, TTL: &ttl}))
-	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, fmt.Sprintf("http://%s/v1/kv/%s/%s?wait=1m", w.at[2], notes, w.key), nil)
-	if w.check(err); err != nil {
-		return
-	}
+	w.Write(w.at[0], coordinator.WriteRequest{Keyspace: notes, Key: []byte(w.key), Value: causal.Value{Bytes: []byte("v")}, TTL: &ttl})
+	req, err := http.NewRequestWithContext(w.Ctx, http.MethodGet, fmt.Sprintf("http://%s/v1/kv/%s/%s?wait=1m", w.at[2], notes, w.key), nil)
+	w.Must(err)
 	req.Header.Set("If-None-Match", "*")
-	resp, err := w.c.RoundTrip(req)
-	if w.check(err); err != nil {
-		return
-	}
+	resp, err := w.RoundTrip(req)
+	w.Must(err)
 	if waited := w.opts.Now().Sub(began); resp.StatusCode != http.StatusNotFound || (waited-ttl).Abs() > 50*time.Millisecond {
-		w.violatef("a long poll on a value with a TTL of %v got %d after %v", ttl, resp.StatusCode, waited)
+		w.Errorf("a long poll on a value with a TTL of %v got %d after %v", ttl, resp.StatusCode, waited)
 	}
 	w.expectShown("v")
-	w.pause(detectionDelay)
+	w.Wait(detectionDelay)
 }
 
 // lateHintIsReported starts a watch after a write that only fallbacks hold.
 func lateHintIsReported(w *watcher) {
-	w.c.Cut(w.at[:3], w.at[3:])
-	w.pause(detectionDelay)
+	w.Cut(w.at[:3], w.at[3:])
+	w.Wait(detectionDelay)
 	w.put(w.at[3], "v", 0)
 	w.connect(w.at[0])
-	w.pause(detectionDelay)
+	w.Wait(detectionDelay)
 	w.expectShown()
 }
 
@@ -102,15 +98,15 @@ func resumeAcrossRestarts(w *watcher) {
 		}
 		if count > 20 {
 			w.disconnect()
-			w.check(w.powerCut(w.ctx, w.at[0]))
+			w.PowerCut(w.at[0])
 			w.heal()
 		}
-		w.check(w.writeBatch(w.ctx, w.at[0], reqs))
-		w.pause(time.Second)
+		w.WriteBatch(w.at[0], reqs)
+		w.Wait(time.Second)
 	}
 	w.connect(w.at[0])
 	if got := w.mirror.Stats().Changes; got != 820 {
-		w.violatef("820 writes caused %d events", got)
+		w.Errorf("820 writes caused %d events", got)
 	}
 }
 
@@ -118,9 +114,9 @@ func resumeAcrossRestarts(w *watcher) {
 // numbered below the watcher's position on the old disk. The watcher must still receive them.
 func newDiskIsReadFromBeginning(w *watcher) {
 	w.takeCursor(w.at[1])
-	w.check(w.powerCut(w.ctx, w.at[0]))
-	w.c.Wipe(w.at[0])
-	w.c.SetClock(w.at[0], -time.Minute, 0)
+	w.PowerCut(w.at[0])
+	w.Wipe(w.at[0])
+	w.SetClock(w.at[0], -time.Minute, 0)
 	w.heal()
 	w.put(w.at[0], "v", 0)
 	w.connect(w.at[1])
@@ -144,10 +140,9 @@ func reportersCopyIsShown(w *watcher) {
 	w.connect(w.at[4])
 	w.slow(w.at[2], w.at[4], 20*time.Millisecond, 20*time.Millisecond, 0)
 	w.isolate(w.at[2], w.at[4])
-	w.pause(detectionDelay)
-	_, err := w.write(w.ctx, call{via: w.at[2], keyspace: notes, key: w.key, value: "v", Options: coordinator.Options{W: 1, PrimariesOnly: true}})
-	w.check(err)
-	w.pause(200 * time.Millisecond)
+	w.Wait(detectionDelay)
+	w.Put(sim.Call{Via: w.at[2], Keyspace: notes, Key: w.key, Value: "v", Options: coordinator.Options{W: 1, PrimariesOnly: true}})
+	w.Wait(200 * time.Millisecond)
 	w.expectShown("v")
 }
 
@@ -159,9 +154,9 @@ func heartbeatNeverOvertakesEvents(w *watcher) {
 	w.put(w.at[0], "v", coordinator.QuorumAll)
 	for _, primary := range w.at[:3] {
 		w.isolate(w.at[4], w.at[3], primary)
-		w.pause(detectionDelay)
+		w.Wait(detectionDelay)
 	}
-	w.pause(16 * time.Second)
+	w.Wait(16 * time.Second)
 	w.expectShown()
 	w.connect(w.at[0])
 }
@@ -171,21 +166,21 @@ func writeDuringSnapshot(w *watcher) {
 	deleted := make(chan error, 1)
 	w.mirror.OnChange = func(e *feed.Event) {
 		if w.mirror.Stats().Changes == 1 {
-			_, err := w.write(w.ctx, call{via: w.at[0], keyspace: notes, key: w.key, token: e.State.NewToken(), Options: coordinator.Options{W: coordinator.QuorumAll}})
+			_, err := w.TryPut(sim.Call{Via: w.at[0], Keyspace: notes, Key: w.key, Token: e.State.NewToken(), Options: coordinator.Options{W: coordinator.QuorumAll}})
 			deleted <- err
 		}
 	}
 	w.connect(w.at[1])
 	if len(deleted) == 0 || <-deleted != nil {
-		w.violatef("the key was not deleted during the snapshot")
+		w.Errorf("the key was not deleted during the snapshot")
 	}
 }
 
 // startWithNodeDown takes a snapshot with one key while one of its primaries is down.
 func startWithNodeDown(w *watcher) {
 	w.put(w.at[0], "v", coordinator.QuorumAll)
-	w.check(w.stop(w.ctx, w.at[2]))
-	w.pause(detectionDelay)
+	w.Stop(w.at[2])
+	w.Wait(detectionDelay)
 	w.takeCursor(w.at[0])
 	w.heal()
 }
@@ -216,21 +211,20 @@ func watchFollowsOwners(w *watcher) {
 
 func (w *watcher) decommission(via string, ids ...string) {
 	for _, id := range ids {
-		_, err := w.c.Node(via).Membership().Leave(w.ctx, id, false)
-		w.check(err)
+		w.MustDo(w.Node(via).Membership().Leave(w.Ctx, id, false))
 	}
-	w.check(w.until(w.ctx, convergeTimeout, "the members leave", func() bool { return w.areRemoved(via, ids...) }))
+	w.Until(sim.ConvergeTimeout, "the members leave", func() bool { return w.areRemoved(via, ids...) })
 	w.exclude(ids...)
-	w.pause(detectionDelay)
+	w.Wait(detectionDelay)
 }
 
 func recreatedKeyspaceResets(w *watcher) {
 	w.put(w.at[0], "v", 0)
 	w.takeCursor(w.at[0])
-	n := w.c.Node(w.at[1])
-	w.check(n.DropKeyspace(w.ctx, notes))
-	_, _, err := n.Keyspaces().PutKeyspace(w.ctx, notes, schema.KeyspaceChange{})
-	w.check(err)
+	n := w.Node(w.at[1])
+	w.Must(n.DropKeyspace(w.Ctx, notes))
+	_, _, err := n.Keyspaces().PutKeyspace(w.Ctx, notes, schema.KeyspaceChange{})
+	w.Must(err)
 	w.connect(w.at[1])
 	w.expectReset()
 }
@@ -238,19 +232,17 @@ func recreatedKeyspaceResets(w *watcher) {
 func reapedDeleteResets(w *watcher) {
 	w.put(w.at[0], "v", 0)
 	w.connect(w.at[0])
-	w.pause(2 * contextLifetime)
+	w.Wait(2 * contextLifetime)
 	for range 2 * contextLifetime / time.Second {
 		w.connect(w.at[0]) // for less than a heartbeat interval
 	}
 	if w.mirror.Stats().Resets > 0 {
-		w.violatef("an idle watcher was reset")
+		w.Errorf("an idle watcher was reset")
 	}
 	w.disconnect()
-	var err error
-	_, w.token, err = w.read(w.ctx, call{via: w.at[0], keyspace: notes, key: w.key})
-	w.check(err)
+	w.token = w.Get(sim.Call{Via: w.at[0], Keyspace: notes, Key: w.key}).Token
 	w.put(w.at[0], "", 0)
-	w.check(w.until(w.ctx, convergeTimeout, "the tombstone is collected", func() bool { return w.c.Node(w.at[0]).Keys() == 0 }))
+	w.Until(sim.ConvergeTimeout, "the tombstone is collected", func() bool { return w.Node(w.at[0]).Keys() == 0 })
 	w.connect(w.at[1])
 	w.expectReset()
 }
@@ -259,13 +251,13 @@ func reapedDeleteResets(w *watcher) {
 // must not renew the cursor of an open one.
 func watchWithoutPrimaries(w *watcher) {
 	w.connect(w.at[4])
-	w.c.Cut(w.at[:3], w.at[3:])
-	w.pause(detectionDelay)
-	if _, err := w.c.Node(w.at[4]).Feed().Open(w.ctx, feed.Request{Keyspace: notes}); err == nil {
-		w.violatef("a watch started while N members were unreachable")
+	w.Cut(w.at[:3], w.at[3:])
+	w.Wait(detectionDelay)
+	if _, err := w.Node(w.at[4]).Feed().Open(w.Ctx, feed.Request{Keyspace: notes}); err == nil {
+		w.Errorf("a watch started while N members were unreachable")
 	}
 	w.put(w.at[0], "v", 0)
-	w.pause(2 * contextLifetime)
+	w.Wait(2 * contextLifetime)
 	w.expectReset()
 }
 
@@ -274,18 +266,19 @@ func watchWithoutPrimaries(w *watcher) {
 func writeDuringSubscribeWakesPoll(w *watcher) {
 	w.slow(w.at[0], w.at[1], 100*time.Millisecond, 100*time.Millisecond, 0)
 	began, written := w.opts.Now(), false
-	w.check(w.c.Node(w.at[1]).Feed().Await(w.ctx, notes, []byte(w.key), func() (bool, time.Duration) {
+	var writeErr error
+	w.Must(w.Node(w.at[1]).Feed().Await(w.Ctx, notes, []byte(w.key), func() (bool, time.Duration) {
 		if !written {
-			_, err := w.write(w.ctx, call{via: w.at[0], keyspace: notes, key: w.key, value: "v"})
-			w.check(err)
+			_, writeErr = w.TryPut(sim.Call{Via: w.at[0], Keyspace: notes, Key: w.key, Value: "v"})
 			written = true
 		}
 		// Keep waiting until the slow replica can have replied. Calls before that are triggered by
 		// the replies of other members.
 		return w.opts.Now().Sub(began) >= 200*time.Millisecond, detectionDelay
 	}))
+	w.Must(writeErr)
 	if w.opts.Now().Sub(began) >= detectionDelay {
-		w.violatef("the long poll was not woken")
+		w.Errorf("the long poll was not woken")
 	}
 	w.connect(w.at[1])
 }

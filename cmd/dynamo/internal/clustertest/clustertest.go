@@ -2,7 +2,6 @@
 package clustertest
 
 import (
-	"context"
 	"log/slog"
 	"net/http"
 	"os"
@@ -22,6 +21,7 @@ import (
 type Cluster struct {
 	*sim.Cluster
 	t *testing.T
+	h *sim.Harness
 }
 
 // Start starts a cluster. Clusters in one test need different seeds, which determine their disk ids.
@@ -36,19 +36,17 @@ func StartWith(t *testing.T, o sim.Options) *Cluster {
 	o.Config.Limits.ResolverTimeout = time.Minute
 	o.Logger, o.Now = slog.New(slog.DiscardHandler), time.Now
 	o.ModuleCache, o.LawRounds, o.Builtins = filepath.Join(os.TempDir(), "dynamo-test-modules"), 1, plugins.Module
-	c := &Cluster{t: t, Cluster: sim.New(o)}
-	t.Cleanup(func() { c.Must(c.Close(context.Background())) })
-	c.Must(c.StartAll(t.Context()))
-	time.Sleep(5 * time.Second) // new nodes count as recovering until they have met
-	return c
+	h := sim.NewHarness(t.Context(), t, sim.New(o))
+	t.Cleanup(h.Close)
+	h.StartAll()
+	h.Wait(5 * time.Second) // new nodes count as recovering until they have met
+	return &Cluster{h.Cluster, t, h}
 }
 
 // Must fails the test if err is not nil.
 func (c *Cluster) Must(err error) {
 	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	c.h.Must(err)
 }
 
 // Client returns a client of one node.
