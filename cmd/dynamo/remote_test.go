@@ -23,7 +23,9 @@ func newFakeNode(t *testing.T, handlers map[string]http.HandlerFunc) *fakeNode {
 		if err != nil {
 			t.Error(err)
 		}
-		n.request, n.body = r.Method+" "+r.RequestURI, string(b)
+		if !strings.Contains(n.request, "/rollback") { // it reads the keyspace afterwards, to suggest a redo
+			n.request, n.body = r.Method+" "+r.RequestURI, string(b)
+		}
 		if h, ok := handlers[r.Method+" "+r.URL.Path]; ok {
 			h(w, r)
 			return

@@ -45,7 +45,7 @@ func undoDrills() []Drill {
 func inKeyspace(policy string, play func(*counter)) func(*counter) {
 	return func(c *counter) {
 		c.request(0, http.MethodPut, "/v1/keyspaces/other", fmt.Sprintf(`{"conflict":%q,"ancestors":true}`, policy), http.StatusCreated)
-		c.check(c.wait(c.ctx, detectionDelay))
+		c.Wait(detectionDelay)
 		c.path = "/v1/kv/other/k"
 		play(c)
 	}
@@ -56,9 +56,9 @@ func (c *counter) request(via int, method, target, body string, status int) orac
 	if body != "" {
 		q.Body = []byte(body)
 	}
-	r := q.Send(c.ctx, c.c, c.nodes[via])
+	r := q.Send(c.Ctx, c.Cluster, c.nodes[via])
 	if r.Status != status {
-		c.violatef("%s %s via %s: got %v, want %d", method, target, c.nodes[via], r, status)
+		c.Errorf("%s %s via %s: got %v, want %d", method, target, c.nodes[via], r, status)
 	}
 	return r
 }
@@ -67,26 +67,26 @@ func (c *counter) historyPath() string { return strings.Replace(c.path, "/kv/", 
 
 // mark returns a time that lies between the earlier writes and the later ones.
 func (c *counter) mark() string {
-	c.check(c.wait(c.ctx, 5*time.Millisecond))
+	c.Wait(5 * time.Millisecond)
 	t := c.opts.Now().UTC().Format(time.RFC3339Nano)
-	c.check(c.wait(c.ctx, 5*time.Millisecond))
+	c.Wait(5 * time.Millisecond)
 	return t
 }
 
 // breakRules activates a resolver that keeps only the largest of concurrent counts.
 func (c *counter) breakRules() {
 	c.request(0, http.MethodPut, "/v1/keyspaces/"+oracle.Keyspace+"/resolver?check=warn", `{"count":"max","items":"set"}`, http.StatusOK)
-	c.check(c.wait(c.ctx, 2*detectionDelay))
+	c.Wait(2 * detectionDelay)
 }
 
 func (c *counter) rollBack(via int) {
 	c.request(via, http.MethodPost, "/v1/keyspaces/"+oracle.Keyspace+"/resolver/rollback", `{"version":1}`, http.StatusOK)
-	c.check(c.wait(c.ctx, 2*detectionDelay))
+	c.Wait(2 * detectionDelay)
 }
 
 // loseSales has two clients add 1 concurrently, several times. The wrong rules count one of them.
 func (c *counter) loseSales(from, times int) {
-	for i := 0; i < times && len(c.violations) == 0; i++ {
+	for i := 0; i < times && !c.report.violated(); i++ {
 		first, second := c.get(0, from+i), c.get(1, from+i)
 		c.put(0, first, from+i+1)
 		c.put(1, second, from+i+1)
@@ -98,14 +98,14 @@ func (c *counter) correct(via int, query, outcome string) {
 	var got schema.Correction
 	r := c.request(via, http.MethodPost, c.historyPath()+"?"+query, "", http.StatusOK)
 	if err := json.Unmarshal(r.Body, &got); r.Status == http.StatusOK && (err != nil || got.Outcome != outcome || got.UnknownBases > 0) {
-		c.violatef("%s via %s: got %s, want %s", query, c.nodes[via], r.Body, outcome)
+		c.Errorf("%s via %s: got %s, want %s", query, c.nodes[via], r.Body, outcome)
 	}
 }
 
 // redo checks that the key is listed as changed, and that one redo gives it the right count.
 func (c *counter) redo(via, want int) {
 	var status schema.ResolverStatus
-	c.check(json.Unmarshal(c.request(via, http.MethodGet, "/v1/keyspaces/"+oracle.Keyspace+"/resolver", "", http.StatusOK).Body, &status))
+	c.Must(json.Unmarshal(c.request(via, http.MethodGet, "/v1/keyspaces/"+oracle.Keyspace+"/resolver", "", http.StatusOK).Body, &status))
 	for _, v := range status.History {
 		if v.Version == 2 {
 			c.expectChanged(via, v.Time.Add(-schema.RedoMargin).UTC().Format(time.RFC3339Nano))
@@ -120,9 +120,9 @@ func (c *counter) redo(via, want int) {
 func (c *counter) expectChanged(via int, since string) {
 	var page schema.ChangedKeys
 	target := path.Dir(c.historyPath()) + "?prefix=" + path.Base(c.path) + "&since=" + since
-	c.check(json.Unmarshal(c.request(via, http.MethodGet, target, "", http.StatusOK).Body, &page))
+	c.Must(json.Unmarshal(c.request(via, http.MethodGet, target, "", http.StatusOK).Body, &page))
 	if len(page.Keys) != 1 || page.Next != nil {
-		c.violatef("GET %s lists %d keys, want 1 on a single page", target, len(page.Keys))
+		c.Errorf("GET %s lists %d keys, want 1 on a single page", target, len(page.Keys))
 	}
 }
 
@@ -134,7 +134,7 @@ func (c *counter) expectAt(via int, at string, want int) {
 	}
 	r := c.request(via, http.MethodGet, c.historyPath()+"?at="+at, "", http.StatusOK)
 	if r.Status == http.StatusOK && (string(r.Body) != fmt.Sprintf(`{"count":%d}`, want) || r.Context != "") {
-		c.violatef("the value at %s is %s with the context %q, want a count of %d without one", at, r.Body, r.Context, want)
+		c.Errorf("the value at %s is %s with the context %q, want a count of %d without one", at, r.Body, r.Context, want)
 	}
 }
 
@@ -145,7 +145,7 @@ func (c *counter) expectGone(via int, at string) {
 }
 
 func (c *counter) versions(via int, query string) (h schema.KeyHistory) {
-	c.check(json.Unmarshal(c.request(via, http.MethodGet, c.historyPath()+query, "", http.StatusOK).Body, &h))
+	c.Must(json.Unmarshal(c.request(via, http.MethodGet, c.historyPath()+query, "", http.StatusOK).Body, &h))
 	return h
 }
 
@@ -153,15 +153,15 @@ func (c *counter) versions(via int, query string) (h schema.KeyHistory) {
 // writes go through one whose clock is behind.
 func redoWithWrongClocks(c *counter) {
 	c.put(0, c.get(0, 0), 1)
-	c.c.SetClock(c.nodes[0], 10*time.Minute, 0)
-	c.check(c.wait(c.ctx, 3*sweepDelay))
+	c.SetClock(c.nodes[0], 10*time.Minute, 0)
+	c.Wait(3 * sweepDelay)
 	c.breakRules()
 	c.loseSales(1, 10)
 	damaged := c.mark()
-	c.c.SetClock(c.nodes[0], 0, 0)
-	c.check(c.wait(c.ctx, 3*sweepDelay))
-	c.c.SetClock(c.nodes[1], -10*time.Minute, 0)
-	c.check(c.wait(c.ctx, 3*sweepDelay))
+	c.SetClock(c.nodes[0], 0, 0)
+	c.Wait(3 * sweepDelay)
+	c.SetClock(c.nodes[1], -10*time.Minute, 0)
+	c.Wait(3 * sweepDelay)
 	c.increment(1, 11, 2)
 	c.rollBack(1)
 	c.redo(1, 23)
@@ -187,9 +187,9 @@ func redoOfDeferredWrites(c *counter) {
 		c.put(0, c.get(1, forked+1), forked+2)
 	}
 	c.request(0, http.MethodGet, c.historyPath()+"?r=1&at="+before, "", http.StatusServiceUnavailable)
-	c.check(c.wait(c.ctx, 2*detectionDelay))
+	c.Wait(2 * detectionDelay)
 	c.heal()
-	c.check(c.wait(c.ctx, detectionDelay))
+	c.Wait(detectionDelay)
 	c.get(0, forked+2)
 	c.rollBack(0)
 	c.redo(0, 9+1+writesToEvictPast+2+writes)
@@ -236,13 +236,13 @@ func redoOutlivesRequest(c *counter) {
 	var r oracle.Response
 	attempts := 0
 	for ; r.Status != http.StatusOK && attempts < 10; attempts++ {
-		r = q.Send(c.ctx, c.c, c.nodes[0])
-		c.check(c.wait(c.ctx, time.Second))
+		r = q.Send(c.Ctx, c.Cluster, c.nodes[0])
+		c.Wait(time.Second)
 	}
 	if attempts == 1 || !strings.Contains(string(r.Body), `"changed"`) {
-		c.violatef("attempt %d got %v %s, want 503 at first and then the result", attempts, r, r.Body)
+		c.Errorf("attempt %d got %v %s, want 503 at first and then the result", attempts, r, r.Body)
 	}
-	c.c.ClearSlow()
+	c.ClearSlow()
 	c.get(1, 11)
 }
 
@@ -251,14 +251,14 @@ func redoOutlivesRequest(c *counter) {
 func redoAfterCollapse(c *counter) {
 	c.put(0, c.get(0, 0), 5)
 	c.loseSales(5, 1)
-	c.check(c.wait(c.ctx, c.limits.SettleAfter-2*detectionDelay))
+	c.Wait(c.limits.SettleAfter - 2*detectionDelay)
 	c.breakRules()
-	c.check(c.wait(c.ctx, 40*time.Second))
+	c.Wait(40 * time.Second)
 	c.rollBack(0)
 	c.get(0, 6)
 	c.expectChanged(0, "-1s")
 	if r := c.request(0, http.MethodPost, c.historyPath()+"?redo_since=2", "", http.StatusGone); !strings.Contains(r.Detail, "replaced by their merge") {
-		c.violatef("the redo has failed for another reason: %v", r)
+		c.Errorf("the redo has failed for another reason: %v", r)
 	}
 }
 
@@ -267,7 +267,7 @@ func historyAfterCollection(c *counter) {
 	equalChanges(c)
 	early := c.mark()
 	c.increment(0, 9, 1)
-	c.check(c.wait(c.ctx, 4*settleAfter))
+	c.Wait(4 * settleAfter)
 	c.expectGone(0, early)
 	quiet := c.mark()
 	c.increment(1, 10, writesToEvictPast)
@@ -276,7 +276,7 @@ func historyAfterCollection(c *counter) {
 	alive := c.mark()
 	c.send(0, oracle.Request{Method: http.MethodDelete, Context: c.get(0, 10)}, http.StatusNoContent)
 	c.expectAt(1, alive, 10)
-	c.check(c.wait(c.ctx, 4*settleAfter))
+	c.Wait(4 * settleAfter)
 	c.expectGone(1, alive)
 	c.expectAt(1, "-1s", 0)
 }
@@ -285,12 +285,12 @@ func historyAfterCollection(c *counter) {
 func historyOfLeavingOwners(c *counter) {
 	leave := func(ids ...string) {
 		for _, id := range ids {
-			_, err := c.c.Node(c.nodes[3]).Membership().Leave(c.ctx, id, false)
-			c.check(err)
+			_, err := c.Node(c.nodes[3]).Membership().Leave(c.Ctx, id, false)
+			c.Must(err)
 		}
 		c.exclude(ids...)
-		c.check(c.awaitMembers(c.ctx))
-		c.check(c.wait(c.ctx, detectionDelay))
+		c.awaitMembers()
+		c.Wait(detectionDelay)
 	}
 	c.put(0, c.get(0, 0), 1)
 	first := c.mark()
@@ -304,7 +304,7 @@ func historyOfLeavingOwners(c *counter) {
 	c.expectGone(3, first)
 	c.request(3, http.MethodPost, c.historyPath()+"?redo_since=2", "", http.StatusGone)
 	if c.versions(3, "").Complete {
-		c.violatef("the listing claims to be complete after all logs have left")
+		c.Errorf("the listing claims to be complete after all logs have left")
 	}
 }
 
@@ -316,7 +316,7 @@ func redoWithExpiry(c *counter) {
 	alive := c.mark()
 	c.rollBack(0)
 	c.redo(0, 7)
-	c.check(c.wait(c.ctx, 25*time.Second)) // the redo has not renewed the deadline
+	c.Wait(25 * time.Second) // the redo has not renewed the deadline
 	c.get(0, 0)
 	c.expectGone(0, alive)
 	c.correct(0, "redo_since=2", schema.CorrectionUnchanged)
@@ -343,7 +343,7 @@ func revertAndPurge(c *counter) {
 	c.expectChanged(0, last)
 	if h := c.versions(0, "?limit=2"); !h.Truncated || !h.Complete || len(h.Versions) != 2 || h.Versions[0].Kind != schema.VersionDelete ||
 		!slices.Equal(h.Versions[1].Diff, []schema.ExplainDifference{{Path: "count", Before: "40", After: "41"}}) {
-		c.violatef("the two newest versions are %+v", h)
+		c.Errorf("the two newest versions are %+v", h)
 	}
 	c.expectAt(0, absent, 0)
 	c.expectAt(1, first, 1)
@@ -358,11 +358,11 @@ func revertAndPurge(c *counter) {
 	c.get(1, 0)
 	purged := c.mark()
 	c.expectGone(1, last)
-	c.check(c.wait(c.ctx, sweepDelay))
+	c.Wait(sweepDelay)
 	for via := range c.nodes {
 		h := c.versions(via, "")
 		if h.Complete || slices.ContainsFunc(h.Versions, func(v schema.HistoryVersion) bool { return v.Kind != schema.VersionErased || v.Preview != "" }) {
-			c.violatef("after the purge, %s lists %+v", c.nodes[via], h)
+			c.Errorf("after the purge, %s lists %+v", c.nodes[via], h)
 		}
 	}
 	c.put(2, c.get(2, 0), 7)
@@ -378,7 +378,7 @@ func siblingsAtATime(c *counter) {
 	conflict := c.mark()
 	c.put(2, c.send(2, oracle.Request{Method: http.MethodGet}, http.StatusMultipleChoices).Context, 3)
 	if r := c.request(0, http.MethodGet, c.historyPath()+"?at="+conflict, "", http.StatusMultipleChoices); len(r.Siblings) != 2 {
-		c.violatef("the key had %d siblings, want 2", len(r.Siblings))
+		c.Errorf("the key had %d siblings, want 2", len(r.Siblings))
 	}
 	c.request(0, http.MethodPost, c.historyPath()+"?revert_to="+conflict, "", http.StatusConflict)
 	resolved := c.mark()
@@ -393,7 +393,7 @@ func purgeCoversProposal(c *counter) {
 	c.put(0, c.get(0, 0), 1)
 	q := putRequest("", 2)
 	q.IfMatch = c.read(0, 1).ETag
-	c.c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
 		if kind := r.Message.Kind(); kind == wire.KindApply || kind == wire.KindComplete {
 			return nil, errLost()
 		}
@@ -401,11 +401,11 @@ func purgeCoversProposal(c *counter) {
 	})
 	c.query = "?timeout=200ms"
 	c.send(0, q, http.StatusServiceUnavailable)
-	c.check(c.wait(c.ctx, c.limits.RequestTimeout+time.Second)) // the round gives up
-	c.c.Intercept(nil)
+	c.Wait(c.limits.RequestTimeout + time.Second) // the round gives up
+	c.Intercept(nil)
 	c.query = "?r=all"
 	c.get(1, 1)
 	c.request(1, http.MethodDelete, c.historyPath(), "", http.StatusNoContent)
-	c.check(c.wait(c.ctx, 2*sweepDelay))
+	c.Wait(2 * sweepDelay)
 	c.get(2, 0)
 }
