@@ -46,8 +46,8 @@ func fill(t *rapid.T, v reflect.Value) {
 		v.Set(reflect.New(v.Type().Elem()))
 		fill(t, v.Elem())
 	case v.Kind() == reflect.Struct:
-		for i := range v.NumField() {
-			if field := v.Field(i); field.CanSet() && (field.Kind() != reflect.Pointer || rapid.Bool().Draw(t, "present")) {
+		for _, field := range v.Fields() {
+			if field.CanSet() && (field.Kind() != reflect.Pointer || rapid.Bool().Draw(t, "present")) {
 				fill(t, field)
 			}
 		}
