@@ -79,7 +79,7 @@ func (f *certsFlags) run(out io.Writer, dir string) error {
 	if err != nil {
 		return err
 	}
-	kept, err := f.keptHosts(requests)
+	kept, err := f.keptHosts(out, requests)
 	if err != nil {
 		return err
 	}
@@ -111,8 +111,8 @@ func (f *certsFlags) run(out io.Writer, dir string) error {
 }
 
 // keptHosts returns, by node, the names of its previous certificate that the request lacks, except for
-// those of --remove-host.
-func (f *certsFlags) keptHosts(requests []certs.Request) (map[string][]string, error) {
+// those of --remove-host. A damaged certificate is a reason to renew, so it only causes a warning.
+func (f *certsFlags) keptHosts(out io.Writer, requests []certs.Request) (map[string][]string, error) {
 	contains := func(hosts []string, host string) bool {
 		return slices.ContainsFunc(hosts, func(h string) bool { return certs.CanonicalHost(h) == certs.CanonicalHost(host) })
 	}
@@ -120,7 +120,7 @@ func (f *certsFlags) keptHosts(requests []certs.Request) (map[string][]string, e
 	for _, r := range requests {
 		previous, err := certs.ReadHosts(r.Cert)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("node %s: cannot read the names to keep: %w; delete the file and pass them with --host", r.Node, err)
+			fmt.Fprintf(out, "warning: node %s: cannot read the names to keep: %v; pass additional names with --host\n", r.Node, err)
 		}
 		for _, host := range previous {
 			switch {

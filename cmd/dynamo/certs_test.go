@@ -69,7 +69,10 @@ func TestCertsRenewalKeepsNames(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "n2.pem"), []byte("damaged"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, errs := cli(t, args...); code != 1 || !strings.Contains(errs, "delete the file") {
-		t.Errorf("renewal of a damaged certificate: exit %d: %s", code, errs)
+	if out := issueCerts(t, dir); !strings.Contains(out, "warning: node n2: cannot read the names to keep") {
+		t.Errorf("renewal of a damaged certificate has no warning:\n%s", out)
+	}
+	if _, err := certs.ReadHosts(filepath.Join(dir, "n2.pem")); err != nil {
+		t.Errorf("the damaged certificate was not replaced: %v", err)
 	}
 }
