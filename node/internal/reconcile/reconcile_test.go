@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,16 +18,27 @@ import (
 
 // fakeNode records the calls of a Reconciler. Tests read it after synctest.Wait.
 type fakeNode struct {
+	// mu orders the calls that timers cause after the test's accesses.
+	mu                      sync.Mutex
 	dropped                 []uint64
 	loads, preloads, sweeps int
 }
 
-func (n *fakeNode) DropKeyspaces(ids []uint64) error        { n.dropped = ids; return nil }
-func (n *fakeNode) FollowShadows(map[string][32]byte, bool) {}
-func (n *fakeNode) LoadActive(context.Context, bool)        { n.loads++ }
-func (n *fakeNode) PreloadActive()                          { n.preloads++ }
+func (n *fakeNode) record(f func()) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	f()
+	return nil
+}
 
-func (n *fakeNode) Sweep(context.Context, func([32]byte) error) error { n.sweeps++; return nil }
+func (n *fakeNode) DropKeyspaces(ids []uint64) error        { return n.record(func() { n.dropped = ids }) }
+func (n *fakeNode) FollowShadows(map[string][32]byte, bool) {}
+func (n *fakeNode) LoadActive(context.Context, bool)        { _ = n.record(func() { n.loads++ }) }
+func (n *fakeNode) PreloadActive()                          { _ = n.record(func() { n.preloads++ }) }
+
+func (n *fakeNode) Sweep(context.Context, func([32]byte) error) error {
+	return n.record(func() { n.sweeps++ })
+}
 
 func TestRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -50,7 +62,14 @@ func TestRun(t *testing.T) {
 		group.Start("metadata", func(j *jobs.Job) { r.Run(ctx, j) })
 		defer group.Wait()
 		defer stop()
-		after := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
+		node.mu.Lock()
+		defer node.mu.Unlock()
+		after := func(d time.Duration) {
+			node.mu.Unlock()
+			defer node.mu.Lock()
+			time.Sleep(d)
+			synctest.Wait()
+		}
 
 		if after(dropInterval / 2); attempts != 3 {
 			t.Errorf("ancestors were tried %d times, want until the first success", attempts)
@@ -61,14 +80,14 @@ func TestRun(t *testing.T) {
 		changed <- struct{}{}
 		want := []uint64{cluster.KeyspaceID("default", 1)}
 		if after(0); !slices.Equal(node.dropped, want) || node.loads != 1 {
-			t.Errorf("after a purge: %+v", node)
+			t.Errorf("after a purge: %+v", &node)
 		}
 		node.dropped = nil // as if a late write had stored a key
 		if after(dropInterval); !slices.Equal(node.dropped, want) || node.preloads != 1 || node.sweeps != 0 {
-			t.Errorf("after the next check: %+v", node)
+			t.Errorf("after the next check: %+v", &node)
 		}
 		if after(moduleGCInterval); node.sweeps != 1 || strings.Count(log.String(), "one copy") != 1 {
-			t.Errorf("after an hour: %+v; the warning must be logged once:\n%s", node, &log)
+			t.Errorf("after an hour: %+v; the warning must be logged once:\n%s", &node, &log)
 		}
 	})
 }

@@ -6,6 +6,10 @@ import (
 	"dynamo/node/sim"
 )
 
+// distanceDelay is the time in which the nodes learn that a round-trip time has grown. Until then they
+// take a distant member for a stuck one, and use fallbacks.
+const distanceDelay = 2*time.Minute + 10*time.Second
+
 // addZoneLatency simulates three data centres. The round-trip time is 150 ms between the first two
 // zones, and 300 ms to the third.
 func (s *stage) addZoneLatency() {
@@ -27,6 +31,7 @@ func (s *stage) addZoneLatency() {
 // is visible to the next read in another.
 func farZonesSeeWrites(s *stage) {
 	s.addZoneLatency()
+	s.Wait(distanceDelay)
 	s.checkReadAfterWrite(s.IDs, 24)
 }
 
