@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -107,11 +106,24 @@ func writeProbe(fsys FS, dir string) error {
 	return errors.Join(f.Sync(), f.Close(), fsys.Remove(probe))
 }
 
-// setAside renames the directory of an unusable database to the given name beside it.
+// unusedPath returns path, or if that exists, the first of path-2, path-3 and so on that does not.
+func unusedPath(fsys FS, path string) (string, error) {
+	for n, candidate := 2, path; ; n, candidate = n+1, fmt.Sprintf("%s-%d", path, n) {
+		if _, err := fsys.Stat(candidate); errors.Is(err, fs.ErrNotExist) {
+			return candidate, nil
+		} else if err != nil {
+			return "", err
+		}
+	}
+}
+
+// setAside renames the directory of an unusable database to the given name beside it. It appends a
+// number if the name is taken.
 func (s *Store) setAside(name string, cause error) error {
-	db, to := dbDir(s.fs, s.dir), s.fs.PathJoin(s.dir, name)
-	if _, err := s.fs.Stat(to); !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(cause, fmt.Errorf("store: cannot move the database to %s: %w", to, cmp.Or(err, fs.ErrExist)))
+	db := dbDir(s.fs, s.dir)
+	to, err := unusedPath(s.fs, s.fs.PathJoin(s.dir, name))
+	if err != nil {
+		return errors.Join(cause, fmt.Errorf("store: cannot move the database to %s: %w", name, err))
 	}
 	lock, err := pebble.LockDirectory(db, s.fs)
 	if err != nil {
