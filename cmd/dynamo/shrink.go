@@ -20,7 +20,7 @@ func newShrink() *cobra.Command {
 	c := &cobra.Command{
 		Use: "shrink --keep NODE,...", Short: "Decommission all members except the given ones",
 		Long: `Runs "leave" for every member that --keep does not name, and does nothing if there is none.
-It changes nothing if too few members would remain for a keyspace.
+It changes nothing if a name is unknown, or too few members would remain for a keyspace.
 
   dynamo cluster shrink --keep n1,n2,n3 --wait`,
 		Args: usageArgs(cobra.NoArgs),
@@ -47,6 +47,11 @@ func (ch *membershipFlags) shrink(c *cobra.Command, keep []string) error {
 	}
 	surplus, staying := splitMembers(statuses, keep)
 	if len(surplus) > 0 {
+		for _, id := range keep { // a misspelled name would make the intended member leave
+			if _, known := statuses[strings.TrimSpace(id)]; !known {
+				return fmt.Errorf("--keep names %q, which is not a member", id)
+			}
+		}
 		var ring schema.RingInfo
 		if err := cl.JSON(c.Context(), client.Request{Method: http.MethodGet, Path: client.Path("cluster", "ring")}, &ring); err != nil {
 			return err

@@ -17,7 +17,8 @@ func TestShrinkAndApply(t *testing.T) {
 		}
 	}
 	run(2, "needs --keep", "cluster", "shrink")
-	run(1, "--keep names only 2 members", "cluster", "shrink", "--keep", "n1,n2,typo", "--yes")
+	run(1, "--keep names only 2 members", "cluster", "shrink", "--keep", "n1,n2", "--yes")
+	run(1, `"typo", which is not a member`, "cluster", "shrink", "--keep", "n1,n2,n3,typo", "--yes")
 	run(2, "pass --yes", "cluster", "shrink", "--keep", "n1,n2,n3")
 	run(0, "n4 removed", "cluster", "shrink", "--keep", "n1, n2, n3", "--yes", "--wait")
 	run(0, "no member has to leave", "cluster", "shrink", "--keep", "n1,n2,n3,n5")
