@@ -26,9 +26,9 @@ func TestOtherModules(t *testing.T) {
 	terminal := &shell{t: t, ctx: t.Context(), page: "this test", dir: dir, env: os.Environ()}
 	interrupt := terminal.start(example{command: "./dynamo up -f '" + c.File + "'", output: []string{"Ctrl-C stops all nodes."}})
 
-	for _, imported := range []string{"dynamo/client", "dynamo/resolver/guest"} {
+	for imported, page := range map[string]string{"dynamo/client": "docs/clients.md", "dynamo/resolver/guest": "docs/writing-resolvers.md"} {
 		t.Run(filepath.Base(imported), func(t *testing.T) {
-			page, program, examples := findProgram(t, filepath.Join(root, "docs"), imported)
+			program, examples := findProgram(t, page, imported)
 			s := &shell{t: t, ctx: t.Context(), page: page, dir: t.TempDir()}
 			s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+node.URL(), "PATH="+dir+":"+os.Getenv("PATH"))
 			if err := os.WriteFile(filepath.Join(s.dir, "main.go"), []byte(program), 0o600); err != nil {
@@ -70,38 +70,24 @@ func TestOtherModules(t *testing.T) {
 	interrupt()
 }
 
-// findProgram returns the documented Go program that imports a package, and the commands in the next
+// findProgram returns the Go program of a page that imports a package, and the commands in the next
 // code block.
-func findProgram(t *testing.T, dir, imported string) (page, program string, examples []example) {
+func findProgram(t *testing.T, page, imported string) (program string, examples []example) {
 	t.Helper()
-	pages, err := filepath.Glob(filepath.Join(dir, "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, page := range pages {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
+	for _, block := range strings.Split(read(t, page), "\n```go\n")[1:] {
+		program, rest, _ := strings.Cut(block, "\n```\n")
+		if !strings.HasPrefix(program, "package main") || !strings.Contains(program, `"`+imported+`"`) {
+			continue
 		}
-		for rest := string(text); ; {
-			_, after, found := strings.Cut(rest, "\n```go\n")
-			if !found {
-				break
-			}
-			program, rest, _ = strings.Cut(after, "\n```\n")
-			if !strings.HasPrefix(program, "package main") || !strings.Contains(program, `"`+imported+`"`) {
-				continue
-			}
-			if _, commands, found := strings.Cut(rest, "\n```"); found {
-				commands, _, _ = strings.Cut(commands, "\n```\n")
-				examples = parseExamples("```" + commands)
-			}
-			if len(examples) == 0 {
-				t.Fatalf("%s: no commands below the program that uses %s", page, imported)
-			}
-			return page, program, examples
+		if _, commands, found := strings.Cut(rest, "\n```"); found {
+			commands, _, _ = strings.Cut(commands, "\n```\n")
+			examples = parseExamples("```" + commands)
 		}
+		if len(examples) == 0 {
+			t.Fatalf("%s: no commands below the program that uses %s", page, imported)
+		}
+		return program, examples
 	}
-	t.Fatalf("no page in %s has a program that uses %s", dir, imported)
-	return "", "", nil
+	t.Fatalf("%s has no program that uses %s", page, imported)
+	return "", nil
 }
