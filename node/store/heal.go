@@ -37,17 +37,17 @@ func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (b
 // false if the replica is not cached, or is intact on disk.
 func (s *Store) RestoreCorrupt(ctx context.Context, ref Ref) (bool, error) {
 	key, err := ref.Encode()
-	if cached, _ := s.cache.get(key); cached == nil {
+	if cached, _ := s.cache.get(key); cached.raw == nil {
 		// Return before overwrite reads the corrupt record, which would count as another failed read.
 		return false, err
 	}
 	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
 		cached, _ := s.cache.get(key)
-		if cached == nil || bytes.Equal(cached.raw, c.from.raw) {
+		if cached.raw == nil || bytes.Equal(cached.raw, c.from.raw) {
 			return false, nil
 		}
-		r, hash, err := cached.decode(key)
-		c.from.hash, c.to = hash, newEncodedRecord(cached.raw, r.Object, hash)
+		r, err := cached.decode(key)
+		c.from.hash, c.to = cached.hash, newEncodedRecord(cached.raw, r.Object, cached.hash)
 		return err == nil, nil
 	})
 	if !ok {
