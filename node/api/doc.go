@@ -1,5 +1,5 @@
-// Package api implements a node's HTTP API, which docs/api.md documents. It parses and authorizes
-// requests, calls the coordinator and writes the responses.
+// Package api implements a node's HTTP API, which docs/api.md and docs/admin-api.md document. It
+// parses and authorizes requests, calls the coordinator and writes the responses.
 //
 // [Serve] starts a [Server]. Start reading at handle.go, which has the steps that all requests
 // share, and at routes.go. Each route is declared in the file of its handler.

@@ -7,32 +7,32 @@ import (
 	"testing"
 )
 
-// docs/api.md must list exactly the routes that exist.
+// docs/api.md and docs/admin-api.md together must list exactly the routes that exist.
 func TestRoutesInDocs(t *testing.T) {
-	page, err := os.ReadFile("../../docs/api.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := strings.NewReplacer("{ks}", "{keyspace}", "…/resolver", "/v1/keyspaces/{keyspace}/resolver").Replace(string(page))
-	documented := make(map[string]bool)
-	for _, m := range regexp.MustCompile("(?m)(?:`|^### )(GET|PUT|POST|PATCH|DELETE) (/[^`?\\s]*)((?:`, `[a-z]+`)*)").FindAllStringSubmatch(text, -1) {
-		documented[m[1]+" "+m[2]] = true
-		for _, last := range regexp.MustCompile("[a-z]+").FindAllString(m[3], -1) { // `POST /v1/cluster/join`, `leave`
-			documented[m[1]+" "+m[2][:strings.LastIndex(m[2], "/")+1]+last] = true
+	var pages []byte
+	for _, name := range []string{"api.md", "admin-api.md"} {
+		page, err := os.ReadFile("../../docs/" + name)
+		if err != nil {
+			t.Fatal(err)
 		}
+		pages = append(pages, page...)
+	}
+	text := strings.NewReplacer("{ks}", "{keyspace}", "…/resolver", "/v1/keyspaces/{keyspace}/resolver").Replace(string(pages))
+	documented := make(map[string]bool)
+	for _, m := range regexp.MustCompile("(?m)(?:`|^### )(GET|PUT|POST|PATCH|DELETE) (/[^`?\\s]*)").FindAllStringSubmatch(text, -1) {
+		documented[m[1]+" "+m[2]] = true
 	}
 	s := &Server{opts: Options{Faults: newFakeAdmin()}}
 	for _, r := range s.table() {
 		for _, e := range r.endpoints {
 			route := e.method + " " + r.pattern
 			if !documented[route] {
-				t.Errorf("docs/api.md lacks %s", route)
+				t.Errorf("docs/api.md and docs/admin-api.md lack %s", route)
 			}
 			delete(documented, route)
 		}
 	}
-	delete(documented, "GET /") // the web console
 	for route := range documented {
-		t.Errorf("docs/api.md lists the unknown route %s", route)
+		t.Errorf("docs/api.md or docs/admin-api.md lists the unknown route %s", route)
 	}
 }

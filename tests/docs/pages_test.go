@@ -201,7 +201,7 @@ func TestMetricsInDocs(t *testing.T) {
 			t.Errorf("docs/monitoring.md lacks %s", name)
 		}
 	}
-	for _, page := range []string{"docs/monitoring.md", "docs/troubleshooting.md", "docs/backup.md"} {
+	for _, page := range []string{"docs/monitoring.md", "docs/troubleshooting.md", "docs/recovery.md"} {
 		for _, name := range named.FindAllString(read(t, page), -1) {
 			if !slices.Contains(exposed, name) {
 				t.Errorf("%s names %s, which no node exposes", page, name)
