@@ -17,7 +17,7 @@ func TestCommandsInDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	commands, flags, _ := strings.Cut(string(page), "\n## Flags\n")
+	commands, flags, _ := strings.Cut(string(page), "\n## Common flags\n")
 	flag := regexp.MustCompile("`--([a-z0-9-]+)`")
 	names := func(text string) []string {
 		found := make(map[string]bool)
@@ -30,15 +30,11 @@ func TestCommandsInDocs(t *testing.T) {
 	root := newRoot()
 	root.InitDefaultHelpCmd()
 	lines := make(map[string]string)
-	used := make(map[string]bool)
+	common := []string{"ca", "endpoint", "output", "token", "token-file"} // sorted
 	for _, c := range visibleCommands(root) {
 		var own []string
 		c.Flags().VisitAll(func(f *pflag.Flag) {
-			if f.Hidden || f.Name == "help" {
-				return
-			}
-			used[f.Name] = true
-			if !slices.Contains([]string{"endpoint", "token", "token-file", "ca", "output"}, f.Name) { // common flags
+			if !f.Hidden && f.Name != "help" && !slices.Contains(common, f.Name) {
 				own = append(own, f.Name)
 			}
 		})
@@ -64,7 +60,7 @@ func TestCommandsInDocs(t *testing.T) {
 	for _, row := range regexp.MustCompile(`(?m)^\| ([^|]*) \|`).FindAllStringSubmatch(flags, -1) {
 		explained.WriteString(row[1])
 	}
-	if got, want := names(explained.String()), slices.Sorted(maps.Keys(used)); !slices.Equal(got, want) {
-		t.Errorf("docs/cli.md explains the flags\n%q, and there are\n%q", got, want)
+	if got := names(explained.String()); !slices.Equal(got, common) {
+		t.Errorf("docs/cli.md explains the common flags %q, want %q", got, common)
 	}
 }
