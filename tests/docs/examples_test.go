@@ -2,6 +2,7 @@ package docs
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -10,7 +11,17 @@ import (
 type example struct {
 	command string
 	output  []string
+	// exact makes numbers count, and rejects standard output that is not documented.
+	exact bool
 }
+
+// fails reports whether the documented output ends with an error message of the CLI.
+func (e example) fails() bool {
+	return len(e.output) > 0 && strings.HasPrefix(e.output[len(e.output)-1], "dynamo: ")
+}
+
+// savedFile matches a file that a page asks its reader to save: the name and the content.
+var savedFile = regexp.MustCompile("(?s)Save this as `([^`]+)`:\n\n```[a-z]+\n(.*?\n)```\n")
 
 // parseExamples returns the commands in a page's code blocks, which start with "$ ". Commands joined
 // by && become separate examples, and the output belongs to the last one.
@@ -52,9 +63,16 @@ var variableOutput = regexp.MustCompile(`(Mon|Tue|Wed|Thu|Fri|Sat|Sun), .* GMT` 
 	`|[0-9A-Za-z_]*[0-9][0-9A-Za-z_]*` +
 	`|(/[\w. -]+)+/dynamo-data`)
 
+// timestamp matches HTTP dates and RFC 3339 times, the only variable output of an exact example.
+var timestamp = regexp.MustCompile(`(Mon|Tue|Wed|Thu|Fri|Sat|Sun), .* GMT|\d{4}-\d\d-\d\dT[\d:.]+Z`)
+
 // normalizeLine masks the variable parts of a line and collapses whitespace.
-func normalizeLine(line string) string {
-	return strings.Join(strings.Fields(variableOutput.ReplaceAllString(line, "#")), " ")
+func (e example) normalizeLine(line string) string {
+	variable := variableOutput
+	if e.exact {
+		variable = timestamp
+	}
+	return strings.Join(strings.Fields(variable.ReplaceAllString(line, "#")), " ")
 }
 
 // missing returns the first expected line that is not in the actual output. It ignores order,
@@ -62,24 +80,51 @@ func normalizeLine(line string) string {
 func (e example) missing(actual string) (string, bool) {
 	have := make(map[string]int)
 	for line := range strings.Lines(actual) {
-		have[normalizeLine(line)]++
+		have[e.normalizeLine(line)]++
 	}
 	for _, line := range e.output {
 		if line == "..." || strings.TrimSpace(line) == "" {
 			continue
 		}
-		if have[normalizeLine(line)]--; have[normalizeLine(line)] < 0 {
+		if have[e.normalizeLine(line)]--; have[e.normalizeLine(line)] < 0 {
 			return line, true
 		}
 	}
 	return "", false
 }
 
+// undocumented returns the first line of stdout that an exact example does not show. An example
+// without output, or with "...", may leave lines out.
+func (e example) undocumented(stdout string) (string, bool) {
+	if !e.exact || len(e.output) == 0 || slices.Contains(e.output, "...") {
+		return "", false
+	}
+	return example{output: strings.Split(stdout, "\n"), exact: true}.missing(strings.Join(e.output, "\n"))
+}
+
+func TestExactExamples(t *testing.T) {
+	e := example{output: []string{"2026-12-26T04:01:21.538Z  3 sold"}, exact: true}
+	if line, lacks := e.missing("2027-01-02T00:00:00Z 3 sold\n"); lacks {
+		t.Errorf("line %q did not match output with a different time", line)
+	}
+	if _, lacks := e.missing("2026-12-26T04:01:21.538Z  4 sold\n"); !lacks {
+		t.Error("output with a different number matched")
+	}
+	const longer = "2027-01-02T00:00:00Z 3 sold\n1 lost\n"
+	if line, _ := e.undocumented(longer); line != "1 lost" {
+		t.Errorf("got undocumented line %q, want 1 lost", line)
+	}
+	e.output = append(e.output, "...")
+	if line, found := e.undocumented(longer); found {
+		t.Errorf("line %q was not covered by ...", line)
+	}
+}
+
 func TestParseExamples(t *testing.T) {
 	page := "Text\n$ not this\n```\nmake demo   # nor this\n```\n```console\n$ make x && run y\nNODE   URL\nn1     http://127.0.0.1:7101\n...\n$ curl z\nworld\n```\n"
 	got := parseExamples(page)
 	if len(got) != 3 || got[0].command != "make x" || got[1].command != "run y" || len(got[1].output) != 3 || got[2].command != "curl z" {
-		t.Fatalf("got %q, want the commands make x, run y (3 lines of output) and curl z", got)
+		t.Fatalf("got %+v, want the commands make x, run y (3 lines of output) and curl z", got)
 	}
 	if line, lacks := got[1].missing("NODE URL\nn7  http://127.0.0.1:9\nmore\n"); lacks {
 		t.Errorf("line %q did not match output with a different port", line)

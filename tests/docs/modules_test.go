@@ -3,7 +3,6 @@ package docs
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -31,9 +30,7 @@ func TestOtherModules(t *testing.T) {
 			program, examples := findProgram(t, page, imported)
 			s := &shell{t: t, ctx: t.Context(), page: page, dir: t.TempDir()}
 			s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+node.URL(), "PATH="+dir+":"+os.Getenv("PATH"))
-			if err := os.WriteFile(filepath.Join(s.dir, "main.go"), []byte(program), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			s.save("main.go", program)
 			here := strings.NewReplacer("/path/to/dynamo", "'"+root+"'", "127.0.0.1:7101", node.HTTP)
 			for _, e := range examples {
 				e.command = here.Replace(e.command)
@@ -53,11 +50,9 @@ func TestOtherModules(t *testing.T) {
 			t.Logf("SKIPPED the part about JavaScript: %v", err)
 			guide, _, _ = strings.Cut(guide, "\n## JavaScript\n")
 		}
-		files := regexp.MustCompile("(?s)Save this as `([^`]+)`:\n\n```[a-z]+\n(.*?\n)```\n").FindAllStringSubmatch(guide, -1)
+		files := savedFile.FindAllStringSubmatch(guide, -1)
 		for _, f := range files {
-			if err := os.WriteFile(filepath.Join(s.dir, f[1]), []byte(f[2]), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			s.save(f[1], f[2])
 		}
 		examples := parseExamples(guide)
 		if len(files) == 0 || len(examples) < 5 {

@@ -32,7 +32,7 @@ func TestReadme(t *testing.T) {
 	}
 	examples := parseExamples(string(readme))
 	if len(examples) < 5 {
-		t.Fatalf("README.md has %d examples, want at least 5: %q", len(examples), examples)
+		t.Fatalf("README.md has %d examples, want at least 5: %+v", len(examples), examples)
 	}
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Logf("curl is unavailable, running only one put and one get with the CLI: %v", err)

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -37,7 +39,16 @@ func (s *shell) command(ctx context.Context, line string) *exec.Cmd {
 	return cmd
 }
 
-// run fails the test unless the command succeeds and prints the documented output.
+// save writes a file into the working directory.
+func (s *shell) save(name, content string) {
+	s.t.Helper()
+	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// run fails the test unless the command prints the documented output. It must succeed, or exit with 1
+// if that output ends with an error.
 func (s *shell) run(e example, limit time.Duration) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, limit)
@@ -51,7 +62,15 @@ func (s *shell) run(e example, limit time.Duration) {
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("stopped after %v: %w", took.Round(time.Second), context.Cause(ctx))
 	}
+	if e.fails() && err == nil {
+		err = errors.New("exit status 0, want 1")
+	} else if e.fails() && cmd.ProcessState.ExitCode() == 1 {
+		err = nil
+	}
 	s.checkResult(e, err, out.String()+"\n"+errs.String())
+	if line, found := e.undocumented(out.String()); found {
+		s.t.Fatalf("%s: %s prints a line that the page lacks: %s", s.page, e.command, line)
+	}
 	s.t.Logf("%6.1f s  %6.1f s CPU  %s", took.Seconds(), (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds(), e.command)
 }
 
