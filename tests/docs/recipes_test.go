@@ -34,7 +34,7 @@ func TestRecipes(t *testing.T) {
 			skipWithoutPrograms(t, page)
 			text := strings.ReplaceAll(withFreePorts(t, read(t, page), c), "/path/to/dynamo", "'"+repository+"'")
 			s := &shell{t: t, ctx: t.Context(), page: page, dir: t.TempDir()}
-			s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+c.Nodes[0].URL(), "PATH="+filepath.Dir(c.Binary)+":"+os.Getenv("PATH"))
+			s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+c.Nodes[0].URL(), "PATH="+filepath.Dir(c.Binary)+":"+os.Getenv("PATH"), "no_proxy=127.0.0.1")
 			for _, f := range savedFile.FindAllStringSubmatch(text, -1) {
 				name, content := f[1], f[2]
 				if strings.HasPrefix(content, "cluster: ") {
