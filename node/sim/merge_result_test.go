@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -68,8 +69,8 @@ func TestKeyThatMergesToDeletedIsAbsent(t *testing.T) {
 			if page, err := c.Node("n3").Requests().List(ctx, coordinator.ListRequest{Keyspace: "ks", Limit: 10}); err != nil || len(page.Entries) != 0 {
 				t.Errorf("%s: listing: got %+v, %v; want no keys", name, page, err)
 			}
-			if err := send(ctx, c, "n3", coordinator.WriteRequest{IfMatch: "*"}); !isCode(err, problem.PreconditionFailed) {
-				t.Errorf("%s: If-Match: got %v, want precondition_failed", name, err)
+			if err := send(ctx, c, "n3", coordinator.WriteRequest{IfMatch: "*"}); !isCode(err, problem.PreconditionFailed) || !strings.Contains(err.Error(), "the key has no value") {
+				t.Errorf("%s: If-Match: got %v, want precondition_failed because the key has no value", name, err)
 			}
 			if err := send(ctx, c, "n3", coordinator.WriteRequest{IfNoneMatch: true}); err != nil {
 				t.Errorf("%s: If-None-Match: %v", name, err)
