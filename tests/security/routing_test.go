@@ -1,0 +1,98 @@
+//go:build unix
+
+package security
+
+import (
+	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"dynamo/client"
+	"dynamo/tests/testcluster"
+)
+
+// A routing client with TLS and a token for one keyspace finds all nodes through n1. No increment
+// fails, is lost or counts twice while n1 is killed and restarted, and n2 is paused.
+func TestRoutingClient(t *testing.T) {
+	c := newCluster(t, 5, `
+secret: a-secret-of-the-test
+tokens: [{name: shop, token: shop-token, role: write, keyspaces: [counters]}]
+keyspaces: [{name: counters, conflict: lww}]
+`)
+	c.Token = "shop-token"
+	c.EnableTLS()
+	c.Start()
+	c.WaitReady()
+	cl, err := client.New(client.Options{
+		Endpoints: []string{c.Node("n1").URL()}, Token: c.Token, TLS: c.TLS, RouteByKey: true, RetryTimeout: testcluster.Timeout,
+	})
+	c.check(err)
+	defer cl.Close()
+
+	const writers, keys = 4, 64
+	var (
+		wg     sync.WaitGroup
+		stop   atomic.Bool
+		total  atomic.Int64
+		counts [keys]int
+	)
+	defer wg.Wait()
+	defer stop.Store(true)
+	increment := func(i int) error {
+		_, err := cl.Update(t.Context(), "counters", strconv.Itoa(i), func(v client.Value) ([]byte, error) {
+			return append(v.Bytes, '+'), nil
+		})
+		return err
+	}
+	for first := range writers {
+		wg.Go(func() {
+			pace := time.Tick(10 * time.Millisecond)
+			for i := first; !stop.Load(); i = (i + writers) % keys {
+				if err := increment(i); err != nil {
+					t.Errorf("key %d: %v", i, err)
+					return
+				}
+				counts[i]++
+				total.Add(1)
+				<-pace
+			}
+		})
+	}
+	waitForRoutes := func(nodes int) {
+		t.Helper()
+		goal := total.Load() + 2*keys
+		testcluster.Eventually(t, "route to the running nodes", func() error {
+			used := map[string]bool{}
+			for i := range keys {
+				v, err := cl.Get(t.Context(), "counters", strconv.Itoa(i), client.CallOptions{})
+				c.check(err)
+				used[v.Node] = true
+			}
+			if len(used) != nodes || total.Load() < goal {
+				return fmt.Errorf("reads went to %v, after %d of %d increments", used, total.Load(), goal)
+			}
+			return nil
+		})
+	}
+	waitForRoutes(5)
+	c.Node("n1").Kill()
+	waitForRoutes(4)
+	c.Start("n1")
+	waitForRoutes(5)
+	c.check(c.Node("n2").Signal(syscall.SIGSTOP))
+	waitForRoutes(4)
+	c.check(c.Node("n2").Signal(syscall.SIGCONT))
+
+	stop.Store(true)
+	wg.Wait()
+	for i, want := range counts {
+		if v, err := cl.Get(t.Context(), "counters", strconv.Itoa(i), client.CallOptions{R: "all"}); err != nil || len(v.Bytes) != want {
+			t.Errorf("key %d: got %d increments, %v; want %d", i, len(v.Bytes), err, want)
+		}
+	}
+	t.Logf("%d increments", total.Load())
+}
