@@ -33,6 +33,8 @@ type workload struct {
 	seed       uint64
 	rate       float64
 	call       client.CallOptions
+	route      bool
+	zone       string
 }
 
 func (l *workload) check() error {
@@ -45,6 +47,7 @@ func (l *workload) check() error {
 		{l.valueBytes < 0 || l.valueBytes > 16<<20, "--value-bytes must be from 0 to 16777216"},
 		{!(l.reads >= 0 && l.reads <= 1), "--reads must be from 0 to 1"},
 		{l.writes != writesPut && l.writes != writesOperation && l.writes != writesReadModifyWrite, "--writes must be put, operation or read-modify-write"},
+		{l.zone != "" && !l.route, "--zone needs --route"},
 		{l.duration <= 0, "--duration must be positive"},
 		{!(l.rate >= 0 && l.rate <= 10_000_000), "--rate must be from 0 to 10000000"},
 	} {
@@ -80,13 +83,14 @@ and the PUT of a read-modify-write are measured together, as one request.
 			if err := l.check(); err != nil {
 				return err
 			}
-			cl, err := r.clientWith(client.Options{HTTP: &http.Client{Transport: &http.Transport{
+			cl, err := r.clientWith(client.Options{RouteByKey: l.route, Zone: l.zone, HTTP: &http.Client{Transport: &http.Transport{
 				DialContext:         (&net.Dialer{Timeout: networkGrace}).DialContext,
 				MaxIdleConnsPerHost: l.clients, MaxConnsPerHost: l.clients,
 			}}})
 			if err != nil {
 				return err
 			}
+			defer cl.Close()
 			if err := cl.JSON(c.Context(), client.Request{Method: http.MethodGet, Path: client.Path("keyspaces", l.keyspace)}, nil); err != nil {
 				return err
 			}
@@ -105,6 +109,8 @@ and the PUT of a read-modify-write are measured together, as one request.
 	f.DurationVar(&l.duration, "duration", 10*time.Second, "how long to measure")
 	f.Float64Var(&l.rate, "rate", 0, "total requests per second; 0 = closed loop")
 	f.Uint64Var(&l.seed, "seed", 1, "random seed for keys and values")
+	f.BoolVar(&l.route, "route", false, "send each request to a node that stores its key")
+	f.StringVar(&l.zone, "zone", "", "zone whose nodes --route prefers")
 	f.StringVar(&l.call.R, "r", "", "replicas that must answer: a number, one, quorum, all or local")
 	f.StringVar(&l.call.W, "w", "", "replicas that must have a write on disk: a number, one, quorum, all or local")
 	return c

@@ -91,6 +91,39 @@ func TestBenchCounters(t *testing.T) {
 	}
 }
 
+func TestBenchRoute(t *testing.T) {
+	serve := func(h http.HandlerFunc) *httptest.Server {
+		s := httptest.NewServer(h)
+		t.Cleanup(s.Close)
+		return s
+	}
+	var routed atomic.Bool
+	primary := serve(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/v1/kv/") {
+			routed.Store(true)
+		}
+		w.Header().Set("X-Dynamo-Node", "n2")
+		fmt.Fprint(w, `{"id":"c","node":"n2"}`)
+	})
+	seed := serve(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/v1/cluster":
+			fmt.Fprintf(w, `{"id":"c","members":[{"id":"n2","zone":"b","http":%q,"reachable":true}]}`, primary.Listener.Addr())
+		case "/v1/cluster/ring":
+			fmt.Fprint(w, `{"primaries":[["n2"]]}`)
+		case "/v1/keyspaces":
+			fmt.Fprint(w, `{"keyspaces":[{"name":"default","n":1}]}`)
+		}
+	})
+	// A local quorum is routed only if --zone takes effect too.
+	for d := 100 * time.Millisecond; !routed.Load(); d *= 2 {
+		code, out, errs := cli(t, "bench", "--endpoint", seed.URL, "--clients=1", "--r=local", "--route", "--zone=b", "--duration", d.String())
+		if code != 0 || d > 30*time.Second {
+			t.Fatalf("no request was routed: exit %d\n%s%s", code, out, errs)
+		}
+	}
+}
+
 func TestBenchCountsFailures(t *testing.T) {
 	n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks": respondWith(keyspaceJSON)})
 	var code int
@@ -105,7 +138,7 @@ func TestBenchCountsFailures(t *testing.T) {
 	if code, _, errs = n.cli(t, "bench", "--keyspace", "none"); code != 1 || !strings.Contains(errs, "keyspace_unknown") {
 		t.Errorf("exit %d\n%s", code, errs)
 	}
-	for _, flag := range []string{"--clients=0", "--keys=0", "--writes=post", "--reads=1.5", "--reads=NaN", "--duration=0s", "--value-bytes=-1"} {
+	for _, flag := range []string{"--clients=0", "--keys=0", "--writes=post", "--reads=1.5", "--reads=NaN", "--duration=0s", "--value-bytes=-1", "--zone=a"} {
 		if code, _, errs = n.cli(t, "bench", flag); code != 2 || !strings.Contains(errs, strings.Split(flag, "=")[0]) {
 			t.Errorf("%s: exit %d, %s", flag, code, errs)
 		}
