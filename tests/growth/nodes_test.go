@@ -38,7 +38,8 @@ func TestNodes(t *testing.T) {
 		binary = builder.Binary(t)
 	}
 	var table strings.Builder
-	table.WriteString("| nodes | idle node, per second | batch put | batch get | batch delete | PUT | GET |\n| --- | --- | --- | --- | --- | --- | --- |\n")
+	table.WriteString("| nodes | idle node, per second | batch put | batch get | batch delete | PUT | GET | routed PUT | routed GET |\n")
+	table.WriteString(strings.Repeat("| --- ", 9) + "|\n")
 	for size := range strings.SplitSeq(*nodesFlag, ",") {
 		nodes, err := strconv.Atoi(size)
 		if err != nil || nodes < 1 || *nodesKeys < 1000 {
@@ -51,7 +52,7 @@ func TestNodes(t *testing.T) {
 
 // measureCluster returns one row of the table.
 func measureCluster(t *testing.T, binary string, nodes int) string {
-	const batchLines, clients = 1000, 64
+	const batchLines = 1000
 	c := testcluster.New(t, testcluster.Config{Binary: binary, Nodes: testcluster.Nodes(t, nodes), Partitions: 256})
 	c.Start()
 	c.WaitReady()
@@ -66,7 +67,7 @@ func measureCluster(t *testing.T, binary string, nodes int) string {
 	measure := func(units int, load func()) {
 		before := clusterCPU(t, c)
 		load()
-		row += fmt.Sprintf(" %d µs |", (clusterCPU(t, c)-before).Microseconds()/int64(units))
+		row += fmt.Sprintf(" %s µs |", withCommas((clusterCPU(t, c)-before).Microseconds()/int64(units)))
 		t.Log(row)
 	}
 	batches := *nodesKeys / batchLines
@@ -85,26 +86,66 @@ func measureCluster(t *testing.T, binary string, nodes int) string {
 	}
 	singles := *nodesKeys / 5
 	for _, method := range []string{http.MethodPut, http.MethodGet} {
-		measure(singles, func() {
-			var wg sync.WaitGroup
-			defer wg.Wait()
-			for first := range clients {
-				cl := via(first)
-				wg.Go(func() {
-					for i := first; i < singles && !t.Failed(); i += clients {
-						req := client.Request{Method: method, Path: fmt.Sprint("/v1/kv/default/single", i)}
-						if method == http.MethodPut {
-							req.Body = randomKiB()
-						}
-						if resp, err := cl.Do(t.Context(), req); err != nil || resp.Status >= 300 {
-							t.Errorf("%s %s: %v, %v", method, req.Path, resp, err)
-						}
-					}
-				})
+		measure(singles, func() { sendSingles(t, via, method, "single", singles) })
+	}
+	routing := routingClient(t, c)
+	for _, method := range []string{http.MethodPut, http.MethodGet} {
+		measure(singles, func() { sendSingles(t, func(int) *client.Client { return routing }, method, "routed", singles) })
+	}
+	return row + "\n"
+}
+
+// sendSingles sends one request for each of count keys, from 64 concurrent clients.
+func sendSingles(t *testing.T, via func(int) *client.Client, method, prefix string, count int) {
+	const clients = 64
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for first := range clients {
+		cl := via(first)
+		wg.Go(func() {
+			for i := first; i < count && !t.Failed(); i += clients {
+				req := client.Request{Method: method, Path: fmt.Sprint("/v1/kv/default/", prefix, i)}
+				if method == http.MethodPut {
+					req.Body = randomKiB()
+				}
+				if resp, err := cl.Do(t.Context(), req); err != nil || resp.Status >= 300 {
+					t.Errorf("%s %s: %v, %v", method, req.Path, resp, err)
+				}
 			}
 		})
 	}
-	return row + "\n"
+}
+
+// routingClient returns a client that routes by key, once it has found every node through the first.
+func routingClient(t *testing.T, c *testcluster.Cluster) *client.Client {
+	cl, err := client.New(client.Options{Endpoints: []string{c.Nodes[0].URL()}, RouteByKey: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cl.Close)
+	testcluster.Eventually(t, "route to all nodes", func() error {
+		used := map[string]bool{}
+		for i := range 20 * len(c.Nodes) {
+			v, err := cl.Get(t.Context(), "default", fmt.Sprint("absent", i), client.CallOptions{})
+			if err != nil {
+				return err
+			}
+			used[v.Node] = true
+		}
+		if len(used) < len(c.Nodes) {
+			return fmt.Errorf("only %d nodes get requests", len(used))
+		}
+		return nil
+	})
+	return cl
+}
+
+// withCommas formats a number as the docs do: 1,754.
+func withCommas(n int64) string {
+	if n < 1000 {
+		return strconv.FormatInt(n, 10)
+	}
+	return fmt.Sprintf("%s,%03d", withCommas(n/1000), n%1000)
 }
 
 // idleLoad returns the share of a core that a node uses without requests.
