@@ -34,6 +34,14 @@ func restart(t testing.TB, n *testcluster.Node) {
 	}
 }
 
+// addresses returns the HTTP addresses of the nodes.
+func (c *cluster) addresses() (all []string) {
+	for _, n := range c.Nodes {
+		all = append(all, n.HTTP)
+	}
+	return all
+}
+
 func (c *cluster) put(t testing.TB, keyspace, key, value string, o client.CallOptions) string {
 	t.Helper()
 	context, err := c.client.Put(t.Context(), keyspace, key, []byte(value), o)

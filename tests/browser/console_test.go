@@ -60,6 +60,7 @@ func TestConsole(t *testing.T) {
 	t.Run("Markup", s.testMarkup)
 	t.Run("StoredPage", s.testStoredPage)
 	t.Run("Watch", s.testWatch)
+	t.Run("EventSourceExample", s.testEventSourceExample)
 	t.Run("Pages", s.testPages)
 	t.Run("Keyboard", s.testKeyboard)
 	t.Run("Resolver", s.testResolver)

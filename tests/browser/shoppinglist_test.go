@@ -11,11 +11,10 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"dynamo/tests/ports"
-	"dynamo/tests/testcluster"
 )
 
 func TestShoppingList(t *testing.T) {
-	url := startShoppingList(t, binaryToTest(t))
+	url, nodes := startShoppingList(t, binaryToTest(t))
 	browser := startBrowser(t, *chromiumFlag)
 	ann, bob := open(t, browser, url), open(t, browser, url)
 	add := func(p *tab, names ...string) {
@@ -28,14 +27,8 @@ func TestShoppingList(t *testing.T) {
 		t.Helper()
 		for _, p := range []*tab{ann, bob} {
 			p.waitForText("Up to date")
-			testcluster.Eventually(t, "the list "+want, func() error {
-				got, err := evalJS[string](p, `() => [...document.querySelectorAll('li label')]
-					.map((label) => label.textContent.trim() + (label.control.checked ? ' (bought)' : '')).sort().join(', ')`)
-				if err == nil && got != want {
-					return fmt.Errorf("got %s", got)
-				}
-				return err
-			})
+			p.waitForValue(`() => [...document.querySelectorAll('li label')]
+				.map((label) => label.textContent.trim() + (label.control.checked ? ' (bought)' : '')).sort().join(', ')`, want)
 		}
 	}
 	bothShow("")
@@ -71,6 +64,14 @@ func TestShoppingList(t *testing.T) {
 	bob.waitForText("Offline, 2 unsent")
 	bob.click(element{"checkbox", "Work offline"})
 	bothShow("1 bread (bought), 1 rice, 2 <b>tea, 5 milk")
+
+	bob.setHidden(true)
+	waitForWatchers(t, nodes, 1)
+	ann.click(element{"button", "Remove rice"})
+	ann.waitForText("Up to date")
+	bob.setHidden(false)
+	waitForWatchers(t, nodes, 2)
+	bothShow("1 bread (bought), 2 <b>tea, 5 milk")
 }
 
 func setDisconnected(p *tab, offline bool) {
@@ -82,8 +83,9 @@ func setDisconnected(p *tab, offline bool) {
 	}
 }
 
-// startShoppingList runs the example on free ports with temporary data, and returns its URL.
-func startShoppingList(t *testing.T, binary string) string {
+// startShoppingList runs the example on free ports with temporary data, and returns its URL and the
+// HTTP addresses of its nodes.
+func startShoppingList(t *testing.T, binary string) (url string, nodes []string) {
 	buildExample(t, "shopping-list")
 	dir, addresses := t.TempDir(), ports.Free(t, 10)
 	replacements := []string{"../../data", "data"}
@@ -101,5 +103,5 @@ func startShoppingList(t *testing.T, binary string) string {
 		}
 	}
 	startExample(t, "shopping-list", binary, filepath.Join(dir, "cluster.yaml"), "http://"+addresses[1])
-	return "http://" + addresses[0]
+	return "http://" + addresses[0], addresses[1:4]
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/cdproto/accessibility"
+	"github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/cdproto/dom"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/input"
@@ -84,6 +85,36 @@ func (p *tab) setColourScheme(name string) {
 	if _, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, media); err != nil {
 		p.t.Fatal(err)
 	}
+}
+
+// setHidden minimizes or restores the tab's window, and waits until the page has noticed.
+// Elements cannot be found by role while it is hidden.
+func (p *tab) setHidden(hidden bool) {
+	p.t.Helper()
+	state := browser.WindowStateNormal
+	if hidden {
+		state = browser.WindowStateMinimized
+	}
+	window, err := chromedp.Call(p.ctx, browser.GetWindowForTarget, browser.GetWindowForTargetParams{})
+	if err == nil {
+		_, err = chromedp.Call(p.ctx, browser.SetWindowBounds, browser.SetWindowBoundsParams{WindowID: window.WindowID, Bounds: &browser.Bounds{WindowState: state}})
+	}
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	p.waitForValue(`() => String(document.hidden)`, fmt.Sprint(hidden))
+}
+
+// waitForValue waits until a JavaScript function returns want.
+func (p *tab) waitForValue(function, want string) {
+	p.t.Helper()
+	testcluster.Eventually(p.t, fmt.Sprintf("%q from %s", want, function), func() error {
+		got, err := evalJS[string](p, function)
+		if err == nil && got != want {
+			return fmt.Errorf("got %q", got)
+		}
+		return err
+	})
 }
 
 // evalJS calls a JavaScript function in the page and returns its result.

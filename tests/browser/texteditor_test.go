@@ -60,7 +60,24 @@ func TestTextEditor(t *testing.T) {
 		restart(t, c.Node(id))
 	}
 
+	// A hidden tab keeps its watch until its edits are stored.
+	setDisconnected(bob, true)
+	typeText(bob, "hidden, ")
+	bob.waitForText("Retrying")
+	bob.setHidden(true)
+	setDisconnected(bob, false)
+	second += "hidden, "
+	allShow(first+"\n"+second, ann)
+	waitForWatchers(t, c.addresses(), 1)
+	typeText(ann, " alone")
+	first += " alone"
+	bob.setHidden(false)
+	allShow(first+"\n"+second, ann, bob)
+
 	bob.click(offline)
+	bob.waitForText("Offline")
+	bob.setHidden(true)
+	bob.setHidden(false)
 	bob.waitForText("Offline")
 	typeText(bob, "offline!")
 	bob.press(kb.Backspace)

@@ -1,12 +1,26 @@
 package browser
 
 import (
+	"bufio"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
-// testWatch checks that EventSource resumes after a restart, and that the key page follows changes.
+// testWatch checks that EventSource resumes after a restart, and that the key page follows changes
+// while it is visible.
 func (s *suite) testWatch(t *testing.T) {
 	s.createKeyspace(t, "live", `{"conflict":"lww"}`)
 	put := func(key, value string) { s.put(t, "live", key, value, client.CallOptions{ContentType: "text/plain"}) }
@@ -43,4 +57,105 @@ func (s *suite) testWatch(t *testing.T) {
 		put("a", value)
 		p.waitForText(value)
 	}
+	p.setHidden(true)
+	waitForWatchers(t, s.addresses(), 0)
+	p.setHidden(false)
+	waitForWatchers(t, s.addresses(), 1)
+}
+
+// testEventSourceExample runs the code in docs/watch.md through an interrupted snapshot and a reset.
+func (s *suite) testEventSourceExample(t *testing.T) {
+	manual, err := os.ReadFile(root + "/docs/watch.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	example := regexp.MustCompile("(?s)```js\n(.*?)```").FindSubmatch(manual)[1]
+	s.createKeyspace(t, "mirror", `{"conflict":"lww"}`)
+	put := func(key string) { s.put(t, "mirror", key, "v", client.CallOptions{}) }
+	put("alice/1")
+	put("alice/2")
+
+	// The first stream ends before "ready", and the second waits until a key is deleted.
+	var streams atomic.Int32
+	deleted := make(chan struct{})
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Nodes[0].HTTP})
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if streams.Add(1) > 1 {
+			return nil
+		}
+		defer r.Body.Close()
+		var snapshot strings.Builder
+		for lines := bufio.NewScanner(r.Body); lines.Scan() && lines.Text() != "event: ready"; {
+			fmt.Fprintln(&snapshot, lines.Text())
+		}
+		r.Body = io.NopCloser(strings.NewReader(snapshot.String()))
+		return nil
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.URL.Path, "/v1/") {
+			fmt.Fprintf(w, `<!doctype html><script>
+				const keys = new Set(), clear = () => keys.clear(), show = (e) => (e.deleted ? keys.delete(e.key) : keys.add(e.key));
+				%s</script>`, strings.ReplaceAll(string(example), "/carts?", "/mirror?"))
+			return
+		}
+		if streams.Load() > 0 {
+			select {
+			case <-deleted:
+			case <-r.Context().Done():
+			}
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+
+	const keys = `() => [...keys].sort().join()`
+	p := open(t, s.browser, server.URL)
+	p.waitForValue(keys, "alice/1,alice/2")
+	if _, err := s.client.Delete(t.Context(), "mirror", "alice/1", client.CallOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	close(deleted)
+	p.waitForValue(keys, "alice/2")
+
+	put("alice/3")
+	p.waitForValue(keys, "alice/2,alice/3")
+	if _, err := evalJS[bool](p, `() => !!keys.add('stale')`); err != nil {
+		t.Fatal(err)
+	}
+	s.createKeyspace(t, "mirror", `{"conflict":"siblings"}`) // a new policy resets the watch
+	p.waitForValue(keys, "alice/2,alice/3")
+
+	p.setHidden(true)
+	waitForWatchers(t, s.addresses(), 0)
+	put("alice/4")
+	p.setHidden(false)
+	p.waitForValue(keys, "alice/2,alice/3,alice/4")
+}
+
+// waitForWatchers waits until the nodes with these HTTP addresses have want watches in all.
+func waitForWatchers(t *testing.T, addresses []string, want int) {
+	t.Helper()
+	gauge := regexp.MustCompile(`\ndynamo_watchers (\d+)`)
+	testcluster.Eventually(t, fmt.Sprint(want, " watches"), func() error {
+		total := 0
+		for _, address := range addresses {
+			c, err := client.New(client.Options{Endpoints: []string{"http://" + address}})
+			if err != nil {
+				return err
+			}
+			resp, err := c.Do(t.Context(), client.Request{Path: "/metrics"})
+			if err != nil {
+				return err
+			}
+			n, err := strconv.Atoi(string(gauge.FindSubmatch(resp.Body)[1]))
+			if err != nil {
+				return err
+			}
+			total += n
+		}
+		if total != want {
+			return fmt.Errorf("got %d", total)
+		}
+		return nil
+	})
 }

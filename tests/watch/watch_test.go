@@ -27,6 +27,7 @@ func TestWatch(t *testing.T) {
 	t.Run("Events", c.testEvents)
 	t.Run("Expiry", c.testExpiry)
 	t.Run("Merged", c.testMerged)
+	t.Run("Reset", c.testReset)
 	t.Run("BadRequests", c.testBadRequests)
 	t.Run("LongPoll", c.testLongPoll)
 	t.Run("Pipelined", c.testPipelined)
@@ -138,6 +139,45 @@ func (c cluster) testMerged(t *testing.T) {
 	check(t, c.Client().JSON(t.Context(), client.Request{Method: http.MethodDelete, Path: client.Path("keyspaces", "sets")}, nil))
 	if err := idle.end(); !errors.Is(err, client.ErrWatchReset) {
 		t.Errorf("after the keyspace was dropped: %v", err)
+	}
+}
+
+// testReset reconnects as EventSource does: with the original URL, and the last id in a header.
+func (c cluster) testReset(t *testing.T) {
+	connect := func(query, lastID string) (events []string, id string) {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.Node("n2").URL()+"/v1/watch/latest?"+query, nil)
+		check(t, err)
+		r.Header.Set("Last-Event-ID", lastID)
+		resp, err := (&http.Client{Timeout: testcluster.Timeout}).Do(r)
+		check(t, err)
+		defer resp.Body.Close()
+		for lines := bufio.NewScanner(resp.Body); id == "" && lines.Scan(); {
+			switch name, value, _ := strings.Cut(lines.Text(), ": "); name {
+			case "event":
+				events = append(events, value)
+			case "id":
+				id = value
+			}
+		}
+		return events, id
+	}
+	c.put(t, "latest", "reset", "v")
+	_, outdated := connect("prefix=other", "")
+	events, restart := connect("prefix=reset&since="+outdated, "")
+	if fmt.Sprint(events) != "[reset]" || restart == "" {
+		t.Fatalf("got %v with the id %q, want a reset with an id", events, restart)
+	}
+	for _, step := range []struct{ query, lastID, want string }{
+		{"&snapshot=true&since=" + outdated, restart, "[change ready]"},
+		{"&since=" + outdated, restart, "[change ready]"},
+		{"&snapshot=false&since=" + outdated, restart, "[ready]"},
+		{"&since=" + restart, "", "[change ready]"},
+		{"&snapshot=true", restart, "[change ready]"},
+		{"", restart, "[ready]"},
+	} {
+		if events, _ := connect("prefix=reset"+step.query, step.lastID); fmt.Sprint(events) != step.want {
+			t.Errorf("%+v: got %v", step, events)
+		}
 	}
 }
 

@@ -44,15 +44,15 @@ export class SharedList {
     this.#sync();
   }
 
-  /** Synchronizes now and after every change in the cluster. */
-  async follow() {
+  /** Synchronizes now, and after every change in the cluster until `signal` aborts. @param {AbortSignal} signal */
+  async follow(signal) {
     this.#sync();
     try {
-      for await (const event of this.client.watch(KEYSPACE, { prefix: KEY })) {
+      for await (const event of this.client.watch(KEYSPACE, { prefix: KEY, signal })) {
         if (event.type !== 'progress') this.#sync();
       }
     } catch {
-      setTimeout(() => this.follow(), RETRY_MS); // #sync reports an unreachable cluster
+      if (!signal.aborted) setTimeout(() => this.follow(signal), RETRY_MS); // #sync reports an unreachable cluster
     }
   }
 

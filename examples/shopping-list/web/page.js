@@ -10,6 +10,7 @@ const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 const endpoints = await (await fetch('endpoints.json')).json();
 const list = new SharedList(new Client({ endpoints, retryTimeoutMs: 0 }), render);
 let renderedItems = '';
+let watch = new AbortController();
 
 /** @param {string} name */
 function add(name) {
@@ -62,6 +63,13 @@ function render() {
   if (focused) document.getElementById(focused)?.focus();
 }
 
+// Browsers open at most six connections to a node, so a hidden tab gives up its watch. It still sends its outbox.
+function followWhileVisible() {
+  watch.abort();
+  if (!document.hidden) watch = new AbortController();
+  list.follow(watch.signal);
+}
+
 element('add').onsubmit = (event) => {
   event.preventDefault();
   const name = nameInput.value.trim().replace(/\s+/g, ' ').normalize().toLowerCase();
@@ -69,4 +77,5 @@ element('add').onsubmit = (event) => {
   nameInput.value = '';
 };
 offlineInput.onchange = () => list.setOffline(offlineInput.checked);
-list.follow();
+document.addEventListener('visibilitychange', followWhileVisible);
+followWhileVisible();

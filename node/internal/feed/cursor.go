@@ -38,6 +38,11 @@ type cursor struct {
 	entries []cursorEntry
 }
 
+// RestartCursor returns the id of a reset event, which stands for no cursor. It is well-formed and
+// matches no scope, so a node of release 0.3 answers it with a reset of its own. An error status
+// would make a browser give up.
+func RestartCursor() string { return cursor{time: time.UnixMilli(0)}.encode() }
+
 type cursorEntry struct {
 	member memberHash
 	// position is zero for a deferred member, one that was unreachable when the watch began. On first
