@@ -9,7 +9,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/config"
-	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -29,15 +28,21 @@ func (s *Server) keyspaceRoutes() []resource {
 		}},
 		{pattern: "/v1/keyspaces/{keyspace}", endpoints: []endpoint{
 			{method: get, role: config.RoleRead, params: []string{"stats"}, handle: s.showKeyspace},
-			{method: put, role: config.RoleAdmin, params: []string{"timeout"}, body: bodyJSON, wait: waitLong, isWrite: true, isChange: true, handle: s.putKeyspace},
-			{method: del, role: config.RoleAdmin, params: []string{"purge", "generation", "timeout"}, wait: waitLong, isWrite: true, isChange: true, handle: s.dropKeyspace},
+			{
+				method: put, role: config.RoleAdmin, params: []string{"timeout"}, conditions: matchConditions(), body: bodyJSON, wait: waitLong,
+				isWrite: true, isChange: true, handle: s.putKeyspace,
+			},
+			{
+				method: del, role: config.RoleAdmin, params: []string{"purge", "generation", "timeout"}, conditions: matchConditions(), wait: waitLong,
+				isWrite: true, isChange: true, handle: s.dropKeyspace,
+			},
 		}},
 	}
 }
 
 // listKeyspaces handles GET /v1/keyspaces. It omits keyspaces that the token does not cover.
 func (s *Server) listKeyspaces(c *request) error {
-	if done, err := c.checkExistence(true); done {
+	if done, err := c.checkExistence("keyspace", true); done {
 		return err
 	}
 	all := slices.DeleteFunc(slices.Clone(s.opts.Keyspaces.Keyspaces()), func(k schema.KeyspaceInfo) bool { return !c.grant.covers(k.Name) })
@@ -80,7 +85,7 @@ func (s *Server) showKeyspace(c *request) error {
 	if err != nil {
 		return err
 	}
-	if done, err := c.checkExistence(true); done {
+	if done, err := c.checkExistence("keyspace", true); done {
 		return err
 	}
 	shown, err := c.withStats([]schema.KeyspaceInfo{info})
@@ -93,7 +98,7 @@ func (s *Server) showKeyspace(c *request) error {
 // putKeyspace handles PUT /v1/keyspaces/{keyspace}. No body means defaults, or no change.
 func (s *Server) putKeyspace(c *request) error {
 	_, unknown := s.opts.Keyspaces.Keyspace(c.keyspace)
-	if done, err := c.checkExistence(unknown == nil); done {
+	if done, err := c.checkExistence("keyspace", unknown == nil); done {
 		return err
 	}
 	var body struct {
@@ -153,33 +158,13 @@ func (s *Server) dropKeyspace(c *request) error {
 	if unknown != nil && !purge {
 		return unknown
 	}
-	if done, err := c.checkExistence(unknown == nil); done {
+	if done, err := c.checkExistence("keyspace", unknown == nil); done {
 		return err
 	}
 	if purge {
 		return c.noContent(s.opts.Keyspaces.PurgeKeyspace(c.context, c.keyspace, generation))
 	}
 	return c.noContent(s.opts.Keyspaces.DropKeyspace(c.context, c.keyspace))
-}
-
-// checkExistence evaluates If-Match and If-None-Match (RFC 9110, section 13.2.2). Keyspaces have no
-// ETag, so only "*" can match. If done is true, the request ends with err or with 304.
-func (c *request) checkExistence(exists bool) (done bool, err error) {
-	var detail string
-	switch ifMatch := len(c.header.PeekAll("If-Match")) > 0; {
-	case ifMatch && !exists:
-		detail = "If-Match: the keyspace does not exist"
-	case ifMatch && c.list("If-Match") != "*":
-		detail = "If-Match: keyspaces have no ETag, so only * matches"
-	case !exists || c.list("If-None-Match") != "*":
-		return false, nil
-	case c.header.IsGet() || c.header.IsHead():
-		c.http.Response.SetStatusCode(fasthttp.StatusNotModified)
-		return true, nil
-	default:
-		detail = "If-None-Match: the keyspace already exists"
-	}
-	return true, &problem.Error{Code: problem.PreconditionFailed, Detail: detail}
 }
 
 // noContent responds with 204 if err is nil. It returns err.

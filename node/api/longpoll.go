@@ -36,7 +36,7 @@ func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, e
 	defer cancel()
 	defer door.OnDisconnect(c.http.Conn(), cancel)()
 
-	p := longPoll{c: c, request: r, etags: c.list("If-None-Match"), authorize: c.reauthorizer()}
+	p := longPoll{c: c, request: r, etags: c.list(headerIfNoneMatch), authorize: c.reauthorizer()}
 	switch err := c.server.opts.Feed.Await(ctx, r.Keyspace, r.Key, p.check); {
 	case err != nil:
 		return coordinator.Response{}, err

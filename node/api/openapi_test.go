@@ -1,11 +1,57 @@
 package api
 
-import "testing"
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
 
-// tests/openapi compares the document with real requests and responses.
-func TestRoutesInOpenAPI(t *testing.T) {
+// The document must describe every route, and avoid what generators and validators misread.
+// tests/openapi compares it with real requests and responses.
+func TestOpenAPISuitsGenerators(t *testing.T) {
 	s := &Server{opts: Options{Faults: newFakeAdmin()}}
-	if _, err := describeRoutes(s.table()); err != nil {
-		t.Errorf("node/api/internal/openapi: %v", err)
+	encoded, err := describeRoutes(s.table())
+	if err != nil {
+		t.Fatalf("node/api/internal/openapi: %v", err)
+	}
+	var document any
+	if err := json.Unmarshal(encoded, &document); err != nil {
+		t.Fatal(err)
+	}
+	walkObjects("", document, func(path string, o map[string]any) {
+		has := func(names ...string) bool {
+			return slices.ContainsFunc(names, func(name string) bool { return o[name] != nil })
+		}
+		responses, _ := o["responses"].(map[string]any)
+		switch {
+		case has("$ref") && len(o) > 1:
+			t.Errorf("%s: fields beside $ref are ignored", path)
+		case o["nullable"] == true && (!has("type") || has("allOf", "anyOf", "oneOf", "enum")):
+			t.Errorf("%s: nullable only relaxes the type beside it, so null stays invalid", path)
+		case o["type"] == "object" && !has("properties", "additionalProperties"):
+			t.Errorf("%s: an object without fields has no usable type in TypeScript", path)
+		case !has("operationId"):
+		case responses["default"] != nil || responses["4XX"] == nil || responses["5XX"] == nil:
+			t.Errorf("%s: errors must be 4XX and 5XX; oapi-codegen would parse a success as the default response", path)
+		case responses["300"] != nil && !strings.Contains(fmt.Sprint(o["parameters"]), paramSiblingFormat):
+			t.Errorf("%s: without %s, a generated client cannot get siblings as JSON", path, paramSiblingFormat)
+		}
+	})
+}
+
+// walkObjects visits every object in a JSON value.
+func walkObjects(path string, v any, visit func(path string, o map[string]any)) {
+	switch v := v.(type) {
+	case map[string]any:
+		visit(path, v)
+		for name, field := range v {
+			walkObjects(path+"/"+name, field, visit)
+		}
+	case []any:
+		for i, item := range v {
+			walkObjects(fmt.Sprint(path, "/", i), item, visit)
+		}
 	}
 }

@@ -21,11 +21,26 @@ const (
 	mediaNDJSON    = "application/x-ndjson"
 )
 
+// paramSiblingFormat overrides Accept for a 300. Generated clients cannot set that header, because
+// OpenAPI does not allow it as a parameter.
+const (
+	paramSiblingFormat = "sibling_format"
+	siblingsJSON       = "json"
+	siblingsMultipart  = "multipart"
+)
+
+func (c *request) wantsSiblingsAsJSON() bool {
+	if format, ok := c.query.get(paramSiblingFormat); ok {
+		return format == siblingsJSON
+	}
+	return httptext.Prefers(c.list("Accept"), mediaJSON, mediaMultipart)
+}
+
 // respondSiblings responds with 300 and the siblings, as multipart or JSON.
 func (c *request) respondSiblings(a coordinator.Response) error {
 	r := &c.http.Response
 	r.SetStatusCode(fasthttp.StatusMultipleChoices)
-	if httptext.Prefers(c.list("Accept"), mediaJSON, mediaMultipart) {
+	if c.wantsSiblingsAsJSON() {
 		return c.respondJSON(fasthttp.StatusMultipleChoices, schema.Siblings{
 			Context: a.Token, Siblings: siblingsOf(a), ResolverError: a.ResolverError, ResolverMessage: a.ResolverMessage,
 		})

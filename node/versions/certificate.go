@@ -17,8 +17,8 @@ const (
 	maxCertificateBytes = 256 << 10
 )
 
-// certificate is the stored result of a law check.
-type certificate struct {
+// LawCertificate is the result of a law check, as it is stored and shown in a resolver's status.
+type LawCertificate struct {
 	Time time.Time `json:"time"`
 	// Live is true if the inputs came from real conflicts rather than samples.
 	Live      bool            `json:"live"`
@@ -32,7 +32,7 @@ type certificate struct {
 
 // storeCertificate writes the result of a check to the local disk.
 func (l *Laws) storeCertificate(id [32]byte, r laws.Report, live bool) {
-	c := certificate{
+	c := LawCertificate{
 		Time: l.settings.Now().UTC(), Live: live, Outcome: r.Outcome, Tested: r.Tested, Failed: r.Failed, Laws: r.Laws,
 		Evidence: r.Evidence, Violation: r.Violation,
 	}

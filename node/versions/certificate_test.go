@@ -37,7 +37,7 @@ func TestCertificateKeepsEvidence(t *testing.T) {
 		evidence = append(evidence, laws.Equation{Law: "commutative", Inputs: [][]byte{big}, Outputs: [2][]byte{big, big}})
 	}
 	l.storeCertificate(id, laws.Report{Outcome: laws.Lawful, Tested: 16, Evidence: evidence}, true)
-	var got certificate
+	var got LawCertificate
 	if err := json.Unmarshal(l.Certificate(id), &got); err != nil {
 		t.Fatal(err)
 	}

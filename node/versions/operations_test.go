@@ -28,7 +28,7 @@ func TestUntestedOperationsAllowCollapse(t *testing.T) {
 func TestCertificateEncodingOfRelease02(t *testing.T) {
 	const old = `{"time":"2026-12-24T00:00:00Z","live":false,"outcome":"lawful","tested":1,"failed":0,"laws":{"commutative":1},` +
 		`"evidence":[{"law":"commutative","equation":"f(b,a) = f(a,b)","inputs_base64":["MQ==",null],"times_ms":[1,2],"outputs_base64":["MQ==","MQ=="]}]}`
-	var c certificate
+	var c LawCertificate
 	if err := json.Unmarshal([]byte(old), &c); err != nil {
 		t.Fatal(err)
 	}

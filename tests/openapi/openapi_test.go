@@ -44,6 +44,7 @@ func callValues(v *validator) {
 	v.call(400, "PUT /v1/kv/plain/a two", plainText, "X-Dynamo-Context: invalid")
 	v.call(300, "PUT /v1/kv/plain/a?return=value two", plainText)
 	v.call(300, "GET /v1/kv/plain/a?resolve=false&sloppy=false", "Accept: application/json")
+	v.call(300, "GET /v1/kv/plain/a?sibling_format=json")
 	const batch = `{"op":"put","key_base64":"/w==","value_base64":"","ttl":"1h","meta":{"a":"b"}}
 		{"op":"get","key_base64":"/w=="}
 		{"op":"get","key":"a"}
@@ -64,7 +65,8 @@ func callResolvers(v *validator) {
 	v.call(201, "PUT /v1/keyspaces/exact")
 	v.call(200, "GET"+path)
 	v.call(422, "PUT"+path+" invalid", "Content-Type: application/wasm")
-	v.call(200, "PUT"+path+" count: sum", "Content-Type: application/yaml")
+	v.call(200, "PUT"+path+" count: sum", "Content-Type: application/yaml", "If-None-Match: *")
+	v.call(412, "DELETE"+path, `If-Match: "no"`)
 	v.call(200, `POST /v1/kv/exact/a?return=value {"add":{"count":1}}`, "Idempotency-Key: test/1")
 	v.call(204, `POST /v1/kv/exact/a {"base_base64":null,"value_base64":"e30="}`, "Content-Type: application/vnd.dynamo.change+json")
 	v.call(204, `PATCH /v1/kv/exact/a {"name":"x","note":null}`, "Content-Type: application/merge-patch+json")
@@ -86,7 +88,8 @@ func callResolvers(v *validator) {
 	v.call(200, "POST"+path+`/try {"siblings":[{"value_base64":"e30="},{"deleted":true}]}`)
 	v.call(200, "POST"+path+`/check {"samples_base64":["e30="]}`)
 	v.call(200, "POST"+path+"/release")
-	v.call(204, "DELETE"+path)
+	v.call(204, "DELETE"+path, "If-Match: *")
+	v.call(412, "DELETE"+path, "If-Match: *")
 }
 
 func callHistory(v *validator) {
@@ -94,9 +97,11 @@ func callHistory(v *validator) {
 	v.call(204, `PUT /v1/kv/exact/past?w=all {"count":1}`)
 	v.call(200, "GET"+path+"?since=-1h&limit=10")
 	v.call(200, "GET"+path+"?at=0s")
+	v.call(404, "GET /v1/history/exact/never?at=0s&sibling_format=json")
 	v.call(410, "GET"+path+"?at=-48h")
 	v.call(200, "GET /v1/history/exact?since=-1h&prefix=p")
 	v.call(200, "POST"+path+"?dry_run=true&revert_to="+time.Now().Add(-time.Hour).UTC().Format(time.RFC3339))
+	v.call(200, "POST"+path+"?dry_run=true&redo_since=1")
 	v.call(204, "DELETE"+path)
 }
 

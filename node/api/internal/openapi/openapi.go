@@ -1,6 +1,6 @@
 // Package openapi builds the OpenAPI description of the HTTP API. Paths, roles and the names of
-// query parameters come from the server's route table, and most bodies from the types of package
-// schema. This package adds the rest.
+// query parameters and conditions come from the server's route table, and most bodies from the types
+// of package schema. This package adds the rest.
 package openapi
 
 import (
@@ -17,8 +17,8 @@ type Route struct {
 	Method, Path string
 	// Role is empty if the route needs no token.
 	Role string
-	// Query has the names of the query parameters.
-	Query []string
+	// Query has the names of the query parameters, and Conditions those of the conditional headers.
+	Query, Conditions []string
 }
 
 // object is a JSON object in the document.
@@ -80,7 +80,7 @@ type operation struct {
 }
 
 func (op operation) encode(r Route, parameters object) (object, error) {
-	names := slices.Concat(r.Query, op.headers)
+	names := slices.Concat(r.Query, op.headers, r.Conditions)
 	for _, name := range []string{"key", "keyspace"} {
 		if strings.Contains(r.Path, "{"+name+"}") {
 			// OpenAPI cannot express ?key= as an alternative to the path parameter.
@@ -94,9 +94,11 @@ func (op operation) encode(r Route, parameters object) (object, error) {
 		}
 		refs = append(refs, ref("parameters", name))
 	}
+	// Errors are not the default response, because oapi-codegen would parse a successful batch as one.
+	problem := ref("responses", "Problem")
 	encoded := object{
 		"operationId": op.id, "summary": op.summary, "parameters": refs,
-		"responses": with(op.responses, "default", ref("responses", "Problem")),
+		"responses": with(with(op.responses, "4XX", problem), "5XX", problem),
 	}
 	if op.request != nil {
 		encoded["requestBody"] = op.request

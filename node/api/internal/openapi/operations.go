@@ -3,6 +3,7 @@ package openapi
 import (
 	"dynamo/node/config"
 	"dynamo/node/schema"
+	"dynamo/node/versions"
 )
 
 const (
@@ -57,22 +58,22 @@ func (ops operations) addValues(s schemas) {
 	headers := valueHeaders()
 	binary := formatted("binary")
 	value := body("The value, with any content type. Its metadata is in headers X-Dynamo-Meta-NAME.", object{"*/*": binary, mediaJSON: object{}})
-	siblings := body("Concurrent values. Merge them, and write with this context. Send Accept: application/json to get JSON.",
+	siblings := body("Concurrent values. Merge them, and write with this context. Set sibling_format=json to get JSON.",
 		object{mediaJSON: s.output(schema.Siblings{}), "multipart/mixed": binary})
 	missing := body("The key has no value (not_found), or the keyspace does not exist (keyspace_unknown).",
 		object{mediaProblem: s.output(schema.Problem{})})
 	read := object{"200": with(value, "headers", headers), "300": with(siblings, "headers", headers), "404": with(missing, "headers", headers)}
 	stored := object{"description": "Stored on W replicas.", "headers": headers}
 	written := with(read, "204", stored)
-	deleteHeaders := []string{"X-Dynamo-Context", "Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since"}
+	deleteHeaders := []string{"X-Dynamo-Context", "Idempotency-Key"}
 	writeHeaders := append([]string{"X-Dynamo-TTL"}, deleteHeaders...)
 	change := body("An operation in the format of the keyspace's resolver, or a change document.",
 		object{"*/*": binary, mediaJSON: object{}, "application/vnd.dynamo.change+json": s.input(schema.Change{}, "value_base64")})
-	s.properties("Change")["base_base64"] = nullable(formatted("byte"))
+	s.properties("Change")["base_base64"] = s.nullable(formatted("byte"))
 	patch := required(body("A JSON merge patch (RFC 7396).", object{"application/merge-patch+json": object{}}))
 
 	ops.add("GET"+path, "getValue", "Read a key", nil,
-		with(read, "304", object{"description": "Not modified.", "headers": headers}), "If-Match", "If-None-Match")
+		with(read, "304", object{"description": "Not modified.", "headers": headers}))
 	ops.add("PUT"+path, "putValue", "Write a value", value, written, append([]string{"X-Dynamo-Keep"}, writeHeaders...)...)
 	ops.add("POST"+path, "applyOperation", "Run an operation", change, written, writeHeaders...)
 	ops.add("PATCH"+path, "patchValue", "Apply a merge patch", patch, written, writeHeaders...)
@@ -90,8 +91,8 @@ func (ops operations) addCollections(s schemas) {
 	results := body("One BatchResult per line, in order.", object{mediaNDJSON: stream(s.output(schema.BatchResult{}))})
 	ops.add("POST /v1/kv/{keyspace}", "batch", "Run several requests, not atomically", lines, object{"200": results})
 
-	data := object{"anyOf": []object{s.output(schema.ChangeEvent{}), s.output(schema.ResetEvent{}), with(typed("object"), "maxProperties", 0)}}
-	events := body("Server-sent events: ready, progress, change (ChangeEvent) and reset (ResetEvent). An event's id is a cursor.",
+	data := object{"anyOf": []object{s.output(schema.ChangeEvent{}), s.output(schema.ResetEvent{}), with(typed("object"), "additionalProperties", false)}}
+	events := body("Server-sent events: ready, progress, change (ChangeEvent) and reset (ResetEvent). An event's id is a cursor; that of reset starts again.",
 		object{"text/event-stream": stream(data)})
 	ops.add("GET /v1/watch/{keyspace}", "watch", "Follow changes", nil, object{"200": events}, "Last-Event-ID")
 	ops.add("GET /v1/conflicts/{keyspace}", "listConflicts", "List keys that have siblings", nil, returns(s.output(schema.ConflictList{})))
@@ -103,7 +104,7 @@ func (ops operations) addHistory(s schemas) {
 	listing := object{mediaJSON: object{"anyOf": []object{s.output(schema.KeyHistory{}), {}}}, "*/*": binary}
 	s.properties("HistoryVersion")["kind"] = enum(schema.VersionPut, schema.VersionDelete, schema.VersionCheckpoint, schema.VersionErased)
 	found := body("A KeyHistory, or with at the value.", listing)
-	siblings := body("The key had concurrent values at that time.", object{mediaJSON: s.output(schema.Siblings{}), "multipart/mixed": binary})
+	siblings := body("The key had concurrent values at that time. Set sibling_format=json to get JSON.", object{mediaJSON: s.output(schema.Siblings{}), "multipart/mixed": binary})
 	ops.add("GET"+path, "getHistory", "List the versions of a key, or read its value at a time", nil,
 		object{"200": with(found, "headers", valueHeaders()), "300": with(siblings, "headers", valueHeaders())})
 	ops.add("POST"+path, "correctKey", "Revert a key, or redo its merges", nil, returns(s.output(schema.Correction{})))
@@ -127,8 +128,8 @@ func (ops operations) addKeyspaces(s schemas) {
 	ops.add("GET /v1/keyspaces", "listKeyspaces", "List keyspaces", nil, returns(record(object{"keyspaces": array(info)}, "keyspaces")))
 	ops.add("GET"+path, "getKeyspace", "Show a keyspace", nil, returns(info))
 	ops.add("PUT"+path, "putKeyspace", "Create or update a keyspace", jsonBody("Absent fields keep their value or default.", change),
-		with(returns(info), "201", jsonBody("Created.", info)), "If-Match", "If-None-Match")
-	ops.add("DELETE"+path, "deleteKeyspace", "Move a keyspace to the trash", nil, noContent(), "If-Match")
+		with(returns(info), "201", jsonBody("Created.", info)))
+	ops.add("DELETE"+path, "deleteKeyspace", "Move a keyspace to the trash", nil, noContent())
 	ops.add("POST"+path+"/undelete", "undeleteKeyspace", "Restore a keyspace from the trash", nil, returns(info))
 	ops.add("GET /v1/trash", "listTrash", "List dropped keyspaces", nil, returns(s.output(schema.Trash{})))
 }
@@ -142,6 +143,8 @@ func (ops operations) addResolvers(s schemas) {
 	})
 	status := body("The status, or with Accept: application/wasm the module.",
 		object{mediaJSON: s.output(schema.ResolverStatus{}), "application/wasm": binary})
+	s.properties("ResolverStatus")["certificate"] = s.output(versions.LawCertificate{})
+	s.properties("ResolverCandidate")["check"] = s.output(schema.ResolverCheck{})
 	uploaded, candidate := returns(s.output(schema.ResolverUpload{})), record(object{"sha256": text}, "sha256")
 
 	ops.add("GET"+path, "getResolver", "Show the resolver and its history", nil, object{"200": status})
@@ -153,7 +156,7 @@ func (ops operations) addResolvers(s schemas) {
 	ops.add("POST"+path+"/try", "tryResolver", "Merge siblings without storing anything",
 		takes(s.input(schema.TryRequest{}, "siblings")), returns(s.output(schema.TryResult{})))
 	ops.add("POST"+path+"/check", "checkResolver", "Run the law check",
-		takes(record(object{"samples_base64": array(formatted("byte"))})), returns(s.output(schema.ResolverCheck{})))
+		takes(record(object{"samples_base64": array(formatted("byte"))}, "samples_base64")), returns(s.output(schema.ResolverCheck{})))
 	ops.add("POST"+path+"/shadow", "startShadow", "Run a candidate beside the active resolver", takes(candidate), returns(s.output(schema.ShadowStart{})))
 	ops.add("GET"+path+"/shadow", "getShadow", "Compare the shadow with the active resolver", nil, returns(s.output(schema.ShadowStatus{})))
 	ops.add("DELETE"+path+"/shadow", "stopShadow", "Stop the shadow", nil, noContent())
@@ -176,7 +179,7 @@ func (ops operations) addCluster(s schemas) {
 	change("cancel", "cancelChange", "Cancel a membership change", member)
 
 	ring := object{"oneOf": []object{s.output(schema.RingInfo{}), s.output(schema.Location{})}}
-	identity := record(object{"name": text, "role": enum("read", "write", "admin"), "keyspaces": nullable(array(text))}, "name", "role", "keyspaces")
+	identity := record(object{"name": text, "role": enum("read", "write", "admin"), "keyspaces": s.nullable(array(text))}, "name", "role", "keyspaces")
 	plainText := object{"200": body("Success.", object{"text/plain": text})}
 	ops.add("GET /v1/cluster", "getCluster", "Show the members", nil, returns(s.output(schema.ClusterInfo{})))
 	ops.add("GET /v1/cluster/health", "getClusterHealth", "Show the health of all members", nil, returns(s.output(schema.ClusterHealth{})))
@@ -184,7 +187,7 @@ func (ops operations) addCluster(s schemas) {
 	ops.add("GET /v1/cluster/ring", "getRing", "Show the ring, or the location of a key", nil, returns(ring))
 	ops.add("GET /v1/cluster/transfers", "getTransfers", "Show data transfers", nil, returns(s.output(schema.Transfers{})))
 	ops.add("GET /v1/whoami", "getIdentity", "Show the token's permissions", nil, returns(identity))
-	ops.add("GET /v1/openapi.json", "getOpenAPI", "Get this document", nil, returns(typed("object")))
+	ops.add("GET /v1/openapi.json", "getOpenAPI", "Get this document", nil, returns(with(typed("object"), "additionalProperties", true)))
 	ops.add("GET /healthz", "getLiveness", "Check that the process is running", nil, plainText)
 	ops.add("GET /readyz", "getReadiness", "Check that the node can serve requests", nil, plainText)
 	ops.add("GET /metrics", "getMetrics", "Get Prometheus metrics", nil, plainText)

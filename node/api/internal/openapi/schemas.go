@@ -3,6 +3,7 @@ package openapi
 import (
 	"encoding/json"
 	"maps"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
@@ -29,16 +30,23 @@ func (s schemas) input(v any, required ...string) object {
 // properties returns the fields of a named schema, for modification.
 func (s schemas) properties(name string) object { return s[name]["properties"].(object) }
 
+// nullable returns a schema that also allows null. It inlines a reference, because in OpenAPI 3.0.3
+// nullable only relaxes the type that stands beside it.
+func (s schemas) nullable(o object) object {
+	if target, ok := o["$ref"].(string); ok {
+		o = s[path.Base(target)]
+	}
+	return with(o, "nullable", true)
+}
+
 func (s schemas) of(t reflect.Type, isOutput bool) object {
 	switch t {
 	case reflect.TypeFor[time.Time]():
 		return formatted("date-time")
 	case reflect.TypeFor[[]byte]():
 		return formatted("byte")
-	case reflect.TypeFor[[][]byte]():
-		return array(nullable(formatted("byte")))
 	case reflect.TypeFor[json.RawMessage](), reflect.TypeFor[any]():
-		return typed("object")
+		return typed("object") // the caller must replace it; TestOpenAPISuitsGenerators checks that
 	case reflect.TypeFor[schema.TTL]():
 		return object{"description": "Seconds, or a duration such as 30m.", "oneOf": []object{typed("integer"), typed("string")}}
 	}
@@ -52,6 +60,9 @@ func (s schemas) of(t reflect.Type, isOutput bool) object {
 	case reflect.Float32, reflect.Float64:
 		return typed("number")
 	case reflect.Slice, reflect.Array:
+		if t.Elem() == reflect.TypeFor[[]byte]() {
+			return array(s.nullable(formatted("byte")))
+		}
 		return array(s.of(t.Elem(), isOutput))
 	case reflect.Map:
 		return with(typed("object"), "additionalProperties", s.of(t.Elem(), isOutput))
@@ -83,7 +94,7 @@ func (s schemas) fields(t reflect.Type, isOutput bool) (properties object, requi
 			if isOutput && !strings.Contains(options, "omit") {
 				required = append(required, name)
 				if kind == reflect.Pointer || kind == reflect.Slice || kind == reflect.Map {
-					field = nullable(field)
+					field = s.nullable(field)
 				}
 			}
 			properties[name] = field
@@ -110,13 +121,6 @@ func record(properties object, required ...string) object {
 		o["required"] = required
 	}
 	return o
-}
-
-func nullable(o object) object {
-	if o["$ref"] != nil {
-		o = object{"type": "object", "allOf": []object{o}} // a reference cannot have other fields
-	}
-	return with(o, "nullable", true)
 }
 
 // with returns a copy of o with one field set.
