@@ -48,8 +48,11 @@ func (c etcdClient) GetRevision(ctx context.Context, key string) ([]byte, int64,
 	return response.Kvs[0].Value, response.Kvs[0].ModRevision, nil
 }
 
-func (c etcdClient) PutIfRevision(ctx context.Context, key string, value []byte, revision int64) (bool, error) {
+func (c etcdClient) PutIfRevision(ctx context.Context, key string, value []byte, revision int64) (int64, error) {
 	unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", revision)
 	response, err := c.Txn(ctx).If(unchanged).Then(clientv3.OpPut(key, string(value))).Commit()
-	return err == nil && response.Succeeded, err
+	if err != nil || !response.Succeeded {
+		return 0, err
+	}
+	return response.Header.Revision, nil
 }

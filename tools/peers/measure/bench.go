@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"time"
 )
@@ -14,6 +13,7 @@ type bench struct {
 	settings
 	data     string // directory for the data of the stores
 	progress io.Writer
+	results  []result
 	failures []failure
 }
 
@@ -27,106 +27,107 @@ type failure struct {
 
 // result is all rounds of one store in one mode.
 type result struct {
-	Mode    string    `json:"mode"`
-	Group   string    `json:"group"`
-	Store   string    `json:"store"`
-	Base    string    `json:"ratio_to"` // the store that the ratios compare with
-	Medians figures   `json:"medians"`
-	Ratios  figures   `json:"ratios"`
-	Rounds  []figures `json:"rounds"` // null: the round failed
+	Mode    string            `json:"mode"`
+	Group   string            `json:"group"`
+	Store   string            `json:"store"`
+	Base    string            `json:"ratio_to"` // the store that the ratios compare with
+	Medians figures           `json:"medians"`
+	Ratios  figures           `json:"ratios"`
+	Spreads map[metric]spread `json:"ratio_spreads"`
+	Rounds  []figures         `json:"rounds"` // null: the round failed
 }
 
-// measure runs all rounds of one mode. It reverses the order in every other round, so that a steady
-// slowdown of the machine favours no store.
-func (b *bench) measure(ctx context.Context, m mode, rows []contender) []result {
-	if m.supports != nil {
-		rows = slices.DeleteFunc(slices.Clone(rows), func(row contender) bool { return !m.supports(row.open()) })
+// measure runs all rounds of the modes.
+func (b *bench) measure(ctx context.Context, modes []mode, rows []contender) {
+	for _, m := range modes {
+		for _, row := range rows {
+			if m.supports(row.open()) {
+				b.results = append(b.results, result{Mode: m.name, Group: row.group, Store: row.name, Rounds: make([]figures, b.Rounds)})
+			}
+		}
 	}
-	results := make([]result, len(rows))
-	for i, row := range rows {
-		results[i] = result{Mode: m.name, Group: row.group, Store: row.name, Rounds: make([]figures, b.Rounds)}
+	var small, large []mode
+	for _, m := range modes {
+		if m.large {
+			large = append(large, m)
+		} else {
+			small = append(small, m)
+		}
 	}
-	data := newDataset(b.Keys, b.ValueBytes)
+	b.measureRounds(ctx, small, rows, newDataset(b.Keys, b.ValueBytes))
+	b.measureRounds(ctx, large, rows, newDataset(b.LargeKeys, b.ValueBytes))
+	compare(b.results)
+}
+
+// measureRounds runs the modes that share a data set. It reverses the order of the stores in every
+// other round, so that a steady slowdown of the machine favours none.
+func (b *bench) measureRounds(ctx context.Context, modes []mode, rows []contender, data *dataset) {
+	rows = slices.Clone(rows)
 	for round := range b.Rounds {
-		order := make([]int, len(rows))
-		for i := range order {
-			order[i] = i
-		}
-		if round%2 == 1 {
-			slices.Reverse(order)
-		}
-		for _, i := range order {
-			if ctx.Err() != nil {
-				break
+		for _, row := range rows {
+			for left := modes; len(left) > 0 && ctx.Err() == nil; {
+				left = b.measureSession(ctx, left, row, data, round)
 			}
-			f, err := b.measureStore(ctx, m, rows[i], data)
-			if ctx.Err() != nil {
-				break // interrupted
-			}
-			if err != nil {
-				b.failures = append(b.failures, failure{Mode: m.name, Store: rows[i].name, Round: round + 1, Error: err.Error()})
-				fmt.Fprintf(b.progress, "FAILED: %s, round %d, %s: %v\n", m.name, round+1, rows[i].name, err)
-				continue
-			}
-			results[i].Rounds[round] = f
-			perRound := m.tables[0].perRound
-			fmt.Fprintf(b.progress, "%s, round %d of %d, %s: %.1f %s\n", m.name, round+1, b.Rounds, rows[i].name, f[perRound], perRound)
 		}
+		slices.Reverse(rows)
 	}
-	compare(results)
-	return results
+}
+
+// measureSession runs modes on one start of a store. A failure ends the session, because the store
+// may be broken; measureSession then returns the modes that are left.
+func (b *bench) measureSession(ctx context.Context, modes []mode, row contender, data *dataset, round int) (left []mode) {
+	var s *session
+	defer func() {
+		if s == nil {
+			return
+		}
+		if err := s.close(); err != nil {
+			fmt.Fprintf(b.progress, "WARNING: failed to remove the data of %s: %v\n", row.name, err)
+		}
+	}()
+	for i, m := range modes {
+		at := slices.IndexFunc(b.results, func(r result) bool { return r.Mode == m.name && r.Store == row.name && r.Group == row.group })
+		if at < 0 {
+			continue // the mode does not support the store
+		}
+		begin := time.Now()
+		var f figures
+		var err error
+		if s == nil {
+			s, err = b.openSession(ctx, row, data)
+		}
+		if err == nil {
+			err = s.use(ctx, keyspace{name: plainKeyspace})
+		}
+		if err == nil {
+			f, err = m.run(ctx, s)
+		}
+		if ctx.Err() != nil {
+			return nil // interrupted
+		}
+		if err != nil {
+			b.failures = append(b.failures, failure{Mode: m.name, Store: row.name, Round: round + 1, Error: err.Error()})
+			fmt.Fprintf(b.progress, "FAILED: %s, round %d, %s: %v\n", m.name, round+1, row.name, err)
+			return modes[i+1:]
+		}
+		b.results[at].Rounds[round] = f
+		perRound := m.tables[0].perRound
+		fmt.Fprintf(b.progress, "%s, round %d of %d, %s: %.1f %s (took %.1f s, of which %.1f s to settle)\n",
+			m.name, round+1, b.Rounds, row.name, f[perRound], perRound, time.Since(begin).Seconds(), f[settleSeconds])
+	}
+	return nil
 }
 
 // compare fills in medians and ratios. Each store's ratios are relative to the first store of its
-// group.
+// mode and group.
 func compare(results []result) {
 	for i := range results {
 		r := &results[i]
-		base := slices.IndexFunc(results, func(other result) bool { return r.Group == noStore || other.Group == r.Group })
+		base := slices.IndexFunc(results, func(other result) bool {
+			return other.Mode == r.Mode && (r.Group == noStore || other.Group == r.Group)
+		})
 		r.Base = results[base].Store
-		r.Medians, r.Ratios = medians(r.Rounds), ratios(r.Rounds, results[base].Rounds)
+		byRound := quotients(r.Rounds, results[base].Rounds)
+		r.Medians, r.Ratios, r.Spreads = medians(r.Rounds), medians(byRound), spreads(byRound)
 	}
-}
-
-// removeDir retries, because a killed process may still be finishing a write to dir.
-func removeDir(dir string) (err error) {
-	for range 20 {
-		if err = os.RemoveAll(dir); err == nil {
-			return nil
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
-	return err
-}
-
-// measureStore starts a store in an empty directory, measures it and cleans up.
-func (b *bench) measureStore(ctx context.Context, m mode, row contender, data *dataset) (f figures, err error) {
-	dir, err := os.MkdirTemp(b.data, "run-")
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if failed := removeDir(dir); failed != nil && err == nil {
-			err = failed
-		}
-	}()
-	s := row.open()
-	defer s.stop()
-	if err := s.start(ctx, dir); err != nil {
-		return nil, fmt.Errorf("failed to start: %w", err)
-	}
-	session := &session{settings: b.settings, data: data, store: s}
-	defer func() {
-		for _, c := range session.conns {
-			c.close()
-		}
-	}()
-	for i := range b.Clients {
-		c, err := s.dial(ctx, i)
-		if err != nil {
-			return nil, fmt.Errorf("failed to connect: %w", err)
-		}
-		session.conns = append(session.conns, c)
-	}
-	return m.run(ctx, session)
 }

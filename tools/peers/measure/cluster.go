@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,6 +21,7 @@ const startTimeout = time.Minute
 // cluster manages the processes of a store.
 type cluster struct {
 	ports     *ports
+	env       []string // added to the environment of the processes
 	processes []*process
 	waiting   sync.WaitGroup
 }
@@ -40,6 +42,7 @@ func (c *cluster) run(dir, binary string, args ...string) error {
 	defer func() { _ = f.Close() }() // the child has its own descriptor
 	p := &process{cmd: exec.Command(binary, args...), log: log, done: make(chan struct{})}
 	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr, p.cmd.SysProcAttr = dir, f, f, attributes()
+	p.cmd.Env = append(withoutGoTuning(p.cmd.Environ()), c.env...)
 	if err := p.cmd.Start(); err != nil {
 		return err
 	}
@@ -49,6 +52,15 @@ func (c *cluster) run(dir, binary string, args ...string) error {
 		_ = p.cmd.Wait() // checkRunning reports the exit status
 	})
 	return nil
+}
+
+// withoutGoTuning removes the variables that would tune the servers by accident, because the shell has
+// them for the compiler.
+func withoutGoTuning(env []string) []string {
+	return slices.DeleteFunc(env, func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return name == "GOGC" || name == "GOMEMLIMIT" || name == "GOMAXPROCS"
+	})
 }
 
 // checkRunning returns an error if a process has exited.

@@ -28,8 +28,9 @@ type EtcdClient interface {
 	PutAll(ctx context.Context, keys []string, values [][]byte) error
 	// GetRevision returns a value and the revision of its last change, which is 0 for an absent key.
 	GetRevision(ctx context.Context, key string) ([]byte, int64, error)
-	// PutIfRevision writes a value if the key still has that revision, and reports whether it did.
-	PutIfRevision(ctx context.Context, key string, value []byte, revision int64) (bool, error)
+	// PutIfRevision writes a value if the key still has that revision. It returns the new revision, or 0
+	// if the key has another one.
+	PutIfRevision(ctx context.Context, key string, value []byte, revision int64) (int64, error)
 	Close() error
 }
 
@@ -94,6 +95,23 @@ func (c etcdConn) putAll(ctx context.Context, batch []entry) error {
 		keys[i], values[i] = e.key, e.value
 	}
 	return c.PutAll(ctx, keys, values)
+}
+
+func (c etcdConn) read(ctx context.Context, key string) ([]byte, version, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	value, revision, err := c.GetRevision(ctx, key)
+	return value, version{revision: uint64(revision)}, err
+}
+
+func (c etcdConn) replace(ctx context.Context, e entry, old version) (version, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	revision, err := c.PutIfRevision(ctx, e.key, e.value, int64(old.revision))
+	if err == nil && revision == 0 {
+		err = errConflict
+	}
+	return version{revision: uint64(revision)}, err
 }
 
 func (c etcdConn) close() { _ = c.Close() }

@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -25,6 +26,8 @@ const (
 	peakMemory     metric = "server_peak_memory_mib"
 	failedRequests metric = "failed_requests"
 	attemptsPerOp  metric = "attempts_per_op"
+	mergedPercent  metric = "merged_reads_percent"
+	settleSeconds  metric = "settle_seconds"
 
 	saturatedPutsPerSecond metric = "saturated_puts_per_second"
 	offeredPutsPerSecond   metric = "offered_puts_per_second"
@@ -32,6 +35,11 @@ const (
 	singleKeysPerSecond metric = "single_keys_per_second"
 	batchKeysPerSecond  metric = "batch_keys_per_second"
 	batchToSingle       metric = "batch_to_single"
+	cpuPerBatchKey      metric = "server_cpu_us_per_batch_key"
+
+	plainOpsPerSecond metric = "plain_ops_per_second"
+	plainCPUPerOp     metric = "plain_server_cpu_us_per_op"
+	cpuToPlain        metric = "server_cpu_to_plain"
 )
 
 // figures holds a store's measurements from one round, or their medians over several rounds.
@@ -50,35 +58,75 @@ func median(values []float64) float64 {
 	return (sorted[middle-1] + sorted[middle]) / 2
 }
 
-// medians returns the median of each metric. It ignores failed (nil) rounds.
-func medians(rounds []figures) figures {
+// series returns the values of each metric. It ignores failed (nil) rounds.
+func series(rounds []figures) map[metric][]float64 {
 	values := map[metric][]float64{}
 	for _, round := range rounds {
 		for m, v := range round {
 			values[m] = append(values[m], v)
 		}
 	}
+	return values
+}
+
+func medians(rounds []figures) figures {
 	result := figures{}
-	for m, v := range values {
+	for m, v := range series(rounds) {
 		result[m] = median(v)
 	}
 	return result
 }
 
-// ratios returns the median of the per-round ratios to base, so a slowdown that affects both stores
-// in a round cancels out.
-func ratios(rounds, base []figures) figures {
+// spread is the range of a figure over the rounds.
+type spread struct {
+	Min float64 `json:"min"`
+	Max float64 `json:"max"`
+}
+
+func spreads(rounds []figures) map[metric]spread {
+	result := map[metric]spread{}
+	for m, v := range series(rounds) {
+		result[m] = spread{Min: slices.Min(v), Max: slices.Max(v)}
+	}
+	return result
+}
+
+// withSpread formats the median of a ratio and, if several rounds have it, its range. It returns "-"
+// if none has it.
+func withSpread(rounds []figures, m metric, unit, dash string) string {
+	v := series(rounds)[m]
+	switch len(v) {
+	case 0:
+		return "-"
+	case 1:
+		return ratioText(v[0]) + unit
+	}
+	return fmt.Sprintf("%s%s (%s%s%s)", ratioText(median(v)), unit, ratioText(slices.Min(v)), dash, ratioText(slices.Max(v)))
+}
+
+// ratioText keeps at least two digits of ratios down to 0.01.
+func ratioText(v float64) string {
+	switch {
+	case v >= 10:
+		return fmt.Sprintf("%.1f", v)
+	case v < 0.1:
+		return fmt.Sprintf("%.3f", v)
+	}
+	return fmt.Sprintf("%.2f", v)
+}
+
+// quotients divides each round by the same round of base, so a slowdown that affects both stores in a
+// round cancels out.
+func quotients(rounds, base []figures) []figures {
 	var compared []figures
 	for i := range min(len(rounds), len(base)) {
-		quotients := figures{}
+		f := figures{}
 		for m, v := range rounds[i] {
-			if b := base[i][m]; b != 0 {
-				quotients[m] = v / b
-			}
+			f.divide(m, v, base[i][m])
 		}
-		compared = append(compared, quotients)
+		compared = append(compared, f)
 	}
-	return medians(compared)
+	return compared
 }
 
 // percentile returns the q-quantile by the nearest-rank method.

@@ -34,7 +34,7 @@ func TestMedian(t *testing.T) {
 func TestRatiosCompareWithinARound(t *testing.T) {
 	base := []figures{{opsPerSecond: 1000}, {opsPerSecond: 100}, {opsPerSecond: 2000}}
 	half := []figures{{opsPerSecond: 500}, {opsPerSecond: 50}, {opsPerSecond: 1000}}
-	if got := ratios(half, base)[opsPerSecond]; got != 0.5 {
+	if got := medians(quotients(half, base))[opsPerSecond]; got != 0.5 {
 		t.Errorf("ratio = %v, want 0.5", got)
 	}
 }
@@ -42,14 +42,33 @@ func TestRatiosCompareWithinARound(t *testing.T) {
 func TestFailedRoundsDoNotCount(t *testing.T) {
 	base := []figures{{opsPerSecond: 1000}, nil, {opsPerSecond: 2000}, {opsPerSecond: 0}}
 	other := []figures{{opsPerSecond: 2000}, {opsPerSecond: 9}, nil, {opsPerSecond: 9}}
-	if got := ratios(other, base); len(got) != 1 || got[opsPerSecond] != 2 {
+	if got := medians(quotients(other, base)); len(got) != 1 || got[opsPerSecond] != 2 {
 		t.Errorf("ratios = %v, want only the first round's 2", got)
 	}
 	if got := medians(base[:3])[opsPerSecond]; got != 1500 {
 		t.Errorf("median = %v, want 1500", got)
 	}
-	if got := ratios([]figures{nil}, []figures{nil}); len(got) != 0 {
+	if got := medians(quotients([]figures{nil}, []figures{nil})); len(got) != 0 {
 		t.Errorf("ratios of failed rounds = %v, want none", got)
+	}
+}
+
+// The spread is that of the ratios within rounds, 0.4 to 0.6, and not 60/2000 to 800/100.
+func TestSpreadOfRatios(t *testing.T) {
+	results := []result{
+		{Mode: "large", Store: "other", Rounds: []figures{{opsPerSecond: 1}, {opsPerSecond: 1}, {opsPerSecond: 1}, {opsPerSecond: 1}}},
+		{Mode: "mixed", Store: "dynamo", Rounds: []figures{{opsPerSecond: 1000}, {opsPerSecond: 100}, {opsPerSecond: 2000}, nil}},
+		{Mode: "mixed", Store: "etcd", Rounds: []figures{{opsPerSecond: 450}, {opsPerSecond: 60}, {opsPerSecond: 800}, {opsPerSecond: 1}}},
+	}
+	compare(results)
+	if got, want := results[2].Spreads[opsPerSecond], (spread{Min: 0.4, Max: 0.6}); got != want {
+		t.Errorf("spread = %v, want %v", got, want)
+	}
+	byRound := quotients(results[2].Rounds, results[1].Rounds)
+	for rounds, want := range []string{"-", "0.45", "0.53 (0.45-0.60)", "0.45 (0.40-0.60)", "0.45 (0.40-0.60)"} {
+		if got := withSpread(byRound[:rounds], opsPerSecond, "", "-"); got != want {
+			t.Errorf("ratio of %d rounds = %q, want %q", rounds, got, want)
+		}
 	}
 }
 

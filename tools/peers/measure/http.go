@@ -7,93 +7,64 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 
 	"github.com/valyala/fasthttp"
 )
 
-// dynamoStore is three nodes with N=3, R=W=2, and plain HTTP/1.1.
-type dynamoStore struct {
-	cluster
-	binary, durability string
-	dir                string
-	http               []string
-}
-
-func (s *dynamoStore) start(ctx context.Context, dir string) error {
-	p, err := s.ports.take(9)
-	if err != nil {
-		return err
-	}
-	s.dir, s.http = dir, p[:3]
-	var b strings.Builder
-	fmt.Fprintf(&b, "cluster: peers\nkeyspaces:\n  - {name: bench, conflict: lww, durability: %s}\nnodes:\n", s.durability)
-	for i := range 3 {
-		fmt.Fprintf(&b, "  - {id: n%d, zone: z%d, http: '%s', peer: '%s', gossip: '%s', data: n%d}\n", i, i, p[i], p[3+i], p[6+i], i)
-	}
-	file := filepath.Join(dir, "cluster.yaml")
-	if err := os.WriteFile(file, []byte(b.String()), 0o600); err != nil {
-		return err
-	}
-	for i := range 3 {
-		if err := s.run(dir, s.binary, "serve", "-f", file, "--node", fmt.Sprintf("n%d", i)); err != nil {
-			return err
-		}
-	}
-	for _, address := range s.http {
-		c := dialHTTP(address)
-		defer c.close()
-		if err := s.ready(ctx, func(context.Context) error { return c.do(fasthttp.MethodGet, "/readyz", nil, fasthttp.StatusOK) }); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (s *dynamoStore) dial(_ context.Context, client int) (conn, error) {
-	return dialHTTP(s.http[client%len(s.http)]), nil
-}
-
 // httpConn is a client connection to dynamo or to a bareStore, which serves the same paths.
 type httpConn struct {
 	client   *fasthttp.HostClient
+	keyspace keyspace
 	request  fasthttp.Request
 	response fasthttp.Response
 }
 
+type header struct{ name, value string }
+
 func dialHTTP(address string) *httpConn {
-	return &httpConn{client: &fasthttp.HostClient{Addr: address, MaxConns: 1, ReadTimeout: requestTimeout, WriteTimeout: requestTimeout}}
+	return &httpConn{
+		client:   &fasthttp.HostClient{Addr: address, MaxConns: 1, ReadTimeout: requestTimeout, WriteTimeout: requestTimeout},
+		keyspace: keyspace{name: plainKeyspace},
+	}
 }
 
-func (c *httpConn) do(method, path string, body []byte, want int) error {
-	return c.send(method, path, "", body, want)
-}
-
-func (c *httpConn) send(method, path, contentType string, body []byte, want int) error {
+// exchange sends a request and returns the status. The response is valid until the next request.
+func (c *httpConn) exchange(method, path string, body []byte, headers ...header) (int, error) {
 	c.request.Reset()
 	c.request.Header.SetMethod(method)
 	c.request.SetRequestURI("http://" + c.client.Addr + path)
 	c.request.SetBodyRaw(body)
-	if contentType != "" {
-		c.request.Header.SetContentType(contentType)
+	for _, h := range headers {
+		c.request.Header.Set(h.name, h.value)
 	}
-	if err := c.client.Do(&c.request, &c.response); err != nil {
-		return err
-	}
-	if got := c.response.StatusCode(); got != want {
-		return fmt.Errorf("%s %s: %d %s", method, path, got, c.response.Body())
-	}
-	return nil
+	err := c.client.Do(&c.request, &c.response)
+	return c.response.StatusCode(), err
 }
 
+// send is like exchange, but fails unless the response has the wanted status.
+func (c *httpConn) send(method, path string, body []byte, want int, headers ...header) error {
+	status, err := c.exchange(method, path, body, headers...)
+	if err == nil && status != want {
+		return c.statusError()
+	}
+	return err
+}
+
+func (c *httpConn) statusError() error {
+	return fmt.Errorf("%s %s: %d %s", c.request.Header.Method(), c.request.URI().Path(), c.response.StatusCode(), c.response.Body())
+}
+
+func (c *httpConn) header(name string) string { return string(c.response.Header.Peek(name)) }
+
+func (c *httpConn) path(key string) string { return "/v1/kv/" + c.keyspace.name + "/" + key }
+
 func (c *httpConn) put(_ context.Context, e entry) error {
-	return c.do(fasthttp.MethodPut, "/v1/kv/bench/"+e.key, e.value, fasthttp.StatusNoContent)
+	return c.send(fasthttp.MethodPut, c.path(e.key), e.value, fasthttp.StatusNoContent)
 }
 
 func (c *httpConn) get(_ context.Context, key string) error {
-	return c.do(fasthttp.MethodGet, "/v1/kv/bench/"+key, nil, fasthttp.StatusOK)
+	return c.send(fasthttp.MethodGet, c.path(key), nil, fasthttp.StatusOK)
 }
 
 func (c *httpConn) putAll(_ context.Context, batch []entry) error {
@@ -101,11 +72,14 @@ func (c *httpConn) putAll(_ context.Context, batch []entry) error {
 	for _, e := range batch {
 		lines = append(lines, `{"op":"put","key":"`...)
 		lines = append(lines, e.key...)
+		if c.keyspace.merges() {
+			lines = append(lines, `","content_type":"application/json`...)
+		}
 		lines = append(lines, `","value_base64":"`...)
 		lines = base64.StdEncoding.AppendEncode(lines, e.value)
 		lines = append(lines, "\"}\n"...)
 	}
-	if err := c.send(fasthttp.MethodPost, "/v1/kv/bench", "application/x-ndjson", lines, fasthttp.StatusOK); err != nil {
+	if err := c.send(fasthttp.MethodPost, "/v1/kv/"+c.keyspace.name, lines, fasthttp.StatusOK, header{fasthttp.HeaderContentType, "application/x-ndjson"}); err != nil {
 		return err
 	}
 	// Each line has its own status.

@@ -1,7 +1,9 @@
 package measure
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -41,19 +43,38 @@ func newDataset(keys, valueBytes int) *dataset {
 	return d
 }
 
-func (d *dataset) entry(n int, rnd *rand.Rand) entry {
+func (d *dataset) value(rnd *rand.Rand) []byte {
 	at := rnd.IntN(len(d.pool) - d.valueBytes)
-	return entry{key: fmt.Sprintf("key-%08d", n), value: d.pool[at : at+d.valueBytes]}
+	return d.pool[at : at+d.valueBytes]
 }
 
-// step is one request of a client; it reports whether it was a read.
-type step func(ctx context.Context, c conn, rnd *rand.Rand) (read bool, err error)
+// entrySource returns key n with a new value.
+type entrySource func(n int, rnd *rand.Rand) entry
+
+func (d *dataset) entry(n int, rnd *rand.Rand) entry {
+	return entry{key: fmt.Sprintf("key-%08d", n), value: d.value(rnd)}
+}
+
+// client keeps its random source from one load to the next. Otherwise a load would repeat the
+// requests of its warm-up, and find their keys in the caches.
+type client struct {
+	conn
+	number int
+	rnd    *rand.Rand
+}
+
+func newClient(number int, c conn) *client {
+	return &client{conn: c, number: number, rnd: rand.New(rand.NewPCG(uint64(number), 7))}
+}
+
+// step is one operation of a client; it reports whether it was a read.
+type step func(ctx context.Context, c *client) (read bool, err error)
 
 // mixed reads with the given probability, and writes otherwise.
-func (d *dataset) mixed(reads float64) step {
-	return func(ctx context.Context, c conn, rnd *rand.Rand) (bool, error) {
-		e := d.entry(rnd.IntN(d.keys), rnd)
-		if rnd.Float64() < reads {
+func (d *dataset) mixed(reads float64, draw distribution) step {
+	return func(ctx context.Context, c *client) (bool, error) {
+		e := d.entry(draw(c.rnd), c.rnd)
+		if c.rnd.Float64() < reads {
 			return true, c.get(ctx, e.key)
 		}
 		return false, c.put(ctx, e)
@@ -63,45 +84,31 @@ func (d *dataset) mixed(reads float64) step {
 // batches returns a step that writes one batch. Its keys are consecutive instead of random, because
 // etcd rejects duplicate keys in a transaction.
 func (d *dataset) batches() step {
-	return func(ctx context.Context, c conn, rnd *rand.Rand) (bool, error) {
-		first := rnd.IntN(d.keys - batchKeys + 1)
+	return func(ctx context.Context, c *client) (bool, error) {
+		first := c.rnd.IntN(d.keys - batchKeys + 1)
 		batch := make([]entry, batchKeys)
 		for i := range batch {
-			batch[i] = d.entry(first+i, rnd)
+			batch[i] = d.entry(first+i, c.rnd)
 		}
 		return false, c.putAll(ctx, batch)
 	}
 }
 
-// fill writes every key once, so that no read misses.
-func (d *dataset) fill(ctx context.Context, conns []conn) error {
-	errs := make([]error, len(conns))
-	var wg sync.WaitGroup
-	for i, c := range conns {
-		wg.Go(func() {
-			rnd := newRand(i)
-			for n := i; n < d.keys && errs[i] == nil; n += len(conns) {
-				e := d.entry(n, rnd)
-				errs[i] = retry(ctx, func() error { return c.put(ctx, e) })
-			}
-		})
-	}
-	wg.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return err
+// forEach has the clients share the calls for 0 to count-1. It returns the first error of one of them.
+func forEach(clients []*client, count int, do func(c *client, n int) error) error {
+	return runClients(clients, func(c *client, t *traffic) {
+		for n := c.number; n < count && t.err == nil; n += len(clients) {
+			t.err = do(c, n)
 		}
-	}
-	return nil
+	}).err
 }
 
-// fillInBatches is like fill, but writes the keys in batches.
-func (d *dataset) fillInBatches(ctx context.Context, c conn) error {
-	rnd := newRand(0)
-	for first := 0; first < d.keys; first += batchKeys {
-		batch := make([]entry, min(batchKeys, d.keys-first))
+// fillInBatches writes the entries 0 to keys-1.
+func fillInBatches(ctx context.Context, c *client, keys int, newEntry entrySource) error {
+	for first := 0; first < keys; first += batchKeys {
+		batch := make([]entry, min(batchKeys, keys-first))
 		for i := range batch {
-			batch[i] = d.entry(first+i, rnd)
+			batch[i] = newEntry(first+i, c.rnd)
 		}
 		if err := retry(ctx, func() error { return c.putAll(ctx, batch) }); err != nil {
 			return err
@@ -126,6 +133,7 @@ type traffic struct {
 	reads, writes []time.Duration
 	failed        int
 	err           error // the first error of one of the clients
+	wrong         error // the same for errWrong
 	elapsed       time.Duration
 }
 
@@ -133,12 +141,25 @@ func (t *traffic) ops() int { return len(t.reads) + len(t.writes) }
 
 func (t *traffic) perSecond() float64 { return float64(t.ops()) / t.elapsed.Seconds() }
 
+// check returns an error if an answer was wrong or no request succeeded, which excludes the round.
+func (t *traffic) check() error {
+	switch {
+	case t.wrong != nil || t.ops() > 0:
+		return t.wrong
+	case t.err == nil:
+		return errors.New("no request was answered in time")
+	default:
+		return fmt.Errorf("no request succeeded: %w", t.err)
+	}
+}
+
 func (t *traffic) add(read bool, latency time.Duration, err error) {
 	switch {
 	case err != nil:
 		t.failed++
-		if t.err == nil {
-			t.err = err
+		t.err = cmp.Or(t.err, err)
+		if errors.Is(err, errWrong) {
+			t.wrong = cmp.Or(t.wrong, err)
 		}
 	case read:
 		t.reads = append(t.reads, latency)
@@ -147,34 +168,31 @@ func (t *traffic) add(read bool, latency time.Duration, err error) {
 	}
 }
 
-// runClients runs one client per connection concurrently and combines their results.
-func runClients(conns []conn, client func(i int, c conn, t *traffic)) traffic {
-	parts := make([]traffic, len(conns))
+// runClients runs the clients concurrently and combines their results.
+func runClients(clients []*client, run func(c *client, t *traffic)) traffic {
+	parts := make([]traffic, len(clients))
 	begin := time.Now()
 	var wg sync.WaitGroup
-	for i, c := range conns {
-		wg.Go(func() { client(i, c, &parts[i]) })
+	for i, c := range clients {
+		wg.Go(func() { run(c, &parts[i]) })
 	}
 	wg.Wait()
 	sum := traffic{elapsed: time.Since(begin)}
 	for _, p := range parts {
 		sum.reads, sum.writes = append(sum.reads, p.reads...), append(sum.writes, p.writes...)
 		sum.failed += p.failed
-		if sum.err == nil {
-			sum.err = p.err
-		}
+		sum.err, sum.wrong = cmp.Or(sum.err, p.err), cmp.Or(sum.wrong, p.wrong)
 	}
 	return sum
 }
 
 // closedLoop runs clients that each wait for a response before sending the next request.
-func closedLoop(ctx context.Context, conns []conn, d time.Duration, do step) traffic {
+func closedLoop(ctx context.Context, clients []*client, d time.Duration, do step) traffic {
 	begin := time.Now()
-	return runClients(conns, func(i int, c conn, t *traffic) {
-		rnd := newRand(i)
+	return runClients(clients, func(c *client, t *traffic) {
 		for time.Since(begin) < d && ctx.Err() == nil {
 			sent := time.Now()
-			read, err := do(ctx, c, rnd)
+			read, err := do(ctx, c)
 			t.add(read, time.Since(sent), err)
 			if err != nil {
 				pause(ctx, errorPause)
@@ -185,11 +203,10 @@ func closedLoop(ctx context.Context, conns []conn, d time.Duration, do step) tra
 
 // openLoop sends requests at a fixed rate. If all clients are busy, a request waits, and its latency
 // counts from its scheduled time. This avoids coordinated omission.
-func openLoop(ctx context.Context, conns []conn, perSecond float64, d time.Duration, do step) traffic {
+func openLoop(ctx context.Context, clients []*client, perSecond float64, d time.Duration, do step) traffic {
 	begin := time.Now()
 	var next atomic.Int64
-	return runClients(conns, func(i int, c conn, t *traffic) {
-		rnd := newRand(i)
+	return runClients(clients, func(c *client, t *traffic) {
 		for ctx.Err() == nil {
 			offset := time.Duration(float64(next.Add(1)-1) / perSecond * float64(time.Second))
 			if offset >= d {
@@ -198,7 +215,7 @@ func openLoop(ctx context.Context, conns []conn, perSecond float64, d time.Durat
 			due := begin.Add(offset)
 			pause(ctx, time.Until(due))
 			since := startOf(due, time.Now())
-			read, err := do(ctx, c, rnd)
+			read, err := do(ctx, c)
 			t.add(read, time.Since(since), err)
 		}
 	})
@@ -211,8 +228,6 @@ func startOf(due, sent time.Time) time.Time {
 	}
 	return due
 }
-
-func newRand(client int) *rand.Rand { return rand.New(rand.NewPCG(uint64(client), 7)) }
 
 // pause waits for d, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) {

@@ -3,7 +3,6 @@ package measure
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,8 +19,15 @@ func (c fakeConn) get(context.Context, string) error     { time.Sleep(c.latency(
 func (c fakeConn) putAll(context.Context, []entry) error { time.Sleep(c.latency()); return c.err }
 func (c fakeConn) close()                                {}
 
-func write(ctx context.Context, c conn, _ *rand.Rand) (bool, error) {
+func write(ctx context.Context, c *client) (bool, error) {
 	return false, c.put(ctx, entry{})
+}
+
+func clientsOf(conns ...conn) (clients []*client) {
+	for i, c := range conns {
+		clients = append(clients, newClient(i, c))
+	}
+	return clients
 }
 
 func steady(d time.Duration) func() time.Duration { return func() time.Duration { return d } }
@@ -29,7 +35,7 @@ func steady(d time.Duration) func() time.Duration { return func() time.Duration 
 func TestClosedLoopWaitsForAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fakeConn{latency: steady(10 * time.Millisecond)}
-		got := closedLoop(t.Context(), []conn{c, c, c}, time.Second, write)
+		got := closedLoop(t.Context(), clientsOf(c, c, c), time.Second, write)
 		if got.ops() != 300 || got.perSecond() != 300 {
 			t.Errorf("got %d requests at %v/s, want 300 at 300/s", got.ops(), got.perSecond())
 		}
@@ -39,7 +45,7 @@ func TestClosedLoopWaitsForAnswers(t *testing.T) {
 func TestFailedRequestsAreNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broken := errors.New("broken")
-		got := closedLoop(t.Context(), []conn{fakeConn{latency: steady(0), err: broken}}, time.Second, write)
+		got := closedLoop(t.Context(), clientsOf(fakeConn{latency: steady(0), err: broken}), time.Second, write)
 		if got.ops() != 0 || got.failed != 100 || !errors.Is(got.err, broken) {
 			t.Errorf("%d succeeded, %d failed with %v; want 0 and 100 with %v", got.ops(), got.failed, got.err, broken)
 		}
@@ -49,7 +55,7 @@ func TestFailedRequestsAreNotCounted(t *testing.T) {
 func TestOpenLoopKeepsTheRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fakeConn{latency: steady(10 * time.Millisecond)}
-		got := openLoop(t.Context(), []conn{c, c, c, c}, 200, time.Second, write)
+		got := openLoop(t.Context(), clientsOf(c, c, c, c), 200, time.Second, write)
 		if got.ops() != 200 {
 			t.Errorf("got %d requests, want 200", got.ops())
 		}
@@ -73,7 +79,7 @@ func TestOpenLoopCountsTheWaitForAStalledStore(t *testing.T) {
 			}
 			return 0
 		}}
-		got := openLoop(t.Context(), []conn{c}, 100, time.Second, write)
+		got := openLoop(t.Context(), clientsOf(c), 100, time.Second, write)
 		waited := 0
 		for _, d := range got.writes {
 			if d >= 10*time.Millisecond {
@@ -100,8 +106,7 @@ func TestStartOf(t *testing.T) {
 func TestBatchesHoldEachKeyOnce(t *testing.T) {
 	d := newDataset(batchKeys+1, 16)
 	seen := map[string]bool{}
-	rnd := rand.New(rand.NewPCG(1, 1))
-	c := recorder{record: func(batch []entry) {
+	c := newClient(0, recorder{record: func(batch []entry) {
 		once := map[string]bool{}
 		for _, e := range batch {
 			once[e.key], seen[e.key] = true, true
@@ -112,9 +117,9 @@ func TestBatchesHoldEachKeyOnce(t *testing.T) {
 		if len(once) != batchKeys {
 			t.Fatalf("batch with %d different keys, want %d", len(once), batchKeys)
 		}
-	}}
+	}})
 	for range 20 {
-		if _, err := d.batches()(t.Context(), c, rnd); err != nil {
+		if _, err := d.batches()(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -31,6 +31,7 @@ func TestParseBuilds(t *testing.T) {
 func TestUsageErrors(t *testing.T) {
 	for _, args := range []string{
 		"-stores riak", "-modes slow", "-rounds 0", "-duration 1ms", "-clients 0", "-keys 10", "-value-bytes 0", "-o yaml", "rest", "-nonsense",
+		"-memory 4", "-memory 0GiB", "-settle -1s", "-cart-history -1",
 	} {
 		if _, err := parse(strings.Fields(args), io.Discard); !errors.As(err, new(usageError)) {
 			t.Errorf("parse(%q) = %v, want a usage error", args, err)
@@ -77,6 +78,13 @@ func TestPortsAreFreeAndDifferent(t *testing.T) {
 	slices.Sort(all)
 	if len(slices.Compact(all)) != 20 || slices.Contains(all, first[0]) {
 		t.Errorf("ports = %v, want 20 different ones without %s, which is taken", all, first[0])
+	}
+}
+
+func TestServersDoNotInheritGoTuning(t *testing.T) {
+	got := withoutGoTuning([]string{"GOGC=400", "HOME=/h", "GOMEMLIMIT=1GiB", "GOMAXPROCS=1", "GOGCX=1"})
+	if want := []string{"HOME=/h", "GOGCX=1"}; !slices.Equal(got, want) {
+		t.Errorf("environment = %v, want %v", got, want)
 	}
 }
 

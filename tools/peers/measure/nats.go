@@ -2,10 +2,12 @@ package measure
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -48,7 +50,8 @@ func (s *natsStore) start(ctx context.Context, dir string) error {
 		}
 	}
 	return s.ready(ctx, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		// A request that arrives before the election gets no answer, so do not wait long.
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		c, err := connectNATS(s.urls[0])
 		if err != nil {
@@ -134,6 +137,31 @@ func (c *natsConn) putAll(ctx context.Context, batch []entry) error {
 		}
 	}
 	return nil
+}
+
+func (c *natsConn) read(ctx context.Context, key string) ([]byte, version, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	e, err := c.bucket.Get(ctx, key)
+	if errors.Is(err, jetstream.ErrKeyNotFound) {
+		return nil, version{}, nil
+	}
+	if err != nil {
+		return nil, version{}, err
+	}
+	return e.Value(), version{revision: e.Revision()}, nil
+}
+
+func (c *natsConn) replace(ctx context.Context, e entry, old version) (version, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	revision, err := c.bucket.Update(ctx, e.key, e.value, old.revision)
+	// Match the text, because the server has two error codes for a lost race: one for a stale
+	// revision, and one for another update in flight.
+	if refusal, ok := errors.AsType[*jetstream.APIError](err); ok && strings.HasPrefix(refusal.Description, "wrong last sequence") {
+		err = errConflict
+	}
+	return version{revision: revision}, err
 }
 
 func (c *natsConn) close() { c.connection.Close() }

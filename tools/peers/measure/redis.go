@@ -44,6 +44,7 @@ func (s *redisStore) start(ctx context.Context, dir string) error {
 			return err
 		}
 		args := []string{"--port", port, "--bind", "127.0.0.1", "--dir", data, "--appendonly", "yes", "--appendfsync", policy, "--save", ""}
+		args = append(args, "--repl-diskless-sync-delay", "0") // or the first write waits 5 s for a replica
 		if i > 0 {
 			args = append(args, "--replicaof", "127.0.0.1 "+primaryPort)
 		}
@@ -55,7 +56,16 @@ func (s *redisStore) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	return s.waitWritable(ctx, c)
+	defer c.close()
+	return s.ready(ctx, func(ctx context.Context) error {
+		return c.(redisConn).use(ctx, func(r redis.Conn) error {
+			if err := r.Send("SET", "ready", ""); err != nil {
+				return err
+			}
+			_, err := waitForReplicas(r, 2) // the second may still be connecting
+			return err
+		})
+	})
 }
 
 // redisConn is a pool of one connection, so that it reconnects after an error.
@@ -77,23 +87,71 @@ func (c redisConn) putAll(ctx context.Context, batch []entry) error {
 				return err
 			}
 		}
-		if err := r.Send("WAIT", 1, 1000); err != nil {
+		_, err := waitForReplicas(r, 1)
+		return err
+	})
+}
+
+// waitForReplicas sends the pending commands, waits until that many replicas have them, and returns their replies.
+func waitForReplicas(r redis.Conn, replicas int) ([]any, error) {
+	if err := r.Send("WAIT", replicas, 1000); err != nil {
+		return nil, err
+	}
+	answers, err := flush(r)
+	if err != nil {
+		return nil, err
+	}
+	if n, err := redis.Int(answers[len(answers)-1], nil); err != nil || n < replicas {
+		return nil, errors.Join(errors.New("too few replicas have received the write"), err)
+	}
+	return answers[:len(answers)-1], nil
+}
+
+// flush sends the pending commands and returns their replies.
+func flush(r redis.Conn) ([]any, error) {
+	answers, err := redis.Values(r.Do(""))
+	for _, answer := range answers {
+		if refused, ok := answer.(redis.Error); ok {
+			return nil, refused
+		}
+	}
+	return answers, err
+}
+
+// tryUpdate is a transaction with WATCH, in two round trips. Redis has no version that a write could
+// name, so redisConn is not a versionedConn.
+func (c redisConn) tryUpdate(ctx context.Context, key string, apply change) error {
+	return c.use(ctx, func(r redis.Conn) error {
+		if err := errors.Join(r.Send("WATCH", key), r.Send("GET", key)); err != nil {
 			return err
 		}
-		answers, err := redis.Values(r.Do("")) // flush and read all replies
+		answers, err := flush(r)
 		if err != nil {
 			return err
 		}
-		for _, answer := range answers {
-			if refused, ok := answer.(redis.Error); ok {
-				return refused
-			}
+		old, _ := answers[1].([]byte) // nil for an absent key
+		value, err := apply(old)
+		if err != nil {
+			return err
 		}
-		if n, err := redis.Int(answers[len(answers)-1], nil); err != nil || n < 1 {
-			return errors.Join(errors.New("no replica has received the write"), err)
+		if err := errors.Join(r.Send("MULTI"), r.Send("SET", key, value), r.Send("EXEC")); err != nil {
+			return err
 		}
-		return nil
+		if answers, err = waitForReplicas(r, 1); err == nil && answers[2] == nil {
+			return errConflict
+		}
+		return err
 	})
+}
+
+// value returns nil for an absent key.
+func (c redisConn) value(ctx context.Context, key string) (value []byte, err error) {
+	err = c.use(ctx, func(r redis.Conn) error {
+		answer, err := r.Do("GET", key)
+		value, _ = answer.([]byte)
+		return err
+	})
+	return value, err
 }
 
 func (c redisConn) get(ctx context.Context, key string) error {

@@ -22,6 +22,22 @@ type report struct {
 	Results  []result          `json:"results"`
 }
 
+// readReport reads the output of -o json.
+func readReport(path string) (r report, err error) {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return r, err
+	}
+	if err := json.Unmarshal(b, &r); err != nil {
+		return r, fmt.Errorf("%s is not the output of -o json: %w", path, err)
+	}
+	if len(r.Results) == 0 || slices.ContainsFunc(r.Results, func(one result) bool { return len(one.Rounds) == 0 || len(one.Rounds) != r.Settings.Rounds }) {
+		return r, fmt.Errorf("%s is not the output of -o json: results or rounds are missing", path)
+	}
+	compare(r.Results)
+	return r, nil
+}
+
 type machine struct {
 	Cores int    `json:"cores"`
 	Load  string `json:"load_before"` // averages of 1, 5 and 15 minutes
@@ -42,8 +58,9 @@ const (
 	whole format = iota
 	tenths
 	hundredths
-	millis // of a metric in microseconds
-	ratio  // to the base of the store
+	quotient // a ratio of two figures of one store
+	millis   // of a metric in microseconds
+	ratio    // to the base of the store
 )
 
 type column struct {
@@ -58,12 +75,20 @@ type table struct {
 	perRound metric
 }
 
-func (c column) cell(r result) string {
-	source := r.Medians
-	if c.format == ratio {
-		source = r.Ratios
+func (c column) cell(r, base result) string {
+	switch {
+	case c.format == quotient:
+		return withSpread(r.Rounds, c.metric, "", "-")
+	case c.format == ratio && r.Store == base.Store:
+		return withSpread(quotients([]figures{r.Medians}, []figures{r.Medians}), c.metric, "", "-") // 1, without a spread
+	case c.format == ratio:
+		return withSpread(quotients(r.Rounds, base.Rounds), c.metric, "", "-")
 	}
-	v, measured := source[c.metric]
+	return c.value(r.Medians)
+}
+
+func (c column) value(f figures) string {
+	v, measured := f[c.metric]
 	if !measured {
 		return "-"
 	}
@@ -76,7 +101,7 @@ func (f format) text(v float64) string {
 		return fmt.Sprintf("%.1f", v)
 	case millis:
 		return fmt.Sprintf("%.2f", v/1000)
-	case hundredths, ratio:
+	case hundredths, quotient:
 		return fmt.Sprintf("%.2f", v)
 	default:
 		return fmt.Sprintf("%.0f", v)
@@ -96,7 +121,10 @@ func (r *report) writeTable(w io.Writer) error {
 	for _, name := range slices.Sorted(maps.Keys(r.Versions)) {
 		fmt.Fprintf(&b, "%s: %s\n", name, r.Versions[name])
 	}
-	b.WriteString("ratio: to the first store of the group, in the same round; for the bare server, to the first of all\n")
+	if r.Settings.Memory != "" {
+		fmt.Fprintf(&b, "memory of each dynamo node: %s\n", r.Settings.Memory)
+	}
+	b.WriteString("ratio: to the first store of the group, in the same round; for the bare server, to the first of all. In parentheses: lowest and highest round\n")
 	for _, m := range modes() {
 		var results []result
 		for _, result := range r.Results {
@@ -141,9 +169,10 @@ func (t table) write(w io.Writer, results []result) error {
 			}
 			lines = append(lines, append(titles, t.roundTitles(len(r.Rounds))...))
 		}
+		base := results[max(0, slices.IndexFunc(results, func(other result) bool { return other.Store == r.Base }))]
 		cells := []string{r.Store}
 		for _, c := range t.columns {
-			cells = append(cells, c.cell(r))
+			cells = append(cells, c.cell(r, base))
 		}
 		lines = append(lines, append(cells, t.roundCells(r)...))
 	}
@@ -189,7 +218,7 @@ func (t table) roundCells(r result) []string {
 	for _, round := range r.Rounds {
 		for _, c := range t.columns {
 			if c.metric == t.perRound && c.format != ratio {
-				cells = append(cells, c.cell(result{Medians: round}))
+				cells = append(cells, c.value(round))
 			}
 		}
 	}

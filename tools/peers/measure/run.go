@@ -1,5 +1,6 @@
-// Package measure benchmarks stores and compares the results. Start at Main: for each mode, a bench
-// measures every store over several rounds, and a report prints the medians.
+// Package measure benchmarks stores and compares the results. Start at Main: in each round, a bench
+// starts every store and runs the modes on it. A report has the medians, and prints them as a table.
+// The Markdown tables and the chart of the documentation are made from one or more reports.
 package measure
 
 import (
@@ -50,6 +51,9 @@ type options struct {
 	stores []string
 	modes  []string
 	output string
+	from   []string
+	chart  string
+	page   string
 	cache  string
 	data   string
 	ports  string
@@ -67,13 +71,20 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	stores := f.String("stores", "", "comma-separated `names` of the stores to measure (default all): "+strings.Join(storeNames(), ", "))
 	modes := f.String("modes", "mixed", "comma-separated `names` of the measurements: "+strings.Join(modeNames(), ", ")+" or all")
 	f.IntVar(&o.Rounds, "rounds", 3, "number of rounds; each measures every store once")
-	f.DurationVar(&o.Duration, "duration", 8*time.Second, "measured time of each load")
+	f.DurationVar(&o.Duration, "duration", 15*time.Second, "measured time of each load")
+	f.DurationVar(&o.Settle, "settle", 30*time.Second, "longest wait before a load for the servers to become idle; 0 does not wait")
+	f.BoolVar(&o.Brief, "brief", false, "skip the loads of only GETs and only PUTs in the modes mixed, large and batch")
+	f.StringVar(&o.Memory, "memory", "", "memory of each dynamo node, as a `size` such as 512MiB (default: the node's own)")
 	f.IntVar(&o.Clients, "clients", 64, "number of clients")
 	f.IntVar(&o.BatchClients, "batch-clients", 1, "number of clients that send batches")
-	f.IntVar(&o.Keys, "keys", 20000, "number of keys, drawn evenly")
+	f.IntVar(&o.Keys, "keys", 20000, "number of keys")
+	f.IntVar(&o.CartHistory, "cart-history", 32, "writes to each of dynamo's carts before the measurement; a record holds up to 32 earlier versions")
 	f.IntVar(&o.LargeKeys, "large-keys", 500000, "number of keys in the mode large")
 	f.IntVar(&o.ValueBytes, "value-bytes", 1024, "size of a value")
-	f.StringVar(&o.output, "o", "table", "output `format`: table or json")
+	f.StringVar(&o.output, "o", "table", "output `format`: table, json or markdown")
+	from := f.String("from", "", "measure nothing, and read the results from these comma-separated `files` of -o json")
+	f.StringVar(&o.chart, "chart", "", "also draw the results into this SVG `file`")
+	f.StringVar(&o.page, "page", "", "also replace the generated tables in this Markdown `file`")
 	f.StringVar(&o.cache, "cache", filepath.Join(home, "dynamo-peers"), "`directory` in which the other stores are installed")
 	f.StringVar(&o.data, "data", "", "`directory` for temporary data, on the disk to measure (default: the one of -cache)")
 	f.StringVar(&o.ports, "ports", "10000-32000", "`range` of ports to choose free ones from")
@@ -89,8 +100,11 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	if o.data == "" {
 		o.data = o.cache
 	}
-	if o.output != "table" && o.output != "json" {
-		return o, usageError{fmt.Errorf("-o must be table or json, not %q", o.output)}
+	if !slices.Contains([]string{"table", "json", "markdown"}, o.output) {
+		return o, usageError{fmt.Errorf("-o must be table, json or markdown, not %q", o.output)}
+	}
+	if *from != "" {
+		o.from = strings.Split(*from, ",")
 	}
 	if err := o.check(); err != nil {
 		return o, usageError{err}
@@ -113,6 +127,10 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	return o, nil
 }
 
+func (o options) chosenModes() []mode {
+	return slices.DeleteFunc(modes(), func(m mode) bool { return !slices.Contains(o.modes, m.name) })
+}
+
 // choose returns the names of a comma-separated list, in the order of all.
 func choose(what, list string, all []string) ([]string, error) {
 	var chosen []string
@@ -131,47 +149,109 @@ func run(ctx context.Context, args []string, etcd DialEtcd, stdout, stderr io.Wr
 	if err != nil {
 		return err
 	}
+	var reports []report
+	for _, path := range o.from {
+		r, err := readReport(path)
+		if err != nil {
+			return err
+		}
+		reports = append(reports, r)
+	}
+	if len(reports) == 0 {
+		r, err := measure(ctx, o, etcd, stderr)
+		if err != nil {
+			return err
+		}
+		reports = append(reports, r)
+	}
+	if err := printReports(stdout, reports, o.output); err != nil {
+		return err
+	}
+	if ctx.Err() != nil {
+		return errors.New("interrupted: the results cover only the completed rounds")
+	}
+	if err := writeDocs(reports, o.chart, o.page); err != nil {
+		return err
+	}
+	failures := 0
+	for _, r := range reports {
+		failures += len(r.Failures)
+	}
+	if failures > 0 {
+		return fmt.Errorf("measurements failed: %d", failures)
+	}
+	return nil
+}
+
+func measure(ctx context.Context, o options, etcd DialEtcd, stderr io.Writer) (report, error) {
 	if runtime.GOOS != "linux" {
-		return errors.New("server CPU and memory are read from /proc, which only Linux has")
+		return report{}, errors.New("server CPU and memory are read from /proc, which only Linux has")
 	}
 	ports, err := parsePorts(o.ports, os.Getpid())
 	if err != nil {
-		return usageError{err}
+		return report{}, usageError{err}
 	}
 	for _, dir := range []string{o.cache, o.data} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return err
+			return report{}, err
 		}
 	}
 	if inMemory(o.data) {
 		fmt.Fprintf(stderr, "WARNING: %s is in memory, where a sync costs nothing: name a directory on a disk with -data\n", o.data)
 	}
 	i := newInstaller(o.cache, stderr)
-	rows, missing, err := i.contenders(ctx, o.stores, o.builds, ports, etcd)
+	rows, missing, err := i.contenders(ctx, o.stores, o.builds, o.Memory, ports, etcd)
 	if err != nil {
-		return err
+		return report{}, err
 	}
 	for _, m := range missing {
 		fmt.Fprintf(stderr, "MISSING: %s is left out: %s\n", m.Store, m.Reason)
 	}
 	r := report{Machine: describeMachine(), Settings: o.settings, Versions: i.versions, Missing: missing}
 	b := bench{settings: o.settings, data: o.data, progress: stderr}
-	for _, name := range o.modes {
-		r.Results = append(r.Results, b.measure(ctx, modeNamed(name), rows)...)
-	}
-	r.Failures = b.failures
-	write := r.writeTable
-	if o.output == "json" {
-		write = r.writeJSON
-	}
-	if err := write(stdout); err != nil {
+	b.measure(ctx, o.chosenModes(), rows)
+	r.Results, r.Failures = b.results, b.failures
+	return r, nil
+}
+
+func printReports(w io.Writer, reports []report, output string) error {
+	if output == "markdown" {
+		_, err := io.WriteString(w, markdown(reports))
 		return err
 	}
-	if ctx.Err() != nil {
-		return errors.New("interrupted: the results cover only the completed rounds")
-	}
-	if len(r.Failures) > 0 {
-		return fmt.Errorf("measurements failed: %d", len(r.Failures))
+	for _, r := range reports {
+		write := r.writeTable
+		if output == "json" {
+			write = r.writeJSON
+		}
+		if err := write(w); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// writeDocs writes the chart and the tables of the page. It skips a file whose path is empty.
+func writeDocs(reports []report, chartPath, pagePath string) error {
+	if chartPath != "" {
+		svg, err := chart(reports)
+		if err != nil {
+			return fmt.Errorf("failed to draw %s: %w", chartPath, err)
+		}
+		if err := os.WriteFile(chartPath, []byte(svg), 0o644); err != nil {
+			return err
+		}
+	}
+	if pagePath == "" {
+		return nil
+	}
+	old, err := os.ReadFile(pagePath)
+	if err != nil {
+		return err
+	}
+	page, err := replaceTables(string(old), markdown(reports))
+	if err != nil {
+		return fmt.Errorf("%s: %w", pagePath, err)
+	}
+	return os.WriteFile(pagePath, []byte(page), 0o644)
 }

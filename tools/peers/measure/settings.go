@@ -21,6 +21,10 @@ type settings struct {
 	LargeKeys    int           `json:"large_keys"`
 	ValueBytes   int           `json:"value_bytes"`
 	Reads        float64       `json:"reads"` // share of reads in the mixed load
+	CartHistory  int           `json:"cart_history"`
+	Settle       time.Duration `json:"settle_ns"`
+	Brief        bool          `json:"brief"`
+	Memory       string        `json:"memory,omitempty"` // of each dynamo node
 }
 
 func (s settings) check() error {
@@ -35,6 +39,10 @@ func (s settings) check() error {
 		return fmt.Errorf("-keys and -large-keys must be at least %d, the size of a batch", batchKeys)
 	case s.ValueBytes < 1 || s.ValueBytes > 8192:
 		return errors.New("-value-bytes must be from 1 to 8192: a batch must fit into one request of every store")
+	case s.CartHistory < 0 || s.Settle < 0:
+		return errors.New("-cart-history and -settle must not be negative")
+	case s.Memory != "" && !regexp.MustCompile(`^[1-9][0-9]{0,6}[MG]iB$`).MatchString(s.Memory):
+		return fmt.Errorf("-memory must be a size such as 512MiB or 4GiB, not %q", s.Memory)
 	}
 	return nil
 }

@@ -40,18 +40,19 @@ const (
 type storeSpec struct {
 	name, group string
 	server      string // the program to install
+	product     string // its name in the documentation
 }
 
 func storeSpecs() []storeSpec {
 	return []storeSpec{
-		{"dynamo", synced, ""},
-		{"etcd", synced, "etcd"},
-		{"nats-sync", synced, "nats-server"},
-		{"redis-always", synced, "redis-server"},
-		{"dynamo-buffered", buffered, ""},
-		{"nats", buffered, "nats-server"},
-		{"redis", buffered, "redis-server"},
-		{"bare", noStore, ""},
+		{"dynamo", synced, "", ""},
+		{"etcd", synced, "etcd", "etcd"},
+		{"nats-sync", synced, "nats-server", "NATS"},
+		{"redis-always", synced, "redis-server", "Redis"},
+		{"dynamo-buffered", buffered, "", ""},
+		{"nats", buffered, "nats-server", "NATS"},
+		{"redis", buffered, "redis-server", "Redis"},
+		{"bare", noStore, "", ""},
 	}
 }
 
@@ -69,7 +70,7 @@ type missingStore struct {
 }
 
 // contenders installs the chosen stores. It returns their rows and the stores that are unavailable.
-func (i *installer) contenders(ctx context.Context, chosen []string, builds []build, p *ports, etcd DialEtcd) ([]contender, []missingStore, error) {
+func (i *installer) contenders(ctx context.Context, chosen []string, builds []build, memory string, p *ports, etcd DialEtcd) ([]contender, []missingStore, error) {
 	var rows []contender
 	var missing []missingStore
 	for _, o := range storeSpecs() {
@@ -82,10 +83,12 @@ func (i *installer) contenders(ctx context.Context, chosen []string, builds []bu
 				if err != nil {
 					return nil, nil, fmt.Errorf("no dynamo binary to measure: %w", err)
 				}
-				row := contender{name: b.name, group: o.group, open: func() store { return &dynamoStore{cluster: cluster{ports: p}, binary: path, durability: "sync"} }}
+				row, durability := contender{name: b.name, group: o.group}, "sync"
 				if o.group == buffered {
-					row.name += "-buffered"
-					row.open = func() store { return &dynamoStore{cluster: cluster{ports: p}, binary: path, durability: "buffered"} }
+					row.name, durability = b.name+"-buffered", "buffered"
+				}
+				row.open = func() store {
+					return &dynamoStore{cluster: cluster{ports: p}, binary: path, durability: durability, memory: memory}
 				}
 				rows = append(rows, row)
 			}

@@ -1,0 +1,111 @@
+package measure
+
+import (
+	"bytes"
+	"encoding/xml"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func writeFile(t *testing.T, content string) string {
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func readFile(t *testing.T, path string) string {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+// savedRun returns a file with the JSON output of a run of two rounds.
+func savedRun(t *testing.T, keys int, results ...result) string {
+	r := report{Settings: settings{Rounds: 2, Duration: time.Second, Clients: keys / 1000, ValueBytes: 1024, Keys: keys}, Versions: map[string]string{"etcd": "etcd Version: 3.6.17"}, Results: results}
+	var b bytes.Buffer
+	if err := r.writeJSON(&b); err != nil {
+		t.Fatal(err)
+	}
+	return writeFile(t, b.String())
+}
+
+func TestDocsFromSavedRuns(t *testing.T) {
+	rates := func(mode, store string, first, second float64) result {
+		return result{Mode: mode, Group: synced, Store: store, Rounds: []figures{{opsPerSecond: first}, {opsPerSecond: second}}}
+	}
+	older := savedRun(t, 2000, rates("mixed", "dynamo", 1, 1), rates("mixed", "redis-always", 1, 1), rates("counter", "dynamo", 5000, 7000), rates("counter", "etcd", 100, 100),
+		result{Mode: "counter", Group: synced, Store: "nats-sync", Rounds: []figures{{opsPerSecond: 777}, nil}})
+	newer := savedRun(t, 20000, rates("mixed", "dynamo", 6000, 9000),
+		result{Mode: "mixed", Group: synced, Store: "etcd", Rounds: []figures{{opsPerSecond: 3000, readP99: 2500}, {opsPerSecond: 3000, failedRequests: 2}}})
+	page, svg := writeFile(t, "before\n"+beginMark+"old\n"+endMark+"after\n"), writeFile(t, "")
+	var out strings.Builder
+	if err := run(t.Context(), []string{"-from", older + "," + newer, "-o", "markdown", "-page", page, "-chart", svg}, nil, &out, io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	want := "Medians of 2 × 1 s, with 20 clients and values of 1,024 bytes: `mixed`.\n" +
+		"Medians of 2 × 1 s, with 2 clients and values of 1,024 bytes: `counter`.\n" +
+		`Beside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round.
+
+| operations per second | dynamo | etcd 3.6 | NATS |
+| --- | --- | --- | --- |
+| half reads, 20,000 keys | 7,500 | 3,000; 2.50× (2.00–3.00) | |
+| increments of one counter | 6,000 | 100; 60.0× (50.0–70.0) | failed |
+
+| all servers together, synced | dynamo | etcd 3.6 |
+| --- | --- | --- |
+| p99 of reads, half reads | | 2.5 ms |
+
+` + "Failed requests of `etcd` in `mixed`: 2.\n"
+	if out.String() != want {
+		t.Errorf("got tables\n%swant\n%s", out.String(), want)
+	}
+	if got := readFile(t, page); got != "before\n"+beginMark+"\n"+want+"\n"+endMark+"after\n" {
+		t.Errorf("got page\n%s", got)
+	}
+
+	var drawn struct {
+		Panels []struct {
+			Texts []string `xml:"text"`
+			Bars  []struct {
+				Width float64 `xml:"width,attr"`
+			} `xml:"rect"`
+		} `xml:"g"`
+	}
+	if err := xml.Unmarshal([]byte(readFile(t, svg)), &drawn); err != nil || len(drawn.Panels) != 2 {
+		t.Fatalf("chart = %+v, %v; want two panels", drawn, err)
+	}
+	if got := strings.Join(drawn.Panels[1].Texts, "|"); got != "Increments of one counter|dynamo|6,000|etcd|100|NATS|failed" {
+		t.Errorf("texts of the second panel = %s", got)
+	}
+	if bars := drawn.Panels[0].Bars; len(bars) != 2 || bars[0].Width != 83.3 || bars[1].Width != 33.3 {
+		t.Errorf("bars of the first panel = %v, want 7,500 and 3,000 in percent of 9,000", bars)
+	}
+}
+
+func TestBadSavedRunsAndPages(t *testing.T) {
+	good := savedRun(t, 1000, result{Mode: "mixed", Group: synced, Store: "dynamo", Rounds: []figures{{opsPerSecond: 1}, {opsPerSecond: 1}}})
+	for _, args := range [][]string{
+		{"-from", writeFile(t, "go build\n{}")},
+		{"-from", writeFile(t, "{}")},
+		{"-from", savedRun(t, 1000, result{Mode: "mixed"})},
+		{"-from", good, "-page", writeFile(t, endMark+beginMark)},
+	} {
+		if err := run(t.Context(), args, nil, io.Discard, io.Discard); err == nil {
+			t.Errorf("run(%q) succeeded", args)
+		}
+	}
+}
+
+func TestBenchmarksPageHasItsMarks(t *testing.T) {
+	if _, err := replaceTables(readFile(t, "../../../docs/benchmarks.md"), ""); err != nil {
+		t.Error(err)
+	}
+}

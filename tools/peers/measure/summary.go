@@ -1,0 +1,125 @@
+package measure
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// line is one figure of the documentation, for all stores.
+type line struct {
+	label, mode, group string
+	metric             metric
+	unit               string
+
+	settings settings // of the run
+	results  []result // in the order of the run; the first is the base of the ratios
+}
+
+// rateLines lists the loads of the first table and of the chart.
+func rateLines(s settings) []line {
+	keys, largeKeys := thousands(float64(s.Keys)), thousands(float64(s.LargeKeys))
+	return inBothGroups([]line{
+		{label: "half reads, " + keys + " keys", mode: "mixed", metric: opsPerSecond},
+		{label: "half reads, " + largeKeys + " keys", mode: "large", metric: opsPerSecond},
+		{label: "single PUTs", mode: "batch", metric: singleKeysPerSecond},
+		{label: "keys in batches of " + thousands(batchKeys), mode: "batch", metric: batchKeysPerSecond},
+		{label: "YCSB A: 50 % reads", mode: "ycsb-a", metric: opsPerSecond},
+		{label: "YCSB B: 95 % reads", mode: "ycsb-b", metric: opsPerSecond},
+		{label: "YCSB C: only reads", mode: "ycsb-c", metric: opsPerSecond},
+		{label: "YCSB F: read-modify-write", mode: "ycsb-f", metric: opsPerSecond},
+		{label: "compare-and-set, own keys", mode: "cas", metric: opsPerSecond},
+		{label: "updates of carts", mode: "cart", metric: opsPerSecond},
+		{label: "increments of one counter", mode: "counter", metric: opsPerSecond},
+	})
+}
+
+// costLines lists the rows of the second table.
+func costLines(s settings) []line {
+	keys, largeKeys := thousands(float64(s.Keys)), thousands(float64(s.LargeKeys))
+	return []line{
+		{label: "CPU time per GET", mode: "mixed", group: synced, metric: cpuPerGet, unit: "µs"},
+		{label: "CPU time per PUT", mode: "mixed", group: synced, metric: cpuPerPut, unit: "µs"},
+		{label: "CPU time per update of a cart", mode: "cart", group: synced, metric: cpuPerOp, unit: "µs"},
+		{label: "the same, divided by that in a plain keyspace", mode: "cart", group: synced, metric: cpuToPlain, unit: "×"},
+		{label: "reads of carts that merged a conflict", mode: "cart", group: synced, metric: mergedPercent, unit: "%"},
+		{label: "p99 of reads, half reads", mode: "mixed", group: synced, metric: readP99, unit: "ms"},
+		{label: "p99 of writes, half reads", mode: "mixed", group: synced, metric: writeP99, unit: "ms"},
+		{label: "median of writes at half the maximum rate", mode: "paced", group: synced, metric: writeP50, unit: "ms"},
+		{label: "p99 of writes at half the maximum rate", mode: "paced", group: synced, metric: writeP99, unit: "ms"},
+		{label: "peak memory, " + keys + " keys", mode: "mixed", group: synced, metric: peakMemory, unit: "MiB"},
+		{label: "peak memory, " + largeKeys + " keys", mode: "large", group: synced, metric: peakMemory, unit: "MiB"},
+	}
+}
+
+func inBothGroups(lines []line) (both []line) {
+	for _, group := range []string{synced, buffered} {
+		for _, l := range lines {
+			if l.group = group; group == buffered {
+				l.label += ", not synced"
+			}
+			both = append(both, l)
+		}
+	}
+	return both
+}
+
+// collect gives each line the results of the last run that has its figure, and drops the lines that no
+// run has. A line never mixes runs, because only ratios within a run mean anything.
+func collect(reports []report, lines func(settings) []line) []line {
+	found := lines(settings{})
+	for _, r := range reports {
+		for i, l := range lines(r.Settings) {
+			l.settings = r.Settings
+			measured := false
+			for _, result := range r.Results {
+				if result.Mode == l.mode && result.Group == l.group {
+					l.results = append(l.results, result)
+					_, has := result.Medians[l.metric]
+					measured = measured || has || !result.complete()
+				}
+			}
+			if measured {
+				found[i] = l
+			}
+		}
+	}
+	return slices.DeleteFunc(found, func(l line) bool { return l.results == nil })
+}
+
+// complete reports whether every round has succeeded. The documentation shows no other results.
+func (r result) complete() bool {
+	return !slices.ContainsFunc(r.Rounds, func(f figures) bool { return f == nil })
+}
+
+// product returns the name of a store, whether it syncs or not, and its key in report.Versions.
+func product(store string) (name, server string) {
+	for _, spec := range storeSpecs() {
+		if spec.name == store && spec.server != "" {
+			return spec.product, spec.server
+		}
+	}
+	return strings.TrimSuffix(store, "-buffered"), ""
+}
+
+// productTitle returns a name such as "etcd 3.6".
+func productTitle(store string, reports []report) string {
+	name, server := product(store)
+	for _, r := range slices.Backward(reports) {
+		if release := regexp.MustCompile(`\d+\.\d+`).FindString(r.Versions[server]); release != "" {
+			return name + " " + release
+		}
+	}
+	return name
+}
+
+// thousands rounds a number that is not negative, and separates its thousands with commas.
+func thousands(v float64) string {
+	digits := strconv.FormatFloat(v, 'f', 0, 64)
+	for at := len(digits) - 3; at > 0; at -= 3 {
+		digits = fmt.Sprintf("%s,%s", digits[:at], digits[at:])
+	}
+	return digits
+}

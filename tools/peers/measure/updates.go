@@ -1,0 +1,155 @@
+package measure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+)
+
+// This file has the loads whose writes depend on the current value. Each has its own keys, and checks
+// them afterwards.
+
+// readModifyWrite is YCSB's workload F.
+func readModifyWrite(ctx context.Context, s *session) (figures, error) {
+	if err := s.use(ctx, keyspace{name: "records", rules: recordRules}); err != nil {
+		return nil, err
+	}
+	l := newLedger(s.data.recordDocument("record"), s.Keys)
+	if err := s.fill(ctx, s.Keys, func(n int, rnd *rand.Rand) entry {
+		return entry{key: l.key(n), value: s.data.record(0, rnd)}
+	}); err != nil {
+		return nil, err
+	}
+	draw := scrambledZipfian(s.Keys)
+	return l.measure(ctx, s, func(ctx context.Context, c *client) (bool, error) {
+		n := draw(c.rnd)
+		if c.rnd.IntN(2) == 0 {
+			return true, c.get(ctx, l.key(n))
+		}
+		return false, l.update(ctx, c, n)
+	})
+}
+
+// swapKeys is the number of keys that each client owns in compareAndSet.
+const swapKeys = 16
+
+// compareAndSet has each client write its own keys, on the condition that they still have the version
+// of its last write.
+func compareAndSet(ctx context.Context, s *session) (figures, error) {
+	if err := s.use(ctx, keyspace{name: plainKeyspace, conditional: true}); err != nil {
+		return nil, err
+	}
+	type state struct {
+		version version
+		updates int64
+		unknown bool // the last write has failed
+	}
+	keys := make([]state, len(s.clients)*swapKeys)
+	l := newLedger(s.data.recordDocument("swap"), len(keys))
+	swap := func(ctx context.Context, c *client, n int) error {
+		k := &keys[n]
+		if k.unknown {
+			value, v, err := c.conn.(versionedConn).read(ctx, l.key(n))
+			if err != nil {
+				return err
+			}
+			counts, err := l.counts(value)
+			if err != nil {
+				return err
+			}
+			*k = state{version: v, updates: counts[0]}
+		}
+		v, err := c.conn.(versionedConn).replace(ctx, entry{key: l.key(n), value: s.data.record(k.updates+1, c.rnd)}, k.version)
+		*k = state{version: v, updates: k.updates + 1, unknown: err != nil}
+		return l.record(n, 0, err)
+	}
+
+	// A store that ignored the condition would be fast, and no uncontended write would show it.
+	first := s.clients[0]
+	if err := swap(ctx, first, 0); err != nil {
+		return nil, err
+	}
+	outdated := keys[0]
+	if err := swap(ctx, first, 0); err != nil {
+		return nil, err
+	}
+	keys[0] = outdated
+	if err := swap(ctx, first, 0); err == nil {
+		return nil, fmt.Errorf("%w: a write with an outdated version succeeded", errWrong)
+	} else if !errors.Is(err, errConflict) {
+		return nil, err
+	}
+
+	return l.measure(ctx, s, func(ctx context.Context, c *client) (bool, error) {
+		return false, swap(ctx, c, c.number*swapKeys+c.rnd.IntN(swapKeys))
+	})
+}
+
+// contendedCounter has all clients increment one key.
+func contendedCounter(ctx context.Context, s *session) (figures, error) {
+	if err := s.use(ctx, keyspace{name: "counters", rules: "sum\n"}); err != nil {
+		return nil, err
+	}
+	l := newLedger(counterDocument(), 1)
+	return l.measure(ctx, s, func(ctx context.Context, c *client) (bool, error) {
+		if h, ok := c.conn.(*httpConn); ok {
+			l.updates.Add(1)
+			l.attempts.Add(1)
+			return false, l.record(0, 0, h.operate(l.key(0), `{"add":1}`))
+		}
+		return false, l.update(ctx, c, 0)
+	})
+}
+
+const (
+	cartsPerClient = 4
+	// sharedCarts is the share of updates that go to any cart instead of the client's own, as those of
+	// a second device do. They cause the conflicts.
+	sharedCarts = 0.25
+)
+
+// carts has clients add items to shopping carts. dynamo then repeats the load without merges.
+func carts(ctx context.Context, s *session) (figures, error) {
+	count := len(s.clients) * cartsPerClient
+	shop := func(l *ledger) step {
+		return func(ctx context.Context, c *client) (bool, error) {
+			if c.rnd.Float64() < sharedCarts {
+				return false, l.update(ctx, c, c.rnd.IntN(count))
+			}
+			return false, l.update(ctx, c, c.number*cartsPerClient+c.rnd.IntN(cartsPerClient))
+		}
+	}
+	if err := s.use(ctx, keyspace{name: "carts", rules: cartRules}); err != nil {
+		return nil, err
+	}
+	l := newLedger(cartDocument("cart"), count)
+	_, merges := s.store.(*dynamoStore)
+	if merges { // the other stores' writes do not depend on a key's history
+		if err := forEach(s.clients, count, func(c *client, n int) (err error) {
+			for i := 0; i < s.CartHistory && err == nil; i++ {
+				err = l.update(ctx, c, n)
+			}
+			return err
+		}); err != nil {
+			return nil, fmt.Errorf("failed to write the histories: %w", err)
+		}
+	}
+	f, err := l.measure(ctx, s, shop(l))
+	if err != nil || !merges {
+		return f, err
+	}
+
+	// The last write wins here, so updates are lost and there is no result to check.
+	if err := s.use(ctx, keyspace{name: plainKeyspace}); err != nil {
+		return nil, err
+	}
+	plain, err := s.measureSteps(ctx, shop(newLedger(cartDocument("cart"), count)))
+	if err != nil {
+		return nil, fmt.Errorf("plain keyspace: %w", err)
+	}
+	f[plainOpsPerSecond], f[plainCPUPerOp] = plain[opsPerSecond], plain[cpuPerOp]
+	f[failedRequests] += plain[failedRequests]
+	f.divide(cpuToPlain, f[cpuPerOp], f[plainCPUPerOp])
+	return f, nil
+}
