@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -501,6 +502,35 @@ func TestReadUpTo(t *testing.T) {
 		b, err := readUpTo(strings.NewReader(c.body), c.length, c.limit, func(int) bool { return true })
 		if !errors.Is(err, c.err) || (err == nil && string(b) != c.body) {
 			t.Errorf("%d of %d up to %d: %d, %v", len(c.body), c.length, c.limit, len(b), err)
+		}
+	}
+}
+
+// A body's buffer is reserved before it is allocated, and the declared length counts only once a part
+// of it has arrived.
+func TestBodyReservation(t *testing.T) {
+	const declared = 4 << 20
+	for _, c := range []struct {
+		sent, length, available, wantReserved int
+		err                                   error
+	}{
+		{100, declared, 8 << 20, firstReadBytes, io.ErrUnexpectedEOF},
+		{declared/trustFactor - 1, declared, 8 << 20, declared / trustFactor, io.ErrUnexpectedEOF},
+		{declared/trustFactor + 100, declared, 8 << 20, declared, io.ErrUnexpectedEOF},
+		{declared, declared, 8 << 20, declared, nil},
+		{declared, declared, 3 << 20, declared / trustFactor, errNoMemory},
+		{3 << 20, -1, 8 << 20, 4 << 20, nil},
+	} {
+		reserved := 0
+		b, err := readUpTo(bytes.NewReader(make([]byte, c.sent)), c.length, 16<<20, func(n int) bool {
+			if reserved+n > c.available {
+				return false
+			}
+			reserved += n
+			return true
+		})
+		if !errors.Is(err, c.err) || reserved>>10 != c.wantReserved>>10 || cap(b) > reserved+1 {
+			t.Errorf("%+v: got %v, with %d bytes reserved for a buffer of %d", c, err, reserved, cap(b))
 		}
 	}
 }
