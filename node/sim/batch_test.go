@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -104,6 +106,92 @@ func TestBatchWritesEachKeyOnce(t *testing.T) {
 			e, err := c.Node("n1").Requests().Explain(t.Context(), "notes", w.Key)
 			if err != nil || len(e.Actors) != 1 || len(e.Replicas[0].Versions) != 1 {
 				t.Errorf("%s: got %+v, %v; want one version", w.Key, e, err)
+			}
+		}
+	})
+}
+
+// largeBatch returns puts of 1 KiB each, which take several steps.
+func largeBatch(keys int) (writes []coordinator.WriteRequest, reads []coordinator.ReadRequest) {
+	writes, reads = batchOf(keys, false)
+	for i := range writes {
+		writes[i].Value.Bytes = fmt.Appendf(nil, "%1024d", i)
+	}
+	return writes, reads
+}
+
+// The steps of a batch overlap: on slow disks they share syncs, and cause no hints. No write is
+// acknowledged before it is durable.
+func TestBatchStepsShareSyncs(t *testing.T) {
+	const keys, steps = 600, 5
+	for _, sync := range []time.Duration{20 * time.Millisecond, 1200 * time.Millisecond} {
+		var messages, hints atomic.Int64
+		o := Options{Config: Config(3, 16, keyspace("notes", config.PolicySiblings))}
+		o.OnMessage = func(_, _ string, m, _ wire.Message) {
+			switch m.(type) {
+			case *wire.ObjectsPut:
+				messages.Add(1)
+			case *wire.Apply:
+				hints.Add(1)
+			}
+		}
+		withCluster(t, o, func(t *testing.T, c *Cluster) {
+			ids := []string{"n1", "n2", "n3"}
+			for _, id := range ids {
+				c.SlowDisk(id, sync)
+			}
+			puts, gets := largeBatch(keys)
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			start := time.Now()
+			for i, r := range c.Node("n1").Requests().WriteMany(ctx, puts) {
+				if r.Alone || r.Err != nil {
+					t.Fatalf("syncs of %v: k%d: unexpected result %+v", sync, i, r)
+				}
+			}
+			// The first step starts a sync, and the others share the next one.
+			if took := time.Since(start); took < sync || took >= 3*sync {
+				t.Errorf("syncs of %v: the batch took %v, want one or two syncs", sync, took)
+			}
+			if messages.Load() != 2*steps || hints.Load() != 0 {
+				t.Errorf("syncs of %v: got %d combined and %d single messages, want %d and 0", sync, messages.Load(), hints.Load(), 2*steps)
+			}
+			synced := []*Disk{c.Snapshot("n1"), c.Snapshot("n2"), c.Snapshot("n3")}
+			for i, id := range ids {
+				c.SlowDisk(id, 0)
+				if err := c.Crash(t.Context(), id, 0); err != nil {
+					t.Fatal(err)
+				}
+				c.Restore(id, synced[i])
+			}
+			if err := c.StartAll(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(10 * time.Second)
+			for i, get := range gets {
+				if a, err := c.Node("n2").Requests().Get(t.Context(), get); err != nil || !bytes.Equal(a.Value.Bytes, puts[i].Value.Bytes) {
+					t.Fatalf("syncs of %v: k%d after a power cut: got %d bytes, %v", sync, i, len(a.Value.Bytes), err)
+				}
+			}
+		})
+	}
+}
+
+// Each result belongs to its request, whether that is applied in an early step, by another primary,
+// or not at all because it has an idempotency key.
+func TestBatchStepsKeepResultsInOrder(t *testing.T) {
+	withCluster(t, Options{Config: Config(5, 16, keyspace("notes", config.PolicySiblings))}, func(t *testing.T, c *Cluster) {
+		puts, gets := largeBatch(600)
+		for i := 0; i < len(puts); i += 50 {
+			puts[i].IdempotencyKey = fmt.Sprint("line", i)
+		}
+		written := c.Node("n1").Requests().WriteMany(t.Context(), puts)
+		for i, r := range c.Node("n2").Requests().GetMany(t.Context(), gets) {
+			switch w, keyed := written[i], puts[i].IdempotencyKey != ""; {
+			case w.Err != nil || r.Err != nil || r.Alone || w.Alone != keyed || r.Answer.Found() == keyed:
+				t.Fatalf("k%d: unexpected results %+v and %+v", i, w, r)
+			case !keyed && (w.Answer.ETag != r.Answer.ETag || !bytes.Equal(r.Answer.Value.Bytes, puts[i].Value.Bytes)):
+				t.Fatalf("k%d: wrote ETag %s, and read %s with %q", i, w.Answer.ETag, r.Answer.ETag, bytes.TrimSpace(r.Answer.Value.Bytes))
 			}
 		}
 	})

@@ -42,6 +42,7 @@ type drive struct {
 	mu struct {
 		sync.Mutex
 		stalled   chan struct{}
+		syncDelay time.Duration
 		fault     DiskFault
 		injected  int
 		dead      chan struct{}
@@ -127,6 +128,22 @@ func (d *drive) setFault(f DiskFault) {
 	defer d.mu.Unlock()
 	if d.mu.dead == nil {
 		d.mu.fault = f
+	}
+}
+
+func (d *drive) setSyncDelay(delay time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.syncDelay = delay
+}
+
+// delaySync sleeps for the duration of a sync. Only WALs are slow, for the reason given at hold.
+func (d *drive) delaySync(path string) {
+	d.mu.Lock()
+	delay := d.mu.syncDelay
+	d.mu.Unlock()
+	if delay > 0 && strings.HasSuffix(path, ".log") {
+		time.Sleep(delay)
 	}
 }
 
@@ -320,6 +337,7 @@ func (f *driveFile) Sync() error {
 
 // SyncData implements vfs.File.
 func (f *driveFile) SyncData() error {
+	f.d.delaySync(f.path)
 	if err := f.beforeChange(FailSync); err != nil {
 		return err
 	}
