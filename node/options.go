@@ -37,9 +37,13 @@ type Options struct {
 	Zone string
 	// FaultInjection enables /v1/debug, with which tests create network partitions.
 	FaultInjection bool
-	// MemoryBytes is the memory available to this process, or 0 if unknown. The block cache and the record
-	// cache each get 1/64 of it, up to 64 MiB. A memtable gets 1/32, up to 32 MiB.
+	// MemoryBytes is the memory available to this process, or 0 if unknown. The block cache gets 1/64 of
+	// it, and so does the record cache, up to 64 MiB. A memtable gets 1/32, up to 32 MiB.
 	MemoryBytes int64
+	// HeapBytes, if not 0, is the memory that the Go runtime should use. The record cache then grows into
+	// the part that the rest of the process does not need, and the node lowers GOGC for a large heap.
+	// Set it for at most one node of a process.
+	HeapBytes int64
 	// Files is the file descriptor limit, which the database and client connections share. 0 means
 	// unlimited.
 	Files int

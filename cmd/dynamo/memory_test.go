@@ -22,7 +22,7 @@ func TestSystemMemory(t *testing.T) {
 		{v1, "memory/db.slice/dynamo.service/memory.limit_in_bytes", 512 << 20},
 		{v1, "memory/db.slice/memory.limit_in_bytes", 512 << 20},
 		{v1, "memory/memory.limit_in_bytes", 512 << 20},
-		{v1, "memory/other/memory.limit_in_bytes", 4 << 30},
+		{v1, "memory/other/memory.limit_in_bytes", noLimit},
 		{"", "memory.max", 512 << 20},
 	} {
 		root := fstest.MapFS{
@@ -31,8 +31,27 @@ func TestSystemMemory(t *testing.T) {
 			"sys/fs/cgroup/db.slice/dynamo.service/memory.max": {Data: []byte("1073741824\n")},
 		}
 		root["sys/fs/cgroup/"+c.limitFile] = &fstest.MapFile{Data: []byte("536870912\n")}
-		if got := systemMemory(root); got != c.want {
-			t.Errorf("%q with 512 MiB in %s: got %d, want %d", c.membership, c.limitFile, got, c.want)
+		if group, machine := systemMemory(root); group != c.want || machine != 4<<30 {
+			t.Errorf("%q with 512 MiB in %s: got %d of %d, want %d of 4 GiB", c.membership, c.limitFile, group, machine, c.want)
+		}
+	}
+}
+
+func TestMemoryLimits(t *testing.T) {
+	for name, c := range map[string]struct {
+		limits                memoryLimits
+		available, soft, heap int64
+	}{
+		"nothing is known":             {memoryLimits{noLimit, noLimit, noLimit}, 0, noLimit, 0},
+		"only the machine":             {memoryLimits{noLimit, noLimit, 8000}, 8000, 6400, 2000},
+		"a cgroup without a limit":     {memoryLimits{noLimit, noLimit - 4095, 8000}, 8000, 6400, 2000},
+		"a container":                  {memoryLimits{noLimit, 2000, 8000}, 2000, 1600, 1200},
+		"GOMEMLIMIT":                   {memoryLimits{400, noLimit, 8000}, 400, 400, 400},
+		"only GOMEMLIMIT":              {memoryLimits{400, noLimit, noLimit}, 400, 400, 400},
+		"GOMEMLIMIT fills a container": {memoryLimits{2000, 2000, 8000}, 2000, 2000, 1600},
+	} {
+		if l := c.limits; l.available() != c.available || l.softLimit() != c.soft || l.heap() != c.heap {
+			t.Errorf("%s: got %d available, a soft limit of %d and a heap of %d; want %d, %d and %d", name, l.available(), l.softLimit(), l.heap(), c.available, c.soft, c.heap)
 		}
 	}
 }

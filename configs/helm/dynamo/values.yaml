@@ -81,7 +81,7 @@ persistence:
     whenDeleted: Retain
     whenScaled: Retain
 
-# A node sizes its caches and its Go heap by the memory limit, or by the request if there is no limit.
+# The caches of a node grow until its Go heap is 60 % of the memory limit, or all of the request if there is no limit.
 # Allow 4Gi if you upload large resolvers.
 resources:
   requests:

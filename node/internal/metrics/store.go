@@ -21,6 +21,7 @@ func (c collector) store(m sink) {
 	m.counter("store_cache_hits_total", "Blocks of the database that were found in memory.", uint64(st.CacheHits))
 	m.counter("store_cache_misses_total", "Blocks of the database that were read from files.", uint64(st.CacheMisses))
 	m.gauge("store_hot_bytes", "Size of the record cache.", float64(st.HotBytes))
+	m.gauge("store_hot_limit_bytes", "Size to which the record cache may grow at present.", float64(st.HotLimitBytes))
 }
 
 func (c collector) versionLog(m sink) {

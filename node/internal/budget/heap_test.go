@@ -1,0 +1,88 @@
+package budget
+
+import (
+	"context"
+	"runtime"
+	"runtime/debug"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestHeapPlan(t *testing.T) {
+	for name, c := range map[string]struct {
+		target, live, scanned, cached, wantCache int64 // in MiB
+		wantPercent                              int
+	}{
+		"before the first collection":    {target: 400, wantCache: 325, wantPercent: 100},
+		"a small heap":                   {target: 400, live: 60, scanned: 10, cached: 20, wantCache: 285, wantPercent: 100},
+		"a full cache":                   {target: 400, live: 325, scanned: 30, cached: 265, wantCache: 265, wantPercent: 15},
+		"large requests":                 {target: 400, live: 425, scanned: 30, cached: 265, wantCache: 165, wantPercent: 12},
+		"many pointers":                  {target: 400, live: 250, scanned: 125, cached: 190, wantCache: 190, wantPercent: 50},
+		"no room for the cache":          {target: 400, live: 500, scanned: 30, cached: 6, wantCache: 6, wantPercent: 12},
+		"the cache grew since the count": {target: 400, live: 60, scanned: 10, cached: 70, wantCache: 325, wantPercent: 100},
+		"much memory, little data":       {target: 8000, live: 512, scanned: 40, cached: 300, wantCache: 6288, wantPercent: 25},
+		"much memory, much data":         {target: 8000, live: 6500, scanned: 500, cached: 6000, wantCache: 6000, wantPercent: 12},
+	} {
+		h := Heap{TargetBytes: c.target << 20, MinCacheBytes: 6 << 20}
+		cache, percent := h.plan(heapUsage{live: c.live << 20, scanned: c.scanned << 20, cached: c.cached << 20})
+		if cache != c.wantCache<<20 || percent != c.wantPercent {
+			t.Errorf("%s: got a cache of %d MiB and GOGC=%d, want %d and %d", name, cache>>20, percent, c.wantCache, c.wantPercent)
+		}
+	}
+}
+
+// emptyCache remembers its latest size.
+type emptyCache struct {
+	sync.Mutex
+	bytes int64
+}
+
+func (*emptyCache) CachedBytes() int64 { return 0 }
+
+func (c *emptyCache) ResizeCache(bytes int64) {
+	c.Lock()
+	defer c.Unlock()
+	c.bytes = bytes
+}
+
+// The cache gives way to other uses of the heap, and gets the memory back. An operator's GOGC stays.
+func TestCacheFollowsHeap(t *testing.T) {
+	for _, configured := range []int{defaultGCPercent, 300} {
+		defer debug.SetGCPercent(debug.SetGCPercent(configured))
+		var cache emptyCache
+		await := func(what string, met func(cacheBytes, gcPercent int64) bool) {
+			t.Helper()
+			for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); runtime.Gosched() {
+				runtime.GC()
+				cache.Lock()
+				bytes := cache.bytes
+				cache.Unlock()
+				if met(bytes, readMetric("/gc/gogc:percent")) {
+					return
+				}
+			}
+			t.Fatalf("GOGC=%d: timed out waiting for %s", configured, what)
+		}
+		large := func(bytes, percent int64) bool { return bytes > 40<<20 && percent == int64(configured) }
+		small := func(bytes, percent int64) bool {
+			return bytes < 20<<20 && (percent < 50) == (configured == defaultGCPercent)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		wg.Go(func() { Heap{TargetBytes: 64 << 20}.Run(ctx, &cache) })
+		await("a large cache", large)
+		other := make([]byte, 44<<20)
+		await("a small cache", small)
+		runtime.KeepAlive(other)
+		await("a large cache again", large)
+		other = make([]byte, 44<<20)
+		await("a small cache again", small)
+		cancel()
+		wg.Wait()
+		runtime.KeepAlive(other)
+		if got := readMetric("/gc/gogc:percent"); got != int64(configured) {
+			t.Errorf("GOGC is %d after Run, want %d", got, configured)
+		}
+	}
+}
