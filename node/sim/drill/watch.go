@@ -102,7 +102,8 @@ func resumeAcrossRestarts(w *watcher) {
 			w.heal()
 		}
 		w.WriteBatch(w.at[0], reqs)
-		w.Wait(time.Second)
+		// Events can be sent before the position covers them. The next heartbeat then has the cursor.
+		w.Wait(20 * time.Second)
 	}
 	w.connect(w.at[0])
 	if got := w.mirror.Stats().Changes; got != 820 {
