@@ -36,6 +36,8 @@ func All() []Drill {
 	return slices.Concat([]Drill{
 		{"hint-holders-lose-power", history.NotLost, 5, hintHoldersLosePower, nil},
 		{"hint-grows-on-its-way", history.NotLost, 4, hintUpdatedDuringHandoff, nil},
+		{"hints-for-two-primaries", history.NotLost, 5, hintsForTwoPrimaries, nil},
+		{"write-without-quorum", history.NotLost, 3, writeWithoutQuorum, nil},
 		{"wiped-disk-writes", history.NotLost, 5, wipedDiskWrites, nil},
 		{"write-is-handed-on", history.NoResurrection, 5, writeIsForwardedTwice, nil},
 		{"strict-read-sees-strict-write", history.Strict, 3, strictReadSeesWrite, nil},
@@ -60,6 +62,7 @@ func All() []Drill {
 		{"tombstone-from-the-future", history.Collected, 1, tombstoneFromTheFuture, withSingleCopies},
 		{"tombstone-behind-conflicts", history.Collected, 1, tombstoneBehindConflicts, withSingleCopies},
 		{"removed-disk-returns", history.NoResurrection, 5, removedDiskReturns, nil},
+		{"read-siblings-are-replaced", history.NoResurrection, 3, readSiblingsAreReplaced, withTwoWayBaskets},
 		{"removed-beside-a-cut", history.NoResurrection, 3, removeDuringPartition, withBaskets},
 		{"removed-among-three", history.NoResurrection, 3, removeAmongThreeSiblings, withBaskets},
 		{"write-is-repeated", history.NoResurrection, 3, writeIsRepeated, withBaskets},

@@ -23,6 +23,42 @@ func hintHoldersLosePower(s *stage) {
 	s.Expect(notes, key, "v")
 }
 
+// hintsForTwoPrimaries returns one of two absent nodes. The hints for the other must stay.
+func hintsForTwoPrimaries(s *stage) {
+	returning, absent := s.IDs[0], s.IDs[1]
+	s.PowerCut(returning, absent)
+	s.Wait(detectionDelay)
+	for i := range 30 {
+		s.Put(sim.Call{Via: s.IDs[2], Keyspace: notes, Key: fmt.Sprint(i), Value: "v"})
+	}
+	s.Wait(detectionDelay)
+	hintsFor := func(target string) (n int64) {
+		for _, id := range s.IDs[2:] {
+			n += s.Node(id).Disk().HintStats()[target].Count
+		}
+		return n
+	}
+	before := hintsFor(absent)
+	s.Start(returning)
+	s.Until(time.Minute, "the hints are delivered", func() bool { return hintsFor(returning) == 0 })
+	if after := hintsFor(absent); after != before || before == 0 {
+		s.Errorf("%d of %d hints for %s are left, although it is down", after, before, absent)
+	}
+}
+
+// writeWithoutQuorum writes through the only running node, before it knows that the others are down.
+// If the write is acknowledged, it must survive the loss of that disk.
+func writeWithoutQuorum(s *stage) {
+	key, at := s.pickKey(notes, 0)
+	s.PowerCut(at[1], at[2])
+	_, err := s.TryPut(sim.Call{Via: at[0], Keyspace: notes, Key: key, Value: "v"})
+	s.PowerCut(at[0])
+	s.Wipe(at[0])
+	if err == nil {
+		s.Expect(notes, key, "v")
+	}
+}
+
 // hintUpdatedDuringHandoff adds a write to a hint between its delivery and the acknowledgement. The
 // only other disk with that write is then lost.
 func hintUpdatedDuringHandoff(s *stage) {
