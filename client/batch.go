@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -74,19 +75,31 @@ type BatchResult struct {
 func (c *Client) Batch(ctx context.Context, keyspace string, items []BatchItem, o BatchOptions) ([]BatchResult, error) {
 	results := make([]BatchResult, len(items))
 	if err := c.sendBatch(ctx, keyspace, items, o, results); err != nil {
-		for i := range results {
-			results[i] = BatchResult{Err: err}
+		for i, item := range items {
+			results[i] = BatchResult{Err: errorFor(err, item)}
 		}
-		return results, err
+		return results, errorFor(err, items...)
 	}
 	for i, r := range results {
 		if r.Err != nil {
 			// Do not wrap the item's error. MaybeStored would then describe only this item, and the caller
 			// might repeat a batch whose other items were stored.
-			return results, fmt.Errorf("batch item %d (%s %q): %v", i, items[i].Op, items[i].Key, r.Err)
+			return results, errorFor(fmt.Errorf("batch item %d (%s %q): %v", i, items[i].Op, items[i].Key, r.Err), items...)
 		}
 	}
 	return results, nil
+}
+
+func onlyReads(items []BatchItem) bool {
+	return !slices.ContainsFunc(items, func(item BatchItem) bool { return item.Op != BatchGet })
+}
+
+// errorFor returns err as the failure of items. MaybeStored is false for it if they are all reads.
+func errorFor(err error, items ...BatchItem) error {
+	if onlyReads(items) {
+		return notWrittenError{err}
+	}
+	return err
 }
 
 func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchItem, o BatchOptions, results []BatchResult) error {
@@ -94,21 +107,20 @@ func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchIt
 		return nil
 	}
 	var body bytes.Buffer
-	encoder, readOnly := json.NewEncoder(&body), true
+	encoder := json.NewEncoder(&body)
 	for i, item := range items {
 		for name, value := range item.Meta {
 			if !utf8.ValidString(value) { // encoding/json would replace the invalid bytes
 				return notWrittenError{fmt.Errorf("batch item %d: metadata %q is not UTF-8", i, name)}
 			}
 		}
-		readOnly = readOnly && item.Op == BatchGet
 		if err := encoder.Encode(item.line()); err != nil {
 			return notWrittenError{err}
 		}
 	}
 	ctx, cancel := withCallTimeout(ctx, o.Timeout)
 	defer cancel()
-	f := failover{client: c, idempotent: readOnly, request: Request{
+	f := failover{client: c, idempotent: onlyReads(items), request: Request{
 		Method: http.MethodPost, Path: Path("kv", keyspace), Body: body.Bytes(),
 		Query:  o.query(),
 		Header: http.Header{"Content-Type": {"application/x-ndjson"}},
@@ -127,7 +139,10 @@ func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchIt
 		if err := decoder.Decode(&line); err != nil {
 			return fmt.Errorf("decode the result of batch item %d: %w", i, err)
 		}
-		if line.Status >= http.StatusOK && line.Status <= http.StatusMultipleChoices || isAbsent(&line.Error) {
+		if line.Status < http.StatusOK {
+			return fmt.Errorf("the result of batch item %d has no status", i)
+		}
+		if line.Status <= http.StatusMultipleChoices || items[i].Op == BatchGet && isAbsent(&line.Error) {
 			results[i].Value, results[i].Replayed = valueFromJSON(line.Answer), line.Replayed
 		} else {
 			results[i].Err = &line.Error

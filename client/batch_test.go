@@ -41,3 +41,14 @@ func TestBatchRejectsMetadataThatIsNotUTF8(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestBatchOutcomeWithoutResults(t *testing.T) {
+	c := serve(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}\n{}\n") })
+	r, err := c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchPut}, {Op: BatchGet}}, BatchOptions{})
+	if outcome(err) != "maybe stored" || outcome(r[0].Err) != "maybe stored" || outcome(r[1].Err) != "failed" {
+		t.Errorf("got %+v, %v", r, err)
+	}
+	if _, err := c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchGet}}, BatchOptions{}); outcome(err) != "failed" {
+		t.Errorf("only reads: got %v", err)
+	}
+}

@@ -91,7 +91,7 @@ and the PUT of a read-modify-write are measured together, as one request.
 				return err
 			}
 			defer cl.Close()
-			if err := cl.JSON(c.Context(), client.Request{Method: http.MethodGet, Path: client.Path("keyspaces", l.keyspace)}, nil); err != nil {
+			if _, err := cl.Keyspace(c.Context(), l.keyspace); err != nil {
 				return err
 			}
 			result := l.run(c.Context(), cl, c.ErrOrStderr())

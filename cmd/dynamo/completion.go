@@ -183,12 +183,9 @@ func fetchNames(c *cobra.Command, names func(context.Context, *client.Client) ([
 }
 
 func keyspaceNames(ctx context.Context, cl *client.Client) ([]string, error) {
-	var body struct {
-		Keyspaces []schema.KeyspaceInfo `json:"keyspaces"`
-	}
-	err := cl.JSON(ctx, client.Request{Method: http.MethodGet, Path: client.Path("keyspaces")}, &body)
+	keyspaces, err := cl.Keyspaces(ctx)
 	var names []string
-	for _, ks := range body.Keyspaces {
+	for _, ks := range keyspaces {
 		names = append(names, ks.Name)
 	}
 	return names, err

@@ -118,7 +118,7 @@ func (r *remote) checkExistence(c *cobra.Command, name string, want bool) error 
 	if err != nil {
 		return err
 	}
-	err = cl.JSON(c.Context(), client.Request{Method: http.MethodGet, Path: client.Path("keyspaces", name)}, nil)
+	_, err = cl.Keyspace(c.Context(), name)
 	e, problem := errors.AsType[*client.Error](err)
 	switch {
 	case err == nil && !want:

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"os"
 	"strings"
 
@@ -14,7 +13,6 @@ import (
 
 	"dynamo/client"
 	"dynamo/node/config"
-	"dynamo/node/schema"
 )
 
 func newKeyspaceApply() *cobra.Command {
@@ -70,7 +68,7 @@ func applyKeyspace(ctx context.Context, cl *client.Client, k config.Keyspace) er
 	}
 	_, err = cl.Do(ctx, client.Request{Method: http.MethodPut, Path: client.Path("keyspaces", k.Name), Body: body})
 	if err == nil && k.Resolver != "" {
-		_, err = cl.Do(ctx, upload)
+		_, err = cl.UploadResolver(ctx, k.Name, upload)
 	}
 	return err
 }
@@ -89,20 +87,10 @@ func keyspaceChange(k config.Keyspace) map[string]any {
 	return change
 }
 
-// resolverUpload returns the request that activates the resolver of k, if it has one.
-func resolverUpload(k config.Keyspace) (client.Request, error) {
-	req := client.Request{Method: http.MethodPut, Path: resolverPath(k.Name), Query: url.Values{"check": {schema.CheckStrict}}}
+// resolverUpload returns the resolver of k, if it has one.
+func resolverUpload(k config.Keyspace) (client.Upload, error) {
 	if name, builtin := strings.CutPrefix(k.Resolver, config.BuiltinPrefix); builtin || k.Resolver == "" {
-		req.Query.Set("builtin", name)
-		return req, nil
+		return client.Upload{Builtin: name}, nil
 	}
-	b, err := os.ReadFile(k.Resolver)
-	if err != nil {
-		return req, err
-	}
-	media, err := languageOf(k.Resolver, b)
-	if err == nil {
-		req.Body, req.Header, err = uploadBody(b, media, "", "")
-	}
-	return req, err
+	return readUpload(k.Resolver, "", "")
 }

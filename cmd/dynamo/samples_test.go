@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"path/filepath"
 	"reflect"
 	"testing"
 	"testing/fstest"
@@ -20,10 +21,19 @@ func TestUploadSendsSampleOperations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	body, header, err := uploadBody([]byte("module"), "", "", dir)
+	module := filepath.Join(t.TempDir(), "module.wasm")
+	if err := os.WriteFile(module, []byte("\x00asm"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	u, err := readUpload(module, "", dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+	req, err := u.Request("ks")
+	if err != nil {
+		t.Fatal(err)
+	}
+	body, header := req.Body, req.Header
 	want := []httptext.Part{
 		{Body: []byte("1"), ContentType: "application/json"},
 		{Body: []byte("2"), ContentType: "application/merge-patch+json"},

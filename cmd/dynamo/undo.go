@@ -124,8 +124,7 @@ func suggestRedo(c *cobra.Command, r *remote, keyspace string, restored schema.R
 	if err != nil {
 		return
 	}
-	var info schema.KeyspaceInfo
-	if err := cl.JSON(c.Context(), client.Request{Method: http.MethodGet, Path: client.Path("keyspaces", keyspace)}, &info); err != nil || !info.Ancestors {
+	if info, err := cl.Keyspace(c.Context(), keyspace); err != nil || !info.Ancestors {
 		return
 	}
 	versions, _ := resolverVersions(c.Context(), cl, keyspace)

@@ -1,0 +1,41 @@
+package client_test
+
+import (
+	"context"
+	"log"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"dynamo/client"
+	"dynamo/node/schema"
+	"dynamo/node/sim"
+	"dynamo/plugins"
+)
+
+// connect starts a node in memory for one example. It returns a client, and a function that stops the node.
+func connect() (c *client.Client, stop func()) {
+	file := sim.Config(1, 16)
+	file.Limits.RequestTimeout, file.Limits.ResolverTimeout = file.Limits.MaxTimeout, time.Minute // for busy machines
+	cluster := sim.New(sim.Options{
+		Config: file, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, LawRounds: 1,
+		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"),
+	})
+	if err := cluster.StartAll(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	c, err := client.New(client.Options{Endpoints: []string{"http://n1"}, HTTP: &http.Client{Transport: cluster}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if _, err := c.CreateKeyspace(context.Background(), "notes", schema.KeyspaceChange{}); err != nil {
+		log.Fatal(err)
+	}
+	return c, func() {
+		if err := cluster.Close(context.Background()); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
