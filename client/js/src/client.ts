@@ -1,25 +1,27 @@
+import { AdminCalls } from './admin.js';
+import { type BatchItem, type BatchResult, batch } from './batch.js';
 import {
   type Body,
+  encodeOperation,
   type Key,
   percentEncode,
   type Query,
+  toBase64,
   toByteString,
   toBytes,
-  toJSON,
   toText,
   withQuery,
 } from './encoding.js';
 import { ConflictError, DynamoError } from './errors.js';
 import { isExactContext, OperationKeys, randomKey } from './idempotency.js';
+import type { CallOptions, DeleteOptions, ScanOptions, UpdateOptions, WriteOptions } from './options.js';
 import { type ClientOptions, Transport } from './transport.js';
 import {
   decodeKey,
   decodeResult,
   decodeValue,
   META_PREFIX,
-  type Metadata,
   type Reply,
-  type Sibling,
   Value,
   type WireValue,
   type WriteResult,
@@ -28,57 +30,15 @@ import { type WatchEvent, type WatchOptions, watch } from './watch.js';
 
 const MAX_UPDATE_ATTEMPTS = 10;
 
-export type Quorum = number | 'one' | 'quorum' | 'all' | 'local';
-
-export interface CallOptions {
-  r?: Quorum;
-  w?: Quorum;
-  signal?: AbortSignal;
-}
-
-export interface DeleteOptions extends CallOptions {
-  /** The context of the read or write that this write is based on. */
-  context?: string;
-  /** Fails with precondition_failed unless the key has this ETag, or with "*" any value. */
-  ifMatch?: string;
-  /** Identifies the retries of a write. A write that the client may repeat gets one automatically. */
-  idempotencyKey?: string;
-}
-
-export interface ValueOptions extends CallOptions {
-  contentType?: string;
-  /** The value's lifetime, or 0 for no expiry. By default, a put gets the keyspace's ttl. */
-  ttlSeconds?: number;
-  meta?: Metadata;
-  /** Requests the key's new value in the result. */
-  returnValue?: boolean;
-}
-
-export interface WriteOptions extends DeleteOptions, ValueOptions {
-  /** Fails with precondition_failed if the key has a value. */
-  ifAbsent?: boolean;
-}
-
-export interface UpdateOptions extends ValueOptions {
-  /** Combines siblings, which may include deletes. Without it, siblings cause a ConflictError. */
-  merge?: (siblings: Sibling[]) => Body | Promise<Body>;
-}
-
-export interface ScanOptions extends CallOptions {
-  prefix?: Key;
-  /** Adds the value and its context to each entry. */
-  values?: boolean;
-  /** Keys per request, up to 1,000. */
-  pageSize?: number;
-}
-
 /** A client of one cluster. Share one instance within a program. */
-export class Client {
+export class Client extends AdminCalls {
   readonly #transport: Transport;
   readonly #operationKeys = new OperationKeys();
 
   constructor(options: ClientOptions) {
-    this.#transport = new Transport(options);
+    const transport = new Transport(options);
+    super(transport);
+    this.#transport = transport;
   }
 
   /** Reads a key. A missing key is not an error: `found` is false. */
@@ -164,11 +124,20 @@ export class Client {
     options: WriteOptions = {},
   ): Promise<WriteResult> {
     const change = {
-      base_base64: base === null ? null : btoa(toByteString(base)),
-      value_base64: btoa(toByteString(value)),
+      base_base64: base === null ? null : toBase64(base),
+      value_base64: toBase64(value),
       content_type: options.contentType,
     };
     return this.apply(keyspace, key, change, { ...options, contentType: 'application/vnd.dynamo.change+json' });
+  }
+
+  /**
+   * Sends items in one request, by default up to 1,000 and 32 MiB, and returns a result for each. It is
+   * not atomic, but items with the same key run in order. If any item fails, it throws a BatchError
+   * with all results. A batch that may have stored something is never sent again.
+   */
+  async batch(keyspace: string, items: Iterable<BatchItem>, options: CallOptions = {}): Promise<BatchResult[]> {
+    return batch(this.#transport, this.#operationKeys, keyspace, items, options);
   }
 
   /** Iterates over the live keys in byte order. It is not a snapshot. */
@@ -214,12 +183,10 @@ export class Client {
     operation: Body | object,
     options: WriteOptions,
   ): Promise<WriteResult> {
-    const body = toBytes(
-      typeof operation === 'string' || operation instanceof Uint8Array ? operation : toJSON(operation),
-    );
+    const body = encodeOperation(operation);
     if (options.idempotencyKey) return this.#write(method, keyspace, key, body, options);
-    return this.#operationKeys.use((idempotencyKey) =>
-      this.#write(method, keyspace, key, body, { ...options, idempotencyKey }),
+    return this.#operationKeys.use((nextKey) =>
+      this.#write(method, keyspace, key, body, { ...options, idempotencyKey: nextKey() }),
     );
   }
 

@@ -5,6 +5,8 @@ export type Body = string | Uint8Array;
 export type Query = Record<string, Key | number | boolean | undefined>;
 
 const JSON_TYPES = ['Object', 'Array', 'String', 'Number', 'Boolean', 'Null', 'Undefined'];
+/** More arguments in one call could overflow the stack. */
+const MAX_ARGUMENTS = 8192;
 
 /** Returns a copy, so that a retry sends the same bytes even if the caller reuses its buffer. */
 export function toBytes(data: Body): Uint8Array<ArrayBuffer> {
@@ -15,11 +17,24 @@ export function toBytes(data: Body): Uint8Array<ArrayBuffer> {
 
 /** Returns one character for each byte, as headers and btoa require. */
 export function toByteString(data: Body): string {
-  return Array.from(toBytes(data), (byte) => String.fromCharCode(byte)).join('');
+  const bytes = toBytes(data);
+  let text = '';
+  for (let i = 0; i < bytes.length; i += MAX_ARGUMENTS) {
+    text += Reflect.apply(String.fromCharCode, null, bytes.subarray(i, i + MAX_ARGUMENTS));
+  }
+  return text;
 }
 
 export function fromByteString(text: string): Uint8Array {
   return Uint8Array.from(text, (character) => character.charCodeAt(0));
+}
+
+export function toBase64(data: Body): string {
+  return btoa(toByteString(data));
+}
+
+export function fromBase64(text: string): Uint8Array {
+  return fromByteString(atob(text));
 }
 
 export function toText(bytes: Uint8Array): string {
@@ -41,6 +56,11 @@ export function toJSON(value: unknown): string {
     }
     return field;
   });
+}
+
+/** Converts an object to JSON. Strings and bytes are sent as they are. */
+export function encodeOperation(operation: Body | object): Uint8Array<ArrayBuffer> {
+  return toBytes(typeof operation === 'string' || operation instanceof Uint8Array ? operation : toJSON(operation));
 }
 
 /** Like JSON.parse, but throws if an integer would be written back as a different number. */

@@ -1,3 +1,4 @@
+import type { BatchResult } from './batch.js';
 import type { Value, WriteResult } from './value.js';
 
 /** A failed call. A write has stored nothing unless `maybeStored` is true. */
@@ -7,7 +8,7 @@ export class DynamoError extends Error {
   constructor(
     /** An error code of the HTTP API or of this client, such as "unreachable". */
     readonly code: string,
-    detail: string,
+    readonly detail: string,
     /** The HTTP status, or 0 if there was no response. */
     readonly status = 0,
     readonly maybeStored = false,
@@ -23,6 +24,22 @@ export class ConflictError extends DynamoError {
   constructor(readonly value: Value) {
     const reason = value.resolverMessage ?? value.resolverError ?? 'merge them or upload a resolver';
     super('siblings', `the key has ${value.siblings.length} siblings: ${reason}`, 300);
+  }
+}
+
+/**
+ * Some items of a batch have failed. The code is "batch_failed", or that of the request if it failed as
+ * a whole. `maybeStored` is false only if no item was stored.
+ */
+export class BatchError extends DynamoError {
+  override name = 'BatchError';
+
+  constructor(
+    { code, detail, status, maybeStored }: DynamoError,
+    /** One result for each item. Those without an `error` have succeeded. */
+    readonly results: BatchResult[],
+  ) {
+    super(code, detail, status, maybeStored);
   }
 }
 

@@ -1,4 +1,4 @@
-import { UndecidedError } from './errors.js';
+import { DynamoError } from './errors.js';
 
 /** Returns 96 random bits. crypto.randomUUID is missing on pages that are served without TLS. */
 export function randomKey(): string {
@@ -23,17 +23,17 @@ export function isExactContext(context: string): boolean {
 export class OperationKeys {
   readonly #idle: [name: string, number: number][] = [];
 
-  /** Calls `send` with a key that has never been used. */
-  async use<T>(send: (key: string) => Promise<T>): Promise<T> {
-    const [name, number] = this.#idle.pop() ?? [randomKey(), 1];
+  /** Calls `send` with a source of keys that have never been used, all with one name. */
+  async use<T>(send: (nextKey: () => string) => Promise<T>): Promise<T> {
+    let [name, number] = this.#idle.pop() ?? [randomKey(), 1];
     let undecided = false;
     try {
-      return await send(`${name}/${number}`);
+      return await send(() => `${name}/${number++}`);
     } catch (error) {
-      undecided = error instanceof UndecidedError;
+      undecided = error instanceof DynamoError && error.maybeStored;
       throw error;
     } finally {
-      if (!undecided) this.#idle.push([name, number + 1]);
+      if (!undecided) this.#idle.push([name, number]);
     }
   }
 }

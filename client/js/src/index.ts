@@ -1,6 +1,11 @@
+export type { CandidateOptions, TrashOptions, TryOptions, TrySibling } from './admin.js';
+export type { BatchItem, BatchResult } from './batch.js';
 export * from './client.js';
+export type * from './documents.js';
 export type { Body, Key } from './encoding.js';
 export * from './errors.js';
+export type * from './options.js';
 export type { ClientOptions } from './transport.js';
+export type { CheckMode, Upload } from './upload.js';
 export type { Metadata, Sibling, Value, WriteResult } from './value.js';
 export type { WatchEvent, WatchOptions } from './watch.js';

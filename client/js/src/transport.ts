@@ -1,4 +1,4 @@
-import { toText } from './encoding.js';
+import { type Body, toBytes, toText } from './encoding.js';
 import { DynamoError, UndecidedError } from './errors.js';
 import { decodeResult, type Reply } from './value.js';
 
@@ -9,6 +9,8 @@ export interface ClientOptions {
   token?: string;
   /** Limits one attempt; default 5,000. Keep it above the cluster's request_timeout. */
   timeoutMs?: number;
+  /** Replaces `timeoutMs`, if that is shorter, for batches and administrative changes; default 60,000. */
+  longTimeoutMs?: number;
   /** The time after which a request starts no further pass over the endpoints; default 10,000. */
   retryTimeoutMs?: number;
 }
@@ -20,15 +22,25 @@ export interface Request {
   body?: Uint8Array<ArrayBuffer>;
   /** Allows another attempt after one that may have been stored. */
   idempotent: boolean;
+  /** Marks a request that changes nothing, although it is not a GET. */
+  readOnly?: boolean;
   signal?: AbortSignal;
 }
+
+/** The optional parts of a batch or an administrative request. */
+export interface Call extends Pick<Request, 'readOnly' | 'signal'> {
+  headers?: Record<string, string | undefined>;
+  body?: Body;
+}
+
+const isWrite = ({ method, readOnly }: Request) => method !== 'GET' && !readOnly;
 
 /** Node.js reports these before it has sent a request. Browsers give no cause. */
 const CONNECT_ERRORS = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT|UNABLE_TO_VERIFY/;
 /** Distinguishes the 404 for a wrong path from that for a missing key. */
 const UNKNOWN_PATH = 'there is nothing at this path';
 /** Browsers silently resend a request when a reused connection breaks. */
-const FETCH_MAY_RESEND = 'document' in globalThis || !('process' in globalThis);
+export const FETCH_MAY_RESEND = 'document' in globalThis || !('process' in globalThis);
 /** setTimeout fires immediately for a longer delay. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
@@ -86,7 +98,7 @@ export class Attempt {
     } catch (error) {
       if (error instanceof DynamoError) throw error;
       const { message, cause } = error as { message: string; cause?: NetworkError };
-      const maybeStored = this.request.method !== 'GET' && !failedToConnect(cause);
+      const maybeStored = isWrite(this.request) && !failedToConnect(cause);
       throw new DynamoError(
         'unreachable',
         `${this.endpoint}: ${cause?.message || cause?.code || message}`,
@@ -103,11 +115,10 @@ export class Attempt {
     const { status, headers } = response;
     const reply = { status, headers, body: new Uint8Array(await response.arrayBuffer()) };
     if (status >= 200 && status <= 300 && headers.has('x-dynamo-node')) return reply;
-    const isWrite = this.request.method !== 'GET';
     const isProblem = headers.get('content-type')?.startsWith('application/problem+json');
     const { code, detail, maybe_stored } = isProblem ? JSON.parse(toText(reply.body)) : Object.create(null);
     if (!code) {
-      const maybeStored = isWrite && (status >= 500 || response.ok);
+      const maybeStored = isWrite(this.request) && (status >= 500 || response.ok);
       throw new DynamoError('bad_response', `${this.endpoint}: HTTP ${status} is not from a node`, status, maybeStored);
     }
     if (code === 'not_found' && detail !== UNKNOWN_PATH) return reply;
@@ -120,13 +131,15 @@ export class Attempt {
 export class Transport {
   readonly timeoutMs: number;
   readonly retryTimeoutMs: number;
+  readonly #longTimeoutMs: number;
   readonly #token?: string;
   readonly #endpoints: string[];
   #preferred: number;
 
-  constructor({ endpoints, token, timeoutMs = 5000, retryTimeoutMs = 10000 }: ClientOptions) {
+  constructor({ endpoints, token, timeoutMs = 5000, longTimeoutMs = 60000, retryTimeoutMs = 10000 }: ClientOptions) {
     if (!Array.isArray(endpoints) || endpoints.length === 0) throw new TypeError('endpoints must be a list of URLs');
     if (!(timeoutMs > 0)) throw new RangeError(`timeoutMs must be positive, not ${timeoutMs}`);
+    if (!(longTimeoutMs > 0)) throw new RangeError(`longTimeoutMs must be positive, not ${longTimeoutMs}`);
     this.#endpoints = endpoints.map((url) => {
       if (!/^https?:\/\/[^?#@]+$/i.test(url.trim())) throw new TypeError(`endpoint "${url}" is not http://host:port`);
       return new URL(url).href.replace(/\/+$/, '');
@@ -134,6 +147,7 @@ export class Transport {
     this.#preferred = Math.floor(Math.random() * endpoints.length);
     this.#token = token;
     this.timeoutMs = Math.min(timeoutMs, MAX_TIMEOUT_MS);
+    this.#longTimeoutMs = Math.min(Math.max(timeoutMs, longTimeoutMs), MAX_TIMEOUT_MS);
     this.retryTimeoutMs = retryTimeoutMs;
   }
 
@@ -151,8 +165,25 @@ export class Transport {
     return [...this.#endpoints.slice(this.#preferred), ...this.#endpoints.slice(0, this.#preferred)];
   }
 
+  /**
+   * Sends a batch or an administrative request, and returns the body of the response. It is not sent
+   * again if it may have changed something, and its error then offers no retry.
+   */
+  async call(method: string, target: string, { headers, body, readOnly, signal }: Call): Promise<Uint8Array> {
+    const idempotent = method === 'GET' || readOnly === true;
+    const request = { method, target, headers: this.headers(headers), idempotent, readOnly, signal };
+    const bytes = body === undefined ? undefined : toBytes(body);
+    const timeoutMs = method === 'GET' ? this.timeoutMs : this.#longTimeoutMs;
+    const reply = await this.send({ ...request, body: bytes }, false, timeoutMs).catch((error) => {
+      if (!(error instanceof UndecidedError)) throw error;
+      throw error.cause instanceof DynamoError ? error.cause : new DynamoError('aborted', `${error.cause}`, 0, true);
+    });
+    if (reply.status === 404) throw new DynamoError('not_found', JSON.parse(toText(reply.body)).detail, 404);
+    return reply.body;
+  }
+
   /** Sends a request with failover and retries. `maybeStored` is true if an earlier call may have stored it. */
-  async send(request: Request, maybeStored = false): Promise<Reply> {
+  async send(request: Request, maybeStored = false, timeoutMs = this.timeoutMs): Promise<Reply> {
     const deadline = performance.now() + this.retryTimeoutMs;
     const fail = (error: Error) =>
       maybeStored
@@ -166,7 +197,7 @@ export class Transport {
         const attempt = new Attempt(endpoint, request);
         try {
           const reply = attempt.open().then((response) => attempt.read(response));
-          return await attempt.wait(reply, this.timeoutMs);
+          return await attempt.wait(reply, timeoutMs);
         } catch (thrown) {
           const error = thrown as DynamoError;
           if (error instanceof FinalRefusal) throw error;

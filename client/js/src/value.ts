@@ -1,4 +1,4 @@
-import { fromByteString, fromJSON, type Key, toText } from './encoding.js';
+import { fromBase64, fromByteString, fromJSON, type Key, toText } from './encoding.js';
 import { ConflictError, DynamoError } from './errors.js';
 
 /** Names are case-insensitive, and reads return them in lower case. */
@@ -53,7 +53,7 @@ export interface Reply {
   body: Uint8Array;
 }
 
-const decodeBase64 = (text?: string) => (text === undefined ? undefined : fromByteString(atob(text)));
+const decodeBase64 = (text?: string) => (text === undefined ? undefined : fromBase64(text));
 const decodeDate = (text?: string) => (text === undefined ? undefined : new Date(text));
 
 /** The state of a key. `bytes`, `text` and `json` throw if it has siblings or no value. */

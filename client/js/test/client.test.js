@@ -143,3 +143,91 @@ test('a read that a node cannot merge goes to the next endpoint', async (t) => {
   assert.equal((await client.get('ks', 'k')).text(), 'v');
   assert.equal(new Set(hosts).size, 3);
 });
+
+test('invalid batches and uploads are not sent', async (t) => {
+  const { client } = await connect(t);
+  const hosts = script(t);
+  for (const item of [
+    { op: 'update', key: 'k' },
+    { op: 'put', key: 'k' },
+    { op: 'put', key: 'k', value: 'v', ifMatch: '"etag"' },
+    { op: 'get' },
+  ]) {
+    await assert.rejects(client.batch('ks', [item]), TypeError);
+  }
+  for (const upload of [{}, { rules: 'a', script: 'b' }, { builtin: 'cart', samples: ['1'] }]) {
+    await assert.rejects(client.uploadResolver('ks', upload), TypeError);
+  }
+  await assert.rejects(client.keyspace('..'), TypeError);
+  assert.deepEqual(hosts, []);
+});
+
+test('an aborted batch may be stored only if it was sent', async (t) => {
+  const { server, client } = await connect(t);
+  const controller = new AbortController();
+  server.on('request', () => controller.abort());
+  const send = () => client.batch('ks', [{ op: 'delete', key: 'k' }], { signal: controller.signal });
+  await assert.rejects(send(), { name: 'BatchError', code: 'aborted', maybeStored: true });
+  await assert.rejects(send(), { name: 'AbortError' });
+});
+
+/** Runs a call on virtual time. Returns its result or error, and the seconds that it took. */
+async function onVirtualTime(t, call) {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  let seconds = 0;
+  let outcome;
+  t.mock.method(performance, 'now', () => seconds * 1000);
+  const end = (result) => {
+    outcome = { result, seconds };
+  };
+  call().then(end, end);
+  for (; !outcome && seconds < 1000; seconds++) {
+    await new Promise(setImmediate);
+    t.mock.timers.tick(1000);
+  }
+  t.mock.timers.reset();
+  return outcome;
+}
+
+/** Makes fetch send `start` and then stall, or without it never respond. Returns a client with the defaults. */
+function stall(t, start, headers = {}) {
+  t.mock.method(globalThis, 'fetch', (_, { signal }) => {
+    const onAbort = (fail) => signal.addEventListener('abort', () => fail(signal.reason));
+    if (!start) return new Promise((_, reject) => onAbort(reject));
+    const body = new ReadableStream({
+      start(stream) {
+        stream.enqueue(Buffer.from(start));
+        onAbort((reason) => stream.error(reason));
+      },
+    });
+    return Promise.resolve(new Response(body, { headers: { 'x-dynamo-node': 'n1', ...headers } }));
+  });
+  return new Client({ endpoints: ['http://127.0.0.1:1'] });
+}
+
+test('no call waits forever, and long calls wait for the max_timeout of a node', async (t) => {
+  for (const start of [undefined, '{']) {
+    const client = stall(t, start);
+    for (const [call, maybeStored, atLeast] of [
+      [() => client.get('ks', 'k'), false, 5],
+      [() => client.watch('ks').next(), false, 5],
+      [() => client.apply('ks', 'k', {}), true, 5],
+      [() => client.checkResolver('ks'), false, 30],
+      [() => client.batch('ks', [{ op: 'delete', key: 'k' }]), true, 30],
+      [() => client.uploadResolver('ks', { builtin: 'cart' }), true, 30],
+    ]) {
+      const { result, seconds } = await onVirtualTime(t, call);
+      assert.equal(result.maybeStored, maybeStored, `${call}`);
+      assert.ok(seconds >= atLeast && seconds < 70, `${call} took ${seconds} s`);
+    }
+  }
+});
+
+test('a watch replaces a silent connection', async (t) => {
+  const client = stall(t, 'event: ready\nid: 1\ndata: {}\n\n', { 'content-type': 'text/event-stream' });
+  const events = client.watch('ks');
+  assert.equal((await events.next()).value.type, 'ready');
+  const { result } = await onVirtualTime(t, () => events.next());
+  assert.equal(result.value.type, 'progress');
+  await events.return();
+});

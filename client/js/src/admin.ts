@@ -1,0 +1,206 @@
+import type {
+  KeyspaceInfo,
+  KeyspaceOptions,
+  ResolverCheck,
+  ResolverRelease,
+  ResolverStatus,
+  ResolverUpload,
+  ResolverVersion,
+  ShadowStart,
+  ShadowStatus,
+  Trash,
+  TryResult,
+} from './documents.js';
+import { type Body, fromBase64, percentEncode, type Query, toBase64, toJSON, toText, withQuery } from './encoding.js';
+import { DynamoError } from './errors.js';
+import type { Abortable } from './options.js';
+import type { Call, Transport } from './transport.js';
+import { type CheckMode, encodeUpload, type Upload } from './upload.js';
+
+/** An input of `tryResolver`. A `Sibling` of a read can be passed as it is. */
+export interface TrySibling {
+  bytes?: Body;
+  contentType?: string;
+  time?: Date;
+  deleted?: boolean;
+}
+
+export interface CandidateOptions extends Abortable {
+  /** The SHA-256 of an upload. */
+  candidate?: string;
+}
+
+export interface TryOptions extends CandidateOptions {
+  key?: string;
+  /** The common ancestor of the siblings. Mark it as deleted if the key had no value. */
+  ancestor?: TrySibling;
+}
+
+export interface TrashOptions extends Abortable {
+  /** Selects a keyspace in the trash. */
+  generation?: number;
+}
+
+/**
+ * The calls of a `Client` for keyspaces and resolvers. A change is not sent again if it may have taken
+ * effect; its error then has `maybeStored`.
+ */
+export class AdminCalls {
+  readonly #transport: Transport;
+
+  protected constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  /** Returns the keyspaces that the token may use, sorted by name. */
+  async keyspaces({ signal }: Abortable = {}): Promise<KeyspaceInfo[]> {
+    return (await this.#json<{ keyspaces: KeyspaceInfo[] }>('GET', '/v1/keyspaces', { signal })).keyspaces;
+  }
+
+  /** Returns the options of a keyspace, or fails with keyspace_unknown. */
+  async keyspace(name: string, { signal }: Abortable = {}): Promise<KeyspaceInfo> {
+    return this.#json('GET', target(name), { signal });
+  }
+
+  /** Creates a keyspace, or changes the given options of an existing one. */
+  async putKeyspace(name: string, options: KeyspaceOptions & Abortable = {}): Promise<KeyspaceInfo> {
+    return this.#putKeyspace(name, options, {});
+  }
+
+  /** Creates a keyspace. If it exists, the call fails with precondition_failed. */
+  async createKeyspace(name: string, options: KeyspaceOptions & Abortable = {}): Promise<KeyspaceInfo> {
+    return this.#putKeyspace(name, options, { 'if-none-match': '*' });
+  }
+
+  /** Changes the given options of a keyspace. If it does not exist, the call fails with precondition_failed. */
+  async updateKeyspace(name: string, options: KeyspaceOptions & Abortable): Promise<KeyspaceInfo> {
+    return this.#putKeyspace(name, options, { 'if-match': '*' });
+  }
+
+  /** Moves a keyspace to the trash. */
+  async deleteKeyspace(name: string, { signal }: Abortable = {}): Promise<void> {
+    await this.#transport.call('DELETE', target(name), { signal });
+  }
+
+  /** Deletes a keyspace permanently, also if it is in the trash. */
+  async purgeKeyspace(name: string, { generation, signal }: TrashOptions = {}): Promise<void> {
+    await this.#transport.call('DELETE', target(name, '', { purge: true, generation }), { signal });
+  }
+
+  /** Restores the most recently deleted keyspace of this name. `acceptDataLoss` does so although nodes are down. */
+  async undeleteKeyspace(
+    name: string,
+    { generation, acceptDataLoss, signal }: TrashOptions & { acceptDataLoss?: boolean } = {},
+  ): Promise<KeyspaceInfo> {
+    return this.#json('POST', target(name, '/undelete', { generation, accept_data_loss: acceptDataLoss }), { signal });
+  }
+
+  /** Returns the deleted keyspaces that can be restored. */
+  async trash({ signal }: Abortable = {}): Promise<Trash> {
+    return this.#json('GET', '/v1/trash', { signal });
+  }
+
+  /** Tests a resolver against the merge laws and activates it, once every reachable member has compiled it. */
+  async uploadResolver(keyspace: string, upload: Upload & Abortable): Promise<ResolverUpload> {
+    const { builtin, check, candidate, retry, signal } = upload;
+    const { body, contentType } = await encodeUpload(upload);
+    const query = { builtin: builtin || undefined, check, retry, activate: candidate ? false : undefined };
+    const headers = { 'content-type': contentType };
+    return this.#json('PUT', target(keyspace, '/resolver', query), { headers, body, signal });
+  }
+
+  /** Returns the versions of a keyspace's resolver, and the responding node's statistics. */
+  async resolverStatus(keyspace: string, { signal }: Abortable = {}): Promise<ResolverStatus> {
+    return this.#json('GET', target(keyspace, '/resolver'), { signal });
+  }
+
+  /** Activates an earlier version again, under a new number. */
+  async rollbackResolver(keyspace: string, version: number, { signal }: Abortable = {}): Promise<ResolverVersion> {
+    return this.#json('POST', target(keyspace, '/resolver/rollback'), { ...jsonBody({ version }), signal });
+  }
+
+  /** Deactivates the resolver, so that reads return siblings. The versions are kept. */
+  async removeResolver(keyspace: string, { signal }: Abortable = {}): Promise<void> {
+    await this.#transport.call('DELETE', target(keyspace, '/resolver'), { signal });
+  }
+
+  /** Ends the quarantine of the active version on all members. */
+  async releaseResolver(keyspace: string, { signal }: Abortable = {}): Promise<ResolverRelease> {
+    return this.#json('POST', target(keyspace, '/resolver/release'), { signal });
+  }
+
+  /** Makes the nodes run a candidate, given by its SHA-256, beside the active version. */
+  async startShadow(keyspace: string, candidate: string, { signal }: Abortable = {}): Promise<ShadowStart> {
+    return this.#json('POST', target(keyspace, '/resolver/shadow'), { ...jsonBody({ sha256: candidate }), signal });
+  }
+
+  /** Compares the candidate of the shadow test with the active version, or fails with not_found. */
+  async shadowStatus(keyspace: string, { signal }: Abortable = {}): Promise<ShadowStatus> {
+    return this.#json('GET', target(keyspace, '/resolver/shadow'), { signal });
+  }
+
+  /** Ends the shadow test. */
+  async stopShadow(keyspace: string, { signal }: Abortable = {}): Promise<void> {
+    await this.#transport.call('DELETE', target(keyspace, '/resolver/shadow'), { signal });
+  }
+
+  /** Activates a candidate, by default that of the shadow test. */
+  async promoteResolver(
+    keyspace: string,
+    { candidate, check, signal }: CandidateOptions & { check?: CheckMode } = {},
+  ): Promise<ResolverUpload> {
+    const body = candidate ? jsonBody({ sha256: candidate }) : {};
+    return this.#json('POST', target(keyspace, '/resolver/promote', { check }), { ...body, signal });
+  }
+
+  /** Merges siblings with the active version or a candidate, and stores nothing. */
+  async tryResolver(keyspace: string, siblings: TrySibling[], options: TryOptions = {}): Promise<TryResult> {
+    const { key, ancestor } = options;
+    const merge = { key, siblings: siblings.map(encodeSibling), ancestor: ancestor && encodeSibling(ancestor) };
+    type WireResult = TryResult & { value_base64?: string };
+    const { value_base64 = '', ...result } = await this.#test<WireResult>(keyspace, 'try', merge, options);
+    return result.status === 'value' ? { ...result, value: fromBase64(value_base64) } : result;
+  }
+
+  /** Tests the merge laws of the active version or a candidate on samples, its own samples and stored values. */
+  async checkResolver(keyspace: string, samples: Body[] = [], options: CandidateOptions = {}): Promise<ResolverCheck> {
+    return this.#test(keyspace, 'check', { samples_base64: samples.map(toBase64) }, options);
+  }
+
+  #putKeyspace(
+    name: string,
+    { signal, ...options }: KeyspaceOptions & Abortable,
+    condition: Record<string, string>,
+  ): Promise<KeyspaceInfo> {
+    return this.#json('PUT', target(name), { ...jsonBody(options, condition), signal });
+  }
+
+  #test<T>(keyspace: string, test: string, input: object, { candidate, signal }: CandidateOptions): Promise<T> {
+    const call = { ...jsonBody(input), readOnly: true, signal };
+    return this.#json('POST', target(keyspace, `/resolver/${test}`, { candidate }), call);
+  }
+
+  async #json<T>(method: string, path: string, call: Call): Promise<T> {
+    const body = await this.#transport.call(method, path, call);
+    try {
+      return JSON.parse(toText(body));
+    } catch {
+      const maybeStored = method !== 'GET' && !call.readOnly;
+      throw new DynamoError('bad_response', `the response to ${method} ${path} is not JSON`, 200, maybeStored);
+    }
+  }
+}
+
+function target(keyspace: string, below = '', query: Query = {}): string {
+  // fetch would remove the segments "." and "..", and so change the route.
+  if (/^\.*$/.test(keyspace)) throw new TypeError(`"${keyspace}" is not a keyspace name`);
+  return withQuery(`/v1/keyspaces/${percentEncode(keyspace)}${below}`, query);
+}
+
+function jsonBody(document: object, headers: Record<string, string> = {}): Call {
+  return { headers: { 'content-type': 'application/json', ...headers }, body: toJSON(document) };
+}
+
+function encodeSibling({ bytes = '', contentType, time, deleted }: TrySibling): object {
+  return { value_base64: toBase64(bytes), content_type: contentType, time_ms: time?.getTime(), deleted };
+}

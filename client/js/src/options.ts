@@ -1,0 +1,49 @@
+import type { Body, Key } from './encoding.js';
+import type { Metadata, Sibling } from './value.js';
+
+export type Quorum = number | 'one' | 'quorum' | 'all' | 'local';
+
+export interface Abortable {
+  signal?: AbortSignal;
+}
+
+export interface CallOptions extends Abortable {
+  r?: Quorum;
+  w?: Quorum;
+}
+
+export interface DeleteOptions extends CallOptions {
+  /** The context of the read or write that this write is based on. */
+  context?: string;
+  /** Fails with precondition_failed unless the key has this ETag, or with "*" any value. */
+  ifMatch?: string;
+  /** Identifies the retries of a write. A write that the client may repeat gets one automatically. */
+  idempotencyKey?: string;
+}
+
+export interface ValueOptions extends CallOptions {
+  contentType?: string;
+  /** The value's lifetime, or 0 for no expiry. By default, a put gets the keyspace's ttl. */
+  ttlSeconds?: number;
+  meta?: Metadata;
+  /** Requests the key's new value in the result. */
+  returnValue?: boolean;
+}
+
+export interface WriteOptions extends DeleteOptions, ValueOptions {
+  /** Fails with precondition_failed if the key has a value. */
+  ifAbsent?: boolean;
+}
+
+export interface UpdateOptions extends ValueOptions {
+  /** Combines siblings, which may include deletes. Without it, siblings cause a ConflictError. */
+  merge?: (siblings: Sibling[]) => Body | Promise<Body>;
+}
+
+export interface ScanOptions extends CallOptions {
+  prefix?: Key;
+  /** Adds the value and its context to each entry. */
+  values?: boolean;
+  /** Keys per request, up to 1,000. */
+  pageSize?: number;
+}
