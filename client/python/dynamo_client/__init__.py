@@ -1,18 +1,61 @@
 """Client for the dynamo key-value store."""
 
-from ._client import Client, Quorum
+from ._admin import CheckMode, SampleOperation, TrySibling
+from ._asyncio import AsyncClient
+from ._batch import BatchApply, BatchDelete, BatchError, BatchGet, BatchItem, BatchPut, BatchResult
+from ._blocking import Client
+from ._calls import Quorum
+from ._documents import (
+    KeyspaceInfo,
+    KeyspaceOptions,
+    ResolverCandidate,
+    ResolverCheck,
+    ResolverRelease,
+    ResolverStatus,
+    ResolverUpload,
+    ResolverVersion,
+    ShadowStart,
+    ShadowStatus,
+    Trash,
+    TrashedKeyspace,
+    TryResult,
+)
 from ._errors import ConflictError, DynamoError, UndecidedError
 from ._value import Entry, Sibling, Value, WriteResult
 from ._watch import Event
 
 __all__ = [
+    "AsyncClient",
+    "BatchApply",
+    "BatchDelete",
+    "BatchError",
+    "BatchGet",
+    "BatchItem",
+    "BatchPut",
+    "BatchResult",
+    "CheckMode",
     "Client",
     "ConflictError",
     "DynamoError",
     "Entry",
     "Event",
+    "KeyspaceInfo",
+    "KeyspaceOptions",
     "Quorum",
+    "ResolverCandidate",
+    "ResolverCheck",
+    "ResolverRelease",
+    "ResolverStatus",
+    "ResolverUpload",
+    "ResolverVersion",
+    "SampleOperation",
+    "ShadowStart",
+    "ShadowStatus",
     "Sibling",
+    "Trash",
+    "TrashedKeyspace",
+    "TryResult",
+    "TrySibling",
     "UndecidedError",
     "Value",
     "WriteResult",

@@ -1,10 +1,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from ._value import Value, WriteResult
+    from ._value import Value
 
 
 class DynamoError(Exception):
@@ -38,9 +38,10 @@ class ConflictError(DynamoError):
 class UndecidedError(DynamoError):
     """A write may have taken effect. Repeating the call could make the change twice.
 
-    retry() resends the same request, and raises another UndecidedError if no node accepts it.
+    retry() resends the same request and returns its WriteResult, or raises another UndecidedError if no
+    node accepts it. With AsyncClient, await it.
     """
 
-    def __init__(self, cause: DynamoError, retry: Callable[[], WriteResult]) -> None:
+    def __init__(self, cause: DynamoError, retry: Callable[[], Any]) -> None:
         super().__init__("undecided", f"the write may have been applied; last error: {cause}", 0, True)
         self.retry = retry

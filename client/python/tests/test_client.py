@@ -1,13 +1,14 @@
 """Cases that are specific to Python. tests/clients has the conformance scenario."""
 
 import multiprocessing
+import pickle
 import socket
 import unittest
 from unittest import mock
 
-from dynamo_client import Client, DynamoError, UndecidedError
+from dynamo_client import BatchError, BatchPut, Client, DynamoError, UndecidedError
+from dynamo_client._endpoint import Endpoint, Request
 from dynamo_client._idempotency import OperationKeys
-from dynamo_client._transport import Endpoint, Request
 from dynamo_client._value import Reply, key_from_json
 
 
@@ -30,6 +31,19 @@ class ClientTest(unittest.TestCase):
         self.assertRaises(TypeError, self.client.put, "ks", "k", None)
         self.assertRaises(TypeError, self.client.put, "ks", "k", "v", contxt="c")
         self.assertRaisesRegex(TypeError, "count", self.client.put, "ks", "k", "v", meta={"count": 1})
+
+    def test_invalid_batches_and_uploads(self):
+        for item in ({"op": "get"}, BatchPut("k", None), BatchPut("k", "v", meta={"count": 1})):
+            self.assertRaises(TypeError, self.client.batch, "ks", [item])
+        self.assertRaises(ValueError, self.client.batch, "ks", [BatchPut("k", "v", meta={"a": "\udcff"})])
+        for upload in ({}, {"rules": "a", "script": "b"}, {"builtin": "cart", "samples": ["1"]}):
+            self.assertRaises(TypeError, self.client.upload_resolver, "ks", **upload)
+
+    def test_batch_error_keeps_its_results_in_another_process(self):
+        self.server.close()
+        with self.assertRaises(BatchError) as raised:
+            self.client.batch("ks", [BatchPut("k", "v")])
+        self.assertEqual(pickle.loads(pickle.dumps(raised.exception)).results[0].error.code, "unreachable")
 
     def test_update_rejects_options_of_put(self):
         self.assertRaisesRegex(TypeError, "context", self.client.update, "ks", "k", repr, context="c")

@@ -1,29 +1,21 @@
+"""The calls for values, which both clients share."""
+
 from __future__ import annotations
 
-import json
-import ssl
-from base64 import b64encode
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import timedelta
-from decimal import Decimal
 from typing import TYPE_CHECKING, Literal, TypedDict, cast
 
+from ._admin import AdminCalls
+from ._batch import BatchItem, BatchResult, send_batch
+from ._encoding import Body, Key, check_metadata, encode_operation, encode_ttl, to_base64, to_bytes
+from ._endpoint import Request
 from ._errors import ConflictError, DynamoError
 from ._idempotency import OperationKeys, is_exact_context, random_key
-from ._transport import Endpoint, Request, Transport
-from ._value import (
-    META_PREFIX,
-    Entry,
-    Sibling,
-    Value,
-    WriteResult,
-    decode_result,
-    decode_value,
-    key_from_json,
-    value_from_json,
-)
-from ._watch import Event, Watch
+from ._network import resolved
+from ._transport import Transport
+from ._value import META_PREFIX, Sibling, Value, WriteResult, decode_result, decode_value
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -31,9 +23,7 @@ if TYPE_CHECKING:
 MAX_UPDATE_ATTEMPTS = 10
 
 Quorum = int | Literal["one", "quorum", "all", "local"]
-Key = str | bytes
-Body = str | bytes
-Merge = Callable[[list[Sibling]], Body]
+Merge = Callable[[list[Sibling]], Body | Awaitable[Body]]
 
 
 class UpdateOptions(TypedDict, total=False):
@@ -56,59 +46,26 @@ class WriteOptions(UpdateOptions, total=False):
     """Identifies the retries of a write. A write that the client may repeat gets one automatically."""
 
 
-class Client:
-    """A client of one cluster. Threads and forked processes can share it.
-
-    Strings are sent as UTF-8. Keys that are not UTF-8 are returned with surrogate escapes, like file names.
-
-    Args:
-        endpoints: Base URLs of nodes, such as "http://127.0.0.1:7101".
-        token: The bearer token.
-        timeout: Seconds of silence after which an attempt fails. Keep it above the cluster's
-            request_timeout.
-        retry_timeout: Seconds after which a request starts no further pass over the endpoints.
-        tls: For https endpoints. By default, the system's CAs are trusted.
-    """
-
-    def __init__(
-        self,
-        endpoints: str | Sequence[str],
-        *,
-        token: str | None = None,
-        timeout: float = 5,
-        retry_timeout: float = 10,
-        tls: ssl.SSLContext | None = None,
-    ) -> None:
-        if not endpoints:
-            raise ValueError("at least one endpoint is required")
-        urls = [endpoints] if isinstance(endpoints, str) else endpoints
-        self._transport = Transport([Endpoint(url, token, timeout, tls) for url in urls], retry_timeout)
+class Calls(AdminCalls):
+    def __init__(self, transport: Transport) -> None:
+        super().__init__(transport)
         self._operation_keys = OperationKeys()
 
-    def __enter__(self) -> Client:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Closes the idle connections."""
-        for endpoint in self._transport.order():
-            endpoint.close()
-
-    def get(self, keyspace: str, key: Key, *, r: Quorum | None = None) -> Value:
+    async def get(self, keyspace: str, key: Key, *, r: Quorum | None = None) -> Value:
         """Reads a key. A missing key is not an error: found is false."""
-        return decode_value(self._transport.send(Request("GET", ["kv", keyspace, key], {"r": r})))
+        return decode_value(await self._transport.send(Request("GET", ["kv", keyspace, key], {"r": r})))
 
-    def put(self, keyspace: str, key: Key, value: Body, **options: Unpack[WriteOptions]) -> WriteResult:
+    async def put(self, keyspace: str, key: Key, value: Body, **options: Unpack[WriteOptions]) -> WriteResult:
         """Writes a value. Without a context, it is concurrent with any existing value."""
-        return self._put(keyspace, key, value, options)
+        return await self._put(keyspace, key, value, options)
 
-    def create(self, keyspace: str, key: Key, value: Body, **options: Unpack[WriteOptions]) -> WriteResult:
+    async def create(
+        self, keyspace: str, key: Key, value: Body, **options: Unpack[WriteOptions]
+    ) -> WriteResult:
         """Writes a value only if the key has none. Otherwise it fails with precondition_failed."""
-        return self.compare_and_set(keyspace, key, None, value, **options)
+        return await self.compare_and_set(keyspace, key, None, value, **options)
 
-    def compare_and_set(
+    async def compare_and_set(
         self, keyspace: str, key: Key, etag: str | None, value: Body, **options: Unpack[WriteOptions]
     ) -> WriteResult:
         """Replaces a value only if the key still has the ETag of an earlier read or write.
@@ -116,9 +73,11 @@ class Client:
         Otherwise it fails with precondition_failed. The ETag None of a missing key requires that the key
         has no value.
         """
-        return self._put(keyspace, key, value, {**options, "if_match": etag or None, "if_absent": not etag})
+        return await self._put(
+            keyspace, key, value, {**options, "if_match": etag or None, "if_absent": not etag}
+        )
 
-    def delete(
+    async def delete(
         self,
         keyspace: str,
         key: Key,
@@ -131,13 +90,13 @@ class Client:
     ) -> WriteResult:
         """Deletes the versions that the context has seen, or without one those that a quorum holds now."""
         options = WriteOptions(context=context, if_match=if_match, idempotency_key=idempotency_key, r=r, w=w)
-        return self._write("DELETE", keyspace, key, None, options)
+        return await self._write("DELETE", keyspace, key, None, options)
 
-    def update(
+    async def update(
         self,
         keyspace: str,
         key: Key,
-        change: Callable[[Value], Body],
+        change: Callable[[Value], Body | Awaitable[Body]],
         *,
         merge: Merge | None = None,
         **options: Unpack[UpdateOptions],
@@ -155,8 +114,8 @@ class Client:
         attempts = 0
         while True:
             attempts += 1
-            current = _merge_siblings(self.get(keyspace, key, r=options.get("r")), merge)
-            value = change(current)
+            current = await _merge_siblings(await self.get(keyspace, key, r=options.get("r")), merge)
+            value: Body = await resolved(change(current))
             write = cast(
                 WriteOptions, {**options, "context": current.context, "idempotency_key": random_key()}
             )
@@ -164,96 +123,69 @@ class Client:
             if options.get("meta") is None:
                 write["meta"] = current.meta
             try:
-                return self._put(keyspace, key, value, write, _attributes_to_keep(current, options))
+                return await self._put(keyspace, key, value, write, _attributes_to_keep(current, options))
             except DynamoError as error:
                 if error.code != "stale_context" or attempts == MAX_UPDATE_ATTEMPTS:
                     raise
 
-    def apply(
+    async def apply(
         self, keyspace: str, key: Key, operation: object, **options: Unpack[WriteOptions]
     ) -> WriteResult:
         """Runs an operation, such as {"add": {"stock": -1}}. Strings and bytes are sent as they are."""
         options["content_type"] = options.get("content_type") or "application/json"
-        return self._operate("POST", keyspace, key, operation, options)
+        return await self._operate("POST", keyspace, key, operation, options)
 
-    def patch(self, keyspace: str, key: Key, patch: object, **options: Unpack[WriteOptions]) -> WriteResult:
+    async def patch(
+        self, keyspace: str, key: Key, patch: object, **options: Unpack[WriteOptions]
+    ) -> WriteResult:
         """Applies a JSON merge patch (RFC 7396)."""
         options["content_type"] = "application/merge-patch+json"
-        return self._operate("PATCH", keyspace, key, patch, options)
+        return await self._operate("PATCH", keyspace, key, patch, options)
 
-    def apply_change(
+    async def apply_change(
         self, keyspace: str, key: Key, base: Body | None, value: Body, **options: Unpack[WriteOptions]
     ) -> WriteResult:
         """Merges the change from base (None for no value) to value into the key. It needs no context."""
         change = {
-            "base_base64": None if base is None else b64encode(_to_bytes(base)).decode(),
-            "value_base64": b64encode(_to_bytes(value)).decode(),
+            "base_base64": None if base is None else to_base64(base),
+            "value_base64": to_base64(value),
             "content_type": options.get("content_type") or "application/octet-stream",
         }
         options["content_type"] = "application/vnd.dynamo.change+json"
-        return self._operate("POST", keyspace, key, change, options)
+        return await self._operate("POST", keyspace, key, change, options)
 
-    def scan(
-        self,
-        keyspace: str,
-        *,
-        prefix: Key | None = None,
-        values: bool = False,
-        page_size: int | None = None,
-        r: Quorum | None = None,
-    ) -> Iterator[Entry]:
-        """Iterates over the live keys in byte order. It is not a snapshot."""
-        after: str | None = None
-        while True:
-            request = Request(
-                "GET",
-                ["kv", keyspace],
-                {"prefix": prefix, "values": values, "limit": page_size, "r": r, "after": after},
-            )
-            page = json.loads(self._transport.send(request).body)
-            for entry in page["keys"]:
-                yield Entry(key_from_json(entry), value_from_json(entry) if values else None)
-            if not (after := page["next"]):
-                return
+    async def batch(
+        self, keyspace: str, items: Iterable[BatchItem], *, r: Quorum | None = None, w: Quorum | None = None
+    ) -> list[BatchResult]:
+        """Sends items in one request, by default up to 1,000 and 32 MiB, and returns a result for each.
 
-    def watch(
-        self,
-        keyspace: str,
-        *,
-        prefix: Key | None = None,
-        since: str | None = None,
-        snapshot: bool = False,
-        values: bool = False,
-        on_retry: Callable[[DynamoError], object] | None = None,
-    ) -> Generator[Event, None, None]:
-        """Follows the changes of a keyspace. Once connected, it resumes through any endpoint until closed.
-
-        since is the cursor of an earlier event. snapshot reports all existing keys first, unless since
-        is set, and again after each reset. on_retry gets each error after which the watch reconnects.
+        It is not atomic, but items with the same key run in order. If any item fails, it raises a
+        BatchError with all results. A batch that may have stored something is never sent again.
         """
-        return Watch(keyspace, prefix, since or None, snapshot, values, on_retry).run(self._transport)
+        return await send_batch(self._transport, keyspace, list(items), {"r": r, "w": w})
 
-    def _put(
+    async def _put(
         self, keyspace: str, key: Key, value: Body, options: WriteOptions, keep: str | None = None
     ) -> WriteResult:
-        result = self._write("PUT", keyspace, key, _to_bytes(value), options, keep)
+        result = await self._write("PUT", keyspace, key, to_bytes(value), options, keep)
         if options.get("ttl") and not options.get("return_value") and not result.expires:
             raise DynamoError(
                 "ttl_ignored", "stored without a deadline; the node may be older than 0.3", 204, True
             )
         return result
 
-    def _operate(
+    async def _operate(
         self, method: str, keyspace: str, key: Key, operation: object, options: WriteOptions
     ) -> WriteResult:
-        encoded = isinstance(operation, str | bytes | bytearray | memoryview)
-        body = _to_bytes(operation if encoded else json.dumps(operation, allow_nan=False))
+        body = encode_operation(operation)
         if options.get("idempotency_key"):
-            return self._write(method, keyspace, key, body, options)
+            return await self._write(method, keyspace, key, body, options)
         with self._operation_keys.use() as idempotency_key:
-            return self._write(method, keyspace, key, body, {**options, "idempotency_key": idempotency_key})
+            return await self._write(
+                method, keyspace, key, body, {**options, "idempotency_key": idempotency_key}
+            )
 
-    def _write(
+    async def _write(
         self,
         method: str,
         keyspace: str,
@@ -267,8 +199,6 @@ class Client:
         conditional = bool(options.get("if_match") or options.get("if_absent"))
         if idempotency_key is None and (conditional or (context and not is_exact_context(context))):
             idempotency_key = random_key()
-        ttl = options.get("ttl")
-        seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
         headers = {
             "content-type": options.get("content_type"),
             "idempotency-key": idempotency_key,
@@ -276,7 +206,7 @@ class Client:
             "if-none-match": "*" if options.get("if_absent") else None,
             "x-dynamo-context": context,
             "x-dynamo-keep": keep,
-            "x-dynamo-ttl": None if seconds is None else f"{Decimal(str(seconds)):f}s",
+            "x-dynamo-ttl": encode_ttl(options.get("ttl")),
             **{META_PREFIX + name: text for name, text in (options.get("meta") or {}).items()},
         }
         query = {
@@ -287,21 +217,13 @@ class Client:
         # Without a context or a condition, a retry that no node recognizes could replace later writes.
         idempotent = method in ("POST", "PATCH") or bool(context) or conditional
         request = Request(method, ["kv", keyspace, key], query, headers, body, idempotent)
-        return decode_result(self._transport.send(request))
+        return decode_result(await self._transport.send(request))
 
 
 def _check_options(options: UpdateOptions, known: frozenset[str]) -> None:
     if unknown := options.keys() - known:
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
-    for name, text in (options.get("meta") or {}).items():
-        if not isinstance(text, str):
-            raise TypeError(f"metadata {name!r} must be a str, not {type(text).__name__}")
-
-
-def _to_bytes(body: object) -> bytes:
-    if not isinstance(body, str | bytes | bytearray | memoryview):
-        raise TypeError(f"expected str or bytes, got {type(body).__name__}")
-    return body.encode() if isinstance(body, str) else bytes(body)
+    check_metadata(options.get("meta"))
 
 
 def _attributes_to_keep(current: Value, options: UpdateOptions) -> str | None:
@@ -318,11 +240,11 @@ def _attributes_to_keep(current: Value, options: UpdateOptions) -> str | None:
     return ", ".join(names) or None
 
 
-def _merge_siblings(value: Value, merge: Merge | None) -> Value:
+async def _merge_siblings(value: Value, merge: Merge | None) -> Value:
     if not value.siblings:
         return value
     if merge is None:
         raise ConflictError(value)
     newest = max(value.siblings, key=lambda sibling: (not sibling.deleted, sibling.time))
-    data = _to_bytes(merge(value.siblings))
+    data = to_bytes(await resolved(merge(value.siblings)))
     return replace(value, _data=data, siblings=[], content_type=newest.content_type, meta=newest.meta)

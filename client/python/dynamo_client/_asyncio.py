@@ -1,0 +1,163 @@
+"""The client for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Sequence
+from contextlib import closing, suppress
+from typing import Any, cast
+
+from ._calls import Calls, Quorum
+from ._encoding import Key
+from ._errors import DynamoError
+from ._scan import Scan
+from ._transport import Transport
+from ._value import Entry
+from ._watch import Event, Watch
+
+# Reading pauses at this many unread bytes, so that a slow consumer of a watch does not fill the memory.
+MAX_BUFFERED_BYTES = 256 << 10
+
+
+class _Socket(asyncio.Protocol):
+    """Unlike asyncio's streams, it returns the bytes that arrived before an error, such as a refusal."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._received = bytearray()
+        self._changed = asyncio.Event()
+        self._ended = False
+        self._error: Exception | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def data_received(self, data: bytes) -> None:
+        self._received += data
+        if len(self._received) >= MAX_BUFFERED_BYTES:
+            self._transport.pause_reading()
+        self._changed.set()
+
+    def eof_received(self) -> None:
+        self.connection_lost(None)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if not self._ended:
+            self._ended, self._error = True, error
+        self._changed.set()
+
+    async def send(self, data: bytes, timeout: float) -> None:
+        self._transport.write(data)  # buffered, so the timeout of the next receive covers it
+
+    async def receive(self, timeout: float) -> bytes:
+        if not self._received and not self._ended:
+            self._changed.clear()
+            self._transport.resume_reading()
+            timer = self._loop.call_later(timeout, self._changed.set)
+            try:
+                await self._changed.wait()
+            finally:
+                timer.cancel()
+        data = bytes(self._received)
+        self._received.clear()
+        if not data and not self._ended:
+            raise TimeoutError("timed out")
+        if not data and self._error:
+            raise ConnectionError(str(self._error)) from self._error
+        return data
+
+    def is_reusable(self) -> bool:
+        if self._loop is not asyncio.get_running_loop() or self._ended or self._received:
+            return False
+        try:  # the loop may have been too busy to notice the end
+            with self._transport.get_extra_info("socket").dup() as sock:
+                sock.setblocking(False)
+                sock.recv(1, socket.MSG_PEEK)
+        except OSError as error:
+            return isinstance(error, BlockingIOError) and self._transport.get_write_buffer_size() == 0
+        return False
+
+    def close(self) -> None:
+        with suppress(RuntimeError):  # its loop is closed
+            self._transport.abort()
+
+
+class _Network:
+    async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> _Socket:
+        connecting = asyncio.get_running_loop().create_connection(_Socket, host, port, ssl=tls)
+        try:
+            return (await asyncio.wait_for(connecting, timeout))[1]
+        except asyncio.TimeoutError:  # not an OSError before Python 3.11
+            raise TimeoutError("timed out") from None
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    def now(self) -> float:
+        return time.monotonic()
+
+    def call(self, coroutine: Coroutine[Any, Any, Any]) -> Coroutine[Any, Any, Any]:
+        return coroutine
+
+
+class AsyncClient(Calls):
+    """Like Client, for asyncio. The tasks of one event loop can share it.
+
+    The callbacks of update may be coroutine functions. A write whose task is cancelled may have been stored.
+    """
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str],
+        *,
+        token: str | None = None,
+        timeout: float = 5,
+        long_timeout: float = 60,
+        retry_timeout: float = 10,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        super().__init__(Transport(_Network(), endpoints, token, timeout, long_timeout, retry_timeout, tls))
+
+    async def __aenter__(self) -> AsyncClient:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Closes the idle connections."""
+        self._transport.close()
+        await asyncio.sleep(0)  # the loop closes the sockets in its next iteration
+
+    async def scan(
+        self,
+        keyspace: str,
+        *,
+        prefix: Key | None = None,
+        values: bool = False,
+        page_size: int | None = None,
+        r: Quorum | None = None,
+    ) -> AsyncIterator[Entry]:
+        """Iterates over the live keys in byte order. It is not a snapshot."""
+        scan = Scan(self._transport, keyspace, prefix, values, page_size, r)
+        while not scan.done:
+            for entry in await scan.next_page():
+                yield entry
+
+    async def watch(
+        self,
+        keyspace: str,
+        *,
+        prefix: Key | None = None,
+        since: str | None = None,
+        snapshot: bool = False,
+        values: bool = False,
+        on_retry: Callable[[DynamoError], object] | None = None,
+    ) -> AsyncGenerator[Event, None]:
+        """Follows the changes of a keyspace, as Client.watch does. on_retry may be a coroutine function."""
+        with closing(Watch(self._transport, keyspace, prefix, since, snapshot, values, on_retry)) as watch:
+            while True:
+                yield await watch.next_event()

@@ -1,0 +1,196 @@
+"""The client whose calls block."""
+
+from __future__ import annotations
+
+import functools
+import socket
+import ssl
+import time
+from collections.abc import Callable, Coroutine, Generator, Iterator, Sequence
+from contextlib import closing
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
+
+from ._calls import Calls, Quorum
+from ._encoding import Key
+from ._errors import DynamoError
+from ._scan import Scan
+from ._transport import Transport
+from ._value import Entry
+from ._watch import Event, Watch
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+RECEIVE_BYTES = 64 << 10
+
+
+def _run(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Returns the result of a coroutine that never suspends."""
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        return cast(T, stop.value)
+    coroutine.close()
+    raise TypeError("a callback of Client must not await; use AsyncClient")
+
+
+class _Socket:
+    def __init__(self, sock: socket.socket) -> None:
+        self._sock = sock
+
+    async def send(self, data: bytes, timeout: float) -> None:
+        self._sock.settimeout(timeout)
+        self._sock.sendall(data)
+
+    async def receive(self, timeout: float) -> bytes:
+        self._sock.settimeout(timeout)
+        return self._sock.recv(RECEIVE_BYTES)
+
+    def is_reusable(self) -> bool:
+        try:
+            self._sock.settimeout(0)
+            self._sock.recv(1)
+        except OSError as error:
+            return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+        return False
+
+    def close(self) -> None:
+        self._sock.close()
+
+
+class _Network:
+    async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> _Socket:
+        sock = socket.create_connection((host, port), timeout)
+        try:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return _Socket(tls.wrap_socket(sock, server_hostname=host) if tls else sock)
+        except BaseException:
+            sock.close()
+            raise
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def now(self) -> float:
+        return time.monotonic()
+
+    def call(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        return _run(coroutine)
+
+
+def _blocking(
+    method: Callable[Concatenate[Calls, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Client, P], T]:
+    """Returns a method of Client with the signature and the documentation of one of Calls."""
+
+    def call(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return _run(method(self._calls, *args, **kwargs))
+
+    functools.update_wrapper(call, method)
+    return call
+
+
+class Client:
+    """A client of one cluster. Threads and forked processes can share it.
+
+    Strings are sent as UTF-8. Keys that are not UTF-8 are returned with surrogate escapes, like file names.
+
+    Args:
+        endpoints: Base URLs of nodes, such as "http://127.0.0.1:7101".
+        token: The bearer token.
+        timeout: Seconds of silence after which an attempt fails. Keep it above the cluster's
+            request_timeout.
+        long_timeout: Seconds after which any attempt fails, unless timeout is longer. Batches and
+            administrative changes may be silent for this long.
+        retry_timeout: Seconds after which a request starts no further pass over the endpoints.
+        tls: For https endpoints. By default, the system's CAs are trusted.
+    """
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str],
+        *,
+        token: str | None = None,
+        timeout: float = 5,
+        long_timeout: float = 60,
+        retry_timeout: float = 10,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        self._transport = Transport(_Network(), endpoints, token, timeout, long_timeout, retry_timeout, tls)
+        self._calls = Calls(self._transport)
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the idle connections."""
+        self._transport.close()
+
+    def scan(
+        self,
+        keyspace: str,
+        *,
+        prefix: Key | None = None,
+        values: bool = False,
+        page_size: int | None = None,
+        r: Quorum | None = None,
+    ) -> Iterator[Entry]:
+        """Iterates over the live keys in byte order. It is not a snapshot."""
+        scan = Scan(self._transport, keyspace, prefix, values, page_size, r)
+        while not scan.done:
+            yield from _run(scan.next_page())
+
+    def watch(
+        self,
+        keyspace: str,
+        *,
+        prefix: Key | None = None,
+        since: str | None = None,
+        snapshot: bool = False,
+        values: bool = False,
+        on_retry: Callable[[DynamoError], object] | None = None,
+    ) -> Generator[Event, None, None]:
+        """Follows the changes of a keyspace. Once connected, it resumes through any endpoint until closed.
+
+        since is the cursor of an earlier event. snapshot reports all existing keys first, unless since
+        is set, and again after each reset. on_retry gets each error after which the watch reconnects.
+        """
+        with closing(Watch(self._transport, keyspace, prefix, since, snapshot, values, on_retry)) as watch:
+            while True:
+                yield _run(watch.next_event())
+
+    get = _blocking(Calls.get)
+    put = _blocking(Calls.put)
+    create = _blocking(Calls.create)
+    compare_and_set = _blocking(Calls.compare_and_set)
+    delete = _blocking(Calls.delete)
+    update = _blocking(Calls.update)
+    apply = _blocking(Calls.apply)
+    patch = _blocking(Calls.patch)
+    apply_change = _blocking(Calls.apply_change)
+    batch = _blocking(Calls.batch)
+
+    keyspaces = _blocking(Calls.keyspaces)
+    keyspace = _blocking(Calls.keyspace)
+    put_keyspace = _blocking(Calls.put_keyspace)
+    create_keyspace = _blocking(Calls.create_keyspace)
+    update_keyspace = _blocking(Calls.update_keyspace)
+    delete_keyspace = _blocking(Calls.delete_keyspace)
+    purge_keyspace = _blocking(Calls.purge_keyspace)
+    undelete_keyspace = _blocking(Calls.undelete_keyspace)
+    trash = _blocking(Calls.trash)
+
+    upload_resolver = _blocking(Calls.upload_resolver)
+    resolver_status = _blocking(Calls.resolver_status)
+    rollback_resolver = _blocking(Calls.rollback_resolver)
+    remove_resolver = _blocking(Calls.remove_resolver)
+    release_resolver = _blocking(Calls.release_resolver)
+    start_shadow = _blocking(Calls.start_shadow)
+    shadow_status = _blocking(Calls.shadow_status)
+    stop_shadow = _blocking(Calls.stop_shadow)
+    promote_resolver = _blocking(Calls.promote_resolver)
+    try_resolver = _blocking(Calls.try_resolver)
+    check_resolver = _blocking(Calls.check_resolver)

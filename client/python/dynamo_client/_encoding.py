@@ -1,0 +1,43 @@
+"""The encoding of arguments."""
+
+import json
+from base64 import b64encode
+from collections.abc import Mapping
+from datetime import timedelta
+from decimal import Decimal
+
+Key = str | bytes
+Body = str | bytes
+
+
+def to_bytes(body: object) -> bytes:
+    if not isinstance(body, str | bytes | bytearray | memoryview):
+        raise TypeError(f"expected str or bytes, got {type(body).__name__}")
+    return body.encode() if isinstance(body, str) else bytes(body)
+
+
+def to_base64(body: object) -> str:
+    return b64encode(to_bytes(body)).decode()
+
+
+def to_json(document: Mapping[str, object]) -> bytes:
+    """Omits the fields that are None. Rejects text that is not Unicode, which a node would alter."""
+    fields = {name: value for name, value in document.items() if value is not None}
+    return json.dumps(fields, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def encode_operation(operation: object) -> bytes:
+    """Converts an object to JSON. Strings and bytes are sent as they are."""
+    encoded = isinstance(operation, str | bytes | bytearray | memoryview)
+    return to_bytes(operation if encoded else json.dumps(operation, allow_nan=False))
+
+
+def encode_ttl(ttl: float | timedelta | None) -> str | None:
+    seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
+    return None if seconds is None else f"{Decimal(str(seconds)):f}s"
+
+
+def check_metadata(meta: Mapping[str, str] | None) -> None:
+    for name, text in (meta or {}).items():
+        if not isinstance(text, str):
+            raise TypeError(f"metadata {name!r} must be a str, not {type(text).__name__}")

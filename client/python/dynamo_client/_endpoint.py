@@ -1,0 +1,188 @@
+"""Requests to one node, and the connections to it."""
+
+import json
+import math
+import os
+import re
+import ssl
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from urllib.parse import quote, urlencode, urlsplit
+
+from ._errors import DynamoError
+from ._http import Response, encode_request
+from ._network import Network, Socket
+from ._value import Reply
+
+# Distinguishes the 404 for a wrong path from that for a missing key.
+UNKNOWN_PATH = "there is nothing at this path"
+# Sockets reject an infinite timeout.
+MAX_WAIT_SECONDS = 10**6
+
+Query = Mapping[str, str | bytes | int | None]
+
+
+@dataclass(frozen=True)
+class Request:
+    method: str
+    path: Sequence[str | bytes]  # the segments after /v1
+    query: Query = field(default_factory=dict)
+    headers: Mapping[str, str | None] = field(default_factory=dict)
+    body: bytes | None = None
+    idempotent: bool = True  # allows another attempt after one that may have been stored
+    read_only: bool = False  # changes nothing, although it is not a GET
+    long: bool = False  # the node may work on it for its max_timeout
+
+    @property
+    def is_write(self) -> bool:
+        return self.method != "GET" and not self.read_only
+
+    def target(self) -> str:
+        segments = (s.encode(errors="surrogateescape") if isinstance(s, str) else s for s in self.path)
+        path = "/v1/" + "/".join(quote(s, safe="").replace(".", "%2E") for s in segments)
+        query = {
+            name: json.dumps(value) if isinstance(value, bool) else value
+            for name, value in self.query.items()
+            if value is not None
+        }
+        return f"{path}?{urlencode(query, errors='surrogateescape')}" if query else path
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The options that all endpoints of a client share."""
+
+    network: Network
+    token: str | None
+    timeout: float
+    long_timeout: float
+    tls: ssl.SSLContext | None
+
+
+class FinalRefusalError(DynamoError):
+    """A 412 that also holds for all earlier attempts with the same idempotency key."""
+
+
+class Attempt:
+    """One request on one connection. Each wait ends after timeout, and all of them at the deadline."""
+
+    def __init__(self, network: Network, socket: Socket, timeout: float, deadline: float) -> None:
+        self.socket = socket
+        self.response = Response(lambda: socket.receive(self._next_wait()))
+        self._network = network
+        self._timeout = timeout
+        self._deadline = deadline
+
+    async def start(self, message: bytes) -> None:
+        """Sends the request and reads the head of the response."""
+        # A node refuses a body that is too large without reading it. Its response says so.
+        with suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
+            await self.socket.send(message, self._next_wait())
+        await self.response.read_head()
+
+    def stream(self, timeout: float) -> None:
+        """Lets the body continue for as long as it is never silent for timeout."""
+        self._timeout, self._deadline = timeout, math.inf
+
+    def _next_wait(self) -> float:
+        seconds = min(self._timeout, self._deadline - self._network.now(), MAX_WAIT_SECONDS)
+        if seconds <= 0:
+            raise TimeoutError("timed out")
+        return seconds
+
+
+class Endpoint:
+    """One node and the idle connections to it."""
+
+    def __init__(self, url: str, settings: Settings) -> None:
+        self.url = url.strip().rstrip("/")
+        parts = urlsplit(self.url)
+        if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0:
+            raise ValueError(f"endpoint {url!r} is not http://host:port")
+        if re.search(r"[?#@\x00-\x20]", self.url):
+            raise ValueError("an endpoint must not have a query, a fragment, a user name or a space")
+        self._tls = (settings.tls or ssl.create_default_context()) if parts.scheme == "https" else None
+        self._address = parts.hostname, parts.port or (443 if self._tls else 80)
+        self._prefix = parts.path
+        self._headers = {
+            "host": parts.netloc.encode("idna").decode() if not parts.netloc.isascii() else parts.netloc,
+            "accept": "application/json",
+            "accept-encoding": "identity",
+            "authorization": f"Bearer {settings.token.strip()}" if settings.token else None,
+        }
+        self._settings = settings
+        self._idle: list[tuple[int, Socket]] = []  # with the ID of the process that owns each
+
+    def close(self) -> None:
+        with suppress(IndexError):
+            while True:
+                self._idle.pop()[1].close()
+
+    async def send(self, request: Request) -> Reply:
+        attempt = await self.open(request)
+        with self.closing_on_error(attempt, request):
+            reply = await self.read(request, attempt.response)
+        if attempt.response.allows_reuse():
+            self._idle.append((os.getpid(), attempt.socket))
+        else:
+            attempt.socket.close()
+        return reply
+
+    async def open(self, request: Request) -> Attempt:
+        """Sends a request and reads the head of its response. The caller must close the socket."""
+        headers = {**self._headers, **request.headers}
+        message = encode_request(request.method, self._prefix + request.target(), headers, request.body)
+        network, timeout = self._settings.network, self._settings.timeout
+        total = max(timeout, self._settings.long_timeout)
+        attempt = Attempt(
+            network, await self._connect(), total if request.long else timeout, network.now() + total
+        )
+        with self.closing_on_error(attempt, request):
+            await attempt.start(message)
+        return attempt
+
+    async def read(self, request: Request, response: Response) -> Reply:
+        """Reads a whole response. Raises unless a node reports success, siblings or a missing key."""
+        status, headers = response.status, response.headers
+        reply = Reply(status, headers, await response.read_body())
+        if status <= 300 and "x-dynamo-node" in headers:
+            return reply
+        if headers.get("content-type", "").startswith("application/problem+json"):
+            with suppress(ValueError, KeyError, TypeError):
+                problem = json.loads(reply.body)
+                if problem["code"] == "not_found" and problem["detail"] != UNKNOWN_PATH:
+                    return reply
+                if status == 412 and problem.get("maybe_stored") is False:
+                    raise FinalRefusalError(problem["code"], problem["detail"], status)
+                raise DynamoError(
+                    problem["code"], problem["detail"], status, problem.get("maybe_stored", False)
+                )
+        maybe_stored = request.is_write and not 300 < status < 500
+        raise DynamoError(
+            "bad_response", f"{self.url}: HTTP {status} is not from a node", status, maybe_stored
+        )
+
+    @contextmanager
+    def closing_on_error(self, attempt: Attempt, request: Request) -> Iterator[None]:
+        """Closes the socket after any exception, and converts a network failure to a DynamoError."""
+        try:
+            yield
+        except BaseException as error:
+            attempt.socket.close()
+            if isinstance(error, OSError):
+                raise DynamoError("unreachable", f"{self.url}: {error}", 0, request.is_write) from error
+            raise
+
+    async def _connect(self) -> Socket:
+        with suppress(IndexError):  # pop is atomic, so threads need no lock
+            while True:
+                pid, socket = self._idle.pop()
+                if pid == os.getpid() and socket.is_reusable():
+                    return socket
+                socket.close()
+        try:
+            timeout = min(self._settings.timeout, MAX_WAIT_SECONDS)
+            return await self._settings.network.connect(*self._address, self._tls, timeout)
+        except OSError as error:
+            raise DynamoError("unreachable", f"{self.url}: {error}") from error

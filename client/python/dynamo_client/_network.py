@@ -1,0 +1,43 @@
+"""The I/O that a driver provides to the other modules.
+
+Those modules are coroutines that await nothing else. With asyncio, these methods suspend. In the blocking
+client they block instead, so each coroutine ends in its first step and needs no event loop.
+"""
+
+import inspect
+import ssl
+from collections.abc import Awaitable, Coroutine
+from typing import Any, Protocol, TypeVar, cast
+
+T = TypeVar("T")
+
+
+class Socket(Protocol):
+    """A connection. Failures are OSErrors, such as TimeoutError. Timeouts are in seconds."""
+
+    async def send(self, data: bytes, timeout: float) -> None: ...
+
+    async def receive(self, timeout: float) -> bytes:
+        """Returns some bytes, or none at the end of the stream."""
+
+    def is_reusable(self) -> bool:
+        """Detects that the node has closed an idle connection. A write on it would be undecided."""
+
+    def close(self) -> None: ...
+
+
+class Network(Protocol):
+    async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> Socket: ...
+
+    async def sleep(self, seconds: float) -> None: ...
+
+    def now(self) -> float:
+        """Returns the seconds of a monotonic clock."""
+
+    def call(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        """Returns what a method of the client would: the coroutine's result, or the coroutine itself."""
+
+
+async def resolved(result: T | Awaitable[T]) -> T:
+    """Returns the result of a callback, which with asyncio may be a coroutine function."""
+    return cast(T, await result if inspect.isawaitable(result) else result)

@@ -1,0 +1,35 @@
+"""Listings."""
+
+import json
+from dataclasses import dataclass
+
+from ._encoding import Key
+from ._endpoint import Request
+from ._transport import Transport
+from ._value import Entry, key_from_json, value_from_json
+
+
+@dataclass
+class Scan:
+    """The position of a listing between its pages."""
+
+    transport: Transport
+    keyspace: str
+    prefix: Key | None
+    values: bool
+    page_size: int | None
+    r: int | str | None
+    after: str | None = None
+    done: bool = False
+
+    async def next_page(self) -> list[Entry]:
+        query = {
+            "prefix": self.prefix,
+            "values": self.values,
+            "limit": self.page_size,
+            "r": self.r,
+            "after": self.after,
+        }
+        page = json.loads((await self.transport.send(Request("GET", ["kv", self.keyspace], query))).body)
+        self.after, self.done = page["next"], not page["next"]
+        return [Entry(key_from_json(e), value_from_json(e) if self.values else None) for e in page["keys"]]

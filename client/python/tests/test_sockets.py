@@ -1,0 +1,111 @@
+"""The sockets of both clients. tests/clients has the conformance scenario."""
+
+import asyncio
+import queue
+import shutil
+import socket
+import ssl
+import subprocess
+import tempfile
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+from dynamo_client import AsyncClient, Client, DynamoError
+from dynamo_client._network import resolved
+
+TIMEOUT = 60
+VALUE = bytes(range(256)) * 8192  # more than a socket buffers
+RESPONSE = b"HTTP/1.1 200 OK\r\nx-dynamo-node: n1\r\ncontent-length: %d\r\n\r\n" % len(VALUE) + VALUE
+
+
+def read_head(connection):
+    head = b""
+    while not head.endswith(b"\r\n\r\n") and (byte := connection.recv(1)):
+        head += byte
+
+
+class SocketCases:
+    def setUp(self):
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.listener.settimeout(TIMEOUT)
+        self.addCleanup(self.listener.close)
+        self.threads = ThreadPoolExecutor(1)
+        self.addCleanup(self.threads.shutdown)
+
+    def serve(self, *requests, tls=None):
+        """Accepts a connection for each number, answers that many requests, and closes it."""
+        closed = queue.Queue()
+
+        def run():
+            for count in requests:
+                connection = self.listener.accept()[0]
+                connection.settimeout(TIMEOUT)
+                with tls.wrap_socket(connection, server_side=True) if tls else connection as connection:
+                    for _ in range(count):
+                        read_head(connection)
+                        connection.sendall(RESPONSE)
+                closed.put(True)
+
+        self.threads.submit(run)
+        return closed
+
+    def connect(self, scheme="http", tls=None):
+        url = f"{scheme}://127.0.0.1:{self.listener.getsockname()[1]}"
+        return self.client_class(url, timeout=TIMEOUT, retry_timeout=0, tls=tls)
+
+    async def check_reuse(self, client, closed):
+        for _ in range(2):
+            self.assertEqual((await resolved(client.get("ks", "k"))).data, VALUE)
+        closed.get(timeout=TIMEOUT)  # blocks the loop, so that it cannot notice the end
+        await resolved(client.put("ks", "k", ""))
+        await resolved(client.close())
+
+    async def test_connection_is_reused_until_the_node_closes_it(self):
+        await self.check_reuse(self.connect(), self.serve(2, 1))
+
+    @unittest.skipUnless(shutil.which("openssl"), "needs openssl")
+    async def test_tls(self):
+        with tempfile.TemporaryDirectory() as directory:
+            command = (
+                "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert"
+                " -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+            )
+            subprocess.run(command.split(), cwd=directory, check=True, capture_output=True)
+            server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            server.load_cert_chain(f"{directory}/cert", f"{directory}/key")
+            trust = ssl.create_default_context(cafile=f"{directory}/cert")
+        await self.check_reuse(self.connect("https", trust), self.serve(2, 1, tls=server))
+        self.serve(1, tls=server)
+        with self.assertRaisesRegex(DynamoError, "CERTIFICATE_VERIFY_FAILED") as raised:
+            await resolved(self.connect("https").put("ks", "k", ""))
+        self.assertFalse(raised.exception.maybe_stored)
+
+
+class ClientTest(SocketCases, unittest.IsolatedAsyncioTestCase):
+    client_class = Client
+
+    def test_both_clients_have_the_same_methods(self):
+        blocking, asynchronous = ({n for n in dir(c) if n[0] != "_"} for c in (Client, AsyncClient))
+        self.assertEqual(blocking, asynchronous)
+
+
+class AsyncClientTest(SocketCases, unittest.IsolatedAsyncioTestCase):
+    client_class = AsyncClient
+
+    async def test_cancelled_call_closes_its_connection(self):
+        received = threading.Event()
+
+        def wait_for_end():
+            with self.listener.accept()[0] as connection:
+                connection.settimeout(TIMEOUT)
+                read_head(connection)
+                received.set()
+                return connection.recv(1)
+
+        end = self.threads.submit(wait_for_end)
+        call = asyncio.create_task(self.connect().get("ks", "k"))
+        await asyncio.to_thread(received.wait, TIMEOUT)
+        call.cancel()
+        self.assertEqual(await asyncio.wrap_future(end), b"")
+        self.assertTrue(call.cancelled())

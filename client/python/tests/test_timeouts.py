@@ -1,0 +1,85 @@
+"""The default timeouts, on virtual time."""
+
+import itertools
+import unittest
+from unittest import mock
+
+from dynamo_client import BatchPut, Client, DynamoError
+
+HEAD = b"HTTP/1.1 200 OK\r\nx-dynamo-node: n1\r\n"
+
+
+class VirtualNetwork:
+    """Also its own socket. Each connection receives the (delay, bytes) of script(), and then nothing."""
+
+    def __init__(self, script):
+        self.script, self.time, self.connections = script, 0, 0
+
+    async def connect(self, *_):
+        self.steps = iter(self.script())
+        self.connections += 1
+        return self
+
+    async def receive(self, timeout):
+        delay, data = next(self.steps, (float("inf"), b""))
+        self.time += min(delay, timeout)
+        if delay > timeout:
+            raise TimeoutError("timed out")
+        return data
+
+    async def send(self, *_):
+        pass
+
+    async def sleep(self, seconds):
+        self.time += seconds
+
+    def now(self):
+        return self.time
+
+    def is_reusable(self):
+        return False
+
+    def close(self):
+        pass
+
+
+def connect(script):
+    network = VirtualNetwork(script)
+    with mock.patch("dynamo_client._blocking._Network", return_value=network):
+        return Client("http://127.0.0.1:1"), network
+
+
+class TimeoutTest(unittest.TestCase):
+    def test_no_call_waits_forever(self):
+        scripts = {
+            "silent": lambda: [],
+            "stalls": lambda: [(0, HEAD + b"content-length: 99\r\n\r\n{")],
+            "drips": lambda: itertools.chain([(0, HEAD + b"\r\n")], itertools.repeat((1, b" "))),
+        }
+        calls = [
+            (lambda client: client.get("ks", "k"), False),
+            (lambda client: next(client.watch("ks")), False),
+            (lambda client: client.check_resolver("ks"), False),
+            (lambda client: client.apply("ks", "k", {}), True),
+            (lambda client: client.batch("ks", [BatchPut("k", "v")]), True),
+            (lambda client: client.upload_resolver("ks", builtin="cart"), True),
+        ]
+        for (name, script), (i, (call, maybe_stored)) in itertools.product(scripts.items(), enumerate(calls)):
+            client, network = connect(script)
+            with self.subTest(server=name, call=i):
+                with self.assertRaises(DynamoError) as raised:
+                    call(client)
+                self.assertEqual(raised.exception.maybe_stored, maybe_stored)
+                self.assertLess(network.time, 125)
+
+    def test_upload_may_take_the_nodes_max_timeout(self):
+        client, _ = connect(lambda: [(30, HEAD + b'content-length: 13\r\n\r\n{"version":1}')])
+        self.assertEqual(client.upload_resolver("ks", builtin="cart"), {"version": 1})
+
+    def test_watch_outlasts_timeouts_and_replaces_a_silent_connection(self):
+        start = HEAD + b"content-type: text/event-stream\r\n\r\nevent: ready\nid: 1\ndata: {}\n\n"
+        client, network = connect(lambda: [(0, start), *[(15, b": heartbeat\n\n")] * 100])
+        events = client.watch("ks")
+        self.assertEqual([next(events).type, next(events).type], ["ready", "progress"])
+        self.assertEqual(network.connections, 2)
+        self.assertAlmostEqual(network.time, 1500 + 45, delta=1)
