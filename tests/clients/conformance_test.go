@@ -1,10 +1,11 @@
-// Package clients runs one scenario with the Go, TypeScript and Python clients on real nodes.
-// "make clients" installs the last two from their packages and passes the flags for them.
+// Package clients runs one scenario with the Go, TypeScript and both Python clients on real nodes.
+// "make clients" installs all but the first from their packages and passes the flags for them.
 package clients
 
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"os/exec"
 	"reflect"
@@ -13,6 +14,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
 
@@ -37,11 +39,17 @@ func TestConformance(t *testing.T) {
 	})
 	c.Start()
 	c.WaitReady()
-	languages := []string{"go", "js", "python"}
+	testcluster.Eventually(t, "the storage format of receipts and the trash", func() error {
+		trash, err := c.Client("n1").Trash(t.Context())
+		if trash.Disabled != "" {
+			return errors.New(trash.Disabled)
+		}
+		return err
+	})
+	languages := []string{"go", "js", "python", "asyncio"}
 	for _, language := range languages {
 		createKeyspaces(t, c, language+"-")
 	}
-	t.Run("go-batch", func(t *testing.T) { testBatch(t, c.Client()) })
 
 	// n1 is killed when every client has reached the fault "kill", or has ended.
 	var running, beforeKill sync.WaitGroup
@@ -64,15 +72,23 @@ func TestConformance(t *testing.T) {
 }
 
 func createKeyspaces(t *testing.T, c *testcluster.Cluster, prefix string) {
-	for _, r := range [][2]string{{"plain", `{}`}, {"exact", `{"ancestors":true}`}, {"exact/resolver", `{"n":"sum"}`}} {
-		_, err := c.Client("n1").Do(t.Context(), client.Request{
-			Method: "PUT", Path: "/v1/keyspaces/" + prefix + r[0], Body: []byte(r[1]),
-			Header: map[string][]string{"Content-Type": {"application/json"}},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+	ctx, n1 := t.Context(), c.Client("n1")
+	_, errPlain := n1.CreateKeyspace(ctx, prefix+"plain", schema.KeyspaceChange{})
+	// A small limit shortens the measurement of value sizes at an upload.
+	_, errExact := n1.CreateKeyspace(ctx, prefix+"exact", schema.KeyspaceChange{Ancestors: new(true), MaxValueBytes: new(8192)})
+	_, errUpload := n1.UploadResolver(ctx, prefix+"exact", client.Upload{Rules: []byte("n: sum")})
+	if err := errors.Join(errPlain, errExact, errUpload); err != nil {
+		t.Fatal(err)
 	}
+}
+
+// field returns the value at a path such as "check.outcome".
+func field(value any, path string) any {
+	for name := range strings.SplitSeq(path, ".") {
+		object, _ := value.(result)
+		value = object[name]
+	}
+	return value
 }
 
 func runScenario(t *testing.T, p *proxy, run driver, keyspacePrefix string) {
@@ -86,9 +102,9 @@ func runScenario(t *testing.T, p *proxy, run driver, keyspacePrefix string) {
 		if err := json.Unmarshal([]byte(s.want), &want); err != nil {
 			t.Fatal(err)
 		}
-		for field := range want {
-			if !reflect.DeepEqual(got[field], want[field]) || len(p.faults) > 0 {
-				t.Fatalf("%s with faults %q (%d unused):\n got %v\nwant %v", s.command, s.faults, len(p.faults), got, want)
+		for path := range want {
+			if !reflect.DeepEqual(field(got, path), want[path]) || len(p.faults) > 0 {
+				t.Fatalf("%.500s with faults %q (%d unused):\n got %v\nwant %v", s.command, s.faults, len(p.faults), got, want)
 			}
 		}
 	}
@@ -103,8 +119,8 @@ func startDriver(t *testing.T, language string, endpoints []string) driver {
 		return newGoDriver(ctx, t, endpoints)
 	case language == "js" && *jsFlag != "":
 		cmd = exec.CommandContext(ctx, "node", *jsFlag, token)
-	case language == "python" && *pythonFlag != "":
-		cmd = exec.CommandContext(ctx, *pythonFlag, "testdata/driver.py", token)
+	case language != "js" && *pythonFlag != "":
+		cmd = exec.CommandContext(ctx, *pythonFlag, "testdata/driver.py", language, token)
 	default:
 		t.Skip(`needs the installed package: run "make clients"`)
 	}
@@ -130,20 +146,5 @@ func startDriver(t *testing.T, language string, endpoints []string) driver {
 			t.Fatalf("%s: the driver failed or timed out: %v", command, err)
 		}
 		return r
-	}
-}
-
-// testBatch covers batches, which only the Go client has.
-func testBatch(t *testing.T, c *client.Client) {
-	const key = "\xff"
-	r, err := c.Batch(t.Context(), "go-exact", []client.BatchItem{
-		{Op: client.BatchPut, Key: key, Value: []byte(`{"n":1}`), TTL: client.NoExpiry, Meta: client.Metadata{"a": "b"}},
-		{Op: client.BatchApply, Key: key, Value: []byte(`{"add":{"n":1}}`)},
-		{Op: client.BatchGet, Key: key},
-		{Op: client.BatchDelete, Key: key},
-		{Op: client.BatchGet, Key: key},
-	}, client.BatchOptions{W: "all"})
-	if err != nil || string(r[2].Value.Bytes) != `{"n":2}` || r[2].Value.Meta["a"] != "b" || r[4].Value.Found {
-		t.Errorf("got %+v, %v", r, err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dynamo/client"
+	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
 
@@ -34,11 +35,29 @@ type command struct {
 	Times int
 	// Until is the content of the keyspace that a watch waits for.
 	Until map[string]string
+	// Via is "silent", "stall" or "slow": the command goes once to that path of the first endpoint, with
+	// a timeout of shortTimeout. With "slow", the timeout for long calls is not shortened.
+	Via string
+	// Items are the requests of a batch. The key "binary" stands for one that is not UTF-8.
+	Items []command
+	// RawContext is the context of a batch item.
+	RawContext string
+	// Options are those of a keyspace.
+	Options schema.KeyspaceChange
+	// These fields describe an upload. Value is then a sample operation.
+	Rules, Script, Module, Config, Builtin, Check string
+	// Values are samples, or the siblings of a trial merge whose ancestor is Base.
+	Values []string
+	// Candidate makes an upload a candidate. Other commands then use the last upload.
+	Candidate bool
+	Version   int
 }
 
 type goDriver struct {
 	t         *testing.T
 	client    *client.Client
+	endpoints []string
+	uploaded  string
 	context   string
 	etag      string
 	undecided *client.UndecidedError
@@ -52,7 +71,7 @@ func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &goDriver{t: t, client: c, mirror: map[string]string{}}
+	d := &goDriver{t: t, client: c, endpoints: endpoints, mirror: map[string]string{}}
 	return func(text string) result {
 		var cmd command
 		if err := json.Unmarshal([]byte(text), &cmd); err != nil {
@@ -66,6 +85,9 @@ func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 		if err := cmp.Or(d.run(ctx, cmd, r), others.Wait()); err != nil {
 			d.undecided, _ = errors.AsType[*client.UndecidedError](err)
 			r["error"], r["message"] = errorCode(err), err.Error()
+			if r["error"] == "undecided" && slices.Contains([]string{"get", "scan", "keyspace"}, cmd.Op) {
+				r["error"] = "unreachable" // MaybeStored is defined only for writes
+			}
 		}
 		r["calls"] = d.calls.Swap(0)
 		encoded, err := json.Marshal(r) // for the same types as in the results of other drivers
@@ -89,7 +111,22 @@ func errorCode(err error) string {
 	return "unreachable"
 }
 
-func (d *goDriver) run(ctx context.Context, cmd command, r result) (err error) {
+func (d *goDriver) clientFor(cmd command) (*client.Client, error) {
+	if cmd.Via == "" {
+		return d.client, nil
+	}
+	o := client.Options{Endpoints: []string{d.endpoints[0] + "/" + cmd.Via}, Token: token, RetryTimeout: -1}
+	if cmd.Via != "slow" {
+		o.AttemptTimeout = shortTimeout
+	}
+	return client.New(o)
+}
+
+func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
+	c, err := d.clientFor(cmd)
+	if err != nil {
+		return err
+	}
 	o := client.CallOptions{
 		ContentType: cmd.Type, TTL: time.Duration(cmd.TTL * float64(time.Second)), Meta: cmd.Meta,
 		IfNoneMatch: cmd.IfAbsent, ReturnValue: cmd.Op != "put", IdempotencyKey: cmd.IdempotencyKey,
@@ -100,24 +137,24 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) (err error) {
 	var written client.Result
 	switch value := []byte(cmd.Value); cmd.Op {
 	case "get":
-		v, err := d.client.Get(ctx, cmd.KS, cmd.Key, o)
+		v, err := c.Get(ctx, cmd.KS, cmd.Key, o)
 		d.context, d.etag = v.Context, v.ETag
 		describe(v, r)
 		return err
 	case "put":
-		written, err = d.client.PutWithResult(ctx, cmd.KS, cmd.Key, value, o)
+		written, err = c.PutWithResult(ctx, cmd.KS, cmd.Key, value, o)
 	case "create":
-		written, err = d.client.Create(ctx, cmd.KS, cmd.Key, value, o)
+		written, err = c.Create(ctx, cmd.KS, cmd.Key, value, o)
 	case "cas":
-		written, err = d.client.CompareAndSet(ctx, cmd.KS, cmd.Key, d.etag, value, o)
+		written, err = c.CompareAndSet(ctx, cmd.KS, cmd.Key, d.etag, value, o)
 	case "delete":
-		_, err = d.client.Delete(ctx, cmd.KS, cmd.Key, o)
+		_, err = c.Delete(ctx, cmd.KS, cmd.Key, o)
 	case "apply":
-		written, err = d.client.Apply(ctx, cmd.KS, cmd.Key, value, o)
+		written, err = c.Apply(ctx, cmd.KS, cmd.Key, value, o)
 	case "patch":
-		written, err = d.client.Patch(ctx, cmd.KS, cmd.Key, value, o)
+		written, err = c.Patch(ctx, cmd.KS, cmd.Key, value, o)
 	case "change":
-		written, err = d.client.ApplyChange(ctx, cmd.KS, cmd.Key, []byte(cmd.Base), value, o)
+		written, err = c.ApplyChange(ctx, cmd.KS, cmd.Key, []byte(cmd.Base), value, o)
 	case "retry":
 		_, err = d.undecided.Retry(ctx)
 	case "update":
@@ -125,10 +162,10 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) (err error) {
 		if cmd.Merge {
 			options.Merge = func(s []client.Sibling) ([]byte, error) { return []byte(slices.Max(texts(s))), nil }
 		}
-		_, err = d.client.UpdateWithOptions(ctx, cmd.KS, cmd.Key, d.increment, options)
+		_, err = c.UpdateWithOptions(ctx, cmd.KS, cmd.Key, d.increment, options)
 	case "scan":
 		var entries []string
-		for e, err := range d.client.Scan(ctx, cmd.KS, client.ScanOptions{Values: true, PageSize: 2}) {
+		for e, err := range c.Scan(ctx, cmd.KS, client.ScanOptions{Values: true, PageSize: 2}) {
 			if err != nil {
 				return err
 			}
@@ -137,8 +174,10 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) (err error) {
 		r["entries"] = entries
 	case "watch":
 		r["resets"], err = d.watch(ctx, cmd)
+	case "batch":
+		runBatch(ctx, c, cmd, r)
 	default:
-		return errors.ErrUnsupported
+		return d.runAdmin(ctx, c, cmd, r)
 	}
 	if r["replayed"] = written.Replayed; written.Value != nil {
 		describe(*written.Value, r)

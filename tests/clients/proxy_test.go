@@ -13,9 +13,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"dynamo/tests/testcluster"
 )
+
+// shortTimeout is the drivers' timeout for commands with "via".
+const shortTimeout = 500 * time.Millisecond
 
 // proxy gives one client an endpoint for each node, and injects faults. Until n1 is killed, the
 // other endpoints answer not_ready, so that the client is certain to be using n1.
@@ -38,12 +42,34 @@ func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
 				refuse(w, http.StatusServiceUnavailable, "not_ready")
 				return
 			}
+			if via, rest, _ := strings.Cut(r.URL.Path[1:], "/"); via != "v1" {
+				r.URL.Path = "/" + rest
+				delay(via, node, w, r)
+				return
+			}
 			p.inject(p.nextFault(r), node, w, r)
 		}))
 		t.Cleanup(server.Close)
 		p.endpoints = append(p.endpoints, server.URL)
 	}
 	return p
+}
+
+// delay serves the paths of command.Via. They are not faults, because on a busy machine a request can
+// time out before it has taken its fault.
+func delay(via string, node http.Handler, w http.ResponseWriter, r *http.Request) {
+	if via == "slow" {
+		<-time.After(2 * shortTimeout)
+		node.ServeHTTP(w, r)
+		return
+	}
+	_, _ = io.Copy(io.Discard, r.Body) // only then does the context end with the connection
+	if via == "stall" {
+		w.Header().Set("X-Dynamo-Node", "n1")
+		fmt.Fprintln(w, `{"status":204}`)
+		_ = http.NewResponseController(w).Flush()
+	}
+	<-r.Context().Done()
 }
 
 func (p *proxy) nextFault(r *http.Request) (fault string) {
@@ -73,6 +99,16 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 			_ = r.Context().Value(http.ServerContextKey).(*http.Server).Close()
 		}
 		panic(http.ErrAbortHandler)
+	case "cut": // the node runs a batch, but the response ends after the first result
+		response := httptest.NewRecorder()
+		node.ServeHTTP(response, r)
+		first, _, _ := strings.Cut(response.Body.String(), "\n")
+		w.Header().Set("X-Dynamo-Node", "n1")
+		fmt.Fprintln(w, first)
+	case "line-errors":
+		w.Header().Set("X-Dynamo-Node", "n1")
+		fmt.Fprintln(w, `{"status":503,"code":"quorum_unmet","detail":"","maybe_stored":true}`)
+		fmt.Fprintln(w, `{"status":503,"code":"not_ready","detail":"","maybe_stored":false}`)
 	case "stale":
 		refuse(w, http.StatusConflict, "stale_context")
 	case "old-412": // as from release 0.3, where an earlier attempt may be the cause

@@ -3,15 +3,17 @@ package clients
 import (
 	"encoding/json"
 	"strconv"
+	"strings"
 )
 
 // step is one command for a driver.
 type step struct {
 	// faults are applied to the command's requests, one each. See proxy.inject.
 	faults string
-	// command is a JSON object. Its keyspace is "plain" (siblings) or "exact" (merge rules).
+	// command is a JSON object. The keyspaces "plain" (siblings) and "exact" (merge rules) exist.
 	command string
-	// want has the fields that the result must have. The result must have no other error.
+	// want has the fields that the result must have. A name can be a path, such as "check.outcome".
+	// The result must have no other error. An error that may have stored something is "undecided".
 	want string
 }
 
@@ -93,16 +95,100 @@ var scenario = []step{
 	{"", `{"op":"patch","ks":"exact","key":"d","value":"{\"name\":\"x\"}"}`, `{"value":"{\"name\":\"x\"}"}`},
 	{"", `{"op":"apply","ks":"exact","key":"d","value":"{\"add\":{\"name\":1}}"}`, `{"error":"operation_refused"}`},
 
+	// Keyspaces.
+	{"", `{"op":"keyspace","ks":"own"}`, `{"error":"keyspace_unknown"}`},
+	{"", `{"op":"updateKeyspace","ks":"own","options":{"w":3}}`, `{"error":"precondition_failed"}`},
+	{"", `{"op":"createKeyspace","ks":"own","options":{"n":9}}`, `{"error":"bad_request"}`},
+	{"", `{"op":"createKeyspace","ks":"own","options":{"ancestors":true,"max_value_bytes":8192,"ttl":1800}}`, `{"n":3,"ttl":"30m"}`},
+	{"", `{"op":"createKeyspace","ks":"own"}`, `{"error":"precondition_failed"}`},
+	{"", `{"op":"updateKeyspace","ks":"own","options":{"ttl":0}}`, `{"ttl":null,"ancestors":true}`},
+	{"lose", `{"op":"putKeyspace","ks":"own","options":{"r":1}}`, `{"error":"undecided"}`},
+	{"", `{"op":"keyspace","ks":"own"}`, `{"r":1,"max_value_bytes":8192}`},
+	{"", `{"op":"putKeyspace","ks":"own","options":{"r":2}}`, `{"r":2}`},
+	{"", `{"op":"keyspaces","ks":"own"}`, `{"listed":true}`},
+	{"", `{"op":"put","ks":"own","key":"large","value":"` + strings.Repeat("x", 20000) + `"}`, `{"error":"too_large"}`},
+
+	// Resolvers.
+	{"", `{"op":"uploadResolver","ks":"own","module":"not a module","config":"x"}`, `{"error":"resolver_invalid"}`},
+	{"", `{"op":"uploadResolver","ks":"own","script":" "}`, `{"error":"resolver_invalid"}`},
+	{"", `{"op":"uploadResolver","ks":"own","rules":"n: sum","values":["{\"n\":1}","{\"n\":2}"],"value":"{\"add\":{\"n\":1}}"}`, `{"version":1,"check.outcome":"lawful"}`},
+	{"", `{"op":"uploadResolver","ks":"own","rules":"n: max","candidate":true,"check":"off","via":"slow"}`, `{"version":0}`},
+	{"lose", `{"op":"tryResolver","ks":"own","base":"{\"n\":1}","values":["{\"n\":2}","{\"n\":3}"]}`, `{"value":"{\"n\":4}"}`},
+	{"", `{"op":"tryResolver","ks":"own","base":"{\"n\":1}","values":["{\"n\":2}","{\"n\":3}"],"candidate":true}`, `{"value":"{\"n\":3}"}`},
+	{"", `{"op":"checkResolver","ks":"own","values":["{\"n\":1}","{\"n\":2}"],"candidate":true}`, `{"outcome":"lawful"}`},
+	{"", `{"op":"startShadow","ks":"own"}`, `{}`},
+	{"", `{"op":"shadowStatus","ks":"own"}`, `{"different":0}`},
+	{"", `{"op":"stopShadow","ks":"own"}`, `{}`},
+	{"", `{"op":"shadowStatus","ks":"own"}`, `{"error":"not_found"}`},
+	{"", `{"op":"promoteResolver","ks":"own","candidate":true,"check":"off"}`, `{"version":2}`},
+	{"lose", `{"op":"uploadResolver","ks":"own","builtin":"json-merge","check":"off"}`, `{"error":"undecided"}`},
+	{"", `{"op":"resolverStatus","ks":"own"}`, `{"active.version":3,"active.builtin":"json-merge"}`},
+	{"", `{"op":"releaseResolver","ks":"own"}`, `{}`},
+	{"", `{"op":"removeResolver","ks":"own"}`, `{}`},
+	{"", `{"op":"resolverStatus","ks":"own"}`, `{"active":null}`},
+	{"", `{"op":"rollbackResolver","ks":"own","version":9}`, `{"error":"not_found"}`},
+	{"", `{"op":"rollbackResolver","ks":"own","version":1}`, `{"version":4,"active":true}`},
+
+	// Batches. A get gives "=" and its value, and the last one is described as for the command "get".
+	{"", `{"op":"batch","ks":"own","items":[]}`, `{"results":[],"failed":false}`},
+	{
+		"", batch(`{"op":"put","key":"binary","value":"{\"n\":1}","type":"application/json","ttl":3600,"meta":{"a":"茶"}}`,
+			`{"op":"apply","key":"binary","value":"{\"add\":{\"n\":1}}"}`, `{"op":"get","key":"binary"}`),
+		`{"results":["ok","ok","={\"n\":2}"],"failed":false,"type":"application/json","hoursLeft":1,"meta":{"a":"茶"}}`,
+	},
+	{"", batch(`{"op":"put","key":"é 🍎"}`, `{"op":"delete","key":"binary"}`, `{"op":"get","key":"binary"}`), `{"results":["ok","ok","="],"found":false}`},
+	{"", `{"op":"get","ks":"own","key":"é 🍎"}`, `{"found":true,"value":""}`},
+	{"", batch(`{"op":"put","key":""}`, addOne, `{"op":"delete","key":"n","rawContext":"x"}`), `{"results":["bad_key","ok","bad_context"],"failed":true,"maybeStored":true}`},
+	{"line-errors", batch(addOne, addOne), `{"results":["undecided","not_ready"],"failed":true,"maybeStored":true}`},
+	{"lose", batch(addOne, getN), `{"results":["undecided","unreachable"],"failed":true,"maybeStored":true}`},
+	{"502", batch(addOne), `{"results":["undecided"],"maybeStored":true}`},
+	{"cut", batch(addOne, addOne), `{"results":["undecided","undecided"],"maybeStored":true}`},
+	{"login-page", batch(addOne), `{"results":["undecided"],"maybeStored":true}`},
+	{"404", batch(addOne), `{"results":["bad_response"],"failed":true,"maybeStored":false}`},
+	{"lose", batch(addOneOnce), `{"results":["undecided"]}`},
+	{"", batch(addOneOnce), `{"results":["replayed"]}`},
+	{"", batch(getN), `{"results":["={\"n\":6}"],"failed":false}`},
+	{"", `{"op":"batch","ks":"missing","items":[` + getN + `]}`, `{"results":["keyspace_unknown"],"failed":true,"maybeStored":false}`},
+	{"", `{"op":"batch","ks":"plain","items":[{"op":"put","key":"s","value":"1"},{"op":"put","key":"s","value":"2"},{"op":"get","key":"s"}]}`, `{"siblings":["1","2"]}`},
+
+	// Timeouts.
+	{"", `{"op":"batch","ks":"own","via":"slow","items":[` + addOne + `]}`, `{"results":["ok"]}`},
+	{"", `{"op":"get","ks":"own","key":"n","via":"silent"}`, `{"error":"unreachable"}`},
+	{"", `{"op":"get","ks":"own","key":"n","via":"stall"}`, `{"error":"unreachable"}`},
+	{"", `{"op":"put","ks":"own","key":"n","value":"x","via":"silent"}`, `{"error":"undecided"}`},
+	{"", `{"op":"batch","ks":"own","via":"stall","items":[` + addOne + `,` + addOne + `]}`, `{"results":["undecided","undecided"]}`},
+	{"", `{"op":"uploadResolver","ks":"own","builtin":"cart","via":"silent"}`, `{"error":"undecided"}`},
+
+	// The trash.
+	{"", `{"op":"deleteKeyspace","ks":"own"}`, `{}`},
+	{"", `{"op":"keyspaces","ks":"own"}`, `{"listed":false}`},
+	{"", `{"op":"trash","ks":"own"}`, `{"listed":true}`},
+	{"", `{"op":"undeleteKeyspace","ks":"own"}`, `{"max_value_bytes":8192}`},
+	{"", `{"op":"purgeKeyspace","ks":"own"}`, `{}`},
+	{"", `{"op":"trash","ks":"own"}`, `{"listed":false}`},
+
 	// The watch and a stored but unacknowledged write are on the node that is killed.
 	{"partial-snapshot internal reset", `{"op":"watch","ks":"exact","until":{"c":"{\"n\":7}","d":"{\"name\":\"x\"}"}}`, `{"resets":2}`},
 	{"kill", `{"op":"update","ks":"exact","key":"c"}`, `{"calls":1}`},
 	{"", `{"op":"apply","ks":"exact","key":"c","value":"{\"add\":{\"n\":1}}","times":80}`, `{}`},
 	{"", `{"op":"update","ks":"exact","key":"c","times":12}`, `{}`},
 	{"", `{"op":"get","ks":"exact","key":"c"}`, `{"value":"{\"n\":100}"}`},
+	{"502", `{"op":"batch","ks":"exact","items":[{"op":"get","key":"c"}]}`, `{"results":["={\"n\":100}"]}`},
 	{"", `{"op":"patch","ks":"exact","key":"d","value":"{\"name\":\"y\"}","ttl":0.5}`, `{}`},
 	// With exact merges, an expiry has no event while a node is down.
 	{"", `{"op":"delete","ks":"exact","key":"d"}`, `{}`},
 	{"", `{"op":"watch","ks":"exact","until":{"c":"{\"n\":100}"}}`, `{"resets":0}`},
+}
+
+// Items of batches.
+const (
+	getN       = `{"op":"get","key":"n"}`
+	addOne     = `{"op":"apply","key":"n","value":"{\"add\":{\"n\":1}}"}`
+	addOneOnce = `{"op":"apply","key":"n","value":"{\"add\":{\"n\":1}}","idempotencyKey":"once"}`
+)
+
+func batch(items ...string) string {
+	return `{"op":"batch","ks":"own","items":[` + strings.Join(items, ",") + `]}`
 }
 
 // largeMetadata returns more entries than the 100 headers that Python's http.client accepts.

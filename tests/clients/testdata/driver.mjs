@@ -1,11 +1,11 @@
 // Runs the commands of the conformance scenario, one per line. driver_test.go describes them.
 import { createInterface } from 'node:readline';
 import { isDeepStrictEqual } from 'node:util';
-import { Client, DynamoError } from 'dynamo-client';
+import { BatchError, Client, DynamoError } from 'dynamo-client';
 
 const [token, ...endpoints] = process.argv.slice(2);
-const client = new Client({ endpoints, token, timeoutMs: 120000, retryTimeoutMs: 120000 });
-let context, etag, lastError, events, calls;
+const mainClient = new Client({ endpoints, token, timeoutMs: 120000, retryTimeoutMs: 120000 });
+let context, etag, lastError, events, calls, uploaded;
 let mirror = {};
 
 const texts = (siblings) => siblings.map((sibling) => Buffer.from(sibling.bytes).toString()).sort();
@@ -29,7 +29,7 @@ function increment(value) {
 }
 
 async function watch({ ks, until }) {
-  events ??= client.watch(ks, { snapshot: true, values: true });
+  events ??= mainClient.watch(ks, { snapshot: true, values: true });
   for (let resets = 0; ; ) {
     const { value: event } = await events.next();
     if (event.type === 'reset') {
@@ -44,7 +44,71 @@ async function watch({ ks, until }) {
   }
 }
 
+const errorCode = (error) => (error.maybeStored ? 'undecided' : error.code);
+
+function batchItem({ op, key, value, type, ttl, rawContext, ...fields }) {
+  const item = { ...fields, op, contentType: type, ttlSeconds: ttl, context: rawContext };
+  item.key = key === 'binary' ? Uint8Array.of(0xff) : key;
+  if (op === 'put') item.value = value ?? '';
+  if (op === 'apply') item.operation = JSON.parse(value);
+  return item;
+}
+
+async function batch(client, { ks, items }) {
+  const outcome = { failed: false, maybeStored: false };
+  const results = await client.batch(ks, items.map(batchItem)).catch((error) => {
+    if (!(error instanceof BatchError)) throw error;
+    Object.assign(outcome, { failed: true, maybeStored: error.maybeStored });
+    return error.results;
+  });
+  outcome.results = results.map(({ error, value, replayed }) => {
+    if (error) return errorCode(error);
+    if (value) return `=${Object.assign(outcome, describe(value)).value ?? ''}`;
+    return replayed ? 'replayed' : 'ok';
+  });
+  return outcome;
+}
+
+async function runAdmin(client, command) {
+  const { op, ks, values, check } = command;
+  const candidate = command.candidate && uploaded;
+  switch (op) {
+    case 'keyspaces':
+      return { listed: (await client.keyspaces()).some(({ name }) => name === ks) };
+    case 'trash':
+      return { listed: (await client.trash()).keyspaces.some(({ name }) => name === ks) };
+    case 'uploadResolver': {
+      const operations = command.value && [{ operation: command.value }];
+      const response = await client.uploadResolver(ks, { ...command, samples: values, operations });
+      uploaded = response.sha256;
+      return response;
+    }
+    case 'rollbackResolver':
+      return client.rollbackResolver(ks, command.version);
+    case 'startShadow':
+      return client.startShadow(ks, uploaded);
+    case 'promoteResolver':
+      return client.promoteResolver(ks, { candidate, check });
+    case 'checkResolver':
+      return client.checkResolver(ks, values, { candidate });
+    case 'tryResolver': {
+      const siblings = values.map((bytes) => ({ bytes }));
+      const merged = await client.tryResolver(ks, siblings, { ancestor: { bytes: command.base }, candidate });
+      return { value: Buffer.from(merged.value).toString() };
+    }
+    default:
+      return client[op](ks, command.options);
+  }
+}
+
+function clientFor({ via }) {
+  if (!via) return mainClient;
+  const limits = { timeoutMs: 500, longTimeoutMs: via === 'slow' ? 120000 : 500, retryTimeoutMs: 0 };
+  return new Client({ endpoints: [`${endpoints[0]}/${via}`], token, ...limits });
+}
+
 async function run(command) {
+  const client = clientFor(command);
   const { op, ks, key, value, meta, ifAbsent, idempotencyKey } = command;
   const options = {
     contentType: command.type,
@@ -85,8 +149,10 @@ async function run(command) {
     }
     case 'watch':
       return watch(command);
+    case 'batch':
+      return batch(client, command);
     default:
-      throw new Error(`unknown command ${op}`);
+      return runAdmin(client, command);
   }
 }
 
@@ -99,6 +165,6 @@ for await (const line of createInterface({ input: process.stdin })) {
   } catch (error) {
     if (!(error instanceof DynamoError)) throw error;
     lastError = error;
-    console.log(JSON.stringify({ error: error.code, message: error.message, calls }));
+    console.log(JSON.stringify({ error: errorCode(error), message: error.message, calls }));
   }
 }
