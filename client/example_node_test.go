@@ -34,7 +34,8 @@ func connect() (c *client.Client, stop func()) {
 		log.Fatal(err)
 	}
 	return c, func() {
-		if err := cluster.Close(context.Background()); err != nil {
+		// Close would also wait for the timers of the HTTP server, which takes 11 s of real time.
+		if err := cluster.Stop(context.Background(), "n1"); err != nil {
 			log.Fatal(err)
 		}
 	}

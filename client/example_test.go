@@ -73,7 +73,7 @@ func ExampleClient_UploadResolver() {
 	defer stop()
 	ctx := context.Background()
 
-	if _, err := c.PutKeyspace(ctx, "shop", schema.KeyspaceChange{MaxValueBytes: new(8192)}); err != nil {
+	if _, err := c.PutKeyspace(ctx, "shop", schema.KeyspaceChange{Ancestors: new(true), MaxValueBytes: new(8192)}); err != nil {
 		log.Fatal(err)
 	}
 	if _, err := c.UploadResolver(ctx, "shop", client.Upload{Rules: []byte("stock: sum")}); err != nil {

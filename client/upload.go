@@ -54,7 +54,7 @@ func (u Upload) Request(keyspace string) (Request, error) {
 	case u.Builtin != "":
 		return Request{}, errors.New("the upload of a built-in resolver takes no other source, configuration or samples")
 	case len(sources) != 1:
-		return Request{}, errors.New("an upload needs exactly one of Rules, Script, Module and Builtin")
+		return Request{}, errors.New("an upload needs exactly one source: rules, a script, a module or the name of a built-in resolver")
 	case len(extras) == 0:
 		r.Header, r.Body = http.Header{"Content-Type": {sources[0].contentType}}, sources[0].content
 		return r, nil
