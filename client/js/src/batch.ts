@@ -81,12 +81,19 @@ function encodeItem(item: BatchItem, nextOperationKey: () => string): string {
   return `${JSON.stringify(line)}\n`;
 }
 
+/** In a browser, these refusals may be the answer to a hidden second attempt, after the first was stored. */
+function allowingForResend(error: DynamoError): DynamoError {
+  const { code, detail, status } = error;
+  const inconclusive = FETCH_MAY_RESEND && (status >= 500 || code === 'stale_context');
+  return inconclusive ? new DynamoError(code, detail, status, true) : error;
+}
+
 function decodeItem(wire: WireResult, isWrite: boolean): BatchResult {
   const { status, code = 'bad_response', detail = '' } = wire;
   if (!Number.isInteger(status) || status < 200) throw new Error('a result has no status');
   if (status > 300 && (isWrite || code !== 'not_found')) {
-    const maybeStored = wire.maybe_stored || (FETCH_MAY_RESEND && code === 'stale_context');
-    return { error: new DynamoError(code, detail, status, maybeStored) };
+    const error = new DynamoError(code, detail, status, wire.maybe_stored);
+    return { error: isWrite ? allowingForResend(error) : error };
   }
   const value = new Value(wire);
   const { context, inexact, expires, etag } = value;
@@ -122,8 +129,9 @@ export function batch(
     try {
       const reply = await transport.call('POST', target, { headers, body, readOnly: !writes.includes(true), signal });
       results = decodeResults(reply, writes);
-    } catch (error) {
-      if (!(error instanceof DynamoError)) throw error;
+    } catch (thrown) {
+      if (!(thrown instanceof DynamoError)) throw thrown;
+      const error = writes.includes(true) ? allowingForResend(thrown) : thrown;
       const failedRead = new DynamoError(error.code, error.detail, error.status);
       throw new BatchError(
         error,

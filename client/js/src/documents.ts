@@ -86,7 +86,7 @@ export interface ResolverVersion extends MergeCounts {
 export interface ResolverStatus extends MergeCounts {
   active: ResolverVersion | null;
   history: ResolverVersion[];
-  candidates: { sha256: string; time: string; size: number; check: ResolverCheck }[] | null;
+  candidates: { sha256: string; time: string; size: number; check: ResolverCheck }[];
   /** The SHA-256 of the candidate in a shadow test. */
   shadow?: string;
   latency_micros: { mean: number; max: number };
@@ -96,7 +96,7 @@ export interface ResolverStatus extends MergeCounts {
 }
 
 export interface ResolverRelease {
-  released: string[] | null;
+  released: string[];
   /** The members that did not respond. */
   unheard?: string[];
 }

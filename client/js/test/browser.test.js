@@ -9,7 +9,7 @@ test('each write of a batch is safe if the browser resends it', async (t) => {
   let lines;
   t.mock.method(globalThis, 'fetch', async (_, { body }) => {
     lines = Buffer.from(body).toString().trim().split('\n').map(JSON.parse);
-    const results = `${'{"status":204}\n'.repeat(5)}{"status":409,"code":"stale_context"}\n`;
+    const results = `{"status":503}\n${'{"status":204}\n'.repeat(4)}{"status":409,"code":"stale_context"}\n`;
     return new Response(results, { headers: { 'x-dynamo-node': 'n1' } });
   });
   const client = new Client({ endpoints: ['http://127.0.0.1:1'] });
@@ -21,6 +21,6 @@ test('each write of a batch is safe if the browser resends it', async (t) => {
     { op: 'get', key: 'k' },
     { op: 'put', key: 'k', value: 'v', context: 'Ag' },
   ]);
-  await assert.rejects(batch, ({ results }) => results[5].error.maybeStored);
+  await assert.rejects(batch, ({ results }) => results[0].error.maybeStored && results[5].error.maybeStored);
   assert.match(lines.map((line) => line.idempotency_key ?? '-').join(' '), /^(\S+)\/1 \1\/2 [^/ ]{3,} own - -$/);
 });

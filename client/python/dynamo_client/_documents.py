@@ -117,7 +117,7 @@ class ResolverCandidate(TypedDict):
 class ResolverStatus(_MergeCounts):
     active: ResolverVersion | None
     history: list[ResolverVersion]
-    candidates: list[ResolverCandidate] | None
+    candidates: list[ResolverCandidate]
     shadow: NotRequired[str]
     """The SHA-256 of the candidate in a shadow test."""
     latency_micros: dict[str, float]
@@ -127,7 +127,7 @@ class ResolverStatus(_MergeCounts):
 
 
 class ResolverRelease(TypedDict):
-    released: list[str] | None
+    released: list[str]
     unheard: NotRequired[list[str]]
     """The members that did not respond."""
 
