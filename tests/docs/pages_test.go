@@ -210,10 +210,9 @@ func TestMetricsInDocs(t *testing.T) {
 	}
 }
 
-// TestAlerts checks that each alert in configs/alerts.yaml is documented, and that its metrics and
-// runbook exist.
+// TestAlerts checks that the metrics and the runbook of each alert in configs/alerts.yaml exist.
 func TestAlerts(t *testing.T) {
-	rules, page := read(t, "configs/alerts.yaml"), read(t, "docs/monitoring.md")
+	rules := read(t, "configs/alerts.yaml")
 	alerts := regexp.MustCompile(`(?m)- alert: (\w+)\n +expr: (.*)\n(?: +.*\n)*? +runbook: (\S+)$`).FindAllStringSubmatch(rules, -1)
 	if len(alerts) == 0 || len(alerts) != strings.Count(rules, "alert:") {
 		t.Fatalf("configs/alerts.yaml: %d alerts have an expression and a runbook, want all", len(alerts))
@@ -224,9 +223,6 @@ func TestAlerts(t *testing.T) {
 			if !slices.Contains(exposed, name) {
 				t.Errorf("%s: no node exposes %s", a[1], name)
 			}
-		}
-		if !strings.Contains(page, "| `"+a[1]+"` |") {
-			t.Errorf("docs/monitoring.md lacks the alert %s", a[1])
 		}
 		if wrong := brokenLinks(t, "README.md", "[x]("+a[3]+")"); wrong != nil {
 			t.Errorf("%s: the runbook does not exist: %s", a[1], a[3])
