@@ -19,6 +19,9 @@ const (
 	runtimeDivisor = 16
 	// The headroom for garbage is at least 1/headroomDivisor of the heap, and at least its scanned part.
 	headroomDivisor = 8
+	// Each collection also has a fixed cost. So the cache leaves minHeadroomBytes, or a third of a small
+	// target, even if the rule above needs less.
+	minHeadroomBytes = 48 << 20
 	// ampleHeadroomBytes is the headroom while the target has room for it.
 	ampleHeadroomBytes = 128 << 20
 	// defaultGCPercent is the default of GOGC.
@@ -49,7 +52,8 @@ type heapUsage struct {
 func (h Heap) plan(u heapUsage) (cacheBytes int64, gcPercent int) {
 	room := h.TargetBytes - h.TargetBytes/runtimeDivisor
 	other := max(u.live-u.cached, 0)
-	cacheBytes = max(room-other-max(h.TargetBytes/headroomDivisor, u.scanned), h.MinCacheBytes)
+	reserved := max(h.TargetBytes/headroomDivisor, u.scanned, min(minHeadroomBytes, h.TargetBytes/3))
+	cacheBytes = max(room-other-reserved, h.MinCacheBytes)
 	headroom := max(u.live/headroomDivisor, u.scanned, min(ampleHeadroomBytes, room-u.live))
 	if headroom >= u.live {
 		return cacheBytes, defaultGCPercent
