@@ -3,6 +3,8 @@ package peer
 import (
 	"bufio"
 	"bytes"
+	"context"
+	"errors"
 	"math"
 	"runtime"
 	"sync"
@@ -10,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
 
@@ -135,5 +138,41 @@ func TestStalledWriteDoesNotBlockConnection(t *testing.T) {
 	waiting.Wait()
 	if err := <-stuck; err != nil {
 		t.Error(err)
+	}
+}
+
+// replyErrors passes on the error of each reply.
+type replyErrors chan error
+
+func (c replyErrors) OnReply(_ string, _ wire.Message, err error) { c <- err }
+
+// Requests of a node to itself are limited like those of a peer, and fail when the transport closes.
+func TestSendToSelf(t *testing.T) {
+	f := &tcpFabric{}
+	n1 := f.start(t, nodeSpec{id: "n1", maxInflight: 1, handler: func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
+		if string(m.(*wire.Read).Key) == "stuck" {
+			<-ctx.Done()
+		}
+		return echo(ctx, from, m)
+	}}).(*TCP)
+	send := func(key string) replyErrors {
+		replies := make(replyErrors, 1)
+		n1.Send("n1", read(key), time.Hour, replies)
+		return replies
+	}
+	if err := <-send("k"); err != nil {
+		t.Fatal(err)
+	}
+	stuck := send("stuck")
+	if e, ok := errors.AsType[*problem.Error](<-send("k")); !ok || e.Code != problem.Overloaded {
+		t.Errorf("got %v, want %s", e, problem.Overloaded)
+	}
+	if err := n1.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, err := range []error{<-stuck, <-send("k")} {
+		if !errors.Is(err, ErrUnreachable) {
+			t.Errorf("got %v after Close, want %v", err, ErrUnreachable)
+		}
 	}
 }
