@@ -35,17 +35,10 @@ func (c *Coordinator) lookUpReceipts(p *plan, ids []causal.WriteID) *receiptLook
 	l := &receiptLookup{c: c, p: p, request: &wire.Receipts{Target: p.target, IDs: ids}, peers: without(nodes, c.settings.Self)}
 	l.request.Key = bytes.Clone(p.target.Key) // slow calls outlive the request
 	l.replies = make(chan peer.Result[*wire.ReceiptsReply], len(l.peers))
-	for _, node := range l.peers {
-		started := c.spawn(func() {
-			ctx, cancel := context.WithTimeout(c.background, c.settings.Limits.RequestTimeout)
-			defer cancel()
-			reply, err := peer.As[*wire.ReceiptsReply](c.call(ctx, node, l.request))
-			l.replies <- peer.Result[*wire.ReceiptsReply]{Node: node, Reply: reply, Err: err}
-		})
-		if !started {
-			l.replies <- peer.Result[*wire.ReceiptsReply]{Node: node, Err: stopping()}
-		}
-	}
+	c.callEach(l.peers, l.request, c.settings.Limits.RequestTimeout, func(r peer.Result[wire.Message]) {
+		reply, err := peer.As[*wire.ReceiptsReply](r.Reply, r.Err)
+		l.replies <- peer.Result[*wire.ReceiptsReply]{Node: r.Node, Reply: reply, Err: err}
+	})
 	return l
 }
 

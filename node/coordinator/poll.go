@@ -51,21 +51,13 @@ func (c *Coordinator) ask(p *plan, m wire.Message, timeout time.Duration) *poll 
 		c: c, voters: p.voters(), started: timerNow(), outstanding: slices.Clone(nodes),
 		replies: make(chan peer.Result[wire.Message], len(nodes)), votes: make(map[string]*wire.Vote),
 	}
-	for _, node := range nodes {
-		started := c.spawn(func() {
-			ctx, cancel := context.WithTimeout(c.background, timeout)
-			defer cancel()
-			reply, err := c.call(ctx, node, m)
-			if v, ok := reply.(*wire.Vote); ok && err == nil && v.Refused != 0 {
-				c.proposer.nextBallot(v.Refused)
-				err = errOutbid
-			}
-			l.replies <- peer.Result[wire.Message]{Node: node, Reply: reply, Err: err}
-		})
-		if !started {
-			l.replies <- peer.Result[wire.Message]{Node: node, Err: stopping()}
+	c.callEach(nodes, m, timeout, func(r peer.Result[wire.Message]) {
+		if v, ok := r.Reply.(*wire.Vote); ok && r.Err == nil && v.Refused != 0 {
+			c.proposer.nextBallot(v.Refused)
+			r.Err = errOutbid
 		}
-	}
+		l.replies <- r
+	})
 	return l
 }
 
