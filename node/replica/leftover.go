@@ -20,8 +20,8 @@ func always(time.Time) bool { return true }
 // openRefs returns the keys, in order, whose record has a proposal that was stored at a matching time.
 func (v *Voter) openRefs(match func(stored time.Time) bool) (refs []store.Ref) {
 	v.mu.Lock()
-	for id, stored := range v.mu.open {
-		if match(stored) {
+	for id, open := range v.mu.open {
+		if match(open.stored) {
 			refs = append(refs, id.ref())
 		}
 	}
@@ -62,11 +62,9 @@ func (v *Voter) ReleasedTrees() []store.TreeID {
 // Released returns the keys of a tree whose record has no proposal, from a page of at most limit records
 // after a key. next is the start of the following page, or nil.
 func (v *Voter) Released(id store.TreeID, after []byte, limit int) (refs []store.Ref, next []byte, err error) {
-	if after == nil {
-		v.mu.Lock()
-		delete(v.mu.released, id) // before the scan, which may miss a new record
-		v.mu.Unlock()
-	}
+	v.mu.Lock()
+	before := v.mu.released[id]
+	v.mu.Unlock()
 	err = v.opts.Store.ScanVotes(store.Ref{Partition: id.Partition, Keyspace: id.Keyspace, Key: after}, func(ref store.Ref, vote record.Vote, _ error) bool {
 		if ref.Tree() != id {
 			return false
@@ -79,11 +77,12 @@ func (v *Voter) Released(id store.TreeID, after []byte, limit int) (refs []store
 		}
 		return next == nil
 	})
-	if len(refs) > 0 || next != nil || err != nil {
-		v.mu.Lock()
-		v.mu.released[id] = true
-		v.mu.Unlock()
+	v.mu.Lock()
+	// The scan may have missed a record that was released in the meantime.
+	if after == nil && next == nil && len(refs) == 0 && err == nil && v.mu.released[id] == before {
+		delete(v.mu.released, id)
 	}
+	v.mu.Unlock()
 	if err == nil {
 		refs, err = v.dropObsolete(refs)
 	}

@@ -180,7 +180,7 @@ func (c *VoteCopy) update(ref store.Ref, r paxos.Record, replaces func(own paxos
 	if v.r.opts.View().Rings() != c.view.Rings() {
 		return errOtherRings()
 	}
-	own, err := v.load(c.view, ref)
+	own, err := v.load(c.view, ref, 0)
 	if err != nil && !errors.Is(err, store.ErrCorrupt) {
 		return err
 	}
