@@ -91,3 +91,26 @@ func TestReceiptLifetime(t *testing.T) {
 		})
 	}
 }
+
+func TestReceiptFilter(t *testing.T) {
+	const words, perWord = 1 << 10, 6 // the load of 1.5 million receipts
+	key := func(n int) []byte {
+		return receiptPeriod{}.key(own(0, 1, "k"), causal.WriteID{byte(n), byte(n >> 8)})
+	}
+	f := make(receiptFilter, words)
+	for n := range words * perWord {
+		f.add(key(n))
+	}
+	passed := 0
+	for n := range words * perWord {
+		if f.excludes(key(n)) {
+			t.Fatalf("receipt %d was added, but is excluded", n)
+		}
+		if !f.excludes(key(words*perWord + n)) {
+			passed++
+		}
+	}
+	if passed > words*perWord/40 {
+		t.Errorf("%d of %d absent keys pass the filter", passed, words*perWord)
+	}
+}
