@@ -123,6 +123,38 @@ func TestListsAreLawful(t *testing.T) {
 	}
 }
 
+// An entry with both spellings of its id field would have no id, so the next merge would duplicate it.
+func TestListRefusesTwoSpellingsOfID(t *testing.T) {
+	m := loadAny(t, newRuntime(t), `"list"`)
+	const a, b = `[{"ID":"a","x":1}]`, `[{"id":"a","y":1}]`
+	check := func(got string, err error) {
+		t.Helper()
+		if err == nil || !strings.Contains(err.Error(), `two fields differ only in letter case from "id"`) {
+			t.Errorf("got %s, %v", got, err)
+		}
+	}
+	check(mergeFrom(m, `[]`, a, b))
+	resp, _, err := m.Merge(t.Context(), resolver.Request{Siblings: []resolver.Sibling{sibling(a), sibling(b)}}, 0)
+	check(string(resp.Payload), err)
+
+	// One side may change the spelling.
+	if got, err := mergeFrom(m, `[{"id":"a"}]`, a, b); err != nil || got != `[{"ID":"a","x":1,"y":1}]` {
+		t.Errorf("got %s, %v", got, err)
+	}
+}
+
+// An upload must not question the rules of an ordinary list.
+func TestListRulesPassUploadCheck(t *testing.T) {
+	m := loadAny(t, newRuntime(t), `{"items":"list by id","items.*.qty":"sum","items.*.name":"latest"}`)
+	samples, err := laws.SamplesOf(nil, m)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := laws.CheckModule(t.Context(), m, "ks", nil, mib, samples, laws.Options{Budget: time.Hour}); got.Outcome != laws.Lawful {
+		t.Errorf("%s: %s", got.Outcome, got.Summary())
+	}
+}
+
 // lineItemsRequest returns a merge in which each side has changed, removed and added lines.
 func lineItemsRequest(t testing.TB, n int) resolver.Request {
 	var req resolver.Request

@@ -79,6 +79,14 @@ static NOINLINE void check_id(const struct entry *e, const struct scope *s) {
     refuse_with(s, "two entries have the id ", e->node.key, e->node.key_len);
 }
 
+// check_merged_id fails if a merged entry has two spellings of its id field, such as "id" and "ID".
+// It would count as an entry without an id, and the next merge would duplicate it.
+static NOINLINE void check_merged_id(const struct node *v, const struct scope *s) {
+  int has_two = 0;
+  find_field(v, s->by, &has_two);
+  if (has_two) by_field(v, s->by, s);
+}
+
 // equal_twins reports whether two entries and their twins are equal, in the same order.
 static int equal_twins(const struct entry *a, const struct entry *b) {
   for (; a && b; a = a->twin, b = b->twin)
@@ -161,6 +169,8 @@ static NOINLINE struct node *union_lists(struct node *first, const struct node *
     if ((is_ambiguous(x) || is_ambiguous(y)) && compare_keys(m, m->next) == 0 && !equal_twins(x, y)) check_id(is_ambiguous(x) ? x : y, s);
   }
   all = merge_members(all, s); // leaves each result in the first entry with that id
+  for (const struct node *m = all; m && !error; m = m->next)
+    if (!((const struct entry *)m)->lacks_id) check_merged_id(m, s);
   return same_order ? list_results(&model) : new_array(with_twins(sort_numeric_ids(all, s)));
 }
 
@@ -230,6 +240,7 @@ static void merge_entries(struct list *o, struct list *a, struct list *b, const 
       merge_twins(original, x, y, s);
     } else if (x && y) {
       pair_entries(original, x, y, merge_three_way((struct node *)original, &x->node, &y->node, &in));
+      if (!error) check_merged_id(x->result, s);
     } else if (!survives_removal((struct node *)original, first, &in)) {
       (x ? x : y)->result = NULL;
     }
