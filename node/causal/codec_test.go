@@ -41,12 +41,19 @@ func TestGoldenObject(t *testing.T) {
 
 // checkDecode checks that any input that decodes is canonical.
 func checkDecode(t interface{ Fatalf(string, ...any) }, b []byte) {
+	bare, bareErr := DecodeWithoutPast(b)
 	o, err := DecodeObject(b)
 	if err != nil {
-		if !errors.Is(err, ErrCorrupt) {
-			t.Fatalf("got %v, want ErrCorrupt", err)
+		if !errors.Is(err, ErrCorrupt) || bareErr != nil && !errors.Is(bareErr, ErrCorrupt) {
+			t.Fatalf("got %v, and %v without the past; want ErrCorrupt", err, bareErr)
 		}
 		return
+	}
+	if bareErr != nil || !bare.Equal(o.WithoutPast()) {
+		t.Fatalf("decoded %x without its past as %+v, %v", b, bare, bareErr)
+	}
+	for i := range o.Past {
+		o.Past[i].History.delta = delta{} // or the encoder would repeat a delta that is not canonical
 	}
 	if again := AppendObject(nil, o); !bytes.Equal(again, b) {
 		t.Fatalf("decoded %x, encodes as %x", b, again)

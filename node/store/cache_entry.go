@@ -30,10 +30,7 @@ type decodedRecord struct {
 const (
 	// cachePartBytes is the approximate size of a decoded dot range, actor or version.
 	cachePartBytes = 64
-	// pastVersionParts is the approximate memory of a decoded version in Object.Past, including its
-	// label and history, in units of cachePartBytes.
-	pastVersionParts = 6
-	// decodedRecordParts is the same for a decodedRecord with one version.
+	// decodedRecordParts is the memory of a decodedRecord with one version, in units of cachePartBytes.
 	decodedRecordParts = 6
 	// maxSmallParts is the size up to which an object counts as small: a few actors and siblings.
 	maxSmallParts = 16
@@ -45,11 +42,7 @@ func partsOf(o causal.Object) int {
 	for i := range o.Versions {
 		n += 1 + len(o.Versions[i].Label) + len(o.Versions[i].Live) + len(o.Versions[i].Operations)
 	}
-	for i := range o.Past {
-		v := &o.Past[i]
-		n += pastVersionParts + len(v.History.Seen.Context) + len(v.History.Seen.Dots) + len(v.Bytes)/cachePartBytes
-	}
-	return n
+	return n + o.PastMemoryBytes()/cachePartBytes
 }
 
 // newCacheEntry returns the entry for a verified record whose object has the given hash and parts.
@@ -90,8 +83,13 @@ func (c *cacheEntry) verify(key []byte) (Record, error) {
 		return Record{}, err
 	}
 	*c = newCacheEntry(c.raw, causal.HashOf(object), partsOf(r.Object))
-	if d := c.decoded; d != nil {
+	c.setDecoded(r)
+	return r, nil
+}
+
+// setDecoded spares a new entry from decoding its record, unless r is zero.
+func (c *cacheEntry) setDecoded(r Record) {
+	if d := c.decoded; d != nil && !r.Object.IsZero() {
 		d.once.Do(func() { d.rec = r })
 	}
-	return r, nil
 }

@@ -23,7 +23,7 @@ func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (b
 		return false, errEmptyReplacement
 	}
 	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
-		c.to = newEncodedRecord(record.Append(nil, c.key, Record{Object: o}), o, o.Hash())
+		c.replaceWith(record.Append(nil, c.key, Record{Object: o}), o, o.Hash())
 		return isCorrupt(c.key, c.from.raw), s.adoptFormat(Record{Object: o})
 	})
 	if !ok {
@@ -47,7 +47,8 @@ func (s *Store) RestoreCorrupt(ctx context.Context, ref Ref) (bool, error) {
 			return false, nil
 		}
 		r, err := cached.decode(key)
-		c.from.hash, c.to = cached.hash, newEncodedRecord(cached.raw, r.Object, cached.hash)
+		c.from.hash = cached.hash
+		c.replaceWith(cached.raw, r.Object, cached.hash)
 		return err == nil, nil
 	})
 	if !ok {
