@@ -357,6 +357,9 @@ func (p *recorder) describe(m, request wire.Message) string {
 		if m.HintFor != "" {
 			text += " for " + m.HintFor
 		}
+		if m.Partial() {
+			text += ", if you have its past"
+		}
 		return text
 	case *wire.Write:
 		return fmt.Sprintf("write %s = %s", m.Key, formatValue(m.Value))
