@@ -11,7 +11,7 @@
 //   - A dot is never reused for another value. Package store ensures this through the identity,
 //     incarnation and sequence of actors.
 //   - A replica whose context contains a dot has seen all earlier dots of that actor for the key,
-//     live or superseded. Replicas ensure this by always sending whole objects.
+//     live or superseded. Replicas ensure this by always sending the whole context with all siblings.
 //
 // Values are immutable: operations return new values that share byte slices with their inputs. They
 // use no locks, clocks or randomness.
