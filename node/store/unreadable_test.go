@@ -123,6 +123,8 @@ func TestFailedDiskStopsTheStoreWithAdvice(t *testing.T) {
 			return nil
 		})), 1))
 		must(t, err)
+		// Pebble repeats a failed first scan of table statistics without a pause, which would stop virtual time.
+		synctest.Wait()
 		broken.Store(true)
 		for range 5 {
 			must(t, errors.Join(s.PutMeta("note", nil), s.checkpoint(s.waitFor)))
