@@ -113,6 +113,8 @@ func TestBenchRoute(t *testing.T) {
 			fmt.Fprint(w, `{"primaries":[["n2"]]}`)
 		case "/v1/keyspaces":
 			fmt.Fprint(w, `{"keyspaces":[{"name":"default","n":1}]}`)
+		case "/v1/keyspaces/default":
+			fmt.Fprint(w, `{"name":"default","n":1}`)
 		}
 	})
 	// A local quorum is routed only if --zone takes effect too.
