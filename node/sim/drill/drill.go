@@ -63,6 +63,7 @@ func All() []Drill {
 		{"tombstone-behind-conflicts", history.Collected, 1, tombstoneBehindConflicts, withSingleCopies},
 		{"removed-disk-returns", history.NoResurrection, 5, removedDiskReturns, nil},
 		{"read-siblings-are-replaced", history.NoResurrection, 3, readSiblingsAreReplaced, withTwoWayBaskets},
+		{"replica-lacks-past", history.NotLost, 3, replicaLacksPast, withBaskets},
 		{"removed-beside-a-cut", history.NoResurrection, 3, removeDuringPartition, withBaskets},
 		{"removed-among-three", history.NoResurrection, 3, removeAmongThreeSiblings, withBaskets},
 		{"write-is-repeated", history.NoResurrection, 3, writeIsRepeated, withBaskets},

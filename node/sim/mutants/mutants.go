@@ -121,6 +121,7 @@ func Drills() map[string]string {
 		"failure-counts":               "write-without-quorum",
 		"merge-takes-dot":              "read-siblings-are-replaced",
 		"hint-of-another":              "hints-for-two-primaries",
+		"refused-partial-counts":       "replica-lacks-past",
 		"hint-not-stored":              "hint-holders-lose-power",
 		"hint-not-durable":             "hint-holders-lose-power",
 		"hint-removed-grown":           "hint-grows-on-its-way",
