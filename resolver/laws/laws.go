@@ -65,7 +65,7 @@ const jsonType = "application/json"
 
 // CanOccur is the advice to show if a module breaks a law only on values that the check generated,
 // and not on its samples.
-const CanOccur = "Can siblings like these occur? If so, fix the module; if not, repeat with check=samples"
+const CanOccur = "Can siblings like these occur? If so, mend the module; if not, repeat with check=samples"
 
 // Merge runs the module on siblings, from its initial state. The ancestor, if any, comes first.
 type Merge func(ctx context.Context, siblings []resolver.Sibling) (resolver.Response, error)
