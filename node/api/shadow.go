@@ -4,7 +4,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/config"
-	"dynamo/node/schema"
 )
 
 // candidate is a request body that names an uploaded resolver version.
@@ -65,7 +64,7 @@ func (s *Server) promoteResolver(c *request) error {
 			return err
 		}
 	}
-	check, err := c.query.oneOf("check", schema.CheckStrict, schema.CheckSamples, schema.CheckSame, schema.CheckWarn, schema.CheckOff)
+	check, err := c.query.checkMode()
 	if err != nil {
 		return err
 	}
