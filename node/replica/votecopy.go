@@ -144,7 +144,7 @@ func (c *VoteCopy) AddReceipts(p ring.Partition, page *wire.ReceiptsPage) error 
 	if len(entries) == 0 {
 		return nil
 	}
-	if err := c.v.checkRoom(len(entries) * ReceiptBytes); err != nil {
+	if err := c.v.r.checkRoom(len(entries) * ReceiptBytes); err != nil {
 		return err
 	}
 	return c.v.opts.Store.AddReceipts(p, entries)

@@ -224,14 +224,17 @@ func (s *server) sumMetric(ctx context.Context, name, label string) (float64, er
 }
 
 // checkNoHints returns an error if any node still stores hints.
-func (c *cluster) checkNoHints(ctx context.Context) error {
+func (c *cluster) checkNoHints(ctx context.Context) error { return c.checkZero(ctx, "dynamo_hints") }
+
+// checkZero returns an error unless a gauge is 0 on all members.
+func (c *cluster) checkZero(ctx context.Context, gauge string) error {
 	for _, s := range c.members() {
-		n, err := s.sumMetric(ctx, "dynamo_hints", "")
+		n, err := s.sumMetric(ctx, gauge, "")
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.ID, err)
 		}
 		if n > 0 {
-			return fmt.Errorf("%s has %.0f hints, want 0", s.ID, n)
+			return fmt.Errorf("%s has %s %.0f, want 0", s.ID, gauge, n)
 		}
 	}
 	return nil

@@ -135,7 +135,8 @@ func (r *run) runFaults(ctx context.Context, length time.Duration) {
 	r.n.logf("all faults are healed")
 }
 
-// waitConverged waits until the members are settled, all replicas are equal and no hints remain.
+// waitConverged waits until the members are settled, all replicas are equal, and no hints and no gaps in
+// version logs remain.
 func (r *run) waitConverged(ctx context.Context) error {
 	keys := append(r.operationLog.names(), keyName{oracle.Keyspace, oracle.Key})
 	return testcluster.Poll(ctx, testcluster.Timeout, func(ctx context.Context) error {
@@ -145,7 +146,10 @@ func (r *run) waitConverged(ctx context.Context) error {
 		if err := r.c.checkNoHints(ctx); err != nil {
 			return err
 		}
-		return r.c.replicasEqual(ctx, keys)
+		if err := r.c.replicasEqual(ctx, keys); err != nil {
+			return err
+		}
+		return r.c.checkZero(ctx, "dynamo_history_gaps")
 	})
 }
 
@@ -201,6 +205,7 @@ func (r *run) report(file string) {
 	if len(violations) == 0 {
 		return
 	}
+	r.t.Logf("steps of the nemesis:\n%s", strings.Join(r.n.steps, "\n"))
 	text := strings.Join(append(violations, r.n.steps...), "\n")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		r.t.Error(err)

@@ -23,6 +23,8 @@ func partitionDrills() []Drill {
 		counterDrill("deferred-write-in-listings", deferredWriteInListings, longSettle),
 		counterDrill("deferred-write-is-watched", deferredWriteIsWatched, longSettle),
 		counterDrill("crash-during-replay", crashDuringReplay, longSettle),
+		counterDrill("fork-outlives-disk", forkOutlivesDisk, longSettle),
+		counterDrill("context-outlives-disk", contextOutlivesDisk, longSettle),
 		counterDrill("unmerged-key-is-counted", unmergedKeyIsCounted, func(o *sim.Options) { o.Config.Limits.HistoryBytes = 1 }),
 	}
 }
@@ -177,4 +179,40 @@ func unmergedKeyIsCounted(c *counter) {
 	expect(true)
 	c.put(1, c.send(1, oracle.Request{Method: http.MethodGet}, http.StatusMultipleChoices).Context, 100)
 	expect(false)
+}
+
+// forkAndHeal has node 0 take writes of which no other node hears until the network heals. It returns
+// the count, and a context that the other side issued for the count old.
+func (c *counter) forkAndHeal() (count int, token string, old int) {
+	c.put(0, c.get(0, 0), 1)
+	c.split()
+	c.increment(0, 1, writesToEvictPast)
+	c.increment(1, 1, 2*writesToEvictPast)
+	old = 1 + 2*writesToEvictPast
+	token = c.get(1, old)
+	c.heal()
+	c.Wait(detectionDelay)
+	return old + writesToEvictPast, token, old
+}
+
+// forkOutlivesDisk replaces the disk of the lone side after the partition, before anybody has read the key.
+func forkOutlivesDisk(c *counter) {
+	count, _, _ := c.forkAndHeal()
+	c.wipe(c.nodes[0])
+	c.heal()
+	c.expectHealed(count)
+}
+
+// contextOutlivesDisk sends a write whose context is older than the merge, while the lone side gets a new
+// disk. The write could be the retry of any version of that side.
+func contextOutlivesDisk(c *counter) {
+	count, token, old := c.forkAndHeal()
+	c.send(1, incrementRequest("a/1"), http.StatusNoContent)
+	c.PowerCut(c.nodes[0])
+	c.Wipe(c.nodes[0])
+	c.Wait(detectionDelay)
+	c.query = ""
+	c.put(1, token, old+1)
+	c.heal()
+	c.expectHealed(count + 2)
 }

@@ -122,6 +122,7 @@ func Drills() map[string]string {
 		"merge-takes-dot":              "read-siblings-are-replaced",
 		"hint-of-another":              "hints-for-two-primaries",
 		"refused-partial-counts":       "replica-lacks-past",
+		"gaps-stay":                    "fork-outlives-disk",
 		"hint-not-stored":              "hint-holders-lose-power",
 		"hint-not-durable":             "hint-holders-lose-power",
 		"hint-removed-grown":           "hint-grows-on-its-way",

@@ -28,7 +28,7 @@ type damage struct {
 }
 
 // destroysHistory reports whether a kind of fault can remove entries from a version log. The log is
-// not repaired or transferred, a node trims it when its disk is full, and entries expire by the clock.
+// not moved to a new disk or owner, a node trims it when its disk is full, and entries expire by the clock.
 func destroysHistory(k plan.Kind) bool {
 	return slices.Contains([]plan.Kind{
 		plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.Leave, plan.Replace, plan.Remove,
