@@ -3,6 +3,8 @@ package causal
 import (
 	"encoding/hex"
 	"testing"
+
+	"pgregory.net/rapid"
 )
 
 const goldenV2Hex = "0202aa000000000000000000000000000000010102bb00000000000000000000000000000001010102" +
@@ -29,4 +31,42 @@ func TestGoldenObjectV2(t *testing.T) {
 	if !o.WithoutHistory().Equal(plain) || o.Equal(plain) {
 		t.Error("the encoding after WithoutHistory has changed")
 	}
+}
+
+func TestCommonAffixes(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		draw := func(name string) []byte {
+			b := make([]byte, rapid.IntRange(0, 600).Draw(t, name))
+			for i := 0; len(b) > 0 && i < rapid.IntRange(0, 2).Draw(t, "changes"); i++ {
+				b[rapid.IntRange(0, len(b)-1).Draw(t, "at")] = 1
+			}
+			return b
+		}
+		a, b := draw("a"), draw("b")
+		wantPrefix, wantSuffix, n := 0, 0, min(len(a), len(b))
+		for wantPrefix < n && a[wantPrefix] == b[wantPrefix] {
+			wantPrefix++
+		}
+		for wantPrefix+wantSuffix < n && a[len(a)-1-wantSuffix] == b[len(b)-1-wantSuffix] {
+			wantSuffix++
+		}
+		if prefix, suffix := commonAffixes(a, b); prefix != wantPrefix || suffix != wantSuffix {
+			t.Fatalf("got %d and %d, want %d and %d", prefix, suffix, wantPrefix, wantSuffix)
+		}
+	})
+}
+
+// Of all deltas that make a value, the decoder accepts only the one that the encoder writes.
+func TestOnlyTheLongestAffixesDecode(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		text := rapid.SliceOfN(rapid.ByteRange('a', 'b'), 0, 4)
+		above, middle := text.Draw(t, "above"), text.Draw(t, "middle")
+		prefix := rapid.IntRange(0, len(above)).Draw(t, "prefix")
+		suffix := rapid.IntRange(0, len(above)-prefix).Draw(t, "suffix")
+		d := decoder{b: appendBytes([]byte{byte(prefix), byte(suffix)}, middle)}
+		p, s := commonAffixes(above, d.difference(above))
+		if canonical := p == prefix && s == suffix; canonical != (d.err == nil) {
+			t.Fatalf("the longest affixes are %d and %d, and the error is %v", p, s, d.err)
+		}
+	})
 }

@@ -42,6 +42,9 @@ func TestGoldenObject(t *testing.T) {
 // checkDecode checks that any input that decodes is canonical.
 func checkDecode(t interface{ Fatalf(string, ...any) }, b []byte) {
 	bare, bareErr := DecodeWithoutPast(b)
+	stored, storedErr := DecodeStored(b)
+	decoded := stored.DecodePast() // even if the past is not canonical
+	stored.NotIn(Object{Context: stored.Context, encoded: stored.encoded.within(MaxPastBytes - 1)})
 	o, err := DecodeObject(b)
 	if err != nil {
 		if !errors.Is(err, ErrCorrupt) || bareErr != nil && !errors.Is(bareErr, ErrCorrupt) {
@@ -52,16 +55,15 @@ func checkDecode(t interface{ Fatalf(string, ...any) }, b []byte) {
 	if bareErr != nil || !bare.Equal(o.WithoutPast()) {
 		t.Fatalf("decoded %x without its past as %+v, %v", b, bare, bareErr)
 	}
-	for i := range o.Past {
-		o.Past[i].History.delta = delta{} // or the encoder would repeat a delta that is not canonical
-	}
-	if again := AppendObject(nil, o); !bytes.Equal(again, b) {
-		t.Fatalf("decoded %x, encodes as %x", b, again)
+	for i, o := range []Object{o, stored, decoded} {
+		if again := AppendObject(nil, o); storedErr != nil || !bytes.Equal(again, b) {
+			t.Fatalf("decoded %x in way %d, encodes as %x; error of DecodeStored: %v", b, i, again, storedErr)
+		}
 	}
 }
 
 func TestDecodeDamaged(t *testing.T) {
-	for _, o := range []Object{golden(), goldenV2()} {
+	for _, o := range []Object{golden(), goldenV2(), afterWrites(4)} {
 		enc := AppendObject(nil, o)
 		for i := range enc {
 			checkDecode(t, enc[:i])
@@ -79,6 +81,7 @@ func FuzzDecodeObject(f *testing.F) {
 	f.Add(AppendObject(nil, golden()))
 	f.Add(AppendObject(nil, goldenV2()))
 	f.Add(AppendObject(nil, goldenV3()))
+	f.Add(AppendObject(nil, afterWrites(4)))
 	f.Add(AppendObject(nil, Object{}))
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, b []byte) { checkDecode(t, b) })

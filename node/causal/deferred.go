@@ -68,7 +68,7 @@ func (o Object) Without(siblings Dots) Object {
 		return o
 	}
 	var seen Basis
-	out := Object{Past: o.Past}
+	out := Object{Past: o.Past, encoded: o.encoded}
 	for _, v := range o.withSharedDeadlines() {
 		if !v.Label.SubsetOf(siblings) && !v.Expired && v.History != nil {
 			out.Versions, seen = append(out.Versions, v), seen.join(v.History.Seen)
@@ -79,9 +79,9 @@ func (o Object) Without(siblings Dots) Object {
 }
 
 // namesDeferringActor reports whether the context or a history of o has a deferring actor. Every
-// encoding calls it.
+// encoding calls it. The histories of an encodable object's encoded past are within its context.
 func (o Object) namesDeferringActor() bool {
-	for v := range o.All() {
+	for v := range o.decoded() {
 		if v.History != nil && v.History.Seen.namesDeferringActor() {
 			return true
 		}

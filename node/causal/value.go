@@ -103,13 +103,13 @@ func (d *decoder) value() Value {
 	return Value{TimeMs: d.uvarint(), ContentType: string(d.take(d.uvarint())), Bytes: d.take(d.uvarint())}
 }
 
-// appendPastValue appends v as a delta from above. known may be the zero delta.
-func appendPastValue(dst []byte, v, above *Value, known delta) []byte {
+// appendPastValue appends v as a delta from above.
+func appendPastValue(dst []byte, v, above *Value) []byte {
 	dst = binary.AppendUvarint(dst, v.TimeMs)
 	if v.ContentType != above.ContentType {
 		dst = appendBytes(dst, v.ContentType)
 	}
-	prefix, suffix := known.affixes(above.Bytes, v.Bytes)
+	prefix, suffix := commonAffixes(above.Bytes, v.Bytes)
 	dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(prefix)), uint64(suffix))
 	return appendBytes(dst, v.Bytes[prefix:len(v.Bytes)-suffix])
 }

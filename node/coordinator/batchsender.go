@@ -135,7 +135,8 @@ func combinable(a, b wire.Message) bool {
 	if !isWrite || !alsoWrite {
 		return isWrite == alsoWrite
 	}
-	return x.HintFor == "" && y.HintFor == "" && x.KeyspaceID == y.KeyspaceID && x.Generation == y.Generation && x.Buffered == y.Buffered
+	return x.HintFor == "" && y.HintFor == "" && x.KeyspaceID == y.KeyspaceID && x.Generation == y.Generation && x.Buffered == y.Buffered &&
+		x.Partial() == y.Partial()
 }
 
 func (s *batchSender) call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
@@ -143,10 +144,12 @@ func (s *batchSender) call(ctx context.Context, node string, m wire.Message) (wi
 }
 
 // sendWrites sends writes as one message. The reply covers all keys, so it bisects a rejected message
-// to find the keys at fault, such as one with an unreadable copy.
+// to find the keys at fault, such as one with an unreadable copy. If a partial object is refused, all are
+// sent whole instead.
 func (s *batchSender) sendWrites(ctx context.Context, node string, calls []batchCall, retries *int) {
 	reply, err := s.putObjects(ctx, node, calls)
-	if *retries--; mayConcernOneKey(err) && len(calls) > 1 && *retries > 0 {
+	refusedPartial := calls[0].message.(*wire.Apply).Partial() && wantsWhole(err)
+	if *retries--; !refusedPartial && mayConcernOneKey(err) && len(calls) > 1 && *retries > 0 {
 		s.sendWrites(ctx, node, calls[:len(calls)/2], retries)
 		s.sendWrites(ctx, node, calls[len(calls)/2:], retries)
 		return
@@ -162,7 +165,9 @@ func (s *batchSender) putObjects(ctx context.Context, node string, calls []batch
 	m := wire.ObjectsPut{KeyspaceID: first.KeyspaceID, Generation: first.Generation, Buffered: first.Buffered, Entries: make([]wire.ListEntry, len(calls))}
 	for i, call := range calls {
 		apply := call.message.(*wire.Apply)
-		m.Entries[i] = wire.ListEntry{Key: apply.Key, Object: apply.Object}
+		if m.Entries[i] = (wire.ListEntry{Key: apply.Key, Object: apply.Object}); apply.Partial() {
+			m.Whole = append(m.Whole, apply.Whole)
+		}
 	}
 	reply, err := s.call(ctx, node, new(m))
 	if m.Buffered && peer.Unsupported(err) { // release 0.1 always syncs

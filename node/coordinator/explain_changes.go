@@ -88,7 +88,7 @@ func explainBase(o causal.Object, base *causal.Value) *schema.ExplainValue {
 	if base == nil {
 		return nil
 	}
-	for _, v := range o.Past {
+	for _, v := range o.DecodePast().Past {
 		if v.TimeMs == base.TimeMs && v.Deleted == base.Deleted && bytes.Equal(v.Bytes, base.Bytes) {
 			return new(explainValue(*base, v.Label, nil))
 		}

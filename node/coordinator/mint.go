@@ -44,11 +44,12 @@ func (c *Coordinator) mintLocally(ctx context.Context, writes []*batchWrite, onS
 	if onSync == nil {
 		onSync = func(error) {}
 	}
-	for i, r := range c.settings.Local.Write(ctx, mutations, onSync) {
-		switch w := accepted[i]; {
+	results := c.settings.Local.Write(ctx, mutations, onSync)
+	for i := range results {
+		switch w, r := accepted[i], &results[i]; {
 		case r.Err == nil:
 			out := c.outcomeOf(w.plan, localWrite{mutations[i], receipts[i]}, r.Written)
-			w.object, w.result = r.Bytes(), Result{Answer: out.response(w.plan, w.change)}
+			w.written, w.result = &r.Written, Result{Answer: out.response(w.plan, w.change)}
 		case refusalCode(r.Err) == "" && !errors.Is(r.Err, replica.ErrContended) && !errors.Is(r.Err, replica.ErrFutureTimestamp):
 			w.fail(r.Err)
 		}
@@ -74,12 +75,25 @@ func (c *Coordinator) mintRemotely(ctx context.Context, node string, writes []*b
 	for i, w := range writes {
 		if err != nil {
 			w.fail(err)
-		} else if r := reply.Results[i]; r.Failure != nil {
-			w.fail(&r.Failure.Why)
-		} else if r.Object != nil {
-			w.object, w.result = r.Object, Result{Answer: Response{Token: r.Token, ETag: r.ETag, Inexact: r.Inexact, ExpiresMs: r.ExpiresMs}}
+		} else {
+			w.setMinted(reply.Results[i])
 		}
 	}
+}
+
+func (w *batchWrite) setMinted(r *wire.Minted) {
+	if r.Failure != nil {
+		w.fail(&r.Failure.Why)
+	}
+	if r.Failure != nil || r.Object == nil {
+		return
+	}
+	written, err := replica.ParseWritten(r.Object)
+	if err != nil {
+		w.fail(err)
+		return
+	}
+	w.written, w.result = &written, Result{Answer: Response{Token: r.Token, ETag: r.ETag, Inexact: r.Inexact, ExpiresMs: r.ExpiresMs}}
 }
 
 // HandleMint applies writes of a batch that another node coordinates.
@@ -98,7 +112,10 @@ func (c *Coordinator) HandleMint(ctx context.Context, from string, m *wire.Mint)
 		reply := &wire.MintReply{}
 		for i := range writes {
 			r := &writes[i].result
-			minted := &wire.Minted{Object: writes[i].object, Token: r.Answer.Token, ETag: r.Answer.ETag, Inexact: r.Answer.Inexact, ExpiresMs: r.Answer.ExpiresMs}
+			minted := &wire.Minted{Token: r.Answer.Token, ETag: r.Answer.ETag, Inexact: r.Answer.Inexact, ExpiresMs: r.Answer.ExpiresMs}
+			if written := writes[i].written; written != nil {
+				minted.Object = written.Bytes()
+			}
 			if e, ok := errors.AsType[*problem.Error](r.Err); ok {
 				minted.Failure = &wire.Failure{Why: *e}
 			}

@@ -59,5 +59,5 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 }
 
 func isErased(o causal.Object) bool {
-	return !slices.ContainsFunc(slices.Concat(o.Versions, o.Past), func(v causal.Version) bool { return !v.Expired })
+	return !slices.ContainsFunc(slices.Concat(o.Versions, o.DecodePast().Past), func(v causal.Version) bool { return !v.Expired })
 }

@@ -19,9 +19,9 @@ type replicaStats struct {
 	inflight atomic.Int64
 	// latency is a moving average in nanoseconds, or 0 before the first reply.
 	latency atomic.Int64
-	// wholeUntil has, for each group of partitions, the Unix time in nanoseconds until which the node
+	// wholeUntil has, for each group of keys, the Unix time in nanoseconds until which the node
 	// is sent whole objects.
-	wholeUntil [partitionGroups]atomic.Int64
+	wholeUntil [keyGroups]atomic.Int64
 }
 
 // record adds a sample. The average falls faster than it rises, because a slow node gets few reads

@@ -106,7 +106,7 @@ func FlagsOf(o causal.Object) EntryFlags {
 	case len(o.Versions) > 1 && o.HasMarker():
 		f |= EntryPast
 	case len(o.Versions) != 1:
-	case len(o.Past) > 0:
+	case o.HasPast():
 		f |= EntryPast
 	case o.Versions[0].History != nil:
 		f |= EntryTraced

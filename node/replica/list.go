@@ -70,7 +70,7 @@ func encodeListed(o causal.Object, values bool) []byte {
 			v.Bytes, v.ContentType, v.History, v.Operations = nil, "", nil, nil
 			bare[i] = v
 		}
-		o.Versions, o.Past = bare, nil
+		o = causal.Object{Context: o.Context, Versions: bare}
 	}
 	return causal.AppendObject(nil, o)
 }

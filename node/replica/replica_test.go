@@ -336,7 +336,7 @@ func TestBareReads(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		whole, seen = w.Object, w.Seen
+		whole, seen = w.Object.DecodePast(), w.Seen
 	}
 	if len(whole.Past) != 2 {
 		t.Fatalf("%d past versions, want 2", len(whole.Past))

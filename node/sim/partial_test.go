@@ -21,22 +21,27 @@ import (
 	"dynamo/plugins"
 )
 
+// startCarts starts a cluster whose keyspace carts has exact merges.
+func startCarts(t *testing.T, nodes int) *Harness {
+	carts := keyspace("carts", config.PolicyResolver)
+	carts.Ancestors = true
+	cfg := Config(nodes, 16, carts)
+	cfg.Limits.ResolverTimeout = time.Minute
+	h := harness(t, t.Context(), New(Options{
+		Config: cfg, Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, Interceptable: true,
+		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), LawRounds: 1, MaxFormat: map[string]int{},
+	}))
+	h.StartAll()
+	h.Wait(5 * time.Second) // until all members have announced their formats
+	return h
+}
+
 // A replica is sent no past version that it has. One that lacks some, or runs release 0.3, gets the whole
 // object before it counts toward W.
 func TestPartialObjects(t *testing.T) {
-	carts := keyspace("carts", config.PolicyResolver)
-	carts.Ancestors = true
 	synctest.Test(t, func(t *testing.T) {
-		cfg := Config(3, 16, carts)
-		cfg.Limits.ResolverTimeout = time.Minute
-		h := harness(t, t.Context(), New(Options{
-			Config: cfg, Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, Interceptable: true,
-			ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), LawRounds: 1, MaxFormat: map[string]int{},
-		}))
+		h := startCarts(t, 3)
 		defer h.Close()
-		h.StartAll()
-		h.Wait(5 * time.Second) // until all members have announced their formats
-
 		q, writes := Call{Via: "n1", Keyspace: "carts", Key: "k"}, 0
 		// write returns the messages to n3. fault may answer them in its place.
 		write := func(w coordinator.Quorum, fault func(*wire.Apply) error) (sent []string) {
@@ -105,4 +110,81 @@ func TestPartialObjects(t *testing.T) {
 		h.Wait(10 * time.Second)
 		expect("without format 4", nil, "partial false, past 8")
 	})
+}
+
+// Batches and conditional writes send partial objects too, also through a node that has no replica of the key.
+func TestPartialObjectsOfOtherWrites(t *testing.T) {
+	for name, tt := range map[string]struct {
+		via         int // a position in the preference list
+		conditional bool
+	}{"batch": {0, false}, "batch via a fallback": {3, false}, "conditional": {0, true}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := startCarts(t, 4)
+				defer h.Close()
+				at, err := h.Node("n1").Requests().Locate("carts", []byte("k"))
+				h.Must(err)
+				via, watched := at.PreferenceList[tt.via], at.PreferenceList[2]
+				q := Call{Via: via, Keyspace: "carts", Key: "k", Value: `{"items":{}}`}
+				q.W = coordinator.QuorumAll
+				h.Put(q)
+
+				var mu sync.Mutex
+				var sent []string
+				refuse := false
+				h.Intercept(func(_ context.Context, r Request) (wire.Message, error) {
+					object, partial := replicated(r.Message)
+					if object == nil || r.To != watched {
+						return r.Send()
+					}
+					o, err := causal.DecodeObject(object)
+					mu.Lock()
+					sent = append(sent, fmt.Sprintf("partial %v, past %d", partial, len(o.Past)))
+					if refuse && partial {
+						err = &problem.Error{Code: problem.PastMissing, Retryable: true}
+					}
+					mu.Unlock()
+					if err != nil {
+						return nil, err
+					}
+					return r.Send()
+				})
+				defer h.Intercept(nil)
+				for i, want := range [][]string{{"partial true, past 0"}, {"partial true, past 0"}, {"partial true, past 0", "partial false, past 3"}} {
+					mu.Lock()
+					sent, refuse = nil, len(want) > 1
+					mu.Unlock()
+					read := h.Get(q)
+					q.Value = fmt.Sprintf(`{"items":{"milk":%d}}`, i+1)
+					req := coordinator.WriteRequest{Keyspace: "carts", Key: []byte("k"), Token: read.Token, Options: q.Options}
+					req.Value.Bytes = []byte(q.Value)
+					if tt.conditional {
+						req.IfMatch = read.ETag
+						h.Write(via, req)
+					} else {
+						h.WriteBatch(via, []coordinator.WriteRequest{req})
+					}
+					mu.Lock()
+					if !slices.Equal(sent, want) {
+						t.Errorf("write %d: %s was sent %q, want %q", i+1, watched, sent, want)
+					}
+					mu.Unlock()
+				}
+				h.Expect("carts", "k", q.Value)
+			})
+		})
+	}
+}
+
+// replicated returns the first object of a write between nodes, or nil for another message.
+func replicated(m wire.Message) (object []byte, partial bool) {
+	switch m := m.(type) {
+	case *wire.Apply:
+		return m.Object, m.Partial()
+	case *wire.ObjectsPut:
+		if len(m.Entries) > 0 {
+			return m.Entries[0].Object, len(m.Whole) > 0
+		}
+	}
+	return nil, false
 }

@@ -1,7 +1,7 @@
 package store
 
 import (
-	"sync"
+	"sync/atomic"
 
 	"dynamo/node/causal"
 	"dynamo/node/record"
@@ -18,13 +18,12 @@ type cacheEntry struct {
 	decoded *decodedRecord
 }
 
-// decodedRecord is a record that is costly to decode. It is filled on first use.
+// decodedRecord is a record that is costly to decode. It is filled on first use, unless its past cannot
+// stay encoded: the values of a decoded past take many times the memory of the record.
 type decodedRecord struct {
 	// parts estimates the memory of rec; see partsOf.
 	parts int
-	once  sync.Once
-	rec   Record
-	err   error
+	rec   atomic.Pointer[Record]
 }
 
 const (
@@ -42,7 +41,10 @@ func partsOf(o causal.Object) int {
 	for i := range o.Versions {
 		n += 1 + len(o.Versions[i].Label) + len(o.Versions[i].Live) + len(o.Versions[i].Operations)
 	}
-	return n + o.PastMemoryBytes()/cachePartBytes
+	if o.HasPast() {
+		n += len(o.Context) + causal.EncodedPastBytes/cachePartBytes
+	}
+	return n
 }
 
 // newCacheEntry returns the entry for a verified record whose object has the given hash and parts.
@@ -66,11 +68,13 @@ func (c *cacheEntry) decode(key []byte) (Record, error) {
 	if c.hash == (causal.Hash{}) {
 		return c.verify(key)
 	}
-	if d := c.decoded; d != nil {
-		d.once.Do(func() { d.rec, _, d.err = record.DecodeChecked(c.raw) })
-		return d.rec, d.err
+	if r := c.decoded.get(); r != nil {
+		return *r, nil
 	}
 	r, _, err := record.DecodeChecked(c.raw)
+	if err == nil {
+		c.decoded.set(r)
+	}
 	return r, err
 }
 
@@ -83,13 +87,20 @@ func (c *cacheEntry) verify(key []byte) (Record, error) {
 		return Record{}, err
 	}
 	*c = newCacheEntry(c.raw, causal.HashOf(object), partsOf(r.Object))
-	c.setDecoded(r)
+	c.decoded.set(r)
 	return r, nil
 }
 
-// setDecoded spares a new entry from decoding its record, unless r is zero.
-func (c *cacheEntry) setDecoded(r Record) {
-	if d := c.decoded; d != nil && !r.Object.IsZero() {
-		d.once.Do(func() { d.rec = r })
+// get returns the record, or nil if d is nil or not filled.
+func (d *decodedRecord) get() *Record {
+	if d == nil {
+		return nil
+	}
+	return d.rec.Load()
+}
+
+func (d *decodedRecord) set(r Record) {
+	if d != nil && len(r.Object.Past) == 0 {
+		d.rec.Store(new(r))
 	}
 }

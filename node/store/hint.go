@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -181,7 +180,7 @@ func (s *Store) deleteHint(ref Ref, content causal.Hash) (bool, error) {
 	if r.Object.Hash() != content {
 		return false, nil
 	}
-	err = s.put(&change{ref: ref, key: key, from: encodedRecord{raw: raw}, evicted: slices.Concat(r.Object.Versions, r.Object.Past)})
+	err = s.put(&change{ref: ref, key: key, from: encodedRecord{raw: raw}, evicted: r.Object.NotIn(causal.Object{})})
 	return err == nil, err
 }
 

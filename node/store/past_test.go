@@ -19,50 +19,48 @@ func withSuccessor(o causal.Object, n, valueBytes int) causal.Object {
 	return o
 }
 
-func TestWriteKeepsThePastDecoded(t *testing.T) {
+func TestPastStaysEncoded(t *testing.T) {
 	s, ref := mustOpen(t, testOptions(vfs.NewMem(), 1)), own(0, 1, "k")
-	var previous Record
+	var want causal.Object
 	for n := range 40 {
+		if n%2 == 0 {
+			s.cache.clear()
+		}
 		written := mustUpdate(t, s, ref, Buffered, func(r Record) (Record, error) {
 			return Record{Object: withSuccessor(r.Object, n, 1024), Own: testActor(1)}, nil
 		})
+		want = withSuccessor(want, n, 1024)
 		got, err := s.Get(ref)
-		if err != nil || !got.Object.Equal(written.Object) || got.Own != written.Own {
-			t.Fatalf("write %d: got %+v, %v; want %+v", n, got, err, written)
+		if err != nil || !got.Object.Equal(want) {
+			t.Fatalf("write %d: got %+v, %v; want %+v", n, got, err, want)
 		}
-		for i := 1; i < len(got.Object.Past); i++ {
-			if &got.Object.Past[i].Bytes[0] != &previous.Object.Past[i-1].Bytes[0] {
-				t.Fatalf("write %d has rebuilt past version %d", n, i)
-			}
+		if n > 3 && (len(written.Object.Past) != 1 || len(got.Object.Past) != 0) { // the first writes add actors
+			t.Fatalf("write %d has decoded %d past versions, and the read %d", n, len(written.Object.Past), len(got.Object.Past))
 		}
-		previous = got
 	}
 }
 
-// The cache counts the memory of a past, both when it has just been decoded and after writes have replaced
-// half or all of it.
+// The cache counts the memory of records with a past, whether or not that can stay encoded. It reserves
+// room for the longest past.
 func TestCacheCountsThePast(t *testing.T) {
-	for _, c := range []struct{ valueBytes, writes int }{{20, 0}, {20, 16}, {1100, 16}, {1100, 40}, {9000, 8}} {
+	for _, c := range []struct {
+		valueBytes int
+		collapsed  bool
+	}{{20, false}, {1100, false}, {9000, false}, {1100, true}} {
 		var full causal.Object
 		for n := range 40 {
-			full = withSuccessor(full, n, c.valueBytes)
+			if full = withSuccessor(full, n, c.valueBytes); c.collapsed && n == 35 {
+				full, _ = full.Collapse(full.Versions[0].Value, causal.Provenance{Epoch: 1})
+			}
 		}
 		var h recordCache
 		var e record.Encoder
 		h.setLimit(1 << 30)
-		for i := range 100 {
+		for i := range 300 {
 			key := mustKey(t, own(0, 1, numberedKey(i)))
 			var entry cacheEntry
 			entry.raw, _ = e.Encode(key, Record{Object: full})
-			r, err := entry.decode(key)
-			for n := 0; n < c.writes && err == nil; n++ {
-				next := withSuccessor(r.Object, 40+n, c.valueBytes)
-				raw, encoded := e.Encode(key, Record{Object: next})
-				r.Object, err = next.Retain(encoded, r.Object)
-				entry = newCacheEntry(raw, causal.Hash{1}, partsOf(next))
-				entry.setDecoded(r)
-			}
-			if err != nil {
+			if _, err := entry.decode(key); err != nil {
 				t.Fatal(err)
 			}
 			h.write(key, entry)
@@ -70,7 +68,7 @@ func TestCacheCountsThePast(t *testing.T) {
 		counted, _ := h.size()
 		before := heapBytes()
 		h.clear()
-		if used := before - heapBytes(); used < counted*8/10 || used > counted*21/20 {
+		if used := before - heapBytes(); used < counted*4/10 || used > counted*11/10 {
 			t.Errorf("%+v: the cache counts %d bytes, and takes %d", c, counted, used)
 		}
 		runtime.KeepAlive(&h)

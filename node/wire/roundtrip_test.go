@@ -84,6 +84,10 @@ func restrict(m any) {
 		if m.Dots.Empty() {
 			m.Entries, m.More = nil, false
 		}
+	case *ObjectsPut:
+		if m.Whole = slices.Repeat(m.Whole[:min(len(m.Whole), 1)], len(m.Entries)); len(m.Whole) == 0 {
+			m.Whole = nil
+		}
 	case *KeysReply:
 		m.More = m.More && len(m.Keys) > 0
 	case *BackupRead:

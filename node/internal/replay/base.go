@@ -84,7 +84,7 @@ func (r *Replayer) valueOfHeads(dots, seen causal.Dots) (causal.Value, error) {
 	if err != nil || slices.ContainsFunc(heads, func(v version) bool { return !v.Label.SubsetOf(seen) }) {
 		return causal.Value{}, errMissing
 	}
-	for _, v := range r.known {
+	for v := range r.known() {
 		if v.collapsed() && dots.Contains(v.Dot()) && v.Label.SubsetOf(seen) {
 			heads = append(heads, v)
 		}

@@ -145,7 +145,11 @@ func (c *testCluster) write(h held, value []byte) Write {
 
 func (c *testCluster) tryPut(node int, h held, value ...byte) (held, error) {
 	w, options := c.write(h, value), Options{}
-	if NeedsQueue(c.visible(node), w, c.options.MaxSiblings) {
+	queued := NeedsQueue(c.visible(node), w, c.options.MaxSiblings)
+	if queued != NeedsQueue(c.visible(node).DecodePast(), w, c.options.MaxSiblings) {
+		c.t.Fatalf("NeedsQueue is %v only while the past is encoded", queued)
+	}
+	if queued {
 		options = c.options
 		w.Presearch(c.visible(node), &c.log)
 	}
@@ -212,8 +216,11 @@ func (c *testCluster) commit(node int, b *Batch) []causal.Version {
 
 func (c *testCluster) store(node int, o causal.Object) {
 	var err error
-	if c.objects[node], err = causal.DecodeObject(causal.AppendObject(nil, o)); err != nil {
+	if c.objects[node], err = causal.DecodeStored(causal.AppendObject(nil, o)); err != nil {
 		c.t.Fatal(err)
+	}
+	if needs := NeedsLog(c.objects[node]); needs != NeedsLog(o.DecodePast()) {
+		c.t.Fatalf("NeedsLog is %v only while the past is encoded", needs)
 	}
 }
 
@@ -240,4 +247,34 @@ func (c *testCluster) collect() {
 		c.store(node, o.WithoutHistory().Prune(c.actors[:]))
 	}
 	clear(c.log.versions)
+}
+
+// Requests on a key with a long history decode only the past versions that they need.
+func TestPastIsDecodedOnDemand(t *testing.T) {
+	c := newCluster(t)
+	c.put(0, c.read(0), 0)
+	c.sell(0, 50)
+	first, second := c.read(0), c.read(0)
+	put := func(h held) func(*Batch) error {
+		return func(b *Batch) error { _, err := b.Put(c.write(h, increment(h.value, 0))); return err }
+	}
+	for _, step := range []struct {
+		name    string
+		run     func(*Batch) error
+		decoded int
+	}{
+		{"write", put(first), 0},
+		{"concurrent write", put(second), 1},
+		{"operation", func(b *Batch) error { _, err := b.Update(incrementOperation("a/1", 0)); return err }, 0},
+	} {
+		b := NewBatch(c.replayer(0), c.options)
+		if err := step.run(b); err != nil {
+			t.Fatal(err)
+		}
+		if got := len(b.r.source.Past); got != step.decoded {
+			t.Errorf("%s: decoded %d past versions, want %d", step.name, got, step.decoded)
+		}
+		c.commit(0, b)
+	}
+	c.want(0, 53)
 }

@@ -59,7 +59,8 @@ func (h *history) findLapsedDuplicate(w Write) (causal.Dot, bool) {
 	if h.lapsed.Empty() || w.identifiedByValue() {
 		return causal.Dot{}, false
 	}
-	for _, v := range h.known {
+	h.decodePast(h.lapsed)
+	for v := range h.known() {
 		if v.Change().ID == w.ID && v.Label.SubsetOf(h.lapsed) {
 			return v.Dot(), true
 		}
@@ -82,25 +83,27 @@ func (h *history) changeOfSuccessor(w Write) causal.Change {
 
 // hasMarkerIn reports whether a known version in seen is an expiry marker.
 func (h *history) hasMarkerIn(seen causal.Dots) bool {
-	return slices.ContainsFunc(h.known, func(v version) bool { return v.Expired && v.Label.SubsetOf(seen) })
+	_, found := h.find(func(v version) bool { return v.Expired && v.Label.SubsetOf(seen) })
+	return found
 }
 
 // recoverValue returns the value that the key had at the history seen, after expiry has erased it.
 // It looks for a later write that stored this value as its base.
 func (h *history) recoverValue(seen causal.Dots) (causal.Value, error) {
 	isSuccessor := func(v version) bool { return v.kind() == causal.KindFromBase && v.seen.Minus(v.Label).Equal(seen) }
-	if !slices.ContainsFunc(h.known, isSuccessor) {
+	h.decodePast(h.source.EncodedDots())
+	if _, found := h.find(isSuccessor); !found {
 		next := slices.Clone(h.seen.Minus(seen))
 		for i := range next {
 			next[i].To = next[i].From
 		}
 		h.fetch(next)
 	}
-	i := slices.IndexFunc(h.known, isSuccessor)
-	if i < 0 {
+	successor, found := h.find(isSuccessor)
+	if !found {
 		return causal.Value{}, errValueExpired
 	}
-	base, _ := h.known[i].Base()
+	base, _ := successor.Base()
 	return base, nil
 }
 

@@ -27,7 +27,7 @@ func (r *Replayer) replay(s State, seen causal.Dots) (causal.Value, error) {
 	if err := r.checkLong(p.todo); err != nil {
 		return causal.Value{}, err
 	}
-	known, size := len(r.known), uint64(1)
+	added, size := len(r.added), uint64(1)
 	for !p.todo.Empty() {
 		page, err := r.versions(earliest(p.todo, size))
 		if err == nil {
@@ -44,8 +44,8 @@ func (r *Replayer) replay(s State, seen causal.Dots) (causal.Value, error) {
 		} else {
 			size = max(size/2, 1)
 		}
-		if held := r.known[known:]; len(held) > 4*maxPageVersions || valueBytes(held) > 4*smallPageBytes {
-			r.release(known)
+		if held := r.added[added:]; len(held) > 4*maxPageVersions || valueBytes(held) > 4*smallPageBytes {
+			r.release(added)
 			clear(r.rebuilt)
 		}
 	}
