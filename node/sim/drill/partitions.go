@@ -1,15 +1,18 @@
 package drill
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"path"
 	"time"
 
+	"dynamo/node/problem"
 	"dynamo/node/sim"
 	"dynamo/node/sim/mirror"
 	"dynamo/node/sim/oracle"
+	"dynamo/node/wire"
 )
 
 // partitionDrills lists the drills in which deferred writes and long replays meet other features.
@@ -22,7 +25,7 @@ func partitionDrills() []Drill {
 		counterDrill("bundle-of-merged-bases", bundleOfMergedBases, longSettle),
 		counterDrill("deferred-write-in-listings", deferredWriteInListings, longSettle),
 		counterDrill("deferred-write-is-watched", deferredWriteIsWatched, longSettle),
-		counterDrill("crash-during-replay", crashDuringReplay, longSettle),
+		counterDrill("crash-during-replay", crashDuringReplay, func(o *sim.Options) { longSettle(o); o.Interceptable = true }),
 		counterDrill("fork-outlives-disk", forkOutlivesDisk, longSettle),
 		counterDrill("context-outlives-disk", contextOutlivesDisk, longSettle),
 		counterDrill("unmerged-key-is-counted", unmergedKeyIsCounted, func(o *sim.Options) { o.Config.Limits.HistoryBytes = 1 }),
@@ -132,7 +135,7 @@ func deferredWriteIsWatched(c *counter) {
 }
 
 // crashDuringReplay cuts the power of the node that is replaying a long fork, after it has stored a
-// step. Slow links make the replay long.
+// step. Slow links make the replay long, as long as the node cannot fetch the whole side at once.
 func crashDuringReplay(c *counter) {
 	const shared = 900
 	c.put(0, c.get(0, 0), 1)
@@ -146,6 +149,12 @@ func crashDuringReplay(c *counter) {
 	for _, other := range c.nodes[1:] {
 		c.slow(c.nodes[0], other, 200*time.Millisecond, 200*time.Millisecond, 0)
 	}
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if m, ok := r.Message.(*wire.History); ok && m.Values && m.Dots.Exceeds(shared/2) {
+			return nil, &problem.Error{Code: problem.Overloaded}
+		}
+		return r.Send()
+	})
 	c.Heal()
 	c.query = "?r=2"
 	c.Until(sim.ConvergeTimeout, "a replay stores a step", func() bool {
@@ -156,6 +165,7 @@ func crashDuringReplay(c *counter) {
 		return c.Node(c.nodes[0]).Requests().MergeStats().ReplaySteps > 0
 	})
 	c.PowerCut(c.nodes[0])
+	c.Intercept(nil)
 	c.heal()
 	c.expectHealed(1 + shared + 5)
 	c.correct(1, "redo_since=1", "unchanged") // the steps of the replay are checkpoints in no usual order
