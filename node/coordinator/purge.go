@@ -32,7 +32,8 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 	if c.settings.Format4.Active() {
 		err := c.requestCompletion(ctx, replica.Ref(p.view, p.target, ""))
 		if err != nil && p.w >= min(p.keyspace.N, p.owners) {
-			return &problem.Error{Code: problem.QuorumUnmet, Detail: "failed to complete the key's conditional writes: " + err.Error(), Retryable: true}
+			detail := "a purge needs all primaries of the key, unless r and w are lower: " + err.Error()
+			return &problem.Error{Code: problem.QuorumUnmet, Detail: detail, Retryable: true}
 		}
 	}
 	// A concurrent write has the old value as its base, and keeps the log from being dropped.
