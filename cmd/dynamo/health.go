@@ -12,15 +12,20 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/node/jobs"
 )
 
 // healthTimeout is the default timeout of "dynamo health". It is short because container and load
 // balancer probes run every few seconds.
 const healthTimeout = 3 * time.Second
 
+// healthRetryPause is the pause between the checks of a node with --retry-for.
+const healthRetryPause = 500 * time.Millisecond
+
 func newHealth() *cobra.Command {
 	var r remote
 	var synced bool
+	var retryFor time.Duration
 	timeout := healthTimeout
 	c := &cobra.Command{
 		Use:   "health",
@@ -34,17 +39,25 @@ has been filled from the members that it reaches, has received their hints, and 
 reached by them. Members that are down are ignored.
 
   dynamo health
-  dynamo health --synced
+  dynamo health --synced --retry-for 5m
   dynamo health --endpoint http://127.0.0.1:7102 --timeout 500ms`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if timeout <= 0 {
 				return usageError{fmt.Errorf("--timeout must be positive, not %v", timeout)}
 			}
+			if retryFor < 0 {
+				return usageError{fmt.Errorf("--retry-for must be 0 or more, not %v", retryFor)}
+			}
+			retrying, cancel := context.WithTimeout(c.Context(), retryFor)
+			defer cancel()
 			var nodes []nodeHealth
 			var failures []error
 			for _, endpoint := range r.targets() {
 				node, err := r.checkHealth(c.Context(), endpoint, timeout, synced)
+				for err != nil && jobs.Pause(retrying, healthRetryPause) {
+					node, err = r.checkHealth(c.Context(), endpoint, timeout, synced)
+				}
 				if err != nil {
 					failures = append(failures, err)
 					continue
@@ -69,6 +82,7 @@ reached by them. Members that are down are ignored.
 	}
 	r.register(c)
 	c.Flags().DurationVar(&timeout, "timeout", healthTimeout, "time limit for the answer of each node")
+	c.Flags().DurationVar(&retryFor, "retry-for", 0, "repeat failed checks for this long")
 	c.Flags().BoolVar(&synced, "synced", false, "also require that the next node of a rolling restart may stop")
 	return c
 }

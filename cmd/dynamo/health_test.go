@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"dynamo/tests/ports"
@@ -26,6 +27,12 @@ func TestHealth(t *testing.T) {
 		w.WriteHeader(http.StatusBadRequest)
 		fmt.Fprint(w, `{"status":400,"code":"bad_request","detail":"unknown query parameter \"synced\"; valid parameters: quorum"}`)
 	}})
+	var checks atomic.Int32
+	late := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(w http.ResponseWriter, r *http.Request) {
+		if w.Header().Set("X-Dynamo-Node", "n1"); checks.Add(1) < 3 {
+			respondWithProblem(503, "not_ready")(w, r)
+		}
+	}})
 	absent := "http://" + ports.Free(t, 1)[0]
 	for _, c := range []struct {
 		args      []string
@@ -45,6 +52,9 @@ func TestHealth(t *testing.T) {
 		{[]string{"--endpoint", absent}, 1, "", "connection refused", 1},
 		{[]string{"--endpoint", "127.0.0.1:7101"}, 1, "", "is not http://host:port", 1},
 		{[]string{"--endpoint", ready.url, "--endpoint", starting.url, "--endpoint", absent}, 1, "", "canned detail", 2},
+		{[]string{"--endpoint", late.url, "--retry-for", "1m"}, 0, late.url + ": node n1 is ready\n", "", 0},
+		{[]string{"--endpoint", absent, "--retry-for", "10ms"}, 1, "", "connection refused", 1},
+		{[]string{"--retry-for", "-1s"}, 2, "", "must be 0 or more", 3},
 		{[]string{"--timeout", "0s"}, 2, "", "must be positive", 3},
 		{[]string{"extra"}, 2, "", "extra", 3},
 	} {

@@ -12,10 +12,11 @@ metadata:
 spec:
   {{- include "dynamo.podSettings" . | nindent 2 }}
   restartPolicy: Never
-  # Init containers run one after the other.
+  # Init containers run one after the other. The first one retries, because DNS caches may still say
+  # that a new pod does not exist.
   initContainers:
     {{- $all := include "dynamo.podURLs" (list . .Values.replicaCount) }}
-    {{- include "dynamo.commandContainer" (dict "root" . "name" "health" "args" (list "health" "--timeout=30s") "endpoint" $all) | nindent 4 }}
+    {{- include "dynamo.commandContainer" (dict "root" . "name" "health" "args" (list "health" "--timeout=30s" "--retry-for=1m") "endpoint" $all) | nindent 4 }}
     {{- include "dynamo.commandContainer" (dict "root" . "name" "put" "args" (list "kv" "put" "default" "helm-test" "ok" "--w=all")) | nindent 4 }}
     {{- include "dynamo.commandContainer" (dict "root" . "name" "get" "args" (list "kv" "get" "default" "helm-test" "--r=all")) | nindent 4 }}
   containers:
