@@ -62,6 +62,9 @@ func TestClusterCopyStaysIsolated(t *testing.T) {
 	}
 	staging.Start()
 	staging.WaitReady()
+	for _, id := range staging.IDs() { // a node that had to wait for the others recovers, and r=all needs it
+		staging.run(id, "health", "--synced", "--retry-for", "1m")
+	}
 	staging.put("n2", "default", "price", "0", client.CallOptions{W: "all"})
 	for _, id := range original.IDs() {
 		if v := original.get(id, "default", "price", client.CallOptions{R: "all"}); string(v.Bytes) != "12" {
