@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 apidiff=$PWD/bin/linters/apidiff
 
 # The release is identified by its commit, because a clone may have no tags.
-version=0.3
-commit=b6a71893b869
+version=0.4
+commit=d20be2e85333
 packages='client node node/config node/schema plugins resolver resolver/laws'
 
 if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then

@@ -33,3 +33,16 @@ func TestIdentityOfRelease03(t *testing.T) {
 		t.Errorf("got %+v, %v; want %+v", got, err, f)
 	}
 }
+
+// Release 0.4 knows the versions up to 3, and reports a newer release for any other.
+func TestIdentityMarksFormat5(t *testing.T) {
+	f := identityFile{format: 5}
+	marked := f.encode()
+	if marked[0] != 4 || !validChecksum(marked) {
+		t.Errorf("got %x, want version 4 and a valid checksum", marked)
+	}
+	got, err := decodeIdentity(marked)
+	if err != nil || got != f {
+		t.Errorf("got %+v, %v; want %+v", got, err, f)
+	}
+}

@@ -15,9 +15,10 @@ import (
 const (
 	release02 = "38bd0510cbc4"
 	release03 = "b6a71893b869"
+	release04 = "d20be2e85333"
 )
 
-var previousFlag = flag.String("upgrade.from", "", "binary of release 0.3; by default it is built from the git history")
+var previousFlag = flag.String("upgrade.from", "", "binary of release 0.4; by default it is built from the git history")
 
 var (
 	builder testcluster.Builder
@@ -38,7 +39,7 @@ func TestMain(m *testing.M) {
 
 // releaseBinary returns the binary of an earlier release. It builds each release once.
 func releaseBinary(t *testing.T, commit string) string {
-	if commit == release03 && *previousFlag != "" {
+	if commit == release04 && *previousFlag != "" {
 		return *previousFlag
 	}
 	dir := filepath.Join(releases, commit)

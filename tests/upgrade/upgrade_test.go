@@ -19,7 +19,7 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-func TestRollingUpgrade(t *testing.T) {
+func TestRollingUpgradeFrom03(t *testing.T) {
 	current, previous := builder.Binary(t), releaseBinary(t, release03)
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 3)})}
 	c.Start()
@@ -49,7 +49,7 @@ func TestRollingUpgrade(t *testing.T) {
 	// A downgrade stays possible while format 4 is available and only format 3 is used.
 	c.restart("n3", current)
 	checkNewData := c.prepare("written-while-available")
-	c.waitForFormat(3, 4)
+	c.waitForFormat(3, 5)
 	for _, id := range slices.Backward(c.IDs()) {
 		c.restart(id, previous)
 	}
@@ -59,9 +59,9 @@ func TestRollingUpgrade(t *testing.T) {
 	for _, id := range c.IDs() {
 		c.restart(id, current)
 	}
-	c.waitForFormat(3, 4)
+	c.waitForFormat(3, 5)
 	c.must(useFormat4())
-	c.waitForFormat(4, 4)
+	c.waitForFormat(4, 5)
 	checks["activated"]()
 	c.wantMergedDocument("old-rules", "upgraded", mergedBy03)
 	c.uploadRules("n1", "old-rules")
@@ -101,7 +101,7 @@ func testDataOf02(t *testing.T, current, old string) {
 
 	upgrade("n2", "n3")
 	checkActivated()
-	c.waitForFormat(3, 4)
+	c.waitForFormat(3, 5)
 	c.wantNoErrorsLogged()
 	c.wantLockedOut("n3", old, 3)
 }

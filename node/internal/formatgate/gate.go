@@ -1,4 +1,4 @@
-// Package formatgate decides when a node may use storage formats 3 and 4.
+// Package formatgate decides when a node may use storage formats 3 to 5.
 //
 // Every process announces the highest format that it accepts ([cluster.AnnounceFormat]). A format
 // is available while no member's latest announcement is lower. Its first use activates it and all

@@ -1,0 +1,46 @@
+package upgrade_test
+
+import (
+	"slices"
+	"testing"
+
+	"dynamo/tests/testcluster"
+)
+
+func TestRollingUpgrade(t *testing.T) {
+	current, previous := builder.Binary(t), releaseBinary(t, release04)
+	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 3)})}
+	c.Start()
+	c.WaitReady()
+	c.createKeyspace()
+	useFormat4 := c.beginRestore()
+	c.must(useFormat4())
+	checks := map[string]func(){}
+	for _, phase := range []string{"mixed", "postponed", "downgraded", "upgraded"} {
+		checks[phase] = c.prepare(phase)
+	}
+	stopLoad := c.startLoad()
+	defer stopLoad()
+
+	c.restart("n1", current)
+	c.waitForFormat(4, 4)
+	checks["mixed"]()
+
+	c.restart("n2", current, "--max-format", "4")
+	c.restart("n3", current, "--max-format", "4")
+	c.waitForFormat(4, 4)
+	checks["postponed"]()
+
+	checkNewData := c.prepare("written-while-postponed")
+	for _, id := range slices.Backward(c.IDs()) {
+		c.restart(id, previous)
+	}
+	checks["downgraded"]()
+	checkNewData()
+
+	for _, id := range c.IDs() {
+		c.restart(id, current)
+	}
+	checks["upgraded"]()
+	c.wantNoErrorsLogged()
+}
