@@ -3,6 +3,7 @@
 package docs
 
 import (
+	"errors"
 	"flag"
 	"os"
 	"os/exec"
@@ -34,8 +35,10 @@ func TestReadme(t *testing.T) {
 	if len(examples) < 5 {
 		t.Fatalf("README.md has %d examples, want at least 5: %+v", len(examples), examples)
 	}
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Logf("curl is unavailable, running only one put and one get with the CLI: %v", err)
+	_, curlErr := exec.LookPath("curl")
+	_, jqErr := exec.LookPath("jq")
+	if err := errors.Join(curlErr, jqErr); err != nil {
+		t.Logf("the tutorial needs curl and jq; running only one put and one get with the CLI: %v", err)
 		examples = []example{
 			{command: "dynamo kv put default hello world"},
 			{command: "dynamo kv get default hello --endpoint http://127.0.0.1:7103", output: []string{"world"}},

@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,8 +18,8 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// TestRecipes follows each recipe as a reader would, and compares the output. The recipes share one
-// cluster, so their keyspaces must have different names.
+// TestRecipes follows the README's tutorial and each recipe as a reader would, and compares the
+// output. The pages share one cluster, so their keyspaces must have different names.
 func TestRecipes(t *testing.T) {
 	var builder testcluster.Builder
 	t.Cleanup(builder.Remove)
@@ -71,32 +72,41 @@ func TestRecipePrograms(t *testing.T) {
 	}
 }
 
-// recipePages returns the index, which has a recipe too, and the pages that it must link to.
+// recipeRow matches a row of the index's table, and captures the page that it links to.
+var recipeRow = regexp.MustCompile(`(?m)^\| \[[^\]]+\]\(([^)#]+\.md)\)`)
+
+// recipePages returns the README, the index of the recipes, which has a recipe too, and the pages in
+// its table. The table must list every page of docs/recipes.
 func recipePages(t *testing.T) []string {
 	t.Helper()
 	const index = "docs/recipes.md"
-	pages, err := fs.Glob(os.DirFS(root), "docs/recipes/*.md")
-	if err != nil || len(pages) == 0 {
+	pages := []string{"README.md", index}
+	for _, row := range recipeRow.FindAllStringSubmatch(read(t, index), -1) {
+		pages = append(pages, path.Join("docs", row[1]))
+	}
+	files, err := fs.Glob(os.DirFS(root), "docs/recipes/*.md")
+	if err != nil || len(files) == 0 {
 		t.Fatalf("found no recipes: %v", err)
 	}
-	for _, page := range pages {
-		if !strings.Contains(read(t, index), "("+strings.TrimPrefix(page, "docs/")+")") {
-			t.Errorf("%s does not link to %s", index, page)
+	for _, file := range files {
+		if !slices.Contains(pages, file) {
+			t.Errorf("%s does not link to %s", index, file)
 		}
 	}
-	return append([]string{index}, pages...)
+	return pages
 }
 
 // skipWithoutPrograms skips the test if this machine cannot run a command of the page.
 func skipWithoutPrograms(t *testing.T, page string) {
 	t.Helper()
 	text := read(t, page)
-	for _, p := range []struct{ command, needs, probe string }{
-		{"curl", "curl", "command -v curl"},
-		{"python3", "Python 3.10", "python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))'"},
-		{"node", `Node.js and "make client/js/dist/index.js"`, "command -v node && cd client/js && test -f dist/index.js && test -d node_modules/yjs"},
+	for _, p := range []struct{ usage, needs, probe string }{
+		{"\n$ curl ", "curl", "command -v curl"},
+		{"| jq ", "jq", "command -v jq"},
+		{"\n$ python3 ", "Python 3.10", "python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))'"},
+		{"\n$ node ", `Node.js and "make client/js/dist/index.js"`, "command -v node && cd client/js && test -f dist/index.js && test -d node_modules/yjs"},
 	} {
-		if !strings.Contains(text, "\n$ "+p.command+" ") {
+		if !strings.Contains(text, p.usage) {
 			continue
 		}
 		probe := exec.CommandContext(t.Context(), "sh", "-c", p.probe)
