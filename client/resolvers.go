@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"strconv"
 
 	"dynamo/node/schema"
 )
@@ -34,6 +35,16 @@ func (c *Client) UploadResolver(ctx context.Context, keyspace string, u Upload) 
 // ResolverStatus returns the versions of a keyspace's resolver, and the responding node's statistics.
 func (c *Client) ResolverStatus(ctx context.Context, keyspace string) (schema.ResolverStatus, error) {
 	return call[schema.ResolverStatus](ctx, c, resolverRequest(http.MethodGet, keyspace), nil)
+}
+
+// ResolverSource returns the rules, the script or the module of a resolver version. Version 0 is the
+// active one.
+func (c *Client) ResolverSource(ctx context.Context, keyspace string, version int) (schema.ResolverSource, error) {
+	r := resolverRequest(http.MethodGet, keyspace, "source")
+	if version != 0 {
+		r.Query.Set("version", strconv.Itoa(version))
+	}
+	return call[schema.ResolverSource](ctx, c, r, nil)
 }
 
 // RollbackResolver activates an earlier version again, under a new number.

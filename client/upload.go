@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"mime"
 	"mime/multipart"
 	"net/http"
 	"net/textproto"
@@ -22,6 +23,8 @@ type Upload struct {
 	Module, Config []byte
 	// Builtin names a built-in resolver, such as "cart". It takes no Config, Samples or Operations.
 	Builtin string
+	// Name is the name of the resolver's file. It is optional, and appears in the resolver's history.
+	Name string
 	// Samples and Operations are additional inputs for the law check. They are not stored.
 	Samples    [][]byte
 	Operations []schema.SampleOperation
@@ -56,12 +59,20 @@ func (u Upload) Request(keyspace string) (Request, error) {
 	case len(sources) != 1:
 		return Request{}, errors.New("an upload needs exactly one source: rules, a script, a module or the name of a built-in resolver")
 	case len(extras) == 0:
-		r.Header, r.Body = http.Header{"Content-Type": {sources[0].contentType}}, sources[0].content
+		r.Header, r.Body = u.header(sources[0].contentType), sources[0].content
 		return r, nil
 	}
 	body, contentType, err := encodeForm(append(sources, extras...))
-	r.Header, r.Body = http.Header{"Content-Type": {contentType}}, body
+	r.Header, r.Body = u.header(contentType), body
 	return r, err
+}
+
+func (u Upload) header(contentType string) http.Header {
+	h := http.Header{"Content-Type": {contentType}}
+	if u.Name != "" {
+		h.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": u.Name}))
+	}
+	return h
 }
 
 // part is a part of a multipart form.

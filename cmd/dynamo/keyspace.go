@@ -137,6 +137,7 @@ func showKeyspaces(c *cobra.Command, ks ...schema.KeyspaceInfo) {
 		}
 		columns = append(columns, o.Name)
 	}
+	columns = append(columns, "source")
 	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 3, ' ', 0)
 	fmt.Fprint(w, "KEYSPACE")
 	for _, name := range columns {
@@ -145,6 +146,7 @@ func showKeyspaces(c *cobra.Command, ks ...schema.KeyspaceInfo) {
 	for _, k := range ks {
 		values := k.Options()
 		values["resolver"] = short(k.Resolver)
+		values["source"] = resolverLabel(k.ResolverKind, k.ResolverName)
 		fmt.Fprint(w, "\n", k.Name)
 		for _, name := range columns {
 			fmt.Fprint(w, "\t", cmp.Or(values[name], "-"))

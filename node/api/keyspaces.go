@@ -61,11 +61,19 @@ type keyspaceWithStats struct {
 	Stats *schema.KeyspaceCounts `json:"stats,omitempty"`
 }
 
+// withResolverKind adds the kind and name of the keyspace's resolver.
+func (s *Server) withResolverKind(k schema.KeyspaceInfo) schema.KeyspaceInfo {
+	if k.Resolver != "" {
+		k.ResolverKind, k.ResolverName = s.opts.Resolvers.ActiveKind(k.Name)
+	}
+	return k
+}
+
 // withStats adds statistics if the query requests them and a member can provide them.
 func (c *request) withStats(all []schema.KeyspaceInfo) ([]keyspaceWithStats, error) {
 	out := make([]keyspaceWithStats, len(all))
 	for i, k := range all {
-		out[i].KeyspaceInfo = k
+		out[i].KeyspaceInfo = c.server.withResolverKind(k)
 	}
 	if stats, err := c.query.boolean("stats", false); err != nil || !stats {
 		return out, err
@@ -122,7 +130,7 @@ func (s *Server) putKeyspace(c *request) error {
 		c.setHeader("Location", "/v1/keyspaces/"+c.keyspace)
 		return c.respondJSON(fasthttp.StatusCreated, info)
 	}
-	return c.respondJSON(fasthttp.StatusOK, info)
+	return c.respondJSON(fasthttp.StatusOK, s.withResolverKind(info))
 }
 
 // keyspaceQuorum is the r or w in a request body: a number or "local".

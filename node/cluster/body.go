@@ -25,6 +25,7 @@ import (
 //	shadow/<keyspace>                                which candidate runs beside the active binding, or none
 //	candidates/<keyspace>/<node>                     resolvers that were uploaded through that node and not activated
 //	release/<keyspace>                               number of quarantine releases of a binding
+//	sources/<keyspace>/<generation>                  file names and texts of the latest resolver uploads, see sources.go
 //	identity/<disk>                                  latest known boot of a disk; the version is the boot number
 //	process/<id>                                     the nonce of the member's latest process, in hex; see Claim
 //	id, restored, used                               the ID, RestoredFrom and Used of the Lineage
@@ -43,6 +44,7 @@ const (
 	kindShadow     = "shadow"
 	kindCandidates = "candidates"
 	kindRelease    = "release"
+	kindSources    = "sources"
 	kindIdentity   = "identity"
 	kindProcess    = "process"
 	kindID         = "id"

@@ -58,6 +58,24 @@ func Rules(file string, text []byte) ([]byte, error) {
 	return json.Marshal(r.rules) // sorted
 }
 
+// FormatRules is the inverse of Rules: it returns a rules file for a configuration of builtin:json-merge.
+// If no YAML file gives exactly that configuration, it returns the configuration, which is JSON.
+func FormatRules(configuration []byte) []byte {
+	var rules any
+	if json.Unmarshal(configuration, &rules) != nil {
+		return configuration
+	}
+	text, err := yaml.Marshal(rules)
+	if err != nil {
+		return configuration
+	}
+	again, err := Rules("rules", text)
+	if err != nil || !bytes.Equal(again, configuration) {
+		return configuration
+	}
+	return text
+}
+
 // quoteAsterisks quotes keys that start with an asterisk, which YAML would read as aliases. In JSON
 // it replaces tabs, which YAML rejects.
 func quoteAsterisks(text []byte) []byte {

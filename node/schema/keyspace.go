@@ -20,6 +20,9 @@ type KeyspaceInfo struct {
 	TTL           TTL    `json:"ttl,omitempty"`
 	Generation    uint64 `json:"generation"`
 	Resolver      string `json:"resolver_sha256,omitempty"`
+	// ResolverKind and ResolverName describe the active resolver; see [ResolverVersion].
+	ResolverKind ResolverKind `json:"resolver_kind,omitempty"`
+	ResolverName string       `json:"resolver_name,omitempty"`
 	// LocalR and LocalW make a quorum in the client's zone the default. R or W is then a majority of
 	// N, which applies when no local quorum is possible.
 	LocalR bool `json:"local_r,omitempty"`

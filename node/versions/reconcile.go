@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -80,7 +81,7 @@ func uploadOf(ks config.Keyspace) (u schema.Upload, err error) {
 		u.Builtin = name
 		return u, nil
 	}
-	u.Media = MediaOf(ks.Resolver)
+	u.Media, u.Name = MediaOf(ks.Resolver), filepath.Base(ks.Resolver)
 	u.Module, err = os.ReadFile(ks.Resolver)
 	return u, err
 }

@@ -66,6 +66,7 @@ func callResolvers(v *validator) {
 	v.call(200, "GET"+path)
 	v.call(422, "PUT"+path+" invalid", "Content-Type: application/wasm")
 	v.call(200, "PUT"+path+" count: sum", "Content-Type: application/yaml", "If-None-Match: *")
+	v.call(200, "GET"+path+"/source?version=1")
 	v.call(412, "DELETE"+path, `If-Match: "no"`)
 	v.call(200, `POST /v1/kv/exact/a?return=value {"add":{"count":1}}`, "Idempotency-Key: test/1")
 	v.call(204, `POST /v1/kv/exact/a {"base_base64":null,"value_base64":"e30="}`, "Content-Type: application/vnd.dynamo.change+json")

@@ -148,6 +148,7 @@ func (ops operations) addResolvers(s schemas) {
 	uploaded, candidate := returns(s.output(schema.ResolverUpload{})), record(object{"sha256": text}, "sha256")
 
 	ops.add("GET"+path, "getResolver", "Show the resolver and its history", nil, object{"200": status})
+	ops.add("GET"+path+"/source", "getResolverSource", "Return the rules, script or module of a version", nil, returns(s.output(schema.ResolverSource{})))
 	ops.add("PUT"+path, "uploadResolver", "Upload a resolver", source, uploaded)
 	ops.add("DELETE"+path, "removeResolver", "Deactivate the resolver", nil, noContent())
 	ops.add("POST"+path+"/rollback", "rollBackResolver", "Activate an earlier version",
