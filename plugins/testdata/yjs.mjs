@@ -1,4 +1,4 @@
-// The reference for TestYjsAgainstNPM. It reads a request as JSON on standard input, and prints the answer.
+// The reference for TestYjsAgainstNPM and TestContentAgainstNPM. It reads a request as JSON on standard input, and prints the answer.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import * as Y from 'yjs';
@@ -88,6 +88,43 @@ function contents(doc) {
   return [roots.map(view), Y.decodeStateVector(Y.encodeStateVector(doc))];
 }
 
+/** Returns a value in the form of package node/internal/valuediff/yjs. */
+function shown(value) {
+  const children = () => value.toArray().map(shown);
+  if (value instanceof Y.Doc) return value.guid;
+  if (value instanceof Uint8Array) return `0x${Buffer.from(value).toString('hex')}`;
+  if (value instanceof Y.Text)
+    return value
+      .toDelta()
+      .map(({ insert }) => (typeof insert === 'string' ? insert : '\ufffc'))
+      .join('');
+  if (value instanceof Y.Map) return Object.fromEntries([...value].map(([key, child]) => [key, shown(child)]));
+  if (value instanceof Y.XmlElement) {
+    const attributes = Object.entries(value.getAttributes()).map(([name, text]) => ` ${name}="${text}"`);
+    return `<${value.nodeName}${attributes.join('')}>${children().join('')}</${value.nodeName}>`;
+  }
+  if (value instanceof Y.XmlFragment) return children().join('\n');
+  return value instanceof Y.Array ? children() : value;
+}
+
+/** Returns the final document of a history, and its root types that have content. */
+function finalDocument(seed) {
+  const update = encode(Y.encodeStateAsUpdate(load(history(seed))));
+  const doc = load([update]);
+  const roots = {
+    text: doc.getText('text'),
+    map: doc.getMap('map'),
+    array: doc.getArray('array'),
+    xml: doc.getXmlFragment('xml'),
+  };
+  const hasContent = (type) => {
+    for (let item = type._start; item; item = item.right) if (!item.deleted) return true;
+    return type._map.size > 0;
+  };
+  const used = Object.entries(roots).filter(([, type]) => hasContent(type));
+  return { update, content: Object.fromEntries(used.map(([name, type]) => [name, shown(type)])) };
+}
+
 const request = JSON.parse(readFileSync(0, 'utf8'));
 for (const { name, got, want } of request.compare ?? []) {
   try {
@@ -98,4 +135,5 @@ for (const { name, got, want } of request.compare ?? []) {
     process.exitCode = 1;
   }
 }
-console.log(JSON.stringify((request.seeds ?? []).map(history)));
+const documents = request.documents && Array.from({ length: request.documents }, (_, i) => finalDocument(i + 1));
+console.log(JSON.stringify(documents ?? (request.seeds ?? []).map(history)));

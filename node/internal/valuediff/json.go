@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/valuediff/yjs"
 )
 
 // absent marks a missing field or document. JSON null is nil.
@@ -61,6 +62,29 @@ func (d *differ) documents(before, after causal.Value) bool {
 	return okA && okB
 }
 
+// yjsContent returns the content of v if it is a Yjs document. A tombstone is absent.
+func yjsContent(v causal.Value) (doc any, ok bool) {
+	if v.Deleted {
+		return absent{}, true
+	}
+	if len(v.Bytes) > maxJSONBytes {
+		return nil, false
+	}
+	return yjs.Content(v.Bytes)
+}
+
+// yjsDocuments adds the differences in the content of two Yjs documents, and reports whether there
+// are any. Documents with equal content may still differ, for example in their formats.
+func (d *differ) yjsDocuments(before, after causal.Value) bool {
+	a, okA := yjsContent(before)
+	b, okB := yjsContent(after)
+	count := len(d.found)
+	if okA && okB {
+		d.values("", a, b)
+	}
+	return len(d.found) > count
+}
+
 func (d *differ) values(path string, before, after any) {
 	switch b := after.(type) {
 	case map[string]any:
@@ -69,7 +93,7 @@ func (d *differ) values(path string, before, after any) {
 			return
 		}
 	case []any:
-		if a, ok := before.([]any); ok && d.arrays(path, a, b) {
+		if a, ok := before.([]any); ok && (d.entries(path, a, b) || d.arrays(path, a, b)) {
 			return
 		}
 	case string:

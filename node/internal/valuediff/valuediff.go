@@ -27,7 +27,8 @@ const (
 	ellipsis     = "…"
 )
 
-// Preview returns the start of v as compact JSON, quoted text or hex. It is empty for a tombstone.
+// Preview returns the start of v as compact JSON, quoted text, the content of a Yjs document, or hex.
+// It is empty for a tombstone.
 func Preview(v causal.Value) string { return preview(v, previewBytes) }
 
 func preview(v causal.Value, limit int) string {
@@ -40,11 +41,14 @@ func preview(v causal.Value, limit int) string {
 	if isText(v.Bytes) {
 		return quote(v.Bytes, limit)
 	}
+	if content, ok := yjsContent(v); ok {
+		return clip("Yjs "+encode(content), limit)
+	}
 	return toHex(v.Bytes, limit)
 }
 
-// Diff returns the first differences between two values, and the number of further ones. JSON is
-// compared field by field. Other values have one difference, from the first to the last changed byte.
+// Diff returns the first differences between two values, and the number of further ones. JSON and Yjs
+// documents are compared field by field. Other values have one difference, from the first to the last changed byte.
 func Diff(before, after causal.Value) (first []schema.ExplainDifference, omitted int) {
 	var d differ
 	if !before.Deleted && !after.Deleted && before.ContentType != after.ContentType {
@@ -54,6 +58,7 @@ func Diff(before, after causal.Value) (first []schema.ExplainDifference, omitted
 	switch {
 	case before.Deleted == after.Deleted && bytes.Equal(a, b):
 	case !after.Deleted && d.documents(before, after):
+	case !after.Deleted && d.yjsDocuments(before, after):
 	case before.Deleted || after.Deleted:
 		d.add("", preview(before, excerptBytes), preview(after, excerptBytes))
 	case isText(a) && isText(b):

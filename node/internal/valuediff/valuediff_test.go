@@ -19,6 +19,11 @@ func value(s string) causal.Value {
 	return causal.Value{Bytes: []byte(s)}
 }
 
+// yjsText returns a Yjs document in which a client has inserted three characters into the text t.
+func yjsText(client, text string) string {
+	return "\x01\x01" + client + "\x00\x04\x01\x01t\x03" + text + "\x00"
+}
+
 func TestDiff(t *testing.T) {
 	long, near := strings.Repeat("ü", 200), strings.Repeat("ü", contextBytes/2)
 	huge := strings.Repeat("ü", maxJSONBytes)
@@ -30,6 +35,14 @@ func TestDiff(t *testing.T) {
 		{"null and empty", `{"a":null}`, `{"b":{},"c":""}`, `a|null|; b||{}; c||""`},
 		{"field names", `{}`, `{"a.b":{"":"<\u202e>"}}`, `"a.b".""||"<\u202e>"`},
 		{"elements", `{"t":["a","b","b"]}`, `{"t":["c","a","b"]}`, `t[]|"b"|; t[]||"c"`},
+		{"entries", `{"l":[{"sku":"a","qty":1},{"sku":"b","qty":2}]}`, `{"l":[{"sku":"c","qty":1},{"sku":"b","qty":3}]}`, `l[]|{"qty":1,"sku":"a"}|; l[sku="b"].qty|2|3; l[]||{"qty":1,"sku":"c"}`},
+		{"entries with another id", `[{"ean":7,"n":1},{"ean":8,"n":2}]`, `[{"ean":7,"n":5},{"ean":8,"n":2}]`, `[ean=7].n|1|5`},
+		{"entries with a nested id", `[{"p":{"name":"a"},"x":1}]`, `[{"p":{"name":"a"},"x":2}]`, `[p.name="a"].x|1|2`},
+		{"entries without an id", `[{"n":1},{"n":1}]`, `[{"n":1},{"n":2}]`, `[]|{"n":1}|; []||{"n":2}`},
+		{"order of entries", `[{"id":1},{"id":2}]`, `[{"id":2},{"id":1}]`, `|[{"id":1},{"id":2}]|[{"id":2},{"id":1}]`},
+		{"Yjs", yjsText("\x01", "tea"), yjsText("\x01", "jam"), `t|"tea"|"jam"`},
+		{"new Yjs document", tombstone, yjsText("\x01", "tea"), `t||"tea"`},
+		{"Yjs with equal content", yjsText("\x01", "tea"), yjsText("\x02", "tea"), `offset 2|0x01|0x02`},
 		{"order", `[1,2]`, `[2,1]`, "|[1,2]|[2,1]"},
 		{"other type", `{"a":[1]}`, `{"a":{"b":1}}`, `a|[1]|{"b":1}`},
 		{"counter", "5", "6", "|5|6"},
