@@ -101,6 +101,7 @@ func (n *Node) openResolvers() error {
 		Logger:       n.log,
 		Now:          n.opts.Now,
 		Conflicts:    n.laws.Conflicts,
+		TryStored:    n.coordinator.TryStored,
 		Values:       n.laws.Values,
 	})
 	return nil

@@ -140,6 +140,9 @@ func TestResolversOverHTTP(t *testing.T) {
 	h.do(t, "PUT", base, "m", "Content-Type: text/html").problem(t, 415, "unsupported_media_type")
 	h.do(t, "POST", base+"/rollback", `{}`).problem(t, 400, "bad_request")
 	h.do(t, "POST", base+"/try", `{"key":"k","siblings":[]}`).problem(t, 400, "bad_request")
+	h.do(t, "POST", base+"/try", `{"key":"k","stored":true,"siblings":[{}]}`).problem(t, 400, "bad_request")
+	h.do(t, "POST", base+"/try", `{"key":"k","key_base64":"aw==","stored":true}`).problem(t, 400, "bad_request")
+	h.do(t, "POST", base+"/try", `{"stored":true}`).problem(t, 400, "bad_key")
 	w := dial(t, h.addr)
 	w.send("PUT %s HTTP/1.1\r\nHost: x\r\nContent-Length: 16777217\r\n\r\n", base).read("PUT").problem(t, 413, "too_large")
 }

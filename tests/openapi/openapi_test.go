@@ -87,6 +87,8 @@ func callResolvers(v *validator) {
 	v.call(200, "POST"+path+"/promote"+selection)
 	v.call(200, "POST"+path+`/rollback {"version":1}`)
 	v.call(200, "POST"+path+`/try {"siblings":[{"value_base64":"e30="},{"deleted":true}]}`)
+	v.call(200, "POST"+path+`/try {"key":"a","stored":true}`)
+	v.call(200, "POST /v1/keyspaces/exact/decode \x01\x01\x01\x00\x04\x01\x01t\x03tea\x00", "Content-Type: application/octet-stream")
 	v.call(200, "POST"+path+`/check {"samples_base64":["e30="]}`)
 	v.call(200, "POST"+path+"/release")
 	v.call(204, "DELETE"+path, "If-Match: *")

@@ -79,6 +79,9 @@ func (ops operations) addValues(s schemas) {
 	ops.add("PATCH"+path, "patchValue", "Apply a merge patch", patch, written, writeHeaders...)
 	ops.add("DELETE"+path, "deleteValue", "Delete a key", nil, object{"204": stored}, deleteHeaders...)
 	ops.add("GET /v1/explain/{keyspace}/{key}", "explainKey", "Show the replicas of a key and their merge", nil, returns(s.output(schema.Explanation{})))
+	ops.add("POST /v1/keyspaces/{keyspace}/decode", "decodeValue", "Show the content of a Yjs document",
+		required(body("A value.", object{"application/octet-stream": binary})), returns(s.output(schema.DecodedValue{})))
+	s.properties("DecodedValue")["content"] = with(typed("object"), "additionalProperties", true)
 }
 
 func (ops operations) addCollections(s schemas) {
@@ -155,7 +158,7 @@ func (ops operations) addResolvers(s schemas) {
 		takes(record(object{"version": typed("integer")}, "version")), returns(s.output(schema.ResolverVersion{})))
 	ops.add("POST"+path+"/release", "releaseResolver", "End a quarantine", nil, returns(s.output(schema.ResolverRelease{})))
 	ops.add("POST"+path+"/try", "tryResolver", "Merge siblings without storing anything",
-		takes(s.input(schema.TryRequest{}, "siblings")), returns(s.output(schema.TryResult{})))
+		takes(s.input(schema.TryRequest{})), returns(s.output(schema.TryResult{})))
 	ops.add("POST"+path+"/check", "checkResolver", "Run the law check",
 		takes(record(object{"samples_base64": array(formatted("byte"))}, "samples_base64")), returns(s.output(schema.ResolverCheck{})))
 	ops.add("POST"+path+"/shadow", "startShadow", "Run a candidate beside the active resolver", takes(candidate), returns(s.output(schema.ShadowStart{})))

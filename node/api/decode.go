@@ -1,0 +1,26 @@
+package api
+
+import (
+	"github.com/valyala/fasthttp"
+
+	"dynamo/node/config"
+	"dynamo/node/internal/valuediff/yjs"
+	"dynamo/node/schema"
+)
+
+func (s *Server) decodeRoutes() []resource {
+	return []resource{
+		{pattern: "/v1/keyspaces/{keyspace}/decode", endpoints: []endpoint{
+			{method: post, role: config.RoleRead, params: []string{"timeout"}, body: bodyValue, handle: s.decodeValue},
+		}},
+	}
+}
+
+// decodeValue handles POST /v1/keyspaces/{keyspace}/decode, which makes a binary value readable.
+func (s *Server) decodeValue(c *request) error {
+	var out schema.DecodedValue
+	if roots, ok := yjs.Content(c.body); ok {
+		out = schema.DecodedValue{Format: "yjs", Content: roots}
+	}
+	return c.respondJSON(fasthttp.StatusOK, out)
+}

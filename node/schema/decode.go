@@ -1,0 +1,9 @@
+package schema
+
+// DecodedValue is the content of a binary value, for display. It is empty if the format is unknown.
+type DecodedValue struct {
+	// Format is "yjs".
+	Format string `json:"format,omitempty"`
+	// Content has the root types of a Yjs document by name.
+	Content map[string]any `json:"content,omitzero"`
+}

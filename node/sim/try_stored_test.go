@@ -1,0 +1,82 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"dynamo/node/config"
+	"dynamo/node/coordinator"
+	"dynamo/node/schema"
+)
+
+// A trial of a stored key gives what clients get, and so does a trial of the inputs that it returns.
+// With a candidate, it gives what clients get after the activation.
+func TestTryStored(t *testing.T) {
+	carts := keyspace("carts", config.PolicyResolver)
+	carts.Ancestors = true
+	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		time.Sleep(5 * time.Second)
+		all := coordinator.Options{W: coordinator.QuorumAll}
+		resolvers := c.Node("n1").Resolvers()
+		write := func(key string, quantities ...int) {
+			var contexts []string
+			for range quantities {
+				contexts = append(contexts, get(t, ctx, c, "n1", "carts", key, all).Token)
+			}
+			for i, n := range quantities {
+				put(t, ctx, c, "n1", "carts", key, fmt.Sprintf(`{"items":{"tea":%d}}`, n), contexts[i], all)
+				time.Sleep(time.Second)
+			}
+		}
+		write("fork", 3)
+		write("fork", 4, 6)
+		write("new", 4, 6)
+		for _, cart := range []string{`{"items":{"tea":4}}`, `{"items":{"tea":6}}`} {
+			put(t, ctx, c, "n1", "carts", "blind", cart, "", all)
+		}
+
+		expect := func(key, candidate string, quantity int) {
+			t.Helper()
+			want := fmt.Sprintf(`{"items":{"tea":%d}}`, quantity)
+			stored, err := resolvers.Try(ctx, "carts", candidate, schema.TryRequest{Key: key, Stored: true})
+			if err != nil || string(stored.Value) != want {
+				t.Fatalf("%s: got %+v, %v; want %s", key, stored, err, want)
+			}
+			inputs := schema.TryRequest{Key: key, Siblings: stored.Inputs.Siblings, Ancestor: stored.Inputs.Ancestor}
+			repeated, err := resolvers.Try(ctx, "carts", candidate, inputs)
+			if err != nil || string(repeated.Value) != want {
+				t.Errorf("%s: its inputs gave %s, %v; want %s", key, repeated.Value, err, want)
+			}
+		}
+		expectRead := func(key string, quantity int) {
+			t.Helper()
+			got := get(t, ctx, c, "n1", "carts", key, all).Value
+			if want := fmt.Sprintf(`{"items":{"tea":%d}}`, quantity); got == nil || string(got.Bytes) != want {
+				t.Errorf("%s: a read gave %+v, want %s", key, got, want)
+			}
+		}
+		for key, quantity := range map[string]int{"fork": 7, "new": 10, "blind": 6} {
+			expect(key, "", quantity)
+			expectRead(key, quantity)
+		}
+
+		rules := schema.Upload{Module: []byte("items.*: min"), Media: "application/yaml", Check: schema.CheckOff, Inactive: true}
+		candidate, err := resolvers.Upload(ctx, "carts", rules)
+		if err != nil {
+			t.Fatal(err)
+		}
+		expect("fork", candidate.SHA256, 4)
+		expectRead("fork", 7)
+		if _, err := resolvers.Promote(ctx, "carts", candidate.SHA256, schema.CheckOff); err != nil {
+			t.Fatal(err)
+		}
+		expectRead("fork", 4)
+
+		missing, err := resolvers.Try(ctx, "carts", "", schema.TryRequest{Key: "none", Stored: true})
+		if err != nil || missing.Status != "deleted" || len(missing.Inputs.Siblings) != 0 {
+			t.Errorf("a missing key gave %+v, %v", missing, err)
+		}
+	}, carts)
+}
