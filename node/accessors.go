@@ -96,4 +96,5 @@ type Disk interface {
 	Scan(p ring.Partition, keyspace uint64, prefix, after []byte, fn func(key []byte, r store.Record) bool) error
 	ScanHints(forNode string, fn func(store.Hint) bool) error
 	HintStats() map[string]store.HintStat
+	HistoryStats() store.HistoryStats
 }

@@ -25,7 +25,6 @@ func (n *Node) openStatus() error {
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,
 		IgnoredSettings:   n.reloader.IgnoredSettings,
-		Now:               n.opts.Now,
 		Logger:            n.log,
 	}
 	return nil
@@ -55,7 +54,6 @@ func (n *Node) metricSources() metrics.Sources {
 		ClockOffsets:    n.clock.Offsets,
 		Started:         n.isReady,
 		Readiness:       n.Readiness,
-		Now:             n.opts.Now,
 		Jobs: func() []map[string]jobs.State {
 			return []map[string]jobs.State{n.jobs.States(), n.repairer.Stats().Jobs, n.mover.Jobs()}
 		},

@@ -100,6 +100,7 @@ func (n *Node) openResolvers() error {
 		CheckFormat:  n.format.Check,
 		Logger:       n.log,
 		Now:          n.opts.Now,
+		LocalNow:     n.store.Clock().Now,
 		Conflicts:    n.laws.Conflicts,
 		TryStored:    n.coordinator.TryStored,
 		Values:       n.laws.Values,

@@ -1,6 +1,6 @@
 // Package clock provides cluster time, the median of the members' clocks. Times that one node
 // records and another evaluates, such as the issue time of a context token, use a [Clock], so that
-// a node with a wrong clock still agrees with the others. [Local] measures ages on a single node.
+// a node with a wrong clock still agrees with the others. [Local] measures the age of what one node stores.
 package clock
 
 import (
@@ -37,8 +37,13 @@ type agreement struct {
 	confirmed bool
 	// majorityRead is true if the clocks of most members have been read.
 	majorityRead bool
-	// pause is how much of JumpPause is left after a forward jump of the cluster time, or 0.
+	// trusted is the time at localTime up to which expired values may be dropped. It is zero if the node
+	// has never read a majority of the clocks.
+	trusted time.Time
+	// pause is how long trusted will stay behind the cluster time, or 0.
 	pause time.Duration
+	// jumped means that the pause is due to a jump that this process has seen.
+	jumped bool
 }
 
 // maxSkew is how far a node's clock may be from most others and still give writes their timestamps.

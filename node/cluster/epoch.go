@@ -47,10 +47,14 @@ func (s *State) cleanEpochs(v *View) []cleanEpoch {
 	if json.Unmarshal(v.doc.records[kindEpoch].body, &epochs) != nil {
 		return nil
 	}
-	return slices.DeleteFunc(epochs, func(e cleanEpoch) bool {
-		age := s.opts.ClusterNow().Sub(time.UnixMilli(e.BeganMs))
-		return age > 6*s.epochInterval() || age < -s.epochInterval()
-	})
+	now := s.opts.ClusterNow()
+	age := func(e cleanEpoch) time.Duration { return now.Sub(time.UnixMilli(e.BeganMs)) }
+	// An epoch in the future means that the clocks were set back. The earlier epochs are then older than they
+	// seem, whereas tombstones have kept their age.
+	if slices.ContainsFunc(epochs, func(e cleanEpoch) bool { return age(e) < -s.epochInterval() }) {
+		return nil
+	}
+	return slices.DeleteFunc(epochs, func(e cleanEpoch) bool { return age(e) > 6*s.epochInterval() })
 }
 
 // EpochDue reports whether it is time for [State.BeginCleanEpoch].

@@ -135,7 +135,7 @@ func (p *handoff) chooseAction(st store.HintStat) func(store.Hint) hintResult {
 }
 
 func (p *handoff) expired(first time.Time) bool {
-	return p.r.opts.Now().Sub(first) > p.r.opts.HintMaxAge
+	return p.r.opts.Age(first) > p.r.opts.HintMaxAge
 }
 
 // updateBackoff schedules the next attempt.

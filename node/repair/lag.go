@@ -62,7 +62,7 @@ func (r *Repairer) Lag(ctx context.Context) func(store.TreeID) time.Duration {
 		if t.received.IsZero() || t.failed[id] {
 			return r.opts.SettleAfter
 		}
-		return min(r.opts.Age(t.received), r.opts.SettleAfter)
+		return min(r.opts.Now().Sub(t.received), r.opts.SettleAfter)
 	}
 }
 

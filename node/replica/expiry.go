@@ -17,8 +17,14 @@ func (r *Replica) expire(o causal.Object) causal.Object {
 }
 
 // mayCollapse reports whether the siblings of o may be replaced by their merged value. It is false
-// if they have deadlines and the clock is not trusted, because an expired sibling would then live
-// on in the merged value.
+// if one of them may have expired but cannot be dropped yet, because it would then live on in the
+// merged value.
 func (r *Replica) mayCollapse(o causal.Object) bool {
-	return o.Deadlines().NextMs == 0 || r.opts.Clock.ReclaimMs() != 0
+	nextMs := o.Deadlines().NextMs
+	if nextMs == 0 {
+		return true
+	}
+	expiryMs := r.opts.Clock.ExpiryMs() // first, so that it is not later than a trusted ReclaimMs
+	reclaimMs := r.opts.Clock.ReclaimMs()
+	return reclaimMs != 0 && (reclaimMs >= expiryMs || nextMs > expiryMs)
 }

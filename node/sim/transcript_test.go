@@ -321,7 +321,7 @@ func (p *recorder) isNoise(reply message) bool {
 // describe returns the transcript text for a message, or "" to leave it out.
 func (p *recorder) describe(m, request wire.Message) string {
 	switch m := m.(type) {
-	case *wire.Ping, *wire.Clock, *wire.ClockReply, *wire.Health, *wire.HealthReply, *wire.MetaSync, *wire.MetaSyncReply,
+	case *wire.Ping, *wire.Clock, *wire.TrustedTime, *wire.ClockReply, *wire.Health, *wire.HealthReply, *wire.MetaSync, *wire.MetaSyncReply,
 		*wire.VoteBarrier, *wire.VoteBarrierReply:
 		return ""
 	case *wire.Failure:

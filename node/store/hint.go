@@ -22,7 +22,7 @@ type Hint struct {
 	Bytes int
 	// Seq is the hint's position in the queue for its node.
 	Seq uint64
-	// First is when the hint was first written.
+	// First is when the hint was first written, on Store.Clock.
 	First time.Time
 }
 
@@ -30,15 +30,17 @@ type Hint struct {
 type HintStat struct {
 	Count int64
 	Bytes int64
-	// Oldest is the time at which the oldest hint was first written.
+	// Oldest is the time on Store.Clock at which the oldest hint was first written.
 	Oldest time.Time
+	// LongestWait is the age of that hint. Unlike Store.Clock, it includes the time that this node was down.
+	LongestWait time.Duration
 }
 
 // hintQueue keeps the order of the hints for each node, and their number and size. The hints themselves
 // are records. A node without hints has no entry.
 type hintQueue struct {
 	engine engine
-	now    func() time.Time
+	clock  *ageClock
 	log    *slog.Logger
 	// maxBytes limits the size of all hints. It is 0 for no bound.
 	maxBytes int64
@@ -58,9 +60,15 @@ type hintTotal struct {
 	oldest record.QueuePosition
 }
 
-func (q *hintQueue) init(o Options, e engine) {
-	q.engine, q.now, q.log, q.maxBytes = e, o.Now, o.Logger, o.HintMaxBytes
+func (q *hintQueue) init(o Options, e engine, c *ageClock) {
+	q.engine, q.clock, q.log, q.maxBytes = e, c, o.Logger, o.HintMaxBytes
 	q.mu.byNode = make(map[string]hintTotal)
+}
+
+func (q *hintQueue) empty() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.mu.byNode) == 0
 }
 
 func (q *hintQueue) add(node string, count, size int64) {
@@ -109,6 +117,12 @@ func (q *hintQueue) stats() map[string]HintStat {
 		st := out[node]
 		st.Oldest = q.findOldest(node)
 		out[node] = st
+	}
+	for node, st := range out {
+		if !st.Oldest.IsZero() {
+			st.LongestWait = q.clock.hintWait(st.Oldest)
+			out[node] = st
+		}
 	}
 	return out
 }

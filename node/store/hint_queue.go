@@ -12,7 +12,7 @@ import (
 )
 
 func (q *hintQueue) nextPosition() record.QueuePosition {
-	return record.QueuePosition{Seq: q.seq.Add(1), FirstMs: uint64(max(q.now().UnixMilli(), 1))}
+	return record.QueuePosition{Seq: q.seq.Add(1), FirstMs: uint64(max(q.clock.Now().UnixMilli(), 1))}
 }
 
 // position returns the position for the record that replaces old. A hint keeps its position.

@@ -30,7 +30,7 @@ const (
 // A dot that is logged twice is counted twice, and removed with its first record.
 type versionLog struct {
 	engine engine
-	now    func() time.Time
+	clock  *ageClock
 	log    *slog.Logger
 	// corruptEntries counts the entries that could not be decoded.
 	corruptEntries *atomic.Uint64
@@ -67,8 +67,16 @@ type ageQueue struct {
 
 func (q ageQueue) empty() bool { return q.start == q.end }
 
-func (l *versionLog) init(o Options, e engine, corruptEntries *atomic.Uint64) {
-	l.engine, l.now, l.log, l.corruptEntries = e, o.Now, o.Logger.With("dir", o.Dir), corruptEntries
+func (q ageQueue) bytes() int64 { return int64(q.end.Bytes - q.start.Bytes) }
+
+// now returns the time for a new entry.
+func (l *versionLog) now() time.Time { return l.clock.Now() }
+
+// age returns the age of an entry or a period of receipts.
+func (l *versionLog) age(timeMs int64) time.Duration { return l.clock.Age(time.UnixMilli(timeMs)) }
+
+func (l *versionLog) init(o Options, e engine, c *ageClock, corruptEntries *atomic.Uint64) {
+	l.engine, l.clock, l.log, l.corruptEntries = e, c, o.Logger.With("dir", o.Dir), corruptEntries
 	l.maxAge, l.maxBytes = o.HistoryAge, o.HistoryBytes
 	l.spaceLimit.Store(math.MaxInt64)
 	l.wake = make(chan struct{}, 1)
@@ -85,7 +93,7 @@ func (l *versionLog) open(diskSpace func() (free, total uint64, err error)) erro
 	}
 	err := l.loadAgeQueues()
 	if isCorruption(err) {
-		return l.discard(trimCorrupt)
+		return l.discard(historySpan(), trimCorrupt)
 	}
 	return err
 }
@@ -211,7 +219,7 @@ func (s *Store) HistoryStats() HistoryStats { return s.history.stats() }
 func (l *versionLog) stats() HistoryStats {
 	stats := HistoryStats{Bytes: l.bytes.Load(), LimitBytes: l.limit(), ReceiptBytes: l.receiptBytes.Load(), Trimmed: make(map[string]uint64)}
 	for _, q := range l.queues() {
-		stats.OldestAge = max(stats.OldestAge, entryAge(l.now(), q.oldestMs))
+		stats.OldestAge = max(stats.OldestAge, l.age(q.oldestMs))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

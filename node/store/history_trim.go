@@ -18,10 +18,9 @@ const (
 	trimInterval = 5 * time.Second
 	// trimBatchEntries is about how many entries one batch removes. Writes wait while it commits.
 	trimBatchEntries = 256
-	// trimOrderTolerance is how far trimming may depart from oldest-first across keyspaces. In strict
-	// order, the records of two busy keyspaces would alternate, and each batch would remove only one
-	// record.
-	trimOrderTolerance = time.Second
+	// One batch may make the largest keyspace's log smaller than the next one by 1/trimShareTolerance.
+	// Otherwise two logs of the same size would alternate, and each batch would remove only one record.
+	trimShareTolerance = 32
 	// maxTrimSlackBytes bounds trimSlack.
 	maxTrimSlackBytes = 4 << 20
 )
@@ -41,13 +40,6 @@ const (
 // String returns the label in metrics.
 func (r trimReason) String() string {
 	return [trimReasons]string{"age", "size", "disk_space", "keyspace_dropped", "corrupt"}[r]
-}
-
-// entryAge returns the age of a log entry. A time in the future counts like one equally far in the
-// past. Otherwise an entry that was logged while the clock was a year ahead would block its queue for
-// a year.
-func entryAge(now time.Time, loggedMs int64) time.Duration {
-	return now.Sub(time.UnixMilli(loggedMs)).Abs()
 }
 
 // totalLimit is the size limit of the version log and the receipts together.
@@ -119,56 +111,74 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 	// The log may be the cause of a write stall, so it is discarded without waiting for one to end.
 	switch {
 	case s.history.corrupt.Load():
-		return false, s.reclaimHistory(ctx, trimCorrupt)
+		return false, s.reclaimHistory(ctx, historySpan(), trimCorrupt)
 	case s.history.spaceNeeded.Load():
-		return false, s.reclaimHistory(ctx, trimDiskSpace)
-	case s.pressure.high.Load(), s.space != nil && s.space.free.Load() <= s.space.critical:
+		return false, s.reclaimHistory(ctx, s.history.largestSpan(), trimDiskSpace)
+	case s.writesBlocked():
 		return false, nil // deletions are writes too
 	}
 	if err := s.trimReceipts(); err != nil {
 		return false, err
 	}
-	return s.history.trimOldest()
+	return s.history.trimBatch()
+}
+
+// writesBlocked reports whether even small writes of background jobs should wait.
+func (s *Store) writesBlocked() bool {
+	return s.pressure.high.Load() || (s.space != nil && s.space.free.Load() <= s.space.critical)
 }
 
 // enforceLimit makes a writer trim one batch if the background job has fallen behind. The
 // caller holds no locks.
 func (l *versionLog) enforceLimit() {
 	if l.bytes.Load() > l.maxBytes {
-		_, _ = l.trimOldest() // must not fail the write; the job retries and reports the error
+		_, _ = l.trimBatch() // must not fail the write; the job retries and reports the error
 	}
 }
 
-// trimOldest removes one batch of the oldest entries if the version log exceeds its age or size
-// limit. It reports whether there was anything to trim.
-func (l *versionLog) trimOldest() (bool, error) {
+// trimBatch removes one batch of entries if the version log exceeds its age or size limit. It reports
+// whether there was anything to trim.
+func (l *versionLog) trimBatch() (bool, error) {
 	l.trimMu.Lock()
 	defer l.trimMu.Unlock()
-	queues, now := l.queues(), l.now()
-	if len(queues) == 0 || l.corrupt.Load() {
+	if l.corrupt.Load() {
 		return false, nil
 	}
-	slices.SortFunc(queues, func(a, b ageQueue) int {
-		return cmp.Or(cmp.Compare(entryAge(now, b.oldestMs), entryAge(now, a.oldestMs)), cmp.Compare(a.keyspace, b.keyspace))
-	})
-	q, limit := queues[0], l.limit()
-	if l.maxAge > 0 && entryAge(now, q.oldestMs) > l.maxAge {
-		return true, l.trimQueue(q, trimAge, func(a record.AgeRecord) bool { return entryAge(now, a.TimeMs) > l.maxAge })
+	queues := l.queuesBySize()
+	expired := func(timeMs int64) bool { return l.maxAge > 0 && l.age(timeMs) > l.maxAge }
+	for _, q := range queues {
+		if expired(q.oldestMs) {
+			return true, l.trimQueue(q, trimAge, func(a record.AgeRecord) bool { return expired(a.TimeMs) })
+		}
 	}
+	limit := l.limit()
 	excess := l.bytes.Load() - (limit - 2*trimSlack(limit))
-	if excess <= 0 {
+	if excess <= 0 || len(queues) == 0 {
 		return false, nil
 	}
-	reason, minAge := trimSize, time.Duration(0)
+	reason := trimSize
 	if limit < l.maxBytes {
 		reason = trimDiskSpace
 	}
+	// The largest keyspace loses its oldest entries, so one that fills the log cannot erase the history
+	// of the others.
+	largest := queues[0]
 	if len(queues) > 1 {
-		minAge = entryAge(now, queues[1].oldestMs) - trimOrderTolerance
+		next := queues[1].bytes()
+		excess = min(excess, largest.bytes()-next+next/trimShareTolerance)
 	}
-	return true, l.trimQueue(q, reason, func(a record.AgeRecord) bool {
-		return a.Start.Bytes-q.start.Bytes < uint64(excess) && entryAge(now, a.TimeMs) >= minAge
+	return true, l.trimQueue(largest, reason, func(a record.AgeRecord) bool {
+		return int64(a.Start.Bytes-largest.start.Bytes) < max(excess, 1)
 	})
+}
+
+// queuesBySize returns the queues that are not empty, the largest first.
+func (l *versionLog) queuesBySize() []ageQueue {
+	queues := l.queues()
+	slices.SortFunc(queues, func(a, b ageQueue) int {
+		return cmp.Or(cmp.Compare(b.bytes(), a.bytes()), cmp.Compare(a.keyspace, b.keyspace))
+	})
+	return queues
 }
 
 // trimQueue removes one batch of due records, with their entries, from the front of q. The caller
@@ -224,8 +234,8 @@ func (l *versionLog) drop(keyspace uint64) error {
 	if q.empty() {
 		return nil
 	}
-	b, scope := l.engine.database().NewBatch(), record.AppendHistoryScope(nil, keyspace)
-	if err := b.DeleteRange(scope, record.Successor(scope), nil); err != nil {
+	b, span := l.engine.database().NewBatch(), keyspaceSpan(keyspace)
+	if err := b.DeleteRange(span.Start, span.End, nil); err != nil {
 		return fmt.Errorf("store: dropping the version log of keyspace %016x: %w", keyspace, err)
 	}
 	err := l.engine.commit(b)

@@ -61,45 +61,25 @@ func TestHistoryExpires(t *testing.T) {
 	})
 }
 
-func TestHistoryExpiresAfterTheClockIsSetBack(t *testing.T) {
-	for _, step := range []time.Duration{time.Minute, 59 * time.Minute, 100_000 * time.Hour} {
-		now := time.Unix(2e9, 0)
-		var offset atomic.Int64
-		o := testOptions(vfs.NewMem(), 1)
-		o.HistoryAge, o.Now = time.Hour, func() time.Time { return now.Add(time.Duration(offset.Load())) }
-		s := mustOpen(t, o)
-		offset.Store(int64(step))
-		logRange(t, s, 1, 1, 1)
-		offset.Store(0)
-		logRange(t, s, 1, 2, 2)
-		must(t, s.trimHistory(t.Context()))
-		if step < time.Hour {
-			wantHistory(t, s, 1, dotRange(1, 2))
-		} else {
-			wantHistory(t, s, 1, dotRange(2, 2))
+func TestHistoryTrimsTheLargestKeyspaceFirst(t *testing.T) {
+	o := testOptions(vfs.NewMem(), 1)
+	o.HistoryBytes = 1 << 20
+	s := mustOpen(t, o)
+	logRange(t, s, 1, 1, 50)
+	fill := func(keyspace uint64) {
+		for n := uint64(10); n <= 2000; n += 10 {
+			logRange(t, s, keyspace, n-9, n)
+			must(t, s.trimHistory(t.Context()))
 		}
-		offset.Store(int64(2 * time.Hour))
-		must(t, s.trimHistory(t.Context()))
-		wantHistory(t, s, 1, nil)
 	}
-}
-
-func TestHistoryTrimsOldestFirstAcrossKeyspaces(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o := testOptions(vfs.NewMem(), 1)
-		o.HistoryBytes = 54_000 // room for four batches of ten
-		s := mustOpen(t, o)
-		for i, keyspace := range []uint64{2, 1, 2, 1} {
-			logRange(t, s, keyspace, uint64(10*i+1), uint64(10*i+10))
-			advance(time.Minute)
-		}
-		startTrimming(t, s)
-		logRange(t, s, 3, 41, 60)
-		synctest.Wait()
-		wantHistory(t, s, 2, dotRange(21, 30))
-		wantHistory(t, s, 1, dotRange(31, 40))
-		wantTrimmed(t, s, "size", 20)
-	})
+	fill(2)
+	fill(3)
+	wantHistory(t, s, 1, dotRange(1, 50))
+	two, three := s.history.queue(2).bytes(), s.history.queue(3).bytes()
+	if two < o.HistoryBytes*2/5 || three < o.HistoryBytes*2/5 || s.HistoryStats().Bytes > o.HistoryBytes {
+		t.Errorf("the two large keyspaces have %d and %d bytes, want equal shares of %d", two, three, o.HistoryBytes)
+	}
+	checkHistoryBytes(t, s)
 }
 
 // The limit must hold even if the trimming job is starved, so the test does not start it.
@@ -142,7 +122,7 @@ func TestHistorySizeSurvivesCrashes(t *testing.T) {
 				must(t, s.DropKeyspaces([]uint64{keyspace}))
 				wantHistory(t, s, keyspace, nil)
 			case 1:
-				must(t, s.history.discard(trimDiskSpace))
+				must(t, s.history.discard(keyspaceSpan(keyspace), trimDiskSpace))
 			case 2, 3:
 				must(t, s.trimHistory(t.Context()))
 			case 4, 5, 6:
@@ -218,11 +198,32 @@ func TestHistoryYieldsToWritesOnAFullDisk(t *testing.T) {
 		if size := disk.tableBytes(); size > minCompactBytes {
 			t.Errorf("%d bytes are left in tables", size)
 		}
-		wantTrimmed(t, s, "disk_space", 4001)
+		wantTrimmed(t, s, "disk_space", 4000)
 		wantValue(t, s, own(0, 1, "k"), "v")
 		logRange(t, s, 1, 5000, 5001)
 		advance(time.Minute)
 		wantHistory(t, s, 1, dotRange(5000, 5001))
+		checkHistoryBytes(t, s)
+	})
+}
+
+func TestFullDiskDiscardsTheLargestKeyspaceFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk := openWithLargeHistory(t)
+		logRange(t, s, 0, 1, 100)
+		logRange(t, s, 2, 2, 200)
+		must(t, s.checkpoint(s.waitFor))
+		disk.capacity.Store(diskWatermark + 2*mib)
+		advance(time.Minute)
+		wantHistory(t, s, 0, dotRange(1, 100))
+		wantHistory(t, s, 1, nil)
+		wantHistory(t, s, 2, dotRange(1, 200))
+		if size := disk.tableBytes(); size > mib/2 {
+			t.Errorf("%d bytes are left in tables", size)
+		}
+		disk.capacity.Store(diskWatermark)
+		advance(time.Minute)
+		wantHistory(t, s, 2, nil)
 		checkHistoryBytes(t, s)
 	})
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"dynamo/node/record"
 	"dynamo/node/store/background"
 )
 
@@ -52,7 +51,7 @@ func (l *layout) configure(p *pebble.Options) {
 		return
 	}
 	p.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
-		return pebble.SpanPolicy{}, l.cuts().Next(start, record.TableLimit(start)), nil
+		return pebble.SpanPolicy{}, l.cuts().Next(start, l.s.history.tableLimit(start)), nil
 	}
 	events := p.EventListener
 	flushBegin := events.FlushBegin

@@ -70,6 +70,7 @@ func TestReceiptLifetime(t *testing.T) {
 			for now := byte(1); now <= 5*stepsPerPeriod; now++ {
 				storeReceipt(t, s, ref, now)
 				if now%7 == 0 {
+					must(t, s.SaveClock(0))
 					must(t, s.Close())
 					s = mustOpen(t, o)
 				}

@@ -263,10 +263,10 @@ func TestHints(t *testing.T) {
 		t.Errorf("stats %v", s.HintStats())
 	}
 
-	want := s.HintStats()
+	want := hintTotals(s)
 	mustClose(t, s)
 	s = mustOpen(t, testOptions(fs, 1))
-	if got := s.HintStats(); fmt.Sprint(got) != fmt.Sprint(want) {
+	if got := hintTotals(s); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("rebuilt %v, want %v", got, want)
 	}
 	if got := s.Stats(); got.Keys != 1 || got.Hints != 2 {

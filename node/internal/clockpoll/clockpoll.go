@@ -82,8 +82,21 @@ func (p Poller) readClocks(ctx context.Context) bool {
 func (p Poller) readClock(ctx context.Context, id string, m wire.Message) (wire.Message, error) {
 	asked := p.Now()
 	reply, err := peer.Call[*wire.ClockReply](ctx, p.Transport, id, m)
-	if err == nil {
-		p.Clock.RecordReading(id, time.UnixMilli(int64(reply.UnixMs)), asked)
+	if err != nil {
+		return nil, err
 	}
-	return reply, err
+	p.Clock.RecordReading(id, time.UnixMilli(int64(reply.UnixMs)), asked)
+	if p.Clock.TrustedMs() == 0 {
+		p.adoptTrustedTime(ctx, id)
+	}
+	return reply, nil
+}
+
+// adoptTrustedTime tells a node with a new disk whether the clocks have jumped before it started. If no
+// member can answer, as with release 0.4, the node trusts the majority of the clocks.
+func (p Poller) adoptTrustedTime(ctx context.Context, id string) {
+	reply, err := peer.Call[*wire.ClockReply](ctx, p.Transport, id, &wire.TrustedTime{})
+	if err == nil {
+		p.Clock.Resume(reply.UnixMs)
+	}
 }

@@ -42,7 +42,6 @@ type Sources struct {
 	Started func() bool
 	// Readiness returns the error that /readyz reports, or nil.
 	Readiness func() error
-	Now       func() time.Time
 }
 
 // Store provides the statistics of the local database.

@@ -35,11 +35,7 @@ func (s *Reporter) Info() schema.ClusterInfo {
 }
 
 func (s *Reporter) hintInfo(h store.HintStat) schema.HintInfo {
-	out := schema.HintInfo{Count: h.Count, Bytes: h.Bytes}
-	if !h.Oldest.IsZero() {
-		out.OldestSeconds = max(0, s.Now().Sub(h.Oldest).Seconds())
-	}
-	return out
+	return schema.HintInfo{Count: h.Count, Bytes: h.Bytes, OldestSeconds: h.LongestWait.Seconds()}
 }
 
 // maxReplicas returns the largest N of any keyspace, or the default N if there is none.

@@ -29,7 +29,7 @@ func (s *stage) expectKeys(d time.Duration, want uint64) {
 }
 
 // tombstoneFromTheFuture stores a tombstone while the clock is far ahead. It must be
-// kept for settle_after from the correction of the clock, and no longer.
+// kept for settle_after from its creation, and no longer.
 func tombstoneFromTheFuture(s *stage) {
 	s.Wait(settleAfter) // the uptime must not count
 	s.SetClock(s.IDs[0], tenYears, 0)

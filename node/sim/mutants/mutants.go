@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), admission(), conditions())
+	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), admission(), conditions())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -106,6 +106,14 @@ func Drills() map[string]string {
 		"collapse-extends-life":     "merged-siblings-expire-apart",
 		"expired-ancestor":          "cart-restarts-after-expiry",
 
+		"ages-follow-steps":            "history-outlasts-step-back",
+		"downtime-trusted":             "history-outlasts-restart-ahead",
+		"tombstones-age-by-wall-clock": "tombstone-outlasts-steps",
+		"hints-age-by-wall-clock":      "hint-outlasts-steps",
+		"restart-ends-pause":           "value-outlasts-restart-ahead",
+		"new-disk-trusts-jump":         "value-outlasts-new-disk-ahead",
+		"small-log-is-trimmed":         "other-keyspace-fills-log",
+
 		"strict-read-counts-fallbacks": "strict-read-beside-fallbacks",
 		"fallback-counts-early":        "cut-zones-see-writes",
 		"lww-supersedes-unseen":        "skewed-writers-leave-a-winner",
@@ -114,8 +122,6 @@ func Drills() map[string]string {
 		"future-timestamp-inherited":   "all-clocks-were-ahead",
 		"own-clock-stamps":             "clock-was-years-ahead",
 		"pass-has-one-round":           "tombstone-behind-conflicts",
-		"future-never-ages":            "tombstone-from-the-future",
-		"clock-step-missed":            "tombstone-from-the-future",
 		"write-needs-one-less":         "write-without-quorum",
 		"answer-without-quorum":        "write-without-quorum",
 		"failure-counts":               "write-without-quorum",

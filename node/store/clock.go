@@ -1,0 +1,90 @@
+package store
+
+import (
+	"encoding/json"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"dynamo/node/clock"
+)
+
+// metaClock is the name of savedClock in the metadata.
+const metaClock = "clock-v1"
+
+// savedClock is the state of the clocks that outlasts a restart, stored as JSON.
+type savedClock struct {
+	LocalMs        int64  `json:"local_ms"`
+	WallMs         int64  `json:"wall_ms"`
+	HintDowntimeMs int64  `json:"hint_downtime_ms,omitempty"`
+	TrustedMs      uint64 `json:"trusted_ms,omitempty"`
+}
+
+// ageClock gives the times in index entries, hints, receipts and the version log.
+type ageClock struct {
+	*clock.Local
+	// hintDowntimeMs is the downtime that the clock has skipped since the store last had no hints.
+	hintDowntimeMs atomic.Int64
+	// trustedMs is the argument of the last SaveClock before Open.
+	trustedMs uint64
+}
+
+// openClock continues the clock of the previous run. Without one, it starts at the wall clock's time, which
+// is also what earlier releases have stored.
+func (s *Store) openClock() error {
+	b, found, err := s.Meta(metaClock)
+	if err != nil {
+		return err
+	}
+	if !found {
+		s.clock.Local = clock.NewLocal(s.now)
+		return nil
+	}
+	var saved savedClock
+	if err := json.Unmarshal(b, &saved); err != nil {
+		return fmt.Errorf("metadata %q: %w", metaClock, err)
+	}
+	local, skipped := clock.ResumeLocal(s.now, clock.Checkpoint{Local: time.UnixMilli(saved.LocalMs), Wall: time.UnixMilli(saved.WallMs)})
+	s.clock.Local, s.clock.trustedMs = local, saved.TrustedMs
+	s.clock.hintDowntimeMs.Store(saved.HintDowntimeMs + skipped.Milliseconds())
+	return nil
+}
+
+// Clock returns the clock that tells the age of the times that the store reports, such as Entry.Changed
+// and Hint.First. They must not be compared with the wall clock.
+func (s *Store) Clock() *clock.Local { return s.clock.Local }
+
+// SavedTrustedMs returns what the previous run last passed to SaveClock, or 0.
+func (s *Store) SavedTrustedMs() uint64 { return s.clock.trustedMs }
+
+// SaveClock durably stores the reading of Clock, from which the next Open continues, and the node's
+// [clock.Clock.TrustedMs]. It does nothing while the disk takes no writes: an old reading only makes things
+// look younger.
+func (s *Store) SaveClock(trustedMs uint64) error {
+	if s.writesBlocked() {
+		return nil
+	}
+	s.forgetHintDowntime()
+	now := s.clock.Checkpoint()
+	b, err := json.Marshal(savedClock{
+		LocalMs:        now.Local.UnixMilli(),
+		WallMs:         now.Wall.UnixMilli(),
+		HintDowntimeMs: s.clock.hintDowntimeMs.Load(),
+		TrustedMs:      trustedMs,
+	})
+	if err != nil {
+		return fmt.Errorf("store: saving the clock: %w", err)
+	}
+	return s.PutMeta(metaClock, b)
+}
+
+func (s *Store) forgetHintDowntime() {
+	if s.hints.empty() {
+		s.clock.hintDowntimeMs.Store(0)
+	}
+}
+
+// hintWait returns how long a hint has waited at most, including the time that this node was down.
+func (c *ageClock) hintWait(first time.Time) time.Duration {
+	return c.Age(first) + time.Duration(c.hintDowntimeMs.Load())*time.Millisecond
+}
