@@ -38,12 +38,17 @@ type processes struct {
 // newProcesses configures n nodes in up to three zones. It does not start them.
 func newProcesses(t testing.TB, n int) *processes {
 	t.Helper()
+	return newProcessesOf(t, builder.Binary(t), n)
+}
+
+func newProcessesOf(t testing.TB, binary string, n int) *processes {
+	t.Helper()
 	const keyspaces = `keyspaces:
   - {name: carts, conflict: resolver, resolver: 'builtin:cart'}
   - {name: notes, conflict: siblings}
   - {name: profiles, conflict: resolver, resolver: 'builtin:json-merge'}
 `
-	config := testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, n), YAML: keyspaces}
+	config := testcluster.Config{Binary: binary, Nodes: testcluster.Nodes(t, n), YAML: keyspaces}
 	for i, node := range config.Nodes {
 		node.Zone = fmt.Sprint("z", i%3)
 	}
@@ -109,7 +114,7 @@ func TestRealCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := newProcesses(t, 3)
+	p := newProcessesOf(t, builder.Build(t), 3) // also under -short
 	p.editClusterFile("builtin:cart", module)
 	p.Start()
 	p.WaitReady()

@@ -107,6 +107,9 @@ func (f *fullDisk) verify() {
 
 // Freeing a part of the data is the hard case: the rest has to be rewritten within the reserve.
 func TestFullDiskRecovers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: fills many disks")
+	}
 	const capacity = 48 * mib
 	deleteQuarter := func(f *fullDisk) { f.deleteEvery(4) }
 	for name, c := range map[string]struct {

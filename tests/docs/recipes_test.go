@@ -23,7 +23,7 @@ import (
 func TestRecipes(t *testing.T) {
 	var builder testcluster.Builder
 	t.Cleanup(builder.Remove)
-	c := testcluster.New(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 3), Partitions: 256})
+	c := testcluster.New(t, testcluster.Config{Binary: builder.Build(t), Nodes: testcluster.Nodes(t, 3), Partitions: 256})
 	c.Start()
 	c.WaitReady()
 	repository, err := filepath.Abs(root)
@@ -32,6 +32,9 @@ func TestRecipes(t *testing.T) {
 	}
 	for _, page := range recipePages(t) {
 		t.Run(path.Base(page), func(t *testing.T) {
+			if testing.Short() && page != "README.md" {
+				t.Skip("skipped in short mode, which follows only the tutorial")
+			}
 			skipWithoutPrograms(t, page)
 			text := strings.ReplaceAll(withFreePorts(t, read(t, page), c), "/path/to/dynamo", "'"+repository+"'")
 			s := &shell{t: t, ctx: t.Context(), page: page, dir: t.TempDir()}
@@ -64,7 +67,7 @@ func TestRecipes(t *testing.T) {
 	}
 }
 
-// TestRecipePrograms skips the same recipes as TestRecipes, but runs none. "make test" prints its
+// TestRecipePrograms skips the same recipes as TestRecipes, but runs none. "make test-long" prints its
 // messages, because go test shows skipped tests only with -v.
 func TestRecipePrograms(t *testing.T) {
 	for _, page := range recipePages(t) {

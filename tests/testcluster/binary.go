@@ -30,6 +30,12 @@ func (b *Builder) Binary(t testing.TB) string {
 	if testing.Short() {
 		t.Skip("skipped in short mode: builds and runs the dynamo binary")
 	}
+	return b.Build(t)
+}
+
+// Build is like Binary, but does not skip. It is for the few tests of real processes that "make test" runs.
+func (b *Builder) Build(t testing.TB) string {
+	t.Helper()
 	b.once.Do(func() { b.err = b.build() })
 	if b.err != nil {
 		t.Fatal(b.err)

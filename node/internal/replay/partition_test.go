@@ -231,6 +231,9 @@ func (r *partitionRun) verify() {
 }
 
 func TestKeysHeal(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: makes thousands of changes")
+	}
 	for name, config := range map[string]struct {
 		mix
 		period, changes int
@@ -273,6 +276,9 @@ func TestKeysHeal(t *testing.T) {
 }
 
 func TestCostDoesNotGrowInPartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: makes thousands of changes")
+	}
 	const period = 350
 	r := newPartitionRun(t, 1)
 	r.side[2] = 1
@@ -446,6 +452,9 @@ func TestBundleWithoutLog(t *testing.T) {
 // TestEveryMixHeals adds writes without a context and expiry. Their result depends on the order, so
 // it only checks that the key has one value after each heal.
 func TestEveryMixHeals(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: makes thousands of changes")
+	}
 	for name, config := range map[string]struct {
 		deletes, blind int
 		ttlMs          uint64

@@ -30,7 +30,12 @@ var (
 
 func TestDrills(t *testing.T) { runAll(t, All(), *seeds) }
 
-func TestScenarios(t *testing.T) { runAll(t, Scenarios(), *runs) }
+func TestScenarios(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: each scenario makes about 1,000 changes")
+	}
+	runAll(t, Scenarios(), *runs)
+}
 
 // A wrong result lets a drill go on. A failed step ends it, after its deferred calls have run.
 func TestFailedStepEndsDrill(t *testing.T) {
@@ -75,9 +80,17 @@ func TestFailedStepStopsClients(t *testing.T) {
 
 func moduleCache() string { return filepath.Join(os.TempDir(), "dynamo-test-modules") }
 
+// sample returns every fifth drill, so that it has some of each group.
+func sample(drills []Drill) (some []Drill) {
+	for i := 0; i < len(drills); i += 5 {
+		some = append(some, drills[i])
+	}
+	return some
+}
+
 func runAll(t *testing.T, drills []Drill, seeds uint64) {
 	if testing.Short() {
-		t.Skip("skipped in short mode: simulates many cluster runs")
+		drills, seeds = sample(drills), 1
 	}
 	logger := slog.New(slog.DiscardHandler)
 	if *trace {

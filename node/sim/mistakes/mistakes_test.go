@@ -42,8 +42,8 @@ func TestScripts(t *testing.T) {
 }
 
 func checkPlan(t *testing.T, p Plan) Report {
-	if testing.Short() {
-		t.Skip("skipped in short mode: simulates many cluster runs")
+	if testing.Short() && t.Name() != "TestRandom/1" {
+		t.Skip("skipped in short mode, which plays only one plan")
 	}
 	r := play(t, p)
 	if len(r.Violations) == 0 {

@@ -32,8 +32,9 @@ var (
 // TestStorm runs a few seeds natively, which allows the race detector. The order of simultaneous
 // events differs between runs, but the guarantees must always hold.
 func TestStorm(t *testing.T) {
+	count := *seeds
 	if testing.Short() {
-		t.Skip("skipped in short mode: simulates many cluster runs")
+		count = 1
 	}
 	var kinds []plan.Kind
 	for k := range strings.SplitSeq(*only, ",") {
@@ -42,7 +43,7 @@ func TestStorm(t *testing.T) {
 		}
 	}
 	idle := 0
-	for seed := *first; seed < *first+*seeds; seed++ {
+	for seed := *first; seed < *first+count; seed++ {
 		p := plan.DrawOf(seed, 0, *length, kinds)
 		if *busy && !drawsOrders(p) || *conditional && drawConditions(p) == "" {
 			continue
@@ -54,8 +55,8 @@ func TestStorm(t *testing.T) {
 			}
 		})
 	}
-	if idle > int(*seeds)/10 {
-		t.Errorf("%d of %d runs test nothing", idle, *seeds)
+	if idle > int(count)/10 {
+		t.Errorf("%d of %d runs test nothing", idle, count)
 	}
 }
 
