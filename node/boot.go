@@ -29,7 +29,9 @@ func (n *Node) becomeReady() {
 	n.reconciler.DropPurged()
 	n.jobs.Start("trash", n.maintainTrash)
 	n.resolvers.BindInitial(n.ctx, n.opts.Cluster.BootstrapKeyspaces())
+	n.loadingResolvers.Store(true)
 	n.resolvers.LoadActive(n.ctx, true)
+	n.loadingResolvers.Store(false)
 	n.awaitRecovery()
 	n.awaitClocks()
 	for n.admission.CheckServing() != nil && n.ctx.Err() == nil {
@@ -95,6 +97,9 @@ func (n *Node) Readiness() error {
 	if !n.isReady() {
 		if err := n.resolvers.BindError(); err != nil {
 			return fmt.Errorf("the node is starting: %v", err)
+		}
+		if n.loadingResolvers.Load() {
+			return errors.New("the node is starting: it is compiling the active resolvers")
 		}
 		return errors.New("the node is starting")
 	}

@@ -22,7 +22,8 @@ import (
 const (
 	// bindRetry is the pause after a failed attempt to bind a keyspace's first resolver.
 	bindRetry = time.Second
-	// loadTimeout bounds how long readiness waits for the active resolvers to be compiled.
+	// loadTimeout bounds how long a running node waits for the active resolvers, and how long a starting
+	// one repeats failed fetches.
 	loadTimeout = 2 * time.Second
 	// loadRetry is the delay after a failed attempt to fetch a module.
 	loadRetry = 100 * time.Millisecond
@@ -136,11 +137,18 @@ func (r *Resolvers) IgnoredSettings() (out []string) {
 }
 
 // LoadActive compiles the active modules so that the first conflict does not have to, and loads
-// their quarantine state. If booting is true, it retries failed fetches until loadTimeout: when all
-// nodes start together, the node that has the module may not be reachable yet.
+// their quarantine state.
+//
+// If booting is true, it waits for every fetch and compilation, which have their own time limits. It also
+// retries failed fetches until loadTimeout: when all nodes start together, the node that has the module
+// may not be reachable yet. It does not wait for a module that fails to load, because a node that
+// returns siblings is more useful than one that never becomes ready.
 func (r *Resolvers) LoadActive(ctx context.Context, booting bool) {
-	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	limited, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
+	if !booting {
+		ctx = limited
+	}
 	v := r.settings.Catalog.View()
 	r.preloadTrashed(v)
 	var wg sync.WaitGroup
@@ -151,7 +159,7 @@ func (r *Resolvers) LoadActive(ctx context.Context, booting bool) {
 			}
 			wg.Go(func() {
 				_, err := r.settings.Merger.Load(ctx, b.SHA256)
-				for booting && err != nil && resolver.CodeOf(err) == "" && jobs.Pause(ctx, loadRetry) {
+				for booting && err != nil && resolver.CodeOf(err) == "" && jobs.Pause(limited, loadRetry) {
 					_, err = r.settings.Merger.Load(ctx, b.SHA256)
 				}
 				if err != nil {
