@@ -17,7 +17,7 @@ import (
 
 func newCluster() *cobra.Command {
 	return group("cluster", "Show the cluster and change its members",
-		newStatus(), newRing(), newJoin(), newLeave(), newShrink(), newRemove(), newReplace(), newCancel(), newTransfers(), newAcceptLoss())
+		newStatus(), newCanStop(), newRing(), newJoin(), newLeave(), newShrink(), newRemove(), newReplace(), newCancel(), newTransfers(), newAcceptLoss())
 }
 
 func newStatus() *cobra.Command {
@@ -67,7 +67,7 @@ func (r *remote) printUnsynced(c *cobra.Command) {
 	if len(unsynced) == 0 {
 		return
 	}
-	fmt.Fprintln(c.OutOrStdout(), "\n"+`Before you stop another node, wait until "dynamo health --synced" succeeds on:`)
+	fmt.Fprintln(c.OutOrStdout(), "\n"+`These members are not synced; check with "dynamo cluster can-stop" before you stop a node:`)
 	for _, n := range unsynced {
 		fmt.Fprintf(c.OutOrStdout(), "  %s: %s\n", n.ID, strings.Join(n.WaitsFor, "; "))
 	}

@@ -34,9 +34,9 @@ func newHealth() *cobra.Command {
 line and exits with 1. Use it as the health check in containers without a shell. With
 several endpoints, all must be ready.
 
-With --synced, it succeeds only if the next node of a rolling restart may stop: this one
-has been filled from the members that it reaches, has received their hints, and can be
-reached by them. Members that are down are ignored.
+With --synced, the node must also have been filled from the members that it reaches,
+have received their hints, and be reachable by them. Members that are down are ignored.
+To find out whether a node may stop, use "dynamo cluster can-stop".
 
   dynamo health
   dynamo health --synced --retry-for 5m
@@ -83,7 +83,7 @@ reached by them. Members that are down are ignored.
 	r.register(c)
 	c.Flags().DurationVar(&timeout, "timeout", healthTimeout, "time limit for the answer of each node")
 	c.Flags().DurationVar(&retryFor, "retry-for", 0, "repeat failed checks for this long")
-	c.Flags().BoolVar(&synced, "synced", false, "also require that the next node of a rolling restart may stop")
+	c.Flags().BoolVar(&synced, "synced", false, "also require that the node has caught up with the members that it reaches")
 	return c
 }
 

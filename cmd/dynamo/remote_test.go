@@ -210,7 +210,7 @@ func TestAdminCommands(t *testing.T) {
 		{[]string{"resolver", "rollback", "ks", "--version", "1"}, 0, "POST /v1/keyspaces/ks/resolver/rollback", `{"version":1}`, "def"},
 		{[]string{"resolver", "remove", "ks"}, 0, "DELETE /v1/keyspaces/ks/resolver", "", ""},
 		{[]string{"cluster", "status"}, 0, "GET /v1/cluster/health", "", "cluster demo, 64 partitions, as seen by n1"},
-		{[]string{"cluster", "status"}, 0, "GET /v1/cluster/health", "", "--synced\" succeeds on:\n  n2: it is being filled from n1\n"},
+		{[]string{"cluster", "status"}, 0, "GET /v1/cluster/health", "", "before you stop a node:\n  n2: it is being filled from n1\n"},
 		{[]string{"cluster", "accept-loss"}, 0, "POST /v1/cluster/accept-loss", "", "cleared"},
 		{[]string{"cluster", "status", "-o", "json"}, 0, "GET /v1/cluster", "", `"reachable":true`},
 		{[]string{"cluster", "ring"}, 0, "GET /v1/cluster/ring", "", "0  n1 n2"},

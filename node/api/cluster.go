@@ -17,18 +17,24 @@ type Cluster interface {
 	Locate(keyspace string, key []byte) (schema.Location, error)
 	// Health queries every member.
 	Health(ctx context.Context) schema.ClusterHealth
-	// CheckSynced returns what this node waits for before another node may stop, or nil.
+	// CheckSynced returns why this node is not synced, or nil.
 	CheckSynced(ctx context.Context) error
+	// CanStop judges whether the cluster can do without a member.
+	CanStop(ctx context.Context, q schema.StopQuery) (schema.StopVerdict, error)
 	// AcceptLoss clears the warning about partitions that were refilled from unfilled copies.
 	AcceptLoss(ctx context.Context) error
 	// Census returns cluster-wide counts by keyspace name, or nil if they are unavailable.
 	Census(ctx context.Context) map[string]schema.KeyspaceCounts
 }
 
+// maxResumeBytes is more than the length of any ID of a wipe check.
+const maxResumeBytes = 64
+
 func (s *Server) clusterRoutes() []resource {
 	return []resource{
 		{pattern: "/v1/cluster", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: s.showCluster}}},
 		{pattern: "/v1/cluster/health", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: s.showHealth}}},
+		{pattern: "/v1/cluster/can-stop", endpoints: []endpoint{{method: get, role: config.RoleRead, params: []string{"node", "wipe", "resume", "timeout"}, wait: waitLong, handle: s.canStop}}},
 		{pattern: "/v1/cluster/accept-loss", endpoints: []endpoint{{method: post, role: config.RoleAdmin, isWrite: true, isChange: true, handle: s.acceptLoss}}},
 		{pattern: "/v1/cluster/ring", endpoints: []endpoint{{method: get, role: config.RoleRead, params: []string{"keyspace", "key"}, handle: s.showRing}}},
 	}
@@ -48,6 +54,32 @@ func (s *Server) showHealth(c *request) error {
 		}
 	}
 	return c.respondJSON(fasthttp.StatusOK, h)
+}
+
+// canStop handles GET /v1/cluster/can-stop.
+func (s *Server) canStop(c *request) error {
+	var q schema.StopQuery
+	var err error
+	q.Node, _ = c.query.get("node")
+	q.Resume, _ = c.query.get("resume")
+	q.Wipe, err = c.query.boolean("wipe", false)
+	switch {
+	case err != nil:
+		return err
+	case q.Node == "":
+		return badRequest("node must name the member that is to stop")
+	case q.Resume != "" && !q.Wipe:
+		return badRequest("resume needs wipe=true")
+	case len(q.Resume) > maxResumeBytes:
+		return badRequest("resume must be the field resume of an earlier answer")
+	case c.grant != nil && len(c.grant.keyspaces) > 0: // the reasons name keyspaces and keys
+		return forbidden("token %s is restricted to specific keyspaces", c.grant.name)
+	}
+	verdict, err := s.opts.Cluster.CanStop(c.context, q)
+	if err != nil {
+		return err
+	}
+	return c.respondJSON(fasthttp.StatusOK, verdict)
 }
 
 // acceptLoss handles POST /v1/cluster/accept-loss.

@@ -27,8 +27,8 @@ func (s *Server) health(c *request) error {
 var errStopping = errors.New("the node is stopping")
 
 // readiness handles GET /readyz. It succeeds if the node can coordinate requests. With quorum=true,
-// enough nodes for reads and writes must also be reachable. With synced=true, the next node of a
-// rolling restart must be free to stop.
+// enough nodes for reads and writes must also be reachable. With synced=true, the node must also have
+// caught up with the members that it reaches.
 func (s *Server) readiness(c *request) error {
 	quorum, err := c.query.boolean("quorum", false)
 	if err != nil {

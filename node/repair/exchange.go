@@ -77,12 +77,17 @@ func call[T wire.Message](r *Repairer, node string, m wire.Message) (T, error) {
 	return peer.Call[T](ctx, r.opts.Transport, node, m)
 }
 
-// exchange synchronizes one tree with another node. It descends through the differing branches and
-// leaves to the keys, and joins their objects on both sides.
+// exchange synchronizes one tree with another node, by joining the differing objects on both sides.
 func (r *Repairer) exchange(node string, t wire.Tree) error {
+	return r.compareTree(node, t, r.syncKeys)
+}
+
+// compareTree descends through the differing branches and leaves of a tree, and calls repair for the
+// differing keys.
+func (r *Repairer) compareTree(node string, t wire.Tree, repair repairFunc) error {
 	id := store.TreeID{Partition: t.Partition, Keyspace: t.KeyspaceID}
 	if root, _ := r.opts.Trees.TreeRoot(id); root.Count <= smallTree {
-		return r.exchangeLeaves(node, t, 0, merkle.Positions, r.syncKeys)
+		return r.exchangeLeaves(node, t, 0, merkle.Positions, repair)
 	}
 	reply, err := call[*wire.TreeDigestsReply](r, node, &wire.TreeDigests{Tree: t, Branch: -1})
 	if err != nil {
@@ -93,13 +98,13 @@ func (r *Repairer) exchange(node string, t wire.Tree) error {
 	}
 	return forEachParallel(concurrentRanges, differingRanges(r.opts.Trees.TreeBranches(id), reply.Digests, smallBranch), func(p digestRange) error {
 		if p.oversized(smallBranch) {
-			return r.exchangeBranch(node, t, p.from)
+			return r.exchangeBranch(node, t, p.from, repair)
 		}
-		return r.exchangeLeaves(node, t, merkle.Position(p.from*merkle.Leaves), merkle.Position(p.to*merkle.Leaves), r.syncKeys)
+		return r.exchangeLeaves(node, t, merkle.Position(p.from*merkle.Leaves), merkle.Position(p.to*merkle.Leaves), repair)
 	})
 }
 
-func (r *Repairer) exchangeBranch(node string, t wire.Tree, branch int) error {
+func (r *Repairer) exchangeBranch(node string, t wire.Tree, branch int, repair repairFunc) error {
 	reply, err := call[*wire.TreeDigestsReply](r, node, &wire.TreeDigests{Tree: t, Branch: branch})
 	if err != nil {
 		return err
@@ -113,7 +118,7 @@ func (r *Repairer) exchangeBranch(node string, t wire.Tree, branch int) error {
 	}
 	first := merkle.Position(branch * merkle.Leaves)
 	return forEachParallel(concurrentRanges, differingRanges(ours, reply.Digests, pageKeys), func(p digestRange) error {
-		return r.exchangeLeaves(node, t, first+merkle.Position(p.from), first+merkle.Position(p.to), r.syncKeys)
+		return r.exchangeLeaves(node, t, first+merkle.Position(p.from), first+merkle.Position(p.to), repair)
 	})
 }
 

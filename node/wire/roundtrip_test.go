@@ -84,6 +84,10 @@ func restrict(m any) {
 		if m.Dots.Empty() {
 			m.Entries, m.More = nil, false
 		}
+	case *VersionsPut:
+		for i := range m.Entries {
+			m.Entries[i] = append(m.Entries[i], make([]byte, causal.SummaryBytes)...)
+		}
 	case *ObjectsPut:
 		if m.Whole = slices.Repeat(m.Whole[:min(len(m.Whole), 1)], len(m.Entries)); len(m.Whole) == 0 {
 			m.Whole = nil

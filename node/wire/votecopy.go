@@ -150,20 +150,27 @@ type ReceiptsPage struct {
 
 // AppendTo implements Message.
 func (m *ReceiptsPage) AppendTo(dst []byte) []byte {
-	dst = binary.AppendUvarint(AppendBytes(dst, m.Next), uint64(len(m.Entries)))
-	for _, e := range m.Entries {
+	return appendReceiptEntries(AppendBytes(dst, m.Next), m.Entries)
+}
+
+func appendReceiptEntries(dst []byte, entries []ReceiptEntry) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(entries)))
+	for _, e := range entries {
 		dst = causal.AppendReceipt(append(binary.BigEndian.AppendUint64(dst, e.KeyspaceID), e.Hashes[:]...), e.Receipt)
 	}
 	return dst
 }
 
 func (d *Decoder) receiptsPage() *ReceiptsPage {
-	m := &ReceiptsPage{Next: d.Key()}
+	return &ReceiptsPage{Next: d.Key(), Entries: d.receiptEntries()}
+}
+
+func (d *Decoder) receiptEntries() (entries []ReceiptEntry) {
 	for n := d.Count(8 + 16); n > 0 && d.err == nil; n-- {
 		e := ReceiptEntry{KeyspaceID: d.Uint64()}
 		copy(e.Hashes[:], d.Take(uint64(len(e.Hashes))))
 		e.Receipt = d.receipt()
-		m.Entries = append(m.Entries, e)
+		entries = append(entries, e)
 	}
-	return m
+	return entries
 }

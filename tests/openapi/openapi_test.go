@@ -121,7 +121,7 @@ func callKeyspaces(v *validator) {
 func callCluster(v *validator, c *testcluster.Cluster, spare *testcluster.Node) {
 	for _, target := range []string{
 		"/healthz", "/readyz", "/metrics", "/v1/whoami", "/v1/openapi.json",
-		"/v1/cluster", "/v1/cluster/ring", "/v1/cluster/ring?keyspace=default&key=a",
+		"/v1/cluster", "/v1/cluster/can-stop?node=n1", "/v1/cluster/ring", "/v1/cluster/ring?keyspace=default&key=a",
 	} {
 		v.call(200, "GET "+target)
 	}

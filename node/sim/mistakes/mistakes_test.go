@@ -26,16 +26,22 @@ func TestRandom(t *testing.T) {
 			total.Verified += r.Verified
 			total.Excused += r.Excused
 			total.Actions += r.Actions
+			total.Replaced += r.Replaced
 		})
 	}
-	t.Logf("%d writes verified, %d excused, %d actions of the operator", total.Verified, total.Excused, total.Actions)
+	t.Logf("%d writes verified, %d excused, %d actions of the operator, %d disks replaced", total.Verified, total.Excused, total.Actions, total.Replaced)
 }
 
 func TestScripts(t *testing.T) {
 	for name, p := range Scripts() {
 		t.Run(name, func(t *testing.T) {
-			if p.Seed = *first; checkPlan(t, p).Verified == 0 {
+			p.Seed = *first
+			r := checkPlan(t, p)
+			if r.Verified == 0 {
 				t.Error("no write was verified")
+			}
+			if last := p.Steps[len(p.Steps)-1]; last.Kind == ReplaceDisk && r.Replaced != len(last.Machines) {
+				t.Errorf("%d disks were replaced, want %d:\n%s", r.Replaced, len(last.Machines), strings.Join(r.Log, "\n"))
 			}
 		})
 	}

@@ -20,6 +20,9 @@ const (
 	Crash        Kind = "crash" // the machines stay down
 	Start        Kind = "start"
 	Restart      Kind = "restart"
+	// ReplaceDisk gives each machine in turn an empty disk, provided that "can-stop --wipe" agrees. It
+	// excuses no loss.
+	ReplaceDisk Kind = "replace-disk"
 )
 
 // Mistakes with disks and files.
@@ -132,6 +135,10 @@ func Draw(seed uint64) Plan {
 		if s.Kind = undo[kind]; s.Kind != "" && r.IntN(2) == 0 {
 			p.Steps = append(p.Steps, s)
 		}
+	}
+	if r.IntN(3) == 0 {
+		add(pick(r, Heal, Heal, Start))
+		add(ReplaceDisk)
 	}
 	return p
 }

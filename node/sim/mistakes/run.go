@@ -2,6 +2,7 @@
 // combinations and under load. A simulated operator then follows the nodes' messages. A run checks:
 //
 //   - The store never destroys the last copy of an acknowledged write.
+//   - No acknowledged write is lost with a disk that "can-stop --wipe" has called safe to erase.
 //   - No value crosses from one cluster into another.
 //   - Collected deletes stay deleted, unless no disk that saw the collection is left.
 //   - Members change only by command.
@@ -48,6 +49,8 @@ type Report struct {
 	Verified, Excused int
 	// Actions counts the operator's interventions.
 	Actions int
+	// Replaced counts the disks that were erased because can-stop agreed.
+	Replaced int
 }
 
 type run struct {

@@ -15,8 +15,9 @@ func Scripts() map[string]Plan {
 	return map[string]Plan{
 		"foreign-disk": attended(do(Foreign, "n3"), expect("another cluster", "n3"), ready("n1", "n2"),
 			do(Join, "n3"), expect("--discard-data", "n3")),
-		"wiped-in-partition": unattended(do(Partition, "n3"), do(Wipe, "n3"), do(Start), ready("n3")),
-		"two-wiped-first":    unattended(do(Crash, "n1"), do(Wipe, "n2", "n3"), ready("n2", "n3")),
+		"wiped-in-partition":    unattended(do(Partition, "n3"), do(Wipe, "n3"), do(Start), ready("n3")),
+		"disks-after-partition": unattended(do(Partition, "n3"), Step{Kind: Heal}, do(ReplaceDisk, "n3", "n2", "n1")),
+		"two-wiped-first":       unattended(do(Crash, "n1"), do(Wipe, "n2", "n3"), ready("n2", "n3")),
 		"old-disk-meets-majority": attended(do(Crash, "n3"), do(Wipe, "n1", "n2"), do(Foreign, "n3"),
 			expect("another cluster", "n3"), ready("n1", "n2")),
 		"old-disks-start-first": {Nodes: 5, Steps: []Step{

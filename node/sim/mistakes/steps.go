@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/schema"
 )
 
 func (r *run) step(s Step) {
@@ -29,6 +30,10 @@ func (r *run) step(s Step) {
 		for _, m := range machines {
 			r.check(r.c.Crash(r.ctx, m.name, 0))
 		}
+	case ReplaceDisk:
+		for _, m := range machines {
+			r.replaceDisk(m)
+		}
 	case Pin:
 		r.template.ID = r.c.Node(machines[0].name).Cluster().Info().ID
 	case Expect:
@@ -48,6 +53,20 @@ func (r *run) step(s Step) {
 			r.load(s.Gap)
 		}
 	}
+}
+
+// replaceDisk follows the manual: it erases the disk of m only if the cluster can do without it.
+func (r *run) replaceDisk(m *machine) {
+	const retryFor = 15 * time.Second
+	if err := r.c.CanStop(r.ctx, m.name, schema.StopQuery{Node: m.node, Wipe: true}, retryFor); err != nil {
+		r.logf("%s keeps its disk: %v", m.name, err)
+		return
+	}
+	r.stop(m)
+	r.c.Wipe(m.name)
+	m.disk = &disk{cluster: m.disk.cluster}
+	r.start(m)
+	r.Replaced++
 }
 
 // changeMachines changes disks and files, and returns the machines to start.

@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), admission(), conditions())
+	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -38,6 +38,19 @@ func Drills() map[string]string {
 		"half-cancelled":       "cancel-replace",
 		"cancel-toggles":       "cancel-replace",
 		"reused-id-trusted":    "reuse-id",
+
+		"full-disk-counts":            "stop-beside-full-disk",
+		"fallbacks-replace-primaries": "stop-beside-down-member",
+		"unfilled-member-counts":      "stop-beside-new-disk",
+		"wipe-ignores-own-hints":      "wipe-with-hint",
+		"wipe-ignores-sole-replica":   "wipe-with-only-copy-in-trash",
+		"wipe-ignores-metadata":       "wipe-with-only-metadata",
+		"wipe-ignores-proposals":      "wipe-with-proposal",
+		"wipe-ignores-objects":        "wipe-with-only-object",
+		"wipe-ignores-versions":       "wipe-with-only-versions",
+		"wipe-ignores-receipts":       "wipe-with-only-receipt",
+		"wipe-ignores-modules":        "wipe-with-only-module",
+		"wipe-check-is-shared":        "wipe-checks-overlap",
 
 		"no-completion":           "accepted-write-is-completed",
 		"highest-record-only":     "released-record-outranks",
