@@ -23,10 +23,11 @@ type machine struct {
 	home string
 }
 
-// inheritedEnv lists the terminal and network variables that are copied from the host.
+// inheritedEnv lists the terminal and network variables that are copied from the host. GOCACHE lets CI
+// reuse the packages that it has already compiled.
 var inheritedEnv = []string{
 	"TERM", "LANG", "TMPDIR", "USER", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR",
-	"NODE_EXTRA_CA_CERTS",
+	"NODE_EXTRA_CA_CERTS", "GOCACHE",
 }
 
 // inheritedGoEnv lists the Go settings for downloading modules and toolchains. They are read with
