@@ -24,8 +24,8 @@ type BackupCatalog struct {
 
 	// ClusterID is ClusterInfo.ID. Release 0.3 sends neither it nor the fields below.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Disks has the IDs of all disks that the cluster has admitted. The ClusterID is one of them, and
-	// can change to another while the initial members are meeting each other.
+	// Disks has the IDs of all disks that the cluster has admitted. Unless the cluster file has chosen the
+	// ClusterID, it is one of them, and can change to another while the initial members are meeting each other.
 	Disks []string `json:"disks,omitempty"`
 	// Restored maps each keyspace that an exact restore has filled to the RestoreRequest.ID.
 	Restored map[string]string `json:"restored,omitempty"`

@@ -24,7 +24,8 @@ type Point struct {
 	Manifest *Manifest
 	// Final is true if Manifest describes the end of the run, and not its start.
 	Final bool
-	// Cluster is the ID of the point's cluster. If that is unknown, it is the cluster's name.
+	// Cluster is the ID of the point's cluster. If that is unknown, it is the cluster's name. If several
+	// clusters of the location have the same chosen ID, a suffix tells them apart.
 	Cluster string
 	// Finished is true if the file "manifest", which a backup writes last, exists.
 	Finished bool

@@ -49,10 +49,8 @@ func (a *Archive) Begin(ctx context.Context, c schema.BackupCatalog, keyspaces [
 	if err != nil {
 		return nil, err
 	}
-	if last != nil && last.Manifest.ClusterID == "" {
-		fresh.Adopts = last.ID
-	} else if last != nil {
-		fresh.ClusterID, fresh.Adopts = last.Manifest.ClusterID, last.Manifest.Adopts
+	if err := a.setCluster(ctx, &fresh, c, last); err != nil {
+		return nil, err
 	}
 
 	m := fresh
@@ -131,7 +129,11 @@ func (a *Archive) resume(ctx context.Context, m *Manifest) error {
 		return err
 	}
 	old := p.Manifest
-	if !p.resumable(m.Time) || old.Parent != m.Parent || old.ClusterID != m.ClusterID || old.Partitions != m.Partitions {
+	if !p.resumable(m.Time) {
+		return nil
+	}
+	sameCluster := old.ClusterID == m.ClusterID && old.Founding == m.Founding
+	if !sameCluster || old.Parent != m.Parent || old.Partitions != m.Partitions {
 		return nil
 	}
 	var err error

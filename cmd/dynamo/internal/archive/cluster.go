@@ -6,28 +6,110 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 
 	"dynamo/node/causal"
 	"dynamo/node/schema"
 )
 
+// foundingLabelLength is how much of Manifest.Founding appears in Point.Cluster.
+const foundingLabelLength = 8
+
+// clusterIdentity is what a location knows about the cluster of a point.
+type clusterIdentity struct{ id, founding string }
+
 // assignClusters sets Point.Cluster.
 func (a *Archive) assignClusters() {
+	identities := make(map[*Point]clusterIdentity)
+	foundings := make(map[string][]string) // by cluster ID
 	for _, p := range a.points {
-		m := p.Manifest
-		if m == nil {
+		if p.Manifest == nil {
 			continue
 		}
-		if p.Cluster = cmp.Or(m.ClusterID, m.Cluster); m.ClusterID != "" {
-			continue
-		}
-		if i := slices.IndexFunc(a.points, func(later *Point) bool {
-			return later.Manifest != nil && later.Manifest.Adopts >= p.ID && later.Manifest.Cluster == m.Cluster
-		}); i >= 0 {
-			p.Cluster = a.points[i].Manifest.ClusterID
+		c := a.identify(p)
+		identities[p] = c
+		if (p.Finished || c.founding != "") && !slices.Contains(foundings[c.id], c.founding) {
+			foundings[c.id] = append(foundings[c.id], c.founding)
 		}
 	}
+	for p, c := range identities {
+		p.Cluster = c.id
+		if c.founding != "" && len(foundings[c.id]) > 1 {
+			p.Cluster = fmt.Sprintf("%s-%.*s", c.id, foundingLabelLength, c.founding)
+		}
+	}
+}
+
+// identify returns the cluster of a point. A point of an earlier release lacks some of that information,
+// and takes it from the first point that has adopted it.
+func (a *Archive) identify(p *Point) clusterIdentity {
+	m := p.Manifest
+	if m.ClusterID == "" {
+		adopter := a.firstManifest(func(later *Manifest) bool { return later.Adopts >= p.ID && later.Cluster == m.Cluster })
+		if adopter == nil {
+			return clusterIdentity{id: m.Cluster}
+		}
+		m = adopter
+	}
+	if m.Founding == "" {
+		adopter := a.firstManifest(func(later *Manifest) bool { return later.FoundingAdopts >= m.ID && later.ClusterID == m.ClusterID })
+		if adopter != nil {
+			m = adopter
+		}
+	}
+	return clusterIdentity{m.ClusterID, m.Founding}
+}
+
+// firstManifest returns the oldest manifest that passes a test, or nil.
+func (a *Archive) firstManifest(test func(*Manifest) bool) *Manifest {
+	for _, p := range a.points {
+		if p.Manifest != nil && test(p.Manifest) {
+			return p.Manifest
+		}
+	}
+	return nil
+}
+
+// hasChosenID reports whether the cluster's ID is from its file, and so proves nothing about its data.
+func hasChosenID(c schema.BackupCatalog) bool {
+	return len(c.Disks) > 0 && !slices.Contains(c.Disks, c.ClusterID)
+}
+
+// setCluster sets the fields of a new manifest that identify its cluster. last is the cluster's last point,
+// or nil.
+func (a *Archive) setCluster(ctx context.Context, m *Manifest, c schema.BackupCatalog, last *Point) error {
+	switch {
+	case last == nil:
+	case last.Manifest.ClusterID == "":
+		m.Adopts = last.ID
+	default:
+		previous := last.Manifest
+		m.ClusterID, m.Adopts = previous.ClusterID, previous.Adopts
+		m.Founding, m.FoundingAdopts = previous.Founding, previous.FoundingAdopts
+	}
+	if !hasChosenID(c) || m.ClusterID != c.ClusterID || m.Founding != "" {
+		return nil
+	}
+	m.Founding = c.Disks[0]
+	if last == nil {
+		return nil
+	}
+	if last.Manifest.ClusterID != "" {
+		m.FoundingAdopts = last.ID
+	}
+	// During an upgrade, an earlier release may have written the last point, after a newer one had named
+	// the founding by another of its disks.
+	for _, p := range slices.Backward(a.points) {
+		if err := a.describe(ctx, p); err != nil && !errors.Is(err, ErrDeleted) {
+			return err
+		}
+		if p.Manifest != nil && slices.Contains(c.Disks, p.Manifest.Founding) {
+			m.Founding = p.Manifest.Founding
+			break
+		}
+	}
+	return nil
 }
 
 // Clusters returns the distinct values of Point.Cluster among the finished points.
@@ -54,9 +136,9 @@ func (a *Archive) lastPointOf(ctx context.Context, c schema.BackupCatalog, warn 
 		m := p.Manifest
 		switch {
 		case m == nil:
-		case m.ClusterID == c.ClusterID || slices.Contains(c.Disks, m.ClusterID):
+		case isOf(c, m):
 			return p, nil
-		case m.ClusterID == "" && m.Cluster == c.Cluster && adoptable:
+		case adoptable && mayBeOf(c, m):
 			adoptable = false
 			if own, err := a.isOrigin(ctx, c, p); own || err != nil {
 				return p, err
@@ -64,6 +146,9 @@ func (a *Archive) lastPointOf(ctx context.Context, c schema.BackupCatalog, warn 
 		}
 		if newest && m == nil {
 			warn("the last restore point cannot be extended: %v", p.Err)
+		} else if newest && m.ClusterID == c.ClusterID {
+			warn("the last restore point, %s with %d keys, is of another cluster with the same cluster_id. This cluster gets its own chain, and restore needs --at",
+				p.ID, m.Keys())
 		} else if newest {
 			warn("the last restore point, %s with %d keys, is of another cluster (%s; this is %s). This cluster gets its own chain, and restore needs --at",
 				p.ID, m.Keys(), cmp.Or(m.ClusterID, m.Cluster), c.ClusterID)
@@ -73,11 +158,28 @@ func (a *Archive) lastPointOf(ctx context.Context, c schema.BackupCatalog, warn 
 	return nil, nil
 }
 
-// isOrigin reports whether a point without a cluster ID, which release 0.3 has written, continues
-// in the given cluster. The name does not prove that, so it needs one of three facts:
+// isOf reports whether a manifest proves that its point is of a cluster.
+func isOf(c schema.BackupCatalog, m *Manifest) bool {
+	if m.Founding != "" {
+		return slices.Contains(c.Disks, m.Founding)
+	}
+	return slices.Contains(c.Disks, m.ClusterID) || (m.ClusterID == c.ClusterID && !hasChosenID(c))
+}
+
+// mayBeOf reports whether a point of an earlier release could be of a cluster. Release 0.3 has recorded only
+// the cluster's name, and release 0.4 an ID that may be chosen.
+func mayBeOf(c schema.BackupCatalog, m *Manifest) bool {
+	if m.ClusterID == "" {
+		return m.Cluster == c.Cluster
+	}
+	return m.Founding == "" && m.ClusterID == c.ClusterID
+}
+
+// isOrigin reports whether a point for which mayBeOf is true continues in the given cluster. A name or a
+// chosen ID does not prove that, so it needs one of three facts:
 //
 //   - The cluster has recorded the point as its last backup.
-//   - All keyspaces of the point were restored into the cluster.
+//   - The point has no cluster ID, and all its keyspaces were restored into the cluster.
 //   - A disk of the cluster has written one of the point's objects.
 func (a *Archive) isOrigin(ctx context.Context, c schema.BackupCatalog, p *Point) (bool, error) {
 	recorded := slices.ContainsFunc(c.Keyspaces, func(k schema.BackupKeyspace) bool {
@@ -87,7 +189,7 @@ func (a *Archive) isOrigin(ctx context.Context, c schema.BackupCatalog, p *Point
 	restored := !slices.ContainsFunc(p.Manifest.Keyspaces, func(k schema.BackupKeyspace) bool {
 		return c.Restored[k.Name] != RestoreID(p.ID, k.Name)
 	})
-	if recorded || restored {
+	if recorded || (restored && p.Manifest.ClusterID == "") {
 		return true, nil
 	}
 	if err := a.load(ctx, p); err != nil {

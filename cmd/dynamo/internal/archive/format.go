@@ -82,9 +82,15 @@ type Manifest struct {
 	// Resumes is the id of the unfinished run whose packs this one has taken over.
 	Resumes string `json:"resumes,omitempty"`
 	// Cluster is the name of the cluster. A cluster that is rebuilt from its file has the same name,
-	// but another ClusterID.
+	// but another ClusterID or Founding.
 	Cluster   string `json:"cluster"`
 	ClusterID string `json:"cluster_id,omitempty"`
+	// Founding is set if the cluster file has chosen the ClusterID, which every rebuilt cluster then has
+	// too. It is the random ID of one of the cluster's disks. Release 0.4 does not set it.
+	Founding string `json:"founding,omitempty"`
+	// FoundingAdopts is the id of a point of this cluster that has its ClusterID, but no Founding. Earlier
+	// points of that kind belong to the cluster too.
+	FoundingAdopts string `json:"founding_adopts,omitempty"`
 	// Adopts is the id of a point of this cluster that has no ClusterID. Earlier points without one
 	// belong to the cluster too, if they have its name.
 	Adopts     string    `json:"adopts,omitempty"`
