@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/http"
 	"os"
 	"strings"
@@ -37,17 +36,9 @@ func findCredentials(ctx context.Context, transport *http.Transport) (*credentia
 		return named("web identity", &credentials.IAM{Endpoint: sts, Region: configuredRegion()}), nil
 	}
 
-	profile := credentials.NewFileAWSCredentials("", "")
-	v, profileErr := profile.GetWithContext(&credentials.CredContext{Context: ctx, Client: &http.Client{Transport: transport}})
-	switch name := os.Getenv("AWS_PROFILE"); {
-	case v.AccessKeyID != "" && v.Expiration.IsZero(): // the provider would load them again for each request
-		return credentials.NewStaticV4(v.AccessKeyID, v.SecretAccessKey, v.SessionToken), nil
-	case v.AccessKeyID != "":
-		return profile, nil
-	case name != "":
-		return nil, fmt.Errorf("AWS_PROFILE %s: %v", name, cmp.Or(profileErr, errors.New("it has no keys, sso_role_name or credential_process")))
-	case profileErr == nil || errors.Is(profileErr, fs.ErrNotExist):
-		profileErr = errors.New("none")
+	profile, err := profileCredentials(ctx, transport)
+	if profile != nil || err != nil {
+		return profile, err
 	}
 
 	direct := transport.Clone()
@@ -66,7 +57,7 @@ func findCredentials(ctx context.Context, transport *http.Transport) (*credentia
 			return instance, nil
 		}
 	}
-	return nil, fmt.Errorf("found no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE (default profile: %v; instance role: %v)", profileErr, instanceErr)
+	return nil, fmt.Errorf("found no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE (default profile: none; instance role: %v)", instanceErr)
 }
 
 // namedProvider names its source in errors, which would otherwise look like those of the S3 server.
