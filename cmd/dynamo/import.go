@@ -72,7 +72,8 @@ written again, so an interrupted import is resumed by running it again.
 	}
 	cmd.register(c)
 	f := c.Flags()
-	f.StringArrayVar(&cmd.source.Keys, "key", nil, "column or field that holds the key, or a path such as a.b; repeat it to join several with /")
+	f.StringArrayVar(&cmd.source.Keys, "key", nil, "column or field that holds the key, or a path such as a.b; repeat it to join several")
+	f.StringVar(&cmd.source.KeySeparator, "key-separator", bulk.DefaultKeySeparator, "text between the parts of a key from several columns or fields")
 	f.StringVar(&cmd.source.Prefix, "prefix", "", "import only keys with this prefix")
 	f.StringVar(&cmd.source.Format, "format", "", strings.Join(bulk.ImportFormats(), ", ")+" (default: detected)")
 	f.StringSliceVar(&cmd.source.Columns, "columns", nil, "names of the columns of a file without a header, separated by commas")
@@ -91,6 +92,9 @@ func (cmd *importCommand) parseFlags(file string) (err error) {
 	o.Name, o.Format = file, cmp.Or(bulk.FormatOf("."+o.Format), strings.ToLower(o.Format))
 	if o.Format != "" && !slices.Contains(bulk.ImportFormats(), o.Format) {
 		return fmt.Errorf("--format must be one of %s, not %q", strings.Join(bulk.ImportFormats(), ", "), o.Format)
+	}
+	if o.KeySeparator == "" {
+		return errors.New("--key-separator must not be empty")
 	}
 	for i, name := range o.Columns {
 		if o.Columns[i] = strings.TrimSpace(name); o.Columns[i] == "" || slices.Contains(o.Columns[:i], o.Columns[i]) {

@@ -86,6 +86,8 @@ type Table struct {
 	// displayed is true for a table that psql or cqlsh has printed, and nullText is its word for null.
 	displayed bool
 	nullText  string
+	// inDump is true until the end mark of a table of pg_dump.
+	inDump bool
 	// headerLine is 0 without a header.
 	headerLine int
 	buf        []byte
@@ -112,7 +114,7 @@ func NewTable(in *Reader, layout Layout, required ...string) (*Table, error) {
 	sample := in.Sample()
 	var err error
 	if m := copyCommand().FindStringSubmatchIndex(sample); m != nil && strings.HasPrefix(sample, "--") {
-		t.Delimiter, t.dialect = '\t', Postgres
+		t.Delimiter, t.dialect, t.inDump = '\t', Postgres, true
 		t.Header, err = names(firstRow(sample[m[2]:m[3]], ',')), in.skip(sample[:m[1]])
 	} else if len(layout.Columns) > 0 {
 		err = t.skipToRows(sample, layout)
@@ -288,6 +290,9 @@ func (t *Table) Next() (Row, error) {
 func (t *Table) nextRaw() (Row, error) {
 	for {
 		row, err := t.readRow()
+		if err == io.EOF && t.inDump {
+			return Row{}, Position{Line: t.in.next.Line}.Errorf("the dump is truncated: its table does not end with %s", endOfData)
+		}
 		if err != nil {
 			return Row{}, err
 		}
@@ -318,7 +323,7 @@ func (t *Table) hasBlankKey(row Row) bool {
 
 // skipRestOfDump returns io.EOF, or an error if the rows of another table follow.
 func (t *Table) skipRestOfDump() error {
-	t.dialect = Plain // the rest is SQL
+	t.dialect, t.inDump = Plain, false // the rest is SQL
 	for command := copyCommand(); ; {
 		row, err := t.readRow()
 		if err != nil {

@@ -75,8 +75,11 @@ type Reader struct {
 	detected bool
 	// converted is true if in is a decoder, which turns invalid input into U+FFFD.
 	converted bool
-	next      Position
-	afterCR   bool
+	// declared is the encoding that a dump of PostgreSQL names, and declaredName is its name there.
+	declared     encoding.Encoding
+	declaredName string
+	next         Position
+	afterCR      bool
 }
 
 // NewReader returns a Reader of plain or gzip-compressed text.
@@ -105,6 +108,9 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 		r.convert(o.Encoding)
 	default:
 		r.detectUTF16()
+		if err := r.detectDump(); err != nil {
+			return nil, err
+		}
 	}
 	for r.hasPrefix("\ufeff") {
 		_, _ = r.in.Discard(len("\ufeff")) // the bytes are buffered
@@ -143,7 +149,7 @@ func (r *Reader) detectUTF16() {
 	}
 }
 
-// detectCodePage chooses between UTF-8 and Windows-1252 by the upcoming input.
+// detectCodePage uses the declared encoding, or chooses between UTF-8 and Windows-1252 by the upcoming input.
 func (r *Reader) detectCodePage() {
 	sample := r.peek(sampleBytes)
 	first := bytes.IndexFunc(sample, func(c rune) bool { return c >= utf8.RuneSelf })
@@ -151,12 +157,20 @@ func (r *Reader) detectCodePage() {
 		return
 	}
 	r.detected = true
+	line := r.next.Line + bytes.Count(sample[:first], []byte("\n"))
+	if r.declared != nil {
+		if c, _ := utf8.DecodeRune(sample[first:]); c != utf8.RuneError {
+			r.warn("reading the dump as %s, which it names, although line %d could be UTF-8; --encoding utf-8 reads it so", r.declaredName, line)
+		}
+		r.convert(r.declared)
+		return
+	}
 	if bytes.ContainsFunc(sample, func(c rune) bool { return c >= utf8.RuneSelf && c != utf8.RuneError }) ||
 		bytes.Contains(sample, []byte("\ufffd")) || !looksWestern(sample) {
 		return
 	}
 	r.warn("line %d is not UTF-8; reading the file as Windows-1252, in which byte 0x%02X is %q",
-		r.next.Line+bytes.Count(sample[:first], []byte("\n")), sample[first], charmap.Windows1252.DecodeByte(sample[first]))
+		line, sample[first], charmap.Windows1252.DecodeByte(sample[first]))
 	r.convert(charmap.Windows1252)
 }
 

@@ -31,6 +31,8 @@ func DetectDialect(open func() (*Reader, error), layout Layout, required ...stri
 	switch {
 	case err != nil:
 		return Detection{}, err
+	case layout.Dialect == Plain && t.dialect == Plain && !t.displayed:
+		return d.checkPlain(t), nil
 	case t.dialect != CSV: // set by the caller, or by the start of the file
 		return certain(t.dialect, ""), nil
 	case t.Delimiter == '\t' || t.Delimiter == '|':
@@ -63,6 +65,21 @@ func (d detector) table(dialect Dialect) (*Table, error) {
 	return NewTable(in, d.layout, d.required...)
 }
 
+// checkPlain keeps the dialect Plain that the caller has set, but reports CSV as an alternative if all quotes
+// are where CSV would put them. The same sqlite3 command writes either one, depending on its version.
+func (d detector) checkPlain(t *Table) Detection {
+	if !t.in.skipTo(`"`) {
+		return certain(Plain, "")
+	}
+	csv, csvErr := d.survey(CSV)
+	plain, plainErr := d.survey(Plain)
+	fitsCSV := csvErr == nil && plainErr == nil && !csv.malformed && csv.strayQuote == "" && csv.misfits <= plain.misfits
+	if !fitsCSV {
+		return certain(Plain, "")
+	}
+	return Detection{Plain, plain.leadingQuote, CSV}
+}
+
 // plainOrCSV decides for the delimiters that databases use without quotes.
 func (d detector) plainOrCSV(quotedHeader bool) (Detection, error) {
 	csv, err := d.survey(CSV)
@@ -88,7 +105,7 @@ func (d detector) plainOrCSV(quotedHeader bool) (Detection, error) {
 		unquoted = csv.strayQuote
 	case csv.doubledQuote != "":
 		return csv.asCSV(), nil
-	case csv.unquotedText:
+	case csv.unquotedText && !csv.fitsSQLite:
 		unquoted = csv.needlessQuote
 	}
 	fitsPostgres := plain.backslash != "" && plain.notPostgres == ""
@@ -143,6 +160,7 @@ type survey struct {
 	needlessQuote string // "a"
 	multiline     string
 	unquotedText  bool // an unquoted cell has letters, so the writer does not quote all text
+	fitsSQLite    bool // the quoted cells are exactly those that sqlite3 -tabs quotes since 3.52
 
 	backslash, null           string
 	path                      string // C:\temp
@@ -171,7 +189,7 @@ func (d detector) survey(dialect Dialect) (*survey, error) {
 	if err != nil {
 		return s, err
 	}
-	s.width = len(t.Header)
+	s.width, s.fitsSQLite = len(t.Header), t.Delimiter == '\t'
 	p := newEscapePatterns()
 	for {
 		row, err := t.nextRaw()
@@ -224,6 +242,9 @@ func (s *survey) add(c Cell, at Position, t *Table, p escapePatterns) {
 		note(&s.strayQuote, quotes > 0)
 		s.unquotedText = s.unquotedText || c.filled() && !isNumber(c.Text)
 	}
+	if c.Text != "" && c.Quoted != strings.ContainsFunc(c.Text, sqliteQuotes) {
+		s.fitsSQLite = false
+	}
 	if !strings.Contains(c.Text, `\`) {
 		return
 	}
@@ -235,6 +256,9 @@ func (s *survey) add(c Cell, at Position, t *Table, p escapePatterns) {
 	// Only the older writer quotes a cell because of its backslashes.
 	note(&s.escapedOnce, !p.cassandraTwice.MatchString(c.Text) || c.Quoted && !strings.ContainsRune(c.Text, t.Delimiter))
 }
+
+// sqliteQuotes reports whether sqlite3 puts a cell with this character in quotes.
+func sqliteQuotes(c rune) bool { return c <= ' ' || c >= unicode.MaxASCII || c == '"' || c == '\'' }
 
 // describe returns the position of a cell and its beginning, as the file has it.
 func describe(at Position, c Cell, d Dialect) string {

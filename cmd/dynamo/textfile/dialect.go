@@ -13,7 +13,8 @@ type Dialect int
 const (
 	// CSV puts such cells in quotes, and doubles the quotes in them (RFC 4180).
 	CSV Dialect = iota
-	// Plain has no way to write them, and a quote is an ordinary character. sqlite3 -tabs writes it.
+	// Plain has no way to write them, and a quote is an ordinary character. sqlite3 -list writes it, and
+	// so does -tabs before 3.52.
 	Plain
 	// Postgres is the text format of COPY. It has backslash escapes, and \N for null.
 	Postgres

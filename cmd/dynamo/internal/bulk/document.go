@@ -18,6 +18,9 @@ import (
 type documentReader struct {
 	// keys are the fields that form the key.
 	keys []string
+	// spellings has, for the keys that a record has had, how the file spells them; see keyField.
+	spellings map[string]string
+	joiner    *keyJoiner
 	// format is empty until the first object has shown whether the file is from DynamoDB.
 	format string
 	meter  *progress.Meter
@@ -25,7 +28,7 @@ type documentReader struct {
 
 // record converts valid JSON. The record's value is the whole object. Numbers are copied as text, so they
 // are not rounded.
-func (d *documentReader) record(raw []byte) (Record, error) {
+func (d *documentReader) record(raw []byte, line int) (Record, error) {
 	object, err := parseObject(raw)
 	if err != nil {
 		return Record{}, err
@@ -44,7 +47,10 @@ func (d *documentReader) record(raw []byte) (Record, error) {
 	}
 	parts := make([]string, len(d.keys))
 	for i, name := range d.keys {
-		field, err := d.keyField(object, name)
+		field, spelling, err := d.keyField(object, name)
+		if err == nil {
+			err = d.checkSpelling(name, spelling)
+		}
 		if err != nil {
 			return Record{}, err
 		}
@@ -52,7 +58,48 @@ func (d *documentReader) record(raw []byte) (Record, error) {
 			return Record{}, fmt.Errorf("the key field %q must be a number or non-empty text, not %s", name, describeKeyField(name, field))
 		}
 	}
-	return Record{Key: strings.Join(parts, keySeparator), Values: []Value{{Bytes: value, ContentType: mediaJSON}}}, nil
+	key, err := d.joiner.join(parts, line)
+	return Record{Key: key, Values: []Value{{Bytes: value, ContentType: mediaJSON}}}, err
+}
+
+// errKeyFieldChanges ends an import whose earlier records may have the wrong keys.
+var errKeyFieldChanges = errors.New("set --key to the exact name of one of them")
+
+// checkSpelling makes sure that all records take their key from the same field. Otherwise, with --key id, a
+// MongoDB document without an id would be stored under its _id.
+func (d *documentReader) checkSpelling(name, spelling string) error {
+	chosen, ok := d.spellings[name]
+	switch {
+	case !ok:
+		d.spellings[name] = spelling
+	case spelling == chosen:
+	case spelling == "":
+		return fmt.Errorf("this record has the field %q, but the keys of the earlier ones came from %.100q; %w", name, chosen, errKeyFieldChanges)
+	default:
+		return fmt.Errorf("there is no field %.100q, from which the other keys come, only %.100q", cmp.Or(chosen, name), spelling)
+	}
+	return nil
+}
+
+// preview looks at a record before any is converted. It chooses each key that the record spells exactly like
+// the flag, and reports whether all keys are chosen.
+func (d *documentReader) preview(raw []byte) bool {
+	object, err := parseObject(raw)
+	if err != nil || !json.Valid(raw) {
+		return false
+	}
+	if d.format == "" {
+		d.detect(raw)
+	}
+	all := true
+	for _, name := range d.keys {
+		if _, spelling, err := d.keyField(object, name); err == nil && spelling == "" {
+			d.spellings[name] = ""
+		}
+		_, chosen := d.spellings[name]
+		all = all && chosen
+	}
+	return all
 }
 
 func (d *documentReader) detect(first []byte) {
@@ -77,21 +124,22 @@ func (d *documentReader) convert(raw []byte) ([]byte, error) {
 }
 
 // keyField returns the field with the given name or path. In a DynamoDB item, the path may leave out
-// the wrappers.
-func (d *documentReader) keyField(object jsonObject, name string) (json.RawMessage, error) {
-	field, err := object.find(name, d.format == FormatDynamoDB)
+// the wrappers. spelling has the names along the path that differ from those asked for, such as "_id"
+// for "id". It is empty if the match is exact.
+func (d *documentReader) keyField(object jsonObject, name string) (_ json.RawMessage, spelling string, _ error) {
+	field, spelling, err := object.find(name, d.format == FormatDynamoDB)
 	if err != nil && d.format == FormatDynamoDB && len(object.names) == 1 {
 		if item, itemErr := parseObject(object.values[0]); itemErr == nil {
-			field, err = item.find(name, true)
+			field, spelling, err = item.find(name, true)
 		}
 	}
 	if err != nil || d.format != FormatDynamoDB {
-		return field, err
+		return field, spelling, err
 	}
 	if plain, err := rewriteJSON(field, plainDynamoDBValue); err == nil && !lostSurrogate(string(plain), field) {
-		return plain, nil
+		return plain, spelling, nil
 	}
-	return field, nil
+	return field, spelling, nil
 }
 
 // keyText returns a number or a string as a key, also from inside a type wrapper of MongoDB. It returns ""
@@ -144,7 +192,7 @@ func parseObject(raw []byte) (o jsonObject, _ error) {
 
 // find returns the field with the given name. If there is none, the name is a path: "a.b.0", or the JSON
 // pointer "/a/b/0". With wrapped, the path passes through the wrappers of DynamoDB's maps and lists.
-func (o jsonObject) find(name string, wrapped bool) (json.RawMessage, error) {
+func (o jsonObject) find(name string, wrapped bool) (value json.RawMessage, spelling string, err error) {
 	path := strings.Split(name, ".")
 	if pointer, ok := strings.CutPrefix(name, "/"); ok {
 		path = strings.Split(pointer, "/")
@@ -155,36 +203,45 @@ func (o jsonObject) find(name string, wrapped bool) (json.RawMessage, error) {
 	if path[0] != name && slices.ContainsFunc(o.names, func(n string) bool { return textfile.SameName(n, name) }) {
 		path = []string{name}
 	}
-	value, err := o.field(path[0])
-	for _, step := range path[1:] {
+	var inexact []string
+	for i, step := range path {
+		var found string
+		if i == 0 {
+			value, found, err = o.field(step)
+		} else {
+			if inner, _ := parseObject(value); wrapped && len(inner.names) == 1 && inner.names[0] != step && (inner.names[0] == "M" || inner.names[0] == "L") {
+				value = inner.values[0]
+			}
+			value, found, err = child(value, step)
+		}
 		if err != nil {
-			break
+			return nil, "", err
 		}
-		if inner, _ := parseObject(value); wrapped && len(inner.names) == 1 && inner.names[0] != step && (inner.names[0] == "M" || inner.names[0] == "L") {
-			value = inner.values[0]
+		if found != step {
+			inexact = append(inexact, found)
 		}
-		value, err = child(value, step)
 	}
-	return value, err
+	return value, strings.Join(inexact, "."), nil
 }
 
-func (o jsonObject) field(name string) (json.RawMessage, error) {
+// field returns a field, and its name in the object.
+func (o jsonObject) field(name string) (json.RawMessage, string, error) {
 	i, err := textfile.FindName(o.names, name)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	return o.values[i], nil
+	return o.values[i], o.names[i], nil
 }
 
-// child returns a field of an object or an element of an array.
-func child(parent json.RawMessage, name string) (json.RawMessage, error) {
+// child returns a field of an object or an element of an array, and its name there.
+func child(parent json.RawMessage, name string) (json.RawMessage, string, error) {
 	if object, err := parseObject(parent); err == nil {
 		return object.field(name)
 	}
 	var elements []json.RawMessage
 	i, err := strconv.Atoi(name)
 	if cmp.Or(err, json.Unmarshal(parent, &elements)) != nil || i < 0 || i >= len(elements) {
-		return nil, fmt.Errorf("there is no field %q in %.60q", name, parent)
+		return nil, "", fmt.Errorf("there is no field %q in %.60q", name, parent)
 	}
-	return elements[i], nil
+	return elements[i], name, nil
 }

@@ -16,9 +16,6 @@ import (
 	"dynamo/cmd/dynamo/textfile"
 )
 
-// keySeparator joins the parts of a key that comes from several columns.
-const keySeparator = "/"
-
 // SourceOptions describe a file to import. Zero values are detected from its content.
 type SourceOptions struct {
 	// Format turns off the detection of the format. Name is the file's name, which can suggest one.
@@ -26,6 +23,8 @@ type SourceOptions struct {
 	Encoding     encoding.Encoding
 	// Keys are the columns or fields that form the key. A field can be a path. Without them the file must be an export.
 	Keys []string
+	// KeySeparator joins the parts of a key that comes from several columns or fields.
+	KeySeparator string
 	// Prefix selects the records whose keys start with it.
 	Prefix string
 	// Delimiter and Decimal are the field and decimal separators of a CSV file.

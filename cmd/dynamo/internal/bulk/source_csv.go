@@ -17,6 +17,7 @@ import (
 type csvSource struct {
 	table   *textfile.Table
 	columns []column
+	joiner  *keyJoiner
 	// exported is true if the file is read as an export: the key is not part of the value.
 	exported bool
 	// guarded is true if export has put an apostrophe before each cell that looks like a formula.
@@ -27,7 +28,7 @@ type csvSource struct {
 }
 
 func openCSV(file *io.SectionReader, o SourceOptions, meter *progress.Meter) (_ func() (Record, error), err error) {
-	s := &csvSource{exported: len(o.Keys) == 0, meter: meter}
+	s := &csvSource{exported: len(o.Keys) == 0, joiner: newKeyJoiner(o, meter), meter: meter}
 	if s.exported {
 		o.Keys = []string{keyColumn}
 	}
@@ -136,9 +137,13 @@ func (s *csvSource) objectRecord(row textfile.Row) (Record, error) {
 			object[c.name] = number
 		}
 	}
+	key, err := s.joiner.join(parts, row.Line)
+	if err != nil {
+		return Record{}, textfile.Position{Line: row.Line}.Errorf("%w", err)
+	}
 	var b bytes.Buffer
-	err := newEncoder(&b).Encode(object)
-	return Record{Key: strings.Join(parts, keySeparator), Values: []Value{{Bytes: bytes.TrimSpace(b.Bytes()), ContentType: mediaJSON}}}, err
+	err = newEncoder(&b).Encode(object)
+	return Record{Key: key, Values: []Value{{Bytes: bytes.TrimSpace(b.Bytes()), ContentType: mediaJSON}}}, err
 }
 
 // looksRounded reports whether text is a long number that a spreadsheet has shortened, such as 1.23457E+17.

@@ -23,22 +23,30 @@ func openJSON(in io.Reader, o SourceOptions, meter *progress.Meter) (func() (Rec
 	if err != nil {
 		return nil, err
 	}
-	s, documents := newJSONSplitter(text), &documentReader{keys: o.Keys, format: o.Format, meter: meter}
+	documents := &documentReader{keys: o.Keys, spellings: make(map[string]string), joiner: newKeyJoiner(o, meter), format: o.Format, meter: meter}
+	records := &jsonRecords{splitter: newJSONSplitter(text)}
+	if len(o.Keys) > 0 {
+		records.readAhead(documents.preview)
+	}
 	next := func() (r Record, err error) {
-		raw, err := s.next()
-		if err != nil {
-			return r, err
+		j := records.next()
+		if j.err != nil {
+			return r, j.err
 		}
-		if !json.Valid(raw) {
-			return r, recordError{syntaxError(raw, s.start)}
+		if !json.Valid(j.raw) {
+			return r, recordError{syntaxError(j.raw, j.start)}
 		}
 		if len(o.Keys) > 0 {
-			r, err = documents.record(raw)
+			r, err = documents.record(j.raw, j.start.Line)
 		} else {
-			r, err = batchRecord(raw)
+			r, err = batchRecord(j.raw)
 		}
-		if r.Line = s.start.Line; err != nil {
-			return r, recordError{s.start.Errorf("%w", err)}
+		r.Line = j.start.Line
+		switch {
+		case errors.Is(err, errKeyFieldChanges):
+			return r, j.start.Errorf("%w", err)
+		case err != nil:
+			return r, recordError{j.start.Errorf("%w", err)}
 		}
 		return r, nil
 	}
@@ -46,6 +54,50 @@ func openJSON(in io.Reader, o SourceOptions, meter *progress.Meter) (func() (Rec
 		return groupSiblings(next), nil
 	}
 	return next, nil
+}
+
+// readAheadBytes bounds the search for a field that is spelled exactly like --key.
+const readAheadBytes = 4 << 20
+
+// jsonRecord is a result of jsonSplitter.next.
+type jsonRecord struct {
+	raw   []byte
+	start textfile.Position
+	err   error
+}
+
+// jsonRecords lets a caller see the first records of a stream before it reads them.
+type jsonRecords struct {
+	splitter *jsonSplitter
+	ahead    []jsonRecord
+}
+
+func (r *jsonRecords) read() jsonRecord {
+	raw, err := r.splitter.next()
+	return jsonRecord{raw, r.splitter.start, err}
+}
+
+// readAhead passes records to enough until it returns true, or up to readAheadBytes.
+func (r *jsonRecords) readAhead(enough func(raw []byte) bool) {
+	const overheadBytes = 64 // of a jsonRecord
+	for size := 0; size < readAheadBytes; {
+		j := r.read()
+		j.raw = bytes.Clone(j.raw)
+		r.ahead = append(r.ahead, j)
+		if j.err != nil || enough(j.raw) {
+			return
+		}
+		size += len(j.raw) + overheadBytes
+	}
+}
+
+func (r *jsonRecords) next() jsonRecord {
+	if len(r.ahead) == 0 {
+		return r.read()
+	}
+	j := r.ahead[0]
+	r.ahead = r.ahead[1:]
+	return j
 }
 
 // syntaxError locates the defect of invalid JSON that starts at the given position.

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"golang.org/x/text/encoding/unicode"
 )
 
 // sourceCase is a file with the key id, unless o names another.
@@ -30,15 +32,18 @@ func checkSources(t *testing.T, cases []sourceCase) {
 func columns(names ...string) SourceOptions { return SourceOptions{Columns: names} }
 func keys(names ...string) SourceOptions    { return SourceOptions{Keys: names} }
 
-// PostgreSQL 15 has written the files in testdata.
-func TestPostgres(t *testing.T) {
-	read := func(name string) string {
-		b, err := os.ReadFile("testdata/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(b)
+func readTestdata(t *testing.T, name string) string {
+	t.Helper()
+	b, err := os.ReadFile("testdata/" + name)
+	if err != nil {
+		t.Fatal(err)
 	}
+	return string(b)
+}
+
+// PostgreSQL 15 and 18 have written the files in testdata. Their output of COPY is the same.
+func TestPostgres(t *testing.T) {
+	read := func(name string) string { return readTestdata(t, name) }
 	const albums = `1={"id":"1","live":"t","note":null,"price":9.90,"title":"\"Heroes\""} ` +
 		`2={"id":"2","live":"f","note":"two\nlines\tand a tab","price":12,"title":"\"Best of"} ` +
 		`3={"id":"3","live":null,"note":"C:\\new","price":null,"title":"Zoë's, Low"} ` +
@@ -51,6 +56,13 @@ func TestPostgres(t *testing.T) {
 		{file: read("psql-copy-header.txt"), o: postgres, want: albums},
 		{file: strings.ReplaceAll(read("psql-copy-header.txt"), "\n", "\r\n"), want: albums, message: `line 2, column 5 has \N`},
 		{file: dump, want: albums},
+		{file: read("pg_dump-18.sql"), want: albums},
+		{file: read("pg_dump-18-latin2.sql"), want: `1={"id":"1","name":"Dvořák"} 2={"id":"2","name":"Šťastný"}`},
+		{file: read("pg_dump-15-win1251.sql"), want: `1={"id":"1","name":"Чайковский"}`},
+		{file: read("pg_dump-18-sjis.sql"), want: `1={"id":"1","name":"表示"} 2={"id":"2","name":"ソ\n"}`}, // with the byte of a backslash
+		{file: strings.Replace(dump, "UTF8", "LATIN1", 1), want: strings.Replace(albums, "ë", "Ã«", 1), message: "--encoding utf-8"},
+		{file: strings.Replace(dump, "UTF8", "LATIN1", 1), o: SourceOptions{Encoding: unicode.UTF8}, want: albums},
+		{file: strings.Replace(dump, "UTF8", "EUC_TW", 1), message: "repeat pg_dump with --encoding UTF8"},
 		{file: "--\nCOPY t (id, \"A b\") FROM stdin;\nid\tA b\n\\.\n", want: `id={"A b":"A b","id":"id"}`},
 		{file: dump + dump, message: "a second table"},
 		{file: "id\tn\n a \tx\\ny\n", want: ` a ={"id":" a ","n":"x\ny"}`, message: "--format tsv"},
@@ -63,12 +75,103 @@ func TestPostgres(t *testing.T) {
 	})
 }
 
+func TestTruncatedDumpStoresNothing(t *testing.T) {
+	dump := readTestdata(t, "pg_dump-18.sql")
+	for end := strings.Index(dump, "stdin;") + len("stdin;"); end <= strings.Index(dump, "\n\\.")+1; end++ {
+		if got, log := parse(dump[:end], keys("id")); got != "" || log == "" {
+			t.Errorf("cut after %q: got %s and %q", dump[end-20:end], got, log)
+		}
+	}
+	checkSources(t, []sourceCase{{file: dump[:strings.Index(dump, "\n3\t")+1], message: "the dump is truncated"}})
+}
+
+func TestEncodingsOfPostgres(t *testing.T) {
+	for name, text := range map[string]string{
+		"LATIN1": "\xe4", "LATIN2": "\xe4", "LATIN3": "\xe4", "LATIN4": "\xe4", "LATIN5": "\xe4", "LATIN6": "\xe4", "LATIN7": "\xe4",
+		"LATIN8": "\xe4", "LATIN9": "\xe4", "LATIN10": "\xe4", "WIN1250": "\xe4", "WIN1257": "\xe4",
+	} {
+		checkSources(t, []sourceCase{{file: dumpOf(name, text), want: `1={"id":"1","n":"ä"}`}})
+	}
+	for name, text := range map[string]string{
+		"ISO_8859_5": "\xd4", "KOI8R": "\xc4", "KOI8U": "\xc4", "WIN866": "\xa4", "EUC_JP": "\xa7\xd5", "EUC_CN": "\xa7\xd5",
+		"GBK": "\xa7\xd5", "GB18030": "\xa7\xd5", "EUC_KR": "\xac\xd5", "UHC": "\xac\xd5",
+	} {
+		checkSources(t, []sourceCase{{file: dumpOf(name, text), want: `1={"id":"1","n":"д"}`}})
+	}
+}
+
+func dumpOf(encoding, text string) string {
+	return "--\nSET client_encoding = '" + encoding + "';\nCOPY t (id, n) FROM stdin;\n1\t" + text + "\n\\.\n"
+}
+
+// The files in testdata are the output of "sqlite3 -header -MODE" of the version in their names.
+func TestSQLite(t *testing.T) {
+	const (
+		simple = `1={"city":"Köln","id":"1","name":"Ann Lee"} ann lee={"city":"","id":"ann lee","name":"Bob"}`
+		users  = `1={"city":"Köln","id":"1","n":1.5,"name":"Ann Lee"} ann lee={"city":"","id":"ann lee","n":2,"name":"Bob"} ` +
+			`3={"city":"a,b","id":"3","n":null,"name":"O'Neil"} 4={"city":"C:\\new","id":"4","n":-7,"name":"say \"hi\""} ` +
+			`5={"city":" x ","id":"5","n":0,"name":"\"Heroes\""}`
+		documents = `1={"id":"1","name":"Ann Lee","city":"Köln","n":1.5} ann lee={"id":"ann lee","name":"Bob","city":"","n":2} ` +
+			`3={"id":"3","name":"O'Neil","city":"a,b","n":null} 4={"id":"4","name":"say \"hi\"","city":"C:\\new","n":-7} ` +
+			`5={"id":"5","name":"\"Heroes\"","city":" x ","n":0}`
+	)
+	read := func(name string) string { return readTestdata(t, "sqlite-"+name) }
+	tsv, unquoted := SourceOptions{Format: FormatTSV}, strings.Replace(users, `"n":null,`, "", 1) // without quotes, null is empty
+	checkSources(t, []sourceCase{
+		{file: read("3.40-users.json"), want: documents},
+		{file: read("3.53-users.json"), want: documents},
+		{file: read("3.40-users.csv"), want: users},
+		{file: read("3.53-users.csv"), want: users},
+		{file: read("3.40-users.tabs"), o: tsv, want: unquoted},
+		{file: read("3.40-users.tabs"), want: unquoted, message: "without quotes"},
+		{file: read("3.53-users.tabs"), want: users},
+		{file: read("3.40-simple.tabs"), want: simple},
+		{file: read("3.53-simple.tabs"), want: simple, message: "as CSV"},
+		{
+			file: read("3.53-simple.tabs"), o: tsv, message: `line 2, column 2 has "Ann Lee"; reading the file without quotes or escapes. --format csv`,
+			want: `1={"city":"\"Köln\"","id":"1","name":"\"Ann Lee\""} "ann lee"={"city":"\"\"","id":"\"ann lee\"","name":"Bob"}`,
+		},
+	})
+}
+
+func TestKeyFieldIsChosenOnce(t *testing.T) {
+	const with, without = `{"_id":"a","id":"1"}`, `{"_id":"b"}`
+	checkSources(t, []sourceCase{
+		{file: with + "\n" + without, want: "1=" + with, message: `line 2, column 1: there is no field "id"`},
+		{file: without + "\n" + with, want: "1=" + with, message: `line 1, column 1: there is no field "id"`},
+		{file: "[" + without + "," + with + "]", want: "1=" + with, message: `there is no field "id"`},
+		{file: without, want: "b=" + without},
+		{file: `{"ID":1}` + "\n" + without, want: `1={"ID":1}`, message: `there is no field "ID"`},
+		{file: `{"u":` + without + "}\n" + `{"u":` + with + "}", o: keys("u.id"), want: `1={"u":` + with + "}", message: `there is no field "u.id"`},
+	})
+	large := `{"_id":"b","text":"` + strings.Repeat("x", readAheadBytes) + `"}`
+	got, log := parse(large+"\n"+with+"\n"+without, keys("id"))
+	if got != "b="+large || !strings.Contains(log, `the keys of the earlier ones came from "_id"`) {
+		t.Errorf("got %.100s and %q", got, log)
+	}
+}
+
+func TestDifferentPartsNeverShareAKey(t *testing.T) {
+	const (
+		table = "pk,sk\na/b,c\na,b/c\na/b,c\n"
+		first = `{"pk":"a/b","sk":"c"}`
+		items = `{"Item":{"pk":{"S":"a/b"},"sk":{"S":"c"}}}` + "\n" + `{"Item":{"pk":{"S":"a"},"sk":{"S":"b/c"}}}`
+	)
+	separator := func(s string) SourceOptions { return SourceOptions{Keys: []string{"pk", "sk"}, KeySeparator: s} }
+	checkSources(t, []sourceCase{
+		{file: table, o: keys("pk", "sk"), want: "a/b/c=" + first + " a/b/c=" + first, message: `line 3: the parts ["a" "b/c"] give the key "a/b/c", like the different parts on line 2`},
+		{file: items, o: keys("pk", "sk"), want: "a/b/c=" + first, message: "--key-separator"},
+		{file: items, o: separator("#"), want: "a/b#c=" + first + ` a#b/c={"pk":"a","sk":"b/c"}`, message: "DynamoDB"},
+		{file: "pk,sk\na:,b\na,:b\n", o: separator("::"), want: `a:::b={"pk":"a:","sk":"b"}`, message: "--key-separator"},
+	})
+}
+
 func TestTabsWithAndWithoutQuotes(t *testing.T) {
 	checkSources(t, []sourceCase{
 		{file: "id\tn\n1\t\"Best of\n2\tLow\n3\t12\"\n", want: `1={"id":"1","n":"\"Best of"} 2={"id":"2","n":"Low"} 3={"id":"3","n":"12\""}`, message: "--format csv"},
 		{file: "id|n\n1|\"Heroes\" live\n", want: `1={"id":"1","n":"\"Heroes\" live"}`, message: "without quotes"},
 		{file: "id\tn\n1\t\"Heroes\"\n2\tLow\n", want: `1={"id":"1","n":"\"Heroes\""} 2={"id":"2","n":"Low"}`, message: "without quotes"},
-		{file: "id\tn\n1\t\"Heroes\"\n", o: SourceOptions{Format: FormatTSV}, want: `1={"id":"1","n":"\"Heroes\""}`},
+		{file: "id\tn\n1\t\"Heroes\"\n", o: SourceOptions{Format: FormatTSV}, want: `1={"id":"1","n":"\"Heroes\""}`, message: "--format csv"},
 		{file: "id\tn\n1\t\"Heroes\"\n2\tLow\n", o: SourceOptions{Format: FormatCSV}, want: `1={"id":"1","n":"Heroes"} 2={"id":"2","n":"Low"}`},
 		{file: "id\tn\n1\t12\"\n2\tC:\\dir\n", want: `1={"id":"1","n":"12\""} 2={"id":"2","n":"C:\\dir"}`},
 		{file: "id\tn\n1\tC:\\temp\n", want: `1={"id":"1","n":"C:\\temp"}`, message: "--format postgres"},
