@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/conflict"
 	"dynamo/node/internal/modulemeta"
 	"dynamo/node/internal/replay"
@@ -42,6 +43,9 @@ func (n *Node) openMerger() error {
 		Logger:    n.log,
 		Now:       n.opts.Now,
 		Fetch:     func(ctx context.Context, sha [32]byte) ([]byte, error) { return n.resolvers.Fetch(ctx, sha) },
+		Vet: func(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, inputs []causal.Value, result causal.Value) bool {
+			return n.laws.Vet(ctx, p, m, key, inputs, result)
+		},
 		History: func(ctx context.Context, keyspace string, key []byte) replay.Log {
 			if !n.serving.Load() {
 				return nil

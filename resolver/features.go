@@ -48,6 +48,9 @@ type Description struct {
 // Description returns what the module declared when it was loaded. Callers must not modify it.
 func (m *Module) Description() Description { return m.description }
 
+// Config returns the configuration with which the module was loaded. Callers must not modify it.
+func (m *Module) Config() []byte { return m.config }
+
 // HasUpdate reports whether the module has an update function.
 func (m *Module) HasUpdate() bool { return m.description.Features&FeatureUpdate != 0 }
 

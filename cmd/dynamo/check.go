@@ -139,8 +139,12 @@ func (k checkReport) run(c *cobra.Command, format output, m offlineModule, sampl
 			return err
 		}
 	} else {
-		fmt.Fprintf(c.OutOrStdout(), "module   %s: ok\nsha256   %s\nabi      %s\nsize     %d bytes\nlaws     %s: ran %d tests on %d samples",
-			k.File, k.SHA256, k.ABI, k.Size, k.Laws, k.Tested, k.Samples)
+		verdict := "ok"
+		if r.Outcome == laws.Unlawful {
+			verdict = "breaks a merge law"
+		}
+		fmt.Fprintf(c.OutOrStdout(), "module   %s: %s\nsha256   %s\nabi      %s\nsize     %d bytes\nlaws     %s: ran %d tests on %d samples",
+			k.File, verdict, k.SHA256, k.ABI, k.Size, k.Laws, k.Tested, k.Samples)
 		if k.Failed > 0 {
 			fmt.Fprintf(c.OutOrStdout(), ", and skipped %d because the resolver refused the input or failed", k.Failed)
 		}
@@ -153,16 +157,16 @@ func (k checkReport) run(c *cobra.Command, format output, m offlineModule, sampl
 	case laws.Lawful:
 		return nil
 	case laws.Unlawful:
-		return fmt.Errorf("the module breaks a law: %s", r.Violation)
+		return errors.New(versions.WithAdvice("the module breaks a law: "+r.Violation.String(), m.Module))
 	case laws.Inconclusive:
 		if r.Question != nil {
 			return fmt.Errorf("on invented siblings the module breaks a law: %s. %s", strings.TrimSuffix(r.Question.String(), "."), laws.CanOccur)
 		}
 	case laws.Untested:
 		if r.Samples < 2 {
-			return errors.New("the laws are untested: give at least two different samples with --samples")
+			return errors.New(versions.WithAdvice("the laws are untested: give at least two different samples with --samples", m.Module))
 		}
-		return fmt.Errorf("the laws are untested: %s", r.Summary())
+		return errors.New(versions.WithAdvice("the laws are untested: "+r.Summary(), m.Module))
 	}
 	return fmt.Errorf("the check is inconclusive: %s", r.Summary())
 }

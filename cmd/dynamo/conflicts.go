@@ -89,8 +89,9 @@ func newResolverRelease() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "release KEYSPACE",
 		Short: "Release a resolver from quarantine",
-		Long: `A node quarantines a resolver that fails too often, and returns siblings to readers.
-This command lifts the quarantine on all nodes. Find the cause first.
+		Long: `A node quarantines a resolver that fails too often or breaks a merge law, and returns siblings
+to readers. This command lifts the quarantine on all nodes. Find the cause first, or the
+quarantine returns.
 
   dynamo resolver release carts`,
 		Args: usageArgs(cobra.ExactArgs(1)),

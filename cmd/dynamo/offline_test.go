@@ -142,7 +142,11 @@ func TestResolverCheck(t *testing.T) {
 	} {
 		args := append([]string{"resolver", "check", c.module}, c.samples...)
 		code, out, errs := offlineCLI(t, args...)
-		if code != c.code || !strings.Contains(out, "module.wasm: ok\n") || !strings.Contains(out, "\nlaws     "+c.laws+": ") || !strings.Contains(errs, c.errs) {
+		verdict := "module.wasm: ok\n"
+		if c.laws == "unlawful" {
+			verdict = "module.wasm: breaks a merge law\n"
+		}
+		if code != c.code || !strings.Contains(out, verdict) || !strings.Contains(out, "\nlaws     "+c.laws+": ") || !strings.Contains(errs, c.errs) {
 			t.Errorf("%s: exit %d\n%s%s", c.laws, code, out, errs)
 		}
 		if strings.Contains(out, "\nbroken law: commutative, f(") != (c.laws == "unlawful") {

@@ -90,6 +90,7 @@ type bindingBody struct {
 	Time       uint64 `json:"time_ms"`
 	Lawful     bool   `json:"lawful,omitempty"`
 	Outcome    string `json:"outcome,omitempty"`
+	Waived     bool   `json:"waived,omitempty"`
 }
 
 // activation is the body of an active record.
@@ -286,13 +287,13 @@ func (k Keyspace) check() error {
 func (b bindingBody) binding() Binding {
 	return Binding{
 		Keyspace: b.Keyspace, Generation: b.Generation, Epoch: b.Epoch, SHA256: b.SHA256, Builtin: b.Builtin, Size: b.Size,
-		ABI: b.ABI, Time: b.Time, Lawful: b.Lawful, Outcome: b.Outcome,
+		ABI: b.ABI, Time: b.Time, Lawful: b.Lawful, Outcome: b.Outcome, Waived: b.Waived,
 	}
 }
 
 func (b Binding) body() bindingBody {
 	return bindingBody{
 		Keyspace: b.Keyspace, Generation: b.Generation, Epoch: b.Epoch, SHA256: b.SHA256, Builtin: b.Builtin, Size: b.Size,
-		ABI: b.ABI, Time: b.Time, Lawful: b.Lawful, Outcome: b.Outcome,
+		ABI: b.ABI, Time: b.Time, Lawful: b.Lawful, Outcome: b.Outcome, Waived: b.Waived,
 	}
 }

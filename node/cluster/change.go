@@ -121,7 +121,9 @@ func (s *State) bindResolver(ctx context.Context, b Binding, setOptions func(*ch
 		if now, ok := c.old.Active(b.Keyspace); ok {
 			b.Version, b.Epoch, b.Time = now.Version, now.Epoch, now.Time
 			same := now
-			if same.Outcome = b.Outcome; b == same {
+			same.Outcome = b.Outcome
+			sameQuarantine := (now.Violation() == "") == (b.Violation() == "")
+			if b == same && sameQuarantine {
 				return nil
 			}
 		}
@@ -166,6 +168,9 @@ func (s *State) certify(ctx context.Context, b Binding, ancestors bool) error {
 		now, ok := c.old.Active(b.Keyspace)
 		if !ok || now.Epoch != b.Epoch || now.SHA256 != b.SHA256 {
 			return fmt.Errorf("binding %d of keyspace %.64q: %w", b.Epoch, b.Keyspace, ErrUnknown)
+		}
+		if now.Violation() != "" { // a counterexample outweighs any test that passed
+			return nil
 		}
 		if k, _ := c.old.Keyspace(b.Keyspace); k.AutoAncestors && ancestors {
 			if err := c.enableAncestors(k, k); err != nil {
@@ -267,6 +272,9 @@ func (s *State) Release(ctx context.Context, keyspace string) error {
 		b, ok := c.old.Active(keyspace)
 		if !ok {
 			return fmt.Errorf("active resolver of keyspace %.64q: %w", keyspace, ErrUnknown)
+		}
+		if err := c.clearViolation(b); err != nil {
+			return err
 		}
 		return c.put(releaseKey(keyspace), releaseBody{
 			Keyspace: keyspace, Generation: b.Generation, Epoch: b.Epoch, SHA256: b.SHA256, Count: c.old.Releases(keyspace) + 1,

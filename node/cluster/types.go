@@ -98,14 +98,20 @@ type Binding struct {
 	// only with generated values do not count.
 	Lawful bool
 	// Outcome is the result of the last conclusive law check, "off" if checks are disabled, or ""
-	// if unknown. Older releases do not write it.
+	// if unknown. Older releases do not write it. It may include a reason; see [Binding.Violation].
 	Outcome string
+	// Waived means that the upload accepted a module that had not passed the law check, with check=warn
+	// or check=off. Such a version keeps merging if it turns out to be unlawful.
+	Waived bool
 }
 
 // Verdict returns the law check outcome for display, or "" if it is unknown.
 func (b Binding) Verdict() string {
 	if b.Outcome == "" && b.Lawful {
 		return "lawful"
+	}
+	if b.Violation() != "" {
+		return outcomeUnlawful
 	}
 	return b.Outcome
 }

@@ -12,11 +12,16 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/node/problem"
 	"dynamo/resolver"
 )
 
-// CodeQuarantined means that the resolver was not called because it failed too often on this node.
+// CodeQuarantined means that the resolver was not called because it failed too often on this node, or
+// broke a merge law.
 const CodeQuarantined = "quarantined"
+
+// CodeUnlawful is the Quarantine.Code of a version that broke a merge law.
+const CodeUnlawful = string(problem.ResolverUnlawful)
 
 // A resolver version is retested (see [Merger.retestKnownGood]), and quarantined if that fails too,
 // after any of:
@@ -49,6 +54,14 @@ type Quarantine struct {
 	// Releases is the value of Policy.Releases when the quarantine began. The quarantine ends once
 	// Policy.Releases exceeds it.
 	Releases uint64
+}
+
+// message returns the explanation for a client whose siblings were not merged.
+func (q *Quarantine) message() string {
+	if q.Code == CodeUnlawful {
+		return "the resolver is in quarantine: " + q.Reason
+	}
+	return "the resolver is in quarantine on this node: " + q.Reason
 }
 
 // quarantineV1 is the first byte of a stored quarantine. JSON follows.
@@ -171,8 +184,24 @@ func (w *breakers) load(keyspace string) *Quarantine {
 }
 
 // quarantine returns the quarantine of p's version, or nil. It ends a quarantine that p shows to
-// have been released.
+// have been released, and begins one if p has a violation.
 func (w *breakers) quarantine(p Policy) *Quarantine {
+	q := w.localQuarantine(p)
+	if q != nil || p.Violation == "" {
+		return q
+	}
+	// The cluster metadata keeps the violation, so this quarantine need not be saved.
+	q = &Quarantine{SHA256: p.Module, Epoch: p.Epoch, Since: w.now().UTC(), Code: CodeUnlawful, Reason: p.Violation, Releases: p.Releases}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if d := w.getLocked(p); d != nil {
+		d.quarantine = q
+	}
+	return q
+}
+
+// localQuarantine is like quarantine, but ignores p.Violation.
+func (w *breakers) localQuarantine(p Policy) *Quarantine {
 	w.mu.Lock()
 	d := w.getLocked(p)
 	if d == nil || d.quarantine == nil {

@@ -42,7 +42,7 @@ func (c LawCheckingMerger) Verify(ctx context.Context, p conflict.Policy, key []
 	}
 	broken, err := laws.Agree(ctx, merge, siblings, m.WantsDeleted())
 	if broken != nil {
-		c.Laws.quarantine(p, laws.Report{Outcome: laws.Unlawful, Violation: broken})
+		c.Laws.quarantine(p, m, laws.Report{Outcome: laws.Unlawful, Violation: broken})
 	}
 	return broken == nil && err == nil
 }

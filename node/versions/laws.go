@@ -42,10 +42,14 @@ type LawSettings struct {
 }
 
 // Laws checks the merge laws of resolvers, using the data on this node.
-type Laws struct{ settings LawSettings }
+type Laws struct {
+	settings LawSettings
+	// quarantined wakes [Resolvers.Watch] after a violation.
+	quarantined chan struct{}
+}
 
 // NewLaws returns a law checker for a node.
-func NewLaws(s LawSettings) *Laws { return &Laws{s} }
+func NewLaws(s LawSettings) *Laws { return &Laws{settings: s, quarantined: make(chan struct{}, 1)} }
 
 // startupBudget limits the check of a resolver from the cluster file. Every node runs that check
 // before it becomes ready.

@@ -2,15 +2,12 @@ package versions
 
 import (
 	"context"
-	"encoding/hex"
-	"fmt"
 	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
 	"dynamo/node/jobs"
 	"dynamo/node/merkle"
-	"dynamo/node/problem"
 	"dynamo/node/replica"
 	"dynamo/node/ring"
 	"dynamo/node/store"
@@ -42,6 +39,14 @@ func (r *Resolvers) Watch(ctx context.Context, l *Laws, j *jobs.Job) {
 			j.Work(func() {
 				for _, ks := range l.settings.View().Keyspaces() {
 					r.Retest(ctx, ks.Name)
+					r.publishViolation(ctx, ks.Name)
+				}
+			})
+			continue
+		case <-l.quarantined:
+			j.Work(func() {
+				for _, ks := range l.settings.View().Keyspaces() {
+					r.publishViolation(ctx, ks.Name)
 				}
 			})
 			continue
@@ -75,7 +80,7 @@ func (l *Laws) monitorKeyspace(ctx context.Context, v *cluster.View, ks cluster.
 		return // merges report this error
 	}
 	if r := l.checkConflicts(ctx, ks, m, conflicts); r.Outcome == laws.Unlawful {
-		l.quarantine(p, r)
+		l.quarantine(p, m, r)
 	}
 }
 
@@ -93,16 +98,6 @@ func (l *Laws) checkConflicts(ctx context.Context, ks cluster.Keyspace, m *resol
 		}
 	}
 	return out
-}
-
-// quarantine disables a version that broke a law on stored values, and saves the evidence.
-func (l *Laws) quarantine(p conflict.Policy, r laws.Report) {
-	l.settings.Logger.Error("a resolver breaks a law on values of the keyspace", "keyspace", p.Keyspace,
-		"resolver", hex.EncodeToString(p.Module[:8]), "violation", r.Violation.String())
-	l.storeCertificate(p.Module, r, true)
-	if err := l.settings.Merger.ForceQuarantine(p, string(problem.ResolverUnlawful), fmt.Sprintf("it broke the law %q on values of the keyspace", r.Violation.Law)); err != nil {
-		l.settings.Logger.Error("failed to persist resolver quarantine", "keyspace", p.Keyspace, "err", err)
-	}
 }
 
 // conflicted is a key, and the values of its siblings with their content types.

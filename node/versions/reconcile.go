@@ -77,7 +77,7 @@ func (r *Resolvers) bindInitial(ctx context.Context, ks config.Keyspace) error {
 
 // uploadOf reads the resolver that the cluster file names for a keyspace.
 func uploadOf(ks config.Keyspace) (u schema.Upload, err error) {
-	u = schema.Upload{Check: schema.CheckWarn, Alone: true}
+	u = schema.Upload{Check: schema.CheckWarn, Alone: true, FromClusterFile: true}
 	if name, builtin := strings.CutPrefix(ks.Resolver, config.BuiltinPrefix); builtin {
 		u.Builtin = name
 		return u, nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/conflict"
 	"dynamo/node/internal/backoff"
 	"dynamo/node/replica"
 	"dynamo/node/schema"
@@ -59,8 +60,8 @@ func (t *retestSchedule) postpone(b cluster.Binding, now time.Time) {
 
 // Retest repeats the law check of a keyspace's active version if it has no verdict yet. A resolver
 // is usually uploaded before there is data to test it on, and only a lawful one may collapse
-// siblings. The outcome is recorded for the whole cluster. A version that breaks a law still merges
-// for reads and is not retested. A version that passes the three-way laws switches ancestors on,
+// siblings. The outcome is recorded for the whole cluster. A version that breaks a law is not
+// retested, and is quarantined unless its upload waived the check. A version that passes the three-way laws switches ancestors on,
 // under the same conditions as an upload.
 func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	v := r.settings.Catalog.View()
@@ -76,6 +77,10 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	}
 	if check.Tested+check.Failed > 0 {
 		r.retestSchedule.postpone(b, r.settings.Now())
+	}
+	if check.Outcome == schema.OutcomeUnlawful && !b.Waived {
+		r.quarantineAfterRetest(ctx, replica.PolicyOf(v, ks), check)
+		return
 	}
 	ancestors := check.ThreeWay && r.ancestorsObstacle(v, ks, b.SHA256, check) == ""
 	if !ancestors && !check.Sound() && (check.Outcome == b.Outcome || check.Outcome == schema.OutcomeUntested) {
@@ -95,6 +100,21 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	ks, _ = r.settings.Catalog.View().Keyspace(keyspace)
 	r.settings.Logger.Info("resolver tested again", "keyspace", keyspace, "version", b.Version, "sha256", hex.EncodeToString(b.SHA256[:]),
 		"check", check.Outcome, "detail", check.Detail, "ancestors", ks.Remembers)
+}
+
+// quarantineAfterRetest stops a version that has failed its retest, first on this node and then on all.
+func (r *Resolvers) quarantineAfterRetest(ctx context.Context, p conflict.Policy, check schema.ResolverCheck) {
+	r.settings.Logger.Error("a resolver breaks a law on values of the keyspace", "keyspace", p.Keyspace,
+		"resolver", hex.EncodeToString(p.Module[:8]), "violation", check.Detail)
+	m, err := r.settings.Merger.Load(ctx, p.Module)
+	if err != nil {
+		return // the node is stopping, and retests the version after its next start
+	}
+	reason := violationReason(check.Law, m)
+	if err := r.settings.Merger.ForceQuarantine(p, conflict.CodeUnlawful, reason); err != nil {
+		r.settings.Logger.Error("failed to persist resolver quarantine", "keyspace", p.Keyspace, "err", err)
+	}
+	r.publishViolation(ctx, p.Keyspace)
 }
 
 // needsVerdict reports whether a version is still untested or inconclusive.

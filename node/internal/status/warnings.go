@@ -29,6 +29,7 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 	}
 	out = append(out, s.damageWarnings(v)...)
 	out = append(out, unfilledWarnings(v)...)
+	out = append(out, s.resolverWarnings(v)...)
 	for _, id := range s.Repair.RefillBlockers() {
 		out = append(out, fmt.Sprintf("the new disk of node %s has not been filled from %s, and does not count for reads of their shared partitions: start, replace or remove %[2]s", s.Self, id))
 	}

@@ -13,6 +13,7 @@ import (
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
 	"dynamo/node/causal"
+	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
 	"dynamo/node/schema"
@@ -46,6 +47,7 @@ func newValueReader(ctx context.Context, k schema.BackupKeyspace, module *schema
 	blobs := make(map[[32]byte][]byte)
 	if module != nil {
 		r.policy.Module, r.policy.Builtin = resolver.Identity(module.Code, module.Config), k.Resolver.Builtin
+		r.policy.Violation = cluster.Binding{Outcome: k.Resolver.Outcome}.Violation()
 		limits.Fuel, limits.MemoryBytes, limits.CallDepth = k.Resolver.Fuel, k.Resolver.MemoryBytes, k.Resolver.CallDepth
 		limits.ModuleBytes = max(limits.ModuleBytes, len(module.Code), len(module.Config))
 		for _, b := range [][]byte{module.Code, module.Config, resolver.Manifest(module.Code, module.Config)} {

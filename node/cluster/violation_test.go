@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"testing"
+)
+
+func TestViolation(t *testing.T) {
+	ctx, s := t.Context(), openIsolated(t, clusterFile(3), &disk{})
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	bind := func(b Binding) Binding {
+		t.Helper()
+		b.Keyspace = "default"
+		b, err := s.Bind(ctx, b)
+		must(err)
+		return b
+	}
+	expect := func(step, verdict string, quarantined bool) {
+		t.Helper()
+		b, _ := s.View().Active("default")
+		if b.Verdict() != verdict || (b.Violation() != "") != quarantined {
+			t.Errorf("%s: got %+v, want %s and quarantined=%t", step, b, verdict, quarantined)
+		}
+	}
+
+	b := bind(Binding{SHA256: [32]byte{1}, Outcome: "untested"})
+	must(s.RecordViolation(ctx, b, 0, "reason"))
+	expect("violation", "unlawful", true)
+	b.Lawful, b.Outcome = true, "lawful"
+	must(s.Certify(ctx, b))
+	expect("a later test that passes", "unlawful", true)
+	must(s.Release(ctx, "default"))
+	expect("release", "untested", false)
+	must(s.RecordViolation(ctx, b, 0, "reason"))
+	expect("a violation from before the release", "untested", false)
+
+	// Release 0.4 wrote the plain outcome, both at an upload with check=warn and after a retest.
+	bind(Binding{SHA256: [32]byte{2}, Outcome: "unlawful"})
+	expect("upload of 0.4", "unlawful", false)
+	b = bind(Binding{SHA256: [32]byte{3}, Outcome: "untested"})
+	b.Outcome = "unlawful"
+	must(s.Certify(ctx, b))
+	expect("retest of 0.4", "unlawful", true)
+
+	b = bind(Binding{SHA256: [32]byte{4}, Outcome: "untested", Waived: true})
+	b.Outcome = "unlawful"
+	must(s.Certify(ctx, b))
+	expect("retest after a waived check", "unlawful", false)
+}
