@@ -13,6 +13,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/node/config"
+	"dynamo/node/problem"
 )
 
 func newKeyspaceApply() *cobra.Command {
@@ -62,7 +63,16 @@ func applyKeyspace(ctx context.Context, cl *client.Client, k config.Keyspace) er
 	if err != nil {
 		return err
 	}
-	body, err := json.Marshal(keyspaceChange(k))
+	change := keyspaceChange(k)
+	// Nodes of release 0.4 reject the option strict, so send it only if it makes a difference.
+	current, err := cl.Keyspace(ctx, k.Name)
+	if err != nil && !hasCode(err, problem.KeyspaceUnknown) {
+		return err
+	}
+	if !k.Strict && !current.Strict {
+		delete(change, "strict")
+	}
+	body, err := json.Marshal(change)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"dynamo/client"
 	"dynamo/node/certs"
 	"dynamo/node/config"
+	"dynamo/node/problem"
 )
 
 // defaultEndpoint is the first node of the built-in cluster.
@@ -248,6 +249,12 @@ func (r *remote) call(c *cobra.Command, req client.Request, v any, show func()) 
 		show()
 	}
 	return nil
+}
+
+// hasCode reports whether err is a node's response with the given error code.
+func hasCode(err error, code problem.Code) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && e.Code == string(code)
 }
 
 // short abbreviates a module hash.

@@ -34,6 +34,9 @@ type Keyspace struct {
 	KeepStaleWrites bool
 	// TTL is the lifetime of values that are written without one. Zero means that they do not expire.
 	TTL time.Duration
+	// Strict refuses a PUT without a context to a key that has a value, and a value that the resolver
+	// cannot read. It needs storage format 5.
+	Strict bool
 }
 
 // OptionType is the type of a keyspace option's value.
@@ -134,6 +137,14 @@ func KeyspaceOptions() []KeyspaceOption {
 			get:          Keyspace.StaleWrites,
 			set:          func(k *Keyspace, s string) error { k.KeepStaleWrites = s == StaleWritesKeep; return nil },
 			needsFormat3: func(k Keyspace) bool { return k.KeepStaleWrites },
+		},
+		{
+			Name: "strict", Help: "refuse a put without a context over an existing value, and values that the resolver cannot read", Type: OptionBoolean,
+			get: func(k Keyspace) string { return strconv.FormatBool(k.Strict) },
+			set: func(k *Keyspace, s string) (err error) {
+				k.Strict, err = strconv.ParseBool(s)
+				return err
+			},
 		},
 	}
 }

@@ -33,6 +33,8 @@ type Formats interface {
 	Available() bool
 	// Activate activates storage format 3. If a member prevents that, the error names it.
 	Activate(ctx context.Context) error
+	// ActivateFormat is like Activate, for any storage format.
+	ActivateFormat(ctx context.Context, format int) error
 }
 
 // Keyspaces administers keyspaces (GET, PUT, DELETE /v1/keyspaces).
@@ -87,6 +89,11 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 		remembers = err == nil // or as soon as all can: see EnableAncestors
 	}
 	// Activation is permanent, so it comes after all checks.
+	if c.Strict != nil && *c.Strict {
+		if err := k.formats.ActivateFormat(ctx, strictFormat); err != nil {
+			return schema.KeyspaceInfo{}, false, err
+		}
+	}
 	needsFormat3 := func(o config.KeyspaceOption) bool { return given[o.Name] != "" && o.NeedsFormat3(trial.Options()) }
 	if slices.ContainsFunc(config.KeyspaceOptions(), needsFormat3) {
 		if err := k.formats.Activate(ctx); err != nil {

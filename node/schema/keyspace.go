@@ -17,6 +17,7 @@ type KeyspaceInfo struct {
 	MaxValueBytes int    `json:"max_value_bytes"`
 	Ancestors     bool   `json:"ancestors"`
 	StaleWrites   string `json:"stale_writes"`
+	Strict        bool   `json:"strict"`
 	TTL           TTL    `json:"ttl,omitempty"`
 	Generation    uint64 `json:"generation"`
 	Resolver      string `json:"resolver_sha256,omitempty"`
@@ -54,6 +55,8 @@ type KeyspaceChange struct {
 	StaleWrites *string `json:"stale_writes,omitempty"`
 	// TTL is the default lifetime of values that are written from now on. Zero removes it.
 	TTL *TTL `json:"ttl,omitempty"`
+	// Strict is omitted if nil, because nodes before 0.5 reject the field.
+	Strict *bool `json:"strict,omitempty"`
 }
 
 // Options returns the fields of k as text, by their names in JSON.

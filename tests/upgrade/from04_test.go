@@ -16,7 +16,7 @@ func TestRollingUpgrade(t *testing.T) {
 	useFormat4 := c.beginRestore()
 	c.must(useFormat4())
 	checks := map[string]func(){}
-	for _, phase := range []string{"mixed", "postponed", "downgraded", "upgraded"} {
+	for _, phase := range []string{"mixed", "postponed", "downgraded", "upgraded", "activated"} {
 		checks[phase] = c.prepare(phase)
 	}
 	stopLoad := c.startLoad()
@@ -24,6 +24,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 	c.restart("n1", current)
 	c.waitForFormat(4, 4)
+	c.wantRefusal(c.putKeyspace(`{"strict":true}`), 409, "n2 runs release 0.4")
 	checks["mixed"]()
 
 	c.restart("n2", current, "--max-format", "4")
@@ -42,5 +43,12 @@ func TestRollingUpgrade(t *testing.T) {
 		c.restart(id, current)
 	}
 	checks["upgraded"]()
+
+	testcluster.Eventually(t, "activate format 5", func() error { return c.putKeyspace(`{"strict":true}`) })
+	c.waitForFormat(5, 5)
+	checks["activated"]()
 	c.wantNoErrorsLogged()
+
+	c.wantLockedOut("n3", previous, 5)
+	c.restart("n3", current)
 }

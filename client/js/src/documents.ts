@@ -11,6 +11,7 @@ export interface KeyspaceOptions {
   max_value_bytes?: number;
   ancestors?: boolean;
   stale_writes?: 'refuse' | 'keep';
+  strict?: boolean;
   /** The default lifetime of new values: whole seconds, or a duration such as "30m". 0 removes it. */
   ttl?: number | string;
 }

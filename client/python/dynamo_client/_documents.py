@@ -20,6 +20,7 @@ class KeyspaceOptions(TypedDict, total=False):
     max_value_bytes: int
     ancestors: bool
     stale_writes: Literal["refuse", "keep"]
+    strict: bool
     ttl: float | timedelta | str
     """The default lifetime of new values: seconds, or a duration such as "30m". 0 removes it."""
 
@@ -36,6 +37,7 @@ class KeyspaceInfo(TypedDict):
     max_value_bytes: int
     ancestors: bool
     stale_writes: Literal["refuse", "keep"]
+    strict: bool
     ttl: NotRequired[str]
     generation: int
     resolver_sha256: NotRequired[str]

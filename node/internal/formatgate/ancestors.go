@@ -14,6 +14,11 @@ type Checker struct {
 	Transport peer.Transport
 }
 
+// ActivateFormat activates a format; see [Version.Activate].
+func (c Checker) ActivateFormat(ctx context.Context, format int) error {
+	return c.For(format).Activate(ctx)
+}
+
 // CheckAncestors returns an error if some member may be unable to read objects with ancestors.
 // Release 0.2 can read them and release 0.1 cannot. Neither announces a storage format, so
 // CheckAncestors asks such members for their health reports.

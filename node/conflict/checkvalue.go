@@ -1,0 +1,34 @@
+package conflict
+
+import (
+	"context"
+
+	"dynamo/node/causal"
+	"dynamo/resolver"
+)
+
+// CheckValue returns a *Failure if the resolver cannot read a value, which it tests by merging the value
+// with itself. Failures do not count toward a quarantine, because any client can send such a value.
+//
+// It accepts all values if there is no resolver, or while the resolver is quarantined: a broken resolver
+// must not stop writes.
+func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.Value) error {
+	m, failure := s.callable(ctx, p)
+	if failure != nil {
+		if failure.Code == CodeNoResolver || failure.Code == CodeQuarantined {
+			return nil
+		}
+		return &Failure{CodePending, failure.Detail} // the module is not loaded, which says nothing about the value
+	}
+	twice := siblings{versions: []causal.Version{{Value: v}, {Value: v}}}
+	resp, _, err := m.Merge(ctx, request(p.Keyspace, key, twice), p.MaxValueBytes)
+	switch code := resolver.CodeOf(err); {
+	case err == nil:
+		return nil
+	case code == resolver.CodeGuestError:
+		return &Failure{string(code), string(resp.Payload)}
+	case code == resolver.CodeTimeout: // the machine may have been busy
+		return &Failure{CodePending, err.Error()}
+	}
+	return &Failure{codeOf(err), err.Error()}
+}

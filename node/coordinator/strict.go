@@ -1,0 +1,65 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"dynamo/node/causal"
+	"dynamo/node/conflict"
+	"dynamo/node/problem"
+)
+
+// A strict keyspace refuses two kinds of puts that any other keyspace stores: a value that the resolver
+// cannot read, and a put without a context to a key that has a value.
+
+// strictFormat is the storage format of the option strict. Release 0.4 would ignore the option.
+const strictFormat = 5
+
+// checkStrictValue refuses a value that the resolver of a strict keyspace cannot read.
+func (c *Coordinator) checkStrictValue(ctx context.Context, p plan, req WriteRequest) error {
+	isValue := !req.Operation || req.Base != nil
+	if !p.keyspace.Strict || !isValue || req.Value.Deleted {
+		return nil
+	}
+	// A keyspace from the cluster file has the option although no request has activated the format.
+	if err := c.settings.Format5.Activate(ctx); err != nil {
+		return err
+	}
+	err := c.settings.Merger.CheckValue(ctx, p.policy, req.Key, req.Value)
+	failure, failed := errors.AsType[*conflict.Failure](err)
+	switch {
+	case !failed:
+		return err
+	case failure.Transient():
+		return resolverNotReady(err)
+	}
+	return &problem.Error{
+		Code:   problem.ValueRefused,
+		Detail: fmt.Sprintf("keyspace %s is strict, and its resolver cannot read the value: %s", p.keyspace.Name, failure.Detail),
+	}
+}
+
+// needsAbsence reports whether a write is allowed only if the key has no value. Such a write runs in the
+// key's queue, after a quorum read. This node's copy alone could lack a value that was just acknowledged,
+// or that another node is storing now.
+func (c *Coordinator) needsAbsence(p plan, ch change) bool {
+	isPut := !ch.Operation && !ch.Value.Deleted
+	isBlind := ch.context.Kind == causal.TokenNone && !ch.conditional()
+	return p.keyspace.Strict && isPut && isBlind && c.settings.Merger.Exact(p.policy)
+}
+
+// checkAbsence refuses a write that needs the key's absence, unless the value is its own first attempt.
+func (b *queueBatch) checkAbsence(q *queued) error {
+	if !q.change.createsOnly || !b.drafts.HasValue() {
+		return nil
+	}
+	if q.replayed || q.write.IsRetry(b.p.visible(b.object), &clusterLog{c: b.c, ctx: b.ctx, p: b.p}) {
+		return nil
+	}
+	return &problem.Error{
+		Code: problem.ContextRequired,
+		Detail: fmt.Sprintf("the key has a value, and keyspace %s is strict: read the key and send its X-Dynamo-Context with the write, or use If-Match",
+			b.p.keyspace.Name),
+	}
+}

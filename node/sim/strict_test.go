@@ -1,0 +1,147 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/config"
+	"dynamo/node/coordinator"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+)
+
+// inStrictBubble runs f on three nodes with the strict keyspace "ks", whose rule is "count: sum".
+func inStrictBubble(t *testing.T, f func(t *testing.T, ctx context.Context, c *Cluster)) {
+	runInBubble(t, 3, 51, 16, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
+		_, _, err := c.Node("n1").Keyspaces().PutKeyspace(ctx, "ks", schema.KeyspaceChange{Ancestors: new(true), Strict: new(true)})
+		if err == nil {
+			_, err = c.Node("n1").Resolvers().Upload(ctx, "ks", rulesUpload("count: sum", schema.CheckStrict))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		f(t, ctx, c)
+	})
+}
+
+func strictPut(key, value string) coordinator.WriteRequest {
+	return coordinator.WriteRequest{Keyspace: "ks", Key: []byte(key), Value: causal.Value{Bytes: []byte(value), ContentType: "application/json"}}
+}
+
+func TestStrictKeyspace(t *testing.T) {
+	inStrictBubble(t, func(t *testing.T, ctx context.Context, c *Cluster) {
+		with := func(r coordinator.WriteRequest, edit func(*coordinator.WriteRequest)) coordinator.WriteRequest {
+			edit(&r)
+			return r
+		}
+		expect := func(step, via string, r coordinator.WriteRequest, code problem.Code, stored string) {
+			t.Helper()
+			a, err := c.Node(via).Requests().Write(ctx, r)
+			if code == "" && (err != nil || a.Inexact != "") {
+				t.Errorf("%s: got %+v, %v; want an exact write", step, a, err)
+			}
+			if code != "" && !isCode(err, code) {
+				t.Errorf("%s: got %v, want %s", step, err, code)
+			}
+			got := ""
+			if a := get(t, ctx, c, "n2", "ks", "k", coordinator.Options{R: coordinator.QuorumAll}); a.Value != nil {
+				got = string(a.Value.Bytes)
+			}
+			if got != stored {
+				t.Errorf("%s: the key has %q, want %q", step, got, stored)
+			}
+		}
+		readContext := func(r *coordinator.WriteRequest) {
+			r.Token = get(t, ctx, c, "n1", "ks", "k", coordinator.Options{}).Token
+		}
+		keyed := func(r *coordinator.WriteRequest) { r.IdempotencyKey = "first" }
+		const three, one = `{"count":3}`, `{"count":1}`
+
+		expect("invalid JSON", "n1", strictPut("k", `{count:1}`), problem.ValueRefused, "")
+		expect("creation", "n1", with(strictPut("k", three), keyed), "", three)
+		expect("its retry", "n3", with(strictPut("k", three), keyed), "", three)
+		for _, via := range []string{"n1", "n2", "n3"} {
+			expect("no context via "+via, via, strictPut("k", one), problem.ContextRequired, three)
+		}
+		expect("invalid JSON with a context", "n2", with(strictPut("k", `{`), readContext), problem.ValueRefused, three)
+		expect("context", "n2", with(strictPut("k", one), readContext), "", one)
+		expect("condition", "n3", with(strictPut("k", three), func(r *coordinator.WriteRequest) { r.IfMatch = "*" }), "", three)
+		expect("delete", "n1", with(strictPut("k", ""), func(r *coordinator.WriteRequest) { r.Value = causal.Value{Deleted: true} }), "", "")
+		ttl := time.Minute
+		expect("creation after a delete", "n2", with(strictPut("k", one), func(r *coordinator.WriteRequest) { r.TTL = &ttl }), "", one)
+		time.Sleep(2 * time.Minute)
+		expect("creation after the expiry", "n3", strictPut("k", three), "", three)
+
+		// A batch leaves both kinds of writes to the single path, or refuses them itself.
+		results := c.Node("n1").Requests().WriteMany(ctx, []coordinator.WriteRequest{strictPut("k", one), strictPut("other", `{`)})
+		if !results[0].Alone || !isCode(results[1].Err, problem.ValueRefused) {
+			t.Errorf("batch: got %+v, want one write alone and one refused", results)
+		}
+	})
+}
+
+// The coordinator's own copy must not decide: it may lack an acknowledged value, or a concurrent one.
+func TestStrictKeyspaceHasOneCreator(t *testing.T) {
+	inStrictBubble(t, func(t *testing.T, ctx context.Context, c *Cluster) {
+		for round := range 8 {
+			key := fmt.Sprint("race-", round)
+			errs := make([]error, 3)
+			var wg sync.WaitGroup
+			for i, via := range []string{"n1", "n2", "n3"} {
+				wg.Go(func() { _, errs[i] = c.Node(via).Requests().Write(ctx, strictPut(key, fmt.Sprintf(`{"count":%d}`, i))) })
+			}
+			wg.Wait()
+			refused := 0
+			for _, err := range errs {
+				if isCode(err, problem.ContextRequired) {
+					refused++
+				} else if err != nil {
+					t.Fatal(err)
+				}
+			}
+			if refused != 2 {
+				t.Errorf("%s: %d of 3 concurrent creations were refused, want 2", key, refused)
+			}
+		}
+
+		c.Cut([]string{"n1", "n2"}, []string{"n3"})
+		time.Sleep(20 * time.Second)
+		for i := range 8 {
+			if _, err := c.Node("n1").Requests().Write(ctx, strictPut(fmt.Sprint("missed-", i), `{"count":3}`)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Heal()
+		for i := range 8 {
+			_, err := c.Node("n3").Requests().Write(ctx, strictPut(fmt.Sprint("missed-", i), `{"count":1}`))
+			if !isCode(err, problem.ContextRequired) {
+				t.Errorf("write %d via the node that missed the value: got %v, want context_required", i, err)
+			}
+		}
+	})
+}
+
+func TestStrictNeedsFormat5(t *testing.T) {
+	withFormatCluster(t, func(t *testing.T, c formatCluster) {
+		setStrict := func(strict bool) error {
+			_, _, err := c.Node("n1").Keyspaces().PutKeyspace(t.Context(), "default", schema.KeyspaceChange{Strict: &strict})
+			return err
+		}
+		c.run(5, "n1", "n2")
+		c.run(4, "n3")
+		if err := setStrict(true); !isCode(err, problem.Conflict) || !strings.Contains(err.Error(), "n3 runs release 0.4 or with --max-format 4") {
+			t.Errorf("got %v, want a conflict that names n3", err)
+		}
+		c.must(setStrict(false))
+		c.wantFormat(2, 4, "n1", "n2", "n3")
+		c.run(5, "n3")
+		c.must(setStrict(true))
+		time.Sleep(5 * time.Second)
+		c.wantFormat(5, 5, "n1", "n2", "n3")
+	})
+}
