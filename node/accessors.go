@@ -64,7 +64,9 @@ func (n *Node) Hints() int64 { return n.store.Stats().Hints }
 
 // Recovering reports whether the node is recovering: it may have lost writes or a disk, and its reads
 // do not count toward R until anti-entropy has run.
-func (n *Node) Recovering() bool { return n.repairer.Recovering() || n.repairer.Refilling() }
+func (n *Node) Recovering() bool {
+	return n.repairer.Recovering() || n.repairer.Refilling() || n.repairer.CopyingVotes()
+}
 
 // Misplaced reports whether id names a partition of a stored keyspace that this node does not own.
 func (n *Node) Misplaced(id store.TreeID) bool {

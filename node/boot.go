@@ -63,12 +63,13 @@ func (n *Node) awaitClocks() {
 }
 
 // awaitRecovery gives anti-entropy time to run after an unclean shutdown or on an empty disk. Until
-// it has run, this node does not count toward R, so reads fail if all nodes are recovering.
+// it has run, this node does not count toward R, so reads fail if all nodes are recovering. It also waits
+// for the copy of votes, so that a rolling restart keeps a majority of voters.
 func (n *Node) awaitRecovery() {
 	began := n.opts.Now()
 	t := time.NewTicker(recoveryPollInterval)
 	defer t.Stop()
-	for n.repairer.Recovering() && n.opts.Now().Sub(began) < recoveryTimeout {
+	for (n.repairer.Recovering() || n.repairer.CopyingVotes()) && n.opts.Now().Sub(began) < recoveryTimeout {
 		select {
 		case <-n.ctx.Done():
 			return

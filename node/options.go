@@ -21,7 +21,9 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/formatgate"
+	"dynamo/node/internal/witness"
 	"dynamo/node/peer"
+	"dynamo/node/replica"
 	"dynamo/node/store"
 	"dynamo/resolver"
 )
@@ -82,6 +84,10 @@ type Seams struct {
 	Rand io.Reader
 	// FS holds the data directory.
 	FS store.FS
+	// Witness proves after a restart that the data directory is not a snapshot. The default is a file in
+	// /dev/shm, or none if FS is set. Without a proof, the node votes on conditional writes only after it has
+	// copied from all other owners.
+	Witness replica.Witness
 	// ModuleCache overrides the directory of compiled resolver modules. The default is below the
 	// data directory, or no cache if FS is set.
 	ModuleCache string
@@ -130,6 +136,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.Rand == nil {
 		o.Rand = rand.Reader
+	}
+	if o.Witness == nil && o.FS == nil {
+		o.Witness = witness.Default()
 	}
 	if o.Lookup == nil {
 		o.Lookup = net.DefaultResolver.LookupHost

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/peer"
@@ -19,9 +20,10 @@ import (
 // copies them from the other owners at the start of a sweep, in three cases:
 //
 //   - During a move, before the old ring may be retired.
-//   - After the loss of its disk, or the restore of a snapshot. It votes on a key once it has copied from all other owners.
-//   - After an unclean shutdown, which may have damaged the end of the journal. As for reads, it waits
-//     only for the members that it can reach. Receipts are left out.
+//   - After the loss of its disk, and after every start at which it cannot prove that the disk is not a
+//     snapshot (see replica/votestamp.go). It votes on a key once it has copied from all other owners.
+//   - After any other unclean shutdown, which may have damaged the end of the journal. As for reads, it
+//     waits only for the members that it can reach. Receipts are left out.
 //
 // First, all sources finish the rounds that they run, which may have counted a vote that is lost. Objects
 // come last: a record without a proposal stands for an object that was stored before.
@@ -29,24 +31,33 @@ import (
 // Votes is this node's acceptor. [replica.Voter] implements it.
 type Votes interface {
 	BeginCopy(view *cluster.View, wanted func(store.TreeID) bool) (*replica.VoteCopy, error)
-	Accepted() <-chan struct{}
-	Mark() (uint64, error)
-	RaiseMark(least uint64) (uint64, error)
+	Unproven() bool
+	MarkComplete()
+	Stamp(ctx context.Context) error
 }
 
-// voteState is owned by the anti-entropy goroutine, except for restored.
+// voteState is owned by the anti-entropy goroutine, except for started, which never changes, and restored.
 type voteState struct {
+	started time.Time
 	// moved names the rings for whose move this node has copied the votes.
 	moved string
+	// stamped is the state for which stampVotes has last made a stamp.
+	stamped stampedState
 	// last is the latest copy for a recovery or a refill, or nil.
 	last     *voteCopy
 	restored atomic.Pointer[restoredVotes]
 }
 
+// stampedState is what a stamp says about a node besides its votes.
+type stampedState struct {
+	cluster, rings string
+	unproven       bool
+}
+
 // voteCopy is a finished copy of votes.
 type voteCopy struct {
 	rings string
-	// refill means that the copy was made for a lost disk.
+	// refill means that the copy was made for a disk that is lost, or may be a snapshot.
 	refill bool
 	// sources are the members that have sent their votes, and fetched those of them whose objects this
 	// node has fetched since.
@@ -70,10 +81,38 @@ func containsAll(set, ids []string) bool {
 	return !slices.ContainsFunc(ids, func(id string) bool { return !slices.Contains(set, id) })
 }
 
-// LostVotes reports whether this node has lost votes or objects, and has not restored all of them.
+// LostVotes reports whether this node may have lost votes or objects, and has not restored all of them.
 func (r *Repairer) LostVotes() bool {
 	p := r.refill.progress.Load()
-	return r.opts.Votes != nil && (r.Refilling() || p.Active && p.VotesLost)
+	return r.opts.Votes != nil && (r.Refilling() || (p.Active && p.VotesLost) || r.opts.Votes.Unproven())
+}
+
+// MissingVoteSources lists the members from which this node must copy before it votes on the keys that it
+// shares with them, because its disk may be a snapshot.
+func (r *Repairer) MissingVoteSources() []string {
+	if r.opts.Votes == nil || !r.opts.Votes.Unproven() {
+		return nil
+	}
+	v := r.opts.View()
+	return slices.DeleteFunc(r.otherOwners(v), func(id string) bool { return r.votes.covers(v, []string{id}) })
+}
+
+// VoteBlockers lists the MissingVoteSources that seem to be down.
+func (r *Repairer) VoteBlockers() []string {
+	if r.justStarted() {
+		return nil
+	}
+	return slices.DeleteFunc(r.MissingVoteSources(), r.opts.Members.Responding)
+}
+
+// justStarted reports whether members may not have answered this process yet although they are up.
+func (r *Repairer) justStarted() bool {
+	return r.opts.Now().Sub(r.votes.started).Abs() < unreachableTimeout
+}
+
+// CopyingVotes reports whether some of the MissingVoteSources are responding.
+func (r *Repairer) CopyingVotes() bool {
+	return slices.ContainsFunc(r.MissingVoteSources(), r.opts.Members.Responding)
 }
 
 // MayVote reports whether this node may vote on the conditional writes of a tree.
@@ -91,8 +130,39 @@ func (r *Repairer) MayVote(id store.TreeID) bool {
 
 // lacksVotes reports whether a refill has yet to restore votes for some partition.
 func (r *Repairer) lacksVotes(v *cluster.View) bool {
-	others := slices.DeleteFunc(cluster.IDs(v.Members), func(id string) bool { return id == r.opts.Self || !v.Placed(id) })
-	return r.LostVotes() && !r.votes.covers(v, others)
+	return r.LostVotes() && !r.votes.covers(v, r.otherOwners(v))
+}
+
+func (r *Repairer) otherOwners(v *cluster.View) []string {
+	return slices.DeleteFunc(cluster.IDs(v.Members), func(id string) bool { return id == r.opts.Self || !v.Placed(id) })
+}
+
+func (r *Repairer) otherHolders(v *cluster.View) []string {
+	return slices.DeleteFunc(cluster.IDs(v.Holders()), func(id string) bool { return id == r.opts.Self })
+}
+
+// stampVotes ends a sweep. It lets the next process prove that the disk has all votes, even if this one
+// never votes, and reports whether it has done so. During a move, a snapshot from before the sweep may
+// lack the objects of a new partition.
+func (r *Repairer) stampVotes(v *cluster.View) (ok bool) {
+	votes := r.opts.Votes
+	if votes == nil {
+		return true
+	}
+	if votes.Unproven() && !r.lacksVotes(v) {
+		votes.MarkComplete()
+		r.opts.Logger.Info("copied the votes of all other owners")
+	}
+	state := stampedState{v.ClusterID(), v.Rings(), votes.Unproven()}
+	if state == r.votes.stamped && !v.Moving() {
+		return true
+	}
+	if err := votes.Stamp(r.ctx); err != nil {
+		r.opts.Logger.Debug("failed to stamp the votes", "err", err)
+		return false
+	}
+	r.votes.stamped = state
+	return true
 }
 
 // recoverVotes copies votes from peers if a recovery or a refill needs them. It returns the peers that
@@ -108,9 +178,6 @@ func (r *Repairer) recoverVotes(v *cluster.View, peers []string) (done []string)
 	}
 	r.votes.last = nil
 	replies := r.voteBarrier(peers)
-	if !r.checkMark(replies) {
-		return nil
-	}
 	var sources, trusted []string
 	for _, id := range peers {
 		// The rings of a member that has never voted do not matter.
@@ -229,11 +296,15 @@ func (r *Repairer) voteBarrier(nodes []string) map[string]*wire.VoteBarrierReply
 // copyVotes fetches the promises and records of the sources.
 func (r *Repairer) copyVotes(v *cluster.View, c *replica.VoteCopy, sources []string, replies map[string]*wire.VoteBarrierReply) error {
 	for _, id := range sources {
+		add := c.Add
+		if replies[id].Lost {
+			add = c.AddDoubtful
+		}
 		m := &wire.VotesGet{Rings: v.Rings()}
 		for more := replies[id].Active; more; {
 			page, err := call[*wire.VotesReply](r, id, m)
 			if err == nil {
-				err = c.Add(r.ctx, page)
+				err = add(r.ctx, page)
 			}
 			if err != nil {
 				return fmt.Errorf("node %s: %w", id, err)

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -80,6 +82,8 @@ type VoteCopy struct {
 	wanted func(store.TreeID) bool
 	// alone has this node's proposals for keys of which no source has sent a record.
 	alone map[voteID]bool
+	// doubtful has the proposals of sources that may be snapshots; see AddDoubtful.
+	doubtful map[voteID][]paxos.Record
 }
 
 // BeginCopy starts to copy the votes of the wanted trees, under the rings of view.
@@ -88,7 +92,7 @@ type VoteCopy struct {
 // proposal that the round has overruled. So they must be moving, or this node must not vote on them.
 func (v *Voter) BeginCopy(view *cluster.View, wanted func(store.TreeID) bool) (*VoteCopy, error) {
 	refs, err := v.dropObsolete(v.openRefs(always)) // before this node gets their trees back
-	c := &VoteCopy{v: v, view: view, wanted: wanted, alone: make(map[voteID]bool)}
+	c := &VoteCopy{v: v, view: view, wanted: wanted, alone: make(map[voteID]bool), doubtful: make(map[voteID][]paxos.Record)}
 	for _, ref := range refs {
 		if wanted(ref.Tree()) {
 			c.alone[voteIDOf(ref)] = true
@@ -113,6 +117,39 @@ func (c *VoteCopy) Add(ctx context.Context, page *wire.VotesReply) error {
 		}
 		delete(c.alone, voteIDOf(ref))
 		if err := c.update(ref, e.Record, e.Outranks); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// AddDoubtful is like Add, but for a source that may be a snapshot. Such a source drops the proposals of
+// which no other owner has a record (see DropUnshared), so this node must not become their second holder.
+// Finish adopts the other proposals.
+func (c *VoteCopy) AddDoubtful(ctx context.Context, page *wire.VotesReply) error {
+	released := &wire.VotesReply{Promised: page.Promised}
+	for _, e := range page.Entries {
+		ref := refOfVote(e.VoteKey)
+		if !e.Open() {
+			released.Entries = append(released.Entries, e)
+		} else if c.takes(ref.Tree()) {
+			id := voteIDOf(ref)
+			delete(c.alone, id)
+			c.doubtful[id] = append(c.doubtful[id], paxos.Record{Ballot: e.Ballot, Proposal: bytes.Clone(e.Proposal)})
+		}
+	}
+	return c.Add(ctx, released)
+}
+
+// adoptShared adopts the doubtful proposals for keys of which at least two owners have a record.
+func (c *VoteCopy) adoptShared() error {
+	for id, records := range c.doubtful {
+		highest := slices.MaxFunc(records, func(a, b paxos.Record) int { return cmp.Compare(a.Ballot, b.Ballot) })
+		err := c.update(id.ref(), highest, func(own paxos.Record) bool {
+			shared := len(records) > 1 || own.Ballot != 0
+			return shared && highest.Outranks(own)
+		})
+		if err != nil {
 			return err
 		}
 	}
@@ -171,7 +208,12 @@ func (c *VoteCopy) DropUnshared(sources []string) error {
 }
 
 // Finish makes the copy durable.
-func (c *VoteCopy) Finish(ctx context.Context) error { return c.v.opts.Store.Flush(ctx) }
+func (c *VoteCopy) Finish(ctx context.Context) error {
+	if err := c.adoptShared(); err != nil {
+		return err
+	}
+	return c.v.Stamp(ctx)
+}
 
 // update stores r as a key's record if it replaces the present one.
 func (c *VoteCopy) update(ref store.Ref, r paxos.Record, replaces func(own paxos.Record) bool) error {

@@ -108,6 +108,11 @@ func moduleKey(sha [32]byte) []byte { return slices.Concat([]byte{record.FamilyM
 
 // putBlob writes the same bytes under all keys, with the checksum of the first.
 func (s *Store) putBlob(value []byte, keys ...[]byte) error {
+	return s.putBlobWith(s.commitSync, value, keys...)
+}
+
+// putBlobWith is like putBlob, but leaves it to commit whether to wait for a sync.
+func (s *Store) putBlobWith(commit func(*pebble.Batch) error, value []byte, keys ...[]byte) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
@@ -119,7 +124,7 @@ func (s *Store) putBlob(value []byte, keys ...[]byte) error {
 			return fmt.Errorf("store: writing metadata: %w", err)
 		}
 	}
-	return s.commitSync(b)
+	return commit(b)
 }
 
 // blob reads a value of putBlob under key. first is the key that its checksum covers.

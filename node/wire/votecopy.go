@@ -30,7 +30,7 @@ type VoteBarrierReply struct {
 	// Active means that the node has activated storage format 4. Otherwise it has never voted.
 	Active bool
 	// Recovering and Lost mean that the node's votes may be outdated, after an unclean shutdown, or
-	// incomplete, after the loss of its disk.
+	// incomplete, because its disk is new or may be a snapshot.
 	Recovering, Lost bool
 	// Rings are the rings that were active on the node before the barrier.
 	Rings string
@@ -48,7 +48,8 @@ func (d *Decoder) voteBarrierReply() *VoteBarrierReply {
 	return &VoteBarrierReply{f&1 != 0, f&2 != 0, f&4 != 0, d.String(), d.ballot()}
 }
 
-// VoteMark asks a node to remember a number that the sender raises on its disk after it has voted.
+// VoteMark asks a node to remember a number that the sender raises on its disk after it has voted. Only
+// release 0.4 sends it.
 //
 //	voteMark := uvarint mark
 type VoteMark struct{ Mark uint64 }

@@ -92,9 +92,11 @@ func isDown(err error) bool {
 	return errors.Is(err, peer.ErrUnreachable) || ok && e.Code == problem.NotReady
 }
 
-// fillingFrom lists the running members whose data this node has yet to fetch.
+// fillingFrom lists the running members whose data or votes this node has yet to fetch.
 func (s *Reporter) fillingFrom() []string {
-	return slices.DeleteFunc(s.Repair.Unfetched(), func(id string) bool {
+	sources := slices.Concat(s.Repair.Unfetched(), s.Repair.MissingVoteSources())
+	slices.Sort(sources)
+	return slices.DeleteFunc(slices.Compact(sources), func(id string) bool {
 		return !s.Members.Responding(id) && !s.Members.AnsweredWithin(id, sourceGracePeriod)
 	})
 }

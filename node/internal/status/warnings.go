@@ -33,6 +33,9 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 	for _, id := range s.Repair.RefillBlockers() {
 		out = append(out, fmt.Sprintf("the new disk of node %s has not been filled from %s, and does not count for reads of their shared partitions: start, replace or remove %[2]s", s.Self, id))
 	}
+	for _, id := range s.Repair.VoteBlockers() {
+		out = append(out, fmt.Sprintf("node %s has not copied the votes of %s since it started, and does not vote on conditional writes of their shared partitions: start, replace or remove %[2]s", s.Self, id))
+	}
 	out = append(out, s.clockWarnings()...)
 	for _, t := range v.Held() {
 		out = append(out, fmt.Sprintf("keyspace %s was created and deleted concurrently, and is held in the trash: purge it, or run \"dynamo keyspace undelete %[1]s --generation %d\"", t.Name, t.Generation))

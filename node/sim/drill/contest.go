@@ -210,7 +210,6 @@ func (c *contest) loseDisks() {
 	for i := range 6 {
 		id := c.anyMember()
 		snapshot := c.Snapshot(id)
-		c.Wait(markDelay)
 		c.runFor(2 * time.Second)
 		if i%2 == 0 {
 			c.wipe(id)
