@@ -136,3 +136,19 @@ func TestTokenSecretRotation(t *testing.T) {
 		t.Errorf("token of a removed secret: got %v, want ErrTokenForged", err)
 	}
 }
+
+// Missing history is a flag, which leaves the nonce alone. The form of release 0.4 still opens.
+func TestTokenWithMissingHistory(t *testing.T) {
+	key, now := NewTokenKey("cluster", ""), time.Unix(1, 0)
+	flagged := Token{Kind: TokenSiblings, HistoryMissing: true, Nonce: [12]byte{1}}
+	old := Token{Kind: TokenSiblings, Nonce: [12]byte{1, 8: 0xa7, 'h', 'i', 's'}}
+	for _, token := range []Token{flagged, old} {
+		got, err := key.OpenToken(key.SealToken("ks", nil, token, now), "ks", nil, now, time.Hour)
+		if err != nil || !got.HistoryMissing || got.Nonce != token.Nonce {
+			t.Errorf("%+v opens as %+v, %v", token, got, err)
+		}
+	}
+	if key.SealToken("ks", nil, flagged.ForRelease04(), now) != key.SealToken("ks", nil, old, now) {
+		t.Error("the form for release 0.4 is not the one that it issues")
+	}
+}

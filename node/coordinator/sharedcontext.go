@@ -14,5 +14,5 @@ func (c *Coordinator) ShareContext(keyspace string, key []byte, token string) (s
 	}
 	seen := causal.HashOf(causal.AppendDots(nil, t.Seen.All()))
 	copy(t.Nonce[:], seen[:])
-	return c.settings.Tokens.SealToken(keyspace, key, t, now), nil
+	return c.sealToken(keyspace, key, t), nil
 }

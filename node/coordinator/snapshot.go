@@ -88,51 +88,6 @@ func (s *Snapshot) Show(ctx context.Context, o causal.Object, raw bool) (Respons
 	return a, nil
 }
 
-// CorrectionID returns the id of the write that Correct makes under a name. The contexts of clients
-// have a random nonce, so their writes have other ids.
-func CorrectionID(name string) causal.WriteID {
-	return causal.Token{Kind: causal.TokenVersion}.WriteID(name, causal.Value{})
-}
-
-// HasReceipt reports whether a receipt shows that the snapshot includes the correction with this name.
-// Receipts outlast expiry and trimmed logs, and exist under lww too.
-func (s *Snapshot) HasReceipt(ctx context.Context, name string) (bool, error) {
-	if !s.c.settings.Format4.Active() {
-		return false, nil
-	}
-	p, err := s.c.open(s.request.Keyspace, s.request.Key, s.request.Options)
-	if err != nil {
-		return false, err
-	}
-	defer s.c.end(p.generation)
-	id, found := CorrectionID(name), map[causal.WriteID]causal.Receipt{}
-	_, err = s.c.lookUpReceipts(&p, []causal.WriteID{id}).wait(ctx, s.stored, found)
-	r, ok := found[id]
-	return ok && s.stored.Context.Contains(r.Dot), err
-}
-
-// Correct writes a value as a client would that has read current. The write therefore merges with
-// concurrent ones, and writes with the same name count once, also on nodes of older releases.
-func (s *Snapshot) Correct(ctx context.Context, current Response, v causal.Value, name string) error {
-	c, req := s.c, s.request
-	t := plainToken(s.stored.Basis())
-	if c.settings.Format.Available() {
-		t = exactToken(s.p.visible(s.stored), current)
-	}
-	t, err := c.decodeToken(s.p, c.encodeToken(s.p, t, s.stored)) // shortens a long context
-	if err != nil {
-		return err
-	}
-	clear(t.Nonce[:])
-	ctx, cancel := context.WithTimeout(ctx, c.settings.Limits.MaxTimeout)
-	defer cancel()
-	_, err = c.Write(ctx, WriteRequest{
-		Keyspace: req.Keyspace, Key: req.Key, Options: req.Options, Value: v, hasDeadline: true, IdempotencyKey: name,
-		Token: c.settings.Tokens.SealToken(req.Keyspace, req.Key, t, c.settings.ClusterNow()),
-	})
-	return err
-}
-
 // Go runs work that outlives its request. Close cancels the context and waits for f. Go reports false
 // after Close.
 func (c *Coordinator) Go(f func(context.Context)) bool { return c.spawn(func() { f(c.background) }) }

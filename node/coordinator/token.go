@@ -42,7 +42,15 @@ func (c *Coordinator) encodeToken(p plan, t causal.Token, o causal.Object) strin
 		t.Seen = t.Seen.Within(contextBytes, o.Live().Union(t.Heads))
 		t.Partial = t.Partial || len(t.Seen.Context) < len(whole)
 	}
-	return c.settings.Tokens.SealToken(p.target.Keyspace, p.target.Key, t, c.settings.ClusterNow())
+	return c.sealToken(p.target.Keyspace, p.target.Key, t)
+}
+
+// sealToken encodes a token so that all members can open it.
+func (c *Coordinator) sealToken(keyspace string, key []byte, t causal.Token) string {
+	if t.HistoryMissing && !c.settings.Format5.Available() {
+		t = t.ForRelease04()
+	}
+	return c.settings.Tokens.SealToken(keyspace, key, t, c.settings.ClusterNow())
 }
 
 func plainToken(seen causal.Basis) causal.Token {

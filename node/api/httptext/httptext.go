@@ -98,6 +98,24 @@ func IsETag(s string) bool {
 	return len(s) >= 2 && s[0] == '"' && strings.IndexByte(s[1:], '"') == len(s)-2
 }
 
+// ParseETags returns the entity tags of a list, with their quotes and without "W/". It reports false if the
+// list has none, or has anything else. Empty elements are allowed (RFC 9110, section 5.6.1).
+func ParseETags(list string) (tags []string, ok bool) {
+	for {
+		list = strings.TrimLeft(list, " \t,")
+		if list == "" {
+			return tags, len(tags) > 0
+		}
+		opened, isTag := strings.CutPrefix(strings.TrimPrefix(list, "W/"), `"`)
+		text, rest, isClosed := strings.Cut(opened, `"`)
+		list = strings.TrimLeft(rest, " \t")
+		if !isTag || !isClosed || (list != "" && list[0] != ',') {
+			return nil, false
+		}
+		tags = append(tags, `"`+text+`"`)
+	}
+}
+
 // MaxContentTypeBytes limits a stored content type, which every read returns in a header.
 const MaxContentTypeBytes = 255
 

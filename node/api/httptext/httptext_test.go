@@ -62,6 +62,12 @@ func FuzzHeaders(f *testing.F) {
 		if IsETag(s) && !MatchesETag(s, s) {
 			t.Fatalf("%q does not match itself", s)
 		}
+		tags, _ := ParseETags(s)
+		for _, tag := range tags {
+			if !IsETag(tag) || !MatchesETag(s, tag) {
+				t.Fatalf("%q has the tag %q, which does not match it", s, tag)
+			}
+		}
 	})
 }
 

@@ -15,9 +15,6 @@ import (
 	"dynamo/node/schema"
 )
 
-// maxGenerations bounds the redos of one key, whose ids are recognized by enumeration.
-const maxGenerations = 64
-
 // Redo repeats the merges of a key since a resolver version was activated, with the active version.
 // If ctx ends first, the redo continues, and a repeated request waits for it.
 func (s *Service) Redo(ctx context.Context, req coordinator.ReadRequest, version int, dryRun bool) (schema.Correction, error) {
@@ -29,11 +26,13 @@ func (s *Service) Redo(ctx context.Context, req coordinator.ReadRequest, version
 	id := jobID{keyspace: ks.ID(), key: string(req.Key), options: req.Options, epoch: active.Epoch, version: version, dryRun: dryRun}
 	id.options.RequestID = ""
 	req.Keyspace, req.Key, req.RequestID = ks.Name, []byte(id.key), strings.Clone(req.RequestID) // the request's buffer is reused
-	return s.redos.run(ctx, id, func(ctx context.Context) (schema.Correction, error) { return s.redo(ctx, req, version, dryRun) })
+	return s.redos.run(ctx, id, func(ctx context.Context) (schema.Correction, error) {
+		return repeatIfOutdated(func() (schema.Correction, error) { return s.redo(ctx, req, version, dryRun) })
+	})
 }
 
 func (s *Service) redo(ctx context.Context, req coordinator.ReadRequest, version int, dryRun bool) (out schema.Correction, err error) {
-	k, err := s.opts.Coordinator.ReadSnapshot(ctx, req)
+	k, err := s.opts.Coordinator.ReadForCorrection(ctx, req)
 	if err != nil {
 		return out, err
 	}
@@ -63,16 +62,16 @@ func (s *Service) redo(ctx context.Context, req coordinator.ReadRequest, version
 		return out, nil
 	}
 	// The history lacks the redos from before an expiry or a purge, but their receipts may remain.
-	for generation := earlier.generation + 1; generation <= maxGenerations; generation++ {
-		name := redoName(bindings[version-1], generation)
-		switch used, err := k.HasReceipt(ctx, name); {
+	for generation := earlier.generation + 1; generation <= coordinator.MaxRedos; generation++ {
+		name := coordinator.Redo(bindings[version-1], generation)
+		switch used, err := k.Includes(ctx, name); {
 		case err != nil:
 			return out, err
 		case !used:
 			return correct(ctx, k, current, r.Value, name, dryRun, out)
 		}
 	}
-	return out, fail(problem.Conflict, "the key has been redone %d times, which is the limit", maxGenerations)
+	return out, fail(problem.Conflict, "the key has been redone %d times, which is the limit", coordinator.MaxRedos)
 }
 
 // recompute returns the value that the key would have if the active resolver had replaced a version and
@@ -118,12 +117,6 @@ func (s *Service) recompute(ctx context.Context, k *coordinator.Snapshot, key []
 	return r, clientError(ctx, k, err)
 }
 
-// redoName is the idempotency key of a redo. Concurrent redos of a key get the same generation, and
-// therefore count once.
-func redoName(since cluster.Binding, generation int) string {
-	return fmt.Sprintf("redo/%d/%d", since.Epoch, generation)
-}
-
 // redoID identifies a redo of one key.
 type redoID struct{ version, generation int }
 
@@ -137,8 +130,10 @@ type earlierRedos struct {
 func newEarlierRedos(bindings []cluster.Binding, version int) *earlierRedos {
 	e := &earlierRedos{redoID{version: version}, make(map[causal.WriteID]redoID)}
 	for _, b := range bindings {
-		for generation := 1; generation <= maxGenerations; generation++ {
-			e.ids[coordinator.CorrectionID(redoName(b, generation))] = redoID{b.Version, generation}
+		for generation := 1; generation <= coordinator.MaxRedos; generation++ {
+			for _, id := range coordinator.Redo(b, generation).IDs() {
+				e.ids[id] = redoID{b.Version, generation}
+			}
 		}
 	}
 	return e

@@ -2,7 +2,7 @@ package undo
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -14,10 +14,34 @@ import (
 	"dynamo/node/schema"
 )
 
+// maxAttempts bounds how often a correction is computed, if others keep taking effect before it.
+const maxAttempts = 32
+
 // Revert writes the value that a key had at a time, with its metadata and deadline, or deletes the key
-// if it had none. All reverts to one time are copies of one write.
-func (s *Service) Revert(ctx context.Context, req coordinator.ReadRequest, to time.Time, dryRun bool) (out schema.Correction, err error) {
-	k, err := s.opts.Coordinator.ReadSnapshot(ctx, req)
+// if it had none. Of all reverts to one time, only the first takes effect.
+func (s *Service) Revert(ctx context.Context, req coordinator.ReadRequest, to time.Time, dryRun bool) (schema.Correction, error) {
+	return repeatIfOutdated(func() (schema.Correction, error) {
+		out, err := s.revert(ctx, req, to, dryRun)
+		if errors.Is(err, coordinator.ErrAlreadyCorrected) {
+			return schema.Correction{Outcome: schema.CorrectionAlreadyReverted}, nil
+		}
+		return out, err
+	})
+}
+
+// repeatIfOutdated runs a correction again if another one has taken effect since it read the key.
+func repeatIfOutdated(attempt func() (schema.Correction, error)) (schema.Correction, error) {
+	for range maxAttempts {
+		out, err := attempt()
+		if !errors.Is(err, coordinator.ErrSnapshotOutdated) && !errors.Is(err, coordinator.ErrAlreadyCorrected) {
+			return out, err
+		}
+	}
+	return schema.Correction{}, fail(problem.Conflict, "other corrections, or writes that cannot be merged, keep changing the key; stop them and try again")
+}
+
+func (s *Service) revert(ctx context.Context, req coordinator.ReadRequest, to time.Time, dryRun bool) (out schema.Correction, err error) {
+	k, err := s.opts.Coordinator.ReadForCorrection(ctx, req)
 	if err != nil {
 		return out, err
 	}
@@ -29,10 +53,10 @@ func (s *Service) Revert(ctx context.Context, req coordinator.ReadRequest, to ti
 	if err != nil {
 		return out, err
 	}
-	name := fmt.Sprint("revert/", to.UnixMilli())
-	reverted := t.HasWrite(coordinator.CorrectionID(name))
+	name := coordinator.Revert(unixMs(to))
+	reverted := slices.ContainsFunc(name.IDs(), t.HasWrite)
 	if !reverted {
-		if reverted, err = k.HasReceipt(ctx, name); err != nil {
+		if reverted, err = k.Includes(ctx, name); err != nil {
 			return out, err
 		}
 	}
@@ -56,13 +80,13 @@ func (s *Service) Revert(ctx context.Context, req coordinator.ReadRequest, to ti
 }
 
 // correct stores a correction unless dryRun is set, and returns out with its outcome.
-func correct(ctx context.Context, k *coordinator.Snapshot, current coordinator.Response, v causal.Value, name string, dryRun bool, out schema.Correction) (schema.Correction, error) {
+func correct(ctx context.Context, k *coordinator.Snapshot, current coordinator.Response, v causal.Value, name coordinator.Correction, dryRun bool, out schema.Correction) (schema.Correction, error) {
 	if dryRun {
 		out.Outcome = schema.CorrectionWouldChange
 		return out, nil
 	}
 	out.Outcome = schema.CorrectionChanged
-	return out, k.Correct(ctx, current, v, name)
+	return out, k.Store(ctx, name, current, v)
 }
 
 // shownValue returns the value of a response, its newest sibling, or a tombstone.

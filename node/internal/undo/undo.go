@@ -1,6 +1,6 @@
 // Package undo shows the earlier values of keys, reverts keys to them, and redoes the merges of a wrong
 // resolver. Package replay computes those values from the version log; this package reads a key for it,
-// and stores the result as an ordinary write.
+// and has the coordinator store the result as a correction.
 //
 // Nodes keep no state about a command: it loops over keys, and each request can be repeated. Where
 // history is missing, the answer is an error, and never an older value.

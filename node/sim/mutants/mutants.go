@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions())
+	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -83,6 +83,16 @@ func Drills() map[string]string {
 		"round-searches-history":  "old-key-is-replaced",
 		"plain-write-waits":       "plain-write-passes-round",
 		"no-receipts":             "conditional-write-is-retried",
+
+		"reverts-merge":          "revert-is-overtaken",
+		"redos-merge":            "redo-is-overtaken",
+		"revert-replaces":        "revert-beside-writes",
+		"revert-is-plain":        "revert-beside-conditions",
+		"revert-passes-queue":    "revert-beside-unvoted-conditions",
+		"minority-corrects":      "corrections-in-partition",
+		"revert-id-from-context": "revert-of-unmerged-key",
+		"revert-is-redone":       "redo-after-revert",
+		"revert-keeps-damage":    "redo-after-revert",
 
 		"only-coordinators-stamp": "watch-repaired-key",
 		"stamp-is-write-time":     "watch-late-hint",

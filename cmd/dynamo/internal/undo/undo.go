@@ -20,7 +20,7 @@ import (
 
 const (
 	workers = 8
-	// maxPasses bounds the redos of one key. Another one is needed if it raced with a different redo.
+	// maxPasses bounds the redos of one key. Another one is needed if it raced with a redo of release 0.4.
 	maxPasses = 5
 )
 
@@ -129,7 +129,7 @@ func isAboutKey(err error) bool {
 	}
 	switch problem.Code(e.Code) {
 	case problem.HistoryMissing, problem.HistoryUnreachable, problem.Conflict, problem.StaleContext, problem.TooManySiblings,
-		problem.TooLarge, problem.IdempotencyKeyReused:
+		problem.TooLarge, problem.IdempotencyKeyReused, problem.ValueRefused:
 		return true
 	}
 	return false

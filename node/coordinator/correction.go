@@ -1,0 +1,191 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"dynamo/node/causal"
+	"dynamo/node/cluster"
+	"dynamo/node/internal/replay"
+	"dynamo/node/problem"
+	"dynamo/node/replica"
+	"dynamo/node/wire"
+)
+
+// A correction is the write of a revert or a redo. A majority of the primaries decides it like a conditional
+// write, so it takes effect in one order with those and with other corrections. Its condition is that no
+// other correction has come since the key was read for it. A condition on the ETag would never hold on a
+// busy key.
+//
+// With exact merges, it is merged with the writes since that read. Where that is impossible, a revert
+// replaces them: they are later than its time, like all writes that it undoes.
+
+// MaxRedos bounds the redos of one key, whose ids are recognized by enumeration.
+const MaxRedos = 64
+
+// Correction names a revert or a redo. Corrections with the same name count once.
+type Correction struct {
+	// name is the idempotency key.
+	name string
+	kind wire.Correction
+}
+
+// Revert names the revert to a time.
+func Revert(toMs uint64) Correction {
+	return Correction{fmt.Sprint("revert/", toMs), wire.Correction{Revert: true, ToMs: toMs}}
+}
+
+// Redo names a redo since a resolver version. The redos of a key are numbered from 1 to MaxRedos.
+func Redo(since cluster.Binding, number int) Correction {
+	return Correction{name: fmt.Sprintf("redo/%d/%d", since.Epoch, number)}
+}
+
+// ID returns the id of the correction's write. That of a revert has its time, which a later redo needs.
+func (c Correction) ID() causal.WriteID {
+	if c.kind.Revert {
+		return replay.RevertID(c.kind.ToMs)
+	}
+	return CorrectionID(c.name)
+}
+
+// IDs returns ID, and the ids that release 0.4 may have given the correction.
+func (c Correction) IDs() []causal.WriteID {
+	afterMissingHistory := causal.Token{Kind: causal.TokenSiblings, HistoryMissing: true}.ForRelease04()
+	return slices.Compact([]causal.WriteID{c.ID(), CorrectionID(c.name), afterMissingHistory.WriteID(c.name, causal.Value{})})
+}
+
+// CorrectionID returns the id that release 0.4 gives the correction with an idempotency key. The contexts
+// of clients have a random nonce, so their writes have other ids.
+func CorrectionID(name string) causal.WriteID {
+	return causal.Token{Kind: causal.TokenVersion}.WriteID(name, causal.Value{})
+}
+
+// writeID returns the id of a put or delete with the context t.
+func (r WriteRequest) writeID(t causal.Token) causal.WriteID {
+	if r.correction != nil {
+		return Correction{r.IdempotencyKey, *r.correction}.ID()
+	}
+	return t.WriteID(r.IdempotencyKey, r.Value)
+}
+
+// ReadForCorrection is like ReadSnapshot, but reads at least a majority of the primaries. Fewer could miss
+// the damage, or an earlier correction.
+func (c *Coordinator) ReadForCorrection(ctx context.Context, req ReadRequest) (*Snapshot, error) {
+	_, ks, err := c.HistoryKeyspace(req.Keyspace)
+	if err != nil {
+		return nil, err
+	}
+	isNumber := req.R > QuorumDefault
+	if req.R != QuorumAll && (!isNumber || int(req.R) < majority(ks.N)) {
+		req.R = QuorumMajority
+	}
+	req.W, req.PrimariesOnly = req.W.global(), true
+	return c.ReadSnapshot(ctx, req)
+}
+
+// Errors of Snapshot.Store. After them, nothing new is stored.
+var (
+	// ErrSnapshotOutdated means that the correction must be computed again, from a new snapshot.
+	ErrSnapshotOutdated = errors.New("the key has been corrected since it was read")
+	// ErrAlreadyCorrected means that the key has the correction with this name.
+	ErrAlreadyCorrected = errors.New("the key already has the correction")
+)
+
+// Store writes the value of a correction, as a change from current. The snapshot must come from
+// ReadForCorrection.
+func (s *Snapshot) Store(ctx context.Context, correction Correction, current Response, v causal.Value) error {
+	c, req := s.c, s.request
+	ctx, cancel := context.WithTimeout(ctx, c.settings.Limits.MaxTimeout)
+	defer cancel()
+	a, err := c.Write(ctx, WriteRequest{
+		Keyspace: req.Keyspace, Key: req.Key, Options: req.Options, Value: v, hasDeadline: true,
+		Token:          c.encodeToken(s.p, exactToken(s.p.visible(s.stored), current), s.stored),
+		IdempotencyKey: correction.name, correction: &correction.kind,
+	})
+	var code problem.Code
+	if e, ok := errors.AsType[*problem.Error](err); ok {
+		code = e.Code
+	}
+	switch {
+	case a.Replayed, code == problem.IdempotencyKeyReused:
+		return ErrAlreadyCorrected
+	case code == problem.PreconditionFailed:
+		return ErrSnapshotOutdated
+	}
+	return err
+}
+
+// Includes reports whether a receipt shows that the snapshot includes a correction. Receipts outlast expiry
+// and trimmed logs, and exist under lww too.
+func (s *Snapshot) Includes(ctx context.Context, correction Correction) (bool, error) {
+	if !s.c.settings.Format4.Active() {
+		return false, nil
+	}
+	p, err := s.c.open(s.request.Keyspace, s.request.Key, s.request.Options)
+	if err != nil {
+		return false, err
+	}
+	defer s.c.end(p.generation)
+	found := map[causal.WriteID]causal.Receipt{}
+	_, err = s.c.lookUpReceipts(&p, correction.IDs()).wait(ctx, s.stored, found)
+	for _, r := range found {
+		if s.stored.Context.Contains(r.Dot) {
+			return true, err
+		}
+	}
+	return false, err
+}
+
+// mergeCorrection plans a correction as a change from its context. If it does neither that nor fails, the
+// correction must replace the key's state.
+func (b *queueBatch) mergeCorrection(q *queued) (merged bool, err error) {
+	ch := q.change
+	if !b.drafts.Deferred().Empty() {
+		return false, b.c.refuseUnreachable() // they may include a correction
+	}
+	err = replay.ErrUnmerged
+	if ch.exact && b.c.settings.Merger.Exact(b.p.policy) {
+		q.receipt, err = b.drafts.PutCorrection(q.write, redosOf(b.p))
+	}
+	switch {
+	case err == nil:
+		b.closed = true
+		return true, nil
+	case isTransient(err) || b.drafts.Unreachable(err):
+		return false, b.refusal(ch, err)
+	case ch.correction.Revert && !errors.Is(err, replay.ErrCorrected):
+		return false, nil
+	}
+	return false, &problem.Error{Code: problem.PreconditionFailed, Detail: err.Error()}
+}
+
+// redosOf returns a function that recognizes the ids of the redos in a keyspace.
+func redosOf(p plan) func(causal.WriteID) bool {
+	ids := sync.OnceValue(func() map[causal.WriteID]bool {
+		ids := make(map[causal.WriteID]bool)
+		for _, since := range p.view.Bindings(p.keyspace.Name) {
+			for number := 1; number <= MaxRedos; number++ {
+				ids[Redo(since, number).ID()] = true
+			}
+		}
+		return ids
+	})
+	return func(id causal.WriteID) bool { return ids()[id] }
+}
+
+// addRevertReceipts gives each revert of the batch a second receipt, under the id that release 0.4 looks
+// for. Otherwise a node of that release would repeat the revert, and erase the writes since.
+func (b *queueBatch) addRevertReceipts(written *replica.Written) {
+	for _, q := range b.accepted {
+		ch := q.change
+		i := slices.IndexFunc(written.Receipts, func(r causal.Receipt) bool { return r.ID == ch.id })
+		if ch.correction != nil && ch.correction.Revert && i >= 0 {
+			receipt := written.Receipts[i]
+			receipt.ID = CorrectionID(ch.IdempotencyKey)
+			written.Receipts = append(written.Receipts, receipt)
+		}
+	}
+}

@@ -1,0 +1,63 @@
+package replay
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"dynamo/node/causal"
+)
+
+// A correction is the write of a revert or a redo. It is a change from the value that was read for it, so
+// it merges with the writes of clients. It must not merge with another correction:
+//
+//	1000 → two operators each write 100 → merged as -800
+
+// Errors of PutCorrection.
+var (
+	// ErrCorrected means that the key has a correction which the write's context lacks.
+	ErrCorrected = errors.New("another revert or redo has changed the key")
+	// ErrUnmerged means that the write would be a sibling of the writes that its context lacks.
+	ErrUnmerged = errors.New("the correction cannot be merged with later writes")
+)
+
+// revertPrefix starts the ids of reverts. All other write ids are hashes.
+//
+//	revertID := "\x00revert\x01"  u64 timeMs
+const revertPrefix = "\x00revert\x01"
+
+// RevertID returns the id of the write that reverts a key to a time.
+func RevertID(toMs uint64) causal.WriteID {
+	return causal.WriteID(binary.BigEndian.AppendUint64([]byte(revertPrefix), toMs))
+}
+
+// ParseRevertID is the inverse of RevertID. It reports false for the id of any other write.
+func ParseRevertID(id causal.WriteID) (toMs uint64, ok bool) {
+	if string(id[:len(revertPrefix)]) != revertPrefix {
+		return 0, false
+	}
+	return binary.BigEndian.Uint64(id[len(revertPrefix):]), true
+}
+
+// PutCorrection is like Put, but never leaves w as a sibling, and fails if a revert or a redo is concurrent
+// with w. isRedo recognizes the ids of redos.
+func (b *Batch) PutCorrection(w Write, isRedo func(causal.WriteID) bool) (Receipt, error) {
+	seen, err := b.r.seenBy(w.Token)
+	if err != nil {
+		return Receipt{}, err
+	}
+	corrected := false
+	err = b.r.scanWrites(b.seen.Minus(b.r.coveredBy(w.Token, seen)), func(s causal.Summary) {
+		_, isRevert := ParseRevertID(s.ID)
+		corrected = corrected || isRevert || isRedo(s.ID)
+	})
+	if corrected {
+		return Receipt{}, ErrCorrected
+	}
+	if err != nil {
+		return Receipt{}, err
+	}
+	checkRoom := b.opts.CheckRoom
+	defer func() { b.opts.CheckRoom = checkRoom }()
+	b.opts.CheckRoom = func([]causal.Version) error { return ErrUnmerged } // there is no room for any sibling
+	return b.Put(w)
+}

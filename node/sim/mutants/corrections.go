@@ -1,0 +1,28 @@
+package mutants
+
+import "dynamo/node/sim/oracle"
+
+// corrections returns a mutant for each rule of reverts and redos.
+func corrections() []Mutant {
+	return []Mutant{
+		guarded("reverts-merge", "a correction is merged with a concurrent revert", oracle.ExactlyOnce,
+			after("node/internal/replay.Batch.PutCorrection", "ParseRevertID", "isRevert = false")),
+		guarded("redos-merge", "a correction is merged with a concurrent redo", oracle.ExactlyOnce,
+			before("node/internal/replay.Batch.PutCorrection", "", "isRedo = func(causal.WriteID) bool { return false }")),
+		guarded("revert-replaces", "a revert replaces the writes since its read, although it could be merged", oracle.ExactlyOnce,
+			before("node/coordinator.queueBatch.mergeCorrection", "", "if q.change.correction.Revert { return false, nil }")),
+		guarded("revert-is-plain", "a revert is a plain write beside conditional ones", oracle.ExactlyOnce,
+			before("node/coordinator.change.conditional", "", "if ch.correction != nil { return false }")),
+		guarded("revert-passes-queue", "a revert runs beside the queue that checks conditions without a vote", oracle.ExactlyOnce,
+			before("node/coordinator.plan.votesByDefault", "", "return true")),
+		guarded("minority-corrects", "a correction takes the client's quorums", oracle.ExactlyOnce,
+			before("node/coordinator.Coordinator.ReadForCorrection", "", "return c.ReadSnapshot(ctx, req)")),
+		guarded("revert-id-from-context", "the id of a revert depends on its context", oracle.ExactlyOnce,
+			never("node/coordinator.WriteRequest.writeID", "correction"),
+			before("node/coordinator.queueBatch.addRevertReceipts", "", "return")),
+		guarded("revert-is-redone", "a redo takes a revert for the change of a client", oracle.ExactlyOnce,
+			after("node/internal/replay.redo.fix", "ParseRevertID", "isRevert = false")),
+		guarded("revert-keeps-damage", "a redo leaves the wrong value that a revert has restored", oracle.ExactlyOnce,
+			before("node/internal/replay.redo.revertedValue", "", "return v.Value, nil")),
+	}
+}

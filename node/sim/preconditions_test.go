@@ -1,0 +1,104 @@
+package sim
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"dynamo/client"
+	"dynamo/node/config"
+)
+
+// eachWayOfChecking runs a test in each kind of keyspace: with format 5, where the key's queue checks all
+// conditions, and without it, where the receiving node narrows them.
+func eachWayOfChecking(t *testing.T, test func(u httpUser, ks config.Keyspace)) {
+	for _, format := range []int{4, 5} {
+		t.Run(fmt.Sprint("format-", format), func(t *testing.T) {
+			eachPolicy(t, func(t *testing.T, ks config.Keyspace) {
+				withFormatCluster(t, func(t *testing.T, c formatCluster) {
+					c.opts.MaxFormat["n3"] = format
+					c.must(c.StartAll(t.Context()))
+					time.Sleep(5 * time.Second)
+					for _, id := range []string{"n1", "n2"} { // at least one of them forwards
+						u := userAt(t, c.Cluster, id)
+						u.key = "via-" + id
+						test(u, ks)
+					}
+				}, ks)
+			})
+		})
+	}
+}
+
+// wantStatus sends a write with the given names and values of headers, and returns the ETag of the answer.
+func (u httpUser) wantStatus(status int, method, body string, headers ...string) string {
+	u.t.Helper()
+	request := client.Request{Method: method, Path: client.Path("kv", "ks", u.key), Body: []byte(body), Header: http.Header{}}
+	for i := 0; i < len(headers); i += 2 {
+		request.Header.Set(headers[i], headers[i+1])
+	}
+	resp, err := u.Do(u.t.Context(), request)
+	if resp == nil {
+		u.t.Fatal(err)
+	}
+	if resp.Status != status {
+		u.t.Errorf("%s with %q: got %d %s, want %d", method, headers, resp.Status, resp.Body, status)
+	}
+	return resp.Header.Get("ETag")
+}
+
+// dateBetweenWrites returns an HTTP date after the earlier writes and before the later ones.
+func dateBetweenWrites() string {
+	defer time.Sleep(2 * time.Second)
+	return time.Now().UTC().Format(http.TimeFormat)
+}
+
+func TestUnmodifiedSince(t *testing.T) {
+	const since = "If-Unmodified-Since"
+	eachWayOfChecking(t, func(u httpUser, ks config.Keyspace) {
+		absent := dateBetweenWrites()
+		u.wantStatus(204, "PUT", cartOf(1), since, absent, "Idempotency-Key", "create")
+		created := dateBetweenWrites()
+		u.wantStatus(412, "PUT", cartOf(9), since, absent)
+		u.wantStatus(412, "DELETE", "", since, absent, "Idempotency-Key", "other")
+		u.wantStatus(204, "PUT", cartOf(2), since, created)
+		u.want(cartOf(2), 0, nil)
+
+		changed := dateBetweenWrites()
+		u.wantStatus(204, "DELETE", "", since, changed)
+		deleted := dateBetweenWrites()
+		u.wantStatus(412, "PUT", cartOf(9), since, changed)
+		u.wantStatus(412, "PUT", cartOf(9), since, changed, "Idempotency-Key", "late")
+		if ks.Ancestors {
+			u.wantStatus(412, "POST", addTea, since, changed)
+		}
+		u.wantStatus(204, "PUT", cartOf(1), since, absent, "Idempotency-Key", "create") // a replay
+		u.want("", 0, nil)
+
+		u.wantStatus(204, "PUT", cartOf(3), since, deleted, "X-Dynamo-TTL", "5")
+		alive := dateBetweenWrites()
+		time.Sleep(5 * time.Second)
+		u.wantStatus(412, "PUT", cartOf(9), since, alive)
+		u.wantStatus(204, "PUT", cartOf(4), since, dateBetweenWrites())
+		u.want(cartOf(4), 0, nil)
+	})
+}
+
+func TestIfMatchWithList(t *testing.T) {
+	eachWayOfChecking(t, func(u httpUser, ks config.Keyspace) {
+		u.wantStatus(412, "PUT", cartOf(9), "If-Match", `"a", "b"`)
+		first := u.wantStatus(204, "PUT", cartOf(1))
+		list := `"a", W/` + first + `, "b"`
+		second := u.wantStatus(204, "PUT", cartOf(2), "If-Match", list, "Idempotency-Key", "second")
+		u.wantStatus(204, "PUT", cartOf(2), "If-Match", list, "Idempotency-Key", "second")
+		u.wantStatus(412, "PUT", cartOf(9), "If-Match", list, "Idempotency-Key", "third")
+		u.wantStatus(412, "DELETE", "", "If-Match", list)
+		u.want(cartOf(2), 0, nil)
+		if ks.Ancestors {
+			second = u.wantStatus(204, "POST", addTea, "If-Match", first+","+second)
+		}
+		u.wantStatus(204, "DELETE", "", "If-Match", first+","+second)
+		u.want("", 0, nil)
+	})
+}

@@ -1,0 +1,47 @@
+package wire
+
+import "encoding/binary"
+
+// Conditions are those of a Change beyond Write.IfMatch and Write.IfNoneMatch. They need release 0.5.
+//
+//	conditions := uvarint count  count * bytes etag  uvarint modifiedBeforeMs
+type Conditions struct {
+	// ETags, if not empty, requires that the key has one of them.
+	ETags []string
+	// ModifiedBeforeMs, if not 0, requires that the key's last change is earlier.
+	ModifiedBeforeMs uint64
+}
+
+func (c *Conditions) appendTo(dst []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(c.ETags)))
+	for _, tag := range c.ETags {
+		dst = AppendBytes(dst, tag)
+	}
+	return binary.AppendUvarint(dst, c.ModifiedBeforeMs)
+}
+
+func (d *Decoder) conditions() *Conditions {
+	c := &Conditions{}
+	for n := d.Count(1); n > 0 && d.err == nil; n-- {
+		c.ETags = append(c.ETags, d.String())
+	}
+	c.ModifiedBeforeMs = d.Uvarint()
+	return c
+}
+
+// Correction marks a Change as the write of a revert or a redo. It needs release 0.5.
+//
+//	correction := u8 flags (1 revert)  uvarint toMs
+type Correction struct {
+	// Revert is false for a redo. ToMs is the time of the value that a revert restores.
+	Revert bool
+	ToMs   uint64
+}
+
+func (c *Correction) appendTo(dst []byte) []byte {
+	return binary.AppendUvarint(AppendFlags(dst, c.Revert), c.ToMs)
+}
+
+func (d *Decoder) correction() *Correction {
+	return &Correction{Revert: d.Flags(1) != 0, ToMs: d.Uvarint()}
+}

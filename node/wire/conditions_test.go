@@ -1,0 +1,35 @@
+package wire
+
+import (
+	"encoding/hex"
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+func TestGoldenConditionsAndCorrections(t *testing.T) {
+	write := Write{Target: Target{Keyspace: "ks", Key: []byte("k")}}
+	for prefix, m := range map[string]*Change{
+		"4000" + "02" + "0161" + "0162" + "05": {Write: write, Conditions: &Conditions{[]string{"a", "b"}, 5}},
+		"8000" + "01" + "06":                   {Write: write, Correction: &Correction{true, 6}},
+		"8000" + "00" + "00":                   {Write: write, Correction: &Correction{}},
+	} {
+		b := m.AppendTo(nil)
+		if got := hex.EncodeToString(b); !strings.HasPrefix(got, prefix) {
+			t.Errorf("got %s, want it to start with %s", got, prefix)
+		}
+		back, err := Decode(KindChange, b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := back.(*Change); !reflect.DeepEqual(got.Conditions, m.Conditions) || !reflect.DeepEqual(got.Correction, m.Correction) {
+			t.Errorf("got %+v, want %+v", got, m)
+		}
+		for cut := range len(b) {
+			if _, err := Decode(KindChange, b[:cut]); !errors.Is(err, ErrMalformed) {
+				t.Errorf("truncated at %d: got %v, want ErrMalformed", cut, err)
+			}
+		}
+	}
+}
