@@ -88,18 +88,18 @@ func (r *Repairer) LostVotes() bool {
 }
 
 // MissingVoteSources lists the members from which this node must copy before it votes on the keys that it
-// shares with them, because its disk may be a snapshot.
+// shares with them, because its disk is new or may be a snapshot.
 func (r *Repairer) MissingVoteSources() []string {
-	if r.opts.Votes == nil || !r.opts.Votes.Unproven() {
+	if !r.LostVotes() {
 		return nil
 	}
 	v := r.opts.View()
 	return slices.DeleteFunc(r.otherOwners(v), func(id string) bool { return r.votes.covers(v, []string{id}) })
 }
 
-// VoteBlockers lists the MissingVoteSources that seem to be down.
+// VoteBlockers lists the MissingVoteSources that seem to be down. For a new disk, RefillBlockers does.
 func (r *Repairer) VoteBlockers() []string {
-	if r.justStarted() {
+	if r.justStarted() || r.Refilling() {
 		return nil
 	}
 	return slices.DeleteFunc(r.MissingVoteSources(), r.opts.Members.Responding)
