@@ -22,6 +22,7 @@ func (n *Node) openStatus() error {
 		Readiness:         n.Readiness,
 		Format:            n.format.Info,
 		CorruptionStats:   n.corruptionRepairer.Stats,
+		ModuleBacklog:     n.resolvers.ModuleBacklog,
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,
 		IgnoredSettings:   n.reloader.IgnoredSettings,

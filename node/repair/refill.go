@@ -146,6 +146,22 @@ func (r *Repairer) Unfetched() []string {
 	return ids
 }
 
+// awaitsDiskRecord reports whether a refill must wait until the metadata names this node's disk. Before
+// that, a disk that replaces another looks like the node's first, which needs no receipts or votes.
+func (r *Repairer) awaitsDiskRecord(v *cluster.View) bool {
+	return r.refill.progress.Load().Active && v.OwnerOf(r.opts.Disk()) == ""
+}
+
+// ReceiptSources lists the owners from which this node has yet to copy receipts and votes, because its disk
+// is new or may be a snapshot.
+func (r *Repairer) ReceiptSources() []string {
+	if !r.LostVotes() {
+		return nil
+	}
+	v := r.opts.View()
+	return slices.DeleteFunc(r.otherOwners(v), func(id string) bool { return r.votes.covers(v, []string{id}) })
+}
+
 // Refilling reports whether this node's disk has replaced another one or has lost keys, and is not
 // filled yet. It is false for a node's intact first disk, which has all writes that it acknowledged.
 func (r *Repairer) Refilling() bool {

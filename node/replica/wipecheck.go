@@ -35,7 +35,7 @@ func (r *Replica) MissingDots(m *wire.MissingDots) (*wire.MissingDotsReply, erro
 		for v := range o.All() {
 			held = append(held, v.Dot())
 		}
-		missing := liveHistory(o).Minus(causal.DotsOf(held...))
+		missing := liveHistory(o, false).Minus(causal.DotsOf(held...))
 		var logged []causal.Dot
 		if !missing.Empty() {
 			logErr = r.opts.Store.History(m.KeyspaceID, missing, func(d causal.Dot, _ []byte) bool {
@@ -68,7 +68,11 @@ func (r *Replica) serveVersionsPut(ctx context.Context, m *wire.VersionsPut) (*w
 	if err != nil {
 		return nil, err
 	}
-	return &wire.Ack{}, r.FillGap(ctx, m.Target, versions)
+	fill := Fill{Ref: Ref(r.opts.View(), m.Target, ""), Versions: versions}
+	if err := r.FillGaps(ctx, []Fill{fill}); err != nil {
+		return nil, fmt.Errorf("store missing versions: %w", err)
+	}
+	return &wire.Ack{}, r.opts.Store.Flush(ctx)
 }
 
 func (v *Voter) serveReceiptsPut(ctx context.Context, m *wire.ReceiptsPut) (*wire.Ack, error) {

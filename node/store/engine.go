@@ -17,6 +17,7 @@ type engine interface {
 	each(lower, upper []byte, fn func(*pebble.Iterator) (bool, error)) error
 	commit(b *pebble.Batch) error
 	excise(span pebble.KeyRange, done func()) error
+	markLogLost(neededBytes int64) error
 	read(ref Ref, key []byte) (Record, []byte, error)
 	readError(ref Ref, name string, err error) error
 	corrupt(ref Ref, name string, err error) error

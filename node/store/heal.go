@@ -24,6 +24,10 @@ func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (b
 	}
 	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
 		c.replaceWith(record.Append(nil, c.key, Record{Object: o}), o, o.Hash())
+		if ref.HintFor == "" {
+			// The corrupt record may have held versions that have since left o.
+			c.missed = causal.Basis{Context: o.Context}.All()
+		}
 		return isCorrupt(c.key, c.from.raw), s.adoptFormat(Record{Object: o})
 	})
 	if !ok {

@@ -179,6 +179,10 @@ func (s *Store) reclaimHistory(ctx context.Context, span pebble.KeyRange, reason
 func (l *versionLog) discard(span pebble.KeyRange, reason trimReason) error {
 	l.trimMu.Lock()
 	defer l.trimMu.Unlock()
+	var neededBytes int64
+	if reason == trimDiskSpace {
+		neededBytes = l.bytes.Load()
+	}
 	err := l.engine.excise(span, func() {
 		var keyspaces int
 		var size int64
@@ -193,5 +197,5 @@ func (l *versionLog) discard(span pebble.KeyRange, reason trimReason) error {
 	if err != nil {
 		return fmt.Errorf("store: discarding the version log: %w", err)
 	}
-	return nil
+	return l.engine.markLogLost(neededBytes)
 }

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/jobs"
 	"dynamo/node/problem"
@@ -150,7 +149,6 @@ func (r *Resolvers) LoadActive(ctx context.Context, booting bool) {
 		ctx = limited
 	}
 	v := r.settings.Catalog.View()
-	r.preloadTrashed(v)
 	var wg sync.WaitGroup
 	for _, ks := range v.Keyspaces() {
 		if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
@@ -177,20 +175,6 @@ func (r *Resolvers) PreloadActive() {
 	for _, ks := range v.Keyspaces() {
 		if b, ok := v.Active(ks.Name); ok && ks.Conflict == config.PolicyResolver {
 			r.settings.Merger.Preload(b.SHA256)
-		}
-	}
-	r.preloadTrashed(v)
-}
-
-// preloadTrashed fetches the resolver modules of the keyspaces in the trash. An undelete then finds
-// them even if all members that stored them at the time of the drop have been replaced.
-func (r *Resolvers) preloadTrashed(v *cluster.View) {
-	for _, t := range v.Trash() {
-		if t.Resolver == [32]byte{} {
-			continue
-		}
-		if stored, _ := r.moduleGC.has(t.Resolver); !stored { // an unreadable module is fetched again
-			r.settings.Merger.Preload(t.Resolver)
 		}
 	}
 }

@@ -92,11 +92,22 @@ func isDown(err error) bool {
 	return errors.Is(err, peer.ErrUnreachable) || ok && e.Code == problem.NotReady
 }
 
-// fillingFrom lists the running members whose data or votes this node has yet to fetch.
+// fillingFrom lists the running members whose data, receipts or votes this node has yet to fetch.
 func (s *Reporter) fillingFrom() []string {
-	sources := slices.Concat(s.Repair.Unfetched(), s.Repair.MissingVoteSources())
+	sources := slices.Concat(s.Repair.Unfetched(), s.Repair.ReceiptSources())
 	slices.Sort(sources)
-	return slices.DeleteFunc(slices.Compact(sources), func(id string) bool {
-		return !s.Members.Responding(id) && !s.Members.AnsweredWithin(id, sourceGracePeriod)
-	})
+	return slices.DeleteFunc(slices.Compact(sources), func(id string) bool { return !s.isRunningSource(id) })
+}
+
+// reportBacklogs adds the history and resolver versions that this node has yet to fetch.
+func (s *Reporter) reportBacklogs(r *schema.HealthReport) {
+	history, modules := s.Repair.HistoryBacklog(), s.ModuleBacklog()
+	r.HistoryGaps, r.MissingModules = history.Gaps, modules.Missing
+	r.FetchingHistory = history.Behind || slices.ContainsFunc(history.WaitsFor, s.isRunningSource)
+	r.FetchingModules = modules.Behind || slices.ContainsFunc(modules.WaitsFor, s.isRunningSource)
+}
+
+// isRunningSource reports whether it is worth waiting for data from a member.
+func (s *Reporter) isRunningSource(id string) bool {
+	return s.Members.Responding(id) || s.Members.AnsweredWithin(id, sourceGracePeriod)
 }

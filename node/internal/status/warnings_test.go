@@ -28,7 +28,6 @@ func (n *fakeNode) View() *cluster.View           { return n.view }
 func (n *fakeNode) Stalled() error                { return n.stall }
 func (n *fakeNode) Repaired() bool                { return n.repaired }
 func (n *fakeNode) CountLost(uint64) (int, error) { return n.lost, nil }
-func (n *fakeNode) MissingVoteSources() []string  { return nil }
 func (n *fakeNode) VoteBlockers() []string        { return nil }
 func (n *fakeNode) RefillBlockers() []string      { return n.blockers }
 

@@ -178,7 +178,7 @@ func wipeWithOnlyVersions(c *counter, at int) {
 		c.send(at, incrementRequest(fmt.Sprint("lone/", i+1)), http.StatusNoContent)
 		c.send(1, incrementRequest(fmt.Sprint("other/", i+1)), http.StatusNoContent)
 	}
-	c.lose(wire.KindHistory, wire.KindVersionsPut, wire.KindCheckpoint)
+	c.lose(wire.KindHistory, wire.KindHistoryBatch, wire.KindVersionsPut, wire.KindCheckpoint)
 	c.reconnect()
 	c.Wait(10 * time.Second) // anti-entropy and handoff
 	c.expectUnsafe(wipeOf(c.nodes[at]), "")

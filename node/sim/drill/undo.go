@@ -301,10 +301,10 @@ func historyOfLeavingOwners(c *counter) {
 	c.expectAt(3, first, 1)
 	c.redo(3, 1+2*writesToEvictPast)
 	leave(c.nodes[0])
-	c.expectGone(3, first)
-	c.request(3, http.MethodPost, c.historyPath()+"?redo_since=2", "", http.StatusGone)
-	if c.versions(3, "").Complete {
-		c.Errorf("the listing claims to be complete after all logs have left")
+	c.expectAt(3, first, 1)
+	c.correct(3, "redo_since=2", schema.CorrectionUnchanged)
+	if !c.versions(3, "").Complete {
+		c.Errorf("the listing is incomplete after all first owners have left")
 	}
 }
 

@@ -21,7 +21,7 @@ func exactMerges() []Mutant {
 		guarded("own-log-only", "missing versions are not fetched from other nodes", oracle.Available,
 			before("node/coordinator.clusterLog.fetch", "sources", "return")),
 		guarded("gaps-stay", "a replica does not fetch the versions that it has missed", oracle.ExactlyOnce,
-			before("node/replica.Replica.reportGap", "", "return")),
+			before("node/replica.openGap", "", "return")),
 		guarded("no-shared-ids", "a write that reached both sides of a fork is not added to their ancestor", oracle.ExactlyOnce,
 			before("node/internal/replay.Replayer.mergeFromCommon", "Intersect", "copies = nil")),
 		guarded("dependent-retry", "a retried operation is applied to an ancestor on which it has another effect", oracle.ExactlyOnce,

@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -93,6 +93,20 @@ func Drills() map[string]string {
 		"revert-id-from-context": "revert-of-unmerged-key",
 		"revert-is-redone":       "redo-after-revert",
 		"revert-keeps-damage":    "redo-after-revert",
+
+		"first-object-has-no-gap":  "history-outlives-disks",
+		"lww-has-no-gaps":          "history-outlives-disks-lww",
+		"gaps-in-memory":           "gaps-outlive-crashes",
+		"gap-closes-unanswered":    "gap-waits-for-source",
+		"history-only-from-owners": "fallback-leaves-with-history",
+		"synced-before-history":    "history-outlives-disks",
+		"retired-before-history":   "history-outlives-owners",
+		"removed-before-history":   "fallback-leaves-with-history",
+		"lost-log-stays-empty":     "lost-log-is-refilled",
+		"synced-before-receipts":   "receipts-outlive-disks",
+		"only-active-modules":      "modules-outlive-disks",
+		"synced-before-modules":    "modules-outlive-disks",
+		"removed-before-modules":   "leave-waits-for-modules",
 
 		"only-coordinators-stamp": "watch-repaired-key",
 		"stamp-is-write-time":     "watch-late-hint",
