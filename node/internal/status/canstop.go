@@ -141,7 +141,7 @@ func (s *Reporter) awaitWipeCheck(ctx context.Context, q schema.StopQuery) schem
 			return verdict(q.Node + " runs a release before 0.5, which cannot compare its data with the others; upgrade it first")
 		case err != nil:
 			result := verdict(fmt.Sprintf("%s has not reported whether the others have its data: %v", q.Node, err))
-			if s.Members.Reachable(q.Node) {
+			if !peer.Answered(err) && s.Members.Reachable(q.Node) {
 				result.Resume = id // one slow answer must not discard a long check
 			}
 			return result
