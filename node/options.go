@@ -63,6 +63,9 @@ type Options struct {
 	// are first compiled there, under resource limits. If it is empty, they are only compiled
 	// in-process.
 	CompileCommand []string
+	// FreeBytes, if set, returns the memory that is left in the node's container, or 0 if it has no limit.
+	// It limits the process of CompileCommand.
+	FreeBytes func() int64
 	// Builtins looks up a built-in resolver module by name.
 	Builtins func(name string) ([]byte, bool)
 	// JavaScript returns the JavaScript engine module. If it is nil, scripts are not supported.

@@ -27,7 +27,7 @@ func (n *Node) openMerger() error {
 		Engine:   n.opts.Engine,
 	}
 	if len(n.opts.CompileCommand) > 0 {
-		o.Trial = &resolver.Trial{Command: n.opts.CompileCommand}
+		o.Trial = &resolver.Trial{Command: n.opts.CompileCommand, FreeBytes: n.opts.FreeBytes}
 	}
 	rt, err := resolver.New(o)
 	if err != nil {

@@ -30,6 +30,10 @@ type Trial struct {
 	// MemoryBytes limits the child's data segment; default 1.5 GiB. A Go guest of 3 MB takes about a tenth.
 	// It applies on Linux only.
 	MemoryBytes uint64
+	// FreeBytes, if set, returns the memory that is left in the container of this process, or 0 if there
+	// is no limit. The child then gets less than MemoryBytes if need be, because Kubernetes kills all
+	// processes of a container that exceeds its limit.
+	FreeBytes func() int64
 	// CPU limits the child's processor time, rounded up to seconds; default 30 s. It applies on Linux and macOS.
 	CPU time.Duration
 	// Wall limits the time from start to end; default 90 s. Exceeding it indicates a busy machine,
@@ -48,6 +52,23 @@ func (t Trial) withDefaults() Trial {
 		t.Wall = 90 * time.Second
 	}
 	return t
+}
+
+// minTrialBytes is the least memory that a child gets. Its limit also counts address space that the Go
+// runtime maps and never touches, so a child with less could fail on modules that do fit.
+const minTrialBytes = 256 << 20
+
+// affordableBytes returns the memory limit for a child that starts now.
+func (t Trial) affordableBytes() uint64 {
+	if t.FreeBytes == nil {
+		return t.MemoryBytes
+	}
+	free := t.FreeBytes()
+	if free <= 0 {
+		return t.MemoryBytes
+	}
+	// The rest is for the node, which keeps serving.
+	return min(t.MemoryBytes, max(uint64(free)/4*3, minTrialBytes))
 }
 
 // Verdicts stores the results of trial compilations (see Trial) durably. It must be safe for
@@ -184,7 +205,7 @@ const (
 func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string) error {
 	t = t.withDefaults()
 	wantSeconds := uint64((t.CPU + time.Second - 1) / time.Second)
-	memoryBytes, cpuSeconds := allowedLimits(t.MemoryBytes, wantSeconds)
+	memoryBytes, cpuSeconds := allowedLimits(t.affordableBytes(), wantSeconds)
 	header, err := json.Marshal(trialRequest{
 		Version: trialVersion, MemoryBytes: memoryBytes, CPUSeconds: cpuSeconds, Limits: l, CacheDir: cacheDir,
 	})
@@ -215,7 +236,8 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 	case !ready:
 		return &Error{Code: CodeUnavailable, Message: "the child process did not start: " + firstLine, Err: err}
 	case err != nil && restricted:
-		return failf(CodeUnavailable, "the compiler process died under the node's resource limits (ulimit -d, ulimit -t): %v %s", err, firstLine)
+		return failf(CodeUnavailable, "the compiler process died under the node's resource limits (%d MiB, %d s); raise the container's memory limit, ulimit -d or ulimit -t: %v %s",
+			memoryBytes>>20, cpuSeconds, err, firstLine)
 	case err != nil && !causedByModule(cmd.ProcessState.ExitCode(), firstLine):
 		return failf(CodeUnavailable, "the compiler process was interrupted, possibly for lack of memory: %v %s", err, firstLine)
 	case err != nil:

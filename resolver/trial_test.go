@@ -187,6 +187,27 @@ func TestTrialEnvironmentFailures(t *testing.T) {
 	}
 }
 
+// A child gets a part of the memory that the container has left. If it dies of that, the module is not
+// at fault.
+func TestTrialFitsContainer(t *testing.T) {
+	module := statefulModule(false).build()
+	verdicts := &memVerdicts{}
+	for free, want := range map[int64]string{1 << 30: "768 MiB", 1: "256 MiB"} {
+		freeBytes := func() int64 { return free }
+		dying := Trial{Command: []string{"sh", "-c", "echo ready; echo fatal error: out of memory >&2; exit 2"}, FreeBytes: freeBytes}
+		_, err := trialRuntime(t, dying, verdicts, "").Load(t.Context(), module, nil)
+		if CodeOf(err) != CodeUnavailable || !strings.Contains(err.Error(), want) || verdicts.numFailed() > 0 {
+			t.Errorf("%d bytes free: got %v, want a temporary failure under a limit of %s", free, err, want)
+		}
+	}
+	for _, free := range []int64{0, 1 << 40} {
+		trial := Trial{FreeBytes: func() int64 { return free }}.withDefaults()
+		if got := trial.affordableBytes(); got != trial.MemoryBytes {
+			t.Errorf("%d bytes free: the limit is %d, want the default", free, got)
+		}
+	}
+}
+
 func TestTrialRejectsMalformedInput(t *testing.T) {
 	for name, in := range map[string]string{
 		"empty": "", "truncated length": "\x00\x00", "huge header": "\xff\xff\xff\xff", "no header": "\x00\x00\x00\x02",

@@ -70,3 +70,34 @@ func TestParseMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestFreeGroupMemory(t *testing.T) {
+	const v2, v1 = "0::/pod/node\n", "4:memory:/pod\n"
+	for name, c := range map[string]struct {
+		membership string
+		files      map[string]string
+		want       int64
+	}{
+		"no limit": {v2, map[string]string{"pod/node/memory.max": "max\n", "pod/node/memory.high": "100\n"}, 0},
+		"page cache is free": {v2, map[string]string{
+			"pod/node/memory.max": "1000\n", "pod/node/memory.current": "900\n",
+			"pod/node/memory.stat": "anon 600\nfile 300\nactive_file 50\ninactive_file 150\n",
+		}, 300},
+		"the parent has less left": {v2, map[string]string{
+			"pod/node/memory.max": "1000\n", "pod/node/memory.current": "100\n", "pod/memory.max": "2000\n", "pod/memory.current": "1800\n",
+		}, 200},
+		"over the limit": {v2, map[string]string{"pod/node/memory.max": "1000\n", "pod/node/memory.current": "1001\n"}, 1},
+		"version 1": {v1, map[string]string{
+			"memory/pod/memory.limit_in_bytes": "1000\n", "memory/pod/memory.usage_in_bytes": "900\n",
+			"memory/pod/memory.stat": "inactive_file 5\ntotal_inactive_file 200\n",
+		}, 300},
+	} {
+		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(c.membership)}}
+		for file, content := range c.files {
+			root["sys/fs/cgroup/"+file] = &fstest.MapFile{Data: []byte(content)}
+		}
+		if got := freeGroupMemory(root); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
