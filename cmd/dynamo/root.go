@@ -42,7 +42,7 @@ module that you upload per keyspace.
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	root.AddCommand(
 		newServe(), newUp(), newConfig(), newKV(), newWatch(), newKeyspace(), newResolver(), newCluster(), newExplain(), newBench(), newSim(), newHealth(), newVersion(),
-		newCerts(), newCompletion(), newManual(), newCompile(),
+		newCerts(), newCompletion(), newManual(), newCompile(), newHook(),
 		newImport(), newExport(), newBackup(), newRestore(),
 	)
 	completeArguments(root)

@@ -3,6 +3,8 @@ package kubernetes
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"strings"
@@ -19,6 +21,7 @@ func TestChart(t *testing.T) {
 	p.helm("lint", "--strict", chart)
 	p.helm("lint", "--strict", chart, "--values", everything)
 	p.checkRefusedValues()
+	p.checkRendering()
 
 	p.helm("install", "dynamo", chart)
 	p.checkPodIsRestricted(apps+"/statefulsets/dynamo", "spec", "template")
@@ -26,14 +29,16 @@ func TestChart(t *testing.T) {
 	if len(secret["cluster-secret"]) < 32 || len(secret["admin-token"]) < 32 {
 		t.Errorf("generated Secret: %q", secret)
 	}
-	p.helm("upgrade", "dynamo", chart, "--set", "replicaCount=7")
+	p.helm("upgrade", "dynamo", chart, "--set", "replicaCount=7", "--no-hooks") // no controller runs the jobs
 	if !reflect.DeepEqual(p.clusterFile(), file) {
 		t.Error("scaling up has changed the cluster file")
 	}
 	p.checkScaleGuard()
+	p.checkStoppedCluster()
+	p.checkShrinkWithoutHelm()
 
 	p.defineCustomResources()
-	p.helm("upgrade", "dynamo", chart, "--values", everything, "--no-hooks") // no controller runs the jobs
+	p.helm("upgrade", "dynamo", chart, "--values", everything, "--no-hooks")
 	p.checkPodIsRestricted(apps+"/statefulsets/dynamo", "spec", "template")
 	p.checkPodIsRestricted(jobs+"/cronjobs/dynamo-backup", "spec", "jobTemplate", "spec", "template")
 	p.checkAlertsAreScoped()
@@ -48,6 +53,50 @@ func TestChart(t *testing.T) {
 		if string(p.secret("dynamo-auth")[key]) != string(value) {
 			t.Errorf("%s has not survived upgrades and a reinstallation", key)
 		}
+	}
+}
+
+// Flux drops symbolic links, so the chart has a copy of the alert rules.
+func TestAlertRulesAreCopied(t *testing.T) {
+	const copied = chart + "/files/alerts.yaml"
+	info, err := os.Lstat(copied)
+	check(t, err)
+	got, err := os.ReadFile(copied)
+	check(t, err)
+	want, err := os.ReadFile("../../configs/alerts.yaml")
+	check(t, err)
+	if !info.Mode().IsRegular() || string(got) != string(want) {
+		t.Error("the chart's alert rules are outdated; run: cp configs/alerts.yaml configs/helm/dynamo/files/")
+	}
+}
+
+// checkRendering checks values whose effect shows in the output of "helm template".
+func (p *controlPlane) checkRendering() {
+	const upgrade = "--is-upgrade --set jobs.decommission.always=true "
+	for _, c := range []struct{ flags, want, unwanted string }{
+		{"--values " + everything + " --set cluster.replication.n=5", "replication:\n      \"n\": 5", `"false"`},
+		{"--values " + everything + " --set keyspaces[1].n=5", `"n": 5`, `"n": 4`},
+		{"--set podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null", "runAsNonRoot", "65532"},
+		// Applied without Helm, hooks are ordinary objects.
+		{"--no-hooks", "kind: StatefulSet", "kind: Job"},
+		{upgrade + "--set jobs.check=null", "--quorums=true", "<nil>"}, // the values of the chart 0.4
+		{upgrade + "--set jobs.check.members=false", "[config, check,", "--quorums"},
+		{upgrade + "--set replicaCount=1", "--quorums=false", "--quorums=true"},
+		{upgrade + "--set probes.startupNeedsQuorum=false", "--quorums=false", "--quorums=true"},
+		{upgrade + "--set-string image.tag=0.4", `"health","--synced"`, "internal-hook"},
+	} {
+		out := p.helm(append([]string{"template", "dynamo", chart}, strings.Fields(c.flags)...)...)
+		if !strings.Contains(out, c.want) || strings.Contains(out, c.unwanted) {
+			p.t.Errorf("helm template %s: want %q, and not %q", c.flags, c.want, c.unwanted)
+		}
+	}
+
+	incomplete := filepath.Join(p.dir, "chart")
+	check(p.t, os.CopyFS(incomplete, os.DirFS(chart)))
+	check(p.t, os.Remove(incomplete+"/files/alerts.yaml"))
+	out, err := p.tryHelm("template", "dynamo", incomplete, "--set", "metrics.prometheusRule.enabled=true")
+	if err == nil || !strings.Contains(out, "has no rules") {
+		p.t.Errorf("without alert rules: got %v, want an error\n%s", err, tail(out, 5))
 	}
 }
 
@@ -89,23 +138,6 @@ func (p *controlPlane) checkPodIsRestricted(path string, fields ...string) {
 	spec := pod["spec"].(map[string]any)
 	spec["volumes"] = append(spec["volumes"].([]any), json.RawMessage(`{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}`))
 	check(p.t, p.call("POST", core+"/pods?dryRun=All", pod, nil))
-}
-
-// checkScaleGuard expects 7 replicas.
-func (p *controlPlane) checkScaleGuard() {
-	for _, path := range []string{"/statefulsets/dynamo/scale", "/statefulsets/dynamo"} {
-		scale := func(replicas int) error {
-			return p.call("PATCH", apps+path+"?dryRun=All", fmt.Sprintf(`{"spec": {"replicas": %d}}`, replicas), nil)
-		}
-		eventually(p.t, "scaling down is refused", func() error { // the API server loads policies in the background
-			if err := scale(4); err == nil || !strings.Contains(err.Error(), "helm upgrade dynamo CHART -n shop --reuse-values --set replicaCount=4") {
-				return fmt.Errorf("%s: got %v", path, err)
-			}
-			return nil
-		})
-		check(p.t, scale(8))
-		check(p.t, scale(0))
-	}
 }
 
 // defineCustomResources defines the kinds of cert-manager and the Prometheus Operator, without their schemas.

@@ -267,7 +267,8 @@ func (s *sandbox) serve(ctx, wanted context.Context, c container) error {
 		if len(exited) > 0 {
 			return fmt.Errorf("exited by itself: %v", <-exited)
 		}
-		if err := s.project(written); err != nil {
+		// A running pod keeps the files of a ConfigMap that is deleted, as by a rollback.
+		if err := s.project(written); err != nil && !errors.Is(err, errNotFound) {
 			return err
 		}
 	}
@@ -353,6 +354,19 @@ func (k *kubelet) loseVolume(name string) {
 func (k *kubelet) log(name string) string {
 	b, _ := os.ReadFile(filepath.Join(k.dir, name+".log")) // missing if none has started
 	return string(b)
+}
+
+// jobLog returns the output of all pods that a Job has had.
+func (k *kubelet) jobLog(job string) string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var log strings.Builder
+	for name := range k.mu.pods {
+		if strings.HasPrefix(name, job+"-") {
+			log.WriteString(k.log(name))
+		}
+	}
+	return log.String()
 }
 
 func (k *kubelet) printLogs() {

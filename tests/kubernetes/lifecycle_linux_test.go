@@ -34,16 +34,18 @@ func TestLifecycle(t *testing.T) {
 		run     func()
 		mayFail bool // requests
 	}{
-		{"helm test and a merged cart", r.useCluster, false},
 		{"rolling update with cached DNS", r.rollingUpdate, false},
+		{"helm test and a merged cart", r.useCluster, false},
+		{"an invalid cluster file is refused", r.refuseInvalidFile, false},
+		{"an upgrade is refused while a pod is cut off", r.refuseUpgradeWithoutPod, true},
 		{"new volumes, one by one", r.replaceVolumes, true},
 		{"3 to 5 nodes", func() { r.scale(5) }, true},
 		{"5 to 3 nodes", func() { r.scale(3) }, true},
 		{"a removed node returns with its volume", func() { r.scale(4) }, true},
-		{"rollback to 3 nodes", r.rollBack, true},
+		{"backup", r.backUp, false},
+		{"rollback to 3 nodes and plain HTTP", r.rollBack, true},
 		{"full restart with one empty volume", r.restartAll, true},
 		{"changed Secret", r.rotateSecret, false},
-		{"backup", r.backUp, false},
 	} {
 		began := time.Now()
 		step.run()
@@ -198,11 +200,11 @@ func (r *release) useCluster() {
 	r.expectMerge("carts", `{"items":{"apple":2,"pear":1}}`, `{"items":{"apple":2}}`, `{"items":{"pear":1}}`)
 }
 
-// rollingUpdate also adds a keyspace. DNS gives the old addresses of all pods until it has finished.
+// rollingUpdate also adds a keyspace, and makes the nodes require HTTPS. DNS gives the old addresses of all pods until it has finished.
 func (r *release) rollingUpdate() {
 	before := r.network.endpoints()
 	defer r.network.freeze()()
-	r.upgrade("--values", "testdata/notes.yaml")
+	r.upgrade("--values", "testdata/notes.yaml", "--set", "tls.http=require")
 	r.awaitMembers()
 	if after := r.network.endpoints(); slices.ContainsFunc(after, func(ip string) bool { return slices.Contains(before, ip) }) {
 		r.t.Fatalf("not all pods were replaced: %v, then %v", before, after)
@@ -227,8 +229,42 @@ func (r *release) restart(names ...string) {
 	}
 }
 
+// expectRefusal runs an upgrade that the check must refuse, with a reason in its log, before any pod stops.
+func (r *release) expectRefusal(reason string, args ...string) {
+	before := r.kubelet.sandboxOf(podName(r.replicas - 1)) // a rolling update begins with it
+	out, err := r.tryHelm(append([]string{"upgrade", "dynamo", chart, "--reuse-values", "--timeout", timeout.String()}, args...)...)
+	if log := r.kubelet.jobLog("dynamo-check"); err == nil || !strings.Contains(log, reason) {
+		r.t.Fatalf("helm upgrade %s: got %v, want a refusal with %q\n%s\n%s", args, err, reason, out, log)
+	}
+	var now pod
+	check(r.t, r.call("GET", before.path(), "", &now))
+	if now.Metadata.UID != before.Metadata.UID || now.Metadata.DeletionTimestamp != "" {
+		r.t.Fatal("a refused upgrade has restarted a pod")
+	}
+}
+
+func (r *release) refuseInvalidFile() {
+	r.expectRefusal(`unknown key "max_sibling"`, "--set", "cluster.limits.max_sibling=5,jobs.check.members=false")
+}
+
+func (r *release) refuseUpgradeWithoutPod() {
+	// The kubelet still reaches the first pod, but the other pods do not.
+	netns := r.kubelet.sandboxOf(podName(0)).netns
+	route := func(verb string) {
+		for i := 1; i < r.replicas; i++ {
+			check(r.t, shell("ip -n %s route %s blackhole %s", netns, verb, r.kubelet.sandboxOf(podName(i)).ip))
+		}
+	}
+	route("add")
+	r.expectRefusal("it is not safe to stop", "--set", "podAnnotations.restart=now,jobs.check.retryFor=0s")
+	route("del")
+	r.awaitMembers()
+}
+
 func (r *release) replaceVolumes() {
 	for i := range r.replicas {
+		_, err := r.kubelet.exec(podName(i), "cluster", "can-stop", podName(i), "--wipe", "--retry-for", timeout.String())
+		check(r.t, err)
 		r.kubelet.loseVolume(podName(i))
 		r.restart(podName(i))
 	}
@@ -244,9 +280,10 @@ func (r *release) scale(replicas int) {
 	}
 }
 
+// rollBack returns to the first revision, whose hook has URLs with http, from one that requires HTTPS.
 func (r *release) rollBack() {
 	r.replicas = 3
-	r.helm("rollback", "dynamo", "--wait", "--timeout", timeout.String())
+	r.helm("rollback", "dynamo", "1", "--wait", "--timeout", timeout.String())
 	r.awaitMembers()
 }
 

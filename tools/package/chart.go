@@ -17,7 +17,7 @@ func (r *release) writeChart() (string, error) {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		b, err := fs.ReadFile(chart, path) // follows the link to the alert rules
+		b, err := fs.ReadFile(chart, path)
 		if path == "Chart.yaml" {
 			b = regexp.MustCompile(`(?m)^version: .*`).ReplaceAllLiteral(b, fmt.Appendf(nil, "version: %q", version))
 			b = regexp.MustCompile(`(?m)^appVersion: .*`).ReplaceAllLiteral(b, fmt.Appendf(nil, "appVersion: %q", r.version))

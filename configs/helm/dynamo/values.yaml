@@ -150,6 +150,7 @@ podAnnotations: {}
 podLabels: {}
 
 # These satisfy the Pod Security Standard "restricted". Jobs use them too.
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -176,16 +177,24 @@ networkPolicy:
   # Peers of a NetworkPolicy that may use the HTTP port, besides the chart's own pods. Empty allows all.
   clients: []
 
-# Refuses "kubectl scale" to fewer nodes, and names the command to use. It is a ValidatingAdmissionPolicy,
+# Refuses to change the number of nodes without Helm, and names the command to use. It is a ValidatingAdmissionPolicy,
 # so turn it off if you may create objects only in one namespace.
 scaleGuard:
   enabled: true
 
 # Helm hooks.
 jobs:
+  # Before an upgrade changes anything.
+  check:
+    # Run "dynamo config check" on the new cluster file and resolvers.
+    clusterFile: true
+    # Require that the cluster can do without each pod. Turn it off for an upgrade that repairs the cluster.
+    members: true
+    # How long to wait for that.
+    retryFor: 1m
   # Before the StatefulSet shrinks, decommission the nodes that it would stop.
   decommission:
-    # Run it before every upgrade, for tools that render the chart without access to the cluster.
+    # Run it and the check before every upgrade, for tools that render the chart without access to the cluster.
     always: false
   # After an upgrade, make the listed keyspaces and their resolvers match the values.
   keyspaces:

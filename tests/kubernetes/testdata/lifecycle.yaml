@@ -6,9 +6,10 @@ keyspaces:
   - {name: carts, resolver: "builtin:cart"}
 auth:
   tokens: [{name: shop, role: write}]
-tls: {enabled: true, existingSecret: tls}
+tls: {enabled: true, existingSecret: tls, http: accept}
 backup: {enabled: true, existingClaim: backups}
 log: {format: text}
+jobs: {check: {retryFor: 5m}}
 # These only shorten the test.
 preStopSeconds: 1
 probes:

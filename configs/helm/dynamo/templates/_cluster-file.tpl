@@ -1,7 +1,9 @@
-{{/* Helm reads the unquoted YAML key n as false. This renames it in the given mapping. */}}
+{{/* Helm reads the unquoted YAML key n as false. This renames it in the given mapping, unless --set has given n. */}}
 {{- define "dynamo.restoreN" -}}
 {{- if hasKey . "false" -}}
+{{- if not (hasKey . "n") -}}
 {{- $_ := set . "n" (get . "false") -}}
+{{- end -}}
 {{- $_ := unset . "false" -}}
 {{- end -}}
 {{- end -}}

@@ -6,12 +6,14 @@
 app.kubernetes.io/component: {{ last . }}
 {{- end -}}
 
-{{/* The argument is a dict with root, name and args, and optionally endpoint, resources, env, envFrom and mounts. */}}
+{{/* The argument is a dict with root, name and args, and optionally endpoint, resources, env, envFrom and mounts.
+With eitherScheme, the command is a hook that also tries https, and the pod needs dynamo.hookVolumes. */}}
 {{- define "dynamo.commandContainer" -}}
 {{- $https := eq (include "dynamo.scheme" .root) "https" -}}
+{{- $mayUseHTTPS := and (hasKey . "eitherScheme") .root.Values.tls.enabled (not $https) -}}
 - name: {{ .name }}
   {{- include "dynamo.containerSettings" .root | nindent 2 }}
-  args: {{ toJson .args }}
+  args: {{ ternary (append .args "--https-ca=/etc/dynamo/tls/ca.crt") .args $mayUseHTTPS | toJson }}
   terminationMessagePolicy: FallbackToLogsOnError
   env:
     - {name: DYNAMO_ENDPOINT, value: {{ .endpoint | default (include "dynamo.url" .root) | quote }}}
@@ -30,7 +32,7 @@ app.kubernetes.io/component: {{ last . }}
     {{- toYaml (.resources | default .root.Values.jobs.resources) | nindent 4 }}
   volumeMounts:
     - {name: auth, mountPath: /etc/dynamo/auth, readOnly: true}
-    {{- if $https }}
+    {{- if or $https $mayUseHTTPS }}
     - {name: tls, mountPath: /etc/dynamo/tls, readOnly: true}
     {{- end }}
     {{- with .mounts }}
@@ -39,14 +41,22 @@ app.kubernetes.io/component: {{ last . }}
 {{- end -}}
 
 {{- define "dynamo.commandVolumes" -}}
+{{ include "dynamo.authVolume" . }}
+{{- if eq (include "dynamo.scheme" .) "https" }}
+{{ include "dynamo.caVolume" . }}
+{{- end }}
+{{- end -}}
+
+{{- define "dynamo.authVolume" -}}
 - name: auth
   secret:
     secretName: {{ include "dynamo.authSecret" . | quote }}
     items: [{key: admin-token, path: admin-token}]
-{{- if eq (include "dynamo.scheme" .) "https" }}
+{{- end -}}
+
+{{- define "dynamo.caVolume" -}}
 - name: tls
   secret:
     secretName: {{ include "dynamo.tlsSecret" . | quote }}
     items: [{key: ca.crt, path: ca.crt}]
-{{- end }}
 {{- end -}}

@@ -34,6 +34,9 @@ spec:
 {{- /* Restrict each metric in the rules to this release. */}}
 {{- $scope := printf "job=%q,namespace=%q" $name $.Release.Namespace }}
 {{- $rules := $.Files.Get "files/alerts.yaml" | fromYaml }}
+{{- if not $rules.groups }}
+{{- fail "files/alerts.yaml of the chart is missing or has no rules" }}
+{{- end }}
 {{- range $rules.groups }}
 {{- range .rules }}
 {{- $expr := replace "job=\"dynamo\"" $scope .expr }}

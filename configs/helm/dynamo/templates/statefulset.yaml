@@ -10,7 +10,7 @@ kind: StatefulSet
 metadata:
   {{- include "dynamo.metadata" (list . "") | nindent 2 }}
   annotations:
-    # Tells the scale guard that this number comes from Helm.
+    # The number of nodes, for the scale guard and the hooks. It outlasts a scale to 0.
     dynamo/replica-count: {{ int .Values.replicaCount | quote }}
 spec:
   replicas: {{ int .Values.replicaCount }}
