@@ -43,6 +43,7 @@ func TestGoldenTokenV2(t *testing.T) {
 		}
 		for _, age := range []time.Duration{time.Hour, time.Hour + time.Millisecond} {
 			want.Expired = age > time.Hour
+			want.IssuedMs = uint64(issued.UnixMilli())
 			if got, err := k.OpenToken(sealed, "ks", []byte("key"), issued.Add(age), time.Hour); err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("kind %d after %s: %+v, %v", kind, age, got, err)
 			}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/config"
@@ -26,6 +27,7 @@ func (unreachableLog) Summaries(causal.Dots) []causal.Summary { return nil }
 func (unreachableLog) Versions(causal.Dots) []causal.Version  { return nil }
 func (unreachableLog) Incomplete() bool                       { return true }
 func (unreachableLog) Reachable(causal.Actor) bool            { return true }
+func (unreachableLog) RetryWindow() time.Duration             { return time.Hour }
 
 // With ancestors, the module receives two siblings at a time and their common ancestor.
 func TestMergeByAncestors(t *testing.T) {

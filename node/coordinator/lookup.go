@@ -54,7 +54,7 @@ func (l *receiptLookup) wait(ctx context.Context, o causal.Object, found map[cau
 			found[receipt.ID] = receipt
 		}
 		if other, err := causal.DecodeObject(r.Reply.Object); err == nil {
-			o = joinTraced(o, other)
+			o = o.JoinTraced(other)
 		}
 		if !r.Reply.Unsure {
 			l.sure = append(l.sure, r.Node)
@@ -105,14 +105,5 @@ func (c *Coordinator) fetchVersionsOf(ctx context.Context, p plan, o causal.Obje
 	defer cancel()
 	// The receipts hold even if this fails: the key may have been deleted and collected since.
 	other, _ := c.readAny(ctx, p, func(o causal.Object) bool { return missing.SeenBy(o.Context) })
-	return joinTraced(o, other)
-}
-
-// joinTraced joins other into o. If other has superseded a version of o, that version stays as an
-// ancestor.
-func joinTraced(o, other causal.Object) causal.Object {
-	if other.HasHistory() && !o.Context.Covers(other.Context) {
-		o = o.Traced()
-	}
-	return o.Join(other)
+	return o.JoinTraced(other)
 }

@@ -128,7 +128,7 @@ func (l *poll) collect(o causal.Object, receipts map[causal.WriteID]causal.Recei
 			if err != nil {
 				return o, err
 			}
-			o = joinTraced(o, other)
+			o = o.JoinTraced(other)
 		}
 		for _, r := range v.Receipts {
 			receipts[r.ID] = r

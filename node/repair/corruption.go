@@ -284,7 +284,7 @@ func (m *CorruptionRepairer) gather(ref store.Ref, t wire.Target) (found otherCo
 		default:
 			found.intact++
 		}
-		found.joined = found.joined.Join(o)
+		found.joined = found.joined.JoinTraced(o)
 	}
 	return found, nil
 }

@@ -90,7 +90,7 @@ func joinValues(mode wire.BackupMode, values [][]byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		joined = joined.Join(o)
+		joined = joined.JoinTraced(o)
 	}
 	return causal.AppendObject(nil, joined), nil
 }

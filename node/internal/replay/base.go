@@ -93,9 +93,7 @@ func (r *Replayer) valueOfHeads(dots, seen causal.Dots) (causal.Value, error) {
 		return r.recoverValue(seen)
 	}
 	// An earlier value is of no use as a checkpoint, so this merge must not pause.
-	pause := r.pause
-	r.pause = nil
+	defer r.withoutPause()()
 	s, err := r.merge(heads)
-	r.pause = pause
 	return s.Value, err
 }

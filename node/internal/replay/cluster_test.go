@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"testing"
+	"time"
 
 	"dynamo/node/causal"
 )
@@ -41,6 +42,11 @@ type testLog struct {
 func (l *testLog) Incomplete() bool { return l.incomplete }
 
 func (l *testLog) Reachable(causal.Actor) bool { return true }
+
+// retryWindowMs is far more than a test's clock advances by itself.
+const retryWindowMs = 1 << 30
+
+func (l *testLog) RetryWindow() time.Duration { return retryWindowMs * time.Millisecond }
 
 func (l *testLog) Versions(dots causal.Dots) (out []causal.Version) {
 	for d := range dots.All() {
@@ -91,6 +97,7 @@ type held struct {
 func (c *testCluster) issue(value []byte, t causal.Token) held {
 	c.clock++
 	binary.BigEndian.PutUint64(t.Nonce[:], c.clock)
+	t.IssuedMs = c.clock
 	return held{value, t}
 }
 
@@ -224,7 +231,7 @@ func (c *testCluster) store(node int, o causal.Object) {
 	}
 }
 
-func (c *testCluster) join(to, from int) { c.store(to, c.objects[to].Join(c.objects[from])) }
+func (c *testCluster) join(to, from int) { c.store(to, c.objects[to].JoinTraced(c.objects[from])) }
 
 func (c *testCluster) heal() {
 	c.join(0, 1)

@@ -8,5 +8,6 @@
 //
 // [Replayer.Merge] computes the value that readers see; start reading in merge.go. [Batch] plans new
 // versions on top of that value, and [NeedsQueue] decides which writes are merged when they are
-// stored. deferred.go has the rules for network partitions.
+// stored. deferred.go has the rules for network partitions, step.go those for long merges, and old.go
+// those for keys that are older than the version log.
 package replay

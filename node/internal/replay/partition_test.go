@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"dynamo/node/causal"
 )
@@ -52,6 +53,8 @@ type sideLog struct {
 func (l sideLog) Incomplete() bool { return l.partitioned() }
 
 func (l sideLog) Reachable(a causal.Actor) bool { return l.side[a.Node[0]-1] == l.side[l.node] }
+
+func (l sideLog) RetryWindow() time.Duration { return l.log.RetryWindow() }
 
 func (l sideLog) Versions(dots causal.Dots) (out []causal.Version) {
 	l.lookups += dots.Count()
@@ -105,7 +108,8 @@ func (r *partitionRun) healAll() {
 	}
 }
 
-// queue runs add in a replica's queue, as the coordinator does. Long replays pause at random.
+// queue runs add in a replica's queue, as the coordinator does. Long replays pause at random, and a
+// request is stored with the first step that can take it.
 func (r *partitionRun) queue(node int, wanted causal.Dots, add func(*Batch) (Receipt, error)) (causal.Token, error) {
 	for from := range r.objects {
 		if _, missing := r.objects[node].Awaited(); !missing.Empty() || !wanted.SeenBy(r.objects[node].Context) {
@@ -116,10 +120,10 @@ func (r *partitionRun) queue(node int, wanted causal.Dots, add func(*Batch) (Rec
 	options.Pause = func() bool { return r.rand.IntN(6) == 0 }
 	for {
 		b := NewBatch(r.replayer(node), options)
-		if b.Begin() {
-			return r.finish(node, b, add)
+		b.Begin()
+		if token, err := r.finish(node, b, add); !errors.Is(err, ErrLong) {
+			return token, err
 		}
-		r.record(node, r.commit(node, b)...)
 	}
 }
 
@@ -218,7 +222,12 @@ func (r *partitionRun) verify() {
 	r.t.Helper()
 	r.healAll()
 	direct := r.get(0).value
-	_, err := r.queue(0, nil, func(*Batch) (Receipt, error) { return Receipt{}, nil })
+	_, err := r.queue(0, nil, func(b *Batch) (Receipt, error) {
+		if b.isStep {
+			return Receipt{}, ErrLong
+		}
+		return Receipt{}, nil
+	})
 	wantError(r.t, err, nil)
 	for name, value := range map[string][]byte{"merge": direct, "checkpoint": r.get(0).value} {
 		value = slices.Concat(value, make([]byte, r.changes))

@@ -24,6 +24,7 @@ func (*unfinished) Error() string { return ErrLong.Error() }
 // of earliest dots has a version whose history is complete.
 func (r *Replayer) replay(s State, seen causal.Dots) (causal.Value, error) {
 	p := replayProgress{r: r, state: s, todo: seen.Minus(s.Seen), dotsOf: make(map[causal.WriteID]causal.Dots)}
+	p.sinceMs = r.startOf(p.todo)
 	if err := r.checkLong(p.todo); err != nil {
 		return causal.Value{}, err
 	}
@@ -35,9 +36,6 @@ func (r *Replayer) replay(s State, seen causal.Dots) (causal.Value, error) {
 		}
 		if err != nil {
 			return causal.Value{}, err
-		}
-		if r.pause != nil && !p.todo.Empty() && r.pause() {
-			return causal.Value{}, &unfinished{p.state}
 		}
 		if valueBytes(page) < smallPageBytes {
 			size = min(2*size, maxPageVersions)
@@ -67,9 +65,11 @@ type replayProgress struct {
 	// dotsOf has the dots of each write id among indexed.
 	dotsOf  map[causal.WriteID]causal.Dots
 	indexed causal.Dots
+	// sinceMs returns the time of the first write to replay.
+	sinceMs func() uint64
 }
 
-// applyPage applies those versions of a page that depend on no later page.
+// applyPage applies those versions of a page that depend on no later page. It may pause after each of them.
 func (p *replayProgress) applyPage(page []version) error {
 	slices.SortFunc(page, causalOrder)
 	p.r.fetchParents(page)
@@ -85,6 +85,9 @@ func (p *replayProgress) applyPage(page []version) error {
 		// Only the change of w has been applied, not those that its writer had seen.
 		p.state = State{value, p.state.Seen.Union(w.Label), p.state.label.Union(w.Label)}
 		p.todo = p.todo.Minus(w.Label)
+		if p.r.pause != nil && !p.todo.Empty() && p.r.pause() {
+			return &unfinished{p.state}
+		}
 	}
 	if p.todo.Equal(before) {
 		return errMissing
@@ -102,7 +105,7 @@ func (p *replayProgress) apply(w version) (causal.Value, error) {
 		return s.Value, nil
 	}
 	unsearched := s.Seen.Minus(w.seen).Minus(p.indexed)
-	if err := r.scanWrites(unsearched, p.index); err != nil {
+	if _, err := r.scanRecent(unsearched, p.sinceMs, p.index); err != nil {
 		return causal.Value{}, err
 	}
 	isCopy := !p.dotsOf[w.Summary().ID].SubsetOf(w.seen)
