@@ -14,7 +14,7 @@ const readManyBytes = 1 << 20
 func (r *Replica) serveReadMany(ctx context.Context, m *wire.ReadMany) (wire.Message, error) {
 	out, size := &wire.ReadManyReply{}, 0
 	for i, read := range m.Reads {
-		reply, err := r.serveRead(read)
+		reply, err := r.serveRead(ctx, read)
 		if err != nil {
 			if i == 0 {
 				return nil, err

@@ -343,7 +343,7 @@ func TestBareReads(t *testing.T) {
 	}
 	for _, bare := range []bool{false, true} {
 		m := &wire.Read{Target: f.target("notes", "k"), WantObject: true, Bare: bare}
-		slow, err := f.serveRead(m)
+		slow, err := f.serveRead(t.Context(), m)
 		if err != nil {
 			t.Fatal(err)
 		}

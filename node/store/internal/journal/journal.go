@@ -139,6 +139,13 @@ func (j *Journal) Last() uint64 {
 	return j.mu.last
 }
 
+// IsSynced reports whether the entries up to seq are durable.
+func (j *Journal) IsSynced(seq uint64) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return seq <= j.mu.synced
+}
+
 // OnSync calls done exactly once: with nil when the entries up to seq are durable, or with an error
 // if the journal stops first. done may run before OnSync returns, and must not block.
 func (j *Journal) OnSync(seq uint64, done func(error)) {
