@@ -76,7 +76,24 @@ func All() []Drill {
 		{"write-is-repeated-format-2", history.NoResurrection, 3, writeIsRepeated, withFormat2Baskets},
 		{"written-on-one-of-two-format-2", history.NoResurrection, 3, writtenOnOneOfTwo, withFormat2Baskets},
 		{"written-twice-on-one-of-two-format-2", history.NoResurrection, 3, writtenTwiceOnOneOfTwo, withFormat2Baskets},
-	}, exactMerges(), partitionDrills(), undoDrills(), historyDrills(), correctionDrills(), expiryDrills(), retentionDrills(), trashDrills(), watchDrills(), damageDrills(), membershipCommands(), canStopDrills(), conditionDrills(), snapshotDrills())
+	},
+		exactMerges(),
+		partitionDrills(),
+		oldKeyDrills(),
+		healDrills(),
+		undoDrills(),
+		historyDrills(),
+		correctionDrills(),
+		expiryDrills(),
+		retentionDrills(),
+		trashDrills(),
+		watchDrills(),
+		damageDrills(),
+		membershipCommands(),
+		canStopDrills(),
+		conditionDrills(),
+		snapshotDrills(),
+	)
 }
 
 // Find returns the drill or scenario with a name.

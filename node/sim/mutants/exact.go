@@ -32,7 +32,7 @@ func exactMerges() []Mutant {
 			after("node/internal/replay.Replayer.combine", "resolutions", "return r.mergeThreeWay(r.largestWithin(a.Seen.Intersect(b.seen)).Value, a, b)"),
 			after("node/internal/replay.Replayer.base", "largestWithin", "return r.largestWithin(before).Value, nil")),
 		guarded("two-way-fallback", "siblings whose history is missing are merged without an ancestor", oracle.ExactlyOnce,
-			always("node/internal/replay.Replayer.merge", "HasChange#3")),
+			before("node/internal/replay.Replayer.merge", "hasNoID", "if errors.Is(err, ErrHistory) { value, err = r.mergeUntraced(s, v, err) }")),
 		guarded("no-refusal", "a write that cannot be merged becomes a sibling despite stale_writes: refuse", oracle.Available,
 			always("node/internal/replay.Batch.checkSibling", "KeepStale")),
 		guarded("no-queue", "contended writes are stored as siblings", cheap,

@@ -228,6 +228,11 @@ func Drills() map[string]string {
 
 		"no-replay":                  "many-retries-on-both-sides",
 		"replay-keeps-copies":        "many-retries-on-both-sides",
+		"steps-take-no-writes":       "writes-during-replay",
+		"step-supersedes-rest":       "writes-during-replay",
+		"old-versions-needed":        "old-keys-without-primaries",
+		"missing-versions-are-old":   "retry-after-trimming",
+		"unsynced-version-is-read":   "read-version-is-lost",
 		"step-claims-all":            "crash-during-replay",
 		"no-rebuilt-base":            "bundle-of-merged-bases",
 		"reads-do-not-defer":         "sibling-is-deferred",
