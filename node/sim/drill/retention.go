@@ -25,6 +25,7 @@ func retentionDrills() []Drill {
 		o.Config.Limits.HistoryBytes = 256 << 10
 	}
 	slowCollection := func(o *sim.Options) { o.Config.Limits.SettleAfter = 2 * time.Minute }
+	shortHints := func(o *sim.Options) { o.Config.Limits.HintMaxAge = time.Minute }
 	singleNode := func(o *sim.Options) {
 		withSingleCopies(o)
 		slowCollection(o)
@@ -37,7 +38,7 @@ func retentionDrills() []Drill {
 		counterDrill("other-keyspace-fills-log", otherKeyspaceFillsLog, smallLog),
 		{"tombstone-outlasts-steps", history.Collected, 3, tombstoneOutlastsSteps, slowCollection},
 		{"lone-tombstone-outlasts-steps", history.Collected, 1, tombstoneOutlastsSteps, singleNode},
-		{"hint-outlasts-steps", history.NotLost, 4, hintOutlastsSteps, nil},
+		{"hint-outlasts-steps", history.NotLost, 4, hintOutlastsSteps, shortHints},
 		{"value-outlasts-restart-ahead", history.Expires, 3, valueOutlastsRestartAhead, nil},
 		{"value-outlasts-new-disk-ahead", history.Expires, 3, valueOutlastsNewDiskAhead, nil},
 	}
@@ -54,10 +55,14 @@ func (s *stage) setClocks(offset time.Duration) {
 func historyOutlastsStep(offset time.Duration, restart bool) func(*counter) {
 	return func(c *counter) {
 		count := 0
-		write := func(name string) {
+		// write makes an operation with a receipt, and moves its version to the version log. It returns a write
+		// that adds 100 to that version, and so needs it as its base.
+		write := func(name string) oracle.Request {
 			c.send(0, incrementRequest(name), http.StatusNoContent)
+			late := putRequest(c.get(0, count+1), count+101)
 			c.increment(0, count+1, writesToEvictPast)
 			count += 1 + writesToEvictPast
+			return late
 		}
 		step := func(offset time.Duration) {
 			c.setClocks(offset)
@@ -67,9 +72,7 @@ func historyOutlastsStep(offset time.Duration, restart bool) func(*counter) {
 			}
 			c.Wait(3 * sweepDelay)
 		}
-		write("before")
-		token := c.get(0, count)
-		base := count
+		before := write("before")
 		step(offset)
 		write("during")
 		step(0)
@@ -77,7 +80,7 @@ func historyOutlastsStep(offset time.Duration, restart bool) func(*counter) {
 			c.send(1, incrementRequest(name), http.StatusNoContent)
 		}
 		c.get(2, count)
-		c.put(1, token, base+100) // its base is in the version log
+		c.send(1, before, http.StatusNoContent)
 		c.get(2, count+100)
 	}
 }
@@ -117,9 +120,10 @@ func tombstoneOutlastsSteps(s *stage) {
 	s.expectKeys(s.limits.SettleAfter, 0)
 }
 
-// hintOutlastsSteps checks that a step beyond hint_max_age does not expire a hint.
+// hintOutlastsSteps checks that a hint expires after hint_max_age, and not because of a step.
 func hintOutlastsSteps(s *stage) {
 	key, at := s.pickKey(notes, 0)
+	s.Wait(detectionDelay) // gossip reports a node as down only if it has seen it up
 	s.Stop(at[2])
 	s.setClocks(-clockStep)
 	s.Wait(sweepDelay)
@@ -128,6 +132,10 @@ func hintOutlastsSteps(s *stage) {
 	s.Wait(3 * sweepDelay)
 	if st := s.Node(at[3]).Disk().HintStats()[at[2]]; st.Count != 1 || st.LongestWait > time.Minute {
 		s.Errorf("the hints of %s are %+v, want one that is less than a minute old", at[3], st)
+	}
+	s.Wait(s.limits.HintMaxAge)
+	if st := s.Node(at[3]).Disk().HintStats()[at[2]]; st.Count != 0 {
+		s.Errorf("the hints of %s are %+v after hint_max_age, want none", at[3], st)
 	}
 }
 
