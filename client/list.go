@@ -72,6 +72,19 @@ func (c *Client) Scan(ctx context.Context, keyspace string, o ScanOptions) iter.
 	}
 }
 
+// ScanPage returns one page of a scan. after is empty for the first page, and otherwise the result next
+// of the previous one. next is empty on the last page.
+func (c *Client) ScanPage(ctx context.Context, keyspace, after string, o ScanOptions) (entries []Entry, next string, err error) {
+	page, err := c.listPage(ctx, keyspace, after, o)
+	if err != nil {
+		return nil, "", err
+	}
+	for _, k := range page.Keys {
+		entries = append(entries, entryFromJSON(k))
+	}
+	return entries, page.Next, nil
+}
+
 type listResponse struct {
 	Keys []schema.ListedKey `json:"keys"`
 	Next string             `json:"next"`

@@ -34,7 +34,8 @@ type Result struct {
 	Replayed bool
 }
 
-// Put writes a value and returns the new context.
+// Put writes a value and returns the new context. Without o.Replace, a context or a condition, it is
+// concurrent with any existing value, and does not replace it unless the keyspace has the policy lww.
 func (c *Client) Put(ctx context.Context, keyspace, key string, value []byte, o CallOptions) (string, error) {
 	r, err := c.PutWithResult(ctx, keyspace, key, value, o)
 	return r.Context, err
@@ -42,6 +43,9 @@ func (c *Client) Put(ctx context.Context, keyspace, key string, value []byte, o 
 
 // PutWithResult is like Put, but returns the whole response.
 func (c *Client) PutWithResult(ctx context.Context, keyspace, key string, value []byte, o CallOptions) (Result, error) {
+	if o.Replace {
+		return c.replace(ctx, keyspace, key, value, o)
+	}
 	r, err := c.write(ctx, http.MethodPut, Path("kv", keyspace, key), value, o)
 	if err == nil && o.TTL > 0 && r.Expires.IsZero() && !o.ReturnValue {
 		err = ErrTTLIgnored

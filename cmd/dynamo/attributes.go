@@ -15,7 +15,7 @@ import (
 // registerTTL adds the flag --ttl, which calls set if it is given.
 func registerTTL(c *cobra.Command, usage string, set func(schema.TTL)) {
 	c.Flags().Func("ttl", usage, func(text string) error {
-		ttl, err := schema.ParseTTL(text)
+		ttl, err := schema.ParseTTL(daysAsHours(text))
 		if err == nil {
 			set(ttl)
 		}
@@ -25,7 +25,7 @@ func registerTTL(c *cobra.Command, usage string, set func(schema.TTL)) {
 
 // registerAttributes adds --ttl and --meta to a command that writes a value.
 func (f *callFlags) registerAttributes(c *cobra.Command) {
-	registerTTL(c, "expire the value after this `duration`, such as 90 (seconds) or 30m; 0 means never", func(ttl schema.TTL) {
+	registerTTL(c, "expire the value after this `duration`, such as 90 (seconds), 30m or 7d; 0 means never", func(ttl schema.TTL) {
 		f.TTL = cmp.Or(time.Duration(ttl), client.NoExpiry)
 	})
 	meta := client.Metadata{}

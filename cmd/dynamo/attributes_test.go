@@ -27,7 +27,7 @@ func TestTTLAndMetaFlags(t *testing.T) {
 		{"put ks k v -o json", 0, "2040-01-02T03:04:05Z"},
 		{"get ks k -o json", 0, `"owner"`},
 		{"put ks old v --ttl 1h", 1, "stored without a deadline"},
-		{"put ks k v --ttl 7d", 2, "not a valid TTL"},
+		{"put ks k v --ttl 7y", 2, "not a valid TTL"},
 		{"put ks k v --meta by", 2, "NAME=VALUE"},
 		{"put ks k v --meta a:b=c", 1, "not a valid header name"},
 	} {

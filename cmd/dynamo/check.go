@@ -174,16 +174,6 @@ func (k checkReport) run(c *cobra.Command, format output, m offlineModule, sampl
 // clearLine erases the current terminal line.
 const clearLine = "\r\x1b[K"
 
-// isTerminal reports whether w is a character device.
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}
-
 // showProgress redraws the progress line of a law check.
 func showProgress(w io.Writer, p laws.Progress) {
 	what := "testing laws"
@@ -280,6 +270,5 @@ func printMerge(c *cobra.Command, format output, resp resolver.Response, out res
 		fmt.Fprintln(c.ErrOrStderr(), "the key is deleted")
 		return nil
 	}
-	_, err := c.OutOrStdout().Write(resp.Payload)
-	return err
+	return writeText(c.OutOrStdout(), resp.Payload)
 }

@@ -44,8 +44,8 @@ func TestCommandLine(t *testing.T) {
 		code int
 		want string // in stdout or stderr
 	}{
-		{nil, 0, "Available Commands"},
-		{[]string{"help"}, 0, "Available Commands"},
+		{nil, 0, "Read and write data:\n  explain "},
+		{[]string{"help"}, 0, "Run a cluster:"},
 		{[]string{"help", "kv", "put"}, 0, "dynamo kv put default hello world"},
 		{[]string{"help", "nonsense"}, 2, "nonsense"},
 		{[]string{"help", "kv", "nonsense"}, 2, "nonsense"},
@@ -77,7 +77,7 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"explain", "ks"}, 2, "usage: dynamo explain KEYSPACE KEY"},
 		{[]string{"nonsense"}, 2, "nonsense"},
 		{[]string{"kv", "nonsense"}, 2, "nonsense"},
-		{[]string{"kv", "put", "ks"}, 2, "accepts 3 arg"},
+		{[]string{"kv", "put", "ks"}, 2, "takes KEYSPACE KEY VALUE, but got 1"},
 		{[]string{"kv", "get", "ks", "k", "--nope"}, 2, "--nope"},
 		{[]string{"kv", "get", "ks", "k", "-o", "xml"}, 2, "must be raw or json"},
 		{[]string{"serve"}, 2, "--node"},

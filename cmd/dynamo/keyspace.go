@@ -13,6 +13,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/node/config"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -94,6 +95,9 @@ func (f optionFlag) Set(text string) error {
 		}
 		return nil
 	}
+	if o.Type == config.OptionTTL {
+		text = daysAsHours(text)
+	}
 	var k config.Keyspace
 	if e, ok := errors.AsType[*config.FieldError](o.Set(&k, text)); ok {
 		return errors.New(e.Message)
@@ -119,11 +123,10 @@ func (r *remote) checkExistence(c *cobra.Command, name string, want bool) error 
 		return err
 	}
 	_, err = cl.Keyspace(c.Context(), name)
-	e, problem := errors.AsType[*client.Error](err)
 	switch {
 	case err == nil && !want:
 		return fmt.Errorf("keyspace %s already exists; use update", name)
-	case err == nil, problem && e.Code == "keyspace_unknown" && !want:
+	case err == nil, hasCode(err, problem.KeyspaceUnknown) && !want:
 		return nil
 	}
 	return err

@@ -8,7 +8,6 @@ import (
 	"os"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -46,9 +45,33 @@ func (f *callFlags) register(c *cobra.Command, write bool) {
 		c.Flags().StringVar(&f.W, "w", "", "replicas that must have the write on disk: a number, one, quorum, all or local")
 		c.Flags().StringVar(&f.Context, "context", "", "causal context this write supersedes, from a read")
 		c.Flags().StringVar(&f.IdempotencyKey, "idempotency-key", "", "writes with the same key and context take effect once; with --context, also retry the write")
+		c.Flags().Func("if-match", "write only if the key has this `ETAG` from -o json, or with * any value", f.setIfMatch)
+		c.Flags().Func("if-none-match", "with `*`, write only if the key has no value", f.setIfNoneMatch)
 	}
 	c.Flags().StringVar(&f.R, "r", "", "replicas that must answer: a number, one, quorum, all or local")
 	c.Flags().DurationVar(&f.Timeout, "timeout", 0, "deadline at the node, like 500ms (default: the cluster's, 2s)")
+}
+
+// setIfMatch accepts an ETag also without its quotes, which a shell removes.
+func (f *callFlags) setIfMatch(text string) error {
+	etag := strings.Trim(strings.TrimPrefix(strings.TrimSpace(text), "W/"), `"`)
+	switch etag {
+	case "": // an unset variable must not make the write unconditional
+		return errors.New("the ETag is empty; to require that the key has no value, use --if-none-match '*'")
+	case "*":
+		f.IfMatch = etag
+	default:
+		f.IfMatch = `"` + etag + `"`
+	}
+	return nil
+}
+
+func (f *callFlags) setIfNoneMatch(text string) error {
+	if text != "*" {
+		return errors.New("must be '*', in quotes so that the shell does not expand it")
+	}
+	f.IfNoneMatch = true
+	return nil
 }
 
 // readValue takes a value from the argument, a file (@NAME) or standard input (-).
@@ -62,65 +85,35 @@ func readValue(in io.Reader, arg string) ([]byte, error) {
 	return []byte(arg), nil
 }
 
-func newPut() *cobra.Command {
-	var r remote
-	var f callFlags
-	c := &cobra.Command{
-		Use:   "put KEYSPACE KEY VALUE",
-		Short: "Write a value; - is standard input, @file a file",
-		Long:  "Prints the new causal context.\n\n  dynamo kv put default hello world\n  dynamo kv put carts alice @cart.json --content-type application/json --context TOKEN",
-		Args:  usageArgs(cobra.ExactArgs(3)),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
-			value, err := readValue(c.InOrStdin(), args[2])
-			if err != nil {
-				return err
-			}
-			ctx, cancel, err := f.deadline(c)
-			if err != nil {
-				return err
-			}
-			defer cancel()
-			result, err := cl.PutWithResult(ctx, args[0], args[1], value, f.CallOptions)
-			if err != nil {
-				return err
-			}
-			return printResult(c, r.output, result)
-		},
-	}
-	r.register(c)
-	f.register(c, true)
-	f.registerAttributes(c)
-	c.Flags().StringVar(&f.ContentType, "content-type", "", "content type to store with the value")
-	return c
-}
-
 // printResult prints the context of a write.
 func printResult(c *cobra.Command, o output, r client.Result) error {
 	warnInexact(c, r.Inexact)
 	if o == outputJSON {
 		return printJSON(c, struct {
 			Context string    `json:"context"`
+			ETag    string    `json:"etag,omitempty"`
 			Inexact string    `json:"inexact,omitempty"`
 			Expires time.Time `json:"expires,omitzero"`
-		}{r.Context, r.Inexact, r.Expires})
+		}{r.Context, r.ETag, r.Inexact, r.Expires})
 	}
 	_, err := fmt.Fprintln(c.OutOrStdout(), r.Context)
 	return err
 }
 
+// inexactNoContext is the reason of an inexact merge that involves a put without a context.
+const inexactNoContext = "no-context"
+
 func warnInexact(c *cobra.Command, reason string) {
-	if reason == "" {
-		return
+	switch reason {
+	case "":
+	case inexactNoContext:
+		fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: inexact merge (no-context): a put without a context was merged with the stored value "+
+			"and did not replace it; "+replaceAdvice)
+	case "condition":
+		fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: no majority has checked the condition, so a concurrent write with the same condition may have succeeded too")
+	default:
+		fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: inexact merge (%s): changes may be overridden\n", reason)
 	}
-	advice := ""
-	if reason == "no-context" {
-		advice = "; write with the --context of a read"
-	}
-	fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: inexact merge (%s): changes may be overridden%s\n", reason, advice)
 }
 
 // showValue prints the result of a read.
@@ -137,8 +130,7 @@ func showValue(c *cobra.Command, o output, v client.Value) error {
 	case len(v.Siblings) > 0:
 		return printSiblings(c, v)
 	}
-	_, err := c.OutOrStdout().Write(v.Bytes)
-	return err
+	return writeText(c.OutOrStdout(), v.Bytes)
 }
 
 func newGet() *cobra.Command {
@@ -148,7 +140,9 @@ func newGet() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "get KEYSPACE KEY",
 		Short: "Read a value",
-		Long: `Prints the value unchanged. A missing key is an error ("not found", exit code 1).
+		Long: `Prints the value unchanged, and on a terminal ends its last line. A missing key is an error
+("not found", exit code 1). With -o json, "value" has JSON or text, "value_base64" the exact
+bytes, and "etag" the argument for --if-match.
 
 Unmerged siblings are printed in turn, each followed by a newline. Their headers and the
 context that replaces them go to stderr. The exit code is 1, so that a script does not
@@ -210,7 +204,7 @@ func printSiblings(c *cobra.Command, v client.Value) error {
 		return fmt.Errorf("the key held %d siblings (%s)", len(v.Siblings), unmergedReason(v))
 	}
 	fmt.Fprintf(c.ErrOrStderr(), "--- context %s\n", v.Context)
-	return fmt.Errorf("the key holds %d siblings (%s); a put with --context replaces them", len(v.Siblings), unmergedReason(v))
+	return fmt.Errorf("the key holds %d siblings (%s); a put with --replace or --context replaces them", len(v.Siblings), unmergedReason(v))
 }
 
 func unmergedReason(v client.Value) string {
@@ -225,23 +219,7 @@ func unmergedReason(v client.Value) string {
 }
 
 func printValue(c *cobra.Command, v client.Value) error {
-	type value struct {
-		Found           bool             `json:"found"`
-		Value           []byte           `json:"value_base64,omitempty"`
-		ContentType     string           `json:"content_type,omitempty"`
-		Context         string           `json:"context,omitempty"`
-		ETag            string           `json:"etag,omitempty"`
-		Count           int              `json:"siblings_count"`
-		Merged          string           `json:"merged,omitempty"`
-		ResolverError   string           `json:"resolver_error,omitempty"`
-		ResolverMessage string           `json:"resolver_message,omitempty"`
-		Siblings        []client.Sibling `json:"siblings,omitempty"`
-		Inexact         string           `json:"inexact,omitempty"`
-		Deferred        int              `json:"deferred,omitempty"`
-		Expires         time.Time        `json:"expires,omitzero"`
-		Meta            client.Metadata  `json:"meta,omitempty"`
-	}
-	if err := printJSON(c, value{v.Found, v.Bytes, v.ContentType, v.Context, v.ETag, v.Count, v.Merged, v.ResolverError, v.ResolverMessage, v.Siblings, v.Inexact, v.Deferred, v.Expires, v.Meta}); err != nil {
+	if err := printJSON(c, newValueJSON(v)); err != nil {
 		return err
 	}
 	if !v.Found {
@@ -256,7 +234,7 @@ func newDelete() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "delete KEYSPACE KEY",
 		Short: "Delete a key, or only the versions that --context covers",
-		Long:  "  dynamo kv delete default hello\n  dynamo kv delete carts alice --context TOKEN",
+		Long:  "  dynamo kv delete default hello\n  dynamo kv delete carts alice --context TOKEN\n  dynamo kv delete default lock --if-match ETAG",
 		Args:  usageArgs(cobra.ExactArgs(2)),
 		RunE: func(c *cobra.Command, args []string) error {
 			cl, err := r.client()
@@ -278,86 +256,4 @@ func newDelete() *cobra.Command {
 	r.register(c)
 	f.register(c, true)
 	return c
-}
-
-func newList() *cobra.Command {
-	var r remote
-	var prefix, after string
-	var limit int
-	c := &cobra.Command{
-		Use:   "list KEYSPACE",
-		Short: "List keys in byte order",
-		Long: `Prints one key per line, unescaped. With -o json: {"keys":[{"key":...}],"next":...}.
-A key that is not UTF-8 appears as "key_base64". If "next" is set, pass it as --after
-to get the next page.
-
-  dynamo kv list carts --prefix a --limit 20`,
-		Args: usageArgs(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, args []string) error {
-			if limit < 1 {
-				return usageError{fmt.Errorf("--limit must be positive, not %d", limit)}
-			}
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
-			out := keyPage{Keys: []listedKey{}}
-			for left := limit; left > 0; {
-				p, err := cl.List(c.Context(), args[0], prefix, after, min(left, maxPageKeys))
-				if err != nil {
-					return err
-				}
-				if err := out.add(c, r.output, p); err != nil {
-					return err
-				}
-				left -= len(p.Keys)
-				if after = p.Next; after == "" {
-					break
-				}
-			}
-			if r.output == outputJSON {
-				return printJSON(c, out)
-			}
-			return nil
-		},
-	}
-	r.register(c)
-	c.Flags().StringVar(&prefix, "prefix", "", "only keys with this prefix")
-	c.Flags().StringVar(&after, "after", "", "only keys after this one")
-	c.Flags().IntVar(&limit, "limit", 100, "maximum number of keys to print")
-	return c
-}
-
-// maxPageKeys is the maximum number of keys in a list response.
-const maxPageKeys = 1000
-
-// keyPage is the JSON of a listing.
-type keyPage struct {
-	Keys []listedKey `json:"keys"`
-	Next string      `json:"next,omitempty"`
-}
-
-// listedKey is one key in the JSON output of "kv list". It uses base64 for a key that is not UTF-8,
-// which a JSON string cannot hold.
-type listedKey struct {
-	Key    string `json:"key,omitempty"`
-	Base64 []byte `json:"key_base64,omitempty"`
-}
-
-// add prints a page immediately, or collects it for JSON output.
-func (k *keyPage) add(c *cobra.Command, o output, p client.Page) error {
-	k.Next = p.Next
-	for _, key := range p.Keys {
-		switch {
-		case o != outputJSON:
-			if _, err := fmt.Fprintln(c.OutOrStdout(), key); err != nil {
-				return err
-			}
-		case utf8.ValidString(key):
-			k.Keys = append(k.Keys, listedKey{Key: key})
-		default:
-			k.Keys = append(k.Keys, listedKey{Base64: []byte(key)})
-		}
-	}
-	return nil
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -37,7 +35,7 @@ func (o *offline) register(c *cobra.Command) {
 func readModule(file string) ([]byte, error) {
 	name, builtin := strings.CutPrefix(file, config.BuiltinPrefix)
 	if !builtin {
-		return os.ReadFile(file)
+		return readResolverFile(file)
 	}
 	b, ok := plugins.Module(name)
 	if !ok {
@@ -57,16 +55,6 @@ func readResolver(file string, configuration []byte) (module, _ []byte, err erro
 		return nil, nil, err
 	}
 	return versions.Engines{Builtins: plugins.Module, JavaScript: js.Engine}.Translate(media, file, text, configuration)
-}
-
-// languageOf returns a resolver's media type from its file name. It rejects a text file with an
-// unknown extension.
-func languageOf(file string, text []byte) (string, error) {
-	media := versions.MediaOf(file)
-	if media == "" && len(text) > 0 && !bytes.HasPrefix(text, []byte("\x00asm")) && utf8.Valid(text) {
-		return "", fmt.Errorf("%s is not a WebAssembly module; the names of scripts end in .js, those of merge rules in .yaml or .json", file)
-	}
-	return media, nil
 }
 
 // scriptName is the file name that nodes put in script errors, because they do not know the real

@@ -173,7 +173,7 @@ func TestOfflineLanguages(t *testing.T) {
 		{"n.js", "export const merge = ([a, b]) => ({ n: a.n + b.n })", `{"n":3}`, "merged in"},
 		{"n.js", "export const merge = ([a, b]) =>\n  c", "", "n.js:2:3: ReferenceError: c is not defined"},
 		{"n.js", " ", "", "the script is empty"},
-		{"n.ts", "export const merge = 1", "", "n.ts is not a WebAssembly module; the names of scripts end in .js"},
+		{"n.ts", "export const merge = 1", "", "bundle it to a script first"},
 	} {
 		if _, err := js.Engine(); err != nil && c.name == "n.js" && c.text != " " {
 			c.out, c.errs = "", err.Error()

@@ -23,7 +23,8 @@ func newFakeNode(t *testing.T, handlers map[string]http.HandlerFunc) *fakeNode {
 		if err != nil {
 			t.Error(err)
 		}
-		if !strings.Contains(n.request, "/rollback") { // it reads the keyspace afterwards, to suggest a redo
+		// A rollback reads the keyspace afterwards to suggest a redo, and a put looks for siblings.
+		if !strings.Contains(n.request, "/rollback") && r.Method != http.MethodHead {
 			n.request, n.body = r.Method+" "+r.RequestURI, string(b)
 		}
 		if h, ok := handlers[r.Method+" "+r.URL.Path]; ok {
@@ -97,7 +98,7 @@ func TestKVCommands(t *testing.T) {
 		{[]string{"kv", "get", "other", "k"}, 1, "GET /v1/kv/other/k", "", "", "keyspace_unknown"},
 		{[]string{"kv", "get", "ks", "two"}, 1, "GET /v1/kv/ks/two", "", "one\ntwo\n", "--- sibling 2 of 2"},
 		{[]string{"kv", "get", "ks", "two"}, 1, "GET /v1/kv/ks/two", "", "one\ntwo\n", "--- context tok\ndynamo: the key holds 2 siblings"},
-		{[]string{"kv", "list", "ks", "--prefix", "a b"}, 0, "GET /v1/kv/ks?limit=100&prefix=a+b", "", "a\n\xff\n", ""},
+		{[]string{"kv", "list", "ks", "--prefix", "a b"}, 0, "GET /v1/kv/ks?limit=1000&prefix=a+b", "", "a\n\xff\n", ""},
 	} {
 		n.request, n.body = "", ""
 		code, out, errs := n.cli(t, c.args...)
@@ -134,7 +135,12 @@ func TestKVJSON(t *testing.T) {
 		}
 	}
 	_, out, _ := n.cli(t, "kv", "list", "ks", "--limit", "2", "-o", "json")
-	var page keyPage
+	var page struct {
+		Keys []struct {
+			Key    string
+			Base64 []byte `json:"key_base64"`
+		}
+	}
 	if err := json.Unmarshal([]byte(out), &page); err != nil || len(page.Keys) != 2 || page.Keys[0].Key != "a" || string(page.Keys[1].Base64) != "\xff" {
 		t.Errorf("%v in %s", err, out)
 	}

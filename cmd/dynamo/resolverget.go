@@ -8,7 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dynamo/client"
 	"dynamo/node/config"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -32,6 +34,9 @@ A WebAssembly module is written only to a file or a pipe.
 				return err
 			}
 			source, err := cl.ResolverSource(c.Context(), args[0], version)
+			if e, ok := errors.AsType[*client.Error](err); ok && e.Detail == problem.UnknownPathDetail {
+				return fmt.Errorf("%w; this command needs a node of release 0.5 or later", err)
+			}
 			if err != nil {
 				return err
 			}

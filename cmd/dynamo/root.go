@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"strings"
@@ -19,10 +20,14 @@ import (
 	"dynamo/node/problem"
 )
 
-// defaultEndpoint is the first node of the built-in cluster.
-const defaultEndpoint = "http://127.0.0.1:7101"
+// defaultAddress is the first node of the built-in cluster.
+const (
+	defaultAddress  = "127.0.0.1:7101"
+	defaultEndpoint = "http://" + defaultAddress
+)
 
 func newRoot() *cobra.Command {
+	var showVersion bool
 	root := &cobra.Command{
 		Use:   "dynamo",
 		Short: "An always-writable key-value store that merges conflicts with your WebAssembly",
@@ -35,16 +40,24 @@ module that you upload per keyspace.
   curl localhost:7103/v1/kv/default/hello`,
 		SilenceUsage: true, SilenceErrors: true,
 		Args: usageArgs(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+		RunE: func(c *cobra.Command, _ []string) error {
+			if showVersion {
+				return printVersion(c, outputRaw)
+			}
+			return c.Help()
+		},
 	}
+	root.Flags().BoolVar(&showVersion, "version", false, `the same as "dynamo version"`)
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetHelpCommand(newHelp())
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
+	root.SetFlagErrorFunc(flagError)
 	root.AddCommand(
 		newServe(), newUp(), newConfig(), newKV(), newWatch(), newKeyspace(), newResolver(), newCluster(), newExplain(), newBench(), newSim(), newHealth(), newVersion(),
 		newCerts(), newCompletion(), newManual(), newCompile(), newHook(),
 		newImport(), newExport(), newBackup(), newRestore(),
 	)
+	addAliases(root)
+	groupCommands(root)
 	completeArguments(root)
 	return root
 }
@@ -59,21 +72,11 @@ func newHelp() *cobra.Command {
 				return usageError{err}
 			}
 			if len(rest) > 0 {
-				return usageError{fmt.Errorf("unknown command %q for %q", rest[0], target.CommandPath())}
+				return unknownCommand(target, rest[0])
 			}
 			target.InitDefaultHelpFlag()
 			return target.Help()
 		},
-	}
-}
-
-// usageArgs wraps the errors of f in usageError.
-func usageArgs(f cobra.PositionalArgs) cobra.PositionalArgs {
-	return func(c *cobra.Command, args []string) error {
-		if err := f(c, args); err != nil {
-			return usageError{err}
-		}
-		return nil
 	}
 }
 
@@ -83,7 +86,7 @@ func group(use, short string, subs ...*cobra.Command) *cobra.Command {
 		Use: use, Short: short,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usageError{fmt.Errorf("unknown command %q for %q", args[0], c.CommandPath())}
+				return unknownCommand(c, args[0])
 			}
 			return c.Help()
 		},
@@ -131,7 +134,7 @@ type remote struct {
 
 func (r *remote) register(c *cobra.Command) {
 	f := c.Flags()
-	f.StringArrayVar(&r.endpoints, "endpoint", nil, "URL of a node, repeatable (default $DYNAMO_ENDPOINT, else "+defaultEndpoint+")")
+	f.StringArrayVar(&r.endpoints, "endpoint", nil, "URL or HOST:PORT of a node, repeatable (default $DYNAMO_ENDPOINT, else "+defaultEndpoint+")")
 	f.StringVar(&r.token, "token", "", "bearer token (default $DYNAMO_TOKEN)")
 	f.StringVar(&r.tokenFile, "token-file", "", "file whose first line is the bearer token (default $DYNAMO_TOKEN_FILE)")
 	f.StringVar(&r.ca, "ca", "", "PEM file with the CAs to trust for https (default $DYNAMO_CA, else those of the system)")
@@ -177,16 +180,28 @@ func withTLSHint(err error) error {
 
 // targets returns the endpoints from the flags, the environment or the default, in that order.
 func (r *remote) targets() []string {
+	given := cmp.Or(os.Getenv("DYNAMO_ENDPOINT"), defaultAddress)
 	if len(r.endpoints) > 0 {
-		return r.endpoints
+		given = strings.Join(r.endpoints, ",")
 	}
-	if env := os.Getenv("DYNAMO_ENDPOINT"); env != "" {
-		return strings.Split(env, ",")
+	endpoints := strings.Split(given, ",")
+	for i, endpoint := range endpoints {
+		endpoints[i] = r.withScheme(strings.TrimSpace(endpoint))
 	}
+	return endpoints
+}
+
+// withScheme turns HOST:PORT into a URL, with https if there is a CA file. It returns anything else unchanged.
+func (r *remote) withScheme(endpoint string) string {
+	host, port, err := net.SplitHostPort(strings.TrimSuffix(endpoint, "/"))
+	if err != nil || strings.Contains(endpoint, "//") {
+		return endpoint
+	}
+	scheme := "http://"
 	if r.caFile() != "" {
-		return []string{strings.Replace(defaultEndpoint, "http:", "https:", 1)}
+		scheme = "https://"
 	}
-	return []string{defaultEndpoint}
+	return scheme + net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port)
 }
 
 // bearer returns the token from the flags or else from the environment.

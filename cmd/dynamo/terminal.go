@@ -3,7 +3,22 @@ package main
 import (
 	"bytes"
 	"io"
+	"os"
 )
+
+// isTerminal reports whether w is a character device other than /dev/null.
+func isTerminal(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
+		return false
+	}
+	null, err := os.Stat(os.DevNull)
+	return err != nil || !os.SameFile(info, null)
+}
 
 // writeText writes a value unchanged. On a terminal it also ends the last line, so that the prompt does
 // not follow the value.

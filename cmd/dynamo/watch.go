@@ -87,18 +87,26 @@ func printEvent(c *cobra.Command, e client.Event, values bool) error {
 		fields = []string{"reset"}
 	case !e.Value.Found:
 		fields = []string{"delete", lineField(e.Key)}
-	case values && len(e.Value.Siblings) == 0:
-		fields = []string{"put", lineField(e.Key), lineField(string(e.Value.Bytes))}
+	case values:
+		fields = append([]string{"put", lineField(e.Key)}, valueFields(e.Value)...)
 	default:
 		fields = []string{"put", lineField(e.Key)}
-		for _, s := range e.Value.Siblings {
-			if !s.Deleted {
-				fields = append(fields, lineField(string(s.Value)))
-			}
-		}
 	}
 	_, err := fmt.Fprintln(c.OutOrStdout(), strings.Join(fields, "\t"))
 	return err
+}
+
+// valueFields returns a value or its siblings as fields of a tab-separated line.
+func valueFields(v client.Value) (fields []string) {
+	if len(v.Siblings) == 0 {
+		return []string{lineField(string(v.Bytes))}
+	}
+	for _, s := range v.Siblings {
+		if !s.Deleted {
+			fields = append(fields, lineField(string(s.Value)))
+		}
+	}
+	return fields
 }
 
 // lineField quotes text that could break a tab-separated line or control the terminal.

@@ -34,7 +34,7 @@ func (b Binding) Violation() string {
 // the binding's record. An upload writes its version 1, and only a retest writes a later one.
 func (b Binding) withOldViolation(r record) Binding {
 	if b.Outcome == outcomeUnlawful && !b.Waived && r.version > 1 {
-		return b.WithViolation("it broke a merge law on values of the keyspace")
+		return b.WithViolation("it is unlawful (it broke a merge law on values of the keyspace)")
 	}
 	return b
 }

@@ -1,7 +1,10 @@
 package conflict
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"strings"
 
 	"dynamo/node/causal"
 	"dynamo/resolver"
@@ -26,9 +29,20 @@ func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.
 	case err == nil:
 		return nil
 	case code == resolver.CodeGuestError:
-		return &Failure{string(code), string(resp.Payload)}
+		return &Failure{string(code), refusalOf(m, v, string(resp.Payload))}
 	case code == resolver.CodeTimeout: // the machine may have been busy
 		return &Failure{CodePending, err.Error()}
 	}
 	return &Failure{codeOf(err), err.Error()}
+}
+
+// refusalOf words a resolver's message about a value for the client that sent it.
+func refusalOf(m *resolver.Module, v causal.Value, message string) string {
+	message = strings.TrimPrefix(message, "sibling 0, ") // built-in resolvers name their input
+	takesJSON := m.Description().Features&resolver.FeatureFieldByField != 0
+	meantAsJSON := takesJSON || bytes.HasPrefix(v.Bytes, []byte("{"))
+	if meantAsJSON && !json.Valid(v.Bytes) {
+		return "it is not valid JSON (" + message + ")"
+	}
+	return message
 }

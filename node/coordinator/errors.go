@@ -25,7 +25,8 @@ func AsError(err error) error {
 
 // UnknownKeyspace returns the error for a keyspace that does not exist.
 func UnknownKeyspace(name string) error {
-	return &problem.Error{Code: problem.KeyspaceUnknown, Detail: fmt.Sprintf("there is no keyspace %q", name)}
+	const nextStep = `"dynamo keyspace list" shows the existing ones, and "dynamo keyspace create" adds one`
+	return &problem.Error{Code: problem.KeyspaceUnknown, Detail: fmt.Sprintf("there is no keyspace %q; %s", name, nextStep)}
 }
 
 func stopping() *problem.Error {

@@ -71,7 +71,7 @@ func TestNewerIdentity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newer := withNewChecksum(append([]byte{4}, b[1:]...))
+	newer := withNewChecksum(append([]byte{99}, b[1:]...))
 	if err := disk.ReplaceFile(o.FS, testDir, disk.IdentityName, newer); err != nil {
 		t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func (l *Laws) quarantine(p conflict.Policy, m *resolver.Module, r laws.Report) 
 
 // violationReason explains a quarantine. It names no values, because tokens of other keyspaces see it too.
 func violationReason(law string, m *resolver.Module) string {
-	return WithAdvice(fmt.Sprintf("it is unlawful: it broke the merge law %q", law), m)
+	return WithAdvice(fmt.Sprintf("it is unlawful (it broke the merge law %q)", law), m)
 }
 
 // publishViolation records this node's quarantine of an unlawful version in the cluster metadata.

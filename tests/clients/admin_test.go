@@ -46,6 +46,8 @@ func (d *goDriver) runAdmin(ctx context.Context, c *client.Client, cmd command, 
 		response, err = d.upload(ctx, c, cmd, values)
 	case "resolverStatus":
 		response, err = c.ResolverStatus(ctx, cmd.KS)
+	case "resolverSource":
+		response, err = c.ResolverSource(ctx, cmd.KS, cmd.Version)
 	case "rollbackResolver":
 		response, err = c.RollbackResolver(ctx, cmd.KS, cmd.Version)
 	case "removeResolver":

@@ -25,6 +25,7 @@ type command struct {
 	Op, KS, Key, Value, Base, Type string
 	TTL                            float64
 	Meta                           *client.Metadata
+	Replace                        bool
 	IfAbsent                       bool
 	IdempotencyKey                 string
 	// Context sends the context of the last get.
@@ -129,7 +130,7 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 	}
 	o := client.CallOptions{
 		ContentType: cmd.Type, TTL: time.Duration(cmd.TTL * float64(time.Second)), Meta: cmd.Meta,
-		IfNoneMatch: cmd.IfAbsent, ReturnValue: cmd.Op != "put", IdempotencyKey: cmd.IdempotencyKey,
+		IfNoneMatch: cmd.IfAbsent, Replace: cmd.Replace, ReturnValue: cmd.Op != "put", IdempotencyKey: cmd.IdempotencyKey,
 	}
 	if cmd.Context {
 		o.Context = d.context

@@ -95,6 +95,15 @@ var scenario = []step{
 	{"", `{"op":"patch","ks":"exact","key":"d","value":"{\"name\":\"x\"}"}`, `{"value":"{\"name\":\"x\"}"}`},
 	{"", `{"op":"apply","ks":"exact","key":"d","value":"{\"add\":{\"name\":1}}"}`, `{"error":"operation_refused"}`},
 
+	// A put with replace needs no context, and is repeated like an update.
+	{"", `{"op":"put","ks":"plain","key":"r","value":"1","replace":true}`, `{}`},
+	{"", `{"op":"put","ks":"plain","key":"r","value":"2"}`, `{}`},
+	{"lose", `{"op":"put","ks":"plain","key":"r","value":"3","replace":true}`, `{}`},
+	{"", `{"op":"get","ks":"plain","key":"r"}`, `{"value":"3"}`},
+	{"", `{"op":"put","ks":"exact","key":"r","value":"{\"n\":3}"}`, `{}`},
+	{"stale", `{"op":"put","ks":"exact","key":"r","value":"{\"n\":1}","replace":true}`, `{}`},
+	{"", `{"op":"get","ks":"exact","key":"r"}`, `{"value":"{\"n\":1}"}`},
+
 	// Keyspaces.
 	{"", `{"op":"keyspace","ks":"own"}`, `{"error":"keyspace_unknown"}`},
 	{"", `{"op":"updateKeyspace","ks":"own","options":{"w":3}}`, `{"error":"precondition_failed"}`},
@@ -123,6 +132,7 @@ var scenario = []step{
 	{"", `{"op":"promoteResolver","ks":"own","candidate":true,"check":"off"}`, `{"version":2}`},
 	{"lose", `{"op":"uploadResolver","ks":"own","builtin":"json-merge","check":"off"}`, `{"error":"undecided"}`},
 	{"", `{"op":"resolverStatus","ks":"own"}`, `{"active.version":3,"active.builtin":"json-merge"}`},
+	{"", `{"op":"resolverSource","ks":"own","version":1}`, `{"kind":"rules","text":"n: sum"}`},
 	{"", `{"op":"releaseResolver","ks":"own"}`, `{}`},
 	{"", `{"op":"removeResolver","ks":"own"}`, `{}`},
 	{"", `{"op":"resolverStatus","ks":"own"}`, `{"active":null}`},

@@ -3,6 +3,7 @@ import type {
   KeyspaceOptions,
   ResolverCheck,
   ResolverRelease,
+  ResolverSource,
   ResolverStatus,
   ResolverUpload,
   ResolverVersion,
@@ -112,6 +113,14 @@ export class AdminCalls {
   /** Returns the versions of a keyspace's resolver, and the responding node's statistics. */
   async resolverStatus(keyspace: string, { signal }: Abortable = {}): Promise<ResolverStatus> {
     return this.#json('GET', target(keyspace, '/resolver'), { signal });
+  }
+
+  /** Returns the rules, the script or the module of a version, by default the active one. */
+  async resolverSource(
+    keyspace: string,
+    { version, signal }: Abortable & { version?: number } = {},
+  ): Promise<ResolverSource> {
+    return this.#json('GET', target(keyspace, '/resolver/source', { version }), { signal });
   }
 
   /** Activates an earlier version again, under a new number. */

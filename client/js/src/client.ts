@@ -14,7 +14,7 @@ import {
 } from './encoding.js';
 import { ConflictError, DynamoError } from './errors.js';
 import { isExactContext, OperationKeys, randomKey } from './idempotency.js';
-import type { CallOptions, DeleteOptions, ScanOptions, UpdateOptions, WriteOptions } from './options.js';
+import type { CallOptions, DeleteOptions, PutOptions, ScanOptions, UpdateOptions, WriteOptions } from './options.js';
 import { type ClientOptions, Transport } from './transport.js';
 import {
   decodeKey,
@@ -46,9 +46,21 @@ export class Client extends AdminCalls {
     return decodeValue(await this.#read(keyTarget(keyspace, key, { r }), signal));
   }
 
-  /** Writes a value. Without a context, it is concurrent with any existing value. */
-  async put(keyspace: string, key: Key, value: Body, options: WriteOptions = {}): Promise<WriteResult> {
-    return this.#put(keyspace, key, value, options);
+  /** Writes a value. Without `replace`, a context or a condition, it is concurrent with any existing value. */
+  async put(keyspace: string, key: Key, value: Body, options: PutOptions = {}): Promise<WriteResult> {
+    if (!options.replace) return this.#put(keyspace, key, value, options);
+    if (options.context || options.ifMatch || options.ifAbsent) {
+      throw new TypeError('replace cannot be combined with a context or a condition');
+    }
+    for (let attempt = 1; ; attempt++) {
+      const { context } = await this.get(keyspace, key, options);
+      const idempotencyKey = options.idempotencyKey ?? randomKey();
+      try {
+        return await this.#put(keyspace, key, value, { ...options, context, idempotencyKey });
+      } catch (error) {
+        if (!shouldReadAgain(error, attempt)) throw error;
+      }
+    }
   }
 
   /** Writes a value only if the key has none. Otherwise it fails with precondition_failed. */
@@ -96,8 +108,7 @@ export class Client extends AdminCalls {
       try {
         return await this.#put(keyspace, key, value, write, attributesToKeep(current, options));
       } catch (error) {
-        const stale = error instanceof DynamoError && error.code === 'stale_context';
-        if (!stale || attempt === MAX_UPDATE_ATTEMPTS) throw error;
+        if (!shouldReadAgain(error, attempt)) throw error;
       }
     }
   }
@@ -217,6 +228,11 @@ export class Client extends AdminCalls {
     const idempotent = method === 'POST' || method === 'PATCH' || Boolean(context) || conditional;
     return decodeResult(await this.#transport.send({ method, target, headers, body, idempotent, signal }));
   }
+}
+
+/** Reports whether a write that followed a read was refused, and may succeed after another read. */
+function shouldReadAgain(error: unknown, attempt: number): boolean {
+  return error instanceof DynamoError && error.code === 'stale_context' && attempt < MAX_UPDATE_ATTEMPTS;
 }
 
 /** Puts the key into the query, because fetch removes the path segments "." and "..". */

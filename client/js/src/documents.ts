@@ -16,7 +16,7 @@ export interface KeyspaceOptions {
   ttl?: number | string;
 }
 
-export interface KeyspaceInfo extends Required<Omit<KeyspaceOptions, 'r' | 'w' | 'ttl'>> {
+export interface KeyspaceInfo extends Required<Omit<KeyspaceOptions, 'r' | 'w' | 'ttl' | 'strict'>> {
   name: string;
   r: number;
   w: number;
@@ -24,7 +24,11 @@ export interface KeyspaceInfo extends Required<Omit<KeyspaceOptions, 'r' | 'w' |
   local_w?: boolean;
   ttl?: string;
   generation: number;
+  /** Absent in the response of a node before 0.5. */
+  strict?: boolean;
   resolver_sha256?: string;
+  resolver_kind?: ResolverKind;
+  resolver_name?: string;
   /** A risk of the options. Only the response to a change has it. */
   warning?: string;
   /** True while data is transferred after a change of `n`. */
@@ -73,12 +77,31 @@ interface MergeCounts {
   errors?: Record<string, number>;
 }
 
+export type ResolverKind = 'builtin' | 'rules' | 'script' | 'module';
+
+/** A resolver version in the form in which it can be uploaded again. */
+export interface ResolverSource {
+  version: number;
+  sha256: string;
+  kind: ResolverKind;
+  name?: string;
+  /** The rules, the script, or builtin:NAME. */
+  text?: string;
+  /** True if the uploaded rules file was not kept, so that `text` lacks its comments. */
+  reconstructed?: boolean;
+  module_base64?: string;
+  config_base64?: string;
+}
+
 export interface ResolverVersion extends MergeCounts {
   version: number;
   sha256: string;
   size: number;
   abi: string;
   builtin?: string;
+  kind?: ResolverKind;
+  /** The name of the built-in resolver or of the uploaded file. */
+  name?: string;
   time: string;
   active: boolean;
   check?: ResolverCheck;

@@ -35,6 +35,14 @@ export interface WriteOptions extends DeleteOptions, ValueOptions {
   ifAbsent?: boolean;
 }
 
+export interface PutOptions extends WriteOptions {
+  /**
+   * Reads the key first and writes with that context, so that the value replaces the current one or its
+   * siblings. A concurrent write is still merged. It cannot be combined with a context or a condition.
+   */
+  replace?: boolean;
+}
+
 export interface UpdateOptions extends ValueOptions {
   /** Combines siblings, which may include deletes. Without it, siblings cause a ConflictError. */
   merge?: (siblings: Sibling[]) => Body | Promise<Body>;

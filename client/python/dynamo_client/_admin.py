@@ -14,6 +14,7 @@ from ._documents import (
     KeyspaceOptions,
     ResolverCheck,
     ResolverRelease,
+    ResolverSource,
     ResolverStatus,
     ResolverUpload,
     ResolverVersion,
@@ -154,6 +155,11 @@ class AdminCalls:
     async def resolver_status(self, keyspace: str) -> ResolverStatus:
         """Returns the versions of a keyspace's resolver, and the responding node's statistics."""
         return cast(ResolverStatus, await self._json(Request("GET", _path(keyspace, "resolver"))))
+
+    async def resolver_source(self, keyspace: str, *, version: int | None = None) -> ResolverSource:
+        """Returns the rules, the script or the module of a version, by default the active one."""
+        request = Request("GET", _path(keyspace, "resolver", "source"), {"version": version})
+        return cast(ResolverSource, await self._json(request))
 
     async def rollback_resolver(self, keyspace: str, version: int) -> ResolverVersion:
         """Activates an earlier version again, under a new number."""

@@ -185,6 +185,7 @@ class Client:
 
     upload_resolver = _blocking(Calls.upload_resolver)
     resolver_status = _blocking(Calls.resolver_status)
+    resolver_source = _blocking(Calls.resolver_source)
     rollback_resolver = _blocking(Calls.rollback_resolver)
     remove_resolver = _blocking(Calls.remove_resolver)
     release_resolver = _blocking(Calls.release_resolver)

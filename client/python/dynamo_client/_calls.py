@@ -46,6 +46,13 @@ class WriteOptions(UpdateOptions, total=False):
     """Identifies the retries of a write. A write that the client may repeat gets one automatically."""
 
 
+class PutOptions(WriteOptions, total=False):
+    replace: bool
+    """Reads the key first and writes with that context, so that the value replaces the current one or
+    its siblings. A concurrent write is still merged. It cannot be combined with a context or a condition.
+    """
+
+
 class Calls(AdminCalls):
     def __init__(self, transport: Transport) -> None:
         super().__init__(transport)
@@ -55,8 +62,13 @@ class Calls(AdminCalls):
         """Reads a key. A missing key is not an error: found is false."""
         return decode_value(await self._transport.send(Request("GET", ["kv", keyspace, key], {"r": r})))
 
-    async def put(self, keyspace: str, key: Key, value: Body, **options: Unpack[WriteOptions]) -> WriteResult:
-        """Writes a value. Without a context, it is concurrent with any existing value."""
+    async def put(self, keyspace: str, key: Key, value: Body, **options: Unpack[PutOptions]) -> WriteResult:
+        """Writes a value.
+
+        Without replace, a context or a condition, it is concurrent with any existing value.
+        """
+        if options.pop("replace", False):
+            return await self._replace(keyspace, key, value, options)
         return await self._put(keyspace, key, value, options)
 
     async def create(
@@ -163,6 +175,22 @@ class Calls(AdminCalls):
         BatchError with all results. A batch that may have stored something is never sent again.
         """
         return await send_batch(self._transport, keyspace, list(items), {"r": r, "w": w})
+
+    async def _replace(self, keyspace: str, key: Key, value: Body, options: WriteOptions) -> WriteResult:
+        if options.get("context") or options.get("if_match") or options.get("if_absent"):
+            raise TypeError("replace cannot be combined with a context or a condition")
+        attempts = 0
+        while True:
+            attempts += 1
+            current = await self.get(keyspace, key, r=options.get("r"))
+            write = options.copy()
+            write["context"] = current.context
+            write["idempotency_key"] = options.get("idempotency_key") or random_key()
+            try:
+                return await self._put(keyspace, key, value, write)
+            except DynamoError as error:
+                if error.code != "stale_context" or attempts == MAX_UPDATE_ATTEMPTS:
+                    raise
 
     async def _put(
         self, keyspace: str, key: Key, value: Body, options: WriteOptions, keep: str | None = None

@@ -9,6 +9,9 @@ if TYPE_CHECKING:
     from typing_extensions import NotRequired
 
 
+ResolverKind = Literal["builtin", "rules", "script", "module"]
+
+
 class KeyspaceOptions(TypedDict, total=False):
     """Omitted options get their defaults in a new keyspace, and keep their values in an existing one."""
 
@@ -37,10 +40,12 @@ class KeyspaceInfo(TypedDict):
     max_value_bytes: int
     ancestors: bool
     stale_writes: Literal["refuse", "keep"]
-    strict: bool
+    strict: NotRequired[bool]
     ttl: NotRequired[str]
     generation: int
     resolver_sha256: NotRequired[str]
+    resolver_kind: NotRequired[ResolverKind]
+    resolver_name: NotRequired[str]
     warning: NotRequired[str]
     """A risk of the options. Only the response to a change has it."""
     moving: NotRequired[bool]
@@ -98,12 +103,30 @@ class _MergeCounts(TypedDict):
     errors: NotRequired[dict[str, int]]
 
 
+class ResolverSource(TypedDict):
+    """A resolver version in the form in which it can be uploaded again."""
+
+    version: int
+    sha256: str
+    kind: ResolverKind
+    name: NotRequired[str]
+    text: NotRequired[str]
+    """The rules, the script, or builtin:NAME."""
+    reconstructed: NotRequired[bool]
+    """True if the uploaded rules file was not kept, so that text lacks its comments."""
+    module_base64: NotRequired[str]
+    config_base64: NotRequired[str]
+
+
 class ResolverVersion(_MergeCounts):
     version: int
     sha256: str
     size: int
     abi: str
     builtin: NotRequired[str]
+    kind: NotRequired[ResolverKind]
+    name: NotRequired[str]
+    """The name of the built-in resolver or of the uploaded file."""
     time: str
     active: bool
     check: NotRequired[ResolverCheck]

@@ -83,6 +83,8 @@ async function runAdmin(client, command) {
       uploaded = response.sha256;
       return response;
     }
+    case 'resolverSource':
+      return client.resolverSource(ks, { version: command.version });
     case 'rollbackResolver':
       return client.rollbackResolver(ks, command.version);
     case 'startShadow':
@@ -126,7 +128,7 @@ async function run(command) {
       return describe(read);
     }
     case 'put':
-      return client.put(ks, key, value, options);
+      return client.put(ks, key, value, { ...options, replace: command.replace });
     case 'create':
       return client.create(ks, key, value);
     case 'cas':

@@ -155,6 +155,7 @@ class Driver:
                 return describe(read)
             case "put":
                 options |= {"context": context, "idempotency_key": command.get("idempotencyKey")}
+                options["replace"] = "replace" in command
                 result = await client.put(ks, key, value, if_absent="ifAbsent" in command, **options)
             case "create":
                 result = await client.create(ks, key, value)
@@ -201,6 +202,8 @@ class Driver:
                 response = await call(ks, samples=values, operations=operations, **options)
                 self.uploaded = response["sha256"]
                 return response
+            case "resolverSource":
+                return await call(ks, version=command["version"])
             case "rollbackResolver":
                 return await call(ks, command["version"])
             case "startShadow":

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dynamo/client"
+	"dynamo/node/problem"
+)
+
+// replaceAdvice is the next step after a put that has not replaced the key's value.
+const replaceAdvice = "to replace the value, use --replace, or the --context of a read"
+
+func newPut() *cobra.Command {
+	var r remote
+	var f callFlags
+	c := &cobra.Command{
+		Use:   "put KEYSPACE KEY VALUE",
+		Short: "Write a value; - is standard input, @file a file",
+		Long: `Prints the new causal context. A JSON object or array is stored as application/json.
+
+Without --replace, --context or a condition, a put does not replace the key's value: it is merged
+with it or kept beside it as a sibling, unless the keyspace has the policy lww, as "default" does.
+
+  dynamo kv put default hello world
+  dynamo kv put carts alice '{"items":{"tea":1}}' --replace
+  dynamo kv put carts alice @cart.json --context TOKEN
+  dynamo kv put default lock me --if-none-match '*' --ttl 30s`,
+		Args: usageArgs(cobra.ExactArgs(3)),
+		RunE: func(c *cobra.Command, args []string) error {
+			namesVersions := f.Context != "" || f.IfMatch != "" || f.IfNoneMatch
+			if f.Replace && namesVersions {
+				return usageError{errors.New("--replace cannot be combined with --context, --if-match or --if-none-match")}
+			}
+			cl, err := r.client()
+			if err != nil {
+				return err
+			}
+			value, err := readValue(c.InOrStdin(), args[2])
+			if err != nil {
+				return err
+			}
+			ctx, cancel, err := f.deadline(c)
+			if err != nil {
+				return err
+			}
+			defer cancel()
+			if f.ContentType == "" && isJSONDocument(value) {
+				f.ContentType = mediaJSON
+			}
+			result, err := cl.PutWithResult(ctx, args[0], args[1], value, f.CallOptions)
+			if hasCode(err, problem.ContextRequired) {
+				return fmt.Errorf("%s (428): keyspace %s is strict, and the key has a value; %s", problem.ContextRequired, args[0], replaceAdvice)
+			}
+			if err != nil {
+				return err
+			}
+			warnInvalidJSON(c, value, f.ContentType)
+			isBlind := !f.Replace && !namesVersions
+			if isBlind && result.Inexact == "" && hasSiblings(ctx, cl, args[0], args[1]) {
+				fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: the write did not replace the key's value, and is kept beside it as a sibling; %s\n", replaceAdvice)
+			}
+			return printResult(c, r.output, result)
+		},
+	}
+	r.register(c)
+	f.register(c, true)
+	f.registerAttributes(c)
+	c.Flags().StringVar(&f.ContentType, "content-type", "", "content type to store with the value")
+	c.Flags().BoolVar(&f.Replace, "replace", false, "read the key first, and replace its value or siblings")
+	return c
+}
+
+// warnInvalidJSON warns about a value that seems to be meant as JSON, and is not. The usual cause is
+// that the shell has removed its quotes.
+func warnInvalidJSON(c *cobra.Command, value []byte, contentType string) {
+	meantAsJSON := mediaTypeOf(contentType) == mediaJSON || (contentType == "" && startsWith(value, "{"))
+	if meantAsJSON && !isJSON(value) {
+		fmt.Fprintln(c.ErrOrStderr(), `dynamo: warning: the value was stored, but is not valid JSON; write names in double quotes, as in '{"votes":1}'`)
+	}
+}
+
+// siblingCheckTimeout limits the delay that hasSiblings adds to a put.
+const siblingCheckTimeout = time.Second
+
+// hasSiblings reports whether a key has siblings, which the response to a put does not say. It serves
+// only a warning, so it reports false after any error.
+func hasSiblings(ctx context.Context, cl *client.Client, keyspace, key string) bool {
+	ctx, cancel := context.WithTimeout(ctx, siblingCheckTimeout)
+	defer cancel()
+	query := url.Values{"resolve": {"false"}, "r": {"one"}}
+	resp, err := cl.Do(ctx, client.Request{Method: http.MethodHead, Path: client.Path("kv", keyspace, key), Query: query})
+	return err == nil && resp.Status == http.StatusMultipleChoices
+}

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// This file helps users who guess a command from another tool, or get its arguments wrong.
+
+// commandAliases returns the other names that a subcommand accepts, by its own name.
+func commandAliases() map[string][]string {
+	return map[string][]string{"keyspace": {"keyspaces"}, "resolver": {"resolvers"}, "list": {"ls"}, "put": {"set"}, "delete": {"del", "rm"}}
+}
+
+// commandSynonyms returns the words that users may try, by the name of the command to suggest.
+func commandSynonyms() map[string][]string {
+	return map[string][]string{
+		"up": {"start", "run", "dev"}, "serve": {"server", "start", "agent"}, "health": {"ping", "ready"},
+		"keyspace": {"ks", "bucket", "buckets", "table", "tables", "namespace", "db"},
+		"status":   {"info", "members", "member", "nodes", "node"},
+		"put":      {"write", "insert", "add", "create"}, "get": {"read", "cat", "show", "fetch"}, "update": {"patch", "incr", "edit"},
+		"list": {"keys", "scan", "range"}, "delete": {"remove", "drop", "destroy"}, "remove": {"delete", "rm", "del"},
+		"create": {"add", "new", "make"}, "show": {"get", "describe", "info", "status"}, "upload": {"set", "put", "add", "deploy", "install"},
+		"history": {"log", "versions", "list", "ls"}, "join": {"add"}, "leave": {"decommission"},
+		"export": {"dump"}, "import": {"load"}, "backup": {"snapshot"}, "watch": {"tail", "subscribe"}, "bench": {"benchmark"},
+	}
+}
+
+// addAliases gives c's descendants their aliases.
+func addAliases(c *cobra.Command) {
+	for _, sub := range c.Commands() {
+		// The arguments of a command such as "backup DIR" must not be mistaken for an alias.
+		if len(positional(c.Use)) == 0 {
+			sub.Aliases = commandAliases()[sub.Name()]
+		}
+		addAliases(sub)
+	}
+}
+
+// groupCommands sorts the commands of root under headings. Others appear under "Additional Commands".
+func groupCommands(root *cobra.Command) {
+	for _, g := range []struct {
+		title    string
+		commands []string
+	}{
+		{"Read and write data:", []string{"kv", "watch", "explain", "import", "export"}},
+		{"Define keyspaces and merges:", []string{"keyspace", "resolver"}},
+		{"Run a cluster:", []string{"up", "serve", "config", "certs", "token", "cluster", "health", "backup", "restore"}},
+		{"Test and measure:", []string{"bench", "sim"}},
+	} {
+		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
+		for _, c := range root.Commands() {
+			if slices.Contains(g.commands, c.Name()) {
+				c.GroupID = g.title
+			}
+		}
+	}
+}
+
+// maxSuggestions keeps the message about an unknown command on one line.
+const maxSuggestions = 3
+
+// unknownCommand returns the error for a word that is not a subcommand of parent.
+func unknownCommand(parent *cobra.Command, word string) error {
+	message := fmt.Sprintf("unknown command %q for %q", word, parent.CommandPath())
+	var quoted []string
+	for _, c := range suggestCommands(parent, strings.ToLower(word)) {
+		quoted = append(quoted, fmt.Sprintf("%q", c.CommandPath()))
+	}
+	if len(quoted) > 0 {
+		message += "; did you mean " + strings.Join(quoted[:min(len(quoted), maxSuggestions)], " or ") + "?"
+	}
+	return usageError{errors.New(message)}
+}
+
+// suggestCommands returns the commands that the user may have meant by word, the most likely first.
+func suggestCommands(parent *cobra.Command, word string) []*cobra.Command {
+	hasName := func(c *cobra.Command) bool { return c.Name() == word || c.HasAlias(word) }
+	hasSynonym := func(c *cobra.Command) bool { return slices.Contains(commandSynonyms()[c.Name()], word) }
+	isMisspelled := func(c *cobra.Command) bool {
+		c.Parent().SuggestionsMinimumDistance = min(2, len(word)/2) // any two short words are close
+		return slices.Contains(c.Parent().SuggestionsFor(word), c.Name())
+	}
+	all := visibleCommands(parent.Root())[1:]
+	// The commands for keys are the most used.
+	isKV := func(c *cobra.Command) int { return map[string]int{"kv": 1}[c.Parent().Name()] }
+	slices.SortStableFunc(all, func(a, b *cobra.Command) int { return cmp.Compare(isKV(b), isKV(a)) })
+	children := slices.DeleteFunc(slices.Clone(all), func(c *cobra.Command) bool { return c.Parent() != parent })
+	for _, step := range []struct {
+		among   []*cobra.Command
+		matches func(*cobra.Command) bool
+	}{{children, hasName}, {children, hasSynonym}, {all, hasName}, {all, hasSynonym}, {children, isMisspelled}} {
+		found := slices.DeleteFunc(slices.Clone(step.among), func(c *cobra.Command) bool { return !step.matches(c) })
+		if len(found) > 0 {
+			return found
+		}
+	}
+	return nil
+}
+
+// flagError returns the error for an invalid flag. After an unknown command, its flags are unknown too,
+// and the command is the mistake to report.
+func flagError(c *cobra.Command, err error) error {
+	takesOnlyCommands := c.HasSubCommands() && len(positional(c.Use)) == 0
+	if words := c.Flags().Args(); takesOnlyCommands && len(words) > 0 {
+		return unknownCommand(c, words[0])
+	}
+	return usageError{err}
+}
+
+// usageArgs wraps the errors of f in usageError, and says which arguments are missing or too many.
+func usageArgs(f cobra.PositionalArgs) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		err := f(c, args)
+		if err == nil {
+			return nil
+		}
+		names := positional(c.Use)
+		if c.HasSubCommands() && len(names) == 0 {
+			return unknownCommand(c, args[0])
+		}
+		if len(names) == 0 {
+			return usageError{fmt.Errorf("%q takes no arguments, but got %q", c.CommandPath(), args[0])}
+		}
+		message := fmt.Sprintf("%q takes %s, but got %d argument(s)", c.CommandPath(), strings.Join(names, " "), len(args))
+		lacksOnlyKeyspace := c.Parent().Name() == "kv" && f(c, append([]string{"default"}, args...)) == nil
+		switch {
+		case lacksOnlyKeyspace:
+			message += `; the keyspace comes first, such as "default"`
+		case len(args) > len(names):
+			message += "; put an argument that contains spaces in quotes"
+		}
+		return usageError{errors.New(message)}
+	}
+}

@@ -1,0 +1,76 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// None of these command lines reaches a node.
+func TestMistakesNameTheNextStep(t *testing.T) {
+	rules, source := writeFile(t, "rules.yaml", "n: sum"), writeFile(t, "merge.ts", "export function merge() {}")
+	for line, want := range map[string]string{
+		"status":                              `did you mean "dynamo cluster status"?`,
+		"status --endpoint x":                 `did you mean "dynamo cluster status"?`,
+		"put k v":                             `did you mean "dynamo kv put"?`,
+		"set k v":                             `did you mean "dynamo kv put"?`,
+		"GET k":                               `did you mean "dynamo kv get" or`,
+		"ls":                                  `did you mean "dynamo kv list" or`,
+		"start":                               `"dynamo up"`,
+		"keyspcae":                            `did you mean "dynamo keyspace"?`,
+		"kv remove ks k":                      `did you mean "dynamo kv delete"?`,
+		"kv watch ks":                         `did you mean "dynamo watch"?`,
+		"cluster members":                     `did you mean "dynamo cluster status"?`,
+		"resolver ls ks":                      `did you mean "dynamo resolver history"?`,
+		"help status":                         `did you mean "dynamo cluster status"?`,
+		"kv set hello world":                  "takes KEYSPACE KEY VALUE, but got 2 argument(s); the keyspace comes first",
+		"kv put ks k two words":               "in quotes",
+		"kv ls":                               `"dynamo kv list" takes KEYSPACE`,
+		"keyspaces list x":                    `takes no arguments, but got "x"`,
+		"kv del ks k --if-match=":             "the ETag is empty",
+		"kv put ks k v --if-none-match abc":   "must be '*'",
+		"kv put ks k v --replace --context x": "cannot be combined",
+		"resolver upload ks main.go":          "go build -buildmode=c-shared",
+		"resolver check " + source:            "esbuild",
+		"resolver upload ks cart":             "write builtin:cart",
+		"resolver upload ks testdata":         "is a directory",
+		"resolver upload builtin:cart ks":     "dynamo resolver upload ks builtin:cart",
+		"resolver upload " + rules + " ks":    "dynamo resolver upload ks " + rules,
+	} {
+		code, out, errs := cli(t, strings.Fields(line)...)
+		if code == 0 || !strings.Contains(errs, want) {
+			t.Errorf("dynamo %s: exit %d, want an error with %q\n%s%s", line, code, want, out, errs)
+		}
+	}
+}
+
+func TestVersionFlag(t *testing.T) {
+	_, want, _ := cli(t, "version")
+	if code, out, errs := cli(t, "--version"); code != 0 || out != want {
+		t.Errorf("exit %d, want the output of dynamo version\n%s%s", code, out, errs)
+	}
+}
+
+func TestEndpointWithoutScheme(t *testing.T) {
+	t.Setenv("DYNAMO_CA", "")
+	r := remote{endpoints: []string{"localhost:7101, :7102", "[::1]:7103/", "https://a:1", "http://b", "nowhere", ""}}
+	want := []string{"http://localhost:7101", "http://127.0.0.1:7102", "http://[::1]:7103", "https://a:1", "http://b", "nowhere", ""}
+	if got := r.targets(); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	r.ca = "ca.pem"
+	if got := r.targets()[0]; got != "https://localhost:7101" {
+		t.Errorf("with a CA: got %s, want https", got)
+	}
+}
+
+func TestDaysAsHours(t *testing.T) {
+	for text, want := range map[string]string{
+		"7d": "168h", "2w": "336h", "1.5d": "36h", "-1d12h": "-24h12h", "0d": "0h",
+		"30m": "30m", "7days": "7days", "d": "d", "2027-01-31T18:00:00Z": "2027-01-31T18:00:00Z",
+	} {
+		if got := daysAsHours(text); got != want {
+			t.Errorf("%s: got %s, want %s", text, got, want)
+		}
+	}
+}
