@@ -136,8 +136,8 @@ func restartBesideFailure(x *script) {
 	x.Crash(x.id('a'), 0)
 	for _, end := range []func(){func() { x.kill('b') }, func() { x.Stop(x.id('b')) }} {
 		end()
-		x.awaitRecovery(x.id('b'))
-		x.Wait(detectionDelay)
+		x.Start(x.id('b'))
+		x.Wait(recoveryTimeout + detectionDelay)
 		v = x.expectDecided(x.key.Put(v), 'c', "bc")
 	}
 }

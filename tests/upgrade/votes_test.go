@@ -1,0 +1,141 @@
+package upgrade_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"dynamo/client"
+	"dynamo/node/schema"
+	"dynamo/tests/testcluster"
+)
+
+// send sends a request through a node, with the given names and values of headers. The status is 0 if there is
+// no response.
+func (c *cluster) send(id, method, target, body string, headers ...string) client.Response {
+	path, rawQuery, _ := strings.Cut(target, "?")
+	query, _ := url.ParseQuery(rawQuery)
+	request := client.Request{Method: method, Path: path, Query: query, Body: []byte(body), Header: http.Header{}}
+	for i := 0; i < len(headers); i += 2 {
+		request.Header.Set(headers[i], headers[i+1])
+	}
+	resp, err := c.Client(id).Do(c.t.Context(), request)
+	if resp == nil {
+		return client.Response{Body: []byte(err.Error())}
+	}
+	return *resp
+}
+
+// await repeats a request until it gets a status.
+func (c *cluster) await(status int, id, method, target, body string, headers ...string) (resp client.Response) {
+	c.t.Helper()
+	testcluster.Eventually(c.t, fmt.Sprint(method, " ", target), func() error {
+		resp = c.send(id, method, target, body, headers...)
+		if resp.Status != status {
+			return fmt.Errorf("got %d %s, want %d", resp.Status, resp.Body, status)
+		}
+		return nil
+	})
+	return resp
+}
+
+// n3 is down while n1 and n2 vote. n1 may vote after kill -9, but not from a snapshot.
+func TestVotesAfterKillAndSnapshot(t *testing.T) {
+	if _, err := os.Stat("/dev/shm"); err != nil || runtime.GOOS != "linux" {
+		t.Skip("a node needs /dev/shm to prove that its votes are complete")
+	}
+	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 3)})}
+	c.Start()
+	c.WaitReady()
+	c.await(204, "n1", "PUT", "/v1/kv/default/ready?w=all", "value")
+	awaitCreate := func(status int, id, name, owner string) {
+		t.Helper()
+		c.await(status, id, "PUT", "/v1/kv/default/"+name+"?timeout=3s", owner, "If-None-Match", "*", "Idempotency-Key", owner)
+	}
+	awaitCreate(204, "n1", "bob", "first")
+
+	n1, snapshot := c.Node("n1"), filepath.Join(t.TempDir(), "snapshot")
+	c.Node("n3").Kill()
+	n1.Kill()
+	c.must(os.CopyFS(snapshot, os.DirFS(n1.DataDir)))
+	c.Start("n1")
+	awaitCreate(204, "n1", "ann", "second")
+
+	c.Node("n2").Kill()
+	n1.Kill()
+	c.must(os.RemoveAll(n1.DataDir))
+	c.must(os.CopyFS(n1.DataDir, os.DirFS(snapshot)))
+	c.Start("n1", "n3")
+	c.await(200, "n3", "GET", "/v1/kv/default/bob", "") // both have recovered
+	if resp := c.send("n3", "PUT", "/v1/kv/default/ann?timeout=3s", "third", "If-None-Match", "*"); resp.Status != 503 {
+		t.Errorf("the snapshot has voted: %d %s", resp.Status, resp.Body)
+	}
+	testcluster.Eventually(t, "n1 names the node that it waits for", func() error {
+		if status := c.send("n1", "GET", "/v1/cluster", ""); !strings.Contains(string(status.Body), "votes of n2") {
+			return fmt.Errorf("%s", status.Body)
+		}
+		return nil
+	})
+
+	c.Start("n2")
+	awaitCreate(412, "n3", "ann", "third")
+	awaitCreate(204, "n3", "ann", "second")
+}
+
+// Only n1 is upgraded, so the queues of most keys are on nodes that know neither corrections nor the new
+// conditions.
+func TestCorrectionsAndConditionsInMixedCluster(t *testing.T) {
+	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: releaseBinary(t, release04), Nodes: testcluster.Nodes(t, 3)})}
+	c.Node("n1").Binary = builder.Binary(t)
+	c.Start()
+	c.WaitReady()
+	c.createKeyspace()
+	mark := func() string {
+		time.Sleep(10 * time.Millisecond)
+		defer time.Sleep(10 * time.Millisecond)
+		return time.Now().UTC().Format(time.RFC3339Nano)
+	}
+	for i := range 6 {
+		key, revert := fmt.Sprint("/v1/kv/stock/item", i), fmt.Sprint("/v1/history/stock/item", i, "?revert_to=")
+		add := func(n int) {
+			c.await(204, "n2", "POST", key+"?w=all", fmt.Sprintf(`{"add":{"count":%d}}`, n), "Idempotency-Key", fmt.Sprint("add-", n))
+		}
+		wantCount := func(n int) (etag string) {
+			t.Helper()
+			resp := c.await(200, "n3", "GET", key+"?r=all", "")
+			if want := fmt.Sprintf(`{"count":%d}`, n); string(resp.Body) != want {
+				t.Fatalf("%s is %s, want %s", key, resp.Body, want)
+			}
+			return resp.Header.Get("ETag")
+		}
+		add(100)
+		times := []string{mark(), mark()}
+		add(900)
+		var reverts sync.WaitGroup
+		answers := make([]client.Response, len(times))
+		for j, at := range times {
+			reverts.Go(func() { answers[j] = c.send("n1", "POST", revert+at, "") })
+		}
+		reverts.Wait()
+		wantCount(100)
+
+		add(5)
+		for j, answer := range answers {
+			if !strings.Contains(string(answer.Body), `"changed"`) {
+				continue
+			}
+			if again := c.await(200, "n2", "POST", revert+times[j], ""); !strings.Contains(string(again.Body), schema.CorrectionAlreadyReverted) {
+				t.Errorf("release 0.4 repeats the revert: %s", again.Body)
+			}
+		}
+		c.await(204, "n1", "DELETE", key, "", "If-Match", `"other", `+wantCount(105), "Idempotency-Key", "delete")
+		c.await(412, "n1", "PUT", key, `{"count":1}`, "If-Unmodified-Since", "Sat, 01 Jan 2000 00:00:00 GMT")
+	}
+}
