@@ -136,3 +136,22 @@ func TestParseExamples(t *testing.T) {
 		t.Error("one line of output matched two expected lines")
 	}
 }
+
+// TestKeyspacesInDocs checks that no two pages create the same keyspace. A reader who follows both
+// with one cluster would get "already exists", or the resolver of the other page.
+func TestKeyspacesInDocs(t *testing.T) {
+	create := regexp.MustCompile(`(?m)^(?:\$ )?dynamo keyspace create ([a-z][a-z0-9_-]*)`)
+	createdBy := make(map[string]string)
+	walk(t, ".md", func(page string) {
+		for _, m := range create.FindAllStringSubmatch(read(t, page), -1) {
+			keyspace := m[1]
+			if other, found := createdBy[keyspace]; found && other != page {
+				t.Errorf("%s and %s both create the keyspace %s", other, page, keyspace)
+			}
+			createdBy[keyspace] = page
+		}
+	})
+	if len(createdBy) < 10 {
+		t.Errorf("found %d keyspaces, want at least 10", len(createdBy))
+	}
+}
