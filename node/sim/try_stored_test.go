@@ -72,7 +72,18 @@ func TestTryStored(t *testing.T) {
 		if _, err := resolvers.Promote(ctx, "carts", candidate.SHA256, schema.CheckOff); err != nil {
 			t.Fatal(err)
 		}
+		calls := func() uint64 {
+			status, err := resolvers.Status("carts")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return status.Calls
+		}
+		before := calls()
 		expectRead("fork", 4)
+		if calls() == before {
+			t.Error("the read got the cached result of the trial")
+		}
 
 		missing, err := resolvers.Try(ctx, "carts", "", schema.TryRequest{Key: "none", Stored: true})
 		if err != nil || missing.Status != "deleted" || len(missing.Inputs.Siblings) != 0 {
