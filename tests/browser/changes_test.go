@@ -80,13 +80,14 @@ func (s *suite) testExactKeyspace(t *testing.T) {
 	p.choose(element{"combobox", "Stale writes"}, "keep")
 	p.click(button("Create"))
 	p.click(button("Settings of exact"))
+	p.click(element{"checkbox", "Strict"}) // the first one is in the settings
 	p.click(save())
 	p.waitForText("Settings saved")
 	s.activateResolver(t, "exact", "cart")
 	var k schema.KeyspaceInfo
 	err := s.client.JSON(t.Context(), client.Request{Method: http.MethodGet, Path: client.Path("keyspaces", "exact")}, &k)
-	if err != nil || !k.Ancestors || k.StaleWrites != "keep" {
-		t.Fatalf("got keyspace %+v, %v; want ancestors and stale_writes=keep", k, err)
+	if err != nil || !k.Ancestors || k.StaleWrites != "keep" || !k.Strict {
+		t.Fatalf("got keyspace %+v, %v; want ancestors, strict and stale_writes=keep", k, err)
 	}
 
 	p.visit(s.page("key", "exact", "ann"))

@@ -65,6 +65,9 @@ func TestConsole(t *testing.T) {
 	t.Run("Keyboard", s.testKeyboard)
 	t.Run("Resolver", s.testResolver)
 	t.Run("MisspelledRule", s.testMisspelledRule)
+	t.Run("EditRules", s.testEditRules)
+	t.Run("WriteScript", s.testWriteScript)
+	t.Run("Columns", s.testColumns)
 	t.Run("LargeKeyspace", s.testLargeKeyspace)
 	t.Run("NodeFailure", s.testNodeFailure)
 	t.Run("Join", s.testJoin)
@@ -72,6 +75,7 @@ func TestConsole(t *testing.T) {
 	t.Run("BlockedChange", s.testBlockedChange)
 	t.Run("DataLoss", s.testDataLoss)
 	t.Run("Token", s.testToken)
+	t.Run("Yjs", s.testYjs) // last, because its failed merges appear in the overview for a while
 }
 
 // page returns the URL of a console page on the first node.
@@ -84,10 +88,7 @@ func (s *suite) testConflict(t *testing.T) {
 	p := open(t, s.browser, s.page())
 	p.click(startTutorial())
 	p.click(createCart())
-	p.click(moreOf("Ann", "mug"))
-	p.click(moreOf("Ann", "tea"))
-	p.click(moreOf("Ben", "tea"))
-	p.click(moreOf("Ben", "bread"))
+	p.click(moreOf("Ann", "tea")) // Ann starts with a mug, and Ben with bread and more tea
 	p.click(saveCart("Ann"))
 	p.waitForText("The other client still has the old cart")
 	p.click(saveCart("Ben"))

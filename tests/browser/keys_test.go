@@ -78,7 +78,7 @@ func (s *suite) testLargeKeyspace(t *testing.T) {
 	s.load(t, "many")
 	p := open(t, s.browser, s.page("keyspaces"))
 	p.click(link("many"))
-	p.waitForText("k000000", "k000049", "50 keys")
+	p.waitForText("k000000", "k000049", "50 keys", "keys in many")
 	p.click(nextPage())
 	p.waitForText("k000050", "k000099")
 	p.fill(prefix(), "k0999")
@@ -147,4 +147,38 @@ func (s *suite) testStoredPage(t *testing.T) {
 	if blocked := p.browserErrors.take(); !strings.Contains(blocked, "sandbox") {
 		t.Errorf("got browser errors %q, want a sandbox violation", blocked)
 	}
+}
+
+// testColumns lists JSON values with a column for each field, and creates a key.
+func (s *suite) testColumns(t *testing.T) {
+	s.createKeyspace(t, "people", `{"conflict":"siblings"}`)
+	s.writeConcurrent(t, "people", "ann", `{"name":"Ann <b>\u00fc","id":9007199254740993,"tags":["a",{"b":"},"}]}`)
+	s.writeConcurrent(t, "people", "ben", `{"name":"Ben","id":1.50}`, `{"name":"Ben", "id":2}`)
+	s.writeConcurrent(t, "people", "note", `not JSON`)
+	p := open(t, s.browser, s.page("keys", "people"))
+	p.waitForText("Key Conflict name id tags Value Type", `ann Ann <b>ü 9007199254740993 ["a",{"b":"},"}]`, "ben 2 siblings Ben", "1.50", "not JSON", "3 keys")
+	p.checkLayout("columns")
+
+	create := func(key string) {
+		p.setViewport(1280, 900, 1)
+		p.visit(s.page("keys", "people"))
+		p.click(button("New key"))
+		p.fill(field("Name of the key"), key)
+		p.click(button("Continue"))
+	}
+	const key, value = "a/b ?#ü", `{"name":"Zoe"}`
+	create(key)
+	p.fill(newValue(), value)
+	p.click(save())
+	p.waitForText("Saved.")
+	if got := s.get(t, "people", key); string(got.Bytes) != value {
+		t.Errorf("got %+v, want %s", got, value)
+	}
+	create("ann")
+	p.waitForText("This key already exists")
+
+	// Without ancestors, the version graph shows where long siblings differ.
+	s.writeConcurrent(t, "people", "order", order("4", "open"), order("6", "open"))
+	p.visit(s.page("key", "people", "order"))
+	p.waitForText("…qty:4,sku:tea", "…qty:6,sku:tea")
 }

@@ -28,6 +28,9 @@ func save() element     { return button("Save") }
 func newModule() element {
 	return button("Drop a module, a script or merge rules here or choose a file")
 }
+func rules() element                     { return element{"textbox", "Rules"} }
+func testRules() element                 { return button("Test rules") }
+func mergedValue() element               { return element{"generic", "Merged value"} }
 func samples() element                   { return element{"textbox", "Samples"} }
 func activate() element                  { return button("Activate") }
 func startShadow() element               { return button("Start shadow test") }

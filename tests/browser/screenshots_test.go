@@ -32,6 +32,7 @@ func TestScreenshots(t *testing.T) {
 	t.Run("Merge", s.screenshotMerge)
 	t.Run("History", s.screenshotHistory)
 	t.Run("Resolver", s.screenshotResolver)
+	t.Run("Orders", s.screenshotOrders)
 	overview.setViewport(1280, 1400, 2)
 	overview.waitForText("Cluster healthy", "5 nodes up in 3 zones")
 	if *screenshotsFlag != "" {
@@ -104,6 +105,21 @@ func (s *suite) screenshotMerge(t *testing.T) {
 	}
 	p.setColourScheme("light")
 	p.screenshot("key", wholePage, 24)
+}
+
+// screenshotOrders lists documents, and shows their rules with a conflict in the playground.
+func (s *suite) screenshotOrders(t *testing.T) {
+	s.createOrders(t, "orders")
+	s.writeConcurrent(t, "orders", "o2", `{"customer":"Ben Sample","id":1042,"lines":[{"qty":2,"sku":"bread"}],"status":"shipped"}`)
+	s.writeConcurrent(t, "orders", "o3", `{"customer":"Zoe Test","gift":true,"id":1043,"lines":[],"status":"open"}`)
+	p := open(t, s.browser, s.page("keys", "orders"))
+	p.setViewport(1280, 2400, 2)
+	p.waitForText("shipped")
+	p.screenshot("keys", wholePage, 24)
+
+	p.visit(s.page("resolvers", "orders"))
+	p.waitForContent(mergedValue(), `"qty": 7`)
+	p.screenshot("rules", ".source, .panel:has(.result)", 8)
 }
 
 // screenshotResolver uploads a module that breaks a merge law.

@@ -122,10 +122,13 @@ declare namespace Api {
     durability: string;
     max_value_bytes: number;
     ancestors: boolean;
+    strict?: boolean;
     stale_writes: 'refuse' | 'keep';
     ttl?: string;
     generation: number;
     resolver_sha256?: string;
+    resolver_kind?: ResolverKind;
+    resolver_name?: string;
     in_restore?: boolean;
     last_backup?: string;
     moving?: boolean;
@@ -252,7 +255,18 @@ declare namespace Api {
     question?: string;
     laws?: Record<string, number>;
   }
+  type ResolverKind = 'builtin' | 'rules' | 'script' | 'module';
+  interface ResolverSource {
+    version: number;
+    sha256: string;
+    kind: ResolverKind;
+    name?: string;
+    text?: string;
+    reconstructed?: boolean;
+  }
   interface ResolverVersion {
+    kind?: ResolverKind;
+    name?: string;
     version: number;
     sha256: string;
     size: number;
@@ -305,7 +319,14 @@ declare namespace Api {
     detail?: string;
     merged?: string;
   }
+  interface TrySibling {
+    value_base64: string;
+    content_type: string;
+    time_ms: number;
+    deleted: boolean;
+  }
   interface Trial {
+    inputs?: { siblings: TrySibling[]; ancestor?: TrySibling; calls?: number };
     status: 'value' | 'deleted' | 'keep' | 'error';
     value_base64?: string;
     content_type?: string;

@@ -1,6 +1,6 @@
 // Test of new resolver versions: upload, law check, shadow test, activation. An uploaded module is a candidate: every
 // node compiles it, and clients are not affected until it is activated.
-import { json, fromBase64, textOf, messageOf, sentence, Problem } from './api.js';
+import { json, fromBase64, textOf, messageOf, sentence, encodeKey, utf8, Problem } from './api.js';
 import { h, button, panel, table, badge, size, since, act, say, sure, command } from './ui.js';
 import { counterexample, outcomeBadge, sampleCheck } from './laws.js';
 
@@ -20,7 +20,7 @@ export const builtins = {
   lww: ['last write wins', 'first', 'second'],
   yjs: ['Yjs documents, as binary updates', '\x01\x01\x01\0\x04\x01\0\x03tea\0', '\x01\x01\x02\0\x04\x01\0\x04milk\0'],
 };
-/** Nodes know modules by their hash. This tab also remembers the file names of its own uploads. */
+/** Nodes know candidates by their hash. This tab also remembers the file names of its own uploads. */
 const stored = 'modules';
 /** @type {Record<string, string>} */
 const names = JSON.parse(sessionStorage.getItem(stored) ?? '{}');
@@ -33,18 +33,23 @@ function mediaOf(name) {
   return /\.(ya?ml|json)$/i.test(name) ? 'application/yaml' : 'application/wasm'; // JSON is YAML
 }
 
+/** The header that tells the node a file name (RFC 8187). @param {string} name */
+const disposition = (name) => `attachment; filename*=UTF-8''${encodeKey(utf8(name))}`;
+
 /**
  * @typedef {object} Options
  * @property {string} keyspace
  * @property {AbortSignal} signal
- * @property {ReturnType<typeof import('./ui.js').regions>} part where the panels are drawn
+ * @property {Record<'chooser' | 'report' | 'list', ReturnType<typeof import('./ui.js').regions>>} places where the panels are drawn
+ * @property {(language: 'rules' | 'script') => unknown} write opens the editor
+ * @property {() => void} selection called when another candidate is selected
  * @property {() => Api.Resolver} info the latest GET …/resolver
  * @property {() => Promise<unknown>} changed called after an upload, an activation or the start of a shadow test
  * @property {(siblings: string[]) => void} example shows siblings in the playground
  */
 
 /** @param {Options} options */
-export function candidates({ keyspace, signal, part, info, changed, example }) {
+export function candidates({ keyspace, signal, places, write, selection, info, changed, example }) {
   const path = `/v1/keyspaces/${keyspace}/resolver`;
   /** Checks and uploads of this page, newer than those in `info`. @type {Map<string, Api.Candidate>} */
   const own = new Map();
@@ -70,17 +75,17 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
     if (check.inputs_base64) example(check.inputs_base64.map((b) => textOf(fromBase64(b)) ?? ''));
   }
 
-  /** @param {File | undefined} file @param {string} [builtin] */
+  /** Returns the SHA-256 of the candidate, or '' if it is rejected. @param {File | undefined} file @param {string} [builtin] */
   async function upload(file, builtin) {
     const name = builtin ?? file?.name ?? '';
-    [busy, refused] = [name, null];
+    [busy, refused, selected] = [name, null, ''];
     draw();
     try {
       const query = `?activate=false&check=warn${builtin ? `&builtin=${builtin}` : ''}`; // warn stores unlawful modules too, to compare them
       /** @type {Omit<Api.Candidate, 'time'>} */
       const answer = await json('PUT', path + query, {
         body: file,
-        headers: file ? { 'Content-Type': mediaOf(name) } : {},
+        headers: file ? { 'Content-Type': mediaOf(name), 'Content-Disposition': disposition(name) } : {},
         timeout: 90_000,
         signal,
       });
@@ -90,9 +95,12 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
       keepCheck({ time: new Date().toISOString(), builtin, ...answer }, answer.check);
       if (builtin && !answer.check.inputs_base64) example(builtins[builtin].slice(1));
       await changed();
+      if (answer.sha256 === info().active?.sha256) say('This is the active resolver. There is nothing to activate.');
+      return answer.sha256;
     } catch (e) {
-      if (signal.aborted) return; // the page was left
+      if (signal.aborted) return ''; // the page was left
       refused = { name, text: messageOf(e).replaceAll('merge.js:', `${name}:`) }; // which is what nodes call every script
+      return '';
     } finally {
       busy = '';
       if (!signal.aborted) draw();
@@ -157,7 +165,12 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
     const choice = h('select', { 'aria-label': 'Built-in resolver' }, Object.entries(builtins).map(option));
     return panel(
       'Test a new version',
-      h('p.soft', 'Every node compiles and checks the module. Clients are not affected until you activate it.'),
+      h('p.soft', 'Every node compiles and checks the resolver. Clients are not affected until you activate it.'),
+      h(
+        'p.row',
+        button('Write rules', () => write('rules')),
+        button('Write a script', () => write('script')),
+      ),
       zone,
       h(
         'p.row',
@@ -183,7 +196,7 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
     return panel(
       `${refused.name} rejected`,
       h('div.note.bad', { role: 'alert' }, refused.text),
-      h('p.soft', 'Check it before you upload it:'),
+      h('p.soft', 'To check a file without a cluster:'),
       command('dynamo resolver check FILE --samples DIR'),
     );
   }
@@ -192,7 +205,7 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
   function overview(all) {
     const select = (/** @type {string} */ sha256) => () => {
       selected = sha256 === selected ? '' : sha256;
-      draw();
+      draw().scrollIntoView({ block: 'nearest' });
     };
     const rows = all.map((c) => [
       h('b', nameOf(c)),
@@ -251,13 +264,22 @@ export function candidates({ keyspace, signal, part, info, changed, example }) {
     );
   }
 
+  /** Returns the element of the report. */
   function draw() {
     const all = list();
-    part('upload', 0, chooser);
-    part('progress', [busy, refused], progress);
     const chosen = current();
-    part('candidates', [all, selected, info().shadow], () => (all.length ? overview(all) : []));
-    part('report', [chosen, [...objections], !!info().active, info().shadow], () => (chosen ? report(chosen) : []));
+    places.chooser('upload', 0, chooser);
+    places.report('progress', [busy, refused], progress);
+    places.list('candidates', [all, selected, info().shadow], () => (all.length ? overview(all) : []));
+    selection();
+    const state = [chosen, [...objections], !!info().active, info().shadow];
+    return places.report('report', state, () => (chosen ? report(chosen) : []));
   }
-  return { draw, current };
+  /** Closes the report of a candidate, so that it cannot be activated by mistake. @param {string} sha256 */
+  function close(sha256) {
+    if (selected !== sha256) return;
+    selected = '';
+    draw();
+  }
+  return { draw, current, upload, close };
 }

@@ -11,7 +11,7 @@ const preview = (value, none = 'deleted') => (value.deleted ? h('span.soft', non
 /** @param {Api.Difference} difference */
 function line({ path, before, after }) {
   const change = !before ? h('ins', `added ${after}`) : !after ? h('del', `removed ${before}`) : `${before} → ${after}`;
-  return h('li', path && h('b', `${path}: `), change);
+  return h('li', path && h('b', `${path}: `), h('span', change));
 }
 
 /**

@@ -1,6 +1,7 @@
 // Results of law checks: outcome, counterexample, and a check with samples of the user.
 import { json, fromBase64, toBase64, textOf, utf8, Problem } from './api.js';
-import { h, button, badge, act, pretty, plural, size } from './ui.js';
+import { pretty } from './json.js';
+import { h, button, badge, act, plural, size } from './ui.js';
 
 /** @type {Record<string, string>} */
 export const laws = {

@@ -15,6 +15,7 @@
  * @property {string} sha256
  * @property {string} [type]
  * @property {string} [gist] summary of the value, if it was read
+ * @property {string[]} [caption] two lines that show its change
  * @property {string[]} parents
  * @property {boolean} unseen
  * @property {boolean} sure

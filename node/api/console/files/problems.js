@@ -1,5 +1,5 @@
 // Problems of the cluster, derived from `state`: each has its effect on clients and the next step.
-import { mayChangeCluster } from './api.js';
+import { mayChangeCluster, keyOf, keyText } from './api.js';
 import { plural, size, duration, count } from './ui.js';
 import { state, hintsFor } from './health.js';
 
@@ -46,6 +46,7 @@ export function problems() {
   const gone = silent.filter((m) => m.status !== 'joining');
   if (gone.length) found.push(unreachable(gone));
   for (const { id } of starting) found.push(notStarted(id));
+  for (const [keyspace, { keys, more }] of state.unmerged) found.push(unmerged(keyspace, keys, more));
   /** @type {Record<string, string[]>} */
   const broken = {};
   for (const [id, node] of nodes) {
@@ -102,9 +103,20 @@ const quarantined = (keyspace, ids) => ({
   level: 'bad',
   title: `Resolver of ${keyspace} is quarantined`,
   text:
-    `It failed too often on ${ids.join(', ')}. Clients of these nodes get the siblings; no data is lost. ` +
-    'Check which values it fails on, then activate a fix or roll back.',
+    `It failed too often or broke a merge law. Clients of ${ids.join(', ')} get the siblings; no data is lost. ` +
+    'Open it to see the reason, then activate a fix or roll back.',
   links: [{ href: `#/resolvers/${keyspace}`, text: `Open the resolver of ${keyspace}` }],
+});
+
+/** @param {string} keyspace @param {Api.Conflict[]} keys @param {boolean} more @returns {Trouble} */
+const unmerged = (keyspace, keys, more) => ({
+  level: 'warn',
+  title: `${more ? 'At least ' : ''}${plural(keys.length, 'key')} of ${keyspace} cannot be merged`,
+  text: 'Clients get the siblings instead of one value; no data is lost. Open a key to see the reason, then keep one sibling or fix the resolver.',
+  links: [
+    ...keys.slice(0, 3).map((c) => ({ href: `#/key/${keyspace}/${keyOf(c)}`, text: keyText(keyOf(c)).slice(0, 60) })),
+    { href: `#/resolvers/${keyspace}`, text: `Conflicts of ${keyspace}` },
+  ],
 });
 
 /** Problems that one node reports. @param {string} id @param {import('./health.js').NodeHealth} node */

@@ -1,0 +1,165 @@
+// The rules or script of a keyspace: shows them, and lets an administrator edit and test them.
+import { json, may, messageOf } from './api.js';
+import { h, button, panel, act, say, command } from './ui.js';
+
+/** @typedef {'rules' | 'script'} Language */
+
+/** @type {Record<Language, {title: string, file: string, help: string, template: string}>} */
+const languages = {
+  rules: {
+    title: 'Rules',
+    file: 'rules.yaml',
+    help: 'Each line is "path: rule". The rules are sum, max, min, set, latest, whole, text, list by FIELD and changed, the default.',
+    template: '# Replace these examples with your own fields.\nitems.*: sum\ntags: set\nstatus: latest\n',
+  },
+  script: {
+    title: 'Script',
+    file: 'merge.js',
+    help: 'merge gets the values of the siblings, and returns the merged value. The samples are for the law check.',
+    template: `export function merge(docs, { ancestor, isNew }) {
+  const counts = docs.map(doc => doc.stock)
+  const stock = ancestor || isNew ? counts[0] - (ancestor?.stock ?? 0) + counts[1] : Math.max(...counts)
+  return mergeFields(docs, ancestor, { stock }) // keeps all other fields
+}
+
+export const samples = [{ stock: 1 }, { stock: 3 }, { stock: 40 }]
+`,
+  },
+};
+
+/** Whether a resolver version has text that can be edited. @param {Api.ResolverVersion} version */
+export const hasSource = ({ kind }) => kind === 'rules' || kind === 'script';
+
+/**
+ * @typedef {object} Options
+ * @property {string} keyspace
+ * @property {AbortSignal} signal
+ * @property {(file: File) => Promise<string>} test uploads a candidate, and returns its SHA-256 or ''
+ * @property {(sha256: string) => void} outdated called when the text no longer is that of a tested candidate
+ */
+
+/** @param {Options} options */
+export function sourceEditor({ keyspace, signal, test, outdated }) {
+  const element = h('div.source');
+  const area = h('textarea', { spellcheck: 'false', autocapitalize: 'off', oninput: edited });
+  const warning = h('p.note.warn', { hidden: true, role: 'status' });
+  /** The text before the user's changes. */
+  let original = '';
+  /** @type {Api.ResolverVersion | null} */
+  let active = null;
+  /** The SHA-256 of the candidate with the current text, if it was tested. */
+  let tested = '';
+  let loads = 0;
+  const isChanged = () => area.value !== original;
+
+  function edited() {
+    if (tested) outdated(tested);
+    tested = '';
+  }
+
+  /** @param {Language} language @param {string} text @param {Api.ResolverSource} [source] */
+  function show(language, text, source) {
+    const { title, file, help } = languages[language];
+    edited();
+    area.value = text;
+    area.ariaLabel = title;
+    area.readOnly = !may('admin');
+    original = area.value; // a text area normalises line ends
+    warning.hidden = true;
+    // The file name tells the language of an upload.
+    const extension = language === 'script' ? /\.m?js$/i : /\.(ya?ml|json)$/i;
+    const name = source?.name && extension.test(source.name) ? source.name : file;
+    const submit = async () => {
+      const sent = area.value;
+      tested = await test(new File([sent], name));
+      if (area.value !== sent) return edited();
+      if (tested !== active?.sha256) return;
+      if (language === 'rules' && isChanged()) say('These are the active rules. Your comments and layout are saved.');
+      original = sent;
+    };
+    const discard = () => {
+      area.value = original;
+      return load(active);
+    };
+    const isActive = source?.sha256 === active?.sha256;
+    const origin = source ? ` of version ${source.version}${isActive ? '' : ', not active'}` : ', new';
+    element.replaceChildren(
+      panel(
+        '',
+        h('h2', title, h('span.soft', origin)),
+        source?.reconstructed && h('p.soft', 'The comments and the order of the uploaded file were not kept.'),
+        area,
+        warning,
+        may('admin') && [
+          h('p.soft', help),
+          h(
+            'p.row',
+            button(`Test ${title.toLowerCase()}`, act(submit), { class: 'main' }),
+            button('Discard changes', act(discard)),
+            h('span.soft', 'A test does not affect clients.'),
+          ),
+        ],
+        source && command(`dynamo resolver get ${keyspace}${isActive ? '' : ` --version ${source.version}`}`),
+      ),
+    );
+  }
+
+  /** Shows a version, or nothing if it has no text. @param {Api.ResolverVersion | null} version */
+  async function load(version) {
+    const turn = ++loads;
+    if (!version || !hasSource(version)) {
+      edited();
+      area.value = original = '';
+      element.replaceChildren();
+      return;
+    }
+    try {
+      /** @type {Api.ResolverSource} */
+      const source = await json('GET', `/v1/keyspaces/${keyspace}/resolver/source?version=${version.version}`, {
+        signal,
+        timeout: 60_000,
+      });
+      if (turn !== loads) return;
+      if (!source.text) throw new Error('It is not valid UTF-8.');
+      show(source.kind === 'script' ? 'script' : 'rules', source.text, source);
+    } catch (e) {
+      if (signal.aborted || turn !== loads) return;
+      const again = act(() => load(version));
+      element.replaceChildren(
+        panel(
+          '',
+          h('p.note.bad', `Version ${version.version} cannot be shown. ${messageOf(e)}`),
+          h('p', button('Try again', again)),
+        ),
+      );
+    }
+  }
+
+  /** Replaces the text, unless that would lose the user's changes. @param {() => unknown} replace */
+  async function open(replace) {
+    if (isChanged()) say('Activate or discard your changes first.', true);
+    else await replace();
+    area.focus();
+  }
+
+  return {
+    element,
+    /** Starts a new resolver. @param {Language} language */
+    start: (language) =>
+      open(() => {
+        loads++;
+        show(language, languages[language].template);
+      }),
+    /** @param {Api.ResolverVersion} version */
+    view: (version) => open(() => load(version)),
+    /** Follows the active version, but keeps the user's changes. @param {Api.ResolverVersion | null} version */
+    async update(version) {
+      // The kind is unknown until this node has the module.
+      if (version?.sha256 === active?.sha256 && version?.kind === active?.kind) return;
+      active = version;
+      if (!isChanged() || tested === version?.sha256) return load(version);
+      warning.textContent = 'The active resolver has changed while you were editing. Your text lacks that change.';
+      warning.hidden = false;
+    },
+  };
+}
