@@ -71,6 +71,17 @@ func (r *Resolvers) localModule(_ context.Context, sha [32]byte) ([]byte, error)
 	return module, err
 }
 
+// builtinName returns the name of the built-in resolver with this hash, or "". A candidate does not
+// record that it was uploaded by name.
+func (r *Resolvers) builtinName(id [32]byte) string {
+	for _, name := range r.settings.BuiltinNames {
+		if module, ok := r.settings.Builtins(name); ok && sha256.Sum256(module) == id {
+			return name
+		}
+	}
+	return ""
+}
+
 // nameOf returns the name of a built-in resolver, or that of the uploaded file.
 func nameOf(b cluster.Binding, sources map[[32]byte]cluster.Source) string {
 	if b.Builtin != "" {

@@ -119,7 +119,8 @@ func (r *Resolvers) Promote(ctx context.Context, keyspace, candidate, check stri
 	if err != nil {
 		return schema.ResolverUpload{}, fetchError(err)
 	}
-	up, err := r.Upload(ctx, keyspace, schema.Upload{Module: module, Config: config, Check: check})
+	upload := schema.Upload{Module: module, Config: config, Check: check, Builtin: r.builtinName(id)}
+	up, err := r.Upload(ctx, keyspace, upload)
 	if err != nil {
 		return up, err
 	}
