@@ -51,7 +51,7 @@ func (s *suite) testResolver(t *testing.T) {
 	p.click(startShadow())
 	p.waitForText("Activating it ends the shadow test", "Stop shadow test")
 	p.click(activate())
-	p.waitForText("Resolver activated. The shadow test has ended.", "cart version 2")
+	p.waitForText("Resolver activated. The shadow test has ended.", "builtin:cart version 2")
 	p.waitForNoText("Stop shadow test")
 }
 
