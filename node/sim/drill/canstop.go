@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dynamo/node/problem"
@@ -170,21 +171,34 @@ func wipeWithOnlyObject(c *counter) {
 	c.expectHealed(1)
 }
 
-// wipeWithOnlyVersions has the node at a position take writes alone. The others get its object, but fail
-// to fetch the versions that the merge needs.
+// wipeWithOnlyVersions has the node at a position take writes alone. The others get its object, but close
+// their gaps without the versions that the merge needs, as if they had discarded them.
 func wipeWithOnlyVersions(c *counter, at int) {
 	c.isolate(at)
 	for i := range writesToEvictPast {
 		c.send(at, incrementRequest(fmt.Sprint("lone/", i+1)), http.StatusNoContent)
 		c.send(1, incrementRequest(fmt.Sprint("other/", i+1)), http.StatusNoContent)
 	}
-	c.lose(wire.KindHistory, wire.KindHistoryBatch, wire.KindVersionsPut, wire.KindCheckpoint)
+	var mayPut atomic.Bool
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		asksLoneNode := r.To == c.nodes[at] && r.From != r.To
+		switch kind := r.Message.Kind(); {
+		case asksLoneNode && kind == wire.KindHistory:
+			return &wire.HistoryReply{}, nil
+		case asksLoneNode && kind == wire.KindHistoryBatch:
+			return &wire.HistoryBatchReply{Replies: []wire.HistoryReply{{}}}, nil
+		case kind == wire.KindCheckpoint, kind == wire.KindVersionsPut && !mayPut.Load():
+			return nil, errLost()
+		}
+		return r.Send()
+	})
 	c.reconnect()
 	c.Wait(10 * time.Second) // anti-entropy and handoff
-	c.expectUnsafe(wipeOf(c.nodes[at]), "")
-	c.lose()
+	c.expectUnsafe(wipeOf(c.nodes[at]), "failed to send earlier versions")
+	mayPut.Store(true)
 	c.expectSafe(wipeOf(c.nodes[at]))
 	c.loseDisk(c.nodes[at])
+	c.lose()
 	c.heal()
 	c.expectHealed(2 * writesToEvictPast)
 }
