@@ -93,7 +93,7 @@ func field(value any, path string) any {
 
 func runScenario(t *testing.T, p *proxy, run driver, keyspacePrefix string) {
 	for _, s := range scenario {
-		p.skipReads.Store(strings.Contains(s.command, `"op":"update"`))
+		p.skipReads.Store(strings.Contains(s.command, `"op":"update"`) || strings.Contains(s.command, `"replace"`))
 		for fault := range strings.FieldsSeq(s.faults) {
 			p.faults <- fault
 		}
