@@ -103,6 +103,7 @@ var scenario = []step{
 	{"", `{"op":"put","ks":"exact","key":"r","value":"{\"n\":3}"}`, `{}`},
 	{"stale", `{"op":"put","ks":"exact","key":"r","value":"{\"n\":1}","replace":true}`, `{}`},
 	{"", `{"op":"get","ks":"exact","key":"r"}`, `{"value":"{\"n\":1}"}`},
+	{"", `{"op":"delete","ks":"exact","key":"r"}`, `{}`},
 
 	// Keyspaces.
 	{"", `{"op":"keyspace","ks":"own"}`, `{"error":"keyspace_unknown"}`},
