@@ -97,10 +97,16 @@ func TestCorrectionsAndConditionsInMixedCluster(t *testing.T) {
 	c.Start()
 	c.WaitReady()
 	c.createKeyspace()
+	// mark returns a time after the earlier writes, once the clock has passed it.
 	mark := func() string {
-		time.Sleep(10 * time.Millisecond)
-		defer time.Sleep(10 * time.Millisecond)
-		return time.Now().UTC().Format(time.RFC3339Nano)
+		at := time.Now().Add(10 * time.Millisecond)
+		testcluster.Eventually(t, "the clock advances", func() error {
+			if time.Since(at) < 10*time.Millisecond {
+				return fmt.Errorf("it is not clearly after %v", at)
+			}
+			return nil
+		})
+		return at.UTC().Format(time.RFC3339Nano)
 	}
 	for i := range 6 {
 		key, revert := fmt.Sprint("/v1/kv/stock/item", i), fmt.Sprint("/v1/history/stock/item", i, "?revert_to=")
