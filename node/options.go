@@ -39,6 +39,9 @@ type Options struct {
 	Zone string
 	// FaultInjection enables /v1/debug, with which tests create network partitions.
 	FaultInjection bool
+	// MinReceiptAge is how long receipts are kept even if settle_after is shorter, by default 10 minutes.
+	// Simulations lower it, so that receipts expire within a run.
+	MinReceiptAge time.Duration
 	// MemoryBytes is the memory available to this process, or 0 if unknown. The block cache gets 1/64 of
 	// it, and so does the record cache, up to 64 MiB. A memtable gets 1/32, up to 32 MiB.
 	MemoryBytes int64

@@ -52,6 +52,8 @@ type Options struct {
 	LawRounds int
 	// MemoryBytes is node.Options.MemoryBytes. A small value makes checkpoints of the store frequent.
 	MemoryBytes int64
+	// MinReceiptAge is node.Options.MinReceiptAge.
+	MinReceiptAge time.Duration
 	// MaxFormat is node.Options.MaxFormat by node. It is read each time a node boots.
 	MaxFormat map[string]int
 	// PauseNetworkOnly keeps a paused node's disk running. The store rotates its WAL under a mutex,
@@ -172,6 +174,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 		Builtins:      c.opts.Builtins,
 		LawRounds:     c.opts.LawRounds,
 		MemoryBytes:   c.opts.MemoryBytes,
+		MinReceiptAge: c.opts.MinReceiptAge,
 		MaxFormat:     c.opts.MaxFormat[id],
 		Seams: node.Seams{
 			Now:         c.clocks[id].now,

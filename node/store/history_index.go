@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -35,8 +36,8 @@ type versionLog struct {
 	// corruptEntries counts the entries that could not be decoded.
 	corruptEntries *atomic.Uint64
 
-	maxAge   time.Duration
-	maxBytes int64
+	maxAge, minReceiptAge time.Duration
+	maxBytes              int64
 	// bytes is the size of all queues.
 	bytes atomic.Int64
 	// receiptBytes is the size of the receipts, which share the log's limit.
@@ -78,6 +79,7 @@ func (l *versionLog) age(timeMs int64) time.Duration { return l.clock.Age(time.U
 func (l *versionLog) init(o Options, e engine, c *ageClock, corruptEntries *atomic.Uint64) {
 	l.engine, l.clock, l.log, l.corruptEntries = e, c, o.Logger.With("dir", o.Dir), corruptEntries
 	l.maxAge, l.maxBytes = o.HistoryAge, o.HistoryBytes
+	l.minReceiptAge = cmp.Or(o.MinReceiptAge, minReceiptPeriod)
 	l.spaceLimit.Store(math.MaxInt64)
 	l.wake = make(chan struct{}, 1)
 	l.mu.queues = make(map[uint64]ageQueue)
