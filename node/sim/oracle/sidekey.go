@@ -22,10 +22,12 @@ const (
 	lease
 	// saves gets only PUTs without a context.
 	saves
+	// An old key gets operations and late PUTs, from OldKeys instead of a client of Run.
+	old
 	sideKinds
 )
 
-func (k sideKind) String() string { return [...]string{"profile", "lease", "saves"}[k] }
+func (k sideKind) String() string { return [...]string{"profile", "lease", "saves", "old"}[k] }
 
 // takesBlindWrites reports whether a key gets PUTs without a context.
 func takesBlindWrites(key string) bool {
@@ -69,6 +71,10 @@ func (c *client) runSideKeys(ctx context.Context, kind sideKind) {
 		c.w.count(func(s *Stats) { s.SideKeys++ })
 		var held *sideSnapshot
 		for steps := sideKeySteps/2 + c.rng.IntN(sideKeySteps); steps > 0 && c.sleep(ctx, think); steps-- {
+			if c.skipsStep() {
+				held = nil
+				continue
+			}
 			s := c.readSideKey(ctx, k, false)
 			if held != nil && c.chance(0.4) {
 				s, held = held, s // This write has not seen the previous one.
@@ -138,6 +144,9 @@ func (c *client) putEntry(ctx context.Context, k *sideKey, s *sideSnapshot, ttl 
 	e, next, b := &entry{}, s.sideDocument, s.basis
 	n := k.add(e)
 	next.Stock = union(next.Stock, map[int]int{n: 1})
+	if k.kind == old {
+		next.Count = len(next.Stock)
+	}
 	q := Request{Method: http.MethodPut, Body: encode(next)}
 	if k.kind == lease {
 		if e.deadline, q.TTL = c.w.opts.Elapsed()+ttl, ttl.String(); ttl == forever {
@@ -247,6 +256,10 @@ func (k *sideKey) decode(r Response) (all sideDocument, err error) {
 			if want := k.lastSave(d); d.Count != want {
 				return all, fmt.Errorf("count is %d, want %d, the largest that was saved", d.Count, want)
 			}
+		}
+		// Only a 300 can show a bundle, whose count is not exact.
+		if k.kind == old && r.Status == http.StatusOK && d.Count != len(d.Stock) {
+			return all, fmt.Errorf("count is %d for %d entries", d.Count, len(d.Stock))
 		}
 		all = sideDocument{union(all.Stock, d.Stock), union(all.Flags, d.Flags), max(all.Count, d.Count)}
 	}

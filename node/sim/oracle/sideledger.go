@@ -17,6 +17,7 @@ type sideDocument struct {
 	Flags map[int]int `json:"flags,omitempty"`
 	// Count is the highest number in Flags for a key of the kind saves. It is a sum, of which a merge
 	// without an ancestor keeps the largest. A merge with an ancestor would add them up.
+	// In an old key, it is the number of entries in Stock.
 	Count int `json:"count,omitempty"`
 }
 

@@ -141,8 +141,11 @@ func (p Plan) Has(kinds ...Kind) bool {
 func (p Plan) Spares() int {
 	n := 0
 	for _, f := range p.Faults {
-		if f.Kind == Join || f.Kind == Replace {
+		switch f.Kind {
+		case Join, Replace:
 			n++
+		case ReplaceNodes:
+			n += p.Nodes
 		}
 	}
 	return n
@@ -156,15 +159,15 @@ func (p Plan) MayLeakStore() bool {
 
 // Skewed reports whether the plan has clock faults, so that the last write may not have the highest
 // timestamp.
-func (p Plan) Skewed() bool { return p.Has(Clock, ClockJump) }
+func (p Plan) Skewed() bool { return p.Has(Clock, ClockJump, ClockStep) }
 
 // MajorityClocksCorrect reports whether a majority of the clocks is always correct and known to the
 // other nodes, so that no context expires early. A node that boots in isolation has only its own
-// clock.
+// clock. A ClockStep does not count, because it overlaps no other fault.
 func (p Plan) MajorityClocksCorrect() bool {
 	networkFaults := []Kind{Cut, ZoneCut, OneWay, Pause, LossyNetwork, Slow, Reorder}
 	if p.Has(networkFaults...) && slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind != ClockJump && !slices.Contains(networkFaults, f.Kind) }) {
-		return !p.Skewed()
+		return !p.Has(Clock, ClockJump)
 	}
 	wrong, unreachable := map[string]bool{}, map[string]bool{}
 	for _, f := range p.Faults {
@@ -183,7 +186,7 @@ func (p Plan) MajorityClocksCorrect() bool {
 }
 
 // Skew returns an upper bound on clock differences and jumps, and thus on how early or late a node
-// may consider a deadline reached.
+// may consider a deadline reached. A ClockStep does not count, because nodes must not trust it.
 func (p Plan) Skew() time.Duration {
 	var maxOffset, minOffset time.Duration
 	drift := 0
@@ -196,13 +199,14 @@ func (p Plan) Skew() time.Duration {
 	return maxOffset - minOffset + 2*(maxOffset-minOffset+time.Minute)*time.Duration(drift)/100
 }
 
-// Draw generates the plan for a seed. If nodes is 0, it also chooses the cluster size.
+// Draw generates the plan for a seed. If nodes is 0, it also chooses the cluster size. Half of the
+// plans are aged.
 func Draw(seed uint64, nodes int, length time.Duration) Plan {
 	return DrawOf(seed, nodes, length, nil)
 }
 
 // DrawOf is like Draw, but uses only the given kinds, if any. Listing a kind twice doubles its
-// frequency.
+// frequency. The plan is then aged only if Age is among them.
 func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	r := rand.New(rand.NewPCG(seed, 0x706c616e))
 	if nodes == 0 {
@@ -219,10 +223,13 @@ func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	if r.IntN(4) > 0 { // most runs have correct clocks, which allows stricter checks
 		kinds = slices.DeleteFunc(kinds, func(k Kind) bool { return k == Clock || k == ClockJump })
 	}
+	aging := rand.New(rand.NewPCG(seed, 0x616765)) // a separate stream leaves other choices unchanged
+	aged := aging.IntN(2) == 0
 	if len(only) > 0 {
-		kinds = only
+		aged = slices.Contains(only, Age)
+		kinds = slices.DeleteFunc(slices.Clone(only), func(k Kind) bool { return slices.Contains(AgedKinds(), k) })
 	}
-	for t := between(r, 0, 3*time.Second); t < length; t += between(r, 100*time.Millisecond, 4*time.Second) {
+	for t := between(r, 0, 3*time.Second); t < length && len(kinds) > 0; t += between(r, 100*time.Millisecond, 4*time.Second) {
 		f := Fault{Kind: kinds[r.IntN(len(kinds))], At: t, For: between(r, 100*time.Millisecond, 8*time.Second)}
 		f.Draw(r, nodes)
 		p.Faults = append(p.Faults, f)
@@ -230,6 +237,9 @@ func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	slices.SortStableFunc(p.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
 	if r.IntN(2) == 0 {
 		p.limitClockFaults()
+	}
+	if aged && length > 0 {
+		p.addAging(aging)
 	}
 	return p
 }
@@ -251,7 +261,7 @@ func between(r *rand.Rand, a, b time.Duration) time.Duration {
 	return a + time.Duration(r.Int64N(int64(b-a)))
 }
 
-// Kinds lists the kinds of fault. The more frequent ones appear twice.
+// Kinds lists the kinds of fault, except for AgedKinds. The more frequent ones appear twice.
 func Kinds() []Kind {
 	return []Kind{
 		Cut, Cut, OneWay, Kill, Kill, Kill, Restart, LossyNetwork, Wipe, Pause, Pause, Slow, Reorder, Clock, ClockJump, SyncError, ReadError, DiskFull,

@@ -22,7 +22,7 @@ func drawConditions(p plan.Plan) string {
 // prepareConditions creates the keyspace and the clients of conditional writes.
 func (r *run) prepareConditions(ctx context.Context, keyspace string) error {
 	o := linear.Options{
-		Seed: r.plan.Seed, Keyspaces: []string{keyspace}, Clients: 4, Think: 800 * time.Millisecond, RetryFor: settleAfter / 3,
+		Seed: r.plan.Seed, Keyspaces: []string{keyspace}, Clients: 4, Think: 800 * time.Millisecond, RetryFor: r.limits.SettleAfter / 3,
 		WrongClocks:  r.plan.Skewed(),
 		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError),
 		Transport:    r.c,

@@ -25,20 +25,28 @@ type damage struct {
 	active, rebuilding bool
 	// recoveredAt is recoveryDelay after either was last cleared.
 	recoveredAt time.Duration
+	// clocksRightAt is when all nodes know the right time again after the latest ClockStep, or 0.
+	clocksRightAt time.Duration
 }
 
-// destroysHistory reports whether a kind of fault can remove entries from a version log. The log is
-// not moved to a new disk or owner, a node trims it when its disk is full, and entries expire by the clock.
+// destroysHistory reports whether a kind of fault can remove entries from a version log. A damaged or
+// restored disk loses entries, and a node trims its log when its disk is full. The jumps of Clock and
+// ClockJump can exceed a run's short settle_after and still be small enough to be trusted, or come with
+// a restart, which makes them look like downtime.
+//
+// New disks and membership changes lose nothing, because the nemesis waits as the manual says.
 func destroysHistory(k plan.Kind) bool {
 	return slices.Contains([]plan.Kind{
-		plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.Leave, plan.Replace, plan.Remove,
-		plan.DiskFull, plan.NoSpace, plan.Clock, plan.ClockJump,
+		plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.DiskFull, plan.NoSpace, plan.Clock, plan.ClockJump,
 	}, k)
 }
 
 // outlastsLog reports whether a plan can keep replicas apart for longer than the log keeps its entries.
 func outlastsLog(p plan.Plan) bool {
-	harmless := []plan.Kind{plan.Slow, plan.Reorder, plan.Upgrade, plan.Failing, plan.Unlawful, plan.Join, plan.Resize, plan.Reweigh}
+	harmless := []plan.Kind{
+		plan.Slow, plan.Reorder, plan.Upgrade, plan.Failing, plan.Unlawful, plan.Join, plan.Resize, plan.Reweigh,
+		plan.Age, plan.ReplaceDisks, plan.ReplaceNodes, plan.ClockStep,
+	}
 	var began, recovered time.Duration
 	for _, f := range p.Faults {
 		if slices.Contains(harmless, f.Kind) {
@@ -51,7 +59,7 @@ func outlastsLog(p plan.Plan) bool {
 		if f.Kind != plan.LongOutage { // The others end with the run.
 			end = min(end, p.Length)
 		}
-		if recovered = max(recovered, end+recoveryDelay); recovered-began > settleAfter {
+		if recovered = max(recovered, end+recoveryDelay); recovered-began > minSettleAfter+extraRetention(p) {
 			return true
 		}
 	}
@@ -64,10 +72,31 @@ func (r *run) noteFault(f plan.Fault) {
 	defer r.damage.Unlock()
 	r.damage.active = true
 	switch f.Kind {
-	case plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.Join, plan.Leave, plan.Replace, plan.Remove:
+	case plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.Join, plan.Leave, plan.Replace, plan.Remove,
+		plan.ReplaceDisks, plan.ReplaceNodes:
 		r.damage.rebuilding = true
 	}
 	r.damage.historyLost = r.damage.historyLost || destroysHistory(f.Kind)
+}
+
+func (r *run) noteHistoryLost() {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	r.damage.historyLost = true
+}
+
+// noteWrongClocks is called before a ClockStep, whose effect on the cluster's time ends at until.
+func (r *run) noteWrongClocks(until time.Duration) {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	r.damage.clocksRightAt = until
+}
+
+// wrongClocksSince reports whether a ClockStep has affected the cluster's time since a time of the run.
+func (r *run) wrongClocksSince(at time.Duration) bool {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	return at < r.damage.clocksRightAt
 }
 
 func (r *run) noteBrokenResolver(keyspace string) {
@@ -99,7 +128,7 @@ func (r *run) mayConflict(keyspace string) bool {
 	r.damage.Lock()
 	defer r.damage.Unlock()
 	return r.damage.historyLost || slices.Contains(r.damage.brokenResolvers, keyspace) ||
-		r.elapsed() > settleAfter-clockSlack && outlastsLog(r.plan)
+		(r.planTime() > r.limits.SettleAfter-clockSlack && outlastsLog(r.plan))
 }
 
 // network returns the state of the network for package oracle. Faults overlap at random, so no

@@ -5,10 +5,14 @@ import (
 	"time"
 
 	"dynamo/node/sim/history"
+	"dynamo/node/sim/plan"
 )
 
-// checksGC reports whether the run waits for garbage collection and checks its result.
-func (r *run) checksGC() bool { return r.plan.Seed%3 == 0 }
+// checksGC reports whether the run waits for garbage collection and checks its result. With
+// the longer settle_after of a planned change, that would take too long.
+func (r *run) checksGC() bool {
+	return r.plan.Seed%3 == 0 && !r.plan.Has(plan.ReplaceDisks, plan.ReplaceNodes)
+}
 
 // gcTimeout is how long garbage collection may take once all keys are old enough.
 const gcTimeout = 45 * time.Second
@@ -17,7 +21,7 @@ const gcTimeout = 45 * time.Second
 // that a lawful resolver can merge, and inactive actors in contexts.
 func (r *run) awaitGC(ctx context.Context) error {
 	began, k, reason := r.elapsed(), "", ""
-	for r.elapsed()-began < settleAfter+gcTimeout+r.plan.Skew() {
+	for r.elapsed()-began < r.limits.SettleAfter+gcTimeout+r.plan.Skew() {
 		if err := r.sleepUntil(ctx, r.elapsed()+time.Second); err != nil {
 			return err
 		}

@@ -105,8 +105,10 @@ func (r *run) scheduleRecreate(ctx context.Context, wg *sync.WaitGroup) {
 	at := time.Duration((0.2 + 0.6*rng.Float64()) * float64(r.plan.Length))
 	pause := time.Duration(rng.IntN(2)) * time.Duration(rng.IntN(1500)) * time.Millisecond
 	wg.Go(func() {
-		if !jobs.Pause(ctx, at) {
-			return
+		for r.planTime() < at {
+			if !jobs.Pause(ctx, max(at-r.planTime(), 100*time.Millisecond)) {
+				return
+			}
 		}
 		r.dropped.begun = r.elapsed()
 		r.recreateFleeting(ctx, rng, pause)

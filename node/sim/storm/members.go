@@ -162,7 +162,7 @@ func (r *run) submitChanges(ctx context.Context) {
 		if !c.decided && c.joining != "" && memberInfo(at, c.joining).ID != "" {
 			r.logf("%s of %s %s was accepted, but the response was lost", c.kind, c.joining, c.leaving)
 			c.decided = true
-			r.members.presumedLost[c.leaving] = memberInfo(at, c.leaving).Status == string(cluster.Removed)
+			r.noteReplaced(c.leaving, memberInfo(at, c.leaving).Status)
 		}
 		if c.decided || c.kind == plan.Replace && !r.members.lost[c.leaving] && !memberInfo(at, c.leaving).Reachable {
 			continue // an unreachable member would be treated as lost
@@ -237,10 +237,20 @@ func (r *run) submitChange(ctx context.Context, at *node.Node, c *memberChange) 
 		}
 	})
 	if c.joining != "" {
-		// The replaced node is removed at once if it was unreachable at that moment.
-		r.members.presumedLost[c.leaving] = p.ReplacesStatus == string(cluster.Removed)
+		r.noteReplaced(c.leaving, p.ReplacesStatus)
 	}
 	return err
+}
+
+// noteReplaced records the status of a member right after the command that replaces it. The member is
+// removed at once if it was unreachable at that moment.
+func (r *run) noteReplaced(id, status string) {
+	removed := status == string(cluster.Removed)
+	r.members.presumedLost[id] = removed
+	if removed && !r.members.lost[id] {
+		// Unlike destroyNode, this has not waited until other nodes have the member's history.
+		r.noteHistoryLost()
+	}
 }
 
 // setWeight asks a ready node to change a member's weight. Failures are only logged, because the
@@ -292,7 +302,11 @@ func (r *run) pendingMemberChange() string {
 	}
 	present := r.memberIDs()
 	for _, id := range present {
-		info := r.c.Node(id).Cluster().Info()
+		n := r.c.Node(id)
+		if n == nil {
+			return id + " is down"
+		}
+		info := n.Cluster().Info()
 		for _, m := range info.Members {
 			if want := slices.Contains(present, m.ID); want != (m.Status == string(cluster.Up)) || !want && m.Status != string(cluster.Removed) {
 				return fmt.Sprintf("%s: %s is %s", id, m.ID, m.Status)

@@ -34,6 +34,8 @@ type nemesis struct {
 	backups map[int]backup
 	// damaged are nodes whose database may be unusable.
 	damaged map[string]bool
+	// primaries are the nodes that the latest PrimaryCut has cut off.
+	primaries []string
 }
 
 // initNemesis must be called before the nodes boot.
@@ -64,14 +66,14 @@ func (r *run) injectFaults(ctx context.Context) error {
 		if m.at >= r.plan.Length {
 			break
 		}
-		if err := r.sleepUntil(ctx, m.at); err != nil {
+		if err := r.sleepUntilPlanTime(ctx, m.at); err != nil {
 			return err
 		}
 		if err := m.act(ctx, m.fault); err != nil {
 			return fmt.Errorf("%v: %w", r.plan.Faults[m.fault], err)
 		}
 	}
-	return r.sleepUntil(ctx, r.plan.Length)
+	return r.sleepUntilPlanTime(ctx, r.plan.Length)
 }
 
 // sleepUntil waits until the given time of the run. Meanwhile it restarts nodes that have a fatal
@@ -91,10 +93,18 @@ func (r *run) sleepUntil(ctx context.Context, at time.Duration) error {
 	return nil
 }
 
+// sleep is like sleepUntil for a duration.
+func (r *run) sleep(ctx context.Context, d time.Duration) error {
+	return r.sleepUntil(ctx, r.elapsed()+d)
+}
+
 // beginFault injects fault i of the plan.
 func (r *run) beginFault(ctx context.Context, i int) error {
 	r.faulty.Store(true)
 	f := r.plan.Faults[i]
+	if slices.Contains(plan.AgedKinds(), f.Kind) {
+		return r.runAgedStep(ctx, i)
+	}
 	r.noteFault(f)
 	switch f.Kind {
 	case plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk:
@@ -222,8 +232,12 @@ func (r *run) applyClock(id string) {
 func (r *run) applyPartitions() {
 	r.c.Heal()
 	for i, f := range r.plan.Faults {
-		if !r.nemesis.active[i] || f.Kind != plan.Cut && f.Kind != plan.ZoneCut && f.Kind != plan.OneWay {
+		isPartition := slices.Contains([]plan.Kind{plan.Cut, plan.ZoneCut, plan.OneWay, plan.PrimaryCut}, f.Kind)
+		if !r.nemesis.active[i] || !isPartition {
 			continue
+		}
+		if f.Kind == plan.PrimaryCut {
+			f.Nodes = r.nemesis.primaries
 		}
 		for _, a := range f.Nodes {
 			for _, b := range r.existingNodes() {

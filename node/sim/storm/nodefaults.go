@@ -80,7 +80,7 @@ func (r *run) finishAwayFaults(ctx context.Context) error {
 	if err := r.boot(ctx); err != nil {
 		return err
 	}
-	return r.sleepUntil(ctx, back)
+	return r.sleepUntilPlanTime(ctx, back)
 }
 
 // boot starts the stopped nodes, except those that an active fault keeps down.
@@ -212,7 +212,7 @@ func (r *run) copyDisk(_ context.Context, i int) error {
 // maxRollback limits how far a disk is rolled back. A disk from before garbage collection would
 // bring deleted values back. A damaged WAL counts as a rollback too, because damage at its end
 // cannot be told from a torn write, and is discarded.
-const maxRollback = settleAfter / 2
+const maxRollback = minSettleAfter / 2
 
 // canRollBack reports whether a disk can safely be rolled back by the given time. Skew counts
 // toward the limit, because a clock that jumps forward ages all keys at once.
@@ -235,15 +235,9 @@ func (r *run) knowsMember(id string, others []string) bool {
 // loseReplica injects a fault that destroys a node's data. It first pauses the clients and lets the
 // cluster converge, because an acknowledged write may otherwise be left on only one disk.
 func (r *run) loseReplica(ctx context.Context, f plan.Fault, i int) error {
-	r.pauseClients()
-	defer r.resumeClients()
-	if r.orders != nil {
-		defer r.orders.Pause()()
-	}
-	if r.conditions != nil {
-		defer r.conditions.Pause()()
-	}
-	if err := r.converge(ctx); err != nil {
+	resume := r.pauseAllClients()
+	defer resume()
+	if err := r.convergeAndSync(ctx); err != nil {
 		return err
 	}
 	r.noteFault(f) // The cluster has converged since the fault began.

@@ -11,9 +11,11 @@ import (
 )
 
 // drawsOrders reports whether a run includes the busy key of package oracle. Exact merges need a
-// storage format that cannot be activated until every member has started once.
+// storage format that cannot be activated until every member has started once. The old keys of an aged
+// plan are in the same keyspace.
 func drawsOrders(p plan.Plan) bool {
-	return rand.New(rand.NewPCG(p.Seed, 0x6f7264)).IntN(2) == 0 && !p.Has(plan.LateBoot)
+	drawn := rand.New(rand.NewPCG(p.Seed, 0x6f7264)).IntN(2) == 0
+	return p.Aged() || (drawn && !p.Has(plan.LateBoot))
 }
 
 // leaseTTL is the TTL of the expiring side keys of package oracle.
@@ -26,15 +28,16 @@ func (r *run) prepareOrders(ctx context.Context) error {
 	o := oracle.Options{
 		Mix: oracle.FullMix(), Seed: r.plan.Seed, Clients: clients,
 		// All clients together make at most about eight changes a second.
-		Think: time.Duration(clients) * 200 * time.Millisecond, LateBy: settleAfter, RetryFor: settleAfter / 3,
-		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError),
-		Transport:    r.c,
-		Hosts:        func(int) []string { return r.memberIDs() },
-		Healthy:      func() bool { return !r.faulty.Load() },
-		Network:      r.network,
-		MayConflict:  func() bool { return r.mayConflict(orders) },
-		Elapsed:      r.elapsed,
-		Violation:    func(promise, detail string) { r.violation(promise, orders+"/"+oracle.Key, "%s", detail) },
+		Think: time.Duration(clients) * 200 * time.Millisecond, LateBy: r.limits.SettleAfter, RetryFor: r.limits.SettleAfter / 3,
+		DamagedDisks:     r.plan.Has(plan.FlipTables, plan.ReadError),
+		Transport:        r.c,
+		Hosts:            func(int) []string { return r.memberIDs() },
+		Healthy:          func() bool { return !r.faulty.Load() },
+		Network:          r.network,
+		MayConflict:      func() bool { return r.mayConflict(orders) },
+		WrongClocksSince: r.wrongClocksSince,
+		Elapsed:          r.elapsed,
+		Violation:        func(promise, detail string) { r.violation(promise, orders+"/"+oracle.Key, "%s", detail) },
 		Trace: func(line string) {
 			r.log.Lock()
 			defer r.log.Unlock()
@@ -42,10 +45,10 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		},
 	}
 	if r.plan.MajorityClocksCorrect() {
-		o.ContextLifetime = contextLifetime - clockSlack
+		o.ContextLifetime = r.limits.ContextLifetime - clockSlack
 	}
 	// A clock that jumps past settle_after makes a key forget its idempotency keys.
-	if r.plan.Skewed() || rng.IntN(3) == 0 {
+	if r.plan.Has(plan.Clock, plan.ClockJump) || rng.IntN(3) == 0 {
 		o.Operations = 0
 	}
 	if !r.plan.Skewed() && !outlastsLog(r.plan) {
@@ -54,7 +57,13 @@ func (r *run) prepareOrders(ctx context.Context) error {
 	r.orders = oracle.New(o)
 	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"refuse", "refuse", "keep"}[rng.IntN(3)])
 	r.logf("%s has %d clients and the options %s", orders, clients, options)
-	return oracle.Setup(ctx, r.c, r.memberIDs(), options)
+	if err := oracle.Setup(ctx, r.c, r.memberIDs(), options); err != nil {
+		return err
+	}
+	if r.plan.Aged() {
+		return r.createOldKeys(ctx)
+	}
+	return nil
 }
 
 // markUnmergedOrders tells the watcher which keys of package oracle still have siblings. The oracle

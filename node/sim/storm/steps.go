@@ -46,7 +46,7 @@ func (c *client) workBasket(ctx context.Context) {
 		return
 	}
 	r, kept := c.savedReads[k]
-	if !kept || c.elapsed()-r.began > contextLifetime/2 || c.rng.IntN(3) > 0 {
+	if !kept || c.elapsed()-r.began > c.limits.ContextLifetime/2 || c.rng.IntN(3) > 0 {
 		var ok bool
 		if r, ok = c.get(ctx, k); !ok || !r.single() {
 			return
@@ -153,10 +153,13 @@ func (c *client) tryExpiredContext(ctx context.Context, k keyName, r reading) bo
 	if !kept && r.a.Token != "" && c.rng.IntN(8) == 0 {
 		c.savedReads[k] = r
 	}
-	if !kept || c.elapsed()-was.ended < contextLifetime+clockSlack+c.plan.Skew() {
+	if !kept || c.elapsed()-was.ended < c.limits.ContextLifetime+clockSlack+c.plan.Skew() {
 		return false
 	}
 	delete(c.savedReads, k)
+	if c.wrongClocksSince(was.began) {
+		return false // The context may look younger than it is.
+	}
 	v := c.uniqueValue()
 	if o, _ := c.put(ctx, k, v, pad(v, 0), was); o.Outcome == history.Acked {
 		c.violation("expired contexts are refused", k.String(), "%s was acknowledged with a context %v old", v, o.At-was.ended)

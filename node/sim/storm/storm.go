@@ -104,6 +104,8 @@ type Report struct {
 	Watched InvariantStats
 	// Faults counts the injected faults by kind.
 	Faults map[plan.Kind]int
+	// EarlierValues counts the values that were checked through the history API.
+	EarlierValues int
 	// SetAside counts databases that were unusable after damage.
 	SetAside   int
 	Violations []Violation
@@ -126,6 +128,9 @@ type run struct {
 	workloads     []workload
 	// orders is nil unless the run has that keyspace.
 	orders *oracle.Workload
+	// oldKeys is nil unless the plan is aged.
+	oldKeys   *oracle.OldKeys
+	planClock planClock
 	// conditions is nil unless the run checks conditional writes.
 	conditions *linear.Workload
 	// distant is set if the zones are far apart.
@@ -134,6 +139,8 @@ type run struct {
 	mirror *mirror.Mirror
 	// faulty is set when the first fault begins.
 	faulty atomic.Bool
+	// slow is set while the clients leave out most of their steps.
+	slow   atomic.Bool
 	damage damage
 	// ancestorsIncomplete is set if some node did not keep ancestors from the start.
 	ancestorsIncomplete bool
@@ -195,9 +202,10 @@ func (r *run) violation(promise, key, format string, args ...any) {
 const maxViolations = 100
 
 const (
-	maxValueBytes   = 64 << 10
-	contextLifetime = 12 * time.Second
-	settleAfter     = 18 * time.Second
+	maxValueBytes = 64 << 10
+	// minContextLifetime and minSettleAfter are the limits of most runs; see extraRetention.
+	minContextLifetime = 12 * time.Second
+	minSettleAfter     = 18 * time.Second
 	// clockSlack is how far the clocks of nodes may be apart.
 	clockSlack = 2 * time.Second
 	// maxSiblings and siblingRefusal are low so that runs reach them.
@@ -213,7 +221,7 @@ func (r *run) newWatcher() *watch.Watcher {
 		Most:         r.plan.Nodes + r.plan.Spares(),
 		Siblings:     siblingRefusal,
 		HintMaxBytes: r.limits.HintMaxBytes,
-		SettleAfter:  settleAfter,
+		SettleAfter:  r.limits.SettleAfter,
 		Skew:         r.plan.Skew(),
 	}
 	for _, w := range r.workloads {
@@ -248,7 +256,8 @@ func (r *run) config() *config.Cluster {
 	c := sim.Config(r.plan.Nodes+r.plan.Spares(), 16, all...)
 	c.Replication = config.Majority(r.replicationFactor())
 	c.Limits.RequestTimeout, c.Limits.MaxTimeout = 2*time.Second, 5*time.Second
-	c.Limits.ContextLifetime, c.Limits.SettleAfter = contextLifetime, settleAfter
+	c.Limits.ContextLifetime = minContextLifetime + extraRetention(r.plan)
+	c.Limits.SettleAfter = minSettleAfter + extraRetention(r.plan)
 	// The final checks begin MaxTimeout after the last drop, and expect an empty trash.
 	c.Limits.TrashRetention = c.Limits.MaxTimeout / 2
 	c.Limits.MaxSiblings, c.Limits.SiblingRefusal = maxSiblings, siblingRefusal
@@ -261,7 +270,7 @@ const lawRounds = 1
 
 // Run executes a plan and checks the store's guarantees.
 func Run(ctx context.Context, o Options) (Report, error) {
-	r := &run{opts: o, plan: o.Plan, began: o.Now(), recorder: newRecorder(), report: Report{Plan: o.Plan, Faults: map[plan.Kind]int{}, Workloads: map[string]Counts{}}, fatal: make(chan string, 64)}
+	r := &run{opts: o, plan: o.Plan.WithSuccessors(), began: o.Now(), recorder: newRecorder(), report: Report{Plan: o.Plan, Faults: map[plan.Kind]int{}, Workloads: map[string]Counts{}}, fatal: make(chan string, 64)}
 	before := measureUsage()
 	defer time.AfterFunc(o.Plan.Length+hangTimeout, panicWithStacks).Stop()
 	r.log.digest = sha256.New()
@@ -283,7 +292,16 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	for _, n := range c.Nodes[r.plan.Nodes:] {
 		spares = append(spares, n.ID)
 	}
+	var configure func(string) (string, *config.Cluster)
+	if r.plan.Has(plan.ReplaceNodes) {
+		configure = r.currentFile
+	}
+	var minReceiptAge time.Duration
+	if r.plan.Aged() {
+		minReceiptAge = r.limits.SettleAfter
+	}
 	r.c = sim.New(sim.Options{
+		Configure:        configure,
 		Config:           c,
 		Spare:            spares,
 		Seed:             o.Plan.Seed,
@@ -296,6 +314,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		PauseNetworkOnly: runtime.GOARCH != "wasm",
 		LawRounds:        lawRounds,
 		MemoryBytes:      nodeMemory(o.Plan.Seed),
+		MinReceiptAge:    minReceiptAge,
 		Way:              r.drawLatencies(),
 	})
 	r.initNemesis()
@@ -361,6 +380,23 @@ func (r *run) resumeClients() {
 	}
 }
 
+// pauseAllClients is like pauseClients, but includes the clients of the packages oracle and linear.
+func (r *run) pauseAllClients() (resume func()) {
+	r.pauseClients()
+	resumes := []func(){r.resumeClients}
+	if r.orders != nil {
+		resumes = append(resumes, r.orders.Pause())
+	}
+	if r.conditions != nil {
+		resumes = append(resumes, r.conditions.Pause())
+	}
+	return func() {
+		for _, resume := range resumes {
+			resume()
+		}
+	}
+}
+
 func (r *run) onFatal(id string, err error) {
 	r.fatalCount.Add(1)
 	r.logf("fatal error on %s: %v", id, err)
@@ -391,6 +427,7 @@ func (r *run) countOperations() {
 	if r.orders != nil {
 		s := r.orders.Stats()
 		r.report.Workloads[orders] = Counts{Keys: 1, Reads: s.Reads, Acked: s.Acknowledged, Unknown: s.Unknown, Refused: s.Refused, Verified: s.Acknowledged}
+		r.report.EarlierValues = s.EarlierValues
 	}
 	if r.conditions != nil {
 		s := r.conditions.Stats()

@@ -26,6 +26,7 @@ var (
 	only        = flag.String("storm.only", "", "restrict TestStorm to these comma-separated kinds of fault")
 	busy        = flag.Bool("storm.busy", false, "skip the seeds of TestStorm that have no busy key")
 	conditional = flag.Bool("storm.conditions", false, "skip the seeds of TestStorm that do not check conditional writes")
+	aged        = flag.Bool("storm.aged", false, "skip the seeds of TestStorm that do not age the cluster")
 	trace       = flag.Bool("storm.trace", false, "print every line of the runs' logs")
 )
 
@@ -45,7 +46,7 @@ func TestStorm(t *testing.T) {
 	idle := 0
 	for seed := *first; seed < *first+count; seed++ {
 		p := plan.DrawOf(seed, 0, *length, kinds)
-		if *busy && !drawsOrders(p) || *conditional && drawConditions(p) == "" {
+		if (*busy && !drawsOrders(p)) || (*conditional && drawConditions(p) == "") || (*aged && !p.Aged()) {
 			continue
 		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
