@@ -60,7 +60,7 @@ func binaryToTest(t testing.TB) string {
 func measuring() bool { return *scenarioFlag || *distanceFlag }
 
 // checkTimeout is the request timeout of the reads that check a healed cluster.
-const checkTimeout = 30 * time.Second
+const checkTimeout = 20 * time.Second
 
 // server is a node and its client. Only the nemesis starts, stops and pauses it.
 type server struct {

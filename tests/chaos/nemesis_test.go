@@ -18,7 +18,14 @@ type nemesis struct {
 	steps  []string      // timestamped log
 	wiped  bool          // a node was wiped since the replicas last converged
 	held   time.Duration // total time that clients were paused for convergence
+	// convergedAt is when the replicas last converged.
+	convergedAt time.Duration
 }
+
+// maxDisturbance is the time after which the replicas must converge before another fault begins. Faults
+// in a row can keep replicas apart, and after settle_after that would end in conflicts. The rest of
+// settle_after is for the faults in progress, which take several times as long on a slow machine.
+const maxDisturbance = settleAfter * 2 / 5
 
 func (n *nemesis) logf(format string, args ...any) {
 	n.steps = append(n.steps, fmt.Sprintf("%8.3fs nemesis %s", n.run.since().Seconds(), fmt.Sprintf(format, args...)))
@@ -27,31 +34,45 @@ func (n *nemesis) logf(format string, args ...any) {
 type event struct {
 	at    time.Duration
 	begin bool
-	fault fault
+	// index is that of the fault in its plan.
+	index int
 }
 
 // play executes a plan. A slow step delays all later ones.
 func (n *nemesis) play(ctx context.Context, faults []fault, length time.Duration) error {
 	var events []event
-	for _, f := range faults {
-		events = append(events, event{f.from, true, f}, event{f.to, false, f})
+	for i, f := range faults {
+		events = append(events, event{f.from, true, i}, event{f.to, false, i})
 	}
 	slices.SortStableFunc(events, func(a, b event) int { return int(a.at - b.at) })
-	delay := n.run.since()
+	delay, active := n.run.since(), map[int]bool{}
 	for _, m := range events {
 		select {
 		case <-time.After(m.at + delay - n.run.since()):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		planned := n.run.since()
-		f := n.begin
-		if !m.begin {
-			f = n.end
+		planned, f := n.run.since(), faults[m.index]
+		var err error
+		switch {
+		case !m.begin && active[m.index]:
+			delete(active, m.index)
+			err = n.end(ctx, f)
+		case !m.begin: // It was skipped.
+		case len(active) > 0 && n.mustConverge():
+			n.logf("skipped, because the replicas must converge first: %s", f)
+		default:
+			if len(active) == 0 && (n.mustConverge() || (f.kind == faultWipe && n.wiped)) {
+				err = n.pauseUntilConverged(ctx)
+			}
+			if err == nil {
+				active[m.index] = true
+				err = n.begin(ctx, f)
+			}
 		}
-		if err := f(ctx, m.fault); err != nil {
-			n.logf("%s failed: %v", m.fault, err)
-			return fmt.Errorf("%s: %w", m.fault, err)
+		if err != nil {
+			n.logf("%s failed: %v", f, err)
+			return fmt.Errorf("%s: %w", f, err)
 		}
 		delay += n.run.since() - planned
 	}
@@ -63,12 +84,9 @@ func (n *nemesis) play(ctx context.Context, faults []fault, length time.Duration
 	}
 }
 
+func (n *nemesis) mustConverge() bool { return n.run.since()-n.convergedAt > maxDisturbance }
+
 func (n *nemesis) begin(ctx context.Context, f fault) error {
-	if f.kind == faultWipe && n.wiped {
-		if err := n.pauseUntilConverged(ctx); err != nil {
-			return err
-		}
-	}
 	n.counts[f.kind]++
 	n.logf("%s", f)
 	s := n.c.server(f.nodes[0])
@@ -134,7 +152,7 @@ func (n *nemesis) pauseUntilConverged(ctx context.Context) error {
 	if err := n.run.waitConverged(ctx); err != nil {
 		return err
 	}
-	n.wiped = false
+	n.wiped, n.convergedAt = false, n.run.since()
 	took := n.run.since() - began
 	n.held += took
 	n.logf("replicas converged; clients were paused for %.1f s", took.Seconds())

@@ -38,7 +38,7 @@ func newOrders(t testing.TB, c *testcluster.Cluster, hosts func() []string, keys
 	if err := oracle.Setup(t.Context(), transport, hosts(), keyspace); err != nil {
 		t.Fatal(err)
 	}
-	o.Mix, o.LateBy, o.RetryFor, o.ContextLifetime = oracle.FullMix(), 30*o.Think, time.Minute, time.Hour
+	o.Mix, o.LateBy, o.RetryFor, o.ContextLifetime = oracle.FullMix(), 30*o.Think, contextLifetime/2, contextLifetime-time.Second
 	o.Transport, o.Hosts = transport, func(int) []string { return hosts() }
 	return orders{oracle.New(o), t, hosts}
 }
@@ -50,15 +50,17 @@ func (o orders) check(ctx context.Context) {
 	o.t.Logf("busy key: %+v", o.Stats())
 }
 
-// newBusyKey adds a busy key to the storm. Even seeds keep stale writes as siblings.
+// newBusyKey adds a busy key and old keys to the storm. Even seeds keep stale writes as siblings.
 func newBusyKey(r *run) orders {
 	keyspace := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"keep", "refuse"}[r.seed%2])
 	r.keyspaces, r.watched = append(r.keyspaces, oracle.Keyspace), append(r.watched, oracle.Keyspace)
-	return newOrders(r.t, r.c.Cluster, r.c.hosts, keyspace, oracle.Options{
+	o := newOrders(r.t, r.c.Cluster, r.c.hosts, keyspace, oracle.Options{
 		Seed: r.seed, Clients: 16, Think: 100 * time.Millisecond, TTL: 8 * time.Second, Elapsed: r.since,
 		Healthy:   func() bool { return false },
 		Violation: func(promise, detail string) { r.violation("%s: %s", promise, detail) },
 	})
+	r.ageKeys(o.Workload)
+	return o
 }
 
 // TestBusyKey runs 64 clients without faults, in a keyspace with default options. No request may

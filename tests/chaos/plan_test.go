@@ -101,7 +101,7 @@ func plan(r *rand.Rand, length time.Duration, ids []string, oneWay bool) []fault
 // addRequired adds the faults that every storm has: a wipe, a membership change, and then a kill and
 // three partitions in a row, of which the first and the last isolate the same node.
 //
-// The wipe comes before any partition, because the clients are not paused for it, and the history of a
+// The wipe comes before these partitions, because the clients are not paused for it, and the history of a
 // fork may be on a single disk until the replicas have converged.
 func (p *planner) addRequired(length time.Duration) {
 	const second = time.Second

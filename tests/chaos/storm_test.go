@@ -42,6 +42,7 @@ type run struct {
 	operationLog *operationLog
 	n            *nemesis
 	features     []feature
+	oldKeys      *oracle.OldKeys
 	// keyspaces are compared with their restored backup, and watched are mirrored by a watcher. A watched
 	// keyspace must have exact merges, and its feature's check must write each key once more, because
 	// no event corrects an unacknowledged write that a crash has lost.
@@ -85,6 +86,7 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 	c := newCluster(t, binary, dir, 6)
 	defer c.close()
 	c.DefaultTimeouts = true // requests that time out are part of the test
+	c.Limits = shortLimits()
 	c.servers[5].outside.Store(true)
 	c.WriteFile(c.IDs()[:5]...)
 	r := &run{t: t, c: c, seed: seed, began: time.Now(), operationLog: newOperationLog()}
@@ -113,7 +115,11 @@ func (r *run) runFaults(ctx context.Context, length time.Duration) {
 	for _, f := range r.features {
 		wg.Go(func() { f.work(working) })
 	}
-	if err := r.n.play(ctx, faults, length); err != nil {
+	err := r.n.cutOffPrimaries(ctx)
+	if err == nil {
+		err = r.n.play(ctx, faults, length)
+	}
+	if err != nil {
 		r.violation("the nemesis failed: %v", err)
 	}
 	stop()
@@ -200,7 +206,7 @@ func (r *run) report(file string) {
 	}
 	slices.Sort(faults)
 	violations := r.mu.violations // the clients have stopped
-	r.t.Logf("seed %d: faults: %s; slowest start %.1f s, clients paused for %.1f s between wipes; %d violations",
+	r.t.Logf("seed %d: faults: %s; slowest start %.1f s, clients paused for %.1f s to converge; %d violations",
 		r.seed, strings.Join(faults, ", "), r.c.mu.slowestStart.Seconds(), r.n.held.Seconds(), len(violations))
 	if len(violations) == 0 {
 		return

@@ -24,6 +24,8 @@ type mirror struct {
 	keyspace string
 	rng      *rand.Rand
 	cursor   string
+	// snapshotAt is when the mirror last started from nothing.
+	snapshotAt time.Time
 
 	mu struct {
 		sync.Mutex
@@ -67,13 +69,19 @@ func (m *mirror) follow(ctx context.Context, limit time.Duration) {
 		case err != nil:
 			m.run.outcome(request, err)
 			return
-		case e.Type == client.EventReset && m.cursor != "":
+		case e.Type == client.EventReset && m.cursor != "" && !m.mayHaveExpired(e):
 			m.run.violation("%s: the cursor was reset: %s", request, e.Data)
 		case len(e.Value.Siblings) > 0:
 			m.run.violation("%.3fs %s: %s has siblings: %s %s", m.run.since().Seconds(), request, e.Key, e.Value.ResolverError, e.Value.ResolverMessage)
 		}
 		m.apply(e)
 	}
+}
+
+// mayHaveExpired reports whether a reset is due to the short context_lifetime of a storm. A cursor falls
+// behind while a member is unreachable, and while the other features are checked.
+func (m *mirror) mayHaveExpired(reset client.Event) bool {
+	return time.Since(m.snapshotAt) > contextLifetime && bytes.Contains(reset.Data, []byte("context_lifetime"))
 }
 
 func (m *mirror) apply(e client.Event) {
@@ -83,6 +91,7 @@ func (m *mirror) apply(e client.Event) {
 	switch {
 	case e.Type == client.EventReset:
 		clear(m.mu.values)
+		m.snapshotAt = time.Now()
 	case e.Type != client.EventChange:
 	case e.Value.Found:
 		m.mu.values[e.Key] = e.Value
