@@ -82,7 +82,11 @@ func (r *replayer) write(ctx context.Context, t task, send func(context.Context,
 	undecided := false
 	return r.retry(ctx, t.writeVia, func(ctx context.Context, n node) error {
 		o := r.faults.callOptions(n)
+		lacksPrimary := r.aged.lacksPrimary(n, t.customer)
 		err := send(ctx, n, o)
+		if err == nil && lacksPrimary && r.faults.active() != "" {
+			r.count(func(t *tally) { t.withoutPrimary++ })
+		}
 		if undecided = undecided || client.MaybeStored(err); err != nil && undecided {
 			return fmt.Errorf("%w: %w", errUndecided, err)
 		}

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -32,7 +34,9 @@ type faultStep struct {
 	percent     int
 	startsFault bool
 	description string
-	run         func(context.Context) error
+	// timeout bounds run. The default is setupTimeout.
+	timeout time.Duration
+	run     func(context.Context) error
 }
 
 // newFaultSchedule isolates the first node, then splits the cluster in two, and finally kills and
@@ -41,13 +45,14 @@ func newFaultSchedule(l *localCluster, maxDuration time.Duration) *faultSchedule
 	f := &faultSchedule{maxDuration: maxDuration}
 	split := func(percent, at int, isolated string) faultStep {
 		a, b := l.nodes[:at], l.nodes[at:]
-		return faultStep{percent, true, fmt.Sprintf("partition %s | %s", names(a), names(b)), func(ctx context.Context) error {
+		description := fmt.Sprintf("partition %s | %s", names(a), names(b))
+		return faultStep{percent: percent, startsFault: true, description: description, run: func(ctx context.Context) error {
 			f.isolated.Store(isolated)
 			return partition(ctx, a, b)
 		}}
 	}
 	heal := func(percent int) faultStep {
-		return faultStep{percent, false, "heal the partition", func(ctx context.Context) error {
+		return faultStep{percent: percent, description: "heal the partition", run: func(ctx context.Context) error {
 			f.isolated.Store("")
 			return partition(ctx, l.nodes, nil)
 		}}
@@ -56,8 +61,8 @@ func newFaultSchedule(l *localCluster, maxDuration time.Duration) *faultSchedule
 	f.steps = []faultStep{
 		split(10, 1, l.nodes[0].name), heal(30),
 		split(35, (len(l.nodes)+1)/2, ""), heal(60),
-		{70, true, "kill -9 " + victim, func(context.Context) error { return l.processes[victim].kill() }},
-		{85, false, "restart " + victim, func(context.Context) error { return l.start(victim) }},
+		{percent: 70, startsFault: true, description: "kill -9 " + victim, run: func(context.Context) error { return l.processes[victim].kill() }},
+		{percent: 85, description: "restart " + victim, run: func(context.Context) error { return l.start(victim) }},
 	}
 	return f
 }
@@ -71,14 +76,16 @@ func (f *faultSchedule) due(index, events int) bool {
 func (f *faultSchedule) advance(ctx context.Context, index int) error {
 	step := f.steps[0]
 	f.steps, f.timeout = f.steps[1:], nil
-	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(step.timeout, setupTimeout))
 	defer cancel()
 	if err := step.run(ctx); err != nil {
 		return fmt.Errorf("%s: %w", step.description, err)
 	}
 	if step.startsFault {
 		f.timeout = time.After(f.maxDuration)
-		f.started = append(f.started, step.description)
+		if !slices.Contains(f.started, step.description) {
+			f.started = append(f.started, step.description)
+		}
 		f.current.Store(step.description)
 	} else {
 		f.current.Store("")

@@ -40,8 +40,8 @@ type replayOptions struct {
 	retryTimeout           time.Duration
 	exact, operations      bool
 	// If faults is set, the replay starts its own cluster. dynamo and config are the paths of the
-	// binary and the cluster file for it.
-	faults         bool
+	// binary and the cluster file for it. aged selects the faults of agedReplay.
+	faults, aged   bool
 	dynamo, config string
 }
 
@@ -50,6 +50,8 @@ type replayer struct {
 	opts   replayOptions
 	nodes  []node
 	faults *faultSchedule
+	// aged is nil without --aged.
+	aged *agedReplay
 	// removable is the result of ledger.removableItems.
 	removable map[lineItem]bool
 
@@ -86,6 +88,9 @@ type tally struct {
 	// decided counts the writes that were acknowledged after an attempt with an unknown outcome.
 	// isolated counts the writes that a node acknowledged while it was cut off from the others.
 	decided, isolated int
+	// withoutPrimary counts the writes that were sent to a node while it was cut off from all primaries of
+	// an old cart, and that it acknowledged.
+	withoutPrimary int
 	// rereads counts the changes that started over after stale_context.
 	rereads int
 
@@ -124,9 +129,17 @@ func replay(ctx context.Context, o replayOptions, out, errs io.Writer) error {
 	launchCtx, cancel := context.WithTimeout(ctx, max(setupTimeout, o.retryTimeout))
 	defer cancel()
 	l, err := launch(launchCtx, o.dynamo, o.config)
+	if err == nil && o.aged {
+		err = checkAgedConfig(l.cluster)
+	}
 	if err == nil {
 		r := newReplayer(o, l.nodes)
-		r.faults = newFaultSchedule(l, o.retryTimeout/2)
+		if o.aged {
+			r.aged = newAgedReplay(l, o, events)
+			r.faults = r.aged.schedule
+		} else {
+			r.faults = newFaultSchedule(l, o.retryTimeout/2)
+		}
 		err = r.run(ctx, events, out, errs)
 	}
 	return errors.Join(err, l.stop())
@@ -240,6 +253,9 @@ feed:
 		}
 	}
 	close(queue)
+	if err == nil && ctx.Err() == nil && r.faults.active() != "" {
+		err = r.faults.advance(ctx, len(tasks)) // the last requests may need the end of the fault
+	}
 	clients.Wait()
 	return err
 }

@@ -290,6 +290,7 @@ func TestUsage(t *testing.T) {
 		{"demo", "now"},
 		{"replay", "--file", "x", "--faults", "--endpoints", "http://127.0.0.1:1"},
 		{"replay", "--file", "x", "--config", "y"},
+		{"replay", "--file", "x", "--aged", "--faults"},
 		{"replay", "--file", "x", "--limit", "-1"},
 	} {
 		var errs strings.Builder

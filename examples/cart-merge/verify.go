@@ -176,7 +176,9 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	for _, step := range r.faults.log {
 		line("fault", "%s", step)
 	}
-	if len(r.faults.log) > 0 {
+	if r.aged != nil {
+		line("without primary", "%d", t.withoutPrimary)
+	} else if len(r.faults.log) > 0 {
 		line("isolated writes", "%d", t.isolated)
 	}
 	line("decided later", "%d", t.decided)
