@@ -120,14 +120,18 @@ func (o *OldKeys) primariesOf(ctx context.Context, key string) ([]string, error)
 // WriteBusyKey sends an operation to the busy key.
 func (o *OldKeys) WriteBusyKey(ctx context.Context) { o.addEntries(ctx, o.all[0], 1) }
 
-// WriteVia sends an operation to every key through a host, and returns how many were acknowledged.
-func (o *OldKeys) WriteVia(ctx context.Context, host string) (count int) {
+// WriteVia sends an operation to every key through a host, and returns how many were acknowledged. It
+// stops repeating them when ctx is done.
+func (o *OldKeys) WriteVia(ctx context.Context, host string) int {
 	o.c.pinned = host
 	defer func() { o.c.pinned = "" }()
-	for _, k := range o.all {
-		count += len(o.addEntries(ctx, k, 1))
+	acknowledged := make([][]string, len(o.all))
+	var wg sync.WaitGroup
+	for i, k := range o.all {
+		wg.Go(func() { acknowledged[i] = o.addEntries(ctx, k, 1) })
 	}
-	return count
+	wg.Wait()
+	return len(slices.Concat(acknowledged...))
 }
 
 // addEntries sends count concurrent operations, each of which adds an entry. It returns the idempotency

@@ -36,7 +36,7 @@ func (p Plan) Aged() bool { return p.Has(AgedKinds()...) }
 const (
 	// firstAgeAt is the latest time of the first Age. Clients create keys until then.
 	firstAgeAt = time.Second
-	// maxReplacedNodes limits the size of a cluster for ReplaceNodes, which doubles the number of nodes.
+	// maxReplacedNodes limits the size of a cluster for ReplaceDisks and ReplaceNodes, which are expensive.
 	// More than maxReplacedInTurn nodes are replaced at once, or it would take longer than history is kept.
 	maxReplacedNodes, maxReplacedInTurn = 5, 3
 	// minPrimaryCutNodes is the size of a cluster in which a quorum of nodes are not primaries of a key.
@@ -44,7 +44,7 @@ const (
 )
 
 // addAging ages the cluster before the first fault, and in a third of the plans again between the faults.
-// Three of four plans also get a planned change or a clock step.
+// Most plans also get a planned change or a clock step.
 func (p *Plan) addAging(r *rand.Rand) {
 	// Old keys need exact merges, which cannot be activated until every member has started once.
 	p.removeKinds(LateBoot)
@@ -58,20 +58,16 @@ func (p *Plan) addAging(r *rand.Rand) {
 	}
 
 	change := Fault{At: between(r, first, p.Length)}
-	switch r.IntN(4) {
-	case 0:
-		change.Kind = ReplaceDisks
-	case 1:
-		switch {
-		case p.Nodes > maxReplacedNodes:
-			change.Kind = ReplaceDisks
-		case p.Nodes > maxReplacedInTurn:
-			change.Kind, change.Percent = ReplaceNodes, 1
-		default:
-			change.Kind, change.Percent = ReplaceNodes, r.IntN(2)
-		}
-	case 2:
+	switch choice := r.IntN(7); {
+	case choice < 2:
 		change = p.drawClockStep(r, change.At)
+	case p.Nodes > maxReplacedNodes:
+	case choice < 4:
+		change.Kind = ReplaceDisks
+	case choice < 6 && p.Nodes > maxReplacedInTurn:
+		change.Kind, change.Percent = ReplaceNodes, 1
+	case choice < 6:
+		change.Kind, change.Percent = ReplaceNodes, r.IntN(2)
 	}
 	if change.Kind == ReplaceNodes {
 		p.removeKinds(Join, Leave, Replace, Remove)

@@ -170,6 +170,9 @@ func (r *run) cutOffPrimaries(ctx context.Context, i int) error {
 	if err := r.sleep(ctx, detectionDelay); err != nil {
 		return err
 	}
+	// Retries must not make the partition much longer than the plan says; see outlastsLog.
+	ctx, cancel := context.WithTimeout(ctx, detectionDelay)
+	defer cancel()
 	count := r.oldKeys.WriteVia(ctx, others[i%len(others)])
 	r.logf("the side without a primary has acknowledged %d writes to old keys", count)
 	if (r.plan.Seed+uint64(i))%2 == 0 {
