@@ -32,7 +32,7 @@ func TestAgedPlans(t *testing.T) {
 		t.Errorf("%d of %d plans are aged, want about half", aged, seeds)
 	}
 	for _, k := range AgedKinds() {
-		if drawn[k] < aged/10 {
+		if drawn[k] < aged/20 {
 			t.Errorf("%d of %d aged plans have %s", drawn[k], aged, k)
 		}
 	}

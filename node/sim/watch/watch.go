@@ -86,6 +86,9 @@ type Watcher struct {
 	unmergeable map[string]bool
 	// states maps a key and an encoded context to the hash of the live dots seen with it.
 	states map[keyID]map[string]uint64
+	// idleSince holds the earliest time at which any replica had a dot as the last one of an actor without
+	// a live version.
+	idleSince map[causal.Dot]time.Duration
 	// actors holds all disk identities seen so far.
 	actors map[store.Identity]bool
 	// past holds the observations of each key, in order.
@@ -184,7 +187,7 @@ func New(o Options) *Watcher {
 	w := &Watcher{
 		opts: o, scanLock: make(chan struct{}, 1), seed: maphash.MakeSeed(), nodes: map[string]*nodeState{}, values: map[causal.Dot]dotValue{}, collapsed: map[string]uint64{},
 		states: map[keyID]map[string]uint64{}, past: map[keyID][]observation{}, actors: map[store.Identity]bool{}, keyspaces: map[uint64]Keyspace{},
-		mixed: map[keyID]bool{}, unmergeable: map[string]bool{},
+		mixed: map[keyID]bool{}, unmergeable: map[string]bool{}, idleSince: map[causal.Dot]time.Duration{},
 	}
 	for _, k := range o.Keyspaces {
 		for g := range uint64(generations) {
@@ -358,6 +361,7 @@ func (w *Watcher) checkReplica(id string, k keyID, h *replicaState, r store.Reco
 		h.reaped = h.reaped.Union(h.object.Markers()) // may also return if garbage collection missed a replica
 	}
 	h.updateIdleActors(o, lastScan)
+	w.shareIdleActors(h, o)
 	h.object, h.own, h.gone, h.changed, h.seen = o, r.Own, false, lastScan, h.seen.Join(o.Context)
 	w.observe(id, "", k, o)
 }
@@ -387,6 +391,22 @@ func (h *replicaState) updateIdleActors(o causal.Object, lastScan time.Duration)
 		if live.Counter(s.Actor) > 0 {
 			delete(h.idleSince, s.Actor)
 		}
+	}
+}
+
+// shareIdleActors gives h the times since which other replicas have seen o's actors idle. The leader of
+// garbage collection measures those times, so it may prune an actor that a new disk has only just received.
+func (w *Watcher) shareIdleActors(h *replicaState, o causal.Object) {
+	for _, s := range o.Context {
+		since, idle := h.idleSince[s.Actor]
+		if !idle {
+			continue
+		}
+		last := causal.Dot{Actor: s.Actor, Counter: s.Counter}
+		if earlier, ok := w.idleSince[last]; ok {
+			since = min(since, earlier)
+		}
+		h.idleSince[s.Actor], w.idleSince[last] = since, since
 	}
 }
 
