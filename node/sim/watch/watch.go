@@ -402,7 +402,7 @@ func (w *Watcher) shareIdleActors(h *replicaState, o causal.Object) {
 		if !idle {
 			continue
 		}
-		last := causal.Dot{Actor: s.Actor, Counter: s.Counter}
+		last := causal.Dot(s)
 		if earlier, ok := w.idleSince[last]; ok {
 			since = min(since, earlier)
 		}
