@@ -106,7 +106,7 @@ func TestGapsSurvivePowerCuts(t *testing.T) {
 
 func TestLostLogIsRemembered(t *testing.T) {
 	d := openGapDisk(t, vfs.NewCrashableMem())
-	d.must(d.reclaimHistory(t.Context(), trimCorrupt))
+	d.must(d.reclaimHistory(t.Context(), historySpan(), trimCorrupt))
 	d = d.afterPowerCut()
 	seen := d.GapState()
 	if !seen.LogLost || seen.Count() != 1 {

@@ -150,7 +150,9 @@ func crashDuringReplay(c *counter) {
 		c.slow(c.nodes[0], other, 200*time.Millisecond, 200*time.Millisecond, 0)
 	}
 	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
-		if m, ok := r.Message.(*wire.History); ok && m.Values && m.Dots.Exceeds(shared/2) {
+		m, isHistory := r.Message.(*wire.History)
+		wholeSide := isHistory && m.Values && m.Dots.Exceeds(shared/2)
+		if wholeSide || r.Message.Kind() == wire.KindHistoryBatch {
 			return nil, &problem.Error{Code: problem.Overloaded}
 		}
 		return r.Send()
