@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"sync"
 	"time"
 
 	"dynamo/node/problem"
@@ -23,8 +24,8 @@ func healDrills() []Drill {
 	}
 }
 
-// writesDuringReplay keeps writing a key while node 0 replays a long side. Each request for versions is
-// slow, and small, so that the replay takes many steps.
+// writesDuringReplay keeps writing a key while node 0 replays a long side. Requests for versions are
+// slow, so that the replay takes many steps.
 func writesDuringReplay(c *counter) {
 	const (
 		shared   = 600
@@ -42,10 +43,10 @@ func writesDuringReplay(c *counter) {
 	near, nearCount := c.get(0, 4+shared), 4+shared
 	far, farCount := c.get(1, 3+shared), 3+shared
 	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if r.Message.Kind() == wire.KindHistoryBatch { // with a filled log, the replay would take no time
+			return nil, &problem.Error{Code: problem.Overloaded}
+		}
 		if m, ok := r.Message.(*wire.History); ok && m.Values {
-			if m.Dots.Exceeds(shared / 4) {
-				return nil, &problem.Error{Code: problem.Overloaded}
-			}
 			time.Sleep(time.Duration(m.Dots.Count()) * 10 * time.Millisecond)
 		}
 		return r.Send()
@@ -97,17 +98,17 @@ func readVersionIsLost(c *counter) {
 	c.split()
 	c.increment(1, 1, 1)
 	c.SlowDisk(c.nodes[0], 500*time.Millisecond)
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
 		q := putRequest(token, 2)
 		q.Path = c.path + c.query
 		q.Send(c.Ctx, c.Cluster, c.nodes[0]) // the power cut may or may not come first
-	}()
+	})
 	c.Wait(100 * time.Millisecond)
 	read := c.get(0, 2)
 	c.PowerCut(c.nodes[0])
-	<-written
+	writer.Wait()
 	c.SlowDisk(c.nodes[0], 0)
 	c.put(1, read, 3)
 	c.heal()
