@@ -85,6 +85,9 @@ func (n *Node) GCEpochs() (current, oldest uint64) {
 // Partitions returns the same data as GET /v1/debug/partitions.
 func (n *Node) Partitions() []schema.PartitionCopy { return n.faultInjector().Partitions() }
 
+// HistoryStats returns the statistics of the node's version log.
+func (n *Node) HistoryStats() store.HistoryStats { return n.store.HistoryStats() }
+
 // Disk returns a read-only view of the node's store.
 func (n *Node) Disk() Disk { return n.store }
 
@@ -98,5 +101,4 @@ type Disk interface {
 	Scan(p ring.Partition, keyspace uint64, prefix, after []byte, fn func(key []byte, r store.Record) bool) error
 	ScanHints(forNode string, fn func(store.Hint) bool) error
 	HintStats() map[string]store.HintStat
-	HistoryStats() store.HistoryStats
 }

@@ -27,6 +27,8 @@ compare() {
 	shift
 	(cd "$old" && env "$@" "$apidiff" -w "$work/api" "dynamo/$package")
 	changes=$(env "$@" "$apidiff" -incompatible "$work/api" "dynamo/$package")
+	# LatestFormat is defined as the format of the current release, so its value grows.
+	changes=$(echo "$changes" | sed '/^- LatestFormat: value changed/d')
 	if [ -n "$changes" ]; then
 		printf '%s is incompatible with release %s:\n%s\n' "$package" "$version" "$changes"
 		status=1

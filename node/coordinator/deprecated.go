@@ -2,7 +2,9 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 
+	"dynamo/node/causal"
 	"dynamo/node/schema"
 )
 
@@ -20,3 +22,21 @@ type Answer = Response
 //
 // Deprecated: Use [Keyspaces.EnableAncestors].
 func (k *Keyspaces) Remember(ctx context.Context) error { return k.EnableAncestors(ctx) }
+
+// HasReceipt reports whether the snapshot includes the correction with this name.
+//
+// Deprecated: Use Includes.
+func (s *Snapshot) HasReceipt(ctx context.Context, name string) (bool, error) {
+	return s.Includes(ctx, Correction{name: name})
+}
+
+// Correct writes the value of the correction with this name, unless the key already has it.
+//
+// Deprecated: Use Store.
+func (s *Snapshot) Correct(ctx context.Context, current Response, v causal.Value, name string) error {
+	err := s.Store(ctx, Correction{name: name}, current, v)
+	if errors.Is(err, ErrAlreadyCorrected) {
+		return nil
+	}
+	return err
+}

@@ -101,7 +101,7 @@ func otherKeyspaceFillsLog(c *counter) {
 			body := fmt.Appendf(nil, `{"text":"%d %s"}`, i, strings.Repeat("x", 8<<10))
 			oracle.Request{Method: http.MethodPut, Path: path, Context: read.Context, Body: body}.Send(c.Ctx, c.Cluster, via)
 		}
-		if c.Node(via).Disk().HistoryStats().Trimmed["size"] == 0 {
+		if c.Node(via).HistoryStats().Trimmed["size"] == 0 {
 			c.Fatalf("the version log of %s has not filled up", via)
 		}
 	}
