@@ -168,17 +168,20 @@ func TestConditionsSurviveRestartsAndMoves(t *testing.T) {
 
 // n2 restarts while n1 is down. If it may have forgotten a vote, only n1 might know the winner.
 func TestNodeThatForgotVotesWaitsForAllOwners(t *testing.T) {
-	for _, disk := range []string{"intact", "empty", "snapshot of the running node"} {
+	for _, disk := range []string{"intact", "after a power loss", "empty", "snapshot of the running node"} {
 		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
 			etag := mustVote(t, ctx, c, "n1", "k", "first", "")
 			time.Sleep(2 * time.Second)
 			snapshot := c.Snapshot("n2")
 			etag = mustVote(t, ctx, c, "n1", "k", "second", etag)
 			time.Sleep(2 * time.Second)
-			requireNoErrors(t, c.Crash(ctx, "n1", 0), c.Crash(ctx, "n2", 0))
-			if disk == "empty" {
+			requireNoErrors(t, c.Crash(ctx, "n1", 0), c.Crash(ctx, "n2", 100))
+			switch disk {
+			case "after a power loss": // the machine's memory had the only proof that the disk is no snapshot
+				c.Reboot("n2")
+			case "empty":
 				c.Wipe("n2")
-			} else if disk != "intact" {
+			case "snapshot of the running node":
 				c.Restore("n2", snapshot)
 			}
 			for range 2 {
