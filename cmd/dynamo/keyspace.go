@@ -49,6 +49,9 @@ func newKeyspacePut(verb string) *cobra.Command {
 				if ks.Warning != "" {
 					fmt.Fprintln(c.ErrOrStderr(), "warning:", ks.Warning)
 				}
+				if advice := strictAdvice(ks); advice != "" {
+					fmt.Fprintln(c.ErrOrStderr(), "warning:", advice)
+				}
 				if ks.Moving {
 					fmt.Fprintln(c.OutOrStdout(), "\ndata is being copied to its new owners; \"dynamo cluster transfers\" shows the progress")
 				}
@@ -63,6 +66,18 @@ func newKeyspacePut(verb string) *cobra.Command {
 		}
 	}
 	return c
+}
+
+// strictAdvice says what a strict keyspace still needs to refuse puts, or returns "".
+func strictAdvice(ks schema.KeyspaceInfo) string {
+	switch {
+	case !ks.Strict:
+	case ks.Resolver == "":
+		return "strict refuses nothing until the keyspace has a resolver; run \"dynamo resolver upload " + ks.Name + " FILE\""
+	case !ks.Ancestors:
+		return "strict refuses a put without a context only with --ancestors"
+	}
+	return ""
 }
 
 // optionFlag adds a keyspace option to the JSON body of a change.

@@ -118,7 +118,11 @@ func warnInexact(c *cobra.Command, reason string) {
 
 // showValue prints the result of a read.
 func showValue(c *cobra.Command, o output, v client.Value) error {
-	warnInexact(c, v.Inexact)
+	if v.Inexact == inexactNoContext {
+		fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: inexact merge (no-context): this value includes a put that had no context")
+	} else {
+		warnInexact(c, v.Inexact)
+	}
 	if v.Deferred > 0 {
 		fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: %d deferred sibling(s) are left out until unreachable nodes return\n", v.Deferred)
 	}
@@ -246,6 +250,10 @@ func newDelete() *cobra.Command {
 				return err
 			}
 			defer cancel()
+			// This is no error, because a script may pass on the context of a 404, which can be empty.
+			if c.Flags().Changed("context") && f.Context == "" {
+				fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: --context is empty, so all versions of the key are deleted")
+			}
 			result, err := cl.DeleteWithResult(ctx, args[0], args[1], f.CallOptions)
 			if err != nil {
 				return err

@@ -33,6 +33,7 @@ func TestPutRequests(t *testing.T) {
 		{`put ks k v --if-match W/"abc"`, "If-Match", `"abc"`, ""},
 		{`put ks k v --if-none-match *`, "If-None-Match", "*", ""},
 		{`delete ks k --if-match *`, "If-Match", "*", ""},
+		{`delete ks k --context=`, "X-Dynamo-Context", "", "--context is empty"},
 		{`put ks two v --replace`, "X-Dynamo-Context", "tok", ""},
 		{`put ks two v`, "X-Dynamo-Context", "", "kept beside it as a sibling; to replace the value, use --replace"},
 		{`put ks merged v`, "X-Dynamo-Context", "", "merged with the stored value and did not replace it"},
@@ -41,6 +42,20 @@ func TestPutRequests(t *testing.T) {
 		warned := strings.Contains(errs, test.warning) && (errs == "") == (test.warning == "")
 		if got := header.Get(test.header); code != 0 || got != test.value || !warned {
 			t.Errorf("%s: exit %d, %s is %q, stderr %q; want %q and %q", test.line, code, test.header, got, errs, test.value, test.warning)
+		}
+	}
+}
+
+func TestStrictKeyspaceSaysWhatItNeeds(t *testing.T) {
+	for keyspace, want := range map[string]string{
+		`{"name":"ks","strict":true}`:                                         "until the keyspace has a resolver",
+		`{"name":"ks","strict":true,"resolver_sha256":"ab"}`:                  "only with --ancestors",
+		`{"name":"ks","strict":true,"resolver_sha256":"ab","ancestors":true}`: "",
+	} {
+		n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks": respondWith(keyspace), "PUT /v1/keyspaces/ks": respondWith(keyspace)})
+		code, _, errs := n.cli(t, "keyspace", "update", "ks", "--strict")
+		if code != 0 || !strings.Contains(errs, want) || (errs == "") != (want == "") {
+			t.Errorf("%s: exit %d, stderr %q, want %q", keyspace, code, errs, want)
 		}
 	}
 }

@@ -139,7 +139,7 @@ func KeyspaceOptions() []KeyspaceOption {
 			needsFormat3: func(k Keyspace) bool { return k.KeepStaleWrites },
 		},
 		{
-			Name: "strict", Help: "refuse a put without a context over an existing value, and values that the resolver cannot read", Type: OptionBoolean,
+			Name: "strict", Help: "with a resolver: refuse values that it cannot read and, with ancestors, a put without a context over an existing value", Type: OptionBoolean,
 			get: func(k Keyspace) string { return strconv.FormatBool(k.Strict) },
 			set: func(k *Keyspace, s string) (err error) {
 				k.Strict, err = strconv.ParseBool(s)

@@ -111,3 +111,12 @@ func WithAdvice(message string, m *resolver.Module) string {
 	}
 	return message + "; " + advice
 }
+
+// adviceFirst is like WithAdvice, for a long message after which the advice would be overlooked.
+func adviceFirst(message string, m *resolver.Module) string {
+	advice := SignatureAdvice(m)
+	if advice == "" {
+		return message
+	}
+	return advice + "; " + message
+}
