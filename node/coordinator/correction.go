@@ -21,7 +21,10 @@ import (
 // busy key.
 //
 // With exact merges, it is merged with the writes since that read. Where that is impossible, a revert
-// replaces them: they are later than its time, like all writes that it undoes.
+// replaces them: they are later than its time, like all writes that it undoes. It also replaces them if one
+// was conditional. Otherwise that write would take effect on a value for which its condition was not checked:
+//
+//	a revert reads 993, to restore 0; a buyer changes 993 to 992 with If-Match; the merge would be -1
 
 // MaxRedos bounds the redos of one key, whose ids are recognized by enumeration.
 const MaxRedos = 64
@@ -148,7 +151,8 @@ func (b *queueBatch) mergeCorrection(q *queued) (merged bool, err error) {
 	}
 	err = replay.ErrUnmerged
 	if ch.exact && b.c.settings.Merger.Exact(b.p.policy) {
-		q.receipt, err = b.drafts.PutCorrection(q.write, redosOf(b.p))
+		mayMerge := !ch.correction.Revert || !b.hasVotedWriteSince(ch.context)
+		q.receipt, err = b.drafts.PutCorrection(q.write, redosOf(b.p), mayMerge)
 	}
 	switch {
 	case err == nil:
@@ -160,6 +164,13 @@ func (b *queueBatch) mergeCorrection(q *queued) (merged bool, err error) {
 		return false, nil
 	}
 	return false, &problem.Error{Code: problem.PreconditionFailed, Detail: err.Error()}
+}
+
+// hasVotedWriteSince reports whether the snapshot has a conditional write that the holder of t has not seen.
+// Their dots come from actors that belong to no disk; see replica.Voter.ProposalActor.
+func (b *queueBatch) hasVotedWriteSince(t causal.Token) bool {
+	unseen := b.object.Basis().All().Minus(t.Seen.All())
+	return slices.ContainsFunc(unseen, func(r causal.Range) bool { return b.p.view.OwnerOf(r.Actor.Node) == "" })
 }
 
 // redosOf returns a function that recognizes the ids of the redos in a keyspace.

@@ -39,8 +39,9 @@ func ParseRevertID(id causal.WriteID) (toMs uint64, ok bool) {
 }
 
 // PutCorrection is like Put, but never leaves w as a sibling, and fails if a revert or a redo is concurrent
-// with w. isRedo recognizes the ids of redos.
-func (b *Batch) PutCorrection(w Write, isRedo func(causal.WriteID) bool) (Receipt, error) {
+// with w. isRedo recognizes the ids of redos. Unless mayMerge is set, it only checks for those, and then
+// returns ErrUnmerged.
+func (b *Batch) PutCorrection(w Write, isRedo func(causal.WriteID) bool, mayMerge bool) (Receipt, error) {
 	seen, err := b.r.seenBy(w.Token)
 	if err != nil {
 		return Receipt{}, err
@@ -55,6 +56,9 @@ func (b *Batch) PutCorrection(w Write, isRedo func(causal.WriteID) bool) (Receip
 	}
 	if err != nil {
 		return Receipt{}, err
+	}
+	if !mayMerge {
+		return Receipt{}, ErrUnmerged
 	}
 	checkRoom := b.opts.CheckRoom
 	defer func() { b.opts.CheckRoom = checkRoom }()

@@ -30,6 +30,7 @@ func correctionDrills() []Drill {
 		{"reverts-through-fallbacks", oracle.ExactlyOnce, 5, onCounter(withAncestors, revertsAtOnce), long},
 		counterDrill("revert-is-overtaken", revertIsOvertaken, long),
 		counterDrill("revert-beside-writes", revertBesideWrites, long),
+		counterDrill("revert-after-condition", revertAfterCondition, long),
 		counterDrill("revert-of-unmerged-key", revertOfUnmergedKey, long),
 		counterDrill("revert-beside-conditions", withOptions(`{"conflict":"siblings","ancestors":true}`, revertBesideConditions), long),
 		counterDrill("revert-beside-unvoted-conditions", withOptions(`{"conflict":"siblings","ancestors":true,"n":2}`, revertBesideConditions), long),
@@ -158,13 +159,22 @@ func revertBesideWrites(c *counter) {
 	c.put(0, c.get(0, 0), 100)
 	before := c.mark()
 	c.put(0, c.get(0, 100), 1000)
+	c.overtaken("revert_to="+before, func() { c.increment(0, 1000, 3) })
+	c.expectHealed(103)
+}
+
+// revertAfterCondition sells from a stock after a revert has read it. The buyer's condition does not hold
+// for the restored value, so the sale must not be applied to that.
+func revertAfterCondition(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	before := c.mark()
+	c.put(0, c.get(0, 1), 1000)
 	c.overtaken("revert_to="+before, func() {
-		c.increment(0, 1000, 2)
-		q := putRequest("", 1003)
-		q.IfMatch = c.read(0, 1002).ETag
+		q := putRequest("", 990)
+		q.IfMatch = c.read(0, 1000).ETag
 		c.send(0, q, http.StatusNoContent)
 	})
-	c.expectHealed(103)
+	c.expectHealed(1)
 }
 
 // revertOfUnmergedKey repeats the revert of a key whose siblings had no exact merge. The context of such a

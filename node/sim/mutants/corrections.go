@@ -11,6 +11,8 @@ func corrections() []Mutant {
 			before("node/internal/replay.Batch.PutCorrection", "", "isRedo = func(causal.WriteID) bool { return false }")),
 		guarded("revert-replaces", "a revert replaces the writes since its read, although it could be merged", oracle.ExactlyOnce,
 			before("node/coordinator.queueBatch.mergeCorrection", "", "if q.change.correction.Revert { return false, nil }")),
+		guarded("revert-merges-conditions", "a revert is merged with a conditional write since its read", oracle.ExactlyOnce,
+			before("node/coordinator.queueBatch.hasVotedWriteSince", "", "return false")),
 		guarded("revert-is-plain", "a revert is a plain write beside conditional ones", oracle.ExactlyOnce,
 			before("node/coordinator.change.conditional", "", "if ch.correction != nil { return false }")),
 		guarded("revert-passes-queue", "a revert runs beside the queue that checks conditions without a vote", oracle.ExactlyOnce,
