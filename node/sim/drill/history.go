@@ -251,6 +251,8 @@ func fallbackLeavesWithHistory(c *counter) {
 		c.send(3, incrementRequest(fmt.Sprint("a/", i)), http.StatusNoContent)
 	}
 	c.block(wire.KindApply, wire.KindHistoryBatch)
+	// A write that is still waiting for its connection would arrive after the heal, and open a gap too early.
+	c.Wait(c.limits.MaxTimeout)
 	c.Heal()
 	c.Wait(detectionDelay)
 	c.MustDo(c.Node(primaries[0]).Membership().Leave(c.Ctx, fallback, false))
