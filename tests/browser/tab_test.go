@@ -259,7 +259,8 @@ func (p *tab) click(e element) {
 	p.t.Helper()
 	const place = `function() {
 		this.scrollIntoView({block: 'center', behavior: 'instant'});
-		const r = this.getBoundingClientRect(), x = r.x + r.width / 2, y = r.y + r.height / 2, top = document.elementFromPoint(x, y);
+		// The centre of a link that wraps may lie between its lines, so take the first one.
+		const r = this.getClientRects()[0] ?? this.getBoundingClientRect(), x = r.x + r.width / 2, y = r.y + r.height / 2, top = document.elementFromPoint(x, y);
 		if (this.matches(':disabled')) return 'it is disabled';
 		if (!this.contains(top) && !top?.contains(this)) return 'it is covered by ' + (top?.outerHTML.slice(0, 200) ?? 'nothing');
 		window.pressed = false;
