@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
-	"dynamo/node/internal/clockpoll"
-	"dynamo/node/internal/formatgate"
-	"dynamo/node/internal/reconcile"
+	"dynamo/node/internal/assembly/reconcile"
+	"dynamo/node/internal/cluster/clockpoll"
+	"dynamo/node/internal/cluster/formatgate"
 	"dynamo/node/jobs"
 	"dynamo/node/membership"
 )

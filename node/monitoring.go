@@ -1,8 +1,8 @@
 package node
 
 import (
-	"dynamo/node/internal/metrics"
-	"dynamo/node/internal/status"
+	"dynamo/node/internal/assembly/metrics"
+	"dynamo/node/internal/requests/status"
 	"dynamo/node/jobs"
 	"dynamo/node/schema"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"dynamo/node/config"
-	"dynamo/node/internal/reload"
+	"dynamo/node/internal/assembly/reload"
 )
 
 func (n *Node) openReloader() error {

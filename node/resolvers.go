@@ -8,8 +8,8 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
-	"dynamo/node/internal/modulemeta"
-	"dynamo/node/internal/replay"
+	"dynamo/node/internal/merging/replay"
+	"dynamo/node/internal/storage/modulemeta"
 	"dynamo/node/versions"
 	"dynamo/resolver"
 )

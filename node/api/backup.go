@@ -14,7 +14,7 @@ import (
 // exchange, or a resolver with its configuration.
 const maxBackupBytes = 80 << 20
 
-// Backups serves the commands backup and restore. Package node/internal/backupserver describes the methods.
+// Backups serves the commands backup and restore. Package node/internal/requests/backupserver describes the methods.
 type Backups interface {
 	Catalog(ctx context.Context) (schema.BackupCatalog, error)
 	Module(ctx context.Context, keyspace, sha256 string) (schema.BackupModule, error)

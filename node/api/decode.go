@@ -4,7 +4,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/config"
-	"dynamo/node/internal/valuediff/yjs"
+	"dynamo/node/internal/model/valuediff/yjs"
 	"dynamo/node/schema"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node/internal/backoff"
+	"dynamo/node/internal/model/backoff"
 )
 
 // ErrOverdue is passed to [State.Observe] when a response is overdue but the request is still pending.

@@ -11,7 +11,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"dynamo/node/internal/rulepath"
+	"dynamo/node/internal/model/rulepath"
 )
 
 // maxRules limits a rules file, because a merge searches the rules for each field.

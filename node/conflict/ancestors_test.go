@@ -10,7 +10,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/config"
-	"dynamo/node/internal/replay"
+	"dynamo/node/internal/merging/replay"
 	"dynamo/resolver"
 )
 

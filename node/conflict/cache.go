@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
-	"dynamo/node/internal/backoff"
+	"dynamo/node/internal/model/backoff"
 	"dynamo/resolver"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"dynamo/node/causal"
-	"dynamo/node/internal/replay"
+	"dynamo/node/internal/merging/replay"
 )
 
 // OfflineResolver returns the module of p for package replay. It need not be the active one, because

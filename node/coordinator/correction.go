@@ -9,7 +9,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
-	"dynamo/node/internal/replay"
+	"dynamo/node/internal/merging/replay"
 	"dynamo/node/problem"
 	"dynamo/node/replica"
 	"dynamo/node/wire"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"dynamo/node/internal/quorum"
+	"dynamo/node/internal/model/quorum"
 	"dynamo/node/problem"
 	"dynamo/node/replica"
 	"dynamo/node/store"

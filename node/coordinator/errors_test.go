@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"dynamo/node/internal/quorum"
+	"dynamo/node/internal/model/quorum"
 	"dynamo/node/problem"
 	"dynamo/node/store"
 )

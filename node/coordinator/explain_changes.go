@@ -8,8 +8,8 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
-	"dynamo/node/internal/replay"
-	"dynamo/node/internal/valuediff"
+	"dynamo/node/internal/merging/replay"
+	"dynamo/node/internal/model/valuediff"
 	"dynamo/node/schema"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
-	"dynamo/node/internal/quorum"
+	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"dynamo/node/internal/quorum"
+	"dynamo/node/internal/model/quorum"
 	"dynamo/node/problem"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"dynamo/node/causal"
-	"dynamo/node/internal/quorum"
+	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"

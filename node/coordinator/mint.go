@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
-	"dynamo/node/internal/replay"
+	"dynamo/node/internal/merging/replay"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/replica"

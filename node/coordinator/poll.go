@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dynamo/node/causal"
-	"dynamo/node/internal/paxos"
-	"dynamo/node/internal/quorum"
+	"dynamo/node/internal/model/paxos"
+	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
 )

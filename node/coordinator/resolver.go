@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dynamo/node/causal"
-	"dynamo/node/internal/replay"
+	"dynamo/node/internal/merging/replay"
 )
 
 // maxReplacedResolvers limits the earlier resolvers that are tried for the base of one write.

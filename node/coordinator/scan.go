@@ -12,7 +12,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
-	"dynamo/node/internal/quorum"
+	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/ring"

@@ -6,7 +6,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
-	"dynamo/node/internal/replay"
+	"dynamo/node/internal/merging/replay"
 	"dynamo/node/problem"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
-	"dynamo/node/internal/peercheck"
+	"dynamo/node/internal/cluster/peercheck"
 )
 
 // A replacement must not ask for another node while its successor is about to get partitions.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"dynamo/node/internal/paxos"
+	"dynamo/node/internal/model/paxos"
 )
 
 // MetaCeiling names the metadata with a ballot that is at least all those that the disk has confirmed, as

@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"testing"
 
-	"dynamo/node/internal/paxos"
+	"dynamo/node/internal/model/paxos"
 )
 
 func TestVoteBytes(t *testing.T) {

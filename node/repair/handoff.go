@@ -10,7 +10,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
-	"dynamo/node/internal/backoff"
+	"dynamo/node/internal/model/backoff"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/problem"

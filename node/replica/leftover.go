@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"dynamo/node/internal/paxos"
+	"dynamo/node/internal/model/paxos"
 	"dynamo/node/record"
 	"dynamo/node/store"
 )

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"dynamo/node/cluster"
-	"dynamo/node/internal/paxos"
+	"dynamo/node/internal/model/paxos"
 	"dynamo/node/record"
 	"dynamo/node/ring"
 	"dynamo/node/store"

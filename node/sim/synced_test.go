@@ -11,7 +11,7 @@ import (
 
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
-	"dynamo/node/internal/status"
+	"dynamo/node/internal/requests/status"
 	"dynamo/node/peer"
 	"dynamo/node/schema"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/disk"
-	"dynamo/node/internal/backoff"
+	"dynamo/node/internal/model/backoff"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"dynamo/node/causal"
-	"dynamo/node/internal/changelog"
+	"dynamo/node/internal/storage/changelog"
 	"dynamo/node/record"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"dynamo/node/internal/changelog"
+	"dynamo/node/internal/storage/changelog"
 	"dynamo/node/record"
 	"dynamo/node/ring"
 )

@@ -9,7 +9,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
-	"dynamo/node/internal/backoff"
+	"dynamo/node/internal/model/backoff"
 	"dynamo/node/replica"
 	"dynamo/node/schema"
 )

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dynamo/node/internal/backoff"
+	"dynamo/node/internal/model/backoff"
 )
 
 const (

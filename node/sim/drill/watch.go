@@ -7,7 +7,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
-	"dynamo/node/internal/feed"
+	"dynamo/node/internal/requests/feed"
 	"dynamo/node/schema"
 	"dynamo/node/sim"
 	"dynamo/node/sim/mirror"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dynamo/node/coordinator"
-	"dynamo/node/internal/feed"
+	"dynamo/node/internal/requests/feed"
 	"dynamo/node/jobs"
 	"dynamo/node/sim"
 	"dynamo/node/sim/mirror"

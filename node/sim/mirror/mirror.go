@@ -12,7 +12,7 @@ import (
 
 	"dynamo/node"
 	"dynamo/node/coordinator"
-	"dynamo/node/internal/feed"
+	"dynamo/node/internal/requests/feed"
 )
 
 // Promise is violated if a mirror differs from reads after writes and faults have stopped.

@@ -6,9 +6,9 @@ import "dynamo/node/sim/oracle"
 func corrections() []Mutant {
 	return []Mutant{
 		guarded("reverts-merge", "a correction is merged with a concurrent revert", oracle.ExactlyOnce,
-			after("node/internal/replay.Batch.PutCorrection", "ParseRevertID", "isRevert = false")),
+			after("node/internal/merging/replay.Batch.PutCorrection", "ParseRevertID", "isRevert = false")),
 		guarded("redos-merge", "a correction is merged with a concurrent redo", oracle.ExactlyOnce,
-			before("node/internal/replay.Batch.PutCorrection", "", "isRedo = func(causal.WriteID) bool { return false }")),
+			before("node/internal/merging/replay.Batch.PutCorrection", "", "isRedo = func(causal.WriteID) bool { return false }")),
 		guarded("revert-replaces", "a revert replaces the writes since its read, although it could be merged", oracle.ExactlyOnce,
 			before("node/coordinator.queueBatch.mergeCorrection", "", "if q.change.correction.Revert { return false, nil }")),
 		guarded("revert-merges-conditions", "a revert is merged with a conditional write since its read", oracle.ExactlyOnce,
@@ -23,8 +23,8 @@ func corrections() []Mutant {
 			never("node/coordinator.WriteRequest.writeID", "correction"),
 			before("node/coordinator.queueBatch.addRevertReceipts", "", "return")),
 		guarded("revert-is-redone", "a redo takes a revert for the change of a client", oracle.ExactlyOnce,
-			after("node/internal/replay.redo.fix", "ParseRevertID", "isRevert = false")),
+			after("node/internal/merging/replay.redo.fix", "ParseRevertID", "isRevert = false")),
 		guarded("revert-keeps-damage", "a redo leaves the wrong value that a revert has restored", oracle.ExactlyOnce,
-			before("node/internal/replay.redo.revertedValue", "", "return v.Value, nil")),
+			before("node/internal/merging/replay.redo.revertedValue", "", "return v.Value, nil")),
 	}
 }

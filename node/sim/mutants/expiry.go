@@ -26,6 +26,6 @@ func expiry() []Mutant {
 		guarded("collapse-extends-life", "garbage collection collapses siblings with different deadlines", history.Expires,
 			never("node/conflict.Merger.Collapse", "NextMs")),
 		guarded("expired-ancestor", "a write after an expiry has the expired value in its history", history.Expires,
-			before("node/internal/replay.withLapsed", "", "return t")),
+			before("node/internal/merging/replay.withLapsed", "", "return t")),
 	}
 }

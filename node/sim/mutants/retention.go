@@ -19,7 +19,7 @@ func retention() []Mutant {
 		guarded("restart-ends-pause", "a restart makes a node trust a time that has jumped", history.Expires,
 			before("node/store.Store.SavedTrustedMs", "", "return 0")),
 		guarded("new-disk-trusts-jump", "a node with a new disk trusts a time that has jumped", history.Expires,
-			before("node/internal/clockpoll.Poller.adoptTrustedTime", "", "return")),
+			before("node/internal/cluster/clockpoll.Poller.adoptTrustedTime", "", "return")),
 		guarded("small-log-is-trimmed", "a full version log trims the keyspace with the smallest share", oracle.ExactlyOnce,
 			before("node/store.versionLog.queuesBySize", "return#-1", "slices.Reverse(queues)")),
 	}

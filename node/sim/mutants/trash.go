@@ -20,10 +20,10 @@ func trash() []Mutant {
 		guarded("undelete-without-resolver", "an undelete does not restore the active resolver", lost,
 			never("node/cluster.change.restore", "Active")),
 		guarded("trash-age-forgotten", "a restart begins the retention again", dropped,
-			never("node/internal/reconcile.trashCollector.load", "found")),
+			never("node/internal/assembly/reconcile.trashCollector.load", "found")),
 		guarded("trash-fills-disk", "a node keeps its trash although its disk is full", dropped,
-			always("node/internal/reconcile.trashCollector.makeRoom", "Guarded")),
+			always("node/internal/assembly/reconcile.trashCollector.makeRoom", "Guarded")),
 		guarded("trash-purged-at-once", "a full disk purges the whole trash without waiting for the space", lost,
-			never("node/internal/reconcile.trashCollector.makeRoom", "reclaiming")),
+			never("node/internal/assembly/reconcile.trashCollector.makeRoom", "reclaiming")),
 	}
 }

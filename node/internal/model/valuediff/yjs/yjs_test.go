@@ -60,12 +60,12 @@ func TestContentAgainstNPM(t *testing.T) {
 	if *histories == 0 {
 		t.Skip("needs the npm package yjs: run make bundles-check")
 	}
-	script, err := os.ReadFile("../../../../plugins/testdata/yjs.mjs")
+	script, err := os.ReadFile("../../../../../plugins/testdata/yjs.mjs")
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "-e", string(script))
-	cmd.Dir = "../../../../client/js" // for its node_modules
+	cmd.Dir = "../../../../../client/js" // for its node_modules
 	cmd.Stdin, cmd.Stderr = strings.NewReader(fmt.Sprintf(`{"documents":%d}`, *histories)), os.Stderr
 	out, err := cmd.Output()
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
-	"dynamo/node/internal/replay"
+	"dynamo/node/internal/merging/replay"
 	"dynamo/node/merkle"
 	"dynamo/node/problem"
 	"dynamo/node/replica"

@@ -9,7 +9,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
-	"dynamo/node/internal/valuediff"
+	"dynamo/node/internal/model/valuediff"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
-	"dynamo/node/internal/changelog"
+	"dynamo/node/internal/storage/changelog"
 	"dynamo/node/record"
 	"dynamo/node/wire"
 )

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"dynamo/node/causal"
-	"dynamo/node/internal/valuediff/yjs"
+	"dynamo/node/internal/model/valuediff/yjs"
 )
 
 // absent marks a missing field or document. JSON null is nil.

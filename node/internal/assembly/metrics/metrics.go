@@ -12,7 +12,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
-	"dynamo/node/internal/reload"
+	"dynamo/node/internal/assembly/reload"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/repair"

@@ -19,7 +19,7 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
 	"dynamo/node/health"
-	"dynamo/node/internal/formatgate"
+	"dynamo/node/internal/cluster/formatgate"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/repair"

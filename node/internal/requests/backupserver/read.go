@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
-	"dynamo/node/internal/quorum"
+	"dynamo/node/internal/model/quorum"
 	"dynamo/node/merkle"
 	"dynamo/node/peer"
 	"dynamo/node/problem"

@@ -9,8 +9,8 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/coordinator"
-	"dynamo/node/internal/replay"
-	"dynamo/node/internal/valuediff"
+	"dynamo/node/internal/merging/replay"
+	"dynamo/node/internal/model/valuediff"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
