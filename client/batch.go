@@ -142,7 +142,7 @@ func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchIt
 		if line.Status < http.StatusOK {
 			return fmt.Errorf("the result of batch item %d has no status", i)
 		}
-		if line.Status <= http.StatusMultipleChoices || items[i].Op == BatchGet && isAbsent(&line.Error) {
+		if line.Status <= http.StatusMultipleChoices || (items[i].Op == BatchGet && isAbsent(&line.Error)) {
 			results[i].Value, results[i].Replayed = valueFromJSON(line.Answer), line.Replayed
 		} else {
 			results[i].Err = &line.Error

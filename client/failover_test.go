@@ -190,7 +190,7 @@ func TestRedirects(t *testing.T) {
 			})
 			_, err := c.Put(t.Context(), "ks", "k", []byte("v"), CallOptions{})
 			if follow := status >= 307; stored.Load() != follow || (err == nil) != follow ||
-				!follow && !strings.Contains(fmt.Sprint(err), "/moved") {
+				(!follow && !strings.Contains(fmt.Sprint(err), "/moved")) {
 				t.Errorf("PUT after %d: stored %v, error %v", status, stored.Load(), err)
 			}
 			if _, err := c.Get(t.Context(), "ks", "k", CallOptions{}); err != nil {

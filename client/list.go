@@ -65,7 +65,8 @@ func (c *Client) Scan(ctx context.Context, keyspace string, o ScanOptions) iter.
 					return
 				}
 			}
-			if after = page.Next; after == "" {
+			after = page.Next
+			if after == "" {
 				return
 			}
 		}

@@ -24,7 +24,7 @@ func (o *outage) RoundTrip(r *http.Request) (*http.Response, error) {
 	o.hosts = append(o.hosts, r.URL.Host)
 	first := len(o.hosts) == 1
 	o.mu.Unlock()
-	if time.Now().Before(o.until) || o.until.IsZero() && first {
+	if time.Now().Before(o.until) || (o.until.IsZero() && first) {
 		return o.fail(r)
 	}
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil

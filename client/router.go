@@ -179,7 +179,8 @@ func (r *router) updateCandidates(info schema.ClusterInfo) {
 		if err != nil || u.Host != m.HTTP || info.ID == "" || m.Status == "removed" || slices.Contains(r.client.opts.Endpoints, a.url) {
 			continue
 		}
-		if r.candidates[a] = old[a]; old[a] == nil {
+		r.candidates[a] = old[a]
+		if old[a] == nil {
 			r.candidates[a] = &candidate{endpoint: endpoint{url: a.url, advertised: true}}
 		}
 	}

@@ -37,7 +37,8 @@ func (r eventReader) next() (serverEvent, error) {
 			e = serverEvent{}
 		}
 		field, value, _ := bytes.Cut(line, []byte(":"))
-		switch value = bytes.TrimPrefix(value, []byte(" ")); string(field) {
+		value = bytes.TrimPrefix(value, []byte(" "))
+		switch string(field) {
 		case "event":
 			e.name = string(value)
 		case "id":

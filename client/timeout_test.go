@@ -39,7 +39,7 @@ func TestNoCallWaitsForever(t *testing.T) {
 					}
 					<-t.Context().Done()
 				})
-				if err := tc.call(c); !errors.Is(err, context.DeadlineExceeded) || tc.write && !MaybeStored(err) {
+				if err := tc.call(c); !errors.Is(err, context.DeadlineExceeded) || (tc.write && !MaybeStored(err)) {
 					t.Errorf("%s, starts the body %v: got %v", name, startsBody, err)
 				}
 			})

@@ -253,7 +253,8 @@ func decodeChange(data []byte) (key string, v Value, err error) {
 	if err := json.Unmarshal(data, &e); err != nil {
 		return "", v, err
 	}
-	if key = string(e.KeyBase64); e.Key != nil {
+	key = string(e.KeyBase64)
+	if e.Key != nil {
 		key = *e.Key
 	}
 	e.Answer.Siblings = e.SiblingValues

@@ -50,7 +50,8 @@ func TestConcurrentOperationsUseDistinctNames(t *testing.T) {
 		c := memoryClient(t, 2, func(_ http.ResponseWriter, r *http.Request) {
 			name, number, _ := strings.Cut(r.Header.Get(HeaderIdempotencyKey), "/")
 			mu.Lock()
-			if count[name]++; running[name] || number != fmt.Sprint(count[name]) {
+			count[name]++
+			if running[name] || number != fmt.Sprint(count[name]) {
 				t.Errorf("%s/%s is operation %d; another one is running: %v", name, number, count[name], running[name])
 			}
 			running[name] = true

@@ -89,7 +89,7 @@ func TestArrayAgreesWithText(t *testing.T) {
 		a, b := edit(), edit()
 		want, ok := mergeText(t, text, strings.Join(base, ""), strings.Join(a, ""), strings.Join(b, ""))
 		got, err := mergeFrom(array, marshal(rt, base), marshal(rt, a), marshal(rt, b))
-		if ok != (err == nil) || ok && strings.Join(unmarshal[[]string](rt, got), "") != want {
+		if ok != (err == nil) || (ok && strings.Join(unmarshal[[]string](rt, got), "") != want) {
 			rt.Fatalf("got %s, %v; as text %q, %v", got, err, want, ok)
 		}
 	})

@@ -25,7 +25,8 @@ func mergeInOrder(t rapid.TB, m *resolver.Module, o, a, b string) string {
 			in = append([]resolver.Sibling{{Value: []byte(o), Ancestor: true}}, in...)
 		}
 		resp, _, err := m.Merge(context.Background(), resolver.Request{Siblings: in, New: o == noValue}, 0)
-		switch results[i] = string(resp.Payload); {
+		results[i] = string(resp.Payload)
+		switch {
 		case refused(err):
 			results[i] = "refused: " + results[i]
 		case err != nil:

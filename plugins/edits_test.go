@@ -126,7 +126,7 @@ func (c editChecker) check(path string, o, a, b, got any) {
 		c.want(path, got, b)
 	case reflect.DeepEqual(b, o):
 		c.want(path, got, a)
-	case (aIsObject || wasObject && a == nil) && (bIsObject || wasObject && b == nil):
+	case (aIsObject || (wasObject && a == nil)) && (bIsObject || (wasObject && b == nil)):
 		was, _ := o.(map[string]any)
 		merged, _ := got.(map[string]any)
 		for _, object := range []map[string]any{was, x, y, merged} {
@@ -139,7 +139,7 @@ func (c editChecker) check(path string, o, a, b, got any) {
 	case aIsArray && bIsArray:
 		c.checkElements(path, c.elements(o), c.elements(a), c.elements(b), c.elements(got))
 	case !reflect.DeepEqual(got, a): // both changed the same value
-		if !c.sets || !aIsArray && !bIsArray { // of a removed set, the added elements remain
+		if !c.sets || (!aIsArray && !bIsArray) { // of a removed set, the added elements remain
 			c.want(path, got, b)
 		}
 	}
@@ -167,7 +167,7 @@ func (c editChecker) elements(array any) (out []string) {
 func (c editChecker) checkElements(path string, o, a, b, got []string) {
 	for _, e := range slices.Concat(o, a, b, got) {
 		inA, inB := slices.Contains(a, e), slices.Contains(b, e)
-		c.want(path+" has "+e, slices.Contains(got, e), inA && inB || (inA || inB) && !slices.Contains(o, e))
+		c.want(path+" has "+e, slices.Contains(got, e), (inA && inB) || ((inA || inB) && !slices.Contains(o, e)))
 	}
 	if c.sets {
 		return
@@ -194,7 +194,8 @@ func byID(list any) map[string]any {
 	}
 	out := map[string]any{}
 	for id, group := range groups {
-		if out[id] = group; len(group) == 1 {
+		out[id] = group
+		if len(group) == 1 {
 			out[id] = group[0]
 		}
 	}
@@ -204,7 +205,7 @@ func byID(list any) map[string]any {
 func (c editChecker) checkList(path string, o, a, b, got map[string]any) {
 	for _, entries := range []map[string]any{o, a, b, got} {
 		for id := range entries {
-			if o[id] == nil || a[id] != nil && b[id] != nil {
+			if o[id] == nil || (a[id] != nil && b[id] != nil) {
 				c.check(path+"."+id, o[id], a[id], b[id], got[id])
 				continue
 			}
@@ -214,7 +215,7 @@ func (c editChecker) checkList(path string, o, a, b, got map[string]any) {
 				rest = b[id]
 			}
 			if slices.ContainsFunc(scalars(rest), func(s string) bool { return !slices.Contains(scalars(o[id]), s) }) ||
-				got[id] != nil && !reflect.DeepEqual(rest, o[id]) {
+				(got[id] != nil && !reflect.DeepEqual(rest, o[id])) {
 				c.want(path+"."+id, got[id], rest)
 			} else {
 				c.want(path+"."+id, got[id], nil)
@@ -251,7 +252,8 @@ func TestNoEditIsDropped(t *testing.T) {
 					}
 				}
 				got, err := mergeFrom(m, marshal(t, o), marshal(t, sides[0]), marshal(t, sides[1]))
-				if merges++; refused(err) {
+				merges++
+				if refused(err) {
 					refusals++
 					continue
 				} else if err != nil {

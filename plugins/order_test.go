@@ -46,7 +46,7 @@ func TestMaxRefusesQuotedNumbersThatSortDifferently(t *testing.T) {
 	} {
 		got, err := update(m, c.a, `{"see":`+c.b+`}`, "web/7")
 		refused := err != nil && strings.Contains(err.Error(), "numbers in strings")
-		if refused != (c.want == "") || !refused && got != c.want {
+		if refused != (c.want == "") || (!refused && got != c.want) {
 			t.Errorf("max(%s, %s) = %s, %v; want %q", c.a, c.b, got, err, c.want)
 		}
 	}

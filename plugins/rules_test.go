@@ -180,7 +180,7 @@ func FuzzRules(f *testing.F) {
 		if err != nil && !refused(err) {
 			t.Fatal(err)
 		}
-		if reversed, err2 := mergeFrom(m, string(o), string(b), string(a)); err == nil && reversed != got || (err == nil) != (err2 == nil) {
+		if reversed, err2 := mergeFrom(m, string(o), string(b), string(a)); (err == nil && reversed != got) || (err == nil) != (err2 == nil) {
 			t.Fatalf("got %q, but in reverse order %q, %v", got, reversed, err2)
 		}
 	})
@@ -247,7 +247,7 @@ func TestRulesModel(t *testing.T) {
 				if errors.Is(wantErr, errArrays) {
 					return
 				}
-				if (err == nil) != (wantErr == nil) && !refusedShape(err) || err == nil && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want)) {
+				if ((err == nil) != (wantErr == nil) && !refusedShape(err)) || (err == nil && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want))) {
 					rt.Fatalf("%v of %q: %s, %v, want %v, %v", rules, texts, got, err, want, wantErr)
 				}
 			}
@@ -255,13 +255,14 @@ func TestRulesModel(t *testing.T) {
 			want, wantErr = rules.mergeThreeWay(nil, docs[0], docs[1], docs[2])
 			got, err = mergeFrom(m, " "+texts[0], texts[1], texts[2])
 			compare()
-			if compared++; err != nil {
+			compared++
+			if err != nil {
 				refusals++
 			}
 			want, wantErr = rules.mergeThreeWay(nil, docs[0], docs[1], absent{})
 			got, err = mergeFrom(m, texts[0], texts[1], noValue)
 			deleted := want == any(absent{})
-			if err != nil || wantErr != nil || deleted != (got == noValue) || !deleted && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want)) {
+			if err != nil || wantErr != nil || deleted != (got == noValue) || (!deleted && normalizeJSON(rt, got) != normalizeJSON(rt, marshal(rt, want))) {
 				rt.Fatalf("%v of %q and a delete: %s, %v, want %v, %v", rules, texts[:2], got, err, want, wantErr)
 			}
 		}
@@ -318,7 +319,7 @@ func (m ruleModel) ruleFor(field []string) string {
 			fits = names[i] == "*" || strings.EqualFold(names[i], field[i])
 		}
 		named := func(a, b string) int { return cmp.Compare(boolToInt(a == "*"), boolToInt(b == "*")) }
-		if fits && (len(names) > len(best) || len(names) == len(best) && slices.CompareFunc(names, best, named) < 0) {
+		if fits && (len(names) > len(best) || (len(names) == len(best) && slices.CompareFunc(names, best, named) < 0)) {
 			best, rule = names, r
 		}
 	}
@@ -347,7 +348,7 @@ func (m ruleModel) merge(field []string, values []any) (any, error) {
 		return values[0], nil
 	}
 	for _, v := range values {
-		fits := isObject(v) || rule == "sum" && isNumber(v) || rule == "set" && isList(v) || (rule == "max" || rule == "min") && !isList(v)
+		fits := isObject(v) || (rule == "sum" && isNumber(v)) || (rule == "set" && isList(v)) || ((rule == "max" || rule == "min") && !isList(v))
 		if rule != "changed" && (!fits || reflect.TypeOf(v) != reflect.TypeOf(values[0])) {
 			return nil, errWrongType
 		}
@@ -485,7 +486,7 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 		was, out := elementsOf(o), map[string]bool{}
 		left, right := elementsOf(a), elementsOf(b)
 		for e := range mapsUnion(left, right) {
-			if !was[e] || left[e] && right[e] {
+			if !was[e] || (left[e] && right[e]) {
 				out[e] = true
 			}
 		}
@@ -497,7 +498,7 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 		if a == any(absent{}) {
 			a = b
 		}
-		if !wasObject || !isObject && !alsoObject {
+		if !wasObject || (!isObject && !alsoObject) {
 			return alone(a)
 		}
 		rest, err := m.mergeThreeWay(field, o, a, map[string]any{})
@@ -505,7 +506,7 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 			return absent{}, err
 		}
 		return rest, nil
-	case wasObject && (a == nil && alsoObject || b == nil && isObject):
+	case wasObject && ((a == nil && alsoObject) || (b == nil && isObject)):
 		if a == nil {
 			a = b
 		}

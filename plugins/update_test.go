@@ -215,7 +215,7 @@ func TestSampleOperationsAreLawful(t *testing.T) {
 			t.Fatal(err)
 		}
 		report := laws.CheckModule(t.Context(), m, "ks", nil, mib, samples, laws.Options{Budget: time.Hour})
-		if report.Outcome != laws.Lawful || m.HasUpdate() && report.Laws[laws.InTurn] == 0 || !m.IgnoresAncestor() && !report.ThreeWay() {
+		if report.Outcome != laws.Lawful || (m.HasUpdate() && report.Laws[laws.InTurn] == 0) || (!m.IgnoresAncestor() && !report.ThreeWay()) {
 			t.Errorf("%s: %s, %s, laws tested: %v", name, report.Outcome, report.Summary(), report.Laws)
 		}
 	}

@@ -114,7 +114,7 @@ func (s *stagingDir) newFile() (name string, code []byte, err error) {
 			return err
 		}
 		info, err := d.Info()
-		if err != nil || s.loaded != nil && os.SameFile(info, s.loaded) && info.ModTime().Equal(s.loaded.ModTime()) {
+		if err != nil || (s.loaded != nil && os.SameFile(info, s.loaded) && info.ModTime().Equal(s.loaded.ModTime())) {
 			return err
 		}
 		if name, err = filepath.Rel(s.dir, path); err != nil {
@@ -246,7 +246,8 @@ func decodeEntry(b []byte) (name string, code []byte, err error) {
 		return "", nil, errCacheEntry
 	}
 	n := int(binary.LittleEndian.Uint16(body))
-	if body = body[2:]; n > len(body) {
+	body = body[2:]
+	if n > len(body) {
 		return "", nil, errCacheEntry
 	}
 	name = string(body[:n])

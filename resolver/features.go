@@ -106,7 +106,7 @@ func (m *Module) describe(ctx context.Context, module []byte) error {
 // query calls the exports through which a started module describes itself.
 func (m *Module) query(ctx context.Context, in *instance, monotonicNs uint64) error {
 	for _, name := range []string{exportFeatures, exportSamples, exportOperations} {
-		if !m.hasExport(name) || name == exportSamples && !m.exportsSamples() {
+		if !m.hasExport(name) || (name == exportSamples && !m.exportsSamples()) {
 			continue
 		}
 		in.begin(ctx, m.runtime.limits, wasi.Options{Seed: m.id[:], MonotonicNs: monotonicNs})

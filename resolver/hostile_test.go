@@ -75,7 +75,8 @@ func TestHostileModules(t *testing.T) {
 				mergeAndCompare(t, m, other, a)
 			}
 			n := peak()
-			if t.Logf("%d MB of memory", n>>20); n > maxPeakBytes {
+			t.Logf("%d MB of memory", n>>20)
+			if n > maxPeakBytes {
 				t.Errorf("%d MB of memory, limit %d", n>>20, maxPeakBytes>>20)
 			}
 			checkStillMerges(t, good)
@@ -161,14 +162,16 @@ func TestHostileModulesTimeOut(t *testing.T) {
 			for range bestOf {
 				used := cputime.Start(t)
 				_, _, err := m.Merge(t.Context(), twoSiblings(), 100)
-				if best = min(best, used()); CodeOf(err) != CodeTimeout {
+				best = min(best, used())
+				if CodeOf(err) != CodeTimeout {
 					t.Fatalf("got %v, want %v", err, CodeTimeout)
 				}
 				if best <= limit {
 					break
 				}
 			}
-			if t.Logf("fastest run: %v", best); best > limit {
+			t.Logf("fastest run: %v", best)
+			if best > limit {
 				t.Errorf("fastest run took %v, want at most %v", best, limit)
 			}
 			if err := m.Close(t.Context()); err != nil {
@@ -194,7 +197,8 @@ func TestHostileRecursion(t *testing.T) {
 			t.Errorf("%s: got %v", a.Name, err)
 		}
 		n := peak()
-		if t.Logf("%s: %d MB", a.Name, n>>20); n > maxPeakBytes {
+		t.Logf("%s: %d MB", a.Name, n>>20)
+		if n > maxPeakBytes {
 			t.Errorf("%s: the stack took %d MB", a.Name, n>>20)
 		}
 		if err := m.Close(t.Context()); err != nil {

@@ -59,7 +59,8 @@ func (t *invocation) Err() error {
 	if err := t.caller.Err(); err != nil {
 		return err
 	}
-	if t.timedOut = time.Since(t.start) >= t.limit; t.timedOut {
+	t.timedOut = time.Since(t.start) >= t.limit
+	if t.timedOut {
 		return context.DeadlineExceeded
 	}
 	return nil

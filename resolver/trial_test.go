@@ -36,7 +36,8 @@ func (f *memVerdicts) Put(sha [32]byte, reason string) error {
 	if f.mu.reasons == nil {
 		f.mu.reasons = map[[32]byte]string{}
 	}
-	if f.mu.reasons[sha] = reason; reason == "" {
+	f.mu.reasons[sha] = reason
+	if reason == "" {
 		delete(f.mu.reasons, sha)
 	}
 	return nil

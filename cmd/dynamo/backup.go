@@ -76,7 +76,8 @@ Backups are compressed, not encrypted.
 				return err
 			}
 			summary, err := job.Backup(c.Context(), o)
-			if job.Meter.Stop(); summary.Manifest == nil {
+			job.Meter.Stop()
+			if summary.Manifest == nil {
 				return explainInterrupt(c.Context(), err)
 			}
 			return errors.Join(printBackup(c, r.output, summary), err)

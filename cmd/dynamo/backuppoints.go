@@ -57,7 +57,8 @@ func describePoint(p *archive.Point) pointInfo {
 		info.Kind = "incremental"
 	}
 	for _, k := range m.Keyspaces {
-		if info.Keyspaces = append(info.Keyspaces, k.Name); p.Finished {
+		info.Keyspaces = append(info.Keyspaces, k.Name)
+		if p.Finished {
 			info.Keys += k.Keys
 		}
 	}
@@ -133,7 +134,8 @@ func newBackupVerify() *cobra.Command {
 	return archiveCommand(c, func(a *archive.Archive, format output) error {
 		meter := progress.New(c.ErrOrStderr(), "verify")
 		err := a.Verify(c.Context(), meter)
-		if meter.Stop(); err != nil {
+		meter.Stop()
+		if err != nil {
 			return err
 		}
 		errs := []error{printPoints(c, format, a)}

@@ -58,7 +58,8 @@ func TestCertsRenewalKeepsNames(t *testing.T) {
 	} {
 		out := issueCerts(t, dir, strings.Fields(tc.flags)...)
 		hosts, err := certs.ReadHosts(filepath.Join(dir, "n1.pem"))
-		if slices.Sort(hosts); strings.Join(hosts, " ") != tc.want || !strings.Contains(out, tc.printed) {
+		slices.Sort(hosts)
+		if strings.Join(hosts, " ") != tc.want || !strings.Contains(out, tc.printed) {
 			t.Errorf("%q: got %q, %v, want %s\n%s", tc.flags, hosts, err, tc.want, out)
 		}
 	}

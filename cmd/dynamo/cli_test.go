@@ -114,7 +114,7 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
 		for _, sub := range c.Commands() {
-			if !sub.HasSubCommands() && (sub.Short == "" || !strings.Contains(sub.Long, "\n  dynamo ") && !strings.HasPrefix(sub.Long, "  dynamo ")) {
+			if !sub.HasSubCommands() && (sub.Short == "" || (!strings.Contains(sub.Long, "\n  dynamo ") && !strings.HasPrefix(sub.Long, "  dynamo "))) {
 				t.Errorf("%s has no example", sub.CommandPath())
 			}
 			visit(sub)

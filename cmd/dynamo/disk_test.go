@@ -204,7 +204,8 @@ func (p *processes) checkWhileDiskFull(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _ = r.Body.Close(); r.StatusCode != http.StatusOK {
+	_ = r.Body.Close()
+	if r.StatusCode != http.StatusOK {
 		t.Errorf("readyz of the full node: %d", r.StatusCode)
 	}
 	// If no other node can take the write, the client gets the cause.
@@ -380,7 +381,8 @@ func TestDeletesFreeDiskSpace(t *testing.T) {
 			t.Logf("after %d MiB: %v", i, err)
 			break
 		}
-		if contexts[key] = token; i > 500 {
+		contexts[key] = token
+		if i > 500 {
 			t.Fatal("the disks do not fill up")
 		}
 	}

@@ -46,7 +46,8 @@ func TestCommandsInDocs(t *testing.T) {
 	for _, row := range regexp.MustCompile("(?m)^\\| `(.*?)` \\|.*\\| (.*?) \\|$").FindAllStringSubmatch(commands, -1) {
 		usage := strings.ReplaceAll(row[1], `\|`, "|")
 		want, exists := lines[usage]
-		if got := strings.Join(names(row[2]), " "); !exists {
+		got := strings.Join(names(row[2]), " ")
+		if !exists {
 			t.Errorf("docs/cli.md has %q, and there is no such command", usage)
 		} else if got != want {
 			t.Errorf("docs/cli.md: the flags of %q are %q, not %q", usage, want, got)

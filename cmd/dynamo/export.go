@@ -53,7 +53,8 @@ request, with one line for each unmerged sibling.
 			} else {
 				err = e.ExportFile(c.Context(), file, resume)
 			}
-			if e.Meter.Stop(); err != nil {
+			e.Meter.Stop()
+			if err != nil {
 				return err
 			}
 			if r.output == outputJSON {

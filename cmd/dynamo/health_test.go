@@ -18,7 +18,8 @@ func TestHealth(t *testing.T) {
 	other := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": respondWith("welcome")})
 	silent := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }})
 	unsynced := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(w http.ResponseWriter, r *http.Request) {
-		if w.Header().Set("X-Dynamo-Node", "n1"); r.URL.Query().Get("synced") == "true" {
+		w.Header().Set("X-Dynamo-Node", "n1")
+		if r.URL.Query().Get("synced") == "true" {
 			respondWithProblem(503, "not_ready")(w, r)
 		}
 	}})
@@ -29,7 +30,8 @@ func TestHealth(t *testing.T) {
 	}})
 	var checks atomic.Int32
 	late := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(w http.ResponseWriter, r *http.Request) {
-		if w.Header().Set("X-Dynamo-Node", "n1"); checks.Add(1) < 3 {
+		w.Header().Set("X-Dynamo-Node", "n1")
+		if checks.Add(1) < 3 {
 			respondWithProblem(503, "not_ready")(w, r)
 		}
 	}})

@@ -128,7 +128,7 @@ func (v victim) checkRecovery(t *testing.T, keyspace, path string) {
 func (v victim) attack(t *testing.T, keyspace string, a hostile.Attack) {
 	status, problem := v.upload(t, keyspace, a)
 	if a.Refused != "" {
-		if status != http.StatusUnprocessableEntity && status != http.StatusRequestEntityTooLarge || !strings.Contains(problem, a.Refused) {
+		if (status != http.StatusUnprocessableEntity && status != http.StatusRequestEntityTooLarge) || !strings.Contains(problem, a.Refused) {
 			t.Errorf("upload: %d %.300s, want 422 with %s", status, problem, a.Refused)
 		}
 		return

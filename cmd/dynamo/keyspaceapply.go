@@ -43,7 +43,8 @@ that the file omits get their defaults. Other keyspaces are not changed, and non
 				if err := applyKeyspace(c.Context(), cl, k); err != nil {
 					return fmt.Errorf("keyspace %s: %w", k.Name, err)
 				}
-				if applied = append(applied, k.Name); r.output != outputJSON {
+				applied = append(applied, k.Name)
+				if r.output != outputJSON {
 					fmt.Fprintf(c.OutOrStdout(), "keyspace %s matches the file\n", k.Name)
 				}
 			}

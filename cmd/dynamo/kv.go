@@ -32,7 +32,8 @@ const (
 func (f *callFlags) deadline(c *cobra.Command) (context.Context, context.CancelFunc, error) {
 	limit := maxRequestTime
 	if c.Flags().Changed("timeout") {
-		if limit = f.Timeout; limit <= 0 {
+		limit = f.Timeout
+		if limit <= 0 {
 			return nil, nil, usageError{fmt.Errorf("--timeout must be positive, not %v", limit)}
 		}
 	}

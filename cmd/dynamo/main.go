@@ -44,7 +44,8 @@ func main() {
 	close(signals)
 	wg.Wait()
 	if code == exitRestart {
-		if code = 1; ctx.Err() == nil { // unless a signal asked it to stop
+		code = 1
+		if ctx.Err() == nil { // unless a signal asked it to stop
 			fmt.Fprintln(os.Stderr, "dynamo: failed to restart:", restart())
 		}
 	}

@@ -157,7 +157,7 @@ func TestResolverCheck(t *testing.T) {
 		if err := json.Unmarshal([]byte(out), &r); err != nil || code != c.code || string(r.Laws) != c.laws || (r.Broken != nil) != (c.laws == "unlawful") {
 			t.Errorf("%s: exit %d, %v\n%s%s", c.laws, code, err, out, errs)
 		}
-		if (len(r.Evidence) > 0) != (r.Tested > 0) || r.Broken != nil && (len(r.Broken.Inputs) != 2 || r.Broken.Loss == "" || string(r.Broken.Left) != string(r.Broken.Outputs[0])) {
+		if (len(r.Evidence) > 0) != (r.Tested > 0) || (r.Broken != nil && (len(r.Broken.Inputs) != 2 || r.Broken.Loss == "" || string(r.Broken.Left) != string(r.Broken.Outputs[0]))) {
 			t.Errorf("%s: %+v", c.laws, r)
 		}
 	}

@@ -263,7 +263,8 @@ func (p *processes) testReload(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if r.Body.Close(); r.StatusCode != want {
+			r.Body.Close()
+			if r.StatusCode != want {
 				return fmt.Errorf("status %d", r.StatusCode)
 			}
 			return nil

@@ -258,7 +258,8 @@ func TestEndpointAndTokenFromTheEnvironment(t *testing.T) {
 	if code, out, errs := cli(t, "kv", "get", "ks", "k"); code != 0 || out != "value" || authorization != "Bearer from-env" {
 		t.Errorf("exit %d, %q, %q, %s", code, out, authorization, errs)
 	}
-	if _, _, _ = cli(t, "kv", "get", "ks", "k", "--token", "from-flag"); authorization != "Bearer from-flag" {
+	_, _, _ = cli(t, "kv", "get", "ks", "k", "--token", "from-flag")
+	if authorization != "Bearer from-flag" {
 		t.Errorf("Authorization = %q, want the token of --token", authorization)
 	}
 }

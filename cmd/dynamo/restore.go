@@ -41,7 +41,8 @@ the intact keys are restored, the others are listed, and the exit code is 1.
 				return err
 			}
 			summary, err := job.Restore(c.Context(), o)
-			if job.Meter.Stop(); err != nil {
+			job.Meter.Stop()
+			if err != nil {
 				return explainInterrupt(c.Context(), err)
 			}
 			return printRestore(c, r.output, summary)

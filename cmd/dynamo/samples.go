@@ -24,7 +24,7 @@ func readSamples(dir string) (values [][]byte, err error) {
 // one. The name of a file selects its content type.
 func readOperations(dir string) (ops []laws.Operation, err error) {
 	sub := filepath.Join(dir, "operations")
-	if info, err := os.Stat(sub); dir == "" || os.IsNotExist(err) || err == nil && !info.IsDir() {
+	if info, err := os.Stat(sub); dir == "" || os.IsNotExist(err) || (err == nil && !info.IsDir()) {
 		return nil, nil
 	}
 	err = forEachFile(sub, func(name string, b []byte) {

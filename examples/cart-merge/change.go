@@ -87,7 +87,8 @@ func (r *replayer) write(ctx context.Context, t task, send func(context.Context,
 		if err == nil && lacksPrimary && r.faults.active() != "" {
 			r.count(func(t *tally) { t.withoutPrimary++ })
 		}
-		if undecided = undecided || client.MaybeStored(err); err != nil && undecided {
+		undecided = undecided || client.MaybeStored(err)
+		if err != nil && undecided {
 			return fmt.Errorf("%w: %w", errUndecided, err)
 		}
 		if err == nil && undecided {

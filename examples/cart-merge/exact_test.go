@@ -55,7 +55,7 @@ func (s *sumStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var body struct{ Items, Add cart }
 	_ = json.NewDecoder(r.Body).Decode(&body)
 	id := r.Header.Get(client.HeaderContext) + r.Header.Get(client.HeaderIdempotencyKey)
-	if step == "double" || !s.applied[id] && step != "lose" && step != "stale" && step != "conflict" {
+	if step == "double" || (!s.applied[id] && step != "lose" && step != "stale" && step != "conflict") {
 		s.applied[id] = true
 		s.cart["tea"] += body.Add["items.tea"]
 		if read, err := strconv.Atoi(id); err == nil {
@@ -108,7 +108,7 @@ func TestExactReplay(t *testing.T) {
 			o := replayOptions{keyspace: "carts", exact: true, operations: tc.operations, clients: 1, retryTimeout: time.Second}
 			var out strings.Builder
 			err = newReplayer(o, []node{{"n1", c}}).run(t.Context(), []event{{"ann", "tea", 2}, {"ann", "tea", -7}}, &out, io.Discard)
-			if (err == nil) != tc.ok || reportValue(t, out.String(), tc.line) != 1 || tc.ok && store.cart["tea"] != -4 {
+			if (err == nil) != tc.ok || reportValue(t, out.String(), tc.line) != 1 || (tc.ok && store.cart["tea"] != -4) {
 				t.Errorf("%+v: cart %v, error %v\n%s", tc, store.cart, err, &out)
 			}
 		})

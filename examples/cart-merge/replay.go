@@ -263,7 +263,8 @@ feed:
 // apply makes one change and records its outcome. It returns the number of failed events so far.
 func (r *replayer) apply(ctx context.Context, t task, idempotencyKey string) int {
 	r.count(func(c *tally) {
-		if c.running[t.customer]++; c.running[t.customer] > 1 {
+		c.running[t.customer]++
+		if c.running[t.customer] > 1 {
 			c.contended++
 		}
 	})

@@ -225,7 +225,8 @@ func TestLanguages(t *testing.T) {
 				before = corrupt(r, before)
 			}
 			req := request(values)
-			if req.New = i%4 == 2; req.New {
+			req.New = i%4 == 2
+			if req.New {
 				before = []byte(`{"items":{}}`)
 			} else {
 				req = withAncestor(req, before)

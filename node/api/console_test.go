@@ -51,7 +51,8 @@ func TestConsole(t *testing.T) {
 			t.Errorf("%s: HEAD gives %d bytes, %v", path, len(head.body), head.Header)
 		}
 		fresh := h.do(t, "GET", path, "", "Accept-Encoding: gzip", "If-None-Match: "+packed.Header.Get("ETag")).want(t, 304)
-		if wantConsoleHeaders(t, fresh); fresh.Header.Get("Vary") != "Accept-Encoding" {
+		wantConsoleHeaders(t, fresh)
+		if fresh.Header.Get("Vary") != "Accept-Encoding" {
 			t.Errorf("%s: %v", path, fresh.Header)
 		}
 		h.do(t, "GET", path, "", "If-None-Match: "+packed.Header.Get("ETag")).want(t, 200) // the other encoding

@@ -20,7 +20,8 @@ func TestKeyspacesOverHTTP(t *testing.T) {
 	}
 	var info schema.KeyspaceInfo
 	a := h.do(t, "PUT", "/v1/keyspaces/new", `{"w":1}`, "Content-Type: application/json").want(t, 201)
-	if a.json(t, &info); info.Name != "new" || info.W != 1 || a.Header.Get("Location") != "/v1/keyspaces/new" {
+	a.json(t, &info)
+	if info.Name != "new" || info.W != 1 || a.Header.Get("Location") != "/v1/keyspaces/new" {
 		t.Errorf("unexpected result: %s %v", a.body, a.Header)
 	}
 	h.do(t, "PUT", "/v1/keyspaces/new", "").want(t, 200)
@@ -52,7 +53,8 @@ func TestKeyspacePreconditions(t *testing.T) {
 		h.do(t, "GET", path, "", "If-None-Match: *").want(t, 304)
 	}
 	var info schema.KeyspaceInfo
-	if h.do(t, "GET", path, "", `If-None-Match: "no"`).want(t, 200).json(t, &info); info.W != 1 {
+	h.do(t, "GET", path, "", `If-None-Match: "no"`).want(t, 200).json(t, &info)
+	if info.W != 1 {
 		t.Errorf("a refused request changed w to %d, want 1", info.W)
 	}
 	h.do(t, "PUT", path, `{"w":2}`, "If-Match: *").want(t, 200)

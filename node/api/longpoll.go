@@ -73,7 +73,8 @@ func (p *longPoll) check() (done bool, again time.Duration) {
 		p.done = !p.response.Found() || !httptext.MatchesETag(p.etags, p.response.ETag)
 		again = time.Duration(min(p.response.ExpiresInMs, uint64(maxWait.Milliseconds()))) * time.Millisecond
 	}
-	if p.started = true; !p.done {
+	p.started = true
+	if !p.done {
 		p.response = coordinator.Response{} // do not hold the value while waiting
 	}
 	return p.done, again

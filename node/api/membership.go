@@ -63,7 +63,8 @@ func (n *nodeSpec) member() (cluster.Member, error) {
 		return cluster.Member{}, badRequest("node.%s", err)
 	}
 	m := cluster.NewMember(node.Dialable())
-	if m.Zone = n.Zone; n.Weight == nil {
+	m.Zone = n.Zone
+	if n.Weight == nil {
 		m.Weight = 0
 	}
 	return m, nil

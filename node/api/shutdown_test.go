@@ -36,7 +36,8 @@ func keepAliveClient(addr string, pause time.Duration, first func()) (responses 
 		if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 			return responses, err
 		}
-		if responses++; responses == 1 {
+		responses++
+		if responses == 1 {
 			first()
 		}
 		if resp.Close {

@@ -61,7 +61,8 @@ func DecodeLogEntry(entry []byte) (Version, error) {
 		return Version{}, d.err
 	}
 	v := o.Versions[0]
-	if summary.Dot = v.Dot(); summary != v.Summary() {
+	summary.Dot = v.Dot()
+	if summary != v.Summary() {
 		d.fail("summary of log entry does not match its version")
 		return Version{}, d.err
 	}

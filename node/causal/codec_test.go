@@ -47,7 +47,7 @@ func checkDecode(t interface{ Fatalf(string, ...any) }, b []byte) {
 	stored.NotIn(Object{Context: stored.Context, encoded: stored.encoded.within(MaxPastBytes - 1)})
 	o, err := DecodeObject(b)
 	if err != nil {
-		if !errors.Is(err, ErrCorrupt) || bareErr != nil && !errors.Is(bareErr, ErrCorrupt) {
+		if !errors.Is(err, ErrCorrupt) || (bareErr != nil && !errors.Is(bareErr, ErrCorrupt)) {
 			t.Fatalf("got %v, and %v without the past; want ErrCorrupt", err, bareErr)
 		}
 		return

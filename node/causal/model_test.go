@@ -146,7 +146,8 @@ func winnerPerDot(local, other Object) Object {
 	var taken Dots
 	for _, v := range all {
 		v.Live = v.Live.Intersect(live).Minus(taken)
-		if v.Label = v.Live; !v.Live.Empty() {
+		v.Label = v.Live
+		if !v.Live.Empty() {
 			taken = taken.Union(v.Live)
 			out.Versions = append(out.Versions, v)
 		}

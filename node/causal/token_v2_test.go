@@ -88,7 +88,8 @@ func FuzzTokenV2(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var token Token
 		d := decoder{b: b}
-		if d.exactToken(&token); d.end() == nil && !bytes.Equal(appendExactToken(nil, &token), b) {
+		d.exactToken(&token)
+		if d.end() == nil && !bytes.Equal(appendExactToken(nil, &token), b) {
 			t.Fatalf("%x is not the encoding of %+v", b, token)
 		}
 	})

@@ -142,7 +142,7 @@ func (w *world) pruneSpent() {
 			w.spent[s.Actor] = before
 			ok = w.rules.spentAtOnce
 		}
-		if !ok || oldest <= before.at && !w.rules.spentUnfenced && !w.rules.spentAtOnce {
+		if !ok || (oldest <= before.at && !w.rules.spentUnfenced && !w.rules.spentAtOnce) {
 			pruned.Context = pruned.Context.Join(Context{s})
 		}
 	}

@@ -119,7 +119,8 @@ func (c *Counter) Count(wanted func(keyspace uint64) bool) (out map[store.TreeID
 		}
 		counts, known := c.store.KeyCounts(id)
 		complete = complete && known && inTime && err == nil
-		if keys, s := uint64(counts.Live), c.mu.samples[id]; known {
+		keys, s := uint64(counts.Live), c.mu.samples[id]
+		if known {
 			out[id] = schema.KeyspaceCounts{Keys: keys, Conflicts: uint64(counts.Conflicts), Bytes: keys * s.bytes / max(s.keys, 1)}
 		}
 	}
@@ -135,7 +136,7 @@ func (c *Counter) refresh(id store.TreeID) error {
 	counts, known := c.store.KeyCounts(id)
 	root, _ := c.store.TreeRoot(id)
 	keys, old := uint64(counts.Live), c.mu.samples[id]
-	if !known || keys == 0 || root == old.root || keys > samples && keys <= 2*old.treeKeys && 2*keys >= old.treeKeys {
+	if !known || keys == 0 || root == old.root || (keys > samples && keys <= 2*old.treeKeys && 2*keys >= old.treeKeys) {
 		return nil
 	}
 	var first [][]byte

@@ -160,7 +160,7 @@ func (s *Source) ExplainAlert(err error) string {
 	op, ok := errors.AsType[*net.OpError](err)
 	// OpenSSL sends its alert unencrypted when it rejects a TLS 1.3 server's certificate, and
 	// crypto/tls reports that as a bad record.
-	if !ok || op.Op != "remote error" && op.Error() != "local error: tls: bad record MAC" {
+	if !ok || (op.Op != "remote error" && op.Error() != "local error: tls: bad record MAC") {
 		return ""
 	}
 	leaf := s.current.Load().pair.Leaf

@@ -11,7 +11,8 @@ func TestReclaimWaitsForMajorityAndPausesAfterJump(t *testing.T) {
 	wall := func() time.Time { return now }
 	c := New(wall)
 	others := []string{"n2", "n3"}
-	if c.Recompute("n1", others); c.ReclaimMs() != 0 {
+	c.Recompute("n1", others)
+	if c.ReclaimMs() != 0 {
 		t.Error("one clock of three is trusted")
 	}
 	for i, step := range []struct {

@@ -178,65 +178,78 @@ func (c *decodedRecords) read(key string, body []byte) {
 	switch kind, _, _ := strings.Cut(key, "/"); kind {
 	case kindMember:
 		var m Member
-		if ok = json.Unmarshal(body, &m) == nil && m.valid() && memberKey(m.ID) == key; ok {
+		ok = json.Unmarshal(body, &m) == nil && m.valid() && memberKey(m.ID) == key
+		if ok {
 			c.members = append(c.members, m)
 		}
 	case kindPlace:
 		var p placeBody
-		if ok = json.Unmarshal(body, &p) == nil && placeKey(p.ID) == key && validPlace(p.Zone, p.Weight); ok {
+		ok = json.Unmarshal(body, &p) == nil && placeKey(p.ID) == key && validPlace(p.Zone, p.Weight)
+		if ok {
 			c.places = append(c.places, p)
 		}
 	case kindKeyspace:
 		k, valid := decodeKeyspace(body)
-		if ok = valid && keyspaceKey(k.Name) == key; ok {
+		ok = valid && keyspaceKey(k.Name) == key
+		if ok {
 			c.keyspaces = append(c.keyspaces, k)
 		}
 	case kindCreated:
-		if created := (creation{key: key}); len(body) > 0 {
-			if ok = json.Unmarshal(body, &created.options) == nil && created.valid(); ok {
+		created := (creation{key: key})
+		if len(body) > 0 {
+			ok = json.Unmarshal(body, &created.options) == nil && created.valid()
+			if ok {
 				c.creations = append(c.creations, created)
 			}
 		}
 	case kindTrash:
 		var b trashBody
-		if ok = json.Unmarshal(body, &b) == nil && b.valid(key); ok {
+		ok = json.Unmarshal(body, &b) == nil && b.valid(key)
+		if ok {
 			c.trash = append(c.trash, b)
 		}
 	case kindBinding:
 		var b bindingBody
-		if ok = json.Unmarshal(body, &b) == nil && b.Epoch <= maxVersion && bindingKey(b.binding()) == key; ok {
+		ok = json.Unmarshal(body, &b) == nil && b.Epoch <= maxVersion && bindingKey(b.binding()) == key
+		if ok {
 			c.bindings = append(c.bindings, b.binding())
 		}
 	case kindActive:
 		var a activation
-		if ok = json.Unmarshal(body, &a) == nil && activeKey(a.Keyspace) == key; ok {
+		ok = json.Unmarshal(body, &a) == nil && activeKey(a.Keyspace) == key
+		if ok {
 			c.activated = append(c.activated, a)
 		}
 	case kindShadow:
 		var h shadowBody
-		if ok = json.Unmarshal(body, &h) == nil && shadowKey(h.Keyspace) == key; ok {
+		ok = json.Unmarshal(body, &h) == nil && shadowKey(h.Keyspace) == key
+		if ok {
 			c.shadowed = append(c.shadowed, h)
 		}
 	case kindCandidates:
 		var n candidatesBody
-		if ok = json.Unmarshal(body, &n) == nil && candidatesKey(n.Keyspace, n.Node) == key; ok {
+		ok = json.Unmarshal(body, &n) == nil && candidatesKey(n.Keyspace, n.Node) == key
+		if ok {
 			c.nominated = append(c.nominated, n)
 		}
 	case kindRelease:
 		var r releaseBody
-		if ok = json.Unmarshal(body, &r) == nil && releaseKey(r.Keyspace) == key; ok {
+		ok = json.Unmarshal(body, &r) == nil && releaseKey(r.Keyspace) == key
+		if ok {
 			c.released = append(c.released, r)
 		}
 	case kindIdentity:
 		var i identityBody
-		if ok = json.Unmarshal(body, &i) == nil && identityKey(i.Disk) == key; ok {
+		ok = json.Unmarshal(body, &i) == nil && identityKey(i.Disk) == key
+		if ok {
 			c.identities = append(c.identities, i)
 		}
 	case kindRing:
 		ok = c.readRing(key, body)
 	case kindFloor:
 		var f floorBody
-		if ok = json.Unmarshal(body, &f) == nil; ok {
+		ok = json.Unmarshal(body, &f) == nil
+		if ok {
 			c.floor = f.Ring
 		}
 	}

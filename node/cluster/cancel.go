@@ -73,7 +73,7 @@ func (c *change) cancelLeave(m Member, lost bool) error {
 // withdraw ends the join of m. Once a node is on a ring, it may have the only copy of a write,
 // for example as a hint. It must therefore transfer its data first, unless it is lost.
 func (c *change) withdraw(m Member, lost bool) error {
-	if lost || m.Status == Joining && !c.old.Placed(m.ID) {
+	if lost || (m.Status == Joining && !c.old.Placed(m.ID)) {
 		return c.revert(m, Removed)
 	}
 	return c.revert(m, Leaving)
@@ -85,7 +85,7 @@ func (c *change) revert(m Member, status Status) error {
 }
 
 // joiner reports whether m is joining, or is leaving because its join was cancelled.
-func (m Member) joiner() bool { return m.Status == Joining || m.Status == Leaving && m.Cancelled }
+func (m Member) joiner() bool { return m.Status == Joining || (m.Status == Leaving && m.Cancelled) }
 
 // successors returns the joining members that replace id.
 func (v *View) successors(id string) []Member {
@@ -139,7 +139,7 @@ func (v *View) matchesMembers(p placement) bool {
 			return false // its partitions are reserved for its successor
 		}
 		stays := v.Placed(m.ID) && (m.Status == Up || m.Status == Joining)
-		if onRing != stays || onRing && m.differsFrom(entry) {
+		if onRing != stays || (onRing && m.differsFrom(entry)) {
 			return false
 		}
 		if onRing {

@@ -44,7 +44,7 @@ func TestInvalidDecisions(t *testing.T) {
 	} {
 		before := s.View().Digest
 		_, err := s.Decide(t.Context(), c.d)
-		if !errors.Is(err, c.is) || err != nil && !strings.Contains(err.Error(), c.detail) || s.View().Digest != before {
+		if !errors.Is(err, c.is) || (err != nil && !strings.Contains(err.Error(), c.detail)) || s.View().Digest != before {
 			t.Errorf("%v, want %v %s", err, c.is, c.detail)
 		}
 	}

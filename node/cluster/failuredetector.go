@@ -108,7 +108,7 @@ func (h *failureDetector) reachable(id string) bool {
 	h.mu.Lock()
 	v, ok := h.mu.members[id]
 	h.mu.Unlock()
-	if !ok || !v.down && !v.suspect {
+	if !ok || (!v.down && !v.suspect) {
 		return true
 	}
 	now := h.now()
@@ -200,7 +200,8 @@ func (h *failureDetector) recordOverdue(id string) {
 		if now.Sub(v.lastResponse) < minSilence+v.rtt.shortest() {
 			return
 		}
-		if v.strikes++; v.strikes >= strikesToSuspect {
+		v.strikes++
+		if v.strikes >= strikesToSuspect {
 			v.markSuspect(now)
 		}
 	})

@@ -17,7 +17,8 @@ func TestRespondingNeedsAnAnswer(t *testing.T) {
 	if !s.Responding("n2") || !s.Responding("n3") {
 		t.Error("members that have answered are not responding")
 	}
-	if s.health.down("n3"); s.Responding("n3") || !s.AnsweredWithin("n3", time.Hour) {
+	s.health.down("n3")
+	if s.Responding("n3") || !s.AnsweredWithin("n3", time.Hour) {
 		t.Error("a member that is down must keep its last answer, and must not be responding")
 	}
 }
@@ -40,7 +41,8 @@ func TestMinRTT(t *testing.T) {
 		{rttWindow, 310 * time.Millisecond, 300 * time.Millisecond},
 	} {
 		now = now.Add(step.after)
-		if w.add(now, step.took); w.shortest() != step.want {
+		w.add(now, step.took)
+		if w.shortest() != step.want {
 			t.Errorf("after %v: %v, want %v", step.took, w.shortest(), step.want)
 		}
 	}
@@ -60,7 +62,8 @@ func TestProbeTimeout(t *testing.T) {
 	if got := h.probeTimeout("n2"); got != probeBaseTimeout {
 		t.Errorf("%v after an answer, want %v", got, probeBaseTimeout)
 	}
-	if h.recordRTT("n2", 600*time.Millisecond); h.probeTimeout("n2") != 1700*time.Millisecond {
+	h.recordRTT("n2", 600*time.Millisecond)
+	if h.probeTimeout("n2") != 1700*time.Millisecond {
 		t.Errorf("with an RTT of 600ms: got %v, want 1.7s", h.probeTimeout("n2"))
 	}
 }

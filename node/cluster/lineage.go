@@ -87,7 +87,7 @@ func (l Lineage) SameCluster(o Lineage) bool {
 	for _, node := range o.Disks {
 		overlap = overlap || members[node]
 	}
-	return l.sameOrigin(o) && (!overlap || l.Partial && o.Partial)
+	return l.sameOrigin(o) && (!overlap || (l.Partial && o.Partial))
 }
 
 func (l Lineage) sameOrigin(o Lineage) bool {

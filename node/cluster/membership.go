@@ -164,7 +164,7 @@ func (m Member) addresses() []string {
 func (c *change) replace(id string, lost bool) error {
 	old, ok := c.old.memberOrFormer(id)
 	switch {
-	case !ok || old.Status == Removed && !c.old.Placed(id):
+	case !ok || (old.Status == Removed && !c.old.Placed(id)):
 		return fmt.Errorf("the node to replace, %.64q, is not a member: %w", id, ErrConflict)
 	case old.Status == Removed:
 		return nil
@@ -343,11 +343,11 @@ func (v *View) TargetHistory(running func(id string) bool) ([]ring.Member, bool)
 	present := v.placeable(running)
 	spare := len(present) - v.Copies()
 	for _, m := range slices.Concat(v.Members, v.Former) {
-		if m.Status != Leaving && m.Status != Removed || v.Ring.Tokens(m.ID) == 0 {
+		if (m.Status != Leaving && m.Status != Removed) || v.Ring.Tokens(m.ID) == 0 {
 			continue
 		}
 		successor, replaced := v.unplacedSuccessor(m.ID)
-		if replaced && !present[successor.ID] || !replaced && spare < 0 {
+		if (replaced && !present[successor.ID]) || (!replaced && spare < 0) {
 			spare++ // keep it until its successor, or enough other nodes, have joined
 			continue
 		}

@@ -99,7 +99,7 @@ func TestDecisions(t *testing.T) {
 					t.Fatal("Preview changed the metadata")
 				}
 				var v *View
-				if v, err = s.Decide(t.Context(), d); (err == nil) != (failed == nil) || err == nil && describe(v) != describe(preview) {
+				if v, err = s.Decide(t.Context(), d); (err == nil) != (failed == nil) || (err == nil && describe(v) != describe(preview)) {
 					t.Fatalf("Decide (error %v) differs from Preview (error %v)", err, failed)
 				}
 			}

@@ -30,7 +30,8 @@ type stamps map[string]uint64
 // stampsOf returns the stamps of k, which was read from r. A record without them has set every option.
 func stampsOf(k Keyspace, r record) stamps {
 	out := make(stamps)
-	if maps.Copy(out, k.stamps); len(out) == 0 && r.writer != "" {
+	maps.Copy(out, k.stamps)
+	if len(out) == 0 && r.writer != "" {
 		for _, o := range config.KeyspaceOptions() {
 			out[o.Name] = r.version
 		}
@@ -118,7 +119,8 @@ func (c *change) updateKeyspace(was, k Keyspace) error {
 // putKeyspace replaces was with k, unless they are the same.
 func (c *change) putKeyspace(was, k Keyspace, put func(key string, body any) error) error {
 	key := keyspaceKey(k.Name)
-	if k.id, k.InRestore = was.id, was.InRestore; reflect.DeepEqual(was, k) {
+	k.id, k.InRestore = was.id, was.InRestore
+	if reflect.DeepEqual(was, k) {
 		return nil
 	}
 	return put(key, c.stamped(was, k, c.old.doc.records[key].version+1).body())

@@ -257,7 +257,7 @@ func (s *State) Fresh() bool { return s.fresh.Load() }
 // FreshOrExcluded reports whether this node is fresh or rejected by the cluster (see
 // Options.Outside). Such a node does not share its metadata.
 func (s *State) FreshOrExcluded() bool {
-	return s.fresh.Load() || s.opts.Outside != nil && s.opts.Outside()
+	return s.fresh.Load() || (s.opts.Outside != nil && s.opts.Outside())
 }
 
 // shareableView returns the latest view and its encoding. The encoding is nil if the node is fresh
@@ -265,7 +265,8 @@ func (s *State) FreshOrExcluded() bool {
 // opposite order, a node that adopts the cluster's metadata in between would share its old view.
 func (s *State) shareableView() (v *View, state []byte) {
 	apart := s.FreshOrExcluded()
-	if v = s.View(); !apart {
+	v = s.View()
+	if !apart {
 		state = v.encoded
 	}
 	return v, state
@@ -337,7 +338,7 @@ func (s *State) Reachable(id string) bool {
 // on a member. Reachable is also true before the first answer, so that a node that has just started
 // sends requests to its peers.
 func (s *State) Responding(id string) bool {
-	return id == s.opts.Self || s.Reachable(id) && !s.health.lastAnswer(id).IsZero()
+	return id == s.opts.Self || (s.Reachable(id) && !s.health.lastAnswer(id).IsZero())
 }
 
 // AnsweredWithin reports whether a member has answered any message during the last d.

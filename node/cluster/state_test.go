@@ -315,7 +315,8 @@ func TestShadow(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := s.View()
-	if shadow(0); s.View() != before {
+	shadow(0)
+	if s.View() != before {
 		t.Error("stopping an absent shadow changed the metadata")
 	}
 	for _, candidate := range []byte{1, 2, 2, 0, 3} {

@@ -294,7 +294,8 @@ func (s *State) PurgeKeyspace(ctx context.Context, name string, generation uint6
 func (s *State) Evict(ctx context.Context, t Trashed, reason string) (purged bool, err error) {
 	_, err = s.applyAndBroadcast(ctx, func(c *change) error {
 		d, _ := c.old.findDrop(t.Name, t.Generation)
-		if purged = d.number == t.Drop && d.state == stateTrashed && !d.held; !purged {
+		purged = d.number == t.Drop && d.state == stateTrashed && !d.held
+		if !purged {
 			return nil
 		}
 		return c.purge(d, reason)

@@ -106,7 +106,7 @@ const (
 // IsKeyspaceName reports whether s matches [a-z][a-z0-9_-]{0,62}.
 func IsKeyspaceName(s string) bool {
 	return isWord(s, 63, func(c byte) bool {
-		return 'a' <= c && c <= 'z' || '0' <= c && c <= '9' || c == '_' || c == '-'
+		return ('a' <= c && c <= 'z') || ('0' <= c && c <= '9') || c == '_' || c == '-'
 	}) && 'a' <= s[0] && s[0] <= 'z'
 }
 

@@ -256,7 +256,7 @@ func sizeUnits() []string { return []string{"B", "KiB", "MiB", "GiB", "TiB"} }
 // parseSize parses a number of bytes with an optional unit.
 func parseSize(s string) (int64, bool) {
 	end := 0
-	for end < len(s) && ('0' <= s[end] && s[end] <= '9' || s[end] == '_') {
+	for end < len(s) && (('0' <= s[end] && s[end] <= '9') || s[end] == '_') {
 		end++
 	}
 	v, ok := parseInt(s[:end])

@@ -291,7 +291,8 @@ func (d *decoder) replication(top *fields, c *Cluster, nodes int) {
 	}
 	f := d.mapping(n, "replication", []string{"n", "r", "w"}, nil)
 	r := f.quorums(c.Replication)
-	if f.addErrors(checkReplication(r, nodes)); len(f.broken) == 0 {
+	f.addErrors(checkReplication(r, nodes))
+	if len(f.broken) == 0 {
 		c.Replication = r // only if valid, or every keyspace would repeat the error
 	}
 }

@@ -143,7 +143,7 @@ func (r *ruleReader) readRule(n *yaml.Node, path rulepath.Path) {
 		r.fail(n, path, "write "+rule+" by FIELD", "unexpected %s after %s", quote(argument), rule)
 	case argument != "" && err != nil:
 		r.fail(n, path, `write ["NAME"] if this is one name`, "%s is not a field: %v", quote(field), err)
-	case rule == "list" && (len(fields) > 1 || len(fields) == 1 && fields[0].Lowest):
+	case rule == "list" && (len(fields) > 1 || (len(fields) == 1 && fields[0].Lowest)):
 		r.fail(n, path, `write list by FIELD, or ["NAME"] if this is one name`, "list takes one field, not %s", quote(field))
 	case len(path) > maxRuleDepth, slices.ContainsFunc(fields, func(f rulepath.Field) bool { return len(f.Path) >= maxRuleDepth }):
 		r.fail(n, path, "", "the path has more than %d names", maxRuleDepth)

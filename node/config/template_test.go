@@ -36,7 +36,7 @@ func TestNodeTemplate(t *testing.T) {
 		}
 	}
 	for host, want := range map[string]string{"db-7.db.example.com.": "db-7", "A": "other", "db-7.example.org": "", "db.example.com": ""} {
-		if id, ok := c.NodeAtHost(host); ok != (want != "") || ok && id != want {
+		if id, ok := c.NodeAtHost(host); ok != (want != "") || (ok && id != want) {
 			t.Errorf("NodeAtHost(%q) = %q, %t; want %q", host, id, ok, want)
 		}
 	}

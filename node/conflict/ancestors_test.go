@@ -60,7 +60,8 @@ func TestMergeByAncestors(t *testing.T) {
 		t.Errorf("counted %v", l)
 	}
 	before := f.Module(f.sha).Calls
-	if f.Merge(t.Context(), PathRead, p, []byte("k"), x.Join(y).Join(z)); f.Module(f.sha).Calls != before {
+	f.Merge(t.Context(), PathRead, p, []byte("k"), x.Join(y).Join(z))
+	if f.Module(f.sha).Calls != before {
 		t.Error("the merge result was not cached")
 	}
 	if c, ok := f.Collapse(t.Context(), p, []byte("k"), x.Join(y)); !ok || len(c.Versions) != 1 || string(c.Versions[0].Bytes) != "3" {

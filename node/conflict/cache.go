@@ -155,7 +155,8 @@ func (s *mergeCache) get(ctx context.Context, id mergeID, create func() mergeRes
 	defer s.finish(id, f)
 
 	if f.result = create(); f.result.code != "" {
-		if f.result.failures = 1; f.result.code == before.code {
+		f.result.failures = 1
+		if f.result.code == before.code {
 			f.result.failures += before.failures
 		}
 	}

@@ -23,7 +23,7 @@ func (s *Merger) Collapse(ctx context.Context, p Policy, key []byte, o causal.Ob
 		return o, false
 	}
 	v, ok := s.collapsedValue(ctx, p, key, o)
-	if !ok || !s.usesAncestors(p, parts) && !s.collapseIsStable(ctx, p, key, canonical(parts), v) {
+	if !ok || (!s.usesAncestors(p, parts) && !s.collapseIsStable(ctx, p, key, canonical(parts), v)) {
 		return o, false
 	}
 	c, err := o.Collapse(v, causal.Provenance{Epoch: p.Epoch, SHA256: p.Module})
@@ -68,7 +68,7 @@ func (s *Merger) collapsedValue(ctx context.Context, p Policy, key []byte, o cau
 		return causal.Value{Deleted: true, TimeMs: newestTime(vs)}, true
 	case res.Kind == Deleted:
 		m, err := s.modules.getWithTimeout(ctx, p.Module)
-		return res.Value, err == nil && (m.WantsDeleted() || m.MergesDeletes() && s.usesAncestors(p, vs))
+		return res.Value, err == nil && (m.WantsDeleted() || (m.MergesDeletes() && s.usesAncestors(p, vs)))
 	}
 	return causal.Value{}, false
 }

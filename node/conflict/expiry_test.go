@@ -37,7 +37,7 @@ func TestMergeOfExpiringSiblings(t *testing.T) {
 		{config.PolicyLWW, withDeadlines(blindWrites(apples, pears), 0, 10), 10, "", 0, 0},
 	} {
 		v := f.Merge(t.Context(), PathRead, f.policy(tc.policy), []byte("k"), tc.object.Expire(tc.nowMs)).Value
-		if string(v.Bytes) != tc.want || v.ExpiresMs != tc.expiresMs || tc.want != "" && !slices.Equal(v.Metadata, tc.object.Versions[tc.newest].Metadata) {
+		if string(v.Bytes) != tc.want || v.ExpiresMs != tc.expiresMs || (tc.want != "" && !slices.Equal(v.Metadata, tc.object.Versions[tc.newest].Metadata)) {
 			t.Errorf("case %d: got %s, deadline %d, metadata %v", i, v.Bytes, v.ExpiresMs, v.Metadata)
 		}
 	}

@@ -291,7 +291,7 @@ func TestCollapsePreservesReadResults(t *testing.T) {
 				t.Fatalf("a read gives %+v", res)
 			}
 			got, ok := f.Collapse(t.Context(), p, []byte("k"), c.object)
-			if ok != c.ok || !ok && !got.Equal(c.object) {
+			if ok != c.ok || (!ok && !got.Equal(c.object)) {
 				t.Fatalf("collapsed: %v, %+v", ok, got)
 			}
 			if ok && (len(got.Versions) != 1 || string(got.Versions[0].Bytes) != c.want || got.Versions[0].Deleted != (c.kind == Deleted)) {

@@ -349,7 +349,8 @@ func TestFuelBackoff(t *testing.T) {
 			t.Fatalf("%v later: %d calls, want %d", step.after, got, step.calls)
 		}
 	}
-	if read(blindWrites("a", "c")); f.Module(f.sha).Calls != 4 {
+	read(blindWrites("a", "c"))
+	if f.Module(f.sha).Calls != 4 {
 		t.Error("smaller siblings are not tried")
 	}
 }

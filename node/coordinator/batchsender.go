@@ -92,7 +92,8 @@ func (s *batchSender) take(node string) []batchCall {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	calls := s.mu.queues[node]
-	if s.mu.queues[node] = nil; calls == nil {
+	s.mu.queues[node] = nil
+	if calls == nil {
 		delete(s.mu.queues, node)
 	}
 	return calls
@@ -149,7 +150,8 @@ func (s *batchSender) call(ctx context.Context, node string, m wire.Message) (wi
 func (s *batchSender) sendWrites(ctx context.Context, node string, calls []batchCall, retries *int) {
 	reply, err := s.putObjects(ctx, node, calls)
 	refusedPartial := calls[0].message.(*wire.Apply).Partial() && wantsWhole(err)
-	if *retries--; !refusedPartial && mayConcernOneKey(err) && len(calls) > 1 && *retries > 0 {
+	*retries--
+	if !refusedPartial && mayConcernOneKey(err) && len(calls) > 1 && *retries > 0 {
 		s.sendWrites(ctx, node, calls[:len(calls)/2], retries)
 		s.sendWrites(ctx, node, calls[len(calls)/2:], retries)
 		return
@@ -165,7 +167,8 @@ func (s *batchSender) putObjects(ctx context.Context, node string, calls []batch
 	m := wire.ObjectsPut{KeyspaceID: first.KeyspaceID, Generation: first.Generation, Buffered: first.Buffered, Entries: make([]wire.ListEntry, len(calls))}
 	for i, call := range calls {
 		apply := call.message.(*wire.Apply)
-		if m.Entries[i] = (wire.ListEntry{Key: apply.Key, Object: apply.Object}); apply.Partial() {
+		m.Entries[i] = (wire.ListEntry{Key: apply.Key, Object: apply.Object})
+		if apply.Partial() {
 			m.Whole = append(m.Whole, apply.Whole)
 		}
 	}

@@ -80,7 +80,8 @@ func TestOnlyClaimHolderDecidesResult(t *testing.T) {
 	if err := f.handleError("n2", failed); err != nil {
 		t.Fatalf("error from n2 while n1 holds the claim: got %v, want it ignored", err)
 	}
-	if c.claims.release(id, "n1"); c.claims.take(id, "n2") {
+	c.claims.release(id, "n1")
+	if c.claims.take(id, "n2") {
 		t.Fatal("a node took the claim after it had responded")
 	}
 	if err := f.handleError("n3", failed); err == nil {

@@ -70,7 +70,7 @@ func (c *Coordinator) Conflicts(ctx context.Context, req ConflictRequest) (Confl
 		page.Unheard = slices.DeleteFunc(slices.Clone(p.list), func(id string) bool { return !unanswered[id] })
 		slices.Sort(page.Unheard)
 		for _, e := range c.inspectConflicts(ctx, req, s.keys) {
-			if e.Count < 2 && e.Why == "" || req.Unmerged && e.Merged != "" {
+			if (e.Count < 2 && e.Why == "") || (req.Unmerged && e.Merged != "") {
 				continue
 			}
 			if page.Entries = append(page.Entries, e); len(page.Entries) == req.Limit {
@@ -123,7 +123,8 @@ func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key 
 		c.requestCheckpoint(p, o)
 	}
 	if res.Kind == conflict.Conflict {
-		if e.Why, e.Detail = failureCode(res), res.Detail; e.Why == "" {
+		e.Why, e.Detail = failureCode(res), res.Detail
+		if e.Why == "" {
 			e.Why = conflict.CodeNoResolver
 		}
 	}

@@ -58,7 +58,7 @@ func commonRefusal(failures []quorum.Failure) problem.Code {
 	code := problem.QuorumUnmet
 	for i, f := range failures {
 		next := refusalCode(f.Err)
-		if next == "" || i > 0 && next != code {
+		if next == "" || (i > 0 && next != code) {
 			return problem.QuorumUnmet
 		}
 		code = next

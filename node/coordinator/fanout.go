@@ -169,7 +169,8 @@ func (f *fanout) send(to quorum.Target) {
 	f.mu.Unlock()
 	pending := sender.Send(to.Node, m, f.deadline.Sub(now), f)
 	f.mu.Lock()
-	if f.calls[i].pending = pending; !f.calls[i].open {
+	f.calls[i].pending = pending
+	if !f.calls[i].open {
 		pending.Cancel()
 	}
 }

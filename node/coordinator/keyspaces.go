@@ -105,7 +105,8 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 		update = k.catalog.ResizeKeyspace
 	}
 	v, err = update(ctx, name, func(v *cluster.View, ks *cluster.Keyspace) error {
-		if created = ks.Generation == 0; exists && ks.Generation != was.Generation {
+		created = ks.Generation == 0
+		if exists && ks.Generation != was.Generation {
 			return droppedMeanwhile()
 		}
 		err := k.edit(v, ks, given)

@@ -53,7 +53,8 @@ func (c *Coordinator) removeReleased(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if after = next; !c.completeAll(ctx, refs) || next == nil {
+			after = next
+			if !c.completeAll(ctx, refs) || next == nil {
 				break
 			}
 		}
@@ -142,7 +143,7 @@ func (c *Coordinator) completeRound(ctx context.Context, p plan) error {
 	// round would cause the next such request, without end if round trips are long.
 	needed := found
 	for _, v := range r.promises.votes {
-		needed = needed || v.Accepted != 0 && releasing != v.Accepted
+		needed = needed || (v.Accepted != 0 && releasing != v.Accepted)
 	}
 	if !needed {
 		return nil

@@ -55,7 +55,7 @@ func (c *Coordinator) List(ctx context.Context, req ListRequest) (ListPage, erro
 		case err != nil:
 			l.page.Next = l.read
 			return l.page, nil
-		case l.full || l.page.Next == nil || timed && time.Until(deadline) < half:
+		case l.full || l.page.Next == nil || (timed && time.Until(deadline) < half):
 			return l.page, nil
 		}
 		after, l.page.Next = l.page.Next, nil
@@ -103,8 +103,10 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 			size += found[i].ValueBytes()
 		}
 		keys = keys[n:]
-		if l.bytes += size; len(l.page.Entries) == l.req.Limit || l.bytes > maxListBytes {
-			if l.full = true; len(keys) > 0 || s.end != nil {
+		l.bytes += size
+		if len(l.page.Entries) == l.req.Limit || l.bytes > maxListBytes {
+			l.full = true
+			if len(keys) > 0 || s.end != nil {
 				l.page.Next = l.read
 			}
 			return nil
@@ -151,7 +153,8 @@ func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (Lis
 // planFor returns the plan with which to show o. Only a merge needs the replicas of the key itself.
 func (l *listing) planFor(key []byte, o causal.Object) (plan, error) {
 	p := l.p
-	if p.target.Key = key; !o.NeedsMerge() {
+	p.target.Key = key
+	if !o.NeedsMerge() {
 		return p, nil
 	}
 	p, err := l.c.plan(l.p.generation, l.req.Keyspace, key, l.req.Options)

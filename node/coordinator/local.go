@@ -25,8 +25,8 @@ func (c *Coordinator) planRequest(ctx context.Context, generation uint64, keyspa
 	// The cluster file can make local quorums the default before format 3, which they need, is
 	// available. Until then, such a keyspace uses a majority of N.
 	if ks := &p.keyspace; (ks.LocalR || ks.LocalW) && c.settings.Format.Available() {
-		p.localR = p.localR || ks.LocalR && o.R == QuorumDefault
-		p.localW = p.localW || ks.LocalW && o.W == QuorumDefault
+		p.localR = p.localR || (ks.LocalR && o.R == QuorumDefault)
+		p.localW = p.localW || (ks.LocalW && o.W == QuorumDefault)
 	}
 	if !p.localR && !p.localW {
 		return p, nil

@@ -88,7 +88,7 @@ func (l *receiptLookup) hasQuorum() bool {
 	unmet := func(s quorum.Set) bool {
 		return len(s.Nodes)-len(slices.DeleteFunc(slices.Clone(s.Nodes), isSure)) < s.Need
 	}
-	return l.p.voters().Majority(isSure) || l.p.localW && !slices.ContainsFunc(l.p.localSets(majority), unmet)
+	return l.p.voters().Majority(isSure) || (l.p.localW && !slices.ContainsFunc(l.p.localSets(majority), unmet))
 }
 
 // fetchVersionsOf returns o with the versions of the receipts, if other nodes have them. A fallback

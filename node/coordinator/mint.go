@@ -66,7 +66,7 @@ func (c *Coordinator) mintRemotely(ctx context.Context, node string, writes []*b
 	}
 	f := forwarder{c: c, claim: m.Claim, message: m, nodes: []string{node}, canGiveUp: true, minDelay: hedgeDelay}
 	reply, err := peer.As[*wire.MintReply](f.run(ctx))
-	if _, unclaimed := errors.AsType[*forwardError](err); unclaimed || err != nil && c.claims.denyIfUnclaimed(m.Claim, f.nodes) {
+	if _, unclaimed := errors.AsType[*forwardError](err); unclaimed || (err != nil && c.claims.denyIfUnclaimed(m.Claim, f.nodes)) {
 		return // nothing was stored, perhaps because the node runs an older release
 	}
 	if err == nil && len(reply.Results) != len(writes) {
@@ -135,7 +135,8 @@ func (c *Coordinator) acceptMint(ctx context.Context, generation uint64, m *wire
 			continue
 		}
 		o, err := c.settings.Local.Read(p.target, false)
-		if size += causal.SizeOf(o); size > maxMintBytes {
+		size += causal.SizeOf(o)
+		if size > maxMintBytes {
 			break
 		}
 		if err == nil {

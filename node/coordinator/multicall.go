@@ -46,7 +46,8 @@ func (c *Coordinator) callEach(nodes []string, m wire.Message, timeout time.Dura
 	for i, node := range nodes {
 		pending := c.settings.Sender.Send(node, m, timeout, mc) // may call OnReply at once
 		mc.mu.Lock()
-		if mc.mu.calls[i].pending = pending; !mc.mu.calls[i].open {
+		mc.mu.calls[i].pending = pending
+		if !mc.mu.calls[i].open {
 			pending.Cancel()
 		}
 		mc.mu.Unlock()
@@ -66,7 +67,8 @@ func (mc *multicall) finishLocked(call *replicaCall, m wire.Message, err error) 
 	call.open = false
 	mc.c.observeReply(call.node, err)
 	mc.onResult(peer.Result[wire.Message]{Node: call.node, Reply: m, Err: err})
-	if mc.mu.open--; mc.mu.open == 0 {
+	mc.mu.open--
+	if mc.mu.open == 0 {
 		mc.mu.timer.Stop()
 		mc.c.mu.group.Done()
 	}

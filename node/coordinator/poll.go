@@ -68,7 +68,8 @@ func (l *poll) add(r peer.Result[wire.Message]) {
 	if r.Err != nil {
 		l.failures = append(l.failures, quorum.Failure{Node: r.Node, Err: r.Err})
 	} else if v, ok := r.Reply.(*wire.Vote); ok {
-		if l.votes[r.Node] = v; l.onVote != nil {
+		l.votes[r.Node] = v
+		if l.onVote != nil {
 			l.onVote(r.Node, v)
 		}
 	}
@@ -81,7 +82,7 @@ func (l *poll) gone(node string) bool {
 
 // expected reports whether a node has voted or may still do so.
 func (l *poll) expected(node string) bool {
-	return l.voted(node) || slices.Contains(l.outstanding, node) && !l.gone(node)
+	return l.voted(node) || (slices.Contains(l.outstanding, node) && !l.gone(node))
 }
 
 // awaitUntil takes replies until done is true, and runs the functions that arrive on events. It gives up

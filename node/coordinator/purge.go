@@ -42,7 +42,7 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 		switch {
 		case err != nil:
 			return AsError(err)
-		case o.IsZero() || purges > 0 && isErased(o):
+		case o.IsZero() || (purges > 0 && isErased(o)):
 			return nil
 		case purges == maxPurges:
 			return &problem.Error{Code: problem.Conflict, Detail: "the key is still being written; stop its writers and purge it again"}

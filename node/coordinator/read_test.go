@@ -120,7 +120,8 @@ func checkRead(t *testing.T, s *readCluster, p *plan, minimal bool) {
 	var all causal.Object
 	included, asked := 0, map[causal.Hash]bool{}
 	for node, o := range s.objects {
-		if all = all.Join(o); got.Context.Covers(o.Context) {
+		all = all.Join(o)
+		if got.Context.Covers(o.Context) {
 			included++
 		}
 		if node == "n1" || s.messages[node] > 0 {
@@ -130,7 +131,7 @@ func checkRead(t *testing.T, s *readCluster, p *plan, minimal bool) {
 			t.Fatalf("%d reads of %s remain in flight", n, node)
 		}
 	}
-	if err != nil || included < p.r || len(got.Versions) > 1 && !got.Equal(all) {
+	if err != nil || included < p.r || (len(got.Versions) > 1 && !got.Equal(all)) {
 		t.Fatalf("R=%d of %v: got %v, %v", p.r, s.objects, got, err)
 	}
 	for node, o := range s.objects {

@@ -197,7 +197,8 @@ func (c *Coordinator) keysOf(ctx context.Context, node string, m *wire.Keys) *me
 	if err != nil {
 		return out
 	}
-	if out.keys, out.recovering = l.Keys, l.Unsure; l.More {
+	out.keys, out.recovering = l.Keys, l.Unsure
+	if l.More {
 		out.end = l.Keys[len(l.Keys)-1].Key
 	}
 	return out
@@ -212,7 +213,8 @@ func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Key
 	l, err := peer.As[*wire.ListReply](c.call(ctx, node, &wire.List{
 		Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Prefix: m.Prefix, After: m.After, Limit: max(m.Limit, minLegacyListLimit), Conflicts: m.Siblings,
 	}))
-	if out.err = err; err != nil {
+	out.err = err
+	if err != nil {
 		return out
 	}
 	for _, e := range l.Entries {
@@ -266,7 +268,8 @@ func mergeScans(p plan, answered scanReplies) scanResult {
 		single := true
 		for _, h := range all[from:to] {
 			k.holders = append(k.holders, h.by)
-			if single = single && !h.Siblings; h.Hash != k.hash {
+			single = single && !h.Siblings
+			if h.Hash != k.hash {
 				k.hash = causal.Hash{}
 			}
 		}

@@ -44,7 +44,8 @@ func TestClassifyScannedKey(t *testing.T) {
 			if what == 0 {
 				continue
 			}
-			if h := (causal.Hash{what}); len(k.holders) == 0 {
+			h := (causal.Hash{what})
+			if len(k.holders) == 0 {
 				k.hash = h
 			} else if k.hash != h {
 				k.hash = causal.Hash{}
@@ -52,7 +53,8 @@ func TestClassifyScannedKey(t *testing.T) {
 			k.holders = append(k.holders, id)
 			single = single && c.siblings == ""
 		}
-		if k.classify(answered, single); k.status != c.want || k.hash != (causal.Hash{}) != c.same {
+		k.classify(answered, single)
+		if k.status != c.want || k.hash != (causal.Hash{}) != c.same {
 			t.Errorf("%s: %d, hash %x; want %d", name, k.status, k.hash, c.want)
 		}
 	}

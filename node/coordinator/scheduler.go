@@ -65,7 +65,8 @@ func (s *scheduler) stop() {
 }
 
 func (s *scheduler) setTimerLocked(at time.Time) {
-	if s.mu.firesAt = at; s.mu.timer == nil {
+	s.mu.firesAt = at
+	if s.mu.timer == nil {
 		s.mu.timer = time.AfterFunc(time.Until(at), s.fire)
 	} else {
 		s.mu.timer.Reset(time.Until(at))
@@ -78,7 +79,8 @@ func (s *scheduler) fire() {
 	for now := timerNow(); len(s.mu.queue) > 0 && !s.mu.queue[0].slot.due.After(now); {
 		due = append(due, heap.Pop(&s.mu.queue).(*fanout))
 	}
-	if s.mu.firesAt = (time.Time{}); len(s.mu.queue) > 0 {
+	s.mu.firesAt = (time.Time{})
+	if len(s.mu.queue) > 0 {
 		s.setTimerLocked(s.mu.queue[0].slot.due)
 	}
 	s.mu.Unlock()

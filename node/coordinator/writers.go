@@ -26,7 +26,7 @@ func (c *Coordinator) preferredWriters(p plan) []string {
 		writing[node] = writing[node] || s.Actor.Incarnation == p.view.Incarnation(s.Actor.Node)
 	}
 	others := slices.DeleteFunc(without(p.primaries(), c.settings.Self), func(id string) bool {
-		return !c.settings.Members.Reachable(id) || actors[id] >= maxOldActors && !writing[id]
+		return !c.settings.Members.Reachable(id) || (actors[id] >= maxOldActors && !writing[id])
 	})
 	if slices.ContainsFunc(others, func(id string) bool { return writing[id] }) {
 		others = slices.DeleteFunc(others, func(id string) bool { return !writing[id] })

@@ -103,7 +103,8 @@ func TestReservedFDs(t *testing.T) {
 	if under.left != connections-reservedFDs {
 		t.Errorf("got %d reserved files, want %d", connections-under.left, reservedFDs)
 	}
-	if s.Close(); under.left != connections {
+	s.Close()
+	if under.left != connections {
 		t.Errorf("%d files of the reserve are left open", connections-under.left)
 	}
 }

@@ -23,7 +23,7 @@ type fakeMembers struct {
 
 func (m *fakeMembers) Call(_ context.Context, node string, q wire.Message) (wire.Message, error) {
 	s, ok := q.(*wire.MoveState)
-	if !ok || m.old[node] && s.Resizes {
+	if !ok || (m.old[node] && s.Resizes) {
 		return nil, &problem.Error{Code: problem.BadRequest, Detail: "unknown flags"}
 	}
 	m.sweeps++

@@ -35,7 +35,7 @@ func (m *Mover) survey(v *cluster.View, id string) survey {
 			if err == nil {
 				s.replies[member.ID] = r
 			}
-			if member.ID == id && peer.Answered(err) || err == nil && r.Reached {
+			if (member.ID == id && peer.Answered(err)) || (err == nil && r.Reached) {
 				s.lost = ""
 			}
 		})

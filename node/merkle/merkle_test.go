@@ -37,7 +37,8 @@ func TestIncrementalTreeMatchesRebuild(t *testing.T) {
 			}
 			b := PositionOf([]byte(k)).Branch()
 			tree.SetBranch(b, tree.Branch(b).Sub(Item([]byte(k), keys[k])).Add(Item([]byte(k), h)))
-			if keys[k] = h; h == (causal.Hash{}) {
+			keys[k] = h
+			if h == (causal.Hash{}) {
 				delete(keys, k)
 			}
 		}

@@ -64,7 +64,7 @@ func Unsupported(err error) bool {
 // Answered reports whether the other node answered a call, even if with an error.
 func Answered(err error) bool {
 	e, ok := errors.AsType[*problem.Error](err)
-	return err == nil || ok && !e.Local
+	return err == nil || (ok && !e.Local)
 }
 
 // Client is the Transport of background work, whose callers have no deadline of their own. It does not

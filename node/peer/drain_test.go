@@ -48,7 +48,8 @@ func TestCloseAnswersForwardedWrites(t *testing.T) {
 		})
 		time.Sleep(drainTimeout / 8)
 		began := time.Now()
-		if f.stop(t, n2); time.Since(began) >= drainTimeout/2 {
+		f.stop(t, n2)
+		if time.Since(began) >= drainTimeout/2 {
 			t.Errorf("Close took %v, want it to end with the reply", time.Since(began))
 		}
 	})
@@ -69,7 +70,8 @@ func TestCloseAbandonsSlowForwardedWrite(t *testing.T) {
 		}()
 		await(t, entered, errs)
 		began := time.Now()
-		if f.stop(t, n2); time.Since(began) != drainTimeout {
+		f.stop(t, n2)
+		if time.Since(began) != drainTimeout {
 			t.Errorf("Close took %v, want %v", time.Since(began), drainTimeout)
 		}
 		if err := <-errs; !errors.Is(err, ErrUnreachable) {

@@ -9,11 +9,13 @@ import (
 func TestDialTimeout(t *testing.T) {
 	l := &link{t: &TCP{opts: Options{DialTimeout: 500 * time.Millisecond}}}
 	for missed, want := range []time.Duration{500, 1000, 2000, 4000, 4000} {
-		if l.mu.timeouts = missed; l.dialTimeout() != want*time.Millisecond {
+		l.mu.timeouts = missed
+		if l.dialTimeout() != want*time.Millisecond {
 			t.Errorf("after %d attempts %v, want %d ms", missed, l.dialTimeout(), want)
 		}
 	}
-	if l.connected(600 * time.Millisecond); l.dialTimeout() != 1100*time.Millisecond {
+	l.connected(600 * time.Millisecond)
+	if l.dialTimeout() != 1100*time.Millisecond {
 		t.Errorf("with a latency of 600ms: got %v, want 1.1s", l.dialTimeout())
 	}
 }

@@ -88,7 +88,8 @@ func (t *TCP) rekey() {
 	}
 	t.mu.Unlock()
 	for nc, a := range outdated {
-		if a.checks++; a.link != nil {
+		a.checks++
+		if a.link != nil {
 			a.retire()
 		} else if err := t.reverify(a, *now.keys); err == nil {
 			a.version, a.checks = now, 0
@@ -118,7 +119,7 @@ func (a *authentication) retire() {
 		a.link.mu.conn = nil
 	}
 	a.link.mu.Unlock()
-	if a.checks > maxRetiredChecks || a.checks > 1 && a.conn.pendingBytes.Load() == 0 {
+	if a.checks > maxRetiredChecks || (a.checks > 1 && a.conn.pendingBytes.Load() == 0) {
 		a.conn.close(errRekeyed)
 	}
 }

@@ -53,7 +53,7 @@ func TestReplyHandlerRunsOnce(t *testing.T) {
 				runtime.Gosched()
 			}
 		}
-		if n := e.replies.Load(); n > 1 || n == 1 && !ok {
+		if n := e.replies.Load(); n > 1 || (n == 1 && !ok) {
 			t.Fatalf("started: %t, answered %d times", ok, n)
 		}
 	}

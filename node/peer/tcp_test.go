@@ -680,7 +680,8 @@ func FuzzReadFrame(f *testing.F) {
 			if request {
 				head += 4
 			}
-			if total += head + len(fr.payload); total > len(in) {
+			total += head + len(fr.payload)
+			if total > len(in) {
 				t.Fatal("payload is longer than the input")
 			}
 		}

@@ -68,7 +68,7 @@ var ErrEntry = errors.New("malformed index entry")
 // decodeUnstamped is the inverse of AppendEntry. It is safe on arbitrary input.
 func decodeUnstamped(b []byte) (Entry, error) {
 	const head = 2 + len(causal.Hash{})
-	if len(b) <= head || b[0] != entryV1 && b[0] != entryV2 {
+	if len(b) <= head || (b[0] != entryV1 && b[0] != entryV2) {
 		return Entry{}, ErrEntry
 	}
 	rest, valid := b[head:], true

@@ -61,7 +61,8 @@ func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace, counts *ForkCounts) e
 			return err
 		}
 		for _, k := range page.Keys {
-			if list.After = k.Key; !r.isFirstReachable(r.opts.Members.Primaries(ks.Name, ks.ID(), k.Key)) {
+			list.After = k.Key
+			if !r.isFirstReachable(r.opts.Members.Primaries(ks.Name, ks.ID(), k.Key)) {
 				continue
 			}
 			switch unmerged, deferred := r.opts.Checkpoint(r.ctx, ks.Name, k.Key); {

@@ -168,7 +168,8 @@ func (m *CorruptionRepairer) attemptAll(refs map[string]store.Ref) {
 	var warn sync.Once
 	slots, before := make(chan struct{}, concurrentRefills), m.stats.repaired.Load()
 	for name, ref := range refs {
-		if slots <- struct{}{}; m.ctx.Err() != nil {
+		slots <- struct{}{}
+		if m.ctx.Err() != nil {
 			break
 		}
 		wg.Go(func() {
@@ -276,7 +277,7 @@ func (m *CorruptionRepairer) gather(ref store.Ref, t wire.Target) (found otherCo
 		switch {
 		case errors.Is(err, errAbsenceUnconfirmed):
 		case fallback:
-			found.incomplete = found.incomplete || err != nil && !isCorrupt(err)
+			found.incomplete = found.incomplete || (err != nil && !isCorrupt(err))
 		case isCorrupt(err):
 			found.corrupt++
 		case err != nil:

@@ -231,7 +231,8 @@ func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintRes
 		case hintKeep:
 			passed = false
 		case hintRetry:
-			if rejections++; rejections > maxRejections || !p.waitToRetry(rejections) {
+			rejections++
+			if rejections > maxRejections || !p.waitToRetry(rejections) {
 				passed, more = false, false
 				continue
 			}
@@ -327,7 +328,7 @@ func (p *handoff) redirect(h store.Hint) hintResult {
 		return p.unknownKeyspace(h)
 	case p.r.ctx.Err() != nil:
 		return hintAbort
-	case asked > 0 && acks == asked || acks > 0 && p.expired(h.First):
+	case (asked > 0 && acks == asked) || (acks > 0 && p.expired(h.First)):
 		p.r.stats.redirected.Add(1)
 		return hintDone
 	}

@@ -71,7 +71,8 @@ func (r *Repairer) Lag(ctx context.Context) func(store.TreeID) time.Duration {
 func (r *Repairer) handedOffBefore(ctx context.Context) (at time.Time, ok bool) {
 	var members []string
 	for _, m := range r.opts.View().Holders() {
-		if members = append(members, m.ID); m.ID != r.opts.Self && !r.opts.Members.Reachable(m.ID) {
+		members = append(members, m.ID)
+		if m.ID != r.opts.Self && !r.opts.Members.Reachable(m.ID) {
 			return at, false
 		}
 	}

@@ -63,7 +63,8 @@ func TestLag(t *testing.T) {
 				peer.fail(&problem.Error{Code: problem.DiskFull}, differing)
 				r.recordPass(time.Now().Add(-time.Second), []*peerComparison{peer})
 			}
-			if members.down = tt.down; !tt.hint {
+			members.down = tt.down
+			if !tt.hint {
 				members.oldest = time.Time{}
 			} else if members.oldest.IsZero() {
 				members.oldest = time.Now()

@@ -69,7 +69,7 @@ func (r *Repairer) loadRefill() {
 		if r.saveRefill(&refillProgress{Active: true, Damaged: true}) {
 			_ = r.opts.Meta.PutMeta(store.MetaIncomplete, nil) // otherwise the next start repeats the refill
 		}
-	case err != nil || found && p.Version != refillV1:
+	case err != nil || (found && p.Version != refillV1):
 		r.opts.Logger.Warn("failed to read the refill progress; starting over", "version", p.Version, "err", err)
 		r.saveRefill(&refillProgress{Active: true})
 	case !found && len(r.opts.Trees.Trees()) == 0:

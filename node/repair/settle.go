@@ -116,7 +116,8 @@ func (gc *collector) settleRound(v *cluster.View, keys []candidate) (int, map[ri
 			n++
 		}
 		batch, partition := keys[:n], keys[0].id.Partition
-		if keys = keys[n:]; hinted[partition] {
+		keys = keys[n:]
+		if hinted[partition] {
 			continue
 		}
 		slots <- struct{}{}
@@ -148,7 +149,8 @@ func (gc *collector) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 	holders := v.Holders()
 	members := make([]string, len(holders))
 	for i, m := range holders {
-		if members[i] = m.ID; m.ID != gc.opts.Self && !gc.opts.Members.Reachable(m.ID) {
+		members[i] = m.ID
+		if m.ID != gc.opts.Self && !gc.opts.Members.Reachable(m.ID) {
 			return nil, fmt.Errorf("repair: member %s is unreachable", m.ID)
 		}
 	}
@@ -255,7 +257,7 @@ func (gc *collector) settleApply(primaries []string, apply *wire.SettleApply, ke
 func (gc *collector) replacement(v *cluster.View, ks cluster.Keyspace, c candidate, i int, checks []*wire.SettleCheckReply, counts *SettleStats) ([]byte, bool) {
 	var owns []causal.Actor
 	for _, check := range checks {
-		if i >= len(check.Copies) || check.Copies[i].Hash != c.hash || !c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < gc.opts.SettleAfter {
+		if i >= len(check.Copies) || check.Copies[i].Hash != c.hash || (!c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < gc.opts.SettleAfter) {
 			gc.stats.add(func(s *SettleStats) { s.Refused++ })
 			return nil, false
 		}

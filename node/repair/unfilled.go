@@ -53,8 +53,8 @@ func unfilledPartitions(v *cluster.View, self string, before, after *refillProgr
 		for p := range ring.Partition(v.Ring.Q()) {
 			owners := v.Established(p, ks).Owners
 			sources := sourcesAmong(v, self, owners)
-			ends := slices.ContainsFunc(sources, before.lacks) && !slices.ContainsFunc(sources, after.lacks) ||
-				len(sources) == 0 && !after.Active
+			ends := (slices.ContainsFunc(sources, before.lacks) && !slices.ContainsFunc(sources, after.lacks)) ||
+				(len(sources) == 0 && !after.Active)
 			filled := func(source string) bool {
 				return !slices.ContainsFunc(after.Unfilled[source], func(id string) bool { return slices.Contains(owners, id) })
 			}

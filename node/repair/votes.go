@@ -73,8 +73,8 @@ type restoredVotes struct {
 
 func (s *voteState) covers(v *cluster.View, members []string) bool {
 	restored := s.restored.Load()
-	return len(members) == 0 || restored != nil && restored.rings == v.Rings() &&
-		slices.ContainsFunc(restored.groups, func(group []string) bool { return containsAll(group, members) })
+	return len(members) == 0 || (restored != nil && restored.rings == v.Rings() &&
+		slices.ContainsFunc(restored.groups, func(group []string) bool { return containsAll(group, members) }))
 }
 
 func containsAll(set, ids []string) bool {
@@ -169,7 +169,7 @@ func (r *Repairer) stampVotes(v *cluster.View) (ok bool) {
 // the recovery need not wait for any more.
 func (r *Repairer) recoverVotes(v *cluster.View, peers []string) (done []string) {
 	refill := r.LostVotes()
-	if r.opts.Votes == nil || !refill && !r.recovery.active.Load() {
+	if r.opts.Votes == nil || (!refill && !r.recovery.active.Load()) {
 		return peers
 	}
 	last := r.votes.last

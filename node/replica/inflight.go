@@ -69,7 +69,8 @@ func (f *InflightTracker) Extend(generation uint64) uint64 {
 func (f *InflightTracker) End(generation uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.mu.open[generation]--; f.mu.open[generation] > 0 {
+	f.mu.open[generation]--
+	if f.mu.open[generation] > 0 {
 		return
 	}
 	delete(f.mu.open, generation)

@@ -72,7 +72,8 @@ func (v *Voter) Released(id store.TreeID, after []byte, limit int) (refs []store
 		if !vote.Open() {
 			refs = append(refs, ref)
 		}
-		if limit--; limit == 0 {
+		limit--
+		if limit == 0 {
 			next = ref.Key
 		}
 		return next == nil
@@ -100,7 +101,8 @@ func (v *Voter) dropObsolete(refs []store.Ref) (rest []store.Ref, err error) {
 		} else {
 			rest = append(rest, ref)
 		}
-		if unlock(); err != nil {
+		unlock()
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -61,7 +61,7 @@ func TestLineageCacheEvictsOldest(t *testing.T) {
 		t.Errorf("got %d map entries and %d ring entries, want lineageCacheSize", len(p.mu.by), len(p.mu.ring))
 	}
 	for n, want := range map[int]bool{lineageCacheSize + 10: false, lineageCacheSize + 11: true, 2*lineageCacheSize + 10: true} {
-		if past, known := p.get(dot(n)); known != want || known && !past.Contains(dot(n+2)) {
+		if past, known := p.get(dot(n)); known != want || (known && !past.Contains(dot(n+2))) {
 			t.Errorf("sibling %d: %v, %v", n, past, known)
 		}
 	}
@@ -81,7 +81,8 @@ func TestCollapsedVersionHasNoLineage(t *testing.T) {
 	if past, known := p.get(d); known {
 		t.Errorf("got lineage %v, want none", past)
 	}
-	if p.addObject(one); len(p.mu.by) != 1 {
+	p.addObject(one)
+	if len(p.mu.by) != 1 {
 		t.Errorf("got %v, want one entry", p.mu.by)
 	}
 }

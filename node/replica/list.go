@@ -56,7 +56,8 @@ func (r *Replica) List(l *wire.List) (*wire.ListReply, error) {
 func truncateToBytes(l *wire.ListReply) *wire.ListReply {
 	n := 0
 	for i, e := range l.Entries {
-		if n += len(e.Key) + len(e.Object); n > MaxListBytes && i > 0 {
+		n += len(e.Key) + len(e.Object)
+		if n > MaxListBytes && i > 0 {
 			return &wire.ListReply{Entries: l.Entries[:i], More: true}
 		}
 	}

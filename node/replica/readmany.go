@@ -22,7 +22,8 @@ func (r *Replica) serveReadMany(ctx context.Context, m *wire.ReadMany) (wire.Mes
 			break
 		}
 		out.Replies = append(out.Replies, reply)
-		if size += len(reply.Object); size >= readManyBytes || ctx.Err() != nil {
+		size += len(reply.Object)
+		if size >= readManyBytes || ctx.Err() != nil {
 			break
 		}
 	}

@@ -312,7 +312,8 @@ func TestListIsInByteOrderAndPages(t *testing.T) {
 		}
 		for _, e := range page.Keys {
 			k.After = e.Key
-			if got = append(got, string(e.Key)); e.Siblings || e.Hash == (causal.Hash{}) {
+			got = append(got, string(e.Key))
+			if e.Siblings || e.Hash == (causal.Hash{}) {
 				t.Errorf("unexpected result: %+v", e)
 			}
 		}

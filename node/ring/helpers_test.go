@@ -77,7 +77,7 @@ func drawHistory(t *rapid.T) ([]Member, uint64) {
 	for range rapid.IntRange(0, 5).Draw(t, "events") {
 		last += uint64(rapid.IntRange(1, 3).Draw(t, "gap"))
 		kind := rapid.SampledFrom([]string{"join", "join", "leave", "replace"}).Draw(t, "kind")
-		if kind == "replace" || kind == "leave" && len(live(record)) > 1 {
+		if kind == "replace" || (kind == "leave" && len(live(record)) > 1) {
 			leave(last)
 		}
 		if kind != "leave" {

@@ -80,7 +80,8 @@ func optionTexts(document any, localR, localW bool) map[string]string {
 		texts[name] = text
 	}
 	for name, local := range map[string]bool{"r": localR, "w": localW} {
-		if delete(texts, "local_"+name); local {
+		delete(texts, "local_"+name)
+		if local {
 			texts[name] = "local"
 		}
 	}

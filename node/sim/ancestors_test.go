@@ -34,7 +34,7 @@ func TestRemovedItemStaysRemoved(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if past := len(e.Replicas[0].Past); past != 1 && ks == "carts" || past != 0 && ks == "old" {
+			if past := len(e.Replicas[0].Past); (past != 1 && ks == "carts") || (past != 0 && ks == "old") {
 				t.Errorf("explain shows %d past versions of %s", past, ks)
 			}
 		}

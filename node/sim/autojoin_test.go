@@ -80,7 +80,8 @@ func (s *statefulSet) expect(statuses ...string) {
 	want := map[string]string{}
 	for i, status := range statuses {
 		id := fmt.Sprint("n", i+1)
-		if want[id] = status; status == "up" && s.Node(id) != nil {
+		want[id] = status
+		if status == "up" && s.Node(id) != nil {
 			within(s.t, time.Minute, id+" is not ready", func() bool { return s.Node(id).Readiness() == nil })
 		}
 	}

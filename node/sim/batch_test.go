@@ -63,7 +63,7 @@ func TestBatchSendsFewMessagesPerNode(t *testing.T) {
 		check := func(name string, perNode int64, results []coordinator.Result, found bool) {
 			t.Helper()
 			for i, r := range results {
-				if r.Alone || r.Err != nil || r.Answer.Token == "" || r.Answer.Found() != found || found && string(r.Answer.Value.Bytes) != fmt.Sprint("k", i) {
+				if r.Alone || r.Err != nil || r.Answer.Token == "" || r.Answer.Found() != found || (found && string(r.Answer.Value.Bytes) != fmt.Sprint("k", i)) {
 					t.Fatalf("%s k%d: unexpected result %+v", name, i, r)
 				}
 			}

@@ -83,7 +83,7 @@ func TestBootstrapResolverMissingOnMember(t *testing.T) {
 		active := ""
 		for _, id := range []string{"n1", "n2", "n3", "n4"} {
 			st, err := c.Node(id).Resolvers().Status("carts")
-			if err != nil || st.Active == nil || st.Active.Version != 1 || st.Loaded != (id != "n3") || active != "" && active != st.Active.SHA256 {
+			if err != nil || st.Active == nil || st.Active.Version != 1 || st.Loaded != (id != "n3") || (active != "" && active != st.Active.SHA256) {
 				t.Fatalf("%s: got %+v, %v; want the same version 1 on all nodes, loaded except on n3", id, st, err)
 			}
 			active = st.Active.SHA256

@@ -202,7 +202,8 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 		}
 		return nil, fmt.Errorf("sim: start %s: %w", id, err)
 	}
-	if booted.Store(true); failed.Load() {
+	booted.Store(true)
+	if failed.Load() {
 		disk.die()
 	}
 	return n, nil

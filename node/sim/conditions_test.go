@@ -144,7 +144,8 @@ func TestConditionsSurviveRestartsAndMoves(t *testing.T) {
 			clients.Go(func() {
 				for etag := ""; !stop.Load(); time.Sleep(150 * time.Millisecond) {
 					a, err := putIf(ctx, c, "n1", strconv.Itoa(i), "v", etag, coordinator.Options{})
-					if etag = a.ETag; err != nil || a.Inexact != "" {
+					etag = a.ETag
+					if err != nil || a.Inexact != "" {
 						t.Errorf("key %d: got %v, inexact %q", i, err, a.Inexact)
 						return
 					}

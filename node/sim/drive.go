@@ -167,7 +167,8 @@ func (d *drive) tick() {
 	if d.mu.clone == nil {
 		return
 	}
-	if d.mu.countdown--; d.mu.countdown < 0 {
+	d.mu.countdown--
+	if d.mu.countdown < 0 {
 		d.mu.snapshot, d.mu.clone = d.mu.clone(), nil
 	}
 }
@@ -185,7 +186,7 @@ func (d *drive) injectedError(path string, kind DiskFault) error {
 		d.mu.fault == FailRead && kind == FailRead && strings.HasSuffix(path, ".sst"):
 		d.mu.injected++
 		return fmt.Errorf("%w: %s", ErrDisk, path)
-	case d.mu.fault == NoSpace && (kind == NoSpace || kind == FailSync && strings.Contains(path, "/db/")):
+	case d.mu.fault == NoSpace && (kind == NoSpace || (kind == FailSync && strings.Contains(path, "/db/"))):
 		d.mu.injected++
 		return fmt.Errorf("%s: %w", path, syscall.ENOSPC)
 	}

@@ -62,7 +62,8 @@ func (u httpUser) want(value string, ttl time.Duration, meta client.Metadata) cl
 		u.t.Fatalf("got %q in %+v at %v; want %q for %v with %v", v.Bytes, v, time.Now(), value, ttl, meta)
 	}
 	page, err := u.List(u.t.Context(), "ks", u.key, "", 0)
-	if u.check(err); (len(page.Keys) == 1) != v.Found {
+	u.check(err)
+	if (len(page.Keys) == 1) != v.Found {
 		u.t.Fatalf("the listing has %q, but found is %t", page.Keys, v.Found)
 	}
 	return v
@@ -153,7 +154,8 @@ func TestOperationsKeepDeadlineAndMetadata(t *testing.T) {
 		add := func(o client.CallOptions, teas int, ttl time.Duration, meta client.Metadata) {
 			u.t.Helper()
 			r, err := u.Apply(u.t.Context(), "ks", u.key, []byte(`{"add":{"tea":1}}`), o)
-			if u.check(err); !u.want(cartOf(teas), ttl, meta).Expires.Equal(r.Expires) {
+			u.check(err)
+			if !u.want(cartOf(teas), ttl, meta).Expires.Equal(r.Expires) {
 				u.t.Errorf("the response has the deadline %v", r.Expires)
 			}
 		}

@@ -331,7 +331,8 @@ func TestFlippedBits(t *testing.T) {
 				c.abandon("n2")
 				err = c.Boot(ctx, "n2")
 			}
-			if hasTables = err == nil; errors.Is(err, store.ErrUnusable) {
+			hasTables = err == nil
+			if errors.Is(err, store.ErrUnusable) {
 				resets++
 				err = c.BootReset(ctx, "n2")
 			}
@@ -344,7 +345,7 @@ func TestFlippedBits(t *testing.T) {
 			if err := c.Crash(ctx, "n2", 0); err != nil {
 				t.Fatal(err)
 			}
-			if n, err := c.FlipBits("n2", ".sst"); err != nil || n == 0 && hasTables {
+			if n, err := c.FlipBits("n2", ".sst"); err != nil || (n == 0 && hasTables) {
 				t.Fatalf("FlipBits = %d, %v; want at least one flipped bit", n, err)
 			}
 			boot()

@@ -293,7 +293,7 @@ func (h *Harness) converged() bool {
 		}
 		for _, p := range n.Partitions() {
 			at, sum := tree{p.Partition, p.Keyspace}, fmt.Sprint(p.Sum, p.Count)
-			if was, ok := first[at]; ok && was != sum || !p.Sound {
+			if was, ok := first[at]; (ok && was != sum) || !p.Sound {
 				return false
 			}
 			first[at] = sum

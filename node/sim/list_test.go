@@ -40,7 +40,8 @@ func TestListMetaWithLargeValues(t *testing.T) {
 				}
 				seen++
 			}
-			if after = page.Next; after == nil {
+			after = page.Next
+			if after == nil {
 				break
 			}
 		}
@@ -104,7 +105,8 @@ func TestListWithOneNodeDown(t *testing.T) {
 					began, got := time.Now(), ""
 					page, err := c.Node(id).Requests().List(ctx, coordinator.ListRequest{Keyspace: "notes", Limit: 9, Values: values, Options: options})
 					for _, e := range page.Entries {
-						if got += string(e.Key); values && string(e.Answer.Value.Bytes) != "x" {
+						got += string(e.Key)
+						if values && string(e.Answer.Value.Bytes) != "x" {
 							t.Errorf("%s: key %s: got %q, want x", when, e.Key, e.Answer.Value.Bytes)
 						}
 					}

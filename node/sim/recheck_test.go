@@ -115,7 +115,7 @@ func TestRecheckSwitchesAncestorsOn(t *testing.T) {
 			put(t, ctx, c, "n2", "auto", key, tea(6), base, all)
 			put(t, ctx, c, "n3", "auto", key, tea(7), base, all)
 			got := get(t, ctx, c, "n1", "auto", key, all)
-			if exact := got.Value != nil && string(got.Value.Bytes) == tea(8); !exact && (key == "new" || got.Value != nil && got.Inexact == "") {
+			if exact := got.Value != nil && string(got.Value.Bytes) == tea(8); !exact && (key == "new" || (got.Value != nil && got.Inexact == "")) {
 				t.Errorf("key %s: got %+v, want 8 teas", key, got)
 			}
 		}

@@ -28,7 +28,7 @@ func waitConverged(t *testing.T, c *Cluster) (copies uint64) {
 			mine := uint64(0)
 			for _, p := range c.Node(n.ID).Partitions() {
 				id, sum := tree{p.Partition, p.Keyspace}, fmt.Sprint(p.Sum, p.Count)
-				if was, ok := first[id]; ok && was != sum || !p.Sound {
+				if was, ok := first[id]; (ok && was != sum) || !p.Sound {
 					mismatch = fmt.Sprintf("%v: %s holds %s, another %s, sound %t", id, n.ID, sum, was, p.Sound)
 				}
 				first[id] = sum

@@ -84,7 +84,8 @@ func TestReplayedDeleteLeavesLaterWrites(t *testing.T) {
 			for i := range 2 { // the key is absent at first
 				for _, replayed := range []bool{false, true} {
 					r, err := u.DeleteWithResult(u.t.Context(), "ks", u.key, client.CallOptions{IdempotencyKey: fmt.Sprint(i)})
-					if u.check(err); r.Replayed != replayed {
+					u.check(err)
+					if r.Replayed != replayed {
 						t.Errorf("delete %d: replayed is %t", i, r.Replayed)
 					}
 					if !replayed {
@@ -105,7 +106,7 @@ func TestOtherBodyWithSameContextAndKey(t *testing.T) {
 				o := client.CallOptions{Context: u.context(), IdempotencyKey: "k", IfMatch: ifMatch}
 				u.put(cartOf(2), o)
 				r, err := u.PutWithResult(u.t.Context(), "ks", u.key, []byte(cartOf(7)), o)
-				if ks.Ancestors && (err != nil || !r.Replayed) || !ks.Ancestors && !client.IsIdempotencyKeyReused(err) {
+				if (ks.Ancestors && (err != nil || !r.Replayed)) || (!ks.Ancestors && !client.IsIdempotencyKeyReused(err)) {
 					t.Errorf("If-Match %q: got %+v, %v", ifMatch, r, err)
 				}
 				u.want(cartOf(2), 0, nil)
@@ -227,7 +228,8 @@ func TestIdempotencyKeysByStorageFormat(t *testing.T) {
 			}
 			u.apply(addTea, client.CallOptions{IdempotencyKey: "inv/008"})
 			formatCluster{Cluster: c, t: t}.run(4, "n3")
-			if teas++; !u.apply(addTea, client.CallOptions{IdempotencyKey: "inv/008"}).Replayed {
+			teas++
+			if !u.apply(addTea, client.CallOptions{IdempotencyKey: "inv/008"}).Replayed {
 				t.Errorf("format %d: the retry after an upgrade is not a replay", format)
 			}
 			u.want(cartOf(teas), 0, nil)

@@ -66,7 +66,8 @@ func TestRoutingClient(t *testing.T) {
 				}
 				used = append(used, v.Node)
 			}
-			if slices.Sort(used); !slices.Equal(slices.Compact(slices.Clone(used)), want) {
+			slices.Sort(used)
+			if !slices.Equal(slices.Compact(slices.Clone(used)), want) {
 				t.Errorf("reads went to %v, want %v", slices.Compact(used), want)
 			}
 		}

@@ -105,7 +105,7 @@ func TestWarningIfQuorumNeedsEveryNode(t *testing.T) {
 	for nodes, want := range map[int]int{3: 1, 4: 0} { // a fourth node serves as a fallback
 		inTunedBubble(t, nodes, 1, func(*config.Limits) {}, func(t *testing.T, _ context.Context, c *Cluster) {
 			got := c.Node("n1").Cluster().Info().Warnings
-			if len(got) != want || want > 0 && !strings.Contains(got[0], "keyspace update all --r 2 --w 2") {
+			if len(got) != want || (want > 0 && !strings.Contains(got[0], "keyspace update all --r 2 --w 2")) {
 				t.Errorf("%d nodes: got warnings %q, want %d", nodes, got, want)
 			}
 		}, all, keyspace("majority", config.PolicySiblings))

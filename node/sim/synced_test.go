@@ -27,7 +27,8 @@ func awaitSynced(t *testing.T, ctx context.Context, c *Cluster, id string, limit
 		if err == nil {
 			return waits
 		}
-		if waits += err.Error() + "\n"; time.Now().After(end) {
+		waits += err.Error() + "\n"
+		if time.Now().After(end) {
 			t.Fatalf("after %v: %v", limit, err)
 		}
 	}
@@ -152,7 +153,7 @@ func TestRefillFromUnfilledCopiesIsReported(t *testing.T) {
 			t.Helper()
 			time.Sleep(15 * time.Second)
 			for _, id := range ids {
-				if w := unfilledWarning(c, id); !strings.Contains(w, text) || text == "" && w != "" {
+				if w := unfilledWarning(c, id); !strings.Contains(w, text) || (text == "" && w != "") {
 					t.Errorf("%s: %s warns %q, want %q", stage, id, w, text)
 				}
 			}

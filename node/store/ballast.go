@@ -124,7 +124,7 @@ func (b *ballast) allocate(minFree int64, renew bool) {
 	defer b.mu.Unlock()
 	for i := len(b.files) - 1; i >= 0 && !b.mu.failed; i-- {
 		f := &b.files[i]
-		if f.bytes == 0 || f.held.Load() && (f.fresh || !renew) {
+		if f.bytes == 0 || (f.held.Load() && (f.fresh || !renew)) {
 			continue
 		}
 		if free, err := b.s.free(); err != nil || free < minFree+f.bytes {

@@ -146,7 +146,8 @@ func (f *limitedFile) noSpace() error {
 func (f *limitedFile) Write(b []byte) (int, error) {
 	missing := f.disk.grow(f.space, f.offset+int64(len(b)))
 	n, err := f.File.Write(b[:int64(len(b))-missing])
-	if f.offset += int64(n); err == nil && missing > 0 {
+	f.offset += int64(n)
+	if err == nil && missing > 0 {
 		err = f.noSpace()
 	}
 	return n, err

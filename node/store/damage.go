@@ -83,7 +83,8 @@ func (d *damageTracker) retryDelay() time.Duration {
 	if d.open {
 		return 0
 	}
-	if d.retries++; d.retries <= freeRetries {
+	d.retries++
+	if d.retries <= freeRetries {
 		return 0
 	}
 	return 100 * time.Millisecond
@@ -126,7 +127,8 @@ func (s *Store) repairTables(o Options, openErr error) error {
 	if err != nil {
 		return &UnusableError{Dir: db, Err: fmt.Errorf("repair failed: %w", err)}
 	}
-	if s.repaired = len(report.Tables)+report.Copied > 0; s.repaired {
+	s.repaired = len(report.Tables)+report.Copied > 0
+	if s.repaired {
 		s.counts.corrupt.Add(1)
 		s.log.Warn("repaired damaged tables", "dir", s.dir, "tables", report.Tables, "entries_copied", report.Copied,
 			"keys_to_restore", report.Damaged, "unknown_keys_lost", report.Incomplete, "hints_lost", report.HintsLost)

@@ -41,7 +41,7 @@ func (s *Store) CheckDirectory() {
 	}
 	path := dbDir(s.fs, s.dir)
 	now, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(s.opened, now) {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(s.opened, now)) {
 		_ = s.fail(fmt.Errorf("%s was removed or replaced while the node was running", path))
 	}
 }

@@ -99,7 +99,7 @@ func (f *fullDisk) deleteEvery(n int) {
 func (f *fullDisk) verify() {
 	f.t.Helper()
 	for i, live := range f.live {
-		if got := valueOf(f.t, f.s, f.ref(i)); live && got != f.value(i) || !live && got != "" {
+		if got := valueOf(f.t, f.s, f.ref(i)); (live && got != f.value(i)) || (!live && got != "") {
 			f.t.Fatalf("key %d has %d bytes; live = %t", i, len(got), live)
 		}
 	}

@@ -244,7 +244,8 @@ func (q *hintQueue) readQueue() (places map[string]int64, heads map[string]recor
 			return pebble.IsCorruptionError(err), nil
 		}
 		if p, _, err := record.DecodeQueueEntry(it.Key(), v); err == nil {
-			if places[node]++; places[node] == 1 {
+			places[node]++
+			if places[node] == 1 {
 				heads[node] = p
 			}
 		}
@@ -289,7 +290,8 @@ func (q *hintQueue) enqueue(node string) error {
 		if err := b.Set(k, record.QueueEntry(k, r.Place, key), nil); err != nil {
 			return false, err
 		}
-		if n++; n%enqueueBatchHints == 0 {
+		n++
+		if n%enqueueBatchHints == 0 {
 			return true, commit()
 		}
 		return true, nil

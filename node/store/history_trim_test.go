@@ -117,7 +117,8 @@ func TestHistorySizeSurvivesCrashes(t *testing.T) {
 		s := mustOpen(t, o)
 		checkHistoryBytes(t, s)
 		for range rng.IntN(40) {
-			switch keyspace := rng.Uint64N(3); rng.IntN(30) {
+			keyspace := rng.Uint64N(3)
+			switch rng.IntN(30) {
 			case 0:
 				must(t, s.DropKeyspaces([]uint64{keyspace}))
 				wantHistory(t, s, keyspace, nil)

@@ -258,7 +258,8 @@ func (m *mixture) start(t *testing.T) (out outcome) {
 		out = outcome{clean: s.CleanBoot(), incomplete: len(incomplete) > 0}
 		for i := range mixtureKeys {
 			r, err := s.Get(layeredRef(i))
-			if out.failed[i] = err != nil; len(r.Object.Versions) > 0 {
+			out.failed[i] = err != nil
+			if len(r.Object.Versions) > 0 {
 				out.values[i] = string(r.Object.Versions[0].Bytes)
 			}
 		}
@@ -351,14 +352,16 @@ func testMixtures(t *testing.T, seed uint64, first, second string) {
 		}
 		// A power failure leaves the start of the last segment in JOURNAL-END, but no later entry.
 		lostTail := second != "stopped" && m.count(lastSegment) > 0 &&
-			(m.count("JOURNAL-END") > 0 || second == "crashed" && len(m.files[lastSegment]) > 0)
+			(m.count("JOURNAL-END") > 0 || (second == "crashed" && len(m.files[lastSegment]) > 0))
 		switch out := m.start(t); {
 		case out.refusal != nil:
-			if results["refused"]++; len(faults) == 0 || len(faults) == 1 && m.count(".sst") == 1 && faults[0].kind != "missing" {
+			results["refused"]++
+			if len(faults) == 0 || (len(faults) == 1 && m.count(".sst") == 1 && faults[0].kind != "missing") {
 				t.Errorf("%v, leftovers %t: %v", faults, leftovers, out.refusal)
 			}
 		case out.serves(latest):
-			if results["served"]++; m.count(".sst") == 0 && slices.Contains(out.failed[:], true) {
+			results["served"]++
+			if m.count(".sst") == 0 && slices.Contains(out.failed[:], true) {
 				t.Errorf("%v, leftovers %t: reads fail, although all tables are intact", faults, leftovers)
 			}
 		case !out.clean && lostTail && slices.ContainsFunc(w.states, out.serves):

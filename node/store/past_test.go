@@ -49,7 +49,8 @@ func TestCacheCountsThePast(t *testing.T) {
 	}{{20, false}, {1100, false}, {9000, false}, {1100, true}} {
 		var full causal.Object
 		for n := range 40 {
-			if full = withSuccessor(full, n, c.valueBytes); c.collapsed && n == 35 {
+			full = withSuccessor(full, n, c.valueBytes)
+			if c.collapsed && n == 35 {
 				full, _ = full.Collapse(full.Versions[0].Value, causal.Provenance{Epoch: 1})
 			}
 		}

@@ -77,7 +77,7 @@ func TestReceiptLifetime(t *testing.T) {
 				step.Add(1)
 				must(t, s.trimHistory(t.Context()))
 				for n := byte(1); n <= now; n++ {
-					if age, kept := now+1-n, hasReceipt(t, s, ref, n); kept && age > 2*stepsPerPeriod || !kept && age <= stepsPerPeriod {
+					if age, kept := now+1-n, hasReceipt(t, s, ref, n); (kept && age > 2*stepsPerPeriod) || (!kept && age <= stepsPerPeriod) {
 						t.Fatalf("step %d: the receipt of step %d is kept: %t", now, n, kept)
 					}
 				}

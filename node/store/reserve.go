@@ -85,7 +85,7 @@ func (g *spaceGuard) checkBlocked() error {
 // If space is critically low, a few small changes are admitted after each compaction, so that expiry
 // can still free space.
 func (g *spaceGuard) admitChange(c *change) error {
-	if g == nil || len(c.evicted) == 0 && bytes.Equal(c.from.raw, c.to.raw) {
+	if g == nil || (len(c.evicted) == 0 && bytes.Equal(c.from.raw, c.to.raw)) {
 		return nil
 	}
 	size := 3*len(c.key) + len(c.to.raw) + dirtyOverheadBytes
@@ -103,7 +103,7 @@ func (g *spaceGuard) admitChange(c *change) error {
 	defer g.mu.Unlock()
 	g.check() // does not see this change yet
 	few := g.watermark / flushShare
-	if g.written.Add(cost) < g.free.Load()-floor || cost <= few && g.reclaimer.replacedBytes.Load() <= few {
+	if g.written.Add(cost) < g.free.Load()-floor || (cost <= few && g.reclaimer.replacedBytes.Load() <= few) {
 		return nil
 	}
 	g.written.Add(-cost)

@@ -42,10 +42,11 @@ func TestWriteStall(t *testing.T) {
 		}
 		n := 0
 		for ; s.stallError() == nil; n++ {
-			if took, err := put(n, deadline); err != nil && !errors.Is(err, ErrStalled) || took > deadline {
+			if took, err := put(n, deadline); (err != nil && !errors.Is(err, ErrStalled)) || took > deadline {
 				t.Fatalf("write %d: %v after %v", n, err, took)
 			}
-			if synctest.Wait(); s.stallError() == nil { // a new memtable may not have been counted yet
+			synctest.Wait()
+			if s.stallError() == nil { // a new memtable may not have been counted yet
 				time.Sleep(pressureInterval)
 				synctest.Wait()
 			}

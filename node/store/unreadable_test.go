@@ -67,7 +67,7 @@ func TestOtherIOErrorsAreNotDamage(t *testing.T) {
 		"single reads": {func(op errorfs.Op) bool { return isRead(op) && reads.Add(1)%7 == 0 }, false},
 		"all reads":    {isRead, true},
 		"all but cached reads": {func(op errorfs.Op) bool {
-			return isRead(op) && op.Offset > 0 || op.Kind == errorfs.OpFileSync
+			return (isRead(op) && op.Offset > 0) || op.Kind == errorfs.OpFileSync
 		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -46,7 +46,8 @@ func (s *Store) verifyDatabase(o Options) error {
 		return fmt.Errorf("reading %s and pebble's *.log files: %w", d.ManifestFilename, err)
 	}
 	s.missingTables = len(tables.Missing) > 0
-	if err = tables.MetadataErr; err == nil {
+	err = tables.MetadataErr
+	if err == nil {
 		s.checkpoints.position, err = decodePosition(tables.Metadata)
 	}
 	if err != nil {

@@ -49,15 +49,18 @@ func TestStartupRetriesFetch(t *testing.T) {
 		}
 		asked := 0
 		f.others.answers["n2"] = func(context.Context, wire.Message) (wire.Message, error) {
-			if asked++; asked == 1 {
+			asked++
+			if asked == 1 {
 				return nil, &peer.UnreachableError{Node: "n2"}
 			}
 			return &wire.ModuleReply{Found: true, Module: module}, nil
 		}
-		if f.LoadActive(t.Context(), false); f.settings.Merger.Loaded(sha) {
+		f.LoadActive(t.Context(), false)
+		if f.settings.Merger.Loaded(sha) {
 			t.Fatal("test setup: the first fetch succeeded")
 		}
-		if f.LoadActive(t.Context(), true); !f.settings.Merger.Loaded(sha) {
+		f.LoadActive(t.Context(), true)
+		if !f.settings.Merger.Loaded(sha) {
 			t.Errorf("the node boots without the module; n2 was asked %d times", asked)
 		}
 	})

@@ -180,7 +180,8 @@ func referencedVersions(v *cluster.View) map[[32]byte]bool {
 		}
 		latest := make(map[[32]byte]bool)
 		for _, b := range slices.Backward(v.Bindings(ks.Name)) {
-			if latest[b.SHA256] = true; len(latest) > KeptVersions {
+			latest[b.SHA256] = true
+			if len(latest) > KeptVersions {
 				break
 			}
 			out[b.SHA256] = true
@@ -235,7 +236,8 @@ func (s *moduleGC) mark(referenced map[[32]byte]bool, stored [][32]byte) (marks 
 			if !marked || since > now { // a clock that was set back must not extend the lifetime
 				since = now
 			}
-			if marks[name] = since; now-since >= UnusedModuleTTL.Milliseconds() {
+			marks[name] = since
+			if now-since >= UnusedModuleTTL.Milliseconds() {
 				continue
 			}
 		}

@@ -86,7 +86,8 @@ func TestSweepKeepsModulesInUse(t *testing.T) {
 		if err := want(); err != nil {
 			t.Fatal(err)
 		}
-		if f.sweep(t, UnusedModuleTTL-hour); !f.has(selectingModule(3)) {
+		f.sweep(t, UnusedModuleTTL-hour)
+		if !f.has(selectingModule(3)) {
 			t.Fatalf("removed though it was %s", name)
 		}
 		f.candidate(t, selectingModule(3))
@@ -103,7 +104,8 @@ func TestSweepKeepsModulesInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.sweep(t, 0)
-	if f.sweep(t, UnusedModuleTTL); !f.has(selectingModule(0)) || !f.has(selectingModule(1)) {
+	f.sweep(t, UnusedModuleTTL)
+	if !f.has(selectingModule(0)) || !f.has(selectingModule(1)) {
 		t.Fatal("a module of a keyspace in the trash was removed")
 	}
 	if err := f.state.PurgeKeyspace(t.Context(), "notes", 0); err != nil {

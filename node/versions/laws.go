@@ -115,12 +115,14 @@ func checkResult(r laws.Report) schema.ResolverCheck {
 	case laws.Unlawful:
 		out.Detail = r.Violation.String()
 	case laws.Untested:
-		if out.Detail = r.Summary(); r.Samples < 2 {
+		out.Detail = r.Summary()
+		if r.Samples < 2 {
 			out.Detail = "the check needs two different values, as samples or stored in the keyspace"
 		}
 	default:
 		out.OperationsUntested = r.OnlyOperationsUntested()
-		if out.Detail = r.Summary(); r.Question != nil && (len(r.Missed) == 0 || out.OperationsUntested) {
+		out.Detail = r.Summary()
+		if r.Question != nil && (len(r.Missed) == 0 || out.OperationsUntested) {
 			out.Question = laws.CanOccur
 		}
 	}

@@ -60,7 +60,7 @@ func TestCheckScript(t *testing.T) {
 		{"", schema.CheckStrict, failed, "", ""},
 	} {
 		warning, err := checkScript(schema.Upload{Media: c.media, Check: c.mode}, c.check)
-		if (c.warning == "") != (warning == "") || !strings.Contains(warning, c.warning) || (c.refusal == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), c.refusal) {
+		if (c.warning == "") != (warning == "") || !strings.Contains(warning, c.warning) || (c.refusal == "") != (err == nil) || (err != nil && !strings.Contains(err.Error(), c.refusal)) {
 			t.Errorf("%+v: %q, %v", c, warning, err)
 		}
 	}

@@ -118,7 +118,8 @@ func decodeItems[T any](d *Decoder, decode func(*Decoder) T) (items []T) {
 			return nil
 		}
 		item.b = d.Take(uint64(binary.BigEndian.Uint32(length)))
-		if items = append(items, decode(&item)); item.End() != nil {
+		items = append(items, decode(&item))
+		if item.End() != nil {
 			d.Fail("bad item")
 		}
 	}

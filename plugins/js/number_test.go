@@ -39,7 +39,7 @@ func TestLongNumbersAgreeWithStrconv(t *testing.T) {
 	}
 	for _, number := range numbers {
 		_, err := merge(t, m, "application/json", "", `{"a \"1e999\" \\":[`+number+"]}", "0")
-		if refused := err != nil && strings.Contains(err.Error(), "cannot hold the number "+number); refused == isPreserved(number) || err != nil && !refused {
+		if refused := err != nil && strings.Contains(err.Error(), "cannot hold the number "+number); refused == isPreserved(number) || (err != nil && !refused) {
 			t.Errorf("%s: %v, want preserved = %v", number, err, isPreserved(number))
 		}
 	}

@@ -205,7 +205,8 @@ func stringFields(b []byte) (fields [fieldCount]field, err error) {
 			return fields, fmt.Errorf("%w: not JSON", ErrMalformed)
 		}
 	}
-	if t.skipSpace(); len(t) > 0 {
+	t.skipSpace()
+	if len(t) > 0 {
 		return fields, fmt.Errorf("%w: unexpected data after the object", ErrMalformed)
 	}
 	return fields, nil

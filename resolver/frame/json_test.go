@@ -103,7 +103,7 @@ func FuzzDecodeJSONResponse(f *testing.F) {
 			}
 			return
 		}
-		if len(r.Payload) > MaxMessageBytes || r.Status == StatusValue && len(r.Payload) > 100 || !validContentType(r.ContentType) {
+		if len(r.Payload) > MaxMessageBytes || (r.Status == StatusValue && len(r.Payload) > 100) || !validContentType(r.ContentType) {
 			t.Fatalf("accepted %+v", r)
 		}
 		// encoding/json must accept the input too.

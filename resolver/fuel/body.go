@@ -157,7 +157,8 @@ func (m *module) localEntries(b *body, typ uint32) {
 	}
 	b.code = m.c.pos
 	b.locals = uint32(total)
-	if m.locals += total; m.locals > maxLocalsTotal {
+	m.locals += total
+	if m.locals > maxLocalsTotal {
 		m.c.fail(CodeTooComplex, "more than %d locals in all functions", maxLocalsTotal)
 	}
 }
@@ -185,7 +186,8 @@ func (m *module) walk(b body) {
 // instruction reads one instruction.
 func (m *module) instruction(f *flow, b body) {
 	at := m.c.pos
-	if f.instructions++; f.instructions%spillInterval == 0 {
+	f.instructions++
+	if f.instructions%spillInterval == 0 {
 		f.countSpills()
 	}
 	switch op := m.c.byte(); op {
@@ -199,7 +201,8 @@ func (m *module) instruction(f *flow, b body) {
 		m.c.zero()
 		m.bulk(f, op, at)
 	case opLocalSet, opLocalTee:
-		if l := m.c.index("local", int(b.locals)); m.c.err == nil {
+		l := m.c.index("local", int(b.locals))
+		if m.c.err == nil {
 			f.setLocal(int(l))
 		}
 		f.push(stackEffect(op))
@@ -279,7 +282,7 @@ func (m *module) structure(f *flow, op byte, at int) {
 
 func (m *module) opening(f *flow, op byte, at int) {
 	t := m.c.signed(33)
-	if m.c.err == nil && (t < -64 || t < 0 && t != -64 && !ValueType(t&0x7f).known()) || t >= int64(len(m.types)) {
+	if (m.c.err == nil && (t < -64 || (t < 0 && t != -64 && !ValueType(t&0x7f).known()))) || t >= int64(len(m.types)) {
 		m.c.fail(CodeMalformed, "unknown type of block %d", t)
 		return
 	}
@@ -494,7 +497,7 @@ func (m *module) instructionFC(f *flow, at int) {
 	case fcMemoryInit, fcMemoryCopy, fcMemoryFill, fcTableInit, fcTableCopy, fcTableGrow, fcTableFill:
 		m.bulk(f, op, at)
 	}
-	m.dirty = m.dirty || op >= fcTableInit && op != fcTableSize || op == fcDataDrop
+	m.dirty = m.dirty || (op >= fcTableInit && op != fcTableSize) || op == fcDataDrop
 	f.push(stackEffectFC(uint32(op)))
 }
 
@@ -536,7 +539,7 @@ func (m *module) instructionFD(f *flow, at int) {
 // all NaNs alike.
 func (m *module) nextIgnoresNaNBits() bool {
 	rest := m.c.b[m.c.pos:m.c.end]
-	return len(rest) > 0 && ignoresNaNBits(rest[0]) || len(rest) > 1 && rest[0] == opPrefixFC && rest[1] <= 7
+	return (len(rest) > 0 && ignoresNaNBits(rest[0])) || (len(rest) > 1 && rest[0] == opPrefixFC && rest[1] <= 7)
 }
 
 // nextReadsLanes is like nextIgnoresNaNBits, but for vectors. The next instruction must use the

@@ -70,13 +70,14 @@ func (c *cursor) signed(bits int) int64 {
 		b := c.byte()
 		if left := bits - shift; left < 7 {
 			// The unused bits must be a sign extension.
-			if sign := int8(b<<1) >> left; b >= 0x80 || sign != 0 && sign != -1 {
+			if sign := int8(b<<1) >> left; b >= 0x80 || (sign != 0 && sign != -1) {
 				break
 			}
 		}
 		v |= int64(b&0x7f) << shift
 		if b < 0x80 {
-			if shift += 7; shift < 64 && b&0x40 != 0 {
+			shift += 7
+			if shift < 64 && b&0x40 != 0 {
 				v |= -1 << shift
 			}
 			return v

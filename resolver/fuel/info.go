@@ -16,7 +16,7 @@ const (
 	ExternRef ValueType = 0x6f
 )
 
-func (t ValueType) known() bool { return t >= V128 && t <= I32 || t.reference() }
+func (t ValueType) known() bool { return (t >= V128 && t <= I32) || t.reference() }
 
 func (t ValueType) reference() bool { return t == FuncRef || t == ExternRef }
 

@@ -287,7 +287,8 @@ func (m *module) table() {
 
 func (m *module) parseMemory() {
 	minSize, maxSize := m.c.bounds()
-	if m.memories++; m.memories > 1 {
+	m.memories++
+	if m.memories > 1 {
 		m.c.unsupported(severalMemories, "%d memories", m.memories)
 	}
 	if minSize > m.options.MemoryPages {
@@ -305,7 +306,8 @@ func (m *module) global() {
 	if mutable > 1 {
 		m.c.fail(CodeMalformed, "mutability %d", mutable)
 	}
-	if g.mutable = mutable == 1; g.mutable {
+	g.mutable = mutable == 1
+	if g.mutable {
 		i := len(m.globals)
 		m.mutables++
 		m.info.Globals = append(m.info.Globals, Global{globalName(i), uint32(i), g.value})
@@ -359,7 +361,8 @@ func (m *module) exportEntry() {
 	e := Export{Name: m.c.name(), Kind: Kind(m.c.byte())}
 	switch e.Kind {
 	case KindFunction:
-		if e.Index = m.functionIndex(); m.c.err == nil {
+		e.Index = m.functionIndex()
+		if m.c.err == nil {
 			e.Type = m.typeOf(e.Index)
 		}
 	case KindTable:
@@ -367,7 +370,8 @@ func (m *module) exportEntry() {
 	case KindMemory:
 		e.Index = m.c.index("memory", m.memories)
 	case KindGlobal:
-		if e.Index = m.c.index("global", len(m.globals)); m.c.err == nil {
+		e.Index = m.c.index("global", len(m.globals))
+		if m.c.err == nil {
 			e.Value = m.globals[e.Index].value
 		}
 	default:
@@ -426,7 +430,8 @@ func (m *module) elementSegments() {
 		}
 		before := m.c.pos
 		m.c.each("elements", maxElements, entry)
-		if total += m.c.pos - before; total > 5*maxElements {
+		total += m.c.pos - before
+		if total > 5*maxElements {
 			m.c.fail(CodeTooComplex, "more than %d elements", maxElements)
 		}
 	})

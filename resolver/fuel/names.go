@@ -27,7 +27,8 @@ func namesIn(section []byte) []byte {
 	for c.more() {
 		id, size := c.byte(), c.u32()
 		start := c.pos
-		if c.skip(size); c.err == nil && id == functionNames {
+		c.skip(size)
+		if c.err == nil && id == functionNames {
 			return section[start:c.pos]
 		}
 	}
@@ -62,7 +63,8 @@ func (n Names) original(function int) string {
 	for range c.u32() {
 		index, size := c.u32(), c.u32()
 		start := c.pos
-		if c.skip(size); c.err != nil || int64(index) > int64(function) {
+		c.skip(size)
+		if c.err != nil || int64(index) > int64(function) {
 			return ""
 		}
 		if int64(index) == int64(function) {

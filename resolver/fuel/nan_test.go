@@ -93,7 +93,8 @@ func compareFloats(t *testing.T, name string, a, b instance, double, binaryOp, b
 				w = canonical64
 			}
 			if !double {
-				if w, g = uint64(uint32(w)), uint64(uint32(g)); !bitsOnly && isNaN32(uint32(w)) {
+				w, g = uint64(uint32(w)), uint64(uint32(g))
+				if !bitsOnly && isNaN32(uint32(w)) {
 					w = canonical32
 				}
 			}

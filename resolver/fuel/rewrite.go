@@ -263,7 +263,7 @@ func (m *module) rewriteCode() []byte {
 func (m *module) addCheckCost(small bool) {
 	f := &m.flow
 	for i := range f.nodes {
-		if n := &f.nodes[i]; n.kind == nodeLoop || n.kind == nodeBulk || n.flags&flagLong != 0 || i == 0 && !small {
+		if n := &f.nodes[i]; n.kind == nodeLoop || n.kind == nodeBulk || n.flags&flagLong != 0 || (i == 0 && !small) {
 			f.height = int64(n.height)
 			f.at(weightBranch)
 			f.countCall()
@@ -274,7 +274,8 @@ func (m *module) addCheckCost(small bool) {
 		}
 	}
 	m.checkCost(f)
-	if m.compileNs += f.ns(); m.compileNs > maxModuleNs {
+	m.compileNs += f.ns()
+	if m.compileNs > maxModuleNs {
 		m.c.fail(CodeTooComplex, "the module's functions together have too many blocks")
 	}
 }

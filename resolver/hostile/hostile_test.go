@@ -15,7 +15,7 @@ func TestAttacks(t *testing.T) {
 	names := map[string]bool{}
 	again := hostile.Attacks()
 	for i, a := range hostile.Attacks() {
-		if names[a.Name] || len(a.Module) == 0 || a.Refused == "" && a.Clock && a.Fails != "fuel" {
+		if names[a.Name] || len(a.Module) == 0 || (a.Refused == "" && a.Clock && a.Fails != "fuel") {
 			t.Errorf("case %q is a duplicate, empty or inconsistent", a.Name)
 		}
 		names[a.Name] = true

@@ -65,7 +65,8 @@ func (r callResults) alwaysFailed() bool { return !r.succeeded && r.firstError !
 // on the machine's load. It also ignores calls on generated values, which can succeed by accident: a
 // generated ancestor of 0 would bypass a broken "if (ancestor)" branch.
 func (c *checker) recordCall(kind callKind, err error) {
-	switch r := &c.report.calls[kind]; {
+	r := &c.report.calls[kind]
+	switch {
 	case c.inventing:
 	case err == nil:
 		r.succeeded = true

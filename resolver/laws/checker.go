@@ -249,7 +249,7 @@ func (c *checker) testOneSided(t *testCase) (err error) {
 		return err
 	}
 	t.r = a
-	if t.l.sameBytes(a) || !t.l.deleted && sameJSON(t.l.bytes, a.bytes) {
+	if t.l.sameBytes(a) || (!t.l.deleted && sameJSON(t.l.bytes, a.bytes)) {
 		t.r = t.l
 		return nil
 	}
@@ -410,7 +410,8 @@ func (c *checker) countSkipped(err error) {
 		c.report.Unasked++
 		return
 	}
-	if c.report.Failed++; c.report.Refusal == "" {
+	c.report.Failed++
+	if c.report.Refusal == "" {
 		c.report.Refusal = errorText(err)
 	}
 }

@@ -37,7 +37,7 @@ func (e expr) rename(to []int) (expr, bool) {
 	var seen []int
 	for _, a := range e.args {
 		r, ok := a.rename(to)
-		if !ok || r.args == nil && slices.Contains(seen, r.leaf) {
+		if !ok || (r.args == nil && slices.Contains(seen, r.leaf)) {
 			continue
 		}
 		if r.args == nil {
@@ -131,7 +131,8 @@ func equations(k int) []equation {
 	for _, blocks := range splits(k) {
 		args := make([]expr, len(blocks))
 		for i, b := range blocks {
-			if args[i] = f(b...); len(b) == 1 {
+			args[i] = f(b...)
+			if len(b) == 1 {
 				args[i] = b[0]
 			}
 		}

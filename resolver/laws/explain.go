@@ -278,7 +278,7 @@ func difference(a, b []byte) string {
 		r, inRight := right[at]
 		name := excerpt([]byte(at), "")
 		switch {
-		case at == "" || l == r && inLeft && inRight:
+		case at == "" || (l == r && inLeft && inRight):
 		case !inLeft:
 			return name + " is on the right side only"
 		case !inRight:

@@ -113,7 +113,8 @@ func otherCase(c *checker, t *tree) bool {
 	if i < 0 {
 		return false
 	}
-	if r[from+i] = swap(r[from+i]); t.kind != 'b' && c.rng.IntN(4) == 0 {
+	r[from+i] = swap(r[from+i])
+	if t.kind != 'b' && c.rng.IntN(4) == 0 {
 		r = []rune(strings.ToUpper(t.text))
 	}
 	same := string(r) == t.text
@@ -164,7 +165,8 @@ func otherSpelling(c *checker, t *tree) bool {
 	if t.kind != '0' || strings.ContainsAny(t.text, ".eE") {
 		return false
 	}
-	if t.text += ".0"; c.rng.IntN(2) == 0 {
+	t.text += ".0"
+	if c.rng.IntN(2) == 0 {
 		t.text = strings.TrimSuffix(t.text, ".0") + "e0"
 	}
 	return true
@@ -207,7 +209,7 @@ func longer(b []byte, at, from, size int, ties bool) []byte {
 	}
 	var lists []*tree
 	for _, n := range t.nodes() {
-		if n.kind == '[' && len(n.children) > 0 || n.kind == '{' && len(n.children) > 0 && n != t {
+		if (n.kind == '[' && len(n.children) > 0) || (n.kind == '{' && len(n.children) > 0 && n != t) {
 			lists = append(lists, n)
 		}
 	}
@@ -229,7 +231,8 @@ func longer(b []byte, at, from, size int, ties bool) []byte {
 				n.text = strconv.Itoa(i + 1)
 			}
 		}
-		if list.children = append(list.children, child); list.kind == '{' {
+		list.children = append(list.children, child)
+		if list.kind == '{' {
 			list.fields = append(list.fields, fields[i%len(fields)]+strconv.Itoa(i))
 		}
 	}

@@ -126,7 +126,8 @@ func (c *checker) checkOperations() *Violation {
 			continue
 		}
 		c.report.Tested++
-		if c.report.Laws[InTurn]++; c.report.Laws[InTurn] <= raceEvidence {
+		c.report.Laws[InTurn]++
+		if c.report.Laws[InTurn] <= raceEvidence {
 			c.addEvidence(r.equation(), c.opts.Evidence)
 		}
 	}
@@ -156,7 +157,7 @@ func (c *checker) runRace(r *race) (holds bool, err error) {
 		return false, err
 	}
 	return r.merged.sameBytes(r.pq) || r.merged.sameBytes(r.qp) ||
-		c.opts.Features&resolver.FeatureFieldByField != 0 && matchesByField(r.merged, r.pq, r.qp), nil
+		(c.opts.Features&resolver.FeatureFieldByField != 0 && matchesByField(r.merged, r.pq, r.qp)), nil
 }
 
 // mergeResults merges the results of two concurrent operations as a node would.
@@ -218,7 +219,8 @@ func (c *checker) shrinkRace(r race) race {
 			if tests > maxShrinkTests || c.ctx.Err() != nil {
 				return r
 			}
-			if progress = len(b) < len(r.base.bytes) && try(r.base.withBytes(b)); progress {
+			progress = len(b) < len(r.base.bytes) && try(r.base.withBytes(b))
+			if progress {
 				break
 			}
 		}
@@ -259,7 +261,7 @@ func fieldMatches(merged, x, y *tree) bool {
 		return true
 	}
 	ms, xs, ys := merged.members(), x.members(), y.members()
-	if ms == nil || xs == nil && ys == nil {
+	if ms == nil || (xs == nil && ys == nil) {
 		return false
 	}
 	for name := range ms {

@@ -81,7 +81,7 @@ func updateCounts(_ context.Context, req resolver.UpdateRequest) (resolver.Respo
 	for op := range strings.SplitSeq(string(req.Operation), ",") {
 		name, old := op[:1], doc[op[:1]]
 		n, err := strconv.Atoi(op[2:])
-		if err != nil || op[1] == '?' && old < n {
+		if err != nil || (op[1] == '?' && old < n) {
 			return resolver.Response{}, errors.New("refused")
 		}
 		doc[name] = map[byte]int{'+': old + n, '-': max(0, old-n), '=': n, '^': max(old, n), '?': old - n}[op[1]]

@@ -281,7 +281,8 @@ func decimal(text string) string {
 	digits = strings.TrimLeft(whole+fraction, "0")
 	scale += len(digits) - len(fraction)
 	digits = strings.TrimRight(digits, "0")
-	if scale -= len(digits); digits == "" {
+	scale -= len(digits)
+	if digits == "" {
 		return "0"
 	}
 	if minus {

@@ -376,7 +376,8 @@ func (r *Report) setOutcome() {
 	} else if r.budgetExhausted {
 		r.Missed = append(r.Missed, "some deletes or operations, because the check timed out")
 	}
-	if r.Outcome = Lawful; len(r.Missed) > 0 || r.Question != nil {
+	r.Outcome = Lawful
+	if len(r.Missed) > 0 || r.Question != nil {
 		r.Outcome = Inconclusive
 	}
 }

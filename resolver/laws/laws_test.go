@@ -70,7 +70,7 @@ func TestVerbatim(t *testing.T) {
 			var both []string
 			for i, j := 0, 0; i < len(out) || j < len(l); {
 				switch {
-				case j == len(l) || i < len(out) && out[i] < l[j]:
+				case j == len(l) || (i < len(out) && out[i] < l[j]):
 					both, i = append(both, out[i]), i+1
 				case i == len(out) || l[j] < out[i]:
 					both, j = append(both, l[j]), j+1
@@ -91,7 +91,8 @@ func TestVerbatim(t *testing.T) {
 	if mutated > 0 {
 		t.Fatalf("got %d mutated items with Verbatim, want 0", mutated)
 	}
-	if Check(t.Context(), merge, samples, Options{Budget: time.Minute}); mutated == 0 {
+	Check(t.Context(), merge, samples, Options{Budget: time.Minute})
+	if mutated == 0 {
 		t.Fatal("got no mutated items without Verbatim")
 	}
 }
@@ -492,7 +493,8 @@ func TestCheckCancellation(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	n := 0
 	m := func(ctx context.Context, _ []resolver.Sibling) (resolver.Response, error) {
-		if n++; n == 6 {
+		n++
+		if n == 6 {
 			cancel()
 		}
 		return resolver.Response{}, ctx.Err()

@@ -20,7 +20,7 @@ type contents map[string]map[string]*tree
 // contentsOf returns the contents of a JSON object or array, or nil for any other value.
 func contentsOf(b []byte) contents {
 	t, err := parseLarge(b)
-	if err != nil || t.kind != '{' && t.kind != '[' {
+	if err != nil || (t.kind != '{' && t.kind != '[') {
 		return nil
 	}
 	c := contents{}
@@ -48,7 +48,7 @@ func (t *tree) fill(at string, c contents) {
 }
 
 func (t *tree) blank() bool {
-	return t.text == "" || t.kind == 'v' && t.text != "true" || t.kind == '0' && decimal(t.text) == "0"
+	return t.text == "" || (t.kind == 'v' && t.text != "true") || (t.kind == '0' && decimal(t.text) == "0")
 }
 
 // normalKey returns the same key for equivalent scalars: equal numbers, equal instants, and strings
@@ -252,7 +252,8 @@ func (c *checker) isIndependent(v value, d change) bool {
 	}
 	probes := 0
 	for less := range t.without(d) {
-		if probes++; probes > maxProbes {
+		probes++
+		if probes > maxProbes {
 			break
 		}
 		v.bytes = less.append(nil)
@@ -390,8 +391,8 @@ func damage(inputs []value, out value) (int, *change) {
 				}
 				for _, k := range slices.Sorted(maps.Keys(in[at])) {
 					d := change{at, in[at][k], is}
-					if merged[at][k] == nil && (d.before.kind == '0' && is.kind == '0' && d.rounded() ||
-						d.before.kind == '"' && is.kind == '"' && d.damaged(all[at])) {
+					if merged[at][k] == nil && ((d.before.kind == '0' && is.kind == '0' && d.rounded()) ||
+						(d.before.kind == '"' && is.kind == '"' && d.damaged(all[at]))) {
 						return i, &d
 					}
 				}

@@ -38,7 +38,7 @@ func documentMerge(exact bool, f func(in []document, newest uint64) any) Merge {
 				d.UseNumber()
 			}
 			var doc document
-			if err := d.Decode(&doc); err != nil || doc == nil || exact && bytes.Contains(s.Value, []byte(`\ud83d`)) {
+			if err := d.Decode(&doc); err != nil || doc == nil || (exact && bytes.Contains(s.Value, []byte(`\ud83d`))) {
 				return resolver.Response{}, fmt.Errorf("invalid document %q: %w", s.Value, err)
 			}
 			in = append(in, doc)
@@ -254,7 +254,7 @@ func TestAgree(t *testing.T) {
 		}
 		siblings = append(siblings, resolver.Sibling{Deleted: true})
 		broken, err := Agree(t.Context(), c.merge, siblings, false)
-		if err != nil || (broken == nil) != (c.law == "") || broken != nil && broken.Law != c.law {
+		if err != nil || (broken == nil) != (c.law == "") || (broken != nil && broken.Law != c.law) {
 			t.Errorf("%s: %v, %v, want %q", c.name, broken, err, c.law)
 		}
 	}
@@ -276,7 +276,8 @@ func TestTimeoutIsInconclusive(t *testing.T) {
 	n := 0
 	slow := listMerge(union)
 	r := Check(ctx, func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
-		if n++; n == 600 {
+		n++
+		if n == 600 {
 			cancel()
 		}
 		return slow(ctx, in)

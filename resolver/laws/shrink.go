@@ -46,7 +46,8 @@ func (c *checker) shrink(t testCase) testCase {
 	for again := true; again; {
 		again = false
 		for q := range found.smaller {
-			if tests++; tests > maxShrinkTests || c.ctx.Err() != nil {
+			tests++
+			if tests > maxShrinkTests || c.ctx.Err() != nil {
 				break
 			}
 			if q.size().compare(found.size()) >= 0 {
@@ -139,7 +140,7 @@ func (t testCase) valid() bool {
 	if t.oneSided {
 		return t.ancestor != nil && !t.inputs[0].deleted && !t.inputs[0].sameBytes(*t.ancestor)
 	}
-	if t.left.args == nil || t.right.args == nil || !t.nondeterministic && t.law() == Deterministic {
+	if t.left.args == nil || t.right.args == nil || (!t.nondeterministic && t.law() == Deterministic) {
 		return false
 	}
 	for i, v := range t.inputs {
@@ -159,7 +160,8 @@ func (t testCase) tied() bool {
 func (t testCase) withDistinctTimes() testCase {
 	t.inputs = slices.Clone(t.inputs)
 	for i, v := range t.inputs {
-		if t.inputs[i].timeMs = uint64(i + 1); !v.deleted {
+		t.inputs[i].timeMs = uint64(i + 1)
+		if !v.deleted {
 			t.inputs[i].timeMs = newValue(v.bytes).timeMs
 		}
 	}
@@ -238,18 +240,21 @@ func (t testCase) smaller(yield func(testCase) bool) {
 			}
 		}
 	}
-	if q := t; t.ancestor != nil {
-		if q.ancestor = nil; !yield(q) {
+	if t.ancestor != nil {
+		q := t
+		q.ancestor = nil
+		if !yield(q) {
 			return
 		}
 	}
-	if t.tied() && !yield(t.withDistinctTimes()) || t.mixed() && !yield(t.withOneContentType()) {
+	if (t.tied() && !yield(t.withDistinctTimes())) || (t.mixed() && !yield(t.withOneContentType())) {
 		return
 	}
 	if !t.nondeterministic && !t.oneSided {
 		for _, eq := range t.laws() {
 			q := t
-			if q.equation = eq; !yield(q) {
+			q.equation = eq
+			if !yield(q) {
 				return
 			}
 		}
@@ -258,7 +263,8 @@ func (t testCase) smaller(yield func(testCase) bool) {
 		for b := range smallerBytes(v) {
 			q := t
 			q.inputs = slices.Clone(t.inputs)
-			if q.inputs[i] = v.shrunkTo(b); !yield(q) {
+			q.inputs[i] = v.shrunkTo(b)
+			if !yield(q) {
 				return
 			}
 		}
@@ -268,7 +274,8 @@ func (t testCase) smaller(yield func(testCase) bool) {
 	}
 	for b := range smallerBytes(*t.ancestor) {
 		q := t
-		if q.ancestor = new(newValue(b)); !yield(q) {
+		q.ancestor = new(newValue(b))
+		if !yield(q) {
 			return
 		}
 	}
@@ -282,11 +289,13 @@ func (t testCase) without(i, as int) (testCase, bool) {
 	to := make([]int, len(t.inputs))
 	next := 0
 	for j := range to {
-		if to[j] = next; j != i {
+		to[j] = next
+		if j != i {
 			next++
 		}
 	}
-	if to[i] = -1; as >= 0 {
+	to[i] = -1
+	if as >= 0 {
 		to[i] = to[as]
 	}
 	q := t
@@ -320,7 +329,8 @@ func smallerBytes(v value) iter.Seq[[]byte] {
 					continue
 				}
 				b := bytes.Clone(v.bytes)
-				if b[i] = plain; !yield(b) {
+				b[i] = plain
+				if !yield(b) {
 					return
 				}
 			}
@@ -329,7 +339,7 @@ func smallerBytes(v value) iter.Seq[[]byte] {
 }
 
 func isWord(ch byte) bool {
-	return ch >= '0' && ch <= '9' || ch >= 'a' && ch <= 'z' || ch >= 'A' && ch <= 'Z'
+	return (ch >= '0' && ch <= '9') || (ch >= 'a' && ch <= 'z') || (ch >= 'A' && ch <= 'Z')
 }
 
 // maxShrinkNodes bounds the nodes of a value that are simplified one by one.

@@ -69,7 +69,7 @@ func (c *checker) checkOneSidedDelete() *Violation {
 	for _, v := range c.pool[:c.samples] {
 		deleted := value{deleted: true, timeMs: v.timeMs + 1}
 		got, err := c.run(&v, []value{deleted, v})
-		if err != nil || !got.sameBytes(v) && !sameJSON(got.bytes, v.bytes) {
+		if err != nil || (!got.sameBytes(v) && !sameJSON(got.bytes, v.bytes)) {
 			return nil
 		}
 		if len(got.bytes) >= len(longest.l.bytes) {

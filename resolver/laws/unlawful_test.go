@@ -235,7 +235,7 @@ func checkShrunk(t *testing.T, a unlawfulResolver, v *Violation) {
 	if a.name == "hidden state" {
 		maxBytes = 150 // the violation cannot be reproduced, so it cannot be shrunk
 	}
-	if len(v.Inputs) > 3 || bytes > maxBytes || v.Ancestor != nil && a.name != "hidden state" {
+	if len(v.Inputs) > 3 || bytes > maxBytes || (v.Ancestor != nil && a.name != "hidden state") {
 		t.Errorf("%d siblings of %d bytes:\n%s", len(v.Inputs), bytes, v.Explain())
 	}
 }
@@ -268,7 +268,8 @@ func TestLawfulIsNeverFlagged(t *testing.T) {
 			if err := json.Unmarshal(s.Value, &n); err != nil {
 				return resolver.Response{}, err
 			}
-			if best = max(best, n); i == 0 {
+			best = max(best, n)
+			if i == 0 {
 				best = n
 			}
 		}
@@ -319,7 +320,8 @@ func threeWaySetMerge(_ context.Context, siblings []resolver.Sibling) (resolver.
 		if err := json.Unmarshal(s.Value, &one); err != nil {
 			return resolver.Response{}, err
 		}
-		if n++; s.Ancestor {
+		n++
+		if s.Ancestor {
 			n--
 		}
 		slices.Sort(one)
@@ -417,7 +419,7 @@ func TestExplanationOmitsIrrelevantTimes(t *testing.T) {
 	})
 	tied := false
 	seen := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
-		tied = tied || len(in) == 4 && in[0].TimeMs == in[3].TimeMs
+		tied = tied || (len(in) == 4 && in[0].TimeMs == in[3].TimeMs)
 		return merge(ctx, in)
 	}
 	r := Check(t.Context(), seen, stockSamples(), Options{Budget: time.Minute})
@@ -433,7 +435,7 @@ func TestViolationNeedsThreeSiblings(t *testing.T) {
 		return trimStock(s, max(5, len(s)-1), slices.Sorted(maps.Keys(s)))
 	})
 	r := Check(t.Context(), capped, samplesFrom(`{"a":1,"b":1}`, `{"c":1,"d":1}`, `{"e":1,"f":1,"g":1}`), Options{Budget: time.Minute})
-	if r.Outcome != Unlawful || r.Violation.Law != Associative && r.Violation.Law != Idempotent || len(r.Violation.Inputs) > 3 {
+	if r.Outcome != Unlawful || (r.Violation.Law != Associative && r.Violation.Law != Idempotent) || len(r.Violation.Inputs) > 3 {
 		t.Fatalf("got %s, %v", r.Outcome, r.Violation)
 	}
 }
@@ -539,7 +541,8 @@ func FuzzTree(f *testing.F) {
 			if !json.Valid(s) {
 				t.Fatalf("%q is not valid JSON", s)
 			}
-			if n++; n > 1000 {
+			n++
+			if n > 1000 {
 				break
 			}
 		}
@@ -559,7 +562,8 @@ func TestThreeWaySum(t *testing.T) {
 			n = read(in[1]) + read(in[2]) - read(in[0])
 		} else {
 			for i, s := range in {
-				if n = max(n, read(s)); i == 0 {
+				n = max(n, read(s))
+				if i == 0 {
 					n = read(s)
 				}
 			}

@@ -56,7 +56,8 @@ func (r *cowRegion) restore(used int) error {
 		return err
 	}
 	r.copies, r.scanned, r.maxUsed = copies, used, max(r.maxUsed, used)
-	if r.unchanged += copies - changed; r.unchanged > maxUnchanged*copies {
+	r.unchanged += copies - changed
+	if r.unchanged > maxUnchanged*copies {
 		r.copies, r.scanned, r.maxUsed, r.unchanged = 0, 0, 0, 0
 		return discard(r.bytes)
 	}

@@ -141,7 +141,8 @@ func (l *Linear) firstRestore(s *Snapshot) bool {
 		return false
 	}
 	from := 0
-	if l.cow = h; h != nil {
+	l.cow = h
+	if h != nil {
 		from = len(h.bytes)
 	} else {
 		l.untracked = true

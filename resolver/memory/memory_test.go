@@ -88,7 +88,8 @@ func TestLinear(t *testing.T) {
 		for range 5 {
 			for range rapid.IntRange(0, 3).Draw(t, "growths") {
 				before := e.Size()
-				if e.Grow(rapid.Uint32Range(1, 50).Draw(t, "pages")); e.Size() > before && !bytes.Equal(e.b[before:], make([]byte, e.Size()-before)) {
+				e.Grow(rapid.Uint32Range(1, 50).Draw(t, "pages"))
+				if e.Size() > before && !bytes.Equal(e.b[before:], make([]byte, e.Size()-before)) {
 					t.Fatal("grown memory is not zero")
 				}
 				writeRandom(t, e.b)
@@ -240,11 +241,13 @@ func TestPageTracking(t *testing.T) {
 	}
 	page := os.Getpagesize()
 	for range 3 {
-		if write(5); e.l.Bytes() == 0 || e.l.Bytes() > 5*page {
+		write(5)
+		if e.l.Bytes() == 0 || e.l.Bytes() > 5*page {
 			t.Fatalf("Bytes() = %d, want 1 to 5 pages", e.l.Bytes())
 		}
 	}
-	if write(100); e.l.Bytes() < 100*pageBytes {
+	write(100)
+	if e.l.Bytes() < 100*pageBytes {
 		t.Fatalf("Bytes() = %d, want at least 100 pages", e.l.Bytes())
 	}
 	for range 2 * maxUnchanged {
@@ -265,7 +268,7 @@ func TestGrowthBeyondTrackedRegion(t *testing.T) {
 		if _, ok := e.Grow((MaxSpareBytes + size) / wasmPageBytes); !ok {
 			t.Fatal("Grow failed")
 		}
-		if e.l.mapped && at != &e.b[0] || e.b[7] == want[7] {
+		if (e.l.mapped && at != &e.b[0]) || e.b[7] == want[7] {
 			t.Fatal("Grow moved the memory or lost a write")
 		}
 		clear(e.b[size:])

@@ -99,7 +99,8 @@ func (s *Snapshot) Bytes() int {
 // Close releases the snapshot's kernel resources. It must not be passed to Restore afterwards.
 func (s *Snapshot) Close() error {
 	i := s.image
-	if s.image = nil; i == nil {
+	s.image = nil
+	if i == nil {
 		return nil
 	}
 	s.runs = nil // they alias the image

@@ -64,7 +64,7 @@ func TestStandardOutputLimit(t *testing.T) {
 	for i, want := range []uint32{0, 0, exitOutput} {
 		m.setIOVecs(100, 2, 104, 3)
 		_, stop := write.Call(w, m, []uint64{1, 0, 2, 64})
-		if (stop != nil) != (want != 0) || stop != nil && stop.ExitCode != want {
+		if (stop != nil) != (want != 0) || (stop != nil && stop.ExitCode != want) {
 			t.Errorf("write %d: %+v", i, stop)
 		}
 	}

@@ -96,7 +96,8 @@ func (b *backups) write(u *user, key int, remove bool) {
 	defer cancel()
 	req := client.Request{Method: "DELETE", Path: client.Path("kv", backedUp, fmt.Sprint(key)), Query: url.Values{"sloppy": {"false"}}}
 	b.locked(func() {
-		if b.keys[key].deleteSent = remove; !remove {
+		b.keys[key].deleteSent = remove
+		if !remove {
 			req.Method, req.Body = "POST", []byte(increment)
 			b.keys[key].sent++
 		}
@@ -104,7 +105,8 @@ func (b *backups) write(u *user, key int, remove bool) {
 	via := u.randomServer()
 	if _, err := via.client.Do(ctx, req); b.run.outcome(req.Method+" "+req.Path+" via "+via.ID, err) == history.Acked {
 		b.locked(func() {
-			if b.keys[key].deleteAcked = remove; !remove {
+			b.keys[key].deleteAcked = remove
+			if !remove {
 				b.keys[key].acked++
 			}
 		})
@@ -125,7 +127,7 @@ func (b *backups) take(ctx context.Context) error {
 		return err
 	}
 	b.locked(func() { p.after = slices.Clone(b.keys) })
-	p.unmerged = strings.Contains(warnings, "could not be merged") || len(b.points) > 0 && b.points[len(b.points)-1].unmerged
+	p.unmerged = strings.Contains(warnings, "could not be merged") || (len(b.points) > 0 && b.points[len(b.points)-1].unmerged)
 	err = json.Unmarshal(out, &p)
 	b.points = append(b.points, p)
 	return err

@@ -21,7 +21,7 @@ func TestCompareSums(t *testing.T) {
 		"unreliable sum":  {map[string]partitionSum{"n1": sum(1, "a"), "n2": sum(1, "a"), "n3": {Count: 1, Sum: "a"}}, "not sure"},
 	} {
 		err := compareSums(map[int]map[string]partitionSum{7: c.held})
-		if (c.want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (c.want == "") != (err == nil) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
 	}
@@ -48,7 +48,7 @@ func TestPlan(t *testing.T) {
 				t.Errorf("seed %d: invalid fault %+v", seed, a)
 			}
 			for _, b := range faults[:i] {
-				if apart := b.to < a.from || a.to < b.from; !apart && (a.exclusive() || b.exclusive() || a.isPartition() && b.isPartition()) {
+				if apart := b.to < a.from || a.to < b.from; !apart && (a.exclusive() || b.exclusive() || (a.isPartition() && b.isPartition())) {
 					t.Errorf("seed %d: %v overlaps %v", seed, a, b)
 				}
 			}
@@ -60,7 +60,8 @@ func TestShortestPlanHasRequiredFaults(t *testing.T) {
 	for seed := range uint64(200) {
 		counts := map[string]int{}
 		for _, f := range plan(rand.New(rand.NewPCG(seed, 0)), minLength, []string{"n1", "n2", "n3", "n4", "n5", "n6"}, false) {
-			if counts[f.kind]++; f.kind == faultCut && len(f.nodes) == 1 {
+			counts[f.kind]++
+			if f.kind == faultCut && len(f.nodes) == 1 {
 				counts["isolation"]++
 			}
 			if f.to > minLength {

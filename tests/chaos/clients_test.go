@@ -280,7 +280,7 @@ func (w *plainWriter) step(context.Context) {
 		return
 	}
 	last := w.steps[slot]%plainOperations == 0 // leave most keys deleted
-	if len(values) > 0 && (w.r.IntN(3) == 0 || last && w.r.IntN(4) > 0) {
+	if len(values) > 0 && (w.r.IntN(3) == 0 || (last && w.r.IntN(4) > 0)) {
 		if w.del(k, values, token).Outcome == history.Unknown {
 			w.pendingDeletes[k] = func() history.Operation { return w.del(k, values, token) }
 		}

@@ -210,7 +210,7 @@ func (s *server) sumMetric(ctx context.Context, name, label string) (float64, er
 	sum := 0.0
 	for line := range strings.Lines(body) {
 		rest, ok := strings.CutPrefix(line, name)
-		if !ok || rest[0] != '{' && rest[0] != ' ' || !strings.Contains(rest, label) {
+		if !ok || (rest[0] != '{' && rest[0] != ' ') || !strings.Contains(rest, label) {
 			continue
 		}
 		fields := strings.Fields(rest)
@@ -383,7 +383,8 @@ func compareSums[K comparable](held map[K]map[string]partitionSum) error {
 		var first partitionSum
 		n := 0
 		for id, p := range by {
-			if n++; n == 1 {
+			n++
+			if n == 1 {
 				first = p
 			}
 			if !p.Sound {

@@ -249,7 +249,8 @@ func (m *wanBenchmark) checkLocalReads() {
 		v, err := m.c.servers[writer^1].client.Get(m.t.Context(), plain, key, client.CallOptions{R: "local"})
 		m.must(err)
 		if w.Quorum == "local" && v.Quorum == "local" {
-			if local++; string(v.Bytes) != "v" {
+			local++
+			if string(v.Bytes) != "v" {
 				m.t.Errorf("a local read misses the local write of %s", key)
 			}
 		}

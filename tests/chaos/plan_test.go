@@ -151,10 +151,11 @@ func (p *planner) tryAdd(f fault) bool {
 	for _, other := range p.faults {
 		switch {
 		case other.to+faultGap <= f.from || f.to+faultGap <= other.from:
-		case f.exclusive() || other.exclusive() || f.isPartition() && other.isPartition():
+		case f.exclusive() || other.exclusive() || (f.isPartition() && other.isPartition()):
 			return false
 		case !f.isPartition() && !other.isPartition():
-			if down++; down == 2 || other.nodes[0] == f.nodes[0] {
+			down++
+			if down == 2 || other.nodes[0] == f.nodes[0] {
 				return false
 			}
 		}

@@ -76,7 +76,8 @@ func (s *sessions) write(ctx context.Context, via *server, k *session) error {
 		Header: http.Header{"X-Dynamo-Ttl": {k.ttl.String()}},
 	})
 	k.answered = time.Now()
-	switch _, answered := errors.AsType[*client.Error](err); s.run.outcome("increment of session "+k.key+" via "+via.ID, err) {
+	_, answered := errors.AsType[*client.Error](err)
+	switch s.run.outcome("increment of session "+k.key+" via "+via.ID, err) {
 	case history.Acked:
 		k.acked++
 	case history.Unknown:

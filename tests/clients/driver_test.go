@@ -136,7 +136,8 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 		o.Context = d.context
 	}
 	var written client.Result
-	switch value := []byte(cmd.Value); cmd.Op {
+	value := []byte(cmd.Value)
+	switch cmd.Op {
 	case "get":
 		v, err := c.Get(ctx, cmd.KS, cmd.Key, o)
 		d.context, d.etag = v.Context, v.ETag
@@ -180,7 +181,8 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 	default:
 		return d.runAdmin(ctx, c, cmd, r)
 	}
-	if r["replayed"] = written.Replayed; written.Value != nil {
+	r["replayed"] = written.Replayed
+	if written.Value != nil {
 		describe(*written.Value, r)
 	}
 	return err

@@ -38,7 +38,7 @@ func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
 		node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.HTTP})
 		node.ErrorLog = log.New(io.Discard, "", 0)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if n.ID != "n1" && !p.killed.Load() || n.ID == "n1" && p.killing.Load() {
+			if (n.ID != "n1" && !p.killed.Load()) || (n.ID == "n1" && p.killing.Load()) {
 				refuse(w, http.StatusServiceUnavailable, "not_ready")
 				return
 			}

@@ -16,14 +16,16 @@ func TestLimit(t *testing.T) {
 	r := &recorder{TB: t}
 	check := Limit(r, 2*referenceCost)
 	<-time.After(10 * referenceCost)
-	if check("waiting"); r.failed {
+	check("waiting")
+	if r.failed {
 		t.Error("waiting counts as CPU time")
 	}
 	var scaled time.Duration
 	for range 20 {
 		scaled = Scale(t, referenceCost)
 	}
-	if check("computing"); !r.failed {
+	check("computing")
+	if !r.failed {
 		t.Errorf("20 workloads of at most %v fit into the limit for 2", scaled)
 	}
 }

@@ -86,7 +86,8 @@ func (e example) missing(actual string) (string, bool) {
 		if line == "..." || strings.TrimSpace(line) == "" {
 			continue
 		}
-		if have[e.normalizeLine(line)]--; have[e.normalizeLine(line)] < 0 {
+		have[e.normalizeLine(line)]--
+		if have[e.normalizeLine(line)] < 0 {
 			return line, true
 		}
 	}

@@ -78,7 +78,7 @@ func brokenLinks(t *testing.T, name, page string) (wrong []string) {
 		if file != "" {
 			other = filepath.Join(filepath.Dir(name), file)
 		}
-		if _, err := os.Stat(filepath.Join(root, other)); err != nil || anchor != "" && !anchors(read(t, other))[anchor] {
+		if _, err := os.Stat(filepath.Join(root, other)); err != nil || (anchor != "" && !anchors(read(t, other))[anchor]) {
 			wrong = append(wrong, to)
 		}
 	}

@@ -40,7 +40,8 @@ func (m *mirror) follow(ctx context.Context, cl *client.Client) error {
 		if err != nil {
 			return err
 		}
-		if m.apply(e); e.Cursor != "" && time.Since(began) > 2*time.Second {
+		m.apply(e)
+		if e.Cursor != "" && time.Since(began) > 2*time.Second {
 			break
 		}
 	}
@@ -58,7 +59,8 @@ func (m *mirror) apply(e client.Event) {
 		m.resets++
 		clear(m.values)
 	case client.EventChange:
-		if m.changes++; e.Value.Found {
+		m.changes++
+		if e.Value.Found {
 			m.values[e.Key] = e.Value
 		} else {
 			delete(m.values, e.Key)

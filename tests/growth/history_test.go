@@ -99,7 +99,8 @@ func changeCarts(t *testing.T, c *testcluster.Cluster, keyspace string, times in
 			}
 		})
 	}
-	if wg.Wait(); t.Failed() {
+	wg.Wait()
+	if t.Failed() {
 		t.FailNow()
 	}
 }

@@ -101,7 +101,8 @@ func randomRequests(t *testing.T, c *testcluster.Cluster, method string, keys in
 			}
 		})
 	}
-	if wg.Wait(); t.Failed() {
+	wg.Wait()
+	if t.Failed() {
 		t.FailNow()
 	}
 	slices.Sort(latencies)

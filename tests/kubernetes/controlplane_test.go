@@ -149,7 +149,8 @@ func (p *controlPlane) start(name string, args ...string) {
 	check(p.t, cmd.Start())
 	p.t.Cleanup(func() {
 		_ = cmd.Process.Kill()
-		if _ = cmd.Wait(); p.t.Failed() && cmd.ProcessState.Exited() {
+		_ = cmd.Wait()
+		if p.t.Failed() && cmd.ProcessState.Exited() {
 			p.t.Logf("%s exited early:\n%s", name, tail(log.String(), 20))
 		}
 	})

@@ -284,10 +284,11 @@ func (s *sandbox) probe(ctx context.Context, c container) error {
 	}
 	failures, livenessFailures := 0, 0
 	for ready := false; ctx.Err() == nil; pause(ctx, period(c.ReadinessProbe)) {
-		if failures++; s.get(ctx, c, c.ReadinessProbe) == nil {
+		failures++
+		if s.get(ctx, c, c.ReadinessProbe) == nil {
 			failures = 0
 		}
-		if now := failures == 0 || ready && failures < c.ReadinessProbe.FailureThreshold; now != ready && ctx.Err() == nil {
+		if now := failures == 0 || (ready && failures < c.ReadinessProbe.FailureThreshold); now != ready && ctx.Err() == nil {
 			ready = now
 			if err := s.setStatus("Running", ready); err != nil {
 				return err
@@ -295,8 +296,11 @@ func (s *sandbox) probe(ctx context.Context, c container) error {
 		}
 		if err := s.get(ctx, c, c.LivenessProbe); err == nil {
 			livenessFailures = 0
-		} else if livenessFailures++; livenessFailures == c.LivenessProbe.FailureThreshold {
-			return fmt.Errorf("liveness probe: %w", err)
+		} else {
+			livenessFailures++
+			if livenessFailures == c.LivenessProbe.FailureThreshold {
+				return fmt.Errorf("liveness probe: %w", err)
+			}
 		}
 	}
 	return nil
@@ -321,7 +325,8 @@ func (s *sandbox) get(ctx context.Context, c container, p probe) error {
 		return err
 	}
 	defer resp.Body.Close()
-	if body, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
+	body, _ := io.ReadAll(resp.Body)
+	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s: %s", resp.Status, body)
 	}
 	return nil

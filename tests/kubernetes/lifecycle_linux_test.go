@@ -50,7 +50,7 @@ func TestLifecycle(t *testing.T) {
 		began := time.Now()
 		step.run()
 		acknowledged, failed, wrong := r.load.results()
-		if len(wrong) > 0 || len(failed) > 0 && !step.mayFail {
+		if len(wrong) > 0 || (len(failed) > 0 && !step.mayFail) {
 			t.Fatalf("%s: failed requests and wrong answers:\n%s", step.name, tail(strings.Join(append(failed, wrong...), "\n"), 20))
 		}
 		r.checkKeys(acknowledged)
@@ -106,7 +106,8 @@ func install(t *testing.T) *release {
 	var wg sync.WaitGroup
 	t.Cleanup(func() {
 		stop()
-		if wg.Wait(); t.Failed() {
+		wg.Wait()
+		if t.Failed() {
 			r.kubelet.printLogs()
 		}
 	})

@@ -140,7 +140,7 @@ func (n *network) lookup(q question) [][]byte {
 	if q.name == "dynamo"+domain { // the virtual address never changes
 		return n.mu.records[q]
 	}
-	if c, ok := n.mu.cache[q]; !ok || !n.mu.frozen && time.Since(c.since) > cacheTime {
+	if c, ok := n.mu.cache[q]; !ok || (!n.mu.frozen && time.Since(c.since) > cacheTime) {
 		n.mu.cache[q] = cached{n.mu.records[q], time.Now()}
 	}
 	return n.mu.cache[q].records

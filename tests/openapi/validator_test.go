@@ -107,7 +107,8 @@ func (v *validator) call(wantStatus int, request string, headers ...string) []by
 func (v *validator) readBody(resp *http.Response) (body []byte) {
 	for r := bufio.NewReader(resp.Body); ; {
 		line, err := r.ReadBytes('\n')
-		if body = append(body, line...); err == io.EOF || string(line) == "event: ready\n" {
+		body = append(body, line...)
+		if err == io.EOF || string(line) == "event: ready\n" {
 			return body
 		}
 		v.must(err)

@@ -100,7 +100,8 @@ func (c *cluster) metric(id, prefix string) (sum float64) {
 		c.t.Fatalf("%s has no metric %s", id, prefix)
 	}
 	for line := range strings.Lines(string(resp.Body)) {
-		if fields := strings.Fields(line); strings.HasPrefix(line, prefix) {
+		fields := strings.Fields(line)
+		if strings.HasPrefix(line, prefix) {
 			v, err := strconv.ParseFloat(fields[len(fields)-1], 64)
 			c.check(err)
 			sum += v

@@ -116,7 +116,8 @@ func (c cluster) cpuPerPut(b *testing.B, round, watchers int) (seconds float64) 
 			}
 		})
 	}
-	if writers.Wait(); watchers > 0 && !b.Failed() {
+	writers.Wait()
+	if watchers > 0 && !b.Failed() {
 		<-delivered
 	}
 	for _, id := range c.IDs() {

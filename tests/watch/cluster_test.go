@@ -101,7 +101,8 @@ func (s stream) await(match func(client.Event) bool) client.Event {
 	s.t.Helper()
 	for {
 		e, err, _ := s.next()
-		if check(s.t, err); match(e) {
+		check(s.t, err)
+		if match(e) {
 			return e
 		}
 	}
@@ -147,7 +148,8 @@ func longPoll(ctx context.Context, t testing.TB, c *client.Client, key, wait, et
 	}()
 	return func(status int) *client.Response {
 		t.Helper()
-		if err := <-done; resp == nil || resp.Status != status {
+		err := <-done
+		if resp == nil || resp.Status != status {
 			t.Fatalf("wait=%s: got %+v, %v; want %d", wait, resp, err, status)
 		}
 		return resp

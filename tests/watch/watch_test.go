@@ -215,7 +215,8 @@ func (c cluster) testLongPoll(t *testing.T) {
 		result := poll("5m", etag)
 		c.put(t, "latest", "polled", value)
 		resp := result(http.StatusOK)
-		if etag = resp.Header.Get("ETag"); string(resp.Body) != value {
+		etag = resp.Header.Get("ETag")
+		if string(resp.Body) != value {
 			t.Errorf("got %q, want %q", resp.Body, value)
 		}
 	}

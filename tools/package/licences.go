@@ -113,7 +113,8 @@ func (r *release) addLinkedSources(sources map[string]*source, env []string, pro
 			if m.Main {
 				continue
 			}
-			if name = m.Path + " " + m.Version; m.Replace != nil {
+			name = m.Path + " " + m.Version
+			if m.Replace != nil {
 				m = m.Replace
 			}
 			dir = m.Dir
@@ -149,7 +150,7 @@ func (s *source) texts() ([]file, error) {
 		}
 		for _, e := range entries {
 			isLicence := licenceName.MatchString(e.Name())
-			if e.IsDir() || filepath.Ext(e.Name()) == ".go" || !isLicence && !noticeName.MatchString(e.Name()) {
+			if e.IsDir() || filepath.Ext(e.Name()) == ".go" || (!isLicence && !noticeName.MatchString(e.Name())) {
 				continue
 			}
 			path := filepath.Join(dir, e.Name())
@@ -162,7 +163,7 @@ func (s *source) texts() ([]file, error) {
 				return nil, err
 			}
 			out = append(out, file{path: filepath.ToSlash(name), data: b})
-			licensed = licensed || isLicence && dir == s.root
+			licensed = licensed || (isLicence && dir == s.root)
 		}
 	}
 	if !licensed {

@@ -53,7 +53,8 @@ func (l *Histogram) Quantile(perMille uint64) time.Duration {
 	want := (l.N*perMille + 999) / 1000
 	var sum uint64
 	for b, n := range l.counts {
-		if sum += n; n > 0 && sum >= want {
+		sum += n
+		if n > 0 && sum >= want {
 			return min(bucketTop(b), l.Max)
 		}
 	}

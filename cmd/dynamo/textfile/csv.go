@@ -154,7 +154,8 @@ func (t *Table) skipToRows(sample string, layout Layout) (err error) {
 	for line := 0; line < layout.HeaderLine && offset < len(sample); line++ {
 		offset = nextLine(sample, offset)
 	}
-	if t.Header = layout.Columns; layout.HeaderLine == 0 {
+	t.Header = layout.Columns
+	if layout.HeaderLine == 0 {
 		t.headerRows = 1 // the file may have a header after all
 	}
 	if t.Delimiter, err = findDelimiter(sample[offset:], layout); err != nil {
@@ -181,7 +182,8 @@ func (t *Table) readHeader(sample string, layout Layout, required []string) erro
 	below := nextLine(sample, header.offset)
 	if t.Delimiter == '|' && isRule(strings.TrimSpace(sample[below:nextLine(sample, below)])) {
 		t.in.warn("this table is formatted for display, which can round numbers and split cells; COPY writes the exact values")
-		if t.displayed, t.dialect = true, Plain; header.line > 1 { // only cqlsh starts with an empty line
+		t.displayed, t.dialect = true, Plain
+		if header.line > 1 { // only cqlsh starts with an empty line
 			t.nullText = "null"
 		}
 	}
@@ -189,7 +191,8 @@ func (t *Table) readHeader(sample string, layout Layout, required []string) erro
 	if err != nil {
 		return err
 	}
-	if t.Header, t.headerLine = names(row.Cells), row.Line; len(t.Header) > 1 {
+	t.Header, t.headerLine = names(row.Cells), row.Line
+	if len(t.Header) > 1 {
 		t.headerRows = math.MaxInt
 	}
 	for i, name := range t.Header {
@@ -258,7 +261,8 @@ func (t *Table) Next() (Row, error) {
 		if err != nil {
 			return Row{}, err
 		}
-		if t.headerRows--; t.headerRows >= 0 && t.isHeader(row) {
+		t.headerRows--
+		if t.headerRows >= 0 && t.isHeader(row) {
 			for i, name := range names(row.Cells) {
 				if !SameName(name, t.Header[i]) {
 					return Row{}, Position{row.Line, i + 1}.Errorf("the header is repeated in another order; split the file at this line")
@@ -300,7 +304,7 @@ func (t *Table) nextRaw() (Row, error) {
 		switch {
 		case len(row.Cells) == 1 && first == endOfData && t.dialect == Postgres:
 			return Row{}, t.skipRestOfDump()
-		case len(row.Cells) == 1 && width > 1 && (isRowCount(first) || t.displayed && isRule(first)):
+		case len(row.Cells) == 1 && width > 1 && (isRowCount(first) || (t.displayed && isRule(first))):
 			continue
 		case !slices.ContainsFunc(row.Cells, Cell.filled) && !t.hasBlankKey(row):
 			continue
@@ -350,10 +354,11 @@ func (t *Table) readRow() (Row, error) {
 	row := Row{Line: t.in.next.Line}
 	for room := MaxRecordBytes; len(row.Cells) < MaxColumns; {
 		cell, end, err := t.readCell(Position{t.in.next.Line, len(row.Cells) + 1}, room)
-		if err != nil && (err != io.EOF || len(row.Cells) == 0 && cell == Cell{}) {
+		if err != nil && (err != io.EOF || (len(row.Cells) == 0 && cell == Cell{})) {
 			return Row{}, err
 		}
-		if row.Cells = append(row.Cells, cell); end != t.Delimiter {
+		row.Cells = append(row.Cells, cell)
+		if end != t.Delimiter {
 			return row, nil
 		}
 		room -= len(cell.Text)

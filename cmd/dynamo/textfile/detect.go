@@ -93,7 +93,7 @@ func (d detector) plainOrCSV(quotedHeader bool) (Detection, error) {
 	// unquoted is the evidence that quotes are ordinary characters.
 	var unquoted string
 	switch {
-	case csv.malformed && (plain.misfits > 0 || csv.doubledQuote != "" && plain.null == ""):
+	case csv.malformed && (plain.misfits > 0 || (csv.doubledQuote != "" && plain.null == "")):
 		return Detection{}, nil // the import stops at the defect
 	case csv.malformed:
 		unquoted = plain.leadingQuote
@@ -112,7 +112,7 @@ func (d detector) plainOrCSV(quotedHeader bool) (Detection, error) {
 	switch {
 	case fitsPostgres && plain.null != "" && plain.path == "":
 		return certain(Postgres, plain.null), nil
-	case fitsPostgres && (plain.null != "" || plain.path == "" && (unquoted != "" || plain.leadingQuote == "")):
+	case fitsPostgres && (plain.null != "" || (plain.path == "" && (unquoted != "" || plain.leadingQuote == ""))):
 		return Detection{Postgres, cmp.Or(plain.null, plain.backslash), Plain}, nil
 	case plain.leadingQuote != "" && unquoted != "":
 		return Detection{Plain, unquoted, CSV}, nil
@@ -240,7 +240,7 @@ func (s *survey) add(c Cell, at Position, t *Table, p escapePatterns) {
 	} else {
 		note(&s.leadingQuote, quotes > 0 && strings.HasPrefix(strings.TrimLeft(c.Text, " "), `"`))
 		note(&s.strayQuote, quotes > 0)
-		s.unquotedText = s.unquotedText || c.filled() && !isNumber(c.Text)
+		s.unquotedText = s.unquotedText || (c.filled() && !isNumber(c.Text))
 	}
 	if c.Text != "" && c.Quoted != strings.ContainsFunc(c.Text, sqliteQuotes) {
 		s.fitsSQLite = false
@@ -254,7 +254,7 @@ func (s *survey) add(c Cell, at Position, t *Table, p escapePatterns) {
 	note(&s.notPostgres, c.Text != `\N` && c.Text != endOfData && !p.postgres.MatchString(c.Text))
 	note(&s.notCassandra, !p.cassandra.MatchString(c.Text))
 	// Only the older writer quotes a cell because of its backslashes.
-	note(&s.escapedOnce, !p.cassandraTwice.MatchString(c.Text) || c.Quoted && !strings.ContainsRune(c.Text, t.Delimiter))
+	note(&s.escapedOnce, !p.cassandraTwice.MatchString(c.Text) || (c.Quoted && !strings.ContainsRune(c.Text, t.Delimiter)))
 }
 
 // sqliteQuotes reports whether sqlite3 puts a cell with this character in quotes.

@@ -67,7 +67,8 @@ func unescape(text string) (string, error) {
 	var b strings.Builder
 	for {
 		before, rest, found := strings.Cut(text, `\`)
-		switch b.WriteString(before); {
+		b.WriteString(before)
+		switch {
 		case !found:
 			return b.String(), nil
 		case rest == "":

@@ -112,11 +112,11 @@ func (c headerCandidate) looksLikeData(sample string, required []string) bool {
 			fullRows = 0
 		}
 	}
-	belowRows := fullRows > 1 || fullRows == 1 && len(c.cells) > 2
+	belowRows := fullRows > 1 || (fullRows == 1 && len(c.cells) > 2)
 	hasNumber := slices.ContainsFunc(c.cells, func(cell Cell) bool { return isNumber(cell.Text) && !isYear(cell.Text) })
 	// A matrix has numbers as names, after the name of its key.
 	otherSpelling := !slices.Contains(names(c.cells), required[0]) && (c.line > 1 || !SameName(c.cells[0].Text, required[0]))
-	return belowRows && (hasNumber || otherSpelling) || hasNumber && otherSpelling
+	return (belowRows && (hasNumber || otherSpelling)) || (hasNumber && otherSpelling)
 }
 
 func isNumber(text string) bool {

@@ -116,7 +116,8 @@ func (c *cart) seek(sku string) int64 {
 		if order > 0 {
 			break
 		}
-		if *c = (*c)[1:]; order == 0 {
+		*c = (*c)[1:]
+		if order == 0 {
 			return first.quantity
 		}
 	}

@@ -82,7 +82,7 @@ func parseCompact(s string) (c cart, ok bool) {
 		for ; digits < len(s) && '0' <= s[digits] && s[digits] <= '9'; digits++ {
 			it.quantity = 10*it.quantity + int64(s[digits]-'0')
 		}
-		if digits == 0 || digits >= maxDigits || digits > 1 && s[0] == '0' {
+		if digits == 0 || digits >= maxDigits || (digits > 1 && s[0] == '0') {
 			return nil, false
 		}
 		c, s = append(c, it), s[digits:]

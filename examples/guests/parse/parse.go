@@ -152,13 +152,15 @@ func parseCart(text []byte) ([]item, error) {
 		it.quantity = p.quantity()
 		sorted = sorted && (len(items) == 0 || bytes.Compare(items[len(items)-1].sku, it.sku) < 0)
 		items = append(items, it)
-		if more = p.peek() == ','; more {
+		more = p.peek() == ','
+		if more {
 			p.at++
 		}
 	}
 	p.expect('}')
 	p.expect('}')
-	if p.peek(); p.err == nil && p.at < len(p.text) {
+	p.peek()
+	if p.err == nil && p.at < len(p.text) {
 		p.err = errMore
 	}
 	if p.err == nil && !sorted {
@@ -202,12 +204,13 @@ func (p *parser) expect(c byte) {
 
 // quantity tries digits alone first, which are the usual spelling.
 func (p *parser) quantity() int64 {
-	if p.peek(); p.err != nil {
+	p.peek()
+	if p.err != nil {
 		return 0
 	}
 	first := p.at
 	n, digits := p.digits()
-	if digits == 0 || digits > 1 && p.text[first] == '0' || n > maxQuantity || p.peek() != ',' && p.peek() != '}' {
+	if digits == 0 || (digits > 1 && p.text[first] == '0') || n > maxQuantity || (p.peek() != ',' && p.peek() != '}') {
 		p.at = first
 		n = p.wholeNumber()
 	}
@@ -222,7 +225,7 @@ func (p *parser) wholeNumber() int64 {
 	minus := p.skip("-")
 	first := p.at
 	_, places := p.digits() // how many digits stand before the point, once the exponent has moved it
-	if places == 0 || places > 1 && p.text[first] == '0' {
+	if places == 0 || (places > 1 && p.text[first] == '0') {
 		p.fail(errQuantity)
 	}
 	if p.skip(".") {
@@ -247,14 +250,15 @@ func (p *parser) wholeNumber() int64 {
 		} else if c != '0' {
 			p.fail(errQuantity)
 		}
-		if places--; n > maxQuantity {
+		places--
+		if n > maxQuantity {
 			break
 		}
 	}
 	for ; places > 0 && n > 0 && n <= maxQuantity; places-- {
 		n *= 10
 	}
-	if n > maxQuantity || minus && n > 0 {
+	if n > maxQuantity || (minus && n > 0) {
 		p.fail(errQuantity)
 	}
 	return n
@@ -420,7 +424,8 @@ func appendString(dst, s []byte) []byte {
 			continue
 		}
 		dst = append(append(dst, s[from:i]...), escape[:n]...)
-		if from = i + 1; c == 0xe2 {
+		from = i + 1
+		if c == 0xe2 {
 			from = i + 3
 		}
 	}

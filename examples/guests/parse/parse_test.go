@@ -22,7 +22,7 @@ func FuzzMerge(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		want, wantErr := cart.Merge([][]byte{a, b})
 		got, err := Merge([][]byte{a, b})
-		if (err != nil) != (wantErr != nil) || err == nil && !bytes.Equal(got, want) {
+		if (err != nil) != (wantErr != nil) || (err == nil && !bytes.Equal(got, want)) {
 			t.Errorf("%q, %q: got %q, %v, want %q, %v", a, b, got, err, want, wantErr)
 		}
 	})
@@ -36,7 +36,7 @@ func FuzzMergeFrom(f *testing.F) {
 	f.Fuzz(func(t *testing.T, before, a, b []byte) {
 		want, wantErr := cart.MergeFrom(before, a, b)
 		got, err := MergeFrom(before, a, b)
-		if (err != nil) != (wantErr != nil) || err == nil && !bytes.Equal(got, want) {
+		if (err != nil) != (wantErr != nil) || (err == nil && !bytes.Equal(got, want)) {
 			t.Errorf("%q, %q, %q: got %q, %v, want %q, %v", before, a, b, got, err, want, wantErr)
 		}
 	})

@@ -56,7 +56,8 @@ func (c *conn) handshake(secure *tls.Conn) error {
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.read(p)
-	if c.used = c.used || n > 0; !c.used && errors.Is(err, os.ErrDeadlineExceeded) {
+	c.used = c.used || n > 0
+	if !c.used && errors.Is(err, os.ErrDeadlineExceeded) {
 		// Close an unused connection like an idle one. A client that keeps it in a pool would take a
 		// 408 for the response to its next request.
 		return 0, io.EOF

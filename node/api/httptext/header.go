@@ -43,7 +43,8 @@ func Unquote(s string) (text string, ok bool) {
 		case '"':
 			return b.String(), i == len(s)-1
 		case '\\':
-			if i++; i == len(s) || (s[i] != '"' && s[i] != '\\') {
+			i++
+			if i == len(s) || (s[i] != '"' && s[i] != '\\') {
 				return "", false
 			}
 		}

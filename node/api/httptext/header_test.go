@@ -28,7 +28,7 @@ func FuzzHeaderText(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string, limit int) {
 		limit = 3 + limit&0xff
 		got := HeaderText(s, limit)
-		if len(got) > limit || !IsPrintable(got) && got != "" {
+		if len(got) > limit || (!IsPrintable(got) && got != "") {
 			t.Fatalf("got %q, want printable text of at most %d bytes", got, limit)
 		}
 		if _, err := url.PathUnescape(got); err != nil {

@@ -42,7 +42,7 @@ func TestModuleParts(t *testing.T) {
 	}
 	for n, ok := range map[int]bool{0: true, 2: true, 3: false} {
 		body := parts(append([]string{"module", "m"}, slices.Repeat([]string{"sample", "s"}, n)...)...)
-		if p, err := ModuleParts(form, []byte(body), 2); (err == nil) != ok || ok && len(p.Samples) != n {
+		if p, err := ModuleParts(form, []byte(body), 2); (err == nil) != ok || (ok && len(p.Samples) != n) {
 			t.Errorf("%d samples: %q, %v", n, p.Samples, err)
 		}
 	}

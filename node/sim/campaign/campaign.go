@@ -217,7 +217,8 @@ func (c *runner) print(ctx context.Context, run *seedRun) {
 	v := r.Violations[0]
 	counts := map[string]int{}
 	for _, other := range r.Violations {
-		if counts[other.Promise]++; counts[other.Promise] <= maxPrintedViolations {
+		counts[other.Promise]++
+		if counts[other.Promise] <= maxPrintedViolations {
 			fmt.Fprintf(out, "  VIOLATED: %s: %s %s\n", other.Promise, other.Key, c.truncate(other.Detail))
 		}
 	}

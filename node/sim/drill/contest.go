@@ -256,7 +256,8 @@ func (c *contest) changeMembers(via, spare, leaving string) {
 	c.Until(time.Minute, "the change is accepted", func() bool {
 		ctx, cancel := context.WithTimeout(c.Ctx, c.limits.RequestTimeout)
 		defer cancel()
-		if m := c.Node(via).Membership(); leaving == "" {
+		m := c.Node(via).Membership()
+		if leaving == "" {
 			_, err = m.Join(ctx, c.Member(spare), "", false)
 		} else {
 			_, err = m.Leave(ctx, leaving, false)

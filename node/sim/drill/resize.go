@@ -46,7 +46,7 @@ func replicationFactorChanges(s *stage) {
 				s.Fatalf("the change to N=%d did not finish under load", n)
 			}
 			via := s.IDs[i%len(s.IDs)]
-			if last != "" && !s.checkStrictRead(via, key, last) || i == 0 && !s.checkStrictRead(via, idleKeys[step], "still") {
+			if (last != "" && !s.checkStrictRead(via, key, last)) || (i == 0 && !s.checkStrictRead(via, idleKeys[step], "still")) {
 				return
 			}
 			last = fmt.Sprint("v", step, ".", i)

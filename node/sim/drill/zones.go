@@ -15,7 +15,8 @@ const distanceDelay = 2*time.Minute + 10*time.Second
 func (s *stage) addZoneLatency() {
 	for i, a := range s.IDs {
 		for j, b := range s.IDs[:i] {
-			switch latency := 75 * time.Millisecond; {
+			latency := 75 * time.Millisecond
+			switch {
 			case i%3 == j%3:
 				s.slow(a, b, time.Millisecond, 2*time.Millisecond, 0)
 			case i%3 == 2 || j%3 == 2:

@@ -164,7 +164,7 @@ func siblingsVerdict(history []Operation, final []string) Verdict {
 		if o.Kind == Get || o.Outcome == Refused {
 			continue
 		}
-		done := o.Outcome == Acked || o.Kind == Put && seen[o.Values[0]]
+		done := o.Outcome == Acked || (o.Kind == Put && seen[o.Values[0]])
 		maybe[o.Follows] = true
 		for _, v := range o.Covers {
 			maybe[v] = true

@@ -96,7 +96,8 @@ const (
 
 func (c *clock) read() int64 {
 	c.ns++
-	if c.reads++; c.reads > busyThreshold {
+	c.reads++
+	if c.reads > busyThreshold {
 		c.ns += busyStep
 		if c.reads%busyThreshold == 0 {
 			c.abortIfCanceled()

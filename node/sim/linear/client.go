@@ -52,7 +52,8 @@ func (w *Workload) Run(ctx context.Context) {
 // end at a multiple of a quarter of that, so that clients race even if they are mostly idle.
 func (c client) think(ctx context.Context) bool {
 	pause := time.Duration(1 + c.rng.Int64N(int64(c.opts.Think)))
-	if tick := c.opts.Think / 4; c.oneIn(2) {
+	tick := c.opts.Think / 4
+	if c.oneIn(2) {
 		pause += tick - (c.opts.Elapsed()+pause)%tick
 	}
 	return jobs.Pause(ctx, pause)
@@ -176,12 +177,13 @@ func (c client) write(ctx context.Context, w *Write) (v Version) {
 	}
 	var twin sync.WaitGroup
 	defer twin.Wait()
-	if host := c.host(); c.oneIn(10) {
-		twin.Go(func() { send(host) })
+	twinHost := c.host()
+	if c.oneIn(10) {
+		twin.Go(func() { send(twinHost) })
 	}
 	for {
 		outcome, v := send(c.host())
-		if outcome.Decided() && !c.oneIn(8) || c.opts.Elapsed()-began > c.opts.RetryFor || !c.think(ctx) {
+		if (outcome.Decided() && !c.oneIn(8)) || c.opts.Elapsed()-began > c.opts.RetryFor || !c.think(ctx) {
 			return v
 		}
 	}

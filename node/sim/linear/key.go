@@ -166,7 +166,8 @@ func (w *Write) Send(ctx context.Context, host string) (Outcome, Version) {
 	if a.applied() && slices.ContainsFunc(w.attempts, attempt.applied) {
 		k.violationLocked(Once, "two attempts of w%d succeeded, and neither is marked as a replay", w.id)
 	}
-	if w.attempts = append(w.attempts, a); !a.outcome.Decided() {
+	w.attempts = append(w.attempts, a)
+	if !a.outcome.Decided() {
 		k.checkErrorLocked(e)
 	} else if r.Inexact != "" {
 		k.violationLocked(OneWinner, "the answer to w%d has X-Dynamo-Inexact: %s", w.id, r.Inexact)
@@ -224,7 +225,8 @@ func (k *Key) finish(ctx context.Context, host string) {
 		v, ok = k.read(ctx, host, true)
 		return ok
 	})
-	if v.context = ""; !ok || !k.Put(v).decide(ctx, host) {
+	v.context = ""
+	if !ok || !k.Put(v).decide(ctx, host) {
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		k.violationLocked(Available, "requests via %s keep failing although all members are up", host)

@@ -161,7 +161,7 @@ func (s state) shows(in interval, accepts func(value) bool) bool {
 	if s.deadline == (interval{}) {
 		return accepts(s.value)
 	}
-	return in.start <= s.deadline.end && accepts(s.value) || in.end >= s.deadline.start && accepts(0)
+	return (in.start <= s.deadline.end && accepts(s.value)) || (in.end >= s.deadline.start && accepts(0))
 }
 
 // step is an operation of the model. It takes place at one moment of its interval.
@@ -187,7 +187,7 @@ func effectStep(w *write, in interval, lastAnswer time.Duration, noLateRequests 
 		if s.ended {
 			return s, true
 		}
-		if !s.shows(in, w.holds) || noLateRequests && s.latestStart > lastAnswer {
+		if !s.shows(in, w.holds) || (noLateRequests && s.latestStart > lastAnswer) {
 			return s, false
 		}
 		if !w.holds(s.value) {

@@ -77,7 +77,7 @@ func TestModel(t *testing.T) {
 				w.id = i
 			}
 			err := (&history{c.writes, c.reads}).check(c.noLateRequests)
-			if (err == nil) != (c.stuck == "") || err != nil && !strings.Contains(err.Error(), c.stuck) {
+			if (err == nil) != (c.stuck == "") || (err != nil && !strings.Contains(err.Error(), c.stuck)) {
 				t.Errorf("got %v, want %q", err, c.stuck)
 			}
 		})

@@ -139,7 +139,8 @@ func (m *Mirror) Compare(ctx context.Context, n *node.Node) (differences []Diffe
 		for _, e := range page.Entries {
 			events[string(e.Key)] = nil
 		}
-		if r.After = page.Next; r.After == nil {
+		r.After = page.Next
+		if r.After == nil {
 			break
 		}
 	}

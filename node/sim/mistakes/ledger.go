@@ -55,7 +55,8 @@ type ledger struct {
 func (r *run) write(via *machine, w int) bool {
 	n := len(r.ledger.writes)
 	e := &write{keyspace: pick(r.rand, notes, notes, orders), value: fmt.Sprint("v", n), cluster: via.disk.cluster, at: r.opts.Now()}
-	if e.key = e.value; n%2 == 1 {
+	e.key = e.value
+	if n%2 == 1 {
 		e.key = fmt.Sprint("shared", n/100) // a reused dot loses a value only within one key
 	}
 	e.excused = e.keyspace == orders && !r.ledger.purged.IsZero()
@@ -108,7 +109,8 @@ func (r *run) collect() {
 		if err != nil || len(deleted) == 3 {
 			break
 		}
-		if w.deleted = found; found && r.put(via, w, token, causal.Value{Deleted: true}, coordinator.QuorumAll) == nil {
+		w.deleted = found
+		if found && r.put(via, w, token, causal.Value{Deleted: true}, coordinator.QuorumAll) == nil {
 			deleted = append(deleted, w)
 		}
 	}
@@ -162,7 +164,8 @@ func (r *run) noteRestore(m *machine, i *image) {
 // be readable any more.
 func (r *run) excuse(m *machine, i *image) {
 	last := r.scanImage(i)
-	if r.checkIsolation(m, last); m.disk.cluster == stagingCluster {
+	r.checkIsolation(m, last)
+	if m.disk.cluster == stagingCluster {
 		return
 	}
 	for _, other := range r.inUse() {
@@ -183,7 +186,8 @@ func (r *run) scanImage(i *image) map[string]bool {
 	s, err := store.Open(store.Options{
 		Dir: dataDir, FS: sim.CopyDisk(i.files), Rand: rand.NewChaCha8([32]byte{}), Now: r.opts.Now, MemTableBytes: 1 << 20,
 	})
-	if r.check(err); err != nil {
+	r.check(err)
+	if err != nil {
 		return nil
 	}
 	defer func() { r.check(s.Close()) }()
@@ -209,7 +213,7 @@ func (r *run) scan(d node.Disk) map[string]bool {
 func (r *run) checkIsolation(m *machine, values map[string]bool) {
 	tag := m.disk.cluster
 	for _, w := range r.ledger.writes {
-		known := tag != anyCluster && w.cluster != anyCluster || w.cluster == stagingCluster
+		known := (tag != anyCluster && w.cluster != anyCluster) || w.cluster == stagingCluster
 		if values[w.value] && known && w.cluster != tag && w.at.After(r.ledger.forked[tag]) {
 			r.violatef("%s crossed from cluster %d to %s in cluster %d", w.value, w.cluster, m.name, tag)
 			return

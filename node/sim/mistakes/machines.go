@@ -152,7 +152,8 @@ func (r *run) copyDisk(m *machine) *image {
 
 // takeOut stops a machine and removes its disk.
 func (r *run) takeOut(m *machine) {
-	if r.stop(m); m.disk != nil {
+	r.stop(m)
+	if m.disk != nil {
 		m.shelved = r.copyDisk(m)
 		r.excuse(m, m.shelved)
 		r.c.Wipe(m.name)

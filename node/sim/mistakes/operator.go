@@ -92,13 +92,15 @@ func (o *operator) followMessages() bool {
 			Verb: cluster.VerbJoin, Node: cluster.NewMember(m.config()), DiscardData: strings.Contains(o.seen[m], "--discard-data"),
 		})
 		o.logf("join via %s: %v; because %s", via.name, err, o.seen[m])
-		if delete(o.seen, m); err == nil || o.stopClone(err.Error()) {
+		delete(o.seen, m)
+		if err == nil || o.stopClone(err.Error()) {
 			return true
 		}
 		lacksCopies = lacksCopies || strings.Contains(err.Error(), "restore the whole cluster")
 	}
 	if lacksCopies {
-		if o.refusals++; o.refusals%maxRefusals == 0 {
+		o.refusals++
+		if o.refusals%maxRefusals == 0 {
 			o.restoreCluster()
 			return true
 		}
@@ -144,7 +146,8 @@ func (o *operator) adminNode() *machine {
 	size, largest := make(map[string]int), 0
 	for _, m := range o.ready() {
 		id := o.c.Node(m.name).Cluster().Info().ID
-		if size[id]++; size[id] > largest {
+		size[id]++
+		if size[id] > largest {
 			best, largest = m, size[id]
 		}
 	}

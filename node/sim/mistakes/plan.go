@@ -106,7 +106,7 @@ func Draw(seed uint64) Plan {
 			Kind: kind, Machines: machines[:count], Age: r.IntN(2),
 			Gap: pick(r, 0, 0, 3*time.Second), Pause: pick(r, 0, 300*time.Millisecond, 2*time.Second, 5*time.Second),
 		}
-		if kind == Remove || kind == Replace && r.IntN(2) == 0 {
+		if kind == Remove || (kind == Replace && r.IntN(2) == 0) {
 			p.Steps = append(p.Steps, Step{Kind: pick(r, Crash, Crash, Partition, Start), Machines: s.Machines})
 		}
 		if kind == Foreign && count < p.Nodes && r.IntN(2) == 0 {
@@ -132,7 +132,8 @@ func Draw(seed uint64) Plan {
 		}
 		s := add(kind)
 		events()
-		if s.Kind = undo[kind]; s.Kind != "" && r.IntN(2) == 0 {
+		s.Kind = undo[kind]
+		if s.Kind != "" && r.IntN(2) == 0 {
 			p.Steps = append(p.Steps, s)
 		}
 	}
@@ -147,7 +148,8 @@ func Draw(seed uint64) Plan {
 func Shrink(p Plan, fails func(Plan) bool) Plan {
 	for i := len(p.Steps) - 1; i >= 0; i-- {
 		shorter := p
-		if shorter.Steps = slices.Delete(slices.Clone(p.Steps), i, i+1); fails(shorter) {
+		shorter.Steps = slices.Delete(slices.Clone(p.Steps), i, i+1)
+		if fails(shorter) {
 			p = shorter
 		}
 	}

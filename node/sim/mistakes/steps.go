@@ -38,7 +38,7 @@ func (r *run) step(s Step) {
 		r.template.ID = r.c.Node(machines[0].name).Cluster().Info().ID
 	case Expect:
 		for _, m := range machines {
-			if got := r.status(m); !strings.Contains(got, s.Text) || s.Text == "" && got != "" {
+			if got := r.status(m); !strings.Contains(got, s.Text) || (s.Text == "" && got != "") {
 				r.violatef("%s reports %q, want %q", m.name, got, s.Text)
 			}
 		}
@@ -131,7 +131,8 @@ func (r *run) prepareCopies(kind Kind, originals []*machine, snapshot map[string
 	}
 	for _, m := range copies {
 		r.mount(m, snapshot[m.node])
-		if m.file = file; kind == Staging {
+		m.file = file
+		if kind == Staging {
 			m.disk.cluster = stagingCluster
 			r.ledger.forked[stagingCluster] = r.opts.Now()
 		}

@@ -56,7 +56,8 @@ func TestOverlay(t *testing.T) {
 		if err := list.Decode(&p); err != nil {
 			t.Fatal(err)
 		}
-		if exports[p.ImportPath] = p.Export; !p.Module.Main {
+		exports[p.ImportPath] = p.Export
+		if !p.Module.Main {
 			continue
 		}
 		var files []*ast.File

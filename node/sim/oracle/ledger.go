@@ -57,7 +57,7 @@ type value struct {
 func (l *ledger) add(c *change, base value) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for len(l.changes) == 0 || c.twin && len(l.changes)%2 == 1 {
+	for len(l.changes) == 0 || (c.twin && len(l.changes)%2 == 1) {
 		l.changes = append(l.changes, nil)
 	}
 	c.number, c.base = len(l.changes), base.changes
@@ -66,7 +66,8 @@ func (l *ledger) add(c *change, base value) {
 		l.changes, l.twins = append(l.changes, c), l.twins.with(c.number)
 	}
 	sawLast := l.lastOwner == 0 || base.changes.has(l.lastOwner) || base.deleted.has(l.lastOwner)
-	if c.setOwner = c.setOwner && sawLast; c.setOwner {
+	c.setOwner = c.setOwner && sawLast
+	if c.setOwner {
 		l.lastOwner, l.previousOwner = c.number, l.lastOwner
 	}
 }

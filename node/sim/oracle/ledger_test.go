@@ -87,7 +87,7 @@ func documentOf(changes ...*change) (d document) {
 func expect(t *testing.T, l *ledger, d document, b bounds, want string) {
 	t.Helper()
 	_, err := l.check(encode(d), b)
-	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+	if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 		t.Errorf("check(%s) = %v, want %q", encode(d), err, want)
 	}
 }

@@ -106,7 +106,7 @@ func (c *client) changeSideKey(ctx context.Context, k *sideKey, s *sideSnapshot)
 			s.until = c.w.opts.Elapsed() + c.w.opts.TTL - expiryMargin
 			c.putEntry(ctx, k, s, c.w.opts.TTL)
 		}
-	case k.kind == saves || k.kind == profile && c.chance(0.15):
+	case k.kind == saves || (k.kind == profile && c.chance(0.15)):
 		c.putBlind(ctx, k)
 	case k.kind == profile && s.found && c.chance(0.1):
 		k.remove(s.numbers(), c.writeSideKey(ctx, k, "delete", s.basis, Request{Method: http.MethodDelete}))
@@ -149,7 +149,8 @@ func (c *client) putEntry(ctx context.Context, k *sideKey, s *sideSnapshot, ttl 
 	}
 	q := Request{Method: http.MethodPut, Body: encode(next)}
 	if k.kind == lease {
-		if e.deadline, q.TTL = c.w.opts.Elapsed()+ttl, ttl.String(); ttl == forever {
+		e.deadline, q.TTL = c.w.opts.Elapsed()+ttl, ttl.String()
+		if ttl == forever {
 			q.TTL = "0"
 		}
 	}
@@ -159,7 +160,7 @@ func (c *client) putEntry(ctx context.Context, k *sideKey, s *sideSnapshot, ttl 
 	r := c.writeSideKey(ctx, k, fmt.Sprint("+", n), b, q)
 	e.added = r.outcome
 	if s.resolved() {
-		k.resolved, k.lapsed = true, k.lapsed || s.until > 0 && c.w.opts.Elapsed() > s.until
+		k.resolved, k.lapsed = true, k.lapsed || (s.until > 0 && c.w.opts.Elapsed() > s.until)
 	}
 	if k.kind == lease {
 		// An attempt without an answer may still be running.

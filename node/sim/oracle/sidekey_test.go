@@ -31,7 +31,7 @@ func TestSideKeyCheck(t *testing.T) {
 			if err == nil {
 				err = k.checkComplete(d)
 			}
-			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+			if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
 				t.Errorf("got %v, want %q", err, tc.want)
 			}
 		})

@@ -280,7 +280,8 @@ func (r *run) list(ctx context.Context, id, keyspace string) (map[string]bool, e
 			}
 			out[string(e.Key)] = true
 		}
-		if q.After = page.Next; page.Next == nil {
+		q.After = page.Next
+		if page.Next == nil {
 			return out, nil
 		}
 	}

@@ -41,7 +41,8 @@ func (r *run) spareFor(fault int) string {
 	n := r.plan.Nodes
 	for i, f := range r.plan.Faults[:fault+1] {
 		if f.Kind == plan.Join || f.Kind == plan.Replace {
-			if n++; i == fault {
+			n++
+			if i == fault {
 				return fmt.Sprint("n", n)
 			}
 		}
@@ -124,14 +125,14 @@ func (r *run) isLeaving(id string) bool {
 
 // destroysNode reports whether a fault permanently destroys a member and its disk.
 func destroysNode(f plan.Fault) bool {
-	return f.Kind == plan.Remove || f.Kind == plan.Replace && f.Percent%2 == 1
+	return f.Kind == plan.Remove || (f.Kind == plan.Replace && f.Percent%2 == 1)
 }
 
 // destroyNode crashes a member permanently and removes or replaces it. The cluster must have
 // converged.
 func (r *run) destroyNode(ctx context.Context, i int) error {
 	id := r.plan.Faults[i].Nodes[0]
-	if !slices.Contains(r.memberIDs(), id) || r.plan.Faults[i].Kind == plan.Remove && len(r.memberIDs()) <= r.replicationFactor() {
+	if !slices.Contains(r.memberIDs(), id) || (r.plan.Faults[i].Kind == plan.Remove && len(r.memberIDs()) <= r.replicationFactor()) {
 		r.logf("skip fault: %s is not a member, or too few members would remain", id)
 		return nil
 	}
@@ -164,7 +165,7 @@ func (r *run) submitChanges(ctx context.Context) {
 			c.decided = true
 			r.noteReplaced(c.leaving, memberInfo(at, c.leaving).Status)
 		}
-		if c.decided || c.kind == plan.Replace && !r.members.lost[c.leaving] && !memberInfo(at, c.leaving).Reachable {
+		if c.decided || (c.kind == plan.Replace && !r.members.lost[c.leaving] && !memberInfo(at, c.leaving).Reachable) {
 			continue // an unreachable member would be treated as lost
 		}
 		err := r.submitChange(ctx, at, c)
@@ -308,7 +309,7 @@ func (r *run) pendingMemberChange() string {
 		}
 		info := n.Cluster().Info()
 		for _, m := range info.Members {
-			if want := slices.Contains(present, m.ID); want != (m.Status == string(cluster.Up)) || !want && m.Status != string(cluster.Removed) {
+			if want := slices.Contains(present, m.ID); want != (m.Status == string(cluster.Up)) || (!want && m.Status != string(cluster.Removed)) {
 				return fmt.Sprintf("%s: %s is %s", id, m.ID, m.Status)
 			}
 		}

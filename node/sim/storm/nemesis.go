@@ -299,7 +299,8 @@ func (r *run) divergence() string {
 		if n.Recovering() {
 			return id + " is still recovering"
 		}
-		if known := fmt.Sprint(n.Keyspaces().Keyspaces()); keyspaces == "" {
+		known := fmt.Sprint(n.Keyspaces().Keyspaces())
+		if keyspaces == "" {
 			keyspaces = known
 		} else if known != keyspaces {
 			return fmt.Sprintf("%s knows the keyspaces %s, another %s", id, known, keyspaces)
@@ -309,12 +310,12 @@ func (r *run) divergence() string {
 		}
 		for _, p := range n.Partitions() {
 			at, sum := tree{p.Partition, p.Keyspace}, fmt.Sprint(p.Sum, p.Count)
-			if was, ok := first[at]; ok && was != sum || !p.Sound {
+			if was, ok := first[at]; (ok && was != sum) || !p.Sound {
 				return fmt.Sprintf("%v: %s holds %s, another %s, sound %t", at, id, sum, was, p.Sound)
 			}
 			first[at] = sum
 		}
-		if n.Cluster().Info().Moving || r.plan.Has(plan.Reweigh) && len(n.Membership().Transfers().Waiting) > 0 {
+		if n.Cluster().Info().Moving || (r.plan.Has(plan.Reweigh) && len(n.Membership().Transfers().Waiting) > 0) {
 			return fmt.Sprintf("%s: transfers are in progress: %+v", id, n.Membership().Transfers())
 		}
 	}

@@ -100,7 +100,7 @@ func (c *client) workPlain(ctx context.Context, keyspace string) {
 	if c.tryExpiredContext(ctx, k, r) {
 		return
 	}
-	if len(r.values) > 0 && (c.rng.IntN(3) == 0 || last && c.rng.IntN(4) > 0) {
+	if len(r.values) > 0 && (c.rng.IntN(3) == 0 || (last && c.rng.IntN(4) > 0)) {
 		erase := func() history.Operation {
 			o, _ := c.write(ctx, k, history.Operation{Kind: history.Delete, Covers: r.values, Seen: r.began}, nil, r.a.Token)
 			return o

@@ -347,7 +347,8 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	r.watcher.End()
 	r.members.requests.Wait()
 	r.report.Watched.Stats = r.watcher.Stats
-	if closeErr := r.close(ctx); err == nil {
+	closeErr := r.close(ctx)
+	if err == nil {
 		err = closeErr
 	}
 	r.report.Simulated = r.elapsed()

@@ -75,7 +75,7 @@ func TestLongKinds(t *testing.T) {
 			continue
 		}
 		t.Run(string(k), func(t *testing.T) {
-			if report := checkPlan(t, planWith(uint64(i), 8*time.Second, 5*time.Second, k, k)); report.Faults[k] == 0 || report.Faults[k] == 1 && !slices.Contains(onceAtMost, k) {
+			if report := checkPlan(t, planWith(uint64(i), 8*time.Second, 5*time.Second, k, k)); report.Faults[k] == 0 || (report.Faults[k] == 1 && !slices.Contains(onceAtMost, k)) {
 				t.Errorf("happened %d times", report.Faults[k])
 			}
 		})
@@ -173,7 +173,9 @@ func TestLongOldIncarnations(t *testing.T) {
 	}
 	for seed := *first; seed < *first+max(1, *seeds/4); seed++ {
 		p := plan.DrawOf(seed, 3, 90*time.Second, []plan.Kind{plan.Cut, plan.Slow, plan.Reorder, plan.Pause, plan.Restart, plan.Kill, plan.OldDisk})
-		p.Faults = slices.DeleteFunc(p.Faults, func(f plan.Fault) bool { return f.At < 40*time.Second || f.Kind == plan.Kill && f.At < 70*time.Second })
+		p.Faults = slices.DeleteFunc(p.Faults, func(f plan.Fault) bool {
+			return f.At < 40*time.Second || (f.Kind == plan.Kill && f.At < 70*time.Second)
+		})
 		for at := time.Second; at < 40*time.Second; at += 1200 * time.Millisecond {
 			p.Faults = append(p.Faults, plan.Fault{Kind: plan.Blackout, At: at, For: 100 * time.Millisecond, Nodes: []string{"n1", "n2", "n3"}, Percent: 50})
 		}

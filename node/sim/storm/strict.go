@@ -22,7 +22,8 @@ func (c *client) workStrict(ctx context.Context) {
 	if missed := history.Missed(c.recorder.history(k), r.began, r.values); ok && missed != "" {
 		c.violation(history.Strict, k.String(), "%s read %q after %s was acknowledged", c.id, r.values, missed)
 	}
-	if v := c.uniqueValue(); ok && writer == c.id {
+	v := c.uniqueValue()
+	if ok && writer == c.id {
 		c.put(ctx, k, v, pad(v, 0), r)
 	}
 }

@@ -129,7 +129,7 @@ type nodeState struct {
 // partitions move.
 func (n *nodeState) mayHaveReleased(tree store.TreeID, misplaced bool, moving func() bool) bool {
 	before := n.misplaced[tree]
-	n.misplaced[tree] = misplaced || before && moving()
+	n.misplaced[tree] = misplaced || (before && moving())
 	return misplaced || before
 }
 
@@ -285,7 +285,7 @@ func (w *Watcher) scanReplicas(id string, state *nodeState, d node.Disk) {
 		err := d.Scan(tree.Partition, tree.Keyspace, nil, nil, func(key []byte, r store.Record) bool {
 			present[string(key)] = true
 			h := copies[string(key)]
-			if h == nil || released && !sameObject(r.Object, h.object) {
+			if h == nil || (released && !sameObject(r.Object, h.object)) {
 				h = &replicaState{gone: true}
 				copies[string(key)] = h
 			}
@@ -305,7 +305,8 @@ func (w *Watcher) scanReplicas(id string, state *nodeState, d node.Disk) {
 				continue
 			}
 			if !present[key] && !h.gone {
-				if h.gone = true; onlyTombstones(h.object) {
+				h.gone = true
+				if onlyTombstones(h.object) {
 					// The tombstone may return if garbage collection missed a replica.
 					h.reaped = h.object.Live()
 					// Forget the object only for a tombstone. A missing value may have been

@@ -66,10 +66,10 @@ func FindCuts(levels [][]pebble.SSTableInfo, rangeBytes uint64) (cuts Cuts) {
 func overlapping(sorted []table) int {
 	end := sorted[0].Largest
 	for i, t := range sorted[1:] {
-		if c := bytes.Compare(t.Smallest.UserKey, end.UserKey); c > 0 || c == 0 && end.IsExclusiveSentinel() {
+		if c := bytes.Compare(t.Smallest.UserKey, end.UserKey); c > 0 || (c == 0 && end.IsExclusiveSentinel()) {
 			return i + 1
 		}
-		if c := bytes.Compare(t.Largest.UserKey, end.UserKey); c > 0 || c == 0 && end.IsExclusiveSentinel() {
+		if c := bytes.Compare(t.Largest.UserKey, end.UserKey); c > 0 || (c == 0 && end.IsExclusiveSentinel()) {
 			end = t.Largest
 		}
 	}
@@ -83,7 +83,7 @@ func (c Cuts) Next(key, limit []byte) []byte {
 	if found {
 		i++
 	}
-	if i == len(c) || limit != nil && bytes.Compare(limit, c[i]) < 0 {
+	if i == len(c) || (limit != nil && bytes.Compare(limit, c[i]) < 0) {
 		return limit
 	}
 	return c[i]

@@ -21,7 +21,7 @@ func TestDecode(t *testing.T) {
 		var v any
 		err := Decode([]byte(value), &v)
 		got, _ := json.Marshal(v)
-		if (err != nil) != (want == "") || err == nil && string(got) != want {
+		if (err != nil) != (want == "") || (err == nil && string(got) != want) {
 			t.Errorf("%s: %s, %v, want %s", value, got, err, want)
 		}
 	}

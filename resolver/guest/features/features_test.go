@@ -19,7 +19,8 @@ func TestBitsMatchHost(t *testing.T) {
 		resolver.FeatureIgnoresAncestor: {IgnoresAncestor: true},
 		resolver.FeatureFieldByField:    {FieldByField: true},
 	} {
-		if Enable(o); resolver.Features(module.bits) != want {
+		Enable(o)
+		if resolver.Features(module.bits) != want {
 			t.Errorf("got %b, want %b", module.bits, want)
 		}
 	}

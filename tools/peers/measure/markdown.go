@@ -74,7 +74,8 @@ func markdownTable(title string, lines []line, reports []report, cell func(line,
 		cells := slices.Repeat([]string{" "}, len(products))
 		for _, r := range l.results {
 			at := slices.Index(products, productTitle(r.Store, reports))
-			if _, measured := r.Medians[l.metric]; !r.complete() {
+			_, measured := r.Medians[l.metric]
+			if !r.complete() {
 				cells[at] = " failed "
 			} else if measured {
 				cells[at] = " " + cell(l, r) + " "

@@ -28,7 +28,8 @@ func (p *ports) take(n int) ([]string, error) {
 	var free []string
 	for range p.last - p.first + 1 {
 		address := fmt.Sprintf("127.0.0.1:%d", p.next)
-		if p.next++; p.next > p.last {
+		p.next++
+		if p.next > p.last {
 			p.next = p.first
 		}
 		if isFree(address) {

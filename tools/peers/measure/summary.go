@@ -57,7 +57,8 @@ func costLines(s settings) []line {
 func inBothGroups(lines []line) (both []line) {
 	for _, group := range []string{synced, buffered} {
 		for _, l := range lines {
-			if l.group = group; group == buffered {
+			l.group = group
+			if group == buffered {
 				l.label += ", not synced"
 			}
 			both = append(both, l)

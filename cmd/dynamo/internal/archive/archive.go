@@ -168,7 +168,8 @@ func (a *Archive) describe(ctx context.Context, p *Point) (err error) {
 		}
 		p.Manifest = a.manifestCopy(p.ID)
 	}
-	if p.Final = p.Manifest != nil; !p.Final {
+	p.Final = p.Manifest != nil
+	if !p.Final {
 		p.Manifest, err = a.readManifest(ctx, p.ID, startedFile)
 		p.Err = cmp.Or(p.Err, err)
 	}

@@ -50,7 +50,8 @@ func (m *memory) call() {
 
 func (m *memory) change(f func()) error {
 	m.call()
-	if m.changesLeft--; m.changesLeft < 0 {
+	m.changesLeft--
+	if m.changesLeft < 0 {
 		return syscall.ENOSPC
 	}
 	f()
@@ -66,7 +67,8 @@ func (m *memory) Delete(_ context.Context, name string) error {
 }
 
 func (m *memory) Read(_ context.Context, name string, offset, size int64) ([]byte, error) {
-	if m.call(); m.files[name] == nil {
+	m.call()
+	if m.files[name] == nil {
 		return nil, fs.ErrNotExist
 	}
 	if m.unreadable != nil && m.unreadable(name) {
@@ -224,7 +226,8 @@ func TestBackupAndPruneAfterFailedVerify(t *testing.T) {
 		t.Error("the backup extended the damaged chain")
 	}
 	m.must(m.prune(Retention{Last: 1}))
-	if m.expect(next.ID); len(m.open().points) != 1 {
+	m.expect(next.ID)
+	if len(m.open().points) != 1 {
 		t.Error("prune left files of the damaged point")
 	}
 }
@@ -233,7 +236,8 @@ func TestVerifyMarksDamagedManifestOfAncestor(t *testing.T) {
 	m := newMemory(t)
 	m.history()
 	m.files[pointFile(m.open().points[0].ID, manifestFile)][0] ^= 1
-	if m.verify(); m.add("ks", false).Parent != "" {
+	m.verify()
+	if m.add("ks", false).Parent != "" {
 		t.Error("the backup extended the damaged chain")
 	}
 }
@@ -261,7 +265,8 @@ func TestDamageMarker(t *testing.T) {
 	}
 
 	pack[0] ^= 1
-	if m.expect(first.ID, second.ID); !m.open().byID[second.ID].Complete() {
+	m.expect(first.ID, second.ID)
+	if !m.open().byID[second.ID].Complete() {
 		t.Error("the marker remains after the file was repaired")
 	}
 }
@@ -278,7 +283,8 @@ func TestFullDisk(t *testing.T) {
 		m.changesLeft = unlimited
 		resumed := m.add("ks", false)
 		m.must(m.prune(Retention{Last: 1}))
-		if m.expect(first.ID, resumed.ID); len(resumed.Packs) != 1+min(files, 1) {
+		m.expect(first.ID, resumed.ID)
+		if len(resumed.Packs) != 1+min(files, 1) {
 			t.Errorf("the resumed point has %d packs, want %d", len(resumed.Packs), 1+min(files, 1))
 		}
 	}
@@ -305,7 +311,8 @@ func TestLargeLayersAreReadInPasses(t *testing.T) {
 		count += len(slices.DeleteFunc(entries, func(e Entry) bool { return causal.HashOf(e.Object) != previous }))
 		return nil
 	})
-	if m.must(errors.Join(err, loss.Cause)); count != maxKeysInMemory+1 {
+	m.must(errors.Join(err, loss.Cause))
+	if count != maxKeysInMemory+1 {
 		t.Errorf("read %d new values", count)
 	}
 }

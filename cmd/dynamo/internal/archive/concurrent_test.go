@@ -12,7 +12,8 @@ func interleave(t *testing.T, setup, other, command func(*memory)) {
 		m, calls := newMemory(t), 0
 		setup(m)
 		ran, m.before = false, func() {
-			if calls++; calls > n {
+			calls++
+			if calls > n {
 				ran, m.before = true, nil
 				other(m)
 			}
@@ -84,11 +85,13 @@ func TestPruneSparesFirstFileOfBackup(t *testing.T) {
 	m.add("ks", true)
 	name := pointFile(m.open().nextID(m.now), "123.tmp")
 	m.files[name] = []byte("{")
-	if m.must(m.prune(Retention{Last: 1})); m.files[name] == nil {
+	m.must(m.prune(Retention{Last: 1}))
+	if m.files[name] == nil {
 		t.Error("prune deleted a file that is being written")
 	}
 	m.now = m.now.Add(2 * resumeWindow)
-	if m.must(m.prune(Retention{Last: 1})); m.files[name] != nil {
+	m.must(m.prune(Retention{Last: 1}))
+	if m.files[name] != nil {
 		t.Error("prune left an old temporary file")
 	}
 }

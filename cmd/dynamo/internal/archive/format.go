@@ -120,7 +120,7 @@ func (m *Manifest) Keyspace(name string) (k schema.BackupKeyspace, ok bool) {
 // Covers reports whether the point has a keyspace, and enough replicas answered for it.
 func (m *Manifest) Covers(name string) bool {
 	_, ok := m.Keyspace(name)
-	return ok && (!m.Partial || len(m.PartialKeyspaces) > 0 && !slices.Contains(m.PartialKeyspaces, name))
+	return ok && (!m.Partial || (len(m.PartialKeyspaces) > 0 && !slices.Contains(m.PartialKeyspaces, name)))
 }
 
 // Keys returns the number of keys in the point, including tombstones.

@@ -42,13 +42,14 @@ func (a *Archive) keptChains(r Retention, now time.Time) map[string]bool {
 	keepAll := r.Last == 0 && r.Within == 0
 	for _, p := range slices.Backward(a.points) {
 		m := p.Manifest
-		if m == nil || r.DropCluster != "" && p.Cluster == r.DropCluster {
+		if m == nil || (r.DropCluster != "" && p.Cluster == r.DropCluster) {
 			continue
 		}
-		keep := keepAll || p.resumable(now) || p.Finished && (!hasLast[p.Cluster] || r.Within > 0 && now.Sub(m.Time) <= r.Within)
+		keep := keepAll || p.resumable(now) || (p.Finished && (!hasLast[p.Cluster] || (r.Within > 0 && now.Sub(m.Time) <= r.Within)))
 		hasLast[p.Cluster] = hasLast[p.Cluster] || p.Finished
 		for _, k := range m.Keyspaces {
-			if id := (clusterKeyspace{p.Cluster, k.Name}); p.Finished && p.Err == nil && m.Covers(k.Name) {
+			id := (clusterKeyspace{p.Cluster, k.Name})
+			if p.Finished && p.Err == nil && m.Covers(k.Name) {
 				keep = keep || newer[id] < max(r.Last, 1)
 				newer[id]++
 			}
@@ -94,7 +95,8 @@ func (a *Archive) selectFiles(plan *PrunePlan) {
 		}
 		plan.Points = append(plan.Points, p.ID)
 		for _, name := range p.files {
-			switch plan.Bytes += a.sizes[name]; path.Base(name) {
+			plan.Bytes += a.sizes[name]
+			switch path.Base(name) {
 			case startedFile:
 				started = append(started, name)
 			case manifestFile:

@@ -35,7 +35,8 @@ func (m *memory) history() map[string]string {
 				if state[key] != "" {
 					previous = causal.HashOf([]byte(state[key]))
 				}
-				if delete(state, key); changes[key] != "" {
+				delete(state, key)
+				if changes[key] != "" {
 					state[key] = string(object(changes[key]))
 				}
 				m.must(l.Set(ctx, []byte(key), []byte(state[key]), previous))

@@ -164,7 +164,8 @@ type Outcome struct {
 func (w *Writer) Finish(ctx context.Context, o Outcome) (*Manifest, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.flushLocked(ctx); w.mu.err != nil {
+	w.flushLocked(ctx)
+	if w.mu.err != nil {
 		return nil, w.mu.err
 	}
 	m := w.mu.manifest

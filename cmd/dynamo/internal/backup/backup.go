@@ -135,7 +135,7 @@ func (j Job) attemptBackup(ctx context.Context, o Options, mode archive.Mode) (S
 
 func (j Job) catalog(ctx context.Context) (c schema.BackupCatalog, err error) {
 	err = j.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("backup")}, nil, &c)
-	if hasCode(err, problem.NotFound) || err == nil && c.Protocol != schema.BackupProtocol {
+	if hasCode(err, problem.NotFound) || (err == nil && c.Protocol != schema.BackupProtocol) {
 		return c, errors.New("the endpoint does not support this version of backup and restore; use the same release for the nodes and the command")
 	}
 	return c, err

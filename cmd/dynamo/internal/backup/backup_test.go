@@ -205,7 +205,8 @@ func TestTooFewReplicas(t *testing.T) {
 		_, err := f.job().Backup(t.Context(), Options{})
 		f.expectError(err, "1 of 3 primaries answered, 2 required")
 		partial, err := f.job().Backup(t.Context(), Options{AllowPartial: true})
-		if f.Must(err); !partial.Manifest.Partial {
+		f.Must(err)
+		if !partial.Manifest.Partial {
 			t.Error("the point is not marked as partial")
 		}
 		if info, _ := f.Node("n1").Keyspaces().Keyspace("ks"); !info.LastBackup.Equal(complete.Time) {
@@ -244,7 +245,8 @@ func TestRestoreKeepsDeadlinesAndMetadata(t *testing.T) {
 			if v := f.Get(o.As, "brief"); v.Found != renewed {
 				t.Errorf("%s: brief is %+v", o.As, v)
 			}
-			if f.Set(o.As, "new", "v"); f.Get(o.As, "new").Expires.IsZero() {
+			f.Set(o.As, "new", "v")
+			if f.Get(o.As, "new").Expires.IsZero() {
 				t.Errorf("%s has lost the option ttl", o.As)
 			}
 		}
@@ -288,7 +290,8 @@ func TestResumedBackupIsUpToDate(t *testing.T) {
 		ctx, kill := context.WithCancel(t.Context())
 		defer kill()
 		f.onRead(func(m *wire.BackupRead) {
-			if time.Sleep(6 * time.Second); m.Partition >= 12 {
+			time.Sleep(6 * time.Second)
+			if m.Partition >= 12 {
 				kill()
 			}
 		})

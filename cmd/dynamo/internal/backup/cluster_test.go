@@ -137,7 +137,8 @@ func TestClusterAdoptsItsPointsWithoutID(t *testing.T) {
 			}
 			f.hideIDs(map[string][]string{"/v1/backup": {"cluster_id", "disks"}, "/v1/cluster": {"id"}})
 			old := f.backup().Manifest
-			if time.Sleep(time.Second); secondLocation { // the cluster then remembers only that backup
+			time.Sleep(time.Second)
+			if secondLocation { // the cluster then remembers only that backup
 				(&fixture{Cluster: f.Cluster, t: t, storage: storage.Dir(t.TempDir())}).backup()
 			}
 			_, err := f.job().Backup(t.Context(), Options{Full: true})

@@ -179,7 +179,8 @@ func TestReadsOfIncrementDoNotGrow(t *testing.T) {
 			f.Must(err)
 			s, err := j.Backup(t.Context(), Options{})
 			// The manifest, the summaries, and the full point's index of each changed partition.
-			if f.Must(err); counter.reads.Load() > 1+6+8 || s.Manifest.Chain != chain || s.Changed != 8 {
+			f.Must(err)
+			if counter.reads.Load() > 1+6+8 || s.Manifest.Chain != chain || s.Changed != 8 {
 				t.Fatalf("increment %d of chain %s: %d reads, %d changes", i, s.Manifest.Chain, counter.reads.Load(), s.Changed)
 			}
 		}

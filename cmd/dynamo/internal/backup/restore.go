@@ -247,7 +247,8 @@ func (r *restoreRun) readPartition(ctx context.Context, k *source, p int, visit 
 func (r *restoreRun) addResult(k *source, counts bulk.Counts) {
 	r.addMissingTrees(k)
 	r.suggestEarlierPoint(k)
-	if counts.Expired += k.expired.Load(); counts.Expired > 0 && r.opts.TTL == nil {
+	counts.Expired += k.expired.Load()
+	if counts.Expired > 0 && r.opts.TTL == nil {
 		r.Meter.Warnf("keyspace %s: %d keys have expired since they were written; --missing --ttl restores them with a new deadline", r.target(k), counts.Expired)
 	}
 	r.summary.Keyspaces = append(r.summary.Keyspaces, RestoredKeyspace{r.target(k), k.point.ID, counts, k.lost.Load()})

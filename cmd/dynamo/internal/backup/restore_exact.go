@@ -61,7 +61,8 @@ func (r *restoreRun) restoreExactly(ctx context.Context, keyspaces []*source) (e
 		if statuses[i].Finished {
 			continue
 		}
-		if err = r.load(ctx, k, statuses[i]); k.damaged.Load() {
+		err = r.load(ctx, k, statuses[i])
+		if k.damaged.Load() {
 			damaged = append(damaged, k)
 		} else if err == nil {
 			_, err = r.step(ctx, k, schema.RestoreRequest{Step: schema.RestoreFinish})
@@ -134,7 +135,8 @@ func (w *watermark) finish(partition int) (next int, due bool) {
 	for w.done[partition] = true; w.done[w.next]; w.next++ {
 		delete(w.done, w.next)
 	}
-	if due = time.Since(w.reported) >= progressInterval; due {
+	due = time.Since(w.reported) >= progressInterval
+	if due {
 		w.reported = time.Now()
 	}
 	return w.next, due

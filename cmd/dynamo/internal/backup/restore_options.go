@@ -61,7 +61,7 @@ func strongerQuorum(n int, local bool, floor int, floorLocal bool) (int, bool) {
 func (r *restoreRun) optionsFor(ctx context.Context, k *source) (json.RawMessage, error) {
 	var stored, target replication
 	err := r.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("keyspaces", r.target(k))}, nil, &target)
-	if hasCode(err, problem.KeyspaceUnknown) || err == nil && r.opts.ExactOptions {
+	if hasCode(err, problem.KeyspaceUnknown) || (err == nil && r.opts.ExactOptions) {
 		return k.Options, nil
 	} else if err != nil {
 		return nil, err

@@ -66,7 +66,7 @@ func checkOneCluster(points []*archive.Point, keyspaces []string) error {
 	var choices []*archive.Point
 	for _, p := range slices.Backward(points) {
 		m := p.Manifest
-		if !p.Finished || m == nil || len(keyspaces) > 0 && !slices.ContainsFunc(keyspaceNames(m), func(name string) bool { return slices.Contains(keyspaces, name) }) {
+		if !p.Finished || m == nil || (len(keyspaces) > 0 && !slices.ContainsFunc(keyspaceNames(m), func(name string) bool { return slices.Contains(keyspaces, name) })) {
 			continue
 		}
 		if i := slices.IndexFunc(choices, func(c *archive.Point) bool { return c.Cluster == p.Cluster }); i < 0 {

@@ -155,7 +155,8 @@ func TestInterruptedRestore(t *testing.T) {
 			var requests atomic.Int32
 			other.intercept = func(r *http.Request) (*http.Response, error) {
 				if strings.HasSuffix(r.URL.Path, "/objects") {
-					if time.Sleep(progressInterval); requests.Add(1) > 13 {
+					time.Sleep(progressInterval)
+					if requests.Add(1) > 13 {
 						kill()
 						return nil, ctx.Err()
 					}

@@ -56,7 +56,8 @@ func (r *restoreRun) writeKeyspace(ctx context.Context, k *source) error {
 	if err != nil {
 		return err
 	}
-	if w.OnlyMissing = r.opts.Missing; !status.InterruptedRun.IsZero() {
+	w.OnlyMissing = r.opts.Missing
+	if !status.InterruptedRun.IsZero() {
 		w.InterruptedRun = status.InterruptedRun.Add(-clockTolerance)
 	}
 

@@ -114,7 +114,8 @@ func TestImportDoesNotDoubleSums(t *testing.T) {
 			// A second import runs between the read and the write, whose first response is lost.
 			importText(t, c.Retrying(func(r *http.Request) (*http.Response, error) {
 				if r.Method == "POST" && r.URL.RawQuery == "" {
-					if writes++; writes == 1 {
+					writes++
+					if writes == 1 {
 						importText(t, c.Retrying(nil), "ks", file)
 						_, _ = c.RoundTrip(r)
 						return nil, io.ErrUnexpectedEOF

@@ -52,7 +52,7 @@ func inferColumns(t *textfile.Table, dialect textfile.Dialect, o SourceOptions, 
 		last = row
 		for i, c := range row.Cells {
 			stats[i].add(strings.TrimSpace(c.Text), cellPosition(row, i))
-			hasQuotedEmpty = hasQuotedEmpty || dialect == textfile.CSV && c.Quoted && c.Text == ""
+			hasQuotedEmpty = hasQuotedEmpty || (dialect == textfile.CSV && c.Quoted && c.Text == "")
 		}
 	}
 	if last.Cells != nil && slices.Contains([]string{"total", "totals", "grand total", "sum"}, strings.ToLower(last.Cells[0].Trimmed())) {
@@ -62,7 +62,7 @@ func inferColumns(t *textfile.Table, dialect textfile.Dialect, o SourceOptions, 
 	// In a file with decimal commas, "1.234" may mean 1234.
 	mayUseCommas := t.Delimiter == ';'
 	for i, s := range stats {
-		mayUseCommas = mayUseCommas || !texts[i] && s.comma.valid == s.cells && s.point.valid < s.cells
+		mayUseCommas = mayUseCommas || (!texts[i] && s.comma.valid == s.cells && s.point.valid < s.cells)
 	}
 
 	columns := make([]column, len(t.Header))
@@ -75,7 +75,7 @@ func inferColumns(t *textfile.Table, dialect textfile.Dialect, o SourceOptions, 
 				c.name += "_"
 			}
 		}
-		if texts[i] || s.cells == 0 || keys[i] && !numbers[i] {
+		if texts[i] || s.cells == 0 || (keys[i] && !numbers[i]) {
 			continue
 		}
 		decimal, n := s.notation(o.Decimal, t.Delimiter)
@@ -190,7 +190,7 @@ func (s *notationStats) add(text string, decimal rune, at textfile.Position) jso
 // files, "1,2" may well be a list.
 func (s *columnStats) notation(decimal, delimiter rune) (rune, notationStats) {
 	commaFits := cmp.Or(cmp.Compare(s.comma.valid, s.point.valid), cmp.Compare(s.comma.plain, s.point.plain)) > 0
-	if decimal == ',' || decimal == 0 && delimiter == ';' && commaFits {
+	if decimal == ',' || (decimal == 0 && delimiter == ';' && commaFits) {
 		return ',', s.comma
 	}
 	return '.', s.point
@@ -217,7 +217,8 @@ func parseNumber(text string, decimal rune) (json.Number, bool) {
 	if hasFraction {
 		number += "." + fraction
 	}
-	if number += exponent; !json.Valid([]byte(number)) {
+	number += exponent
+	if !json.Valid([]byte(number)) {
 		return "", false
 	}
 	return json.Number(number), true

@@ -149,7 +149,7 @@ func keyText(field json.RawMessage) (key string) {
 	if field[0] == '{' {
 		field, _ = plainMongoDB(field) // it is valid
 	}
-	if field[0] == '-' || field[0] >= '0' && field[0] <= '9' {
+	if field[0] == '-' || (field[0] >= '0' && field[0] <= '9') {
 		return string(field)
 	}
 	if json.Unmarshal(field, &key) != nil || lostSurrogate(key, raw) {

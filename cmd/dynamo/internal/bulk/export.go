@@ -118,7 +118,8 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 			return err
 		}
 		for _, k := range keys {
-			if e.Summary.Keys++; len(k.Siblings) > 0 {
+			e.Summary.Keys++
+			if len(k.Siblings) > 0 {
 				e.Summary.Conflicts++
 			}
 			for _, v := range k.values() {
@@ -131,7 +132,8 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 			}
 		}
 		e.Meter.Add(len(keys), int64(len(keys)))
-		if after = next; next == "" {
+		after = next
+		if next == "" {
 			return nil
 		}
 	}

@@ -85,7 +85,7 @@ func (f *fieldLayout) add(l batchLine) bool {
 	object, err := parseObject(l.Bytes)
 	for i, name := range object.names {
 		text := cellText(object.values[i])
-		if !isColumnName(name) || name == keyColumn && text != l.Key || !isCellText(name+text) {
+		if !isColumnName(name) || (name == keyColumn && text != l.Key) || !isCellText(name+text) {
 			return false
 		}
 		if _, ok := f.index[name]; !ok {
@@ -148,7 +148,7 @@ func writeRow(w *bufio.Writer, cells []string, quoteFirst bool) error {
 		if isFormula(text) {
 			text = "'" + text
 		}
-		if strings.ContainsAny(text, "\",;\t\r\n") || text != strings.TrimSpace(text) || i == 0 && quoteFirst {
+		if strings.ContainsAny(text, "\",;\t\r\n") || text != strings.TrimSpace(text) || (i == 0 && quoteFirst) {
 			text = `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
 		}
 		w.WriteString(text)

@@ -100,7 +100,8 @@ func followLinks(name string) (path string, replaceable bool, _ error) {
 			break
 		}
 		// Do not clean the path: ".." after a link to a directory is the parent of its target.
-		if dir, _ := filepath.Split(path); !filepath.IsAbs(target) {
+		dir, _ := filepath.Split(path)
+		if !filepath.IsAbs(target) {
 			target = dir + target
 		}
 		path = target
@@ -132,7 +133,8 @@ func (e *Exporter) findResumePoint(partial io.Reader) (keep int64, err error) {
 			return 0, errors.New("the file is not from this export")
 		}
 		if k.key() != last && last != "" {
-			if e.Summary.Keys++; values > 1 {
+			e.Summary.Keys++
+			if values > 1 {
 				e.Summary.Conflicts++
 			}
 			e.after, keep, values = last, end, 0

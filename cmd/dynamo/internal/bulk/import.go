@@ -63,7 +63,8 @@ func (t *keyTracker) add(r Record) uint64 {
 	t.summary.Records++
 	hash := maphash.String(t.seed, r.Key)
 	if _, ok := t.seen[hash]; ok {
-		if t.summary.Duplicates++; t.summary.Duplicates == 1 {
+		t.summary.Duplicates++
+		if t.summary.Duplicates == 1 {
 			t.meter.Warnf("line %d: duplicate key %.100q; the last record of a key wins. Repeat --key to combine several columns", r.Line, r.Key)
 		}
 	} else if len(t.seen) < maxTrackedKeys {
@@ -121,7 +122,8 @@ func collectBatch(records <-chan Record) (batch []Record) {
 		} else {
 			index[r.Key], batch = len(batch), append(batch, r)
 		}
-		if size += r.size(); len(batch) == batchRecords || size >= batchBytes {
+		size += r.size()
+		if len(batch) == batchRecords || size >= batchBytes {
 			break
 		}
 	}
@@ -133,7 +135,8 @@ func Preview(ctx context.Context, src *Source, out io.Writer, meter *progress.Me
 	tracker := newKeyTracker(meter)
 	err := src.each(func(r Record) error {
 		meter.Add(1, 0)
-		if tracker.add(r); tracker.summary.Records > previewRecords {
+		tracker.add(r)
+		if tracker.summary.Records > previewRecords {
 			return ctx.Err()
 		}
 		return printRecord(out, r)

@@ -40,7 +40,7 @@ func isTransient(err error) bool {
 	if !responded {
 		return err != nil
 	}
-	return e.Status >= 500 || e.Code == string(problem.KeyspaceUnknown) || e.Code == string(problem.TooLarge) && e.Retryable
+	return e.Status >= 500 || e.Code == string(problem.KeyspaceUnknown) || (e.Code == string(problem.TooLarge) && e.Retryable)
 }
 
 // sendIdempotent is like send, but repeats items until none has a transient error.
@@ -61,7 +61,8 @@ func (s *sender) sendIdempotent(ctx context.Context, items []client.BatchItem, o
 		}
 		var failed []int
 		for n, i := range pending {
-			if results[i] = answers[n]; isTransient(results[i].Err) {
+			results[i] = answers[n]
+			if isTransient(results[i].Err) {
 				failed, err = append(failed, i), fmt.Errorf("key %.100q: %w", items[i].Key, results[i].Err)
 			}
 		}

@@ -81,7 +81,8 @@ func (s *csvSource) next(convert func(textfile.Row) (Record, error)) (Record, er
 		s.removeGuards(row)
 	}
 	r, err := convert(row)
-	if r.Line = row.Line; err != nil {
+	r.Line = row.Line
+	if err != nil {
 		return r, recordError{err}
 	}
 	return r, nil
@@ -95,7 +96,8 @@ func (s *csvSource) removeGuards(row textfile.Row) {
 			continue
 		}
 		// Spaces after the apostrophe are part of the text.
-		if row.Cells[i] = (textfile.Cell{Text: text, Quoted: c.Quoted || text[0] <= ' '}); !s.exported && !s.warnedFormula {
+		row.Cells[i] = (textfile.Cell{Text: text, Quoted: c.Quoted || text[0] <= ' '})
+		if !s.exported && !s.warnedFormula {
 			s.warnedFormula = true
 			s.meter.Warnf("%s: the file has the columns of an export; removing the apostrophe that marks %.40q and similar cells as text. "+
 				"Naming the columns with --columns keeps it", cellPosition(row, i), c.Text)

@@ -105,7 +105,8 @@ func syntaxError(raw []byte, at textfile.Position) error {
 	err := json.Unmarshal(raw, new(json.RawMessage))
 	if e, ok := errors.AsType[*json.SyntaxError](err); ok {
 		for _, c := range string(raw[:max(e.Offset-1, 0)]) {
-			if at.Column++; c == '\n' {
+			at.Column++
+			if c == '\n' {
 				at = textfile.Position{Line: at.Line + 1, Column: 1}
 			}
 		}
@@ -129,7 +130,7 @@ func newJSONSplitter(in *textfile.Reader) *jsonSplitter {
 	sample := strings.TrimSpace(in.Sample())
 	first, rest, _ := strings.Cut(sample, "\n")
 	array := strings.HasPrefix(sample, "[")
-	indented := strings.TrimSpace(first) == "{" || strings.HasPrefix(strings.TrimSpace(rest), `"`) && !json.Valid([]byte(first))
+	indented := strings.TrimSpace(first) == "{" || (strings.HasPrefix(strings.TrimSpace(rest), `"`) && !json.Valid([]byte(first)))
 	return &jsonSplitter{in: in, array: array, lines: !array && !indented}
 }
 
@@ -177,7 +178,8 @@ func (s *jsonSplitter) readRecord(c rune) (_ []byte, err error) {
 		case c == '{' || c == '[':
 			depth++
 		case c == '}' || c == ']':
-			if depth--; depth == 0 && !s.array {
+			depth--
+			if depth == 0 && !s.array {
 				return append(s.buf, byte(c)), nil
 			}
 		}

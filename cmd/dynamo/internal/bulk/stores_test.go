@@ -23,7 +23,7 @@ func checkSources(t *testing.T, cases []sourceCase) {
 		if tc.o.Keys == nil {
 			tc.o.Keys = []string{"id"}
 		}
-		if got, log := parse(tc.file, tc.o); got != tc.want || !strings.Contains(log, tc.message) || tc.message == "" && log != "" {
+		if got, log := parse(tc.file, tc.o); got != tc.want || !strings.Contains(log, tc.message) || (tc.message == "" && log != "") {
 			t.Errorf("%.200q:\n got %s and %q\nwant %s and %q", tc.file, got, log, tc.want, tc.message)
 		}
 	}

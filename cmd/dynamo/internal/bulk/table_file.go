@@ -61,7 +61,8 @@ func (f *tableFile) detect(exported bool, meter *progress.Meter) error {
 	}
 	f.layout.Dialect = textfile.Dialect(max(0, slices.Index(tableFormats(), o.Format)))
 	found, err := textfile.DetectDialect(open, f.layout, o.Keys...)
-	if f.layout.Dialect = found.Dialect; found.Reason == "" {
+	f.layout.Dialect = found.Dialect
+	if found.Reason == "" {
 		return err
 	}
 	if found.Alternative == found.Dialect {

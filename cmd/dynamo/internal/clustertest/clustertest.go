@@ -133,7 +133,8 @@ func (c *Cluster) Dump(keyspace string) map[string]string {
 			slices.Sort(siblings)
 			dump[key] = string(v.Bytes) + strings.Join(siblings, "|")
 		}
-		if after = page.Next; after == "" {
+		after = page.Next
+		if after == "" {
 			return dump
 		}
 	}

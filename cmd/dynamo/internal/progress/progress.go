@@ -84,7 +84,8 @@ func (m *Meter) Status(text string) {
 
 func (m *Meter) draw(line string) {
 	m.mu.printed = time.Now()
-	if m.clear(); m.terminal {
+	m.clear()
+	if m.terminal {
 		m.mu.drawn = true
 	} else {
 		m.mu.interval = min(2*m.mu.interval, maxLogInterval)

@@ -49,7 +49,7 @@ func openS3(ctx context.Context, location string, o S3Options) (Storage, error) 
 		return nil, fmt.Errorf("S3 bucket %q: %w", name, err)
 	}
 	u, err := url.Parse(cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || strings.Trim(u.Path, "/") != "" {
 		return nil, errors.New("the S3 endpoint must be http://HOST[:PORT] or https://HOST[:PORT]")
 	}
 	transport, err := newTransport(os.Getenv("AWS_CA_BUNDLE"))
@@ -124,7 +124,7 @@ func (b *bucket) describe(err error) error {
 // isTransient reports whether a later attempt may succeed.
 func isTransient(err error) bool {
 	if e := minio.ToErrorResponse(err); e.StatusCode != 0 {
-		return e.StatusCode >= http.StatusInternalServerError && e.StatusCode != http.StatusNotImplemented ||
+		return (e.StatusCode >= http.StatusInternalServerError && e.StatusCode != http.StatusNotImplemented) ||
 			e.StatusCode == http.StatusRequestTimeout || e.StatusCode == http.StatusTooManyRequests ||
 			e.Code == "RequestTimeout" || e.Code == "OperationAborted"
 	}
@@ -196,8 +196,8 @@ func (b *bucket) download(ctx context.Context, name string, offset int64, into [
 	defer body.Close()
 	// Other bytes would fail their checksum, and a sound backup would count as damaged. A response
 	// without Content-Range is the whole file, which is right if it has the requested size.
-	if got := header.Get("Content-Range"); got == "" && info.Size != int64(len(into)) ||
-		got != "" && !strings.HasPrefix(got, fmt.Sprintf("bytes %d-%d/", offset, last)) {
+	if got := header.Get("Content-Range"); (got == "" && info.Size != int64(len(into))) ||
+		(got != "" && !strings.HasPrefix(got, fmt.Sprintf("bytes %d-%d/", offset, last))) {
 		return 0, fmt.Errorf("%w: the request for bytes %d-%d got %d bytes with Content-Range %q", errRangeIgnored, offset, last, info.Size, got)
 	}
 	stall := time.AfterFunc(stallTimeout, func() { cancel(errors.New("the download has stalled")) })

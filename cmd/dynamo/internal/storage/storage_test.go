@@ -159,7 +159,8 @@ func TestPermanentErrors(t *testing.T) {
 		{withStatus(http.StatusNotFound), "does not exist"},
 	} {
 		_, err := open(t, serve(t, c.handler), time.Hour).Read(t.Context(), "file", 1, 2)
-		if expectError(t, err, c.want); errors.Is(err, fs.ErrNotExist) != (c.want == "does not exist") {
+		expectError(t, err, c.want)
+		if errors.Is(err, fs.ErrNotExist) != (c.want == "does not exist") {
 			t.Errorf("%v: wrong result for fs.ErrNotExist", err)
 		}
 	}

@@ -92,10 +92,12 @@ func (t Task) Run(ctx context.Context, keys iter.Seq2[string, error]) error {
 	slots := make(chan struct{}, workers)
 	var listErr error
 	for key, err := range keys {
-		if listErr = err; err != nil {
+		listErr = err
+		if err != nil {
 			break
 		}
-		if slots <- struct{}{}; ctx.Err() != nil {
+		slots <- struct{}{}
+		if ctx.Err() != nil {
 			break
 		}
 		running.Go(func() {

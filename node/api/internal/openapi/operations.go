@@ -121,7 +121,8 @@ func (ops operations) addKeyspaces(s schemas) {
 	info, change := s.output(schema.KeyspaceInfo{}), s.input(schema.KeyspaceChange{})
 	s.properties("KeyspaceInfo")["stats"] = s.output(schema.KeyspaceCounts{})
 	for _, o := range config.KeyspaceOptions() {
-		switch properties := s.properties("KeyspaceChange"); o.Type {
+		properties := s.properties("KeyspaceChange")
+		switch o.Type {
 		case config.OptionQuorum:
 			properties[o.Name] = object{"oneOf": []object{typed("integer"), enum(config.QuorumLocal)}}
 		case config.OptionEnum:

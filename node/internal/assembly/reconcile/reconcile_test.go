@@ -49,7 +49,8 @@ func TestRun(t *testing.T) {
 			View: state.View, Changed: changed, Store: &node, Resolvers: &node,
 			StartTransfers: func() { t.Error("transfers were started without a membership change") },
 			EnableAncestors: func(context.Context) error {
-				if attempts++; attempts < 3 {
+				attempts++
+				if attempts < 3 {
 					return errors.New("a member is down")
 				}
 				return nil
@@ -71,7 +72,8 @@ func TestRun(t *testing.T) {
 			synctest.Wait()
 		}
 
-		if after(dropInterval / 2); attempts != 3 {
+		after(dropInterval / 2)
+		if attempts != 3 {
 			t.Errorf("ancestors were tried %d times, want until the first success", attempts)
 		}
 		if err := state.DropKeyspace(ctx, "default"); err != nil {
@@ -79,14 +81,17 @@ func TestRun(t *testing.T) {
 		}
 		changed <- struct{}{}
 		want := []uint64{cluster.KeyspaceID("default", 1)}
-		if after(0); !slices.Equal(node.dropped, want) || node.loads != 1 {
+		after(0)
+		if !slices.Equal(node.dropped, want) || node.loads != 1 {
 			t.Errorf("after a purge: %+v", &node)
 		}
 		node.dropped = nil // as if a late write had stored a key
-		if after(dropInterval); !slices.Equal(node.dropped, want) || node.preloads != 1 || node.sweeps != 0 {
+		after(dropInterval)
+		if !slices.Equal(node.dropped, want) || node.preloads != 1 || node.sweeps != 0 {
 			t.Errorf("after the next check: %+v", &node)
 		}
-		if after(moduleGCInterval); node.sweeps != 1 || strings.Count(log.String(), "one copy") != 1 {
+		after(moduleGCInterval)
+		if node.sweeps != 1 || strings.Count(log.String(), "one copy") != 1 {
 			t.Errorf("after an hour: %+v; the warning must be logged once:\n%s", &node, &log)
 		}
 	})

@@ -91,7 +91,8 @@ func (c *trashCollector) advance(trash []cluster.Trashed) {
 		ages[key] = c.ages[key] + checkInterval
 	}
 	c.ages = ages
-	if c.unsaved += checkInterval; c.unsaved >= saveInterval {
+	c.unsaved += checkInterval
+	if c.unsaved >= saveInterval {
 		c.save()
 	}
 }

@@ -23,7 +23,8 @@ func TestPollAppliesOnlyStableContents(t *testing.T) {
 		if err := os.WriteFile(file.SecretFile, []byte(step.contents), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if r.poll(&w); applied != step.want {
+		r.poll(&w)
+		if applied != step.want {
 			t.Fatalf("poll %d, of %q: the secret is %q, want %q", i, step.contents, applied, step.want)
 		}
 	}

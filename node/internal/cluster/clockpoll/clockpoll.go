@@ -72,7 +72,8 @@ func (p Poller) readClocks(ctx context.Context) bool {
 		}
 	}
 	jumped := p.Clock.Jumped()
-	if p.Clock.Recompute(p.Self, others); !jumped && p.Clock.Jumped() {
+	p.Clock.Recompute(p.Self, others)
+	if !jumped && p.Clock.Jumped() {
 		p.Logger.Warn("cluster time jumped forward: expired values are kept for an hour", "now", p.Clock.Now())
 	}
 	return 2*(answered+1) > len(others)+1

@@ -47,8 +47,8 @@ func (c *Controller) alreadyJoined(peer *credentials, v verdict) bool {
 		return peer.Life < m.Life && peer.HasData
 	}
 	_, ownerIsMember := view.Member(peer.Owner)
-	ownerRuns := peer.Owner == c.opts.Self || c.mu.sessions[peer.Owner] != nil && c.opts.State.Reachable(peer.Owner)
-	return v.Code == wrongNode && (!ownerIsMember || ownerRuns && !view.ChangedDisk(peer.Owner))
+	ownerRuns := peer.Owner == c.opts.Self || (c.mu.sessions[peer.Owner] != nil && c.opts.State.Reachable(peer.Owner))
+	return v.Code == wrongNode && (!ownerIsMember || (ownerRuns && !view.ChangedDisk(peer.Owner)))
 }
 
 func (c *Controller) expireApplicants() {
@@ -78,7 +78,7 @@ func (c *Controller) RefusedDatabase(node string) (Database, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a := c.mu.applicants[node]
-	if a == nil || a.Empty && a.verdict.Code != duplicate || !a.HasData && a.verdict.Code == removed {
+	if a == nil || (a.Empty && a.verdict.Code != duplicate) || (!a.HasData && a.verdict.Code == removed) {
 		return Database{}, false
 	}
 	db := Database{Foreign: a.verdict.Code == foreign || a.verdict.Code == wrongCluster, Address: a.Address}

@@ -31,7 +31,7 @@ func (c *Controller) autoJoin() bool { return c.opts.File.AutoJoin && c.opts.Fil
 
 // joinRequest returns this node's request to join, or nil. c.mu must be held.
 func (c *Controller) joinRequest() *joinRequest {
-	if code := c.mu.quarantine.Code; !c.autoJoin() || c.mu.wasAdmitted || code != notMember && code != removed {
+	if code := c.mu.quarantine.Code; !c.autoJoin() || c.mu.wasAdmitted || (code != notMember && code != removed) {
 		return nil
 	}
 	n, _ := c.opts.File.Node(c.opts.Self)

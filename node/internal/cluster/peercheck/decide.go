@@ -136,7 +136,7 @@ func abandonsCluster(a, b *credentials) bool {
 	minority := 2*len(a.Cluster.Members()) < len(a.Cluster.Founders)
 	return !slices.ContainsFunc(a.Stored, func(name string) bool {
 		id, known := b.Keyspaces[name]
-		return a.Keyspaces[name] == 0 || !known || id != a.Keyspaces[name] && !minority
+		return a.Keyspaces[name] == 0 || !known || (id != a.Keyspaces[name] && !minority)
 	})
 }
 

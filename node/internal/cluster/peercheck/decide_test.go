@@ -77,7 +77,8 @@ func TestOutweighs(t *testing.T) {
 		c := member(nodes[0])
 		c.Keyspaces[nodes[0]] = 2
 		c.Cluster.Founders = []string{"n1", "n2", "n3", "n4", "n5"}[:founders]
-		if c.foundedBy(c.Cluster.Founders...); partial {
+		c.foundedBy(c.Cluster.Founders...)
+		if partial {
 			c.foundedBy(nodes...)
 		}
 		c.Cluster.Partial = partial

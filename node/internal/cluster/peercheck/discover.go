@@ -37,7 +37,7 @@ func (c *Controller) lookUpSeed(ctx context.Context) {
 // have answered. c.mu must be held.
 func (c *Controller) allSeedsAnswered() bool {
 	silent := func(id string) bool { return id != c.opts.Self && c.mu.contacts[id] == nil }
-	return c.opts.File.Seed == "" || len(c.mu.seeds) > 0 && !slices.ContainsFunc(c.mu.seeds, silent)
+	return c.opts.File.Seed == "" || (len(c.mu.seeds) > 0 && !slices.ContainsFunc(c.mu.seeds, silent))
 }
 
 // isFounder reports whether the cluster file lists this node. A node that only matches the template

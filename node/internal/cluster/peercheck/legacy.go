@@ -85,7 +85,7 @@ func (c *Controller) Observe(node string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := &c.mu.legacy
-	if bootSeen && !l.bootSeen || rejection != "" && l.votes[node] == "" {
+	if (bootSeen && !l.bootSeen) || (rejection != "" && l.votes[node] == "") {
 		l.bootSeen, l.recount = l.bootSeen || bootSeen, true
 		c.wakeUp()
 	}

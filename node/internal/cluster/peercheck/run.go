@@ -51,7 +51,8 @@ func (c *Controller) Run(ctx context.Context) error {
 		}
 		var retry <-chan time.Time
 		err := c.Refusal()
-		if connected = err == nil; connected {
+		connected = err == nil
+		if connected {
 			joined()
 		} else if errors.Is(err, errStarting) {
 			retry = time.After(startInterval)
@@ -80,11 +81,11 @@ func (c *Controller) peersToProbe() []string {
 	}
 	for _, n := range c.opts.File.Nodes {
 		k := c.mu.contacts[n.ID]
-		probe[n.ID] = all || k != nil && k.verdict.Code == foreign
+		probe[n.ID] = all || (k != nil && k.verdict.Code == foreign)
 	}
 	for _, m := range c.opts.State.View().Members {
 		k := c.mu.contacts[m.ID]
-		probe[m.ID] = all || c.mu.sessions[m.ID] == nil || k != nil && k.err != nil || len(c.candidates(m.ID)) > 1
+		probe[m.ID] = all || c.mu.sessions[m.ID] == nil || (k != nil && k.err != nil) || len(c.candidates(m.ID)) > 1
 	}
 	maps.DeleteFunc(probe, func(id string, wanted bool) bool { return !wanted || id == c.opts.Self })
 	return slices.Sorted(maps.Keys(probe))
@@ -109,7 +110,7 @@ func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			results[node] = err
-			if errors.Is(err, peer.ErrUnreachable) && !errors.Is(err, peer.ErrStarting) || errors.Is(err, context.DeadlineExceeded) {
+			if (errors.Is(err, peer.ErrUnreachable) && !errors.Is(err, peer.ErrStarting)) || errors.Is(err, context.DeadlineExceeded) {
 				c.mu.dialFailures[node]++
 			}
 		})
@@ -218,7 +219,7 @@ func (c *Controller) findCluster(ctx context.Context, mayFound bool) error {
 	case hasLegacyPeers:
 		c.opts.State.SyncReachable(ctx)
 	}
-	if c.opts.State.Fresh() && (source != nil || !mayFound && !allEmpty) {
+	if c.opts.State.Fresh() && (source != nil || (!mayFound && !allEmpty)) {
 		return nil
 	}
 	return c.enterCluster()

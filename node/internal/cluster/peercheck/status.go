@@ -125,7 +125,7 @@ func (c *Controller) verified(epoch uint64) bool {
 func (c *Controller) chooseSource() (*contact, verdict) {
 	found := slices.DeleteFunc(c.sortedContacts(), func(k *contact) bool { return k.Empty || k.verdict.Code == clusterNotFound })
 	if len(found) == 0 {
-		if c.opts.File.ID != "" && !c.mayBootstrap() || !c.isFounder() {
+		if (c.opts.File.ID != "" && !c.mayBootstrap()) || !c.isFounder() {
 			return nil, verdict{clusterNotFound, cmp.Or(c.opts.File.ID, c.opts.File.Name)}
 		}
 		return nil, verdict{}

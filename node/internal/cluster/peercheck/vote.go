@@ -85,7 +85,7 @@ func (s side) hasMajority(o side) bool {
 			continue
 		}
 		shared++
-		if slices.Contains(s.nodes, id) || ours[id] && !slices.Contains(o.nodes, id) {
+		if slices.Contains(s.nodes, id) || (ours[id] && !slices.Contains(o.nodes, id)) {
 			held++
 		}
 	}

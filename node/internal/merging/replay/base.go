@@ -18,7 +18,7 @@ func (r *Replayer) base(w version) (causal.Value, error) {
 	if base, ok := w.Base(); ok {
 		return base, nil
 	}
-	if w.collapsed() || w.kind() != causal.KindWrite && w.kind() != causal.KindResolution {
+	if w.collapsed() || (w.kind() != causal.KindWrite && w.kind() != causal.KindResolution) {
 		return causal.Value{}, errNoBase
 	}
 	before := w.seen.Minus(w.Label)

@@ -248,7 +248,7 @@ func (b *Batch) inexactFor(t causal.Token) string {
 	switch {
 	case t.Kind == causal.TokenNone && slices.ContainsFunc(b.siblings, func(v causal.Version) bool { return !v.Deleted }):
 		return InexactNoContext
-	case t.HistoryMissing || t.Kind == causal.TokenSiblings && b.opts.Merge && b.lacksHistory(t.Heads):
+	case t.HistoryMissing || (t.Kind == causal.TokenSiblings && b.opts.Merge && b.lacksHistory(t.Heads)):
 		return InexactResolved
 	}
 	return ""
@@ -304,7 +304,7 @@ var (
 // object already contains the same write, and only v's deadline and metadata are merged.
 func (b *Batch) mergeIn(v version, hasCopy bool) (State, error) {
 	blind := v.kind() == causal.KindNoContext
-	if !b.opts.Merge || blind && !b.opts.Checkpoints {
+	if !b.opts.Merge || (blind && !b.opts.Checkpoints) {
 		return State{}, errNotMerged
 	}
 	s, err := b.Current()
@@ -439,7 +439,8 @@ func (b *Batch) Update(op Operation) (Receipt, error) {
 			return receipt, nil
 		}
 		// If drafts have been merged, no version shows the result yet.
-		if receipt.Result = b.siblings[0].Change().ID; len(b.siblings) == 1 {
+		receipt.Result = b.siblings[0].Change().ID
+		if len(b.siblings) == 1 {
 			return receipt, nil
 		}
 	}

@@ -19,7 +19,8 @@ func sumCounters(base causal.Ancestor, a, b causal.Version) (causal.Value, error
 	}
 	out := make([]byte, max(len(a.Bytes), len(b.Bytes)))
 	for i := range out {
-		if out[i] = at(&a.Value, i) + at(&b.Value, i) - at(base.Value, i); !base.Known {
+		out[i] = at(&a.Value, i) + at(&b.Value, i) - at(base.Value, i)
+		if !base.Known {
 			out[i] = max(at(&a.Value, i), at(&b.Value, i))
 		}
 	}

@@ -68,7 +68,8 @@ func Divergence(o causal.Object) uint64 {
 // unionAndIntersection returns the dots that some of the versions have seen, and those that all have.
 func unionAndIntersection(versions []version) (some, all causal.Dots) {
 	for i, v := range versions {
-		if some, all = some.Union(v.seen), all.Intersect(v.seen); i == 0 {
+		some, all = some.Union(v.seen), all.Intersect(v.seen)
+		if i == 0 {
 			all = v.seen
 		}
 	}

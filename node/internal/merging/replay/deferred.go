@@ -19,7 +19,7 @@ import (
 
 // Unreachable reports whether err is due to versions that may be on a node that did not answer.
 func (r *Replayer) Unreachable(err error) bool {
-	return errors.Is(err, errNoRoom) || errors.Is(err, errMissing) && r.log.Incomplete()
+	return errors.Is(err, errNoRoom) || (errors.Is(err, errMissing) && r.log.Incomplete())
 }
 
 // MergeReachable is like Merge, but for a cluster with unreachable nodes. It leaves out the siblings
@@ -104,7 +104,8 @@ func (r *Replayer) mergeBundles(heads []version) (State, error) {
 	if err != nil {
 		return State{}, err
 	}
-	if s.Seen = seen; len(others) == 0 {
+	s.Seen = seen
+	if len(others) == 0 {
 		s = r.largestWithin(all)
 	}
 	s.Value, err = r.replay(s, all)
@@ -150,7 +151,8 @@ func (b *Batch) bundle() {
 	for i := range b.waiting[1:] {
 		v := newVersion(&b.waiting[i+1])
 		value, err := b.r.mergeTwoWay(s, v)
-		if b.bundleFailed = err != nil; b.bundleFailed {
+		b.bundleFailed = err != nil
+		if b.bundleFailed {
 			return
 		}
 		s = s.with(v, value)

@@ -111,7 +111,7 @@ func (r *Replayer) mergeRecreated(a State, b version, copies []causal.Dot) (caus
 		return causal.Value{}, err
 	}
 	// A write that only one side has deleted stays in the ancestor, so that the merge removes it.
-	retried = slices.DeleteFunc(retried, func(w version) bool { return w.Deleted || idsA[w.Summary().ID] && idsB[w.Summary().ID] })
+	retried = slices.DeleteFunc(retried, func(w version) bool { return w.Deleted || (idsA[w.Summary().ID] && idsB[w.Summary().ID]) })
 	ancestor, err := r.applyAll(State{Value: causal.Value{Deleted: true}}, retried, removedA.Union(removedB))
 	if err != nil {
 		return causal.Value{}, err

@@ -31,7 +31,8 @@ func withLapsed(t causal.Token, o causal.Object) causal.Token {
 			return t
 		}
 	}
-	if t.Lapsed = newHistory(o, nil).lapsed; len(t.Lapsed) > maxLapsedRuns {
+	t.Lapsed = newHistory(o, nil).lapsed
+	if len(t.Lapsed) > maxLapsedRuns {
 		// Keep one range, so that Lapsed is not empty. Together with Partial, that tells seenBy to
 		// rebuild the history from the token's heads.
 		t.Lapsed, t.Partial = t.Lapsed.Intersect(t.Heads).Union(t.Lapsed[:1:1]), true

@@ -53,7 +53,8 @@ func TestChangeLivesAsLongAsTheKey(t *testing.T) {
 		c.join(2, 0) // misses the renewal, and so lets the key expire
 		c.ttlMs = 600
 		c.put(renewAt, h, 6)
-		if c.join(0, 1); renewAt == 1 {
+		c.join(0, 1)
+		if renewAt == 1 {
 			c.nowMs = 100
 			c.want(0, 7)
 			c.checkpoint(0)
@@ -146,7 +147,8 @@ func (l *boundedLog) Versions(dots causal.Dots) (out []causal.Version) {
 	l.held = max(l.held, valueBytes(slices.Collect(l.r.known())))
 	size := 0
 	for _, v := range l.testLog.Versions(dots) {
-		if size += len(v.Bytes); size <= l.limit {
+		size += len(v.Bytes)
+		if size <= l.limit {
 			out = append(out, v)
 		}
 	}

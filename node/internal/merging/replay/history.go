@@ -123,7 +123,8 @@ func newHistory(o causal.Object, log Log) history {
 	for i := range h.heads {
 		head := &h.heads[i]
 		head.seen = h.complete(head.seen)
-		if h.seen = h.seen.Union(head.seen); head.History == nil {
+		h.seen = h.seen.Union(head.seen)
+		if head.History == nil {
 			h.seen = h.seen.Union(all.Minus(o.Markers()))
 		}
 	}
@@ -134,7 +135,8 @@ func newHistory(o causal.Object, log Log) history {
 func (h *history) addStored(versions []causal.Version) {
 	for i := range versions {
 		v := newVersion(&versions[i])
-		if h.stored = append(h.stored, v); h.summaries != nil {
+		h.stored = append(h.stored, v)
+		if h.summaries != nil {
 			h.addSummary(v)
 		}
 	}

@@ -32,7 +32,8 @@ func (h *history) findBlindDuplicate(id causal.WriteID, seen causal.Dots) (dot c
 	deleted := false
 	// Gaps are expected here, since the window may reach further back than the log.
 	_ = h.scanPages(latest(seen, blindWindow), func(s causal.Summary) {
-		if deleted = deleted || s.Deleted; s.ID == id {
+		deleted = deleted || s.Deleted
+		if s.ID == id {
 			dot, found = s.Dot, true
 		}
 	})

@@ -155,7 +155,8 @@ func (r *partitionRun) tryGet(node int) (held, error) {
 		m = r.replayer(node)
 		s, err = m.MergeReachable()
 	}
-	switch o := r.visible(node).Without(m.Deferred); {
+	o := r.visible(node).Without(m.Deferred)
+	switch {
 	case err != nil:
 		return held{}, err
 	case s.Value.Deleted:
@@ -185,7 +186,8 @@ func (r *partitionRun) change(m mix, last *held) (next *held) {
 	send := func(node int) error { return r.run(node, op) }
 	var h held
 	if n := r.rand.IntN(100); n >= m.operations {
-		if h = r.get(r.rand.IntN(3)); last != nil && r.rand.IntN(100) < m.chained {
+		h = r.get(r.rand.IntN(3))
+		if last != nil && r.rand.IntN(100) < m.chained {
 			h = *last
 		}
 		value := increment(h.value, counter)
@@ -347,7 +349,8 @@ func TestLongChainOfDeferredWrites(t *testing.T) {
 		for i, h := range clients {
 			value := increment(h.value, 1+i)
 			token, err := r.send(2, r.write(h, value))
-			if wantError(t, err, nil); len(token.Seen.Dots) > maxSingleRuns {
+			wantError(t, err, nil)
+			if len(token.Seen.Dots) > maxSingleRuns {
 				t.Fatalf("the context has %d ranges", len(token.Seen.Dots))
 			}
 			clients[i] = r.issue(value, token)
@@ -515,13 +518,15 @@ func (r *partitionRun) anyChange(chained *held, deletes, blind int) (next *held)
 	apply := op.Apply
 	op.Apply = func(current causal.Value) (causal.Value, error) {
 		v, err := apply(current)
-		if v.ExpiresMs = current.ExpiresMs; current.Deleted {
+		v.ExpiresMs = current.ExpiresMs
+		if current.Deleted {
 			v.ExpiresMs = r.deadline()
 		}
 		return v, err
 	}
 	for first := true; first || r.rand.IntN(3) == 0; first = false {
-		if node := r.rand.IntN(3); isOperation {
+		node := r.rand.IntN(3)
+		if isOperation {
 			_ = r.run(node, op) // refusals are allowed here
 		} else if t, err := r.send(node, w); err == nil {
 			next = new(r.issue(value, t))

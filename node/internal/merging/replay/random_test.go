@@ -162,7 +162,8 @@ func (r *randomRun) checkStored(minted []causal.Version) {
 // checkedRead reads a replica. A client that is shown siblings resolves them correctly.
 func (r *randomRun) checkedRead(node int) held {
 	want := r.changesOf(r.objects[node].Basis().All())
-	if r.reads++; r.expiry {
+	r.reads++
+	if r.expiry {
 		want = r.unionOf(r.visible(node))
 	}
 	h, err := r.tryRead(node)
@@ -191,7 +192,8 @@ func (r *randomRun) send(node int) {
 	var requests []request
 	for range min(len(r.pending), 1+r.rand.IntN(3)) {
 		i := r.rand.IntN(len(r.pending))
-		if requests = append(requests, r.pending[i]); r.rand.IntN(4) > 0 {
+		requests = append(requests, r.pending[i])
+		if r.rand.IntN(4) > 0 {
 			r.pending = slices.Delete(r.pending, i, i+1)
 		}
 	}

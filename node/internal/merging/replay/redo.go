@@ -137,11 +137,13 @@ func (d *redo) fix(v version) error {
 	}
 	fixed, history := *v.Version, *v.History
 	fixed.Value, fixed.History = value, &history
-	if fixed.TimeMs = v.TimeMs; v.kind() != causal.KindCheckpoint {
+	fixed.TimeMs = v.TimeMs
+	if v.kind() != causal.KindCheckpoint {
 		history.Change = causal.ChangeFrom(v.Summary().ID, right, fixed.Value)
 	}
 	d.fixed[v.Dot()] = &fixed
-	if d.bytes += len(fixed.Bytes); d.bytes > 2*maxTimelineBytes {
+	d.bytes += len(fixed.Bytes)
+	if d.bytes > 2*maxTimelineBytes {
 		return errTooLarge
 	}
 	return nil
@@ -224,14 +226,15 @@ func (d *redo) guessBase(w version, before causal.Dots) (causal.Value, error) {
 	atWrite, known := 0, w.kind() != causal.KindResolution
 	for i, a := range d.Activations {
 		ended := i+1 < len(d.Activations) && d.Activations[i+1].TimeMs+activationSkewMs < fromMs
-		if ended || i > 0 && a.TimeMs > w.TimeMs+activationSkewMs {
+		if ended || (i > 0 && a.TimeMs > w.TimeMs+activationSkewMs) {
 			continue
 		}
 		value, err := d.merge(nil, a.Resolver, before, order{})
 		if d.isFatal(err) {
 			return value, err
 		}
-		if known = known && err == nil && (len(values) == 0 || value.SameContent(&values[0])); err != nil {
+		known = known && err == nil && (len(values) == 0 || value.SameContent(&values[0]))
+		if err != nil {
 			continue
 		}
 		if a.TimeMs <= w.TimeMs {

@@ -18,7 +18,8 @@ var redoSeeds = flag.Uint64("redo.seeds", 10, "number of random histories for Re
 func withStatus(counters causal.MergeFunc) Resolver {
 	return Resolver{Merge: func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
 		v, err := counters(base, a, b)
-		switch v.Bytes[0] = max(a.Bytes[0], b.Bytes[0]); {
+		v.Bytes[0] = max(a.Bytes[0], b.Bytes[0])
+		switch {
 		case base.Value == nil:
 		case a.Bytes[0] == base.Value.Bytes[0]:
 			v.Bytes[0] = b.Bytes[0]
@@ -33,7 +34,7 @@ func withStatus(counters causal.MergeFunc) Resolver {
 func greaterCounters(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
 	keep := a.Bytes
 	if unchanged := func(v []byte) bool { return base.Value != nil && slices.Equal(v[1:], base.Value.Bytes[1:]) }; unchanged(a.Bytes) ||
-		!unchanged(b.Bytes) && slices.Compare(a.Bytes[1:], b.Bytes[1:]) < 0 {
+		(!unchanged(b.Bytes) && slices.Compare(a.Bytes[1:], b.Bytes[1:]) < 0) {
 		keep = b.Bytes
 	}
 	return causal.Value{Bytes: slices.Clone(keep), TimeMs: max(a.TimeMs, b.TimeMs)}, nil
@@ -105,7 +106,8 @@ func (c *incident) flush(node int) {
 	var requests []request
 	for range min(len(c.pending), 1+c.rand.IntN(4)) {
 		i := c.rand.IntN(len(c.pending))
-		if requests = append(requests, c.pending[i]); c.rand.IntN(8) > 0 {
+		requests = append(requests, c.pending[i])
+		if c.rand.IntN(8) > 0 {
 			c.pending = slices.Delete(c.pending, i, i+1)
 		}
 	}
@@ -125,7 +127,8 @@ func (c *incident) flush(node int) {
 	minted := c.commit(node, b)
 	for i, req := range requests {
 		if errs[i] == nil && req.counter > 0 {
-			if c.acknowledged = append(c.acknowledged, req.counter); req.operation == nil && c.rand.IntN(4) == 0 {
+			c.acknowledged = append(c.acknowledged, req.counter)
+			if req.operation == nil && c.rand.IntN(4) == 0 {
 				c.change(c.issue(req.write.Value.Bytes, receipts[i].Token(c.visible(node), minted)))
 			}
 		}

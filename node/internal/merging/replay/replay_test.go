@@ -29,13 +29,15 @@ func TestForkContentionAndPartition(t *testing.T) {
 	c.put(0, ann, 6)
 	c.put(0, bob, 6)
 	c.put(0, bob, 6) // a retry
-	if c.want(0, 7); len(c.objects[0].Versions) != 2 {
+	c.want(0, 7)
+	if len(c.objects[0].Versions) != 2 {
 		t.Fatal("a simple fork must stay two siblings")
 	}
 	cy, di := c.read(0), c.read(0)
 	c.put(0, cy, 8)
 	c.put(0, di, 8)
-	if c.want(0, 9); len(c.objects[0].Versions) != 1 {
+	c.want(0, 9)
+	if len(c.objects[0].Versions) != 1 {
 		t.Fatal("a contended write must get a checkpoint")
 	}
 	c.heal()
@@ -52,7 +54,8 @@ func TestForkContentionAndPartition(t *testing.T) {
 	}
 	c.heal()
 	clear(c.log.versions)
-	if c.want(0, 210); c.checkpoint(0) {
+	c.want(0, 210)
+	if c.checkpoint(0) {
 		t.Fatal("concurrent checkpoints caused another one")
 	}
 }

@@ -72,7 +72,8 @@ func (t *Timeline) rewind(o rewindOptions) (truncated bool, err error) {
 		// An actor is not read beyond its first gap, unless the cut turns out to cover the gap.
 		gaps := t.absent.Intersect(rest)
 		next := slices.DeleteFunc(latest(rest, depth), func(r causal.Range) bool { return hasActor(gaps, r.Actor) })
-		if truncated = !next.Empty() && read >= o.limit; truncated || next.Empty() {
+		truncated = !next.Empty() && read >= o.limit
+		if truncated || next.Empty() {
 			if !gaps.Empty() {
 				err = errMissing
 			}
@@ -149,7 +150,8 @@ func (t *Timeline) add(v version) {
 	} else {
 		t.loaded[v.Dot()] = v
 	}
-	if t.bytes += len(v.Bytes) + versionOverhead; v.Expired {
+	t.bytes += len(v.Bytes) + versionOverhead
+	if v.Expired {
 		t.erased = t.erased.Union(v.seen)
 	}
 }
@@ -161,7 +163,7 @@ func (t *Timeline) HasWrite(id causal.WriteID) bool {
 
 // isErased reports whether the value of v may no longer be shown.
 func (t *Timeline) isErased(v version, nowMs uint64) bool {
-	return v.ExpiresMs != 0 && v.ExpiresMs <= nowMs || t.erased.Contains(v.Dot())
+	return (v.ExpiresMs != 0 && v.ExpiresMs <= nowMs) || t.erased.Contains(v.Dot())
 }
 
 // Entry is one version in the listing of a key's history.
@@ -205,7 +207,7 @@ func (r *Replayer) List(sinceMs, nowMs uint64, limit int) Listing {
 func (t *Timeline) visibleBase(w version, nowMs uint64) *causal.Value {
 	before := w.seen.Minus(w.Label)
 	base, known := w.Base()
-	if known && base.Deleted || w.History != nil && before.Empty() {
+	if (known && base.Deleted) || (w.History != nil && before.Empty()) {
 		return &causal.Value{Deleted: true}
 	}
 	parents := t.parents(w)
@@ -218,7 +220,8 @@ func (t *Timeline) visibleBase(w version, nowMs uint64) *causal.Value {
 		if t.isErased(p, nowMs) {
 			return nil
 		}
-		if rest = rest.Minus(p.seen); !known && before.SubsetOf(p.seen) {
+		rest = rest.Minus(p.seen)
+		if !known && before.SubsetOf(p.seen) {
 			base, known = p.Value, true
 		}
 	}

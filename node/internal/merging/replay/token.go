@@ -67,7 +67,7 @@ func (r Receipt) Token(stored causal.Object, minted []causal.Version) causal.Tok
 		r.token.Seen.Dots, r.token.Partial = nil, true
 	}
 	// A bundle supersedes a deferred write without merging it.
-	merged := !stored.Live().Contains(dot) && (stored.HasCheckpoint() && !dot.Actor.Defers() || r.token.Expired)
+	merged := !stored.Live().Contains(dot) && ((stored.HasCheckpoint() && !dot.Actor.Defers()) || r.token.Expired)
 	if merged || r.token.Kind == causal.TokenDetached || len(r.token.Seen.Dots) >= maxSingleRuns {
 		t := NewToken(causal.TokenDetached, stored)
 		t.Written = dot
@@ -144,7 +144,8 @@ func (r *Replayer) valueFromToken(t causal.Token, seen causal.Dots) (causal.Valu
 	case causal.TokenNothing:
 		return causal.Value{Deleted: true}, nil
 	case causal.TokenPlain:
-		if r.largestWithin(seen); r.hasMarkerIn(seen) {
+		r.largestWithin(seen)
+		if r.hasMarkerIn(seen) {
 			return causal.Value{}, errValueExpired // the token does not say whether its client saw that value
 		}
 		return r.valueOf(seen)
@@ -181,7 +182,7 @@ func (r *Replayer) mergedValueOf(t causal.Token, seen causal.Dots) (causal.Value
 		}
 	}
 	value, err := r.valueOfHeads(t.Heads, seen)
-	if errors.Is(err, ErrHistory) || err == nil && value.Digest() == t.Digest {
+	if errors.Is(err, ErrHistory) || (err == nil && value.Digest() == t.Digest) {
 		return value, err
 	}
 	if err == nil {

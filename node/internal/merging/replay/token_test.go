@@ -66,7 +66,7 @@ func TestMergedValueWhenOtherVersionsAreAvailable(t *testing.T) {
 				c.log.incomplete = test.unreachable
 			}
 			value, err := c.replayer(1).valueFromToken(read.token, read.token.Seen.All())
-			if !errors.Is(err, test.want) || err == nil && value.Digest() != read.token.Digest {
+			if !errors.Is(err, test.want) || (err == nil && value.Digest() != read.token.Digest) {
 				t.Errorf("got %v and error %v, want %v and error %v", value, err, read.value, test.want)
 			}
 		})

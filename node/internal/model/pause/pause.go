@@ -63,7 +63,8 @@ func (d *Detector) Recent(window time.Duration) time.Duration {
 	if gap := now.Sub(d.mu.lastTick); gap >= minPause {
 		d.mu.resumedAt, d.mu.gap = now, gap
 	}
-	if d.mu.lastTick = now; now.Sub(d.mu.resumedAt) >= window {
+	d.mu.lastTick = now
+	if now.Sub(d.mu.resumedAt) >= window {
 		return 0
 	}
 	return d.mu.gap

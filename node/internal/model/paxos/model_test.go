@@ -237,7 +237,8 @@ func (w *world) owns(n *node, ring int) bool { return strings.Contains(w.owners(
 func (w *world) anyNode(match func(*node) bool) bool { return slices.ContainsFunc(w.nodes, match) }
 
 func (w *world) enter(r *round, phase kind) {
-	if r.phase = phase; phase == prepare {
+	r.phase = phase
+	if phase == prepare {
 		// Clocks only help progress, so a ballot is any number above those that the node knows.
 		r.ring, r.read, r.receipts, r.proposal, r.own, r.refusing = r.node.ring, object{}, 0, nil, false, false
 		r.Round = NewRound(w.voters(r.ring), max(r.node.promises.Highest(), r.Ballot)+1+w.Uint64N(uint64(w.skew)))
@@ -277,7 +278,8 @@ func (w *world) answer(r *round, acknowledged bool) {
 	q := r.request
 	q.running, q.ended, r.request = false, true, nil
 	if !acknowledged {
-		if q.refused = true; q.stored {
+		q.refused = true
+		if q.stored {
 			w.fail("a write that took effect was refused")
 		}
 		return
@@ -286,7 +288,8 @@ func (w *world) answer(r *round, acknowledged bool) {
 	if other, ok := w.winners[q.etag]; ok && q.etag != 0 && other != q.id {
 		w.fail("two acknowledged writes name one ETag")
 	}
-	if w.winners[q.etag] = q.id; !q.stored {
+	w.winners[q.etag] = q.id
+	if !q.stored {
 		w.fail("an acknowledged write was not stored")
 	}
 }
@@ -311,7 +314,8 @@ func (w *world) prepared(r *round) {
 		w.end(r)
 		return
 	case r.read.etag(w.IntN(2) == 0) != q.etag: // nodes disagree about deadlines
-		if r.refusing = !r.MayRefuse(); !r.refusing {
+		r.refusing = !r.MayRefuse()
+		if !r.refusing {
 			w.answer(r, false)
 			w.end(r)
 			return
@@ -464,7 +468,8 @@ func (w *world) release(r *round) {
 	case r.own, r.refusing:
 		w.answer(r, r.own)
 	}
-	switch w.enter(r, release); {
+	w.enter(r, release)
+	switch {
 	case r.request != nil:
 		w.enter(r, prepare)
 	case r.Unanimous():
@@ -490,7 +495,8 @@ func (w *world) crash(n *node) {
 	} else {
 		n.own, n.proposer = -1, -1
 	}
-	if n.promises = NewPromises(n.ceiling, 2); w.flaw == noCeiling {
+	n.promises = NewPromises(n.ceiling, 2)
+	if w.flaw == noCeiling {
 		n.promises, n.recovering = NewPromises(n.record.Ballot, 2), n.lost
 	}
 	for _, r := range slices.Clone(w.rounds) {
@@ -525,7 +531,7 @@ func (w *world) advanceCopy(n, from *node) {
 		w.beginCopy(n)
 	case c.records == "" && c.objects == "":
 		n.recovering, n.lost, n.moved, n.copy = false, false, c.move, nil
-	case from.down || from.ring != c.ring || c.move && (from.lost || from.recovering):
+	case from.down || from.ring != c.ring || (c.move && (from.lost || from.recovering)):
 	case slices.ContainsFunc(w.rounds, func(r *round) bool {
 		return r.started <= c.started && (c.move || r.node == n || strings.Contains(c.sources, r.node.name))
 	}) && w.flaw != copyNoBarrier:
@@ -540,7 +546,8 @@ func (w *world) advanceCopy(n, from *node) {
 
 func (w *world) beginCopy(n *node) {
 	c := &voteCopy{started: w.now, ring: n.ring, move: !n.recovering, complete: true}
-	if n.copy = nil; c.move && (n.ring != bothRings || n.moved || w.anyNode(func(n *node) bool { return n.ring != bothRings })) {
+	n.copy = nil
+	if c.move && (n.ring != bothRings || n.moved || w.anyNode(func(n *node) bool { return n.ring != bothRings })) {
 		return
 	}
 	for _, other := range w.nodes {
@@ -561,7 +568,8 @@ func (w *world) advanceMove(n *node) {
 	case n.ring == oldRing:
 		n.ring = bothRings
 	case w.retired:
-		if n.ring = newRing; !w.owns(n, newRing) {
+		n.ring = newRing
+		if !w.owns(n, newRing) {
 			n.record, n.snapshot = Record{}, nil
 		}
 	default:
@@ -574,7 +582,7 @@ func (w *world) collect() {
 	ring := w.nodes[0].ring
 	agreed := w.nodes[strings.Index(nodeNames, w.owners(ring)[:1])].object
 	if ring == bothRings || len(w.rounds) > 0 || len(agreed.live) == 0 || agreed.etag(false) != 0 || w.anyNode(func(n *node) bool {
-		return n.ring != ring || w.owns(n, ring) && (n.down || !n.object.equal(&agreed) || n.record.Open() && w.flaw != collectRecords)
+		return n.ring != ring || (w.owns(n, ring) && (n.down || !n.object.equal(&agreed) || (n.record.Open() && w.flaw != collectRecords)))
 	}) {
 		return
 	}
@@ -681,7 +689,8 @@ func (w *world) step() {
 func (w *world) flush() {
 	for len(w.network) > 0 {
 		m := w.network[0]
-		if w.network = w.network[1:]; !m.to.down {
+		w.network = w.network[1:]
+		if !m.to.down {
 			w.deliver(m)
 		}
 	}
@@ -708,16 +717,19 @@ func (w *world) heal() {
 		n.down = false
 	}
 	moving := w.anyNode(func(n *node) bool { return n.ring != oldRing })
-	for w.flush(); w.anyNode(func(n *node) bool { return n.recovering || moving && n.ring != newRing }); w.flush() {
+	for w.flush(); w.anyNode(func(n *node) bool { return n.recovering || (moving && n.ring != newRing) }); w.flush() {
 		n := w.nodes[w.IntN(len(w.nodes))]
-		if w.advanceCopy(n, w.nodes[w.IntN(len(w.nodes))]); moving {
+		w.advanceCopy(n, w.nodes[w.IntN(len(w.nodes))])
+		if moving {
 			w.advanceMove(n)
 		}
 	}
 	owners := slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !w.owns(n, n.ring) })
 	owners[0].down = true
-	if q := (&request{id: maxWrites}); w.writes < maxWrites && w.actors < maxActors {
-		if w.run(owners[1], q); !q.stored && !q.refused {
+	q := (&request{id: maxWrites})
+	if w.writes < maxWrites && w.actors < maxActors {
+		w.run(owners[1], q)
+		if !q.stored && !q.refused {
 			w.fail("no answer with one owner down")
 		}
 	}
@@ -778,11 +790,13 @@ func TestModel(t *testing.T) {
 	mixes, acknowledged := []func(*weights){mixed, racing, collecting, wiping, moving}, 0
 	for seed := range *schedules {
 		w := play(seed, "", mixes[seed%uint64(len(mixes))])
-		if acknowledged += w.acknowledged; w.violation != "" {
+		acknowledged += w.acknowledged
+		if w.violation != "" {
 			t.Fatalf("seed %d: %s", seed, w.violation)
 		}
 	}
-	if t.Logf("%d acknowledged writes", acknowledged); uint64(acknowledged) < *schedules {
+	t.Logf("%d acknowledged writes", acknowledged)
+	if uint64(acknowledged) < *schedules {
 		t.Error("the schedules make too little progress to show anything")
 	}
 }

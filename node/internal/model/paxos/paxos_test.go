@@ -111,7 +111,7 @@ func TestPromisesAreNeverForgotten(t *testing.T) {
 				_, ok = p.Accept(key, ballot)
 				allowed = ballot >= exact[key]
 			}
-			if ok && !allowed || !ok && allowed && capacity > keys {
+			if (ok && !allowed) || (!ok && allowed && capacity > keys) {
 				t.Fatalf("ballot %d against the promise %d: got %t", ballot, exact[key], ok)
 			}
 			if ok {

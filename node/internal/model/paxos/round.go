@@ -49,7 +49,7 @@ func NewRound(voters Voters, ballot uint64) *Round { return &Round{Ballot: ballo
 func (r *Round) OnPromise(node string, record Record) {
 	r.promised = append(r.promised, node)
 	r.open = r.open || record.Open()
-	if record.Ballot > r.highest.Ballot || record.Ballot == r.highest.Ballot && !record.Open() {
+	if record.Ballot > r.highest.Ballot || (record.Ballot == r.highest.Ballot && !record.Open()) {
 		r.highest = record
 	}
 }

@@ -159,7 +159,7 @@ func (t *Tracker) AskAll() {
 		if r.state != unasked {
 			continue
 		}
-		replaced := r.unreachable && (t.hasFallback(r.Node) || t.plan.Sloppy && t.askFallback(r.Node, true))
+		replaced := r.unreachable && (t.hasFallback(r.Node) || (t.plan.Sloppy && t.askFallback(r.Node, true)))
 		if !replaced {
 			t.replicas[i].state = queued
 		}
@@ -247,10 +247,10 @@ func (t *Tracker) Failures() []Failure { return t.failures }
 func (t *Tracker) replace(node string) {
 	primary := cmp.Or(t.find(node).HintFor, node)
 	covered := func(r replica) bool { return r.state == acked && cmp.Or(r.HintFor, r.Node) == primary }
-	if node == primary && t.hasFallback(primary) || slices.ContainsFunc(t.replicas, covered) {
+	if (node == primary && t.hasFallback(primary)) || slices.ContainsFunc(t.replicas, covered) {
 		return
 	}
-	if t.askFallback(primary, true) || t.plan.Sloppy && t.askFallback(primary, false) {
+	if t.askFallback(primary, true) || (t.plan.Sloppy && t.askFallback(primary, false)) {
 		return
 	}
 	if r := t.find(primary); r.state == unasked {

@@ -142,7 +142,7 @@ func TestRandomEvents(t *testing.T) {
 			full := !slices.ContainsFunc(p.Sets, func(s Set) bool {
 				return len(slices.DeleteFunc(slices.Clone(acks), func(n string) bool { return !slices.Contains(s.Nodes, n) })) < s.Need
 			})
-			if met := tracker.Met(); full && !met || met && (len(acks) < 2 || !full && !p.Sloppy) || tracker.Done() != (len(open) == 0) {
+			if met := tracker.Met(); (full && !met) || (met && (len(acks) < 2 || (!full && !p.Sloppy))) || tracker.Done() != (len(open) == 0) {
 				t.Fatalf("acks %v, open %v: Met = %t, Done = %t", acks, open, met, tracker.Done())
 			}
 			if len(open) == 0 {

@@ -70,11 +70,13 @@ func (fields Fields) String() string {
 	for i, f := range fields {
 		names := make([]string, len(f.Path))
 		for k, n := range f.Path {
-			if names[k] = n.String(); n.Match == IgnoreCase {
+			names[k] = n.String()
+			if n.Match == IgnoreCase {
 				names[k] = regexp.MustCompile(`^-|[,+\s\v\x{85}\pZ]`).ReplaceAllString(names[k], `\$0`)
 			}
 		}
-		if parts[i] = strings.Join(names, "."); f.Lowest {
+		parts[i] = strings.Join(names, ".")
+		if f.Lowest {
 			parts[i] = "lowest " + parts[i]
 		}
 	}

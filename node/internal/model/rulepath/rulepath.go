@@ -28,7 +28,7 @@ type Name struct {
 
 // Matches reports whether n selects a field.
 func (n Name) Matches(field string) bool {
-	return n.Match == Wildcard || n.Text == field || n.Match == IgnoreCase && n.Text == lower(field)
+	return n.Match == Wildcard || n.Text == field || (n.Match == IgnoreCase && n.Text == lower(field))
 }
 
 // String returns the canonical spelling of n.
@@ -40,7 +40,7 @@ func (n Name) String() string {
 	for i, c := range n.Text {
 		special := c == '"'
 		if n.Match == IgnoreCase {
-			special = strings.ContainsRune(".*[]", c) || n.Text == Root || i == 0 && c == '/'
+			special = strings.ContainsRune(".*[]", c) || n.Text == Root || (i == 0 && c == '/')
 		}
 		if special || c == '\\' {
 			b.WriteByte('\\')
@@ -87,7 +87,8 @@ func Parse(text string) (Path, error) {
 		if err != nil {
 			return nil, err
 		}
-		if path = append(path, name); rest == "" {
+		path = append(path, name)
+		if rest == "" {
 			return path, nil
 		}
 		if text = strings.TrimPrefix(rest, "."); text == rest && !strings.HasPrefix(rest, `["`) {

@@ -149,7 +149,8 @@ func subtract(a, b []any) (rest []string) {
 	}
 	for _, v := range a {
 		e := encode(v)
-		if counts[e]--; counts[e] < 0 {
+		counts[e]--
+		if counts[e] < 0 {
 			rest = append(rest, e)
 		}
 	}

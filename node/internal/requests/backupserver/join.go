@@ -43,7 +43,7 @@ func joinPages(mode wire.BackupMode, pages []*wire.BackupPage) (*wire.BackupPage
 		for i, p := range pages {
 			if len(p.Entries) > 0 && bytes.Equal(p.Entries[0].Key, key) {
 				values[i], p.Entries = p.Entries[0].Object, p.Entries[1:]
-				out.More = out.More || p.More && len(p.Entries) == 0
+				out.More = out.More || (p.More && len(p.Entries) == 0)
 			}
 		}
 		joined, err := joinValues(mode, values)

@@ -163,7 +163,8 @@ func (r *read) fetchDigests(ctx context.Context, owners []string) map[string][]m
 	for range owners {
 		select {
 		case result := <-results:
-			if r.outcomes[result.Node] = result.Err; result.Err == nil {
+			r.outcomes[result.Node] = result.Err
+			if result.Err == nil {
 				digests[result.Node] = result.Reply.Digests
 			}
 		case <-giveUp:

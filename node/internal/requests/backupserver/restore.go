@@ -142,7 +142,7 @@ func (r *restore) begin(ctx context.Context) error {
 	if err := r.prepare(ctx, options); err != nil {
 		// If this restore created the keyspace, leave it closed to clients. They would otherwise
 		// mistake the empty keyspace for the restored one.
-		if _, created := r.service.State.View().KeyspaceByID(r.ks.ID()); created && !r.exists || r.ks.InRestore && !isConflict(err) {
+		if _, created := r.service.State.View().KeyspaceByID(r.ks.ID()); (created && !r.exists) || (r.ks.InRestore && !isConflict(err)) {
 			return err
 		}
 		return cmp.Or(r.service.State.SetRestore(ctx, r.ks, checking, cluster.Restore{}), err)
@@ -208,7 +208,8 @@ func (r *restore) beginWrites(ctx context.Context) error {
 	if err := r.service.Format.Activate(ctx); err != nil {
 		return err
 	}
-	if r.status.InterruptedRun = r.view.RestoreProgress(r.ks, r.req.ID).Started; !r.status.InterruptedRun.IsZero() {
+	r.status.InterruptedRun = r.view.RestoreProgress(r.ks, r.req.ID).Started
+	if !r.status.InterruptedRun.IsZero() {
 		return nil
 	}
 	return r.service.State.SetRestoreProgress(ctx, r.ks, cluster.RestoreProgress{ID: r.req.ID, Started: r.service.ClusterNow()})

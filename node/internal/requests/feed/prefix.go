@@ -21,7 +21,8 @@ func (x *prefixIndex[T]) add(prefix string, v T) {
 // remove undoes one call of add.
 func (x *prefixIndex[T]) remove(prefix string, v T) {
 	removeValue(x.byPrefix, prefix, v)
-	if x.lengths[len(prefix)]--; x.lengths[len(prefix)] == 0 {
+	x.lengths[len(prefix)]--
+	if x.lengths[len(prefix)] == 0 {
 		delete(x.lengths, len(prefix))
 	}
 }

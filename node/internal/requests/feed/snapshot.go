@@ -80,13 +80,17 @@ func (s *snapshot) send(ctx context.Context, sink Sink, check func() error) erro
 		case s.next.After != nil:
 			err = sink.Progress("")
 		}
-		if s.events = nil; err != nil || s.next.After == nil {
+		s.events = nil
+		if err != nil || s.next.After == nil {
 			return err
 		}
 		if err := s.readPage(ctx); err == nil {
 			failures = 0
-		} else if failures++; failures == maxPageAttempts || !jobs.Pause(ctx, pageRetryInterval) {
-			return err
+		} else {
+			failures++
+			if failures == maxPageAttempts || !jobs.Pause(ctx, pageRetryInterval) {
+				return err
+			}
 		}
 	}
 }

@@ -175,8 +175,11 @@ func (s *Stream) forward(ctx context.Context, sub *subscriber, sink Sink) (err e
 			heartbeat.Reset(interval)
 			if !sub.hub.isolated() {
 				isolated = 0
-			} else if isolated++; isolated == maxIsolatedHeartbeats {
-				return errIsolated
+			} else {
+				isolated++
+				if isolated == maxIsolatedHeartbeats {
+					return errIsolated
+				}
 			}
 			if err = s.sendQueued(sub, sink); err == nil {
 				err = sink.Progress(s.cursor.encode())

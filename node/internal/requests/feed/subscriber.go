@@ -148,19 +148,21 @@ func (s *subscriber) pushLocked(e *Event, live bool) {
 		return
 	}
 	total := &s.hub.feed.queuedBytes
-	if s.liveBytes > maxQueueBytes || s.queueBytes > batchBytes && total.Load() > maxTotalQueueBytes {
+	if s.liveBytes > maxQueueBytes || (s.queueBytes > batchBytes && total.Load() > maxTotalQueueBytes) {
 		s.closeLocked()
 		s.abort(ErrSlow)
 		return
 	}
 	s.queue = append(s.queue, e)
-	if e.queues++; e.queues == 1 {
+	e.queues++
+	if e.queues == 1 {
 		total.Add(int64(e.size()))
 	}
 	if live {
 		s.liveBytes += e.size()
 	}
-	if s.queueBytes += e.size(); s.queueBytes >= batchBytes {
+	s.queueBytes += e.size()
+	if s.queueBytes >= batchBytes {
 		s.wake.notify()
 	}
 }
@@ -184,7 +186,8 @@ func (s *subscriber) release(events []*Event) {
 
 func (s *subscriber) releaseLocked(events []*Event) {
 	for _, e := range events {
-		if e.queues--; e.queues == 0 {
+		e.queues--
+		if e.queues == 0 {
 			s.hub.feed.queuedBytes.Add(-int64(e.size()))
 		}
 	}

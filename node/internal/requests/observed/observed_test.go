@@ -43,7 +43,7 @@ func TestCall(t *testing.T) {
 			if (took == time.Millisecond) != tc.measured || reported != tc.err {
 				t.Errorf("measured %v and reported %v", took, reported)
 			}
-			if e, ok := errors.AsType[*problem.Error](err); ok && e.Code != tc.want || !ok && err != tc.err {
+			if e, ok := errors.AsType[*problem.Error](err); (ok && e.Code != tc.want) || (!ok && err != tc.err) {
 				t.Errorf("got %v, want code %q", err, tc.want)
 			}
 		})

@@ -80,7 +80,7 @@ func (s *Reporter) askMember(ctx context.Context, id string) (report schema.Node
 		return report, ""
 	}
 	survey, err := peer.Call[*wire.SurveyReply](ctx, s.Transport, id, &wire.Survey{Probe: s.Self})
-	if isDown(err) || peer.Unsupported(err) || err == nil && survey.Reached {
+	if isDown(err) || peer.Unsupported(err) || (err == nil && survey.Reached) {
 		return report, ""
 	}
 	return report, health.CannotReach(id)
@@ -89,7 +89,7 @@ func (s *Reporter) askMember(ctx context.Context, id string) (report schema.Node
 // isDown reports whether a call failed because the member is stopped, starting or quarantined.
 func isDown(err error) bool {
 	e, ok := errors.AsType[*problem.Error](err)
-	return errors.Is(err, peer.ErrUnreachable) || ok && e.Code == problem.NotReady
+	return errors.Is(err, peer.ErrUnreachable) || (ok && e.Code == problem.NotReady)
 }
 
 // fillingFrom lists the running members whose data, receipts or votes this node has yet to fetch.

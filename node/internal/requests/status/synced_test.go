@@ -45,7 +45,7 @@ func TestAskMember(t *testing.T) {
 			}
 			return &wire.HealthReply{Report: []byte(tc.report)}, tc.healthErr
 		})
-		if _, got := s.askMember(t.Context(), "n2"); !strings.HasPrefix(got, tc.want) || tc.want == "" && got != "" {
+		if _, got := s.askMember(t.Context(), "n2"); !strings.HasPrefix(got, tc.want) || (tc.want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
 		}
 	}

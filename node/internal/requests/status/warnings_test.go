@@ -71,7 +71,7 @@ func TestClockWarnings(t *testing.T) {
 		s.Clock.RecordReading("n2", now, now)
 		s.Clock.RecordReading("n3", now.Add(offset), now)
 		s.Clock.Recompute("n1", []string{"n2", "n3"})
-		if got := s.clockWarnings(); len(got) != min(len(want), 1) || want != "" && !strings.Contains(got[0], "node n3 is "+want) {
+		if got := s.clockWarnings(); len(got) != min(len(want), 1) || (want != "" && !strings.Contains(got[0], "node n3 is "+want)) {
 			t.Errorf("offset %v: got %q, want %q", offset, got, want)
 		}
 	}

@@ -56,7 +56,8 @@ func (s *Service) ChangedKeys(ctx context.Context, req coordinator.ListRequest, 
 			return coordinator.ListPage{}, err
 		}
 		if after == nil {
-			if partition++; int(partition) == view.Ring.Q() {
+			partition++
+			if int(partition) == view.Ring.Q() {
 				return out, nil
 			}
 		}
@@ -69,7 +70,8 @@ func (s *Service) ChangedKeys(ctx context.Context, req coordinator.ListRequest, 
 // or nil at the end of the partition or of the prefix.
 func addChanged(out *coordinator.ListPage, page *wire.BackupPage, req coordinator.ListRequest, sinceMs uint64) (after []byte, err error) {
 	for _, e := range page.Entries {
-		if after = e.Key; !bytes.HasPrefix(e.Key, req.Prefix) {
+		after = e.Key
+		if !bytes.HasPrefix(e.Key, req.Prefix) {
 			if bytes.Compare(e.Key, req.Prefix) > 0 {
 				return nil, nil
 			}
@@ -104,7 +106,7 @@ func mayHaveChanged(o causal.Object, sinceMs uint64) bool {
 func keyBefore(prefix []byte) []byte {
 	n := len(prefix) - 1
 	switch {
-	case n < 0 || n == 0 && prefix[0] == 0:
+	case n < 0 || (n == 0 && prefix[0] == 0):
 		return nil
 	case prefix[n] == 0:
 		return prefix[:n]

@@ -72,7 +72,8 @@ func TestCloseStopsTimers(t *testing.T) {
 	l := New(nil, 1, 1)
 	l.Head(1)
 	timer := l.mu.buffers[1].expiry
-	if l.Close(); timer.Stop() {
+	l.Close()
+	if timer.Stop() {
 		t.Error("the buffer's timer is still running after Close")
 	}
 }

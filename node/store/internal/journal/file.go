@@ -94,7 +94,7 @@ func (f *segmentFile) zeroFill() error {
 // fallBack turns direct I/O off if it is the likely cause of err, and reports whether it did. Some
 // file systems accept the flag but reject the writes, or need a larger alignment.
 func (f *segmentFile) fallBack(err error) bool {
-	if !f.direct || !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+	if !f.direct || (!errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported)) {
 		return false
 	}
 	f.direct = false

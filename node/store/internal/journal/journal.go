@@ -298,7 +298,8 @@ func (j *Journal) writeLoop() {
 			j.fail(err)
 			return
 		}
-		if unused = g.bytes; cap(unused) > maxReusedBufferBytes {
+		unused = g.bytes
+		if cap(unused) > maxReusedBufferBytes {
 			unused = alignedBuffer(blockBytes)
 		}
 	}

@@ -476,7 +476,7 @@ func FuzzReadSegment(f *testing.F) {
 		framed := finishGroup(append(make([]byte, headerBytes), b...), testTag, int64(len(first)), 0)
 		for _, tail := range [][]byte{b, framed} {
 			got, err := decode(slices.Concat(first, tail))
-			if err != nil && !errors.Is(err, ErrCorrupt) || len(got) == 0 || got[0] != "first" {
+			if (err != nil && !errors.Is(err, ErrCorrupt)) || len(got) == 0 || got[0] != "first" {
 				t.Fatalf("%q, %v", got, err)
 			}
 		}

@@ -116,7 +116,8 @@ func scan(o Options, replay func([]byte) error) (*directory, error) {
 		if err := d.read(&s, replay); err != nil {
 			return nil, err
 		}
-		if next = s.next(); s.entries > 0 {
+		next = s.next()
+		if s.entries > 0 {
 			d.live = append(d.live, s)
 		} else {
 			d.empty = append(d.empty, s)
@@ -212,7 +213,8 @@ func (d *directory) read(s *segment, replay func([]byte) error) (err error) {
 	}
 	s.fileBytes = info.Size()
 	return readSegment(f, s, func(entry []byte) error {
-		if s.entries++; s.entries == 1 && bytes.Equal(entry, d.Preamble(s.salt())) {
+		s.entries++
+		if s.entries == 1 && bytes.Equal(entry, d.Preamble(s.salt())) {
 			s.hasPreamble = true
 			s.entryBytes -= int64(len(appendEntry(nil, entry)))
 			return nil

@@ -49,7 +49,7 @@ func ReadManifest(r io.Reader) (m Manifest, err error) {
 			switch {
 			case starts && (m.Torn || inRecord):
 				return m, fmt.Errorf("record %d is damaged, and another one follows at offset %d", m.Records+1, offset+at)
-			case m.Torn || kind == 0 || !starts && !inRecord:
+			case m.Torn || kind == 0 || (!starts && !inRecord):
 				m.Torn, size = true, 1 // the length may be wrong, so try every offset
 			case kind == chunkFull || kind == chunkLast:
 				m.Records, inRecord = m.Records+1, false
@@ -59,7 +59,8 @@ func ReadManifest(r io.Reader) (m Manifest, err error) {
 			at += size
 		}
 	}
-	if m.Torn = m.Torn || inRecord; m.Records == 0 {
+	m.Torn = m.Torn || inRecord
+	if m.Records == 0 {
 		return m, errors.New("the first record is damaged or missing")
 	}
 	return m, nil

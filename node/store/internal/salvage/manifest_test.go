@@ -43,13 +43,13 @@ func TestReadManifest(t *testing.T) {
 			complete++
 		}
 		want := Manifest{Records: complete, Torn: !atEnd && at != manifestBlockBytes}
-		if m, err := ReadManifest(bytes.NewReader(log[:at])); (err != nil) != (complete == 0) || err == nil && m != want {
+		if m, err := ReadManifest(bytes.NewReader(log[:at])); (err != nil) != (complete == 0) || (err == nil && m != want) {
 			t.Errorf("truncated at %d: got %+v, %v; want %+v", at, m, err, want)
 		}
 		flipped := bytes.Clone(log)
 		flipped[at] ^= 1
 		inLast := complete == len(ends)-1
-		if m, err := ReadManifest(bytes.NewReader(flipped)); (err == nil) != inLast || inLast && m != (Manifest{complete, true}) {
+		if m, err := ReadManifest(bytes.NewReader(flipped)); (err == nil) != inLast || (inLast && m != (Manifest{complete, true})) {
 			t.Errorf("bit flipped at %d, after %d records: %+v, %v", at, complete, m, err)
 		}
 	}

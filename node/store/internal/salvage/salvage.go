@@ -73,7 +73,7 @@ func Repair(o Options) (report Report, err error) {
 		}
 	}()
 	tables, err := findDamage(o)
-	if err != nil || len(tables) == 0 && !o.Force {
+	if err != nil || (len(tables) == 0 && !o.Force) {
 		return report, err
 	}
 	fs := o.Pebble().FS
@@ -119,7 +119,8 @@ func (r *recovery) install(paths []string) (err error) {
 			return err
 		}
 	}
-	if keys := record.MetaKeys(r.opts.IncompleteMeta); r.report.Incomplete {
+	keys := record.MetaKeys(r.opts.IncompleteMeta)
+	if r.report.Incomplete {
 		value := record.AppendBlob(nil, keys[0], []byte{1})
 		if err := errors.Join(b.Set(keys[0], value, nil), b.Set(keys[1], value, nil)); err != nil {
 			return err
@@ -151,7 +152,7 @@ type tableWriter struct {
 }
 
 func (w *tableWriter) add(key, value []byte) error {
-	if w.current != nil && (w.current.Raw().EstimatedSize() >= tableBytes || w.limit != nil && bytes.Compare(key, w.limit) >= 0) {
+	if w.current != nil && (w.current.Raw().EstimatedSize() >= tableBytes || (w.limit != nil && bytes.Compare(key, w.limit) >= 0)) {
 		if err := w.finishTable(); err != nil {
 			return err
 		}

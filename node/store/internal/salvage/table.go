@@ -75,7 +75,8 @@ func findDamage(o Options) (damaged []*table, err error) {
 	for _, name := range slices.Sorted(maps.Keys(bounds)) {
 		t, intact := &table{name: name, bounds: bounds[name]}, false
 		damage, err := t.read(o, func(r *sstable.Reader) error {
-			if intact = r.ValidateBlockChecksums() == nil; intact {
+			intact = r.ValidateBlockChecksums() == nil
+			if intact {
 				return nil
 			}
 			return t.findGaps(r)
